@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -28,7 +29,11 @@ type System struct {
 
 // Cluster is some members of one system, each a process with ports and a data directory of its own.
 type Cluster struct {
-	folder  string
+	system System
+	folder string
+
+	// mu guards the list and each member's process against resident, which is called beside a load. The load itself reads them without it.
+	mu      sync.Mutex
 	members []*member
 }
 
@@ -55,7 +60,7 @@ func startCluster(ctx context.Context, s System, size int, parent string) (_ *Cl
 	if err != nil {
 		return nil, err
 	}
-	c := &Cluster{folder: folder}
+	c := &Cluster{system: s, folder: folder}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, c.Close())
@@ -65,23 +70,13 @@ func startCluster(ctx context.Context, s System, size int, parent string) (_ *Cl
 	if err != nil {
 		return nil, err
 	}
-	var initial []string
-	for i := range size {
-		initial = append(initial, fmt.Sprintf("member-%d=http://%s", i+1, addresses[2*i+1]))
-	}
-	for i := range size {
-		m := &member{name: fmt.Sprintf("member-%d", i+1), client: addresses[2*i], peer: "http://" + addresses[2*i+1]}
-		client, peer := "http://"+m.client, m.peer
-		m.command = append(slices.Clone(s.Command),
-			"--name", m.name, "--data-dir", filepath.Join(folder, m.name),
-			"--listen-client-urls", client, "--advertise-client-urls", client,
-			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
-			"--initial-cluster", strings.Join(initial, ","),
-			"--quota-backend-bytes", "8589934592", "--log-level", "error")
-		if m.connected, err = connect(clientv3.Config{Endpoints: []string{m.client}}); err != nil {
+	for pair := range slices.Chunk(addresses, 2) {
+		if _, err := c.enlist(pair[0], pair[1]); err != nil {
 			return nil, err
 		}
-		c.members = append(c.members, m)
+	}
+	for _, m := range c.members {
+		m.command = c.command(m, "new")
 		if err := c.launch(m); err != nil {
 			return nil, err
 		}
@@ -92,6 +87,33 @@ func startCluster(ctx context.Context, s System, size int, parent string) (_ *Cl
 		}
 	}
 	return c, nil
+}
+
+// enlist adds a member with these addresses to the list.
+func (c *Cluster) enlist(client, peer string) (*member, error) {
+	connected, err := connect(clientv3.Config{Endpoints: []string{client}})
+	if err != nil {
+		return nil, err
+	}
+	m := &member{name: fmt.Sprintf("member-%d", len(c.members)+1), client: client, peer: "http://" + peer, connected: connected}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.members = append(c.members, m)
+	return m, nil
+}
+
+// command is what starts a member among those on the list, in a cluster that is "new" or "existing".
+func (c *Cluster) command(m *member, state string) []string {
+	var initial []string
+	for _, m := range c.members {
+		initial = append(initial, m.name+"="+m.peer)
+	}
+	return append(slices.Clone(c.system.Command),
+		"--name", m.name, "--data-dir", filepath.Join(c.folder, m.name),
+		"--listen-client-urls", "http://"+m.client, "--advertise-client-urls", "http://"+m.client,
+		"--listen-peer-urls", m.peer, "--initial-advertise-peer-urls", m.peer,
+		"--initial-cluster", strings.Join(initial, ","), "--initial-cluster-state", state,
+		"--quota-backend-bytes", "8589934592", "--log-level", "error")
 }
 
 // connect makes a client that is quiet, and does not wait long before it tries a member again.
@@ -137,7 +159,9 @@ func (c *Cluster) launch(m *member) error {
 		return err
 	}
 	ended := make(chan struct{})
+	c.mu.Lock()
 	m.process, m.ended = process, ended
+	c.mu.Unlock()
 	go func() {
 		process.Wait() // its state says how it ended
 		close(ended)
@@ -231,25 +255,22 @@ func (c *Cluster) Start(ctx context.Context, member int) error {
 	return c.await(ctx, m)
 }
 
-// Replace ends a member, takes it out of the cluster with its data, and starts an empty one in its place. It returns how long that took to
-// answer with the newest state.
-func (c *Cluster) Replace(ctx context.Context, member int) (time.Duration, error) {
-	m, other := c.members[member], c.members[(member+1)%len(c.members)].connected
-	if err := c.Kill(ctx, member); err != nil {
+// Add starts one more member, without data. It returns how long that took to answer with the newest state.
+func (c *Cluster) Add(ctx context.Context) (time.Duration, error) {
+	addresses, err := freeAddresses(2)
+	if err != nil {
 		return 0, err
 	}
-	if err := os.RemoveAll(filepath.Join(c.folder, m.name)); err != nil {
+	if _, err := c.members[0].connected.MemberAdd(ctx, []string{"http://" + addresses[1]}); err != nil {
+		return 0, fmt.Errorf("add a member: %w", err)
+	}
+	m, err := c.enlist(addresses[0], addresses[1])
+	if err != nil {
 		return 0, err
 	}
-	if _, err := other.MemberRemove(ctx, m.id); err != nil {
-		return 0, fmt.Errorf("remove %s: %w", m.name, err)
-	}
-	if _, err := other.MemberAdd(ctx, []string{m.peer}); err != nil {
-		return 0, fmt.Errorf("add %s: %w", m.name, err)
-	}
-	m.command = append(m.command, "--initial-cluster-state", "existing")
+	m.command = c.command(m, "existing")
 	start := time.Now()
-	err := c.Start(ctx, member) // it answers when it has caught up: the read is linearizable
+	err = c.Start(ctx, len(c.members)-1) // it answers when it has caught up: the read is linearizable
 	return time.Since(start), err
 }
 
@@ -281,8 +302,13 @@ func (c *Cluster) cpu() (time.Duration, error) {
 
 // resident is the memory of all members.
 func (c *Cluster) resident() (int64, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	var total int64
 	for _, m := range c.members {
+		if m.process == nil {
+			continue // about to start
+		}
 		n, err := residentBytes(m.process.Process.Pid)
 		if err != nil {
 			return total, c.explain(m, err)

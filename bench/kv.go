@@ -14,7 +14,7 @@ import (
 // put writes new keys.
 func put(size, inFlight int) Load {
 	return closed(inFlight, func(ctx context.Context, w *worker) error {
-		_, err := w.Put(ctx, key(w.done*inFlight+w.id), w.value(size))
+		_, err := w.Put(ctx, w.newKey(), w.value(size))
 		return err
 	})
 }
@@ -30,7 +30,7 @@ func putInOrder(size, inFlight int) Load {
 // create is how Kubernetes creates an object.
 func create(inFlight int) Load {
 	return closed(inFlight, func(ctx context.Context, w *worker) error {
-		name := key(w.done*inFlight + w.id)
+		name := w.newKey()
 		answer, err := w.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(name), "=", 0)).
 			Then(clientv3.OpPut(name, w.value(256))).
 			Else(clientv3.OpGet(name)).Commit()
@@ -86,28 +86,28 @@ func list(inFlight, from int, options ...clientv3.OpOption) Load {
 	})
 }
 
-// fromFollowers leaves the leader out.
-func fromFollowers(load Load) Load {
+// role is what a member does in raft.
+type role string
+
+const leader, followers role = "leader", "followers"
+
+// from puts a load on the members with one role only.
+func from(r role, load Load) Load {
 	return func(ctx context.Context, t *Target) (Outcome, error) {
-		status, err := t.Clients[0].Status(ctx, t.Clients[0].Endpoints()[0])
-		if err != nil {
-			return Outcome{}, err
-		}
-		followers := *t
-		followers.Clients = nil
+		some := &Target{Duration: t.Duration}
 		for _, c := range t.Clients {
-			own, err := c.Status(ctx, c.Endpoints()[0])
+			status, err := c.Status(ctx, c.Endpoints()[0])
 			if err != nil {
 				return Outcome{}, err
 			}
-			if own.Header.MemberId != status.Leader {
-				followers.Clients = append(followers.Clients, c)
+			if leads := status.Header.MemberId == status.Leader; leads == (r == leader) {
+				some.Clients = append(some.Clients, c)
 			}
 		}
-		if len(followers.Clients) == 0 {
-			return Outcome{}, errors.New("there are no followers")
+		if len(some.Clients) == 0 {
+			return Outcome{}, fmt.Errorf("no %s among the endpoints", r)
 		}
-		return load(ctx, &followers)
+		return load(ctx, some)
 	}
 }
 
@@ -131,26 +131,6 @@ func pages(size int64) Load {
 	}
 }
 
-// fillLarge is fill for values that are so large that only a few fit into a request.
-func fillLarge(keys, size int) Load {
-	return func(ctx context.Context, t *Target) (Outcome, error) {
-		group, ctx := errgroup.WithContext(ctx)
-		const writers = 64
-		for id := range writers {
-			group.Go(func() error {
-				w := newWorker(t, id)
-				for n := id; n < keys; n += writers {
-					if _, err := w.Put(ctx, key(n), w.value(size)); err != nil {
-						return fmt.Errorf("fill the store: %w", err)
-					}
-				}
-				return nil
-			})
-		}
-		return Outcome{Operations: keys}, group.Wait()
-	}
-}
-
 // wholeRanges reads everything in one answer, several times at once. What the servers need for it is in the highest memory.
 func wholeRanges(together int) Load {
 	return func(ctx context.Context, t *Target) (Outcome, error) {
@@ -171,7 +151,7 @@ func wholeRanges(together int) Load {
 	}
 }
 
-// saveSnapshot reads a snapshot to its end. An operation is a byte.
+// saveSnapshot reads a snapshot to its end.
 func saveSnapshot(ctx context.Context, t *Target) (Outcome, error) {
 	start := time.Now()
 	stream, err := t.Clients[0].Snapshot(ctx)
@@ -179,65 +159,6 @@ func saveSnapshot(ctx context.Context, t *Target) (Outcome, error) {
 		return Outcome{}, err
 	}
 	defer stream.Close()
-	n, err := io.Copy(io.Discard, stream)
-	return Outcome{Operations: int(n), Latencies: []time.Duration{time.Since(start)}}, err
-}
-
-// overwrite writes keys that exist again and again, and removes the history every so often. Its latencies show the longest wait, its disk what
-// stays of the garbage.
-func overwrite(keys int, period, every time.Duration) Load {
-	load := closed(64, func(ctx context.Context, w *worker) error {
-		_, err := w.Put(ctx, key(w.pick(keys)), w.value(256))
-		return err
-	})
-	return func(ctx context.Context, t *Target) (Outcome, error) {
-		long := *t
-		long.Duration = period
-		compacting, stop := context.WithCancel(ctx)
-		var group errgroup.Group
-		group.Go(func() error {
-			tick := time.NewTicker(every)
-			defer tick.Stop()
-			for {
-				select {
-				case <-tick.C:
-				case <-compacting.Done():
-					return nil
-				}
-				if err := compact(compacting, t); err != nil && compacting.Err() == nil {
-					return err
-				}
-			}
-		})
-		result, err := load(ctx, &long)
-		stop()
-		return result, errors.Join(err, group.Wait())
-	}
-}
-
-// compact removes all history before now.
-func compact(ctx context.Context, t *Target) error {
-	now, err := t.Clients[0].Get(ctx, prefix)
-	if err != nil {
-		return err
-	}
-	_, err = t.Clients[0].Compact(ctx, now.Header.Revision, clientv3.WithCompactPhysical())
-	return err
-}
-
-// whileCompacting puts the load on a store that begins to remove all its history when a quarter of the time is over.
-func whileCompacting(load Load) Load {
-	return func(ctx context.Context, t *Target) (result Outcome, err error) {
-		var group errgroup.Group
-		group.Go(func() error {
-			select {
-			case <-time.After(t.Duration / 4):
-			case <-ctx.Done():
-				return context.Cause(ctx)
-			}
-			return compact(ctx, t)
-		})
-		result, err = load(ctx, t)
-		return result, errors.Join(err, group.Wait())
-	}
+	_, err = io.Copy(io.Discard, stream)
+	return Outcome{Operations: 1, Latencies: []time.Duration{time.Since(start)}}, err
 }

@@ -8,7 +8,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"golang.org/x/sync/errgroup"
 )
 
 const (
@@ -18,21 +17,22 @@ const (
 
 // grant makes leases.
 func grant(leases int) Load {
-	return func(ctx context.Context, t *Target) (Outcome, error) {
-		group, ctx := errgroup.WithContext(ctx)
-		group.SetLimit(64)
-		for n := range leases {
-			group.Go(func() error {
-				service := pb.NewLeaseClient(t.Clients[n%len(t.Clients)].ActiveConnection())
-				_, err := service.LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: int64(firstLease + n), TTL: leaseSeconds})
-				if errors.Is(rpctypes.Error(err), rpctypes.ErrLeaseExist) {
-					return nil // of an earlier run
-				}
-				return err
-			})
+	return counted(leases, 64, func(ctx context.Context, w *worker, n int) error {
+		request := &pb.LeaseGrantRequest{ID: int64(firstLease + n), TTL: leaseSeconds}
+		_, err := pb.NewLeaseClient(w.ActiveConnection()).LeaseGrant(ctx, request)
+		if errors.Is(rpctypes.Error(err), rpctypes.ErrLeaseExist) {
+			return nil // of an earlier row
 		}
-		return Outcome{Operations: leases}, group.Wait()
-	}
+		return err
+	})
+}
+
+// attach gives each of them a key.
+func attach(leases int) Load {
+	return counted(leases, 256, func(ctx context.Context, w *worker, n int) error {
+		_, err := w.Put(ctx, w.newKey(), w.value(256), clientv3.WithLease(clientv3.LeaseID(firstLease+n)))
+		return err
+	})
 }
 
 // keepAlive renews leases over one stream for each worker, as clients do.
@@ -60,17 +60,10 @@ func keepAlive(inFlight, leases int) Load {
 	}
 }
 
-// revoke grants a lease, puts a key with it, and revokes it: three requests are one operation.
-func revoke(inFlight int) Load {
-	return closed(inFlight, func(ctx context.Context, w *worker) error {
-		lease, err := w.Grant(ctx, leaseSeconds)
-		if err != nil {
-			return err
-		}
-		if _, err := w.Put(ctx, key(w.done*inFlight+w.id), w.value(256), clientv3.WithLease(lease.ID)); err != nil {
-			return err
-		}
-		_, err = w.Revoke(ctx, lease.ID)
+// revoke ends the leases.
+func revoke(leases int) Load {
+	return counted(leases, 64, func(ctx context.Context, w *worker, n int) error {
+		_, err := w.Revoke(ctx, clientv3.LeaseID(firstLease+n))
 		return err
 	})
 }

@@ -34,10 +34,7 @@ func light(inFlight int, method string, request func(w *worker) proto.Message) L
 				defer c.conn.Close()
 				defer context.AfterFunc(ctx, func() { c.conn.Close() })() // ends what waits for an answer
 				share := (inFlight + id) / len(latencies)                 // together they are inFlight
-				latencies[id], err = c.run(share, t.Duration, func() proto.Message {
-					defer func() { w.done++ }()
-					return request(w)
-				})
+				latencies[id], err = c.run(share, t.Duration, func() proto.Message { return request(w) })
 				return err
 			})
 		}
@@ -52,7 +49,7 @@ func light(inFlight int, method string, request func(w *worker) proto.Message) L
 // lightPut writes new keys.
 func lightPut(size, inFlight int) Load {
 	return light(inFlight, "/etcdserverpb.KV/Put", func(w *worker) proto.Message {
-		return &pb.PutRequest{Key: []byte(key(w.done*connections + w.id)), Value: []byte(w.value(size))}
+		return &pb.PutRequest{Key: []byte(w.newKey()), Value: []byte(w.value(size))}
 	})
 }
 

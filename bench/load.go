@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -28,15 +29,16 @@ func key(n int) string {
 // worker does one operation after the other.
 type worker struct {
 	*clientv3.Client
+	target *Target
 	id     int
 	done   int // operations that it has behind it
 	random *rand.ChaCha8
 }
 
 func newWorker(t *Target, id int) *worker {
-	w := &worker{Client: t.Clients[id%len(t.Clients)], id: id}
+	w := &worker{Client: t.Clients[id%len(t.Clients)], target: t, id: id}
 	var seed [32]byte
-	binary.LittleEndian.PutUint64(seed[:], uint64(id)+1)
+	binary.LittleEndian.PutUint64(seed[:], t.workers.Add(1))
 	w.random = rand.NewChaCha8(seed)
 	return w
 }
@@ -48,8 +50,36 @@ func (w *worker) value(size int) string {
 	return string(b)
 }
 
+// newKey returns the name of a key that no load on this store was given before.
+func (w *worker) newKey() string { return key(int(w.target.keys.Add(1))) }
+
 // pick returns a number below n.
 func (w *worker) pick(n int) int { return int(w.random.Uint64() % uint64(n)) }
+
+// gaps finds the longest time between two answers. It is safe for concurrent use.
+type gaps struct {
+	mu      sync.Mutex
+	last    time.Time
+	longest time.Duration
+}
+
+// answered notes an answer and returns its time.
+func (g *gaps) answered() time.Time {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	now := time.Now()
+	g.longest, g.last = max(g.longest, now.Sub(g.last)), now
+	return now
+}
+
+// take returns the longest gap since the last call, the one that is still open included.
+func (g *gaps) take() time.Duration {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	longest := max(g.longest, time.Since(g.last))
+	g.longest = 0
+	return longest
+}
 
 // closed keeps inFlight operations going for t.Duration: each worker starts its next one when the last was answered.
 func closed(inFlight int, operation func(ctx context.Context, w *worker) error) Load {
@@ -57,6 +87,7 @@ func closed(inFlight int, operation func(ctx context.Context, w *worker) error) 
 		latencies := make([][]time.Duration, inFlight)
 		group, ctx := errgroup.WithContext(ctx)
 		begin := time.Now()
+		gaps := &gaps{last: begin}
 		for id := range inFlight {
 			group.Go(func() error {
 				w := newWorker(t, id)
@@ -64,7 +95,7 @@ func closed(inFlight int, operation func(ctx context.Context, w *worker) error) 
 					if err := operation(ctx, w); err != nil {
 						return err
 					}
-					end := time.Now()
+					end := gaps.answered()
 					latencies[id] = append(latencies[id], end.Sub(now))
 					now = end
 				}
@@ -74,37 +105,56 @@ func closed(inFlight int, operation func(ctx context.Context, w *worker) error) 
 		if err := group.Wait(); err != nil {
 			return Outcome{}, err
 		}
-		all := slices.Concat(latencies...)
-		return Outcome{Operations: len(all), Latencies: all}, nil
+		gap, all := gaps.take(), slices.Concat(latencies...)
+		return Outcome{Operations: len(all), Latencies: all, Gap: gap}, nil
 	}
 }
 
-// fill writes keys 0 to keys-1 with 256 bytes each, so many of them in one transaction.
-func fill(keys, together int) Load {
+// counted does operations 0 to count-1, inFlight of them at a time.
+func counted(count, inFlight int, operation func(ctx context.Context, w *worker, n int) error) Load {
 	return func(ctx context.Context, t *Target) (Outcome, error) {
 		var next atomic.Int64
+		latencies := make([]time.Duration, count)
 		group, ctx := errgroup.WithContext(ctx)
-		for id := range max(16, 256/together) {
+		for id := range inFlight {
 			group.Go(func() error {
 				w := newWorker(t, id)
-				for {
-					end := int(next.Add(int64(together)))
-					var puts []clientv3.Op
-					for n := end - together; n < min(end, keys); n++ {
-						puts = append(puts, clientv3.OpPut(key(n), w.value(256)))
+				for n := int(next.Add(1)) - 1; n < count; n = int(next.Add(1)) - 1 {
+					start := time.Now()
+					if err := operation(ctx, w, n); err != nil {
+						return err
 					}
-					if len(puts) == 0 {
-						return nil
-					}
-					if _, err := w.Txn(ctx).Then(puts...).Commit(); err != nil {
-						return fmt.Errorf("fill the store: %w", err)
-					}
+					latencies[n] = time.Since(start)
 				}
+				return nil
 			})
 		}
-		return Outcome{Operations: keys}, group.Wait()
+		return Outcome{Operations: count, Latencies: latencies}, group.Wait()
 	}
 }
+
+// fill writes keys 0 to keys-1 with 256 bytes each, so many of them in one transaction. An operation is a key.
+func fill(keys, together int) Load { return fillWith(keys, together, 256) }
+
+// fillWith is fill with values of another size.
+func fillWith(keys, together, size int) Load {
+	load := counted(keys/together, max(16, 256/together), func(ctx context.Context, w *worker, n int) error {
+		puts := make([]clientv3.Op, together)
+		for i := range puts {
+			puts[i] = clientv3.OpPut(key(n*together+i), w.value(size))
+		}
+		_, err := w.Txn(ctx).Then(puts...).Commit()
+		return err
+	})
+	return func(ctx context.Context, t *Target) (Outcome, error) {
+		result, err := load(ctx, t)
+		result.Operations = keys
+		return result, err
+	}
+}
+
+// times does a load again and again.
+func times(n int, load Load) Load { return inOrder(slices.Repeat([]Load{load}, n)...) }
 
 // inOrder does one load after the other.
 func inOrder(loads ...Load) Load {

@@ -18,22 +18,20 @@ func restart(ctx context.Context, t *Target) (Outcome, error) {
 	return Outcome{Operations: 1, Latencies: []time.Duration{time.Since(start)}}, nil
 }
 
-// replaceMember removes a follower with its data and adds an empty one in its place. The latency is the time from the start of its process until
-// it has everything.
-func replaceMember(ctx context.Context, t *Target) (Outcome, error) {
-	leader, err := t.Cluster.Leader(ctx, -1)
-	if err != nil {
-		return Outcome{}, err
-	}
-	took, err := t.Cluster.Replace(ctx, (leader+1)%len(t.Cluster.members))
+// addMember adds an empty member. The latency is the time from the start of its process until it has everything.
+func addMember(ctx context.Context, t *Target) (Outcome, error) {
+	took, err := t.Cluster.Add(ctx)
 	return Outcome{Operations: 1, Latencies: []time.Duration{took}}, err
 }
 
+// trials is how often a run ends a leader: 20 times in five pairs.
+const trials = 4
+
 // outage ends the leader while writes go on, waits for the next one, and starts the member again. A latency is the longest time without an
-// acknowledged write from the end of the leader until its return. There is one trial for each half second of t.Duration.
+// acknowledged write from the end of the leader until its return.
 func outage(end func(c *Cluster, ctx context.Context, member int) error) Load {
 	return func(ctx context.Context, t *Target) (Outcome, error) {
-		writes := &openWrites{last: time.Now()}
+		writes := &openWrites{gaps: gaps{last: time.Now()}}
 		ctx, cancel := context.WithCancel(ctx)
 		var writing sync.WaitGroup
 		writing.Go(func() { writes.run(ctx, t) })
@@ -42,12 +40,12 @@ func outage(end func(c *Cluster, ctx context.Context, member int) error) Load {
 
 		var result Outcome
 		var first time.Time // when the first leader was ended
-		for range max(1, int(t.Duration/(500*time.Millisecond))) {
+		for range trials {
 			leader, err := t.Cluster.Leader(ctx, -1)
 			if err != nil {
 				return Outcome{}, err
 			}
-			writes.longest(true)
+			writes.gaps.take()
 			if first.IsZero() {
 				first = time.Now()
 			}
@@ -60,7 +58,7 @@ func outage(end func(c *Cluster, ctx context.Context, member int) error) Load {
 			if err := t.Cluster.Start(ctx, leader); err != nil {
 				return Outcome{}, err
 			}
-			result.Latencies = append(result.Latencies, writes.longest(false))
+			result.Latencies = append(result.Latencies, writes.gaps.take())
 		}
 		result.Acknowledged = writes.around(first)
 		return result, nil
@@ -77,9 +75,8 @@ const (
 // openWrites sends a write every 2 ms whether the last ones were answered or not: a request that died with the leader must not keep the next
 // from showing that there is a new one.
 type openWrites struct {
+	gaps gaps
 	mu   sync.Mutex
-	last time.Time // when a write was acknowledged
-	gap  time.Duration
 	all  []time.Time // when each write was acknowledged
 }
 
@@ -109,10 +106,7 @@ func (o *openWrites) run(ctx context.Context, t *Target) {
 func (o *openWrites) acknowledged() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	now := time.Now()
-	o.gap = max(o.gap, now.Sub(o.last))
-	o.last = now
-	o.all = append(o.all, now)
+	o.all = append(o.all, o.gaps.answered())
 }
 
 // around counts the acknowledged writes in each outageStep around a moment.
@@ -126,15 +120,4 @@ func (o *openWrites) around(moment time.Time) []int {
 		}
 	}
 	return steps
-}
-
-// longest returns the longest gap so far, the one that is still open included.
-func (o *openWrites) longest(reset bool) time.Duration {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	gap := max(o.gap, time.Since(o.last))
-	if reset {
-		o.gap = 0
-	}
-	return gap
 }

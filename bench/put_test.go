@@ -1,7 +1,6 @@
 package bench_test
 
 import (
-	"slices"
 	"testing"
 	"time"
 
@@ -20,10 +19,10 @@ func BenchmarkPut(b *testing.B) {
 	for _, m := range members {
 		cfg.Endpoints = append(cfg.Endpoints, m.Address)
 	}
-	row := slices.IndexFunc(bench.Rows, func(r bench.Row) bool { return r.Name == "put 256 B, 64 in flight" })
+	rows := bench.Select(bench.Rows, func(r bench.Row) bool { return r.Name == "put 256 B, 64 in flight" })
 	var perSecond, p99 float64
 	suite := bench.Suite{
-		Running: &cfg, Rows: bench.Rows[row : row+1], Pairs: b.N, Duration: time.Second,
+		Running: &cfg, Rows: rows[0].Then, Pairs: b.N, Duration: time.Second,
 		Done: func(s bench.Sample) error {
 			if s.Error != "" {
 				b.Error(s.Error)

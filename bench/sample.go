@@ -24,6 +24,7 @@ type Sample struct {
 	P99        time.Duration   `json:"p99_ns"`
 	P999       time.Duration   `json:"p999_ns"`
 	Max        time.Duration   `json:"max_ns"`
+	Gap        time.Duration   `json:"gap_ns,omitempty"`       // the longest time without an answer
 	Quantiles  []time.Duration `json:"quantiles_ns,omitempty"` // latencies at quantileParts
 
 	Course       []Moment `json:"course,omitempty"`       // how the servers fared meanwhile
@@ -71,7 +72,7 @@ func (s *Sample) setOutcome(o Outcome) {
 	slices.Sort(o.Latencies)
 	s.P50, s.P99, s.P999 = percentile(o.Latencies, 0.5), percentile(o.Latencies, 0.99), percentile(o.Latencies, 0.999)
 	s.Max = percentile(o.Latencies, 1)
-	s.Acknowledged = o.Acknowledged
+	s.Gap, s.Acknowledged = o.Gap, o.Acknowledged
 	if len(o.Latencies) >= 100 {
 		for _, part := range quantileParts {
 			s.Quantiles = append(s.Quantiles, percentile(o.Latencies, part))

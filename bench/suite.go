@@ -25,71 +25,81 @@ type Suite struct {
 // connections that the clients of a run share. More of them cost the servers more, fewer make a queue of their own.
 const connections = 6
 
-// runTimeout ends a run that hangs, so that the others are measured. Of the long rows the slowest take half as long.
-const runTimeout = 4 * time.Minute
+// runTimeout ends a series that hangs, so that the others are measured. The slowest take a quarter as long.
+const runTimeout = 8 * time.Minute
+
+// run is one start of one system, with the series of rows that is measured on it.
+type run struct {
+	pair, members int
+	system        System
+	rows          []Row
+}
 
 // Runs returns how many samples Run will make.
 func (s *Suite) Runs() int {
-	runs := 0
-	s.each(func(int, Row, int, System) error { runs++; return nil })
-	return runs
+	samples := 0
+	for _, r := range s.plan() {
+		samples += len(r.rows)
+	}
+	return samples
 }
 
 // Run measures everything, one run after the other, and hands each sample to Done. All rows meet all systems once before any of them does so
-// again: whoever interrupts it has a whole table. A run that fails is a sample with an error, and the next one begins.
+// again: whoever interrupts it has a whole table. A row that fails is a sample with an error, and so are those that were to follow it.
 func (s *Suite) Run(ctx context.Context) error {
+	measure := s.measureRunning
 	if s.Running == nil {
+		measure = s.measureNew
 		if err := onDisk(s.Folder); err != nil {
 			return err
 		}
 	}
 	machine := machine()
-	return s.each(func(pair int, row Row, members int, system System) error {
-		sample := Sample{
-			Time: time.Now().UTC().Truncate(time.Second), Machine: machine, Commit: s.Commit,
-			Pair: pair, Row: row.Name, Members: members, System: system.Name,
-		}
-		limited, cancel := context.WithTimeoutCause(ctx, runTimeout, fmt.Errorf("not done within %v", runTimeout))
-		defer cancel()
-		var err error
-		if s.Running != nil {
-			err = s.measureRunning(limited, row, &sample)
-		} else {
-			err = s.measureNew(limited, row, system, &sample)
-		}
+	for _, r := range s.plan() {
+		began, limit := time.Now().UTC().Truncate(time.Second), runTimeout+r.rows[0].Takes
+		limited, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("not done within %v", limit))
+		samples, err := measure(limited, r)
+		cancel()
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		if err != nil {
-			sample.Error = err.Error()
+		if err != nil && len(samples) == len(r.rows) {
+			return err // what was left behind would disturb the next run
 		}
-		return s.Done(sample)
-	})
-}
-
-// each calls do for every run, in order.
-func (s *Suite) each(do func(pair int, row Row, members int, system System) error) error {
-	for pair := range s.Pairs {
-		for _, row := range s.Rows {
-			if s.Running != nil {
-				if row.Own {
-					continue
-				}
-				if err := do(pair+1, row, len(s.Running.Endpoints), System{Name: "store"}); err != nil {
-					return err
-				}
-				continue
+		for i, row := range r.rows {
+			if i == len(samples) {
+				samples = append(samples, Sample{Error: err.Error()})
 			}
-			for _, members := range row.Members {
-				for _, system := range s.Systems {
-					if err := do(pair+1, row, members, system); err != nil {
-						return err
-					}
-				}
+			sample := samples[i]
+			sample.Time, sample.Machine, sample.Commit = began, machine, s.Commit
+			sample.Pair, sample.Row, sample.Members, sample.System = r.pair, row.Name, r.members, r.system.Name
+			if err := s.Done(sample); err != nil {
+				return err
 			}
 		}
 	}
 	return nil
+}
+
+// plan lists the runs in their order.
+func (s *Suite) plan() []run {
+	var runs []run
+	for pair := 1; pair <= s.Pairs; pair++ {
+		if s.Running != nil {
+			for _, row := range Select(s.Rows, func(r Row) bool { return !r.Own }) {
+				runs = append(runs, run{pair, len(s.Running.Endpoints), System{Name: "store"}, row.Series()})
+			}
+			continue
+		}
+		for _, row := range s.Rows {
+			for _, members := range row.Members {
+				for _, system := range s.Systems {
+					runs = append(runs, run{pair, members, system, row.Series()})
+				}
+			}
+		}
+	}
+	return runs
 }
 
 // onDisk refuses a folder in memory, where fsync costs nothing.
@@ -104,34 +114,34 @@ func onDisk(folder string) error {
 	return nil
 }
 
-// measureNew starts a cluster, measures one run on it, and removes it.
-func (s *Suite) measureNew(ctx context.Context, row Row, system System, sample *Sample) (err error) {
-	cluster, err := startCluster(ctx, system, sample.Members, s.Folder)
+// measureNew starts a cluster, measures a series on it, and removes it.
+func (s *Suite) measureNew(ctx context.Context, r run) (_ []Sample, err error) {
+	cluster, err := startCluster(ctx, r.system, r.members, s.Folder)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer func() { err = errors.Join(err, cluster.Close()) }()
 	leader, err := cluster.Leader(ctx, -1)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	var endpoints []string
 	for i := range cluster.members {
 		endpoints = append(endpoints, cluster.members[(leader+i)%len(cluster.members)].client)
 	}
-	return s.measure(ctx, row, clientv3.Config{Endpoints: endpoints}, cluster, sample)
+	return s.measureSeries(ctx, r.rows, clientv3.Config{Endpoints: endpoints}, cluster)
 }
 
 // measureRunning leaves nothing behind but history.
-func (s *Suite) measureRunning(ctx context.Context, row Row, sample *Sample) error {
+func (s *Suite) measureRunning(ctx context.Context, r run) ([]Sample, error) {
 	client, err := connect(*s.Running)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer client.Close()
 	remove := func() error {
 		// Also after an interrupt, but not for ever.
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
 		defer cancel()
 		if _, err := client.Delete(ctx, prefix, clientv3.WithPrefix()); err != nil {
 			return fmt.Errorf("remove the keys of the benchmark: %w", err)
@@ -139,27 +149,40 @@ func (s *Suite) measureRunning(ctx context.Context, row Row, sample *Sample) err
 		return nil
 	}
 	if err := remove(); err != nil { // what an earlier benchmark may have left
-		return err
+		return nil, err
 	}
-	return errors.Join(s.measure(ctx, row, *s.Running, nil, sample), remove())
+	samples, err := s.measureSeries(ctx, r.rows, *s.Running, nil)
+	return samples, errors.Join(err, remove())
 }
 
-// measure prepares the row and puts its load on the store. cluster may be nil.
-func (s *Suite) measure(ctx context.Context, row Row, cfg clientv3.Config, cluster *Cluster, sample *Sample) error {
+// measureSeries returns a sample for each row, up to the first that fails. cluster may be nil.
+func (s *Suite) measureSeries(ctx context.Context, rows []Row, cfg clientv3.Config, cluster *Cluster) ([]Sample, error) {
 	target := &Target{Duration: s.Duration, Cluster: cluster}
 	for i := range max(connections, len(cfg.Endpoints)) {
 		one := cfg
 		one.Endpoints = []string{cfg.Endpoints[i%len(cfg.Endpoints)]} // spread evenly, whatever the client's balancer does
 		client, err := connect(one)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		defer client.Close()
 		if _, err := client.Get(ctx, prefix); err != nil { // so that connecting is not measured
-			return fmt.Errorf("reach %s: %w", one.Endpoints[0], err)
+			return nil, fmt.Errorf("reach %s: %w", one.Endpoints[0], err)
 		}
 		target.Clients = append(target.Clients, client)
 	}
+	samples := make([]Sample, len(rows))
+	for i, row := range rows {
+		if err := measure(ctx, row, target, &samples[i]); err != nil {
+			return samples[:i], fmt.Errorf("%s: %w", row.Name, err)
+		}
+	}
+	return samples, nil
+}
+
+// measure prepares the row and puts its load on the store.
+func measure(ctx context.Context, row Row, target *Target, sample *Sample) error {
+	cluster := target.Cluster
 	if row.Prepare != nil {
 		if _, err := row.Prepare(ctx, target); err != nil {
 			return fmt.Errorf("prepare: %w", err)

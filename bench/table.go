@@ -17,17 +17,20 @@ type column struct {
 	format func(float64) string
 }
 
-var columns = []column{
-	{"ops/s", Sample.PerSecond, significant},
-	{"p50", func(s Sample) float64 { return float64(s.P50) }, duration},
-	{"p99", func(s Sample) float64 { return float64(s.P99) }, duration},
-	{"p99.9", func(s Sample) float64 { return float64(s.P999) }, duration},
-	{"CPU/op", func(s Sample) float64 { return perOperation(s, float64(s.CPU)) }, duration},
-	{"written/op", func(s Sample) float64 { return perOperation(s, float64(s.Written)) }, size},
-	{"memory", func(s Sample) float64 { return float64(s.Resident) }, size},
-	{"peak", func(s Sample) float64 { return float64(s.peak()) }, size},
-	{"disk", func(s Sample) float64 { return float64(s.Disk) }, size},
-}
+var (
+	throughput = column{"ops/s", Sample.PerSecond, significant}
+	p50        = column{"p50", func(s Sample) float64 { return float64(s.P50) }, duration}
+	p99        = column{"p99", func(s Sample) float64 { return float64(s.P99) }, duration}
+	p999       = column{"p99.9", func(s Sample) float64 { return float64(s.P999) }, duration}
+	gap        = column{"gap", func(s Sample) float64 { return float64(s.Gap) }, duration}
+	cpu        = column{"CPU/op", func(s Sample) float64 { return perOperation(s, float64(s.CPU)) }, duration}
+	written    = column{"written/op", func(s Sample) float64 { return perOperation(s, float64(s.Written)) }, size}
+	memory     = column{"memory", func(s Sample) float64 { return float64(s.Resident) }, size}
+	peak       = column{"peak", func(s Sample) float64 { return float64(s.peak()) }, size}
+	disk       = column{"disk", func(s Sample) float64 { return float64(s.Disk) }, size}
+
+	columns = []column{throughput, p50, p99, p999, gap, cpu, written, memory, peak, disk}
+)
 
 func perOperation(s Sample, whole float64) float64 {
 	if s.Operations == 0 {
@@ -36,7 +39,7 @@ func perOperation(s Sample, whole float64) float64 {
 	return whole / float64(s.Operations)
 }
 
-// Table writes the medians of all runs of each row and system, and under them the first system's share of the second's.
+// Table writes the medians of all runs of each row and system, and under them the first system's share of the second's. Then it says which goals are met.
 func Table(out io.Writer, samples []Sample) error {
 	header := []string{"", ""}
 	for _, c := range columns {
@@ -73,7 +76,7 @@ func Table(out io.Writer, samples []Sample) error {
 		lines = append(lines, nil)
 	}
 	text := append(aligned(lines), "Medians. CPU, memory and disk are those of all servers, peak the most memory that was seen, written what the disk was given; others is the most that the rest of the machine took in one run.")
-	_, err := fmt.Fprintln(out, strings.Join(append(text, failures...), "\n"))
+	_, err := fmt.Fprintln(out, strings.Join(slices.Concat(text, failures, verdicts(goals, samples)), "\n"))
 	return err
 }
 

@@ -117,15 +117,15 @@ func besideStuckWatcher(load Load) Load {
 	}
 }
 
-// catchUp watches from the first revision that is there, again and again. An operation is one event; a latency is the time of one whole
+// catchUp watches from so many revisions ago, again and again. An operation is one event; a latency is the time of one whole
 // pass, and there is none if not even the first was finished.
 func catchUp(revisions int) Load {
 	return func(ctx context.Context, t *Target) (Outcome, error) {
-		first, err := t.Clients[0].Get(ctx, prefix, everything(), clientv3.WithLimit(1),
-			clientv3.WithSort(clientv3.SortByModRevision, clientv3.SortAscend), clientv3.WithKeysOnly())
-		if err != nil || len(first.Kvs) == 0 {
-			return Outcome{}, fmt.Errorf("find the first revision: %w", errors.Join(err, errors.New("no key")))
+		now, err := t.Clients[0].Get(ctx, prefix)
+		if err != nil {
+			return Outcome{}, err
 		}
+		first := now.Header.Revision - int64(revisions) + 1
 		var result Outcome
 		ctx, cancel := context.WithTimeout(ctx, t.Duration)
 		defer cancel()
@@ -133,7 +133,7 @@ func catchUp(revisions int) Load {
 			start := time.Now()
 			pass, stop := context.WithCancel(ctx)
 			seen := 0
-			for answer := range t.Clients[0].Watch(pass, prefix, clientv3.WithPrefix(), clientv3.WithRev(first.Kvs[0].ModRevision)) {
+			for answer := range t.Clients[0].Watch(pass, prefix, clientv3.WithPrefix(), clientv3.WithRev(first)) {
 				if err := answer.Err(); err != nil && ctx.Err() == nil {
 					stop()
 					return Outcome{}, err

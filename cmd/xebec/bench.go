@@ -48,12 +48,12 @@ An interrupt ends it early, with the table of what was measured until then.`,
 	}
 	set := c.Flags()
 	set.SortFlags = false
-	set.StringVar(&f.rows, "rows", "", "only rows whose name matches this regular expression")
+	set.StringVar(&f.rows, "rows", "", "only rows whose name matches this regular expression, and those that prepare their data")
 	set.BoolVar(&f.list, "list", false, "list the rows and measure nothing")
 	set.IntVar(&f.pairs, "pairs", 5, "how often each row meets each system")
 	set.DurationVar(&f.duration, "duration", 1500*time.Millisecond, "time of one load")
 	set.BoolVar(&f.quick, "quick", false, "try it out: one pair of one second each")
-	set.BoolVar(&f.long, "long", false, "also the rows that take minutes")
+	set.BoolVar(&f.long, "long", false, "also the rows that take an hour for each system")
 	set.StringVar(&f.peer, "etcd", "bin/etcd", "etcd's program")
 	set.StringVar(&f.folder, "data-dir", "/var/tmp", "folder for the members' data, on a disk")
 	set.StringVar(&f.results, "json", "", "folder for a file with a line of JSON for each run")
@@ -121,7 +121,9 @@ func (f *benchFlags) run(cmd *cobra.Command) error {
 	}
 	if f.list {
 		for _, r := range suite.Rows {
-			fmt.Fprintln(cmd.OutOrStdout(), r.Name)
+			for _, r := range r.Series() {
+				fmt.Fprintln(cmd.OutOrStdout(), r.Name)
+			}
 		}
 		return nil
 	}
@@ -164,7 +166,7 @@ func (f *benchFlags) suite(running bool) (*bench.Suite, error) {
 	if f.long {
 		s.Rows = slices.Concat(bench.Rows, bench.LongRows)
 	}
-	s.Rows = slices.DeleteFunc(slices.Clone(s.Rows), func(r bench.Row) bool { return !pattern.MatchString(r.Name) })
+	s.Rows = bench.Select(s.Rows, func(r bench.Row) bool { return pattern.MatchString(r.Name) })
 	if len(s.Rows) == 0 {
 		return nil, fmt.Errorf("no row matches %q; --list shows them", f.rows)
 	}

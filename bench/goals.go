@@ -1,0 +1,121 @@
+package bench
+
+import (
+	"fmt"
+	"slices"
+	"time"
+)
+
+// goal is a figure that the first system is to reach in one row.
+type goal struct {
+	row    string // its title
+	column column
+	bound
+}
+
+// bound says what a figure is held against. Throughput has to reach the limit, everything else to stay within it.
+type bound struct {
+	limit    float64
+	absolute bool   // the limit has the unit of the column; else it is a multiple of the second system's figure
+	above    string // an absolute limit is added to the first system's figure in the row with this title
+}
+
+func ofPeer(multiple float64) bound { return bound{limit: multiple} }
+
+func within(d time.Duration) bound { return bound{limit: float64(d), absolute: true} }
+
+func above(row string, by time.Duration) bound {
+	return bound{limit: float64(by), absolute: true, above: row}
+}
+
+// putGoals are those of small writes, many at a time.
+func putGoals(row string, faster float64) []goal {
+	return []goal{{row, cpu, ofPeer(1. / 4)}, {row, throughput, ofPeer(faster)}, {row, p99, ofPeer(1. / 2)}}
+}
+
+var goals = slices.Concat(
+	putGoals("put 256 B, 64 in flight", 2.5),
+	putGoals("put 256 B, 256 in flight", 2.5),
+	putGoals("put 256 B, 1000 in flight", 2.5),
+	putGoals("put 256 B, 256 in flight, light client", 3.5),
+	putGoals("put 256 B, 64 in flight, 3 members", 2.5),
+	putGoals("put 256 B, 256 in flight, 3 members", 2.5),
+	[]goal{
+		{"put 256 B, 1 in flight", p50, ofPeer(0.75)},
+		{"put 256 B, 1 in flight, 3 members", p50, ofPeer(0.6)},
+		{"put 4 KiB, 64 in flight", cpu, ofPeer(1. / 2)},
+		{"put 4 KiB, 64 in flight", written, ofPeer(0.6)},
+		{"create if absent, 64 in flight", cpu, ofPeer(1. / 3)},
+		{"update if unchanged, 64 in flight", cpu, ofPeer(1. / 3)},
+		{"get, linearizable, 64 in flight", cpu, ofPeer(1. / 6)},
+		{"get, linearizable, 64 in flight", throughput, ofPeer(2.5)},
+		{"get, serializable, 64 in flight", cpu, ofPeer(1. / 6)},
+		{"get, serializable, 64 in flight", throughput, ofPeer(2.5)},
+		{"list 500 of 50k keys", cpu, ofPeer(1. / 8)},
+		{"list 500 of 100k keys with 7 revisions", cpu, ofPeer(1. / 40)},
+		{"list 500 of 1M keys", cpu, ofPeer(1. / 300)},
+		{"count 1M keys", cpu, ofPeer(1. / 1000)},
+		{"page through 1M keys, 10k at a time", cpu, ofPeer(1. / 6)},
+		{"watch, 100 on one prefix", cpu, ofPeer(1. / 4)},
+		{"watch, 100 on one prefix, beside a stuck one", p99, above("watch, 100 on one prefix", time.Millisecond)},
+		{"put 256 B, 64 in flight, 10k watched keys", cpu, ofPeer(1. / 3)},
+		{"watch, catch up with 200k events", throughput, ofPeer(60)},
+		{"lease keepalive, 64 in flight", cpu, ofPeer(1. / 4)},
+		{"lease keepalive, 64 in flight, 3 members", cpu, ofPeer(1. / 6)},
+		{"lease revoke, 64 in flight", cpu, ofPeer(1. / 12)},
+		{"load 1M keys", memory, ofPeer(0.5)},
+		{"load 1M keys", disk, ofPeer(0.55)},
+		{"save a snapshot of 1M keys", memory, ofPeer(0.35)},
+		{"save a snapshot of 1M keys", p50, ofPeer(0.5)},
+		{"restart with 1M keys", p50, ofPeer(0.2)},
+		{"a member without data catches up with 1M keys", p50, ofPeer(0.5)},
+		{"kill -9 of the leader, 3 members", p50, within(150 * time.Millisecond)},
+		{"clean stop of the leader, 3 members", p50, within(30 * time.Millisecond)},
+		{"compact 1M old revisions under that load", p50, ofPeer(1. / 3)},
+		{"compact 1M old revisions under that load", gap, above("overwrite beside 1M old revisions", 0)},
+		{"five ranges of 400 MB together", peak, bound{limit: 1.1 * 5 * 400e6, absolute: true}},
+		{"an hour of overwriting, compacted every 5 minutes", disk, ofPeer(0.35)},
+		{"an hour of overwriting, compacted every 5 minutes", gap, above("an hour of overwriting, never compacted", 50*time.Millisecond)},
+	},
+)
+
+// verdicts has a line for each goal whose figures were measured, or none at all.
+func verdicts(goals []goal, samples []Sample) []string {
+	systems := grouped(samples, func(s Sample) string { return s.System })
+	if len(systems) != 2 {
+		return nil
+	}
+	lines, reached := [][]string{{"", "", systems[0][0].System, systems[1][0].System, "ratio", "goal"}}, 0
+	for _, g := range goals {
+		ours, theirs := figure(systems[0], g.row, g.column), figure(systems[1], g.row, g.column)
+		base := figure(systems[0], g.above, g.column)
+		if ours == 0 || theirs == 0 || g.above != "" && base == 0 {
+			continue
+		}
+		limit, text := g.limit*theirs, fmt.Sprintf("%.3g", g.limit)
+		if g.absolute {
+			limit = base + g.limit
+			text = g.column.format(limit)
+		}
+		met, relation, verdict := ours <= limit, "≤ ", "missed"
+		if g.column.name == throughput.name {
+			met, relation = ours >= limit, "≥ "
+		}
+		if met {
+			reached, verdict = reached+1, "met"
+		}
+		lines = append(lines, []string{
+			g.row, g.column.name, g.column.format(ours), g.column.format(theirs), fmt.Sprintf("%.3g", ours/theirs), relation + text, verdict,
+		})
+	}
+	if len(lines) == 1 {
+		return nil
+	}
+	return slices.Concat([]string{""}, aligned(lines), []string{fmt.Sprintf("%d of %d goals are met.", reached, len(lines)-1)})
+}
+
+// figure is the median of a column in the good runs of a row; 0 if there are none.
+func figure(runs []Sample, row string, c column) float64 {
+	other := func(s Sample) bool { return s.Error != "" || title(s.Row, s.Members) != row }
+	return median(each(slices.DeleteFunc(slices.Clone(runs), other), c.value))
+}
