@@ -24,7 +24,7 @@ import (
 	"github.com/xebec-io/xebec/api/kv"
 )
 
-// fanout is the greatest number of keys in a leaf and of children in an inner node. With the one that splits a leaf it takes 512 bytes.
+// fanout is the greatest number of keys in a leaf and of children in an inner node.
 const fanout = 63
 
 // place is a key's in a leaf: it has the newest version. The writer changes it also in nodes that readers have.
@@ -39,7 +39,9 @@ type node struct {
 
 	keys     []place
 	children []*node
-	lows     [][]byte // lows[i] <= every key below children[i], > every key below children[i-1]; lows[0] is not looked at
+	// lows[i] <= every key below children[i], > every key below children[i-1]; lows[0] is not looked at. They are three quarters of an inner node
+	// and change rarely, so its copies share them: they are replaced, never changed.
+	lows [][]byte
 }
 
 func (n *node) leaf() bool { return n.children == nil }
@@ -103,10 +105,9 @@ func (t *Tree) own(n *node) *node {
 	c := *n
 	c.generation = t.generation
 	if n.leaf() {
-		c.keys = append(make([]place, 0, fanout+1), n.keys...)
+		c.keys = append(make([]place, 0, len(n.keys)+1), n.keys...)
 	} else {
-		c.children = append(make([]*node, 0, fanout+1), n.children...)
-		c.lows = append(make([][]byte, 0, fanout+1), n.lows...)
+		c.children = slices.Clone(n.children)
 	}
 	return &c
 }
@@ -187,7 +188,7 @@ func (t *Tree) insertBelow(n *node, v *Version) *node {
 		return nil
 	}
 	n.children = slices.Insert(n.children, i+1, right)
-	n.lows = slices.Insert(n.lows, i+1, right.low())
+	n.lows = slices.Concat(n.lows[:i+1], [][]byte{right.low()}, n.lows[i+1:])
 	return t.split(n)
 }
 
@@ -210,7 +211,7 @@ func (t *Tree) split(n *node) *node {
 	} else {
 		at := len(n.children) / 2
 		right.children = cut(&n.children, at)
-		right.lows = cut(&n.lows, at)
+		n.lows, right.lows = n.lows[:at], n.lows[at:]
 	}
 	n.count()
 	right.count()
@@ -219,7 +220,7 @@ func (t *Tree) split(n *node) *node {
 
 // cut moves what is from position at on into a slice of its own.
 func cut[T any](s *[]T, at int) []T {
-	tail := append(make([]T, 0, fanout+1), (*s)[at:]...)
+	tail := slices.Clone((*s)[at:])
 	clear((*s)[at:])
 	*s = (*s)[:at]
 	return tail
@@ -262,20 +263,18 @@ func (t *Tree) join(n *node, i int) {
 	left.keys = append(left.keys, right.keys...)
 	left.children = append(left.children, right.children...)
 	if !left.leaf() {
-		at := len(left.lows)
-		left.lows = append(left.lows, right.lows...)
-		left.lows[at] = n.lows[i+1] // the bound between the two; right.lows[0] was never kept up
+		left.lows = slices.Concat(left.lows, n.lows[i+1:i+2], right.lows[1:]) // with the bound between the two; right.lows[0] was never kept up
 	}
 	left.changed = max(left.changed, right.changed)
 	left.count()
 	n.children[i] = left
 	if rest := t.split(left); rest != nil {
 		n.children[i+1] = rest
-		n.lows[i+1] = rest.low()
+		n.lows = slices.Concat(n.lows[:i+1], [][]byte{rest.low()}, n.lows[i+2:])
 		return
 	}
 	n.children = slices.Delete(n.children, i+1, i+2)
-	n.lows = slices.Delete(n.lows, i+1, i+2)
+	n.lows = slices.Concat(n.lows[:i+1], n.lows[i+2:])
 }
 
 // Sweep is Trim for every key.

@@ -209,16 +209,22 @@ func (v *Version) At(rev kv.Revision) *Version {
 	return v
 }
 
-// trim forgets what is older than v, the newest version of a key, and cannot be seen at floor or later. It reports whether nothing is left:
-// the key was deleted by then and not created again.
-func (v *Version) trim(floor kv.Revision) bool {
-	newest := v
+// forget cuts off what is older than v, the newest version of a key, and cannot be seen at floor or later. It returns the bytes of its keys and values.
+func (v *Version) forget(floor kv.Revision) (size int64) {
 	for v != nil && v.main > floor {
 		v = v.older.Load()
 	}
 	if v == nil {
-		return false
+		return 0
 	}
-	v.older.Store(nil)
-	return v == newest && v.Deleted()
+	for old := v.older.Swap(nil); old != nil; old = old.older.Load() {
+		size += int64(len(old.Key()) + old.Size())
+	}
+	return size
+}
+
+// trim is forget, and reports whether nothing is left: the key was deleted by then and not created again.
+func (v *Version) trim(floor kv.Revision) bool {
+	v.forget(floor)
+	return v.main <= floor && v.Deleted()
 }

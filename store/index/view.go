@@ -184,3 +184,15 @@ func (v View) Len() int {
 	}
 	return v.root.alive
 }
+
+// Forget is the part of Tree.Trim that changes no node, and so need not wait for the writer: a key that was deleted keeps its place. It returns the
+// bytes of the keys and values of what was forgotten. The view must not be older than the floor.
+func (v View) Forget(key []byte, floor kv.Revision) int64 { return v.get(key).forget(floor) }
+
+// ForgetAll is Forget for every key.
+func (v View) ForgetAll(floor kv.Revision) (size int64) {
+	for newest := range v.Newest() {
+		size += newest.forget(floor)
+	}
+	return size
+}
