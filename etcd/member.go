@@ -307,12 +307,7 @@ func (m *Member) withTimeout(ctx context.Context) (context.Context, context.Canc
 
 // Range returns the keys of a span. Unless the request is serializable it sees every write acknowledged before the call.
 func (m *Member) Range(ctx context.Context, r *kv.RangeRequest) (resp *kv.RangeResponse, err error) {
-	if !r.Serializable {
-		if err := m.Sync(ctx); err != nil {
-			return nil, err
-		}
-	}
-	err = m.read(ctx, &auth.Operation{Call: auth.Range, Span: r.Span}, func() (err error) {
+	err = m.readRange(ctx, r, func() (err error) {
 		resp, err = m.store.Range(r)
 		return err
 	})
@@ -320,6 +315,29 @@ func (m *Member) Range(ctx context.Context, r *kv.RangeRequest) (resp *kv.RangeR
 		return nil, err
 	}
 	return resp, nil
+}
+
+// Scan is Range for answers that should not be in memory whole. The caller closes the result.
+func (m *Member) Scan(ctx context.Context, r *kv.RangeRequest) (scan *store.Scan, err error) {
+	err = m.readRange(ctx, r, func() (err error) {
+		scan, err = m.store.Scan(r)
+		return err
+	})
+	if err != nil && scan != nil { // the permissions have changed meanwhile
+		scan.Close()
+		return nil, err
+	}
+	return scan, err
+}
+
+// readRange calls read when the store is as new as the request wants it, if the client may.
+func (m *Member) readRange(ctx context.Context, r *kv.RangeRequest, read func() error) error {
+	if !r.Serializable {
+		if err := m.Sync(ctx); err != nil {
+			return err
+		}
+	}
+	return m.read(ctx, &auth.Operation{Call: auth.Range, Span: r.Span}, read)
 }
 
 // Txn carries out a transaction. It is on the disks of a quorum when it returns without an error; after kv.ErrTimeout it

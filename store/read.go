@@ -25,14 +25,25 @@ type reader struct {
 }
 
 // Range answers from this member's state. It takes no lock and never waits for Apply.
-func (s *Store) Range(request *kv.RangeRequest) (*kv.RangeResponse, error) {
+func (s *Store) Range(request *kv.RangeRequest) (response *kv.RangeResponse, err error) {
+	err = s.read(request, func(r reader) error {
+		response, err = r.Range(request)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return response, nil
+}
+
+// read calls f with the newest state, until no compaction has overtaken it.
+func (s *Store) read(request *kv.RangeRequest, f func(reader) error) error {
 	for {
 		v, err := s.acquire()
 		if err != nil {
-			return nil, err
+			return err
 		}
-		r := reader{view: *v, cache: s.cache}
-		response, err := r.Range(request)
+		err = f(reader{view: *v, cache: s.cache})
 		v.db.release()
 		s.metrics.ranges.Inc()
 
@@ -43,14 +54,14 @@ func (s *Store) Range(request *kv.RangeRequest) (*kv.RangeResponse, error) {
 		}
 		if now := s.view.Load(); now.floor > rev {
 			if request.Revision > 0 {
-				return nil, kv.ErrCompacted
+				return kv.ErrCompacted
 			}
 			continue // the newest state was asked for, and there is a newer one
 		}
 		if err != nil && !errors.Is(err, kv.ErrCompacted) && !errors.Is(err, kv.ErrFutureRevision) {
 			s.fail(err) // the disk cannot be trusted any more
 		}
-		return response, err
+		return err
 	}
 }
 
@@ -67,106 +78,111 @@ func (v *view) readable(rev kv.Revision) error {
 	return nil
 }
 
-// Range answers the request. Where etcd looks at every key of the span, this counts without visiting, and fetches
-// only the values that will be in the answer.
+// Range answers the request.
 func (r *reader) Range(q *kv.RangeRequest) (*kv.RangeResponse, error) {
+	found, err := r.find(q)
+	if err != nil {
+		return nil, err
+	}
+	response := &kv.RangeResponse{Revision: r.revision, Count: found.count, More: found.more}
+	if response.KVs, err = r.fetch(r.db, nil, found.versions, q.KeysOnly); err != nil {
+		return nil, err
+	}
+	return response, nil
+}
+
+// selection is the keys of an answer, before their values are fetched.
+type selection struct {
+	versions []*index.Version
+	count    int64
+	more     bool
+}
+
+// find asks the index. Where etcd looks at every key of the span, this counts without visiting.
+func (r *reader) find(q *kv.RangeRequest) (found selection, err error) {
 	rev := max(q.Revision, 0)
 	if err := r.readable(rev); err != nil {
-		return nil, err
+		return found, err
 	}
 	if rev == 0 {
 		rev = r.revision
 	}
-	response := &kv.RangeResponse{Revision: r.revision}
-	a := answer{reader: r, withValues: !q.KeysOnly}
-	switch {
-	case q.Single():
-		v := r.keys.Get(q.Key, rev)
-		if v == nil {
-			return response, nil
-		}
-		response.Count = 1
-		if !q.CountOnly && within(q, v) {
-			a.add(v)
-		}
-	default:
-		response.Count = int64(r.keys.Count(q.Span, rev))
-		if q.CountOnly || response.Count == 0 {
-			return response, nil
-		}
-		if q.SortTarget == kv.SortByKey {
-			response.More = a.page(q, rev, response.Count)
-		} else {
-			var err error
-			if response.More, err = a.sorted(q, rev); err != nil {
-				return nil, err
+	if q.Single() {
+		if v := r.keys.Get(q.Key, rev); v != nil {
+			found.count = 1
+			if !q.CountOnly && within(q, v) {
+				found.versions = []*index.Version{v}
 			}
 		}
+		return found, nil
 	}
-	if err := r.load(a.cold, a.kvs); err != nil {
-		return nil, err
+	found.count = int64(r.keys.Count(q.Span, rev))
+	switch {
+	case q.CountOnly || found.count == 0:
+	case q.SortTarget == kv.SortByKey:
+		found.versions, found.more = page(r.keys, *q, rev, found.count)
+	default:
+		found.versions, found.more, err = r.sorted(*q, rev)
 	}
-	response.KVs = a.kvs
-	return response, nil
+	return found, err
 }
 
-// answer collects the keys of a response. Values that are not in memory are fetched at the end, together.
-type answer struct {
-	*reader
-	withValues bool
-	kvs        []kv.KeyValue
-	cold       []coldValue
-}
-
-func (a *answer) add(v *index.Version) {
-	var value []byte
-	if a.withValues {
-		var ok bool
-		if value, ok = a.inMemory(v); !ok {
-			a.cold = append(a.cold, coldValue{v, len(a.kvs)})
+// fetch appends the versions with their values. Those that are not in memory are read at the end, together.
+func (r *reader) fetch(disk pebble.Reader, kvs []kv.KeyValue, versions []*index.Version, keysOnly bool) ([]kv.KeyValue, error) {
+	kvs = slices.Grow(kvs, len(versions))
+	var cold []coldValue
+	for _, v := range versions {
+		var value []byte
+		if !keysOnly {
+			var ok bool
+			if value, ok = r.inMemory(v); !ok {
+				cold = append(cold, coldValue{v, len(kvs)})
+			}
 		}
+		kvs = append(kvs, keyValue(v, value))
 	}
-	a.kvs = append(a.kvs, keyValue(v, value))
+	return kvs, r.load(disk, cold, kvs)
 }
 
-// page adds keys in their own order, up to the limit, and reports whether there are more.
-func (a *answer) page(q *kv.RangeRequest, rev kv.Revision, count int64) (more bool) {
-	keys := a.keys.All(q.Span, rev)
+// page returns keys in their own order, up to the limit, and whether there are more. It takes copies, as sorted does: what the loop
+// sees lives on the heap, and the read of a single key should not pay for that.
+func page(view index.View, q kv.RangeRequest, rev kv.Revision, count int64) (versions []*index.Version, more bool) {
+	keys := view.All(q.Span, rev)
 	if q.SortOrder == kv.SortDescend {
-		keys = a.keys.Backward(q.Span, rev)
+		keys = view.Backward(q.Span, rev)
 	}
 	limit := count
 	if q.Limit > 0 {
 		limit = min(count, q.Limit)
 	}
-	a.kvs = make([]kv.KeyValue, 0, min(limit, 1<<16)) // a bound on the revisions may leave few of very many
+	versions = make([]*index.Version, 0, min(limit, 1<<16)) // a bound on the revisions may leave few of very many
 	for v := range keys {
-		if !within(q, v) {
+		if !within(&q, v) {
 			continue
 		}
-		if int64(len(a.kvs)) == limit {
-			return true
+		if int64(len(versions)) == limit {
+			return versions, true
 		}
-		a.add(v)
+		versions = append(versions, v)
 	}
-	return false
+	return versions, false
 }
 
-// sorted adds keys in the order of another field, up to the limit, and reports whether there are more.
-func (a *answer) sorted(q *kv.RangeRequest, rev kv.Revision) (more bool, err error) {
+// sorted returns keys in the order of another field, up to the limit, and whether there are more.
+func (r reader) sorted(q kv.RangeRequest, rev kv.Revision) (versions []*index.Version, more bool, err error) {
 	type found struct {
 		value []byte // only to sort by it
 		*index.Version
 	}
 	var all []found
-	for v := range a.keys.All(q.Span, rev) {
-		if !within(q, v) {
+	for v := range r.keys.All(q.Span, rev) {
+		if !within(&q, v) {
 			continue
 		}
 		f := found{Version: v}
 		if q.SortTarget == kv.SortByValue {
-			if f.value, err = a.value(v); err != nil {
-				return false, err
+			if f.value, err = r.value(v); err != nil {
+				return nil, false, err
 			}
 		}
 		all = append(all, f)
@@ -190,11 +206,10 @@ func (a *answer) sorted(q *kv.RangeRequest, rev kv.Revision) (more bool, err err
 	if q.Limit > 0 && int64(len(all)) > q.Limit {
 		all, more = all[:q.Limit], true
 	}
-	a.kvs = make([]kv.KeyValue, 0, len(all))
 	for _, f := range all {
-		a.add(f.Version)
+		versions = append(versions, f.Version)
 	}
-	return more, nil
+	return versions, more, nil
 }
 
 // within reports whether a version meets the request's bounds.
@@ -211,7 +226,7 @@ func (r *reader) value(v *index.Version) ([]byte, error) {
 		return value, nil
 	}
 	var found [1]kv.KeyValue
-	err := r.load([]coldValue{{Version: v}}, found[:])
+	err := r.load(r.db, []coldValue{{Version: v}}, found[:])
 	return found[0].Value, err
 }
 
@@ -230,15 +245,13 @@ type coldValue struct {
 
 // load reads values from disk into their places. It goes through them in the order of the disk, which is that of their revisions: so
 // a long list after a start is read almost sequentially.
-func (r *reader) load(cold []coldValue, into []kv.KeyValue) error {
+func (r *reader) load(disk pebble.Reader, cold []coldValue, into []kv.KeyValue) error {
 	if len(cold) == 0 {
 		return nil
 	}
 	slices.SortFunc(cold, func(a, b coldValue) int { return a.Revision().Compare(b.Revision()) })
-	iterator, err := r.db.NewIter(&pebble.IterOptions{
-		LowerBound: appendHistoryKey(nil, cold[0].Revision()),
-		UpperBound: historyKey(cold[len(cold)-1].Main() + 1),
-	})
+	end := historyKey(cold[len(cold)-1].Main() + 1)
+	iterator, err := disk.NewIter(&pebble.IterOptions{LowerBound: appendHistoryKey(nil, cold[0].Revision()), UpperBound: end})
 	if err != nil {
 		return fmt.Errorf("read values: %w", err)
 	}
@@ -246,6 +259,7 @@ func (r *reader) load(cold []coldValue, into []kv.KeyValue) error {
 	var key []byte
 	for _, c := range cold {
 		key = appendHistoryKey(key[:0], c.Revision())
+		iterator.SetBounds(key, end) // else Pebble tries a few steps forward first, and among large values each reads a block
 		if !iterator.SeekGE(key) || !bytes.Equal(iterator.Key(), key) {
 			if err := iterator.Error(); err != nil {
 				return fmt.Errorf("read revision %v: %w", c.Revision(), err)

@@ -71,9 +71,11 @@ func (h *Header) append(dst []byte) []byte {
 	return appendNumber(appendNumber(dst, 3, uint64(h.Revision)), 4, h.Term)
 }
 
-func sizeKeyValue(v *kv.KeyValue) int {
+func sizeKeyValue(v *kv.KeyValue) int { return sizeWithValue(v, len(v.Value)) }
+
+func sizeWithValue(v *kv.KeyValue, value int) int {
 	return sizeBytes(1, len(v.Key)) + sizeNumber(2, uint64(v.CreateRevision)) + sizeNumber(3, uint64(v.ModRevision)) +
-		sizeNumber(4, uint64(v.Version)) + sizeBytes(5, len(v.Value)) + sizeNumber(6, uint64(v.Lease))
+		sizeNumber(4, uint64(v.Version)) + sizeBytes(5, value) + sizeNumber(6, uint64(v.Lease))
 }
 
 func appendKeyValue(dst []byte, id protowire.Number, v *kv.KeyValue) []byte {
@@ -94,7 +96,7 @@ func AppendKeyValue(dst []byte, v *kv.KeyValue) []byte {
 func SizeRange(h Header, r *kv.RangeResponse) int {
 	size := sizeMessage(1, h.size()) + sizeNumber(3, bit(r.More)) + sizeNumber(4, uint64(r.Count))
 	for i := range r.KVs {
-		size += sizeMessage(2, sizeKeyValue(&r.KVs[i]))
+		size += SizeRangeKey(&r.KVs[i], len(r.KVs[i].Value))
 	}
 	return size
 }
@@ -103,10 +105,16 @@ func SizeRange(h Header, r *kv.RangeResponse) int {
 func AppendRange(dst []byte, h Header, r *kv.RangeResponse) []byte {
 	dst = h.append(dst)
 	for i := range r.KVs {
-		dst = appendKeyValue(dst, 2, &r.KVs[i])
+		dst = AppendRangeKey(dst, &r.KVs[i])
 	}
 	return appendNumber(appendNumber(dst, 3, bit(r.More)), 4, uint64(r.Count))
 }
+
+// SizeRangeKey returns the length of what AppendRangeKey appends when the value has so many bytes.
+func SizeRangeKey(v *kv.KeyValue, value int) int { return sizeMessage(2, sizeWithValue(v, value)) }
+
+// AppendRangeKey adds one key to a RangeResponse. It may stand behind all other fields.
+func AppendRangeKey(dst []byte, v *kv.KeyValue) []byte { return appendKeyValue(dst, 2, v) }
 
 // SizePut returns the length of what AppendPut appends.
 func SizePut(h Header, r *kv.PutResponse) int {

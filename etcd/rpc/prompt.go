@@ -115,7 +115,7 @@ func (s *Server) promptRange(c *wire.Call, b []byte) bool {
 	if small && !r.Serializable {
 		s.cfg.Member.Consult(&r, patience(c), answer)
 	} else {
-		c.Go(func() { answer(s.cfg.Member.Range(anonymous, &r)) })
+		c.Go(func() { s.answerScan(c, &r) })
 	}
 	return true
 }

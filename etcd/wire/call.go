@@ -35,12 +35,13 @@ type Call struct {
 	due     int     // messages of a stream that the Direct function took and has not answered
 	over    bool    // but for their answers, a stream has ended
 
-	begun    bool   // the answer has begun
-	pending  []byte // messages of the answer that are not in frames yet
-	inReady  bool   // the call is in output.ready
-	window   int64  // what the client accepts
-	answered bool   // nothing will follow pending but the status
-	failure  []byte // header fields of that status; nil: success
+	begun    bool          // the answer has begun
+	pending  []byte        // messages of the answer that are not in frames yet
+	room     chan struct{} // has a token if nothing is pending any more; nil if nobody waits for that
+	inReady  bool          // the call is in output.ready
+	window   int64         // what the client accepts
+	answered bool          // nothing will follow pending but the status
+	failure  []byte        // header fields of that status; nil: success
 	code     codes.Code
 	closed   bool // the call is over
 }
@@ -66,7 +67,7 @@ func (c *Call) Timeout() (time.Duration, bool) { return c.header.timeout, c.head
 func (c *Call) Go(f func()) {
 	c.conn.mu.Lock()
 	defer c.conn.mu.Unlock()
-	c.conn.employ(func() { c.conn.server.Together(f) })
+	c.conn.employ(f)
 }
 
 // Answer ends a unary call with success. Encode appends the message, which has so many bytes, to what it is given, and keeps nothing of it.
@@ -134,6 +135,7 @@ func (c *Call) append(size int, encode func([]byte) []byte) {
 		c.push(frameMessage(encode(make([]byte, prefixSize, prefixSize+size))))
 		return
 	}
+	o.reserve(size)
 	at := len(o.queued)
 	o.queued = append(appendFrameHeader(o.queued, 0, http2.FrameData, 0, c.id), make([]byte, prefixSize)...)
 	o.queued = encode(o.queued)
@@ -194,9 +196,8 @@ func (c *Call) drained() {
 	if c.answered {
 		c.conn.unread--
 		c.conclude()
-	} else if c.served != nil {
-		notify(c.served.room)
 	}
+	notify(c.room)
 }
 
 func (c *Call) fail(err error) {
@@ -244,6 +245,7 @@ func (c *Call) abandon() {
 	}
 	c.conn.unreadBytes -= int64(len(c.pending))
 	c.pending = nil
+	notify(c.room)
 	if !c.answered {
 		c.code = codes.Canceled
 	}

@@ -18,6 +18,7 @@
 //	header.go    what the fields of a request say
 //	call.go      one call: its messages in, its answer out
 //	output.go    what waits to be written, and the flow control for it
+//	parts.go     an answer that is made while it is sent
 //	together.go  answers to several calls at once
 //	stream.go    a call as services see it
 //	answer.go    the header fields of an answer, and its status

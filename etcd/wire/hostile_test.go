@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"runtime"
+	"runtime/metrics"
 	"slices"
 	"strings"
 	"testing"
@@ -229,9 +231,26 @@ func FuzzFrames(f *testing.F) {
 		s.WriteRSTStream(1, http2.ErrCodeCancel)
 		s.WriteGoAway(1, http2.ErrCodeNo, nil)
 	})
+	// The same servers meet all clients, so that what each of those leaves behind adds up.
+	whole, parted := newEcho(Config{MaxMessageBytes: 1 << 10}), newEcho(Config{MaxMessageBytes: 1 << 10})
+	parted.Direct(oncePath, inParts(0), nil)
+	goroutines, heap := runtime.NumGoroutine(), liveHeap()
 	f.Fuzz(func(t *testing.T, input []byte) {
-		play(t, newEcho(Config{MaxMessageBytes: 1 << 10}), io.MultiReader(strings.NewReader(http2.ClientPreface), bytes.NewReader(input)))
+		for _, server := range []*Server{whole, parted} {
+			play(t, server, io.MultiReader(strings.NewReader(http2.ClientPreface), bytes.NewReader(input)))
+		}
+		const spareGoroutines, spareBytes = 100, 256 << 20 // the fuzzer itself takes 100 MiB
+		if runtime.NumGoroutine() > goroutines+spareGoroutines || liveHeap() > heap+spareBytes {
+			t.Errorf("%d goroutines and %d bytes, after %d and %d at first", runtime.NumGoroutine(), liveHeap(), goroutines, heap)
+		}
 	})
+}
+
+// liveHeap is what the last collection of garbage has left.
+func liveHeap() uint64 {
+	sample := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+	metrics.Read(sample)
+	return sample[0].Value.Uint64()
 }
 
 // Calls that differ from earlier ones in their timeout alone are not checked again. That must change nothing.

@@ -64,6 +64,24 @@ func (o *output) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
+// A connection keeps small buffers. A large one it borrows until it is written: a quiet connection should not hold what it needed in a busy moment.
+const smallBuffer = 8 << 10
+
+type largeBuffer [maxQueuedBytes + 2*maxFrameSize]byte
+
+var largeBuffers = sync.Pool{New: func() any { return new(largeBuffer) }}
+
+// reserve borrows a large buffer if so many more bytes are too much for a small one.
+func (o *output) reserve(size int) {
+	if len(o.queued)+size > smallBuffer && cap(o.queued) < len(largeBuffer{}) {
+		small := o.queued
+		o.queued = append(largeBuffers.Get().(*largeBuffer)[:0], small...)
+		if cap(small) <= 2*smallBuffer {
+			o.spare = small[:0]
+		}
+	}
+}
+
 // signal has the output written, if the reading goroutine will not do it.
 func (o *output) signal() {
 	if o.reading || o.writing {
@@ -113,7 +131,9 @@ func (o *output) written(p []byte, n int, err error) {
 		o.failed = err
 	case n < len(p):
 		o.rest = p[n:]
-	case cap(p) <= 16<<10 || cap(p) <= 4*len(p): // else a quiet connection would keep what it needed in a busy moment
+	case cap(p) == len(largeBuffer{}):
+		largeBuffers.Put((*largeBuffer)(p[:cap(p)]))
+	case cap(p) <= 2*smallBuffer:
 		o.spare = p[:0]
 	}
 	o.progress.Broadcast()
@@ -130,6 +150,7 @@ func (o *output) fill() {
 		if c.closed || size <= 0 {
 			continue
 		}
+		o.reserve(int(size))
 		o.queued = appendFrameHeader(o.queued, int(size), http2.FrameData, 0, c.id)
 		o.queued = append(o.queued, c.pending[:size]...)
 		c.sent(size)

@@ -21,7 +21,6 @@ type stream struct {
 	ctx     context.Context
 	cancel  context.CancelFunc
 	arrived chan struct{} // has a token if inbox has changed, or its end has come
-	room    chan struct{} // has a token if nothing is pending any more
 
 	// Guarded by conn.mu.
 	inbox     []message
@@ -35,7 +34,8 @@ var _ grpc.ServerStream = (*stream)(nil)
 
 // start hands the call to its service. conn.mu is locked.
 func (c *Call) start(serve func(*stream)) {
-	s := &stream{Call: c, arrived: make(chan struct{}, 1), room: make(chan struct{}, 1)}
+	s := &stream{Call: c, arrived: make(chan struct{}, 1)}
+	c.room = make(chan struct{}, 1)
 	s.ctx = metadata.NewIncomingContext(c.conn.ctx, c.header.metadata())
 	s.ctx = grpc.NewContextWithServerTransportStream(s.ctx, transportStream{s})
 	if c.header.deadline {
@@ -172,7 +172,8 @@ func (s *stream) SendMsg(v any) error {
 		s.push(b)
 	}
 	if !ok || !own.More() {
-		s.conn.signal()
+		s.conn.write() // to wake writeLoop would cost more
+		s.conn.leave()
 	}
 	return nil
 }
@@ -241,13 +242,17 @@ func encode(v any) ([]byte, error) {
 	}
 	size := proto.Size(m)
 	if size > maxWindow {
-		return nil, status.Errorf(codes.ResourceExhausted, "trying to send message larger than max (%d vs. %d)", size, maxWindow)
+		return nil, tooLarge(size)
 	}
 	b, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(make([]byte, prefixSize, prefixSize+size), m)
 	if err != nil {
 		return nil, status.Errorf(codes.Internal, "grpc: error while marshaling: %v", err)
 	}
 	return frameMessage(b), nil
+}
+
+func tooLarge(size int) error {
+	return status.Errorf(codes.ResourceExhausted, "trying to send message larger than max (%d vs. %d)", size, maxWindow)
 }
 
 func (s *stream) decode(m message, v any) error {
