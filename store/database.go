@@ -1,10 +1,13 @@
 package store
 
 import (
+	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -25,6 +28,9 @@ type database struct {
 	// indexed is the revision of the checkpoint on disk; 0: there is none. It belongs to who loads the database, then to the
 	// sweeper, then to who closes it.
 	indexed kv.Revision
+
+	// garbage is about how many bytes of the history are deleted but still in tables. It belongs to the sweeper.
+	garbage int64
 
 	written atomic.Int64 // bytes of all batches since the database was opened
 	flushed atomic.Int64 // how many of them are in tables, about
@@ -57,7 +63,7 @@ func openDatabase(fs vfs.FS, path string, log *slog.Logger, failed func(error)) 
 	defer blocks.Unref()
 	var flushing int64 // Pebble runs one flush at a time
 	options := &pebble.Options{
-		FS:                 fs,
+		FS:                 tableFS{fs},
 		Cache:              blocks,
 		DisableWAL:         true, // the raft log is the log
 		FormatMajorVersion: pebble.FormatTableFormatV6,
@@ -73,6 +79,12 @@ func openDatabase(fs vfs.FS, path string, log *slog.Logger, failed func(error)) 
 		},
 	}
 	options.Experimental.SpanPolicyFunc = splitHistory
+	// Pebble moves a table to the next level without writing it again only if it goes alone. So a memtable's history becomes one table, which
+	// leaves before the next one comes.
+	options.L0CompactionThreshold = 1
+	for level := range options.TargetFileSizes {
+		options.TargetFileSizes[level] = memTableBytes
+	}
 	var err error
 	if d.DB, err = pebble.Open(path, options); err != nil {
 		if damage := checkOptions(path, options); damage != nil {
@@ -146,6 +158,37 @@ func (d *database) flush(failed <-chan struct{}) error {
 	case <-failed:
 		return errors.New("flush database: the disk has failed")
 	}
+}
+
+// wasteful reports whether so much of the tables is garbage that it pays to write the rest again: a quarter.
+func (d *database) wasteful() bool {
+	const negligible = 1 << 20
+	return d.garbage > negligible && d.garbage > d.Metrics().Total().TablesSize/4
+}
+
+// rewrite has the tables of the history up to a revision written without what was deleted. Left to itself Pebble does that only when further writes
+// push it, which on a full disk never come. For the same reason it goes table by table: each gives its room back before the next needs any.
+func (d *database) rewrite(ctx context.Context, upTo kv.Revision) error {
+	levels, err := d.SSTables()
+	if err != nil {
+		return err
+	}
+	from, last := historyKey(0), historyKey(upTo+1)
+	ends := [][]byte{last}
+	for _, table := range slices.Concat(levels...) {
+		if end := table.Largest.UserKey; bytes.Compare(from, end) < 0 && bytes.Compare(end, last) < 0 {
+			ends = append(ends, end)
+		}
+	}
+	slices.SortFunc(ends, bytes.Compare)
+	for _, end := range slices.CompactFunc(ends, bytes.Equal) {
+		if err := d.Compact(ctx, from, end, false); err != nil {
+			return fmt.Errorf("rewrite tables: %w", err)
+		}
+		from = end
+	}
+	d.garbage = 0
+	return nil
 }
 
 // record reads one change from disk. The result's bytes are its own. found is false if a compaction has

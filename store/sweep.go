@@ -1,9 +1,12 @@
 package store
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -30,6 +33,8 @@ type sweeper struct {
 	wake   chan struct{} // holds one token if there may be something to do
 	done   chan struct{}
 
+	waiting atomic.Int32 // calls of wait
+
 	mu    sync.Mutex
 	swept kv.Revision
 	moved *sync.Cond // swept has changed, or the sweeper has ended
@@ -37,7 +42,7 @@ type sweeper struct {
 }
 
 // Each step looks at so many changes; then the sweeper rests restFactor times as long as the step took. So it uses a
-// quarter of a processor at most, and Apply never waits for more than the index part of one step.
+// quarter of a processor at most, unless somebody waits for it. Apply waits only while the deleted keys of one step leave the index.
 const (
 	sweepStep  = 500
 	restFactor = 3
@@ -104,16 +109,18 @@ func (w *sweeper) sweep(ctx context.Context) error {
 		return err
 	}
 	if v.db.indexed > 0 && v.db.indexed < v.floor {
+		v.db.garbage += v.keys.ForgetAll(v.floor) // what need not be in it
 		if err := w.s.saveIndex(); err != nil {
 			return err
 		}
 	}
+	forget := forgetter(v)
 	for at := (index.Revision{Main: swept}); swept < v.floor; {
 		began := time.Now()
 		if w.s.view.Load().db != v.db {
 			return nil // a snapshot has taken the place of this state
 		}
-		next, err := w.step(v, at)
+		next, err := w.step(v, at, forget)
 		if err != nil {
 			return err
 		}
@@ -129,8 +136,16 @@ func (w *sweeper) sweep(ctx context.Context) error {
 			break
 		}
 		at = next
-		if !wait.For(ctx, restFactor*time.Since(began)) {
+		if !w.rest(ctx, time.Since(began)) {
 			return nil
+		}
+	}
+	if v.db.wasteful() {
+		if err := v.db.flush(w.s.failed); err != nil {
+			return err
+		}
+		if err := v.db.rewrite(ctx, v.floor); err != nil && ctx.Err() == nil {
+			return err
 		}
 	}
 	w.mu.Lock()
@@ -138,6 +153,29 @@ func (w *sweeper) sweep(ctx context.Context) error {
 	w.mu.Unlock()
 	w.moved.Broadcast()
 	return nil
+}
+
+// rest follows a step that took so long, and reports whether to go on.
+func (w *sweeper) rest(ctx context.Context, took time.Duration) bool {
+	if w.waiting.Load() > 0 {
+		runtime.Gosched()
+		return ctx.Err() == nil
+	}
+	return wait.For(ctx, restFactor*took)
+}
+
+// forgetter returns a function that has the index forget the unreadable versions of a key. When it has spent on looking for single keys what a
+// visit to all of them costs, it makes that visit, and has nothing more to do.
+func forgetter(v *view) func(key []byte) {
+	const visitsPerSearch = 8
+	searches := v.keys.Len()/visitsPerSearch + sweepStep
+	return func(key []byte) {
+		if searches--; searches > 0 {
+			v.db.garbage += v.keys.Forget(key, v.floor)
+		} else if searches == 0 {
+			v.db.garbage += v.keys.ForgetAll(v.floor)
+		}
+	}
 }
 
 func readSwept(db pebble.Reader) (kv.Revision, error) {
@@ -155,7 +193,7 @@ func readSwept(db pebble.Reader) (kv.Revision, error) {
 }
 
 // step looks at some changes from at on and returns where the next one begins; zero if the floor was reached.
-func (w *sweeper) step(v *view, at index.Revision) (next index.Revision, err error) {
+func (w *sweeper) step(v *view, at index.Revision, forget func(key []byte)) (next index.Revision, err error) {
 	iterator, err := v.db.NewIter(&pebble.IterOptions{
 		LowerBound: appendHistoryKey(nil, at),
 		UpperBound: historyKey(v.floor + 1),
@@ -166,17 +204,21 @@ func (w *sweeper) step(v *view, at index.Revision) (next index.Revision, err err
 	defer iterator.Close()
 	batch := v.db.NewBatch()
 	defer batch.Close()
-	var keys [][]byte
+	var deleted [][]byte
+	seen := 0
 	for ok := iterator.First(); ok; ok = iterator.Next() {
 		r, err := parseRecord(iterator.Key(), iterator.Value())
 		if err != nil {
 			return next, err
 		}
-		if len(keys) == sweepStep {
+		if seen++; seen > sweepStep {
 			next = r.Revision
 			break
 		}
-		keys = append(keys, append([]byte(nil), r.key...))
+		if r.deleted() {
+			deleted = append(deleted, bytes.Clone(r.key))
+		}
+		forget(r.key)
 		if r.replaced.Main > 0 && r.replaced.Main < v.floor {
 			if err := batch.Delete(appendHistoryKey(nil, r.replaced), nil); err != nil {
 				return next, err
@@ -191,7 +233,9 @@ func (w *sweeper) step(v *view, at index.Revision) (next index.Revision, err err
 	if err := iterator.Error(); err != nil {
 		return next, err
 	}
-	w.s.trim(v, keys)
+	if len(deleted) > 0 {
+		w.s.trim(v, deleted)
+	}
 	return next, batch.Commit(pebble.NoSync)
 }
 
@@ -211,6 +255,8 @@ func (s *Store) trim(v *view, keys [][]byte) {
 // wait blocks until everything below the present floor is gone, or ctx ends.
 func (w *sweeper) wait(ctx context.Context) error {
 	floor := w.s.CompactRevision()
+	w.waiting.Add(1)
+	defer w.waiting.Add(-1)
 	stop := context.AfterFunc(ctx, func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()

@@ -158,7 +158,7 @@ func (l *lab) check(c check, replaced map[string]string) (passed bool, output []
 	if err := os.WriteFile(overlayFile, description, 0o600); err != nil {
 		return false, nil, err
 	}
-	build := exec.CommandContext(l.ctx, "go", "test", "-c", "-ldflags=-s -w", "-overlay", overlayFile, "-o", program, "./"+c.pkg)
+	build := exec.CommandContext(l.ctx, "go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-overlay", overlayFile, "-o", program, "./"+c.pkg)
 	build.Dir = l.root
 	if out, err := build.CombinedOutput(); err != nil {
 		return false, nil, fmt.Errorf("build: %w\n%s", err, out)

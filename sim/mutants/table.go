@@ -550,4 +550,20 @@ var mutants = []mutant{
 		new:  "case c.Revision > s.Revision:",
 		by:   test("etcd/auth", "TestEntry|TestPermitAgreesWithTheModel"),
 	},
+
+	// Large answers, and room on the disk.
+	{
+		name: "a compaction takes values away from a range that is being sent",
+		file: "store/scan.go",
+		old:  "s.reader.fetch(s.disk,",
+		new:  "s.reader.fetch(s.reader.db,",
+		by:   test("store", "TestScanOutlivesCompaction"),
+	},
+	{
+		name: "what was compacted keeps its room",
+		file: "store/sweep.go",
+		old:  "if v.db.wasteful() {",
+		new:  "if false {",
+		by:   test("store", "TestSpaceComesBack"),
+	},
 }

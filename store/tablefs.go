@@ -1,0 +1,45 @@
+package store
+
+import (
+	"bufio"
+	"errors"
+	"strings"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// tableFS writes Pebble's tables in large pieces. By itself Pebble makes a system call for every 4 KiB, which was a sixth of the processor time of
+// the benchmark's row "put 4 KiB". A table is written from its beginning to its end and synced before anybody reads it.
+type tableFS struct{ vfs.FS }
+
+const tablePiece = 256 << 10
+
+func (fs tableFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	file, err := fs.FS.Create(name, category)
+	if err != nil || !strings.HasSuffix(name, ".sst") {
+		return file, err
+	}
+	return &tableFile{File: file, buffer: bufio.NewWriterSize(file, tablePiece)}, nil
+}
+
+func (fs tableFS) Unwrap() vfs.FS { return fs.FS }
+
+type tableFile struct {
+	vfs.File
+	buffer *bufio.Writer
+}
+
+func (f *tableFile) Write(p []byte) (int, error) { return f.buffer.Write(p) }
+
+func (f *tableFile) Sync() error { return errors.Join(f.buffer.Flush(), f.File.Sync()) }
+
+func (f *tableFile) SyncData() error { return errors.Join(f.buffer.Flush(), f.File.SyncData()) }
+
+func (f *tableFile) SyncTo(length int64) (fullSync bool, err error) {
+	if err := f.buffer.Flush(); err != nil {
+		return false, err
+	}
+	return f.File.SyncTo(length)
+}
+
+func (f *tableFile) Close() error { return errors.Join(f.buffer.Flush(), f.File.Close()) }
