@@ -214,12 +214,13 @@ func (r *segmentReader) findMark() (int64, error) {
 
 // segmentWriter appends to the newest segment.
 type segmentWriter struct {
-	file   vfs.File
-	header segmentHeader
-	offset int64 // of the next record
-	size   int64 // of the file
-	grow   int64 // the size grows in steps of this
-	empty  bool  // there is no record but the opening
+	file    vfs.File
+	header  segmentHeader
+	offset  int64 // of the next record
+	size    int64 // of the file
+	grow    int64 // the size grows in steps of this
+	typical int64 // a moving average of the records' sizes
+	empty   bool  // there is no record but the opening
 }
 
 // write seals the record, writes it in one call and syncs it. It returns the record's memory, which may have grown.
@@ -234,13 +235,14 @@ func (w *segmentWriter) write(record []byte, m *metrics) ([]byte, error) {
 //
 // A file that is not recycled has blocks but no size yet. Were every record to move the end of the file, every fdatasync
 // would wait for the file system's journal too; so a record that does is followed by zeros up to the next step. On ext4 the
-// median sync of 1 KB took 0.15 ms instead of 0.19 ms, as in a recycled file. A large record goes without them: few others would fit in, and the disk
-// would write all that it gets twice.
+// median sync of 1 KB took 0.15 ms instead of 0.19 ms, as in a recycled file. Among large records there are no zeros, also behind a small one: few
+// would fit in, and the disk would write all that it gets twice.
 func (w *segmentWriter) writeRaw(b []byte, m *metrics) ([]byte, error) {
 	end := w.offset + int64(len(b))
+	w.typical += (int64(len(b)) - w.typical) / 8
 	if end > w.size {
 		w.size = end
-		if int64(len(b)) < w.grow/8 {
+		if max(int64(len(b)), w.typical) < w.grow/8 {
 			w.size = (end + w.grow - 1) / w.grow * w.grow
 			b = append(b, make([]byte, w.size-end)...)
 		}
