@@ -1,14 +1,17 @@
 package rpc
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
 	"hash"
 	"log/slog"
+	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -22,8 +25,9 @@ import (
 	"github.com/xebec-io/xebec/etcd/dbfile"
 )
 
-// snapshotChunk is the size of the messages of a snapshot, as in etcd.
-const snapshotChunk = 32 << 10
+// snapshotChunk is the size of the messages of a snapshot. etcd's have 32 KiB, which with their other fields is just too much for
+// the buffers that grpc-go's clients keep: they take and clear 1 MiB for each.
+const snapshotChunk = 1<<20 - 4<<10
 
 type maintenanceService struct {
 	pb.UnimplementedMaintenanceServer
@@ -133,7 +137,11 @@ func (s *maintenanceService) Snapshot(_ *pb.SnapshotRequest, stream pb.Maintenan
 	}
 	defer file.Close()
 	chunks := &snapshotChunks{stream: stream, hash: sha256.New(), left: file.Bytes()}
-	if _, err := file.WriteTo(chunks); err != nil {
+	buffer := bufio.NewWriterSize(chunks, snapshotChunk)
+	if _, err = file.WriteTo(buffer); err == nil {
+		err = buffer.Flush()
+	}
+	if err != nil {
 		return cmp.Or(chunks.failed, statusOf(err))
 	}
 	s.logger.Info("sent a snapshot to a client", "revision", file.Revision, "bytes", file.Bytes(), "took", time.Since(begin))
@@ -145,32 +153,24 @@ type snapshotChunks struct {
 	stream pb.Maintenance_SnapshotServer
 	hash   hash.Hash
 	left   int64 // that was not written yet
-	chunk  []byte
 	failed error // of the stream
 }
 
 func (c *snapshotChunks) Write(p []byte) (written int, err error) {
-	for written < len(p) {
-		if c.chunk == nil {
-			// Send keeps the message until it is on the wire, so every chunk needs memory of its own.
-			c.chunk = make([]byte, 0, min(c.left, snapshotChunk))
-		}
-		n := min(len(p)-written, cap(c.chunk)-len(c.chunk))
-		if n == 0 {
-			return written, errors.New("the database is longer than it was to be")
-		}
-		c.chunk = append(c.chunk, p[written:written+n]...)
-		written += n
-		c.left -= int64(n)
-		if len(c.chunk) < cap(c.chunk) {
-			return written, nil
-		}
-		c.hash.Write(c.chunk)
-		c.failed = c.stream.Send(&pb.SnapshotResponse{RemainingBytes: uint64(c.left), Blob: c.chunk, Version: dbfile.StorageVersion})
+	if int64(len(p)) > c.left {
+		return 0, errors.New("the database is longer than it was to be")
+	}
+	var hashing sync.WaitGroup
+	defer hashing.Wait()
+	hashing.Go(func() { c.hash.Write(p) })
+	for chunk := range slices.Chunk(p, snapshotChunk) {
+		c.left -= int64(len(chunk))
+		// All our servers have encoded the message when Send returns.
+		c.failed = c.stream.Send(&pb.SnapshotResponse{RemainingBytes: uint64(c.left), Blob: chunk, Version: dbfile.StorageVersion})
 		if c.failed != nil {
 			return written, c.failed
 		}
-		c.chunk = nil
+		written += len(chunk)
 	}
 	return written, nil
 }
