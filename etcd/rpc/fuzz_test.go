@@ -4,9 +4,14 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"crypto/rand"
+	"errors"
 	"fmt"
 	"io"
+	"log"
+	"net"
 	"net/http"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,15 +24,37 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/etcd"
 	"github.com/xebec-io/xebec/etcd/etcdtest"
 )
 
-// fuzzed are the calls that may get any request and leave a member that goes on. Those that may rightly end its work are not among them: other members, turning authentication on, alarms.
-var fuzzed = []struct {
+// endpoint is a call under its names in gRPC and at the gateway.
+type endpoint struct {
 	method, path string
 	stream       bool
-}{
+}
+
+var fuzzed = slices.Concat(harmless, drastic)
+
+// drastic calls may rightly end a member's work, have it connect to any address, or wait for ever. They go to a member with authentication, which
+// has to read them and to refuse.
+var drastic = []endpoint{
+	{"/etcdserverpb.Cluster/MemberAdd", "/v3/cluster/member/add", false},
+	{"/etcdserverpb.Cluster/MemberRemove", "/v3/cluster/member/remove", false},
+	{"/etcdserverpb.Cluster/MemberUpdate", "/v3/cluster/member/update", false},
+	{"/etcdserverpb.Cluster/MemberPromote", "/v3/cluster/member/promote", false},
+	{"/etcdserverpb.Maintenance/Alarm", "/v3/maintenance/alarm", false},
+	{"/etcdserverpb.Maintenance/Snapshot", "/v3/maintenance/snapshot", true},
+	{"/etcdserverpb.Auth/AuthEnable", "/v3/auth/enable", false},
+	{"/etcdserverpb.Auth/AuthDisable", "/v3/auth/disable", false},
+	{"/v3lockpb.Lock/Lock", "/v3/lock/lock", false},
+	{"/v3electionpb.Election/Campaign", "/v3/election/campaign", false},
+	{"/v3electionpb.Election/Observe", "/v3/election/observe", true},
+}
+
+// harmless calls may get any request and leave a member that goes on.
+var harmless = []endpoint{
 	{"/etcdserverpb.KV/Range", "/v3/kv/range", false},
 	{"/etcdserverpb.KV/Put", "/v3/kv/put", false},
 	{"/etcdserverpb.KV/DeleteRange", "/v3/kv/deleterange", false},
@@ -62,6 +89,10 @@ var fuzzed = []struct {
 	{"/v3electionpb.Election/Proclaim", "/v3/election/proclaim", false},
 	{"/v3electionpb.Election/Leader", "/v3/election/leader", false},
 	{"/v3electionpb.Election/Resign", "/v3/election/resign", false},
+	{"/etcdserverpb.Maintenance/Defragment", "/v3/maintenance/defragment", false},
+	{"/etcdserverpb.Auth/AuthStatus", "/v3/auth/status", false},
+	{"/etcdserverpb.Auth/UserList", "/v3/auth/user/list", false},
+	{"/etcdserverpb.Auth/RoleList", "/v3/auth/role/list", false},
 }
 
 // A watch stream goes on when its client has said everything. So the fuzzers ask for one more watcher, and leave when that is answered.
@@ -76,12 +107,49 @@ const fuzzLimit = 2 * time.Minute
 
 // fuzzMember forgets quickly, so that an hour of requests fits into memory.
 func fuzzMember(f *testing.F) *etcdtest.Member {
+	before := log.Writer()
+	log.SetOutput(fatalPanics{before})
+	f.Cleanup(func() { log.SetOutput(before) })
 	return etcdtest.Start(f, 1, func(c *etcd.Config) {
 		c.MaxRequestBytes = 16 << 10
 		c.CompactBehind = 1000
 		c.BcryptCost = 4
 		c.ElectionTicks = 1500 // the member itself gives up a request after twice that time, and a little: more than a minute
 	})[0]
+}
+
+// fatalPanics is a log that lets no panic pass: net/http recovers from them, and only says so.
+type fatalPanics struct{ io.Writer }
+
+func (w fatalPanics) Write(line []byte) (int, error) {
+	if bytes.Contains(line, []byte("http: panic")) {
+		panic(string(line))
+	}
+	return w.Writer.Write(line)
+}
+
+// victim is a member that is fuzzed, with a connection to it.
+type victim struct {
+	*etcdtest.Member
+	conn *grpc.ClientConn
+}
+
+// victims starts the members, and returns who gets a call.
+func victims(f *testing.F) func(endpoint) victim {
+	open, guarded := fuzzMember(f), fuzzMember(f)
+	plain, c := open.Client(f), guarded.Client(f)
+	_, user := c.UserAdd(f.Context(), "root", rand.Text())
+	_, role := c.UserGrantRole(f.Context(), "root", "root")
+	_, enable := c.AuthEnable(f.Context())
+	if err := errors.Join(user, role, enable); err != nil {
+		f.Fatal(err)
+	}
+	return func(call endpoint) victim {
+		if slices.Contains(drastic, call) {
+			return victim{guarded, c.ActiveConnection()}
+		}
+		return victim{open, plain.ActiveConnection()}
+	}
 }
 
 // bytesCodec sends a message as it is.
@@ -93,8 +161,7 @@ func (bytesCodec) Unmarshal(b []byte, v any) (_ error) { *v.(*[]byte) = slices.C
 
 // FuzzCalls sends any bytes as the request of each call. Each gets an answer or an error that says what is wrong, and the member goes on.
 func FuzzCalls(f *testing.F) {
-	m := fuzzMember(f)
-	conn := m.Client(f).ActiveConnection()
+	victimOf := victims(f)
 	lease := wire{1: int64(60), 2: int64(7)}.append(nil)
 	for i := range fuzzed {
 		f.Add(uint8(i), []byte(nil))
@@ -105,14 +172,15 @@ func FuzzCalls(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, which uint8, request []byte) {
 		call := fuzzed[int(which)%len(fuzzed)]
+		m := victimOf(call)
 		ctx, cancel := context.WithTimeout(t.Context(), fuzzLimit)
 		defer cancel()
 		var answer []byte
 		err := func() error {
 			if !call.stream {
-				return conn.Invoke(ctx, call.method, &request, &answer, grpc.ForceCodec(bytesCodec{}))
+				return m.conn.Invoke(ctx, call.method, &request, &answer, grpc.ForceCodec(bytesCodec{}))
 			}
-			stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, call.method, grpc.ForceCodec(bytesCodec{}))
+			stream, err := m.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, call.method, grpc.ForceCodec(bytesCodec{}))
 			if err != nil {
 				return err
 			}
@@ -144,14 +212,13 @@ func FuzzCalls(f *testing.F) {
 		case codes.DeadlineExceeded, codes.Unavailable, codes.Canceled:
 			t.Errorf("%s %x: %v", call.method, request, err)
 		}
-		alive(t, conn)
+		alive(t, m.Member)
 	})
 }
 
 // FuzzGateway does the same with JSON.
 func FuzzGateway(f *testing.F) {
-	m := fuzzMember(f)
-	conn := m.Client(f).ActiveConnection()
+	victimOf := victims(f)
 	for i := range fuzzed {
 		f.Add(uint8(i), []byte(`{}`))
 		f.Add(uint8(i), []byte(`{"key":"Zm9v","value":"YmFy","lease":"7"}`))
@@ -161,6 +228,7 @@ func FuzzGateway(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, which uint8, body []byte) {
 		call := fuzzed[int(which)%len(fuzzed)]
+		m := victimOf(call)
 		ctx, cancel := context.WithTimeout(t.Context(), fuzzLimit)
 		defer cancel()
 		all := body
@@ -188,16 +256,42 @@ func FuzzGateway(f *testing.F) {
 				t.Fatalf("%s %q: %v", call.path, body, err)
 			}
 		}
-		alive(t, conn)
+		alive(t, m.Member)
+	})
+}
+
+// FuzzHTTP sends any bytes to the port for clients, beginning with what monitors ask. The member hangs up after the client, and goes on.
+func FuzzHTTP(f *testing.F) {
+	m := fuzzMember(f)
+	for _, request := range []string{
+		"GET /health?serializable=true&exclude=NOSPACE", "GET /livez?verbose", "GET /readyz?exclude=non_learner", "GET /readyz?allowlist=data_corruption",
+		"GET /readyz/linearizable_read", "GET /version", "GET /metrics", "GET /debug/vars", "OPTIONS /v3/kv/range", "POST /v3/kv/range",
+	} {
+		f.Add([]byte(request + " HTTP/1.1\r\nHost: here\r\nOrigin: there\r\nGrpc-Metadata-Hasleader: true\r\nAuthorization: a.1\r\n\r\n"))
+	}
+	f.Fuzz(func(t *testing.T, request []byte) {
+		conn, err := net.Dial("tcp", m.Address)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		conn.SetDeadline(time.Now().Add(fuzzLimit))
+		conn.Write(request) // the member may have had enough before the end
+		conn.(*net.TCPConn).CloseWrite()
+		if _, err := io.Copy(io.Discard, conn); errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("%q: %v", request, err)
+		}
+		alive(t, m)
 	})
 }
 
 // alive writes: reading would not need the loop that applies entries.
-func alive(t *testing.T, conn *grpc.ClientConn) {
+func alive(t *testing.T, m *etcdtest.Member) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), fuzzLimit)
-	defer cancel()
-	if _, err := pb.NewKVClient(conn).Put(ctx, &pb.PutRequest{Key: []byte("alive")}); err != nil {
+	if _, err := m.Txn(t.Context(), &kv.TxnRequest{Then: []kv.Op{{Put: &kv.PutRequest{Key: []byte("alive")}}}}); err != nil {
 		t.Fatalf("the member does not go on: %v", err)
+	}
+	if members := m.Members().Members; len(members) != 1 {
+		t.Fatalf("the members are %v", members)
 	}
 }

@@ -113,6 +113,8 @@ func (s *Server) callStream(w http.ResponseWriter, r *http.Request, service any,
 		writeStatus(w, err)
 		return
 	}
+	// A stream may end before its body is read, and then net/http panics when it looks for the next request.
+	w.Header().Set("Connection", "close")
 	body := s.newReader(w, r)
 	stream := &jsonStream{ctx: incoming(r), receive: body.next, w: w}
 	if !info.IsClientStream {
