@@ -168,6 +168,10 @@ func (c *Config) setLimits() error {
 	return nil
 }
 
+func (c *Config) heartbeatInterval() time.Duration {
+	return time.Duration(c.HeartbeatTicks) * c.TickInterval
+}
+
 // electionTimeout is the shortest time without a leader after which a member tries to become one.
 func (c *Config) electionTimeout() time.Duration {
 	return time.Duration(c.ElectionTicks) * c.TickInterval

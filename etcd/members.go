@@ -150,6 +150,10 @@ func (m *Member) admit(ctx context.Context, c membershipChange) error {
 // makeChange checks a change and returns when it has taken effect.
 func (m *Member) makeChange(ctx context.Context, c membershipChange) error {
 	change, err := m.checkChange(c)
+	// A leader that was elected a moment ago has not heard from everybody yet.
+	if errors.Is(err, membership.ErrUnhealthy) && m.cfg.Clock.Sleep(ctx, 2*m.cfg.heartbeatInterval()) == nil {
+		change, err = m.checkChange(c)
+	}
 	if err != nil {
 		m.cfg.Logger.Warn("refused a change of the members", "change", c.Kind, "peer", hexid.ID(c.Member.ID), "err", err)
 		return err
@@ -214,7 +218,11 @@ func (m *Member) checkChange(c membershipChange) (raftnode.ConfChange, error) {
 		out.Kind = raftnode.AddVoter
 		// As in etcd: nine tenths of the log are near enough.
 		behind := status.Peers[c.Member.ID].Match*10 < status.Peers[m.id.Member].Match*9
-		return out, allowed(members.CheckPromote(c.Member.ID, behind, active))
+		// Nor does etcd ask how long the learner has been there. We ask that of standbys only, which get their votes while nobody is looking.
+		ready := func(id uint64) bool {
+			return active(id) || id == c.Member.ID && !members.Find(id).Standby && m.answers(status, id)
+		}
+		return out, allowed(members.CheckPromote(c.Member.ID, behind, ready))
 	case changeUpdate:
 		out.Kind = raftnode.UpdateMember
 		err = members.CheckUpdate(c.Member)

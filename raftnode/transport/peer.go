@@ -122,8 +122,10 @@ func (p *peer) batch(frame []byte) ([]byte, error) {
 	return frame, nil
 }
 
-// run keeps a connection for messages as long as there are any, and sends them. What is queued while there is no connection is
-// dropped when it is old: raft sends anew.
+// run keeps a connection for messages, and sends them. What is queued while there is no connection is dropped when it is old: raft sends anew.
+//
+// Followers keep one with each other too, though they have nothing to say. So an election waits for no handshake, and who wins it knows
+// how long the others have been there.
 func (p *peer) run(ctx context.Context) {
 	retry, complaint := minRetry, ""
 	for {
@@ -133,6 +135,7 @@ func (p *peer) run(ctx context.Context) {
 		case <-p.removed:
 			return
 		case <-p.wake:
+		case <-time.After(minRetry):
 		}
 		conn, err := p.dial(ctx, kindMessages)
 		if err != nil {

@@ -244,6 +244,17 @@ func TestDisconnected(t *testing.T) {
 	}
 }
 
+// Members connect before they have anything to say.
+func TestConnectsAhead(t *testing.T) {
+	a, b := run(t, Config{ID: 1, ClusterID: 9}), run(t, Config{ID: 2, ClusterID: 9})
+	a.knows(b)
+	for end := time.Now().Add(time.Minute); a.ConnectedFor(2) == 0; time.Sleep(time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatal("there is no connection")
+		}
+	}
+}
+
 // A member that was away may be called by one that joined meanwhile, or moved. It must be able to answer.
 func TestStrangersAreAnswered(t *testing.T) {
 	old, other := run(t, Config{ID: 1, ClusterID: 9}), run(t, Config{ID: 3, ClusterID: 9})

@@ -28,18 +28,6 @@ var differences = []difference{
 		regexp.MustCompile(`^TestClusterVersion/`),
 		"members reach each other by TCP, not by unix sockets",
 	},
-	{
-		regexp.MustCompile(`^TestRuntimeReconfigDecreaseClusterSize/decrease_cluster_size_from_5_to_3$`),
-		"a new leader refuses changes of the members for 5 s, until it knows who stays; etcd's knows from before",
-	},
-	{
-		regexp.MustCompile(`^TestRuntimeReconfigGrowClusterSize/grow_cluster_size_from_1_to_3_with_learner$`),
-		"a learner is promoted when it has been there for 5 s; etcd asks only whether it has caught up",
-	},
-	{
-		regexp.MustCompile(`^TestCurlV3MaintenanceHashKV$`),
-		"before the first compaction, compact_revision is -1 in etcd and 0 here, which JSON leaves out",
-	},
 }
 
 func differenceOf(test string) *difference {
