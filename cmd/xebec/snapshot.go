@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,9 +10,9 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/etcd"
 )
 
@@ -112,9 +113,8 @@ func snapshotStatusCommand() *cobra.Command {
 
 func snapshotRestoreCommand() *cobra.Command {
 	var (
-		r    etcd.Restore
-		skip int64
-		a    archiveFlags
+		r restoreFlags
+		a archiveFlags
 	)
 	c := &cobra.Command{
 		Use:   "restore FILE | restore --from TARGET [--revision N] [--time T]",
@@ -128,23 +128,10 @@ the same --initial-cluster, from the same file or the same --revision.`,
 			if (len(args) == 0) == (a.target == "") {
 				return errors.New("name either a file or --from")
 			}
-			r.Skip = kv.Revision(skip)
-			if r.DataDir == "" {
-				r.DataDir = r.Name + ".xebec"
-			}
-			if r.InitialCluster == "" {
-				r.InitialCluster = r.Name + "=" + r.PeerURLs[0]
-			}
 			if a.target != "" {
-				return a.restore(cmd.Context(), cmd.OutOrStdout(), r)
+				return a.restore(cmd.Context(), cmd.OutOrStdout(), r.complete())
 			}
-			r.Path = args[0]
-			revision, err := r.Run()
-			if err != nil {
-				return err
-			}
-			fmt.Fprintf(cmd.OutOrStdout(), "restored %s, which has revision %d, to %s\n", r.Path, revision, r.DataDir)
-			return nil
+			return r.fromFile(cmd.OutOrStdout(), args[0])
 		},
 	}
 	set := c.Flags()
@@ -152,11 +139,53 @@ the same --initial-cluster, from the same file or the same --revision.`,
 	a.add(set)
 	set.Int64Var(&a.moment.Revision, "revision", 0, "with --from: the revision to go back to (default: the newest)")
 	set.StringVar(&a.time, "time", "", `with --from: the time to go back to, as "2006-01-02T15:04:05Z", or as "10m" for ten minutes ago`)
+	r.add(set)
+	return c
+}
+
+func storeImportCommand() *cobra.Command {
+	var r restoreFlags
+	c := &cobra.Command{
+		Use:   "import FILE",
+		Short: "Make a data directory of the snapshot of an etcd",
+		Long: `Make a data directory of what "etcdctl snapshot save" wrote: keys with their revisions and history, leases, users and roles.
+
+Then start the member with "xebec store" and the same flags, and further members with --join.`,
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error { return r.fromFile(cmd.OutOrStdout(), args[0]) },
+	}
+	c.Flags().SortFlags = false
+	r.add(c.Flags())
+	return c
+}
+
+// restoreFlags describe the member whose data directory is made.
+type restoreFlags etcd.Restore
+
+func (r *restoreFlags) add(set *pflag.FlagSet) {
 	set.StringVar(&r.Name, "name", "default", "name of the member")
 	set.StringVar(&r.DataDir, "data-dir", "", "directory to make (default NAME.xebec)")
 	set.StringVar(&r.InitialCluster, "initial-cluster", "", "members of the new cluster: name=peerURL,... (default this one alone)")
 	set.StringVar(&r.ClusterToken, "initial-cluster-token", "etcd-cluster", "token of the new cluster")
 	set.StringSliceVar(&r.PeerURLs, "initial-advertise-peer-urls", []string{"http://localhost:2380"}, "where the others reach this member")
-	set.Int64Var(&skip, "bump-revision", 0, "leave out that many revisions and compact what was before, so that old watchers begin anew")
-	return c
+	set.Int64Var((*int64)(&r.Skip), "bump-revision", 0, "leave out that many revisions and compact what was before, so that old watchers begin anew")
+}
+
+// complete fills in the defaults that depend on other flags.
+func (r *restoreFlags) complete() etcd.Restore {
+	restore := etcd.Restore(*r)
+	restore.DataDir = cmp.Or(r.DataDir, r.Name+".xebec")
+	restore.InitialCluster = cmp.Or(r.InitialCluster, clusterOfOne(r.Name, r.PeerURLs))
+	return restore
+}
+
+func (r *restoreFlags) fromFile(out io.Writer, path string) error {
+	restore := r.complete()
+	restore.Path = path
+	revision, err := restore.Run()
+	if err != nil {
+		return err
+	}
+	fmt.Fprintf(out, "restored %s, which has revision %d, to %s\n", path, revision, restore.DataDir)
+	return nil
 }

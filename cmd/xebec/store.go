@@ -54,7 +54,7 @@ Or, as with etcd, it is announced with "xebec member add" first and started with
 	}
 	// Programs that start an etcd look for its version in this form.
 	c.SetVersionTemplate("etcd Version: {{.Version}}\nXebec Version: " + release.Version + "\n")
-	c.AddCommand(storeRecoverCommand())
+	c.AddCommand(storeImportCommand(), storeRecoverCommand())
 	c.Flags().SortFlags = false
 	f.add(c.Flags())
 	return c
@@ -161,15 +161,11 @@ func (f *storeFlags) member() (etcd.Config, error) {
 		ElectionTicks:   int(time.Duration(f.election) * time.Millisecond / tick),
 		SnapshotEntries: f.snapshotCount, SnapshotInterval: f.snapshotInterval, SnapshotKeep: int(f.maxSnapshots),
 		StableTime: stableTime, AllowQuorumLoss: !f.strictMembership,
-		MaxRequestBytes: int(f.maxRequest), QuotaBytes: f.quota,
+		MaxRequestBytes: int(f.maxRequest), QuotaBytes: f.quota, CacheBytes: f.cache,
 		AuthToken: f.authToken, AuthTokenTTL: time.Duration(f.authTokenTTL) * time.Second, BcryptCost: int(f.bcryptCost),
 	}
 	if cfg.InitialCluster == "" {
-		var own []string
-		for _, u := range f.advertisePeer {
-			own = append(own, f.name+"="+u)
-		}
-		cfg.InitialCluster = strings.Join(own, ",")
+		cfg.InitialCluster = clusterOfOne(f.name, f.advertisePeer)
 	}
 	if f.state != "new" && f.state != "existing" {
 		return cfg, fmt.Errorf("--initial-cluster-state is %q, not new or existing", f.state)
@@ -195,6 +191,11 @@ func (f *storeFlags) member() (etcd.Config, error) {
 		return cfg, errors.Join(err, closeAll(cfg.PeerListeners))
 	}
 	return cfg, nil
+}
+
+// clusterOfOne is the --initial-cluster of a member that begins alone.
+func clusterOfOne(name string, peerURLs []string) string {
+	return name + "=" + strings.Join(peerURLs, ","+name+"=")
 }
 
 func (f *storeFlags) dir() string {

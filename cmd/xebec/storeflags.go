@@ -34,6 +34,7 @@ type storeFlags struct {
 	cipherSuites                        []string
 	tlsMin, tlsMax                      string
 	heartbeat, election                 uint // milliseconds
+	cache                               int64
 	snapshotCount                       uint64
 	snapshotInterval                    time.Duration
 	maxSnapshots, maxTxnOps, maxRequest uint
@@ -103,6 +104,7 @@ func (f *storeFlags) add(set *pflag.FlagSet) {
 	set.Uint64Var(&f.snapshotCount, "snapshot-count", 100_000, "entries after which a full snapshot is written")
 	set.DurationVar(&f.snapshotInterval, "snapshot-interval", 30*time.Minute, "time after which one is written if anything changed")
 	set.UintVar(&f.maxSnapshots, "max-snapshots", 2, "snapshots to keep")
+	set.Int64Var(&f.cache, "cache-bytes", 0, "memory for values; those that do not fit are read from disk (default 64 MiB)")
 	set.UintVar(&f.maxTxnOps, "max-txn-ops", 128, "operations in one transaction")
 	set.UintVar(&f.maxRequest, "max-request-bytes", 3<<19, "size of one request")
 	set.Uint32Var(&f.maxStreams, "max-concurrent-streams", 1<<32-1, "calls at the same time on one connection")
