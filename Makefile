@@ -45,7 +45,7 @@ check: ## format, vet, staticcheck, import floors, and that generated files are 
 generate: ## files that are made from others
 	$(GO) generate ./...
 
-bench: ## the store side by side with etcd, some 12 minutes; BENCH_FLAGS=--quick tries it out, --help lists more
+bench: ## the store side by side with etcd, about an hour; BENCH_FLAGS=--quick tries it out, --help lists more
 bench: build
 	cd bench/peer/etcd && $(GO) build -ldflags '-s -w' -o $(CURDIR)/bin/etcd go.etcd.io/etcd/server/v3
 	bin/xebec bench --json $(BENCH_FLAGS)
@@ -57,10 +57,11 @@ sim-membership: ## 1,000 random changes of its members, by people and by the aut
 	cd sim && $(GO) test -run TestSeeds -count=1 -timeout 2h -sim.members -sim.seeds=0 -sim.sequences=1000
 
 SOAK ?= 1h
-soak: ## the simulator with new seeds for an hour, or SOAK=8h; then 200 tortures of real processes (root) and 10,000 damaged sectors
+soak: ## the simulator with new seeds for an hour, or SOAK=8h; then 200 tortures of real processes (root), as long again of stalling disks, and 10,000 damaged sectors
 soak: build
 	cd sim && $(GO) test -run TestSeeds -count=1 -timeout 0 -sim.seeds=0 -sim.time=$(SOAK) -sim.seed=$$(date +%s)
 	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test ./test/fault -count=1 -timeout 0 -fault.seeds=200 -fault.seed=$$(date +%s) -fault.time=15s
+	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test ./test/fault -count=1 -timeout 0 -run TestStalls -v -fault.stalls=$(SOAK)
 	$(GO) test ./test/corruption -count=1 -timeout 0 -corruption.changes=10000 -corruption.seed=$$(date +%s)
 
 FUZZ ?= 1h
@@ -68,10 +69,10 @@ fuzz: ## every fuzzer, one after the other, for an hour each, or FUZZ=1m
 	@grep -r '^func Fuzz' --include='*_test.go' . | sed 's,^\(.*\)/[^/]*:func \(Fuzz[A-Za-z]*\).*,\1 \2,' | sort | while read -r package target; do \
 		echo "== $$package $$target"; $(GO) test $$package -run '^$$' -fuzz "^$$target$$" -fuzztime $(FUZZ) || exit 1; done
 
-mutants: ## break the store in some 60 places, one after the other, and list what no test notices; some 20 minutes
+mutants: ## break the store in some 70 places, one after the other, and list what no test notices; some 20 minutes
 	$(GO) run ./sim/mutants
 
-upstream: ## a stock kube-apiserver on the store, and etcd's own end-to-end tests: an hour, most of it waiting
+upstream: ## a stock kube-apiserver on the store, and etcd's own end-to-end tests: half an hour
 upstream: build
 	cd test/upstream/kube-apiserver && XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test -count=1 -v -timeout 1h .
 	cd test/upstream/etcd && $(GO) run . -xebec $(CURDIR)/bin/xebec
