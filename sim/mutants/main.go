@@ -86,8 +86,8 @@ type lab struct {
 	dir  string // for what is built
 }
 
-// checkTime ends a test that a mutant made hang, which counts as noticed.
-const checkTime = 5 * time.Minute
+// checkTime ends a test that hangs. That does not count as noticing: on a busy machine it may only have been slow.
+const checkTime = 20 * time.Minute
 
 func newLab(ctx context.Context) (*lab, error) {
 	out, err := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}").Output()
@@ -130,8 +130,8 @@ func (l *lab) try(m mutant) (caught bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	passed, _, err := l.check(m.by, map[string]string{path: broken})
-	return !passed, err
+	passed, output, err := l.check(m.by, map[string]string{path: broken})
+	return !passed && !bytes.Contains(output, []byte("panic: test timed out")), err
 }
 
 func (m mutant) apply(source string) (string, error) {
