@@ -4,8 +4,10 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"log"
 	"math"
 	"net/http"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -129,7 +131,14 @@ func newHeaderReader(s *Server) *headerReader {
 	return r
 }
 
+// debugging is Go's switch for a log of HTTP/2. The framer writes its frames there by itself; where a call goes is in fields that only we
+// decode. etcd's tests read that log.
+var debugging = strings.Contains(os.Getenv("GODEBUG"), "http2debug=2")
+
 func (r *headerReader) add(f hpack.HeaderField) {
+	if debugging && f.IsPseudo() { // the others may be secret
+		log.Printf("http2: decoded hpack field %v", f)
+	}
 	if r.size += int(f.Size()); r.size <= maxHeaderBytes {
 		r.fields = append(r.fields, f)
 	}
