@@ -340,3 +340,20 @@ func TestCorruption(t *testing.T) {
 		}
 	}
 }
+
+// After a power cut the file that says how far the log was synced may know nothing. A later record still tells damage from a torn tail.
+func TestCorruptionAfterPowerCut(t *testing.T) {
+	l, _ := mustOpen(t, Config{FS: vfs.NewMem(), Dir: dir})
+	first := l.writer.offset
+	for i := range uint64(2) {
+		must(t, l.Append(hardState(1, 1, i), []*raftpb.Entry{entry(i+1, 1, "data")}))
+		must(t, l.Sync())
+	}
+	left := readFiles(t, l.cfg.FS).with(syncedName, nil)
+	must(t, l.Close())
+	left[segmentName(1)][first+recordHeaderBytes] ^= 0x40
+	_, r, err := left.open(t, 0)
+	if corrupt, ok := errors.AsType[*CorruptError](err); !ok || corrupt.Offset != first {
+		t.Errorf("found %v, %v", r, err)
+	}
+}

@@ -59,7 +59,7 @@ var mutants = []mutant{
 		file: "wal/load.go",
 		old:  "if mark != 0 {",
 		new:  "if mark < 0 {",
-		by:   test("wal", "TestCorruption"),
+		by:   test("wal", "TestCorruptionAfterPowerCut"),
 	},
 	{
 		name: "records of a recycled file's former life count",
