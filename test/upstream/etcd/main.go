@@ -24,6 +24,8 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+
+	"golang.org/x/sync/errgroup"
 )
 
 const module = "go.etcd.io/etcd/tests/v3"
@@ -42,6 +44,7 @@ func run(ctx context.Context) error {
 	only := flag.String("suite", "", "only this one: common or e2e")
 	pattern := flag.String("run", "", "only tests whose names match this")
 	log := flag.String("log", "", "file for everything that the tests print")
+	parallel := flag.Int("parallel", 3, "tests at a time: they mostly wait")
 	flag.Parse()
 	if *xebec == "" {
 		return errors.New("-xebec is needed")
@@ -69,7 +72,7 @@ func run(ctx context.Context) error {
 		b.log = file
 	}
 
-	var all outcomes
+	var failures error
 	for _, s := range suites {
 		if *only != "" && *only != s.name {
 			continue
@@ -82,15 +85,26 @@ func run(ctx context.Context) error {
 			return err
 		}
 		fmt.Printf("%s: %d tests\n", s.name, len(tests))
-		for _, test := range tests {
-			got, err := b.judge(ctx, s.name, test)
-			if err != nil {
+		// Each runs in a process of its own, because the tests after one that left something behind would skip themselves.
+		got := make([]outcomes, len(tests))
+		group, running := errgroup.WithContext(ctx)
+		group.SetLimit(max(*parallel, 1))
+		for i, test := range tests {
+			group.Go(func() (err error) {
+				got[i], err = b.test(running, b.bin, s.name, exactly(test))
 				return err
-			}
-			all = append(all, got...)
+			})
 		}
+		if err := group.Wait(); err != nil {
+			return err
+		}
+		suite := slices.Concat(got...)
+		if err := b.retry(ctx, s.name, suite); err != nil {
+			return err
+		}
+		failures = errors.Join(failures, suite.report(os.Stdout))
 	}
-	return all.report(os.Stdout)
+	return failures
 }
 
 // bench is where the tests run.
@@ -108,12 +122,12 @@ func newBench(ctx context.Context, dir, xebec string) (*bench, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The tests look for certificates beside their own directory, and leave sockets in it. So they do not run where their source is.
-	work := filepath.Join(dir, "tests", "any")
+	// The tests look for certificates beside their own directory, and leave sockets in it. So each gets a new one.
+	work := filepath.Join(dir, "tests")
 	if err := errors.Join(os.MkdirAll(b.bin, 0o700), os.MkdirAll(b.stock, 0o700), os.MkdirAll(work, 0o700)); err != nil {
 		return nil, err
 	}
-	if err := os.Symlink(filepath.Join(source, "fixtures"), filepath.Join(dir, "tests", "fixtures")); err != nil {
+	if err := os.Symlink(filepath.Join(source, "fixtures"), filepath.Join(work, "fixtures")); err != nil {
 		return nil, err
 	}
 	for tool, source := range map[string]string{"etcd": "server", "etcdctl": "etcdctl", "etcdutl": "etcdutl"} {
@@ -131,7 +145,7 @@ func newBench(ctx context.Context, dir, xebec string) (*bench, error) {
 	scripts := map[string]string{
 		filepath.Join(b.bin, "etcd"): fmt.Sprintf("#!/bin/sh\nexec '%s' store \"$@\"\n", xebec),
 		// The ports of the tests are fixed: in a network of their own nobody else has them. And no server outlives the tests that started it.
-		b.wrapper: fmt.Sprintf("#!/bin/sh\ncd '%s' && exec unshare %s sh -c 'ip link set lo up && \"$0\" \"$@\"' \"$@\"\n", work, isolation()),
+		b.wrapper: fmt.Sprintf("#!/bin/sh\ncd \"$(mktemp -d -p '%s')\" && exec unshare %s sh -c 'ip link set lo up && \"$0\" \"$@\"' \"$@\"\n", work, isolation()),
 	}
 	for path, content := range scripts {
 		if err := os.WriteFile(path, []byte(content), 0o700); err != nil {
@@ -189,30 +203,26 @@ func (b *bench) list(ctx context.Context, suite string, patterns ...string) ([]s
 	return tests, nil
 }
 
-// judge runs a test, and what fails without a known reason again. Each runs in a process of its own, because the tests after one that left
-// something behind would skip themselves.
-func (b *bench) judge(ctx context.Context, suite, test string) (outcomes, error) {
-	got, err := b.test(ctx, b.bin, suite, exactly(test))
-	if err != nil {
-		return nil, err
-	}
+// retry runs again, alone, what has failed without a known reason, and notes what came of that.
+func (b *bench) retry(ctx context.Context, suite string, got outcomes) error {
 	for i, o := range got {
 		if o.action != "fail" || differenceOf(o.test) != nil {
 			continue
 		}
 		if passes, err := b.passes(ctx, b.bin, suite, o.test); err != nil {
-			return nil, err
+			return err
 		} else if passes {
+			fmt.Printf("passed at the second try: %s\n", o.test)
 			got[i].action = "pass"
 			continue
 		}
 		if passes, err := b.passes(ctx, b.stock, suite, o.test); err != nil {
-			return nil, err
+			return err
 		} else if !passes {
 			got[i].action = "undecided"
 		}
 	}
-	return got, nil
+	return nil
 }
 
 func (b *bench) passes(ctx context.Context, bin, suite, test string) (bool, error) {
