@@ -31,6 +31,7 @@ import (
 	"github.com/xebec-io/xebec/controllers/endpointslice"
 	"github.com/xebec-io/xebec/controllers/garbagecollector"
 	"github.com/xebec-io/xebec/controllers/job"
+	"github.com/xebec-io/xebec/controllers/mirror"
 	"github.com/xebec-io/xebec/controllers/namespace"
 	"github.com/xebec-io/xebec/controllers/nodeipam"
 	"github.com/xebec-io/xebec/controllers/nodelifecycle"
@@ -84,6 +85,7 @@ func table(cfg Config) []struct {
 		{"cronjob", plain(cronjob.New)},
 		{"endpoints", plain(endpoints.New)},
 		{"endpointslice", plain(endpointslice.New)},
+		{"mirror", plain(mirror.New)},
 		{"nodelifecycle", func(c reconcile.Config) (runner, error) { return nodelifecycle.New(c, cfg.NodeGrace) }},
 		{"podeviction", plain(podeviction.New)},
 		{"disruption", plain(disruption.New)},
