@@ -47,6 +47,19 @@ func eventually(t *testing.T, ctx context.Context, try func() error) {
 	}
 }
 
+// Kubernetes' scheduler starts only when it has read kinds that ours does not look at.
+func TestRolesOfTheScheduler(t *testing.T) {
+	scheduler := as(apitest.Start(t), "system:kube-scheduler").CoreV1().RESTClient()
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	for _, path := range []string{"/apis/apps/v1/statefulsets", "/apis/storage.k8s.io/v1/storageclasses"} {
+		eventually(t, ctx, func() error { return scheduler.Get().AbsPath(path).Do(ctx).Error() })
+	}
+	if err := scheduler.Get().Resource("secrets").Do(ctx).Error(); !apierrors.IsForbidden(err) {
+		t.Errorf("secrets: %v", err)
+	}
+}
+
 // A node may list the pods that are bound to it. The selector with which it says so does not open anything else to it.
 func TestSelectorWidensNothing(t *testing.T) {
 	s := apitest.Start(t)

@@ -9,7 +9,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/authn"
 )
 
-// What people, charts and operators expect to find in every cluster: the roles of Kubernetes that are made for users. Those of its own components are
+// What people, charts and operators expect to find in every cluster: the roles of Kubernetes that are made for users and schedulers. Those of its other components are
 // missing, as the components of this cluster have their rights by themselves (package authz).
 
 var (
@@ -39,6 +39,9 @@ func defaultRoles() []*rbacv1.ClusterRole {
 		part("edit", editRules()),
 		part("view", viewRules()),
 
+		role(schedulerRole, schedulerRules()...),
+		role(volumeSchedulerRole, volumeSchedulerRules()...),
+
 		role("system:discovery", urls(get, append(public, "/openapi", "/openapi/*", "/api", "/api/*", "/apis", "/apis/*")...)),
 		role("system:public-info-viewer", urls(get, public...)),
 		role("system:monitoring",
@@ -56,6 +59,8 @@ func defaultRoles() []*rbacv1.ClusterRole {
 func defaultBindings() []*rbacv1.ClusterRoleBinding {
 	return []*rbacv1.ClusterRoleBinding{
 		binding("cluster-admin", authn.Masters),
+		schedulerBinding(schedulerRole),
+		schedulerBinding(volumeSchedulerRole),
 		binding("system:monitoring", "system:monitoring"),
 		binding("system:discovery", authn.Authenticated),
 		binding("system:basic-user", authn.Authenticated),
