@@ -229,3 +229,28 @@ func TestForms(t *testing.T) {
 		})
 	}
 }
+
+// The next page is refused once the store is compacted, also by the master that still has it in memory. The refusal says how to go on.
+func TestContinueAfterCompaction(t *testing.T) {
+	s, ctx := apitest.Start(t), t.Context()
+	maps := s.CoreV1().ConfigMaps("default")
+	makeMap(t, ctx, s, "a")
+	makeMap(t, ctx, s, "b")
+	first, err := maps.List(ctx, metav1.ListOptions{Limit: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var revision kv.Revision
+	fmt.Sscan(makeMap(t, ctx, s, "c").ResourceVersion, &revision)
+	if err := s.KV.Compact(ctx, revision); err != nil {
+		t.Fatal(err)
+	}
+	_, err = maps.List(ctx, metav1.ListOptions{Continue: first.Continue})
+	if !apierrors.IsResourceExpired(err) {
+		t.Fatalf("the second page: %v, want that it is too old", err)
+	}
+	rest, err := maps.List(ctx, metav1.ListOptions{Continue: err.(apierrors.APIStatus).Status().Continue})
+	if err != nil || len(rest.Items) != 2 {
+		t.Errorf("the rest: %v, %v, want b and c", rest, err)
+	}
+}

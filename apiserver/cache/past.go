@@ -11,7 +11,7 @@ import (
 // maxPast bounds the states that a kind keeps for clients that list in pages. A state shares with the present all that has not changed since.
 const maxPast = 8
 
-// Keep remembers a state, so that the next page of a list needs nothing from the store.
+// Keep remembers a state, so that the next page of a list needs no objects from the store.
 func (k *Kind) Keep(s State) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -29,9 +29,14 @@ func (k *Kind) forgetLocked() {
 	k.past = slices.DeleteFunc(k.past, func(p State) bool { return p.Revision < k.history.floor })
 }
 
-// At returns the state at exactly a revision that the cache has reached. If it is not in memory the store is asked, which may answer kv.ErrCompacted.
+// At returns the state at exactly a revision that the cache has reached. Once the store has given that up the error is kv.ErrCompacted,
+// whatever this master remembers: all masters answer alike.
 func (k *Kind) At(ctx context.Context, revision kv.Revision) (State, error) {
 	if s, ok := k.remembered(revision); ok {
+		_, err := k.source.Range(ctx, &kv.RangeRequest{Span: kv.Span{Key: registryPrefix}, Revision: revision, CountOnly: true, Serializable: true})
+		if err != nil {
+			return State{}, fmt.Errorf("ask the store for revision %d: %w", revision, err)
+		}
 		return s, nil
 	}
 	items := newItems()
