@@ -60,6 +60,9 @@ func (s *Server) routes(api *rest.API) (http.Handler, error) {
 		documents.ServeHTTP(w, r)
 	})))
 	s.addHealth(mux)
+	if s.config.Profiling {
+		addProfiles(mux)
+	}
 	return mux, nil
 }
 

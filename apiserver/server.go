@@ -49,6 +49,10 @@ type Config struct {
 	Audit audit.Config
 	// Seats are the requests that are answered at the same time. 0: 600. How they are shared is for FlowSchemas and PriorityLevelConfigurations to say.
 	Seats int
+	// CompactEvery is how far the history of the store reaches back at least. 0: five minutes.
+	CompactEvery time.Duration
+	// Profiling serves /debug/pprof/.
+	Profiling bool
 
 	Authenticate authn.Authenticator // nil: authn.InProcess only
 	// Authorize decides what the cluster's own rules do not allow. Nil: nothing more is.
@@ -137,7 +141,7 @@ func New(c Config) (*Server, error) {
 	})
 	work := upkeep.Config{
 		KV: c.KV, Cache: s.cache, Writer: writer, Resources: c.Resources, Table: table,
-		Address: c.Address, ServiceAddress: c.ServiceAddress, Logger: c.Logger,
+		Address: c.Address, ServiceAddress: c.ServiceAddress, CompactEvery: c.CompactEvery, Logger: c.Logger,
 	}
 	if c.Identity != nil {
 		work.Authentication = c.Identity.Authentication()

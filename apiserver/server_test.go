@@ -106,6 +106,20 @@ func TestPanic(t *testing.T) {
 }
 
 // Health, version and metrics are for anybody or anything that watches over the server.
+func TestProfilesAreForAdministrators(t *testing.T) {
+	const path = "/debug/pprof/heap"
+	on, off := apitest.Start(t, func(c *apiserver.Config) { c.Profiling = true }), apitest.Start(t)
+	if _, err := on.CoreV1().RESTClient().Get().AbsPath(path).DoRaw(t.Context()); err != nil {
+		t.Errorf("an administrator: %v", err)
+	}
+	if _, err := as(on, "ann").CoreV1().RESTClient().Get().AbsPath(path).DoRaw(t.Context()); !apierrors.IsForbidden(err) {
+		t.Errorf("a user: %v", err)
+	}
+	if _, err := off.CoreV1().RESTClient().Get().AbsPath(path).DoRaw(t.Context()); !apierrors.IsNotFound(err) {
+		t.Errorf("switched off: %v", err)
+	}
+}
+
 func TestHealth(t *testing.T) {
 	s := apitest.Start(t)
 	for path, want := range map[string]string{

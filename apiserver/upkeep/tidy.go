@@ -16,8 +16,11 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// compactEvery is how long the history of the store reaches back at least.
+// compactEvery is how long the history of the store reaches back at least, unless Config says something else.
 const compactEvery = 5 * time.Minute
+
+// MinCompactEvery is the shortest interval at which a master remembers enough rounds to know which events have expired.
+const MinCompactEvery = 15 * time.Second
 
 // compactKey is the key by which API servers agree on who compacts, and its protocol that of kube-apiserver, so that both can work on one store. Its version counts the
 // rounds. A master that knows the version and is first to raise it does the round; the others learn the new version and try again a round later.

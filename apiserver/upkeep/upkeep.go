@@ -3,6 +3,7 @@
 package upkeep
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -28,6 +29,7 @@ type Config struct {
 	Table          *registry.Table // with the kinds that users define
 	Address        netip.AddrPort  // of this master; zero: it is not announced
 	ServiceAddress netip.Addr
+	CompactEvery   time.Duration // 0: five minutes
 	// Authentication is the content of the config map extension-apiserver-authentication. Empty: there is none.
 	Authentication map[string]string
 	Logger         *slog.Logger
@@ -63,7 +65,7 @@ func (u *Upkeep) Run(ctx context.Context) error {
 		{"make the flow schemas", time.Minute, u.makeFlowControl},
 		{"describe the flow schemas", time.Second, u.describeFlowSchemas},
 		{"announce this master", renewEvery, u.announce},
-		{"compact the store and remove what has expired", compactEvery, u.tidy},
+		{"compact the store and remove what has expired", cmp.Or(u.CompactEvery, compactEvery), u.tidy},
 	}
 	if u.Cache.Wait(ctx, 1) != nil {
 		return nil

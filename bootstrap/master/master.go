@@ -74,6 +74,9 @@ type Config struct {
 	NodePorts  registry.PortRange
 	Seats      int          // requests that are answered at the same time; 0: 600
 	Audit      audit.Config // which requests are written down
+	// CompactEvery is how far the history of the store reaches back at least. 0: five minutes.
+	CompactEvery time.Duration
+	Profiling    bool // the API serves /debug/pprof/
 	// WithoutControllers and WithoutScheduler leave their work to others.
 	WithoutControllers, WithoutScheduler bool
 	// EncryptionFile says which kinds of objects are stored encrypted, and how. Empty: encryption.yaml in CertDir, as soon as it is there.
@@ -298,6 +301,8 @@ func (c Config) newAPI(kv *etcd.Member, metrics *prometheus.Registry) (*api, err
 		EncryptionFile: c.EncryptionFile,
 		Audit:          c.Audit,
 		Seats:          c.Seats,
+		CompactEvery:   c.CompactEvery,
+		Profiling:      c.Profiling,
 
 		Authenticate: authn.First(authn.InProcess, authn.Certificate, tokens, authn.Bootstrap(a.systemSecret), authn.ServiceAccount(issuer, a.alive), foreign, others),
 		Authorize:    c.Access.Rights,

@@ -14,6 +14,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/admission"
 	"github.com/xebec-io/xebec/apiserver/audit"
 	"github.com/xebec-io/xebec/apiserver/registry"
+	"github.com/xebec-io/xebec/apiserver/upkeep"
 	"github.com/xebec-io/xebec/bootstrap/master"
 )
 
@@ -48,6 +49,8 @@ func (f *apiFlags) add(set *pflag.FlagSet, cfg *master.Config) {
 	set.StringVar(&cfg.Files.ProxyCert, "proxy-client-cert-file", "", "certificate to pass requests on to other API servers with (default CERT-DIR/front-proxy-client.crt)")
 	set.StringVar(&cfg.Files.ProxyKey, "proxy-client-key-file", "", "its key")
 	set.StringVar(&cfg.Files.ProxyCA, "requestheader-client-ca-file", "", "who signed it, for those servers to know (default CERT-DIR/front-proxy-ca.crt)")
+	set.DurationVar(&cfg.CompactEvery, "etcd-compaction-interval", 5*time.Minute, "how far the history of the store reaches back at least")
+	set.BoolVar(&cfg.Profiling, "profiling", true, "serve profiles under /debug/pprof/ to those who may get that path")
 	set.StringVar(&f.nodePorts, "service-node-port-range", "30000-32767", "ports for services on every node")
 	set.IntVar(&f.reading, "max-requests-inflight", 400, "this and the next are the requests that are answered at the same time; flow schemas and priority levels say how they are shared")
 	set.IntVar(&f.changing, "max-mutating-requests-inflight", 200, "see there")
@@ -112,6 +115,9 @@ func (f *apiFlags) apply(set *pflag.FlagSet, cfg *master.Config) (notes []string
 	}
 	if cfg.TLSCiphers, err = cliflag.TLSCipherSuites(f.tlsCiphers); err != nil {
 		return nil, fmt.Errorf("--tls-cipher-suites: %w", err)
+	}
+	if cfg.CompactEvery < upkeep.MinCompactEvery {
+		return nil, fmt.Errorf("--etcd-compaction-interval %v: the least is %v", cfg.CompactEvery, upkeep.MinCompactEvery)
 	}
 	ports, err := net.ParsePortRange(f.nodePorts)
 	if err != nil || ports.Size == 0 {
@@ -211,7 +217,6 @@ var otherAPIFlags = []otherFlag{
 	{"endpoint-reconciler-type", false, "lease", "masters find one another by their leases"},
 	{"etcd-cafile", false, "", ownStore},
 	{"etcd-certfile", false, "", ownStore},
-	{"etcd-compaction-interval", false, "*", "the store is compacted every five minutes"},
 	{"etcd-count-metric-poll-period", false, "*", "objects are counted when somebody asks"},
 	{"etcd-db-metric-poll-interval", false, "*", "the size is told when somebody asks"},
 	{"etcd-healthcheck-timeout", false, "*", ownStore},
@@ -240,7 +245,6 @@ var otherAPIFlags = []otherFlag{
 	{"min-request-timeout", false, "1800", "a watch lasts half an hour to an hour, if its client does not say"},
 	{"permit-address-sharing", true, "false", notYet},
 	{"permit-port-sharing", true, "false", notYet},
-	{"profiling", true, "*", "the API serves no profiles"},
 	{"request-timeout", false, "*", "a request has 34 seconds, as its clients expect"},
 	{"runtime-config", false, "", "versions are served as they are by default in Kubernetes"},
 	{"runtime-config-emulation-forward-compatible", true, "false", "there is one version"},

@@ -66,7 +66,7 @@ func TestServerFlagsRefused(t *testing.T) {
 			t.Errorf("%s gives %v, want %q", arg, err, want)
 		}
 	}
-	if _, notes, err := parseServerFlags("--disable-admission-plugins=AlwaysPullImages", "--profiling=false"); err != nil || len(notes) != 1 {
+	if _, notes, err := parseServerFlags("--disable-admission-plugins=AlwaysPullImages", "--contention-profiling=false"); err != nil || len(notes) != 1 {
 		t.Errorf("%q, %v", notes, err)
 	}
 }
