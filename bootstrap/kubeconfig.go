@@ -23,12 +23,17 @@ func Kubeconfig(c Config) (*api.Config, error) {
 	if err != nil {
 		return nil, err
 	}
+	return newKubeconfig(c.Name, "https://"+c.gateway().api(), ca, admin), nil
+}
+
+// newKubeconfig has one cluster, one user and one context, all of the same name.
+func newKubeconfig(name, server string, ca []byte, user pki.Pair) *api.Config {
 	k := api.NewConfig()
-	k.Clusters[c.Name] = &api.Cluster{Server: "https://" + c.gateway().api(), CertificateAuthorityData: ca}
-	k.AuthInfos[c.Name] = &api.AuthInfo{ClientCertificateData: admin.Cert, ClientKeyData: admin.Key}
-	k.Contexts[c.Name] = &api.Context{Cluster: c.Name, AuthInfo: c.Name}
-	k.CurrentContext = c.Name
-	return k, nil
+	k.Clusters[name] = &api.Cluster{Server: server, CertificateAuthorityData: ca}
+	k.AuthInfos[name] = &api.AuthInfo{ClientCertificateData: user.Cert, ClientKeyData: user.Key}
+	k.Contexts[name] = &api.Context{Cluster: name, AuthInfo: name}
+	k.CurrentContext = name
+	return k
 }
 
 func (c Config) client() (*kubernetes.Clientset, error) {
