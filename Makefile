@@ -11,7 +11,7 @@ export CGO_ENABLED = 0
 # What is built does not depend on the state of the repository, nor on who owns it.
 export GOFLAGS := $(GOFLAGS) -buildvcs=false
 
-.PHONY: help build up down test check generate bench sim sim-membership soak fuzz mutants upstream differential dist runtime
+.PHONY: help build up down test check generate bench bench-api sim sim-membership soak fuzz mutants upstream differential dist runtime
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
@@ -32,7 +32,7 @@ down: ## take that cluster away without a trace (root)
 
 test: ## every test but the long ones, with the race detector
 test: build
-	CGO_ENABLED=1 $(GO) test -race -timeout 1h $$($(GO) list ./... | grep -v /test/)
+	CGO_ENABLED=1 XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test -race -timeout 1h $$($(GO) list ./... | grep -v /test/)
 	CGO_ENABLED=1 XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test -race -timeout 1h -p 1 ./test/...
 
 check: ## format, vet, staticcheck, import floors, and that generated files are fresh
@@ -49,6 +49,12 @@ bench: ## the store side by side with etcd, about an hour; BENCH_FLAGS=--quick t
 bench: build
 	cd bench/peer/etcd && $(GO) build -ldflags '-s -w' -o $(CURDIR)/bin/etcd go.etcd.io/etcd/server/v3
 	bin/xebec bench --json $(BENCH_FLAGS)
+
+bench-api: ## the API server side by side with kube-apiserver on etcd, some 8 minutes; BENCH_FLAGS=--help lists more
+bench-api: build
+	cd bench/peer/etcd && $(GO) build -ldflags '-s -w' -o $(CURDIR)/bin/etcd go.etcd.io/etcd/server/v3
+	cd test/upstream/kube-apiserver && $(GO) build -ldflags '-s -w' -o $(CURDIR)/bin/kube-apiserver k8s.io/kubernetes/cmd/kube-apiserver
+	bin/xebec bench api --json $(BENCH_FLAGS)
 
 sim: ## 200 seeds of the simulated store
 	cd sim && $(GO) test -run TestSeeds -count=1 -timeout 2h -sim.seeds=200

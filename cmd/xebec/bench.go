@@ -59,7 +59,7 @@ An interrupt ends it early, with the table of what was measured until then.`,
 	set.StringVar(&f.results, "json", "", "folder for a file with a line of JSON for each run")
 	set.Lookup("json").NoOptDefVal = "bench/results"
 	f.store.add(set)
-	c.AddCommand(benchTableCommand(), benchReportCommand())
+	c.AddCommand(benchAPICommand(), benchTableCommand(), benchReportCommand())
 	return c
 }
 
@@ -127,13 +127,21 @@ func (f *benchFlags) run(cmd *cobra.Command) error {
 		}
 		return nil
 	}
+	return collectSamples(cmd, f.results, suite.Runs(), func(done func(bench.Sample) error) error {
+		suite.Done = done
+		return suite.Run(cmd.Context())
+	})
+}
+
+// collectSamples tells of each of all samples that run makes, keeps them in the folder results if there is one, and prints their table.
+func collectSamples(cmd *cobra.Command, results string, all int, run func(done func(bench.Sample) error) error) error {
 	record := func(bench.Sample) error { return nil }
-	if f.results != "" {
+	if results != "" {
 		name := time.Now().UTC().Format("2006-01-02T150405Z") + ".jsonl"
-		if err := os.MkdirAll(f.results, 0o755); err != nil {
+		if err := os.MkdirAll(results, 0o755); err != nil {
 			return err
 		}
-		file, err := os.Create(filepath.Join(f.results, name))
+		file, err := os.Create(filepath.Join(results, name))
 		if err != nil {
 			return err
 		}
@@ -145,14 +153,13 @@ func (f *benchFlags) run(cmd *cobra.Command) error {
 	// The clients share the cores with the servers: let them spend less on collecting garbage.
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
 	var samples []bench.Sample
-	start, all := time.Now(), suite.Runs()
-	suite.Done = func(s bench.Sample) error {
+	start := time.Now()
+	err := run(func(s bench.Sample) error {
 		samples = append(samples, s)
 		left := time.Since(start) / time.Duration(len(samples)) * time.Duration(all-len(samples))
 		fmt.Fprintf(cmd.ErrOrStderr(), "%d/%d, about %v left: %s\n", len(samples), all, left.Round(time.Second), s)
 		return record(s)
-	}
-	err = suite.Run(cmd.Context())
+	})
 	fmt.Fprintln(cmd.ErrOrStderr())
 	return errors.Join(err, bench.Table(cmd.OutOrStdout(), samples))
 }

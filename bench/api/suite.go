@@ -1,0 +1,91 @@
+// Package api measures the Kubernetes API: Xebec's masters and, for comparison, kube-apiserver on etcd, side by side on one machine.
+//
+// A [Row] is one kind of load, and a [Stage] the rows that share one start of the servers, because a kube-apiserver takes longer
+// to start and to fill than a row to run. A [Suite] runs each stage against each [System] in turn. Every row leaves a sample
+// for the table and the report of package bench.
+//
+// Both systems have the same certificates, encrypt the same kinds, sync their logs and run neither controllers nor a scheduler.
+// The client is a user with a certificate and a role.
+package api
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/xebec-io/xebec/bench"
+)
+
+// Suite measures stages.
+type Suite struct {
+	Systems  []System // ours first
+	Stages   []Stage
+	Pairs    int           // how often each stage meets each system
+	Duration time.Duration // of one load
+	Folder   string        // for the data, on a disk
+	Commit   string        // for the samples
+	Done     func(bench.Sample) error
+}
+
+// rowTimeout ends a row that hangs. The slowest, for which 40,000 pods are created, takes a minute.
+const rowTimeout = 5 * time.Minute
+
+// Runs returns how many samples Run will make.
+func (s *Suite) Runs() int {
+	rows := 0
+	for _, stage := range s.Stages {
+		rows += len(stage.Rows)
+	}
+	return rows * s.Pairs * len(s.Systems)
+}
+
+// Run measures everything and hands each sample to Done. All stages meet all systems once before any does so again.
+// A row that fails is a sample with an error; servers that do not start end the suite.
+func (s *Suite) Run(ctx context.Context) error {
+	for pair := range s.Pairs {
+		for _, stage := range s.Stages {
+			for _, system := range s.Systems {
+				if err := s.runStage(ctx, pair+1, stage, system); err != nil {
+					return fmt.Errorf("%s: %w", system.name, err)
+				}
+			}
+		}
+	}
+	return nil
+}
+
+func (s *Suite) runStage(ctx context.Context, pair int, stage Stage, system System) (err error) {
+	servers, err := bench.OpenServers(s.Folder)
+	if err != nil {
+		return err
+	}
+	c := &cluster{servers: servers, system: system, duration: s.Duration}
+	defer func() { err = errors.Join(err, c.close()) }()
+	if err := c.open(ctx, stage.Masters); err != nil {
+		return err
+	}
+	for _, row := range stage.Rows {
+		sample, err := row.run(ctx, c)
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		if err != nil {
+			sample.Error = err.Error()
+		}
+		sample.Commit, sample.Pair, sample.Row, sample.Members, sample.System = s.Commit, pair, row.Name, stage.Masters, system.name
+		if err := s.Done(sample); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r Row) run(ctx context.Context, c *cluster) (bench.Sample, error) {
+	ctx, cancel := context.WithTimeout(ctx, rowTimeout)
+	defer cancel()
+	if err := c.fill(ctx, r.pods); err != nil {
+		return bench.Sample{}, fmt.Errorf("create %d pods: %w", r.pods, err)
+	}
+	return r.load(ctx, c)
+}

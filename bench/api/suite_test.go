@@ -1,0 +1,45 @@
+package api
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/xebec-io/xebec/bench"
+	"github.com/xebec-io/xebec/test/program"
+)
+
+// Every row runs against real masters, with few pods and for a moment.
+func TestEveryRowLeavesASample(t *testing.T) {
+	suite := Suite{
+		Systems: []System{Xebec(program.Xebec(t))}, Stages: Stages(regexp.MustCompile("")),
+		Pairs: 1, Duration: time.Millisecond, Folder: "/var/tmp",
+	}
+	for _, stage := range suite.Stages {
+		for i := range stage.Rows {
+			stage.Rows[i].pods = min(stage.Rows[i].pods, 20)
+		}
+	}
+	samples := 0
+	suite.Done = func(s bench.Sample) error {
+		samples++
+		if s.Error != "" || s.Resident == 0 || s.P50 == 0 && !strings.Contains(s.Row, "idle") {
+			t.Errorf("figures are missing: %v", s)
+		}
+		if s.Row == watchRow.Name && (s.Operations < writers*1000 || s.Operations%1000 != 0) {
+			t.Errorf("%d events are not each change for each of 1000 watchers", s.Operations)
+		}
+		return nil
+	}
+	if err := suite.Run(t.Context()); err != nil || samples != suite.Runs() {
+		t.Errorf("%d of %d samples: %v", samples, suite.Runs(), err)
+	}
+}
+
+func TestServerThatEndsIsReported(t *testing.T) {
+	suite := Suite{Systems: []System{Xebec("false")}, Stages: stages, Pairs: 1, Folder: "/var/tmp"}
+	if err := suite.Run(t.Context()); err == nil || !strings.Contains(err.Error(), "master-1: ended (exit status 1)") {
+		t.Errorf("got %v", err)
+	}
+}

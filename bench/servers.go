@@ -1,0 +1,98 @@
+package bench
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// Servers are processes that are measured together, whatever they speak. They are what package bench/api has in place of a [Cluster].
+type Servers struct{ cluster Cluster }
+
+// OpenServers makes a folder for the data and the logs of servers below parent, which must be on a disk.
+func OpenServers(parent string) (*Servers, error) {
+	if err := onDisk(parent); err != nil {
+		return nil, err
+	}
+	folder, err := os.MkdirTemp(parent, "xebec-bench-")
+	if err != nil {
+		return nil, err
+	}
+	return &Servers{Cluster{folder: folder}}, nil
+}
+
+// Folder is where the servers shall keep their data.
+func (s *Servers) Folder() string { return s.cluster.folder }
+
+// Addresses finds n places on loopback where they can listen.
+func (s *Servers) Addresses(n int) ([]string, error) { return freeAddresses(n) }
+
+// Start adds a process. It does not wait for it to be ready.
+func (s *Servers) Start(name string, command []string) error {
+	m := &member{name: name, command: command}
+	if err := s.cluster.launch(m); err != nil {
+		return fmt.Errorf("start %s: %w", name, err)
+	}
+	s.cluster.members = append(s.cluster.members, m)
+	return nil
+}
+
+// Ended returns the last words of a process that has ended by itself, or nil if all run.
+func (s *Servers) Ended() error {
+	for _, m := range s.cluster.members {
+		select {
+		case <-m.ended:
+			return s.cluster.explain(m, fmt.Errorf("ended (%v)", m.process.ProcessState))
+		default:
+		}
+	}
+	return nil
+}
+
+// Measure runs a load and returns a sample of what its clients saw and the servers spent. To name it is left to the caller.
+func (s *Servers) Measure(load func() (Outcome, error)) (sample Sample, err error) {
+	sample = Sample{Time: time.Now().UTC().Truncate(time.Second), Machine: machine()}
+	unix.Sync() // what came before must not be written during the load
+	before, err := read(&s.cluster)
+	if err != nil {
+		return sample, err
+	}
+	endCourse := follow(nil)
+	if len(s.cluster.members) > 0 { // else the load is their start
+		endCourse = follow(&s.cluster)
+	}
+	outcome, err := load()
+	sample.Course = endCourse()
+	if err != nil {
+		return sample, err
+	}
+	after, err := read(&s.cluster)
+	if err != nil {
+		return sample, err
+	}
+	sample.setOutcome(outcome)
+	sample.setMeters(before, after)
+	if sample.Resident, err = s.cluster.resident(); err != nil {
+		return sample, err
+	}
+	sample.Disk, err = s.cluster.disk()
+	return sample, err
+}
+
+// Kill ends all processes at once, as a crash would. Their data stays.
+func (s *Servers) Kill() {
+	for _, m := range s.cluster.members {
+		m.end(context.Background(), syscall.SIGKILL) // fails only if it has ended
+	}
+	s.cluster.members = nil
+}
+
+// Close ends the processes and removes their data.
+func (s *Servers) Close() error {
+	s.Kill()
+	return s.cluster.Close()
+}

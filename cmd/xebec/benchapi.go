@@ -1,0 +1,90 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"regexp"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/xebec-io/xebec/bench"
+	"github.com/xebec-io/xebec/bench/api"
+)
+
+// benchAPIFlags are those of `bench api`.
+type benchAPIFlags struct {
+	suite           api.Suite
+	rows, results   string
+	apiserver, etcd string
+	list, alone     bool
+}
+
+func benchAPICommand() *cobra.Command {
+	var f benchAPIFlags
+	c := &cobra.Command{
+		Use:   "api",
+		Short: "Measure the API server side by side with kube-apiserver on etcd",
+		Long: `Measure the API server side by side with kube-apiserver on etcd, on this machine. Several rows share one start of the servers.
+
+An interrupt ends it early, with the table of what was measured until then.`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
+	}
+	set := c.Flags()
+	set.SortFlags = false
+	set.StringVar(&f.rows, "rows", "", "only rows whose name matches this regular expression")
+	set.BoolVar(&f.list, "list", false, "list the rows and measure nothing")
+	set.IntVar(&f.suite.Pairs, "pairs", 3, "how often each row meets each system")
+	set.DurationVar(&f.suite.Duration, "duration", 1500*time.Millisecond, "time of one load")
+	set.BoolVar(&f.alone, "alone", false, "measure only Xebec")
+	set.StringVar(&f.apiserver, "kube-apiserver", "bin/kube-apiserver", "kube-apiserver's program")
+	set.StringVar(&f.etcd, "etcd", "bin/etcd", "etcd's program")
+	set.StringVar(&f.suite.Folder, "data-dir", "/var/tmp", "folder for the masters' data, on a disk")
+	set.StringVar(&f.results, "json", "", "folder for a file with a line of JSON for each run")
+	set.Lookup("json").NoOptDefVal = "bench/results"
+	return c
+}
+
+func (f *benchAPIFlags) run(cmd *cobra.Command) error {
+	pattern, err := regexp.Compile(f.rows)
+	if err != nil {
+		return fmt.Errorf("--rows: %w", err)
+	}
+	suite := f.suite
+	if suite.Stages = api.Stages(pattern); len(suite.Stages) == 0 {
+		return fmt.Errorf("no row matches %q; --list shows them", f.rows)
+	}
+	if f.list {
+		for _, stage := range suite.Stages {
+			for _, row := range stage.Rows {
+				fmt.Fprintf(cmd.OutOrStdout(), "%s (masters: %d)\n", row.Name, stage.Masters)
+			}
+		}
+		return nil
+	}
+	if suite.Systems, err = f.systems(); err != nil {
+		return err
+	}
+	return collectSamples(cmd, f.results, suite.Runs(), func(done func(bench.Sample) error) error {
+		suite.Commit, suite.Done = commit(), done
+		return suite.Run(cmd.Context())
+	})
+}
+
+func (f *benchAPIFlags) systems() ([]api.System, error) {
+	self, err := os.Executable()
+	if err != nil {
+		return nil, err
+	}
+	if f.alone {
+		return []api.System{api.Xebec(self)}, nil
+	}
+	for _, peer := range []string{f.apiserver, f.etcd} {
+		if _, err := exec.LookPath(peer); err != nil {
+			return nil, fmt.Errorf("nothing to compare with (`make bench-api` builds it): %w", err)
+		}
+	}
+	return []api.System{api.Xebec(self), api.Kubernetes(f.apiserver, f.etcd)}, nil
+}
