@@ -8,6 +8,7 @@ package defaults
 //lint:file-ignore SA1019 Endpoints are deprecated, and served all the same.
 
 import (
+	certificatesv1 "k8s.io/api/certificates/v1"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
@@ -74,6 +75,11 @@ func EndpointSlice(e *discoveryv1.EndpointSlice) {
 		setNew(&e.Ports[i].Name, "")
 		setNew(&e.Ports[i].Protocol, corev1.ProtocolTCP)
 	}
+}
+
+// PodCertificateRequest asks for a certificate of one day.
+func PodCertificateRequest(r *certificatesv1.PodCertificateRequest) {
+	setNew(&r.Spec.MaxExpirationSeconds, 24*60*60)
 }
 
 // set gives a field that has its zero value another one.

@@ -8,6 +8,7 @@ package validation
 import (
 	"fmt"
 
+	"k8s.io/apimachinery/pkg/api/equality"
 	apivalidation "k8s.io/apimachinery/pkg/api/validation"
 	"k8s.io/apimachinery/pkg/util/intstr"
 	"k8s.io/apimachinery/pkg/util/validation"
@@ -79,6 +80,14 @@ func nonNegative[T ~int32 | ~int64](path *field.Path, value T) field.ErrorList {
 
 func immutable(path *field.Path, value, old any) field.ErrorList {
 	return apivalidation.ValidateImmutableField(value, old, path)
+}
+
+// frozen is immutable for the fields whose type declares it: Kubernetes does not quote their value.
+func frozen(path *field.Path, value, old any) field.ErrorList {
+	if equality.Semantic.DeepEqual(value, old) {
+		return nil
+	}
+	return field.ErrorList{field.Invalid(path, nil, apivalidation.FieldImmutableErrorMsg)}
 }
 
 func atMost(path *field.Path, value string, limit int) field.ErrorList {

@@ -37,4 +37,9 @@ var keptByStatus = map[schema.GroupKind][]fieldpath.Path{
 	{Group: "apps", Kind: "Deployment"}:                 {fieldpath.MakePathOrDie("metadata", "labels")},
 	{Group: "storage.k8s.io", Kind: "VolumeAttachment"}: {fieldpath.MakePathOrDie("metadata")},
 	{Group: "networking.k8s.io", Kind: "ServiceCIDR"}:   {fieldpath.MakePathOrDie("metadata")},
+
+	{Group: "resource.k8s.io", Kind: "ResourceClaim"}:                   {fieldpath.MakePathOrDie("metadata")},
+	{Group: "resource.k8s.io", Kind: "DeviceTaintRule"}:                 {fieldpath.MakePathOrDie("metadata")},
+	{Group: "certificates.k8s.io", Kind: "PodCertificateRequest"}:       {fieldpath.MakePathOrDie("metadata")},
+	{Group: "storagemigration.k8s.io", Kind: "StorageVersionMigration"}: {fieldpath.MakePathOrDie("metadata")},
 }

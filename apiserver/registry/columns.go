@@ -76,3 +76,8 @@ func or(values ...string) string {
 	}
 	return ""
 }
+
+// nameAndAge are the cells of a kind that has nothing more to show.
+func nameAndAge(obj Object, now time.Time) []any {
+	return []any{obj.GetName(), age(obj.GetCreationTimestamp().Time, now)}
+}

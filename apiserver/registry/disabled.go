@@ -4,6 +4,7 @@ package registry
 
 import (
 	corev1 "k8s.io/api/core/v1"
+	resourcev1 "k8s.io/api/resource/v1"
 )
 
 // dropDisabledFields takes out what Kubernetes 1.37 takes out with its default feature gates: fields of alpha features that
@@ -103,5 +104,31 @@ func dropItemUsers(items []corev1.KeyToPath) {
 func dropFileUsers(files []corev1.DownwardAPIVolumeFile) {
 	for i := range files {
 		files[i].User = nil
+	}
+}
+
+func dropDisabledClaimFields(spec *resourcev1.ResourceClaimSpec) {
+	for _, r := range spec.Devices.Requests {
+		if r.Exactly != nil {
+			r.Exactly.DerivedAttributes = nil
+		}
+		for i := range r.FirstAvailable {
+			r.FirstAvailable[i].DerivedAttributes = nil
+		}
+	}
+}
+
+func dropDisabledSliceFields(spec *resourcev1.ResourceSliceSpec) {
+	spec.PartitionTypeAttribute, spec.SkipNodeOperations = nil, nil
+	for i := range spec.Devices {
+		d := &spec.Devices[i]
+		d.NodeAllocatableResources = nil
+		for j := range d.ConsumesCounters {
+			d.ConsumesCounters[j].CompatibilityGroups = nil
+		}
+		for name, a := range d.Attributes {
+			a.IntValues, a.BoolValues, a.StringValues, a.VersionValues = nil, nil, nil, nil
+			d.Attributes[name] = a
+		}
 	}
 }

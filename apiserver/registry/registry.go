@@ -37,6 +37,7 @@ func All(o Options) []*Resource {
 		replicationControllers(),
 		persistentVolumes(),
 		persistentVolumeClaims(),
+		componentStatuses(),
 
 		deployments(),
 		replicaSets(),
@@ -71,6 +72,13 @@ func All(o Options) []*Resource {
 		volumeAttachments(),
 		csiStorageCapacities(),
 		volumeAttributesClasses(),
+		storageVersionMigrations(),
+
+		deviceClasses(),
+		deviceTaintRules(),
+		resourceClaims(),
+		resourceClaimTemplates(),
+		resourceSlices(),
 
 		validatingWebhookConfigurations(),
 		mutatingWebhookConfigurations(),
@@ -80,6 +88,8 @@ func All(o Options) []*Resource {
 		mutatingAdmissionPolicyBindings(),
 
 		certificateSigningRequests(),
+		clusterTrustBundles(),
+		podCertificateRequests(),
 
 		leases(),
 

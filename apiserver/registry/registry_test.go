@@ -181,7 +181,7 @@ func TestRowsAreComplete(t *testing.T) {
 		if err != nil || !slices.Contains(kinds, r.GroupVersion().WithKind(r.Kind)) {
 			t.Errorf("%s: New makes %v, %v", name, kinds, err)
 		}
-		if len(r.Verbs) == 1 { // A kind that is never stored.
+		if r.Verbs != nil && !slices.Contains(r.Verbs, "watch") { // A kind that is never stored.
 			continue
 		}
 		if r.Prefix == "" || r.NewList == nil || r.Singular == "" {

@@ -99,6 +99,8 @@ var actions = map[string]handler{
 	"pods/portforward get":         (*call).portForward,
 	"pods/portforward create":      (*call).portForward,
 	"serviceaccounts/token create": (*call).token,
+	"componentstatuses get":        (*call).components,
+	"componentstatuses list":       (*call).components,
 
 	"nodes/proxy get":       (*call).proxy,
 	"nodes/proxy create":    (*call).proxy,
