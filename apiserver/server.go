@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"k8s.io/apimachinery/pkg/version"
 
+	"github.com/xebec-io/xebec/apiserver/admission"
 	"github.com/xebec-io/xebec/apiserver/aggregation"
 	"github.com/xebec-io/xebec/apiserver/audit"
 	"github.com/xebec-io/xebec/apiserver/authn"
@@ -53,6 +54,8 @@ type Config struct {
 	CompactEvery time.Duration
 	// Profiling serves /debug/pprof/.
 	Profiling bool
+	// Plugins are the rules of admission that hold. Zero: the usual ones.
+	Plugins admission.Plugins
 
 	Authenticate authn.Authenticator // nil: authn.InProcess only
 	// Authorize decides what the cluster's own rules do not allow. Nil: nothing more is.
@@ -132,7 +135,9 @@ func New(c Config) (*Server, error) {
 	s.policy = newPolicy(s.cache, c.Resources)
 	s.policy.elsewhere = c.Authorize
 	webhooks := webhook.NewCaller(s.reach)
-	writer := write.New(write.Config{KV: c.KV, Cache: s.cache, Table: table, Ledger: s.ledger, Webhooks: webhooks, Policy: s.policy, Outdated: outdated})
+	writer := write.New(write.Config{
+		KV: c.KV, Cache: s.cache, Table: table, Ledger: s.ledger, Webhooks: webhooks, Policy: s.policy, Plugins: c.Plugins, Outdated: outdated,
+	})
 	s.definitions = definition.New(definition.Config{Cache: s.cache, Table: table, Writer: writer, Call: webhooks.Call, Logger: c.Logger})
 	s.aggregator = aggregation.New(aggregation.Config{Identity: c.Identity, Cache: s.cache, Table: table, Writer: writer, Resolve: s.reach, Logger: c.Logger})
 	api := rest.New(rest.Config{

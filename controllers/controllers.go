@@ -43,6 +43,7 @@ import (
 	"github.com/xebec-io/xebec/controllers/rootca"
 	"github.com/xebec-io/xebec/controllers/serviceaccount"
 	"github.com/xebec-io/xebec/controllers/statefulset"
+	"github.com/xebec-io/xebec/controllers/storageprotection"
 	"github.com/xebec-io/xebec/internal/election"
 	"github.com/xebec-io/xebec/internal/informer"
 	"github.com/xebec-io/xebec/internal/pki"
@@ -91,6 +92,7 @@ func table(cfg Config) []struct {
 		{"disruption", plain(disruption.New)},
 		{"nodeipam", func(c reconcile.Config) (runner, error) { return nodeipam.New(c, cfg.PodCIDR, cfg.NodeCIDRBits) }},
 		{"podgc", plain(podgc.New)},
+		{"storageprotection", plain(storageprotection.New)},
 		{"namespace", func(c reconcile.Config) (runner, error) { return namespace.New(c, cfg.Metadata) }},
 		{"garbagecollector", func(c reconcile.Config) (runner, error) { return garbagecollector.New(c, cfg.Metadata) }},
 		{"serviceaccount", plain(serviceaccount.New)},

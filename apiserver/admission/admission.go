@@ -6,13 +6,13 @@ import (
 	"context"
 	"fmt"
 	"reflect"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/xebec-io/xebec/apiserver/authn"
 	"github.com/xebec-io/xebec/apiserver/authz"
@@ -83,31 +83,42 @@ type Cluster interface {
 	Merge(r *registry.Resource, obj registry.Object, patch map[string]any) (registry.Object, error)
 	// Allowed reports whether somebody may do something, and why not.
 	Allowed(authz.Attributes) (ok bool, reason string)
+	// On reports whether a plugin is switched on.
+	On(plugin string) bool
 	// Ask calls a webhook.
 	Ask(ctx context.Context, server *webhook.Server, question, answer any) error
 }
 
 // step is a row of the table.
 type step struct {
-	name string
-	on   Operation // one or several
-	kind string    // a resource; empty: every one
-	do   func(context.Context, *Attributes, Cluster) error
+	plugin string    // Kubernetes' name, by which it is switched on and off; empty: it always holds
+	on     Operation // one or several
+	kind   string    // a resource; empty: every one
+	do     func(context.Context, *Attributes, Cluster) error
 }
 
 var steps = []step{
-	{"a kind whose definition is being deleted takes nothing new", Create, "", kindStays},
-	{"NamespaceLifecycle: nothing new in a namespace that is missing or ends", Create, "", namespaceIsThere},
-	{"NamespaceLifecycle: the cluster's own namespaces stay", Delete, "namespaces", namespaceMayGo},
-	{"NodeRestriction: a kubelet registers nobody but itself", Create, "nodes", nodeIsItself},
-	{"NodeRestriction: a kubelet has no lease but its own", Create, "leases", nodeIsItself},
-	{"ServiceAccount: every pod has one, and its token", Create, "pods", giveServiceAccount},
-	{"DefaultTolerationSeconds: a pod outlives its node's failure by five minutes", Create | Update, "pods", tolerateFailures},
-	{"Priority: a class stands for a number", Create | Update, "pods", setPriority},
-	{"LimitRanger: containers that ask for nothing get what their namespace gives", Create, "pods", giveLimits},
-	{"RuntimeClass: a runtime has its price and its nodes", Create, "pods", applyRuntimeClass},
-	{"DefaultStorageClass: a claim without a class gets one", Create, "persistentvolumeclaims", giveStorageClass},
-	{"DefaultIngressClass: an ingress without a class gets one", Create, "ingresses", giveIngressClass},
+	{"", Create, "", kindStays},                                  // a kind whose definition is being deleted takes nothing new
+	{"NamespaceLifecycle", Create, "", namespaceIsThere},         // nothing new in a namespace that is missing or ends
+	{"NamespaceLifecycle", Delete, "namespaces", namespaceMayGo}, // the cluster's own namespaces stay
+	{"TaintNodesByCondition", Create, "nodes", taintNewNode},
+	{"AlwaysPullImages", Create | Update, "pods", pullAlways},
+	{"ServiceAccount", Create, "pods", giveServiceAccount},                      // every pod has one, and its token
+	{"DefaultTolerationSeconds", Create | Update, "pods", tolerateFailures},     // a pod outlives its node's failure by five minutes
+	{"Priority", Create | Update, "pods", setPriority},                          // a class stands for a number
+	{"LimitRanger", Create, "pods", giveLimits},                                 // containers that ask for nothing get what their namespace gives
+	{"RuntimeClass", Create, "pods", applyRuntimeClass},                         // a runtime has its price and its nodes
+	{"DefaultStorageClass", Create, "persistentvolumeclaims", giveStorageClass}, // a claim without a class gets one
+	{"DefaultIngressClass", Create, "ingresses", giveIngressClass},              // an ingress without a class gets one
+	{"ExtendedResourceToleration", Create | Update, "pods", tolerateExtendedResources},
+	{"StorageObjectInUseProtection", Create, "", protectStorage},
+	{"PodTopologyLabels", Create, "pods", copyTopology},
+}
+
+// actions are about what is sent to an action of an object, and never stored.
+var actions = []step{
+	{"NodeRestriction", Create, "", restrictNode},
+	{"PodTopologyLabels", Create, "", copyTopology},
 }
 
 // wishes are what users want to be changed.
@@ -118,15 +129,27 @@ var wishes = []step{
 
 // checks come after validation and change nothing.
 var checks = []step{
-	{"Priority: pods without a class have one at most", Create | Update, "priorityclasses", oneDefault},
-	{"LimitRanger: nobody asks for more than his namespace allows", Create, "pods", keepLimits},
-	{"LimitRanger: nor by a resize", Update, "", keepLimitsOfResize},
-	{"LimitRanger: nor for a larger volume", Create | Update, "persistentvolumeclaims", keepClaimLimits},
-	{"PodSecurity: a namespace's labels name levels that exist", Create | Update, "namespaces", checkLevels},
-	{"PodSecurity: no pod may do more than its namespace's level allows", Create | Update, "", keepSecurity},
-	{"CertificateApproval, CertificateSigning, CertificateSubjectRestriction: nobody gets more rights by a certificate", Create | Update, "", guardCertificates},
-	{"ValidatingAdmissionPolicy: users' own rules", Create | Update | Delete, "", askPolicies},
-	{"ValidatingAdmissionWebhook: and those that only a program of theirs knows", Create | Update | Delete, "", askWebhooks},
+	{"", Create | Update, "", guardDevices},
+	{"", Update, "", guardPodCertificate},
+	{"NodeRestriction", Create | Update, "", restrictNode},
+	{"LimitPodHardAntiAffinityTopology", Create | Update, "pods", limitAntiAffinity},
+	{"AlwaysPullImages", Create | Update, "pods", checkPullAlways},
+	{"Priority", Create | Update, "priorityclasses", oneDefault},                // pods without a class have one at most
+	{"LimitRanger", Create, "pods", keepLimits},                                 // nobody asks for more than his namespace allows
+	{"LimitRanger", Update, "", keepLimitsOfResize},                             // nor by a resize
+	{"LimitRanger", Create | Update, "persistentvolumeclaims", keepClaimLimits}, // nor for a larger volume
+	{"PodSecurity", Create | Update, "namespaces", checkLevels},                 // a namespace's labels name levels that exist
+	{"PodSecurity", Create | Update, "", keepSecurity},                          // no pod may do more than its namespace's level allows
+	{"PersistentVolumeClaimResize", Update, "persistentvolumeclaims", checkExpansion},
+	{"CertificateApproval", Update, "", guardApproval},
+	{"CertificateSigning", Update, "", guardSigning},
+	{"ClusterTrustBundleAttest", Create | Update, "clustertrustbundles", guardTrustBundle},
+	{"CertificateSubjectRestriction", Create, "certificatesigningrequests", guardSubject},
+	{"DenyServiceExternalIPs", Create | Update, "services", denyExternalIPs},
+	{"NodeDeclaredFeatureValidator", Update, "", checkNodeFeatures},
+	{"PodResizeValidator", Update, "", checkResizeFits},
+	{"ValidatingAdmissionPolicy", Create | Update | Delete, "", askPolicies},  // users' own rules
+	{"ValidatingAdmissionWebhook", Create | Update | Delete, "", askWebhooks}, // and those that only a program of theirs knows
 }
 
 // Admit lets every rule that concerns a change look at it before it is validated. Rules may change Object; an error refuses the change.
@@ -153,10 +176,18 @@ func Check(ctx context.Context, a *Attributes, cluster Cluster) error {
 	return run(ctx, checks, a, cluster)
 }
 
+// AdmitSent lets the rules look at a Binding or a TokenRequest, which is in Object. They may change it.
+func AdmitSent(ctx context.Context, a *Attributes, cluster Cluster) error {
+	return run(ctx, actions, a, cluster)
+}
+
 func run(ctx context.Context, steps []step, a *Attributes, cluster Cluster) error {
 	for _, s := range steps {
 		builtIn := a.Resource.Unmarshal == nil // a custom kind may have the name of one
 		if s.on&a.Operation == 0 || s.kind != "" && (a.Resource.Name != s.kind || !builtIn || a.Subresource != "") {
+			continue
+		}
+		if !cluster.On(s.plugin) {
 			continue
 		}
 		if err := s.do(ctx, a, cluster); err != nil {
@@ -177,6 +208,12 @@ func forbidden(a *Attributes, format string, args ...any) *apierrors.StatusError
 		name = "Unknown"
 	}
 	return apierrors.NewForbidden(schema.GroupResource{Group: a.Resource.Group, Resource: a.Resource.Name}, name, fmt.Errorf(format, args...))
+}
+
+// invalid is a refusal that Kubernetes counts as validation, although it depends on the cluster or on who asks.
+func invalid(a *Attributes, path *field.Path, format string, args ...any) error {
+	kind := schema.GroupKind{Group: a.Resource.Group, Kind: a.Resource.Kind}
+	return apierrors.NewInvalid(kind, a.Name, field.ErrorList{field.Forbidden(path, fmt.Sprintf(format, args...))})
 }
 
 func kindStays(_ context.Context, a *Attributes, _ Cluster) error {
@@ -214,13 +251,6 @@ func namespaceMayGo(_ context.Context, a *Attributes, _ Cluster) error {
 	switch a.Name {
 	case metav1.NamespaceDefault, metav1.NamespaceSystem, metav1.NamespacePublic:
 		return forbidden(a, "this namespace may not be deleted")
-	}
-	return nil
-}
-
-func nodeIsItself(_ context.Context, a *Attributes, _ Cluster) error {
-	if a.User != nil && !authz.MayCreateNode(a.User.Name, a.Name) {
-		return forbidden(a, "node %q is not allowed to create %s %q", strings.TrimPrefix(a.User.Name, "system:node:"), a.Resource.Name, a.Name)
 	}
 	return nil
 }

@@ -127,19 +127,3 @@ func TestAllowed(t *testing.T) {
 		}
 	}
 }
-
-func TestMayCreateNode(t *testing.T) {
-	for _, tc := range []struct {
-		user, name string
-		want       bool
-	}{
-		{"system:node:n1", "n1", true},
-		{"system:node:n1", "n2", false},
-		{"system:node:", "n2", false},
-		{"admin", "n2", true},
-	} {
-		if got := MayCreateNode(tc.user, tc.name); got != tc.want {
-			t.Errorf("%s creates %s: got %v", tc.user, tc.name, got)
-		}
-	}
-}

@@ -19,7 +19,7 @@ func allowedNode(node string, a Attributes, pods NodePods) (bool, string) {
 		}
 		switch {
 		case a.Verb == "create" && a.Subresource == "":
-			// The name is in the body; package apiserver checks it on admission with MayCreateNode.
+			// The name is in the body; package admission checks it.
 			return true, ""
 		case a.Name == node && (reading || a.Verb == "update" || a.Verb == "patch"),
 			reading && a.FieldSelector["metadata.name"] == node:
@@ -74,12 +74,6 @@ func allowedNode(node string, a Attributes, pods NodePods) (bool, string) {
 		return false, "a node may only ask for tokens of its pods' service accounts"
 	}
 	return false, "nodes have no rule for it"
-}
-
-// MayCreateNode reports whether the user may create a Node or a node Lease of this name: a kubelet only its own.
-func MayCreateNode(user, name string) bool {
-	const prefix = "system:node:"
-	return len(user) < len(prefix) || user[:len(prefix)] != prefix || user[len(prefix):] == name
 }
 
 // uses reports whether a pod of the namespace that is bound to the node satisfies is.

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	resourcev1 "k8s.io/api/resource/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	resourcehelper "k8s.io/component-helpers/resource"
@@ -32,6 +33,8 @@ func Usage(kind schema.GroupResource, obj registry.Object) corev1.ResourceList {
 		addPod(used, o)
 	case *corev1.PersistentVolumeClaim:
 		addClaim(used, o)
+	case *resourcev1.ResourceClaim:
+		addDevices(used, o)
 	case *corev1.Service:
 		used[corev1.ResourceServices] = one
 		addService(used, o)
@@ -76,6 +79,30 @@ func addClaim(used corev1.ResourceList, claim *corev1.PersistentVolumeClaim) {
 		used[corev1.ResourceRequestsStorage] = size
 		if class != "" {
 			used[ofClass(corev1.ResourceRequestsStorage)] = size
+		}
+	}
+}
+
+// addDevices counts, by class, the most devices that a claim can get.
+func addDevices(used corev1.ResourceList, claim *resourcev1.ResourceClaim) {
+	for _, request := range claim.Spec.Devices.Requests {
+		most := map[string]int64{}
+		choice := func(class string, mode resourcev1.DeviceAllocationMode, count int64) {
+			if mode == resourcev1.DeviceAllocationModeAll {
+				count = resourcev1.AllocationResultsMaxSize
+			}
+			most[class] = max(most[class], count)
+		}
+		if r := request.Exactly; r != nil {
+			choice(r.DeviceClassName, r.AllocationMode, r.Count)
+		}
+		for _, r := range request.FirstAvailable {
+			choice(r.DeviceClassName, r.AllocationMode, r.Count)
+		}
+		for class, count := range most {
+			name, sum := corev1.ResourceName(class+corev1.ResourceClaimsPerClass), resource.NewQuantity(count, resource.DecimalSI)
+			sum.Add(used[name])
+			used[name] = *sum
 		}
 	}
 }
@@ -208,15 +235,16 @@ func add(used corev1.ResourceList, name corev1.ResourceName, amount resource.Qua
 	used[name] = sum
 }
 
-// Charge returns the count of a quota after an object has changed from old to obj, either of which may be nil. Nil: the count stays. It refuses a change that uses more than is left.
-func Charge(q *corev1.ResourceQuota, kind schema.GroupResource, old, obj registry.Object) (corev1.ResourceList, error) {
+// Charge returns the count of a quota after an object has changed from old to obj, either of which may be nil. Nil: the count stays.
+// Where quotas are enforced, it refuses a change that uses more than is left.
+func Charge(q *corev1.ResourceQuota, kind schema.GroupResource, old, obj registry.Object, enforce bool) (corev1.ResourceList, error) {
 	before, after := corev1.ResourceList{}, corev1.ResourceList{}
 	if old != nil && covers(q, old) {
 		before = Usage(kind, old)
 	}
 	if obj != nil && covers(q, obj) {
 		after = Usage(kind, obj)
-		if pod, ok := obj.(*corev1.Pod); ok && old == nil {
+		if pod, ok := obj.(*corev1.Pod); ok && old == nil && enforce {
 			if err := sayWhatIsNeeded(q, pod); err != nil {
 				return nil, err
 			}
@@ -240,7 +268,7 @@ func Charge(q *corev1.ResourceQuota, kind schema.GroupResource, old, obj registr
 			more[name] = difference
 		}
 	}
-	if len(more) > 0 {
+	if len(more) > 0 && enforce {
 		return nil, fmt.Errorf("exceeded quota: %s, requested: %s, used: %s, limited: %s", q.Name, text(more, more), text(more, q.Status.Used), text(more, q.Status.Hard))
 	}
 	if !changed {

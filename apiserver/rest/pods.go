@@ -35,6 +35,9 @@ func (c *call) bind() error {
 	case b.Target.Name == "":
 		return apierrors.NewBadRequest("target.name: Required value")
 	}
+	if err := c.api.Writer.AdmitSent(c.context(), c.target(o.DryRun, ""), b); err != nil {
+		return err
+	}
 	err := c.changePod(o.DryRun, func(pod *corev1.Pod) error {
 		refuse := func(format string, args ...any) error {
 			return apierrors.NewConflict(corev1.Resource("pods/binding"), pod.Name, fmt.Errorf(format, args...))

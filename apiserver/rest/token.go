@@ -48,6 +48,9 @@ func (c *call) token() error {
 	if err := checkTokenRequest(req, sa.GetName(), sa.GetNamespace(), sa.GetUID()); err != nil {
 		return err
 	}
+	if err := c.api.Writer.AdmitSent(c.context(), c.target(o.DryRun, ""), req); err != nil {
+		return err
+	}
 	binding := token.Binding{Namespace: c.Namespace, ServiceAccount: token.Reference{Name: c.Name, UID: string(sa.GetUID())}}
 	if ref := req.Spec.BoundObjectRef; ref != nil {
 		if binding.Pod, err = c.boundPod(ref); err != nil {

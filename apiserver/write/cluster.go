@@ -13,6 +13,11 @@ import (
 	"github.com/xebec-io/xebec/apiserver/webhook"
 )
 
+// AdmitSent shows admission the Binding or TokenRequest that a client sent to an action of the target. It may change it.
+func (w *Writer) AdmitSent(ctx context.Context, t Target, sent registry.Object) error {
+	return admission.AdmitSent(ctx, t.attributes(admission.Create, sent, nil), cluster{w})
+}
+
 // cluster is admission's view of the objects.
 type cluster struct{ *Writer }
 
@@ -81,6 +86,9 @@ func (c cluster) Versions(r *registry.Resource) (others []*registry.Resource) {
 	}
 	return others
 }
+
+// On implements admission.Cluster.
+func (c cluster) On(plugin string) bool { return c.plugins.On(plugin) }
 
 // Ask implements admission.Cluster.
 func (c cluster) Ask(ctx context.Context, server *webhook.Server, question, answer any) error {

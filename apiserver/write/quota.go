@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/xebec-io/xebec/api/kv"
+	"github.com/xebec-io/xebec/apiserver/admission"
 	"github.com/xebec-io/xebec/apiserver/cache"
 	"github.com/xebec-io/xebec/apiserver/codec"
 	"github.com/xebec-io/xebec/apiserver/quota"
@@ -109,7 +110,7 @@ func (w *Writer) fill(ctx context.Context, b *bill, t *Target, before, after reg
 			}
 		}
 		var used corev1.ResourceList
-		if used, err = quota.Charge(q, t.groupResource(), before, after); err != nil {
+		if used, err = quota.Charge(q, t.groupResource(), before, after, w.plugins.On(admission.ResourceQuota)); err != nil {
 			err = apierrors.NewForbidden(t.groupResource(), t.Name, err)
 			return false
 		}

@@ -39,6 +39,8 @@ type Config struct {
 	Webhooks *webhook.Caller
 	// Policy is who may do what, for admission policies that want to know it.
 	Policy authz.Cluster
+	// Plugins are the rules of admission that hold.
+	Plugins admission.Plugins
 	// Outdated reports whether a key's value is to be stored anew at the next write, even one that changes nothing: it is encrypted with an old key. Nil: never.
 	Outdated func(ctx context.Context, key string) (bool, error)
 }
@@ -54,6 +56,7 @@ type Writer struct {
 	policy authz.Cluster
 	tills  tills
 
+	plugins  admission.Plugins
 	outdated func(context.Context, string) (bool, error)
 }
 
@@ -65,7 +68,10 @@ func New(c Config) *Writer {
 	if c.Outdated == nil {
 		c.Outdated = func(context.Context, string) (bool, error) { return false, nil }
 	}
-	return &Writer{store: c.KV, cache: c.Cache, table: c.Table, ledger: c.Ledger, now: c.Now, hooks: c.Webhooks, policy: c.Policy, outdated: c.Outdated}
+	return &Writer{
+		store: c.KV, cache: c.Cache, table: c.Table, ledger: c.Ledger, now: c.Now,
+		hooks: c.Webhooks, policy: c.Policy, plugins: c.Plugins, outdated: c.Outdated,
+	}
 }
 
 // Target names what is changed.

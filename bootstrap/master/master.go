@@ -28,6 +28,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/xebec-io/xebec/apiserver"
+	"github.com/xebec-io/xebec/apiserver/admission"
 	"github.com/xebec-io/xebec/apiserver/aggregation"
 	"github.com/xebec-io/xebec/apiserver/audit"
 	"github.com/xebec-io/xebec/apiserver/authn"
@@ -72,6 +73,7 @@ type Config struct {
 	TLSMin     uint16   // 0: TLS 1.2
 	TLSCiphers []uint16 // nil: Go's choice
 	NodePorts  registry.PortRange
+	Plugins    admission.Plugins
 	Seats      int          // requests that are answered at the same time; 0: 600
 	Audit      audit.Config // which requests are written down
 	// CompactEvery is how far the history of the store reaches back at least. 0: five minutes.
@@ -303,6 +305,7 @@ func (c Config) newAPI(kv *etcd.Member, metrics *prometheus.Registry) (*api, err
 		Seats:          c.Seats,
 		CompactEvery:   c.CompactEvery,
 		Profiling:      c.Profiling,
+		Plugins:        c.Plugins,
 
 		Authenticate: authn.First(authn.InProcess, authn.Certificate, tokens, authn.Bootstrap(a.systemSecret), authn.ServiceAccount(issuer, a.alive), foreign, others),
 		Authorize:    c.Access.Rights,

@@ -55,8 +55,9 @@ func (f *apiFlags) add(set *pflag.FlagSet, cfg *master.Config) {
 	set.IntVar(&f.reading, "max-requests-inflight", 400, "this and the next are the requests that are answered at the same time; flow schemas and priority levels say how they are shared")
 	set.IntVar(&f.changing, "max-mutating-requests-inflight", 200, "see there")
 	set.StringSliceVar(&f.modes, "authorization-mode", []string{"Node", "RBAC"}, "both of these, in any order")
-	set.StringSliceVar(&f.plugins, "enable-admission-plugins", nil, "must be among those that are always on: "+strings.Join(admission.Plugins(), ", "))
-	set.StringSliceVar(&f.withoutThese, "disable-admission-plugins", nil, "must not be among those")
+	on, off := admission.Plugins{}.Names()
+	set.StringSliceVar(&f.plugins, "enable-admission-plugins", nil, "off unless named here: "+strings.Join(off, ", "))
+	set.StringSliceVar(&f.withoutThese, "disable-admission-plugins", nil, "on unless named here: "+strings.Join(on, ", "))
 	set.StringVar(&cfg.EncryptionFile, "encryption-provider-config", "", "which objects are stored encrypted, and how: an EncryptionConfiguration (default CERT-DIR/"+master.EncryptionFile+", as soon as it is there)")
 	f.addAudit(set)
 
@@ -131,16 +132,8 @@ func (f *apiFlags) apply(set *pflag.FlagSet, cfg *master.Config) (notes []string
 	if modes := strings.Join(f.modes, ","); modes != "Node,RBAC" {
 		return nil, fmt.Errorf("--authorization-mode %s is not supported: it is always Node,RBAC", modes)
 	}
-	always := admission.Plugins()
-	for _, name := range f.plugins {
-		if !slices.Contains(always, name) {
-			return nil, fmt.Errorf("--enable-admission-plugins: there is no %s; always on are %s", name, strings.Join(always, ", "))
-		}
-	}
-	for _, name := range f.withoutThese {
-		if slices.Contains(always, name) {
-			return nil, fmt.Errorf("--disable-admission-plugins: %s is always on", name)
-		}
+	if cfg.Plugins, err = admission.Choose(f.plugins, f.withoutThese); err != nil {
+		return nil, err
 	}
 	for _, pair := range []struct{ cert, key, flags string }{
 		{cfg.Files.TLSCert, cfg.Files.TLSKey, "--tls-cert-file and --tls-private-key-file"},

@@ -51,16 +51,16 @@ func TestServerFlagsOfKubeadm(t *testing.T) {
 
 func TestServerFlagsRefused(t *testing.T) {
 	for arg, want := range map[string]string{
-		"--etcd-servers=https://a:2379":               "a master has its own store",
-		"--authorization-mode=AlwaysAllow":            "it is always Node,RBAC",
-		"--enable-admission-plugins=AlwaysPullImages": "there is no AlwaysPullImages",
-		"--disable-admission-plugins=ServiceAccount":  "is always on",
-		"--enable-priority-and-fairness=false":        "it is always on",
-		"--tls-cert-file=a.crt":                       "belong together",
-		"--service-node-port-range=many":              "is not a range of ports",
-		"--max-requests-inflight=-1":                  "no request could be answered",
-		"--bind-address=localhost":                    "--bind-address",
-		"--tls-min-version=VersionTLS99":              "unknown tls version",
+		"--etcd-servers=https://a:2379":             "a master has its own store",
+		"--authorization-mode=AlwaysAllow":          "it is always Node,RBAC",
+		"--enable-admission-plugins=EventRateLimit": "there is no admission plugin EventRateLimit",
+		"--disable-admission-plugins=ServiceAcount": "there is no admission plugin ServiceAcount",
+		"--enable-priority-and-fairness=false":      "it is always on",
+		"--tls-cert-file=a.crt":                     "belong together",
+		"--service-node-port-range=many":            "is not a range of ports",
+		"--max-requests-inflight=-1":                "no request could be answered",
+		"--bind-address=localhost":                  "--bind-address",
+		"--tls-min-version=VersionTLS99":            "unknown tls version",
 	} {
 		if _, _, err := parseServerFlags(arg); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s gives %v, want %q", arg, err, want)
@@ -68,6 +68,16 @@ func TestServerFlagsRefused(t *testing.T) {
 	}
 	if _, notes, err := parseServerFlags("--disable-admission-plugins=AlwaysPullImages", "--contention-profiling=false"); err != nil || len(notes) != 1 {
 		t.Errorf("%q, %v", notes, err)
+	}
+}
+
+func TestAdmissionFlags(t *testing.T) {
+	c, _, err := parseServerFlags("--enable-admission-plugins=AlwaysPullImages", "--disable-admission-plugins=ServiceAccount,EventRateLimit")
+	if p := c.Plugins; err != nil || !p.On("AlwaysPullImages") || p.On("ServiceAccount") || !p.On("Priority") {
+		t.Errorf("the plugins are %+v, error %v", p, err)
+	}
+	if _, _, err := parseServerFlags("--enable-admission-plugins=Priority", "--disable-admission-plugins=Priority"); err == nil {
+		t.Error("a plugin can be both on and off")
 	}
 }
 

@@ -4,12 +4,19 @@ package cluster
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
 	"log/slog"
+	"slices"
 	"testing"
 	"time"
 
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/client-go/metadata"
+	"k8s.io/client-go/rest"
 
 	"github.com/xebec-io/xebec/apiserver/apitest"
 	"github.com/xebec-io/xebec/controllers"
@@ -75,4 +82,45 @@ func (c *cluster) await(what string, done func() (ok bool, seen any)) {
 	if err != nil {
 		c.t.Fatalf("%s: not after %v; the last that was seen is %+v", what, patience, seen)
 	}
+}
+
+// create sends a manifest to the path of a collection.
+func (c *cluster) create(path, manifest string) {
+	c.t.Helper()
+	c.do(c.CoreV1().RESTClient().Post().AbsPath(path).SetHeader("Content-Type", "application/yaml").Body([]byte(manifest)))
+}
+
+// patch sends a merge patch to the path of an object.
+func (c *cluster) patch(path, patch string) {
+	c.t.Helper()
+	c.do(c.CoreV1().RESTClient().Patch(types.MergePatchType).AbsPath(path).Body([]byte(patch)))
+}
+
+func (c *cluster) delete(path string) {
+	c.t.Helper()
+	c.do(c.CoreV1().RESTClient().Delete().AbsPath(path))
+}
+
+func (c *cluster) do(r *rest.Request) {
+	c.t.Helper()
+	if err := r.Do(c.ctx).Error(); err != nil {
+		c.t.Fatalf("%s: %v", r.URL().Path, err)
+	}
+}
+
+// holds waits until a collection has just the objects of these names.
+func (c *cluster) holds(path string, want ...string) {
+	c.t.Helper()
+	c.await(fmt.Sprint(path, " holds ", want), func() (bool, any) {
+		var list metav1.PartialObjectMetadataList
+		body, err := c.CoreV1().RESTClient().Get().AbsPath(path).SetHeader("Accept", "application/json").DoRaw(c.ctx)
+		if err := errors.Join(err, json.Unmarshal(body, &list)); err != nil {
+			return false, err
+		}
+		var names []string
+		for _, item := range list.Items {
+			names = append(names, item.Name)
+		}
+		return slices.Equal(names, want), names
+	})
 }

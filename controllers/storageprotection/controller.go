@@ -1,0 +1,142 @@
+package storageprotection
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/tools/cache"
+	"k8s.io/utils/ptr"
+
+	"github.com/xebec-io/xebec/api/protection"
+	"github.com/xebec-io/xebec/controllers/reconcile"
+)
+
+const workers = 2
+
+// key names an object; its finalizer tells its kind.
+type key struct{ finalizer, namespace, name string }
+
+// Controller takes the finalizers off.
+type Controller struct {
+	reconcile.Config
+	loop   *reconcile.Loop[key]
+	caches map[string]cache.SharedIndexInformer // by finalizer
+}
+
+// New registers the controller with the informers.
+func New(cfg reconcile.Config) (*Controller, error) {
+	core := cfg.Informers.Core().V1()
+	c := &Controller{Config: cfg, caches: map[string]cache.SharedIndexInformer{
+		protection.Claim:  core.PersistentVolumeClaims().Informer(),
+		protection.Volume: core.PersistentVolumes().Informer(),
+		protection.Class:  cfg.Informers.Storage().V1().VolumeAttributesClasses().Informer(),
+	}}
+	c.loop = reconcile.NewLoop(cfg, "storageprotection", workers, c.reconcile)
+	return c, errors.Join(
+		reconcile.Watch(c.loop, core.Pods().Informer(), func(old, new *corev1.Pod) {
+			if old != nil && (new == nil || new.DeletionTimestamp != nil || new.UID != old.UID) {
+				c.wake(protection.Claim, old.Namespace, claimsOf(old)...)
+			}
+		}),
+		reconcile.Watch(c.loop, c.caches[protection.Claim], func(old, new *corev1.PersistentVolumeClaim) {
+			claim := cmp.Or(old, new)
+			c.wake(protection.Claim, claim.Namespace, claim.Name)
+			c.wake(protection.Class, "", classesOf(claim)...)
+		}),
+		reconcile.Watch(c.loop, c.caches[protection.Volume], func(old, new *corev1.PersistentVolume) {
+			volume := cmp.Or(old, new)
+			c.wake(protection.Volume, "", volume.Name)
+			if class := volume.Spec.VolumeAttributesClassName; class != nil {
+				c.wake(protection.Class, "", *class)
+			}
+		}),
+		reconcile.Watch(c.loop, c.caches[protection.Class], func(old, new *storagev1.VolumeAttributesClass) {
+			c.wake(protection.Class, "", cmp.Or(old, new).Name)
+		}),
+	)
+}
+
+// Run works until ctx ends.
+func (c *Controller) Run(ctx context.Context) error { return c.loop.Run(ctx) }
+
+func (c *Controller) wake(finalizer, namespace string, names ...string) {
+	for _, name := range names {
+		c.loop.Add(key{finalizer, namespace, name})
+	}
+}
+
+// recheck is when storage that is in use is looked at again unasked: a cache that starts anew may never show its user.
+const recheck = 5 * time.Minute
+
+func (c *Controller) reconcile(ctx context.Context, k key) error {
+	found, ok, err := c.caches[k.finalizer].GetStore().GetByKey(cache.NewObjectName(k.namespace, k.name).String())
+	if err != nil || !ok {
+		return err
+	}
+	obj := found.(metav1.Object)
+	if !waits(obj, k.finalizer) {
+		return nil
+	}
+	used, err := c.used(ctx, obj)
+	if err != nil {
+		return fmt.Errorf("look for its users: %w", err)
+	}
+	if used {
+		c.loop.AddAfter(k, recheck)
+		return nil
+	}
+	return c.release(ctx, k, obj)
+}
+
+// used asks the server: a cache may not show yet who began to use the object just before it was deleted.
+func (c *Controller) used(ctx context.Context, obj metav1.Object) (bool, error) {
+	core, name := c.Client.CoreV1(), obj.GetName()
+	switch o := obj.(type) {
+	case *corev1.PersistentVolume:
+		return o.Status.Phase == corev1.VolumeBound, nil
+	case *corev1.PersistentVolumeClaim:
+		pods, err := core.Pods(o.Namespace).List(ctx, metav1.ListOptions{})
+		return err == nil && slices.ContainsFunc(pods.Items, func(p corev1.Pod) bool { return slices.Contains(claimsOf(&p), name) }), err
+	}
+	claims, err := core.PersistentVolumeClaims("").List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return false, err
+	}
+	volumes, err := core.PersistentVolumes().List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return false, err
+	}
+	byClaim := func(c corev1.PersistentVolumeClaim) bool { return slices.Contains(classesOf(&c), name) }
+	byVolume := func(v corev1.PersistentVolume) bool { return ptr.Equal(v.Spec.VolumeAttributesClassName, &name) }
+	return slices.ContainsFunc(claims.Items, byClaim) || slices.ContainsFunc(volumes.Items, byVolume), nil
+}
+
+func (c *Controller) release(ctx context.Context, k key, obj metav1.Object) error {
+	kept := slices.DeleteFunc(slices.Clone(obj.GetFinalizers()), func(f string) bool { return f == k.finalizer })
+	patch, err := json.Marshal(map[string]any{"metadata": map[string]any{"resourceVersion": obj.GetResourceVersion(), "finalizers": kept}})
+	if err != nil {
+		return err
+	}
+	switch k.finalizer {
+	case protection.Claim:
+		_, err = c.Client.CoreV1().PersistentVolumeClaims(k.namespace).Patch(ctx, k.name, types.MergePatchType, patch, metav1.PatchOptions{})
+	case protection.Volume:
+		_, err = c.Client.CoreV1().PersistentVolumes().Patch(ctx, k.name, types.MergePatchType, patch, metav1.PatchOptions{})
+	case protection.Class:
+		_, err = c.Client.StorageV1().VolumeAttributesClasses().Patch(ctx, k.name, types.MergePatchType, patch, metav1.PatchOptions{})
+	}
+	if err != nil && !apierrors.IsNotFound(err) {
+		return fmt.Errorf("remove its finalizer: %w", err)
+	}
+	return nil
+}
