@@ -3,6 +3,8 @@ package validation
 import (
 	appsv1 "k8s.io/api/apps/v1"
 	"k8s.io/apimachinery/pkg/util/validation/field"
+
+	"github.com/xebec-io/xebec/api/stateful"
 )
 
 // StatefulSet checks a stateful set. What its pods are known by stays.
@@ -14,6 +16,7 @@ func StatefulSet(s, old *appsv1.StatefulSet) (errs field.ErrorList) {
 	// The pods' host names and subdomain come from the set, whatever the template says.
 	template := *spec.Template.DeepCopy()
 	template.Spec.Hostname, template.Spec.Subdomain = "", ""
+	template.Spec.Volumes = stateful.Volumes(s, s.Name, template.Spec.Volumes)
 	errs = append(errs, selected(path, "statefulset", "StatefulSet", spec.Selector, &template)...)
 	if spec.Replicas != nil {
 		errs = append(errs, nonNegative(path.Child("replicas"), *spec.Replicas)...)
@@ -28,16 +31,21 @@ func StatefulSet(s, old *appsv1.StatefulSet) (errs field.ErrorList) {
 		errs = append(errs, field.Invalid(path.Child("podManagementPolicy"), spec.PodManagementPolicy, "must be 'OrderedReady' or 'Parallel'"))
 	}
 	errs = append(errs, statefulSetStrategy(path.Child("updateStrategy"), &spec.UpdateStrategy)...)
-	if len(spec.VolumeClaimTemplates) > 0 {
-		errs = append(errs, field.Forbidden(path.Child("volumeClaimTemplates"), "this cluster has no PersistentVolumeClaims yet"))
+	if at, p := path.Child("persistentVolumeClaimRetentionPolicy"), spec.PersistentVolumeClaimRetentionPolicy; p != nil {
+		errs = append(errs, supportedValue(at.Child("whenDeleted"), p.WhenDeleted, "Retain", "Delete")...)
+		errs = append(errs, supportedValue(at.Child("whenScaled"), p.WhenScaled, "Retain", "Delete")...)
 	}
 	if old == nil {
+		for at, claim := range each(path.Child("volumeClaimTemplates"), spec.VolumeClaimTemplates) {
+			errs = append(errs, claimSpec(at.Child("spec"), &claim.Spec)...)
+		}
 		if spec.ServiceName != "" {
 			errs = append(errs, dnsLabel(path.Child("serviceName"), spec.ServiceName)...)
 		}
 		return errs
 	}
 	errs = append(errs, immutable(path.Child("selector"), spec.Selector, old.Spec.Selector)...)
+	errs = append(errs, immutable(path.Child("volumeClaimTemplates"), spec.VolumeClaimTemplates, old.Spec.VolumeClaimTemplates)...)
 	errs = append(errs, immutable(path.Child("serviceName"), spec.ServiceName, old.Spec.ServiceName)...)
 	return append(errs, immutable(path.Child("podManagementPolicy"), spec.PodManagementPolicy, old.Spec.PodManagementPolicy)...)
 }
@@ -74,6 +82,9 @@ func StatefulSetStatus(s, old *appsv1.StatefulSet) field.ErrorList {
 	errs := nonNegative(path.Child("observedGeneration"), status.ObservedGeneration)
 	errs = append(errs, counts(path, status.Replicas, status.ReadyReplicas, status.AvailableReplicas, nil, count{"updatedReplicas", status.UpdatedReplicas})...)
 	errs = append(errs, nonNegative(path.Child("currentReplicas"), status.CurrentReplicas)...)
+	if status.CurrentReplicas > status.Replicas {
+		errs = append(errs, field.Invalid(path.Child("currentReplicas"), status.CurrentReplicas, "cannot be greater than status.replicas"))
+	}
 	var before *int32
 	if old != nil {
 		before = old.Status.CollisionCount

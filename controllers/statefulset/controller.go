@@ -10,6 +10,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	appslisters "k8s.io/client-go/listers/apps/v1"
+	corelisters "k8s.io/client-go/listers/core/v1"
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/utils/ptr"
 
@@ -27,14 +28,15 @@ type Controller struct {
 	reconcile.Config
 	loop    *reconcile.Loop[cache.ObjectName]
 	sets    appslisters.StatefulSetLister
+	claims  corelisters.PersistentVolumeClaimLister
 	pods    *podowner.Pods
 	history *revision.History
 }
 
 // New registers the controller with the informers.
 func New(cfg reconcile.Config) (*Controller, error) {
-	sets := cfg.Informers.Apps().V1().StatefulSets()
-	c := &Controller{Config: cfg, sets: sets.Lister(), pods: podowner.New(cfg, kind), history: revision.New(cfg, kind)}
+	sets, claims := cfg.Informers.Apps().V1().StatefulSets(), cfg.Informers.Core().V1().PersistentVolumeClaims()
+	c := &Controller{Config: cfg, sets: sets.Lister(), claims: claims.Lister(), pods: podowner.New(cfg, kind), history: revision.New(cfg, kind)}
 	c.pods.MayAdopt = func(set podowner.Owner, orphan *corev1.Pod) bool {
 		_, named := ordinalOf(set.GetName(), orphan.Name)
 		return named
@@ -43,6 +45,7 @@ func New(cfg reconcile.Config) (*Controller, error) {
 	c.loop.Await(c.history.Synced)
 	return c, errors.Join(
 		podowner.WatchOwners[appsv1.StatefulSet](c.pods, c.loop, sets.Informer()),
+		reconcile.Watch(c.loop, claims.Informer(), c.claimChanged),
 		c.pods.Watch(c.loop, func(p *corev1.Pod) []cache.ObjectName { return podowner.Names(c.sets.GetPodStatefulSets(p)) }),
 	)
 }
@@ -71,8 +74,12 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 		return err
 	}
 	p := decide(observed{set: set, pods: pods, update: update.Name, settled: settled, now: time.Now()})
+	if err = c.settleClaims(ctx, set, pods, &p); err != nil {
+		p.create, p.remove = nil, nil // the status is still worth telling
+	}
 	next := func(i int) *corev1.Pod { return c.newPod(set, p.create[i], p.status.CurrentRevision, update, old) }
 	err = errors.Join(
+		err,
 		c.pods.Delete(ctx, set, p.remove),
 		c.pods.Create(ctx, set, len(p.create), next),
 		reconcile.Report(ctx, set, p.status, func(o *appsv1.StatefulSet) *appsv1.StatefulSetStatus { return &o.Status }, c.Client.AppsV1().StatefulSets(set.Namespace).UpdateStatus),

@@ -15,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 	"k8s.io/utils/ptr"
 
+	"github.com/xebec-io/xebec/api/stateful"
 	"github.com/xebec-io/xebec/controllers/pod"
 	"github.com/xebec-io/xebec/controllers/podowner"
 )
@@ -44,7 +45,8 @@ type member struct {
 func decide(o observed) plan {
 	p := plan{status: *o.set.Status.DeepCopy()}
 	first, last := ordinals(o.set)
-	members := make([]member, last-first)
+	// So many ordinals lack more pods than one plan creates: whatever replicas says, the higher ones need no look yet.
+	members := make([]member, min(last-first, len(o.pods)+podowner.Burst+1))
 	for i := range members {
 		members[i].ordinal = first + i
 	}
@@ -73,10 +75,10 @@ func decide(o observed) plan {
 			s.CurrentReplicas += count(revisionOf(one) == s.CurrentRevision)
 			s.UpdatedReplicas += count(revisionOf(one) == o.update)
 		}
-		if n >= first && n < last {
-			members[n-first] = m
-		} else {
+		if n < first || n >= last {
 			condemned = append(condemned, m)
+		} else if n-first < len(members) {
+			members[n-first] = m
 		}
 	}
 	if s.UpdatedReplicas == s.Replicas && s.AvailableReplicas == s.Replicas && int(s.Replicas) == len(members) {
@@ -171,6 +173,10 @@ func partition(set *appsv1.StatefulSet) int {
 	return first
 }
 
+func podName(set *appsv1.StatefulSet, ordinal int) string {
+	return fmt.Sprintf("%s-%d", set.Name, ordinal)
+}
+
 // ordinalOf reads the number in a pod's name.
 func ordinalOf(set, pod string) (int, bool) {
 	digits, ok := strings.CutPrefix(pod, set+"-")
@@ -192,7 +198,8 @@ func count(b bool) int32 {
 
 // identify gives a pod the name of an ordinal, under which the set's service finds it, too.
 func identify(p *corev1.Pod, set *appsv1.StatefulSet, ordinal int, revision string) *corev1.Pod {
-	p.Name = fmt.Sprintf("%s-%d", set.Name, ordinal)
+	p.Name = podName(set, ordinal)
+	p.Spec.Volumes = stateful.Volumes(set, p.Name, p.Spec.Volumes)
 	if p.Labels == nil {
 		p.Labels = map[string]string{}
 	}

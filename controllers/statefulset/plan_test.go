@@ -2,6 +2,7 @@ package statefulset
 
 import (
 	"fmt"
+	"math"
 	"strings"
 	"testing"
 	"time"
@@ -11,6 +12,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 	"k8s.io/utils/ptr"
+
+	"github.com/xebec-io/xebec/controllers/podowner"
 )
 
 var now = time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
@@ -93,5 +96,12 @@ func TestOrdinalOf(t *testing.T) {
 		if n, ok := ordinalOf("db", name); fmt.Sprint(n, ok) != want {
 			t.Errorf("%s: %d %v, want %s", name, n, ok, want)
 		}
+	}
+}
+
+func TestHugeSetIsPlannedInBursts(t *testing.T) {
+	set := &appsv1.StatefulSet{Spec: appsv1.StatefulSetSpec{Replicas: new(int32(math.MaxInt32)), PodManagementPolicy: appsv1.ParallelPodManagement}}
+	if p := decide(observed{set: set, settled: true}); len(p.create) != podowner.Burst {
+		t.Errorf("%d pods are created at once", len(p.create))
 	}
 }

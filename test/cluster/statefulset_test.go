@@ -59,3 +59,38 @@ func TestStatefulSet(t *testing.T) {
 	}
 	expect("db:1", "db-0", "db-1")
 }
+
+// Each pod of a stateful set has claims of its own, which outlive it or not, as the set says.
+func TestStatefulSetClaims(t *testing.T) {
+	const sets = "/apis/apps/v1/namespaces/default/statefulsets"
+	c := start(t)
+	c.node("one", "4")
+	c.create(sets, `
+metadata: {name: db}
+spec:
+  replicas: 3
+  selector: {matchLabels: {app: db}}
+  template:
+    metadata: {labels: {app: db}}
+    spec: {containers: [{name: c, image: db, volumeMounts: [{name: data, mountPath: /data}]}]}
+  volumeClaimTemplates:
+  - metadata: {name: data}
+    spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}`)
+	c.holds(podsPath, "db-0", "db-1", "db-2")
+	c.holds(claimsPath, "data-db-0", "data-db-1", "data-db-2")
+	for _, p := range c.pods("db") {
+		if v := p.Spec.Volumes[0].PersistentVolumeClaim; v == nil || v.ClaimName != "data-"+p.Name {
+			t.Errorf("%s has the volumes %v", p.Name, p.Spec.Volumes)
+		}
+	}
+	c.patch(sets+"/db", `{"spec":{"replicas":2}}`)
+	c.await("the set has seen its third pod go", func() (bool, any) {
+		set, err := c.AppsV1().StatefulSets("default").Get(c.ctx, "db", metav1.GetOptions{})
+		return err == nil && set.Status.ObservedGeneration == set.Generation && set.Status.Replicas == 2, set
+	})
+	c.holds(podsPath, "db-0", "db-1")
+	c.patch(sets+"/db", `{"spec":{"replicas":1,"persistentVolumeClaimRetentionPolicy":{"whenScaled":"Delete","whenDeleted":"Delete"}}}`)
+	c.holds(claimsPath, "data-db-0", "data-db-2")
+	c.delete(sets + "/db")
+	c.holds(claimsPath, "data-db-2")
+}

@@ -1,0 +1,135 @@
+package statefulset
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/client-go/tools/cache"
+
+	"github.com/xebec-io/xebec/api/stateful"
+)
+
+// The controller creates claims and never deletes one. It gives each the owner with which the retention policy wants
+// it to go, and leaves the rest to the garbage collector.
+
+// claimOwners returns the owners that a claim of a pod should have. p is nil if the pod is yet to be made.
+func claimOwners(set *appsv1.StatefulSet, ordinal int, p *corev1.Pod, has []metav1.OwnerReference) []metav1.OwnerReference {
+	owners := slices.DeleteFunc(slices.Clone(has), func(r metav1.OwnerReference) bool {
+		return r.UID == set.UID || p != nil && r.UID == p.UID
+	})
+	const remove = appsv1.DeletePersistentVolumeClaimRetentionPolicyType
+	first, end := ordinals(set)
+	switch policy := set.Spec.PersistentVolumeClaimRetentionPolicy; {
+	case policy == nil, metav1.GetControllerOfNoCopy(&metav1.ObjectMeta{OwnerReferences: owners}) != nil: // it is another's
+	case policy.WhenScaled == remove && p != nil && (ordinal < first || ordinal >= end):
+		ref := metav1.NewControllerRef(p, corev1.SchemeGroupVersion.WithKind("Pod"))
+		ref.BlockOwnerDeletion = nil // the claim waits for the pod, which therefore must not wait for the claim
+		owners = append(owners, *ref)
+	case policy.WhenDeleted == remove:
+		owners = append(owners, *metav1.NewControllerRef(set, kind))
+	}
+	return owners
+}
+
+// leaving reports whether a claim is about to go, as one of an earlier pod of this name is. A new pod waits for a new one.
+func leaving(claim *corev1.PersistentVolumeClaim, pod string) bool {
+	return claim.DeletionTimestamp != nil ||
+		slices.ContainsFunc(claim.OwnerReferences, func(r metav1.OwnerReference) bool { return r.Kind == "Pod" && r.Name == pod })
+}
+
+// claimChanged wakes the sets that a claim may be of.
+func (c *Controller) claimChanged(old, new *corev1.PersistentVolumeClaim) {
+	claim := cmp.Or(new, old)
+	sets, _ := c.sets.StatefulSets(claim.Namespace).List(labels.Everything()) // a cache does not fail
+	for _, set := range sets {
+		if strings.Contains(claim.Name, "-"+set.Name+"-") {
+			c.loop.Add(cache.MetaObjectToName(set))
+		}
+	}
+}
+
+// settleClaims comes before a plan is carried out. It leaves in the plan only the new pods whose claims are there.
+func (c *Controller) settleClaims(ctx context.Context, set *appsv1.StatefulSet, pods []*corev1.Pod, p *plan) error {
+	for _, template := range set.Spec.VolumeClaimTemplates {
+		for _, pod := range pods {
+			if err := c.ownClaim(ctx, set, &template, pod, slices.Contains(p.remove, pod)); err != nil {
+				return err
+			}
+		}
+		var ready []int
+		for _, ordinal := range p.create {
+			claim, err := c.provideClaim(ctx, set, &template, ordinal)
+			if err != nil {
+				return err
+			}
+			if !leaving(claim, podName(set, ordinal)) {
+				ready = append(ready, ordinal)
+			}
+		}
+		p.create = ready
+	}
+	return nil
+}
+
+// provideClaim returns a claim as the server has it, after creating it if there was none.
+func (c *Controller) provideClaim(
+	ctx context.Context, set *appsv1.StatefulSet, template *corev1.PersistentVolumeClaim, ordinal int,
+) (*corev1.PersistentVolumeClaim, error) {
+	api, name := c.Client.CoreV1().PersistentVolumeClaims(set.Namespace), stateful.ClaimName(template, podName(set, ordinal))
+	claim, err := api.Get(ctx, name, metav1.GetOptions{})
+	if !apierrors.IsNotFound(err) {
+		return claim, err
+	}
+	claim = template.DeepCopy()
+	claim.Name, claim.Namespace, claim.ResourceVersion = name, set.Namespace, ""
+	claim.Labels = labels.Merge(claim.Labels, set.Spec.Selector.MatchLabels)
+	claim.OwnerReferences = claimOwners(set, ordinal, nil, claim.OwnerReferences)
+	if claim, err = api.Create(ctx, claim, metav1.CreateOptions{}); err != nil {
+		c.Recorder.Eventf(set, corev1.EventTypeWarning, "FailedCreate", "Error creating claim %s: %v", name, err)
+		return nil, fmt.Errorf("create claim %s: %w", name, err)
+	}
+	c.Recorder.Eventf(set, corev1.EventTypeNormal, "SuccessfulCreate", "Created claim: %s", name)
+	return claim, nil
+}
+
+// ownClaim corrects the owners of a pod's claim. Before the pod is removed they decide over data, so the server is asked.
+func (c *Controller) ownClaim(
+	ctx context.Context, set *appsv1.StatefulSet, template *corev1.PersistentVolumeClaim, pod *corev1.Pod, removing bool,
+) error {
+	ordinal, ok := ordinalOf(set.Name, pod.Name)
+	if !ok {
+		return nil
+	}
+	api, name := c.Client.CoreV1().PersistentVolumeClaims(set.Namespace), stateful.ClaimName(template, pod.Name)
+	claim, err := c.claims.PersistentVolumeClaims(set.Namespace).Get(name)
+	if removing {
+		claim, err = api.Get(ctx, name, metav1.GetOptions{})
+	} else if apierrors.IsNotFound(err) && pod.Status.Phase == corev1.PodPending && pod.DeletionTimestamp == nil {
+		claim, err = c.provideClaim(ctx, set, template, ordinal)
+	}
+	if apierrors.IsNotFound(err) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	owners := claimOwners(set, ordinal, pod, claim.OwnerReferences)
+	if equality.Semantic.DeepEqual(owners, claim.OwnerReferences) {
+		return nil
+	}
+	claim = claim.DeepCopy()
+	claim.OwnerReferences = owners
+	if _, err := api.Update(ctx, claim, metav1.UpdateOptions{}); err != nil {
+		return fmt.Errorf("set the owners of claim %s: %w", name, err)
+	}
+	return nil
+}
