@@ -2,8 +2,10 @@ package defaults
 
 import (
 	"maps"
+	"math"
 
 	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
 )
 
 // Job sets the defaults of a job: one pod that has to succeed once, in seven attempts.
@@ -16,6 +18,13 @@ func Job(j *batchv1.Job) {
 		spec.Completions = new(int32(1))
 	}
 	setNew(&spec.Parallelism, 1)
+	if spec.BackoffLimitPerIndex != nil {
+		setNew(&spec.BackoffLimit, math.MaxInt32)
+	}
+	if spec.PodFailurePolicy != nil {
+		setNew(&spec.PodReplacementPolicy, batchv1.Failed) // its rules are about how a pod ended
+	}
+	failurePolicy(spec.PodFailurePolicy)
 	setNew(&spec.BackoffLimit, 6)
 	setNew(&spec.CompletionMode, batchv1.NonIndexedCompletion)
 	setNew(&spec.Suspend, false)
@@ -30,5 +39,17 @@ func CronJob(c *batchv1.CronJob) {
 	setNew(&c.Spec.Suspend, false)
 	setNew(&c.Spec.SuccessfulJobsHistoryLimit, 3)
 	setNew(&c.Spec.FailedJobsHistoryLimit, 1)
+	failurePolicy(c.Spec.JobTemplate.Spec.PodFailurePolicy)
 	PodTemplate(&c.Spec.JobTemplate.Spec.Template)
+}
+
+func failurePolicy(p *batchv1.PodFailurePolicy) {
+	if p == nil {
+		return
+	}
+	for _, rule := range p.Rules {
+		for i := range rule.OnPodConditions {
+			set(&rule.OnPodConditions[i].Status, corev1.ConditionTrue)
+		}
+	}
 }

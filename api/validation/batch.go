@@ -1,7 +1,9 @@
 package validation
 
 import (
+	"fmt"
 	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -30,10 +32,22 @@ func Job(j, old *batchv1.Job) field.ErrorList {
 	if selector, err := metav1.LabelSelectorAsSelector(spec.Selector); err == nil && !selector.Matches(labels.Set(spec.Template.Labels)) {
 		errs = append(errs, field.Invalid(path.Child("template", "metadata", "labels"), spec.Template.Labels, "`selector` does not match template `labels`"))
 	}
+	if n := ptr.Deref(spec.Completions, 0); indexed(spec) && n > 0 {
+		if host := fmt.Sprintf("%s-%d", j.Name, n-1); len(validation.IsDNS1123Label(host)) > 0 {
+			errs = append(errs, field.Invalid(field.NewPath("metadata", "name"), j.Name, "will not able to create pod with invalid DNS label: "+host))
+		}
+	}
 	if old == nil {
 		return append(errs, generatedLabels(j)...)
 	}
-	errs = append(errs, immutable(path.Child("completions"), spec.Completions, old.Spec.Completions)...)
+	if n := spec.Completions; !indexed(spec) {
+		errs = append(errs, immutable(path.Child("completions"), n, old.Spec.Completions)...)
+	} else if n != nil && !ptr.Equal(n, old.Spec.Completions) && !ptr.Equal(n, spec.Parallelism) {
+		errs = append(errs, field.Invalid(path.Child("completions"), n, "can only be modified in tandem with spec.parallelism"))
+	}
+	errs = append(errs, immutable(path.Child("podFailurePolicy"), spec.PodFailurePolicy, old.Spec.PodFailurePolicy)...)
+	errs = append(errs, immutable(path.Child("successPolicy"), spec.SuccessPolicy, old.Spec.SuccessPolicy)...)
+	errs = append(errs, immutable(path.Child("backoffLimitPerIndex"), spec.BackoffLimitPerIndex, old.Spec.BackoffLimitPerIndex)...)
 	errs = append(errs, immutable(path.Child("selector"), spec.Selector, old.Spec.Selector)...)
 	errs = append(errs, immutable(path.Child("completionMode"), spec.CompletionMode, old.Spec.CompletionMode)...)
 	errs = append(errs, immutable(path.Child("managedBy"), spec.ManagedBy, old.Spec.ManagedBy)...)
@@ -45,15 +59,17 @@ func generatedLabels(j *batchv1.Job) (errs field.ErrorList) {
 	if ptr.Deref(j.Spec.ManualSelector, false) {
 		return nil
 	}
-	at := field.NewPath("spec", "template", "metadata", "labels")
-	for _, l := range []struct{ key, value string }{
-		{"controller-uid", string(j.UID)}, {"job-name", j.Name}, {batchv1.ControllerUidLabel, string(j.UID)}, {batchv1.JobNameLabel, j.Name},
-	} {
-		if actual, ok := j.Spec.Template.Labels[l.key]; !ok {
-			errs = append(errs, field.Required(at.Key(l.key), "must be '"+l.value+"'"))
-		} else if actual != l.value {
-			errs = append(errs, field.Invalid(at.Key(l.key), j.Spec.Template.Labels, "must be '"+l.value+"'"))
+	at, uid := field.NewPath("spec", "template", "metadata", "labels"), string(j.UID)
+	own := labels.Set{"controller-uid": uid, "job-name": j.Name, batchv1.ControllerUidLabel: uid, batchv1.JobNameLabel: j.Name}
+	for _, key := range slices.Sorted(maps.Keys(own)) {
+		if actual, ok := j.Spec.Template.Labels[key]; !ok {
+			errs = append(errs, field.Required(at.Key(key), "must be '"+own[key]+"'"))
+		} else if actual != own[key] {
+			errs = append(errs, field.Invalid(at.Key(key), j.Spec.Template.Labels, "must be '"+own[key]+"'"))
 		}
+	}
+	if selector, err := metav1.LabelSelectorAsSelector(j.Spec.Selector); err == nil && !selector.Matches(own) {
+		errs = append(errs, field.Invalid(field.NewPath("spec", "selector"), j.Spec.Selector, "`selector` not auto-generated"))
 	}
 	return errs
 }
@@ -100,6 +116,7 @@ func jobSpec(path *field.Path, spec *batchv1.JobSpec) (errs field.ErrorList) {
 		is   *int32
 	}{
 		{"parallelism", spec.Parallelism}, {"completions", spec.Completions}, {"backoffLimit", spec.BackoffLimit}, {"ttlSecondsAfterFinished", spec.TTLSecondsAfterFinished},
+		{"backoffLimitPerIndex", spec.BackoffLimitPerIndex}, {"maxFailedIndexes", spec.MaxFailedIndexes},
 	} {
 		if n.is != nil {
 			errs = append(errs, nonNegative(path.Child(n.name), *n.is)...)
@@ -114,7 +131,7 @@ func jobSpec(path *field.Path, spec *batchv1.JobSpec) (errs field.ErrorList) {
 			errs = append(errs, field.TooLong(path.Child("managedBy"), "", 63))
 		}
 	}
-	errs = append(errs, unservedJobFields(path, spec)...)
+	errs = append(errs, jobPolicies(path, spec)...)
 	errs = append(errs, podTemplate(path.Child("template"), &spec.Template)...)
 	switch at := path.Child("template", "spec", "restartPolicy"); spec.Template.Spec.RestartPolicy {
 	case corev1.RestartPolicyOnFailure, corev1.RestartPolicyNever:
@@ -123,28 +140,6 @@ func jobSpec(path *field.Path, spec *batchv1.JobSpec) (errs field.ErrorList) {
 	default:
 		errs = append(errs, field.NotSupported(at, spec.Template.Spec.RestartPolicy, []corev1.RestartPolicy{corev1.RestartPolicyOnFailure, corev1.RestartPolicyNever}))
 	}
-	return errs
-}
-
-// unservedJobFields refuses what Kubernetes has and Xebec's job controller does not do yet: a job that ignored its own rules would be worse than none.
-func unservedJobFields(path *field.Path, spec *batchv1.JobSpec) (errs field.ErrorList) {
-	refuse := func(name string, is bool) {
-		if is {
-			errs = append(errs, field.Forbidden(path.Child(name), "is not supported by this cluster yet"))
-		}
-	}
-	if mode := spec.CompletionMode; mode != nil && *mode != batchv1.NonIndexedCompletion && *mode != batchv1.IndexedCompletion {
-		errs = append(errs, field.NotSupported(path.Child("completionMode"), *mode, []batchv1.CompletionMode{batchv1.NonIndexedCompletion, batchv1.IndexedCompletion}))
-	} else {
-		refuse("completionMode", mode != nil && *mode == batchv1.IndexedCompletion)
-	}
-	if policy := spec.PodReplacementPolicy; policy != nil {
-		errs = append(errs, supportedValue(path.Child("podReplacementPolicy"), *policy, batchv1.Failed, batchv1.TerminatingOrFailed)...)
-	}
-	refuse("podFailurePolicy", spec.PodFailurePolicy != nil)
-	refuse("successPolicy", spec.SuccessPolicy != nil)
-	refuse("backoffLimitPerIndex", spec.BackoffLimitPerIndex != nil)
-	refuse("maxFailedIndexes", spec.MaxFailedIndexes != nil)
 	return errs
 }
 
@@ -170,6 +165,9 @@ func CronJob(c, old *batchv1.CronJob) (errs field.ErrorList) {
 	}
 	at := path.Child("jobTemplate", "spec")
 	errs = append(errs, jobSpec(at, &spec.JobTemplate.Spec)...)
+	if selector := spec.JobTemplate.Spec.Selector; selector != nil {
+		errs = append(errs, field.Invalid(at.Child("selector"), selector, "`selector` will be auto-generated"))
+	}
 	if ptr.Deref(spec.JobTemplate.Spec.ManualSelector, false) {
 		errs = append(errs, field.NotSupported(at.Child("manualSelector"), spec.JobTemplate.Spec.ManualSelector, []string{"nil", "false"}))
 	}
@@ -199,36 +197,4 @@ func cronTimes(path *field.Path, spec *batchv1.CronJobSpec) (errs field.ErrorLis
 		}
 	}
 	return errs
-}
-
-// JobStatus checks that the counts of a job can be true, and that an end is final.
-func JobStatus(j, old *batchv1.Job) (errs field.ErrorList) {
-	s, path := &j.Status, field.NewPath("status")
-	for _, c := range []count{{"active", s.Active}, {"succeeded", s.Succeeded}, {"failed", s.Failed}, {"ready", ptr.Deref(s.Ready, 0)}, {"terminating", ptr.Deref(s.Terminating, 0)}} {
-		errs = append(errs, nonNegative(path.Child(c.name), c.is)...)
-	}
-	if old == nil {
-		return errs
-	}
-	if s.Failed < old.Status.Failed {
-		errs = append(errs, field.Invalid(path.Child("failed"), s.Failed, "cannot decrease the failed counter"))
-	}
-	if s.Succeeded < old.Status.Succeeded {
-		errs = append(errs, field.Invalid(path.Child("succeeded"), s.Succeeded, "cannot decrease the succeeded counter"))
-	}
-	for _, kind := range []batchv1.JobConditionType{batchv1.JobFailed, batchv1.JobComplete, batchv1.JobFailureTarget} {
-		if jobIs(old, kind) && !jobIs(j, kind) {
-			errs = append(errs, field.Invalid(path.Child("conditions"), field.OmitValueType{}, "cannot disable the terminal "+string(kind)+"=True condition"))
-		}
-	}
-	return errs
-}
-
-func jobIs(j *batchv1.Job, kind batchv1.JobConditionType) bool {
-	for _, c := range j.Status.Conditions {
-		if c.Type == kind {
-			return c.Status == corev1.ConditionTrue
-		}
-	}
-	return false
 }

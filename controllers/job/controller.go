@@ -96,7 +96,7 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 	if err := c.pods.Delete(ctx, job, p.remove); err != nil {
 		return err
 	}
-	if err := c.pods.Create(ctx, job, p.create, func(int) *corev1.Pod { return c.newPod(job) }); err != nil {
+	if err := c.pods.Create(ctx, job, len(p.create), func(i int) *corev1.Pod { return c.newPod(job, p.create[i]) }); err != nil {
 		return err
 	}
 	if p.expired && job.DeletionTimestamp == nil {
@@ -114,9 +114,12 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 	return nil
 }
 
-func (c *Controller) newPod(job *batchv1.Job) *corev1.Pod {
+func (c *Controller) newPod(job *batchv1.Job, a attempt) *corev1.Pod {
 	p := c.pods.FromTemplate(job, &job.Spec.Template)
 	p.Finalizers = append(p.Finalizers, batchv1.JobTrackingFinalizer)
+	if isIndexed(&job.Spec) {
+		assign(p, job, a)
+	}
 	return p
 }
 

@@ -6,11 +6,14 @@
 //  2. the finalizer is taken off the pod
 //  3. the UID is taken out of the status, and in the same write the count goes up
 //
+// An indexed job counts its successes by index instead; board tells how.
+//
 // plan decides from the job and its pods what to do next; the controller does it.
 package job
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
@@ -36,7 +39,7 @@ type plan struct {
 	status  batchv1.JobStatus
 	release []*corev1.Pod // they are counted, or need not be: take the finalizer off
 	remove  []*corev1.Pod
-	create  int
+	create  []attempt     // which are all alike unless the job is indexed
 	expired bool          // the job has been finished for long enough: delete it
 	again   time.Duration // look again after this long; 0: not by time
 }
@@ -57,7 +60,9 @@ func decide(o observed) plan {
 		return p
 	}
 
-	p.count(o)
+	b := newBoard(o)
+	p.count(o, b)
+	b.report(s)
 	var active []*corev1.Pod
 	var ready, terminating int32
 	for _, one := range o.pods {
@@ -75,57 +80,76 @@ func decide(o observed) plan {
 	succeeded := s.Succeeded + int32(len(s.UncountedTerminatedPods.Succeeded))
 	failed := s.Failed + int32(len(s.UncountedTerminatedPods.Failed))
 
-	suspended := ptr.Deref(spec.Suspend, false)
-	p.suspend(o, suspended)
 	if verdict(s) == nil {
-		p.judge(o, active, succeeded, failed)
+		p.suspend(o, ptr.Deref(spec.Suspend, false))
+		p.judge(o, b, active, succeeded, failed)
 	}
-	if v := verdict(s); v != nil {
+	switch v := verdict(s); {
+	case !o.settled:
+	case v == nil && o.job.DeletionTimestamp == nil:
+		p.resize(o, b, active, int(succeeded))
+	case v != nil:
+		if p.remove = active; v.Type == batchv1.JobSuccessCriteriaMet {
+			p.dismiss(active)
+		}
 		p.finish(*v, o.now)
-		if o.settled {
-			p.remove = active
-		}
-		return p
 	}
-	if !o.settled || o.job.DeletionTimestamp != nil {
-		return p
-	}
-
-	wanted := int(ptr.Deref(spec.Parallelism, 1))
-	switch {
-	case suspended:
-		wanted = 0
-	case spec.Completions != nil:
-		wanted = min(wanted, int(*spec.Completions-succeeded))
-	case succeeded > 0: // the others may end, too, and no more begin
-		wanted = min(wanted, len(active))
-	}
-	switch excess := len(active) - wanted; {
-	case excess > 0:
-		// Those that have done least go. They did not fail, so they are released uncounted.
-		slices.SortFunc(active, func(a, b *corev1.Pod) int {
-			return cmp.Or(b.CreationTimestamp.Compare(a.CreationTimestamp.Time), cmp.Compare(a.Name, b.Name))
-		})
-		p.remove = active[:min(excess, podowner.Burst)]
-		for _, one := range p.remove {
-			if tracked(one) {
-				p.release = append(p.release, one)
-			}
-		}
-	case excess < 0 && ptr.Deref(spec.PodReplacementPolicy, batchv1.TerminatingOrFailed) == batchv1.Failed && terminating > 0:
-		p.create = max(0, -excess-int(terminating))
-	case excess < 0:
-		p.create = -excess
-	}
-	if wait := pause(o.pods, o.now); p.create > 0 && wait > 0 {
-		p.create, p.again = 0, soonest(p.again, wait)
-	}
-	p.create = min(p.create, podowner.Burst)
 	return p
 }
 
+// resize brings the number of active pods to what the job wants now.
+func (p *plan) resize(o observed, b *board, active []*corev1.Pod, succeeded int) {
+	spec := &o.job.Spec
+	wanted := int(ptr.Deref(spec.Parallelism, 1))
+	switch {
+	case ptr.Deref(spec.Suspend, false):
+		wanted = 0
+	case spec.Completions != nil:
+		wanted = min(wanted, int(*spec.Completions)-succeeded)
+	case succeeded > 0: // the others may end, too, and no more begin
+		wanted = min(wanted, len(active))
+	}
+	slices.SortFunc(active, func(a, b *corev1.Pod) int { // those that have done most stay
+		return cmp.Or(a.CreationTimestamp.Compare(b.CreationTimestamp.Time), cmp.Compare(a.Name, b.Name))
+	})
+	var excess []*corev1.Pod
+	if isIndexed(spec) {
+		active, excess = b.sift(active)
+	}
+	if excess = append(excess, active[min(wanted, len(active)):]...); len(excess) > 0 {
+		p.dismiss(excess)
+		return
+	}
+	lacking := wanted - len(active)
+	if awaitsEnds(spec) {
+		lacking -= int(*p.status.Terminating)
+	}
+	if lacking = min(lacking, podowner.Burst); lacking <= 0 {
+		return
+	}
+	switch wait := pause(o.pods, o.now); {
+	case wait > 0 && spec.BackoffLimitPerIndex == nil: // else each index pauses by itself
+		p.again = soonest(p.again, wait)
+	case isIndexed(spec):
+		p.create, wait = b.next(o, lacking)
+		p.again = soonest(p.again, wait)
+	default:
+		p.create = make([]attempt, lacking)
+	}
+}
+
+// dismiss removes pods that are not needed. They did not fail, so they are released uncounted.
+func (p *plan) dismiss(pods []*corev1.Pod) {
+	p.remove = pods[:min(len(pods), podowner.Burst)]
+	for _, one := range p.remove {
+		if tracked(one) {
+			p.release = append(p.release, one)
+		}
+	}
+}
+
 // count moves pods that ended through the steps that the package comment tells of.
-func (p *plan) count(o observed) {
+func (p *plan) count(o observed, b *board) {
 	s := &p.status
 	if s.UncountedTerminatedPods == nil {
 		s.UncountedTerminatedPods = &batchv1.UncountedTerminatedPods{}
@@ -146,15 +170,23 @@ func (p *plan) count(o observed) {
 	noted.Failed = slices.DeleteFunc(noted.Failed, free)
 	s.Failed += int32(was - len(noted.Failed))
 
+	over := verdict(s) != nil || o.job.DeletionTimestamp != nil // no pod gets a successor
 	for _, one := range o.pods {
+		success, failure := one.Status.Phase == corev1.PodSucceeded, b.failure(one)
+		if failure == batchv1.PodFailurePolicyActionFailJob && verdict(s) == nil {
+			_, why := consequence(b.spec, one)
+			set(s, batchv1.JobFailureTarget, corev1.ConditionTrue, batchv1.JobReasonPodFailurePolicy, why, o.now)
+		}
 		switch {
 		case !tracked(one):
-		case slices.Contains(before, one.UID):
-			p.release = append(p.release, one)
+		case slices.Contains(before, one.UID), success && isIndexed(b.spec), failure == batchv1.PodFailurePolicyActionIgnore:
+			if over || !b.needs(one) {
+				p.release = append(p.release, one)
+			}
 		case len(noted.Succeeded)+len(noted.Failed) >= podowner.Burst: // the status has a bounded size; the others follow
-		case one.Status.Phase == corev1.PodSucceeded:
+		case success:
 			noted.Succeeded = append(noted.Succeeded, one.UID)
-		case one.Status.Phase == corev1.PodFailed, one.DeletionTimestamp != nil && ptr.Deref(one.DeletionGracePeriodSeconds, 0) == 0: // only the finalizer keeps that one
+		case failure != "":
 			noted.Failed = append(noted.Failed, one.UID)
 		}
 	}
@@ -178,7 +210,7 @@ func (p *plan) suspend(o observed, suspended bool) {
 }
 
 // judge notes in the status why the job ends, when it does. Then its pods have to go before it is finished.
-func (p *plan) judge(o observed, active []*corev1.Pod, succeeded, failed int32) {
+func (p *plan) judge(o observed, b *board, active []*corev1.Pod, succeeded, failed int32) {
 	spec, s := &o.job.Spec, &p.status
 	limit := ptr.Deref(spec.BackoffLimit, 6)
 	var restarts int32 // a container that the kubelet starts again has failed, too
@@ -197,9 +229,16 @@ func (p *plan) judge(o observed, active []*corev1.Pod, succeeded, failed int32) 
 		}
 		p.again = soonest(p.again, left)
 	}
-	switch {
+	switch lost, rule := b.failed.Len(), metRule(spec.SuccessPolicy, b.completed); {
 	case failed > limit, restarts > 0 && restarts >= limit:
 		set(s, batchv1.JobFailureTarget, corev1.ConditionTrue, batchv1.JobReasonBackoffLimitExceeded, "Job has reached the specified backoff limit", o.now)
+	case spec.MaxFailedIndexes != nil && lost > int(*spec.MaxFailedIndexes):
+		set(s, batchv1.JobFailureTarget, corev1.ConditionTrue, batchv1.JobReasonMaxFailedIndexesExceeded,
+			"Job has exceeded the specified maximal number of failed indexes", o.now)
+	case lost > 0 && lost+b.completed.Len() >= int(*spec.Completions):
+		set(s, batchv1.JobFailureTarget, corev1.ConditionTrue, batchv1.JobReasonFailedIndexes, "Job has failed indexes", o.now)
+	case rule >= 0:
+		set(s, batchv1.JobSuccessCriteriaMet, corev1.ConditionTrue, batchv1.JobReasonSuccessPolicy, fmt.Sprint("Matched rules at index ", rule), o.now)
 	case spec.Completions != nil && succeeded >= *spec.Completions, spec.Completions == nil && succeeded > 0 && len(active) == 0:
 		set(s, batchv1.JobSuccessCriteriaMet, corev1.ConditionTrue, batchv1.JobReasonCompletionsReached, "Reached expected number of succeeded pods", o.now)
 	}
@@ -210,6 +249,9 @@ func (p *plan) finish(v batchv1.JobCondition, now time.Time) {
 	s := &p.status
 	if s.Active > 0 || *s.Terminating > 0 || len(s.UncountedTerminatedPods.Succeeded)+len(s.UncountedTerminatedPods.Failed) > 0 {
 		return
+	}
+	if s.StartTime == nil { // it ends while it is suspended
+		s.StartTime = new(metav1.NewTime(now))
 	}
 	end := batchv1.JobFailed
 	if v.Type == batchv1.JobSuccessCriteriaMet {
@@ -229,27 +271,35 @@ func verdict(s *batchv1.JobStatus) *batchv1.JobCondition {
 	return nil
 }
 
-// pause is how long to wait after a failure: ten seconds, twice as long for each further one without a success between them, ten minutes at most.
+// backoff is how long to wait after failures in a row: ten seconds, twice as long for each further one, ten minutes at most.
+func backoff(failures int) time.Duration {
+	const first, longest, doublings = 10 * time.Second, 10 * time.Minute, 6
+	if failures <= 0 {
+		return 0
+	}
+	return min(first<<min(failures-1, doublings), longest)
+}
+
+// pause is what is left of the backoff for the failures since the last success.
 func pause(pods []*corev1.Pod, now time.Time) time.Duration {
-	const first, longest = 10 * time.Second, 10 * time.Minute
 	var success, failure time.Time
 	for _, one := range pods {
 		if end := endOf(one); one.Status.Phase == corev1.PodSucceeded && end.After(success) {
 			success = end
 		}
 	}
-	wait := time.Duration(0)
+	failures := 0
 	for _, one := range pods {
 		end := endOf(one)
 		if one.Status.Phase != corev1.PodFailed || !end.After(success) {
 			continue
 		}
-		wait = min(max(first, 2*wait), longest)
+		failures++
 		if end.After(failure) {
 			failure = end
 		}
 	}
-	return max(0, failure.Add(wait).Sub(now))
+	return max(0, failure.Add(backoff(failures)).Sub(now))
 }
 
 // endOf returns when the last container of a pod that ended did so.
@@ -295,8 +345,8 @@ func set(s *batchv1.JobStatus, kind batchv1.JobConditionType, status corev1.Cond
 }
 
 func soonest(a, b time.Duration) time.Duration {
-	if a == 0 {
-		return b
+	if a == 0 || b == 0 {
+		return max(a, b)
 	}
 	return min(a, b)
 }

@@ -12,6 +12,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/utils/ptr"
+
+	"github.com/xebec-io/xebec/api/validation"
 )
 
 var noon = time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
@@ -37,7 +39,11 @@ func (w *world) carryOut(p plan, survive func() bool) {
 	if !survive() {
 		return
 	}
+	old := w.job.DeepCopy()
 	w.job.Status = p.status
+	if errs := validation.JobStatus(w.job, old); len(errs) > 0 {
+		panic(fmt.Sprint("the API server would refuse the status: ", errs))
+	}
 	for _, pod := range p.release {
 		if !survive() {
 			return
@@ -50,7 +56,7 @@ func (w *world) carryOut(p plan, survive func() bool) {
 		}
 		pod.DeletionTimestamp, pod.DeletionGracePeriodSeconds = &metav1.Time{Time: w.now}, ptr.To[int64](0)
 	}
-	for range p.create {
+	for _, a := range p.create {
 		if !survive() {
 			return
 		}
@@ -60,6 +66,9 @@ func (w *world) carryOut(p plan, survive func() bool) {
 			ObjectMeta: metav1.ObjectMeta{Name: name, UID: types.UID(name), CreationTimestamp: metav1.NewTime(w.now), Finalizers: []string{batchv1.JobTrackingFinalizer}},
 			Status:     corev1.PodStatus{Phase: corev1.PodRunning},
 		})
+		if isIndexed(&w.job.Spec) {
+			assign(w.pods[len(w.pods)-1], w.job, a)
+		}
 	}
 	w.pods = slices.DeleteFunc(w.pods, func(p *corev1.Pod) bool { return p.DeletionTimestamp != nil && !tracked(p) })
 }

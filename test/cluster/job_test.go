@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"slices"
 	"testing"
 
 	batchv1 "k8s.io/api/batch/v1"
@@ -89,4 +90,36 @@ func TestJob(t *testing.T) {
 		pods, err := c.CoreV1().Pods("default").List(c.ctx, metav1.ListOptions{})
 		return err == nil && len(pods.Items) == 0, err
 	})
+}
+
+// The pods of an indexed job know their indexes, and its policy ends it before all have run.
+func TestIndexedJob(t *testing.T) {
+	c := start(t)
+	c.node("one", "4")
+	c.create("/apis/batch/v1/namespaces/default/jobs", `
+metadata: {name: parts}
+spec:
+  completionMode: Indexed
+  completions: 5
+  backoffLimitPerIndex: 0
+  successPolicy: {rules: [{succeededCount: 2}]}
+  template:
+    metadata: {labels: {app: parts}}
+    spec: {restartPolicy: Never, containers: [{name: c, image: part}]}`)
+	for _, phase := range []corev1.PodPhase{corev1.PodSucceeded, corev1.PodFailed, corev1.PodSucceeded} {
+		c.end("parts", phase)
+	}
+	if s := c.jobIs("parts", batchv1.JobComplete).Status; s.CompletedIndexes != "0,2" || *s.FailedIndexes != "1" || s.Failed != 1 {
+		t.Errorf("the complete job has %+v", s)
+	}
+	var hosts []string
+	for _, p := range c.pods("parts") {
+		if env := p.Spec.Containers[0].Env; len(env) != 1 || env[0].Name != "JOB_COMPLETION_INDEX" {
+			t.Errorf("%s has the environment %v", p.Name, env)
+		}
+		hosts = append(hosts, p.Spec.Hostname)
+	}
+	if !slices.Equal(hosts, []string{"parts-0", "parts-1", "parts-2"}) {
+		t.Errorf("the hosts were %v", hosts)
+	}
 }
