@@ -143,7 +143,7 @@ var (
 	// addresses are what services get: by chance, unless the client asks for a certain one.
 	addresses = regexp.MustCompile(`\b10\.96\.\d+\.\d+\b`)
 	ages      = regexp.MustCompile(`^(\d+[smhdy])+$|^<invalid>$`)
-	random    = regexp.MustCompile(`\b(made-)[a-z0-9]{5}\b`)
+	random    = regexp.MustCompile(`\b(made-|kube-api-access-)[a-z0-9]{5}\b`)
 	// goValues are whole objects in a refusal, written with the names that their fields have in the server's own Go types.
 	goValues = regexp.MustCompile(`((?:Invalid|Unsupported) value: )\{.*\}: `)
 	// source is the place in the server's source where its table of kinds is made.
@@ -200,6 +200,9 @@ func (v *values) normal(value any, field string) any {
 	case string:
 		if field == "resourceVersion" && x != "" {
 			return "VERSION"
+		}
+		if (field == "token" || field == "continue") && len(x) > 40 {
+			return "OPAQUE"
 		}
 		if field == "cells" && ages.MatchString(x) {
 			return "AGE"

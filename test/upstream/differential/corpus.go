@@ -17,12 +17,10 @@ import (
 	"reflect"
 	"strings"
 
-	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
-	"k8s.io/client-go/kubernetes/scheme"
 	"sigs.k8s.io/yaml"
 
-	xebecscheme "github.com/xebec-io/xebec/api/scheme"
+	"github.com/xebec-io/xebec/api/scheme"
 )
 
 // kind is one kind of objects in one version.
@@ -33,6 +31,8 @@ type kind struct {
 	// restless: the server itself changes such objects soon after their creation, so that what a later request finds depends on time. They are only created, without effect.
 	restless bool
 }
+
+const admission, flowControl = "admissionregistration.k8s.io", "flowcontrol.apiserver.k8s.io"
 
 var kinds = []kind{
 	{version: "v1", name: "Pod", resource: "pods"},
@@ -80,14 +80,25 @@ var kinds = []kind{
 	{group: "rbac.authorization.k8s.io", version: "v1", name: "ClusterRole", resource: "clusterroles", cluster: true},
 	{group: "rbac.authorization.k8s.io", version: "v1", name: "RoleBinding", resource: "rolebindings"},
 	{group: "rbac.authorization.k8s.io", version: "v1", name: "ClusterRoleBinding", resource: "clusterrolebindings", cluster: true},
-	{group: "admissionregistration.k8s.io", version: "v1", name: "ValidatingWebhookConfiguration", resource: "validatingwebhookconfigurations", cluster: true},
-	{group: "admissionregistration.k8s.io", version: "v1", name: "MutatingWebhookConfiguration", resource: "mutatingwebhookconfigurations", cluster: true},
+	{group: admission, version: "v1", name: "ValidatingWebhookConfiguration", resource: "validatingwebhookconfigurations", cluster: true},
+	{group: admission, version: "v1", name: "MutatingWebhookConfiguration", resource: "mutatingwebhookconfigurations", cluster: true},
 	{group: "apiextensions.k8s.io", version: "v1", name: "CustomResourceDefinition", resource: "customresourcedefinitions", cluster: true, restless: true},
 	{group: "apiregistration.k8s.io", version: "v1", name: "APIService", resource: "apiservices", cluster: true, restless: true},
 	{group: "resource.k8s.io", version: "v1", name: "ResourceClaim", resource: "resourceclaims"},
 	{group: "resource.k8s.io", version: "v1", name: "ResourceClaimTemplate", resource: "resourceclaimtemplates"},
 	{group: "resource.k8s.io", version: "v1", name: "DeviceClass", resource: "deviceclasses", cluster: true},
 	{group: "resource.k8s.io", version: "v1", name: "ResourceSlice", resource: "resourceslices", cluster: true},
+	{group: "resource.k8s.io", version: "v1", name: "DeviceTaintRule", resource: "devicetaintrules", cluster: true},
+	{group: "certificates.k8s.io", version: "v1", name: "CertificateSigningRequest", resource: "certificatesigningrequests", cluster: true},
+	{group: "certificates.k8s.io", version: "v1", name: "ClusterTrustBundle", resource: "clustertrustbundles", cluster: true},
+	{group: "certificates.k8s.io", version: "v1", name: "PodCertificateRequest", resource: "podcertificaterequests"},
+	{group: "storagemigration.k8s.io", version: "v1", name: "StorageVersionMigration", resource: "storageversionmigrations", cluster: true},
+	{group: flowControl, version: "v1", name: "FlowSchema", resource: "flowschemas", cluster: true, restless: true},
+	{group: flowControl, version: "v1", name: "PriorityLevelConfiguration", resource: "prioritylevelconfigurations", cluster: true},
+	{group: admission, version: "v1", name: "ValidatingAdmissionPolicy", resource: "validatingadmissionpolicies", cluster: true, restless: true},
+	{group: admission, version: "v1", name: "ValidatingAdmissionPolicyBinding", resource: "validatingadmissionpolicybindings", cluster: true},
+	{group: admission, version: "v1", name: "MutatingAdmissionPolicy", resource: "mutatingadmissionpolicies", cluster: true},
+	{group: admission, version: "v1", name: "MutatingAdmissionPolicyBinding", resource: "mutatingadmissionpolicybindings", cluster: true},
 }
 
 func (k kind) groupVersion() schema.GroupVersion {
@@ -118,10 +129,8 @@ func (k kind) at(parts ...string) string {
 // typ is the kind's Go type.
 func (k kind) typ() reflect.Type {
 	gvk := k.groupVersion().WithKind(k.name)
-	for _, s := range []*runtime.Scheme{scheme.Scheme, xebecscheme.Scheme} {
-		if t, ok := s.AllKnownTypes()[gvk]; ok {
-			return t
-		}
+	if t, ok := scheme.Scheme.AllKnownTypes()[gvk]; ok {
+		return t
 	}
 	panic("no Go type for " + gvk.String())
 }

@@ -11,14 +11,19 @@ import (
 	"strings"
 	"testing"
 	"text/tabwriter"
+	"time"
 
-	"k8s.io/client-go/rest"
-
+	"github.com/xebec-io/xebec/apiserver"
 	"github.com/xebec-io/xebec/apiserver/apitest"
+	"github.com/xebec-io/xebec/apiserver/authn"
+	"github.com/xebec-io/xebec/client"
+	"github.com/xebec-io/xebec/internal/pki"
+	accounttoken "github.com/xebec-io/xebec/internal/token"
 )
 
 var (
 	reference = flag.String("reference", "", "the kube-apiserver to compare with")
+	keep      = flag.String("keep", "", "folder that keeps the reference's answers for the next run")
 	report    = flag.String("report", "differences.txt", "file for what differs in each answer")
 )
 
@@ -28,19 +33,22 @@ func TestAnswers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	server := apitest.Start(t)
-	transport, err := rest.TransportFor(server.Rest)
+	authority, err := pki.NewAuthority("accounts", time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
+	issuer, err := accounttoken.NewIssuer("https://kubernetes.default.svc", authority.Key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := apitest.Start(t, func(c *apiserver.Config) { c.Tokens = issuer })
+	admin := &authn.User{Name: "admin", UID: "admin", Groups: []string{authn.Masters, authn.Authenticated}}
+	transport := client.InProcess(server.Handler(), admin).Transport
 	ours, err := (&Server{Client: &http.Client{Transport: transport}, URL: server.Rest.Host}).Ask(t.Context(), cases)
 	if err != nil {
 		t.Fatal(err)
 	}
-	theirs, err := startReference(t, *reference).Ask(t.Context(), cases)
-	if err != nil {
-		t.Fatal(err)
-	}
+	theirs := referenceAnswers(t, cases)
 
 	var details strings.Builder
 	equal, total := map[string]int{}, map[string]int{}

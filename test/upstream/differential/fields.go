@@ -38,6 +38,7 @@ func broken(k kind, objects []object) Case {
 		s.add("create "+name, http.MethodPost, k.at(), "", o)
 		f.object, f.skip = o, nil
 		f.emit = func(what string, changed object) {
+			changed["metadata"].(object)["resourceVersion"] = "$VERSION"
 			s.add(what, http.MethodPut, k.at(name, "status")+"?dryRun=All", "", changed)
 		}
 		field, _ := k.typ().FieldByName("Status")
@@ -93,6 +94,11 @@ func (f *fielder) walk(value any, t reflect.Type, path []any, parent reflect.Typ
 	case object:
 		if t.Kind() == reflect.Map {
 			f.try(path, parent, "with a wrong key", with(v, "Not valid!", first(v)))
+			for _, key := range slices.Sorted(maps.Keys(v)) {
+				if inner, ok := v[key].(object); ok {
+					f.walk(inner, t.Elem(), append(slices.Clone(path), key), parent)
+				}
+			}
 			return
 		}
 		if t.Kind() == reflect.Struct {

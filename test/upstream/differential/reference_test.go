@@ -3,11 +3,15 @@
 package differential
 
 import (
+	"cmp"
 	"crypto/rand"
 	"crypto/rsa"
+	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/json"
 	"encoding/pem"
+	"fmt"
 	"net"
 	"net/http"
 	"os"
@@ -20,6 +24,22 @@ import (
 )
 
 const token = "of-the-administrator"
+
+// referenceAnswers asks the reference, unless its answers to just this corpus were kept.
+func referenceAnswers(t *testing.T, cases []Case) (answers map[string]*Answer) {
+	t.Helper()
+	file := filepath.Join(cmp.Or(*keep, t.TempDir()), fmt.Sprintf("answers-%.8x.json", sha256.Sum256([]byte(text(cases)))))
+	data, err := os.ReadFile(file)
+	if err == nil {
+		err = json.Unmarshal(data, &answers)
+	} else if answers, err = startReference(t, *reference).Ask(t.Context(), cases); err == nil {
+		err = os.WriteFile(file, []byte(text(answers)), 0o644)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return answers
+}
 
 // startReference runs a stock kube-apiserver, on a store of ours, until the test ends.
 func startReference(t *testing.T, reference string) *Server {
@@ -44,7 +64,7 @@ func startReference(t *testing.T, reference string) *Server {
 	host, port, _ := net.SplitHostPort(address)
 	run(t, reference, "--etcd-servers=http://"+client, "--bind-address="+host, "--secure-port="+port, "--cert-dir="+dir, "--endpoint-reconciler-type=none",
 		"--service-account-issuer=https://kubernetes.default.svc", "--service-account-key-file="+accounts, "--service-account-signing-key-file="+accounts,
-		"--token-auth-file="+tokens, "--authorization-mode=RBAC", "--service-cluster-ip-range=10.96.0.0/16")
+		"--token-auth-file="+tokens, "--authorization-mode=RBAC", "--allow-privileged", "--service-cluster-ip-range=10.96.0.0/16")
 	s := &Server{URL: "https://" + address, Client: &http.Client{Transport: bearer{&http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}}}
 	for begin := time.Now(); ; time.Sleep(100 * time.Millisecond) {
 		resp, err := s.Client.Get(s.URL + "/readyz")
