@@ -135,7 +135,11 @@ func (s *Server) impersonate(next http.Handler) http.Handler {
 // authorize lets a request go on if its user may do what it asks for.
 func (s *Server) authorize(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		err := s.allow(r.Context(), attributes(r))
+		a := attributes(r)
+		err := s.allow(r.Context(), a)
+		if err == nil && entersContainer(&a) {
+			err = s.mayCreate(r)
+		}
 		auditDecision(r, err)
 		if err != nil {
 			rest.WriteError(w, r, err)
@@ -145,7 +149,13 @@ func (s *Server) authorize(next http.Handler) http.Handler {
 	})
 }
 
-// mayCreate is asked when an update turns out to create its object.
+// entersContainer reports whether a request is a GET only because a WebSocket begins with one. The right to read is not enough for it.
+func entersContainer(a *authz.Attributes) bool {
+	return a.Verb == "get" && a.Group == "" && a.Resource == "pods" &&
+		(a.Subresource == "exec" || a.Subresource == "attach" || a.Subresource == "portforward")
+}
+
+// mayCreate is asked when a request with another verb turns out to create something.
 func (s *Server) mayCreate(r *http.Request) error {
 	a := attributes(r)
 	a.Verb = "create"

@@ -55,8 +55,9 @@ var (
 	write = []string{"create", "update", "patch", "delete", "deletecollection"}
 )
 
-// builtin holds the rules of the users and groups that the cluster itself consists of.
-var builtin = map[string][]rule{
+// groupRules and userRules are those of the groups and users that the cluster itself consists of. They are apart
+// because a user may have any name, also that of a group.
+var groupRules = map[string][]rule{
 	authn.Masters: {{verbs: all, resources: all}, {verbs: all, paths: all}},
 
 	authn.Unauthenticated: {{verbs: []string{"get", "head"}, paths: []string{"/healthz", "/livez", "/readyz", "/version"}}},
@@ -64,7 +65,9 @@ var builtin = map[string][]rule{
 		"/healthz", "/healthz/*", "/livez", "/livez/*", "/readyz", "/readyz/*", "/version",
 		"/api", "/api/*", "/apis", "/apis/*", "/openapi", "/openapi/*",
 	}}},
+}
 
+var userRules = map[string][]rule{
 	// Controllers delete what they did not make (a namespace's contents, what lost its owner), so they reach every kind.
 	"system:kube-controller-manager": {{verbs: all, resources: all}, {verbs: []string{"get"}, paths: all}},
 
@@ -96,13 +99,13 @@ type Cluster interface {
 
 // Allowed decides. The reason is for the one who was refused; it is empty where there is nothing to say but that no rule allows it.
 func Allowed(a Attributes, c Cluster) (ok bool, reason string) {
-	for _, r := range builtin[a.User.Name] {
+	for _, r := range userRules[a.User.Name] {
 		if r.covers(a) {
 			return true, ""
 		}
 	}
 	for _, g := range a.User.Groups {
-		for _, r := range builtin[g] {
+		for _, r := range groupRules[g] {
 			if r.covers(a) {
 				return true, ""
 			}
@@ -128,7 +131,7 @@ func Allowed(a Attributes, c Cluster) (ok bool, reason string) {
 
 // BuiltIn reports whether a user has rights by himself, which no role shows. Members of system:masters do not count: a role says the same.
 func BuiltIn(u *authn.User) bool {
-	_, named := builtin[u.Name]
+	_, named := userRules[u.Name]
 	return named || u.In(authn.Nodes)
 }
 

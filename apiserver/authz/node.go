@@ -67,7 +67,7 @@ func allowedNode(node string, a Attributes, pods NodePods) (bool, string) {
 		}
 		return false, "a node may only read what its pods refer to"
 	case "serviceaccounts":
-		if a.Verb == "create" && a.Subresource == "token" &&
+		if a.Verb == "create" && a.Subresource == "token" && a.Name != "" &&
 			uses(node, a.Namespace, pods, func(p *corev1.Pod) bool { return p.Spec.ServiceAccountName == a.Name }) {
 			return true, ""
 		}

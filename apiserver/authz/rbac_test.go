@@ -1,6 +1,7 @@
 package authz
 
 import (
+	"flag"
 	"fmt"
 	"math/rand"
 	"slices"
@@ -252,16 +253,22 @@ func modelRule(a Attributes, r rbacv1.PolicyRule) bool {
 	return resource && in(r.APIGroups, "*", a.Group) && (r.ResourceNames == nil || in(r.ResourceNames, a.Name))
 }
 
+var decisions = flag.Int("authz.decisions", 100_000, "random requests that are compared with the model")
+
 func TestDecisionsEqualModel(t *testing.T) {
-	const seed, policies, requests = 1, 2000, 50
+	const seed, requests = 1, 50
+	policies := *decisions / requests
 	r := rand.New(rand.NewSource(seed))
 	allowed := 0
 	for round := range policies {
 		o := randomObjects(r)
 		for range requests {
 			a := randomRequest(r)
+			if r.Intn(2) == 0 {
+				a = randomSystemRequest(r)
+			}
 			got, _ := Allowed(a, testCluster{pods, o})
-			if want := model(a, o); got != want {
+			if want := model(a, o) || systemModel(a); got != want {
 				t.Fatalf("seed %d, round %d: %+v of %+v: got %v with %+v", seed, round, a, *a.User, got, *o)
 			}
 			if got {
@@ -269,7 +276,7 @@ func TestDecisionsEqualModel(t *testing.T) {
 			}
 		}
 	}
-	if share := float64(allowed) / (policies * requests); share < 0.1 || share > 0.9 {
+	if share := float64(allowed) / float64(*decisions); share < 0.1 || share > 0.9 {
 		t.Errorf("%.2f of the cases are allowed: they say little", share)
 	}
 }
