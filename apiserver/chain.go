@@ -31,6 +31,7 @@ func (s *Server) chain(api *rest.API) (http.Handler, error) {
 	steps := []step{
 		newMetrics(s.config.Metrics).observe,
 		s.surviveFaults,
+		s.cutSlow,
 		s.authenticate,
 		s.audit,
 		s.impersonate,

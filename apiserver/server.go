@@ -56,6 +56,8 @@ type Config struct {
 	Profiling bool
 	// Plugins are the rules of admission that hold. Zero: the usual ones.
 	Plugins admission.Plugins
+	// RequestTimeout is how long a client has to send a request and read the answer, unless it is a stream. 0: a minute.
+	RequestTimeout time.Duration
 
 	Authenticate authn.Authenticator // nil: authn.InProcess only
 	// Authorize decides what the cluster's own rules do not allow. Nil: nothing more is.

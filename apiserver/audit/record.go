@@ -22,6 +22,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/xebec-io/xebec/apiserver/authn"
+	"github.com/xebec-io/xebec/apiserver/bounds"
 	"github.com/xebec-io/xebec/apiserver/codec"
 )
 
@@ -120,7 +121,7 @@ func (r *Record) SentPatch(patch []byte) {
 	defer r.mu.Unlock()
 	if json.Valid(patch) {
 		r.event.RequestObject = &runtime.Unknown{Raw: patch, ContentType: runtime.ContentTypeJSON}
-	} else if text, err := yaml.YAMLToJSON(patch); err == nil { // a server-side apply
+	} else if text, err := bounds.YAML(patch); err == nil { // a server-side apply
 		r.event.RequestObject = &runtime.Unknown{Raw: text, ContentType: runtime.ContentTypeJSON}
 	}
 }

@@ -14,6 +14,7 @@ import (
 	kjson "sigs.k8s.io/json"
 	"sigs.k8s.io/yaml"
 
+	"github.com/xebec-io/xebec/apiserver/bounds"
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
@@ -48,9 +49,12 @@ func (b Body) Decode(obj runtime.Object, want schema.GroupVersionKind) (warnings
 	}
 	data := b.Data
 	if b.Format == YAML {
-		if data, err = yaml.YAMLToJSON(data); err != nil {
+		if data, err = bounds.YAML(data); err != nil {
 			return nil, b.unrecognized(want, err)
 		}
+	}
+	if err := bounds.JSON(data, obj); err != nil {
+		return nil, err
 	}
 	var meta runtime.TypeMeta
 	if err := json.Unmarshal(data, &meta); err != nil {
@@ -111,6 +115,9 @@ func (b Body) decodeProtobuf(obj runtime.Object, want schema.GroupVersionKind) e
 		return b.unrecognized(want, err)
 	}
 	if err := sameKind(got, want); err != nil {
+		return err
+	}
+	if err := bounds.Protobuf(raw, obj); err != nil {
 		return err
 	}
 	if err := m.Unmarshal(raw); err != nil {

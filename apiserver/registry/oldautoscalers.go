@@ -9,6 +9,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/xebec-io/xebec/apiserver/bounds"
 )
 
 // What version 1 of an autoscaler has no fields for. The names and the forms are those of Kubernetes, except for the current metrics and the conditions, which nobody but this server reads:
@@ -104,7 +106,7 @@ func take[T any](meta *metav1.ObjectMeta, name string, into *T) {
 		return
 	}
 	var value T
-	if json.Unmarshal([]byte(text), &value) == nil {
+	if bounds.JSON([]byte(text), into) == nil && json.Unmarshal([]byte(text), &value) == nil {
 		*into = value
 		delete(meta.Annotations, name)
 	}

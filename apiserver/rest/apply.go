@@ -9,6 +9,7 @@ import (
 	kjson "sigs.k8s.io/json"
 	"sigs.k8s.io/yaml"
 
+	"github.com/xebec-io/xebec/apiserver/bounds"
 	"github.com/xebec-io/xebec/apiserver/codec"
 	"github.com/xebec-io/xebec/apiserver/ownership"
 	"github.com/xebec-io/xebec/apiserver/registry"
@@ -36,9 +37,12 @@ func (c *call) apply(p *patch, dryRun []string) error {
 
 // applied is old with what a patch wants of it.
 func (c *call) applied(part ownership.Part, old registry.Object, p *patch) (registry.Object, error) {
-	data, err := yaml.YAMLToJSON(p.data)
+	data, err := bounds.YAML(p.data)
 	if err != nil {
 		return nil, apierrors.NewBadRequest("error decoding patch: " + err.Error())
+	}
+	if err := bounds.JSON(data, c.row.New()); err != nil {
+		return nil, err
 	}
 	wish := map[string]any{}
 	if err := kjson.UnmarshalCaseSensitivePreserveInts(data, &wish); err != nil {

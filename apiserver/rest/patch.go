@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"mime"
 	"net/http"
+	"sync"
 
 	jsonpatch "gopkg.in/evanphx/json-patch.v4"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -20,6 +21,7 @@ import (
 	kjson "sigs.k8s.io/json"
 
 	"github.com/xebec-io/xebec/apiserver/audit"
+	"github.com/xebec-io/xebec/apiserver/bounds"
 	"github.com/xebec-io/xebec/apiserver/codec"
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
@@ -37,6 +39,10 @@ type patch struct {
 
 // maxOperations bounds a JSON patch.
 const maxOperations = 10000
+
+// limitCopies bounds what a JSON patch copies: forty operations could double an object forty times. The library has
+// this setting only for the whole process.
+var limitCopies = sync.OnceFunc(func() { jsonpatch.AccumulatedCopySizeLimit = maxBody })
 
 func (c *call) patch() error {
 	p, o, err := c.readPatch()
@@ -88,14 +94,25 @@ func (c *call) readPatch() (*patch, *metav1.PatchOptions, error) {
 		return nil, nil, err
 	}
 	audit.From(c.context()).SentPatch(p.data)
-	if p.kind != types.ApplyYAMLPatchType && !json.Valid(p.data) {
+	if p.kind == types.ApplyYAMLPatchType {
+		return p, o, nil
+	}
+	if err := bounds.JSON(p.data, c.row.New()); err != nil {
+		return nil, nil, err
+	}
+	if !json.Valid(p.data) {
 		return nil, nil, apierrors.NewBadRequest("invalid JSON patch")
 	}
 	return p, o, nil
 }
 
 // apply writes the patched form of old into obj, an empty object of the same type.
-func (p *patch) apply(old, obj runtime.Object, kind schema.GroupVersionKind) error {
+func (p *patch) apply(old, obj runtime.Object, kind schema.GroupVersionKind) (err error) {
+	defer func() { // the libraries trust a patch's form: a merge key that is an object makes them panic
+		if fault := recover(); fault != nil {
+			err = apierrors.NewBadRequest(fmt.Sprint("the patch cannot be applied: ", fault))
+		}
+	}()
 	if p.kind == types.StrategicMergePatchType {
 		return p.applyStrategic(old, obj)
 	}
@@ -105,6 +122,9 @@ func (p *patch) apply(old, obj runtime.Object, kind schema.GroupVersionKind) err
 	}
 	after, strict, err := p.applyJSON(before)
 	if err != nil {
+		return err
+	}
+	if err := bounds.JSON(after, obj); err != nil {
 		return err
 	}
 	more, err := codec.Unmarshal(after, obj, p.unmarshal)
@@ -160,6 +180,9 @@ func (p *patch) applyStrategic(old, obj runtime.Object) error {
 	strict, err := kjson.UnmarshalStrict(p.data, &changes)
 	if err != nil {
 		return apierrors.NewBadRequest(err.Error())
+	}
+	if err := bounds.Merge(before, changes); err != nil {
+		return err
 	}
 	after, err := strategicpatch.StrategicMergeMapPatch(before, changes, obj)
 	switch {

@@ -54,7 +54,10 @@ type Config struct {
 type API struct{ Config }
 
 // New returns an API.
-func New(c Config) *API { return &API{c} }
+func New(c Config) *API {
+	limitCopies()
+	return &API{c}
+}
 
 // row returns the resource that a path names, or nil.
 func (a *API) row(r *http.Request, p *Path) *registry.Resource {

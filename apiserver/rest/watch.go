@@ -29,6 +29,10 @@ const (
 	bookmarkEvery = time.Minute
 	// bookmarkBefore is how long before its end a watch gets its last bookmark, so that the client can go on from there.
 	bookmarkBefore = 2 * time.Second
+	// maxInitial is the time to read what is there at the beginning, during which a watch has a seat.
+	maxInitial = 2 * time.Minute
+	// lastWords is the time to read what was sent before the end.
+	lastWords = time.Minute
 )
 
 // stream is one watch being answered.
@@ -85,9 +89,13 @@ func (c *call) watch() error {
 	c.w.Header().Set("Content-Type", media)
 	c.w.Header().Set("Cache-Control", "no-cache, private")
 	c.w.WriteHeader(http.StatusOK)
+	// A client that does not read blocks a write, which no context ends. Within the process there are no deadlines.
+	connection := http.NewResponseController(c.w)
 	if sendInitial {
+		_ = connection.SetWriteDeadline(time.Now().Add(min(maxInitial, length+lastWords)))
 		err = st.sendState(kind, initial)
 	}
+	_ = connection.SetWriteDeadline(time.Now().Add(length + lastWords))
 	fairness.Settled(c.context())
 	if err == nil {
 		err = st.run(ctx)

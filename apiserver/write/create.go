@@ -83,7 +83,7 @@ func (w *Writer) finishCreate(ctx context.Context, t *Target, obj registry.Objec
 		errs = append(errs, r.Validate(obj, nil)...)
 	}
 	if len(errs) > 0 {
-		return apierrors.NewInvalid(t.groupKind(), obj.GetName(), errs)
+		return invalid(t, errs)
 	}
 	if err := w.allocate(ctx, t, obj, nil); err != nil {
 		return err
@@ -143,6 +143,17 @@ func matchNamespace(t *Target, obj registry.Object) error {
 	}
 	obj.SetNamespace(want)
 	return nil
+}
+
+// maxReasons is after how many bytes a refusal names no more reasons. To join them takes the square of their number.
+const maxReasons = 64 << 10
+
+func invalid(t *Target, errs field.ErrorList) error {
+	n := 0
+	for size := 0; n < len(errs) && size < maxReasons; n++ {
+		size += len(errs[n].Error())
+	}
+	return apierrors.NewInvalid(t.groupKind(), t.Name, errs[:n])
 }
 
 func conflict(t *Target, format string, args ...any) error {

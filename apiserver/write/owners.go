@@ -2,10 +2,8 @@ package write
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 
-	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/xebec-io/xebec/apiserver/registry"
@@ -15,12 +13,17 @@ import (
 func dropDuplicateOwners(t *Target, obj registry.Object) {
 	var kept []metav1.OwnerReference
 	var twice []string
+	if len(obj.GetOwnerReferences()) < 2 {
+		return
+	}
+	seen := map[string]bool{}
 	for _, ref := range obj.GetOwnerReferences() {
-		if slices.ContainsFunc(kept, func(k metav1.OwnerReference) bool { return equality.Semantic.DeepEqual(k, ref) }) {
+		text := ref.String()
+		if seen[text] {
 			twice = append(twice, string(ref.UID))
 			continue
 		}
-		kept = append(kept, ref)
+		kept, seen[text] = append(kept, ref), true
 	}
 	if len(twice) == 0 {
 		return

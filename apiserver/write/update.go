@@ -122,7 +122,7 @@ func (w *Writer) prepareUpdate(ctx context.Context, t *Target, obj, old registry
 		errs = append(errs, validate(obj, old)...)
 	}
 	if len(errs) > 0 {
-		return apierrors.NewInvalid(t.groupKind(), t.Name, errs)
+		return invalid(t, errs)
 	}
 	if t.Subresource == "" {
 		if err := w.allocate(ctx, t, obj, old); err != nil {
