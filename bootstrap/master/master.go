@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"net"
 	"net/http"
 	"net/netip"
@@ -19,7 +20,10 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -35,10 +39,12 @@ import (
 	"github.com/xebec-io/xebec/apiserver/authz"
 	"github.com/xebec-io/xebec/apiserver/oidc"
 	"github.com/xebec-io/xebec/apiserver/registry"
+	"github.com/xebec-io/xebec/apiserver/storage"
 	"github.com/xebec-io/xebec/backup"
 	"github.com/xebec-io/xebec/client"
 	"github.com/xebec-io/xebec/controllers"
 	"github.com/xebec-io/xebec/etcd"
+	etcdclient "github.com/xebec-io/xebec/etcd/client"
 	"github.com/xebec-io/xebec/etcd/rpc"
 	"github.com/xebec-io/xebec/internal/pki"
 	"github.com/xebec-io/xebec/internal/token"
@@ -61,6 +67,9 @@ type Config struct {
 	Join         []string
 	ReplaceAfter time.Duration // a master whose store did not answer for so long gives its vote to a standby; 0: 5 minutes
 
+	// Etcd names servers of the etcd API that are used in place of a member of its own. Nil: none.
+	Etcd *clientv3.Config
+
 	Backup *backup.Config // where the store is archived, without the source; nil: nowhere
 
 	PodRange, ServiceRange netip.Prefix
@@ -79,6 +88,8 @@ type Config struct {
 	// CompactEvery is how far the history of the store reaches back at least. 0: five minutes.
 	CompactEvery time.Duration
 	Profiling    bool // the API serves /debug/pprof/
+	// RequestTimeout is how long a client has to send a request and read the answer. 0: a minute.
+	RequestTimeout time.Duration
 	// WithoutControllers and WithoutScheduler leave their work to others.
 	WithoutControllers, WithoutScheduler bool
 	// EncryptionFile says which kinds of objects are stored encrypted, and how. Empty: encryption.yaml in CertDir, as soon as it is there.
@@ -124,6 +135,9 @@ func Run(ctx context.Context, c Config) (err error) {
 	metrics := prometheus.NewRegistry()
 	metrics.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 
+	if c.Etcd != nil {
+		return c.runOnEtcd(ctx, metrics)
+	}
 	member, store, err := c.openStore(ctx, metrics)
 	if err != nil {
 		return fmt.Errorf("store: %w", err)
@@ -154,13 +168,7 @@ func Run(ctx context.Context, c Config) (err error) {
 		}
 	})
 	group.Go(func() error { return store.Run(above) })
-	group.Go(func() error { return api.run(above) })
-	if !c.WithoutControllers {
-		group.Go(func() error { return c.runControllers(above, api) })
-	}
-	if !c.WithoutScheduler {
-		group.Go(func() error { return c.runScheduler(above, api) })
-	}
+	group.Go(func() error { return c.runCluster(above, api) })
 	archived := make(chan error, 1)
 	archiving, stopArchiving := context.WithCancel(below)
 	defer stopArchiving()
@@ -170,6 +178,41 @@ func Run(ctx context.Context, c Config) (err error) {
 	err = errors.Join(err, <-archived)
 	stopMember()
 	return errors.Join(err, <-memberEnded)
+}
+
+// runOnEtcd is Run for a master without a member.
+func (c Config) runOnEtcd(ctx context.Context, metrics *prometheus.Registry) error {
+	cfg := *c.Etcd
+	// A page of objects is larger than gRPC's usual 4 MiB.
+	cfg.DialOptions = []grpc.DialOption{grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32))}
+	cfg.DialKeepAliveTime, cfg.DialKeepAliveTimeout = 30*time.Second, 10*time.Second
+	cfg.Logger = zap.NewNop() // who calls tells of its errors
+	remote, err := clientv3.New(cfg)
+	if err != nil {
+		return fmt.Errorf("connect to etcd: %w", err)
+	}
+	defer remote.Close()
+	// A watch that waits for a server ends only with the client.
+	const farewell = 5 * time.Second
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(farewell, func() { remote.Watcher.Close() }) })()
+	api, err := c.newAPI(etcdclient.New(remote), metrics)
+	if err != nil {
+		return fmt.Errorf("API server: %w", err)
+	}
+	return c.runCluster(ctx, api)
+}
+
+// runCluster runs what stands on the store until ctx ends.
+func (c Config) runCluster(ctx context.Context, a *api) error {
+	group, ctx := errgroup.WithContext(ctx)
+	group.Go(func() error { return a.run(ctx) })
+	if !c.WithoutControllers {
+		group.Go(func() error { return c.runControllers(ctx, a) })
+	}
+	if !c.WithoutScheduler {
+		group.Go(func() error { return c.runScheduler(ctx, a) })
+	}
+	return group.Wait()
 }
 
 // openStore opens this master's member, and the etcd API on it for operators.
@@ -241,7 +284,7 @@ type api struct {
 	metrics  *prometheus.Registry
 }
 
-func (c Config) newAPI(kv *etcd.Member, metrics *prometheus.Registry) (*api, error) {
+func (c Config) newAPI(kv storage.KV, metrics *prometheus.Registry) (*api, error) {
 	own, err := c.pair(c.Files.TLSCert, c.Files.TLSKey, "apiserver")
 	if err != nil {
 		return nil, err
@@ -306,6 +349,7 @@ func (c Config) newAPI(kv *etcd.Member, metrics *prometheus.Registry) (*api, err
 		CompactEvery:   c.CompactEvery,
 		Profiling:      c.Profiling,
 		Plugins:        c.Plugins,
+		RequestTimeout: c.RequestTimeout,
 
 		Authenticate: authn.First(authn.InProcess, authn.Certificate, tokens, authn.Bootstrap(a.systemSecret), authn.ServiceAccount(issuer, a.alive), foreign, others),
 		Authorize:    c.Access.Rights,

@@ -78,7 +78,7 @@ func serverCommand() *cobra.Command {
 	api.add(f, &cfg)
 	access.add(f)
 	required(c, "name", "advertise-address")
-	c.MarkFlagsOneRequired("initial-cluster", "join")
+	c.MarkFlagsOneRequired("initial-cluster", "join", "etcd-servers")
 	return c
 }
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -24,6 +25,7 @@ type apiFlags struct {
 	tlsCiphers                   []string
 	reading, changing            int
 	modes, plugins, withoutThese []string
+	etcd                         storeClientFlags
 	audit                        audit.Config
 	logThrottle, webhookThrottle throttle
 	logTruncate, webhookTruncate bool
@@ -59,6 +61,11 @@ func (f *apiFlags) add(set *pflag.FlagSet, cfg *master.Config) {
 	set.StringSliceVar(&f.plugins, "enable-admission-plugins", nil, "off unless named here: "+strings.Join(off, ", "))
 	set.StringSliceVar(&f.withoutThese, "disable-admission-plugins", nil, "on unless named here: "+strings.Join(on, ", "))
 	set.StringVar(&cfg.EncryptionFile, "encryption-provider-config", "", "which objects are stored encrypted, and how: an EncryptionConfiguration (default CERT-DIR/"+master.EncryptionFile+", as soon as it is there)")
+	set.DurationVar(&cfg.RequestTimeout, "request-timeout", time.Minute, "how long a client has to send a request and read the answer")
+	set.StringSliceVar(&f.etcd.endpoints, "etcd-servers", nil, "URLs of an etcd, or of xebec store, to use in place of a store of its own")
+	set.StringVar(&f.etcd.certificates.Authority, "etcd-cafile", "", "who signs their certificates")
+	set.StringVar(&f.etcd.certificates.Cert, "etcd-certfile", "", "certificate to show them")
+	set.StringVar(&f.etcd.certificates.Key, "etcd-keyfile", "", "its key")
 	f.addAudit(set)
 
 	for _, other := range otherAPIFlags {
@@ -138,11 +145,18 @@ func (f *apiFlags) apply(set *pflag.FlagSet, cfg *master.Config) (notes []string
 	for _, pair := range []struct{ cert, key, flags string }{
 		{cfg.Files.TLSCert, cfg.Files.TLSKey, "--tls-cert-file and --tls-private-key-file"},
 		{cfg.Files.KubeletCert, cfg.Files.KubeletKey, "--kubelet-client-certificate and --kubelet-client-key"},
+		{f.etcd.certificates.Cert, f.etcd.certificates.Key, "--etcd-certfile and --etcd-keyfile"},
 		{cfg.Files.ProxyCert, cfg.Files.ProxyKey, "--proxy-client-cert-file and --proxy-client-key-file"},
 	} {
 		if (pair.cert == "") != (pair.key == "") {
 			return nil, fmt.Errorf("%s belong together", pair.flags)
 		}
+	}
+	if cfg.RequestTimeout <= 0 {
+		return nil, fmt.Errorf("--request-timeout %v: no request could be answered", cfg.RequestTimeout)
+	}
+	if err := f.applyEtcd(cfg); err != nil {
+		return nil, fmt.Errorf("--etcd-servers: %w", err)
 	}
 	f.applyAudit()
 	cfg.Audit = f.audit
@@ -154,6 +168,20 @@ func (f *apiFlags) apply(set *pflag.FlagSet, cfg *master.Config) (notes []string
 		notes = append(notes, "no audit events are written: there is neither --audit-log-path nor --audit-webhook-config-file")
 	}
 	return notes, err
+}
+
+func (f *apiFlags) applyEtcd(cfg *master.Config) error {
+	switch files := &f.etcd.certificates; {
+	case len(f.etcd.endpoints) == 0 && files.Authority+files.Cert != "":
+		return errors.New("there are certificates for it, but no servers")
+	case len(f.etcd.endpoints) == 0:
+		return nil
+	case cfg.InitialCluster != "" || len(cfg.Join) > 0 || cfg.Backup != nil:
+		return errors.New("--initial-cluster, --join and backups are for a master's own store")
+	}
+	remote, err := f.etcd.config()
+	cfg.Etcd = &remote
+	return err
 }
 
 func (f *apiFlags) applyAudit() {
@@ -172,7 +200,7 @@ func (f *apiFlags) applyAudit() {
 }
 
 const (
-	ownStore    = "a master has its own store"
+	oneStore    = "there is one store, which is asked when a request needs it"
 	onlyTuning  = "it tunes something that is not there"
 	noTracing   = "there is no tracing"
 	notYet      = "it is not supported"
@@ -208,16 +236,12 @@ var otherAPIFlags = []otherFlag{
 	{"enable-priority-and-fairness", true, "true", "it is always on"},
 	{"encryption-provider-config-automatic-reload", true, "true", "the file is always followed"},
 	{"endpoint-reconciler-type", false, "lease", "masters find one another by their leases"},
-	{"etcd-cafile", false, "", ownStore},
-	{"etcd-certfile", false, "", ownStore},
 	{"etcd-count-metric-poll-period", false, "*", "objects are counted when somebody asks"},
 	{"etcd-db-metric-poll-interval", false, "*", "the size is told when somebody asks"},
-	{"etcd-healthcheck-timeout", false, "*", ownStore},
-	{"etcd-keyfile", false, "", ownStore},
+	{"etcd-healthcheck-timeout", false, "*", oneStore},
 	{"etcd-prefix", false, "/registry", "it is always /registry"},
-	{"etcd-readycheck-timeout", false, "*", ownStore},
-	{"etcd-servers", false, "", ownStore},
-	{"etcd-servers-overrides", false, "", ownStore},
+	{"etcd-readycheck-timeout", false, "*", oneStore},
+	{"etcd-servers-overrides", false, "", oneStore},
 	{"event-ttl", false, "1h0m0s", "events are kept for an hour"},
 	{"external-hostname", false, "*", "nothing refers to it"},
 	{"feature-gates", false, "", "features are on as they are by default in Kubernetes"},
@@ -238,7 +262,6 @@ var otherAPIFlags = []otherFlag{
 	{"min-request-timeout", false, "1800", "a watch lasts half an hour to an hour, if its client does not say"},
 	{"permit-address-sharing", true, "false", notYet},
 	{"permit-port-sharing", true, "false", notYet},
-	{"request-timeout", false, "*", "a request has 34 seconds, as its clients expect"},
 	{"runtime-config", false, "", "versions are served as they are by default in Kubernetes"},
 	{"runtime-config-emulation-forward-compatible", true, "false", "there is one version"},
 	{"service-account-extend-token-expiration", true, "false", "tokens live as long as they say"},
@@ -247,8 +270,8 @@ var otherAPIFlags = []otherFlag{
 	{"shutdown-delay-duration", false, "*", "clients go to another master at once"},
 	{"shutdown-send-retry-after", true, "*", "clients go to another master at once"},
 	{"shutdown-watch-termination-grace-period", false, "*", "watches end in order"},
-	{"storage-backend", false, "etcd3", ownStore},
-	{"storage-initialization-timeout", false, "*", ownStore},
+	{"storage-backend", false, "etcd3", oneStore},
+	{"storage-initialization-timeout", false, "*", oneStore},
 	{"storage-media-type", false, "application/vnd.kubernetes.protobuf", "objects are stored as protobuf"},
 	{"strict-transport-security-directives", false, "", notYet},
 	{"tls-curve-preferences", false, "", notYet},

@@ -25,7 +25,7 @@ func parseServerFlags(args ...string) (master.Config, []string, error) {
 	return cfg, notes, err
 }
 
-// The flags of a kube-apiserver as kubeadm starts it are understood, but for those that name its etcd.
+// The flags of a kube-apiserver as kubeadm starts it are understood.
 func TestServerFlagsOfKubeadm(t *testing.T) {
 	c, notes, err := parseServerFlags(
 		"--allow-privileged=true", "--authorization-mode=Node,RBAC", "--client-ca-file=/pki/ca.crt", "--enable-admission-plugins=NodeRestriction",
@@ -51,7 +51,7 @@ func TestServerFlagsOfKubeadm(t *testing.T) {
 
 func TestServerFlagsRefused(t *testing.T) {
 	for arg, want := range map[string]string{
-		"--etcd-servers=https://a:2379":             "a master has its own store",
+		"--etcd-cafile=ca.crt":                      "but no servers",
 		"--authorization-mode=AlwaysAllow":          "it is always Node,RBAC",
 		"--enable-admission-plugins=EventRateLimit": "there is no admission plugin EventRateLimit",
 		"--disable-admission-plugins=ServiceAcount": "there is no admission plugin ServiceAcount",
