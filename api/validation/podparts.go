@@ -1,12 +1,15 @@
 package validation
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/util/diff"
 	"k8s.io/apimachinery/pkg/util/validation/field"
+	"k8s.io/utils/ptr"
 
 	"github.com/xebec-io/xebec/api/defaults"
 )
@@ -39,11 +42,9 @@ func PodEphemeralContainers(pod, old *corev1.Pod) field.ErrorList {
 func PodResize(pod, old *corev1.Pod) field.ErrorList {
 	errs, path := podNow(pod), field.NewPath("spec")
 	refuse := func(text string) field.ErrorList { return field.ErrorList{field.Forbidden(field.NewPath(""), text)} }
-	levelled := func(r *corev1.ResourceRequirements) bool { return r != nil && len(r.Requests)+len(r.Limits) > 0 }
+
 	_, mirror := old.Annotations[corev1.MirrorPodAnnotationKey]
 	switch {
-	case levelled(pod.Spec.Resources) || levelled(old.Spec.Resources):
-		return refuse("pods with pod-level resources cannot be resized")
 	case mirror:
 		return refuse("static pods cannot be resized")
 	case old.Spec.OS != nil && old.Spec.OS.Name == corev1.Windows:
@@ -58,6 +59,14 @@ func PodResize(pod, old *corev1.Pod) field.ErrorList {
 
 	// What may change is set back. Then nothing may differ.
 	rest := pod.Spec.DeepCopy()
+	if rest.Resources != nil {
+		was := cmp.Or(old.Spec.Resources, &corev1.ResourceRequirements{})
+		errs = append(errs, undoResize(path.Child("resources"), "pod-level ", rest.Resources, was)...)
+		if !equality.Semantic.DeepEqual(rest.Resources, was) {
+			errs = append(errs, field.Forbidden(path, "only cpu and memory resources are mutable at pod-level"))
+		}
+		rest.Resources = old.Spec.Resources
+	}
 	for _, list := range []struct {
 		name    string
 		is, was []corev1.Container
@@ -66,29 +75,18 @@ func PodResize(pod, old *corev1.Pod) field.ErrorList {
 			return append(errs, field.Forbidden(path, "only cpu and memory resources are mutable"))
 		}
 		for i := range list.is {
-			is, was, at := &list.is[i], &list.was[i], path.Child(list.name).Index(i).Child("resources")
-			why := "only cpu and memory resources are mutable"
+			is, was, at := &list.is[i], &list.was[i], path.Child(list.name).Index(i)
+			refusal := field.Forbidden(path, "only cpu and memory resources are mutable")
 			if list.name == "initContainers" {
-				if was.RestartPolicy == nil || *was.RestartPolicy != corev1.ContainerRestartPolicyAlways {
-					if !equality.Semantic.DeepEqual(is, was) {
-						errs = append(errs, field.Forbidden(path, "resources for non-sidecar init containers are immutable"))
-					}
-					*is = *was
-					continue
+				refusal = field.Forbidden(at, "only cpu and memory resources for init or sidecar containers are mutable")
+				if needsSecondRun(is) && !equality.Semantic.DeepEqual(is, was) {
+					errs = append(errs, field.Forbidden(at, "non-sidecar init containers with a resize policy of RestartContainer cannot be resized"))
 				}
-				why = "only cpu and memory resources for sidecar containers are mutable"
 			}
-			if lacks(is.Resources.Requests, was.Resources.Requests) {
-				errs = append(errs, field.Forbidden(at.Child("requests"), "resource requests cannot be removed"))
-			}
-			if lacks(is.Resources.Limits, was.Resources.Limits) {
-				errs = append(errs, field.Forbidden(at.Child("limits"), "resource limits cannot be removed"))
-			}
-			is.Resources.Requests = withoutSize(is.Resources.Requests, was.Resources.Requests)
-			is.Resources.Limits = withoutSize(is.Resources.Limits, was.Resources.Limits)
+			errs = append(errs, undoResize(at.Child("resources"), "", &is.Resources, &was.Resources)...)
 			is.ResizePolicy = was.ResizePolicy
 			if !equality.Semantic.DeepEqual(is, was) {
-				errs = append(errs, field.Forbidden(path, why))
+				errs = append(errs, refusal)
 				*is = *was
 			}
 		}
@@ -97,6 +95,21 @@ func PodResize(pod, old *corev1.Pod) field.ErrorList {
 		errs = append(errs, field.Forbidden(path, "only cpu and memory resources are mutable"))
 	}
 	return errs
+}
+
+// undoResize gives is the processors and the memory of was, and refuses it if something went away.
+func undoResize(path *field.Path, level string, is, was *corev1.ResourceRequirements) field.ErrorList {
+	var f findings
+	f.forbiddenIf(lacks(is.Requests, was.Requests), path.Child("requests"), level+"resource requests cannot be removed")
+	f.forbiddenIf(lacks(is.Limits, was.Limits), path.Child("limits"), level+"resource limits cannot be removed")
+	is.Requests, is.Limits = withoutSize(is.Requests, was.Requests), withoutSize(is.Limits, was.Limits)
+	return f.errs
+}
+
+// needsSecondRun reports whether an init container that runs only once would have to start again for a new size.
+func needsSecondRun(c *corev1.Container) bool {
+	return ptr.Deref(c.RestartPolicy, "") != corev1.ContainerRestartPolicyAlways &&
+		slices.ContainsFunc(c.ResizePolicy, func(p corev1.ContainerResizePolicy) bool { return p.RestartPolicy == corev1.RestartContainer })
 }
 
 // resizable reports whether the pod's node can do it: then it says what running containers have.
