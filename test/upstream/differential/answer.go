@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -128,11 +129,14 @@ func (v *values) fill(s string) string {
 func (v *values) learn(body any) {
 	o, _ := body.(object)
 	meta, _ := o["metadata"].(object)
-	if version, ok := meta["resourceVersion"].(string); ok && o["kind"] != "Status" {
-		v.version = version
+	uid, ok := meta["uid"].(string)
+	if !ok { // a list's version is not that of an object
+		return
 	}
-	if uid, ok := meta["uid"].(string); ok {
-		v.uid = uid
+	if v.uid = uid; o["kind"] == "ResourceQuota" { // our server writes its count at any moment
+		v.version = ""
+	} else if version, ok := meta["resourceVersion"].(string); ok {
+		v.version = version
 	}
 }
 
@@ -145,7 +149,9 @@ var (
 	ages      = regexp.MustCompile(`^(\d+[smhdy])+$|^<invalid>$`)
 	random    = regexp.MustCompile(`\b(made-|kube-api-access-)[a-z0-9]{5}\b`)
 	// goValues are whole objects in a refusal, written with the names that their fields have in the server's own Go types.
-	goValues = regexp.MustCompile(`((?:Invalid|Unsupported) value: )\{.*\}: `)
+	goValues = regexp.MustCompile(`((?:Invalid|Unsupported|Duplicate) value: )\[?\{.*\}\]?(: |$)`)
+	// nodePorts are as a table shows them.
+	nodePorts = regexp.MustCompile(`:3\d{4}/`)
 	// source is the place in the server's source where its table of kinds is made.
 	source = regexp.MustCompile(` in scheme "[^"]*"`)
 	memory = regexp.MustCompile(`0x[0-9a-f]{6,}`)
@@ -161,7 +167,8 @@ func (v *values) plain(s string) string {
 	s = random.ReplaceAllString(s, "${1}?????")
 	s = versions.ReplaceAllString(s, "${1}VERSION")
 	s = withoutDiff(s)
-	s = goValues.ReplaceAllString(s, "${1}{...}: ")
+	s = goValues.ReplaceAllString(s, "${1}{...}${2}")
+	s = nodePorts.ReplaceAllString(s, ":PORT/")
 	s = source.ReplaceAllString(s, "")
 	return memory.ReplaceAllString(s, "POINTER")
 }
@@ -220,6 +227,7 @@ func sortCauses(status object) {
 		return
 	}
 	slices.SortFunc(causes, func(a, b any) int { return strings.Compare(text(a), text(b)) })
+	details["causes"] = slices.CompactFunc(causes, reflect.DeepEqual) // nor on how often
 	if message, ok := status["message"].(string); ok {
 		if head, _, ok := strings.Cut(message, ": ["); ok {
 			status["message"] = head + ": [...]"

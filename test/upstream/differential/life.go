@@ -127,12 +127,16 @@ func (s *steps) unusual(o object) {
 	delete(generated["metadata"].(object), "name")
 	generated["metadata"].(object)["generateName"] = "made-"
 	s.add("create with a generated name", http.MethodPost, k.at()+"?dryRun=All", "", generated)
+	held := runtime.DeepCopyJSON(o)
+	held["metadata"].(object)["finalizers"] = []any{"unqualified"}
+	s.add("create with a finalizer of no domain", http.MethodPost, k.at()+"?dryRun=All", "", held)
 	another := runtime.DeepCopyJSON(o)
 	another["kind"] = "Another"
 	s.add("create another kind", http.MethodPost, k.at()+"?dryRun=All", "", another)
 	s.add("create in an unknown dry run", http.MethodPost, k.at()+"?dryRun=Some", "", o)
 	s.add("create by apply", http.MethodPatch, k.at(name)+"?dryRun=All&fieldManager=applier", applyPatch, o)
 	s.add("apply without a manager", http.MethodPatch, k.at(name)+"?dryRun=All", applyPatch, o)
+	delete(unknown, "unknown") // of two, the library names one or both by chance
 	s.add("apply an unknown field", http.MethodPatch, k.at(name)+"?dryRun=All&fieldManager=applier", applyPatch, unknown)
 	s.add("update what is not there", http.MethodPut, k.at(name)+"?dryRun=All", "", o)
 	s.add("post to an object", http.MethodPost, k.at(name), "", o)

@@ -169,7 +169,7 @@ spec:
   - {name: flocker, flocker: {datasetName: d}}
   - {name: fc, fc: {targetWWNs: [w], lun: 2}}
   - {name: azure-file, azureFile: {secretName: s, shareName: share}}
-  - {name: azure-disk, azureDisk: {diskName: d, diskURI: "https://example.com/d", kind: Managed, cachingMode: ReadWrite}}
+  - {name: azure-disk, azureDisk: {diskName: d, diskURI: /subscriptions/d, kind: Managed, cachingMode: ReadWrite}}
   - {name: vsphere, vsphereVolume: {volumePath: "[a] b/c.vmdk"}}
   - {name: quobyte, quobyte: {registry: "r:1", volume: v}}
   - {name: portworx, portworxVolume: {volumeID: v}}

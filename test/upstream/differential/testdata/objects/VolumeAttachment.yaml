@@ -5,7 +5,7 @@ metadata: {name: $NAMESPACE-full, labels: {app: web}}
 spec:
   attacher: csi.example.com
   nodeName: north
-  source: {inlineVolumeSpec: {accessModes: [ReadWriteOnce], capacity: {storage: 1Gi}, csi: {driver: csi.example.com, volumeHandle: h}}}
+  source: {inlineVolumeSpec: {accessModes: [ReadWriteOnce], csi: {driver: csi.example.com, volumeHandle: h}}}
 status:
   attached: true
   attachmentMetadata: {a: b}
