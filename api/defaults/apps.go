@@ -2,6 +2,7 @@ package defaults
 
 import (
 	appsv1 "k8s.io/api/apps/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 )
 
@@ -34,7 +35,13 @@ func DaemonSet(d *appsv1.DaemonSet) {
 	if strategy.Type == appsv1.RollingUpdateDaemonSetStrategyType {
 		setNew(&strategy.RollingUpdate, appsv1.RollingUpdateDaemonSet{})
 		setNew(&strategy.RollingUpdate.MaxUnavailable, intstr.FromInt32(1))
-		setNew(&strategy.RollingUpdate.MaxSurge, intstr.FromInt32(0))
+	}
+	if u := strategy.RollingUpdate; u != nil {
+		setNew(&u.MaxUnavailable, intstr.FromInt32(0))
+		setNew(&u.MaxSurge, intstr.FromInt32(0))
+	}
+	if !metav1.HasAnnotation(d.ObjectMeta, appsv1.DeprecatedTemplateGeneration) { // as a default it has an owner in managedFields
+		metav1.SetMetaDataAnnotation(&d.ObjectMeta, appsv1.DeprecatedTemplateGeneration, "0")
 	}
 	PodTemplate(&d.Spec.Template)
 }

@@ -134,11 +134,4 @@ func claim(spec *corev1.PersistentVolumeClaimSpec) {
 	setNew(&spec.VolumeMode, corev1.PersistentVolumeFilesystem)
 	quantities(spec.Resources.Limits)
 	quantities(spec.Resources.Requests)
-	// dataSource is the old form of dataSourceRef, for claims and snapshots of the same namespace.
-	switch s, ref := spec.DataSource, spec.DataSourceRef; {
-	case s != nil && ref == nil:
-		spec.DataSourceRef = &corev1.TypedObjectReference{APIGroup: s.APIGroup, Kind: s.Kind, Name: s.Name}
-	case s == nil && ref != nil && (ref.Namespace == nil || *ref.Namespace == ""):
-		spec.DataSource = &corev1.TypedLocalObjectReference{APIGroup: ref.APIGroup, Kind: ref.Kind, Name: ref.Name}
-	}
 }

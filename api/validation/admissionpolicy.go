@@ -82,7 +82,7 @@ func ValidatingAdmissionPolicyBinding(b, _ *admissionregistrationv1.ValidatingAd
 			"must not contain both Deny and Warn (repeating the same validation failure information in the API response and headers serves no purpose)"))
 	}
 	if len(s.ValidationActions) == 0 {
-		errs = append(errs, field.Required(at, "at least one validation action is required"))
+		errs = append(errs, field.Required(at, ""))
 	}
 	return errs
 }
@@ -200,7 +200,7 @@ func matchResources(path *field.Path, m *admissionregistrationv1.MatchResources)
 func mutableOperations(path *field.Path, m *admissionregistrationv1.MatchResources) (errs field.ErrorList) {
 	for i := range m.ResourceRules {
 		for _, o := range m.ResourceRules[i].Operations {
-			errs = append(errs, supportedValue(path.Child("resourceRules", "operations"), o, admissionregistrationv1.Connect, admissionregistrationv1.Create, admissionregistrationv1.Update)...)
+			errs = append(errs, supportedValue(path.Child("resourceRules", "operations"), o, "*", "CONNECT", "CREATE", "UPDATE")...)
 		}
 	}
 	return errs
@@ -223,7 +223,7 @@ func policyValidation(path *field.Path, v *admissionregistrationv1.Validation) (
 	}
 	if v.Reason != nil {
 		errs = append(errs, supportedValue(path.Child("reason"), *v.Reason,
-			metav1.StatusReasonForbidden, metav1.StatusReasonInvalid, metav1.StatusReasonRequestEntityTooLarge, metav1.StatusReasonUnauthorized)...)
+			metav1.StatusReasonForbidden, metav1.StatusReasonInvalid, metav1.StatusReasonRequestEntityTooLarge)...)
 	}
 	return errs
 }

@@ -17,7 +17,7 @@ func HorizontalPodAutoscaler(a, old *autoscalingv2.HorizontalPodAutoscaler) (err
 	most := path.Child("maxReplicas")
 	switch {
 	case spec.MaxReplicas == 0:
-		errs = append(errs, field.Required(most, "must be set and greater than 0"))
+		errs = append(errs, field.Required(most, ""))
 	case spec.MaxReplicas < 0:
 		errs = append(errs, field.Invalid(most, spec.MaxReplicas, "must be greater than or equal to 1"))
 	}
@@ -137,20 +137,26 @@ func metric(path *field.Path, m *autoscalingv2.MetricSpec) (errs field.ErrorList
 		}},
 	}
 	var kinds []autoscalingv2.MetricSourceType
-	first := true
-	for _, s := range sources {
+	var given []int // of sources
+	for i, s := range sources {
 		kinds = append(kinds, s.kind)
-		switch {
-		case s.there && first:
-			errs = append(errs, s.check(path.Child(s.name))...)
-			first = false
-		case s.there && s.kind != m.Type:
-			errs = append(errs, field.Forbidden(path.Child(s.name), "must populate the given metric source only"))
+		if s.there {
+			given = append(given, i)
 		}
 		if s.kind == m.Type && !s.there {
 			errs = append(errs, field.Required(path.Child(s.name), "must populate information for the given metric source"))
 		}
 	}
+	for _, i := range given {
+		s := sources[i]
+		if i == given[0] {
+			errs = append(errs, s.check(path.Child(s.name))...)
+		}
+		if len(given) > 1 && s.kind != m.Type {
+			errs = append(errs, field.Forbidden(path.Child(s.name), "must populate the given metric source only"))
+		}
+	}
+	slices.Sort(kinds)
 	if m.Type == "" {
 		errs = append(errs, field.Required(path.Child("type"), "must specify a metric source type"))
 	}

@@ -90,7 +90,7 @@ const (
 func EndpointSlice(e, old *discoveryv1.EndpointSlice) field.ErrorList {
 	errs := oneOf(field.NewPath("addressType"), e.AddressType, discoveryv1.AddressTypeFQDN, discoveryv1.AddressTypeIPv4, discoveryv1.AddressTypeIPv6)
 	if old != nil {
-		errs = append(errs, immutable(field.NewPath("addressType"), e.AddressType, old.AddressType)...)
+		errs = append(errs, frozen(field.NewPath("addressType"), e.AddressType, old.AddressType)...)
 	}
 	errs = append(errs, slicePorts(field.NewPath("ports"), e.Ports)...)
 	path := field.NewPath("endpoints")
@@ -135,7 +135,7 @@ func slicePorts(path *field.Path, ports []discoveryv1.EndpointPort) (errs field.
 func sliceEndpoint(path *field.Path, e *discoveryv1.Endpoint, kind discoveryv1.AddressType) (errs field.ErrorList) {
 	addresses := path.Child("addresses")
 	if len(e.Addresses) == 0 {
-		errs = append(errs, field.Required(addresses, "must contain at least 1 address"))
+		errs = append(errs, field.Required(addresses, ""))
 	} else if len(e.Addresses) > maxAddresses {
 		errs = append(errs, field.TooMany(addresses, len(e.Addresses), maxAddresses))
 	}

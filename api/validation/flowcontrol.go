@@ -24,8 +24,8 @@ func FlowSchema(s, _ *flowcontrolv1.FlowSchema) (errs field.ErrorList) {
 	} else if spec.MatchingPrecedence == 1 && s.Name != flowcontrolv1.FlowSchemaNameExempt {
 		errs = append(errs, field.Invalid(at, spec.MatchingPrecedence, "only the schema named 'exempt' may have matchingPrecedence 1"))
 	}
-	if m := spec.DistinguisherMethod; m != nil {
-		errs = append(errs, supportedValue(path.Child("distinguisherMethod", "type"), m.Type, flowcontrolv1.FlowDistinguisherMethodByNamespaceType, flowcontrolv1.FlowDistinguisherMethodByUserType)...)
+	if m, known := spec.DistinguisherMethod, []string{"ByNamespace", "ByUser"}; m != nil && !slices.Contains(known, string(m.Type)) {
+		errs = append(errs, field.NotSupported(path.Child("distinguisherMethod", "type"), m, known))
 	}
 	if at := path.Child("priorityLevelConfiguration", "name"); spec.PriorityLevelConfiguration.Name == "" {
 		errs = append(errs, field.Required(at, "must reference a priority level"))
@@ -203,26 +203,13 @@ func PriorityLevelConfiguration(l, _ *flowcontrolv1.PriorityLevelConfiguration) 
 	if (l.Name == flowcontrolv1.PriorityLevelConfigurationNameExempt) != exempt {
 		errs = append(errs, field.Invalid(path.Child("type"), spec.Type, "must be 'Exempt' if and only if `name` is 'exempt'"))
 	}
-	switch spec.Type {
-	case flowcontrolv1.PriorityLevelEnablementExempt:
-		if spec.Limited != nil {
-			errs = append(errs, field.Forbidden(path.Child("limited"), "must be nil if the type is not Limited"))
-		}
-		if e := spec.Exempt; e != nil {
-			errs = append(errs, seatShare(path.Child("exempt"), e.NominalConcurrencyShares, e.LendablePercent)...)
-		}
-	case flowcontrolv1.PriorityLevelEnablementLimited:
-		if spec.Exempt != nil {
-			errs = append(errs, field.Forbidden(path.Child("exempt"), "must be nil if the type is Limited"))
-		}
-		if spec.Limited == nil {
-			errs = append(errs, field.Required(path.Child("limited"), "must not be empty when type is Limited"))
-		} else {
-			errs = append(errs, limitedLevel(path.Child("limited"), spec.Limited)...)
-		}
-	default:
-		errs = append(errs, oneOf(path.Child("type"), spec.Type, flowcontrolv1.PriorityLevelEnablementExempt, flowcontrolv1.PriorityLevelEnablementLimited)...)
+	errs = append(errs, oneOf(path.Child("type"), spec.Type, "Exempt", "Limited")...)
+	if e := spec.Exempt; e != nil && exempt {
+		errs = append(errs, seatShare(path.Child("exempt"), e.NominalConcurrencyShares, e.LendablePercent)...)
+	} else if e != nil {
+		errs = append(errs, field.Forbidden(path.Child("exempt"), ""))
 	}
+	errs = append(errs, justIf(spec.Type == flowcontrolv1.PriorityLevelEnablementLimited, path.Child("limited"), spec.Limited, limitedLevel)...)
 	for _, fixed := range bootstrap.MandatoryPriorityLevelConfigurations {
 		if fixed.Name != l.Name {
 			continue
@@ -254,21 +241,21 @@ func limitedLevel(path *field.Path, l *flowcontrolv1.LimitedPriorityLevelConfigu
 		errs = append(errs, field.Invalid(path.Child("borrowingLimitPercent"), *l.BorrowingLimitPercent, "if specified, must be a non-negative integer"))
 	}
 	at, response := path.Child("limitResponse"), &l.LimitResponse
-	switch response.Type {
-	case flowcontrolv1.LimitResponseTypeReject:
-		if response.Queuing != nil {
-			errs = append(errs, field.Forbidden(at.Child("queuing"), "must be nil if limited.limitResponse.type is not Limited"))
-		}
-	case flowcontrolv1.LimitResponseTypeQueue:
-		if response.Queuing == nil {
-			errs = append(errs, field.Required(at.Child("queuing"), "must not be empty if limited.limitResponse.type is Limited"))
-		} else {
-			errs = append(errs, queuing(at.Child("queuing"), response.Queuing)...)
-		}
-	default:
-		errs = append(errs, oneOf(at.Child("type"), response.Type, flowcontrolv1.LimitResponseTypeQueue, flowcontrolv1.LimitResponseTypeReject)...)
+	errs = append(errs, oneOf(at.Child("type"), response.Type, flowcontrolv1.LimitResponseTypeQueue, flowcontrolv1.LimitResponseTypeReject)...)
+	return append(errs, justIf(response.Type == flowcontrolv1.LimitResponseTypeQueue, at.Child("queuing"), response.Queuing, queuing)...)
+}
+
+// justIf checks a part that has to be there if it is chosen, and must not be there otherwise.
+func justIf[T any](chosen bool, path *field.Path, part *T, check func(*field.Path, *T) field.ErrorList) field.ErrorList {
+	switch {
+	case chosen && part != nil:
+		return check(path, part)
+	case chosen:
+		return field.ErrorList{field.Required(path, "")}
+	case part != nil:
+		return field.ErrorList{field.Forbidden(path, "")}
 	}
-	return errs
+	return nil
 }
 
 func queuing(path *field.Path, q *flowcontrolv1.QueuingConfiguration) (errs field.ErrorList) {

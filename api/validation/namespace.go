@@ -14,12 +14,18 @@ func Namespace(ns, _ *corev1.Namespace) (errs field.ErrorList) {
 	path := field.NewPath("spec", "finalizers")
 	for _, f := range ns.Spec.Finalizers {
 		errs = append(errs, apivalidation.ValidateFinalizerName(string(f), path)...)
-		standard := f == corev1.FinalizerKubernetes || f == metav1.FinalizerOrphanDependents || f == metav1.FinalizerDeleteDependents
-		if !strings.Contains(string(f), "/") && !standard {
-			errs = append(errs, field.Invalid(path, string(f), "name is neither a standard finalizer name nor is it fully qualified"))
-		}
+		errs = append(errs, FinalizerDomain(path, string(f))...)
 	}
 	return errs
+}
+
+// FinalizerDomain checks that a finalizer has a domain, unless it is one of Kubernetes' first three.
+func FinalizerDomain(path *field.Path, name string) field.ErrorList {
+	standard := name == string(corev1.FinalizerKubernetes) || name == metav1.FinalizerOrphanDependents || name == metav1.FinalizerDeleteDependents
+	if standard || strings.Contains(name, "/") {
+		return nil
+	}
+	return field.ErrorList{field.Invalid(path, name, "name is neither a standard finalizer name nor is it fully qualified")}
 }
 
 // NamespaceStatus checks that the phase follows the deletion.

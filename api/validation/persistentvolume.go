@@ -1,7 +1,6 @@
 package validation
 
 import (
-	"fmt"
 	"path"
 	"slices"
 
@@ -10,6 +9,7 @@ import (
 	apivalidation "k8s.io/apimachinery/pkg/api/validation"
 	metavalidation "k8s.io/apimachinery/pkg/apis/meta/v1/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
+	"k8s.io/utils/ptr"
 )
 
 // PersistentVolume checks a volume. Where its data is stays.
@@ -27,13 +27,39 @@ func PersistentVolume(v, old *corev1.PersistentVolume) field.ErrorList {
 		errs = append(errs, field.Forbidden(at.Child("persistentvolumesource"), "spec.persistentvolumesource is immutable after creation"))
 	}
 	errs = append(errs, immutable(field.NewPath("volumeMode"), spec.VolumeMode, old.Spec.VolumeMode)...)
-	if old.Spec.NodeAffinity != nil {
-		errs = append(errs, immutable(field.NewPath("nodeAffinity"), spec.NodeAffinity, old.Spec.NodeAffinity)...)
+	if is, was := spec.NodeAffinity, old.Spec.NodeAffinity; was != nil && !equality.Semantic.DeepEqual(is, withStableLabels(was, is)) {
+		errs = append(errs, field.Invalid(field.NewPath("nodeAffinity"), is, "field is immutable, except for updating from beta label to GA"))
 	}
 	if old.Spec.VolumeAttributesClassName != nil && spec.VolumeAttributesClassName == nil {
 		errs = append(errs, field.Forbidden(at.Child("volumeAttributesClassName"), "update from non-nil value to nil is forbidden"))
 	}
 	return errs
+}
+
+// stableLabels are the successors of the labels of nodes that were beta.
+var stableLabels = map[string]string{
+	corev1.LabelFailureDomainBetaZone:   corev1.LabelTopologyZone,
+	corev1.LabelFailureDomainBetaRegion: corev1.LabelTopologyRegion,
+	corev1.LabelInstanceType:            corev1.LabelInstanceTypeStable,
+	"beta.kubernetes.io/os":             corev1.LabelOSStable,
+	"beta.kubernetes.io/arch":           corev1.LabelArchStable,
+}
+
+// withStableLabels returns was with the successor of a label wherever is has it.
+func withStableLabels(was, is *corev1.VolumeNodeAffinity) *corev1.VolumeNodeAffinity {
+	if is == nil || is.Required == nil || was.Required == nil {
+		return was
+	}
+	was = was.DeepCopy()
+	for i := range min(len(was.Required.NodeSelectorTerms), len(is.Required.NodeSelectorTerms)) {
+		before, now := was.Required.NodeSelectorTerms[i].MatchExpressions, is.Required.NodeSelectorTerms[i].MatchExpressions
+		for j := range min(len(before), len(now)) {
+			if stable, ok := stableLabels[before[j].Key]; ok && stable == now[j].Key {
+				before[j].Key = stable
+			}
+		}
+	}
+	return was
 }
 
 // persistentVolumeSpec checks a volume with this name, or (inline) what a volume attachment says of one that is no object.
@@ -227,9 +253,7 @@ func PersistentVolumeClaim(c, old *corev1.PersistentVolumeClaim) field.ErrorList
 		if now.Resources.Requests != nil {
 			now.Resources.Requests[corev1.ResourceStorage] = was
 		}
-		if now.VolumeAttributesClassName != nil {
-			now.VolumeAttributesClassName = before.VolumeAttributesClassName
-		}
+		now.VolumeAttributesClassName = before.VolumeAttributesClassName
 	}
 	if !equality.Semantic.DeepEqual(now, before) {
 		errs = append(errs, field.Forbidden(at, "spec is immutable after creation except resources.requests and volumeAttributesClassName for bound claims"))
@@ -238,15 +262,46 @@ func PersistentVolumeClaim(c, old *corev1.PersistentVolumeClaim) field.ErrorList
 		errs = append(errs, field.Forbidden(at.Child("resources", "requests", "storage"), "field can not be less than status.capacity"))
 	}
 	errs = append(errs, immutable(field.NewPath("volumeMode"), c.Spec.VolumeMode, old.Spec.VolumeMode)...)
-	if had := old.Spec.VolumeAttributesClassName; had != nil {
-		switch has := c.Spec.VolumeAttributesClassName; {
-		case has == nil:
-			errs = append(errs, field.Forbidden(at.Child("volumeAttributesClassName"), "update from non-nil value to nil is forbidden"))
-		case *has == "" && *had != "":
-			errs = append(errs, field.Forbidden(at.Child("volumeAttributesClassName"), "update from non-nil value to an empty string is forbidden"))
+	has := c.Spec.VolumeAttributesClassName
+	if old.Status.CurrentVolumeAttributesClassName != nil && !ptr.Equal(has, old.Spec.VolumeAttributesClassName) {
+		const applied = " is forbidden when status.currentVolumeAttributesClassName is not nil"
+		if at := at.Child("volumeAttributesClassName"); has == nil {
+			errs = append(errs, field.Forbidden(at, "update to nil"+applied))
+		} else if *has == "" {
+			errs = append(errs, field.Forbidden(at, "update to empty string"+applied))
 		}
 	}
 	return errs
+}
+
+// PersistentVolumeClaimStatus checks the sizes that a claim has got, and how far it has grown.
+func PersistentVolumeClaimStatus(c, _ *corev1.PersistentVolumeClaim) field.ErrorList {
+	var f findings
+	status := field.NewPath("status")
+	key := func(at *field.Path, name corev1.ResourceName) {
+		wrong := qualifiedName(at, string(name))
+		if f.add(wrong...); wrong == nil && native(name) {
+			f.add(supportedValue(at, name, corev1.ResourceStorage)...)
+		}
+	}
+	sizes := func(at *field.Path, list corev1.ResourceList) {
+		for name, size := range list {
+			f.invalidIf(size.Sign() < 0, at.Key(string(name)), size.Value(), "must be a valid resource quantity")
+		}
+	}
+	sizes(status.Child("capacity"), c.Status.Capacity)
+	sizes(status.Child("allocatedResources"), c.Status.AllocatedResources)
+	for name := range c.Status.AllocatedResources {
+		key(status.Child("allocatedResources"), name)
+	}
+	stages := []string{"ControllerResizeInProgress", "ControllerResizeInfeasible", "NodeResizeInProgress", "NodeResizeInfeasible", "NodeResizePending"}
+	for name, stage := range c.Status.AllocatedResourceStatuses {
+		at := status.Child("allocatedResourceStatuses")
+		if key(at, name); !slices.Contains(stages, string(stage)) {
+			f.add(field.NotSupported(at, name, stages))
+		}
+	}
+	return f.errs
 }
 
 // claimSpec checks what a claim asks for.
@@ -285,9 +340,9 @@ func claimSpec(at *field.Path, spec *corev1.PersistentVolumeClaimSpec) field.Err
 	switch s := spec.DataSource; {
 	case s == nil:
 	case elsewhere:
-		errs = append(errs, field.Invalid(at, fmt.Sprint(at.Child("dataSource")), "may not be specified when dataSourceRef.namespace is specified"))
+		errs = append(errs, field.Invalid(at, s, "may not be specified when dataSourceRef.namespace is specified"))
 	case !equality.Semantic.DeepEqual(s.APIGroup, ref.APIGroup) || s.Kind != ref.Kind || s.Name != ref.Name:
-		errs = append(errs, field.Invalid(at, fmt.Sprint(at.Child("dataSource")), "must match dataSourceRef"))
+		errs = append(errs, field.Invalid(at, s, "must match dataSourceRef"))
 	}
 	return errs
 }

@@ -12,12 +12,14 @@ import (
 	"time"
 
 	certificatesv1 "k8s.io/api/certificates/v1"
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	apivalidation "k8s.io/apimachinery/pkg/api/validation"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	metavalidation "k8s.io/apimachinery/pkg/apis/meta/v1/validation"
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
+	"k8s.io/utils/ptr"
 )
 
 // PodCertificateRequest checks what a node asks a signer for in the name of a pod. It never changes.
@@ -35,23 +37,45 @@ func PodCertificateRequest(r, old *certificatesv1.PodCertificateRequest) field.E
 	party("pod", spec.PodName, string(spec.PodUID))
 	party("serviceAccount", spec.ServiceAccountName, string(spec.ServiceAccountUID))
 	party("node", string(spec.NodeName), string(spec.NodeUID))
-	notes, size := path.Child("unverifiedUserAnnotations"), 0
-	for key, value := range spec.UnverifiedUserAnnotations {
-		f.add(validation.IsDomainPrefixedKey(notes, strings.ToLower(key))...)
-		size += len(key) + len(value)
-	}
-	f.tooLong(notes, size, apivalidation.TotalAnnotationSizeLimitB)
-	const hour = 60 * 60
-	seconds, longest := *spec.MaxExpirationSeconds, int32(91*24*hour)
-	if domain, _, _ := strings.Cut(spec.SignerName, "/"); strings.HasSuffix("."+domain, ".kubernetes.io") {
-		longest = 24 * hour
-	}
-	f.invalidIf(seconds < hour || seconds > longest, path.Child("maxExpirationSeconds"), seconds, "must be in the range [%d, %d]", hour, longest)
+	f.signerNotes(path.Child("unverifiedUserAnnotations"), spec.UnverifiedUserAnnotations)
+	least, most := certificateLife(spec.SignerName)
+	n := *spec.MaxExpirationSeconds
+	f.invalidIf(n < least || n > most, path.Child("maxExpirationSeconds"), n, "must be in the range [%d, %d]", least, most)
 	const noKey = "exactly one of (stubPKCS10Request) or (pkixPublicKey, proofOfPossession) must be set"
 	if !f.invalidIf(len(spec.StubPKCS10Request) == 0, path, field.OmitValueType{}, noKey) {
 		f.podKey(path.Child("stubPKCS10Request"), spec.StubPKCS10Request)
 	}
 	return f.errs
+}
+
+// certificateProjection checks what a pod wants its node to ask for.
+func certificateProjection(path *field.Path, p *corev1.PodCertificateProjection) field.ErrorList {
+	f := findings{signerName(path.Child("signerName"), p.SignerName)}
+	f.signerNotes(path.Child("userAnnotations"), p.UserAnnotations)
+	f.add(supportedValue(path.Child("keyType"), p.KeyType, "RSA3072", "RSA4096", "ECDSAP256", "ECDSAP384", "ECDSAP521", "ED25519")...)
+	least, most := certificateLife(p.SignerName)
+	at, n := path.Child("maxExpirationSeconds"), ptr.Deref(p.MaxExpirationSeconds, least)
+	f.invalidIf(n < least, at, n, "if provided, maxExpirationSeconds must be >= %d", least)
+	f.invalidIf(n > most, at, n, "if provided, maxExpirationSeconds must be <= %d", most)
+	return f.errs
+}
+
+// certificateLife is for how many seconds a pod may want a certificate of a signer.
+func certificateLife(signer string) (least, most int32) {
+	const hour = 60 * 60
+	if domain, _, _ := strings.Cut(signer, "/"); strings.HasSuffix("."+domain, ".kubernetes.io") {
+		return hour, 24 * hour
+	}
+	return hour, 91 * 24 * hour
+}
+
+func (f *findings) signerNotes(path *field.Path, notes map[string]string) {
+	size := 0
+	for key, value := range notes {
+		f.add(validation.IsDomainPrefixedKey(path, strings.ToLower(key))...)
+		size += len(key) + len(value)
+	}
+	f.tooLong(path, size, apivalidation.TotalAnnotationSizeLimitB)
 }
 
 // podKey checks that a key is strong enough, and that who asks has its private half.

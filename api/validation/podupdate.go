@@ -4,7 +4,6 @@ import (
 	"math"
 	"reflect"
 	"slices"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
@@ -159,7 +158,7 @@ func extends(is, was []corev1.NodeSelectorRequirement) bool {
 // PodStatus checks what the kubelet and the scheduler write about a pod.
 func PodStatus(pod, old *corev1.Pod) field.ErrorList {
 	s, path := &pod.Status, field.NewPath("status")
-	errs := mirrorUpdate(pod, old)
+	errs := append(mirrorUpdate(pod, old), podDevices(path, pod)...)
 	for i, c := range s.Conditions {
 		at := path.Child("conditions").Index(i)
 		if c.ObservedGeneration < 0 {
@@ -192,7 +191,7 @@ func PodStatus(pod, old *corev1.Pod) field.ErrorList {
 	for _, a := range old.Status.PodIPs {
 		was = append(was, a.IP)
 	}
-	errs = append(errs, addresses(path.Child("podIPs"), is, was)...)
+	errs = append(errs, addresses(path.Child("podIPs"), s.PodIPs, is, was)...)
 	is, was = nil, nil
 	for _, a := range s.HostIPs {
 		is = append(is, a.IP)
@@ -203,16 +202,16 @@ func PodStatus(pod, old *corev1.Pod) field.ErrorList {
 	if len(is) > 0 && is[0] != s.HostIP {
 		errs = append(errs, field.Invalid(path.Child("hostIPs").Index(0).Child("ip"), is[0], "must be equal to `hostIP`"))
 	}
-	return append(errs, addresses(path.Child("hostIPs"), is, was)...)
+	return append(errs, addresses(path.Child("hostIPs"), s.HostIPs, is, was)...)
 }
 
-func addresses(path *field.Path, is, was []string) (errs field.ErrorList) {
+func addresses(path *field.Path, shown any, is, was []string) (errs field.ErrorList) {
 	for i, address := range is {
 		errs = append(errs, ip(path.Index(i), address, was)...)
 	}
 	if len(is) > 1 {
 		if both, err := netutils.IsDualStackIPStrings(is); err != nil || !both || len(is) > 2 {
-			errs = append(errs, field.Invalid(path, strings.Join(is, ","), "may specify no more than one IP for each IP family"))
+			errs = append(errs, field.Invalid(path, shown, "may specify no more than one IP for each IP family"))
 		}
 	}
 	return errs

@@ -4,7 +4,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	nodev1 "k8s.io/api/node/v1"
 	policyv1 "k8s.io/api/policy/v1"
-	apivalidation "k8s.io/apimachinery/pkg/api/validation"
 	metavalidation "k8s.io/apimachinery/pkg/apis/meta/v1/validation"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/validation/field"
@@ -44,9 +43,13 @@ func PodDisruptionBudgetStatus(b, _ *policyv1.PodDisruptionBudget) field.ErrorLi
 // RuntimeClass checks a class. Its handler stays.
 func RuntimeClass(c, old *nodev1.RuntimeClass) (errs field.ErrorList) {
 	if old != nil {
-		return immutable(field.NewPath("handler"), c.Handler, old.Handler)
+		errs = frozen(field.NewPath("handler"), c.Handler, old.Handler)
 	}
-	errs = invalid(field.NewPath("handler"), c.Handler, apivalidation.NameIsDNSLabel(c.Handler, false))
+	if c.Handler == "" {
+		errs = append(errs, field.Required(field.NewPath("handler"), ""))
+	} else {
+		errs = append(errs, dnsLabel(field.NewPath("handler"), c.Handler)...)
+	}
 	if c.Overhead != nil {
 		errs = append(errs, resources(field.NewPath("overhead"), &corev1.ResourceRequirements{Limits: c.Overhead.PodFixed}, containerResource, nil)...)
 	}
@@ -54,6 +57,10 @@ func RuntimeClass(c, old *nodev1.RuntimeClass) (errs field.ErrorList) {
 		path := field.NewPath("scheduling")
 		errs = append(errs, metavalidation.ValidateLabels(s.NodeSelector, path.Child("nodeSelector"))...)
 		errs = append(errs, tolerations(path.Child("tolerations"), s.Tolerations)...)
+		errs = append(errs, duplicates(path.Child("tolerations"), s.Tolerations, func(t corev1.Toleration) corev1.Toleration {
+			t.TolerationSeconds = nil
+			return t
+		})...)
 	}
 	return errs
 }

@@ -8,7 +8,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/api/resource"
-	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
@@ -45,9 +44,8 @@ func sorted(scopes []corev1.ResourceQuotaScope) []corev1.ResourceQuotaScope {
 func quotaAmounts(path *field.Path, list corev1.ResourceList) (errs field.ErrorList) {
 	for name, quantity := range list {
 		at := path.Key(string(name))
-		if wrong := invalid(at, name, validation.IsQualifiedName(string(name))); len(wrong) > 0 {
-			errs = append(errs, wrong...)
-		} else if !strings.Contains(string(name), "/") && !quotaResource(name) {
+		errs = append(errs, qualifiedName(at, string(name))...)
+		if !strings.Contains(string(name), "/") && !quotaResource(name) {
 			errs = append(errs, field.Invalid(at, name, "must be a standard resource for quota"))
 		}
 		errs = append(errs, amount(at, name, quantity)...)
@@ -84,7 +82,7 @@ func knownScope(s corev1.ResourceQuotaScope) bool {
 // scopedResources checks that a scope means something for the resources that a quota limits.
 func scopedResources(path *field.Path, scope corev1.ResourceQuotaScope, shown any, hard corev1.ResourceList) (errs field.ErrorList) {
 	for name := range hard {
-		if strings.Contains(string(name), "/") || !quotaResource(name) {
+		if !knownScope(scope) || strings.Contains(string(name), "/") || !quotaResource(name) {
 			continue
 		}
 		valid := false
@@ -148,12 +146,20 @@ func LimitRange(r, _ *corev1.LimitRange) (errs field.ErrorList) {
 	types := map[corev1.LimitType]bool{}
 	for i := range r.Spec.Limits {
 		limit, path := &r.Spec.Limits[i], field.NewPath("spec", "limits").Index(i)
-		errs = append(errs, invalid(path.Child("type"), limit.Type, validation.IsQualifiedName(string(limit.Type)))...)
+		errs = append(errs, limitType(path.Child("type"), string(limit.Type))...)
 		if types[limit.Type] {
 			errs = append(errs, field.Duplicate(path.Child("type"), limit.Type))
 		}
 		types[limit.Type] = true
 		errs = append(errs, limitItem(path, limit)...)
+	}
+	return errs
+}
+
+func limitType(path *field.Path, name string) field.ErrorList {
+	errs := qualifiedName(path, name)
+	if len(errs) == 0 && !strings.Contains(name, "/") && name != "Pod" && name != "Container" && name != "PersistentVolumeClaim" {
+		errs = append(errs, field.Invalid(path, name, "must be a standard limit type or fully qualified"))
 	}
 	return errs
 }

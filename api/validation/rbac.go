@@ -34,7 +34,7 @@ func policyRules(rules []rbacv1.PolicyRule, namespaced bool) (errs field.ErrorLi
 	for i := range rules {
 		r, at := &rules[i], field.NewPath("rules").Index(i)
 		if len(r.Verbs) == 0 {
-			errs = append(errs, field.Required(at.Child("verbs"), "verbs must contain at least one value"))
+			errs = append(errs, field.Required(at.Child("verbs"), ""))
 		}
 		if len(r.NonResourceURLs) > 0 {
 			urls := at.Child("nonResourceURLs")

@@ -80,14 +80,16 @@ func statefulSetStrategy(path *field.Path, s *appsv1.StatefulSetUpdateStrategy) 
 func StatefulSetStatus(s, old *appsv1.StatefulSet) field.ErrorList {
 	status, path := &s.Status, field.NewPath("status")
 	errs := nonNegative(path.Child("observedGeneration"), status.ObservedGeneration)
-	errs = append(errs, counts(path, status.Replicas, status.ReadyReplicas, status.AvailableReplicas, nil, count{"updatedReplicas", status.UpdatedReplicas})...)
-	errs = append(errs, nonNegative(path.Child("currentReplicas"), status.CurrentReplicas)...)
-	if status.CurrentReplicas > status.Replicas {
-		errs = append(errs, field.Invalid(path.Child("currentReplicas"), status.CurrentReplicas, "cannot be greater than status.replicas"))
+	f := findings{append(errs, nonNegative(path.Child("replicas"), status.Replicas)...)}
+	ready, available := count{"readyReplicas", status.ReadyReplicas}, count{"availableReplicas", status.AvailableReplicas}
+	for _, c := range []count{ready, available, {"currentReplicas", status.CurrentReplicas}, {"updatedReplicas", status.UpdatedReplicas}} {
+		f.add(nonNegative(path.Child(c.name), c.is)...)
+		f.invalidIf(c.is > status.Replicas, path.Child(c.name), c.is, "cannot be greater than status.replicas")
 	}
+	f.invalidIf(available.is > ready.is, path.Child(available.name), available.is, "cannot be greater than status.readyReplicas")
 	var before *int32
 	if old != nil {
 		before = old.Status.CollisionCount
 	}
-	return append(errs, collisions(path.Child("collisionCount"), status.CollisionCount, before)...)
+	return append(f.errs, collisions(path.Child("collisionCount"), status.CollisionCount, before)...)
 }

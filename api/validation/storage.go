@@ -18,19 +18,16 @@ import (
 // StorageClass checks a class. What describes its volumes stays.
 func StorageClass(c, old *storagev1.StorageClass) (errs field.ErrorList) {
 	if old != nil {
-		stays := func(name string, same bool) {
-			if !same {
-				errs = append(errs, field.Forbidden(field.NewPath(name), "updates to "+name+" are forbidden."))
-			}
-		}
-		stays("parameters", equality.Semantic.DeepEqual(c.Parameters, old.Parameters))
-		stays("provisioner", c.Provisioner == old.Provisioner)
-		stays("reclaimPolicy", equality.Semantic.DeepEqual(c.ReclaimPolicy, old.ReclaimPolicy))
-		return append(errs, immutable(field.NewPath("volumeBindingMode"), c.VolumeBindingMode, old.VolumeBindingMode)...)
+		errs = slices.Concat(
+			frozen(field.NewPath("parameters"), c.Parameters, old.Parameters),
+			frozen(field.NewPath("provisioner"), c.Provisioner, old.Provisioner),
+			frozen(field.NewPath("reclaimPolicy"), c.ReclaimPolicy, old.ReclaimPolicy),
+			frozen(field.NewPath("volumeBindingMode"), c.VolumeBindingMode, old.VolumeBindingMode),
+		)
 	}
-	errs = provisioner(field.NewPath("provisioner"), c.Provisioner)
+	errs = append(errs, provisioner(field.NewPath("provisioner"), c.Provisioner)...)
 	errs = append(errs, parameters(field.NewPath("parameters"), c.Parameters)...)
-	if p := c.ReclaimPolicy; p != nil {
+	if p := c.ReclaimPolicy; p != nil && *p != "" {
 		errs = append(errs, supportedValue(field.NewPath("reclaimPolicy"), *p, corev1.PersistentVolumeReclaimDelete, corev1.PersistentVolumeReclaimRetain)...)
 	}
 	if m := c.VolumeBindingMode; m == nil {
@@ -45,7 +42,7 @@ func provisioner(path *field.Path, name string) field.ErrorList {
 	if name == "" {
 		return field.ErrorList{field.Required(path, name)}
 	}
-	return invalid(path, name, validation.IsQualifiedName(strings.ToLower(name)))
+	return qualifiedName(path, strings.ToLower(name))
 }
 
 // parameters are for the provisioner; only their size matters here.
@@ -68,6 +65,7 @@ func parameters(path *field.Path, list map[string]string) (errs field.ErrorList)
 }
 
 func topologies(path *field.Path, terms []corev1.TopologySelectorTerm) (errs field.ErrorList) {
+	seen := map[string]bool{new(corev1.TopologySelectorTerm).String(): true} // Kubernetes calls an empty term a duplicate
 	for i, term := range terms {
 		keys := map[string]bool{}
 		for j, e := range term.MatchLabelExpressions {
@@ -75,20 +73,17 @@ func topologies(path *field.Path, terms []corev1.TopologySelectorTerm) (errs fie
 			if len(e.Values) == 0 {
 				errs = append(errs, field.Required(at.Child("values"), ""))
 			}
-			for k, value := range e.Values {
-				if slices.Contains(e.Values[:k], value) {
-					errs = append(errs, field.Duplicate(at.Child("values").Index(k), value))
-				}
-			}
+			errs = append(errs, duplicates(at.Child("values"), e.Values, itself)...)
 			errs = append(errs, invalid(at.Child("key"), e.Key, validation.IsQualifiedName(e.Key))...)
 			if keys[e.Key] {
 				errs = append(errs, field.Duplicate(at.Child("key"), e.Key))
 			}
 			keys[e.Key] = true
 		}
-		if slices.ContainsFunc(terms[:i], func(t corev1.TopologySelectorTerm) bool { return equality.Semantic.DeepEqual(t, term) }) {
+		if seen[term.String()] {
 			errs = append(errs, field.Duplicate(path.Index(i).Child("matchLabelExpressions"), ""))
 		}
+		seen[term.String()] = true
 	}
 	return errs
 }
@@ -174,7 +169,7 @@ func CSINode(n, old *storagev1.CSINode) (errs field.ErrorList) {
 		for _, before := range old.Spec.Drivers {
 			before.Allocatable = d.Allocatable // the kubelet corrects it when volumes do not fit
 			if before.Name == d.Name && !equality.Semantic.DeepEqual(before, d) {
-				errs = append(errs, field.Invalid(field.NewPath("CSINodeDriver"), d, "field is immutable"))
+				errs = append(errs, field.Invalid(field.NewPath("spec", "drivers"), d, "field is immutable"))
 			}
 		}
 	}
@@ -194,6 +189,7 @@ func VolumeAttachment(a, old *storagev1.VolumeAttachment) field.ErrorList {
 		errs = append(errs, persistentVolumeSpec(at.Child("inlineVolumeSpec"), "", source.InlineVolumeSpec, true)...)
 	case *source.PersistentVolumeName == "":
 		errs = append(errs, field.Required(at.Child("persistentVolumeName"), "must specify non empty persistentVolumeName"))
+		fallthrough
 	default:
 		errs = append(errs, dnsSubdomain(at.Child("persistentVolumeName"), *source.PersistentVolumeName)...)
 	}
@@ -205,8 +201,8 @@ func VolumeAttachment(a, old *storagev1.VolumeAttachment) field.ErrorList {
 			errs = append(errs, atMost(path.Child(name, "message"), e.Message, 1024)...)
 		}
 	}
-	if old != nil && !equality.Semantic.DeepEqual(a.Spec, old.Spec) {
-		errs = append(errs, field.Invalid(field.NewPath("spec"), a.Spec, "field is immutable"))
+	if old != nil {
+		errs = append(errs, frozen(field.NewPath("spec"), a.Spec, old.Spec)...)
 	}
 	return errs
 }
@@ -220,9 +216,9 @@ func CSIStorageCapacity(c, old *storagev1.CSIStorageCapacity) (errs field.ErrorL
 		if c.StorageClassName != old.StorageClassName {
 			errs = append(errs, field.Invalid(field.NewPath("storageClassName"), c.StorageClassName, "field is immutable"))
 		}
-		return errs
+	} else {
+		errs = metavalidation.ValidateLabelSelector(c.NodeTopology, metavalidation.LabelSelectorValidationOptions{}, field.NewPath("nodeTopology"))
 	}
-	errs = metavalidation.ValidateLabelSelector(c.NodeTopology, metavalidation.LabelSelectorValidationOptions{}, field.NewPath("nodeTopology"))
 	errs = append(errs, dnsSubdomain(field.NewPath("storageClassName"), c.StorageClassName)...)
 	if c.Capacity != nil && c.Capacity.Sign() < 0 {
 		errs = append(errs, field.Invalid(field.NewPath("capacity"), c.Capacity.String(), apivalidation.IsNegativeErrorMsg))

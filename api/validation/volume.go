@@ -237,6 +237,7 @@ func projected(path *field.Path, p *corev1.ProjectedVolumeSource) field.ErrorLis
 		}
 		if s := source.PodCertificate; s != nil {
 			sources++
+			errs = append(errs, certificateProjection(at.Child("podCertificate"), s)...)
 			if s.CredentialBundlePath == "" && s.KeyPath == "" && s.CertificateChainPath == "" {
 				errs = append(errs, field.Required(at.Child("podCertificate"), "specify at least one of credentialBundlePath, keyPath, and certificateChainPath"))
 			}
@@ -278,6 +279,10 @@ func trustBundle(path *field.Path, b *corev1.ClusterTrustBundleProjection) (errs
 		if *b.Name == "" {
 			errs = append(errs, field.Required(path.Child("name"), "must be a valid object name"))
 		}
+		signer := strings.ReplaceAll((*b.Name)[:max(0, strings.LastIndex(*b.Name, ":"))], ":", "/")
+		for _, flaw := range bundleName(signer, *b.Name, false) {
+			errs = append(errs, field.Invalid(path.Child("name"), *b.Name, "not a valid clustertrustbundlename: "+flaw))
+		}
 		if b.LabelSelector != nil {
 			errs = append(errs, field.Invalid(path.Child("labelSelector"), b.LabelSelector, "labelSelector must be unset if name is specified"))
 		}
@@ -285,6 +290,7 @@ func trustBundle(path *field.Path, b *corev1.ClusterTrustBundleProjection) (errs
 		if *b.SignerName == "" {
 			errs = append(errs, field.Required(path.Child("signerName"), "must be a valid signer name"))
 		}
+		errs = append(errs, signerName(path.Child("signerName"), *b.SignerName)...)
 		errs = append(errs, metavalidation.ValidateLabelSelector(b.LabelSelector, metavalidation.LabelSelectorValidationOptions{}, path.Child("labelSelector"))...)
 	default:
 		errs = append(errs, field.Required(path, "either name or signerName must be specified"))

@@ -189,8 +189,8 @@ func webhookURL(path *field.Path, text string) (errs field.ErrorList) {
 
 func webhookPath(path *field.Path, value string) (errs field.ErrorList) {
 	rest, ok := strings.CutPrefix(value, "/")
-	if !ok {
-		return field.ErrorList{field.Invalid(path, value, "must start with a '/'")}
+	if !ok && value != "" {
+		errs = append(errs, field.Invalid(path, value, "must start with a '/'"))
 	}
 	if rest == "" {
 		return nil

@@ -141,6 +141,7 @@ var checks = []step{
 	{"PodSecurity", Create | Update, "namespaces", checkLevels},                 // a namespace's labels name levels that exist
 	{"PodSecurity", Create | Update, "", keepSecurity},                          // no pod may do more than its namespace's level allows
 	{"PersistentVolumeClaimResize", Update, "persistentvolumeclaims", checkExpansion},
+	{"RuntimeClass", Create, "pods", checkOverhead},
 	{"CertificateApproval", Update, "", guardApproval},
 	{"CertificateSigning", Update, "", guardSigning},
 	{"ClusterTrustBundleAttest", Create | Update, "clustertrustbundles", guardTrustBundle},

@@ -10,6 +10,7 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/utils/ptr"
 
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
@@ -92,13 +93,27 @@ func applyRuntimeClass(ctx context.Context, a *Attributes, cluster Cluster) erro
 		}
 	}
 	switch {
-	case overhead == nil && pod.Spec.Overhead != nil:
-		return forbidden(a, "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead")
+	case overhead == nil:
 	case pod.Spec.Overhead != nil && !equality.Semantic.DeepEqual(overhead, pod.Spec.Overhead):
 		return forbidden(a, "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead")
+	default:
+		pod.Spec.Overhead = overhead.DeepCopy()
 	}
-	pod.Spec.Overhead = overhead.DeepCopy()
 	return nil
+}
+
+// checkOverhead refuses an overhead that is not that of the pod's runtime, whoever wrote it.
+func checkOverhead(ctx context.Context, a *Attributes, cluster Cluster) error {
+	spec := &a.Object.(*corev1.Pod).Spec
+	if spec.Overhead == nil {
+		return nil
+	}
+	found, err := cluster.Get(ctx, nodev1.Resource("runtimeclasses"), "", ptr.Deref(spec.RuntimeClassName, ""))
+	class, ok := found.(*nodev1.RuntimeClass)
+	if err != nil || ok && class.Overhead != nil && equality.Semantic.DeepEqual(class.Overhead.PodFixed, spec.Overhead) {
+		return err
+	}
+	return forbidden(a, "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead")
 }
 
 func schedule(a *Attributes, pod *corev1.Pod, s *nodev1.Scheduling) error {

@@ -10,10 +10,10 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
-	"k8s.io/client-go/kubernetes/scheme"
 	kjson "sigs.k8s.io/json"
 	"sigs.k8s.io/yaml"
 
+	"github.com/xebec-io/xebec/api/scheme"
 	"github.com/xebec-io/xebec/apiserver/bounds"
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
@@ -143,14 +143,15 @@ func completeKind(meta runtime.TypeMeta, want schema.GroupVersionKind) (schema.G
 }
 
 func sameKind(got, want schema.GroupVersionKind) error {
+	builtIn := scheme.Scheme.Recognizes(want)
 	switch {
 	case got == want, want.Group == metav1.GroupName && got.Kind == want.Kind: // options are of every group
 		return nil
-	case !scheme.Scheme.Recognizes(got) && scheme.Scheme.IsGroupRegistered(want.Group):
+	case !scheme.Scheme.Recognizes(got) && builtIn:
 		return cannotHandle(got, want, fmt.Errorf("no kind %q is registered for version %q", got.Kind, got.GroupVersion()))
 	case got.Kind == want.Kind:
 		return apierrors.NewBadRequest(fmt.Sprintf("the API version in the data (%s) does not match the expected API version (%s)", got.GroupVersion(), want.GroupVersion()))
-	case !scheme.Scheme.IsGroupRegistered(want.Group): // a kind that users define has no type that could be named
+	case !builtIn: // a kind that users define has no type that could be named
 		return apierrors.NewBadRequest(fmt.Sprintf("the kind in the data (%s) does not match the expected kind (%s)", got.Kind, want.Kind))
 	}
 	// Kubernetes names the Go types: that of the version that came, and that of its own, which has no version.

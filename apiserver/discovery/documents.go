@@ -50,6 +50,9 @@ func plain(groups []*apiGroup) map[string]runtime.Object {
 
 func resourceList(groupVersion string, resources []*registry.Resource) *metav1.APIResourceList {
 	list := &metav1.APIResourceList{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "APIResourceList"}, GroupVersion: groupVersion}
+	if groupVersion == "v1" {
+		list.APIVersion = "" // as it was before there were groups
+	}
 	for _, r := range resources {
 		if r.Kind != "" {
 			list.APIResources = append(list.APIResources, metav1.APIResource{

@@ -17,6 +17,12 @@ func ignored(p Part, row *registry.Resource) map[fieldpath.APIVersion]fieldpath.
 			return nil // status is a field like any other
 		}
 		fields.Insert(fieldpath.MakePathOrDie("status"))
+		if p.GroupKind() == signingRequest {
+			fields.Insert(fieldpath.MakePathOrDie("spec"))
+		}
+	case "approval":
+		fields.Insert(fieldpath.MakePathOrDie("spec"))
+		fields.Insert(fieldpath.MakePathOrDie("status", "certificate"))
 	case "status":
 		fields.Insert(fieldpath.MakePathOrDie("spec"))
 		if custom {
@@ -31,6 +37,8 @@ func ignored(p Part, row *registry.Resource) map[fieldpath.APIVersion]fieldpath.
 	return map[fieldpath.APIVersion]fieldpath.Filter{fieldpath.APIVersion(p.GroupVersion().String()): fieldpath.NewExcludeSetFilter(fields)}
 }
 
+var signingRequest = schema.GroupKind{Group: "certificates.k8s.io", Kind: "CertificateSigningRequest"}
+
 // keptByStatus is what else a change of the status leaves alone, for the kinds of which Kubernetes says so.
 var keptByStatus = map[schema.GroupKind][]fieldpath.Path{
 	{Kind: "Pod"}:                                       {fieldpath.MakePathOrDie("metadata", "deletionTimestamp"), fieldpath.MakePathOrDie("metadata", "ownerReferences")},
@@ -42,4 +50,10 @@ var keptByStatus = map[schema.GroupKind][]fieldpath.Path{
 	{Group: "resource.k8s.io", Kind: "DeviceTaintRule"}:                 {fieldpath.MakePathOrDie("metadata")},
 	{Group: "certificates.k8s.io", Kind: "PodCertificateRequest"}:       {fieldpath.MakePathOrDie("metadata")},
 	{Group: "storagemigration.k8s.io", Kind: "StorageVersionMigration"}: {fieldpath.MakePathOrDie("metadata")},
+
+	{Group: "storage.k8s.io", Kind: "CSINode"}:                                  {fieldpath.MakePathOrDie("metadata")},
+	{Group: "flowcontrol.apiserver.k8s.io", Kind: "FlowSchema"}:                 {fieldpath.MakePathOrDie("metadata")},
+	{Group: "flowcontrol.apiserver.k8s.io", Kind: "PriorityLevelConfiguration"}: {fieldpath.MakePathOrDie("metadata")},
+
+	signingRequest: {fieldpath.MakePathOrDie("status", "conditions")},
 }

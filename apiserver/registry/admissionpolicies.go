@@ -19,7 +19,7 @@ var (
 	paramKindColumn      = column("ParamKind", "ParamKind specifies the kind of resources used to parameterize this policy")
 	policyBindingColumns = []metav1.TableColumnDefinition{
 		nameColumn, column("PolicyName", "PolicyName indicates the policy definition which the policy binding binded to"),
-		column("ParamRef", "ParamRef indicates the param resource which sets the configration param"), ageColumn,
+		column("ParamRef", "ParamRef indicates the param resource which sets the configuration param"), ageColumn,
 	}
 )
 
@@ -31,6 +31,7 @@ func validatingAdmissionPolicies() *Resource {
 		Prefix:         "validatingadmissionpolicies",
 		New:            func() Object { return &admissionregistrationv1.ValidatingAdmissionPolicy{} },
 		NewList:        func() runtime.Object { return &admissionregistrationv1.ValidatingAdmissionPolicyList{} },
+		BareFinalizers: true,
 		RequireVersion: true,
 
 		Default: change(defaults.ValidatingAdmissionPolicy),
@@ -63,6 +64,7 @@ func validatingAdmissionPolicyBindings() *Resource {
 		Prefix:         "validatingadmissionpolicybindings",
 		New:            func() Object { return &admissionregistrationv1.ValidatingAdmissionPolicyBinding{} },
 		NewList:        func() runtime.Object { return &admissionregistrationv1.ValidatingAdmissionPolicyBindingList{} },
+		BareFinalizers: true,
 		RequireVersion: true,
 
 		Default:       change(defaults.ValidatingAdmissionPolicyBinding),
@@ -86,6 +88,7 @@ func mutatingAdmissionPolicies() *Resource {
 		Prefix:         "mutatingadmissionpolicies",
 		New:            func() Object { return &admissionregistrationv1.MutatingAdmissionPolicy{} },
 		NewList:        func() runtime.Object { return &admissionregistrationv1.MutatingAdmissionPolicyList{} },
+		BareFinalizers: true,
 		RequireVersion: true,
 
 		Default:       change(defaults.MutatingAdmissionPolicy),
@@ -111,6 +114,7 @@ func mutatingAdmissionPolicyBindings() *Resource {
 		Prefix:         "mutatingadmissionpolicybindings",
 		New:            func() Object { return &admissionregistrationv1.MutatingAdmissionPolicyBinding{} },
 		NewList:        func() runtime.Object { return &admissionregistrationv1.MutatingAdmissionPolicyBindingList{} },
+		BareFinalizers: true,
 		RequireVersion: true,
 
 		Default:       change(defaults.MutatingAdmissionPolicyBinding),

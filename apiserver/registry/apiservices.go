@@ -11,8 +11,10 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 	apiregistrationv1 "k8s.io/kube-aggregator/pkg/apis/apiregistration/v1"
+	"k8s.io/kube-aggregator/pkg/client/applyconfiguration"
 	"k8s.io/utils/ptr"
 
+	"github.com/xebec-io/xebec/api/scheme"
 	rules "github.com/xebec-io/xebec/api/validation"
 )
 
@@ -20,11 +22,12 @@ import (
 func apiServices() *Resource {
 	return &Resource{
 		Group: apiregistrationv1.GroupName, Version: "v1", Kind: "APIService", Name: "apiservices", Singular: "apiservice", Categories: []string{"api-extensions"},
-		Prefix:  "apiregistration.k8s.io/apiservices",
-		New:     func() Object { return &apiregistrationv1.APIService{} },
-		NewList: func() runtime.Object { return &apiregistrationv1.APIServiceList{} },
+		Prefix:         "apiregistration.k8s.io/apiservices",
+		New:            func() Object { return &apiregistrationv1.APIService{} },
+		NewList:        func() runtime.Object { return &apiregistrationv1.APIServiceList{} },
+		BareFinalizers: true,
 		Types: func() (managedfields.TypeConverter, error) {
-			return managedfields.NewDeducedTypeConverter(), nil // its only list is in the status, which the server writes
+			return applyconfiguration.NewTypeConverter(scheme.Scheme), nil
 		},
 		RequireVersion: true,
 
@@ -74,7 +77,7 @@ func apiServices() *Resource {
 
 func validateAPIService(s *apiregistrationv1.APIService) (errs field.ErrorList) {
 	path := field.NewPath("spec")
-	if want := s.Spec.Version + "." + s.Spec.Group; s.Name != want {
+	if want := s.Spec.Version + "." + s.Spec.Group; s.Name != want && s.Name != "" {
 		errs = append(errs, field.Invalid(field.NewPath("metadata", "name"), s.Name, fmt.Sprintf("must be `spec.version+\".\"+spec.group`: %q", want)))
 	}
 	if s.Spec.Group == "" && s.Spec.Version != "v1" {

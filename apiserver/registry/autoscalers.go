@@ -69,6 +69,9 @@ func oldHorizontalPodAutoscalers() *Resource {
 		if a.Spec.MinReplicas == nil {
 			a.Spec.MinReplicas = new(int32(1))
 		}
+		kind := a.TypeMeta
+		*a = *olderAutoscaler(newerAutoscaler(a)) // as it will be read
+		a.TypeMeta = kind
 	})
 	r.PrepareCreate = func(obj Object) {
 		prepare(func(a, _ *autoscalingv2.HorizontalPodAutoscaler) { prepareAutoscaler(a) })(obj, nil)
@@ -77,7 +80,7 @@ func oldHorizontalPodAutoscalers() *Resource {
 	r.Validate = func(obj, old Object) field.ErrorList {
 		return validation.HorizontalPodAutoscaler(newer(obj), newer(old))
 	}
-	r.Status = changeFrom(func(a, old *autoscalingv1.HorizontalPodAutoscaler) { a.Spec = old.Spec })
+	r.Status = prepare(func(a, old *autoscalingv2.HorizontalPodAutoscaler) { a.Spec = old.Spec })
 	r.ValidateStatus = func(obj, old Object) field.ErrorList {
 		return validation.HorizontalPodAutoscalerStatus(newer(obj), newer(old))
 	}
@@ -138,7 +141,11 @@ func metricCell(a *autoscalingv2.HorizontalPodAutoscaler) string {
 		case m.External != nil:
 			target = m.External.Target
 		}
-		list = append(list, name+metricText(&target, &now))
+		text := name + metricText(&target, &now)
+		if target.AverageValue != nil && (m.Object != nil || m.External != nil) { // the others always are averages
+			text += " (avg)"
+		}
+		list = append(list, text)
 	}
 	switch {
 	case len(list) == 0:
@@ -180,7 +187,7 @@ func metricText(target *autoscalingv2.MetricTarget, now *autoscalingv2.MetricVal
 		}
 		return fmt.Sprintf("%s/%d%%", is, *target.AverageUtilization)
 	case target.AverageValue != nil:
-		return amount(now.AverageValue) + "/" + target.AverageValue.String() + " (avg)"
+		return amount(now.AverageValue) + "/" + target.AverageValue.String()
 	case target.Value != nil:
 		return amount(now.Value) + "/" + target.Value.String()
 	}

@@ -23,7 +23,7 @@ func certificateSigningRequests() *Resource {
 		Prefix:    "certificatesigningrequests",
 		New:       func() Object { return &certificatesv1.CertificateSigningRequest{} },
 		NewList:   func() runtime.Object { return &certificatesv1.CertificateSigningRequestList{} },
-		ValidName: func(string, bool) []string { return nil },
+		ValidName: anyName,
 
 		PrepareCreate: change(func(r *certificatesv1.CertificateSigningRequest) {
 			r.Spec.Username, r.Spec.UID, r.Spec.Groups, r.Spec.Extra = "", "", nil, nil

@@ -21,7 +21,7 @@ func clusterTrustBundles() *Resource {
 		NewList:        func() runtime.Object { return &certificatesv1.ClusterTrustBundleList{} },
 		RequireVersion: true,
 
-		ValidName: func(string, bool) []string { return nil }, // it depends on the signer: Validate checks it
+		ValidName: anyName, // it depends on the signer: Validate checks it
 		Validate:  answerFrom(validation.ClusterTrustBundle),
 
 		Fields: answer(func(b *certificatesv1.ClusterTrustBundle) fields.Set {

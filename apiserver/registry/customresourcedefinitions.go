@@ -25,9 +25,10 @@ func customResourceDefinitions() *Resource {
 	return &Resource{
 		Group: apiextensionsv1.GroupName, Version: "v1", Kind: "CustomResourceDefinition", Name: "customresourcedefinitions", Singular: "customresourcedefinition",
 		ShortNames: []string{"crd", "crds"}, Categories: []string{"api-extensions"},
-		Prefix:  "apiextensions.k8s.io/customresourcedefinitions",
-		New:     func() Object { return &apiextensionsv1.CustomResourceDefinition{} },
-		NewList: func() runtime.Object { return &apiextensionsv1.CustomResourceDefinitionList{} },
+		Prefix:         "apiextensions.k8s.io/customresourcedefinitions",
+		New:            func() Object { return &apiextensionsv1.CustomResourceDefinition{} },
+		NewList:        func() runtime.Object { return &apiextensionsv1.CustomResourceDefinitionList{} },
+		BareFinalizers: true,
 		Types: func() (managedfields.TypeConverter, error) {
 			return applyconfiguration.NewTypeConverter(scheme.Scheme), nil
 		},

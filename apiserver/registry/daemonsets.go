@@ -45,7 +45,10 @@ func daemonSets() *Resource {
 			}
 			return validation.TemplateWarnings(field.NewPath("spec", "template"), &d.Spec.Template)
 		}),
-		Status:         changeFrom(func(d, old *appsv1.DaemonSet) { d.Spec = old.Spec }),
+		Status: changeFrom(func(d, old *appsv1.DaemonSet) {
+			d.Spec = old.Spec
+			countTemplates(d, old)
+		}),
 		ValidateStatus: answerFrom(validation.DaemonSetStatus),
 
 		Columns: slices.Concat([]metav1.TableColumnDefinition{

@@ -19,7 +19,6 @@ func deviceTaintRules() *Resource {
 		Prefix:         "devicetaintrules",
 		New:            func() Object { return &resourcev1.DeviceTaintRule{} },
 		NewList:        func() runtime.Object { return &resourcev1.DeviceTaintRuleList{} },
-		ReturnDeleted:  true,
 		RequireVersion: true,
 
 		Default:       change(defaults.DeviceTaintRule),

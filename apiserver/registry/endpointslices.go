@@ -26,12 +26,12 @@ func endpointSlices() *Resource {
 			e.Generation = 1
 		}),
 		PrepareUpdate: changeFrom(func(e, old *discoveryv1.EndpointSlice) {
-			dropTopology(e)
 			same := e.AddressType == old.AddressType && equality.Semantic.DeepEqual(e.Endpoints, old.Endpoints) &&
 				equality.Semantic.DeepEqual(e.Ports, old.Ports) && equality.Semantic.DeepEqual(e.Labels, old.Labels)
 			if !same {
 				e.Generation = old.Generation + 1
 			}
+			dropTopology(e)
 		}),
 		Validate: answerFrom(validation.EndpointSlice),
 		Warnings: answerFrom(validation.EndpointSliceWarnings),

@@ -27,7 +27,9 @@ func events() *Resource {
 		CreateOnUpdate: true,
 		Expire:         eventLife,
 
-		Validate: answerFrom(validation.Event),
+		BareFinalizers: true,
+		ValidName:      anyName, // it begins with that of any object
+		Validate:       answerFrom(validation.Event),
 
 		Fields: answer(func(e *corev1.Event) fields.Set {
 			object := &e.InvolvedObject

@@ -28,8 +28,11 @@ func flowSchemas() *Resource {
 			s.Status = old.Status
 			countChange(s, old, s.Spec, old.Spec)
 		}),
-		Validate:       answerFrom(validation.FlowSchema),
-		Status:         changeFrom(func(s, old *flowcontrolv1.FlowSchema) { s.Spec = old.Spec }),
+		Validate: answerFrom(validation.FlowSchema),
+		Status: changeFrom(func(s, old *flowcontrolv1.FlowSchema) {
+			metav1.ResetObjectMetaForStatus(s, old)
+			s.Spec = old.Spec
+		}),
 		ValidateStatus: answerFrom(validation.FlowSchemaStatus),
 
 		Columns: []metav1.TableColumnDefinition{
@@ -71,8 +74,11 @@ func priorityLevelConfigurations() *Resource {
 			l.Status = old.Status
 			countChange(l, old, l.Spec, old.Spec)
 		}),
-		Validate:       answerFrom(validation.PriorityLevelConfiguration),
-		Status:         changeFrom(func(l, old *flowcontrolv1.PriorityLevelConfiguration) { l.Spec = old.Spec }),
+		Validate: answerFrom(validation.PriorityLevelConfiguration),
+		Status: changeFrom(func(l, old *flowcontrolv1.PriorityLevelConfiguration) {
+			metav1.ResetObjectMetaForStatus(l, old)
+			l.Spec = old.Spec
+		}),
 		ValidateStatus: answerFrom(validation.PriorityLevelConfigurationStatus),
 
 		Columns: []metav1.TableColumnDefinition{

@@ -16,6 +16,7 @@ func leases() *Resource {
 		Prefix:         "leases",
 		New:            func() Object { return &coordinationv1.Lease{} },
 		NewList:        func() runtime.Object { return &coordinationv1.LeaseList{} },
+		BareFinalizers: true,
 		CreateOnUpdate: true,
 		RequireVersion: true, // A holder must not take a lease that another one has just renewed.
 

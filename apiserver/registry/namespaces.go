@@ -42,8 +42,10 @@ func namespaces() *Resource {
 		ValidateStatus: answerFrom(validation.NamespaceStatus),
 		Finalize:       changeFrom(func(ns, old *corev1.Namespace) { ns.Status = old.Status }),
 		Held:           answer(func(ns *corev1.Namespace) bool { return len(ns.Spec.Finalizers) > 0 }),
-		Terminating:    change(func(ns *corev1.Namespace) { ns.Status.Phase = corev1.NamespaceTerminating }),
-		ReturnDeleted:  true,
+		Terminating: change(func(ns *corev1.Namespace) {
+			ns.Status.Phase, ns.DeletionGracePeriodSeconds = corev1.NamespaceTerminating, nil
+		}),
+		ReturnDeleted: true,
 
 		Fields: answer(func(ns *corev1.Namespace) fields.Set {
 			return fields.Set{"status.phase": string(ns.Status.Phase)}

@@ -34,7 +34,7 @@ func nodes() *Resource {
 		}),
 		Validate:       answerFrom(validation.Node),
 		Warnings:       answerFrom(func(o, _ *corev1.Node) []string { return validation.NodeWarnings(o) }),
-		Status:         changeFrom(func(node, old *corev1.Node) { node.Spec = old.Spec }),
+		Status:         changeFrom(func(node, old *corev1.Node) { node.Spec, node.Status.Config = old.Spec, nil }),
 		ValidateStatus: answerFrom(validation.Node),
 		Actions:        []Action{proxied("NodeProxyOptions")},
 

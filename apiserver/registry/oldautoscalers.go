@@ -9,12 +9,12 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/utils/ptr"
 
 	"github.com/xebec-io/xebec/apiserver/bounds"
 )
 
-// What version 1 of an autoscaler has no fields for. The names and the forms are those of Kubernetes, except for the current metrics and the conditions, which nobody but this server reads:
-// they are as in version 2.
+// What version 1 of an autoscaler has no fields for. The names and the forms are those of Kubernetes.
 const (
 	metricsAnnotation    = "autoscaling.alpha.kubernetes.io/metrics"
 	currentAnnotation    = "autoscaling.alpha.kubernetes.io/current-metrics"
@@ -41,13 +41,15 @@ func olderAutoscaler(a *autoscalingv2.HorizontalPodAutoscaler) *autoscalingv1.Ho
 		}
 		others = append(others, olderMetric(m))
 	}
+	var current []autoscalingv1.MetricStatus
 	for _, m := range a.Status.CurrentMetrics {
+		current = append(current, olderReading(&m))
 		if r := m.Resource; r != nil && r.Name == corev1.ResourceCPU {
 			old.Status.CurrentCPUUtilizationPercentage = r.Current.AverageUtilization
 		}
 	}
 	annotate(&old.ObjectMeta, metricsAnnotation, others, len(others) > 0)
-	annotate(&old.ObjectMeta, currentAnnotation, a.Status.CurrentMetrics, len(a.Status.CurrentMetrics) > 0)
+	annotate(&old.ObjectMeta, currentAnnotation, current, len(current) > 0)
 	annotate(&old.ObjectMeta, conditionsAnnotation, a.Status.Conditions, len(a.Status.Conditions) > 0)
 	annotate(&old.ObjectMeta, behaviorAnnotation, a.Spec.Behavior, a.Spec.Behavior != nil)
 	return old
@@ -91,7 +93,15 @@ func newerAutoscaler(old *autoscalingv1.HorizontalPodAutoscaler) *autoscalingv2.
 	if len(a.Spec.Metrics) == 0 {
 		a.Spec.Metrics = append(a.Spec.Metrics, utilization(corev1.ResourceCPU, new(int32(80))))
 	}
-	take(&a.ObjectMeta, currentAnnotation, &a.Status.CurrentMetrics)
+	var current []autoscalingv1.MetricStatus
+	if n := old.Status.CurrentCPUUtilizationPercentage; n != nil {
+		cpu := &autoscalingv1.ResourceMetricStatus{Name: corev1.ResourceCPU, CurrentAverageUtilization: n}
+		current = append(current, autoscalingv1.MetricStatus{Type: autoscalingv1.ResourceMetricSourceType, Resource: cpu})
+	}
+	take(&a.ObjectMeta, currentAnnotation, &current)
+	for _, m := range current {
+		a.Status.CurrentMetrics = append(a.Status.CurrentMetrics, newerReading(&m))
+	}
 	take(&a.ObjectMeta, conditionsAnnotation, &a.Status.Conditions)
 	take(&a.ObjectMeta, behaviorAnnotation, &a.Spec.Behavior)
 	if len(a.Annotations) == 0 {
@@ -186,6 +196,62 @@ func newerMetric(old autoscalingv1.MetricSpec) autoscalingv2.MetricSpec {
 		m.External = &autoscalingv2.ExternalMetricSource{
 			Metric: autoscalingv2.MetricIdentifier{Name: old.External.MetricName, Selector: old.External.MetricSelector}, Target: valueTarget(old.External.TargetValue, old.External.TargetAverageValue),
 		}
+	}
+	return m
+}
+
+// olderReading converts what was measured of a metric from version 2 to 1, and newerReading back.
+func olderReading(m *autoscalingv2.MetricStatus) autoscalingv1.MetricStatus {
+	old, now := autoscalingv1.MetricStatus{Type: autoscalingv1.MetricSourceType(m.Type)}, currentValue(m)
+	value, average := ptr.Deref(now.Value, resource.Quantity{}), ptr.Deref(now.AverageValue, resource.Quantity{})
+	if s := m.Resource; s != nil {
+		old.Resource = &autoscalingv1.ResourceMetricStatus{Name: s.Name, CurrentAverageUtilization: now.AverageUtilization, CurrentAverageValue: average}
+	}
+	if s := m.ContainerResource; s != nil {
+		old.ContainerResource = &autoscalingv1.ContainerResourceMetricStatus{
+			Name: s.Name, Container: s.Container, CurrentAverageUtilization: now.AverageUtilization, CurrentAverageValue: average,
+		}
+	}
+	if s := m.Pods; s != nil {
+		old.Pods = &autoscalingv1.PodsMetricStatus{MetricName: s.Metric.Name, Selector: s.Metric.Selector, CurrentAverageValue: average}
+	}
+	if s := m.Object; s != nil {
+		old.Object = &autoscalingv1.ObjectMetricStatus{
+			Target:     autoscalingv1.CrossVersionObjectReference(s.DescribedObject),
+			MetricName: s.Metric.Name, Selector: s.Metric.Selector, CurrentValue: value, AverageValue: now.AverageValue,
+		}
+	}
+	if s := m.External; s != nil {
+		old.External = &autoscalingv1.ExternalMetricStatus{
+			MetricName: s.Metric.Name, MetricSelector: s.Metric.Selector, CurrentValue: value, CurrentAverageValue: now.AverageValue,
+		}
+	}
+	return old
+}
+
+func newerReading(old *autoscalingv1.MetricStatus) autoscalingv2.MetricStatus {
+	type metric = autoscalingv2.MetricIdentifier
+	type reading = autoscalingv2.MetricValueStatus
+	m := autoscalingv2.MetricStatus{Type: autoscalingv2.MetricSourceType(old.Type)}
+	if s := old.Resource; s != nil {
+		now := reading{AverageUtilization: s.CurrentAverageUtilization, AverageValue: &s.CurrentAverageValue}
+		m.Resource = &autoscalingv2.ResourceMetricStatus{Name: s.Name, Current: now}
+	}
+	if s := old.ContainerResource; s != nil {
+		now := reading{AverageUtilization: s.CurrentAverageUtilization, AverageValue: &s.CurrentAverageValue}
+		m.ContainerResource = &autoscalingv2.ContainerResourceMetricStatus{Name: s.Name, Container: s.Container, Current: now}
+	}
+	if s := old.Pods; s != nil {
+		now := reading{AverageValue: &s.CurrentAverageValue}
+		m.Pods = &autoscalingv2.PodsMetricStatus{Metric: metric{Name: s.MetricName, Selector: s.Selector}, Current: now}
+	}
+	if s := old.Object; s != nil {
+		now, of := reading{Value: &s.CurrentValue, AverageValue: s.AverageValue}, autoscalingv2.CrossVersionObjectReference(s.Target)
+		m.Object = &autoscalingv2.ObjectMetricStatus{DescribedObject: of, Metric: metric{Name: s.MetricName, Selector: s.Selector}, Current: now}
+	}
+	if s := old.External; s != nil {
+		now := reading{Value: &s.CurrentValue, AverageValue: s.CurrentAverageValue}
+		m.External = &autoscalingv2.ExternalMetricStatus{Metric: metric{Name: s.MetricName, Selector: s.MetricSelector}, Current: now}
 	}
 	return m
 }

@@ -80,11 +80,22 @@ func persistentVolumeClaims() *Resource {
 		Default: change(defaults.PersistentVolumeClaim),
 		PrepareCreate: change(func(c *corev1.PersistentVolumeClaim) {
 			c.Status = corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimPending}
+			if ref := c.Spec.DataSourceRef; ref != nil && ptr.Deref(ref.Namespace, "") != "" {
+				c.Spec.DataSourceRef = nil // of a feature that is off
+			}
+			matchDataSources(&c.Spec, false)
 		}),
-		PrepareUpdate: changeFrom(func(c, old *corev1.PersistentVolumeClaim) { c.Status = old.Status }),
-		Validate:      answerFrom(validation.PersistentVolumeClaim),
-		Warnings:      answerFrom(func(o, _ *corev1.PersistentVolumeClaim) []string { return validation.PersistentVolumeClaimWarnings(o) }),
-		Status:        changeFrom(func(c, old *corev1.PersistentVolumeClaim) { c.Spec = old.Spec }),
+		PrepareUpdate: changeFrom(func(c, old *corev1.PersistentVolumeClaim) {
+			c.Status = old.Status
+			matchDataSources(&c.Spec, old.Spec.DataSource != nil)
+		}),
+		Validate: answerFrom(validation.PersistentVolumeClaim),
+		Warnings: answerFrom(func(o, _ *corev1.PersistentVolumeClaim) []string { return validation.PersistentVolumeClaimWarnings(o) }),
+		Status: changeFrom(func(c, old *corev1.PersistentVolumeClaim) {
+			c.Spec = old.Spec
+			c.Status.HealthStatus = nil // of a feature that is off
+		}),
+		ValidateStatus: answerFrom(validation.PersistentVolumeClaimStatus),
 
 		Columns: []metav1.TableColumnDefinition{
 			nameColumn,
@@ -111,6 +122,21 @@ func persistentVolumeClaims() *Resource {
 				age(c.CreationTimestamp.Time, now), string(ptr.Deref(c.Spec.VolumeMode, unset)),
 			}
 		}),
+	}
+}
+
+// matchDataSources fills in the one of a claim's two sources that is missing. dataSource is the old form of dataSourceRef:
+// by itself it knows claims and snapshots, and ignores other kinds unless the claim had a source before.
+func matchDataSources(spec *corev1.PersistentVolumeClaimSpec, had bool) {
+	switch s, ref := spec.DataSource, spec.DataSourceRef; {
+	case s == nil && ref != nil && ptr.Deref(ref.Namespace, "") == "":
+		spec.DataSource = &corev1.TypedLocalObjectReference{APIGroup: ref.APIGroup, Kind: ref.Kind, Name: ref.Name}
+	case s != nil && ref == nil:
+		if kind := ptr.Deref(s.APIGroup, "") + "/" + s.Kind; had || kind == "/PersistentVolumeClaim" || kind == "snapshot.storage.k8s.io/VolumeSnapshot" {
+			spec.DataSourceRef = &corev1.TypedObjectReference{APIGroup: s.APIGroup, Kind: s.Kind, Name: s.Name}
+		} else {
+			spec.DataSource = nil
+		}
 	}
 }
 

@@ -18,6 +18,8 @@ func podDisruptionBudgets() *Resource {
 		Prefix:         "poddisruptionbudgets",
 		New:            func() Object { return &policyv1.PodDisruptionBudget{} },
 		NewList:        func() runtime.Object { return &policyv1.PodDisruptionBudgetList{} },
+		BareFinalizers: true,
+		ValidName:      anyName,
 		RequireVersion: true,
 
 		PrepareCreate: change(func(b *policyv1.PodDisruptionBudget) {

@@ -139,6 +139,7 @@ func preparePodStatus(pod, old *corev1.Pod) {
 	pod.DeletionTimestamp = old.DeletionTimestamp
 	pod.DeletionGracePeriodSeconds = old.DeletionGracePeriodSeconds
 	pod.OwnerReferences = old.OwnerReferences
+	pod.Status.NodeAllocatableResourceClaimStatuses, pod.Status.VolumeHealth = nil, nil // of features that are off
 	if pod.Status.QOSClass == "" {
 		pod.Status.QOSClass = old.Status.QOSClass
 	}

@@ -2,12 +2,10 @@ package registry
 
 import (
 	"slices"
-	"strconv"
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
@@ -48,9 +46,6 @@ func replicaSets() *Resource {
 			Set: func(obj Object, replicas int32) { obj.(*appsv1.ReplicaSet).Spec.Replicas = &replicas },
 		},
 
-		Fields: answer(func(r *appsv1.ReplicaSet) fields.Set {
-			return fields.Set{"status.replicas": strconv.Itoa(int(r.Status.Replicas))}
-		}),
 		Columns: slices.Concat([]metav1.TableColumnDefinition{
 			nameColumn,
 			numberColumn("Desired", appsv1.ReplicaSetSpec{}.SwaggerDoc()["replicas"]),

@@ -69,6 +69,8 @@ type Resource struct {
 	Validate func(obj, old Object) field.ErrorList
 	// ValidName returns what is wrong with a name; prefix is true for a generateName. Nil: a DNS subdomain.
 	ValidName func(name string, prefix bool) []string
+	// BareFinalizers lets finalizers have names without a domain, as those of custom kinds may.
+	BareFinalizers bool
 	// Warnings are sent to the client in Warning headers.
 	Warnings func(obj, old Object) []string
 	// Deprecated is a warning for everybody who uses this version of the kind.

@@ -16,6 +16,7 @@ func runtimeClasses() *Resource {
 		Prefix:         "runtimeclasses",
 		New:            func() Object { return &nodev1.RuntimeClass{} },
 		NewList:        func() runtime.Object { return &nodev1.RuntimeClassList{} },
+		BareFinalizers: true,
 		CreateOnUpdate: true,
 		RequireVersion: true,
 		Validate:       answerFrom(validation.RuntimeClass),

@@ -144,6 +144,9 @@ func dropUnused(svc, old *corev1.Service) {
 			spec.LoadBalancerClass = nil
 		}
 	}
+	if spec.Type == corev1.ServiceTypeExternalName {
+		spec.InternalTrafficPolicy = nil
+	}
 	if defaults.ExternallyReachable(old) && !defaults.ExternallyReachable(svc) && spec.ExternalTrafficPolicy == before.ExternalTrafficPolicy {
 		spec.ExternalTrafficPolicy = ""
 	}

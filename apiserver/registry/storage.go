@@ -109,7 +109,14 @@ func csiNodes() *Resource {
 		ReturnDeleted:  true,
 		RequireVersion: true,
 
-		Validate: answerFrom(validation.CSINode),
+		// All that the status has is of a feature that is off.
+		PrepareCreate: change(func(n *storagev1.CSINode) { n.Status = storagev1.CSINodeStatus{} }),
+		PrepareUpdate: changeFrom(func(n, old *storagev1.CSINode) { n.Status = old.Status }),
+		Validate:      answerFrom(validation.CSINode),
+		Status: changeFrom(func(n, old *storagev1.CSINode) {
+			metav1.ResetObjectMetaForStatus(n, old)
+			n.Spec, n.Status = old.Spec, old.Status
+		}),
 
 		Columns: []metav1.TableColumnDefinition{nameColumn, numberColumn("Drivers", "Drivers indicates the number of CSI drivers registered on the node"), ageColumn},
 		Cells: cells(func(n *storagev1.CSINode, now time.Time) []any {

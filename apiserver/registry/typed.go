@@ -61,3 +61,6 @@ func workloadWarnings[T Object](w, old T, path *field.Path, template *corev1.Pod
 	}
 	return nil
 }
+
+// anyName is for kinds whose names only have to fit into a path, which the machinery checks for all.
+func anyName(string, bool) []string { return nil }

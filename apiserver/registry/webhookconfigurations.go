@@ -27,6 +27,7 @@ func validatingWebhookConfigurations() *Resource {
 		Prefix:         "validatingwebhookconfigurations",
 		New:            func() Object { return &admissionregistrationv1.ValidatingWebhookConfiguration{} },
 		NewList:        func() runtime.Object { return &admissionregistrationv1.ValidatingWebhookConfigurationList{} },
+		BareFinalizers: true,
 		RequireVersion: true,
 
 		Default:       change(defaults.ValidatingWebhookConfiguration),
@@ -56,6 +57,7 @@ func mutatingWebhookConfigurations() *Resource {
 		Prefix:         "mutatingwebhookconfigurations",
 		New:            func() Object { return &admissionregistrationv1.MutatingWebhookConfiguration{} },
 		NewList:        func() runtime.Object { return &admissionregistrationv1.MutatingWebhookConfigurationList{} },
+		BareFinalizers: true,
 		RequireVersion: true,
 
 		Default:       change(defaults.MutatingWebhookConfiguration),

@@ -39,7 +39,7 @@ func (c *call) apply(p *patch, dryRun []string) error {
 func (c *call) applied(part ownership.Part, old registry.Object, p *patch) (registry.Object, error) {
 	data, err := bounds.YAML(p.data)
 	if err != nil {
-		return nil, apierrors.NewBadRequest("error decoding patch: " + err.Error())
+		return nil, apierrors.NewBadRequest("error decoding patch: error converting YAML to JSON: " + err.Error())
 	}
 	if err := bounds.JSON(data, c.row.New()); err != nil {
 		return nil, err

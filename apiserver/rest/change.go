@@ -97,6 +97,7 @@ func (c *call) delete() error {
 	if err != nil {
 		return err
 	}
+	c.warnOfOrphans(o)
 	obj, removed, err := c.api.Writer.Delete(c.context(), c.target(o.DryRun, ""), o)
 	if err != nil {
 		return err
@@ -109,6 +110,16 @@ func (c *call) delete() error {
 		return err
 	}
 	return c.value(http.StatusOK, success(&metav1.StatusDetails{Name: c.Name, Group: c.row.Group, Kind: c.row.Name, UID: last.GetUID()}), statusKind)
+}
+
+// warnOfOrphans tells who deletes a job without a word about its pods that they stay.
+func (c *call) warnOfOrphans(o *metav1.DeleteOptions) {
+	//lint:ignore SA1019 old clients still say it this way
+	silent := o.PropagationPolicy == nil && o.OrphanDependents == nil
+	if silent && c.row.LeavesDependents && c.row.Kind == "Job" {
+		c.warn("child pods are preserved by default when jobs are deleted; " +
+			"set propagationPolicy=Background to remove them or set propagationPolicy=Orphan to suppress this warning")
+	}
 }
 
 // deleteOptions come in the body or, without one, in the query.
@@ -139,6 +150,7 @@ func (c *call) deleteCollection() error {
 	if err != nil {
 		return err
 	}
+	c.warnOfOrphans(o)
 	p, err := c.selectPage()
 	if err != nil {
 		return err

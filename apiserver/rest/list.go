@@ -141,13 +141,13 @@ func decodeContinue(s, prefix string) (kv.Revision, string, error) {
 	}
 	switch {
 	case err != nil:
-		return 0, "", apierrors.NewBadRequest("continue key is not valid: " + err.Error())
+		return 0, "", apierrors.NewBadRequest("invalid continue token: continue key is not valid: " + err.Error())
 	case t.APIVersion != "meta.k8s.io/v1":
-		return 0, "", apierrors.NewBadRequest("continue key is not valid: server does not recognize this encoded version " + t.APIVersion)
+		return 0, "", apierrors.NewBadRequest("invalid continue token: continue key is not valid: server does not recognize this encoded version " + t.APIVersion)
 	case t.ResourceVersion == 0:
-		return 0, "", apierrors.NewBadRequest("continue key is not valid: incorrect encoded start resourceVersion (version meta.k8s.io/v1)")
+		return 0, "", apierrors.NewBadRequest("invalid continue token: continue key is not valid: incorrect encoded start resourceVersion (version meta.k8s.io/v1)")
 	case t.StartKey == "":
-		return 0, "", apierrors.NewBadRequest("continue key is not valid: encoded start key empty (version meta.k8s.io/v1)")
+		return 0, "", apierrors.NewBadRequest("invalid continue token: continue key is not valid: encoded start key empty (version meta.k8s.io/v1)")
 	}
 	return kv.Revision(t.ResourceVersion), prefix + t.StartKey, nil
 }

@@ -156,7 +156,7 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	row := a.row(r, &path)
 	if row == nil || !row.Namespaced && path.Namespace != "" || row.Namespaced && path.Namespace == "" && path.Name != "" {
-		if a.serves(path.Group, path.Version) {
+		if path.Group == "" || a.serves(path.Group, path.Version) {
 			WriteError(w, r, noRoute(http.StatusNotFound))
 		} else {
 			http.NotFound(w, r)

@@ -45,7 +45,7 @@ func (c *call) review() error {
 	user, _ := authn.InProcess(c.r)
 	switch r := obj.(type) {
 	case *authenticationv1.SelfSubjectReview:
-		r.Status.UserInfo = user.Info()
+		r.CreationTimestamp, r.Status.UserInfo = metav1.Now(), user.Info()
 	case *authenticationv1.TokenReview:
 		err = c.reviewToken(r)
 	case *authorizationv1.SelfSubjectAccessReview:
@@ -140,7 +140,9 @@ func (c *call) reviewToken(r *authenticationv1.TokenReview) error {
 	switch {
 	case err != nil:
 		r.Status.Error = err.Error()
-	case user == nil || user == authn.Anonymous, len(r.Spec.Audiences) > 0 && len(user.Audiences) == 0:
+	case user == nil || user == authn.Anonymous:
+		r.Status.Error = "invalid bearer token"
+	case len(r.Spec.Audiences) > 0 && len(user.Audiences) == 0:
 	default:
 		r.Status = authenticationv1.TokenReviewStatus{Authenticated: true, User: user.Info(), Audiences: user.Audiences}
 	}

@@ -3,7 +3,6 @@ package rest
 import (
 	"fmt"
 	"net/http"
-	"strconv"
 	"strings"
 
 	autoscalingv1 "k8s.io/api/autoscaling/v1"
@@ -118,7 +117,7 @@ func (c *call) changeScale(dryRun []string, wish func(*autoscalingv1.Scale) (*au
 		}
 		if n := wanted.Spec.Replicas; n < 0 {
 			return nil, apierrors.NewInvalid(scaleKind.GroupKind(), c.Name, field.ErrorList{
-				field.Invalid(field.NewPath("spec", "replicas"), strconv.Itoa(int(n)), "must be greater than or equal to 0"),
+				field.Invalid(field.NewPath("spec", "replicas"), n, "must be greater than or equal to 0"),
 			})
 		}
 		obj := old.DeepCopyObject().(registry.Object)

@@ -3,14 +3,18 @@ package write
 import (
 	"context"
 	"fmt"
+	"slices"
 
+	eventsv1 "k8s.io/api/events/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	apivalidation "k8s.io/apimachinery/pkg/api/validation"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/rand"
 	"k8s.io/apimachinery/pkg/util/uuid"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
+	"github.com/xebec-io/xebec/api/validation"
 	"github.com/xebec-io/xebec/apiserver/admission"
 	"github.com/xebec-io/xebec/apiserver/cache"
 	"github.com/xebec-io/xebec/apiserver/registry"
@@ -79,8 +83,14 @@ func (w *Writer) createNamed(ctx context.Context, t Target, obj registry.Object)
 func (w *Writer) finishCreate(ctx context.Context, t *Target, obj registry.Object) error {
 	r := t.Resource
 	errs := apivalidation.ValidateObjectMetaAccessor(obj, r.Namespaced, validName(r), field.NewPath("metadata"))
+	errs = append(errs, newFinalizers(r, obj, nil)...)
 	if r.Validate != nil {
 		errs = append(errs, r.Validate(obj, nil)...)
+	}
+	if len(errs) == 0 {
+		for _, flaw := range content.IsPathSegmentName(t.Name) {
+			errs = append(errs, field.Invalid(field.NewPath("metadata", "name"), t.Name, flaw))
+		}
 	}
 	if len(errs) > 0 {
 		return invalid(t, errs)
@@ -95,6 +105,19 @@ func (w *Writer) finishCreate(ctx context.Context, t *Target, obj registry.Objec
 		t.warn(r.Warnings(obj, nil))
 	}
 	return nil
+}
+
+// newFinalizers checks the finalizers that an object did not have before.
+func newFinalizers(r *registry.Resource, obj registry.Object, had []string) (errs field.ErrorList) {
+	if r.BareFinalizers || r.Unmarshal != nil {
+		return nil
+	}
+	for i, name := range obj.GetFinalizers() {
+		if wrong := validation.FinalizerDomain(field.NewPath("metadata", "finalizers").Index(i), name); wrong != nil && !slices.Contains(had, name) {
+			errs = append(errs, wrong...)
+		}
+	}
+	return errs
 }
 
 func validName(r *registry.Resource) apivalidation.ValidateNameFunc {
@@ -153,7 +176,11 @@ func invalid(t *Target, errs field.ErrorList) error {
 	for size := 0; n < len(errs) && size < maxReasons; n++ {
 		size += len(errs[n].Error())
 	}
-	return apierrors.NewInvalid(t.groupKind(), t.Name, errs[:n])
+	kind := t.groupKind()
+	if kind.Group == eventsv1.GroupName {
+		kind.Group = "" // Kubernetes names the kind that is stored, and its fields
+	}
+	return apierrors.NewInvalid(kind, t.Name, errs[:n])
 }
 
 func conflict(t *Target, format string, args ...any) error {

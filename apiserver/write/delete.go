@@ -2,18 +2,22 @@ package write
 
 import (
 	"context"
+	"fmt"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/xebec-io/xebec/apiserver/admission"
 	"github.com/xebec-io/xebec/apiserver/cache"
+	"github.com/xebec-io/xebec/apiserver/codec"
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
 // Delete removes an object, or begins its deletion when something has to happen first. It returns the object as it is now, or as it was last.
 func (w *Writer) Delete(ctx context.Context, t Target, o *metav1.DeleteOptions) (obj *cache.Object, removed bool, err error) {
-	return w.change(ctx, &t, func(old *cache.Object) (verdict, error) {
+	var ended registry.Object // what has a grace period is answered as its deletion left it
+	obj, removed, err = w.change(ctx, &t, func(old *cache.Object) (verdict, error) {
 		if old == nil {
 			return verdict{}, apierrors.NewNotFound(t.groupResource(), t.Name)
 		}
@@ -34,23 +38,31 @@ func (w *Writer) Delete(ctx context.Context, t Target, o *metav1.DeleteOptions) 
 		after := before.DeepCopyObject().(registry.Object)
 		switch deletion(t.Resource, after, o, w.now()) {
 		case remove:
+			ended = after
 			return verdict{}, nil
 		case wait:
 			return verdict{keep: true}, nil
 		}
 		return verdict{object: after}, nil
 	})
+	if err != nil || !removed || t.Resource.GracePeriod == nil {
+		return obj, removed, err
+	}
+	value, err := codec.Store(t.Resource, ended)
+	return cache.NewObject(t.Resource, obj.Key, obj.Revision, value, nil), true, err
 }
 
 func checkPreconditions(t *Target, obj registry.Object, p *metav1.Preconditions) error {
 	if p == nil {
 		return nil
 	}
+	kind := schema.GroupResource{Group: t.Resource.Group, Resource: t.Resource.Kind} // Kubernetes names the kind here, not the resource
+	const mismatch = "the %s in the precondition (%s) does not match the %[1]s in record (%[3]s). The object might have been %s"
 	if p.UID != nil && *p.UID != obj.GetUID() {
-		return conflict(t, "the UID in the precondition (%s) does not match the UID in record (%s). The object might have been deleted and then recreated", *p.UID, obj.GetUID())
+		return apierrors.NewConflict(kind, t.Name, fmt.Errorf(mismatch, "UID", *p.UID, obj.GetUID(), "deleted and then recreated"))
 	}
 	if p.ResourceVersion != nil && *p.ResourceVersion != obj.GetResourceVersion() {
-		return conflict(t, "the ResourceVersion in the precondition (%s) does not match the ResourceVersion in record (%s). The object might have been modified", *p.ResourceVersion, obj.GetResourceVersion())
+		return apierrors.NewConflict(kind, t.Name, fmt.Errorf(mismatch, "ResourceVersion", *p.ResourceVersion, obj.GetResourceVersion(), "modified"))
 	}
 	return nil
 }

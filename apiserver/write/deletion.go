@@ -45,10 +45,7 @@ func deletion(r *registry.Resource, obj registry.Object, o *metav1.DeleteOptions
 	if r.Cleanup != "" && obj.GetDeletionTimestamp() == nil && !slices.Contains(obj.GetFinalizers(), r.Cleanup) {
 		obj.SetFinalizers(append(slices.Clone(obj.GetFinalizers()), r.Cleanup))
 	}
-	held := len(obj.GetFinalizers()) > 0 || r.Held != nil && r.Held(obj)
-	if grace == 0 && !held {
-		return remove
-	}
+
 	if obj.GetDeletionTimestamp() == nil && obj.GetGeneration() > 0 {
 		obj.SetGeneration(obj.GetGeneration() + 1)
 	}
@@ -57,6 +54,9 @@ func deletion(r *registry.Resource, obj registry.Object, o *metav1.DeleteOptions
 		obj.SetDeletionGracePeriodSeconds(&grace)
 	} else if grace == 0 {
 		obj.SetDeletionGracePeriodSeconds(&grace)
+	}
+	if held := len(obj.GetFinalizers()) > 0 || r.Held != nil && r.Held(obj); grace == 0 && !held {
+		return remove
 	}
 	if r.Terminating != nil {
 		r.Terminating(obj)

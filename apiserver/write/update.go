@@ -118,6 +118,7 @@ func (w *Writer) prepareUpdate(ctx context.Context, t *Target, obj, old registry
 	path := field.NewPath("metadata")
 	errs := apivalidation.ValidateObjectMetaAccessor(obj, r.Namespaced, apivalidation.ValidateNameFunc(anyName), path)
 	errs = append(errs, apivalidation.ValidateObjectMetaAccessorUpdate(obj, old, path)...)
+	errs = append(errs, newFinalizers(r, obj, old.GetFinalizers())...)
 	if validate != nil {
 		errs = append(errs, validate(obj, old)...)
 	}
