@@ -84,10 +84,10 @@ upstream: build
 	cd test/upstream/kube-apiserver && XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test -count=1 -v -timeout 1h .
 	cd test/upstream/etcd && $(GO) run . -xebec $(CURDIR)/bin/xebec
 
-differential: ## some 11,000 requests to a stock kube-apiserver and to ours; bin/differences.txt tells where the answers differ
+differential: ## some 13,000 requests to a stock kube-apiserver and to ours; bin/differences.txt tells where the answers differ
 differential: build
 	cd test/upstream/kube-apiserver && $(GO) build -o $(CURDIR)/bin/kube-apiserver k8s.io/kubernetes/cmd/kube-apiserver
-	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test -tags differential -count=1 -v ./test/upstream/differential -reference $(CURDIR)/bin/kube-apiserver -report $(CURDIR)/bin/differences.txt
+	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test -tags differential -count=1 -v -timeout 1h ./test/upstream/differential -reference $(CURDIR)/bin/kube-apiserver -report $(CURDIR)/bin/differences.txt
 
 dist: ## dist/xebec: one file with everything a node needs
 dist: runtime

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 	"k8s.io/apimachinery/pkg/util/net"
@@ -44,6 +45,9 @@ func (s *Server) Ask(ctx context.Context, cases []Case) (map[string]*Answer, err
 			}
 			for _, r := range c.Requests {
 				a, err := s.ask(ctx, r, v)
+				for begin := time.Now(); r.Soon && err == nil && a.Code < 400 && time.Since(begin) < time.Minute; {
+					a, err = s.ask(ctx, r, v)
+				}
 				if err != nil {
 					return fmt.Errorf("%s: %w", r.Name, err)
 				}

@@ -150,6 +150,8 @@ type Request struct {
 	Type   string // of the body; empty: JSON
 	Accept string // empty: JSON
 	Body   string
+	// Soon repeats it until it is refused, for a minute at most: admission learns of a new rule from a cache.
+	Soon bool
 }
 
 //go:embed testdata/objects testdata/cases
@@ -204,7 +206,7 @@ func text(o any) string {
 	return string(b)
 }
 
-// byHand reads testdata/cases. A file is a case; its requests begin with a line "METHOD PATH [TYPE]", have a body in YAML or JSON, and are separated by lines "---". Lines that begin
+// byHand reads testdata/cases. A file is a case; its requests begin with a line "[SOON] METHOD PATH [TYPE]", have a body in YAML or JSON, and are separated by lines "---". Lines that begin
 // with # before a request say what it is about.
 func byHand() ([]Case, error) {
 	const dir = "testdata/cases"
@@ -226,6 +228,7 @@ func byHand() ([]Case, error) {
 				about = strings.TrimSpace(line[1:])
 				line, rest, _ = strings.Cut(rest, "\n")
 			}
+			line, r.Soon = strings.CutPrefix(line, "SOON ")
 			words := strings.Fields(line)
 			if len(words) < 2 || about == "" {
 				return nil, fmt.Errorf("%s: request %d: want a line with # that says what it is about, and a line with method and path", f.Name(), i+1)

@@ -28,6 +28,7 @@ var (
 )
 
 // TestAnswers sends the corpus to both servers and compares their answers. The table goes to the log, and every difference to the report.
+// It fails for a difference without a reason, and for a reason without a difference.
 func TestAnswers(t *testing.T) {
 	cases, err := Corpus()
 	if err != nil {
@@ -51,6 +52,7 @@ func TestAnswers(t *testing.T) {
 	theirs := referenceAnswers(t, cases)
 
 	var details strings.Builder
+	explained := map[*Reason]int{}
 	equal, total := map[string]int{}, map[string]int{}
 	for _, c := range cases {
 		for _, r := range c.Requests {
@@ -60,11 +62,20 @@ func TestAnswers(t *testing.T) {
 				equal[c.Kind]++
 				continue
 			}
+			reason := Explain(r.Name, lines)
+			if explained[reason]++; reason == nil {
+				t.Errorf("%s differs for no known reason: %s", r.Name, lines[0])
+			}
 			fmt.Fprintf(&details, "%s\n\t%s\n", r.Name, strings.Join(lines, "\n\t"))
 		}
 	}
 	if err := os.WriteFile(*report, []byte(details.String()), 0o644); err != nil {
 		t.Fatal(err)
+	}
+	for _, reason := range Reasons {
+		if t.Logf("| %d | %s |", explained[reason], reason.Why); explained[reason] == 0 {
+			t.Error("no answer differs for that reason any more")
+		}
 	}
 	t.Log("\n" + table(cases, equal, total))
 }

@@ -127,6 +127,11 @@ func (s *steps) unusual(o object) {
 	delete(generated["metadata"].(object), "name")
 	generated["metadata"].(object)["generateName"] = "made-"
 	s.add("create with a generated name", http.MethodPost, k.at()+"?dryRun=All", "", generated)
+	for _, name := range []string{"with.dot", "With:colon", "with/slash"} {
+		named := runtime.DeepCopyJSON(o)
+		named["metadata"].(object)["name"] = name
+		s.add("create by the name "+name, http.MethodPost, k.at()+"?dryRun=All", "", named)
+	}
 	held := runtime.DeepCopyJSON(o)
 	held["metadata"].(object)["finalizers"] = []any{"unqualified"}
 	s.add("create with a finalizer of no domain", http.MethodPost, k.at()+"?dryRun=All", "", held)
