@@ -8,7 +8,6 @@ package ownership
 import (
 	"errors"
 	"fmt"
-	"hash/maphash"
 	"maps"
 	"slices"
 	"sync"
@@ -46,15 +45,21 @@ type managerKey struct {
 	part Part
 }
 
+// bookkeeper is the library as it is set up for one part.
+type bookkeeper struct {
+	*managedfields.FieldManager
+	types managedfields.TypeConverter
+}
+
 // Ledger keeps the accounts. All methods may be called from any goroutine.
 type Ledger struct {
 	versions versions
 	types    func() managedfields.TypeConverter // reading the schema takes a while: it is done when first needed
 
 	mu       sync.Mutex // guards managers
-	managers map[managerKey]*managedfields.FieldManager
+	managers map[managerKey]*bookkeeper
 
-	creations creations
+	creations, changes *memory
 }
 
 // New returns a Ledger for the objects of the table's kinds.
@@ -62,15 +67,16 @@ func New(table *registry.Table) *Ledger {
 	return &Ledger{
 		versions:  versions{Scheme: scheme.Scheme, table: table},
 		types:     sync.OnceValue(func() managedfields.TypeConverter { return applyconfigurations.NewTypeConverter(scheme.Scheme) }),
-		managers:  map[managerKey]*managedfields.FieldManager{},
-		creations: creations{seed: maphash.MakeSeed(), seen: map[creation][]metav1.ManagedFieldsEntry{}},
+		managers:  map[managerKey]*bookkeeper{},
+		creations: newMemory(),
+		changes:   newMemory(),
 	}
 }
 
 // Prepare does beforehand what would make the first change slow.
 func (l *Ledger) Prepare() { l.types() }
 
-func (l *Ledger) manager(p Part) (*managedfields.FieldManager, error) {
+func (l *Ledger) manager(p Part) (*bookkeeper, error) {
 	view := l.versions.table.View()
 	key := managerKey{view.Kind(p.GroupVersionKind), p}
 	l.mu.Lock()
@@ -89,13 +95,14 @@ func (l *Ledger) manager(p Part) (*managedfields.FieldManager, error) {
 			return nil, err
 		}
 	}
-	m, err := managedfields.NewDefaultFieldManager(types, l.versions, l.versions, l.versions, p.GroupVersionKind, p.GroupVersion(), p.Subresource, ignored(p, key.row))
+	library, err := managedfields.NewDefaultFieldManager(types, l.versions, l.versions, l.versions, p.GroupVersionKind, p.GroupVersion(), p.Subresource, ignored(p, key.row))
 	if err != nil {
 		return nil, err
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	maps.DeleteFunc(l.managers, func(k managerKey, _ *managedfields.FieldManager) bool { return k.row != nil && !view.Has(k.row) })
+	maps.DeleteFunc(l.managers, func(k managerKey, _ *bookkeeper) bool { return k.row != nil && !view.Has(k.row) })
+	m = &bookkeeper{library, types}
 	l.managers[key] = m
 	return m, nil
 }
@@ -105,6 +112,9 @@ func (l *Ledger) manager(p Part) (*managedfields.FieldManager, error) {
 func (l *Ledger) Update(p Part, old, obj registry.Object, manager string) {
 	obj.GetObjectKind().SetGroupVersionKind(p.GroupVersionKind)
 	defer obj.GetObjectKind().SetGroupVersionKind(schema.GroupVersionKind{})
+	if old != nil && l.recall(p, old, obj, manager) {
+		return
+	}
 	if old != nil || obj.GetManagedFields() != nil {
 		l.compare(p, old, obj, manager)
 		return
@@ -114,11 +124,11 @@ func (l *Ledger) Update(p Part, old, obj registry.Object, manager string) {
 		l.compare(p, nil, obj, manager)
 		return
 	}
-	key := creation{p, shape}
+	key := occasion{p, shape}
 	account, known := l.creations.get(key)
 	if !known {
 		l.compare(p, nil, obj, manager)
-		l.creations.put(key, obj.GetManagedFields())
+		l.creations.put(key, slices.Clone(obj.GetManagedFields()))
 		return
 	}
 	account = slices.Clone(account)

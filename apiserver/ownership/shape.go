@@ -4,7 +4,6 @@ import (
 	"hash/maphash"
 	"math"
 	"reflect"
-	"sync"
 
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -12,43 +11,14 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// creations remembers the accounts of new objects by their shape. Most are made from a template and differ in names and values only, which no account
-// mentions: the pods of a deployment, the events of a kind. To compare a new object with nothing took a third of its creation (BenchmarkCreate).
-type creations struct {
-	seed maphash.Seed
-	mu   sync.Mutex // guards seen
-	seen map[creation][]metav1.ManagedFieldsEntry
-}
-
-type creation struct {
-	part  Part
-	shape uint64
-}
-
-// maxCreations bounds how many shapes are remembered, at about a kilobyte each.
-const maxCreations = 2048
-
-func (c *creations) get(key creation) ([]metav1.ManagedFieldsEntry, bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	account, ok := c.seen[key]
-	return account, ok
-}
-
-func (c *creations) put(key creation, account []metav1.ManagedFieldsEntry) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if len(c.seen) >= maxCreations {
-		clear(c.seen)
-	}
-	c.seen[key] = account
-}
-
 // shape is the same for objects of a type that have the same fields, the same keys in their maps and the same lists. Lists count with all that is in them,
 // because their items are known by some of it. It has no answer for objects that hold values of unknown types.
-func (c *creations) shape(obj registry.Object) (uint64, bool) {
+//
+// The accounts of new objects are remembered by it. Most are made from a template and differ in names and values only, which no account
+// mentions: the pods of a deployment, the events of a kind. To compare a new object with nothing took a third of its creation (BenchmarkCreate).
+func (m *memory) shape(obj registry.Object) (uint64, bool) {
 	var h maphash.Hash
-	h.SetSeed(c.seed)
+	h.SetSeed(m.seed)
 	ok := outline(&h, reflect.ValueOf(obj).Elem(), false)
 	return h.Sum64(), ok
 }
