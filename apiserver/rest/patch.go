@@ -57,8 +57,8 @@ func (c *call) patch() error {
 		if old == nil {
 			return nil, apierrors.NewNotFound(c.groupResource(), c.Name)
 		}
-		obj := c.row.New()
-		if err := p.apply(old, obj, c.kind()); err != nil {
+		obj, err := p.patched(old, c.row.New, c.kind())
+		if err != nil {
 			return nil, err
 		}
 		if c.row.Default != nil {
