@@ -29,6 +29,7 @@ func (s *Server) chain(api *rest.API) (http.Handler, error) {
 		return nil, err
 	}
 	steps := []step{
+		growStack,
 		newMetrics(s.config.Metrics).observe,
 		s.surviveFaults,
 		s.cutSlow,
