@@ -2,6 +2,7 @@ package apiserver_test
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -252,5 +253,27 @@ func TestContinueAfterCompaction(t *testing.T) {
 	rest, err := maps.List(ctx, metav1.ListOptions{Continue: err.(apierrors.APIStatus).Status().Continue})
 	if err != nil || len(rest.Items) != 2 {
 		t.Errorf("the rest: %v, %v, want b and c", rest, err)
+	}
+}
+
+// A table is put together of pieces. It has the bytes that its Go type has.
+func TestTableIsAsItsTypeEncodes(t *testing.T) {
+	s, ctx := apitest.Start(t), t.Context()
+	makeMap(t, ctx, s, "a")
+	makeMap(t, ctx, s, "b")
+	for include, want := range map[string]string{"None": "/", "Metadata": "PartialObjectMetadata/b", "Object": "ConfigMap/b"} {
+		body, err := s.CoreV1().RESTClient().Get().Namespace("default").Resource("configmaps").Param("includeObject", include).
+			SetHeader("Accept", "application/json;as=Table;v=v1;g=meta.k8s.io").DoRaw(ctx)
+		var table metav1.Table
+		var objects struct {
+			Rows [2]struct{ Object metav1.PartialObjectMetadata }
+		}
+		if err := errors.Join(err, json.Unmarshal(body, &table), json.Unmarshal(body, &objects)); err != nil {
+			t.Fatalf("%v: %s", err, body)
+		}
+		again, _ := json.Marshal(table)
+		if last := objects.Rows[1].Object; string(again)+"\n" != string(body) || last.Kind+"/"+last.Name != want {
+			t.Errorf("with %s:\n%swant %s in\n%s", include, body, want, again)
+		}
 	}
 }

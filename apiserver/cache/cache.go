@@ -4,7 +4,7 @@
 // the store for its revision, waits until the cache is there, and reads. The store's keys are expected to be the API server's, as they are for Kubernetes; others cost only
 // their passing by.
 //
-// An Object is one state of an object, decoded and encoded at most once for all. A Watcher is a cursor over the last changes of a Kind. Nothing here knows HTTP.
+// An Object is one state of an object, encoded once for all who read it. A Watcher is a cursor over the last changes of a Kind. Nothing here knows HTTP.
 package cache
 
 import (

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"google.golang.org/protobuf/encoding/protowire"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/fields"
 
@@ -16,7 +17,7 @@ import (
 
 func podKind() *Kind {
 	r := &registry.Resource{
-		Version: "v1", Kind: "Pod", Name: "pods", Namespaced: true, Prefix: "pods", Index: "spec.nodeName",
+		Version: "v1", Kind: "Pod", Name: "pods", Namespaced: true, Prefix: "pods", Index: "spec.nodeName", IndexPath: []protowire.Number{2, 10},
 		New: func() registry.Object { return &corev1.Pod{} },
 		Fields: func(obj registry.Object) fields.Set {
 			return fields.Set{"spec.nodeName": obj.(*corev1.Pod).Spec.NodeName}
@@ -150,7 +151,7 @@ func TestWroteIsShared(t *testing.T) {
 		t.Errorf("the cache has another object, and %d are waited for", len(k.written))
 	}
 	late := NewObject(k.Resource, mine.Key, 2, nil, &corev1.Pod{})
-	if k.Wrote(late); len(k.written) != 0 {
+	if k.Wrote(late) != mine || len(k.written) != 0 {
 		t.Error("an object is waited for that has come already")
 	}
 }

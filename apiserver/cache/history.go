@@ -23,11 +23,24 @@ type Event struct {
 	Old    *Object // what it was before; nil if it is new
 }
 
+// shrink makes the states small that the change has left behind.
+func (e Event) shrink() {
+	if e.Old != nil {
+		e.Old.shrink()
+	}
+	if e.Type == Deleted {
+		e.Object.shrink()
+	}
+}
+
 // Bounds of a kind's history. A watcher that falls further behind has to list again.
 const (
 	maxEvents       = 1 << 15
 	maxHistoryBytes = 64 << 20
 )
+
+// freshEvents is how many changes a replaced state stays decoded for. Watchers that keep up have seen it by then.
+const freshEvents = 256
 
 // history is the last changes of a kind, numbered from 1 on. The cursor of a watcher is such a number.
 //
@@ -47,6 +60,9 @@ func (h *history) end() uint64 { return h.first + uint64(len(h.events)) }
 func (h *history) add(e Event) {
 	h.events = append(h.events, e)
 	h.bytes += len(e.Object.Value)
+	if i := len(h.events) - 1 - freshEvents; i >= 0 {
+		h.events[i].shrink()
+	}
 	for len(h.events) > h.limit || h.bytes > maxHistoryBytes && len(h.events) > 1 {
 		dropped := &h.events[0]
 		h.bytes -= len(dropped.Object.Value)

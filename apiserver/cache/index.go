@@ -1,6 +1,10 @@
 package cache
 
-import "maps"
+import (
+	"maps"
+
+	"github.com/xebec-io/xebec/apiserver/codec"
+)
 
 // Indexed returns the objects whose field that Resource.Index names has a value, in no order.
 func (k *Kind) Indexed(value string) []*Object {
@@ -36,6 +40,9 @@ func (k *Kind) reindexLocked(e Event) {
 }
 
 func (k *Kind) indexValue(o *Object) string {
+	if value, ok := codec.Text(o.Value, k.Resource.IndexPath); ok {
+		return value
+	}
 	obj, err := o.Decoded()
 	if err != nil {
 		return "" // who reads the object is told

@@ -92,18 +92,23 @@ func (s State) Range(prefix, from string, visit func(*Object) bool) {
 }
 
 // Wrote tells about an object that this server has just written, so that what is decoded and encoded of it for the answer serves everybody.
-func (k *Kind) Wrote(o *Object) {
+// It returns the one to answer with, which is the cache's if the store's watch was faster.
+func (k *Kind) Wrote(o *Object) *Object {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.last < o.Revision && o.resource == k.Resource { // else the store's watch was faster, or the kind has new rules
-		k.written[o.Key] = o
+	if o.resource != k.Resource { // the kind has new rules
+		return o
 	}
+	if k.last < o.Revision {
+		k.written[o.Key] = o
+	} else if known, ok := k.items.Get(o); ok && known.Revision == o.Revision {
+		return known
+	}
+	return o
 }
 
-// arrived returns the object of a change.
-func (k *Kind) arrived(pair *kv.KeyValue) *Object {
-	k.mu.Lock()
-	defer k.mu.Unlock()
+// arrivedLocked returns the object of a change.
+func (k *Kind) arrivedLocked(pair *kv.KeyValue) *Object {
 	if o := k.written[string(pair.Key)]; o != nil && o.Revision == pair.ModRevision {
 		return o
 	}
@@ -112,20 +117,12 @@ func (k *Kind) arrived(pair *kv.KeyValue) *Object {
 
 // apply takes over the changes of one answer of the store's watch. Those of one revision come in one call.
 func (k *Kind) apply(events []kv.Event) {
-	objects := make([]*Object, len(events))
-	for i := range events {
-		e := &events[i]
-		objects[i] = k.arrived(&e.KV)
-		if k.Resource.Index != "" && e.Type == kv.EventPut {
-			objects[i].Decoded() // the index needs it; not under the lock
-		}
-	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	woken := map[*watchers]struct{}{}
 	for i := range events {
 		e := &events[i]
-		o := objects[i]
+		o := k.arrivedLocked(&e.KV)
 		if w := k.written[o.Key]; w != nil && w.Revision <= o.Revision {
 			delete(k.written, o.Key)
 		}

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
@@ -25,29 +26,51 @@ type Object struct {
 
 	resource *registry.Resource
 
-	decode  sync.Once
-	decoded registry.Object
-	err     error
-
-	toJSON, toProto sync.Once
-	json, proto     []byte
-	jsonErr         error
-	protoErr        error
+	decoded        lazy[registry.Object]
+	json, metadata lazy[[]byte]
+	proto          lazy[codec.Spliced]
 
 	made atomic.Pointer[any]
+}
+
+// lazy is a value that the first who needs it makes for all.
+type lazy[T any] struct {
+	atomic.Pointer[outcome[T]]
+	making sync.Mutex
+}
+
+type outcome[T any] struct {
+	value T
+	err   error
+}
+
+func (l *lazy[T]) get(make func() (T, error)) (T, error) {
+	o := l.Load()
+	if o == nil {
+		l.making.Lock()
+		defer l.making.Unlock()
+		if o = l.Load(); o == nil {
+			o = &outcome[T]{}
+			o.value, o.err = make()
+			l.Store(o)
+		}
+	}
+	return o.value, o.err
 }
 
 // NewObject is the object that a key of the store holds. decoded may be nil; else it becomes the object's: the caller must not change it any more.
 func NewObject(r *registry.Resource, key string, revision kv.Revision, value []byte, decoded registry.Object) *Object {
 	o := &Object{Key: key, Revision: revision, Value: value, resource: r}
 	if decoded != nil {
-		o.decode.Do(func() {
-			decoded.SetResourceVersion(version(revision))
-			decoded.GetObjectKind().SetGroupVersionKind(schema.GroupVersionKind{})
-			o.decoded = decoded
-		})
+		o.decoded.Store(&outcome[registry.Object]{value: o.stamp(decoded)})
 	}
 	return o
+}
+
+func (o *Object) stamp(obj registry.Object) registry.Object {
+	obj.SetResourceVersion(version(o.Revision))
+	obj.GetObjectKind().SetGroupVersionKind(schema.GroupVersionKind{})
+	return obj
 }
 
 // version is a revision as clients see it. What was never written (a dry run) has none.
@@ -59,18 +82,34 @@ func version(r kv.Revision) string {
 }
 
 // Decoded is the object with its resourceVersion and without its kind and apiVersion. It is shared: read only.
-func (o *Object) Decoded() (registry.Object, error) {
-	o.decode.Do(func() {
-		obj, err := codec.Load(o.resource, o.Value)
-		if err != nil {
-			o.err = fmt.Errorf("decode %s at revision %d: %w", o.Key, o.Revision, err)
-			return
-		}
-		obj.SetResourceVersion(version(o.Revision))
-		obj.GetObjectKind().SetGroupVersionKind(schema.GroupVersionKind{})
-		o.decoded = obj
-	})
-	return o.decoded, o.err
+func (o *Object) Decoded() (registry.Object, error) { return o.decoded.get(o.load) }
+
+func (o *Object) load() (registry.Object, error) {
+	obj, err := codec.Load(o.resource, o.Value)
+	if err != nil {
+		return nil, fmt.Errorf("decode %s at revision %d: %w", o.Key, o.Revision, err)
+	}
+	return o.stamp(obj), nil
+}
+
+// cheap reports whether the object may be decoded more than once. A custom one may need a webhook for it.
+func (o *Object) cheap() bool { return o.resource.Unmarshal == nil }
+
+// glance is Decoded for who only makes an encoding of it. That is no reason to keep a form which is several times as large, and all pointers.
+func (o *Object) glance() (registry.Object, error) {
+	if o.cheap() && o.decoded.Load() == nil {
+		return o.load()
+	}
+	return o.Decoded()
+}
+
+// shrink lets go of the large forms of a state that is past. Who still needs them makes them again.
+func (o *Object) shrink() {
+	if o.cheap() {
+		o.decoded.Store(nil)
+		o.json.Store(nil)
+		o.metadata.Store(nil)
+	}
 }
 
 // Made is what make turns the object into, such as a policy with its expressions read. It is kept as long as this state of the object: make must always give the same.
@@ -89,32 +128,39 @@ func (o *Object) Made(make func(registry.Object) any) (any, error) {
 
 // JSON is the object as it stands in a list: without kind and apiVersion, beginning with {"metadata".
 func (o *Object) JSON() ([]byte, error) {
-	o.toJSON.Do(func() {
-		var obj registry.Object
-		if obj, o.jsonErr = o.Decoded(); o.jsonErr == nil {
-			o.json, o.jsonErr = json.Marshal(obj)
+	return o.json.get(func() ([]byte, error) {
+		obj, err := o.glance()
+		if err != nil {
+			return nil, err
 		}
+		return json.Marshal(obj)
 	})
-	return o.json, o.jsonErr
+}
+
+// MetadataJSON is the value of the object's field metadata, which stands beside each row of a table.
+func (o *Object) MetadataJSON() ([]byte, error) {
+	return o.metadata.get(func() ([]byte, error) {
+		obj, err := o.glance()
+		if err != nil {
+			return nil, err
+		}
+		return json.Marshal(&meta.AsPartialObjectMetadata(obj).ObjectMeta)
+	})
 }
 
 // Proto is the object's protobuf message as it stands in a list: without an envelope.
-func (o *Object) Proto() ([]byte, error) {
-	o.toProto.Do(func() {
-		obj, err := o.Decoded()
+func (o *Object) Proto() (codec.Spliced, error) {
+	return o.proto.get(func() (codec.Spliced, error) {
+		obj, err := o.glance()
 		if err != nil {
-			o.protoErr = err
-			return
+			return codec.Spliced{}, err
 		}
 		m, ok := obj.(runtime.ProtobufReverseMarshaller)
 		if !ok {
-			o.protoErr = errors.New("the kind has no protobuf form")
-			return
+			return codec.Spliced{}, errors.New("the kind has no protobuf form")
 		}
-		o.proto = make([]byte, m.Size())
-		_, o.protoErr = m.MarshalToSizedBuffer(o.proto)
+		return codec.Splice(m, o.Value)
 	})
-	return o.proto, o.protoErr
 }
 
 // At is the same content as of another revision: what a watcher is told when an object is gone.

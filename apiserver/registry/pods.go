@@ -3,6 +3,7 @@ package registry
 import (
 	"strconv"
 
+	"google.golang.org/protobuf/encoding/protowire"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
@@ -47,7 +48,7 @@ func pods() *Resource {
 		GracePeriod:   podGracePeriod,
 		ReturnDeleted: true,
 
-		Index: "spec.nodeName",
+		Index: "spec.nodeName", IndexPath: []protowire.Number{2, 10},
 		Fields: answer(func(pod *corev1.Pod) fields.Set {
 			return fields.Set{
 				"spec.nodeName":            pod.Spec.NodeName,

@@ -8,6 +8,7 @@ import (
 	"reflect"
 	"time"
 
+	"google.golang.org/protobuf/encoding/protowire"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -127,6 +128,8 @@ type Resource struct {
 	Expire time.Duration
 	// Index is the field selector that many watchers use, each with one value ("spec.nodeName"). They are woken only by what concerns them.
 	Index string
+	// IndexPath has the protobuf numbers of the fields that lead to it, so that no object is decoded for it. It comes with every Index.
+	IndexPath []protowire.Number
 }
 
 // Scale connects a kind with autoscaling/v1 Scale.

@@ -2,12 +2,12 @@ package rest
 
 import (
 	"bufio"
-	"compress/gzip"
 	"io"
 	"strconv"
 	"strings"
 	"sync"
 
+	"github.com/klauspost/compress/gzip"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -30,8 +30,8 @@ func (c *call) object(code int, o *cache.Object) error {
 			return err
 		}
 		apiVersion, name := kind.ToAPIVersionAndKind()
-		head := codec.AppendHead(nil, runtime.TypeMeta{APIVersion: apiVersion, Kind: name}, len(message))
-		return c.write(code, head, message, codec.AppendTail(nil))
+		head := codec.AppendHead(nil, runtime.TypeMeta{APIVersion: apiVersion, Kind: name}, message.Len())
+		return c.write(code, head, message.Own, message.Shared, codec.AppendTail(nil))
 	case codec.JSON:
 		body, err := o.JSON()
 		if err != nil {
@@ -84,7 +84,9 @@ func (c *call) write(code int, parts ...[]byte) error {
 	h.Set("Content-Encoding", "gzip")
 	h.Add("Vary", "Accept-Encoding")
 	c.w.WriteHeader(code)
-	z, err := gzip.NewWriterLevel(c.w, gzip.BestSpeed)
+	out := borrow(c.w) // the compressor writes in small pieces
+	defer giveBack(out)
+	z, err := gzip.NewWriterLevel(out, gzip.BestSpeed)
 	if err != nil {
 		return err
 	}

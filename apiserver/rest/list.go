@@ -220,18 +220,18 @@ func (c *call) protoPage(p *page, apiVersion, kind string) error {
 		return err
 	}
 	size := protowire.SizeTag(1) + protowire.SizeBytes(len(meta))
-	parts := make([][]byte, 1, 2*len(p.objects)+2)
+	parts := make([][]byte, 1, 3*len(p.objects)+2)
 	lengths := make([]byte, 0, 6*len(p.objects))
 	for _, o := range p.objects {
 		b, err := o.Proto()
 		if err != nil {
 			return err
 		}
-		size += protowire.SizeTag(2) + protowire.SizeBytes(len(b))
+		size += protowire.SizeTag(2) + protowire.SizeBytes(b.Len())
 		begin := len(lengths)
 		lengths = protowire.AppendTag(lengths, 2, protowire.BytesType)
-		lengths = protowire.AppendVarint(lengths, uint64(len(b)))
-		parts = append(parts, lengths[begin:len(lengths):len(lengths)], b)
+		lengths = protowire.AppendVarint(lengths, uint64(b.Len()))
+		parts = append(parts, lengths[begin:len(lengths):len(lengths)], b.Own, b.Shared)
 	}
 	head := codec.AppendHead(nil, runtime.TypeMeta{APIVersion: apiVersion, Kind: kind}, size)
 	head = protowire.AppendTag(head, 1, protowire.BytesType)

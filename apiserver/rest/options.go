@@ -74,6 +74,7 @@ func (c *call) manager(said string) string {
 type selection struct {
 	resource  *registry.Resource
 	namespace string // empty: all
+	within    string // what the keys in that namespace begin with
 	labels    labels.Selector
 	fields    fields.Selector // nil: every
 	scope     cache.Scope     // the smallest part of the cache that has them all
@@ -90,6 +91,9 @@ func (c *call) listOptions() (*internalversion.ListOptions, *selection, error) {
 		return nil, nil, err
 	}
 	s := &selection{resource: c.row, namespace: c.Namespace, labels: labels.Everything(), scope: cache.Scope{Namespace: c.Namespace}}
+	if c.Namespace != "" {
+		s.within = c.api.Cache.Kind(c.row).Key(c.Namespace, "")
+	}
 	if o.LabelSelector != nil {
 		s.labels = o.LabelSelector
 	}
@@ -145,14 +149,13 @@ func fieldsOf(r *registry.Resource, obj registry.Object) fields.Set {
 
 // has reports whether an object is selected. One that cannot be decoded is an error.
 func (s *selection) has(o *cache.Object) (bool, error) {
-	if s.labels.Empty() && s.fields == nil && s.namespace == "" {
-		return true, nil
+	if inside := strings.HasPrefix(o.Key, s.within); !inside || s.all() {
+		return inside, nil
 	}
 	obj, err := o.Decoded()
 	if err != nil {
 		return false, err
 	}
-	return (s.namespace == "" || obj.GetNamespace() == s.namespace) &&
-		(s.labels.Empty() || s.labels.Matches(labels.Set(obj.GetLabels()))) &&
+	return (s.labels.Empty() || s.labels.Matches(labels.Set(obj.GetLabels()))) &&
 		(s.fields == nil || s.fields.Matches(fieldsOf(s.resource, obj))), nil
 }

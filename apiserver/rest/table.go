@@ -1,6 +1,7 @@
 package rest
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -65,11 +66,18 @@ func (c *call) table(code int, p *page) error {
 	if err != nil {
 		return err
 	}
-	t, err := makeTable(c.row, p, o, c.media.meta, time.Now())
+	parts, err := c.tableJSON(p, o, time.Now())
 	if err != nil {
 		return err
 	}
-	return c.value(code, t, c.metaKind("Table"))
+	if c.media.format != codec.YAML {
+		return c.write(code, parts...)
+	}
+	b, err := codec.ToYAML(bytes.Join(parts, nil))
+	if err != nil {
+		return err
+	}
+	return c.write(code, b)
 }
 
 func (c *call) tableOptions() (*metav1.TableOptions, error) {
@@ -88,45 +96,60 @@ var defaultColumns = []metav1.TableColumnDefinition{
 	{Name: "Created At", Type: "date", Description: metav1.ObjectMeta{}.SwaggerDoc()["creationTimestamp"]},
 }
 
-// makeTable is what kubectl get prints. The object beside each row is its metadata, unless the client asks for all of it or for nothing.
-func makeTable(r *registry.Resource, p *page, o *metav1.TableOptions, version string, now time.Time) (*metav1.Table, error) {
-	t := &metav1.Table{ListMeta: p.ListMeta, Rows: []metav1.TableRow{}}
+// tableJSON is what kubectl get prints, in parts. Only the cells are encoded for it: the object beside each row is bytes that all share.
+// That is its metadata, unless the client asks for all of it or for nothing.
+func (c *call) tableJSON(p *page, o *metav1.TableOptions, now time.Time) ([][]byte, error) {
+	empty := &metav1.Table{ListMeta: p.ListMeta, Rows: []metav1.TableRow{}}
 	if !o.NoHeaders {
-		if t.ColumnDefinitions = r.Columns; r.Cells == nil {
-			t.ColumnDefinitions = defaultColumns
+		if empty.ColumnDefinitions = c.row.Columns; c.row.Cells == nil {
+			empty.ColumnDefinitions = defaultColumns
 		}
 	}
+	frame, err := codec.Encode(empty, c.metaKind("Table"), codec.JSON)
+	if err != nil {
+		return nil, err
+	}
+	rows := bytes.LastIndexByte(frame, ']') // they are its last field
+	parts := append(make([][]byte, 0, 5*len(p.objects)+2), frame[:rows])
+	begin, next := []byte(`{"cells":`), []byte(`,{"cells":`)
+	before, encode, after := c.rowObject(o.IncludeObject)
 	for _, object := range p.objects {
-		obj, err := object.Decoded()
+		cells, err := cellsJSON(c.row, object, now)
 		if err != nil {
 			return nil, err
 		}
-		row := metav1.TableRow{}
-		if r.Cells != nil {
-			row.Cells = r.Cells(obj, now)
-		} else {
-			row.Cells = []any{obj.GetName(), obj.GetCreationTimestamp().UTC().Format(time.RFC3339)}
-		}
-		if row.Object.Raw, err = rowObject(r, object, obj, o.IncludeObject, version); err != nil {
+		shared, err := encode(object)
+		if err != nil {
 			return nil, err
 		}
-		t.Rows = append(t.Rows, row)
+		parts, begin = append(parts, begin, cells, before, shared, after), next
 	}
-	return t, nil
+	return append(parts, frame[rows:]), nil
 }
 
-func rowObject(r *registry.Resource, o *cache.Object, obj registry.Object, include metav1.IncludeObjectPolicy, version string) ([]byte, error) {
+func cellsJSON(r *registry.Resource, o *cache.Object, now time.Time) ([]byte, error) {
+	obj, err := o.Decoded()
+	if err != nil {
+		return nil, err
+	}
+	if r.Cells == nil {
+		return json.Marshal([]string{obj.GetName(), obj.GetCreationTimestamp().UTC().Format(time.RFC3339)})
+	}
+	return json.Marshal(r.Cells(obj, now))
+}
+
+// rowObject returns how a row goes on after its cells, to its end.
+func (c *call) rowObject(include metav1.IncludeObjectPolicy) (before []byte, encode func(*cache.Object) ([]byte, error), after []byte) {
 	switch include {
 	case metav1.IncludeNone:
-		return nil, nil
+		return []byte(`,"object":null`), func(*cache.Object) ([]byte, error) { return nil, nil }, []byte("}")
 	case metav1.IncludeObject:
-		b, err := o.JSON()
-		if err != nil {
-			return nil, err
+		fields := func(o *cache.Object) ([]byte, error) {
+			b, err := o.JSON()
+			return bytes.TrimPrefix(b, []byte("{")), err
 		}
-		return append(codec.JSONHead(r.GroupVersion().String(), r.Kind), b[1:]...), nil
+		return fmt.Appendf(nil, `,"object":%s`, codec.JSONHead(c.kind().ToAPIVersionAndKind())), fields, []byte("}")
 	}
-	partial := meta.AsPartialObjectMetadata(obj)
-	partial.TypeMeta = metav1.TypeMeta{APIVersion: metav1.GroupName + "/" + version, Kind: "PartialObjectMetadata"}
-	return json.Marshal(partial)
+	head := codec.JSONHead(c.metaKind("PartialObjectMetadata").ToAPIVersionAndKind())
+	return fmt.Appendf(nil, `,"object":%s"metadata":`, head), (*cache.Object).MetadataJSON, []byte("}}")
 }

@@ -6,7 +6,6 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"net/http"
 	"strconv"
@@ -43,7 +42,11 @@ type stream struct {
 	bookmarks bool
 	out       *bufio.Writer // what waits to be flushed; nil: nothing
 	table     *metav1.TableOptions
+	meta      runtime.TypeMeta // of the objects
+	head      []byte           // what stood before the last of them
 }
+
+var envelopeTail = codec.AppendTail(nil)
 
 func (c *call) watch() error {
 	o, s, err := c.listOptions()
@@ -54,6 +57,7 @@ func (c *call) watch() error {
 		return err
 	}
 	st := &stream{call: c, selection: s, bookmarks: o.AllowWatchBookmarks}
+	st.meta.APIVersion, st.meta.Kind = c.kind().ToAPIVersionAndKind()
 	if c.media.as == "Table" {
 		if st.table, err = c.tableOptions(); err != nil {
 			return err
@@ -205,8 +209,6 @@ func (s *stream) event(e *cache.Event) error {
 
 // send writes one event around the object's shared bytes.
 func (s *stream) send(t watch.EventType, o *cache.Object) error {
-	kind := s.kind()
-	apiVersion, name := kind.ToAPIVersionAndKind()
 	switch {
 	case s.media.as != "":
 		b, err := s.transformedEvent(o)
@@ -220,14 +222,18 @@ func (s *stream) send(t watch.EventType, o *cache.Object) error {
 		if err != nil {
 			return err
 		}
-		s.frame(t, codec.AppendHead(nil, runtime.TypeMeta{APIVersion: apiVersion, Kind: name}, len(message)), message, codec.AppendTail(nil))
+		s.head = codec.AppendHead(s.head[:0], s.meta, message.Len())
+		s.frame(t, s.head, message.Own, message.Shared, envelopeTail)
 		return nil
 	}
 	b, err := o.JSON()
 	if err != nil {
 		return err
 	}
-	s.frame(t, codec.JSONHead(apiVersion, name), b[1:])
+	if s.head == nil {
+		s.head = codec.JSONHead(s.meta.APIVersion, s.meta.Kind)
+	}
+	s.frame(t, s.head, b[1:])
 	return nil
 }
 
@@ -241,12 +247,12 @@ func (s *stream) transformedEvent(o *cache.Object) ([]byte, error) {
 	}
 	p := &page{objects: []*cache.Object{o}}
 	p.ResourceVersion = strconv.FormatInt(int64(o.Revision), 10)
-	t, err := makeTable(s.row, p, s.table, s.media.meta, time.Now())
+	t, err := s.tableJSON(p, s.table, time.Now())
 	if err != nil {
 		return nil, err
 	}
 	s.table.NoHeaders = true // the first event has them
-	return codec.Encode(t, s.metaKind("Table"), s.media.format)
+	return bytes.Join(t, nil), nil
 }
 
 // sendBookmark tells how far the client has seen everything: an object with nothing but a resourceVersion.
@@ -294,7 +300,7 @@ func (s *stream) flush() error {
 func (s *stream) frame(t watch.EventType, parts ...[]byte) {
 	out := s.buffer()
 	if s.media.format == codec.JSON {
-		fmt.Fprintf(out, `{"type":%q,"object":`, t)
+		out.WriteString(`{"type":"` + string(t) + `","object":`)
 		for _, p := range parts {
 			out.Write(bytes.TrimSuffix(p, []byte("\n")))
 		}
@@ -305,7 +311,7 @@ func (s *stream) frame(t watch.EventType, parts ...[]byte) {
 	for _, p := range parts {
 		size += len(p)
 	}
-	head := protowire.AppendTag(make([]byte, 4, 64), 1, protowire.BytesType)
+	head := protowire.AppendTag(append(out.AvailableBuffer(), 0, 0, 0, 0), 1, protowire.BytesType)
 	head = protowire.AppendString(head, string(t))
 	head = protowire.AppendTag(head, 2, protowire.BytesType)
 	head = protowire.AppendVarint(head, uint64(protowire.SizeTag(1)+protowire.SizeBytes(size)))

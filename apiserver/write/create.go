@@ -39,8 +39,9 @@ func (w *Writer) Create(ctx context.Context, t Target, obj registry.Object) (*ca
 	}
 	generate := obj.GetName() == "" && obj.GetGenerateName() != ""
 	for try := 1; ; try++ {
-		fresh := obj.DeepCopyObject().(registry.Object)
+		fresh := obj
 		if generate {
+			fresh = obj.DeepCopyObject().(registry.Object)
 			fresh.SetName(generateName(fresh.GetGenerateName()))
 		}
 		t.Name = fresh.GetName()

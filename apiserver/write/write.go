@@ -206,7 +206,7 @@ func (w *Writer) change(ctx context.Context, t *Target, decide func(old *cache.O
 		}
 		o := cache.NewObject(t.Resource, key, revision, value, nil) // decoded from what is stored, as everybody will see it
 		if !t.DryRun {
-			kind.Wrote(o)
+			o = kind.Wrote(o)
 		}
 		if !t.DryRun && t.Resource.Terminating != nil { // admission finds the namespace in the cache: who was told of its end creates nothing in it any more
 			_ = w.cache.Wait(ctx, revision) // it is written; who does not wait for the answer needs none

@@ -1,0 +1,66 @@
+package codec
+
+import (
+	"bytes"
+	"sync"
+
+	"google.golang.org/protobuf/encoding/protowire"
+	"k8s.io/apimachinery/pkg/runtime"
+)
+
+// Spliced is a protobuf message in two pieces, of which the second is memory of a stored value.
+type Spliced struct{ Own, Shared []byte }
+
+// Len is the size of the message.
+func (s Spliced) Len() int { return len(s.Own) + len(s.Shared) }
+
+var scratch = sync.Pool{New: func() any { return new(bytes.Buffer) }}
+
+// Splice encodes a message and keeps only what the value that it was loaded from does not end with. Unless a default was missing
+// in the store, that is the beginning up to the resourceVersion: 100 bytes, whatever the size of the object.
+func Splice(m runtime.ProtobufReverseMarshaller, value []byte) (Spliced, error) {
+	buffer, size := scratch.Get().(*bytes.Buffer), m.Size()
+	defer scratch.Put(buffer)
+	buffer.Grow(size)
+	message := buffer.AvailableBuffer()[:size]
+	if _, err := m.MarshalToSizedBuffer(message); err != nil {
+		return Spliced{}, err
+	}
+	value = bytes.TrimSuffix(value, tail)
+	const step = 32
+	own, shared := len(message), len(value)
+	for min(own, shared) >= step && bytes.Equal(message[own-step:own], value[shared-step:shared]) {
+		own, shared = own-step, shared-step
+	}
+	return Spliced{Own: bytes.Clone(message[:own]), Shared: value[shared:]}, nil
+}
+
+// Text reads one string of a stored object without decoding it, by the numbers of the fields that lead there. It has no answer
+// for a value that is not protobuf, or lacks the field.
+func Text(value []byte, path []protowire.Number) (text string, ok bool) {
+	const object = 2 // in the envelope
+	if value, ok = bytes.CutPrefix(value, magic); !ok {
+		return "", false
+	}
+	value = content(value, object)
+	for _, number := range path {
+		value = content(value, number)
+	}
+	return string(value), value != nil
+}
+
+// content returns what a field of a message holds, or nil.
+func content(message []byte, field protowire.Number) []byte {
+	for {
+		number, kind, size := protowire.ConsumeField(message)
+		if size < 0 {
+			return nil
+		}
+		if number == field && kind == protowire.BytesType {
+			_, _, tag := protowire.ConsumeTag(message)
+			b, _ := protowire.ConsumeBytes(message[tag:])
+			return b
+		}
+		message = message[size:]
+	}
+}
