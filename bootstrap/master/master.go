@@ -46,6 +46,7 @@ import (
 	"github.com/xebec-io/xebec/etcd"
 	etcdclient "github.com/xebec-io/xebec/etcd/client"
 	"github.com/xebec-io/xebec/etcd/rpc"
+	"github.com/xebec-io/xebec/internal/coalesce"
 	"github.com/xebec-io/xebec/internal/pki"
 	"github.com/xebec-io/xebec/internal/token"
 	"github.com/xebec-io/xebec/scheduler"
@@ -437,8 +438,9 @@ func (a *api) run(ctx context.Context) error {
 	go func() { audited <- a.Audit(auditing) }()
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return a.Server.Run(ctx) })
+	group.Go(func() error { a.keepSmall(ctx); return nil })
 	group.Go(func() error {
-		if err := server.ServeTLS(a.listener, "", ""); !errors.Is(err, http.ErrServerClosed) {
+		if err := server.ServeTLS(coalesce.Listener(server, a.listener), "", ""); !errors.Is(err, http.ErrServerClosed) {
 			return err
 		}
 		return nil
