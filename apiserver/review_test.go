@@ -125,3 +125,16 @@ func TestTokenReview(t *testing.T) {
 		}
 	}
 }
+
+func TestReviewIsNoTable(t *testing.T) {
+	s := apitest.Start(t)
+	const table = "application/json;as=Table;v=v1;g=meta.k8s.io"
+	for accept, want := range map[string]int{table: 406, table + ",application/json": 201} {
+		var code int
+		s.AuthenticationV1().RESTClient().Post().Resource("selfsubjectreviews").SetHeader("Accept", accept).
+			Body(&authenticationv1.SelfSubjectReview{}).Do(t.Context()).StatusCode(&code)
+		if code != want {
+			t.Errorf("%s: %d, want %d", accept, code, want)
+		}
+	}
+}

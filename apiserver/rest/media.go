@@ -115,3 +115,13 @@ func unsupportedMedia(accepted []string) error {
 	return refusal(http.StatusUnsupportedMediaType, metav1.StatusReasonUnsupportedMediaType,
 		fmt.Sprintf("the body of the request was in an unknown format - accepted media types include: %v", strings.Join(accepted, ", ")))
 }
+
+// onlyTables reports whether a client accepts nothing else.
+func onlyTables(accept string) bool {
+	for clause := range strings.SplitSeq(accept, ",") {
+		if m, err := negotiate(clause, false, false); err == nil && m.as != "Table" {
+			return false
+		}
+	}
+	return true
+}

@@ -20,6 +20,9 @@ func (c *call) review() error {
 	if c.row.Namespaced && c.Namespace == "" {
 		return noRoute(http.StatusNotFound)
 	}
+	if onlyTables(c.r.Header.Get("Accept")) { // a review has no columns
+		return notAcceptable(false)
+	}
 	o := &metav1.CreateOptions{}
 	if err := decodeOptions(c.r.URL.Query(), o, metav1validation.ValidateCreateOptions); err != nil {
 		return err
