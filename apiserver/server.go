@@ -70,8 +70,8 @@ type Config struct {
 
 	// Address is where this master serves the API. While it lives, the service "kubernetes" leads there too. Zero: the service is left alone.
 	Address netip.AddrPort
-	// ServiceAddress is the address of the service "kubernetes". Zero: 10.96.0.1.
-	ServiceAddress netip.Addr
+	// ServiceRange has the addresses of services; the first is that of the service "kubernetes". Zero: 10.96.0.0/16.
+	ServiceRange netip.Prefix
 
 	Version version.Info // zero: that of the Kubernetes whose API this is
 	Logger  *slog.Logger
@@ -103,8 +103,8 @@ func New(c Config) (*Server, error) {
 	if c.Authenticate == nil {
 		c.Authenticate = authn.InProcess
 	}
-	if !c.ServiceAddress.IsValid() {
-		c.ServiceAddress = netip.MustParseAddr("10.96.0.1")
+	if !c.ServiceRange.IsValid() {
+		c.ServiceRange = netip.MustParsePrefix("10.96.0.0/16")
 	}
 	if c.Seats == 0 {
 		c.Seats = defaultSeats
@@ -148,7 +148,7 @@ func New(c Config) (*Server, error) {
 	})
 	work := upkeep.Config{
 		KV: c.KV, Cache: s.cache, Writer: writer, Resources: c.Resources, Table: table,
-		Address: c.Address, ServiceAddress: c.ServiceAddress, CompactEvery: c.CompactEvery, Logger: c.Logger,
+		Address: c.Address, ServiceRange: c.ServiceRange, CompactEvery: c.CompactEvery, Logger: c.Logger,
 	}
 	if c.Identity != nil {
 		work.Authentication = c.Identity.Authentication()

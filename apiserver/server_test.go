@@ -120,6 +120,13 @@ func TestProfilesAreForAdministrators(t *testing.T) {
 	}
 }
 
+func TestRangeOfServicesIsPublished(t *testing.T) {
+	cidr, err := apitest.Start(t).NetworkingV1().ServiceCIDRs().Get(t.Context(), "kubernetes", metav1.GetOptions{})
+	if err != nil || cidr.Spec.CIDRs[0] != "10.96.0.0/16" || len(cidr.Status.Conditions) != 1 {
+		t.Errorf("got %v, %v", cidr, err)
+	}
+}
+
 func TestHealth(t *testing.T) {
 	s := apitest.Start(t)
 	for path, want := range map[string]string{

@@ -6,7 +6,9 @@ import (
 	"maps"
 
 	corev1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
@@ -60,6 +62,9 @@ func (u *Upkeep) makeSystemObjects(ctx context.Context) error {
 	if err := u.makePriorityClasses(ctx); err != nil {
 		return err
 	}
+	if err := u.publishServiceRange(ctx); err != nil {
+		return fmt.Errorf("ServiceCIDR kubernetes: %w", err)
+	}
 	for _, name := range []string{metav1.NamespaceSystem, metav1.NamespacePublic, corev1.NamespaceNodeLease, metav1.NamespaceDefault} { // who waits for the last finds all
 		if err := u.ensure(ctx, u.row("", "namespaces"), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name}}); err != nil {
 			return fmt.Errorf("namespace %s: %w", name, err)
@@ -78,7 +83,7 @@ func (u *Upkeep) makeSystemObjects(ctx context.Context) error {
 		},
 		Spec: corev1.ServiceSpec{
 			Type:      corev1.ServiceTypeClusterIP,
-			ClusterIP: u.ServiceAddress.String(),
+			ClusterIP: u.ServiceRange.Addr().Next().String(),
 			Ports:     []corev1.ServicePort{{Name: "https", Protocol: corev1.ProtocolTCP, Port: apiPort, TargetPort: intstr.FromInt32(int32(u.Address.Port()))}},
 		},
 	}
@@ -86,4 +91,25 @@ func (u *Upkeep) makeSystemObjects(ctx context.Context) error {
 		return fmt.Errorf("service kubernetes: %w", err)
 	}
 	return nil
+}
+
+// publishServiceRange makes the ServiceCIDR by which network plugins learn the addresses of services.
+func (u *Upkeep) publishServiceRange(ctx context.Context) error {
+	row := u.row(networkingv1.GroupName, "servicecidrs")
+	cidr := &networkingv1.ServiceCIDR{
+		ObjectMeta: metav1.ObjectMeta{Name: "kubernetes"},
+		Spec:       networkingv1.ServiceCIDRSpec{CIDRs: []string{u.ServiceRange.String()}},
+	}
+	if err := u.ensure(ctx, row, cidr); err != nil {
+		return err
+	}
+	return u.Writer.Act(ctx, u.target(row, "", cidr.Name), func(obj registry.Object) error {
+		status := &obj.(*networkingv1.ServiceCIDR).Status
+		if len(status.Conditions) == 0 {
+			meta.SetStatusCondition(&status.Conditions, metav1.Condition{
+				Type: networkingv1.ServiceCIDRConditionReady, Status: metav1.ConditionTrue, Message: "Kubernetes default Service CIDR is ready",
+			})
+		}
+		return nil
+	})
 }

@@ -22,14 +22,14 @@ import (
 
 // Config is what an Upkeep needs.
 type Config struct {
-	KV             storage.KV
-	Cache          *cache.Cache
-	Writer         *write.Writer
-	Resources      []*registry.Resource
-	Table          *registry.Table // with the kinds that users define
-	Address        netip.AddrPort  // of this master; zero: it is not announced
-	ServiceAddress netip.Addr
-	CompactEvery   time.Duration // 0: five minutes
+	KV           storage.KV
+	Cache        *cache.Cache
+	Writer       *write.Writer
+	Resources    []*registry.Resource
+	Table        *registry.Table // with the kinds that users define
+	Address      netip.AddrPort  // of this master; zero: it is not announced
+	ServiceRange netip.Prefix
+	CompactEvery time.Duration // 0: five minutes
 	// Authentication is the content of the config map extension-apiserver-authentication. Empty: there is none.
 	Authentication map[string]string
 	Logger         *slog.Logger

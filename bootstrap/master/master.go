@@ -360,10 +360,10 @@ func (c Config) newAPI(kv storage.KV, metrics *prometheus.Registry) (*api, error
 			DialContext:         (&net.Dialer{Timeout: 5 * time.Second}).DialContext,
 			TLSHandshakeTimeout: 5 * time.Second, MaxIdleConnsPerHost: 4, IdleConnTimeout: time.Minute,
 		},
-		Identity:       identity,
-		Address:        netip.AddrPortFrom(c.Address, c.APIPort),
-		ServiceAddress: c.ServiceRange.Addr().Next(),
-		Logger:         c.Logger, Metrics: metrics,
+		Identity:     identity,
+		Address:      netip.AddrPortFrom(c.Address, c.APIPort),
+		ServiceRange: c.ServiceRange,
+		Logger:       c.Logger, Metrics: metrics,
 	})
 	if err != nil {
 		return nil, err
