@@ -11,7 +11,7 @@ export CGO_ENABLED = 0
 # What is built does not depend on the state of the repository, nor on who owns it.
 export GOFLAGS := $(GOFLAGS) -buildvcs=false
 
-.PHONY: help build up down test check generate bench bench-api sim sim-membership soak fuzz mutants upstream differential dist runtime
+.PHONY: help build up down test check generate bench bench-api sim sim-membership soak fuzz mutants upstream differential conformance dist runtime
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
@@ -88,6 +88,13 @@ differential: ## some 13,000 requests to a stock kube-apiserver and to ours; bin
 differential: build
 	cd test/upstream/kube-apiserver && $(GO) build -o $(CURDIR)/bin/kube-apiserver k8s.io/kubernetes/cmd/kube-apiserver
 	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test -tags differential -count=1 -v -timeout 1h ./test/upstream/differential -reference $(CURDIR)/bin/kube-apiserver -report $(CURDIR)/bin/differences.txt
+
+conformance: ## Kubernetes' conformance tests that need no container, and helm; rewrites docs/conformance.md; FOCUS=regexp runs some (root)
+conformance: build
+	cd test/upstream/conformance/peer && $(GO) build -ldflags '-s -w' -o $(CURDIR)/bin/conformance/ tool
+	cd test/upstream/conformance/peer && $(GO) test -c -vet=off -ldflags '-s -w' -o $(CURDIR)/bin/conformance/ k8s.io/kubernetes/test/e2e
+	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test -tags conformance -count=1 -v -parallel 14 -timeout 1h ./test/upstream/conformance \
+		-peers $(CURDIR)/bin/conformance -focus '$(FOCUS)' -report $(CURDIR)/docs/conformance.md
 
 dist: ## dist/xebec: one file with everything a node needs
 dist: runtime
