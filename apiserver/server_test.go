@@ -121,9 +121,14 @@ func TestProfilesAreForAdministrators(t *testing.T) {
 }
 
 func TestRangeOfServicesIsPublished(t *testing.T) {
-	cidr, err := apitest.Start(t).NetworkingV1().ServiceCIDRs().Get(t.Context(), "kubernetes", metav1.GetOptions{})
+	cidrs := apitest.Start(t).NetworkingV1().ServiceCIDRs()
+	cidr, err := cidrs.Get(t.Context(), "kubernetes", metav1.GetOptions{})
 	if err != nil || cidr.Spec.CIDRs[0] != "10.96.0.0/16" || len(cidr.Status.Conditions) != 1 {
-		t.Errorf("got %v, %v", cidr, err)
+		t.Fatalf("got %v, %v", cidr, err)
+	}
+	cidr.Status.Conditions[0].Message = "as Kubernetes' controller writes it, without a reason"
+	if _, err := cidrs.UpdateStatus(t.Context(), cidr, metav1.UpdateOptions{}); err != nil {
+		t.Error(err)
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/api/validate/content"
 	apivalidation "k8s.io/apimachinery/pkg/api/validation"
-	metavalidation "k8s.io/apimachinery/pkg/apis/meta/v1/validation"
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 	netutils "k8s.io/utils/net"
@@ -73,9 +72,4 @@ func ServiceCIDR(c, old *networkingv1.ServiceCIDR) (errs field.ErrorList) {
 		families = append(families, family)
 	}
 	return errs
-}
-
-// ServiceCIDRStatus checks the conditions of a range.
-func ServiceCIDRStatus(c, _ *networkingv1.ServiceCIDR) field.ErrorList {
-	return metavalidation.ValidateConditions(c.Status.Conditions, field.NewPath("status", "conditions"))
 }

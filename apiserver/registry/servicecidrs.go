@@ -25,7 +25,6 @@ func serviceCIDRs() *Resource {
 			metav1.ResetObjectMetaForStatus(c, old)
 			c.Spec = old.Spec
 		}),
-		ValidateStatus: answerFrom(validation.ServiceCIDRStatus),
 
 		Columns: []metav1.TableColumnDefinition{nameColumn, column("CIDRs", networkingv1.ServiceCIDRSpec{}.SwaggerDoc()["cidrs"]), ageColumn},
 		Cells: cells(func(c *networkingv1.ServiceCIDR, now time.Time) []any {
