@@ -193,7 +193,7 @@ func (c *Core) postpones() postponed {
 	return postponed{writes: c.proposals.postponed(c), reads: c.reads.postponed(c), leading: c.leader.Leading}
 }
 
-// Transfer asks the leader to hand leadership to a voter; 0 is the one whose log is longest. It reports false if this member
+// Transfer asks the leader to hand leadership to a voter; 0 is the connected one whose log is longest. It reports false if this member
 // does not lead or there is nobody to lead in its place.
 func (c *Core) Transfer(to uint64) bool {
 	if !c.leadership().Leading {
@@ -201,10 +201,12 @@ func (c *Core) Transfer(to uint64) bool {
 	}
 	best := uint64(0)
 	var match uint64
+	connected := false // best is; a member that stopped a moment ago still counts as active
 	c.raft.WithProgress(func(id uint64, kind raft.ProgressType, p tracker.Progress) {
 		candidate := id != c.cfg.ID && kind == raft.ProgressTypePeer && (to == id || to == 0 && c.active(id))
-		if candidate && (best == 0 || p.Match > match) {
-			best, match = id, p.Match
+		follows := p.State == tracker.StateReplicate
+		if candidate && (best == 0 || follows && !connected || follows == connected && p.Match > match) {
+			best, match, connected = id, p.Match, follows
 		}
 	})
 	if best == 0 {
