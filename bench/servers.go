@@ -6,8 +6,6 @@ import (
 	"os"
 	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
 
 // Servers are processes that are measured together, whatever they speak. They are what package bench/api has in place of a [Cluster].
@@ -37,6 +35,8 @@ func (s *Servers) Start(name string, command []string) error {
 	if err := s.cluster.launch(m); err != nil {
 		return fmt.Errorf("start %s: %w", name, err)
 	}
+	s.cluster.mu.Lock()
+	defer s.cluster.mu.Unlock()
 	s.cluster.members = append(s.cluster.members, m)
 	return nil
 }
@@ -54,32 +54,9 @@ func (s *Servers) Ended() error {
 }
 
 // Measure runs a load and returns a sample of what its clients saw and the servers spent. To name it is left to the caller.
-func (s *Servers) Measure(load func() (Outcome, error)) (sample Sample, err error) {
-	sample = Sample{Time: time.Now().UTC().Truncate(time.Second), Machine: machine()}
-	unix.Sync() // what came before must not be written during the load
-	before, err := read(&s.cluster)
-	if err != nil {
-		return sample, err
-	}
-	endCourse := follow(nil)
-	if len(s.cluster.members) > 0 { // else the load is their start
-		endCourse = follow(&s.cluster)
-	}
-	outcome, err := load()
-	sample.Course = endCourse()
-	if err != nil {
-		return sample, err
-	}
-	after, err := read(&s.cluster)
-	if err != nil {
-		return sample, err
-	}
-	sample.setOutcome(outcome)
-	sample.setMeters(before, after)
-	if sample.Resident, err = s.cluster.resident(); err != nil {
-		return sample, err
-	}
-	sample.Disk, err = s.cluster.disk()
+func (s *Servers) Measure(load func() (Outcome, error)) (Sample, error) {
+	sample := Sample{Time: time.Now().UTC().Truncate(time.Second), Machine: machine()}
+	err := sample.take(&s.cluster, load)
 	return sample, err
 }
 

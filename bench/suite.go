@@ -182,12 +182,16 @@ func (s *Suite) measureSeries(ctx context.Context, rows []Row, cfg clientv3.Conf
 
 // measure prepares the row and puts its load on the store.
 func measure(ctx context.Context, row Row, target *Target, sample *Sample) error {
-	cluster := target.Cluster
 	if row.Prepare != nil {
 		if _, err := row.Prepare(ctx, target); err != nil {
 			return fmt.Errorf("prepare: %w", err)
 		}
 	}
+	return sample.take(target.Cluster, func() (Outcome, error) { return row.Load(ctx, target) })
+}
+
+// take runs a load, and fills in what its clients saw and the servers spent. cluster may be nil.
+func (s *Sample) take(cluster *Cluster, load func() (Outcome, error)) error {
 	if cluster != nil {
 		unix.Sync() // what was prepared, and removed, must not be written during the load
 	}
@@ -196,8 +200,8 @@ func measure(ctx context.Context, row Row, target *Target, sample *Sample) error
 		return err
 	}
 	endCourse := follow(cluster)
-	outcome, err := row.Load(ctx, target)
-	sample.Course = endCourse()
+	outcome, err := load()
+	s.Course = endCourse()
 	if err != nil {
 		return err
 	}
@@ -205,14 +209,14 @@ func measure(ctx context.Context, row Row, target *Target, sample *Sample) error
 	if err != nil {
 		return err
 	}
-	sample.setOutcome(outcome)
-	sample.setMeters(before, after)
+	s.setOutcome(outcome)
+	s.setMeters(before, after)
 	if cluster == nil {
 		return nil
 	}
-	if sample.Resident, err = cluster.resident(); err != nil {
+	if s.Resident, err = cluster.resident(); err != nil {
 		return err
 	}
-	sample.Disk, err = cluster.disk()
+	s.Disk, err = cluster.disk()
 	return err
 }
