@@ -19,13 +19,14 @@ func overwrite(keys, inFlight int) Load {
 	})
 }
 
-// steadily overwrites 20 of the first keys every 10 ms. So every system is given the same, and the faster one has no more to keep.
+// steadily overwrites 20 of the first keys every 10 ms. So every system is given the same, and the faster one has no more to keep. One that
+// cannot keep up shows that in its throughput.
 func steadily(keys int, period time.Duration) Load {
 	const together, every = 20, 10 * time.Millisecond
 	return func(ctx context.Context, t *Target) (result Outcome, err error) {
 		w, begin := newWorker(t, 0), time.Now()
 		gaps := &gaps{last: begin}
-		for due := time.Duration(0); due < period; due += every {
+		for due := time.Duration(0); time.Since(begin) < period; due += every {
 			if !wait.For(ctx, due-time.Since(begin)) {
 				return Outcome{}, context.Cause(ctx)
 			}
