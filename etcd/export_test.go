@@ -1,6 +1,10 @@
 package etcd
 
-import "context"
+import (
+	"context"
+
+	"github.com/xebec-io/xebec/etcd/membership"
+)
 
 // Falsify makes it look as if the member had applied something else than it was told.
 func (m *Member) Falsify() {
@@ -12,4 +16,12 @@ func (m *Member) Falsify() {
 func (m *Member) Agrees(ctx context.Context, peer uint64) bool {
 	v, _ := m.compareWith(ctx, peer)
 	return v == same
+}
+
+// ErrBack is why RemoveAsGone refuses.
+var ErrBack = errBack
+
+// RemoveAsGone carries out the autopilot's decision that a voter is gone.
+func (m *Member) RemoveAsGone(ctx context.Context, id uint64) error {
+	return m.changeInTime(ctx, membershipChange{Kind: changeRemove, Member: membership.Member{ID: id}, silent: m.cfg.ReplaceAfter})
 }

@@ -130,3 +130,16 @@ func TestAutopilotLeavesLearnersAlone(t *testing.T) {
 		t.Errorf("the learner was promoted: %+v", m)
 	}
 }
+
+// A voter may come back between the autopilot's decision and the change. Then it stays.
+func TestVoterThatIsBackStays(t *testing.T) {
+	members := etcdtest.Start(t, 3, nil)
+	eventually(t, "the leader refuses", func() bool {
+		i := leader(t, members)
+		err := members[i].RemoveAsGone(within(t), members[(i+1)%len(members)].ID())
+		if err == nil {
+			t.Fatal("a voter that answers was removed")
+		}
+		return errors.Is(err, etcd.ErrBack)
+	})
+}

@@ -471,7 +471,14 @@ var mutants = []mutant{
 		file: "etcd/members.go",
 		old:  "if m.silence(status, c.Member.ID) < c.silent {",
 		new:  "if c.silent < 0 {",
-		by:   changes(30),
+		by:   test("etcd", "TestVoterThatIsBackStays"),
+	},
+	{
+		name: "leadership is handed to a member that has just stopped",
+		file: "raftnode/core.go",
+		old:  "follows := p.State == tracker.StateReplicate",
+		new:  "follows := true",
+		by:   test("raftnode", "TestCore"),
 	},
 	{
 		name: "leases go by the clock on the wall",
