@@ -3,6 +3,7 @@ package upkeep
 import (
 	"context"
 	"log/slog"
+	"net/netip"
 	"testing"
 	"time"
 
@@ -30,7 +31,7 @@ func newUpkeep(t *testing.T, store *storagetest.Store) *Upkeep {
 	if err := c.Sync(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	return New(Config{KV: store, Cache: c, Writer: write.New(write.Config{KV: store, Cache: c, Table: registry.NewTable(rows)}), Resources: rows, Logger: log})
+	return New(Config{KV: store, Cache: c, Writer: write.New(write.Config{KV: store, Cache: c, Table: registry.NewTable(rows)}), Resources: rows, Logger: log, ServiceRange: netip.MustParsePrefix("10.96.0.0/16")})
 }
 
 // One master compacts a round, to where the store was a round ago, and removes events that have not changed for an hour. The others see that it is done.
