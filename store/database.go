@@ -187,7 +187,6 @@ func (d *database) rewrite(ctx context.Context, upTo kv.Revision) error {
 		}
 		from = end
 	}
-	d.garbage = 0
 	return nil
 }
 

@@ -144,6 +144,7 @@ func (w *sweeper) sweep(ctx context.Context) error {
 		if err := v.db.flush(w.s.failed); err != nil {
 			return err
 		}
+		v.db.garbage = 0
 		if err := v.db.rewrite(ctx, v.floor); err != nil && ctx.Err() == nil {
 			return err
 		}
