@@ -243,6 +243,10 @@ type coldValue struct {
 	at int
 }
 
+// largeValue is the size from which a block of Pebble holds only a few values. Before it seeks, Pebble tries some steps forward, and among those
+// each would read a block. New bounds keep it from that, but among small values they cost more than they save.
+const largeValue = 2 << 10
+
 // load reads values from disk into their places. It goes through them in the order of the disk, which is that of their revisions: so
 // a long list after a start is read almost sequentially.
 func (r *reader) load(disk pebble.Reader, cold []coldValue, into []kv.KeyValue) error {
@@ -259,7 +263,9 @@ func (r *reader) load(disk pebble.Reader, cold []coldValue, into []kv.KeyValue) 
 	var key []byte
 	for _, c := range cold {
 		key = appendHistoryKey(key[:0], c.Revision())
-		iterator.SetBounds(key, end) // else Pebble tries a few steps forward first, and among large values each reads a block
+		if c.Size() >= largeValue {
+			iterator.SetBounds(key, end)
+		}
 		if !iterator.SeekGE(key) || !bytes.Equal(iterator.Key(), key) {
 			if err := iterator.Error(); err != nil {
 				return fmt.Errorf("read revision %v: %w", c.Revision(), err)
