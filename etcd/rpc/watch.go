@@ -113,7 +113,7 @@ type watchStream struct {
 type watcher struct {
 	id       int64
 	cursor   *store.Watcher
-	first    kv.Revision // the first revision of interest
+	first    kv.Revision // the start revision if the client named one; no progress is told before it
 	notify   bool        // the client wants to hear of progress
 	fragment bool
 	sent     bool // something since the last progress notification
@@ -214,11 +214,11 @@ func (s *watchStream) create(r *pb.WatchCreateRequest) error {
 		id = s.nextID
 		s.nextID++
 	}
+	w := &watcher{id: id, first: req.Start, notify: r.ProgressNotify, fragment: r.Fragment}
 	if req.Start == 0 {
 		// The client resumes from the header's revision if the stream breaks, so the two must fit.
 		req.Start = now + 1
 	}
-	w := &watcher{id: id, first: req.Start, notify: r.ProgressNotify, fragment: r.Fragment}
 	created := &pb.WatchResponse{Header: s.header(now), WatchId: id, Created: true}
 	cursor, err := s.service.member.Subscribe(req, func() { s.enqueue(w) })
 	if errors.Is(err, kv.ErrCompacted) {

@@ -2,6 +2,7 @@ package rpc_test
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"testing"
 
@@ -73,5 +74,27 @@ func TestProgressDoesNotGoBackward(t *testing.T) {
 	handle(ask)
 	if got := a.progress(); len(got) != 2 || got[1] != newest {
 		t.Errorf("progress %v, want %d again once all have seen everything", got, newest)
+	}
+}
+
+// A watcher of what comes next hears of progress without a write. One that names a revision of the future hears nothing before it.
+func TestProgressOfAnIdleStore(t *testing.T) {
+	m, _ := start(t, nil)
+	now := int64(m.Revision())
+	for from, want := range map[int64][]int64{0: {now}, now + 1: nil} {
+		a := &audience{ctx: within(t)}
+		s := rpc.SimulateWatch(m.Member, a, 1<<30)
+		defer s.Close()
+		for _, r := range []*pb.WatchRequest{
+			{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("a"), StartRevision: from}}},
+			{RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}},
+		} {
+			if err := s.Handle(r); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got := a.progress(); !slices.Equal(got, want) {
+			t.Errorf("start revision %d: progress %v, want %v", from, got, want)
+		}
 	}
 }
