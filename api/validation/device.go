@@ -77,7 +77,8 @@ func (f *findings) ways(path *field.Path, r reach, noName string) (taken []strin
 		f.add(nodeName(at, *r.node)...)
 		taken = append(taken, "`nodeName`")
 	}
-	if f.nodeSelector(path, r.selector); r.selector != nil {
+	if r.selector != nil {
+		f.add(nodeSelector(path.Child("nodeSelector"), r.selector)...)
 		taken = append(taken, "`nodeSelector`")
 	}
 	flag := func(name string, is *bool) {
@@ -115,17 +116,6 @@ func (f *findings) deviceReach(path *field.Path, d *resourcev1.Device, own bool)
 	taken := f.ways(path, r, "must not be empty")
 	f.requiredIf(len(taken) == 0, path, oneWay)
 	f.invalidIf(len(taken) > 1, path, "{"+strings.Join(taken, ", ")+"}", oneWay)
-}
-
-func (f *findings) nodeSelector(parent *field.Path, s *corev1.NodeSelector) {
-	if s == nil {
-		return
-	}
-	terms := parent.Child("nodeSelector", "nodeSelectorTerms")
-	f.requiredIf(len(s.NodeSelectorTerms) == 0, terms, "must have at least one node selector term")
-	for at, term := range each(terms, s.NodeSelectorTerms) {
-		f.add(nodeSelectorTerm(at, term, true)...)
-	}
 }
 
 func (f *findings) device(path *field.Path, d *resourcev1.Device) {

@@ -3,7 +3,6 @@ package validation
 import (
 	"context"
 	"encoding/json"
-	"reflect"
 	"slices"
 	"strings"
 
@@ -82,10 +81,7 @@ func ResourceClaimTemplate(t, old *resourcev1.ResourceClaimTemplate) field.Error
 func templateMeta(path *field.Path, meta *metav1.ObjectMeta) field.ErrorList {
 	f := findings{metavalidation.ValidateLabels(meta.Labels, path.Child("labels"))}
 	f.add(apivalidation.ValidateAnnotations(meta.Annotations, path.Child("annotations"))...)
-	for member, value := range reflect.ValueOf(*meta).Fields() {
-		name := strings.ToLower(member.Name[:1]) + member.Name[1:]
-		f.forbiddenIf(name != "labels" && name != "annotations" && !value.IsZero(), path.Child(name), "cannot be set")
-	}
+	f.add(onlyLabelsAndAnnotations(path, meta)...)
 	return f.errs
 }
 
@@ -283,5 +279,5 @@ func (f *findings) allocation(path *field.Path, a *resourcev1.AllocationResult, 
 		f.requestNames(at, c.Requests, claim)
 		f.driverParameters(at, c.Opaque)
 	}
-	f.nodeSelector(path, a.NodeSelector)
+	f.add(nodeSelector(path.Child("nodeSelector"), a.NodeSelector)...)
 }

@@ -162,18 +162,11 @@ func accessModes(at *field.Path, modes []corev1.PersistentVolumeAccessMode, miss
 	return errs
 }
 
-func volumeAffinity(at *field.Path, a *corev1.VolumeNodeAffinity) (errs field.ErrorList) {
+func volumeAffinity(at *field.Path, a *corev1.VolumeNodeAffinity) field.ErrorList {
 	if a.Required == nil {
 		return field.ErrorList{field.Required(at.Child("required"), "must specify required node constraints")}
 	}
-	at = at.Child("required", "nodeSelectorTerms")
-	if len(a.Required.NodeSelectorTerms) == 0 {
-		return field.ErrorList{field.Required(at, "must have at least one node selector term")}
-	}
-	for i := range a.Required.NodeSelectorTerms {
-		errs = append(errs, nodeSelectorTerm(at.Index(i), &a.Required.NodeSelectorTerms[i], true)...)
-	}
-	return errs
+	return nodeSelector(at.Child("required"), a.Required)
 }
 
 // persistentSource checks that a volume has one source, and that it is complete.

@@ -71,16 +71,23 @@ func weight(path *field.Path, w int32) field.ErrorList {
 	return nil
 }
 
-func nodeAffinity(path *field.Path, a *corev1.NodeAffinity) (errs field.ErrorList) {
-	if r := a.RequiredDuringSchedulingIgnoredDuringExecution; r != nil {
-		at := path.Child(requiredTerms, "nodeSelectorTerms")
-		if len(r.NodeSelectorTerms) == 0 {
-			errs = append(errs, field.Required(at, "must have at least one node selector term"))
-		}
-		for i := range r.NodeSelectorTerms {
-			errs = append(errs, nodeSelectorTerm(at.Index(i), &r.NodeSelectorTerms[i], true)...)
-		}
+// nodeSelector checks a selector, which may be nil.
+func nodeSelector(path *field.Path, s *corev1.NodeSelector) (errs field.ErrorList) {
+	if s == nil {
+		return nil
 	}
+	terms := path.Child("nodeSelectorTerms")
+	if len(s.NodeSelectorTerms) == 0 {
+		return field.ErrorList{field.Required(terms, "must have at least one node selector term")}
+	}
+	for at, term := range each(terms, s.NodeSelectorTerms) {
+		errs = append(errs, nodeSelectorTerm(at, term, true)...)
+	}
+	return errs
+}
+
+func nodeAffinity(path *field.Path, a *corev1.NodeAffinity) field.ErrorList {
+	errs := nodeSelector(path.Child(requiredTerms), a.RequiredDuringSchedulingIgnoredDuringExecution)
 	for i := range a.PreferredDuringSchedulingIgnoredDuringExecution {
 		term, at := &a.PreferredDuringSchedulingIgnoredDuringExecution[i], path.Child(preferredTerms).Index(i)
 		errs = append(errs, weight(at.Child("weight"), term.Weight)...)

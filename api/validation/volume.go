@@ -308,13 +308,18 @@ func ephemeralVolume(path *field.Path, v *corev1.EphemeralVolumeSource) (errs fi
 	meta, spec := &v.VolumeClaimTemplate.ObjectMeta, &v.VolumeClaimTemplate.Spec
 	errs = apivalidation.ValidateAnnotations(meta.Annotations, path.Child("metadata", "annotations"))
 	errs = append(errs, metavalidation.ValidateLabels(meta.Labels, path.Child("metadata", "labels"))...)
+	errs = append(errs, onlyLabelsAndAnnotations(path.Child("metadata"), meta)...)
+	return append(errs, claimSpec(path.Child("spec"), spec)...)
+}
+
+// onlyLabelsAndAnnotations refuses all other metadata in the template of a claim.
+func onlyLabelsAndAnnotations(path *field.Path, meta *metav1.ObjectMeta) (errs field.ErrorList) {
 	for f, value := range reflect.ValueOf(*meta).Fields() {
 		if f.Name != "Labels" && f.Name != "Annotations" && !value.IsZero() {
-			errs = append(errs, field.Forbidden(path.Child("metadata", strings.ToLower(f.Name[:1])+f.Name[1:]), "cannot be set"))
+			errs = append(errs, field.Forbidden(path.Child(strings.ToLower(f.Name[:1])+f.Name[1:]), "cannot be set"))
 		}
 	}
-
-	return append(errs, claimSpec(path.Child("spec"), spec)...)
+	return errs
 }
 
 // volumeMounts checks where a container sees its volumes.
