@@ -108,13 +108,14 @@ func (w *sweeper) sweep(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	forget := forgetter(v)
 	if v.db.indexed > 0 && v.db.indexed < v.floor {
 		v.db.garbage += v.keys.ForgetAll(v.floor) // what need not be in it
+		forget = func([]byte) {}                  // which leaves nothing to look for
 		if err := w.s.saveIndex(); err != nil {
 			return err
 		}
 	}
-	forget := forgetter(v)
 	for at := (index.Revision{Main: swept}); swept < v.floor; {
 		began := time.Now()
 		if w.s.view.Load().db != v.db {
