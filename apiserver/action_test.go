@@ -94,15 +94,22 @@ func TestEviction(t *testing.T) {
 	t.Error("the pod was not deleted")
 }
 
-func TestToken(t *testing.T) {
+// newIssuer signs tokens with a new key.
+func newIssuer(t *testing.T, url string) *token.Issuer {
+	t.Helper()
 	ca, err := pki.NewAuthority("test", time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
-	issuer, err := token.NewIssuer("https://example", ca.Key)
+	issuer, err := token.NewIssuer(url, ca.Key)
 	if err != nil {
 		t.Fatal(err)
 	}
+	return issuer
+}
+
+func TestToken(t *testing.T) {
+	issuer := newIssuer(t, "https://example")
 	s := apitest.Start(t, func(c *apiserver.Config) { c.Tokens = issuer })
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()

@@ -15,7 +15,6 @@ import (
 	"github.com/xebec-io/xebec/apiserver"
 	"github.com/xebec-io/xebec/apiserver/apitest"
 	"github.com/xebec-io/xebec/apiserver/authn"
-	"github.com/xebec-io/xebec/internal/pki"
 	"github.com/xebec-io/xebec/internal/token"
 )
 
@@ -82,14 +81,7 @@ func TestWhatMayI(t *testing.T) {
 
 // A webhook or an aggregated server asks whose token it was sent.
 func TestTokenReview(t *testing.T) {
-	ca, err := pki.NewAuthority("test", time.Now())
-	if err != nil {
-		t.Fatal(err)
-	}
-	issuer, err := token.NewIssuer("https://issuer", ca.Key)
-	if err != nil {
-		t.Fatal(err)
-	}
+	issuer := newIssuer(t, "https://issuer")
 	alive := func(context.Context, token.Binding) bool { return true }
 	s := apitest.Start(t, func(c *apiserver.Config) {
 		c.Authenticate = authn.First(authn.InProcess, authn.ServiceAccount(issuer, alive))

@@ -105,7 +105,6 @@ func TestPanic(t *testing.T) {
 	makeMap(t, t.Context(), s, "m")
 }
 
-// Health, version and metrics are for anybody or anything that watches over the server.
 func TestProfilesAreForAdministrators(t *testing.T) {
 	const path = "/debug/pprof/heap"
 	on, off := apitest.Start(t, func(c *apiserver.Config) { c.Profiling = true }), apitest.Start(t)
@@ -132,6 +131,7 @@ func TestRangeOfServicesIsPublished(t *testing.T) {
 	}
 }
 
+// Health, version and metrics are for anybody or anything that watches over the server.
 func TestHealth(t *testing.T) {
 	s := apitest.Start(t)
 	for path, want := range map[string]string{

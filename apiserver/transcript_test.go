@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/cockroachdb/datadriven"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -19,8 +18,6 @@ import (
 	"github.com/xebec-io/xebec/apiserver/admission"
 	"github.com/xebec-io/xebec/apiserver/apitest"
 	"github.com/xebec-io/xebec/apiserver/authn"
-	"github.com/xebec-io/xebec/internal/pki"
-	"github.com/xebec-io/xebec/internal/token"
 )
 
 // TestTranscripts sends the requests of each file in testdata to a server of its own. Commands:
@@ -32,14 +29,7 @@ import (
 // A path that does not begin with a slash is one in the namespace default. $UID is that of the pod that was answered last.
 // Run with -rewrite after a change and review the difference.
 func TestTranscripts(t *testing.T) {
-	ca, err := pki.NewAuthority("test", time.Now())
-	if err != nil {
-		t.Fatal(err)
-	}
-	issuer, err := token.NewIssuer("https://example", ca.Key)
-	if err != nil {
-		t.Fatal(err)
-	}
+	issuer := newIssuer(t, "https://example")
 	datadriven.Walk(t, "testdata/transcripts", func(t *testing.T, path string) {
 		s := &transcript{Server: apitest.Start(t, func(c *apiserver.Config) { c.Tokens = issuer })}
 		datadriven.RunTest(t, path, s.run)

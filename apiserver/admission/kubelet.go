@@ -14,7 +14,6 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/xebec-io/xebec/api/certificate"
-	"github.com/xebec-io/xebec/apiserver/authn"
 )
 
 // restrictNode bounds what a kubelet writes, where package authz only knows which object it writes. A node that is
@@ -23,8 +22,8 @@ func restrictNode(ctx context.Context, a *Attributes, cluster Cluster) error {
 	if a.User == nil {
 		return nil
 	}
-	node, ok := strings.CutPrefix(a.User.Name, "system:node:")
-	if !ok || !a.User.In(authn.Nodes) {
+	node, ok := a.User.Node()
+	if !ok {
 		return nil
 	}
 	switch o := a.Object.(type) {

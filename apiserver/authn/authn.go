@@ -8,6 +8,7 @@ import (
 	"errors"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	authenticationv1 "k8s.io/api/authentication/v1"
@@ -36,6 +37,12 @@ type User struct {
 
 // In reports whether the user belongs to a group.
 func (u *User) In(group string) bool { return slices.Contains(u.Groups, group) }
+
+// Node returns the node whose kubelet the user is. That takes both the name and the group.
+func (u *User) Node() (name string, ok bool) {
+	name, ok = strings.CutPrefix(u.Name, "system:node:")
+	return name, ok && u.In(Nodes)
+}
 
 // Info is the user in Kubernetes' form.
 func (u *User) Info() authenticationv1.UserInfo {

@@ -111,7 +111,7 @@ func Allowed(a Attributes, c Cluster) (ok bool, reason string) {
 			}
 		}
 	}
-	if node, isNode := strings.CutPrefix(a.User.Name, "system:node:"); isNode && a.User.In(authn.Nodes) && a.builtInKind() {
+	if node, isNode := a.User.Node(); isNode && a.builtInKind() {
 		if ok, reason = allowedNode(node, a, c); ok {
 			return true, ""
 		}

@@ -1,8 +1,6 @@
 package registry
 
 import (
-	"time"
-
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -21,9 +19,7 @@ func serviceAccounts() *Resource {
 		ReturnDeleted: true,
 
 		Columns: []metav1.TableColumnDefinition{nameColumn, ageColumn},
-		Cells: cells(func(sa *corev1.ServiceAccount, now time.Time) []any {
-			return []any{sa.Name, age(sa.CreationTimestamp.Time, now)}
-		}),
+		Cells:   nameAndAge,
 	}
 }
 
