@@ -66,7 +66,11 @@ func (m *Member) describe(view *store.Snapshot) (dbfile.Meta, error) {
 		return dbfile.Meta{}, err
 	}
 	meta.Auth = dbfile.Auth(users)
-	for _, l := range view.Leases() {
+	leases, err := view.Leases()
+	if err != nil {
+		return dbfile.Meta{}, err
+	}
+	for _, l := range leases {
 		meta.Leases = append(meta.Leases, dbfile.Lease{ID: l.ID, TTL: l.TTL, Remaining: l.Remaining})
 	}
 	return meta, nil

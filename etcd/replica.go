@@ -122,7 +122,11 @@ func (r *replica) found(s *store.Store, skip kv.Revision) error {
 		return err
 	}
 	defer view.Close()
-	state := store.Import{Changes: view.History(), Leases: view.Leases(), CompactRevision: view.CompactRevision(), Skip: skip}
+	leases, err := view.Leases()
+	if err != nil {
+		return err
+	}
+	state := store.Import{Changes: view.History(), Leases: leases, CompactRevision: view.CompactRevision(), Skip: skip}
 	return begin(s, &state, maps.Collect(r.Records(auth.Records)))
 }
 

@@ -83,17 +83,7 @@ func (s *Snapshot) garbage() (map[index.Revision]struct{}, error) {
 }
 
 // Leases returns the leases, without their keys.
-func (s *Snapshot) Leases() []lease.Lease {
-	var all []lease.Lease
-	var err error
-	for key, value := range scan(s.data, prefixLease, &err) {
-		var id, ttl, remaining uint64
-		if unsealNumbers(key, value, &id, &ttl, &remaining) == nil {
-			all = append(all, lease.Lease{ID: kv.LeaseID(id), TTL: int64(ttl), Remaining: int64(remaining)})
-		}
-	}
-	return all
-}
+func (s *Snapshot) Leases() ([]lease.Lease, error) { return readLeases(s.data) }
 
 // CompactRevision returns the oldest revision that can be read.
 func (s *Snapshot) CompactRevision() kv.Revision { return s.floor }

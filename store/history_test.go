@@ -3,10 +3,12 @@ package store
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/xebec-io/xebec/api/kv"
@@ -37,7 +39,7 @@ func TestHistoryExportAndImport(t *testing.T) {
 		t.Errorf("history %q, want %q", history, expected)
 	}
 
-	state := Import{Changes: snapshot.History(), Leases: snapshot.Leases(), CompactRevision: snapshot.CompactRevision()}
+	state := Import{Changes: snapshot.History(), CompactRevision: snapshot.CompactRevision()}
 	var stream bytes.Buffer
 	if _, err := state.WriteTo(&stream); err != nil {
 		t.Fatal(err)
@@ -51,5 +53,21 @@ func TestHistoryExportAndImport(t *testing.T) {
 	}
 	if got, err := other.Range(&kv.RangeRequest{Span: everything, Revision: 5}); err != nil || got.Count != 2 {
 		t.Errorf("at revision 5: %+v, %v", got, err)
+	}
+}
+
+// An export without one of its leases would look whole, and keep that lease's keys for ever.
+func TestDamagedLeaseIsNotLeftOut(t *testing.T) {
+	s := open(t, vfs.NewMem())
+	if err := s.writer.db.Set(leaseKey(1), []byte("noise"), pebble.NoSync); err != nil {
+		t.Fatal(err)
+	}
+	snapshot, err := s.Snapshot()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer snapshot.Close()
+	if leases, err := snapshot.Leases(); !errors.Is(err, errDamaged) {
+		t.Errorf("leases %v, error %v", leases, err)
 	}
 }

@@ -48,13 +48,13 @@ func load(db *database) (*loaded, error) {
 			return nil, fmt.Errorf("read state: %w", err)
 		}
 	}
+	granted, err := readLeases(db)
+	if err != nil {
+		return nil, err
+	}
 	leases := lease.NewTable()
-	for key, value := range scan(db, prefixLease, &err) {
-		var id, ttl, remaining uint64
-		if err := unsealNumbers(key, value, &id, &ttl, &remaining); err != nil {
-			return nil, fmt.Errorf("read lease: %w", err)
-		}
-		leases.Put(lease.Lease{ID: kv.LeaseID(id), TTL: int64(ttl), Remaining: int64(remaining)})
+	for _, l := range granted {
+		leases.Put(l)
 	}
 	records := map[string][]byte{}
 	for key, value := range scan(db, prefixRecord, &err) {
@@ -92,6 +92,21 @@ func load(db *database) (*loaded, error) {
 		}
 	}
 	return &loaded{writer: w, leases: leases, records: records, changes: changes}, nil
+}
+
+func readLeases(db pebble.Reader) (all []lease.Lease, _ error) {
+	var err error
+	for key, value := range scan(db, prefixLease, &err) {
+		var id, ttl, remaining uint64
+		if err := unsealNumbers(key, value, &id, &ttl, &remaining); err != nil {
+			return nil, fmt.Errorf("read lease: %w", err)
+		}
+		all = append(all, lease.Lease{ID: kv.LeaseID(id), TTL: int64(ttl), Remaining: int64(remaining)})
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read leases: %w", err)
+	}
+	return all, nil
 }
 
 // readIndex fills the index from the checkpoint, if there is a good one. It returns the revision up to which that goes, and
