@@ -37,9 +37,10 @@ const (
 	checkpointAtClose = 20_000
 )
 
-// checkpointDue reports whether so many changes since the last checkpoint are worth a new one.
+// checkpointDue reports whether so many changes since the last checkpoint are worth a new one. They have to be
+// as many as that one has versions, or a store that is never compacted would spend ever more of its time on checkpoints.
 func (v *view) checkpointDue(changes int) bool {
-	return changes >= max(checkpointChanges, v.keys.Len())
+	return changes >= max(checkpointChanges, v.keys.Len(), int(v.db.versions.Load()))
 }
 
 // saveIndex writes a checkpoint of the present index. If that fails, there is none.
@@ -64,7 +65,7 @@ func (v *view) saveIndex(failed <-chan struct{}) error {
 	if err != nil {
 		return err
 	}
-	err = writeIndex(file, v.keys, v.revision)
+	versions, err := writeIndex(file, v.keys, v.revision)
 	if err == nil {
 		err = file.Sync()
 	}
@@ -80,6 +81,7 @@ func (v *view) saveIndex(failed <-chan struct{}) error {
 		return err
 	}
 	v.db.indexed = v.revision
+	v.db.versions.Store(versions)
 	return nil
 }
 
@@ -103,7 +105,8 @@ const indexBlock = 64 << 10
 // place of the checksum.
 const blockHeader = 4 + 4
 
-func writeIndex(w io.Writer, keys index.View, rev kv.Revision) error {
+// writeIndex returns how many versions it wrote.
+func writeIndex(w io.Writer, keys index.View, rev kv.Revision) (written int64, _ error) {
 	out := bufio.NewWriterSize(w, 256<<10)
 	out.WriteString(checkpointMagic) // a bufio.Writer keeps its first error for Flush
 	var last []byte
@@ -123,6 +126,7 @@ func writeIndex(w io.Writer, keys index.View, rev kv.Revision) error {
 			continue // written after rev, or written again and forgotten by a compaction at this moment
 		}
 		total++
+		written += int64(len(versions))
 		block = appendVersions(block, last, versions)
 		last = newest.Key()
 		if len(block) >= indexBlock {
@@ -135,7 +139,7 @@ func writeIndex(w io.Writer, keys index.View, rev kv.Revision) error {
 	binary.BigEndian.PutUint32(block[:4], 0)
 	binary.BigEndian.PutUint32(block[4:blockHeader], total)
 	out.Write(block[:blockHeader])
-	return out.Flush()
+	return written, out.Flush()
 }
 
 // appendVersions writes a key with its versions. last is the key before it in the block.

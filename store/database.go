@@ -28,6 +28,8 @@ type database struct {
 	// indexed is the revision of the checkpoint on disk; 0: there is none. It belongs to who loads the database, then to the
 	// sweeper, then to who closes it.
 	indexed kv.Revision
+	// versions are how many the last checkpoint has that was written since the database was opened.
+	versions atomic.Int64
 
 	// garbage is about how many bytes of the history are deleted but still in tables. It belongs to the sweeper.
 	garbage int64
