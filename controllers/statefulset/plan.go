@@ -111,7 +111,11 @@ func (p *plan) resize(members, condemned []member, inOrder bool) bool {
 			return false
 		}
 	}
-	for _, m := range condemned {
+	for i, m := range condemned {
+		// Of several that do not work none goes: an application that is in trouble must not lose members too.
+		if inOrder && !m.available && slices.ContainsFunc(condemned[i+1:], func(m member) bool { return !m.available }) {
+			return false
+		}
 		if m.pod.DeletionTimestamp == nil && len(p.remove) < podowner.Burst {
 			p.remove = append(p.remove, m.pod)
 		}

@@ -51,6 +51,8 @@ func TestDecide(t *testing.T) {
 		want   string
 	}{
 		{"the first comes first", nil, "", "create [0] remove []"},
+		{"one too many goes even if it is not ready", nil, "0/new 1/new 2/new 3/new 4/new/starting", "create [] remove [db-4]"},
+		{"but not while one before it is not either", nil, "0/new 1/new 2/new 3/new/starting 4/new/starting", "create [] remove []"},
 		{"the next waits until it is ready", nil, "0/new/starting", "create [] remove []"},
 		{"and then comes", nil, "0/new", "create [1] remove []"},
 		{"all at once", parallel, "1/new", "create [0 2] remove []"},
