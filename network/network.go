@@ -44,6 +44,12 @@ func Run(ctx context.Context, c Config) error {
 	if err := prepare(c); err != nil {
 		return fmt.Errorf("network: %w", err)
 	}
+	return Route(ctx, c)
+}
+
+// Route is the part of Run that a host without pods needs in order to reach them, as a master does for webhooks.
+// It uses Client, PodRange and Logger, which must be there.
+func Route(ctx context.Context, c Config) error {
 	factory := informers.NewSharedInformerFactory(c.Client, 0)
 	nodes := factory.Core().V1().Nodes()
 	changed := make(chan struct{}, 1)
@@ -78,7 +84,7 @@ func Run(ctx context.Context, c Config) error {
 		}
 		list, err := nodes.Lister().List(labels.Everything())
 		if err == nil {
-			err = writeRoutes(routes(c.NodeName, list))
+			err = writeRoutes(routes(c.NodeName, c.PodRange, list))
 		}
 		if err != nil {
 			c.Logger.Error("some nodes' pods cannot be reached from here, trying again", "err", err, "in", retryAfter)

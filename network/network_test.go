@@ -28,10 +28,11 @@ func node(name, address string, pods ...string) *corev1.Node {
 }
 
 func TestRoutes(t *testing.T) {
-	got := routes("n1", []*corev1.Node{
+	got := routes("n1", netip.MustParsePrefix("10.244.0.0/16"), []*corev1.Node{
 		node("n3", "10.1.0.3", "10.244.2.0/24"),
 		node("n1", "10.1.0.1", "10.244.0.0/24"),
 		node("n2", "10.1.0.2", "10.244.1.0/24", "fd00::/64"),
+		node("greedy", "10.1.0.5", "10.1.0.0/25", "10.244.0.0/8"),
 		node("new", "10.1.0.4"),
 		node("lost", "", "10.244.4.0/24"),
 	})

@@ -14,7 +14,8 @@ type route struct {
 }
 
 // routes returns a route to each other node's pods, in order. Nodes without an address or a pod range have no pods yet.
-func routes(self string, nodes []*corev1.Node) []route {
+// A range outside that of all pods does not count: a node can register with any, and would draw that traffic to itself.
+func routes(self string, pods netip.Prefix, nodes []*corev1.Node) []route {
 	var list []route
 	for _, n := range nodes {
 		if n.Name == self {
@@ -25,7 +26,7 @@ func routes(self string, nodes []*corev1.Node) []route {
 			continue
 		}
 		for _, text := range n.Spec.PodCIDRs {
-			if p, err := netip.ParsePrefix(text); err == nil && p.Addr().Is4() {
+			if p, err := netip.ParsePrefix(text); err == nil && pods.Contains(p.Addr()) && p.Bits() >= pods.Bits() {
 				list = append(list, route{p.Masked(), via})
 			}
 		}
