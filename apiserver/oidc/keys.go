@@ -3,17 +3,16 @@ package oidc
 import (
 	"context"
 	"crypto/ecdsa"
-	"crypto/elliptic"
 	"crypto/rsa"
-	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"io"
-	"math/big"
 	"net/http"
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"github.com/go-jose/go-jose/v4"
 )
 
 const (
@@ -101,15 +100,16 @@ func (k *keys) fetch(ctx context.Context) (map[string]any, error) {
 		return nil, fmt.Errorf("%s does not say where the keys are", k.discovery)
 	}
 	var set struct {
-		Keys []webKey `json:"keys"`
+		Keys []json.RawMessage `json:"keys"` // one that cannot be read does not spoil the others
 	}
 	if err := k.read(ctx, about.Keys, &set); err != nil {
 		return nil, err
 	}
 	found := map[string]any{}
-	for _, key := range set.Keys {
-		if public := key.public(); public != nil {
-			found[key.ID] = public
+	for _, text := range set.Keys {
+		var key jose.JSONWebKey
+		if key.UnmarshalJSON(text) == nil && signs(&key) {
+			found[key.KeyID] = key.Key
 		}
 	}
 	if len(found) == 0 {
@@ -143,58 +143,16 @@ func (k *keys) read(ctx context.Context, url string, into any) error {
 	return nil
 }
 
-// webKey is a public key as RFC 7517 writes it.
-type webKey struct {
-	ID    string `json:"kid"`
-	Type  string `json:"kty"`
-	Use   string `json:"use"`
-	Curve string `json:"crv"`
-	N     number `json:"n"`
-	E     number `json:"e"`
-	X     number `json:"x"`
-	Y     number `json:"y"`
-}
-
-type number struct{ *big.Int }
-
-// UnmarshalJSON implements json.Unmarshaler.
-func (n *number) UnmarshalJSON(text []byte) error {
-	var encoded string
-	if err := json.Unmarshal(text, &encoded); err != nil {
-		return err
-	}
-	bytes, err := base64.RawURLEncoding.DecodeString(strings.TrimRight(encoded, "="))
-	if err != nil {
-		return err
-	}
-	n.Int = new(big.Int).SetBytes(bytes)
-	return nil
-}
-
-var curves = map[string]elliptic.Curve{"P-256": elliptic.P256(), "P-384": elliptic.P384(), "P-521": elliptic.P521()}
-
-// public returns the key, or nil if it is not one for the signatures that are accepted.
-func (k *webKey) public() any {
+// signs reports whether a key is one for the signatures that are accepted.
+func signs(k *jose.JSONWebKey) bool {
 	if k.Use != "" && k.Use != "sig" {
-		return nil
+		return false
 	}
-	switch {
-	case k.Type == "RSA" && k.N.Int != nil && k.E.Int != nil && k.E.IsInt64() && k.E.Int64() < 1<<31 && k.N.BitLen() >= 2048:
-		return &rsa.PublicKey{N: k.N.Int, E: int(k.E.Int64())}
-	case k.Type == "EC" && curves[k.Curve] != nil && k.X.Int != nil && k.Y.Int != nil:
-		size := (curves[k.Curve].Params().BitSize + 7) / 8
-		if max(k.X.BitLen(), k.Y.BitLen()) > size*8 {
-			return nil
-		}
-		point := make([]byte, 1+2*size)
-		point[0] = 4 // both coordinates follow
-		k.X.FillBytes(point[1 : 1+size])
-		k.Y.FillBytes(point[1+size:])
-		key, err := ecdsa.ParseUncompressedPublicKey(curves[k.Curve], point)
-		if err != nil { // not a point of the curve
-			return nil
-		}
-		return key
+	switch key := k.Key.(type) {
+	case *rsa.PublicKey:
+		return key.N.BitLen() >= 2048
+	case *ecdsa.PublicKey:
+		return true
 	}
-	return nil
+	return false
 }
