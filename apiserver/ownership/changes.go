@@ -71,26 +71,11 @@ func differing(p Part, old, obj registry.Object) (before, after registry.Object)
 
 // changeKey hashes all that the new account follows from.
 func (l *Ledger) changeKey(p Part, before, after registry.Object, account []metav1.ManagedFieldsEntry, manager string) (occasion, error) {
-	m, err := l.manager(p)
-	if err != nil {
-		return occasion{}, err
-	}
-	a, err := m.types.ObjectToTyped(before)
-	if err != nil {
-		return occasion{}, err
-	}
-	b, err := m.types.ObjectToTyped(after)
-	if err != nil {
-		return occasion{}, err
-	}
-	difference, err := a.Compare(b)
-	if err != nil {
-		return occasion{}, err
-	}
 	var h maphash.Hash
 	h.SetSeed(l.changes.seed)
-	for _, fields := range []*fieldpath.Set{difference.Added, difference.Modified, difference.Removed} {
-		if err := fields.ToJSONStream(&h); err != nil {
+	if !newValues(&h, reflect.ValueOf(before).Elem(), reflect.ValueOf(after).Elem()) {
+		h.Reset()
+		if err := l.hashDifference(&h, p, before, after); err != nil {
 			return occasion{}, err
 		}
 	}
@@ -101,6 +86,32 @@ func (l *Ledger) changeKey(p Part, before, after registry.Object, account []meta
 		}
 	}
 	return occasion{p, h.Sum64()}, nil
+}
+
+// hashDifference asks the library which fields were added, changed and removed.
+func (l *Ledger) hashDifference(h *maphash.Hash, p Part, before, after registry.Object) error {
+	m, err := l.manager(p)
+	if err != nil {
+		return err
+	}
+	a, err := m.types.ObjectToTyped(before)
+	if err != nil {
+		return err
+	}
+	b, err := m.types.ObjectToTyped(after)
+	if err != nil {
+		return err
+	}
+	difference, err := a.Compare(b)
+	if err != nil {
+		return err
+	}
+	for _, fields := range []*fieldpath.Set{difference.Added, difference.Modified, difference.Removed} {
+		if err := fields.ToJSONStream(h); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // dated returns a remembered account in the library's order, with the present time where it has one and else the time of the old account.

@@ -2,12 +2,15 @@ package ownership
 
 import (
 	"fmt"
+	"hash/maphash"
 	"math/rand"
+	"reflect"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -63,4 +66,40 @@ func TestRecallEqualsCompare(t *testing.T) {
 			t.Errorf("%d changes went the short way and %d of them were new: too few were recalled", short, known)
 		}
 	})
+}
+
+// Changes that newValues does not tell apart must be the same change for the library.
+func TestNewValuesTellsChangesApart(t *testing.T) {
+	l, random := New(registry.NewTable(nil)), rand.New(rand.NewSource(1))
+	part := Part{GroupVersionKind: coordinationv1.SchemeGroupVersion.WithKind("Lease")}
+	text := func() string { return []string{"", "a", "a", "a", "b", "b"}[random.Intn(6)] }
+	moment := func() time.Time { return time.Unix(1, []int64{0, 1, 1e3, 1e9}[random.Intn(4)]) }
+	lease := func() registry.Object {
+		return registry.Named(&coordinationv1.Lease{
+			ObjectMeta: metav1.ObjectMeta{GenerateName: text(), Labels: map[string]string{"a": text(), text(): "b"}, DeletionTimestamp: &metav1.Time{Time: moment()}},
+			Spec:       coordinationv1.LeaseSpec{HolderIdentity: new(text()), RenewTime: &metav1.MicroTime{Time: moment()}},
+		}, part.GroupVersionKind)
+	}
+	var h maphash.Hash
+	library, repeated := map[uint64]uint64{}, 0
+	for range 3000 {
+		a, b := lease(), lease()
+		if h.Reset(); !newValues(&h, reflect.ValueOf(a).Elem(), reflect.ValueOf(b).Elem()) {
+			continue
+		}
+		short := h.Sum64()
+		h.Reset()
+		if err := l.hashDifference(&h, part, a, b); err != nil {
+			t.Fatal(err)
+		}
+		if long, seen := library[short]; seen && long != h.Sum64() {
+			t.Fatalf("taken for another change:\n%s", cmp.Diff(a, b))
+		} else if seen {
+			repeated++
+		}
+		library[short] = h.Sum64()
+	}
+	if repeated < 100 {
+		t.Errorf("only %d changes came again", repeated)
+	}
 }
