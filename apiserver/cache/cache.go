@@ -9,6 +9,7 @@ package cache
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,6 +19,7 @@ import (
 	"time"
 
 	"github.com/google/btree"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/apiserver/registry"
@@ -139,22 +141,34 @@ func (c *Cache) load(ctx context.Context) error {
 	return nil
 }
 
-// pages calls visit for every key of a span as it was at a revision, reading a bounded number at a time.
+// pages calls visit for every key of a span as it was at a revision, one call at a time, in no order. The keys are in the store's
+// memory and the values on its disk: so the keys tell where each page ends, and the values of several are read at the same time.
 func pages(ctx context.Context, store storage.KV, span kv.Span, revision kv.Revision, visit func(*kv.KeyValue)) error {
-	const size = 1000
-	for {
-		resp, err := store.Range(ctx, &kv.RangeRequest{Span: span, Revision: revision, Limit: size})
-		if err != nil {
-			return err
+	const size, atOnce = 1000, 4
+	var visiting sync.Mutex
+	readers, ctx := errgroup.WithContext(ctx)
+	readers.SetLimit(atOnce)
+	for more := true; more; {
+		keys, err := store.Range(ctx, &kv.RangeRequest{Span: span, Revision: revision, Limit: size, KeysOnly: true})
+		if err != nil || len(keys.KVs) == 0 {
+			return cmp.Or(readers.Wait(), err)
 		}
-		for i := range resp.KVs {
-			visit(&resp.KVs[i])
-		}
-		if !resp.More || len(resp.KVs) == 0 {
+		page := kv.Span{Key: span.Key, End: append(bytes.Clone(keys.KVs[len(keys.KVs)-1].Key), 0)}
+		span.Key, more = page.End, keys.More
+		readers.Go(func() error {
+			resp, err := store.Range(ctx, &kv.RangeRequest{Span: page, Revision: revision})
+			if err != nil {
+				return err
+			}
+			visiting.Lock()
+			defer visiting.Unlock()
+			for i := range resp.KVs {
+				visit(&resp.KVs[i])
+			}
 			return nil
-		}
-		span.Key = append(bytes.Clone(resp.KVs[len(resp.KVs)-1].Key), 0)
+		})
 	}
+	return readers.Wait()
 }
 
 // follow applies the store's changes from where the cache is.
