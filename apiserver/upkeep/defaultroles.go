@@ -9,7 +9,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/authn"
 )
 
-// What people, charts and operators expect to find in every cluster: the roles of Kubernetes that are made for users and schedulers. Those of its other components are
+// What people, charts and operators expect to find in every cluster: the roles of Kubernetes that are made for users, add-ons and schedulers. Those of its other components are
 // missing, as the components of this cluster have their rights by themselves (package authz).
 
 var (
@@ -20,8 +20,9 @@ var (
 	get       = []string{"get"}
 	create    = []string{"create"}
 
-	core   = []string{""}
-	events = []string{"", "events.k8s.io"}
+	core         = []string{""}
+	certificates = []string{"certificates.k8s.io"}
+	events       = []string{"", "events.k8s.io"}
 )
 
 const aggregateTo = "rbac.authorization.k8s.io/aggregate-to-"
@@ -50,6 +51,20 @@ func defaultRoles() []*rbacv1.ClusterRole {
 		role("system:basic-user",
 			rule(create, []string{"authorization.k8s.io"}, "selfsubjectaccessreviews", "selfsubjectrulesreviews"),
 			rule(create, []string{"authentication.k8s.io"}, "selfsubjectreviews")),
+		role("system:service-account-issuer-discovery",
+			urls(get, "/.well-known/openid-configuration", "/.well-known/openid-configuration/", "/openid/v1/jwks", "/openid/v1/jwks/")),
+		role("system:kubelet-api-admin", rule(read, core, "nodes"),
+			rule(anything, core, "nodes/configz", "nodes/healthz", "nodes/log", "nodes/metrics", "nodes/pods", "nodes/proxy", "nodes/stats")),
+		role("system:node-bootstrapper", rule(slices.Concat(create, read), certificates, "certificatesigningrequests")),
+		role("system:certificates.k8s.io:certificatesigningrequests:nodeclient", rule(create, certificates, "certificatesigningrequests/nodeclient")),
+		role("system:certificates.k8s.io:certificatesigningrequests:selfnodeclient", rule(create, certificates, "certificatesigningrequests/selfnodeclient")),
+		approver("kube-apiserver-client"), approver("kube-apiserver-client-kubelet"), approver("kubelet-serving"),
+		role("system:cluster-trust-bundle-discovery", rule(read, certificates, "clustertrustbundles")),
+		role("system:node-proxier", rule(read, core, "nodes"), rule([]string{"list", "watch"}, core, "endpoints", "services"),
+			rule([]string{"list", "watch"}, []string{"discovery.k8s.io"}, "endpointslices"),
+			rule([]string{"list", "watch"}, []string{"networking.k8s.io"}, "servicecidrs"), rule(slices.Concat(create, modify), events, "events")),
+		role("system:node-problem-detector", rule(get, core, "nodes"), rule([]string{"patch"}, core, "nodes/status"),
+			rule(slices.Concat(create, modify), events, "events")),
 		role("system:auth-delegator",
 			rule(create, []string{"authentication.k8s.io"}, "tokenreviews"),
 			rule(create, []string{"authorization.k8s.io"}, "subjectaccessreviews")),
@@ -63,6 +78,8 @@ func defaultBindings() []*rbacv1.ClusterRoleBinding {
 		schedulerBinding(volumeSchedulerRole),
 		binding("system:monitoring", "system:monitoring"),
 		binding("system:discovery", authn.Authenticated),
+		binding("system:service-account-issuer-discovery", authn.ServiceAccounts),
+		binding("system:cluster-trust-bundle-discovery", authn.ServiceAccounts),
 		binding("system:basic-user", authn.Authenticated),
 		binding("system:public-info-viewer", authn.Authenticated, authn.Unauthenticated),
 	}
@@ -140,6 +157,13 @@ func defaultMeta(name string) metav1.ObjectMeta {
 
 func role(name string, rules ...rbacv1.PolicyRule) *rbacv1.ClusterRole {
 	return &rbacv1.ClusterRole{ObjectMeta: defaultMeta(name), Rules: rules}
+}
+
+// approver is the role that may approve requests to one of the built-in signers.
+func approver(signer string) *rbacv1.ClusterRole {
+	approve := rule([]string{"approve"}, certificates, "signers")
+	approve.ResourceNames = []string{"kubernetes.io/" + signer}
+	return role("system:certificates.k8s.io:"+signer+"-approver", approve)
 }
 
 // part is a role whose rules belong to an aggregated one.

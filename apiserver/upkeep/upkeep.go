@@ -62,6 +62,7 @@ func (u *Upkeep) Run(ctx context.Context) error {
 		{"gather the rules of aggregated roles", 50 * time.Millisecond, u.gatherRules},
 		{"count what new quotas limit", 50 * time.Millisecond, u.countQuotas},
 		{"check the types in new policies", 50 * time.Millisecond, u.checkPolicies},
+		{"make the APIServices of built-in groups", time.Minute, u.makeAPIServices},
 		{"make the flow schemas", time.Minute, u.makeFlowControl},
 		{"describe the flow schemas", time.Second, u.describeFlowSchemas},
 		{"announce this master", renewEvery, u.announce},
