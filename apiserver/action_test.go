@@ -8,9 +8,11 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/gorilla/websocket"
 	authenticationv1 "k8s.io/api/authentication/v1"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -65,6 +67,43 @@ func TestLog(t *testing.T) {
 	more <- "more"
 	if rest, err := io.ReadAll(log); err != nil || string(rest) != "more\n" {
 		t.Errorf("the log goes on with %q, %v", rest, err)
+	}
+
+	socket := dial(t, s, "pods/p/log?follow=true")
+	if _, line, err := socket.ReadMessage(); err != nil || string(line) != want {
+		t.Errorf("over a WebSocket the log begins with %q, %v", line, err)
+	}
+	close(more)
+}
+
+// dial opens a WebSocket to a path in the namespace default.
+func dial(t *testing.T, s *apitest.Server, path string) *websocket.Conn {
+	t.Helper()
+	socket, _, err := websocket.DefaultDialer.DialContext(t.Context(), "ws"+strings.TrimPrefix(s.HTTP(t).Host, "http")+"/api/v1/namespaces/default/"+path, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { socket.Close() })
+	socket.SetReadDeadline(time.Now().Add(patience))
+	return socket
+}
+
+// Over a WebSocket each event is a message, however large it is and however many come at once.
+func TestWatchOverWebSocket(t *testing.T) {
+	s := apitest.Start(t)
+	names := []string{"a", "b", "c"}
+	for i, name := range names {
+		m := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: name}, Data: map[string]string{"text": strings.Repeat("x", i*100_000)}}
+		if _, err := s.CoreV1().ConfigMaps("default").Create(t.Context(), m, metav1.CreateOptions{}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	socket := dial(t, s, "configmaps?watch=true")
+	for _, name := range names {
+		var event struct{ Object corev1.ConfigMap }
+		if err := socket.ReadJSON(&event); err != nil || event.Object.Name != name {
+			t.Fatalf("an event of %q, %v; want %s", event.Object.Name, err, name)
+		}
 	}
 }
 

@@ -30,7 +30,7 @@ func (s *Server) chain(api *rest.API) (http.Handler, error) {
 	}
 	steps := []step{
 		growStack,
-		newMetrics(s.config.Metrics).observe,
+		newMetrics(s.config.Metrics, s.table).observe,
 		s.surviveFaults,
 		s.cutSlow,
 		s.authenticate,
@@ -62,6 +62,9 @@ func (s *Server) routes(api *rest.API) (http.Handler, error) {
 		documents.ServeHTTP(w, r)
 	})))
 	s.addHealth(mux)
+	if s.config.Tokens != nil {
+		s.addIssuer(mux)
+	}
 	if s.config.Profiling {
 		addProfiles(mux)
 	}

@@ -5,20 +5,19 @@ import (
 	"fmt"
 	"net/http"
 	"runtime"
+	"slices"
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// addHealth adds what is served beside the API itself: /version, /metrics, /healthz, /livez and /readyz.
+// addHealth adds what is served beside the API itself: /, /version, /metrics, /healthz, /livez and /readyz.
 func (s *Server) addHealth(mux *http.ServeMux) {
 	info := s.config.Version
 	info.GoVersion, info.Compiler, info.Platform = runtime.Version(), runtime.Compiler, runtime.GOOS+"/"+runtime.GOARCH
-	mux.HandleFunc("/version", func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set("Content-Type", "application/json")
-		encoder := json.NewEncoder(w)
-		encoder.SetIndent("", "  ")
-		encoder.Encode(info)
-	})
+	version := func(w http.ResponseWriter, _ *http.Request) { writeIndented(w, info) }
+	mux.HandleFunc("/version", version)
+	mux.HandleFunc("/version/{$}", version) // as clients ask that are generated from OpenAPI
+	mux.HandleFunc("/{$}", s.listPaths)
 	mux.Handle("/metrics", promhttp.HandlerFor(s.config.Metrics, promhttp.HandlerOpts{}))
 
 	alive := func(*http.Request) error { return nil } // an answer is the proof
@@ -26,6 +25,29 @@ func (s *Server) addHealth(mux *http.ServeMux) {
 	mux.Handle("/livez", health("livez", "ping", alive))
 	mux.Handle("/healthz", health("healthz", "store", ready))
 	mux.Handle("/readyz", health("readyz", "store", ready))
+	for _, name := range []string{"livez", "healthz", "readyz"} { // the single checks that monitors of Kubernetes know
+		mux.Handle("/"+name+"/ping", health(name, "ping", alive))
+		mux.Handle("/"+name+"/etcd", health(name, "etcd", ready))
+	}
+}
+
+// listPaths tells who asks for nothing what there is.
+func (s *Server) listPaths(w http.ResponseWriter, _ *http.Request) {
+	paths := []string{"/api", "/api/v1", "/apis", "/healthz", "/livez", "/metrics", "/openapi/v2", "/openapi/v3", "/readyz", "/version"}
+	for _, r := range s.table.View().Rows {
+		if r.Group != "" {
+			paths = append(paths, "/apis/"+r.Group, "/apis/"+r.Group+"/"+r.Version)
+		}
+	}
+	slices.Sort(paths)
+	writeIndented(w, map[string][]string{"paths": slices.Compact(paths)})
+}
+
+func writeIndented(w http.ResponseWriter, document any) {
+	w.Header().Set("Content-Type", "application/json")
+	encoder := json.NewEncoder(w)
+	encoder.SetIndent("", "  ")
+	encoder.Encode(document)
 }
 
 // health answers "ok", or 500 and what is wrong. ?verbose lists the check, as Kubernetes does.

@@ -2,25 +2,29 @@ package apiserver
 
 import (
 	"net/http"
+	"slices"
 	"strconv"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
+	"github.com/xebec-io/xebec/apiserver/registry"
 	"github.com/xebec-io/xebec/apiserver/rest"
 )
 
 // metrics have the names and labels that dashboards know from kube-apiserver.
 type metrics struct {
+	table       *registry.Table
 	requests    *prometheus.CounterVec
 	duration    *prometheus.HistogramVec
 	inFlight    *prometheus.GaugeVec
 	longRunning *prometheus.GaugeVec
 }
 
-func newMetrics(r prometheus.Registerer) *metrics {
+func newMetrics(r prometheus.Registerer, table *registry.Table) *metrics {
 	m := &metrics{
+		table: table,
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "apiserver_request_total",
 			Help: "Requests, by verb, group, version, resource, scope and HTTP code.",
@@ -69,7 +73,7 @@ func (m *metrics) observe(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		answer := &answer{ResponseWriter: w}
 		path, ok := rest.ParsePath(r.URL.Path)
-		if !ok {
+		if !ok || !m.served(&path) {
 			next.ServeHTTP(answer, r)
 			return
 		}
@@ -92,14 +96,24 @@ func (m *metrics) observe(next http.Handler) http.Handler {
 			defer now.Dec()
 		}
 		next.ServeHTTP(answer, r)
-		if answer.code == http.StatusNotFound {
-			return // anybody can make up names: they must not become labels
-		}
 		m.requests.WithLabelValues(append(labels, strconv.Itoa(max(answer.code, http.StatusOK)))...).Inc()
 		if !path.Streams(r) {
 			m.duration.WithLabelValues(labels...).Observe(time.Since(begin).Seconds())
 		}
 	})
+}
+
+// served reports whether a path names a resource that there is. Anybody can make up names, also without credentials: those must not become labels.
+func (m *metrics) served(p *rest.Path) bool {
+	row := m.table.View().Resource(schema.GroupVersionResource{Group: p.Group, Version: p.Version, Resource: p.Resource})
+	if row == nil {
+		return false
+	}
+	switch p.Subresource {
+	case "", "status", "scale", "finalize":
+		return true
+	}
+	return row.Part(p.Subresource) != nil || slices.ContainsFunc(row.Actions, func(a registry.Action) bool { return a.Name == p.Subresource })
 }
 
 // requestKind is Kubernetes' name of what a request does to the objects.

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gorilla/websocket"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -24,6 +25,13 @@ import (
 // echo is a network in which one server answers at every address, and says what it was asked.
 func echo(t *testing.T) http.RoundTripper {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if websocket.IsWebSocketUpgrade(r) {
+			if socket, err := new(websocket.Upgrader).Upgrade(w, r, nil); err == nil {
+				socket.WriteMessage(websocket.TextMessage, []byte(r.URL.Path))
+				socket.Close()
+			}
+			return
+		}
 		body, _ := io.ReadAll(r.Body)
 		w.WriteHeader(http.StatusTeapot)
 		fmt.Fprintf(w, "%s %s %s%s", r.Method, r.URL, body, r.Header.Get("Authorization"))
@@ -70,6 +78,10 @@ func TestProxy(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	if _, text, err := dial(t, s, "pods/web/proxy/chat").ReadMessage(); err != nil || string(text) != "/chat" {
+		t.Errorf("a WebSocket through the proxy says %q, %v", text, err)
+	}
+
 	api := s.HTTP(t).Host + "/api/v1/namespaces/default/"
 	ask := func(method, path, body string) (int, string) {
 		t.Helper()
@@ -99,6 +111,7 @@ func TestProxy(t *testing.T) {
 		{"GET", "pods/web/proxy", "", 418, "GET / "}, // after a redirection
 		{"GET", "pods/web/proxy/a/", "", 418, "GET /a/ "},
 		{"POST", "pods/http:web:8080/proxy/x", "body", 418, "POST /x body"},
+		{"OPTIONS", "pods/web/proxy/x", "", 418, "OPTIONS /x "},
 		{"DELETE", "services/shop:http/proxy/x", "", 418, "DELETE /x "},
 		{"GET", "services/shop:80/proxy/x", "", 418, "GET /x "},
 		{"GET", "services/shop:81/proxy/x", "", 503, "no service port 81 found"},

@@ -63,6 +63,7 @@ type Config struct {
 	// Authorize decides what the cluster's own rules do not allow. Nil: nothing more is.
 	Authorize func(authz.Attributes) (ok bool, reason string)
 	Tokens    *token.Issuer     // signs service account tokens; nil: none are issued
+	KeysURL   string            // where others are told to find the keys of those tokens; empty: at this master
 	Kubelet   http.RoundTripper // reaches kubelets by TLS; nil: logs cannot be read
 	Backends  http.RoundTripper // reaches pods and services, for what is passed on to them; nil: the network does
 	// Identity is what other API servers know this one by, to which APIServices lead. Nil: they lead nowhere.
@@ -92,7 +93,7 @@ type Server struct {
 	gate        *fairness.Gate
 	handler     http.Handler
 	ledger      *ownership.Ledger
-	stopping    chan struct{} // closed when Run shall end: watches end, clients go to another master
+	stop        context.CancelFunc // is called when Run shall end: watches end, clients go to another master
 }
 
 // New returns a Server. Its handler may be used at once; requests wait until Run has read the objects.
@@ -132,7 +133,8 @@ func New(c Config) (*Server, error) {
 		c.KV, outdated = vault, vault.Outdated
 	}
 	table := registry.NewTable(c.Resources)
-	s := &Server{config: c, vault: vault, table: table, ledger: ownership.New(table), stopping: make(chan struct{})}
+	serving, stop := context.WithCancel(context.Background())
+	s := &Server{config: c, vault: vault, table: table, ledger: ownership.New(table), stop: stop}
 	s.cache = cache.New(cache.Config{KV: c.KV, Resources: c.Resources, Logger: c.Logger})
 	s.policy = newPolicy(s.cache, c.Resources)
 	s.policy.elsewhere = c.Authorize
@@ -144,7 +146,7 @@ func New(c Config) (*Server, error) {
 	s.aggregator = aggregation.New(aggregation.Config{Identity: c.Identity, Cache: s.cache, Table: table, Writer: writer, Resolve: s.reach, Logger: c.Logger})
 	api := rest.New(rest.Config{
 		Table: table, Refresh: s.definitions.Refresh, Cache: s.cache, Writer: writer, Ledger: s.ledger,
-		Tokens: c.Tokens, Kubelet: c.Kubelet, Backends: c.Backends, Endpoint: s.endpoint, MayCreate: s.mayCreate, Policy: s.policy, Authenticate: c.Authenticate, Stopping: s.stopping,
+		Tokens: c.Tokens, Kubelet: c.Kubelet, Backends: c.Backends, Endpoint: s.endpoint, MayCreate: s.mayCreate, Policy: s.policy, Authenticate: c.Authenticate, Serving: serving,
 	})
 	work := upkeep.Config{
 		KV: c.KV, Cache: s.cache, Writer: writer, Resources: c.Resources, Table: table,
@@ -184,7 +186,7 @@ func (s *Server) Handler() http.Handler { return s.handler }
 // Run follows the store and does the upkeep until ctx ends. A Server runs once.
 func (s *Server) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
-	context.AfterFunc(ctx, func() { close(s.stopping) })
+	context.AfterFunc(ctx, s.stop)
 	g.Go(func() error { return s.gate.Run(ctx) })
 	if s.vault != nil {
 		g.Go(func() error { return s.vault.Run(ctx) })

@@ -1,6 +1,7 @@
 package apiserver_test
 
 import (
+	"bufio"
 	"context"
 	"log/slog"
 	"strings"
@@ -138,10 +139,27 @@ func TestHealth(t *testing.T) {
 		"/livez": "ok", "/readyz": "ok", "/healthz?verbose": "[+]store ok\nhealthz check passed\n",
 		"/version": `"gitVersion": "v1.37`, "/metrics": `apiserver_request_total{code="201",component="apiserver",group="",resource="serviceaccounts"`,
 		"/apis": "coordination.k8s.io", "/openapi/v3": "apis/apps/v1",
+		"/": `"/apis/apps/v1"`, "/version/": "gitVersion", "/readyz/etcd": "ok",
+		"/api/v1/nodes?pretty=true": `"kind": "NodeList"`, "/api/v1/nodes?watch=False": "NodeList", // as Python writes it
 	} {
 		body, err := s.CoreV1().RESTClient().Get().RequestURI(path).SetHeader("Accept", "*/*").DoRaw(t.Context())
 		if err != nil || !strings.Contains(string(body), want) {
 			t.Errorf("%s answers %.300s, %v; want %s", path, body, err, want)
 		}
+	}
+}
+
+func TestBuiltInGroupsHaveAPIServices(t *testing.T) {
+	s := apitest.Start(t)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	events, err := s.Discovery().RESTClient().Get().RequestURI("/apis/apiregistration.k8s.io/v1/apiservices/v1.apps?watch=true").
+		SetHeader("Accept", "application/json").Stream(ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer events.Close()
+	if first, err := bufio.NewReader(events).ReadString('\n'); !strings.Contains(first, `"reason":"Local"`) {
+		t.Errorf("%s, %v", first, err)
 	}
 }

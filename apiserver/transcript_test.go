@@ -24,7 +24,7 @@ import (
 //
 //	start [on=(PLUGIN,...)] [off=(PLUGIN,...)]   starts the server anew on the same store
 //	grant USER                                   gives a user the rules that follow, everywhere
-//	post|patch|get PATH [as=USER] [show=FIELD]   sends the YAML that follows, and prints the refusal or the field
+//	METHOD PATH [as=USER] [show=FIELD]           sends the YAML that follows, and prints the refusal or the field
 //
 // A path that does not begin with a slash is one in the namespace default. $UID is that of the pod that was answered last.
 // Run with -rewrite after a change and review the difference.

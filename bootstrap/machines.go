@@ -42,7 +42,7 @@ func startMasters(ctx context.Context, c Config) error {
 		}
 		err := c.start(m, append([]string{"server",
 			"--name", m.name, "--data-dir", m.dataDir(), "--cert-dir", m.certDir(),
-			"--advertise-address", m.address.String(),
+			"--advertise-address", m.address.String(), "--route-pods",
 			"--cluster-cidr", PodRange.String(), "--service-cluster-ip-range", ServiceRange.String()}, cluster...)...)
 		if err != nil {
 			return err

@@ -28,6 +28,9 @@ const (
 	Create Operation = 1 << iota
 	Update
 	Delete
+	Connect // to a container or through a proxy
+
+	always = Create | Update | Delete | Connect
 )
 
 // Attributes describe a change that asks for admission.
@@ -42,6 +45,12 @@ type Attributes struct {
 	Namespace   string
 	Name        string // empty at a creation without a name
 	Object, Old registry.Object
+	Manager     string                // of the fields that are changed
+	Deletion    *metav1.DeleteOptions // of a Delete
+	// Sent is the kind of Object and Old where they are what an action is sent, and not of the Resource.
+	Sent schema.GroupVersionKind
+	// Admitted changes follow from an action. Webhooks and policies have seen that, and are not asked again.
+	Admitted bool
 
 	rounds rounds
 }
@@ -56,6 +65,22 @@ func (a *Attributes) annotate(key, value string) {
 	if a.Annotate != nil {
 		a.Annotate(key, value)
 	}
+}
+
+// kind is that of Object and Old for who sees the change by a row.
+func (a *Attributes) kind(as *registry.Resource) schema.GroupVersionKind {
+	if !a.Sent.Empty() {
+		return a.Sent
+	}
+	return as.GroupVersion().WithKind(as.Kind)
+}
+
+// convert returns an object as another version of its kind.
+func (a *Attributes) convert(obj registry.Object, from, to *registry.Resource) (registry.Object, error) {
+	if obj == nil || from == to || !a.Sent.Empty() {
+		return obj, nil
+	}
+	return registry.Convert(obj, from, to)
 }
 
 // replace gives Object another content. Whoever holds the object sees it.
@@ -80,7 +105,7 @@ type Cluster interface {
 	// Made returns what make turns every object of a kind into. It is kept as long as an object stays as it is: nobody else may make something of the same kind.
 	Made(resource schema.GroupResource, make func(registry.Object) any) ([]any, error)
 	// Merge returns an object with what a patch sets in it, by the rules of server-side apply.
-	Merge(r *registry.Resource, obj registry.Object, patch map[string]any) (registry.Object, error)
+	Merge(kind schema.GroupVersionKind, obj registry.Object, patch map[string]any) (registry.Object, error)
 	// Allowed reports whether somebody may do something, and why not.
 	Allowed(authz.Attributes) (ok bool, reason string)
 	// On reports whether a plugin is switched on.
@@ -117,14 +142,20 @@ var steps = []step{
 
 // actions are about what is sent to an action of an object, and never stored.
 var actions = []step{
-	{"NodeRestriction", Create, "", restrictNode},
 	{"PodTopologyLabels", Create, "", copyTopology},
+}
+
+// actionChecks judge it.
+var actionChecks = []step{
+	{"NodeRestriction", Create, "", restrictNode},
+	{"ValidatingAdmissionPolicy", always, "", askPolicies},
+	{"ValidatingAdmissionWebhook", always, "", askWebhooks},
 }
 
 // wishes are what users want to be changed.
 var wishes = []step{
-	{"MutatingAdmissionPolicy", Create | Update, "", mutateByPolicies},
-	{"MutatingAdmissionWebhook", Create | Update | Delete, "", mutateByWebhooks},
+	{"MutatingAdmissionPolicy", Create | Update | Connect, "", mutateByPolicies},
+	{"MutatingAdmissionWebhook", always, "", mutateByWebhooks},
 }
 
 // checks come after validation and change nothing.
@@ -155,6 +186,11 @@ var checks = []step{
 
 // Admit lets every rule that concerns a change look at it before it is validated. Rules may change Object; an error refuses the change.
 func Admit(ctx context.Context, a *Attributes, cluster Cluster) error {
+	return mutate(ctx, steps, a, cluster)
+}
+
+// mutate runs steps and users' wishes, and both again if a wish has changed something.
+func mutate(ctx context.Context, steps []step, a *Attributes, cluster Cluster) error {
 	if err := run(ctx, steps, a, cluster); err != nil {
 		return err
 	}
@@ -177,9 +213,12 @@ func Check(ctx context.Context, a *Attributes, cluster Cluster) error {
 	return run(ctx, checks, a, cluster)
 }
 
-// AdmitSent lets the rules look at a Binding or a TokenRequest, which is in Object. They may change it.
+// AdmitSent lets the rules change and judge what is sent to an action.
 func AdmitSent(ctx context.Context, a *Attributes, cluster Cluster) error {
-	return run(ctx, actions, a, cluster)
+	if err := mutate(ctx, actions, a, cluster); err != nil {
+		return err
+	}
+	return run(ctx, actionChecks, a, cluster)
 }
 
 func run(ctx context.Context, steps []step, a *Attributes, cluster Cluster) error {

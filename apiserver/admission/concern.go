@@ -75,6 +75,7 @@ func (c *concern) mentioned(rules []admissionregistrationv1.NamedRuleWithOperati
 
 var operationNames = map[Operation]admissionregistrationv1.OperationType{
 	Create: admissionregistrationv1.Create, Update: admissionregistrationv1.Update, Delete: admissionregistrationv1.Delete,
+	Connect: admissionregistrationv1.Connect,
 }
 
 func ruleMatches(rule *admissionregistrationv1.RuleWithOperations, a *Attributes, r *registry.Resource) bool {
@@ -103,7 +104,7 @@ func (c *concern) selects(ctx context.Context, a *Attributes, cluster Cluster) (
 	}
 	if !c.objects.Empty() {
 		is := func(obj registry.Object) bool { return obj != nil && c.objects.Matches(labels.Set(obj.GetLabels())) }
-		if !is(a.Object) && !is(a.Old) {
+		if a.Operation == Connect || !is(a.Object) && !is(a.Old) { // options cannot have labels
 			return false, nil
 		}
 	}

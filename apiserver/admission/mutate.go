@@ -131,17 +131,17 @@ func (t *trial) apply(ctx context.Context, m *expression.Mutation, a *Attributes
 	if err != nil {
 		return err
 	}
-	obj, err := convert(a.Object, a.Resource, t.as)
+	obj, err := a.convert(a.Object, a.Resource, t.as)
 	if err != nil {
 		return err
 	}
 	if fields != nil {
-		if obj, err = cluster.Merge(t.as, obj, fields); err != nil {
+		if obj, err = cluster.Merge(a.kind(t.as), obj, fields); err != nil {
 			return fmt.Errorf("error applying patch: %w", err)
 		}
 		return a.mutated(obj, t.as)
 	}
-	obj, err = patched(obj, t.as, patch)
+	obj, err = a.patched(obj, t.as, patch)
 	if errors.Is(err, jsonpatch.ErrTestFailed) { // a patch that begins with a test is for objects that pass it
 		return nil
 	}

@@ -231,16 +231,19 @@ func (a *Attributes) change(as *registry.Resource, request *admissionv1.Admissio
 		extra[key] = values
 	}
 	c.User = &user.DefaultInfo{Name: info.Username, UID: info.UID, Groups: info.Groups, Extra: extra}
-	kind := as.GroupVersion().WithKind(as.Kind)
+	kind := a.kind(as)
 	if a.Object != nil {
-		obj, err := convert(a.Object, a.Resource, as)
+		obj, err := a.convert(a.Object, a.Resource, as)
 		if err != nil {
 			return nil, fmt.Errorf("failed to convert object version: %w", err)
 		}
-		c.Object = registry.Named(obj, kind)
+		c.Object = obj // the options of a connection say their kind, in a map that others read at the same time
+		if a.Operation != Connect {
+			c.Object = registry.Named(obj, kind)
+		}
 	}
 	if a.Old != nil {
-		obj, err := convert(a.Old, a.Resource, as)
+		obj, err := a.convert(a.Old, a.Resource, as)
 		if err != nil {
 			return nil, fmt.Errorf("failed to convert object version: %w", err)
 		}

@@ -39,11 +39,11 @@ func (r *rounds) somethingChanged() {
 
 // mutated gives Object the content that a user's wish made of it, in the version by which it was seen.
 func (a *Attributes) mutated(obj registry.Object, as *registry.Resource) error {
-	obj, err := convert(obj, as, a.Resource)
+	obj, err := a.convert(obj, as, a.Resource)
 	if err != nil {
 		return err
 	}
-	if a.Resource.Default != nil {
+	if a.Resource.Default != nil && a.Sent.Empty() {
 		a.Resource.Default(obj)
 	}
 	if !equality.Semantic.DeepEqual(obj, a.Object) {

@@ -134,7 +134,7 @@ func askPolicies(ctx context.Context, a *Attributes, cluster Cluster) error {
 // unguarded changes are not shown to policies: those of policies, or a broken one could not be removed, and the server's own deletions, or the objects of a definition that is gone would stay.
 func unguarded(a *Attributes) bool {
 	of := []string{validating.policies, validating.bindings, mutating.policies, mutating.bindings}
-	return a.Resource.Group == admissionregistrationv1.GroupName && slices.Contains(of, a.Resource.Name) || a.Operation == Delete && a.User == nil
+	return a.Admitted || a.Resource.Group == admissionregistrationv1.GroupName && slices.Contains(of, a.Resource.Name) || a.Operation == Delete && a.User == nil
 }
 
 // refuse is the answer to a client whose change a policy does not allow.

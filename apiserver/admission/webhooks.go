@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"time"
 
 	jsonpatch "gopkg.in/evanphx/json-patch.v4"
@@ -76,7 +77,7 @@ func readHooks(configuration registry.Object) any {
 // exempt changes concern nobody else: those of the kinds that decide about webhooks, or a broken one could not be removed, and the server's own deletions, or
 // the objects of a definition that is gone would stay as long as the webhook that went with it.
 func exempt(a *Attributes) bool {
-	return a.Resource.Group == admissionregistrationv1.GroupName || a.Operation == Delete && a.User == nil
+	return a.Admitted || a.Resource.Group == admissionregistrationv1.GroupName || a.Operation == Delete && a.User == nil
 }
 
 // mutateByWebhooks lets every webhook that concerns a change rewrite the object, one after the other.
@@ -115,9 +116,9 @@ func (h *hook) mutate(ctx context.Context, a *Attributes, cluster Cluster) (aske
 	if len(answer.Patch) == 0 || a.Object == nil {
 		return true, nil
 	}
-	obj, err := convert(a.Object, a.Resource, as)
+	obj, err := a.convert(a.Object, a.Resource, as)
 	if err == nil {
-		obj, err = patched(obj, as, answer.Patch)
+		obj, err = a.patched(obj, as, answer.Patch)
 	}
 	if err == nil {
 		err = a.mutated(obj, as)
@@ -129,12 +130,12 @@ func (h *hook) mutate(ctx context.Context, a *Attributes, cluster Cluster) (aske
 }
 
 // patched applies a JSON patch to an object.
-func patched(obj registry.Object, r *registry.Resource, patch []byte) (registry.Object, error) {
+func (a *Attributes) patched(obj registry.Object, r *registry.Resource, patch []byte) (registry.Object, error) {
 	operations, err := jsonpatch.DecodePatch(patch)
 	if err != nil {
 		return nil, err
 	}
-	before, err := codec.Encode(obj, r.GroupVersion().WithKind(r.Kind), codec.JSON)
+	before, err := codec.Encode(obj, a.kind(r), codec.JSON)
 	if err != nil {
 		return nil, err
 	}
@@ -142,11 +143,14 @@ func patched(obj registry.Object, r *registry.Resource, patch []byte) (registry.
 	if err != nil {
 		return nil, err
 	}
-	fresh := r.New()
-	if _, err := codec.Unmarshal(after, fresh, r.Unmarshal); err != nil {
+	fresh, unmarshal := r.New(), r.Unmarshal
+	if !a.Sent.Empty() {
+		fresh, unmarshal = reflect.New(reflect.TypeOf(obj).Elem()).Interface().(registry.Object), nil
+	}
+	if _, err := codec.Unmarshal(after, fresh, unmarshal); err != nil {
 		return nil, err
 	}
-	fresh.GetObjectKind().SetGroupVersionKind(schema.GroupVersionKind{})
+	fresh.GetObjectKind().SetGroupVersionKind(obj.GetObjectKind().GroupVersionKind())
 	return fresh, nil
 }
 
@@ -213,6 +217,9 @@ func (h *hook) ask(ctx context.Context, a *Attributes, cluster Cluster) (*regist
 	}
 	for _, text := range answer.Response.Warnings {
 		a.warn(text)
+	}
+	for key, value := range answer.Response.AuditAnnotations {
+		a.annotate(h.Name+"/"+key, value)
 	}
 	return as, answer.Response, nil
 }
@@ -294,21 +301,13 @@ func (h *hook) conditionsHold(ctx context.Context, a *Attributes, as *registry.R
 	return holds, nil
 }
 
-// convert returns an object as another version of its kind.
-func convert(obj registry.Object, from, to *registry.Resource) (registry.Object, error) {
-	if obj == nil || from == to {
-		return obj, nil
-	}
-	return registry.Convert(obj, from, to)
-}
-
 // itself is the user of what the server does by itself.
 var itself = &authn.User{Name: "system:apiserver", Groups: []string{authn.Masters, authn.Authenticated}}
 
 // describe is the question about a change, without the objects.
 func describe(a *Attributes, as *registry.Resource) *admissionv1.AdmissionRequest {
 	kind := func(r *registry.Resource) metav1.GroupVersionKind {
-		return metav1.GroupVersionKind{Group: r.Group, Version: r.Version, Kind: r.Kind}
+		return metav1.GroupVersionKind(a.kind(r))
 	}
 	resource := func(r *registry.Resource) metav1.GroupVersionResource {
 		return metav1.GroupVersionResource{Group: r.Group, Version: r.Version, Resource: r.Name}
@@ -327,9 +326,30 @@ func describe(a *Attributes, as *registry.Resource) *admissionv1.AdmissionReques
 	if isNamespace(a.Resource) { // a namespace is said to be in itself
 		request.Namespace = a.Name
 	}
-	options := map[Operation]string{Create: "CreateOptions", Update: "UpdateOptions", Delete: "DeleteOptions"}[a.Operation]
-	request.Options.Raw = fmt.Appendf(nil, `{"kind":%q,"apiVersion":"meta.k8s.io/v1"}`, options)
+	request.Options.Object = a.options()
 	return request
+}
+
+// options are those of the operation. A connection has none but its Object.
+func (a *Attributes) options() runtime.Object {
+	var dryRun []string
+	if a.DryRun {
+		dryRun = []string{metav1.DryRunAll}
+	}
+	kind := func(name string) metav1.TypeMeta {
+		return metav1.TypeMeta{Kind: name, APIVersion: metav1.SchemeGroupVersion.String()}
+	}
+	switch a.Operation {
+	case Create:
+		return &metav1.CreateOptions{TypeMeta: kind("CreateOptions"), DryRun: dryRun, FieldManager: a.Manager}
+	case Update:
+		return &metav1.UpdateOptions{TypeMeta: kind("UpdateOptions"), DryRun: dryRun, FieldManager: a.Manager}
+	case Delete:
+		o := *a.Deletion
+		o.TypeMeta = kind("DeleteOptions")
+		return &o
+	}
+	return nil
 }
 
 // addObjects adds to a question what it is about, as webhooks get it.
@@ -338,11 +358,11 @@ func addObjects(request *admissionv1.AdmissionRequest, a *Attributes, as *regist
 		if obj == nil {
 			continue
 		}
-		converted, err := convert(obj, a.Resource, as)
+		converted, err := a.convert(obj, a.Resource, as)
 		if err != nil {
 			return err
 		}
-		if to.Raw, err = codec.Encode(converted, as.GroupVersion().WithKind(as.Kind), codec.JSON); err != nil {
+		if to.Raw, err = codec.Encode(converted, a.kind(as), codec.JSON); err != nil {
 			return err
 		}
 	}

@@ -144,29 +144,34 @@ func Certificate(r *http.Request) (*User, error) {
 
 // ServiceAccount knows the holders of service account tokens. alive reports whether what the token is bound to still exists.
 func ServiceAccount(issuer *token.Issuer, alive func(context.Context, token.Binding) bool) Authenticator {
+	const extra = "authentication.kubernetes.io/"
 	return func(r *http.Request) (*User, error) {
 		raw := Bearer(r)
 		if raw == "" {
 			return nil, nil
 		}
-		b, accepted, err := issuer.VerifyFor(Audiences(r.Context()), raw, time.Now())
+		b, err := issuer.Verify(raw, time.Now(), Audiences(r.Context())...)
 		if err != nil {
 			return nil, errors.Join(ErrInvalid, err)
 		}
-		if !alive(r.Context(), b) {
-			return nil, errors.Join(ErrInvalid, errors.New("the token's service account or pod is gone"))
+		if !alive(r.Context(), b.Binding) {
+			return nil, errors.Join(ErrInvalid, errors.New("what the token is bound to is gone"))
 		}
 		u := &User{
 			Name:   token.Username(b.Namespace, b.ServiceAccount.Name),
 			UID:    b.ServiceAccount.UID,
 			Groups: []string{ServiceAccounts, ServiceAccounts + ":" + b.Namespace, Authenticated},
+			Extra:  map[string][]string{extra + "credential-id": {"JTI=" + b.ID}},
 
-			Audiences: accepted,
+			Audiences: b.Audiences,
 		}
 		if b.Pod != nil {
-			u.Extra = map[string][]string{
-				"authentication.kubernetes.io/pod-name": {b.Pod.Name},
-				"authentication.kubernetes.io/pod-uid":  {b.Pod.UID},
+			u.Extra[extra+"pod-name"], u.Extra[extra+"pod-uid"] = []string{b.Pod.Name}, []string{b.Pod.UID}
+		}
+		if b.Node != nil {
+			u.Extra[extra+"node-name"] = []string{b.Node.Name}
+			if b.Node.UID != "" {
+				u.Extra[extra+"node-uid"] = []string{b.Node.UID}
 			}
 		}
 		return u, nil

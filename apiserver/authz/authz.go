@@ -34,6 +34,7 @@ var groupsOf = map[string][]string{
 	"events":         {"", "events.k8s.io"},
 
 	"certificatesigningrequests": {"certificates.k8s.io"},
+	"clustertrustbundles":        {"certificates.k8s.io"},
 }
 
 // builtInKind reports whether the resource is the one that the rules mean: custom kinds may have the same names in other groups.

@@ -9,7 +9,7 @@ type NodePods interface {
 }
 
 // allowedNode holds the rules for a kubelet: it may touch its own node, its own lease, and the pods bound to it with
-// what they refer to; services it reads for their environment variables.
+// what they refer to; services it reads for their environment variables, trust bundles for their volumes.
 func allowedNode(node string, a Attributes, pods NodePods) (bool, string) {
 	reading := a.Verb == "get" || a.Verb == "list" || a.Verb == "watch"
 	switch a.Resource {
@@ -34,7 +34,7 @@ func allowedNode(node string, a Attributes, pods NodePods) (bool, string) {
 			return true, ""
 		}
 		return false, "a node may only touch its own Lease"
-	case "services":
+	case "services", "clustertrustbundles":
 		if reading && a.Subresource == "" {
 			return true, ""
 		}
@@ -112,6 +112,11 @@ func refersTo(p *corev1.Pod, resource, name string) bool {
 			if containerRefersTo(&list[i], secret, name) {
 				return true
 			}
+		}
+	}
+	for i := range p.Spec.EphemeralContainers {
+		if containerRefersTo((*corev1.Container)(&p.Spec.EphemeralContainers[i].EphemeralContainerCommon), secret, name) {
+			return true
 		}
 	}
 	return false

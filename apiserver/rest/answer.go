@@ -2,7 +2,10 @@ package rest
 
 import (
 	"bufio"
+	"bytes"
+	"encoding/json"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -64,6 +67,13 @@ const gzipFrom = 128 << 10
 // write sends an answer that consists of parts. The parts may be shared: they are only read.
 func (c *call) write(code int, parts ...[]byte) error {
 	audit.From(c.context()).Answered(c.media.format, parts...)
+	if c.media.format == codec.JSON && c.pretty() {
+		var text bytes.Buffer
+		if err := json.Indent(&text, slices.Concat(parts...), "", "  "); err != nil {
+			return err
+		}
+		parts = [][]byte{text.Bytes()}
+	}
 	size := 0
 	for _, p := range parts {
 		size += len(p)
@@ -97,6 +107,16 @@ func (c *call) write(code int, parts ...[]byte) error {
 	}
 	z.Close()
 	return nil
+}
+
+// pretty reports whether a person reads the answer, by Kubernetes' guess unless the request says it.
+func (c *call) pretty() bool {
+	if asked := c.r.URL.Query().Get("pretty"); asked != "" {
+		on, _ := strconv.ParseBool(asked)
+		return on
+	}
+	program, _, _ := strings.Cut(c.r.UserAgent(), "/")
+	return program == "curl" || program == "Wget" || program == "Mozilla"
 }
 
 var buffers = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, 32<<10) }}

@@ -12,7 +12,6 @@ import (
 	"github.com/xebec-io/xebec/apiserver/audit"
 	"github.com/xebec-io/xebec/apiserver/authn"
 	"github.com/xebec-io/xebec/apiserver/authz"
-	"github.com/xebec-io/xebec/apiserver/cache"
 	"github.com/xebec-io/xebec/apiserver/codec"
 	"github.com/xebec-io/xebec/apiserver/registry"
 	"github.com/xebec-io/xebec/apiserver/write"
@@ -176,10 +175,14 @@ func (c *call) deleteCollection() error {
 }
 
 // stored returns the newest state of an object of the core group.
-func (c *call) stored(resource, namespace, name string) (*cache.Object, error) {
+func (c *call) stored(resource, namespace, name string) (registry.Object, error) {
 	row := c.api.core(resource)
 	if row == nil {
 		return nil, errors.New("no resource " + resource + " is served")
 	}
-	return c.api.Writer.Get(c.context(), row, namespace, name)
+	o, err := c.api.Writer.Get(c.context(), row, namespace, name)
+	if err != nil {
+		return nil, err
+	}
+	return o.Decoded()
 }

@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/component-helpers/apps/poddisruptionbudget"
 
+	"github.com/xebec-io/xebec/apiserver/admission"
 	"github.com/xebec-io/xebec/apiserver/cache"
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
@@ -28,8 +29,11 @@ func (c *call) evict() error {
 	if err := decodeOptions(c.r.URL.Query(), o, metav1validation.ValidateCreateOptions); err != nil {
 		return err
 	}
-	e := &policyv1.Eviction{}
-	if err := c.decode(e, policyv1.SchemeGroupVersion.WithKind("Eviction"), o.FieldValidation); err != nil {
+	e, kind := &policyv1.Eviction{}, policyv1.SchemeGroupVersion.WithKind("Eviction")
+	if err := c.decode(e, kind, o.FieldValidation); err != nil {
+		return err
+	}
+	if err := c.admit(admission.Create, kind, e, o.DryRun); err != nil {
 		return err
 	}
 	if e.Name != "" && e.Name != c.Name {
@@ -74,7 +78,7 @@ func (c *call) evict() error {
 		}
 	}
 	t := c.target(deletion.DryRun, "")
-	t.Subresource = ""
+	t.Subresource, t.Admitted = "", true
 	if _, _, err := c.api.Writer.Delete(c.context(), t, deletion); err != nil {
 		return err
 	}

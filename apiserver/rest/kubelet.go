@@ -8,12 +8,12 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"path"
+	"slices"
 	"strconv"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 // kubeletPort is where kubelets listen if their node does not say.
@@ -21,12 +21,13 @@ const kubeletPort = 10250
 
 // log passes a request for a container's output on to the pod's kubelet.
 func (c *call) log() error {
-	pod, container, err := c.container()
+	pod, container, err := c.container(c.r.URL.Query().Get("container"))
 	if err != nil {
 		return err
 	}
 	if pod.Spec.NodeName == "" {
-		return c.value(http.StatusOK, &metav1.Status{Status: metav1.StatusSuccess}, statusKind) // nothing has run yet
+		c.w.WriteHeader(http.StatusNoContent) // nothing has run yet
+		return nil
 	}
 	query := c.r.URL.Query()
 	query.Del("container")
@@ -35,54 +36,75 @@ func (c *call) log() error {
 
 // exec connects a client with a new process in a container, attach with the container's own. The connection becomes a stream between the two ends; nothing here looks at it.
 func (c *call) exec() error {
-	pod, container, err := c.container()
+	asked := c.r.URL.Query()
+	is := func(name string) bool {
+		on, _ := strconv.ParseBool(asked.Get(name))
+		return on
+	}
+	kind, o := "PodAttachOptions", &corev1.PodExecOptions{ // the two differ only in the command
+		Container: asked.Get("container"), Stdin: is("stdin"), Stdout: is("stdout"), Stderr: is("stderr"), TTY: is("tty"),
+	}
+	if c.Subresource == "exec" {
+		kind, o.Command = "PodExecOptions", asked["command"]
+	}
+	if err := c.admitConnection(kind, o); err != nil {
+		return err
+	}
+	pod, container, err := c.container(o.Container)
 	if err != nil {
 		return err
 	}
-	asked, query := c.r.URL.Query(), url.Values{}
-	for ours, kubelets := range map[string]string{"stdin": "input", "stdout": "output", "stderr": "error", "tty": "tty"} {
-		if on, err := strconv.ParseBool(asked.Get(ours)); err == nil && on {
-			query.Set(kubelets, "1")
-		}
+	if c.Subresource == "exec" && len(o.Command) == 0 {
+		return apierrors.NewBadRequest("you must specify at least one command for the container")
 	}
-	if c.Subresource == "exec" {
-		if query["command"] = asked["command"]; len(query["command"]) == 0 {
-			return apierrors.NewBadRequest("you must specify at least one command for the container")
+	query := url.Values{"command": o.Command}
+	for name, on := range map[string]bool{"input": o.Stdin, "output": o.Stdout, "error": o.Stderr, "tty": o.TTY} {
+		if on {
+			query.Set(name, "1")
 		}
 	}
 	return c.toKubelet(pod.Spec.NodeName, path.Join("/", c.Subresource, pod.Namespace, pod.Name, container), query)
 }
 
 func (c *call) portForward() error {
+	o := &corev1.PodPortForwardOptions{}
+	for _, list := range c.r.URL.Query()["ports"] {
+		for text := range strings.SplitSeq(list, ",") {
+			port, err := strconv.ParseUint(text, 10, 16)
+			if err != nil {
+				return apierrors.NewBadRequest(fmt.Sprintf("%q is not a port", text))
+			}
+			o.Ports = append(o.Ports, int32(port))
+		}
+	}
+	if err := c.admitConnection("PodPortForwardOptions", o); err != nil {
+		return err
+	}
 	pod, err := c.pod()
 	if err != nil {
 		return err
 	}
 	query := url.Values{}
-	if ports := c.r.URL.Query()["ports"]; len(ports) > 0 {
-		query.Set("port", strings.Join(ports, ","))
+	for _, port := range o.Ports {
+		query.Add("port", strconv.Itoa(int(port)))
 	}
 	return c.toKubelet(pod.Spec.NodeName, path.Join("/portForward", pod.Namespace, pod.Name), query)
 }
 
 func (c *call) pod() (*corev1.Pod, error) {
-	o, err := c.stored("pods", c.Namespace, c.Name)
-	if err != nil {
-		return nil, err
-	}
-	obj, err := o.Decoded()
+	obj, err := c.stored("pods", c.Namespace, c.Name)
 	if err != nil {
 		return nil, err
 	}
 	return obj.(*corev1.Pod), nil
 }
 
-func (c *call) container() (*corev1.Pod, string, error) {
+func (c *call) container(asked string) (*corev1.Pod, string, error) {
 	pod, err := c.pod()
 	if err != nil {
 		return nil, "", err
 	}
-	container, err := chooseContainer(pod, c.r.URL.Query().Get("container"))
+	container, err := chooseContainer(pod, asked)
 	return pod, container, err
 }
 
@@ -101,10 +123,9 @@ func chooseContainer(pod *corev1.Pod, asked string) (string, error) {
 	if asked == "" && len(names) == 1 {
 		return names[0], nil
 	}
-	for _, n := range append(names, initNames...) {
-		if n == asked {
-			return n, nil
-		}
+	guest := func(c corev1.EphemeralContainer) bool { return c.Name == asked }
+	if slices.Contains(names, asked) || slices.Contains(initNames, asked) || slices.ContainsFunc(pod.Spec.EphemeralContainers, guest) {
+		return asked, nil
 	}
 	if asked != "" {
 		return "", apierrors.NewBadRequest(fmt.Sprintf("container %s is not valid for pod %s", asked, pod.Name))
@@ -124,11 +145,7 @@ func (c *call) toKubelet(node, target string, query url.Values) error {
 	if node == "" {
 		return apierrors.NewBadRequest(fmt.Sprintf("pod %s does not have a host assigned", c.Name))
 	}
-	o, err := c.stored("nodes", "", node)
-	if err != nil {
-		return err
-	}
-	obj, err := o.Decoded()
+	obj, err := c.stored("nodes", "", node)
 	if err != nil {
 		return err
 	}

@@ -2,6 +2,7 @@ package rest
 
 import (
 	"net/http"
+	"slices"
 	"strings"
 )
 
@@ -23,7 +24,7 @@ type Path struct {
 
 // ParsePath reports whether a URL path names a resource, and which.
 func ParsePath(path string) (Path, bool) {
-	parts := strings.Split(strings.Trim(path, "/"), "/")
+	parts := slices.AppendSeq(make([]string, 0, 8), strings.SplitSeq(strings.Trim(path, "/"), "/")) // most paths need no memory of the heap
 	var p Path
 	switch {
 	case len(parts) >= 3 && parts[0] == "api":
@@ -69,7 +70,7 @@ func (p *Path) Verb(r *http.Request) string {
 		}
 		return "delete"
 	case http.MethodGet, http.MethodHead:
-		if watch := r.URL.Query().Get("watch"); p.Subresource == "" && (p.watch || watch != "" && watch != "false" && watch != "0") {
+		if watch := r.URL.Query().Get("watch"); p.Subresource == "" && (p.watch || watch != "" && !strings.EqualFold(watch, "false") && watch != "0") {
 			return "watch"
 		}
 		if p.Name == "" {

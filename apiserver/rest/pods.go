@@ -9,6 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	metav1validation "k8s.io/apimachinery/pkg/apis/meta/v1/validation"
 
+	"github.com/xebec-io/xebec/apiserver/admission"
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
@@ -18,12 +19,15 @@ func (c *call) bind() error {
 	if err := decodeOptions(c.r.URL.Query(), o, metav1validation.ValidateCreateOptions); err != nil {
 		return err
 	}
-	b := &corev1.Binding{}
-	if err := c.decode(b, corev1.SchemeGroupVersion.WithKind("Binding"), o.FieldValidation); err != nil {
+	b, kind := &corev1.Binding{}, corev1.SchemeGroupVersion.WithKind("Binding")
+	if err := c.decode(b, kind, o.FieldValidation); err != nil {
 		return err
 	}
 	if c.Subresource == "" {
 		c.Name = b.Name
+	}
+	if err := c.admit(admission.Create, kind, b, o.DryRun); err != nil {
+		return err
 	}
 	switch {
 	case b.Name != c.Name:
@@ -34,9 +38,6 @@ func (c *call) bind() error {
 		return apierrors.NewBadRequest(`target.kind: Unsupported value: "` + b.Target.Kind + `": supported values: "Node", "<empty>"`)
 	case b.Target.Name == "":
 		return apierrors.NewBadRequest("target.name: Required value")
-	}
-	if err := c.api.Writer.AdmitSent(c.context(), c.target(o.DryRun, ""), b); err != nil {
-		return err
 	}
 	err := c.changePod(o.DryRun, func(pod *corev1.Pod) error {
 		refuse := func(format string, args ...any) error {

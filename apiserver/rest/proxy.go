@@ -22,6 +22,13 @@ func (c *call) proxy() error {
 	if !ok {
 		return apierrors.NewBadRequest(fmt.Sprintf("invalid %s request %q", c.row.Singular, c.Name))
 	}
+	o := &corev1.PodProxyOptions{} // those of nodes and services are alike
+	if c.Rest != "" {
+		o.Path = "/" + c.Rest
+	}
+	if err := c.admitConnection(c.row.Kind+"ProxyOptions", o); err != nil {
+		return err
+	}
 	find := map[string]func(name, port string) (host string, carrier http.RoundTripper, err error){"nodes": c.nodeHost, "pods": c.podHost, "services": c.serviceHost}[c.Resource]
 	host, carrier, err := find(name, port)
 	if err != nil {
@@ -33,14 +40,11 @@ func (c *call) proxy() error {
 	if carrier == c.api.Kubelet { // a kubelet speaks nothing else, whatever is asked for
 		scheme = "https"
 	}
-	location := &url.URL{Scheme: scheme, Host: host}
-	if c.Rest != "" {
-		location.Path = "/" + c.Rest
-	}
+	location := &url.URL{Scheme: scheme, Host: host, Path: o.Path}
 	c.r.Header.Del("Authorization") // it was for this server
 	h := proxy.NewUpgradeAwareHandler(location, carrier, true, false, refuser{})
 	h.FlushInterval = -1 // what the other side sends is passed on at once
-	h.ServeHTTP(c.w, c.r)
+	h.ServeHTTP(hijacker{c.w}, c.r)
 	return nil
 }
 
@@ -60,11 +64,7 @@ func (refuser) Error(w http.ResponseWriter, r *http.Request, err error) {
 }
 
 func (c *call) nodeHost(name, port string) (string, http.RoundTripper, error) {
-	o, err := c.stored("nodes", "", name)
-	if err != nil {
-		return "", nil, err
-	}
-	obj, err := o.Decoded()
+	obj, err := c.stored("nodes", "", name)
 	if err != nil {
 		return "", nil, err
 	}
@@ -83,11 +83,7 @@ func (c *call) nodeHost(name, port string) (string, http.RoundTripper, error) {
 }
 
 func (c *call) podHost(name, port string) (string, http.RoundTripper, error) {
-	o, err := c.stored("pods", c.Namespace, name)
-	if err != nil {
-		return "", nil, err
-	}
-	obj, err := o.Decoded()
+	obj, err := c.stored("pods", c.Namespace, name)
 	if err != nil {
 		return "", nil, err
 	}

@@ -5,6 +5,7 @@
 package rest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -46,8 +47,8 @@ type Config struct {
 	// Authenticate tells whose a token is, for token reviews.
 	Authenticate authn.Authenticator
 	// Refresh brings the table to what the store has now. It is asked for before a name of a kind that users may have defined is called unknown: another master may know it already.
-	Refresh  func(context.Context) error
-	Stopping <-chan struct{} // closed when watches shall end
+	Refresh func(context.Context) error
+	Serving context.Context // watches end with it
 }
 
 // API serves the resources of its table.
@@ -81,7 +82,7 @@ type handler func(*call) error
 var verbs = map[string]handler{
 	"get":              (*call).get,
 	"list":             (*call).list,
-	"watch":            (*call).watch,
+	"watch":            orWebSocket((*call).watch),
 	"create":           (*call).create,
 	"update":           (*call).update,
 	"patch":            (*call).patch,
@@ -89,12 +90,12 @@ var verbs = map[string]handler{
 	"deletecollection": (*call).deleteCollection,
 }
 
-// actions are the resources and subresources that do something, by resource, group, subresource and verb.
+// actions are the resources and subresources that do something, by resource, group, subresource and verb; * is every method.
 var actions = map[string]handler{
 	"pods/binding create":          (*call).bind,
 	"bindings create":              (*call).bind,
 	"pods/eviction create":         (*call).evict,
-	"pods/log get":                 (*call).log,
+	"pods/log get":                 orWebSocket((*call).log),
 	"pods/exec get":                (*call).exec,
 	"pods/exec create":             (*call).exec,
 	"pods/attach get":              (*call).exec,
@@ -105,21 +106,9 @@ var actions = map[string]handler{
 	"componentstatuses get":        (*call).components,
 	"componentstatuses list":       (*call).components,
 
-	"nodes/proxy get":       (*call).proxy,
-	"nodes/proxy create":    (*call).proxy,
-	"nodes/proxy update":    (*call).proxy,
-	"nodes/proxy patch":     (*call).proxy,
-	"nodes/proxy delete":    (*call).proxy,
-	"pods/proxy get":        (*call).proxy,
-	"pods/proxy create":     (*call).proxy,
-	"pods/proxy update":     (*call).proxy,
-	"pods/proxy patch":      (*call).proxy,
-	"pods/proxy delete":     (*call).proxy,
-	"services/proxy get":    (*call).proxy,
-	"services/proxy create": (*call).proxy,
-	"services/proxy update": (*call).proxy,
-	"services/proxy patch":  (*call).proxy,
-	"services/proxy delete": (*call).proxy,
+	"nodes/proxy *":    (*call).proxy,
+	"pods/proxy *":     (*call).proxy,
+	"services/proxy *": (*call).proxy,
 
 	"tokenreviews.authentication.k8s.io create":             (*call).review,
 	"selfsubjectreviews.authentication.k8s.io create":       (*call).review,
@@ -184,16 +173,32 @@ func (c *call) serve() (err error) {
 		c.warn(c.row.Deprecated)
 	}
 	if !c.Streams(c.r) {
-		ctx, cancel := context.WithTimeout(c.r.Context(), maxRequest)
+		limit, err := c.timeout()
+		if err != nil {
+			return err
+		}
+		ctx, cancel := context.WithTimeout(c.r.Context(), limit)
 		defer cancel()
 		c.r = c.r.WithContext(ctx)
 	}
 	return h(c)
 }
 
+// timeout is maxRequest, or less if the client will not wait so long.
+func (c *call) timeout() (time.Duration, error) {
+	asked, err := time.ParseDuration(cmp.Or(c.r.URL.Query().Get("timeout"), "0"))
+	if err != nil {
+		return 0, apierrors.NewBadRequest("invalid timeout specified in the request URL - " + err.Error())
+	}
+	if asked <= 0 {
+		return maxRequest, nil
+	}
+	return min(asked, maxRequest), nil
+}
+
 // handler returns what answers a verb at the call's path, or nil.
 func (c *call) handler(verb string) handler {
-	if !c.fits(verb) {
+	if !c.fits(verb) || c.Rest != "" && c.Subresource != "proxy" {
 		return nil
 	}
 	name := c.Resource
@@ -204,6 +209,9 @@ func (c *call) handler(verb string) handler {
 		name += "/" + c.Subresource
 	}
 	if h := actions[name+" "+verb]; h != nil {
+		return h
+	}
+	if h := actions[name+" *"]; h != nil {
 		return h
 	}
 	if !c.offers(verb) {

@@ -12,9 +12,11 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
+	"github.com/xebec-io/xebec/apiserver/admission"
 	"github.com/xebec-io/xebec/apiserver/cache"
 	"github.com/xebec-io/xebec/apiserver/ownership"
 	"github.com/xebec-io/xebec/apiserver/registry"
+	"github.com/xebec-io/xebec/apiserver/write"
 )
 
 var (
@@ -68,6 +70,7 @@ func (c *call) updateScale() error {
 		return err
 	}
 	return c.changeScale(o.DryRun, func(old *autoscalingv1.Scale) (*autoscalingv1.Scale, error) {
+		wanted := wanted.DeepCopy() // there may be another try
 		c.api.Ledger.Update(ownership.ScalePart, old, wanted, c.manager(o.FieldManager))
 		return wanted, nil
 	})
@@ -98,7 +101,7 @@ func (c *call) patchScale() error {
 // changeScale writes the number of replicas, and whose it is, into the object itself, which is then changed as by an update.
 func (c *call) changeScale(dryRun []string, wish func(*autoscalingv1.Scale) (*autoscalingv1.Scale, error)) error {
 	t := c.target(dryRun, "")
-	t.Subresource = ""
+	t.Subresource, t.Admitted = "", true
 	o, _, err := c.api.Writer.Update(c.context(), t, func(old registry.Object) (registry.Object, error) {
 		if old == nil {
 			return nil, apierrors.NewNotFound(c.groupResource(), c.Name)
@@ -110,6 +113,10 @@ func (c *call) changeScale(dryRun []string, wish func(*autoscalingv1.Scale) (*au
 		}
 		wanted, err := wish(before)
 		if err != nil {
+			return nil, err
+		}
+		sent := write.Sent{Operation: admission.Update, Kind: scaleKind, Object: wanted, Old: before}
+		if err := c.api.Writer.AdmitSent(c.context(), c.target(dryRun, ""), sent); err != nil {
 			return nil, err
 		}
 		if wanted.Name != c.Name {

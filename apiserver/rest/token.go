@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
+	"github.com/xebec-io/xebec/apiserver/admission"
 	"github.com/xebec-io/xebec/internal/token"
 )
 
@@ -24,7 +25,7 @@ const (
 	minTokenLifetime = 10 * time.Minute
 )
 
-// token issues a token for a service account, bound to a pod if the client names one: it ends with the pod.
+// token issues a token for a service account, which ends with the pod, secret or node that the client may name.
 func (c *call) token() error {
 	if c.api.Tokens == nil {
 		return apierrors.NewServiceUnavailable("this server issues no tokens")
@@ -37,23 +38,19 @@ func (c *call) token() error {
 	if err := c.decode(req, tokenRequestKind, o.FieldValidation); err != nil {
 		return err
 	}
-	account, err := c.stored("serviceaccounts", c.Namespace, c.Name)
+	sa, err := c.stored("serviceaccounts", c.Namespace, c.Name)
 	if err != nil {
 		return err
 	}
-	sa, err := account.Decoded()
-	if err != nil {
+	if err := c.admit(admission.Create, tokenRequestKind, req, o.DryRun); err != nil {
 		return err
 	}
 	if err := checkTokenRequest(req, sa.GetName(), sa.GetNamespace(), sa.GetUID()); err != nil {
 		return err
 	}
-	if err := c.api.Writer.AdmitSent(c.context(), c.target(o.DryRun, ""), req); err != nil {
-		return err
-	}
 	binding := token.Binding{Namespace: c.Namespace, ServiceAccount: token.Reference{Name: c.Name, UID: string(sa.GetUID())}}
 	if ref := req.Spec.BoundObjectRef; ref != nil {
-		if binding.Pod, err = c.boundPod(ref); err != nil {
+		if err := c.bindToken(&binding, ref); err != nil {
 			return err
 		}
 	}
@@ -100,26 +97,48 @@ func checkTokenRequest(req *authenticationv1.TokenRequest, name, namespace strin
 	return nil
 }
 
-// boundPod finds the pod that a token shall end with.
-func (c *call) boundPod(ref *authenticationv1.BoundObjectReference) (*token.Reference, error) {
-	if ref.Kind != "Pod" || ref.APIVersion != "v1" {
-		return nil, apierrors.NewBadRequest(fmt.Sprintf("cannot bind token for serviceaccount %q to type %s/%s", c.Name, ref.APIVersion, ref.Kind))
+// bindToken adds the object that a token shall end with.
+func (c *call) bindToken(b *token.Binding, ref *authenticationv1.BoundObjectReference) error {
+	resource := map[string]string{"Pod": "pods", "Secret": "secrets", "Node": "nodes"}[ref.Kind]
+	if resource == "" || ref.APIVersion != "v1" {
+		return apierrors.NewBadRequest(fmt.Sprintf("cannot bind token for serviceaccount %q to type %s/%s", c.Name, ref.APIVersion, ref.Kind))
 	}
-	o, err := c.stored("pods", c.Namespace, ref.Name)
+	obj, err := c.stored(resource, c.Namespace, ref.Name)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	obj, err := o.Decoded()
-	if err != nil {
-		return nil, err
-	}
-	pod := obj.(*corev1.Pod)
-	if pod.Spec.ServiceAccountName != c.Name {
-		return nil, apierrors.NewBadRequest(fmt.Sprintf("cannot bind token for serviceaccount %q to pod running with different serviceaccount name.", c.Name))
-	}
-	if ref.UID != "" && ref.UID != pod.UID {
-		return nil, apierrors.NewConflict(corev1.Resource("pods"), ref.Name,
+	if ref.UID != "" && ref.UID != obj.GetUID() {
+		return apierrors.NewConflict(corev1.Resource(resource), ref.Name,
 			fmt.Errorf("the UID in the bound object reference (%s) does not match the UID in record. The object might have been deleted and then recreated", ref.UID))
 	}
-	return &token.Reference{Name: pod.Name, UID: string(pod.UID)}, nil
+	bound := &token.Reference{Name: ref.Name, UID: string(obj.GetUID())}
+	switch obj := obj.(type) {
+	case *corev1.Secret:
+		b.Secret = bound
+	case *corev1.Node:
+		b.Node = bound
+	case *corev1.Pod:
+		if obj.Spec.ServiceAccountName != c.Name {
+			return apierrors.NewBadRequest(fmt.Sprintf("cannot bind token for serviceaccount %q to pod running with different serviceaccount name.", c.Name))
+		}
+		b.Pod = bound
+		b.Node, err = c.nodeOf(obj)
+	}
+	return err
+}
+
+// nodeOf is nil for a pod that has none yet, and without a UID if the node is not there.
+func (c *call) nodeOf(pod *corev1.Pod) (*token.Reference, error) {
+	name := pod.Spec.NodeName
+	if name == "" {
+		return nil, nil
+	}
+	node, err := c.stored("nodes", "", name)
+	if apierrors.IsNotFound(err) {
+		return &token.Reference{Name: name}, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	return &token.Reference{Name: name, UID: string(node.GetUID())}, nil
 }

@@ -85,6 +85,7 @@ func (c *call) watch() error {
 	}
 	ctx, cancel := context.WithTimeout(c.context(), length)
 	defer cancel()
+	defer context.AfterFunc(c.api.Serving, cancel)()
 
 	media := string(c.media.format)
 	if c.media.format == codec.Protobuf {
@@ -101,6 +102,7 @@ func (c *call) watch() error {
 	}
 	_ = connection.SetWriteDeadline(time.Now().Add(length + lastWords))
 	fairness.Settled(c.context())
+	defer st.flush() // what is left if the end came early
 	if err == nil {
 		err = st.run(ctx)
 	}
@@ -125,19 +127,25 @@ func (s *stream) sendState(kind *cache.Kind, state cache.State) (err error) {
 	return s.sendBookmark(state.Revision, map[string]string{metav1.InitialEventsAnnotationKey: "true"})
 }
 
-// run sends what happens until ctx ends. It flushes when nothing more is waiting.
+// run sends what happens until ctx ends.
 func (s *stream) run(ctx context.Context) error {
-	bookmark := time.NewTimer(s.untilBookmark(ctx))
-	defer bookmark.Stop()
-	var events []cache.Event
-	due := false // a bookmark
+	for bookmark := false; ctx.Err() == nil; bookmark = s.bookmarks {
+		period, cancel := context.WithTimeout(ctx, s.untilBookmark(ctx))
+		err := s.follow(period.Done(), bookmark)
+		cancel()
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// follow sends events until the end, and flushes when nothing more is waiting; the first time perhaps with a bookmark.
+// It waits on two channels only, because each costs every watcher a lock for every flush.
+func (s *stream) follow(end <-chan struct{}, bookmark bool) error {
+	var buffer []cache.Event
 	for {
-		var (
-			seen kv.Revision
-			more <-chan struct{}
-			err  error
-		)
-		events, seen, more, err = s.watcher.Poll(events[:0])
+		events, seen, more, err := s.watcher.Poll(buffer[:0])
 		if err != nil {
 			return err
 		}
@@ -146,27 +154,22 @@ func (s *stream) run(ctx context.Context) error {
 				return err
 			}
 		}
-		if more == nil {
+		if buffer = events; more == nil {
 			continue
 		}
-		if due && s.bookmarks {
+		if bookmark {
 			if err := s.sendBookmark(seen, nil); err != nil {
 				return err
 			}
+			bookmark = false
 		}
-		due = false
-		if s.flush() != nil {
-			return nil // the client is gone
+		if err := s.flush(); err != nil {
+			return err
 		}
 		select {
 		case <-more:
-		case <-ctx.Done():
+		case <-end:
 			return nil
-		case <-s.api.Stopping:
-			return nil
-		case <-bookmark.C:
-			due = true
-			bookmark.Reset(s.untilBookmark(ctx))
 		}
 	}
 }
@@ -299,6 +302,10 @@ func (s *stream) flush() error {
 // An error of the connection stays in s.out and shows when it is flushed.
 func (s *stream) frame(t watch.EventType, parts ...[]byte) {
 	out := s.buffer()
+	_, alone := s.w.(*socket) // there an event is a message, which has a length of its own
+	if alone {
+		defer s.flush()
+	}
 	if s.media.format == codec.JSON {
 		out.WriteString(`{"type":"` + string(t) + `","object":`)
 		for _, p := range parts {
@@ -318,6 +325,9 @@ func (s *stream) frame(t watch.EventType, parts ...[]byte) {
 	head = protowire.AppendTag(head, 1, protowire.BytesType)
 	head = protowire.AppendVarint(head, uint64(size))
 	binary.BigEndian.PutUint32(head, uint32(len(head)-4+size))
+	if alone {
+		head = head[4:]
+	}
 	out.Write(head)
 	for _, p := range parts {
 		out.Write(p)

@@ -13,9 +13,18 @@ import (
 	"github.com/xebec-io/xebec/apiserver/webhook"
 )
 
-// AdmitSent shows admission the Binding or TokenRequest that a client sent to an action of the target. It may change it.
-func (w *Writer) AdmitSent(ctx context.Context, t Target, sent registry.Object) error {
-	return admission.AdmitSent(ctx, t.attributes(admission.Create, sent, nil), cluster{w})
+// Sent is what a client sends to an action of an object, and is never stored: a Binding, a Scale, the options of a connection.
+type Sent struct {
+	Operation   admission.Operation
+	Kind        schema.GroupVersionKind
+	Object, Old registry.Object
+}
+
+// AdmitSent shows admission what was sent to an action of the target. It may change the Object.
+func (w *Writer) AdmitSent(ctx context.Context, t Target, sent Sent) error {
+	a := t.attributes(sent.Operation, sent.Object, sent.Old)
+	a.Sent = sent.Kind
+	return admission.AdmitSent(ctx, a, cluster{w})
 }
 
 // cluster is admission's view of the objects.
@@ -125,8 +134,8 @@ func (c cluster) Kind(kind schema.GroupVersionKind) *registry.Resource {
 }
 
 // Merge implements admission.Cluster.
-func (c cluster) Merge(r *registry.Resource, obj registry.Object, patch map[string]any) (registry.Object, error) {
-	return c.ledger.Merge(r.GroupVersion().WithKind(r.Kind), obj, patch)
+func (c cluster) Merge(kind schema.GroupVersionKind, obj registry.Object, patch map[string]any) (registry.Object, error) {
+	return c.ledger.Merge(kind, obj, patch)
 }
 
 // Allowed implements admission.Cluster.

@@ -29,6 +29,7 @@ func (w *Writer) Delete(ctx context.Context, t Target, o *metav1.DeleteOptions) 
 			return verdict{}, err
 		}
 		a := t.attributes(admission.Delete, nil, before)
+		a.Deletion = o
 		if err := admission.Admit(ctx, a, cluster{w}); err != nil {
 			return verdict{}, err
 		}

@@ -84,6 +84,7 @@ type Target struct {
 	Manager     string      // whose the changed fields are from now on; empty: the object's managedFields say it already
 	Upsert      bool        // create the object if there is none, whatever its kind allows
 	DryRun      bool        // decide everything, write nothing
+	Admitted    bool        // the change follows from an action that has passed AdmitSent
 	Warn        func(string)
 	Annotate    func(key, value string) // adds something to the audit event of the request; nil: there is none
 }
@@ -319,7 +320,8 @@ func (w *Writer) commit(ctx context.Context, r *registry.Resource, key string, o
 // attributes are what admission hears of a change.
 func (t *Target) attributes(operation admission.Operation, obj, old registry.Object) *admission.Attributes {
 	a := &admission.Attributes{
-		Operation: operation, User: t.User, DryRun: t.DryRun, Warn: t.Warn, Annotate: t.Annotate, Resource: t.Resource, Subresource: t.Subresource, Namespace: t.Namespace, Name: t.Name, Object: obj, Old: old,
+		Operation: operation, User: t.User, DryRun: t.DryRun, Admitted: t.Admitted, Manager: t.Manager, Warn: t.Warn, Annotate: t.Annotate,
+		Resource: t.Resource, Subresource: t.Subresource, Namespace: t.Namespace, Name: t.Name, Object: obj, Old: old,
 	}
 	if t.Name == "" && obj != nil {
 		a.Name = obj.GetName()

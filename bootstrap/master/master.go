@@ -49,6 +49,7 @@ import (
 	"github.com/xebec-io/xebec/internal/coalesce"
 	"github.com/xebec-io/xebec/internal/pki"
 	"github.com/xebec-io/xebec/internal/token"
+	"github.com/xebec-io/xebec/network"
 	"github.com/xebec-io/xebec/scheduler"
 )
 
@@ -75,6 +76,7 @@ type Config struct {
 
 	PodRange, ServiceRange netip.Prefix
 	Issuer                 string // of service account tokens
+	KeysURL                string // where others are told to find their keys; empty: at this master
 	TokenFile              string // users with tokens of their own; empty: none
 	// Files are used in place of those in CertDir.
 	Files Files
@@ -91,6 +93,8 @@ type Config struct {
 	Profiling    bool // the API serves /debug/pprof/
 	// RequestTimeout is how long a client has to send a request and read the answer. 0: a minute.
 	RequestTimeout time.Duration
+	// RoutePods keeps routes to the pods of all nodes in this host's kernel, for webhooks, other API servers and the proxy.
+	RoutePods bool
 	// WithoutControllers and WithoutScheduler leave their work to others.
 	WithoutControllers, WithoutScheduler bool
 	// EncryptionFile says which kinds of objects are stored encrypted, and how. Empty: encryption.yaml in CertDir, as soon as it is there.
@@ -102,11 +106,12 @@ type Config struct {
 
 // Files are certificates and keys in PEM, by their paths. An empty one stands in Config.CertDir.
 type Files struct {
-	ClientCA                           string // of clients
-	TLSCert, TLSKey                    string // of the API server
-	AccountKey                         string // for service account tokens
-	KubeletCA, KubeletCert, KubeletKey string // for the way to kubelets
-	ProxyCA, ProxyCert, ProxyKey       string // for the way to other API servers
+	ClientCA                           string   // of clients
+	TLSCert, TLSKey                    string   // of the API server
+	AccountKey                         string   // for service account tokens
+	OtherAccountKeys                   []string // whose tokens count too
+	KubeletCA, KubeletCert, KubeletKey string   // for the way to kubelets
+	ProxyCA, ProxyCert, ProxyKey       string   // for the way to other API servers
 }
 
 // file returns a path, or that of a file in CertDir.
@@ -207,6 +212,9 @@ func (c Config) runOnEtcd(ctx context.Context, metrics *prometheus.Registry) err
 func (c Config) runCluster(ctx context.Context, a *api) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return a.run(ctx) })
+	if c.RoutePods {
+		group.Go(func() error { return c.routePods(ctx, a) })
+	}
 	if !c.WithoutControllers {
 		group.Go(func() error { return c.runControllers(ctx, a) })
 	}
@@ -302,11 +310,7 @@ func (c Config) newAPI(kv storage.KV, metrics *prometheus.Registry) (*api, error
 	if err != nil {
 		return nil, err
 	}
-	accounts, err := os.ReadFile(c.file(c.Files.AccountKey, "service-account.key"))
-	if err != nil {
-		return nil, err
-	}
-	issuer, err := token.NewIssuer(c.Issuer, accounts)
+	issuer, err := c.issuer()
 	if err != nil {
 		return nil, err
 	}
@@ -340,6 +344,7 @@ func (c Config) newAPI(kv storage.KV, metrics *prometheus.Registry) (*api, error
 	a := &api{log: c.Logger, metrics: metrics, tls: &tls.Config{
 		Certificates: []tls.Certificate{own}, ClientCAs: pool, ClientAuth: tls.VerifyClientCertIfGiven, MinVersion: max(c.TLSMin, tls.VersionTLS12), CipherSuites: c.TLSCiphers,
 	}}
+	alive := func(ctx context.Context, b token.Binding) bool { return a.Alive(ctx, b) } // a has no Server yet
 	a.Server, err = apiserver.New(apiserver.Config{
 		KV:        kv,
 		Resources: registry.All(registry.Options{ServiceRange: c.ServiceRange, NodePorts: c.NodePorts}),
@@ -352,9 +357,10 @@ func (c Config) newAPI(kv storage.KV, metrics *prometheus.Registry) (*api, error
 		Plugins:        c.Plugins,
 		RequestTimeout: c.RequestTimeout,
 
-		Authenticate: authn.First(authn.InProcess, authn.Certificate, tokens, authn.Bootstrap(a.systemSecret), authn.ServiceAccount(issuer, a.alive), foreign, others),
+		Authenticate: authn.First(authn.InProcess, authn.Certificate, tokens, authn.Bootstrap(a.systemSecret), authn.ServiceAccount(issuer, alive), foreign, others),
 		Authorize:    c.Access.Rights,
 		Tokens:       issuer,
+		KeysURL:      c.KeysURL,
 		Kubelet: &http.Transport{
 			TLSClientConfig:     &tls.Config{Certificates: []tls.Certificate{kubelets}, RootCAs: kubeletPool, MinVersion: tls.VersionTLS12},
 			DialContext:         (&net.Dialer{Timeout: 5 * time.Second}).DialContext,
@@ -374,6 +380,18 @@ func (c Config) newAPI(kv storage.KV, metrics *prometheus.Registry) (*api, error
 	}
 	a.listener, err = net.Listen("tcp", netip.AddrPortFrom(c.Bind, c.APIPort).String())
 	return a, err
+}
+
+func (c Config) issuer() (*token.Issuer, error) {
+	var keys [][]byte
+	for _, path := range append([]string{c.file(c.Files.AccountKey, "service-account.key")}, c.Files.OtherAccountKeys...) {
+		key, err := os.ReadFile(path)
+		if err != nil {
+			return nil, err
+		}
+		keys = append(keys, key)
+	}
+	return token.NewIssuer(c.Issuer, keys[0], keys[1:]...)
 }
 
 // identity is what other API servers know this one by.
@@ -406,23 +424,6 @@ func (a *api) systemSecret(ctx context.Context, name string) (*corev1.Secret, er
 		return nil, nil
 	}
 	return s, err
-}
-
-// alive reports whether the objects that a service account's token is bound to still exist.
-func (a *api) alive(ctx context.Context, b token.Binding) bool {
-	k, err := kubernetes.NewForConfig(a.as("system:apiserver", authn.Masters))
-	if err != nil {
-		return false
-	}
-	account, err := k.CoreV1().ServiceAccounts(b.Namespace).Get(ctx, b.ServiceAccount.Name, metav1.GetOptions{ResourceVersion: "0"})
-	if err != nil || string(account.UID) != b.ServiceAccount.UID {
-		return false
-	}
-	if b.Pod == nil {
-		return true
-	}
-	pod, err := k.CoreV1().Pods(b.Namespace).Get(ctx, b.Pod.Name, metav1.GetOptions{ResourceVersion: "0"})
-	return err == nil && string(pod.UID) == b.Pod.UID
 }
 
 // run serves the API until ctx ends; watches get a moment to end by themselves, so that their clients go on at another master without an error.
@@ -496,4 +497,12 @@ func (c Config) runScheduler(ctx context.Context, a *api) error {
 		return err
 	}
 	return scheduler.Run(ctx, scheduler.Config{Client: k, Identity: c.Name, Logger: c.Logger, Registerer: a.metrics})
+}
+
+func (c Config) routePods(ctx context.Context, a *api) error {
+	k, err := kubernetes.NewForConfig(a.as("system:kube-proxy"))
+	if err != nil {
+		return err
+	}
+	return network.Route(ctx, network.Config{Client: k, PodRange: c.PodRange, Logger: c.Logger})
 }

@@ -44,7 +44,9 @@ func (f *apiFlags) add(set *pflag.FlagSet, cfg *master.Config) {
 	set.StringVar(&cfg.Files.TLSKey, "tls-private-key-file", "", "its key")
 	set.StringVar(&f.tlsMin, "tls-min-version", "VersionTLS12", "VersionTLS12 or VersionTLS13")
 	set.StringSliceVar(&f.tlsCiphers, "tls-cipher-suites", nil, "TLS cipher suites, by their names in Go (default Go's choice)")
-	set.StringVar(&cfg.Files.AccountKey, "service-account-signing-key-file", "", "key for service account tokens: ECDSA P-256 (default CERT-DIR/service-account.key)")
+	set.StringVar(&cfg.Files.AccountKey, "service-account-signing-key-file", "", "key for service account tokens: RSA or ECDSA (default CERT-DIR/service-account.key)")
+	set.StringArrayVar(&cfg.Files.OtherAccountKeys, "service-account-key-file", nil, "public keys whose tokens count too, such as the one before a change")
+	set.StringVar(&cfg.KeysURL, "service-account-jwks-uri", "", "where OpenID Connect discovery says that the keys are (default: at this master)")
 	set.StringVar(&cfg.Files.KubeletCA, "kubelet-certificate-authority", "", "who signs the certificates of kubelets (default CERT-DIR/ca.crt)")
 	set.StringVar(&cfg.Files.KubeletCert, "kubelet-client-certificate", "", "certificate to connect to kubelets with (default CERT-DIR/kubelet-client.crt)")
 	set.StringVar(&cfg.Files.KubeletKey, "kubelet-client-key", "", "its key")
@@ -56,7 +58,7 @@ func (f *apiFlags) add(set *pflag.FlagSet, cfg *master.Config) {
 	set.StringVar(&f.nodePorts, "service-node-port-range", "30000-32767", "ports for services on every node")
 	set.IntVar(&f.reading, "max-requests-inflight", 400, "this and the next are the requests that are answered at the same time; flow schemas and priority levels say how they are shared")
 	set.IntVar(&f.changing, "max-mutating-requests-inflight", 200, "see there")
-	set.StringSliceVar(&f.modes, "authorization-mode", []string{"Node", "RBAC"}, "both of these, in any order")
+	set.StringSliceVar(&f.modes, "authorization-mode", []string{"Node", "RBAC"}, "both of these, in any order; Webhook may follow")
 	on, off := admission.Plugins{}.Names()
 	set.StringSliceVar(&f.plugins, "enable-admission-plugins", nil, "off unless named here: "+strings.Join(off, ", "))
 	set.StringSliceVar(&f.withoutThese, "disable-admission-plugins", nil, "on unless named here: "+strings.Join(on, ", "))
@@ -135,9 +137,12 @@ func (f *apiFlags) apply(set *pflag.FlagSet, cfg *master.Config) (notes []string
 	if cfg.Seats = f.reading + f.changing; f.reading < 0 || f.changing < 0 || cfg.Seats == 0 {
 		return nil, fmt.Errorf("--max-requests-inflight %d and --max-mutating-requests-inflight %d: no request could be answered", f.reading, f.changing)
 	}
+	if last := len(f.modes) - 1; last > 0 && f.modes[last] == "Webhook" && cfg.Access.Rights != nil {
+		f.modes = f.modes[:last]
+	}
 	slices.Sort(f.modes)
 	if modes := strings.Join(f.modes, ","); modes != "Node,RBAC" {
-		return nil, fmt.Errorf("--authorization-mode %s is not supported: it is always Node,RBAC", modes)
+		return nil, fmt.Errorf("--authorization-mode %s is not supported: it is always Node,RBAC, and with --authorization-webhook-config-file then Webhook", modes)
 	}
 	if cfg.Plugins, err = admission.Choose(f.plugins, f.withoutThese); err != nil {
 		return nil, err
@@ -296,8 +301,6 @@ var otherAPIFlags = []otherFlag{
 	{"requestheader-group-headers", false, "X-Remote-Group", "that is what other API servers are sent"},
 	{"requestheader-uid-headers", false, "*", "other API servers are not sent it"},
 	{"requestheader-username-headers", false, "X-Remote-User", "that is what other API servers are sent"},
-	{"service-account-jwks-uri", false, "", notYet},
-	{"service-account-key-file", false, "*", "tokens are verified by the key that signs them"},
 	{"service-account-max-token-expiration", false, "0s", notYet},
 	{"service-account-signing-endpoint", false, "", notYet},
 }

@@ -189,6 +189,9 @@ func (c *cluster) testService(t *testing.T) {
 		}
 		return nil
 	})
+	c.eventually("reach the pods from a master, as it does webhooks", func() error {
+		return c.api.CoreV1().RESTClient().Get().AbsPath("/api/v1/namespaces/default/services/web:80/proxy/").Do(t.Context()).Error()
+	})
 }
 
 // get asks the service at the first node.

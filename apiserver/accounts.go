@@ -1,0 +1,77 @@
+package apiserver
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"k8s.io/apimachinery/pkg/runtime/schema"
+
+	"github.com/xebec-io/xebec/internal/token"
+)
+
+// Alive reports whether the objects that a service account's token is bound to still exist.
+func (s *Server) Alive(ctx context.Context, b token.Binding) bool {
+	alive := func() bool {
+		return s.exists("serviceaccounts", b.Namespace, &b.ServiceAccount) && s.exists("pods", b.Namespace, b.Pod) &&
+			s.exists("secrets", b.Namespace, b.Secret) && (b.Pod != nil || s.exists("nodes", "", b.Node))
+	}
+	if alive() {
+		return true
+	}
+	// Another master may have made them a moment ago.
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	return s.cache.Sync(ctx) == nil && alive()
+}
+
+// exists is true also where nothing is referred to. An object that is overdue and only kept by a finalizer does not count.
+func (s *Server) exists(resource, namespace string, ref *token.Reference) bool {
+	if ref == nil {
+		return true
+	}
+	kind := s.cache.Kind(s.table.View().Named(schema.GroupResource{Resource: resource}))
+	found := kind.Get(kind.Key(namespace, ref.Name))
+	if found == nil {
+		return false
+	}
+	obj, err := found.Decoded()
+	if err != nil || string(obj.GetUID()) != ref.UID {
+		return false
+	}
+	end := obj.GetDeletionTimestamp()
+	return end == nil || time.Since(end.Time) < token.Leeway
+}
+
+// addIssuer adds the documents of OpenID Connect Discovery, by which others verify tokens without asking for each.
+func (s *Server) addIssuer(mux *http.ServeMux) {
+	const keysPath = "/openid/v1/jwks"
+	issuer, keysURL := s.config.Tokens, s.config.KeysURL
+	if keysURL == "" && s.config.Address.IsValid() {
+		keysURL = "https://" + s.config.Address.String() + keysPath
+	} else if keysURL == "" {
+		keysURL = strings.TrimSuffix(issuer.URL(), "/") + keysPath
+	}
+	var algorithms []string
+	for _, key := range issuer.Keys().Keys {
+		algorithms = append(algorithms, key.Algorithm)
+	}
+	slices.Sort(algorithms)
+	serve := func(path, media string, document any) {
+		answer := func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Type", media)
+			w.Header().Set("Cache-Control", "public, max-age=3600")
+			json.NewEncoder(w).Encode(document)
+		}
+		mux.HandleFunc("GET "+path, answer)
+		mux.HandleFunc("GET "+path+"/{$}", answer)
+	}
+	serve(keysPath, "application/jwk-set+json", issuer.Keys())
+	serve("/.well-known/openid-configuration", "application/json", map[string]any{
+		"issuer": issuer.URL(), "jwks_uri": keysURL, "id_token_signing_alg_values_supported": slices.Compact(algorithms),
+		"response_types_supported": []string{"id_token"}, "subject_types_supported": []string{"public"},
+	})
+}
