@@ -121,6 +121,9 @@ func (w *worker) containerConfig(ctx context.Context, pod *corev1.Pod, sandbox *
 	if err != nil {
 		return nil, err
 	}
+	if n := security.NamespaceOptions; s.Target != "" && n.Pid == cri.NamespaceMode_CONTAINER {
+		n.Pid, n.TargetId = cri.NamespaceMode_TARGET, s.Target
+	}
 	mounts, message, err := w.mounts(pod, sandbox, s, env)
 	if err != nil {
 		return nil, err

@@ -189,6 +189,11 @@ func containerSpec(pod *corev1.Pod, name string) *corev1.Container {
 			}
 		}
 	}
+	for i := range pod.Spec.EphemeralContainers {
+		if e := &pod.Spec.EphemeralContainers[i]; e.Name == name {
+			return plan.Ephemeral(e)
+		}
+	}
 	return nil
 }
 

@@ -33,6 +33,11 @@ func (w *worker) event(pod *corev1.Pod, spec *corev1.Container, kind, reason, me
 				ref.FieldPath = "spec.initContainers{" + spec.Name + "}"
 			}
 		}
+		for i := range pod.Spec.EphemeralContainers {
+			if pod.Spec.EphemeralContainers[i].Name == spec.Name {
+				ref.FieldPath = "spec.ephemeralContainers{" + spec.Name + "}"
+			}
+		}
 	}
 	w.kubelet.events.Event(ref, kind, reason, message)
 }

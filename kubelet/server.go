@@ -18,7 +18,9 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/proxy"
+	translation "k8s.io/apiserver/pkg/util/proxy"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
+	"k8s.io/streaming/pkg/httpstream/wsstream"
 
 	"github.com/xebec-io/xebec/kubelet/podlog"
 )
@@ -212,15 +214,21 @@ func (f flusher) Write(p []byte) (int, error) {
 	return n, f.c.Flush()
 }
 
+// streams are those of a process that the client wants. A terminal has one output.
+func streams(r *http.Request) translation.Options {
+	q := r.URL.Query()
+	tty := isSet(q, "tty")
+	return translation.Options{Tty: tty, Stdin: isSet(q, "input"), Stdout: isSet(q, "output"), Stderr: isSet(q, "error") && !tty}
+}
+
 func (k *Kubelet) serveExec(w http.ResponseWriter, r *http.Request) {
 	c := k.running(w, r)
 	if c == nil {
 		return
 	}
-	q := r.URL.Query()
+	o := streams(r)
 	answer, err := k.runtime.Exec(r.Context(), &cri.ExecRequest{
-		ContainerId: c.Id, Cmd: q["command"], Tty: isSet(q, "tty"),
-		Stdin: isSet(q, "input"), Stdout: isSet(q, "output"), Stderr: isSet(q, "error") && !isSet(q, "tty"),
+		ContainerId: c.Id, Cmd: r.URL.Query()["command"], Tty: o.Tty, Stdin: o.Stdin, Stdout: o.Stdout, Stderr: o.Stderr,
 	})
 	k.handOver(w, r, answer.GetUrl(), err)
 }
@@ -230,11 +238,8 @@ func (k *Kubelet) serveAttach(w http.ResponseWriter, r *http.Request) {
 	if c == nil {
 		return
 	}
-	q := r.URL.Query()
-	answer, err := k.runtime.Attach(r.Context(), &cri.AttachRequest{
-		ContainerId: c.Id, Tty: isSet(q, "tty"),
-		Stdin: isSet(q, "input"), Stdout: isSet(q, "output"), Stderr: isSet(q, "error") && !isSet(q, "tty"),
-	})
+	o := streams(r)
+	answer, err := k.runtime.Attach(r.Context(), &cri.AttachRequest{ContainerId: c.Id, Tty: o.Tty, Stdin: o.Stdin, Stdout: o.Stdout, Stderr: o.Stderr})
 	k.handOver(w, r, answer.GetUrl(), err)
 }
 
@@ -292,7 +297,14 @@ func (k *Kubelet) handOver(w http.ResponseWriter, r *http.Request, address strin
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
 	}
-	proxy.NewUpgradeAwareHandler(target, nil, false, true, streamError{}).ServeHTTP(w, r)
+	var runtime http.Handler = proxy.NewUpgradeAwareHandler(target, nil, false, true, streamError{})
+	switch { // runtimes speak SPDY, and of the protocols over WebSocket only those that kubectl does not use
+	case wsstream.IsWebSocketRequestWithStreamCloseProtocol(r):
+		runtime = translation.NewStreamTranslatorHandler(target, &http.Transport{}, 0, streams(r))
+	case wsstream.IsWebSocketRequestWithTunnelingProtocol(r):
+		runtime = translation.NewTunnelingHandler(runtime)
+	}
+	runtime.ServeHTTP(w, r)
 }
 
 type streamError struct{}

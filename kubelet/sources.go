@@ -34,6 +34,19 @@ func (s sources) Secret(namespace, name string) (*corev1.Secret, error) {
 	return s.worker.kubelet.Client.CoreV1().Secrets(namespace).Get(ctx, name, metav1.GetOptions{})
 }
 
+func (s sources) TrustBundles(selected metav1.ListOptions) (texts []string, _ error) {
+	ctx, cancel := context.WithTimeout(s.ctx, apiTimeout)
+	defer cancel()
+	list, err := s.worker.kubelet.Client.CertificatesV1().ClusterTrustBundles().List(ctx, selected)
+	if err != nil {
+		return nil, err
+	}
+	for i := range list.Items {
+		texts = append(texts, list.Items[i].Spec.TrustBundle)
+	}
+	return texts, nil
+}
+
 // tokens are the service account tokens of a pod, by audience and path. The lock of the pod's volumes guards them: only
 // volumes ask for tokens.
 type tokens map[string]token

@@ -218,8 +218,8 @@ func (w *worker) pass(parent context.Context) (again time.Time, done bool) {
 		return time.Now(), false
 	}
 	w.refreshVolumes(parent, pod)
-	if p.Wake.IsZero() {
-		return time.Now().Add(resync), false
+	if due := w.refreshed.Add(refreshInterval); p.Wake.IsZero() || due.Before(p.Wake) {
+		return due, false
 	}
 	return p.Wake, false
 }

@@ -35,6 +35,7 @@ type Start struct {
 	Attempt int
 	Backoff time.Duration // to be kept with the new container
 	Replace string        // ID of a container that was created but never started; removed first
+	Target  string        // ID of a container whose processes it sees; empty: none
 }
 
 // Next returns what is due for the pod at this moment.
@@ -62,6 +63,9 @@ func Next(pod *corev1.Pod, o *Observed, now time.Time) Plan {
 	if n.failed {
 		n.endSidecars()
 		return n.plan
+	}
+	if !n.finished() {
+		n.ephemeralContainers()
 	}
 	if initialized {
 		n.containers()
@@ -194,6 +198,18 @@ func (n *next) containers() {
 	for i := range n.pod.Spec.Containers {
 		spec := &n.pod.Spec.Containers[i]
 		n.maintain(spec, false, n.o.latest(spec.Name, ""))
+	}
+}
+
+// ephemeralContainers starts each of them once, also while init containers run: those may be what somebody wants to look at.
+func (n *next) ephemeralContainers() {
+	for i := range n.pod.Spec.EphemeralContainers {
+		e := &n.pod.Spec.EphemeralContainers[i]
+		before := len(n.plan.Start)
+		n.maintain(Ephemeral(e), false, n.o.latest(e.Name, ""))
+		if target := n.o.latest(e.TargetContainerName, ""); len(n.plan.Start) > before && target != nil && target.State == Running {
+			n.plan.Start[before].Target = target.ID
+		}
 	}
 }
 

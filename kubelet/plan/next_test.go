@@ -217,3 +217,19 @@ func TestLongRunIsForgiven(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+func TestEphemeralContainers(t *testing.T) {
+	p := pod(corev1.RestartPolicyOnFailure, "i", "a")
+	p.Spec.EphemeralContainers = []corev1.EphemeralContainer{{EphemeralContainerCommon: corev1.EphemeralContainerCommon{Name: "e", Image: "i"}}}
+	for containers, want := range map[string]string{
+		"i:running":                 "start e0",
+		"i:exit0 a:running":         "start e0",
+		"i:exit0 a:running e:exit1": "",
+		"i:exit0 a:exit0":           "ended",
+		"i:exit0 a:exit0 e:running": "ended",
+	} {
+		if got := Next(p, seen(containers), t0).String(); got != want {
+			t.Errorf("%s: %q, want %q", containers, got, want)
+		}
+	}
+}

@@ -138,6 +138,13 @@ func IsSidecar(c *corev1.Container) bool {
 	return c.RestartPolicy != nil && *c.RestartPolicy == corev1.ContainerRestartPolicyAlways
 }
 
+// Ephemeral is an ephemeral container as any other: one that is never restarted.
+func Ephemeral(e *corev1.EphemeralContainer) *corev1.Container {
+	c := corev1.Container(e.EphemeralContainerCommon)
+	c.RestartPolicy = new(corev1.ContainerRestartPolicyNever)
+	return &c
+}
+
 // restarts tells whether a container that ended as c did is started again.
 func restarts(pod *corev1.Pod, spec *corev1.Container, init bool, c *Container) bool {
 	policy := pod.Spec.RestartPolicy

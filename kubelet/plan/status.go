@@ -41,7 +41,7 @@ func Status(pod *corev1.Pod, o *Observed, now time.Time) corev1.PodStatus {
 	s.initialized = initialized(pod, o)
 	status.InitContainerStatuses = s.of(pod.Spec.InitContainers, true)
 	status.ContainerStatuses = s.of(pod.Spec.Containers, false)
-	status.EphemeralContainerStatuses = refuseEphemeral(pod.Spec.EphemeralContainers)
+	status.EphemeralContainerStatuses = s.ephemeral()
 	status.Phase = phase(pod, o, s.initialized)
 	status.Reason, status.Message = "", ""
 	if o.Verdict != nil {
@@ -49,16 +49,6 @@ func Status(pod *corev1.Pod, o *Observed, now time.Time) corev1.PodStatus {
 	}
 	conditions(&status, pod, o, s.initialized, now)
 	return status
-}
-
-// refuseEphemeral tells who waits for an ephemeral container that it will not come: they are not run here.
-func refuseEphemeral(containers []corev1.EphemeralContainer) (list []corev1.ContainerStatus) {
-	for _, c := range containers {
-		list = append(list, corev1.ContainerStatus{Name: c.Name, Image: c.Image, State: corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{
-			Reason: "NotSupported", Message: "this node does not run ephemeral containers",
-		}}})
-	}
-	return list
 }
 
 // SetAddresses fills in the addresses of node and pod as far as they are known.
@@ -121,6 +111,16 @@ func (s *statuses) of(specs []corev1.Container, init bool) []corev1.ContainerSta
 	return list
 }
 
+// ephemeral containers serve nobody, so they are never ready.
+func (s *statuses) ephemeral() (list []corev1.ContainerStatus) {
+	for i := range s.pod.Spec.EphemeralContainers {
+		status := s.container(Ephemeral(&s.pod.Spec.EphemeralContainers[i]), false)
+		status.Ready, status.Started = false, nil
+		list = append(list, status)
+	}
+	return list
+}
+
 func (s *statuses) container(spec *corev1.Container, init bool) corev1.ContainerStatus {
 	status := corev1.ContainerStatus{Name: spec.Name, Image: spec.Image, Started: new(bool)}
 	c := s.o.latest(spec.Name, "")
@@ -140,7 +140,7 @@ func (s *statuses) container(spec *corev1.Container, init bool) corev1.Container
 		health := s.o.Health[c.ID]
 		status.State.Running = &corev1.ContainerStateRunning{StartedAt: seconds(c.Started)}
 		*status.Started = health.Started
-		status.Ready = health.Started && health.Ready
+		status.Ready = health.Started && health.Ready && (!init || IsSidecar(spec)) // an init container is ready when it is done
 	default:
 		status.Ready = init && !IsSidecar(spec) && c.succeeded()
 		if waiting := s.nextAttempt(spec, init, c); waiting != nil {

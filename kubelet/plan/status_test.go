@@ -144,3 +144,10 @@ func TestQOSClass(t *testing.T) {
 		}
 	}
 }
+
+func TestRunningInitContainerIsNotReady(t *testing.T) {
+	status := Status(pod(corev1.RestartPolicyAlways, "+s i j", "a"), seen("s:running i:running"), t0)
+	if got := names(status.InitContainerStatuses); got != "[i j]" {
+		t.Errorf("not ready are %s", got)
+	}
+}

@@ -8,6 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/xebec-io/xebec/kubelet/podenv"
 )
@@ -17,6 +18,8 @@ type Sources interface {
 	podenv.Sources
 	// Token returns a token for the pod's service account that is valid for a good while longer.
 	Token(pod *corev1.Pod, t *corev1.ServiceAccountTokenProjection) (string, error)
+	// TrustBundles returns the certificates, in PEM, of each ClusterTrustBundle that is selected.
+	TrustBundles(metav1.ListOptions) ([]string, error)
 }
 
 // File is one file of a volume that shows API objects.
@@ -73,6 +76,8 @@ func (p *projector) source(s *corev1.VolumeProjection) error {
 		return p.secret(s.Secret.Name, s.Secret.Items, s.Secret.Optional)
 	case s.DownwardAPI != nil:
 		return p.downward(s.DownwardAPI.Items)
+	case s.ClusterTrustBundle != nil:
+		return p.trustBundles(s.ClusterTrustBundle)
 	case s.ServiceAccountToken != nil:
 		token, err := p.from.Token(p.pod, s.ServiceAccountToken)
 		if err != nil {

@@ -38,6 +38,12 @@ func (objects) Token(_ *corev1.Pod, t *corev1.ServiceAccountTokenProjection) (st
 	return "token for " + t.Audience, nil
 }
 
+const anchor = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"
+
+func (objects) TrustBundles(metav1.ListOptions) ([]string, error) {
+	return []string{anchor, "a comment\n" + anchor}, nil
+}
+
 func TestFiles(t *testing.T) {
 	for _, tc := range []struct {
 		name, volume string
@@ -49,6 +55,9 @@ func TestFiles(t *testing.T) {
 		{"a missing key", `{configMap: {name: c, items: [{key: absent, path: x}]}}`, map[string]string{"error": `has no key "absent"`}},
 		{"an optional object", `{secret: {secretName: missing, optional: true}}`, map[string]string{}},
 		{"a path that leaves", `{configMap: {name: c, items: [{key: a, path: ../x}]}}`, map[string]string{"error": "outside of the volume"}},
+		{"trusted certificates, each once", `{projected: {sources: [{clusterTrustBundle: {path: x, signerName: s, labelSelector: {}}}]}}`,
+			map[string]string{"x": "-rw-r--r-- " + anchor}},
+		{"none without a selector", `{projected: {sources: [{clusterTrustBundle: {path: x, signerName: s}}]}}`, map[string]string{"error": "no cluster trust bundle"}},
 		{"projected", `
 projected:
   sources:

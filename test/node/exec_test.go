@@ -2,42 +2,120 @@ package node
 
 import (
 	"bytes"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
 	"strings"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/client-go/kubernetes/scheme"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/tools/portforward"
 	"k8s.io/client-go/tools/remotecommand"
-	"k8s.io/streaming/pkg/httpstream"
+	"k8s.io/client-go/transport/spdy"
 )
 
-// A command goes from a client through the API server and the kubelet into the container, and what it says comes back.
+// Streams go from a client through the API server and the kubelet into a container and back, by each protocol that kubectl has.
 func runsCommands(t *testing.T, m *machine) {
 	pod := m.create(t, `
 metadata: {name: exec}
-spec: {terminationGracePeriodSeconds: 0, containers: [{name: a, args: [print, ready, wait]}]}`)
-	m.waitForPod(t, pod.Name, running)
+spec:
+  restartPolicy: Never
+  terminationGracePeriodSeconds: 0
+  containers:
+  - {name: a, args: [serve, ":80", wait], readinessProbe: {tcpSocket: {port: 80}, periodSeconds: 1}}
+  - {name: spdy, args: [echo], stdin: true, stdinOnce: true}
+  - {name: websocket, args: [echo], stdin: true, stdinOnce: true}`)
+	m.waitForPod(t, pod.Name, func(p *corev1.Pod) bool { return running(p) && p.Status.ContainerStatuses[0].Ready })
+	for _, protocol := range []string{"spdy", "websocket"} {
+		t.Run(protocol, func(t *testing.T) {
+			s := streams{t, m, protocol == "websocket"}
+			large := strings.Repeat("as kubectl cp sends a file\n", 10_000)
+			out, err := s.talk("exec?container=a&command=/app&command=echo&command=exit&command=7", large)
+			if out != large || err == nil || !strings.Contains(err.Error(), "exit code 7") {
+				t.Errorf("exec: %d of %d bytes, error %v; want all and exit code 7", len(out), len(large), err)
+			}
+			if out := s.forward(); out != "hello from exec\n" {
+				t.Errorf("port-forward: %q", out)
+			}
+			if out, err := s.talk("attach?container="+protocol, "ahoy\n"); out != "ahoy\n" || err != nil {
+				t.Errorf("attach: %q, %v", out, err)
+			}
+		})
+	}
 
-	url := m.api.CoreV1().RESTClient().Post().Resource("pods").Namespace("default").Name(pod.Name).SubResource("exec").
-		VersionedParams(&corev1.PodExecOptions{Container: "a", Command: []string{"/app", "print", "hello", "exit", "7"}, Stdout: true}, scheme.ParameterCodec).URL()
-	url.Scheme, url.Host, _ = strings.Cut(m.api.http.Host, "://")
-	// As kubectl does it: WebSocket first, SPDY if the runtime does not speak the newest protocol.
-	first, err := remotecommand.NewWebSocketExecutor(m.api.http, "GET", url.String())
-	if err != nil {
+	// What kubectl debug does.
+	guest := fmt.Appendf(nil, `{"spec":{"ephemeralContainers":[{"name":"e","image":%q,"targetContainerName":"a","args":["cat","/proc/1/cmdline"]}]}}`,
+		pod.Spec.Containers[0].Image)
+	if _, err := m.api.CoreV1().Pods("default").Patch(t.Context(), pod.Name, types.MergePatchType, guest, metav1.PatchOptions{}, "ephemeralcontainers"); err != nil {
 		t.Fatal(err)
 	}
-	second, err := remotecommand.NewSPDYExecutor(m.api.http, "POST", url)
-	if err != nil {
-		t.Fatal(err)
-	}
-	executor, err := remotecommand.NewFallbackExecutor(first, second, httpstream.IsUpgradeFailure)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var out bytes.Buffer
-	err = executor.StreamWithContext(t.Context(), remotecommand.StreamOptions{Stdout: &out})
-	if out.String() != "hello\n" || err == nil || !strings.Contains(err.Error(), "exit code 7") {
-		t.Errorf("output %q, error %v; want hello and exit code 7", out.String(), err)
-	}
+	m.waitForPod(t, pod.Name, func(p *corev1.Pod) bool {
+		return len(p.Status.EphemeralContainerStatuses) == 1 && p.Status.EphemeralContainerStatuses[0].State.Terminated != nil
+	})
+	m.waitForLog(t, pod, corev1.PodLogOptions{Container: "e"}, func(log string) bool { return strings.Contains(log, "serve") })
 	m.remove(t, pod.Name, 0)
+}
+
+// streams reaches the pod exec by one protocol, without falling back to the other.
+type streams struct {
+	*testing.T
+	m         *machine
+	websocket bool
+}
+
+func (s streams) must(err error) {
+	s.Helper()
+	if err != nil {
+		s.Fatal(err)
+	}
+}
+
+func (s streams) url(action string) *url.URL {
+	u, err := url.Parse(s.m.api.http.Host + "/api/v1/namespaces/default/pods/exec/" + action)
+	s.must(err)
+	return u
+}
+
+// talk sends a process its input and returns its output.
+func (s streams) talk(action, input string) (string, error) {
+	u := s.url(action + "&stdin=true&stdout=true")
+	executor, err := remotecommand.NewSPDYExecutor(s.m.api.http, http.MethodPost, u)
+	if s.websocket {
+		executor, err = remotecommand.NewWebSocketExecutor(s.m.api.http, http.MethodGet, u.String())
+	}
+	s.must(err)
+	var out bytes.Buffer
+	err = executor.StreamWithContext(s.Context(), remotecommand.StreamOptions{Stdin: strings.NewReader(input), Stdout: &out})
+	return out.String(), err
+}
+
+// forward returns what the pod answers at its port 80.
+func (s streams) forward() string {
+	transport, upgrader, err := spdy.RoundTripperFor(s.m.api.http)
+	s.must(err)
+	dialer := spdy.NewDialer(upgrader, &http.Client{Transport: transport}, http.MethodPost, s.url("portforward"))
+	if s.websocket {
+		dialer, err = portforward.NewSPDYOverWebsocketDialer(s.url("portforward"), s.m.api.http)
+		s.must(err)
+	}
+	ready, ended := make(chan struct{}), make(chan error, 1)
+	forwarder, err := portforward.New(dialer, []string{":80"}, s.Context().Done(), ready, io.Discard, io.Discard)
+	s.must(err)
+	go func() { ended <- forwarder.ForwardPorts() }()
+	select {
+	case <-ready:
+	case err := <-ended:
+		s.Fatal(err)
+	}
+	ports, err := forwarder.GetPorts()
+	s.must(err)
+	answer, err := http.Get(fmt.Sprint("http://127.0.0.1:", ports[0].Local))
+	s.must(err)
+	defer answer.Body.Close()
+	text, err := io.ReadAll(answer.Body)
+	s.must(err)
+	return string(text)
 }

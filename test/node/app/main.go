@@ -1,10 +1,11 @@
 // Command app is what the containers of these tests run: it does what its arguments say, one after the other.
 //
-//	app [write PATH TEXT] [append PATH TEXT] [print TEXT] [cat PATH] [env NAME] [serve ADDRESS] [catch] [wait] [exit CODE]
+//	app [write PATH TEXT] [append PATH TEXT] [print TEXT] [echo] [cat PATH] [env NAME] [serve ADDRESS] [catch] [wait] [exit CODE]
 package main
 
 import (
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"os/signal"
@@ -37,6 +38,9 @@ func main() {
 			fail(f.Close())
 		case "print":
 			fmt.Println(next())
+		case "echo": // the input
+			_, err := io.Copy(os.Stdout, os.Stdin)
+			fail(err)
 		case "cat":
 			text, err := os.ReadFile(next())
 			fail(err)
