@@ -9,6 +9,7 @@ import (
 	"k8s.io/cli-runtime/pkg/genericclioptions"
 	"k8s.io/cli-runtime/pkg/genericiooptions"
 	"k8s.io/client-go/tools/clientcmd"
+	"k8s.io/component-base/logs"
 	"k8s.io/kubectl/pkg/cmd"
 
 	"github.com/xebec-io/xebec/bootstrap"
@@ -35,6 +36,7 @@ whatever kubectl would.`,
 				ConfigFlags:   genericclioptions.NewConfigFlags(true).WithDeprecatedPasswordFlag().WithDiscoveryBurst(300).WithDiscoveryQPS(50),
 				IOStreams:     genericiooptions.IOStreams{In: os.Stdin, Out: os.Stdout, ErrOut: os.Stderr},
 			})
+			logs.AddFlags(kubectl.PersistentFlags())
 			kubectl.SetArgs(args)
 			return kubectl.ExecuteContext(c.Context())
 		},
