@@ -26,8 +26,9 @@ type load func(context.Context, *cluster) (bench.Sample, error)
 
 // These are measured with one master and with three.
 var (
-	getRow   = Row{"API get pod, 16 in flight", 500, closed(16, getPod(""))}
-	watchRow = Row{"API watch event, 1000 watchers", 500, fanOut(1000)}
+	getRow    = Row{"API get pod, 16 in flight", 500, closed(16, getPod(""))}
+	cachedRow = Row{"API get pod from the cache, 16 in flight", 500, closed(16, getPod("?resourceVersion=0"))}
+	watchRow  = Row{"API watch event, 1000 watchers", 500, fanOut(1000)}
 )
 
 // Rows that leave objects behind come last: the faster system has more of them afterwards.
@@ -36,7 +37,7 @@ var stages = []Stage{
 		{"API ready, empty", 0, firstStart},
 		{"API idle, empty", 0, idle},
 		getRow,
-		{"API get pod from the cache, 16 in flight", 500, closed(16, getPod("?resourceVersion=0"))},
+		cachedRow,
 		{"API table of 500 pods, 2 in flight", 500, closed(2, listPods(request{path: "?limit=500", accept: tableMedia}))},
 		{"API renew lease, 16 in flight", 0, closed(16, renewLease)},
 		{"API patch pod, 16 in flight", 500, closed(16, patchPod)},
@@ -47,7 +48,7 @@ var stages = []Stage{
 		{"API create configmap, 16 in flight", 0, closed(16, createConfigMap)},
 		{"API create pod, 16 in flight", 0, closed(16, createPod)},
 	}},
-	{3, []Row{getRow, watchRow}},
+	{3, []Row{getRow, cachedRow, watchRow}},
 	{1, []Row{
 		{"API list 10k pods, protobuf", 10_000, closed(1, listPods(request{}))},
 		{"API list 10k pods, protobuf, gzip", 10_000, closed(1, listPods(request{gzip: true}))},
