@@ -89,11 +89,13 @@ differential: build
 	cd test/upstream/kube-apiserver && $(GO) build -o $(CURDIR)/bin/kube-apiserver k8s.io/kubernetes/cmd/kube-apiserver
 	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test -tags differential -count=1 -v -timeout 1h ./test/upstream/differential -reference $(CURDIR)/bin/kube-apiserver -report $(CURDIR)/bin/differences.txt
 
-conformance: ## Kubernetes' conformance tests that need no container, and helm; rewrites docs/conformance.md; FOCUS=regexp runs some (root)
+conformance: ## Kubernetes' conformance tests and helm; rewrites docs/conformance.md; FOCUS=regexp runs some (root, mmdebstrap)
 conformance: build
 	cd test/upstream/conformance/peer && $(GO) build -ldflags '-s -w' -o $(CURDIR)/bin/conformance/ tool
 	cd test/upstream/conformance/peer && $(GO) test -c -vet=off -ldflags '-s -w' -o $(CURDIR)/bin/conformance/ k8s.io/kubernetes/test/e2e
-	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test -tags conformance -count=1 -v -parallel 14 -timeout 1h ./test/upstream/conformance \
+	cd bench/peer/etcd && $(GO) build -ldflags '-s -w' -o $(CURDIR)/bin/conformance/etcd go.etcd.io/etcd/server/v3
+	test/upstream/conformance/images.sh bin/conformance
+	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test -tags conformance -count=1 -v -parallel 7 -timeout 2h ./test/upstream/conformance \
 		-peers $(CURDIR)/bin/conformance -focus '$(FOCUS)' -report $(CURDIR)/docs/conformance.md
 
 dist: ## dist/xebec: one file with everything a node needs

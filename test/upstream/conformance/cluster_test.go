@@ -59,10 +59,16 @@ type cluster struct {
 	local                *bootstrap.Local
 }
 
-func start(t *testing.T, crew crew) *cluster {
+func newCluster(t *testing.T) *cluster {
 	c := &cluster{t: t, program: program.Xebec(t), dir: t.TempDir(), logs: filepath.Join(peer("logs"), t.Name())}
 	c.must(os.RemoveAll(c.logs))
 	c.must(os.MkdirAll(c.logs, 0o755))
+	return c
+}
+
+// start returns a cluster with one master and hollow nodes.
+func start(t *testing.T, crew crew) *cluster {
+	c := newCluster(t)
 	// A file system of its own takes the volumes that kubelets leave mounted away with it.
 	c.must(syscall.Mount("tmpfs", c.dir, "tmpfs", 0, ""))
 	t.Cleanup(func() { c.must(syscall.Unmount(c.dir, syscall.MNT_DETACH)) })

@@ -13,7 +13,7 @@ import (
 	"testing"
 )
 
-// TestConformance runs the tests of testdata/tests.txt with each crew. It fails where one does not end as that file says.
+// TestConformance runs the tests of testdata/tests.txt with each crew, or on real nodes. It fails where one does not end as that file says.
 func TestConformance(t *testing.T) {
 	all := readTests(t)
 	pattern, err := regexp.Compile(*focus)
@@ -23,14 +23,28 @@ func TestConformance(t *testing.T) {
 	if *report != "" {
 		t.Cleanup(func() { writeReport(t, all) })
 	}
-	chosen := slices.DeleteFunc(slices.Clone(all), func(c *test) bool { return c.needs == needsContainers || !pattern.MatchString(c.name) })
-	for _, crew := range crews {
-		for name, tests := range deal(chosen) {
-			t.Run(fmt.Sprintf("%s-%s", crew, name), func(t *testing.T) {
-				t.Parallel()
-				judge(t, crew, tests, all, start(t, crew).e2e(tests))
-			})
+	var hollow, real []*test
+	for _, test := range all {
+		switch {
+		case !pattern.MatchString(test.name):
+		case test.needs == needsContainers:
+			real = append(real, test)
+		default:
+			hollow = append(hollow, test)
 		}
+	}
+	for _, crew := range crews {
+		t.Run(string(crew), func(t *testing.T) {
+			for name, tests := range deal(hollow) {
+				t.Run(name, func(t *testing.T) {
+					t.Parallel()
+					judge(t, crew, tests, all, start(t, crew).e2e(tests))
+				})
+			}
+		})
+	}
+	if len(real) > 0 {
+		t.Run("containers", func(t *testing.T) { judge(t, ours, real, all, startReal(t).e2e(real)) })
 	}
 }
 
@@ -66,8 +80,8 @@ func (c *cluster) e2e(tests []*test) map[string]spec {
 	kubectl := filepath.Join(c.dir, "kubectl")
 	c.must(os.WriteFile(kubectl, fmt.Appendf(nil, "#!/bin/sh\nexec '%s' kubectl \"$@\"\n", c.program), 0o755))
 	args := []string{"--no-color", "--silence-skips", "-v", "--timeout=40m", "--output-dir=" + c.logs, "--json-report=report.json"}
-	if !tests[0].serial() {
-		args = append(args, fmt.Sprint("--procs=", min(len(tests), 8)))
+	if together := len(slices.DeleteFunc(slices.Clone(tests), (*test).serial)); together > 1 { // ginkgo runs the others after those
+		args = append(args, fmt.Sprint("--procs=", min(together, 12)))
 	}
 	for _, test := range tests {
 		args = append(args, "--focus="+strings.ReplaceAll(regexp.QuoteMeta(test.name), " ", " +"))

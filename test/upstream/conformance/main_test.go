@@ -33,7 +33,7 @@ func TestMain(m *testing.M) {
 	if os.Getenv(inside) == "" {
 		runtime.LockOSThread() // the signal is sent when this thread ends
 		again := exec.Command("/proc/self/exe", os.Args[1:]...)
-		again.Env, again.Stdout, again.Stderr = append(os.Environ(), inside+"=1"), os.Stdout, os.Stderr
+		again.Env, again.Stdout, again.Stderr = append(os.Environ(), inside+"=1", "NO_PROXY=*"), os.Stdout, os.Stderr
 		again.SysProcAttr = &syscall.SysProcAttr{
 			Cloneflags: syscall.CLONE_NEWPID | syscall.CLONE_NEWNET, Unshareflags: syscall.CLONE_NEWNS, Pdeathsig: syscall.SIGKILL,
 		}

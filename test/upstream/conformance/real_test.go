@@ -1,0 +1,45 @@
+//go:build conformance
+
+package conformance
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"sync/atomic"
+	"testing"
+)
+
+// lastSubnet counts the clusters with real nodes.
+var lastSubnet atomic.Int32
+
+// startReal returns the cluster of `xebec up`: three masters, and two nodes that run containers from the images of images.sh.
+func startReal(t *testing.T) *cluster {
+	c := newCluster(t)
+	dir, err := os.MkdirTemp("", "xc") // the names of sockets and links have to be short
+	c.must(err)
+	c.admin = filepath.Join(c.dir, "admin.conf")
+	xebec := func(args ...string) {
+		t.Helper()
+		if out, err := exec.Command(c.program, append(args, "--dir="+dir)...).CombinedOutput(); err != nil {
+			t.Fatalf("xebec %s: %v\n%s", args[0], err, out)
+		}
+	}
+	t.Cleanup(func() { xebec("down") })
+	t.Cleanup(func() { c.saveLogs(dir) })
+	xebec("up", "--name="+filepath.Base(dir), fmt.Sprintf("--subnet=10.216.%d.0/24", lastSubnet.Add(1)), "--kubeconfig="+c.admin, "--example=false")
+	xebec("image", "import", peer("images.tar"))
+	return c
+}
+
+// saveLogs copies those of the machines, which go with the cluster.
+func (c *cluster) saveLogs(dir string) {
+	logs, err := filepath.Glob(filepath.Join(dir, "*", "log"))
+	c.must(err)
+	for _, path := range logs {
+		text, err := os.ReadFile(path)
+		c.must(err)
+		c.must(os.WriteFile(filepath.Join(c.logs, filepath.Base(filepath.Dir(path))+".log"), text, 0o644))
+	}
+}
