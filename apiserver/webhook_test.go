@@ -4,10 +4,12 @@ import (
 	"context"
 	"encoding/json"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	admissionv1 "k8s.io/api/admission/v1"
@@ -15,6 +17,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/rest"
 
 	"github.com/xebec-io/xebec/apiserver/apitest"
 )
@@ -120,5 +124,37 @@ func TestWebhooks(t *testing.T) {
 	}
 	if err := maps.Delete(ctx, "good", metav1.DeleteOptions{}); err != nil {
 		t.Errorf("delete: %v", err)
+	}
+}
+
+// A change that somebody overtakes is decided again. What was said of the first try is not true any more.
+func TestOnlyTheLastTryWarns(t *testing.T) {
+	s := apitest.Start(t)
+	patch := func(key string) rest.Result {
+		return s.CoreV1().RESTClient().Patch(types.MergePatchType).Namespace("default").Resource("configmaps").Name("m").
+			Body(fmt.Appendf(nil, `{"data":{%q:""}}`, key)).Do(t.Context())
+	}
+	var calls atomic.Int32
+	overtaking := &admissionregistrationv1.ValidatingWebhookConfiguration{
+		ObjectMeta: metav1.ObjectMeta{Name: "w"},
+		Webhooks: []admissionregistrationv1.ValidatingWebhook{{
+			Name: "w.example.com", SideEffects: new(admissionregistrationv1.SideEffectClassNone), AdmissionReviewVersions: []string{"v1"},
+			Rules: configMapRules(admissionregistrationv1.Update), TimeoutSeconds: new(int32(30)),
+			ClientConfig: hook(t, func(*admissionv1.AdmissionRequest) *admissionv1.AdmissionResponse {
+				call := calls.Add(1)
+				if call == 1 {
+					patch("fast")
+				}
+				return &admissionv1.AdmissionResponse{Allowed: true, Warnings: []string{fmt.Sprint("call ", call)}}
+			}),
+		}},
+	}
+	_, hookErr := s.AdmissionregistrationV1().ValidatingWebhookConfigurations().Create(t.Context(), overtaking, metav1.CreateOptions{})
+	_, mapErr := s.CoreV1().ConfigMaps("default").Create(t.Context(), &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: "m"}}, metav1.CreateOptions{})
+	if err := errors.Join(hookErr, mapErr, s.Ready(t.Context())); err != nil { // from here on the server knows both
+		t.Fatal(err)
+	}
+	if got := patch("slow"); got.Error() != nil || len(got.Warnings()) != 1 || got.Warnings()[0].Text != "call 3" {
+		t.Errorf("warnings %v, error %v", got.Warnings(), got.Error())
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"sync"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -110,6 +111,26 @@ func (t *Target) warn(texts []string) {
 	}
 }
 
+// heldWarnings are those of one decision. Only the last one's reach the client: the others were about a state that was past.
+type heldWarnings struct {
+	mu    sync.Mutex // webhooks are asked at the same time
+	texts []string
+}
+
+// hold collects a target's warnings until send is called.
+func (h *heldWarnings) hold(t *Target) (send func()) {
+	warn := t.Warn
+	t.Warn = func(text string) {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		h.texts = append(h.texts, text)
+	}
+	return func() {
+		t.Warn = warn
+		t.warn(h.texts)
+	}
+}
+
 // maxValue is the size of a stored object that etcd refuses to exceed.
 const maxValue = 3 << 19
 
@@ -141,7 +162,10 @@ func (w *Writer) change(ctx context.Context, t *Target, decide func(old *cache.O
 		}
 		latest = true
 	}
+	var warnings heldWarnings
+	defer warnings.hold(t)()
 	for claimed := 0; ; {
+		warnings.texts = nil
 		v, err := decide(old)
 		var value []byte
 		if err == nil && v.object != nil {
