@@ -92,7 +92,7 @@ differential: build
 conformance: ## Kubernetes' conformance tests and helm; rewrites docs/conformance.md; FOCUS=regexp runs some (root, mmdebstrap)
 conformance: build
 	cd test/upstream/conformance/peer && $(GO) build -ldflags '-s -w' -o $(CURDIR)/bin/conformance/ tool
-	cd test/upstream/conformance/peer && $(GO) test -c -vet=off -ldflags '-s -w' -o $(CURDIR)/bin/conformance/ k8s.io/kubernetes/test/e2e
+	cd test/upstream/conformance/peer && $(GO) test -c -vet=off -ldflags '$(LDFLAGS)' -o $(CURDIR)/bin/conformance/ k8s.io/kubernetes/test/e2e
 	cd bench/peer/etcd && $(GO) build -ldflags '-s -w' -o $(CURDIR)/bin/conformance/etcd go.etcd.io/etcd/server/v3
 	test/upstream/conformance/images.sh bin/conformance
 	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test -tags conformance -count=1 -v -parallel 7 -timeout 2h ./test/upstream/conformance \
