@@ -6,6 +6,7 @@
 package openapi
 
 import (
+	"crypto/rand"
 	"net/http"
 	"reflect"
 	"slices"
@@ -101,11 +102,12 @@ func describeV3(rows []*registry.Resource) (*spec3.OpenAPI, error) {
 	return converted, nil
 }
 
-// once makes a document when it is first asked for. Its etag is computed from the bytes, later.
+// once makes a document when it is first asked for. The library keeps the bytes of the one that it replaces unless their
+// etags differ. Clients get another etag, which is computed from the bytes.
 func once[T any](make func() (T, error)) cached.Value[T] {
 	return cached.Once(cached.Func(func() (T, string, error) {
 		document, err := make()
-		return document, "", err
+		return document, rand.Text(), err
 	}))
 }
 
