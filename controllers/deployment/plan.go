@@ -166,7 +166,7 @@ func (r *rollout) recreate() {
 			r.scale(set, 0)
 			running++
 		}
-		running += r.pods[set.UID]
+		running += max(r.pods[set.UID], int(set.Status.Replicas)) // either may be behind
 	}
 	if running > 0 {
 		return

@@ -176,3 +176,15 @@ func (w *world) status() string {
 	}
 	return log
 }
+
+// The pods and the status of their set come by different watches. Either may be the last to tell that the old ones are gone.
+func TestRecreateWaitsForTheOldSetsStatus(t *testing.T) {
+	var w world
+	w.deploy("new", func(_ string, usual int32) int32 { return usual }, true)
+	for _, counted := range []int32{1, 0} {
+		old := &appsv1.ReplicaSet{Spec: appsv1.ReplicaSetSpec{Replicas: new(int32)}, Status: appsv1.ReplicaSetStatus{Replicas: counted}}
+		if p := decide(observed{deployment: w.deployment, sets: []*appsv1.ReplicaSet{old}}); (p.create != nil) != (counted == 0) {
+			t.Errorf("the old set counts %d pods, and the plan creates %v", counted, p.create)
+		}
+	}
+}
