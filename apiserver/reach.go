@@ -38,9 +38,6 @@ func (s *Server) endpoint(_ context.Context, namespace, service, port string) (s
 	if err != nil {
 		return "", err
 	}
-	if spec := &obj.(*corev1.Service).Spec; spec.Type == corev1.ServiceTypeExternalName {
-		return net.JoinHostPort(spec.ExternalName, port), nil
-	}
 	if number, err := strconv.ParseInt(port, 10, 32); err == nil {
 		of := obj.(*corev1.Service).Spec.Ports
 		i := slices.IndexFunc(of, func(p corev1.ServicePort) bool { return p.Port == int32(number) })
