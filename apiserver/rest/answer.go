@@ -67,16 +67,16 @@ const gzipFrom = 128 << 10
 // write sends an answer that consists of parts. The parts may be shared: they are only read.
 func (c *call) write(code int, parts ...[]byte) error {
 	audit.From(c.context()).Answered(c.media.format, parts...)
-	if c.media.format == codec.JSON && c.pretty() {
+	size := 0
+	for _, p := range parts {
+		size += len(p)
+	}
+	if c.media.format == codec.JSON && size < maxPretty && c.pretty() {
 		var text bytes.Buffer
 		if err := json.Indent(&text, slices.Concat(parts...), "", "  "); err != nil {
 			return err
 		}
-		parts = [][]byte{text.Bytes()}
-	}
-	size := 0
-	for _, p := range parts {
-		size += len(p)
+		parts, size = [][]byte{text.Bytes()}, text.Len()
 	}
 	h := c.w.Header()
 	h.Set("Content-Type", string(c.media.format))
@@ -108,6 +108,9 @@ func (c *call) write(code int, parts ...[]byte) error {
 	z.Close()
 	return nil
 }
+
+// maxPretty is the size from which an answer is not indented: that can make it a hundred times as large.
+const maxPretty = 128 << 10
 
 // pretty reports whether a person reads the answer, by Kubernetes' guess unless the request says it.
 func (c *call) pretty() bool {

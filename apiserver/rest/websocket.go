@@ -90,12 +90,19 @@ func (s *socket) FlushError() error {
 	case s.conn.Subprotocol() == base64Protocol:
 		kind, message = websocket.TextMessage, base64.StdEncoding.AppendEncode(nil, message)
 	}
-	_ = s.conn.SetWriteDeadline(time.Now().Add(lastWords)) // it only notes the time
 	err := s.conn.WriteMessage(kind, message)
 	if err != nil {
 		s.gone()
 	}
 	return err
+}
+
+// SetWriteDeadline is what http.ResponseController sets one with.
+func (s *socket) SetWriteDeadline(at time.Time) error {
+	if s.conn == nil {
+		return http.NewResponseController(s.ResponseWriter).SetWriteDeadline(at)
+	}
+	return s.conn.SetWriteDeadline(at)
 }
 
 func (s *socket) close() {
