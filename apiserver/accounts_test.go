@@ -76,7 +76,7 @@ func TestIssuerDiscovery(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	signed, err := jose.ParseSigned(raw, about.Algorithms)
+	signed, err := jose.ParseSignedCompact(raw, about.Algorithms)
 	if err != nil {
 		t.Fatal(err)
 	}
