@@ -175,7 +175,7 @@ func sameStatus(a, b *corev1.NodeStatus) bool {
 	return equality.Semantic.DeepEqual(a, b)
 }
 
-// status tells what the machine has and how it is. Conditions that others set are taken over from old.
+// status tells what the machine has and how it is. Conditions and extended resources that others set are taken over from old.
 func (n *node) status(ctx context.Context, old *corev1.NodeStatus) (corev1.NodeStatus, error) {
 	k := n.kubelet
 	m, err := lookAtMachine(k.RootDir)
@@ -186,7 +186,10 @@ func (n *node) status(ctx context.Context, old *corev1.NodeStatus) (corev1.NodeS
 	if old != nil {
 		s = *old.DeepCopy()
 	}
-	s.Capacity = m.capacity(k.MaxPods)
+	if s.Capacity == nil {
+		s.Capacity = corev1.ResourceList{}
+	}
+	maps.Copy(s.Capacity, m.capacity(k.MaxPods))
 	s.Allocatable = allocatable(s.Capacity, k.Reserved)
 	n.mu.Lock()
 	n.resources = s.Allocatable
