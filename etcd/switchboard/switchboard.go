@@ -64,10 +64,11 @@ func (b *Board) Run(ctx context.Context) error {
 
 	group, ctx := errgroup.WithContext(ctx)
 	for _, l := range b.listeners {
-		group.Go(func() error {
-			stop := context.AfterFunc(ctx, func() { l.Close() })
-			defer stop()
-			return b.accept(ctx, l, &undecided)
+		group.Go(func() error { return b.accept(ctx, l, &undecided) })
+		group.Go(func() error { // Accept fails as soon as Close has begun; the port is free when it has ended
+			<-ctx.Done()
+			l.Close()
+			return nil
 		})
 	}
 	return group.Wait()
