@@ -45,6 +45,13 @@ func TestSectors(t *testing.T) {
 		m.start(t)
 		defer func() { m.stop(t) }()
 	}
+	defer func() {
+		for _, m := range members {
+			if t.Failed() {
+				t.Logf("%s follows %+v among %+v:\n%s", m.cfg.Name, m.now().Leadership(), m.now().Members().Members, m.log)
+			}
+		}
+	}()
 	var past history
 	var all []change
 	began, outcomes := time.Now(), map[string]int{}
@@ -54,6 +61,13 @@ func TestSectors(t *testing.T) {
 			past.put(t, rnd, other)
 		}
 		victim.eventually(t, "it has everything", func() bool { return victim.now().Revision() == other.now().Revision() })
+		// Damage may come to light long after it was done. To ruin a second member while one is being replaced would cost the quorum.
+		for _, m := range members {
+			if !m.votes(t, len(members)) {
+				outcomes["waited for an earlier repair"]++
+				m.eventually(t, "it votes", func() bool { return m.votes(t, len(members)) })
+			}
+		}
 		end := []string{clean, killed, powerCut}[rnd.IntN(3)]
 		switch end {
 		case clean:
@@ -76,11 +90,7 @@ func TestSectors(t *testing.T) {
 
 		victim.start(t)
 		past.check(t, about, victim, true)
-		victim.eventually(t, "it votes again", func() bool {
-			own := victim.now().Members()
-			found := own.Find(victim.now().ID())
-			return victim.now().Sync(t.Context()) == nil && found != nil && !found.Learner && len(own.Members) == len(members)
-		})
+		victim.eventually(t, "it votes again", func() bool { return victim.votes(t, len(members)) })
 		past.check(t, about, victim, false)
 		outcome := judge(victim.log.String())
 		// The log itself cannot know what it had synced in the last moments before a power cut. The leader does.
@@ -107,6 +117,17 @@ func TestSectors(t *testing.T) {
 		}
 	}
 	t.Logf("%d changes in %v: %v", *changes, time.Since(began).Round(time.Second), outcomes)
+}
+
+// votes reports whether the member is a voter in a cluster of so many, as of now.
+func (m *member) votes(t *testing.T, members int) bool {
+	now := m.now()
+	if now.Sync(t.Context()) != nil {
+		return false
+	}
+	all := now.Members()
+	own := all.Find(now.ID())
+	return own != nil && !own.Learner && len(all.Members) == members
 }
 
 // pick returns a member that does not lead, and another one.
