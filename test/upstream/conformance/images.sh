@@ -11,12 +11,12 @@ work=$(mktemp -d)
 trap 'rm -rf --one-file-system "$work"' EXIT
 cd "$work"
 
-# Not an older Debian: the shell of its busybox drops variables with names such as a-b.
 mmdebstrap --quiet --variant=extract --include=base-files,bash,busybox,curl,netcat-openbsd,bind9-dnsutils,libc-bin,nginx,iproute2 trixie root
 (
 	cd root
 	rm -rf usr/share/{doc,man,locale} etc/{hostname,resolv.conf} dev/*
 	mkdir -p uploads usr/local/bin var/run
+	ln -s bash bin/sh # the shell of Debian's busybox drops variables with names such as a-b
 	ln -s nc.openbsd bin/nc
 	for applet in $(chroot . /bin/busybox --list); do
 		test -e "bin/$applet" || ln -s busybox "bin/$applet"
