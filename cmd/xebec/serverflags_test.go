@@ -44,8 +44,8 @@ func TestServerFlagsOfKubeadm(t *testing.T) {
 	if c.Audit.Log.Mode != audit.Blocking || c.Audit.Webhook.QPS != 10 || c.Audit.Log.QPS != 0 || c.Audit.Log.MaxEventSize != 0 {
 		t.Errorf("%+v", c.Audit)
 	}
-	if len(notes) != 2 {
-		t.Errorf("notes are %q", notes)
+	if len(notes) != 1 || len(c.Files.OtherAccountKeys) != 1 {
+		t.Errorf("notes are %q, keys to verify with %q", notes, c.Files.OtherAccountKeys)
 	}
 }
 
