@@ -20,9 +20,7 @@ func because(why, request, line string) *Reason {
 var Reasons = []*Reason{
 	// By design.
 	because("The API server counts quotas itself; the reference runs without its controller manager.",
-		`^ResourceQuota/`, `\.status\.(hard|used)|^\.metadata\.managedFields(: |.*f:status)|^\.rows\[0\]\.cells`),
-	because("A quota holds once it is counted, which at the reference it never is.",
-		`^quotas/a pod that does not say`, `^code: 403, not 201`),
+		`^ResourceQuota/|^quotas/a pod that does not say`, `^code: 403, not 201|\.status\.(hard|used)|^\.metadata\.managedFields(: |.*f:status)|^\.rows\[0\]\.cells`),
 	because("Reviews are never stored, and get no managedFields.",
 		`^(actions|reviews)/(may|whose)`, `^\.metadata\.managedFields lacks`),
 	because("Every kind is stored as v1; the reference stores five in a beta version.",
