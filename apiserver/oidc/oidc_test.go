@@ -48,7 +48,9 @@ func startIssuer(t *testing.T) *issuer {
 	if i.ec, err = ecdsa.GenerateKey(elliptic.P256(), rand.Reader); err != nil {
 		t.Fatal(err)
 	}
-	encode := func(n *big.Int) string { return base64.RawURLEncoding.EncodeToString(n.Bytes()) }
+	encode := func(n *big.Int, size int) string { // with leading zeros: RFC 7518, 6.2.1.2
+		return base64.RawURLEncoding.EncodeToString(n.FillBytes(make([]byte, size)))
+	}
 	mux := http.NewServeMux()
 	mux.HandleFunc("/.well-known/openid-configuration", func(w http.ResponseWriter, _ *http.Request) {
 		json.NewEncoder(w).Encode(map[string]string{"issuer": i.url, "jwks_uri": i.url + "/keys"})
@@ -56,8 +58,8 @@ func startIssuer(t *testing.T) *issuer {
 	mux.HandleFunc("/keys", func(w http.ResponseWriter, _ *http.Request) {
 		i.asked.Add(1)
 		json.NewEncoder(w).Encode(map[string]any{"keys": []map[string]string{
-			{"kty": "RSA", "use": "sig", "kid": i.keyID.Load().(string), "n": encode(i.rsa.N), "e": "AQAB"},
-			{"kty": "EC", "crv": "P-256", "kid": "ec", "x": encode(i.ec.X), "y": encode(i.ec.Y)},
+			{"kty": "RSA", "use": "sig", "kid": i.keyID.Load().(string), "n": encode(i.rsa.N, i.rsa.Size()), "e": "AQAB"},
+			{"kty": "EC", "crv": "P-256", "kid": "ec", "x": encode(i.ec.X, 32), "y": encode(i.ec.Y, 32)},
 			{"kty": "oct", "kid": "secret", "k": "c2VjcmV0"},
 		}})
 	})
