@@ -114,7 +114,7 @@ const maxPretty = 128 << 10
 
 // pretty reports whether a person reads the answer, by Kubernetes' guess unless the request says it.
 func (c *call) pretty() bool {
-	if asked := c.r.URL.Query().Get("pretty"); asked != "" {
+	if asked := c.query.Get("pretty"); asked != "" {
 		on, _ := strconv.ParseBool(asked)
 		return on
 	}

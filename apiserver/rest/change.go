@@ -19,7 +19,7 @@ import (
 
 func (c *call) create() error {
 	o := &metav1.CreateOptions{}
-	if err := decodeOptions(c.r.URL.Query(), o, metav1validation.ValidateCreateOptions); err != nil {
+	if err := decodeOptions(c.query, o, metav1validation.ValidateCreateOptions); err != nil {
 		return err
 	}
 	obj, err := c.sent(o.FieldValidation)
@@ -44,7 +44,7 @@ func (c *call) sent(validation string) (registry.Object, error) {
 
 func (c *call) update() error {
 	o := &metav1.UpdateOptions{}
-	if err := decodeOptions(c.r.URL.Query(), o, metav1validation.ValidateUpdateOptions); err != nil {
+	if err := decodeOptions(c.query, o, metav1validation.ValidateUpdateOptions); err != nil {
 		return err
 	}
 	obj, err := c.sent(o.FieldValidation)
@@ -129,7 +129,7 @@ func (c *call) deleteOptions() (*metav1.DeleteOptions, error) {
 		return nil, err
 	}
 	if len(data) == 0 {
-		return o, decodeOptions(c.r.URL.Query(), o, metav1validation.ValidateDeleteOptions)
+		return o, decodeOptions(c.query, o, metav1validation.ValidateDeleteOptions)
 	}
 	format, err := bodyFormat(c.r.Header.Get("Content-Type"))
 	if err != nil {

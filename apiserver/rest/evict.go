@@ -26,7 +26,7 @@ const maxDisrupted = 2000
 // evict deletes a pod as drain wants it: only if the pod's disruption budget allows it now.
 func (c *call) evict() error {
 	o := &metav1.CreateOptions{}
-	if err := decodeOptions(c.r.URL.Query(), o, metav1validation.ValidateCreateOptions); err != nil {
+	if err := decodeOptions(c.query, o, metav1validation.ValidateCreateOptions); err != nil {
 		return err
 	}
 	e, kind := &policyv1.Eviction{}, policyv1.SchemeGroupVersion.WithKind("Eviction")

@@ -3,6 +3,7 @@ package rest
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/http"
 	"net/http/httputil"
@@ -21,7 +22,7 @@ const kubeletPort = 10250
 
 // log passes a request for a container's output on to the pod's kubelet.
 func (c *call) log() error {
-	pod, container, err := c.container(c.r.URL.Query().Get("container"))
+	pod, container, err := c.container(c.query.Get("container"))
 	if err != nil {
 		return err
 	}
@@ -29,14 +30,14 @@ func (c *call) log() error {
 		c.w.WriteHeader(http.StatusNoContent) // nothing has run yet
 		return nil
 	}
-	query := c.r.URL.Query()
+	query := maps.Clone(c.query)
 	query.Del("container")
 	return c.toKubelet(pod.Spec.NodeName, path.Join("/containerLogs", pod.Namespace, pod.Name, container), query)
 }
 
 // exec connects a client with a new process in a container, attach with the container's own. The connection becomes a stream between the two ends; nothing here looks at it.
 func (c *call) exec() error {
-	asked := c.r.URL.Query()
+	asked := c.query
 	is := func(name string) bool {
 		on, _ := strconv.ParseBool(asked.Get(name))
 		return on
@@ -68,7 +69,7 @@ func (c *call) exec() error {
 
 func (c *call) portForward() error {
 	o := &corev1.PodPortForwardOptions{}
-	for _, list := range c.r.URL.Query()["ports"] {
+	for _, list := range c.query["ports"] {
 		for text := range strings.SplitSeq(list, ",") {
 			port, err := strconv.ParseUint(text, 10, 16)
 			if err != nil {

@@ -82,7 +82,7 @@ type selection struct {
 
 func (c *call) listOptions() (*internalversion.ListOptions, *selection, error) {
 	o := &internalversion.ListOptions{}
-	if err := metascheme.ParameterCodec.DecodeParameters(c.r.URL.Query(), metav1.SchemeGroupVersion, o); err != nil {
+	if err := metascheme.ParameterCodec.DecodeParameters(c.query, metav1.SchemeGroupVersion, o); err != nil {
 		return nil, nil, apierrors.NewBadRequest(err.Error())
 	}
 	o.Watch = c.verb == "watch"

@@ -83,7 +83,7 @@ func (c *call) readPatch() (*patch, *metav1.PatchOptions, error) {
 		return nil, nil, unsupportedMedia([]string{string(types.JSONPatchType), string(types.MergePatchType), string(types.ApplyYAMLPatchType)})
 	}
 	o := &metav1.PatchOptions{}
-	err := decodeOptions(c.r.URL.Query(), o, func(o *metav1.PatchOptions) field.ErrorList {
+	err := decodeOptions(c.query, o, func(o *metav1.PatchOptions) field.ErrorList {
 		return metav1validation.ValidatePatchOptions(o, p.kind)
 	})
 	if err != nil {

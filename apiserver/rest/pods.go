@@ -16,7 +16,7 @@ import (
 // bind puts a pod on a node, once: what the scheduler does.
 func (c *call) bind() error {
 	o := &metav1.CreateOptions{}
-	if err := decodeOptions(c.r.URL.Query(), o, metav1validation.ValidateCreateOptions); err != nil {
+	if err := decodeOptions(c.query, o, metav1validation.ValidateCreateOptions); err != nil {
 		return err
 	}
 	b, kind := &corev1.Binding{}, corev1.SchemeGroupVersion.WithKind("Binding")

@@ -18,7 +18,7 @@ import (
 // get answers with one object: from the store, unless the client says which resourceVersion is new enough.
 func (c *call) get() error {
 	o := &metav1.GetOptions{}
-	if err := decodeOptions(c.r.URL.Query(), o, func(*metav1.GetOptions) field.ErrorList { return nil }); err != nil {
+	if err := decodeOptions(c.query, o, func(*metav1.GetOptions) field.ErrorList { return nil }); err != nil {
 		return err
 	}
 	if o.ResourceVersion == "" {

@@ -10,6 +10,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -124,6 +125,7 @@ type call struct {
 	api   *API
 	w     http.ResponseWriter
 	r     *http.Request
+	query url.Values // of r; read only
 	verb  string
 	row   *registry.Resource
 	media media
@@ -152,7 +154,7 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 		return
 	}
-	c := &call{Path: path, api: a, w: w, r: r, verb: path.Verb(r), row: row, warns: map[string]bool{}}
+	c := &call{Path: path, api: a, w: w, r: r, query: r.URL.Query(), verb: path.Verb(r), row: row, warns: map[string]bool{}}
 	if err := c.serve(); err != nil {
 		WriteError(w, r, err)
 	}
@@ -186,7 +188,7 @@ func (c *call) serve() (err error) {
 
 // timeout is maxRequest, or less if the client will not wait so long.
 func (c *call) timeout() (time.Duration, error) {
-	asked, err := time.ParseDuration(cmp.Or(c.r.URL.Query().Get("timeout"), "0"))
+	asked, err := time.ParseDuration(cmp.Or(c.query.Get("timeout"), "0"))
 	if err != nil {
 		return 0, apierrors.NewBadRequest("invalid timeout specified in the request URL - " + err.Error())
 	}

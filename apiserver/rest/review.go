@@ -24,7 +24,7 @@ func (c *call) review() error {
 		return notAcceptable(false)
 	}
 	o := &metav1.CreateOptions{}
-	if err := decodeOptions(c.r.URL.Query(), o, metav1validation.ValidateCreateOptions); err != nil {
+	if err := decodeOptions(c.query, o, metav1validation.ValidateCreateOptions); err != nil {
 		return err
 	}
 	obj, err := c.sent(o.FieldValidation)

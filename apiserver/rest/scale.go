@@ -62,7 +62,7 @@ func (c *call) scale(o *cache.Object) error {
 
 func (c *call) updateScale() error {
 	o := &metav1.UpdateOptions{}
-	if err := decodeOptions(c.r.URL.Query(), o, metav1validation.ValidateUpdateOptions); err != nil {
+	if err := decodeOptions(c.query, o, metav1validation.ValidateUpdateOptions); err != nil {
 		return err
 	}
 	wanted := &autoscalingv1.Scale{}

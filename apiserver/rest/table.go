@@ -82,8 +82,7 @@ func (c *call) table(code int, p *page) error {
 
 func (c *call) tableOptions() (*metav1.TableOptions, error) {
 	o := &metav1.TableOptions{}
-	query := c.r.URL.Query()
-	o.IncludeObject = metav1.IncludeObjectPolicy(query.Get("includeObject"))
+	o.IncludeObject = metav1.IncludeObjectPolicy(c.query.Get("includeObject"))
 	if errs := metav1validation.ValidateTableOptions(o); len(errs) > 0 {
 		return nil, apierrors.NewBadRequest(fmt.Sprintf("Unable to convert to Table as requested: %v", errs.ToAggregate()))
 	}

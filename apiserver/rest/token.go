@@ -31,7 +31,7 @@ func (c *call) token() error {
 		return apierrors.NewServiceUnavailable("this server issues no tokens")
 	}
 	o := &metav1.CreateOptions{}
-	if err := decodeOptions(c.r.URL.Query(), o, metav1validation.ValidateCreateOptions); err != nil {
+	if err := decodeOptions(c.query, o, metav1validation.ValidateCreateOptions); err != nil {
 		return err
 	}
 	req := &authenticationv1.TokenRequest{}
