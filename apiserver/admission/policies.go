@@ -237,10 +237,7 @@ func (a *Attributes) change(as *registry.Resource, request *admissionv1.Admissio
 		if err != nil {
 			return nil, fmt.Errorf("failed to convert object version: %w", err)
 		}
-		c.Object = obj // the options of a connection say their kind, in a map that others read at the same time
-		if a.Operation != Connect {
-			c.Object = registry.Named(obj, kind)
-		}
+		c.Object = registry.Named(obj, kind)
 	}
 	if a.Old != nil {
 		obj, err := a.convert(a.Old, a.Resource, as)

@@ -207,6 +207,8 @@ func Named(obj Object, kind schema.GroupVersionKind) Object {
 	shallow := reflect.New(reflect.TypeOf(obj).Elem())
 	shallow.Elem().Set(reflect.ValueOf(obj).Elem())
 	named := shallow.Interface().(Object)
-	named.GetObjectKind().SetGroupVersionKind(kind)
+	if says := named.GetObjectKind(); says.GroupVersionKind() != kind { // an unstructured one says it in a map, which is shared
+		says.SetGroupVersionKind(kind)
+	}
 	return named
 }
