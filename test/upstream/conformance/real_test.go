@@ -3,16 +3,13 @@
 package conformance
 
 import (
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"sync/atomic"
 	"testing"
-)
 
-// lastSubnet counts the clusters with real nodes.
-var lastSubnet atomic.Int32
+	"github.com/xebec-io/xebec/internal/machine"
+)
 
 // startReal returns the cluster of `xebec up`: three masters, and two nodes that run containers from the images of images.sh.
 func startReal(t *testing.T) *cluster {
@@ -28,14 +25,14 @@ func startReal(t *testing.T) *cluster {
 	}
 	t.Cleanup(func() { xebec("down") })
 	t.Cleanup(func() { c.saveLogs(dir) })
-	xebec("up", "--name="+filepath.Base(dir), fmt.Sprintf("--subnet=10.216.%d.0/24", lastSubnet.Add(1)), "--kubeconfig="+c.admin, "--example=false")
+	xebec("up", "--name="+filepath.Base(dir), "--subnet=10.216.1.0/24", "--kubeconfig="+c.admin, "--example=false")
 	xebec("image", "import", peer("images.tar"))
 	return c
 }
 
 // saveLogs copies those of the machines, which go with the cluster.
 func (c *cluster) saveLogs(dir string) {
-	logs, err := filepath.Glob(filepath.Join(dir, "*", "log"))
+	logs, err := filepath.Glob(filepath.Join(dir, "*", machine.LogFile))
 	c.must(err)
 	for _, path := range logs {
 		text, err := os.ReadFile(path)
