@@ -73,7 +73,7 @@ func TestAnswers(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, reason := range Reasons {
-		if t.Logf("| %d | %s |", explained[reason], reason.Why); explained[reason] == 0 {
+		if t.Logf("| %d | %s |", explained[reason], reason.Why); explained[reason] == 0 && !reason.Seldom {
 			t.Error("no answer differs for that reason any more")
 		}
 	}

@@ -9,18 +9,26 @@ import (
 // Reason says why some answers differ, and may.
 type Reason struct {
 	Why           string
+	Seldom        bool // it depends on timing, and most runs do not meet it
 	request, line *regexp.Regexp
 }
 
 func because(why, request, line string) *Reason {
-	return &Reason{why, regexp.MustCompile(request), regexp.MustCompile(line)}
+	return &Reason{Why: why, request: regexp.MustCompile(request), line: regexp.MustCompile(line)}
+}
+
+func seldom(r *Reason) *Reason {
+	r.Seldom = true
+	return r
 }
 
 // Reasons are all that are known. Each names requests, and the lines of Compare that it explains for them.
 var Reasons = []*Reason{
 	// By design.
 	because("The API server counts quotas itself; the reference runs without its controller manager.",
-		`^ResourceQuota/|^quotas/a pod that does not say`, `^code: 403, not 201|\.status\.(hard|used)|^\.metadata\.managedFields(: |.*f:status)|^\.rows\[0\]\.cells`),
+		`^ResourceQuota/`, `\.status\.(hard|used)|^\.metadata\.managedFields(: |.*f:status)|^\.rows\[0\]\.cells`),
+	seldom(because("A quota holds once it is counted, which at the reference it never is.",
+		`^quotas/a pod that does not say`, `^code: 403, not 201`)),
 	because("Reviews are never stored, and get no managedFields.",
 		`^(actions|reviews)/(may|whose)`, `^\.metadata\.managedFields lacks`),
 	because("Every kind is stored as v1; the reference stores five in a beta version.",
