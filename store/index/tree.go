@@ -38,6 +38,7 @@ type node struct {
 	// changed is not before the last revision that changed alive. So at any revision from changed on, alive is the answer.
 
 	keys     []place
+	guide    guide
 	children []*node
 	// lows[i] <= every key below children[i], > every key below children[i-1]; lows[0] is not looked at. They are three quarters of an inner node
 	// and change rarely, so its copies share them: they are replaced, never changed.
@@ -48,7 +49,7 @@ func (n *node) leaf() bool { return n.children == nil }
 
 // find returns the position of the first key that is not before this one, and whether it is the same.
 func (n *node) find(key []byte) (int, bool) {
-	low, high := 0, len(n.keys)
+	low, high := n.guide.narrow(key)
 	for low < high {
 		mid := (low + high) / 2
 		switch order := bytes.Compare(n.keys[mid].Load().Key(), key); {
@@ -68,9 +69,9 @@ func (n *node) child(key []byte) int {
 	return sort.Search(len(n.children)-1, func(i int) bool { return bytes.Compare(n.lows[i+1], key) > 0 })
 }
 
-// count sets alive and changed from what is below.
+// count sets alive, changed and the guide from what is below.
 func (n *node) count() {
-	n.alive = 0
+	n.alive, n.guide = 0, newGuide(n.keys)
 	for i := range n.keys {
 		if !n.keys[i].Load().Deleted() {
 			n.alive++
@@ -106,6 +107,7 @@ func (t *Tree) own(n *node) *node {
 	c.generation = t.generation
 	if n.leaf() {
 		c.keys = append(make([]place, 0, len(n.keys)+1), n.keys...)
+		c.guide.heads = append(make([]uint32, 0, len(n.keys)+1), n.guide.heads...)
 	} else {
 		c.children = slices.Clone(n.children)
 	}
@@ -179,6 +181,7 @@ func (t *Tree) insertBelow(n *node, v *Version) *node {
 		i, _ := n.find(v.Key())
 		n.keys = slices.Insert(n.keys, i, place{})
 		n.keys[i].Store(v)
+		n.guide.inserted(n.keys, i)
 		return t.split(n)
 	}
 	i := n.child(v.Key())
@@ -244,7 +247,7 @@ func (t *Tree) Trim(key []byte, floor kv.Revision) {
 func (t *Tree) remove(n *node, key []byte) {
 	if n.leaf() {
 		i, _ := n.find(key)
-		n.keys = slices.Delete(n.keys, i, i+1)
+		n.keys, n.guide.heads = slices.Delete(n.keys, i, i+1), slices.Delete(n.guide.heads, i, i+1)
 		return
 	}
 	i := n.child(key)

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
+	"runtime"
 	"sync/atomic"
 	"unsafe"
 
@@ -185,6 +186,22 @@ func (v *Version) Value() ([]byte, bool) {
 		v.small.Or(used)
 	}
 	return unsafe.Slice(p, v.size), true
+}
+
+// Prefetch has the processor load the keys of versions and the beginnings of their values, all at the same time. They are scattered, and to wait for
+// one after the other was half of the time of the benchmark's rows "list 500".
+func Prefetch(versions []*Version) {
+	const line, lines = 64, 4
+	var sum byte
+	for _, v := range versions {
+		sum += *v.key
+		if p := v.value.Load(); p != nil {
+			for value, i := unsafe.Slice(p, min(v.size, line*lines)), 0; i < len(value); i += line {
+				sum += value[i]
+			}
+		}
+	}
+	runtime.KeepAlive(sum)
 }
 
 // Attach puts the value into memory and reports whether it was not there. Only the cache calls it.
