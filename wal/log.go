@@ -18,13 +18,13 @@ import (
 type Config struct {
 	FS           vfs.FS // nil: the operating system's
 	Dir          string // made if it does not exist; nothing else may live there
-	SegmentBytes int64  // a new file is begun when a record would make the present one longer; 0: 64 MiB
+	SegmentBytes int64  // a new file is begun when a record would make the present one longer; 0: 16 MiB
 	Logger       *slog.Logger
 	Registerer   prometheus.Registerer
 }
 
 const (
-	defaultSegmentBytes = 64 << 20
+	defaultSegmentBytes = 16 << 20
 	growBytes           = 256 << 10
 	// maxSpares bounds the files kept to be recycled, and so the disk space beyond the log itself.
 	maxSpares = 2
@@ -60,6 +60,7 @@ type Log struct {
 	writer   segmentWriter
 	synced   vfs.File // says up to where the log was synced: see synced.go
 	spares   []uint64 // files to recycle, by their former numbers
+	surplus  []uint64 // and those to remove
 
 	durable state // what a new Open would find
 	current state // durable and everything staged
@@ -103,6 +104,9 @@ func (l *Log) open() (*Recovered, error) {
 	}
 	recovered, err := l.load()
 	if err != nil {
+		return nil, err
+	}
+	if err := l.removeSurplus(); err != nil {
 		return nil, err
 	}
 	return recovered, l.metrics.register(l.cfg.Registerer)
@@ -166,6 +170,13 @@ func (l *Log) Sync() error {
 // Trim forgets the entries up to index, whose term is given: a snapshot holds them. Files that hold nothing else are recycled.
 // It is durable when it returns, and with it everything staged before; an index trimmed before is no error and does nothing.
 func (l *Log) Trim(index, term uint64) error {
+	if err := l.trim(index, term); err != nil {
+		return err
+	}
+	return l.removeSurplus()
+}
+
+func (l *Log) trim(index, term uint64) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.err != nil {
@@ -187,6 +198,13 @@ func (l *Log) Trim(index, term uint64) error {
 // Reset forgets all entries and lets the log go on after index, whose term is given: a snapshot up to there was received and is
 // durable. The hard state stays. Reset is durable when it returns.
 func (l *Log) Reset(index, term uint64) error {
+	if err := l.reset(index, term); err != nil {
+		return err
+	}
+	return l.removeSurplus()
+}
+
+func (l *Log) reset(index, term uint64) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.err != nil {
@@ -354,12 +372,30 @@ func (l *Log) discard(number uint64) error {
 	if err != nil {
 		return err
 	}
-	if len(l.spares) >= maxSpares || info.Size() > 2*l.cfg.SegmentBytes {
-		return fs.Remove(path)
-	}
 	if err := fs.Rename(path, fs.PathJoin(l.cfg.Dir, spareName(number))); err != nil {
 		return err
 	}
-	l.spares = append(l.spares, number)
+	if len(l.spares) >= maxSpares || info.Size() > 2*l.cfg.SegmentBytes {
+		l.surplus = append(l.surplus, number)
+	} else {
+		l.spares = append(l.spares, number)
+	}
+	return nil
+}
+
+// removeSurplus removes the files that discard had no room for. That takes the file system some 10 ms each, for which no Sync waits.
+// What a crash leaves of them, Open removes.
+func (l *Log) removeSurplus() error {
+	l.mu.Lock()
+	surplus := l.surplus
+	l.surplus = nil
+	l.mu.Unlock()
+	for _, number := range surplus {
+		if err := l.cfg.FS.Remove(l.cfg.FS.PathJoin(l.cfg.Dir, spareName(number))); err != nil {
+			l.mu.Lock()
+			defer l.mu.Unlock()
+			return l.fail(err)
+		}
+	}
 	return nil
 }
