@@ -64,6 +64,9 @@ type Config struct {
 	SnapshotBytes    int64         // and after so much of the log, or the last snapshot's size if that is more; default 512 MiB
 	SnapshotInterval time.Duration // and after that time if anything was applied; default 30 minutes
 
+	// StateBytes, if not nil, tells about how large a snapshot would be now. One is written sooner when that frees much of the disk.
+	StateBytes func() int64
+
 	MaxCommandBytes int   // one command; default 8 MiB, at most 32 MiB
 	MaxBatchBytes   int   // the commands that become one entry, unless a single one is larger; default 1 MiB
 	MaxPending      int   // proposals of this member that wait for their result; default 10 000
@@ -75,7 +78,7 @@ type Config struct {
 }
 
 // Log is the durable log of raft entries and hard states; package wal has it. Append, Sync and Reset are
-// called by one goroutine, Trim by another.
+// called by one goroutine, Trim by others.
 type Log interface {
 	// Append stages a hard state (nil: unchanged) and entries. They replace what the log has from the first one's index on.
 	Append(hs *raftpb.HardState, entries []*raftpb.Entry) error

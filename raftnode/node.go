@@ -334,7 +334,7 @@ func (n *Node) clock(ctx context.Context) error {
 	defer n.setLive(false)
 	ticker := time.NewTicker(n.cfg.TickInterval)
 	defer ticker.Stop()
-	nextSave, nextExpiry := time.Now().Add(n.cfg.SnapshotInterval), time.Now()
+	nextSave, nextWeighing, nextExpiry := time.Now().Add(n.cfg.SnapshotInterval), time.Now(), time.Now()
 	for {
 		n.advance()
 		select {
@@ -351,6 +351,10 @@ func (n *Node) clock(ctx context.Context) error {
 			if now.After(nextSave) {
 				nextSave = now.Add(n.cfg.SnapshotInterval)
 				n.applies.put(func() error { return n.save(1) })
+			}
+			if now.After(nextWeighing) {
+				nextWeighing = now.Add(time.Second)
+				n.applies.put(n.saveIfShrunk)
 			}
 			if now.After(nextExpiry) {
 				nextExpiry = now.Add(expiryInterval)

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -542,6 +543,29 @@ func TestLargeEntriesAreSavedSooner(t *testing.T) {
 		c.propose(m, strings.Repeat("x", 1000))
 	}
 	c.eventually("a snapshot", func() bool { return saved() > 0 })
+}
+
+// A log that is far from its bound still gives way to a snapshot once the state has become much smaller than it.
+func TestShrunkStateIsSavedSooner(t *testing.T) {
+	var size, asked atomic.Int64
+	size.Store(10_000)
+	c := newCluster(t, 1, func(cfg *Config) {
+		cfg.SnapshotBytes = 100_000
+		cfg.StateBytes = func() int64 { asked.Add(1); return size.Load() }
+	})
+	m := c.leader()
+	saved := func() bool {
+		m.disk.mu.Lock()
+		defer m.disk.mu.Unlock()
+		return len(m.disk.files) > 0
+	}
+	c.propose(m, strings.Repeat("x", 10_000))
+	c.eventually("two looks at the size", func() bool { return asked.Load() >= 2 })
+	if saved() {
+		t.Error("a snapshot was written that frees nothing")
+	}
+	size.Store(1000)
+	c.eventually("a snapshot", saved)
 }
 
 func TestDiskErrorStopsTheMember(t *testing.T) {

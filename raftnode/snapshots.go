@@ -15,6 +15,14 @@ import (
 // SaveSnapshot has a full snapshot written soon, whatever was applied since the last one.
 func (n *Node) SaveSnapshot() { n.applies.put(func() error { return n.save(0) }) }
 
+// saveIfShrunk writes a snapshot if it is less than half of the log that it replaces, as after a compaction. It runs on the apply loop.
+func (n *Node) saveIfShrunk() error {
+	if n.cfg.StateBytes == nil || n.logged < n.cfg.SnapshotBytes/16 || n.logged < 2*n.cfg.StateBytes() {
+		return nil
+	}
+	return n.save(1)
+}
+
 // save writes a full snapshot if at least that many entries were applied since the last one, or if they are large, and then trims the log. It runs on the
 // apply loop, which only takes the view; the file is written beside it, one at a time.
 func (n *Node) save(entries uint64) error {
@@ -37,7 +45,8 @@ func (n *Node) save(entries uint64) error {
 				return nil
 			}
 			n.savedBytes = size
-			return n.storage.Trim(meta.Index)
+			n.group.Go(n.storage.Trim(meta.Index))
+			return nil
 		})
 		return nil
 	})

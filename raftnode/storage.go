@@ -234,19 +234,23 @@ func (s *Storage) View() (SnapshotMeta, View, error) {
 	return s.applied, view, nil
 }
 
-// Trim lets the log forget what neither a snapshot file at index nor the state machine needs after a crash.
-func (s *Storage) Trim(index uint64) error {
+// Trim finds what neither a snapshot file at index nor the state machine needs after a crash, and returns a function that has the log
+// forget it. That one waits for the disk, and may run on any goroutine.
+func (s *Storage) Trim(index uint64) (forget func() error) {
 	index = min(index, s.StateMachine.Durable())
 	i := len(s.terms) - 1
 	for i >= 0 && s.terms[i].index > index {
 		i--
 	}
 	if i < 0 {
-		return nil // before the log's start
-	}
-	if err := s.Log.Trim(index, s.terms[i].term); err != nil {
-		return fmt.Errorf("%w: trim the log: %w", ErrDisk, err)
+		return func() error { return nil } // before the log's start
 	}
 	s.terms = s.terms[i:]
-	return nil
+	term := s.terms[0].term
+	return func() error {
+		if err := s.Log.Trim(index, term); err != nil {
+			return fmt.Errorf("%w: trim the log: %w", ErrDisk, err)
+		}
+		return nil
+	}
 }

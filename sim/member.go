@@ -350,7 +350,7 @@ func (p *process) save() error {
 			p.check(p.machine.flush())
 		}
 		p.w.note("%v saved %d", p, meta.Index)
-		p.apply(func() error { return p.storage.Trim(meta.Index) })
+		p.apply(func() error { return p.storage.Trim(meta.Index)() })
 	})
 	return nil
 }
