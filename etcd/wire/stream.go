@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -21,6 +22,10 @@ type stream struct {
 	ctx     context.Context
 	cancel  context.CancelFunc
 	arrived chan struct{} // has a token if inbox has changed, or its end has come
+
+	// A download, such as a snapshot, is encoded into two buffers in turn: the last message may still be pending, the one before it is not.
+	// A conversation keeps none, because it may be silent for days.
+	last, spare []byte
 
 	// Guarded by conn.mu.
 	inbox     []message
@@ -70,7 +75,7 @@ func (s *stream) serveUnary(request message) {
 		s.Fail(err)
 		return
 	}
-	b, err := encode(reply)
+	b, err := encode(nil, reply)
 	if err != nil {
 		s.Fail(err)
 		return
@@ -144,7 +149,7 @@ func (s *stream) SendMsg(v any) error {
 	var b []byte
 	if !ok {
 		var err error
-		if b, err = encode(v); err != nil {
+		if b, err = encode(s.spare, v); err != nil {
 			return err
 		}
 	}
@@ -170,6 +175,9 @@ func (s *stream) SendMsg(v any) error {
 		s.append(own.Size(), own.Encode)
 	} else {
 		s.push(b)
+		if !s.method.stream.ClientStreams {
+			s.spare, s.last = s.last, b
+		}
 	}
 	if !ok || !own.More() {
 		s.conn.write() // to wake writeLoop would cost more
@@ -235,7 +243,7 @@ func (s transportStream) SetTrailer(md metadata.MD) error {
 }
 
 // encode returns a message with its prefix.
-func encode(v any) ([]byte, error) {
+func encode(buffer []byte, v any) ([]byte, error) {
 	m := messageOf(v)
 	if m == nil {
 		return nil, status.Errorf(codes.Internal, "grpc: error while marshaling: %T is no message", v)
@@ -244,7 +252,7 @@ func encode(v any) ([]byte, error) {
 	if size > maxWindow {
 		return nil, tooLarge(size)
 	}
-	b, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(make([]byte, prefixSize, prefixSize+size), m)
+	b, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(slices.Grow(buffer[:0], prefixSize+size)[:prefixSize], m)
 	if err != nil {
 		return nil, status.Errorf(codes.Internal, "grpc: error while marshaling: %v", err)
 	}
