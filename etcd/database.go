@@ -24,7 +24,7 @@ import (
 type Export struct {
 	*dbfile.Database
 	Revision kv.Revision
-	view     *store.Snapshot
+	view     *store.Export
 }
 
 // Close lets go of the state.
@@ -32,14 +32,14 @@ func (e *Export) Close() error { return e.view.Close() }
 
 // ExportDatabase returns the member's present state as an etcd database file. It cannot be written any more when ctx has ended.
 func (m *Member) ExportDatabase(ctx context.Context) (*Export, error) {
-	view, err := m.store.Snapshot()
+	view, err := m.store.Export()
 	if err != nil {
 		return nil, err
 	}
 	e := &Export{Revision: view.Revision(), view: view}
 	meta, err := m.describe(view)
 	if err == nil {
-		e.Database, err = dbfile.New(meta, exported(ctx, view.History()))
+		e.Database, err = dbfile.New(meta, exported(ctx, view.Outline()), exported(ctx, view.History()))
 	}
 	if err != nil {
 		return nil, fmt.Errorf("export database: %w", errors.Join(err, view.Close()))
@@ -47,7 +47,7 @@ func (m *Member) ExportDatabase(ctx context.Context) (*Export, error) {
 	return e, nil
 }
 
-func (m *Member) describe(view *store.Snapshot) (dbfile.Meta, error) {
+func (m *Member) describe(view *store.Export) (dbfile.Meta, error) {
 	conf, err := json.Marshal((&machine{Store: m.store}).ConfState())
 	if err != nil {
 		return dbfile.Meta{}, err

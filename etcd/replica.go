@@ -117,7 +117,7 @@ func (r *replica) ApplyConf(_ uint64, change raftnode.ConfChange, cs *raftpb.Con
 
 // found gives the store of a new cluster the replica's keys, history, leases and users. Skip is that of Restore.
 func (r *replica) found(s *store.Store, skip kv.Revision) error {
-	view, err := r.Store.Snapshot()
+	view, err := r.Store.Export()
 	if err != nil {
 		return err
 	}

@@ -15,16 +15,18 @@ import (
 
 	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/store/index"
+	"github.com/xebec-io/xebec/store/shelf"
 )
 
 // database is one Pebble database in a directory of its own. It is counted who uses it: it closes when the
 // store has let go of it and the last reader is done, so that Restore can put another in its place at any time.
 type database struct {
 	*pebble.DB
-	fs   vfs.FS
-	path string
-	log  *slog.Logger
-	refs atomic.Int64
+	shelf *shelf.Shelf
+	fs    vfs.FS
+	path  string
+	log   *slog.Logger
+	refs  atomic.Int64
 	// indexed is the revision of the checkpoint on disk; 0: there is none. It belongs to who loads the database, then to the
 	// sweeper, then to who closes it.
 	indexed kv.Revision
@@ -53,10 +55,10 @@ func splitHistory(start []byte) (pebble.SpanPolicy, []byte, error) {
 	return policy, []byte{prefixHistory + 1}, nil
 }
 
-// The database's memory. The cache of values serves most reads, so the one of blocks is small.
+// The database's memory. The cache of values serves most reads, so the one of blocks is small. Pebble takes two memtables off its size.
 const (
 	memTableBytes   = 8 << 20
-	blockCacheBytes = 16 << 20
+	blockCacheBytes = 2*memTableBytes + 4<<20
 )
 
 func openDatabase(fs vfs.FS, path string, log *slog.Logger, failed func(error)) (*database, error) {
@@ -87,6 +89,7 @@ func openDatabase(fs vfs.FS, path string, log *slog.Logger, failed func(error)) 
 	for level := range options.TargetFileSizes {
 		options.TargetFileSizes[level] = memTableBytes
 	}
+	d.shelf = shelf.New(path, options)
 	var err error
 	if d.DB, err = pebble.Open(path, options); err != nil {
 		if damage := checkOptions(path, options); damage != nil {
@@ -113,7 +116,6 @@ func checkOptions(path string, options *pebble.Options) error {
 	if err != nil {
 		return err
 	}
-	options.EnsureDefaults()
 	if err := options.CheckCompatibility(path, string(text)); err != nil {
 		return fmt.Errorf("%w: %s: %w", ErrDamaged, found.OptionsFilename, err)
 	}
@@ -141,6 +143,7 @@ func (d *database) release() {
 		return
 	}
 	d.closeErr = d.DB.Close()
+	d.shelf.Close()
 	if d.obsolete.Load() {
 		d.closeErr = errors.Join(d.closeErr, d.fs.RemoveAll(d.path))
 	}

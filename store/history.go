@@ -4,8 +4,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
-
-	"github.com/cockroachdb/pebble/v2"
+	"slices"
 
 	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/store/index"
@@ -19,67 +18,76 @@ type Change struct {
 	KV      kv.KeyValue // of a deletion only Key and ModRevision
 }
 
-// History goes through everything that can still be read, in the order of the revisions. The bytes are valid until the next one.
-func (s *Snapshot) History() iter.Seq2[Change, error] {
-	return func(yield func(Change, error) bool) {
-		garbage, err := s.garbage()
+// Export is a snapshot that can be gone through change by change. It holds 24 bytes for each.
+type Export struct {
+	*Snapshot
+	changes []placed // in the order of their revisions
+}
+
+// Export returns everything that can be read now. The caller has to close it, also before the store can close.
+func (s *Store) Export() (*Export, error) {
+	for {
+		snapshot, err := s.Snapshot()
 		if err != nil {
-			yield(Change{}, fmt.Errorf("read history: %w", err))
-			return
+			return nil, err
 		}
-		iterator, err := s.data.NewIter(&pebble.IterOptions{LowerBound: []byte{prefixHistory}, UpperBound: []byte{prefixHistory + 1}})
-		if err != nil {
-			yield(Change{}, fmt.Errorf("read history: %w", err))
-			return
+		changes := snapshot.readableChanges()
+		if s.CompactRevision() == snapshot.floor { // else the index may have forgotten some of them
+			slices.SortFunc(changes, func(a, b placed) int { return a.Compare(b.Revision) })
+			return &Export{snapshot, changes}, nil
 		}
-		defer iterator.Close()
-		for ok := iterator.First(); ok; ok = iterator.Next() {
-			r, err := parseRecord(iterator.Key(), iterator.Value())
-			if err != nil {
-				yield(Change{}, fmt.Errorf("read history: %w", err))
-				return
-			}
-			if _, ok := garbage[r.Revision]; ok {
-				continue
-			}
-			c := Change{Sub: int64(r.Sub), Deleted: r.deleted(), KV: r.keyValue()}
-			if c.Deleted {
-				c.KV = kv.KeyValue{Key: r.key, ModRevision: r.Main}
-			}
-			if !yield(c, nil) {
-				return
-			}
-		}
-		if err := iterator.Error(); err != nil {
-			yield(Change{}, fmt.Errorf("read history: %w", err))
+		if err := snapshot.Close(); err != nil {
+			return nil, err
 		}
 	}
 }
 
-// garbage returns the changes that the last compaction made unreadable and that the sweeper had not removed yet. The index cannot
-// tell: it goes on forgetting versions while the snapshot is open.
-func (s *Snapshot) garbage() (map[index.Revision]struct{}, error) {
-	swept, err := readSwept(s.data)
-	if err != nil {
-		return nil, err
-	}
-	iterator, err := s.data.NewIter(&pebble.IterOptions{LowerBound: historyKey(swept), UpperBound: historyKey(s.floor + 1)})
-	if err != nil {
-		return nil, err
-	}
-	defer iterator.Close()
-	garbage := map[index.Revision]struct{}{}
-	for ok := iterator.First(); ok; ok = iterator.Next() {
-		r, err := parseRecord(iterator.Key(), iterator.Value())
-		if err != nil {
-			return nil, err
-		}
-		garbage[r.replaced] = struct{}{}
-		if r.deleted() {
-			garbage[r.Revision] = struct{}{}
+// readableChanges returns all after the floor, and those that made the keys what they were there.
+func (v *view) readableChanges() []placed {
+	changes := make([]placed, 0, v.keys.Len())
+	for newest := range v.keys.Newest() {
+		for version := range newest.Versions(v.revision) {
+			last := version.Main() <= v.floor
+			if !last || !version.Deleted() {
+				changes = append(changes, place(version))
+			}
+			if last {
+				break
+			}
 		}
 	}
-	return garbage, iterator.Error()
+	return changes
+}
+
+// History goes through the changes in the order of their revisions. The bytes are valid until the next one.
+func (e *Export) History() iter.Seq2[Change, error] {
+	return func(yield func(Change, error) bool) {
+		values := e.db.values(e.data)
+		defer values.close()
+		for _, c := range e.changes {
+			r, err := values.read(c.Revision)
+			if err != nil {
+				yield(Change{}, fmt.Errorf("read history: %w", err))
+				return
+			}
+			if !yield(Change{Sub: int64(r.Sub), Deleted: r.deleted(), KV: r.keyValue()}, nil) {
+				return
+			}
+		}
+	}
+}
+
+// Outline is History with zeros in place of the bytes of each value. It reads nothing from disk.
+func (e *Export) Outline() iter.Seq2[Change, error] {
+	return func(yield func(Change, error) bool) {
+		var zeros []byte
+		for _, c := range e.changes {
+			zeros = slices.Grow(zeros, c.version.Size())
+			if !yield(Change{Sub: int64(c.Sub), Deleted: c.version.Deleted(), KV: keyValue(c.version, zeros[:c.version.Size()])}, nil) {
+				return
+			}
+		}
+	}
 }
 
 // Leases returns the leases, without their keys.

@@ -20,7 +20,7 @@ func TestHistoryExportAndImport(t *testing.T) {
 	s := open(t, vfs.NewMem())
 	s.apply(put("a", "1"), put("b", "1"), remove("b"), put("c", "1"), compact(4), put("a", "2"), put("c", "2"), remove("c"))
 	want := hashKV(t, s.Store)
-	snapshot, err := s.Snapshot()
+	snapshot, err := s.Export()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -68,20 +68,12 @@ func load(db *database) (*loaded, error) {
 	if indexErr != nil {
 		return nil, indexErr
 	}
-	changes := 0
-	for key, value := range scanFrom(db, historyKey(upTo+1), &err) {
-		r, err := parseRecord(key, value)
-		if err != nil {
-			return nil, fmt.Errorf("read history: %w", err)
-		}
-		if r.Main > w.revision {
-			return nil, fmt.Errorf("%w: revision %d is newer than the state, which is at %d", errDamaged, r.Main, w.revision)
-		}
-		w.tree.Put(r.key, r.change())
-		changes++
-	}
 	if err != nil {
 		return nil, fmt.Errorf("read database: %w", err)
+	}
+	changes, err := w.replay(upTo)
+	if err != nil {
+		return nil, fmt.Errorf("read history: %w", err)
 	}
 	if upTo > 0 {
 		w.tree.Sweep(swept)
@@ -92,6 +84,61 @@ func load(db *database) (*loaded, error) {
 		}
 	}
 	return &loaded{writer: w, leases: leases, records: records, changes: changes}, nil
+}
+
+// stretch is some changes of the history without their values.
+type stretch struct {
+	changes []index.Change
+	keys    []byte // one after the other
+	ends    []int  // of each of them
+}
+
+// replay gives the index the history after a revision and returns how many changes that were. To read them takes
+// as long as to put them in, so another goroutine does that meanwhile.
+func (w *writer) replay(after kv.Revision) (changes int, err error) {
+	const stretches = 4
+	read, free := make(chan *stretch, stretches), make(chan *stretch, stretches)
+	for range stretches {
+		free <- new(stretch)
+	}
+	go func() {
+		defer close(read)
+		err = w.readStretches(after, free, read)
+	}()
+	for s := range read {
+		begin := 0
+		for i, end := range s.ends {
+			w.tree.Put(s.keys[begin:end], s.changes[i])
+			begin = end
+		}
+		changes += len(s.changes)
+		*s = stretch{s.changes[:0], s.keys[:0], s.ends[:0]}
+		free <- s
+	}
+	return changes, err
+}
+
+func (w *writer) readStretches(after kv.Revision, free <-chan *stretch, read chan<- *stretch) error {
+	const keyBytes = 128 << 10
+	var err error
+	s := <-free
+	for key, value := range scanFrom(w.db, historyKey(after+1), &err) {
+		r, err := parseRecord(key, value)
+		if err != nil {
+			return err
+		}
+		if r.Main > w.revision {
+			return fmt.Errorf("%w: revision %d is newer than the state, which is at %d", errDamaged, r.Main, w.revision)
+		}
+		s.keys = append(s.keys, r.key...)
+		s.changes, s.ends = append(s.changes, r.change()), append(s.ends, len(s.keys))
+		if len(s.keys) >= keyBytes {
+			read <- s
+			s = <-free
+		}
+	}
+	read <- s
+	return err
 }
 
 func readLeases(db pebble.Reader) (all []lease.Lease, _ error) {

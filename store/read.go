@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -22,6 +21,8 @@ type reader struct {
 	view
 	cache   *cache.Cache
 	pending []change // values that are not in the database yet
+	// passing, if not nil, takes the values that come from disk in place of the cache. They are valid until it is used again.
+	passing []byte
 }
 
 // Range answers from this member's state. It takes no lock and never waits for Apply.
@@ -121,6 +122,7 @@ func (r *reader) find(q *kv.RangeRequest) (found selection, err error) {
 	case q.CountOnly || found.count == 0:
 	case q.SortTarget == kv.SortByKey:
 		found.versions, found.more = page(r.keys, *q, rev, found.count)
+		index.Prefetch(found.versions[:min(len(found.versions), partKeys)])
 	default:
 		found.versions, found.more, err = r.sorted(*q, rev)
 	}
@@ -136,7 +138,7 @@ func (r *reader) fetch(disk pebble.Reader, kvs []kv.KeyValue, versions []*index.
 		if !keysOnly {
 			var ok bool
 			if value, ok = r.inMemory(v); !ok {
-				cold = append(cold, coldValue{v, len(kvs)})
+				cold = append(cold, coldValue{place(v), len(kvs)})
 			}
 		}
 		kvs = append(kvs, keyValue(v, value))
@@ -226,7 +228,7 @@ func (r *reader) value(v *index.Version) ([]byte, error) {
 		return value, nil
 	}
 	var found [1]kv.KeyValue
-	err := r.load(r.db, []coldValue{{Version: v}}, found[:])
+	err := r.load(r.db, []coldValue{{placed: place(v)}}, found[:])
 	return found[0].Value, err
 }
 
@@ -239,13 +241,9 @@ func (r *reader) inMemory(v *index.Version) ([]byte, bool) {
 
 // coldValue is a value that has to be read from disk, and its place in the answer.
 type coldValue struct {
-	*index.Version
+	placed
 	at int
 }
-
-// largeValue is the size from which a block of Pebble holds only a few values. Before it seeks, Pebble tries some steps forward, and among those
-// each would read a block. New bounds keep it from that, but among small values they cost more than they save.
-const largeValue = 2 << 10
 
 // load reads values from disk into their places. It goes through them in the order of the disk, which is that of their revisions: so
 // a long list after a start is read almost sequentially.
@@ -253,31 +251,21 @@ func (r *reader) load(disk pebble.Reader, cold []coldValue, into []kv.KeyValue) 
 	if len(cold) == 0 {
 		return nil
 	}
-	slices.SortFunc(cold, func(a, b coldValue) int { return a.Revision().Compare(b.Revision()) })
-	end := historyKey(cold[len(cold)-1].Main() + 1)
-	iterator, err := disk.NewIter(&pebble.IterOptions{LowerBound: appendHistoryKey(nil, cold[0].Revision()), UpperBound: end})
-	if err != nil {
-		return fmt.Errorf("read values: %w", err)
-	}
-	defer iterator.Close()
-	var key []byte
+	slices.SortFunc(cold, func(a, b coldValue) int { return a.Compare(b.Revision) })
+	values := r.db.values(disk)
+	defer values.close()
 	for _, c := range cold {
-		key = appendHistoryKey(key[:0], c.Revision())
-		if c.Size() >= largeValue {
-			iterator.SetBounds(key, end)
-		}
-		if !iterator.SeekGE(key) || !bytes.Equal(iterator.Key(), key) {
-			if err := iterator.Error(); err != nil {
-				return fmt.Errorf("read revision %v: %w", c.Revision(), err)
-			}
-			return fmt.Errorf("revision %v: %w", c.Revision(), errGone)
-		}
-		stored, err := parseRecord(key, iterator.Value())
+		stored, err := values.read(c.Revision)
 		if err != nil {
 			return err
 		}
+		if r.passing != nil {
+			r.passing = append(r.passing, stored.value...)
+			into[c.at].Value = r.passing[len(r.passing)-len(stored.value):]
+			continue
+		}
 		value := bytes.Clone(stored.value)
-		r.cache.Add(c.Version, value)
+		r.cache.Add(c.version, value)
 		into[c.at].Value = value
 	}
 	return nil

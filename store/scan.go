@@ -2,6 +2,7 @@ package store
 
 import (
 	"iter"
+	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -37,8 +38,16 @@ func (s *Store) Scan(request *kv.RangeRequest) (*Scan, error) {
 		scan.Close()
 		return nil, err
 	}
+	if len(scan.versions) > longScan && s.cache.Full() {
+		scan.reader.passing = *passingBuffers.Get().(*[]byte)
+	}
 	return scan, nil
 }
+
+// longScan is the number of keys beyond which a scan pushes nothing out of the cache: who reads everything once would replace all that is in use.
+const longScan = 1000
+
+var passingBuffers = sync.Pool{New: func() any { return &[]byte{} }}
 
 // Sizes goes through the keys without fetching their values, and tells how long each of those will be.
 func (s *Scan) Sizes() iter.Seq2[kv.KeyValue, int] {
@@ -64,12 +73,13 @@ const (
 	partBytes = 4 << 20
 )
 
-// Next returns the next keys with their values, in the memory of buffer if that is enough; none at the end.
+// Next returns the next keys with their values, in the memory of buffer if that is enough; none at the end. The values are valid until the next call.
 func (s *Scan) Next(buffer []kv.KeyValue) ([]kv.KeyValue, error) {
 	n := 0
 	for bytes := 0; n < min(len(s.versions), partKeys) && bytes < partBytes; n++ {
 		bytes += s.size(s.versions[n])
 	}
+	s.reader.passing = s.reader.passing[:0]
 	kvs, err := s.reader.fetch(s.disk, buffer[:0], s.versions[:n], s.keysOnly)
 	if err != nil {
 		return nil, s.store.broken(err)
@@ -84,5 +94,8 @@ func (s *Scan) Close() {
 		_ = s.disk.Close() // Pebble's never fails
 		s.reader.db.release()
 		s.disk = nil
+		if buffer := s.reader.passing; buffer != nil {
+			passingBuffers.Put(&buffer)
+		}
 	}
 }

@@ -70,3 +70,32 @@ func TestScanOutlivesCompaction(t *testing.T) {
 		t.Errorf("a scan below the floor: %v", err)
 	}
 }
+
+func TestLongScanLeavesFullCacheAlone(t *testing.T) {
+	s, err := Open(Config{FS: vfs.NewMem(), Dir: "store", CacheBytes: 10_000})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	f := &fixture{s, t}
+	for i := 2 * longScan; i > 0; i-- {
+		f.apply(put(fmt.Sprint(i), fmt.Sprint("value ", i)))
+	}
+	scan, err := s.Scan(&kv.RangeRequest{Span: everything})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer scan.Close()
+	kvs, err := scan.Next(nil)
+	if err != nil || len(kvs) != 2*longScan {
+		t.Fatalf("%d keys, %v", len(kvs), err)
+	}
+	for _, pair := range kvs {
+		if string(pair.Value) != "value "+string(pair.Key) {
+			t.Fatalf("%s has %q", pair.Key, pair.Value)
+		}
+	}
+	if _, ok := s.view.Load().keys.Get([]byte("1"), s.Revision()).Value(); !ok {
+		t.Error("the newest value has left the cache")
+	}
+}

@@ -337,7 +337,7 @@ func (s *Store) Size() (total, inUse int64) {
 	m := v.db.Metrics()
 	pending := v.db.unflushed()
 	tables := int64(m.Total().TablesSize)
-	inUse = max(tables-int64(m.Table.Garbage.PointDeletionsBytesEstimate), 0) + pending
+	inUse = max(tables-int64(m.Table.Garbage.PointDeletionsBytesEstimate+m.Table.Garbage.RangeDeletionsBytesEstimate), 0) + pending
 	return max(int64(m.DiskSpaceUsage()), tables) + pending, inUse
 }
 

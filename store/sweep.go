@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"iter"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -44,9 +45,12 @@ type sweeper struct {
 // Each step looks at so many changes; then the sweeper rests restFactor times as long as the step took. So it uses a
 // quarter of a processor at most, unless somebody waits for it. Apply waits only while the deleted keys of one step leave the index.
 const (
-	sweepStep  = 500
+	sweepStep  = 1000
 	restFactor = 3
 )
+
+// maxTally is after how many changes the garbage among them is deleted. Each takes up to 48 bytes until then.
+const maxTally = 1 << 20
 
 func startSweeper(s *Store) *sweeper {
 	ctx, cancel := context.WithCancel(context.Background())
@@ -116,16 +120,27 @@ func (w *sweeper) sweep(ctx context.Context) error {
 			return err
 		}
 	}
+	var garbage tally
 	for at := (index.Revision{Main: swept}); swept < v.floor; {
 		began := time.Now()
 		if w.s.view.Load().db != v.db {
 			return nil // a snapshot has taken the place of this state
 		}
-		next, err := w.step(v, at, forget)
+		next, err := w.step(v, at, forget, &garbage)
 		if err != nil {
 			return err
 		}
-		if next == (index.Revision{}) {
+		if !w.rest(ctx, time.Since(began)) {
+			return nil
+		}
+		done := next == index.Revision{}
+		if done || len(garbage.changes) >= maxTally {
+			if err := w.remove(ctx, v.db, garbage.runs()); err != nil || ctx.Err() != nil {
+				return err
+			}
+			garbage = tally{}
+		}
+		if done {
 			swept = v.floor
 			if err := v.db.Set(keySwept, sealNumbers(keySwept, uint64(swept)), pebble.NoSync); err != nil {
 				return err
@@ -137,9 +152,6 @@ func (w *sweeper) sweep(ctx context.Context) error {
 			break
 		}
 		at = next
-		if !w.rest(ctx, time.Since(began)) {
-			return nil
-		}
 	}
 	if v.db.wasteful() {
 		if err := v.db.flush(w.s.failed); err != nil {
@@ -195,7 +207,7 @@ func readSwept(db pebble.Reader) (kv.Revision, error) {
 }
 
 // step looks at some changes from at on and returns where the next one begins; zero if the floor was reached.
-func (w *sweeper) step(v *view, at index.Revision, forget func(key []byte)) (next index.Revision, err error) {
+func (w *sweeper) step(v *view, at index.Revision, forget func(key []byte), garbage *tally) (next index.Revision, err error) {
 	iterator, err := v.db.NewIter(&pebble.IterOptions{
 		LowerBound: appendHistoryKey(nil, at),
 		UpperBound: historyKey(v.floor + 1),
@@ -204,8 +216,6 @@ func (w *sweeper) step(v *view, at index.Revision, forget func(key []byte)) (nex
 		return next, err
 	}
 	defer iterator.Close()
-	batch := v.db.NewBatch()
-	defer batch.Close()
 	var deleted [][]byte
 	seen := 0
 	for ok := iterator.First(); ok; ok = iterator.Next() {
@@ -221,15 +231,12 @@ func (w *sweeper) step(v *view, at index.Revision, forget func(key []byte)) (nex
 			deleted = append(deleted, bytes.Clone(r.key))
 		}
 		forget(r.key)
+		garbage.changes = append(garbage.changes, r.Revision)
 		if r.replaced.Main > 0 && r.replaced.Main < v.floor {
-			if err := batch.Delete(appendHistoryKey(nil, r.replaced), nil); err != nil {
-				return next, err
-			}
+			garbage.dead = append(garbage.dead, r.replaced)
 		}
 		if r.deleted() && r.Main < v.floor {
-			if err := batch.Delete(iterator.Key(), nil); err != nil {
-				return next, err
-			}
+			garbage.dead = append(garbage.dead, r.Revision)
 		}
 	}
 	if err := iterator.Error(); err != nil {
@@ -238,7 +245,32 @@ func (w *sweeper) step(v *view, at index.Revision, forget func(key []byte)) (nex
 	if len(deleted) > 0 {
 		w.s.trim(v, deleted)
 	}
-	return next, batch.Commit(pebble.NoSync)
+	return next, nil
+}
+
+// remove deletes garbage from the database, step by step, unless ctx ends first.
+func (w *sweeper) remove(ctx context.Context, db *database, garbage iter.Seq[run]) (err error) {
+	batch, began := db.NewBatch(), time.Now()
+	defer batch.Close()
+	var first []byte
+	for r := range garbage {
+		if first = appendHistoryKey(first[:0], r.first); r.first == r.last {
+			err = batch.Delete(first, nil)
+		} else {
+			err = batch.DeleteRange(first, append(appendHistoryKey(nil, r.last), 0), nil)
+		}
+		if err != nil {
+			return err
+		}
+		if batch.Count() == sweepStep {
+			if err := batch.Commit(pebble.NoSync); err != nil || !w.rest(ctx, time.Since(began)) {
+				return err
+			}
+			batch.Reset()
+			began = time.Now()
+		}
+	}
+	return batch.Commit(pebble.NoSync)
 }
 
 // trim takes what cannot be read any more out of the index.

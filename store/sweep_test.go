@@ -58,3 +58,29 @@ func TestIndexForgets(t *testing.T) {
 		}
 	}
 }
+
+// Long runs of garbage go at once, and nothing goes with them: not what stands at their ends, nor a single change between two.
+func TestSweepLeavesWhatIsReadable(t *testing.T) {
+	f := open(t, vfs.NewMem())
+	for round := range 3 {
+		for _, length := range []int{1, minRun - 1, minRun, minRun + 1, 2 * sweepStep} {
+			commands := []command.Command{put(fmt.Sprint("kept ", length, round%2), "v"), put("gone", "v"), remove("gone")}
+			f.apply(append(commands, slices.Repeat([]command.Command{put("hot", "v")}, length)...)...)
+		}
+		f.apply(compact(f.Revision() - 3))
+		if err := f.Reclaim(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		var stored, readable []string
+		var err error
+		for key := range scan(f.writer.db, prefixHistory, &err) {
+			stored = append(stored, string(key))
+		}
+		for _, c := range f.view.Load().readableChanges() {
+			readable = append(readable, string(appendHistoryKey(nil, c.Revision)))
+		}
+		if slices.Sort(readable); err != nil || !slices.Equal(stored, readable) {
+			t.Fatalf("round %d: the database has %x, want %x (%v)", round, stored, readable, err)
+		}
+	}
+}

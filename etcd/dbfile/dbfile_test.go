@@ -194,7 +194,7 @@ func TestShapes(t *testing.T) {
 }
 
 func TestNewRefusesDisorder(t *testing.T) {
-	if _, err := New(Meta{}, sequence([]Change{history[1], history[0]})); err == nil {
+	if _, err := New(Meta{}, sequence([]Change{history[1], history[0]}), nil); err == nil {
 		t.Error("a history that goes back was accepted")
 	}
 }

@@ -32,9 +32,15 @@ type layout struct {
 	pages uint64
 }
 
-// New plans a file. It goes through the changes, which must come in the order of their revisions; WriteTo does so again.
-func New(m Meta, changes iter.Seq2[Change, error]) (*Database, error) {
-	return plan(m, changes, nodeBytes)
+// New plans a file for changes, which must come in the order of their revisions. It goes through the outline, which may differ from them
+// in the bytes of the values but not in their lengths; WriteTo goes through the changes.
+func New(m Meta, outline, changes iter.Seq2[Change, error]) (*Database, error) {
+	d, err := plan(m, outline, nodeBytes)
+	if err != nil {
+		return nil, err
+	}
+	d.changes = changes
+	return d, nil
 }
 
 func plan(m Meta, changes iter.Seq2[Change, error], nodeBytes int) (*Database, error) {

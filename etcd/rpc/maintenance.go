@@ -5,10 +5,8 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
-	"errors"
-	"hash"
+	"io"
 	"log/slog"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -136,43 +134,34 @@ func (s *maintenanceService) Snapshot(_ *pb.SnapshotRequest, stream pb.Maintenan
 		return statusOf(err)
 	}
 	defer file.Close()
-	chunks := &snapshotChunks{stream: stream, hash: sha256.New(), left: file.Bytes()}
-	buffer := bufio.NewWriterSize(chunks, snapshotChunk)
-	if _, err = file.WriteTo(buffer); err == nil {
-		err = buffer.Flush()
-	}
-	if err != nil {
-		return cmp.Or(chunks.failed, statusOf(err))
+	// One goroutine makes the file while this one hashes and sends it.
+	in, out := io.Pipe()
+	var making sync.WaitGroup
+	defer making.Wait()
+	defer in.Close()
+	making.Go(func() {
+		buffer := bufio.NewWriterSize(out, snapshotChunk)
+		_, err := file.WriteTo(buffer)
+		out.CloseWithError(cmp.Or(err, buffer.Flush()))
+	})
+	hash, chunk := sha256.New(), make([]byte, snapshotChunk)
+	for left := file.Bytes(); ; {
+		n, err := in.Read(chunk)
+		if err == io.EOF {
+			break
+		}
+		if err != nil {
+			return statusOf(err)
+		}
+		hash.Write(chunk[:n])
+		left -= int64(n)
+		// All our servers have encoded the message when Send returns.
+		if err := stream.Send(&pb.SnapshotResponse{RemainingBytes: uint64(max(left, 0)), Blob: chunk[:n], Version: dbfile.StorageVersion}); err != nil {
+			return err
+		}
 	}
 	s.logger.Info("sent a snapshot to a client", "revision", file.Revision, "bytes", file.Bytes(), "took", time.Since(begin))
-	return stream.Send(&pb.SnapshotResponse{Blob: chunks.hash.Sum(nil), Version: dbfile.StorageVersion})
-}
-
-// snapshotChunks sends what is written to it, and adds it to the hash.
-type snapshotChunks struct {
-	stream pb.Maintenance_SnapshotServer
-	hash   hash.Hash
-	left   int64 // that was not written yet
-	failed error // of the stream
-}
-
-func (c *snapshotChunks) Write(p []byte) (written int, err error) {
-	if int64(len(p)) > c.left {
-		return 0, errors.New("the database is longer than it was to be")
-	}
-	var hashing sync.WaitGroup
-	defer hashing.Wait()
-	hashing.Go(func() { c.hash.Write(p) })
-	for chunk := range slices.Chunk(p, snapshotChunk) {
-		c.left -= int64(len(chunk))
-		// All our servers have encoded the message when Send returns.
-		c.failed = c.stream.Send(&pb.SnapshotResponse{RemainingBytes: uint64(c.left), Blob: chunk, Version: dbfile.StorageVersion})
-		if c.failed != nil {
-			return written, c.failed
-		}
-		written += len(chunk)
-	}
-	return written, nil
+	return stream.Send(&pb.SnapshotResponse{Blob: hash.Sum(nil), Version: dbfile.StorageVersion})
 }
 
 func (s *maintenanceService) MoveLeader(ctx context.Context, r *pb.MoveLeaderRequest) (*pb.MoveLeaderResponse, error) {

@@ -208,8 +208,8 @@ var mutants = []mutant{
 	{
 		name: "an exported snapshot has what a compaction was about to remove",
 		file: "store/history.go",
-		old:  "if _, ok := garbage[r.Revision]; ok {",
-		new:  "if _, ok := garbage[r.Revision]; ok && r.Main == 0 {",
+		old:  "last := version.Main() <= v.floor",
+		new:  "last := version.Main() < 0",
 		by:   test("store", "TestHistoryExportAndImport"),
 	},
 	{
@@ -565,6 +565,13 @@ var mutants = []mutant{
 		old:  "s.reader.fetch(s.disk,",
 		new:  "s.reader.fetch(s.reader.db,",
 		by:   test("store", "TestScanOutlivesCompaction"),
+	},
+	{
+		name: "a run of garbage takes what lies within it along",
+		file: "store/tally.go",
+		old:  " && changes[n] == dead[n] {",
+		new:  " {",
+		by:   test("store", "TestSweepLeavesWhatIsReadable"),
 	},
 	{
 		name: "what was compacted keeps its room",

@@ -63,4 +63,7 @@ func (c *Cache) Bytes() int64 {
 	return c.bytes
 }
 
+// Full reports whether new values are about to push old ones out.
+func (c *Cache) Full() bool { return c.Bytes() >= c.max-c.max/16 }
+
 func cost(v *index.Version) int64 { return int64(v.Size()) + overhead }

@@ -1,0 +1,150 @@
+// Package shelf reads keys that are written only once straight from the tables of a Pebble database.
+//
+// Pebble, built without C, takes new memory for every block that it reads. To collect those blocks beside a large index cost more than all
+// the rest of a read (docs/decisions/0003). A key that is written once needs no merging of levels: whichever table has it is right. So a
+// [Cursor] goes to the table itself, and reads into the same few buffers.
+//
+// A [Shelf] is a shortcut, never the judge. It may find what was deleted, and what it does not find, for whatever reason, the caller asks the database for.
+package shelf
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+	"sort"
+	"sync"
+	"sync/atomic"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/sstable"
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// maxOpen bounds the files that are kept open for later cursors.
+const maxOpen = 512
+
+// Shelf knows the tables of one database. It is safe for concurrent use.
+type Shelf struct {
+	fs      vfs.FS
+	dir     string
+	options sstable.ReaderOptions
+	fresh   atomic.Bool // levels is what the database has
+
+	mu     sync.Mutex // guards the rest
+	levels [][]pebble.SSTableInfo
+	open   map[uint64]*table // by the number of the file
+}
+
+// table is an open file. It closes when the shelf and the last cursor have let go of it.
+type table struct {
+	*sstable.Reader
+	users atomic.Int32
+}
+
+func (t *table) release() {
+	if t.users.Add(-1) == 0 {
+		_ = t.Close() // it was only read
+	}
+}
+
+// New returns the shelf of the database that is about to be opened with these options, and adds itself to those as a listener.
+func New(dir string, options *pebble.Options) *Shelf {
+	options.EnsureDefaults()
+	s := &Shelf{fs: options.FS, dir: dir, options: options.MakeReaderOptions(), open: map[uint64]*table{}}
+	listener := options.EventListener
+	compacted, deleted := listener.CompactionEnd, listener.TableDeleted
+	listener.CompactionEnd = func(info pebble.CompactionInfo) {
+		s.fresh.Store(false)
+		compacted(info)
+	}
+	listener.TableDeleted = func(info pebble.TableDeleteInfo) {
+		s.mu.Lock()
+		s.drop(uint64(info.FileNum)) // an open file keeps its room on the disk
+		s.mu.Unlock()
+		s.fresh.Store(false)
+		deleted(info)
+	}
+	return s
+}
+
+// Close closes the files. No cursor may be used after it.
+func (s *Shelf) Close() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for number := range s.open {
+		s.drop(number)
+	}
+}
+
+func (s *Shelf) drop(number uint64) {
+	if t := s.open[number]; t != nil {
+		delete(s.open, number)
+		t.release()
+	}
+}
+
+// list returns the tables of each level in the order of their keys. The top level is left out: its tables overlap, and soon move on.
+func (s *Shelf) list(db *pebble.DB) [][]pebble.SSTableInfo {
+	var levels [][]pebble.SSTableInfo
+	if !s.fresh.Swap(true) {
+		levels, _ = db.SSTables() // the old list will do
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(levels) > 0 {
+		s.levels = levels[1:]
+	}
+	return s.levels
+}
+
+// locate returns the lowest table whose keys enclose this one, or nil. Those above it mostly hold deletions.
+func locate(levels [][]pebble.SSTableInfo, key []byte) *pebble.SSTableInfo {
+	for _, level := range slices.Backward(levels) {
+		i := sort.Search(len(level), func(i int) bool { return bytes.Compare(level[i].Largest.UserKey, key) >= 0 })
+		if i < len(level) && bytes.Compare(level[i].Smallest.UserKey, key) <= 0 {
+			return &level[i]
+		}
+	}
+	return nil
+}
+
+// acquire returns an open table, which the caller releases.
+func (s *Shelf) acquire(info *pebble.SSTableInfo) (*table, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	t := s.open[uint64(info.BackingSSTNum)]
+	if t == nil {
+		reader, err := s.openTable(info.BackingSSTNum.String() + ".sst")
+		if err != nil {
+			return nil, err
+		}
+		for other := range s.open {
+			if len(s.open) < maxOpen {
+				break
+			}
+			s.drop(other)
+		}
+		t = &table{Reader: reader}
+		t.users.Store(1)
+		s.open[uint64(info.BackingSSTNum)] = t
+	}
+	t.users.Add(1)
+	return t, nil
+}
+
+func (s *Shelf) openTable(name string) (*sstable.Reader, error) {
+	file, err := s.fs.Open(s.fs.PathJoin(s.dir, name))
+	if err != nil {
+		return nil, err
+	}
+	readable, err := sstable.NewSimpleReadable(file)
+	if err != nil {
+		return nil, errors.Join(err, file.Close())
+	}
+	reader, err := sstable.NewReader(context.Background(), readable, s.options)
+	if err != nil {
+		return nil, errors.Join(err, file.Close())
+	}
+	return reader, nil
+}
