@@ -2,6 +2,7 @@ package bench
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -116,8 +117,20 @@ var Rows = []Row{
 	{Name: "five ranges of 400 MB together", Members: one, Prepare: fillWith(100_000, 10, 4000), Load: wholeRanges(5)},
 }
 
-// LongRows take an hour for each system.
-var LongRows = []Row{
+// LongRows are measured only when asked for: on three members what Rows has for one only, and what takes an hour for each system.
+var LongRows = append(withThree(Rows), hourRows...)
+
+func withThree(rows []Row) (more []Row) {
+	for _, row := range rows {
+		if slices.Equal(row.Members, one) {
+			row.Members, row.Takes = three, 10*time.Minute
+			more = append(more, row)
+		}
+	}
+	return more
+}
+
+var hourRows = []Row{
 	{Name: "an hour of overwriting, compacted every 5 minutes", Members: one, Prepare: fill(100_000, 100),
 		Load: compactedEvery(5*time.Minute, steadily(100_000, time.Hour)), Own: true, Takes: time.Hour},
 	{Name: "an hour of overwriting, never compacted", Members: one, Prepare: fill(100_000, 100),

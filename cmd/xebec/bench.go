@@ -53,7 +53,7 @@ An interrupt ends it early, with the table of what was measured until then.`,
 	set.IntVar(&f.pairs, "pairs", 5, "how often each row meets each system")
 	set.DurationVar(&f.duration, "duration", 1500*time.Millisecond, "time of one load")
 	set.BoolVar(&f.quick, "quick", false, "try it out: one pair of one second each")
-	set.BoolVar(&f.long, "long", false, "also the rows that take an hour for each system")
+	set.BoolVar(&f.long, "long", false, "also the large rows on three members, and those that take an hour for each system")
 	set.StringVar(&f.peer, "etcd", "bin/etcd", "etcd's program")
 	set.StringVar(&f.folder, "data-dir", "/var/tmp", "folder for the members' data, on a disk")
 	set.StringVar(&f.results, "json", "", "folder for a file with a line of JSON for each run")
