@@ -192,7 +192,7 @@ func (m *Member) openState() error {
 		Handler:      m.answer,
 		Confirm:      m.confirmNew,
 		Together:     m.together,
-		StateBytes:   func() int64 { _, inUse := m.store.Size(); return inUse },
+		StateBytes:   m.store.SnapshotBytes,
 		TickInterval: cfg.TickInterval, HeartbeatTicks: cfg.HeartbeatTicks, ElectionTicks: cfg.ElectionTicks,
 		SnapshotEntries: cfg.SnapshotEntries, SnapshotInterval: cfg.SnapshotInterval,
 		Logger: cfg.Logger, Registerer: cfg.Registerer,

@@ -341,6 +341,21 @@ func (s *Store) Size() (total, inUse int64) {
 	return max(int64(m.DiskSpaceUsage()), tables) + pending, inUse
 }
 
+// SnapshotBytes returns about how long a snapshot would be. Unlike the tables it is not compressed.
+func (s *Store) SnapshotBytes() int64 {
+	v, err := s.acquire()
+	if err != nil {
+		return 0
+	}
+	defer v.db.release()
+	levels, _ := v.db.SSTables() // reads nothing
+	size := uint64(v.db.unflushed())
+	for _, table := range slices.Concat(levels...) {
+		size += max(table.Size, table.TableStats.RawKeySize+table.TableStats.RawValueSize) // which are 0 for a moment after a start
+	}
+	return int64(size)
+}
+
 // Reclaim returns when the space of everything that was compacted so far can be used again, or ctx ends.
 func (s *Store) Reclaim(ctx context.Context) error {
 	if err := s.sweeper.wait(ctx); err != nil {

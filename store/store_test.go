@@ -119,3 +119,16 @@ func TestDamagedOptions(t *testing.T) {
 		t.Errorf("the store opens with %v", err)
 	}
 }
+
+// Were it the size of the tables, a store of values that compress well would write one useless snapshot after the other.
+func TestSnapshotBytesAreNotCompressed(t *testing.T) {
+	const size = 1 << 20
+	s := open(t, vfs.NewMem())
+	s.apply(put("a", strings.Repeat("a", size)))
+	if err := s.Flush(); err != nil {
+		t.Fatal(err)
+	}
+	if got := s.SnapshotBytes(); got < size || got > 3*size { // for a moment it may count as both flushed and not
+		t.Errorf("%d bytes for a value of %d", got, size)
+	}
+}
