@@ -9,7 +9,6 @@ import (
 
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	metavalidation "k8s.io/apimachinery/pkg/apis/meta/v1/validation"
 	"k8s.io/apimachinery/pkg/labels"
@@ -18,6 +17,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/xebec-io/xebec/api/schedule"
+	"github.com/xebec-io/xebec/api/semantic"
 )
 
 // Job checks a job. What it runs stays, but for where a suspended one will run.
@@ -95,7 +95,7 @@ func changeableTemplate(now *corev1.PodTemplateSpec, job *batchv1.Job) corev1.Po
 		old.Spec.Affinity.NodeAffinity = now.Spec.Affinity.NodeAffinity
 	case old.Spec.Affinity != nil:
 		old.Spec.Affinity.NodeAffinity = nil
-		if equality.Semantic.DeepEqual(old.Spec.Affinity, &corev1.Affinity{}) {
+		if semantic.Equal(old.Spec.Affinity, &corev1.Affinity{}) {
 			old.Spec.Affinity = nil
 		}
 	}

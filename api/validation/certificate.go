@@ -11,12 +11,12 @@ import (
 
 	certificatesv1 "k8s.io/api/certificates/v1"
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/util/diff"
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/xebec-io/xebec/api/certificate"
+	"github.com/xebec-io/xebec/api/semantic"
 )
 
 // CertificateSigningRequest checks a new request, or a change of its metadata: nothing else of it can be changed there.
@@ -72,7 +72,7 @@ func signingRequest(r, old *certificatesv1.CertificateSigningRequest, decides, s
 		case decides || kind == certificatesv1.CertificateFailed:
 		case len(is) > len(was):
 			errs = append(errs, field.Forbidden(path, fmt.Sprintf("updates may not add a condition of type %q", kind)))
-		case !equality.Semantic.DeepEqual(is, was):
+		case !semantic.Equal(is, was):
 			errs = append(errs, field.Forbidden(path, fmt.Sprintf("updates may not modify a condition of type %q\n%v", kind, diff.Diff(was, is))))
 		}
 	}

@@ -8,7 +8,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	resourcev1 "k8s.io/api/resource/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/api/resource"
 	"k8s.io/apimachinery/pkg/api/validate/content"
 	apivalidation "k8s.io/apimachinery/pkg/api/validation"
@@ -17,6 +16,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 	"k8s.io/apimachinery/pkg/util/version"
 	"k8s.io/utils/ptr"
+
+	"github.com/xebec-io/xebec/api/semantic"
 )
 
 // ResourceSlice checks what a driver publishes about its devices. Whose and where they are stays.
@@ -55,7 +56,7 @@ func ResourceSlice(s, old *resourcev1.ResourceSlice) field.ErrorList {
 		f.device(at, d)
 		f.deviceReach(at, d, ptr.Deref(spec.PerDeviceNodeSelection, false))
 		had := func(o resourcev1.Device) bool {
-			return o.Name == d.Name && equality.Semantic.DeepEqual(o.Capacity, d.Capacity)
+			return o.Name == d.Name && semantic.Equal(o.Capacity, d.Capacity)
 		}
 		if !slices.ContainsFunc(before, had) {
 			f.capacities(at.Child("capacity"), d)

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	resourcev1 "k8s.io/api/resource/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/api/operation"
 	"k8s.io/apimachinery/pkg/api/validate"
 	apivalidation "k8s.io/apimachinery/pkg/api/validation"
@@ -19,6 +18,8 @@ import (
 	celenvironment "k8s.io/apiserver/pkg/cel/environment"
 	devicecel "k8s.io/dynamic-resource-allocation/cel"
 	"k8s.io/utils/ptr"
+
+	"github.com/xebec-io/xebec/api/semantic"
 )
 
 // The types of resource.k8s.io declare formats, enumerations and the sizes of lists, and bring the functions that
@@ -50,7 +51,7 @@ func DeviceClass(c, old *resourcev1.DeviceClass) field.ErrorList {
 	if !more {
 		return f.errs
 	}
-	if was == nil || !equality.Semantic.DeepEqual(c.Spec.Selectors, was.Selectors) {
+	if was == nil || !semantic.Equal(c.Spec.Selectors, was.Selectors) {
 		f.deviceSelectors(path, c.Spec.Selectors)
 	}
 	for at, config := range each(path.Child("config"), c.Spec.Config) {

@@ -6,11 +6,12 @@ import (
 	"strings"
 
 	flowcontrolv1 "k8s.io/api/flowcontrol/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 	apivalidation "k8s.io/apimachinery/pkg/api/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 	"k8s.io/apiserver/pkg/apis/flowcontrol/bootstrap"
 	"k8s.io/apiserver/pkg/util/shufflesharding"
+
+	"github.com/xebec-io/xebec/api/semantic"
 )
 
 // FlowSchema checks which requests a schema chooses. Those that every cluster needs stay as they are.
@@ -36,7 +37,7 @@ func FlowSchema(s, _ *flowcontrolv1.FlowSchema) (errs field.ErrorList) {
 		errs = append(errs, flowRule(path.Child("rules").Index(i), &spec.Rules[i])...)
 	}
 	for _, fixed := range bootstrap.MandatoryFlowSchemas {
-		if fixed.Name == s.Name && !equality.Semantic.DeepEqual(fixed.Spec, s.Spec) {
+		if fixed.Name == s.Name && !semantic.Equal(fixed.Spec, s.Spec) {
 			errs = append(errs, field.Invalid(path, s.Spec, fmt.Sprintf("spec of '%s' must equal the fixed value", s.Name)))
 		}
 	}
@@ -218,7 +219,7 @@ func PriorityLevelConfiguration(l, _ *flowcontrolv1.PriorityLevelConfiguration) 
 		if exempt {
 			own.Exempt, but = fixed.Spec.Exempt, " except the 'spec.exempt' field" // its share may be chosen
 		}
-		if !equality.Semantic.DeepEqual(fixed.Spec, own) {
+		if !semantic.Equal(fixed.Spec, own) {
 			errs = append(errs, field.Invalid(path, *spec, fmt.Sprintf("spec of '%s'%s must equal the fixed value", l.Name, but)))
 		}
 	}

@@ -5,11 +5,12 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 	apivalidation "k8s.io/apimachinery/pkg/api/validation"
 	metavalidation "k8s.io/apimachinery/pkg/apis/meta/v1/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 	"k8s.io/utils/ptr"
+
+	"github.com/xebec-io/xebec/api/semantic"
 )
 
 // PersistentVolume checks a volume. Where its data is stays.
@@ -23,11 +24,11 @@ func PersistentVolume(v, old *corev1.PersistentVolume) field.ErrorList {
 	if source.CSI != nil && source.CSI.ControllerExpandSecretRef == nil && spec.CSI != nil {
 		source.CSI.ControllerExpandSecretRef = spec.CSI.ControllerExpandSecretRef // it may be added
 	}
-	if !equality.Semantic.DeepEqual(spec.PersistentVolumeSource, *source) {
+	if !semantic.Equal(spec.PersistentVolumeSource, *source) {
 		errs = append(errs, field.Forbidden(at.Child("persistentvolumesource"), "spec.persistentvolumesource is immutable after creation"))
 	}
 	errs = append(errs, immutable(field.NewPath("volumeMode"), spec.VolumeMode, old.Spec.VolumeMode)...)
-	if is, was := spec.NodeAffinity, old.Spec.NodeAffinity; was != nil && !equality.Semantic.DeepEqual(is, withStableLabels(was, is)) {
+	if is, was := spec.NodeAffinity, old.Spec.NodeAffinity; was != nil && !semantic.Equal(is, withStableLabels(was, is)) {
 		errs = append(errs, field.Invalid(field.NewPath("nodeAffinity"), is, "field is immutable, except for updating from beta label to GA"))
 	}
 	if old.Spec.VolumeAttributesClassName != nil && spec.VolumeAttributesClassName == nil {
@@ -248,7 +249,7 @@ func PersistentVolumeClaim(c, old *corev1.PersistentVolumeClaim) field.ErrorList
 		}
 		now.VolumeAttributesClassName = before.VolumeAttributesClassName
 	}
-	if !equality.Semantic.DeepEqual(now, before) {
+	if !semantic.Equal(now, before) {
 		errs = append(errs, field.Forbidden(at, "spec is immutable after creation except resources.requests and volumeAttributesClassName for bound claims"))
 	}
 	if given := old.Status.Capacity[corev1.ResourceStorage]; is.Cmp(was) < 0 && is.Cmp(given) <= 0 {
@@ -334,7 +335,7 @@ func claimSpec(at *field.Path, spec *corev1.PersistentVolumeClaimSpec) field.Err
 	case s == nil:
 	case elsewhere:
 		errs = append(errs, field.Invalid(at, s, "may not be specified when dataSourceRef.namespace is specified"))
-	case !equality.Semantic.DeepEqual(s.APIGroup, ref.APIGroup) || s.Kind != ref.Kind || s.Name != ref.Name:
+	case !semantic.Equal(s.APIGroup, ref.APIGroup) || s.Kind != ref.Kind || s.Name != ref.Name:
 		errs = append(errs, field.Invalid(at, s, "must match dataSourceRef"))
 	}
 	return errs

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"iter"
+	"maps"
 	"math"
 	"strconv"
 	"strings"
@@ -14,10 +15,15 @@ import (
 	metavalidation "k8s.io/apimachinery/pkg/apis/meta/v1/validation"
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
+
+	"github.com/xebec-io/xebec/api/semantic"
 )
 
 // Pod checks a pod. Of an existing pod little may change: what it runs was decided when it was created.
 func Pod(pod, old *corev1.Pod) field.ErrorList {
+	if old != nil && maps.Equal(pod.Annotations, old.Annotations) && semantic.Equal(&pod.Spec, &old.Spec) {
+		return nil // nothing else is looked at, and these were
+	}
 	errs, path := podNow(pod), field.NewPath("spec")
 	if old != nil {
 		return append(errs, podUpdate(pod, old)...)

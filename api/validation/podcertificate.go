@@ -13,13 +13,14 @@ import (
 
 	certificatesv1 "k8s.io/api/certificates/v1"
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 	apivalidation "k8s.io/apimachinery/pkg/api/validation"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	metavalidation "k8s.io/apimachinery/pkg/apis/meta/v1/validation"
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 	"k8s.io/utils/ptr"
+
+	"github.com/xebec-io/xebec/api/semantic"
 )
 
 // PodCertificateRequest checks what a node asks a signer for in the name of a pod. It never changes.
@@ -115,7 +116,7 @@ func PodCertificateRequestStatus(r, old *certificatesv1.PodCertificateRequest, n
 		}
 	}
 	mustBe := func(want certificatesv1.PodCertificateRequestStatus, refusal string) {
-		f.invalidIf(!equality.Semantic.DeepEqual(*s, want), path, field.OmitValueType{}, "%s", refusal)
+		f.invalidIf(!semantic.Equal(*s, want), path, field.OmitValueType{}, "%s", refusal)
 	}
 	switch {
 	case len(f.errs) > 0:

@@ -6,12 +6,12 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/util/diff"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 	"k8s.io/utils/ptr"
 
 	"github.com/xebec-io/xebec/api/defaults"
+	"github.com/xebec-io/xebec/api/semantic"
 )
 
 // PodEphemeralContainers checks a change of the containers with which people look into a running pod: there can only be more of them.
@@ -31,7 +31,7 @@ func PodEphemeralContainers(pod, old *corev1.Pod) field.ErrorList {
 		switch {
 		case now == nil:
 			errs = append(errs, field.Forbidden(path, fmt.Sprintf("existing ephemeral containers %q may not be removed\n", was.Name)))
-		case !equality.Semantic.DeepEqual(was, now):
+		case !semantic.Equal(was, now):
 			errs = append(errs, field.Forbidden(path, fmt.Sprintf("existing ephemeral containers %q may not be changed\n%v", was.Name, diff.Diff(*was, *now))))
 		}
 	}
@@ -62,7 +62,7 @@ func PodResize(pod, old *corev1.Pod) field.ErrorList {
 	if rest.Resources != nil {
 		was := cmp.Or(old.Spec.Resources, &corev1.ResourceRequirements{})
 		errs = append(errs, undoResize(path.Child("resources"), "pod-level ", rest.Resources, was)...)
-		if !equality.Semantic.DeepEqual(rest.Resources, was) {
+		if !semantic.Equal(rest.Resources, was) {
 			errs = append(errs, field.Forbidden(path, "only cpu and memory resources are mutable at pod-level"))
 		}
 		rest.Resources = old.Spec.Resources
@@ -79,19 +79,19 @@ func PodResize(pod, old *corev1.Pod) field.ErrorList {
 			refusal := field.Forbidden(path, "only cpu and memory resources are mutable")
 			if list.name == "initContainers" {
 				refusal = field.Forbidden(at, "only cpu and memory resources for init or sidecar containers are mutable")
-				if needsSecondRun(is) && !equality.Semantic.DeepEqual(is, was) {
+				if needsSecondRun(is) && !semantic.Equal(is, was) {
 					errs = append(errs, field.Forbidden(at, "non-sidecar init containers with a resize policy of RestartContainer cannot be resized"))
 				}
 			}
 			errs = append(errs, undoResize(at.Child("resources"), "", &is.Resources, &was.Resources)...)
 			is.ResizePolicy = was.ResizePolicy
-			if !equality.Semantic.DeepEqual(is, was) {
+			if !semantic.Equal(is, was) {
 				errs = append(errs, refusal)
 				*is = *was
 			}
 		}
 	}
-	if !equality.Semantic.DeepEqual(*rest, old.Spec) {
+	if !semantic.Equal(*rest, old.Spec) {
 		errs = append(errs, field.Forbidden(path, "only cpu and memory resources are mutable"))
 	}
 	return errs

@@ -6,11 +6,12 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/util/diff"
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 	netutils "k8s.io/utils/net"
+
+	"github.com/xebec-io/xebec/api/semantic"
 )
 
 // podUpdate lets images change, the deadline come closer, tolerations be added, and scheduling gates open. Before the last gate is open, the choice of
@@ -33,7 +34,7 @@ func podUpdate(pod, old *corev1.Pod) field.ErrorList {
 				"only deletion is allowed, but found new scheduling gate '"+gate.Name+"'"))
 		}
 	}
-	if equality.Semantic.DeepEqual(pod.Spec, old.Spec) {
+	if semantic.Equal(pod.Spec, old.Spec) {
 		return errs
 	}
 
@@ -54,7 +55,7 @@ func podUpdate(pod, old *corev1.Pod) field.ErrorList {
 	if len(old.Spec.SchedulingGates) > 0 {
 		errs = append(errs, narrowed(path, rest, &old.Spec)...)
 	}
-	if !equality.Semantic.DeepEqual(*rest, old.Spec) {
+	if !semantic.Equal(*rest, old.Spec) {
 		errs = append(errs, field.Forbidden(path, "pod updates may not change fields other than "+updatable+"\n"+diff.Diff(old.Spec, *rest)))
 	}
 	return errs
@@ -152,7 +153,7 @@ func nodeTerms(a *corev1.Affinity) []corev1.NodeSelectorTerm {
 }
 
 func extends(is, was []corev1.NodeSelectorRequirement) bool {
-	return len(is) >= len(was) && (len(was) == 0 || equality.Semantic.DeepEqual(is[:len(was)], was))
+	return len(is) >= len(was) && (len(was) == 0 || semantic.Equal(is[:len(was)], was))
 }
 
 // PodStatus checks what the kubelet and the scheduler write about a pod.

@@ -6,9 +6,10 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/api/resource"
 	"k8s.io/apimachinery/pkg/util/validation/field"
+
+	"github.com/xebec-io/xebec/api/semantic"
 )
 
 // ResourceQuota checks limits and scopes. The scopes stay.
@@ -26,7 +27,7 @@ func ResourceQuota(q, old *corev1.ResourceQuota) field.ErrorList {
 	if s := q.Spec.ScopeSelector; s != nil {
 		errs = append(errs, scopeSelector(path.Child("scopeSelector", "matchExpressions"), s, q.Spec.Hard)...)
 	}
-	if old != nil && !equality.Semantic.DeepEqual(sorted(q.Spec.Scopes), sorted(old.Spec.Scopes)) {
+	if old != nil && !semantic.Equal(sorted(q.Spec.Scopes), sorted(old.Spec.Scopes)) {
 		errs = append(errs, field.Invalid(at, q.Spec.Scopes, "field is immutable"))
 	}
 	return errs

@@ -2,10 +2,11 @@ package validation
 
 import (
 	authorizationv1 "k8s.io/api/authorization/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	metav1validation "k8s.io/apimachinery/pkg/apis/meta/v1/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
+
+	"github.com/xebec-io/xebec/api/semantic"
 )
 
 // SubjectAccessReview checks a question about the rights of a user.
@@ -34,7 +35,7 @@ func LocalSubjectAccessReview(r, _ *authorizationv1.LocalSubjectAccessReview) fi
 
 func emptyMeta(meta metav1.ObjectMeta, message string) field.ErrorList {
 	meta.ManagedFields = nil
-	if equality.Semantic.DeepEqual(meta, metav1.ObjectMeta{}) {
+	if semantic.Equal(meta, metav1.ObjectMeta{}) {
 		return nil
 	}
 	return field.ErrorList{field.Invalid(field.NewPath("metadata"), meta, message)}

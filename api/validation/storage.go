@@ -8,11 +8,12 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 	apivalidation "k8s.io/apimachinery/pkg/api/validation"
 	metavalidation "k8s.io/apimachinery/pkg/apis/meta/v1/validation"
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
+
+	"github.com/xebec-io/xebec/api/semantic"
 )
 
 // StorageClass checks a class. What describes its volumes stays.
@@ -168,7 +169,7 @@ func CSINode(n, old *storagev1.CSINode) (errs field.ErrorList) {
 		}
 		for _, before := range old.Spec.Drivers {
 			before.Allocatable = d.Allocatable // the kubelet corrects it when volumes do not fit
-			if before.Name == d.Name && !equality.Semantic.DeepEqual(before, d) {
+			if before.Name == d.Name && !semantic.Equal(before, d) {
 				errs = append(errs, field.Invalid(field.NewPath("spec", "drivers"), d, "field is immutable"))
 			}
 		}
@@ -210,7 +211,7 @@ func VolumeAttachment(a, old *storagev1.VolumeAttachment) field.ErrorList {
 // CSIStorageCapacity checks how much a class can still provide in a part of the cluster. What it is about stays.
 func CSIStorageCapacity(c, old *storagev1.CSIStorageCapacity) (errs field.ErrorList) {
 	if old != nil {
-		if !equality.Semantic.DeepEqual(c.NodeTopology, old.NodeTopology) {
+		if !semantic.Equal(c.NodeTopology, old.NodeTopology) {
 			errs = append(errs, field.Invalid(field.NewPath("nodeTopology"), c.NodeTopology, "field is immutable"))
 		}
 		if c.StorageClassName != old.StorageClassName {
@@ -232,7 +233,7 @@ func VolumeAttributesClass(c, old *storagev1.VolumeAttributesClass) (errs field.
 		if c.DriverName != old.DriverName {
 			errs = append(errs, field.Forbidden(field.NewPath("driverName"), "updates to driverName are forbidden."))
 		}
-		if !equality.Semantic.DeepEqual(c.Parameters, old.Parameters) {
+		if !semantic.Equal(c.Parameters, old.Parameters) {
 			errs = append(errs, field.Forbidden(field.NewPath("parameters"), "updates to parameters are forbidden."))
 		}
 	}

@@ -8,11 +8,12 @@ package validation
 import (
 	"fmt"
 
-	"k8s.io/apimachinery/pkg/api/equality"
 	apivalidation "k8s.io/apimachinery/pkg/api/validation"
 	"k8s.io/apimachinery/pkg/util/intstr"
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
+
+	"github.com/xebec-io/xebec/api/semantic"
 )
 
 // invalid makes an error of each message that the checks of package util/validation return.
@@ -84,7 +85,7 @@ func immutable(path *field.Path, value, old any) field.ErrorList {
 
 // frozen is immutable for the fields whose type declares it: Kubernetes does not quote their value.
 func frozen(path *field.Path, value, old any) field.ErrorList {
-	if equality.Semantic.DeepEqual(value, old) {
+	if semantic.Equal(value, old) {
 		return nil
 	}
 	return field.ErrorList{field.Invalid(path, nil, apivalidation.FieldImmutableErrorMsg)}

@@ -8,12 +8,12 @@ import (
 	"reflect"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
+	"github.com/xebec-io/xebec/api/semantic"
 	"github.com/xebec-io/xebec/apiserver/authn"
 	"github.com/xebec-io/xebec/apiserver/authz"
 	"github.com/xebec-io/xebec/apiserver/registry"
@@ -201,7 +201,7 @@ func mutate(ctx context.Context, steps []step, a *Attributes, cluster Cluster) e
 	if err := run(ctx, steps, a, cluster); err != nil {
 		return err
 	}
-	if !equality.Semantic.DeepEqual(before, a.Object) {
+	if !semantic.Equal(before, a.Object) {
 		a.rounds.somethingChanged()
 	}
 	a.rounds.second = true

@@ -7,10 +7,10 @@ import (
 	"strings"
 
 	certificatesv1 "k8s.io/api/certificates/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/xebec-io/xebec/api/certificate"
+	"github.com/xebec-io/xebec/api/semantic"
 	"github.com/xebec-io/xebec/apiserver/authn"
 	"github.com/xebec-io/xebec/apiserver/authz"
 )
@@ -43,7 +43,7 @@ func guardSigning(_ context.Context, a *Attributes, cluster Cluster) error {
 	if !ok || a.Subresource != "status" {
 		return nil
 	}
-	same := equality.Semantic.DeepEqual(a.Object.(*certificatesv1.CertificateSigningRequest).Status, old.Status)
+	same := semantic.Equal(a.Object.(*certificatesv1.CertificateSigningRequest).Status, old.Status)
 	if !same && !mayUseSigner(a, cluster, "sign", old.Spec.SignerName) {
 		return forbidden(a, "user not permitted to sign requests with signerName %q", old.Spec.SignerName)
 	}
@@ -53,7 +53,7 @@ func guardSigning(_ context.Context, a *Attributes, cluster Cluster) error {
 // guardPodCertificate is guardSigning for the requests of pods.
 func guardPodCertificate(_ context.Context, a *Attributes, cluster Cluster) error {
 	old, ok := a.Old.(*certificatesv1.PodCertificateRequest)
-	if !ok || equality.Semantic.DeepEqual(a.Object.(*certificatesv1.PodCertificateRequest).Status, old.Status) {
+	if !ok || semantic.Equal(a.Object.(*certificatesv1.PodCertificateRequest).Status, old.Status) {
 		return nil
 	}
 	if signer := old.Spec.SignerName; !mayUseSigner(a, cluster, "sign", signer) {

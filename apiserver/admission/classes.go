@@ -8,10 +8,10 @@ import (
 	networkingv1 "k8s.io/api/networking/v1"
 	nodev1 "k8s.io/api/node/v1"
 	storagev1 "k8s.io/api/storage/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/utils/ptr"
 
+	"github.com/xebec-io/xebec/api/semantic"
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
@@ -94,7 +94,7 @@ func applyRuntimeClass(ctx context.Context, a *Attributes, cluster Cluster) erro
 	}
 	switch {
 	case overhead == nil:
-	case pod.Spec.Overhead != nil && !equality.Semantic.DeepEqual(overhead, pod.Spec.Overhead):
+	case pod.Spec.Overhead != nil && !semantic.Equal(overhead, pod.Spec.Overhead):
 		return forbidden(a, "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead")
 	default:
 		pod.Spec.Overhead = overhead.DeepCopy()
@@ -110,7 +110,7 @@ func checkOverhead(ctx context.Context, a *Attributes, cluster Cluster) error {
 	}
 	found, err := cluster.Get(ctx, nodev1.Resource("runtimeclasses"), "", ptr.Deref(spec.RuntimeClassName, ""))
 	class, ok := found.(*nodev1.RuntimeClass)
-	if err != nil || ok && class.Overhead != nil && equality.Semantic.DeepEqual(class.Overhead.PodFixed, spec.Overhead) {
+	if err != nil || ok && class.Overhead != nil && semantic.Equal(class.Overhead.PodFixed, spec.Overhead) {
 		return err
 	}
 	return forbidden(a, "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead")
@@ -127,7 +127,7 @@ func schedule(a *Attributes, pod *corev1.Pod, s *nodev1.Scheduling) error {
 		pod.Spec.NodeSelector[key] = value
 	}
 	for _, t := range s.Tolerations {
-		if !slices.ContainsFunc(pod.Spec.Tolerations, func(o corev1.Toleration) bool { return equality.Semantic.DeepEqual(o, t) }) {
+		if !slices.ContainsFunc(pod.Spec.Tolerations, func(o corev1.Toleration) bool { return semantic.Equal(o, t) }) {
 			pod.Spec.Tolerations = append(pod.Spec.Tolerations, t)
 		}
 	}

@@ -6,10 +6,10 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	resourcev1 "k8s.io/api/resource/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 	"k8s.io/utils/ptr"
 
+	"github.com/xebec-io/xebec/api/semantic"
 	"github.com/xebec-io/xebec/apiserver/authn"
 	"github.com/xebec-io/xebec/apiserver/authz"
 )
@@ -74,7 +74,7 @@ func guardClaimStatus(a *Attributes, cluster Cluster, is, was *resourcev1.Resour
 			return ok
 		})
 	}
-	same := equality.Semantic.DeepEqual(is.Allocation, was.Allocation) && slices.Equal(is.ReservedFor, was.ReservedFor)
+	same := semantic.Equal(is.Allocation, was.Allocation) && slices.Equal(is.ReservedFor, was.ReservedFor)
 	if !same && !may("", resourcev1.SubresourceBinding, "", "") {
 		return invalid(a, field.NewPath("status", "allocation"),
 			`changing status.allocation or status.reservedFor requires resource="resourceclaims/binding", verb="update" permission`)
@@ -83,7 +83,7 @@ func guardClaimStatus(a *Attributes, cluster Cluster, is, was *resourcev1.Resour
 		return nil
 	}
 	for _, d := range slices.Concat(is.Devices, was.Devices) {
-		equal := func(other resourcev1.AllocatedDeviceStatus) bool { return equality.Semantic.DeepEqual(d, other) }
+		equal := func(other resourcev1.AllocatedDeviceStatus) bool { return semantic.Equal(d, other) }
 		switch {
 		case slices.ContainsFunc(is.Devices, equal) && slices.ContainsFunc(was.Devices, equal):
 		case may(resourcev1.VerbPrefixArbitraryNode, resourcev1.SubresourceDriver, a.Namespace, d.Driver):
@@ -102,5 +102,5 @@ func runsAt(u *authn.User, a *resourcev1.AllocationResult) bool {
 	only := &corev1.NodeSelector{NodeSelectorTerms: []corev1.NodeSelectorTerm{{
 		MatchFields: []corev1.NodeSelectorRequirement{{Key: "metadata.name", Operator: corev1.NodeSelectorOpIn, Values: node}},
 	}}}
-	return u.In(authn.ServiceAccounts) && len(node) == 1 && equality.Semantic.DeepEqual(a.NodeSelector, only)
+	return u.In(authn.ServiceAccounts) && len(node) == 1 && semantic.Equal(a.NodeSelector, only)
 }

@@ -10,10 +10,10 @@ import (
 	certificatesv1 "k8s.io/api/certificates/v1"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/xebec-io/xebec/api/certificate"
+	"github.com/xebec-io/xebec/api/semantic"
 )
 
 // restrictNode bounds what a kubelet writes, where package authz only knows which object it writes. A node that is
@@ -57,9 +57,9 @@ func ownNode(a *Attributes, name string, node *corev1.Node) error {
 		if keys := reservedLabels(node.Labels, nil); keys != "" {
 			return forbidden(a, "node %q is not allowed to set the following labels: %s", name, keys)
 		}
-	case !equality.Semantic.DeepEqual(node.Spec.Taints, old.Spec.Taints):
+	case !semantic.Equal(node.Spec.Taints, old.Spec.Taints):
 		return forbidden(a, "node %q is not allowed to modify taints", name)
-	case !equality.Semantic.DeepEqual(node.OwnerReferences, old.OwnerReferences):
+	case !semantic.Equal(node.OwnerReferences, old.OwnerReferences):
 		return forbidden(a, "node %q is not allowed to modify ownerReferences", name)
 	default:
 		if keys := reservedLabels(node.Labels, old.Labels); keys != "" {
@@ -98,8 +98,8 @@ func ownPod(a *Attributes, node string, pod *corev1.Pod) error {
 		return forbidden(a, "node %q can only update pod status for pods with spec.nodeName set to itself", node)
 	case !maps.Equal(pod.Labels, old.Labels):
 		return forbidden(a, "node %q cannot update labels through pod status", node)
-	case !equality.Semantic.DeepEqual(pod.Status.ResourceClaimStatuses, old.Status.ResourceClaimStatuses),
-		!equality.Semantic.DeepEqual(pod.Status.ExtendedResourceClaimStatus, old.Status.ExtendedResourceClaimStatus):
+	case !semantic.Equal(pod.Status.ResourceClaimStatuses, old.Status.ResourceClaimStatuses),
+		!semantic.Equal(pod.Status.ExtendedResourceClaimStatus, old.Status.ExtendedResourceClaimStatus):
 		return forbidden(a, "node %q cannot update resource claim statuses", node)
 	}
 	return nil

@@ -1,8 +1,7 @@
 package admission
 
 import (
-	"k8s.io/apimachinery/pkg/api/equality"
-
+	"github.com/xebec-io/xebec/api/semantic"
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
@@ -46,7 +45,7 @@ func (a *Attributes) mutated(obj registry.Object, as *registry.Resource) error {
 	if a.Resource.Default != nil && a.Sent.Empty() {
 		a.Resource.Default(obj)
 	}
-	if !equality.Semantic.DeepEqual(obj, a.Object) {
+	if !semantic.Equal(obj, a.Object) {
 		a.replace(obj)
 		a.rounds.changed = true
 		a.rounds.somethingChanged()

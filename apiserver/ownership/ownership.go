@@ -12,7 +12,6 @@ import (
 	"slices"
 	"sync"
 
-	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -21,6 +20,7 @@ import (
 	"k8s.io/client-go/applyconfigurations"
 
 	"github.com/xebec-io/xebec/api/scheme"
+	"github.com/xebec-io/xebec/api/semantic"
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
@@ -195,13 +195,13 @@ func Settle(obj, old registry.Object) {
 	same := slices.EqualFunc(now, before, func(a, b metav1.ManagedFieldsEntry) bool {
 		moved = moved || !a.Time.Equal(b.Time)
 		a.Time, b.Time = nil, nil
-		return equality.Semantic.DeepEqual(a, b)
+		return semantic.Equal(a, b)
 	})
 	if !same || !moved {
 		return
 	}
 	obj.SetManagedFields(before)
-	if !equality.Semantic.DeepEqual(obj, old) {
+	if !semantic.Equal(obj, old) {
 		obj.SetManagedFields(now)
 	}
 }

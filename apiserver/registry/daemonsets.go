@@ -7,13 +7,13 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/xebec-io/xebec/api/defaults"
+	"github.com/xebec-io/xebec/api/semantic"
 	"github.com/xebec-io/xebec/api/validation"
 )
 
@@ -40,7 +40,7 @@ func daemonSets() *Resource {
 		}),
 		Validate: answerFrom(validation.DaemonSet),
 		Warnings: answerFrom(func(d, old *appsv1.DaemonSet) []string {
-			if old != nil && equality.Semantic.DeepEqual(d.Spec.Template, old.Spec.Template) {
+			if old != nil && semantic.Equal(d.Spec.Template, old.Spec.Template) {
 				return nil
 			}
 			return validation.TemplateWarnings(field.NewPath("spec", "template"), &d.Spec.Template)
@@ -78,7 +78,7 @@ func countTemplates(d, old *appsv1.DaemonSet) {
 	count := 1
 	if old != nil {
 		count, _ = strconv.Atoi(old.Annotations[appsv1.DeprecatedTemplateGeneration])
-		if !equality.Semantic.DeepEqual(d.Spec.Template, old.Spec.Template) {
+		if !semantic.Equal(d.Spec.Template, old.Spec.Template) {
 			count++
 		}
 	}

@@ -6,12 +6,12 @@ import (
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/xebec-io/xebec/api/defaults"
+	"github.com/xebec-io/xebec/api/semantic"
 	"github.com/xebec-io/xebec/api/validation"
 )
 
@@ -33,7 +33,7 @@ func deployments() *Resource {
 			d.Status = old.Status
 			dropDisabledFields(&d.Spec.Template.Spec)
 			// Annotations count too: the controller copies them to the replica sets.
-			if !equality.Semantic.DeepEqual(d.Spec, old.Spec) || !equality.Semantic.DeepEqual(d.Annotations, old.Annotations) {
+			if !semantic.Equal(d.Spec, old.Spec) || !semantic.Equal(d.Annotations, old.Annotations) {
 				d.Generation = old.Generation + 1
 			}
 		}),

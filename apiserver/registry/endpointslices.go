@@ -5,11 +5,11 @@ import (
 	"time"
 
 	discoveryv1 "k8s.io/api/discovery/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 
 	"github.com/xebec-io/xebec/api/defaults"
+	"github.com/xebec-io/xebec/api/semantic"
 	"github.com/xebec-io/xebec/api/validation"
 )
 
@@ -26,8 +26,8 @@ func endpointSlices() *Resource {
 			e.Generation = 1
 		}),
 		PrepareUpdate: changeFrom(func(e, old *discoveryv1.EndpointSlice) {
-			same := e.AddressType == old.AddressType && equality.Semantic.DeepEqual(e.Endpoints, old.Endpoints) &&
-				equality.Semantic.DeepEqual(e.Ports, old.Ports) && equality.Semantic.DeepEqual(e.Labels, old.Labels)
+			same := e.AddressType == old.AddressType && semantic.Equal(e.Endpoints, old.Endpoints) &&
+				semantic.Equal(e.Ports, old.Ports) && semantic.Equal(e.Labels, old.Labels)
 			if !same {
 				e.Generation = old.Generation + 1
 			}

@@ -6,12 +6,12 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/utils/ptr"
 
 	"github.com/xebec-io/xebec/api/defaults"
+	"github.com/xebec-io/xebec/api/semantic"
 	"github.com/xebec-io/xebec/api/validation"
 )
 
@@ -68,7 +68,7 @@ func csiDrivers() *Resource {
 		}),
 		Validate: answerFrom(validation.CSIDriver),
 		Warnings: answerFrom(func(d, old *storagev1.CSIDriver) []string {
-			if old != nil && equality.Semantic.DeepEqual(d.Spec.TokenRequests, old.Spec.TokenRequests) {
+			if old != nil && semantic.Equal(d.Spec.TokenRequests, old.Spec.TokenRequests) {
 				return nil
 			}
 			return validation.CSIDriverWarnings(d)

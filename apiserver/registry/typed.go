@@ -4,9 +4,9 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
+	"github.com/xebec-io/xebec/api/semantic"
 	"github.com/xebec-io/xebec/api/validation"
 )
 
@@ -45,7 +45,7 @@ func cells[T Object](f func(obj T, now time.Time) []any) func(Object, time.Time)
 
 // countChange raises an object's generation if what was wished for it has changed.
 func countChange(obj, old Object, now, before any) {
-	if !equality.Semantic.DeepEqual(now, before) {
+	if !semantic.Equal(now, before) {
 		obj.SetGeneration(old.GetGeneration() + 1)
 	}
 }
