@@ -9,11 +9,11 @@ import (
 	"strings"
 
 	rbacv1 "k8s.io/api/rbac/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 
+	"github.com/xebec-io/xebec/api/semantic"
 	"github.com/xebec-io/xebec/apiserver/authn"
 )
 
@@ -99,7 +99,7 @@ func (g Grant) releases() bool {
 	now.SetOwnerReferences(g.Old.GetOwnerReferences())
 	now.SetFinalizers(g.Old.GetFinalizers())
 	now.SetManagedFields(g.Old.GetManagedFields())
-	return equality.Semantic.DeepEqual(now, g.Old)
+	return semantic.Equal(now, g.Old)
 }
 
 // maxMissing bounds how many missing rights an error names.

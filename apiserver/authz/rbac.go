@@ -55,7 +55,7 @@ func is(u *authn.User, s rbacv1.Subject, namespace string) bool {
 		if s.Namespace != "" {
 			namespace = s.Namespace
 		}
-		return namespace != "" && u.Name == token.Username(namespace, s.Name)
+		return namespace != "" && strings.HasSuffix(u.Name, s.Name) && u.Name == token.Username(namespace, s.Name)
 	}
 	return false
 }

@@ -2,6 +2,7 @@ package upkeep
 
 import (
 	"slices"
+	"strings"
 
 	rbacv1 "k8s.io/api/rbac/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -9,8 +10,8 @@ import (
 	"github.com/xebec-io/xebec/apiserver/authn"
 )
 
-// What people, charts and operators expect to find in every cluster: the roles of Kubernetes that are made for users, add-ons and schedulers. Those of its other components are
-// missing, as the components of this cluster have their rights by themselves (package authz).
+// What people, charts and operators expect to find in every cluster: the roles of Kubernetes. TestDefaultRoles of `make differential` compares
+// what they grant with a kube-apiserver's. The components of this cluster have their rights by themselves (package authz).
 
 var (
 	anything  = []string{"*"}
@@ -18,9 +19,19 @@ var (
 	change    = []string{"create", "delete", "deletecollection", "patch", "update"}
 	readWrite = slices.Concat(read, change)
 	get       = []string{"get"}
+	observe   = []string{"list", "watch"}
+	update    = []string{"update"}
+	modify    = []string{"patch", "update"}
 	create    = []string{"create"}
 
 	core         = []string{""}
+	apps         = []string{"apps"}
+	extensions   = []string{"extensions"}
+	storageGroup = []string{"storage.k8s.io"}
+	devices      = []string{"resource.k8s.io"}
+	coordination = []string{"coordination.k8s.io"}
+	batch        = []string{"batch"}
+	networking   = []string{"networking.k8s.io"}
 	certificates = []string{"certificates.k8s.io"}
 	events       = []string{"", "events.k8s.io"}
 )
@@ -30,7 +41,7 @@ const aggregateTo = "rbac.authorization.k8s.io/aggregate-to-"
 func defaultRoles() []*rbacv1.ClusterRole {
 	health := []string{"/livez", "/readyz", "/healthz"}
 	public := append(slices.Clone(health), "/version", "/version/")
-	return []*rbacv1.ClusterRole{
+	return append(componentRoles(),
 		role("cluster-admin", rule(anything, anything, "*"), urls(anything, "*")),
 
 		gathering("admin", ""),
@@ -47,42 +58,43 @@ func defaultRoles() []*rbacv1.ClusterRole {
 		role("system:public-info-viewer", urls(get, public...)),
 		role("system:monitoring",
 			urls(get, append(health, "/metrics", "/metrics/slis", "/livez/*", "/readyz/*", "/healthz/*")...),
+			urls(get, "/flagz", "/statusz"),
 			rule(get, core, "nodes/metrics")),
 		role("system:basic-user",
 			rule(create, []string{"authorization.k8s.io"}, "selfsubjectaccessreviews", "selfsubjectrulesreviews"),
 			rule(create, []string{"authentication.k8s.io"}, "selfsubjectreviews")),
 		role("system:service-account-issuer-discovery",
 			urls(get, "/.well-known/openid-configuration", "/.well-known/openid-configuration/", "/openid/v1/jwks", "/openid/v1/jwks/")),
-		role("system:kubelet-api-admin", rule(read, core, "nodes"),
+		role("system:kubelet-api-admin", rule(read, core, "nodes"), rule(verbs("proxy"), core, "nodes"),
 			rule(anything, core, "nodes/configz", "nodes/healthz", "nodes/log", "nodes/metrics", "nodes/pods", "nodes/proxy", "nodes/stats")),
 		role("system:node-bootstrapper", rule(slices.Concat(create, read), certificates, "certificatesigningrequests")),
 		role("system:certificates.k8s.io:certificatesigningrequests:nodeclient", rule(create, certificates, "certificatesigningrequests/nodeclient")),
 		role("system:certificates.k8s.io:certificatesigningrequests:selfnodeclient", rule(create, certificates, "certificatesigningrequests/selfnodeclient")),
-		approver("kube-apiserver-client"), approver("kube-apiserver-client-kubelet"), approver("kubelet-serving"),
+		approver("kube-apiserver-client"), approver("kube-apiserver-client-kubelet"), approver("kubelet-serving"), approver("legacy-unknown"),
 		role("system:cluster-trust-bundle-discovery", rule(read, certificates, "clustertrustbundles")),
-		role("system:node-proxier", rule(read, core, "nodes"), rule([]string{"list", "watch"}, core, "endpoints", "services"),
-			rule([]string{"list", "watch"}, []string{"discovery.k8s.io"}, "endpointslices"),
-			rule([]string{"list", "watch"}, []string{"networking.k8s.io"}, "servicecidrs"), rule(slices.Concat(create, modify), events, "events")),
+		role("system:node-proxier", rule(read, core, "nodes"), rule(observe, core, "endpoints", "services"),
+			rule(observe, []string{"discovery.k8s.io"}, "endpointslices"),
+			rule(observe, networking, "servicecidrs"), reporting()),
 		role("system:node-problem-detector", rule(get, core, "nodes"), rule([]string{"patch"}, core, "nodes/status"),
-			rule(slices.Concat(create, modify), events, "events")),
+			reporting()),
 		role("system:auth-delegator",
 			rule(create, []string{"authentication.k8s.io"}, "tokenreviews"),
 			rule(create, []string{"authorization.k8s.io"}, "subjectaccessreviews")),
-	}
+	)
 }
 
 func defaultBindings() []*rbacv1.ClusterRoleBinding {
-	return []*rbacv1.ClusterRoleBinding{
-		binding("cluster-admin", authn.Masters),
-		schedulerBinding(schedulerRole),
-		schedulerBinding(volumeSchedulerRole),
-		binding("system:monitoring", "system:monitoring"),
-		binding("system:discovery", authn.Authenticated),
-		binding("system:service-account-issuer-discovery", authn.ServiceAccounts),
-		binding("system:cluster-trust-bundle-discovery", authn.ServiceAccounts),
-		binding("system:basic-user", authn.Authenticated),
-		binding("system:public-info-viewer", authn.Authenticated, authn.Unauthenticated),
-	}
+	return append(componentBindings(),
+		binding("cluster-admin", group(authn.Masters)),
+		binding(schedulerRole, user(schedulerRole)),
+		binding(volumeSchedulerRole, user(schedulerRole)),
+		binding("system:monitoring", group("system:monitoring")),
+		binding("system:discovery", group(authn.Authenticated)),
+		binding("system:service-account-issuer-discovery", group(authn.ServiceAccounts)),
+		binding("system:cluster-trust-bundle-discovery", group(authn.ServiceAccounts)),
+		binding("system:basic-user", group(authn.Authenticated)),
+		binding("system:public-info-viewer", group(authn.Authenticated), group(authn.Unauthenticated)),
+	)
 }
 
 // viewRules are for who looks at a namespace. Secrets are not among them: they hold the tokens of service accounts that may do more.
@@ -95,15 +107,15 @@ func viewRules() []rbacv1.PolicyRule {
 		rule(read, core, "namespaces"), // in a namespace: that one
 		rule(read, events, "events"),
 		rule(read, []string{"discovery.k8s.io"}, "endpointslices"),
-		rule(read, []string{"apps"}, "controllerrevisions", "daemonsets", "daemonsets/status", "deployments", "deployments/scale", "deployments/status",
+		rule(read, apps, "controllerrevisions", "daemonsets", "daemonsets/status", "deployments", "deployments/scale", "deployments/status",
 			"replicasets", "replicasets/scale", "replicasets/status", "statefulsets", "statefulsets/scale", "statefulsets/status"),
 		rule(read, []string{"autoscaling"}, "horizontalpodautoscalers", "horizontalpodautoscalers/status"),
-		rule(read, []string{"batch"}, "cronjobs", "cronjobs/status", "jobs", "jobs/status"),
-		rule(read, []string{"extensions"}, "daemonsets", "daemonsets/status", "deployments", "deployments/scale", "deployments/status",
+		rule(read, batch, "cronjobs", "cronjobs/status", "jobs", "jobs/status"),
+		rule(read, extensions, "daemonsets", "daemonsets/status", "deployments", "deployments/scale", "deployments/status",
 			"ingresses", "ingresses/status", "networkpolicies", "replicasets", "replicasets/scale", "replicasets/status", "replicationcontrollers/scale"),
 		rule(read, []string{"policy"}, "poddisruptionbudgets", "poddisruptionbudgets/status"),
-		rule(read, []string{"networking.k8s.io"}, "ingresses", "ingresses/status", "networkpolicies"),
-		rule(read, []string{"resource.k8s.io"}, "resourceclaims", "resourceclaims/status", "resourceclaimtemplates"),
+		rule(read, networking, "ingresses", "ingresses/status", "networkpolicies"),
+		rule(read, devices, "resourceclaims", "resourceclaims/status", "resourceclaimtemplates"),
 	}
 }
 
@@ -118,16 +130,16 @@ func editRules() []rbacv1.PolicyRule {
 			"serviceaccounts", "services", "services/proxy"),
 		rule(create, core, "serviceaccounts/token"),
 		rule(change, events, "events"),
-		rule(change, []string{"apps"}, "daemonsets", "deployments", "deployments/rollback", "deployments/scale", "replicasets", "replicasets/scale",
+		rule(change, apps, "daemonsets", "deployments", "deployments/rollback", "deployments/scale", "replicasets", "replicasets/scale",
 			"statefulsets", "statefulsets/scale"),
 		rule(change, []string{"autoscaling"}, "horizontalpodautoscalers"),
-		rule(change, []string{"batch"}, "cronjobs", "jobs"),
-		rule(change, []string{"extensions"}, "daemonsets", "deployments", "deployments/rollback", "deployments/scale", "ingresses", "networkpolicies",
+		rule(change, batch, "cronjobs", "jobs"),
+		rule(change, extensions, "daemonsets", "deployments", "deployments/rollback", "deployments/scale", "ingresses", "networkpolicies",
 			"replicasets", "replicasets/scale", "replicationcontrollers/scale"),
 		rule(change, []string{"policy"}, "poddisruptionbudgets"),
-		rule(change, []string{"networking.k8s.io"}, "ingresses", "networkpolicies"),
-		rule(readWrite, []string{"coordination.k8s.io"}, "leases"),
-		rule(change, []string{"resource.k8s.io"}, "resourceclaims", "resourceclaimtemplates"),
+		rule(change, networking, "ingresses", "networkpolicies"),
+		rule(readWrite, coordination, "leases"),
+		rule(change, devices, "resourceclaims", "resourceclaimtemplates"),
 	}
 }
 
@@ -142,6 +154,18 @@ func adminRules() []rbacv1.PolicyRule {
 func rule(verbs, groups []string, resources ...string) rbacv1.PolicyRule {
 	return rbacv1.PolicyRule{Verbs: verbs, APIGroups: groups, Resources: resources}
 }
+
+// verbs splits a list that has no name of its own.
+func verbs(list string) []string { return strings.Fields(list) }
+
+// only narrows a rule to the objects with these names.
+func only(r rbacv1.PolicyRule, names ...string) rbacv1.PolicyRule {
+	r.ResourceNames = names
+	return r
+}
+
+// reporting is the right to record events.
+func reporting() rbacv1.PolicyRule { return rule(slices.Concat(create, modify), events, "events") }
 
 func urls(verbs []string, paths ...string) rbacv1.PolicyRule {
 	return rbacv1.PolicyRule{Verbs: verbs, NonResourceURLs: paths}
@@ -161,9 +185,7 @@ func role(name string, rules ...rbacv1.PolicyRule) *rbacv1.ClusterRole {
 
 // approver is the role that may approve requests to one of the built-in signers.
 func approver(signer string) *rbacv1.ClusterRole {
-	approve := rule([]string{"approve"}, certificates, "signers")
-	approve.ResourceNames = []string{"kubernetes.io/" + signer}
-	return role("system:certificates.k8s.io:"+signer+"-approver", approve)
+	return role("system:certificates.k8s.io:"+signer+"-approver", only(rule(verbs("approve"), certificates, "signers"), "kubernetes.io/"+signer))
 }
 
 // part is a role whose rules belong to an aggregated one.
@@ -183,11 +205,19 @@ func gathering(name, partOf string) *rbacv1.ClusterRole {
 	return r
 }
 
-// binding gives the role of the same name to groups.
-func binding(name string, groups ...string) *rbacv1.ClusterRoleBinding {
-	b := &rbacv1.ClusterRoleBinding{ObjectMeta: defaultMeta(name), RoleRef: rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: name}}
-	for _, g := range groups {
-		b.Subjects = append(b.Subjects, rbacv1.Subject{APIGroup: rbacv1.GroupName, Kind: rbacv1.GroupKind, Name: g})
-	}
-	return b
+// binding gives the role of the same name.
+func binding(name string, to ...rbacv1.Subject) *rbacv1.ClusterRoleBinding {
+	return &rbacv1.ClusterRoleBinding{ObjectMeta: defaultMeta(name), RoleRef: rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: name}, Subjects: to}
+}
+
+func group(name string) rbacv1.Subject {
+	return rbacv1.Subject{APIGroup: rbacv1.GroupName, Kind: rbacv1.GroupKind, Name: name}
+}
+
+func user(name string) rbacv1.Subject {
+	return rbacv1.Subject{APIGroup: rbacv1.GroupName, Kind: rbacv1.UserKind, Name: name}
+}
+
+func account(name string) rbacv1.Subject {
+	return rbacv1.Subject{Kind: rbacv1.ServiceAccountKind, Namespace: metav1.NamespaceSystem, Name: name}
 }

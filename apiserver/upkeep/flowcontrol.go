@@ -6,11 +6,11 @@ import (
 	"slices"
 
 	flowcontrolv1 "k8s.io/api/flowcontrol/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apiserver/pkg/apis/flowcontrol/bootstrap"
 
+	"github.com/xebec-io/xebec/api/semantic"
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
@@ -24,7 +24,7 @@ func (u *Upkeep) makeFlowControl(ctx context.Context) error {
 	for _, l := range slices.Concat(bootstrap.MandatoryPriorityLevelConfigurations, bootstrap.SuggestedPriorityLevelConfigurations) {
 		err := u.keep(ctx, levels, l.DeepCopy(), func(obj registry.Object) bool {
 			now := obj.(*flowcontrolv1.PriorityLevelConfiguration)
-			same := equality.Semantic.DeepEqual(now.Spec, l.Spec)
+			same := semantic.Equal(now.Spec, l.Spec)
 			now.Spec = *l.Spec.DeepCopy()
 			return !same
 		})
@@ -35,7 +35,7 @@ func (u *Upkeep) makeFlowControl(ctx context.Context) error {
 	for _, s := range slices.Concat(bootstrap.MandatoryFlowSchemas, bootstrap.SuggestedFlowSchemas) {
 		err := u.keep(ctx, schemas, s.DeepCopy(), func(obj registry.Object) bool {
 			now := obj.(*flowcontrolv1.FlowSchema)
-			same := equality.Semantic.DeepEqual(now.Spec, s.Spec)
+			same := semantic.Equal(now.Spec, s.Spec)
 			now.Spec = *s.Spec.DeepCopy()
 			return !same
 		})

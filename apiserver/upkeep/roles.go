@@ -1,16 +1,17 @@
 package upkeep
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
 
 	"golang.org/x/sync/errgroup"
 	rbacv1 "k8s.io/api/rbac/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 
+	"github.com/xebec-io/xebec/api/semantic"
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
@@ -36,14 +37,33 @@ func (u *Upkeep) makeRoles(ctx context.Context) error {
 	return g.Wait()
 }
 
-// complete makes an object of the cluster, or lets add change the one that is there. add reports whether it did.
+// makeLocalRoles is makeRoles for those in the system's namespaces.
+func (u *Upkeep) makeLocalRoles(ctx context.Context) error {
+	g, ctx := errgroup.WithContext(ctx)
+	for _, l := range localRoles() {
+		r := &rbacv1.Role{ObjectMeta: defaultMeta(l.name), Rules: l.rules}
+		b := &rbacv1.RoleBinding{
+			ObjectMeta: defaultMeta(cmp.Or(l.binding, l.name)), RoleRef: rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "Role", Name: l.name}, Subjects: l.subjects,
+		}
+		r.Namespace, b.Namespace = l.namespace, l.namespace
+		g.Go(func() error {
+			return u.complete(ctx, "roles", r, func(obj registry.Object) bool { return addMissing(&obj.(*rbacv1.Role).Rules, l.rules) })
+		})
+		g.Go(func() error {
+			return u.complete(ctx, "rolebindings", b, func(obj registry.Object) bool { return addMissing(&obj.(*rbacv1.RoleBinding).Subjects, l.subjects) })
+		})
+	}
+	return g.Wait()
+}
+
+// complete makes an object, or lets add change the one that is there. add reports whether it did.
 func (u *Upkeep) complete(ctx context.Context, resource string, wanted registry.Object, add func(registry.Object) bool) error {
 	row, name := u.row(rbacv1.GroupName, resource), wanted.GetName()
 	if err := u.ensure(ctx, row, wanted); err != nil {
 		return fmt.Errorf("%s %s: %w", resource, name, err)
 	}
 	kind := u.Cache.Kind(row)
-	stored := kind.Get(kind.Key("", name))
+	stored := kind.Get(kind.Key(wanted.GetNamespace(), name))
 	if stored == nil {
 		return nil // just made
 	}
@@ -51,7 +71,7 @@ func (u *Upkeep) complete(ctx context.Context, resource string, wanted registry.
 	if err != nil || obj.GetAnnotations()[rbacv1.AutoUpdateAnnotationKey] == "false" || !add(obj.DeepCopyObject().(registry.Object)) {
 		return err
 	}
-	return u.Writer.Act(ctx, u.target(row, "", name), func(obj registry.Object) error {
+	return u.Writer.Act(ctx, u.target(row, wanted.GetNamespace(), name), func(obj registry.Object) error {
 		add(obj)
 		return nil
 	})
@@ -67,7 +87,7 @@ func addMissing[T any](to *[]T, wanted []T) (added bool) {
 }
 
 func contains[T any](list []T, value T) bool {
-	return slices.ContainsFunc(list, func(v T) bool { return equality.Semantic.DeepEqual(v, value) })
+	return slices.ContainsFunc(list, func(v T) bool { return semantic.Equal(v, value) })
 }
 
 // gatherRules fills the aggregated cluster roles, then waits for the next change of a cluster role.
@@ -95,7 +115,7 @@ func aggregate(roles []*rbacv1.ClusterRole) (changed []*rbacv1.ClusterRole) {
 		}
 		var rules []rbacv1.PolicyRule
 		gather(r, roles, map[string]bool{r.Name: true}, &rules)
-		if !equality.Semantic.DeepEqual(rules, r.Rules) {
+		if !semantic.Equal(rules, r.Rules) {
 			changed = append(changed, &rbacv1.ClusterRole{ObjectMeta: r.ObjectMeta, AggregationRule: r.AggregationRule, Rules: rules})
 		}
 	}

@@ -12,32 +12,26 @@ const (
 	volumeSchedulerRole = "system:volume-scheduler"
 )
 
-var (
-	modify       = []string{"patch", "update"}
-	storageGroup = []string{"storage.k8s.io"}
-)
-
 func schedulerRules() []rbacv1.PolicyRule {
-	devices, coordination := []string{"resource.k8s.io"}, []string{"coordination.k8s.io"}
-	ownLease := rule(slices.Concat(read, []string{"update"}), coordination, "leases")
-	ownLease.ResourceNames = []string{"kube-scheduler"}
 	return []rbacv1.PolicyRule{
 		rule(read, core, "namespaces", "nodes", "persistentvolumeclaims", "persistentvolumes", "pods", "replicationcontrollers", "services"),
-		rule(read, []string{"apps"}, "replicasets", "statefulsets"),
+		rule(read, apps, "replicasets", "statefulsets"),
+		rule(read, extensions, "replicasets"),
 		rule(read, []string{"policy"}, "poddisruptionbudgets"),
 		rule(read, storageGroup, "csidrivers", "csinodes", "csistoragecapacities", "volumeattachments"),
 		rule(read, devices, "deviceclasses", "devicetaintrules", "resourceclaims", "resourceclaims/status", "resourceslices"),
 
 		rule(create, core, "bindings", "pods/binding"),
 		rule(modify, core, "pods/status"),
-		rule([]string{"update"}, core, "pods/finalizers"),
+		rule(update, core, "pods/finalizers"),
 		rule([]string{"delete"}, core, "pods"), // to preempt
 		rule([]string{"create", "delete"}, devices, "resourceclaims"),
 		rule(modify, devices, "resourceclaims", "resourceclaims/binding", "resourceclaims/status"),
-		rule(slices.Concat(create, modify), events, "events"),
+		reporting(),
 
 		rule(create, coordination, "leases"),
-		ownLease,
+		only(rule(verbs("get list watch update"), coordination, "leases"), "kube-scheduler"),
+		rule(readWrite, coordination, "leasecandidates"),
 		rule(create, []string{"authentication.k8s.io"}, "tokenreviews"),
 		rule(create, []string{"authorization.k8s.io"}, "subjectaccessreviews"),
 	}
@@ -48,11 +42,4 @@ func volumeSchedulerRules() []rbacv1.PolicyRule {
 		rule(slices.Concat(read, modify), core, "persistentvolumeclaims", "persistentvolumes"),
 		rule(read, storageGroup, "storageclasses"),
 	}
-}
-
-// schedulerBinding gives the role of the same name to the scheduler's user.
-func schedulerBinding(name string) *rbacv1.ClusterRoleBinding {
-	b := binding(name)
-	b.Subjects = []rbacv1.Subject{{APIGroup: rbacv1.GroupName, Kind: rbacv1.UserKind, Name: "system:kube-scheduler"}}
-	return b
 }

@@ -7,7 +7,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
-	rbacv1 "k8s.io/api/rbac/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
@@ -18,25 +17,27 @@ import (
 // apiPort is where the service "kubernetes" listens.
 const apiPort = 443
 
+// introduction is the name of the config map that introduce writes.
+const introduction = "extension-apiserver-authentication"
+
 // introduce lets other API servers know whom they may believe.
 func (u *Upkeep) introduce(ctx context.Context) error {
 	if len(u.Authentication) == 0 {
 		return nil
 	}
-	const name = "extension-apiserver-authentication"
-	about := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: metav1.NamespaceSystem}, Data: u.Authentication}
+	about := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: introduction, Namespace: metav1.NamespaceSystem}, Data: u.Authentication}
 	row := u.row("", "configmaps")
 	if err := u.ensure(ctx, row, about); err != nil {
 		return err
 	}
 	kind := u.Cache.Kind(row)
-	if o := kind.Get(kind.Key(about.Namespace, name)); o != nil {
+	if o := kind.Get(kind.Key(about.Namespace, about.Name)); o != nil {
 		obj, err := o.Decoded()
 		if err != nil {
 			return err
 		}
 		if !maps.Equal(obj.(*corev1.ConfigMap).Data, u.Authentication) {
-			err := u.Writer.Act(ctx, u.target(row, about.Namespace, name), func(obj registry.Object) error {
+			err := u.Writer.Act(ctx, u.target(row, about.Namespace, about.Name), func(obj registry.Object) error {
 				obj.(*corev1.ConfigMap).Data = u.Authentication
 				return nil
 			})
@@ -45,13 +46,7 @@ func (u *Upkeep) introduce(ctx context.Context) error {
 			}
 		}
 	}
-	return u.ensure(ctx, u.row(rbacv1.GroupName, "roles"), &rbacv1.Role{
-		ObjectMeta: metav1.ObjectMeta{
-			Name: name + "-reader", Namespace: metav1.NamespaceSystem,
-			Annotations: map[string]string{rbacv1.AutoUpdateAnnotationKey: "true"}, Labels: map[string]string{"kubernetes.io/bootstrapping": "rbac-defaults"},
-		},
-		Rules: []rbacv1.PolicyRule{{Verbs: []string{"get", "list", "watch"}, APIGroups: []string{""}, Resources: []string{"configmaps"}, ResourceNames: []string{name}}},
-	})
+	return nil
 }
 
 // makeSystemObjects makes the roles, the namespaces and the service that every cluster has.
@@ -69,6 +64,9 @@ func (u *Upkeep) makeSystemObjects(ctx context.Context) error {
 		if err := u.ensure(ctx, u.row("", "namespaces"), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name}}); err != nil {
 			return fmt.Errorf("namespace %s: %w", name, err)
 		}
+	}
+	if err := u.makeLocalRoles(ctx); err != nil {
+		return err
 	}
 	if err := u.introduce(ctx); err != nil {
 		return fmt.Errorf("authentication for other API servers: %w", err)

@@ -34,18 +34,7 @@ func TestAnswers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	authority, err := pki.NewAuthority("accounts", time.Now())
-	if err != nil {
-		t.Fatal(err)
-	}
-	issuer, err := accounttoken.NewIssuer("https://kubernetes.default.svc", authority.Key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	server := apitest.Start(t, func(c *apiserver.Config) { c.Tokens = issuer })
-	admin := &authn.User{Name: "admin", UID: "admin", Groups: []string{authn.Masters, authn.Authenticated}}
-	transport := client.InProcess(server.Handler(), admin).Transport
-	ours, err := (&Server{Client: &http.Client{Transport: transport}, URL: server.Rest.Host}).Ask(t.Context(), cases)
+	ours, err := startOurs(t).Ask(t.Context(), cases)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -78,6 +67,21 @@ func TestAnswers(t *testing.T) {
 		}
 	}
 	t.Log("\n" + table(cases, equal, total))
+}
+
+func startOurs(t *testing.T) *Server {
+	authority, err := pki.NewAuthority("accounts", time.Now())
+	if err != nil {
+		t.Fatal(err)
+	}
+	issuer, err := accounttoken.NewIssuer("https://kubernetes.default.svc", authority.Key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := apitest.Start(t, func(c *apiserver.Config) { c.Tokens = issuer })
+	admin := &authn.User{Name: "admin", UID: "admin", Groups: []string{authn.Masters, authn.Authenticated}}
+	transport := client.InProcess(server.Handler(), admin).Transport
+	return &Server{Client: &http.Client{Transport: transport}, URL: server.Rest.Host}
 }
 
 func table(cases []Case, equal, total map[string]int) string {
