@@ -144,6 +144,10 @@ func TestOtherServersAnswerForTheirGroups(t *testing.T) {
 		must(ctx.Err())
 		time.Sleep(time.Millisecond)
 	}
+	text, err := s.Discovery().RESTClient().Get().AbsPath("/metrics").DoRaw(ctx)
+	if err != nil || !strings.Contains(string(text), `group="weather.example.com",resource=""`) {
+		t.Errorf("the metrics know nothing of the other server's requests, error %v", err)
+	}
 	quiet.Stop()
 	for { // discovery follows in a moment
 		_, lists, err := s.Discovery().ServerGroupsAndResources()

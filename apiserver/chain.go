@@ -30,7 +30,7 @@ func (s *Server) chain(api *rest.API) (http.Handler, error) {
 	}
 	steps := []step{
 		growStack,
-		newMetrics(s.config.Metrics, s.table).observe,
+		newMetrics(s.config.Metrics, s.table, s.aggregator.Forwards).observe,
 		s.surviveFaults,
 		s.cutSlow,
 		s.authenticate,

@@ -15,6 +15,7 @@ import (
 
 // metrics have the names and labels that dashboards know from kube-apiserver.
 type metrics struct {
+	foreign     func(path string) bool // another API server answers it
 	table       *registry.Table
 	requests    *prometheus.CounterVec
 	duration    *prometheus.HistogramVec
@@ -22,9 +23,9 @@ type metrics struct {
 	longRunning *prometheus.GaugeVec
 }
 
-func newMetrics(r prometheus.Registerer, table *registry.Table) *metrics {
+func newMetrics(r prometheus.Registerer, table *registry.Table, foreign func(path string) bool) *metrics {
 	m := &metrics{
-		table: table,
+		table: table, foreign: foreign,
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "apiserver_request_total",
 			Help: "Requests, by verb, group, version, resource, scope and HTTP code.",
@@ -73,7 +74,11 @@ func (m *metrics) observe(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		answer := &answer{ResponseWriter: w}
 		path, ok := rest.ParsePath(r.URL.Path)
-		if !ok || !m.served(&path) {
+		resource, subresource := path.Resource, path.Subresource
+		if ok && !m.served(&path) {
+			ok, resource, subresource = m.foreign(r.URL.Path), "", "" // which of those names exist only the other server knows
+		}
+		if !ok {
 			next.ServeHTTP(answer, r)
 			return
 		}
@@ -84,7 +89,7 @@ func (m *metrics) observe(next http.Handler) http.Handler {
 		case path.Namespace != "":
 			scope = "namespace"
 		}
-		labels := []string{metricVerb(path.Verb(r)), path.Group, path.Version, path.Resource, path.Subresource, scope, "apiserver"}
+		labels := []string{metricVerb(path.Verb(r)), path.Group, path.Version, resource, subresource, scope, "apiserver"}
 		begin := time.Now()
 		if path.Streams(r) {
 			open := m.longRunning.WithLabelValues(labels...)

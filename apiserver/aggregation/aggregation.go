@@ -103,6 +103,9 @@ func (a *Aggregator) Before(next http.Handler) http.Handler {
 	})
 }
 
+// Forwards reports whether another server answers a path.
+func (a *Aggregator) Forwards(path string) bool { return a.row != nil && a.claims(path) != nil }
+
 // claims returns the APIService that a path belongs to, or nil if it is for this server.
 func (a *Aggregator) claims(path string) *apiregistrationv1.APIService {
 	below, ok := strings.CutPrefix(path, "/apis/")

@@ -12,13 +12,13 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
-	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/client-go/transport"
 	apiregistrationv1 "k8s.io/kube-aggregator/pkg/apis/apiregistration/v1"
 
+	"github.com/xebec-io/xebec/api/semantic"
 	"github.com/xebec-io/xebec/apiserver/authn"
 	"github.com/xebec-io/xebec/apiserver/cache"
 	"github.com/xebec-io/xebec/apiserver/registry"
@@ -88,7 +88,7 @@ func onlyStatus(e cache.Event) bool {
 		return false
 	}
 	a, b := now.(*apiregistrationv1.APIService).Spec, before.(*apiregistrationv1.APIService).Spec
-	return equality.Semantic.DeepEqual(a, b)
+	return semantic.Equal(a, b)
 }
 
 // ask brings the table and the conditions of the APIServices to what the servers say now. It reports whether all of them answered.
