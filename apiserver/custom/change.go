@@ -12,7 +12,6 @@ import (
 	"k8s.io/apiextensions-apiserver/pkg/apiserver/schema/listtype"
 	"k8s.io/apiextensions-apiserver/pkg/apiserver/schema/objectmeta"
 	schemavalidation "k8s.io/apiextensions-apiserver/pkg/apiserver/validation"
-	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/util/validation"
@@ -20,6 +19,7 @@ import (
 	celconfig "k8s.io/apiserver/pkg/apis/cel"
 	"k8s.io/apiserver/pkg/cel/common"
 
+	"github.com/xebec-io/xebec/api/semantic"
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
@@ -35,7 +35,7 @@ func (k *kind) prepareUpdate(obj, old registry.Object) {
 	if k.hasStatus() {
 		keep(now.Content, before.Content, "status")
 	}
-	if !equality.Semantic.DeepEqual(now.Content, before.Content) {
+	if !semantic.Equal(now.Content, before.Content) {
 		now.Generation = before.Generation + 1
 	}
 }

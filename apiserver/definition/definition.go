@@ -17,11 +17,11 @@ import (
 
 	"golang.org/x/sync/errgroup"
 	apiextensionsv1 "k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/xebec-io/xebec/api/semantic"
 	"github.com/xebec-io/xebec/apiserver/cache"
 	"github.com/xebec-io/xebec/apiserver/custom"
 	"github.com/xebec-io/xebec/apiserver/registry"
@@ -206,7 +206,7 @@ func (k *Keeper) follow(ctx context.Context) error {
 // same reports whether two states of a definition serve a kind in the same way.
 func same(a, b *apiextensionsv1.CustomResourceDefinition) bool {
 	return a.Generation == b.Generation && (a.DeletionTimestamp == nil) == (b.DeletionTimestamp == nil) &&
-		equality.Semantic.DeepEqual(a.Status.AcceptedNames, b.Status.AcceptedNames)
+		semantic.Equal(a.Status.AcceptedNames, b.Status.AcceptedNames)
 }
 
 // settle writes the status of the definitions that have got new names, or lost some.
@@ -219,7 +219,7 @@ func (k *Keeper) settle(ctx context.Context) error {
 	for _, crd := range all {
 		wanted := crd.DeepCopy()
 		custom.Settle(wanted, all)
-		if equality.Semantic.DeepEqual(wanted.Status, crd.Status) {
+		if semantic.Equal(wanted.Status, crd.Status) {
 			continue
 		}
 		err := k.update(ctx, crd.Name, func(now *apiextensionsv1.CustomResourceDefinition) { custom.Settle(now, all) })

@@ -23,9 +23,9 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/prometheus/client_golang/prometheus"
 	flowcontrolv1 "k8s.io/api/flowcontrol/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apiserver/pkg/apis/flowcontrol/bootstrap"
 
+	"github.com/xebec-io/xebec/api/semantic"
 	"github.com/xebec-io/xebec/apiserver/authz"
 	"github.com/xebec-io/xebec/apiserver/cache"
 )
@@ -271,7 +271,7 @@ func (g *Gate) memberLocked(l *flowcontrolv1.PriorityLevelConfiguration) (*membe
 		}
 		return l.Spec.Limited.LimitResponse.Queuing
 	}
-	if old := g.members[l.Name]; old != nil && equality.Semantic.DeepEqual(queuing(old.spec), queuing(l)) {
+	if old := g.members[l.Name]; old != nil && semantic.Equal(queuing(old.spec), queuing(l)) {
 		same := *old
 		same.spec = l
 		return &same, nil

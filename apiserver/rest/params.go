@@ -4,11 +4,11 @@ import (
 	"fmt"
 
 	admissionregistrationv1 "k8s.io/api/admissionregistration/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
+	"github.com/xebec-io/xebec/api/semantic"
 	"github.com/xebec-io/xebec/apiserver/authn"
 	"github.com/xebec-io/xebec/apiserver/authz"
 	"github.com/xebec-io/xebec/apiserver/registry"
@@ -28,7 +28,7 @@ func (c *call) mayReadParams(obj, old registry.Object) error {
 		}
 	}
 	policy, ref := paramRef(obj)
-	if policyBefore, before := paramRef(old); ref != nil && (policy != policyBefore || !equality.Semantic.DeepEqual(before, ref)) {
+	if policyBefore, before := paramRef(old); ref != nil && (policy != policyBefore || !semantic.Equal(before, ref)) {
 		a := c.paramResource(c.paramKindOf(policy))
 		a.User, a.Verb, a.Namespace, a.Name = user, "get", ref.Namespace, ref.Name
 		if ref.Name == "" {

@@ -278,7 +278,7 @@ func (s *stream) sendError(err error) {
 // buffer borrows one while the watch has something to send: most watches, most of the time, have not.
 func (s *stream) buffer() *bufio.Writer {
 	if s.out == nil {
-		s.out = borrow(s.w)
+		s.out = borrow(s.w, 0)
 	}
 	return s.out
 }
