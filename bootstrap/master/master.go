@@ -16,6 +16,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -291,6 +292,7 @@ type api struct {
 	tls      *tls.Config
 	log      *slog.Logger
 	metrics  *prometheus.Registry
+	own      func() (*kubernetes.Clientset, error) // with which it asks itself
 }
 
 func (c Config) newAPI(kv storage.KV, metrics *prometheus.Registry) (*api, error) {
@@ -344,6 +346,9 @@ func (c Config) newAPI(kv storage.KV, metrics *prometheus.Registry) (*api, error
 	a := &api{log: c.Logger, metrics: metrics, tls: &tls.Config{
 		Certificates: []tls.Certificate{own}, ClientCAs: pool, ClientAuth: tls.VerifyClientCertIfGiven, MinVersion: max(c.TLSMin, tls.VersionTLS12), CipherSuites: c.TLSCiphers,
 	}}
+	a.own = sync.OnceValues(func() (*kubernetes.Clientset, error) {
+		return kubernetes.NewForConfig(a.as("system:apiserver", authn.Masters))
+	})
 	alive := func(ctx context.Context, b token.Binding) bool { return a.Alive(ctx, b) } // a has no Server yet
 	a.Server, err = apiserver.New(apiserver.Config{
 		KV:        kv,
@@ -415,7 +420,7 @@ func (a *api) as(user string, groups ...string) *rest.Config {
 
 // systemSecret returns a secret of the namespace kube-system, or nil.
 func (a *api) systemSecret(ctx context.Context, name string) (*corev1.Secret, error) {
-	k, err := kubernetes.NewForConfig(a.as("system:apiserver", authn.Masters))
+	k, err := a.own()
 	if err != nil {
 		return nil, err
 	}
