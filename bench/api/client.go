@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"sync"
 
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/serializer/protobuf"
@@ -64,14 +65,23 @@ func (c *client) do(ctx context.Context, r request) error {
 	}
 	defer body.Close()
 	if r.into == nil {
-		_, err = io.Copy(io.Discard, body)
-		return err
+		return drop(body)
 	}
 	data, err := io.ReadAll(body)
 	if err != nil {
 		return err
 	}
 	return runtime.DecodeInto(protobufCodec, data, r.into)
+}
+
+var dropped = sync.Pool{New: func() any { return new([256 << 10]byte) }}
+
+// drop reads an answer in large pieces, as client-go does. For each of io.Discard's 8 KiB the server would be sent a window update.
+func drop(body io.Reader) error {
+	buffer := dropped.Get().(*[256 << 10]byte)
+	defer dropped.Put(buffer)
+	_, err := io.CopyBuffer(struct{ io.Writer }{io.Discard}, body, buffer[:])
+	return err
 }
 
 // open sends a request and returns the body of its answer, if that is a success.

@@ -34,7 +34,7 @@ type cluster struct {
 }
 
 const (
-	// connections that the user has. With 1,000 watches each stays below the 100 streams that a kube-apiserver allows.
+	// connections that the user has with each master. With 1,000 watches each stays below the 100 streams that a kube-apiserver allows.
 	connections  = 12
 	startTimeout = 2 * time.Minute
 )
@@ -55,7 +55,7 @@ func (c *cluster) open(ctx context.Context, masters int) (err error) {
 	if c.admins, err = c.connect(masters, pki.Subject{User: "admin", Groups: []string{authn.Masters}}); err != nil {
 		return err
 	}
-	if c.clients, err = c.connect(connections, pki.Subject{User: user}); err != nil {
+	if c.clients, err = c.connect(connections*masters, pki.Subject{User: user}); err != nil {
 		return err
 	}
 	if c.started, err = c.start(ctx); err != nil {

@@ -48,7 +48,13 @@ var stages = []Stage{
 		{"API create configmap, 16 in flight", 0, closed(16, createConfigMap)},
 		{"API create pod, 16 in flight", 0, closed(16, createPod)},
 	}},
-	{3, []Row{getRow, cachedRow, watchRow}},
+	{3, []Row{
+		getRow, cachedRow, watchRow,
+		// Each of them as busy as the one alone.
+		{"API get pod, 48 in flight", 500, closed(48, getPod(""))},
+		{"API get pod from the cache, 48 in flight", 500, closed(48, getPod("?resourceVersion=0"))},
+		{"API watch event, 3000 watchers", 500, fanOut(3000)},
+	}},
 	{1, []Row{
 		{"API list 10k pods, protobuf", 10_000, closed(1, listPods(request{}))},
 		{"API list 10k pods, protobuf, gzip", 10_000, closed(1, listPods(request{gzip: true}))},
