@@ -18,7 +18,7 @@ func TestEveryRowLeavesASample(t *testing.T) {
 	}
 	for _, stage := range suite.Stages {
 		for i := range stage.Rows {
-			stage.Rows[i].pods = min(stage.Rows[i].pods, 20)
+			stage.Rows[i].pods = min(stage.Rows[i].pods, 48) // one for each worker
 		}
 	}
 	samples := 0
