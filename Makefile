@@ -45,7 +45,7 @@ check: ## format, vet, staticcheck, import floors, and that generated files are 
 generate: ## files that are made from others
 	$(GO) generate ./...
 
-bench: ## the store side by side with etcd, an hour and a quarter; BENCH_FLAGS=--quick tries it out, --help lists more
+bench: ## the store side by side with etcd, about an hour; BENCH_FLAGS=--quick tries it out, --help lists more
 bench: build
 	cd bench/peer/etcd && $(GO) build -ldflags '-s -w' -o $(CURDIR)/bin/etcd go.etcd.io/etcd/server/v3
 	bin/xebec bench --json $(BENCH_FLAGS)
