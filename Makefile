@@ -50,7 +50,7 @@ bench: build
 	cd bench/peer/etcd && $(GO) build -ldflags '-s -w' -o $(CURDIR)/bin/etcd go.etcd.io/etcd/server/v3
 	bin/xebec bench --json $(BENCH_FLAGS)
 
-bench-api: ## the API server side by side with kube-apiserver on etcd, some 8 minutes; BENCH_FLAGS=--help lists more
+bench-api: ## the API server side by side with kube-apiserver on etcd, some 15 minutes; BENCH_FLAGS=--help lists more
 bench-api: build
 	cd bench/peer/etcd && $(GO) build -ldflags '-s -w' -o $(CURDIR)/bin/etcd go.etcd.io/etcd/server/v3
 	cd test/upstream/kube-apiserver && $(GO) build -ldflags '-s -w' -o $(CURDIR)/bin/kube-apiserver k8s.io/kubernetes/cmd/kube-apiserver
