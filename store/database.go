@@ -14,7 +14,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/xebec-io/xebec/api/kv"
-	"github.com/xebec-io/xebec/store/index"
 	"github.com/xebec-io/xebec/store/shelf"
 )
 
@@ -82,6 +81,9 @@ func openDatabase(fs vfs.FS, path string, log *slog.Logger, failed func(error)) 
 			},
 		},
 	}
+	// Pebble stops all writes while so many memtables wait for the disk, however little is in them. With its own limit of two, a flush that is asked for
+	// during another one does that.
+	options.MemTableStopWritesThreshold = 4
 	options.Experimental.SpanPolicyFunc = splitHistory
 	// Pebble moves a table to the next level without writing it again only if it goes alone. So a memtable's history becomes one table, which
 	// leaves before the next one comes.
@@ -193,22 +195,6 @@ func (d *database) rewrite(ctx context.Context, upTo kv.Revision) error {
 		from = end
 	}
 	return nil
-}
-
-// record reads one change from disk. The result's bytes are its own. found is false if a compaction has
-// removed it.
-func (d *database) record(revision index.Revision) (r record, found bool, err error) {
-	key := appendHistoryKey(make([]byte, 0, historyKeySize), revision)
-	stored, closer, err := d.Get(key)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return record{}, false, nil
-	}
-	if err != nil {
-		return record{}, false, fmt.Errorf("read revision %d/%d: %w", revision.Main, revision.Sub, err)
-	}
-	defer closer.Close()
-	r, err = parseRecord(key, append([]byte(nil), stored...))
-	return r, err == nil, err
 }
 
 // pebbleLogger passes on what Pebble reports. Its everyday messages are for those who debug it.

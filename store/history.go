@@ -26,20 +26,15 @@ type Export struct {
 
 // Export returns everything that can be read now. The caller has to close it, also before the store can close.
 func (s *Store) Export() (*Export, error) {
-	for {
-		snapshot, err := s.Snapshot()
-		if err != nil {
-			return nil, err
-		}
-		changes := snapshot.readableChanges()
-		if s.CompactRevision() == snapshot.floor { // else the index may have forgotten some of them
-			slices.SortFunc(changes, func(a, b placed) int { return a.Compare(b.Revision) })
-			return &Export{snapshot, changes}, nil
-		}
-		if err := snapshot.Close(); err != nil {
-			return nil, err
-		}
+	s.sweeper.hold.RLock()
+	defer s.sweeper.hold.RUnlock()
+	snapshot, err := s.Snapshot()
+	if err != nil {
+		return nil, err
 	}
+	changes := snapshot.readableChanges()
+	slices.SortFunc(changes, func(a, b placed) int { return a.Compare(b.Revision) })
+	return &Export{snapshot, changes}, nil
 }
 
 // readableChanges returns all after the floor, and those that made the keys what they were there.

@@ -56,6 +56,36 @@ func TestHistoryExportAndImport(t *testing.T) {
 	}
 }
 
+func TestExportIsWholeWhileCompactionsOvertakeIt(t *testing.T) {
+	const keys = 5000
+	s := open(t, vfs.NewMem())
+	for i := range keys {
+		s.apply(put(fmt.Sprint(i), "1"))
+	}
+	exporting, done := context.WithCancel(t.Context())
+	go func() {
+		defer done()
+		for range 100 {
+			export, err := s.Export()
+			if err != nil {
+				t.Error(err)
+				return
+			}
+			found := map[string]bool{}
+			for c := range export.Outline() {
+				found[string(c.KV.Key)] = true
+			}
+			if err := export.Close(); err != nil || len(found) != keys {
+				t.Errorf("%d keys, want %d; %v", len(found), keys, err)
+			}
+		}
+	}()
+	for exporting.Err() == nil {
+		s.apply(put("999", "2"), compact(s.Revision()+1)) // the last key that an export comes to
+		s.sweeper.wait(t.Context())
+	}
+}
+
 // An export without one of its leases would look whole, and keep that lease's keys for ever.
 func TestDamagedLeaseIsNotLeftOut(t *testing.T) {
 	s := open(t, vfs.NewMem())

@@ -122,7 +122,9 @@ func (r *reader) find(q *kv.RangeRequest) (found selection, err error) {
 	case q.CountOnly || found.count == 0:
 	case q.SortTarget == kv.SortByKey:
 		found.versions, found.more = page(r.keys, *q, rev, found.count)
-		index.Prefetch(found.versions[:min(len(found.versions), partKeys)])
+		if !q.KeysOnly {
+			index.Prefetch(found.versions[:min(len(found.versions), partKeys)])
+		}
 	default:
 		found.versions, found.more, err = r.sorted(*q, rev)
 	}

@@ -35,6 +35,9 @@ type sweeper struct {
 	done   chan struct{}
 
 	waiting atomic.Int32 // calls of wait
+	// hold is locked while a sweep chooses its floor. As long as somebody has it for reading, the index keeps all that he could read when he took it.
+	// It is taken before Store.mu.
+	hold sync.RWMutex
 
 	mu    sync.Mutex
 	swept kv.Revision
@@ -48,9 +51,6 @@ const (
 	sweepStep  = 1000
 	restFactor = 3
 )
-
-// maxTally is after how many changes the garbage among them is deleted. Each takes up to 48 bytes until then.
-const maxTally = 1 << 20
 
 func startSweeper(s *Store) *sweeper {
 	ctx, cancel := context.WithCancel(context.Background())
@@ -103,7 +103,9 @@ func (w *sweeper) run(ctx context.Context) {
 
 // sweep brings the garbage up to the present floor out of the way, unless ctx ends first.
 func (w *sweeper) sweep(ctx context.Context) error {
+	w.hold.Lock()
 	v, err := w.s.acquire()
+	w.hold.Unlock()
 	if err != nil {
 		return nil // closed
 	}
@@ -126,6 +128,7 @@ func (w *sweeper) sweep(ctx context.Context) error {
 		if w.s.view.Load().db != v.db {
 			return nil // a snapshot has taken the place of this state
 		}
+		garbage.makeRoom()
 		next, err := w.step(v, at, forget, &garbage)
 		if err != nil {
 			return err
@@ -134,7 +137,7 @@ func (w *sweeper) sweep(ctx context.Context) error {
 			return nil
 		}
 		done := next == index.Revision{}
-		if done || len(garbage.changes) >= maxTally {
+		if done || garbage.full() {
 			if err := w.remove(ctx, v.db, garbage.runs()); err != nil || ctx.Err() != nil {
 				return err
 			}
@@ -146,7 +149,7 @@ func (w *sweeper) sweep(ctx context.Context) error {
 				return err
 			}
 			// Deletions free nothing as long as they are only in memory.
-			if _, err := v.db.AsyncFlush(); err != nil {
+			if err := v.db.flush(w.s.failed); err != nil {
 				return err
 			}
 			break
@@ -154,9 +157,6 @@ func (w *sweeper) sweep(ctx context.Context) error {
 		at = next
 	}
 	if v.db.wasteful() {
-		if err := v.db.flush(w.s.failed); err != nil {
-			return err
-		}
 		v.db.garbage = 0
 		if err := v.db.rewrite(ctx, v.floor); err != nil && ctx.Err() == nil {
 			return err

@@ -14,6 +14,21 @@ type tally struct {
 	dead    []index.Revision // in no order; some are from before the stretch, and those may be gone already
 }
 
+// maxTally is how long its lists get, at 16 bytes an entry, before the garbage in them is deleted.
+const maxTally = 1 << 20
+
+// full reports whether another step of the sweeper may not fit. A deletion is two entries of dead: itself, and what it replaced.
+func (t *tally) full() bool { return max(len(t.changes), len(t.dead))+2*sweepStep > maxTally }
+
+// makeRoom gives a tally that is getting long its full size at once. Go cannot interrupt append while it moves a slice, and with megabytes that kept
+// a processor for 50 ms in the benchmark's row "compact 1M old revisions".
+func (t *tally) makeRoom() {
+	if len(t.changes) >= maxTally/16 && cap(t.changes) < maxTally {
+		t.changes = append(make([]index.Revision, 0, maxTally), t.changes...)
+		t.dead = append(make([]index.Revision, 0, maxTally), t.dead...)
+	}
+}
+
 // run is the changes from first to last, of which none is needed.
 type run struct{ first, last index.Revision }
 

@@ -159,19 +159,23 @@ func (s *Store) event(v *view, i *watch.Interest, r *record) (event kv.Event, in
 	if !i.Contains(r.key) || !i.Wants(event.Type) {
 		return event, false, nil
 	}
-	event.KV = r.keyValue()
-	event.KV.Key = append([]byte(nil), r.key...)
-	event.KV.Value = append([]byte(nil), r.value...)
+	event.KV = ownKeyValue(r)
 	if i.PrevKV && r.replaced.Main > 0 && r.Main > s.CompactRevision() {
-		old, found, err := v.db.record(r.replaced)
-		if err != nil {
+		values := v.db.values(v.db)
+		defer values.close()
+		if old, err := values.read(r.replaced); err == nil {
+			event.PrevKV = new(ownKeyValue(&old))
+		} else if !errors.Is(err, errGone) { // else a compaction has overtaken us
 			return event, false, err
-		}
-		if found { // else a compaction has overtaken us
-			event.PrevKV = new(old.keyValue())
 		}
 	}
 	return event, true, nil
+}
+
+func ownKeyValue(r *record) kv.KeyValue {
+	pair := r.keyValue()
+	pair.Key, pair.Value = append([]byte(nil), r.key...), append([]byte(nil), r.value...)
+	return pair
 }
 
 // broken notes that the disk failed and returns the error.
