@@ -50,7 +50,6 @@ type Core struct {
 	now       int            // ticks since the start
 	appending int            // appends with entries that are not durable yet
 	last      uint64         // index of the newest entry that was handed to the log
-	appended  int            // the tick at which it was
 	answered  map[uint64]int // when each member last answered this one, which led: a tick
 	expected  map[uint64]int // when each member was last changed: before that its silence means nothing
 	led       int            // when this member began to lead
@@ -466,7 +465,7 @@ func (c *Core) collect(rd raft.Ready) {
 			}
 			if n := len(m.GetEntries()); n > 0 {
 				c.appending++
-				c.last, c.appended = m.GetEntries()[n-1].GetIndex(), c.now
+				c.last = m.GetEntries()[n-1].GetIndex()
 			}
 			c.ready.Appends = append(c.ready.Appends, m)
 		case m.GetTo() == raft.LocalApplyThread:

@@ -93,10 +93,10 @@ func (p *proposals) dropVoid(c *Core) {
 }
 
 // postponed reports whether a new proposal would have to wait. At the leader, the entry that is being written costs the disk a sync, and the next sync
-// should serve all who came meanwhile. The same goes for the followers' disks, so it also waits for the commit; but that only until the next tick, because they may be far away.
+// should serve all who came meanwhile.
 func (p *proposals) postponed(c *Core) bool {
 	if c.leader.Leading {
-		return c.appending > 0 || c.appended == c.now && c.raft.BasicStatus().GetCommit() < c.last
+		return c.appending > 0
 	}
 	return c.leader.Leader == 0 || len(p.flying) >= maxFlying
 }
