@@ -80,6 +80,11 @@ func TestSelectorWidensNothing(t *testing.T) {
 			t.Errorf("%s of another: %v", path, err)
 		}
 	}
+	events, err := node.Get().AbsPath("/api/v1/watch/namespaces/default/pods/web").
+		Param("fieldSelector", "spec.nodeName=n1,metadata.name=web").Param("timeoutSeconds", "1").DoRaw(ctx)
+	if err != nil || len(events) > 0 {
+		t.Errorf("a watch of another's pod by its name: %.100q, %v", events, err)
+	}
 }
 
 // Who is bound to the role "edit" in a namespace can work there, and nowhere else.
@@ -113,6 +118,27 @@ func TestRoleInNamespace(t *testing.T) {
 		if !apierrors.IsForbidden(err) {
 			t.Errorf("%s: %v", what, err)
 		}
+	}
+}
+
+func TestRightsEndWithTheirBinding(t *testing.T) {
+	s := apitest.Start(t)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	if err := bind(t, ctx, s, "default", "view", "anna"); err != nil {
+		t.Fatal(err)
+	}
+	list := func() error { return second(as(s, "anna").CoreV1().Pods("default").List(ctx, metav1.ListOptions{})) }
+	eventually(t, ctx, list)
+	bindings := s.RbacV1().RoleBindings("default")
+	if err := bindings.DeleteCollection(ctx, metav1.DeleteOptions{}, metav1.ListOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := bindings.List(ctx, metav1.ListOptions{}); err != nil { // from here on the server knows of it
+		t.Fatal(err)
+	}
+	if err := list(); !apierrors.IsForbidden(err) {
+		t.Errorf("without the binding: %v", err)
 	}
 }
 

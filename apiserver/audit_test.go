@@ -201,3 +201,39 @@ func TestAuditWebhook(t *testing.T) {
 		t.Error("no event came")
 	}
 }
+
+func TestAuditLogIsRotated(t *testing.T) {
+	var path string
+	s, _ := audited(t, func(c *audit.Config) { c.Log.MaxSize, path = 1, c.Log.Path })
+	for range 3 {
+		as(s, strings.Repeat("a", 400<<10), authn.Masters).CoreV1().Pods("default").List(t.Context(), metav1.ListOptions{})
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	eventually(t, ctx, func() error {
+		if files, err := os.ReadDir(filepath.Dir(path)); len(files) != 2 {
+			return fmt.Errorf("1.2 MiB are in the files %v, error %v", files, err)
+		}
+		return nil
+	})
+}
+
+func TestAuditOfPodSecurity(t *testing.T) {
+	var path string
+	s, _ := audited(t, func(c *audit.Config) { path = c.Log.Path })
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	label := []byte(`{"metadata":{"labels":{"pod-security.kubernetes.io/audit":"restricted"}}}`)
+	if _, err := s.CoreV1().Namespaces().Patch(ctx, "default", types.MergePatchType, label, metav1.PatchOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := as(s, "anna", authn.Masters).CoreV1().Pods("default").Create(ctx, newPod("web"), metav1.CreateOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, ctx, func() error {
+		if text, err := os.ReadFile(path); !bytes.Contains(text, []byte(`/audit-violations":"would violate`)) {
+			return fmt.Errorf("the log has %s, error %v", text, err)
+		}
+		return nil
+	})
+}

@@ -7,6 +7,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/xebec-io/xebec/apiserver/authz"
 	"github.com/xebec-io/xebec/apiserver/cache"
@@ -15,37 +17,45 @@ import (
 
 // policy answers authorization's questions about the cluster from the cache. A kind that is not served has no objects.
 type policy struct {
-	elsewhere                                                    func(authz.Attributes) (ok bool, reason string) // nil: nobody
-	pods, roles, clusterRoles, roleBindings, clusterRoleBindings *cache.Kind
+	elsewhere func(authz.Attributes) (ok bool, reason string) // nil: nobody
+	kinds     map[schema.GroupResource]*cache.Kind
+
+	roleBindings, clusterRoleBindings bindings
 }
 
 var _ authz.Cluster = (*policy)(nil)
 
 func newPolicy(c *cache.Cache, resources []*registry.Resource) *policy {
-	p := &policy{}
+	p := &policy{kinds: map[schema.GroupResource]*cache.Kind{}}
 	for _, r := range resources {
-		switch r.Group + "/" + r.Name {
-		case "/pods":
-			p.pods = c.Kind(r)
-		case rbacv1.GroupName + "/roles":
-			p.roles = c.Kind(r)
-		case rbacv1.GroupName + "/clusterroles":
-			p.clusterRoles = c.Kind(r)
-		case rbacv1.GroupName + "/rolebindings":
-			p.roleBindings = c.Kind(r)
-		case rbacv1.GroupName + "/clusterrolebindings":
-			p.clusterRoleBindings = c.Kind(r)
-		}
+		p.kinds[schema.GroupResource{Group: r.Group, Resource: r.Name}] = c.Kind(r)
 	}
+	p.roleBindings.kind = p.kinds[rbacv1.Resource("rolebindings")]
+	p.clusterRoleBindings.kind = p.kinds[rbacv1.Resource("clusterrolebindings")]
 	return p
 }
 
-// Bound implements authz.NodePods.
+// Object implements authz.Objects.
+func (p *policy) Object(resource schema.GroupResource, namespace, name string) runtime.Object {
+	kind := p.kinds[resource]
+	if kind == nil {
+		return nil
+	}
+	o := kind.Get(kind.Key(namespace, name))
+	if o == nil {
+		return nil
+	}
+	obj, _ := o.Decoded() // one that cannot be read allows nothing; who reads it is told
+	return obj
+}
+
+// Bound implements authz.Objects.
 func (p *policy) Bound(node string, yield func(*corev1.Pod) bool) {
-	if p.pods == nil {
+	pods := p.kinds[corev1.Resource("pods")]
+	if pods == nil {
 		return
 	}
-	for _, o := range p.pods.Indexed(node) {
+	for _, o := range pods.Indexed(node) {
 		if obj, err := o.Decoded(); err == nil && !yield(obj.(*corev1.Pod)) {
 			return
 		}
@@ -61,47 +71,20 @@ func (p *policy) Elsewhere(a authz.Attributes) (bool, string) {
 }
 
 // Bindings implements authz.Policy.
-func (p *policy) Bindings(namespace string, yield func([]rbacv1.Subject, rbacv1.RoleRef) bool) {
-	kind, below := p.clusterRoleBindings, ""
-	if namespace != "" {
-		kind, below = p.roleBindings, namespace+"/"
+func (p *policy) Bindings(namespace string) authz.Bindings {
+	if namespace == "" {
+		return p.clusterRoleBindings.in("")
 	}
-	if kind == nil {
-		return
-	}
-	kind.State().Range(kind.Prefix+below, "", func(o *cache.Object) bool {
-		obj, err := o.Decoded()
-		if err != nil {
-			return true // who reads the object is told
-		}
-		switch b := obj.(type) {
-		case *rbacv1.RoleBinding:
-			return yield(b.Subjects, b.RoleRef)
-		case *rbacv1.ClusterRoleBinding:
-			return yield(b.Subjects, b.RoleRef)
-		}
-		return true
-	})
+	return p.roleBindings.in(namespace)
 }
 
 // Rules implements authz.Policy.
 func (p *policy) Rules(namespace string, role rbacv1.RoleRef) ([]rbacv1.PolicyRule, bool) {
-	kind := p.clusterRoles
+	resource := "clusterroles"
 	if role.Kind == "Role" {
-		kind = p.roles
+		resource = "roles"
 	}
-	if kind == nil {
-		return nil, false
-	}
-	o := kind.Get(kind.Key(namespace, role.Name))
-	if o == nil {
-		return nil, false
-	}
-	obj, err := o.Decoded()
-	if err != nil {
-		return nil, false
-	}
-	switch r := obj.(type) {
+	switch r := p.Object(rbacv1.Resource(resource), namespace, role.Name).(type) {
 	case *rbacv1.Role:
 		return r.Rules, true
 	case *rbacv1.ClusterRole:

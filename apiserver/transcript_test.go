@@ -26,7 +26,7 @@ import (
 //	grant USER                                   gives a user the rules that follow, everywhere
 //	METHOD PATH [as=USER] [show=FIELD]           sends the YAML that follows, and prints the refusal or the field
 //
-// A path that does not begin with a slash is one in the namespace default. $UID is that of the pod that was answered last.
+// A path that does not begin with a slash is one in the namespace default. $PodUID is that of the pod that was answered last; so for every kind.
 // Run with -rewrite after a change and review the difference.
 func TestTranscripts(t *testing.T) {
 	issuer := newIssuer(t, "https://example")
@@ -38,7 +38,7 @@ func TestTranscripts(t *testing.T) {
 
 type transcript struct {
 	*apitest.Server
-	uid string
+	uids map[string]string // by what stands for them
 }
 
 func (s *transcript) run(t *testing.T, d *datadriven.TestData) string {
@@ -64,7 +64,11 @@ func (s *transcript) run(t *testing.T, d *datadriven.TestData) string {
 	var user, show string
 	d.MaybeScanArgs(t, "as", &user)
 	d.MaybeScanArgs(t, "show", &show)
-	return s.send(t, user, d.Cmd, d.CmdArgs[0].Key, strings.ReplaceAll(d.Input, "$UID", s.uid), show)
+	manifest := d.Input
+	for name, uid := range s.uids {
+		manifest = strings.ReplaceAll(manifest, name, uid)
+	}
+	return s.send(t, user, d.Cmd, d.CmdArgs[0].Key, manifest, show)
 }
 
 func (s *transcript) send(t *testing.T, user, method, path, manifest, show string) string {
@@ -91,8 +95,11 @@ func (s *transcript) send(t *testing.T, user, method, path, manifest, show strin
 		return err.Error()
 	}
 	var answer unstructured.Unstructured
-	if body, _ = result.Raw(); answer.UnmarshalJSON(body) == nil && answer.GetKind() == "Pod" {
-		s.uid = string(answer.GetUID())
+	if body, _ = result.Raw(); answer.UnmarshalJSON(body) == nil {
+		if s.uids == nil {
+			s.uids = map[string]string{}
+		}
+		s.uids["$"+answer.GetKind()+"UID"] = string(answer.GetUID())
 	}
 	if show == "" {
 		return "ok"

@@ -38,6 +38,7 @@ type Backend interface {
 // Config is what a Proxy needs.
 type Config struct {
 	Client   kubernetes.Interface
+	AsNode   kubernetes.Interface // reads the pods of this node: a right to those of all must not be on every node
 	NodeName string
 	Backend  Backend
 
@@ -47,8 +48,8 @@ type Config struct {
 
 // Run keeps the backend at what the API says until ctx ends.
 func Run(ctx context.Context, c Config) error {
-	if c.Client == nil || c.NodeName == "" || c.Backend == nil {
-		return errors.New("proxy: Client, NodeName and Backend are required")
+	if c.Client == nil || c.AsNode == nil || c.NodeName == "" || c.Backend == nil {
+		return errors.New("proxy: Client, AsNode, NodeName and Backend are required")
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
@@ -57,7 +58,7 @@ func Run(ctx context.Context, c Config) error {
 
 	factory := informers.NewSharedInformerFactory(c.Client, 0)
 	services, slices := factory.Core().V1().Services(), factory.Discovery().V1().EndpointSlices()
-	onNode := informers.NewSharedInformerFactoryWithOptions(c.Client, 0, informers.WithTweakListOptions(func(o *metav1.ListOptions) {
+	onNode := informers.NewSharedInformerFactoryWithOptions(c.AsNode, 0, informers.WithTweakListOptions(func(o *metav1.ListOptions) {
 		o.FieldSelector = fields.OneTermEqualSelector("spec.nodeName", c.NodeName).String()
 	}))
 	pods := onNode.Core().V1().Pods()

@@ -162,7 +162,8 @@ var wishes = []step{
 var checks = []step{
 	{"", Create | Update, "", guardDevices},
 	{"", Update, "", guardPodCertificate},
-	{"NodeRestriction", Create | Update, "", restrictNode},
+	{"NodeRestriction", Create | Update | Delete, "", restrictNode},
+	{"ServiceAccount", Create | Update, "", limitSecrets},
 	{"LimitPodHardAntiAffinityTopology", Create | Update, "pods", limitAntiAffinity},
 	{"AlwaysPullImages", Create | Update, "pods", checkPullAlways},
 	{"Priority", Create | Update, "priorityclasses", oneDefault},                // pods without a class have one at most

@@ -3,6 +3,7 @@ package admission
 import (
 	"context"
 	"slices"
+	"strings"
 
 	admissionregistrationv1 "k8s.io/api/admissionregistration/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -90,10 +91,8 @@ func ruleMatches(rule *admissionregistrationv1.RuleWithOperations, a *Attributes
 		return false
 	}
 	return slices.ContainsFunc(rule.Resources, func(name string) bool {
-		if a.Subresource == "" {
-			return name == "*" || name == "*/*" || name == r.Name
-		}
-		return name == "*/*" || name == r.Name+"/*" || name == "*/"+a.Subresource || name == r.Name+"/"+a.Subresource
+		resource, part, _ := strings.Cut(name, "/")
+		return (resource == "*" || resource == r.Name) && (part == "*" || part == a.Subresource)
 	})
 }
 

@@ -1,8 +1,8 @@
 package admission
 
 import (
+	"cmp"
 	"context"
-	"maps"
 	"slices"
 	"strings"
 
@@ -10,7 +10,11 @@ import (
 	certificatesv1 "k8s.io/api/certificates/v1"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
+	resourcev1 "k8s.io/api/resource/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/utils/ptr"
 
 	"github.com/xebec-io/xebec/api/certificate"
 	"github.com/xebec-io/xebec/api/semantic"
@@ -26,15 +30,30 @@ func restrictNode(ctx context.Context, a *Attributes, cluster Cluster) error {
 	if !ok {
 		return nil
 	}
-	switch o := a.Object.(type) {
+	switch o := cmp.Or(a.Object, a.Old).(type) {
 	case *corev1.Node:
 		return ownNode(a, node, o)
 	case *coordinationv1.Lease:
 		if o.Name != node {
 			return forbidden(a, "can only access node lease with the same name as the requesting node")
 		}
+	case *storagev1.CSINode:
+		if o.Name != node {
+			return forbidden(a, "can only access CSINode with the same name as the requesting node")
+		}
+	case *resourcev1.ResourceSlice:
+		if ptr.Deref(o.Spec.NodeName, "") != node {
+			return forbidden(a, "node %q can only write slices with spec.nodeName set to itself", node)
+		}
+	case *corev1.PersistentVolumeClaim:
+		return ownClaim(a, node, o)
 	case *corev1.Pod:
+		if a.Operation == Create {
+			return ownMirror(ctx, a, cluster, node, o)
+		}
 		return ownPod(a, node, o)
+	case *certificatesv1.PodCertificateRequest:
+		return ownPodCertificate(ctx, a, cluster, node, &o.Spec)
 	case *certificatesv1.CertificateSigningRequest:
 		signer := o.Spec.SignerName
 		if signer != certificatesv1.KubeAPIServerClientKubeletSignerName && signer != certificatesv1.KubeletServingSignerName {
@@ -92,46 +111,15 @@ func reservedLabels(is, was labels.Set) string {
 	return strings.Join(keys, ", ")
 }
 
-func ownPod(a *Attributes, node string, pod *corev1.Pod) error {
-	switch old, _ := a.Old.(*corev1.Pod); {
-	case a.Subresource != "status" || old.Spec.NodeName != node:
-		return forbidden(a, "node %q can only update pod status for pods with spec.nodeName set to itself", node)
-	case !maps.Equal(pod.Labels, old.Labels):
-		return forbidden(a, "node %q cannot update labels through pod status", node)
-	case !semantic.Equal(pod.Status.ResourceClaimStatuses, old.Status.ResourceClaimStatuses),
-		!semantic.Equal(pod.Status.ExtendedResourceClaimStatus, old.Status.ExtendedResourceClaimStatus):
-		return forbidden(a, "node %q cannot update resource claim statuses", node)
+// ownClaim lets a node tell of a claim only how far its volume has grown.
+func ownClaim(a *Attributes, node string, claim *corev1.PersistentVolumeClaim) error {
+	fixed := func(c corev1.PersistentVolumeClaim) corev1.PersistentVolumeClaim {
+		c.TypeMeta, c.ResourceVersion, c.ManagedFields = metav1.TypeMeta{}, "", nil
+		c.Status.Capacity, c.Status.Conditions, c.Status.AllocatedResources, c.Status.AllocatedResourceStatuses = nil, nil, nil, nil
+		return c
 	}
-	return nil
-}
-
-// ownToken gives a node only the tokens that its pods mount, so that each ends with its pod.
-func ownToken(ctx context.Context, a *Attributes, cluster Cluster, node string, spec *authenticationv1.TokenRequestSpec) error {
-	ref := spec.BoundObjectRef
-	if ref == nil || ref.Kind != "Pod" || ref.Name == "" {
-		return forbidden(a, "node requested token not bound to a pod")
-	}
-	if ref.UID == "" {
-		return forbidden(a, "node requested token with a pod binding without a uid")
-	}
-	found, err := cluster.Get(ctx, corev1.Resource("pods"), a.Namespace, ref.Name)
-	if err != nil {
-		return err
-	}
-	pod, ok := found.(*corev1.Pod)
-	if !ok || pod.UID != ref.UID || pod.Spec.NodeName != node {
-		return forbidden(a, "node requested token bound to a pod scheduled on a different node")
-	}
-	for _, audience := range spec.Audiences {
-		names := func(p corev1.VolumeProjection) bool {
-			return p.ServiceAccountToken != nil && p.ServiceAccountToken.Audience == audience
-		}
-		mounts := func(v corev1.Volume) bool {
-			return v.Projected != nil && slices.ContainsFunc(v.Projected.Sources, names)
-		}
-		if !slices.ContainsFunc(pod.Spec.Volumes, mounts) {
-			return forbidden(a, "audience %q not found in pod spec volume", audience)
-		}
+	if a.Subresource != "status" || !semantic.Equal(fixed(*claim), fixed(*a.Old.(*corev1.PersistentVolumeClaim))) {
+		return forbidden(a, "node %q can only update the capacity, conditions and allocated resources in the status of a claim", node)
 	}
 	return nil
 }

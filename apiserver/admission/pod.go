@@ -2,18 +2,23 @@ package admission
 
 import (
 	"context"
+	"slices"
+	"strconv"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/util/rand"
+
+	"github.com/xebec-io/xebec/api/references"
 )
 
 const (
 	tokenVolumePrefix = "kube-api-access-"
 	tokenPath         = "/var/run/secrets/kubernetes.io/serviceaccount"
-	// tokenLifetime is an hour and the time a kubelet may take to renew.
-	tokenLifetime = 60*60 + 7
+	// TokenSeconds is the lifetime of the token that every pod gets. The odd seconds tell it from one that somebody asked for.
+	TokenSeconds = 60*60 + 7
 )
 
 func giveServiceAccount(ctx context.Context, a *Attributes, cluster Cluster) error {
@@ -47,6 +52,41 @@ func giveServiceAccount(ctx context.Context, a *Attributes, cluster Cluster) err
 	}
 	if automount {
 		mountToken(&pod.Spec)
+	}
+	return nil
+}
+
+// limitSecrets keeps a pod to the secrets that its service account lists, if that wants it. A mirror pod has neither.
+func limitSecrets(ctx context.Context, a *Attributes, cluster Cluster) error {
+	pod, ok := a.Object.(*corev1.Pod)
+	if !ok || a.Operation == Update && a.Subresource != "ephemeralcontainers" {
+		return nil
+	}
+	account, holder := &corev1.ServiceAccount{}, "a mirror pod"
+	if name := pod.Spec.ServiceAccountName; !metav1.HasAnnotation(pod.ObjectMeta, corev1.MirrorPodAnnotationKey) {
+		found, err := cluster.Get(ctx, corev1.Resource("serviceaccounts"), a.Namespace, name)
+		if err != nil {
+			return err
+		}
+		if account, ok = found.(*corev1.ServiceAccount); !ok {
+			return forbidden(a, "serviceaccount %q not found", name)
+		}
+		if limited, _ := strconv.ParseBool(account.Annotations["kubernetes.io/enforce-mountable-secrets"]); !limited {
+			return nil
+		}
+		holder = "a pod of the service account " + name
+	}
+	for _, secret := range pod.Spec.ImagePullSecrets {
+		if !slices.Contains(account.ImagePullSecrets, secret) {
+			return forbidden(a, "%s may not pull images with the secret %q", holder, secret.Name)
+		}
+	}
+	rest := *pod
+	rest.Spec.ImagePullSecrets = nil
+	for _, to := range references.OfPod(&rest) {
+		if to.Resource == "secrets" && !slices.ContainsFunc(account.Secrets, func(s corev1.ObjectReference) bool { return s.Name == to.Name }) {
+			return forbidden(a, "%s may not reference the secret %q", holder, to.Name)
+		}
 	}
 	return nil
 }
@@ -88,7 +128,7 @@ func mounts(c *corev1.Container, path string) bool {
 }
 
 func tokenSources() *corev1.ProjectedVolumeSource {
-	mode, lifetime := corev1.ProjectedVolumeSourceDefaultMode, int64(tokenLifetime)
+	mode, lifetime := corev1.ProjectedVolumeSourceDefaultMode, int64(TokenSeconds)
 	return &corev1.ProjectedVolumeSource{
 		DefaultMode: &mode,
 		Sources: []corev1.VolumeProjection{

@@ -59,10 +59,15 @@ func keepSecurity(ctx context.Context, a *Attributes, cluster Cluster) error {
 		return nil
 	}
 	levels, _ := podsecurity.PolicyToEvaluate(ns.Labels, anything) // what is misspelt counts as the strictest
-	if pod, ok := a.Object.(*corev1.Pod); ok {
-		if old, ok := a.Old.(*corev1.Pod); ok && sameRights(pod, old) {
-			return nil
-		}
+	pod, isPod := a.Object.(*corev1.Pod)
+	if old, ok := a.Old.(*corev1.Pod); ok && sameRights(pod, old) {
+		return nil
+	}
+	if _, detail := violates(levels.Audit, meta, spec); detail != "" {
+		a.annotate("pod-security.kubernetes.io/audit-violations", fmt.Sprintf("would violate PodSecurity %q: %s", levels.Audit.String(), detail))
+	}
+	if isPod {
+		a.annotate("pod-security.kubernetes.io/enforce-policy", levels.Enforce.String())
 		if _, detail := violates(levels.Enforce, meta, spec); detail != "" {
 			return forbidden(a, "violates PodSecurity %q: %s", levels.Enforce.String(), detail)
 		}

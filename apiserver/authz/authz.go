@@ -26,7 +26,7 @@ type Attributes struct {
 	FieldSelector map[string]string
 }
 
-// groupsOf has the groups of the resources that the rules below name, other than the core one.
+// groupsOf has the groups of the resources that the rules of this package name, other than the core one.
 var groupsOf = map[string][]string{
 	"leases":         {"coordination.k8s.io"},
 	"endpointslices": {"discovery.k8s.io"},
@@ -35,6 +35,16 @@ var groupsOf = map[string][]string{
 
 	"certificatesigningrequests": {"certificates.k8s.io"},
 	"clustertrustbundles":        {"certificates.k8s.io"},
+	"podcertificaterequests":     {"certificates.k8s.io"},
+	"tokenreviews":               {"authentication.k8s.io"},
+	"subjectaccessreviews":       {"authorization.k8s.io"},
+	"localsubjectaccessreviews":  {"authorization.k8s.io"},
+	"runtimeclasses":             {"node.k8s.io"},
+	"resourceclaims":             {"resource.k8s.io"},
+	"resourceslices":             {"resource.k8s.io"},
+	"csidrivers":                 {"storage.k8s.io"},
+	"csinodes":                   {"storage.k8s.io"},
+	"volumeattachments":          {"storage.k8s.io"},
 }
 
 // builtInKind reports whether the resource is the one that the rules mean: custom kinds may have the same names in other groups.
@@ -81,7 +91,7 @@ var userRules = map[string][]rule{
 
 	// The proxy and the network of a node share this user.
 	"system:kube-proxy": {
-		{verbs: read, resources: []string{"services", "endpoints", "endpointslices", "nodes", "pods"}},
+		{verbs: read, resources: []string{"services", "endpoints", "endpointslices", "nodes"}},
 		{verbs: []string{"create", "update", "patch"}, resources: []string{"events"}},
 	},
 
@@ -92,7 +102,7 @@ var userRules = map[string][]rule{
 
 // Cluster is what a decision depends on beside the request.
 type Cluster interface {
-	NodePods
+	Objects
 	Policy
 	// Elsewhere asks whom the cluster leaves decisions to that no rule here has taken.
 	Elsewhere(Attributes) (ok bool, reason string)
@@ -112,8 +122,8 @@ func Allowed(a Attributes, c Cluster) (ok bool, reason string) {
 			}
 		}
 	}
-	if node, isNode := a.User.Node(); isNode && a.builtInKind() {
-		if ok, reason = allowedNode(node, a, c); ok {
+	if node, isNode := a.User.Node(); isNode && node != "" && a.builtInKind() {
+		if ok, reason = (nodeRequest{a, c, node}).allowed(); ok {
 			return true, ""
 		}
 	}

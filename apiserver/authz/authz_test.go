@@ -6,6 +6,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/xebec-io/xebec/apiserver/authn"
 )
@@ -18,6 +20,15 @@ func (l podList) Bound(node string, yield func(*corev1.Pod) bool) {
 			return
 		}
 	}
+}
+
+func (l podList) Object(resource schema.GroupResource, namespace, name string) runtime.Object {
+	for _, p := range l {
+		if resource.Resource == "pods" && p.Namespace == namespace && p.Name == name {
+			return p
+		}
+	}
+	return nil
 }
 
 var pods = podList{
@@ -93,7 +104,7 @@ func TestAllowed(t *testing.T) {
 
 		{n1, "get nodes /n1", true},
 		{n1, "patch nodes/status /n1", true},
-		{n1, "watch nodes metadata.name=n1", true},
+		{n1, "watch nodes /n1", true},
 		{n1, "watch nodes", false},
 		{n1, "get nodes /n2", false},
 		{n1, "delete nodes /n1", false},
@@ -109,14 +120,15 @@ func TestAllowed(t *testing.T) {
 		{n1, "patch pods shop/web", false},
 		{n1, "delete pods shop/web", true},
 		{n1, "delete pods shop/db", false},
-		{n1, "create pods shop/", false},
+		{n1, "create pods shop/", true}, // NodeRestriction lets only mirror pods pass
+		{"system:node:", "list pods", false},
 		{n1, "create pods/binding shop/web", false},
 		{n1, "get secrets shop/mounted", true},
 		{n1, "get secrets other/mounted", false},
 		{n1, "get secrets shop/env", false},
 		{n1, "get configmaps shop/env", true},
 		{n1, "list secrets shop/", false},
-		{n1, "watch secrets shop/ metadata.name=mounted", true},
+		{n1, "watch secrets shop/mounted", true},
 		{n1, "update secrets shop/mounted", false},
 		{n1, "create serviceaccounts/token shop/web", true},
 		{n1, "create serviceaccounts/token shop/default", false},

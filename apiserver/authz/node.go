@@ -1,141 +1,168 @@
 package authz
 
-import corev1 "k8s.io/api/core/v1"
+import (
+	"slices"
 
-// NodePods answers what the rules for nodes ask about pods.
-type NodePods interface {
-	// Bound calls yield for each pod bound to the node until it returns false. The pods are read-only.
+	certificatesv1 "k8s.io/api/certificates/v1"
+	corev1 "k8s.io/api/core/v1"
+	resourcev1 "k8s.io/api/resource/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/utils/ptr"
+
+	"github.com/xebec-io/xebec/api/references"
+)
+
+// Objects answers what the rules for nodes ask about the cluster. All that it hands out is read only.
+type Objects interface {
+	// Bound calls yield for each pod bound to the node until it returns false.
 	Bound(node string, yield func(*corev1.Pod) bool)
+	// Object returns one of a built-in kind, or nil.
+	Object(resource schema.GroupResource, namespace, name string) runtime.Object
 }
 
-// allowedNode holds the rules for a kubelet: it may touch its own node, its own lease, and the pods bound to it with
-// what they refer to; services it reads for their environment variables, trust bundles for their volumes.
-func allowedNode(node string, a Attributes, pods NodePods) (bool, string) {
-	reading := a.Verb == "get" || a.Verb == "list" || a.Verb == "watch"
-	switch a.Resource {
-	case "nodes":
-		if a.Subresource != "" && a.Subresource != "status" {
-			break
+// nodeRule allows a kubelet verbs on a resource, or on one subresource of it.
+type nodeRule struct {
+	verbs       []string
+	subresource string
+	only        func(nodeRequest) bool // nil: for every object
+}
+
+var (
+	get, create    = []string{"get"}, []string{"create"}
+	follow, change = []string{"list", "watch"}, []string{"update", "patch"}
+	manage         = []string{"get", "update", "patch", "delete"}
+)
+
+// nodeRules are those of Kubernetes' Node authorizer, by resource. Where that leaves it to the plugin NodeRestriction whose node or pod is changed, it is
+// decided here already. Whose object is created only the plugin can tell, because that is in the body.
+var nodeRules = map[string][]nodeRule{
+	"nodes":    {{create, "", nil}, {read, "", named}, {change, "", named}, {change, "status", named}},
+	"csinodes": {{create, "", nil}, {manage, "", named}},
+	"leases":   {{create, "", amongNodeLeases}, {manage, "", ownLease}},
+	"pods": {
+		{create, "", nil}, {follow, "", narrowed}, {read, "", assigned},
+		{change, "status", assigned}, {[]string{"delete"}, "", assigned}, {create, "eviction", assigned},
+	},
+	"podcertificaterequests": {{create, "", nil}, {follow, "", narrowed}, {get, "", assigned}},
+	"resourceslices":         {{create, "", nil}, {follow, "", narrowed}, {[]string{"deletecollection"}, "", narrowed}, {manage, "", assigned}},
+	"volumeattachments":      {{get, "", assigned}},
+
+	"secrets":                {{read, "", used}, {read, "", usedByVolume}},
+	"configmaps":             {{read, "", used}},
+	"serviceaccounts":        {{get, "", used}, {create, "token", used}},
+	"resourceclaims":         {{get, "", used}},
+	"persistentvolumeclaims": {{get, "", used}, {change, "status", used}},
+	"persistentvolumes":      {{get, "", claimed}},
+
+	"services":                  {{read, "", nil}},
+	"endpoints":                 {{get, "", nil}},
+	"csidrivers":                {{read, "", nil}},
+	"runtimeclasses":            {{read, "", nil}},
+	"clustertrustbundles":       {{read, "", nil}},
+	"events":                    {{create, "", nil}, {change, "", nil}},
+	"tokenreviews":              {{create, "", nil}},
+	"subjectaccessreviews":      {{create, "", nil}},
+	"localsubjectaccessreviews": {{create, "", nil}},
+	// selfnodeclient is the right to a new certificate for the same node. kubeadm gives it by a binding.
+	"certificatesigningrequests": {{create, "", nil}, {read, "", nil}, {create, "selfnodeclient", nil}},
+}
+
+// nodeRequest is that of a kubelet, for a built-in kind.
+type nodeRequest struct {
+	Attributes
+	Objects
+	node string // never empty, which would match all that belongs to no node
+}
+
+func (r nodeRequest) allowed() (ok bool, reason string) {
+	for _, rule := range nodeRules[r.Resource] {
+		if rule.subresource != r.Subresource || !slices.Contains(rule.verbs, r.Verb) {
+			continue
 		}
-		switch {
-		case a.Verb == "create" && a.Subresource == "":
-			// The name is in the body; package admission checks it.
+		if rule.only == nil || rule.only(r) {
 			return true, ""
-		case a.Name == node && (reading || a.Verb == "update" || a.Verb == "patch"),
-			reading && a.FieldSelector["metadata.name"] == node:
-			return true, ""
 		}
-		return false, "a node may only touch its own Node object"
-	case "leases":
-		if a.Namespace != corev1.NamespaceNodeLease {
-			break
-		}
-		if a.Verb == "create" || a.Name == node && a.Verb != "deletecollection" {
-			return true, ""
-		}
-		return false, "a node may only touch its own Lease"
-	case "services", "clustertrustbundles":
-		if reading && a.Subresource == "" {
-			return true, ""
-		}
-	case "certificatesigningrequests":
-		// What may be in the request is checked by those who approve and sign it. selfnodeclient is the right to a new certificate for the same node.
-		if a.Subresource == "" && (a.Verb == "create" || reading) || a.Subresource == "selfnodeclient" && a.Verb == "create" {
-			return true, ""
-		}
-	case "events":
-		if a.Verb == "create" || a.Verb == "update" || a.Verb == "patch" {
-			return true, ""
-		}
-	case "pods":
-		if reading && a.FieldSelector["spec.nodeName"] == node {
-			return true, ""
-		}
-		own := reading && a.Subresource == "" || a.Verb == "delete" && a.Subresource == "" ||
-			(a.Verb == "update" || a.Verb == "patch") && a.Subresource == "status"
-		if own && a.Name != "" && uses(node, a.Namespace, pods, func(p *corev1.Pod) bool { return p.Name == a.Name }) {
-			return true, ""
-		}
-		return false, "a node may only touch the pods that are bound to it"
-	case "secrets", "configmaps":
-		name := a.Name
-		if name == "" {
-			name = a.FieldSelector["metadata.name"]
-		}
-		if reading && name != "" && uses(node, a.Namespace, pods, func(p *corev1.Pod) bool { return refersTo(p, a.Resource, name) }) {
-			return true, ""
-		}
-		return false, "a node may only read what its pods refer to"
-	case "serviceaccounts":
-		if a.Verb == "create" && a.Subresource == "token" && a.Name != "" &&
-			uses(node, a.Namespace, pods, func(p *corev1.Pod) bool { return p.Spec.ServiceAccountName == a.Name }) {
-			return true, ""
-		}
-		return false, "a node may only ask for tokens of its pods' service accounts"
+		reason = "no relationship found between node '" + r.node + "' and this object"
 	}
-	return false, "nodes have no rule for it"
+	return false, reason
 }
 
-// uses reports whether a pod of the namespace that is bound to the node satisfies is.
-func uses(node, namespace string, pods NodePods, is func(*corev1.Pod) bool) (found bool) {
-	pods.Bound(node, func(p *corev1.Pod) bool {
-		found = p.Namespace == namespace && is(p)
+func named(r nodeRequest) bool           { return r.Name == r.node }
+func narrowed(r nodeRequest) bool        { return r.FieldSelector["spec.nodeName"] == r.node }
+func amongNodeLeases(r nodeRequest) bool { return r.Namespace == corev1.NamespaceNodeLease }
+func ownLease(r nodeRequest) bool        { return amongNodeLeases(r) && named(r) }
+
+// assigned reports whether the object names the node as its own.
+func assigned(r nodeRequest) bool {
+	switch o := r.Object(schema.GroupResource{Group: r.Group, Resource: r.Resource}, r.Namespace, r.Name).(type) {
+	case *corev1.Pod:
+		return o.Spec.NodeName == r.node
+	case *certificatesv1.PodCertificateRequest:
+		return string(o.Spec.NodeName) == r.node
+	case *resourcev1.ResourceSlice:
+		return ptr.Deref(o.Spec.NodeName, "") == r.node
+	case *storagev1.VolumeAttachment:
+		return o.Spec.NodeName == r.node
+	}
+	return false
+}
+
+// used reports whether a pod of the node refers to the object.
+func used(r nodeRequest) bool { return r.uses(r.Resource, r.Namespace, r.Name) }
+
+// claimed reports whether a pod of the node has the claim of a PersistentVolume.
+func claimed(r nodeRequest) bool {
+	volume := r.boundVolume(r.Name)
+	return volume != nil && r.uses("persistentvolumeclaims", volume.Spec.ClaimRef.Namespace, volume.Spec.ClaimRef.Name)
+}
+
+// usedByVolume reports whether the node needs a secret to mount a PersistentVolume.
+func usedByVolume(r nodeRequest) bool {
+	return r.anyPod(func(pod *corev1.Pod) bool {
+		return slices.ContainsFunc(references.OfPod(pod), func(to references.Reference) bool {
+			if to.Resource != "persistentvolumeclaims" {
+				return false
+			}
+			volume := r.volumeOf(pod.Namespace, to.Name)
+			return volume != nil && slices.Contains(references.SecretsOf(volume), corev1.SecretReference{Namespace: r.Namespace, Name: r.Name})
+		})
+	})
+}
+
+// volumeOf returns the volume of a claim, or nil. Anybody may write a volume's name into his claim: it counts only if the volume agrees.
+func (r nodeRequest) volumeOf(namespace, name string) *corev1.PersistentVolume {
+	claim, ok := r.Object(corev1.Resource("persistentvolumeclaims"), namespace, name).(*corev1.PersistentVolumeClaim)
+	if !ok {
+		return nil
+	}
+	if volume := r.boundVolume(claim.Spec.VolumeName); volume != nil && volume.Spec.ClaimRef.Namespace == namespace && volume.Spec.ClaimRef.Name == name {
+		return volume
+	}
+	return nil
+}
+
+// boundVolume returns a volume that names a claim, or nil.
+func (r nodeRequest) boundVolume(name string) *corev1.PersistentVolume {
+	if volume, ok := r.Object(corev1.Resource("persistentvolumes"), "", name).(*corev1.PersistentVolume); ok && volume.Spec.ClaimRef != nil {
+		return volume
+	}
+	return nil
+}
+
+func (r nodeRequest) uses(resource, namespace, name string) bool {
+	return name != "" && r.anyPod(func(pod *corev1.Pod) bool {
+		return pod.Namespace == namespace && slices.Contains(references.OfPod(pod), references.Reference{Resource: resource, Name: name})
+	})
+}
+
+// anyPod reports whether a pod of the node satisfies is. Mirror pods do not count: a node makes them itself.
+func (r nodeRequest) anyPod(is func(*corev1.Pod) bool) (found bool) {
+	r.Bound(r.node, func(pod *corev1.Pod) bool {
+		_, mirror := pod.Annotations[corev1.MirrorPodAnnotationKey]
+		found = !mirror && is(pod)
 		return !found
 	})
 	return found
-}
-
-// refersTo reports whether the pod mounts the secret or config map, takes its environment from it, or pulls images with it.
-func refersTo(p *corev1.Pod, resource, name string) bool {
-	secret := resource == "secrets"
-	for _, s := range p.Spec.ImagePullSecrets {
-		if secret && s.Name == name {
-			return true
-		}
-	}
-	for i := range p.Spec.Volumes {
-		v := &p.Spec.Volumes[i]
-		if secret && v.Secret != nil && v.Secret.SecretName == name || !secret && v.ConfigMap != nil && v.ConfigMap.Name == name {
-			return true
-		}
-		if v.Projected == nil {
-			continue
-		}
-		for _, s := range v.Projected.Sources {
-			if secret && s.Secret != nil && s.Secret.Name == name || !secret && s.ConfigMap != nil && s.ConfigMap.Name == name {
-				return true
-			}
-		}
-	}
-	for _, list := range [][]corev1.Container{p.Spec.InitContainers, p.Spec.Containers} {
-		for i := range list {
-			if containerRefersTo(&list[i], secret, name) {
-				return true
-			}
-		}
-	}
-	for i := range p.Spec.EphemeralContainers {
-		if containerRefersTo((*corev1.Container)(&p.Spec.EphemeralContainers[i].EphemeralContainerCommon), secret, name) {
-			return true
-		}
-	}
-	return false
-}
-
-func containerRefersTo(c *corev1.Container, secret bool, name string) bool {
-	for _, f := range c.EnvFrom {
-		if secret && f.SecretRef != nil && f.SecretRef.Name == name || !secret && f.ConfigMapRef != nil && f.ConfigMapRef.Name == name {
-			return true
-		}
-	}
-	for _, e := range c.Env {
-		if e.ValueFrom == nil {
-			continue
-		}
-		s, m := e.ValueFrom.SecretKeyRef, e.ValueFrom.ConfigMapKeyRef
-		if secret && s != nil && s.Name == name || !secret && m != nil && m.Name == name {
-			return true
-		}
-	}
-	return false
 }

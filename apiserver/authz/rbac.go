@@ -8,13 +8,12 @@ import (
 	rbacv1 "k8s.io/api/rbac/v1"
 
 	"github.com/xebec-io/xebec/apiserver/authn"
-	"github.com/xebec-io/xebec/internal/token"
 )
 
 // Policy is what people have decided about who may do what: the objects of rbac.authorization.k8s.io. Everything that it hands out is read only.
 type Policy interface {
-	// Bindings calls yield for each binding of a namespace until it returns false; without a namespace for those of the whole cluster.
-	Bindings(namespace string, yield func([]rbacv1.Subject, rbacv1.RoleRef) bool)
+	// Bindings returns those of a namespace; without one those of the whole cluster.
+	Bindings(namespace string) Bindings
 	// Rules returns what a role allows, and whether there is such a role. A Role is one of the namespace.
 	Rules(namespace string, role rbacv1.RoleRef) ([]rbacv1.PolicyRule, bool)
 }
@@ -23,41 +22,20 @@ type Policy interface {
 func RulesOf(u *authn.User, namespace string, p Policy) iter.Seq[*rbacv1.PolicyRule] {
 	return func(yield func(*rbacv1.PolicyRule) bool) {
 		visit := func(scope string) (more bool) {
-			more = true
-			p.Bindings(scope, func(subjects []rbacv1.Subject, role rbacv1.RoleRef) bool {
-				if !slices.ContainsFunc(subjects, func(s rbacv1.Subject) bool { return is(u, s, scope) }) {
-					return true
-				}
+			for role := range p.Bindings(scope).rolesOf(u) {
 				rules, _ := p.Rules(scope, role) // a binding may be there before its role
 				for i := range rules {
-					if more = yield(&rules[i]); !more {
+					if !yield(&rules[i]) {
 						return false
 					}
 				}
-				return true
-			})
-			return more
+			}
+			return true
 		}
 		if visit("") && namespace != "" {
 			visit(namespace)
 		}
 	}
-}
-
-// is reports whether a binding in a namespace means the user by a subject.
-func is(u *authn.User, s rbacv1.Subject, namespace string) bool {
-	switch s.Kind {
-	case rbacv1.UserKind:
-		return u.Name == s.Name
-	case rbacv1.GroupKind:
-		return u.In(s.Name)
-	case rbacv1.ServiceAccountKind:
-		if s.Namespace != "" {
-			namespace = s.Namespace
-		}
-		return namespace != "" && strings.HasSuffix(u.Name, s.Name) && u.Name == token.Username(namespace, s.Name)
-	}
-	return false
 }
 
 // asRule is the smallest rule that allows a request.

@@ -24,12 +24,11 @@ type binding struct {
 	role     rbacv1.RoleRef
 }
 
-func (o *objects) Bindings(namespace string, yield func([]rbacv1.Subject, rbacv1.RoleRef) bool) {
+func (o *objects) Bindings(namespace string) (all Bindings) {
 	for _, b := range o.bindings[namespace] {
-		if !yield(b.subjects, b.role) {
-			return
-		}
+		all.Add(namespace, b.subjects, b.role)
 	}
+	return all
 }
 
 func (o *objects) Rules(namespace string, role rbacv1.RoleRef) ([]rbacv1.PolicyRule, bool) {
@@ -41,7 +40,7 @@ func (o *objects) Rules(namespace string, role rbacv1.RoleRef) ([]rbacv1.PolicyR
 }
 
 type testCluster struct {
-	NodePods
+	Objects
 	Policy
 }
 
@@ -113,7 +112,9 @@ func TestSubjects(t *testing.T) {
 		{robot, rbacv1.Subject{Kind: "ServiceAccount", Name: "web"}, "other", false},
 		{robot, rbacv1.Subject{Kind: "ServiceAccount", Name: "web"}, "", false},
 	} {
-		if got := is(tc.user, tc.subject, tc.namespace); got != tc.want {
+		var b Bindings
+		b.Add(tc.namespace, []rbacv1.Subject{tc.subject}, rbacv1.RoleRef{})
+		if got := len(slices.Collect(b.rolesOf(tc.user))) > 0; got != tc.want {
 			t.Errorf("%s is %v in %q: got %v", tc.user.Name, tc.subject, tc.namespace, got)
 		}
 	}

@@ -29,11 +29,11 @@ func randomSystemRequest(r *rand.Rand) Attributes {
 
 // systemRights lists, of those requests, all that need no role: "verb resource namespace/name", given the pods of the tests.
 var systemRights = map[string]*regexp.Regexp{
-	"system:kube-proxy": regexp.MustCompile(`^(get|list|watch) (pods|nodes) `),
-	"system:node:n1": regexp.MustCompile(`^(create nodes .*|(get|list|watch|update|patch) nodes(/status)? .*/n1` +
+	"system:kube-proxy": regexp.MustCompile(`^(get|list|watch) nodes `),
+	"system:node:n1": regexp.MustCompile(`^(create (nodes|pods) .*|((get|list|watch) nodes|(update|patch) nodes(/status)?) .*/n1` +
 		`|((get|list|watch|delete) pods|(update|patch) pods/status|create serviceaccounts/token) shop/web` +
 		`|(get|list|watch) (secrets shop/mounted|configmaps shop/env))$`),
-	"system:node:n2": regexp.MustCompile(`^(create nodes .*|(get|list|watch|update|patch) nodes(/status)? .*/n2` +
+	"system:node:n2": regexp.MustCompile(`^(create (nodes|pods) .*|((get|list|watch) nodes|(update|patch) nodes(/status)?) .*/n2` +
 		`|((get|list|watch|delete) pods|(update|patch) pods/status) shop/db)$`),
 }
 

@@ -80,6 +80,13 @@ func (k *Kind) State() State {
 	return k.stateLocked(reached)
 }
 
+// Since returns the field of that name of the present state: an earlier State with the same is still true.
+func (k *Kind) Since() kv.Revision {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.last
+}
+
 func (k *Kind) stateLocked(reached kv.Revision) State {
 	return State{Revision: max(reached, k.last), Since: k.last, items: k.items.Clone()}
 }

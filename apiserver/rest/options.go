@@ -107,12 +107,12 @@ func (c *call) listOptions() (*internalversion.ListOptions, *selection, error) {
 		}
 	}
 	if c.Name != "" { // a watch of one object
-		if s.fields != nil {
-			if name, ok := s.fields.RequiresExactMatch("metadata.name"); !ok || name != c.Name {
-				return nil, nil, apierrors.NewBadRequest("fieldSelector metadata.name doesn't match requested name")
-			}
+		if s.fields == nil { // else all of it counts: a node may be allowed the watch only for its selector
+			s.fields = fields.OneTermEqualSelector("metadata.name", c.Name)
 		}
-		s.fields = fields.OneTermEqualSelector("metadata.name", c.Name)
+		if name, ok := s.fields.RequiresExactMatch("metadata.name"); !ok || name != c.Name {
+			return nil, nil, apierrors.NewBadRequest("fieldSelector metadata.name doesn't match requested name")
+		}
 	}
 	if s.fields != nil {
 		if name, ok := s.fields.RequiresExactMatch("metadata.name"); ok && (c.Namespace != "" || !c.row.Namespaced) {

@@ -82,6 +82,9 @@ func (w *Writer) createNamed(ctx context.Context, t Target, obj registry.Object)
 
 // finishCreate does what comes after admission: validation and allocation.
 func (w *Writer) finishCreate(ctx context.Context, t *Target, obj registry.Object) error {
+	if err := matchNamespace(t, obj); err != nil { // a webhook may have changed it
+		return err
+	}
 	r := t.Resource
 	errs := apivalidation.ValidateObjectMetaAccessor(obj, r.Namespaced, validName(r), field.NewPath("metadata"))
 	errs = append(errs, newFinalizers(r, obj, nil)...)

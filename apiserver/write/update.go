@@ -73,6 +73,9 @@ func (w *Writer) createByUpdate(ctx context.Context, t *Target, wish func(regist
 	if err := admission.Admit(ctx, t.attributes(admission.Create, obj, nil), cluster{w}); err != nil {
 		return verdict{}, err
 	}
+	if err := matchName(t, obj); err != nil { // a webhook may have changed it
+		return verdict{}, err
+	}
 	w.fillSystemFields(obj)
 	if t.Resource.PrepareCreate != nil {
 		t.Resource.PrepareCreate(obj)

@@ -154,6 +154,9 @@ type verdict struct {
 // The answer is the object after the change, or as it was when it was removed.
 func (w *Writer) change(ctx context.Context, t *Target, decide func(old *cache.Object) (verdict, error)) (result *cache.Object, removed bool, err error) {
 	kind := w.cache.Kind(t.Resource)
+	if kind == nil { // its definition has changed during a very long request
+		return nil, false, cache.ErrEnded
+	}
 	key := kind.Key(t.Namespace, t.Name)
 	old, latest := kind.Get(key), false
 	if t.DryRun { // no transaction will notice that the cache is behind

@@ -88,6 +88,10 @@ func (c Config) start(ctx context.Context, group *errgroup.Group) error {
 	if err != nil {
 		return err
 	}
+	asNode, err := c.client("kubelet")
+	if err != nil {
+		return err
+	}
 	group.Go(func() error { return client.FollowMasters(ctx, asProxy, masters.Set) })
 	group.Go(func() error {
 		return network.Run(ctx, network.Config{
@@ -99,7 +103,7 @@ func (c Config) start(ctx context.Context, group *errgroup.Group) error {
 		if err != nil {
 			return err
 		}
-		err = proxy.Run(ctx, proxy.Config{Client: asProxy, NodeName: c.Name, Backend: kernel, Logger: c.Logger, Registerer: metrics})
+		err = proxy.Run(ctx, proxy.Config{Client: asProxy, AsNode: asNode, NodeName: c.Name, Backend: kernel, Logger: c.Logger, Registerer: metrics})
 		return errors.Join(err, kernel.Close())
 	})
 
@@ -107,7 +111,7 @@ func (c Config) start(ctx context.Context, group *errgroup.Group) error {
 	if err != nil {
 		return err
 	}
-	k, err := c.newKubelet(runtime, metrics)
+	k, err := c.newKubelet(asNode, runtime, metrics)
 	if err != nil {
 		return err
 	}
@@ -140,11 +144,7 @@ func (c Config) startRuntime(ctx context.Context, group *errgroup.Group) (*conta
 		ociimage.Image{Names: []string{release.PauseImage()}, Program: filepath.Join(programs, "pause"), Path: "/pause"})
 }
 
-func (c Config) newKubelet(runtime *containerd.Runtime, metrics *prometheus.Registry) (*kubelet.Kubelet, error) {
-	api, err := c.client("kubelet")
-	if err != nil {
-		return nil, err
-	}
+func (c Config) newKubelet(api kubernetes.Interface, runtime *containerd.Runtime, metrics *prometheus.Registry) (*kubelet.Kubelet, error) {
 	own, err := pki.ReadTLS(c.CertDir, "kubelet")
 	if err != nil {
 		return nil, err

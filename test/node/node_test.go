@@ -307,7 +307,7 @@ func (m *machine) startProxy(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context()))
 	ended := make(chan error, 1)
 	go func() {
-		ended <- proxy.Run(ctx, proxy.Config{Client: m.api, NodeName: nodeName, Backend: kernel, Logger: m.log})
+		ended <- proxy.Run(ctx, proxy.Config{Client: m.api, AsNode: m.api, NodeName: nodeName, Backend: kernel, Logger: m.log})
 	}()
 	t.Cleanup(func() {
 		cancel()

@@ -64,7 +64,8 @@ func startReference(t *testing.T, reference string) *Server {
 	host, port, _ := net.SplitHostPort(address)
 	run(t, reference, "--etcd-servers=http://"+client, "--bind-address="+host, "--secure-port="+port, "--cert-dir="+dir, "--endpoint-reconciler-type=none",
 		"--service-account-issuer=https://kubernetes.default.svc", "--service-account-key-file="+accounts, "--service-account-signing-key-file="+accounts,
-		"--token-auth-file="+tokens, "--authorization-mode=RBAC", "--allow-privileged", "--service-cluster-ip-range=10.96.0.0/16")
+		"--token-auth-file="+tokens, "--authorization-mode=Node,RBAC", "--enable-admission-plugins=NodeRestriction",
+		"--allow-privileged", "--service-cluster-ip-range=10.96.0.0/16")
 	s := &Server{URL: "https://" + address, Client: &http.Client{Transport: bearer{&http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}}}
 	for begin := time.Now(); ; time.Sleep(100 * time.Millisecond) {
 		resp, err := s.Client.Get(s.URL + "/readyz")

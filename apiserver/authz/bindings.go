@@ -1,0 +1,59 @@
+package authz
+
+import (
+	"cmp"
+	"iter"
+	"slices"
+
+	rbacv1 "k8s.io/api/rbac/v1"
+
+	"github.com/xebec-io/xebec/apiserver/authn"
+	"github.com/xebec-io/xebec/internal/token"
+)
+
+// Bindings are those of one namespace, or of the whole cluster, by their subjects: a decision does not cost more for the bindings of others.
+// The zero value has none. After the last Add any number of goroutines may read them.
+type Bindings struct {
+	roles         []rbacv1.RoleRef // one for each binding
+	users, groups map[string][]int // places in roles
+}
+
+// Add takes a binding. The namespace of a ClusterRoleBinding is empty.
+func (b *Bindings) Add(namespace string, subjects []rbacv1.Subject, role rbacv1.RoleRef) {
+	if b.Len() == 0 {
+		b.users, b.groups = map[string][]int{}, map[string][]int{}
+	}
+	note := func(in map[string][]int, name string) { in[name] = append(in[name], len(b.roles)) }
+	for _, s := range subjects {
+		switch s.Kind {
+		case rbacv1.UserKind:
+			note(b.users, s.Name)
+		case rbacv1.GroupKind:
+			note(b.groups, s.Name)
+		case rbacv1.ServiceAccountKind:
+			if home := cmp.Or(s.Namespace, namespace); home != "" {
+				note(b.users, token.Username(home, s.Name))
+			}
+		}
+	}
+	b.roles = append(b.roles, role)
+}
+
+// Len returns how many bindings there are.
+func (b Bindings) Len() int { return len(b.roles) }
+
+// rolesOf goes through the roles of the bindings that mean a user, in the order in which those were added.
+func (b Bindings) rolesOf(u *authn.User) iter.Seq[rbacv1.RoleRef] {
+	return func(yield func(rbacv1.RoleRef) bool) {
+		places := append(make([]int, 0, 16), b.users[u.Name]...)
+		for _, group := range u.Groups {
+			places = append(places, b.groups[group]...)
+		}
+		slices.Sort(places)
+		for _, i := range slices.Compact(places) {
+			if !yield(b.roles[i]) {
+				return
+			}
+		}
+	}
+}
