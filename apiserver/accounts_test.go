@@ -51,6 +51,20 @@ func TestTokenEndsWithWhatItIsBoundTo(t *testing.T) {
 	}
 }
 
+func TestOnlyTheUsualTokenOfAPodIsExtended(t *testing.T) {
+	issuer := newIssuer(t, "https://example")
+	s := &transcript{Server: apitest.Start(t, func(c *apiserver.Config) { c.Tokens, c.ExtendTokens = issuer, true })}
+	makePod(t, t.Context(), s.Server, "a")
+	const bound = ", boundObjectRef: {apiVersion: v1, kind: Pod, name: a}"
+	for spec, want := range map[string]bool{"3607" + bound: true, "3600" + bound: false, "3607": false, "3607, audiences: [vault]" + bound: false} {
+		raw := s.send(t, "", "post", "serviceaccounts/default/token", "spec: {expirationSeconds: "+spec+"}", "status.token")
+		_, now := issuer.Verify(raw, time.Now(), issuer.URL(), "vault")
+		if _, tomorrow := issuer.Verify(raw, time.Now().Add(24*time.Hour), issuer.URL(), "vault"); now != nil || (tomorrow == nil) != want {
+			t.Errorf("%s: now %v, tomorrow %v", spec, now, tomorrow)
+		}
+	}
+}
+
 // Somebody who has only the documents of discovery can verify a token.
 func TestIssuerDiscovery(t *testing.T) {
 	issuer := newIssuer(t, "https://example")

@@ -30,6 +30,10 @@ import (
 func TestLog(t *testing.T) {
 	more := make(chan string)
 	kubelet := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Query().Has("previous") {
+			http.Redirect(w, r, "/version", http.StatusFound)
+			return
+		}
 		fmt.Fprintln(w, r.URL)
 		http.NewResponseController(w).Flush()
 		fmt.Fprintln(w, <-more)
@@ -74,6 +78,13 @@ func TestLog(t *testing.T) {
 		t.Errorf("over a WebSocket the log begins with %q, %v", line, err)
 	}
 	close(more)
+
+	if text, _ := s.CoreV1().Pods("default").GetLogs("p", &corev1.PodLogOptions{Previous: true}).DoRaw(ctx); !strings.Contains(string(text), "not passed on") {
+		t.Errorf("a kubelet's redirection leads to %q", text)
+	}
+	if text, err := s.CoreV1().RESTClient().Get().AbsPath("/api/v1/nodes/n/proxy/stats").DoRaw(ctx); err != nil || string(text) != "/stats\n\n" {
+		t.Errorf("the node's proxy answers %q, %v", text, err)
+	}
 }
 
 // dial opens a WebSocket to a path in the namespace default.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
@@ -19,7 +20,9 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/watch"
+	"k8s.io/client-go/discovery"
 	"k8s.io/client-go/dynamic"
 	apiregistrationv1 "k8s.io/kube-aggregator/pkg/apis/apiregistration/v1"
 
@@ -55,6 +58,9 @@ func sunshine(t *testing.T, identity *pki.Authority, serving tls.Certificate) ne
 			w.Header().Set("Content-Type", "application/json")
 			w.(http.Flusher).Flush()
 			<-r.Context().Done()
+			return
+		case "/apis/weather.example.com/v1/namespaces/default/forecasts/elsewhere":
+			http.Redirect(w, r, "today", http.StatusTemporaryRedirect)
 			return
 		default:
 			http.NotFound(w, r)
@@ -137,6 +143,10 @@ func TestOtherServersAnswerForTheirGroups(t *testing.T) {
 	if err != nil || forecast.Object["user"] != "admin" || forecast.Object["authorization"] != "" {
 		t.Errorf("the forecast is %v, error %v", forecast, err)
 	}
+	_, err = dynamic.NewForConfigOrDie(s.Rest).Resource(forecasts).Namespace("default").Get(ctx, "elsewhere", metav1.GetOptions{})
+	if err == nil || !strings.Contains(err.Error(), "not passed on") {
+		t.Errorf("a redirection: %v", err)
+	}
 	changes.Stop()
 	quiet, err := dynamic.NewForConfigOrDie(s.Rest).Resource(forecasts).Watch(ctx, metav1.ListOptions{})
 	must(err)
@@ -151,8 +161,7 @@ func TestOtherServersAnswerForTheirGroups(t *testing.T) {
 	quiet.Stop()
 	for { // discovery follows in a moment
 		_, lists, err := s.Discovery().ServerGroupsAndResources()
-		must(err)
-		if slices.ContainsFunc(lists, func(l *metav1.APIResourceList) bool {
+		if err == nil && slices.ContainsFunc(lists, func(l *metav1.APIResourceList) bool {
 			return l.GroupVersion == "weather.example.com/v1" && len(l.APIResources) == 1
 		}) {
 			break
@@ -163,6 +172,14 @@ func TestOtherServersAnswerForTheirGroups(t *testing.T) {
 	if err != nil || about.Data["requestheader-allowed-names"] != `["front-proxy-client"]` {
 		t.Errorf("other servers read %v, error %v", about, err)
 	}
+
+	must(second(services.Patch(ctx, "v1.weather.example.com", types.MergePatchType, []byte(`{"spec":{"service":{"name":"moon"}}}`), metav1.PatchOptions{})))
+	eventually(t, ctx, func() error {
+		if _, _, err := s.Discovery().ServerGroupsAndResources(); !discovery.IsGroupDiscoveryFailedError(err) {
+			return fmt.Errorf("discovery without the other server: %v", err)
+		}
+		return nil
+	})
 }
 
 // seats are those that requests have now.

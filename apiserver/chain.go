@@ -98,7 +98,11 @@ func (s *Server) authenticate(next http.Handler) http.Handler {
 		rest.WriteError(w, r, apierrors.NewUnauthorized("Unauthorized"))
 	}))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		user, err := s.config.Authenticate(r)
+		var user *authn.User
+		err := authn.MoveWebSocketToken(r)
+		if err == nil {
+			user, err = s.config.Authenticate(r)
+		}
 		if err != nil {
 			s.config.Logger.Info("credentials refused", "remote", r.RemoteAddr, "err", err)
 			refuse.ServeHTTP(w, r)

@@ -1,7 +1,6 @@
 package apiserver
 
 import (
-	"cmp"
 	"net/http"
 	"time"
 
@@ -11,7 +10,7 @@ import (
 // cutSlow ends a request, other than a stream, whose client takes too long to send the body or to read the answer. No
 // context interrupts that, and the request has a seat meanwhile.
 func (s *Server) cutSlow(next http.Handler) http.Handler {
-	limit := cmp.Or(s.config.RequestTimeout, time.Minute)
+	limit := s.config.RequestTimeout
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch path, ok := rest.ParsePath(r.URL.Path); {
 		case ok && path.Streams(r):

@@ -69,7 +69,8 @@ func TestProxy(t *testing.T) {
 	}
 	slice := &discoveryv1.EndpointSlice{
 		ObjectMeta: metav1.ObjectMeta{Name: "shop", Labels: map[string]string{discoveryv1.LabelServiceName: "shop"}}, AddressType: discoveryv1.AddressTypeIPv4,
-		Endpoints: []discoveryv1.Endpoint{{Addresses: []string{"10.0.0.9"}}}, Ports: []discoveryv1.EndpointPort{{Name: new("http"), Port: new(int32(8080))}},
+		Endpoints: []discoveryv1.Endpoint{{Addresses: []string{"10.0.0.9"}, TargetRef: &corev1.ObjectReference{Kind: "Pod", Name: "web"}}},
+		Ports:     []discoveryv1.EndpointPort{{Name: new("http"), Port: new(int32(8080))}},
 	}
 	if _, err := s.DiscoveryV1().EndpointSlices("default").Create(ctx, slice, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
@@ -142,8 +143,11 @@ func TestProxy(t *testing.T) {
 	if _, err := s.DiscoveryV1().EndpointSlices("default").List(ctx, metav1.ListOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	if code, text := ask("GET", "services/named:http/proxy/x", ""); code != 400 || !strings.Contains(text, "address not allowed") {
+	if code, text := ask("GET", "services/named:http/proxy/x", ""); code != 503 || !strings.Contains(text, "no endpoints") {
 		t.Errorf("an endpoint with a name: %d %s", code, text)
+	}
+	if code, text := ask("GET", "services/shop:http/proxy/x", ""); code != 503 || !strings.Contains(text, "no endpoints") {
+		t.Errorf("an address that is not its pod's: %d %s", code, text)
 	}
 
 	// Who may read pods and services may not talk to them for that.

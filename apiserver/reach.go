@@ -18,12 +18,23 @@ import (
 )
 
 // reach finds a webhook that is a service.
-func (s *Server) reach(ctx context.Context, wanted webhook.Service) (string, error) {
-	return s.endpoint(ctx, wanted.Namespace, wanted.Name, strconv.Itoa(int(wanted.Port)))
+func (s *Server) reach(_ context.Context, wanted webhook.Service) (string, error) {
+	return s.endpoint(wanted.Namespace, wanted.Name, strconv.Itoa(int(wanted.Port)), func(*discoveryv1.Endpoint) bool { return true })
+}
+
+// podEndpoint finds only pods of the service's namespace. Who may write endpoints could else have this master talk to any address for him.
+func (s *Server) podEndpoint(_ context.Context, namespace, service, port string) (string, error) {
+	return s.endpoint(namespace, service, port, func(e *discoveryv1.Endpoint) bool {
+		if e.TargetRef == nil {
+			return false
+		}
+		pod, ok := s.policy.Object(corev1.Resource("pods"), namespace, e.TargetRef.Name).(*corev1.Pod)
+		return ok && slices.Contains(pod.Status.PodIPs, corev1.PodIP{IP: e.Addresses[0]})
+	})
 }
 
 // endpoint finds an endpoint of a service that is ready, as a node's proxy would. port is a number or a name of one of its ports; the only one may have no name.
-func (s *Server) endpoint(_ context.Context, namespace, service, port string) (string, error) {
+func (s *Server) endpoint(namespace, service, port string, fits func(*discoveryv1.Endpoint) bool) (string, error) {
 	view := s.table.View()
 	services, endpoints := view.Named(schema.GroupResource{Resource: "services"}), view.Named(schema.GroupResource{Group: discoveryv1.GroupName, Resource: "endpointslices"})
 	if services == nil || endpoints == nil {
@@ -50,7 +61,7 @@ func (s *Server) endpoint(_ context.Context, namespace, service, port string) (s
 	kind = s.cache.Kind(endpoints)
 	kind.State().Range(kind.Key(namespace, ""), "", func(o *cache.Object) bool {
 		if obj, err := o.Decoded(); err == nil && obj.GetLabels()[discoveryv1.LabelServiceName] == service {
-			addresses = append(addresses, ready(obj.(*discoveryv1.EndpointSlice), port)...)
+			addresses = append(addresses, ready(obj.(*discoveryv1.EndpointSlice), port, fits)...)
 		}
 		return true
 	})
@@ -61,7 +72,7 @@ func (s *Server) endpoint(_ context.Context, namespace, service, port string) (s
 }
 
 // ready returns the addresses at which the port of a name answers.
-func ready(slice *discoveryv1.EndpointSlice, name string) (addresses []string) {
+func ready(slice *discoveryv1.EndpointSlice, name string, fits func(*discoveryv1.Endpoint) bool) (addresses []string) {
 	for _, p := range slice.Ports {
 		if p.Port == nil || p.Name == nil && name != "" || p.Name != nil && *p.Name != name {
 			continue
@@ -70,8 +81,8 @@ func ready(slice *discoveryv1.EndpointSlice, name string) (addresses []string) {
 			if e.Conditions.Ready != nil && !*e.Conditions.Ready {
 				continue
 			}
-			for _, a := range e.Addresses {
-				addresses = append(addresses, net.JoinHostPort(a, strconv.Itoa(int(*p.Port))))
+			if len(e.Addresses) > 0 && fits(&e) { // the others have no meaning
+				addresses = append(addresses, net.JoinHostPort(e.Addresses[0], strconv.Itoa(int(*p.Port))))
 			}
 		}
 	}

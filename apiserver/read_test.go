@@ -90,7 +90,8 @@ func TestConsistentReads(t *testing.T) {
 	defer cancel()
 	for i := range 50 {
 		made := makeMap(t, ctx, one, fmt.Sprint("m", i))
-		list, err := two.CoreV1().ConfigMaps("default").List(ctx, metav1.ListOptions{})
+		ways := []metav1.ListOptions{{}, {ResourceVersion: made.ResourceVersion, ResourceVersionMatch: metav1.ResourceVersionMatchNotOlderThan}}
+		list, err := two.CoreV1().ConfigMaps("default").List(ctx, ways[i%2])
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -113,12 +114,11 @@ func TestWatchTooOld(t *testing.T) {
 	last := makeMap(t, ctx, one, "b")
 	two := apitest.Start(t, onStoreOf(one, "192.0.2.2:6443"))
 	w, err := two.CoreV1().ConfigMaps("default").Watch(ctx, metav1.ListOptions{ResourceVersion: first.ResourceVersion})
-	if err == nil {
-		defer w.Stop()
-		e := <-w.ResultChan()
-		err = apierrors.FromObject(e.Object)
+	if err != nil {
+		t.Fatal(err)
 	}
-	if !apierrors.IsResourceExpired(err) {
+	defer w.Stop()
+	if err := apierrors.FromObject((<-w.ResultChan()).Object); !apierrors.IsResourceExpired(err) {
 		t.Errorf("watch from version %s: %v, want that it is too old", first.ResourceVersion, err)
 	}
 	var revision int64

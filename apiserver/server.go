@@ -58,6 +58,8 @@ type Config struct {
 	Plugins admission.Plugins
 	// RequestTimeout is how long a client has to send a request and read the answer, unless it is a stream. 0: a minute.
 	RequestTimeout time.Duration
+	// ExtendTokens lets the token that every pod gets count for a year, if the pod lives so long, instead of an hour.
+	ExtendTokens bool
 
 	Authenticate authn.Authenticator // nil: authn.InProcess only
 	// Authorize decides what the cluster's own rules do not allow. Nil: nothing more is.
@@ -107,6 +109,9 @@ func New(c Config) (*Server, error) {
 	if !c.ServiceRange.IsValid() {
 		c.ServiceRange = netip.MustParsePrefix("10.96.0.0/16")
 	}
+	if c.RequestTimeout == 0 {
+		c.RequestTimeout = time.Minute
+	}
 	if c.Seats == 0 {
 		c.Seats = defaultSeats
 	}
@@ -146,7 +151,8 @@ func New(c Config) (*Server, error) {
 	s.aggregator = aggregation.New(aggregation.Config{Identity: c.Identity, Cache: s.cache, Table: table, Writer: writer, Resolve: s.reach, Logger: c.Logger})
 	api := rest.New(rest.Config{
 		Table: table, Refresh: s.definitions.Refresh, Cache: s.cache, Writer: writer, Ledger: s.ledger,
-		Tokens: c.Tokens, Kubelet: c.Kubelet, Backends: c.Backends, Endpoint: s.endpoint, MayCreate: s.mayCreate, Policy: s.policy, Authenticate: c.Authenticate, Serving: serving,
+		Tokens: c.Tokens, Kubelet: c.Kubelet, Backends: c.Backends, Endpoint: s.podEndpoint, MayCreate: s.mayCreate, Policy: s.policy, Authenticate: c.Authenticate, Serving: serving,
+		ExtendTokens: c.ExtendTokens, RequestTimeout: c.RequestTimeout,
 	})
 	work := upkeep.Config{
 		KV: c.KV, Cache: s.cache, Writer: writer, Resources: c.Resources, Table: table,

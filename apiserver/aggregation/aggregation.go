@@ -31,12 +31,12 @@ import (
 	"github.com/xebec-io/xebec/apiserver/write"
 )
 
-// User is the name in the certificate by which other API servers know this one. They believe nobody else what he says about users.
+// User is the usual name in the certificate by which other API servers know this one. They believe nobody else what he says about users.
 const User = "front-proxy-client"
 
 // Identity is what other API servers know this one and its users by.
 type Identity struct {
-	Certificate tls.Certificate // of User
+	Certificate tls.Certificate // with its Leaf
 	Authority   []byte          // PEM: who signed it
 	Clients     []byte          // PEM: who signs the certificates of this API's users
 }
@@ -50,7 +50,7 @@ func (i *Identity) Authentication() map[string]string {
 	return map[string]string{
 		"client-ca-file":                     string(i.Clients),
 		"requestheader-client-ca-file":       string(i.Authority),
-		"requestheader-allowed-names":        list(User),
+		"requestheader-allowed-names":        list(i.Certificate.Leaf.Subject.CommonName),
 		"requestheader-username-headers":     list("X-Remote-User"),
 		"requestheader-uid-headers":          list("X-Remote-Uid"),
 		"requestheader-group-headers":        list("X-Remote-Group"),
@@ -161,6 +161,7 @@ func (a *Aggregator) forward(w http.ResponseWriter, r *http.Request, service *ap
 			transport.SetAuthProxyHeaders(p.Out, user.Name, user.UID, user.Groups, user.Extra)
 			p.SetXForwarded()
 		},
+		ModifyResponse: rest.RefuseRedirect,
 		ErrorHandler: func(w http.ResponseWriter, r *http.Request, err error) {
 			if r.Context().Err() == nil {
 				rest.WriteError(w, r, apierrors.NewServiceUnavailable(fmt.Sprintf("error trying to reach service: %v", err)))

@@ -37,6 +37,7 @@ const (
 
 // offer is what another server has said that it serves.
 type offer struct {
+	stale  bool // it does not answer
 	answer string
 	rows   []*registry.Resource
 }
@@ -116,10 +117,10 @@ func (a *Aggregator) ask(ctx context.Context, services []*apiregistrationv1.APIS
 			switch {
 			case err != nil:
 				all = false
-				if known == nil {
-					return nil
+				if known == nil || !known.stale {
+					known = a.stale(s)
 				}
-			case known == nil || known.answer != string(list):
+			case known == nil || known.stale || known.answer != string(list):
 				known = a.offer(s, list)
 			}
 			found[s.Name] = known
@@ -217,6 +218,15 @@ func (a *Aggregator) tell(ctx context.Context, s *apiregistrationv1.APIService, 
 		return nil
 	}
 	return err
+}
+
+// stale makes the row of a server that does not answer. Without one, who empties a namespace would believe that he had seen every kind.
+func (a *Aggregator) stale(s *apiregistrationv1.APIService) *offer {
+	o, row := &offer{stale: true}, &registry.Resource{Group: s.Spec.Group, Version: s.Spec.Version, Remote: true, Stale: true}
+	if !a.local(row.GroupVersion()) {
+		o.rows = append(o.rows, row)
+	}
+	return o
 }
 
 // offer makes the rows of what a server says that it has.

@@ -1,10 +1,11 @@
 // Package authn tells who sent a request: the first Authenticator that knows the sender answers.
 //
-// A client certificate is verified once, when its connection is made, by crypto/tls; requests only read the result.
+// A client certificate is verified once, when its connection is made, by crypto/tls; requests only look whether it has expired since.
 package authn
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"net/http"
 	"slices"
@@ -96,17 +97,26 @@ func First(list ...Authenticator) Authenticator {
 	}
 }
 
-// For has others judge tokens for an audience, unless the request asks about another one. Whoever says nothing of audiences means all.
+// For has others judge tokens for an audience, unless the request asks about other ones. A user without audiences has that one.
 func For(audience string, others Authenticator) Authenticator {
-	return func(r *http.Request) (*User, error) {
-		if len(Audiences(r.Context())) > 0 {
-			return others(r)
+	orOwn := func(list []string) []string {
+		if len(list) == 0 {
+			return []string{audience}
 		}
-		u, err := others(r.WithContext(WithAudiences(r.Context(), []string{audience})))
-		if u != nil && len(u.Audiences) > 0 && !slices.Contains(u.Audiences, audience) {
+		return slices.Clone(list)
+	}
+	return func(r *http.Request) (*User, error) {
+		wanted := orOwn(Audiences(r.Context()))
+		u, err := others(r.WithContext(WithAudiences(r.Context(), wanted)))
+		if u == nil {
+			return nil, err
+		}
+		fitting := *u
+		fitting.Audiences = slices.DeleteFunc(orOwn(u.Audiences), func(a string) bool { return !slices.Contains(wanted, a) })
+		if len(fitting.Audiences) == 0 {
 			return nil, errors.Join(ErrInvalid, errors.New("the token is for another audience"))
 		}
-		return u, err
+		return &fitting, nil
 	}
 }
 
@@ -131,6 +141,10 @@ const KubeletClient = "kube-apiserver-kubelet-client"
 func Certificate(r *http.Request) (*User, error) {
 	if r.TLS == nil || len(r.TLS.VerifiedChains) == 0 {
 		return nil, nil
+	}
+	expired := func(c *x509.Certificate) bool { return time.Now().After(c.NotAfter) }
+	if !slices.ContainsFunc(r.TLS.VerifiedChains, func(chain []*x509.Certificate) bool { return !slices.ContainsFunc(chain, expired) }) {
+		return nil, errors.Join(ErrInvalid, errors.New("the client certificate has expired since the connection was made"))
 	}
 	subject := r.TLS.VerifiedChains[0][0].Subject
 	if subject.CommonName == "" {

@@ -53,7 +53,7 @@ func TestFirst(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			r := httptest.NewRequest("GET", "/", nil)
 			if tc.certificateOf != "" {
-				chain := []*x509.Certificate{{Subject: pkix.Name{CommonName: tc.certificateOf, Organization: []string{"staff"}}}}
+				chain := []*x509.Certificate{{NotAfter: time.Now().Add(time.Hour), Subject: pkix.Name{CommonName: tc.certificateOf, Organization: []string{"staff"}}}}
 				r.TLS = &tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{chain}}
 			}
 			if tc.authorization != "" {
@@ -80,7 +80,7 @@ func TestFirst(t *testing.T) {
 func TestKubeletClientIsNobody(t *testing.T) {
 	holder := func(name string) *http.Request {
 		r := httptest.NewRequest(http.MethodGet, "/", nil)
-		r.TLS = &tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{{Subject: pkix.Name{CommonName: name, Organization: []string{Masters}}}}}}
+		r.TLS = &tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{{NotAfter: time.Now().Add(time.Hour), Subject: pkix.Name{CommonName: name, Organization: []string{Masters}}}}}}
 		return r
 	}
 	if u, err := Certificate(holder(KubeletClient)); u != nil || !errors.Is(err, ErrInvalid) {
@@ -88,6 +88,17 @@ func TestKubeletClientIsNobody(t *testing.T) {
 	}
 	if u, err := Certificate(holder("admin")); err != nil || u.Name != "admin" {
 		t.Errorf("the administrator is %v, %v", u, err)
+	}
+}
+
+func TestConnectionDoesNotOutliveItsCertificates(t *testing.T) {
+	good, old := &x509.Certificate{NotAfter: time.Now().Add(time.Hour)}, &x509.Certificate{NotAfter: time.Now().Add(-time.Second)}
+	good.Subject.CommonName, old.Subject.CommonName = "anna", "anna"
+	for _, chain := range [][]*x509.Certificate{{old, good}, {good, old}} {
+		r := &http.Request{TLS: &tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{chain}}}
+		if u, err := Certificate(r); !errors.Is(err, ErrInvalid) {
+			t.Errorf("got %v, %v", u, err)
+		}
 	}
 }
 
@@ -106,7 +117,7 @@ func TestFor(t *testing.T) {
 		if u, err := others(r); (u != nil) != tc.known || (err == nil) != tc.known || !slices.Equal(asked, []string{"here"}) {
 			t.Errorf("for %q: %v, %v; asked for %v", tc.meant, u, err, asked)
 		}
-		if u, err := others(r.WithContext(WithAudiences(r.Context(), []string{"there"}))); u == nil || err != nil || !slices.Equal(asked, []string{"there"}) {
+		if u, err := others(r.WithContext(WithAudiences(r.Context(), []string{"there"}))); (u != nil) != strings.Contains(tc.meant, "there") || !slices.Equal(asked, []string{"there"}) {
 			t.Errorf("somebody asks about there: %v, %v; asked for %v", u, err, asked)
 		}
 	}

@@ -26,7 +26,7 @@ func (k *kinds) add(kind *Kind) {
 	k.byPrefix[r.Prefix] = append(slices.Clip(k.byPrefix[r.Prefix]), kind)
 }
 
-// maxRetired is how long a row is known after it was replaced: longer than any request takes.
+// maxRetired is how long a row is known after it was replaced: longer than a request for one object takes.
 const maxRetired = time.Minute
 
 // ErrEnded ends the watchers of a kind that was replaced. They can go on where they were, with the kind that follows it.

@@ -429,3 +429,23 @@ func TestThreeMasters(t *testing.T) {
 		}
 	}
 }
+
+// What a stricter schema no longer allows may stay as long as it is not changed.
+func TestRatcheting(t *testing.T) {
+	ctx, config, api, _ := start(t)
+	if _, err := api.Create(ctx, widget("w", map[string]any{"colour": "green"}), metav1.CreateOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	onlyRed := []byte(`[{"op":"remove","path":"/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties/colour/enum/1"}]`)
+	definitions := clientset.NewForConfigOrDie(config).ApiextensionsV1().CustomResourceDefinitions()
+	_, err := definitions.Patch(ctx, "widgets.example.com", types.JSONPatchType, onlyRed, metav1.PatchOptions{})
+	for err == nil { // until the schema counts
+		_, err = api.Create(ctx, widget("new", map[string]any{"colour": "green"}), metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
+	}
+	if !strings.Contains(err.Error(), `Unsupported value: "green"`) {
+		t.Fatal(err)
+	}
+	if _, err := api.Patch(ctx, "w", types.MergePatchType, []byte(`{"spec":{"count":2}}`), metav1.PatchOptions{}); err != nil {
+		t.Errorf("a change of another field: %v", err)
+	}
+}

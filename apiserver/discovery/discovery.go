@@ -164,6 +164,7 @@ type apiGroup struct {
 type apiVersion struct {
 	name      string
 	resources []*registry.Resource
+	stale     bool // they are not known
 }
 
 func group(resources []*registry.Resource) (groups []*apiGroup) {
@@ -180,7 +181,11 @@ func group(resources []*registry.Resource) (groups []*apiGroup) {
 			i = len(g.versions)
 			g.versions = append(g.versions, &apiVersion{name: r.Version})
 		}
-		g.versions[i].resources = append(g.versions[i].resources, r)
+		if v := g.versions[i]; r.Stale {
+			v.stale = true
+		} else {
+			v.resources = append(v.resources, r)
+		}
 	}
 	for _, g := range groups {
 		slices.SortStableFunc(g.versions, func(a, b *apiVersion) int { return version.CompareKubeAwareVersionStrings(b.name, a.name) })

@@ -95,8 +95,12 @@ func aggregate(groups []*apiGroup) (core, others *apidiscoveryv2.APIGroupDiscove
 	for _, g := range groups {
 		about := apidiscoveryv2.APIGroupDiscovery{ObjectMeta: metav1.ObjectMeta{Name: g.name}}
 		for _, v := range g.versions {
+			freshness := apidiscoveryv2.DiscoveryFreshnessCurrent
+			if v.stale {
+				freshness = apidiscoveryv2.DiscoveryFreshnessStale
+			}
 			about.Versions = append(about.Versions, apidiscoveryv2.APIVersionDiscovery{
-				Version: v.name, Freshness: apidiscoveryv2.DiscoveryFreshnessCurrent, Resources: aggregateResources(v.resources),
+				Version: v.name, Freshness: freshness, Resources: aggregateResources(v.resources),
 			})
 		}
 		if g.name == "" {

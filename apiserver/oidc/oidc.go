@@ -186,8 +186,8 @@ func (p *provider) groups(ctx context.Context, claims jwt.MapClaims, seen traits
 		return texts(result.EvalResult)
 	}
 	m := p.ClaimMappings.Groups
-	value, ok := claims[m.Claim]
-	if m.Claim == "" || !ok {
+	value := claims[m.Claim]
+	if m.Claim == "" || value == nil {
 		return nil, nil
 	}
 	list, isList := value.([]any)

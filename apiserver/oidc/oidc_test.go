@@ -151,6 +151,9 @@ func TestFlags(t *testing.T) {
 			t.Errorf("%s: %v, %v", tc.name, u, err)
 		}
 	}
+	if u, err := authenticate(request(i.token(jwt.SigningMethodRS256, "a", with("teams", nil)))); err != nil || len(u.Groups) != 1 {
+		t.Errorf("with null for its groups: %v, %v", u, err)
+	}
 	if n := i.asked.Load(); n != 1 {
 		t.Errorf("the provider was asked for its keys %d times", n)
 	}

@@ -42,6 +42,8 @@ type Resource struct {
 
 	// Remote kinds are served by another API server: the row is there so that discovery tells of them. It has nothing of what follows but Verbs and Actions. Without a kind it only has those.
 	Remote bool
+	// Stale marks a remote row that has only Group and Version: which kinds there are is not known now.
+	Stale bool
 
 	// Prefix is where Kubernetes keeps the kind below /registry/ ("pods", "minions", "services/specs").
 	Prefix string

@@ -84,7 +84,7 @@ func (c *call) write(code int, parts ...[]byte) error {
 	if size < gzipFrom || !strings.Contains(c.r.Header.Get("Accept-Encoding"), "gzip") {
 		h.Set("Content-Length", strconv.Itoa(size))
 		c.w.WriteHeader(code)
-		out := borrow(c.w, size) // a list has thousands of parts
+		out := borrow(c.w) // a list has thousands of parts
 		for _, p := range parts {
 			out.Write(p)
 		}
@@ -94,7 +94,7 @@ func (c *call) write(code int, parts ...[]byte) error {
 	h.Set("Content-Encoding", "gzip")
 	h.Add("Vary", "Accept-Encoding")
 	c.w.WriteHeader(code)
-	out := borrow(c.w, 0) // the compressor writes in small pieces
+	out := borrow(c.w) // the compressor writes in small pieces
 	defer giveBack(out)
 	z, err := gzip.NewWriterLevel(out, gzip.BestSpeed)
 	if err != nil {
@@ -122,24 +122,11 @@ func (c *call) pretty() bool {
 	return program == "curl" || program == "Wget" || program == "Mozilla"
 }
 
-// Each time that a buffer is full, three goroutines of Go's HTTP/2 server take turns. So a long answer gets a large one.
-const smallBuffer, largeBuffer = 32 << 10, 512 << 10
+var buffers = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, 32<<10) }}
 
-var (
-	smallBuffers = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, smallBuffer) }}
-	largeBuffers = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, largeBuffer) }}
-)
-
-func buffersFor(size int) *sync.Pool {
-	if size >= largeBuffer {
-		return &largeBuffers
-	}
-	return &smallBuffers
-}
-
-// borrow returns a buffer for so many bytes; 0 if that is not known.
-func borrow(w io.Writer, size int) *bufio.Writer {
-	b := buffersFor(size).Get().(*bufio.Writer)
+// borrow returns a buffer before w.
+func borrow(w io.Writer) *bufio.Writer {
+	b := buffers.Get().(*bufio.Writer)
 	b.Reset(w)
 	return b
 }
@@ -148,6 +135,6 @@ func borrow(w io.Writer, size int) *bufio.Writer {
 func giveBack(b *bufio.Writer) error {
 	err := b.Flush()
 	b.Reset(nil)
-	buffersFor(b.Size()).Put(b)
+	buffers.Put(b)
 	return err
 }

@@ -162,6 +162,7 @@ func (c *call) toKubelet(node, target string, query url.Values) error {
 			r.Out.Host = host
 			r.Out.Header.Del("Authorization")
 		},
+		ModifyResponse: RefuseRedirect,
 		ErrorHandler: func(w http.ResponseWriter, r *http.Request, err error) {
 			if r.Context().Err() == nil {
 				WriteError(w, r, apierrors.NewInternalError(fmt.Errorf("ask the kubelet for %s: %w", target, err)))
@@ -170,6 +171,15 @@ func (c *call) toKubelet(node, target string, query url.Values) error {
 	}
 	c.r.Header.Del("Accept-Encoding")
 	proxy.ServeHTTP(c.w, c.r)
+	return nil
+}
+
+// RefuseRedirect is for a proxy's ModifyResponse. A client follows a redirection with its credentials, wherever the server behind
+// sends it (CVE-2022-3172).
+func RefuseRedirect(r *http.Response) error {
+	if r.StatusCode/100 == 3 && r.Header.Get("Location") != "" {
+		return fmt.Errorf("it answered with a redirection (%d), which is not passed on", r.StatusCode)
+	}
 	return nil
 }
 

@@ -2,6 +2,7 @@ package rest
 
 import (
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 )
@@ -70,7 +71,7 @@ func (p *Path) Verb(r *http.Request) string {
 		}
 		return "delete"
 	case http.MethodGet, http.MethodHead:
-		if watch := r.URL.Query().Get("watch"); p.Subresource == "" && (p.watch || watch != "" && !strings.EqualFold(watch, "false") && watch != "0") {
+		if p.Subresource == "" && (p.watch || asksToWatch(r.URL)) {
 			return "watch"
 		}
 		if p.Name == "" {
@@ -79,6 +80,15 @@ func (p *Path) Verb(r *http.Request) string {
 		return "get"
 	}
 	return strings.ToLower(r.Method)
+}
+
+// asksToWatch is called by every step of a request, so it parses only a query that may have the word in it, plain or escaped.
+func asksToWatch(u *url.URL) bool {
+	if !strings.Contains(u.RawQuery, "watch") && !strings.Contains(u.RawQuery, "%") {
+		return false
+	}
+	watch := u.Query().Get("watch")
+	return watch != "" && !strings.EqualFold(watch, "false") && watch != "0"
 }
 
 // Streams reports whether the answer to a request lasts as long as its client wants.

@@ -11,6 +11,8 @@ func TestParsePath(t *testing.T) {
 	for _, tc := range []struct{ request, want string }{
 		{"GET /api/v1/pods", "list v1 pods"},
 		{"GET /api/v1/pods?watch=true", "watch v1 pods"},
+		{"GET /api/v1/pods?w%61tch=1", "watch v1 pods"},
+		{"GET /api/v1/pods?labelSelector=watch", "list v1 pods"},
 		{"GET /api/v1/watch/pods", "watch v1 pods"},
 		{"GET /api/v1/namespaces/n/pods/p", "get v1 n pods p"},
 		{"GET /api/v1/namespaces/n/pods/p/log", "get v1 n pods p log"},

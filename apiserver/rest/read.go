@@ -17,22 +17,15 @@ import (
 
 // get answers with one object: from the store, unless the client says which resourceVersion is new enough.
 func (c *call) get() error {
-	o := &metav1.GetOptions{}
-	if err := decodeOptions(c.query, o, func(*metav1.GetOptions) field.ErrorList { return nil }); err != nil {
-		return err
-	}
-	if o.ResourceVersion == "" {
+	version := c.query.Get("resourceVersion")
+	if version == "" {
 		obj, err := c.api.Writer.Get(c.context(), c.row, c.Namespace, c.Name)
 		if err != nil {
 			return err
 		}
 		return c.object(200, obj)
 	}
-	revision, err := parseVersion(o.ResourceVersion)
-	if err != nil {
-		return err
-	}
-	if err := c.await(revision); err != nil {
+	if err := c.reach(version); err != nil {
 		return err
 	}
 	kind := c.api.Cache.Kind(c.row)
@@ -56,6 +49,9 @@ const awaitVersion = 3 * time.Second
 
 // await waits until the cache is as new as a client asks. A revision far ahead is an error that the client understands.
 func (c *call) await(revision kv.Revision) error {
+	if c.api.Cache.Revision() >= max(revision, 1) {
+		return nil
+	}
 	ctx, cancel := context.WithTimeout(c.context(), awaitVersion)
 	defer cancel()
 	err := c.api.Cache.Wait(ctx, max(revision, 1))

@@ -40,7 +40,7 @@ type Config struct {
 	Ledger  *ownership.Ledger
 	Tokens  *token.Issuer     // for serviceaccounts/token; nil: not served
 	Kubelet http.RoundTripper // reaches kubelets, for what happens in containers
-	// Backends reaches pods and services, and Endpoint finds an address of one: its port is a number or a name.
+	// Backends reaches pods and services, and Endpoint finds the address of a pod of a service: its port is a number or a name.
 	Backends  http.RoundTripper
 	Endpoint  func(ctx context.Context, namespace, service, port string) (string, error)
 	MayCreate func(*http.Request) error // authorizes an update that creates
@@ -50,6 +50,9 @@ type Config struct {
 	// Refresh brings the table to what the store has now. It is asked for before a name of a kind that users may have defined is called unknown: another master may know it already.
 	Refresh func(context.Context) error
 	Serving context.Context // watches end with it
+
+	ExtendTokens   bool          // those that every pod gets count for a year
+	RequestTimeout time.Duration // of a request for many objects
 }
 
 // API serves the resources of its table.
@@ -135,7 +138,7 @@ type call struct {
 	warned  int // bytes of them
 }
 
-// maxRequest bounds the time that a request takes which is not a stream.
+// maxRequest bounds the time of a request for a single object.
 const maxRequest = 34 * time.Second
 
 // ServeHTTP answers a request for a resource.
@@ -186,16 +189,20 @@ func (c *call) serve() (err error) {
 	return h(c)
 }
 
-// timeout is maxRequest, or less if the client will not wait so long.
+// timeout is how long a request may take: less if the client will not wait so long.
 func (c *call) timeout() (time.Duration, error) {
 	asked, err := time.ParseDuration(cmp.Or(c.query.Get("timeout"), "0"))
 	if err != nil {
 		return 0, apierrors.NewBadRequest("invalid timeout specified in the request URL - " + err.Error())
 	}
-	if asked <= 0 {
-		return maxRequest, nil
+	limit := maxRequest
+	if c.verb == "list" || c.verb == "deletecollection" {
+		limit = c.api.RequestTimeout
 	}
-	return min(asked, maxRequest), nil
+	if asked <= 0 {
+		return limit, nil
+	}
+	return min(asked, limit), nil
 }
 
 // handler returns what answers a verb at the call's path, or nil.

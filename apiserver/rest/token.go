@@ -3,6 +3,7 @@ package rest
 import (
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	authenticationv1 "k8s.io/api/authentication/v1"
@@ -58,7 +59,7 @@ func (c *call) token() error {
 	if s := req.Spec.ExpirationSeconds; s != nil {
 		lifetime = time.Duration(*s) * time.Second
 	}
-	raw, err := c.api.Tokens.Issue(binding, req.Spec.Audiences, now, lifetime)
+	raw, err := c.api.Tokens.Issue(binding, req.Spec.Audiences, now, c.extended(lifetime, &binding, req.Spec.Audiences))
 	if err != nil {
 		return fmt.Errorf("issue a token: %w", err)
 	}
@@ -68,6 +69,16 @@ func (c *call) token() error {
 	req.Spec.ExpirationSeconds = &seconds
 	req.Status = authenticationv1.TokenRequestStatus{Token: raw, ExpirationTimestamp: metav1.NewTime(now.Add(lifetime))}
 	return c.value(http.StatusCreated, req, tokenRequestKind)
+}
+
+// extended returns how long a token really counts. The one that every pod gets outlasts what its kubelet is told, as in Kubernetes,
+// because there are programs that read it only once. It still ends with its pod.
+func (c *call) extended(lifetime time.Duration, b *token.Binding, audiences []string) time.Duration {
+	foreign := func(audience string) bool { return audience != c.api.Tokens.URL() }
+	if !c.api.ExtendTokens || lifetime != admission.TokenSeconds*time.Second || b.Pod == nil || slices.ContainsFunc(audiences, foreign) {
+		return lifetime
+	}
+	return 365 * 24 * time.Hour
 }
 
 func checkTokenRequest(req *authenticationv1.TokenRequest, name, namespace string, uid types.UID) error {

@@ -74,7 +74,9 @@ func (c *call) watch() error {
 			return err
 		}
 		if st.watcher, err = kind.Watch(s.scope, after); err != nil {
-			return err
+			st.begin()
+			st.sendError(err) // as a status of HTTP, client-go's RetryWatcher would ask for the same version for ever
+			return nil
 		}
 	}
 	defer st.watcher.Close()
@@ -87,13 +89,7 @@ func (c *call) watch() error {
 	defer cancel()
 	defer context.AfterFunc(c.api.Serving, cancel)()
 
-	media := string(c.media.format)
-	if c.media.format == codec.Protobuf {
-		media += ";stream=watch"
-	}
-	c.w.Header().Set("Content-Type", media)
-	c.w.Header().Set("Cache-Control", "no-cache, private")
-	c.w.WriteHeader(http.StatusOK)
+	st.begin()
 	// A client that does not read blocks a write, which no context ends. Within the process there are no deadlines.
 	connection := http.NewResponseController(c.w)
 	if sendInitial {
@@ -110,6 +106,17 @@ func (c *call) watch() error {
 		st.sendError(err)
 	}
 	return nil
+}
+
+// begin sends the header. From here on errors are events.
+func (s *stream) begin() {
+	media := string(s.media.format)
+	if s.media.format == codec.Protobuf {
+		media += ";stream=watch"
+	}
+	s.w.Header().Set("Content-Type", media)
+	s.w.Header().Set("Cache-Control", "no-cache, private")
+	s.w.WriteHeader(http.StatusOK)
 }
 
 // sendState tells the client everything that is there, and where it ends.
@@ -278,7 +285,7 @@ func (s *stream) sendError(err error) {
 // buffer borrows one while the watch has something to send: most watches, most of the time, have not.
 func (s *stream) buffer() *bufio.Writer {
 	if s.out == nil {
-		s.out = borrow(s.w, 0)
+		s.out = borrow(s.w)
 	}
 	return s.out
 }

@@ -160,11 +160,11 @@ func (c *Caller) transport(s *Server, service Service) (*http.Transport, error) 
 			return nil, errors.New("unable to load root certificates: unable to parse bytes as PEM block")
 		}
 	}
-	dialer := &net.Dialer{Timeout: 5 * time.Second}
+	// If the other end of an idle connection vanishes with its machine, the next call must not be the one to find that out.
+	dialer := &net.Dialer{Timeout: 5 * time.Second, KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 5 * time.Second, Interval: 2 * time.Second, Count: 3}}
+	// It speaks HTTP/1.1. In HTTP/2 all calls would share one connection, and so one endpoint, and none could be upgraded to a stream.
 	return &http.Transport{
-		TLSClientConfig: config, TLSHandshakeTimeout: 5 * time.Second, MaxIdleConnsPerHost: 16, IdleConnTimeout: time.Minute, ForceAttemptHTTP2: true,
-		// All calls share a connection. If its other end vanishes with its machine, the next call must not have to wait for TCP to notice.
-		HTTP2: &http.HTTP2Config{SendPingTimeout: 5 * time.Second, PingTimeout: 5 * time.Second},
+		TLSClientConfig: config, TLSHandshakeTimeout: 5 * time.Second, MaxIdleConnsPerHost: 32, IdleConnTimeout: time.Minute,
 		DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
 			if service.Name != "" {
 				var err error

@@ -101,6 +101,7 @@ type Config struct {
 	// EncryptionFile says which kinds of objects are stored encrypted, and how. Empty: encryption.yaml in CertDir, as soon as it is there.
 	EncryptionFile string
 	Access         Access
+	ExtendTokens   bool // see apiserver.Config
 
 	Logger *slog.Logger
 }
@@ -361,11 +362,13 @@ func (c Config) newAPI(kv storage.KV, metrics *prometheus.Registry) (*api, error
 		Profiling:      c.Profiling,
 		Plugins:        c.Plugins,
 		RequestTimeout: c.RequestTimeout,
+		ExtendTokens:   c.ExtendTokens,
 
-		Authenticate: authn.First(authn.InProcess, authn.Certificate, tokens, authn.Bootstrap(a.systemSecret), authn.ServiceAccount(issuer, alive), foreign, others),
-		Authorize:    c.Access.Rights,
-		Tokens:       issuer,
-		KeysURL:      c.KeysURL,
+		Authenticate: authn.First(authn.InProcess, authn.Certificate, authn.ServiceAccount(issuer, alive),
+			authn.For(c.Issuer, tokens), authn.For(c.Issuer, authn.Bootstrap(a.systemSecret)), authn.For(c.Issuer, foreign), others),
+		Authorize: c.Access.Rights,
+		Tokens:    issuer,
+		KeysURL:   c.KeysURL,
 		Kubelet: &http.Transport{
 			TLSClientConfig:     &tls.Config{Certificates: []tls.Certificate{kubelets}, RootCAs: kubeletPool, MinVersion: tls.VersionTLS12},
 			DialContext:         (&net.Dialer{Timeout: 5 * time.Second}).DialContext,

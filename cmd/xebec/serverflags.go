@@ -54,6 +54,7 @@ func (f *apiFlags) add(set *pflag.FlagSet, cfg *master.Config) {
 	set.StringVar(&cfg.Files.ProxyKey, "proxy-client-key-file", "", "its key")
 	set.StringVar(&cfg.Files.ProxyCA, "requestheader-client-ca-file", "", "who signed it, for those servers to know (default CERT-DIR/front-proxy-ca.crt)")
 	set.DurationVar(&cfg.CompactEvery, "etcd-compaction-interval", 5*time.Minute, "how far the history of the store reaches back at least")
+	set.BoolVar(&cfg.ExtendTokens, "service-account-extend-token-expiration", true, "the token that every pod gets counts for a year, or until the pod ends, instead of an hour")
 	set.BoolVar(&cfg.Profiling, "profiling", true, "serve profiles under /debug/pprof/ to those who may get that path")
 	set.StringVar(&f.nodePorts, "service-node-port-range", "30000-32767", "ports for services on every node")
 	set.IntVar(&f.reading, "max-requests-inflight", 400, "this and the next are the requests that are answered at the same time; flow schemas and priority levels say how they are shared")
@@ -139,6 +140,8 @@ func (f *apiFlags) apply(set *pflag.FlagSet, cfg *master.Config) (notes []string
 	}
 	if last := len(f.modes) - 1; last > 0 && f.modes[last] == "Webhook" && cfg.Access.Rights != nil {
 		f.modes = f.modes[:last]
+	} else if cfg.Access.Rights != nil && set.Changed("authorization-mode") {
+		return nil, errors.New("--authorization-webhook-config-file needs Webhook at the end of --authorization-mode")
 	}
 	slices.Sort(f.modes)
 	if modes := strings.Join(f.modes, ","); modes != "Node,RBAC" {
@@ -269,7 +272,6 @@ var otherAPIFlags = []otherFlag{
 	{"permit-port-sharing", true, "false", notYet},
 	{"runtime-config", false, "", "versions are served as they are by default in Kubernetes"},
 	{"runtime-config-emulation-forward-compatible", true, "false", "there is one version"},
-	{"service-account-extend-token-expiration", true, "false", "tokens live as long as they say"},
 	{"service-account-lookup", true, "true", "a token ends with its service account"},
 	{"show-hidden-metrics-for-version", false, "*", onlyTuning},
 	{"shutdown-delay-duration", false, "*", "clients go to another master at once"},
@@ -296,10 +298,10 @@ var otherAPIFlags = []otherFlag{
 	{"peer-advertise-ip", false, "", notYet},
 	{"peer-advertise-port", false, "", notYet},
 	{"peer-ca-file", false, "", notYet},
-	{"requestheader-allowed-names", false, "", "nobody speaks for others here"},
+	{"requestheader-allowed-names", false, "*", "nobody speaks for others here; other API servers are told the name in --proxy-client-cert-file"},
 	{"requestheader-extra-headers-prefix", false, "X-Remote-Extra-", "that is what other API servers are sent"},
 	{"requestheader-group-headers", false, "X-Remote-Group", "that is what other API servers are sent"},
-	{"requestheader-uid-headers", false, "*", "other API servers are not sent it"},
+	{"requestheader-uid-headers", false, "*", "other API servers are always sent X-Remote-Uid"},
 	{"requestheader-username-headers", false, "X-Remote-User", "that is what other API servers are sent"},
 	{"service-account-max-token-expiration", false, "0s", notYet},
 	{"service-account-signing-endpoint", false, "", notYet},

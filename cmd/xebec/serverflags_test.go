@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/xebec-io/xebec/apiserver/audit"
+	"github.com/xebec-io/xebec/apiserver/authz"
 	"github.com/xebec-io/xebec/apiserver/registry"
 	"github.com/xebec-io/xebec/bootstrap/master"
 )
@@ -31,7 +32,7 @@ func TestServerFlagsOfKubeadm(t *testing.T) {
 		"--allow-privileged=true", "--authorization-mode=Node,RBAC", "--client-ca-file=/pki/ca.crt", "--enable-admission-plugins=NodeRestriction",
 		"--enable-bootstrap-token-auth=true", "--kubelet-client-certificate=/pki/k.crt", "--kubelet-client-key=/pki/k.key",
 		"--kubelet-preferred-address-types=InternalIP,ExternalIP,Hostname", "--proxy-client-cert-file=/pki/p.crt", "--proxy-client-key-file=/pki/p.key",
-		"--requestheader-allowed-names=", "--requestheader-client-ca-file=/pki/p-ca.crt", "--requestheader-extra-headers-prefix=X-Remote-Extra-",
+		"--requestheader-allowed-names=front-proxy-client", "--requestheader-client-ca-file=/pki/p-ca.crt", "--requestheader-extra-headers-prefix=X-Remote-Extra-",
 		"--requestheader-group-headers=X-Remote-Group", "--requestheader-username-headers=X-Remote-User",
 		"--service-account-key-file=/pki/sa.pub", "--service-account-signing-key-file=/pki/sa.key", "--service-node-port-range=30000-30100",
 		"--tls-cert-file=/pki/a.crt", "--tls-private-key-file=/pki/a.key", "--audit-policy-file=/p.yaml", "--audit-log-path=/a.log", "--max-requests-inflight=100")
@@ -44,7 +45,7 @@ func TestServerFlagsOfKubeadm(t *testing.T) {
 	if c.Audit.Log.Mode != audit.Blocking || c.Audit.Webhook.QPS != 10 || c.Audit.Log.QPS != 0 || c.Audit.Log.MaxEventSize != 0 {
 		t.Errorf("%+v", c.Audit)
 	}
-	if len(notes) != 1 || len(c.Files.OtherAccountKeys) != 1 {
+	if len(notes) != 2 || len(c.Files.OtherAccountKeys) != 1 {
 		t.Errorf("notes are %q, keys to verify with %q", notes, c.Files.OtherAccountKeys)
 	}
 }
@@ -68,6 +69,17 @@ func TestServerFlagsRefused(t *testing.T) {
 	}
 	if _, notes, err := parseServerFlags("--disable-admission-plugins=AlwaysPullImages", "--contention-profiling=false"); err != nil || len(notes) != 1 {
 		t.Errorf("%q, %v", notes, err)
+	}
+}
+
+func TestWebhookIsNotAskedAgainstTheModes(t *testing.T) {
+	var f apiFlags
+	cfg := master.Config{Access: master.Access{Rights: func(authz.Attributes) (bool, string) { return true, "" }}}
+	set := pflag.NewFlagSet("server", pflag.PanicOnError)
+	f.add(set, &cfg)
+	set.Parse([]string{"--authorization-mode=Node,RBAC"})
+	if _, err := f.apply(set, &cfg); err == nil || !strings.Contains(err.Error(), "needs Webhook") {
+		t.Errorf("got %v", err)
 	}
 }
 

@@ -106,14 +106,14 @@ func (s *site) master(name string, flags ...string) *master {
 }
 
 // masters starts a cluster, and waits until it works.
-func (s *site) masters(n int) (all []*master) {
+func (s *site) masters(n int, flags ...string) (all []*master) {
 	var peers []string
 	for i := range n {
 		peers = append(peers, fmt.Sprintf("m%d=https://%s", i, porttest.Reserve(s.t)))
 	}
 	for i, peer := range peers {
-		all = append(all, s.master(fmt.Sprint("m", i),
-			"--initial-cluster", strings.Join(peers, ","), "--peer-port", portOf(peer), "--client-port", portOf(porttest.Reserve(s.t))))
+		all = append(all, s.master(fmt.Sprint("m", i), append(flags,
+			"--initial-cluster", strings.Join(peers, ","), "--peer-port", portOf(peer), "--client-port", portOf(porttest.Reserve(s.t)))...))
 	}
 	s.await(all...)
 	return all

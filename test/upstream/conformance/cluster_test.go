@@ -129,6 +129,7 @@ func (c *cluster) startTheirs() {
 	}
 	c.run(peer("kube-scheduler"), common("system:kube-scheduler")...)
 	c.run(peer("kube-controller-manager"), append(common("system:kube-controller-manager"),
+		"--use-service-account-credentials", // each controller has only the rights of its default role
 		"--allocate-node-cidrs", "--cluster-cidr="+bootstrap.PodRange.String(), "--flex-volume-plugin-dir="+c.t.TempDir(),
 		"--root-ca-file="+file("ca.crt"), "--service-account-private-key-file="+file("service-account.key"),
 		"--cluster-signing-cert-file="+file("ca.crt"), "--cluster-signing-key-file="+file("ca.key"))...)

@@ -1,0 +1,45 @@
+package apiserver_test
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/xebec-io/xebec/api/kv"
+	"github.com/xebec-io/xebec/apiserver"
+	"github.com/xebec-io/xebec/apiserver/apitest"
+	"github.com/xebec-io/xebec/apiserver/storage"
+)
+
+// stuckKV never answers for objects with the name "stuck".
+type stuckKV struct{ storage.KV }
+
+func (s stuckKV) Range(ctx context.Context, r *kv.RangeRequest) (*kv.RangeResponse, error) {
+	if strings.HasSuffix(string(r.Key), "/stuck") {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+	return s.KV.Range(ctx, r)
+}
+
+func TestClientCanOnlyShortenTheTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := apitest.Start(t, func(c *apiserver.Config) { c.KV = stuckKV{c.KV} })
+		get := func(timeout string) error {
+			return s.CoreV1().RESTClient().Get().AbsPath("/api/v1/nodes/stuck").Param("timeout", timeout).Do(t.Context()).Error()
+		}
+		for asked, want := range map[string]time.Duration{"2s": 2 * time.Second, "": 34 * time.Second, "1h": 34 * time.Second} {
+			began := time.Now()
+			if err := get(asked); !apierrors.IsTimeout(err) || time.Since(began) != want {
+				t.Errorf("timeout=%s: %v after %v, want a timeout after %v", asked, err, time.Since(began), want)
+			}
+		}
+		if err := get("soon"); !apierrors.IsBadRequest(err) {
+			t.Errorf("timeout=soon: %v", err)
+		}
+	})
+}
