@@ -91,6 +91,7 @@ func openDatabase(fs vfs.FS, path string, log *slog.Logger, failed func(error)) 
 	for level := range options.TargetFileSizes {
 		options.TargetFileSizes[level] = memTableBytes
 	}
+	options.TargetFileSizes[0] += memTableBytes / 4 // large values take more room in a table than in memory
 	d.shelf = shelf.New(path, options)
 	var err error
 	if d.DB, err = pebble.Open(path, options); err != nil {
