@@ -16,8 +16,9 @@ type goal struct {
 // bound says what a figure is held against. Throughput has to reach the limit, everything else to stay within it.
 type bound struct {
 	limit    float64
-	absolute bool   // the limit has the unit of the column; else it is a multiple of the second system's figure
-	above    string // an absolute limit is added to the first system's figure in the row with this title
+	absolute bool // the limit has the unit of the column; else it is a multiple of the second system's figure
+	// beside is the title of another row. The first system's figure there is what an absolute limit is added to, and another is a multiple of.
+	beside string
 }
 
 func ofPeer(multiple float64) bound { return bound{limit: multiple} }
@@ -25,13 +26,23 @@ func ofPeer(multiple float64) bound { return bound{limit: multiple} }
 func within(d time.Duration) bound { return bound{limit: float64(d), absolute: true} }
 
 func above(row string, by time.Duration) bound {
-	return bound{limit: float64(by), absolute: true, above: row}
+	return bound{limit: float64(by), absolute: true, beside: row}
 }
+
+func ofOwn(row string, multiple float64) bound { return bound{limit: multiple, beside: row} }
 
 // putGoals are those of small writes, many at a time.
 func putGoals(row string, faster float64) []goal {
 	return []goal{{row, cpu, ofPeer(1. / 4)}, {row, throughput, ofPeer(faster)}, {row, p99, ofPeer(1. / 2)}}
 }
+
+// apiGoals are those of a row of package api: a part of the processor time, and thrice the operations.
+func apiGoals(row string, part float64) []goal {
+	return []goal{{row, cpu, ofPeer(part)}, {row, throughput, ofPeer(3)}}
+}
+
+// spreadGoal is that of three masters, each of which has the load that one alone has in another row.
+func spreadGoal(row, alone string) goal { return goal{row + ", 3 members", cpu, ofOwn(alone, 1/0.9)} }
 
 var goals = slices.Concat(
 	putGoals("put 256 B, 64 in flight", 2.5),
@@ -77,6 +88,28 @@ var goals = slices.Concat(
 		{"an hour of overwriting, compacted every 5 minutes", disk, ofPeer(0.35)},
 		{"an hour of overwriting, compacted every 5 minutes", gap, above("an hour of overwriting, never compacted", 50*time.Millisecond)},
 	},
+
+	apiGoals("API create pod, 16 in flight", 1./4),
+	apiGoals("API patch pod, 16 in flight", 1./5),
+	apiGoals("API patch pod status, 16 in flight", 1./5),
+	apiGoals("API get pod, 16 in flight", 1./5),
+	apiGoals("API get pod from the cache, 16 in flight", 1./5),
+	apiGoals("API renew lease, 16 in flight", 1./7),
+	apiGoals("API list 10k pods, protobuf", 1./7),
+	apiGoals("API list 10k pods, protobuf, gzip", 1./7),
+	apiGoals("API list 10k pods, JSON", 1./7),
+	apiGoals("API table of 500 pods, 2 in flight", 1./4),
+	apiGoals("API watch event, 1000 watchers", 1./5),
+	[]goal{
+		{"API watch event, 1000 watchers", p99, ofPeer(1. / 2)},
+		{"API idle, empty", memory, bound{limit: 100e6, absolute: true}},
+		{"API idle, 50k pods", memory, ofPeer(1. / 5)},
+		{"API ready, empty", p50, within(300 * time.Millisecond)},
+		{"API ready, 50k pods", p50, within(time.Second)},
+		spreadGoal("API get pod, 48 in flight", "API get pod, 16 in flight"),
+		spreadGoal("API get pod from the cache, 48 in flight", "API get pod from the cache, 16 in flight"),
+		spreadGoal("API watch event, 3000 watchers", "API watch event, 1000 watchers"),
+	},
 )
 
 // verdicts has a line for each goal whose figures were measured, or none at all.
@@ -88,13 +121,17 @@ func verdicts(goals []goal, samples []Sample) []string {
 	lines, reached := [][]string{{"", "", systems[0][0].System, systems[1][0].System, "ratio", "goal"}}, 0
 	for _, g := range goals {
 		ours, theirs := figure(systems[0], g.row, g.column), figure(systems[1], g.row, g.column)
-		base := figure(systems[0], g.above, g.column)
-		if ours == 0 || theirs == 0 || g.above != "" && base == 0 {
+		base := figure(systems[0], g.beside, g.column)
+		if ours == 0 || theirs == 0 || g.beside != "" && base == 0 {
 			continue
 		}
 		limit, text := g.limit*theirs, fmt.Sprintf("%.3g", g.limit)
-		if g.absolute {
+		switch {
+		case g.absolute:
 			limit = base + g.limit
+			text = g.column.format(limit)
+		case g.beside != "":
+			limit = base * g.limit
 			text = g.column.format(limit)
 		}
 		met, relation, verdict := ours <= limit, "≤ ", "missed"

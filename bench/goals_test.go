@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// A goal whose row was renamed would silently never be judged.
+// A goal whose row was renamed would silently never be judged. Package api has the same test for its rows.
 func TestGoalsHaveRows(t *testing.T) {
 	titles := map[string]int{"": 1}
 	suite := Suite{Rows: slices.Concat(Rows, LongRows), Systems: []System{{}}, Pairs: 1}
@@ -17,8 +17,8 @@ func TestGoalsHaveRows(t *testing.T) {
 		}
 	}
 	for _, g := range goals {
-		for _, row := range []string{g.row, g.above} {
-			if titles[row] != 1 {
+		for _, row := range []string{g.row, g.beside} {
+			if titles[row] != 1 && !strings.HasPrefix(row, "API ") {
 				t.Errorf("%d rows are called %q", titles[row], row)
 			}
 		}
@@ -36,6 +36,7 @@ func TestVerdicts(t *testing.T) {
 		{"put", p50, within(time.Millisecond)},
 		{"put", p50, above("get", time.Millisecond)},
 		{"put", p50, above("list", time.Hour)},
+		{"put", p50, ofOwn("get", 1.5)},
 		{"get", p50, ofPeer(1)},
 	}, []Sample{run("put", "xebec", 300, 2), run("put", "etcd", 100, 5), run("get", "xebec", 1, 1)}), "\n")
 	const want = `
@@ -45,7 +46,8 @@ put  ops/s      300      100      3        ≥ 4  missed
 put  p50    2.00 ms  5.00 ms    0.4      ≤ 0.5     met
 put  p50    2.00 ms  5.00 ms    0.4  ≤ 1.00 ms  missed
 put  p50    2.00 ms  5.00 ms    0.4  ≤ 2.00 ms     met
-3 of 5 goals are met.`
+put  p50    2.00 ms  5.00 ms    0.4  ≤ 1.50 ms  missed
+3 of 6 goals are met.`
 	if got != want {
 		t.Errorf("got:%s\nwant:%s", got, want)
 	}

@@ -21,9 +21,12 @@ func TestEveryRowLeavesASample(t *testing.T) {
 			stage.Rows[i].pods = min(stage.Rows[i].pods, 48) // one for each worker
 		}
 	}
-	samples := 0
+	var samples []bench.Sample
 	suite.Done = func(s bench.Sample) error {
-		samples++
+		s.CPU++ // a moment may be less than the kernel counts
+		twin := s
+		twin.System = "twin"
+		samples = append(samples, s, twin)
 		if s.Error != "" || s.Resident == 0 || s.P50 == 0 && !strings.Contains(s.Row, "idle") {
 			t.Errorf("figures are missing: %v", s)
 		}
@@ -32,8 +35,12 @@ func TestEveryRowLeavesASample(t *testing.T) {
 		}
 		return nil
 	}
-	if err := suite.Run(t.Context()); err != nil || samples != suite.Runs() {
-		t.Errorf("%d of %d samples: %v", samples, suite.Runs(), err)
+	if err := suite.Run(t.Context()); err != nil || len(samples) != 2*suite.Runs() {
+		t.Errorf("%d of %d samples: %v", len(samples)/2, suite.Runs(), err)
+	}
+	var table strings.Builder
+	if err := bench.Table(&table, samples); err != nil || !strings.Contains(table.String(), " of 30 goals") {
+		t.Errorf("not every goal has found its row: %v\n%s", err, &table)
 	}
 }
 
