@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	goruntime "runtime"
@@ -23,6 +24,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/apitest"
 	"github.com/xebec-io/xebec/apiserver/authn"
 	"github.com/xebec-io/xebec/apiserver/codec"
+	"github.com/xebec-io/xebec/apiserver/h2"
 )
 
 const (
@@ -136,13 +138,11 @@ func TestSlowClientsAreCut(t *testing.T) {
 	for _, http2 := range []bool{false, true} {
 		for _, method := range []string{http.MethodPost, http.MethodGet} {
 			ended, end := context.WithCancel(ctx)
-			server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			url, client := serveTLS(t, http2, func(w http.ResponseWriter, r *http.Request) {
 				defer end()
 				s.Handler().ServeHTTP(w, asAdmin(r))
-			}))
-			server.EnableHTTP2 = http2
-			server.StartTLS()
-			r, err := http.NewRequestWithContext(ctx, method, server.URL+inDefault+"secrets", nil)
+			})
+			r, err := http.NewRequestWithContext(ctx, method, url+inDefault+"secrets", nil)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -152,16 +152,31 @@ func TestSlowClientsAreCut(t *testing.T) {
 				r.Body = body
 				context.AfterFunc(ended, func() { silent.Close() })
 			}
-			resp, err := server.Client().Do(r)
+			resp, err := client.Do(r)
 			if <-ended.Done(); ctx.Err() != nil {
 				t.Errorf("%s, HTTP/2 %v: the handler waits for ever", method, http2)
 			}
 			if err == nil {
 				resp.Body.Close()
 			}
-			server.Close()
 		}
 	}
+}
+
+// serveTLS serves as a master does until the test ends, and returns a client that speaks HTTP/2 or HTTP/1.
+func serveTLS(t *testing.T, http2 bool, handler http.HandlerFunc) (url string, client *http.Client) {
+	lender := httptest.NewUnstartedServer(nil) // of a certificate, and a client that trusts it
+	lender.EnableHTTP2 = http2
+	lender.StartTLS()
+	lender.Close()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := &http.Server{Handler: handler, TLSConfig: lender.TLS}
+	go h2.ServeTLS(server, l)
+	t.Cleanup(func() { server.Close() })
+	return "https://" + l.Addr().String(), lender.Client()
 }
 
 // Ten thousand watches of a user that wait for nothing take no seat from him, and little memory. All still work.

@@ -38,6 +38,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/audit"
 	"github.com/xebec-io/xebec/apiserver/authn"
 	"github.com/xebec-io/xebec/apiserver/authz"
+	"github.com/xebec-io/xebec/apiserver/h2"
 	"github.com/xebec-io/xebec/apiserver/oidc"
 	"github.com/xebec-io/xebec/apiserver/registry"
 	"github.com/xebec-io/xebec/apiserver/storage"
@@ -47,7 +48,6 @@ import (
 	"github.com/xebec-io/xebec/etcd"
 	etcdclient "github.com/xebec-io/xebec/etcd/client"
 	"github.com/xebec-io/xebec/etcd/rpc"
-	"github.com/xebec-io/xebec/internal/coalesce"
 	"github.com/xebec-io/xebec/internal/pki"
 	"github.com/xebec-io/xebec/internal/token"
 	"github.com/xebec-io/xebec/network"
@@ -449,7 +449,7 @@ func (a *api) run(ctx context.Context) error {
 	group.Go(func() error { return a.Server.Run(ctx) })
 	group.Go(func() error { a.keepSmall(ctx); return nil })
 	group.Go(func() error {
-		if err := server.ServeTLS(coalesce.Listener(server, a.listener), "", ""); !errors.Is(err, http.ErrServerClosed) {
+		if err := h2.ServeTLS(server, a.listener); !errors.Is(err, http.ErrServerClosed) {
 			return err
 		}
 		return nil

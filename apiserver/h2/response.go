@@ -1,0 +1,186 @@
+package h2
+
+import (
+	"fmt"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/net/http/httpguts"
+	"golang.org/x/net/http2"
+	"golang.org/x/net/http2/hpack"
+)
+
+// response is the http.ResponseWriter of a stream. Its own fields are the handler's.
+type response struct {
+	stream *stream
+	head   bool // the method is HEAD
+	header http.Header
+
+	status   int                 // 0 before WriteHeader
+	fields   []hpack.HeaderField // the header as it was then, until it is queued
+	sniff    bool                // it had no Content-Type
+	trailers []string            // the names that it announced
+	missing  int64               // bytes, by its Content-Length; negative: not known
+}
+
+// Header implements http.ResponseWriter.
+func (w *response) Header() http.Header { return w.header }
+
+// WriteHeader implements http.ResponseWriter.
+func (w *response) WriteHeader(status int) {
+	if w.status != 0 {
+		return
+	}
+	if status < 100 || status > 999 {
+		panic(fmt.Sprintf("invalid WriteHeader code %d", status))
+	}
+	fields := make([]hpack.HeaderField, 0, len(w.header)+2)
+	for name, values := range w.header {
+		fields = appendFields(fields, name, values)
+	}
+	if status < http.StatusOK {
+		w.inform(status, fields)
+		return
+	}
+	if _, ok := w.header["Date"]; !ok {
+		fields = append(fields, hpack.HeaderField{Name: "date", Value: time.Now().UTC().Format(http.TimeFormat)})
+	}
+	_, typed := w.header["Content-Type"]
+	w.status, w.fields, w.trailers, w.missing = status, fields, w.header["Trailer"], -1
+	w.sniff = !typed && w.header["Content-Encoding"] == nil
+	if length := w.header["Content-Length"]; len(length) > 0 && w.hasBody() && !w.head {
+		if n, err := strconv.ParseUint(length[0], 10, 63); err == nil {
+			w.missing = int64(n)
+		}
+	}
+}
+
+// appendFields leaves out what HTTP/2 cannot say.
+func appendFields(fields []hpack.HeaderField, name string, values []string) []hpack.HeaderField {
+	if !httpguts.ValidHeaderFieldName(name) {
+		return fields
+	}
+	name = strings.ToLower(name)
+	for _, value := range values {
+		if !ofConnection(name) && httpguts.ValidHeaderFieldValue(value) {
+			fields = append(fields, hpack.HeaderField{Name: name, Value: value})
+		}
+	}
+	return fields
+}
+
+// inform sends a status that is not the last. There may be any number, and they are exempt from flow control: so none is added to a full queue.
+func (w *response) inform(status int, fields []hpack.HeaderField) {
+	s, c := w.stream, w.stream.conn
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if s.err == nil && status != http.StatusSwitchingProtocols && c.queuedBytes() < maxQueuedBytes {
+		c.queueHeaders(s, status, fields)
+		c.flush()
+	}
+}
+
+func (w *response) hasBody() bool {
+	return w.status != http.StatusNoContent && w.status != http.StatusNotModified
+}
+
+// Write implements http.ResponseWriter. It returns when p is in the connection's queue.
+func (w *response) Write(p []byte) (int, error) {
+	w.WriteHeader(http.StatusOK)
+	switch {
+	case !w.hasBody():
+		return 0, http.ErrBodyNotAllowed
+	case w.missing >= 0 && int64(len(p)) > w.missing:
+		return 0, http.ErrContentLength
+	case len(p) == 0:
+		return 0, nil
+	case w.sniff:
+		w.fields, w.sniff = append(w.fields, hpack.HeaderField{Name: "content-type", Value: http.DetectContentType(p)}), false
+	}
+	w.missing -= int64(len(p))
+	s, c := w.stream, w.stream.conn
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	err := w.begin()
+	if err == nil && !w.head {
+		err = c.queueData(s, p)
+	}
+	if err != nil {
+		return 0, err
+	}
+	return len(p), nil
+}
+
+// begin queues the header, once. The caller holds conn.mu.
+func (w *response) begin() error {
+	s := w.stream
+	if s.err == nil && !s.begun {
+		s.conn.queueHeaders(s, w.status, w.fields)
+		s.begun, w.fields, w.sniff = true, nil, false
+	}
+	return s.err
+}
+
+// FlushError is what http.ResponseController flushes with. It has all that was written sent, and does not wait for that.
+func (w *response) FlushError() error {
+	w.WriteHeader(http.StatusOK)
+	c := w.stream.conn
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	err := w.begin()
+	c.flush()
+	return err
+}
+
+// Flush implements http.Flusher.
+func (w *response) Flush() { _ = w.FlushError() } // the next Write tells of an error
+
+// SetReadDeadline is what http.ResponseController sets one with.
+func (w *response) SetReadDeadline(at time.Time) error { return w.set(&w.stream.body.deadline, at) }
+
+// SetWriteDeadline is what http.ResponseController sets one with. A Write that misses it resets the stream.
+func (w *response) SetWriteDeadline(at time.Time) error { return w.set(&w.stream.deadline, at) }
+
+func (w *response) set(deadline *time.Time, at time.Time) error {
+	w.stream.conn.mu.Lock()
+	defer w.stream.conn.mu.Unlock()
+	*deadline = at
+	w.stream.changed.Broadcast()
+	return nil
+}
+
+// EnableFullDuplex is asked for by http.ResponseController. In HTTP/2 it is always on.
+func (w *response) EnableFullDuplex() error { return nil }
+
+// end completes the answer after its handler has returned. One that is shorter than it said stays open, and is reset by serve.
+func (w *response) end() {
+	w.WriteHeader(http.StatusOK)
+	trailers := w.trailerFields()
+	s, c := w.stream, w.stream.conn
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if w.begin() != nil || w.missing > 0 {
+		return
+	}
+	if len(trailers) > 0 {
+		c.queueHeaders(s, 0, trailers)
+	}
+	c.queueEnd(s)
+	if !s.body.complete {
+		c.out.WriteRSTStream(s.id, http2.ErrCodeNo) // the client may stop sending: RFC 9113, 8.1
+	}
+	s.close(errAnswered)
+	c.flush()
+}
+
+func (w *response) trailerFields() (fields []hpack.HeaderField) {
+	for name, values := range w.header {
+		name, late := strings.CutPrefix(name, http.TrailerPrefix)
+		if (late || httpguts.HeaderValuesContainsToken(w.trailers, name)) && httpguts.ValidTrailerHeader(name) {
+			fields = appendFields(fields, name, values)
+		}
+	}
+	return fields
+}
