@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime/debug"
-	"slices"
 	"strings"
 	"time"
 
@@ -53,7 +52,7 @@ An interrupt ends it early, with the table of what was measured until then.`,
 	set.IntVar(&f.pairs, "pairs", 5, "how often each row meets each system")
 	set.DurationVar(&f.duration, "duration", 1500*time.Millisecond, "time of one load")
 	set.BoolVar(&f.quick, "quick", false, "try it out: one pair of one second each")
-	set.BoolVar(&f.long, "long", false, "also the large rows on three members, and those that take an hour for each system")
+	set.BoolVar(&f.long, "long", false, "other rows: the large ones on three members, and those that take an hour for each system")
 	set.StringVar(&f.peer, "etcd", "bin/etcd", "etcd's program")
 	set.StringVar(&f.folder, "data-dir", "/var/tmp", "folder for the members' data, on a disk")
 	set.StringVar(&f.results, "json", "", "folder for a file with a line of JSON for each run")
@@ -171,7 +170,7 @@ func (f *benchFlags) suite(running bool) (*bench.Suite, error) {
 	}
 	s := &bench.Suite{Rows: bench.Rows, Pairs: f.pairs, Duration: f.duration, Folder: f.folder, Commit: commit()}
 	if f.long {
-		s.Rows = slices.Concat(bench.Rows, bench.LongRows)
+		s.Rows = bench.LongRows
 	}
 	s.Rows = bench.Select(s.Rows, func(r bench.Row) bool { return pattern.MatchString(r.Name) })
 	if len(s.Rows) == 0 {
