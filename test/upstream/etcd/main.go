@@ -118,6 +118,9 @@ type bench struct {
 
 func newBench(ctx context.Context, dir, xebec string) (*bench, error) {
 	b := &bench{dir: dir, bin: filepath.Join(dir, "xebec"), stock: filepath.Join(dir, "stock"), wrapper: filepath.Join(dir, "run")}
+	if _, err := output(ctx, "go", "mod", "download", module); err != nil { // before that it has no directory
+		return nil, err
+	}
 	source, err := output(ctx, "go", "list", "-m", "-f", "{{.Dir}}", module)
 	if err != nil {
 		return nil, err
@@ -236,7 +239,7 @@ type event struct{ Action, Test, Output string }
 // test runs tests of one suite and returns how each ended. Tests that consist of others are left out.
 func (b *bench) test(ctx context.Context, bin, suite, pattern string) (outcomes, error) {
 	cmd := exec.CommandContext(ctx, "go", "tool", "test2json", "-t", b.wrapper, filepath.Join(b.dir, suite+".test"),
-		"-test.v=test2json", "-test.timeout=3h", "-test.run="+pattern, "-bin-dir="+bin)
+		"-test.v=test2json", "-test.timeout=30m", "-test.run="+pattern, "-bin-dir="+bin)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	cmd.Stderr = os.Stderr
