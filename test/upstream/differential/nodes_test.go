@@ -79,6 +79,9 @@ func questionsOfNodes() (all []authorizationv1.ResourceAttributes) {
 		{group: "authorization.k8s.io", resource: "localsubjectaccessreviews"},
 	}) {
 		for _, subresource := range append(subresources[k.resource], "", "status") {
+			if k.resource == "leases" && subresource != "" {
+				continue // there is none, and the reference does not look
+			}
 			for verb := range strings.FieldsSeq("get list watch create update patch delete deletecollection") {
 				for _, a := range []authorizationv1.ResourceAttributes{
 					{}, {FieldSelector: own}, {Namespace: "shop", Name: "north"}, {Namespace: "shop", Name: "south"}, {Namespace: "shop", Name: "other"},
