@@ -15,10 +15,13 @@ import (
 	"syscall"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
+
+	"github.com/xebec-io/xebec/internal/wait"
 )
 
 // System is a store that can be measured: a program that takes etcd's flags.
@@ -261,8 +264,15 @@ func (c *Cluster) Add(ctx context.Context) (time.Duration, error) {
 	if err != nil {
 		return 0, err
 	}
-	if _, err := c.members[0].connected.MemberAdd(ctx, []string{"http://" + addresses[1]}); err != nil {
-		return 0, fmt.Errorf("add a member: %w", err)
+	for began := time.Now(); ; {
+		_, err := c.members[0].connected.MemberAdd(ctx, []string{"http://" + addresses[1]})
+		if err == nil {
+			break
+		}
+		// For some seconds after one of them has started, members let nobody in.
+		if !errors.Is(err, rpctypes.ErrUnhealthy) || time.Since(began) > startTimeout || !wait.For(ctx, 100*time.Millisecond) {
+			return 0, fmt.Errorf("add a member: %w", err)
+		}
 	}
 	m, err := c.enlist(addresses[0], addresses[1])
 	if err != nil {
