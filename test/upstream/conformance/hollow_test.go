@@ -16,6 +16,8 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/uuid"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/xebec-io/xebec/internal/wait"
 )
 
 // hollow is a container runtime that only keeps the books. A container runs from when it is started until it is stopped.
@@ -168,7 +170,14 @@ func (h *hollow) StartContainer(_ context.Context, r *cri.StartContainerRequest)
 	return &cri.StartContainerResponse{}, nil
 }
 
-func (h *hollow) StopContainer(_ context.Context, r *cri.StopContainerRequest) (*cri.StopContainerResponse, error) {
+// stopTime is how long a container takes to end. One test changes a pod's image and then expects to find it ready still, which
+// it would lose against a kubelet whose runtime takes no time.
+const stopTime = 500 * time.Millisecond
+
+func (h *hollow) StopContainer(ctx context.Context, r *cri.StopContainerRequest) (*cri.StopContainerResponse, error) {
+	if !wait.For(ctx, stopTime) {
+		return nil, ctx.Err()
+	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if c, ok := h.containers[r.ContainerId]; ok {
