@@ -8,8 +8,8 @@ CLIENT  ?= $(shell sed -n 's/^const Kubernetes = "\(.*\)"/\1/p' internal/release
 
 # The program is static: it is its own container image. Only the race detector needs C.
 export CGO_ENABLED = 0
-# What is built does not depend on the state of the repository, nor on who owns it.
-export GOFLAGS := $(GOFLAGS) -buildvcs=false
+# What is built does not depend on the state of the repository, its owner or its path.
+export GOFLAGS := $(GOFLAGS) -buildvcs=false -trimpath
 
 .PHONY: help build up down test check generate bench bench-api sim sim-membership soak fuzz mutants upstream differential conformance dist runtime
 

@@ -6,7 +6,6 @@ import (
 	"io"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"testing"
 )
@@ -14,9 +13,12 @@ import (
 // Bucket runs a small S3 server until the test ends, and returns the place in it for target.Open. It sets the environment's credentials, so the test cannot be parallel. The go.mod in peer pins the server.
 func Bucket(t *testing.T) string {
 	t.Helper()
-	_, here, _, _ := runtime.Caller(0)
+	here, err := exec.Command("go", "list", "-f", "{{.Dir}}", "github.com/xebec-io/xebec/backup/target/targettest").Output()
+	if err != nil {
+		t.Fatalf("find the server's module: %v", err)
+	}
 	program := filepath.Join(t.TempDir(), "s3")
-	if out, err := exec.Command("go", "build", "-C", filepath.Join(filepath.Dir(here), "peer"), "-o", program, "github.com/johannesboyne/gofakes3/cmd/gofakes3").CombinedOutput(); err != nil {
+	if out, err := exec.Command("go", "build", "-C", filepath.Join(strings.TrimSpace(string(here)), "peer"), "-o", program, "github.com/johannesboyne/gofakes3/cmd/gofakes3").CombinedOutput(); err != nil {
 		t.Fatalf("build the server: %v\n%s", err, out)
 	}
 	server := exec.Command(program, "-backend", "memory", "-host", "127.0.0.1:0", "-initialbucket", "backups")
