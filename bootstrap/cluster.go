@@ -32,10 +32,14 @@ type Config struct {
 	Subnet  netip.Prefix // of the bridge: the host is its first address, masters follow from the 11th, nodes from the 101st
 	Example bool         // start the example application
 
+	// Egress gives the machines a default route through this host. Without it the cluster is
+	// isolated: nothing in it reaches beyond this host.
+	Egress bool
+
 	Kubeconfig string // a context "xebec" is added to this file; empty: none is
 }
 
-// Defaults returns the configuration of `xebec up` without flags.
+// Defaults returns the configuration of `xebec up --isolated`.
 func Defaults() Config {
 	return Config{Name: "xebec", Dir: "/var/lib/xebec", Masters: 3, Nodes: 2, Subnet: netip.MustParsePrefix("10.213.0.0/24"), Example: true}
 }

@@ -15,6 +15,7 @@ func upCommand() *cobra.Command {
 	cfg := bootstrap.Defaults()
 	cfg.Kubeconfig = clientcmd.NewDefaultPathOptions().GetDefaultFilename()
 	subnet := cfg.Subnet.String()
+	var isolated bool
 	c := &cobra.Command{
 		Use:   "up",
 		Short: "Start a cluster on this machine, ready to use",
@@ -29,6 +30,7 @@ by a bridge. Containers are real, and so is what happens when you kill a master.
 			if cfg.Dir, err = filepath.Abs(cfg.Dir); err != nil {
 				return err
 			}
+			cfg.Egress = !isolated
 			if err := bootstrap.Up(cmd.Context(), cfg, os.Stdout); err != nil {
 				return err
 			}
@@ -42,6 +44,7 @@ by a bridge. Containers are real, and so is what happens when you kill a master.
 	f.IntVar(&cfg.Masters, "masters", cfg.Masters, "how many masters: 1, 3, 5 or 7")
 	f.IntVar(&cfg.Nodes, "nodes", cfg.Nodes, "how many nodes")
 	f.BoolVar(&cfg.Example, "example", cfg.Example, "start the example application")
+	f.BoolVar(&isolated, "isolated", false, "give the cluster no route beyond this host; images then come from \"xebec image import\"")
 	f.StringVar(&subnet, "subnet", subnet, "addresses of the masters and nodes, a /24 or wider that this machine does not use")
 	f.StringVar(&cfg.Kubeconfig, "kubeconfig", cfg.Kubeconfig, "file to add the cluster to (empty: none)")
 	addDirFlag(c, &cfg.Dir)

@@ -80,7 +80,7 @@ func start(t *testing.T) *cluster {
 
 func (c *cluster) up() string {
 	c.Helper()
-	return c.run("up", "--name", c.name, "--dir", c.dir, "--subnet", c.subnet.String(), "--kubeconfig", c.kubeconfig, "--example=false")
+	return c.run("up", "--isolated", "--name", c.name, "--dir", c.dir, "--subnet", c.subnet.String(), "--kubeconfig", c.kubeconfig, "--example=false")
 }
 
 // checkGone looks for what `xebec down` should have removed.

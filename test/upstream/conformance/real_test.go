@@ -25,7 +25,7 @@ func startReal(t *testing.T) *cluster {
 	}
 	t.Cleanup(func() { xebec("down") })
 	t.Cleanup(func() { c.saveLogs(dir) })
-	xebec("up", "--name="+filepath.Base(dir), "--subnet=10.216.1.0/24", "--kubeconfig="+c.admin, "--example=false")
+	xebec("up", "--isolated", "--name="+filepath.Base(dir), "--subnet=10.216.1.0/24", "--kubeconfig="+c.admin, "--example=false")
 	xebec("image", "import", peer("images.tar"))
 	return c
 }
