@@ -6,40 +6,64 @@ LDFLAGS  = -s -w -X github.com/xebec-io/xebec/internal/release.Version=$(VERSION
 # What "xebec kubectl version" says: the client compares it with the server's.
 CLIENT  ?= $(shell sed -n 's/^const Kubernetes = "\(.*\)"/\1/p' internal/release/release.go)
 
+# `make install` puts the program into $(DESTDIR)$(PREFIX)/bin.
+PREFIX  ?= /usr/local
+# `make dist` builds these architectures. All but the host's need a C cross compiler, for runc.
+ARCHS   ?= amd64 arm64
+HOST    := $(shell $(GO) env GOHOSTARCH)
+
+# Only starting and stopping a cluster needs root. The user's kubeconfig and proxy settings pass through sudo.
+SUDO    ?= $(if $(filter 0,$(shell id -u)),,sudo --preserve-env=KUBECONFIG,HTTP_PROXY,HTTPS_PROXY,NO_PROXY,http_proxy,https_proxy,no_proxy)
+
+export GO
 # The program is static: it is its own container image. Only the race detector needs C.
 export CGO_ENABLED = 0
 # What is built does not depend on the state of the repository, its owner or its path.
 export GOFLAGS := $(GOFLAGS) -buildvcs=false -trimpath
 
-.PHONY: help build up down test check generate bench bench-api sim sim-membership soak fuzz mutants upstream differential conformance dist runtime
+.PHONY: help build install up down test test-guest check generate bench bench-api sim sim-membership soak fuzz mutants upstream differential conformance dist runtime
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
 
 build: ## bin/xebec, and the container runtime that it starts on nodes
 build: runtime
-	$(GO) build -ldflags '$(LDFLAGS)' -o bin/xebec ./cmd/xebec
+	deploy/go-build.sh xebec -ldflags '$(LDFLAGS)' -o bin/xebec ./cmd/xebec
 
 runtime:
 	deploy/runtime/build.sh
 
-up: ## a cluster on this machine: 3 masters, 2 nodes, an example (root)
-up: build
-	bin/xebec up
+install: ## one file with the container runtime inside, into /usr/local/bin; takes PREFIX and DESTDIR
+install: bundled-$(HOST)
+	@dir='$(DESTDIR)$(PREFIX)/bin'; mkdir -p "$$dir" 2>/dev/null; if [ -w "$$dir" ]; then sudo=; else sudo='$(SUDO)'; fi; \
+		$$sudo install -v -D -m 755 dist/$(HOST)/xebec "$$dir/xebec"
 
-down: ## take that cluster away without a trace (root)
-	bin/xebec down
+up: ## a cluster on this machine: 3 masters, 2 nodes, an example; uses sudo to start; UP_FLAGS=--help lists more
+up: build
+	$(SUDO) bin/xebec up $(UP_FLAGS)
+
+down: ## delete that cluster and all its data; takes DOWN_FLAGS
+	$(SUDO) bin/xebec down $(DOWN_FLAGS)
 
 test: ## every test but the long ones, with the race detector
 test: build
 	CGO_ENABLED=1 XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test -race -timeout 1h $$($(GO) list ./... | grep -v /test/)
 	CGO_ENABLED=1 XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test -race -timeout 1h -p 1 ./test/...
 
-check: ## format, vet, staticcheck, import floors, and that generated files are fresh
+test-guest: ## the .deb on an emulated Debian host with systemd and cgroup v2; RUN=regexp picks tests (root, QEMU, mmdebstrap)
+test-guest: bundled-amd64
+	deploy/package/build.sh $(VERSION) amd64 deb
+	$(GO) test -tags guest -count=1 -v -timeout 4h -run '$(RUN)' ./test/guest \
+		-deb $(CURDIR)/dist/xebec_$(VERSION:v%=%)_linux_amd64.deb -logs $(CURDIR)/bin/guest $(GUEST_FLAGS)
+
+check: ## format, vet, staticcheck, import floors, compatibility with the last release, and that generated files are fresh
 	@unformatted=$$(gofmt -l $$(find . -name '*.go')); test -z "$$unformatted" || { echo "gofmt wants to change:"; echo "$$unformatted"; exit 1; }
 	$(GO) vet ./...
+	$(GO) vet -tags guest ./test/guest
 	$(GO) tool staticcheck ./...
 	$(GO) test ./internal/floors
+	$(GO) test -tags compat -count=1 -run TestSource ./test/compat
+	$(GO) test -run TestReleasedCommands ./cmd/xebec
 	@before=$$(git diff | sha256sum); $(GO) generate ./... && test "$$before" = "$$(git diff | sha256sum)" || { echo "make generate changed files: commit them"; exit 1; }
 
 generate: ## files that are made from others
@@ -98,8 +122,17 @@ conformance: build
 	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test -tags conformance -count=1 -v -parallel 7 -timeout 2h ./test/upstream/conformance \
 		-peers $(CURDIR)/bin/conformance -focus '$(FOCUS)' -report $(CURDIR)/docs/conformance.md
 
-dist: ## dist/xebec: one file with everything a node needs
-dist: runtime
-	$(GO) run ./internal/bundle/pack
-	$(GO) build -tags bundle -ldflags '$(LDFLAGS)' -o dist/xebec ./cmd/xebec
-	@ls -lh dist/xebec | awk '{print "dist/xebec: " $$5}'
+dist: ## a .deb, an .rpm and a tar archive for each of ARCHS, with SHA256SUMS, in dist/
+dist: $(ARCHS:%=bundled-%)
+	rm -f dist/xebec dist/xebec_*
+	$(if $(filter $(HOST),$(ARCHS)),cp dist/$(HOST)/xebec dist/xebec)
+	for arch in $(ARCHS); do deploy/package/build.sh $(VERSION) $$arch || exit 1; done
+	cd dist && sha256sum xebec_* >SHA256SUMS && du -h xebec_*
+
+# bundled-ARCH builds dist/ARCH/xebec, which carries the container runtime.
+bundled-%: RUNTIME = $(if $(filter $(HOST),$*),dist/runtime,dist/$*/runtime)
+bundled-%: ARCHIVE = internal/bundle/runtime-$*.tar.zst
+bundled-%:
+	GOARCH=$* deploy/runtime/build.sh $(RUNTIME)
+	test $(ARCHIVE) -nt $(RUNTIME)/.inputs || $(GO) run ./internal/bundle/pack $(RUNTIME) $(ARCHIVE)
+	GOARCH=$* deploy/go-build.sh xebec -tags bundle -ldflags '$(LDFLAGS)' -o dist/$*/xebec ./cmd/xebec

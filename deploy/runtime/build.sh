@@ -7,6 +7,7 @@
 # Nothing is built when FOLDER was made from the same inputs. The binaries are static, so that a node
 # needs a Linux kernel and nothing else. At build time runc needs a C compiler and libseccomp; where
 # libseccomp is not installed, Debian's package is unpacked beside the result and the system stays as it is.
+# With GOARCH set to another architecture it cross-compiles, using $CC or Debian's cross compiler.
 set -eu
 
 here=$(cd "$(dirname "$0")" && pwd)
@@ -28,9 +29,30 @@ if ! flock -n 9; then
 	[ "$(cat "$out/.inputs" 2>/dev/null)" != "$inputs" ] || exit 0
 fi
 
+arch=$(go env GOARCH)
+native() { [ "$arch" = "$(go env GOHOSTARCH)" ]; }
+
+# compiler selects the C compiler for runc, and fails before anything is built if it is missing.
+compiler() {
+	if native; then
+		CC=$(go env CC) package=gcc
+	else
+		case $arch in
+		amd64) CC=${CC:-x86_64-linux-gnu-gcc} package="gcc-x86-64-linux-gnu libc6-dev-amd64-cross" ;;
+		arm64) CC=${CC:-aarch64-linux-gnu-gcc} package="gcc-aarch64-linux-gnu libc6-dev-arm64-cross" ;;
+		*) echo "runtime: cannot cross-compile for $arch: choose amd64 or arm64" >&2; exit 1 ;;
+		esac
+	fi
+	if ! command -v "${CC%% *}" >/dev/null; then
+		echo "runtime: runc for $arch needs the C compiler $CC (on Debian: apt-get install $package)" >&2
+		exit 1
+	fi
+	export CC
+}
+
 # seccomp makes libseccomp usable by cgo: from the system, or from the Debian package.
 seccomp() {
-	if pkg-config --exists libseccomp 2>/dev/null; then
+	if native && pkg-config --exists libseccomp 2>/dev/null; then
 		return
 	fi
 	lib=$out/.libseccomp
@@ -43,6 +65,7 @@ seccomp() {
 		rm -rf "$lib"
 		mkdir -p "$lib/lists/partial" "$lib/cache/archives/partial" "$lib/root"
 		apt="apt-get -qq -o Dir::State::Lists=$lib/lists -o Dir::Cache=$lib/cache -o Debug::NoLocking=1 -o APT::Sandbox::User= -o Acquire::Retries=5"
+		apt="$apt -o APT::Architecture=$arch -o APT::Architectures=$arch"
 		$apt update
 		(cd "$lib" && $apt download libseccomp-dev)
 		dpkg -x "$lib"/libseccomp-dev_*.deb "$lib/root"
@@ -61,7 +84,8 @@ seccomp() {
 	export PKG_CONFIG="$lib/pkg-config"
 }
 
-echo "runtime: building containerd, runc and the CNI plugins (some minutes, once)" >&2
+echo "runtime: building containerd, runc and the CNI plugins for $arch (some minutes, once)" >&2
+compiler
 seccomp
 rm -f "$out/.inputs"
 
@@ -71,17 +95,17 @@ containerd=github.com/containerd/containerd/v2
 plugins=github.com/containernetworking/plugins
 
 # shellcheck disable=SC2086 # flags is a list
-CGO_ENABLED=0 go build $flags -o "$out/" -tags "no_btrfs no_devmapper no_zfs no_tracing" \
+CGO_ENABLED=0 ../go-build.sh containerd $flags -o "$out/" -tags "no_btrfs no_devmapper no_zfs no_tracing" \
 	-ldflags "-s -w -X $containerd/version.Version=$(version $containerd)" \
 	$containerd/cmd/containerd $containerd/cmd/containerd-shim-runc-v2
 # shellcheck disable=SC2086
-CGO_ENABLED=0 go build $flags -o "$out/" \
+CGO_ENABLED=0 ../go-build.sh "CNI plugins" $flags -o "$out/" \
 	-ldflags "-s -w -X $plugins/pkg/utils/buildversion.BuildVersion=$(version $plugins)" \
 	$plugins/plugins/main/bridge $plugins/plugins/main/loopback $plugins/plugins/ipam/host-local $plugins/plugins/meta/portmap
 # shellcheck disable=SC2086
 CGO_ENABLED=0 go build $flags -o "$out/" -ldflags "-s -w" ./pause
 # shellcheck disable=SC2086
-CGO_ENABLED=1 go build $flags -o "$out/" -tags "seccomp netgo osusergo" \
+CGO_ENABLED=1 ../go-build.sh runc $flags -o "$out/" -tags "seccomp netgo osusergo" \
 	-ldflags "-s -w -linkmode external -extldflags -static" \
 	github.com/opencontainers/runc
 

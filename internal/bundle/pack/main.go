@@ -1,7 +1,7 @@
-// Command pack writes the archive that a xebec binary built with the tag "bundle" carries. It is called from the top of the
-// checkout, after deploy/runtime/build.sh:
+// Command pack writes the archive that a xebec binary built with the tag "bundle" carries. The
+// Makefile runs it after deploy/runtime/build.sh:
 //
-//	go run ./internal/bundle/pack [RUNTIME-FOLDER ARCHIVE]
+//	go run ./internal/bundle/pack RUNTIME-FOLDER ARCHIVE
 package main
 
 import (
@@ -20,11 +20,8 @@ func main() {
 }
 
 func run(args []string) error {
-	if len(args) == 0 {
-		args = []string{"dist/runtime", "internal/bundle/runtime.tar.zst"}
-	}
 	if len(args) != 2 {
-		return errors.New("usage: pack [RUNTIME-FOLDER ARCHIVE]")
+		return errors.New("usage: pack RUNTIME-FOLDER ARCHIVE")
 	}
 	temp := args[1] + ".new"
 	f, err := os.Create(temp)
