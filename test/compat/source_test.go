@@ -1,0 +1,78 @@
+//go:build compat
+
+package compat
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"golang.org/x/exp/apidiff"
+	"golang.org/x/tools/go/packages"
+)
+
+func TestSource(t *testing.T) {
+	released, current := load(t, releasedSource(t)), load(t, checkout)
+
+	t.Run("Go API", func(t *testing.T) {
+		for _, change := range incompatibleChanges(released, current) {
+			t.Error(change)
+		}
+	})
+
+	t.Run("metrics", func(t *testing.T) {
+		before, unresolved := metricNames(released)
+		if len(before) == 0 || len(unresolved) > 0 {
+			t.Fatalf("found %d metrics in the release, and could not read the names at %v", len(before), unresolved)
+		}
+		after, unresolved := metricNames(current)
+		for _, name := range slices.Sorted(maps.Keys(before)) {
+			if !after[name] {
+				t.Errorf("the released metric %s is no longer defined", name)
+			}
+		}
+		if t.Failed() && len(unresolved) > 0 {
+			t.Logf("could not read the names at %v: make them constants", unresolved)
+		}
+		t.Logf("%d released metrics, %d now", len(before), len(after))
+	})
+}
+
+// load parses and type-checks all packages of the module in dir.
+func load(t *testing.T, dir string) []*packages.Package {
+	t.Helper()
+	all, err := packages.Load(&packages.Config{Mode: packages.LoadSyntax, Dir: dir, Context: t.Context()}, "./...")
+	if err != nil {
+		t.Fatalf("load the packages in %s: %v", dir, err)
+	}
+	if packages.PrintErrors(all) > 0 || len(all) == 0 {
+		t.Fatalf("the packages in %s do not compile", dir)
+	}
+	return all
+}
+
+// incompatibleChanges lists the changes that can break a program which imports the module.
+func incompatibleChanges(released, current []*packages.Package) []string {
+	var changes []string
+	for _, before := range released {
+		if !importable(before) {
+			continue
+		}
+		i := slices.IndexFunc(current, func(p *packages.Package) bool { return p.PkgPath == before.PkgPath && importable(p) })
+		if i < 0 {
+			changes = append(changes, before.PkgPath+": package removed")
+			continue
+		}
+		for _, change := range apidiff.Changes(before.Types, current[i].Types).Changes {
+			if !change.Compatible {
+				changes = append(changes, before.PkgPath+": "+change.Message)
+			}
+		}
+	}
+	return changes
+}
+
+func importable(p *packages.Package) bool {
+	return p.Name != "main" && len(p.GoFiles) > 0 && !slices.Contains(strings.Split(p.PkgPath, "/"), "internal")
+}
