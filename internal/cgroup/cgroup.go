@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -14,23 +15,44 @@ import (
 
 const root = "/sys/fs/cgroup"
 
-// Remove removes a group and the groups in it, in every hierarchy (there is one for each controller in version 1, and a
-// single one in version 2). Their processes must have ended; the kernel may need a moment longer to notice.
-func Remove(path string) error {
+// Remove removes a group and the groups in it, in every hierarchy. Their processes must have ended;
+// the kernel may need a moment longer to notice.
+func Remove(path string) error { return remove(root, path) }
+
+func remove(root, path string) error {
 	if path = filepath.Clean("/" + path); path == "/" {
 		return errors.New("the root control group cannot be removed")
 	}
-	hierarchies, err := filepath.Glob(root + "/*")
+	list, err := hierarchies(root)
 	if err != nil {
-		return err
+		return fmt.Errorf("remove control group: %w", err)
 	}
 	var errs []error
-	for _, h := range append(hierarchies, root) {
+	for _, h := range list {
 		if err := removeTree(filepath.Join(h, path)); err != nil {
 			errs = append(errs, fmt.Errorf("remove control group: %w", err))
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// hierarchies lists the cgroup hierarchies at root. On cgroup v2, root itself is the only one and
+// its directories are groups. On v1, each directory is a hierarchy.
+func hierarchies(root string) ([]string, error) {
+	if _, err := os.Stat(filepath.Join(root, "cgroup.controllers")); err == nil {
+		return []string{root}, nil
+	}
+	entries, err := os.ReadDir(root)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	var list []string
+	for _, e := range entries {
+		if e.IsDir() {
+			list = append(list, filepath.Join(root, e.Name()))
+		}
+	}
+	return list, nil
 }
 
 func removeTree(dir string) error {

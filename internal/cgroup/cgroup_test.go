@@ -1,0 +1,59 @@
+package cgroup
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestRemove(t *testing.T) {
+	// Names that end in a slash are directories.
+	for name, tc := range map[string]struct{ removed, kept []string }{
+		"v2": {
+			removed: []string{"xebec/pod1/", "xebec/pod1/container/"},
+			kept:    []string{"cgroup.controllers", "cpu.stat", "xebec/pod2/", "system.slice/xebec/pod1/"},
+		},
+		"v1 and hybrid": {
+			removed: []string{"cpu/xebec/pod1/container/", "memory/xebec/pod1/", "unified/xebec/pod1/"},
+			kept:    []string{"unified/cgroup.controllers", "cpu/xebec/pod2/", "pids/", "stray-file"},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			root := t.TempDir()
+			for _, entry := range append(tc.removed, tc.kept...) {
+				path := root + "/" + entry
+				err := os.MkdirAll(filepath.Dir(path), 0o755)
+				if err == nil && !strings.HasSuffix(entry, "/") {
+					err = os.WriteFile(path, nil, 0o644)
+				}
+				if err != nil {
+					t.Fatal(err)
+				}
+			}
+			for range 2 {
+				if err := remove(root, "/xebec/pod1"); err != nil {
+					t.Fatal(err)
+				}
+			}
+			for _, entry := range tc.removed {
+				if _, err := os.Stat(filepath.Join(root, entry)); err == nil {
+					t.Errorf("%s remains", entry)
+				}
+			}
+			for _, entry := range tc.kept {
+				if _, err := os.Stat(filepath.Join(root, entry)); err != nil {
+					t.Error(err)
+				}
+			}
+		})
+	}
+}
+
+func TestRootIsNeverRemoved(t *testing.T) {
+	for _, path := range []string{"", "/", "a/.."} {
+		if err := remove(t.TempDir(), path); err == nil {
+			t.Errorf("%q: no error", path)
+		}
+	}
+}
