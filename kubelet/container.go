@@ -181,8 +181,8 @@ func (w *worker) mounts(pod *corev1.Pod, sandbox *plan.Sandbox, s *plan.Start, e
 		return slices.ContainsFunc(list, func(m *cri.Mount) bool { return filepath.Clean(m.ContainerPath) == path })
 	}
 	subPaths := filepath.Join(k.podDir(pod.UID), "subpaths", spec.Name)
-	// Those of the instance before; it has ended.
-	if err := errors.Join(mount.Detach(subPaths), os.RemoveAll(subPaths)); err != nil {
+	// These are the mounts of the previous instance, which has exited.
+	if err := mount.RemoveAll(subPaths); err != nil {
 		return nil, "", err
 	}
 	for i := range spec.VolumeMounts {

@@ -73,11 +73,7 @@ func (w *worker) removeFiles() error {
 	if err := w.volumes.Remove(); err != nil {
 		return err
 	}
-	dir := k.podDir(w.uid)
-	if err := mount.Detach(dir); err != nil {
-		return err
-	}
-	if err := os.RemoveAll(dir); err != nil {
+	if err := mount.RemoveAll(k.podDir(w.uid)); err != nil {
 		return err
 	}
 	// An orphan's name may be unknown; its UID is in the name of the folder.

@@ -37,15 +37,12 @@ func (r *Runtime) Purge(ctx context.Context) error {
 			return fmt.Errorf("containerd: purge %s: %w", r.Dir, err)
 		}
 	}
-	if err := mount.Detach(r.Dir); err != nil {
-		return fmt.Errorf("containerd: purge %s: %w", r.Dir, err)
-	}
 	if r.Cgroup != "" {
 		if err := cgroup.Remove(r.Cgroup); err != nil {
 			return fmt.Errorf("containerd: purge %s: %w", r.Dir, err)
 		}
 	}
-	if err := os.RemoveAll(r.Dir); err != nil {
+	if err := mount.RemoveAll(r.Dir); err != nil {
 		return fmt.Errorf("containerd: purge: %w", err)
 	}
 	return nil

@@ -1,4 +1,4 @@
-// Package mount takes mounts away and puts directories and memory in place of others.
+// Package mount makes bind and tmpfs mounts, and removes directories that may contain mounts.
 package mount
 
 import (
@@ -13,9 +13,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Points lists the mount points at or below dir, the outermost first.
+// Points lists the mount points at or below dir, the outermost first. Like the kernel, it names them
+// by paths without symbolic links.
 func Points(dir string) ([]string, error) {
 	dir, err := filepath.Abs(dir)
+	if err == nil {
+		dir, err = filepath.EvalSymlinks(dir)
+	}
+	if errors.Is(err, os.ErrNotExist) {
+		return nil, nil
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -48,6 +55,14 @@ func Detach(dir string) error {
 	if err != nil {
 		return fmt.Errorf("list mounts: %w", err)
 	}
+	// A bind mount of a shared mount is its peer: unmounting something below the copy would unmount
+	// it below the original too. A slave mount propagates nothing back.
+	for _, point := range points {
+		err := unix.Mount("", point, "", unix.MS_SLAVE|unix.MS_REC, "")
+		if err != nil && err != unix.EINVAL && err != unix.ENOENT {
+			return fmt.Errorf("stop mount propagation from %s: %w", point, err)
+		}
+	}
 	var errs []error
 	for _, point := range slices.Backward(points) {
 		// A mount may vanish meanwhile, as a container ends.
@@ -57,6 +72,22 @@ func Detach(dir string) error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// RemoveAll unmounts everything at or below dir and then deletes dir. It deletes nothing while a
+// mount remains, because the files in a bind mount belong to somebody else.
+func RemoveAll(dir string) error {
+	if err := Detach(dir); err != nil {
+		return err
+	}
+	left, err := Points(dir)
+	if err != nil {
+		return fmt.Errorf("list mounts: %w", err)
+	}
+	if len(left) > 0 {
+		return fmt.Errorf("remove %s: %s is still mounted", dir, left[0])
+	}
+	return os.RemoveAll(dir)
 }
 
 var unescape = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`).Replace
@@ -73,9 +104,9 @@ func Memory(dir string, bytes int64) error {
 	return nil
 }
 
-// Beneath makes what root/path names appear at target. Symbolic links in path that lead out of root are refused, also if
-// somebody changes them at the same moment: the file is opened once and that very file is mounted. target is created as
-// a file or a directory, as needed.
+// Beneath bind-mounts root/path at target, without the mounts below it. Symbolic links in path that
+// lead out of root are rejected, also if somebody changes them concurrently: the file is opened once
+// and that descriptor is mounted. target is created as a file or a directory, as needed.
 func Beneath(root, path, target string) error {
 	dir, err := unix.Open(root, unix.O_PATH|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -102,7 +133,7 @@ func Beneath(root, path, target string) error {
 	if err != nil {
 		return err
 	}
-	if err := unix.Mount(fmt.Sprintf("/proc/self/fd/%d", fd), target, "", unix.MS_BIND|unix.MS_REC, ""); err != nil {
+	if err := unix.Mount(fmt.Sprintf("/proc/self/fd/%d", fd), target, "", unix.MS_BIND, ""); err != nil {
 		return fmt.Errorf("bind %s in %s to %s: %w", path, root, target, err)
 	}
 	return nil

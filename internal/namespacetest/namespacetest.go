@@ -2,6 +2,7 @@
 package namespacetest
 
 import (
+	"os"
 	"os/exec"
 	"runtime"
 	"syscall"
@@ -48,4 +49,24 @@ func Enter(t testing.TB) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { ns.Close() })
+}
+
+// Isolate runs the calling test in a child process that has mount and network namespaces of its own,
+// so that all its goroutines are inside them. It returns true in that child. In the parent it
+// reports the child's result and returns false, and the test must return.
+func Isolate(t *testing.T) bool {
+	t.Helper()
+	const variable = "XEBEC_TEST_ISOLATED"
+	if os.Getenv(variable) == t.Name() {
+		return true
+	}
+	Need(t)
+	cmd := exec.CommandContext(t.Context(), "/proc/self/exe", "-test.run=^"+t.Name()+"$", "-test.timeout=10m")
+	cmd.Env = append(os.Environ(), variable+"="+t.Name())
+	// Go also makes all mounts private when it unshares the mount namespace.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: unix.CLONE_NEWNS | unix.CLONE_NEWNET}
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Errorf("%v\n%s", err, out)
+	}
+	return false
 }

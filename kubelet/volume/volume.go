@@ -70,10 +70,7 @@ func (s *Set) Remove() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.closed = true
-	if err := mount.Detach(s.dir); err != nil {
-		return err
-	}
-	return os.RemoveAll(s.dir)
+	return mount.RemoveAll(s.dir)
 }
 
 // Path returns where a volume is on the host.
