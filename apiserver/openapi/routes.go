@@ -190,6 +190,7 @@ func (r *routes) operation(path, scope string, v verb, of target) {
 	case "patch":
 		op.Consumes = patchTypes
 	}
+	op.Consumes, op.Produces = r.supported(op.Consumes), r.supported(op.Produces)
 	if body != nil {
 		op.Parameters = append(op.Parameters, spec.Parameter{ParamProps: spec.ParamProps{
 			Name: "body", In: "body", Schema: body, Required: v.method != "delete",
@@ -214,6 +215,17 @@ func (r *routes) operation(path, scope string, v verb, of target) {
 		item.Delete = op
 	}
 	r.paths[path] = item
+}
+
+// supported leaves out, for a custom resource, the media types that need a Go type. Clients choose
+// by this list: kubectl apply sends a strategic merge patch if one is offered.
+func (r *routes) supported(mediaTypes []string) []string {
+	if r.Schema == nil {
+		return mediaTypes
+	}
+	return slices.DeleteFunc(slices.Clone(mediaTypes), func(t string) bool {
+		return t == string(types.StrategicMergePatchType) || strings.Contains(t, "protobuf")
+	})
 }
 
 // operationID makes names like createAppsV1NamespacedDeployment and deleteAppsV1CollectionNamespacedDeployment.
