@@ -18,6 +18,7 @@ import (
 
 	"github.com/xebec-io/xebec/controllers/owner"
 	"github.com/xebec-io/xebec/controllers/reconcile"
+	"github.com/xebec-io/xebec/controllers/resource"
 )
 
 const (
@@ -50,6 +51,7 @@ func New(cfg reconcile.Config, objects metadata.Interface) (*Controller, error) 
 		server:  cfg.Client.Discovery(),
 		objects: objects,
 		running: map[schema.GroupVersionResource]*monitor{},
+		kinds:   map[schema.GroupVersionKind]resource.Resource{},
 		changed: func(r schema.GroupVersionResource, old, new *metav1.PartialObjectMetadata) {
 			if old != nil && (new == nil || old.UID != new.UID) {
 				c.judgeLater(c.graph.remove(old.UID))
