@@ -17,17 +17,18 @@ const (
 	leaseRenewal  = leaseDuration / 4
 )
 
-// keepLease renews the node's Lease, the sign of life that the node lifecycle controller looks at.
+// keepLease renews the node's Lease, the heartbeat that the node lifecycle controller watches.
 func (n *node) keepLease(ctx context.Context) error {
 	var lease *coordinationv1.Lease
 	for failures := 0; ; {
-		renewed, err := n.renewLease(ctx, lease)
-		lease = renewed // nil after an error: read it again
+		var err error
+		lease, err = n.renewLease(ctx, lease)
 		delay := leaseRenewal
 		if err != nil && ctx.Err() == nil {
+			lease = nil // Read it again. With an error, client-go returns an empty object and not nil.
 			delay = min(firstAPIRetry<<min(failures, 10), leaseRenewal/2)
 			failures++
-			n.kubelet.Logger.Warn("cannot renew the node's lease", "error", err)
+			n.kubelet.Logger.Warn("node lease renewal failed", "err", err)
 		} else {
 			failures = 0
 		}

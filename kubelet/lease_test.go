@@ -1,0 +1,40 @@
+package kubelet
+
+import (
+	"errors"
+	"log/slog"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	apiruntime "k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/client-go/kubernetes/fake"
+	clienttesting "k8s.io/client-go/testing"
+)
+
+func TestLeaseIsRenewedAfterFailure(t *testing.T) {
+	for _, verb := range []string{"create", "update"} {
+		synctest.Test(t, func(t *testing.T) {
+			client := fake.NewSimpleClientset(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1"}})
+			var failed atomic.Bool
+			client.PrependReactor(verb, "leases", func(clienttesting.Action) (bool, apiruntime.Object, error) {
+				return !failed.Swap(true), nil, errors.New("connection refused")
+			})
+			k := testKubelet(t)
+			k.Client, k.Logger = client, slog.New(slog.DiscardHandler)
+			go k.node.keepLease(t.Context())
+
+			time.Sleep(time.Minute)
+			lease, err := client.CoordinationV1().Leases(corev1.NamespaceNodeLease).Get(t.Context(), "n1", metav1.GetOptions{})
+			if err != nil {
+				t.Fatalf("after a failed %s: %v", verb, err)
+			}
+			if age := time.Since(lease.Spec.RenewTime.Time); !failed.Load() || age > leaseRenewal {
+				t.Errorf("after a failed %s, the lease was last renewed %s ago", verb, age)
+			}
+		})
+	}
+}
