@@ -23,6 +23,9 @@ func (t Table) AddHostPorts(node string, pods []*corev1.Pod) {
 			if err != nil {
 				on = netip.IPv4Unspecified()
 			}
+			if on = on.Unmap(); !on.Is4() {
+				continue // An IPv6 host port needs an IPv6 pod address, and pods have none.
+			}
 			t[Frontend{on, uint16(p.HostPort), cmp.Or(p.Protocol, corev1.ProtocolTCP)}] = Target{
 				Endpoints: []netip.AddrPort{netip.AddrPortFrom(address, uint16(p.ContainerPort))},
 			}

@@ -31,7 +31,7 @@ type Target struct {
 	Masquerade bool
 }
 
-// Table is all that a node has to know.
+// Table is all that a node has to know. Every address in it is IPv4.
 type Table map[Frontend]Target
 
 // Build makes the table of a node. Of a Service's slices all must be given, of those that belong to none, any.
@@ -115,7 +115,7 @@ func endpoints(node, port string, list []*discoveryv1.EndpointSlice) []endpoint 
 				continue
 			}
 			a, err := netip.ParseAddr(e.Addresses[0])
-			if err != nil {
+			if err != nil || !a.Is4() {
 				continue
 			}
 			c := e.Conditions
