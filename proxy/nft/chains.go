@@ -53,7 +53,7 @@ func (k *Kernel) addSets() {
 	k.services = &nftables.Set{Table: k.table, Name: "services", IsMap: true, KeyType: frontend, DataType: nftables.TypeVerdict}
 	k.endpoints = &nftables.Set{Table: k.table, Name: "endpoints", IsMap: true, KeyType: concat(address, protocol, port, nftables.TypeMark), DataType: endpoint}
 	k.affinity = &nftables.Set{
-		Table: k.table, Name: "affinity", IsMap: true, Dynamic: true, HasTimeout: true, Size: maxClients,
+		Table: k.table, Name: affinityMap, IsMap: true, Dynamic: true, HasTimeout: true, Size: maxClients,
 		KeyType: concat(address, address, protocol, port), DataType: endpoint,
 	}
 	k.masquerade = &nftables.Set{Table: k.table, Name: "masquerade", KeyType: frontend}

@@ -16,6 +16,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/google/nftables"
 	"github.com/mdlayher/netlink"
@@ -24,7 +25,10 @@ import (
 	"github.com/xebec-io/xebec/proxy/rules"
 )
 
-const tableName = "xebec-proxy"
+const (
+	tableName   = "xebec-proxy"
+	affinityMap = "affinity"
+)
 
 // masqueradeMark is the bit of a packet's mark that asks for masquerading, the one that Kubernetes uses.
 const masqueradeMark = 0x4000
@@ -45,29 +49,28 @@ type Kernel struct {
 	hairpin    *nftables.Set // endpoint . endpoint: a pod that reaches itself
 	chains     map[choice]bool
 
-	now rules.Table // what the kernel has
+	now rules.Table // what the kernel has; nil: unknown, so the next Apply replaces the table
 }
 
-// Open makes the table in the present network namespace, and replaces one that an earlier process left.
+// Open connects to the kernel in the current network namespace and changes nothing. The rules of an
+// earlier process keep serving until the first Apply replaces them in one transaction.
 func Open(serviceRange netip.Prefix) (*Kernel, error) {
 	// A transaction is sent as a whole, so it has to fit into the socket's buffer.
 	conn, err := nftables.New(nftables.AsLasting(), nftables.WithSockOptions(func(c *netlink.Conn) error { return c.SetWriteBuffer(maxTransaction) }))
 	if err != nil {
 		return nil, fmt.Errorf("nftables: %w", err)
 	}
-	k := &Kernel{conn: conn, serviceRange: serviceRange.Masked()}
-	k.reset()
-	if err := k.conn.Flush(); err != nil {
-		return nil, errors.Join(fmt.Errorf("nftables: make table %s: %w", tableName, err), conn.CloseLasting())
-	}
-	return k, nil
+	table := &nftables.Table{Name: tableName, Family: nftables.TableFamilyIPv4}
+	return &Kernel{conn: conn, serviceRange: serviceRange.Masked(), table: table}, nil
 }
 
 // Close lets go of the kernel; the table stays, so that connections keep working while the proxy is replaced.
 func (k *Kernel) Close() error { return k.conn.CloseLasting() }
 
-// Remove deletes the table.
+// Remove deletes the table, if there is one.
 func (k *Kernel) Remove() error {
+	k.now = nil
+	k.conn.AddTable(k.table) // so that there is one to delete
 	k.conn.DelTable(k.table)
 	return k.conn.Flush()
 }
@@ -75,10 +78,9 @@ func (k *Kernel) Remove() error {
 // reset stages a new, empty table in place of any old one.
 func (k *Kernel) reset() {
 	k.now, k.chains = rules.Table{}, map[choice]bool{}
-	table := &nftables.Table{Name: tableName, Family: nftables.TableFamilyIPv4}
-	k.conn.AddTable(table) // so that there is one to delete
-	k.conn.DelTable(table)
-	k.table = k.conn.AddTable(table)
+	k.conn.AddTable(k.table) // so that there is one to delete
+	k.conn.DelTable(k.table)
+	k.conn.AddTable(k.table)
 	k.addSets()
 	k.addBaseChains()
 }
@@ -86,7 +88,13 @@ func (k *Kernel) reset() {
 // Apply makes the kernel do what the table says. It writes the difference to what it wrote before; after an error nothing of it took effect, and the next call writes everything anew.
 func (k *Kernel) Apply(next rules.Table) error {
 	if k.now == nil {
+		clients := k.stickyClients(next)
 		k.reset()
+		for chunk := range slices.Chunk(clients, maxElements) {
+			if err := k.conn.SetAddElements(k.affinity, chunk); err != nil {
+				panic(err) // only an anonymous set is rejected here: our own mistake
+			}
+		}
 	}
 	old := k.now
 	var gone, come difference
@@ -170,6 +178,23 @@ func hairpins(old, next rules.Table) (gone, come []nftables.SetElement) {
 		}
 	}
 	return gone, come
+}
+
+// stickyClients reads the session affinities of the table in the kernel that remain valid under next.
+func (k *Kernel) stickyClients(next rules.Table) []nftables.SetElement {
+	elements, err := k.conn.GetSetElements(&nftables.Set{Table: k.table, Name: affinityMap})
+	if err != nil {
+		return nil // There is no table yet. At worst, clients are balanced anew.
+	}
+	var kept []nftables.SetElement
+	for _, e := range elements {
+		f, endpoint, ok := parseAffinity(e)
+		if ok && next[f].Affinity > 0 && slices.Contains(next[f].Endpoints, endpoint) {
+			timeout := max(min(e.Expires, next[f].Affinity), time.Second)
+			kept = append(kept, nftables.SetElement{Key: e.Key, Val: e.Val, Timeout: timeout})
+		}
+	}
+	return kept
 }
 
 // forgetClients lets clients choose anew whose endpoint is gone.

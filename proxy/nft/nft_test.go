@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/netip"
 	"syscall"
@@ -219,5 +220,34 @@ func TestManyServices(t *testing.T) {
 	}
 	if got := reached(t, "10.96.19.135:80", 1); got[a.String()] != 1 {
 		t.Errorf("the last of them: got %v", got)
+	}
+}
+
+// A restarted proxy may wait long for the API server. Meanwhile and afterwards, clients notice nothing.
+func TestRestartKeepsServicesAndAffinity(t *testing.T) {
+	enterNamespace(t)
+	table := rules.Table{frontend("10.96.0.7:80"): {
+		Endpoints: []netip.AddrPort{listen(t, 1), listen(t, 2), listen(t, 3), listen(t, 4)}, Affinity: time.Hour,
+	}}
+	var first map[string]int
+	for restart := range 6 {
+		k, err := Open(serviceRange)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer k.Close()
+		if restart > 0 {
+			if got := reached(t, "10.96.0.7:80", 1); !maps.Equal(got, first) {
+				t.Fatalf("before the first Apply: got %v, want %v", got, first)
+			}
+		}
+		if err := k.Apply(table); err != nil {
+			t.Fatal(err)
+		}
+		if got := reached(t, "10.96.0.7:80", 1); restart == 0 {
+			first = got
+		} else if !maps.Equal(got, first) {
+			t.Fatalf("after the first Apply: got %v, want %v", got, first)
+		}
 	}
 }
