@@ -32,6 +32,8 @@ import (
 	"k8s.io/client-go/kubernetes"
 	corelisters "k8s.io/client-go/listers/core/v1"
 	"k8s.io/client-go/tools/record"
+
+	"github.com/xebec-io/xebec/internal/informer"
 )
 
 // Config is what a node needs. Fields without a default are required.
@@ -135,8 +137,7 @@ func (k *Kubelet) Run(ctx context.Context) error {
 	factory := informers.NewSharedInformerFactory(k.Client, 0)
 	k.services = factory.Core().V1().Services().Lister()
 	services := factory.Core().V1().Services().Informer()
-	factory.StartWithContext(ctx)
-	defer factory.Shutdown()
+	defer informer.Start(ctx, factory)()
 
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return k.node.run(ctx) })
@@ -144,9 +145,7 @@ func (k *Kubelet) Run(ctx context.Context) error {
 	g.Go(func() error { return k.pods.run(ctx, services.HasSynced) })
 	g.Go(func() error { return k.watchRuntime(ctx) })
 	g.Go(func() error { return k.rotateLogs(ctx) })
-	if err := g.Wait(); err != nil && ctx.Err() == nil {
-		return fmt.Errorf("kubelet: %w", err)
-	} else if err != nil && !errors.Is(err, context.Canceled) {
+	if err := g.Wait(); err != nil && !errors.Is(err, context.Canceled) {
 		return fmt.Errorf("kubelet: %w", err)
 	}
 	return nil

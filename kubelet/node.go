@@ -22,6 +22,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/xebec-io/xebec/internal/informer"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
@@ -316,7 +317,7 @@ func (n *node) keepNetwork(ctx context.Context) error {
 	factory := informers.NewSharedInformerFactoryWithOptions(k.Client, 0, informers.WithTweakListOptions(func(o *metav1.ListOptions) {
 		o.FieldSelector = fields.OneTermEqualSelector("metadata.name", k.NodeName).String()
 	}))
-	informer := factory.Core().V1().Nodes().Informer()
+	source := factory.Core().V1().Nodes().Informer()
 	changed := make(chan struct{}, 1)
 	note := func() {
 		select {
@@ -324,14 +325,13 @@ func (n *node) keepNetwork(ctx context.Context) error {
 		default:
 		}
 	}
-	_, err := informer.AddEventHandler(cache.ResourceEventHandlerFuncs{
+	_, err := source.AddEventHandler(cache.ResourceEventHandlerFuncs{
 		AddFunc: func(any) { note() }, UpdateFunc: func(_, _ any) { note() },
 	})
 	if err != nil {
 		return fmt.Errorf("watch the node: %w", err)
 	}
-	factory.StartWithContext(ctx)
-	defer factory.Shutdown()
+	defer informer.Start(ctx, factory)()
 
 	var configured []netip.Prefix
 	for {
@@ -340,7 +340,7 @@ func (n *node) keepNetwork(ctx context.Context) error {
 			return nil
 		case <-changed:
 		}
-		object, exists, err := informer.GetStore().GetByKey(k.NodeName)
+		object, exists, err := source.GetStore().GetByKey(k.NodeName)
 		if err != nil || !exists {
 			continue
 		}

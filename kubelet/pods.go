@@ -16,6 +16,7 @@ import (
 	"k8s.io/client-go/informers"
 	"k8s.io/client-go/tools/cache"
 
+	"github.com/xebec-io/xebec/internal/informer"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
@@ -39,8 +40,8 @@ func (p *pods) run(ctx context.Context, ready cache.InformerSynced) error {
 	factory := informers.NewSharedInformerFactoryWithOptions(k.Client, 0, informers.WithTweakListOptions(func(o *metav1.ListOptions) {
 		o.FieldSelector = fields.OneTermEqualSelector("spec.nodeName", k.NodeName).String()
 	}))
-	informer := factory.Core().V1().Pods().Informer()
-	_, err := informer.AddEventHandler(cache.ResourceEventHandlerFuncs{
+	source := factory.Core().V1().Pods().Informer()
+	_, err := source.AddEventHandler(cache.ResourceEventHandlerFuncs{
 		AddFunc:    func(obj any) { p.update(obj.(*corev1.Pod)) },
 		UpdateFunc: func(_, obj any) { p.update(obj.(*corev1.Pod)) },
 		DeleteFunc: func(obj any) {
@@ -58,6 +59,8 @@ func (p *pods) run(ctx context.Context, ready cache.InformerSynced) error {
 
 	var workers sync.WaitGroup
 	defer workers.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel() // before the wait, so that a panic is not stuck behind the workers
 	// The network and the services' addresses are part of what a pod is started with.
 	if !cache.WaitForCacheSync(ctx.Done(), ready) || !k.node.waitForNetwork(ctx) {
 		return nil
@@ -66,9 +69,8 @@ func (p *pods) run(ctx context.Context, ready cache.InformerSynced) error {
 	p.start = func(w *worker) { workers.Go(func() { w.run(ctx) }) }
 	p.mu.Unlock()
 
-	factory.StartWithContext(ctx)
-	defer factory.Shutdown()
-	if !cache.WaitForCacheSync(ctx.Done(), informer.HasSynced) {
+	defer informer.Start(ctx, factory)()
+	if !cache.WaitForCacheSync(ctx.Done(), source.HasSynced) {
 		return nil
 	}
 	for {

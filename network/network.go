@@ -19,6 +19,8 @@ import (
 	"k8s.io/client-go/informers"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/cache"
+
+	"github.com/xebec-io/xebec/internal/informer"
 )
 
 // retryAfter is the pause after the kernel refused a change.
@@ -65,8 +67,7 @@ func Route(ctx context.Context, c Config) error {
 	if err != nil {
 		return fmt.Errorf("network: %w", err)
 	}
-	factory.StartWithContext(ctx)
-	defer factory.Shutdown()
+	defer informer.Start(ctx, factory)()
 	if !cache.WaitForCacheSync(ctx.Done(), nodes.Informer().HasSynced) {
 		return nil
 	}

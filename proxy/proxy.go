@@ -18,6 +18,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/cache"
 
+	"github.com/xebec-io/xebec/internal/informer"
 	"github.com/xebec-io/xebec/internal/wait"
 	"github.com/xebec-io/xebec/proxy/rules"
 )
@@ -72,8 +73,8 @@ func Run(ctx context.Context, c Config) error {
 	handler := cache.ResourceEventHandlerFuncs{
 		AddFunc: func(any) { notify() }, UpdateFunc: func(any, any) { notify() }, DeleteFunc: func(any) { notify() },
 	}
-	for _, informer := range []cache.SharedIndexInformer{services.Informer(), slices.Informer()} {
-		if _, err := informer.AddEventHandler(handler); err != nil {
+	for _, source := range []cache.SharedIndexInformer{services.Informer(), slices.Informer()} {
+		if _, err := source.AddEventHandler(handler); err != nil {
 			return fmt.Errorf("proxy: %w", err)
 		}
 	}
@@ -82,10 +83,8 @@ func Run(ctx context.Context, c Config) error {
 	if err != nil {
 		return fmt.Errorf("proxy: %w", err)
 	}
-	factory.StartWithContext(ctx)
-	defer factory.Shutdown()
-	onNode.StartWithContext(ctx)
-	defer onNode.Shutdown()
+	defer informer.Start(ctx, factory)()
+	defer informer.Start(ctx, onNode)()
 	// Rules from half of the objects would cut connections that the other half needs.
 	if !cache.WaitForCacheSync(ctx.Done(), services.Informer().HasSynced, slices.Informer().HasSynced, pods.Informer().HasSynced) {
 		return nil

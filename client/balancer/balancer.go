@@ -98,6 +98,8 @@ func (b *backend) closeAll() {
 
 // Run forwards connections until ctx ends, then closes them all.
 func (b *Balancer) Run(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
 		<-ctx.Done()
@@ -112,6 +114,7 @@ func (b *Balancer) Run(ctx context.Context) error {
 		}
 		if err != nil {
 			if errors.Is(err, net.ErrClosed) {
+				cancel()
 				return errors.Join(err, g.Wait())
 			}
 			b.cfg.Logger.Warn("accept failed", "err", err)

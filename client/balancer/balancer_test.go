@@ -192,3 +192,17 @@ func TestMasterLeavesTheList(t *testing.T) {
 		t.Errorf("a dead master that left the list is still tried: %v", got)
 	}
 }
+
+func TestClosedListenerEndsRun(t *testing.T) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	listener.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	err = New(Config{Listener: listener}).Run(ctx)
+	if !errors.Is(err, net.ErrClosed) || ctx.Err() != nil {
+		t.Errorf("Run returned %v, with the context at %v", err, ctx.Err())
+	}
+}
