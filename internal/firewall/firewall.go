@@ -1,0 +1,203 @@
+// Package firewall keeps a host's own firewall from dropping the cluster's traffic.
+//
+// A packet must pass every netfilter table, so an accept rule in a table of Xebec's cannot overrule
+// a drop in another. The rules therefore go where the drop is:
+//
+//   - iptables, legacy and nf_tables, which Docker and ufw use: chains of our own, and a jump to
+//     them at the top of INPUT and FORWARD.
+//   - firewalld: two policies in its permanent configuration.
+//
+// [Ensure] adds the rules of a [Config] once, and [Run] puts them back when somebody flushes the
+// firewall. [Remove] takes them out again; a host that leaves the cluster calls it with [Master]
+// and [Node]. A host without a firewall is not changed at all.
+//
+// Hand-written nftables tables are left to their author: [Check] reports those that drop the
+// cluster's traffic. Outgoing traffic and IPv6 are not handled. Everything happens in the network
+// namespace of the calling thread.
+package firewall
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/xebec-io/xebec/internal/wait"
+)
+
+// The names of the rule sets of a host's two services.
+const (
+	Master = "xebec-master"
+	Node   = "xebec-node"
+)
+
+const (
+	// interval is the longest that flushed rules stay missing. A round that finds nothing to do
+	// costs one netlink dump, and one run of `iptables -S` on hosts that use iptables.
+	interval = 5 * time.Second
+	// maxBackoff bounds the pause between failed rounds, each of which may reload firewalld.
+	maxBackoff = 2 * time.Minute
+	// commandTimeout is generous because firewall-cmd waits for a complete reload.
+	commandTimeout = 2 * time.Minute
+)
+
+// Config describes the IPv4 traffic that must be accepted.
+type Config struct {
+	// Name identifies the rule set on this host: at most 15 lower-case letters, digits and dashes.
+	Name string
+	// Routed are the networks from and to which this host forwards packets.
+	Routed []netip.Prefix
+	// Trusted are the networks that may reach every port of this host.
+	Trusted []netip.Prefix
+	Ports   []Ports
+}
+
+// Ports is a range of this host's ports.
+type Ports struct {
+	Protocol    string // tcp, udp or sctp
+	First, Last uint16
+	From        netip.Prefix // the zero value admits every source
+	// Redirected says that connections to these ports go elsewhere by DNAT, as with node ports.
+	Redirected bool
+}
+
+// TCP returns single TCP ports that are open to every source.
+func TCP(ports ...uint16) []Ports {
+	list := make([]Ports, len(ports))
+	for i, p := range ports {
+		list[i] = Ports{Protocol: "tcp", First: p, Last: p}
+	}
+	return list
+}
+
+// span formats the range, with the separator that a firewall's syntax wants.
+func (p Ports) span(separator string) string {
+	if p.First == p.Last {
+		return strconv.Itoa(int(p.First))
+	}
+	return fmt.Sprint(p.First, separator, p.Last)
+}
+
+// Run keeps the rules in place until ctx ends. They stay afterwards, so that traffic continues
+// while the service restarts.
+func Run(ctx context.Context, c Config, log *slog.Logger) error {
+	for pause := interval; ; {
+		changed, err := Ensure(ctx, c)
+		if len(changed) > 0 {
+			log.Info("firewall rules added", "name", c.Name, "firewalls", changed)
+		}
+		if err != nil && ctx.Err() == nil {
+			pause = min(2*pause, maxBackoff)
+			log.Error("firewall sync failed", "name", c.Name, "err", err, "retry", pause)
+		} else {
+			pause = interval
+		}
+		if !wait.For(ctx, pause) {
+			return nil
+		}
+	}
+}
+
+// Ensure adds the rules that are missing, and returns the firewalls that it changed.
+func Ensure(ctx context.Context, c Config) (changed []string, err error) {
+	chains, err := listChains()
+	if err != nil {
+		return nil, err
+	}
+	var errs []error
+	note := func(firewall string, did bool, err error) {
+		if err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", firewall, err))
+		} else if did {
+			changed = append(changed, firewall)
+		}
+	}
+	for _, t := range iptablesInUse(chains) {
+		did, err := t.ensure(ctx, c)
+		note(t.name, did, err)
+	}
+	if firewalldRuns(chains) {
+		did, err := hostFirewalld.ensure(ctx, c, chains)
+		note("firewalld", did, err)
+	}
+	return changed, errors.Join(errs...)
+}
+
+// Remove takes the named rule sets out of every firewall. It is no error if they are not there.
+func Remove(ctx context.Context, names ...string) error {
+	chains, err := listChains()
+	if err != nil {
+		return err
+	}
+	var errs []error
+	for _, t := range iptablesInUse(chains) {
+		if err := t.remove(ctx, names); err != nil {
+			errs = append(errs, fmt.Errorf("remove rules from %s: %w", t.name, err))
+		}
+	}
+	if err := hostFirewalld.remove(ctx, names, chains); err != nil {
+		errs = append(errs, fmt.Errorf("remove policies from firewalld: %w", err))
+	}
+	return errors.Join(errs...)
+}
+
+// Check reports, with a remedy each, the firewalls that would still drop the traffic after
+// [Ensure]. It changes nothing.
+func Check(ctx context.Context, c Config) []error {
+	chains, err := listChains()
+	if err != nil {
+		return []error{err}
+	}
+	errs := checkHandWritten(c, chains)
+	for _, t := range iptablesInUse(chains) {
+		if _, err := t.list(ctx); err != nil {
+			errs = append(errs, fmt.Errorf("this host has %s rules that cannot be read (%w): "+
+				"install or upgrade the iptables package", t.name, err))
+		}
+	}
+	if firewalldRuns(chains) {
+		if err := hostFirewalld.check(); err != nil {
+			errs = append(errs, err)
+		}
+	}
+	return errs
+}
+
+// lookPath also searches the sbin directories, which some PATHs lack even for root.
+func lookPath(program string) (string, error) {
+	path, err := exec.LookPath(program)
+	if err == nil {
+		return path, nil
+	}
+	for _, dir := range []string{"/usr/sbin", "/sbin"} {
+		if path, err := exec.LookPath(filepath.Join(dir, program)); err == nil {
+			return path, nil
+		}
+	}
+	return "", err
+}
+
+// run returns a program's standard output; its error output becomes part of the error.
+func run(ctx context.Context, input, program string, args ...string) (string, error) {
+	path, err := lookPath(program)
+	if err != nil {
+		return "", err
+	}
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
+	defer cancel()
+	var stderr bytes.Buffer
+	cmd := exec.CommandContext(ctx, path, args...)
+	cmd.Stdin, cmd.Stderr, cmd.WaitDelay = strings.NewReader(input), &stderr, time.Second
+	out, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("%s %s: %w: %s", program, strings.Join(args, " "), err, bytes.TrimSpace(stderr.Bytes()))
+	}
+	return string(out), nil
+}

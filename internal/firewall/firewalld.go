@@ -1,0 +1,142 @@
+package firewall
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/google/nftables"
+)
+
+// firewalld is configured through policy files (firewalld.policy(5), version 0.9 or later). It
+// rewrites its nftables table at every reload and may lock it against other writers, while policy
+// files hold through reloads and reboots and touch none of the administrator's zones. Adding or
+// removing them takes one reload, which discards settings made without --permanent.
+type firewalld struct {
+	policies string // directory
+}
+
+var hostFirewalld = firewalld{policies: "/etc/firewalld/policies"}
+
+// firewalldRuns only sees the nftables back end. With the other one, the iptables rules apply.
+func firewalldRuns(chains []*nftables.Chain) bool {
+	return slices.ContainsFunc(chains, ownedByFirewalld)
+}
+
+func ownedByFirewalld(c *nftables.Chain) bool { return c.Table.Name == "firewalld" }
+
+// policyLoaded reports whether the running firewalld has made the chains of a policy.
+func policyLoaded(policy string, chains []*nftables.Chain) bool {
+	return slices.ContainsFunc(chains, func(c *nftables.Chain) bool {
+		return ownedByFirewalld(c) && strings.HasSuffix(c.Name, "_"+policy)
+	})
+}
+
+// policyNames stay within firewalld's limit of 18 characters.
+func policyNames(name string) (input, forward string) { return name + "-in", name + "-fw" }
+
+func (f firewalld) file(policy string) string { return filepath.Join(f.policies, policy+".xml") }
+
+func (f firewalld) check() error {
+	if _, err := lookPath("firewall-cmd"); err != nil {
+		return errors.New("firewalld is running, but firewall-cmd is missing: install it, or stop firewalld")
+	}
+	if _, err := os.Stat(f.policies); err != nil {
+		return fmt.Errorf("firewalld does not support policies (%w): upgrade it to 0.9 or later, or stop it", err)
+	}
+	return nil
+}
+
+func (f firewalld) ensure(ctx context.Context, c Config, chains []*nftables.Chain) (changed bool, err error) {
+	for policy, text := range policies(c) {
+		if old, err := os.ReadFile(f.file(policy)); err == nil && string(old) == text {
+			changed = changed || !policyLoaded(policy, chains)
+			continue
+		}
+		if err := writeAtomically(f.file(policy), text); err != nil {
+			return false, err
+		}
+		changed = true
+	}
+	if changed {
+		_, err = run(ctx, "", "firewall-cmd", "--reload")
+	}
+	return changed, err
+}
+
+// remove also deletes the files while firewalld is stopped.
+func (f firewalld) remove(ctx context.Context, names []string, chains []*nftables.Chain) error {
+	loaded := false
+	for _, name := range names {
+		input, forward := policyNames(name)
+		for _, policy := range []string{input, forward} {
+			if err := os.Remove(f.file(policy)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+				return err
+			}
+			loaded = loaded || policyLoaded(policy, chains)
+		}
+	}
+	if !loaded {
+		return nil
+	}
+	_, err := run(ctx, "", "firewall-cmd", "--reload")
+	return err
+}
+
+// policies returns the text of each policy by its name. Redirected ports need no rule for
+// forwarding, because firewalld accepts all connections that went through DNAT.
+func policies(c Config) map[string]string {
+	var input, forward []string
+	for _, network := range c.Trusted {
+		input = append(input, fmt.Sprintf(`<source address="%s"/>`, network.Masked()))
+	}
+	for _, p := range c.Ports {
+		match := fmt.Sprintf(`<port protocol="%s" port="%s"/>`, p.Protocol, p.span("-"))
+		if p.From.IsValid() {
+			match = fmt.Sprintf(`<source address="%s"/>`, p.From.Masked()) + match
+		}
+		input = append(input, match)
+	}
+	for _, network := range c.Routed {
+		forward = append(forward,
+			fmt.Sprintf(`<source address="%s"/>`, network.Masked()),
+			fmt.Sprintf(`<destination address="%s"/>`, network.Masked()))
+	}
+	inputName, forwardName := policyNames(c.Name)
+	return map[string]string{inputName: policy("HOST", input), forwardName: policy("ANY", forward)}
+}
+
+// policy accepts what matches and leaves the rest to the zones, which its priority puts after it.
+func policy(egress string, matches []string) string {
+	var b strings.Builder
+	fmt.Fprintf(&b, `<?xml version="1.0" encoding="utf-8"?>
+<policy target="CONTINUE" priority="-100">
+  <description>Traffic of the Xebec cluster. Xebec overwrites changes to this file.</description>
+  <ingress-zone name="ANY"/>
+  <egress-zone name="%s"/>
+`, egress)
+	for _, match := range matches {
+		fmt.Fprintf(&b, "  <rule family=\"ipv4\">%s<accept/></rule>\n", match)
+	}
+	b.WriteString("</policy>\n")
+	return b.String()
+}
+
+// writeAtomically never leaves a partial file, with which firewalld would fail to start.
+func writeAtomically(name, text string) error {
+	f, err := os.OpenFile(name+".new", os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o644)
+	if err != nil {
+		return err
+	}
+	defer os.Remove(f.Name())
+	_, err = f.WriteString(text)
+	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	return os.Rename(f.Name(), name)
+}
