@@ -1,0 +1,162 @@
+package preflight
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/net/icmp"
+	"golang.org/x/net/ipv4"
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sys/unix"
+)
+
+// maxProbes bounds the endpoints that are dialed at once, and the hosts that are pinged at all.
+const maxProbes = 16
+
+// probeAll runs probe for the indexes below n concurrently.
+func probeAll(n int, probe func(i int)) {
+	var g errgroup.Group
+	g.SetLimit(maxProbes)
+	for i := range n {
+		g.Go(func() error { probe(i); return nil })
+	}
+	_ = g.Wait() // no probe returns an error
+}
+
+func checkReachability(ctx context.Context, in *inspection) {
+	if in.Cluster == nil {
+		return
+	}
+	endpoints := in.Cluster.Endpoints
+	errs := make([]error, len(endpoints))
+	probeAll(len(endpoints), func(i int) {
+		ctx, cancel := context.WithTimeout(ctx, in.timeout)
+		defer cancel()
+		conn, err := in.dial(ctx, "tcp", endpoints[i])
+		if errs[i] = err; err == nil {
+			conn.Close()
+		}
+	})
+	for i, err := range errs {
+		switch {
+		case err == nil:
+		case errors.Is(err, syscall.ECONNREFUSED):
+			in.fail("%s refuses connections: start Xebec on that host, or open the port in its firewall", endpoints[i])
+		default:
+			in.fail("%s is not reachable (%v): check that the host is up, and open the port in the firewalls and "+
+				"security groups on the way", endpoints[i], err)
+		}
+	}
+}
+
+// checkLink exists because a route to another node's pods has that node as its next hop.
+func checkLink(_ context.Context, in *inspection) {
+	for _, h := range in.peers() {
+		routes, err := netlink.RouteGet(h.Address.AsSlice())
+		switch {
+		case err != nil || len(routes) == 0:
+			in.fail("there is no route to the host %s (%s): connect this host to the same network segment", h.Name, h.Address)
+		case routes[0].Gw != nil:
+			in.fail("the host %s (%s) is behind the router %s, and pod traffic cannot cross routers: "+
+				"connect all hosts to one network segment", h.Name, h.Address, routes[0].Gw)
+		}
+	}
+}
+
+// peers are the other hosts whose address is known.
+func (c Config) peers() []Host {
+	return slices.DeleteFunc(c.otherHosts(), func(h Host) bool { return !h.Address.Is4() || h.Address == c.Address })
+}
+
+// checkMTU finds paths that lose packets of the interface's full size. Such a path passes every
+// connection test and then stalls on the first large response.
+func checkMTU(ctx context.Context, in *inspection) {
+	const smallPacket, maxPacket = 64, 65535
+	type path struct {
+		Host
+		link         string
+		mtu          int
+		small, large bool // whether such a ping was answered
+	}
+	var paths []path
+	for _, h := range in.peers() {
+		routes, err := netlink.RouteGet(h.Address.AsSlice())
+		if err != nil || len(routes) == 0 {
+			continue // checkLink reports it
+		}
+		if link, err := netlink.LinkByIndex(routes[0].LinkIndex); err == nil && len(paths) < maxProbes {
+			paths = append(paths, path{Host: h, link: link.Attrs().Name, mtu: min(link.Attrs().MTU, maxPacket)})
+		}
+	}
+	probeAll(len(paths), func(i int) {
+		p := &paths[i]
+		if p.small = in.ping(ctx, p.Address, smallPacket); p.small {
+			p.large = in.ping(ctx, p.Address, p.mtu)
+		}
+	})
+	for _, p := range paths {
+		switch {
+		case !p.small:
+			in.warn("the host %s (%s) does not answer pings, so the path MTU is unknown: check that it is up and accepts ICMP", p.Name, p.Address)
+		case !p.large:
+			in.fail("packets of %d bytes, the MTU of %s, do not reach the host %s (%s): give all hosts and switches the same MTU "+
+				"(`ip link set %[2]s mtu N`)", p.mtu, p.link, p.Name, p.Address)
+		}
+	}
+}
+
+// ping reports whether an IP packet of this size, which must not be fragmented, is answered.
+func (s system) ping(ctx context.Context, to netip.Addr, size int) bool {
+	const attempts, icmpHeader = 3, 8
+	conn, err := s.dial(ctx, "ip4:icmp", to.String())
+	if err != nil {
+		return false
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { conn.Close() })()
+	ip := conn.(*net.IPConn)
+	if forbidFragments(ip) != nil {
+		return false
+	}
+	id := uint16(rand.Uint32())
+	echo := &icmp.Echo{ID: int(id), Data: make([]byte, max(0, size-ipv4.HeaderLen-icmpHeader))}
+	request, err := (&icmp.Message{Type: ipv4.ICMPTypeEcho, Body: echo}).Marshal(nil)
+	if err != nil {
+		return false
+	}
+	reply := make([]byte, size)
+	for range attempts {
+		if ip.SetDeadline(time.Now().Add(s.timeout/attempts)) != nil {
+			return false
+		}
+		// A send error counts as a lost packet.
+		for _, err := ip.Write(request); err == nil; {
+			var n int
+			n, _, err = ip.ReadFrom(reply)
+			if n >= icmpHeader && reply[0] == byte(ipv4.ICMPTypeEchoReply) && binary.BigEndian.Uint16(reply[4:]) == id {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+func forbidFragments(conn *net.IPConn) error {
+	raw, err := conn.SyscallConn()
+	if err != nil {
+		return err
+	}
+	var setErr error
+	err = raw.Control(func(fd uintptr) {
+		setErr = unix.SetsockoptInt(int(fd), unix.IPPROTO_IP, unix.IP_MTU_DISCOVER, unix.IP_PMTUDISC_PROBE)
+	})
+	return errors.Join(err, setErr)
+}
