@@ -7,24 +7,26 @@ import (
 
 	"k8s.io/client-go/tools/clientcmd/api"
 
+	"github.com/xebec-io/xebec/bootstrap/internal/certs"
 	"github.com/xebec-io/xebec/internal/pki"
 )
 
-// Local is what masters need that run as plain processes of this machine, without [Up]: those of benchmarks and tests.
+// Local holds the certificates for masters that run as plain processes on this machine, without
+// [Up], as in benchmarks and tests.
 type Local struct {
-	CertDir string     // for their flag --cert-dir
-	Address netip.Addr // for which the certificates are valid, as they are for 127.0.0.1
+	CertDir string     // the value for --cert-dir
+	Address netip.Addr // the certificates are valid for this address and for 127.0.0.1
 
 	authority *pki.Authority
 }
 
-// NewLocal makes the certificates and keys of a cluster in dir.
+// NewLocal creates the certificates and keys of a cluster in dir.
 func NewLocal(ctx context.Context, dir string) (*Local, error) {
 	c := Config{Dir: dir, Masters: 1, Subnet: Defaults().Subnet}
 	if err := makeCertificates(ctx, c); err != nil {
 		return nil, err
 	}
-	authority, err := pki.OpenAuthority(c.pkiDir(), "ca", time.Now())
+	authority, err := pki.ReadAuthority(c.pkiDir(), certs.ClusterCA)
 	if err != nil {
 		return nil, err
 	}
@@ -32,7 +34,7 @@ func NewLocal(ctx context.Context, dir string) (*Local, error) {
 	return &Local{CertDir: master.certDir(), Address: master.address, authority: authority}, nil
 }
 
-// Kubeconfig returns how a user reaches the master at a URL, with a new certificate.
+// Kubeconfig returns a kubeconfig for the given server URL, with a new certificate for the user.
 func (l *Local) Kubeconfig(server string, user pki.Subject) (*api.Config, error) {
 	pair, err := l.authority.Issue(user, time.Now())
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/xebec-io/xebec/apiserver/authn"
+	"github.com/xebec-io/xebec/internal/identity"
 )
 
 // Attributes are what a decision depends on. For a path that is no resource (/healthz) only User, Verb and Path are set.
@@ -66,10 +67,18 @@ var (
 	write = []string{"create", "update", "patch", "delete", "deletecollection"}
 )
 
+// proxyRules are for the proxy and the network of a node, which share a user.
+var proxyRules = []rule{
+	{verbs: read, resources: []string{"services", "endpoints", "endpointslices", "nodes"}},
+	{verbs: []string{"create", "update", "patch"}, resources: []string{"events"}},
+}
+
 // groupRules and userRules are those of the groups and users that the cluster itself consists of. They are apart
 // because a user may have any name, also that of a group.
 var groupRules = map[string][]rule{
 	authn.Masters: {{verbs: all, resources: all}, {verbs: all, paths: all}},
+
+	identity.Proxies: proxyRules,
 
 	authn.Unauthenticated: {{verbs: []string{"get", "head"}, paths: []string{"/healthz", "/livez", "/readyz", "/version"}}},
 	authn.Authenticated: {{verbs: []string{"get", "head"}, paths: []string{
@@ -89,11 +98,7 @@ var userRules = map[string][]rule{
 		{verbs: write, resources: []string{"events", "leases"}},
 	},
 
-	// The proxy and the network of a node share this user.
-	"system:kube-proxy": {
-		{verbs: read, resources: []string{"services", "endpoints", "endpointslices", "nodes"}},
-		{verbs: []string{"create", "update", "patch"}, resources: []string{"events"}},
-	},
+	identity.SharedProxy: proxyRules,
 
 	"system:serviceaccount:kube-system:coredns": {
 		{verbs: read, resources: []string{"services", "endpoints", "endpointslices", "pods", "namespaces"}},
@@ -143,7 +148,7 @@ func Allowed(a Attributes, c Cluster) (ok bool, reason string) {
 // BuiltIn reports whether a user has rights by himself, which no role shows. Members of system:masters do not count: a role says the same.
 func BuiltIn(u *authn.User) bool {
 	_, named := userRules[u.Name]
-	return named || u.In(authn.Nodes)
+	return named || u.In(authn.Nodes) || u.In(identity.Proxies)
 }
 
 func (r rule) covers(a Attributes) bool {

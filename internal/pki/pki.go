@@ -1,13 +1,13 @@
-// Package pki makes the certificates of a cluster: an Authority issues a Pair for each server and client.
+// Package pki issues, stores and reloads X.509 certificates. An [Authority] is a CA, a [Pair] is a
+// certificate with its private key.
 //
-// Keys are ECDSA P-256, as small and fast as TLS servers and clients of Kubernetes and etcd all accept. Who a
-// certificate stands for follows Kubernetes: the common name is the user, the organizations are its groups.
+// Keys are ECDSA P-256, which all TLS servers and clients of Kubernetes and etcd accept. Subjects
+// follow Kubernetes: the common name is the user and the organizations are its groups. Files are
+// replaced atomically. Which certificates a cluster has is left to bootstrap/internal/certs.
 package pki
 
 import (
 	"crypto"
-	"crypto/ecdsa"
-	"crypto/elliptic"
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
@@ -15,19 +15,16 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"io/fs"
 	"math/big"
 	"net"
-	"os"
-	"path/filepath"
 	"time"
 )
 
 const (
 	authorityLifetime = 10 * 365 * 24 * time.Hour
-	// DefaultLifetime of an issued certificate.
+	// DefaultLifetime is the lifetime of an issued certificate unless another is requested.
 	DefaultLifetime = 365 * 24 * time.Hour
-	// skew is how far in the past a certificate begins, for hosts whose clocks run behind.
+	// skew is how far a certificate is backdated, for hosts whose clocks run behind.
 	skew = 5 * time.Minute
 )
 
@@ -36,19 +33,19 @@ type Pair struct {
 	Cert, Key []byte
 }
 
-// TLS returns the pair as crypto/tls wants it.
+// TLS returns the pair in the form of crypto/tls.
 func (p Pair) TLS() (tls.Certificate, error) { return tls.X509KeyPair(p.Cert, p.Key) }
 
-// Authority signs certificates.
+// Authority is a CA with its private key.
 type Authority struct {
 	Pair
 	cert *x509.Certificate
 	key  crypto.Signer
 }
 
-// NewAuthority makes a self-signed authority.
+// NewAuthority creates a self-signed CA.
 func NewAuthority(name string, now time.Time) (*Authority, error) {
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	key, keyPEM, err := NewKey()
 	if err != nil {
 		return nil, err
 	}
@@ -59,60 +56,38 @@ func NewAuthority(name string, now time.Time) (*Authority, error) {
 	template.IsCA = true
 	template.BasicConstraintsValid = true
 	template.KeyUsage = x509.KeyUsageCertSign | x509.KeyUsageCRLSign | x509.KeyUsageDigitalSignature
-	pair, err := sign(template, template, key, key)
+	cert, err := (&Authority{cert: template, key: key}).sign(template, key.Public())
 	if err != nil {
 		return nil, err
 	}
-	return ParseAuthority(pair)
+	return ParseAuthority(Pair{Cert: cert, Key: keyPEM})
 }
 
-// ParseAuthority reads an authority back from its certificate and key.
+// ParseAuthority reads a CA from its certificate and key.
 func ParseAuthority(p Pair) (*Authority, error) {
 	pair, err := p.TLS()
 	if err != nil {
-		return nil, fmt.Errorf("parse authority: %w", err)
-	}
-	cert, err := x509.ParseCertificate(pair.Certificate[0])
-	if err != nil {
-		return nil, fmt.Errorf("parse authority: %w", err)
+		return nil, fmt.Errorf("parse CA: %w", err)
 	}
 	key, ok := pair.PrivateKey.(crypto.Signer)
-	if !ok || !cert.IsCA {
-		return nil, errors.New("parse authority: the certificate may not sign others")
+	if !ok || !pair.Leaf.IsCA {
+		return nil, errors.New("parse CA: the certificate may not sign others")
 	}
-	return &Authority{Pair: p, cert: cert, key: key}, nil
+	return &Authority{Pair: p, cert: pair.Leaf, key: key}, nil
 }
 
-// Pool holds this authority alone, for those who verify its certificates.
+// Certificate returns the CA's own certificate, which the caller must not modify.
+func (a *Authority) Certificate() *x509.Certificate { return a.cert }
+
+// Pool returns a pool that holds only this CA.
 func (a *Authority) Pool() *x509.CertPool {
 	pool := x509.NewCertPool()
 	pool.AddCert(a.cert)
 	return pool
 }
 
-// ReadPool reads the certificates of authorities from a file.
-func ReadPool(file string) (*x509.CertPool, error) {
-	text, err := os.ReadFile(file)
-	if err != nil {
-		return nil, err
-	}
-	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(text) {
-		return nil, fmt.Errorf("%s has no certificate", file)
-	}
-	return pool, nil
-}
-
-// ReadTLS reads the pair that Write put into dir as name.crt and name.key.
-func ReadTLS(dir, name string) (tls.Certificate, error) {
-	pair, err := Read(dir, name)
-	if err != nil {
-		return tls.Certificate{}, err
-	}
-	return pair.TLS()
-}
-
-// Subject is what a certificate says of its holder. A holder with names or addresses is a server; every holder may be a client.
+// Subject describes the holder of a certificate. Every certificate is valid for a client; one with
+// DNS names or IP addresses is also valid for a server.
 type Subject struct {
 	User     string
 	Groups   []string
@@ -121,19 +96,29 @@ type Subject struct {
 	Lifetime time.Duration // 0: DefaultLifetime
 }
 
-// Issue makes a new key and a certificate for it.
+// SubjectOf returns the subject and names of a certificate, without a lifetime.
+func SubjectOf(c *x509.Certificate) Subject {
+	return Subject{User: c.Subject.CommonName, Groups: c.Subject.Organization, DNSNames: c.DNSNames, IPs: c.IPAddresses}
+}
+
+// Issue creates a key and a certificate for it.
 func (a *Authority) Issue(s Subject, now time.Time) (Pair, error) {
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	key, keyPEM, err := NewKey()
 	if err != nil {
 		return Pair{}, err
 	}
-	lifetime := s.Lifetime
-	if lifetime == 0 {
-		lifetime = DefaultLifetime
+	cert, err := a.Certify(key.Public(), s, now)
+	return Pair{Cert: cert, Key: keyPEM}, err
+}
+
+// Certify returns a certificate, in PEM, for an existing key. It expires with the CA at the latest.
+func (a *Authority) Certify(key crypto.PublicKey, s Subject, now time.Time) ([]byte, error) {
+	if s.Lifetime == 0 {
+		s.Lifetime = DefaultLifetime
 	}
-	template, err := newTemplate(s.User, s.Groups, now, lifetime)
+	template, err := newTemplate(s.User, s.Groups, now, s.Lifetime)
 	if err != nil {
-		return Pair{}, err
+		return nil, err
 	}
 	template.KeyUsage = x509.KeyUsageDigitalSignature
 	template.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
@@ -141,17 +126,18 @@ func (a *Authority) Issue(s Subject, now time.Time) (Pair, error) {
 	if len(s.DNSNames)+len(s.IPs) > 0 {
 		template.ExtKeyUsage = append(template.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
 	}
-	return sign(template, a.cert, key, a.key)
+	return a.sign(template, key)
 }
 
-// Order says what a certificate for somebody else's key is good for.
+// Order holds the usages and the lifetime of a certificate that answers a signing request.
 type Order struct {
 	Usage    x509.KeyUsage
 	Purposes []x509.ExtKeyUsage
 	Lifetime time.Duration
 }
 
-// Sign makes a certificate, in PEM, for the key and the names in a request. The holder cannot sign others with it, and it ends with the authority at the latest.
+// Sign returns a certificate, in PEM, for the key and the names in a signing request. It is not a
+// CA certificate, and it expires with the CA at the latest.
 func (a *Authority) Sign(request *x509.CertificateRequest, o Order, now time.Time) ([]byte, error) {
 	if err := request.CheckSignature(); err != nil {
 		return nil, fmt.Errorf("sign certificate for %q: %w", request.Subject.CommonName, err)
@@ -160,16 +146,11 @@ func (a *Authority) Sign(request *x509.CertificateRequest, o Order, now time.Tim
 	if err != nil {
 		return nil, err
 	}
-	if template.NotAfter.After(a.cert.NotAfter) {
-		template.NotAfter = a.cert.NotAfter
-	}
-	template.Subject, template.KeyUsage, template.ExtKeyUsage, template.BasicConstraintsValid = request.Subject, o.Usage, o.Purposes, true
-	template.DNSNames, template.IPAddresses, template.EmailAddresses, template.URIs = request.DNSNames, request.IPAddresses, request.EmailAddresses, request.URIs
-	der, err := x509.CreateCertificate(rand.Reader, template, a.cert, request.PublicKey, a.key)
-	if err != nil {
-		return nil, fmt.Errorf("sign certificate for %q: %w", request.Subject.CommonName, err)
-	}
-	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), nil
+	template.Subject, template.BasicConstraintsValid = request.Subject, true
+	template.KeyUsage, template.ExtKeyUsage = o.Usage, o.Purposes
+	template.DNSNames, template.IPAddresses = request.DNSNames, request.IPAddresses
+	template.EmailAddresses, template.URIs = request.EmailAddresses, request.URIs
+	return a.sign(template, request.PublicKey)
 }
 
 func newTemplate(name string, groups []string, now time.Time, lifetime time.Duration) (*x509.Certificate, error) {
@@ -185,57 +166,28 @@ func newTemplate(name string, groups []string, now time.Time, lifetime time.Dura
 	}, nil
 }
 
-func sign(template, parent *x509.Certificate, key, parentKey crypto.Signer) (Pair, error) {
-	der, err := x509.CreateCertificate(rand.Reader, template, parent, key.Public(), parentKey)
-	if err != nil {
-		return Pair{}, fmt.Errorf("sign certificate for %q: %w", template.Subject.CommonName, err)
+func (a *Authority) sign(template *x509.Certificate, key crypto.PublicKey) ([]byte, error) {
+	if template.NotAfter.After(a.cert.NotAfter) {
+		template.NotAfter = a.cert.NotAfter
 	}
-	keyDER, err := x509.MarshalPKCS8PrivateKey(key)
+	der, err := x509.CreateCertificate(rand.Reader, template, a.cert, key, a.key)
 	if err != nil {
-		return Pair{}, err
+		return nil, fmt.Errorf("sign certificate for %q: %w", template.Subject.CommonName, err)
 	}
-	return Pair{
-		Cert: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}),
-		Key:  pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER}),
-	}, nil
+	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), nil
 }
 
-// Write puts the pair into dir as name.crt and name.key; only the owner can read the key.
-func (p Pair) Write(dir, name string) error {
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return err
+// IssuedAt returns when a certificate was signed, to the second. For a certificate that another
+// tool issued without backdating it, the result is up to five minutes late.
+func IssuedAt(c *x509.Certificate) time.Time {
+	if issued := c.NotBefore.Add(skew); issued.Before(c.NotAfter) {
+		return issued
 	}
-	if err := os.WriteFile(filepath.Join(dir, name+".key"), p.Key, 0o600); err != nil {
-		return err
-	}
-	return os.WriteFile(filepath.Join(dir, name+".crt"), p.Cert, 0o644)
+	return c.NotBefore
 }
 
-// Read is the reverse of Write.
-func Read(dir, name string) (Pair, error) {
-	cert, err := os.ReadFile(filepath.Join(dir, name+".crt"))
-	if err != nil {
-		return Pair{}, err
-	}
-	key, err := os.ReadFile(filepath.Join(dir, name+".key"))
-	if err != nil {
-		return Pair{}, err
-	}
-	return Pair{Cert: cert, Key: key}, nil
-}
-
-// OpenAuthority reads the authority called name from dir, or makes it there if it does not exist.
-func OpenAuthority(dir, name string, now time.Time) (*Authority, error) {
-	pair, err := Read(dir, name)
-	if err == nil {
-		return ParseAuthority(pair)
-	}
-	if !errors.Is(err, fs.ErrNotExist) {
-		return nil, err
-	}
-	a, err := NewAuthority("xebec-"+name, now)
-	if err != nil {
-		return nil, err
-	}
-	return a, a.Write(dir, name)
+// RenewAt returns when a certificate is due for renewal: halfway through its lifetime.
+func RenewAt(c *x509.Certificate) time.Time {
+	issued := IssuedAt(c)
+	return issued.Add(c.NotAfter.Sub(issued) / 2)
 }

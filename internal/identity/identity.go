@@ -1,0 +1,17 @@
+// Package identity holds the names by which the components of a cluster know one another. The
+// issuer of certificates, the API server and the controllers have to agree on them.
+package identity
+
+// APIServerName is the DNS name that nodes and health checks verify in the API server's
+// certificate, whichever address they dial. No other certificate of the cluster's CA has it.
+const APIServerName = "kubernetes"
+
+// The users of a node. A prefix is followed by the node's name.
+const (
+	KubeletPrefix = "system:node:"
+	ProxyPrefix   = "system:kube-proxy:"
+	// Proxies is the group of all users with ProxyPrefix.
+	Proxies = "xebec:proxies"
+	// SharedProxy is Kubernetes' user for the proxies of all nodes.
+	SharedProxy = "system:kube-proxy"
+)
