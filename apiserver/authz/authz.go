@@ -80,10 +80,17 @@ var groupRules = map[string][]rule{
 
 	identity.Proxies: proxyRules,
 
-	authn.Unauthenticated: {{verbs: []string{"get", "head"}, paths: []string{"/healthz", "/livez", "/readyz", "/version"}}},
+	identity.NodeJoiners:   {{verbs: []string{"get", "post"}, paths: []string{identity.InfoPath, identity.JoinNodePath}}},
+	identity.MasterJoiners: {{verbs: []string{"get", "post"}, paths: []string{identity.InfoPath, identity.JoinNodePath, identity.JoinMasterPath}}},
+
+	authn.Unauthenticated: {
+		{verbs: []string{"get", "head"}, paths: []string{"/healthz", "/livez", "/readyz", "/version", identity.CAPath}},
+		// A renewal is authenticated by its signature, since the node's certificate may have expired.
+		{verbs: []string{"post"}, paths: []string{identity.RenewPath}},
+	},
 	authn.Authenticated: {{verbs: []string{"get", "head"}, paths: []string{
 		"/healthz", "/healthz/*", "/livez", "/livez/*", "/readyz", "/readyz/*", "/version",
-		"/api", "/api/*", "/apis", "/apis/*", "/openapi", "/openapi/*",
+		"/api", "/api/*", "/apis", "/apis/*", "/openapi", "/openapi/*", identity.CAPath,
 	}}},
 }
 

@@ -15,3 +15,21 @@ const (
 	// SharedProxy is Kubernetes' user for the proxies of all nodes.
 	SharedProxy = "system:kube-proxy"
 )
+
+// The groups of join tokens, by role.
+const (
+	NodeJoiners   = "system:bootstrappers:xebec:node"
+	MasterJoiners = "system:bootstrappers:xebec:master"
+)
+
+// HostRecordPrefix, followed by a host's name, names the Secret in kube-system that records the host.
+const HostRecordPrefix = "xebec-host-"
+
+// The paths of the join protocol on the API port; see docs/format/join.md.
+const (
+	CAPath         = "/xebec/v1/ca"
+	InfoPath       = "/xebec/v1/join/info"
+	JoinNodePath   = "/xebec/v1/join/node"
+	JoinMasterPath = "/xebec/v1/join/master"
+	RenewPath      = "/xebec/v1/renew"
+)

@@ -10,6 +10,7 @@
 package certs
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"net/netip"
@@ -68,14 +69,13 @@ type Master struct {
 	Lifetime      time.Duration // 0: pki.DefaultLifetime
 }
 
+// Domain returns ClusterDomain or its default.
+func (m Master) Domain() string { return cmp.Or(m.ClusterDomain, "cluster.local") }
+
 func (m Master) leaves() []leaf {
-	domain := m.ClusterDomain
-	if domain == "" {
-		domain = "cluster.local"
-	}
 	own := []string{m.Name, m.Address.String(), "localhost", "127.0.0.1"}
 	service := []string{
-		identity.APIServerName, "kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc." + domain,
+		identity.APIServerName, "kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc." + m.Domain(),
 	}
 	if m.ServiceRange.IsValid() {
 		service = append(service, m.ServiceRange.Masked().Addr().Next().String())
@@ -134,10 +134,10 @@ func (m Master) Validate() error {
 // cannot reach a node.
 func (n Node) Validate() error {
 	if len(validation.IsDNS1123Subdomain(n.Name)) > 0 {
-		return fmt.Errorf("node name %q is invalid: use lower-case letters, digits, dashes and dots", n.Name)
+		return fmt.Errorf("host name %q is invalid: use lower-case letters, digits, dashes and dots", n.Name)
 	}
 	if a := n.Address; !a.IsGlobalUnicast() || a.Is4In6() || a.Zone() != "" {
-		return fmt.Errorf("node address %s is invalid: use an address at which the other hosts reach this one", a)
+		return fmt.Errorf("address %s is invalid: use an address at which the other hosts reach this one", a)
 	}
 	return ValidateLifetime(n.Lifetime)
 }

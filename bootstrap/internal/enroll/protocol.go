@@ -1,0 +1,60 @@
+// Package enroll lets hosts join a cluster and lets nodes renew their certificates. A [Server] runs
+// on every master; [Dial] returns the [Client] of a joining host; [Renew] is called by a running
+// node. docs/format/join.md describes the protocol.
+//
+// A join is authorized by a token ([CreateToken]), which is sent only after the master has been
+// verified against the CA that the token pins. A renewal is authorized by the key that the node's
+// host record pins. Private keys of nodes never leave them. Every call can be repeated.
+//
+// Adding a master to the store, and draining a host, are left to the callers.
+package enroll
+
+import (
+	"net/netip"
+	"time"
+)
+
+// Role says what a token admits.
+type Role string
+
+const (
+	NodeRole   Role = "node"
+	MasterRole Role = "master" // also admits nodes
+)
+
+// Info is what a joining host needs to know about the cluster.
+type Info struct {
+	Role          Role          `json:"role"` // of the token
+	Now           time.Time     `json:"now"`  // the master's clock
+	PodRange      netip.Prefix  `json:"podRange"`
+	ServiceRange  netip.Prefix  `json:"serviceRange"`
+	ClusterDomain string        `json:"clusterDomain"`
+	SANs          []string      `json:"sans"`     // the values of --tls-san
+	Lifetime      time.Duration `json:"lifetime"` // of certificates; 0: the default
+	Masters       []string      `json:"masters"`  // API addresses, host:port
+	PeerURLs      []string      `json:"peerURLs"` // of the store's members
+	Hosts         []Host        `json:"hosts"`    // includes those that have only begun to join
+}
+
+// Host is a name and an address that are taken.
+type Host struct {
+	Name    string     `json:"name"` // empty for a master whose name is not known
+	Address netip.Addr `json:"address"`
+	Master  bool       `json:"master,omitempty"`
+	Node    bool       `json:"node,omitempty"`
+}
+
+// hostRequest is the body of a join or a renewal.
+type hostRequest struct {
+	Name    string     `json:"name"`
+	Address netip.Addr `json:"address"`
+	// Requests are a node's signing requests.
+	Requests map[string][]byte `json:"requests,omitempty"`
+	// Certificate is the kubelet's current certificate in DER, in a renewal.
+	Certificate []byte `json:"certificate,omitempty"`
+}
+
+// hostResponse has a node's certificates by name, or a master's secrets by file name.
+type hostResponse struct {
+	Files map[string][]byte `json:"files"`
+}
