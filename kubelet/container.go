@@ -1,15 +1,11 @@
 package kubelet
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"time"
 
@@ -17,7 +13,6 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 
-	"github.com/xebec-io/xebec/internal/mount"
 	"github.com/xebec-io/xebec/kubelet/plan"
 	"github.com/xebec-io/xebec/kubelet/podenv"
 	"github.com/xebec-io/xebec/kubelet/probe"
@@ -170,90 +165,6 @@ func expandAll(list []string, env *podenv.Vars) []string {
 		expanded = append(expanded, podenv.Expand(s, env.Get))
 	}
 	return expanded
-}
-
-// mounts returns what the container sees besides its image, and where it leaves its termination message.
-func (w *worker) mounts(pod *corev1.Pod, sandbox *plan.Sandbox, s *plan.Start, env *podenv.Vars) ([]*cri.Mount, string, error) {
-	k := w.kubelet
-	spec := s.Spec
-	var list []*cri.Mount
-	has := func(path string) bool {
-		return slices.ContainsFunc(list, func(m *cri.Mount) bool { return filepath.Clean(m.ContainerPath) == path })
-	}
-	subPaths := filepath.Join(k.podDir(pod.UID), "subpaths", spec.Name)
-	// These are the mounts of the previous instance, which has exited.
-	if err := mount.RemoveAll(subPaths); err != nil {
-		return nil, "", err
-	}
-	for i := range spec.VolumeMounts {
-		m := &spec.VolumeMounts[i]
-		j := slices.IndexFunc(pod.Spec.Volumes, func(v corev1.Volume) bool { return v.Name == m.Name })
-		if j < 0 {
-			return nil, "", fmt.Errorf("the pod has no volume %q", m.Name)
-		}
-		path := w.volumes.Path(&pod.Spec.Volumes[j])
-		if sub := cmp.Or(m.SubPath, podenv.Expand(m.SubPathExpr, env.Get)); sub != "" {
-			target := filepath.Join(subPaths, strconv.Itoa(i))
-			if err := subPath(path, sub, target); err != nil {
-				return nil, "", fmt.Errorf("subPath of volume %q: %w", m.Name, err)
-			}
-			path = target
-		}
-		propagation := cri.MountPropagation_PROPAGATION_PRIVATE
-		if m.MountPropagation != nil {
-			switch *m.MountPropagation {
-			case corev1.MountPropagationHostToContainer:
-				propagation = cri.MountPropagation_PROPAGATION_HOST_TO_CONTAINER
-			case corev1.MountPropagationBidirectional:
-				propagation = cri.MountPropagation_PROPAGATION_BIDIRECTIONAL
-			}
-		}
-		list = append(list, &cri.Mount{ContainerPath: m.MountPath, HostPath: path, Readonly: m.ReadOnly, Propagation: propagation})
-	}
-
-	if !has("/etc/hosts") {
-		ips := []string(nil)
-		if sandbox != nil {
-			ips = sandbox.IPs
-		}
-		path, err := k.writeHosts(pod, ips)
-		if err != nil {
-			return nil, "", err
-		}
-		list = append(list, &cri.Mount{ContainerPath: "/etc/hosts", HostPath: path})
-	}
-
-	message := filepath.Join(k.podDir(pod.UID), "messages", spec.Name+"."+strconv.Itoa(s.Attempt))
-	if err := os.MkdirAll(filepath.Dir(message), 0o750); err != nil {
-		return nil, "", err
-	}
-	if err := errors.Join(os.WriteFile(message, nil, 0o666), os.Chmod(message, 0o666)); err != nil {
-		return nil, "", err
-	}
-	if path := cmp.Or(spec.TerminationMessagePath, corev1.TerminationMessagePathDefault); !has(path) {
-		list = append(list, &cri.Mount{ContainerPath: path, HostPath: message})
-	}
-	return list, message, nil
-}
-
-// subPath makes a part of a volume appear at target. A part that does not exist becomes a directory.
-func subPath(volume, path, target string) error {
-	if !filepath.IsLocal(path) {
-		return fmt.Errorf("path %q is outside of the volume", path)
-	}
-	err := mount.Beneath(volume, path, target)
-	if !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	root, err := os.OpenRoot(volume)
-	if err != nil {
-		return err
-	}
-	defer root.Close()
-	if err := root.MkdirAll(path, 0o777); err != nil {
-		return err
-	}
-	return mount.Beneath(volume, path, target)
 }
 
 const (

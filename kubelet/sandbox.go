@@ -300,5 +300,5 @@ func (k *Kubelet) writeHosts(pod *corev1.Pod, ips []string) (string, error) {
 		return "", err
 	}
 	// Written in place: running containers have this very file mounted.
-	return path, os.WriteFile(path, b.Bytes(), 0o644)
+	return path, errors.Join(os.WriteFile(path, b.Bytes(), 0o644), os.Chmod(path, 0o644))
 }
