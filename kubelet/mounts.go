@@ -24,7 +24,7 @@ import (
 func (w *worker) mounts(pod *corev1.Pod, sandbox *plan.Sandbox, s *plan.Start, env *podenv.Vars) ([]*cri.Mount, string, error) {
 	k := w.kubelet
 	spec := s.Spec
-	var list []*cri.Mount
+	var list, projections []*cri.Mount
 	has := func(path string) bool {
 		return slices.ContainsFunc(list, func(m *cri.Mount) bool { return filepath.Clean(m.ContainerPath) == path })
 	}
@@ -56,7 +56,13 @@ func (w *worker) mounts(pod *corev1.Pod, sandbox *plan.Sandbox, s *plan.Start, e
 				propagation = cri.MountPropagation_PROPAGATION_BIDIRECTIONAL
 			}
 		}
-		list = append(list, &cri.Mount{ContainerPath: m.MountPath, HostPath: path, Readonly: m.ReadOnly, Propagation: propagation})
+		added := &cri.Mount{ContainerPath: m.MountPath, HostPath: path, Readonly: m.ReadOnly, Propagation: propagation}
+		list = append(list, added)
+		// The kubelet writes to these volumes as root, so a container must not (CVE-2017-1002102).
+		if v := &pod.Spec.Volumes[j]; v.ConfigMap != nil || v.Secret != nil || v.DownwardAPI != nil || v.Projected != nil {
+			added.Readonly = true
+			projections = append(projections, added)
+		}
 	}
 
 	if !has("/etc/hosts") {
@@ -81,7 +87,45 @@ func (w *worker) mounts(pod *corev1.Pod, sandbox *plan.Sandbox, s *plan.Start, e
 	if path := cmp.Or(spec.TerminationMessagePath, corev1.TerminationMessagePathDefault); !has(path) {
 		list = append(list, &cri.Mount{ContainerPath: path, HostPath: message})
 	}
+	for _, m := range list {
+		if parent, path := enclosing(list, m); slices.Contains(projections, parent) {
+			if err := makeMountPoint(parent.HostPath, path, m.HostPath); err != nil {
+				return nil, "", fmt.Errorf("create mount point %s: %w", m.ContainerPath, err)
+			}
+		}
+	}
 	return list, message, nil
+}
+
+// enclosing returns the innermost mount that contains m's mount point, and the path within it.
+func enclosing(list []*cri.Mount, m *cri.Mount) (parent *cri.Mount, path string) {
+	for _, other := range list {
+		rel, err := filepath.Rel("/"+other.ContainerPath, "/"+m.ContainerPath)
+		if err == nil && rel != "." && filepath.IsLocal(rel) && (parent == nil || len(rel) < len(path)) {
+			parent, path = other, rel
+		}
+	}
+	return parent, path
+}
+
+// makeMountPoint creates a place for source in a volume. The runtime cannot, since it has mounted
+// the volume read-only by then.
+func makeMountPoint(volume, path, source string) error {
+	root, err := os.OpenRoot(volume)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	if _, err := root.Stat(path); err == nil {
+		return nil
+	}
+	if info, err := os.Stat(source); err != nil || info.IsDir() {
+		return mkdirLikeRoot(root, path) // The runtime creates a missing source as a directory.
+	}
+	if err := mkdirLikeRoot(root, filepath.Dir(path)); err != nil {
+		return err
+	}
+	return root.WriteFile(path, nil, 0o644)
 }
 
 // subPath makes a part of a volume appear at target. A part that does not exist becomes a directory.

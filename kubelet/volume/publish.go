@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"maps"
 	"os"
@@ -11,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 )
 
 const (
@@ -26,91 +28,102 @@ const (
 //	dir/..N/KEY                 the content
 //
 // A crash leaves at most a folder ..N that nothing points to; the next publish removes it.
+//
+// All access goes through an os.Root, so no symbolic link in the volume leads a write outside of it.
 func publish(dir string, want Files, group *int64) (changed bool, err error) {
-	current, err := os.Readlink(filepath.Join(dir, currentLink))
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return false, err
+	}
+	defer root.Close()
+	current, err := root.Readlink(currentLink)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return false, err
 	}
-	if current != "" && same(filepath.Join(dir, current), want, group) {
-		return false, nil
+	if current != "" && same(root, current, want, group) {
+		return false, links(root, current, want)
 	}
 
 	number, _ := strconv.Atoi(strings.TrimPrefix(current, ".."))
 	next := ".." + strconv.Itoa(number+1)
-	content := filepath.Join(dir, next)
-	if err := os.RemoveAll(content); err != nil {
+	if err := errors.Join(root.RemoveAll(next), root.RemoveAll(newLink)); err != nil {
 		return false, err
 	}
-	if err := writeAll(content, want, group); err != nil {
+	if err := writeAll(root, next, want, group); err != nil {
 		return false, err
 	}
-	if err := os.Remove(filepath.Join(dir, newLink)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := root.Symlink(next, newLink); err != nil {
 		return false, err
 	}
-	if err := os.Symlink(next, filepath.Join(dir, newLink)); err != nil {
+	if err := root.Rename(newLink, currentLink); err != nil {
 		return false, err
 	}
-	if err := os.Rename(filepath.Join(dir, newLink), filepath.Join(dir, currentLink)); err != nil {
-		return false, err
-	}
-	return true, links(dir, next, want)
+	return true, links(root, next, want)
 }
 
-// links makes the names that users see, and removes those that have no content any more together with old content.
-func links(dir, next string, want Files) error {
+// links creates the names that users see, and removes stale names and old content. Other entries are
+// the mount points of nested volumes: removing one would unmount it in the container.
+func links(root *os.Root, current string, want Files) error {
 	visible := map[string]bool{}
 	for path := range want {
 		first, _, _ := strings.Cut(path, "/")
 		visible[first] = true
 	}
-	entries, err := os.ReadDir(dir)
+	entries, err := fs.ReadDir(root.FS(), ".")
 	if err != nil {
 		return err
 	}
 	for _, e := range entries {
 		name := e.Name()
-		if visible[name] {
+		if visible[name] || name == currentLink || name == current {
 			delete(visible, name)
 			continue
 		}
-		if name != currentLink && name != next {
-			if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {
+		if e.Type() == fs.ModeSymlink || strings.HasPrefix(name, "..") {
+			if err := root.RemoveAll(name); err != nil {
 				return err
 			}
 		}
 	}
 	for name := range visible {
-		if err := os.Symlink(filepath.Join(currentLink, name), filepath.Join(dir, name)); err != nil {
+		if err := root.Symlink(filepath.Join(currentLink, name), name); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func writeAll(dir string, want Files, group *int64) error {
-	if err := os.MkdirAll(dir, 0o755); err != nil {
+func writeAll(root *os.Root, dir string, want Files, group *int64) error {
+	if err := makeDirs(root, dir); err != nil {
 		return err
 	}
 	for _, path := range slices.Sorted(maps.Keys(want)) {
-		file := want[path]
 		full := filepath.Join(dir, path)
-		if err := os.MkdirAll(filepath.Dir(full), 0o755); err != nil {
+		if err := makeDirs(root, filepath.Dir(full)); err != nil {
 			return err
 		}
-		if err := os.WriteFile(full, file.Data, 0o600); err != nil {
+		f, err := root.OpenFile(full, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+		if err != nil {
 			return err
 		}
-		if group != nil {
-			if err := os.Chown(full, -1, int(*group)); err != nil {
-				return err
-			}
+		_, err = f.Write(want[path].Data)
+		if err == nil && group != nil {
+			err = f.Chown(-1, int(*group))
 		}
-		// Not by WriteFile, which the process's umask narrows.
-		if err := os.Chmod(full, file.mode(group)); err != nil {
+		if err := errors.Join(err, f.Chmod(want[path].mode(group)), f.Close()); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// makeDirs creates directories that everybody may read, whatever the umask.
+func makeDirs(root *os.Root, dir string) error {
+	err := root.MkdirAll(dir, 0o755)
+	for ; err == nil && dir != "."; dir = filepath.Dir(dir) {
+		err = root.Chmod(dir, 0o755)
+	}
+	return err
 }
 
 // mode lets the pod's group read the file.
@@ -121,33 +134,33 @@ func (f File) mode(group *int64) fs.FileMode {
 	return f.Mode
 }
 
-func same(dir string, want Files, group *int64) bool {
+// same reports whether dir holds the wanted files.
+func same(root *os.Root, dir string, want Files, group *int64) bool {
 	count := 0
-	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
+	err := fs.WalkDir(root.FS(), dir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil || e.IsDir() {
 			return err
 		}
 		count++
-		name, err := filepath.Rel(dir, path)
-		if err != nil {
-			return err
-		}
-		file, ok := want[name]
-		if !ok {
-			return fmt.Errorf("%s is not wanted", name)
-		}
-		data, err := os.ReadFile(path)
-		if err != nil {
-			return err
-		}
-		info, err := e.Info()
-		if err != nil {
-			return err
-		}
-		if !bytes.Equal(data, file.Data) || info.Mode().Perm() != file.mode(group) {
-			return fmt.Errorf("%s differs", name)
+		file, ok := want[strings.TrimPrefix(path, dir+"/")]
+		if !ok || !holds(root, path, file.Data, file.mode(group)) {
+			return fmt.Errorf("%s differs", path)
 		}
 		return nil
 	})
 	return err == nil && count == len(want)
+}
+
+// holds reports whether path is a regular file with this content and mode. It never blocks on a FIFO.
+func holds(root *os.Root, path string, data []byte, mode fs.FileMode) bool {
+	f, err := root.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	if info, err := f.Stat(); err != nil || info.Mode() != mode {
+		return false
+	}
+	have, err := io.ReadAll(io.LimitReader(f, int64(len(data))+1))
+	return err == nil && bytes.Equal(have, data)
 }

@@ -115,7 +115,7 @@ func group(pod *corev1.Pod) *int64 {
 	return pod.Spec.SecurityContext.FSGroup
 }
 
-// makeDir makes a directory, on disk or in memory, that the pod's group may write to.
+// makeDir makes a directory, on disk or in memory, that belongs to the pod's group.
 func makeDir(dir string, memory bool, limit int64, mode fs.FileMode, group *int64) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
@@ -135,7 +135,7 @@ func makeDir(dir string, memory bool, limit int64, mode fs.FileMode, group *int6
 		if err := os.Chown(dir, -1, int(*group)); err != nil {
 			return err
 		}
-		mode |= fs.ModeSetgid | 0o070
+		mode |= fs.ModeSetgid
 	}
 	return os.Chmod(dir, mode)
 }

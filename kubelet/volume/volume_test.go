@@ -182,3 +182,33 @@ func TestUnknownKindIsNamed(t *testing.T) {
 		t.Errorf("error %v, want one that names the volume", err)
 	}
 }
+
+func TestPublishKeepsMountPoints(t *testing.T) {
+	dir := t.TempDir()
+	for _, err := range []error{os.Mkdir(filepath.Join(dir, "tls"), 0o755), os.WriteFile(filepath.Join(dir, "key"), nil, 0o644)} {
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	if _, err := publish(dir, Files{"a": {[]byte("1"), 0o644}}, nil); err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range []string{"tls", "key"} {
+		if _, err := os.Stat(filepath.Join(dir, name)); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+func TestPublishFollowsNoLinkOutOfTheVolume(t *testing.T) {
+	dir, outside, want := t.TempDir(), t.TempDir(), Files{"a": {[]byte("1"), 0o600}}
+	rel, _ := filepath.Rel(dir, outside)
+	for _, err := range []error{os.WriteFile(filepath.Join(outside, "a"), []byte("1"), 0o600), os.Symlink(rel, filepath.Join(dir, currentLink))} {
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	if changed, err := publish(dir, want, nil); err != nil || !changed {
+		t.Errorf("content outside of the volume was taken as current: changed %v, error %v", changed, err)
+	}
+}

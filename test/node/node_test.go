@@ -75,16 +75,17 @@ func TestNode(t *testing.T) {
 
 	t.Run("pods", func(t *testing.T) {
 		for name, test := range map[string]func(*testing.T, *machine){
-			"everything a container sees": seesItsWorld,
-			"a crash is repeated":         restartsAfterCrash,
-			"on the node's network":       hostNetwork,
-			"a port of the node":          hostPort,
-			"a job ends":                  endsForGood,
-			"a missing image is named":    missingImage,
-			"it ends when asked":          endsGracefully,
-			"a command in a container":    runsCommands,
-			"sidecar":                     sidecar,
-			"an image from docker save":   importsDockerArchive,
+			"everything a container sees":  seesItsWorld,
+			"read-only and nested volumes": readOnlyAndNestedVolumes,
+			"a crash is repeated":          restartsAfterCrash,
+			"on the node's network":        hostNetwork,
+			"a port of the node":           hostPort,
+			"a job ends":                   endsForGood,
+			"a missing image is named":     missingImage,
+			"it ends when asked":           endsGracefully,
+			"a command in a container":     runsCommands,
+			"sidecar":                      sidecar,
+			"an image from docker save":    importsDockerArchive,
 		} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
