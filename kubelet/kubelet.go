@@ -124,6 +124,9 @@ func New(c Config) (*Kubelet, error) {
 
 // Run serves until ctx is done. Containers go on running.
 func (k *Kubelet) Run(ctx context.Context) error {
+	if err := k.makeDirs(); err != nil {
+		return fmt.Errorf("kubelet: %w", err)
+	}
 	rt, err := dialRuntime(k.RuntimeEndpoint)
 	if err != nil {
 		return fmt.Errorf("kubelet: %w", err)

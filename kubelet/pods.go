@@ -181,6 +181,15 @@ func (p *pods) adoptOrphans(ctx context.Context) error {
 	return nil
 }
 
+// makeDirs creates the kubelet's directories. That of the pods holds their secrets, so it is closed
+// to the node's other users, also if it exists already.
+func (k *Kubelet) makeDirs() error {
+	if err := os.MkdirAll(k.podsDir(), 0o750); err != nil {
+		return err
+	}
+	return os.Chmod(k.podsDir(), 0o750)
+}
+
 func (k *Kubelet) podsDir() string { return filepath.Join(k.RootDir, "pods") }
 
 // podDir holds what belongs to one pod: volumes, its hosts file, the last words of its containers.

@@ -52,17 +52,22 @@ func (s *Set) Refresh(pod *corev1.Pod, node corev1.ResourceList, from Sources) e
 	if s.closed {
 		return nil
 	}
+	var errs []error
 	for i := range pod.Spec.Volumes {
 		v := &pod.Spec.Volumes[i]
+		dir := filepath.Join(s.dir, v.Name)
+		if _, err := os.Lstat(filepath.Join(dir, currentLink)); err != nil {
+			continue // Make has not got this far. Without its tmpfs, a secret would go to disk.
+		}
 		want, shows, err := files(pod, &v.VolumeSource, node, from)
 		if err == nil && shows {
-			_, err = publish(filepath.Join(s.dir, v.Name), want, group(pod))
+			_, err = publish(dir, want, group(pod))
 		}
 		if err != nil {
-			return fmt.Errorf("volume %q: %w", v.Name, err)
+			errs = append(errs, fmt.Errorf("volume %q: %w", v.Name, err))
 		}
 	}
-	return nil
+	return errors.Join(errs...)
 }
 
 // Remove unmounts and deletes everything. Containers must have ended.
@@ -117,7 +122,7 @@ func group(pod *corev1.Pod) *int64 {
 
 // makeDir makes a directory, on disk or in memory, that belongs to the pod's group.
 func makeDir(dir string, memory bool, limit int64, mode fs.FileMode, group *int64) error {
-	if err := os.MkdirAll(dir, 0o755); err != nil {
+	if err := os.MkdirAll(dir, 0o750); err != nil {
 		return err
 	}
 	if memory {

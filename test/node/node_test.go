@@ -71,6 +71,9 @@ func TestNode(t *testing.T) {
 		return false, nil
 	})
 
+	if info, err := os.Stat(filepath.Join(m.dir, "kubelet", "pods")); err != nil || info.Mode().Perm() != 0o750 {
+		t.Errorf("the pods' directory must be closed to other users: %v, %v", info, err)
+	}
 	m.startProxy(whole)
 
 	t.Run("pods", func(t *testing.T) {
