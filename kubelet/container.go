@@ -57,6 +57,9 @@ const reasonConfig = "CreateContainerConfigError"
 func (w *worker) tryStart(ctx context.Context, pod *corev1.Pod, sandbox *plan.Sandbox, s *plan.Start) error {
 	k := w.kubelet
 	start := time.Now()
+	if err := supported(pod); err != nil {
+		return &failure{reasonConfig, err}
+	}
 	image, err := w.ensureImage(ctx, pod, s.Spec)
 	if err != nil {
 		return err

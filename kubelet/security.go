@@ -18,6 +18,18 @@ var (
 	readonlyPaths = []string{"/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"}
 )
 
+// supported rejects a pod that asks for isolation that this kubelet cannot give. Pod Security lets a
+// pod with a user namespace run as root, so ignoring the field would make it the node's root.
+//
+// The pod stays Pending with the reason in its status. If it failed, its controller would replace it
+// in a tight loop.
+func supported(pod *corev1.Pod) error {
+	if pod.Spec.HostUsers != nil && !*pod.Spec.HostUsers {
+		return errors.New("this node does not support user namespaces: remove hostUsers: false from the pod")
+	}
+	return nil
+}
+
 // containerSecurity joins what the pod, the container and the image say about who the container is and what it may do. The container
 // has the last word.
 func containerSecurity(pod *corev1.Pod, spec *corev1.Container, image *cri.Image) (*cri.LinuxContainerSecurityContext, error) {

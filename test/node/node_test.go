@@ -80,6 +80,7 @@ func TestNode(t *testing.T) {
 		for name, test := range map[string]func(*testing.T, *machine){
 			"everything a container sees":  seesItsWorld,
 			"read-only and nested volumes": readOnlyAndNestedVolumes,
+			"user namespaces are rejected": rejectsUserNamespace,
 			"a crash is repeated":          restartsAfterCrash,
 			"on the node's network":        hostNetwork,
 			"a port of the node":           hostPort,

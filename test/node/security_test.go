@@ -30,3 +30,14 @@ spec:
 	})
 	m.remove(t, pod.Name, 0)
 }
+
+func rejectsUserNamespace(t *testing.T, m *machine) {
+	pod := m.create(t, `
+metadata: {name: userns}
+spec: {hostUsers: false, containers: [{name: a, args: [wait]}]}`)
+	m.waitForPod(t, pod.Name, func(p *corev1.Pod) bool {
+		s := p.Status.ContainerStatuses
+		return len(s) > 0 && s[0].State.Waiting != nil && strings.Contains(s[0].State.Waiting.Message, "hostUsers")
+	})
+	m.remove(t, pod.Name, 0)
+}
