@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/xebec-io/xebec/kubelet/internal/pullsecret"
 	"github.com/xebec-io/xebec/kubelet/plan"
 )
 
@@ -34,15 +35,7 @@ func (w *worker) ensureImage(ctx context.Context, pod *corev1.Pod, spec *corev1.
 
 	w.event(pod, spec, corev1.EventTypeNormal, "Pulling", fmt.Sprintf("Pulling image %q", spec.Image))
 	start := time.Now()
-	auth, err := w.registryAuth(ctx, pod, spec.Image)
-	if err != nil {
-		return nil, &failure{plan.ReasonPull, err}
-	}
-	config, err := w.kubelet.sandboxConfig(pod, 0)
-	if err != nil {
-		return nil, &failure{plan.ReasonPull, err}
-	}
-	pulled, err := images.PullImage(ctx, &cri.PullImageRequest{Image: ref, Auth: auth, SandboxConfig: config})
+	pulled, err := w.pull(ctx, pod, ref)
 	if err != nil {
 		return nil, &failure{plan.ReasonPull, fmt.Errorf("pull image %q: %w", spec.Image, err)}
 	}
@@ -55,4 +48,36 @@ func (w *worker) ensureImage(ctx context.Context, pod *corev1.Pod, spec *corev1.
 		return nil, &failure{plan.ReasonPull, fmt.Errorf("look up image %q: %w", spec.Image, err)}
 	}
 	return status.Image, nil
+}
+
+// pull tries each matching credential of the pod's pull secrets, or none if none matches. An unusable
+// secret is reported and skipped, since the image may not need it.
+func (w *worker) pull(ctx context.Context, pod *corev1.Pod, image *cri.ImageSpec) (*cri.PullImageResponse, error) {
+	config, err := w.kubelet.sandboxConfig(pod, 0)
+	if err != nil {
+		return nil, err
+	}
+	var keyring pullsecret.Keyring
+	for _, ref := range pod.Spec.ImagePullSecrets {
+		secret, err := w.sources(ctx).Secret(pod.Namespace, ref.Name)
+		if err == nil {
+			err = keyring.Add(secret)
+		}
+		if err != nil {
+			w.event(pod, nil, corev1.EventTypeWarning, "FailedToRetrieveImagePullSecret", err.Error())
+		}
+	}
+	credentials := keyring.Lookup(image.Image)
+	if len(credentials) == 0 {
+		credentials = []*cri.AuthConfig{nil}
+	}
+	var errs []error
+	for _, auth := range credentials {
+		pulled, err := w.kubelet.runtime.images.PullImage(ctx, &cri.PullImageRequest{Image: image, Auth: auth, SandboxConfig: config})
+		if err == nil {
+			return pulled, nil
+		}
+		errs = append(errs, err)
+	}
+	return nil, errors.Join(errs...)
 }

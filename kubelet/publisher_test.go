@@ -33,14 +33,3 @@ func TestMergeKeepsWhatIsOthers(t *testing.T) {
 		t.Errorf("a second merge changed %+v to %+v", merged, again)
 	}
 }
-
-func TestRegistryOf(t *testing.T) {
-	for image, want := range map[string]string{
-		"nginx": "docker.io", "library/nginx:1": "docker.io", "index.docker.io/v1/": "docker.io",
-		"localhost/a": "localhost", "r.example.com:5000/a/b@sha256:0": "r.example.com:5000",
-	} {
-		if got := registryOf(image); got != want {
-			t.Errorf("%s: %s, want %s", image, got, want)
-		}
-	}
-}

@@ -2,16 +2,11 @@ package kubelet
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
-	"strings"
 	"time"
 
 	authv1 "k8s.io/api/authentication/v1"
 	corev1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
 // sources asks the API for what a pod refers to, for the length of one pass.
@@ -92,43 +87,4 @@ func (s sources) Token(pod *corev1.Pod, p *corev1.ServiceAccountTokenProjection)
 	life := issued.Status.ExpirationTimestamp.Sub(now)
 	w.tokens[key] = token{issued.Status.Token, now.Add(min(life*4/5, maxTokenAge))}
 	return issued.Status.Token, nil
-}
-
-// registryAuth finds the credentials for an image's registry among the pod's pull secrets.
-func (w *worker) registryAuth(ctx context.Context, pod *corev1.Pod, image string) (*cri.AuthConfig, error) {
-	host := registryOf(image)
-	for _, ref := range pod.Spec.ImagePullSecrets {
-		secret, err := w.sources(ctx).Secret(pod.Namespace, ref.Name)
-		if apierrors.IsNotFound(err) {
-			continue // the registry will say if it was needed
-		}
-		if err != nil {
-			return nil, err
-		}
-		type credentials map[string]struct{ Username, Password, Auth, IdentityToken string }
-		var config struct{ Auths credentials }
-		if text, ok := secret.Data[corev1.DockerConfigJsonKey]; ok {
-			err = json.Unmarshal(text, &config)
-		} else {
-			err = json.Unmarshal(secret.Data[corev1.DockerConfigKey], &config.Auths)
-		}
-		if err != nil {
-			return nil, fmt.Errorf("pull secret %s/%s: %w", pod.Namespace, ref.Name, err)
-		}
-		for server, c := range config.Auths {
-			if registryOf(strings.TrimPrefix(strings.TrimPrefix(server, "https://"), "http://")+"/") == host {
-				return &cri.AuthConfig{Username: c.Username, Password: c.Password, Auth: c.Auth, IdentityToken: c.IdentityToken, ServerAddress: server}, nil
-			}
-		}
-	}
-	return nil, nil
-}
-
-// registryOf returns the host that an image's name begins with; without one it is Docker Hub.
-func registryOf(image string) string {
-	host, _, ok := strings.Cut(image, "/")
-	if !ok || !strings.ContainsAny(host, ".:") && host != "localhost" || host == "index.docker.io" {
-		return "docker.io"
-	}
-	return host
 }
