@@ -15,6 +15,7 @@ import (
 	"net/http/httputil"
 	"slices"
 	"strings"
+	"sync"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -39,6 +40,9 @@ type Identity struct {
 	Certificate tls.Certificate // with its Leaf
 	Authority   []byte          // PEM: who signed it
 	Clients     []byte          // PEM: who signs the certificates of this API's users
+	// Renewed, if set, returns the certificate to use now in place of Certificate. Its result must
+	// be the same pointer for as long as the certificate is the same.
+	Renewed func() *tls.Certificate
 }
 
 // Authentication is the content of the config map extension-apiserver-authentication, which the library of Kubernetes' API servers reads.
@@ -71,9 +75,12 @@ type Config struct {
 // Aggregator passes requests on to other API servers, and keeps in the table what they serve.
 type Aggregator struct {
 	Config
-	row    *registry.Resource // of the APIServices; nil if there are none
-	caller *webhook.Caller
-	found  map[string]*offer // by the name of the APIService; only Run uses it
+	row   *registry.Resource // of the APIServices; nil if there are none
+	found map[string]*offer  // by the name of the APIService; only Run uses it
+
+	mu          sync.Mutex // guards the fields below
+	caller      *webhook.Caller
+	certificate *tls.Certificate // that of caller
 }
 
 // New returns an Aggregator for the APIServices in the cache.
@@ -81,9 +88,23 @@ func New(c Config) *Aggregator {
 	a := &Aggregator{Config: c, found: map[string]*offer{}}
 	if c.Identity != nil {
 		a.row = c.Table.View().Named(schema.GroupResource{Group: apiregistrationv1.GroupName, Resource: "apiservices"})
-		a.caller = webhook.NewCaller(c.Resolve, c.Identity.Certificate)
 	}
 	return a
+}
+
+// currentCaller returns the caller for the current certificate. A renewal needs new connections,
+// because the other servers reject an expired certificate also on an open one.
+func (a *Aggregator) currentCaller() *webhook.Caller {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	certificate := &a.Identity.Certificate
+	if a.Identity.Renewed != nil {
+		certificate = a.Identity.Renewed()
+	}
+	if certificate != a.certificate {
+		a.certificate, a.caller = certificate, webhook.NewCaller(a.Resolve, *certificate)
+	}
+	return a.caller
 }
 
 // Before lets other servers answer what is theirs, and next the rest.
@@ -144,7 +165,7 @@ func server(s *apiregistrationv1.APIService) *webhook.Server {
 }
 
 func (a *Aggregator) forward(w http.ResponseWriter, r *http.Request, service *apiregistrationv1.APIService) error {
-	carrier, address, err := a.caller.Transport(server(service))
+	carrier, address, err := a.currentCaller().Transport(server(service))
 	if err != nil {
 		return apierrors.NewServiceUnavailable(err.Error())
 	}

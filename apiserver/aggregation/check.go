@@ -160,7 +160,7 @@ func (a *Aggregator) check(ctx context.Context, s *apiregistrationv1.APIService)
 		return nil, "MissingEndpoints", err
 	}
 	const failed = "FailedDiscoveryCheck"
-	carrier, address, err := a.caller.Transport(where)
+	carrier, address, err := a.currentCaller().Transport(where)
 	if err != nil {
 		return nil, failed, err
 	}
