@@ -17,6 +17,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/discovery"
 	"github.com/xebec-io/xebec/apiserver/openapi"
 	"github.com/xebec-io/xebec/apiserver/rest"
+	"github.com/xebec-io/xebec/internal/identity"
 )
 
 // step wraps what comes after it.
@@ -102,6 +103,9 @@ func (s *Server) authenticate(next http.Handler) http.Handler {
 		err := authn.MoveWebSocketToken(r)
 		if err == nil {
 			user, err = s.config.Authenticate(r)
+		}
+		if own, _ := authn.InProcess(r); own == nil && user != nil && user.In(identity.InProcess) {
+			err = fmt.Errorf("%w: the group %s is not valid over the network", authn.ErrInvalid, identity.InProcess)
 		}
 		if err != nil {
 			s.config.Logger.Info("credentials refused", "remote", r.RemoteAddr, "err", err)

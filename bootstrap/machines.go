@@ -22,6 +22,7 @@ import (
 
 	"github.com/xebec-io/xebec/etcd"
 	"github.com/xebec-io/xebec/etcd/membership"
+	"github.com/xebec-io/xebec/internal/identity"
 	"github.com/xebec-io/xebec/internal/machine"
 	"github.com/xebec-io/xebec/internal/pki"
 )
@@ -102,7 +103,7 @@ func HealthCheck(caFile string) (func(ctx context.Context, master string) error,
 	if err != nil {
 		return nil, err
 	}
-	client := &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: pool, MinVersion: tls.VersionTLS12}}}
+	client := &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: pool, ServerName: identity.APIServerName, MinVersion: tls.VersionTLS12}}}
 	return func(ctx context.Context, master string) error {
 		req, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+master+"/readyz", nil)
 		if err != nil {

@@ -7,15 +7,22 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"slices"
 	"sync"
 
 	"k8s.io/client-go/rest"
 
 	"github.com/xebec-io/xebec/apiserver/authn"
+	"github.com/xebec-io/xebec/internal/identity"
 )
 
 // InProcess returns a client configuration whose requests the handler answers as requests of the user: no socket, no TLS, no credentials.
 func InProcess(handler http.Handler, user *authn.User) *rest.Config {
+	if user != nil && identity.NeedsInProcess(user.Name) {
+		marked := *user
+		marked.Groups = append(slices.Clone(user.Groups), identity.InProcess)
+		user = &marked
+	}
 	return &rest.Config{
 		Host:           "http://in-process",
 		Transport:      &transport{handler: handler, user: user},

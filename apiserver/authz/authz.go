@@ -96,9 +96,9 @@ var groupRules = map[string][]rule{
 
 var userRules = map[string][]rule{
 	// Controllers delete what they did not make (a namespace's contents, what lost its owner), so they reach every kind.
-	"system:kube-controller-manager": {{verbs: all, resources: all}, {verbs: []string{"get"}, paths: all}},
+	identity.ControllerManager: {{verbs: all, resources: all}, {verbs: []string{"get"}, paths: all}},
 
-	"system:kube-scheduler": {
+	identity.Scheduler: {
 		{verbs: read, resources: []string{"nodes", "pods", "namespaces", "services", "replicasets", "leases"}},
 		{verbs: []string{"create"}, resources: []string{"pods/binding", "bindings"}},
 		{verbs: []string{"update", "patch"}, resources: []string{"pods/status"}},
@@ -122,7 +122,7 @@ type Cluster interface {
 
 // Allowed decides. The reason is for the one who was refused; it is empty where there is nothing to say but that no rule allows it.
 func Allowed(a Attributes, c Cluster) (ok bool, reason string) {
-	for _, r := range userRules[a.User.Name] {
+	for _, r := range rulesOfName(a.User) {
 		if r.covers(a) {
 			return true, ""
 		}
@@ -154,8 +154,15 @@ func Allowed(a Attributes, c Cluster) (ok bool, reason string) {
 
 // BuiltIn reports whether a user has rights by himself, which no role shows. Members of system:masters do not count: a role says the same.
 func BuiltIn(u *authn.User) bool {
-	_, named := userRules[u.Name]
-	return named || u.In(authn.Nodes) || u.In(identity.Proxies)
+	return rulesOfName(u) != nil || u.In(authn.Nodes) || u.In(identity.Proxies)
+}
+
+// rulesOfName returns the built-in rules that a user has by name.
+func rulesOfName(u *authn.User) []rule {
+	if identity.NeedsInProcess(u.Name) && !u.In(identity.InProcess) {
+		return nil
+	}
+	return userRules[u.Name]
 }
 
 func (r rule) covers(a Attributes) bool {

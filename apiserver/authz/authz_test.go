@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/xebec-io/xebec/apiserver/authn"
+	"github.com/xebec-io/xebec/internal/identity"
 )
 
 type podList []*corev1.Pod
@@ -51,6 +52,8 @@ func parse(user, request string) Attributes {
 		u.Groups = append(u.Groups, authn.Masters)
 	case strings.HasPrefix(user, "system:node:"):
 		u.Groups = append(u.Groups, authn.Nodes)
+	case identity.NeedsInProcess(user):
+		u.Groups = append(u.Groups, identity.InProcess)
 	case user == "":
 		u = authn.Anonymous
 	}

@@ -15,7 +15,7 @@ func randomSystemRequest(r *rand.Rand) Attributes {
 	a := Attributes{
 		User: &authn.User{
 			Name:   pick("system:node:n1,system:node:n1,system:node:n2,n1,system:masters,system:kube-controller-manager,system:kube-proxy,system:anonymous"),
-			Groups: []string{pick("system:nodes,system:nodes,system:masters,system:kube-controller-manager,system:authenticated,system:unauthenticated")},
+			Groups: []string{pick("system:nodes,system:nodes,system:masters,system:kube-controller-manager,system:authenticated,system:unauthenticated,xebec:in-process")},
 		},
 		Verb:      pick("get,list,watch,create,update,patch,delete,deletecollection"),
 		Group:     pick(",,,example.com"),
@@ -38,7 +38,7 @@ var systemRights = map[string]*regexp.Regexp{
 }
 
 func systemModel(a Attributes) bool {
-	if a.User.In("system:masters") || a.User.Name == "system:kube-controller-manager" {
+	if a.User.In("system:masters") || a.User.Name == "system:kube-controller-manager" && a.User.In("xebec:in-process") {
 		return true
 	}
 	rights := systemRights[a.User.Name]

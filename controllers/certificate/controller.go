@@ -83,6 +83,9 @@ func (c *Controller) approve(ctx context.Context, r *certificatesv1.CertificateS
 		if !answer.Status.Allowed {
 			continue
 		}
+		if manual, err := c.needsPerson(ctx, r); manual || err != nil {
+			return false, err
+		}
 		whose := ""
 		if right == "selfnodeclient" {
 			whose = "self "

@@ -79,6 +79,9 @@ func order(r *certificatesv1.CertificateSigningRequest) (*x509.CertificateReques
 	if err == nil {
 		err = check(request, r.Spec.Usages)
 	}
+	if err == nil {
+		err = checkReserved(request)
+	}
 	if err != nil {
 		return nil, pki.Order{}, err
 	}

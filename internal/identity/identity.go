@@ -33,3 +33,16 @@ const (
 	JoinMasterPath = "/xebec/v1/join/master"
 	RenewPath      = "/xebec/v1/renew"
 )
+
+// The users of the controllers and the scheduler. Their built-in permissions take the group
+// InProcess as well; over the network they have only what RBAC gives them.
+const (
+	ControllerManager = "system:kube-controller-manager"
+	Scheduler         = "system:kube-scheduler"
+	// InProcess is rejected in all credentials that arrive over the network. It is a group so that
+	// aggregated API servers pass it back in their SubjectAccessReviews.
+	InProcess = "xebec:in-process"
+)
+
+// NeedsInProcess reports whether a user's built-in permissions depend on the group InProcess.
+func NeedsInProcess(user string) bool { return user == ControllerManager || user == Scheduler }
