@@ -1,11 +1,12 @@
-// Package ociimage makes container images out of static programs, and brings images into a containerd.
+// Package ociimage turns static programs into container images, and imports images into containerd
+// without a registry.
 //
-// There is no registry and no internet: the xebec binary becomes the image that the cluster's add-ons run from, and
-// users bring their own images as archives. [Write] writes an archive (OCI image layout), [Install] puts such
-// images into a containerd unless it has them, [Import] reads a user's archive, made by docker save or
-// any OCI tool.
+// [Install] makes the xebec binary the image that the cluster's add-ons run from. [Import] reads a
+// user's archive into one containerd, and [Distribute] sends it to every node, where [Handler]
+// receives it. [Write] writes images as an archive in the OCI image layout.
 //
-// An image that came in this way is pinned: it is never removed to gain space, and never looked for in a registry.
+// An imported image is pinned, so it is never garbage-collected. It gets its name only after its
+// files are unpacked and on disk: a failed import or a power cut leaves the previous image in place.
 package ociimage
 
 import (
@@ -17,6 +18,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"runtime"
 	"time"
@@ -32,6 +34,8 @@ type Image struct {
 	Names   []string // full references, such as xebec.io/xebec:v1
 	Program string   // path of the program on this machine
 	Path    string   // its path in the image, which also is the entry point, such as /xebec
+
+	Logger *slog.Logger // receives the progress of Install; optional
 }
 
 // layout is an OCI image layout in the making: small blobs in memory, a program's layer as a recipe that is

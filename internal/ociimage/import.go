@@ -1,154 +1,94 @@
 package ociimage
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"time"
+	"slices"
+	"strings"
 
-	"github.com/containerd/containerd/v2/client"
+	"github.com/containerd/containerd/v2/core/content"
 	"github.com/containerd/containerd/v2/core/images"
+	"github.com/containerd/containerd/v2/core/images/archive"
 	"github.com/containerd/containerd/v2/pkg/archive/compression"
-	"github.com/containerd/containerd/v2/pkg/namespaces"
-	"github.com/containerd/errdefs"
 	"github.com/containerd/platforms"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
-	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
-
-	"github.com/xebec-io/xebec/internal/wait"
+	"github.com/distribution/reference"
+	oci "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
-const (
-	criNamespace = "k8s.io"
-	snapshotter  = "overlayfs"
-)
-
-// labels make containerd's CRI service take the image as its own and keep it.
-var labels = map[string]string{
-	"io.cri-containerd.image":  "managed",
-	"io.cri-containerd.pinned": "pinned",
-}
-
-// Install brings the images into the containerd at socket, unless it has them already.
-func Install(ctx context.Context, socket string, list ...Image) error {
-	l, err := newLayout(list)
-	if err != nil {
-		return err
-	}
-	c, err := dial(socket)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	ctx = namespaces.WithNamespace(ctx, criNamespace)
-	if have, err := l.installed(ctx, c); have || err != nil {
-		return err
-	}
-	r, w := io.Pipe()
-	go func() { w.CloseWithError(l.writeTo(w)) }()
-	defer r.Close()
-	_, err = c.read(ctx, r)
-	return err
-}
-
-func (l *layout) installed(ctx context.Context, d *daemon) (bool, error) {
-	for _, m := range l.manifests {
-		image, err := d.ImageService().Get(ctx, m.Annotations[images.AnnotationImageName])
-		if errdefs.IsNotFound(err) {
-			return false, nil
-		}
+// Import reads an archive into the containerd at socket and returns the full names of its images.
+// It accepts what docker save and OCI tools write, plain or compressed with gzip or zstd. Pods can
+// use the images when it returns.
+func Import(ctx context.Context, socket string, r io.Reader) (names []string, err error) {
+	err = withDaemon(ctx, socket, func(ctx context.Context, d *daemon) error {
+		index, err := d.readArchive(ctx, r)
 		if err != nil {
-			return false, fmt.Errorf("look up image: %w", err)
+			return fmt.Errorf("read the archive (it must come from docker save or an OCI tool): %w", err)
 		}
-		if image.Target.Digest != m.Digest {
-			return false, nil
+		list, err := namedImages(index)
+		if err != nil {
+			return err
 		}
-	}
-	return true, nil
-}
-
-// Import brings the images of an archive into the containerd at socket and returns their names. It takes what
-// docker save and OCI tools write, plain or compressed with gzip or zstd. Pods can use the images when it returns.
-func Import(ctx context.Context, socket, path string) ([]string, error) {
-	f, err := os.Open(path)
+		for _, image := range list {
+			names = append(names, image.Name)
+		}
+		return d.publish(ctx, list)
+	})
 	if err != nil {
 		return nil, err
-	}
-	defer f.Close()
-	r, err := compression.DecompressStream(f)
-	if err != nil {
-		return nil, fmt.Errorf("import %s: %w", path, err)
-	}
-	defer r.Close()
-	c, err := dial(socket)
-	if err != nil {
-		return nil, err
-	}
-	defer c.Close()
-	names, err := c.read(namespaces.WithNamespace(ctx, criNamespace), r)
-	if err != nil {
-		return nil, fmt.Errorf("import %s: %w", path, err)
 	}
 	return names, nil
 }
 
-// daemon is a containerd, by both of the APIs that it serves on one socket.
-type daemon struct {
-	*client.Client
-	conn *grpc.ClientConn
+// readArchive stores the blobs of an archive and returns its index.
+func (d *daemon) readArchive(ctx context.Context, r io.Reader) (index oci.Index, err error) {
+	plain, err := compression.DecompressStream(r)
+	if err != nil {
+		return index, err
+	}
+	defer plain.Close()
+	descriptor, err := archive.ImportIndex(ctx, d.store(), plain)
+	if err != nil {
+		return index, err
+	}
+	text, err := content.ReadBlob(ctx, d.store(), descriptor)
+	if err != nil {
+		return index, err
+	}
+	err = json.Unmarshal(text, &index)
+	return index, err
 }
 
-func dial(socket string) (*daemon, error) {
-	conn, err := grpc.NewClient("unix://"+socket, grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		return nil, fmt.Errorf("connect to containerd at %s: %w", socket, err)
-	}
-	c, err := client.NewWithConn(conn)
-	if err != nil {
-		return nil, errors.Join(fmt.Errorf("connect to containerd at %s: %w", socket, err), conn.Close())
-	}
-	return &daemon{c, conn}, nil
-}
-
-func (d *daemon) read(ctx context.Context, r io.Reader) ([]string, error) {
-	imported, err := d.Import(ctx, r, client.WithImageLabels(labels), client.WithImportPlatform(platforms.Default()))
-	if err != nil {
-		return nil, err
-	}
-	if len(imported) == 0 {
-		return nil, errors.New("the archive names no image: save it with a name and tag")
-	}
-	var names []string
-	for _, image := range imported {
-		if err := client.NewImage(d.Client, image).Unpack(ctx, snapshotter); err != nil {
-			return nil, fmt.Errorf("unpack %s: %w", image.Name, err)
+// namedImages returns the images of an index that are for this platform, under the names that a
+// pod's image field resolves to: app:1 becomes docker.io/library/app:1.
+func namedImages(index oci.Index) ([]images.Image, error) {
+	var list []images.Image
+	problem := errors.New("the archive has no named image: save it with a name and a tag, such as app:1")
+	for _, m := range index.Manifests {
+		full, ref := m.Annotations[images.AnnotationImageName], m.Annotations[oci.AnnotationRefName]
+		switch {
+		case full == "" && ref == "":
+			continue
+		case full == "" && !strings.ContainsAny(ref, "/:@"):
+			return nil, fmt.Errorf("the archive names an image only by the tag %q: save it with a full name, such as app:%s", ref, ref)
 		}
-		names = append(names, image.Name)
-	}
-	return names, d.waitForCRI(ctx, names)
-}
-
-// waitForCRI returns when the CRI service knows the images, which it learns by containerd's events.
-func (d *daemon) waitForCRI(ctx context.Context, names []string) error {
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
-	service := cri.NewImageServiceClient(d.conn)
-	for _, name := range names {
-		for {
-			status, err := service.ImageStatus(ctx, &cri.ImageStatusRequest{Image: &cri.ImageSpec{Image: name}})
-			if err != nil {
-				return fmt.Errorf("look up image %s: %w", name, err)
-			}
-			if status.Image != nil {
-				break
-			}
-			if !wait.For(ctx, 10*time.Millisecond) {
-				return fmt.Errorf("image %s does not appear: %w", name, ctx.Err())
-			}
+		name, err := reference.ParseDockerRef(cmp.Or(full, ref))
+		if err != nil {
+			return nil, fmt.Errorf("image name %q: %w", cmp.Or(full, ref), err)
+		}
+		if m.Platform != nil && !platforms.Default().Match(*m.Platform) {
+			problem = fmt.Errorf("image %s is for %s, but this node is %s", name, platforms.Format(*m.Platform), platforms.DefaultString())
+			continue
+		}
+		if !slices.ContainsFunc(list, func(i images.Image) bool { return i.Name == name.String() }) {
+			list = append(list, images.Image{Name: name.String(), Target: m})
 		}
 	}
-	return nil
+	if len(list) == 0 {
+		return nil, problem
+	}
+	return list, nil
 }

@@ -7,10 +7,12 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"runtime"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/xebec-io/xebec/internal/ociimage"
@@ -18,11 +20,12 @@ import (
 
 // What docker save wrote, compressed by hand, runs under the short name that its user gave it.
 func importsDockerArchive(t *testing.T, m *machine) {
-	path := filepath.Join(m.dir, "archive.tar.gz")
-	if err := os.WriteFile(path, dockerArchive(t, filepath.Join(m.dir, "app"), "mine:latest"), 0o600); err != nil {
-		t.Fatal(err)
+	// An interrupted import of another image with the same file names must leave nothing to resume.
+	other := dockerArchive(t, filepath.Join(runtimeDir(), "runc"), "mine:latest")
+	if names, err := ociimage.Import(t.Context(), m.runtime.Socket(), bytes.NewReader(other[:len(other)/4])); err == nil {
+		t.Errorf("a truncated archive gave %v", names)
 	}
-	names, err := ociimage.Import(t.Context(), m.runtime.Socket(), path)
+	names, err := ociimage.Import(t.Context(), m.runtime.Socket(), bytes.NewReader(dockerArchive(t, filepath.Join(m.dir, "app"), "mine:latest")))
 	if err != nil || !slices.Equal(names, []string{"docker.io/library/mine:latest"}) {
 		t.Fatalf("imported %v, %v", names, err)
 	}
@@ -32,11 +35,27 @@ spec: {terminationGracePeriodSeconds: 0, containers: [{name: a, image: mine, arg
 	m.waitForPod(t, pod.Name, running)
 	m.remove(t, pod.Name, 0)
 
-	if err := os.WriteFile(path, []byte("no archive"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if names, err := ociimage.Import(t.Context(), m.runtime.Socket(), path); err == nil {
+	if names, err := ociimage.Import(t.Context(), m.runtime.Socket(), strings.NewReader("no archive")); err == nil {
 		t.Errorf("a file that is no archive gave %v", names)
+	}
+	installsOnlyChangedPrograms(t, m)
+}
+
+// The image is replaced when its program changes, and left alone otherwise.
+func installsOnlyChangedPrograms(t *testing.T, m *machine) {
+	app, pause := filepath.Join(m.dir, "app"), filepath.Join(runtimeDir(), "pause")
+	for i, step := range []struct {
+		program string
+		want    bool
+	}{{pause, true}, {pause, false}, {app, true}, {app, false}} {
+		var log bytes.Buffer
+		image := ociimage.Image{Names: []string{"xebec.test/changing:1"}, Program: step.program, Path: "/app", Logger: slog.New(slog.NewTextHandler(&log, nil))}
+		if err := ociimage.Install(t.Context(), m.runtime.Socket(), image); err != nil {
+			t.Fatal(err)
+		}
+		if got := strings.Contains(log.String(), "finished"); got != step.want {
+			t.Errorf("step %d: installed is %v, want %v; log:\n%s", i, got, step.want, &log)
+		}
 	}
 }
 

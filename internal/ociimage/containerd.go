@@ -1,0 +1,122 @@
+package ociimage
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"maps"
+	"time"
+
+	"github.com/containerd/containerd/v2/client"
+	"github.com/containerd/containerd/v2/core/content"
+	"github.com/containerd/containerd/v2/core/diff"
+	"github.com/containerd/containerd/v2/core/images"
+	"github.com/containerd/containerd/v2/pkg/namespaces"
+	"github.com/containerd/errdefs"
+	"github.com/containerd/platforms"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/xebec-io/xebec/internal/wait"
+)
+
+const (
+	criNamespace = "k8s.io"
+	snapshotter  = "overlayfs"
+)
+
+// daemon is a connection to containerd, which serves its own API and CRI on one socket.
+type daemon struct {
+	*client.Client
+	conn *grpc.ClientConn
+}
+
+// withDaemon calls f with a context in CRI's namespace and under a lease. The lease protects what f
+// stores from garbage collection; whatever no image refers to afterwards is collected.
+func withDaemon(ctx context.Context, socket string, f func(context.Context, *daemon) error) error {
+	conn, err := grpc.NewClient("unix://"+socket, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		return fmt.Errorf("connect to containerd at %s: %w", socket, err)
+	}
+	c, err := client.NewWithConn(conn)
+	if err != nil {
+		return errors.Join(fmt.Errorf("connect to containerd at %s: %w", socket, err), conn.Close())
+	}
+	defer c.Close()
+	ctx, release, err := c.WithLease(namespaces.WithNamespace(ctx, criNamespace))
+	if err != nil {
+		return fmt.Errorf("connect to containerd at %s: %w", socket, err)
+	}
+	defer func() {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
+		defer cancel()
+		_ = release(ctx) // a lease that stays expires after a day
+	}()
+	return f(ctx, &daemon{c, conn})
+}
+
+// store returns the content store to write blobs to.
+func (d *daemon) store() content.Store { return freshWrites{d.ContentStore()} }
+
+// freshWrites gives each write a reference of its own. containerd resumes an unfinished write with
+// the same reference, which is only a file name such as layer.tar, and would so join the start of
+// an interrupted archive to the end of the next one.
+type freshWrites struct{ content.Store }
+
+func (s freshWrites) Writer(ctx context.Context, opts ...content.WriterOpt) (content.Writer, error) {
+	return s.Store.Writer(ctx, append(opts, content.WithRef(rand.Text()))...)
+}
+
+// publish unpacks images whose blobs are stored, then names them and waits until pods can use them.
+func (d *daemon) publish(ctx context.Context, list []images.Image) error {
+	// The labels that this handler sets keep an image's blobs from being collected.
+	keep := images.SetChildrenLabels(d.ContentStore(), images.FilterPlatforms(images.ChildrenHandler(d.ContentStore()), platforms.Default()))
+	for _, image := range list {
+		err := client.NewImage(d.Client, image).Unpack(ctx, snapshotter, client.WithUnpackApplyOpts(diff.WithSyncFs(true)))
+		if err == nil {
+			err = images.Walk(ctx, keep, image.Target)
+		}
+		if err != nil {
+			return fmt.Errorf("unpack %s for %s: %w", image.Name, platforms.DefaultString(), err)
+		}
+	}
+	var names []string
+	for _, image := range list {
+		labels := map[string]string{"io.cri-containerd.image": "managed", "io.cri-containerd.pinned": "pinned"}
+		maps.Copy(labels, image.Labels)
+		image.Labels = labels
+		_, err := d.ImageService().Create(ctx, image)
+		if errdefs.IsAlreadyExists(err) {
+			_, err = d.ImageService().Update(ctx, image, "target", "labels")
+		}
+		if err != nil {
+			return fmt.Errorf("name image %s: %w", image.Name, err)
+		}
+		names = append(names, image.Name)
+	}
+	return d.waitForCRI(ctx, names)
+}
+
+// waitForCRI returns when the CRI service knows the images, which it learns by containerd's events.
+func (d *daemon) waitForCRI(ctx context.Context, names []string) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	service := cri.NewImageServiceClient(d.conn)
+	for _, name := range names {
+		for {
+			status, err := service.ImageStatus(ctx, &cri.ImageStatusRequest{Image: &cri.ImageSpec{Image: name}})
+			if err != nil {
+				return fmt.Errorf("look up image %s: %w", name, err)
+			}
+			if status.Image != nil {
+				break
+			}
+			if !wait.For(ctx, 10*time.Millisecond) {
+				return fmt.Errorf("image %s does not appear: %w", name, ctx.Err())
+			}
+		}
+	}
+	return nil
+}
