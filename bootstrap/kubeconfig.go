@@ -11,6 +11,7 @@ import (
 	api "k8s.io/client-go/tools/clientcmd/api"
 
 	"github.com/xebec-io/xebec/internal/pki"
+	"github.com/xebec-io/xebec/internal/sudo"
 )
 
 // Kubeconfig returns a configuration for any client of Kubernetes that makes it the cluster's administrator.
@@ -103,16 +104,5 @@ func editKubeconfig(path string, edit func(*api.Config)) error {
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-		return err
-	}
-	// A file of its own first: whoever reads meanwhile sees the old file or the new one. A link stays a link.
-	if target, err := filepath.EvalSymlinks(path); err == nil {
-		path = target
-	}
-	next := path + ".xebec"
-	if err := os.WriteFile(next, content, 0o600); err != nil {
-		return err
-	}
-	return os.Rename(next, path)
+	return sudo.WriteFile(path, content)
 }

@@ -10,7 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-	"k8s.io/client-go/tools/clientcmd"
+
+	"github.com/xebec-io/xebec/internal/sudo"
 )
 
 // releasedCommandsFile lists the commands and flags of the release that test/compat names.
@@ -74,5 +75,5 @@ func describe(c *cobra.Command) []string {
 // ignoredDefaults are the values that mean "not set", and those that depend on the host.
 func ignoredDefaults() []string {
 	hostname, _ := os.Hostname()
-	return []string{"", "[]", "0", "0s", "false", hostname, clientcmd.NewDefaultPathOptions().GetDefaultFilename()}
+	return []string{"", "[]", "0", "0s", "false", hostname, sudo.Kubeconfig()}
 }

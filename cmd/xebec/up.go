@@ -6,14 +6,14 @@ import (
 	"path/filepath"
 
 	"github.com/spf13/cobra"
-	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/xebec-io/xebec/bootstrap"
+	"github.com/xebec-io/xebec/internal/sudo"
 )
 
 func upCommand() *cobra.Command {
 	cfg := bootstrap.Defaults()
-	cfg.Kubeconfig = clientcmd.NewDefaultPathOptions().GetDefaultFilename()
+	cfg.Kubeconfig = sudo.Kubeconfig()
 	subnet := cfg.Subnet.String()
 	var isolated bool
 	c := &cobra.Command{

@@ -1,0 +1,104 @@
+// Package sudo lets a command that runs under sudo write files for the user who started it.
+package sudo
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"os/user"
+	"path/filepath"
+	"strconv"
+	"syscall"
+
+	"k8s.io/client-go/tools/clientcmd"
+)
+
+// Kubeconfig returns the kubeconfig file that the invoking user's kubectl reads. sudo sets HOME to
+// root's, so the usual default would be a file that the user never sees.
+func Kubeconfig() string {
+	if caller, ok := invoker(); ok && os.Getenv(clientcmd.RecommendedConfigPathEnvVar) == "" {
+		if u, err := user.LookupId(strconv.Itoa(caller.uid)); err == nil {
+			return filepath.Join(u.HomeDir, clientcmd.RecommendedHomeDir, clientcmd.RecommendedFileName)
+		}
+	}
+	return clientcmd.NewDefaultPathOptions().GetDefaultFilename()
+}
+
+// WriteFile atomically replaces the file at path, or the target of a link there, with one that only
+// its owner can read. It creates missing directories.
+//
+// A file that belongs to a user other than root keeps its owner. Otherwise the file and the new
+// directories go to the invoking user, if they are below a directory of that user or are new in a
+// public one such as /tmp.
+func WriteFile(path string, content []byte) error {
+	if target, err := filepath.EvalSymlinks(path); err == nil {
+		path = target
+	}
+	path, err := filepath.Abs(path)
+	if err != nil {
+		return err
+	}
+	to := ownerFor(path)
+	if err := mkdirAll(filepath.Dir(path), to); err != nil {
+		return err
+	}
+	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path))
+	if err != nil {
+		return err
+	}
+	defer os.Remove(f.Name())
+	_, err = f.Write(content)
+	if err := errors.Join(err, f.Chown(to.uid, to.gid), f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	return os.Rename(f.Name(), path)
+}
+
+type owner struct{ uid, gid int }
+
+// unchanged makes chown do nothing.
+var unchanged = owner{-1, -1}
+
+// invoker returns the user who ran sudo, unless that is root.
+func invoker() (owner, bool) {
+	uid, err1 := strconv.Atoi(os.Getenv("SUDO_UID"))
+	gid, err2 := strconv.Atoi(os.Getenv("SUDO_GID"))
+	return owner{uid, gid}, os.Geteuid() == 0 && err1 == nil && err2 == nil && uid > 0
+}
+
+func ownerFor(path string) owner {
+	if os.Geteuid() != 0 {
+		return unchanged
+	}
+	caller, underSudo := invoker()
+	nearest := true // p is the first element, going up, that exists
+	for p := path; p != "/"; p = filepath.Dir(p) {
+		info, err := os.Stat(p)
+		if err != nil {
+			continue
+		}
+		stat := info.Sys().(*syscall.Stat_t)
+		public := nearest && info.IsDir() && info.Mode()&0o002 != 0
+		switch {
+		case p == path && stat.Uid != 0:
+			return owner{int(stat.Uid), int(stat.Gid)}
+		case underSudo && (int(stat.Uid) == caller.uid || public):
+			return caller
+		}
+		nearest = false
+	}
+	return unchanged
+}
+
+func mkdirAll(dir string, to owner) error {
+	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := mkdirAll(filepath.Dir(dir), to); err != nil {
+		return err
+	}
+	if err := os.Mkdir(dir, 0o755); err != nil {
+		return err
+	}
+	return os.Lchown(dir, to.uid, to.gid)
+}
