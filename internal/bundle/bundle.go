@@ -24,7 +24,8 @@ var Programs = []string{
 }
 
 // ErrNotFound says that there is neither a packed runtime nor a folder with one.
-var ErrNotFound = errors.New("this xebec binary carries no container runtime (it was built without `make dist`)")
+var ErrNotFound = errors.New("a node needs the container runtime, which this xebec binary lacks (`go install` cannot build it): " +
+	"replace the binary with one from a package, or run `make install` in a clone of the repository")
 
 // Find returns the folder with the programs of the runtime. A non-empty override is used as it is; the packed
 // runtime is unpacked below dataDir on first use.
