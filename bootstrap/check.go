@@ -5,65 +5,145 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
-	"net/netip"
+	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 
-	"github.com/vishvananda/netlink"
-
+	"github.com/xebec-io/xebec/bootstrap/internal/preflight"
 	"github.com/xebec-io/xebec/internal/bundle"
+	"github.com/xebec-io/xebec/internal/machine"
 )
 
-// checkHost finds out before anything is changed whether the cluster can run here, and puts this program where its machines start it from: building a new
-// one does not disturb a cluster that runs.
-func checkHost(_ context.Context, c Config) error {
-	if os.Getuid() != 0 {
-		return errors.New("making networks and containers needs root: use sudo")
+// runtimeVariable names a directory with the container runtime, to use instead of the bundle.
+const runtimeVariable = "XEBEC_RUNTIME_DIR"
+
+// checkHost finds out whether the cluster can run here. It changes nothing.
+func checkHost(ctx context.Context, c Config) (warnings []string, err error) {
+	if err := checkDir(c); err != nil {
+		return nil, err
 	}
-	old, err := Load(c.Dir)
-	switch {
-	case err == nil:
-		if old.Masters != c.Masters || old.Nodes != c.Nodes || old.Subnet != c.Subnet {
-			return fmt.Errorf("a cluster with %d masters and %d nodes on %s is in %s already: take it down first (xebec down)", old.Masters, old.Nodes, old.Subnet, c.Dir)
-		}
-	case errors.Is(err, ErrNoCluster):
-		if err := subnetFree(c.Subnet); err != nil {
-			return err
-		}
-	default:
+	warnings, err = preflight.Run(ctx, preflight.Config{
+		Dir: c.Dir, Master: true, Node: true, PodRange: PodRange, ServiceRange: ServiceRange,
+		RuntimeDir: os.Getenv(runtimeVariable),
+		Sandbox:    &preflight.Sandbox{Bridge: c.bridgeName(), Subnet: c.Subnet, Ports: c.hostGateway().Ports()},
+		Ignore:     strings.FieldsFunc(c.IgnorePreflight, func(r rune) bool { return r == ',' }),
+	})
+	if err != nil {
+		return warnings, err
+	}
+	err = c.bridge().CheckOwner(c.running())
+	if errors.Is(err, machine.ErrBridgeTaken) {
+		err = fmt.Errorf("%w: a second cluster on this host needs its own --name and --subnet, and a new --dir", err)
+	}
+	return append(warnings, c.proxyWarnings()...), err
+}
+
+// checkDir accepts a directory that is missing, empty, or holds this very cluster.
+func checkDir(c Config) error {
+	if isRealHost(c.Dir) {
+		return fmt.Errorf("%s belongs to a host made by `xebec init` or `xebec join`: choose another directory with --dir", c.Dir)
+	}
+	old, err := readRecord(c.Dir)
+	if errors.Is(err, ErrNoCluster) {
+		return checkEmpty(c.Dir)
+	}
+	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(c.Dir, 0o755); err != nil {
+	if !sameDir(old.Dir, c.Dir) && len(c.running()) > 0 {
+		return fmt.Errorf("the cluster in %s was moved while it was running: move it back to %s", c.Dir, old.Dir)
+	}
+	var conflicts []string
+	for _, setting := range []struct {
+		flag       string
+		old, given any
+	}{
+		{"name", old.Name, c.Name},
+		{"masters", old.Masters, c.Masters},
+		{"nodes", old.Nodes, c.Nodes},
+		{"subnet", old.Subnet.Masked(), c.Subnet.Masked()},
+		{"isolated", !old.Egress, !c.Egress},
+	} {
+		if setting.old != setting.given {
+			conflicts = append(conflicts, fmt.Sprintf("--%s=%v (not %v)", setting.flag, setting.old, setting.given))
+		}
+	}
+	if len(conflicts) > 0 {
+		return fmt.Errorf("the cluster in %s was created with %s, which cannot be changed: run `xebec up --dir %[1]s` to start it "+
+			"as it is, or give a second cluster its own --name, --dir and --subnet", c.Dir, strings.Join(conflicts, ", "))
+	}
+	return nil
+}
+
+func checkEmpty(dir string) error {
+	names, err := namesIn(dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	// The second is what an Up leaves that is interrupted while it writes its first file.
+	names = slices.DeleteFunc(names, func(name string) bool { return name == "lost+found" || name == configFile+".new" })
+	if len(names) > 0 {
+		return fmt.Errorf("%s holds files that `xebec up` did not create (%s): choose a new or empty directory with --dir", dir, abridge(names))
+	}
+	return nil
+}
+
+func isRealHost(dir string) bool {
+	_, err := os.Lstat(filepath.Join(dir, "host.json"))
+	return err == nil
+}
+
+func sameDir(a, b string) bool {
+	infoA, errA := os.Stat(a)
+	infoB, errB := os.Stat(b)
+	return errA == nil && errB == nil && os.SameFile(infoA, infoB)
+}
+
+func namesIn(dir string) ([]string, error) {
+	entries, err := os.ReadDir(dir)
+	names := make([]string, len(entries))
+	for i, e := range entries {
+		names[i] = e.Name()
+	}
+	return names, err
+}
+
+// abridge lists the first few names.
+func abridge(names []string) string {
+	const most = 10
+	if len(names) > most {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
+	}
+	return strings.Join(names, ", ")
+}
+
+// prepareDir claims the directory, and copies this program to where the machines start it from, so
+// that building a new one does not disturb a running cluster.
+func prepareDir(_ context.Context, c Config) error {
+	r, err := readRecord(c.Dir)
+	if errors.Is(err, ErrNoCluster) {
+		_, err = os.Stat(c.Dir)
+		r.KeepDir = err == nil
+		err = os.MkdirAll(c.Dir, 0o755)
+	}
+	if err != nil {
+		return err
+	}
+	r.Config = c
+	if err := r.save(); err != nil { // first, so that Down finds whatever follows
 		return err
 	}
 	if err := install(c.program()); err != nil {
 		return fmt.Errorf("copy this program to %s: %w", c.program(), err)
 	}
-	if _, err := c.runtime(); err != nil {
-		return err
-	}
-	return c.save()
+	_, err = c.runtime()
+	return err
 }
 
 // runtime returns the folder with the container runtime that all nodes share.
-func (c Config) runtime() (string, error) { return bundle.Find(os.Getenv("XEBEC_RUNTIME_DIR"), c.Dir) }
-
-// subnetFree refuses a subnet that this host already reaches some other way.
-func subnetFree(subnet netip.Prefix) error {
-	addrs, err := netlink.AddrList(nil, netlink.FAMILY_V4)
-	if err != nil {
-		return err
-	}
-	for _, a := range addrs {
-		ones, _ := a.Mask.Size()
-		ip, ok := netip.AddrFromSlice(a.IP.To4())
-		if ok && netip.PrefixFrom(ip, ones).Overlaps(subnet) {
-			return fmt.Errorf("the subnet %s is in use on this host (%s): choose another with --subnet", subnet, &net.IPNet{IP: a.IP, Mask: a.Mask})
-		}
-	}
-	return nil
-}
+func (c Config) runtime() (string, error) { return bundle.Find(os.Getenv(runtimeVariable), c.Dir) }
 
 // install copies the running program to path, by way of a temporary file: the old one may be running.
 func install(path string) error {

@@ -20,6 +20,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/xebec-io/xebec/internal/disk"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
@@ -37,6 +38,9 @@ type Config struct {
 	Egress bool
 
 	Kubeconfig string // a context "xebec" is added to this file; empty: none is
+
+	// IgnorePreflight names the preflight checks whose failures are only warnings, separated by commas.
+	IgnorePreflight string `json:"-"`
 }
 
 // Defaults returns the configuration of `xebec up --isolated`.
@@ -135,32 +139,54 @@ func (c Config) apiAddresses() []string {
 	return list
 }
 
-// save records the choice, so that other commands find the cluster.
-func (c Config) save() error {
-	b, err := json.MarshalIndent(c, "", "  ")
+// record is the content of cluster.json.
+type record struct {
+	Config
+	// KeepDir says that the directory was there before the cluster, so that Down leaves it.
+	KeepDir bool `json:",omitempty"`
+}
+
+// save records the configuration, so that other commands find the cluster.
+func (r record) save() error {
+	b, err := json.MarshalIndent(r, "", "  ")
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(filepath.Join(c.Dir, configFile), append(b, '\n'), 0o644)
+	return disk.ReplaceFile(filepath.Join(r.Dir, configFile), append(b, '\n'), 0o644)
 }
 
 // ErrNoCluster is returned where a command needs a cluster and there is none.
 var ErrNoCluster = errors.New("no cluster here: start one with `xebec up`")
 
-// Load returns the configuration of the cluster in dir, or an error that wraps ErrNoCluster.
+// Load returns the configuration of the cluster in dir, or an error that wraps ErrNoCluster. Its
+// Dir is dir, also if the cluster was created somewhere else and then moved or copied.
 func Load(dir string) (Config, error) {
-	b, err := os.ReadFile(filepath.Join(dir, configFile))
-	if errors.Is(err, fs.ErrNotExist) {
-		return Config{}, fmt.Errorf("%s: %w", dir, ErrNoCluster)
-	}
+	r, err := readRecord(dir)
 	if err != nil {
 		return Config{}, err
 	}
-	var c Config
-	if err := json.Unmarshal(b, &c); err != nil {
-		return Config{}, fmt.Errorf("read %s: %w", filepath.Join(dir, configFile), err)
+	r.Dir, err = filepath.Abs(dir)
+	return r.Config, err
+}
+
+// readRecord returns cluster.json as it was written.
+func readRecord(dir string) (record, error) {
+	name := filepath.Join(dir, configFile)
+	b, err := os.ReadFile(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return record{}, fmt.Errorf("%s: %w", dir, ErrNoCluster)
 	}
-	return c, nil
+	if err != nil {
+		return record{}, err
+	}
+	var r record
+	if err = json.Unmarshal(b, &r); err == nil {
+		err = r.Validate()
+	}
+	if err != nil {
+		return record{}, fmt.Errorf("%s does not describe a cluster of `xebec up`: %w", name, err)
+	}
+	return r, nil
 }
 
 // poll calls ready until it returns nil, the time is over or ctx ends; the error then is the last one of ready.

@@ -95,7 +95,7 @@ func TestSaveAndLoad(t *testing.T) {
 	if _, err := Load(c.Dir); !errors.Is(err, ErrNoCluster) {
 		t.Errorf("empty directory: %v", err)
 	}
-	if err := c.save(); err != nil {
+	if err := (record{Config: c}).save(); err != nil {
 		t.Fatal(err)
 	}
 	if got, err := Load(c.Dir); err != nil || got != c {

@@ -5,7 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
+	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -16,21 +17,68 @@ import (
 // stopLimit is what a machine gets to end in order.
 const stopLimit = 20 * time.Second
 
-// Down removes the cluster in dir with all that it keeps: processes, containers, mounts, links, routes, control groups and files. It goes on past a
-// failure and reports all of them. ErrNoCluster says that there was none.
-func Down(_ context.Context, dir string, progress io.Writer) error {
-	c, err := Load(dir)
+// Down removes the cluster in dir with all its data: processes, containers, mounts, links, routes,
+// firewall rules, control groups and files. It deletes only what Up creates, never crosses a mount
+// or follows a symbolic link below dir, and tells progress what it left. If dir is a copy of
+// another cluster's directory, that cluster is not touched. After a failure Down can be run again.
+// ErrNoCluster says that there was no cluster.
+func Down(ctx context.Context, dir string, progress io.Writer) error {
+	r, err := readRecord(dir)
+	if errors.Is(err, ErrNoCluster) && isRealHost(dir) {
+		return fmt.Errorf("%s belongs to a host made by `xebec init` or `xebec join`, and `xebec down` only removes clusters of `xebec up`", dir)
+	}
 	if err != nil {
 		return err
 	}
+	c := r.Config
+	if c.Dir, err = filepath.Abs(dir); err != nil {
+		return err
+	}
+	original, err := readRecord(r.Dir)
+	isCopy := err == nil && original.Name == c.Name && !sameDir(r.Dir, c.Dir) && len(c.running()) == 0
+
 	fmt.Fprintln(progress, "stop the machines")
 	// Nodes first: they still can tell the masters. Then everything else at once.
-	err = errors.Join(stop(c.nodes()), stop(append(c.masters(), host{name: "balancer", dir: c.balancerDir()})))
-	if err != nil {
+	if err := errors.Join(stop(c.nodes()), stop(append(c.masters(), c.helpers()...))); err != nil {
 		return err // removing files under running processes would only hide them
 	}
 	fmt.Fprintln(progress, "remove network, control groups and files")
-	return errors.Join(c.bridge().Remove(), cgroup.Remove(c.cgroup()), removeKubeconfig(c), os.RemoveAll(c.Dir))
+	switch err := c.bridge().CheckOwner(nil); {
+	case isCopy:
+		fmt.Fprintf(progress, "left the cluster in %s alone: %s is only a copy of it\n", r.Dir, c.Dir)
+	case errors.Is(err, machine.ErrBridgeTaken):
+		fmt.Fprintf(progress, "left the network, control groups and kubeconfig entry alone: %v\n", err)
+	case err != nil:
+		return err
+	default:
+		if err := errors.Join(c.hostGateway().Remove(ctx), cgroup.Remove(c.cgroup()), removeKubeconfig(c)); err != nil {
+			return err
+		}
+	}
+	left, err := c.removeFiles(r.KeepDir)
+	if len(left) > 0 {
+		fmt.Fprintf(progress, "left in %s, because `xebec up` did not create them: %s\n", c.Dir, abridge(left))
+	}
+	return err
+}
+
+// helpers are the cluster's processes that run on the host itself.
+func (c Config) helpers() []host {
+	return []host{{name: "balancer", dir: c.balancerDir()}, {name: "gateway", dir: c.gatewayDir()}}
+}
+
+// processes are all that have a directory with a pid file and a log.
+func (c Config) processes() []host { return slices.Concat(c.masters(), c.nodes(), c.helpers()) }
+
+// running returns the processes that were started from this directory and have not ended.
+func (c Config) running() []machine.Machine {
+	var list []machine.Machine
+	for _, h := range c.processes() {
+		if m, alive, err := machine.Find(h.dir); err == nil && alive {
+			list = append(list, m)
+		}
+	}
+	return list
 }
 
 func stop(hosts []host) error {

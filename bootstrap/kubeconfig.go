@@ -3,6 +3,7 @@ package bootstrap
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 
@@ -46,6 +47,7 @@ func (c Config) client() (*kubernetes.Clientset, error) {
 	if err != nil {
 		return nil, err
 	}
+	rest.Proxy = http.ProxyURL(nil) // no proxy can reach the bridge
 	return kubernetes.NewForConfig(rest)
 }
 

@@ -17,7 +17,7 @@ type phase struct {
 
 // phases bring a cluster up, in this order.
 var phases = []phase{
-	{"check this machine", checkHost},
+	{"prepare the directory", prepareDir},
 	{"make certificates", makeCertificates},
 	{"make the network", makeNetwork},
 	{"start the masters", startMasters},
@@ -33,6 +33,13 @@ func Up(ctx context.Context, c Config, progress io.Writer) error {
 	if err := c.Validate(); err != nil {
 		return err
 	}
+	warnings, err := checkHost(ctx, c)
+	for _, w := range warnings {
+		fmt.Fprintln(progress, "warning:", w)
+	}
+	if err != nil {
+		return err
+	}
 	for _, p := range phases {
 		fmt.Fprintf(progress, "%-32s", p.name)
 		start := time.Now()
@@ -45,27 +52,17 @@ func Up(ctx context.Context, c Config, progress io.Writer) error {
 	return nil
 }
 
-func (c Config) bridgeName() string { return c.Name + "0" }
-
 // cgroup is above the control groups of every node's pods.
 func (c Config) cgroup() string { return "/" + c.Name }
-
-func (c Config) bridge() machine.Bridge {
-	b := machine.Bridge{Name: c.bridgeName(), Address: c.gateway().onBridge(c)}
-	b.Contained = append(b.Contained, PodRange, ServiceRange)
-	return b
-}
-
-func makeNetwork(_ context.Context, c Config) error { return machine.NewBridge(c.bridge()) }
 
 // start brings a host up unless it runs. The arguments are those of this program's command that is the host's service.
 func (c Config) start(h host, service ...string) error {
 	if _, alive, err := machine.Find(h.dir); alive || err != nil {
 		return err
 	}
-	_, err := machine.Start(machine.Config{
-		Name: h.name, Dir: h.dir, Bridge: c.bridgeName(), Address: h.onBridge(c),
+	_, err := machine.Start(c.hostGateway().Connect(machine.Config{
+		Name: h.name, Dir: h.dir, Address: h.onBridge(c),
 		Init: append([]string{c.program(), "machine", h.name, "--", c.program()}, service...),
-	})
+	}))
 	return err
 }

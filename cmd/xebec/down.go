@@ -15,7 +15,10 @@ func downCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "down",
 		Short: "Remove the cluster from this machine, with all its data",
-		Args:  cobra.NoArgs,
+		Long: `Stop the cluster of "xebec up" and delete it for good: its store with all objects, its images, its volumes and its keys.
+Files in its directory that "xebec up" did not create, and file systems mounted there, are left and listed.`,
+		Example: "  sudo xebec down\n  sudo xebec down --dir /var/lib/second",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			err := bootstrap.Down(cmd.Context(), dir, os.Stdout)
 			if errors.Is(err, bootstrap.ErrNoCluster) {

@@ -6,6 +6,18 @@ import (
 	"github.com/xebec-io/xebec/internal/machine"
 )
 
+func gatewayCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:     "gateway DIR",
+		Short:   "Keep the host's side of the network of `xebec up` in place",
+		Example: "  xebec gateway /var/lib/xebec/gateway",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return machine.RunGateway(cmd.Context(), args[0], newLogger())
+		},
+	}
+}
+
 func machineCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "machine NAME -- SERVICE...",

@@ -38,7 +38,7 @@ func commands() map[string][]*cobra.Command {
 		"cluster": {upCommand(), downCommand(), statusCommand(), kubectlCommand(), kubeconfigCommand()},
 		"parts":   {serverCommand(), nodeCommand(), storeCommand()},
 		"tools":   {memberCommand(), snapshotCommand(), imageCommand(), benchCommand()},
-		"":        {machineCommand(), balancerCommand(), dnsCommand(), helloCommand()},
+		"":        {machineCommand(), gatewayCommand(), balancerCommand(), dnsCommand(), helloCommand()},
 	}
 }
 

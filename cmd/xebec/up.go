@@ -19,9 +19,13 @@ func upCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "up",
 		Short: "Start a cluster on this machine, ready to use",
-		Long: `Start a cluster on this machine: every master and every node is a host of its own in network, mount and process namespaces, joined
-by a bridge. Containers are real, and so is what happens when you kill a master. The cluster is added to your kubeconfig as a context of its name.`,
-		Args: cobra.NoArgs,
+		Long: `Start a cluster on this machine. Every master and node runs in network, mount and process namespaces of its own, joined by a
+bridge. They reach the outside through this machine, with its DNS and proxy settings. The cluster is added to your kubeconfig as a
+context of its name.
+
+If --dir holds a cluster already, for example after a reboot, it is started with its data and with the settings it was created with.`,
+		Example: "  sudo xebec up\n  sudo xebec up --masters 1 --nodes 1 --isolated\n  sudo xebec up --name second --dir /var/lib/second --subnet 10.213.1.0/24",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var err error
 			if err = parsePrefix("--subnet", subnet, &cfg.Subnet); err != nil {
@@ -31,6 +35,7 @@ by a bridge. Containers are real, and so is what happens when you kill a master.
 				return err
 			}
 			cfg.Egress = !isolated
+			cfg = withStoredSettings(cfg, cmd.Flags().Changed)
 			if err := bootstrap.Up(cmd.Context(), cfg, os.Stdout); err != nil {
 				return err
 			}
@@ -47,8 +52,31 @@ by a bridge. Containers are real, and so is what happens when you kill a master.
 	f.BoolVar(&isolated, "isolated", false, "give the cluster no route beyond this host; images then come from \"xebec image import\"")
 	f.StringVar(&subnet, "subnet", subnet, "addresses of the masters and nodes, a /24 or wider that this machine does not use")
 	f.StringVar(&cfg.Kubeconfig, "kubeconfig", cfg.Kubeconfig, "file to add the cluster to (empty: none)")
+	f.StringVar(&cfg.IgnorePreflight, "ignore-preflight", "", "comma-separated `names` of preflight checks whose failures are only warnings, or \"all\"")
 	addDirFlag(c, &cfg.Dir)
 	return c
+}
+
+// withStoredSettings gives every flag that the user left out the value of the cluster in cfg.Dir.
+func withStoredSettings(cfg bootstrap.Config, given func(flag string) bool) bootstrap.Config {
+	stored, err := bootstrap.Load(cfg.Dir)
+	if err != nil {
+		return cfg // Up reports a file that cannot be read
+	}
+	for flag, restore := range map[string]func(){
+		"name":       func() { cfg.Name = stored.Name },
+		"masters":    func() { cfg.Masters = stored.Masters },
+		"nodes":      func() { cfg.Nodes = stored.Nodes },
+		"subnet":     func() { cfg.Subnet = stored.Subnet },
+		"isolated":   func() { cfg.Egress = stored.Egress },
+		"example":    func() { cfg.Example = stored.Example },
+		"kubeconfig": func() { cfg.Kubeconfig = stored.Kubeconfig },
+	} {
+		if !given(flag) {
+			restore()
+		}
+	}
+	return cfg
 }
 
 func addDirFlag(c *cobra.Command, dir *string) {

@@ -27,11 +27,15 @@ func Init(name string, service []string, log *slog.Logger) error {
 		return errors.New("this command is the first process of a machine that `xebec up` makes, and no use by itself")
 	}
 	// The write end closes when the network is there, or when `xebec up` died; the service will tell the second by itself.
-	if _, err := io.Copy(io.Discard, os.Stdin); err != nil {
+	resolvConf, err := io.ReadAll(os.Stdin)
+	if err != nil {
 		return fmt.Errorf("wait for the network: %w", err)
 	}
 	if err := setUp(name); err != nil {
 		return fmt.Errorf("set up machine %s: %w", name, err)
+	}
+	if len(resolvConf) > 0 {
+		keepResolvConf(resolvConf, log)
 	}
 	return supervise(service, log)
 }
@@ -51,6 +55,10 @@ func setUp(name string) error {
 		if err := unix.Mount(m.kind, m.at, m.kind, unix.MS_NOSUID|unix.MS_NODEV, m.data); err != nil {
 			return fmt.Errorf("mount %s: %w", m.at, err)
 		}
+	}
+	// A volume's mountPropagation needs shared mounts. These are new peer groups, without the host.
+	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_SHARED, ""); err != nil {
+		return fmt.Errorf("make mounts shared: %w", err)
 	}
 	return nil
 }

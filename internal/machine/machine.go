@@ -5,7 +5,7 @@
 // would. When that first process ends, the kernel ends everything in the machine and takes its mounts and network away: stopping a machine leaves
 // no container, mount or link behind.
 //
-// A machine has no route out: it reaches its own subnet, and nothing beyond it that the service does not add.
+// What machines reach beyond their subnet is up to the [Gateway], a process on the host.
 package machine
 
 import (
@@ -30,6 +30,11 @@ type Config struct {
 	Dir     string       // its own files: log, process id
 	Bridge  string       // from NewBridge
 	Address netip.Prefix // on the bridge
+	// Router is the next hop of the default route. Without one, the machine has no default route.
+	Router netip.Addr
+	// ResolvConf replaces the host's /etc/resolv.conf in the machine, unless it is empty.
+	ResolvConf string
+	Env        []string // of its processes; nil means the caller's
 	// Init is the command line whose program calls Init in the new namespaces.
 	Init []string
 }
@@ -65,7 +70,7 @@ func start(cfg Config) (Machine, error) {
 	}
 	defer log.Close()
 
-	// Init waits for the end of this pipe: the network has to be there before the service starts.
+	// Init reads ResolvConf from this pipe, and its end says that the network is there.
 	ready, release, err := os.Pipe()
 	if err != nil {
 		return Machine{}, err
@@ -75,6 +80,7 @@ func start(cfg Config) (Machine, error) {
 
 	cmd := exec.Command(cfg.Init[0], cfg.Init[1:]...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = ready, log, log
+	cmd.Env = cfg.Env
 	cmd.SysProcAttr = &syscall.SysProcAttr{
 		Setsid:     true,
 		Cloneflags: unix.CLONE_NEWNET | unix.CLONE_NEWNS | unix.CLONE_NEWPID | unix.CLONE_NEWUTS | unix.CLONE_NEWIPC,
@@ -87,6 +93,9 @@ func start(cfg Config) (Machine, error) {
 
 	err = connect(cmd.Process.Pid, cfg)
 	if err == nil {
+		_, err = release.WriteString(cfg.ResolvConf)
+	}
+	if err == nil {
 		var m Machine
 		if m, err = Record(cfg.Dir, cmd.Process.Pid); err == nil {
 			return m, nil
@@ -96,7 +105,8 @@ func start(cfg Config) (Machine, error) {
 	return Machine{}, err
 }
 
-// Record makes Find return the process for this directory. Start does it for machines; a process that needs no machine of its own can be kept track of the same way.
+// Record makes Find return the process for this directory. Start does it for machines, and other
+// processes can be tracked the same way if their standard output is a file in the directory.
 func Record(dir string, pid int) (Machine, error) {
 	start, err := startTime(pid)
 	if err != nil {
@@ -106,7 +116,8 @@ func Record(dir string, pid int) (Machine, error) {
 	return m, os.WriteFile(filepath.Join(dir, pidFile), fmt.Appendf(nil, "%d %d\n", m.PID, m.Start), 0o644)
 }
 
-// Find returns the machine that was started with this directory, and whether it runs.
+// Find returns the machine that was started with this directory, and whether it runs. A pid file
+// from before a reboot, or in a copy of the directory, does not count as running.
 func Find(dir string) (Machine, bool, error) {
 	b, err := os.ReadFile(filepath.Join(dir, pidFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -117,9 +128,34 @@ func Find(dir string) (Machine, bool, error) {
 	}
 	var m Machine
 	if _, err := fmt.Sscanf(string(b), "%d %d", &m.PID, &m.Start); err != nil {
-		return Machine{}, false, fmt.Errorf("read %s: %w", filepath.Join(dir, pidFile), err)
+		return Machine{}, false, nil // a power cut left the file incomplete
 	}
-	return m, m.Alive(), nil
+	return m, m.Alive() && m.logsTo(dir), nil
+}
+
+// logsTo reports whether the process writes its output into dir. Pid and start time alone can
+// repeat after a reboot, and they do not tell a directory from its copy.
+func (m Machine) logsTo(dir string) bool {
+	output := fmt.Sprintf("/proc/%d/fd/1", m.PID)
+	name, err := os.Readlink(output) // follows a rename of the directory
+	if errors.Is(err, fs.ErrPermission) {
+		return os.Geteuid() != 0 // other users may ask, and cannot signal root's processes
+	}
+	if err != nil || !filepath.IsAbs(name) {
+		return false
+	}
+	if sameFile(output, filepath.Join(dir, LogFile)) || sameFile(filepath.Dir(name), dir) {
+		return true
+	}
+	// A move to another file system copies the directory and deletes the original.
+	_, err = os.Stat(filepath.Dir(name))
+	return errors.Is(err, fs.ErrNotExist) && strings.HasSuffix(name, filepath.Join("/", filepath.Base(dir), LogFile)+" (deleted)")
+}
+
+func sameFile(a, b string) bool {
+	infoA, errA := os.Stat(a)
+	infoB, errB := os.Stat(b)
+	return errA == nil && errB == nil && os.SameFile(infoA, infoB)
 }
 
 // Alive reports whether the machine runs.

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"os"
+	"slices"
 
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netns"
@@ -19,9 +21,71 @@ type Bridge struct {
 	Contained []netip.Prefix
 }
 
+// bridgeGroup is the link group of every Bridge, by which rules tell them from other interfaces.
+const bridgeGroup = 0x58
+
+// ErrBridgeTaken says that an interface of the bridge's name belongs to somebody else.
+var ErrBridgeTaken = errors.New("belongs to another cluster or program")
+
+// CheckOwner returns an error that wraps ErrBridgeTaken if the interface exists and is not this
+// bridge, or if other machines than the given ones run on it.
+func (b Bridge) CheckOwner(own []Machine) error {
+	link, err := netlink.LinkByName(b.Name)
+	if missing := (netlink.LinkNotFoundError{}); errors.As(err, &missing) {
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("bridge %s: %w", b.Name, err)
+	}
+	taken := fmt.Errorf("the network interface %s %w", b.Name, ErrBridgeTaken)
+	addresses, err := netlink.AddrList(link, netlink.FAMILY_V4)
+	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
+		return fmt.Errorf("bridge %s: %w", b.Name, err)
+	}
+	// The group marks a bridge whose setup was interrupted before it got the address.
+	if !slices.ContainsFunc(addresses, address(b.Address).Equal) && (len(addresses) > 0 || link.Attrs().Group != bridgeGroup) {
+		return taken
+	}
+	links, err := listLinks()
+	if err != nil {
+		return err
+	}
+	for _, l := range links {
+		var pid int
+		if _, err := fmt.Sscanf(l.Attrs().Name, portName, &pid); err != nil || l.Attrs().MasterIndex != link.Attrs().Index {
+			continue
+		}
+		// The link of a machine that ended can linger, and one that is ending has closed its files.
+		_, err := os.Readlink(fmt.Sprintf("/proc/%d/fd/1", pid))
+		if err == nil && !slices.ContainsFunc(own, func(m Machine) bool { return m.PID == pid }) {
+			return taken
+		}
+	}
+	return nil
+}
+
+// portName is the format of the host's end of a machine's link, with the machine's pid.
+const portName = "xb%d"
+
+// listLinks repeats a listing that the kernel interrupted because links changed meanwhile.
+func listLinks() (links []netlink.Link, err error) {
+	for range 10 {
+		if links, err = netlink.LinkList(); !errors.Is(err, netlink.ErrDumpInterrupted) {
+			break
+		}
+	}
+	if err != nil {
+		return nil, fmt.Errorf("list network interfaces: %w", err)
+	}
+	return links, nil
+}
+
 // NewBridge makes the link and the routes that b describes.
 func NewBridge(b Bridge) error {
-	err := netlink.LinkAdd(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: b.Name}})
+	// Without an address of its own, a bridge takes that of a port and changes it when the port goes.
+	ip := b.Address.Addr().As4()
+	mac := net.HardwareAddr{0x02, bridgeGroup, ip[0], ip[1], ip[2], ip[3]}
+	err := netlink.LinkAdd(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: b.Name, Group: bridgeGroup, HardwareAddr: mac}})
 	if err != nil && !errors.Is(err, unix.EEXIST) {
 		return fmt.Errorf("make bridge %s: %w", b.Name, err)
 	}
@@ -66,7 +130,7 @@ func removeLinks(bridge string) error {
 	if err != nil {
 		return err
 	}
-	all, err := netlink.LinkList()
+	all, err := listLinks()
 	if err != nil {
 		return err
 	}
@@ -105,7 +169,7 @@ func connect(pid int, cfg Config) error {
 	}
 	// The outer end needs a name that is unique on this host; the kernel removes both ends with the namespace.
 	attrs := netlink.NewLinkAttrs()
-	attrs.Name = fmt.Sprintf("xb%d", pid)
+	attrs.Name = fmt.Sprintf(portName, pid)
 	attrs.MasterIndex = bridge.Attrs().Index
 	if err := netlink.LinkAdd(&netlink.Veth{LinkAttrs: attrs, PeerName: "eth0", PeerNamespace: netlink.NsFd(ns)}); err != nil {
 		return fmt.Errorf("link to bridge %s: %w", cfg.Bridge, err)
@@ -131,6 +195,11 @@ func connect(pid int, cfg Config) error {
 		}
 		if err := inside.LinkSetUp(link); err != nil {
 			return err
+		}
+	}
+	if cfg.Router.IsValid() {
+		if err := inside.RouteAdd(&netlink.Route{LinkIndex: eth0.Attrs().Index, Gw: cfg.Router.AsSlice()}); err != nil {
+			return fmt.Errorf("add the default route: %w", err)
 		}
 	}
 	return nil
