@@ -1,13 +1,13 @@
-// Package controllers runs the loops that bring what is observed toward what is wished: one package each, named in one table below.
+// Package controllers runs the loops that reconcile actual state toward desired state: one package
+// each, named in the table below.
 //
-// Run takes part in an election, and the winner of several masters runs them all, on one set of caches. Each controller has a plan.go, which decides
-// from values what to do, and a controller.go, which watches and acts.
+// Run takes part in a leader election, and the winner runs all controllers on one set of informers.
+// Each is supervised by itself: one that fails restarts while the others go on. A controller has a
+// plan.go, which decides from values what to do, and a controller.go, which watches and acts.
 package controllers
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"log/slog"
 	"net/netip"
 	"time"
@@ -44,6 +44,7 @@ import (
 	"github.com/xebec-io/xebec/controllers/serviceaccount"
 	"github.com/xebec-io/xebec/controllers/statefulset"
 	"github.com/xebec-io/xebec/controllers/storageprotection"
+	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/election"
 	"github.com/xebec-io/xebec/internal/informer"
 	"github.com/xebec-io/xebec/internal/pki"
@@ -135,35 +136,28 @@ func lead(ctx context.Context, cfg Config, metrics *reconcile.Metrics) error {
 	if err := pod.AddIndexes(factory.Core().V1().Pods().Informer()); err != nil {
 		return err
 	}
-	var running errgroup.Group
-	var all []runner
-	for _, entry := range table(cfg) {
-		c, err := entry.build(reconcile.Config{
-			Client:    cfg.Client,
-			Informers: factory,
-			Recorder:  events.NewRecorder(scheme.Scheme, corev1.EventSource{Component: entry.name + "-controller"}),
-			Logger:    cfg.Logger,
-			Queues:    metrics,
-		})
-		if err != nil {
-			return fmt.Errorf("build controller %s: %w", entry.name, err)
-		}
-		all = append(all, c)
-	}
 	ctx, stop := context.WithCancel(ctx)
-	defer stop()
-	factory.Start(ctx.Done())
 	defer factory.Shutdown()
-	for _, c := range all {
-		running.Go(func() error {
-			defer stop() // none works without the others
-			return c.Run(ctx)
-		})
+	defer stop() // before Shutdown, which waits for the informers
+	var running errgroup.Group
+	for _, entry := range table(cfg) {
+		// A controller that fails is built again and sees every cached object as new. The others go on.
+		attempt := func(lifetime context.Context) error {
+			c, err := entry.build(reconcile.Config{
+				Client:    cfg.Client,
+				Informers: factory,
+				Recorder:  events.NewRecorder(scheme.Scheme, corev1.EventSource{Component: entry.name + "-controller"}),
+				Logger:    cfg.Logger,
+				Queues:    metrics,
+				Lifetime:  lifetime,
+			})
+			if err != nil {
+				return err
+			}
+			factory.Start(ctx.Done())
+			return c.Run(lifetime)
+		}
+		running.Go(func() error { return component.Supervise(ctx, cfg.Logger, entry.name, attempt) })
 	}
-	err := running.Wait()
-	stop()
-	if errors.Is(err, context.Canceled) {
-		return nil
-	}
-	return err
+	return running.Wait()
 }

@@ -31,6 +31,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/client-go/tools/record"
 
+	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/election"
 	"github.com/xebec-io/xebec/internal/informer"
 	"github.com/xebec-io/xebec/scheduler/framework"
@@ -55,6 +56,8 @@ const (
 	requestTimeout = 30 * time.Second
 	// How often what depends on time alone is looked at.
 	housekeeping = 10 * time.Second
+	// A scheduling cycle that takes longer, the wait for a request slot included, is stuck.
+	stuckAfter = 5 * time.Minute
 )
 
 // Run schedules pods whenever this master leads, until ctx ends.
@@ -106,11 +109,11 @@ func lead(ctx context.Context, cfg Config, m *metrics) error {
 	}
 	s.requests.SetLimit(parallel)
 
-	nodes, err := informer.Watch(core.Nodes().Informer(), s.nodeChanged)
+	nodes, err := informer.Watch(ctx, core.Nodes().Informer(), s.nodeChanged)
 	if err != nil {
 		return err
 	}
-	pods, err := informer.Watch(core.Pods().Informer(), s.podChanged)
+	pods, err := informer.Watch(ctx, core.Pods().Informer(), s.podChanged)
 	if err != nil {
 		return err
 	}
@@ -119,7 +122,7 @@ func lead(ctx context.Context, cfg Config, m *metrics) error {
 	defer stop() // before Shutdown, which waits for the informers
 	// A decision on half of the cluster would be a wrong one.
 	if cache.WaitForCacheSync(ctx.Done(), nodes, pods, core.Namespaces().Informer().HasSynced) {
-		s.run(ctx)
+		component.Guard(ctx, func() { s.run(ctx) })
 	}
 	return s.requests.Wait()
 }
@@ -152,6 +155,7 @@ func (s *scheduler) run(ctx context.Context) {
 
 // schedule tries to find a node for one pod. It returns before the result is written.
 func (s *scheduler) schedule(ctx context.Context, e *entry) {
+	defer component.Busy(ctx, stuckAfter)()
 	start := time.Now()
 	pod := e.trying
 	node, problem := s.cycle.place(pod, s.state.snapshot())
@@ -159,7 +163,7 @@ func (s *scheduler) schedule(ctx context.Context, e *entry) {
 		s.metrics.tried(unschedulable, time.Since(start))
 		s.queue.park(e, problem.wakes, time.Now())
 		s.requests.Go(func() error {
-			s.explain(ctx, pod, corev1.PodReasonUnschedulable, problem)
+			component.Guard(ctx, func() { s.explain(ctx, pod, corev1.PodReasonUnschedulable, problem) })
 			return nil
 		})
 		return
@@ -167,7 +171,7 @@ func (s *scheduler) schedule(ctx context.Context, e *entry) {
 	s.state.assume(pod, node.Name)
 	s.metrics.tried(scheduled, time.Since(start))
 	s.requests.Go(func() error {
-		s.bind(ctx, e, pod, node.Name)
+		component.Guard(ctx, func() { s.bind(ctx, e, pod, node.Name) })
 		return nil
 	})
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/xebec-io/xebec/controllers/owner"
 	"github.com/xebec-io/xebec/controllers/reconcile"
 	"github.com/xebec-io/xebec/controllers/resource"
+	"github.com/xebec-io/xebec/internal/component"
 )
 
 const (
@@ -94,7 +95,7 @@ func (c *Controller) Run(ctx context.Context) error {
 			case <-ctx.Done():
 				return
 			case <-tick.C:
-				refresh()
+				component.Guard(ctx, refresh)
 			}
 		}
 	})

@@ -89,11 +89,12 @@ func (m *monitors) start(ctx context.Context, r schema.GroupVersionResource) err
 	if err := source.SetTransform(trim); err != nil {
 		return fmt.Errorf("watch %s: %w", r.GroupResource(), err)
 	}
-	synced, err := informer.Watch(source, func(old, new *metav1.PartialObjectMetadata) { m.changed(r, old, new) })
+	ctx, stop := context.WithCancel(ctx)
+	synced, err := informer.Watch(ctx, source, func(old, new *metav1.PartialObjectMetadata) { m.changed(r, old, new) })
 	if err != nil {
+		stop()
 		return err
 	}
-	ctx, stop := context.WithCancel(ctx)
 	m.running[r] = &monitor{stop: stop, synced: synced}
 	m.all.Go(func() { source.RunWithContext(ctx) })
 	return nil

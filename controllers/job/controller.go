@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/sync/errgroup"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -22,6 +21,7 @@ import (
 
 	"github.com/xebec-io/xebec/controllers/podowner"
 	"github.com/xebec-io/xebec/controllers/reconcile"
+	"github.com/xebec-io/xebec/internal/component"
 )
 
 const (
@@ -137,7 +137,7 @@ func (c *Controller) abandon(ctx context.Context, key cache.ObjectName) error {
 
 // release takes the finalizer off pods. A pod that changed meanwhile is looked at again.
 func (c *Controller) release(ctx context.Context, pods []*corev1.Pod) error {
-	var requests errgroup.Group
+	var requests component.Group
 	requests.SetLimit(parallel)
 	for _, p := range pods {
 		requests.Go(func() error {

@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/errgroup"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -23,6 +22,7 @@ import (
 	"github.com/xebec-io/xebec/controllers/owner"
 	"github.com/xebec-io/xebec/controllers/pod"
 	"github.com/xebec-io/xebec/controllers/reconcile"
+	"github.com/xebec-io/xebec/internal/component"
 )
 
 // Burst bounds how many pods one reconciliation should create or delete.
@@ -175,7 +175,7 @@ func (p *Pods) FromTemplate(o Owner, template *corev1.PodTemplateSpec) *corev1.P
 func (p *Pods) Create(ctx context.Context, o Owner, count int, next func(i int) *corev1.Pod) error {
 	for done, batch := 0, 1; done < count; batch *= 2 {
 		batch = min(batch, count-done)
-		var requests errgroup.Group
+		var requests component.Group
 		requests.SetLimit(parallel)
 		var ending atomic.Bool
 		for i := range batch {
@@ -216,7 +216,7 @@ func (p *Pods) create(ctx context.Context, o Owner, wished *corev1.Pod) error {
 
 // Delete deletes pods of o.
 func (p *Pods) Delete(ctx context.Context, o Owner, victims []*corev1.Pod) error {
-	var requests errgroup.Group
+	var requests component.Group
 	requests.SetLimit(parallel)
 	errs := make([]error, len(victims))
 	for i, victim := range victims {
@@ -225,8 +225,8 @@ func (p *Pods) Delete(ctx context.Context, o Owner, victims []*corev1.Pod) error
 			return nil
 		})
 	}
-	requests.Wait()
-	return errors.Join(errs...)
+	panicked := requests.Wait()
+	return errors.Join(append(errs, panicked)...)
 }
 
 func (p *Pods) delete(ctx context.Context, o Owner, victim *corev1.Pod) error {

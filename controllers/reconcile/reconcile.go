@@ -8,11 +8,11 @@
 package reconcile
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
-	"runtime/debug"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -23,6 +23,7 @@ import (
 	"k8s.io/client-go/tools/record"
 	"k8s.io/client-go/util/workqueue"
 
+	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/informer"
 )
 
@@ -33,14 +34,21 @@ type Config struct {
 	Recorder  record.EventRecorder
 	Logger    *slog.Logger
 	Queues    workqueue.MetricsProvider
+	// Lifetime ends when the controller does. Its event handlers are then removed from the shared
+	// informers, which outlive a controller that restarts. Nil: they are never removed.
+	Lifetime context.Context
 }
 
 // The longest wait between two tries of a key that keeps failing.
 const maxRetry = time.Minute
 
+// A reconciliation that takes longer marks its controller as stuck.
+const stuckAfter = 10 * time.Minute
+
 // Loop is one controller's queue and workers. K names what is reconciled.
 type Loop[K comparable] struct {
 	name      string
+	lifetime  context.Context
 	workers   int
 	reconcile func(context.Context, K) error
 	logger    *slog.Logger
@@ -52,6 +60,7 @@ type Loop[K comparable] struct {
 func NewLoop[K comparable](cfg Config, name string, workers int, reconcile func(context.Context, K) error) *Loop[K] {
 	return &Loop[K]{
 		name:      name,
+		lifetime:  cmp.Or(cfg.Lifetime, context.Background()),
 		workers:   workers,
 		reconcile: reconcile,
 		logger:    cfg.Logger.With("controller", name),
@@ -65,7 +74,7 @@ func NewLoop[K comparable](cfg Config, name string, workers int, reconcile func(
 // Watch calls changed for each change that source sees, the objects that exist at the start included. old is nil for an object that is
 // new, and new is nil for one that is gone. The loop's workers start only when changed has been called for all that existed.
 func Watch[K comparable, T any](l *Loop[K], source cache.SharedInformer, changed func(old, new *T)) error {
-	synced, err := informer.Watch(source, changed)
+	synced, err := informer.Watch(l.lifetime, source, changed)
 	if err != nil {
 		return fmt.Errorf("controller %s: %w", l.name, err)
 	}
@@ -124,15 +133,15 @@ func (l *Loop[K]) next(ctx context.Context) bool {
 	return true
 }
 
-// guard keeps the panic of one key from taking the master down with it: objects come from users.
-func (l *Loop[K]) guard(ctx context.Context, key K) (err error) {
-	defer func() {
-		if r := recover(); r != nil {
-			l.logger.Error("reconciliation panicked", "key", key, "panic", r, "stack", string(debug.Stack()))
-			err = fmt.Errorf("panic: %v", r)
-		}
-	}()
-	return l.reconcile(ctx, key)
+// guard confines a panic to the key that caused it, which is retried like any other failure.
+func (l *Loop[K]) guard(ctx context.Context, key K) error {
+	defer component.Busy(ctx, stuckAfter)()
+	err := component.Catch(func() error { return l.reconcile(ctx, key) })
+	if p, ok := errors.AsType[*component.PanicError](err); ok {
+		l.logger.Error("reconciliation panicked", "key", key, "panic", p.Value, "stack", string(p.Stack))
+		component.Fault(ctx, fmt.Errorf("reconcile %v: %w", key, err))
+	}
+	return err
 }
 
 // ErrStale is returned by a reconcile function that saw that its cache has not caught up with what it did itself.

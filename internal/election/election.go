@@ -18,6 +18,8 @@ import (
 	"k8s.io/client-go/tools/leaderelection"
 	"k8s.io/client-go/tools/leaderelection/resourcelock"
 	"k8s.io/klog/v2"
+
+	"github.com/xebec-io/xebec/internal/component"
 )
 
 // Config names the seat and the candidate.
@@ -115,7 +117,7 @@ func term(ctx context.Context, cfg Config, lead func(context.Context) error) err
 		logger.Info("leading", "identity", cfg.Identity)
 		work, stop := context.WithCancel(ctx)
 		lost := context.AfterFunc(held, stop)
-		err := lead(work)
+		err := component.Catch(func() error { return lead(work) }) // the Lease is released after a panic, too
 		lost()
 		stop()
 		vacate()

@@ -2,15 +2,21 @@
 package informer
 
 import (
+	"context"
 	"fmt"
 
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/client-go/tools/cache"
+
+	"github.com/xebec-io/xebec/internal/component"
 )
 
-// Watch calls changed for each change that i sees, the objects that exist at the start included. old is nil for an object that is new, and new is nil for
-// one that is gone. Both are shared with the cache: copy before changing. synced reports whether changed was called for all that existed at the start.
-func Watch[T any](i cache.SharedInformer, changed func(old, new *T)) (synced cache.InformerSynced, err error) {
+// Watch calls handler for each change that i sees, including the objects that exist at the start,
+// until ctx ends. old is nil for an added object, and new is nil for a deleted one. Both are shared
+// with the cache: copy before changing. A panic in handler fails the component of ctx. synced reports
+// whether handler was called for all objects that existed at the start.
+func Watch[T any](ctx context.Context, i cache.SharedInformer, handler func(old, new *T)) (synced cache.InformerSynced, err error) {
+	changed := func(old, new *T) { component.Guard(ctx, func() { handler(old, new) }) }
 	registration, err := i.AddEventHandler(cache.ResourceEventHandlerFuncs{
 		AddFunc:    func(obj any) { changed(nil, obj.(*T)) },
 		UpdateFunc: func(old, new any) { changed(old.(*T), new.(*T)) },
@@ -26,6 +32,7 @@ func Watch[T any](i cache.SharedInformer, changed func(old, new *T)) (synced cac
 	if err != nil {
 		return nil, fmt.Errorf("watch %T: %w", *new(T), err)
 	}
+	context.AfterFunc(ctx, func() { _ = i.RemoveEventHandler(registration) }) // fails only for a foreign handle
 	return registration.HasSynced, nil
 }
 

@@ -42,7 +42,7 @@ func (c *cluster) node(name, cpu string) (stop func()) {
 	return c.run(func(ctx context.Context) error {
 		byNode := informers.WithTweakListOptions(func(o *metav1.ListOptions) { o.FieldSelector = "spec.nodeName=" + name })
 		factory := informers.NewSharedInformerFactoryWithOptions(c, 0, byNode)
-		if _, err := informer.Watch(factory.Core().V1().Pods().Informer(), func(_, pod *corev1.Pod) { c.play(ctx, pod) }); err != nil {
+		if _, err := informer.Watch(ctx, factory.Core().V1().Pods().Informer(), func(_, pod *corev1.Pod) { c.play(ctx, pod) }); err != nil {
 			return err
 		}
 		ctx, cancel := context.WithCancel(ctx)
