@@ -1,0 +1,183 @@
+// Package access connects the administrative commands to a cluster: from a master, from the
+// directory of `xebec up`, or from a workstation's kubeconfig.
+//
+// A kubeconfig names one server per cluster entry. Xebec's kubeconfigs have one entry per master, all
+// with the same CA, and [Target.Connect] fails over between them.
+package access
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/spf13/pflag"
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/rest"
+	"k8s.io/client-go/tools/clientcmd"
+	"k8s.io/client-go/tools/clientcmd/api"
+)
+
+// DefaultDir is where `xebec up`, `init` and `join` keep their state.
+const DefaultDir = "/var/lib/xebec"
+
+// AdminConfig returns the path of the administrator's kubeconfig in a state directory.
+func AdminConfig(dir string) string { return filepath.Join(dir, "admin.conf") }
+
+// ErrNotFound says that there is no kubeconfig to use.
+var ErrNotFound = errors.New("no cluster found")
+
+// Target says which cluster a command means.
+type Target struct {
+	Dir        string // state directory; empty: DefaultDir
+	Kubeconfig string // takes precedence over Dir
+}
+
+// AddFlags adds --dir and --kubeconfig.
+func (t *Target) AddFlags(f *pflag.FlagSet) {
+	f.StringVar(&t.Dir, "dir", DefaultDir, "state directory of this master, or of a cluster made by xebec up")
+	f.StringVar(&t.Kubeconfig, "kubeconfig", "", "kubeconfig of the cluster (default: admin.conf in --dir, else the one kubectl uses)")
+}
+
+// Cluster is a connection to one live master.
+type Cluster struct {
+	REST   *rest.Config
+	Client kubernetes.Interface
+}
+
+// Load reads the target's kubeconfig.
+func (t Target) Load() (*api.Config, error) {
+	rules := clientcmd.NewDefaultClientConfigLoadingRules()
+	rules.MigrationRules = nil
+	if t.Dir == "" {
+		t.Dir = DefaultDir
+	}
+	file, unreadable := os.Open(AdminConfig(t.Dir))
+	if unreadable == nil {
+		defer file.Close()
+	}
+	switch {
+	case t.Kubeconfig != "":
+		rules.ExplicitPath = t.Kubeconfig
+	case unreadable == nil:
+		rules.ExplicitPath = AdminConfig(t.Dir)
+	case t.Dir != DefaultDir:
+		return nil, notFound(t.Dir, unreadable)
+	}
+	config, err := rules.Load()
+	switch {
+	case err != nil:
+		return nil, err
+	case config.Contexts[config.CurrentContext] != nil:
+		return config, nil
+	case rules.ExplicitPath != "":
+		return nil, fmt.Errorf("kubeconfig %s has no current context: choose one with `kubectl config use-context`", rules.ExplicitPath)
+	}
+	return nil, notFound(t.Dir, unreadable)
+}
+
+func notFound(dir string, cause error) error {
+	if !errors.Is(cause, fs.ErrNotExist) {
+		return fmt.Errorf("%w: use sudo, or name a kubeconfig with --kubeconfig", cause)
+	}
+	return fmt.Errorf("%w in %s: run this on a master, name a kubeconfig with --kubeconfig, or make a cluster with `xebec up` or `xebec init`", ErrNotFound, dir)
+}
+
+// Connect returns a connection to a master that is ready or, if none is, to one that responds.
+func (t Target) Connect(ctx context.Context) (*Cluster, error) {
+	config, err := t.Load()
+	if err != nil {
+		return nil, err
+	}
+	return Connect(ctx, config)
+}
+
+// Connect is Target.Connect for a kubeconfig that is already loaded.
+func Connect(ctx context.Context, config *api.Config) (*Cluster, error) {
+	base, err := clientcmd.NewDefaultClientConfig(*config, nil).ClientConfig()
+	if err != nil {
+		return nil, err
+	}
+	base.QPS, base.Burst = 100, 200
+	var clusters []*Cluster
+	for _, server := range Servers(config) {
+		c := &Cluster{REST: rest.CopyConfig(base)}
+		c.REST.Host = server
+		if c.Client, err = kubernetes.NewForConfig(c.REST); err != nil {
+			return nil, err
+		}
+		clusters = append(clusters, c)
+	}
+	return firstReady(ctx, clusters)
+}
+
+// Servers returns the server of the current context, then those of other entries with the same CA.
+func Servers(config *api.Config) []string {
+	current := config.Contexts[config.CurrentContext]
+	if current == nil || config.Clusters[current.Cluster] == nil {
+		return nil
+	}
+	own := config.Clusters[current.Cluster]
+	servers := []string{own.Server}
+	for _, name := range slices.Sorted(maps.Keys(config.Clusters)) {
+		c := config.Clusters[name]
+		sameCA := len(own.CertificateAuthorityData) > 0 && bytes.Equal(c.CertificateAuthorityData, own.CertificateAuthorityData)
+		if sameCA && !slices.Contains(servers, c.Server) {
+			servers = append(servers, c.Server)
+		}
+	}
+	return servers
+}
+
+const (
+	probeTimeout = 10 * time.Second
+	// headStart is how long a server has to respond before the next one is probed as well.
+	headStart = 300 * time.Millisecond
+)
+
+// firstReady probes the servers in a staggered race, so that a host that drops packets costs no more
+// than headStart.
+func firstReady(ctx context.Context, clusters []*Cluster) (*Cluster, error) {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	type result struct {
+		cluster *Cluster
+		code    int // 0: no response
+		err     error
+	}
+	results := make(chan result, len(clusters))
+	var responding *Cluster
+	var errs []error
+	for started := 0; len(errs) < len(clusters); {
+		var next <-chan time.Time
+		if started < len(clusters) {
+			go func(r result) {
+				r.err = r.cluster.Client.Discovery().RESTClient().Get().AbsPath("/readyz").MaxRetries(0).Do(ctx).StatusCode(&r.code).Error()
+				results <- r
+			}(result{cluster: clusters[started]})
+			started++
+			next = time.After(headStart)
+		}
+		select {
+		case <-next:
+		case r := <-results:
+			if r.err == nil {
+				return r.cluster, nil
+			}
+			if r.code != 0 && responding == nil {
+				responding = r.cluster
+			}
+			errs = append(errs, r.err)
+		}
+	}
+	if responding != nil {
+		return responding, nil
+	}
+	return nil, fmt.Errorf("no master responds: %w", errors.Join(errs...))
+}
