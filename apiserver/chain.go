@@ -63,6 +63,9 @@ func (s *Server) routes(api *rest.API) (http.Handler, error) {
 		documents.ServeHTTP(w, r)
 	})))
 	s.addHealth(mux)
+	for pattern, handler := range s.config.Routes {
+		mux.Handle(pattern, handler)
+	}
 	if s.config.Tokens != nil {
 		s.addIssuer(mux)
 	}

@@ -76,6 +76,10 @@ type Config struct {
 	// ServiceRange has the addresses of services; the first is that of the service "kubernetes". Zero: 10.96.0.0/16.
 	ServiceRange netip.Prefix
 
+	// Routes serves further paths, by their http.ServeMux patterns. Requests for them are
+	// authenticated, audited, and authorized as non-resource URLs.
+	Routes map[string]http.Handler
+
 	Version version.Info // zero: that of the Kubernetes whose API this is
 	Logger  *slog.Logger
 	Metrics *prometheus.Registry // nil: one of its own

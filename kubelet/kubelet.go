@@ -67,6 +67,9 @@ type Config struct {
 	// Allow tells whether the owner of a certificate may read logs and run commands; default: members of system:masters.
 	Allow func(client *x509.Certificate) bool
 
+	// Health, if set, reports on the other components of the node, for the node's conditions.
+	Health func() Health
+
 	Version    string // of this binary, shown in the node's status
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer

@@ -1,6 +1,7 @@
 package kubelet
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -223,7 +224,7 @@ func (n *node) status(ctx context.Context, old *corev1.NodeStatus) (corev1.NodeS
 		set(corev1.NodeDiskPressure, false, "KubeletHasNoDiskPressure", "kubelet has no disk pressure")
 	}
 	set(corev1.NodePIDPressure, false, "KubeletHasSufficientPID", "kubelet has sufficient PID available")
-	if reason := n.askRuntime(ctx, &s); reason != "" {
+	if reason := cmp.Or(n.askRuntime(ctx, &s), n.checkComponents(&s)); reason != "" {
 		set(corev1.NodeReady, false, "KubeletNotReady", reason)
 	} else {
 		set(corev1.NodeReady, true, "KubeletReady", "kubelet is posting ready status")

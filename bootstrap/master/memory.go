@@ -8,15 +8,18 @@ import (
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
-// keepSmall gives back the memory that only the start needed, and then keeps garbage in proportion until ctx ends.
-func (a *api) keepSmall(ctx context.Context) {
+// limitMemory releases the memory that only the start needed, and then tunes the garbage collector
+// until ctx ends.
+func (a *api) limitMemory(ctx context.Context) error {
 	for ready := false; !ready; ready = a.Ready(ctx) == nil {
 		if !wait.For(ctx, time.Second) {
-			return
+			return nil
 		}
 	}
 	if err := resident.Trim(); err != nil {
-		a.log.Warn("memory that only the start needed stays in use", "error", err)
+		a.log.Warn("failed to release startup memory", "err", err)
 	}
 	resident.LimitGarbage(ctx)
+	<-ctx.Done()
+	return nil
 }

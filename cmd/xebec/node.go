@@ -56,6 +56,7 @@ func nodeCommand() *cobra.Command {
 	f.StringVar(&cfg.CertDir, "cert-dir", "", "certificates and keys (default DATA-DIR/pki)")
 	f.StringVar(&address, "node-ip", "", "where other hosts reach this node")
 	f.StringSliceVar(&cfg.Masters, "masters", nil, "some of the masters, host:port each; the others are learned from them")
+	f.StringVar(&cfg.BalancerAddress, "balancer-address", "127.0.0.1:6443", "address on which the node's API load balancer listens")
 	f.StringVar(&pods, "cluster-cidr", "10.244.0.0/16", "addresses of pods, of all nodes")
 	f.StringVar(&services, "service-cluster-ip-range", "10.96.0.0/16", "addresses of services")
 	f.StringVar(&dns, "cluster-dns", "10.96.0.10", "address of the cluster's DNS")

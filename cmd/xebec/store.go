@@ -15,20 +15,16 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/spf13/cobra"
 	"go.etcd.io/etcd/api/v3/version"
-	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
 	"github.com/xebec-io/xebec/api/kv"
-	"github.com/xebec-io/xebec/backup"
+	"github.com/xebec-io/xebec/bootstrap"
 	"github.com/xebec-io/xebec/etcd"
 	"github.com/xebec-io/xebec/etcd/rpc"
 	"github.com/xebec-io/xebec/etcd/tlsfiles"
 	"github.com/xebec-io/xebec/internal/release"
-	"github.com/xebec-io/xebec/internal/resident"
 )
 
 func storeCommand() *cobra.Command {
@@ -69,81 +65,23 @@ func (f *storeFlags) run(ctx context.Context) (err error) {
 	for _, note := range f.notes {
 		log.Warn(note)
 	}
-	registry := prometheus.NewRegistry()
-	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-
-	archive, err := f.backup.open()
-	if err != nil {
-		return err
-	}
-	cfg, err := f.member()
-	if err != nil {
-		return err
-	}
-	cfg.Logger, cfg.Registerer = log, registry
-	ports, err := f.clientPorts()
-	if err != nil {
-		return errors.Join(err, closeAll(cfg.PeerListeners))
-	}
-	closePorts := func() error {
-		var errs []error
-		for _, p := range ports {
-			errs = append(errs, p.Close())
-		}
-		return errors.Join(errs...)
-	}
-	member, err := etcd.Open(ctx, cfg)
-	if err != nil {
-		return errors.Join(err, closePorts())
-	}
-	defer func() { err = errors.Join(err, member.Close()) }()
-	server, err := rpc.New(rpc.Config{
-		Member: member, Ports: ports,
+	cfg := bootstrap.StoreConfig{Logger: log, Server: rpc.Config{
 		CommonNames: f.client.RequireClient,
 		MaxTxnOps:   int(f.maxTxnOps), ProgressInterval: f.progress,
 		GRPCGo: f.grpcGo, MaxStreams: f.maxStreams, Keepalive: f.keepalive, SlowCall: f.slowCall,
 		Origins: f.origins, Hosts: f.hosts, Profiling: f.profiling, NoGateway: !f.gateway,
-		Logger: log, Registerer: registry, Gatherer: registry, Histograms: f.metrics == "extensive",
-	})
-	if err != nil {
-		return errors.Join(err, closePorts())
+		Histograms: f.metrics == "extensive",
+	}}
+	if cfg.Backup, err = f.backup.open(); err != nil {
+		return err
 	}
-
-	// The member goes on until the last client is served and what it wrote is archived.
-	group, ctx := errgroup.WithContext(ctx)
-	running, stop := context.WithCancel(context.WithoutCancel(ctx))
-	group.Go(func() error { return member.Run(running) })
-	group.Go(func() error {
-		resident.LimitGarbage(running)
-		return nil
-	})
-	group.Go(func() error {
-		defer stop()
-		served, endArchive := context.WithCancel(context.WithoutCancel(ctx))
-		var above errgroup.Group
-		above.Go(func() error {
-			defer endArchive()
-			return server.Run(ctx)
-		})
-		if archive != nil {
-			archive.Source, archive.Logger, archive.Registerer = member, log, registry
-			above.Go(func() error { return backup.New(*archive).Run(served) })
-		}
-		return above.Wait()
-	})
-	group.Go(func() error {
-		for member.Sync(ctx) != nil {
-			if ctx.Err() != nil {
-				return nil
-			}
-		}
-		log.Info("ready to serve client requests", "address", ports[0].Addr().String())
-		if err := resident.Trim(); err != nil {
-			log.Warn("memory that only the start needed stays in use", "error", err)
-		}
-		return nil
-	})
-	return group.Wait()
+	if cfg.Member, err = f.member(); err != nil {
+		return err
+	}
+	if cfg.Server.Ports, err = f.clientPorts(); err != nil {
+		return errors.Join(err, closeAll(cfg.Member.PeerListeners))
+	}
+	return bootstrap.RunStore(ctx, cfg)
 }
 
 func (f *storeFlags) member() (etcd.Config, error) {

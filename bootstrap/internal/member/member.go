@@ -1,0 +1,80 @@
+// Package member is the lifecycle of a store member, shared by `xebec store` and masters: the member
+// itself, its backup archiver, and its etcd API server.
+package member
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/xebec-io/xebec/backup"
+	"github.com/xebec-io/xebec/etcd"
+	"github.com/xebec-io/xebec/etcd/rpc"
+	"github.com/xebec-io/xebec/internal/component"
+)
+
+// Config describes the three parts. Open fills in their loggers, registries and references to the
+// member.
+type Config struct {
+	Member etcd.Config
+	Server rpc.Config
+	Backup *backup.Config // nil: no backups
+
+	Logger  *slog.Logger
+	Metrics *prometheus.Registry
+}
+
+// Store is an open member.
+type Store struct {
+	*etcd.Member
+	config Config
+	server *rpc.Server
+}
+
+// Open opens the data directory. It takes over the listeners in c, and closes them if it fails.
+func Open(ctx context.Context, c Config) (*Store, error) {
+	closePorts := func(err error) error {
+		for _, p := range c.Server.Ports {
+			err = errors.Join(err, p.Close())
+		}
+		return err
+	}
+	c.Member.Logger, c.Member.Registerer = c.Logger, c.Metrics
+	member, err := etcd.Open(ctx, c.Member)
+	if err != nil {
+		return nil, closePorts(err)
+	}
+	c.Server.Member, c.Server.Logger, c.Server.Registerer, c.Server.Gatherer = member, c.Logger, c.Metrics, c.Metrics
+	server, err := rpc.New(c.Server)
+	if err != nil {
+		return nil, closePorts(errors.Join(err, member.Close()))
+	}
+	return &Store{Member: member, config: c, server: server}, nil
+}
+
+// Components returns the first rows of a process's table. They stop in reverse, so the member runs
+// until the last client is served and its writes are archived.
+func (s *Store) Components() []component.Component {
+	table := []component.Component{{Name: "store", Critical: true, Run: s.Run}}
+	if s.config.Backup != nil {
+		table = append(table, component.Component{Name: "backup", Run: s.archive})
+	}
+	return append(table, component.Component{Name: "etcd-api", Critical: true, Run: s.server.Run})
+}
+
+func (s *Store) archive(ctx context.Context) error {
+	metrics := component.NewRegisterer(s.config.Metrics)
+	defer metrics.Release()
+	c := *s.config.Backup
+	c.Source, c.Logger, c.Registerer = s.Member, s.config.Logger, metrics
+	return backup.New(c).Run(ctx)
+}
+
+// Alive is the watchdog's check. Status takes the locks of raft and the state machine, so a
+// deadlocked member never returns. A member without a quorum is alive.
+func (s *Store) Alive(context.Context) error {
+	s.Status()
+	return nil
+}

@@ -1,0 +1,95 @@
+package master
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"time"
+
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/metadata"
+
+	"github.com/xebec-io/xebec/controllers"
+	"github.com/xebec-io/xebec/internal/component"
+	"github.com/xebec-io/xebec/internal/pki"
+	"github.com/xebec-io/xebec/network"
+	"github.com/xebec-io/xebec/scheduler"
+)
+
+// leaseReleaseTimeout is how long the API server stays up for a stopping leader to release its
+// Lease. Without a quorum the release cannot succeed, and must not hold up the shutdown.
+const leaseReleaseTimeout = 2 * time.Second
+
+// components is the table of a master, in the order of their start.
+func (m *master) components() []component.Component {
+	var table []component.Component
+	if m.store != nil {
+		table = m.store.Components()
+	}
+	table = append(table,
+		component.Component{Name: "apiserver", Critical: true, Run: m.api.run},
+		component.Component{Name: "memory", Advisory: true, Run: m.api.limitMemory},
+	)
+	if m.RoutePods {
+		table = append(table, component.Component{Name: "pod-routes", Run: m.routePods})
+	}
+	if !m.WithoutControllers {
+		table = append(table, component.Component{Name: "controllers", Run: m.runControllers, StopTimeout: leaseReleaseTimeout})
+	}
+	if !m.WithoutScheduler {
+		table = append(table, component.Component{Name: "scheduler", Run: m.runScheduler, StopTimeout: leaseReleaseTimeout})
+	}
+	return table
+}
+
+func (m *master) runControllers(ctx context.Context) error {
+	config := m.api.as("system:kube-controller-manager")
+	k, err := kubernetes.NewForConfig(config)
+	if err != nil {
+		return err
+	}
+	objects, err := metadata.NewForConfig(config)
+	if err != nil {
+		return err
+	}
+	ca, err := os.ReadFile(filepath.Join(m.CertDir, "ca.crt"))
+	if err != nil {
+		return err
+	}
+	var authority *pki.Authority
+	pair, err := pki.Read(m.CertDir, "ca")
+	switch {
+	case errors.Is(err, os.ErrNotExist):
+		m.Logger.Info("certificate signing requests are not signed: this master does not have the CA's key", "dir", m.CertDir)
+	case err != nil:
+		return err
+	default:
+		if authority, err = pki.ParseAuthority(pair); err != nil {
+			return err
+		}
+	}
+	metrics := component.NewRegisterer(m.metrics)
+	defer metrics.Release()
+	return controllers.Run(ctx, controllers.Config{
+		Client: k, Metadata: objects, Identity: m.Name, PodCIDR: m.PodRange, CA: ca, Authority: authority, Logger: m.Logger, Registerer: metrics,
+	})
+}
+
+func (m *master) runScheduler(ctx context.Context) error {
+	k, err := kubernetes.NewForConfig(m.api.as("system:kube-scheduler"))
+	if err != nil {
+		return err
+	}
+	metrics := component.NewRegisterer(m.metrics)
+	defer metrics.Release()
+	return scheduler.Run(ctx, scheduler.Config{Client: k, Identity: m.Name, Logger: m.Logger, Registerer: metrics})
+}
+
+func (m *master) routePods(ctx context.Context) error {
+	k, err := kubernetes.NewForConfig(m.api.as("system:kube-proxy"))
+	if err != nil {
+		return err
+	}
+	return network.Route(ctx, network.Config{Client: k, PodRange: m.PodRange, Logger: m.Logger})
+}

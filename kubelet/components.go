@@ -1,0 +1,29 @@
+package kubelet
+
+import corev1 "k8s.io/api/core/v1"
+
+// ComponentsHealthy is the node condition that describes the node's other components, such as the proxy.
+const ComponentsHealthy corev1.NodeConditionType = "XebecComponentsHealthy"
+
+// Health is the state of the node's other components.
+type Health struct {
+	Healthy bool
+	// Message lists current problems and past failures.
+	Message string
+	// NotReady, if not empty, says why the node cannot run pods.
+	NotReady string
+}
+
+// checkComponents sets the condition ComponentsHealthy, and returns why the node is not ready, if so.
+func (n *node) checkComponents(s *corev1.NodeStatus) string {
+	if n.kubelet.Health == nil {
+		return ""
+	}
+	h := n.kubelet.Health()
+	reason := "ComponentsRunning"
+	if !h.Healthy {
+		reason = "ComponentFailing"
+	}
+	setNodeCondition(s, ComponentsHealthy, h.Healthy, reason, h.Message)
+	return h.NotReady
+}
