@@ -4,37 +4,54 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"log/slog"
 	"net"
 	"net/netip"
 	"os"
+	"slices"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/xebec-io/xebec/internal/kmod"
 )
 
 // routeProtocol marks the routes that are ours, so that we find them again and touch no others.
 const routeProtocol netlink.RouteProtocol = 0x58
 
-// setKernelOptions lets the node forward packets, and see those between two pods of its own bridge: a pod that reaches its
-// neighbour by a Service would otherwise get answers from an address it never asked.
-func setKernelOptions(log *slog.Logger) error {
-	if err := os.WriteFile("/proc/sys/net/ipv4/ip_forward", []byte("1"), 0); err != nil {
-		return fmt.Errorf("let the node forward packets: %w", err)
+const tableName = "xebec-network"
+
+// setKernelOptions makes the node forward packets, and pass bridged packets through netfilter.
+// Without the latter, a pod that reaches its neighbour through a Service gets responses from the
+// neighbour's address and drops them.
+func setKernelOptions() error {
+	if err := enable("/proc/sys/net/ipv4/ip_forward"); err != nil {
+		return fmt.Errorf("enable IP forwarding: %w", err)
 	}
-	err := os.WriteFile("/proc/sys/net/bridge/bridge-nf-call-iptables", []byte("1"), 0)
-	if errors.Is(err, fs.ErrNotExist) {
-		log.Warn("the kernel module br_netfilter is not loaded: pods cannot reach pods of their own node by a Service (modprobe br_netfilter)")
+	const bridgeFilter = "/proc/sys/net/bridge/bridge-nf-call-iptables"
+	if _, err := os.Stat(bridgeFilter); errors.Is(err, fs.ErrNotExist) {
+		if err := kmod.Load("br_netfilter"); err != nil {
+			return fmt.Errorf("pods cannot use Services or DNS: %w", err)
+		}
+	}
+	return enable(bridgeFilter)
+}
+
+func enable(sysctl string) error {
+	if value, err := os.ReadFile(sysctl); err == nil && string(value) == "1\n" {
 		return nil
 	}
-	return err
+	return os.WriteFile(sysctl, []byte("1"), 0)
 }
 
 // routeServices leads the node's own connections to Services out by its main link. They never get there: the proxy redirects them, or refuses them. But without any route the
 // kernel would give up before it asks the proxy.
 func routeServices(c Config) error {
+	filter := &netlink.Route{Dst: ipNet(c.ServiceRange), Src: c.Address.AsSlice()}
+	if have, err := netlink.RouteListFiltered(netlink.FAMILY_V4, filter, netlink.RT_FILTER_DST|netlink.RT_FILTER_SRC); err == nil && len(have) > 0 {
+		return nil
+	}
 	links, err := netlink.LinkList()
 	if err != nil {
 		return err
@@ -66,6 +83,9 @@ func writeRoutes(list []route) error {
 	for _, r := range list {
 		dst := ipNet(r.pods)
 		wanted[dst.String()] = true
+		if slices.ContainsFunc(old, func(o netlink.Route) bool { return o.Gw.Equal(r.via.AsSlice()) && o.Dst.String() == dst.String() }) {
+			continue
+		}
 		if err := netlink.RouteReplace(&netlink.Route{Dst: dst, Gw: r.via.AsSlice(), Protocol: routeProtocol}); err != nil {
 			errs = append(errs, fmt.Errorf("route to %s by %s: %w", r.pods, r.via, err))
 		}
@@ -90,7 +110,7 @@ func hidePods(pods netip.Prefix) error {
 	if err != nil {
 		return fmt.Errorf("nftables: %w", err)
 	}
-	table := &nftables.Table{Name: "xebec-network", Family: nftables.TableFamilyIPv4}
+	table := &nftables.Table{Name: tableName, Family: nftables.TableFamilyIPv4}
 	conn.AddTable(table) // so that there is one to replace
 	conn.DelTable(table)
 	conn.AddTable(table)

@@ -21,10 +21,11 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/xebec-io/xebec/internal/informer"
+	"github.com/xebec-io/xebec/internal/nftwatch"
 )
 
-// retryAfter is the pause after the kernel refused a change.
-const retryAfter = 5 * time.Second
+// checkInterval is how long it takes at most to restore what another program has removed.
+const checkInterval = 2 * time.Second
 
 // Config is what a node's network needs.
 type Config struct {
@@ -43,15 +44,26 @@ func Run(ctx context.Context, c Config) error {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
-	if err := prepare(c); err != nil {
+	if !c.Address.Is4() || !c.PodRange.Addr().Is4() || !c.ServiceRange.Addr().Is4() {
+		return errors.New("network: the node's address, pods and services must be IPv4")
+	}
+	table, err := nftwatch.Open(tableName)
+	if err != nil {
 		return fmt.Errorf("network: %w", err)
 	}
-	return Route(ctx, c)
+	defer table.Close()
+	return reconcile(ctx, c, func() error { return prepare(c, table) })
 }
 
 // Route is the part of Run that a host without pods needs in order to reach them, as a master does for webhooks.
 // It uses Client, PodRange and Logger, which must be there.
 func Route(ctx context.Context, c Config) error {
+	return reconcile(ctx, c, func() error { return nil })
+}
+
+// reconcile calls local and writes the routes, on every change of a node and on a timer. An error of
+// local ends it: the node cannot run pods then.
+func reconcile(ctx context.Context, c Config, local func() error) error {
 	factory := informers.NewSharedInformerFactory(c.Client, 0)
 	nodes := factory.Core().V1().Nodes()
 	changed := make(chan struct{}, 1)
@@ -68,36 +80,40 @@ func Route(ctx context.Context, c Config) error {
 		return fmt.Errorf("network: %w", err)
 	}
 	defer informer.Start(ctx, factory)()
-	if !cache.WaitForCacheSync(ctx.Done(), nodes.Informer().HasSynced) {
-		return nil
-	}
-	notify()
-
-	retry := time.NewTimer(0)
-	defer retry.Stop()
-	<-retry.C
+	check := time.NewTicker(checkInterval)
+	defer check.Stop()
+	reported := ""
 	for {
+		if err := local(); err != nil {
+			return fmt.Errorf("network: %w", err)
+		}
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-changed:
-		case <-retry.C:
+		case <-check.C:
+		}
+		if !nodes.Informer().HasSynced() {
+			continue // A partial list would remove routes that are in use.
 		}
 		list, err := nodes.Lister().List(labels.Everything())
 		if err == nil {
 			err = writeRoutes(routes(c.NodeName, c.PodRange, list))
 		}
-		if err != nil {
-			c.Logger.Error("some nodes' pods cannot be reached from here, trying again", "err", err, "in", retryAfter)
-			retry.Reset(retryAfter)
+		if err != nil && err.Error() != reported {
+			c.Logger.Error("routes to other nodes' pods failed; retrying", "err", err)
 		}
+		reported = fmt.Sprint(err)
 	}
 }
 
-// prepare sets up what does not depend on other nodes.
-func prepare(c Config) error {
-	if !c.Address.Is4() || !c.PodRange.Addr().Is4() || !c.ServiceRange.Addr().Is4() {
-		return errors.New("the node's address, pods and services must be IPv4")
+// prepare sets up or repairs what does not depend on other nodes.
+func prepare(c Config, table *nftwatch.Table) error {
+	if !table.Intact() {
+		if err := hidePods(c.PodRange); err != nil {
+			return err
+		}
+		table.Written(1)
 	}
-	return errors.Join(setKernelOptions(c.Logger), routeServices(c), hidePods(c.PodRange))
+	return errors.Join(setKernelOptions(), routeServices(c))
 }

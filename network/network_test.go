@@ -17,6 +17,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/xebec-io/xebec/internal/namespacetest"
+	"github.com/xebec-io/xebec/internal/nftwatch"
 )
 
 func node(name, address string, pods ...string) *corev1.Node {
@@ -91,9 +92,20 @@ func TestKernel(t *testing.T) {
 	a := route{netip.MustParsePrefix("10.244.1.0/24"), netip.MustParseAddr("10.1.0.2")}
 	b := route{netip.MustParsePrefix("10.244.2.0/24"), netip.MustParseAddr("10.1.0.3")}
 	moved := route{a.pods, netip.MustParseAddr("10.1.0.7")}
+	table, err := nftwatch.Open(tableName)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer table.Close()
 	for _, list := range [][]route{{a}, {a, b}, {moved}} {
-		if err := prepare(c); err != nil {
-			t.Fatal(err)
+		if err := Remove(c.ServiceRange); err != nil || table.Intact() {
+			t.Fatalf("after Remove: error %v, table intact %v", err, table.Intact())
+		}
+		if left, err := netlink.RouteList(nil, netlink.FAMILY_V4); err != nil || len(left) != 2 {
+			t.Fatalf("only the host's two routes must remain: %v, %v", left, err)
+		}
+		if err := errors.Join(prepare(c, table), prepare(c, table), writeRoutes([]route{a, b})); err != nil || !table.Intact() {
+			t.Fatalf("after the repair: error %v, table intact %v", err, table.Intact())
 		}
 		if err := writeRoutes(list); err != nil {
 			t.Fatal(err)

@@ -29,11 +29,18 @@ const (
 	// firstRetry and lastRetry bound the pause after the kernel refused a change.
 	firstRetry = time.Second
 	lastRetry  = time.Minute
+	// checkInterval is how long flushed rules go unnoticed.
+	checkInterval = 2 * time.Second
 )
 
 // Backend carries a table out. After an error it may have kept the old rules or written the new ones; Apply is called again.
 type Backend interface {
 	Apply(rules.Table) error
+}
+
+// checker is a Backend that can tell whether its rules are still in place.
+type checker interface {
+	Intact() bool
 }
 
 // Config is what a Proxy needs.
@@ -91,12 +98,19 @@ func Run(ctx context.Context, c Config) error {
 	}
 	notify()
 
+	check := time.NewTicker(checkInterval)
+	defer check.Stop()
 	retry := firstRetry
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-changed:
+		case <-check.C:
+			if b, ok := c.Backend.(checker); !ok || b.Intact() {
+				continue
+			}
+			c.Logger.Warn("another program changed the Service rules; restoring them")
 		}
 		if !wait.For(ctx, gather) {
 			return nil

@@ -16,6 +16,9 @@ func dnsCommand() *cobra.Command {
 			if cfg.Upstreams, err = dns.SystemUpstreams("/etc/resolv.conf"); err != nil {
 				return err
 			}
+			if len(cfg.Upstreams) == 0 {
+				newLogger().Warn("DNS has no upstream server, so names outside the cluster do not resolve; set the node's --resolv-conf")
+			}
 			return dns.Run(cmd.Context(), cfg)
 		},
 	}

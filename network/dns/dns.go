@@ -3,13 +3,10 @@
 package dns
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
 	"net/netip"
-	"os"
-	"strings"
 
 	"github.com/coredns/caddy"
 
@@ -23,6 +20,8 @@ import (
 	_ "github.com/coredns/coredns/plugin/loadbalance"
 	_ "github.com/coredns/coredns/plugin/metrics"
 	_ "github.com/coredns/coredns/plugin/ready"
+
+	"github.com/xebec-io/xebec/internal/resolvconf"
 )
 
 // Config is what the server needs beside the API, which it finds as every pod does.
@@ -72,25 +71,4 @@ func Run(ctx context.Context, c Config) error {
 }
 
 // SystemUpstreams returns the name servers of a resolv.conf file that are not this host itself.
-func SystemUpstreams(path string) ([]netip.Addr, error) {
-	f, err := os.Open(path)
-	if errors.Is(err, os.ErrNotExist) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	var list []netip.Addr
-	lines := bufio.NewScanner(f)
-	for lines.Scan() {
-		words := strings.Fields(lines.Text())
-		if len(words) < 2 || words[0] != "nameserver" {
-			continue
-		}
-		if a, err := netip.ParseAddr(words[1]); err == nil && !a.IsLoopback() {
-			list = append(list, a)
-		}
-	}
-	return list, lines.Err()
-}
+func SystemUpstreams(path string) ([]netip.Addr, error) { return resolvconf.Servers(path) }

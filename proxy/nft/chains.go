@@ -167,6 +167,7 @@ func (k *Kernel) rule(c *nftables.Chain, parts ...[]expr.Any) {
 		r.Exprs = append(r.Exprs, p...)
 	}
 	k.conn.AddRule(r)
+	k.ruleCount++
 }
 
 func source(register uint32) expr.Any {

@@ -22,6 +22,7 @@ import (
 	"github.com/mdlayher/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/xebec-io/xebec/internal/nftwatch"
 	"github.com/xebec-io/xebec/proxy/rules"
 )
 
@@ -39,6 +40,7 @@ const maxTransaction = 64 << 20
 // Kernel is the nftables table of one network namespace. One goroutine uses it.
 type Kernel struct {
 	conn         *nftables.Conn
+	watch        *nftwatch.Table
 	serviceRange netip.Prefix
 
 	table      *nftables.Table
@@ -48,6 +50,7 @@ type Kernel struct {
 	masquerade *nftables.Set // frontends whose clients are hidden
 	hairpin    *nftables.Set // endpoint . endpoint: a pod that reaches itself
 	chains     map[choice]bool
+	ruleCount  int
 
 	now rules.Table // what the kernel has; nil: unknown, so the next Apply replaces the table
 }
@@ -60,12 +63,25 @@ func Open(serviceRange netip.Prefix) (*Kernel, error) {
 	if err != nil {
 		return nil, fmt.Errorf("nftables: %w", err)
 	}
+	watch, err := nftwatch.Open(tableName)
+	if err != nil {
+		return nil, errors.Join(err, conn.CloseLasting())
+	}
 	table := &nftables.Table{Name: tableName, Family: nftables.TableFamilyIPv4}
-	return &Kernel{conn: conn, serviceRange: serviceRange.Masked(), table: table}, nil
+	return &Kernel{conn: conn, watch: watch, serviceRange: serviceRange.Masked(), table: table}, nil
 }
 
 // Close lets go of the kernel; the table stays, so that connections keep working while the proxy is replaced.
-func (k *Kernel) Close() error { return k.conn.CloseLasting() }
+func (k *Kernel) Close() error { return errors.Join(k.conn.CloseLasting(), k.watch.Close()) }
+
+// Intact reports whether the rules are as the last Apply left them. If another program has flushed
+// them, the next Apply writes everything anew.
+func (k *Kernel) Intact() bool {
+	if k.now != nil && !k.watch.Intact() {
+		k.now = nil
+	}
+	return k.now != nil
+}
 
 // Remove deletes the table, if there is one.
 func (k *Kernel) Remove() error {
@@ -77,7 +93,7 @@ func (k *Kernel) Remove() error {
 
 // reset stages a new, empty table in place of any old one.
 func (k *Kernel) reset() {
-	k.now, k.chains = rules.Table{}, map[choice]bool{}
+	k.now, k.chains, k.ruleCount = rules.Table{}, map[choice]bool{}, 0
 	k.conn.AddTable(k.table) // so that there is one to delete
 	k.conn.DelTable(k.table)
 	k.conn.AddTable(k.table)
@@ -87,7 +103,7 @@ func (k *Kernel) reset() {
 
 // Apply makes the kernel do what the table says. It writes the difference to what it wrote before; after an error nothing of it took effect, and the next call writes everything anew.
 func (k *Kernel) Apply(next rules.Table) error {
-	if k.now == nil {
+	if !k.Intact() {
 		clients := k.stickyClients(next)
 		k.reset()
 		for chunk := range slices.Chunk(clients, maxElements) {
@@ -117,6 +133,7 @@ func (k *Kernel) Apply(next rules.Table) error {
 		return fmt.Errorf("nftables: write rules: %w", err)
 	}
 	k.now = next
+	k.watch.Written(k.ruleCount)
 	return errors.Join(k.forgetClients(old, next), forgetFlows(old, next))
 }
 

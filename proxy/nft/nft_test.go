@@ -251,3 +251,26 @@ func TestRestartKeepsServicesAndAffinity(t *testing.T) {
 		}
 	}
 }
+
+func TestFlushIsNoticedAndRepaired(t *testing.T) {
+	enterNamespace(t)
+	k, err := Open(serviceRange)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer k.Close()
+	a := listen(t, 1)
+	other := &nftables.Conn{}
+	for _, flush := range []func(){other.FlushRuleset, func() { other.FlushTable(k.table) }, other.FlushRuleset} {
+		if err := k.Apply(rules.Table{frontend("10.96.0.7:80"): {Endpoints: []netip.AddrPort{a}}}); err != nil {
+			t.Fatal(err)
+		}
+		if got := reached(t, "10.96.0.7:80", 1); got[a.String()] != 1 || !k.Intact() {
+			t.Fatalf("after Apply: reached %v, intact %v", got, k.Intact())
+		}
+		flush()
+		if err := other.Flush(); err != nil || k.Intact() {
+			t.Fatalf("the flush went unnoticed (error %v)", err)
+		}
+	}
+}
