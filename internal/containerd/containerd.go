@@ -36,6 +36,8 @@ type Config struct {
 	SandboxImage string // the image of the first container of every pod; it must be imported before a pod starts
 	CNIConfDir   string // where the network's configuration will appear; default: Dir/cni
 	Cgroup       string // where the kubelet places its pods; Purge removes it
+	CNIBinDir    string // optional: where other CNI plugins are installed
+	Registries   Registries
 	Logger       *slog.Logger
 }
 
@@ -43,6 +45,7 @@ const (
 	// A socket's path has to fit into sockaddr_un; the longest one here is Dir/containerd.sock.ttrpc.
 	maxSocketPath = 107
 
+	startTimeout  = 2 * time.Minute
 	stopTimeout   = 15 * time.Second
 	restartDelay  = time.Second
 	maxLogBytes   = 16 << 20
@@ -57,7 +60,7 @@ type Runtime struct {
 
 // New checks the configuration. It starts nothing.
 func New(c Config) (*Runtime, error) {
-	if !filepath.IsAbs(c.Dir) || strings.ContainsAny(c.Dir+c.Programs+c.CNIConfDir+c.SandboxImage, "'\n") {
+	if !filepath.IsAbs(c.Dir) || strings.ContainsAny(c.Dir+c.Programs+c.CNIConfDir+c.CNIBinDir+c.SandboxImage, "'\n") {
 		return nil, fmt.Errorf("containerd: data directory %q must be absolute, and paths must have no quotes", c.Dir)
 	}
 	if c.CNIConfDir == "" {
@@ -65,6 +68,9 @@ func New(c Config) (*Runtime, error) {
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	if _, err := c.Registries.files(); err != nil {
+		return nil, err
 	}
 	r := &Runtime{c}
 	if path := r.Socket() + ".ttrpc"; len(path) > maxSocketPath {
@@ -78,6 +84,9 @@ func (r *Runtime) Socket() string { return filepath.Join(r.Dir, "containerd.sock
 
 // Run keeps containerd running until ctx is done, then ends it and leaves the containers alone.
 func (r *Runtime) Run(ctx context.Context) error {
+	if err := errors.Join(loadOverlay(), r.dropStaleState(), r.Registries.write(r.hostsDir())); err != nil {
+		return fmt.Errorf("containerd: %w", err)
+	}
 	for _, dir := range []string{r.Dir, r.CNIConfDir, r.shimState()} {
 		if err := os.MkdirAll(dir, 0o711); err != nil {
 			return fmt.Errorf("containerd: %w", err)
@@ -101,7 +110,7 @@ func (r *Runtime) Run(ctx context.Context) error {
 		if errors.Is(err, os.ErrNotExist) {
 			return fmt.Errorf("containerd: %w", err)
 		}
-		r.Logger.Error("containerd ended and is started again", "error", err, "log", output.path)
+		r.Logger.Error("containerd exited; restarting it", "err", err, "log", output.path)
 		if !wait.For(ctx, restartDelay) {
 			return nil
 		}
@@ -124,8 +133,10 @@ func (r *Runtime) serve(ctx context.Context, config string, output *boundedLog) 
 	return cmd.Run()
 }
 
-// Wait returns when containerd answers CRI requests.
+// Wait returns when containerd responds to CRI requests, or with the end of its log after startTimeout.
 func (r *Runtime) Wait(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
 	conn, err := grpc.NewClient("unix://"+r.Socket(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		return fmt.Errorf("containerd: %w", err)
@@ -139,17 +150,28 @@ func (r *Runtime) Wait(ctx context.Context) error {
 		}
 		conn.ResetConnectBackoff()
 		if !wait.For(ctx, 50*time.Millisecond) {
-			return fmt.Errorf("containerd does not answer (log: %s): %w", filepath.Join(r.Dir, "containerd.log"), err)
+			log := filepath.Join(r.Dir, "containerd.log")
+			return fmt.Errorf("containerd does not respond: %w; %s ends with: %s", err, log, lastLines(log))
 		}
 	}
 }
+
+func (r *Runtime) hostsDir() string { return filepath.Join(r.Dir, "certs.d") }
 
 func (r *Runtime) shimState() string { return filepath.Join(r.Dir, "runc") }
 
 // config is containerd's configuration. Cgroups are written directly (a host may have no systemd), and
 // oom_score_adj never goes below containerd's own: lowering it needs a capability that not every host gives.
 func (r *Runtime) config() string {
+	plugins, hosts := "'"+r.Programs+"'", ""
+	if r.CNIBinDir != "" {
+		plugins += ", '" + r.CNIBinDir + "'"
+	}
+	if !r.Registries.Empty() { // otherwise containerd reads /etc/containerd/certs.d
+		hosts = r.hostsDir()
+	}
 	return strings.NewReplacer(
+		"{plugins}", plugins, "{hosts}", hosts,
 		"{dir}", r.Dir, "{programs}", r.Programs, "{sandbox}", r.SandboxImage, "{cni}", r.CNIConfDir, "{runc}", r.shimState(),
 	).Replace(`version = 4
 root = '{dir}/root'
@@ -168,6 +190,9 @@ path = '{dir}/opt'
 [plugins.'io.containerd.cri.v1.images']
 snapshotter = 'overlayfs'
 
+[plugins.'io.containerd.cri.v1.images'.registry]
+config_path = '{hosts}'
+
 [plugins.'io.containerd.cri.v1.images'.pinned_images]
 sandbox = '{sandbox}'
 
@@ -178,7 +203,7 @@ enable_unprivileged_ports = true
 enable_unprivileged_icmp = true
 
 [plugins.'io.containerd.cri.v1.runtime'.cni]
-bin_dirs = ['{programs}']
+bin_dirs = [{plugins}]
 conf_dir = '{cni}'
 use_internal_loopback = true
 

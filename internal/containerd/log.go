@@ -3,6 +3,7 @@ package containerd
 import (
 	"errors"
 	"os"
+	"strings"
 	"sync"
 )
 
@@ -51,4 +52,14 @@ func (l *boundedLog) Close() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.file.Close()
+}
+
+// lastLines returns the end of a log on one line.
+func lastLines(path string) string {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return err.Error()
+	}
+	lines := strings.Split(strings.TrimSpace(string(text)), "\n")
+	return strings.Join(lines[max(0, len(lines)-3):], " | ")
 }

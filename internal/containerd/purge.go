@@ -24,6 +24,9 @@ import (
 // the directory. Run must have returned. It may be called again after a failure, and for a runtime whose processes
 // were killed.
 func (r *Runtime) Purge(ctx context.Context) error {
+	if err := r.dropStaleState(); err != nil {
+		return fmt.Errorf("containerd: purge %s: %w", r.Dir, err)
+	}
 	sockets := r.shimSockets()
 	if err := r.deleteContainers(ctx); err != nil {
 		return fmt.Errorf("containerd: purge %s: %w", r.Dir, err)

@@ -1,0 +1,47 @@
+package containerd
+
+import (
+	"maps"
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+func TestRegistryFiles(t *testing.T) {
+	const pull = "capabilities = [\"pull\", \"resolve\"]\n"
+	got, err := Registries{Mirrors: []string{"r.test=https://b.test", "r.test=http://a.test:81"}, Insecure: []string{"plain.test:5000"}}.files()
+	want := map[string]string{
+		"r.test":          `[host."https://b.test"]` + "\n" + pull + `[host."http://a.test:81"]` + "\n" + pull,
+		"plain.test:5000": `server = "http://plain.test:5000"` + "\n",
+	}
+	if err != nil || !maps.Equal(got, want) {
+		t.Errorf("got %q, %v; want %q", got, err, want)
+	}
+}
+
+func TestBadRegistries(t *testing.T) {
+	for _, r := range []Registries{
+		{Mirrors: []string{"https://m.test"}}, {Mirrors: []string{"r.test=m.test"}}, {Insecure: []string{"../x"}},
+		{CAs: []string{"r.test=/dev/null"}}, {CAs: []string{"r.test"}},
+	} {
+		if _, err := New(Config{Dir: "/x", Registries: r}); err == nil {
+			t.Errorf("%+v: no error", r)
+		}
+	}
+}
+
+func TestStateLastsForOneBoot(t *testing.T) {
+	r := &Runtime{Config{Dir: t.TempDir()}}
+	for _, sameBoot := range []bool{false, true} {
+		state := filepath.Join(r.shimState(), "container")
+		if err := os.MkdirAll(state, 0o700); err != nil {
+			t.Fatal(err)
+		}
+		if err := r.dropStaleState(); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := os.Stat(state); (err == nil) != sameBoot {
+			t.Errorf("same boot %v: %v", sameBoot, err)
+		}
+	}
+}
