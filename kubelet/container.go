@@ -90,6 +90,9 @@ func (w *worker) tryStart(ctx context.Context, pod *corev1.Pod, sandbox *plan.Sa
 	if _, err := k.runtime.StartContainer(ctx, &cri.StartContainerRequest{ContainerId: created.ContainerId}); err != nil {
 		return &failure{"RunContainerError", err}
 	}
+	if err := k.linkLog(pod, s.Spec.Name, created.ContainerId, config.Annotations[annotationLog]); err != nil {
+		w.log.Warn("linking the container's log failed", "err", err)
+	}
 	w.event(pod, s.Spec, corev1.EventTypeNormal, "Started", "Started container "+s.Spec.Name)
 	k.metrics.containerStart.Observe(time.Since(start).Seconds())
 

@@ -86,7 +86,10 @@ func (w *worker) removeFiles() error {
 			return err
 		}
 	}
-	return cgroup.Remove(k.podCgroup(w.uid))
+	if group := k.podCgroup(w.uid); group != k.CgroupParent {
+		return cgroup.Remove(group)
+	}
+	return nil
 }
 
 // quiet ends every container of the pod, then its sandboxes and with them the network. What it finds ended stays as it is, to be

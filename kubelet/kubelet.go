@@ -54,11 +54,18 @@ type Config struct {
 	// It writes the CNI configuration. nil: somebody else does.
 	ConfigureNetwork func(ctx context.Context, podCIDRs []netip.Prefix) error
 
+	// ResolvConf is the resolver file that pods inherit. Default: that with the host's real name servers.
+	ResolvConf string
+	// LogLinkDir, if set, gets a link to each container's log, named as in /var/log/containers.
+	LogLinkDir string
+	// HostStopping, if set, is called when Run ends. If it returns true, Run stops all pods first.
+	HostStopping func() bool
+
 	ClusterDNS    []netip.Addr
 	ClusterDomain string              // default: cluster.local
 	MaxPods       int                 // default: 110
 	Reserved      corev1.ResourceList // what pods cannot have of the machine
-	CgroupParent  string              // cgroup of all pods; default: /xebec/NODE
+	CgroupParent  string              // cgroup of all pods, or a slice if the runtime uses systemd; default: /xebec/NODE
 
 	// Listener accepts connections from the API server, normally at port 10250; nil: there is no server.
 	Listener net.Listener
@@ -153,6 +160,9 @@ func (k *Kubelet) Run(ctx context.Context) error {
 	g.Go(func() error { return k.rotateLogs(ctx) })
 	if err := g.Wait(); err != nil && !errors.Is(err, context.Canceled) {
 		return fmt.Errorf("kubelet: %w", err)
+	}
+	if k.HostStopping != nil && k.HostStopping() {
+		k.stopPods(context.WithoutCancel(ctx))
 	}
 	return nil
 }

@@ -15,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/informers"
 	"k8s.io/client-go/tools/cache"
+	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"github.com/xebec-io/xebec/internal/informer"
 	"github.com/xebec-io/xebec/internal/wait"
@@ -76,6 +77,9 @@ func (p *pods) run(ctx context.Context, ready cache.InformerSynced) error {
 	for {
 		if err := p.adoptOrphans(ctx); err != nil && ctx.Err() == nil {
 			k.Logger.Warn("cannot look for what removed pods left behind", "error", err)
+		}
+		if err := k.pruneLogLinks(); err != nil {
+			k.Logger.Warn("removing stale log links failed", "err", err)
 		}
 		if !wait.For(ctx, resync) {
 			return nil
@@ -154,17 +158,10 @@ func (p *pods) adoptOrphans(ctx context.Context) error {
 	}
 	for _, s := range sandboxes {
 		uid := types.UID(s.Labels[labelPodUID])
-		if uid == "" {
+		if uid == "" || s.Annotations[annotationGrace] == "" {
 			continue // not of our making
 		}
-		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
-			UID: uid, Name: s.Labels[labelPodName], Namespace: s.Labels[labelPodNamespace],
-		}}
-		if grace, err := time.ParseDuration(s.Annotations[annotationGrace]); err == nil {
-			seconds := int64(grace / time.Second)
-			pod.Spec.TerminationGracePeriodSeconds = &seconds
-		}
-		left[uid] = pod
+		left[uid] = sandboxPod(s)
 	}
 
 	p.mu.Lock()
@@ -179,6 +176,17 @@ func (p *pods) adoptOrphans(ctx context.Context) error {
 		p.start(w)
 	}
 	return nil
+}
+
+// sandboxPod is what a sandbox tells about its pod: enough to stop it.
+func sandboxPod(s *cri.PodSandbox) *corev1.Pod {
+	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
+		UID: types.UID(s.Labels[labelPodUID]), Name: s.Labels[labelPodName], Namespace: s.Labels[labelPodNamespace],
+	}}
+	if grace, err := time.ParseDuration(s.Annotations[annotationGrace]); err == nil {
+		pod.Spec.TerminationGracePeriodSeconds = new(int64(grace / time.Second))
+	}
+	return pod
 }
 
 // makeDirs creates the kubelet's directories. That of the pods holds their secrets, so it is closed

@@ -18,6 +18,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/xebec-io/xebec/internal/resolvconf"
 	"github.com/xebec-io/xebec/kubelet/plan"
 )
 
@@ -135,7 +136,12 @@ func (k *Kubelet) sandboxConfig(pod *corev1.Pod, attempt uint32) (*cri.PodSandbo
 	return c, nil
 }
 
+// podCgroup is the parent of the pod's containers. Under systemd all pods share one slice, because
+// nobody would stop a slice per pod.
 func (k *Kubelet) podCgroup(uid types.UID) string {
+	if strings.HasSuffix(k.CgroupParent, ".slice") {
+		return k.CgroupParent
+	}
 	return filepath.Join(k.CgroupParent, "pod"+string(uid))
 }
 
@@ -191,8 +197,13 @@ func (k *Kubelet) fqdn(pod *corev1.Pod) string {
 	return strings.Join([]string{cmp.Or(pod.Spec.Hostname, pod.Name), pod.Spec.Subdomain, pod.Namespace, "svc", k.ClusterDomain}, ".")
 }
 
-// resolvConf is where this machine's resolver is configured.
-const resolvConf = "/etc/resolv.conf"
+// resolvConf is looked up for each pod, since the host may learn its name servers late.
+func (k *Kubelet) resolvConf() string {
+	if k.ResolvConf != "" {
+		return k.ResolvConf
+	}
+	return resolvconf.Find()
+}
 
 func (k *Kubelet) dns(pod *corev1.Pod) (*cri.DNSConfig, error) {
 	c := &cri.DNSConfig{}
@@ -201,7 +212,7 @@ func (k *Kubelet) dns(pod *corev1.Pod) (*cri.DNSConfig, error) {
 		policy = corev1.DNSDefault
 	}
 	if policy != corev1.DNSNone {
-		f, err := os.Open(resolvConf)
+		f, err := os.Open(k.resolvConf())
 		if err == nil {
 			c, err = parseResolvConf(f)
 			err = errors.Join(err, f.Close())

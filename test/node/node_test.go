@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -47,6 +48,8 @@ type machine struct {
 	runtime *containerd.Runtime
 	log     *slog.Logger
 	end     func(testing.TB) // ends the runtime and removes everything; once
+
+	hostStopping atomic.Bool
 
 	stopRuntime func(testing.TB) // containers go on
 }
@@ -141,6 +144,36 @@ spec:
 		stop = m.startKubelet(whole)
 		pod = m.waitForPod(t, pod.Name, func(p *corev1.Pod) bool { return running(p) && p.Status.ContainerStatuses[0].RestartCount > 0 })
 		m.waitForLog(t, pod, corev1.PodLogOptions{}, is("onceonce\n")) // the volume survived, and the init container ran again
+	})
+
+	t.Run("pods stop with the host and return", func(t *testing.T) {
+		pod := m.create(t, `
+metadata: {name: rebooted}
+spec:
+  volumes: [{name: out, hostPath: {path: `+m.dir+`}}]
+  containers:
+  - name: a
+    args: [catch]
+    lifecycle: {preStop: {exec: {command: [/app, append, /out/rebooted, hook]}}}
+    volumeMounts: [{name: out, mountPath: /out}]`)
+		id := strings.TrimPrefix(m.waitForPod(t, pod.Name, running).Status.ContainerStatuses[0].ContainerID, "containerd://")
+		if _, err := os.Stat(filepath.Join(m.dir, "rebooted_default_a-"+id+".log")); err != nil {
+			t.Errorf("the link to the log: %v", err)
+		}
+		m.hostStopping.Store(true)
+		stop()
+		m.hostStopping.Store(false)
+		if text, err := os.ReadFile(filepath.Join(m.dir, "rebooted")); string(text) != "hook" {
+			t.Errorf("the hook wrote %q, %v", text, err)
+		}
+		m.stopRuntime(t)
+		killContainers(t)
+		if err := os.WriteFile(filepath.Join(m.runtime.Dir, "boot-id"), []byte("an earlier boot"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		m.startRuntime(t)
+		stop = m.startKubelet(whole)
+		m.waitForPod(t, pod.Name, func(p *corev1.Pod) bool { return running(p) && p.Status.ContainerStatuses[0].RestartCount > 0 })
 	})
 
 	t.Run("nothing is left", func(t *testing.T) {
@@ -279,6 +312,7 @@ func (m *machine) startKubelet(t testing.TB) (stop func()) {
 		ConfigureNetwork: func(_ context.Context, pods []netip.Prefix) error {
 			return network.WriteCNI(m.runtime.CNIConfDir, filepath.Join(m.dir, "addresses"), pods)
 		},
+		HostStopping: m.hostStopping.Load, LogLinkDir: m.dir,
 		CgroupParent: os.Getenv(insideVariable), Logger: m.log, Listener: listener, TLS: m.api.kubeletTLS,
 	})
 	if err != nil {

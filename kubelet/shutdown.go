@@ -1,0 +1,93 @@
+package kubelet
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/xebec-io/xebec/kubelet/plan"
+)
+
+// When the host shuts down, ordinary pods stop first and critical ones, such as DNS, afterwards. With
+// the margins this takes at most 50 s, within the 60 s that the service manager allows.
+const (
+	shutdownGrace         = 30 * time.Second
+	criticalShutdownGrace = 10 * time.Second
+	shutdownMargin        = 5 * time.Second
+
+	criticalPriority = 2_000_000_000 // of the class system-cluster-critical
+)
+
+// stopPods stops all pods with their hooks and grace periods. The workers must have returned.
+func (k *Kubelet) stopPods(ctx context.Context) {
+	k.Logger.Info("the host is shutting down; stopping all pods")
+	listing, cancel := context.WithTimeout(ctx, shutdownMargin)
+	defer cancel()
+	sandboxes, err := k.runtime.sandboxes(listing, "")
+	if err != nil {
+		k.Logger.Error("stopping pods failed", "err", err)
+		return
+	}
+	// The sandbox has to do for a pod that the API server has not reported since the kubelet started.
+	running := map[types.UID]*corev1.Pod{}
+	for _, s := range sandboxes {
+		if s.State == cri.PodSandboxState_SANDBOX_READY && s.Annotations[annotationGrace] != "" {
+			pod := sandboxPod(s)
+			running[pod.UID] = pod
+		}
+	}
+	for _, pod := range k.pods.list().Items {
+		if running[pod.UID] != nil {
+			running[pod.UID] = &pod
+		}
+	}
+	for _, limit := range []time.Duration{shutdownGrace, criticalShutdownGrace} {
+		var group sync.WaitGroup
+		for _, pod := range running {
+			critical := pod.Spec.Priority != nil && *pod.Spec.Priority >= criticalPriority
+			if critical == (limit == criticalShutdownGrace) {
+				group.Go(func() { newWorker(k, pod).shutDown(ctx, pod, limit) })
+			}
+		}
+		group.Wait()
+	}
+}
+
+func (w *worker) shutDown(ctx context.Context, pod *corev1.Pod, limit time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, limit+shutdownMargin)
+	defer cancel()
+	o, err := w.observe(ctx)
+	if err == nil {
+		var report sync.WaitGroup
+		defer report.Wait()
+		report.Go(func() { w.reportShutdown(ctx, pod, o) })
+		short := pod.DeepCopy()
+		short.DeletionGracePeriodSeconds = new(int64(min(gracePeriod(pod), limit) / time.Second))
+		err = w.quiet(ctx, short, o)
+	}
+	if err != nil {
+		w.log.Warn("stopping the pod failed", "err", err)
+	}
+}
+
+// reportShutdown takes the pod out of its Services. A pod that restarts always returns after the
+// reboot. Any other fails, as upstream: a Job that exits with 0 on SIGTERM has not done its work.
+func (w *worker) reportShutdown(ctx context.Context, pod *corev1.Pod, o *plan.Observed) {
+	if pod.ResourceVersion == "" || ended(pod.Status.Phase) {
+		return
+	}
+	unready := *o // The worker is new and has no probe results, so no container counts as ready.
+	if pod.Spec.RestartPolicy != corev1.RestartPolicyAlways {
+		unready.Verdict = &plan.Verdict{Reason: "Terminated", Message: "The pod was stopped because its node shut down."}
+	}
+	w.publisher.publish(plan.Status(pod, &unready, time.Now()))
+	ctx, cancel := context.WithTimeout(ctx, shutdownMargin)
+	defer cancel()
+	if err := w.publisher.write(ctx); err != nil {
+		w.log.Warn("reporting the pod's shutdown failed", "err", err)
+	}
+}
