@@ -36,6 +36,20 @@ func remove(root, path string) error {
 	return errors.Join(errs...)
 }
 
+// RemoveEmpty removes a group from every hierarchy in which it has neither groups nor processes.
+func RemoveEmpty(path string) error {
+	list, err := hierarchies(root)
+	if path = filepath.Clean("/" + path); err != nil || path == "/" {
+		return err
+	}
+	for _, h := range list {
+		if err := unix.Rmdir(filepath.Join(h, path)); err != nil && err != unix.ENOENT && err != unix.EBUSY {
+			return fmt.Errorf("remove control group %s: %w", path, err)
+		}
+	}
+	return nil
+}
+
 // hierarchies lists the cgroup hierarchies at root. On cgroup v2, root itself is the only one and
 // its directories are groups. On v1, each directory is a hierarchy.
 func hierarchies(root string) ([]string, error) {

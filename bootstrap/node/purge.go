@@ -1,0 +1,137 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/xebec-io/xebec/internal/bundle"
+	"github.com/xebec-io/xebec/internal/cgroup"
+	"github.com/xebec-io/xebec/internal/containerd"
+	"github.com/xebec-io/xebec/internal/mount"
+	"github.com/xebec-io/xebec/network"
+	"github.com/xebec-io/xebec/proxy/nft"
+)
+
+const (
+	logLinkDir  = "/var/log/containers"
+	cniCacheDir = "/var/lib/cni/results" // written by the runtime's CNI library
+)
+
+// Purge removes everything that a stopped node has made: containers, mounts, control groups, links,
+// routes, rules and files, including the data in emptyDir volumes. It restores the sysctls that the
+// node changed. The certificates and the data directory itself stay. Purge is idempotent.
+func Purge(ctx context.Context, c Config) error {
+	if !filepath.IsAbs(c.DataDir) {
+		return fmt.Errorf("purge node: data directory %q must be absolute", c.DataDir)
+	}
+	f, err := readFootprint(c.DataDir)
+	if err != nil {
+		return fmt.Errorf("purge node: %w", err)
+	}
+	// The footprint goes last, so that Purge can be repeated after an error.
+	for _, step := range []func() error{
+		func() error { return purgeExternal(ctx, f.RuntimeEndpoint) },
+		func() error { return c.purgeContainerd(ctx) },
+		c.purgeCgroups,
+		c.purgeNetwork,
+		f.undo,
+		c.purgeDataDir,
+	} {
+		if err := step(); err != nil {
+			return fmt.Errorf("purge node: %w", err)
+		}
+	}
+	return nil
+}
+
+func (c Config) purgeContainerd(ctx context.Context) error {
+	dir := filepath.Join(c.DataDir, "containerd")
+	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	programs, err := bundle.Find(c.Runtime, c.DataDir)
+	if err != nil {
+		return err
+	}
+	runtime, err := containerd.New(containerd.Config{Programs: programs, Dir: dir})
+	if err != nil {
+		return err
+	}
+	return runtime.Purge(ctx)
+}
+
+func (c Config) purgeCgroups() error {
+	if c.CgroupParent == "" || c.Name == "" {
+		return nil
+	}
+	if err := cgroup.Remove(path.Join(c.CgroupParent, c.Name)); err != nil {
+		return err
+	}
+	return cgroup.RemoveEmpty(c.CgroupParent) // Other nodes on this host may share it.
+}
+
+func (c Config) purgeNetwork() error {
+	kernel, err := nft.Open(c.ServiceRange)
+	if err != nil {
+		return err
+	}
+	errs := []error{kernel.Remove(), kernel.Close(), network.Remove(c.ServiceRange)}
+	// Each address in use is a file that names its sandbox and interface.
+	leases, _ := filepath.Glob(filepath.Join(c.DataDir, "addresses", "xebec", "*"))
+	for _, lease := range leases {
+		text, _ := os.ReadFile(lease)
+		if words := strings.Fields(string(text)); len(words) == 2 {
+			errs = append(errs, os.RemoveAll(filepath.Join(cniCacheDir, "xebec-"+words[0]+"-"+words[1])))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// undo reverts what the footprint records. A directory stays if others have put files in it.
+func (f *footprint) undo() error {
+	var errs []error
+	links, _ := filepath.Glob(logLinkDir + "/*.log")
+	for _, link := range links {
+		log, _ := os.Readlink(link)
+		if slices.ContainsFunc(f.LogDirs, func(dir string) bool { return strings.HasPrefix(log, dir+"/") }) {
+			errs = append(errs, os.Remove(link))
+		}
+	}
+	for dirs, pattern := range map[*[]string]string{&f.PodDirs: "*", &f.LogDirs: "*_*_*-*-*-*-*"} { // NAMESPACE_POD_UID
+		for _, dir := range *dirs {
+			entries, _ := filepath.Glob(filepath.Join(dir, pattern))
+			for _, entry := range entries {
+				errs = append(errs, mount.RemoveAll(entry))
+			}
+		}
+	}
+	for _, path := range slices.Backward(f.Created) {
+		err := os.Remove(path)
+		if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTEMPTY) && !errors.Is(err, syscall.EBUSY) {
+			errs = append(errs, err)
+		}
+	}
+	for path, value := range f.Sysctls {
+		if err := os.WriteFile(path, []byte(value), 0); !errors.Is(err, fs.ErrNotExist) {
+			errs = append(errs, err)
+		}
+	}
+	return errors.Join(errs...)
+}
+
+func (c Config) purgeDataDir() error {
+	for _, name := range []string{"kubelet", "addresses", "runtime", "masters", "footprint.json"} {
+		if err := mount.RemoveAll(filepath.Join(c.DataDir, name)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
