@@ -174,3 +174,11 @@ func TestUpNamesConflictsAndDoesNotAdviseDown(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestWelcomeSaysWhatDownDeletes(t *testing.T) {
+	c := Defaults()
+	c.Dir = "/srv/second cluster"
+	if got := Welcome(c); !strings.Contains(got, "xebec down --dir '/srv/second cluster' # deletes the cluster and all its data") {
+		t.Errorf("got %s", got)
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"io"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"sync"
 	"text/tabwriter"
 	"time"
@@ -202,5 +203,9 @@ func Welcome(c Config) string {
 	if c.Example {
 		text += fmt.Sprintf("  curl http://%s:30080         # the example, through any node\n", c.nodes()[0].address)
 	}
-	return text + "  xebec down\n"
+	down := "xebec down"
+	if c.Dir != Defaults().Dir { // without the flag it would delete another cluster
+		down += " --dir '" + strings.ReplaceAll(c.Dir, "'", `'\''`) + "'"
+	}
+	return text + fmt.Sprintf("  %-33s # deletes the cluster and all its data\n", down)
 }
