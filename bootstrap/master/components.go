@@ -24,8 +24,11 @@ const leaseReleaseTimeout = 2 * time.Second
 // components is the table of a master, in the order of their start.
 func (m *master) components() []component.Component {
 	var table []component.Component
+	if m.ManageFirewall {
+		table = append(table, component.Component{Name: "firewall", Advisory: true, Run: m.manageFirewall})
+	}
 	if m.store != nil {
-		table = m.store.Components()
+		table = append(table, m.store.Components()...)
 	}
 	table = append(table,
 		component.Component{Name: "apiserver", Critical: true, Run: m.api.run},

@@ -59,6 +59,8 @@ type Config struct {
 	RequestTimeout time.Duration
 	// RoutePods keeps routes to the pods of all nodes in this host's kernel, for webhooks, other API servers and the proxy.
 	RoutePods bool
+	// ManageFirewall keeps this master's ports open in the host's firewall.
+	ManageFirewall bool
 	// WithoutControllers and WithoutScheduler leave their work to others.
 	WithoutControllers, WithoutScheduler bool
 	// EncryptionFile says which kinds of objects are stored encrypted, and how. Empty: encryption.yaml in CertDir, as soon as it is there.

@@ -36,6 +36,9 @@ func Run(ctx context.Context, c Config) (err error) {
 	m.metrics.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	m.set = component.NewSet(c.Logger, m.metrics)
 
+	if c.ManageFirewall {
+		m.openFirewall(ctx)
+	}
 	var kv storage.KV
 	if c.Etcd != nil {
 		remote, err := c.dialEtcd()

@@ -22,14 +22,18 @@ import (
 
 // components is the table of a node, in the order of their start.
 func (n *node) components() []component.Component {
-	return []component.Component{
+	var table []component.Component
+	if n.ManageFirewall {
+		table = append(table, component.Component{Name: "firewall", Advisory: true, Run: n.manageFirewall})
+	}
+	return append(table, []component.Component{
 		{Name: "balancer", Critical: true, Run: n.masters.Run},
 		{Name: "master-discovery", Advisory: true, Run: n.followMasters},
 		{Name: "network", Run: n.runNetwork},
 		{Name: "proxy", Run: n.runProxy},
 		{Name: "containerd", Run: n.runtime.Run, Ready: n.prepareRuntime},
 		{Name: "kubelet", Run: n.runKubelet},
-	}
+	}...)
 }
 
 func (n *node) followMasters(ctx context.Context) error {

@@ -46,6 +46,9 @@ type Config struct {
 
 	Runtime string // folder with the runtime's programs; empty: those in this binary
 
+	// ManageFirewall keeps pod traffic, the kubelet's port and node ports accepted in the host's firewall.
+	ManageFirewall bool
+
 	Logger *slog.Logger
 }
 

@@ -63,6 +63,7 @@ func nodeCommand() *cobra.Command {
 	f.StringVar(&cfg.ClusterDomain, "cluster-domain", "cluster.local", "domain of the cluster's names")
 	f.StringVar(&cfg.CgroupParent, "cgroup-parent", "/xebec", "control group above those of the pods")
 	f.StringVar(&cfg.Runtime, "runtime-dir", "", "folder with containerd, runc and the CNI plugins (default: those in this program)")
+	f.BoolVar(&cfg.ManageFirewall, "manage-firewall", false, "keep pod traffic, the kubelet's port and node ports accepted in iptables, ufw and firewalld")
 	required(c, "name", "node-ip", "masters")
 	return c
 }

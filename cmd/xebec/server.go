@@ -70,6 +70,7 @@ func serverCommand() *cobra.Command {
 	f.Uint16Var(&cfg.ClientPort, "client-port", 2379, "port of the store's etcd API, for operators")
 	f.StringVar(&pods, "cluster-cidr", "10.244.0.0/16", "addresses of pods")
 	f.BoolVar(&cfg.RoutePods, "route-pods", false, "keep routes to the pods on this host, which is no node: webhooks and other API servers are reached by them (root)")
+	f.BoolVar(&cfg.ManageFirewall, "manage-firewall", false, "keep the ports of the API and the store open in iptables, ufw and firewalld (needs root)")
 	f.StringVar(&services, "service-cluster-ip-range", "10.96.0.0/16", "addresses of services")
 	f.StringVar(&cfg.Issuer, "service-account-issuer", "https://kubernetes.default.svc.cluster.local", "issuer of service account tokens")
 	backup.add(f)

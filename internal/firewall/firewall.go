@@ -29,6 +29,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
@@ -90,6 +91,7 @@ func (p Ports) span(separator string) string {
 func Run(ctx context.Context, c Config, log *slog.Logger) error {
 	for pause := interval; ; {
 		changed, err := Ensure(ctx, c)
+		component.Report(ctx, err)
 		if len(changed) > 0 {
 			log.Info("firewall rules added", "name", c.Name, "firewalls", changed)
 		}

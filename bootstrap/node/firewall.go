@@ -1,0 +1,21 @@
+package node
+
+import (
+	"context"
+	"net/netip"
+
+	"github.com/xebec-io/xebec/internal/firewall"
+)
+
+// Kubernetes' default range. Node ports outside it work too as long as they lead to a pod's own
+// address, because all traffic to the pod range is forwarded.
+const firstNodePort, lastNodePort = 30000, 32767
+
+func (n *node) manageFirewall(ctx context.Context) error {
+	pods := []netip.Prefix{n.PodRange}
+	ports := firewall.TCP(kubeletPort)
+	for _, protocol := range []string{"tcp", "udp"} {
+		ports = append(ports, firewall.Ports{Protocol: protocol, First: firstNodePort, Last: lastNodePort, Redirected: true})
+	}
+	return firewall.Run(ctx, firewall.Config{Name: firewall.Node, Routed: pods, Trusted: pods, Ports: ports}, n.Logger)
+}
