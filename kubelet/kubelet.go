@@ -20,6 +20,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/http"
 	"net/netip"
 	"path/filepath"
 	"slices"
@@ -73,6 +74,8 @@ type Config struct {
 	TLS *tls.Config
 	// Allow tells whether the owner of a certificate may read logs and run commands; default: members of system:masters.
 	Allow func(client *x509.Certificate) bool
+	// Routes are further handlers of the server, by http.ServeMux pattern. Allow guards them too.
+	Routes map[string]http.Handler
 
 	// Health, if set, reports on the other components of the node, for the node's conditions.
 	Health func() Health

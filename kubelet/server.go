@@ -60,6 +60,9 @@ func (k *Kubelet) handler() http.Handler {
 		mux.HandleFunc(method+"/attach/{namespace}/{pod}/{container}", k.serveAttach)
 		mux.HandleFunc(method+"/portForward/{namespace}/{pod}", k.servePortForward)
 	}
+	for pattern, handler := range k.Routes {
+		mux.Handle(pattern, handler)
+	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.TLS == nil || len(r.TLS.PeerCertificates) == 0 || !k.Allow(r.TLS.PeerCertificates[0]) {
 			http.Error(w, "Forbidden: this certificate may not use the kubelet", http.StatusForbidden)

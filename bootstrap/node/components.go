@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"net/http"
 	"net/netip"
 	"os"
 	"path"
@@ -68,7 +69,7 @@ func (n *node) prepareRuntime(ctx context.Context) error {
 		return err
 	}
 	return ociimage.Install(ctx, n.runtime.Socket(),
-		ociimage.Image{Names: []string{release.Image()}, Program: self, Path: "/xebec"},
+		ociimage.Image{Names: []string{release.Image()}, Program: self, Path: "/xebec", Logger: n.Logger},
 		ociimage.Image{Names: []string{release.PauseImage()}, Program: filepath.Join(n.runtime.Programs, "pause"), Path: "/pause"})
 }
 
@@ -92,6 +93,7 @@ func (n *node) runKubelet(ctx context.Context) error {
 		},
 		ClusterDNS: n.ClusterDNS, ClusterDomain: n.ClusterDomain, CgroupParent: path.Join(n.CgroupParent, n.Name),
 		Listener: listener, TLS: config,
+		Routes:  map[string]http.Handler{ociimage.Route: ociimage.Handler(n.runtime.Socket())},
 		Health:  func() kubelet.Health { return health(n.set.Statuses()) },
 		Version: release.Kubernetes + "+xebec", Logger: n.Logger, Registerer: metrics,
 	})

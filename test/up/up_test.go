@@ -169,6 +169,7 @@ func TestCluster(t *testing.T) {
 	}
 	t.Run("container dies", c.testContainerDies)
 	t.Run("node goes", c.testNodeGoes)
+	t.Run("image import", c.testImportWithNodeDown)
 }
 
 // A request to a node port reaches every pod, on both nodes.
