@@ -177,7 +177,7 @@ func startNodes(ctx context.Context, c Config) error {
 			"--name", n.name, "--data-dir", n.dataDir(), "--cert-dir", n.certDir(),
 			"--node-ip", n.address.String(), "--masters", strings.Join(c.apiAddresses(), ","),
 			"--cluster-cidr", PodRange.String(), "--service-cluster-ip-range", ServiceRange.String(),
-			"--runtime-dir", runtime, "--cgroup-parent", c.cgroup(), "--cluster-dns", dnsAddress.String(), "--cluster-domain", clusterDomain)
+			"--runtime-dir", runtime, "--sandboxed", "--cgroup-parent", c.cgroup(), "--cluster-dns", dnsAddress.String(), "--cluster-domain", clusterDomain)
 		if err != nil {
 			return err
 		}

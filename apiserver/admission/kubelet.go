@@ -18,6 +18,7 @@ import (
 
 	"github.com/xebec-io/xebec/api/certificate"
 	"github.com/xebec-io/xebec/api/semantic"
+	"github.com/xebec-io/xebec/internal/nodelabel"
 )
 
 // restrictNode bounds what a kubelet writes, where package authz only knows which object it writes. A node that is
@@ -88,22 +89,11 @@ func ownNode(a *Attributes, name string, node *corev1.Node) error {
 	return nil
 }
 
-// kubeletLabels are those of Kubernetes' own that a node knows best.
-var kubeletLabels = []string{
-	corev1.LabelHostname, corev1.LabelOSStable, corev1.LabelArchStable, corev1.LabelTopologyZone, corev1.LabelTopologyRegion,
-	corev1.LabelFailureDomainBetaZone, corev1.LabelFailureDomainBetaRegion, corev1.LabelInstanceType,
-	"beta.kubernetes.io/os", "beta.kubernetes.io/arch",
-}
-
 // reservedLabels lists the labels that changed and that only an administrator may change.
 func reservedLabels(is, was labels.Set) string {
 	var keys []string
 	for key := range labels.Merge(is, was) {
-		if is[key] == was[key] && is.Has(key) == was.Has(key) || slices.Contains(kubeletLabels, key) {
-			continue
-		}
-		under := func(domain string) bool { return strings.Contains("."+key, "."+domain+"/") }
-		if under("k8s.io") || under("kubernetes.io") && !under("node.kubernetes.io") && !under("kubelet.kubernetes.io") {
+		if (is[key] != was[key] || is.Has(key) != was.Has(key)) && nodelabel.Reserved(key) {
 			keys = append(keys, key)
 		}
 	}

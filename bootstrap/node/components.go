@@ -7,11 +7,9 @@ import (
 	"net/http"
 	"net/netip"
 	"os"
-	"path"
 	"path/filepath"
 	"strconv"
 
-	"github.com/xebec-io/xebec/client"
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/ociimage"
 	"github.com/xebec-io/xebec/internal/release"
@@ -32,13 +30,9 @@ func (n *node) components() []component.Component {
 		{Name: "master-discovery", Advisory: true, Run: n.followMasters},
 		{Name: "network", Run: n.runNetwork},
 		{Name: "proxy", Run: n.runProxy},
-		{Name: "containerd", Run: n.runtime.Run, Ready: n.prepareRuntime},
+		{Name: "runtime", Run: n.runRuntime, Ready: n.prepareRuntime},
 		{Name: "kubelet", Run: n.runKubelet},
 	}...)
-}
-
-func (n *node) followMasters(ctx context.Context) error {
-	return client.FollowMasters(ctx, n.asProxy, n.masters.Set)
 }
 
 func (n *node) runNetwork(ctx context.Context) error {
@@ -58,19 +52,46 @@ func (n *node) runProxy(ctx context.Context) (err error) {
 	return proxy.Run(ctx, proxy.Config{Client: n.asProxy, AsNode: n.asNode, NodeName: n.Name, Backend: kernel, Logger: n.Logger, Registerer: metrics})
 }
 
-// prepareRuntime waits for containerd and imports the images that every node has: this program, and
+func (n *node) runRuntime(ctx context.Context) error {
+	if n.runtime == nil {
+		<-ctx.Done() // An external runtime has its own supervisor, and the kubelet reports its health.
+		return nil
+	}
+	return n.runtime.Run(ctx)
+}
+
+func (n *node) runtimeSocket() string {
+	if n.runtime == nil {
+		return n.paths.socket
+	}
+	return n.runtime.Socket()
+}
+
+// prepareRuntime waits for the runtime and imports the images that every node has: this program, and
 // the pause image.
 func (n *node) prepareRuntime(ctx context.Context) error {
-	if err := n.runtime.Wait(ctx); err != nil {
+	if n.runtime == nil {
+		name, systemd, err := inspectExternal(ctx, n.paths.socket)
+		if err != nil {
+			return err
+		}
+		if systemd {
+			n.cgroup = "/xebec.slice"
+		}
+		if name != "containerd" {
+			n.Logger.Warn("images can be imported into containerd only; load this image for the add-ons yourself", "runtime", name, "image", release.Image())
+			return nil
+		}
+	} else if err := n.runtime.Wait(ctx); err != nil {
 		return err
 	}
 	self, err := os.Executable()
 	if err != nil {
 		return err
 	}
-	return ociimage.Install(ctx, n.runtime.Socket(),
+	return ociimage.Install(ctx, n.runtimeSocket(),
 		ociimage.Image{Names: []string{release.Image()}, Program: self, Path: "/xebec", Logger: n.Logger},
-		ociimage.Image{Names: []string{release.PauseImage()}, Program: filepath.Join(n.runtime.Programs, "pause"), Path: "/pause"})
+		ociimage.Image{Names: []string{release.PauseImage()}, Program: filepath.Join(n.programs, "pause"), Path: "/pause"})
 }
 
 func (n *node) runKubelet(ctx context.Context) error {
@@ -86,14 +107,17 @@ func (n *node) runKubelet(ctx context.Context) error {
 	metrics := component.NewRegisterer(n.metrics)
 	defer metrics.Release()
 	k, err := kubelet.New(kubelet.Config{
-		Client: n.asNode, NodeName: n.Name, RuntimeEndpoint: n.runtime.Socket(), RootDir: filepath.Join(n.DataDir, "kubelet"),
-		Addresses: []netip.Addr{n.Address},
+		Client: n.asNode, NodeName: n.Name, RuntimeEndpoint: n.runtimeSocket(),
+		RootDir: n.paths.root, LogDir: n.paths.logs, LogLinkDir: n.paths.logLinks, ResolvConf: n.ResolvConf,
+		Labels: n.object.labels, Taints: n.object.taints, Reserved: n.object.reserved, MaxPods: n.MaxPods,
+		HostStopping: hostStopping,
+		Addresses:    []netip.Addr{n.Address},
 		ConfigureNetwork: func(_ context.Context, pods []netip.Prefix) error {
-			return network.WriteCNI(n.runtime.CNIConfDir, filepath.Join(n.DataDir, "addresses"), pods)
+			return network.WriteCNI(n.paths.cniConf, filepath.Join(n.DataDir, "addresses"), pods)
 		},
-		ClusterDNS: n.ClusterDNS, ClusterDomain: n.ClusterDomain, CgroupParent: path.Join(n.CgroupParent, n.Name),
+		ClusterDNS: n.ClusterDNS, ClusterDomain: n.ClusterDomain, CgroupParent: n.cgroup,
 		Listener: listener, TLS: config,
-		Routes:  map[string]http.Handler{ociimage.Route: ociimage.Handler(n.runtime.Socket())},
+		Routes:  map[string]http.Handler{ociimage.Route: ociimage.Handler(n.runtimeSocket())},
 		Health:  func() kubelet.Health { return health(n.set.Statuses()) },
 		Version: release.Kubernetes + "+xebec", Logger: n.Logger, Registerer: metrics,
 	})

@@ -8,10 +8,13 @@ package node
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/netip"
+	"os"
+	"path"
 	"path/filepath"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -23,6 +26,7 @@ import (
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/containerd"
 	"github.com/xebec-io/xebec/internal/release"
+	"github.com/xebec-io/xebec/internal/resolvconf"
 )
 
 // Config is what a node needs to know.
@@ -49,6 +53,24 @@ type Config struct {
 	// ManageFirewall keeps pod traffic, the kubelet's port and node ports accepted in the host's firewall.
 	ManageFirewall bool
 
+	// RuntimeEndpoint is the CRI socket of an existing runtime. Empty: the node runs its own containerd.
+	RuntimeEndpoint string
+	// RegistryMirrors (REGISTRY=URL), RegistryCAs (REGISTRY=FILE) and InsecureRegistries (plain HTTP)
+	// configure the node's own containerd.
+	RegistryMirrors, RegistryCAs, InsecureRegistries []string
+
+	// StandardPaths puts pods, logs and CNI files where third-party software expects them.
+	StandardPaths bool
+	// Sandboxed marks a node of `xebec up`, which mounts its data at the standard paths.
+	Sandboxed           bool
+	RootDir, PodLogsDir string // absolute; override the places of pods and of their logs
+	ResolvConf          string // the resolver file for pods; empty: that with the host's real name servers
+
+	Labels         []string // KEY=VALUE
+	Taints         []string // KEY[=VALUE]:EFFECT, applied when the node first registers
+	SystemReserved []string // RESOURCE=QUANTITY, subtracted from what pods can request
+	MaxPods        int      // 0: 110
+
 	Logger *slog.Logger
 }
 
@@ -60,7 +82,11 @@ type node struct {
 	metrics         *prometheus.Registry
 	set             *component.Set
 	masters         *balancer.Balancer
-	runtime         *containerd.Runtime
+	runtime         *containerd.Runtime // nil with an external runtime
+	programs        string
+	paths           layout
+	object          registration
+	cgroup          string // of all pods
 	asNode, asProxy *kubernetes.Clientset
 }
 
@@ -71,13 +97,7 @@ func Run(ctx context.Context, c Config) error {
 	n.metrics.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	n.set = component.NewSet(c.Logger, n.metrics)
 
-	programs, err := bundle.Find(c.Runtime, c.DataDir)
-	if err != nil {
-		return err
-	}
-	n.runtime, err = containerd.New(containerd.Config{
-		Programs: programs, Dir: filepath.Join(c.DataDir, "containerd"), SandboxImage: release.PauseImage(), Logger: c.Logger,
-	})
+	err := n.prepare()
 	if err != nil {
 		return err
 	}
@@ -91,6 +111,50 @@ func Run(ctx context.Context, c Config) error {
 	if err != nil {
 		return fmt.Errorf("API load balancer: %w (on a master's host, choose another port with --balancer-address)", err)
 	}
-	n.masters = balancer.New(balancer.Config{Listener: listener, Backends: c.Masters, Check: c.HealthCheck, Logger: c.Logger})
+	n.masters = balancer.New(balancer.Config{Listener: listener, Backends: c.knownMasters(), Check: c.HealthCheck, Logger: c.Logger})
 	return n.set.Run(ctx, append(n.components(), component.Notifier(n.alive)))
+}
+
+// prepare checks the settings, and then creates the node's directories.
+func (n *node) prepare() (err error) {
+	if n.object, err = n.registration(); err != nil {
+		return err
+	}
+	n.paths, n.cgroup = n.layout(), path.Join(n.CgroupParent, n.Name)
+	registries := containerd.Registries{Mirrors: n.RegistryMirrors, CAs: n.RegistryCAs, Insecure: n.InsecureRegistries}
+	switch {
+	case n.MaxPods < 0:
+		return errors.New("--max-pods must not be negative")
+	case !filepath.IsAbs(n.paths.root) || !filepath.IsAbs(n.paths.logs):
+		return errors.New("--root-dir and --pod-logs-dir must be absolute paths")
+	case n.paths.socket != "" && !filepath.IsAbs(n.paths.socket):
+		return errors.New("--container-runtime-endpoint must be a socket, such as unix:///run/containerd/containerd.sock")
+	case n.paths.socket != "" && !registries.Empty():
+		return errors.New("the registry settings apply to the built-in runtime only; with --container-runtime-endpoint, configure that runtime")
+	}
+	if _, err := os.Stat(n.ResolvConf); n.ResolvConf != "" && err != nil {
+		return fmt.Errorf("--resolv-conf: %w", err)
+	}
+	file := cmp.Or(n.ResolvConf, resolvconf.Find())
+	if servers, _ := resolvconf.Servers(file); len(servers) == 0 {
+		n.Logger.Warn("pods have no upstream name server, so names outside the cluster do not resolve; set --resolv-conf", "file", file)
+	}
+	if n.programs, err = bundle.Find(n.Runtime, n.DataDir); err != nil {
+		return err
+	}
+	if n.paths.socket == "" {
+		n.runtime, err = containerd.New(containerd.Config{
+			Programs: n.programs, Dir: filepath.Join(n.DataDir, "containerd"), SandboxImage: release.PauseImage(),
+			CNIConfDir: n.paths.cniConf, CNIBinDir: n.paths.cniBin, Registries: registries, Logger: n.Logger,
+		})
+		if err != nil {
+			return err
+		}
+	}
+	if n.Sandboxed {
+		if err := mountStandardPaths(n.DataDir); err != nil {
+			return err
+		}
+	}
+	return n.paths.install(n.DataDir, n.programs)
 }

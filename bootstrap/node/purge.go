@@ -105,8 +105,9 @@ func (f *footprint) undo() error {
 			errs = append(errs, os.Remove(link))
 		}
 	}
-	for dirs, pattern := range map[*[]string]string{&f.PodDirs: "*", &f.LogDirs: "*_*_*-*-*-*-*"} { // NAMESPACE_POD_UID
-		for _, dir := range *dirs {
+	// The directory of a pod's logs is named NAMESPACE_POD_UID.
+	for pattern, dirs := range map[string][]string{"*": f.PodDirs, "*_*_*-*-*-*-*": f.LogDirs} {
+		for _, dir := range dirs {
 			entries, _ := filepath.Glob(filepath.Join(dir, pattern))
 			for _, entry := range entries {
 				errs = append(errs, mount.RemoveAll(entry))

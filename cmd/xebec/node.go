@@ -17,9 +17,10 @@ func nodeCommand() *cobra.Command {
 		address, pods, services, dns string
 	)
 	c := &cobra.Command{
-		Use:   "node",
-		Short: "Run a node: container runtime, kubelet, proxy and network",
-		Args:  cobra.NoArgs,
+		Use:     "node",
+		Short:   "Run a node: container runtime, kubelet, proxy and network",
+		Example: "  xebec node --name node-1 --node-ip 192.0.2.21 --masters 192.0.2.11:6443 --standard-paths",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var err error
 			if cfg.Address, err = netip.ParseAddr(address); err != nil {
@@ -64,6 +65,20 @@ func nodeCommand() *cobra.Command {
 	f.StringVar(&cfg.CgroupParent, "cgroup-parent", "/xebec", "control group above those of the pods")
 	f.StringVar(&cfg.Runtime, "runtime-dir", "", "folder with containerd, runc and the CNI plugins (default: those in this program)")
 	f.BoolVar(&cfg.ManageFirewall, "manage-firewall", false, "keep pod traffic, the kubelet's port and node ports accepted in iptables, ufw and firewalld")
+	f.StringVar(&cfg.RuntimeEndpoint, "container-runtime-endpoint", "", "CRI socket of an existing container runtime to use instead of the built-in containerd")
+	f.StringSliceVar(&cfg.RegistryMirrors, "registry-mirror", nil, "mirror to try before a registry, as REGISTRY=URL, such as docker.io=https://mirror.example")
+	f.StringSliceVar(&cfg.RegistryCAs, "registry-ca", nil, "CA certificate to trust for a registry or mirror, as HOST[:PORT]=FILE")
+	f.StringSliceVar(&cfg.InsecureRegistries, "insecure-registry", nil, "registry to reach over plain HTTP, as HOST[:PORT]")
+	f.BoolVar(&cfg.StandardPaths, "standard-paths", false, "use /var/lib/kubelet, /var/log/pods, /var/log/containers, /etc/cni/net.d and /opt/cni/bin")
+	f.StringVar(&cfg.RootDir, "root-dir", "", "directory for pods' volumes (default /var/lib/kubelet with --standard-paths, else DATA-DIR/kubelet)")
+	f.StringVar(&cfg.PodLogsDir, "pod-logs-dir", "", "directory for container logs (default /var/log/pods with --standard-paths, else DATA-DIR/kubelet/logs)")
+	f.StringVar(&cfg.ResolvConf, "resolv-conf", "", "resolver file for pods and cluster DNS (default: the host's, or systemd-resolved's upstream servers)")
+	f.StringSliceVar(&cfg.Labels, "node-labels", nil, "labels of this node, as KEY=VALUE")
+	f.StringSliceVar(&cfg.Taints, "node-taints", nil, "taints that this node gets when it first registers, as KEY[=VALUE]:EFFECT")
+	f.StringSliceVar(&cfg.SystemReserved, "system-reserved", nil, "resources that pods cannot request, such as cpu=500m,memory=1Gi")
+	f.IntVar(&cfg.MaxPods, "max-pods", 110, "maximum number of pods that are scheduled to this node")
+	f.BoolVar(&cfg.Sandboxed, "sandboxed", false, "mount the data directory at the standard paths, in a sandbox of xebec up")
+	f.Lookup("sandboxed").Hidden = true
 	required(c, "name", "node-ip", "masters")
 	return c
 }

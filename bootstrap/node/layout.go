@@ -1,0 +1,110 @@
+package node
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/xebec-io/xebec/internal/disk"
+)
+
+// The standard paths, where third-party software looks for a Kubernetes node.
+const (
+	standardRoot    = "/var/lib/kubelet"
+	standardLogs    = "/var/log/pods"
+	standardCNIConf = "/etc/cni/net.d"
+	standardCNIBin  = "/opt/cni/bin"
+)
+
+// layout is where a node keeps its files.
+type layout struct {
+	root, logs, cniConf string
+	logLinks, cniBin    string            // optional
+	socket              string            // of an external runtime; empty: the built-in containerd
+	aliases             map[string]string // symbolic links from standard paths to those in use
+}
+
+func (c Config) layout() layout {
+	l := layout{
+		root: filepath.Join(c.DataDir, "kubelet"), logs: filepath.Join(c.DataDir, "kubelet", "logs"),
+		cniConf: filepath.Join(c.DataDir, "containerd", "cni"), socket: strings.TrimPrefix(c.RuntimeEndpoint, "unix://"),
+	}
+	// Running containers have their volumes and logs by path, so a node that has used the data
+	// directory stays there.
+	_, err := os.Stat(filepath.Join(l.root, "pods"))
+	if c.Sandboxed || c.StandardPaths && err != nil {
+		l.root, l.logs = standardRoot, standardLogs
+	}
+	l.root, l.logs = cmp.Or(c.RootDir, l.root), cmp.Or(c.PodLogsDir, l.logs)
+	if c.StandardPaths || c.Sandboxed {
+		l.logLinks = logLinkDir
+		l.aliases = map[string]string{standardRoot: l.root, standardLogs: l.logs}
+	}
+	if c.StandardPaths || l.socket != "" {
+		l.cniConf, l.cniBin = standardCNIConf, standardCNIBin
+	}
+	return l
+}
+
+// install records the layout in the footprint and then creates it. Files that exist are left alone.
+func (l layout) install(dataDir, programs string) error {
+	f, err := readFootprint(dataDir)
+	if err != nil {
+		return err
+	}
+	pods := filepath.Join(l.root, "pods")
+	dirs := []string{pods, filepath.Join(l.root, "plugins"), filepath.Join(l.root, "plugins_registry"), l.logs, l.logLinks, l.cniConf, l.cniBin}
+	var plugins []string
+	if l.cniBin != "" {
+		plugins = []string{"bridge", "host-local", "loopback"}
+	}
+	if err := os.MkdirAll(dataDir, 0o711); err != nil {
+		return err
+	}
+	f.PodDirs, f.LogDirs, f.RuntimeEndpoint = appendNew(f.PodDirs, pods), appendNew(f.LogDirs, l.logs), cmp.Or(l.socket, f.RuntimeEndpoint)
+	f.willCreate(dirs...)
+	f.willCreate(filepath.Join(l.cniConf, "10-xebec.conflist"), cniCacheDir, "/run/containerd/s")
+	for _, name := range plugins {
+		f.willCreate(filepath.Join(l.cniBin, name))
+	}
+	for alias := range l.aliases {
+		f.willCreate(alias)
+	}
+	f.willEnable("/proc/sys/net/ipv4/ip_forward", "/proc/sys/net/bridge/bridge-nf-call-iptables")
+	if err := f.save(); err != nil {
+		return err
+	}
+
+	for _, dir := range dirs {
+		if dir != "" {
+			err = errors.Join(err, os.MkdirAll(dir, 0o755))
+		}
+	}
+	for alias, target := range l.aliases {
+		if e := os.Symlink(target, alias); !errors.Is(e, fs.ErrExist) {
+			err = errors.Join(err, e)
+		}
+	}
+	for _, name := range plugins {
+		err = errors.Join(err, copyMissing(filepath.Join(programs, name), filepath.Join(l.cniBin, name)))
+	}
+	if err != nil {
+		return fmt.Errorf("create the node's directories: %w", err)
+	}
+	return nil
+}
+
+func copyMissing(from, to string) error {
+	if _, err := os.Lstat(to); err == nil {
+		return nil
+	}
+	program, err := os.ReadFile(from)
+	if err != nil {
+		return err
+	}
+	return disk.ReplaceFile(to, program, 0o755)
+}
