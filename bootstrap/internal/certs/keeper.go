@@ -16,8 +16,12 @@ import (
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
-// maxCheckInterval bounds the time that a jump of the clock, or a suspend, goes unnoticed.
-const maxCheckInterval = time.Minute
+const (
+	// maxCheckInterval bounds the time that a jump of the clock, or a suspend, goes unnoticed.
+	maxCheckInterval = time.Minute
+	// pollInterval bounds the time that a replaced file goes unnoticed.
+	pollInterval = 2 * time.Second
+)
 
 // Keeper renews the certificates of a running process, and exports their state.
 type Keeper struct {
@@ -46,11 +50,25 @@ func NewKeeper(c KeeperConfig) *Keeper {
 
 // Run checks the certificates until ctx ends.
 func (k *Keeper) Run(ctx context.Context) error {
-	for {
-		if interval := k.check(ctx); !wait.For(ctx, interval) {
-			return nil
+	for ctx.Err() == nil {
+		next := time.Now().Add(k.check(ctx))
+		for wait.For(ctx, min(time.Until(next), pollInterval)) {
+			// A certificate that somebody else has replaced may be due long before the next check.
+			if !time.Now().Before(next) || k.replaced() {
+				break
+			}
 		}
 	}
+	return nil
+}
+
+func (k *Keeper) replaced() bool {
+	for name, r := range k.InUse {
+		if !r.Current().Leaf.NotAfter.Equal(k.expires[name]) {
+			return true
+		}
+	}
+	return false
 }
 
 // check returns the time until the next check: a twentieth of the shortest lifetime, which leaves

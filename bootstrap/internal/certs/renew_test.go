@@ -98,3 +98,25 @@ func TestKeeperReportsFailureAndRecovery(t *testing.T) {
 		}
 	})
 }
+
+// `xebec up --certificate-lifetime` replaces the certificates of hosts that are running.
+func TestKeeperNoticesAShorterCertificate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir, short := t.TempDir(), testMaster
+		short.Lifetime = 20 * time.Second
+		must(t, CreateCAs(dir, time.Now()), testMaster.Ensure(dir, time.Now()))
+		own, err := pki.NewReloader(filepath.Join(dir, "store.crt"), filepath.Join(dir, "store.key"))
+		must(t, err)
+		go NewKeeper(KeeperConfig{
+			Renew: func(context.Context) error { return testMaster.Renew(dir, nil, time.Now()) },
+			InUse: map[string]*pki.Reloader{Store: own}, Report: func(context.Context, error) {},
+			Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
+		}).Run(t.Context())
+		synctest.Wait()
+		must(t, short.Ensure(dir, time.Now()))
+		time.Sleep(short.Lifetime)
+		if expires := own.Current().Leaf.NotAfter; !expires.After(time.Now()) {
+			t.Errorf("the certificate expired at %s", expires)
+		}
+	})
+}
