@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -29,19 +30,32 @@ func makeCertificates(_ context.Context, c Config) error {
 		}
 		master := certs.Master{
 			Name: m.name, Address: m.address, SANs: []string{c.gateway().address.String()},
-			ServiceRange: ServiceRange, ClusterDomain: clusterDomain,
+			ServiceRange: ServiceRange, ClusterDomain: clusterDomain, Lifetime: c.CertificateLifetime,
 		}
 		if err := master.Ensure(m.certDir(), now); err != nil {
 			return fmt.Errorf("%s: %w", m.name, err)
 		}
 	}
 	for _, n := range c.nodes() {
-		node := certs.Node{Name: n.name, Address: n.address}
+		node := certs.Node{Name: n.name, Address: n.address, Lifetime: c.CertificateLifetime}
 		if err := node.Ensure(n.certDir(), c.pkiDir(), now); err != nil {
 			return fmt.Errorf("%s: %w", n.name, err)
 		}
 	}
-	return certs.EnsureAdmin(c.pkiDir(), 0, now)
+	return certs.EnsureAdmin(c.pkiDir(), c.CertificateLifetime, now)
+}
+
+// certificateFlags make a master renew what makeCertificates issued, including the credentials that
+// this machine's commands and kubeconfigs use.
+func (c Config) certificateFlags() []string {
+	flags := []string{
+		"--certificate-lifetime", c.CertificateLifetime.String(), "--tls-san", c.gateway().address.String(),
+		"--admin-cert-dir", c.pkiDir(), "--admin-kubeconfig", AdminConfig(c.Dir),
+	}
+	if file, err := filepath.Abs(c.Kubeconfig); err == nil && c.Kubeconfig != "" {
+		flags = append(flags, "--admin-kubeconfig", file)
+	}
+	return flags
 }
 
 // hasRun reports whether any master has been started before.

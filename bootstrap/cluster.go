@@ -20,6 +20,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/xebec-io/xebec/bootstrap/internal/certs"
 	"github.com/xebec-io/xebec/internal/disk"
 	"github.com/xebec-io/xebec/internal/wait"
 )
@@ -36,6 +37,9 @@ type Config struct {
 	// Egress gives the machines a default route through this host. Without it the cluster is
 	// isolated: nothing in it reaches beyond this host.
 	Egress bool
+
+	// CertificateLifetime applies to all leaf certificates. 0: one year.
+	CertificateLifetime time.Duration `json:",omitempty"`
 
 	Kubeconfig string // a context "xebec" is added to this file; empty: none is
 
@@ -90,7 +94,7 @@ func (c Config) Validate() error {
 	case c.Subnet.Overlaps(PodRange) || c.Subnet.Overlaps(ServiceRange):
 		return fmt.Errorf("the subnet %s overlaps the ranges of pods (%s) and services (%s)", c.Subnet, PodRange, ServiceRange)
 	}
-	return nil
+	return certs.ValidateLifetime(c.CertificateLifetime)
 }
 
 // host is one machine of the cluster.

@@ -44,7 +44,7 @@ func startMasters(ctx context.Context, c Config) error {
 		err := c.start(m, append([]string{"server",
 			"--name", m.name, "--data-dir", m.dataDir(), "--cert-dir", m.certDir(),
 			"--advertise-address", m.address.String(), "--route-pods",
-			"--cluster-cidr", PodRange.String(), "--service-cluster-ip-range", ServiceRange.String()}, cluster...)...)
+			"--cluster-cidr", PodRange.String(), "--service-cluster-ip-range", ServiceRange.String()}, slices.Concat(cluster, c.certificateFlags())...)...)
 		if err != nil {
 			return err
 		}

@@ -68,16 +68,16 @@ func (m *master) openAPI(kv storage.KV) error {
 			return fmt.Errorf("encryption at rest: %w", err)
 		}
 	}
-	if a.tls, err = c.apiTLS(); err != nil {
+	if a.tls, err = m.apiTLS(); err != nil {
 		return err
 	}
-	if cfg.Kubelet, err = c.kubeletTransport(); err != nil {
+	if cfg.Kubelet, err = m.kubeletTransport(); err != nil {
 		return err
 	}
 	if cfg.Tokens, err = c.issuer(); err != nil {
 		return err
 	}
-	if cfg.Identity, err = c.identity(); err != nil {
+	if cfg.Identity, err = m.identity(); err != nil {
 		return err
 	}
 	if cfg.Authenticate, err = c.authenticator(a, cfg.Tokens); err != nil {

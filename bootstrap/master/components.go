@@ -32,6 +32,7 @@ func (m *master) components() []component.Component {
 	}
 	table = append(table,
 		component.Component{Name: "apiserver", Critical: true, Run: m.api.run},
+		component.Component{Name: "certificates", Advisory: true, Run: m.keeper.Run},
 		component.Component{Name: "memory", Advisory: true, Run: m.api.limitMemory},
 	)
 	if m.RoutePods {

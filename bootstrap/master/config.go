@@ -15,13 +15,14 @@ import (
 	"github.com/xebec-io/xebec/apiserver/oidc"
 	"github.com/xebec-io/xebec/apiserver/registry"
 	"github.com/xebec-io/xebec/backup"
+	"github.com/xebec-io/xebec/bootstrap/internal/certs"
 )
 
 // Config is what a master needs to know.
 type Config struct {
 	Name    string
 	DataDir string
-	// CertDir has ca (its key is for certificates that are asked for by the API; without it those are not signed), apiserver, kubelet-client, front-proxy-ca.crt, front-proxy-client, store-ca.crt, store and service-account (.crt and .key each).
+	// CertDir holds the CAs, certificates and keys that docs/certificates.md lists for a master.
 	CertDir string
 	Address netip.Addr // where other hosts reach this one
 
@@ -42,6 +43,16 @@ type Config struct {
 	Issuer                 string // of service account tokens
 	KeysURL                string // where others are told to find their keys; empty: at this master
 	TokenFile              string // users with tokens of their own; empty: none
+	// CertificateLifetime applies to all certificates that this master issues. 0: one year.
+	CertificateLifetime time.Duration
+	// TLSSANs are further DNS names and IP addresses for the API server's certificate.
+	TLSSANs []string
+	// ClusterDomain is the DNS domain of Services. Empty: cluster.local.
+	ClusterDomain string
+	// AdminKubeconfigs are files in which this master renews the administrator's certificate.
+	AdminKubeconfigs []string
+	// AdminCertDir holds admin.crt and store-client.crt, which this master renews. Empty: CertDir.
+	AdminCertDir string
 	// Files are used in place of those in CertDir.
 	Files Files
 	// Bind is where the API listens. Zero: everywhere.
@@ -90,7 +101,7 @@ func (c Config) file(path, name string) string {
 }
 
 // EncryptionFile is the name in CertDir of the configuration that all masters share, with the keys for what is stored encrypted.
-const EncryptionFile = "encryption.yaml"
+const EncryptionFile = certs.EncryptionFile
 
 // Access names others who know users and their rights. The zero value is nobody.
 type Access struct {

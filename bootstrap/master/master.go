@@ -16,9 +16,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/xebec-io/xebec/apiserver/storage"
+	"github.com/xebec-io/xebec/bootstrap/internal/certs"
 	"github.com/xebec-io/xebec/bootstrap/internal/member"
 	etcdclient "github.com/xebec-io/xebec/etcd/client"
 	"github.com/xebec-io/xebec/internal/component"
+	"github.com/xebec-io/xebec/internal/pki"
 )
 
 // master is the running process.
@@ -28,6 +30,9 @@ type master struct {
 	set     *component.Set
 	store   *member.Store // nil with Config.Etcd
 	api     *api
+
+	certificates map[string]*pki.Reloader // by name
+	keeper       *certs.Keeper
 }
 
 // Run runs a master until ctx ends.
@@ -35,6 +40,9 @@ func Run(ctx context.Context, c Config) (err error) {
 	m := &master{Config: c, metrics: prometheus.NewRegistry()}
 	m.metrics.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	m.set = component.NewSet(c.Logger, m.metrics)
+	if err := m.openCertificates(ctx); err != nil {
+		return fmt.Errorf("certificates: %w", err)
+	}
 
 	if c.ManageFirewall {
 		m.openFirewall(ctx)

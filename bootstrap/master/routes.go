@@ -1,8 +1,27 @@
 package master
 
-import "net/http"
+import (
+	"net/http"
+
+	"k8s.io/client-go/kubernetes"
+
+	"github.com/xebec-io/xebec/bootstrap/internal/enroll"
+	"github.com/xebec-io/xebec/etcd/membership"
+)
 
 // routes are Xebec's own paths on the API port.
 func (m *master) routes() map[string]http.Handler {
-	return map[string]http.Handler{}
+	return m.enrollment().Routes()
+}
+
+func (m *master) enrollment() *enroll.Server {
+	s := &enroll.Server{
+		Master: m.certificateSpec(), CertDir: m.CertDir, APIPort: m.APIPort, PodRange: m.PodRange, Logger: m.Logger,
+		Members: func() membership.List { return membership.List{} },
+		Client:  func() (kubernetes.Interface, error) { return m.api.own() },
+	}
+	if m.store != nil {
+		s.Members = m.store.Member.Members
+	}
+	return s
 }

@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"strconv"
 
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/ociimage"
 	"github.com/xebec-io/xebec/internal/release"
@@ -27,6 +29,7 @@ func (n *node) components() []component.Component {
 	}
 	return append(table, []component.Component{
 		{Name: "balancer", Critical: true, Run: n.masters.Run},
+		{Name: "certificates", Advisory: true, Run: n.keeper.Run},
 		{Name: "master-discovery", Advisory: true, Run: n.followMasters},
 		{Name: "network", Run: n.runNetwork},
 		{Name: "proxy", Run: n.runProxy},
@@ -95,10 +98,6 @@ func (n *node) prepareRuntime(ctx context.Context) error {
 }
 
 func (n *node) runKubelet(ctx context.Context) error {
-	config, err := n.kubeletTLS()
-	if err != nil {
-		return err
-	}
 	listener, err := net.Listen("tcp", ":"+strconv.Itoa(kubeletPort))
 	if err != nil {
 		return err
@@ -116,8 +115,11 @@ func (n *node) runKubelet(ctx context.Context) error {
 			return network.WriteCNI(n.paths.cniConf, filepath.Join(n.DataDir, "addresses"), pods)
 		},
 		ClusterDNS: n.ClusterDNS, ClusterDomain: n.ClusterDomain, CgroupParent: n.cgroup,
-		Listener: listener, TLS: config,
-		Routes:  map[string]http.Handler{ociimage.Route: ociimage.Handler(n.runtimeSocket())},
+		Listener: listener, TLS: n.kubeletTLS(),
+		Routes: map[string]http.Handler{
+			ociimage.Route: ociimage.Handler(n.runtimeSocket()),
+			"GET /metrics": promhttp.HandlerFor(n.metrics, promhttp.HandlerOpts{}),
+		},
 		Health:  func() kubelet.Health { return health(n.set.Statuses()) },
 		Version: release.Kubernetes + "+xebec", Logger: n.Logger, Registerer: metrics,
 	})

@@ -8,6 +8,7 @@ package node
 import (
 	"cmp"
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -21,10 +22,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/xebec-io/xebec/bootstrap/internal/certs"
 	"github.com/xebec-io/xebec/client/balancer"
 	"github.com/xebec-io/xebec/internal/bundle"
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/containerd"
+	"github.com/xebec-io/xebec/internal/pki"
 	"github.com/xebec-io/xebec/internal/release"
 	"github.com/xebec-io/xebec/internal/resolvconf"
 )
@@ -88,6 +91,10 @@ type node struct {
 	object          registration
 	cgroup          string // of all pods
 	asNode, asProxy *kubernetes.Clientset
+
+	ca           *x509.CertPool
+	certificates map[string]*pki.Reloader // by name
+	keeper       *certs.Keeper
 }
 
 // Run runs a node until ctx ends. Its containers keep running, and the next Run takes them over.
@@ -101,10 +108,13 @@ func Run(ctx context.Context, c Config) error {
 	if err != nil {
 		return err
 	}
-	if n.asProxy, err = c.client("proxy"); err != nil {
+	if err := n.openCertificates(); err != nil {
+		return fmt.Errorf("certificates: %w", err)
+	}
+	if n.asProxy, err = n.client(certs.Proxy); err != nil {
 		return err
 	}
-	if n.asNode, err = c.client("kubelet"); err != nil {
+	if n.asNode, err = n.client(certs.Kubelet); err != nil {
 		return err
 	}
 	listener, err := net.Listen("tcp", c.BalancerAddress)

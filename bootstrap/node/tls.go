@@ -2,34 +2,36 @@ package node
 
 import (
 	"crypto/tls"
-	"path/filepath"
+	"net"
+	"net/http"
+	"time"
 
+	utilnet "k8s.io/apimachinery/pkg/util/net"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
-	"github.com/xebec-io/xebec/internal/pki"
+	"github.com/xebec-io/xebec/bootstrap/internal/certs"
+	"github.com/xebec-io/xebec/internal/identity"
 )
 
 // kubeletTLS returns the TLS configuration of the kubelet's port.
-func (c Config) kubeletTLS() (*tls.Config, error) {
-	own, err := pki.ReadTLS(c.CertDir, "kubelet")
-	if err != nil {
-		return nil, err
-	}
-	pool, err := pki.ReadPool(filepath.Join(c.CertDir, "ca.crt"))
-	if err != nil {
-		return nil, err
-	}
-	return &tls.Config{Certificates: []tls.Certificate{own}, ClientCAs: pool, MinVersion: tls.VersionTLS12}, nil
+func (n *node) kubeletTLS() *tls.Config {
+	return &tls.Config{GetCertificate: n.certificates[certs.Kubelet].GetCertificate, ClientCAs: n.ca, MinVersion: tls.VersionTLS12}
 }
 
 // client reaches the API through the balancer, as the holder of a certificate.
-func (c Config) client(name string) (*kubernetes.Clientset, error) {
+func (n *node) client(name string) (*kubernetes.Clientset, error) {
 	return kubernetes.NewForConfig(&rest.Config{
-		Host: "https://" + c.BalancerAddress,
-		TLSClientConfig: rest.TLSClientConfig{
-			CAFile: filepath.Join(c.CertDir, "ca.crt"), CertFile: filepath.Join(c.CertDir, name+".crt"), KeyFile: filepath.Join(c.CertDir, name+".key"),
-		},
+		Host: "https://" + n.BalancerAddress,
+		Transport: n.certificates[name].Transport(func(own tls.Certificate) *http.Transport {
+			// The defaults add HTTP/2 with health checks, and an idle timeout.
+			return utilnet.SetTransportDefaults(&http.Transport{
+				TLSClientConfig: &tls.Config{
+					Certificates: []tls.Certificate{own}, RootCAs: n.ca, ServerName: identity.APIServerName, MinVersion: tls.VersionTLS12,
+				},
+				DialContext: (&net.Dialer{Timeout: 5 * time.Second}).DialContext,
+			})
+		}),
 		QPS: 50, Burst: 100,
 		ContentConfig: rest.ContentConfig{
 			AcceptContentTypes: "application/vnd.kubernetes.protobuf,application/json", ContentType: "application/vnd.kubernetes.protobuf",

@@ -35,7 +35,7 @@ var groups = []*cobra.Group{
 // commands are all subcommands, one file each, by heading; those of the empty one are started by others and not shown.
 func commands() map[string][]*cobra.Command {
 	return map[string][]*cobra.Command{
-		"cluster": {upCommand(), downCommand(), statusCommand(), kubectlCommand(), kubeconfigCommand()},
+		"cluster": {upCommand(), downCommand(), statusCommand(), kubectlCommand(), kubeconfigCommand(), tokenCommand(), certsCommand()},
 		"parts":   {serverCommand(), nodeCommand(), storeCommand()},
 		"tools":   {memberCommand(), snapshotCommand(), imageCommand(), benchCommand()},
 		"":        {machineCommand(), gatewayCommand(), balancerCommand(), dnsCommand(), helloCommand()},

@@ -53,6 +53,7 @@ If --dir holds a cluster already, for example after a reboot, it is started with
 	f.StringVar(&subnet, "subnet", subnet, "addresses of the masters and nodes, a /24 or wider that this machine does not use")
 	f.StringVar(&cfg.Kubeconfig, "kubeconfig", cfg.Kubeconfig, "file to add the cluster to (empty: none)")
 	f.StringVar(&cfg.IgnorePreflight, "ignore-preflight", "", "comma-separated `names` of preflight checks whose failures are only warnings, or \"all\"")
+	f.DurationVar(&cfg.CertificateLifetime, "certificate-lifetime", 0, "lifetime of the cluster's certificates; they are renewed halfway (default one year)")
 	addDirFlag(c, &cfg.Dir)
 	return c
 }
@@ -64,13 +65,14 @@ func withStoredSettings(cfg bootstrap.Config, given func(flag string) bool) boot
 		return cfg // Up reports a file that cannot be read
 	}
 	for flag, restore := range map[string]func(){
-		"name":       func() { cfg.Name = stored.Name },
-		"masters":    func() { cfg.Masters = stored.Masters },
-		"nodes":      func() { cfg.Nodes = stored.Nodes },
-		"subnet":     func() { cfg.Subnet = stored.Subnet },
-		"isolated":   func() { cfg.Egress = stored.Egress },
-		"example":    func() { cfg.Example = stored.Example },
-		"kubeconfig": func() { cfg.Kubeconfig = stored.Kubeconfig },
+		"name":                 func() { cfg.Name = stored.Name },
+		"masters":              func() { cfg.Masters = stored.Masters },
+		"nodes":                func() { cfg.Nodes = stored.Nodes },
+		"subnet":               func() { cfg.Subnet = stored.Subnet },
+		"isolated":             func() { cfg.Egress = stored.Egress },
+		"example":              func() { cfg.Example = stored.Example },
+		"kubeconfig":           func() { cfg.Kubeconfig = stored.Kubeconfig },
+		"certificate-lifetime": func() { cfg.CertificateLifetime = stored.CertificateLifetime },
 	} {
 		if !given(flag) {
 			restore()

@@ -1,0 +1,98 @@
+package master
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/xebec-io/xebec/bootstrap/internal/certs"
+	"github.com/xebec-io/xebec/internal/component"
+	"github.com/xebec-io/xebec/internal/pki"
+)
+
+// fallbackCertificate names CertDir's serving certificate while --tls-cert-file is in use too.
+const fallbackCertificate = "apiserver-fallback"
+
+func (c Config) certificateSpec() certs.Master {
+	return certs.Master{
+		Name: c.Name, Address: c.Address, SANs: c.TLSSANs,
+		ServiceRange: c.ServiceRange, ClusterDomain: c.ClusterDomain, Lifetime: c.CertificateLifetime,
+	}
+}
+
+// overrides returns the certificate and key files that flags name, by the certificate they replace.
+func (c Config) overrides() map[string][2]string {
+	return map[string][2]string{
+		certs.APIServer:        {c.Files.TLSCert, c.Files.TLSKey},
+		certs.KubeletClient:    {c.Files.KubeletCert, c.Files.KubeletKey},
+		certs.FrontProxyClient: {c.Files.ProxyCert, c.Files.ProxyKey},
+	}
+}
+
+// openCertificates renews what is due or expired, and loads all that this master presents.
+func (m *master) openCertificates(ctx context.Context) error {
+	if err := m.certificateSpec().Validate(); err != nil {
+		return err
+	}
+	if missing := certs.MissingCAKeys(m.CertDir); len(missing) > 0 {
+		m.Logger.Warn("this master cannot renew all its certificates: run `xebec up` again, or copy the CA keys here", "dir", m.CertDir, "missing", missing)
+	}
+	_ = m.renewCertificates(ctx) // the keeper tries again at once, and reports a failure
+
+	files := m.overrides()
+	if m.Etcd == nil {
+		files[certs.Store] = [2]string{}
+	}
+	m.certificates = map[string]*pki.Reloader{}
+	for name, flags := range files {
+		var err error
+		if m.certificates[name], err = pki.NewReloader(m.file(flags[0], name+".crt"), m.file(flags[1], name+".key")); err != nil {
+			return err
+		}
+	}
+	if m.Files.TLSCert != "" {
+		if own, err := pki.NewReloader(m.file("", certs.APIServer+".crt"), m.file("", certs.APIServer+".key")); err == nil { // it is optional
+			m.certificates[fallbackCertificate] = own
+		}
+	}
+	m.keeper = certs.NewKeeper(certs.KeeperConfig{
+		Renew: m.renewCertificates, InUse: m.certificates, Report: component.Report, Logger: m.Logger, Registerer: m.metrics,
+	})
+	return nil
+}
+
+func (c Config) renewCertificates(context.Context) error {
+	if _, err := os.Stat(c.file("", certs.ClusterCA+".crt")); err != nil {
+		return nil // all files are named by flags
+	}
+	now := time.Now()
+	failed := errors.Join(
+		c.certificateSpec().Renew(c.CertDir, c.namedByFlags(), now),
+		certs.RenewAdmin(cmp.Or(c.AdminCertDir, c.CertDir), c.CertDir, c.CertificateLifetime, now),
+	)
+	for _, file := range c.AdminKubeconfigs {
+		failed = errors.Join(failed, certs.RenewKubeconfig(file, c.CertDir, c.CertificateLifetime, now))
+	}
+	return failed
+}
+
+// namedByFlags returns the certificates in CertDir that a flag points to. They are the user's.
+func (c Config) namedByFlags() []string {
+	var flagged []os.FileInfo
+	for _, files := range c.overrides() {
+		if info, err := os.Stat(files[0]); err == nil {
+			flagged = append(flagged, info)
+		}
+	}
+	var names []string
+	for _, name := range []string{certs.APIServer, certs.KubeletClient, certs.FrontProxyClient, certs.Store} {
+		info, err := os.Stat(c.file("", name+".crt"))
+		if err == nil && slices.ContainsFunc(flagged, func(f os.FileInfo) bool { return os.SameFile(f, info) }) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
