@@ -84,6 +84,7 @@ func TestNode(t *testing.T) {
 			"everything a container sees":  seesItsWorld,
 			"read-only and nested volumes": readOnlyAndNestedVolumes,
 			"user namespaces are rejected": rejectsUserNamespace,
+			"a private image":              pullsWithSecretThroughMirror,
 			"a crash is repeated":          restartsAfterCrash,
 			"on the node's network":        hostNetwork,
 			"a port of the node":           hostPort,
@@ -247,6 +248,7 @@ func start(t testing.TB) *machine {
 	const pause = "xebec.test/pause:1"
 	m.runtime, err = containerd.New(containerd.Config{
 		Programs: runtimeDir(), Dir: filepath.Join(dir, "c"), SandboxImage: pause, Logger: m.log, Cgroup: os.Getenv(insideVariable),
+		Registries: containerd.Registries{Mirrors: []string{"private.invalid=http://" + mirrorAddress}},
 	})
 	if err != nil {
 		t.Fatal(err)
