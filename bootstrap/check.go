@@ -24,6 +24,9 @@ func checkHost(ctx context.Context, c Config) (warnings []string, err error) {
 	if err := checkDir(c); err != nil {
 		return nil, err
 	}
+	if err := checkRegistries(c); err != nil {
+		return nil, err
+	}
 	warnings, err = preflight.Run(ctx, preflight.Config{
 		Dir: c.Dir, Master: true, Node: true, PodRange: PodRange, ServiceRange: ServiceRange,
 		RuntimeDir: os.Getenv(runtimeVariable),

@@ -43,6 +43,8 @@ type Config struct {
 
 	Kubeconfig string // a context "xebec" is added to this file; empty: none is
 
+	Registries *Registries `json:",omitempty"` // nil: HTTPS with the host's CAs, and no mirrors
+
 	// IgnorePreflight names the preflight checks whose failures are only warnings, separated by commas.
 	IgnorePreflight string `json:"-"`
 }

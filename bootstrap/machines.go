@@ -173,11 +173,12 @@ func startNodes(ctx context.Context, c Config) error {
 		return err
 	}
 	for _, n := range c.nodes() {
-		err := c.start(n, "node",
+		err := c.start(n, append([]string{"node",
 			"--name", n.name, "--data-dir", n.dataDir(), "--cert-dir", n.certDir(),
 			"--node-ip", n.address.String(), "--masters", strings.Join(c.apiAddresses(), ","),
 			"--cluster-cidr", PodRange.String(), "--service-cluster-ip-range", ServiceRange.String(),
-			"--runtime-dir", runtime, "--sandboxed", "--cgroup-parent", c.cgroup(), "--cluster-dns", dnsAddress.String(), "--cluster-domain", clusterDomain)
+			"--runtime-dir", runtime, "--sandboxed", "--cgroup-parent", c.cgroup(), "--cluster-dns", dnsAddress.String(), "--cluster-domain", clusterDomain},
+			c.Registries.nodeFlags()...)...)
 		if err != nil {
 			return err
 		}

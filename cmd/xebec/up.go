@@ -15,7 +15,10 @@ func upCommand() *cobra.Command {
 	cfg := bootstrap.Defaults()
 	cfg.Kubeconfig = sudo.Kubeconfig()
 	subnet := cfg.Subnet.String()
-	var isolated bool
+	var (
+		isolated   bool
+		registries bootstrap.Registries
+	)
 	c := &cobra.Command{
 		Use:   "up",
 		Short: "Start a cluster on this machine, ready to use",
@@ -35,6 +38,9 @@ If --dir holds a cluster already, for example after a reboot, it is started with
 				return err
 			}
 			cfg.Egress = !isolated
+			if len(registries.Mirrors)+len(registries.CAs)+len(registries.Insecure) > 0 {
+				cfg.Registries = &registries
+			}
 			cfg = withStoredSettings(cfg, cmd.Flags().Changed)
 			if err := bootstrap.Up(cmd.Context(), cfg, os.Stdout); err != nil {
 				return err
@@ -52,6 +58,9 @@ If --dir holds a cluster already, for example after a reboot, it is started with
 	f.BoolVar(&isolated, "isolated", false, "give the cluster no route beyond this host; images then come from \"xebec image import\"")
 	f.StringVar(&subnet, "subnet", subnet, "addresses of the masters and nodes, a /24 or wider that this machine does not use")
 	f.StringVar(&cfg.Kubeconfig, "kubeconfig", cfg.Kubeconfig, "file to add the cluster to (empty: none)")
+	f.StringSliceVar(&registries.Mirrors, "registry-mirror", nil, "mirror to try before a registry, as REGISTRY=URL, such as docker.io=https://mirror.example")
+	f.StringSliceVar(&registries.CAs, "registry-ca", nil, "CA certificate to trust for a registry or mirror, as HOST[:PORT]=FILE with an absolute path")
+	f.StringSliceVar(&registries.Insecure, "insecure-registry", nil, "registry to reach over plain HTTP, as HOST[:PORT]")
 	f.StringVar(&cfg.IgnorePreflight, "ignore-preflight", "", "comma-separated `names` of preflight checks whose failures are only warnings, or \"all\"")
 	f.DurationVar(&cfg.CertificateLifetime, "certificate-lifetime", 0, "lifetime of the cluster's certificates; they are renewed halfway (default one year)")
 	addDirFlag(c, &cfg.Dir)
@@ -77,6 +86,9 @@ func withStoredSettings(cfg bootstrap.Config, given func(flag string) bool) boot
 		if !given(flag) {
 			restore()
 		}
+	}
+	if !given("registry-mirror") && !given("registry-ca") && !given("insecure-registry") {
+		cfg.Registries = stored.Registries
 	}
 	return cfg
 }

@@ -68,7 +68,6 @@ func TestEgress(t *testing.T) {
 
 	ca := filepath.Join(dir, "ca.crt")
 	c.must(os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: direct.Certificate().Raw}), 0o644))
-	t.Setenv("SSL_CERT_FILE", ca)
 	t.Setenv("HTTPS_PROXY", "http://127.0.0.1:3128")
 	t.Setenv("NO_PROXY", "direct.example.com,10.213.0.1")
 	c.must(unix.Unshare(unix.CLONE_NEWNS))
@@ -93,8 +92,12 @@ func TestEgress(t *testing.T) {
 			t.Errorf("files are left: %v", err)
 		}
 	}()
-	t.Log(c.run("up", "--name", c.name, "--dir", c.dir, "--kubeconfig", c.kubeconfig, "--masters=1", "--nodes=1", "--example=false"))
+	t.Log(c.run("up", "--name", c.name, "--dir", c.dir, "--kubeconfig", c.kubeconfig, "--masters=1", "--nodes=1", "--example=false",
+		"--registry-ca=direct.example.com="+ca, "--registry-ca=proxied.example.com="+ca))
 	c.run("up", "--dir", c.dir) // finds all other settings in the directory
+	if out, err := exec.Command(c.xebec, "up", "--dir", c.dir, "--insecure-registry=a.test").CombinedOutput(); err == nil || !strings.Contains(string(out), "other registry settings") {
+		t.Errorf("new settings for a running node: %v\n%s", err, out)
+	}
 
 	c.kubectl("apply", "-f", "testdata/fetch.yaml")
 	c.kubectl("rollout", "status", "deployment/fetch", "--timeout", limit.String())
