@@ -8,9 +8,11 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/xebec-io/xebec/internal/cgroup"
+	"github.com/xebec-io/xebec/internal/cnicache"
 	"github.com/xebec-io/xebec/internal/machine"
 )
 
@@ -51,7 +53,7 @@ func Down(ctx context.Context, dir string, progress io.Writer) error {
 	case err != nil:
 		return err
 	default:
-		if err := errors.Join(c.hostGateway().Remove(ctx), cgroup.Remove(c.cgroup()), removeKubeconfig(c)); err != nil {
+		if err := errors.Join(c.hostGateway().Remove(ctx), cgroup.Remove(c.cgroup()), c.removeCNICache(), removeKubeconfig(c)); err != nil {
 			return err
 		}
 	}
@@ -60,6 +62,21 @@ func Down(ctx context.Context, dir string, progress io.Writer) error {
 		fmt.Fprintf(progress, "left in %s, because `xebec up` did not create them: %s\n", c.Dir, abridge(left))
 	}
 	return err
+}
+
+// removeCNICache deletes what the nodes have written outside the cluster's directory.
+func (c Config) removeCNICache() error {
+	for _, n := range c.nodes() {
+		removed, err := cnicache.Remove(cnicache.Dir, n.dataDir())
+		if err != nil {
+			return err
+		}
+		// The directories stay if another runtime has files in them.
+		if removed > 0 && syscall.Rmdir(cnicache.Dir) == nil {
+			_ = syscall.Rmdir(filepath.Dir(cnicache.Dir))
+		}
+	}
+	return nil
 }
 
 // helpers are the cluster's processes that run on the host itself.

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/xebec-io/xebec/internal/cnicache"
 	"github.com/xebec-io/xebec/internal/disk"
 )
 
@@ -67,7 +68,7 @@ func (l layout) install(dataDir, programs string) error {
 	}
 	f.PodDirs, f.LogDirs, f.RuntimeEndpoint = appendNew(f.PodDirs, pods), appendNew(f.LogDirs, l.logs), cmp.Or(l.socket, f.RuntimeEndpoint)
 	f.willCreate(dirs...)
-	f.willCreate(filepath.Join(l.cniConf, "10-xebec.conflist"), cniCacheDir, "/run/containerd/s")
+	f.willCreate(filepath.Join(l.cniConf, "10-xebec.conflist"), cnicache.Dir, "/run/containerd/s")
 	for _, name := range plugins {
 		f.willCreate(filepath.Join(l.cniBin, name))
 	}

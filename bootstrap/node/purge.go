@@ -14,16 +14,14 @@ import (
 
 	"github.com/xebec-io/xebec/internal/bundle"
 	"github.com/xebec-io/xebec/internal/cgroup"
+	"github.com/xebec-io/xebec/internal/cnicache"
 	"github.com/xebec-io/xebec/internal/containerd"
 	"github.com/xebec-io/xebec/internal/mount"
 	"github.com/xebec-io/xebec/network"
 	"github.com/xebec-io/xebec/proxy/nft"
 )
 
-const (
-	logLinkDir  = "/var/log/containers"
-	cniCacheDir = "/var/lib/cni/results" // written by the runtime's CNI library
-)
+const logLinkDir = "/var/log/containers"
 
 // Purge removes everything that a stopped node has made: containers, mounts, control groups, links,
 // routes, rules and files, including the data in emptyDir volumes. It restores the sysctls that the
@@ -83,16 +81,8 @@ func (c Config) purgeNetwork() error {
 	if err != nil {
 		return err
 	}
-	errs := []error{kernel.Remove(), kernel.Close(), network.Remove(c.ServiceRange)}
-	// Each address in use is a file that names its sandbox and interface.
-	leases, _ := filepath.Glob(filepath.Join(c.DataDir, "addresses", "xebec", "*"))
-	for _, lease := range leases {
-		text, _ := os.ReadFile(lease)
-		if words := strings.Fields(string(text)); len(words) == 2 {
-			errs = append(errs, os.RemoveAll(filepath.Join(cniCacheDir, "xebec-"+words[0]+"-"+words[1])))
-		}
-	}
-	return errors.Join(errs...)
+	_, err = cnicache.Remove(cnicache.Dir, c.DataDir)
+	return errors.Join(err, kernel.Remove(), kernel.Close(), network.Remove(c.ServiceRange))
 }
 
 // undo reverts what the footprint records. A directory stays if others have put files in it.
