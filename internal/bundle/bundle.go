@@ -55,7 +55,7 @@ func complete(dir string) error {
 	for _, name := range Programs {
 		info, err := os.Stat(filepath.Join(dir, name))
 		if err != nil {
-			return fmt.Errorf("container runtime in %s is not complete: %w", dir, err)
+			return fmt.Errorf("container runtime in %s is not complete (`make runtime` builds it): %w", dir, err)
 		}
 		if !info.Mode().IsRegular() || info.Mode()&0o111 == 0 {
 			return fmt.Errorf("container runtime in %s: %s is not a program", dir, name)

@@ -56,6 +56,6 @@ func checkRuntime(_ context.Context, in *inspection) {
 		return
 	}
 	if err := bundle.Check(in.RuntimeDir); err != nil {
-		in.fail("%v: install Xebec from a package or with `make install`", err)
+		in.fail("%v", err)
 	}
 }
