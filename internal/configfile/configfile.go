@@ -1,0 +1,137 @@
+// Package configfile sets command-line flags from a YAML file whose keys are the flags' names.
+//
+// A scalar is the flag's value as written, a list repeats the flag, and a mapping repeats it with
+// key=value. A flag that was given on the command line wins over the file.
+package configfile
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"strings"
+
+	"github.com/spf13/pflag"
+	"go.yaml.in/yaml/v3"
+)
+
+// Default is the file that `xebec init` and `xebec join` and their services read.
+const Default = "/etc/xebec/config.yaml"
+
+const maxBytes = 1 << 20
+
+// Apply reads the file and sets the flags. Several commands share one file, so keys that are in known
+// but not in flags are skipped; any other key is an error. Only the Default file may be missing.
+func Apply(path string, flags *pflag.FlagSet, known []string) error {
+	f, err := os.Open(path)
+	if errors.Is(err, fs.ErrNotExist) && path == Default {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	text, err := io.ReadAll(io.LimitReader(f, maxBytes+1))
+	if err == nil && len(text) > maxBytes {
+		err = errors.New("the file is larger than 1 MiB")
+	}
+	if err == nil {
+		err = apply(text, flags, known)
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", path, err)
+	}
+	return nil
+}
+
+func apply(text []byte, flags *pflag.FlagSet, known []string) error {
+	settings, err := parse(text)
+	if err != nil {
+		return err
+	}
+	seen := map[string]int{}
+	for i := 0; i < len(settings); i += 2 {
+		key, value := settings[i], settings[i+1]
+		if line, again := seen[key.Value]; again {
+			return fmt.Errorf("line %d: %s is already set in line %d: use a list for several values", key.Line, key.Value, line)
+		}
+		seen[key.Value] = key.Line
+		if err := checkKey(key.Value, known); err != nil {
+			return fmt.Errorf("line %d: %w", key.Line, err)
+		}
+		if flag := flags.Lookup(key.Value); flag != nil && !flag.Changed {
+			if err := set(flags, flag, value); err != nil {
+				return fmt.Errorf("line %d: %s: %w", key.Line, key.Value, err)
+			}
+		}
+	}
+	return nil
+}
+
+// parse returns the keys and values of the file, in turns.
+func parse(text []byte) ([]*yaml.Node, error) {
+	var settings []*yaml.Node
+	for decoder := yaml.NewDecoder(bytes.NewReader(text)); ; {
+		var document yaml.Node
+		if err := decoder.Decode(&document); errors.Is(err, io.EOF) {
+			return settings, nil
+		} else if err != nil {
+			return nil, err
+		}
+		switch root := document.Content[0]; {
+		case root.Kind == yaml.MappingNode:
+			settings = append(settings, root.Content...)
+		case root.Tag != "!!null":
+			return nil, fmt.Errorf("line %d: expected lines of the form `flag-name: value`", root.Line)
+		}
+	}
+}
+
+func set(flags *pflag.FlagSet, flag *pflag.Flag, value *yaml.Node) error {
+	values, err := valuesOf(value)
+	if err != nil {
+		return err
+	}
+	kind := flag.Value.Type()
+	repeatable := strings.HasSuffix(kind, "Slice") || strings.HasSuffix(kind, "Array") || strings.HasPrefix(kind, "stringTo")
+	if len(values) > 1 && !repeatable {
+		return errors.New("takes a single value")
+	}
+	for _, v := range values {
+		if spelled, ok := booleans[strings.ToLower(v)]; ok && kind == "bool" {
+			v = spelled
+		}
+		if err := flags.Set(flag.Name, v); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// booleans are YAML 1.1's spellings, which people still write.
+var booleans = map[string]string{"yes": "true", "on": "true", "no": "false", "off": "false"}
+
+func valuesOf(n *yaml.Node) ([]string, error) {
+	var values []string
+	for _, item := range n.Content {
+		if item.Kind != yaml.ScalarNode {
+			return nil, errors.New("nested values and aliases are not supported")
+		}
+		values = append(values, item.Value)
+	}
+	switch {
+	case n.Kind == yaml.AliasNode:
+		return nil, errors.New("aliases are not supported")
+	case n.Kind == yaml.ScalarNode && n.Tag != "!!null":
+		return []string{n.Value}, nil
+	case n.Kind == yaml.MappingNode:
+		var pairs []string
+		for i := 0; i < len(values); i += 2 {
+			pairs = append(pairs, values[i]+"="+values[i+1])
+		}
+		return pairs, nil
+	}
+	return values, nil
+}
