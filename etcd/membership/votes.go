@@ -2,7 +2,7 @@ package membership
 
 import "fmt"
 
-// Votes says what a cluster can bear.
+// Votes counts the voters of a cluster, for its quorum and fault tolerance.
 type Votes struct {
 	Voters int
 	Alive  int // of them
@@ -44,13 +44,19 @@ func (v Votes) Quorum() int { return v.Voters/2 + 1 }
 func (v Votes) Enough() bool { return v.Voters > 0 && v.Alive >= v.Quorum() }
 
 func (v Votes) String() string {
-	text := fmt.Sprintf("%d with a vote, %d needed, %d alive: ", v.Voters, v.Quorum(), v.Alive)
+	plural := func(n int, noun string) string {
+		if n == 1 {
+			return "1 " + noun
+		}
+		return fmt.Sprintf("%d %ss", n, noun)
+	}
+	text := fmt.Sprintf("%s, quorum %d, %d healthy: ", plural(v.Voters, "voter"), v.Quorum(), v.Alive)
 	switch spare := v.Alive - v.Quorum(); {
 	case !v.Enough():
-		return text + "the cluster stands still"
+		return text + "no quorum"
 	case spare == 0:
-		return text + "it bears no loss"
+		return text + "tolerates no failure"
 	default:
-		return text + fmt.Sprintf("it bears the loss of %d", spare)
+		return text + "tolerates " + plural(spare, "failure")
 	}
 }

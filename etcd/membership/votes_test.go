@@ -7,12 +7,12 @@ func TestVotes(t *testing.T) {
 		votes Votes
 		want  string
 	}{
-		{Votes{1, 1}, "1 with a vote, 1 needed, 1 alive: it bears no loss"},
-		{Votes{3, 3}, "3 with a vote, 2 needed, 3 alive: it bears the loss of 1"},
-		{Votes{3, 3}.With(false), "4 with a vote, 3 needed, 3 alive: it bears no loss"},
-		{Votes{5, 5}, "5 with a vote, 3 needed, 5 alive: it bears the loss of 2"},
-		{Votes{3, 2}.Without(true), "2 with a vote, 2 needed, 1 alive: the cluster stands still"},
-		{Votes{1, 1}.Without(true), "0 with a vote, 1 needed, 0 alive: the cluster stands still"},
+		{Votes{1, 1}, "1 voter, quorum 1, 1 healthy: tolerates no failure"},
+		{Votes{3, 3}, "3 voters, quorum 2, 3 healthy: tolerates 1 failure"},
+		{Votes{3, 3}.With(false), "4 voters, quorum 3, 3 healthy: tolerates no failure"},
+		{Votes{5, 5}, "5 voters, quorum 3, 5 healthy: tolerates 2 failures"},
+		{Votes{3, 2}.Without(true), "2 voters, quorum 2, 1 healthy: no quorum"},
+		{Votes{1, 1}.Without(true), "0 voters, quorum 1, 0 healthy: no quorum"},
 	} {
 		if got := tc.votes.String(); got != tc.want {
 			t.Errorf("%+v: %q, want %q", tc.votes, got, tc.want)
