@@ -3,7 +3,6 @@ package bootstrap
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -28,18 +27,13 @@ func makeCertificates(_ context.Context, c Config) error {
 		if err := certs.CopyCAs(c.pkiDir(), m.certDir()); err != nil {
 			return err
 		}
-		master := certs.Master{
-			Name: m.name, Address: m.address, SANs: []string{c.gateway().address.String()},
-			ServiceRange: ServiceRange, ClusterDomain: clusterDomain, Lifetime: c.CertificateLifetime,
-		}
-		if err := master.Ensure(m.certDir(), now); err != nil {
-			return fmt.Errorf("%s: %w", m.name, err)
+		if err := c.cluster().CertifyMaster(c.host(m)); err != nil {
+			return err
 		}
 	}
 	for _, n := range c.nodes() {
-		node := certs.Node{Name: n.name, Address: n.address, Lifetime: c.CertificateLifetime}
-		if err := node.Ensure(n.certDir(), c.pkiDir(), now); err != nil {
-			return fmt.Errorf("%s: %w", n.name, err)
+		if err := c.cluster().CertifyNode(c.host(n), c.pkiDir()); err != nil {
+			return err
 		}
 	}
 	return certs.EnsureAdmin(c.pkiDir(), c.CertificateLifetime, now)
@@ -60,7 +54,7 @@ func (c Config) certificateFlags() []string {
 
 // hasRun reports whether any master has been started before.
 func (c Config) hasRun() bool {
-	return slices.ContainsFunc(c.masters(), func(m host) bool {
+	return slices.ContainsFunc(c.masters(), func(m sandbox) bool {
 		_, err := os.Stat(m.dataDir())
 		return !errors.Is(err, fs.ErrNotExist)
 	})

@@ -4,10 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -45,7 +43,7 @@ func checkHost(ctx context.Context, c Config) (warnings []string, err error) {
 
 // checkDir accepts a directory that is missing, empty, or holds this very cluster.
 func checkDir(c Config) error {
-	if isRealHost(c.Dir) {
+	if IsHost(c.Dir) {
 		return fmt.Errorf("%s belongs to a host made by `xebec init` or `xebec join`: choose another directory with --dir", c.Dir)
 	}
 	old, err := readRecord(c.Dir)
@@ -91,11 +89,6 @@ func checkEmpty(dir string) error {
 		return fmt.Errorf("%s holds files that `xebec up` did not create (%s): choose a new or empty directory with --dir", dir, abridge(names))
 	}
 	return nil
-}
-
-func isRealHost(dir string) bool {
-	_, err := os.Lstat(filepath.Join(dir, "host.json"))
-	return err == nil
 }
 
 func sameDir(a, b string) bool {
@@ -147,32 +140,3 @@ func prepareDir(_ context.Context, c Config) error {
 
 // runtime returns the folder with the container runtime that all nodes share.
 func (c Config) runtime() (string, error) { return bundle.Find(os.Getenv(runtimeVariable), c.Dir) }
-
-// install copies the running program to path, by way of a temporary file: the old one may be running.
-func install(path string) error {
-	self, err := os.Executable()
-	if err != nil {
-		return err
-	}
-	if self == path {
-		return nil
-	}
-	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-		return err
-	}
-	in, err := os.Open(self)
-	if err != nil {
-		return err
-	}
-	defer in.Close()
-	out, err := os.CreateTemp(filepath.Dir(path), ".xebec-*")
-	if err != nil {
-		return err
-	}
-	defer os.Remove(out.Name())
-	_, err = io.Copy(out, in)
-	if err = errors.Join(err, out.Chmod(0o755), out.Close()); err != nil {
-		return err
-	}
-	return os.Rename(out.Name(), path)
-}

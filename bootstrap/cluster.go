@@ -1,14 +1,14 @@
-// Package bootstrap brings a whole cluster up on this machine, and takes it away again: [Up], [Down], [Stat].
+// Package bootstrap makes clusters and takes them away again.
 //
-// Each master and each node is a host of its own as far as it can tell (package internal/machine): they meet only on a bridge, so
-// what works here works between real hosts. Up is a list of phases, one file each, that can be read from top to bottom and run again: a phase
-// finds what it made before. Everything is below one directory and one bridge, which is what Down removes.
+// [Init] and [Join] set up the host that they run on, [Remove] takes a host out of its cluster, and
+// [Reset] cleans it. [Up] and [Down] do the same for a whole cluster on this machine, whose hosts are
+// namespaces on a bridge. All of them are lists of the same phases (internal/phase), which can be
+// interrupted anywhere and run again.
 //
 // What a master and a node consist of is in the packages bootstrap/master and bootstrap/node.
 package bootstrap
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -21,8 +21,8 @@ import (
 	"time"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
+	"github.com/xebec-io/xebec/bootstrap/internal/phase"
 	"github.com/xebec-io/xebec/internal/disk"
-	"github.com/xebec-io/xebec/internal/wait"
 )
 
 // Config is what the user chooses.
@@ -58,16 +58,12 @@ func Defaults() Config {
 var (
 	PodRange     = netip.MustParsePrefix("10.244.0.0/16")
 	ServiceRange = netip.MustParsePrefix("10.96.0.0/16")
-	dnsAddress   = netip.MustParseAddr("10.96.0.10")
 )
 
 // ClusterToken tells the masters' store from others at the same addresses.
 const ClusterToken = "xebec"
 
 const (
-	apiPort       = 6443
-	peerPort      = 2380
-	clientPort    = 2379
 	maxMasters    = 7
 	maxNodes      = 100
 	configFile    = "cluster.json"
@@ -99,40 +95,40 @@ func (c Config) Validate() error {
 	return certs.ValidateLifetime(c.CertificateLifetime)
 }
 
-// host is one machine of the cluster.
-type host struct {
+// sandbox is one machine of the cluster.
+type sandbox struct {
 	name    string
 	address netip.Addr
 	dir     string
 }
 
-func (c Config) hosts(kind string, count, first int) []host {
-	list := make([]host, count)
+func (c Config) hosts(kind string, count, first int) []sandbox {
+	list := make([]sandbox, count)
 	base := c.Subnet.Masked().Addr().As4()
 	for i := range list {
 		a := base
 		a[3] += byte(first + i) // a /24 or wider: no carry below 256
 		name := fmt.Sprintf("%s-%d", kind, i+1)
-		list[i] = host{name: name, address: netip.AddrFrom4(a), dir: filepath.Join(c.Dir, name)}
+		list[i] = sandbox{name: name, address: netip.AddrFrom4(a), dir: filepath.Join(c.Dir, name)}
 	}
 	return list
 }
 
-func (c Config) masters() []host              { return c.hosts("master", c.Masters, 11) }
-func (c Config) nodes() []host                { return c.hosts("node", c.Nodes, 101) }
-func (c Config) gateway() host                { return c.hosts("host", 1, 1)[0] }
-func (c Config) pkiDir() string               { return filepath.Join(c.Dir, "pki") }
-func (c Config) program() string              { return filepath.Join(c.Dir, "bin", "xebec") }
-func (h host) certDir() string                { return filepath.Join(h.dir, "pki") }
-func (h host) dataDir() string                { return filepath.Join(h.dir, "data") }
-func (h host) api() string                    { return netip.AddrPortFrom(h.address, apiPort).String() }
-func (h host) onBridge(c Config) netip.Prefix { return netip.PrefixFrom(h.address, c.Subnet.Bits()) }
+func (c Config) masters() []sandbox              { return c.hosts("master", c.Masters, 11) }
+func (c Config) nodes() []sandbox                { return c.hosts("node", c.Nodes, 101) }
+func (c Config) gateway() sandbox                { return c.hosts("host", 1, 1)[0] }
+func (c Config) pkiDir() string                  { return filepath.Join(c.Dir, "pki") }
+func (c Config) program() string                 { return filepath.Join(c.Dir, "bin", "xebec") }
+func (h sandbox) certDir() string                { return filepath.Join(h.dir, "pki") }
+func (h sandbox) dataDir() string                { return filepath.Join(h.dir, "data") }
+func (h sandbox) api() string                    { return phase.APIAddress(h.address) }
+func (h sandbox) onBridge(c Config) netip.Prefix { return netip.PrefixFrom(h.address, c.Subnet.Bits()) }
 
 // initialCluster is the masters' store members in the form of etcd's flag.
 func (c Config) initialCluster() string {
 	var list []string
 	for _, m := range c.masters() {
-		list = append(list, fmt.Sprintf("%s=https://%s:%d", m.name, m.address, peerPort))
+		list = append(list, m.name+"="+phase.PeerURL(m.address))
 	}
 	return strings.Join(list, ",")
 }
@@ -193,21 +189,4 @@ func readRecord(dir string) (record, error) {
 		return record{}, fmt.Errorf("%s does not describe a cluster of `xebec up`: %w", name, err)
 	}
 	return r, nil
-}
-
-// poll calls ready until it returns nil, the time is over or ctx ends; the error then is the last one of ready.
-func poll(ctx context.Context, limit time.Duration, ready func() error) error {
-	end := time.Now().Add(limit)
-	for {
-		err := ready()
-		if err == nil {
-			return nil
-		}
-		if time.Now().After(end) {
-			return fmt.Errorf("not after %s: %w", limit, err)
-		}
-		if !wait.For(ctx, 100*time.Millisecond) {
-			return errors.Join(ctx.Err(), err)
-		}
-	}
 }

@@ -12,6 +12,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 	api "k8s.io/client-go/tools/clientcmd/api"
 
+	"github.com/xebec-io/xebec/bootstrap/internal/addon"
 	"github.com/xebec-io/xebec/bootstrap/master"
 	"github.com/xebec-io/xebec/etcd/membership"
 	"github.com/xebec-io/xebec/internal/pki"
@@ -105,11 +106,11 @@ func TestSaveAndLoad(t *testing.T) {
 
 // Add-ons are data: a slip in them would only show in a running cluster.
 func TestManifests(t *testing.T) {
-	for name, want := range map[string]string{
-		"dns":   "ServiceAccount/coredns Service/kube-dns Deployment/coredns",
-		"hello": "ConfigMap/hello Deployment/hello Service/hello",
+	for name, want := range map[addon.Addon]string{
+		addon.DNS:     "ServiceAccount/coredns Service/kube-dns Deployment/coredns",
+		addon.Example: "ConfigMap/hello Deployment/hello Service/hello",
 	} {
-		list, err := Defaults().manifest(name)
+		list, err := name.Objects(Defaults().cluster(), 2)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -118,11 +119,11 @@ func TestManifests(t *testing.T) {
 			got = append(got, o.GetKind()+"/"+o.GetName())
 			text, err := o.MarshalJSON()
 			if err != nil || strings.Contains(string(text), "$") {
-				t.Errorf("%s: a value was not filled in: %s, %v", name, text, err)
+				t.Errorf("%v: a value was not filled in: %s, %v", name, text, err)
 			}
 		}
 		if strings.Join(got, " ") != want {
-			t.Errorf("%s: got %v, want %s", name, got, want)
+			t.Errorf("%v: got %v, want %s", name, got, want)
 		}
 	}
 }

@@ -26,7 +26,7 @@ const stopLimit = 20 * time.Second
 // ErrNoCluster says that there was no cluster.
 func Down(ctx context.Context, dir string, progress io.Writer) error {
 	r, err := readRecord(dir)
-	if errors.Is(err, ErrNoCluster) && isRealHost(dir) {
+	if errors.Is(err, ErrNoCluster) && IsHost(dir) {
 		return fmt.Errorf("%s belongs to a host made by `xebec init` or `xebec join`, and `xebec down` only removes clusters of `xebec up`", dir)
 	}
 	if err != nil {
@@ -80,12 +80,12 @@ func (c Config) removeCNICache() error {
 }
 
 // helpers are the cluster's processes that run on the host itself.
-func (c Config) helpers() []host {
-	return []host{{name: "balancer", dir: c.balancerDir()}, {name: "gateway", dir: c.gatewayDir()}}
+func (c Config) helpers() []sandbox {
+	return []sandbox{{name: "balancer", dir: c.balancerDir()}, {name: "gateway", dir: c.gatewayDir()}}
 }
 
 // processes are all that have a directory with a pid file and a log.
-func (c Config) processes() []host { return slices.Concat(c.masters(), c.nodes(), c.helpers()) }
+func (c Config) processes() []sandbox { return slices.Concat(c.masters(), c.nodes(), c.helpers()) }
 
 // running returns the processes that were started from this directory and have not ended.
 func (c Config) running() []machine.Machine {
@@ -98,7 +98,7 @@ func (c Config) running() []machine.Machine {
 	return list
 }
 
-func stop(hosts []host) error {
+func stop(hosts []sandbox) error {
 	errs := make([]error, len(hosts))
 	var wg sync.WaitGroup
 	for i, h := range hosts {

@@ -3,14 +3,13 @@ package bootstrap
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"os"
 	"path/filepath"
 
-	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/clientcmd"
 	api "k8s.io/client-go/tools/clientcmd/api"
 
+	"github.com/xebec-io/xebec/internal/access"
 	"github.com/xebec-io/xebec/internal/pki"
 	"github.com/xebec-io/xebec/internal/sudo"
 )
@@ -38,21 +37,8 @@ func newKubeconfig(name, server string, ca []byte, user pki.Pair) *api.Config {
 	return k
 }
 
-func (c Config) client() (*kubernetes.Clientset, error) {
-	k, err := Kubeconfig(c)
-	if err != nil {
-		return nil, err
-	}
-	rest, err := clientcmd.NewDefaultClientConfig(*k, nil).ClientConfig()
-	if err != nil {
-		return nil, err
-	}
-	rest.Proxy = http.ProxyURL(nil) // no proxy can reach the bridge
-	return kubernetes.NewForConfig(rest)
-}
-
 // AdminConfig is the cluster's own kubeconfig file.
-func AdminConfig(dir string) string { return filepath.Join(dir, "admin.conf") }
+func AdminConfig(dir string) string { return access.AdminConfig(dir) }
 
 // writeKubeconfig writes AdminConfig, adds the cluster to the user's file and makes it the current one there. Everything else in that file stays.
 func writeKubeconfig(_ context.Context, c Config) error {

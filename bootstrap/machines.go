@@ -1,7 +1,6 @@
 package bootstrap
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -16,19 +15,15 @@ import (
 	"syscall"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/client-go/kubernetes"
-
+	"github.com/xebec-io/xebec/bootstrap/internal/host"
+	"github.com/xebec-io/xebec/bootstrap/internal/phase"
 	"github.com/xebec-io/xebec/etcd"
 	"github.com/xebec-io/xebec/etcd/membership"
 	"github.com/xebec-io/xebec/internal/identity"
 	"github.com/xebec-io/xebec/internal/machine"
 	"github.com/xebec-io/xebec/internal/pki"
+	"github.com/xebec-io/xebec/internal/wait"
 )
-
-// readyLimit is how long a part of the cluster may take on a slow machine.
-const readyLimit = 3 * time.Minute
 
 // startMasters starts every master and waits until each of them serves the API.
 func startMasters(ctx context.Context, c Config) error {
@@ -36,26 +31,21 @@ func startMasters(ctx context.Context, c Config) error {
 	if err != nil {
 		return err
 	}
+	var started []host.Host
 	for _, m := range c.masters() {
-		cluster := []string{"--initial-cluster", c.initialCluster()}
+		flags := []string{"--initial-cluster", c.initialCluster()}
 		if len(members) > 0 && !slices.Contains(members, m) {
-			cluster = []string{"--join", strings.Join(peerURLs(members), ",")}
+			flags = []string{"--join", strings.Join(peerURLs(members), ",")}
 		}
-		err := c.start(m, append([]string{"server",
-			"--name", m.name, "--data-dir", m.dataDir(), "--cert-dir", m.certDir(),
-			"--advertise-address", m.address.String(), "--route-pods",
-			"--cluster-cidr", PodRange.String(), "--service-cluster-ip-range", ServiceRange.String()}, slices.Concat(cluster, c.certificateFlags())...)...)
-		if err != nil {
+		h := c.host(m)
+		if err := c.cluster().StartMaster(ctx, h, slices.Concat(flags, c.certificateFlags(), []string{"--route-pods"})...); err != nil {
 			return err
 		}
+		started = append(started, h)
 	}
-	check, err := HealthCheck(filepath.Join(c.pkiDir(), "ca.crt"))
-	if err != nil {
-		return err
-	}
-	for _, m := range c.masters() {
-		if err := poll(ctx, readyLimit, func() error { return check(ctx, m.api()) }); err != nil {
-			return fmt.Errorf("%s does not serve the API: %w%s", m.name, err, lastWords(m))
+	for _, h := range started {
+		if err := phase.AwaitMaster(ctx, h); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -63,12 +53,12 @@ func startMasters(ctx context.Context, c Config) error {
 
 // members are the masters that have the cluster's data, if there is a cluster already: a master whose disk was lost must join them. To begin a cluster
 // with the others that lost theirs would make a second, empty one.
-func (c Config) members() ([]host, error) {
+func (c Config) members() ([]sandbox, error) {
 	first, err := membership.ParseInitialCluster(c.initialCluster(), ClusterToken)
 	if err != nil {
 		return nil, err
 	}
-	var original, recovered []host
+	var original, recovered []sandbox
 	for _, m := range c.masters() {
 		cluster, err := etcd.ClusterOf(filepath.Join(m.dataDir(), "store"))
 		switch {
@@ -89,10 +79,10 @@ func (c Config) members() ([]host, error) {
 	return nil, nil // it has never been up: who has data waits for the others
 }
 
-func peerURLs(masters []host) []string {
+func peerURLs(masters []sandbox) []string {
 	var urls []string
 	for _, m := range masters {
-		urls = append(urls, fmt.Sprintf("https://%s:%d", m.address, peerPort))
+		urls = append(urls, phase.PeerURL(m.address))
 	}
 	return urls
 }
@@ -155,7 +145,7 @@ func startBalancer(ctx context.Context, c Config) error {
 	if err != nil {
 		return err
 	}
-	return poll(ctx, readyLimit, func() error {
+	return wait.Until(ctx, phase.ReadyTimeout, func(ctx context.Context) error {
 		select {
 		case err := <-ended:
 			ended <- err
@@ -172,57 +162,21 @@ func startNodes(ctx context.Context, c Config) error {
 	if err != nil {
 		return err
 	}
+	flags := append(c.Registries.nodeFlags(), "--runtime-dir", runtime, "--sandboxed", "--cgroup-parent", c.cgroup())
+	var started []host.Host
 	for _, n := range c.nodes() {
-		err := c.start(n, append([]string{"node",
-			"--name", n.name, "--data-dir", n.dataDir(), "--cert-dir", n.certDir(),
-			"--node-ip", n.address.String(), "--masters", strings.Join(c.apiAddresses(), ","),
-			"--cluster-cidr", PodRange.String(), "--service-cluster-ip-range", ServiceRange.String(),
-			"--runtime-dir", runtime, "--sandboxed", "--cgroup-parent", c.cgroup(), "--cluster-dns", dnsAddress.String(), "--cluster-domain", clusterDomain},
-			c.Registries.nodeFlags()...)...)
-		if err != nil {
+		h := c.host(n)
+		if err := c.cluster().StartNode(ctx, h, flags...); err != nil {
+			return err
+		}
+		started = append(started, h)
+	}
+	for _, h := range started {
+		if err := phase.AwaitNode(ctx, h, c.gateway().api()); err != nil {
 			return err
 		}
 	}
-	k, err := c.client()
-	if err != nil {
-		return err
-	}
-	for _, n := range c.nodes() {
-		if err := poll(ctx, readyLimit, func() error { return nodeReady(ctx, k, n.name) }); err != nil {
-			return fmt.Errorf("%s is not ready: %w%s", n.name, err, lastWords(n))
-		}
-	}
 	return nil
-}
-
-// lastWords is the end of a machine's log, where the reason of a failure stands.
-func lastWords(h host) string {
-	const most = 1000
-	name := filepath.Join(h.dir, machine.LogFile)
-	text, err := os.ReadFile(name)
-	if err != nil {
-		return ""
-	}
-	text = bytes.TrimSpace(text[max(0, len(text)-most):])
-	lines := bytes.Split(text, []byte("\n"))
-	return fmt.Sprintf("\nits log, %s, ends:\n  %s", name, bytes.Join(lines[max(0, len(lines)-4):], []byte("\n  ")))
-}
-
-func nodeReady(ctx context.Context, k kubernetes.Interface, name string) error {
-	node, err := k.CoreV1().Nodes().Get(ctx, name, metav1.GetOptions{})
-	if err != nil {
-		return err
-	}
-	for _, condition := range node.Status.Conditions {
-		if condition.Type != corev1.NodeReady {
-			continue
-		}
-		if condition.Status == corev1.ConditionTrue {
-			return nil
-		}
-		return fmt.Errorf("%s: %s", condition.Reason, condition.Message)
-	}
-	return errors.New("it has not reported yet")
 }
 
 // Runtime is the container runtime of a node, and where it serves.

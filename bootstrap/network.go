@@ -34,7 +34,7 @@ func makeNetwork(ctx context.Context, c Config) error {
 		return err
 	}
 	if err := c.hostGateway().Start(ctx, c.program(), "gateway"); err != nil {
-		return fmt.Errorf("%w%s", err, lastWords(host{dir: c.gatewayDir()}))
+		return fmt.Errorf("%w (its log: %s)", err, filepath.Join(c.gatewayDir(), machine.LogFile))
 	}
 	return nil
 }

@@ -1,157 +1,161 @@
 package bootstrap
 
 import (
+	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
-	"path/filepath"
+	"net"
+	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"text/tabwriter"
 	"time"
 
-	clientv3 "go.etcd.io/etcd/client/v3"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/tools/clientcmd/api"
 
-	"github.com/xebec-io/xebec/internal/pki"
+	"github.com/xebec-io/xebec/internal/access"
+	"github.com/xebec-io/xebec/internal/clusterapi"
+	"github.com/xebec-io/xebec/kubelet"
 )
 
-// statusLimit bounds each question to a part that may be gone.
-const statusLimit = 3 * time.Second
-
-// masterStatus is what a master says of itself.
-type masterStatus struct {
-	host
-	role     string
-	revision int64
-	api      string
-}
-
-// Status writes what the cluster in dir is doing: a row for each master with its place in the store, a row for each node.
+// Status is ClusterStatus for the cluster that Up made in dir.
 func Status(ctx context.Context, dir string, w io.Writer) error {
 	c, err := Load(dir)
 	if err != nil {
 		return err
 	}
-	masters, err := c.askMasters(ctx)
+	k, err := Kubeconfig(c)
 	if err != nil {
 		return err
 	}
-	writeMasters(w, masters)
+	for _, m := range c.masters() { // the load balancer drops masters that have no quorum
+		addContext(k, m.name, m.api())
+	}
+	err = ClusterStatus(ctx, k, w)
+	if err != nil && len(c.running()) == 0 {
+		return fmt.Errorf("the cluster in %s is stopped: `xebec up --dir %[1]s` starts it with its data", dir)
+	}
+	return err
+}
+
+// ClusterStatus writes a row for each master, the store's fault tolerance, a row for each node, and
+// the problems of their components.
+func ClusterStatus(ctx context.Context, kubeconfig *api.Config, w io.Writer) error {
+	cluster, err := access.Connect(ctx, kubeconfig)
+	if err != nil {
+		return err
+	}
+	masters, err := clusterapi.Masters(ctx, cluster.Client)
+	switch {
+	case errors.Is(err, clusterapi.ErrUnsupported):
+		fmt.Fprintf(w, "Masters cannot be listed: %v.\n", err)
+	case err != nil:
+		return err
+	default:
+		writeMasters(w, masters)
+	}
 	fmt.Fprintln(w)
-	return c.writeNodes(ctx, w)
+	return writeNodes(ctx, cluster.Client, w)
 }
 
-func (c Config) askMasters(ctx context.Context) ([]masterStatus, error) {
-	check, err := HealthCheck(filepath.Join(c.pkiDir(), "ca.crt"))
-	if err != nil {
-		return nil, err
-	}
-	pool, err := pki.ReadPool(filepath.Join(c.pkiDir(), "store-ca.crt"))
-	if err != nil {
-		return nil, err
-	}
-	own, err := pki.ReadTLS(c.pkiDir(), "store-client")
-	if err != nil {
-		return nil, err
-	}
-	store, err := clientv3.New(clientv3.Config{
-		Endpoints:   []string{c.storeEndpoint(c.masters()[0])},
-		DialTimeout: statusLimit,
-		TLS:         &tls.Config{Certificates: []tls.Certificate{own}, RootCAs: pool, MinVersion: tls.VersionTLS12},
-	})
-	if err != nil {
-		return nil, err
-	}
-	defer store.Close()
-
-	list := make([]masterStatus, c.Masters)
-	var wg sync.WaitGroup
-	for i, m := range c.masters() {
-		wg.Go(func() {
-			limited, cancel := context.WithTimeout(ctx, statusLimit)
-			defer cancel()
-			s := masterStatus{host: m, role: "unreachable", api: "ready"}
-			if answer, err := store.Status(limited, c.storeEndpoint(m)); err == nil {
-				s.revision = answer.Header.Revision
-				switch {
-				case answer.Leader == answer.Header.MemberId:
-					s.role = "leader"
-				case answer.IsLearner:
-					s.role = "learner"
-				case answer.Leader == 0:
-					s.role = "no leader"
-				default:
-					s.role = "follower"
-				}
-			}
-			if err := check(limited, m.api()); err != nil {
-				s.api = "not ready"
-			}
-			list[i] = s
-		})
-	}
-	wg.Wait()
-	return list, nil
-}
-
-func (c Config) storeEndpoint(m host) string {
-	return fmt.Sprintf("https://%s:%d", m.address, clientPort)
-}
-
-func writeMasters(w io.Writer, masters []masterStatus) {
+func writeMasters(w io.Writer, masters []clusterapi.Master) {
+	slices.SortFunc(masters, func(a, b clusterapi.Master) int { return cmp.Compare(a.Name, b.Name) })
 	var newest int64
 	for _, m := range masters {
-		newest = max(newest, m.revision)
+		if m.Report != nil {
+			newest = max(newest, m.Report.Revision)
+		}
 	}
 	t := tabwriter.NewWriter(w, 0, 8, 3, ' ', 0)
 	fmt.Fprintln(t, "MASTER\tADDRESS\tAPI\tSTORE\tREVISION\tBEHIND")
 	for _, m := range masters {
-		revision, behind := "-", "-"
-		if m.revision > 0 {
-			revision, behind = strconv.FormatInt(m.revision, 10), strconv.FormatInt(newest-m.revision, 10)
+		ready, revision, behind := "not ready", "-", "-"
+		if r := m.Report; r != nil && r.NotReady == "" {
+			ready = "ready"
 		}
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\n", m.name, m.address, m.api, m.role, revision, behind)
+		if r := m.Report; r != nil && r.Revision > 0 {
+			revision, behind = strconv.FormatInt(r.Revision, 10), strconv.FormatInt(newest-r.Revision, 10)
+		}
+		address, _, _ := net.SplitHostPort(m.Address)
+		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\n", cmp.Or(m.Name, "-"), address, ready, storeRole(m), revision, behind)
 	}
 	_ = t.Flush()
+	if masters[0].ID != 0 {
+		fmt.Fprintf(w, "\n%s\n", quorumOf(masters).advice())
+	}
+	for _, m := range masters {
+		if m.Report == nil {
+			fmt.Fprintf(w, "%s: %s\n", cmp.Or(m.Name, m.Address), m.Error)
+			continue
+		}
+		for _, c := range m.Report.Components {
+			if line := c.String(); line != "" {
+				fmt.Fprintf(w, "%s: %s\n", m.Name, line)
+			}
+		}
+	}
 }
 
-func (c Config) writeNodes(ctx context.Context, w io.Writer) error {
-	k, err := c.client()
-	if err != nil {
-		return err
+func storeRole(m clusterapi.Master) string {
+	switch {
+	case m.Report == nil:
+		return "unreachable"
+	case m.ID == 0:
+		return "external"
+	case m.Report.Leader == m.ID:
+		return "leader"
+	case m.Learner:
+		return "standby"
+	case m.Report.Leader == 0:
+		return "no leader"
 	}
-	ctx, cancel := context.WithTimeout(ctx, 2*statusLimit)
+	return "follower"
+}
+
+func writeNodes(ctx context.Context, k kubernetes.Interface, w io.Writer) error {
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
-	nodes, err := k.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
+	cached := metav1.ListOptions{ResourceVersion: "0"} // works without a quorum
+	nodes, err := k.CoreV1().Nodes().List(ctx, cached)
 	if err != nil {
-		return fmt.Errorf("the API does not answer: %w", err)
+		return fmt.Errorf("list nodes: %w", err)
 	}
-	pods, err := k.CoreV1().Pods("").List(ctx, metav1.ListOptions{})
+	pods, err := k.CoreV1().Pods("").List(ctx, cached)
 	if err != nil {
-		return err
+		return fmt.Errorf("list pods: %w", err)
+	}
+	all, running := map[string]int{}, map[string]int{}
+	for i := range pods.Items {
+		p := &pods.Items[i]
+		all[p.Spec.NodeName]++
+		if p.Status.Phase == corev1.PodRunning {
+			running[p.Spec.NodeName]++
+		}
 	}
 	t := tabwriter.NewWriter(w, 0, 8, 3, ' ', 0)
 	fmt.Fprintln(t, "NODE\tADDRESS\tSTATUS\tPODS\tRUNNING")
+	var notes string
 	for i := range nodes.Items {
 		n := &nodes.Items[i]
-		all, running := 0, 0
-		for j := range pods.Items {
-			if pods.Items[j].Spec.NodeName != n.Name {
-				continue
-			}
-			all++
-			if pods.Items[j].Status.Phase == corev1.PodRunning {
-				running++
+		fmt.Fprintf(t, "%s\t%s\t%s\t%d\t%d\n", n.Name, internalIP(n), readiness(n), all[n.Name], running[n.Name])
+		for _, c := range n.Status.Conditions {
+			if c.Message != "" && (c.Type == kubelet.ComponentsHealthy || c.Type == corev1.NodeReady && c.Status != corev1.ConditionTrue) {
+				notes += fmt.Sprintf("%s: %s\n", n.Name, c.Message)
 			}
 		}
-		fmt.Fprintf(t, "%s\t%s\t%s\t%d\t%d\n", n.Name, internalIP(n), readiness(n), all, running)
 	}
-	return errors.Join(t.Flush(), unscheduled(w, pods.Items))
+	if waiting := all[""]; waiting > 0 {
+		notes += fmt.Sprintf("Waiting for a node: %s.\n", count(waiting, "pod"))
+	}
+	if notes != "" {
+		fmt.Fprint(t, "\n", notes)
+	}
+	return t.Flush()
 }
 
 func internalIP(n *corev1.Node) string {
@@ -170,28 +174,6 @@ func readiness(n *corev1.Node) string {
 		}
 	}
 	return "NotReady"
-}
-
-// unscheduled names how many pods wait for a node, if any do.
-func unscheduled(w io.Writer, pods []corev1.Pod) error {
-	waiting := 0
-	for i := range pods {
-		if pods[i].Spec.NodeName == "" {
-			waiting++
-		}
-	}
-	if waiting == 0 {
-		return nil
-	}
-	_, err := fmt.Fprintf(w, "\nWaiting for a node: %s.\n", count(waiting, "pod"))
-	return err
-}
-
-func count(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
 }
 
 // Welcome says what one can do with a cluster that is up.

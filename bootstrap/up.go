@@ -4,29 +4,13 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"time"
 
+	"github.com/xebec-io/xebec/bootstrap/internal/addon"
+	"github.com/xebec-io/xebec/bootstrap/internal/certs"
+	"github.com/xebec-io/xebec/bootstrap/internal/host"
+	"github.com/xebec-io/xebec/bootstrap/internal/phase"
 	"github.com/xebec-io/xebec/internal/machine"
 )
-
-// phase is one step of Up. It may run again on a cluster that has it already.
-type phase struct {
-	name string
-	run  func(context.Context, Config) error
-}
-
-// phases bring a cluster up, in this order.
-var phases = []phase{
-	{"prepare the directory", prepareDir},
-	{"make certificates", makeCertificates},
-	{"make the network", makeNetwork},
-	{"start the masters", startMasters},
-	{"start the way to the masters", startBalancer},
-	{"start the nodes", startNodes},
-	{"start the cluster's DNS", startDNS},
-	{"start the example", startExample},
-	{"write the kubeconfig", writeKubeconfig},
-}
 
 // Up starts the cluster and returns when it is ready. What goes on is written to progress, a line a phase.
 func Up(ctx context.Context, c Config, progress io.Writer) error {
@@ -40,29 +24,50 @@ func Up(ctx context.Context, c Config, progress io.Writer) error {
 	if err != nil {
 		return err
 	}
-	for _, p := range phases {
-		fmt.Fprintf(progress, "%-32s", p.name)
-		start := time.Now()
-		if err := p.run(ctx, c); err != nil {
-			fmt.Fprintln(progress, "failed")
-			return fmt.Errorf("%s: %w", p.name, err)
-		}
-		fmt.Fprintf(progress, "%5.1f s\n", time.Since(start).Seconds())
+	return phase.Run(ctx, progress, c.phases())
+}
+
+// phases bring the cluster up, in this order.
+func (c Config) phases() []phase.Phase {
+	step := func(name string, run func(context.Context, Config) error) phase.Phase {
+		return phase.Phase{Name: name, Run: func(ctx context.Context) error { return run(ctx, c) }}
 	}
-	return nil
+	phases := []phase.Phase{
+		step("prepare the directory", prepareDir),
+		step("make certificates", makeCertificates),
+		step("make the network", makeNetwork),
+		step("start the masters", startMasters),
+		step("start the API load balancer", startBalancer),
+		step("start the nodes", startNodes),
+		step("start DNS", installAddon(addon.DNS)),
+	}
+	if c.Example {
+		phases = append(phases, step("start the example", installAddon(addon.Example)))
+	}
+	return append(phases, step("write the kubeconfig", writeKubeconfig))
+}
+
+func installAddon(a addon.Addon) func(context.Context, Config) error {
+	return func(ctx context.Context, c Config) error {
+		_, config, err := phase.Client(c.gateway().api(), c.pkiDir(), certs.Admin)
+		if err != nil {
+			return err
+		}
+		return a.Install(ctx, config, c.cluster(), c.Nodes)
+	}
+}
+
+func (c Config) cluster() phase.Cluster {
+	return phase.Cluster{
+		PodRange: PodRange, ServiceRange: ServiceRange, Domain: clusterDomain, Masters: c.apiAddresses(),
+		SANs: []string{c.gateway().address.String()}, CertificateLifetime: c.CertificateLifetime,
+	}
 }
 
 // cgroup is above the control groups of every node's pods.
 func (c Config) cgroup() string { return "/" + c.Name }
 
-// start brings a host up unless it runs. The arguments are those of this program's command that is the host's service.
-func (c Config) start(h host, service ...string) error {
-	if _, alive, err := machine.Find(h.dir); alive || err != nil {
-		return err
-	}
-	_, err := machine.Start(c.hostGateway().Connect(machine.Config{
-		Name: h.name, Dir: h.dir, Address: h.onBridge(c),
-		Init: append([]string{c.program(), "machine", h.name, "--", c.program()}, service...),
-	}))
-	return err
+// host returns the sandbox as the phases know it.
+func (c Config) host(s sandbox) host.Host {
+	return &host.Sandbox{Program: c.program(), Machine: c.hostGateway().Connect(machine.Config{Name: s.name, Dir: s.dir, Address: s.onBridge(c)})}
 }

@@ -10,6 +10,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/metadata"
 
+	"github.com/xebec-io/xebec/bootstrap/internal/addon"
 	"github.com/xebec-io/xebec/controllers"
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/pki"
@@ -39,6 +40,7 @@ func (m *master) components() []component.Component {
 		table = append(table, component.Component{Name: "pod-routes", Run: m.routePods})
 	}
 	if !m.WithoutControllers {
+		table = append(table, component.Component{Name: "dns-scaler", Advisory: true, Run: m.scaleDNS})
 		table = append(table, component.Component{Name: "controllers", Run: m.runControllers, StopTimeout: leaseReleaseTimeout})
 	}
 	if !m.WithoutScheduler {
@@ -96,4 +98,12 @@ func (m *master) routePods(ctx context.Context) error {
 		return err
 	}
 	return network.Route(ctx, network.Config{Client: k, PodRange: m.PodRange, Logger: m.Logger})
+}
+
+func (m *master) scaleDNS(ctx context.Context) error {
+	k, err := m.api.own()
+	if err != nil {
+		return err
+	}
+	return addon.ScaleDNS(ctx, k)
 }

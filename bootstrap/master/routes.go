@@ -7,11 +7,16 @@ import (
 
 	"github.com/xebec-io/xebec/bootstrap/internal/enroll"
 	"github.com/xebec-io/xebec/etcd/membership"
+	"github.com/xebec-io/xebec/internal/clusterapi"
 )
 
 // routes are Xebec's own paths on the API port.
 func (m *master) routes() map[string]http.Handler {
-	return m.enrollment().Routes()
+	routes := m.enrollment().Routes()
+	routes["GET "+clusterapi.SelfPath] = http.HandlerFunc(m.serveSelf)
+	routes["GET "+clusterapi.MastersPath] = http.HandlerFunc(m.serveMasters)
+	routes["POST "+clusterapi.MastersPath] = http.HandlerFunc(m.serveChange)
+	return routes
 }
 
 func (m *master) enrollment() *enroll.Server {

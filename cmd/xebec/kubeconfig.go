@@ -1,27 +1,38 @@
 package main
 
 import (
-	"os"
+	"context"
 
 	"github.com/spf13/cobra"
 	"k8s.io/client-go/tools/clientcmd"
+	"k8s.io/client-go/tools/clientcmd/api"
 
 	"github.com/xebec-io/xebec/bootstrap"
+	"github.com/xebec-io/xebec/internal/access"
 )
 
 func kubeconfigCommand() *cobra.Command {
-	var dir string
+	var (
+		target access.Target
+		server string
+	)
+	load := func(ctx context.Context) (*api.Config, error) {
+		if c, isUp := upCluster(target); isUp && server == "" {
+			return bootstrap.Kubeconfig(c)
+		}
+		from, err := target.Load()
+		if err != nil {
+			return nil, err
+		}
+		return bootstrap.WorkstationKubeconfig(ctx, from, server)
+	}
 	c := &cobra.Command{
 		Use:     "kubeconfig",
-		Short:   "Print a kubeconfig for any client of Kubernetes",
-		Example: "  xebec kubeconfig > admin.conf && kubectl --kubeconfig admin.conf get nodes",
+		Short:   "Print the administrator's kubeconfig, with a context for each master",
+		Example: "  xebec kubeconfig > cluster.conf && kubectl --kubeconfig cluster.conf get nodes",
 		Args:    cobra.NoArgs,
-		RunE: func(*cobra.Command, []string) error {
-			cfg, err := bootstrap.Load(dir)
-			if err != nil {
-				return err
-			}
-			k, err := bootstrap.Kubeconfig(cfg)
+		RunE: func(c *cobra.Command, _ []string) error {
+			k, err := load(c.Context())
 			if err != nil {
 				return err
 			}
@@ -29,10 +40,11 @@ func kubeconfigCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			_, err = os.Stdout.Write(text)
+			_, err = c.OutOrStdout().Write(text)
 			return err
 		},
 	}
-	addDirFlag(c, &dir)
+	target.AddFlags(c.Flags())
+	c.Flags().StringVar(&server, "server", "", "address of the API in the current context, such as a name given to --tls-san (default: a ready master)")
 	return c
 }

@@ -27,7 +27,9 @@ func main() {
 
 // groups are the headings of the help, in its order.
 var groups = []*cobra.Group{
-	{ID: "cluster", Title: "A cluster on this machine:"},
+	{ID: "laptop", Title: "A cluster on this machine:"},
+	{ID: "hosts", Title: "A cluster on real hosts:"},
+	{ID: "cluster", Title: "Working with a cluster:"},
 	{ID: "parts", Title: "Its parts, one by one:"},
 	{ID: "tools", Title: "Tools:"},
 }
@@ -35,10 +37,12 @@ var groups = []*cobra.Group{
 // commands are all subcommands, one file each, by heading; those of the empty one are started by others and not shown.
 func commands() map[string][]*cobra.Command {
 	return map[string][]*cobra.Command{
-		"cluster": {upCommand(), downCommand(), statusCommand(), kubectlCommand(), kubeconfigCommand(), tokenCommand(), certsCommand()},
-		"parts":   {serverCommand(), nodeCommand(), storeCommand()},
-		"tools":   {memberCommand(), snapshotCommand(), imageCommand(), benchCommand()},
-		"":        {machineCommand(), gatewayCommand(), balancerCommand(), dnsCommand(), helloCommand()},
+		"laptop":  {upCommand(), downCommand()},
+		"hosts":   {initCommand(), joinCommand(), tokenCommand(), removeCommand(), resetCommand(), startCommand()},
+		"cluster": {statusCommand(), kubectlCommand(), kubeconfigCommand(), certsCommand()},
+		"parts":   {withConfigFile(serverCommand()), withConfigFile(nodeCommand()), storeCommand()},
+		"tools":   {memberCommand(), snapshotCommand(), imageCommand(), balancerCommand(), benchCommand()},
+		"":        {machineCommand(), gatewayCommand(), superviseCommand(), dnsCommand(), helloCommand()},
 	}
 }
 

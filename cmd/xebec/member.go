@@ -1,284 +1,94 @@
 package main
 
 import (
-	"context"
 	"errors"
-	"fmt"
-	"io"
-	"strconv"
-	"strings"
-	"sync"
-	"text/tabwriter"
-	"time"
+	"slices"
 
 	"github.com/spf13/cobra"
-	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/xebec-io/xebec/etcd/membership"
-	"github.com/xebec-io/xebec/internal/hexid"
+	"github.com/xebec-io/xebec/bootstrap"
+	"github.com/xebec-io/xebec/cmd/xebec/internal/membercli"
+	"github.com/xebec-io/xebec/internal/access"
 )
 
 func memberCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "member",
-		Short: "See and change who is in a store's cluster",
-		Long: `See and change who is in a store's cluster, that of "xebec store", of masters or of an etcd.
+		Short: "List and change the members of a store",
+		Long: `List and change the members of a store: that of the masters, of "xebec store", or of an etcd.
 
-Each change says what the cluster bears before and after it, and is refused if the cluster would stop. A member is named by its name or its ID. To
-let one join by itself, start it with "xebec store --join URL" instead.`,
+On a master, or with --kubeconfig or --dir, these commands go through the masters' API. Otherwise they
+use the etcd API at --endpoints. Each change states the fault tolerance before and after it, and is
+refused if the store would lose its quorum. A member is named by its name or its ID.`,
 	}
-	c.AddCommand(memberListCommand(), memberAddCommand(), memberPromoteCommand(), memberRemoveCommand())
-	return c
-}
-
-// crew is who is in a cluster, and who of them answers.
-type crew struct {
-	client *clientv3.Client
-	membership.List
-	status map[uint64]*clientv3.StatusResponse // of those that answer
-}
-
-// withCrew connects with a cluster and looks at it.
-func withCrew(ctx context.Context, f *storeClientFlags, do func(*crew) error) error {
-	cfg, err := f.config()
-	if err != nil {
-		return err
-	}
-	client, err := clientv3.New(cfg)
-	if err != nil {
-		return err
-	}
-	defer client.Close()
-	c := &crew{client: client, status: map[uint64]*clientv3.StatusResponse{}}
-	limited, cancel := context.WithTimeout(ctx, answerLimit)
-	defer cancel()
-	// Whoever answers will do: this has to work without a quorum as well.
-	members, err := client.MemberList(limited, clientv3.WithSerializable())
-	if err != nil {
-		return fmt.Errorf("ask for the members: %w", err)
-	}
-	for _, m := range members.Members {
-		c.Members = append(c.Members, membership.Member{
-			ID: m.ID, PeerURLs: m.PeerURLs, Learner: m.IsLearner, Attributes: membership.Attributes{Name: m.Name, ClientURLs: m.ClientURLs},
-		})
-	}
-	c.ask(ctx)
-	return do(c)
-}
-
-// answerLimit bounds each question to a member that may be gone.
-const answerLimit = 5 * time.Second
-
-func (c *crew) ask(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, answerLimit)
-	defer cancel()
-	var mu sync.Mutex // guards c.status
-	var wg sync.WaitGroup
-	for i := range c.Members {
-		m := &c.Members[i]
-		wg.Go(func() {
-			for _, url := range m.ClientURLs {
-				if status, err := c.client.Status(ctx, url); err == nil && status.Header.MemberId == m.ID {
-					mu.Lock()
-					defer mu.Unlock()
-					c.status[m.ID] = status
-					return
-				}
-			}
-		})
-	}
-	wg.Wait()
-}
-
-func (c *crew) alive(id uint64) bool { return c.status[id] != nil }
-
-// find returns the member that a user means.
-func (c *crew) find(name string) (*membership.Member, error) {
-	id, err := strconv.ParseUint(name, 16, 64)
-	var found *membership.Member
-	for i := range c.Members {
-		if m := &c.Members[i]; m.Name == name || err == nil && m.ID == id {
-			if found != nil {
-				return nil, fmt.Errorf("%q can mean %s and %s", name, describeMember(found), describeMember(m))
-			}
-			found = m
-		}
-	}
-	if found == nil {
-		return nil, fmt.Errorf("there is no member %q: see \"xebec member list\"", name)
-	}
-	return found, nil
-}
-
-// change says what a change does to the quorum and makes it, unless the cluster would stop.
-func (c *crew) change(w io.Writer, after membership.Votes, force bool, make func() error) error {
-	before := c.Votes(c.alive)
-	fmt.Fprintf(w, "before  %s\nafter   %s\n", before, after)
-	if !after.Enough() && !force {
-		return errors.New("refused: it would stop the cluster; bring members back first, or use --force")
-	}
-	return make()
-}
-
-func addForceFlag(c *cobra.Command, force *bool) {
-	c.Flags().BoolVar(force, "force", false, "ask for the change also if it stops the cluster; the members may still refuse")
-}
-
-func memberListCommand() *cobra.Command {
-	var f storeClientFlags
-	c := &cobra.Command{
-		Use:   "list",
-		Short: "Show the members and what the cluster bears",
-		Args:  cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return withCrew(cmd.Context(), &f, func(c *crew) error { return c.write(cmd.OutOrStdout()) })
-		},
-	}
-	f.add(c.Flags())
-	return c
-}
-
-func (c *crew) write(w io.Writer) error {
-	t := tabwriter.NewWriter(w, 0, 8, 3, ' ', 0)
-	fmt.Fprintln(t, "ID\tNAME\tROLE\tREVISION\tPEERS\tCLIENTS")
-	for i := range c.Members {
-		m := &c.Members[i]
-		revision, name := "-", m.Name
-		if s := c.status[m.ID]; s != nil {
-			revision = strconv.FormatInt(s.Header.Revision, 10)
-		}
-		if name == "" {
-			name = "-"
-		}
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\n", hexid.ID(m.ID), name, c.role(m), revision, strings.Join(m.PeerURLs, ","), strings.Join(m.ClientURLs, ","))
-	}
-	fmt.Fprintf(t, "\n%s\n", c.Votes(c.alive))
-	return t.Flush()
-}
-
-func (c *crew) role(m *membership.Member) string {
-	role := "voter"
-	switch s := c.status[m.ID]; {
-	case m.Learner:
-		role = "learner"
-	case s != nil && s.Leader == m.ID:
-		role = "leader"
-	}
-	switch {
-	case !m.Started():
-		return role + ", never started"
-	case !c.alive(m.ID):
-		return role + ", does not answer"
-	}
-	return role
-}
-
-func memberAddCommand() *cobra.Command {
 	var (
-		f            storeClientFlags
 		urls         []string
 		voter, force bool
 	)
-	c := &cobra.Command{
+	list := withMembers(&cobra.Command{
+		Use: "list", Short: "List the members and the fault tolerance", Example: "  xebec member list", Args: cobra.NoArgs,
+	}, func(c *cobra.Command, s *membercli.Store, _ []string) error { return s.List(c.OutOrStdout()) })
+
+	add := withMembers(&cobra.Command{
 		Use:   "add NAME --peer-urls URL",
 		Short: "Announce a member that is started afterwards",
-		Long: `Announce a member that is started afterwards. It begins as a learner, which has no vote and cannot hurt; "xebec member promote" gives it one. With --voter it
-counts at once, although it does not run yet.`,
-		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return withCrew(cmd.Context(), &f, func(c *crew) error {
-				after, add := c.Votes(c.alive), c.client.MemberAddAsLearner
-				if voter {
-					after, add = after.With(false), c.client.MemberAdd
-				}
-				return c.change(cmd.OutOrStdout(), after, force, func() error {
-					added, err := add(cmd.Context(), urls)
-					if err != nil {
-						return err
-					}
-					var cluster []string
-					for _, m := range added.Members {
-						name := m.Name
-						if m.ID == added.Member.ID {
-							name = args[0]
-						}
-						for _, u := range m.PeerURLs {
-							cluster = append(cluster, name+"="+u)
-						}
-					}
-					fmt.Fprintf(cmd.OutOrStdout(), "\nadded %s; now start it:\n  xebec store --name %s --initial-advertise-peer-urls %s --initial-cluster-state existing \\\n    --initial-cluster %s\n",
-						hexid.ID(added.Member.ID), args[0], strings.Join(urls, ","), strings.Join(cluster, ","))
-					return nil
-				})
-			})
-		},
-	}
-	f.add(c.Flags())
-	c.Flags().StringSliceVar(&urls, "peer-urls", nil, "where the others will reach it")
-	c.Flags().BoolVar(&voter, "voter", false, "give it a vote at once")
-	addForceFlag(c, &force)
-	required(c, "peer-urls")
-	return c
-}
+		Long: `Announce a member that is started afterwards. It begins as a learner, without a vote, until
+"xebec member promote". With --voter it counts toward the quorum at once, although it does not run yet.`,
+		Example: "  xebec member add d --peer-urls http://10.0.0.4:2380", Args: cobra.ExactArgs(1),
+	}, func(c *cobra.Command, s *membercli.Store, args []string) error {
+		return s.Add(c.Context(), c.OutOrStdout(), args[0], urls, voter, force)
+	})
+	add.Flags().StringSliceVar(&urls, "peer-urls", nil, "URLs at which the other members will reach the new one")
+	add.Flags().BoolVar(&voter, "voter", false, "add a voter instead of a learner")
+	required(add, "peer-urls")
 
-func memberPromoteCommand() *cobra.Command {
-	var (
-		f     storeClientFlags
-		force bool
-	)
-	c := &cobra.Command{
-		Use:   "promote MEMBER",
-		Short: "Give a learner a vote",
-		Args:  cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return withCrew(cmd.Context(), &f, func(c *crew) error {
-				m, err := c.find(args[0])
-				if err != nil {
-					return err
-				}
-				if !m.Learner {
-					return fmt.Errorf("%s has a vote already", describeMember(m))
-				}
-				return c.change(cmd.OutOrStdout(), c.Votes(c.alive).With(c.alive(m.ID)), force, func() error {
-					_, err := c.client.MemberPromote(cmd.Context(), m.ID)
-					return err
-				})
-			})
-		},
-	}
-	f.add(c.Flags())
-	addForceFlag(c, &force)
-	return c
-}
+	promote := withMembers(&cobra.Command{
+		Use: "promote MEMBER", Short: "Make a learner a voter", Example: "  xebec member promote d", Args: cobra.ExactArgs(1),
+	}, func(c *cobra.Command, s *membercli.Store, args []string) error {
+		return s.Promote(c.Context(), c.OutOrStdout(), args[0], force)
+	})
 
-func memberRemoveCommand() *cobra.Command {
-	var (
-		f     storeClientFlags
-		force bool
-	)
-	c := &cobra.Command{
+	remove := withMembers(&cobra.Command{
 		Use:   "remove MEMBER",
-		Short: "Take a member out for good",
-		Long:  `Take a member out for good. It stops, and can only come back with an empty data directory, as a new member.`,
-		Args:  cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return withCrew(cmd.Context(), &f, func(c *crew) error {
-				m, err := c.find(args[0])
-				if err != nil {
-					return err
-				}
-				after := c.Votes(c.alive)
-				if !m.Learner {
-					after = after.Without(c.alive(m.ID))
-				}
-				return c.change(cmd.OutOrStdout(), after, force, func() error {
-					_, err := c.client.MemberRemove(cmd.Context(), m.ID)
-					return err
-				})
-			})
-		},
+		Short: "Remove a member permanently",
+		Long: `Remove a member permanently. It stops, and can return only as a new member with an empty data
+directory. To take a whole host out of a cluster, use "xebec remove".`,
+		Example: "  xebec member remove d", Args: cobra.ExactArgs(1),
+	}, func(c *cobra.Command, s *membercli.Store, args []string) error {
+		return s.Remove(c.Context(), c.OutOrStdout(), args[0], force)
+	})
+	for _, change := range []*cobra.Command{add, promote, remove} {
+		change.Flags().BoolVar(&force, "force", false, "request the change even if the store would lose its quorum; the members may still reject it")
 	}
-	f.add(c.Flags())
-	addForceFlag(c, &force)
+	c.AddCommand(list, add, promote, remove)
+	return c
+}
+
+// withMembers gives a command the flags that name a store, and connects before it calls run.
+func withMembers(c *cobra.Command, run func(*cobra.Command, *membercli.Store, []string) error) *cobra.Command {
+	var (
+		etcd   storeClientFlags
+		target access.Target
+	)
+	etcd.add(c.Flags())
+	target.AddFlags(c.Flags())
+	connect := func() (*membercli.Store, error) {
+		given := func(names ...string) bool { return slices.ContainsFunc(names, c.Flags().Changed) }
+		if !given("endpoints", "user", "cacert", "cert", "key") && (given("dir", "kubeconfig") || bootstrap.IsHost(target.Dir)) {
+			return membercli.ThroughMaster(c.Context(), target)
+		}
+		config, err := etcd.config()
+		if err != nil {
+			return nil, err
+		}
+		return membercli.ThroughEtcdAPI(c.Context(), config)
+	}
+	c.RunE = func(c *cobra.Command, args []string) error {
+		s, err := connect()
+		if err != nil {
+			return err
+		}
+		return errors.Join(run(c, s, args), s.Close())
+	}
 	return c
 }

@@ -1,23 +1,39 @@
 package main
 
 import (
-	"os"
-
 	"github.com/spf13/cobra"
 
 	"github.com/xebec-io/xebec/bootstrap"
+	"github.com/xebec-io/xebec/internal/access"
 )
 
 func statusCommand() *cobra.Command {
-	var dir string
+	var target access.Target
 	c := &cobra.Command{
-		Use:   "status",
-		Short: "Show masters, nodes and pods",
-		Args:  cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return bootstrap.Status(cmd.Context(), dir, os.Stdout)
+		Use:     "status",
+		Short:   "Show masters, fault tolerance, nodes and failing components",
+		Example: "  xebec status\n  xebec status --kubeconfig cluster.conf",
+		Args:    cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			if _, isUp := upCluster(target); isUp {
+				return bootstrap.Status(c.Context(), target.Dir, c.OutOrStdout())
+			}
+			kubeconfig, err := target.Load()
+			if err != nil {
+				return err
+			}
+			return bootstrap.ClusterStatus(c.Context(), kubeconfig, c.OutOrStdout())
 		},
 	}
-	addDirFlag(c, &dir)
+	target.AddFlags(c.Flags())
 	return c
+}
+
+// upCluster returns the cluster of `xebec up` that the target means, if the user can read its keys.
+func upCluster(target access.Target) (bootstrap.Config, bool) {
+	c, err := bootstrap.Load(target.Dir)
+	if err == nil {
+		_, err = bootstrap.Kubeconfig(c)
+	}
+	return c, err == nil && target.Kubeconfig == ""
 }

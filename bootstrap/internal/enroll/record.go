@@ -112,6 +112,16 @@ func RemoveHost(ctx context.Context, k kubernetes.Interface, name string) error 
 	return nil
 }
 
+// HasRecord reports whether a host has begun to join under the name, and has not been removed.
+func HasRecord(ctx context.Context, k kubernetes.Interface, name string) (bool, error) {
+	secret, err := liveSecrets(k)(ctx, identity.HostRecordPrefix+name)
+	if err != nil || secret == nil {
+		return false, err
+	}
+	r, err := decodeRecord(secret)
+	return r.Removed.IsZero(), err
+}
+
 // SecretGetter returns a Secret of kube-system, or nil if there is none.
 type SecretGetter func(ctx context.Context, name string) (*corev1.Secret, error)
 

@@ -28,6 +28,8 @@ metadata:
   namespace: kube-system
   labels:
     k8s-app: kube-dns
+  annotations:
+    xebec.io/scale-with-second-node: "true"
 spec:
   replicas: $DNS_REPLICAS
   selector:
@@ -43,6 +45,7 @@ spec:
       dnsPolicy: Default
       tolerations:
       - {key: CriticalAddonsOnly, operator: Exists}
+      - {key: node-role.kubernetes.io/control-plane, operator: Exists}
       containers:
       - name: coredns
         image: $IMAGE

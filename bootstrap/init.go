@@ -1,0 +1,120 @@
+package bootstrap
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/xebec-io/xebec/bootstrap/internal/addon"
+	"github.com/xebec-io/xebec/bootstrap/internal/certs"
+	"github.com/xebec-io/xebec/bootstrap/internal/enroll"
+	"github.com/xebec-io/xebec/bootstrap/internal/host"
+	"github.com/xebec-io/xebec/bootstrap/internal/phase"
+)
+
+// Init makes this host a new cluster, and writes to progress the lines that join further hosts. It
+// can be interrupted anywhere and run again.
+func Init(ctx context.Context, c HostConfig, progress io.Writer) error {
+	s, err := newSetup(c, true, progress)
+	if err != nil {
+		return err
+	}
+	if err := s.chooseCluster(); err != nil {
+		return err
+	}
+	phases := []phase.Phase{{Name: "make certificates", Run: s.createCertificates}, s.masterPhase()}
+	if s.record.Node {
+		phases = append(phases, s.nodePhase())
+	}
+	if err := s.run(ctx, nil, append(phases, phase.Phase{Name: "start DNS", Run: s.installDNS})); err != nil {
+		return err
+	}
+	return s.printJoinLines(ctx)
+}
+
+func (s *setup) chooseCluster() error {
+	r := s.record
+	if r.CAHash != "" {
+		return fmt.Errorf("this host has joined a cluster as %s. %s", describeHost(r), resetAdvice)
+	}
+	err := s.useCluster(cmp.Or(r.PodRange, s.PodRange, PodRange), cmp.Or(r.ServiceRange, s.ServiceRange, ServiceRange), cmp.Or(r.ClusterDomain, s.ClusterDomain, clusterDomain))
+	switch {
+	case err != nil:
+		return err
+	case !r.PodRange.Addr().Is4() || r.PodRange.Bits() > 24:
+		return fmt.Errorf("--cluster-cidr %s: use an IPv4 range of /24 or wider; each node takes a /24 of it", r.PodRange)
+	case !r.ServiceRange.Addr().Is4() || r.ServiceRange.Bits() > 27:
+		return fmt.Errorf("--service-cluster-ip-range %s: use an IPv4 range of /27 or wider", r.ServiceRange)
+	}
+	// A random token keeps the members of an earlier cluster at the same addresses out of this one.
+	r.StoreToken = cmp.Or(r.StoreToken, rand.Text())
+	r.Masters = []string{phase.APIAddress(r.Address)}
+	return certs.Master{Name: r.Name, Address: r.Address, SANs: s.TLSSANs, ClusterDomain: r.ClusterDomain, Lifetime: s.CertificateLifetime}.Validate()
+}
+
+func (s *setup) createCertificates(context.Context) error {
+	dir := s.host.CertDir(host.Master)
+	if err := certs.CreateCAs(dir, time.Now()); err != nil {
+		return err
+	}
+	if err := s.certifyMaster(); err != nil || !s.record.Node {
+		return err
+	}
+	return s.cluster().CertifyNode(s.host, dir)
+}
+
+// certifyMaster issues the certificates of the master and the administrator, and writes admin.conf.
+func (s *setup) certifyMaster() error {
+	if len(s.TLSSANs) == 0 { // a later run without the flag must not drop the names
+		s.TLSSANs = splitAll(s.record.Flags[host.Master]["tls-san"])
+	}
+	if err := s.cluster().CertifyMaster(s.host); err != nil {
+		return err
+	}
+	if err := certs.EnsureAdmin(s.host.CertDir(host.Master), s.CertificateLifetime, time.Now()); err != nil {
+		return err
+	}
+	return s.writeAdminConfig()
+}
+
+func splitAll(values []string) []string {
+	return strings.FieldsFunc(strings.Join(values, ","), func(r rune) bool { return r == ',' })
+}
+
+func (s *setup) installDNS(ctx context.Context) error {
+	_, config, err := phase.Client(phase.APIAddress(s.record.Address), s.host.CertDir(host.Master), certs.Admin)
+	if err != nil {
+		return err
+	}
+	nodes := 0
+	if s.record.Node && len(s.record.Flags[host.Node]["node-taints"]) == 0 && !s.Tainted {
+		nodes = 1
+	}
+	return addon.DNS.Install(ctx, config, s.cluster(), nodes)
+}
+
+func (s *setup) printJoinLines(ctx context.Context) error {
+	k, _, err := phase.Client(phase.APIAddress(s.record.Address), s.host.CertDir(host.Master), certs.Admin)
+	if err != nil {
+		return err
+	}
+	for _, line := range []struct {
+		role  enroll.Role
+		title string
+	}{
+		{enroll.MasterRole, "For high availability, run this on two more hosts"},
+		{enroll.NodeRole, "To add a node, run this on it"},
+	} {
+		token, err := enroll.CreateToken(ctx, k, line.role, line.role.DefaultTTL())
+		if err != nil {
+			return err
+		}
+		fmt.Fprintf(s.progress, "\n%s (valid for %.0f hours):\n  %s\n", line.title, line.role.DefaultTTL().Hours(), enroll.JoinLine(s.record.Masters, token))
+	}
+	fmt.Fprint(s.progress, "\nNext:\n  xebec status\n  xebec kubectl get pods -A\n  xebec kubeconfig        # for your workstation\n  xebec token create      # a new join line\n")
+	return nil
+}

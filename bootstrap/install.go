@@ -1,0 +1,127 @@
+package bootstrap
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/xebec-io/xebec/bootstrap/internal/host"
+	"github.com/xebec-io/xebec/internal/bundle"
+)
+
+// claimDir locks the state directory against a second run and writes the record.
+func (s *setup) claimDir() (unlock func(), err error) {
+	if err := os.MkdirAll(s.Dir, 0o755); err != nil {
+		return nil, err
+	}
+	if unlock, err = lockHost(s.Dir); err != nil {
+		return nil, err
+	}
+	r := s.record
+	if r.Program, err = os.Executable(); err == nil {
+		// An installed program is used in place, so that a package upgrade takes effect at the next
+		// restart. Any other may be deleted or rebuilt, and is copied.
+		if !strings.HasPrefix(r.Program, "/usr/") && !strings.HasPrefix(r.Program, "/opt/") {
+			r.Program = filepath.Join(s.Dir, "bin", "xebec")
+		}
+		r.Environment = s.serviceEnvironment()
+		err = r.Write(s.Dir)
+	}
+	if err != nil {
+		unlock()
+		return nil, err
+	}
+	return unlock, nil
+}
+
+func lockHost(dir string) (unlock func(), err error) {
+	f, err := os.Open(dir)
+	if err != nil {
+		return nil, err
+	}
+	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+		f.Close()
+		return nil, fmt.Errorf("another `xebec init`, `join` or `reset` is running on this host: wait for it to end (lock %s: %w)", dir, err)
+	}
+	return func() { f.Close() }, nil
+}
+
+// serviceEnvironment passes the caller's HTTP proxy on, for image pulls, and exempts the cluster.
+func (s *setup) serviceEnvironment() []string {
+	lookup := func(name string) string { return cmp.Or(os.Getenv(name), os.Getenv(strings.ToLower(name))) }
+	var env []string
+	for _, name := range []string{"HTTP_PROXY", "HTTPS_PROXY"} {
+		if value := lookup(name); value != "" {
+			env = append(env, name+"="+value)
+		}
+	}
+	r := s.record
+	if env == nil {
+		return r.Environment
+	}
+	direct := []string{lookup("NO_PROXY"), "localhost", r.Address.String(), r.PodRange.String(), r.ServiceRange.String(), ".svc", "." + r.ClusterDomain}
+	return append(env, "NO_PROXY="+strings.Join(slices.DeleteFunc(direct, func(s string) bool { return s == "" }), ","))
+}
+
+// installProgram copies a program that is not installed, with the runtime that lies beside it.
+func (s *setup) installProgram(context.Context) error {
+	bin := filepath.Join(s.Dir, "bin")
+	if filepath.Dir(s.record.Program) != bin {
+		return nil
+	}
+	if err := install(s.record.Program); err != nil {
+		return err
+	}
+	if !s.record.Node {
+		return nil
+	}
+	from, err := bundle.Find("", s.host.DataDir(host.Node))
+	if err != nil || strings.HasPrefix(from, s.Dir+"/") { // unpacked there, or copied before
+		return err
+	}
+	for _, name := range bundle.Programs {
+		if err := copyProgram(filepath.Join(from, name), filepath.Join(bin, "runtime", name)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// install copies the running program to path.
+func install(path string) error {
+	self, err := os.Executable()
+	if err != nil || self == path {
+		return err
+	}
+	return copyProgram(self, path)
+}
+
+// copyProgram copies by way of a temporary file, because the old program may be running.
+func copyProgram(from, to string) error {
+	if err := os.MkdirAll(filepath.Dir(to), 0o755); err != nil {
+		return err
+	}
+	in, err := os.Open(from)
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	out, err := os.CreateTemp(filepath.Dir(to), ".xebec-*")
+	if err != nil {
+		return err
+	}
+	defer os.Remove(out.Name())
+	_, err = io.Copy(out, in)
+	if err = errors.Join(err, out.Chmod(0o755), out.Sync(), out.Close()); err != nil {
+		return err
+	}
+	return os.Rename(out.Name(), to)
+}

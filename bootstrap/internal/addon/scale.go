@@ -1,0 +1,60 @@
+package addon
+
+import (
+	"context"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/kubernetes"
+
+	"github.com/xebec-io/xebec/internal/wait"
+)
+
+const (
+	dnsReplicas = 2
+	// scaleAnnotation marks a DNS Deployment that ScaleDNS has not finished with.
+	scaleAnnotation = "xebec.io/scale-with-second-node"
+)
+
+// ScaleDNS gives the DNS Deployment its second replica once two nodes can run pods, so that names
+// resolve after the loss of the first host. It acts once; the count is the user's from then on.
+func ScaleDNS(ctx context.Context, k kubernetes.Interface) error {
+	for wait.For(ctx, 5*time.Second) {
+		// Errors are retried: the Deployment may not exist yet, or another master was first.
+		if done, _ := scaleDNS(ctx, k); done {
+			break
+		}
+	}
+	<-ctx.Done()
+	return nil
+}
+
+func scaleDNS(ctx context.Context, k kubernetes.Interface) (done bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	deployments := k.AppsV1().Deployments(DNS.namespace)
+	d, err := deployments.Get(ctx, DNS.deployment, metav1.GetOptions{ResourceVersion: "0"})
+	if err != nil || d.Annotations[scaleAnnotation] == "" {
+		return err == nil, err
+	}
+	nodes, err := k.CoreV1().Nodes().List(ctx, metav1.ListOptions{Limit: 100})
+	if err != nil {
+		return false, err
+	}
+	usable := 0
+	for _, n := range nodes.Items {
+		for _, c := range n.Status.Conditions {
+			if c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue && len(n.Spec.Taints) == 0 {
+				usable++
+			}
+		}
+	}
+	if usable < dnsReplicas {
+		return false, nil
+	}
+	delete(d.Annotations, scaleAnnotation)
+	*d.Spec.Replicas = max(*d.Spec.Replicas, dnsReplicas)
+	_, err = deployments.Update(ctx, d, metav1.UpdateOptions{})
+	return err == nil, err
+}

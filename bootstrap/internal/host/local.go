@@ -1,0 +1,63 @@
+package host
+
+import (
+	"context"
+	"net/netip"
+	"path/filepath"
+	"slices"
+
+	"github.com/xebec-io/xebec/bootstrap/internal/service"
+)
+
+// BalancerAddress is where a real host's node has its API load balancer. Port 6443 is left to a
+// master on the same host.
+const BalancerAddress = "127.0.0.1:6444"
+
+// Local is this machine.
+type Local struct {
+	Record   *Record
+	Dir      string
+	Services service.Manager
+}
+
+// NewLocal returns this machine with its state in dir.
+func NewLocal(dir string, r *Record) *Local {
+	return &Local{Record: r, Dir: dir, Services: service.Detect(filepath.Join(dir, "services"))}
+}
+
+// Service returns the name of the role's service.
+func (r Role) Service() string {
+	if r == Master {
+		return "xebec-master"
+	}
+	return "xebec-node"
+}
+
+// Name implements Host.
+func (l *Local) Name() string { return l.Record.Name }
+
+// Address implements Host.
+func (l *Local) Address() netip.Addr { return l.Record.Address }
+
+// DataDir implements Host.
+func (l *Local) DataDir(r Role) string { return filepath.Join(l.Dir, string(r)) }
+
+// CertDir implements Host.
+func (l *Local) CertDir(r Role) string { return filepath.Join(l.DataDir(r), "pki") }
+
+// Start implements Host.
+func (l *Local) Start(ctx context.Context, r Role, flags []string) error {
+	spec := service.Spec{Name: r.Service(), Description: "Xebec master", Environment: l.Record.Environment}
+	own := []string{"--config=" + l.Record.ConfigFile, "--manage-firewall"}
+	if r == Node {
+		spec.Description, spec.RunsContainers, spec.After = "Xebec node", true, Master.Service()
+		own = append(own, "--standard-paths", "--balancer-address="+BalancerAddress)
+	}
+	spec.Command = slices.Concat([]string{l.Record.Program, string(r)}, flags, own, l.Record.Flags[r].Args())
+	return l.Services.Start(ctx, spec)
+}
+
+// Log implements Host.
+func (l *Local) Log(ctx context.Context, r Role) (tail, command string) {
+	return l.Services.Log(ctx, r.Service()), l.Services.LogCommand(r.Service())
+}

@@ -1,0 +1,89 @@
+package host
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/xebec-io/xebec/internal/disk"
+)
+
+// RecordFile is the name of the record in a real host's state directory.
+const RecordFile = "host.json"
+
+const recordVersion = 1
+
+// Record is what `xebec init` or `xebec join` chose for this host. It is written before anything else
+// is changed, so that a second run continues with the same choices and `xebec reset` finds all there
+// is. docs/format/host.md describes it.
+type Record struct {
+	Version int        `json:"version"`
+	Name    string     `json:"name"`
+	Address netip.Addr `json:"address"`
+	Master  bool       `json:"master"`
+	Node    bool       `json:"node"`
+
+	// StoreToken is set on the host that created the cluster, and CAHash on those that joined it.
+	StoreToken string `json:"storeToken,omitempty"`
+	CAHash     string `json:"caHash,omitempty"`
+
+	PodRange      netip.Prefix `json:"podRange"`
+	ServiceRange  netip.Prefix `json:"serviceRange"`
+	ClusterDomain string       `json:"clusterDomain"`
+	Masters       []string     `json:"masters"` // API addresses when the host was set up
+	PeerURLs      []string     `json:"peerURLs,omitempty"`
+
+	Program     string         `json:"program"`
+	ConfigFile  string         `json:"configFile"`
+	Flags       map[Role]Flags `json:"flags"`
+	Environment []string       `json:"environment,omitempty"`
+	// RuntimeEndpoint is the socket of a container runtime that is not Xebec's.
+	RuntimeEndpoint string `json:"runtimeEndpoint,omitempty"`
+	// KeepDir says that the state directory existed before.
+	KeepDir bool `json:"keepDir,omitempty"`
+}
+
+// Flags are the values that the user gave to flags of a service, by name.
+type Flags map[string][]string
+
+// Args returns the flags as command-line arguments, ordered by name.
+func (f Flags) Args() []string {
+	var args []string
+	for _, name := range slices.Sorted(maps.Keys(f)) {
+		for _, value := range f[name] {
+			args = append(args, "--"+name+"="+value)
+		}
+	}
+	return args
+}
+
+// ReadRecord reads the record in dir. The error wraps fs.ErrNotExist if there is none.
+func ReadRecord(dir string) (*Record, error) {
+	name := filepath.Join(dir, RecordFile)
+	text, err := os.ReadFile(name)
+	if err != nil {
+		return nil, err
+	}
+	r := &Record{}
+	if err := json.Unmarshal(text, r); err != nil {
+		return nil, fmt.Errorf("read %s: %w", name, err)
+	}
+	if r.Version != recordVersion {
+		return nil, fmt.Errorf("%s has version %d, and this program reads version %d: use the release that wrote it", name, r.Version, recordVersion)
+	}
+	return r, nil
+}
+
+// Write replaces the record in dir.
+func (r *Record) Write(dir string) error {
+	r.Version = recordVersion
+	text, err := json.MarshalIndent(r, "", "  ")
+	if err != nil {
+		return err
+	}
+	return disk.ReplaceFile(filepath.Join(dir, RecordFile), append(text, '\n'), 0o600)
+}

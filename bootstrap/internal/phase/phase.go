@@ -1,0 +1,66 @@
+// Package phase holds the steps that `xebec up`, `xebec init` and `xebec join` share. Each works on
+// hosts of any kind, and finds what an earlier run left, so a list of phases can be interrupted
+// anywhere and run again.
+package phase
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/netip"
+	"time"
+)
+
+// The ports of a master.
+const (
+	APIPort    = 6443
+	ClientPort = 2379
+	PeerPort   = 2380
+)
+
+// ReadyTimeout is how long a part of the cluster may take to start on a slow machine.
+const ReadyTimeout = 5 * time.Minute
+
+// Phase is one step.
+type Phase struct {
+	Name string
+	Run  func(context.Context) error
+}
+
+// Run runs the phases in order, and writes a line for each to progress.
+func Run(ctx context.Context, progress io.Writer, phases []Phase) error {
+	for _, p := range phases {
+		fmt.Fprintf(progress, "%-32s", p.Name)
+		start := time.Now()
+		if err := p.Run(ctx); err != nil {
+			fmt.Fprintln(progress, "failed")
+			return fmt.Errorf("%s: %w", p.Name, err)
+		}
+		fmt.Fprintf(progress, "%5.1f s\n", time.Since(start).Seconds())
+	}
+	return nil
+}
+
+// Cluster holds the settings that all hosts share.
+type Cluster struct {
+	PodRange, ServiceRange netip.Prefix
+	Domain                 string
+	Masters                []string // API addresses, host:port
+	SANs                   []string // further names of the API server
+	CertificateLifetime    time.Duration
+}
+
+// DNSAddress returns the address of the DNS Service: the tenth of the range, as with kubeadm.
+func (c Cluster) DNSAddress() netip.Addr {
+	a := c.ServiceRange.Masked().Addr()
+	for range 10 {
+		a = a.Next()
+	}
+	return a
+}
+
+// APIAddress returns the host:port of the master at an address.
+func APIAddress(a netip.Addr) string { return netip.AddrPortFrom(a, APIPort).String() }
+
+// PeerURL returns the URL of the store member at an address.
+func PeerURL(a netip.Addr) string { return "https://" + netip.AddrPortFrom(a, PeerPort).String() }

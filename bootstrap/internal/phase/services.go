@@ -1,0 +1,116 @@
+package phase
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"path/filepath"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/rest"
+
+	"github.com/xebec-io/xebec/bootstrap/internal/certs"
+	"github.com/xebec-io/xebec/bootstrap/internal/host"
+	"github.com/xebec-io/xebec/internal/identity"
+	"github.com/xebec-io/xebec/internal/wait"
+)
+
+// StartMaster starts a master. The flags say at least how its store member finds the others.
+func (c Cluster) StartMaster(ctx context.Context, h host.Host, flags ...string) error {
+	own := append(c.flags(h, host.Master), "--advertise-address", h.Address().String())
+	return h.Start(ctx, host.Master, append(own, flags...))
+}
+
+// StartNode starts a node.
+func (c Cluster) StartNode(ctx context.Context, h host.Host, flags ...string) error {
+	own := append(c.flags(h, host.Node),
+		"--node-ip", h.Address().String(), "--masters", strings.Join(c.Masters, ","), "--cluster-dns", c.DNSAddress().String())
+	return h.Start(ctx, host.Node, append(own, flags...))
+}
+
+func (c Cluster) flags(h host.Host, r host.Role) []string {
+	return []string{
+		"--name", h.Name(), "--data-dir", h.DataDir(r), "--cert-dir", h.CertDir(r),
+		"--cluster-cidr", c.PodRange.String(), "--service-cluster-ip-range", c.ServiceRange.String(), "--cluster-domain", c.Domain,
+	}
+}
+
+// Client connects to the master at host:port with a certificate from dir, bypassing HTTP proxies.
+func Client(master, dir, certificate string) (*kubernetes.Clientset, *rest.Config, error) {
+	config := &rest.Config{
+		Host: "https://" + master, Timeout: 10 * time.Second, QPS: -1, Proxy: http.ProxyURL(nil),
+		TLSClientConfig: rest.TLSClientConfig{
+			ServerName: identity.APIServerName, CAFile: filepath.Join(dir, certs.ClusterCA+".crt"),
+			CertFile: filepath.Join(dir, certificate+".crt"), KeyFile: filepath.Join(dir, certificate+".key"),
+		},
+	}
+	k, err := kubernetes.NewForConfig(config)
+	return k, config, err
+}
+
+// AwaitMaster waits until the master serves the API.
+func AwaitMaster(ctx context.Context, h host.Host) error {
+	k, _, err := Client(APIAddress(h.Address()), h.CertDir(host.Master), certs.KubeletClient)
+	if err != nil {
+		return err
+	}
+	return await(ctx, h, host.Master, func(ctx context.Context) error {
+		return k.RESTClient().Get().AbsPath("/readyz").MaxRetries(0).Do(ctx).Error()
+	})
+}
+
+// AwaitNode waits until the node is Ready, as seen through the API at host:port.
+func AwaitNode(ctx context.Context, h host.Host, api string) error {
+	k, _, err := Client(api, h.CertDir(host.Node), certs.Kubelet)
+	if err != nil {
+		return err
+	}
+	return await(ctx, h, host.Node, func(ctx context.Context) error {
+		node, err := k.CoreV1().Nodes().Get(ctx, h.Name(), metav1.GetOptions{})
+		if err != nil {
+			return err
+		}
+		for _, c := range node.Status.Conditions {
+			if c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue {
+				return nil
+			} else if c.Type == corev1.NodeReady {
+				return fmt.Errorf("%s: %s", c.Reason, c.Message)
+			}
+		}
+		return errors.New("the node has not reported its status yet")
+	})
+}
+
+// await waits for a service, and gives up early on one that keeps exiting, as it does with a wrong
+// setting. The error quotes the service's log.
+func await(ctx context.Context, h host.Host, r host.Role, ready func(context.Context) error) error {
+	const (
+		logInterval = 3 * time.Second
+		maxExits    = 3
+		quotedLines = 6
+	)
+	waiting, giveUp := context.WithCancelCause(ctx)
+	defer giveUp(nil)
+	nextLook := time.Now().Add(logInterval)
+	err := wait.Until(waiting, ReadyTimeout, func(ctx context.Context) error {
+		if time.Now().After(nextLook) {
+			// The program's last words begin like this.
+			if tail, _ := h.Log(ctx, r); strings.Count("\n"+tail, "\nxebec: ") >= maxExits {
+				giveUp(errors.New("its service keeps exiting"))
+			}
+			nextLook = time.Now().Add(logInterval)
+		}
+		return ready(ctx)
+	})
+	if err == nil || ctx.Err() != nil {
+		return err
+	}
+	tail, command := h.Log(ctx, r)
+	lines := strings.Split(strings.TrimSpace(tail), "\n")
+	return fmt.Errorf("%s is not ready: %w\nIts log (%s) ends:\n  %s", h.Name(), err, command, strings.Join(lines[max(0, len(lines)-quotedLines):], "\n  "))
+}

@@ -1,0 +1,156 @@
+package bootstrap
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/xebec-io/xebec/bootstrap/internal/certs"
+	"github.com/xebec-io/xebec/bootstrap/internal/enroll"
+	"github.com/xebec-io/xebec/bootstrap/internal/host"
+	"github.com/xebec-io/xebec/bootstrap/internal/phase"
+	"github.com/xebec-io/xebec/bootstrap/internal/preflight"
+	"github.com/xebec-io/xebec/internal/clusterapi"
+	"github.com/xebec-io/xebec/internal/wait"
+)
+
+// JoinConfig says which cluster a host joins, and as what.
+type JoinConfig struct {
+	HostConfig
+	Masters []string // some of them, as host or host:port
+	Token   string
+	Master  bool
+}
+
+// Join adds this host to a cluster. It can be interrupted anywhere and run again.
+func Join(ctx context.Context, c JoinConfig, progress io.Writer) error {
+	s, err := newSetup(c.HostConfig, c.Master, progress)
+	if err != nil {
+		return err
+	}
+	client, joining, err := s.findCluster(ctx, c)
+	if err != nil {
+		return err
+	}
+	r := s.record
+	phases := []phase.Phase{{Name: "get certificates", Run: func(ctx context.Context) error { return s.enroll(ctx, client) }}}
+	if r.Master {
+		phases = append(phases, s.masterPhase())
+	}
+	if r.Node {
+		phases = append(phases, s.nodePhase())
+	}
+	if err := s.run(ctx, joining, phases); err != nil || !r.Master {
+		return err
+	}
+	return s.printTolerance(ctx)
+}
+
+// findCluster takes the cluster's settings into the record, and returns what preflight needs to know.
+func (s *setup) findCluster(ctx context.Context, c JoinConfig) (*enroll.Client, *preflight.Cluster, error) {
+	masters := slices.Clone(c.Masters)
+	for i, m := range masters {
+		if _, _, err := net.SplitHostPort(strings.TrimPrefix(m, "https://")); err != nil {
+			m += ":" + strconv.Itoa(phase.APIPort)
+		}
+		masters[i] = strings.TrimPrefix(m, "https://")
+	}
+	token := strings.TrimSpace(c.Token)
+	client, err := enroll.Dial(ctx, masters, token)
+	if err != nil {
+		return nil, nil, err
+	}
+	r, hash := s.record, token[strings.LastIndexByte(token, '.')+1:]
+	if s.again && r.CAHash != hash {
+		return nil, nil, fmt.Errorf("this host is already %s of a cluster that it created or joined earlier. %s", describeHost(r), resetAdvice)
+	}
+	info, err := client.Describe(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	joining := &preflight.Cluster{ClockOffset: time.Since(info.Now), Endpoints: slices.Clone(info.Masters)}
+	if r.Master && info.Role != enroll.MasterRole {
+		return nil, nil, errors.New("this token admits only nodes: get one with `xebec token create --master`")
+	}
+	if err := s.useCluster(info.PodRange, info.ServiceRange, info.ClusterDomain); err != nil {
+		return nil, nil, err
+	}
+	for _, h := range info.Hosts {
+		joining.Hosts = append(joining.Hosts, preflight.Host{Name: h.Name, Address: h.Address})
+	}
+	// Only the peer ports of live masters are checked: a host may be joining to replace a dead one.
+	for _, peer := range info.PeerURLs {
+		u, err := url.Parse(peer)
+		if err == nil && r.Master && slices.ContainsFunc(info.Masters, func(m string) bool { return strings.HasPrefix(m, u.Hostname()+":") }) {
+			joining.Endpoints = append(joining.Endpoints, u.Host)
+		}
+	}
+	joining.Endpoints = slices.DeleteFunc(joining.Endpoints, func(e string) bool { return strings.HasPrefix(e, r.Address.String()+":") })
+	if !s.again { // the services learn of later changes themselves, and new flags would restart them
+		r.CAHash, r.Masters = hash, info.Masters
+		r.PeerURLs = slices.DeleteFunc(info.PeerURLs, func(u string) bool { return u == phase.PeerURL(r.Address) })
+		if r.Master {
+			r.Masters = append(r.Masters, phase.APIAddress(r.Address))
+			s.inheritCertificateSettings(info)
+		}
+	}
+	return client, joining, nil
+}
+
+// inheritCertificateSettings gives a new master those of the cluster, unless it has its own.
+func (s *setup) inheritCertificateSettings(info enroll.Info) {
+	flags := s.record.Flags[host.Master]
+	if len(s.TLSSANs) == 0 && len(info.SANs) > 0 {
+		s.TLSSANs, flags["tls-san"] = info.SANs, info.SANs
+	}
+	if s.CertificateLifetime == 0 && info.Lifetime != 0 {
+		s.CertificateLifetime, flags["certificate-lifetime"] = info.Lifetime, []string{info.Lifetime.String()}
+	}
+}
+
+func (s *setup) enroll(ctx context.Context, client *enroll.Client) error {
+	r := s.record
+	if r.Master {
+		if err := client.JoinMaster(ctx, r.Name, r.Address, s.host.CertDir(host.Master)); err != nil {
+			return err
+		}
+		if err := s.certifyMaster(); err != nil || !r.Node {
+			return err
+		}
+	}
+	return client.JoinNode(ctx, certs.Node{Name: r.Name, Address: r.Address}, s.host.CertDir(host.Node))
+}
+
+// printTolerance says what the new master has changed. A promotion that is due gets a moment to
+// happen, so that the third master reports three voters.
+func (s *setup) printTolerance(ctx context.Context) error {
+	const promotionTimeout = 30 * time.Second
+	k, _, err := phase.Client(phase.APIAddress(s.record.Address), s.host.CertDir(host.Master), certs.Admin)
+	if err != nil {
+		return err
+	}
+	var masters []clusterapi.Master
+	err = wait.Until(ctx, promotionTimeout, func(ctx context.Context) error {
+		list, err := clusterapi.Masters(ctx, k)
+		if err != nil {
+			return err
+		}
+		masters = list
+		if q := quorumOf(masters); q.Alive == q.Voters && q.Voters < maxMasters && (len(q.standbys) > 1 || len(q.standbys) == 1 && q.Voters%2 == 0) {
+			return errors.New("a promotion is due")
+		}
+		return nil
+	})
+	if masters == nil {
+		return err
+	}
+	_, err = fmt.Fprintf(s.progress, "\n%s\n", quorumOf(masters).advice())
+	return err
+}

@@ -1,0 +1,150 @@
+package master
+
+import (
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"path/filepath"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/xebec-io/xebec/bootstrap/internal/certs"
+	"github.com/xebec-io/xebec/etcd/membership"
+	"github.com/xebec-io/xebec/internal/clusterapi"
+	"github.com/xebec-io/xebec/internal/identity"
+	"github.com/xebec-io/xebec/internal/pki"
+)
+
+// peerTimeout bounds a request to another master. It exceeds the two seconds that a master without a
+// quorum needs to find out that it is not ready.
+const peerTimeout = 4 * time.Second
+
+func (m *master) serveSelf(w http.ResponseWriter, r *http.Request) { respond(w, m.report(r.Context())) }
+
+func (m *master) report(ctx context.Context) *clusterapi.Report {
+	report := &clusterapi.Report{Components: m.set.Statuses()}
+	if err := m.api.Ready(ctx); err != nil {
+		report.NotReady = err.Error()
+	}
+	if m.store != nil {
+		s := m.store.Status()
+		report.ID, report.Leader, report.Revision = s.ID, s.Leader, int64(s.Revision)
+	}
+	return report
+}
+
+// serveMasters asks the other masters itself, because a workstation may reach only one of them. It
+// assumes that all serve the API on the same port.
+func (m *master) serveMasters(w http.ResponseWriter, r *http.Request) {
+	members := []membership.Member{{Attributes: membership.Attributes{Name: m.Name}, PeerURLs: []string{m.url(m.PeerPort)}}}
+	var self uint64
+	if m.store != nil {
+		members, self = m.store.Members().Members, m.store.ID()
+	}
+	list := make([]clusterapi.Master, len(members))
+	var wg sync.WaitGroup
+	for i, member := range members {
+		entry := &list[i]
+		*entry = clusterapi.Master{ID: member.ID, Name: member.Name, Learner: member.Learner, PeerURLs: member.PeerURLs, ClientURLs: member.ClientURLs}
+		for _, text := range member.PeerURLs {
+			if u, err := url.Parse(text); err == nil && entry.Address == "" {
+				entry.Address = net.JoinHostPort(u.Hostname(), strconv.Itoa(int(m.APIPort)))
+			}
+		}
+		wg.Go(func() {
+			if member.ID == self {
+				entry.Report = m.report(r.Context())
+				return
+			}
+			var err error
+			if entry.Report, err = m.askPeer(r.Context(), entry); err != nil {
+				entry.Error = err.Error()
+			}
+		})
+	}
+	wg.Wait()
+	respond(w, list)
+}
+
+func (m *master) askPeer(ctx context.Context, peer *clusterapi.Master) (*clusterapi.Report, error) {
+	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	defer cancel()
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+peer.Address+clusterapi.SelfPath, nil)
+	if err != nil {
+		return nil, err
+	}
+	config, err := m.peerAPITLS()
+	if err != nil {
+		return nil, err
+	}
+	response, err := (&http.Transport{TLSClientConfig: config, DisableKeepAlives: true}).RoundTrip(request)
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("GET %s: %s", clusterapi.SelfPath, response.Status)
+	}
+	var report clusterapi.Report
+	if err := json.NewDecoder(io.LimitReader(response.Body, 1<<20)).Decode(&report); err != nil {
+		return nil, err
+	}
+	if report.ID != peer.ID {
+		return nil, errors.New("another store member responds at its address")
+	}
+	return &report, nil
+}
+
+// peerAPITLS is for requests to the API of other masters.
+func (c Config) peerAPITLS() (*tls.Config, error) {
+	own, err := pki.ReadTLS(c.CertDir, certs.KubeletClient)
+	if err != nil {
+		return nil, err
+	}
+	pool, err := pki.ReadPool(filepath.Join(c.CertDir, certs.ClusterCA+".crt"))
+	return &tls.Config{Certificates: []tls.Certificate{own}, RootCAs: pool, ServerName: identity.APIServerName, MinVersion: tls.VersionTLS12}, err
+}
+
+func (m *master) serveChange(w http.ResponseWriter, r *http.Request) {
+	var c clusterapi.Change
+	if err := json.NewDecoder(io.LimitReader(r.Body, 1<<16)).Decode(&c); err != nil {
+		http.Error(w, "read the change: "+err.Error(), http.StatusBadRequest)
+		return
+	}
+	if err := m.change(r.Context(), &c); err != nil {
+		http.Error(w, err.Error(), http.StatusConflict)
+		return
+	}
+	respond(w, c)
+}
+
+func (m *master) change(ctx context.Context, c *clusterapi.Change) (err error) {
+	if m.store == nil {
+		return errors.New("this master uses an external store: name that with --endpoints")
+	}
+	switch c.Action {
+	case clusterapi.AddLearner, clusterapi.AddVoter:
+		var added membership.Member
+		added, _, err = m.store.AddMember(ctx, c.PeerURLs, c.Action == clusterapi.AddLearner)
+		c.ID = added.ID
+	case clusterapi.Promote:
+		_, err = m.store.PromoteMember(ctx, c.ID)
+	case clusterapi.Remove:
+		_, err = m.store.RemoveMember(ctx, c.ID)
+	default:
+		err = fmt.Errorf("unknown action %q", c.Action)
+	}
+	return err
+}
+
+func respond(w http.ResponseWriter, body any) {
+	w.Header().Set("Content-Type", "application/json")
+	_ = json.NewEncoder(w).Encode(body) // fails only if the client is gone
+}

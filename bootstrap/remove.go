@@ -1,0 +1,150 @@
+package bootstrap
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/tools/clientcmd/api"
+	"k8s.io/kubectl/pkg/drain"
+
+	"github.com/xebec-io/xebec/bootstrap/internal/enroll"
+	"github.com/xebec-io/xebec/bootstrap/internal/phase"
+	"github.com/xebec-io/xebec/internal/access"
+	"github.com/xebec-io/xebec/internal/clusterapi"
+	"github.com/xebec-io/xebec/internal/wait"
+)
+
+// RemoveConfig says which host leaves the cluster.
+type RemoveConfig struct {
+	Kubeconfig *api.Config
+	Name       string
+	// Force also deletes pods that have no controller, and ignores disruption budgets.
+	Force        bool
+	DrainTimeout time.Duration // 0: five minutes
+	// Confirm is called after the effect has been written to progress. Its error cancels the removal.
+	Confirm func() error
+}
+
+// Remove drains a host and takes it out of the cluster and the store. It can be interrupted and run
+// again. The host's own files stay until Reset runs there.
+func Remove(ctx context.Context, c RemoveConfig, progress io.Writer) error {
+	cluster, err := access.Connect(ctx, c.Kubeconfig)
+	if err != nil {
+		return err
+	}
+	k := cluster.Client
+	masters, err := clusterapi.Masters(ctx, k)
+	if err != nil {
+		return err
+	}
+	master := slices.IndexFunc(masters, func(m clusterapi.Master) bool { return m.Name == c.Name })
+	if master >= 0 {
+		if err := checkQuorumWithout(masters, master, progress); err != nil {
+			return err
+		}
+	}
+	node, err := k.CoreV1().Nodes().Get(ctx, c.Name, metav1.GetOptions{})
+	isNode := err == nil
+	switch {
+	case isNode:
+		fmt.Fprintf(progress, "The pods on %s will be evicted, and the data in their emptyDir volumes deleted.\n", c.Name)
+	case !apierrors.IsNotFound(err):
+		return err
+	case master < 0:
+		// A join that was abandoned halfway leaves only a record, which still reserves the name.
+		known, err := enroll.HasRecord(ctx, k, c.Name)
+		if err != nil {
+			return err
+		} else if !known {
+			return fmt.Errorf("the cluster has no host %q: see `xebec status`", c.Name)
+		}
+	}
+	if err := c.Confirm(); err != nil {
+		return err
+	}
+
+	var phases []phase.Phase
+	if isNode {
+		phases = append(phases, phase.Phase{Name: "drain the node", Run: func(ctx context.Context) error { return c.drain(ctx, k, node) }})
+	}
+	phases = append(phases, phase.Phase{Name: "revoke the host", Run: func(ctx context.Context) error {
+		if err := enroll.RemoveHost(ctx, k, c.Name); err != nil || !isNode {
+			return err
+		}
+		return k.CoreV1().Nodes().Delete(ctx, c.Name, *metav1.NewPreconditionDeleteOptions(string(node.UID)))
+	}})
+	if master >= 0 { // last, because this may be the master that serves these requests
+		phases = append(phases, phase.Phase{Name: "remove the store member", Run: func(ctx context.Context) error { return c.removeMember(ctx, masters[master].ID) }})
+	}
+	if err := phase.Run(ctx, progress, phases); err != nil {
+		return err
+	}
+	fmt.Fprintf(progress, "\n%s is removed. On that host, `xebec reset` deletes its containers, data and keys.\n", c.Name)
+	return nil
+}
+
+func checkQuorumWithout(masters []clusterapi.Master, i int, progress io.Writer) error {
+	before, after := quorumOf(masters), quorumOf(slices.Delete(slices.Clone(masters), i, i+1))
+	fmt.Fprintf(progress, "Now:        %s\nAfterwards: %s\n", before, after)
+	switch {
+	case masters[i].ID == 0:
+		return errors.New("this master uses an external store, and leaves the cluster when it is stopped")
+	case !before.Enough():
+		return errors.New("the store has no quorum, so its members cannot be changed: bring masters back, or see `xebec store recover --help`")
+	case after.Voters == 0:
+		return errors.New("it is the only voting master: join masters until others have votes, or promote a standby with `xebec member promote`")
+	case !after.Enough():
+		return errors.New("the cluster would lose its quorum: first bring back or remove the masters that do not respond")
+	case len(after.standbys) > 0 && after.Voters%2 == 0:
+		fmt.Fprintf(progress, "Then the standby %s gets the vote.\n", after.standbys[0])
+	}
+	return nil
+}
+
+func (c RemoveConfig) drain(ctx context.Context, k kubernetes.Interface, node *corev1.Node) error {
+	helper := &drain.Helper{
+		Ctx: ctx, Client: k, Force: c.Force, DisableEviction: c.Force, IgnoreAllDaemonSets: true, DeleteEmptyDirData: true,
+		GracePeriodSeconds: -1, Timeout: cmp.Or(c.DrainTimeout, 5*time.Minute), Out: io.Discard, ErrOut: io.Discard,
+		EvictErrorRetryDelay: time.Second,
+	}
+	// Checked first, so that a refusal leaves the node schedulable.
+	if _, errs := helper.GetPodsForDeletion(node.Name); len(errs) > 0 {
+		return errors.Join(errs...)
+	}
+	if err := drain.RunCordonOrUncordon(helper, node, true); err != nil {
+		return err
+	}
+	if readiness(node) != "Ready" {
+		helper.SkipWaitForDeleteTimeoutSeconds = 1 // no kubelet will confirm; the pods go with the Node
+	}
+	if err := drain.RunNodeDrain(helper, node.Name); err != nil {
+		return fmt.Errorf("%w\nThe node stays cordoned. If a disruption budget blocks, --force deletes the pods regardless", err)
+	}
+	return nil
+}
+
+// removeMember retries: the store refuses a change just after another, and a master that removes
+// itself may stop before it responds.
+func (c RemoveConfig) removeMember(ctx context.Context, id uint64) error {
+	return wait.Until(ctx, time.Minute, func(ctx context.Context) error {
+		cluster, err := access.Connect(ctx, c.Kubeconfig)
+		if err != nil {
+			return err
+		}
+		masters, err := clusterapi.Masters(ctx, cluster.Client)
+		if err != nil || !slices.ContainsFunc(masters, func(m clusterapi.Master) bool { return m.ID == id }) {
+			return err
+		}
+		_, err = clusterapi.Apply(ctx, cluster.Client, clusterapi.Change{Action: clusterapi.Remove, ID: id})
+		return err
+	})
+}

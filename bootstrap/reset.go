@@ -1,0 +1,101 @@
+package bootstrap
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/xebec-io/xebec/bootstrap/internal/host"
+	"github.com/xebec-io/xebec/bootstrap/internal/phase"
+	"github.com/xebec-io/xebec/bootstrap/node"
+	"github.com/xebec-io/xebec/internal/access"
+	"github.com/xebec-io/xebec/internal/firewall"
+	"github.com/xebec-io/xebec/internal/mount"
+	"github.com/xebec-io/xebec/network"
+)
+
+// Reset undoes Init or Join on this host, and deletes only what they and the services created. It
+// first writes what will be lost to progress, and goes on if confirm returns nil. It can be
+// interrupted and run again. The other hosts are not told: that is Remove.
+func Reset(ctx context.Context, dir string, confirm func() error, progress io.Writer) error {
+	dir, err := filepath.Abs(dir)
+	if err != nil {
+		return err
+	}
+	r, err := readHost(dir)
+	if err != nil {
+		return err
+	}
+	unlock, err := lockHost(dir)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	fmt.Fprintf(progress, "This resets %s. It deletes:\n", describeHost(r))
+	if r.Node {
+		fmt.Fprintln(progress, "  all containers and images of this host, with their logs and emptyDir volumes")
+	}
+	if r.Master {
+		fmt.Fprintln(progress, "  its copy of the cluster's data and keys; on the last master, that is the whole cluster")
+	}
+	fmt.Fprintf(progress, "If the cluster is to go on without this host, first run `xebec remove %s` on a master.\n", r.Name)
+	if err := confirm(); err != nil {
+		return err
+	}
+	h := host.NewLocal(dir, r)
+	return phase.Run(ctx, progress, []phase.Phase{
+		{Name: "stop the services", Run: func(ctx context.Context) error {
+			return errors.Join(h.Services.Remove(ctx, host.Node.Service()), h.Services.Remove(ctx, host.Master.Service()))
+		}},
+		{Name: "remove containers and network", Run: func(ctx context.Context) error { return purgeHost(ctx, h) }},
+		{Name: "remove files", Run: func(context.Context) error { return removeHostFiles(h) }},
+	})
+}
+
+func purgeHost(ctx context.Context, h *host.Local) error {
+	r := h.Record
+	if err := firewall.Remove(ctx, firewall.Master, firewall.Node); err != nil {
+		return err
+	}
+	if !r.Node {
+		return network.Remove(netip.Prefix{}) // the routes to the nodes' pods
+	}
+	return node.Purge(ctx, node.Config{
+		Name: r.Name, DataDir: h.DataDir(host.Node), PodRange: r.PodRange, ServiceRange: r.ServiceRange,
+		CgroupParent: "/xebec",
+	})
+}
+
+// removeHostFiles deletes the record last, so that Reset can be repeated.
+func removeHostFiles(h *host.Local) error {
+	names, err := namesIn(h.Dir)
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		path := filepath.Join(h.Dir, name)
+		switch {
+		case name == string(host.Master), name == string(host.Node), name == "services", name == "bin",
+			strings.HasPrefix(path, access.AdminConfig(h.Dir)), strings.HasPrefix(name, host.RecordFile+"."):
+			if err := mount.RemoveAll(path); err != nil {
+				return err
+			}
+		}
+	}
+	if err := os.Remove(filepath.Join(h.Dir, host.RecordFile)); err != nil || h.Record.KeepDir {
+		return err
+	}
+	// It stays if it has other content, is a mount point, or was named by a symbolic link.
+	if err := unix.Rmdir(h.Dir); err != nil && err != unix.ENOTEMPTY && err != unix.EBUSY && err != unix.ENOTDIR {
+		return &fs.PathError{Op: "remove", Path: h.Dir, Err: err}
+	}
+	return nil
+}

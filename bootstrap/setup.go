@@ -1,0 +1,263 @@
+package bootstrap
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/xebec-io/xebec/bootstrap/internal/host"
+	"github.com/xebec-io/xebec/bootstrap/internal/phase"
+	"github.com/xebec-io/xebec/bootstrap/internal/preflight"
+	"github.com/xebec-io/xebec/internal/access"
+	"github.com/xebec-io/xebec/internal/configfile"
+)
+
+// HostConfig holds the choices that Init and Join share. Zero values keep what an earlier run chose
+// on this host, or else take the default.
+type HostConfig struct {
+	Dir     string     // for all state; default /var/lib/xebec
+	Name    string     // default: the host name
+	Address netip.Addr // default: the source address of the default route
+	NoNode  bool       // a dedicated master
+
+	// These are chosen by Init. Join accepts only the cluster's values.
+	PodRange, ServiceRange netip.Prefix
+	ClusterDomain          string
+
+	// ConfigFile is read by the services whenever they start. Default: /etc/xebec/config.yaml.
+	ConfigFile string
+	// ServerFlags and NodeFlags are further flags of `xebec server` and `xebec node`, by name.
+	ServerFlags, NodeFlags map[string][]string
+	// These repeat what the flags or the file tell the services, for the steps that precede them.
+	TLSSANs             []string
+	CertificateLifetime time.Duration
+	RuntimeEndpoint     string
+	Tainted             bool // the node has taints, so DNS may have to wait for another
+
+	IgnorePreflight []string // names of checks, or "all"
+}
+
+// setup is one run of Init or Join.
+type setup struct {
+	HostConfig
+	record   *host.Record
+	host     *host.Local
+	again    bool // an earlier run has left a record
+	progress io.Writer
+}
+
+// newSetup merges the choices with those of an earlier run. It changes nothing.
+func newSetup(c HostConfig, master bool, progress io.Writer) (*setup, error) {
+	if os.Geteuid() != 0 {
+		return nil, errors.New("setting up a host needs root: use sudo")
+	}
+	var err error
+	if c.Dir, err = filepath.Abs(cmp.Or(c.Dir, access.DefaultDir)); err != nil {
+		return nil, err
+	}
+	if c.NoNode && !master {
+		return nil, errors.New("--no-node leaves nothing to run on a host that is not a master")
+	}
+	s := &setup{HostConfig: c, progress: progress}
+	s.record, err = host.ReadRecord(c.Dir)
+	switch {
+	case err == nil:
+		s.again = true
+		err = s.checkSameHost(master)
+	case errors.Is(err, fs.ErrNotExist):
+		s.record, err = newRecord(c, master)
+	}
+	if err != nil {
+		return nil, err
+	}
+	r := s.record
+	r.ConfigFile = cmp.Or(c.ConfigFile, r.ConfigFile, configfile.Default)
+	r.RuntimeEndpoint = cmp.Or(c.RuntimeEndpoint, r.RuntimeEndpoint)
+	maps.Copy(r.Flags[host.Master], c.ServerFlags)
+	maps.Copy(r.Flags[host.Node], c.NodeFlags)
+	s.host = host.NewLocal(c.Dir, r)
+	return s, nil
+}
+
+func newRecord(c HostConfig, master bool) (*host.Record, error) {
+	names, err := namesIn(c.Dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	r := &host.Record{
+		Name: c.Name, Address: c.Address, Master: master, Node: !c.NoNode, KeepDir: err == nil && c.Dir != access.DefaultDir,
+		Flags: map[host.Role]host.Flags{host.Master: {}, host.Node: {}},
+	}
+	names = slices.DeleteFunc(names, func(name string) bool { return name == "lost+found" || strings.Contains(name, host.RecordFile) })
+	if slices.Contains(names, configFile) {
+		return nil, fmt.Errorf("%s holds a cluster made by `xebec up`: use another host, or `xebec down`, which deletes that cluster with all its data", c.Dir)
+	} else if len(names) > 0 {
+		return nil, fmt.Errorf("%s holds other files (%s): move them away, or choose another directory with --dir", c.Dir, abridge(names))
+	}
+	if r.Name == "" {
+		if r.Name, err = os.Hostname(); err != nil {
+			return nil, err
+		}
+		r.Name = strings.ToLower(r.Name)
+	}
+	if !r.Address.IsValid() {
+		if r.Address, err = preflight.DefaultAddress(); err != nil {
+			return nil, err
+		}
+	}
+	return r, nil
+}
+
+const resetAdvice = "To start over, run `xebec reset`, which deletes this host's containers and all its cluster data"
+
+func (s *setup) checkSameHost(master bool) error {
+	r := s.record
+	if r.Master != master || s.NoNode && r.Node || cmp.Or(s.Name, r.Name) != r.Name || cmp.Or(s.Address, r.Address) != r.Address {
+		return fmt.Errorf("this host is already set up as %s, and that cannot be changed. %s", describeHost(r), resetAdvice)
+	}
+	return nil
+}
+
+func describeHost(r *host.Record) string {
+	role := "master and node"
+	if !r.Node {
+		role = "master"
+	} else if !r.Master {
+		role = "node"
+	}
+	return fmt.Sprintf("%s %s (%s)", role, r.Name, r.Address)
+}
+
+// useCluster records the cluster's settings, and rejects choices that contradict them.
+func (s *setup) useCluster(pods, services netip.Prefix, domain string) error {
+	if cmp.Or(s.PodRange, pods) != pods || cmp.Or(s.ServiceRange, services) != services || cmp.Or(s.ClusterDomain, domain) != domain {
+		return fmt.Errorf("the cluster has --cluster-cidr %s, --service-cluster-ip-range %s and --cluster-domain %s, which cannot be changed: leave these settings out", pods, services, domain)
+	}
+	s.record.PodRange, s.record.ServiceRange, s.record.ClusterDomain = pods, services, domain
+	return nil
+}
+
+func (s *setup) cluster() phase.Cluster {
+	r := s.record
+	return phase.Cluster{
+		PodRange: r.PodRange, ServiceRange: r.ServiceRange, Domain: r.ClusterDomain, Masters: r.Masters,
+		SANs: s.TLSSANs, CertificateLifetime: s.CertificateLifetime,
+	}
+}
+
+// run checks the host, installs the program, and runs the phases.
+func (s *setup) run(ctx context.Context, joining *preflight.Cluster, phases []phase.Phase) error {
+	r := s.record
+	check := preflight.Config{
+		Name: r.Name, Address: r.Address, Dir: s.Dir, Master: r.Master, Node: r.Node, PodRange: r.PodRange, ServiceRange: r.ServiceRange,
+		ExternalRuntime: r.RuntimeEndpoint != "", Cluster: joining, Ignore: s.IgnorePreflight,
+	}
+	if r.Master && !s.again { // on a later run, the ports may be held by this host's own services
+		check.Ports = append(check.Ports, phase.APIPort, phase.ClientPort, phase.PeerPort)
+	}
+	if r.Node && !s.again {
+		check.Ports = append(check.Ports, kubeletPort, int(netip.MustParseAddrPort(host.BalancerAddress).Port()))
+	}
+	warnings, err := preflight.Run(ctx, check)
+	for _, w := range warnings {
+		fmt.Fprintln(s.progress, "warning:", w)
+	}
+	if err != nil {
+		return err
+	}
+	unlock, err := s.claimDir()
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	if err := phase.Run(ctx, s.progress, append([]phase.Phase{{Name: "install the program", Run: s.installProgram}}, phases...)); err != nil {
+		return fmt.Errorf("%w\nFix the cause and run the same command again: it continues where it stopped", err)
+	}
+	fmt.Fprintf(s.progress, "\nThis host is ready: %s.\n", describeHost(r))
+	if !s.host.Services.StartsAtBoot() {
+		fmt.Fprintf(s.progress, "There is no systemd, so Xebec's own supervisor runs the services in the background.\n"+
+			"They do not start at boot: run `xebec start` after a reboot. Logs are in %s.\n", filepath.Join(s.Dir, "services"))
+	}
+	return nil
+}
+
+const kubeletPort = 10250
+
+func (s *setup) masterPhase() phase.Phase {
+	return phase.Phase{Name: "start the master", Run: func(ctx context.Context) error {
+		if err := s.startMaster(ctx); err != nil {
+			return err
+		}
+		return phase.AwaitMaster(ctx, s.host)
+	}}
+}
+
+func (s *setup) startMaster(ctx context.Context) error {
+	r := s.record
+	flags := []string{"--admin-kubeconfig", access.AdminConfig(s.Dir)}
+	if r.StoreToken != "" {
+		flags = append(flags, "--initial-cluster", r.Name+"="+phase.PeerURL(r.Address), "--initial-cluster-token", r.StoreToken)
+	} else {
+		flags = append(flags, "--join", strings.Join(r.PeerURLs, ","))
+	}
+	if !r.Node { // a node keeps these routes itself
+		flags = append(flags, "--route-pods")
+	}
+	return s.cluster().StartMaster(ctx, s.host, flags...)
+}
+
+func (s *setup) nodePhase() phase.Phase {
+	return phase.Phase{Name: "start the node", Run: func(ctx context.Context) error {
+		if err := s.cluster().StartNode(ctx, s.host); err != nil {
+			return err
+		}
+		return phase.AwaitNode(ctx, s.host, host.BalancerAddress)
+	}}
+}
+
+// Start starts the services of a host that Init or Join has set up, as systemd does at boot. It does
+// not wait for a quorum, which may need other hosts to be started too.
+func Start(ctx context.Context, dir string, progress io.Writer) error {
+	r, err := readHost(dir)
+	if err != nil {
+		return err
+	}
+	s := &setup{HostConfig: HostConfig{Dir: dir}, record: r, host: host.NewLocal(dir, r)}
+	var phases []phase.Phase
+	if r.Master {
+		phases = append(phases, phase.Phase{Name: "start the master", Run: s.startMaster})
+	}
+	if r.Node {
+		phases = append(phases, phase.Phase{Name: "start the node", Run: func(ctx context.Context) error { return s.cluster().StartNode(ctx, s.host) }})
+	}
+	return phase.Run(ctx, progress, phases)
+}
+
+// ErrNoHost says that neither Init nor Join has run in a directory.
+var ErrNoHost = errors.New("this host was not set up by `xebec init` or `xebec join`")
+
+// IsHost reports whether dir is the state directory of a host that Init or Join has set up.
+func IsHost(dir string) bool {
+	_, err := os.Lstat(filepath.Join(dir, host.RecordFile))
+	return err == nil
+}
+
+func readHost(dir string) (*host.Record, error) {
+	r, err := host.ReadRecord(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("%s: %w", dir, ErrNoHost)
+	} else if errors.Is(err, fs.ErrPermission) {
+		return nil, fmt.Errorf("%w: use sudo", err)
+	}
+	return r, err
+}

@@ -1,0 +1,153 @@
+package main
+
+import (
+	"fmt"
+	"maps"
+	"net/netip"
+	"path/filepath"
+	"slices"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/xebec-io/xebec/bootstrap"
+	"github.com/xebec-io/xebec/internal/access"
+	"github.com/xebec-io/xebec/internal/configfile"
+)
+
+// managedFlags are the flags of `server` and `node` that `init` and `join` choose themselves.
+var managedFlags = []string{
+	"data-dir", "cert-dir", "advertise-address", "node-ip", "masters", "cluster-dns", "balancer-address", "bind-address",
+	"initial-cluster", "initial-cluster-token", "join", "secure-port", "peer-port", "client-port", "route-pods",
+	"admin-kubeconfig", "admin-cert-dir", "standard-paths", "sandboxed", "cgroup-parent", "runtime-dir",
+	"etcd-servers", "etcd-cafile", "etcd-certfile", "etcd-keyfile",
+}
+
+// commonFlags are the flags of `server` and `node` that the help of `init` and `join` shows.
+var commonFlags = []string{
+	"tls-san", "certificate-lifetime", "backup", "backup-keep", "node-labels", "node-taints", "system-reserved", "max-pods",
+	"registry-mirror", "registry-ca", "insecure-registry", "resolv-conf", "container-runtime-endpoint",
+}
+
+// hostFlags are the flags that `init` and `join` share. Beside their own, they accept those of
+// `server` and `node`, and pass them on to the services.
+type hostFlags struct {
+	config                  bootstrap.HostConfig
+	address, pods, services string
+	server, node            *pflag.FlagSet
+	given                   map[string][]string // values of flags that are passed on
+}
+
+func (h *hostFlags) add(f *pflag.FlagSet) {
+	c := &h.config
+	f.SortFlags = false
+	f.StringVar(&c.Name, "name", "", "name of this host in the cluster (default: the host name)")
+	f.StringVar(&h.address, "address", "", "IP address at which the other hosts reach this one (default: that of the default route)")
+	f.BoolVar(&c.NoNode, "no-node", false, "make a dedicated master that runs no pods")
+	f.StringVar(&h.pods, "cluster-cidr", "", "address range of pods, chosen at init; each node takes a /24 (default "+bootstrap.PodRange.String()+")")
+	f.StringVar(&h.services, "service-cluster-ip-range", "", "address range of Services, chosen at init (default "+bootstrap.ServiceRange.String()+")")
+	f.StringVar(&c.ClusterDomain, "cluster-domain", "", "DNS domain of Services, chosen at init (default cluster.local)")
+	f.StringSliceVar(&c.IgnorePreflight, "ignore-preflight", nil, "preflight checks whose failures are only warnings, or all")
+	f.StringVar(&c.Dir, "dir", access.DefaultDir, "directory for all state of this host")
+	f.StringVar(&c.ConfigFile, "config", configfile.Default, "YAML file with settings; its keys are the names of these flags")
+
+	h.given, h.server, h.node = map[string][]string{}, serverCommand().Flags(), nodeCommand().Flags()
+	for _, service := range []*pflag.FlagSet{h.server, h.node} {
+		service.VisitAll(func(flag *pflag.Flag) {
+			if f.Lookup(flag.Name) == nil && !slices.Contains(managedFlags, flag.Name) {
+				f.AddFlag(&pflag.Flag{
+					Name: flag.Name, Usage: flag.Usage, DefValue: shownDefault(flag), NoOptDefVal: flag.NoOptDefVal,
+					Value: recordedValue{flag, h.given}, Hidden: !slices.Contains(commonFlags, flag.Name),
+				})
+			}
+		})
+	}
+}
+
+// shownDefault hides empty defaults, which pflag recognizes only for its own types.
+func shownDefault(flag *pflag.Flag) string {
+	if slices.Contains([]string{"[]", "0s"}, flag.DefValue) {
+		return ""
+	}
+	return flag.DefValue
+}
+
+// recordedValue checks a value with the flag of a service, and keeps it as it was typed.
+type recordedValue struct {
+	flag  *pflag.Flag
+	given map[string][]string
+}
+
+func (v recordedValue) Set(text string) error {
+	v.given[v.flag.Name] = append(v.given[v.flag.Name], text)
+	return v.flag.Value.Set(text)
+}
+
+func (v recordedValue) String() string { return "" }
+func (v recordedValue) Type() string   { return v.flag.Value.Type() }
+
+// complete reads the configuration file and returns the result. Only flags from the command line
+// are passed on: the services read the file themselves, so that it can be edited later.
+func (h *hostFlags) complete(f *pflag.FlagSet) (bootstrap.HostConfig, error) {
+	c := &h.config
+	c.ServerFlags, c.NodeFlags = h.givenFor(h.server), h.givenFor(h.node)
+	if err := configfile.Apply(c.ConfigFile, f, hostKeys()); err != nil {
+		return *c, err
+	}
+	var err error
+	if !f.Changed("config") {
+		c.ConfigFile = "" // keeps the choice of an earlier run
+	} else if c.ConfigFile, err = filepath.Abs(c.ConfigFile); err != nil {
+		return *c, err
+	}
+	if h.address != "" {
+		if c.Address, err = netip.ParseAddr(h.address); err != nil {
+			return *c, fmt.Errorf("--address %q: use an IP address of this host", h.address)
+		}
+	}
+	if h.pods != "" {
+		err = parsePrefix("--cluster-cidr", h.pods, &c.PodRange)
+	}
+	if h.services != "" && err == nil {
+		err = parsePrefix("--service-cluster-ip-range", h.services, &c.ServiceRange)
+	}
+	// These fail only for a flag that does not exist.
+	c.TLSSANs, _ = h.server.GetStringSlice("tls-san")
+	c.CertificateLifetime, _ = h.server.GetDuration("certificate-lifetime")
+	c.RuntimeEndpoint, _ = h.node.GetString("container-runtime-endpoint")
+	c.Tainted = len(h.given["node-taints"]) > 0
+	return *c, err
+}
+
+func (h *hostFlags) givenFor(service *pflag.FlagSet) map[string][]string {
+	given := maps.Clone(h.given)
+	maps.DeleteFunc(given, func(name string, _ []string) bool { return service.Lookup(name) == nil })
+	return given
+}
+
+// hostKeys are the keys of the configuration file of a host that `init` or `join` sets up.
+func hostKeys() []string { return flagNames(joinCommand()) }
+
+func flagNames(commands ...*cobra.Command) []string {
+	var names []string
+	for _, c := range commands {
+		c.Flags().VisitAll(func(f *pflag.Flag) {
+			if f.Name != "config" {
+				names = append(names, f.Name)
+			}
+		})
+	}
+	return names
+}
+
+// withConfigFile gives `server` or `node` the flag --config.
+func withConfigFile(c *cobra.Command) *cobra.Command {
+	path := c.Flags().String("config", "", "YAML file with settings; its keys are the names of flags, and the command line takes precedence")
+	c.PreRunE = func(c *cobra.Command, _ []string) error {
+		if *path == "" {
+			return nil
+		}
+		return configfile.Apply(*path, c.Flags(), flagNames(serverCommand(), nodeCommand(), joinCommand()))
+	}
+	return c
+}

@@ -1,0 +1,32 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/xebec-io/xebec/bootstrap"
+	"github.com/xebec-io/xebec/internal/access"
+)
+
+func resetCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "reset",
+		Short: "Undo init or join on this host, deleting its containers and cluster data",
+		Long: `Undo init or join on this host: stop and remove its services, containers, mounts, links, routes,
+firewall rules, keys and its copy of the cluster's data. The program and /etc/xebec/config.yaml stay.
+If the cluster goes on without this host, first run "xebec remove" on a master.`,
+		Example: "  sudo xebec reset",
+		Args:    cobra.NoArgs,
+	}
+	dir, confirm := c.Flags().String("dir", access.DefaultDir, "state directory of this host"), addConfirmation(c)
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		err := bootstrap.Reset(c.Context(), *dir, confirm, c.OutOrStdout())
+		if errors.Is(err, bootstrap.ErrNoHost) {
+			_, err = fmt.Fprintf(c.OutOrStdout(), "Nothing to reset: %v.\n", err)
+		}
+		return err
+	}
+	return c
+}

@@ -1,0 +1,99 @@
+// Package clusterapi holds the types and the client of the routes by which masters report on
+// themselves and change the store's membership. The routes are on the API port, and need permission
+// for their non-resource URLs.
+package clusterapi
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/client-go/kubernetes"
+
+	"github.com/xebec-io/xebec/internal/component"
+)
+
+// The routes.
+const (
+	// SelfPath returns the Report of the master that receives the request.
+	SelfPath = "/xebec/v1/self"
+	// MastersPath returns all Masters. POST, with a Change, changes the store's membership.
+	MastersPath = "/xebec/v1/masters"
+)
+
+// Master is a master as its peers see it.
+type Master struct {
+	ID         uint64   `json:"id,string"` // of its store member; 0 with an external store
+	Name       string   `json:"name"`      // empty if it has never started
+	Address    string   `json:"address"`   // of its API, host:port
+	Learner    bool     `json:"learner,omitempty"`
+	PeerURLs   []string `json:"peerURLs,omitempty"`
+	ClientURLs []string `json:"clientURLs,omitempty"`
+	// Report is nil if the master did not respond, and Error then says why.
+	Report *Report `json:"report,omitempty"`
+	Error  string  `json:"error,omitempty"`
+}
+
+// Report is what a master says about itself.
+type Report struct {
+	ID         uint64             `json:"id,string"`
+	Leader     uint64             `json:"leader,string"` // 0: none known
+	Revision   int64              `json:"revision"`
+	NotReady   string             `json:"notReady,omitempty"` // why the API is not ready
+	Components []component.Status `json:"components"`
+}
+
+// The actions of a Change.
+const (
+	AddLearner = "add-learner"
+	AddVoter   = "add-voter"
+	Promote    = "promote"
+	Remove     = "remove"
+)
+
+// Change is a change of the store's membership. The response is the Change with ID filled in.
+type Change struct {
+	Action   string   `json:"action"`
+	ID       uint64   `json:"id,string"`
+	PeerURLs []string `json:"peerURLs,omitempty"`
+}
+
+// ErrUnsupported says that the master does not serve these routes.
+var ErrUnsupported = errors.New("the API server is not a Xebec master of this release: restart masters that still run an older one")
+
+const timeout = 20 * time.Second
+
+// Masters lists the masters. It works without a quorum.
+func Masters(ctx context.Context, k kubernetes.Interface) (list []Master, err error) {
+	err = call(ctx, k, http.MethodGet, nil, &list)
+	return list, err
+}
+
+// Apply makes a change, and returns the ID of the member.
+func Apply(ctx context.Context, k kubernetes.Interface, c Change) (uint64, error) {
+	body, err := json.Marshal(c)
+	if err == nil {
+		err = call(ctx, k, http.MethodPost, body, &c)
+	}
+	return c.ID, err
+}
+
+func call(ctx context.Context, k kubernetes.Interface, method string, body []byte, response any) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	text, err := k.Discovery().RESTClient().Verb(method).AbsPath(MastersPath).Body(body).DoRaw(ctx)
+	switch {
+	case apierrors.IsNotFound(err):
+		return ErrUnsupported
+	case err != nil && len(text) > 0 && !json.Valid(text):
+		return fmt.Errorf("%.500s", strings.TrimSpace(string(text)))
+	case err != nil:
+		return err
+	}
+	return json.Unmarshal(text, response)
+}
