@@ -1,0 +1,61 @@
+package hosts
+
+import (
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"time"
+)
+
+var (
+	rounds = flag.Int("hosts.rounds", 1, "rounds of TestInterruptedRunsConverge; each interrupts init once and join twice")
+	seed   = flag.Uint64("hosts.seed", 1, "seed of the moments of interruption")
+)
+
+// A run that is killed at any moment can be repeated. The moments are random, most of them early,
+// when the most steps happen.
+func TestInterruptedRunsConverge(t *testing.T) {
+	s := newSite(t)
+	first, second, third := s.addHost(), s.addHost(), s.addHost()
+	random := rand.New(rand.NewPCG(*seed, 0))
+	killed := 0
+	interrupted := func(h *host, command string) string {
+		t.Helper()
+		moment := 100*time.Millisecond + time.Duration(random.ExpFloat64()*float64(700*time.Millisecond))
+		if _, err := h.try(fmt.Sprintf("timeout -s KILL %.3f %s", moment.Seconds(), command)); err != nil {
+			killed++
+		}
+		return h.run(command, "This host is ready")
+	}
+	for round := range *rounds {
+		asMaster, asNode := s.joinLines(interrupted(first, "xebec init"))
+		interrupted(second, asMaster+" --no-node")
+		interrupted(third, asNode)
+		status := first.run("xebec status", "1 voter", "Standby: "+second.name+".")
+		if strings.Count(status, " Ready ") != 2 || strings.Contains(status, "unreachable") {
+			t.Fatalf("round %d of seed %d:\n%s", round, *seed, status)
+		}
+		for _, h := range []*host{third, second, first} {
+			h.run("xebec reset --yes && test ! -e /var/lib/xebec")
+		}
+	}
+	t.Logf("%d runs were interrupted", killed)
+}
+
+// A setting that the service rejects is reported with its cause, and a second run can correct it.
+func TestWrongSettingIsReported(t *testing.T) {
+	h := newSite(t).addHost()
+	h.run("mkdir /etc/xebec; echo 'tls_san: a' > /etc/xebec/config.yaml")
+	h.fails("xebec init", `line 1: unknown key "tls_san": did you mean "tls-san"?`)
+	h.run("rm /etc/xebec/config.yaml; test ! -e /var/lib/xebec")
+	h.fails("xebec init --no-node --request-timeout 0s", "keeps exiting", "--request-timeout 0s")
+	h.run("xebec init --request-timeout 30s")
+
+	h.run("xebec kubectl create configmap kept")
+	h.powerOff()
+	h.powerOn()
+	h.run("xebec start")
+	h.shows("xebec kubectl get configmaps", "kept")
+}
