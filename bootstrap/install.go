@@ -6,12 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
 	"github.com/xebec-io/xebec/internal/bundle"
@@ -22,7 +21,7 @@ func (s *setup) claimDir() (unlock func(), err error) {
 	if err := os.MkdirAll(s.Dir, 0o755); err != nil {
 		return nil, err
 	}
-	if unlock, err = lockHost(s.Dir); err != nil {
+	if unlock, err = lockHost(); err != nil {
 		return nil, err
 	}
 	r := s.record
@@ -42,16 +41,14 @@ func (s *setup) claimDir() (unlock func(), err error) {
 	return unlock, nil
 }
 
-func lockHost(dir string) (unlock func(), err error) {
-	f, err := os.Open(dir)
+// lockHost excludes other runs of Init, Join and Reset. The lock is an abstract socket, which leaves
+// no file; the directory's own lock is taken by the master when it renews admin.conf.
+func lockHost() (unlock func(), err error) {
+	l, err := net.Listen("unix", "@xebec-setup")
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("another `xebec init`, `join` or `reset` is running on this host: wait for it to end (%w)", err)
 	}
-	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
-		f.Close()
-		return nil, fmt.Errorf("another `xebec init`, `join` or `reset` is running on this host: wait for it to end (lock %s: %w)", dir, err)
-	}
-	return func() { f.Close() }, nil
+	return func() { l.Close() }, nil
 }
 
 // serviceEnvironment passes the caller's HTTP proxy on, for image pulls, and exempts the cluster.

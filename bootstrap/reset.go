@@ -34,7 +34,7 @@ func Reset(ctx context.Context, dir string, confirm func() error, progress io.Wr
 	if err != nil {
 		return err
 	}
-	unlock, err := lockHost(dir)
+	unlock, err := lockHost()
 	if err != nil {
 		return err
 	}
