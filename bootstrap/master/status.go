@@ -10,11 +10,11 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"path/filepath"
 	"strconv"
 	"sync"
 	"time"
 
+	"github.com/xebec-io/xebec/apiserver/authn"
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
 	"github.com/xebec-io/xebec/etcd/membership"
 	"github.com/xebec-io/xebec/internal/clusterapi"
@@ -102,14 +102,20 @@ func (m *master) askPeer(ctx context.Context, peer *clusterapi.Master) (*cluster
 	return &report, nil
 }
 
-// peerAPITLS is for requests to the API of other masters.
+// peerAPITLS returns a short-lived identity for one request to another master's API. None of the
+// stored certificates will do: the API rejects the one for kubelets, and the administrator's may not
+// be on this host.
 func (c Config) peerAPITLS() (*tls.Config, error) {
-	own, err := pki.ReadTLS(c.CertDir, certs.KubeletClient)
+	ca, err := pki.ReadAuthority(c.CertDir, certs.ClusterCA)
 	if err != nil {
 		return nil, err
 	}
-	pool, err := pki.ReadPool(filepath.Join(c.CertDir, certs.ClusterCA+".crt"))
-	return &tls.Config{Certificates: []tls.Certificate{own}, RootCAs: pool, ServerName: identity.APIServerName, MinVersion: tls.VersionTLS12}, err
+	pair, err := ca.Issue(pki.Subject{User: "system:master:" + c.Name, Groups: []string{authn.Masters}, Lifetime: 10 * time.Minute}, time.Now())
+	if err != nil {
+		return nil, err
+	}
+	own, err := pair.TLS()
+	return &tls.Config{Certificates: []tls.Certificate{own}, RootCAs: ca.Pool(), ServerName: identity.APIServerName, MinVersion: tls.VersionTLS12}, err
 }
 
 func (m *master) serveChange(w http.ResponseWriter, r *http.Request) {

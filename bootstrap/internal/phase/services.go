@@ -40,14 +40,17 @@ func (c Cluster) flags(h host.Host, r host.Role) []string {
 	}
 }
 
-// Client connects to the master at host:port with a certificate from dir, bypassing HTTP proxies.
+// Client connects to the master at host:port with a certificate from dir, or anonymously if its name
+// is empty. It bypasses HTTP proxies.
 func Client(master, dir, certificate string) (*kubernetes.Clientset, *rest.Config, error) {
 	config := &rest.Config{
 		Host: "https://" + master, Timeout: 10 * time.Second, QPS: -1, Proxy: http.ProxyURL(nil),
 		TLSClientConfig: rest.TLSClientConfig{
 			ServerName: identity.APIServerName, CAFile: filepath.Join(dir, certs.ClusterCA+".crt"),
-			CertFile: filepath.Join(dir, certificate+".crt"), KeyFile: filepath.Join(dir, certificate+".key"),
 		},
+	}
+	if certificate != "" {
+		config.CertFile, config.KeyFile = filepath.Join(dir, certificate+".crt"), filepath.Join(dir, certificate+".key")
 	}
 	k, err := kubernetes.NewForConfig(config)
 	return k, config, err
@@ -55,7 +58,7 @@ func Client(master, dir, certificate string) (*kubernetes.Clientset, *rest.Confi
 
 // AwaitMaster waits until the master serves the API.
 func AwaitMaster(ctx context.Context, h host.Host) error {
-	k, _, err := Client(APIAddress(h.Address()), h.CertDir(host.Master), certs.KubeletClient)
+	k, _, err := Client(APIAddress(h.Address()), h.CertDir(host.Master), "")
 	if err != nil {
 		return err
 	}
