@@ -55,7 +55,7 @@ func newSite(t *testing.T) *site {
 	t.Cleanup(func() {
 		for _, h := range s.hosts {
 			if t.Failed() {
-				out, _ := exec.Command("sh", "-c", `tail -n 25 "$0"/log "$0"/var/lib/xebec/services/*/log`, h.dir).CombinedOutput()
+				out, _ := exec.Command("sh", "-c", `tail -n 12 "$0"/log "$0"/var/lib/xebec/services/*/log`, h.dir).CombinedOutput()
 				t.Logf("%s", out)
 			}
 			h.powerOff()
