@@ -12,8 +12,9 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// addClaims lets a transaction take the names that an object newly claims, if nobody has them, and give back those that it no longer needs.
-// A claim is a key whose value is the key of its holder.
+// addClaims extends txn to acquire the allocations (cluster IPs, node ports) that the object gains
+// and to release those that it loses. An allocation, or claim, is a key whose value is the key of
+// the object that holds it. The transaction fails if a key to be acquired already exists.
 func addClaims(txn *kv.TxnRequest, r *registry.Resource, key string, old *cache.Object, object registry.Object) error {
 	var before, after []string
 	if old != nil {
@@ -41,7 +42,7 @@ func addClaims(txn *kv.TxnRequest, r *registry.Resource, key string, old *cache.
 	return nil
 }
 
-// allocate lets the kind choose what the server chooses.
+// allocate fills in the fields that the server assigns, such as a Service's cluster IP.
 func (w *Writer) allocate(ctx context.Context, t *Target, obj, old registry.Object) error {
 	if t.Resource.Allocate == nil {
 		return nil
@@ -52,7 +53,8 @@ func (w *Writer) allocate(ctx context.Context, t *Target, obj, old registry.Obje
 	return nil
 }
 
-// taken reports whether somebody holds a claim. The answer may be old: the transaction decides.
+// taken returns a function that reports whether an allocation is in use. The result is only a hint:
+// the transaction makes the authoritative check.
 func (w *Writer) taken(ctx context.Context) func(claim string) bool {
 	return func(claim string) bool {
 		resp, err := w.store.Range(ctx, &kv.RangeRequest{Span: kv.Span{Key: []byte(claim)}, CountOnly: true})

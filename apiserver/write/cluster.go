@@ -13,26 +13,28 @@ import (
 	"github.com/xebec-io/xebec/apiserver/webhook"
 )
 
-// Sent is what a client sends to an action of an object, and is never stored: a Binding, a Scale, the options of a connection.
+// Sent is the body of a subresource request, which is admitted but never stored: a Binding, a
+// Scale, or the options of a connect request.
 type Sent struct {
 	Operation   admission.Operation
 	Kind        schema.GroupVersionKind
 	Object, Old registry.Object
 }
 
-// AdmitSent shows admission what was sent to an action of the target. It may change the Object.
+// AdmitSent runs admission on a subresource request to the target. It may mutate sent.Object.
 func (w *Writer) AdmitSent(ctx context.Context, t Target, sent Sent) error {
 	a := t.attributes(sent.Operation, sent.Object, sent.Old)
 	a.Sent = sent.Kind
 	return admission.AdmitSent(ctx, a, cluster{w})
 }
 
-// cluster is admission's view of the objects.
+// cluster gives admission plugins read access to the cluster's objects.
 type cluster struct{ *Writer }
 
 var _ admission.Cluster = cluster{}
 
-// Get implements admission.Cluster. What the cache lacks is asked of the store, because it may just have been created.
+// Get implements admission.Cluster. On a cache miss it reads from the store, because the object may
+// have just been created.
 func (c cluster) Get(ctx context.Context, resource schema.GroupResource, namespace, name string) (registry.Object, error) {
 	r := c.table.View().Named(resource)
 	if r == nil {
@@ -111,7 +113,7 @@ func (c cluster) Made(resource schema.GroupResource, make func(registry.Object) 
 		return nil, nil
 	}
 	kind := c.cache.Kind(r)
-	if kind.Len() == 0 { // as almost always
+	if kind.Len() == 0 { // the common case
 		return nil, nil
 	}
 	kind.State().Range(kind.Prefix, "", func(o *cache.Object) bool {
@@ -127,7 +129,7 @@ func (c cluster) Made(resource schema.GroupResource, make func(registry.Object) 
 // Kind implements admission.Cluster.
 func (c cluster) Kind(kind schema.GroupVersionKind) *registry.Resource {
 	r := c.table.View().Kind(kind)
-	if r == nil || r.Prefix == "" { // what is not stored is no object
+	if r == nil || r.Prefix == "" { // virtual resources have no stored objects
 		return nil
 	}
 	return r
@@ -143,7 +145,8 @@ func (c cluster) Allowed(a authz.Attributes) (ok bool, reason string) {
 	return authz.Allowed(a, c.policy)
 }
 
-// awaitCreation waits a moment for an object that a controller makes by itself, such as the service account of a new namespace.
+// awaitCreation waits up to two seconds for an object that a controller is about to create, such as
+// the default service account of a new namespace. It returns nil if none appears.
 func awaitCreation(ctx context.Context, kind *cache.Kind, namespace, name string) *cache.Object {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()

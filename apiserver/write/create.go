@@ -20,10 +20,10 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// maxGeneratedNames bounds how many names are tried for an object that leaves its name to the server.
+// maxGeneratedNames bounds the names that are tried for an object with metadata.generateName.
 const maxGeneratedNames = 8
 
-// Create stores a new object. It owns obj from now on.
+// Create stores a new object. It takes ownership of obj.
 func (w *Writer) Create(ctx context.Context, t Target, obj registry.Object) (*cache.Object, error) {
 	clearSystemFields(obj)
 	if err := matchNamespace(&t, obj); err != nil {
@@ -63,13 +63,13 @@ func (w *Writer) createNamed(ctx context.Context, t Target, obj registry.Object)
 	if t.Resource.Author != nil && t.User != nil {
 		t.Resource.Author(obj, t.User)
 	}
-	if t.Name == "" { // there is no key to look at
+	if t.Name == "" { // no name and so no key; validation reports the error
 		return nil, w.finishCreate(ctx, &t, obj)
 	}
 	o, _, err := w.change(ctx, &t, func(old *cache.Object) (verdict, error) {
 		fresh := obj.DeepCopyObject().(registry.Object)
 		err := w.finishCreate(ctx, &t, fresh)
-		if err == nil && old != nil { // what is wrong with the object comes first
+		if err == nil && old != nil { // validation errors take precedence over AlreadyExists
 			err = alreadyExists(&t, old)
 		}
 		return verdict{object: fresh}, err
@@ -80,7 +80,8 @@ func (w *Writer) createNamed(ctx context.Context, t Target, obj registry.Object)
 	return o, nil
 }
 
-// finishCreate does what comes after admission: validation and allocation.
+// finishCreate runs the steps after mutating admission: validation, allocation and validating
+// admission.
 func (w *Writer) finishCreate(ctx context.Context, t *Target, obj registry.Object) error {
 	if err := matchNamespace(t, obj); err != nil { // a webhook may have changed it
 		return err
@@ -111,7 +112,7 @@ func (w *Writer) finishCreate(ctx context.Context, t *Target, obj registry.Objec
 	return nil
 }
 
-// newFinalizers checks the finalizers that an object did not have before.
+// newFinalizers validates the names of the finalizers that the object did not have before.
 func newFinalizers(r *registry.Resource, obj registry.Object, had []string) (errs field.ErrorList) {
 	if r.BareFinalizers || r.Unmarshal != nil {
 		return nil
@@ -139,13 +140,14 @@ func alreadyExists(t *Target, old *cache.Object) error {
 	return err
 }
 
-// generateName appends five random characters to a prefix, which is cut so that the name can be a DNS label.
+// generateName appends five random characters to prefix, which it truncates so that the name fits
+// in a DNS label.
 func generateName(prefix string) string {
 	const random, longest = 5, 63
 	return prefix[:min(len(prefix), longest-random)] + rand.String(random)
 }
 
-// clearSystemFields drops what a client may not choose.
+// clearSystemFields clears the metadata that a client may not set.
 func clearSystemFields(obj registry.Object) {
 	obj.SetCreationTimestamp(metav1.Time{})
 	obj.SetUID("")
@@ -159,7 +161,8 @@ func (w *Writer) fillSystemFields(obj registry.Object) {
 	obj.SetUID(uuid.NewUUID())
 }
 
-// matchNamespace gives an object the namespace of the request, or refuses another one.
+// matchNamespace sets the object's namespace to that of the request. It rejects an object that
+// names a different one.
 func matchNamespace(t *Target, obj registry.Object) error {
 	want := t.Namespace
 	if !t.Resource.Namespaced {
@@ -172,7 +175,8 @@ func matchNamespace(t *Target, obj registry.Object) error {
 	return nil
 }
 
-// maxReasons is after how many bytes a refusal names no more reasons. To join them takes the square of their number.
+// maxReasons limits the bytes of field errors in an Invalid status. Aggregating them takes time
+// quadratic in their number.
 const maxReasons = 64 << 10
 
 func invalid(t *Target, errs field.ErrorList) error {
@@ -182,7 +186,7 @@ func invalid(t *Target, errs field.ErrorList) error {
 	}
 	kind := t.groupKind()
 	if kind.Group == eventsv1.GroupName {
-		kind.Group = "" // Kubernetes names the kind that is stored, and its fields
+		kind.Group = "" // Kubernetes reports the stored kind (core Event) and its fields
 	}
 	return apierrors.NewInvalid(kind, t.Name, errs[:n])
 }

@@ -14,9 +14,11 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// Delete removes an object, or begins its deletion when something has to happen first. It returns the object as it is now, or as it was last.
+// Delete removes an object, or marks it as terminating if it has finalizers or a grace period. It
+// returns the object's current state or, if it was removed, its last state.
 func (w *Writer) Delete(ctx context.Context, t Target, o *metav1.DeleteOptions) (obj *cache.Object, removed bool, err error) {
-	var ended registry.Object // what has a grace period is answered as its deletion left it
+	// For resources with graceful deletion, the response includes the deletion metadata.
+	var ended registry.Object
 	obj, removed, err = w.change(ctx, &t, func(old *cache.Object) (verdict, error) {
 		if old == nil {
 			return verdict{}, apierrors.NewNotFound(t.groupResource(), t.Name)
@@ -57,7 +59,8 @@ func checkPreconditions(t *Target, obj registry.Object, p *metav1.Preconditions)
 	if p == nil {
 		return nil
 	}
-	kind := schema.GroupResource{Group: t.Resource.Group, Resource: t.Resource.Kind} // Kubernetes names the kind here, not the resource
+	// Kubernetes names the kind in this error, not the resource.
+	kind := schema.GroupResource{Group: t.Resource.Group, Resource: t.Resource.Kind}
 	const mismatch = "the %s in the precondition (%s) does not match the %[1]s in record (%[3]s). The object might have been %s"
 	if p.UID != nil && *p.UID != obj.GetUID() {
 		return apierrors.NewConflict(kind, t.Name, fmt.Errorf(mismatch, "UID", *p.UID, obj.GetUID(), "deleted and then recreated"))

@@ -9,19 +9,20 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// fate is what a request to delete does to an object.
+// fate is the effect of a delete request on an object.
 //
 //	present --mark--> terminating --last finalizer gone, grace period over--> removed
 //	   \_______________________remove_______________________________________/
 type fate uint8
 
 const (
-	remove fate = iota // nothing holds it
-	mark               // it changes: its deletion begins, or its time gets shorter
-	wait               // it is already on its way and stays as it is
+	remove fate = iota // no finalizer or grace period remains: delete it now
+	mark               // update it: start the deletion or shorten the grace period
+	wait               // it is already terminating: leave it unchanged
 )
 
-// deletion decides about an object and changes it accordingly.
+// deletion decides the effect of a delete request, and updates obj's finalizers, generation and
+// deletion metadata to match.
 func deletion(r *registry.Resource, obj registry.Object, o *metav1.DeleteOptions, now time.Time) fate {
 	grace := int64(0)
 	if r.GracePeriod != nil {
@@ -33,8 +34,8 @@ func deletion(r *registry.Resource, obj registry.Object, o *metav1.DeleteOptions
 		switch {
 		case obj.GetDeletionTimestamp() == nil:
 			grace = r.GracePeriod(obj, asked)
-		case left == nil || *left <= 0: // its time is over
-		case asked == nil || *asked >= *left: // time can only get shorter
+		case left == nil || *left <= 0: // no grace period remains
+		case asked == nil || *asked >= *left: // a grace period can only be shortened
 			return wait
 		default:
 			shorten(obj, *left, *asked, now)
@@ -64,20 +65,23 @@ func deletion(r *registry.Resource, obj registry.Object, o *metav1.DeleteOptions
 	return mark
 }
 
-// shorten moves the end of an object from left to asked seconds after its deletion began, but not into the past.
+// shorten reduces the grace period from left to asked seconds, both counted from the start of the
+// deletion. It never moves deletionTimestamp into the past.
 func shorten(obj registry.Object, left, asked int64, now time.Time) {
 	end := obj.GetDeletionTimestamp().Add(time.Duration(asked-left) * time.Second)
 	if end.Before(now) {
 		end = now
-		asked = min(asked, 1) // still a graceful deletion, if it was one
+		asked = min(asked, 1) // a graceful deletion stays graceful
 	}
 	obj.SetDeletionTimestamp(new(metav1.NewTime(end).Rfc3339Copy()))
 	obj.SetDeletionGracePeriodSeconds(&asked)
 }
 
-// finalizers returns an object's finalizers with the garbage collector's as a deletion wants them. Without a wish they stay, and where there is none the kind decides.
+// finalizers returns present with the garbage collector's finalizers set according to the
+// propagation policy in o. Without a policy, existing ones are kept; if there are none, the
+// resource's default applies.
 func finalizers(r *registry.Resource, present []string, o *metav1.DeleteOptions) []string {
-	//lint:ignore SA1019 old clients still say it this way
+	//lint:ignore SA1019 old clients still send this field
 	orphan := o.OrphanDependents
 	var wanted string
 	switch {
@@ -110,7 +114,8 @@ func collectors(f string) bool {
 	return f == metav1.FinalizerOrphanDependents || f == metav1.FinalizerDeleteDependents
 }
 
-// deletionDone reports whether an update took away the last thing that held a deleted object.
+// deletionDone reports whether an update removed the last finalizer of a terminating object that
+// has no grace period left.
 func deletionDone(r *registry.Resource, obj, old registry.Object) bool {
 	grace := old.GetDeletionGracePeriodSeconds()
 	return old.GetDeletionTimestamp() != nil && (grace == nil || *grace == 0) &&

@@ -31,7 +31,7 @@ func TestFinalizersOfADeletion(t *testing.T) {
 		{"background", old, []string{"mine"}, policy(metav1.DeletePropagationBackground), []string{"mine"}},
 		{"foreground", plain, []string{"mine"}, policy(metav1.DeletePropagationForeground), []string{"mine", foreground}},
 		{"another wish", plain, []string{foreground, "mine"}, policy(metav1.DeletePropagationOrphan), []string{"mine", orphan}},
-		{"the old form", plain, nil, &metav1.DeleteOptions{OrphanDependents: new(true)}, []string{orphan}}, //lint:ignore SA1019 old clients still say it this way
+		{"the old form", plain, nil, &metav1.DeleteOptions{OrphanDependents: new(true)}, []string{orphan}}, //lint:ignore SA1019 old clients still send this field
 	} {
 		if got := finalizers(tc.kind, tc.present, tc.options); !slices.Equal(got, tc.want) {
 			t.Errorf("%s: got %q, want %q", tc.name, got, tc.want)

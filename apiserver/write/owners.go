@@ -9,7 +9,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// dropDuplicateOwners removes owner references that are there already, and tells the client.
+// dropDuplicateOwners removes duplicate owner references and warns the client about them.
 func dropDuplicateOwners(t *Target, obj registry.Object) {
 	var kept []metav1.OwnerReference
 	var twice []string

@@ -17,23 +17,53 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// bill is what a change means for the quotas of its namespace. Their new counts are written in the transaction of the change, if they are still those that were looked at.
+// Quota enforcement
+//
+// Kubernetes updates a ResourceQuota's status during admission, writes the object afterwards, and
+// relies on a controller to correct the usage if that write fails or an object is deleted. Here the
+// object and the new usage are written in one store transaction, so no such controller is needed:
+//
+//  1. charge reads the namespace's quotas from the cache and computes their new status.used. It
+//     rejects the change if that exceeds a hard limit.
+//  2. bill.add extends the object's transaction. It compares that each quota to be updated is still
+//     at the revision that was read, and that no quota in the namespace is newer than the newest
+//     one read, which detects a quota created in the meantime. It then puts the updated quotas.
+//  3. pay commits. If a comparison fails, nothing is written, and Writer.change syncs the cache and
+//     starts again.
+//
+// For example, a quota allows 10 pods, 9 exist, and two masters each create one. Both read used=9
+// at revision 100 and prepare used=10. The first transaction commits. The second fails its
+// comparison with revision 100, is retried with used=10, and is rejected as Forbidden.
+//
+// Correctness rests on the comparisons alone. The quota lock (tills) only prevents writers on the
+// same master from conflicting with each other.
+//
+// Every create is guarded by the comparisons, even if the cache shows no quota. An update or delete
+// that changes no usage according to the cache is not, so it can miss a quota that this master has
+// not seen yet.
+
+// bill is the quota delta of one change: the ResourceQuota updates to commit with it, and the
+// revisions that they were computed from.
 type bill struct {
-	row     *registry.Resource // of the quotas
-	span    kv.Span            // of the namespace's quotas; none may be newer than the newest that was looked at
-	newest  kv.Revision
-	own     string // the key that the change is about
+	row     *registry.Resource // the ResourceQuota resource
+	span    kv.Span            // key range of the namespace's quotas
+	newest  kv.Revision        // highest mod revision read in span
+	own     string             // key of the object being changed
 	entries []entry
-	paid    func()
+	paid    func() // releases the quota lock, if charge took it
 }
 
+// entry is the update of one ResourceQuota: its key, the mod revision that was read, and the
+// encoded quota with the new usage.
 type entry struct {
 	key   string
 	old   kv.Revision
 	value []byte
 }
 
-// tills let the changes of one namespace on this master pay one after the other: at the same time only one could succeed.
+// tills is the quota lock, striped by namespace. It serializes the quota-changing writes of a
+// namespace on this master, because only one of several concurrent transactions could commit.
+// charge acquires it and bill.paid releases it.
 type tills [64]sync.Mutex
 
 func (t *tills) of(namespace string) *sync.Mutex {
@@ -44,10 +74,15 @@ func (t *tills) of(namespace string) *sync.Mutex {
 
 var quotas = schema.GroupResource{Resource: "resourcequotas"}
 
-// charge makes the bill of a change, or refuses it because a quota does not allow it. Nil: no quota is concerned. A bill has to be paid, whatever comes of the change.
+// charge computes the quota delta of a change from old to obj, or returns Forbidden if a quota does
+// not allow the change. It returns nil if no quota is affected.
+//
+// A non-nil bill may hold the quota lock. The caller must call its paid function exactly once,
+// directly or through pay, whether or not the change is committed.
 func (w *Writer) charge(ctx context.Context, t *Target, key string, old *cache.Object, obj registry.Object) (*bill, error) {
 	row := w.table.View().Named(quotas)
-	if row == nil || !t.Resource.Namespaced || t.Resource.Expire > 0 || old == nil && obj == nil { // events come and go by themselves
+	// Resources with a TTL (events) expire without passing through here and are not counted.
+	if row == nil || !t.Resource.Namespaced || t.Resource.Expire > 0 || old == nil && obj == nil {
 		return nil, nil
 	}
 	kind := w.cache.Kind(row)
@@ -63,7 +98,7 @@ func (w *Writer) charge(ctx context.Context, t *Target, key string, old *cache.O
 		if old != nil {
 			return nil, nil
 		}
-		return b, nil // another master may know of a quota already
+		return b, nil // the transaction checks that no quota has been created meanwhile
 	}
 	var before registry.Object
 	if old != nil {
@@ -72,14 +107,14 @@ func (w *Writer) charge(ctx context.Context, t *Target, key string, old *cache.O
 			return nil, err
 		}
 		if err := w.fill(ctx, b, t, before, obj); err == nil && len(b.entries) == 0 {
-			return nil, nil // as most updates: they cost nothing
+			return nil, nil // most updates change no usage and need no lock
 		}
 	}
 	till := w.tills.of(t.Namespace)
 	till.Lock()
 	b.paid = till.Unlock
 	err := w.fill(ctx, b, t, before, obj)
-	if err != nil { // what the cache knows may be old
+	if err != nil { // the cached usage may be stale: sync and check again before rejecting
 		if err = w.cache.Sync(ctx); err == nil {
 			err = w.fill(ctx, b, t, before, obj)
 		}
@@ -91,13 +126,15 @@ func (w *Writer) charge(ctx context.Context, t *Target, key string, old *cache.O
 	return b, nil
 }
 
+// fill recomputes b.entries and b.newest from the cached quotas. If a quota is new or its limits
+// have changed, its usage is first counted from scratch.
 func (w *Writer) fill(ctx context.Context, b *bill, t *Target, before, after registry.Object) (err error) {
 	b.entries, b.newest = nil, 0
 	kind := w.cache.Kind(b.row)
 	kind.State().Range(string(b.span.Key), "", func(o *cache.Object) bool {
 		b.newest = max(b.newest, o.Revision)
 		if o.Key == b.own {
-			return true // a quota does not count its own end
+			return true // a change to a quota is not charged to that quota
 		}
 		var obj registry.Object
 		if obj, err = o.Decoded(); err != nil {
@@ -127,7 +164,8 @@ func (w *Writer) fill(ctx context.Context, b *bill, t *Target, before, after reg
 	return err
 }
 
-// count counts a quota anew, from everything that was acknowledged before the call.
+// count computes a quota's status from the objects in its namespace. It includes every write that
+// was acknowledged before the call.
 func (w *Writer) count(ctx context.Context, q *corev1.ResourceQuota) (corev1.ResourceQuotaStatus, error) {
 	if err := w.cache.Sync(ctx); err != nil {
 		return corev1.ResourceQuotaStatus{}, err
@@ -145,7 +183,9 @@ func (w *Writer) count(ctx context.Context, q *corev1.ResourceQuota) (corev1.Res
 				var obj registry.Object
 				var err error
 				if r.Unmarshal != nil {
-					obj = r.New() // of custom kinds only the number counts, and decoding one may need a webhook
+					// Custom resources are only counted, and decoding one may call a conversion
+					// webhook.
+					obj = r.New()
 				} else if obj, err = o.Decoded(); err != nil {
 					failed, more = err, false
 					return false
@@ -161,7 +201,8 @@ func (w *Writer) count(ctx context.Context, q *corev1.ResourceQuota) (corev1.Res
 	return status, failed
 }
 
-// CountQuota writes the count of a quota, as it is now.
+// CountQuota recomputes a quota's usage and stores it in the status. A missing quota is not an
+// error.
 func (w *Writer) CountQuota(ctx context.Context, namespace, name string) error {
 	row := w.table.View().Named(quotas)
 	err := w.Act(ctx, Target{Resource: row, Namespace: namespace, Name: name, Warn: func(string) {}}, func(obj registry.Object) (err error) {
@@ -175,7 +216,7 @@ func (w *Writer) CountQuota(ctx context.Context, namespace, name string) error {
 	return err
 }
 
-// add puts a bill into the transaction of its change.
+// add appends the bill's comparisons and quota updates to txn. A nil bill adds nothing.
 func (b *bill) add(txn *kv.TxnRequest) {
 	if b == nil {
 		return

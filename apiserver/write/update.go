@@ -16,10 +16,13 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// Update changes an object, or creates it where the kind allows that. wish returns what the client wants, given what is there (nil if nothing); it may be called
-// again, must not change old, and gives its result away.
+// Update updates an object, or creates it if the resource allows create-on-update or t.Upsert is
+// set.
+//
+// wish returns the desired object given the current one, which is nil if there is none. It may be
+// called more than once and must not modify old. Update takes ownership of its result.
 func (w *Writer) Update(ctx context.Context, t Target, wish func(old registry.Object) (registry.Object, error)) (o *cache.Object, created bool, err error) {
-	var emptied registry.Object // the last state of an object that this update finished off
+	var emptied registry.Object // the final state, if this update completes a deletion
 	o, removed, err := w.change(ctx, &t, func(old *cache.Object) (verdict, error) {
 		created, emptied = old == nil, nil
 		if old == nil {
@@ -47,7 +50,7 @@ func (w *Writer) Update(ctx context.Context, t Target, wish func(old registry.Ob
 	if err != nil {
 		return nil, false, err
 	}
-	if removed && emptied != nil { // who removed the last finalizer gets what he wrote
+	if removed && emptied != nil { // respond with the object as the client updated it
 		o = cache.NewObject(t.Resource, o.Key, o.Revision, o.Value, emptied)
 	}
 	return o, created, nil
@@ -86,7 +89,9 @@ func (w *Writer) createByUpdate(ctx context.Context, t *Target, wish func(regist
 	return verdict{object: obj}, w.finishCreate(ctx, t, obj)
 }
 
-// prepareUpdate turns what a client wants into what may be stored, or says why not.
+// prepareUpdate turns the requested object into the one to store, or rejects it. It checks
+// preconditions, then runs mutating admission, the resource's update strategy, validation,
+// allocation and validating admission.
 func (w *Writer) prepareUpdate(ctx context.Context, t *Target, obj, old registry.Object) error {
 	if err := matchName(t, obj); err != nil {
 		return err
@@ -142,7 +147,8 @@ func (w *Writer) prepareUpdate(ctx context.Context, t *Target, obj, old registry
 	return nil
 }
 
-// anyName accepts the names of existing objects: they were checked when they were created, perhaps by older rules.
+// anyName accepts every name. The name of an existing object was validated at its creation,
+// possibly under older rules.
 func anyName(string, bool) []string { return nil }
 
 func matchName(t *Target, obj registry.Object) error {
@@ -158,7 +164,8 @@ func matchName(t *Target, obj registry.Object) error {
 	return nil
 }
 
-// matchVersion is optimistic concurrency: an update that says what it is based on fails if that is no longer the newest.
+// matchVersion checks the resourceVersion precondition: an update that carries a resourceVersion
+// fails with Conflict unless that is the current one.
 func matchVersion(t *Target, obj, old registry.Object) error {
 	version := obj.GetResourceVersion()
 	switch {
@@ -166,10 +173,11 @@ func matchVersion(t *Target, obj, old registry.Object) error {
 		return nil
 	case version == "" || version == "0":
 		if !t.Resource.RequireVersion {
-			obj.SetResourceVersion(old.GetResourceVersion()) // it wants to overwrite whatever there is
+			obj.SetResourceVersion(old.GetResourceVersion()) // an unconditional update
 			return nil
 		}
-		resource := schema.GroupKind{Group: t.Resource.Group, Kind: t.Resource.Name} // Kubernetes names the resource here, not the kind
+		// Kubernetes names the resource in this error, not the kind.
+		resource := schema.GroupKind{Group: t.Resource.Group, Kind: t.Resource.Name}
 		return apierrors.NewInvalid(resource, t.Name, field.ErrorList{
 			field.Invalid(field.NewPath("metadata", "resourceVersion"), 0, "must be specified for an update"),
 		})
@@ -182,7 +190,7 @@ func matchVersion(t *Target, obj, old registry.Object) error {
 	return conflict(t, "the object has been modified; please apply your changes to the latest version and try again")
 }
 
-// keepSystemFields carries over what no update changes.
+// keepSystemFields preserves the metadata that an update cannot change.
 func keepSystemFields(obj, old registry.Object) {
 	obj.SetUID(old.GetUID())
 	obj.SetSelfLink("")
@@ -197,7 +205,9 @@ func keepSystemFields(obj, old registry.Object) {
 	}
 }
 
-// Act changes an object as the server itself does it in an action, such as binding a pod: without the rules for what clients may change. change may be called again.
+// Act applies a server-side modification to an existing object, such as binding a pod, and retries
+// on conflict. It skips admission and validation. change receives a copy of the current object and
+// may be called more than once.
 func (w *Writer) Act(ctx context.Context, t Target, change func(obj registry.Object) error) error {
 	_, _, err := w.change(ctx, &t, func(old *cache.Object) (verdict, error) {
 		if old == nil {

@@ -1,8 +1,15 @@
-// Package write changes API objects: create, update and delete as Kubernetes defines them, for every kind in the same way. What is special about a kind
-// stands in its registry.Resource, what depends on the rest of the cluster in package admission.
+// Package write implements create, update and delete of API objects with Kubernetes' semantics. It
+// corresponds to the generic registry store of kube-apiserver. Behaviour specific to a kind is in
+// its registry.Resource; rules that depend on other objects are in package admission.
 //
-// A change is decided on a state of the object and written in one transaction that only succeeds if that state still holds; else it is decided again on the
-// newer one. The first try uses the cache, which may be behind: a refusal, or a change that changes nothing, counts only once the store has been asked.
+// A [Writer] changes the object that a [Target] names, with optimistic concurrency: it computes the
+// new state from the current one, commits it with a compare-and-swap on the key's mod revision, and
+// recomputes on a conflict. The first attempt starts from the watch cache, which may be stale, so a
+// rejection or a no-op is returned only after the object has been read from the store.
+//
+// The transaction that writes an object also writes its allocations (cluster IPs and node ports,
+// see claims.go) and the ResourceQuota usage of its namespace (see quota.go). Either all are
+// committed or none is.
 package write
 
 import (
@@ -29,24 +36,25 @@ import (
 	"github.com/xebec-io/xebec/apiserver/webhook"
 )
 
-// Config is what a Writer needs.
+// Config holds the dependencies of a Writer.
 type Config struct {
 	KV     storage.KV
 	Cache  *cache.Cache
 	Table  *registry.Table
 	Ledger *ownership.Ledger
 	Now    func() time.Time // nil: time.Now
-	// Webhooks calls the servers that admission has to ask.
+	// Webhooks calls admission webhooks.
 	Webhooks *webhook.Caller
-	// Policy is who may do what, for admission policies that want to know it.
+	// Policy is the authorization state behind the CEL authorizer of admission policies.
 	Policy authz.Cluster
-	// Plugins are the rules of admission that hold.
+	// Plugins is the set of enabled admission plugins.
 	Plugins admission.Plugins
-	// Outdated reports whether a key's value is to be stored anew at the next write, even one that changes nothing: it is encrypted with an old key. Nil: never.
+	// Outdated reports whether a key's stored value is stale, that is, encrypted with an old key. A
+	// stale value is rewritten even by a no-op update. Nil means that no value is stale.
 	Outdated func(ctx context.Context, key string) (bool, error)
 }
 
-// Writer changes objects. All methods may be called from any goroutine.
+// Writer creates, updates and deletes objects. It is safe for concurrent use.
 type Writer struct {
 	store  storage.KV
 	cache  *cache.Cache
@@ -75,19 +83,20 @@ func New(c Config) *Writer {
 	}
 }
 
-// Target names what is changed.
+// Target identifies the object to change and carries the options of the request.
 type Target struct {
 	Resource    *registry.Resource
-	Subresource string // empty, status, finalize, or one that acts on the whole object
+	Subresource string // "", "status", "finalize", or one that acts on the whole object
 	Namespace   string
-	Name        string      // empty at a creation
-	User        *authn.User // who wants it; nil: the server itself
-	Manager     string      // whose the changed fields are from now on; empty: the object's managedFields say it already
-	Upsert      bool        // create the object if there is none, whatever its kind allows
-	DryRun      bool        // decide everything, write nothing
-	Admitted    bool        // the change follows from an action that has passed AdmitSent
+	Name        string      // empty for a create
+	User        *authn.User // the requester; nil for the server itself
+	Manager     string      // field manager; if empty, managedFields is left as it is
+	Upsert      bool        // create a missing object even without CreateOnUpdate
+	DryRun      bool        // run all checks but write nothing
+	Admitted    bool        // the subresource request has already passed AdmitSent
 	Warn        func(string)
-	Annotate    func(key, value string) // adds something to the audit event of the request; nil: there is none
+	// Annotate adds an annotation to the request's audit event. It is nil if there is no event.
+	Annotate func(key, value string)
 }
 
 func (t *Target) groupResource() schema.GroupResource {
@@ -98,7 +107,8 @@ func (t *Target) groupKind() schema.GroupKind {
 	return schema.GroupKind{Group: t.Resource.Group, Kind: t.Resource.Kind}
 }
 
-// book writes down whose the fields are in which obj differs from old (nil: there was nothing).
+// book records in managedFields that t.Manager owns the fields in which obj differs from old. For a
+// create, old is nil.
 func (w *Writer) book(t *Target, old, obj registry.Object) {
 	if t.Manager != "" {
 		w.ledger.Update(ownership.Part{GroupVersionKind: t.Resource.GroupVersion().WithKind(t.Resource.Kind), Subresource: t.Subresource}, old, obj, t.Manager)
@@ -111,13 +121,14 @@ func (t *Target) warn(texts []string) {
 	}
 }
 
-// heldWarnings are those of one decision. Only the last one's reach the client: the others were about a state that was past.
+// heldWarnings buffers the warnings of one attempt. Only those of the last attempt reach the
+// client, because earlier attempts worked on a stale object.
 type heldWarnings struct {
-	mu    sync.Mutex // webhooks are asked at the same time
+	mu    sync.Mutex // guards texts; webhooks are called concurrently
 	texts []string
 }
 
-// hold collects a target's warnings until send is called.
+// hold buffers the target's warnings until send is called.
 func (h *heldWarnings) hold(t *Target) (send func()) {
 	warn := t.Warn
 	t.Warn = func(text string) {
@@ -131,10 +142,10 @@ func (h *heldWarnings) hold(t *Target) (send func()) {
 	}
 }
 
-// maxValue is the size of a stored object that etcd refuses to exceed.
+// maxValue is the size limit of a stored object: etcd's default request limit of 1.5 MiB.
 const maxValue = 3 << 19
 
-// What Kubernetes passes on from its storage without a reason of its own.
+// Storage errors that kube-apiserver returns as status 500 without a reason.
 var (
 	errTooLarge          = unexplained("etcdserver: request is too large")
 	errVersionAtCreation = unexplained("resourceVersion should not be set on objects to be created")
@@ -144,22 +155,25 @@ func unexplained(message string) error {
 	return &apierrors.StatusError{ErrStatus: metav1.Status{Status: metav1.StatusFailure, Code: http.StatusInternalServerError, Message: message}}
 }
 
-// verdict is what becomes of an object.
+// verdict is the outcome of one attempt: keep, replace or delete the object.
 type verdict struct {
-	keep   bool            // it stays as it is
-	object registry.Object // the new state; nil: it is removed
+	keep   bool            // leave the object unchanged
+	object registry.Object // the new state; nil deletes the object
 }
 
-// change decides about the object that a target names and carries it out. decide gets nil when there is no such object, and may be called again.
-// The answer is the object after the change, or as it was when it was removed.
+// change runs the read-modify-write loop for the target object, like GuaranteedUpdate in
+// kube-apiserver. It calls decide with the current object, or nil if there is none, and commits the
+// verdict. After a conflict or a stale cache read it calls decide again.
+//
+// The result is the object after the change or, if it was removed, its last stored state.
 func (w *Writer) change(ctx context.Context, t *Target, decide func(old *cache.Object) (verdict, error)) (result *cache.Object, removed bool, err error) {
 	kind := w.cache.Kind(t.Resource)
-	if kind == nil { // its definition has changed during a very long request
+	if kind == nil { // the CRD changed during a long request
 		return nil, false, cache.ErrEnded
 	}
 	key := kind.Key(t.Namespace, t.Name)
 	old, latest := kind.Get(key), false
-	if t.DryRun { // no transaction will notice that the cache is behind
+	if t.DryRun { // a dry run has no transaction that would detect a stale cache
 		if old, err = w.read(ctx, t.Resource, key); err != nil {
 			return nil, false, err
 		}
@@ -210,7 +224,9 @@ func (w *Writer) change(ctx context.Context, t *Target, decide func(old *cache.O
 				return nil, false, err
 			}
 			if revision == 0 {
-				if sameState(old, now) { // it was a claim that somebody else holds now, or a quota that somebody else has used
+				// If the object itself is unchanged, the conflict was on an allocation or a quota.
+				// Let the cache catch up before the retry.
+				if sameState(old, now) {
 					if claimed++; claimed == maxClaimTries {
 						return nil, false, apierrors.NewServerTimeout(t.groupResource(), "allocate", 1)
 					}
@@ -232,19 +248,22 @@ func (w *Writer) change(ctx context.Context, t *Target, decide func(old *cache.O
 		if v.object == nil {
 			return cache.NewObject(t.Resource, key, revision, old.Value, nil), true, nil
 		}
-		o := cache.NewObject(t.Resource, key, revision, value, nil) // decoded from what is stored, as everybody will see it
+		// Decode the result from the stored bytes, so that it equals what later reads return.
+		o := cache.NewObject(t.Resource, key, revision, value, nil)
 		if !t.DryRun {
 			o = kind.Wrote(o)
 		}
-		if !t.DryRun && t.Resource.Terminating != nil { // admission finds the namespace in the cache: who was told of its end creates nothing in it any more
-			_ = w.cache.Wait(ctx, revision) // it is written; who does not wait for the answer needs none
+		// Admission reads namespaces from the cache. Wait for it, so that a client that has seen a
+		// namespace terminating cannot create objects in it through this server.
+		if !t.DryRun && t.Resource.Terminating != nil {
+			_ = w.cache.Wait(ctx, revision) // the write is committed even if the wait is cancelled
 		}
 		return o, false, nil
 	}
 }
 
-// encode returns an object as it is stored. One that is only too large because of its managedFields goes without them, except after a server-side apply,
-// which lives by them.
+// encode returns the storage encoding of obj. If that exceeds maxValue, it drops managedFields and
+// tries again, except after a server-side apply (t.Manager is empty), which depends on them.
 func encode(t *Target, obj registry.Object) ([]byte, error) {
 	value, err := codec.Store(t.Resource, obj)
 	if err == nil && len(value) > maxValue && t.Manager != "" {
@@ -257,7 +276,8 @@ func encode(t *Target, obj registry.Object) ([]byte, error) {
 	return value, err
 }
 
-// maxClaimTries bounds how often a change looks for other free addresses or ports because others were faster.
+// maxClaimTries bounds the attempts of a change that keeps conflicting with other writers on an
+// allocation (an IP address or port) or on a quota.
 const maxClaimTries = 64
 
 func sameState(a, b *cache.Object) bool {
@@ -267,7 +287,8 @@ func sameState(a, b *cache.Object) bool {
 	return a.Revision == b.Revision
 }
 
-// read gets an object from the store itself. The cache's is used if it is the same, for what is already decoded there.
+// read fetches an object from the store, or nil if there is none. If the cache has the same
+// revision, it returns the cached object, which may already be decoded.
 func (w *Writer) read(ctx context.Context, r *registry.Resource, key string) (*cache.Object, error) {
 	resp, err := w.store.Range(ctx, &kv.RangeRequest{Span: kv.Span{Key: []byte(key)}})
 	if err != nil {
@@ -286,7 +307,7 @@ func (w *Writer) object(r *registry.Resource, pair *kv.KeyValue) *cache.Object {
 	return cache.NewObject(r, string(pair.Key), pair.ModRevision, pair.Value, nil)
 }
 
-// Get returns an object as the store has it now.
+// Get reads an object from the store, bypassing the cache.
 func (w *Writer) Get(ctx context.Context, r *registry.Resource, namespace, name string) (*cache.Object, error) {
 	o, err := w.read(ctx, r, w.cache.Kind(r).Key(namespace, name))
 	if err != nil {
@@ -298,7 +319,10 @@ func (w *Writer) Get(ctx context.Context, r *registry.Resource, namespace, name 
 	return o, nil
 }
 
-// pay commits a change with what it costs. Who comes next in the namespace finds the new counts.
+// pay commits the object and its quota usage in one transaction and releases the quota lock that
+// charge took. If the usage changed, it first waits until the cache shows it, so that the next
+// writer in the namespace starts from the new usage. The results are those of commit, except that a
+// failed wait returns an error although the write is committed.
 func (w *Writer) pay(ctx context.Context, r *registry.Resource, key string, old *cache.Object, object registry.Object, value []byte, due *bill) (kv.Revision, *cache.Object, error) {
 	revision, now, err := w.commit(ctx, r, key, old, object, value, due)
 	if due == nil {
@@ -311,8 +335,10 @@ func (w *Writer) pay(ctx context.Context, r *registry.Resource, key string, old 
 	return revision, now, err
 }
 
-// commit writes the new state of a key, or removes it if object is nil, together with the names that the object claims. If the store holds another
-// state than old, or a claim is taken, the revision is 0 and now is the state there.
+// commit runs one transaction that puts the key, or deletes it if object is nil, and updates the
+// object's allocations and quota usage. The transaction fails if the key is no longer at old's
+// revision, an allocation is taken, or a quota has changed. In that case revision is 0 and now is
+// the object currently in the store, or nil.
 func (w *Writer) commit(ctx context.Context, r *registry.Resource, key string, old *cache.Object, object registry.Object, value []byte, due *bill) (revision kv.Revision, now *cache.Object, err error) {
 	span := kv.Span{Key: []byte(key)}
 	unchanged := kv.Compare{Span: span, Target: kv.CompareMod}
@@ -344,7 +370,7 @@ func (w *Writer) commit(ctx context.Context, r *registry.Resource, key string, o
 	return 0, now, nil
 }
 
-// attributes are what admission hears of a change.
+// attributes returns the admission attributes of a change to the target.
 func (t *Target) attributes(operation admission.Operation, obj, old registry.Object) *admission.Attributes {
 	a := &admission.Attributes{
 		Operation: operation, User: t.User, DryRun: t.DryRun, Admitted: t.Admitted, Manager: t.Manager, Warn: t.Warn, Annotate: t.Annotate,
