@@ -24,24 +24,24 @@ type accessFlags struct {
 }
 
 func (a *accessFlags) add(f *pflag.FlagSet) {
-	f.StringVar(&a.oidc.IssuerURL, "oidc-issuer-url", "", "OpenID Connect provider whose ID tokens are accepted: its https URL")
-	f.StringVar(&a.oidc.ClientID, "oidc-client-id", "", "audience that those tokens must have")
-	f.StringVar(&a.oidc.CAFile, "oidc-ca-file", "", "authorities that the provider's certificate is checked with (default: those of this machine)")
-	f.StringVar(&a.oidc.UsernameClaim, "oidc-username-claim", "sub", "claim that is the user's name")
-	f.StringVar(&a.oidc.UsernamePrefix, "oidc-username-prefix", "", "what stands before it; - is nothing (default: the issuer's URL and #, but nothing before an email)")
-	f.StringVar(&a.oidc.GroupsClaim, "oidc-groups-claim", "", "claim that has the user's groups")
-	f.StringVar(&a.oidc.GroupsPrefix, "oidc-groups-prefix", "", "what stands before them")
-	f.StringToStringVar(&a.oidc.RequiredClaims, "oidc-required-claim", nil, "claims that a token must have: name=value")
-	f.StringSliceVar(&a.oidc.SigningAlgorithms, "oidc-signing-algs", []string{"RS256"}, "signatures that are accepted")
-	f.StringVar(&a.config, "authentication-config", "", "instead of the --oidc flags: a file with an AuthenticationConfiguration")
+	f.StringVar(&a.oidc.IssuerURL, "oidc-issuer-url", "", "HTTPS URL of the OpenID Connect provider whose ID tokens are accepted")
+	f.StringVar(&a.oidc.ClientID, "oidc-client-id", "", "client ID that OpenID Connect tokens must have as their audience")
+	f.StringVar(&a.oidc.CAFile, "oidc-ca-file", "", "CA bundle for verifying the OpenID Connect provider's certificate (default: the system's CAs)")
+	f.StringVar(&a.oidc.UsernameClaim, "oidc-username-claim", "sub", "OpenID Connect claim to use as the user name")
+	f.StringVar(&a.oidc.UsernamePrefix, "oidc-username-prefix", "", "prefix for OpenID Connect user names, or - for none (default: the issuer URL followed by #, or none if the claim is email)")
+	f.StringVar(&a.oidc.GroupsClaim, "oidc-groups-claim", "", "OpenID Connect claim that lists the user's groups")
+	f.StringVar(&a.oidc.GroupsPrefix, "oidc-groups-prefix", "", "prefix for OpenID Connect group names")
+	f.StringToStringVar(&a.oidc.RequiredClaims, "oidc-required-claim", nil, "claims that an OpenID Connect token must have, as name=value")
+	f.StringSliceVar(&a.oidc.SigningAlgorithms, "oidc-signing-algs", []string{"RS256"}, "signing algorithms accepted for OpenID Connect tokens")
+	f.StringVar(&a.config, "authentication-config", "", "AuthenticationConfiguration file, an alternative to the --oidc-* flags")
 
-	f.StringVar(&a.users, "authentication-token-webhook-config-file", "", "kubeconfig of a server that is asked whose unknown tokens are")
-	f.StringVar(&a.usersVersion, "authentication-token-webhook-version", "v1beta1", "version of the TokenReviews that it gets: v1 or v1beta1")
-	f.DurationVar(&a.usersTTL, "authentication-token-webhook-cache-ttl", 2*time.Minute, "how long its answers count")
-	f.StringVar(&a.rights, "authorization-webhook-config-file", "", "kubeconfig of a server that is asked about what no role allows")
-	f.StringVar(&a.rightsVersion, "authorization-webhook-version", "v1beta1", "version of the SubjectAccessReviews that it gets: v1 or v1beta1")
-	f.DurationVar(&a.allowedTTL, "authorization-webhook-cache-authorized-ttl", 5*time.Minute, "how long it counts that it allowed something")
-	f.DurationVar(&a.deniedTTL, "authorization-webhook-cache-unauthorized-ttl", 30*time.Second, "how long it counts that it did not")
+	f.StringVar(&a.users, "authentication-token-webhook-config-file", "", "kubeconfig file of a webhook that authenticates otherwise unknown bearer tokens")
+	f.StringVar(&a.usersVersion, "authentication-token-webhook-version", "v1beta1", "TokenReview version sent to the authentication webhook: v1 or v1beta1")
+	f.DurationVar(&a.usersTTL, "authentication-token-webhook-cache-ttl", 2*time.Minute, "how long to cache responses of the authentication webhook")
+	f.StringVar(&a.rights, "authorization-webhook-config-file", "", "kubeconfig file of a webhook that authorizes requests that RBAC does not allow")
+	f.StringVar(&a.rightsVersion, "authorization-webhook-version", "v1beta1", "SubjectAccessReview version sent to the authorization webhook: v1 or v1beta1")
+	f.DurationVar(&a.allowedTTL, "authorization-webhook-cache-authorized-ttl", 5*time.Minute, "how long to cache authorized responses of the authorization webhook")
+	f.DurationVar(&a.deniedTTL, "authorization-webhook-cache-unauthorized-ttl", 30*time.Second, "how long to cache unauthorized responses of the authorization webhook")
 }
 
 func (a *accessFlags) open() (access master.Access, err error) {

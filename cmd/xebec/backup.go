@@ -16,10 +16,10 @@ type backupFlags struct {
 }
 
 func (f *backupFlags) add(set *pflag.FlagSet) {
-	set.StringVar(&f.target, "backup", "", "archive the cluster continuously to this place: "+target.Usage)
-	set.DurationVar(&f.config.Interval, "backup-interval", 250*time.Millisecond, "time between two pieces of the log")
-	set.DurationVar(&f.config.SnapshotInterval, "backup-snapshot-interval", time.Hour, "time between two full snapshots")
-	set.DurationVar(&f.config.Keep, "backup-keep", 0, "how far back one can restore; what is older is removed (0: nothing is)")
+	set.StringVar(&f.target, "backup", "", "destination for continuous backups of the store: "+target.Usage)
+	set.DurationVar(&f.config.Interval, "backup-interval", 250*time.Millisecond, "interval between incremental backups of the log")
+	set.DurationVar(&f.config.SnapshotInterval, "backup-snapshot-interval", time.Hour, "interval between full snapshots in the backup")
+	set.DurationVar(&f.config.Keep, "backup-keep", 0, "retention period of the backup; older restore points are deleted (0: keep all)")
 }
 
 // open returns nil if no backup is wanted.

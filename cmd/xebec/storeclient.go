@@ -18,11 +18,11 @@ type storeClientFlags struct {
 }
 
 func (f *storeClientFlags) add(set *pflag.FlagSet) {
-	set.StringSliceVar(&f.endpoints, "endpoints", []string{"127.0.0.1:2379"}, "members to talk with")
-	set.StringVar(&f.user, "user", "", "who asks, as name:password")
-	set.StringVar(&f.certificates.Authority, "cacert", "", "who signs the members' certificates")
-	set.StringVar(&f.certificates.Cert, "cert", "", "certificate to show")
-	set.StringVar(&f.certificates.Key, "key", "", "its key")
+	set.StringSliceVar(&f.endpoints, "endpoints", []string{"127.0.0.1:2379"}, "client addresses of the members to connect to")
+	set.StringVar(&f.user, "user", "", "credentials for authentication, as name:password")
+	set.StringVar(&f.certificates.Authority, "cacert", "", "CA bundle for verifying the members' certificates")
+	set.StringVar(&f.certificates.Cert, "cert", "", "client certificate for connections to the members")
+	set.StringVar(&f.certificates.Key, "key", "", "private key for --cert")
 }
 
 func (f *storeClientFlags) config() (clientv3.Config, error) {
