@@ -1,8 +1,9 @@
-// Package apiserver is the Kubernetes API over a revisioned key-value store.
+// Package apiserver serves the Kubernetes API on top of a revisioned key-value store.
 //
-// A Server joins the parts: package cache follows the store and answers reads and watches, package write changes objects, package rest speaks HTTP, package upkeep does what
-// nobody asks for. A request passes the steps of Handler from top to bottom; authorization happens in one of them and nowhere else. Every master runs a Server of its
-// own; they share nothing but the store.
+// A [Server] connects the parts: package cache serves reads and watches, package write changes
+// objects, package rest handles HTTP, and package upkeep runs background tasks. Every request
+// passes through the filter chain in chain.go, one step of which authorizes it. Each master runs
+// its own Server; they share nothing but the store.
 package apiserver
 
 import (

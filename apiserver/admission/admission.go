@@ -1,5 +1,9 @@
-// Package admission holds what is decided about an object between its decoding and its storage that depends on the rest of the cluster: may it
-// be created here, and what does the cluster add to it. Steps is the table of the rules, in their order. The rules and their texts are those of Kubernetes.
+// Package admission implements admission control: the rules that mutate or reject an object, based
+// on other objects in the cluster, after it is decoded and before it is stored. It contains the
+// built-in admission plugins and runs admission webhooks and policies.
+//
+// [Admit] is the mutating phase and [Check] the validating phase. The rules and their error
+// messages are those of Kubernetes.
 package admission
 
 import (

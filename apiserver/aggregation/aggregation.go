@@ -1,7 +1,10 @@
-// Package aggregation lets other API servers answer for versions of groups that this one does not have, such as metrics.k8s.io: an APIService says which, and where they are.
+// Package aggregation implements the aggregation layer. It proxies requests for an API group
+// version, such as metrics.k8s.io/v1beta1, to the extension API server that an APIService names.
 //
-// Requests pass authentication and authorization here. The other server is told who asks in headers, which it believes because of the certificate that this server shows; the config map
-// extension-apiserver-authentication tells it which certificates these are.
+// Requests are authenticated and authorized before they are proxied. The user's identity is passed
+// in request headers, which the extension server trusts because of this server's front-proxy client
+// certificate. The ConfigMap extension-apiserver-authentication tells it how to verify that
+// certificate.
 package aggregation
 
 import (

@@ -1,4 +1,4 @@
-// Package apitest runs a whole API server on a store in memory, for tests of what talks to it.
+// Package apitest runs a complete API server on an in-memory store, for tests of its clients.
 package apitest
 
 import (

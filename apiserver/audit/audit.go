@@ -1,9 +1,13 @@
-// Package audit writes down who asked for what, and what came of it: events of audit.k8s.io/v1, as a policy wants them.
+// Package audit records requests and their outcomes as audit.k8s.io/v1 events, according to an
+// audit policy.
 //
-// An Auditor stands in the way of every request after its sender is known. It asks the policy how much is to be told of the request, and gives it a Record, which travels
-// in the request's context; whoever knows more adds it there. At each stage the record becomes an event, encoded once, for every output: a file, a web server, or both.
+// An [Auditor] sees every request after authentication. It looks up the request's audit level in
+// the policy and puts a [Record] into the request's context, to which later handlers add details.
+// At each audit stage the record is encoded once as an event and sent to every backend: a log file,
+// a webhook, or both.
 //
-// An output either holds the request up until the event is out (mode blocking) or has a queue with a bound (mode batch). What does not fit into a queue is dropped and counted.
+// In blocking mode a request waits until its event is delivered. In batch mode events go into a
+// bounded buffer; events that do not fit are dropped and counted.
 package audit
 
 import (

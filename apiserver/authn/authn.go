@@ -1,6 +1,8 @@
-// Package authn tells who sent a request: the first Authenticator that knows the sender answers.
+// Package authn authenticates requests. The first [Authenticator] that recognizes a request's
+// credentials determines the user.
 //
-// A client certificate is verified once, when its connection is made, by crypto/tls; requests only look whether it has expired since.
+// crypto/tls verifies a client certificate once, during the handshake. Each request only checks
+// that the certificate has not expired since.
 package authn
 
 import (

@@ -1,8 +1,10 @@
-// Package authz decides whether a user may do what a request asks. Allowed is the one place where that is decided.
+// Package authz authorizes requests. [Allowed] makes every decision.
 //
-// What the cluster itself consists of has rules that are always there, so that nobody can lock it out: a table of who (a user or a group) may do
-// which verbs on what, and a rule for nodes, because what they may touch depends on the pods that are bound to them. Everybody else gets his rights from the roles and
-// bindings that are stored in the cluster (Policy), as Kubernetes defines them. Rules only add to one another; none forbids.
+// The cluster's own components have built-in permissions, so that no change to RBAC objects can
+// lock them out: a static table of users and groups with their verbs and resources, and the node
+// authorizer, whose permissions depend on the pods bound to the node. All other users get their
+// permissions from the RBAC roles and bindings stored in the cluster ([Policy]). Permissions are
+// additive; there are no deny rules.
 package authz
 
 import (

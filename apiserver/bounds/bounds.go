@@ -1,8 +1,10 @@
-// Package bounds refuses bodies that are small to send and huge to work on, before a decoder sees them.
+// Package bounds rejects request bodies that are small but expensive to decode, before they reach a
+// decoder.
 //
-// A limit on bytes is not enough: "{}," becomes a struct of half a kilobyte, a YAML alias a copy of all that it names,
-// and the quantity 1e-999999999 a number of a billion digits. JSON, Protobuf and YAML each read a body once. Whether
-// it is well-formed they leave to the decoder where they can. Their errors are ready to be answered.
+// A size limit is not enough: "{}," decodes to a struct of half a kilobyte, a YAML alias expands to
+// a copy of its anchor, and the quantity 1e-999999999 has a billion digits. [JSON], [Protobuf] and
+// [YAML] each scan a body once. Where possible they leave syntax errors to the decoder. Their
+// errors can be returned to the client as they are.
 package bounds
 
 import (

@@ -1,10 +1,13 @@
-// Package cache follows the store and serves reads and watches of API objects from memory.
+// Package cache is the watch cache: it serves gets, lists and watches of API objects from memory.
 //
-// One watch of the whole store feeds every kind, so there is one revision that tells how far the cache is: a read that must see every earlier write asks
-// the store for its revision, waits until the cache is there, and reads. The store's keys are expected to be the API server's, as they are for Kubernetes; others cost only
-// their passing by.
+// A single watch on the whole store feeds all resources, so one revision describes the cache's
+// progress. A consistent read gets the store's current revision, waits until the cache reaches it,
+// and then reads from memory. The store is expected to hold mostly the API server's keys; events
+// for other keys are received and discarded.
 //
-// An Object is one state of an object, encoded once for all who read it. A Watcher is a cursor over the last changes of a Kind. Nothing here knows HTTP.
+// An [Object] is one revision of an API object, encoded once for all readers. A [Kind] is the cache
+// of one resource, and a [Watcher] is a cursor over its recent events. The package is independent
+// of HTTP.
 package cache
 
 import (

@@ -1,14 +1,15 @@
-// Package codec turns API objects into bytes and back, the same bytes that Kubernetes uses: in the store, in request bodies and in answers.
+// Package codec encodes and decodes API objects for storage, request bodies and responses. It
+// produces the same bytes as Kubernetes.
 //
-// In the store and in protobuf answers an object stands in an envelope that names its kind:
+// In the store and in protobuf responses, an object is wrapped in an envelope that names its kind:
 //
 //	6b 38 73 00            "k8s" and the version of the envelope
 //	0a len TypeMeta        { 0a len apiVersion, 12 len kind }
 //	12 len object          the object's own message
 //	1a 00 22 00            no content encoding, no content type
 //
-// This is runtime.Unknown of k8s.io/apimachinery behind a magic number. The bytes of the object can be kept apart from the envelope, so that
-// one encoding serves single objects, lists and watches.
+// This is a magic number followed by runtime.Unknown of k8s.io/apimachinery. The object's bytes can
+// be kept separately from the envelope, so that one encoding serves gets, lists and watches.
 package codec
 
 import (

@@ -1,9 +1,13 @@
-// Package custom makes kinds that users define served like any other: from a CustomResourceDefinition it makes rows of the registry, one for each version.
+// Package custom implements custom resources. It turns a CustomResourceDefinition (CRD) into one
+// registry.Resource per version, which is then served like a built-in resource.
 //
-// What a definition says (schema, defaults, rules in CEL, subresources, columns) becomes the functions of the row. The rules themselves come from Kubernetes' published libraries, so that
-// a definition means the same here. They are compiled when the first object needs them: most clusters have hundreds of definitions and use some.
+// The CRD's schema, defaults, CEL rules, subresources and printer columns become the functions of
+// that Resource. They are evaluated by Kubernetes' published libraries, so a CRD has the same
+// meaning here. They are compiled on first use, because clusters often have hundreds of CRDs and
+// use few.
 //
-// Everything here is pure, but for webhooks that convert objects. Package definition follows the definitions of a cluster.
+// The package does no I/O except for calling conversion webhooks. Package definition watches the
+// cluster's CRDs.
 package custom
 
 import (

@@ -1,8 +1,10 @@
-// Package definition follows the CustomResourceDefinitions of a cluster. It keeps the rows of the kinds that they define in the registry's table, says in their status which names
-// they have got, and deletes the objects of a kind whose definition is deleted.
+// Package definition is the controller for CustomResourceDefinitions (CRDs). It keeps their
+// resources registered in the registry's table, records the accepted names in their status, and
+// deletes the custom resources of a CRD that is being deleted.
 //
-// Every master does all of it, and they need not agree on who: what one has written, the others find done. A kind is served by every master as soon as any of them calls it established:
-// who is asked for a kind that he does not know looks into the store first (Refresh).
+// Every master runs it, without leader election, because its writes are idempotent. Once any master
+// has marked a CRD as Established, all masters serve it: a master that receives a request for an
+// unknown resource first checks the store (Refresh).
 package definition
 
 import (

@@ -1,8 +1,9 @@
-// Package discovery tells clients which kinds a server has, computed from the rows of the registry. kubectl finds in it what
-// "deploy" means, and which verbs and subresources there are.
+// Package discovery serves the API discovery documents, which it computes from the registry.
+// kubectl uses them to resolve short names such as "deploy" and to find verbs and subresources.
 //
-// It is served in two forms: a document for each group and version, and the aggregated one (apidiscovery.k8s.io/v2), which has everything
-// in two answers and an ETag, so that a client that knows it already gets a 304.
+// Both forms are served: one document per group and version, and aggregated discovery
+// (apidiscovery.k8s.io/v2), which lists everything in two responses. These have an ETag, so a
+// client with a current copy gets 304 Not Modified.
 package discovery
 
 import (

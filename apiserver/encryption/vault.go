@@ -1,11 +1,15 @@
-// Package encryption keeps secrets out of sight of everybody who has the store's disk, or a backup of it, and nothing else.
+// Package encryption implements encryption at rest. It protects secrets from an attacker who has
+// only the store's disk or a backup.
 //
-// A Vault stands between the API server and its store. It is a storage.KV that encrypts the values it writes and decrypts those it reads, for the kinds that an
-// EncryptionConfiguration names. Above it everything is plain; below it values look as Kubernetes stores them (k8s:enc:secretbox:v1:KEY:...), so a kube-apiserver with the same
-// file reads them, and the other way round. For all other kinds the Vault looks at the key's first name and steps aside.
+// A [Vault] is the value transformer between the API server and its store: a storage.KV that
+// encrypts on write and decrypts on read, for the resources named in an EncryptionConfiguration.
+// Values of other resources pass through unchanged. The stored format is that of Kubernetes
+// (k8s:enc:secretbox:v1:KEY:...), so Xebec and a kube-apiserver with the same configuration can
+// read each other's data.
 //
-// Its file is read again when it changes. What is stored under an old key stays readable while that key is in the file, and is stored anew when somebody writes it, even if
-// nothing else about it changes (Outdated).
+// The configuration file is reloaded when it changes. A value encrypted with an old key stays
+// readable while that key is in the file, and is re-encrypted by the next update, even a no-op one
+// (Outdated).
 package encryption
 
 import (

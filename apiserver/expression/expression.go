@@ -1,7 +1,10 @@
-// Package expression evaluates the expressions in CEL by which people decide about changes of objects: the match conditions of webhooks, and admission policies.
+// Package expression evaluates the CEL expressions of admission control: the match conditions of
+// webhooks and the expressions of admission policies.
 //
-// A Compiler reads the expressions that belong together, an Evaluation gives their values for one Change. The language, its functions and its limits are those of Kubernetes' published library; the
-// variables and the texts of errors are those of its admission. What an expression costs is counted while it runs, and all expressions of an Evaluation share a budget.
+// A [Compiler] compiles a set of related expressions, and an [Evaluation] computes their values for
+// one admission request ([Change]). The language, function libraries and limits come from
+// Kubernetes' published library; variables and error messages match its admission control. Cost is
+// tracked at run time, and all expressions of an Evaluation share one budget.
 package expression
 
 import (

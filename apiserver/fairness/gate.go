@@ -1,9 +1,14 @@
-// Package fairness lets no client keep the others from being served. It is Kubernetes' priority and fairness, in the words of its objects: a FlowSchema chooses requests and sends
-// them to a priority level, a PriorityLevelConfiguration says which part of all seats a level has. A request takes a seat while it is answered, a long list several. What finds no
-// seat waits in a queue of its level for its turn, or is refused with 429.
+// Package fairness implements API Priority and Fairness (flow control), which keeps one client from
+// starving the others.
 //
-// A Gate stands before the handlers and follows the objects in the cache. The level type is the pure part: who goes on next. Streams do not take seats, but for watches until
-// they have begun.
+// A FlowSchema matches requests and assigns them to a priority level. A PriorityLevelConfiguration
+// sets that level's share of the server's concurrency limit, which is counted in seats. A request
+// occupies one seat while it executes, and a large list several. A request that finds no free seat
+// is queued at its level or rejected with 429. Long-running requests take no seat, except that a
+// watch holds one until it has sent its initial events.
+//
+// A [Gate] is the filter in front of the handlers; it reads its configuration from the watch cache.
+// The level type is the pure core that decides which request to dispatch next.
 package fairness
 
 import (

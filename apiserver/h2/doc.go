@@ -1,21 +1,27 @@
-// Package h2 serves an http.Handler over HTTP/2 (RFC 9113) with little work for each request and each watch event.
+// Package h2 is an HTTP/2 server (RFC 9113) for an http.Handler, with low overhead per request and
+// per watch event.
 //
-// [ServeTLS] puts it in the place of net/http's HTTP/2 server; TLS, HTTP/1 and the orderly end stay that package's, frames and header
-// compression those of golang.org/x/net. What differs is the way of an answer. There every write passes three goroutines and is a record of
-// TLS by itself. Here a handler appends its frames to the connection's queue, and what all streams have queued goes out with one system
-// call. Flush does not wait for that. docs/decisions/0007-http2-server.md has the measurements.
+// [ServeTLS] installs it in place of net/http's HTTP/2 server. TLS, HTTP/1 and graceful shutdown
+// remain with net/http; framing and HPACK come from golang.org/x/net. The difference is the
+// response path. In net/http every write passes through three goroutines and becomes its own TLS
+// record. Here a handler appends its frames to the connection's queue, and the frames of all
+// streams are written with one system call. Flush does not wait for that write. The measurements
+// are in docs/decisions/0007-http2-server.md.
 //
-// Handlers get what net/http promises them, with these exceptions: no push, no CONNECT, the trailers of a request are dropped, an answer
-// has a Content-Length only if its handler sets one, and a deadline of http.ResponseController only ends reads and writes that have to wait.
+// Handlers see net/http's behaviour, with these exceptions:
+//   - Server push and CONNECT are not supported.
+//   - Request trailers are dropped.
+//   - A response has a Content-Length only if the handler sets one.
+//   - A deadline set through http.ResponseController affects only reads and writes that block.
 //
-// A client may be hostile. All that it can make a connection keep has a bound in limits.go.
+// Clients are not trusted. limits.go bounds all the state that a client can make a connection hold.
 //
-// Files, in the order in which a request meets them:
+// The files, in the order in which a request passes through them:
 //
-//	server.go    the place in an http.Server; one system call for many records
-//	conn.go      one connection: reading frames
-//	request.go   header fields become an http.Request; its body
-//	stream.go    one request: its handler, its waiting, its end
+//	server.go    integration with http.Server; one system call for many TLS records
+//	conn.go      a connection and its frame reader
+//	request.go   conversion of header fields to an http.Request; the request body
+//	stream.go    the life cycle of a stream and its handler
 //	response.go  the http.ResponseWriter
-//	output.go    what waits to be written, and the flow control for it
+//	output.go    the write queue and its flow control
 package h2

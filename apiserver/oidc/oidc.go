@@ -1,8 +1,10 @@
-// Package oidc knows the holders of ID tokens: JSON Web Tokens that an OpenID Connect provider has signed.
+// Package oidc authenticates OpenID Connect ID tokens, which are JSON Web Tokens signed by a
+// provider.
 //
-// Which providers are trusted, what of a token becomes the user, and what must be true of it is configured as in Kubernetes: by flags, or by a file that also knows expressions in CEL. The file's
-// rules are checked and evaluated by Kubernetes' published library. A provider's keys are found by discovery.
-// Claims that are kept elsewhere (distributed claims) are not fetched.
+// Trusted issuers, claim mappings and validation rules are configured as in Kubernetes: with flags,
+// or with an AuthenticationConfiguration file, which also supports CEL expressions. Kubernetes'
+// published library validates and evaluates the file's rules. A provider's keys are found through
+// OIDC discovery. Distributed claims are not resolved.
 package oidc
 
 import (

@@ -1,8 +1,10 @@
-// Package openapi describes the API in OpenAPI, version 3 (a document for each group and version) and version 2 (one for all), computed from the
-// rows of the registry and their Go types. `kubectl explain` prints it, and `kubectl apply` looks there for how lists merge and whether
-// the server checks fields by itself.
+// Package openapi serves the OpenAPI v3 documents (one per group and version) and the OpenAPI v2
+// document, which it computes from the registry's resources and their Go types. `kubectl explain`
+// prints them, and `kubectl apply` uses them to find the merge strategy of lists and whether the
+// server validates fields.
 //
-// The documents take a moment and some megabytes, and many servers are never asked for them: they are made on first need.
+// The documents are built on first use, because they take time and several megabytes and many
+// servers never get a request for them.
 package openapi
 
 import (

@@ -1,8 +1,10 @@
-// Package ownership knows who set which field of an object. The account stands in the object itself, in metadata.managedFields; server-side apply decides by it
-// what a manager may change, and what goes away because he no longer asks for it.
+// Package ownership is the field manager: it tracks in metadata.managedFields which manager set
+// each field of an object. Server-side apply uses this to detect conflicts and to remove the fields
+// that a manager no longer applies.
 //
-// The rules are those of Kubernetes' own library (k8s.io/apimachinery/pkg/util/managedfields). Which lists are maps, sets or one value it learns from the
-// schema that client-go has for its apply configurations. A Ledger joins both with the kinds of the registry.
+// The rules come from k8s.io/apimachinery/pkg/util/managedfields, and the list types (map, set or
+// atomic) from the schema of client-go's apply configurations. A [Ledger] connects both to the
+// resources of the registry.
 package ownership
 
 import (

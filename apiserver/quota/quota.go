@@ -1,7 +1,7 @@
-// Package quota counts what the objects of a namespace use, in the units of ResourceQuota.
+// Package quota computes the ResourceQuota usage of objects. It does no I/O.
 //
-// The count of a quota stands in its status and is kept by the API server itself: a change of an object and the new count are written in one transaction (package write).
-// So there is no moment at which more is used than allowed, however many masters create at the same time. This package is the arithmetic of it, and knows no store.
+// The API server itself maintains a quota's status.used: package write commits an object and the
+// new usage in one transaction, so concurrent creates on several masters cannot exceed a limit.
 package quota
 
 import (

@@ -1,7 +1,11 @@
-// Package registry is the table of the kinds that the API server serves: a row each, and a file each with what is
-// special about the kind. The machinery that serves a row (storage, cache, REST) is generic and knows no kind by name.
+// Package registry is the table of the resources that the API server serves. Each is described by a
+// [Resource], in a file that holds its defaulting, validation, update strategy and table columns.
 //
-// Everything here is pure: values in, values out. The rules are those of Kubernetes 1.37.
+// The code that serves a Resource (packages cache, write and rest) is mostly generic. The main
+// exceptions are the subresources and reviews that package rest implements, such as binding,
+// eviction and exec, and the handling of ResourceQuotas in package write.
+//
+// The package does no I/O. Its rules are those of Kubernetes 1.37.
 package registry
 
 import (

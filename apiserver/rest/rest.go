@@ -1,7 +1,10 @@
-// Package rest answers HTTP requests for API objects, as Kubernetes does: verbs, options, formats, errors.
+// Package rest implements the HTTP handlers for API objects, with Kubernetes' verbs, options, media
+// types and errors.
 //
-// Every request becomes a call, which one function answers. Which one is decided by two tables: verbs for what every resource offers, actions for the
-// subresources that do something of their own. Reads come from package cache, changes go through package write. Who may ask is decided before (package apiserver).
+// Each request becomes a call, which is dispatched through one of two tables: verbs, for the
+// operations common to all resources, and actions, for subresources with behaviour of their own.
+// Reads are served from package cache and writes go through package write. Package apiserver
+// authorizes a request before it gets here.
 package rest
 
 import (

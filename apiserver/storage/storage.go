@@ -1,8 +1,9 @@
-// Package storage declares what the API server needs of a store: a few calls in the words of api/kv.
+// Package storage declares the interface that the API server needs from a store, using the types of
+// api/kv.
 //
-// Two implementations exist: the member of the store that runs in the same process (package etcd), which costs no
-// network and no copy, and a client of any server that speaks the etcd v3 API (package etcd/client). One conformance
-// suite runs on both.
+// There are two implementations: the in-process store member (package etcd), which needs no network
+// round trip or copy, and a client for any server of the etcd v3 API (package etcd/client). The
+// same conformance suite runs against both.
 package storage
 
 import (

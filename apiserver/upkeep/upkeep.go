@@ -1,5 +1,10 @@
-// Package upkeep does what an API server does without being asked: it makes the objects that every cluster has, leads the service "kubernetes" to the masters that
-// live, gives up old history of the store and removes what has expired. Every master runs it; what only one needs to do is settled in the store, by whose write comes first.
+// Package upkeep runs the API server's background tasks, which correspond to the post-start hooks
+// of kube-apiserver. It creates the default objects (namespaces, RBAC roles, priority classes, flow
+// schemas), aggregates ClusterRoles, computes the initial usage of quotas, reconciles the endpoints
+// of the "kubernetes" Service with the live masters, compacts the store and deletes expired
+// objects.
+//
+// Every master runs all tasks. Where only one needs to act, the first write to the store wins.
 package upkeep
 
 import (

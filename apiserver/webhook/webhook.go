@@ -1,6 +1,8 @@
-// Package webhook calls the servers that users run for the API server: those that are asked about objects when they are admitted, and those that serve a part of the API.
+// Package webhook is the client for the external servers that the API server calls: admission,
+// conversion, authentication and authorization webhooks, and aggregated API servers.
 //
-// A server is named by an URL, or by a service of the cluster. Services are reached at one of their endpoints directly, because a master need not have the rules by which nodes reach services.
+// A server is identified by a URL or a Service. A Service is reached directly at one of its
+// endpoints, because a master may not have the proxy rules that route cluster IPs.
 package webhook
 
 import (

@@ -1,4 +1,4 @@
-// Package storagetest has the real store in memory, for tests of what stands on storage.KV.
+// Package storagetest provides the real store, in memory, for tests of code that uses storage.KV.
 package storagetest
 
 import (
