@@ -1,5 +1,6 @@
-// Package certificate deals with the CertificateSigningRequests of Kubernetes' own signers: it approves those of nodes for themselves, signs what is approved, and removes old ones. Requests for other signers are
-// left to these, until they are old.
+// Package certificate handles CertificateSigningRequests for Kubernetes' built-in signers. It
+// approves the requests that nodes make for themselves, signs approved requests and deletes old
+// ones. Requests for other signers are left alone until they are old enough to delete.
 package certificate
 
 import (

@@ -1,6 +1,6 @@
-// Package cronjob makes a Job whenever a CronJob's time has come, and deletes those that ended long ago.
+// Package cronjob creates Jobs on the schedule of each CronJob and deletes old finished Jobs.
 //
-// plan decides from the times and the jobs that exist what to do; the controller does it.
+// plan decides what to do from the schedule and the existing Jobs; the controller carries it out.
 package cronjob
 
 import (

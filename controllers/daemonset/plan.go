@@ -1,6 +1,7 @@
-// Package daemonset keeps a pod of each DaemonSet on every node that it fits.
+// Package daemonset runs one pod of each DaemonSet on every eligible node.
 //
-// plan decides from the nodes and pods which to create and which to delete, also during an update; the controller does it.
+// plan decides from the nodes and pods which pods to create and delete, including during a rolling
+// update; the controller carries it out.
 package daemonset
 
 import (

@@ -1,8 +1,9 @@
-// Package deployment rolls the pods of each Deployment from one template to the next. It never touches pods: each template that the Deployment had is
-// a ReplicaSet, the newest is scaled up and the others are scaled down, within the bounds of the strategy.
+// Package deployment rolls out Deployments. It manages ReplicaSets, not pods: each pod template has
+// a ReplicaSet, and the newest is scaled up while the others are scaled down, within the limits of
+// the strategy.
 //
-// plan decides on one step; the step's effects, seen in the replica sets' status, cause the next. The names, hashes, annotations and conditions are
-// Kubernetes' own, so that `kubectl rollout` understands them.
+// plan decides one step at a time; the resulting change in the ReplicaSets' status triggers the
+// next. Names, hashes, annotations and conditions match Kubernetes, so `kubectl rollout` works.
 package deployment
 
 import (

@@ -1,5 +1,6 @@
-// Package disruption keeps the status of PodDisruptionBudgets: how many pods are healthy, how many have to be, and so how many may be evicted now. Evictions themselves take from
-// that number in the API server.
+// Package disruption maintains the status of PodDisruptionBudgets: the current and desired numbers
+// of healthy pods, and from these the disruptions allowed. The API server decrements that number
+// for each eviction.
 package disruption
 
 import (

@@ -1,4 +1,5 @@
-// Package endpoints publishes which pods serve each Service, as Endpoints objects: the older form, for clients that do not read EndpointSlices yet.
+// Package endpoints maintains the Endpoints object of each Service, for clients that do not read
+// EndpointSlices yet.
 package endpoints
 
 //lint:file-ignore SA1019 Endpoints are deprecated, and this is for those who read them all the same.

@@ -1,6 +1,8 @@
-// Package endpointslice publishes which pods serve each Service, in EndpointSlices. Proxies and DNS read them.
+// Package endpointslice maintains the EndpointSlices that list the pods behind each Service.
+// Proxies and DNS read them.
 //
-// What the slices should be, and how few writes lead there, is decided by the published library k8s.io/endpointslice: that is this controller's plan.
+// The controller has no plan of its own: k8s.io/endpointslice computes the desired slices and the
+// writes needed to reach them.
 package endpointslice
 
 import (

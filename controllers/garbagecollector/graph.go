@@ -1,9 +1,10 @@
-// Package garbagecollector deletes objects whose owners are gone, and carries out the two other ways to delete an owner: after its dependents (foreground), and
-// without them (orphan).
+// Package garbagecollector deletes objects whose owners no longer exist (background deletion), and
+// implements the Foreground and Orphan propagation policies.
 //
-// It watches the metadata of every kind that the server serves, and keeps who owns whom in a graph. A change marks the objects that it may concern; for
-// each of these, judge decides. The graph may be behind, so it never condemns: before anything is deleted, the server itself is asked for the object and for
-// each owner that seems gone.
+// It watches the metadata of all resources and keeps a graph of owner references. A change queues
+// the objects that it may affect, and judge decides what to do with each. The graph may be stale,
+// so before it deletes an object the controller reads that object, and each owner that appears to
+// be missing, from the API server.
 package garbagecollector
 
 import (

@@ -1,14 +1,15 @@
-// Package job runs pods to their end: as many as a Job asks for, again when they fail, until enough have succeeded.
+// Package job runs the pods of each Job, replacing those that fail, until enough have succeeded.
 //
-// Each end counts once. Pods carry a finalizer, so none goes before it was counted, in these steps, each of which can be repeated after a crash:
+// Each finished pod is counted exactly once. A finalizer keeps the pod until it has been recorded.
+// Each of these steps can be repeated after a crash:
 //
-//  1. the pod's UID is written into the job's status (uncountedTerminatedPods)
-//  2. the finalizer is taken off the pod
-//  3. the UID is taken out of the status, and in the same write the count goes up
+//  1. Add the pod's UID to the Job's status.uncountedTerminatedPods.
+//  2. Remove the finalizer from the pod.
+//  3. Remove the UID from the status and increment the counter, in one write.
 //
-// An indexed job counts its successes by index instead; board tells how.
+// An Indexed Job counts its successes by completion index instead; see the board type.
 //
-// plan decides from the job and its pods what to do next; the controller does it.
+// plan decides the next step from the Job and its pods; the controller carries it out.
 package job
 
 import (

@@ -1,6 +1,8 @@
 //lint:file-ignore SA1019 Endpoints are deprecated, but people still write them
 
-// Package mirror copies the Endpoints that users write for a Service without a selector into EndpointSlices, which are all that proxies and DNS read.
+// Package mirror is the EndpointSlice mirroring controller. It copies the Endpoints that users
+// write for a Service without a selector into EndpointSlices, because proxies and DNS read only
+// those.
 package mirror
 
 import (

@@ -1,4 +1,5 @@
-// Package namespace empties namespaces that are being deleted, whatever kinds are in them, and says what keeps one from going.
+// Package namespace deletes all objects in a terminating namespace, and reports in the namespace's
+// conditions what still blocks its deletion.
 package namespace
 
 import (

@@ -1,4 +1,5 @@
-// Package nodeipam gives each node its part of the pod addresses, in spec.podCIDR. No two nodes ever get the same.
+// Package nodeipam allocates each node a subnet of the cluster's pod range, in spec.podCIDR. No two
+// nodes get the same subnet.
 package nodeipam
 
 import (

@@ -1,5 +1,6 @@
-// Package nodelifecycle watches over the nodes: one that falls silent is marked as such, and taints keep new pods away from nodes in trouble.
-// What runs on a lost node is moved by the controller podeviction, which follows the taints.
+// Package nodelifecycle monitors node heartbeats. It sets the conditions of a node that stops
+// sending them to Unknown, and taints unhealthy nodes so that no new pods are scheduled there.
+// Package podeviction evicts the existing pods in response to the taints.
 package nodelifecycle
 
 import (

@@ -1,5 +1,6 @@
-// Package owner holds the rules by which controllers own objects: an object has at most one controller, named in its owner references;
-// a controller takes what matches its selector and belongs to nobody, and lets go of what stopped matching.
+// Package owner implements the rules for controller references. An object has at most one
+// controller, named in its ownerReferences. A controller adopts orphans that match its selector and
+// releases objects that no longer match.
 package owner
 
 import (

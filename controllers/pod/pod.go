@@ -1,5 +1,5 @@
-// Package pod answers what several controllers ask about pods, with Kubernetes' meaning of the words, and finds the pods of an owner
-// and of a node in the shared cache.
+// Package pod has the pod predicates that several controllers share, as Kubernetes defines them,
+// and the informer indexes that find pods by owner and by node.
 package pod
 
 import (

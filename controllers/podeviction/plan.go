@@ -1,4 +1,5 @@
-// Package podeviction deletes the pods that do not tolerate a NoExecute taint of their node, each after the time that it tolerates it for.
+// Package podeviction is the taint eviction controller. It deletes pods that do not tolerate a
+// NoExecute taint of their node, or whose tolerationSeconds have elapsed.
 package podeviction
 
 import (

@@ -1,5 +1,6 @@
-// Package podgc removes pods that no kubelet will ever finish: those whose node is gone, those that were deleted before they had a node, and the oldest of too many
-// that ended.
+// Package podgc is the pod garbage collector. It deletes pods whose node no longer exists,
+// terminating pods that were never scheduled, and the oldest terminated pods when there are too
+// many.
 package podgc
 
 import (

@@ -1,6 +1,9 @@
-// Package podowner is how controllers own pods: Pods claims, creates and deletes those of one kind of workload, and remembers what it did until the cache shows it.
+// Package podowner provides pod control and expectations for workload controllers. [Pods] adopts,
+// creates and deletes the pods of one kind of workload, and tracks each write until the informer
+// cache reflects it.
 //
-// A controller that counts pods asks Settled first. While the answer is no, the cache is behind, and what it shows is not what exists.
+// A controller must call Settled before it counts pods. While that returns false, the cache does
+// not yet show the controller's own writes.
 package podowner
 
 import (

@@ -1,10 +1,13 @@
-// Package reconcile is the shell that all controllers share: caches that feed a queue of keys, and workers that take them.
+// Package reconcile is the control loop that all controllers share: informers add keys to a work
+// queue, and workers process them.
 //
-// A Loop has a reconcile function that looks at everything about one key and moves it one step toward what is wished. It is never
-// called for one key twice at a time; a key that changes while it is worked on is looked at again; a key whose reconciliation fails
-// comes back later, each time after a longer wait. What a reconcile function gets from a cache is shared: it copies before it changes.
+// A [Loop] calls a reconcile function that reads the state for one key and moves it one step toward
+// the desired state. The function is never called concurrently for the same key. A key that is
+// added while it is being processed is processed again, and a key that fails is retried with
+// exponential back-off. Objects from the informer caches are shared and must be copied before they
+// are modified.
 //
-// What to do about a key is decided elsewhere, in each controller's plan.go.
+// The decisions themselves are in each controller's plan.go.
 package reconcile
 
 import (

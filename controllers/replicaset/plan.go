@@ -1,6 +1,8 @@
-// Package replicaset keeps as many pods running as each ReplicaSet asks for.
+// Package replicaset maintains the desired number of pods for each ReplicaSet and
+// ReplicationController.
 //
-// plan decides how many pods to create or which to delete; the controller does it by way of package podowner.
+// plan decides how many pods to create or which to delete; the controller carries it out through
+// package podowner.
 package replicaset
 
 import (

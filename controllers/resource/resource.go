@@ -1,4 +1,5 @@
-// Package resource lists what the API server serves, for the controllers that must reach every kind.
+// Package resource lists the API server's resources through discovery, for the controllers that
+// operate on all of them.
 package resource
 
 import (

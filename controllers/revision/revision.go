@@ -1,5 +1,6 @@
-// Package revision keeps the templates that a workload had, for workloads without replica sets between them and their pods: a ControllerRevision for each, numbered in
-// the order in which they were in use. `kubectl rollout history` reads them, and `kubectl rollout undo` sends one back as a patch.
+// Package revision keeps the template history of workloads that own their pods directly (DaemonSets
+// and StatefulSets). Each template is a ControllerRevision, numbered in order of use. `kubectl
+// rollout history` lists them, and `kubectl rollout undo` applies one as a patch.
 package revision
 
 import (

@@ -1,4 +1,5 @@
-// Package rootca keeps the ConfigMap "kube-root-ca.crt" in every namespace: with it, pods verify that they talk to the API server.
+// Package rootca publishes the ConfigMap "kube-root-ca.crt" in every namespace. Pods use it to
+// verify the API server's certificate.
 package rootca
 
 import (

@@ -1,4 +1,4 @@
-// Package service finds the Services that a pod belongs to, for the controllers that publish endpoints.
+// Package service finds the Services that select a pod, for the endpoint controllers.
 package service
 
 import (

@@ -1,4 +1,5 @@
-// Package serviceaccount keeps the ServiceAccount "default" in every namespace: pods that name none run as it.
+// Package serviceaccount ensures that every namespace has the ServiceAccount "default", which pods
+// use unless they name another.
 package serviceaccount
 
 import (

@@ -1,6 +1,8 @@
-// Package statefulset keeps pods with names of their own: web-0, web-1 and so on. A pod that is replaced has the same name, and never are there two of one name.
+// Package statefulset manages pods with stable identities: web-0, web-1 and so on. A replacement
+// pod has the same name as its predecessor, and at most one pod of each name exists at a time.
 //
-// plan decides what to do about the pods, one after the other or all at once as the set wants it; the controller does it.
+// plan decides which pods to create and delete, in order or in parallel according to
+// podManagementPolicy; the controller carries it out.
 package statefulset
 
 import (

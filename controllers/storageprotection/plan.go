@@ -1,5 +1,7 @@
-// Package storageprotection lets deleted storage go once nothing uses it: a claim when no pod on a node has it, a volume
-// when it is not bound, a VolumeAttributesClass when no claim and no volume names it. Until then a finalizer keeps it.
+// Package storageprotection removes the protection finalizer from a deleted storage object once it
+// is no longer in use: from a PersistentVolumeClaim when no scheduled pod uses it, from a
+// PersistentVolume when it is not bound, and from a VolumeAttributesClass when no claim or volume
+// refers to it.
 package storageprotection
 
 import (
