@@ -1,11 +1,14 @@
-// Package scheduler gives each pod a node.
+// Package scheduler assigns pods to nodes.
 //
-// The queue says which pod is next, cycle chooses its node on a snapshot of state, and the binding is sent while the next pod is being looked at. These three are pure:
-// they get the time and the cluster as values. This file is the shell: it feeds them from informers and writes the result to the API. What makes a node fit or good is
-// in the package plugins.
+// The scheduling queue yields the next pod, the scheduling cycle selects a node from a snapshot of
+// the cluster state, and the binding is sent asynchronously while the next pod is scheduled. The
+// queue, cycle and state are pure: they receive the time and the cluster as values. This file feeds
+// them from informers and writes the results to the API. Package plugins filters and scores the
+// nodes.
 //
-// A pod that fits nowhere is told so in its condition PodScheduled and in an event, with how many nodes failed for which reason, and is tried again when
-// something changes that could help it.
+// An unschedulable pod gets a PodScheduled condition and an event that say how many nodes failed
+// for each reason. It is retried after a cluster event that could make it schedulable. The
+// scheduler does not preempt pods.
 package scheduler
 
 import (

@@ -1,7 +1,7 @@
-// Package framework is what the scheduler and its plugins agree on: the cluster as a Snapshot, pods and nodes with the figures that plugins ask for
-// again and again, and the shape of a Plugin.
+// Package framework defines the types that the scheduler shares with its plugins: a [Snapshot] of
+// the cluster, [Pod] and [Node] with precomputed values that plugins need often, and [Plugin].
 //
-// All values here are immutable once they are in a Snapshot, so that plugins read them without locks.
+// Values in a Snapshot are immutable, so plugins read them without locks.
 package framework
 
 import (

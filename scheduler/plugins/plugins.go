@@ -1,6 +1,7 @@
-// Package plugins decides where pods may and should run: one opinion a file, all named in one table.
+// Package plugins contains the scheduler's filter and score plugins. [All] lists them.
 //
-// The reasons and the weights are those of Kubernetes' default profile. There is no plugin for spec.nodeName: a pod that has one is bound already.
+// Failure reasons and weights match Kubernetes' default profile. There is no NodeName plugin,
+// because a pod with spec.nodeName is already bound.
 package plugins
 
 import "github.com/xebec-io/xebec/scheduler/framework"
