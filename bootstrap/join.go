@@ -75,7 +75,7 @@ func (s *setup) findCluster(ctx context.Context, c JoinConfig) (*enroll.Client, 
 	if err != nil {
 		return nil, nil, err
 	}
-	joining := &preflight.Cluster{ClockOffset: time.Since(info.Now), Endpoints: slices.Clone(info.Masters)}
+	joining := &preflight.Cluster{ClockOffset: time.Since(info.Now), Endpoints: slices.Clone(info.LiveMasters)}
 	if r.Master && info.Role != enroll.MasterRole {
 		return nil, nil, errors.New("this token admits only nodes: get one with `xebec token create --master`")
 	}
@@ -88,7 +88,7 @@ func (s *setup) findCluster(ctx context.Context, c JoinConfig) (*enroll.Client, 
 	// Only the peer ports of live masters are checked: a host may be joining to replace a dead one.
 	for _, peer := range info.PeerURLs {
 		u, err := url.Parse(peer)
-		if err == nil && r.Master && slices.ContainsFunc(info.Masters, func(m string) bool { return strings.HasPrefix(m, u.Hostname()+":") }) {
+		if err == nil && r.Master && slices.ContainsFunc(info.LiveMasters, func(m string) bool { return strings.HasPrefix(m, u.Hostname()+":") }) {
 			joining.Endpoints = append(joining.Endpoints, u.Host)
 		}
 	}

@@ -78,6 +78,14 @@ func (info *Info) add(h Host) {
 // mergeMasters completes Masters with the members that are down, and Hosts with the masters that
 // are no members because they use an external store.
 func (info *Info) mergeMasters(port uint16) {
+	// The endpoint of a removed master outlives it for a while, and must not keep its address taken.
+	if len(info.PeerURLs) > 0 {
+		info.Masters = slices.DeleteFunc(info.Masters, func(master string) bool {
+			a, _ := netip.ParseAddrPort(master)
+			return !slices.ContainsFunc(info.Hosts, func(h Host) bool { return h.Address == a.Addr() || !h.Address.IsValid() })
+		})
+	}
+	info.LiveMasters = slices.Clone(info.Masters)
 	var alive []netip.Addr
 	for _, master := range info.Masters {
 		if a, err := netip.ParseAddrPort(master); err == nil {

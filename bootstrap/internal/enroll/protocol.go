@@ -29,11 +29,12 @@ type Info struct {
 	PodRange      netip.Prefix  `json:"podRange"`
 	ServiceRange  netip.Prefix  `json:"serviceRange"`
 	ClusterDomain string        `json:"clusterDomain"`
-	SANs          []string      `json:"sans"`     // the values of --tls-san
-	Lifetime      time.Duration `json:"lifetime"` // of certificates; 0: the default
-	Masters       []string      `json:"masters"`  // API addresses, host:port
-	PeerURLs      []string      `json:"peerURLs"` // of the store's members
-	Hosts         []Host        `json:"hosts"`    // includes those that have only begun to join
+	SANs          []string      `json:"sans"`        // the values of --tls-san
+	Lifetime      time.Duration `json:"lifetime"`    // of certificates; 0: the default
+	Masters       []string      `json:"masters"`     // API addresses, host:port
+	LiveMasters   []string      `json:"liveMasters"` // those of Masters that serve now
+	PeerURLs      []string      `json:"peerURLs"`    // of the store's members
+	Hosts         []Host        `json:"hosts"`       // includes those that have only begun to join
 }
 
 // Host is a name and an address that are taken.
