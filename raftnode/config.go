@@ -14,79 +14,90 @@ import (
 	"github.com/xebec-io/xebec/raftnode/transport"
 )
 
-// Why a member stops by itself. Run returns an error that wraps one of them.
+// Reasons why a member stops on its own. Run returns an error that wraps one of them.
 var (
-	// ErrRemoved: the cluster removed this member. It must not start again under the same ID.
+	// ErrRemoved means that the cluster removed this member. It must not restart with the same ID.
 	ErrRemoved = errors.New("this member was removed from the cluster")
-	// ErrDisk: the log, the state machine or a snapshot could not be written or read. Nothing that this
-	// member had not made durable before was acknowledged.
+	// ErrDisk means that the log, the state machine or a snapshot could not be written or read. The
+	// member has acknowledged only what it had already made durable.
 	ErrDisk = errors.New("storage failed")
-	// ErrLost: the disk does not hold everything that this member had acknowledged. It must not go on under its ID: its vote could bring
-	// a leader to power that lacks committed entries. The other members have the data.
+	// ErrLost means that the disk is missing data that this member had acknowledged. The member
+	// must not continue with its ID, because its vote could elect a leader that lacks committed
+	// entries. The other members have the data.
 	ErrLost = errors.New("this member lost data that it had acknowledged")
 )
 
-// ErrMembership: the change is not possible with the present members (removing the last voter, for instance).
-// Nothing was done.
+// ErrMembership means that a change is invalid for the current membership, such as removing the
+// last voter. Nothing was changed.
 var ErrMembership = errors.New("membership change refused")
 
-// Config is everything a Node needs.
+// Config configures a Node.
 type Config struct {
-	ID        uint64 // of this member; never 0 and never used again after the member was removed
-	ClusterID uint64 // for messages only: the transport checks it
+	ID        uint64 // this member's ID; never 0, and never reused after a removal
+	ClusterID uint64 // informational only; the transport checks the cluster ID
 
-	// Log and what was recovered from it. The node owns them from New on, but leaves closing the log to its opener.
+	// Log is the durable log, and Recovered is what it contained when opened. The Node owns both
+	// from New on, but the caller closes the log.
 	//
-	// The first members of a new cluster begin with an equal snapshot and a log that was Reset to its index, which is above 0: so a
-	// member that joins later cannot get along without that state. A member that joins begins with nothing.
+	// The founding members of a cluster start with identical snapshots and a log that was Reset to
+	// the snapshot's index. That index is above 0, which forces a member that joins later to
+	// receive a snapshot with the initial state. A joining member starts empty.
 	Log       Log
 	Recovered Recovered
 
 	StateMachine StateMachine
 	Snapshots    Snapshots
 	Transport    *transport.Transport
-	// Handler answers Call of other members. It runs on the transport's goroutines. Nil refuses every call.
+	// Handler serves Node.Call requests from other members. It runs on the transport's goroutines.
+	// If it is nil, all calls are rejected.
 	Handler func(from uint64, method string, payload []byte) ([]byte, error)
-	// Confirm, if not nil, is called when Run begins. If it returns an error, Run ends with that, and the member has said nothing to the others.
+	// Confirm is an optional pre-start check that Run calls first. If it fails, Run returns its
+	// error before the Node has sent anything to the other members.
 	Confirm func(context.Context) error
-	// OnLeader is told when this member begins or ceases to lead. It must not block.
+	// OnLeader is called when this member gains or loses leadership. It must not block.
 	OnLeader func(leading bool, term uint64)
 
-	// Together, if not nil, is given what calls back one or more of those who used Submit and Await, and has to run it before it returns. So
-	// what they all cause can be done once, behind the last.
+	// Together is an optional wrapper around each batch of completion callbacks. Its argument
+	// invokes the done functions of one or more Submit or Await calls, and Together must call it
+	// before returning. This lets the caller do shared work once per batch, such as writing all
+	// responses for a connection with one system call. It may be called concurrently. Timeouts and
+	// other failures to commit are reported outside it.
 	Together func(callBack func())
 
 	TickInterval   time.Duration // default 20ms
 	HeartbeatTicks int           // default 5: a heartbeat every 100ms
 	ElectionTicks  int           // default 50: an election after 1 to 2 s without a leader
 
-	SnapshotEntries  uint64        // a full snapshot after that many entries; default 100 000
-	SnapshotBytes    int64         // and after so much of the log, or the last snapshot's size if that is more; default 512 MiB
-	SnapshotInterval time.Duration // and after that time if anything was applied; default 30 minutes
+	SnapshotEntries  uint64        // entries between full snapshots; default 100 000
+	SnapshotBytes    int64         // or log bytes, at least the last snapshot's size; default 512 MiB
+	SnapshotInterval time.Duration // or time, if anything was applied; default 30 minutes
 
-	// StateBytes, if not nil, tells about how large a snapshot would be now. One is written sooner when that frees much of the disk.
+	// StateBytes, if not nil, estimates the size of a snapshot taken now. A snapshot is written
+	// early if that would free much disk space.
 	StateBytes func() int64
 
-	MaxCommandBytes int   // one command; default 8 MiB, at most 32 MiB
-	MaxBatchBytes   int   // the commands that become one entry, unless a single one is larger; default 1 MiB
-	MaxPending      int   // proposals of this member that wait for their result; default 10 000
-	MaxPendingBytes int   // and their size; default 128 MiB
-	MaxLogBytes     int64 // applied entries kept in memory for followers that are away (8 times as much for one that is catching up); default 64 MiB
+	MaxCommandBytes int   // size of one command; default 8 MiB, at most 32 MiB
+	MaxBatchBytes   int   // commands in one entry, unless a single one is larger; default 1 MiB
+	MaxPending      int   // this member's proposals awaiting a result; default 10 000
+	MaxPendingBytes int   // their total size; default 128 MiB
+	MaxLogBytes     int64 // applied entries cached for absent followers (see trimLog); default 64 MiB
 
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
 }
 
-// Log is the durable log of raft entries and hard states; package wal has it. Append, Sync and Reset are
-// called by one goroutine, Trim by others.
+// Log is the write-ahead log of raft entries and hard states, implemented by package wal. One
+// goroutine calls Append, Sync and Reset. Other goroutines call Trim.
 type Log interface {
-	// Append stages a hard state (nil: unchanged) and entries. They replace what the log has from the first one's index on.
+	// Append buffers a hard state (nil if unchanged) and entries. The entries replace any existing
+	// ones from the index of the first.
 	Append(hs *raftpb.HardState, entries []*raftpb.Entry) error
-	// Sync makes everything staged durable. After an error the log refuses all further use.
+	// Sync makes everything buffered durable. After an error the log rejects all further calls.
 	Sync() error
-	// Trim allows the log to forget the entries up to index.
+	// Trim allows the log to discard the entries up to index.
 	Trim(index, term uint64) error
-	// Reset drops all entries; the log goes on after index. The hard state stays. It is durable on return.
+	// Reset drops all entries, so that the log continues after index, and keeps the hard state. The
+	// change is durable on return.
 	Reset(index, term uint64) error
 }
 
@@ -98,61 +109,69 @@ type Recovered struct {
 	StartTerm uint64
 }
 
-// StateMachine is what the committed entries are applied to. Apply, ApplyConf, Snapshot and Restore are called
-// by one goroutine; the others by any. An error of any method is fatal: the member stops.
+// StateMachine is what committed entries are applied to. One goroutine calls Apply, ApplyConf,
+// Snapshot and Restore. Any goroutine may call the other methods. Every error is fatal and stops
+// the member.
 type StateMachine interface {
-	// Apply applies one entry: all its commands in their order, together with the index. There may be none.
-	// The results are in the order of the commands.
+	// Apply applies the commands of one entry in order, and records the index together with them.
+	// There may be no commands. It returns one result per command, in order.
 	Apply(index uint64, commands [][]byte) ([]any, error)
-	// ApplyConf records a membership change and the configuration that it leads to, together with the index.
+	// ApplyConf records a membership change and the resulting configuration together with the
+	// index.
 	ApplyConf(index uint64, change ConfChange, cs *raftpb.ConfState) error
-	// Applied is the index of the last entry that was applied. After a crash it may be lower than before: the log has the rest.
+	// Applied returns the index of the last applied entry. It may go back after a crash, in which
+	// case the missing entries are replayed from the log.
 	Applied() uint64
-	// Durable is the index up to which a crash takes nothing away.
+	// Durable returns the highest applied index that is certain to survive a crash.
 	Durable() uint64
-	// ConfState is the configuration at Applied, as bootstrapped or last given to ApplyConf or Restore; empty in a member that joins.
+	// ConfState returns the configuration at Applied, as bootstrapped or last passed to ApplyConf
+	// or Restore. It is empty on a joining member.
 	ConfState() *raftpb.ConfState
-	// Snapshot returns a consistent view of the present state, in little time. It stays valid until it is closed.
+	// Snapshot returns a consistent view of the current state and must be fast. The view is valid
+	// until it is closed.
 	Snapshot() (View, error)
-	// Restore replaces the whole state by that of a snapshot. A crash within leaves the old state, the new one, or one that
-	// says Applied() == 0.
+	// Restore replaces the whole state with a snapshot. A crash during Restore leaves the old
+	// state, the new state, or a state with Applied() == 0.
 	Restore(meta SnapshotMeta, r io.Reader) error
 }
 
-// View is a state machine's state at one index. It may be read by another goroutine than the state machine's.
+// View is the state of a state machine at one index. It may be read from any goroutine.
 type View interface {
 	WriteTo(w io.Writer) (int64, error)
 	Close() error
 }
 
-// SnapshotMeta says what a snapshot holds: the state after the entry Index, which has the term Term.
+// SnapshotMeta describes a snapshot: the state after the entry with this Index and Term.
 type SnapshotMeta struct {
 	Index, Term uint64
 	ConfState   *raftpb.ConfState
 }
 
-// Snapshots keeps full snapshots as files and knows the stream format in which they travel; package snapshot has
-// both. It must keep at least the newest file and the one that came last.
+// Snapshots stores full snapshots as files and defines the stream format for sending them. Package
+// snapshot implements it. It must keep at least the file with the highest index and the file that
+// was stored last.
 type Snapshots interface {
-	// Save writes a view as a file, which is verified and durable on return, and returns its size. It gives up when ctx ends: the member is stopping.
+	// Save writes a view to a file and returns its size. The file is verified and durable on
+	// return. Save aborts when ctx is cancelled, which means that the member is stopping.
 	Save(ctx context.Context, meta SnapshotMeta, view View) (bytes int64, err error)
 	// Receive stores the stream that another member's Encode wrote, verified and durable on return.
 	Receive(r io.Reader) (SnapshotMeta, error)
 	// Encode writes a view as a stream for another member.
 	Encode(w io.Writer, meta SnapshotMeta, view View) error
-	// Open opens the file of the state after this entry, 0 being the newest file; io.EOF from the reader means that everything was
-	// verified. The error is fs.ErrNotExist if there is none.
+	// Open opens the snapshot file for index, or the newest file if index is 0. The reader returns
+	// io.EOF only after the whole file has been verified. The error is fs.ErrNotExist if there is
+	// no such file.
 	Open(index uint64) (SnapshotMeta, io.ReadCloser, error)
 }
 
-// ChangeKind tells what a ConfChange does.
+// ChangeKind is the type of a ConfChange.
 type ChangeKind uint8
 
-// The kinds. They are stored in the log: add new ones at the end.
+// These values are stored in the log. Add new ones at the end.
 const (
 	AddVoter     ChangeKind = iota // also promotes a learner
 	AddLearner                     // a member that receives everything and does not vote
-	RemoveMember                   // for good: the ID must never come back
+	RemoveMember                   // permanent: the ID must never be reused
 	UpdateMember                   // changes nothing for raft; the state machine stores Context
 )
 
@@ -160,9 +179,10 @@ const (
 type ConfChange struct {
 	Kind    ChangeKind
 	Member  uint64
-	Context []byte // for the state machine: the member's name and addresses, for instance
-	// Term, if not 0, is the only one in which this member, leading, may bring the change into the log. A change that was found to be right must not
-	// take effect after others of a later leader.
+	Context []byte // opaque data for the state machine, such as name and addresses
+	// Term, if not 0, allows only this member to append the change, and only as the leader of that
+	// term. A change that was validated against one membership must not take effect after the
+	// changes of a later leader.
 	Term uint64
 }
 
@@ -175,18 +195,20 @@ type Status struct {
 	Applied uint64
 	// Voters and Learners as this member has applied them.
 	Voters, Learners []uint64
-	// Peers is filled by the leader only: how far each member (itself included) is.
+	// Peers is the replication progress of each member, including this one. It is set only on the
+	// leader.
 	Peers map[uint64]PeerStatus
 }
 
 // PeerStatus is what the leader knows of a member.
 type PeerStatus struct {
-	Match    uint64 // the member has the log up to here on disk
-	Active   bool   // it answered within the last election timeout
+	Match    uint64 // the highest index that the member has on disk
+	Active   bool   // it responded within the last election timeout
 	Snapshot bool   // it is being sent a snapshot
 	Learner  bool
-	// Silence is for how many ticks it has not answered. It begins anew with each leader and with each change of that member: what was before, the leader
-	// cannot know. While the leader itself stands still, it does not grow.
+	// Silence is the number of ticks since the member last responded. It restarts with each new
+	// leader, which cannot know the earlier history, and with each conf change for that member. It
+	// does not grow while the leader itself is stalled.
 	Silence int
 }
 

@@ -11,17 +11,19 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// CoreConfig is what a Core starts from. Recover fills the part that describes the log.
+// CoreConfig is the initial state of a Core. Storage.Recover fills in the fields that describe the
+// log.
 type CoreConfig struct {
 	ID uint64
-	// Session tells the proposals of this start from those of earlier ones: a number that no earlier start of any member had.
+	// Session distinguishes the proposals of this run from those of earlier runs. It must be unique
+	// across all runs of all members.
 	Session uint64
 
 	HardState *raftpb.HardState
 	Entries   []*raftpb.Entry
 	Start     uint64
 	StartTerm uint64
-	Applied   SnapshotMeta // what the state machine holds
+	Applied   SnapshotMeta // the position of the state machine
 
 	HeartbeatTicks, ElectionTicks int
 	MaxBatchBytes                 int
@@ -29,70 +31,76 @@ type CoreConfig struct {
 	Logger                        *slog.Logger
 }
 
-// Core decides everything a member does for raft, and does nothing: messages, ticks, proposals and finished work go in,
-// Ready says what to do next. It has no goroutine, no clock and no I/O, and belongs to one goroutine.
+// Core is the pure, deterministic part of a raft member. Its inputs are messages, ticks, proposals
+// and notifications of completed work, and Ready returns what to do next. It has no goroutine,
+// clock or I/O, and is not safe for concurrent use.
 //
-// Who drives a Core owes it this:
+// The caller must follow these rules:
 //
-//   - The appends of all Ready go to the log in their order; when one is durable, its responses to other members may be sent,
-//     and Appended is called. Several may be made durable at once.
-//   - The applies go to the state machine in their order, after the snapshot restores that came before them; then Applied is called.
-//   - Messages are sent at once, without waiting for appends. They may be lost, delayed, doubled and reordered.
+//   - Write the appends of successive Ready values to the log in order. Once an append is durable,
+//     its responses to other members may be sent, and the caller calls Appended. Several appends
+//     may share one sync.
+//   - Pass the applies to the state machine in order, after any snapshot restore that preceded
+//     them, and then call Applied.
+//   - Send messages immediately, without waiting for appends. They may be lost, delayed, duplicated
+//     and reordered.
 type Core struct {
 	cfg  CoreConfig
 	raft *raft.RawNode
 	log  *memlog
-	read uint64 // up to which entry a backup has the log; 0: nobody reads it
+	read uint64 // the last index that a backup has read; 0 if no backup reads the log
 
-	applied   SnapshotMeta   // what the state machine holds; raft's own applied index runs ahead while a snapshot is restored
-	snapshot  uint64         // index of the last snapshot that raft accepted: its configuration holds from then on
-	leader    Leadership     // as it was when Ready last looked
+	applied   SnapshotMeta   // the state machine's position; raft's is ahead during a restore
+	snapshot  uint64         // index of the last snapshot raft accepted; it sets the configuration
+	leader    Leadership     // as of the last call to Ready
 	now       int            // ticks since the start
 	appending int            // appends with entries that are not durable yet
-	last      uint64         // index of the newest entry that was handed to the log
-	answered  map[uint64]int // when each member last answered this one, which led: a tick
-	expected  map[uint64]int // when each member was last changed: before that its silence means nothing
-	led       int            // when this member began to lead
-	alone     bool           // what Alone said last
-	sole      bool           // it started as the only member, and has been since
-	changing  uint64         // term in which this member, leading, appended a membership change that is not applied yet
+	last      uint64         // index of the newest entry passed to the log
+	answered  map[uint64]int // tick of each member's last response to this member as leader
+	expected  map[uint64]int // tick of each member's last conf change; silence counts from then
+	led       int            // tick at which this member became the leader
+	alone     bool           // the last result of Alone
+	sole      bool           // this has been the only member ever since it started
+	changing  uint64         // term of this leader's unapplied conf change, or 0
 
 	proposals proposals
 	reads     reads
 	suspicion suspicion
-	ready     Ready // collects what becomes due between two calls of Ready
+	ready     Ready // accumulates work between calls to Ready
 }
 
-// Ready is what a Core wants done.
+// Ready is the work that a Core asks its caller to do.
 type Ready struct {
-	Messages  []*raftpb.Message // to other members, now
-	Appends   []*raftpb.Message // MsgStorageAppend: to the log
-	Applies   []*raftpb.Message // MsgStorageApply: to the state machine
-	Snapshots []*raftpb.Message // MsgSnap: the member To needs a snapshot of the state machine; then ReportSnapshot is due
-	Reads     []uint64          // reads that may look at the state machine now
-	Lost      []uint64          // proposals whose outcome this member will never learn
-	Void      []uint64          // proposals for a term that is over: they never took and never take effect
+	Messages  []*raftpb.Message // to send to other members immediately
+	Appends   []*raftpb.Message // MsgStorageAppend: to write to the log
+	Applies   []*raftpb.Message // MsgStorageApply: to apply to the state machine
+	Snapshots []*raftpb.Message // MsgSnap: send a snapshot to To, then call ReportSnapshot
+	Reads     []uint64          // reads that can now be served from the state machine
+	Lost      []uint64          // indeterminate proposals: the outcome will never be known here
+	Void      []uint64          // dropped proposals: their term is over and they never apply
 	// Leadership is set when the leader, the term or this member's role changed.
 	Leadership *Leadership
 }
 
-// Leadership tells who leads.
+// Leadership identifies the current leader.
 type Leadership struct {
-	Leader  uint64 // 0: nobody known
+	Leader  uint64 // 0 if unknown
 	Term    uint64
-	Leading bool // this member does
+	Leading bool // this member is the leader
 }
 
 const (
 	maxMessageBytes  = 1 << 20  // entries in one raft message, unless a single one is larger
 	maxApplyingBytes = 16 << 20 // entries handed to the state machine and not finished
-	maxInflight      = 256      // messages to one follower that are not answered
+	maxInflight      = 256      // unacknowledged messages to one follower
 	maxInflightBytes = 64 << 20
-	// maxUncommittedBytes bounds what the leader appends before it is applied; past it, proposals wait.
+	// maxUncommittedBytes bounds the entries that the leader has appended but not yet applied.
+	// Further proposals wait.
 	maxUncommittedBytes = 256 << 20
 	slowFollowerFactor  = 8
-	// spareLogBytes of applied entries stay in memory though nobody is known to need them: after an election the next leader may find
-	// some followers that do, and a backup begins with a snapshot and asks then for what came after it.
+	// spareLogBytes of applied entries stay in memory even if nothing is known to need them. After
+	// an election the new leader may have followers that do, and a backup starts with a snapshot
+	// and then requests the entries after it.
 	spareLogBytes = 16 << 20
 )
 
@@ -135,12 +143,12 @@ func NewCore(cfg CoreConfig) (*Core, error) {
 	members := cfg.Applied.ConfState
 	c.sole = len(members.GetVoters()) == 1 && members.GetVoters()[0] == cfg.ID && len(members.GetLearners()) == 0
 	c.leader.Term = cfg.HardState.GetTerm()
-	c.suspicion.active = true // whoever starts may start with the whole cluster
+	c.suspicion.active = true // the whole cluster may be starting, with no leader yet
 	c.trimLog()
 	return c, nil
 }
 
-// Tick says that one tick of time went by.
+// Tick advances the logical clock by one tick.
 func (c *Core) Tick() {
 	c.now++
 	c.raft.Tick()
@@ -149,18 +157,19 @@ func (c *Core) Tick() {
 	c.reads.tick(c)
 }
 
-// Propose asks for a command to be applied. The sequence numbers of a Core's proposals ascend.
+// Propose proposes a command. Sequence numbers must increase from one proposal to the next.
 func (c *Core) Propose(sequence uint64, command []byte) {
 	c.proposals.add(proposal{sequence: sequence, data: command})
 }
 
-// ProposeInTerm is Propose for a command that only this member may bring into the log, as the leader of this term. What a leader decides by
-// its own clock must not come true under the next one, which may have decided otherwise.
+// ProposeInTerm is like Propose, but only this member may append the command, and only as the
+// leader of the given term. A decision that a leader makes by its own clock must not take effect
+// under the next leader, which may have decided otherwise.
 func (c *Core) ProposeInTerm(sequence, term uint64, command []byte) {
 	c.proposals.add(proposal{sequence: sequence, data: command, term: term})
 }
 
-// ProposeConfChange asks for a membership change.
+// ProposeConfChange proposes a membership change.
 func (c *Core) ProposeConfChange(sequence uint64, change ConfChange) error {
 	data, err := encodeConfChange(c.cfg.Session, sequence, change)
 	if err != nil {
@@ -170,17 +179,21 @@ func (c *Core) ProposeConfChange(sequence uint64, change ConfChange) error {
 	return nil
 }
 
-// Cancel withdraws a proposal and reports whether that was in time: then it never took and never takes effect.
+// Cancel withdraws a proposal. If it returns true, the proposal has not taken effect and never
+// will.
 func (c *Core) Cancel(sequence uint64) bool { return c.proposals.cancel(sequence) }
 
-// Read asks to be told, in Ready.Reads, when the state machine holds everything that was committed at this call.
+// Read starts a linearizable read. The id appears in Ready.Reads once the state machine has applied
+// everything that was committed at the time of this call.
 func (c *Core) Read(id uint64) { c.reads.waiting = append(c.reads.waiting, id) }
 
-// Alone reports whether nobody but this member can acknowledge anything: it leads, and the cluster has no other member. Then every acknowledged
-// write is in its state machine, and a read need not ask.
+// Alone reports whether this member is the leader of a single-member cluster, so that no other
+// member can acknowledge a write. Every acknowledged write is then in its state machine, and reads
+// need no ReadIndex round.
 //
-// A member that was just removed may have acknowledged what is committed but not applied here. So it begins when
-// everything is applied, and lasts as long as the member stays alone.
+// A member that was just removed may have acknowledged writes that are committed but not yet
+// applied here. Alone therefore becomes true only when all committed entries are applied, and then
+// stays true while this is the only member.
 func (c *Core) Alone() bool {
 	members := c.applied.ConfState
 	c.alone = c.leader.Leading && len(members.GetVoters()) == 1 && len(members.GetLearners()) == 0 &&
@@ -188,20 +201,21 @@ func (c *Core) Alone() bool {
 	return c.alone
 }
 
-// postpones tells which new proposals and reads could do nothing yet but wait here.
+// postpones reports whether new proposals and reads would only be queued at the moment.
 func (c *Core) postpones() postponed {
 	return postponed{writes: c.proposals.postponed(c), reads: c.reads.postponed(c), leading: c.leader.Leading}
 }
 
-// Transfer asks the leader to hand leadership to a voter; 0 is the connected one whose log is longest. It reports false if this member
-// does not lead or there is nobody to lead in its place.
+// Transfer starts a leadership transfer to a voter. If to is 0, it picks the active voter with the
+// longest log, preferring connected ones. It returns false if this member is not the leader or
+// there is no candidate.
 func (c *Core) Transfer(to uint64) bool {
 	if !c.leadership().Leading {
 		return false
 	}
 	best := uint64(0)
 	var match uint64
-	connected := false // best is; a member that stopped a moment ago still counts as active
+	connected := false // best is connected; a member that just stopped still counts as active
 	c.raft.WithProgress(func(id uint64, kind raft.ProgressType, p tracker.Progress) {
 		candidate := id != c.cfg.ID && kind == raft.ProgressTypePeer && (to == id || to == 0 && c.active(id))
 		follows := p.State == tracker.StateReplicate
@@ -216,7 +230,7 @@ func (c *Core) Transfer(to uint64) bool {
 	return true
 }
 
-// ReportSnapshot tells how the snapshot that Ready asked for went.
+// ReportSnapshot reports the outcome of sending a snapshot that Ready requested.
 func (c *Core) ReportSnapshot(to uint64, ok bool) {
 	status := raft.SnapshotFinish
 	if !ok {
@@ -225,18 +239,20 @@ func (c *Core) ReportSnapshot(to uint64, ok bool) {
 	c.raft.ReportSnapshot(to, status)
 }
 
-// Disconnected says that the connection with a member broke: what was sent last may be lost, and if it was the leader, it may be dead.
+// Disconnected reports that the connection to a member broke. The latest messages may have been
+// lost, and if that member is the leader, it may have failed.
 func (c *Core) Disconnected(peer uint64) {
 	c.raft.ReportUnreachable(peer)
 	c.suspicion.disconnected(c, peer)
 }
 
-// Step takes a message of another member. An error means that the message made no sense and was ignored, or else it is ErrLost: then the member must end.
+// Step processes a message from another member. If the error is ErrLost, the member must stop. Any
+// other error means that the message was invalid and was ignored.
 func (c *Core) Step(m *raftpb.Message) error {
 	if err := c.check(m); err != nil {
 		return fmt.Errorf("%s from %x: %w", m.GetType(), m.GetFrom(), err)
 	}
-	// A leader's heartbeat never names a commit index beyond what this member told it to have on disk.
+	// The commit index in a heartbeat never exceeds what this member has acknowledged as durable.
 	if m.GetType() == raftpb.MsgHeartbeat && m.GetCommit() > c.last && m.GetTerm() >= c.raft.BasicStatus().GetTerm() {
 		return fmt.Errorf("%w: %w: leader %x was told of entry %d, but the log ends at %d", ErrDisk, ErrLost, m.GetFrom(), m.GetCommit(), c.last)
 	}
@@ -247,14 +263,14 @@ func (c *Core) Step(m *raftpb.Message) error {
 		return c.proposals.take(c, m)
 	}
 	if m.GetType() == raftpb.MsgReadIndex {
-		if c.leadership().Leading && c.knowsCommit() { // else it will be asked again soon
+		if c.leadership().Leading && c.knowsCommit() { // otherwise the sender retries soon
 			c.reads.take(m)
 		}
 		return nil
 	}
 	c.suspicion.heard(m)
 	if m.GetType() == raftpb.MsgApp && len(m.GetEntries()) > 0 && c.full() {
-		return nil // the leader sends the entries again after a heartbeat
+		return nil // the leader resends the entries after a heartbeat
 	}
 	err := c.raft.Step(m)
 	if err != nil && !errors.Is(err, raft.ErrStepPeerNotFound) && !errors.Is(err, raft.ErrProposalDropped) {
@@ -264,12 +280,13 @@ func (c *Core) Step(m *raftpb.Message) error {
 		c.answered[m.GetFrom()] = c.now
 	}
 	if m.GetType() == raftpb.MsgSnap && c.raft.HasReady() {
-		c.collect(c.raft.Ready()) // learns whether raft accepted it before anything else happens
+		c.collect(c.raft.Ready()) // find out right away whether raft accepted the snapshot
 	}
 	return nil
 }
 
-// fromMember reports whether only who leads or votes sends such a message. Those that were removed are refused before they can say anything.
+// fromMember reports whether m is a message that only a leader or a candidate sends. Removed
+// members are rejected before they can send anything.
 func fromMember(m *raftpb.Message) bool {
 	switch m.GetType() {
 	case raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgSnap, raftpb.MsgVote, raftpb.MsgPreVote:
@@ -278,15 +295,16 @@ func fromMember(m *raftpb.Message) bool {
 	return false
 }
 
-// full reports whether the state machine is so far behind that memory would fill up. Only committed entries count: those that are not may
-// need newer ones to become so, and refusing these would be the end.
+// full reports whether the state machine is so far behind that accepting more entries would exhaust
+// memory. It is true only while committed entries remain to be applied. Uncommitted entries may
+// need newer ones in order to commit, so rejecting those would stall the member forever.
 func (c *Core) full() bool {
 	return c.log.bytes > 2*c.cfg.MaxLogBytes && c.raft.BasicStatus().GetCommit() > c.applied.Index
 }
 
 var errMalformed = errors.New("malformed message")
 
-// check refuses what raft would panic on.
+// check rejects messages that would make raft panic.
 func (c *Core) check(m *raftpb.Message) error {
 	if m.GetTo() != c.cfg.ID || m.GetFrom() == c.cfg.ID || m.GetFrom() == 0 || raft.IsLocalMsgTarget(m.GetFrom()) || len(m.GetResponses()) > 0 {
 		return errMalformed
@@ -315,18 +333,19 @@ func (c *Core) check(m *raftpb.Message) error {
 	return nil
 }
 
-// propose appends an entry at the leader and reports whether that was possible now.
+// propose appends an entry on the leader. It returns false if that is not possible at the moment.
 func (c *Core) propose(entry *raftpb.Entry) bool {
 	l := c.leadership()
 	change := entry.GetType() == raftpb.EntryConfChange
-	// Raft wants a membership change to be applied before the next one, and puts an empty entry in its place if it is not. A new
-	// leader may have one of its predecessor in its log, until it has applied an entry of its own term.
+	// Raft allows one unapplied membership change at a time and replaces a second one with an empty
+	// entry. A new leader may have a pending change from its predecessor until it has applied an
+	// entry of its own term.
 	if change && (c.changing == l.Term || c.applied.Term != l.Term) {
 		return false
 	}
 	m := &raftpb.Message{Type: raftpb.MsgProp.Enum(), From: &c.cfg.ID, Entries: []*raftpb.Entry{entry}}
 	if c.raft.Step(m) != nil {
-		return false // too much is uncommitted, or leadership is being handed on
+		return false // too many uncommitted entries, or a leadership transfer is in progress
 	}
 	if change {
 		c.changing = l.Term
@@ -334,7 +353,7 @@ func (c *Core) propose(entry *raftpb.Entry) bool {
 	return m.GetEntries()[0] == entry
 }
 
-// Appended says that an append of Ready is durable.
+// Appended reports that a message from Ready.Appends is durable.
 func (c *Core) Appended(m *raftpb.Message) {
 	if meta := m.GetSnapshot().GetMetadata(); meta.GetIndex() != 0 {
 		c.log.reset(meta.GetIndex(), meta.GetTerm())
@@ -346,7 +365,7 @@ func (c *Core) Appended(m *raftpb.Message) {
 	c.respond(m)
 }
 
-// Applied says that the state machine has applied the entries of an apply of Ready.
+// Applied reports that the state machine has applied a message from Ready.Applies.
 func (c *Core) Applied(m *raftpb.Message) error {
 	for _, e := range m.GetEntries() {
 		if e.GetType() == raftpb.EntryConfChange {
@@ -365,14 +384,14 @@ func (c *Core) Applied(m *raftpb.Message) error {
 	return nil
 }
 
-// Restored says that the state machine holds the snapshot that an append of Ready brought.
+// Restored reports that the state machine has been restored from a snapshot in Ready.Appends.
 func (c *Core) Restored(meta SnapshotMeta) {
 	c.applied, c.sole = meta, false
 	c.ready.Lost = append(c.ready.Lost, c.proposals.abandon()...)
 	c.progressed()
 }
 
-// Restoring reports whether a snapshot that raft accepted is not in the state machine yet.
+// Restoring reports whether raft has accepted a snapshot that is not yet in the state machine.
 func (c *Core) Restoring() bool { return c.snapshot > c.applied.Index }
 
 func (c *Core) progressed() {
@@ -381,8 +400,10 @@ func (c *Core) progressed() {
 	c.trimLog()
 }
 
-// trimLog forgets applied entries that no follower needs, but for a few. It keeps MaxLogBytes for a backup that follows the log and for followers that are away, and
-// for those that still need older entries several times as much: one that has just been sent a snapshot would else need the next one at once.
+// trimLog drops the applied entries that no follower needs from memory, except for spareLogBytes.
+// It keeps up to MaxLogBytes for a backup that tails the log and for unreachable followers. For a
+// follower that is catching up it keeps slowFollowerFactor times as much, because one that has just
+// received a snapshot would otherwise need another at once.
 func (c *Core) trimLog() {
 	spare := min(spareLogBytes, c.cfg.MaxLogBytes)
 	if c.read > 0 {
@@ -412,7 +433,7 @@ func (c *Core) applyConfChange(e *raftpb.Entry) error {
 	}
 	next, err := nextConfState(c.applied.ConfState, cc)
 	if err != nil {
-		return nil // refused: the state machine came to the same answer
+		return nil // rejected; the state machine made the same decision
 	}
 	c.applied.ConfState, c.sole = next, false
 	if c.expected[cc.GetNodeId()] = c.now; !isMember(next, cc.GetNodeId()) {
@@ -420,7 +441,7 @@ func (c *Core) applyConfChange(e *raftpb.Entry) error {
 		delete(c.answered, cc.GetNodeId())
 	}
 	if e.GetIndex() <= c.snapshot {
-		return nil // raft has the newer configuration of a snapshot that the state machine will be given after this
+		return nil // raft already has the newer configuration of a snapshot awaiting restore
 	}
 	if got := c.raft.ApplyConfChange(cc); got.Equivalent(next) != nil {
 		return fmt.Errorf("entry %d: raft has the members %v, the state machine %v", e.GetIndex(), got, next)
@@ -428,16 +449,16 @@ func (c *Core) applyConfChange(e *raftpb.Entry) error {
 	return nil
 }
 
-// respond steps the responses of finished work that are meant for raft itself.
+// respond steps the responses of a completed append or apply that are addressed to this member.
 func (c *Core) respond(m *raftpb.Message) {
 	for _, r := range m.GetResponses() {
 		if r.GetTo() == c.cfg.ID {
-			_ = c.raft.Step(r) // fails only for a member that was removed meanwhile
+			_ = c.raft.Step(r) // fails only if the member has been removed in the meantime
 		}
 	}
 }
 
-// Ready returns what is to be done now; the caller does all of it.
+// Ready returns the pending work. The caller must do all of it.
 func (c *Core) Ready() Ready {
 	if l := c.leadership(); l != c.leader {
 		c.leader = l
@@ -486,14 +507,15 @@ func (c *Core) leadership() Leadership {
 	return Leadership{Leader: status.Lead, Term: status.GetTerm(), Leading: status.RaftState == raft.StateLeader}
 }
 
-// active reports whether a member answered within the last election timeout. Raft's own RecentActive begins anew with each of them, and so
-// says for a moment that nobody did.
+// active reports whether a member has responded within the last election timeout. Raft's
+// RecentActive is not used because it is reset at every election timeout, and then briefly reports
+// all members as inactive.
 func (c *Core) active(id uint64) bool {
 	at, ever := c.answered[id]
 	return id == c.cfg.ID || ever && c.now-at <= c.cfg.ElectionTicks
 }
 
-// silence is for how many ticks a member has not answered this one, which leads.
+// silence returns the number of ticks for which a member has not responded to this leader.
 func (c *Core) silence(id uint64) int {
 	if id == c.cfg.ID {
 		return 0
@@ -501,7 +523,7 @@ func (c *Core) silence(id uint64) int {
 	return c.now - max(c.answered[id], c.expected[id], c.led)
 }
 
-// Status describes the member as it is now.
+// Status returns the member's current status.
 func (c *Core) Status() Status {
 	basic := c.raft.BasicStatus()
 	s := Status{
@@ -519,7 +541,7 @@ func (c *Core) Status() Status {
 	return s
 }
 
-// ResponsesToPeers returns what an append of Ready has to say to other members, once it is durable.
+// ResponsesToPeers returns the messages to send to other members once an append is durable.
 func ResponsesToPeers(m *raftpb.Message, self uint64) []*raftpb.Message {
 	var peers []*raftpb.Message
 	for _, r := range m.GetResponses() {

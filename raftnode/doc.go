@@ -1,33 +1,58 @@
-// Package raftnode keeps a state machine equal on the members of a cluster: it drives go.etcd.io/raft/v3 over a log, a state
-// machine and a transport.
+// Package raftnode replicates a state machine across the members of a cluster. It drives
+// go.etcd.io/raft/v3 over a log, a state machine and a transport.
 //
-// A Node is one member at work: Propose a command, wait for ReadIndex and read locally, ChangeMembers, TransferLeadership. Below it
-// stands the Core, a pure machine that decides everything and does nothing, and the Storage, the steps on disk. The simulator
-// drives these two without the Node.
+// A Node is one running member. Callers use Propose to write, ReadIndex before a linearizable local
+// read, ChangeMembers and TransferLeadership. A Node is built on Core, a pure state machine that
+// makes every decision and does no I/O, and on Storage, which performs the disk operations. The
+// simulator drives those two without a Node.
 //
-// What it promises:
+// Guarantees:
 //
-//   - Propose returns a result only after a quorum has the command on disk and this member has applied it. A command is applied once
-//     or never; one that was lost with a leader is proposed again by itself.
-//   - After ReadIndex this member's state machine holds everything whose Propose had returned anywhere before the call.
+//   - Propose returns a result only after a quorum has the command on disk and this member has
+//     applied it. A command is applied at most once. One that was lost in a leader change is
+//     retried automatically.
+//   - After ReadIndex returns, this member's state machine contains every command whose Propose had
+//     returned, on any member, before the call.
 //   - All members apply the same commands in the same order.
-//   - A member whose disk fails, whose log lost entries or which was removed ends with an error that says so, and acknowledges nothing more.
-//   - Every queue is bounded: past Config.MaxPending the caller gets kv.ErrTooManyRequests; messages to a slow member are dropped and
-//     sent again by raft.
+//   - If a member's disk fails, its log has lost entries or it is removed, it stops with an error
+//     that names the cause and acknowledges nothing further.
+//   - Every queue is bounded. Beyond Config.MaxPending the caller gets kv.ErrTooManyRequests.
+//     Messages to a slow member are dropped, and raft resends them.
 //
-// # The way of a command
+// # The path of a command
 //
-//	Propose -> Core: waits for the entry being written, then joins the next one
-//	        -> the entry goes to the followers and, at the same time,
-//	        -> append loop: into the log, one sync for all that waits there
-//	        -> a quorum answered: committed
-//	        -> apply loop: StateMachine.Apply, the result goes back to the caller
+//	Propose -> Core: waits while an entry is being written, then joins the next entry
+//	        -> the entry is sent to the followers and, in parallel,
+//	        -> append loop: written to the log, one fsync for all queued appends (group commit)
+//	        -> a quorum has acknowledged it: committed
+//	        -> apply loop: StateMachine.Apply, and the result is returned to the caller
+//
+// # Concurrency: flat combining
+//
+// Unlike raft.Node, a Node has no goroutine that owns the raft state, because waking one costs more
+// than a typical raft step. It uses flat combining (Hendler, Incze, Shavit and Tzafrir, 2010). An
+// input to the Core, such as a message, a tick, a proposal or finished disk I/O, is a closure
+// called a step. A goroutine adds its step to a queue and tries to take the lock on the Core. If it
+// gets the lock it becomes the combiner: it runs all queued steps, including those of other
+// goroutines, and dispatches the resulting Ready. Otherwise it returns at once and leaves its step
+// to the combiner.
+//
+// For example, the transport delivers a MsgAppResp and becomes the combiner. Meanwhile the append
+// loop queues "entry 7 is durable" and the clock queues a tick. Both fail to take the lock and
+// carry on. The transport's goroutine unlocks, sees the two steps, locks again and runs both with a
+// single Ready. No goroutine was blocked or woken to step raft.
+//
+// Steps run one at a time in queue order, but on any goroutine, so they must not block.
+// Node.advance explains why no step is left behind, and the type steps explains which ones may be
+// deferred.
 //
 // # Snapshots
 //
-// The log in memory reaches back as far as its bound allows, and a follower that needs more is sent the state machine's present
-// state. The log on disk is trimmed after each full snapshot file. Storage tells in which order files, log and state machine change,
-// and how each crash in between is repaired.
+// The in-memory log is bounded. A follower that needs older entries is sent a snapshot of the
+// current state machine. The log on disk is trimmed after each full snapshot file. Storage
+// documents the order in which the snapshot file, the log and the state machine change, and the
+// recovery from a crash at each point.
 //
-// It leaves to others: the bytes on disk (wal, snapshot), what commands mean (store), who the members are and where they live (etcd).
+// Other packages define the on-disk formats (wal, snapshot), the meaning of commands (store), and
+// the members' identities and addresses (etcd).
 package raftnode

@@ -9,9 +9,10 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// An envelope is the data of a raft entry: the commands that one member proposed together. docs/format/peer.md has the bytes.
+// An envelope is the payload of a raft entry: one batch of commands from one member.
+// docs/format/peer.md describes the encoding.
 type envelope struct {
-	Origin   uint64 // the start of a member that proposed them; drawn at random at each start
+	Origin   uint64 // the proposer's session, chosen at random each time it starts
 	First    uint64 // sequence number of the first command; the others follow without gaps
 	Commands [][]byte
 }
@@ -36,7 +37,8 @@ func (e *envelope) append(dst []byte) []byte {
 	return dst
 }
 
-// decodeHeader returns the envelope without its commands, their number, and the bytes that hold them.
+// decodeHeader returns the envelope without its commands, their number, and the bytes that hold
+// them.
 func decodeHeader(b []byte) (e envelope, count uint64, rest []byte, err error) {
 	if len(b) < 9 || b[0] != envelopeVersion {
 		return envelope{}, 0, nil, errEnvelope
@@ -75,8 +77,9 @@ func decodeEnvelope(b []byte) (envelope, error) {
 	return e, nil
 }
 
-// A membership change travels as raft's own ConfChange. Its context is an envelope whose one command is the caller's
-// context, so that the result finds its way back like that of any proposal.
+// encodeConfChange encodes a membership change as a raftpb.ConfChange. Its context is an envelope
+// whose only command is the caller's context, so that the result is routed to the caller like that
+// of any other proposal.
 func encodeConfChange(origin, sequence uint64, change ConfChange) ([]byte, error) {
 	types := [...]raftpb.ConfChangeType{
 		AddVoter: raftpb.ConfChangeAddNode, AddLearner: raftpb.ConfChangeAddLearnerNode,

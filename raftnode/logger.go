@@ -6,8 +6,8 @@ import (
 	"log/slog"
 )
 
-// raftLogger lets raft write to a slog.Logger. What raft calls information is for those who debug raft: the node itself reports
-// changes of the leader and the members.
+// raftLogger adapts a slog.Logger to raft.Logger. Raft's info messages are logged at debug level,
+// because leader and membership changes are already logged elsewhere.
 type raftLogger struct{ log *slog.Logger }
 
 func (l raftLogger) print(level slog.Level, v []any) {

@@ -8,8 +8,9 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
-// nextConfState is the configuration that follows cs by cc. It is a pure function, so that the members agree on which changes
-// are refused, and it answers before raft is told, because raft panics on a change that it cannot make.
+// nextConfState returns the configuration that results from applying cc to cs. It is a pure
+// function, so all members reject the same changes. It is called before raft sees the change,
+// because raft panics on an invalid one.
 func nextConfState(cs *raftpb.ConfState, cc *raftpb.ConfChange) (*raftpb.ConfState, error) {
 	changer := confchange.Changer{Tracker: tracker.MakeProgressTracker(1, 0)}
 	config, progress, err := confchange.Restore(changer, cs)

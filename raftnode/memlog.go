@@ -7,29 +7,32 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// memlog is the part of the log that raft can read: entries that are durable, from the oldest that some follower may still
-// want to the newest. It implements raft.Storage for the one goroutine that owns the Core.
+// memlog is the in-memory copy of the log that raft reads. It holds durable entries, from the
+// oldest that a follower may still need to the newest. It implements raft.Storage and, like the
+// Core, is not safe for concurrent use.
 //
-// Invariant: start <= applied, so that a follower that needs an entry before start is served by a snapshot of the state machine.
+// Invariant: start <= applied, so a follower that needs an entry before start can be sent a
+// snapshot of the state machine.
 type memlog struct {
 	hardState *raftpb.HardState
-	confState *raftpb.ConfState // at the start only: raft asks once
+	confState *raftpb.ConfState // the initial configuration; raft reads it only once
 	start     uint64            // index before the first entry
 	startTerm uint64
-	entries   []*raftpb.Entry // entries[i] has the index start+1+i; slices of it are handed out, so that elements are never overwritten
+	entries   []*raftpb.Entry // entries[i] has index start+1+i; shared, so never overwritten
 	bytes     int64
-	// snapshot says what a snapshot would hold if one were taken now.
+	// snapshot returns the metadata of a snapshot taken now.
 	snapshot func() SnapshotMeta
 }
 
-// entryOverhead is what an entry takes in memory beside its data, about.
+// entryOverhead is the approximate memory use of an entry, excluding its data.
 const entryOverhead = 96
 
 func entryBytes(e *raftpb.Entry) int64 { return int64(len(e.GetData())) + entryOverhead }
 
 func (l *memlog) last() uint64 { return l.start + uint64(len(l.entries)) }
 
-// append adds entries that became durable; they replace what is there from the first one's index on.
+// append adds entries that have become durable. They replace any existing ones from the index of
+// the first.
 func (l *memlog) append(entries []*raftpb.Entry) {
 	if len(entries) == 0 {
 		return
@@ -53,7 +56,7 @@ func (l *memlog) append(entries []*raftpb.Entry) {
 	l.entries = append(l.entries, entries...)
 }
 
-// trim forgets entries up to the index applied, as long as there are more than limit bytes.
+// trim drops entries up to the index applied, while the log is larger than limit bytes.
 func (l *memlog) trim(applied uint64, limit int64) {
 	n := 0
 	for l.bytes > limit && l.start+uint64(n) < applied && n < len(l.entries) {
@@ -66,7 +69,8 @@ func (l *memlog) trim(applied uint64, limit int64) {
 	l.startTerm = l.entries[n-1].GetTerm()
 	l.start += uint64(n)
 	l.entries = l.entries[n:]
-	// append reallocates the array now and then and leaves the forgotten part behind; here we care for a log that does not grow.
+	// In a growing log, append eventually reallocates the array and frees the dropped prefix. This
+	// copy handles a log that does not grow.
 	if cap(l.entries) > 2*len(l.entries)+1024 || len(l.entries) == 0 {
 		l.entries = slices.Clone(l.entries)
 	}
@@ -115,7 +119,8 @@ func (l *memlog) LastIndex() (uint64, error) { return l.last(), nil }
 
 func (l *memlog) FirstIndex() (uint64, error) { return l.start + 1, nil }
 
-// Snapshot answers raft with what a snapshot would be: the data is taken from the state machine when it is sent.
+// Snapshot returns only the metadata of a snapshot. The data is read from the state machine when
+// the snapshot is sent.
 func (l *memlog) Snapshot() (*raftpb.Snapshot, error) {
 	meta := l.snapshot()
 	if meta.Index == 0 || meta.Index < l.start {

@@ -2,7 +2,7 @@ package raftnode
 
 import "github.com/prometheus/client_golang/prometheus"
 
-// metrics carry etcd's names where they mean the same, so that its dashboards work.
+// metrics uses etcd's metric names where the meaning is the same, so that etcd dashboards work.
 type metrics struct {
 	leaderChanges prometheus.Counter
 	failed        prometheus.Counter

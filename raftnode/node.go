@@ -20,49 +20,53 @@ import (
 	"github.com/xebec-io/xebec/raftnode/transport"
 )
 
-// Node is one member at work: the shell around a Core.
+// Node is one running raft member: the I/O shell around a Core.
 //
-// The Core belongs to whoever has the turn. A goroutine that has something to tell it takes one and tells it then and there, or leaves that
-// to the one that has it: to wake a goroutine costs more than the step. Run starts three loops. The clock tells the Core the time; the append
-// loop writes the log, one sync for all that waits; the apply loop owns the state machine. None of them waits for another, so that the log is written
-// while followers receive the same entries and the state machine applies earlier ones.
+// Access to the Core is serialized by flat combining (see the package comment): the goroutine that
+// holds the mutex turn is the combiner and runs the queued steps of all goroutines.
+//
+// Run starts three loops. The clock loop ticks the Core, the append loop writes the log with one
+// fsync per batch, and the apply loop owns the state machine. No loop waits for another, so the log
+// is written while followers receive the same entries and the state machine applies earlier ones.
 type Node struct {
 	cfg     Config
 	session uint64
 	storage Storage
 	metrics *metrics
 
-	steps   *steps // whatever the Core must be told, in order
+	steps   *steps // inputs for the Core, in order
 	appends *queue[*raftpb.Message]
 	applies *queue[func() error] // work on the state machine, in order
-	group   *errgroup.Group      // of Run; for streams and saves of snapshots
-	running context.Context      // of Run's goroutines
+	group   *errgroup.Group      // Run's group; also runs snapshot sends and saves
+	running context.Context      // the context of Run's goroutines
 
-	// These belong to the apply loop.
+	// Owned by the apply loop.
 	saving     bool   // a snapshot is being written
-	saved      uint64 // index of the last one
+	saved      uint64 // index of the last snapshot
 	savedBytes int64  // its size
-	logged     int64  // bytes of the entries that were applied since
+	logged     int64  // bytes of entries applied since that snapshot
 
-	turn   sync.Mutex // guards core, leader and live; see advance
+	turn   sync.Mutex // the combiner lock; guards core, leader and live; see advance
 	core   *Core
-	leader Leadership // what OnLeader and the log were told
-	live   bool       // the clock runs; before and after that, the Core takes no steps
-	failed chan error // why it takes no more, for the clock
+	leader Leadership // as last logged and reported to OnLeader
+	live   bool       // the clock loop is running; steps run only while this is set
+	failed chan error // passes a step's fatal error to the clock loop
 
 	status   atomic.Pointer[Status]
 	alone    atomic.Bool   // see Core.Alone
-	writes   waiters       // calls of Propose and ChangeMembers
-	reads    waiters       // and of ReadIndex
-	inbound  atomic.Int64  // bytes of raft messages in steps
-	incoming chan struct{} // holds a token while a snapshot is received, until it is restored
-	ended    chan struct{} // closed when nobody takes steps any more
+	writes   waiters       // pending writes and membership changes
+	reads    waiters       // pending linearizable reads
+	inbound  atomic.Int64  // bytes of raft messages queued in steps
+	incoming chan struct{} // semaphore, held from receiving a snapshot until it is restored
+	ended    chan struct{} // closed when no more steps will run
 }
 
-// maxInboundBytes bounds received messages that the Core has not seen; more are dropped, which raft allows.
+// maxInboundBytes bounds the received messages that the Core has not yet processed. Further
+// messages are dropped, which raft tolerates.
 const maxInboundBytes = 256 << 20
 
-// New brings the state machine in line with the log, restoring it from the newest snapshot file if it is behind, and starts nothing.
+// New recovers a Node. If the state machine is behind the start of the log, New restores it from
+// the newest snapshot file. It starts no goroutines.
 func New(cfg Config) (*Node, error) {
 	if err := cfg.setDefaults(); err != nil {
 		return nil, fmt.Errorf("configure member: %w", err)
@@ -90,7 +94,7 @@ func New(cfg Config) (*Node, error) {
 	if n.core, err = NewCore(core); err != nil {
 		return nil, fmt.Errorf("start raft: %w", err)
 	}
-	n.saved = core.Start // the log was trimmed for a snapshot of about there
+	n.saved = core.Start // the log was trimmed for a snapshot near this index
 	n.publishStatus()
 	n.metrics = newMetrics(cfg.Registerer, n)
 	return n, nil
@@ -102,8 +106,8 @@ func newSession() uint64 {
 	return binary.LittleEndian.Uint64(b[:])
 }
 
-// Run takes part in the cluster until ctx ends, the member is removed or its storage fails. On a clean end it first hands
-// leadership on.
+// Run participates in the cluster until ctx is cancelled, the member is removed or its storage
+// fails. On a graceful shutdown it first transfers leadership.
 func (n *Node) Run(ctx context.Context) error {
 	defer n.reads.stop()
 	defer n.writes.stop()
@@ -114,7 +118,7 @@ func (n *Node) Run(ctx context.Context) error {
 			return err
 		}
 	}
-	// The loops outlive ctx for as long as it takes to hand leadership on.
+	// The loops outlive ctx until the leadership transfer is over.
 	running, stop := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer stop(nil)
 	group, running := errgroup.WithContext(running)
@@ -127,7 +131,7 @@ func (n *Node) Run(ctx context.Context) error {
 		return fmt.Errorf("talk with the other members: %w", err)
 	})
 	group.Go(func() error {
-		defer end() // from now on nobody takes steps: who waits for one, as a call of another member may, must not keep the transport from ending
+		defer end() // unblocks peer RPCs that wait for a step, so that the transport can stop
 		return n.clock(running)
 	})
 	group.Go(func() error { return n.appendLoop(running) })
@@ -149,10 +153,11 @@ func (n *Node) Run(ctx context.Context) error {
 	return err
 }
 
-// errStopped ends the loops after ctx did.
+// errStopped stops the loops after ctx is cancelled.
 var errStopped = errors.New("stopped")
 
-// resign hands leadership on. That takes a few round trips, so it gives up after ten heartbeats.
+// resign transfers leadership before shutdown. A transfer takes a few round trips, so it times out
+// after ten heartbeat intervals.
 func (n *Node) resign(ctx context.Context) {
 	limit := 10 * time.Duration(n.cfg.HeartbeatTicks) * n.cfg.TickInterval
 	ctx, cancel := context.WithTimeout(ctx, limit)
@@ -162,8 +167,8 @@ func (n *Node) resign(ctx context.Context) {
 	}
 }
 
-// TransferLeadership hands leadership from this member to another voter, 0 being the one whose log is longest, and returns when this member
-// has ceased to lead.
+// TransferLeadership transfers leadership from this member to another voter, and returns when this
+// member is no longer the leader. If to is 0, it picks the active voter with the longest log.
 func (n *Node) TransferLeadership(ctx context.Context, to uint64) error {
 	started := false
 	if err := n.ask(ctx, func(c *Core) { started = c.Transfer(to) }); err != nil {
@@ -192,14 +197,14 @@ func (n *Node) TransferLeadership(ctx context.Context, to uint64) error {
 	}
 }
 
-// Alone reports whether this member's state machine holds everything that was ever acknowledged, so that ReadIndex returns at once: the cluster has
-// no other member.
+// Alone reports whether this is a single-member cluster whose state machine contains every
+// acknowledged write. ReadIndex then returns immediately.
 func (n *Node) Alone() bool { return n.alone.Load() }
 
-// Status describes the cluster as this member saw it at its last tick.
+// Status returns this member's view of the cluster as of its last tick or leader change.
 func (n *Node) Status() Status { return *n.status.Load() }
 
-// Call asks another member's Config.Handler.
+// Call makes an RPC to another member's Config.Handler.
 func (n *Node) Call(ctx context.Context, peer uint64, method string, payload []byte) ([]byte, error) {
 	answer, err := n.cfg.Transport.Call(ctx, peer, method, payload)
 	if err != nil && ctx.Err() != nil {
@@ -208,8 +213,9 @@ func (n *Node) Call(ctx context.Context, peer uint64, method string, payload []b
 	return answer, err
 }
 
-// Entries returns entries that this member has in memory: from the one after an index up to another, which its state machine has applied. It stops early when
-// they are larger than maxBytes. The error is raft.ErrCompacted if it does not keep the first one any more. The entries must not be changed.
+// Entries returns the entries in (after, upTo] from the in-memory log. The state machine must have
+// applied upTo. It returns fewer entries if they exceed maxBytes, and raft.ErrCompacted if the
+// first one is no longer in memory. The caller must not modify the entries.
 func (n *Node) Entries(ctx context.Context, after, upTo, maxBytes uint64) ([]*raftpb.Entry, error) {
 	var entries []*raftpb.Entry
 	var missing error
@@ -220,12 +226,13 @@ func (n *Node) Entries(ctx context.Context, after, upTo, maxBytes uint64) ([]*ra
 		}
 	})
 	if err != nil {
-		return nil, err // what ask was given may still run
+		return nil, err // the closure may still run, so its results must not be read
 	}
 	return entries, missing
 }
 
-// View returns the state machine's present state, which the caller closes, and where it stands.
+// View returns a point-in-time view of the state machine and its position in the log. The caller
+// must close the view.
 func (n *Node) View(ctx context.Context) (SnapshotMeta, View, error) {
 	type result struct {
 		meta SnapshotMeta
@@ -257,7 +264,7 @@ func (n *Node) View(ctx context.Context) (SnapshotMeta, View, error) {
 	}
 }
 
-// ask has f look at the Core and waits for it.
+// ask runs f as a step and waits until it has run. After an error, f may still run.
 func (n *Node) ask(ctx context.Context, f func(*Core)) error {
 	done := make(chan struct{})
 	n.tell(func(c *Core) error { f(c); close(done); return nil })
@@ -271,17 +278,21 @@ func (n *Node) ask(ctx context.Context, f func(*Core)) error {
 	}
 }
 
-// tell has the Core take a step: before it returns, unless another goroutine has the turn.
+// tell queues a step and tries to become the combiner. The step normally runs before tell returns,
+// unless another goroutine is the combiner.
 func (n *Node) tell(step func(*Core) error) {
 	n.steps.put(step)
 	n.advance()
 }
 
-// maxRounds is how often a goroutine sees to the steps of others before it lets the clock go on with them.
+// maxRounds is the number of combining passes that a goroutine makes before it hands the remaining
+// steps to the clock loop. It keeps one caller from serving the others indefinitely.
 const maxRounds = 4
 
-// advance takes the turn if there is something to do. If another goroutine has it, that one looks again after its turn, and finds what was put
-// before this call.
+// advance becomes the combiner if there are urgent steps and the lock is free.
+//
+// No step is left behind when TryLock fails. The caller queued its step before trying the lock, and
+// the combiner checks the queue again after unlocking, so the combiner sees that step.
 func (n *Node) advance() {
 	for rounds := 0; n.steps.pressing(); rounds++ {
 		if rounds == maxRounds {
@@ -305,10 +316,11 @@ func (n *Node) advance() {
 	}
 }
 
-// round tells the Core all that waits, and hands on what it wants done.
+// round is one combining pass: it runs all queued steps and dispatches the resulting Ready. The
+// caller holds turn.
 func (n *Node) round() (err error) {
-	// Raft panics when it finds its own assumptions broken, for instance by a log that lost entries. The process may have other
-	// parts that go on: only this member ends.
+	// Raft panics when one of its invariants is violated, for example by a log that lost entries.
+	// Stop only this member, because the process may be running other components.
 	defer func() {
 		if r := recover(); r != nil {
 			err = fmt.Errorf("raft refuses to go on: %v\n%s", r, debug.Stack())
@@ -322,13 +334,14 @@ func (n *Node) round() (err error) {
 	}
 	n.steps.reuse(steps)
 	ready := n.core.Ready()
-	n.alone.Store(n.core.Alone()) // before another member can learn anything
+	n.alone.Store(n.core.Alone()) // before dispatch, so before any peer hears of this pass
 	n.dispatch(ready)
 	n.steps.postpone(n.core.postpones())
 	return nil
 }
 
-// clock tells the Core the time, and takes the turns for which others had none left.
+// clock ticks the Core, schedules snapshots and request timeouts, and acts as the combiner when
+// another goroutine has reached maxRounds.
 func (n *Node) clock(ctx context.Context) error {
 	n.setLive(true)
 	defer n.setLive(false)
@@ -371,7 +384,8 @@ func (n *Node) setLive(live bool) {
 	n.live = live
 }
 
-// expiryInterval is how late Submit may notice that time is up.
+// expiryInterval is how often the deadlines of Submit and Await are checked, and therefore how late
+// a timeout may be reported.
 const expiryInterval = 200 * time.Millisecond
 
 func (n *Node) dispatch(ready Ready) {
@@ -388,7 +402,7 @@ func (n *Node) dispatch(ready Ready) {
 		n.applies.put(func() error { return n.sendSnapshot(m) })
 	}
 	if reads := ready.Reads; len(reads) > 0 {
-		n.group.Go(func() error { // who waited may read at length
+		n.group.Go(func() error { // the callbacks may do slow reads, so keep them off the combiner
 			n.cfg.Together(func() {
 				for _, sequence := range reads {
 					n.reads.finish(sequence, Result{})
@@ -408,7 +422,8 @@ func (n *Node) dispatch(ready Ready) {
 	}
 }
 
-// urgent reports whether anybody waits for an append. A new commit index alone goes to disk with the next entries.
+// urgent reports whether anything waits for an append. An append that only advances the commit
+// index is written with the next entries.
 func urgent(m *raftpb.Message) bool {
 	return len(m.GetEntries()) > 0 || len(m.GetResponses()) > 0 || m.GetSnapshot() != nil
 }
@@ -433,7 +448,8 @@ func (n *Node) publishStatus() {
 	n.status.Store(&s)
 }
 
-// appendLoop makes the log durable: everything that waits by one sync. Before, it lets the Core make an entry of the proposals that have come.
+// appendLoop writes all queued appends to the log with one fsync (group commit). It first runs a
+// combining pass, so that the proposals that have arrived become an entry of the same write.
 func (n *Node) appendLoop(ctx context.Context) error {
 	for {
 		select {
@@ -449,12 +465,12 @@ func (n *Node) appendLoop(ctx context.Context) error {
 			continue
 		}
 		if err := n.storage.Append(appends); err != nil {
-			return err // the responses are never sent: nothing of this was acknowledged
+			return err // the responses are never sent, so none of these appends is acknowledged
 		}
 		for _, m := range appends {
 			n.cfg.Transport.Send(ResponsesToPeers(m, n.cfg.ID))
 			if meta := m.GetSnapshot().GetMetadata(); meta.GetIndex() != 0 {
-				n.applies.put(func() error { return n.restore(meta) }) // before raft hears that it may apply what follows
+				n.applies.put(func() error { return n.restore(meta) }) // queued ahead of the entries that follow
 			}
 		}
 		n.tell(func(c *Core) error {
@@ -507,13 +523,13 @@ func (n *Node) apply(m *raftpb.Message) error {
 }
 
 var (
-	// ErrNotLeader: only the leader can do this.
+	// ErrNotLeader means that the operation requires this member to be the leader.
 	ErrNotLeader = errors.New("this member does not lead")
-	// ErrTooLarge: the command exceeds Config.MaxCommandBytes.
+	// ErrTooLarge means that the command exceeds Config.MaxCommandBytes.
 	ErrTooLarge = errors.New("request is too large")
 )
 
-// handler is the Node as other members see it.
+// handler adapts a Node to transport.Handler, which receives from the other members.
 type handler struct{ *Node }
 
 var _ transport.Handler = handler{}
@@ -535,7 +551,7 @@ func (h handler) Receive(messages []*raftpb.Message) {
 		h.inbound.Add(-size)
 		for _, m := range messages {
 			if m.GetType() == raftpb.MsgSnap {
-				continue // comes with its data by ReceiveSnapshot only
+				continue // accepted only together with its data, through ReceiveSnapshot
 			}
 			err := c.Step(m)
 			if errors.Is(err, ErrLost) {

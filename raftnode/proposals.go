@@ -10,40 +10,45 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// proposals brings this member's commands into the log, each once.
+// proposals batches this member's commands, forwards them to the leader and retries them, so that
+// each is appended to the log only once.
 //
-// Commands wait until the last batch is on its way, then everything that waits becomes the next batch: one raft entry. At the
-// leader a batch is appended; elsewhere it travels to the leader. raft's own forwarding loses proposals with a dying leader or
-// connection, and nobody knows whether to try again. Here nothing is lost and nothing is doubled, by two rules:
+// Commands queue up while earlier batches are in progress (see postponed), and then become the next
+// batch, which is one raft entry. The leader appends a batch, and a follower forwards it to the
+// leader. Raft's own forwarding is disabled: it loses proposals when a leader or a connection
+// fails, and the proposer cannot know whether a retry is safe. Two rules prevent both loss and
+// duplication here:
 //
-//   - A batch belongs to one term: only that term's leader may append it. So when an entry of a later term was applied and
-//     the batch was not, it never will be, and its commands wait again.
-//   - Within a term a member numbers its batches from 1 and the leader takes them in that order only. So all that are unanswered
-//     may be sent again, as often as needed.
+//   - A batch belongs to one term, and only the leader of that term may append it. So if an entry
+//     of a later term has been applied and the batch has not, it never will be, and its commands
+//     are requeued.
+//   - Within a term a member numbers its batches from 1, and the leader accepts them only in that
+//     order. Unacknowledged batches can therefore be resent any number of times.
 //
-// A batch "flies" from when it was handed on until its entry was applied here.
+// A batch is in flight ("flying") from when it is appended or forwarded until its entry is applied
+// on this member.
 type proposals struct {
 	session  uint64
-	stream   uint64 // names the numbering; the leader may hold several of this session, see abandon
+	stream   uint64 // identifies the batch numbering; a session may have several, see abandon
 	maxBatch int
 
 	waiting      []proposal // ascending by sequence
 	waitingBytes int
-	bound        bool     // some may be for one term only
-	flying       []*batch // ascending by term and number
-	term, number uint64   // of the last batch that flew
-	heardOf      int      // tick of the last sign that the leader takes our batches
+	bound        bool     // some waiting proposals may be restricted to one term
+	flying       []*batch // in flight, ascending by term and number
+	term, number uint64   // of the last batch sent
+	heardOf      int      // tick of the last evidence that the leader accepts our batches
 
-	arrived   []*raftpb.Message // batches of other members that the leader has not looked at, because the log is being written
+	arrived   []*raftpb.Message // forwarded batches, queued while the log is being written
 	takenTerm uint64
-	taken     map[uint64]uint64 // at the leader in takenTerm: stream -> number of the last batch
+	taken     map[uint64]uint64 // on the leader of takenTerm: stream -> last accepted batch number
 }
 
 type proposal struct {
 	sequence uint64
 	data     []byte
-	conf     bool   // data is a membership change, ready to be an entry; else a command
-	term     uint64 // 0, or the only one in which it may be appended, by this member
+	conf     bool   // data is an encoded membership change, not a command
+	term     uint64 // if not 0, only this member may append it, and only in this term
 }
 
 type batch struct {
@@ -52,7 +57,8 @@ type batch struct {
 	entry        *raftpb.Entry
 }
 
-// maxFlying is how many batches a follower lets fly at once. More of them means smaller ones; fewer, that a new one waits longer.
+// maxFlying is the number of batches that a follower may have in flight. A higher value makes
+// batches smaller, and a lower one makes a new batch wait longer.
 const maxFlying = 2
 
 func (p *proposals) add(q proposal) {
@@ -72,7 +78,8 @@ func (p *proposals) cancel(sequence uint64) bool {
 	return ok
 }
 
-// dropVoid gives up what waits for a term in which this member does not lead, or not any more.
+// dropVoid drops the queued proposals that are restricted to a term in which this member is not the
+// leader.
 func (p *proposals) dropVoid(c *Core) {
 	if !p.bound {
 		return
@@ -92,8 +99,8 @@ func (p *proposals) dropVoid(c *Core) {
 	})
 }
 
-// postponed reports whether a new proposal would have to wait. At the leader, the entry that is being written costs the disk a sync, and the next sync
-// should serve all who came meanwhile.
+// postponed reports whether a new proposal would have to wait. The leader waits while an entry is
+// being written, so that the next fsync covers all proposals that arrive in the meantime.
 func (p *proposals) postponed(c *Core) bool {
 	if c.leader.Leading {
 		return c.appending > 0
@@ -101,7 +108,7 @@ func (p *proposals) postponed(c *Core) bool {
 	return c.leader.Leader == 0 || len(p.flying) >= maxFlying
 }
 
-// flush lets what waits fly, if it is time.
+// flush appends or forwards the queued proposals, unless they have to wait.
 func (p *proposals) flush(c *Core) {
 	p.dropVoid(c)
 	if !p.postponed(c) {
@@ -122,7 +129,7 @@ func (p *proposals) flush(c *Core) {
 		b := p.nextBatch()
 		if c.leader.Leading {
 			if !c.propose(b.entry) {
-				return // too much is uncommitted, or leadership is being handed on
+				return // too many uncommitted entries, or a leadership transfer is in progress
 			}
 		} else {
 			c.ready.Messages = append(c.ready.Messages, p.message(c, b))
@@ -138,12 +145,13 @@ func (p *proposals) flush(c *Core) {
 		}
 	}
 	if len(p.waiting) == 0 {
-		p.waiting = nil // lets the flown ones go
+		p.waiting = nil // release the backing array, which still refers to sent proposals
 	}
 }
 
-// nextBatch is the longest batch that the waiting proposals allow: a membership change stands alone, and a cancelled one leaves a
-// gap in the sequence that an envelope cannot express.
+// nextBatch returns the longest possible batch from the front of the queue. A membership change is
+// always a batch of its own. A batch also ends at a cancelled proposal, because an envelope cannot
+// express a gap in the sequence numbers.
 func (p *proposals) nextBatch() *batch {
 	first := p.waiting[0]
 	b := &batch{term: p.term, number: p.number + 1}
@@ -167,7 +175,8 @@ func (p *proposals) nextBatch() *batch {
 	return b
 }
 
-// message carries a batch to the leader: a MsgProp with the term, the batch's number as index and the stream as context.
+// message builds the MsgProp that forwards a batch to the leader. Term is the batch's term, Index
+// its number and Context the stream.
 func (p *proposals) message(c *Core, b *batch) *raftpb.Message {
 	return &raftpb.Message{
 		Type: raftpb.MsgProp.Enum(), From: proto.Uint64(c.cfg.ID), To: proto.Uint64(c.leader.Leader), Term: proto.Uint64(b.term),
@@ -175,10 +184,10 @@ func (p *proposals) message(c *Core, b *batch) *raftpb.Message {
 	}
 }
 
-// maxArrived bounds proposals.arrived. Members have few batches flying at a time, and send again what is dropped.
+// maxArrived bounds proposals.arrived. Members have few batches in flight and resend dropped ones.
 const maxArrived = 64
 
-// take notes another member's batch for the next time that the log is free.
+// take validates a forwarded batch and queues it until the log is idle.
 func (p *proposals) take(c *Core, m *raftpb.Message) error {
 	entry := m.GetEntries()[0]
 	var err error
@@ -202,8 +211,9 @@ func (p *proposals) take(c *Core, m *raftpb.Message) error {
 	return nil
 }
 
-// admit appends another member's batch if this member leads in its term and the batch is the next one. Else it does nothing: the sender
-// tries again or finds out.
+// admit appends a forwarded batch if this member is the leader of the batch's term and the batch is
+// the next in its stream. Otherwise it drops the batch, and the sender resends it or learns of the
+// new term.
 func (p *proposals) admit(c *Core, m *raftpb.Message) {
 	l := c.leadership()
 	if !l.Leading || l.Term != m.GetTerm() {
@@ -218,7 +228,7 @@ func (p *proposals) admit(c *Core, m *raftpb.Message) {
 	}
 }
 
-// tick sends the flying batches to the leader again if none was applied for a while.
+// tick resends the in-flight batches if none has been applied for half an election timeout.
 func (p *proposals) tick(c *Core) {
 	if len(p.flying) == 0 || c.leader.Leading || c.leader.Leader == 0 || c.now-p.heardOf < c.cfg.ElectionTicks/2 {
 		return
@@ -231,7 +241,7 @@ func (p *proposals) tick(c *Core) {
 	}
 }
 
-// applied lets a batch land whose entry was applied.
+// applied removes the batch of an applied entry from the in-flight list.
 func (p *proposals) applied(c *Core, e *raftpb.Entry) {
 	if len(p.flying) == 0 || len(e.GetData()) == 0 {
 		return
@@ -257,7 +267,8 @@ func (p *proposals) applied(c *Core, e *raftpb.Entry) {
 	}
 }
 
-// reviveOlderThan makes those wait again that flew in an earlier term than the one whose entries are being applied.
+// reviveOlderThan requeues the in-flight proposals of terms before the one being applied. They can
+// no longer be committed.
 func (p *proposals) reviveOlderThan(term uint64) {
 	if len(p.flying) == 0 || p.flying[0].term >= term {
 		return
@@ -275,8 +286,10 @@ func (p *proposals) reviveOlderThan(term uint64) {
 	slices.SortFunc(p.waiting, func(a, b proposal) int { return int(int64(a.sequence - b.sequence)) })
 }
 
-// abandon forgets what flies, because a snapshot took the place of entries that this member will never see: nobody can tell
-// whether they were among them. A new stream begins, or the leader would wait for a number that does not come.
+// abandon drops the in-flight batches and returns their sequence numbers. It is called when a
+// snapshot has replaced entries that this member will never see, so it cannot know whether the
+// batches were among them. It starts a new stream, or the leader would wait for a batch number that
+// never arrives.
 func (p *proposals) abandon() []uint64 {
 	var lost []uint64
 	for _, b := range p.flying {

@@ -5,8 +5,8 @@ import (
 	"sync"
 )
 
-// queue hands work from any goroutine to one that takes all that waits at once. It has no bound of its own: what may be in it is
-// bounded by whoever puts it there, so that put never blocks.
+// queue is a multi-producer, single-consumer queue whose consumer takes all items at once. It has
+// no bound of its own, so put never blocks. The producers limit what they add.
 type queue[T any] struct {
 	mu    sync.Mutex // guards items
 	items []T
@@ -23,7 +23,7 @@ func (q *queue[T]) put(items ...T) {
 	q.notify()
 }
 
-// add is put for items that can wait until the taker looks for another reason.
+// add is like put but does not wake the consumer. The items wait until something else wakes it.
 func (q *queue[T]) add(items ...T) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -37,7 +37,7 @@ func (q *queue[T]) notify() {
 	}
 }
 
-// take returns what waits, maybe nothing.
+// take removes and returns all items, which may be none.
 func (q *queue[T]) take() []T {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -46,7 +46,7 @@ func (q *queue[T]) take() []T {
 	return items
 }
 
-// wait returns what waits as soon as there is anything, and false when ctx ends.
+// wait blocks until the queue is not empty and takes all items. It returns false if ctx is done.
 func (q *queue[T]) wait(ctx context.Context) ([]T, bool) {
 	for {
 		select {

@@ -8,21 +8,22 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// reads asks the leader how far the log was committed, once for all reads that wait, and lets them go when the state
-// machine is that far.
+// reads implements batched ReadIndex. It requests the leader's commit index once for all queued
+// reads, and releases them when the state machine has applied that index.
 //
-// The leader, when it is asked, has to hear from a quorum that it still leads. It does that once for its own reads and the questions of all members that
-// wait.
+// The leader must confirm its leadership with a quorum before it responds. One confirmation covers
+// its own reads and the queued requests of all other members.
 //
-// A read joins a batch before the leader is asked, never after. Raft may drop a question (no leader, a lost message, a change of the
-// term): then the batch waits again. The questions of others are forgotten instead: who asked will ask again.
+// A read joins a batch before the request is sent, never after. Raft may drop a request if there is
+// no leader, a message is lost or the term changes. This member's reads are then requeued. Requests
+// from other members are discarded, because their senders retry.
 type reads struct {
-	session uint64 // part of the question: an answer to an earlier start of this member must not count
+	session uint64 // part of the request, so that responses to an earlier run are ignored
 	number  uint64
 	waiting []uint64
-	others  []*raftpb.Message // questions of other members to this one, which leads
+	others  []*raftpb.Message // on the leader: ReadIndex requests from other members
 	asked   []readBatch
-	known   []readBatch // answered; wait for the state machine
+	known   []readBatch // read index known; waiting for the state machine to reach it
 }
 
 type readBatch struct {
@@ -34,20 +35,21 @@ type readBatch struct {
 	index  uint64
 }
 
-// maxAsked is how many questions may be open. With two, a read that just missed one need not wait for the answer to it.
+// maxAsked is the number of ReadIndex requests that may be in flight. With two, a read that just
+// missed a request need not wait for its response.
 const maxAsked = 2
 
-// maxOthers bounds the questions of other members that wait; they have few open at a time.
+// maxOthers bounds the queued requests from other members. Each member has few in flight.
 const maxOthers = 1024
 
-// take lets the question of another member wait with ours.
+// take queues another member's ReadIndex request for the next batch.
 func (r *reads) take(question *raftpb.Message) {
 	if len(r.others) < maxOthers {
 		r.others = append(r.others, question)
 	}
 }
 
-// postponed reports whether a new read would have to wait for the answer to another one.
+// postponed reports whether a new read would have to wait before its request can be sent.
 func (r *reads) postponed(c *Core) bool {
 	return len(r.asked) >= maxAsked || c.leader.Leader == 0 || !c.knowsCommit()
 }
@@ -66,15 +68,16 @@ func (r *reads) flush(c *Core) {
 	c.raft.ReadIndex(binary.LittleEndian.AppendUint64(question, r.number))
 }
 
-// knowsCommit reports whether this member, if it leads, knows of everything that earlier leaders committed: it does once it has applied
-// an entry of its own term. Raft waits for that before it answers a read, except when there is only one voter, which after a
-// restart would answer with the commit index that happened to be on its disk.
+// knowsCommit returns false if this member is a leader that may not yet know everything that
+// earlier leaders committed. It knows once it has applied an entry of its own term. Raft itself
+// waits for such an entry before serving a read, except with a single voter, which after a restart
+// would respond with the possibly stale commit index from its disk.
 func (c *Core) knowsCommit() bool {
 	l := c.leadership()
 	return !l.Leading || c.applied.Term == l.Term
 }
 
-// tick takes back what was asked in an earlier term or too long ago.
+// tick requeues the reads whose request was sent in an earlier term or has timed out.
 func (r *reads) tick(c *Core) {
 	for len(r.asked) > 0 && (r.asked[0].term != c.leader.Term || c.now-r.asked[0].tick > 2*c.cfg.HeartbeatTicks) {
 		r.waiting = append(r.waiting, r.asked[0].ids...)
@@ -89,7 +92,7 @@ func (r *reads) confirmed(c *Core, answer raft.ReadState) {
 	number := binary.LittleEndian.Uint64(answer.RequestCtx[8:])
 	i := slices.IndexFunc(r.asked, func(b readBatch) bool { return b.number == number })
 	if i < 0 {
-		return // asked again meanwhile
+		return // the batch was requeued in the meantime
 	}
 	b := r.asked[i]
 	b.index = answer.Index

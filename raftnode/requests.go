@@ -12,13 +12,15 @@ import (
 	"github.com/xebec-io/xebec/api/kv"
 )
 
-// What callers ask of a Node: that a command is applied, and that a read is linearizable. Some wait for the answer, others are called back.
+// This file has the two kinds of client request, proposals and linearizable reads. Each has a
+// blocking form (Propose, ReadIndex) and an asynchronous form with a callback (Submit, Await).
 
-// Propose has a command applied by every member and returns what this member's state machine answered. Commands that wait at the same
-// time share one raft entry. A command that is lost with a leader is proposed again; none is applied twice.
+// Propose replicates a command and returns the result from this member's state machine. Concurrent
+// commands are batched into one raft entry. A command that is lost in a leader change is retried,
+// and no command is applied twice.
 //
-// After kv.ErrTooManyRequests and kv.ErrNoLeader nothing was done. After kv.ErrTimeout, kv.ErrStopped or a cancelled ctx the
-// command may still take effect.
+// After kv.ErrTooManyRequests or kv.ErrNoLeader the command has no effect. After kv.ErrTimeout,
+// kv.ErrStopped or cancellation of ctx it may still take effect.
 func (n *Node) Propose(ctx context.Context, command []byte) (any, error) {
 	if len(command) > n.cfg.MaxCommandBytes {
 		return nil, fmt.Errorf("%w: command of %d bytes, at most %d are allowed", ErrTooLarge, len(command), n.cfg.MaxCommandBytes)
@@ -29,8 +31,9 @@ func (n *Node) Propose(ctx context.Context, command []byte) (any, error) {
 	})
 }
 
-// ProposeInTerm has commands applied that make sense only while this member leads in the given term, and returns the first error. One that
-// did not get into the log in that term never does, and its error is ErrNotLeader.
+// ProposeInTerm proposes commands that are valid only while this member is the leader of the given
+// term, and returns the first error. A command that was not appended in that term never will be,
+// and fails with ErrNotLeader.
 func (n *Node) ProposeInTerm(ctx context.Context, term uint64, commands [][]byte) error {
 	var first error
 	waiting := make([]*waiter, 0, len(commands))
@@ -53,7 +56,8 @@ func (n *Node) ProposeInTerm(ctx context.Context, term uint64, commands [][]byte
 	return first
 }
 
-// ChangeMembers adds, promotes, updates or removes a member and returns when the change has taken effect here.
+// ChangeMembers adds, promotes, updates or removes a member and returns when the change has taken
+// effect here.
 func (n *Node) ChangeMembers(ctx context.Context, change ConfChange) error {
 	_, err := n.propose(ctx, len(change.Context), func(c *Core, sequence uint64) error {
 		return c.ProposeConfChange(sequence, change)
@@ -61,8 +65,9 @@ func (n *Node) ChangeMembers(ctx context.Context, change ConfChange) error {
 	return err
 }
 
-// Submit is Propose for those who do not wait: done is called with the result, once, when the command was applied or limit is over. It is mostly called
-// by the goroutine that applies, so it must not block. Call Flush after one or more of Submit and Await.
+// Submit is the asynchronous form of Propose. It calls done exactly once, when the command has been
+// applied, has failed, or the timeout limit has expired. done usually runs on the apply loop, so it
+// must not block. Call Flush after one or more calls to Submit or Await.
 func (n *Node) Submit(command []byte, limit time.Duration, done func(Result)) {
 	var err error
 	if len(command) > n.cfg.MaxCommandBytes {
@@ -78,7 +83,8 @@ func (n *Node) Submit(command []byte, limit time.Duration, done func(Result)) {
 	}
 }
 
-// Flush has the Core look at what Submit and Await have put beside its other work. Without it, that waits for the next reason to look, which is never far.
+// Flush starts processing the requests that Submit and Await have queued. Without it, they wait for
+// the next combining pass, which is at most a tick away.
 func (n *Node) Flush() {
 	n.advance()
 	if n.steps.proposed.Load() {
@@ -86,7 +92,7 @@ func (n *Node) Flush() {
 	}
 }
 
-// expire ends what Submit and Await have begun and whose time is over.
+// expire fails the Submit and Await requests whose deadline has passed.
 func (n *Node) expire(now time.Time) {
 	for _, sequence := range n.reads.late(now) {
 		err := kv.ErrTimeout
@@ -113,13 +119,14 @@ func (n *Node) propose(ctx context.Context, size int, start func(c *Core, sequen
 	return n.await(ctx, w)
 }
 
-// start hands a proposal to the Core.
+// start queues a proposal for the Core.
 func (n *Node) start(ctx context.Context, size int, start func(c *Core, sequence uint64) error) (*waiter, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, contextError(err)
 	}
 	results := make(chan Result, 1)
-	// The number is drawn and queued in one step: the Core wants them ascending.
+	// The sequence number is assigned and queued under one lock, because the Core requires
+	// ascending order.
 	w, err := n.writes.add(size, time.Time{}, func(r Result) { results <- r }, func(w *waiter) {
 		n.steps.putWrite(func(c *Core) error {
 			if err := start(c, w.sequence); err != nil {
@@ -137,14 +144,15 @@ func (n *Node) start(ctx context.Context, size int, start func(c *Core, sequence
 	return w, nil
 }
 
-// await returns the result of a proposal. When ctx ends first, the proposal is withdrawn if it is not on its way yet.
+// await waits for the result of a proposal. If ctx is done first, it withdraws the proposal unless
+// it is already in flight.
 func (n *Node) await(ctx context.Context, w *waiter) (any, error) {
 	select {
 	case r := <-w.results:
 		return r.Value, r.Err
 	case <-n.ended:
 		select {
-		case r := <-w.results: // a leader that removed itself has both
+		case r := <-w.results: // a leader that removed itself has stopped but has a result
 			return r.Value, r.Err
 		default:
 			return nil, kv.ErrStopped
@@ -163,7 +171,7 @@ func (n *Node) await(ctx context.Context, w *waiter) (any, error) {
 	return nil, contextError(ctx.Err())
 }
 
-// contextError is the store's word for the end of a context. One that was cancelled says so itself.
+// contextError maps an expired deadline to kv.ErrTimeout. It returns a cancellation unchanged.
 func contextError(err error) error {
 	if errors.Is(err, context.DeadlineExceeded) {
 		return kv.ErrTimeout
@@ -171,8 +179,9 @@ func contextError(err error) error {
 	return err
 }
 
-// ReadIndex returns when this member's state machine has applied everything that was committed anywhere when it was called: what is read
-// from it then is linearizable. Waiting reads share one question to the leader. It goes on trying until ctx ends.
+// ReadIndex blocks until this member's state machine has applied everything that was committed, on
+// any member, at the time of the call. A local read is then linearizable. Concurrent reads share
+// one request to the leader. ReadIndex retries until ctx is done.
 func (n *Node) ReadIndex(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return contextError(err)
@@ -200,8 +209,10 @@ func (n *Node) ReadIndex(ctx context.Context) error {
 	}
 }
 
-// Await is ReadIndex for those who do not wait: done is called once, with nil when the state machine may be read or with the reason why limit went by
-// without that. Calls that belong together come one after the other from the same goroutine.
+// Await is the asynchronous form of ReadIndex. Despite its name it does not block. It calls done
+// exactly once: with nil when the state machine may be read, or with an error if the read was
+// rejected or the timeout limit expired. The callbacks of one batch of reads run one after another
+// on the same goroutine.
 func (n *Node) Await(limit time.Duration, done func(error)) {
 	if n.alone.Load() {
 		done(nil)
@@ -218,7 +229,7 @@ func (n *Node) read(deadline time.Time, done func(Result)) (*waiter, error) {
 	})
 }
 
-// waiters are the calls that wait for the Core, by sequence number.
+// waiters tracks pending requests by sequence number.
 type waiters struct {
 	mu       sync.Mutex // guards the rest
 	waiting  map[uint64]*waiter
@@ -232,12 +243,13 @@ type waiters struct {
 type waiter struct {
 	sequence uint64
 	size     int
-	deadline time.Time    // zero: the caller watches the time
+	deadline time.Time    // zero if the caller enforces its own timeout
 	done     func(Result) // called once, without the lock
-	results  chan Result  // where done puts the result, if a caller waits in await
+	results  chan Result  // receives the result from done, if a caller blocks in await
 }
 
-// add admits a caller if the bounds allow it. enqueue runs under the lock, so that numbers are queued in ascending order.
+// add registers a request if the limits allow it. enqueue runs under the lock, so that sequence
+// numbers are queued in ascending order.
 func (ws *waiters) add(size int, deadline time.Time, done func(Result), enqueue func(*waiter)) (*waiter, error) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
@@ -255,7 +267,7 @@ func (ws *waiters) add(size int, deadline time.Time, done func(Result), enqueue 
 	return w, nil
 }
 
-// finish gives a caller its result, if it still waits.
+// finish completes a request, if it is still pending.
 func (ws *waiters) finish(sequence uint64, r Result) {
 	ws.mu.Lock()
 	w, ok := ws.waiting[sequence]
@@ -269,7 +281,7 @@ func (ws *waiters) finish(sequence uint64, r Result) {
 	}
 }
 
-// late returns those whose deadline has passed.
+// late returns the requests whose deadline has passed.
 func (ws *waiters) late(now time.Time) []uint64 {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
@@ -282,7 +294,7 @@ func (ws *waiters) late(now time.Time) []uint64 {
 	return late
 }
 
-// stop tells all who wait that nobody works any more, and admits no others.
+// stop fails all pending requests with kv.ErrStopped and rejects new ones.
 func (ws *waiters) stop() {
 	ws.mu.Lock()
 	ws.stopped = true

@@ -12,10 +12,11 @@ import (
 	"github.com/xebec-io/xebec/internal/hexid"
 )
 
-// SaveSnapshot has a full snapshot written soon, whatever was applied since the last one.
+// SaveSnapshot schedules a full snapshot, regardless of how much was applied since the last one.
 func (n *Node) SaveSnapshot() { n.applies.put(func() error { return n.save(0) }) }
 
-// saveIfShrunk writes a snapshot if it is less than half of the log that it replaces, as after a compaction. It runs on the apply loop.
+// saveIfShrunk writes a snapshot if it would be at most half the size of the log that it replaces,
+// as happens after a compaction. It runs on the apply loop.
 func (n *Node) saveIfShrunk() error {
 	if n.cfg.StateBytes == nil || n.logged < n.cfg.SnapshotBytes/16 || n.logged < 2*n.cfg.StateBytes() {
 		return nil
@@ -23,8 +24,9 @@ func (n *Node) saveIfShrunk() error {
 	return n.save(1)
 }
 
-// save writes a full snapshot if at least that many entries were applied since the last one, or if they are large, and then trims the log. It runs on the
-// apply loop, which only takes the view; the file is written beside it, one at a time.
+// save writes a full snapshot and then trims the log, if at least the given number of entries were
+// applied since the last snapshot or their size has reached the limit. It runs on the apply loop,
+// which only takes the view. Files are written in the background, one at a time.
 func (n *Node) save(entries uint64) error {
 	if n.saving || n.storage.applied.Index < n.saved+entries && n.logged < max(n.cfg.SnapshotBytes, n.savedBytes) {
 		return nil
@@ -40,7 +42,7 @@ func (n *Node) save(entries uint64) error {
 		n.applies.put(func() error {
 			n.saving, n.saved = false, max(n.saved, meta.Index)
 			if err != nil {
-				// The log keeps what the snapshot would have made superfluous; the next one may succeed.
+				// The log is not trimmed, so nothing is lost, and the next snapshot may succeed.
 				n.cfg.Logger.Error("snapshot failed", "member", hexid.ID(n.cfg.ID), "index", meta.Index, "err", err)
 				return nil
 			}
@@ -53,8 +55,9 @@ func (n *Node) save(entries uint64) error {
 	return nil
 }
 
-// sendSnapshot streams the present state to the member that raft's offer is for. It runs on the apply loop, the stream beside it. The
-// state may be newer than what raft offered: the message then says so.
+// sendSnapshot streams the current state to the recipient of raft's MsgSnap. It runs on the apply
+// loop and streams in the background. The state may be newer than the one raft offered, so the
+// message's metadata is replaced.
 func (n *Node) sendSnapshot(offer *raftpb.Message) error {
 	meta, view, err := n.storage.View()
 	if err != nil {
@@ -76,7 +79,8 @@ func (n *Node) sendSnapshot(offer *raftpb.Message) error {
 	return nil
 }
 
-// ReceiveSnapshot stores a snapshot as a file before raft hears of it: from then on every crash finds it there.
+// ReceiveSnapshot saves a snapshot to a file before passing the message to raft, so that the file
+// exists after any later crash.
 func (h handler) ReceiveSnapshot(ctx context.Context, offer *raftpb.Message, r io.Reader) error {
 	if h.Status().Term > offer.GetTerm() {
 		return errors.New("the sender does not lead any more")
@@ -100,7 +104,7 @@ func (h handler) ReceiveSnapshot(ctx context.Context, offer *raftpb.Message, r i
 		} else if err != nil {
 			h.cfg.Logger.Warn("ignored a snapshot", "member", hexid.ID(h.cfg.ID), "err", err)
 		}
-		if !c.Restoring() { // raft has no use for it
+		if !c.Restoring() { // raft ignored the snapshot
 			<-h.incoming
 		}
 		return nil
@@ -108,7 +112,8 @@ func (h handler) ReceiveSnapshot(ctx context.Context, offer *raftpb.Message, r i
 	return nil
 }
 
-// restore gives the state machine a snapshot that raft accepted and the log already starts after. It runs on the apply loop.
+// restore restores the state machine from a snapshot that raft has accepted and the log has already
+// been reset to. It runs on the apply loop.
 func (n *Node) restore(meta *raftpb.SnapshotMetadata) error {
 	n.cfg.Logger.Info("restores a snapshot", "member", hexid.ID(n.cfg.ID), "index", meta.GetIndex())
 	restored, err := n.storage.Restore(meta)

@@ -5,34 +5,40 @@ import (
 	"sync/atomic"
 )
 
-// steps is what the Core must be told, in order. Like a queue it has no bound of its own.
+// steps is the FIFO queue of inputs to the Core: the publication list of flat combining. Like
+// queue, it is bounded by its producers.
 //
-// Some steps press: somebody should take a turn for them at once. Others would only be put beside their like: a proposal while the log is being
-// written, a read while the leader has been asked as often as it may be. They wait for the turn in which that ends.
+// A step is in one of three urgency classes, which decides who runs the next combining pass. A pass
+// always runs every queued step.
 //
-// A proposal to a log that is free is in between. The append loop has to be woken for it anyway, so that one takes the turn: until it is there, others
-// may come, and need no write of their own.
+//   - Urgent (pressed): the goroutine that queued the step should combine now.
+//   - Deferred (postponed): the Core could only add the step to a pending batch. This applies to a
+//     proposal while the log is being written, and to a read while the maximum number of ReadIndex
+//     requests is in flight. The step runs at the latest in the pass that ends that condition.
+//   - Left to the append loop (proposed): a proposal on a leader whose log is idle. The append loop
+//     must be woken for it anyway, so that loop combines. Proposals that arrive while it wakes up
+//     share the same write.
 type steps struct {
 	pressed  atomic.Bool
-	proposed atomic.Bool   // the append loop should take a turn
-	wake     chan struct{} // has a token if the clock should
+	proposed atomic.Bool   // the append loop should combine
+	wake     chan struct{} // holds a token if the clock loop should combine
 
 	mu      sync.Mutex // guards the rest
 	waiting []func(*Core) error
-	spare   []func(*Core) error // an empty one
+	spare   []func(*Core) error // an empty slice, kept for reuse
 	postponed
 }
 
-// postponed tells which steps can wait.
+// postponed says which kinds of steps can be deferred.
 type postponed struct {
-	writes  bool // for the log, or an answer of the leader
-	reads   bool // for an answer of the leader
-	leading bool // the log is this member's own, see steps.proposed
+	writes  bool // proposals are waiting for the log or for the leader
+	reads   bool // reads are waiting for the leader
+	leading bool // this member is the leader; see steps.proposed
 }
 
 func newSteps() *steps { return &steps{wake: make(chan struct{}, 1)} }
 
-// put adds a step that presses.
+// put queues an urgent step.
 func (s *steps) put(step func(*Core) error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -40,7 +46,7 @@ func (s *steps) put(step func(*Core) error) {
 	s.pressed.Store(true)
 }
 
-// putWrite adds a proposal.
+// putWrite queues a proposal.
 func (s *steps) putWrite(step func(*Core) error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -54,7 +60,7 @@ func (s *steps) putWrite(step func(*Core) error) {
 	}
 }
 
-// putRead adds a read.
+// putRead queues a linearizable read.
 func (s *steps) putRead(step func(*Core) error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -64,7 +70,8 @@ func (s *steps) putRead(step func(*Core) error) {
 	}
 }
 
-// postpone says which steps can wait from now on. Those that are here already press if they cannot.
+// postpone sets which steps can be deferred from now on. Queued steps become urgent if a reason to
+// defer them has ended.
 func (s *steps) postpone(p postponed) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -83,7 +90,7 @@ func (s *steps) notify() {
 	}
 }
 
-// take returns all that waits. Give it back to reuse.
+// take removes and returns all queued steps. The caller passes the slice to reuse afterwards.
 func (s *steps) take() []func(*Core) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -94,7 +101,7 @@ func (s *steps) take() []func(*Core) error {
 	return taken
 }
 
-// maxSpareSteps is how long a list may be to be kept for its memory.
+// maxSpareSteps is the largest capacity of a slice that is kept for reuse.
 const maxSpareSteps = 1024
 
 func (s *steps) reuse(taken []func(*Core) error) {

@@ -10,28 +10,30 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Storage is what a member keeps on disk. Its methods are the steps of a Core's appends and applies; whoever drives the Core decides
-// when and where they run: Append on one goroutine, Apply, Restore, View and Trim on another.
+// Storage is a member's persistent state. Its methods perform a Core's appends and applies. The
+// caller decides when and where they run: Append on one goroutine, and Apply, Restore, View and
+// Trim on another.
 //
-// The order in which a received snapshot takes effect makes every crash harmless:
+// A received snapshot is installed in an order that is safe against a crash at any point:
 //
-//	the stream becomes a file        crash after it: the file is not needed and does no harm
-//	the log starts anew at its index crash after it: the state machine is behind the log's start, Recover restores it from the file
-//	the state machine is restored    crash within it: the same
+//  1. The stream is saved as a file. After a crash here, the file is unused and harmless.
+//  2. The log is reset to the snapshot's index. After a crash here, the state machine is behind the
+//     start of the log, and Recover restores it from the file.
+//  3. The state machine is restored. A crash during this step is repaired in the same way.
 type Storage struct {
 	Log          Log
 	StateMachine StateMachine
 	Snapshots    Snapshots
 
 	applied SnapshotMeta
-	terms   []termStart // of the applied entries that the log still has, ascending
+	terms   []termStart // term boundaries of the applied entries still in the log, ascending
 	synced  struct{ term, vote uint64 }
 }
 
 type termStart struct{ index, term uint64 }
 
-// Recover makes the state machine and the log fit each other after any crash, and returns the part of CoreConfig that says where
-// they stand.
+// Recover reconciles the state machine with the log after a restart or crash, and returns the
+// fields of CoreConfig that describe them.
 func (s *Storage) Recover(r Recovered) (CoreConfig, error) {
 	applied, last := s.StateMachine.Applied(), r.Start+uint64(len(r.Entries))
 	if applied > last {
@@ -51,7 +53,8 @@ func (s *Storage) Recover(r Recovered) (CoreConfig, error) {
 			s.noteTerm(e)
 		}
 	}
-	// The commit index is only a hint on disk: everything applied was committed, and a torn tail may have taken entries.
+	// The commit index on disk is only a hint. Everything applied was committed, and a torn write
+	// may have removed entries from the end of the log.
 	hs := &raftpb.HardState{
 		Term:   proto.Uint64(max(r.HardState.GetTerm(), termAt(&r, last))),
 		Vote:   proto.Uint64(r.HardState.GetVote()),
@@ -61,7 +64,8 @@ func (s *Storage) Recover(r Recovered) (CoreConfig, error) {
 	return CoreConfig{HardState: hs, Entries: r.Entries, Start: r.Start, StartTerm: r.StartTerm, Applied: s.applied}, nil
 }
 
-// restoreNewest fills a state machine that is behind the start of the log, from a snapshot that is not.
+// restoreNewest restores a state machine that is behind the start of the log from the newest
+// snapshot, which must cover the gap.
 func (s *Storage) restoreNewest(r *Recovered) error {
 	meta, file, err := s.Snapshots.Open(0)
 	if errors.Is(err, fs.ErrNotExist) || err == nil && meta.Index < r.Start {
@@ -73,8 +77,10 @@ func (s *Storage) restoreNewest(r *Recovered) error {
 	if err != nil {
 		return fmt.Errorf("%w: open the newest snapshot: %w", ErrDisk, err)
 	}
-	// A snapshot holds committed entries only. Where the log disagrees with it or ends before it, the log is what was never committed, and has to go
-	// first: a crash must not leave a state machine that is ahead of its log, which would look lost. So the snapshot is read to its end before.
+	// A snapshot contains only committed entries. If the log conflicts with it or ends before it,
+	// the log is obsolete and must be reset first. Otherwise a crash could leave the state machine
+	// ahead of the log, which would look like data loss. The snapshot is read to its end, and so
+	// verified, before the log is discarded.
 	if meta.Index > r.Start+uint64(len(r.Entries)) || termAt(r, meta.Index) != meta.Term {
 		_, err := io.Copy(io.Discard, file)
 		if err := errors.Join(err, file.Close()); err != nil {
@@ -103,8 +109,8 @@ func termAt(r *Recovered, index uint64) uint64 {
 	return r.Entries[index-r.Start-1].GetTerm()
 }
 
-// Append makes appends of a Core durable, all by one sync. Only then may their responses be sent. Snapshots among them
-// must then be given to Restore.
+// Append makes a Core's appends durable with a single sync. Their responses may be sent only
+// afterwards. The caller must then pass any snapshots among them to Restore.
 func (s *Storage) Append(appends []*raftpb.Message) error {
 	sync := false
 	for _, m := range appends {
@@ -116,7 +122,8 @@ func (s *Storage) Append(appends []*raftpb.Message) error {
 		var hs *raftpb.HardState
 		if m.Term != nil && m.Vote != nil { // raft sets term, vote and commit if any of them changed
 			hs = &raftpb.HardState{Term: m.Term, Vote: m.Vote, Commit: proto.Uint64(m.GetCommit())}
-			// A commit index alone may be lost: it is learnt again. It goes to disk with the next entries.
+			// A change of the commit index alone needs no sync, because it can be relearned. It
+			// reaches the disk with the next entries.
 			sync = sync || m.GetTerm() != s.synced.term || m.GetVote() != s.synced.vote
 			s.synced.term, s.synced.vote = m.GetTerm(), m.GetVote()
 		}
@@ -141,7 +148,7 @@ func (s *Storage) Append(appends []*raftpb.Message) error {
 type Result struct {
 	Sequence uint64
 	Value    any
-	Err      error // ErrMembership
+	Err      error // from Apply, only ErrMembership; a Node adds timeouts and other failures
 }
 
 // Apply applies committed entries and returns the results of those commands that session proposed.
@@ -209,8 +216,9 @@ func (s *Storage) noteTerm(e *raftpb.Entry) {
 	}
 }
 
-// Restore gives the state machine the file of a snapshot that Append was given. There may be newer ones, which a former leader sent and raft
-// had no use for.
+// Restore restores the state machine from the file of a snapshot that was passed to Append. It
+// opens the file by index, because there may be newer files that a former leader sent and raft
+// ignored.
 func (s *Storage) Restore(want *raftpb.SnapshotMetadata) (SnapshotMeta, error) {
 	meta, file, err := s.Snapshots.Open(want.GetIndex())
 	if err != nil {
@@ -225,7 +233,7 @@ func (s *Storage) Restore(want *raftpb.SnapshotMetadata) (SnapshotMeta, error) {
 	return meta, nil
 }
 
-// View returns the present state for a snapshot.
+// View returns the current state for a snapshot.
 func (s *Storage) View() (SnapshotMeta, View, error) {
 	view, err := s.StateMachine.Snapshot()
 	if err != nil {
@@ -234,8 +242,9 @@ func (s *Storage) View() (SnapshotMeta, View, error) {
 	return s.applied, view, nil
 }
 
-// Trim finds what neither a snapshot file at index nor the state machine needs after a crash, and returns a function that has the log
-// forget it. That one waits for the disk, and may run on any goroutine.
+// Trim computes which entries are covered both by the snapshot file at index and by the durable
+// part of the state machine, and returns a function that discards them from the log. That function
+// blocks on disk I/O and may run on any goroutine.
 func (s *Storage) Trim(index uint64) (forget func() error) {
 	index = min(index, s.StateMachine.Durable())
 	i := len(s.terms) - 1

@@ -5,22 +5,23 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// suspicion starts an election soon when there is reason to think that nobody leads: the connection with the leader broke, or this
-// member has just started. Otherwise a whole election timeout would go by.
+// suspicion is a failure detector for the leader. It starts an election early, without waiting for
+// the election timeout, when the connection to the leader breaks or this member has just started.
 //
-// Followers refuse a pre-vote as long as they believe in a leader, so each one that lost the connection first forgets it. If the
-// leader is alive after all, the others have not forgotten it, the pre-vote fails, and its next heartbeat ends the matter: nobody's
-// term moved. The followers stand for election one after the other, in the order of their IDs, so that they do not split the votes.
-// There is one attempt; if it fails, raft's own timeout does the rest.
+// Followers reject a pre-vote while they believe that there is a leader, so each follower that lost
+// its connection first calls ForgetLeader. If the leader is in fact alive, the other followers have
+// not forgotten it, the pre-vote fails, and the next heartbeat restores the leader without changing
+// any term. Followers campaign one after another in ID order to avoid a split vote. There is only
+// one attempt. If it fails, raft's election timeout takes over.
 type suspicion struct {
 	active bool
-	leader uint64 // who led; 0: nobody known
+	leader uint64 // the suspected leader; 0 if none was known
 	ticks  int
 }
 
 const (
-	graceTicks   = 2 // a connection that is back by then changes nothing
-	staggerTicks = 3 // enough for a pre-vote in one data centre
+	graceTicks   = 2 // a leader that is heard from within this time causes no election
+	staggerTicks = 3 // delay between candidates; enough for a pre-vote in one data centre
 )
 
 func (s *suspicion) disconnected(c *Core, peer uint64) {
@@ -57,7 +58,7 @@ func (s *suspicion) tick(c *Core) {
 	if s.ticks > graceTicks+rank*staggerTicks {
 		s.active = false
 		if voter && c.raft.BasicStatus().RaftState == raft.StateFollower {
-			_ = c.raft.Campaign() // raft refuses by itself where it may not
+			_ = c.raft.Campaign() // raft ignores this if the member may not campaign
 		}
 	}
 }
