@@ -15,35 +15,37 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// answerFields encodes the header fields of answers. Almost all answers have the same two: the type of the content and the status of
-// success. They enter the client's table with the first answer and are a byte each from then on. Everything else
-// is sent literally and enters no table.
+// answerFields is a minimal HPACK encoder for response headers and trailers. Almost all responses
+// have the same two fields, the content-type and grpc-status 0. These enter the client's dynamic
+// table on first use and take one byte each afterwards. All other fields are sent as literals
+// without indexing.
 type answerFields struct {
-	contentType, success uint8 // their places in the client's table; 0: not there
-	small                bool  // the client has little room for a table
-	shrink               bool  // the client must be told that the table is not used any more
+	contentType, success uint8 // their indexes in the dynamic table; 0 if absent
+	small                bool  // the client's table is smaller than the default, and is not used
+	shrink               bool  // a table size update to 0 must be sent
 }
 
 const (
-	indexed    = 0x80 // + place: the field that is there
-	inserted   = 0x40 // + place of a name, or 0 and the name: a new field, which takes the place firstPlace
+	indexed    = 0x80 // | index: an indexed field
+	inserted   = 0x40 // | name index, or 0 and a name: a literal that is added at firstPlace
 	firstPlace = 62
 	tableGone  = 0x20
 
-	placeStatus200   = 8 // in the table that every client has
+	placeStatus200   = 8 // indexes in the static table
 	placeContentType = 31
 
 	defaultTableSize = 4096
 )
 
-// resize notes how large a table the client allows. Those that want less than usual get literal fields only.
+// resize handles SETTINGS_HEADER_TABLE_SIZE. A client that allows less than the default size gets
+// no dynamic table entries.
 func (a *answerFields) resize(size uint32) {
 	if size < defaultTableSize && !a.small {
 		*a = answerFields{small: true, shrink: true}
 	}
 }
 
-// start begins every block.
+// start begins a header block, with the table size update if one is due.
 func (a *answerFields) start(dst []byte) []byte {
 	if a.shrink {
 		a.shrink = false
@@ -52,7 +54,7 @@ func (a *answerFields) start(dst []byte) []byte {
 	return dst
 }
 
-// first appends the block that precedes the first message.
+// first appends the response headers.
 func (a *answerFields) first(dst []byte, subtype string, md metadata.MD) []byte {
 	dst = append(a.start(dst), indexed|placeStatus200)
 	switch {
@@ -70,7 +72,7 @@ func (a *answerFields) first(dst []byte, subtype string, md metadata.MD) []byte 
 	return appendMetadata(dst, md)
 }
 
-// last appends the block that ends a call. failure is nil if it ends well.
+// last appends the trailers. failure is nil for status OK.
 func (a *answerFields) last(dst, failure []byte, md metadata.MD) []byte {
 	dst = a.start(dst)
 	switch {
@@ -90,12 +92,12 @@ func (a *answerFields) last(dst, failure []byte, md metadata.MD) []byte {
 	return appendMetadata(dst, md)
 }
 
-// failure returns the fields of a status that is not success.
+// failure encodes the trailer fields of an error status.
 func failure(s *status.Status) []byte {
 	dst := appendField(nil, "grpc-status", strconv.Itoa(int(s.Code())))
 	dst = appendField(dst, "grpc-message", encodeText(s.Message()))
 	if p := s.Proto(); len(p.GetDetails()) > 0 {
-		if b, err := proto.Marshal(p); err == nil { // else the details are not worth the status
+		if b, err := proto.Marshal(p); err == nil { // otherwise send the status without its details
 			dst = appendField(dst, detailsKey, base64.RawStdEncoding.EncodeToString(b))
 		}
 	}
@@ -119,7 +121,7 @@ func appendMetadata(dst []byte, md metadata.MD) []byte {
 	return dst
 }
 
-// reserved names belong to the protocol, not to services.
+// reserved reports whether a header name belongs to the protocol, so that services may not set it.
 func reserved(name string) bool {
 	switch name {
 	case "content-type", "user-agent", "grpc-message-type", "grpc-encoding", "grpc-message", "grpc-status", "grpc-timeout", "te":
@@ -128,7 +130,7 @@ func reserved(name string) bool {
 	return name == "" || name[0] == ':'
 }
 
-// appendField appends a literal field that enters no table.
+// appendField appends a literal field without indexing.
 func appendField(dst []byte, name, value string) []byte {
 	return appendString(appendString(append(dst, 0), name), value)
 }
@@ -145,7 +147,8 @@ func appendString(dst []byte, s string) []byte {
 	return append(append(dst, byte(n)), s...)
 }
 
-// encodeText writes a status message as the protocol wants it: printable ASCII, the rest percent-encoded. Bytes that are no UTF-8 become U+FFFD.
+// encodeText percent-encodes a grpc-message value, leaving only printable ASCII. Invalid UTF-8
+// becomes U+FFFD.
 func encodeText(text string) string {
 	plain := true
 	for i := range len(text) {
@@ -171,7 +174,7 @@ func encodeText(text string) string {
 
 func isPlain(b byte) bool { return ' ' <= b && b <= '~' && b != '%' }
 
-// statusOf is the status that a service's error stands for.
+// statusOf converts a handler's error to a gRPC status.
 func statusOf(err error) *status.Status {
 	if s, ok := status.FromError(err); ok {
 		return s

@@ -11,8 +11,9 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Call is one call of a client, an HTTP/2 stream. Its exported methods are for Direct functions, and may be called from any goroutine; after the
-// call's end they do nothing.
+// Call is one RPC, carried by one HTTP/2 stream. Its exported methods are for Direct functions.
+// Except for Go, they may be called from any goroutine. Responding has no effect once the call has
+// ended.
 type Call struct {
 	conn   *conn
 	id     uint32
@@ -20,28 +21,28 @@ type Call struct {
 	method *method
 	began  time.Time
 
-	// The reading goroutine's: what came of the client's messages.
-	partial  []byte  // the beginning of one
-	request  message // of a unary call, until the client has said that it is the only one
+	// Request reassembly, owned by the reader goroutine.
+	partial  []byte  // an incomplete message
+	request  message // a unary call's message, held until END_STREAM
 	received bool    // request is set
 
 	// The rest is guarded by conn.mu.
 
-	ended   bool    // no more messages will come
-	credit  int64   // what the client may still send
-	surplus int64   // what it may send besides, but was not told yet
-	held    int64   // bytes of messages that nobody has read yet, see maxHeldBytes
-	served  *stream // the service, if it has the call
-	due     int     // messages of a stream that the Direct function took and has not answered
-	over    bool    // but for their answers, a stream has ended
+	ended   bool    // the client has sent END_STREAM
+	credit  int64   // receive window: bytes that the client may still send
+	surplus int64   // bytes consumed but not yet returned in a WINDOW_UPDATE
+	held    int64   // buffered request bytes; see maxHeldBytes
+	served  *stream // set once the call has been handed to its service
+	due     int     // stream messages accepted by the Direct function, not yet responded to
+	over    bool    // the stream ends as soon as due is 0
 
-	begun    bool          // the answer has begun
-	pending  []byte        // messages of the answer that are not in frames yet
-	room     chan struct{} // has a token if nothing is pending any more; nil if nobody waits for that
+	begun    bool          // the response headers are queued
+	pending  []byte        // response bytes that are not framed yet
+	room     chan struct{} // holds a token when pending has drained; nil if nothing waits for that
 	inReady  bool          // the call is in output.ready
-	window   int64         // what the client accepts
-	answered bool          // nothing will follow pending but the status
-	failure  []byte        // header fields of that status; nil: success
+	window   int64         // send window: bytes that the client accepts
+	answered bool          // only the trailers will follow pending
+	failure  []byte        // the encoded error status; nil for OK
 	code     codes.Code
 	closed   bool // the call is over
 }
@@ -54,41 +55,44 @@ var (
 	errSeveral  = status.Error(codes.Internal, "cardinality violation: received multiple request messages for non-client-streaming RPC")
 )
 
-// Metadata returns the first value that the client sent under a name, or "".
+// Metadata returns the first value of a request metadata key, or "".
 func (c *Call) Metadata(name string) string { return c.header.value(name) }
 
-// Peer tells who the client is.
+// Peer returns the client's address and authentication information.
 func (c *Call) Peer() *peer.Peer { return c.conn.peer }
 
-// Timeout returns how long the client will wait from the beginning of the call on, and false if it did not say.
+// Timeout returns the client's grpc-timeout, which counts from the start of the call. It returns
+// false if the client set none.
 func (c *Call) Timeout() (time.Duration, bool) { return c.header.timeout, c.header.deadline }
 
-// Go runs what takes longer in a goroutine of its own. Only a Direct function may call it, before it returns.
+// Go runs slow work in a new goroutine that the connection waits for. Only a Direct function may
+// call it, and only before it returns.
 func (c *Call) Go(f func()) {
 	c.conn.mu.Lock()
 	defer c.conn.mu.Unlock()
 	c.conn.employ(f)
 }
 
-// Answer ends a unary call with success. Encode appends the message, which has so many bytes, to what it is given, and keeps nothing of it.
+// Answer sends the response of a unary call and ends the call with status OK. encode must append a
+// message of size bytes to dst, and must not retain dst.
 func (c *Call) Answer(size int, encode func(dst []byte) []byte) { c.reply(size, encode, true) }
 
-// Send answers one message of a stream with another.
+// Send sends the response to one message of a stream. The arguments are as for Answer.
 func (c *Call) Send(size int, encode func(dst []byte) []byte) { c.reply(size, encode, false) }
 
-// Fail ends the call with the status that the error stands for.
+// Fail ends the call with the gRPC status of err.
 func (c *Call) Fail(err error) {
 	c.conn.mu.Lock()
 	defer c.conn.mu.Unlock()
 	c.fail(err)
 }
 
-// maxInline is the size up to which a message is encoded where it is sent from.
+// maxInline is the largest message that is encoded directly into the write buffer.
 const maxInline = 8 << 10
 
 func (c *Call) reply(size int, encode func([]byte) []byte, last bool) {
 	var large []byte
-	if size > maxInline { // nobody else should wait for this
+	if size > maxInline { // encode outside the lock, so that other calls are not blocked
 		large = frameMessage(encode(make([]byte, prefixSize, prefixSize+size)))
 	}
 	c.conn.mu.Lock()
@@ -111,7 +115,7 @@ func (c *Call) reply(size int, encode func([]byte) []byte, last bool) {
 	c.conn.spoken()
 }
 
-// end ends a stream with success, as soon as no answer is due.
+// end ends a stream with status OK once all outstanding responses have been sent.
 func (c *Call) end() {
 	c.conn.mu.Lock()
 	defer c.conn.mu.Unlock()
@@ -128,7 +132,8 @@ func (c *Call) complete() {
 	}
 }
 
-// append sends a message that is encoded where it is sent from, or keeps it as push does.
+// append encodes a message directly into the write buffer if it fits, and otherwise passes it to
+// push.
 func (c *Call) append(size int, encode func([]byte) []byte) {
 	o := &c.conn.output
 	if !c.fits(int64(prefixSize + size)) {
@@ -144,26 +149,26 @@ func (c *Call) append(size int, encode func([]byte) []byte) {
 	c.sent(int64(n))
 }
 
-// sent notes that so much of the answer is in frames.
+// sent charges n framed bytes to the send windows.
 func (c *Call) sent(n int64) {
 	c.window -= n
 	c.conn.window -= n
 	c.conn.spoke = true
 }
 
-// frameMessage fills in the prefix of a message that was encoded behind room for it.
+// frameMessage fills in the gRPC prefix, for which the first prefixSize bytes of b are reserved.
 func frameMessage(b []byte) []byte {
 	b[0] = 0
 	binary.BigEndian.PutUint32(b[1:], uint32(len(b)-prefixSize))
 	return b
 }
 
-// fits reports whether n bytes can go now, in one frame.
+// fits reports whether n bytes can be queued now as a single frame.
 func (c *Call) fits(n int64) bool {
 	return len(c.pending) == 0 && n <= c.window && n <= c.conn.window && n <= int64(c.conn.maxFrame) && len(c.conn.queued) < maxQueuedBytes
 }
 
-// begin sends the first header fields, once.
+// begin queues the response headers, unless that was already done.
 func (c *Call) begin() {
 	if c.begun {
 		return
@@ -174,7 +179,8 @@ func (c *Call) begin() {
 	})
 }
 
-// push sends a message, or keeps it until the client has room. It takes over the memory.
+// push queues a message, or keeps it in pending until flow control allows it. It takes ownership of
+// the slice.
 func (c *Call) push(message []byte) {
 	o := &c.conn.output
 	if n := int64(len(message)); c.fits(n) {
@@ -191,7 +197,7 @@ func (c *Call) push(message []byte) {
 	o.enqueue(c)
 }
 
-// drained is called when nothing is pending any more.
+// drained is called when pending becomes empty.
 func (c *Call) drained() {
 	if c.answered {
 		c.conn.unread--
@@ -213,7 +219,7 @@ func (c *Call) fail(err error) {
 	c.conn.signal()
 }
 
-// finish says that the status is all that remains to be sent.
+// finish records the call's final status. The trailers are sent once pending has drained.
 func (c *Call) finish(failure []byte) {
 	c.answered, c.failure = true, failure
 	if len(c.pending) > 0 {
@@ -223,7 +229,7 @@ func (c *Call) finish(failure []byte) {
 	c.conclude()
 }
 
-// conclude sends the status and ends the call.
+// conclude queues the trailers and closes the call.
 func (c *Call) conclude() {
 	fields := &c.conn.fields
 	c.conn.block(c.id, true, func(dst []byte) []byte {
@@ -232,13 +238,13 @@ func (c *Call) conclude() {
 		}
 		return fields.last(dst, c.failure, c.served.trailerFields())
 	})
-	if !c.ended { // what the client still has to say is of no interest
+	if !c.ended { // tell the client to stop sending
 		c.conn.resetStream(c.id, http2.ErrCodeNo)
 	}
 	c.forget()
 }
 
-// abandon ends the call without an answer: the client does not want it, or is gone.
+// abandon closes the call without a response, because the stream was reset or the client is gone.
 func (c *Call) abandon() {
 	if c.answered && len(c.pending) > 0 {
 		c.conn.unread--
@@ -267,7 +273,7 @@ func (c *Call) forget() {
 	c.conn.settle()
 }
 
-// refuse answers a request that reaches no service.
+// refuse rejects a request before it reaches a service.
 func (c *Call) refuse(r *refusal, ended bool) error {
 	if r.reset != 0 {
 		return http2.StreamError{StreamID: c.id, Code: r.reset}
@@ -284,14 +290,14 @@ func (c *Call) refuse(r *refusal, ended bool) error {
 	return nil
 }
 
-// message is one of the client's.
+// message is a request message.
 type message struct {
 	body       []byte
 	compressed bool
-	held       int64 // what it counts for in Call.held; 0: body is part of a frame, and valid as long as that
+	held       int64 // its share of Call.held; if 0, body aliases the current frame
 }
 
-// keep makes a message that stays.
+// keep returns a message that stays valid after the current frame, copying it if necessary.
 func (c *Call) keep(m message) (message, error) {
 	if m.held == 0 {
 		m.body = append([]byte(nil), m.body...)
@@ -315,7 +321,7 @@ func (c *Call) hold(n int64) error {
 	return nil
 }
 
-// release notes that n held bytes were read. conn.mu is locked.
+// release returns n consumed bytes to the memory budget. The caller holds conn.mu.
 func (c *Call) release(n int64) {
 	n = min(n, c.held)
 	c.held -= n
@@ -323,7 +329,7 @@ func (c *Call) release(n int64) {
 	c.conn.server.held.Add(-n)
 }
 
-// receive takes what came in a frame. It runs on the reading goroutine.
+// receive processes the payload of a DATA frame. It runs on the reader goroutine.
 func (c *Call) receive(data []byte, ended bool) error {
 	for len(data) > 0 {
 		m, rest, complete, err := c.next(data)
@@ -364,7 +370,7 @@ func (c *Call) receive(data []byte, ended bool) error {
 	case served != nil:
 	case unfinished:
 		c.Fail(status.Error(codes.Internal, "unexpected EOF"))
-	case c.method.unary == nil: // a stream of which the Direct function took all messages
+	case c.method.unary == nil: // the Direct function accepted every message of the stream
 		c.end()
 	case !c.received:
 		c.Fail(errNone)
@@ -374,7 +380,7 @@ func (c *Call) receive(data []byte, ended bool) error {
 	return nil
 }
 
-// next takes one message off the front of data, or keeps data until there is more.
+// next takes one message off the front of data. If the message is incomplete, it buffers data.
 func (c *Call) next(data []byte) (m message, rest []byte, complete bool, err error) {
 	if len(c.partial) == 0 && len(data) >= prefixSize {
 		size, err := c.sizeOf(data)
@@ -407,7 +413,7 @@ func (c *Call) next(data []byte) (m message, rest []byte, complete bool, err err
 	return m, data, true, nil
 }
 
-// sizeOf checks the prefix of a message.
+// sizeOf validates a message's prefix and returns the message's length.
 func (c *Call) sizeOf(prefix []byte) (int, error) {
 	if prefix[0] > 1 {
 		return 0, status.Errorf(codes.Internal, "grpc: received unexpected payload format %d", prefix[0])
@@ -422,7 +428,7 @@ func (c *Call) sizeOf(prefix []byte) (int, error) {
 	return int(size), nil
 }
 
-// receiveRequest takes the message of a unary call, which is complete when the client has no more.
+// receiveRequest handles the message of a unary call, which is dispatched at END_STREAM.
 func (c *Call) receiveRequest(m message, last bool) error {
 	if c.received {
 		return errSeveral
@@ -440,7 +446,7 @@ func (c *Call) receiveRequest(m message, last bool) error {
 	return err
 }
 
-// dispatch has a complete unary call answered.
+// dispatch offers a complete unary request to the Direct function, and falls back to the service.
 func (c *Call) dispatch(m message) {
 	if c.method.direct != nil && !m.compressed && c.method.direct(c, m.body) {
 		return
@@ -457,10 +463,11 @@ func (c *Call) dispatch(m message) {
 	}
 }
 
-// receiveMessage takes a message of a stream.
+// receiveMessage handles one message of a streaming call.
 func (c *Call) receiveMessage(m message) error {
 	c.conn.mu.Lock()
-	// While the client has no room for answers, the service has the stream: it waits.
+	// If responses are blocked by flow control, hand the stream to the service, which can block and
+	// so applies backpressure.
 	direct := c.served == nil && len(c.pending) == 0 && !m.compressed
 	if direct {
 		c.due++
@@ -494,7 +501,8 @@ func (c *Call) receiveMessage(m message) error {
 	return nil
 }
 
-// read notes that a message of a stream was read, so that the client may send more.
+// read records that a stream message was consumed, and sends a WINDOW_UPDATE once a quarter of the
+// window has been consumed.
 func (c *Call) read(size, held int64) {
 	c.release(held)
 	if c.surplus += size; c.surplus >= c.conn.server.window()/4 && !c.ended && !c.closed {
@@ -505,7 +513,7 @@ func (c *Call) read(size, held int64) {
 	}
 }
 
-// notify puts a token into a channel that has room for one.
+// notify does a non-blocking send on a channel of capacity one.
 func notify(c chan struct{}) {
 	select {
 	case c <- struct{}{}:

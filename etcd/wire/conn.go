@@ -16,46 +16,50 @@ import (
 	"google.golang.org/grpc/peer"
 )
 
-// conn is one client's connection. One goroutine reads it, see run; a second one writes what others have to say while the first waits.
+// conn is one client connection. It has two goroutines: the reader (see run), and writeLoop, which
+// writes the output of other goroutines while the reader is blocked.
 type conn struct {
 	server *Server
 	net    net.Conn
 	peer   *peer.Peer
-	ctx    context.Context // of all calls
+	ctx    context.Context // the parent of all call contexts
 	cancel context.CancelFunc
 
-	// The reading goroutine's.
+	// Owned by the reader goroutine.
 	framer     *http2.Framer
 	headers    *headerReader
-	credit     int64 // what the client may still send
+	credit     int64 // receive window: bytes that the client may still send
 	idleFrames int   // since the last request
 
-	frames  atomic.Uint32  // that came
-	serving sync.WaitGroup // services at work
+	frames  atomic.Uint32  // number of frames received
+	serving sync.WaitGroup // running handlers
 
-	// mu guards the rest, and the parts of calls that say so. It is held for short moments only, never while waiting for the network.
+	// mu guards the rest, and the fields of Call that say so. It is held only briefly, and never
+	// while blocked on the network.
 	mu      sync.Mutex
 	calls   map[uint32]*Call
-	lastID  uint32 // of a call that began
-	running int    // services at work
-	held    int64  // of its calls together, see maxHeldBytes
+	lastID  uint32 // the highest stream ID that the client has opened
+	running int    // number of running handlers
+	held    int64  // buffered request bytes of all calls; see maxHeldBytes
 	leaving farewell
 	output
 	alive
 }
 
-// farewell is how far the orderly end of a connection is.
+// farewell is the state of a connection's graceful shutdown, which uses two GOAWAY frames (RFC
+// 9113, section 6.8).
 type farewell int
 
 const (
 	staying   farewell = iota
-	announced          // the client was told, and may have calls on the way
-	confirmed          // there will be no new ones
+	announced          // first GOAWAY sent; new calls may still be in transit
+	confirmed          // final GOAWAY sent; new calls are ignored
 )
 
 var errEnded = errors.New("the last call has ended")
 
-// newConn takes a connection after its handshake. tryWrite, if there is one, is its NonBlocking.
+// newConn wraps a connection whose handshake is complete. tryWrite is the result of NonBlocking and
+// may be nil.
 func newConn(running context.Context, s *Server, secured net.Conn, info credentials.AuthInfo, tryWrite func([]byte) int) *conn {
 	c := &conn{
 		server: s, net: secured,
@@ -69,13 +73,13 @@ func newConn(running context.Context, s *Server, secured net.Conn, info credenti
 	c.framer = http2.NewFramer(&c.output, bufio.NewReaderSize(reader{c}, 32<<10))
 	c.framer.SetReuseFrames()
 	c.framer.SetMaxReadFrameSize(maxFrameSize)
-	// These only append to the output.
+	// These only append to the write buffer, so they cannot fail.
 	_ = c.framer.WriteSettings(s.settings()...)
 	_ = c.framer.WriteWindowUpdate(0, connectionWindow-65_535)
 	return c
 }
 
-// run serves the connection until it ends, and returns why.
+// run serves the connection until it ends, and returns the cause.
 func (c *conn) run() error {
 	writing := make(chan struct{})
 	go func() {
@@ -95,13 +99,14 @@ func (c *conn) run() error {
 	c.close()
 	c.mu.Unlock()
 	<-writing
-	// Were the socket closed with something unread, the client might lose what we said last. writeLoop has limited the time.
+	// Closing a socket with unread data resets it, and the client could lose our last frames.
+	// writeLoop has set a read deadline.
 	_, _ = io.Copy(io.Discard, c.net)
 	c.serving.Wait()
 	return err
 }
 
-// explain tells the client what it did wrong, if that is why the connection ends.
+// explain sends a GOAWAY with an error code if the connection ends because of a protocol violation.
 func (c *conn) explain(err error) {
 	code := http2.ErrCodeNo
 	var broken http2.ConnectionError
@@ -118,7 +123,7 @@ func (c *conn) explain(err error) {
 	_ = c.framer.WriteGoAway(c.lastID, code, []byte(err.Error()))
 }
 
-// read handles frames until one of them, or the network, ends the connection.
+// read handles frames until a connection error or a network error occurs.
 func (c *conn) read() error {
 	if err := c.hello(); err != nil {
 		return err
@@ -191,12 +196,12 @@ func (c *conn) handle(frame http2.Frame) error {
 		return c.handleSettings(f)
 	case *http2.PushPromiseFrame:
 		return http2.ConnectionError(http2.ErrCodeProtocol)
-	default: // priorities, a client's farewell, and what is not invented yet
+	default: // PRIORITY, GOAWAY and unknown frame types
 		return c.idle()
 	}
 }
 
-// idle notes a frame that asks for nothing.
+// idle counts a frame that does no useful work; see maxIdleFrames.
 func (c *conn) idle() error {
 	if c.idleFrames++; c.idleFrames > maxIdleFrames {
 		return http2.ConnectionError(http2.ErrCodeEnhanceYourCalm)
@@ -204,7 +209,8 @@ func (c *conn) idle() error {
 	return nil
 }
 
-// handleHeaders begins a call, or ends a client's messages: what a client says after them has no meaning in gRPC.
+// handleHeaders starts a call. HEADERS on an open stream are trailers, which end the request. Their
+// content has no meaning in gRPC.
 func (c *conn) handleHeaders(f *http2.HeadersFrame) error {
 	id, ended, block := f.StreamID, f.StreamEnded(), f.HeaderBlockFragment()
 	if !f.HeadersEnded() {
@@ -224,11 +230,11 @@ func (c *conn) handleHeaders(f *http2.HeadersFrame) error {
 	return call.receive(nil, true)
 }
 
-// begin returns the call to which a request belongs, or nil if there is nothing more to do for it.
+// begin returns the call that a header block belongs to, or nil if nothing is left to do for it.
 func (c *conn) begin(id uint32, h *header, ended bool) (*Call, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if call := c.calls[id]; call != nil { // fields after the messages
+	if call := c.calls[id]; call != nil { // trailers
 		if !ended || call.ended {
 			return nil, http2.StreamError{StreamID: id, Code: http2.ErrCodeProtocol}
 		}
@@ -237,13 +243,13 @@ func (c *conn) begin(id uint32, h *header, ended bool) (*Call, error) {
 	switch {
 	case id%2 == 0:
 		return nil, http2.ConnectionError(http2.ErrCodeProtocol)
-	case id <= c.lastID: // the same, for a call that is over
+	case id <= c.lastID: // trailers for a call that has ended
 		return nil, c.idle()
 	}
 	c.lastID = id
 	c.idleFrames = 0
 	if c.leaving == confirmed {
-		return nil, nil // the client knows that it has to try elsewhere
+		return nil, nil // the GOAWAY has told the client to retry elsewhere
 	}
 	if uint32(len(c.calls)) >= c.server.cfg.MaxCalls {
 		return nil, http2.StreamError{StreamID: id, Code: http2.ErrCodeRefusedStream}
@@ -263,7 +269,7 @@ func (c *conn) begin(id uint32, h *header, ended bool) (*Call, error) {
 	return call, nil
 }
 
-// readFragments completes a header block that is spread over several frames.
+// readFragments reads the CONTINUATION frames that complete a header block.
 func (c *conn) readFragments(block []byte) ([]byte, error) {
 	for range maxFragments {
 		frame, err := c.framer.ReadFrame()
@@ -310,7 +316,7 @@ func (c *conn) handleData(f *http2.DataFrame) error {
 	switch {
 	case !known:
 		return http2.ConnectionError(http2.ErrCodeProtocol)
-	case call == nil, len(f.Data()) == 0 && !f.StreamEnded(): // answered already, or nothing in it
+	case call == nil, len(f.Data()) == 0 && !f.StreamEnded(): // the call has ended, or the frame is empty
 		return c.idle()
 	}
 	c.idleFrames = 0
@@ -376,7 +382,8 @@ func (c *conn) handleSettings(f *http2.SettingsFrame) error {
 	return c.framer.WriteSettingsAck()
 }
 
-// await lets the client wait while it keeps us busier than it lets us answer.
+// await applies backpressure. It blocks the reader while too much output is queued or too many
+// handlers of reset streams are running.
 func (c *conn) await() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -395,7 +402,7 @@ func (c *conn) await() error {
 	return nil
 }
 
-// reset ends a call because of what the client sent for it.
+// reset handles a stream error by closing the call and sending RST_STREAM.
 func (c *conn) reset(e http2.StreamError) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -408,8 +415,8 @@ func (c *conn) reset(e http2.StreamError) error {
 	return c.idle()
 }
 
-// drain asks the client to make its next calls elsewhere. Those that are on the way count as long as the client has not
-// confirmed that it heard of it.
+// drain starts a graceful shutdown by sending the first GOAWAY and a ping. New calls are still
+// accepted until the client acknowledges the ping or farewellTime has passed.
 func (c *conn) drain() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -417,13 +424,13 @@ func (c *conn) drain() {
 		return
 	}
 	c.leaving = announced
-	_ = c.framer.WriteGoAway(maxWindow, http2.ErrCodeNo, []byte("graceful_stop")) // maxWindow is also the highest number of a call
+	_ = c.framer.WriteGoAway(maxWindow, http2.ErrCodeNo, []byte("graceful_stop")) // maxWindow is also the highest stream ID
 	_ = c.framer.WritePing(false, farewellPing)
 	c.signal()
 	time.AfterFunc(farewellTime, c.depart)
 }
 
-// depart takes no new calls, and ends the connection after the last one.
+// depart sends the final GOAWAY. The connection accepts no new calls and closes after the last one.
 func (c *conn) depart() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -433,14 +440,14 @@ func (c *conn) depart() {
 	c.leaving = confirmed
 	_ = c.framer.WriteGoAway(c.lastID, http2.ErrCodeNo, nil)
 	for _, call := range c.calls {
-		if call.served == nil && call.method.unary == nil { // a stream between two messages
+		if call.served == nil && call.method.unary == nil { // a stream that only the Direct function has served
 			call.fail(errStopping)
 		}
 	}
 	c.settle()
 }
 
-// settle ends the connection if it has taken leave and the last call is over.
+// settle closes the connection if the final GOAWAY was sent and no call remains.
 func (c *conn) settle() {
 	if c.leaving == confirmed && len(c.calls) == 0 {
 		c.ending = true

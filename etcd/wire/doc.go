@@ -1,25 +1,31 @@
-// Package wire serves gRPC with little work per call.
+// Package wire is a gRPC server transport with low overhead per call.
 //
-// A Server takes generated services as grpc-go's does (it is a grpc.ServiceRegistrar) and speaks the same protocol to the same clients. What it
-// saves is goroutines, copies and system calls: one goroutine reads a connection and handles its frames; what has to be sent is collected
-// and written together, mostly by that same goroutine just before it waits for more. A method may also have a Direct function, which answers
-// a message on the spot, or later from whatever goroutine learns the result.
+// A Server accepts generated services like grpc-go's server does (it is a grpc.ServiceRegistrar)
+// and speaks the same protocol to the same clients. It saves goroutines, copies and system calls.
+// One goroutine per connection, the reader, reads and handles frames. Output is buffered and
+// written in batches, usually by the reader just before it blocks. A method may also have an inline
+// handler (Direct), which runs on the reader and responds either immediately or later, from the
+// goroutine that has the result. Package etcd/rpc has a diagram of that fast path and of write
+// coalescing.
 //
-// It promises what the protocol does: flow control in both directions, deadlines, metadata, status details, keepalive, and an orderly end. Calls
-// that have no Direct function run in goroutines of their own, with a context that ends with the call.
+// The server implements flow control in both directions, deadlines, metadata, status details,
+// keepalive and graceful shutdown. A call that no inline handler accepts runs in its own goroutine,
+// with a context that is cancelled when the call ends.
 //
-// A client may be hostile. Everything that it can make a connection keep has a bound, named in limits.go, and what it can only do to waste time ends the
-// connection.
+// Clients are not trusted. All memory that a client can make a connection hold is bounded (see
+// limits.go), and a client that only wastes the server's time is disconnected.
 //
-// Files, in the order in which a call meets them:
+// Files, in the order in which a call passes through them:
 //
-//	server.go    services, connections, the orderly end
-//	conn.go      one connection: reading frames
-//	header.go    what the fields of a request say
-//	call.go      one call: its messages in, its answer out
-//	output.go    what waits to be written, and the flow control for it
-//	parts.go     an answer that is made while it is sent
-//	together.go  answers to several calls at once
-//	stream.go    a call as services see it
-//	answer.go    the header fields of an answer, and its status
+//	server.go     service registration, accepting connections, graceful shutdown
+//	conn.go       one connection: the preface, reading frames, GOAWAY
+//	header.go     decoding and validating request headers
+//	call.go       one call: request messages in, response out
+//	output.go     the write buffer and outbound flow control
+//	parts.go      responses that are produced in chunks while being sent
+//	together.go   write coalescing for a batch of responses
+//	stream.go     grpc.ServerStream: a call as its service sees it
+//	answer.go     HPACK encoding of response headers and trailers
+//	keepalive.go  keepalive pings and ping rate enforcement
+//	limits.go     the bounds on what a client can consume
 package wire

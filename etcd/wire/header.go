@@ -22,20 +22,20 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// header is what the header fields of a request say. Calls share it, so nobody changes it.
+// header is a parsed request header block. It is shared between calls and must not be modified.
 type header struct {
 	method   *method
 	fields   []hpack.HeaderField // the client's metadata
 	deadline bool
 	timeout  time.Duration // if deadline is set
-	encoding string        // of compressed messages
-	subtype  string        // of the content, with its plus sign
-	refusal  *refusal      // why there will be no call
+	encoding string        // grpc-encoding: the compression of messages
+	subtype  string        // the content-type's suffix, including the plus sign
+	refusal  *refusal      // set if the request is rejected
 }
 
-// refusal is the answer to a request that reaches no service.
+// refusal is the response to a request that is rejected before it reaches a service.
 type refusal struct {
-	reset http2.ErrCode // 0: there is a proper answer
+	reset http2.ErrCode // the RST_STREAM code; if 0, the statuses below are sent
 	http  int
 	*status.Status
 }
@@ -58,13 +58,14 @@ func (h *header) metadata() metadata.MD {
 	return md
 }
 
-// headerReader decodes the header blocks of one connection.
+// headerReader decodes the header blocks of one connection. It has two caches.
 //
-// A client that repeats itself refers to fields that it has sent before by their numbers alone. Such a block changes nothing in the
-// decoder, so equal ones mean the same until another kind of block comes: then known has the answer.
+// A client that repeats a request sends only HPACK indexes. Such a block does not change the
+// decoder's state, so identical blocks have the same meaning until a block of another kind arrives.
+// known maps those blocks to their result.
 //
-// One whose calls have a deadline says each time how much of it is left, and mostly nothing else is new. Such a block has to be decoded, but the
-// fields were checked before: then parsed has the answer.
+// A client that uses deadlines sends a new grpc-timeout each time, usually with no other change.
+// Such a block has to be decoded, but parsed avoids validating the fields again.
 type headerReader struct {
 	server  *Server
 	decoder *hpack.Decoder
@@ -74,7 +75,7 @@ type headerReader struct {
 	parsed  []parsed // the newest first
 }
 
-// parsed is a header with a deadline, and the fields that it was made of.
+// parsed is a cached header with a deadline, and the fields that it was parsed from.
 type parsed struct {
 	fields []hpack.HeaderField
 	*header
@@ -83,7 +84,8 @@ type parsed struct {
 // maxParsed bounds headerReader.parsed.
 const maxParsed = 4
 
-// recall returns the header of fields that differ from earlier ones in nothing but the timeout, or nil.
+// recall returns a cached header whose fields differ from the current ones only in the timeout,
+// updated with the new timeout. It returns nil if there is none.
 func (r *headerReader) recall() *header {
 	for i := range r.parsed {
 		p := &r.parsed[i]
@@ -96,7 +98,7 @@ func (r *headerReader) recall() *header {
 			f, before := &r.fields[j], &p.fields[j]
 			if f.Name == "grpc-timeout" && before.Name == f.Name && timeout == "" {
 				timeout = f.Value
-			} else if f.Name != before.Name || f.Value != before.Value { // mostly the same memory: that is seen at once
+			} else if f.Name != before.Name || f.Value != before.Value { // fast: equal strings usually share memory
 				same = false
 				break
 			}
@@ -110,7 +112,7 @@ func (r *headerReader) recall() *header {
 	return nil
 }
 
-// remember keeps a header for recall.
+// remember caches a header for recall.
 func (r *headerReader) remember(h *header) {
 	if !h.deadline || h.refusal != nil {
 		return
@@ -121,7 +123,8 @@ func (r *headerReader) remember(h *header) {
 	}
 }
 
-// maxKnown bounds headerReader.known; a client rarely calls more methods between two changes.
+// maxKnown bounds headerReader.known. A client rarely calls more methods than this between two
+// changes of the dynamic table.
 const maxKnown = 32
 
 func newHeaderReader(s *Server) *headerReader {
@@ -131,12 +134,12 @@ func newHeaderReader(s *Server) *headerReader {
 	return r
 }
 
-// debugging is Go's switch for a log of HTTP/2. The framer writes its frames there by itself; where a call goes is in fields that only we
-// decode. etcd's tests read that log.
+// debugging reports whether Go's HTTP/2 debug log is enabled. The framer logs frames itself, but
+// the request path is in header fields that only this package decodes. etcd's tests read that log.
 var debugging = strings.Contains(os.Getenv("GODEBUG"), "http2debug=2")
 
 func (r *headerReader) add(f hpack.HeaderField) {
-	if debugging && f.IsPseudo() { // the others may be secret
+	if debugging && f.IsPseudo() { // other fields may contain secrets
 		log.Printf("http2: decoded hpack field %v", f)
 	}
 	if r.size += int(f.Size()); r.size <= maxHeaderBytes {
@@ -144,7 +147,8 @@ func (r *headerReader) add(f hpack.HeaderField) {
 	}
 }
 
-// read decodes a whole block. An error is the end of the connection: the decoder is out of step with the client.
+// read decodes a complete header block. An error is fatal to the connection, because the HPACK
+// state is then out of sync with the client.
 func (r *headerReader) read(block []byte) (*header, error) {
 	repeats := true
 	for _, b := range block {
@@ -175,7 +179,7 @@ func (r *headerReader) read(block []byte) (*header, error) {
 	return h, nil
 }
 
-// parse checks the fields as grpc-go does, with the same answers.
+// parse validates the fields as grpc-go does, and rejects requests with the same responses.
 func (s *Server) parse(fields []hpack.HeaderField, size int) *header {
 	h := &header{fields: make([]hpack.HeaderField, 0, len(fields))}
 	if size > maxHeaderBytes {
@@ -262,7 +266,7 @@ func (s *Server) parse(fields []hpack.HeaderField, size int) *header {
 	return h
 }
 
-// unknown says what is wrong with the path of a request.
+// unknown returns the error message for a path that matches no method.
 func (s *Server) unknown(path string) string {
 	name, ok := strings.CutPrefix(path, "/")
 	i := strings.LastIndexByte(name, '/')
@@ -275,7 +279,7 @@ func (s *Server) unknown(path string) string {
 	return fmt.Sprintf("unknown method %s for service %s", name[i+1:], name[:i])
 }
 
-// validName: HTTP/2 has no upper case in names.
+// validName reports whether name is a valid HTTP/2 field name, which excludes upper case.
 func validName(name string) bool {
 	if !httpguts.ValidHeaderFieldName(name) {
 		return false
@@ -288,7 +292,7 @@ func validName(name string) bool {
 	return true
 }
 
-// subtype returns what follows application/grpc, and false if the content is something else.
+// subtype returns the suffix after application/grpc. It returns false for other content types.
 func subtype(contentType string) (string, bool) {
 	rest, ok := strings.CutPrefix(strings.ToLower(contentType), "application/grpc")
 	if !ok || rest == "" {

@@ -7,26 +7,27 @@ import (
 	"golang.org/x/net/http2"
 )
 
-// alive is how a connection knows that its client is there, guarded by conn.mu.
+// alive is a connection's keepalive state. It is guarded by conn.mu.
 type alive struct {
 	timer *time.Timer
 	seen  uint32 // conn.frames when the timer last ran
-	asked bool   // a ping is on its way
+	asked bool   // a keepalive ping is outstanding
 
-	lastPing time.Time // of the client
+	lastPing time.Time // when the client last pinged
 	strikes  int       // pings that came too early
 }
 
-// The pings whose answers mean something.
+// Payloads that identify the server's own pings in their acknowledgements.
 var (
 	farewellPing  = [8]byte{'f', 'a', 'r', 'e', 'w', 'e', 'l', 'l'}
 	keepalivePing = [8]byte{'h', 'e', 'l', 'l', 'o', '?'}
 )
 
-// errPings has the words that make grpc-go's clients ping less.
+// errPings is the GOAWAY debug text that makes grpc-go clients ping less often.
 var errPings = errors.New("too_many_pings")
 
-// watch asks a client that was silent for long whether it is still there, and ends the connection if nothing comes.
+// watch is the keepalive timer. It pings an idle client, and closes the connection if no frame
+// arrives within PingTimeout.
 func (c *conn) watch() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -52,7 +53,7 @@ func (c *conn) watch() {
 	c.timer.Reset(next)
 }
 
-// handlePing answers, and counts pings that come too early, as grpc-go does.
+// handlePing acknowledges pings and enforces the minimum ping interval, as grpc-go does.
 func (c *conn) handlePing(f *http2.PingFrame) error {
 	if f.IsAck() {
 		if f.Data == farewellPing {
@@ -82,7 +83,7 @@ func (c *conn) handlePing(f *http2.PingFrame) error {
 	early := now.Sub(c.lastPing) < wait
 	c.lastPing = now
 	switch {
-	case c.spoke: // clients measure the connection with pings when they receive something
+	case c.spoke: // clients ping on receiving data to estimate the bandwidth-delay product
 		c.spoke, c.strikes = false, 0
 	case early:
 		c.strikes++

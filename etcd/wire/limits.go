@@ -3,37 +3,43 @@ package wire
 import "time"
 
 const (
-	// maxHeaderBytes bounds the header fields of one request, as they come and as they are decoded.
+	// maxHeaderBytes bounds the headers of one request, both encoded and decoded.
 	maxHeaderBytes = 64 << 10
-	// maxFragments bounds the frames over which they may be spread.
+	// maxFragments bounds the CONTINUATION frames of one header block.
 	maxFragments = 32
-	// maxHeldBytes bounds the requests of all clients that are not complete, or not read by their services.
+	// maxHeldBytes bounds the buffered request bytes across all connections: messages that are
+	// incomplete or that their services have not read yet.
 	maxHeldBytes = 256 << 20
-	// fairHeldBytes is what a connection may always hold, also when others have used up all that.
+	// fairHeldBytes is what a connection may buffer even when maxHeldBytes is exhausted.
 	fairHeldBytes = 1 << 20
-	// connectionWindow is what a client may send on a connection before it hears that it was read.
+	// connectionWindow is the connection-level receive window.
 	connectionWindow = 16 << 20
 
-	// maxQueuedBytes is how much output may wait before messages stay with their calls, and the sending service waits.
+	// maxQueuedBytes bounds the write buffer. Beyond it, messages stay in Call.pending and a
+	// service that sends more blocks.
 	maxQueuedBytes = 64 << 10
-	// maxBacklogBytes is how much output may wait before nothing more is read from the client. Only what is exempt from flow control gets
-	// there.
+	// maxBacklogBytes is the size of the write buffer at which the server stops reading from the
+	// client. Only frames that are exempt from flow control can fill it that far.
 	maxBacklogBytes = 1 << 20
-	// A client that leaves that many answers unread, and so many bytes of them, makes no further calls.
+	// New calls are rejected while a client has more than maxUnread responses, and more than
+	// maxUnreadBytes, that it has not read.
 	maxUnread      = 16
 	maxUnreadBytes = 256 << 20
 
-	// maxAbandoned is how many calls may still run although the client has reset them, before nothing more is read from it.
+	// maxAbandoned is the number of handlers that may still be running for streams that the client
+	// has reset. Beyond it the server stops reading from the client (the "rapid reset" defence).
 	maxAbandoned = 1000
-	// maxIdleFrames is how many frames may come that ask for nothing, without a request or answer among them.
+	// maxIdleFrames bounds the frames that do no useful work between two requests or request
+	// messages.
 	maxIdleFrames = 10_000
-	// maxPingStrikes is how many pings may come too early, likewise.
+	// maxPingStrikes bounds the pings that arrive too early between two responses.
 	maxPingStrikes = 2
 
-	// helloTime is what a client has for its first frames.
+	// helloTime is the timeout for the handshake, the client preface and the first SETTINGS frame.
 	helloTime = 20 * time.Second
-	// farewellTime is how long a client may take to confirm that it has heard of the end.
+	// farewellTime is how long a client has to acknowledge a GOAWAY. It also bounds the final write
+	// and read when a connection closes.
 	farewellTime = time.Second
-	// idlePing is how rarely a client may ping without a call under way.
+	// idlePing is the minimum interval between a client's pings while it has no active call.
 	idlePing = 2 * time.Hour
 )

@@ -12,42 +12,44 @@ import (
 
 const (
 	frameHeader = 9
-	prefixSize  = 5 // of a gRPC message: whether it is compressed, and its length
-	// maxFrameSize is what every peer accepts, and enough.
+	prefixSize  = 5 // the gRPC message prefix: compression flag and length
+	// maxFrameSize is HTTP/2's default, which every peer accepts. Larger frames are not needed.
 	maxFrameSize = 16 << 10
 	maxWindow    = 1<<31 - 1
 )
 
-// output is what a connection has to send, guarded by conn.mu.
+// output is a connection's write side. It is guarded by conn.mu.
 //
-// Frames that may go are in queued. Messages for which the client has no room yet, or that are large, stay with their calls: ready has those calls
-// whose own window is open, and each in turn gets a frame in.
+// queued is the write buffer, and holds frames that can be sent now. Messages that are large or
+// blocked by flow control stay in Call.pending. ready lists the calls with pending data and an open
+// stream window, and they are served round-robin, one frame at a time.
 //
-// Who writes to the network has set writing. Mostly that is the goroutine that reads: whatever is queued while it handles frames
-// goes out together when it has no more. While it waits for the client, reading is false, and writeLoop does it, or who has
-// answered several calls together.
+// One goroutine at a time writes to the network, and sets writing while it does. Usually that is
+// the reader: everything queued while it handles frames is written at once when it runs out of
+// input. While the reader is blocked, reading is false, and the writer is writeLoop, a caller of
+// Server.Together, or a handler that sends a message.
 type output struct {
 	queued  []byte
 	spare   []byte // an empty buffer
-	rest    []byte // a write that is not complete
+	rest    []byte // the unwritten remainder of a partial write
 	writing bool
-	reading bool // the reading goroutine is at work, and will look at queued
-	noted   bool // so will the one that has noted the connection, see Server.Together
+	reading bool // the reader is running and will flush queued
+	noted   bool // a call of Server.Together will flush queued
 	failed  error
-	ending  bool // nothing will come after what waits now
+	ending  bool // close the connection after the current output
 
-	wake     chan struct{} // has a token if writeLoop should look
-	progress sync.Cond     // for the reading goroutine: something was written, or a service ended
+	wake     chan struct{} // holds a token if writeLoop has work
+	progress sync.Cond     // wakes the reader when a write completes or a handler returns
 	tryWrite func([]byte) int
 
-	spoke         bool // an answer went out since the client's last ping
+	spoke         bool // a response was sent since the client's last ping
 	fields        answerFields
 	maxFrame      int
-	window        int64 // what the client accepts on the connection
-	initialWindow int64 // and on a new call
+	window        int64 // the connection's send window
+	initialWindow int64 // the send window of a new stream
 	ready         []*Call
-	unread        int   // calls that are answered but for what waits for the client
-	unreadBytes   int64 // that wait with calls
+	unread        int   // finished calls whose response the client has not yet accepted
+	unreadBytes   int64 // total size of Call.pending
 }
 
 func (o *output) init(mu *sync.Mutex, tryWrite func([]byte) int) {
@@ -58,20 +60,21 @@ func (o *output) init(mu *sync.Mutex, tryWrite func([]byte) int) {
 	o.reading = true
 }
 
-// Write queues frames; it is there for http2.Framer.
+// Write queues frames. It implements io.Writer for http2.Framer.
 func (o *output) Write(p []byte) (int, error) {
 	o.queued = append(o.queued, p...)
 	return len(p), nil
 }
 
-// A connection keeps small buffers. A large one it borrows until it is written: a quiet connection should not hold what it needed in a busy moment.
+// A connection keeps only small buffers. It borrows a large one from a pool until that is written,
+// so that an idle connection does not retain the memory of a burst.
 const smallBuffer = 8 << 10
 
 type largeBuffer [maxQueuedBytes + 2*maxFrameSize]byte
 
 var largeBuffers = sync.Pool{New: func() any { return new(largeBuffer) }}
 
-// reserve borrows a large buffer if so many more bytes are too much for a small one.
+// reserve switches to a large buffer if size more bytes would overflow a small one.
 func (o *output) reserve(size int) {
 	if len(o.queued)+size > smallBuffer && cap(o.queued) < len(largeBuffer{}) {
 		small := o.queued
@@ -82,7 +85,7 @@ func (o *output) reserve(size int) {
 	}
 }
 
-// signal has the output written, if the reading goroutine will not do it.
+// signal wakes writeLoop, unless the reader or a current writer will flush the output.
 func (o *output) signal() {
 	if o.reading || o.writing {
 		return
@@ -93,7 +96,7 @@ func (o *output) signal() {
 	}
 }
 
-// spoken is signal for answers that may be some of many, see Server.Together.
+// spoken is like signal, but defers the write if a response batch is open; see Server.Together.
 func (c *conn) spoken() {
 	if c.reading || c.writing || c.noted {
 		return
@@ -103,7 +106,8 @@ func (c *conn) spoken() {
 	}
 }
 
-// take makes the caller the writer of what may be sent now. It returns nil if there is nothing, or another writer.
+// take makes the caller the writer and returns the bytes to write. It returns nil if there are
+// none, another goroutine is writing, or a write has failed.
 func (o *output) take() []byte {
 	if o.writing || o.failed != nil {
 		return nil
@@ -123,7 +127,7 @@ func (o *output) take() []byte {
 	return p
 }
 
-// written ends what take began: n bytes of p were sent.
+// written completes a write that take started: n bytes of p were sent.
 func (o *output) written(p []byte, n int, err error) {
 	o.writing = false
 	switch {
@@ -139,7 +143,7 @@ func (o *output) written(p []byte, n int, err error) {
 	o.progress.Broadcast()
 }
 
-// fill queues frames of the calls that wait, one of each in turn.
+// fill frames the pending data of the ready calls, round-robin.
 func (o *output) fill() {
 	for len(o.ready) > 0 && o.window > 0 && len(o.queued) < maxQueuedBytes {
 		c := o.ready[0]
@@ -168,7 +172,7 @@ func (o *output) fill() {
 	}
 }
 
-// enqueue lets a call take part in fill, if it can.
+// enqueue adds a call to ready if it has pending data and an open window.
 func (o *output) enqueue(c *Call) {
 	if !c.inReady && len(c.pending) > 0 && c.window > 0 {
 		c.inReady = true
@@ -176,13 +180,13 @@ func (o *output) enqueue(c *Call) {
 	}
 }
 
-// grant allows the client to send more; stream 0 is the connection.
+// grant queues a WINDOW_UPDATE. Stream 0 is the connection.
 func (o *output) grant(stream uint32, bytes int64) {
 	o.queued = appendFrameHeader(o.queued, 4, http2.FrameWindowUpdate, 0, stream)
 	o.queued = binary.BigEndian.AppendUint32(o.queued, uint32(bytes))
 }
 
-// resetStream tells the client that nothing more of a call is read.
+// resetStream queues a RST_STREAM.
 func (o *output) resetStream(stream uint32, code http2.ErrCode) {
 	o.queued = appendFrameHeader(o.queued, 4, http2.FrameRSTStream, 0, stream)
 	o.queued = binary.BigEndian.AppendUint32(o.queued, uint32(code))
@@ -193,12 +197,12 @@ func appendFrameHeader(dst []byte, size int, kind http2.FrameType, flags http2.F
 	return binary.BigEndian.AppendUint32(dst, stream)
 }
 
-// putFrameHeader is appendFrameHeader for a frame that was built behind room for it.
+// putFrameHeader writes a frame header into the space reserved for it at the start of b.
 func putFrameHeader(b []byte, size int, kind http2.FrameType, flags http2.Flags, stream uint32) {
 	appendFrameHeader(b[:0], size, kind, flags, stream)
 }
 
-// block appends a HEADERS frame, with what encode appends as its fields.
+// block queues a HEADERS frame whose header block encode appends.
 func (o *output) block(stream uint32, last bool, encode func([]byte) []byte) {
 	o.spoke = true
 	at := len(o.queued)
@@ -212,7 +216,8 @@ func (o *output) block(stream uint32, last bool, encode func([]byte) []byte) {
 		putFrameHeader(o.queued[at:], size, http2.FrameHeaders, flags, stream)
 		return
 	}
-	// A service has much to say. The first frame ends the call already if it is to end; the others only continue it.
+	// Split a large block into HEADERS and CONTINUATION frames. END_STREAM, if any, goes on the
+	// HEADERS frame.
 	fields := append([]byte(nil), o.queued[at+frameHeader:]...)
 	o.queued = appendFrameHeader(o.queued[:at], o.maxFrame, http2.FrameHeaders, flags&^http2.FlagHeadersEndHeaders, stream)
 	o.queued = append(o.queued, fields[:o.maxFrame]...)
@@ -228,7 +233,8 @@ func (o *output) block(stream uint32, last bool, encode func([]byte) []byte) {
 	}
 }
 
-// reader is the connection as its reading goroutine reads it: before it waits for the client, what was queued goes out.
+// reader is the io.Reader that the reader goroutine uses. Before each read from the network, which
+// may block, it calls Config.Handled and flushes the write buffer.
 type reader struct{ *conn }
 
 func (r reader) Read(p []byte) (int, error) {
@@ -241,8 +247,8 @@ func (r reader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// flush writes what is queued as far as the network takes it without waiting; a client that does not read must not keep us from hearing it. The
-// rest is for writeLoop.
+// flush writes as much as the socket accepts without blocking, and leaves the rest to writeLoop. A
+// client that does not read must not stop the server from reading.
 func (c *conn) flush() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -251,7 +257,8 @@ func (c *conn) flush() {
 	c.leave()
 }
 
-// write writes what the network takes without waiting.
+// write writes as much as the socket accepts without blocking. The caller holds mu, which is
+// released during the system call.
 func (c *conn) write() {
 	for c.tryWrite != nil && c.rest == nil {
 		p := c.take()
@@ -265,14 +272,14 @@ func (c *conn) write() {
 	}
 }
 
-// leave has writeLoop write the rest.
+// leave wakes writeLoop if output remains or the connection is closing.
 func (c *conn) leave() {
 	if c.rest != nil || len(c.queued) > 0 || len(c.ready) > 0 && c.window > 0 || c.ending {
 		c.signal()
 	}
 }
 
-// writeLoop writes what is queued while the reading goroutine waits. It ends with the connection.
+// writeLoop writes queued output while the reader is blocked. It returns when the connection ends.
 func (c *conn) writeLoop() {
 	for range c.wake {
 		c.mu.Lock()
@@ -284,7 +291,7 @@ func (c *conn) writeLoop() {
 		}
 		over, failed := !c.writing && (c.ending || c.failed != nil), c.failed != nil
 		c.mu.Unlock()
-		switch { // both end the reading goroutine as well
+		switch { // both cases also stop the reader
 		case over && failed:
 			c.net.Close()
 			return
@@ -295,14 +302,16 @@ func (c *conn) writeLoop() {
 	}
 }
 
-// close ends writeLoop after what is queued.
+// close makes writeLoop return once the queued output is written.
 func (c *conn) close() {
 	c.ending, c.reading = true, false
 	c.signal()
 }
 
-// NonBlocking returns a function that writes to a connection as much as goes without waiting, and returns how much that was. It is nil if
-// the connection is neither a socket nor has a method of the same name, as one has that passes everything on to a socket. What encrypts must not have it.
+// NonBlocking returns a function that writes as much to conn as possible without blocking, and
+// returns the number of bytes written. It returns nil unless conn is a TCP connection or has a
+// NonBlocking method. A wrapper that passes bytes to a socket unchanged may provide that method.
+// One that encrypts must not.
 func NonBlocking(conn net.Conn) func([]byte) int {
 	if c, ok := conn.(interface{ NonBlocking() func([]byte) int }); ok {
 		return c.NonBlocking()
@@ -318,7 +327,7 @@ func NonBlocking(conn net.Conn) func([]byte) int {
 	var p []byte
 	var n int
 	write := func(fd uintptr) bool {
-		n, _ = syscall.Write(int(fd), p) // writeLoop meets the error, if it is one
+		n, _ = syscall.Write(int(fd), p) // writeLoop retries, and gets the error if it persists
 		return true
 	}
 	return func(b []byte) int {

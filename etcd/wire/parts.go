@@ -13,8 +13,9 @@ var (
 	errLength = status.Error(codes.Internal, "the answer does not have the length that was announced")
 )
 
-// AnswerInParts is Answer for a message that is made while it is sent. Produce writes exactly size bytes, or returns the error that ends the
-// call. Each write waits until the client has room for it, so only what Go runs may call this.
+// AnswerInParts is a chunked Answer: the message is produced while it is being sent. produce must
+// write exactly size bytes, or return an error, which fails the call. Each write blocks on flow
+// control, so only a function started with Go may call AnswerInParts.
 func (c *Call) AnswerInParts(size int, produce func(io.Writer) error) {
 	if size > maxWindow {
 		c.Fail(tooLarge(size))
@@ -28,7 +29,7 @@ func (c *Call) AnswerInParts(size int, produce func(io.Writer) error) {
 	c.room = make(chan struct{}, 1)
 	c.begin()
 	w := &parts{Call: c, left: size, prefix: binary.BigEndian.AppendUint32([]byte{0}, uint32(size))}
-	// Who makes an answer holds more than what is pending. So it counts as unread, whole.
+	// The producer holds more memory than the pending chunk, so count the whole response as unread.
 	c.conn.unread++
 	c.conn.unreadBytes += int64(size)
 	c.conn.mu.Unlock()
@@ -47,7 +48,8 @@ func (c *Call) AnswerInParts(size int, produce func(io.Writer) error) {
 	}
 }
 
-// parts writes one message. Its last byte ends the call, so that the status needs no write of its own.
+// parts is an io.Writer for one message. Writing the last byte finishes the call, so that the
+// trailers need no write of their own.
 type parts struct {
 	*Call
 	prefix []byte // nil once it is sent
@@ -81,7 +83,8 @@ func (w *parts) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// drain returns when nothing is pending, so that its memory is the caller's again. conn.mu is locked.
+// drain blocks until pending is empty, after which the caller may reuse its buffer. The caller
+// holds conn.mu.
 func (w *parts) drain() {
 	for len(w.pending) > 0 {
 		w.conn.leave()

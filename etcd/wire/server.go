@@ -20,26 +20,28 @@ import (
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
-// Config is what a Server needs. The zero value serves plain connections without limits on time.
+// Config configures a Server. The zero value serves plaintext connections with the defaults below.
 type Config struct {
-	// Credentials make the handshake of each new connection, which is plain without them.
+	// Credentials perform the handshake of each new connection. If nil, connections are plaintext.
 	Credentials credentials.TransportCredentials
 
-	// Unary and Stream surround the calls that reach services, not those that a Direct function answers.
+	// Unary and Stream intercept the calls that reach services. They do not see calls that a Direct
+	// function handles.
 	Unary  grpc.UnaryServerInterceptor
 	Stream grpc.StreamServerInterceptor
 
-	// Handled, if not nil, is called by a goroutine that reads a connection when it has handled all that came, before it waits for more. So Direct
-	// functions can leave to it what is better done once for many calls. It must not block.
+	// Handled, if not nil, is called by a connection's reader when it has handled all buffered
+	// input, before it reads from the network again. Direct functions can defer work to it that is
+	// cheaper to do once for many calls. It must not block.
 	Handled func()
 
-	MaxMessageBytes int    // of one message that comes in; 0: 4 MiB
-	MaxCalls        uint32 // under way on one connection; 0: 16384
+	MaxMessageBytes int    // largest incoming message; default 4 MiB
+	MaxCalls        uint32 // concurrent calls per connection; default 16384
 
-	MinPingInterval time.Duration // a client that pings more often is sent away; 0: 5 minutes
-	IdleTime        time.Duration // after which a silent client is asked whether it is there; 0: 2 hours
-	PingTimeout     time.Duration // for its answer; 0: 20 seconds
-	GraceTime       time.Duration // for calls under way when the server ends; 0: 5 seconds
+	MinPingInterval time.Duration // a client that pings more often is disconnected; default 5 minutes
+	IdleTime        time.Duration // an idle client is pinged after this time; default 2 hours
+	PingTimeout     time.Duration // time to wait for the ping's acknowledgement; default 20 seconds
+	GraceTime       time.Duration // time for active calls to finish at shutdown; default 5 seconds
 
 	Logger *slog.Logger
 }
@@ -73,7 +75,7 @@ func setDefault(d *time.Duration, to time.Duration) {
 	}
 }
 
-// Server answers gRPC calls. Services are registered before Run.
+// Server is a gRPC server. Services must be registered before Run.
 type Server struct {
 	cfg      Config
 	methods  map[string]*method // by path
@@ -88,21 +90,24 @@ type Server struct {
 
 var _ grpc.ServiceRegistrar = (*Server)(nil)
 
-// method is what a path stands for.
+// method is a registered gRPC method.
 type method struct {
 	path   string
 	impl   any
-	unary  grpc.MethodHandler // nil: it is a stream
+	unary  grpc.MethodHandler // nil for a streaming method
 	stream *grpc.StreamDesc
 	direct Direct
 	over   func(*Call, codes.Code, time.Duration) // may be nil
 }
 
-// Direct answers a message of a call without a goroutine of its own. It runs on the goroutine that reads the connection, so it must not
-// block; the answer may come later, from any goroutine. The message is valid until it returns.
+// Direct is an inline handler: it handles a request message without a goroutine of its own. It runs
+// on the connection's reader, so it must not block. It may respond later, from any goroutine.
+// message is valid only until it returns.
 //
-// If it returns false it has done nothing, and the registered service gets the call. On a stream it is asked about each message until
-// then, and answers each that it takes with one Send, or with Fail; so a stream whose messages depend on one another has no Direct function.
+// If it returns false it must have had no effect, and the registered service gets the call. On a
+// stream it is offered each message until the service takes over, and must respond to each one that
+// it accepts with one Send or with Fail. A stream whose messages depend on one another therefore
+// cannot have a Direct function.
 type Direct func(c *Call, message []byte) bool
 
 // New returns a server without services.
@@ -111,7 +116,8 @@ func New(cfg Config) *Server {
 	return &Server{cfg: cfg, methods: map[string]*method{}, services: map[string]bool{}, conns: map[*conn]struct{}{}}
 }
 
-// RegisterService adds a service, as generated code does. It panics if impl does not implement it, or if it is there already.
+// RegisterService implements grpc.ServiceRegistrar. It panics if impl does not implement the
+// service or if the service is already registered.
 func (s *Server) RegisterService(desc *grpc.ServiceDesc, impl any) {
 	if impl != nil {
 		if want := reflect.TypeOf(desc.HandlerType).Elem(); !reflect.TypeOf(impl).Implements(want) {
@@ -134,7 +140,8 @@ func (s *Server) RegisterService(desc *grpc.ServiceDesc, impl any) {
 	}
 }
 
-// Direct lets a function answer a method that is registered. over, if it is not nil, is told when a call has ended that no service had; it must not block.
+// Direct installs an inline handler for a registered method. over, if not nil, is called at the end
+// of each call that never reached the service, and must not block.
 func (s *Server) Direct(path string, d Direct, over func(c *Call, code codes.Code, took time.Duration)) {
 	m := s.methods[path]
 	if m == nil {
@@ -143,8 +150,9 @@ func (s *Server) Direct(path string, d Direct, over func(c *Call, code codes.Cod
 	m.direct, m.over = d, over
 }
 
-// Run serves the connections of a listener until ctx ends. Then clients are asked to go elsewhere, and calls under way have
-// Config.GraceTime to finish. When Run returns, nothing of the server is left running.
+// Run serves connections from listener until ctx is cancelled. It then sends GOAWAY to all clients,
+// and active calls have Config.GraceTime to finish. When Run returns, all of the server's
+// goroutines have ended.
 func (s *Server) Run(ctx context.Context, listener net.Listener) error {
 	var serving sync.WaitGroup
 	defer serving.Wait()
@@ -158,7 +166,7 @@ func (s *Server) Run(ctx context.Context, listener net.Listener) error {
 			serving.Go(func() { s.serve(ctx, running, conn) })
 			continue
 		}
-		if temporary(err) && ctx.Err() == nil { // out of file descriptors, mostly: others will be closed soon
+		if temporary(err) && ctx.Err() == nil { // usually out of file descriptors, which should pass soon
 			wait.For(ctx, 50*time.Millisecond)
 			continue
 		}
@@ -179,7 +187,8 @@ func temporary(err error) bool {
 	return errors.As(err, &e) && e.Temporary()
 }
 
-// serve has a connection from its handshake to the end of its last call. Ctx ends when no new calls are wanted, running when time is up.
+// serve runs a connection from its handshake to the end of its last call. Cancelling ctx starts a
+// graceful shutdown, and cancelling running closes the connection.
 func (s *Server) serve(ctx, running context.Context, plain net.Conn) {
 	stop := context.AfterFunc(running, func() { plain.Close() })
 	defer stop()
@@ -212,17 +221,18 @@ func (s *Server) drain() {
 	}
 }
 
-// Encoder is a message that encodes itself. A stream takes it in place of the generated one that has the same bytes.
+// Encoder is a message that encodes itself. A stream accepts it in place of the generated message
+// with the same encoding.
 type Encoder interface {
-	// Size returns the length of the message.
+	// Size returns the length of the encoded message.
 	Size() int
-	// Encode appends it.
+	// Encode appends the encoded message to dst.
 	Encode(dst []byte) []byte
-	// More reports whether the stream will be given another message at once, so that this one can wait for it.
+	// More reports whether another message follows immediately, so that both can share a write.
 	More() bool
 }
 
-// settings tells clients what to expect.
+// settings returns the server's initial SETTINGS.
 func (s *Server) settings() []http2.Setting {
 	return []http2.Setting{
 		{ID: http2.SettingMaxConcurrentStreams, Val: s.cfg.MaxCalls},
@@ -231,5 +241,6 @@ func (s *Server) settings() []http2.Setting {
 	}
 }
 
-// window is what a client may send on one call before a service reads it. A whole message fits in, so that a unary call never waits.
+// window returns the initial receive window of a stream. It fits the largest message, so a unary
+// call never waits for a WINDOW_UPDATE.
 func (s *Server) window() int64 { return max(int64(s.cfg.MaxMessageBytes)+prefixSize, 64<<10) }

@@ -16,20 +16,21 @@ import (
 	"google.golang.org/protobuf/protoadapt"
 )
 
-// stream is a call as the service sees it that answers it, in a goroutine of its own.
+// stream is a call as seen by its service's handler, which runs in its own goroutine.
 type stream struct {
 	*Call
 	ctx     context.Context
 	cancel  context.CancelFunc
-	arrived chan struct{} // has a token if inbox has changed, or its end has come
+	arrived chan struct{} // holds a token if inbox has changed or the request has ended
 
-	// A download, such as a snapshot, is encoded into two buffers in turn: the last message may still be pending, the one before it is not.
-	// A conversation keeps none, because it may be silent for days.
+	// A server-streaming call, such as a snapshot download, alternates between two encode buffers:
+	// the last message may still be pending, but the one before it is not. A call with a client
+	// stream keeps no buffers, because it may be idle for days.
 	last, spare []byte
 
 	// Guarded by conn.mu.
 	inbox     []message
-	some      bool // there was a message
+	some      bool // at least one message was read
 	truncated bool // the last message is not complete
 	headers   metadata.MD
 	trailers  metadata.MD
@@ -37,7 +38,7 @@ type stream struct {
 
 var _ grpc.ServerStream = (*stream)(nil)
 
-// start hands the call to its service. conn.mu is locked.
+// start hands the call to its service. The caller holds conn.mu.
 func (c *Call) start(serve func(*stream)) {
 	s := &stream{Call: c, arrived: make(chan struct{}, 1)}
 	c.room = make(chan struct{}, 1)
@@ -55,7 +56,8 @@ func (c *Call) start(serve func(*stream)) {
 	})
 }
 
-// employ runs a service in a goroutine that is counted. Only the reading goroutine may call it, with mu locked.
+// employ runs a handler in a goroutine that the connection tracks. Only the reader may call it,
+// with mu held.
 func (c *conn) employ(service func()) {
 	c.running++
 	c.serving.Go(func() {
@@ -67,7 +69,7 @@ func (c *conn) employ(service func()) {
 	})
 }
 
-// serveUnary answers a call that has one message in each direction.
+// serveUnary runs the handler of a unary call.
 func (s *stream) serveUnary(request message) {
 	m := s.method
 	reply, err := m.unary(m.impl, s.ctx, func(v any) error { return s.decode(request, v) }, s.conn.server.cfg.Unary)
@@ -91,7 +93,7 @@ func (s *stream) serveUnary(request message) {
 	s.conn.signal()
 }
 
-// serve answers a stream.
+// serve runs the handler of a streaming call.
 func (s *stream) serve() {
 	m := s.method
 	var err error
@@ -143,7 +145,7 @@ func (s *stream) RecvMsg(v any) error {
 	}
 }
 
-// SendMsg sends a message. It waits while the client has no room for the one before.
+// SendMsg sends a message. It blocks while the previous one is held up by flow control.
 func (s *stream) SendMsg(v any) error {
 	own, ok := v.(Encoder)
 	var b []byte
@@ -156,7 +158,7 @@ func (s *stream) SendMsg(v any) error {
 	s.conn.mu.Lock()
 	defer s.conn.mu.Unlock()
 	for len(s.pending) > 0 && !s.closed && s.ctx.Err() == nil {
-		s.conn.signal() // what was to wait for this message must go first
+		s.conn.signal() // flush earlier messages that Encoder.More held back
 		s.conn.mu.Unlock()
 		select {
 		case <-s.room:
@@ -180,13 +182,13 @@ func (s *stream) SendMsg(v any) error {
 		}
 	}
 	if !ok || !own.More() {
-		s.conn.write() // to wake writeLoop would cost more
+		s.conn.write() // cheaper than waking writeLoop
 		s.conn.leave()
 	}
 	return nil
 }
 
-// SetHeader adds to what precedes the first message.
+// SetHeader adds metadata to the response headers.
 func (s *stream) SetHeader(md metadata.MD) error {
 	s.conn.mu.Lock()
 	defer s.conn.mu.Unlock()
@@ -197,7 +199,7 @@ func (s *stream) SetHeader(md metadata.MD) error {
 	return nil
 }
 
-// SendHeader sends it now.
+// SendHeader adds metadata to the response headers and sends them.
 func (s *stream) SendHeader(md metadata.MD) error {
 	if err := s.SetHeader(md); err != nil {
 		return err
@@ -211,7 +213,7 @@ func (s *stream) SendHeader(md metadata.MD) error {
 	return nil
 }
 
-// SetTrailer adds to what follows the last message.
+// SetTrailer adds metadata to the trailers.
 func (s *stream) SetTrailer(md metadata.MD) {
 	s.conn.mu.Lock()
 	defer s.conn.mu.Unlock()
@@ -232,7 +234,8 @@ func (s *stream) trailerFields() metadata.MD {
 	return s.trailers
 }
 
-// transportStream is the stream as grpc.SetHeader, grpc.SetTrailer and grpc.Method find it in a context.
+// transportStream is the grpc.ServerTransportStream that grpc.SetHeader, grpc.SetTrailer and
+// grpc.Method look up in a context.
 type transportStream struct{ *stream }
 
 func (s transportStream) Method() string { return s.method.path }
@@ -242,7 +245,7 @@ func (s transportStream) SetTrailer(md metadata.MD) error {
 	return nil
 }
 
-// encode returns a message with its prefix.
+// encode marshals a message, including its gRPC prefix.
 func encode(buffer []byte, v any) ([]byte, error) {
 	m := messageOf(v)
 	if m == nil {
@@ -281,7 +284,7 @@ func (s *stream) decode(m message, v any) error {
 	return nil
 }
 
-// messageOf knows the types that protobuf's compilers have made over the years.
+// messageOf accepts messages of both protobuf API versions. It returns nil for other values.
 func messageOf(v any) proto.Message {
 	switch m := v.(type) {
 	case proto.Message:
@@ -293,7 +296,7 @@ func messageOf(v any) proto.Message {
 	}
 }
 
-// decompress reads one byte more than a message may have, so that a small one cannot become huge.
+// decompress reads at most one byte more than the message size limit, to stop decompression bombs.
 func (s *stream) decompress(b []byte) ([]byte, error) {
 	limit := s.conn.server.cfg.MaxMessageBytes
 	r, err := encoding.GetCompressor(s.header.encoding).Decompress(bytes.NewReader(b))

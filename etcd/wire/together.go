@@ -2,14 +2,15 @@ package wire
 
 import "sync"
 
-// gathering is the connections on which something was answered by those who have more to say.
+// gathering tracks the connections whose writes are deferred to the end of a response batch.
 type gathering struct {
-	mu    sync.Mutex // guards the rest; a connection may be locked before it
-	open  int        // calls of Together under way
+	mu    sync.Mutex // guards the rest; may be taken while holding conn.mu
+	open  int        // calls of Together in progress
 	conns []*conn
 }
 
-// note keeps a connection until the next call of Together ends. It returns false if there is none under way.
+// note defers a connection's write until the next call of Together returns. It returns false if no
+// such call is in progress.
 func (g *gathering) note(c *conn) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -20,11 +21,17 @@ func (g *gathering) note(c *conn) bool {
 	return true
 }
 
-// maxPosted is on how many connections a goroutine writes itself what it has answered. To wake another one costs more than a
-// write, but many can write at the same time.
+// maxPosted is the number of connections that Together writes to from the calling goroutine. The
+// rest are left to their writeLoops: waking a goroutine costs more than one write, but many
+// goroutines can write in parallel.
 const maxPosted = 8
 
-// Together is for who answers several calls, which answer does: all that it says on a connection is written at once, when it has returned.
+// Together runs answer as a response batch (write coalescing). Responses that Call.Answer and
+// Call.Send queue in the meantime are written when answer returns, normally with one system call
+// per connection instead of one per response.
+//
+// Calls may overlap. The first to return flushes all connections deferred so far, so a response
+// never waits for more than one batch.
 func (s *Server) Together(answer func()) {
 	g := &s.gathering
 	g.mu.Lock()
@@ -43,7 +50,8 @@ func (s *Server) Together(answer func()) {
 	answer()
 }
 
-// post has a connection that was noted written to: here, or by writeLoop.
+// post flushes a connection whose write was deferred: on this goroutine if here is set, and
+// otherwise through writeLoop.
 func (c *conn) post(here bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
