@@ -16,10 +16,10 @@ import (
 	"github.com/xebec-io/xebec/etcd/wire"
 )
 
-// front is the server on which the services are registered: wire.Server, or grpc-go's.
+// front is the gRPC server on which the services are registered: wire.Server or grpc-go's.
 type front interface {
 	grpc.ServiceRegistrar
-	// Run serves until ctx ends and the last call is over, or stopTime.
+	// Run serves until ctx is cancelled, and then waits up to stopTime for active calls to finish.
 	Run(ctx context.Context, l net.Listener) error
 }
 
@@ -58,7 +58,7 @@ func (s *Server) newGRPC() front {
 	return stock{server}
 }
 
-// stock is grpc-go's server.
+// stock adapts grpc-go's server to front.
 type stock struct{ *grpc.Server }
 
 func (s stock) Run(ctx context.Context, l net.Listener) error {
@@ -79,7 +79,7 @@ func (s stock) Run(ctx context.Context, l net.Listener) error {
 	return nil
 }
 
-// codec is grpc-go's, and knows messages that encode themselves.
+// codec extends grpc-go's protobuf codec with messages that encode themselves (wire.Encoder).
 type codec struct{ encoding.CodecV2 }
 
 func (c codec) Marshal(v any) (mem.BufferSlice, error) {

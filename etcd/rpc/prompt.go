@@ -19,11 +19,14 @@ import (
 	"github.com/xebec-io/xebec/store/lease"
 )
 
-// answerPromptly has the calls that there are most of answered without goroutines and without the generated messages: reads at once, writes by the
-// goroutine that applies them.
+// answerPromptly installs the asynchronous fast path (see the package comment): inline handlers for
+// the most frequent calls, which avoid the generated messages and, except for large ranges, a
+// goroutine per call. Reads are served on the spot where possible, and writes are responded to by
+// the apply loop.
 //
-// These functions take only what needs no second look. Everything else they leave to the services: clients that say who they are, requests
-// that are not correct, rare fields. So checks and errors stand in one place.
+// The handlers accept only simple, valid requests. Requests with credentials, invalid requests and
+// rarely used fields fall back to the services, so that validation and its errors stay in one
+// place.
 func (s *Server) answerPromptly(server *wire.Server) {
 	s.cfg.Member.Gather(server.Together)
 	for path, answer := range map[string]wire.Direct{
@@ -40,7 +43,7 @@ func (s *Server) answerPromptly(server *wire.Server) {
 			if took > s.cfg.SlowCall {
 				select {
 				case s.slow <- slowCall{path, took, c.Peer().Addr.String(), code}:
-				default: // there are so many that one more says nothing new
+				default: // the queue is full; one more log line would add nothing
 				}
 			}
 		})
@@ -49,7 +52,8 @@ func (s *Server) answerPromptly(server *wire.Server) {
 	server.Direct(keepAlive, s.promptKeepAlive, s.metrics.direct(keepAlive, "stream", "bidi_stream"))
 }
 
-// slowCall is one that is to be logged, by another goroutine: the one that applies must never wait for the log.
+// slowCall is a slow call to be logged. Another goroutine logs it, because the apply loop must
+// never block on the logger.
 type slowCall struct {
 	method string
 	took   time.Duration
@@ -68,7 +72,7 @@ func (s *Server) logSlowCalls(ctx context.Context) error {
 	}
 }
 
-// patience is how long the client of a call waits for its answer.
+// patience returns the call's timeout, or the maximum duration if the client set none.
 func patience(c *wire.Call) time.Duration {
 	if limit, ok := c.Timeout(); ok {
 		return limit
@@ -76,18 +80,20 @@ func patience(c *wire.Call) time.Duration {
 	return math.MaxInt64
 }
 
-// plain reports whether the interceptors would have nothing to do for a call.
+// plain reports whether a call can skip the interceptors: authentication is off, the call has no
+// token, there is a leader if the call requires one, and this member is not a learner.
 func (s *Server) plain(c *wire.Call) bool {
 	return !s.cfg.Member.Guarded() && c.Metadata(rpctypes.TokenFieldNameGRPC) == "" && c.Metadata(rpctypes.TokenFieldNameSwagger) == "" &&
 		(c.Metadata(rpctypes.MetadataRequireLeaderKey) == "" || s.cfg.Member.Leadership().Leader != 0) && !s.cfg.Member.Learner()
 }
 
-// promptHeader is header for package message.
+// promptHeader returns the response header in the form that package message encodes.
 func promptHeader(m *etcd.Member, revision kv.Revision) message.Header {
 	return message.Header{Cluster: m.ClusterID(), Member: m.ID(), Revision: revision, Term: m.Leadership().Term}
 }
 
-// maxPromptKeys is how many keys a range may ask for to be answered at once: other calls of the connection wait meanwhile.
+// maxPromptKeys is the largest limit of a range that is served inline. The connection's other calls
+// wait while it runs.
 const maxPromptKeys = 100
 
 func (s *Server) promptRange(c *wire.Call, b []byte) bool {
@@ -103,7 +109,7 @@ func (s *Server) promptRange(c *wire.Call, b []byte) bool {
 		h := promptHeader(s.cfg.Member, resp.Revision)
 		c.Answer(message.SizeRange(h, resp), func(dst []byte) []byte { return message.AppendRange(dst, h, resp) })
 	}
-	filtered := r.MinModRevision|r.MaxModRevision|r.MinCreateRevision|r.MaxCreateRevision != 0 // such a range may look at many keys to find a few
+	filtered := r.MinModRevision|r.MaxModRevision|r.MinCreateRevision|r.MaxCreateRevision != 0 // a filter may scan many keys to return a few
 	small := r.Single() || !filtered && (r.CountOnly || r.Limit > 0 && r.Limit <= maxPromptKeys && r.SortTarget == kv.SortByKey)
 	if small {
 		if resp, ok := s.cfg.Member.Peek(&r); ok {
@@ -120,7 +126,7 @@ func (s *Server) promptRange(c *wire.Call, b []byte) bool {
 	return true
 }
 
-// anonymous stands for a client that did not say who it is.
+// anonymous is the context of a client without credentials.
 var anonymous = auth.WithCredentials(context.Background(), auth.Credentials{})
 
 func (s *Server) promptPut(c *wire.Call, b []byte) bool {
@@ -149,7 +155,7 @@ func (s *Server) promptDelete(c *wire.Call, b []byte) bool {
 	})
 }
 
-// maxPromptOps is how many operations a list of a transaction may have to be looked through here.
+// maxPromptOps bounds the length of each list in a transaction on the fast path.
 const maxPromptOps = 8
 
 func (s *Server) promptTxn(c *wire.Call, b []byte) bool {
@@ -168,7 +174,7 @@ func (s *Server) promptTxn(c *wire.Call, b []byte) bool {
 	})
 }
 
-// plainOps reports whether the operations are correct, and none can touch what another one puts.
+// plainOps reports whether the operations are valid and no write can overlap a put.
 func plainOps(ops []kv.Op) bool {
 	for i := range ops {
 		switch op := &ops[i]; {
@@ -240,7 +246,7 @@ func (s *Server) promptKeepAlive(c *wire.Call, b []byte) bool {
 	if !ok || !s.plain(c) {
 		return false
 	}
-	h := promptHeader(s.cfg.Member, s.cfg.Member.Revision()) // the client may conclude that the lease lived at that revision
+	h := promptHeader(s.cfg.Member, s.cfg.Member.Revision()) // read first: the client may infer that the lease was alive at this revision
 	answer := func(ttl int64, err error) {
 		if err != nil && !errors.Is(err, kv.ErrLeaseNotFound) {
 			c.Fail(statusOf(err))
