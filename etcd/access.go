@@ -13,15 +13,17 @@ import (
 	"github.com/xebec-io/xebec/store"
 )
 
-// access is what this member knows of its clients: who may do what after the last entry, and who shows which token.
+// access is a member's authentication and authorization state: the users, roles and permissions as
+// of the last applied entry, and the tokens that clients hold.
 type access struct {
 	time    Clock
 	tokens  *auth.Tokens
-	signer  *auth.Signer  // nil: tokens are simple ones
-	hashing chan struct{} // has a token for each password that is hashed now: it costs a core some 50 ms
+	signer  *auth.Signer  // signs JWTs; nil when simple tokens are used
+	hashing chan struct{} // semaphore for password hashing, which takes about 50 ms of CPU
 
-	// mu guards state. The apply loop holds it also while it applies an entry that changes the state, so that nobody sees the data of one
-	// moment with the permissions of another. Only the apply loop writes, and it reads without mu.
+	// mu guards state. The apply loop also holds it while applying an entry that changes the state,
+	// so that no reader combines the data of one entry with the permissions of another. Only the
+	// apply loop writes state, and it reads it without mu.
 	mu    sync.RWMutex
 	state *auth.State
 }
@@ -37,7 +39,7 @@ func newAccess(cfg *Config, s *store.Store) (*access, error) {
 	}
 	return &access{
 		time: cfg.Clock, tokens: auth.NewTokens(cfg.AuthTokenTTL), signer: signer, state: state,
-		hashing: make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1)), // raft needs the rest
+		hashing: make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1)), // leave CPU for raft
 	}, nil
 }
 
@@ -47,11 +49,11 @@ func (a *access) now() *auth.State {
 	return a.state
 }
 
-// work is a raft entry after its proposals were judged.
+// work is a raft entry whose proposals have been authorized and checked against the alarms.
 type work struct {
 	*auth.Entry
-	commands [][]byte // that the store shall apply
-	answers  []any    // of type *store.Result; nil where the store has the answer
+	commands [][]byte // the accepted commands, for the store to apply
+	answers  []any    // a *store.Result per proposal; nil until the store supplies it
 }
 
 func (a *access) judge(s *store.Store, alarms *alarmList, proposals [][]byte) (*work, error) {
@@ -79,7 +81,8 @@ func (a *access) judge(s *store.Store, alarms *alarmList, proposals [][]byte) (*
 	return w, nil
 }
 
-// apply has the store apply what was judged, and makes the state the present one at the same time.
+// apply applies the accepted commands to the store, and installs the entry's auth state atomically
+// with them.
 func (a *access) apply(s *store.Store, index uint64, w *work) ([]store.Result, error) {
 	if w.State != a.state {
 		a.mu.Lock()
@@ -105,8 +108,9 @@ func (a *access) apply(s *store.Store, index uint64, w *work) ([]store.Result, e
 	return results, nil
 }
 
-// restore replaces the store's data, and the state with it. The store shows the new data when it has read the snapshot to the end, so
-// that is when clients begin to wait.
+// restore replaces the store's data and the auth state with a snapshot. The store exposes the new
+// data only after reading the snapshot to its end, so the lock is taken at that point, and clients
+// are not blocked earlier.
 func (a *access) restore(s *store.Store, snapshot io.Reader) error {
 	locked := false
 	defer func() {
@@ -131,7 +135,7 @@ func (a *access) restore(s *store.Store, snapshot io.Reader) error {
 	return nil
 }
 
-// atEnd does something before it says that the stream has ended.
+// atEnd is a reader that calls do just before it returns io.EOF.
 type atEnd struct {
 	io.Reader
 	do func()
@@ -152,7 +156,8 @@ func leaseKeys(s *store.Store) auth.LeaseKeys {
 	}
 }
 
-// caller returns for whom something is done, and the state by which it was recognized.
+// caller authenticates the client in ctx. It returns the client's identity and the auth state that
+// was used.
 func (m *Member) caller(ctx context.Context) (auth.Caller, *auth.State, error) {
 	c, client := auth.CredentialsOf(ctx)
 	if !client {
@@ -160,7 +165,7 @@ func (m *Member) caller(ctx context.Context) (auth.Caller, *auth.State, error) {
 	}
 	signer := m.access.signer
 	token, index, _ := auth.Issued(c.Token)
-	if signer == nil && index > m.store.Applied() { // another member gave it out, and this one has not heard of it yet
+	if signer == nil && index > m.store.Applied() { // issued by another member and not applied here yet
 		if err := m.Sync(ctx); err != nil {
 			return auth.Caller{}, nil, err
 		}
@@ -183,8 +188,8 @@ func (m *Member) caller(ctx context.Context) (auth.Caller, *auth.State, error) {
 	return caller, state, nil
 }
 
-// Permit reports why the client for whom ctx was made may not do something. What goes through raft needs no call of it: that is judged
-// when it is applied.
+// Permit authorizes an operation for the client in ctx, and returns an error if it is not allowed.
+// Requests that go through raft do not need it, because they are authorized at apply time.
 func (m *Member) Permit(ctx context.Context, o *auth.Operation) error {
 	caller, state, err := m.caller(ctx)
 	if err != nil {
@@ -193,7 +198,8 @@ func (m *Member) Permit(ctx context.Context, o *auth.Operation) error {
 	return state.Permit(caller, o, leaseKeys(m.store))
 }
 
-// read lets a client read if it may. If the permissions changed in the meantime it may have seen what it must not, so it gets an error.
+// read authorizes the client and then calls read. If the permissions change during the read, it
+// returns an error, because the client may no longer be allowed to see the result.
 func (m *Member) read(ctx context.Context, o *auth.Operation, read func() error) error {
 	caller, state, err := m.caller(ctx)
 	if err != nil {
@@ -211,7 +217,7 @@ func (m *Member) read(ctx context.Context, o *auth.Operation, read func() error)
 	return nil
 }
 
-// Auth returns who may do what, as of now, to a client that may ask what o says.
+// Auth returns the current users and roles, read linearizably, if the client is authorized for o.
 func (m *Member) Auth(ctx context.Context, o *auth.Operation) (*auth.State, error) {
 	if err := m.Sync(ctx); err != nil {
 		return nil, err
@@ -223,7 +229,7 @@ func (m *Member) Auth(ctx context.Context, o *auth.Operation) (*auth.State, erro
 	return state, state.Permit(caller, o, leaseKeys(m.store))
 }
 
-// ChangeAuth changes who may do what, for a client that may do that.
+// ChangeAuth changes users, roles or permissions, if the client is authorized to.
 func (m *Member) ChangeAuth(ctx context.Context, c *auth.Change) error {
 	caller, _, err := m.caller(ctx)
 	if err != nil {
@@ -234,7 +240,7 @@ func (m *Member) ChangeAuth(ctx context.Context, c *auth.Change) error {
 	return err
 }
 
-// HashPassword makes of a password what a change carries.
+// HashPassword returns the bcrypt hash of a password, for use in an auth.Change.
 func (m *Member) HashPassword(ctx context.Context, password string) (hash []byte, err error) {
 	err = m.access.hash(ctx, func() error {
 		hash, err = auth.HashPassword(password, m.cfg.BcryptCost)
@@ -253,7 +259,7 @@ func (a *access) hash(ctx context.Context, work func() error) error {
 	}
 }
 
-// Login returns a token for a user with the right password. All members know it.
+// Login checks a user's password and returns a token that is valid on all members.
 func (m *Member) Login(ctx context.Context, user, password string) (string, error) {
 	for {
 		if err := m.Sync(ctx); err != nil {
@@ -270,7 +276,7 @@ func (m *Member) Login(ctx context.Context, user, password string) (string, erro
 		login := auth.Recognition{User: user, Revision: state.Revision, Token: auth.NewToken()}
 		_, err := m.submit(ctx, (&auth.Proposal{Login: &login}).Append(nil))
 		if errors.Is(err, auth.ErrOldRevision) {
-			continue // the password was changed while it was checked
+			continue // the auth state changed while the password was being checked
 		}
 		return auth.Issue(login.Token, m.store.Applied()), err
 	}

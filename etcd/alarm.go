@@ -16,24 +16,28 @@ import (
 	"github.com/xebec-io/xebec/store/command"
 )
 
-// AlarmKind is what is wrong. The numbers are those of etcd's API.
+// AlarmKind is the type of an alarm. The values are those of etcd's API.
 type AlarmKind int32
 
 const (
-	// AlarmNoSpace: a member has no room. Nobody can add data; reading, deleting and compacting go on.
+	// AlarmNoSpace means that a member is out of space. Puts and lease grants are rejected. Reads,
+	// deletes and compaction still work.
 	AlarmNoSpace AlarmKind = 1
-	// AlarmCorrupt: a member's data is not right. Nobody can change anything; reading goes on.
+	// AlarmCorrupt means that a member's data is inconsistent. Writes are rejected, and reads still
+	// work.
 	AlarmCorrupt AlarmKind = 2
 )
 
-// Alarm is something wrong with a member. All members keep the list of alarms together, and each alarm stands until it is disarmed.
+// Alarm is a problem with a member. The list of alarms is replicated, and an alarm stays active
+// until it is disarmed.
 type Alarm struct {
 	Kind   AlarmKind
 	Member uint64
 }
 
-// recordAlarm + kind / member is the system record of an alarm. Its value is alarmOwn if the member raised it by itself, and will also
-// end it when there is room again; it is empty if a client did, who has to disarm it.
+// The system record of an alarm is named recordAlarm + kind + "/" + member. Its value is alarmOwn
+// if the member raised the alarm itself, in which case it also clears it when there is space again.
+// The value is empty if the alarm came from RaiseAlarm, and a client must then disarm it.
 const (
 	recordAlarm = "alarm/"
 	alarmOwn    = "own"
@@ -50,13 +54,14 @@ func parseAlarm(record string) (Alarm, bool) {
 	return Alarm{AlarmKind(k), id}, err == nil && idErr == nil
 }
 
-// alarms is the list after the last applied entry. The apply loop replaces it; everybody reads.
+// alarms holds the active alarms as of the last applied entry. The apply loop replaces the list,
+// and any goroutine may read it.
 type alarms struct{ atomic.Pointer[alarmList] }
 
 type alarmList struct {
 	all              []Alarm
 	own              map[Alarm]bool // raised by the member itself
-	noSpace, corrupt bool           // one of the kind stands
+	noSpace, corrupt bool           // an alarm of this kind is active
 }
 
 func newAlarms(s *store.Store) *alarms {
@@ -70,7 +75,7 @@ func (a *alarms) load(s *store.Store) {
 	for name, value := range s.Records(recordAlarm) {
 		alarm, ok := parseAlarm(name)
 		if !ok {
-			continue // of a newer version
+			continue // written by a newer version
 		}
 		list.all = append(list.all, alarm)
 		list.own[alarm] = string(value) == alarmOwn
@@ -80,22 +85,22 @@ func (a *alarms) load(s *store.Store) {
 	a.Store(list)
 }
 
-// applied is told the commands of an entry.
+// applied reloads the alarms if an entry's commands may have changed them.
 func (a *alarms) applied(s *store.Store, commands [][]byte) {
 	if slices.ContainsFunc(commands, command.SetsRecords) {
 		a.load(s)
 	}
 }
 
-// refusal is why a command must not be applied while an alarm stands. It depends on nothing but the replicated state before the entry, so all
-// members decide the same.
+// refusal returns the error with which an active alarm rejects a command, or nil. It depends only
+// on the replicated state before the entry, so all members decide alike.
 func (l *alarmList) refusal(encoded []byte) error {
 	if !l.noSpace && !l.corrupt {
 		return nil
 	}
 	c, err := command.Decode(encoded)
 	if err != nil {
-		return nil // the store has the better error
+		return nil // the store reports a better error
 	}
 	switch {
 	case l.corrupt && (c.Txn != nil && writes(c.Txn) || c.Compact != nil || c.LeaseGrant != nil || c.LeaseRevoke != nil):
@@ -113,10 +118,10 @@ func writes(r *kv.TxnRequest) bool {
 	})
 }
 
-// Alarms lists what is wrong, as this member knows it.
+// Alarms returns the active alarms from this member's local state.
 func (m *Member) Alarms() []Alarm { return m.alarms.Load().all }
 
-// RaiseAlarm tells the cluster that something is wrong. The alarm stands until somebody disarms it.
+// RaiseAlarm activates an alarm in the cluster. It stays active until it is disarmed.
 func (m *Member) RaiseAlarm(ctx context.Context, a Alarm) error { return m.raise(ctx, a, []byte{}) }
 
 func (m *Member) raise(ctx context.Context, a Alarm, by []byte) error {
@@ -125,7 +130,7 @@ func (m *Member) raise(ctx context.Context, a Alarm, by []byte) error {
 	return err
 }
 
-// DisarmAlarm ends an alarm. It returns whether there was one.
+// DisarmAlarm deactivates an alarm and reports whether it was active.
 func (m *Member) DisarmAlarm(ctx context.Context, a Alarm) (bool, error) {
 	if err := m.Sync(ctx); err != nil {
 		return false, err
@@ -136,13 +141,14 @@ func (m *Member) DisarmAlarm(ctx context.Context, a Alarm) (bool, error) {
 	return stood, err
 }
 
-// makeRoom asks whether this member has room for more data. If it has not, the cluster learns it, and the answer is ErrNoSpace.
+// makeRoom checks the quota for a write of the given size. If this member is out of space, it
+// raises the NOSPACE alarm and returns ErrNoSpace.
 func (m *Member) makeRoom(ctx context.Context, bytes int64) error {
 	if m.space.take(bytes) {
 		return nil
 	}
 	select {
-	case m.raising <- struct{}{}: // one is enough, however many clients ask
+	case m.raising <- struct{}{}: // only one of the concurrent requests raises the alarm
 		defer func() { <-m.raising }()
 		full := Alarm{AlarmNoSpace, m.id.Member}
 		if !slices.Contains(m.Alarms(), full) {

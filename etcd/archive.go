@@ -21,9 +21,9 @@ import (
 	"github.com/xebec-io/xebec/store/command"
 )
 
-// A Member is a source for package backup: the methods here are its interface Source. What the package keeps comes back as a History.
+// The methods in this file make a Member a backup.Source. A backup is restored through a History.
 
-// history is what backups need of a raftnode.Node, which says what the methods do.
+// history is the part of raftnode.Node that backups use; the methods are documented there.
 type history interface {
 	Entries(ctx context.Context, after, upTo, maxBytes uint64) ([]*raftpb.Entry, error)
 	View(ctx context.Context) (raftnode.SnapshotMeta, raftnode.View, error)
@@ -33,10 +33,11 @@ type history interface {
 // maxTakenBytes bounds the entries that EntriesAfter returns, unless a single one is larger.
 const maxTakenBytes = 16 << 20
 
-// Leading reports whether this member leads.
+// Leading reports whether this member is the leader.
 func (m *Member) Leading() bool { return m.node.Status().Leader == m.id.Member }
 
-// ArchiveName names what package backup keeps of this cluster. The first leader that is asked draws the name, and it stays until a cluster is made anew of the data.
+// ArchiveName returns the name under which package backup stores this cluster. The first call
+// generates and replicates the name. It changes only when a new cluster is created from the data.
 func (m *Member) ArchiveName(ctx context.Context) (string, error) {
 	for {
 		if name, ok := m.store.Record(recordArchive); ok {
@@ -51,8 +52,9 @@ func (m *Member) ArchiveName(ctx context.Context) (string, error) {
 	}
 }
 
-// EntriesAfter returns applied entries from the log's memory, from the one after index on, and the revision after the last of them, or 0 if there are more. The
-// error is raft.ErrCompacted if the next one is not there any more.
+// EntriesAfter returns the applied entries after index from the in-memory log. It also returns the
+// revision after the last of them, or 0 if more applied entries follow. The error is
+// raft.ErrCompacted if the next entry is no longer in memory.
 func (m *Member) EntriesAfter(ctx context.Context, index uint64) ([]*raftpb.Entry, kv.Revision, error) {
 	applied, revision := m.store.Position()
 	if applied <= index {
@@ -68,7 +70,7 @@ func (m *Member) EntriesAfter(ctx context.Context, index uint64) ([]*raftpb.Entr
 	return entries, revision, nil
 }
 
-// View returns the present state. It must be closed.
+// View returns a point-in-time view of the state. The caller must close it.
 func (m *Member) View(ctx context.Context) (snapshot.Meta, View, error) {
 	at, view, err := m.history.View(ctx)
 	if err != nil {
@@ -81,21 +83,21 @@ func (m *Member) View(ctx context.Context) (snapshot.Meta, View, error) {
 	return meta, view, nil
 }
 
-// View is a state at one moment.
+// View is a point-in-time view of the state.
 type View = interface {
 	io.WriterTo
 	io.Closer
 }
 
-// History is a state and what followed it, as package backup keeps it.
+// History is a snapshot and the log entries after it, as package backup stores them.
 type History struct {
 	Meta     snapshot.Meta
-	Snapshot io.Reader // its content; the caller closes what it comes from
+	Snapshot io.Reader // the snapshot's content; the caller closes its source
 	Entries  iter.Seq2[[]*raftpb.Entry, error]
-	Revision kv.Revision // where to stop; 0: when the entries end
+	Revision kv.Revision // the revision to stop at; 0 replays all entries
 }
 
-// replay gives a store the state at a revision in the past.
+// replay fills a store with the state at a past revision (point-in-time recovery).
 func (r Restore) replay(s *store.Store) error {
 	h := r.History
 	meta, err := parseMeta(h.Meta)

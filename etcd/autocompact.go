@@ -8,12 +8,13 @@ import (
 	"github.com/xebec-io/xebec/api/kv"
 )
 
-// compactor decides when old revisions go. Without a clock of its own, it is told the revision now and then.
+// compactor chooses the revision for automatic compaction. It has no clock: the caller periodically
+// passes it the time and the current revision.
 type compactor struct {
-	age     time.Duration // keep what was current this long ago; 0: do not look at the time
-	behind  kv.Revision   // keep so many revisions; 0: do not count them
-	samples []sample      // the oldest first; for age
-	last    kv.Revision   // was asked for
+	age     time.Duration // periodic mode: the retention time; 0 if unused
+	behind  kv.Revision   // revision mode: the number of revisions to keep; 0 if unused
+	samples []sample      // for periodic mode, oldest first
+	last    kv.Revision   // the last revision that next returned
 }
 
 type sample struct {
@@ -21,7 +22,7 @@ type sample struct {
 	revision kv.Revision
 }
 
-// samplesPerAge is how exactly the age is kept.
+// samplesPerAge is the number of samples per retention time, which sets the precision.
 const samplesPerAge = 10
 
 func (c *compactor) interval() time.Duration {
@@ -50,7 +51,8 @@ func (c *compactor) next(now time.Time, revision kv.Revision) kv.Revision {
 	return to
 }
 
-// autoCompact gives up old revisions, if the configuration says so. Every member keeps count, the leader acts.
+// autoCompact compacts periodically, if configured. Every member samples revisions, but only the
+// leader compacts.
 func (m *Member) autoCompact(ctx context.Context) error {
 	c := compactor{age: m.cfg.CompactAfter, behind: m.cfg.CompactBehind}
 	if c.age <= 0 && c.behind <= 0 {
@@ -67,7 +69,7 @@ func (m *Member) autoCompact(ctx context.Context) error {
 			if to == 0 || m.node.Status().Leader != m.id.Member {
 				continue
 			}
-			// What fails is made good by the next one.
+			// The next compaction makes up for a failed one.
 			if err := m.Compact(ctx, to); err != nil && !errors.Is(err, kv.ErrCompacted) {
 				m.cfg.Logger.Warn("compaction failed", "revision", to, "err", err)
 				continue

@@ -11,16 +11,16 @@ import (
 	"github.com/xebec-io/xebec/raftnode/transport"
 )
 
-// The questions that members ask each other. docs/format/member.md has the bytes.
+// The RPC methods between members. docs/format/member.md describes the encodings.
 const (
-	callRenew  = "lease/renew"    // the leader: lease IDs -> their TTLs
-	callLease  = "lease/describe" // the leader: a lease ID -> a Lease
-	callChange = "members/change" // the leader: a membershipChange -> the members after it
-	callMark   = "hash/compare"   // anyone: the newest mark -> what the other has
+	callRenew  = "lease/renew"    // to the leader: lease IDs -> their TTLs
+	callLease  = "lease/describe" // to the leader: a lease ID -> a Lease
+	callChange = "members/change" // to the leader: a membershipChange -> the resulting members
+	callMark   = "hash/compare"   // to any member: the newest hash checkpoint -> the peer's own
 )
 
-// refusals are the errors that keep their identity on the way back to who asked. The answer begins with their number, counted from
-// 1; 0 is an answer. Add new ones at the end.
+// refusals lists the errors that keep their identity across an RPC. The first byte of a response is
+// the error's position in this list, counted from 1, or 0 for success. Add new ones at the end.
 var refusals = []error{
 	kv.ErrLeaseNotFound, kv.ErrTooManyRequests, kv.ErrTimeout, kv.ErrNoLeader, kv.ErrStopped, ErrNotLeader,
 	membership.ErrExists, membership.ErrNotFound, membership.ErrPeerURLExists, membership.ErrNotLearner,
@@ -29,7 +29,7 @@ var refusals = []error{
 
 var errMalformedCall = errors.New("malformed call")
 
-// answer serves the calls of other members.
+// answer serves an RPC from another member.
 func (m *Member) answer(from uint64, method string, payload []byte) ([]byte, error) {
 	ctx, cancel := m.withTimeout(m.running)
 	defer cancel()
@@ -73,7 +73,9 @@ func (m *Member) ask(ctx context.Context, peer uint64, method string, payload []
 	return answer[1:], nil
 }
 
-// askLeader puts a question to whoever leads, which may be this member, in this member's name. It waits out an election, but not longer than any request.
+// askLeader sends an RPC to the current leader, which may be this member. The request is made as
+// this member, without the client's credentials. It retries through an election, up to the request
+// timeout.
 func (m *Member) askLeader(ctx context.Context, method string, payload []byte) ([]byte, error) {
 	ctx, cancel := m.withTimeout(ctx)
 	defer cancel()
@@ -87,7 +89,8 @@ func (m *Member) askLeader(ctx context.Context, method string, payload []byte) (
 		default:
 			answer, err = m.ask(ctx, leader, method, payload)
 		}
-		// These say that the question was put to the wrong member, or did not arrive.
+		// These errors mean that the request went to the wrong member or did not arrive, so a retry
+		// is safe.
 		if !errors.Is(err, kv.ErrNoLeader) && !errors.Is(err, ErrNotLeader) && !errors.Is(err, transport.ErrUnreachable) {
 			return answer, err
 		}

@@ -17,78 +17,85 @@ import (
 	"github.com/xebec-io/xebec/raftnode"
 )
 
-// Errors that a caller may decide by, beside those of api/kv and package membership.
+// Errors that callers can test for, in addition to those of api/kv and package membership.
 var (
-	// ErrRequestTooLarge: the request exceeds Config.MaxRequestBytes. Nothing was done.
+	// ErrRequestTooLarge means that the request exceeds Config.MaxRequestBytes. It had no effect.
 	ErrRequestTooLarge = errors.New("request is too large")
-	// ErrLeaseTTLTooLarge: nobody waits that long.
+	// ErrLeaseTTLTooLarge means that the requested TTL exceeds etcd's maximum.
 	ErrLeaseTTLTooLarge = errors.New("lease TTL is too large")
-	// ErrNoSpace: a member has no room for more data. Deleting and compacting still work.
+	// ErrNoSpace means that a member is out of space. Deletes and compaction still work.
 	ErrNoSpace = errors.New("the store has no space left")
-	// ErrCorrupt: an alarm says that a member's data is not right. Reading still works.
+	// ErrCorrupt means that a CORRUPT alarm is active. Reads still work.
 	ErrCorrupt = errors.New("the cluster has corrupt data")
-	// ErrNotLeader: only the leader can do this.
+	// ErrNotLeader means that the operation requires this member to be the leader.
 	ErrNotLeader = raftnode.ErrNotLeader
-	// ErrBadTransferee: leadership can only go to another member that votes.
+	// ErrBadTransferee means that the target of a leadership transfer is not a voting member.
 	ErrBadTransferee = errors.New("leadership cannot go to that member")
-	// ErrDiverged: this member's data is not what most members have. It stops so that nobody reads it.
+	// ErrDiverged means that this member's data differs from that of the majority. The member
+	// stops, so that the data is not served.
 	ErrDiverged = errors.New("this member's data differs from that of the other members")
 )
 
-// Config is what a member needs to know.
+// Config configures a Member.
 type Config struct {
 	Name    string // unique in the cluster
-	DataDir string // made if it does not exist
+	DataDir string // created if it does not exist
 	FS      vfs.FS // nil: the operating system's
 
-	// How the member begins; all of this is ignored when the data directory is in use already.
-	InitialCluster string // the first members, in the form of etcd's flag: "name=peerURL,..."
-	ClusterToken   string // tells clusters apart that have the same URLs
-	Join           bool   // the cluster exists and has this member on its list already; else a new cluster is made of InitialCluster
-	// JoinURLs are peer URLs of some members of a cluster that this one shall ask to let it in. InitialCluster and Join do not matter then.
+	// Bootstrap settings. Once the data directory is initialized, they are used only to find peers
+	// during a repair.
+	InitialCluster string // the founding members, as in etcd's flag: "name=peerURL,..."
+	ClusterToken   string // distinguishes clusters that have the same URLs
+	Join           bool   // join a cluster that already lists this member, instead of founding one
+	// JoinURLs are peer URLs of members of an existing cluster, which this member asks to add it.
+	// If set, they take precedence over InitialCluster and Join.
 	JoinURLs []string
 
-	// Autopilot lets this member, when it leads, promote members that joined by JoinURLs, and replace by them voters that are gone.
+	// Autopilot lets this member, while it is the leader, promote members that joined through
+	// JoinURLs and use them to replace dead voters.
 	Autopilot    bool
-	ReplaceAfter time.Duration // a voter that did not answer for so long is gone; 0: 5 minutes
+	ReplaceAfter time.Duration // a voter that is silent for this long is dead; 0: 5 minutes
 
-	PeerURLs   []string // where the other members reach this one
-	ClientURLs []string // where clients reach it: told to whoever lists the members
+	PeerURLs   []string // advertised to the other members
+	ClientURLs []string // advertised to clients in the member list
 
-	PeerListeners []net.Listener // plain, at least one; the member closes them
-	// PeerTLS encrypts the connections between members; its ClientAuth and ClientCAs decide who may connect.
-	// PeerClientTLS is used for connections that this member opens. Both or neither.
+	PeerListeners []net.Listener // at least one, without TLS; the member closes them
+	// PeerTLS secures incoming connections from other members. Its ClientAuth and ClientCAs decide
+	// who may connect. PeerClientTLS secures outgoing connections. Set both or neither.
 	PeerTLS, PeerClientTLS *tls.Config
 
 	TickInterval   time.Duration // 0: 20ms
 	HeartbeatTicks int           // 0: 5
 	ElectionTicks  int           // 0: 50
 
-	SnapshotEntries  uint64        // a full snapshot after that many entries; 0: 100 000
-	SnapshotInterval time.Duration // and after that time; 0: 30 minutes
-	SnapshotKeep     int           // how many stay; 0: 2
+	SnapshotEntries  uint64        // entries between full snapshots; 0: 100 000
+	SnapshotInterval time.Duration // time between full snapshots; 0: 30 minutes
+	SnapshotKeep     int           // snapshot files to retain; 0: 2
 
-	// Old revisions are given up by themselves: those replaced that long ago, or beyond that many. 0 and 0: only when a client asks.
+	// Automatic compaction discards revisions that were superseded more than CompactAfter ago or,
+	// if that is 0, all but the last CompactBehind revisions. If both are 0, only clients compact.
 	CompactAfter  time.Duration
 	CompactBehind kv.Revision
 
-	CompareInterval time.Duration // how often members compare their data; 0: 5s
+	CompareInterval time.Duration // interval of the corruption check between members; 0: 5s
 
-	// StableTime is how long a member must have been connected to count as healthy where a change of the members could cost the quorum; 0: that
-	// it answers is enough, and learners may always come.
+	// StableTime is how long a member must have been connected to count as healthy when a
+	// membership change is checked for quorum loss. If it is 0, a responsive member is healthy and
+	// learners can be added regardless of health.
 	StableTime time.Duration
-	// AllowQuorumLoss lets clients of this member make changes of the members that can leave the cluster without a quorum.
+	// AllowQuorumLoss lets this member's clients make membership changes that could leave the
+	// cluster without a quorum.
 	AllowQuorumLoss bool
 
 	MaxRequestBytes int   // 0: 1.5 MiB
-	QuotaBytes      int64 // 0: as much as the disk has
-	CacheBytes      int64 // values in memory; 0: the store's default
+	QuotaBytes      int64 // 0: limited only by the disk
+	CacheBytes      int64 // size of the value cache; 0: the store's default
 
-	AuthToken    string        // how clients prove who they are after a login, in the form of etcd's flag; "": simple tokens
-	AuthTokenTTL time.Duration // how long a simple token counts after its last use; 0: 5 minutes
-	BcryptCost   int           // of new passwords; 0: 10
+	AuthToken    string        // the token type, as in etcd's --auth-token; "": simple tokens
+	AuthTokenTTL time.Duration // lifetime of a simple token after its last use; 0: 5 minutes
+	BcryptCost   int           // for new passwords; 0: 10
 
-	Clock      Clock // nil: the machine's
+	Clock      Clock // nil: the system clock
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
 }
@@ -135,7 +142,7 @@ func (c *Config) setDefaults() error {
 	return c.setLimits()
 }
 
-// setLimits fills in what does not depend on where the member lives.
+// setLimits sets the defaults that do not depend on the member's directory or addresses.
 func (c *Config) setLimits() error {
 	if c.TickInterval == 0 {
 		c.TickInterval = defaultTickInterval
@@ -172,16 +179,16 @@ func (c *Config) heartbeatInterval() time.Duration {
 	return time.Duration(c.HeartbeatTicks) * c.TickInterval
 }
 
-// electionTimeout is the shortest time without a leader after which a member tries to become one.
+// electionTimeout is the minimum time without a leader before a member campaigns.
 func (c *Config) electionTimeout() time.Duration {
 	return time.Duration(c.ElectionTicks) * c.TickInterval
 }
 
-// requestTimeout bounds every call, so that a client without a deadline gets an error instead of waiting forever. As in etcd it leaves
-// room for two elections.
+// requestTimeout bounds every request, so that a client without a deadline gets an error instead of
+// waiting forever. As in etcd, it allows for two elections.
 func (c *Config) requestTimeout() time.Duration { return 5*time.Second + 2*c.electionTimeout() }
 
-// first returns the members of a new cluster and which of them is this one.
+// first returns the founding members of a new cluster, and this member's ID.
 func (c *Config) first() ([]membership.Member, uint64, error) {
 	members, err := membership.ParseInitialCluster(c.InitialCluster, c.ClusterToken)
 	if err != nil {

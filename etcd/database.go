@@ -20,17 +20,19 @@ import (
 	"github.com/xebec-io/xebec/store/lease"
 )
 
-// Export is the state at one revision as an etcd database file, which exists only where it is written to. It has to be closed.
+// Export is the state at one revision in etcd's database file format. The file is generated as it
+// is written, and is not stored. An Export must be closed.
 type Export struct {
 	*dbfile.Database
 	Revision kv.Revision
 	view     *store.Export
 }
 
-// Close lets go of the state.
+// Close releases the view of the store.
 func (e *Export) Close() error { return e.view.Close() }
 
-// ExportDatabase returns the member's present state as an etcd database file. It cannot be written any more when ctx has ended.
+// ExportDatabase returns the member's current state as an etcd database file. Writing it fails once
+// ctx is done.
 func (m *Member) ExportDatabase(ctx context.Context) (*Export, error) {
 	view, err := m.store.Export()
 	if err != nil {
@@ -76,7 +78,7 @@ func (m *Member) describe(view *store.Export) (dbfile.Meta, error) {
 	return meta, nil
 }
 
-// exported hands a history on until ctx ends.
+// exported converts a history for package dbfile, and stops with an error when ctx is done.
 func exported(ctx context.Context, history iter.Seq2[store.Change, error]) iter.Seq2[dbfile.Change, error] {
 	return func(yield func(dbfile.Change, error) bool) {
 		for c, err := range history {
@@ -90,22 +92,23 @@ func exported(ctx context.Context, history iter.Seq2[store.Change, error]) iter.
 	}
 }
 
-// Restore says what `xebec snapshot restore` makes of a snapshot: the data directory of the first start of a member of a new cluster.
-// Every member of that cluster is restored from the same file.
+// Restore describes an `xebec snapshot restore`, which creates the initial data directory for a
+// member of a new cluster. Every member of that cluster must be restored from the same file.
 type Restore struct {
-	Path           string   // of the snapshot
-	History        *History // instead of it: entries that were archived after a snapshot
+	Path           string   // the snapshot file
+	History        *History // instead of Path: a snapshot and archived log entries
 	Name           string
 	DataDir        string // must not exist
 	InitialCluster string
 	ClusterToken   string
 	PeerURLs       []string
-	// Skip leaves out that many revisions, and with them all that went before is compacted: watchers of the old cluster, who may have seen
-	// more than the snapshot holds, must begin anew instead of missing changes.
+	// Skip advances the revision by this amount and marks all earlier revisions as compacted.
+	// Watchers of the old cluster may have seen revisions beyond the snapshot, and this makes them
+	// start over instead of missing changes.
 	Skip kv.Revision
 }
 
-// Run makes the data directory and returns the revision at which the cluster begins.
+// Run creates the data directory and returns the new cluster's initial revision.
 func (r Restore) Run() (revision kv.Revision, err error) {
 	cfg := Config{Name: r.Name, InitialCluster: r.InitialCluster, ClusterToken: r.ClusterToken}
 	if cfg.ClusterToken == "" {
@@ -145,7 +148,7 @@ func (r Restore) Run() (revision kv.Revision, err error) {
 	return revision, nil
 }
 
-// fill gives a store the data of the snapshot, which is an etcd database file.
+// fill imports the snapshot, which is an etcd database file, into a store.
 func (r Restore) fill(s *store.Store) error {
 	file, err := dbfile.Open(r.Path)
 	if err != nil {
@@ -177,7 +180,8 @@ func imported(changes iter.Seq2[dbfile.Change, error]) iter.Seq2[store.Change, e
 	}
 }
 
-// SnapshotStatus describes a snapshot file: one of etcd's kind, or one that a member keeps in its data directory.
+// SnapshotStatus describes a snapshot file, which is either an etcd database file or a snapshot
+// from a member's data directory.
 func SnapshotStatus(path string) (dbfile.Summary, error) {
 	if info, err := snapshot.Verify(vfs.Default, path); err == nil {
 		return dbfile.Summary{Hash: uint32(info.Hash), Revision: kv.Revision(info.Revision), Bytes: info.Bytes, Keys: -1, Version: "xebec"}, nil

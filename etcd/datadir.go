@@ -26,19 +26,21 @@ import (
 	"github.com/xebec-io/xebec/wal"
 )
 
-// A data directory holds
+// dataDir is a member's data directory, which contains:
 //
-//	lock               kept by the process that uses the directory
-//	member/identity    who this member is
+//	lock               locked by the process that uses the directory
+//	member/identity    the member ID and the cluster ID
 //	member/wal/        the raft log
 //	member/snapshot/   full snapshots
 //	member/store/      the replicated state
 //
-// "member" is prepared under another name and renamed when it is complete: a crash while a member begins leaves either
-// nothing that counts or a member that can start. recover.go has the names beside it that a recovery uses.
+// "member" is built under a temporary name and renamed when it is complete. A crash during
+// initialization therefore leaves either leftovers that are ignored or a member that can start.
+// recover.go lists the sibling directories that a recovery uses.
 //
-// All first members of a new cluster begin with the same snapshot, taken as entry 1 of term 1: the list of the members. A member that joins
-// begins with nothing but its identity and is sent a snapshot.
+// All founding members of a new cluster start with the same snapshot, which contains the member
+// list and, unless data was imported, has index 1 and term 1. A joining member starts with only its
+// identity and receives a snapshot from the leader.
 type dataDir struct {
 	fs   vfs.FS
 	path string // of "member"
@@ -51,25 +53,29 @@ func (d dataDir) wal() string       { return d.fs.PathJoin(d.path, "wal") }
 func (d dataDir) snapshots() string { return d.fs.PathJoin(d.path, "snapshot") }
 func (d dataDir) store() string     { return d.fs.PathJoin(d.path, "store") }
 
-// formatVersion is that of the whole directory. Raise it with every change of what is below "member" that earlier programs would not
-// understand, and keep a directory of each version for TestOldDirectories.
+// formatVersion is the version of the whole directory's format. Increment it for every change under
+// "member" that older releases would not understand, and keep a directory of each version for
+// TestOldDirectories.
 const formatVersion = 1
 
-// distrusted is a file in "member" or "store" that exists if the directory must not be used again; see repair.go.
+// distrusted is a marker file in "member" or "store". If it exists, that directory is corrupt and
+// must not be used again; see repair.go.
 const distrusted = "distrusted"
 
-// identity is who a member is. It never changes: a member that lost its data comes back as another one.
+// identity identifies a member. It never changes: a member that has lost its data rejoins with a
+// new ID.
 type identity struct {
-	Format  int    `json:"format"` // 0, before it was written down, is 1
+	Format  int    `json:"format"` // 0, in files from before this field existed, means 1
 	Member  uint64 `json:"member"`
 	Cluster uint64 `json:"cluster"`
-	// Members is for one that joins: whom it talks with until it was sent the state, which has the list.
+	// Members lists the peers of a joining member, for use until it receives the state with the
+	// real member list.
 	Members []membership.Member `json:"members,omitempty"`
-	// Heir: the member takes the place of one that voted, and will vote itself. See repair.go.
+	// Heir is set if this member replaces a voter and should become one itself. See repair.go.
 	Heir bool `json:"heir,omitempty"`
 }
 
-// lockDataDir makes the directory and keeps other processes out of it.
+// lockDataDir creates the directory and locks it against other processes.
 func lockDataDir(filesystem vfs.FS, path string) (io.Closer, error) {
 	if err := disk.MkdirAll(filesystem, path); err != nil {
 		return nil, err
@@ -81,7 +87,7 @@ func lockDataDir(filesystem vfs.FS, path string) (io.Closer, error) {
 	return lock, nil
 }
 
-// openDataDir returns the directory of the member, which begins now if it did not before.
+// openDataDir returns the member's directory and identity, and initializes them on the first start.
 func openDataDir(ctx context.Context, cfg *Config) (dataDir, identity, error) {
 	dir := dataDir{fs: cfg.FS, path: cfg.FS.PathJoin(cfg.DataDir, "member")}
 	if err := dir.finishRecovery(); err != nil {
@@ -94,7 +100,8 @@ func openDataDir(ctx context.Context, cfg *Config) (dataDir, identity, error) {
 	if db := cfg.FS.PathJoin(dir.path, "snap", "db"); exists(cfg.FS, db) {
 		return dir, id, fmt.Errorf("%s belongs to an etcd: import it into another directory with `xebec snapshot restore %s`", cfg.DataDir, db)
 	}
-	// The directory gets its name when it is complete, so this is no interrupted beginning.
+	// The directory is renamed into place only when complete, so this is not an interrupted
+	// initialization.
 	if slices.ContainsFunc([]string{dir.wal(), dir.store()}, func(path string) bool { return exists(cfg.FS, path) }) {
 		return dir, id, fmt.Errorf("%w: %s is missing", errNoIdentity, dir.identity())
 	}
@@ -114,12 +121,13 @@ func openDataDir(ctx context.Context, cfg *Config) (dataDir, identity, error) {
 	return dir, seed.identity, dir.create(seed)
 }
 
-// wasHere reports whether the others have heard of the member: it told them where clients reach it.
+// wasHere reports whether this member has run before, which shows in its published client URLs.
 func (id identity) wasHere() bool {
 	return slices.ContainsFunc(id.Members, func(m membership.Member) bool { return m.ID == id.Member && len(m.ClientURLs) > 0 })
 }
 
-// ClusterOf returns the ID of the cluster to which the member with this data directory belongs; 0 if there is no member yet.
+// ClusterOf returns the cluster ID stored in a data directory, or 0 if the directory has no member
+// yet.
 func ClusterOf(path string) (uint64, error) {
 	d := dataDir{fs: vfs.Default, path: vfs.Default.PathJoin(path, "member")}
 	for _, name := range []string{d.path, d.path + recoveredSuffix} {
@@ -150,7 +158,7 @@ func (d dataDir) readIdentity() (identity, error) {
 	if err != nil {
 		return id, fmt.Errorf("read %s: %w", d.identity(), err)
 	}
-	body, _, summed := bytes.Cut(content, []byte(sumField)) // the first ones had no checksum
+	body, _, summed := bytes.Cut(content, []byte(sumField)) // early versions had no checksum
 	if summed && !bytes.Equal(content, sealIdentity(body)) {
 		return id, fmt.Errorf("%w: %s: the checksum does not match", errNoIdentity, d.identity())
 	}
@@ -164,32 +172,35 @@ func (d dataDir) readIdentity() (identity, error) {
 	return id, nil
 }
 
-// errNoIdentity: there was a member, and its data directory does not say who it is. The other members know.
+// errNoIdentity means that the member existed before, but its identity file is missing or damaged.
+// The other members still know it.
 var errNoIdentity = errors.New("the data directory does not say who this member is")
 
-// sumField begins the last field of an identity, the checksum of all before it.
+// sumField starts the last field of an identity file, the checksum of everything before it.
 const sumField = `,"sum":"`
 
-// sealIdentity completes the JSON of an identity, which is whole but for its last brace.
+// sealIdentity appends the checksum and the closing brace to body, an identity's JSON without that
+// brace.
 func sealIdentity(body []byte) []byte {
 	return fmt.Appendf(nil, "%s%s%08x\"}\n", body, sumField, crc32.Checksum(body, crc32.MakeTable(crc32.Castagnoli)))
 }
 
-// seed is what a member begins with.
+// seed is the initial content of a data directory.
 type seed struct {
 	identity
-	members []membership.Member // of the new cluster; none: the member joins one and is sent everything
-	// fill puts keys into the new cluster's store; nil: it begins empty. The store has no entry applied when fill is called, and
-	// one when it returns.
+	members []membership.Member // the founding members; empty for a joining member
+	// fill, if not nil, loads data into the new cluster's store. The store has applied no entry
+	// when fill is called, and one when it returns.
 	fill func(*store.Store) error
 }
 
-// firstEntry is the index that the state of a new cluster counts as. It is not 0, so that nobody can follow without having that state.
+// firstEntry is the index of a new cluster's initial state. It is not 0, so that no follower can
+// replicate the log without first receiving that state.
 const firstEntry = 1
 
 func (d dataDir) create(s seed) error { return d.prepare(s, "") }
 
-// prepare makes the directory under its name and the suffix.
+// prepare builds the directory and renames it to d.path + suffix.
 func (d dataDir) prepare(s seed, suffix string) error {
 	final := d.path + suffix
 	d.path += unfinished
@@ -213,7 +224,7 @@ func (d dataDir) prepare(s seed, suffix string) error {
 	return d.rename(d.path, final)
 }
 
-// rename gives a complete directory its name, durably.
+// rename durably renames a complete directory.
 func (d dataDir) rename(from, to string) error {
 	if err := d.fs.Rename(from, to); err != nil {
 		return fmt.Errorf("make data directory: %w", err)
@@ -238,7 +249,8 @@ func (d dataDir) writeIdentity(id identity) error {
 	return nil
 }
 
-// found makes the first snapshot and a log that starts after it.
+// found bootstraps a new cluster's state: the store, the first snapshot, and a log that starts
+// after it.
 func (d dataDir) found(s seed) (err error) {
 	state, err := store.Open(store.Config{FS: d.fs, Dir: d.store()})
 	if err != nil {
@@ -258,7 +270,8 @@ func (d dataDir) found(s seed) (err error) {
 	if err != nil {
 		return err
 	}
-	// The state of an imported cluster has its members' records; those of the old members must go. Its users stay.
+	// Imported state contains the records of the old cluster's members. Delete those, but keep the
+	// users and roles.
 	for name := range state.Records("") {
 		if _, kept := records[name]; !kept && !strings.HasPrefix(name, auth.Records) {
 			records[name] = nil

@@ -10,16 +10,19 @@ import (
 	"github.com/xebec-io/xebec/internal/hexid"
 )
 
-// Every member keeps a hash of everything it has applied. Members with equal data have equal hashes at equal indexes, always. Now and
-// then they compare; one that differs from a majority, whose members agree among themselves, has lost or changed something and stops.
+// This file is the corruption check. Every member keeps a running hash of everything it has
+// applied, so members with the same data always have the same hash at the same index. They compare
+// hashes periodically. A member that differs from a majority whose members agree with each other
+// has lost or altered data, and stops.
 
-// mark is the hash at one index.
+// mark is a hash checkpoint: the running hash at one index.
 type mark struct{ index, hash uint64 }
 
-// markCount is how many marks are kept: how far apart two members may be and still find a common index.
+// markCount is the number of checkpoints kept. It limits how far apart two members can be and still
+// find a common index.
 const markCount = 4096
 
-// marks are the newest ones.
+// marks is a ring buffer of the newest checkpoints.
 type marks struct {
 	mu   sync.Mutex // guards ring and last
 	ring [markCount]mark
@@ -35,7 +38,8 @@ func (m *marks) add(index, hash uint64) {
 	m.ring[index%markCount] = m.last
 }
 
-// reset forgets everything; what was applied before a restored snapshot proves nothing.
+// reset discards all checkpoints. Those from before a snapshot restore say nothing about the
+// current data.
 func (m *marks) reset() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -48,7 +52,7 @@ func (m *marks) newest() mark {
 	return m.last
 }
 
-// verdict of a comparison.
+// verdict is the result of comparing two checkpoints.
 type verdict byte
 
 const (
@@ -71,7 +75,8 @@ func (m *marks) compare(other mark) verdict {
 	}
 }
 
-// answerMark compares the caller's newest mark with ours; if we are not that far yet, the caller can look for our newest.
+// answerMark serves callMark. It compares the caller's checkpoint with this member's, and also
+// returns this member's newest, which the caller can compare if this member is behind.
 func (m *Member) answerMark(_ uint64, payload []byte) ([]byte, error) {
 	theirs, err := decodeMark(payload)
 	if err != nil {
@@ -91,7 +96,8 @@ func decodeMark(b []byte) (mark, error) {
 	return mark{binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:])}, nil
 }
 
-// compareMarks stops this member when its data differs from that of most members. Where it is not clear who is wrong, all go on and changes are refused.
+// compareMarks runs the corruption check, and stops this member if its data differs from that of
+// the majority. If there is no majority, all members keep running and writes are rejected.
 func (m *Member) compareMarks(ctx context.Context) error {
 	tick := time.NewTicker(m.cfg.CompareInterval)
 	defer tick.Stop()
@@ -109,7 +115,7 @@ func (m *Member) compareMarks(ctx context.Context) error {
 
 func (m *Member) compareOnce(ctx context.Context) error {
 	members := m.Members().Members
-	if len(members) == 0 { // it joined and was sent nothing yet; if it was removed meanwhile, whoever is asked says so
+	if len(members) == 0 { // joined but has no state yet; any peer will tell it if it was removed
 		members = m.id.Members
 	}
 	type opponent struct {
@@ -149,8 +155,9 @@ func (m *Member) compareOnce(ctx context.Context) error {
 	return nil
 }
 
-// dispute stops all changes, once, because no majority can tell whose data is right. All members keep theirs, for somebody to look at. Whoever then
-// disarms the alarm has decided.
+// dispute raises the CORRUPT alarm, once, because no majority can say whose data is right. All
+// members keep their data for an operator to inspect. Disarming the alarm is the operator's
+// decision, so it is not raised again.
 func (m *Member) dispute(ctx context.Context, peer uint64) {
 	if m.disputed {
 		return
@@ -159,7 +166,8 @@ func (m *Member) dispute(ctx context.Context, peer uint64) {
 	m.disputed = m.RaiseAlarm(ctx, Alarm{AlarmCorrupt, peer}) == nil
 }
 
-// agree reports whether two others have the same data, as far as they can tell now. Each is asked about the mark of the other: one of them has applied both.
+// agree reports whether two peers can confirm that they have the same data. Each is asked about the
+// other's checkpoint, because one of them has applied both.
 func (m *Member) agree(ctx context.Context, a uint64, markOfA mark, b uint64, markOfB mark) bool {
 	if v, _ := m.askMark(ctx, a, markOfB); v != unknown {
 		return v == same
@@ -168,7 +176,8 @@ func (m *Member) agree(ctx context.Context, a uint64, markOfA mark, b uint64, ma
 	return v == same
 }
 
-// compareWith compares this member's data with another's, and returns the newest mark of that.
+// compareWith compares this member's data with a peer's, and also returns the peer's newest
+// checkpoint.
 func (m *Member) compareWith(ctx context.Context, peer uint64) (verdict, mark) {
 	v, theirs := m.askMark(ctx, peer, m.marks.newest())
 	if v == unknown {

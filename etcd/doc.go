@@ -1,32 +1,44 @@
-// Package etcd is one member of a store cluster: it joins the log (wal), snapshots (snapshot), the replicated state (store) and raft
-// (raftnode) into something that answers like an etcd.
+// Package etcd implements one member of a store cluster. It combines the write-ahead log (wal),
+// snapshots (snapshot), the replicated state (store) and raft (raftnode) into a server that behaves
+// like etcd.
 //
-// Open reads or makes a member's data directory, Run takes part in the cluster until its context ends, Close lets go of
-// the files. In between a Member answers reads, transactions, watches, leases and membership calls, in the words of api/kv. It is also
-// the store of an API server in the same process: it has the methods of apiserver/storage.KV. Package rpc serves
-// it to clients on the network; package client is the same KV over that network.
+// Open opens or creates a member's data directory, Run participates in the cluster until its
+// context is cancelled, and Close releases the files. In between, a Member serves reads,
+// transactions, watches, leases and membership changes, using the types of api/kv. It implements
+// apiserver/storage.KV, so an API server in the same process can use it directly. Package rpc
+// serves it over the network, and package client implements the same KV as a network client.
 //
-// What it promises: a write is on the disks of a quorum before it is acknowledged; a read that is not serializable sees every write
-// that was acknowledged before it began; a watch delivers every change once and in order. When a member cannot keep
-// these promises any more - its disk fails, or its data differs from that of the others - Run ends with an error that says why.
+// Guarantees: a write is on disk on a quorum before it is acknowledged. A read that is not marked
+// serializable is linearizable: it sees every write that was acknowledged before it began. A watch
+// delivers every change once and in order. If a member can no longer provide these guarantees,
+// because its disk fails or its data has diverged from the others, Run returns an error that names
+// the cause.
 //
-// Files, one for each part of the work:
+// Files:
 //
-//	config.go      what a member needs to know
-//	datadir.go     the directory, and how a member begins: with a new cluster, by joining one, or from a snapshot
-//	join.go        how members tell a newcomer who is there
-//	member.go      the member itself: reads, transactions, watches
-//	machine.go     the replicated state as raft sees it
-//	lease.go       leases, whose time passes on the leader
-//	members.go     changes of the membership
-//	steer.go       the autopilot at work: who votes
-//	call.go        questions between members
-//	access.go      who the clients are, and what they may do
-//	alarm.go       what is wrong with a member, and what nobody may do while it is
-//	space.go       the quota, and a disk that fills up
-//	autocompact.go giving up old revisions
-//	divergence.go  comparing the data of the members
-//	database.go    etcd's own file format: export and import
-//	replica.go     the replicated state without a cluster, built again from a snapshot and entries
-//	recover.go     a new cluster from the survivor of a lost quorum
+//	config.go        configuration and defaults
+//	datadir.go       the data directory; starting a new cluster, joining, restoring
+//	join.go          discovery of the cluster by a joining member
+//	member.go        Member: lifecycle, reads, transactions, watches, status
+//	prompt.go        the asynchronous fast path
+//	machine.go       the store as raft's state machine
+//	snapshots.go     the snapshot directory, adapted to raftnode
+//	lease.go         leases and their expiry on the leader
+//	renew.go         batched lease renewal
+//	members.go       membership changes
+//	steer.go         the autopilot loop: promoting standbys, removing dead voters
+//	call.go          RPCs between members
+//	access.go        authentication and authorization, also on the apply path
+//	alarm.go         alarms, and the requests that they block
+//	space.go         the storage quota and the free disk space check
+//	autocompact.go   automatic compaction
+//	divergence.go    the corruption check: comparing hashes between members
+//	repair.go        repairing a damaged data directory
+//	recover.go       forcing a new cluster from a survivor after quorum loss
+//	database.go      export to and import from etcd's database file format
+//	archive.go       the member as a source for continuous backup
+//	replica.go       replaying a snapshot and log entries without a cluster
+//	metrics.go       Prometheus metrics
+//	surroundings.go  interfaces for the dependencies that the simulator replaces
+//	simulation.go    a Member driven by the simulator
 package etcd

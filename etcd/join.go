@@ -20,22 +20,24 @@ import (
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
-// A member that joins knows only peer URLs of some others and its own. It asks them over HTTP, on the port that otherwise speaks raft, who is in the
-// cluster, and finds its ID at its own URLs. The path and the answer are etcd's. Asked by POST, the cluster adds the newcomer first.
+// A joining member knows only its own peer URLs and those of some other members. It fetches the
+// member list over HTTP from their peer port, and finds its ID by its URLs. The path and the
+// response are the same as in etcd. With POST instead of GET, the cluster first adds the new
+// member.
 const (
 	membersPath   = "/members"
 	clusterHeader = "X-Etcd-Cluster-ID"
-	maxMembers    = 1 << 20 // bytes of an answer
+	maxMembers    = 1 << 20 // bytes in a response
 	maxAsking     = 64 << 10
 )
 
-// serveHTTP answers newcomers until ctx ends.
+// serveHTTP serves joining members until ctx is cancelled.
 func (m *Member) serveHTTP(ctx context.Context) error {
 	mux := http.NewServeMux()
 	tell := func(w http.ResponseWriter, members []membership.Member) {
 		w.Header().Set(clusterHeader, hexid.ID(m.id.Cluster).String())
 		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(members) // who asked is gone if this fails
+		_ = json.NewEncoder(w).Encode(members) // fails only if the client is gone
 	}
 	mux.HandleFunc("GET "+membersPath, func(w http.ResponseWriter, _ *http.Request) { tell(w, m.Members().Members) })
 	mux.HandleFunc("POST "+membersPath, func(w http.ResponseWriter, r *http.Request) {
@@ -52,12 +54,12 @@ func (m *Member) serveHTTP(ctx context.Context) error {
 			return
 		}
 		members, err := m.AdmitMember(r.Context(), newcomer.ID, newcomer.PeerURLs)
-		if errors.Is(err, membership.ErrNotFound) { // it was admitted with this ID, and removed
+		if errors.Is(err, membership.ErrNotFound) { // a member with this ID was added and has been removed
 			http.Error(w, err.Error(), http.StatusGone)
 			return
 		}
 		if err != nil {
-			http.Error(w, err.Error(), http.StatusServiceUnavailable) // all reasons may pass
+			http.Error(w, err.Error(), http.StatusServiceUnavailable) // every other error may be temporary
 			return
 		}
 		tell(w, members)
@@ -73,7 +75,8 @@ func (m *Member) serveHTTP(ctx context.Context) error {
 	return nil
 }
 
-// findCluster asks members of the cluster who this one is, until one knows or ctx ends.
+// findCluster asks the cluster's members for this member's identity, and retries until one provides
+// it or ctx is done.
 func findCluster(ctx context.Context, cfg *Config) (identity, error) {
 	method, urls := http.MethodPost, cfg.JoinURLs
 	if len(urls) == 0 {
@@ -91,7 +94,7 @@ func findCluster(ctx context.Context, cfg *Config) (identity, error) {
 	transport := &http.Transport{TLSClientConfig: httpTLS(cfg.PeerClientTLS)}
 	defer transport.CloseIdleConnections()
 	client := &http.Client{Transport: transport, Timeout: 2 * cfg.requestTimeout()}
-	// The newcomer proposes its ID, so that the cluster recognises a question that it was asked before.
+	// The joining member chooses its own ID, so that the cluster can recognize a retried request.
 	newcomer := func() membership.Member {
 		return membership.Member{ID: membership.NewID(cfg.PeerURLs, "", time.Now()), PeerURLs: cfg.PeerURLs}
 	}
@@ -114,7 +117,7 @@ func findCluster(ctx context.Context, cfg *Config) (identity, error) {
 	}
 }
 
-// httpTLS lets the HTTP client choose its protocol.
+// httpTLS returns a copy of cfg that negotiates HTTP/1.1.
 func httpTLS(cfg *tls.Config) *tls.Config {
 	if cfg == nil {
 		return nil
@@ -161,5 +164,5 @@ func askMembers(ctx context.Context, client *http.Client, method, url string, ow
 	return identity{Cluster: cluster, Members: members}, fmt.Errorf("%s %w %v: add it first (etcdctl member add)", url, errNotListed, own.PeerURLs)
 }
 
-// errNotListed: the answer is from a cluster that this member does not belong to, or not any more.
+// errNotListed means that the responding cluster does not, or no longer, list this member.
 var errNotListed = errors.New("knows no member at")

@@ -17,37 +17,39 @@ import (
 
 const (
 	maxLeaseTTL = 9_000_000_000 // seconds, as in etcd
-	// leaseCheck is how often the leader looks for leases that have run out.
+	// leaseCheck is how often the leader checks for expired leases.
 	leaseCheck = 100 * time.Millisecond
-	// leaseBatch bounds what one look proposes; the rest follows in the next.
+	// leaseBatch bounds what one check proposes. The rest waits for the next check.
 	leaseBatch = 1000
 )
 
-// Lease is a lease with what is left of it.
+// Lease describes a lease and its remaining time.
 type Lease struct {
 	ID             kv.LeaseID
 	TTL, Remaining int64 // seconds
 	Keys           [][]byte
 }
 
-// leases is the clock of the leader. Who leads passes time on the leases of the replicated state; on other members the clock is empty.
+// leases tracks lease expiry. Only the leader runs the clock for the leases in the replicated
+// state. On other members the clock is empty.
 //
-// A leader may have been replaced without knowing it, and what its clock says is worth nothing then. So it ends leases with proposals that are void
-// in every other term, and a renewal counts once the others have confirmed that the term was not over.
+// A leader may have been deposed without knowing it, and its clock is then meaningless. So it
+// revokes leases with proposals that are valid only in its own term, and a renewal succeeds only
+// after a quorum has confirmed that the term was still current.
 type leases struct {
 	store *store.Store
 	time  Clock
 
-	mu    sync.Mutex // guards the rest; taken by the apply loop, so nobody waits while holding it
+	mu    sync.Mutex // guards the rest; the apply loop takes it, so never block while holding it
 	clock *lease.Clock
-	term  uint64 // in which this member leads by this clock; 0: it does not
+	term  uint64 // the leader term that the clock belongs to; 0 if not the leader
 }
 
 func newLeases(s *store.Store, time Clock) *leases {
 	return &leases{store: s, time: time, clock: lease.NewClock()}
 }
 
-// applied keeps the clock in step with the commands of an entry.
+// applied updates the clock with the lease commands of an applied entry.
 func (l *leases) applied(commands [][]byte, results []store.Result) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -74,10 +76,10 @@ func (l *leases) applied(commands [][]byte, results []store.Result) {
 	}
 }
 
-// restored is called when all leases were replaced, which only happens to a follower.
+// restored is called after a snapshot has replaced all leases, which happens only on a follower.
 func (l *leases) restored() { l.demote() }
 
-// leads returns the term in which the clock counts.
+// leads returns the term for which the clock is running, or 0.
 func (l *leases) leads() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -87,7 +89,8 @@ func (l *leases) leads() uint64 {
 func (l *leases) promote(term uint64, extend time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	// Entries that are applied from now on reach the clock by applied; granting twice does no harm.
+	// Entries applied from now on reach the clock through applied. Granting a lease twice is
+	// harmless.
 	l.term = term
 	l.clock.Promote(l.time.Now(), extend, l.store.Leases())
 }
@@ -99,7 +102,7 @@ func (l *leases) demote() {
 	l.clock.Demote()
 }
 
-// due returns what this member has to propose, and the only term in which that may be done.
+// due returns the expiries and checkpoints to propose, and the only term in which they are valid.
 func (l *leases) due() (term uint64, due lease.Due) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -109,11 +112,11 @@ func (l *leases) due() (term uint64, due lease.Due) {
 	return l.term, l.clock.Due(l.time.Now(), leaseBatch)
 }
 
-// renewal is what a leader did for a lease.
+// renewal is the result of renewing a lease on the leader's clock.
 type renewal struct {
 	ttl      int64
-	term     uint64 // in which it must still lead after that
-	recorded bool   // the members remember a shorter time, which must be cleared first
+	term     uint64 // leadership in this term must be confirmed afterwards
+	recorded bool   // a checkpoint with a shorter remaining TTL must be cleared first
 }
 
 func (l *leases) renew(id kv.LeaseID) (r renewal, err error) {
@@ -139,7 +142,7 @@ func (l *leases) remaining(id kv.LeaseID) (left time.Duration, term uint64, err 
 	return left, l.term, nil
 }
 
-// expireLeases passes time on leases while this member leads.
+// expireLeases expires leases while this member is the leader.
 func (m *Member) expireLeases(ctx context.Context) error {
 	tick := time.NewTicker(leaseCheck)
 	defer tick.Stop()
@@ -153,7 +156,8 @@ func (m *Member) expireLeases(ctx context.Context) error {
 	}
 }
 
-// passTime revokes leases that have run out and records the remaining time of others. What fails is due again soon.
+// passTime revokes expired leases and checkpoints the remaining TTL of others. Whatever fails
+// becomes due again soon.
 func (m *Member) passTime(ctx context.Context) {
 	status := m.node.Status()
 	if status.Leader != m.id.Member {
@@ -161,7 +165,8 @@ func (m *Member) passTime(ctx context.Context) {
 		return
 	}
 	if m.leases.leads() != status.Term {
-		// What earlier leaders committed must be applied first, or a lease that was revoked would get a clock.
+		// Apply everything that earlier leaders committed first, or the clock could start for a
+		// lease that has been revoked.
 		if err := m.Sync(ctx); err != nil {
 			return
 		}
@@ -169,7 +174,7 @@ func (m *Member) passTime(ctx context.Context) {
 	}
 	term, due := m.leases.due()
 	if m.alarms.Load().corrupt {
-		due.Expired = nil // all members would refuse
+		due.Expired = nil // all members would reject the revocations
 	}
 	var commands [][]byte
 	for _, id := range due.Expired {
@@ -181,8 +186,9 @@ func (m *Member) passTime(ctx context.Context) {
 	if len(commands) == 0 {
 		return
 	}
-	// Without a limit: this ends when the commands are applied or the term is over. Whoever gave up earlier would propose the same once more, and most when
-	// the cluster has too much to do already.
+	// There is no timeout: the call returns when the commands are applied or the term is over.
+	// Timing out would propose the same commands again, mostly when the cluster is already
+	// overloaded.
 	err := m.node.ProposeInTerm(ctx, term, commands)
 	if err == nil {
 		m.metrics.expired.Add(float64(len(due.Expired)))
@@ -190,7 +196,7 @@ func (m *Member) passTime(ctx context.Context) {
 	m.cfg.Logger.Debug("revoked expired leases", "count", len(due.Expired), "err", err)
 }
 
-// confirmTerm returns nil if this member still led in a term when it was called.
+// confirmTerm returns nil if this member was still the leader of term at the time of the call.
 func (m *Member) confirmTerm(ctx context.Context, term uint64) error {
 	if err := m.Sync(ctx); err != nil {
 		return err
@@ -201,8 +207,8 @@ func (m *Member) confirmTerm(ctx context.Context, term uint64) error {
 	return nil
 }
 
-// GrantLease makes a lease; id 0 lets the member choose. It returns the ID and the TTL that the lease got, which is at least a
-// little more than an election takes.
+// GrantLease creates a lease. If id is 0, the member chooses one. It returns the ID and the granted
+// TTL, which is at least 1.5 election timeouts.
 func (m *Member) GrantLease(ctx context.Context, id kv.LeaseID, ttl int64) (kv.LeaseID, int64, error) {
 	grant, err := m.grant(id, ttl)
 	if err != nil {
@@ -219,7 +225,7 @@ func (m *Member) GrantLease(ctx context.Context, id kv.LeaseID, ttl int64) (kv.L
 	return result.Lease.ID, result.Lease.TTL, nil
 }
 
-// grant is what makes a lease as GrantLease does.
+// grant builds the command for GrantLease.
 func (m *Member) grant(id kv.LeaseID, ttl int64) (command.Command, error) {
 	if ttl > maxLeaseTTL {
 		return command.Command{}, ErrLeaseTTLTooLarge
@@ -232,7 +238,7 @@ func (m *Member) grant(id kv.LeaseID, ttl int64) (command.Command, error) {
 	return command.Command{LeaseGrant: &command.LeaseGrant{ID: id, TTL: ttl}}, nil
 }
 
-// RevokeLease ends a lease and deletes the keys that are attached to it.
+// RevokeLease revokes a lease and deletes the keys that are attached to it.
 func (m *Member) RevokeLease(ctx context.Context, id kv.LeaseID) error {
 	_, err := m.propose(ctx, command.Command{LeaseRevoke: &id})
 	if err == nil {
@@ -241,7 +247,8 @@ func (m *Member) RevokeLease(ctx context.Context, id kv.LeaseID) error {
 	return err
 }
 
-// Lease tells how long a lease still has and, if asked for, which keys it holds.
+// Lease returns a lease's remaining TTL and, if keys is set, its attached keys (etcd's
+// LeaseTimeToLive).
 func (m *Member) Lease(ctx context.Context, id kv.LeaseID, keys bool) (l Lease, err error) {
 	o := &auth.Operation{Call: auth.DescribeLease}
 	if keys {
@@ -260,7 +267,7 @@ func (m *Member) Lease(ctx context.Context, id kv.LeaseID, keys bool) (l Lease, 
 	return l, err
 }
 
-// answerLease runs on the leader.
+// answerLease serves callLease on the leader.
 func (m *Member) answerLease(ctx context.Context, payload []byte) ([]byte, error) {
 	if len(payload) != 8 {
 		return nil, errMalformedCall

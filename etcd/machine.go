@@ -15,20 +15,20 @@ import (
 	"github.com/xebec-io/xebec/store"
 )
 
-// The system records that describe the cluster. IDs in names are hexadecimal.
+// Names of the system records that describe the cluster. IDs in names are hexadecimal.
 const (
 	recordCluster    = "cluster"     // the cluster's ID
-	recordConfState  = "conf-state"  // a marshalled raftpb.ConfState: who votes
-	recordMember     = "member/"     // + ID -> JSON of a membership.Member: who is there, and where
-	recordAttributes = "attributes/" // + ID -> JSON of membership.Attributes: what the member said when it started
-	recordRemoved    = "removed/"    // + ID: must never come back
-	recordArchive    = "archive"     // the name under which package backup keeps the cluster
-	// recordAlarm stands in alarm.go.
+	recordConfState  = "conf-state"  // a marshalled raftpb.ConfState: voters and learners
+	recordMember     = "member/"     // + ID -> JSON of a membership.Member: identity and peer URLs
+	recordAttributes = "attributes/" // + ID -> JSON of membership.Attributes, published at startup
+	recordRemoved    = "removed/"    // + ID: a tombstone; the ID must never be reused
+	recordArchive    = "archive"     // the name under which package backup stores the cluster
+	// recordAlarm is in alarm.go.
 )
 
 func idName(prefix string, id uint64) string { return prefix + strconv.FormatUint(id, 16) }
 
-// firstRecords describes a new cluster.
+// firstRecords returns the system records of a new cluster.
 func firstRecords(cluster uint64, members []membership.Member, conf *raftpb.ConfState) (map[string][]byte, error) {
 	confBytes, err := proto.Marshal(conf)
 	if err != nil {
@@ -55,7 +55,7 @@ func readMembers(s *store.Store) membership.List {
 			continue // written by ApplyConf, which checks it
 		}
 		if told, ok := s.Record(idName(recordAttributes, m.ID)); ok {
-			_ = json.Unmarshal(told, &m.Attributes) // the name stays if the member told nonsense
+			_ = json.Unmarshal(told, &m.Attributes) // malformed attributes leave the name unchanged
 		}
 		list.Members = append(list.Members, m)
 	}
@@ -68,7 +68,7 @@ func readMembers(s *store.Store) membership.List {
 	return list
 }
 
-// machine is the store as raft's state machine.
+// machine adapts the store to raftnode.StateMachine.
 type machine struct {
 	*store.Store
 	access  *access
@@ -76,7 +76,7 @@ type machine struct {
 	leases  *leases
 	marks   *marks
 	metrics *metrics // nil for a replica
-	// membersChanged is told after every change of who is there, and where.
+	// membersChanged is called after every change to the members or their addresses.
 	membersChanged func(membership.List)
 }
 
@@ -98,7 +98,7 @@ func (m *machine) Apply(index uint64, proposals [][]byte) ([]any, error) {
 	return w.answers, nil
 }
 
-// ApplyConf keeps the records of the members in step with raft's configuration.
+// ApplyConf keeps the member records consistent with raft's configuration.
 func (m *machine) ApplyConf(index uint64, change raftnode.ConfChange, cs *raftpb.ConfState) error {
 	conf, err := proto.Marshal(cs)
 	if err != nil {
@@ -110,7 +110,7 @@ func (m *machine) ApplyConf(index uint64, change raftnode.ConfChange, cs *raftpb
 		records[name] = nil
 		records[idName(recordAttributes, change.Member)] = nil
 		records[idName(recordRemoved, change.Member)] = []byte{}
-		for _, alarm := range m.alarms.Load().all { // of a member that is gone nothing can be wrong any more
+		for _, alarm := range m.alarms.Load().all { // clear the alarms of the removed member
 			if alarm.Member == change.Member {
 				records[alarm.record()] = nil
 			}

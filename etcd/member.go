@@ -25,8 +25,8 @@ import (
 	"github.com/xebec-io/xebec/wal"
 )
 
-// Member is one member of a store cluster. Its methods may be called from any goroutine; those that need the cluster wait for it
-// until Run has started, and answer kv.ErrStopped after it ended.
+// Member is one member of a store cluster. Its methods are safe for concurrent use. Those that need
+// the cluster block until Run has started, and return kv.ErrStopped after it has ended.
 type Member struct {
 	cfg Config
 	id  identity
@@ -40,9 +40,9 @@ type Member struct {
 	ports    *switchboard.Board
 	peers    peers
 	node     raft
-	prompt   prompt                      // the same node; nil in the simulator, which has no clients on the network
+	prompt   prompt                      // node's asynchronous API; nil in the simulator
 	drive    func(context.Context) error // runs node
-	history  history                     // of node; nil in a simulated member
+	history  history                     // node's log, for backups; nil in the simulator
 	leases   *leases
 	renewals renewals
 	access   *access
@@ -52,16 +52,17 @@ type Member struct {
 	metrics  *metrics
 
 	gather     atomic.Pointer[func(func())] // see Gather
-	registered registrations                // of all parts that openState opens
+	registered registrations                // the metrics of everything that openState opens
 
-	changing sync.Mutex      // held while this member, leading, changes the membership
-	raising  chan struct{}   // has a token while this member raises an alarm
-	disputed bool            // compareMarks only: this member raised an alarm because nobody can tell whose data is right
-	running  context.Context // ends with Run or Close
+	changing sync.Mutex      // held while this member, as leader, changes the membership
+	raising  chan struct{}   // semaphore, held while this member raises an alarm
+	disputed bool            // owned by compareMarks: it raised an alarm for a mismatch without a majority
+	running  context.Context // cancelled when Run returns or Close is called
 	stop     context.CancelCauseFunc
 }
 
-// Open makes or reads the data directory. A member that joins a cluster asks the others who they are, until ctx ends.
+// Open opens or creates the data directory. A joining member fetches the membership from its peers,
+// and retries until ctx is done.
 func Open(ctx context.Context, cfg Config) (*Member, error) {
 	if err := cfg.setDefaults(); err != nil {
 		return nil, fmt.Errorf("configure member: %w", err)
@@ -84,7 +85,7 @@ func newMember(cfg Config) *Member {
 	return m
 }
 
-// assemble makes the parts that stand on the store, and returns the state machine for raft.
+// assemble creates the components that depend on the store, and returns raft's state machine.
 func (m *Member) assemble() (*machine, error) {
 	cfg := &m.cfg
 	m.leases = newLeases(m.store, cfg.Clock)
@@ -139,7 +140,8 @@ func (m *Member) open(ctx context.Context) error {
 	return nil
 }
 
-// openState opens what the member knows, checks it, and makes raft's node of it. After an error closeState is due.
+// openState opens and checks the store, the log and the snapshots, and creates the raft node from
+// them. After an error the caller must call closeState.
 func (m *Member) openState() error {
 	cfg := &m.cfg
 	if err := m.dir.checkTrust(m.dir.store(), store.ErrDamaged); err != nil {
@@ -157,7 +159,8 @@ func (m *Member) openState() error {
 		return err
 	}
 	m.log = log
-	// A first member has both from the moment when its directory gets its name. Without them it would not know whom it voted for.
+	// A founding member has a log and a store from the moment its directory is renamed into place.
+	// Without them it would not know how it has voted.
 	if first := len(m.id.Members) == 0; first && recovered.Start == 0 && len(recovered.Entries) == 0 && m.store.Applied() == 0 {
 		return fmt.Errorf("%w: %s has an identity, but no log and no store", raftnode.ErrLost, m.dir.path)
 	}
@@ -201,7 +204,8 @@ func (m *Member) openState() error {
 		return err
 	}
 	m.node, m.prompt, m.drive, m.history = node, node, node.Run, node
-	// Only now, because the store says who the others are that have the right data.
+	// This check comes last because the repair needs the store's list of members to find peers with
+	// intact data.
 	return m.dir.checkTrust(m.dir.path, errDistrusted)
 }
 
@@ -218,7 +222,7 @@ func (m *Member) closeState() error {
 	return errors.Join(errs...)
 }
 
-// Close lets go of the files. Call it after Run has ended.
+// Close releases the files and the peer listeners. Call it after Run has returned.
 func (m *Member) Close() error {
 	m.stop(kv.ErrStopped)
 	var errs []error
@@ -234,13 +238,15 @@ func (m *Member) Close() error {
 	return errors.Join(errs...)
 }
 
-// Run takes part in the cluster until ctx ends; a leader then hands leadership on first. An error says why this member
-// cannot go on: its disk failed, it was removed, or its data is not that of the others.
+// Run participates in the cluster until ctx is cancelled. A leader transfers leadership before it
+// returns. An error means that this member cannot continue: its disk failed, it was removed, or its
+// data has diverged from the others.
 func (m *Member) Run(ctx context.Context) error {
 	defer m.stop(kv.ErrStopped)
 	group, ctx := errgroup.WithContext(ctx)
 
-	// The ports stay open until raft has ended: it still hands leadership on after ctx.
+	// The peer ports stay open until raft has stopped, because the leadership transfer happens
+	// after ctx is cancelled.
 	ports, closePorts := context.WithCancel(context.WithoutCancel(ctx))
 	group.Go(func() error { return m.ports.Run(ports) })
 	group.Go(func() error { return m.serveHTTP(ports) })
@@ -263,7 +269,7 @@ func (m *Member) Run(ctx context.Context) error {
 	return errors.Join(err, m.dir.distrust(err))
 }
 
-// watchDisk ends the member when its store fails in the background.
+// watchDisk stops the member if its store fails in the background.
 func (m *Member) watchDisk(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
@@ -282,7 +288,7 @@ func (m *Member) ClusterID() uint64 { return m.id.Cluster }
 // MaxRequestBytes is the largest transaction that is accepted.
 func (m *Member) MaxRequestBytes() int { return m.cfg.MaxRequestBytes }
 
-// ElectionTimeout is how long the cluster may go without a leader before a member tries to become one.
+// ElectionTimeout is how long a member waits without a leader before it campaigns.
 func (m *Member) ElectionTimeout() time.Duration { return m.cfg.electionTimeout() }
 
 // Revision returns the newest revision that this member has applied.
@@ -291,7 +297,8 @@ func (m *Member) Revision() kv.Revision { return m.store.Revision() }
 // CompactRevision returns the oldest revision that can be read.
 func (m *Member) CompactRevision() kv.Revision { return m.store.CompactRevision() }
 
-// Sync returns when this member has applied everything that was acknowledged anywhere before the call.
+// Sync is a linearizable read barrier. It returns when this member has applied every write that was
+// acknowledged, by any member, before the call.
 func (m *Member) Sync(ctx context.Context) error {
 	ctx, cancel := m.withTimeout(ctx)
 	defer cancel()
@@ -301,12 +308,13 @@ func (m *Member) Sync(ctx context.Context) error {
 	return err
 }
 
-// withTimeout bounds a request that has no deadline of its own.
+// withTimeout applies the member's request timeout. An earlier deadline of ctx still holds.
 func (m *Member) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	return m.cfg.Clock.WithTimeout(ctx, m.cfg.requestTimeout())
 }
 
-// Range returns the keys of a span. Unless the request is serializable it sees every write acknowledged before the call.
+// Range returns the keys of a span. Unless the request is serializable it sees every write
+// acknowledged before the call.
 func (m *Member) Range(ctx context.Context, r *kv.RangeRequest) (resp *kv.RangeResponse, err error) {
 	err = m.readRange(ctx, r, func() (err error) {
 		resp, err = m.store.Range(r)
@@ -318,20 +326,22 @@ func (m *Member) Range(ctx context.Context, r *kv.RangeRequest) (resp *kv.RangeR
 	return resp, nil
 }
 
-// Scan is Range for answers that should not be in memory whole. The caller closes the result.
+// Scan is a streaming Range, for responses that are too large to hold in memory. The caller must
+// close the result.
 func (m *Member) Scan(ctx context.Context, r *kv.RangeRequest) (scan *store.Scan, err error) {
 	err = m.readRange(ctx, r, func() (err error) {
 		scan, err = m.store.Scan(r)
 		return err
 	})
-	if err != nil && scan != nil { // the permissions have changed meanwhile
+	if err != nil && scan != nil { // the permissions changed during the read
 		scan.Close()
 		return nil, err
 	}
 	return scan, err
 }
 
-// readRange calls read when the store is as new as the request wants it, if the client may.
+// readRange waits for the read barrier, unless the request is serializable, and then calls read if
+// the client is authorized.
 func (m *Member) readRange(ctx context.Context, r *kv.RangeRequest, read func() error) error {
 	if !r.Serializable {
 		if err := m.Sync(ctx); err != nil {
@@ -341,8 +351,8 @@ func (m *Member) readRange(ctx context.Context, r *kv.RangeRequest, read func() 
 	return m.read(ctx, &auth.Operation{Call: auth.Range, Span: r.Span}, read)
 }
 
-// Txn carries out a transaction. It is on the disks of a quorum when it returns without an error; after kv.ErrTimeout it
-// may or may not take effect.
+// Txn executes a transaction. If it returns no error, the transaction is on disk on a quorum. After
+// kv.ErrTimeout it may or may not take effect.
 func (m *Member) Txn(ctx context.Context, r *kv.TxnRequest) (*kv.TxnResponse, error) {
 	if bytes := cost(r); bytes > 0 {
 		if err := m.makeRoom(ctx, bytes); err != nil {
@@ -356,17 +366,19 @@ func (m *Member) Txn(ctx context.Context, r *kv.TxnRequest) (*kv.TxnResponse, er
 	return result.Txn, nil
 }
 
-// Compact gives up the states before a revision.
+// Compact discards the history before a revision.
 func (m *Member) Compact(ctx context.Context, revision kv.Revision) error {
 	_, err := m.propose(ctx, command.Command{Compact: &revision})
 	return err
 }
 
-// Reclaim returns when what was compacted so far takes no space on this member any more, or ctx ends. As in etcd, that takes as long as it takes: clients
-// repeat a request whose time is up, and would be told that the revision is compacted already.
+// Reclaim waits for physical compaction: it returns when the history compacted so far no longer
+// takes space on this member, or when ctx is done. As in etcd, the request timeout does not apply,
+// because a client would retry after a timeout and be told that the revision is already compacted.
 func (m *Member) Reclaim(ctx context.Context) error { return m.store.Reclaim(ctx) }
 
-// propose has a command applied by the cluster, for the client for whom ctx was made, if there is one. A refusal is an error.
+// propose replicates and applies a command on behalf of the client in ctx, if there is one. A
+// command that is rejected at apply time returns an error.
 func (m *Member) propose(ctx context.Context, c command.Command) (*store.Result, error) {
 	caller, _, err := m.caller(ctx)
 	if err != nil {
@@ -396,7 +408,7 @@ func (m *Member) submit(ctx context.Context, encoded []byte) (*store.Result, err
 	return result, result.Err
 }
 
-// Watch follows the changes of a span; it is the Watch of apiserver/storage.KV.
+// Watch watches a span for changes. It implements apiserver/storage.KV.
 func (m *Member) Watch(_ context.Context, r kv.WatchRequest) (Watch, error) {
 	w, err := m.store.Watch(r, nil)
 	if err != nil {
@@ -405,14 +417,15 @@ func (m *Member) Watch(_ context.Context, r kv.WatchRequest) (Watch, error) {
 	return watch{w}, nil
 }
 
-// Subscribe is Watch for callers that follow many spans with one goroutine: ready is called when Poll has something again after it had
-// nothing. It must not block.
+// Subscribe is like Watch, for callers that serve many watchers from one goroutine. ready is called
+// when the watcher has new events after Poll found none. It must not block.
 func (m *Member) Subscribe(r kv.WatchRequest, ready func()) (*store.Watcher, error) {
 	return m.store.Watch(r, ready)
 }
 
-// Watch is a cursor over the changes of a span. Next waits for changes; on an idle span it returns a response without events every few seconds, whose
-// Revision tells how far the watch is. One goroutine uses it.
+// Watch is a cursor over the changes to a span. Next blocks until there are changes. On an idle
+// span it returns a progress notification every few seconds: a response without events, whose
+// Revision says how far the watch has advanced. A Watch is not safe for concurrent use.
 type Watch = interface {
 	Next(context.Context) (kv.WatchResponse, error)
 	Close()
@@ -435,7 +448,7 @@ func (w watch) Next(ctx context.Context) (kv.WatchResponse, error) {
 	return resp, err
 }
 
-// MoveLeader hands leadership from this member, which must have it, to another.
+// MoveLeader transfers leadership from this member, which must be the leader, to another.
 func (m *Member) MoveLeader(ctx context.Context, to uint64) error {
 	if m.node.Status().Leader != m.id.Member {
 		return ErrNotLeader
@@ -458,26 +471,26 @@ func (m *Member) MoveLeader(ctx context.Context, to uint64) error {
 	return nil
 }
 
-// Status is what a member tells of itself.
+// Status is a member's report of its own state.
 type Status struct {
 	raftnode.Status
 	Learner         bool
 	Revision        kv.Revision
 	Size, SizeInUse int64 // bytes of the store on disk
-	Quota           int64 // up to which the data may grow; 0: nobody can tell
+	Quota           int64 // the size limit for the data; 0 if unknown
 }
 
-// Status describes the member now.
+// Status returns the member's current status.
 func (m *Member) Status() Status {
 	s := Status{Status: m.node.Status(), Learner: m.Learner(), Revision: m.Revision(), Quota: m.space.limit()}
 	s.Size, s.SizeInUse = m.store.Size()
 	return s
 }
 
-// Leadership returns who leads and in which term; it is cheap.
+// Leadership returns the raft status, including the leader and the term. It is cheap.
 func (m *Member) Leadership() raftnode.Status { return m.node.Status() }
 
-// Learner reports whether this member only listens.
+// Learner reports whether this member is a learner, that is, a non-voting member.
 func (m *Member) Learner() bool {
 	for _, id := range m.node.Status().Learners {
 		if id == m.id.Member {

@@ -14,14 +14,14 @@ import (
 	"github.com/xebec-io/xebec/store/command"
 )
 
-// membershipChange is a wish for the leader.
+// membershipChange is a request to the leader to change the membership.
 type membershipChange struct {
 	Kind   changeKind
 	Member membership.Member // only ID for Remove and Promote
-	Force  bool              `json:",omitempty"` // even if it can cost the quorum
+	Force  bool              `json:",omitempty"` // proceed even if the quorum could be lost
 
-	silent time.Duration // who is to be removed must not have answered for so long, still when the change is made
-	term   uint64        // of the leader that checks it; see settle
+	silent time.Duration // for a removal: how long the member must still have been silent
+	term   uint64        // the term of the leader that validates it; see settle
 }
 
 type changeKind string
@@ -31,22 +31,24 @@ const (
 	changeRemove  changeKind = "remove"
 	changePromote changeKind = "promote"
 	changeUpdate  changeKind = "update"
-	// changeJoin adds a standby, and first removes the member whose place it takes, if there is one.
+	// changeJoin adds a standby, after removing the member that it replaces, if any.
 	changeJoin changeKind = "join"
 )
 
-// Members returns who is in the cluster, as this member knows it.
+// Members returns the member list from this member's local state.
 func (m *Member) Members() membership.List { return readMembers(m.store) }
 
-// AddMember admits a member that will be at the peer URLs. It returns it with its ID, and all members.
+// AddMember adds a member with the given peer URLs. It returns the new member, with its ID, and all
+// members.
 func (m *Member) AddMember(ctx context.Context, peerURLs []string, learner bool) (added membership.Member, all []membership.Member, err error) {
 	added = membership.Member{ID: membership.NewID(peerURLs, "", m.cfg.Clock.Date()), PeerURLs: peerURLs, Learner: learner}
 	all, err = m.change(ctx, membershipChange{Kind: changeAdd, Member: added})
 	return added, all, err
 }
 
-// AdmitMember lets in a member that asks for it. It becomes a standby, for the autopilot to promote. The ID is the newcomer's wish, 0 if it has none;
-// asked again with the same one, the cluster does nothing.
+// AdmitMember adds a joining member as a standby: a learner that the autopilot may promote. id is
+// the ID that the member proposes, or 0 to have one chosen. Repeating the call with the same ID has
+// no effect.
 func (m *Member) AdmitMember(ctx context.Context, id uint64, peerURLs []string) ([]membership.Member, error) {
 	if id == 0 {
 		id = membership.NewID(peerURLs, "", m.cfg.Clock.Date())
@@ -56,7 +58,7 @@ func (m *Member) AdmitMember(ctx context.Context, id uint64, peerURLs []string) 
 	}})
 }
 
-// RemoveMember takes a member out for good.
+// RemoveMember removes a member permanently.
 func (m *Member) RemoveMember(ctx context.Context, id uint64) ([]membership.Member, error) {
 	return m.change(ctx, membershipChange{Kind: changeRemove, Member: membership.Member{ID: id}})
 }
@@ -66,7 +68,7 @@ func (m *Member) PromoteMember(ctx context.Context, id uint64) ([]membership.Mem
 	return m.change(ctx, membershipChange{Kind: changePromote, Member: membership.Member{ID: id}})
 }
 
-// UpdateMember changes where the others reach a member.
+// UpdateMember changes a member's peer URLs.
 func (m *Member) UpdateMember(ctx context.Context, id uint64, peerURLs []string) ([]membership.Member, error) {
 	return m.change(ctx, membershipChange{Kind: changeUpdate, Member: membership.Member{ID: id, PeerURLs: peerURLs}})
 }
@@ -96,7 +98,8 @@ func (m *Member) answerChange(ctx context.Context, payload []byte) ([]byte, erro
 	return json.Marshal(m.Members().Members)
 }
 
-// changeHere makes a change if this member leads. The leader makes one at a time, so that each is checked against the result of the last.
+// changeHere makes a change if this member is the leader. Changes are serialized, so that each is
+// validated against the result of the previous one.
 func (m *Member) changeHere(ctx context.Context, c membershipChange) error {
 	for !m.changing.TryLock() {
 		if err := m.cfg.Clock.Sleep(ctx, m.cfg.TickInterval); err != nil {
@@ -114,8 +117,10 @@ func (m *Member) changeHere(ctx context.Context, c membershipChange) error {
 	return m.makeChange(ctx, c)
 }
 
-// settle returns when this member, leading, has applied every earlier change, and the term in which that is so. A change whose caller gave up may be in the
-// log without being committed. A read would not wait for it; an entry that comes after it does. Until the term ends nobody else can bring in another.
+// settle waits until this leader has applied every earlier membership change, and returns its term.
+// A change whose caller gave up may be in the log but not yet committed. A ReadIndex would not wait
+// for it, but a later entry does, so settle proposes a no-op. No other member can add a change
+// until the term ends.
 func (m *Member) settle(ctx context.Context) (term uint64, err error) {
 	status := m.node.Status()
 	if status.Leader != m.id.Member {
@@ -125,18 +130,18 @@ func (m *Member) settle(ctx context.Context) (term uint64, err error) {
 	return status.Term, m.node.ProposeInTerm(ctx, status.Term, [][]byte{nothing.Append(nil)})
 }
 
-// admit adds a standby, and before that removes the member whose place it takes.
+// admit adds a standby, after removing the member that it replaces.
 func (m *Member) admit(ctx context.Context, c membershipChange) error {
 	members, status := m.Members(), m.node.Status()
 	if members.Removed[c.Member.ID] {
-		return membership.ErrNotFound // asked long ago; another one may have its place
+		return membership.ErrNotFound // a stale request; another member may have replaced this one
 	}
 	former, err := members.Former(c.Member, func(id uint64) bool { return m.answers(status, id) })
 	switch {
 	case err != nil:
 		return err
 	case former == nil:
-	case former.ID == c.Member.ID: // asked again, because the first answer was lost
+	case former.ID == c.Member.ID: // a retry after a lost response
 		return nil
 	default:
 		if err := m.makeChange(ctx, membershipChange{Kind: changeRemove, Member: membership.Member{ID: former.ID}, Force: c.Force, term: c.term}); err != nil {
@@ -147,10 +152,10 @@ func (m *Member) admit(ctx context.Context, c membershipChange) error {
 	return m.makeChange(ctx, c)
 }
 
-// makeChange checks a change and returns when it has taken effect.
+// makeChange validates a change, proposes it and waits until it has taken effect.
 func (m *Member) makeChange(ctx context.Context, c membershipChange) error {
 	change, err := m.checkChange(c)
-	// A leader that was elected a moment ago has not heard from everybody yet.
+	// A newly elected leader has not heard from all members yet.
 	if errors.Is(err, membership.ErrUnhealthy) && m.cfg.Clock.Sleep(ctx, 2*m.cfg.heartbeatInterval()) == nil {
 		change, err = m.checkChange(c)
 	}
@@ -159,8 +164,9 @@ func (m *Member) makeChange(ctx context.Context, c membershipChange) error {
 		return err
 	}
 	if change.Kind == raftnode.RemoveMember && change.Member == m.id.Member {
-		// A leader that ends with its own removal could leave before the others know that it is committed, and they would wait for its vote
-		// forever. So another one leads first, and is asked again.
+		// A leader that removes itself could stop before the others learn that the removal is
+		// committed, and they would wait for its vote forever. So transfer leadership first. The
+		// request is then retried on the new leader.
 		if err := m.node.TransferLeadership(ctx, 0); err != nil {
 			return err
 		}
@@ -176,7 +182,7 @@ func (m *Member) makeChange(ctx context.Context, c membershipChange) error {
 	return nil
 }
 
-// answers reports whether a member answers this one, which leads.
+// answers reports whether a member is responding to this leader.
 func (m *Member) answers(status raftnode.Status, id uint64) bool {
 	return id == m.id.Member || status.Peers[id].Active
 }
@@ -216,9 +222,10 @@ func (m *Member) checkChange(c membershipChange) (raftnode.ConfChange, error) {
 		return out, allowed(members.CheckRemove(c.Member.ID, active))
 	case changePromote:
 		out.Kind = raftnode.AddVoter
-		// As in etcd: nine tenths of the log are near enough.
+		// As in etcd, a learner is ready once it has 90% of the leader's log.
 		behind := status.Peers[c.Member.ID].Match*10 < status.Peers[m.id.Member].Match*9
-		// Nor does etcd ask how long the learner has been there. We ask that of standbys only, which get their votes while nobody is looking.
+		// Like etcd, do not require a learner to have been connected for StableTime. Standbys are
+		// the exception, because they are promoted without an operator.
 		ready := func(id uint64) bool {
 			return active(id) || id == c.Member.ID && !members.Find(id).Standby && m.answers(status, id)
 		}
@@ -236,13 +243,13 @@ func (m *Member) checkChange(c membershipChange) (raftnode.ConfChange, error) {
 	return out, err
 }
 
-// introduce tells the transport of the members at the start.
+// introduce registers the known members with the transport at startup.
 func (m *Member) introduce() {
 	m.membersChanged(membership.List{Members: m.id.Members})
 	m.membersChanged(m.Members())
 }
 
-// membersChanged tells the transport whom it may talk with. It is called by the apply loop.
+// membersChanged updates the transport's peers. The apply loop calls it.
 func (m *Member) membersChanged(list membership.List) {
 	for i := range list.Members {
 		if p := &list.Members[i]; p.ID != m.id.Member {
@@ -254,7 +261,7 @@ func (m *Member) membersChanged(list membership.List) {
 	}
 }
 
-// publish tells the cluster this member's name and where clients reach it, until that is written down.
+// publish replicates this member's name and client URLs, and retries until they are recorded.
 func (m *Member) publish(ctx context.Context) error {
 	own, err := json.Marshal(membership.Attributes{Name: m.cfg.Name, ClientURLs: m.cfg.ClientURLs})
 	if err != nil {
@@ -267,7 +274,7 @@ func (m *Member) publish(ctx context.Context) error {
 		}
 		_, err := m.propose(ctx, command.Command{Records: map[string][]byte{name: own}})
 		if err != nil {
-			_ = m.cfg.Clock.Sleep(ctx, m.cfg.electionTimeout()) // the loop looks at ctx
+			_ = m.cfg.Clock.Sleep(ctx, m.cfg.electionTimeout()) // the loop condition handles cancellation
 		}
 	}
 	return nil

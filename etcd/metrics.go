@@ -14,13 +14,14 @@ import (
 	"github.com/xebec-io/xebec/internal/hexid"
 )
 
-// What counts as slow, as in etcd.
+// Thresholds for slow operations, as in etcd.
 const (
 	slowApply = 100 * time.Millisecond
 	slowRead  = 500 * time.Millisecond
 )
 
-// metrics have etcd's names, which dashboards and alerts know. The store, the log and raft have more of them.
+// metrics uses etcd's metric names, so that existing dashboards and alerts work. The store, the log
+// and raft register further metrics.
 type metrics struct {
 	applySeconds                        prometheus.Histogram
 	slowApplies, slowReads, failedReads prometheus.Counter
@@ -82,7 +83,7 @@ func newMetrics(m *Member, registerer prometheus.Registerer) (*metrics, error) {
 	return out, nil
 }
 
-// registrations remembers what was registered, so that a member can be opened again after a repair.
+// registrations records the registered collectors, so that a member can be reopened after a repair.
 type registrations struct {
 	prometheus.Registerer
 	all []prometheus.Collector
@@ -104,7 +105,8 @@ func (r *registrations) MustRegister(all ...prometheus.Collector) {
 	}
 }
 
-// unregister forgets everything. Some parts have done it themselves when they were closed; that does no harm.
+// unregister unregisters all collectors. It is harmless that some components have already done so
+// in Close.
 func (r *registrations) unregister() {
 	for _, c := range r.all {
 		r.Unregister(c)
@@ -131,7 +133,7 @@ func (m *metrics) synced(took time.Duration, err error) {
 	}
 }
 
-// alarmCollector shows a 1 for every alarm that stands.
+// alarmCollector exports a gauge of 1 for every active alarm.
 type alarmCollector struct{ *alarms }
 
 var alarmDesc = prometheus.NewDesc("etcd_debugging_server_alarms", "Alarms that stand, by member and kind.", []string{"server_id", "alarm_type"}, nil)

@@ -13,11 +13,13 @@ import (
 	"github.com/xebec-io/xebec/store/lease"
 )
 
-// The methods here are for a server that has many requests and few goroutines: none of them waits. They act for a client that did not say who it
-// is, so they are not for one that did. What they leave open, the methods of the same meaning do.
+// This file is the member's asynchronous fast path, for a server that handles many requests with
+// few goroutines. Package rpc has a diagram. None of these methods blocks. They act as an anonymous
+// client, so they must not be used for a request with credentials. When one returns false, the
+// caller falls back to the blocking method that it mirrors.
 
-// Gather gives the member a function that it shall hand what calls several of those back who use the methods here. It has to run that before
-// it returns.
+// Gather installs a wrapper around each batch of completion callbacks, so that the server can
+// coalesce their writes. The wrapper must call its argument before it returns.
 func (m *Member) Gather(together func(callBack func())) { m.gather.Store(&together) }
 
 func (m *Member) together(callBack func()) {
@@ -28,11 +30,13 @@ func (m *Member) together(callBack func()) {
 	callBack()
 }
 
-// Flush begins what Submit and its like have left for others to join. Who calls them calls it soon after: that is much cheaper than to begin anew for each.
+// Flush starts processing the requests that Submit, SubmitGrant, SubmitRevoke and Consult have
+// queued. Call it soon after them. One Flush for many requests is much cheaper than one for each.
 func (m *Member) Flush() { m.prompt.Flush() }
 
-// Submit is Txn for a caller that does not wait, and whose client waits no longer than limit. done is called once, mostly by the goroutine that applies, so it
-// must not block. If Submit returns false it has done nothing: there may be no room.
+// Submit is the asynchronous form of Txn, with limit as its timeout. done is called exactly once,
+// usually on the apply loop, so it must not block. If the storage quota may be exhausted, Submit
+// returns false and does nothing.
 func (m *Member) Submit(r *kv.TxnRequest, limit time.Duration, done func(*kv.TxnResponse, error)) bool {
 	if bytes := cost(r); bytes > 0 && !m.space.take(bytes) {
 		return false
@@ -41,7 +45,7 @@ func (m *Member) Submit(r *kv.TxnRequest, limit time.Duration, done func(*kv.Txn
 	return true
 }
 
-// submitPromptly has a command applied by the cluster. Size is about that of its bytes.
+// submitPromptly proposes a command asynchronously. size is an estimate of its encoded length.
 func (m *Member) submitPromptly(c *command.Command, size int, limit time.Duration, done func(store.Result)) {
 	encoded := c.Append((&auth.Proposal{}).Append(make([]byte, 0, size)))
 	if len(encoded) > m.cfg.MaxRequestBytes {
@@ -61,7 +65,7 @@ func (m *Member) submitPromptly(c *command.Command, size int, limit time.Duratio
 	})
 }
 
-// sizeHint is enough for the bytes of most transactions.
+// sizeHint returns a buffer size that fits the encoding of most transactions.
 func sizeHint(r *kv.TxnRequest) int {
 	size := 32
 	for i := range r.If {
@@ -78,7 +82,7 @@ func sizeHint(r *kv.TxnRequest) int {
 	return size
 }
 
-// SubmitGrant is GrantLease, and SubmitRevoke RevokeLease, as Submit is Txn.
+// SubmitGrant is the asynchronous form of GrantLease. It follows the same rules as Submit.
 func (m *Member) SubmitGrant(id kv.LeaseID, ttl int64, limit time.Duration, done func(lease.Lease, kv.Revision, error)) bool {
 	if !m.space.take(leaseOverhead) {
 		return false
@@ -97,7 +101,7 @@ func (m *Member) SubmitGrant(id kv.LeaseID, ttl int64, limit time.Duration, done
 	return true
 }
 
-// SubmitRevoke ends a lease; see SubmitGrant.
+// SubmitRevoke is the asynchronous form of RevokeLease. done is called as for Submit.
 func (m *Member) SubmitRevoke(id kv.LeaseID, limit time.Duration, done func(kv.Revision, error)) {
 	m.submitPromptly(&command.Command{LeaseRevoke: &id}, smallCommand, limit, func(r store.Result) {
 		if r.Err == nil {
@@ -107,11 +111,12 @@ func (m *Member) SubmitRevoke(id kv.LeaseID, limit time.Duration, done func(kv.R
 	})
 }
 
-// smallCommand is enough for the bytes of a command without keys.
+// smallCommand is a buffer size that fits a command without keys.
 const smallCommand = 32
 
-// Guarded reports whether it matters who a client is: whether authentication is on, or may be, because a snapshot is just being restored. That
-// takes time, and callers here do not wait.
+// Guarded reports whether authentication is enabled. It also returns true while the auth state is
+// locked for writing, as during a snapshot restore, because that may enable authentication and the
+// fast path cannot wait for it.
 func (m *Member) Guarded() bool {
 	if !m.access.mu.TryRLock() {
 		return true
@@ -120,16 +125,18 @@ func (m *Member) Guarded() bool {
 	return m.access.state.Enabled
 }
 
-// Peek is Range if this member can answer without asking anybody, and returns false if not.
+// Peek is a non-blocking Range. It returns false if the read requires contacting other members, if
+// it fails, or if authentication is enabled.
 func (m *Member) Peek(r *kv.RangeRequest) (*kv.RangeResponse, bool) {
 	if !r.Serializable && !m.node.Alone() {
 		return nil, false
 	}
 	resp, err := m.store.Range(r)
-	return resp, err == nil && !m.Guarded() // asked afterwards: what came later than authentication is not for everybody
+	return resp, err == nil && !m.Guarded() // checked after the read, which must not expose data written once auth is on
 }
 
-// Consult is Range for a caller that does not wait, and whose client waits no longer than limit. done is called once, and may take a moment.
+// Consult is the asynchronous form of a linearizable Range, with limit as its timeout. done is
+// called exactly once. It does not run on the apply loop, so it may take a short time.
 func (m *Member) Consult(r *kv.RangeRequest, limit time.Duration, done func(*kv.RangeResponse, error)) {
 	m.prompt.Await(min(limit, m.cfg.requestTimeout()), func(err error) {
 		if err != nil {
@@ -137,20 +144,22 @@ func (m *Member) Consult(r *kv.RangeRequest, limit time.Duration, done func(*kv.
 			return
 		}
 		now := *r
-		now.Serializable = true // it was asked for by now
+		now.Serializable = true // the ReadIndex has already made this read linearizable
 		done(m.Range(anonymous, &now))
 	})
 }
 
-// anonymous stands for a client that did not say who it is.
+// anonymous is the context of a client without credentials.
 var anonymous = auth.WithCredentials(context.Background(), auth.Credentials{})
 
-// Renew is RenewLease for a caller that does not wait. done is called once and must not block. If Renew returns false it has done nothing: there are too many.
+// Renew is the asynchronous form of RenewLease. done is called exactly once and must not block. If
+// too many renewals are queued or the member has stopped, Renew returns false and does nothing.
 func (m *Member) Renew(id kv.LeaseID, done func(ttl int64, err error)) bool {
 	return m.renewals.add(promptRenewal{id, done})
 }
 
-// Prolong is RenewLease if this member can do it without asking anybody, and returns false if not.
+// Prolong is a non-blocking RenewLease. It returns false if the renewal fails, or requires
+// contacting other members or writing to the log.
 func (m *Member) Prolong(id kv.LeaseID) (ttl int64, ok bool) {
 	if !m.node.Alone() {
 		return 0, false

@@ -20,12 +20,14 @@ import (
 	"github.com/xebec-io/xebec/wal"
 )
 
-// Recovery makes a stopped member that survived the loss of its cluster's quorum the only member of a new cluster, with all data that
-// it has. OpenRecovery looks, Run does it.
+// Recovery is disaster recovery after quorum loss, comparable to etcd's --force-new-cluster. It
+// turns a stopped, surviving member into the only member of a new cluster, with all the data that
+// it has. OpenRecovery inspects the member and Run makes the change.
 //
-// The log's last entries are taken too, although the member may not have heard that they are committed: whatever was acknowledged and reached
-// this member is kept, and perhaps a write whose client got no answer. The new cluster has another ID, so that members of the old one that come to life
-// again are refused instead of mixing two histories.
+// The entries at the end of the log are applied too, even if the member does not know that they are
+// committed. Every acknowledged write that reached this member is therefore kept, and possibly some
+// whose clients got no response. The new cluster has a new ID, so that returning members of the old
+// cluster are rejected and two histories cannot mix.
 type Recovery struct {
 	cfg RecoveryConfig
 	dir dataDir
@@ -34,44 +36,46 @@ type Recovery struct {
 	lock  io.Closer
 	log   *wal.Log
 	store *store.Store
-	state *replica // after the log's last entry
+	state *replica // the state after the log's last entry
 
-	// Who the member is, and the others of its cluster.
+	// The old cluster, this member, and the other members.
 	Cluster uint64
 	Member  membership.Member
 	Others  []membership.Member
-	// LastIndex and LastTerm are those of the last entry in its log. Of several survivors the one with the highest term, and among those with the highest
-	// index, has everything that any of them has.
+	// LastIndex and LastTerm identify the last entry in the member's log. Among several survivors,
+	// the one with the highest term, and then the highest index, has every committed entry that any
+	// of them has.
 	LastIndex, LastTerm uint64
 	Revision            kv.Revision
 }
 
-// RecoveryConfig says which member to recover.
+// RecoveryConfig identifies the member to recover.
 type RecoveryConfig struct {
 	FS      vfs.FS // nil: the operating system's
 	DataDir string
-	// PeerURLs is where members that join will reach this one; nil: where the old ones did.
+	// PeerURLs are the recovered member's peer URLs. If nil, it keeps its old ones.
 	PeerURLs []string
-	// Skip leaves out that many revisions, as that of Restore: clients may have seen writes that this member has not.
+	// Skip advances the revision like Restore.Skip, because clients may have seen writes that this
+	// member has not.
 	Skip   kv.Revision
 	Logger *slog.Logger
 }
 
-// Recovered says what became of it.
+// Recovered is the result of a recovery.
 type Recovered struct {
 	Cluster, Member uint64
 	Revision        kv.Revision
 	Old             string // directory with the member's former state
 }
 
-// The directories that a recovery uses, beside "member" and named after it.
+// Suffixes of the directories that a recovery creates next to "member".
 const (
-	oldSuffix       = ".old-"      // + the old cluster's ID: what the member was
-	recoveredSuffix = ".recovered" // what it will be, complete
-	replicaSuffix   = ".replica"   // a store for the time of the work
+	oldSuffix       = ".old-"      // + the old cluster's ID: the previous state
+	recoveredSuffix = ".recovered" // the complete new state, before its final rename
+	replicaSuffix   = ".replica"   // a temporary store
 )
 
-// OpenRecovery reads the data directory of a member that does not run, and keeps others out of it.
+// OpenRecovery locks and reads the data directory of a stopped member.
 func OpenRecovery(cfg RecoveryConfig) (*Recovery, error) {
 	if cfg.FS == nil {
 		cfg.FS = vfs.Default
@@ -87,7 +91,7 @@ func OpenRecovery(cfg RecoveryConfig) (*Recovery, error) {
 }
 
 func (r *Recovery) open() error {
-	if _, err := r.cfg.FS.Stat(r.cfg.DataDir); err != nil { // or lockDataDir would make it
+	if _, err := r.cfg.FS.Stat(r.cfg.DataDir); err != nil { // lockDataDir would create it
 		return err
 	}
 	var err error
@@ -141,8 +145,8 @@ func (r *Recovery) open() error {
 	return r.describe()
 }
 
-// replay makes the state after the log's last entry. The old store does not get the last entries: if its cluster comes back after all, others may take their
-// places.
+// replay builds the state after the log's last entry in a temporary replica. The old store does not
+// get these entries, because they may be overwritten if the old cluster comes back after all.
 func (r *Recovery) replay(old *raftnode.Storage, rest []*raftpb.Entry) error {
 	meta, view, err := old.View()
 	if err != nil {
@@ -157,7 +161,8 @@ func (r *Recovery) replay(old *raftnode.Storage, rest []*raftpb.Entry) error {
 	return err
 }
 
-// describe finds out who the member was. It may have been removed from its cluster; then only its ID is known.
+// describe looks up the member and its peers. If the member had been removed from its cluster, only
+// its ID is known.
 func (r *Recovery) describe() error {
 	r.Cluster, r.Member.ID = r.id.Cluster, r.id.Member
 	for _, m := range readMembers(r.state.Store).Members {
@@ -177,8 +182,8 @@ func (r *Recovery) describe() error {
 	return nil
 }
 
-// Run makes the new cluster and closes the Recovery. The member's former state stays beside the new one. Whatever interrupts Run leaves the old
-// member or the new one.
+// Run creates the new cluster and closes the Recovery. The member's previous state is kept next to
+// the new one. If Run is interrupted, either the old or the new member remains.
 func (r *Recovery) Run() (Recovered, error) {
 	result, err := r.run()
 	if err := errors.Join(err, r.Close()); err != nil {
@@ -230,7 +235,7 @@ func (r *Recovery) closeFiles() error {
 	return errors.Join(errs...)
 }
 
-// Close lets go of the data directory.
+// Close releases the data directory.
 func (r *Recovery) Close() error {
 	err := r.closeFiles()
 	if r.lock != nil {
@@ -240,8 +245,8 @@ func (r *Recovery) Close() error {
 	return err
 }
 
-// finishRecovery does the last step of a recovery, also of one that a crash interrupted there. When the old state is not put aside yet, the
-// new one does not count.
+// finishRecovery performs the last step of a recovery, the rename, including after a crash just
+// before it. If the old state has not been moved aside yet, the new state is discarded.
 func (d dataDir) finishRecovery() error {
 	recovered := d.path + recoveredSuffix
 	if _, err := d.fs.Stat(recovered); errors.Is(err, fs.ErrNotExist) {

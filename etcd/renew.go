@@ -11,17 +11,18 @@ import (
 	"github.com/xebec-io/xebec/store/command"
 )
 
-// Only the leader can renew a lease, and it has to hear from a quorum that it still leads. So one question to it, and one of the leader to the others, carries
-// all the leases that clients of a member wanted to renew while the last question was under way.
+// Only the leader can renew a lease, and it must confirm its leadership with a quorum to do so.
+// Asynchronous renewals are therefore batched: one RPC to the leader, and one quorum round, covers
+// all renewals that arrived at a member while its previous RPC was in flight.
 
 const (
-	// maxRenewals bounds the renewals of prompt callers that wait.
+	// maxRenewals bounds the queue of asynchronous renewals.
 	maxRenewals = 10_000
-	// maxRenewed bounds those in one question.
+	// maxRenewed bounds the renewals in one RPC.
 	maxRenewed = 1000
 )
 
-// RenewLease gives a lease its full TTL again and returns the TTL.
+// RenewLease resets a lease to its full TTL and returns the TTL.
 func (m *Member) RenewLease(ctx context.Context, id kv.LeaseID) (int64, error) {
 	if err := m.Permit(ctx, &auth.Operation{Call: auth.RenewLease, Leases: []kv.LeaseID{id}}); err != nil {
 		return 0, err
@@ -39,7 +40,7 @@ func (m *Member) RenewLease(ctx context.Context, id kv.LeaseID) (int64, error) {
 	return ttls[0], nil
 }
 
-// renew has the leader renew leases and returns their TTLs, 0 for those that do not exist.
+// renew renews leases on the leader and returns their TTLs, with 0 for those that do not exist.
 func (m *Member) renew(ctx context.Context, ids []kv.LeaseID) ([]int64, error) {
 	question := make([]byte, 0, 8*len(ids))
 	for _, id := range ids {
@@ -61,8 +62,9 @@ func (m *Member) renew(ctx context.Context, ids []kv.LeaseID) ([]int64, error) {
 	return ttls, nil
 }
 
-// askPatiently asks once more when there was no answer for as long as an election takes, then for twice that, and so on: the leader may be gone without a word,
-// and leases run out under the next one.
+// askPatiently sends a renewal RPC and retries it on timeout. The timeout starts at one election
+// timeout and doubles. The leader may have failed silently, and the leases would expire under its
+// successor.
 func (m *Member) askPatiently(ctx context.Context, question []byte) ([]byte, error) {
 	for limit := m.cfg.electionTimeout(); ; limit *= 2 {
 		try, cancel := m.cfg.Clock.WithTimeout(ctx, limit)
@@ -75,7 +77,7 @@ func (m *Member) askPatiently(ctx context.Context, question []byte) ([]byte, err
 	}
 }
 
-// answerRenew runs on the leader.
+// answerRenew serves callRenew on the leader.
 func (m *Member) answerRenew(ctx context.Context, question []byte) ([]byte, error) {
 	if len(question) == 0 || len(question)%8 != 0 {
 		return nil, errMalformedCall
@@ -88,20 +90,20 @@ func (m *Member) answerRenew(ctx context.Context, question []byte) ([]byte, erro
 		renewed[i], err = m.leases.renew(id(i))
 		missing = missing || errors.Is(err, kv.ErrLeaseNotFound)
 	}
-	if missing { // those that were granted by another member may not be applied here yet
+	if missing { // a grant acknowledged by another member may not be applied here yet
 		if err := m.Sync(ctx); err != nil {
 			return nil, err
 		}
 		for i := range renewed {
 			if renewed[i].ttl == 0 {
-				renewed[i], _ = m.leases.renew(id(i)) // else the term tells
+				renewed[i], _ = m.leases.renew(id(i)) // loss of leadership shows in the term, checked below
 			}
 		}
 	}
 	term := renewed[0].term
 	for _, r := range renewed {
 		if r.term != term {
-			return nil, ErrNotLeader // all the time; it may lead again
+			return nil, ErrNotLeader // leadership was interrupted, even if it has been regained
 		}
 	}
 	if err := m.confirmTerm(ctx, term); err != nil {
@@ -126,9 +128,9 @@ func (m *Member) answerRenew(ctx context.Context, question []byte) ([]byte, erro
 	return answer, nil
 }
 
-// renewals are those of clients for whom nobody waits, see Member.Renew.
+// renewals is the queue of asynchronous renewals; see Member.Renew.
 type renewals struct {
-	wake chan struct{} // has a token if something may wait
+	wake chan struct{} // holds a token if the queue may be non-empty
 
 	mu      sync.Mutex // guards the rest
 	waiting []promptRenewal
@@ -158,7 +160,7 @@ func (r *renewals) notify() {
 	}
 }
 
-// take returns what the next question shall carry.
+// take removes and returns the batch for the next RPC.
 func (r *renewals) take() []promptRenewal {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -172,7 +174,7 @@ func (r *renewals) take() []promptRenewal {
 	return taken
 }
 
-// stop ends those that wait, and takes no others.
+// stop fails the queued renewals and rejects new ones.
 func (r *renewals) stop() {
 	r.mu.Lock()
 	r.stopped = true
@@ -184,7 +186,7 @@ func (r *renewals) stop() {
 	}
 }
 
-// renewPromptly asks the leader for those who called Renew.
+// renewPromptly sends the renewals that Renew has queued to the leader, one batch at a time.
 func (m *Member) renewPromptly(ctx context.Context) error {
 	defer m.renewals.stop()
 	for {

@@ -23,20 +23,24 @@ import (
 	"github.com/xebec-io/xebec/wal"
 )
 
-// Everything on a member's disk has a checksum, and is checked before it is used. What is damaged is had back when the member starts:
+// Everything on a member's disk has a checksum that is verified before use. Damage is repaired when
+// the member starts:
 //
-//	the store    is built anew from a snapshot and the log, which together have all of it
-//	a snapshot   is removed, and a new one is made
-//	the log      cannot be had back under the member's ID. Nobody knows any more what the member had voted and acknowledged, and a majority may rest
-//	             on that. So another member takes its place, its heir: with a new ID, at the same addresses, in the same directory. It joins as every
-//	             member does, gets everything from the others, and then asks for the vote that its predecessor had.
+//   - A damaged store is rebuilt from a snapshot and the log, which together contain all its data.
+//   - A damaged snapshot is removed, and a new one is written.
+//   - A damaged log cannot be repaired under the same member ID. The member's votes and
+//     acknowledgements are lost, and a quorum may depend on them. So a replacement member, the
+//     "heir", takes over with a new ID, the same addresses and the same directory. It joins like
+//     any new member, receives all data from the others, and then requests promotion if its
+//     predecessor was a voter.
 //
-// Every step can be repeated, so a crash in between only delays the rest.
+// Every step is safe to repeat, so a crash during a repair only delays it.
 
-// maxRepairs bounds what is tried in one start: the store, each snapshot, the log.
+// maxRepairs bounds the repairs in one start: the store, each snapshot and the log.
 const maxRepairs = 8
 
-// repair does something about the damage that cause tells of, so that the member can be opened again, or returns cause.
+// repair repairs the damage that cause describes, so that the member can be opened again. It
+// returns cause if there is no repair for it.
 func (m *Member) repair(ctx context.Context, cause error, known relatives) error {
 	var damaged *snapshot.CorruptError
 	var log *wal.CorruptError
@@ -64,11 +68,12 @@ func (m *Member) repair(ctx context.Context, cause error, known relatives) error
 	}
 }
 
-// errNobodyElse tells what is left when there are no others.
+// errNobodyElse tells the operator what to do when no peer is known.
 var errNobodyElse = errors.New(`this member knows no other one that has the data: if there is one, start this one with --join and its peer URL; ` +
 	`else move the data directory away and restore a backup with "xebec snapshot restore"`)
 
-// findHeir has the others admit a new member in the place of this one, and waits until one of them did or ctx ends.
+// findHeir asks the peers to admit a replacement for this member, and retries until one does or ctx
+// is done.
 func (m *Member) findHeir(ctx context.Context, known relatives) (identity, error) {
 	if len(known.urls) == 0 {
 		return identity{}, errNobodyElse
@@ -83,13 +88,14 @@ func (m *Member) findHeir(ctx context.Context, known relatives) (identity, error
 	return heir, err
 }
 
-// relatives is what a damaged member still knows of its cluster.
+// relatives is what a damaged member still knows about its cluster.
 type relatives struct {
-	urls  []string // where the other members are, or were
-	voted bool     // the damaged member had a vote, or was to get one
+	urls  []string // current or former peer URLs of the other members
+	voted bool     // the damaged member was a voter, or was due to become one
 }
 
-// relatives asks every part of the data directory that can be read, and the configuration.
+// relatives collects the known peers from the configuration and from every readable part of the
+// data directory.
 func (m *Member) relatives() relatives {
 	known := relatives{voted: true}
 	add := func(members []membership.Member) {
@@ -116,7 +122,8 @@ func (m *Member) relatives() relatives {
 	return known
 }
 
-// relativesOnDisk is relatives for a member that does not know who it is, and so cannot open everything. Its store may still know the others.
+// relativesOnDisk is like relatives, for a member that has lost its identity and so cannot be
+// opened. Its store may still list the peers.
 func (m *Member) relativesOnDisk() relatives {
 	if exists(m.cfg.FS, m.dir.store()) {
 		state, err := store.Open(store.Config{FS: m.cfg.FS, Dir: m.dir.store(), Logger: m.cfg.Logger})
@@ -133,7 +140,7 @@ func (m *Member) relativesOnDisk() relatives {
 	return m.relatives()
 }
 
-// inherit asks for a vote until this member has one, if it took the place of one that had.
+// inherit requests promotion until this member is a voter, if it replaces one.
 func (m *Member) inherit(ctx context.Context) error {
 	if !m.id.Heir {
 		return nil
@@ -142,7 +149,7 @@ func (m *Member) inherit(ctx context.Context) error {
 		members := m.Members()
 		own := members.Find(m.id.Member)
 		if own == nil {
-			continue // it has not been sent the state
+			continue // the state has not arrived yet
 		}
 		if !own.Learner {
 			return nil
@@ -154,13 +161,15 @@ func (m *Member) inherit(ctx context.Context) error {
 	return nil
 }
 
-// confirmNew returns when it is certain that a first member of a new cluster is new, which it believes because its data directory was empty. Somebody may have
-// emptied it, or mounted another one; then the member had votes and entries that a majority may rest on, and the others know it.
+// confirmNew verifies that a founding member with a fresh data directory really is new. The
+// directory may have been wiped, or the wrong volume mounted. The member would then have lost votes
+// and entries that a quorum may depend on, and its peers would know that it has run before.
 //
-// So many of them have to answer as are needed to elect a leader: a new cluster does not wait for longer than it would anyway.
+// It waits for responses from only as many peers as an election needs, so a new cluster starts no
+// later than it would without the check.
 func (m *Member) confirmNew(ctx context.Context) error {
 	if m.node.Status().Term > 1 || len(m.id.Members) > 0 {
-		return nil // it has taken part before, or it was let in
+		return nil // it has participated before, or it joined an existing cluster
 	}
 	members := m.Members()
 	client := &http.Client{Transport: &http.Transport{TLSClientConfig: httpTLS(m.cfg.PeerClientTLS)}, Timeout: m.cfg.electionTimeout()}
@@ -175,10 +184,11 @@ func (m *Member) confirmNew(ctx context.Context) error {
 			for _, url := range other.PeerURLs {
 				known, err := askMembers(ctx, client, http.MethodGet, url, membership.Member{PeerURLs: m.cfg.PeerURLs})
 				if errors.Is(err, errNotListed) && known.Cluster == m.id.Cluster {
-					known.Member, err = m.id.Member, nil // it may have moved
+					known.Member, err = m.id.Member, nil // its peer URLs may have changed
 				}
 				if all := (membership.List{Members: known.Members}); err == nil && known.Cluster == m.id.Cluster && all.Find(m.id.Member) == nil {
-					// It was one of the first members. Somebody, or the autopilot, decided against it, and it must not come back unasked.
+					// This founding member was removed by an operator or the autopilot, and must
+					// not rejoin on its own.
 					return fmt.Errorf("%w; to let it join anew, empty its data directory and start it with --join %s", raftnode.ErrRemoved, url)
 				}
 				if err != nil {
@@ -201,11 +211,11 @@ func (m *Member) confirmNew(ctx context.Context) error {
 	}
 }
 
-// tellWaiting is how often the log says that a first member waits for the others.
+// tellWaiting is how often a founding member logs that it is waiting for its peers.
 const tellWaiting = 10 * time.Second
 
-// checkSnapshots reads the snapshots once after a start. Nobody would notice damage to them before they are needed. If there is any, a new one is
-// made at once.
+// checkSnapshots verifies the snapshot files once after startup, because damage would otherwise go
+// unnoticed until they are needed. If one is damaged, a new snapshot is written at once.
 func (m *Member) checkSnapshots(ctx context.Context) error {
 	damaged, err := m.snapshots.RemoveDamaged(ctx)
 	for _, err := range damaged {
@@ -220,10 +230,11 @@ func (m *Member) checkSnapshots(ctx context.Context) error {
 	return nil
 }
 
-// errDistrusted: the member found while it ran that its data is not what it should be.
+// errDistrusted means that an earlier run of the member marked its data as corrupt.
 var errDistrusted = errors.New("the data was found to be wrong")
 
-// distrust notes that something in the directory must not be used again, if that is what the reason for the member's end says: the store, or everything.
+// distrust marks the store or the whole directory as corrupt, if the error that stopped the member
+// calls for it. The next start then repairs it.
 func (d dataDir) distrust(reason error) error {
 	var path string
 	switch {
@@ -242,7 +253,7 @@ func (d dataDir) distrust(reason error) error {
 	return errors.Join(err, file.Sync(), file.Close(), disk.SyncDir(d.fs, path))
 }
 
-// checkTrust returns an error with the reason if distrust was called for this path.
+// checkTrust returns an error with the recorded reason if distrust has marked this path.
 func (d dataDir) checkTrust(path string, damage error) error {
 	file, err := d.fs.Open(d.fs.PathJoin(path, distrusted))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -258,7 +269,8 @@ func (d dataDir) checkTrust(path string, damage error) error {
 	return fmt.Errorf("%w: %s", damage, bytes.TrimSpace(reason))
 }
 
-// putAside renames what is damaged. It is removed when the member works again: until then it may be the last copy of something.
+// putAside renames a damaged file or directory instead of deleting it, because it may hold the last
+// copy of some data. A damaged store is deleted once the member has opened successfully.
 func (d dataDir) putAside(path string) error {
 	if err := d.fs.RemoveAll(path + damagedSuffix); err != nil {
 		return fmt.Errorf("put %s aside: %w", path, err)
@@ -269,11 +281,11 @@ func (d dataDir) putAside(path string) error {
 	return disk.SyncDir(d.fs, d.fs.PathDir(path))
 }
 
-// damagedSuffix marks what was put aside.
+// damagedSuffix marks what putAside has renamed.
 const damagedSuffix = ".damaged"
 
-// replace puts the directory of another member in the place of this one, which is kept under another name. A crash leaves the one or the other, or
-// openDataDir does the last step.
+// replace swaps in the directory of a replacement member, and keeps the old one under another name.
+// A crash leaves the old directory, the new one, or a final rename that openDataDir completes.
 func (d dataDir) replace(s seed) error {
 	if err := d.prepare(s, recoveredSuffix); err != nil {
 		return err

@@ -16,14 +16,16 @@ import (
 	"github.com/xebec-io/xebec/store"
 )
 
-// replica is the replicated state without a cluster: a snapshot, and entries after it that the code of a running member has applied. So a state
-// is built again that no member has any more, in a directory that is thrown away afterwards.
+// replica is the replicated state without a cluster: a snapshot, plus later entries applied by the
+// same code as on a running member. It rebuilds a state that no member has any more, in a temporary
+// directory.
 type replica struct {
 	*machine
 	fs      vfs.FS
 	dir     string
 	storage raftnode.Storage
-	// until is the revision at which the replica stops, also in the middle of an entry; 0: it never does.
+	// until is the revision at which the replica stops, even in the middle of an entry. 0 means no
+	// limit.
 	until kv.Revision
 }
 
@@ -38,7 +40,8 @@ func newMachine(s *store.Store) (*machine, error) {
 	}, nil
 }
 
-// openReplica begins with a snapshot, which it reads to the end. What is in the directory is removed.
+// openReplica creates a replica from a snapshot, which it reads to the end. It deletes the previous
+// content of dir.
 func openReplica(fs vfs.FS, dir string, meta raftnode.SnapshotMeta, snapshot io.ReadCloser) (*replica, error) {
 	if err := fs.RemoveAll(dir); err != nil {
 		return nil, errors.Join(err, snapshot.Close())
@@ -58,7 +61,7 @@ func openReplica(fs vfs.FS, dir string, meta raftnode.SnapshotMeta, snapshot io.
 	return r, nil
 }
 
-// oneSnapshot is all that a replica ever restores.
+// oneSnapshot is a raftnode.Snapshots that holds only the replica's initial snapshot.
 type oneSnapshot struct {
 	raftnode.Snapshots // nil: nothing is saved or sent
 	meta               raftnode.SnapshotMeta
@@ -69,10 +72,10 @@ func (s oneSnapshot) Open(uint64) (raftnode.SnapshotMeta, io.ReadCloser, error) 
 	return s.meta, s.content, nil
 }
 
-// Close removes the replica.
+// Close closes the replica and deletes its directory.
 func (r *replica) Close() error { return errors.Join(r.Store.Close(), r.fs.RemoveAll(r.dir)) }
 
-// follow applies entries that follow those applied before. It reports false when the replica has stopped.
+// follow applies the next entries. It returns false once the replica has reached until.
 func (r *replica) follow(entries []*raftpb.Entry) (bool, error) {
 	for i := range entries {
 		if r.stopped() {
@@ -87,10 +90,10 @@ func (r *replica) follow(entries []*raftpb.Entry) (bool, error) {
 
 func (r *replica) stopped() bool { return r.until > 0 && r.Revision() >= r.until }
 
-// Apply implements raftnode.StateMachine. An entry that may go beyond the revision to stop at is judged as a whole, as the members did, and
-// applied command by command.
+// Apply implements raftnode.StateMachine. An entry that might pass until is authorized as a whole,
+// as it was on the members, and then applied one command at a time.
 func (r *replica) Apply(_ uint64, proposals [][]byte) ([]any, error) {
-	if r.until == 0 || r.Revision()+kv.Revision(len(proposals)) <= r.until { // a command makes one revision at most
+	if r.until == 0 || r.Revision()+kv.Revision(len(proposals)) <= r.until { // a command creates at most one revision
 		return r.machine.Apply(r.Applied()+1, proposals)
 	}
 	w, err := r.access.judge(r.Store, r.alarms.Load(), proposals)
@@ -115,7 +118,8 @@ func (r *replica) ApplyConf(_ uint64, change raftnode.ConfChange, cs *raftpb.Con
 	return r.machine.ApplyConf(r.Applied()+1, change, cs)
 }
 
-// found gives the store of a new cluster the replica's keys, history, leases and users. Skip is that of Restore.
+// found copies the replica's keys, history, leases and users into the store of a new cluster. For
+// skip, see Restore.Skip.
 func (r *replica) found(s *store.Store, skip kv.Revision) error {
 	view, err := r.Store.Export()
 	if err != nil {
@@ -130,7 +134,7 @@ func (r *replica) found(s *store.Store, skip kv.Revision) error {
 	return begin(s, &state, maps.Collect(r.Records(auth.Records)))
 }
 
-// begin fills the store of a new cluster. It counts as having one entry applied then.
+// begin fills the store of a new cluster, which then has one entry applied.
 func begin(s *store.Store, state *store.Import, users map[string][]byte) error {
 	in := pipe(state)
 	err := s.Restore(in)
@@ -140,7 +144,7 @@ func begin(s *store.Store, state *store.Import, users map[string][]byte) error {
 	return s.SetRecords(s.Applied()+1, users)
 }
 
-// pipe lets one read what another writes. Close ends the writer and waits for it.
+// pipe returns a reader for the output of from. Close stops the writer and waits for it.
 func pipe(from io.WriterTo) io.ReadCloser {
 	in, out := io.Pipe()
 	p := &piped{PipeReader: in, written: make(chan struct{})}

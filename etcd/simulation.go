@@ -13,24 +13,25 @@ import (
 	"github.com/xebec-io/xebec/store"
 )
 
-// Simulation is a Member whose raft, disks, network and time belong to the simulator. Everything above them is that of production. In place
-// of Run, the simulator takes the steps of its loops.
+// Simulation is a Member whose raft node, disks, network and clock are provided by the simulator.
+// Everything above those is production code. Instead of calling Run, the simulator drives the
+// member's background loops itself.
 type Simulation struct {
 	*Member
 	StateMachine raftnode.StateMachine
 }
 
-// Surroundings are what the simulator gives a Member.
+// Surroundings are the dependencies that the simulator injects into a Member.
 type Surroundings struct {
 	ID, Cluster        uint64
-	Members            []membership.Member // for one that joins: whom it talks with until it knows better
+	Members            []membership.Member // a joining member's peers, until it has the member list
 	Store              *store.Store
 	Clock              Clock
 	Peers              peers
-	CheckpointInterval time.Duration // of leases
+	CheckpointInterval time.Duration // the interval of lease checkpoints
 }
 
-// Simulate makes a member, which can be used once Connect has given it a raft. The simulator closes the store.
+// Simulate creates a member, which is usable after Connect. The simulator closes the store.
 func Simulate(cfg Config, s Surroundings) (*Simulation, error) {
 	cfg.FS, cfg.Clock = vfs.NewMem(), s.Clock
 	if err := cfg.setLimits(); err != nil {
@@ -46,36 +47,37 @@ func Simulate(cfg Config, s Surroundings) (*Simulation, error) {
 	return &Simulation{Member: m, StateMachine: machine}, nil
 }
 
-// Connect gives the member its raft.
+// Connect attaches the member's raft node.
 func (s *Simulation) Connect(node raft) {
 	s.node = node
 	s.introduce()
 }
 
-// Stop ends what the member does for others.
+// Stop cancels the RPCs that the member is serving for its peers.
 func (s *Simulation) Stop() { s.stop(kv.ErrStopped) }
 
-// Answer serves the calls of other members.
+// Answer serves an RPC from another member.
 func (s *Simulation) Answer(from uint64, method string, payload []byte) ([]byte, error) {
 	return s.answer(from, method, payload)
 }
 
-// PassTime looks once for leases that have run out; the member does it every LeaseCheck.
+// PassTime runs one check for expired leases. A real member does so every LeaseCheck.
 func (s *Simulation) PassTime(ctx context.Context) { s.passTime(ctx) }
 
-// LeaseCheck is how often a member looks for leases that have run out.
+// LeaseCheck is how often a member checks for expired leases.
 const LeaseCheck = leaseCheck
 
-// Steer has the autopilot change the members while this one leads, until ctx ends.
+// Steer runs the autopilot until ctx is cancelled.
 func (s *Simulation) Steer(ctx context.Context) { _ = s.steer(ctx) } // it never fails
 
-// Introduce tells the cluster the member's name and where clients reach it.
+// Introduce publishes the member's attributes: its name and client URLs.
 func (s *Simulation) Introduce(ctx context.Context) error { return s.publish(ctx) }
 
-// Compare compares the member's data with that of the others, once.
+// Compare runs the corruption check once.
 func (s *Simulation) Compare(ctx context.Context) error { return s.compareOnce(ctx) }
 
-// Found makes the data directory of a first member of a new cluster, as its first start does, and returns the member's ID and the cluster's.
+// Found bootstraps the data directory of a founding member of a new cluster, as its first start
+// would, and returns the member ID and the cluster ID.
 func Found(fs vfs.FS, cfg Config) (member, cluster uint64, err error) {
 	cfg.FS = fs
 	if cfg.Join {

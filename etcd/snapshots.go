@@ -16,11 +16,11 @@ import (
 	"github.com/xebec-io/xebec/store"
 )
 
-// Snapshots is a directory of snapshots as raftnode uses it. The simulator drives it too.
+// Snapshots adapts a snapshot.Dir to raftnode.Snapshots. The simulator uses it too.
 type Snapshots struct {
 	*snapshot.Dir
 	Cluster uint64
-	Clock   Clock // dates them
+	Clock   Clock // for the snapshots' timestamps
 }
 
 var _ raftnode.Snapshots = (*Snapshots)(nil)
@@ -43,7 +43,8 @@ func (s *Snapshots) Save(ctx context.Context, m raftnode.SnapshotMeta, view raft
 	return info.Bytes, err
 }
 
-// untilDone writes until its context ends, so that a member can stop in the middle of a large snapshot.
+// untilDone is a writer that fails once its context is done, so that a member can stop in the
+// middle of a large snapshot.
 type untilDone struct {
 	ctx context.Context
 	w   io.Writer

@@ -13,33 +13,35 @@ import (
 	"github.com/xebec-io/xebec/store"
 )
 
-// A member has no room when its data reaches the quota, or when its disk is so full that the log and the database would soon fail to
-// write what is already agreed on. Then it raises an alarm, which stops writers on all members while there is still room for deleting.
+// A member is out of space when its data reaches the quota, or when its disk is so full that the
+// log and the database would soon fail to write committed entries. It then raises the NOSPACE
+// alarm, which blocks puts on all members while there is still enough space to process deletes.
 
 const (
-	// maxReserve is what stays free on the disk, or a fiftieth of a small one.
+	// maxReserve is the disk space that is kept free. On a small disk the reserve is 2% instead.
 	maxReserve = 512 << 20
-	// spaceInterval is how often a member looks at its disk even if no client writes through it.
+	// spaceInterval is how often a member checks its disk, even if no client writes through it.
 	spaceInterval = time.Second
-	// maxCredit is how much is written without looking at the disk again: a member may pass its quota by so much.
+	// maxCredit is how much may be written between two checks. A member may exceed its quota by
+	// this much.
 	maxCredit = 16 << 20
-	// What etcd counts for a key and for a lease beside their bytes.
+	// The overhead that etcd charges per key and per lease.
 	keyOverhead   = 256
 	leaseOverhead = 64
 )
 
-// space is the room that one member has.
+// space enforces one member's storage quota.
 type space struct {
 	store      *store.Store
 	fs         vfs.FS
 	dir        string
-	quota      int64 // 0: what the disk has
+	quota      int64 // 0: limited only by the disk
 	maxRequest int64
 
-	credit atomic.Int64 // bytes that may be written before somebody has to look again
+	credit atomic.Int64 // bytes that may be written before the next check
 }
 
-// take reports whether there is room for so many bytes more.
+// take charges a write of the given size, and reports whether there is space for it.
 func (s *space) take(bytes int64) bool {
 	if s.credit.Add(-bytes) >= 0 {
 		return true
@@ -48,13 +50,13 @@ func (s *space) take(bytes int64) bool {
 	if free < bytes {
 		return false
 	}
-	// Others write too, so not all of what is free is ours.
+	// There are other writers, so claim only part of the free space.
 	s.credit.Store(max(min(free/2, maxCredit)-bytes, 0))
 	return true
 }
 
-// free returns the bytes that may still be written, and whether that is so much that an alarm may end: it must not come back with the
-// next request.
+// free returns the bytes that may still be written, and whether that is enough to clear the alarm.
+// The margin is hysteresis: the next request must not raise the alarm again.
 func (s *space) free() (free int64, ample bool) {
 	free, ample = math.MaxInt64, true
 	if s.quota > 0 {
@@ -62,7 +64,7 @@ func (s *space) free() (free int64, ample bool) {
 		free = s.quota - inUse
 		ample = free >= min(s.quota/2, max(s.quota/10, 2*s.maxRequest))
 	}
-	// A file system that cannot tell how full it is has no limit.
+	// A file system that does not report its usage imposes no limit.
 	if disk, err := s.fs.GetDiskUsage(s.dir); err == nil {
 		reserve := int64(min(maxReserve, disk.TotalBytes/50))
 		left := int64(disk.AvailBytes) - reserve
@@ -71,7 +73,8 @@ func (s *space) free() (free int64, ample bool) {
 	return free, ample
 }
 
-// limit is the size up to which the data may grow: the quota, or else what the disk has for it; 0 if nobody can tell.
+// limit returns the size up to which the data may grow: the quota, or else what the disk allows. It
+// returns 0 if that is unknown.
 func (s *space) limit() int64 {
 	if s.quota > 0 {
 		return s.quota
@@ -84,7 +87,8 @@ func (s *space) limit() int64 {
 	return total + max(free, 0)
 }
 
-// watchSpace raises the alarm also when the disk fills up without a client of this member, and ends it when there is room again.
+// watchSpace raises the NOSPACE alarm even if the disk fills up without writes through this member,
+// and clears it when there is space again.
 func (m *Member) watchSpace(ctx context.Context) error {
 	tick := time.NewTicker(spaceInterval)
 	defer tick.Stop()
@@ -97,7 +101,7 @@ func (m *Member) watchSpace(ctx context.Context) error {
 		}
 		free, ample := m.space.free()
 		alarms := m.alarms.Load()
-		// What fails is done in the next round.
+		// Failures are retried on the next tick.
 		switch stands := slices.Contains(alarms.all, full); {
 		case free <= 0 && !stands:
 			_ = m.raise(ctx, full, []byte(alarmOwn))
@@ -107,7 +111,8 @@ func (m *Member) watchSpace(ctx context.Context) error {
 	}
 }
 
-// cost is how much a transaction may add at most, as etcd counts it: 0 if it puts nothing.
+// cost returns the most that a transaction can add to the store, as etcd counts it. It is 0 for a
+// transaction without puts.
 func cost(r *kv.TxnRequest) int64 {
 	return max(costOf(r.Then), costOf(r.Else))
 }

@@ -11,16 +11,17 @@ import (
 	"github.com/xebec-io/xebec/raftnode"
 )
 
-// maxVoters is what etcd advises: more only make writes slower.
+// maxVoters is etcd's recommended maximum. More voters only slow down writes.
 const maxVoters = 7
 
-// steerPause follows a step that was refused; what stands in its way does not change at once.
+// steerPause is the back-off after a rejected change, whose cause is unlikely to clear at once.
 const steerPause = 5 * time.Second
 
-// errBack: the voter was silent for long, but answers again.
+// errBack means that a voter that was about to be removed for its silence is responding again.
 var errBack = errors.New("the member is back")
 
-// steer has an autopilot change the members while this member leads.
+// steer runs the autopilot, which promotes standbys and removes dead voters, while this member is
+// the leader.
 func (m *Member) steer(ctx context.Context) error {
 	if !m.cfg.Autopilot {
 		return nil
@@ -46,10 +47,11 @@ func (m *Member) steer(ctx context.Context) error {
 			log.Warn("autopilot removes a voter")
 			change.Kind, change.silent = changeRemove, m.cfg.ReplaceAfter
 		}
-		// Not by way of whoever leads by now: that one decides for itself.
+		// The change is not forwarded if leadership has moved, because the new leader decides for
+		// itself.
 		if err := m.changeInTime(ctx, change); err != nil && ctx.Err() == nil {
 			log.Warn("autopilot has to wait", "err", err)
-			_ = clock.Sleep(ctx, steerPause) // the loop notices if ctx has ended
+			_ = clock.Sleep(ctx, steerPause) // the loop condition handles cancellation
 		}
 	}
 	return nil
@@ -61,9 +63,9 @@ func (m *Member) changeInTime(ctx context.Context, c membershipChange) error {
 	return m.changeHere(ctx, c)
 }
 
-// crew describes the members to the autopilot. Only the leader knows.
+// crew describes the members to the autopilot. Only the leader has this information.
 func (m *Member) crew(status raftnode.Status) []autopilot.Member {
-	// So many entries a follower may lack at any moment under load.
+	// A healthy follower may lag by this many entries under load.
 	const near = 5000
 	var crew []autopilot.Member
 	for _, member := range m.Members().Members {
@@ -77,7 +79,7 @@ func (m *Member) crew(status raftnode.Status) []autopilot.Member {
 	return crew
 }
 
-// silence is for how long a member has not answered this one, which leads.
+// silence returns the time since a member last responded to this leader.
 func (m *Member) silence(status raftnode.Status, id uint64) time.Duration {
 	return time.Duration(status.Peers[id].Silence) * m.cfg.TickInterval
 }

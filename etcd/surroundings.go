@@ -7,7 +7,8 @@ import (
 	"github.com/xebec-io/xebec/raftnode"
 )
 
-// raft is what a Member needs of its raftnode.Node, which says what the methods do. The simulator has a node of its own.
+// raft is the part of raftnode.Node that a Member uses; the methods are documented there. The
+// simulator has its own implementation.
 type raft interface {
 	Status() raftnode.Status
 	Propose(ctx context.Context, command []byte) (any, error)
@@ -19,32 +20,34 @@ type raft interface {
 	Call(ctx context.Context, peer uint64, method string, payload []byte) ([]byte, error)
 }
 
-// prompt is what it needs for those who do not wait.
+// prompt is the part of raftnode.Node that the asynchronous fast path uses.
 type prompt interface {
 	Submit(command []byte, limit time.Duration, done func(raftnode.Result))
 	Await(limit time.Duration, done func(error))
 	Flush()
 }
 
-// peers is what a Member needs of its transport.Transport.
+// peers is the part of transport.Transport that a Member uses.
 type peers interface {
 	SetPeer(id uint64, addresses []string)
 	RemovePeer(id uint64)
 	ConnectedFor(id uint64) time.Duration
 }
 
-// Clock is the time as a Member sees it.
+// Clock is a Member's source of time.
 type Clock interface {
-	// Now never goes backward, whatever happens to the clock on the wall. All decisions go by it.
+	// Now returns monotonic time, which is unaffected by changes to the wall clock. All decisions
+	// are based on it.
 	Now() time.Time
-	// Date is what the clock on the wall says. Somebody may set it to anything, so it is for names, and for dates that people and other machines read.
+	// Date returns wall-clock time. It can jump arbitrarily, so it is used only for names and for
+	// timestamps that people or other machines read.
 	Date() time.Time
-	// Sleep waits for d, or until ctx ends, whose error it then returns.
+	// Sleep waits for d. If ctx is done first, it returns ctx's error.
 	Sleep(ctx context.Context, d time.Duration) error
 	WithTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc)
 }
 
-// systemClock is the machine's.
+// systemClock is the operating system's clock.
 type systemClock struct{}
 
 func (systemClock) Now() time.Time { return time.Now() }
