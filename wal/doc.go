@@ -1,21 +1,25 @@
-// Package wal keeps the raft log of one member on disk: its entries and hard states, in the order raft gave them.
+// Package wal is the write-ahead log of one raft member. It stores the member's entries and hard
+// states on disk, in the order in which raft produced them.
 //
-// One meets [Log], which [Open] returns together with what the disk held ([Recovered]). Changes are staged by
-// [Log.Append] and made durable together by [Log.Sync]: one write and one fdatasync, however much was staged.
+// [Open] returns a [Log] together with its contents ([Recovered]). [Log.Append] stages changes in
+// memory, and [Log.Sync] makes them durable together with one write and one fdatasync, regardless
+// of their size.
 //
-// The log promises:
+// Guarantees:
 //
-//  1. What was staged before a Sync that returned nil is found by every later Open.
-//  2. The changes of one Sync are found together or not at all. After a crash the last, unacknowledged Sync may be
-//     found or not.
-//  3. Damage is never taken for data. A record that was only half written when the machine stopped is cut; damage
-//     before that is refused with a [CorruptError]. docs/format/wal.md tells how the two are told apart.
-//  4. After the first disk error the log is dead: every later call returns that error, so that nobody acknowledges
-//     what may not be on disk. Opening the log again finds out what is.
+//  1. Everything staged before a successful Sync is recovered by every later Open.
+//  2. The changes of one Sync are atomic: all are recovered or none. After a crash, the last Sync,
+//     if it had not returned, may or may not be recovered.
+//  3. Corrupt bytes are never returned as data. A record that was torn by a crash is truncated, and
+//     corruption before it is reported as a [CorruptError]. docs/format/wal.md explains how the two
+//     are distinguished.
+//  4. The first disk error is permanent: every later call returns it, so that nothing is
+//     acknowledged that may not be on disk. Reopening the log determines what was written.
 //
-// The package knows nothing of snapshots: the caller says with [Log.Trim] which entries one holds, and with
-// [Log.Reset] where the log starts anew after one was received.
+// The package does not manage snapshots. The caller uses [Log.Trim] to discard entries that a
+// snapshot covers, and [Log.Reset] to restart the log after receiving one.
 //
-// Inside, record.go and replay.go are pure: bytes to changes, changes to the recovered state. segment.go names, makes and
-// reads the files; log.go is the log itself.
+// record.go and replay.go are pure: they decode bytes into changes, and replay changes into the
+// recovered state. segment.go names, writes and reads the files, load.go recovers the log at Open,
+// synced.go records the synced position, and log.go has Log itself.
 package wal

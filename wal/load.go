@@ -8,7 +8,7 @@ import (
 	"github.com/xebec-io/xebec/internal/disk"
 )
 
-// load reads the log from disk and makes the Log ready to go on behind its last record.
+// load reads the log from disk and positions the Log after its last record.
 func (l *Log) load() (*Recovered, error) {
 	fs := l.cfg.FS
 	numbers, spares, err := listSegments(fs, l.cfg.Dir)
@@ -32,8 +32,8 @@ func (l *Log) load() (*Recovered, error) {
 		l.durable = l.current
 		return &Recovered{}, l.beginSegment()
 	}
-	// A crash while segments were released may leave some of them, not always the newest. What stands before a gap is such a
-	// leftover, or else the replay misses entries and says so.
+	// A crash while segments were being released may leave any subset of them. Segments before a
+	// gap are treated as such leftovers. If they were needed, the replay reports missing entries.
 	first := len(numbers) - 1
 	for first > 0 && numbers[first-1]+1 == numbers[first] {
 		first--
@@ -64,7 +64,8 @@ func (l *Log) load() (*Recovered, error) {
 	return recovered, l.release()
 }
 
-// replaySegments applies all records of the segments, which follow one another, and returns the reader of the newest, closed.
+// replaySegments replays all records of the given consecutive segments. It returns the reader of
+// the newest one, with its file closed.
 func (l *Log) replaySegments(numbers []uint64, log *replay, synced position) (*segmentReader, error) {
 	var before *segmentReader
 	for i, number := range numbers {
@@ -92,7 +93,7 @@ func (l *Log) replaySegments(numbers []uint64, log *replay, synced position) (*s
 	return before, nil
 }
 
-// replay applies the records up to the first that is missing or damaged; end tells which.
+// replay applies records up to the first that is missing or damaged, and sets r.end to the reason.
 func (r *segmentReader) replay(log *replay) error {
 	for {
 		offset := r.offset
@@ -110,9 +111,10 @@ func (r *segmentReader) replay(log *replay) error {
 	}
 }
 
-// checkTail decides whether the newest segment ends where its log ends. A record is written only after the one before it was
-// synced. So one that is missing or damaged was acknowledged if there is another behind it; else it is what the
-// crash left of the last write, and nobody was told that it is there.
+// checkTail distinguishes a torn write from corruption at the end of the newest segment. A record
+// is written only after the previous one was synced. So a missing or damaged record may have been
+// acknowledged if another record follows it, or if it lies before the synced position. Otherwise it
+// is the remains of the last write before a crash, and was never acknowledged.
 func (l *Log) checkTail(r *segmentReader, synced position) error {
 	if r.header.number == synced.segment && r.offset < synced.offset {
 		return r.corrupt(fmt.Sprintf("%v, but the log was synced up to offset %d", r.end, synced.offset))
@@ -130,10 +132,11 @@ func (l *Log) checkTail(r *segmentReader, synced position) error {
 	return nil
 }
 
-// resume puts the writer behind the last record and makes durable what was read.
+// resume positions the writer after the last record and makes the recovered data durable.
 //
-// The process before us may have died between its write and its sync, or been told that the sync failed; then the last record is in the page
-// cache, perhaps marked clean, and not on disk. Writing it again, the same bytes to the same place, makes the next sync mean something.
+// The previous process may have died between its write and its sync, or its sync may have failed.
+// The last record is then in the page cache, possibly marked clean, but not on disk. Rewriting the
+// same bytes in place dirties the pages, so that the next sync really persists them.
 func (l *Log) resume(r *segmentReader) error {
 	file, err := l.cfg.FS.OpenReadWrite(r.name, diskCategory)
 	if err != nil {
@@ -143,7 +146,7 @@ func (l *Log) resume(r *segmentReader) error {
 		file: file, header: r.header, offset: r.offset, size: r.size,
 		grow: min(growBytes, l.cfg.SegmentBytes), empty: r.lastOffset == segmentHeaderBytes,
 	}
-	// Recovered entries point into the record, and a vfs.File may scribble on what it writes.
+	// Recovered entries alias the record, and a vfs.File may modify the buffer that it writes.
 	if _, err := file.WriteAt(slices.Clone(r.last), r.lastOffset); err != nil {
 		return err
 	}

@@ -14,11 +14,11 @@ import (
 	"github.com/xebec-io/xebec/internal/disk"
 )
 
-// Config says where a log lives.
+// Config configures a Log.
 type Config struct {
 	FS           vfs.FS // nil: the operating system's
-	Dir          string // made if it does not exist; nothing else may live there
-	SegmentBytes int64  // a new file is begun when a record would make the present one longer; 0: 16 MiB
+	Dir          string // created if it does not exist; must contain nothing else
+	SegmentBytes int64  // rotate when a record would make the segment larger; 0: 16 MiB
 	Logger       *slog.Logger
 	Registerer   prometheus.Registerer
 }
@@ -26,17 +26,20 @@ type Config struct {
 const (
 	defaultSegmentBytes = 16 << 20
 	growBytes           = 256 << 10
-	// maxSpares bounds the files kept to be recycled, and so the disk space beyond the log itself.
+	// maxSpares bounds the files kept for recycling, and so the disk space used beyond the log
+	// itself.
 	maxSpares = 2
-	// maxIdleBuffer is the staging memory kept between Syncs; one huge record does not hold its memory for ever.
+	// maxIdleBuffer bounds the staging buffer that is kept between Syncs, so that one huge record
+	// does not pin its memory.
 	maxIdleBuffer = 4 << 20
 )
 
 // ErrClosed is returned by every call after Close.
 var ErrClosed = errors.New("the write-ahead log is closed")
 
-// CorruptError says that the log is damaged at a place where a crash cannot have done it. What follows that
-// place may have been acknowledged, so the log is not opened: the member needs its data back from a copy or from the other members.
+// CorruptError reports damage that a crash cannot explain. The data after it may have been
+// acknowledged, so the log is not opened. The member must get its data from a backup or from the
+// other members.
 type CorruptError struct {
 	File   string
 	Offset int64
@@ -47,35 +50,38 @@ func (e *CorruptError) Error() string {
 	return fmt.Sprintf("write-ahead log is corrupt: %s at offset %d: %s", e.File, e.Offset, e.Reason)
 }
 
-// Log is an open log. Append and Sync are for one goroutine; Trim may be called beside them.
+// Log is an open write-ahead log. One goroutine calls Append and Sync. Trim may be called
+// concurrently with them.
 type Log struct {
 	cfg     Config
-	lock    io.Closer // keeps a second process away
+	lock    io.Closer // excludes other processes
 	metrics *metrics
 
-	// mu guards what follows and is held during writes: a Trim delays a Sync by one fdatasync.
+	// mu guards the fields below and is held during writes, so a Trim delays a Sync by one
+	// fdatasync.
 	mu       sync.Mutex
-	err      error     // the first failure, for ever
+	err      error     // the first failure; never cleared
 	segments []segment // from the oldest to the one that writer appends to
 	writer   segmentWriter
-	synced   vfs.File // says up to where the log was synced: see synced.go
-	spares   []uint64 // files to recycle, by their former numbers
-	surplus  []uint64 // and those to remove
+	synced   vfs.File // records how far the log is synced; see synced.go
+	spares   []uint64 // files to recycle, by their former segment numbers
+	surplus  []uint64 // files to delete, likewise
 
 	durable state // what a new Open would find
-	current state // durable and everything staged
+	current state // durable plus everything staged
 
-	staged       []byte // the next record: room for its header, then changes
+	staged       []byte // the next record: space for its header, then changes
 	stagedNewest uint64 // the highest index among its entries
 }
 
 type segment struct {
 	number uint64
-	newest uint64 // the highest index of an entry in it that no reset made worthless
+	newest uint64 // the highest index of an entry in it, ignoring entries before a reset
 }
 
-// Open opens the log in cfg.Dir, or begins one, and returns what it holds. All of that is durable, also what the process
-// before us wrote and did not live to sync. Damage that no crash explains is a *CorruptError.
+// Open opens or creates the log in cfg.Dir and returns its contents. Everything returned is
+// durable, including records that the previous process wrote but did not sync. Damage that a crash
+// cannot explain is reported as a *CorruptError.
 func Open(cfg Config) (*Log, *Recovered, error) {
 	if cfg.FS == nil {
 		cfg.FS = vfs.Default
@@ -112,10 +118,11 @@ func (l *Log) open() (*Recovered, error) {
 	return recovered, l.metrics.register(l.cfg.Registerer)
 }
 
-// Append stages a new hard state (nil: unchanged) and entries, which follow one another. An entry whose index is in the log
-// already replaces it and all after it. Nothing is durable before Sync.
+// Append stages a hard state (nil if unchanged) and consecutive entries. An entry whose index is
+// already in the log replaces that entry and all later ones. Nothing is durable before Sync.
 //
-// An error that is not the log's death (see Sync) means that the entries do not fit and nothing was staged.
+// Unless the log has failed (see Sync) or is closed, an error means that the entries are out of
+// sequence or too large, and nothing was staged.
 func (l *Log) Append(hs *raftpb.HardState, entries []*raftpb.Entry) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -141,7 +148,7 @@ func (l *Log) Append(hs *raftpb.HardState, entries []*raftpb.Entry) error {
 }
 
 func (l *Log) checkAppend(entries []*raftpb.Entry) error {
-	const maxOverhead = 64 // of an entry or a hard state beside the data
+	const maxOverhead = 64 // bytes of an entry or a hard state, excluding the data
 	size := len(l.staged) + maxOverhead
 	for i, e := range entries {
 		if i == 0 {
@@ -159,16 +166,17 @@ func (l *Log) checkAppend(entries []*raftpb.Entry) error {
 	return nil
 }
 
-// Sync makes everything staged durable, with one write and one fdatasync. After an error the log is dead: what was
-// staged may or may not be on disk, and every later call returns that error.
+// Sync makes everything staged durable, with one write and one fdatasync. An error is permanent:
+// the staged changes may or may not be on disk, and every later call returns that error.
 func (l *Log) Sync() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.flush()
 }
 
-// Trim forgets the entries up to index, whose term is given: a snapshot holds them. Files that hold nothing else are recycled.
-// It is durable when it returns, and with it everything staged before; an index trimmed before is no error and does nothing.
+// Trim discards the entries up to index, which a snapshot covers. term is the term of that entry.
+// Segments that contain no other entries are recycled. On return the trim is durable, as is
+// everything staged before it. Trimming to an index that is already trimmed does nothing.
 func (l *Log) Trim(index, term uint64) error {
 	if err := l.trim(index, term); err != nil {
 		return err
@@ -195,8 +203,9 @@ func (l *Log) trim(index, term uint64) error {
 	return l.fail(l.release())
 }
 
-// Reset forgets all entries and lets the log go on after index, whose term is given: a snapshot up to there was received and is
-// durable. The hard state stays. Reset is durable when it returns.
+// Reset discards all entries, so that the log continues after the entry with this index and term.
+// The caller must have a durable snapshot up to that entry. The hard state is kept. On return the
+// reset is durable.
 func (l *Log) Reset(index, term uint64) error {
 	if err := l.reset(index, term); err != nil {
 		return err
@@ -224,7 +233,7 @@ func (l *Log) reset(index, term uint64) error {
 	return l.fail(l.release())
 }
 
-// Close ends the use of the files. What was staged and not synced is dropped.
+// Close closes the files. Changes that were staged but not synced are dropped.
 func (l *Log) Close() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -257,7 +266,7 @@ func (l *Log) closeFiles() error {
 	return errors.Join(errs...)
 }
 
-// fail makes err, if there is one, the log's last word.
+// fail records a non-nil err as the log's permanent error, and returns the log's error.
 func (l *Log) fail(err error) error {
 	if err != nil {
 		l.err = fmt.Errorf("write-ahead log: %w", err)
@@ -292,8 +301,9 @@ func (l *Log) flush() error {
 	return nil
 }
 
-// beginSegment puts the writer on a new file, recycled if there is one. The file is complete and synced before it gets its name, and the
-// name is durable before a record is written: a crash in between leaves a spare file or an empty segment.
+// beginSegment rotates to a new segment, recycling a spare file if there is one. The file is
+// initialized and synced before it is renamed, and the rename is durable before a record is
+// written. A crash in between leaves a spare file or an empty segment.
 func (l *Log) beginSegment() error {
 	fs := l.cfg.FS
 	number, before := uint64(1), int64(0)
@@ -328,7 +338,8 @@ func (l *Log) beginSegment() error {
 	return nil
 }
 
-// prepareSegment writes the header and the opening, which lets the log be read from this segment on once the older ones are gone.
+// prepareSegment writes the header and the opening record, a checkpoint of the log's state that
+// lets replay start at this segment once the older ones are gone.
 func (l *Log) prepareSegment(file vfs.File, header segmentHeader) (segmentWriter, error) {
 	w := segmentWriter{file: file, header: header, grow: min(growBytes, l.cfg.SegmentBytes), empty: true}
 	info, err := file.Stat()
@@ -336,7 +347,8 @@ func (l *Log) prepareSegment(file vfs.File, header segmentHeader) (segmentWriter
 		return w, err
 	}
 	if w.size = info.Size(); w.size < l.cfg.SegmentBytes {
-		// Blocks in one piece make writes faster. Where they cannot be had, the writes still say whether the disk is full.
+		// Contiguous blocks make writes faster. If preallocation fails, the writes will still
+		// report a full disk.
 		if err := file.Preallocate(w.size, l.cfg.SegmentBytes-w.size); err != nil {
 			l.cfg.Logger.Debug("no preallocation for the write-ahead log", "segment", header.number, "error", err)
 		}
@@ -348,7 +360,7 @@ func (l *Log) prepareSegment(file vfs.File, header segmentHeader) (segmentWriter
 	return w, err
 }
 
-// release gives up the oldest segments as long as all that they hold was trimmed.
+// release discards the oldest segments whose entries have all been trimmed.
 func (l *Log) release() error {
 	n := 0
 	for ; n < len(l.segments)-1 && l.segments[n].newest <= l.durable.start; n++ {
@@ -360,11 +372,12 @@ func (l *Log) release() error {
 		return nil
 	}
 	l.segments = append(l.segments[:0], l.segments[n:]...)
-	// Before a file is written to again, its old name must be gone for good.
+	// The renames must be durable before a spare file is overwritten.
 	return disk.SyncDir(l.cfg.FS, l.cfg.Dir)
 }
 
-// discard takes a segment's name away and keeps the file as a spare if there is room for it.
+// discard renames a segment to a spare file. It is recycled, or queued for deletion if it is
+// oversized or there are enough spares.
 func (l *Log) discard(number uint64) error {
 	fs := l.cfg.FS
 	path := fs.PathJoin(l.cfg.Dir, segmentName(number))
@@ -383,8 +396,8 @@ func (l *Log) discard(number uint64) error {
 	return nil
 }
 
-// removeSurplus removes the files that discard had no room for. That takes the file system some 10 ms each, for which no Sync waits.
-// What a crash leaves of them, Open removes.
+// removeSurplus deletes the files that discard has queued. Each deletion takes about 10 ms, so it
+// runs without the lock and does not delay Sync. Open deletes any that a crash leaves behind.
 func (l *Log) removeSurplus() error {
 	l.mu.Lock()
 	surplus := l.surplus

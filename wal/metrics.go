@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// metrics carry etcd's names, which dashboards know.
+// metrics uses etcd's metric names, so that existing dashboards work.
 type metrics struct {
 	syncSeconds  prometheus.Histogram
 	writeSeconds prometheus.Histogram

@@ -9,14 +9,14 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// A record is what one Sync writes: a header and a payload of changes. The header is, in little endian,
+// A record is what one Sync writes: a header and a payload of changes. The header is little-endian:
 //
 //	mark    8 bytes  the segment's salt plus the record's offset in the file
 //	length  4 bytes  of the payload
 //	crc     4 bytes  CRC-32C of mark, length and payload
 //
-// The mark says "a record of this segment begins here" and nothing else does: neither what a recycled file still holds
-// of its former life, nor a copy of a record inside an entry.
+// The mark identifies the start of a record in this segment. Neither stale data in a recycled file
+// nor a copy of a record inside an entry has the right mark.
 const (
 	recordHeaderBytes = 16
 	recordAlign       = 8
@@ -25,14 +25,14 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// seal fills in the header of a record whose payload stands behind it.
+// seal fills in the header of a record whose payload is already in place.
 func seal(record []byte, mark uint64) {
 	binary.LittleEndian.PutUint64(record, mark)
 	binary.LittleEndian.PutUint32(record[8:], uint32(len(record)-recordHeaderBytes))
 	binary.LittleEndian.PutUint32(record[12:], checksum(record))
 }
 
-// intact reports whether the record is as seal left it.
+// intact reports whether the record's checksum matches.
 func intact(record []byte) bool {
 	return binary.LittleEndian.Uint32(record[12:]) == checksum(record)
 }
@@ -41,7 +41,7 @@ func checksum(record []byte) uint32 {
 	return crc32.Update(crc32.Checksum(record[:12], castagnoli), castagnoli, record[recordHeaderBytes:])
 }
 
-// aligned is the offset at which the record after one that ends at offset begins.
+// aligned returns the offset of the next record after one that ends at offset.
 func aligned(offset int64) int64 { return (offset + recordAlign - 1) &^ (recordAlign - 1) }
 
 // changeKind is the first byte of a change in a payload. The numbers are part of the format.
@@ -55,10 +55,10 @@ const (
 	changeOpening   changeKind = 5 // a state: the first change of every segment
 )
 
-// state is what the log says beside the entries themselves.
+// state is the log's metadata: everything except the entries.
 type state struct {
 	term, vote, commit uint64 // the hard state
-	start, startTerm   uint64 // the entry before the first one: the last that was trimmed or reset to
+	start, startTerm   uint64 // the entry before the first, as set by the last trim or reset
 	next               uint64 // index of the entry that would extend the log
 }
 
@@ -104,7 +104,7 @@ func appendOpening(b []byte, s state) []byte {
 	return b
 }
 
-// decodeChange takes the first change off a payload that is not empty.
+// decodeChange decodes the first change of a non-empty payload.
 func decodeChange(payload []byte) (c change, rest []byte, err error) {
 	d := decoder{rest: payload[1:]}
 	c.kind = changeKind(payload[0])
@@ -133,7 +133,8 @@ func decodeChange(payload []byte) (c change, rest []byte, err error) {
 
 var errShortChange = errors.New("a change ends beyond its record")
 
-// decoder reads fields off a payload. After the first field that is not there, short is set and all further ones are zero.
+// decoder reads fields from a payload. After the first truncated field, short is set and all
+// further fields are zero.
 type decoder struct {
 	rest  []byte
 	short bool

@@ -9,28 +9,29 @@ import (
 
 // Recovered is what the log held when it was opened.
 type Recovered struct {
-	// HardState is the last one appended, nil if there never was any. It is never behind the start of the log: a snapshot
-	// holds committed entries only, so Commit is at least Start, and Term at least StartTerm.
+	// HardState is the last hard state appended, or nil if there was none. It is never behind the
+	// start of the log: a snapshot contains only committed entries, so Commit is at least Start and
+	// Term is at least StartTerm.
 	HardState *raftpb.HardState
 	// Entries are those after Start, without a gap.
 	Entries []*raftpb.Entry
-	// Start and StartTerm belong to the entry before the first: the last one trimmed, or the one reset to. Zero in a
-	// log that holds everything since the cluster began.
+	// Start and StartTerm identify the entry before the first, as set by the last Trim or Reset.
+	// They are zero if there was neither.
 	Start, StartTerm uint64
 }
 
-// replay turns the changes of all records, in their order, into the state and the entries they leave.
-// Its entries are those right before state.next; the older ones may stand in segments that are gone.
+// replay applies the changes of all records in order, to produce the final state and entries.
+// entries ends just before state.next. Older entries may have been in segments that were released.
 type replay struct {
 	state
 	entries []*raftpb.Entry
-	// newest holds, for every segment begun, the highest index of an entry in it that no reset made worthless.
+	// newest holds the highest entry index in each segment so far, ignoring entries before a reset.
 	newest []uint64
 	slots  entrySlots
 }
 
-// apply applies the changes of one record. An error means that the record does not fit what came before, which an
-// intact log never shows.
+// apply applies the changes of one record. An error means that the record is inconsistent with the
+// earlier ones, which cannot happen in an intact log.
 func (r *replay) apply(payload []byte) error {
 	for len(payload) > 0 {
 		c, rest, err := decodeChange(payload)
@@ -68,7 +69,8 @@ func (r *replay) apply(payload []byte) error {
 	return nil
 }
 
-// open begins with a segment's opening: the whole state if it is the first one read, else what we know already.
+// open handles a segment's opening record. In the first segment it initializes the state, and in
+// later ones it must match the state.
 func (r *replay) open(s state) error {
 	if s.next <= s.start {
 		return fmt.Errorf("the log would end at entry %d, before its start %d", s.next-1, s.start)
@@ -106,8 +108,8 @@ func (r *replay) recovered() (*Recovered, error) {
 	rec := &Recovered{Entries: r.entries, Start: r.start, StartTerm: r.startTerm}
 	term, vote, commit := r.term, r.vote, r.commit
 	if term < r.startTerm {
-		// The member learned of this term with the snapshot that the log starts after, and cannot have voted in it: a vote is
-		// sent only after the hard state that holds it is durable.
+		// The member learned of this term from the snapshot at the start of the log. It cannot have
+		// voted in it, because a vote is sent only after its hard state is durable.
 		term, vote = r.startTerm, 0
 	}
 	commit = max(commit, r.start)
@@ -117,7 +119,7 @@ func (r *replay) recovered() (*Recovered, error) {
 	return rec, nil
 }
 
-// checkEntry says whether an entry may be appended now.
+// checkEntry returns an error if an entry with this index cannot be appended.
 func (s *state) checkEntry(index uint64) error {
 	if index <= s.start {
 		return fmt.Errorf("entry %d is not after the start of the log, %d", index, s.start)
@@ -140,8 +142,9 @@ func (s *state) reset(index, term uint64) {
 	s.start, s.startTerm, s.next = index, term, index+1
 }
 
-// entrySlots hands out the recovered entries. Several are allocated together: raft's messages hold pointers to their
-// numbers, which would otherwise be four allocations an entry. Few, because one that is in use keeps the data of its neighbours.
+// entrySlots allocates recovered entries in batches. A raftpb.Entry has pointer fields, so each
+// would otherwise take four allocations. Batches are small because one live entry keeps the data of
+// its whole batch in memory.
 type entrySlots []struct {
 	entry       raftpb.Entry
 	term, index uint64

@@ -19,7 +19,7 @@ import (
 
 const (
 	segmentSuffix = ".wal"
-	// spareSuffix marks a file whose content is worthless: one to recycle, or one that is being made.
+	// spareSuffix marks a file whose content is unused: one to recycle, or one being initialized.
 	spareSuffix = ".spare"
 
 	diskCategory vfs.DiskWriteCategory = "xebec-wal"
@@ -38,11 +38,12 @@ func segmentNumber(name string) (uint64, bool) {
 	return number, err == nil
 }
 
-// segmentHeader stands at the beginning of every segment; docs/format/wal.md draws it. The first record follows it.
+// segmentHeader is at the start of every segment, followed by the first record. docs/format/wal.md
+// has the layout.
 type segmentHeader struct {
 	number uint64
-	salt   uint64 // random: tells this segment's records from those of the file's former lives
-	before int64  // where the records of the segment before end, 0 if there is none
+	salt   uint64 // random; distinguishes this segment's records from stale data in the file
+	before int64  // the end offset of the previous segment's records; 0 if there is none
 }
 
 const (
@@ -80,10 +81,10 @@ func decodeSegmentHeader(b []byte) (segmentHeader, error) {
 	}, nil
 }
 
-// mark is what a record of the segment at offset begins with.
+// mark returns the value that a record at this offset must start with.
 func (h segmentHeader) mark(offset int64) uint64 { return h.salt + uint64(offset) }
 
-// newSegmentHeader draws the salt.
+// newSegmentHeader returns a header with a random salt.
 func newSegmentHeader(number uint64, before int64) segmentHeader {
 	return segmentHeader{number: number, salt: rand.Uint64(), before: before}
 }
@@ -100,20 +101,21 @@ type segmentReader struct {
 	// Set by replay:
 	last       []byte // the last record that was applied
 	lastOffset int64
-	end        damage // why there is no further one
+	end        damage // why no further record could be read
 }
 
-// damage says why no record could be read. Only the caller knows whether that is an end, a torn write or a corruption.
+// damage is the reason why no record could be read. Only the caller can tell whether that is the
+// end of the log, a torn write or corruption.
 type damage string
 
 func (d damage) Error() string { return string(d) }
 
 const noRecord damage = "no record begins here"
 
-// readBytes are read from a segment at a time. A multiple of recordAlign.
+// readBytes is the size of reads from a segment. It must be a multiple of recordAlign.
 const readBytes = 1 << 20
 
-// openSegment opens a segment to read the records behind its header. A damaged header is a *CorruptError.
+// openSegment opens a segment for reading its records. A damaged header is a *CorruptError.
 func openSegment(fs vfs.FS, dir string, number uint64) (*segmentReader, error) {
 	name := fs.PathJoin(dir, segmentName(number))
 	file, err := fs.Open(name, vfs.SequentialReadsOption)
@@ -148,8 +150,8 @@ func (r *segmentReader) readHeader(number uint64) error {
 	return nil
 }
 
-// next returns the next record, in memory of its own, and moves behind it. The error is a damage if there is no intact
-// record; the offset stays then.
+// next returns the next record in a new buffer and advances past it. If there is no intact record,
+// it returns an error of type damage and leaves the offset unchanged.
 func (r *segmentReader) next() ([]byte, error) {
 	head, err := r.buf.Peek(recordHeaderBytes)
 	if err != nil {
@@ -187,7 +189,8 @@ func (r *segmentReader) corrupt(reason string) *CorruptError {
 	return &CorruptError{File: r.name, Offset: r.offset, Reason: reason}
 }
 
-// unreadable says why a read failed. What a disk cannot read any more is as lost as what has the wrong checksum.
+// unreadable wraps a read error. EIO counts as corruption, because data that the disk cannot read
+// is as lost as data with a bad checksum.
 func unreadable(file string, offset int64, err error) error {
 	if errors.Is(err, syscall.EIO) {
 		return &CorruptError{File: file, Offset: offset, Reason: err.Error()}
@@ -195,7 +198,8 @@ func unreadable(file string, offset int64, err error) error {
 	return fmt.Errorf("read %s at offset %d: %w", file, offset, err)
 }
 
-// findMark looks for the beginning of a record behind the place where next found none, and returns its offset or 0.
+// findMark searches for the start of a record after the offset where next failed. It returns the
+// record's offset, or 0.
 func (r *segmentReader) findMark() (int64, error) {
 	chunk := make([]byte, min(r.size, readBytes))
 	for offset := r.offset + recordAlign; offset < r.size; offset += readBytes {
@@ -218,12 +222,13 @@ type segmentWriter struct {
 	header  segmentHeader
 	offset  int64 // of the next record
 	size    int64 // of the file
-	grow    int64 // the size grows in steps of this
+	grow    int64 // the step in which the file grows
 	typical int64 // a moving average of the records' sizes
-	empty   bool  // there is no record but the opening
+	empty   bool  // the segment has only its opening record
 }
 
-// write seals the record, writes it in one call and syncs it. It returns the record's memory, which may have grown.
+// write seals the record, writes it with one call and syncs it. It returns the record's buffer,
+// which may have grown.
 func (w *segmentWriter) write(record []byte, m *metrics) ([]byte, error) {
 	seal(record, w.header.mark(w.offset))
 	record, err := w.writeRaw(record, m)
@@ -231,12 +236,14 @@ func (w *segmentWriter) write(record []byte, m *metrics) ([]byte, error) {
 	return record, err
 }
 
-// writeRaw writes b where the next record goes, and syncs it.
+// writeRaw writes b at the offset of the next record and syncs it.
 //
-// A file that is not recycled has blocks but no size yet. Were every record to move the end of the file, every fdatasync
-// would wait for the file system's journal too; so a record that does is followed by zeros up to the next step. On ext4 the
-// median sync of 1 KB took 0.15 ms instead of 0.19 ms, as in a recycled file. Among large records there are no zeros, also behind a small one: few
-// would fit in, and the disk would write all that it gets twice.
+// A new file has preallocated blocks but no size yet. If every record extended the file, every
+// fdatasync would also wait for the file system's journal. So a record that extends the file is
+// padded with zeros up to the next growth step. On ext4 this reduced the median sync of 1 KB from
+// 0.19 ms to 0.15 ms, the same as in a recycled file. There is no padding while records are large,
+// even after an occasional small one: few records would fit in a step, and the disk would write
+// everything twice.
 func (w *segmentWriter) writeRaw(b []byte, m *metrics) ([]byte, error) {
 	end := w.offset + int64(len(b))
 	w.typical += (int64(len(b)) - w.typical) / 8
@@ -264,7 +271,8 @@ func (w *segmentWriter) writeRaw(b []byte, m *metrics) ([]byte, error) {
 
 func atEnd(err error) bool { return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) }
 
-// listSegments returns the numbers of the segments in dir in ascending order, and the names of the spare files.
+// listSegments returns the numbers of the segments in dir in ascending order, and the names of the
+// spare files.
 func listSegments(fs vfs.FS, dir string) (numbers []uint64, spares []string, err error) {
 	names, err := fs.List(dir)
 	if err != nil {

@@ -8,15 +8,16 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// syncedName is a small file that says up to where the log was synced and so may have been acknowledged. Without it, damage to the last records
-// would look like a write that a crash tore.
+// syncedName is a small file that records how far the log was synced, and so may have been
+// acknowledged. Without it, corruption of the last records would look like a torn write.
 //
-// It is written after each sync of the log, and not synced itself, which would double the cost of a record. So it knows everything when the process was
-// killed, and after a power cut what the kernel had written out: all but the last half minute. An older one says less and nothing wrong. One that is damaged
-// says nothing.
+// It is written after each sync of the log, but not synced then, which would double the cost of a
+// record. It is therefore current after a process crash. After a power failure it is as recent as
+// the kernel's writeback, up to about 30 seconds old. A stale position is still a correct lower
+// bound, and a damaged file is ignored.
 const syncedName = "synced"
 
-// position is a place in the log: records of this segment and the ones before it were synced up to there.
+// position is an offset in a segment, up to which the log was synced.
 type position struct {
 	segment uint64
 	offset  int64
@@ -30,7 +31,8 @@ func (p position) encode() []byte {
 	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 }
 
-// openSynced opens the file, or makes it, and returns what it says: the zero position if nothing.
+// openSynced opens or creates the file and returns its position, which is zero if the file is empty
+// or damaged.
 func openSynced(fs vfs.FS, dir string) (vfs.File, position, error) {
 	file, err := fs.OpenReadWrite(fs.PathJoin(dir, syncedName), diskCategory)
 	if err != nil {
@@ -46,7 +48,7 @@ func openSynced(fs vfs.FS, dir string) (vfs.File, position, error) {
 	return file, position{binary.LittleEndian.Uint64(b), int64(binary.LittleEndian.Uint64(b[8:]))}, nil
 }
 
-// noteSynced says that all that is written now is synced.
+// noteSynced records that everything written so far is synced.
 func (l *Log) noteSynced() error {
 	p := position{l.writer.header.number, l.writer.offset}
 	_, err := l.synced.WriteAt(p.encode(), 0)
