@@ -19,11 +19,11 @@ import (
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
-// Config says where a member's snapshots live.
+// Config configures a Dir.
 type Config struct {
 	FS     vfs.FS // nil: the operating system's
-	Dir    string // made if it does not exist; nothing else may live there
-	Keep   int    // how many snapshots stay; 0: 2
+	Dir    string // created if it does not exist; must contain nothing else
+	Keep   int    // number of snapshots to retain; 0: 2
 	Logger *slog.Logger
 }
 
@@ -34,8 +34,8 @@ const (
 	partialSuffix = ".partial"
 
 	diskCategory vfs.DiskWriteCategory = "xebec-snapshot"
-	// flushBytes of a new snapshot at a time go to the disk while it is written. Left to the end, they would delay the log's
-	// syncs on the same disk.
+	// flushBytes is the interval at which a snapshot is flushed to disk while it is written. One
+	// large flush at the end would delay the log's syncs on the same disk.
 	flushBytes = 4 << 20
 )
 
@@ -44,10 +44,10 @@ type Info struct {
 	Meta
 	Path  string
 	Bytes int64  // the file's size
-	Hash  uint64 // of the meta data and the content; 0 from List, which does not read that far
+	Hash  uint64 // of the metadata and the content; List leaves it 0
 }
 
-// Dir is the directory of a member's snapshots. Its methods may be called from several goroutines.
+// Dir is the directory of a member's snapshots. It is safe for concurrent use.
 type Dir struct {
 	cfg Config
 
@@ -55,7 +55,7 @@ type Dir struct {
 	partials int // numbers the partial files
 }
 
-// OpenDir opens the directory and removes what a crash left half-written.
+// OpenDir opens the directory and removes partial files left by a crash.
 func OpenDir(cfg Config) (*Dir, error) {
 	if cfg.FS == nil {
 		cfg.FS = vfs.Default
@@ -81,14 +81,15 @@ func OpenDir(cfg Config) (*Dir, error) {
 			}
 		}
 	}
-	// The process before us may have died between naming a snapshot and making the name durable.
+	// The previous process may have died between renaming a snapshot and syncing the directory.
 	if err := disk.SyncDir(cfg.FS, cfg.Dir); err != nil {
 		return nil, fmt.Errorf("open snapshots: %w", err)
 	}
 	return d, nil
 }
 
-// Create makes a snapshot of what write writes. It replaces one of the same index and term.
+// Create stores a snapshot whose content write produces. It replaces an existing snapshot with the
+// same index and term.
 func (d *Dir) Create(m Meta, write func(io.Writer) error) (Info, error) {
 	info, err := d.publish(func(file io.Writer) error {
 		w, err := NewWriter(file, m)
@@ -106,7 +107,7 @@ func (d *Dir) Create(m Meta, write func(io.Writer) error) (Info, error) {
 	return info, nil
 }
 
-// Receive makes a snapshot of a stream, of which it reads nothing beyond the snapshot's end.
+// Receive stores a snapshot from a stream. It does not read beyond the end of the snapshot.
 func (d *Dir) Receive(r io.Reader) (Info, error) {
 	info, err := d.publish(func(file io.Writer) error {
 		in, err := NewReader(io.TeeReader(r, file))
@@ -122,8 +123,8 @@ func (d *Dir) Receive(r io.Reader) (Info, error) {
 	return info, nil
 }
 
-// List returns the snapshots, the newest first. A file whose header is damaged is left out, with a warning. Whether the content is
-// intact shows when it is read.
+// List returns the snapshots, newest first. It skips files with a damaged header and logs a
+// warning. It does not verify the content.
 func (d *Dir) List() ([]Info, error) {
 	names, err := d.names()
 	if err != nil {
@@ -145,7 +146,7 @@ func (d *Dir) List() ([]Info, error) {
 	return infos, nil
 }
 
-// Open returns a reader of the snapshot's content. The caller closes the closer, which is the file.
+// Open returns a reader for the snapshot's content, and the file, which the caller must close.
 func (d *Dir) Open(info Info) (*Reader, io.Closer, error) {
 	file, err := d.cfg.FS.Open(info.Path, vfs.SequentialReadsOption)
 	if err != nil {
@@ -158,8 +159,9 @@ func (d *Dir) Open(info Info) (*Reader, io.Closer, error) {
 	return r, file, nil
 }
 
-// RemoveDamaged reads all snapshots to their ends and removes those that are damaged. It returns what is wrong with each, and why it could not
-// look at all of them. Beside a member at work it uses the disk half of the time.
+// RemoveDamaged scrubs the directory: it verifies every snapshot and removes the damaged ones. It
+// returns one error per damaged snapshot, and err if it could not check them all. It reads only
+// half of the time, to leave disk bandwidth for the running member.
 func (d *Dir) RemoveDamaged(ctx context.Context) (damaged []error, err error) {
 	names, err := d.names()
 	if err != nil {
@@ -170,7 +172,7 @@ func (d *Dir) RemoveDamaged(ctx context.Context) (damaged []error, err error) {
 		_, err := verifyTo(d.cfg.FS, path, &leisure{ctx: ctx, began: time.Now()})
 		var corrupt *CorruptError
 		switch {
-		case errors.Is(err, fs.ErrNotExist): // there are enough newer ones
+		case errors.Is(err, fs.ErrNotExist): // pruned in the meantime
 		case errors.As(err, &corrupt):
 			damaged = append(damaged, err)
 			if err := d.cfg.FS.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -186,7 +188,7 @@ func (d *Dir) RemoveDamaged(ctx context.Context) (damaged []error, err error) {
 	return damaged, nil
 }
 
-// leisure takes what is read in vain, and rests as long as the reading took.
+// leisure is a rate-limited io.Discard. It sleeps for as long as the preceding reads took.
 type leisure struct {
 	ctx   context.Context
 	began time.Time
@@ -201,7 +203,8 @@ func (l *leisure) Write(b []byte) (int, error) {
 	return len(b), l.ctx.Err()
 }
 
-// publish lets fill write a file and gives it its name once it is durable and verified. Then it removes the oldest snapshots.
+// publish has fill write a temporary file, and renames the file once it is durable and verified. It
+// then removes the oldest snapshots.
 func (d *Dir) publish(fill func(io.Writer) error) (Info, error) {
 	fs := d.cfg.FS
 	d.mu.Lock()
@@ -251,7 +254,7 @@ func writeFile(file vfs.File, fill func(io.Writer) error) error {
 	return errors.Join(err, file.Close())
 }
 
-// prune removes all but the newest snapshots, and never the one at keep.
+// prune removes all but the newest Config.Keep snapshots. It never removes the file keep.
 func (d *Dir) prune(keep string) error {
 	names, err := d.names()
 	if err != nil {
@@ -267,10 +270,10 @@ func (d *Dir) prune(keep string) error {
 	return nil
 }
 
-// fileName sorts as the log does.
+// fileName returns a name that sorts in log order.
 func fileName(m Meta) string { return fmt.Sprintf("%016x-%016x%s", m.Index, m.Term, suffix) }
 
-// names are the names of the snapshots, the newest first.
+// names returns the file names of the snapshots, newest first.
 func (d *Dir) names() ([]string, error) {
 	names, err := d.cfg.FS.List(d.cfg.Dir)
 	if err != nil {
@@ -303,7 +306,8 @@ func (d *Dir) describe(name string) (Info, error) {
 	return Info{Meta: r.meta, Path: path, Bytes: stat.Size()}, nil
 }
 
-// Verify reads a whole snapshot file and says what it is. A *CorruptError means that it is damaged.
+// Verify reads and checks a whole snapshot file, and describes it. A *CorruptError means that it is
+// damaged.
 func Verify(fs vfs.FS, path string) (Info, error) { return verifyTo(fs, path, io.Discard) }
 
 func verifyTo(fs vfs.FS, path string, content io.Writer) (Info, error) {

@@ -1,14 +1,18 @@
-// Package snapshot keeps full snapshots of a member's state machine as files, and defines the stream they are made of, which also
-// goes from member to member.
+// Package snapshot stores full snapshots of a member's state machine as files, and defines their
+// stream format, which is also used to send them between members.
 //
-// One meets [Dir], the directory of a member's snapshots, and [Writer] and [Reader], the two ends of a stream. What is inside a
-// snapshot is the caller's; the package adds the position in the raft log that it stands for ([Meta]) and what it takes to notice any damage.
+// [Dir] is the directory of a member's snapshots. [Writer] and [Reader] encode and decode a stream.
+// The content is opaque to this package, which adds the snapshot's position in the raft log
+// ([Meta]) and checksums.
 //
-// It promises:
+// Guarantees:
 //
-//  1. A Reader returns only bytes that passed their block's checksum, and io.EOF only after the whole stream was found complete and in order.
-//  2. A snapshot that [Dir.Create] or [Dir.Receive] returned is durable and was read back from disk and verified. Only then are older ones removed.
-//  3. A crash at any moment leaves the snapshots that were there, and perhaps the new one; never a part of one.
+//  1. A Reader returns only bytes that passed their block's checksum, and returns io.EOF only after
+//     verifying that the whole stream is complete and in order.
+//  2. A snapshot returned by [Dir.Create] or [Dir.Receive] is durable, and has been read back and
+//     verified. Older snapshots are removed only after that.
+//  3. A crash at any point leaves the existing snapshots and possibly the new one, but never a
+//     partial snapshot.
 //
 // docs/format/snapshot.md describes the format.
 package snapshot

@@ -12,16 +12,17 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// Meta says what a snapshot stands for: the state after the raft entry at Index was applied.
+// Meta describes a snapshot: the state after the raft entry at Index was applied.
 type Meta struct {
 	Index, Term uint64
 	Revision    int64
-	ConfState   []byte // the members then: a marshalled raftpb.ConfState
+	ConfState   []byte // the membership at Index: a marshalled raftpb.ConfState
 	ClusterID   uint64
 	Time        time.Time // when it was taken, in UTC
 }
 
-// The stream is a header, blocks, and a trailer, which is a block of length zero followed by the totals.
+// The stream is a header, blocks, and a trailer, which is a block of length zero followed by the
+// totals.
 const (
 	magic         = "xebecsnp"
 	version       = 1
@@ -30,12 +31,12 @@ const (
 	blockBytes    = 256 << 10
 	trailerBytes  = 20 // length, hash, crc
 	maxMetaBytes  = 1 << 20
-	maxBlockBytes = 1 << 20 // what a reader accepts
+	maxBlockBytes = 1 << 20 // the largest block that a reader accepts
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// CorruptError says that a snapshot is damaged.
+// CorruptError reports that a snapshot is damaged.
 type CorruptError struct {
 	File   string // empty for a stream that is not a file
 	Offset int64
@@ -46,7 +47,7 @@ func (e *CorruptError) Error() string {
 	return fmt.Sprintf("snapshot %sis corrupt at offset %d: %s", place(e.File), e.Offset, e.Reason)
 }
 
-// place is a file's name in the middle of a sentence.
+// place formats an optional file name for an error message.
 func place(file string) string {
 	if file == "" {
 		return ""
@@ -54,10 +55,10 @@ func place(file string) string {
 	return file + " "
 }
 
-// Writer writes a snapshot's content as a stream. It holds one block; small writes are cheap.
+// Writer encodes a snapshot's content as a stream. It buffers one block, so small writes are cheap.
 type Writer struct {
 	w      io.Writer
-	block  []byte // room for the block's header, then content
+	block  []byte // space for the block's header, then content
 	hash   *xxhash.Digest
 	length int64
 	err    error
@@ -93,8 +94,8 @@ func (w *Writer) Write(p []byte) (int, error) {
 	return written, w.err
 }
 
-// Close writes what is left and the trailer, without which no reader takes the stream for complete. Do not call it when the
-// content could not be written to its end. The writer below stays open.
+// Close writes the last block and the trailer, which marks the stream as complete. Do not call it
+// if writing the content failed. It does not close the underlying writer.
 func (w *Writer) Close() error {
 	if w.err == nil && len(w.block) > blockHeaderBytes {
 		w.flush()
@@ -136,7 +137,7 @@ func appendHeader(b []byte, m Meta) []byte {
 	b = binary.LittleEndian.AppendUint64(b, m.Term)
 	b = binary.LittleEndian.AppendUint64(b, uint64(m.Revision))
 	b = binary.LittleEndian.AppendUint64(b, m.ClusterID)
-	var nanoseconds int64 // since 1970; 0 is no time
+	var nanoseconds int64 // since 1970; 0 for the zero Time
 	if !m.Time.IsZero() {
 		nanoseconds = m.Time.UnixNano()
 	}
@@ -145,13 +146,13 @@ func appendHeader(b []byte, m Meta) []byte {
 	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 }
 
-// Reader reads a snapshot's content from a stream, of which it reads not one byte more than belongs to the snapshot.
+// Reader decodes a snapshot's content from a stream. It never reads beyond the end of the snapshot.
 type Reader struct {
 	r      io.Reader
-	file   string // for errors; empty if the stream is none
+	file   string // for error messages; empty if the stream is not a file
 	meta   Meta
-	block  []byte // the content of the present block
-	rest   []byte // what of it was not returned yet
+	block  []byte // the content of the current block
+	rest   []byte // the part of block that has not been returned yet
 	hash   *xxhash.Digest
 	sum    uint64 // the hash, once the trailer was read
 	length int64  // of the content so far
@@ -170,11 +171,12 @@ func newReader(r io.Reader, file string) (*Reader, error) {
 	return in, nil
 }
 
-// Meta says what the snapshot stands for.
+// Meta returns the snapshot's metadata.
 func (r *Reader) Meta() Meta { return r.meta }
 
-// Read returns content that was verified block by block, and io.EOF after the whole was. A *CorruptError says that it is damaged,
-// io.ErrUnexpectedEOF that a stream which is no file was cut off.
+// Read returns content that is verified block by block, and io.EOF once the whole snapshot is
+// verified. A *CorruptError means that the snapshot is damaged. io.ErrUnexpectedEOF means that a
+// stream other than a file was truncated.
 func (r *Reader) Read(p []byte) (int, error) {
 	if len(p) == 0 {
 		return 0, nil
@@ -227,7 +229,8 @@ func (r *Reader) readHeader() error {
 	return nil
 }
 
-// readBlock reads the next block into rest; io.EOF is a trailer that agrees with what was read.
+// readBlock reads the next block into rest. It returns io.EOF at a trailer that matches the
+// content.
 func (r *Reader) readBlock() error {
 	start := r.offset
 	var head [blockHeaderBytes]byte
@@ -283,7 +286,7 @@ func (r *Reader) fill(p []byte) error {
 		err = io.ErrUnexpectedEOF
 	}
 	if r.file != "" && (errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.EIO)) {
-		return r.corrupt(r.offset, err.Error()) // a file was whole when it got its name
+		return r.corrupt(r.offset, err.Error()) // files are complete before they are renamed
 	}
 	if err != nil {
 		return fmt.Errorf("read snapshot %sat offset %d: %w", place(r.file), r.offset, err)
