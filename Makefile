@@ -21,7 +21,7 @@ export CGO_ENABLED = 0
 # What is built does not depend on the state of the repository, its owner or its path.
 export GOFLAGS := $(GOFLAGS) -buildvcs=false -trimpath
 
-.PHONY: help build install up down test test-guest check generate bench bench-api sim sim-membership soak fuzz mutants upstream differential conformance dist runtime
+.PHONY: help build install up down test test-guest test-hosts bench-idle check generate bench bench-api sim sim-membership soak fuzz mutants upstream differential conformance dist runtime
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
@@ -49,6 +49,15 @@ test: ## every test but the long ones, with the race detector
 test: build
 	CGO_ENABLED=1 XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test -race -timeout 1h $$($(GO) list ./... | grep -v /test/)
 	CGO_ENABLED=1 XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test -race -timeout 1h -p 1 ./test/...
+
+test-hosts: ## five hosts with three masters, seven with five, and 60 runs of init and join that are killed at random (root)
+test-hosts: build
+	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test ./test/hosts -count=1 -v -timeout 1h -hosts.nodes=2 -hosts.outage=50s -hosts.rounds=20
+	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test ./test/hosts -count=1 -v -timeout 1h -hosts.nodes=2 -hosts.outage=50s -hosts.masters=5 -run TestCluster
+
+bench-idle: ## memory and CPU of an idle host after xebec init; two minutes (root)
+bench-idle: build
+	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test ./test/hosts -run '^$$' -bench IdleHost -benchtime 1x
 
 test-guest: ## the .deb on an emulated Debian host with systemd and cgroup v2; RUN=regexp picks tests (root, QEMU, mmdebstrap)
 test-guest: bundled-amd64

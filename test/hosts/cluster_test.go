@@ -109,7 +109,7 @@ func TestCluster(t *testing.T) {
 
 // serveRegistry serves the program as the image web:v1 of a registry that needs a password.
 func (s *site) serveRegistry() (address string) {
-	registry := registrytest.New(s.T, ociimage.Image{Names: []string{"example.com/web:v1"}, Program: s.xebec, Path: "/web"})
+	registry := registrytest.New(s.TB, ociimage.Image{Names: []string{"example.com/web:v1"}, Program: s.xebec, Path: "/web"})
 	registry.User, registry.Password = "user", "secret"
 	l, err := net.Listen("tcp", s.bridge.Address.Addr().String()+":0")
 	s.must(err)

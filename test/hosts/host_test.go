@@ -28,7 +28,7 @@ const limit = 4 * time.Minute
 
 // site is a network with hosts on it. The test itself is the workstation.
 type site struct {
-	*testing.T
+	testing.TB
 	xebec, dir string
 	bridge     machine.Bridge
 	hosts      []*host
@@ -42,11 +42,11 @@ type host struct {
 	machine machine.Machine
 }
 
-func newSite(t *testing.T) *site {
+func newSite(t testing.TB) *site {
 	t.Helper()
 	namespacetest.Need(t)
 	t.Setenv("NO_PROXY", "*")
-	s := &site{T: t, xebec: program.Xebec(t), dir: t.TempDir()}
+	s := &site{TB: t, xebec: program.Xebec(t), dir: t.TempDir()}
 	s.bridge = machine.Bridge{
 		Name:    fmt.Sprint("xh", os.Getpid()),
 		Address: netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 217, byte(os.Getpid()), 1}), 24),
