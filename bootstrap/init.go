@@ -6,7 +6,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"io"
-	"strings"
+	"os"
 	"time"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/addon"
@@ -14,6 +14,7 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/enroll"
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
+	"github.com/xebec-io/xebec/internal/access"
 )
 
 // Init makes this host a new cluster, and writes to progress the lines that join further hosts. It
@@ -69,8 +70,8 @@ func (s *setup) createCertificates(context.Context) error {
 
 // certifyMaster issues the certificates of the master and the administrator, and writes admin.conf.
 func (s *setup) certifyMaster() error {
-	if len(s.TLSSANs) == 0 { // a later run without the flag must not drop the names
-		s.TLSSANs = splitAll(s.record.Flags[host.Master]["tls-san"])
+	if _, err := os.Stat(access.AdminConfig(s.Dir)); err == nil {
+		return nil // done by an earlier run; the master keeps them in line with its settings
 	}
 	if err := s.cluster().CertifyMaster(s.host); err != nil {
 		return err
@@ -81,17 +82,13 @@ func (s *setup) certifyMaster() error {
 	return s.writeAdminConfig()
 }
 
-func splitAll(values []string) []string {
-	return strings.FieldsFunc(strings.Join(values, ","), func(r rune) bool { return r == ',' })
-}
-
 func (s *setup) installDNS(ctx context.Context) error {
 	_, config, err := phase.Client(phase.APIAddress(s.record.Address), s.host.CertDir(host.Master), certs.Admin)
 	if err != nil {
 		return err
 	}
 	nodes := 0
-	if s.record.Node && len(s.record.Flags[host.Node]["node-taints"]) == 0 && !s.Tainted {
+	if s.record.Node && !s.has(host.Node, "node-taints") { // with taints, DNS may have to wait for another node
 		nodes = 1
 	}
 	return addon.DNS.Install(ctx, config, s.cluster(), nodes)

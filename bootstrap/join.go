@@ -1,6 +1,7 @@
 package bootstrap
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -79,6 +80,11 @@ func (s *setup) findCluster(ctx context.Context, c JoinConfig) (*enroll.Client, 
 	if r.Master && info.Role != enroll.MasterRole {
 		return nil, nil, errors.New("this token admits only nodes: get one with `xebec token create --master`")
 	}
+	for _, flag := range info.SharedFlags {
+		if r.Master && !s.has(host.Master, flag) {
+			return nil, nil, fmt.Errorf("the cluster's masters use --%s: copy that file to this host and give the flag here too", flag)
+		}
+	}
 	if err := s.useCluster(info.PodRange, info.ServiceRange, info.ClusterDomain); err != nil {
 		return nil, nil, err
 	}
@@ -104,14 +110,17 @@ func (s *setup) findCluster(ctx context.Context, c JoinConfig) (*enroll.Client, 
 	return client, joining, nil
 }
 
-// inheritCertificateSettings gives a new master those of the cluster, unless it has its own.
+// inheritCertificateSettings gives a new master those of the cluster, as defaults that its own flags
+// and configuration file override.
 func (s *setup) inheritCertificateSettings(info enroll.Info) {
-	flags := s.record.Flags[host.Master]
-	if len(s.TLSSANs) == 0 && len(info.SANs) > 0 {
-		s.TLSSANs, flags["tls-san"] = info.SANs, info.SANs
+	defaults := []string{"certificate-lifetime=" + info.Lifetime.String()}
+	if len(info.SANs) > 0 {
+		defaults = append(defaults, "tls-san="+strings.Join(info.SANs, ","))
 	}
-	if s.CertificateLifetime == 0 && info.Lifetime != 0 {
-		s.CertificateLifetime, flags["certificate-lifetime"] = info.Lifetime, []string{info.Lifetime.String()}
+	s.record.Flags[host.Master]["default"] = defaults
+	s.CertificateLifetime = cmp.Or(s.CertificateLifetime, info.Lifetime)
+	if len(s.TLSSANs) == 0 {
+		s.TLSSANs = info.SANs
 	}
 }
 

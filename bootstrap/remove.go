@@ -123,11 +123,11 @@ func (c RemoveConfig) drain(ctx context.Context, k kubernetes.Interface, node *c
 	if err := drain.RunCordonOrUncordon(helper, node, true); err != nil {
 		return err
 	}
-	if readiness(node) != "Ready" {
+	if fresh, err := k.CoreV1().Nodes().Get(ctx, node.Name, metav1.GetOptions{}); err == nil && readiness(fresh) != "Ready" {
 		helper.SkipWaitForDeleteTimeoutSeconds = 1 // no kubelet will confirm; the pods go with the Node
 	}
 	if err := drain.RunNodeDrain(helper, node.Name); err != nil {
-		return fmt.Errorf("%w\nThe node stays cordoned. If a disruption budget blocks, --force deletes the pods regardless", err)
+		return fmt.Errorf("%w\nThe node stays cordoned. If the host has died meanwhile, run this again; if a disruption budget blocks, --force overrides it", err)
 	}
 	return nil
 }

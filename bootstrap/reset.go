@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/xebec-io/xebec/bootstrap/internal/certs"
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
 	"github.com/xebec-io/xebec/bootstrap/node"
@@ -45,6 +46,7 @@ func Reset(ctx context.Context, dir string, confirm func() error, progress io.Wr
 	}
 	if r.Master {
 		fmt.Fprintln(progress, "  its copy of the cluster's data and keys; on the last master, that is the whole cluster")
+		fmt.Fprintf(progress, "  %s: without a copy of it, the Secrets in backups cannot be read\n", filepath.Join(dir, string(host.Master), "pki", certs.EncryptionFile))
 	}
 	fmt.Fprintf(progress, "If the cluster is to go on without this host, first run `xebec remove %s` on a master.\n", r.Name)
 	if err := confirm(); err != nil {
@@ -83,19 +85,43 @@ func removeHostFiles(h *host.Local) error {
 	for _, name := range names {
 		path := filepath.Join(h.Dir, name)
 		switch {
-		case name == string(host.Master), name == string(host.Node), name == "services", name == "bin",
-			strings.HasPrefix(path, access.AdminConfig(h.Dir)), strings.HasPrefix(name, host.RecordFile+"."):
-			if err := mount.RemoveAll(path); err != nil {
-				return err
-			}
+		case name == string(host.Master), name == string(host.Node):
+			err = removeDataDir(path)
+		case name == "services", name == "bin", strings.HasPrefix(path, access.AdminConfig(h.Dir)), strings.HasPrefix(name, host.RecordFile+"."):
+			err = mount.RemoveAll(path)
+		}
+		if err != nil {
+			return err
 		}
 	}
 	if err := os.Remove(filepath.Join(h.Dir, host.RecordFile)); err != nil || h.Record.KeepDir {
 		return err
 	}
-	// It stays if it has other content, is a mount point, or was named by a symbolic link.
-	if err := unix.Rmdir(h.Dir); err != nil && err != unix.ENOTEMPTY && err != unix.EBUSY && err != unix.ENOTDIR {
-		return &fs.PathError{Op: "remove", Path: h.Dir, Err: err}
+	return removeIfEmpty(h.Dir)
+}
+
+// removeDataDir deletes the content first, because the user may have moved the directory to a disk
+// of its own by a mount or a symbolic link.
+func removeDataDir(dir string) error {
+	names, err := namesIn(dir)
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		if name == "lost+found" {
+			continue
+		}
+		if err := mount.RemoveAll(filepath.Join(dir, name)); err != nil {
+			return err
+		}
+	}
+	return removeIfEmpty(dir)
+}
+
+// removeIfEmpty leaves a directory that has content, is a mount point, or is a symbolic link.
+func removeIfEmpty(dir string) error {
+	if err := unix.Rmdir(dir); err != nil && err != unix.ENOTEMPTY && err != unix.EBUSY && err != unix.ENOTDIR {
+		return &fs.PathError{Op: "remove", Path: dir, Err: err}
 	}
 	return nil
 }

@@ -42,7 +42,8 @@ type HostConfig struct {
 	TLSSANs             []string
 	CertificateLifetime time.Duration
 	RuntimeEndpoint     string
-	Tainted             bool // the node has taints, so DNS may have to wait for another
+	// Given names the flags of the services that are set, on the command line or in the file.
+	Given []string
 
 	IgnorePreflight []string // names of checks, or "all"
 }
@@ -67,6 +68,16 @@ func newSetup(c HostConfig, master bool, progress io.Writer) (*setup, error) {
 	}
 	if c.NoNode && !master {
 		return nil, errors.New("--no-node leaves nothing to run on a host that is not a master")
+	}
+	for name := range c.ServerFlags {
+		if !master && c.NodeFlags[name] == nil {
+			return nil, fmt.Errorf("--%s is a setting of masters: leave it out on a node", name)
+		}
+	}
+	for name := range c.NodeFlags {
+		if c.NoNode && c.ServerFlags[name] == nil {
+			return nil, fmt.Errorf("--%s is a setting of nodes: leave it out with --no-node", name)
+		}
 	}
 	s := &setup{HostConfig: c, progress: progress}
 	s.record, err = host.ReadRecord(c.Dir)
@@ -145,6 +156,11 @@ func (s *setup) useCluster(pods, services netip.Prefix, domain string) error {
 	}
 	s.record.PodRange, s.record.ServiceRange, s.record.ClusterDomain = pods, services, domain
 	return nil
+}
+
+// has reports whether a service gets a flag, from this run, an earlier one, or the file.
+func (s *setup) has(r host.Role, flag string) bool {
+	return slices.Contains(s.Given, flag) || len(s.record.Flags[r][flag]) > 0
 }
 
 func (s *setup) cluster() phase.Cluster {

@@ -25,6 +25,13 @@ func (m *master) enrollment() *enroll.Server {
 		Members: func() membership.List { return membership.List{} },
 		Client:  func() (kubernetes.Interface, error) { return m.api.own() },
 	}
+	// Masters that differ in these cannot read one another's Secrets or tokens.
+	if m.EncryptionFile != "" {
+		s.SharedFlags = append(s.SharedFlags, "encryption-provider-config")
+	}
+	if m.Files.AccountKey != "" {
+		s.SharedFlags = append(s.SharedFlags, "service-account-signing-key-file")
+	}
 	if m.store != nil {
 		s.Members = m.store.Member.Members
 	}

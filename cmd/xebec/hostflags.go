@@ -1,11 +1,14 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"net/netip"
 	"path/filepath"
+	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -79,8 +82,29 @@ type recordedValue struct {
 }
 
 func (v recordedValue) Set(text string) error {
+	for _, path := range pathsIn(v.flag.Name, text) {
+		if path != "" && path != "-" && !filepath.IsAbs(path) && !strings.Contains(path, "://") {
+			return errors.New("use an absolute path, because the service does not run in this directory")
+		}
+	}
 	v.given[v.flag.Name] = append(v.given[v.flag.Name], text)
 	return v.flag.Value.Set(text)
+}
+
+// pathFlag matches the names of the flags whose value is a file or directory.
+var pathFlag = regexp.MustCompile(`(file|-dir|-path|-conf|-config|-certificate|-authority|-client-key|^backup)$`)
+
+func pathsIn(flag, value string) []string {
+	if pathFlag.MatchString(flag) {
+		return []string{value}
+	}
+	var paths []string
+	for entry := range strings.SplitSeq(value, ",") {
+		if _, path, ok := strings.Cut(entry, "="); ok && flag == "registry-ca" {
+			paths = append(paths, path)
+		}
+	}
+	return paths
 }
 
 func (v recordedValue) String() string { return "" }
@@ -115,7 +139,7 @@ func (h *hostFlags) complete(f *pflag.FlagSet) (bootstrap.HostConfig, error) {
 	c.TLSSANs, _ = h.server.GetStringSlice("tls-san")
 	c.CertificateLifetime, _ = h.server.GetDuration("certificate-lifetime")
 	c.RuntimeEndpoint, _ = h.node.GetString("container-runtime-endpoint")
-	c.Tainted = len(h.given["node-taints"]) > 0
+	c.Given = slices.Collect(maps.Keys(h.given))
 	return *c, err
 }
 
@@ -132,7 +156,7 @@ func flagNames(commands ...*cobra.Command) []string {
 	var names []string
 	for _, c := range commands {
 		c.Flags().VisitAll(func(f *pflag.Flag) {
-			if f.Name != "config" {
+			if f.Name != "config" && f.Name != "dir" { // commands that need --dir do not read the file
 				names = append(names, f.Name)
 			}
 		})
@@ -140,14 +164,24 @@ func flagNames(commands ...*cobra.Command) []string {
 	return names
 }
 
-// withConfigFile gives `server` or `node` the flag --config.
+// withConfigFile gives `server` or `node` the flags --config and --default.
 func withConfigFile(c *cobra.Command) *cobra.Command {
 	path := c.Flags().String("config", "", "YAML file with settings; its keys are the names of flags, and the command line takes precedence")
+	defaults := c.Flags().StringArray("default", nil, "NAME=VALUE for a flag that neither the command line nor --config sets; can be repeated")
 	c.PreRunE = func(c *cobra.Command, _ []string) error {
-		if *path == "" {
-			return nil
+		if *path != "" {
+			if err := configfile.Apply(*path, c.Flags(), flagNames(serverCommand(), nodeCommand(), joinCommand())); err != nil {
+				return err
+			}
 		}
-		return configfile.Apply(*path, c.Flags(), flagNames(serverCommand(), nodeCommand(), joinCommand()))
+		for _, setting := range *defaults {
+			if name, value, _ := strings.Cut(setting, "="); !c.Flags().Changed(name) {
+				if err := c.Flags().Set(name, value); err != nil {
+					return fmt.Errorf("--default: %w", err)
+				}
+			}
+		}
+		return nil
 	}
 	return c
 }

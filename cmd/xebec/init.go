@@ -9,7 +9,8 @@ import (
 const passedOnHelp = `
 
 Other flags of "xebec server" and "xebec node" are accepted too, and passed on to the services. Every
-flag can be a key in /etc/xebec/config.yaml. If the command is interrupted, run it again.`
+flag but --dir can be a key in /etc/xebec/config.yaml.
+If the command is interrupted, run it again.`
 
 func initCommand() *cobra.Command {
 	var flags hostFlags

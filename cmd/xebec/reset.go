@@ -24,7 +24,7 @@ If the cluster goes on without this host, first run "xebec remove" on a master.`
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		err := bootstrap.Reset(c.Context(), *dir, confirm, c.OutOrStdout())
 		if errors.Is(err, bootstrap.ErrNoHost) {
-			_, err = fmt.Fprintf(c.OutOrStdout(), "Nothing to reset: %v.\n", err)
+			_, err = fmt.Fprintf(c.OutOrStdout(), "Nothing to reset: %v. If it was set up with --dir, give that here too.\n", err)
 		}
 		return err
 	}

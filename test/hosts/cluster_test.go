@@ -70,6 +70,8 @@ func TestCluster(t *testing.T) {
 	}
 	first.shows("xebec kubectl -n kube-system get deployment coredns", "2/2")
 
+	s.hosts[1].run("xebec certs", "cluster.example.com")
+
 	stranger := s.addHost()
 	stranger.fails(asNode+" --master", "admits only nodes")
 	stranger.fails(asNode+" --name "+last.name, last.name)

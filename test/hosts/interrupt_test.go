@@ -46,16 +46,24 @@ func TestInterruptedRunsConverge(t *testing.T) {
 
 // A setting that the service rejects is reported with its cause, and a second run can correct it.
 func TestWrongSettingIsReported(t *testing.T) {
-	h := newSite(t).addHost()
+	s := newSite(t)
+	h := s.addHost()
 	h.run("mkdir /etc/xebec; echo 'tls_san: a' > /etc/xebec/config.yaml")
 	h.fails("xebec init", `line 1: unknown key "tls_san": did you mean "tls-san"?`)
 	h.run("rm /etc/xebec/config.yaml; test ! -e /var/lib/xebec")
 	h.fails("xebec init --no-node --request-timeout 0s", "keeps exiting", "--request-timeout 0s")
-	h.run("xebec init --request-timeout 30s")
+	h.fails("xebec init --audit-policy-file policy.yaml", "use an absolute path")
+	asMaster, asNode := s.joinLines(h.run("xebec init --request-timeout 30s --encryption-provider-config /var/lib/xebec/server/pki/encryption.yaml"))
+	other := s.addHost()
+	other.fails(asMaster, "masters use --encryption-provider-config")
+	other.fails(asNode+" --backup /mnt", "--backup is a setting of masters")
 
 	h.run("xebec kubectl create configmap kept")
 	h.powerOff()
 	h.powerOn()
 	h.run("xebec start")
 	h.shows("xebec kubectl get configmaps", "kept")
+
+	h.run("mv /var/lib/xebec/server /opt/disk && ln -s /opt/disk /var/lib/xebec/server")
+	h.run(`xebec reset --yes && test -z "$(ls /opt/disk)"`, "Secrets in backups cannot be read")
 }

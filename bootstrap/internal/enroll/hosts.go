@@ -22,7 +22,7 @@ import (
 func (s *Server) describe(ctx context.Context, k kubernetes.Interface) (Info, error) {
 	info := Info{
 		PodRange: s.PodRange, ServiceRange: s.Master.ServiceRange, ClusterDomain: s.Master.Domain(),
-		SANs: s.Master.SANs, Lifetime: s.Master.Lifetime,
+		SANs: s.Master.SANs, Lifetime: s.Master.Lifetime, SharedFlags: s.SharedFlags,
 	}
 	var err error
 	if info.Masters, err = Masters(ctx, k); err != nil {

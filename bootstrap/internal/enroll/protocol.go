@@ -33,6 +33,7 @@ type Info struct {
 	Lifetime      time.Duration `json:"lifetime"`    // of certificates; 0: the default
 	Masters       []string      `json:"masters"`     // API addresses, host:port
 	LiveMasters   []string      `json:"liveMasters"` // those of Masters that serve now
+	SharedFlags   []string      `json:"sharedFlags"` // see Server.SharedFlags
 	PeerURLs      []string      `json:"peerURLs"`    // of the store's members
 	Hosts         []Host        `json:"hosts"`       // includes those that have only begun to join
 }

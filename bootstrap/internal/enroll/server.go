@@ -31,13 +31,15 @@ const (
 
 // Server is a master's side of the protocol. It keeps no state of its own.
 type Server struct {
-	Master   certs.Master
-	CertDir  string
-	APIPort  uint16
-	PodRange netip.Prefix
-	Members  func() membership.List               // of the store; empty with an external store
-	Client   func() (kubernetes.Interface, error) // with all permissions
-	Logger   *slog.Logger
+	// SharedFlags names the flags of this master that every other master needs too.
+	SharedFlags []string
+	Master      certs.Master
+	CertDir     string
+	APIPort     uint16
+	PodRange    netip.Prefix
+	Members     func() membership.List               // of the store; empty with an external store
+	Client      func() (kubernetes.Interface, error) // with all permissions
+	Logger      *slog.Logger
 }
 
 // Routes returns the handlers for apiserver.Config.Routes, which authenticates the requests.

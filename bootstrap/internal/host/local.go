@@ -47,8 +47,8 @@ func (l *Local) CertDir(r Role) string { return filepath.Join(l.DataDir(r), "pki
 
 // Start implements Host.
 func (l *Local) Start(ctx context.Context, r Role, flags []string) error {
-	spec := service.Spec{Name: r.Service(), Description: "Xebec master", Environment: l.Record.Environment}
-	own := []string{"--config=" + l.Record.ConfigFile, "--manage-firewall"}
+	spec := service.Spec{Name: r.Service(), Description: "Xebec master", Environment: l.Record.Environment, DataDir: l.DataDir(r)}
+	own := []string{"--config=" + l.Record.ConfigFile, "--default=manage-firewall=true"}
 	if r == Node {
 		spec.Description, spec.RunsContainers, spec.After = "Xebec node", true, Master.Service()
 		own = append(own, "--standard-paths", "--balancer-address="+BalancerAddress)

@@ -102,8 +102,8 @@ func await(ctx context.Context, h host.Host, r host.Role, ready func(context.Con
 	nextLook := time.Now().Add(logInterval)
 	err := wait.Until(waiting, ReadyTimeout, func(ctx context.Context) error {
 		if time.Now().After(nextLook) {
-			// The program's last words begin like this.
-			if tail, _ := h.Log(ctx, r); strings.Count("\n"+tail, "\nxebec: ") >= maxExits {
+			// The first is the program's fatal error, the second systemd's for one that cannot be run.
+			if tail, _ := h.Log(ctx, r); strings.Count("\n"+tail, "\nxebec: ")+strings.Count(tail, "203/EXEC") >= maxExits {
 				giveUp(errors.New("its service keeps exiting"))
 			}
 			nextLook = time.Now().Add(logInterval)

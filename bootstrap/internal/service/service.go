@@ -19,6 +19,7 @@ type Spec struct {
 	Description string
 	Command     []string // the first word is the absolute path of a xebec program
 	Environment []string // NAME=value
+	DataDir     string   // its file system is mounted before the service starts
 	After       string   // a service that starts before this one and stops after it
 	// RunsContainers leaves the service's child processes running when it stops.
 	RunsContainers bool
@@ -38,11 +39,11 @@ type Manager interface {
 	StartsAtBoot() bool
 }
 
-// Detect returns the manager of this host. The supervisor keeps its files in dir.
+// Detect returns the manager of this host. It keeps its own files in dir.
 func Detect(dir string) Manager {
 	// This is how sd_booted(3) decides.
 	if info, err := os.Stat("/run/systemd/system"); err == nil && info.IsDir() {
-		return &systemd{dir: "/etc/systemd/system", since: time.Now()}
+		return &systemd{dir: "/etc/systemd/system", stateDir: dir, since: time.Now()}
 	}
 	return &supervisor{dir: dir, offsets: map[string]int64{}}
 }

@@ -16,15 +16,19 @@ import (
 )
 
 type systemd struct {
-	dir   string // of unit files
-	since time.Time
+	dir      string // of unit files
+	stateDir string
+	since    time.Time
 }
 
 func (s *systemd) file(name string) string { return filepath.Join(s.dir, name+".service") }
 
 func (s *systemd) Start(ctx context.Context, spec Spec) error {
-	text := unit(spec)
-	if old, err := os.ReadFile(s.file(spec.Name)); string(old) != text {
+	// The environment may hold a proxy's password, and every user can read a unit's Environment=.
+	environmentFile := filepath.Join(s.stateDir, spec.Name+".env")
+	text, variables := unit(spec, environmentFile), environment(spec)
+	oldVariables, _ := os.ReadFile(environmentFile) // missing counts as empty
+	if old, err := os.ReadFile(s.file(spec.Name)); string(old) != text || string(oldVariables) != variables {
 		// Stopped before the file changes, so that an interruption never leaves the old command
 		// running under the new file.
 		if err == nil {
@@ -32,8 +36,13 @@ func (s *systemd) Start(ctx context.Context, spec Spec) error {
 				return err
 			}
 		}
-		// The environment may hold a proxy's password.
-		if err := disk.ReplaceFile(s.file(spec.Name), []byte(text), 0o640); err != nil {
+		if err := os.MkdirAll(s.stateDir, 0o700); err != nil {
+			return err
+		}
+		if err := disk.ReplaceFile(environmentFile, []byte(variables), 0o600); err != nil {
+			return err
+		}
+		if err := disk.ReplaceFile(s.file(spec.Name), []byte(text), 0o644); err != nil {
 			return err
 		}
 	}
@@ -87,7 +96,7 @@ func systemctl(ctx context.Context, args ...string) error {
 }
 
 // unit returns the text of the unit file.
-func unit(spec Spec) string {
+func unit(spec Spec, environmentFile string) string {
 	after := "network.target network-online.target firewalld.service containerd.service crio.service"
 	if spec.After != "" {
 		after += " " + spec.After + ".service"
@@ -101,11 +110,13 @@ func unit(spec Spec) string {
 Description=%s
 Wants=network-online.target
 After=%s
+RequiresMountsFor=%s
 StartLimitIntervalSec=0
 
 [Service]
 Type=notify
 ExecStart=%s
+EnvironmentFile=-%s
 Restart=always
 RestartSec=2
 TimeoutStartSec=15min
@@ -114,14 +125,23 @@ WatchdogSec=120
 LimitNOFILE=1048576
 TasksMax=infinity
 OOMScoreAdjust=-999
-`, spec.Description, after, strings.Join(words, " \\\n\t"), stopTimeout.Seconds())
+`, spec.Description, after, quote(spec.DataDir), strings.Join(words, " \\\n\t"),
+		strings.ReplaceAll(environmentFile, "%", "%%"), stopTimeout.Seconds())
 	if spec.RunsContainers {
 		text += "KillMode=process\nDelegate=yes\n"
 	}
-	for _, variable := range spec.Environment {
-		text += "Environment=" + quote(variable) + "\n"
-	}
 	return text + "\n[Install]\nWantedBy=multi-user.target\n"
+}
+
+// environment returns the text of an EnvironmentFile, which is quoted as in a shell.
+func environment(spec Spec) string {
+	escape := strings.NewReplacer(`\`, `\\`, `"`, `\"`, "$", `\$`, "`", "\\`")
+	var text strings.Builder
+	for _, variable := range spec.Environment {
+		name, value, _ := strings.Cut(variable, "=")
+		fmt.Fprintf(&text, "%s=\"%s\"\n", name, escape.Replace(value))
+	}
+	return text.String()
 }
 
 // quote makes one literal word of systemd.syntax(7), whose escapes are Go's.

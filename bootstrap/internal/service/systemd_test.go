@@ -6,13 +6,17 @@ import (
 )
 
 func TestUnitKeepsArgumentsLiteral(t *testing.T) {
-	text := unit(Spec{
+	spec := Spec{
 		Command:     []string{"/usr/bin/xebec", "--backup=s3://b/a%20b?x=$HOME \"q\"\nExecStartPre=/bin/false"},
 		Environment: []string{"HTTPS_PROXY=http://u:p%40$s@proxy"}, RunsContainers: true,
-	})
+	}
+	text := unit(spec, "/state/node.env")
+	if got, want := environment(spec), `HTTPS_PROXY="http://u:p%40\$s@proxy"`+"\n"; got != want || strings.Contains(text, "PROXY") {
+		t.Errorf("got the environment %q, want %q and none of it in the unit", got, want)
+	}
 	for _, want := range []string{
 		"\t" + `"--backup=s3://b/a%%20b?x=$$HOME \"q\"\nExecStartPre=/bin/false"` + "\n",
-		`Environment="HTTPS_PROXY=http://u:p%%40$s@proxy"`, "KillMode=process\n", "Type=notify\n",
+		"EnvironmentFile=-/state/node.env\n", "KillMode=process\n", "Type=notify\n",
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("the unit lacks %q:\n%s", want, text)
