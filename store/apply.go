@@ -16,16 +16,16 @@ import (
 	"github.com/xebec-io/xebec/store/lease"
 )
 
-// Result is the answer to one command.
+// Result is the result of one command.
 type Result struct {
 	Revision kv.Revision // of the store after the command
 	Txn      *kv.TxnResponse
-	Lease    lease.Lease // that was granted, with the TTL it got
-	Err      error       // why the command was refused: a value of api/kv. Nothing was changed.
+	Lease    lease.Lease // the lease that was granted, with its actual TTL
+	Err      error       // an api/kv error if the command was rejected, in which case it had no effect
 }
 
-// writer is the state while it is being changed, and what the entry that is being applied has changed so far. Nobody
-// else sees any of it before commit.
+// writer is the mutable state, including the changes of the entry being applied. Readers see none
+// of it before commit.
 type writer struct {
 	state
 	db   *database
@@ -46,10 +46,11 @@ type change struct {
 	replaced *index.Version // nil if the key did not exist
 }
 
-// Apply applies one raft entry: its commands in order, whole or not at all. The indexes of the entries must increase. Refusals are in
-// the results; an error means that the store has failed and that the member must stop.
+// Apply applies the commands of one raft entry, in order and atomically. Entry indexes must
+// increase. Rejected commands are reported in the results. An error means that the store has failed
+// and the member must stop.
 //
-// The commands' bytes may be reused after the call.
+// The caller may reuse the commands' bytes after the call.
 func (s *Store) Apply(index uint64, commands [][]byte) ([]Result, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -74,8 +75,8 @@ func (s *Store) Apply(index uint64, commands [][]byte) ([]Result, error) {
 	return results, nil
 }
 
-// SetRecords applies a raft entry that is not made of commands, such as a change of the members: it sets the
-// given system records. A nil value deletes one.
+// SetRecords applies a raft entry that has no commands, such as a membership change, by setting the
+// given system records. A nil value deletes a record.
 func (s *Store) SetRecords(index uint64, records map[string][]byte) error {
 	c := command.Command{Records: records}
 	if records == nil {
@@ -106,7 +107,7 @@ func (s *Store) begin(index uint64) error {
 	return nil
 }
 
-// abort makes the failure final: the index in memory may be ahead of the disk now.
+// abort fails the store permanently, because the in-memory index may now be ahead of the database.
 func (s *Store) abort(err error) error {
 	s.fail(err)
 	if s.writer.batch != nil {
@@ -116,14 +117,14 @@ func (s *Store) abort(err error) error {
 	return err
 }
 
-// batchHeader is how many bytes a Pebble batch has before its operations.
+// batchHeader is the size of a Pebble batch's header, which precedes its operations.
 const batchHeader = 12
 
-// commit writes the entry's changes to the database and shows them to readers and watchers.
+// commit writes the entry's changes to the database and publishes them to readers and watchers.
 func (s *Store) commit() error {
 	w := &s.writer
-	// The hash covers what came in and what became of it: it differs if members were given different
-	// commands, and also if they made different things of them.
+	// The hash covers both the commands and the resulting writes. It differs if members were given
+	// different commands, and also if they applied the same commands differently.
 	w.hash.Write(w.batch.Repr()[batchHeader:])
 	w.state.hash = w.hash.Sum64()
 	if err := w.batch.Set(keyState, w.state.value(), nil); err != nil {
@@ -156,7 +157,7 @@ func (s *Store) commit() error {
 	return err
 }
 
-// reuse empties a slice for the next entry, unless an unusually large one would keep its memory forever.
+// reuse empties a slice for the next entry. It drops an unusually large one, to free its memory.
 func reuse[T any](s []T) []T {
 	if cap(s) > 1<<14 {
 		return nil
@@ -165,13 +166,13 @@ func reuse[T any](s []T) []T {
 	return s[:0]
 }
 
-// publish shows the writer's state to the readers.
+// publish makes the writer's state visible to readers.
 func (s *Store) publish() {
 	w := &s.writer
 	s.view.Store(&view{state: w.state, db: w.db, keys: w.tree.View()})
 }
 
-// notify hands the entry's changes to the watchers, one revision at a time.
+// notify passes the entry's changes to the watchers, one revision at a time.
 func (s *Store) notify() error {
 	w := &s.writer
 	for first := 0; first < len(w.changes); {
@@ -200,7 +201,8 @@ func (c *change) event() kv.Event {
 	return kv.Event{KV: keyValue(c.Version, c.value)}
 }
 
-// previous returns what a change replaced. It is almost always in memory: who changes a key has mostly read it before.
+// previous returns the key-value that a change replaced. It is almost always cached, because
+// clients usually read a key before they change it.
 func (s *Store) previous(c *change) (*kv.KeyValue, error) {
 	if c.replaced == nil || c.Main() <= s.writer.floor {
 		return nil, nil
@@ -213,20 +215,21 @@ func (s *Store) previous(c *change) (*kv.KeyValue, error) {
 	return new(keyValue(c.replaced, value)), nil
 }
 
-// keyValue puts together what the index, the cache and the caller know.
+// keyValue builds a KeyValue from an index version and its value.
 func keyValue(v *index.Version, value []byte) kv.KeyValue {
 	return kv.KeyValue{
 		Key: v.Key(), Value: value, CreateRevision: v.Create(), ModRevision: v.Main(), Version: v.Number(), Lease: v.Lease(),
 	}
 }
 
-// reader reads the state as the entry has changed it so far.
+// reader returns a reader that sees the current entry's changes so far.
 func (s *Store) reader() reader {
 	w := &s.writer
 	return reader{view: view{state: w.state, db: w.db, keys: w.tree.Peek()}, cache: s.cache, pending: w.changes}
 }
 
-// pendingValue finds the value of a version that the running entry wrote, and that is not in the database yet.
+// pendingValue returns the value of a version that the current entry wrote, and that is therefore
+// not in the database yet.
 func pendingValue(changes []change, v *index.Version) ([]byte, bool) {
 	i := sort.Search(len(changes), func(i int) bool { return changes[i].Revision().Compare(v.Revision()) >= 0 })
 	if i < len(changes) && changes[i].Version == v {

@@ -17,33 +17,40 @@ import (
 	"github.com/xebec-io/xebec/store/index"
 )
 
-// A checkpoint is the index on disk as it was at some revision. With it, opening a store reads the history since then instead
-// of all of it: a tenth of the bytes, and no values.
+// A checkpoint is a copy of the index on disk, as of some revision. With it, Open replays only the
+// history after that revision. Reading a checkpoint takes a tenth of the bytes of the history, and
+// no values.
 //
-// It is a help, never the truth. One that is missing or damaged costs time and nothing else. It lies in the directory of its
-// database, so that the two come and go together; docs/format/store.md describes the bytes.
+// It is only an optimization: a missing or damaged checkpoint costs startup time and nothing else.
+// It is stored in its database's directory, so that the two are created and removed together.
+// docs/format/store.md describes the format.
 //
-// A deletion that came after the checkpoint must stay in the history: without it, the key would come back to life at the next
-// start. So the sweeper goes nowhere before there is a checkpoint at or after the floor, or none at all.
+// A tombstone that is newer than the checkpoint must stay in the history, or the deleted key would
+// reappear at the next start. So the sweeper deletes nothing until the checkpoint is at or after
+// the floor, or there is none.
 const (
 	checkpointName  = "index"
-	checkpointMagic = "xebecix\x01" // the last byte is the version of the format
+	checkpointMagic = "xebecix\x01" // the last byte is the format version
 )
 
 const (
-	// checkpointChanges is how much history the next start may have to read, if there are not more keys than that anyway.
+	// checkpointChanges is the minimum number of changes between two periodic checkpoints, and so
+	// the history that the next start of a small store may have to replay.
 	checkpointChanges = 250_000
-	// checkpointAtClose is from how many changes on a closing store writes one. Less is read in no time.
+	// checkpointAtClose is the number of unsaved changes from which Close writes a checkpoint.
+	// Fewer are replayed in negligible time.
 	checkpointAtClose = 20_000
 )
 
-// checkpointDue reports whether so many changes since the last checkpoint are worth a new one. They have to be
-// as many as that one has versions, or a store that is never compacted would spend ever more of its time on checkpoints.
+// checkpointDue reports whether this many changes since the last checkpoint justify a new one. They
+// must be at least as many as the versions in the last checkpoint, or a store that is never
+// compacted would spend a growing share of its time on checkpoints.
 func (v *view) checkpointDue(changes int) bool {
 	return changes >= max(checkpointChanges, v.keys.Len(), int(v.db.versions.Load()))
 }
 
-// saveIndex writes a checkpoint of the present index. If that fails, there is none.
+// saveIndex writes a checkpoint of the current index. If that fails, it removes the old checkpoint
+// too.
 func (s *Store) saveIndex() error {
 	v, err := s.acquire()
 	if err != nil {
@@ -72,8 +79,8 @@ func (v *view) saveIndex(failed <-chan struct{}) error {
 	if err = errors.Join(err, file.Close()); err != nil {
 		return errors.Join(err, disk.Remove(unfinished))
 	}
-	// A compaction may have gone on meanwhile, and the index has forgotten versions for it. A crash must not take the database back to a
-	// state in which they can still be read.
+	// A compaction in the meantime may have removed versions from the index. Flush first, so that a
+	// crash cannot roll the database back to a state in which they are still readable.
 	if err := v.db.flush(failed); err != nil {
 		return err
 	}
@@ -87,7 +94,7 @@ func (v *view) saveIndex(failed <-chan struct{}) error {
 
 func (d *database) indexPath() string { return d.fs.PathJoin(d.path, checkpointName) }
 
-// dropIndex removes the checkpoint, for good also after a crash.
+// dropIndex durably removes the checkpoint.
 func (d *database) dropIndex() error {
 	d.indexed = 0
 	if err := d.fs.Remove(d.indexPath()); errors.Is(err, fs.ErrNotExist) {
@@ -98,14 +105,14 @@ func (d *database) dropIndex() error {
 	return syncDir(d.fs, d.path)
 }
 
-// indexBlock is about how much of a checkpoint has a checksum of its own.
+// indexBlock is the approximate size of a checkpoint block. Each block has its own checksum.
 const indexBlock = 64 << 10
 
-// blockHeader is the length of a block and its checksum. In the last header, the length is 0 and the number of keys takes the
-// place of the checksum.
+// blockHeader is the size of a block's length and checksum. In the final header the length is 0,
+// and the number of keys replaces the checksum.
 const blockHeader = 4 + 4
 
-// writeIndex returns how many versions it wrote.
+// writeIndex writes a checkpoint and returns the number of versions in it.
 func writeIndex(w io.Writer, keys index.View, rev kv.Revision) (written int64, _ error) {
 	out := bufio.NewWriterSize(w, 256<<10)
 	out.WriteString(checkpointMagic) // a bufio.Writer keeps its first error for Flush
@@ -123,7 +130,7 @@ func writeIndex(w io.Writer, keys index.View, rev kv.Revision) (written int64, _
 	for newest := range keys.Newest() {
 		versions = slices.AppendSeq(versions[:0], newest.Versions(rev))
 		if len(versions) == 0 {
-			continue // written after rev, or written again and forgotten by a compaction at this moment
+			continue // created after rev, or overwritten and compacted concurrently
 		}
 		total++
 		written += int64(len(versions))
@@ -142,7 +149,8 @@ func writeIndex(w io.Writer, keys index.View, rev kv.Revision) (written int64, _
 	return written, out.Flush()
 }
 
-// appendVersions writes a key with its versions. last is the key before it in the block.
+// appendVersions encodes a key and its versions. The key is prefix-compressed against last, the
+// previous key in the block.
 func appendVersions(dst, last []byte, versions []*index.Version) []byte {
 	key := versions[0].Key()
 	shared := 0
@@ -161,8 +169,8 @@ func appendVersions(dst, last []byte, versions []*index.Version) []byte {
 	return append(dst, 0) // no version has revision 0
 }
 
-// readCheckpoint returns the index as the database's checkpoint has it, and the revision up to which it goes. Without a checkpoint both
-// are zero.
+// readCheckpoint returns the index from the database's checkpoint, and the checkpoint's revision.
+// Both are zero if there is no checkpoint.
 func readCheckpoint(db *database) (index.Tree, kv.Revision, error) {
 	file, err := db.fs.Open(db.indexPath(), vfs.SequentialReadsOption)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -213,7 +221,8 @@ type indexReader struct {
 	block []byte
 }
 
-// next returns a block, which is valid until the next call; at the end nil and the number of keys.
+// next returns the next block, which is valid until the next call. At the end it returns nil and
+// the number of keys.
 func (r *indexReader) next() (block []byte, total uint32, err error) {
 	var header [blockHeader]byte
 	if _, err := io.ReadFull(r, header[:]); err != nil {
@@ -239,7 +248,7 @@ func (r *indexReader) next() (block []byte, total uint32, err error) {
 	return r.block, 0, nil
 }
 
-// addBlock gives the keys of a block to the builder and returns their number.
+// addBlock adds the keys of a block to the builder and returns their number.
 func addBlock(b *index.Builder, block []byte) (keys uint32, err error) {
 	var key []byte
 	var changes []index.Change

@@ -9,7 +9,7 @@ import (
 	"github.com/xebec-io/xebec/store/lease"
 )
 
-// apply does one command. The error is fatal; refusals are in the result.
+// apply applies one command. An error is fatal. A rejection is reported in the result.
 func (s *Store) apply(c *command.Command) (Result, error) {
 	switch {
 	case c.Txn != nil:
@@ -27,7 +27,7 @@ func (s *Store) apply(c *command.Command) (Result, error) {
 	}
 }
 
-// compact moves the floor. The sweeper notices.
+// compact advances the floor. commit then wakes the sweeper.
 func (s *Store) compact(rev kv.Revision) error {
 	w := &s.writer
 	switch {
@@ -58,7 +58,7 @@ func (s *Store) putLease(l lease.Lease) error {
 	return s.writer.batch.Set(key, sealNumbers(key, uint64(l.ID), uint64(l.TTL), uint64(l.Remaining)), nil)
 }
 
-// revoke ends a lease and deletes its keys, in order of their names, at one revision.
+// revoke removes a lease and deletes its keys in key order, all in one revision.
 func (s *Store) revoke(id kv.LeaseID) (Result, error) {
 	leases := s.leases.Load()
 	l, ok := leases.Get(id)

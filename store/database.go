@@ -17,8 +17,8 @@ import (
 	"github.com/xebec-io/xebec/store/shelf"
 )
 
-// database is one Pebble database in a directory of its own. It is counted who uses it: it closes when the
-// store has let go of it and the last reader is done, so that Restore can put another in its place at any time.
+// database is one Pebble database in its own directory. It is reference-counted and closes when the
+// store and the last reader have released it, so Restore can replace it at any time.
 type database struct {
 	*pebble.DB
 	shelf *shelf.Shelf
@@ -26,26 +26,29 @@ type database struct {
 	path  string
 	log   *slog.Logger
 	refs  atomic.Int64
-	// indexed is the revision of the checkpoint on disk; 0: there is none. It belongs to who loads the database, then to the
-	// sweeper, then to who closes it.
+	// indexed is the revision of the checkpoint on disk, or 0 if there is none. It is owned by the
+	// goroutine that loads the database, then by the sweeper, and finally by Close.
 	indexed kv.Revision
-	// versions are how many the last checkpoint has that was written since the database was opened.
+	// versions is the number of versions in the last checkpoint written since the database was
+	// opened.
 	versions atomic.Int64
 
-	// garbage is about how many bytes of the history are deleted but still in tables. It belongs to the sweeper.
+	// garbage estimates the bytes of history that are deleted but still in sstables. It is owned by
+	// the sweeper.
 	garbage int64
 
 	written atomic.Int64 // bytes of all batches since the database was opened
-	flushed atomic.Int64 // how many of them are in tables, about
+	flushed atomic.Int64 // approximately how many of those are in sstables
 
-	closed   chan struct{} // closed once the files are
-	closeErr error         // may be read after that
+	closed   chan struct{} // closed once the database is closed
+	closeErr error         // valid after that
 	obsolete atomic.Bool   // remove the directory after closing
 }
 
-// splitHistory has Pebble begin a new file where the history ends. The history only grows at its end, so its files
-// then never overlap and mostly move down the levels as they are; the few other keys, which are written again
-// and again, would otherwise be in every file and drag all of the history through every compaction.
+// splitHistory makes Pebble start a new sstable at the end of the history's key range. The history
+// is append-only, so its sstables then never overlap and mostly move down the levels without being
+// rewritten. Otherwise the few other keys, which are overwritten constantly, would be in every
+// sstable and pull the whole history into every Pebble compaction.
 func splitHistory(start []byte) (pebble.SpanPolicy, []byte, error) {
 	policy := pebble.SpanPolicy{DisableValueSeparationBySuffix: true}
 	if len(start) > 0 && start[0] > prefixHistory {
@@ -54,7 +57,8 @@ func splitHistory(start []byte) (pebble.SpanPolicy, []byte, error) {
 	return policy, []byte{prefixHistory + 1}, nil
 }
 
-// The database's memory. The cache of values serves most reads, so the one of blocks is small. Pebble takes two memtables off its size.
+// Pebble's memory limits. The value cache serves most reads, so the block cache is small. Pebble
+// deducts two memtables from the block cache's size.
 const (
 	memTableBytes   = 8 << 20
 	blockCacheBytes = 2*memTableBytes + 4<<20
@@ -68,30 +72,31 @@ func openDatabase(fs vfs.FS, path string, log *slog.Logger, failed func(error)) 
 	options := &pebble.Options{
 		FS:                 tableFS{fs},
 		Cache:              blocks,
-		DisableWAL:         true, // the raft log is the log
+		DisableWAL:         true, // the raft log serves as the WAL
 		FormatMajorVersion: pebble.FormatTableFormatV6,
 		MemTableSize:       memTableBytes,
 		Logger:             pebbleLogger{log},
 		EventListener: &pebble.EventListener{
 			BackgroundError: failed,
 			FlushBegin:      func(pebble.FlushInfo) { flushing = d.written.Load() },
-			FlushEnd:        func(pebble.FlushInfo) { d.flushed.Store(flushing) }, // after a failed one nobody asks any more
+			FlushEnd:        func(pebble.FlushInfo) { d.flushed.Store(flushing) }, // irrelevant after a failed flush
 			DataCorruption: func(info pebble.DataCorruptionInfo) {
 				failed(fmt.Errorf("%w: %s: %w", ErrDamaged, info.Path, info.Details))
 			},
 		},
 	}
-	// Pebble stops all writes while so many memtables wait for the disk, however little is in them. With its own limit of two, a flush that is asked for
-	// during another one does that.
+	// Pebble stalls writes while this many memtables wait to be flushed, however small they are.
+	// With its default of two, a flush requested during another flush causes a stall.
 	options.MemTableStopWritesThreshold = 4
 	options.Experimental.SpanPolicyFunc = splitHistory
-	// Pebble moves a table to the next level without writing it again only if it goes alone. So a memtable's history becomes one table, which
-	// leaves before the next one comes.
+	// Pebble moves an sstable to the next level without rewriting it only if it is the compaction's
+	// sole input. So a memtable's history is flushed to one sstable, which leaves L0 before the
+	// next arrives.
 	options.L0CompactionThreshold = 1
 	for level := range options.TargetFileSizes {
 		options.TargetFileSizes[level] = memTableBytes
 	}
-	options.TargetFileSizes[0] += memTableBytes / 4 // large values take more room in a table than in memory
+	options.TargetFileSizes[0] += memTableBytes / 4 // large values take more space in an sstable
 	d.shelf = shelf.New(path, options)
 	var err error
 	if d.DB, err = pebble.Open(path, options); err != nil {
@@ -104,11 +109,12 @@ func openDatabase(fs vfs.FS, path string, log *slog.Logger, failed func(error)) 
 	return d, nil
 }
 
-// checkOptions looks whether Pebble's file of options is damaged: a text without a checksum. What Pebble compares with it never changes here.
+// checkOptions checks whether Pebble's OPTIONS file, which has no checksum, is damaged. The options
+// that Pebble compares with it never change here, so a mismatch means damage.
 func checkOptions(path string, options *pebble.Options) error {
 	found, err := pebble.Peek(path, options.FS)
 	if err != nil || found.OptionsFilename == "" {
-		return nil // something else is wrong, and Pebble has said what
+		return nil // a different problem, which Pebble's own error describes
 	}
 	file, err := options.FS.Open(found.OptionsFilename)
 	if err != nil {
@@ -125,10 +131,12 @@ func checkOptions(path string, options *pebble.Options) error {
 	return nil
 }
 
-// unflushed returns the bytes that are only in memory. What Pebble has reserved for them is much more while there are few.
+// unflushed returns the bytes that are only in memtables. Pebble's own figure is the reserved
+// memory, which is much larger while they are nearly empty.
 func (d *database) unflushed() int64 { return max(d.written.Load()-d.flushed.Load(), 0) }
 
-// acquire keeps the database open until release. It fails if it is closed or about to be.
+// acquire takes a reference, which keeps the database open until release. It fails if the database
+// is closed or closing.
 func (d *database) acquire() bool {
 	for {
 		n := d.refs.Load()
@@ -153,8 +161,8 @@ func (d *database) release() {
 	close(d.closed)
 }
 
-// flush makes everything in the database durable. Pebble tries forever to write what the disk refuses, so it gives up once the
-// store is known to have failed.
+// flush makes everything in the database durable. Pebble retries a failing flush forever, so flush
+// gives up once the store has failed.
 func (d *database) flush(failed <-chan struct{}) error {
 	done, err := d.AsyncFlush()
 	if err != nil {
@@ -168,14 +176,16 @@ func (d *database) flush(failed <-chan struct{}) error {
 	}
 }
 
-// wasteful reports whether so much of the tables is garbage that it pays to write the rest again: a quarter.
+// wasteful reports whether enough of the sstables is garbage, over a quarter, to justify a rewrite.
 func (d *database) wasteful() bool {
 	const negligible = 1 << 20
 	return d.garbage > negligible && d.garbage > d.Metrics().Total().TablesSize/4
 }
 
-// rewrite has the tables of the history up to a revision written without what was deleted. Left to itself Pebble does that only when further writes
-// push it, which on a full disk never come. For the same reason it goes table by table: each gives its room back before the next needs any.
+// rewrite runs a manual Pebble compaction on the history up to a revision, to drop deleted data.
+// Pebble does that by itself only under further writes, which never come on a full disk. For the
+// same reason it compacts one sstable at a time, so that each frees its space before the next needs
+// any.
 func (d *database) rewrite(ctx context.Context, upTo kv.Revision) error {
 	levels, err := d.SSTables()
 	if err != nil {
@@ -198,7 +208,7 @@ func (d *database) rewrite(ctx context.Context, upTo kv.Revision) error {
 	return nil
 }
 
-// pebbleLogger passes on what Pebble reports. Its everyday messages are for those who debug it.
+// pebbleLogger adapts a slog.Logger for Pebble. Pebble's info messages are logged at debug level.
 type pebbleLogger struct{ log *slog.Logger }
 
 func (l pebbleLogger) Infof(format string, args ...any) {
@@ -209,8 +219,9 @@ func (l pebbleLogger) Errorf(format string, args ...any) {
 	l.log.Error("database", "message", fmt.Sprintf(format, args...))
 }
 
-// Fatalf must not return. What Pebble calls fatal is a broken invariant or a commit of which it does not know how far it got:
-// going on could corrupt, while after a restart the raft log repairs whatever is missing.
+// Fatalf must not return. Pebble calls it for a broken invariant or a commit with an unknown
+// outcome. Continuing could corrupt data, whereas after a restart the raft log restores whatever is
+// missing.
 func (l pebbleLogger) Fatalf(format string, args ...any) {
 	message := fmt.Sprintf(format, args...)
 	l.log.Error("database failed", "message", message)

@@ -9,11 +9,13 @@ import (
 	"github.com/xebec-io/xebec/api/kv"
 )
 
-// HashKV returns a hash over the history up to a revision, 0 for the newest; the revision that it is for; and the
-// compaction that it depends on. Members with equal data at equal revisions return equal hashes.
+// HashKV returns a hash of the history up to rev (0 for the current revision), the revision that
+// was hashed, and the compact revision that the hash depends on. Members with the same data at the
+// same revisions return the same hash.
 //
-// It is the hash that etcd computes: CRC-32C over the records as etcd's database has them. So a store can be compared with the
-// etcd from which it was imported. (After a compaction, etcd remembers the hash of the revision from before; we compute it anew.)
+// The hash is the one that etcd computes, a CRC-32C over the records in etcd's encoding, so a store
+// can be compared with the etcd that it was imported from. One difference: after a compaction etcd
+// returns a hash for that revision that it cached beforehand, while this store recomputes it.
 func (s *Store) HashKV(rev kv.Revision) (hash uint32, at, compacted kv.Revision, err error) {
 	for {
 		v, err := s.acquire()
@@ -33,7 +35,7 @@ func (s *Store) HashKV(rev kv.Revision) (hash uint32, at, compacted kv.Revision,
 		if err != nil {
 			return 0, 0, 0, s.broken(err)
 		}
-		if s.CompactRevision() == v.floor { // else the index may have forgotten what we asked it
+		if s.CompactRevision() == v.floor { // otherwise a compaction changed the index during the scan
 			return hash, at, v.floor, nil
 		}
 	}
@@ -45,8 +47,8 @@ func (v *view) hashKV(rev kv.Revision) (uint32, error) {
 		return 0, err
 	}
 	defer iterator.Close()
-	// Of what is older than the compaction, only what still exists at the revision counts. With one exception
-	// that etcd makes: if nothing exists then, everything counts that the compaction left.
+	// Of the records at or below the floor, only those still current at rev are hashed. etcd has
+	// one exception: if no key exists at rev, everything that survived the compaction is hashed.
 	alive := rev
 	if v.keys.Count(everything, rev) == 0 {
 		alive = v.floor
@@ -69,8 +71,8 @@ func (v *view) hashKV(rev kv.Revision) (uint32, error) {
 	return hash, iterator.Error()
 }
 
-// appendEtcd appends the record's key and value as etcd's database has them: the revision as
-// "main_sub", with a "t" for a deletion, and a protobuf mvccpb.KeyValue.
+// appendEtcd appends the record in etcd's database encoding: the revision as "main_sub", followed
+// by "t" for a tombstone, and then a protobuf mvccpb.KeyValue.
 func (r *record) appendEtcd(dst []byte) []byte {
 	dst = append(binary.BigEndian.AppendUint64(dst, uint64(r.Main)), '_')
 	dst = binary.BigEndian.AppendUint64(dst, uint64(r.Sub))

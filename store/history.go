@@ -11,20 +11,22 @@ import (
 	"github.com/xebec-io/xebec/store/lease"
 )
 
-// Change is one version of one key, as another store would keep it.
+// Change is one version of one key, in a form that is independent of this store's format.
 type Change struct {
 	Sub     int64 // orders the changes of one revision
 	Deleted bool
-	KV      kv.KeyValue // of a deletion only Key and ModRevision
+	KV      kv.KeyValue // only Key and ModRevision for a deletion
 }
 
-// Export is a snapshot that can be gone through change by change. It holds 24 bytes for each.
+// Export is a snapshot that can be iterated change by change. It uses 24 bytes of memory per
+// change.
 type Export struct {
 	*Snapshot
-	changes []placed // in the order of their revisions
+	changes []placed // in revision order
 }
 
-// Export returns everything that can be read now. The caller has to close it, also before the store can close.
+// Export returns all currently readable history. The caller must close it, and Store.Close blocks
+// until then.
 func (s *Store) Export() (*Export, error) {
 	s.sweeper.hold.RLock()
 	defer s.sweeper.hold.RUnlock()
@@ -37,7 +39,7 @@ func (s *Store) Export() (*Export, error) {
 	return &Export{snapshot, changes}, nil
 }
 
-// readableChanges returns all after the floor, and those that made the keys what they were there.
+// readableChanges returns all changes after the floor, and each key's version at the floor.
 func (v *view) readableChanges() []placed {
 	changes := make([]placed, 0, v.keys.Len())
 	for newest := range v.keys.Newest() {
@@ -54,7 +56,8 @@ func (v *view) readableChanges() []placed {
 	return changes
 }
 
-// History goes through the changes in the order of their revisions. The bytes are valid until the next one.
+// History iterates over the changes in revision order. The bytes of a change are valid only until
+// the next one.
 func (e *Export) History() iter.Seq2[Change, error] {
 	return func(yield func(Change, error) bool) {
 		values := e.db.values(e.data)
@@ -72,7 +75,8 @@ func (e *Export) History() iter.Seq2[Change, error] {
 	}
 }
 
-// Outline is History with zeros in place of the bytes of each value. It reads nothing from disk.
+// Outline is History without the values: each is replaced by zeros of the same length. It does no
+// disk I/O.
 func (e *Export) Outline() iter.Seq2[Change, error] {
 	return func(yield func(Change, error) bool) {
 		var zeros []byte
@@ -93,16 +97,17 @@ func (s *Snapshot) CompactRevision() kv.Revision { return s.floor }
 
 // Import is a state that comes from another kind of store.
 type Import struct {
-	Changes         iter.Seq2[Change, error] // in the order of their revisions
+	Changes         iter.Seq2[Change, error] // in revision order
 	Leases          []lease.Lease
 	CompactRevision kv.Revision
-	// Skip leaves out revisions after the last change and compacts everything up to there, so that who knows more of the old store than
-	// the changes tell does not see its revisions again with another meaning.
+	// Skip advances the revision past the last change by this amount and compacts up to there. A
+	// client that saw later revisions of the old store then never sees them reused for other
+	// changes.
 	Skip kv.Revision
 }
 
-// WriteTo writes the state in the format that Restore reads. No entry counts as applied in it. It remembers the revision of every
-// key while it works.
+// WriteTo writes the state in the format that Restore reads, with an applied index of 0. It keeps
+// the latest revision of every key in memory while it runs.
 func (i *Import) WriteTo(w io.Writer) (int64, error) {
 	n, err := writeStream(w, i.write)
 	if err != nil {

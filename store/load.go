@@ -12,15 +12,15 @@ import (
 	"github.com/xebec-io/xebec/store/lease"
 )
 
-// loaded is a state as it was read from a database.
+// loaded is the state that was read from a database.
 type loaded struct {
 	writer  writer
 	leases  *lease.Table
 	records map[string][]byte
-	changes int // that the checkpoint did not have
+	changes int // replayed on top of the checkpoint
 }
 
-// install makes a loaded state the store's.
+// install makes a loaded state the store's current state.
 func (s *Store) install(l *loaded) {
 	s.writer = l.writer
 	s.leases.Store(l.leases)
@@ -29,11 +29,12 @@ func (s *Store) install(l *loaded) {
 	s.publish()
 }
 
-// everything is the span of all keys, also of the empty one, which etcd's API refuses but the state machine has to bear.
+// everything is the span of all keys. It includes the empty key, which etcd's API rejects but the
+// state machine must tolerate.
 var everything = kv.Span{End: []byte{0}}
 
-// load reads the state that is in a database. The index exists only in memory: it comes from the checkpoint and the history since then,
-// or from the whole history.
+// load reads the state from a database. It rebuilds the in-memory index from the checkpoint and the
+// history after it, or from the whole history.
 func load(db *database) (*loaded, error) {
 	w := writer{db: db, state: state{revision: 1}}
 	stored, closer, err := db.Get(keyState)
@@ -86,15 +87,15 @@ func load(db *database) (*loaded, error) {
 	return &loaded{writer: w, leases: leases, records: records, changes: changes}, nil
 }
 
-// stretch is some changes of the history without their values.
+// stretch is a batch of changes from the history, without their values.
 type stretch struct {
 	changes []index.Change
-	keys    []byte // one after the other
-	ends    []int  // of each of them
+	keys    []byte // concatenated
+	ends    []int  // the end offset of each key
 }
 
-// replay gives the index the history after a revision and returns how many changes that were. To read them takes
-// as long as to put them in, so another goroutine does that meanwhile.
+// replay adds the history after a revision to the index and returns the number of changes. Reading
+// them takes as long as inserting them, so a second goroutine reads ahead.
 func (w *writer) replay(after kv.Revision) (changes int, err error) {
 	const stretches = 4
 	read, free := make(chan *stretch, stretches), make(chan *stretch, stretches)
@@ -156,8 +157,9 @@ func readLeases(db pebble.Reader) (all []lease.Lease, _ error) {
 	return all, nil
 }
 
-// readIndex fills the index from the checkpoint, if there is a good one. It returns the revision up to which that goes, and
-// the floor below which the database has no garbage any more, though the checkpoint may have.
+// readIndex loads the index from the checkpoint, if there is a valid one. It returns the
+// checkpoint's revision and the swept floor. The database has no garbage below that floor, but the
+// checkpoint may.
 func (w *writer) readIndex() (upTo, swept kv.Revision, err error) {
 	if swept, err = readSwept(w.db); err != nil {
 		return 0, 0, fmt.Errorf("read swept floor: %w", err)
@@ -181,13 +183,14 @@ func (r *record) change() index.Change {
 	return index.Change{Revision: r.Revision, Size: uint32(len(r.value)), Create: r.create, Number: r.number, Lease: r.lease}
 }
 
-// scan goes through everything whose key begins with the prefix. The bytes are valid until the next one. An error ends it and is
-// left in err, unless there is one already.
+// scan iterates over the pairs whose key starts with prefix. The bytes are valid only until the
+// next pair. An error ends the iteration and is stored in err. If err is already set, scan yields
+// nothing.
 func scan(db pebble.Reader, prefix byte, err *error) iter.Seq2[[]byte, []byte] {
 	return scanFrom(db, []byte{prefix}, err)
 }
 
-// scanFrom is scan from a key on, to the last key that begins with the same byte.
+// scanFrom is like scan, but starts at from and continues while keys have the same first byte.
 func scanFrom(db pebble.Reader, from []byte, err *error) iter.Seq2[[]byte, []byte] {
 	return func(yield func([]byte, []byte) bool) {
 		if *err != nil {

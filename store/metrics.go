@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// metrics has the names that dashboards for etcd know.
+// metrics uses etcd's metric names, so that existing dashboards work.
 type metrics struct {
 	registerer prometheus.Registerer
 	collectors []prometheus.Collector

@@ -13,19 +13,21 @@ import (
 	"github.com/xebec-io/xebec/store/index"
 )
 
-// errGone: a value is not in the database any more. Either a compaction overtook the reader, or the disk lost it.
+// errGone means that a value is no longer in the database. Either a concurrent compaction removed
+// it, or the disk lost it.
 var errGone = errors.New("the value is gone")
 
-// reader reads one state: a published one, or the one that is being written.
+// reader reads one state: either a published view or the one that is being written.
 type reader struct {
 	view
 	cache   *cache.Cache
 	pending []change // values that are not in the database yet
-	// passing, if not nil, takes the values that come from disk in place of the cache. They are valid until it is used again.
+	// passing, if not nil, is a buffer for values read from disk, which then bypass the cache. They
+	// are valid until the buffer is reused.
 	passing []byte
 }
 
-// Range answers from this member's state. It takes no lock and never waits for Apply.
+// Range reads from this member's local state. It never waits for Apply.
 func (s *Store) Range(request *kv.RangeRequest) (response *kv.RangeResponse, err error) {
 	err = s.read(request, func(r reader) error {
 		response, err = r.Range(request)
@@ -37,7 +39,8 @@ func (s *Store) Range(request *kv.RangeRequest) (response *kv.RangeResponse, err
 	return response, nil
 }
 
-// read calls f with the newest state, until no compaction has overtaken it.
+// read calls f with the newest state. If a concurrent compaction invalidates a read of the current
+// revision, it retries.
 func (s *Store) read(request *kv.RangeRequest, f func(reader) error) error {
 	for {
 		v, err := s.acquire()
@@ -48,7 +51,7 @@ func (s *Store) read(request *kv.RangeRequest, f func(reader) error) error {
 		v.db.release()
 		s.metrics.ranges.Inc()
 
-		// While we read, a compaction may have removed versions that we should have seen.
+		// A compaction during the read may have removed versions that the read needed.
 		rev := request.Revision
 		if rev <= 0 {
 			rev = v.revision
@@ -57,16 +60,16 @@ func (s *Store) read(request *kv.RangeRequest, f func(reader) error) error {
 			if request.Revision > 0 {
 				return kv.ErrCompacted
 			}
-			continue // the newest state was asked for, and there is a newer one
+			continue // the request is for the current revision, so retry with the newer state
 		}
 		if err != nil && !errors.Is(err, kv.ErrCompacted) && !errors.Is(err, kv.ErrFutureRevision) {
-			s.fail(err) // the disk cannot be trusted any more
+			s.fail(err) // the disk can no longer be trusted
 		}
 		return err
 	}
 }
 
-// readable returns why a revision cannot be read, or nil.
+// readable returns an error if rev is compacted or in the future.
 func (v *view) readable(rev kv.Revision) error {
 	switch {
 	case rev == 0:
@@ -79,7 +82,7 @@ func (v *view) readable(rev kv.Revision) error {
 	return nil
 }
 
-// Range answers the request.
+// Range executes the request.
 func (r *reader) Range(q *kv.RangeRequest) (*kv.RangeResponse, error) {
 	found, err := r.find(q)
 	if err != nil {
@@ -92,14 +95,14 @@ func (r *reader) Range(q *kv.RangeRequest) (*kv.RangeResponse, error) {
 	return response, nil
 }
 
-// selection is the keys of an answer, before their values are fetched.
+// selection is the keys of a response, before their values are fetched.
 type selection struct {
 	versions []*index.Version
 	count    int64
 	more     bool
 }
 
-// find asks the index. Where etcd looks at every key of the span, this counts without visiting.
+// find selects the keys from the index. Unlike etcd, it counts a span's keys without visiting them.
 func (r *reader) find(q *kv.RangeRequest) (found selection, err error) {
 	rev := max(q.Revision, 0)
 	if err := r.readable(rev); err != nil {
@@ -131,7 +134,8 @@ func (r *reader) find(q *kv.RangeRequest) (found selection, err error) {
 	return found, err
 }
 
-// fetch appends the versions with their values. Those that are not in memory are read at the end, together.
+// fetch appends the versions and their values to kvs. Values that are not in memory are read
+// together at the end.
 func (r *reader) fetch(disk pebble.Reader, kvs []kv.KeyValue, versions []*index.Version, keysOnly bool) ([]kv.KeyValue, error) {
 	kvs = slices.Grow(kvs, len(versions))
 	var cold []coldValue
@@ -148,8 +152,9 @@ func (r *reader) fetch(disk pebble.Reader, kvs []kv.KeyValue, versions []*index.
 	return kvs, r.load(disk, cold, kvs)
 }
 
-// page returns keys in their own order, up to the limit, and whether there are more. It takes copies, as sorted does: what the loop
-// sees lives on the heap, and the read of a single key should not pay for that.
+// page returns keys in key order, up to the limit, and whether there are more. Like sorted, it
+// takes its arguments by value: whatever the loop captures escapes to the heap, and single-key
+// reads should not pay for that.
 func page(view index.View, q kv.RangeRequest, rev kv.Revision, count int64) (versions []*index.Version, more bool) {
 	keys := view.All(q.Span, rev)
 	if q.SortOrder == kv.SortDescend {
@@ -159,7 +164,7 @@ func page(view index.View, q kv.RangeRequest, rev kv.Revision, count int64) (ver
 	if q.Limit > 0 {
 		limit = min(count, q.Limit)
 	}
-	versions = make([]*index.Version, 0, min(limit, 1<<16)) // a bound on the revisions may leave few of very many
+	versions = make([]*index.Version, 0, min(limit, 1<<16)) // revision filters may match only a few of many keys
 	for v := range keys {
 		if !within(&q, v) {
 			continue
@@ -172,10 +177,10 @@ func page(view index.View, q kv.RangeRequest, rev kv.Revision, count int64) (ver
 	return versions, false
 }
 
-// sorted returns keys in the order of another field, up to the limit, and whether there are more.
+// sorted returns keys ordered by another field, up to the limit, and whether there are more.
 func (r reader) sorted(q kv.RangeRequest, rev kv.Revision) (versions []*index.Version, more bool, err error) {
 	type found struct {
-		value []byte // only to sort by it
+		value []byte // set only when sorting by value
 		*index.Version
 	}
 	var all []found
@@ -216,7 +221,7 @@ func (r reader) sorted(q kv.RangeRequest, rev kv.Revision) (versions []*index.Ve
 	return versions, more, nil
 }
 
-// within reports whether a version meets the request's bounds.
+// within reports whether a version passes the request's revision filters.
 func within(q *kv.RangeRequest, v *index.Version) bool {
 	return (q.MinModRevision == 0 || v.Main() >= q.MinModRevision) &&
 		(q.MaxModRevision == 0 || v.Main() <= q.MaxModRevision) &&
@@ -241,14 +246,14 @@ func (r *reader) inMemory(v *index.Version) ([]byte, bool) {
 	return pendingValue(r.pending, v)
 }
 
-// coldValue is a value that has to be read from disk, and its place in the answer.
+// coldValue is a value that must be read from disk, and its position in the response.
 type coldValue struct {
 	placed
 	at int
 }
 
-// load reads values from disk into their places. It goes through them in the order of the disk, which is that of their revisions: so
-// a long list after a start is read almost sequentially.
+// load reads values from disk into their positions. It reads in revision order, which is the order
+// on disk, so a large list with a cold cache is read almost sequentially.
 func (r *reader) load(disk pebble.Reader, cold []coldValue, into []kv.KeyValue) error {
 	if len(cold) == 0 {
 		return nil

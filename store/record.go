@@ -10,43 +10,44 @@ import (
 	"github.com/xebec-io/xebec/store/index"
 )
 
-// The bytes in the database; docs/format/store.md describes them.
+// The database's key layout; docs/format/store.md describes the format.
 //
-// The first byte of a key tells what it is. History sorts before everything else, see splitHistory.
+// The first byte of a key gives its type. The history sorts before everything else; see
+// splitHistory.
 const (
 	prefixHistory = 'h' // + revision -> record
 	prefixLease   = 'l' // + lease ID -> lease
-	prefixMeta    = 'm' // + name: what the store knows about itself
+	prefixMeta    = 'm' // + name: the store's own metadata
 	prefixRecord  = 'r' // + name: system records
 )
 
 var (
 	keyState = []byte("mstate") // -> state, written with every entry
-	keySwept = []byte("mswept") // -> floor whose garbage is all gone
+	keySwept = []byte("mswept") // -> the floor up to which garbage has been collected
 )
 
-// formatVersion is in every state record. A store refuses data of a later version than its own.
+// formatVersion is stored in every state record. A store rejects data with a later version.
 const formatVersion = 1
 
 var errDamaged = errors.New("damaged record")
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// checksumSize is the length of the checksum that every value in the database begins with. It covers the key as
-// well, so that a value under a wrong key is noticed.
+// checksumSize is the length of the checksum at the start of every value in the database. The
+// checksum also covers the key, so that a value under the wrong key is detected.
 const checksumSize = 4
 
 func checksum(key, payload []byte) uint32 {
 	return crc32.Update(crc32.Checksum(key, castagnoli), castagnoli, payload)
 }
 
-// seal fills in the checksum of a value that was built with room for it.
+// seal fills in the checksum of a value whose first checksumSize bytes are reserved for it.
 func seal(key, value []byte) []byte {
 	binary.BigEndian.PutUint32(value, checksum(key, value[checksumSize:]))
 	return value
 }
 
-// unseal checks a value and returns it without the checksum.
+// unseal verifies a value's checksum and returns the value without it.
 func unseal(key, value []byte) ([]byte, error) {
 	if len(value) < checksumSize || binary.BigEndian.Uint32(value) != checksum(key, value[checksumSize:]) {
 		return nil, fmt.Errorf("%w: key %x, %d bytes: wrong checksum", errDamaged, key, len(value))
@@ -77,11 +78,11 @@ func leaseKey(id kv.LeaseID) []byte {
 	return binary.BigEndian.AppendUint64([]byte{prefixLease}, uint64(id))
 }
 
-// record is one change of one key, as the history keeps it.
+// record is one change to one key, as stored in the history.
 type record struct {
 	index.Revision
-	replaced index.Revision // the version that this one took the place of; zero: the key did not exist
-	create   kv.Revision    // 0: a deletion
+	replaced index.Revision // the key's previous version; zero if the key did not exist
+	create   kv.Revision    // 0 for a tombstone
 	number   int64          // kv.KeyValue.Version
 	lease    kv.LeaseID
 	key      []byte
@@ -94,7 +95,7 @@ func (r *record) keyValue() kv.KeyValue {
 	return kv.KeyValue{Key: r.key, Value: r.value, CreateRevision: r.create, ModRevision: r.Main, Version: r.number, Lease: r.lease}
 }
 
-// append writes the record's value, without its checksum but with room for it.
+// append encodes the record's database value, leaving space for the checksum.
 func (r *record) append(dst []byte) []byte {
 	dst = append(dst, make([]byte, checksumSize)...)
 	for _, n := range [...]uint64{
@@ -105,7 +106,7 @@ func (r *record) append(dst []byte) []byte {
 	return append(append(dst, r.key...), r.value...)
 }
 
-// parseRecord reads a record that is stored under key. Its key and value are parts of stored.
+// parseRecord decodes the record stored under key. The record's key and value alias stored.
 func parseRecord(key, stored []byte) (record, error) {
 	payload, err := unseal(key, stored)
 	if err != nil {
@@ -129,7 +130,7 @@ func parseRecord(key, stored []byte) (record, error) {
 	return r, nil
 }
 
-// fields reads numbers from the front of a value.
+// fields reads varints from the front of a value.
 type fields struct {
 	rest  []byte
 	short bool
@@ -145,7 +146,7 @@ func (f *fields) next() uint64 {
 	return n
 }
 
-// sealNumbers makes the value of a record that is a few numbers.
+// sealNumbers encodes a few numbers as a checksummed value.
 func sealNumbers(key []byte, numbers ...uint64) []byte {
 	value := make([]byte, checksumSize, checksumSize+10*len(numbers))
 	for _, n := range numbers {
@@ -154,7 +155,7 @@ func sealNumbers(key []byte, numbers ...uint64) []byte {
 	return seal(key, value)
 }
 
-// unsealNumbers reads what sealNumbers made.
+// unsealNumbers decodes a value that sealNumbers encoded.
 func unsealNumbers(key, value []byte, numbers ...*uint64) error {
 	payload, err := unseal(key, value)
 	if err != nil {
@@ -170,13 +171,13 @@ func unsealNumbers(key, value []byte, numbers ...*uint64) error {
 	return nil
 }
 
-// state is what the store knows about itself after an entry. It is written in the same batch as the entry's
-// changes, so that after a crash they are never apart.
+// state is the store's metadata after an entry. It is written in the same batch as the entry's
+// changes, so the two are consistent after a crash.
 type state struct {
 	index    uint64 // of the last applied raft entry
 	hash     uint64 // over everything applied
 	revision kv.Revision
-	floor    kv.Revision // of the last compaction; 0: none yet
+	floor    kv.Revision // the compact revision; 0 if never compacted
 }
 
 func (s *state) value() []byte {

@@ -10,8 +10,9 @@ import (
 	"github.com/xebec-io/xebec/store/index"
 )
 
-// Scan is the answer to a range whose values are fetched while it is read. It holds 8 bytes for each key, however large the values are, and no
-// compaction takes them away until it is closed. One goroutine at a time may use it.
+// Scan is a streaming range response, whose values are fetched as it is read. It uses 8 bytes of
+// memory per key regardless of the values' size, and compaction does not affect it until it is
+// closed. It is not safe for concurrent use.
 type Scan struct {
 	Summary kv.RangeResponse // without KVs
 
@@ -22,12 +23,13 @@ type Scan struct {
 	keysOnly bool
 }
 
-// Scan is Range for answers that may be large. The caller has to close the result, also before the store can close.
+// Scan is a streaming Range, for responses that may be large. The caller must close the result, and
+// Store.Close blocks until then.
 func (s *Store) Scan(request *kv.RangeRequest) (*Scan, error) {
 	scan := &Scan{store: s, keysOnly: request.KeysOnly}
 	err := s.read(request, func(r reader) error {
-		scan.Close()   // an attempt that was overtaken
-		r.db.acquire() // cannot fail: read has it
+		scan.Close()   // release an earlier attempt that a compaction invalidated
+		r.db.acquire() // cannot fail: read holds a reference
 		scan.reader, scan.disk = r, r.db.NewSnapshot()
 		scan.reader.keys = index.View{} // a slow reader must not keep an old index alive
 		found, err := r.find(request)
@@ -44,12 +46,13 @@ func (s *Store) Scan(request *kv.RangeRequest) (*Scan, error) {
 	return scan, nil
 }
 
-// longScan is the number of keys beyond which a scan pushes nothing out of the cache: who reads everything once would replace all that is in use.
+// longScan is the number of keys above which a scan bypasses a full cache. One read of everything
+// would otherwise evict the working set.
 const longScan = 1000
 
 var passingBuffers = sync.Pool{New: func() any { return &[]byte{} }}
 
-// Sizes goes through the keys without fetching their values, and tells how long each of those will be.
+// Sizes iterates over the keys and the lengths of their values, without fetching the values.
 func (s *Scan) Sizes() iter.Seq2[kv.KeyValue, int] {
 	return func(yield func(kv.KeyValue, int) bool) {
 		for _, v := range s.versions {
@@ -67,13 +70,15 @@ func (s *Scan) size(v *index.Version) int {
 	return v.Size()
 }
 
-// A part of a scan ends after so many keys or bytes of values. The more it has, the more of its cold values share a block of the disk.
+// Limits on the keys and value bytes that one call of Next returns. The larger a batch is, the more
+// of its uncached values share a disk block.
 const (
 	partKeys  = 1 << 14
 	partBytes = 4 << 20
 )
 
-// Next returns the next keys with their values, in the memory of buffer if that is enough; none at the end. The values are valid until the next call.
+// Next returns the next batch of keys and values, reusing buffer if it is large enough. The batch
+// is empty at the end. The values are valid until the next call.
 func (s *Scan) Next(buffer []kv.KeyValue) ([]kv.KeyValue, error) {
 	n := 0
 	for bytes := 0; n < min(len(s.versions), partKeys) && bytes < partBytes; n++ {
@@ -88,10 +93,10 @@ func (s *Scan) Next(buffer []kv.KeyValue) ([]kv.KeyValue, error) {
 	return kvs, nil
 }
 
-// Close lets go of the state. Further calls do nothing.
+// Close releases the scan's snapshot. Further calls do nothing.
 func (s *Scan) Close() {
 	if s.disk != nil {
-		_ = s.disk.Close() // Pebble's never fails
+		_ = s.disk.Close() // never fails
 		s.reader.db.release()
 		s.disk = nil
 		if buffer := s.reader.passing; buffer != nil {

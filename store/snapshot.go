@@ -12,24 +12,25 @@ import (
 	"github.com/xebec-io/xebec/api/kv"
 )
 
-// snapshotMagic begins the stream of a snapshot; the last byte is the version of the format.
+// snapshotMagic starts a snapshot stream. The last byte is the format version.
 const snapshotMagic = "xebecst\x01"
 
-// maxSnapshotField bounds one key or value of a stream, so that damaged lengths cannot exhaust the memory.
+// maxSnapshotField bounds one key or value in a stream, so that a corrupt length cannot exhaust
+// memory.
 const maxSnapshotField = 1 << 30
 
 var errSnapshot = errors.New("damaged snapshot")
 
-// Snapshot is the whole state after one entry. It costs little to have; while it is open, the disk space of what is
-// deleted stays in use.
+// Snapshot is the whole state after one entry. It is cheap to take, but the disk space of deleted
+// data is not reclaimed while it is open.
 type Snapshot struct {
 	view
 	data *pebble.Snapshot
 }
 
-// Snapshot returns the present state. The caller has to close it, also before the store can close.
+// Snapshot returns the current state. The caller must close it, and Store.Close blocks until then.
 func (s *Store) Snapshot() (*Snapshot, error) {
-	s.mu.Lock() // so that what is in the database belongs to the view
+	s.mu.Lock() // keeps the database and the view at the same entry
 	defer s.mu.Unlock()
 	v, err := s.acquire()
 	if err != nil {
@@ -38,21 +39,21 @@ func (s *Store) Snapshot() (*Snapshot, error) {
 	return &Snapshot{view: *v, data: v.db.NewSnapshot()}, nil
 }
 
-// Index returns the last entry that the snapshot has in it.
+// Index returns the index of the last entry that the snapshot includes.
 func (s *Snapshot) Index() uint64 { return s.index }
 
 // Revision returns the revision of the last change.
 func (s *Snapshot) Revision() kv.Revision { return s.revision }
 
-// Close lets go of the state.
+// Close releases the snapshot.
 func (s *Snapshot) Close() error {
 	err := s.data.Close()
 	s.db.release()
 	return err
 }
 
-// WriteTo writes the state in the format that Restore reads: everything in the database, in order. The stream has no
-// checksum as a whole; whoever stores or sends it adds one.
+// WriteTo writes the state in the format that Restore reads: all pairs of the database, in order.
+// The stream has no overall checksum, so the caller that stores or sends it adds one.
 func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	n, err := writeStream(w, func(out *stream) error {
 		iterator, err := s.data.NewIter(nil)
@@ -73,7 +74,7 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	return n, nil
 }
 
-// stream writes the pairs of a database one after the other.
+// stream writes the key-value pairs of a database in sequence.
 type stream struct{ *bufio.Writer }
 
 func (s *stream) pair(key, value []byte) error {
@@ -89,7 +90,8 @@ func (s *stream) pair(key, value []byte) error {
 	return nil
 }
 
-// writeStream writes what Restore reads: the header, the pairs that f writes, and the end. It returns the number of bytes.
+// writeStream writes the format that Restore reads: the header, the pairs that f writes, and the
+// terminator. It returns the number of bytes written.
 func writeStream(w io.Writer, f func(*stream) error) (int64, error) {
 	out := &counter{w: w}
 	s := &stream{bufio.NewWriterSize(out, 256<<10)}
@@ -99,7 +101,7 @@ func writeStream(w io.Writer, f func(*stream) error) (int64, error) {
 	if err := f(s); err != nil {
 		return out.n, err
 	}
-	err := errors.Join(s.WriteByte(0), s.Flush()) // a key of no bytes ends the stream
+	err := errors.Join(s.WriteByte(0), s.Flush()) // an empty key ends the stream
 	return out.n, err
 }
 
@@ -114,11 +116,12 @@ func (c *counter) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// Restore replaces the whole state by that of a snapshot, which it reads to the end of the stream. The caller must not
-// apply entries at the same time; reads go on and see the old state until the new one is complete.
+// Restore replaces the whole state with a snapshot, which it reads to the end of the stream. The
+// caller must not apply entries concurrently. Reads continue, and see the old state until the new
+// one is complete.
 //
-// A crash leaves either the old or the new state, never a mix: the new one is written to a directory of its own, and one
-// rename decides.
+// A crash leaves either the old or the new state, never a mix: the new state is written to its own
+// directory, and an atomic move of the marker switches to it.
 func (s *Store) Restore(r io.Reader) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -136,7 +139,7 @@ func (s *Store) Restore(r io.Reader) error {
 func (s *Store) restore(r io.Reader) error {
 	name := databaseName(s.marker.NextIter())
 	path := s.fs.PathJoin(s.dir, name)
-	if err := s.fs.RemoveAll(path); err != nil { // of an attempt that failed
+	if err := s.fs.RemoveAll(path); err != nil { // left by a failed attempt
 		return err
 	}
 	db, err := openDatabase(s.fs, path, s.log, s.fail)
@@ -159,7 +162,7 @@ func (s *Store) restore(r io.Reader) error {
 		return discard(err)
 	}
 	if err := s.marker.Move(name); err != nil {
-		s.fail(err) // nobody knows which of the two a restart will find
+		s.fail(err) // it is unknown which database a restart would open
 		return discard(err)
 	}
 	old := s.writer.db
@@ -170,8 +173,8 @@ func (s *Store) restore(r io.Reader) error {
 	return nil
 }
 
-// restoreBatch is how much of a snapshot is written to the database at a time. It is so much that Pebble makes a table of it without putting it
-// into a memtable first.
+// restoreBatch is the size of the batches in which a snapshot is written to the database. It is
+// large enough that Pebble flushes a batch to an sstable without copying it into a memtable.
 const restoreBatch = memTableBytes / 2
 
 // fill writes the pairs of a stream into an empty database.
@@ -211,7 +214,7 @@ func fill(db *database, r io.Reader) error {
 			batch = db.NewBatch()
 		}
 	}
-	// What stores or sends the stream may verify it only at its end.
+	// Read to EOF, because the underlying reader may verify the stream only at its end.
 	if n, err := io.Copy(io.Discard, in); err != nil {
 		return err
 	} else if n > 0 {

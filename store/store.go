@@ -28,25 +28,26 @@ import (
 	"github.com/xebec-io/xebec/store/watch"
 )
 
-// Defaults of a Config.
+// Defaults for Config.
 const (
 	DefaultCacheBytes = 64 << 20
 	DefaultEventBytes = 32 << 20
 )
 
-// Config tells where a store lives and how much memory it may use.
+// Config sets a store's location and memory limits.
 type Config struct {
-	FS  vfs.FS // nil: the real one
-	Dir string // made if it does not exist
+	FS  vfs.FS // nil: the operating system's
+	Dir string // created if it does not exist
 
-	CacheBytes int64 // values in memory; 0: DefaultCacheBytes, negative: none
-	EventBytes int64 // recent events in memory, for watchers; 0: DefaultEventBytes, negative: none
+	CacheBytes int64 // size of the value cache; 0: DefaultCacheBytes, negative: none
+	EventBytes int64 // size of the watchers' event buffer; 0: DefaultEventBytes, negative: none
 
 	Logger     *slog.Logger          // nil: discard
 	Registerer prometheus.Registerer // nil: no metrics
 }
 
-// ErrDamaged: what is on the disk is not what was written there, or not all of it. A new store can be built from a snapshot and the raft log.
+// ErrDamaged means that the data on disk is corrupt or incomplete. The store can be rebuilt from a
+// snapshot and the raft log.
 var ErrDamaged = errors.New("the database is damaged")
 
 // Store is one member's copy of the replicated state.
@@ -57,20 +58,20 @@ type Store struct {
 	cache  *cache.Cache
 	leases atomic.Pointer[lease.Table]
 
-	// view is what readers see. It is replaced, never changed.
+	// view is what readers see. It is replaced, never modified.
 	view    atomic.Pointer[view]
 	events  *watch.Log
-	records atomic.Pointer[map[string][]byte] // replaced, never changed
+	records atomic.Pointer[map[string][]byte] // replaced, never modified
 
-	failure atomic.Pointer[error] // set once: the disk failed, or what is on it cannot be right
+	failure atomic.Pointer[error] // set once, on a disk error or corruption
 	failed  chan struct{}         // closed when failure is set
 
-	// mu guards what only one may do at a time: applying, restoring, and taking swept keys out of the index. It is never held while
-	// waiting for a reader.
+	// mu serializes the writers: applying, restoring, and removing swept keys from the index. It is
+	// never held while waiting for a reader.
 	mu     sync.Mutex
 	writer writer
-	marker *atomicfs.Marker // names the directory of the database
-	// retired has the databases that Restore replaced; some may still have readers.
+	marker *atomicfs.Marker // names the directory of the current database
+	// retired holds the databases that Restore replaced. Some may still have readers.
 	retired []*database
 	closed  bool
 
@@ -80,14 +81,14 @@ type Store struct {
 	metrics *metrics
 }
 
-// view is the state after some entry.
+// view is the immutable state after one entry.
 type view struct {
 	state
 	db   *database
 	keys index.View
 }
 
-// Open opens the store in Config.Dir, or makes an empty one.
+// Open opens the store in Config.Dir, or creates an empty one.
 func Open(c Config) (*Store, error) {
 	s := &Store{
 		fs:     c.FS,
@@ -114,7 +115,7 @@ func Open(c Config) (*Store, error) {
 	return s, nil
 }
 
-// nameDamage adds ErrDamaged to an error that says that the disk does not hold what was written.
+// nameDamage wraps err in ErrDamaged if it indicates corrupt or missing data.
 func nameDamage(err error) error {
 	if errors.Is(err, ErrDamaged) {
 		return err
@@ -133,10 +134,10 @@ func bytesOr(n, standard int64) int64 {
 	return max(n, 0)
 }
 
-// markerName is the file name under which the directory remembers which of its databases counts.
+// markerName is the name of the marker file that identifies the current database.
 const markerName = "current"
 
-// open finds the database, removes what an interrupted Restore left, and loads the state.
+// open finds the database, removes the leftovers of an interrupted Restore, and loads the state.
 func (s *Store) open() error {
 	if err := s.fs.MkdirAll(s.dir, 0o755); err != nil {
 		return err
@@ -157,7 +158,7 @@ func (s *Store) open() error {
 	}
 	l, err := load(db)
 	if err == nil {
-		err = s.Err() // damage that Pebble found beside our reading
+		err = s.Err() // corruption that Pebble found in the background
 	}
 	if err != nil {
 		db.release()
@@ -172,8 +173,8 @@ const databasePrefix = "db-"
 
 func databaseName(n uint64) string { return fmt.Sprintf("%s%06d", databasePrefix, n) }
 
-// openNamed opens one database of the directory and removes all others. It is durable that the database's
-// directory exists when it returns: a store that vanished in a crash would look like an empty one.
+// openNamed opens the named database and removes all others in the directory. It syncs the parent
+// directories, because a database that vanished in a crash would look like an empty store.
 func (s *Store) openNamed(name string) (*database, error) {
 	names, err := s.fs.List(s.dir)
 	if err != nil {
@@ -207,7 +208,8 @@ func syncDir(fs vfs.FS, path string) error {
 	return errors.Join(dir.Sync(), dir.Close())
 }
 
-// Close writes everything to disk and ends all watches. It waits for reads and snapshots that are under way.
+// Close flushes everything to disk and ends all watches. It waits for active reads and open
+// snapshots.
 func (s *Store) Close() error {
 	s.sweeper.stop()
 	s.mu.Lock()
@@ -239,7 +241,8 @@ func (s *Store) release() error {
 	return errors.Join(err, s.marker.Close())
 }
 
-// Err returns why the store has failed, or nil. A failed store applies nothing more; only a restart can help.
+// Err returns the reason why the store has failed, or nil. A failed store applies no further
+// entries and must be reopened.
 func (s *Store) Err() error {
 	if err := s.failure.Load(); err != nil {
 		return *err
@@ -247,10 +250,12 @@ func (s *Store) Err() error {
 	return nil
 }
 
-// Failed is closed when the store fails, also if that happens in the background; Err then says why.
+// Failed returns a channel that is closed when the store fails, including in the background. Err
+// then returns the reason.
 func (s *Store) Failed() <-chan struct{} { return s.failed }
 
-// fail notes the first failure. It is called with Pebble's lock held, so it must not touch the database.
+// fail records the first failure. Pebble may call it with its lock held, so it must not use the
+// database.
 func (s *Store) fail(err error) {
 	err = nameDamage(err)
 	if s.failure.CompareAndSwap(nil, &err) {
@@ -271,12 +276,12 @@ func (s *Store) acquire() (*view, error) {
 	}
 }
 
-// Applied returns the index of the last entry that was applied. After a crash it may be less than before; the
-// log repeats the rest.
+// Applied returns the index of the last applied entry. It may go back after a crash, in which case
+// the missing entries are replayed from the log.
 func (s *Store) Applied() uint64 { return s.view.Load().index }
 
-// Hash returns a hash over everything that was applied, up to an index. Two members with the same index and different
-// hashes have different data.
+// Hash returns the applied index and a running hash of everything applied up to it. Two members
+// with the same index and different hashes have different data.
 func (s *Store) Hash() (index, hash uint64) {
 	v := s.view.Load()
 	return v.index, v.hash
@@ -294,8 +299,8 @@ func (s *Store) Revision() kv.Revision { return s.view.Load().revision }
 // CompactRevision returns the oldest revision that can be read; 0 if nothing was compacted yet.
 func (s *Store) CompactRevision() kv.Revision { return s.view.Load().floor }
 
-// Durable returns the index up to which the entries are safely on disk: the log need not keep them for this store. Flush brings it
-// up to Applied. It is 0 if the disk does not tell.
+// Durable returns the index up to which applied entries are on disk, so that this store no longer
+// needs them in the log. Flush advances it to Applied. It returns 0 if the index cannot be read.
 func (s *Store) Durable() uint64 {
 	v, err := s.acquire()
 	if err != nil {
@@ -327,7 +332,8 @@ func (s *Store) Flush() error {
 	return v.db.flush(s.failed)
 }
 
-// Size returns the bytes that the store takes on disk, and how many of them hold data. What is not written to a table yet counts as if it was.
+// Size returns the store's size on disk, and how much of that is live data. Unflushed writes are
+// counted as if they had been flushed.
 func (s *Store) Size() (total, inUse int64) {
 	v, err := s.acquire()
 	if err != nil {
@@ -341,22 +347,23 @@ func (s *Store) Size() (total, inUse int64) {
 	return max(int64(m.DiskSpaceUsage()), tables) + pending, inUse
 }
 
-// SnapshotBytes returns about how long a snapshot would be. Unlike the tables it is not compressed.
+// SnapshotBytes estimates the size of a snapshot, which unlike the sstables is not compressed.
 func (s *Store) SnapshotBytes() int64 {
 	v, err := s.acquire()
 	if err != nil {
 		return 0
 	}
 	defer v.db.release()
-	levels, _ := v.db.SSTables() // reads nothing
+	levels, _ := v.db.SSTables() // does no I/O
 	size := uint64(v.db.unflushed())
 	for _, table := range slices.Concat(levels...) {
-		size += max(table.Size, table.TableStats.RawKeySize+table.TableStats.RawValueSize) // which are 0 for a moment after a start
+		size += max(table.Size, table.TableStats.RawKeySize+table.TableStats.RawValueSize) // the stats are 0 briefly after startup
 	}
 	return int64(size)
 }
 
-// Reclaim returns when the space of everything that was compacted so far can be used again, or ctx ends.
+// Reclaim waits for physical compaction: it returns when the space of everything compacted so far
+// can be reused, or when ctx is done.
 func (s *Store) Reclaim(ctx context.Context) error {
 	if err := s.sweeper.wait(ctx); err != nil {
 		return err
@@ -369,20 +376,20 @@ func (s *Store) Reclaim(ctx context.Context) error {
 	return v.db.flush(s.failed)
 }
 
-// Lease returns what the members agree on about a lease, with its keys.
+// Lease returns the replicated state of a lease, including its keys.
 func (s *Store) Lease(id kv.LeaseID) (lease.Lease, bool) { return s.leases.Load().Get(id) }
 
 // Leases returns all leases, without their keys.
 func (s *Store) Leases() []lease.Lease { return s.leases.Load().All() }
 
-// Record returns a system record. System records are a small table beside the keys, for what the members have
-// to remember together: who they are, for example.
+// Record returns a system record. System records are a small replicated table, separate from the
+// key space, for cluster metadata such as the member list.
 func (s *Store) Record(name string) ([]byte, bool) {
 	value, ok := (*s.records.Load())[name]
 	return value, ok
 }
 
-// Records goes through the system records whose names have the prefix, in order.
+// Records iterates over the system records whose names have the prefix, in name order.
 func (s *Store) Records(prefix string) iter.Seq2[string, []byte] {
 	records := *s.records.Load()
 	return func(yield func(string, []byte) bool) {

@@ -17,36 +17,42 @@ import (
 	"github.com/xebec-io/xebec/store/index"
 )
 
-// sweeper removes what compactions made unreadable, from the database and from the index.
+// sweeper is the garbage collector. It removes the versions that compaction has made unreadable
+// from the database and the index.
 //
-// It goes through the history from the last swept floor to the present one. A change there that replaced a version made that version garbage, and a
-// deletion is garbage itself. Nothing below the last swept floor has to be looked at again, so the work is
-// proportional to what happened between two compactions, not to the size of the store.
+// It scans the history from the last swept floor to the current floor. A change in that range makes
+// the version that it replaced garbage, and a tombstone is garbage itself. Nothing below the last
+// swept floor is scanned again, so the work is proportional to the changes between two compactions,
+// not to the size of the store.
 //
-// Changes at the floor itself stay until the next time: a watcher may still begin there.
+// Changes at the floor itself are kept until the next sweep, because a watcher may still start
+// there.
 //
-// A crash loses at most the note of how far it got: then it looks at the same changes again, and deletes what is already gone.
+// A crash loses at most the record of the sweep's progress. The sweeper then rescans the same
+// changes, and deleting them again is harmless.
 //
-// Its goroutine also writes the checkpoints of the index, so that the two never meet.
+// The same goroutine writes the index checkpoints, so the two never run concurrently.
 type sweeper struct {
 	s      *Store
 	cancel context.CancelFunc
-	wake   chan struct{} // holds one token if there may be something to do
+	wake   chan struct{} // holds a token if there may be work
 	done   chan struct{}
 
-	waiting atomic.Int32 // calls of wait
-	// hold is locked while a sweep chooses its floor. As long as somebody has it for reading, the index keeps all that he could read when he took it.
-	// It is taken before Store.mu.
+	waiting atomic.Int32 // calls of wait in progress
+	// hold is locked while a sweep chooses its floor. While a goroutine holds it for reading, the
+	// index keeps everything that was readable when that goroutine took it. Lock it before
+	// Store.mu.
 	hold sync.RWMutex
 
 	mu    sync.Mutex
 	swept kv.Revision
-	moved *sync.Cond // swept has changed, or the sweeper has ended
+	moved *sync.Cond // signalled when swept changes or the sweeper ends
 	ended bool
 }
 
-// Each step looks at so many changes; then the sweeper rests restFactor times as long as the step took. So it uses a
-// quarter of a processor at most, unless somebody waits for it. Apply waits only while the deleted keys of one step leave the index.
+// Each step scans sweepStep changes, and the sweeper then sleeps restFactor times as long as the
+// step took. It therefore uses at most a quarter of a CPU, unless a caller is waiting for it. Apply
+// is blocked only while one step's deleted keys are removed from the index.
 const (
 	sweepStep  = 1000
 	restFactor = 3
@@ -101,7 +107,7 @@ func (w *sweeper) run(ctx context.Context) {
 	}
 }
 
-// sweep brings the garbage up to the present floor out of the way, unless ctx ends first.
+// sweep removes the garbage up to the current floor, unless ctx is done first.
 func (w *sweeper) sweep(ctx context.Context) error {
 	w.hold.Lock()
 	v, err := w.s.acquire()
@@ -116,8 +122,8 @@ func (w *sweeper) sweep(ctx context.Context) error {
 	}
 	forget := forgetter(v)
 	if v.db.indexed > 0 && v.db.indexed < v.floor {
-		v.db.garbage += v.keys.ForgetAll(v.floor) // what need not be in it
-		forget = func([]byte) {}                  // which leaves nothing to look for
+		v.db.garbage += v.keys.ForgetAll(v.floor) // keeps the garbage out of the checkpoint
+		forget = func([]byte) {}                  // nothing is left to forget per key
 		if err := w.s.saveIndex(); err != nil {
 			return err
 		}
@@ -126,7 +132,7 @@ func (w *sweeper) sweep(ctx context.Context) error {
 	for at := (index.Revision{Main: swept}); swept < v.floor; {
 		began := time.Now()
 		if w.s.view.Load().db != v.db {
-			return nil // a snapshot has taken the place of this state
+			return nil // a snapshot restore has replaced this database
 		}
 		garbage.makeRoom()
 		next, err := w.step(v, at, forget, &garbage)
@@ -148,7 +154,7 @@ func (w *sweeper) sweep(ctx context.Context) error {
 			if err := v.db.Set(keySwept, sealNumbers(keySwept, uint64(swept)), pebble.NoSync); err != nil {
 				return err
 			}
-			// Deletions free nothing as long as they are only in memory.
+			// Deletions free no space until they are flushed.
 			if err := v.db.flush(w.s.failed); err != nil {
 				return err
 			}
@@ -169,7 +175,7 @@ func (w *sweeper) sweep(ctx context.Context) error {
 	return nil
 }
 
-// rest follows a step that took so long, and reports whether to go on.
+// rest sleeps after a step that took the given time, and reports whether to continue.
 func (w *sweeper) rest(ctx context.Context, took time.Duration) bool {
 	if w.waiting.Load() > 0 {
 		runtime.Gosched()
@@ -178,8 +184,9 @@ func (w *sweeper) rest(ctx context.Context, took time.Duration) bool {
 	return wait.For(ctx, restFactor*took)
 }
 
-// forgetter returns a function that has the index forget the unreadable versions of a key. When it has spent on looking for single keys what a
-// visit to all of them costs, it makes that visit, and has nothing more to do.
+// forgetter returns a function that drops a key's unreadable versions from the index. Once the
+// single-key lookups have cost as much as a full traversal, it does that traversal, and further
+// calls do nothing.
 func forgetter(v *view) func(key []byte) {
 	const visitsPerSearch = 8
 	searches := v.keys.Len()/visitsPerSearch + sweepStep
@@ -206,7 +213,8 @@ func readSwept(db pebble.Reader) (kv.Revision, error) {
 	return kv.Revision(swept), err
 }
 
-// step looks at some changes from at on and returns where the next one begins; zero if the floor was reached.
+// step scans up to sweepStep changes starting from at, and returns where the next step starts, or
+// zero if it reached the floor.
 func (w *sweeper) step(v *view, at index.Revision, forget func(key []byte), garbage *tally) (next index.Revision, err error) {
 	iterator, err := v.db.NewIter(&pebble.IterOptions{
 		LowerBound: appendHistoryKey(nil, at),
@@ -248,7 +256,7 @@ func (w *sweeper) step(v *view, at index.Revision, forget func(key []byte), garb
 	return next, nil
 }
 
-// remove deletes garbage from the database, step by step, unless ctx ends first.
+// remove deletes garbage from the database in rate-limited batches, unless ctx is done first.
 func (w *sweeper) remove(ctx context.Context, db *database, garbage iter.Seq[run]) (err error) {
 	batch, began := db.NewBatch(), time.Now()
 	defer batch.Close()
@@ -273,12 +281,12 @@ func (w *sweeper) remove(ctx context.Context, db *database, garbage iter.Seq[run
 	return batch.Commit(pebble.NoSync)
 }
 
-// trim takes what cannot be read any more out of the index.
+// trim removes deleted keys that are no longer readable from the index.
 func (s *Store) trim(v *view, keys [][]byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.writer.db != v.db {
-		return // another state has taken the place of this one
+		return // a snapshot restore has replaced this database
 	}
 	for _, key := range keys {
 		s.writer.tree.Trim(key, v.floor)
@@ -286,7 +294,7 @@ func (s *Store) trim(v *view, keys [][]byte) {
 	s.publish()
 }
 
-// wait blocks until everything below the present floor is gone, or ctx ends.
+// wait blocks until everything below the current floor is swept, the sweeper stops, or ctx is done.
 func (w *sweeper) wait(ctx context.Context) error {
 	floor := w.s.CompactRevision()
 	w.waiting.Add(1)

@@ -8,8 +8,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// tableFS writes Pebble's tables in large pieces. By itself Pebble makes a system call for every 4 KiB, which was a sixth of the processor time of
-// the benchmark's row "put 4 KiB". A table is written from its beginning to its end and synced before anybody reads it.
+// tableFS buffers the writes to Pebble's sstables. Pebble otherwise makes a system call for every 4
+// KiB, which took a sixth of the CPU time in the benchmark "put 4 KiB". Buffering is safe because
+// an sstable is written sequentially and synced before it is read.
 type tableFS struct{ vfs.FS }
 
 const tablePiece = 256 << 10

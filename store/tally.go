@@ -7,21 +7,25 @@ import (
 	"github.com/xebec-io/xebec/store/index"
 )
 
-// tally finds the garbage in a stretch of the history. Where most changes were replaced, as in a store that Kubernetes writes to, it lies in long
-// runs, and Pebble deletes a run at the price of one key.
+// tally collects the garbage in a section of the history. When most changes have been superseded,
+// as under a Kubernetes workload, the garbage forms long runs, and Pebble deletes a run with one
+// range tombstone at the cost of a single key.
 type tally struct {
-	changes []index.Revision // all of the stretch, ascending
-	dead    []index.Revision // in no order; some are from before the stretch, and those may be gone already
+	changes []index.Revision // all changes in the section, ascending
+	dead    []index.Revision // unordered; some precede the section and may already be deleted
 }
 
-// maxTally is how long its lists get, at 16 bytes an entry, before the garbage in them is deleted.
+// maxTally bounds the length of a tally's lists, at 16 bytes per element. When it is reached, the
+// collected garbage is deleted.
 const maxTally = 1 << 20
 
-// full reports whether another step of the sweeper may not fit. A deletion is two entries of dead: itself, and what it replaced.
+// full reports whether another sweeper step might not fit. A deletion adds two elements to dead:
+// the tombstone and the version that it replaced.
 func (t *tally) full() bool { return max(len(t.changes), len(t.dead))+2*sweepStep > maxTally }
 
-// makeRoom gives a tally that is getting long its full size at once. Go cannot interrupt append while it moves a slice, and with megabytes that kept
-// a processor for 50 ms in the benchmark's row "compact 1M old revisions".
+// makeRoom grows a long tally to its full capacity at once. Go cannot preempt append while it
+// copies a slice, and with megabytes that held a CPU for 50 ms in the benchmark "compact 1M old
+// revisions".
 func (t *tally) makeRoom() {
 	if len(t.changes) >= maxTally/16 && cap(t.changes) < maxTally {
 		t.changes = append(make([]index.Revision, 0, maxTally), t.changes...)
@@ -29,13 +33,15 @@ func (t *tally) makeRoom() {
 	}
 }
 
-// run is the changes from first to last, of which none is needed.
+// run is a range of consecutive changes, from first to last, that are all garbage.
 type run struct{ first, last index.Revision }
 
-// minRun is how many changes a run has at least, unless it is a single one. Every reader of a table pays for each run that is deleted there.
+// minRun is the minimum length of a run of more than one change. Every range tombstone in an
+// sstable slows down all of its readers.
 const minRun = 32
 
-// runs goes through the garbage in ascending order. So whatever part of the deletions a crash keeps, a change never goes before the one that it replaced.
+// runs iterates over the garbage in ascending order. Whatever prefix of the deletions survives a
+// crash, a change is therefore never deleted before the version that it replaced.
 func (t *tally) runs() iter.Seq[run] {
 	return func(yield func(run) bool) {
 		slices.SortFunc(t.dead, index.Revision.Compare)

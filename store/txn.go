@@ -9,15 +9,17 @@ import (
 	"github.com/xebec-io/xebec/store/index"
 )
 
-// plan is what a transaction will do, decided before it does anything: as in etcd, the conditions of nested transactions are
-// judged on the state before the outermost one.
+// plan is the branches that a transaction will take, decided before it changes anything. As in
+// etcd, the compares of nested transactions are evaluated against the state before the outermost
+// one.
 type plan struct {
 	succeeded bool
 	ops       []kv.Op
-	nested    []plan // of the ops that are transactions, in order
+	nested    []plan // one for each op that is a transaction, in order
 }
 
-// txn runs a transaction: judge, check, then do. Nothing is refused once the first change was made.
+// txn runs a transaction in three phases: evaluate the compares, validate the operations, and
+// execute them. It is never rejected after its first change.
 func (s *Store) txn(request *kv.TxnRequest) (Result, error) {
 	r := s.reader()
 	p, err := r.judge(request)
@@ -71,7 +73,8 @@ func (r *reader) judge(request *kv.TxnRequest) (plan, error) {
 	return p, nil
 }
 
-// holds judges one condition: every key of its span has to meet it. See kv.Compare for spans without keys.
+// holds evaluates one compare, which every key in its span must satisfy. See kv.Compare for spans
+// without keys.
 func (r *reader) holds(c *kv.Compare) (bool, error) {
 	found := false
 	for v := range r.keys.All(c.Span, r.revision) {
@@ -90,7 +93,7 @@ func (r *reader) holds(c *kv.Compare) (bool, error) {
 	return found || c.Target != kv.CompareValue && meets(c, nil, nil), nil
 }
 
-// meets judges a condition on one key; v is nil if it does not exist.
+// meets evaluates a compare on one key. v is nil if the key does not exist.
 func meets(c *kv.Compare, v *index.Version, value []byte) bool {
 	var is index.Change
 	if v != nil {
@@ -119,10 +122,10 @@ func meets(c *kv.Compare, v *index.Version, value []byte) bool {
 	case kv.NotEqual:
 		return order != 0
 	}
-	return true // as etcd does with a relation that it does not know
+	return true // as etcd does for an unknown operator
 }
 
-// check returns why the transaction is refused, or nil.
+// check returns the error with which the transaction is rejected, or nil.
 func (s *Store) check(r *reader, p *plan) error {
 	nested := p.nested
 	for i := range p.ops {
@@ -150,11 +153,12 @@ func (s *Store) check(r *reader, p *plan) error {
 	return nil
 }
 
-// transaction makes changes that share one new revision. It takes effect only if it makes any.
+// transaction makes changes that share one new revision. The revision is used only if there is at
+// least one change.
 type transaction struct {
 	s    *Store
-	main kv.Revision // of its changes
-	sub  uint32      // of the next one
+	main kv.Revision // the revision of its changes
+	sub  uint32      // the sub-revision of the next change
 }
 
 func (s *Store) newTransaction() transaction {
@@ -168,7 +172,7 @@ func (t *transaction) end() {
 	}
 }
 
-// reader reads what the transaction itself has written, too.
+// reader returns a reader that sees the transaction's own writes.
 func (t *transaction) reader() reader {
 	r := t.s.reader()
 	if t.sub > 0 {
@@ -218,8 +222,9 @@ func (t *transaction) put(p *kv.PutRequest) (*kv.PutResponse, error) {
 		}
 	}
 	n := record{key: p.Key, value: p.Value, lease: p.Lease, create: t.main, number: 1}
-	// The key existed when the transaction was checked. If the transaction itself has deleted it since (etcd's API
-	// refuses such requests, a state machine cannot), there is nothing left to keep.
+	// The key existed when the transaction was validated. If the transaction has deleted it since,
+	// there is no value or lease to keep. etcd's API rejects such requests, but the state machine
+	// must handle them.
 	if p.IgnoreValue {
 		n.value = oldValue
 	}
@@ -237,7 +242,7 @@ func (t *transaction) put(p *kv.PutRequest) (*kv.PutResponse, error) {
 
 func (t *transaction) deleteSpan(d *kv.DeleteRequest) (*kv.DeleteResponse, error) {
 	r := t.reader()
-	all := slices.Collect(r.keys.All(d.Span, t.main)) // first, because deleting changes the tree
+	all := slices.Collect(r.keys.All(d.Span, t.main)) // collect first, because deleting changes the tree
 	t.s.metrics.deletes.Inc()
 	response := &kv.DeleteResponse{Deleted: int64(len(all))}
 	for _, v := range all {
@@ -257,7 +262,8 @@ func (t *transaction) deleteSpan(d *kv.DeleteRequest) (*kv.DeleteResponse, error
 
 func (t *transaction) delete(v *index.Version) error { return t.write(&record{key: v.Key()}, v) }
 
-// write makes the record the key's newest version. old is the one before it, nil if the key does not exist.
+// write makes the record the key's newest version. old is the previous version, or nil if the key
+// does not exist.
 func (t *transaction) write(n *record, old *index.Version) error {
 	w := &t.s.writer
 	n.Revision = index.Revision{Main: t.main, Sub: t.sub}

@@ -11,7 +11,8 @@ import (
 	"github.com/xebec-io/xebec/store/shelf"
 )
 
-// placed is a version with its place in the history at hand, so that many are sorted without a look at any of them.
+// placed is a version with a copy of its revision, so that many can be sorted without dereferencing
+// them.
 type placed struct {
 	index.Revision
 	version *index.Version
@@ -19,16 +20,17 @@ type placed struct {
 
 func place(v *index.Version) placed { return placed{v.Revision(), v} }
 
-// values reads the records of versions from disk, in the order of their revisions.
+// values reads the records of versions from disk, in revision order.
 type values struct {
 	tables   shelf.Cursor
-	disk     pebble.Reader    // for what is not found there
+	disk     pebble.Reader    // the fallback for records that tables does not find
 	iterator *pebble.Iterator // over disk; nil until it is needed
 	last     index.Revision
 	key      []byte
 }
 
-// values reads from the database as disk shows it: itself, or a snapshot of it. The caller closes the result.
+// values returns a record reader for disk, which is the database or a snapshot of it. The caller
+// must close the result.
 func (d *database) values(disk pebble.Reader) values {
 	return values{tables: d.shelf.Cursor(d.DB), disk: disk}
 }
@@ -62,6 +64,6 @@ func (r *values) seek() (_ []byte, err error) {
 func (r *values) close() {
 	r.tables.Close()
 	if r.iterator != nil {
-		_ = r.iterator.Close() // read has returned its error
+		_ = r.iterator.Close() // read has already returned any error
 	}
 }

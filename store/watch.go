@@ -10,20 +10,21 @@ import (
 	"github.com/xebec-io/xebec/store/watch"
 )
 
-// Watcher follows the changes of a span. One goroutine at a time may use it.
+// Watcher follows the changes to a span. It is not safe for concurrent use.
 type Watcher struct {
 	s        *Store
 	cursor   *watch.Cursor
 	interest watch.Interest
-	wake     chan struct{} // holds one token if Next should look again
-	err      error         // the watch has ended
+	wake     chan struct{} // holds a token if Next should poll again
+	err      error         // set once the watch has ended
 }
 
-// Watch follows the changes that the request describes. The events are taken with Poll or Next; until then they wait in the
-// store, at no cost to it.
+// Watch starts a watch. The caller pulls events with Poll or Next. Unread events stay in the
+// store's history, so a slow watcher costs nothing.
 //
-// ready, if not nil, is called once after each Poll that found nothing, as soon as there is something: more events, or an error. It is
-// called from the goroutine that applies, so it must not block and must not use the Watcher.
+// ready, if not nil, is called once after each Poll that found nothing, as soon as there are new
+// events or an error. It runs on the goroutine that applies entries, so it must not block or use
+// the Watcher.
 func (s *Store) Watch(request kv.WatchRequest, ready func()) (*Watcher, error) {
 	if s.events.Closed() {
 		return nil, kv.ErrStopped
@@ -48,14 +49,14 @@ func (s *Store) Watch(request kv.WatchRequest, ready func()) (*Watcher, error) {
 	return w, nil
 }
 
-// Poll returns what comes next, without waiting for it. It returns false if the watcher has seen everything up to
-// the response's Revision.
+// Poll returns the next events without blocking. It returns false if the watcher has seen
+// everything up to the response's Revision.
 //
-// A response without events is possible also with true: then a part of the history held nothing of interest, and
-// the caller should poll again.
+// It may return true with no events, if a section of the history had no matching changes. The
+// caller should then poll again.
 //
-// The error kv.ErrCompacted means that events were compacted away before the watcher had read them; Store.CompactRevision is where a new
-// watch can begin. After an error the watch is over.
+// kv.ErrCompacted means that events were compacted before the watcher read them. A new watch can
+// start at Store.CompactRevision. Any error ends the watch.
 func (w *Watcher) Poll() (kv.WatchResponse, bool, error) {
 	if w.err != nil {
 		return kv.WatchResponse{}, false, w.err
@@ -98,14 +99,14 @@ func (w *Watcher) Next(ctx context.Context) (kv.WatchResponse, error) {
 // Close ends the watch.
 func (w *Watcher) Close() { w.cursor.Close() }
 
-// Limits of one read of the history. A revision is never cut, even if it is larger.
+// Limits on one read of the history. A revision is never split, even if it exceeds them.
 const (
 	historyChanges = 10_000
 	historyBytes   = 1 << 20
 )
 
-// history reads from disk what an interest has missed, from one revision to another. It may stop earlier, and returns up to where it
-// got.
+// history reads the events that match i in the revisions [from, to] from disk, for a watcher that
+// has fallen behind. It may stop early, and returns the last revision that it covered.
 func (s *Store) history(i *watch.Interest, from, to kv.Revision) ([]kv.Event, kv.Revision, error) {
 	v, err := s.acquire()
 	if err != nil {
@@ -117,7 +118,8 @@ func (s *Store) history(i *watch.Interest, from, to kv.Revision) ([]kv.Event, kv
 		return nil, 0, s.broken(err)
 	}
 	defer iterator.Close()
-	// The iterator keeps what it saw when it was made. If nothing at from was compacted until now, all of it is there.
+	// The iterator is a consistent view as of its creation. If from is still not compacted, the
+	// view contains everything from there on.
 	if from < s.CompactRevision() {
 		return nil, 0, kv.ErrCompacted
 	}
@@ -151,7 +153,7 @@ func (s *Store) history(i *watch.Interest, from, to kv.Revision) ([]kv.Event, kv
 	return events, to, nil
 }
 
-// event makes an event of a record, if it is one that the interest wants. The record's bytes are copied.
+// event converts a record to an event, if it matches i. The record's bytes are copied.
 func (s *Store) event(v *view, i *watch.Interest, r *record) (event kv.Event, interesting bool, err error) {
 	if r.deleted() {
 		event.Type = kv.EventDelete
@@ -165,7 +167,7 @@ func (s *Store) event(v *view, i *watch.Interest, r *record) (event kv.Event, in
 		defer values.close()
 		if old, err := values.read(r.replaced); err == nil {
 			event.PrevKV = new(ownKeyValue(&old))
-		} else if !errors.Is(err, errGone) { // else a compaction has overtaken us
+		} else if !errors.Is(err, errGone) { // errGone: a concurrent compaction removed it
 			return event, false, err
 		}
 	}
@@ -178,7 +180,7 @@ func ownKeyValue(r *record) kv.KeyValue {
 	return pair
 }
 
-// broken notes that the disk failed and returns the error.
+// broken fails the store with err, unless err is kv.ErrStopped, and returns err.
 func (s *Store) broken(err error) error {
 	if !errors.Is(err, kv.ErrStopped) {
 		s.fail(err)

@@ -1,8 +1,9 @@
-// Package cache bounds how many bytes of values stay in memory.
+// Package cache bounds the bytes of values that stay in memory.
 //
-// A value is attached to its index.Version, where every reader that found the version has it at hand: a hit
-// costs no lookup and no lock. Versions never change, so nothing is ever invalidated. The cache only decides who has to
-// leave: the oldest value that was not asked for since it was last considered ("second chance").
+// A value is attached directly to its index.Version, so a hit costs no lookup and no lock. Versions
+// are immutable, so nothing is ever invalidated. The cache only decides what to evict, with the
+// second-chance (CLOCK) policy: the oldest value that has not been used since it was last
+// considered.
 package cache
 
 import (
@@ -12,12 +13,12 @@ import (
 	"github.com/xebec-io/xebec/store/ring"
 )
 
-// overhead is what an attached value costs beside its bytes: the queue's slot and the version that it may
-// keep alive.
+// overhead is the memory cost of a cached value beyond its bytes: the queue slot and the version
+// that it may keep alive.
 const overhead = 96
 
-// maxSpared bounds how many values in use one Add passes over, so that a cache full of them does not make the
-// applier wait.
+// maxSpared bounds the recently used values that one Add skips, so that a cache full of them does
+// not delay the apply loop.
 const maxSpared = 64
 
 // Cache holds values up to a number of bytes. It is safe for concurrent use.
@@ -29,7 +30,7 @@ type Cache struct {
 	queue ring.Queue[*index.Version]
 }
 
-// New returns a cache for so many bytes; with 0 or less it never holds anything.
+// New returns a cache of the given size. If that is 0 or less, the cache stays empty.
 func New(maxBytes int64) *Cache { return &Cache{max: maxBytes} }
 
 // Add attaches a value to its version. The cache keeps the slice; it must not be modified.
@@ -56,14 +57,14 @@ func (c *Cache) Add(v *index.Version, value []byte) {
 	}
 }
 
-// Bytes returns how much is held.
+// Bytes returns the current size of the cache.
 func (c *Cache) Bytes() int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.bytes
 }
 
-// Full reports whether new values are about to push old ones out.
+// Full reports whether new values are about to evict old ones.
 func (c *Cache) Full() bool { return c.Bytes() >= c.max-c.max/16 }
 
 func cost(v *index.Version) int64 { return int64(v.Size()) + overhead }

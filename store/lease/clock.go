@@ -8,21 +8,22 @@ import (
 	"github.com/xebec-io/xebec/store/command"
 )
 
-// Defaults of a Clock, those of etcd.
+// Defaults for a Clock, the same as etcd's.
 const (
 	DefaultCheckpointInterval = 5 * time.Minute
 	DefaultRetryInterval      = 3 * time.Second
 )
 
-// Clock tells the leader which leases have run out. It has no goroutine and no idea of the time but the `now` it is given,
-// which must not go backward. It is not safe for concurrent use.
+// Clock tells the leader which leases have expired. It has no goroutine, and its only source of
+// time is the `now` argument, which must not go backward. It is not safe for concurrent use.
 //
-// Promote starts it when a member becomes the leader, Demote empties it. In between, its owner reports every lease command that
-// was applied (Grant, Revoke, Checkpoint) and every keepalive (Renew), and proposes what Due returns.
+// Promote starts it when a member becomes the leader, and Demote empties it. In between, its owner
+// reports every applied lease command (Grant, Revoke, Checkpoint) and every keepalive (Renew), and
+// proposes what Due returns.
 type Clock struct {
-	// CheckpointInterval is how often the remaining time of a long lease is recorded for the next leader.
+	// CheckpointInterval is how often a long lease's remaining TTL is recorded for the next leader.
 	CheckpointInterval time.Duration
-	// RetryInterval is when an expired lease is reported again if it was not revoked.
+	// RetryInterval is the delay before an expired lease that was not revoked is reported again.
 	RetryInterval time.Duration
 
 	leases map[kv.LeaseID]*timer
@@ -44,8 +45,8 @@ func NewClock() *Clock {
 	}
 }
 
-// Promote starts the time of all leases: each gets what was left of it at its last checkpoint, plus extend for the time without a
-// leader, in which nobody could renew.
+// Promote starts the timers of all leases. Each gets its remaining TTL from its last checkpoint,
+// plus extend to cover the time without a leader, when clients could not renew.
 func (c *Clock) Promote(now time.Time, extend time.Duration, leases []Lease) {
 	c.Demote()
 	for _, l := range leases {
@@ -57,13 +58,13 @@ func (c *Clock) Promote(now time.Time, extend time.Duration, leases []Lease) {
 	}
 }
 
-// Demote forgets all leases: another member's clock counts now.
+// Demote drops all timers, because another member is now the leader.
 func (c *Clock) Demote() {
 	clear(c.leases)
 	c.next = nil
 }
 
-// Grant starts the time of a new lease.
+// Grant starts the timer of a new lease.
 func (c *Clock) Grant(l Lease, now time.Time) {
 	if _, exists := c.leases[l.ID]; !exists {
 		c.add(l, now, seconds(l.TTL))
@@ -77,7 +78,7 @@ func (c *Clock) add(l Lease, now time.Time, left time.Duration) {
 	heap.Push(&c.next, t)
 }
 
-// Revoke stops the time of a lease that is gone.
+// Revoke stops the timer of a revoked lease.
 func (c *Clock) Revoke(id kv.LeaseID) {
 	if t := c.leases[id]; t != nil {
 		heap.Remove(&c.next, t.position)
@@ -92,11 +93,12 @@ func (c *Clock) Checkpoint(cp command.LeaseCheckpoint) {
 	}
 }
 
-// Renew gives a lease its full TTL again and returns the TTL in seconds. A lease that has expired cannot come back: it is
-// being revoked.
+// Renew resets a lease to its full TTL and returns the TTL in seconds. An expired lease cannot be
+// renewed, because it is being revoked.
 //
-// If recorded is true, the members remember a shorter remaining time. Then a checkpoint with Remaining 0 must be
-// applied before the client is told, or the next leader would end the lease too early.
+// If recorded is true, the replicated state has a shorter remaining TTL. A checkpoint with
+// Remaining 0 must then be applied before the client gets its response, or the next leader would
+// expire the lease too early.
 func (c *Clock) Renew(id kv.LeaseID, now time.Time) (ttl int64, recorded bool, err error) {
 	t := c.leases[id]
 	if t == nil || !t.expiry.After(now) {
@@ -108,7 +110,8 @@ func (c *Clock) Renew(id kv.LeaseID, now time.Time) (ttl int64, recorded bool, e
 	return t.ttl, t.recorded > 0, nil
 }
 
-// Remaining returns how long a lease still has; it is negative if the lease has expired and is not revoked yet.
+// Remaining returns a lease's remaining time. It is negative if the lease has expired but is not
+// yet revoked.
 func (c *Clock) Remaining(id kv.LeaseID, now time.Time) (time.Duration, bool) {
 	t := c.leases[id]
 	if t == nil {
@@ -117,7 +120,8 @@ func (c *Clock) Remaining(id kv.LeaseID, now time.Time) (time.Duration, bool) {
 	return t.expiry.Sub(now), true
 }
 
-// Due returns what has to be proposed, at most limit things. More may be due when it returns that many.
+// Due returns at most limit expiries and checkpoints to propose. If it returns that many, more may
+// be due.
 func (c *Clock) Due(now time.Time, limit int) Due {
 	var due Due
 	for range limit {
@@ -139,7 +143,7 @@ func (c *Clock) Due(now time.Time, limit int) Due {
 	return due
 }
 
-// Next returns when Due will have something, if nothing happens until then.
+// Next returns the time at which Due will next return something, barring other changes.
 func (c *Clock) Next() (time.Time, bool) {
 	if len(c.next) == 0 {
 		return time.Time{}, false
@@ -147,7 +151,7 @@ func (c *Clock) Next() (time.Time, bool) {
 	return c.next[0].wake, true
 }
 
-// wake returns when the lease needs attention: at its end, or earlier for a checkpoint.
+// wake returns when the lease is next due: at its expiry, or earlier for a checkpoint.
 func (c *Clock) wake(t *timer, now time.Time) time.Time {
 	if t.expiry.Sub(now) > c.CheckpointInterval {
 		return now.Add(c.CheckpointInterval)
@@ -155,7 +159,7 @@ func (c *Clock) wake(t *timer, now time.Time) time.Time {
 	return t.expiry
 }
 
-// maxSeconds keeps a time of life within time.Duration (292 years), with room for an extension.
+// maxSeconds keeps a TTL within the range of time.Duration (292 years), with room for an extension.
 const maxSeconds = 9_000_000_000
 
 func seconds(n int64) time.Duration { return time.Duration(min(n, maxSeconds)) * time.Second }
@@ -163,13 +167,13 @@ func seconds(n int64) time.Duration { return time.Duration(min(n, maxSeconds)) *
 type timer struct {
 	id       kv.LeaseID
 	ttl      int64
-	recorded int64 // remaining seconds that the members know; 0: the full TTL
+	recorded int64 // the checkpointed remaining seconds; 0: the full TTL
 	expiry   time.Time
 	wake     time.Time
 	position int // in the heap
 }
 
-// timers is a heap by wake, then by ID, so that equal histories give equal answers.
+// timers is a heap ordered by wake and then by ID, so that results are deterministic.
 type timers []*timer
 
 func (h timers) Len() int { return len(h) }

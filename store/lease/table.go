@@ -1,8 +1,9 @@
-// Package lease knows which leases exist and when they end.
+// Package lease tracks which leases exist and when they expire.
 //
-// The two parts never meet. Table is replicated state: every member has the same, changed only by applied commands, and no time
-// passes in it. Clock belongs to the leader alone: it turns time into commands (revoke this lease, record how
-// long that one still has), which then change every member's Table.
+// It has two independent parts. Table is replicated state: it is the same on every member, changes
+// only through applied commands, and has no notion of time. Clock runs only on the leader. It turns
+// the passage of time into commands, revocations and checkpoints of the remaining TTL, which then
+// change every member's Table.
 package lease
 
 import (
@@ -13,15 +14,15 @@ import (
 	"github.com/xebec-io/xebec/api/kv"
 )
 
-// Lease is what the members agree on about a lease.
+// Lease is the replicated state of a lease.
 type Lease struct {
 	ID        kv.LeaseID
 	TTL       int64    // seconds, as granted
 	Remaining int64    // seconds that were left at the last checkpoint; 0: the full TTL
-	Keys      []string // attached, in order; only Table.Get fills it in
+	Keys      []string // the attached keys, sorted; set only by Table.Get
 }
 
-// Table holds the leases and the keys attached to them. One goroutine changes it, any may read.
+// Table holds the leases and their attached keys. One goroutine modifies it, and any may read it.
 type Table struct {
 	mu     sync.RWMutex
 	leases map[kv.LeaseID]*entry
@@ -35,7 +36,7 @@ type entry struct {
 // NewTable returns an empty table.
 func NewTable() *Table { return &Table{leases: map[kv.LeaseID]*entry{}} }
 
-// Put adds a lease, or changes its times.
+// Put adds a lease, or updates its TTL and remaining time.
 func (t *Table) Put(l Lease) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
