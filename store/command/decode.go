@@ -7,11 +7,11 @@ import (
 	"github.com/xebec-io/xebec/api/kv"
 )
 
-// maxDepth bounds how deep transactions nest, so that damaged bytes cannot exhaust the stack. No request gets
-// there: protobuf refuses messages nested half as deep.
+// maxDepth bounds the nesting of transactions, so that corrupt input cannot exhaust the stack. No
+// request reaches it, because protobuf rejects messages nested half as deep.
 const maxDepth = 10_000
 
-// Decode reads the command that b is, all of it. Keys and values in the result are parts of b.
+// Decode decodes b, which must be exactly one command. Keys and values in the result alias b.
 func Decode(b []byte) (Command, error) {
 	d := decoder{rest: b}
 	c := d.command()
@@ -24,11 +24,12 @@ func Decode(b []byte) (Command, error) {
 	return c, nil
 }
 
-// SetsRecords reports whether b is a command that changes system records, without reading all of it.
+// SetsRecords reports whether b is a command that changes system records, without reading all of
+// it.
 func SetsRecords(b []byte) bool { return len(b) > 0 && kind(b[0]) == kindRecords }
 
-// decoder reads from the front of rest. After the first error every method returns zero values and leaves
-// rest where it is, so that callers check once, at the end.
+// decoder reads from the front of rest. After the first error every method returns zero values and
+// leaves rest where it is, so that callers check once, at the end.
 type decoder struct {
 	rest  []byte
 	depth int
@@ -216,8 +217,8 @@ func (d *decoder) int() int64 {
 	return int64(n)
 }
 
-// count reads the number of things that follow, each at least size bytes long: damaged bytes cannot make us
-// allocate much more than they are.
+// count reads the number of elements that follow, each at least size bytes long. Checking it
+// against the remaining input keeps corrupt data from causing a large allocation.
 func (d *decoder) count(size int) int {
 	n := d.int()
 	if n < 0 || n > int64(len(d.rest)/size) {

@@ -32,8 +32,8 @@ const (
 	flagIgnoreLease
 )
 
-// Append appends the command's bytes to dst and returns the result. It panics if no field is set, which only
-// a mistake in the caller can cause.
+// Append appends the command's encoding to dst and returns the result. It panics if no field is
+// set, which is a bug in the caller.
 func (c *Command) Append(dst []byte) []byte {
 	switch {
 	case c.Txn != nil:
@@ -57,7 +57,7 @@ func (c *Command) Append(dst []byte) []byte {
 	panic("command: no field is set")
 }
 
-// appendRecords writes the names in order, because a map has none and members must agree on the bytes.
+// appendRecords sorts the records by name, so that the encoding is deterministic.
 func appendRecords(dst []byte, records map[string][]byte) []byte {
 	dst = appendInt(dst, int64(len(records)))
 	for _, name := range slices.Sorted(maps.Keys(records)) {
@@ -138,7 +138,7 @@ func appendBytes(dst, b []byte) []byte {
 	return append(appendInt(dst, int64(len(b))), b...)
 }
 
-// appendInt writes negative numbers in ten bytes; they only come from requests that will be refused.
+// appendInt takes ten bytes for a negative number. Those are rare, mostly from invalid requests.
 func appendInt(dst []byte, n int64) []byte {
 	return binary.AppendUvarint(dst, uint64(n))
 }

@@ -8,7 +8,8 @@ import (
 	"github.com/xebec-io/xebec/api/kv"
 )
 
-// Newest goes through the newest versions of all keys in ascending order, also of those that were deleted and are still remembered.
+// Newest iterates over the newest version of every key in key order, including tombstones that have
+// not been trimmed.
 func (v View) Newest() iter.Seq[*Version] {
 	return func(yield func(*Version) bool) {
 		if v.root != nil {
@@ -31,7 +32,8 @@ func (n *node) each(yield func(*Version) bool) bool {
 	return true
 }
 
-// Versions goes through the changes of the key up to a revision, the newest first, deletions included. v is the newest of all.
+// Versions iterates over the key's versions up to a revision, newest first, including tombstones. v
+// must be the key's newest version.
 func (v *Version) Versions(rev kv.Revision) iter.Seq[*Version] {
 	return func(yield func(*Version) bool) {
 		for ; v != nil; v = v.older.Load() {
@@ -42,21 +44,22 @@ func (v *Version) Versions(rev kv.Revision) iter.Seq[*Version] {
 	}
 }
 
-// filled is the size of a Builder's nodes: some keys fit in before one has to be split.
+// filled is the size of a Builder's nodes. It leaves room for some inserts before a split.
 const filled = fanout * 3 / 4
 
-// Builder makes a Tree of keys that come in ascending order, at a fraction of what it costs to Put each. The zero Builder is ready for
-// use.
+// Builder bulk-loads a Tree from keys in ascending order, at a fraction of the cost of calling Put
+// for each. The zero Builder is ready for use.
 //
-// The keys of a leaf share one piece of memory, which is free when all of them are gone.
+// The keys of a leaf share one allocation, which is freed only when all of them are gone.
 type Builder struct {
-	newest []*Version // of the next leaf; their keys are not set yet
-	names  []byte     // their keys, one after the other
-	starts []int      // of each in names
+	newest []*Version // for the next leaf; their keys are not set yet
+	names  []byte     // their keys, concatenated
+	starts []int      // the offset of each key in names
 	leaves []*node
 }
 
-// Add appends a key with its changes, of which there is at least one, newest first. The key's bytes are copied.
+// Add appends a key with its changes, newest first. There must be at least one change. The key's
+// bytes are copied.
 func (b *Builder) Add(key []byte, changes []Change) {
 	var older *Version
 	for _, c := range slices.Backward(changes) {
@@ -72,7 +75,7 @@ func (b *Builder) Add(key []byte, changes []Change) {
 	}
 }
 
-// leaf makes a leaf of the keys that were added since the last one.
+// leaf builds a leaf from the keys added since the last one.
 func (b *Builder) leaf() {
 	n := &node{keys: make([]place, len(b.newest), fanout+1)}
 	names := bytes.Clone(b.names)
@@ -88,7 +91,8 @@ func (b *Builder) leaf() {
 	b.newest, b.names, b.starts = b.newest[:0], b.names[:0], b.starts[:0]
 }
 
-// cameOrWent returns the last revision that made the key exist or not exist, if v is its newest version.
+// cameOrWent returns the last revision at which the key was created or deleted. v must be the key's
+// newest version.
 func (v *Version) cameOrWent() kv.Revision {
 	if v.Deleted() {
 		return v.main
@@ -117,7 +121,7 @@ func (b *Builder) Tree() Tree {
 		for len(level) > 0 {
 			n := min(len(level), filled)
 			if len(level)-n < fanout/4 {
-				n = len(level) // they still fit, and no node is nearly empty
+				n = len(level) // they still fit, and this avoids a nearly empty node
 			}
 			above = append(above, parent(level[:n]))
 			level = level[n:]

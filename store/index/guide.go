@@ -6,11 +6,12 @@ import (
 	"slices"
 )
 
-// guide tells about where a key stands in a leaf without a look at the leaf's keys. In a large index each such look waits twice for the
-// memory, which was a fifth of the processor time of the benchmark's row "get".
+// guide is a leaf's prefix hint: it narrows the search for a key without dereferencing the leaf's
+// keys. In a large index each dereference costs two cache misses, which took a fifth of the CPU
+// time in the benchmark "get".
 type guide struct {
-	prefix []byte   // that all keys begin with; it need not be the longest
-	heads  []uint32 // the four bytes after it of each key, so they do not descend
+	prefix []byte   // a common prefix of all keys, not necessarily the longest
+	heads  []uint32 // each key's next four bytes, in non-descending order
 }
 
 func newGuide(keys []place) guide {
@@ -29,14 +30,15 @@ func newGuide(keys []place) guide {
 	return g
 }
 
-// head is that of a key with the prefix. Zeros fill up a short one.
+// head returns the four bytes of key after the prefix, padded with zeros.
 func (g *guide) head(key []byte) uint32 {
 	var head [4]byte
 	copy(head[:], key[len(g.prefix):])
 	return binary.BigEndian.Uint32(head[:])
 }
 
-// narrow returns the positions between which to look for a key: all before low are less, all from high on greater.
+// narrow returns the positions to search for a key: all keys before low are less, and all keys from
+// high on are greater.
 func (g *guide) narrow(key []byte) (low, high int) {
 	switch bytes.Compare(key[:min(len(key), len(g.prefix))], g.prefix) {
 	case -1:
@@ -54,7 +56,7 @@ func (g *guide) narrow(key []byte) (low, high int) {
 	return low, high
 }
 
-// inserted notes that the key at position i is new.
+// inserted updates the guide for a new key at position i.
 func (g *guide) inserted(keys []place, i int) {
 	if key := keys[i].Load().Key(); len(g.heads) > 0 && bytes.HasPrefix(key, g.prefix) {
 		g.heads = slices.Insert(g.heads, i, g.head(key))

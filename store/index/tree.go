@@ -1,18 +1,21 @@
-// Package index keeps in memory which keys exist, and which versions of them can still be read.
+// Package index is the store's in-memory index: a copy-on-write B+ tree that maps each key to its
+// readable versions.
 //
-// Tree belongs to one writer. Tree.View gives readers a View: an immutable root that they walk without a lock
-// while the writer goes on. Both ends rest on two mechanisms:
+// A Tree has a single writer. Tree.View returns a View, a root that readers traverse without locks
+// while the writer continues. This rests on two mechanisms:
 //
-//   - The tree's nodes are copied before they change, once for each View that was handed out. They change only when
-//     a key comes or goes.
-//   - A key that is merely written again keeps its place in its leaf, from where a list of its versions grows at the front. A
-//     reader knows its revision and passes over what is newer, so such a write copies no node at all.
+//   - A node is copied before it is modified, at most once per View that was handed out. Nodes
+//     change only when a key is created or deleted.
+//   - Overwriting a key prepends to a linked list of versions in the key's slot in its leaf. A
+//     reader skips the versions that are newer than its revision, so such a write copies no nodes.
 //
-// Every node knows how many of the keys below it exist, and since which revision that number has been true. So
-// counting a span, and paging through it, does not visit the keys beside the page, also at an older revision.
+// Every node stores the number of live keys below it, and the revision since which that count has
+// been valid. Counting a span and paginating through it therefore does not visit the keys outside
+// the page, even at an older revision.
 //
-// Versions that a compaction made unreadable are forgotten by Tree.Trim. A reader that began before the
-// compaction may then miss them: after it has read, it must check that its revision is still above the floor.
+// Tree.Trim drops the versions that a compaction has made unreadable. A reader that started before
+// the compaction may then miss them, so after reading it must check that its revision is not below
+// the compact revision (the floor).
 package index
 
 import (
@@ -24,30 +27,33 @@ import (
 	"github.com/xebec-io/xebec/api/kv"
 )
 
-// fanout is the greatest number of keys in a leaf and of children in an inner node.
+// fanout is the maximum number of keys in a leaf and of children in an inner node.
 const fanout = 63
 
-// place is a key's in a leaf: it has the newest version. The writer changes it also in nodes that readers have.
+// place is a key's slot in a leaf, and points to its newest version. The writer updates it even in
+// nodes that are shared with readers.
 type place = atomic.Pointer[Version]
 
 // node is a leaf (keys) or an inner node (children and lows).
 type node struct {
-	generation uint64 // of the tree that may change this node in place
-	alive      int    // keys below that exist, as the writer sees it
+	generation uint64 // the tree generation that may modify this node in place
+	alive      int    // the number of live keys below, as the writer sees it
 	changed    kv.Revision
-	// changed is not before the last revision that changed alive. So at any revision from changed on, alive is the answer.
+	// changed is at or after the last revision that changed alive, so alive is correct for every
+	// revision from changed on.
 
 	keys     []place
 	guide    guide
 	children []*node
-	// lows[i] <= every key below children[i], > every key below children[i-1]; lows[0] is not looked at. They are three quarters of an inner node
-	// and change rarely, so its copies share them: they are replaced, never changed.
+	// lows[i] is <= every key below children[i] and > every key below children[i-1]. lows[0] is
+	// unused. These separators are three quarters of an inner node's size and rarely change, so
+	// copies of the node share the slice. It is replaced, never modified.
 	lows [][]byte
 }
 
 func (n *node) leaf() bool { return n.children == nil }
 
-// find returns the position of the first key that is not before this one, and whether it is the same.
+// find returns the position of the first key that is >= key, and whether it is equal.
 func (n *node) find(key []byte) (int, bool) {
 	low, high := n.guide.narrow(key)
 	for low < high {
@@ -69,7 +75,7 @@ func (n *node) child(key []byte) int {
 	return sort.Search(len(n.children)-1, func(i int) bool { return bytes.Compare(n.lows[i+1], key) > 0 })
 }
 
-// count sets alive, changed and the guide from what is below.
+// count recomputes alive, changed and guide from the node's contents.
 func (n *node) count() {
 	n.alive, n.guide = 0, newGuide(n.keys)
 	for i := range n.keys {
@@ -83,22 +89,23 @@ func (n *node) count() {
 	}
 }
 
-// Tree is the writer's end. The zero Tree is empty and ready for use.
+// Tree is the writer's side of the index. The zero Tree is empty and ready for use.
 type Tree struct {
 	root       *node
 	generation uint64
 }
 
-// View returns the tree as it is now, for readers. What the writer does next is not in it.
+// View returns the current tree for readers. Later changes do not affect reads at the revisions
+// written so far.
 func (t *Tree) View() View {
 	t.generation++
 	return View{t.root}
 }
 
-// Peek returns the tree as it is now, for the writer itself. It is valid until the next change.
+// Peek returns the current tree for the writer's own use. It is valid until the next change.
 func (t *Tree) Peek() View { return View{t.root} }
 
-// own returns n itself if no View has it, else a copy that the writer may change.
+// own returns n if no View shares it, and otherwise a copy that the writer may modify.
 func (t *Tree) own(n *node) *node {
 	if n.generation == t.generation {
 		return n
@@ -114,10 +121,11 @@ func (t *Tree) own(n *node) *node {
 	return &c
 }
 
-// Get returns the newest version of a key, also if that is a deletion, or nil.
+// Get returns the newest version of a key, which may be a tombstone, or nil.
 func (t *Tree) Get(key []byte) *Version { return t.Peek().get(key) }
 
-// Put makes a change the newest version of the key, and returns that. The key's bytes are copied if the tree did not have it.
+// Put adds a change as the key's newest version and returns that version. The key's bytes are
+// copied if the key is new.
 func (t *Tree) Put(key []byte, c Change) *Version {
 	n := t.root
 	for n != nil && !n.leaf() {
@@ -140,7 +148,8 @@ func (t *Tree) Put(key []byte, c Change) *Version {
 	return v
 }
 
-// recount notes on the way down to its key that v creates or deletes it, and returns the leaf, which the writer owns.
+// recount updates the counts on the path to v's key, which v creates or deletes. It returns the
+// leaf, which the writer now owns.
 func (t *Tree) recount(v *Version) *node {
 	delta := 1
 	if v.Deleted() {
@@ -171,7 +180,8 @@ func (t *Tree) insert(v *Version) {
 	}
 }
 
-// insertBelow adds the first version of a key below n, which the writer owns. If n grew too large, its upper half is returned.
+// insertBelow inserts a key's first version below n, which the writer owns. If n splits, it returns
+// the new right half.
 func (t *Tree) insertBelow(n *node, v *Version) *node {
 	n.changed = v.main
 	if !v.Deleted() {
@@ -195,7 +205,7 @@ func (t *Tree) insertBelow(n *node, v *Version) *node {
 	return t.split(n)
 }
 
-// low returns the smallest key below n; n is not empty.
+// low returns the smallest key below n, which must not be empty.
 func (n *node) low() []byte {
 	for !n.leaf() {
 		n = n.children[0]
@@ -203,7 +213,7 @@ func (n *node) low() []byte {
 	return n.keys[0].Load().Key()
 }
 
-// split cuts the upper half off a node that is over the fanout and returns it, else nil.
+// split splits a node that exceeds the fanout and returns its right half. Otherwise it returns nil.
 func (t *Tree) split(n *node) *node {
 	if max(len(n.keys), len(n.children)) <= fanout {
 		return nil
@@ -221,7 +231,7 @@ func (t *Tree) split(n *node) *node {
 	return right
 }
 
-// cut moves what is from position at on into a slice of its own.
+// cut moves the elements from position at onward into a new slice.
 func cut[T any](s *[]T, at int) []T {
 	tail := slices.Clone((*s)[at:])
 	clear((*s)[at:])
@@ -229,8 +239,8 @@ func cut[T any](s *[]T, at int) []T {
 	return tail
 }
 
-// Trim forgets the versions of a key that no read at floor or later can see, and the key with them if it was
-// deleted by then.
+// Trim drops the versions of a key that no read at floor or later can see. It also removes the key
+// if it was deleted by then.
 func (t *Tree) Trim(key []byte, floor kv.Revision) {
 	v := t.Get(key)
 	if v == nil || !v.trim(floor) {
@@ -243,7 +253,8 @@ func (t *Tree) Trim(key []byte, floor kv.Revision) {
 	}
 }
 
-// remove takes a deleted key out from below n, which the writer owns. No count changes: the key did not exist.
+// remove removes a deleted key below n, which the writer owns. No count changes, because the key
+// was not live.
 func (t *Tree) remove(n *node, key []byte) {
 	if n.leaf() {
 		i, _ := n.find(key)
@@ -259,14 +270,14 @@ func (t *Tree) remove(n *node, key []byte) {
 	t.join(n, min(i, len(n.children)-2))
 }
 
-// join makes one node of the children i and i+1 of n, or two of equal size if they do not fit into one. So every node but the
-// root stays at least a quarter full, whatever is deleted.
+// join merges children i and i+1 of n, or rebalances them if they do not fit in one node. This
+// keeps every node except the root at least a quarter full.
 func (t *Tree) join(n *node, i int) {
 	left, right := t.own(n.children[i]), n.children[i+1]
 	left.keys = append(left.keys, right.keys...)
 	left.children = append(left.children, right.children...)
 	if !left.leaf() {
-		left.lows = slices.Concat(left.lows, n.lows[i+1:i+2], right.lows[1:]) // with the bound between the two; right.lows[0] was never kept up
+		left.lows = slices.Concat(left.lows, n.lows[i+1:i+2], right.lows[1:]) // use the parent's separator; right.lows[0] is not maintained
 	}
 	left.changed = max(left.changed, right.changed)
 	left.count()

@@ -12,8 +12,8 @@ import (
 	"github.com/xebec-io/xebec/api/kv"
 )
 
-// Revision names one change: Main numbers the transaction, Sub the change within it. The zero Revision
-// names nothing.
+// Revision identifies one change: Main is the transaction's revision and Sub the change's position
+// in it. The zero Revision means none.
 type Revision struct {
 	Main kv.Revision
 	Sub  uint32
@@ -29,32 +29,33 @@ func (r Revision) Compare(other Revision) int {
 	return cmp.Compare(r.Sub, other.Sub)
 }
 
-// Change is what the index is told of one change of one key.
+// Change is the index's metadata for one change to one key.
 type Change struct {
 	Revision
 	Size   uint32      // bytes of the value
-	Create kv.Revision // of the first version of this generation; 0: a deletion
+	Create kv.Revision // the key's create revision; 0 for a deletion
 	Number int64       // kv.KeyValue.Version
 	Lease  kv.LeaseID
 }
 
-// Version is what the index remembers of a change: it never changes, but for the older versions, which a compaction takes away, and the
-// value, which is on disk and which the cache may attach here.
+// Version is one version of a key in the index. It is immutable except for the link to older
+// versions, which compaction cuts, and the value, which is on disk and which the cache may attach
+// here.
 //
-// There is one for every key and for every revision that can be read, so it is packed: 48 bytes for nearly all of them. What does
-// not fit makes it part of a wide one.
+// There is one Version for every readable change, so it is packed into 48 bytes. The few that need
+// more are embedded in a wide.
 type Version struct {
 	older atomic.Pointer[Version]
-	value atomic.Pointer[byte] // size bytes, or nil: not in memory
-	key   *byte                // its length as a uvarint, then its bytes; all versions of a key share them
+	value atomic.Pointer[byte] // points to size bytes; nil if not cached
+	key   *byte                // a uvarint length, then the bytes; shared by all versions of the key
 	main  kv.Revision
 	sub   uint32
 	size  uint32
-	age   uint32        // main - create, or one of the values below
-	small atomic.Uint32 // the number, and the bit `used`
+	age   uint32        // main - create, or one of the constants below
+	small atomic.Uint32 // the version number and the `used` bit
 }
 
-// wide is a Version whose lease, number or age its fields have no room for.
+// wide extends a Version that has a lease, or whose number or age does not fit the packed fields.
 type wide struct {
 	Version
 	create kv.Revision
@@ -63,10 +64,10 @@ type wide struct {
 }
 
 const (
-	ageDeleted = math.MaxUint32     // the change removed the key
-	ageWide    = math.MaxUint32 - 1 // the Version is part of a wide
+	ageDeleted = math.MaxUint32     // the version is a tombstone
+	ageWide    = math.MaxUint32 - 1 // the Version is embedded in a wide
 
-	used      = 1 << 31 // the value was asked for since the cache last looked
+	used      = 1 << 31 // the value was read since the cache last checked
 	maxNumber = used - 1
 )
 
@@ -88,7 +89,8 @@ func newVersion(key *byte, c Change) *Version {
 	return v
 }
 
-// wide returns the rest of a Version that says it has one. It is the first field of a wide, so they have one address.
+// wide returns the wide that contains v, whose age must be ageWide. Version is the first field of
+// wide, so they have the same address.
 func (v *Version) wide() *wide { return (*wide)(unsafe.Pointer(v)) }
 
 // Revision returns the revision of the change.
@@ -100,7 +102,7 @@ func (v *Version) Main() kv.Revision { return v.main }
 // Deleted reports whether this change removed the key.
 func (v *Version) Deleted() bool { return v.age == ageDeleted }
 
-// Create returns the first revision of this generation of the key; 0 for a deletion.
+// Create returns the key's create revision as of this version, or 0 for a deletion.
 func (v *Version) Create() kv.Revision {
 	switch v.age {
 	case ageDeleted:
@@ -111,7 +113,8 @@ func (v *Version) Create() kv.Revision {
 	return v.main - kv.Revision(v.age)
 }
 
-// Number returns how often the key was written since it was created; 0 for a deletion.
+// Number returns the key's version number (kv.KeyValue.Version): how often it has been written
+// since its creation. It is 0 for a deletion.
 func (v *Version) Number() int64 {
 	if v.age == ageWide {
 		return v.wide().number
@@ -127,7 +130,7 @@ func (v *Version) Lease() kv.LeaseID {
 	return 0
 }
 
-// Change returns what the version was made of.
+// Change returns the Change that the version was created from.
 func (v *Version) Change() Change {
 	return Change{Revision: v.Revision(), Size: v.size, Create: v.Create(), Number: v.Number(), Lease: v.Lease()}
 }
@@ -139,12 +142,12 @@ func (v *Version) Key() []byte {
 		size, start = binary.Uvarint(unsafe.Slice(v.key, lengthBytes(v.key)))
 	}
 	if size == 0 {
-		return []byte{} // there is no memory behind the length
+		return []byte{} // no memory follows the length
 	}
 	return unsafe.Slice((*byte)(unsafe.Add(unsafe.Pointer(v.key), start)), size)
 }
 
-// lengthBytes returns how many bytes the uvarint at p has.
+// lengthBytes returns the size of the uvarint at p.
 func lengthBytes(p *byte) int {
 	n := 1
 	for ; *p >= 0x80; n++ {
@@ -170,7 +173,7 @@ func uvarintBytes(n int) int {
 	return size
 }
 
-// Size returns the bytes of the value.
+// Size returns the length of the value in bytes.
 func (v *Version) Size() int { return int(v.size) }
 
 // Value returns the value if it is in memory. An empty value always is.
@@ -182,14 +185,15 @@ func (v *Version) Value() ([]byte, bool) {
 	if p == nil {
 		return nil, false
 	}
-	if v.small.Load()&used == 0 { // read first: hot values would otherwise bounce a cache line between readers
+	if v.small.Load()&used == 0 { // test first, or hot values would bounce a cache line between readers
 		v.small.Or(used)
 	}
 	return unsafe.Slice(p, v.size), true
 }
 
-// Prefetch has the processor load the keys of versions and the beginnings of their values, all at the same time. They are scattered, and to wait for
-// one after the other was half of the time of the benchmark's rows "list 500".
+// Prefetch loads the keys of versions and the start of their values into the CPU cache, so that the
+// misses overlap. The data is scattered, and waiting for each miss in turn took half of the time in
+// the "list 500" benchmarks.
 func Prefetch(versions []*Version) {
 	const line, lines = 64, 4
 	var sum byte
@@ -204,18 +208,19 @@ func Prefetch(versions []*Version) {
 	runtime.KeepAlive(sum)
 }
 
-// Attach puts the value into memory and reports whether it was not there. Only the cache calls it.
+// Attach caches the value and reports whether it was not already cached. Only the cache calls it.
 func (v *Version) Attach(value []byte) bool {
 	return v.size > 0 && v.value.CompareAndSwap(nil, unsafe.SliceData(value))
 }
 
-// Used reports whether the value was asked for since the last call. Only the cache calls it.
+// Used reports whether the value was read since the last call. Only the cache calls it.
 func (v *Version) Used() bool { return v.small.And(^uint32(used))&used != 0 }
 
 // Detach removes the value from memory. Only the cache calls it.
 func (v *Version) Detach() { v.value.Store(nil) }
 
-// At returns the key's version at a revision, if v is its newest, or nil if the key did not exist then.
+// At returns the key's version at a revision, or nil if the key did not exist then. v must be the
+// key's newest version.
 func (v *Version) At(rev kv.Revision) *Version {
 	for v != nil && v.main > rev {
 		v = v.older.Load()
@@ -226,7 +231,8 @@ func (v *Version) At(rev kv.Revision) *Version {
 	return v
 }
 
-// forget cuts off what is older than v, the newest version of a key, and cannot be seen at floor or later. It returns the bytes of its keys and values.
+// forget unlinks the older versions that no read at floor or later can see, and returns the total
+// size of their keys and values. v must be the key's newest version.
 func (v *Version) forget(floor kv.Revision) (size int64) {
 	for v != nil && v.main > floor {
 		v = v.older.Load()
@@ -240,7 +246,8 @@ func (v *Version) forget(floor kv.Revision) (size int64) {
 	return size
 }
 
-// trim is forget, and reports whether nothing is left: the key was deleted by then and not created again.
+// trim is like forget, and reports whether nothing is left: the key was deleted at or before floor
+// and not recreated.
 func (v *Version) trim(floor kv.Revision) bool {
 	v.forget(floor)
 	return v.main <= floor && v.Deleted()

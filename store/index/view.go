@@ -7,8 +7,8 @@ import (
 	"github.com/xebec-io/xebec/api/kv"
 )
 
-// View is the index as one moment left it. It may be read at every revision that was written by then and is not
-// compacted yet. The zero View is empty.
+// View is a point-in-time view of the index. It may be read at any revision that had been written
+// when it was taken and is not yet compacted. The zero View is empty.
 type View struct{ root *node }
 
 // Get returns the version of a key at a revision, or nil if it did not exist.
@@ -28,7 +28,8 @@ func (v View) get(key []byte) *Version {
 	return nil
 }
 
-// bounds translates a span that is not a single key: nil is an open end. ok is false if no key can be in it.
+// bounds returns the bounds of a span that is not a single key. nil is an open end, and ok is false
+// if the span is empty.
 func bounds(s kv.Span) (from, to []byte, ok bool) {
 	if s.Unbounded() {
 		return s.Key, nil, true
@@ -72,7 +73,8 @@ func (n *node) countSpan(from, to []byte, rev kv.Revision) int {
 	return total
 }
 
-// only keeps a bound for the child that it cuts through; the others lie inside of it.
+// only returns the bound for the child that it cuts through, and nil for children entirely within
+// it.
 func only(bound []byte, cuts bool) []byte {
 	if cuts {
 		return bound
@@ -92,7 +94,8 @@ func (n *node) keysIn(from, to []byte) (first, end int) {
 	return first, end
 }
 
-// childrenIn returns the positions of the first and the last child that keys between the bounds can be in.
+// childrenIn returns the positions of the first and last child that can hold keys between the
+// bounds.
 func (n *node) childrenIn(from, to []byte) (first, last int) {
 	last = len(n.children) - 1
 	if from != nil {
@@ -104,7 +107,7 @@ func (n *node) childrenIn(from, to []byte) (first, last int) {
 	return first, last
 }
 
-// All goes through the versions that the keys of the span had at the revision, in ascending order of the keys.
+// All iterates over the span's keys as of the revision, in ascending order.
 func (v View) All(s kv.Span, rev kv.Revision) iter.Seq[*Version] {
 	return v.walk(s, rev, (*node).ascend)
 }
@@ -130,7 +133,7 @@ func (v View) walk(s kv.Span, rev kv.Revision, visit func(n *node, from, to []by
 	}
 }
 
-// empty reports whether no key below existed at the revision, if that is known without looking.
+// empty reports whether the node's count proves that no key below it existed at the revision.
 func (n *node) empty(rev kv.Revision) bool { return n.alive == 0 && n.changed <= rev }
 
 func (n *node) ascend(from, to []byte, rev kv.Revision, yield yield) bool {
@@ -185,8 +188,9 @@ func (v View) Len() int {
 	return v.root.alive
 }
 
-// Forget is the part of Tree.Trim that changes no node, and so need not wait for the writer: a key that was deleted keeps its place. It returns the
-// bytes of the keys and values of what was forgotten. The view must not be older than the floor.
+// Forget is the part of Tree.Trim that modifies no node, so it can run concurrently with the
+// writer. A deleted key keeps its slot. It returns the total size of the dropped keys and values.
+// The view must not be older than the floor.
 func (v View) Forget(key []byte, floor kv.Revision) int64 { return v.get(key).forget(floor) }
 
 // ForgetAll is Forget for every key.

@@ -11,36 +11,37 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable/block"
 )
 
-// Cursor looks keys up, in ascending order. One goroutine at a time may use it.
+// Cursor looks up keys in ascending order. It is not safe for concurrent use.
 type Cursor struct {
 	shelf   *Shelf
 	levels  [][]pebble.SSTableInfo
 	buffers *buffers
 
-	at       *pebble.SSTableInfo // where the last key was looked for
-	table    *table              // nil if that cannot be read
+	at       *pebble.SSTableInfo // the sstable of the last lookup
+	table    *table              // nil if that sstable cannot be read
 	iterator sstable.Iterator
-	found    bool // the iterator stands at the last key
+	found    bool // the iterator is positioned at the last key
 	small    bool // and its value is not large
 }
 
 type buffers struct{ *block.BufferPool }
 
 var idleBuffers = sync.Pool{New: func() any {
-	const atOnce = 6 // two levels of the index and the data, each also compressed
+	const atOnce = 6 // two index levels and a data block, each also in compressed form
 	b := &buffers{new(block.BufferPool)}
 	b.Init(atOnce)
-	runtime.AddCleanup(b, (*block.BufferPool).Release, b.BufferPool) // in a program with C their memory is not Go's
+	runtime.AddCleanup(b, (*block.BufferPool).Release, b.BufferPool) // with cgo, this memory is not garbage-collected
 	return b
 }}
 
-// Cursor returns one for the shelf's database, which must be open. The caller closes it.
+// Cursor returns a cursor on the shelf's database, which must be open. The caller must close it.
 func (s *Shelf) Cursor(db *pebble.DB) Cursor {
 	return Cursor{shelf: s, levels: s.list(db), buffers: idleBuffers.Get().(*buffers)}
 }
 
-// Get returns the value of a key, which is valid until the next call, or false if the database has to be asked.
-// With next the caller knows that few keys, if any, lie between this one and the last.
+// Get returns the value of a key, which is valid until the next call. It returns false if the
+// caller must fall back to the database. next is a hint that few or no keys lie between this key
+// and the last.
 func (c *Cursor) Get(key []byte, next bool) ([]byte, bool) {
 	if !c.found || bytes.Compare(key, c.at.Largest.UserKey) > 0 {
 		c.found = false
@@ -59,11 +60,12 @@ func (c *Cursor) Get(key []byte, next bool) ([]byte, bool) {
 	return value, err == nil
 }
 
-// largeValue is the size from which a block holds only a few values. To search onward saves a read of the table's index, but
-// begins with some single steps, and among large values each of those would read a block.
+// largeValue is the size from which a block holds only a few values. Seeking forward from the
+// current position saves a read of the sstable's index, but starts with a few single steps, and
+// among large values each of those would read a block.
 const largeValue = 1 << 10
 
-// seek calls SeekGE, the type of whose flags has no name outside of Pebble.
+// seek calls SeekGE. It is generic because the type of the flags is internal to Pebble.
 func seek[Flags interface{ EnableTrySeekUsingNext() Flags }, Pair any](seekGE func([]byte, Flags) Pair, key []byte, onward bool) Pair {
 	var flags Flags
 	if onward {
@@ -72,13 +74,13 @@ func seek[Flags interface{ EnableTrySeekUsingNext() Flags }, Pair any](seekGE fu
 	return seekGE(key, flags)
 }
 
-// move leaves the present table for another one, or none.
+// move switches to another sstable, or to none.
 func (c *Cursor) move(to *pebble.SSTableInfo) {
 	if to == c.at {
 		return
 	}
 	if c.table != nil {
-		_ = c.iterator.Close() // the database was asked for what could not be read
+		_ = c.iterator.Close() // failed reads have already fallen back to the database
 		c.table.release()
 	}
 	c.at, c.table, c.iterator = to, nil, nil
@@ -87,7 +89,7 @@ func (c *Cursor) move(to *pebble.SSTableInfo) {
 	}
 	t, err := c.shelf.acquire(to)
 	if err != nil {
-		return // mostly it was rewritten since the list was made
+		return // usually it was compacted away after the list was made
 	}
 	c.iterator, err = t.NewPointIter(context.Background(), sstable.IterOptions{
 		FilterBlockSizeLimit: sstable.NeverUseFilterBlock,
@@ -101,7 +103,7 @@ func (c *Cursor) move(to *pebble.SSTableInfo) {
 	c.table = t
 }
 
-// Close gives back the table and the buffers.
+// Close releases the sstable and the buffers.
 func (c *Cursor) Close() {
 	c.move(nil)
 	idleBuffers.Put(c.buffers)

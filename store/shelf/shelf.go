@@ -1,10 +1,14 @@
-// Package shelf reads keys that are written only once straight from the tables of a Pebble database.
+// Package shelf is a direct sstable reader: it reads write-once keys from the sstables of a Pebble
+// database, bypassing Pebble's read path.
 //
-// Pebble, built without C, takes new memory for every block that it reads. To collect those blocks beside a large index cost more than all
-// the rest of a read (docs/decisions/0003). A key that is written once needs no merging of levels: whichever table has it is right. So a
-// [Cursor] goes to the table itself, and reads into the same few buffers.
+// Built without cgo, Pebble allocates memory for every block that it reads. With a large index on
+// the heap, garbage-collecting those blocks cost more than all the rest of a read
+// (docs/decisions/0003). A write-once key needs no merging of levels, because any sstable that
+// contains it has the right value. So a [Cursor] reads the sstable directly, into a few reused
+// buffers.
 //
-// A [Shelf] is a shortcut, never the judge. It may find what was deleted, and what it does not find, for whatever reason, the caller asks the database for.
+// A [Shelf] is not authoritative. It may return a key that has been deleted, and if it does not
+// find a key, for any reason, the caller must fall back to the database.
 package shelf
 
 import (
@@ -24,19 +28,20 @@ import (
 // maxOpen bounds the files that are kept open for later cursors.
 const maxOpen = 512
 
-// Shelf knows the tables of one database. It is safe for concurrent use.
+// Shelf tracks the sstables of one database. It is safe for concurrent use.
 type Shelf struct {
 	fs      vfs.FS
 	dir     string
 	options sstable.ReaderOptions
-	fresh   atomic.Bool // levels is what the database has
+	fresh   atomic.Bool // levels is up to date
 
 	mu     sync.Mutex // guards the rest
 	levels [][]pebble.SSTableInfo
-	open   map[uint64]*table // by the number of the file
+	open   map[uint64]*table // by file number
 }
 
-// table is an open file. It closes when the shelf and the last cursor have let go of it.
+// table is an open sstable. It is reference-counted, and closes when the shelf and the last cursor
+// have released it.
 type table struct {
 	*sstable.Reader
 	users atomic.Int32
@@ -44,11 +49,12 @@ type table struct {
 
 func (t *table) release() {
 	if t.users.Add(-1) == 0 {
-		_ = t.Close() // it was only read
+		_ = t.Close() // read-only, so the error does not matter
 	}
 }
 
-// New returns the shelf of the database that is about to be opened with these options, and adds itself to those as a listener.
+// New returns a shelf for the database that is about to be opened with these options. It adds its
+// own hooks to their EventListener.
 func New(dir string, options *pebble.Options) *Shelf {
 	options.EnsureDefaults()
 	s := &Shelf{fs: options.FS, dir: dir, options: options.MakeReaderOptions(), open: map[uint64]*table{}}
@@ -60,7 +66,7 @@ func New(dir string, options *pebble.Options) *Shelf {
 	}
 	listener.TableDeleted = func(info pebble.TableDeleteInfo) {
 		s.mu.Lock()
-		s.drop(uint64(info.FileNum)) // an open file keeps its room on the disk
+		s.drop(uint64(info.FileNum)) // an open file would keep its disk space
 		s.mu.Unlock()
 		s.fresh.Store(false)
 		deleted(info)
@@ -84,11 +90,12 @@ func (s *Shelf) drop(number uint64) {
 	}
 }
 
-// list returns the tables of each level in the order of their keys. The top level is left out: its tables overlap, and soon move on.
+// list returns the sstables of each level in key order. L0 is omitted, because its sstables overlap
+// and soon move down.
 func (s *Shelf) list(db *pebble.DB) [][]pebble.SSTableInfo {
 	var levels [][]pebble.SSTableInfo
 	if !s.fresh.Swap(true) {
-		levels, _ = db.SSTables() // the old list will do
+		levels, _ = db.SSTables() // on error, keep the old list
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -98,7 +105,8 @@ func (s *Shelf) list(db *pebble.DB) [][]pebble.SSTableInfo {
 	return s.levels
 }
 
-// locate returns the lowest table whose keys enclose this one, or nil. Those above it mostly hold deletions.
+// locate returns the sstable in the deepest level whose range contains key, or nil. Those above it
+// mostly hold tombstones.
 func locate(levels [][]pebble.SSTableInfo, key []byte) *pebble.SSTableInfo {
 	for _, level := range slices.Backward(levels) {
 		i := sort.Search(len(level), func(i int) bool { return bytes.Compare(level[i].Largest.UserKey, key) >= 0 })

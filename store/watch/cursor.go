@@ -6,7 +6,7 @@ import (
 	"github.com/xebec-io/xebec/api/kv"
 )
 
-// Cursor is one watcher's place in the Log. One goroutine at a time may use it.
+// Cursor is one watcher's position in the Log. It is not safe for concurrent use.
 type Cursor struct {
 	log    *Log
 	group  *group
@@ -16,21 +16,22 @@ type Cursor struct {
 	closed bool
 }
 
-// Found tells what Poll came back with.
+// Found is the kind of result that Poll returns.
 type Found int
 
 const (
-	// Events: there are some.
+	// Events means that there are events.
 	Events Found = iota
-	// Nothing: everything up to the revision was seen. The cursor's ready will be called once, as soon as there is more.
+	// Nothing means that the cursor has seen everything up to the revision. Its ready function is
+	// called once, as soon as there is more.
 	Nothing
-	// Gone: the window does not reach back to what the cursor wants next. The part up to the revision has to
-	// be read from the history.
+	// Gone means that the cursor's next revision is not in the window, because it was evicted or
+	// predates the group. The caller must read up to the returned revision from the history.
 	Gone
 )
 
-// Open returns a cursor that begins at start; 0 means after the newest revision. ready is called from
-// the goroutine that appends and must not block or call back into the log.
+// Open returns a cursor that starts at revision start, or after the newest revision if start is 0.
+// ready is called on the goroutine that appends, and must not block or call back into the log.
 func (l *Log) Open(i Interest, start kv.Revision, ready func()) *Cursor {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -70,15 +71,15 @@ func (c *Cursor) Next() kv.Revision {
 	return c.next
 }
 
-// Advance notes that everything before next was read from the history.
+// Advance records that everything before next has been read from the history.
 func (c *Cursor) Advance(next kv.Revision) {
 	c.log.mu.Lock()
 	defer c.log.mu.Unlock()
 	c.next = max(c.next, next)
 }
 
-// Poll returns the next events, and the revision up to which the cursor has then seen everything. The events
-// are shared with other cursors.
+// Poll returns the next events, and the revision up to which the cursor has then seen everything.
+// The events are shared with other cursors.
 func (c *Cursor) Poll() ([]kv.Event, kv.Revision, Found, error) {
 	l := c.log
 	l.mu.Lock()
@@ -110,8 +111,8 @@ func (c *Cursor) Poll() ([]kv.Event, kv.Revision, Found, error) {
 	return events, revision, Events, nil
 }
 
-// take collects batches from position first on, up to the limits of one Poll, and returns the position after them. Cursors that are
-// equally far get the same slice.
+// take collects batches starting at position first, up to the limits of one Poll, and returns the
+// position after them. Cursors at the same position share the same slice.
 func (g *group) take(first int) ([]kv.Event, int) {
 	b := g.window.At(first)
 	count, bytes, end := len(b.Events), b.bytes, first+1

@@ -2,8 +2,9 @@ package watch
 
 import "bytes"
 
-// intervals finds the groups whose range holds a key, in O(log n) for each one found. It is a treap: a search tree
-// by the start of the range, kept balanced by random priorities, in which every node knows the furthest end below it.
+// intervals is an interval tree that finds the groups whose range contains a key, in O(log n) per
+// match. It is a treap ordered by range start and balanced by random priorities, in which every
+// node stores the greatest range end in its subtree.
 type intervals struct {
 	root *interval
 	seed uint64
@@ -12,11 +13,11 @@ type intervals struct {
 type interval struct {
 	group       *group
 	priority    uint64
-	furthest    []byte // greatest end below, this node included
+	furthest    []byte // the greatest end in this subtree
 	left, right *interval
 }
 
-// endBefore orders the ends of ranges; "\x00" is the open end, after all others.
+// endBefore orders range ends. "\x00" is the open end, which sorts after all others.
 func endBefore(a, b []byte) bool {
 	if open(a) || open(b) {
 		return !open(a)
@@ -26,7 +27,7 @@ func endBefore(a, b []byte) bool {
 
 func open(end []byte) bool { return len(end) == 1 && end[0] == 0 }
 
-// before orders groups by the start of their range. Those of one start are told apart by the rest of their key.
+// before orders groups by range start, then by range end and options.
 func before(a, b *group) bool {
 	if order := bytes.Compare(a.Key, b.Key); order != 0 {
 		return order < 0
@@ -48,7 +49,7 @@ func flavour(g *group) int {
 }
 
 func (t *intervals) insert(g *group) {
-	t.seed = t.seed*6364136223846793005 + 1442695040888963407 // Knuth's MMIX generator: equal on every run
+	t.seed = t.seed*6364136223846793005 + 1442695040888963407 // Knuth's MMIX generator: deterministic
 	left, right := split(t.root, g)
 	n := (&interval{group: g, priority: t.seed >> 32}).update()
 	t.root = merge(merge(left, n), right)
@@ -70,7 +71,7 @@ func remove(n *interval, g *group) *interval {
 	return n.update()
 }
 
-// stab calls f for every group whose range holds the key.
+// stab calls f for every group whose range contains the key.
 func (t *intervals) stab(key []byte, f func(*group)) { t.root.stab(key, f) }
 
 func (n *interval) stab(key []byte, f func(*group)) {
@@ -110,7 +111,7 @@ func split(n *interval, g *group) (left, right *interval) {
 	return left, n.update()
 }
 
-// merge joins two trees of which all of left is before all of right.
+// merge joins two trees. Everything in left must sort before everything in right.
 func merge(left, right *interval) *interval {
 	switch {
 	case left == nil:

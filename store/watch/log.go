@@ -1,13 +1,16 @@
-// Package watch hands the changes of the store to those who watch them.
+// Package watch fans out the store's changes to watchers.
 //
-// A Cursor is one watcher: little more than the revision that it wants next. Cursors with the same Interest (span, filters, previous
-// values) form a group. Log matches each event once per group, not once per watcher, and keeps the matches in the group's window, which all
-// its cursors read and share. A slow watcher therefore costs a number, and an event that nobody watches costs nothing.
+// A Cursor is one watcher, and holds little more than the next revision that it needs. Cursors with
+// the same Interest (span, filters, previous values) form a group. Log matches each event once per
+// group instead of once per watcher, and keeps the matches in the group's window, a buffer that all
+// its cursors share. A slow watcher therefore costs only its position, and an event that has no
+// watcher costs nothing.
 //
-// The windows together hold a bounded number of bytes; the oldest revisions leave first. A cursor that wants a revision which its
-// group does not have (any more) is told so by Poll, reads that part from the history on disk, and comes back.
+// The total size of the windows is bounded, and the oldest revisions are evicted first. If a cursor
+// needs a revision that is not in its window, Poll says so. The caller then reads that part from
+// the history on disk and returns to the window.
 //
-// Events of one revision always stay together.
+// The events of one revision are never split.
 package watch
 
 import (
@@ -18,20 +21,21 @@ import (
 	"github.com/xebec-io/xebec/store/ring"
 )
 
-// Limits of one Poll; a revision that alone is larger is returned whole.
+// Limits on one Poll. A single revision that exceeds them is returned whole.
 const (
 	maxEvents = 1000
 	maxBytes  = 1 << 20
 )
 
-// What an event costs beside its key and values, and a batch beside its events. The latter also pays for what
-// remains of a group without watchers until its batches have left the order.
+// The memory cost of an event beyond its key and values, and of a batch beyond its events. The
+// latter also covers what remains of a group without watchers until its batches have left
+// Log.order.
 const (
 	eventOverhead = 160
 	batchOverhead = 256
 )
 
-// Interest is what a watcher wants to see.
+// Interest is a watcher's filter: the span and the kinds of events that it wants.
 type Interest struct {
 	kv.Span
 	PrevKV   bool
@@ -44,14 +48,15 @@ func (i *Interest) Wants(t kv.EventType) bool {
 	return !(i.NoPut && t == kv.EventPut || i.NoDelete && t == kv.EventDelete)
 }
 
-// Batch is what a group sees of one revision.
+// Batch is the events of one revision that match a group.
 type Batch struct {
 	Revision kv.Revision
 	Events   []kv.Event
 	bytes    int64
 }
 
-// Log matches events with watchers. All methods are safe for concurrent use; Append has one caller.
+// Log matches events to watchers. All methods are safe for concurrent use, but only one goroutine
+// may call Append.
 type Log struct {
 	max int64
 
@@ -59,7 +64,8 @@ type Log struct {
 	revision kv.Revision // newest that was appended
 	bytes    int64       // held by all windows
 	order    ring.Queue[*group]
-	// order has the group of every batch in every window, oldest first. Batches of a group that is gone are still in it.
+	// order is the eviction queue: the group of every batch in every window, oldest first. It still
+	// has entries for the batches of removed groups.
 	groups   map[groupKey]*group
 	singles  map[string][]*group // groups of a single key
 	ranges   intervals           // all others
@@ -72,31 +78,32 @@ type groupKey struct {
 	prevKV, noPut, noDelete bool
 }
 
-// group is the watchers of one Interest.
+// group is the set of watchers with the same Interest.
 type group struct {
 	Interest
 	key     groupKey
 	members map[*Cursor]struct{}
-	idle    []*Cursor // those whose ready is to be called at the next match
+	idle    []*Cursor // the cursors to notify at the next match
 
 	from   kv.Revision // the window has every match from this revision on
 	window ring.Queue[Batch]
 	joined joined
 }
 
-// joined is what the last Poll made of several batches. It lasts until the window changes.
+// joined caches the last Poll's concatenation of several batches, until the window changes.
 type joined struct {
 	first, last kv.Revision
 	events      []kv.Event
 }
 
-// NewLog returns a log whose windows hold so many bytes, and that begins after a revision.
+// NewLog returns a log whose windows hold at most maxBytes, and that starts after revision.
 func NewLog(maxBytes int64, revision kv.Revision) *Log {
 	return &Log{max: maxBytes, revision: revision, groups: map[groupKey]*group{}, singles: map[string][]*group{}}
 }
 
-// Append adds what happened at one revision: each event of it in order. previous returns what the i-th event replaced, or nil; it is called
-// only if somebody wants to know. If it fails, the log is closed with its error: no cursor sees half of a revision.
+// Append adds the events of one revision, in order. previous returns the key-value that the i-th
+// event replaced, or nil, and is called only if a watcher asked for it. If it fails, the log is
+// closed with its error, so that no cursor sees a partial revision.
 func (l *Log) Append(revision kv.Revision, events []kv.Event, previous func(i int) (*kv.KeyValue, error)) error {
 	wake, err := l.append(revision, events, previous)
 	for _, ready := range wake {
@@ -149,7 +156,7 @@ func (l *Log) append(revision kv.Revision, events []kv.Event, previous func(i in
 	return wake, l.closed
 }
 
-// match calls f for every group whose span holds the key.
+// match calls f for every group whose span contains the key.
 func (l *Log) match(key []byte, f func(*group)) {
 	for _, g := range l.singles[string(key)] {
 		f(g)
@@ -170,7 +177,7 @@ func (g *group) add(revision kv.Revision, event kv.Event) bool {
 	return first
 }
 
-// wake appends what has to be called for the idle members, which are idle no more.
+// wake appends the ready functions of the idle members to calls, and marks them as not idle.
 func (g *group) wake(calls []func()) []func() {
 	for _, c := range g.idle {
 		c.idle = false
@@ -189,7 +196,7 @@ func eventBytes(e *kv.Event) int64 {
 	return int64(n)
 }
 
-// trim lets the oldest batches go until the windows are within their bound.
+// trim evicts the oldest batches until the windows are within their bound.
 func (l *Log) trim() {
 	for l.bytes > l.max {
 		g := l.order.Pop()
@@ -204,8 +211,8 @@ func (l *Log) trim() {
 	}
 }
 
-// Reset is called when the store was replaced by another state: all windows are void. Every waiting cursor is woken, and reads on
-// from the new history.
+// Reset is called after a snapshot has replaced the store's state. It clears all windows and wakes
+// the idle cursors, which continue from the new history.
 func (l *Log) Reset(revision kv.Revision) {
 	l.mu.Lock()
 	var wake []func()
@@ -271,7 +278,7 @@ func (g *group) after(next kv.Revision) int {
 	return low
 }
 
-// join returns the group of an interest, making it if there is none.
+// join returns the group for an interest, creating it if necessary.
 func (l *Log) join(i Interest) *group {
 	key := groupKey{string(i.Key), string(i.End), i.PrevKV, i.NoPut, i.NoDelete}
 	g := l.groups[key]
