@@ -11,17 +11,17 @@ import (
 	"time"
 )
 
-// caller is an open connection for calls; several may wait for their answers at once.
+// caller is an open RPC connection. Several requests may be outstanding on it.
 type caller struct {
 	conn net.Conn
 
 	mu      sync.Mutex // guards the rest, and writing to conn
 	last    uint64
-	waiting map[uint64]chan<- []byte // an answer without its number; closed when the connection broke
+	waiting map[uint64]chan<- []byte // by request ID; gets the response, or is closed if the connection breaks
 	broken  bool
 }
 
-// Call sends a small request to a member and waits for its answer.
+// Call sends a small request to a member and waits for the response.
 func (t *Transport) Call(ctx context.Context, to uint64, method string, payload []byte) ([]byte, error) {
 	p, err := t.peer(to)
 	if err != nil {
@@ -66,7 +66,7 @@ func (p *peer) caller(ctx context.Context) (*caller, error) {
 	}
 	c = &caller{conn: conn, waiting: make(map[uint64]chan<- []byte)}
 	p.mu.Lock()
-	if p.calls != nil { // another call was faster
+	if p.calls != nil { // a concurrent call connected first
 		c = p.calls
 		p.mu.Unlock()
 		p.t.release(conn)
@@ -130,7 +130,7 @@ func (c *caller) receive() {
 	clear(c.waiting)
 }
 
-// answerCalls serves the other end of a caller.
+// answerCalls serves an incoming RPC connection.
 func (t *Transport) answerCalls(conn net.Conn, from uint64) error {
 	r := bufio.NewReader(conn)
 	var mu sync.Mutex // guards writing

@@ -6,7 +6,8 @@ import (
 	"github.com/xebec-io/xebec/internal/hexid"
 )
 
-// metrics have etcd's names. They count raft messages; snapshots and calls are few.
+// metrics uses etcd's metric names. It counts only raft messages, not the infrequent snapshots and
+// RPCs.
 type metrics struct {
 	sent, received *prometheus.CounterVec
 }

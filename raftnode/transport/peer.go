@@ -18,29 +18,30 @@ import (
 )
 
 const (
-	maxQueued      = 4096     // messages that wait for one member
-	maxQueuedBytes = 64 << 20 // and their entries
-	maxBatch       = 4 << 20  // entries in one frame, unless a single message has more
+	maxQueued      = 4096     // messages queued for one member
+	maxQueuedBytes = 64 << 20 // total size of their entries
+	maxBatch       = 4 << 20  // entry bytes at which a frame is full; its last message may exceed this
 )
 
-// peer is the way to one other member.
+// peer is the outgoing queue and connections for one other member.
 type peer struct {
 	t       *Transport
 	id      uint64
 	removed chan struct{} // closed when the member was removed
 
 	mu        sync.Mutex // guards the rest
-	addresses []string   // as the cluster has them
-	told      []string   // as the member itself said when it connected
-	// What waits is written urgent first: a heartbeat that stood behind megabytes of entries would come too late.
+	addresses []string   // from the cluster's member list
+	told      []string   // as advertised in the member's own handshake
+	// Messages without entries are urgent and are sent first. A heartbeat queued behind megabytes
+	// of entries would arrive too late.
 	urgent, entries []*raftpb.Message
 	bytes           int
-	wake            chan struct{} // has a token if something was queued
-	back            chan struct{} // has a token if the member connected: it is worth trying at once
+	wake            chan struct{} // holds a token if a message was queued
+	back            chan struct{} // holds a token if the member connected to us; cuts the back-off short
 
-	calls *caller // the open connection for calls, or nil
+	calls *caller // the open RPC connection, or nil
 
-	connected time.Time // since when there is a connection for messages; zero if there is none
+	connected time.Time // when the message connection came up; zero if it is down
 }
 
 func newPeer(t *Transport, id uint64) *peer {
@@ -92,7 +93,7 @@ func signal(c chan struct{}) {
 	}
 }
 
-// batch appends what waits to a frame, up to maxBatch bytes.
+// batch appends queued messages to a frame, until it holds maxBatch bytes of entries.
 func (p *peer) batch(frame []byte) ([]byte, error) {
 	p.mu.Lock()
 	messages := p.urgent
@@ -122,10 +123,11 @@ func (p *peer) batch(frame []byte) ([]byte, error) {
 	return frame, nil
 }
 
-// run keeps a connection for messages, and sends them. What is queued while there is no connection is dropped when it is old: raft sends anew.
+// run maintains the message connection and sends the queued messages. Each failed dial drops a
+// batch of them, which raft will resend.
 //
-// Followers keep one with each other too, though they have nothing to say. So an election waits for no handshake, and who wins it knows
-// how long the others have been there.
+// Followers also stay connected to each other, although they exchange no messages. An election
+// therefore needs no handshake, and its winner knows how long the others have been connected.
 func (p *peer) run(ctx context.Context) {
 	retry, complaint := minRetry, ""
 	for {
@@ -143,7 +145,7 @@ func (p *peer) run(ctx context.Context) {
 				complaint = err.Error()
 				p.t.cfg.Logger.Warn("connecting to a member failed", "peer", hexid.ID(p.id), "err", err)
 			}
-			_, _ = p.batch(nil) // thrown away
+			_, _ = p.batch(nil) // drop them
 			select {
 			case <-ctx.Done():
 			case <-p.back:
@@ -153,7 +155,7 @@ func (p *peer) run(ctx context.Context) {
 			continue
 		}
 		retry, complaint = minRetry, ""
-		signal(p.wake) // for the messages that we connected for
+		signal(p.wake) // send what was queued while connecting
 		p.setConnected(time.Now())
 		p.send(ctx, conn)
 		p.setConnected(time.Time{})
@@ -166,7 +168,8 @@ func (p *peer) run(ctx context.Context) {
 // send writes what is queued until the connection breaks.
 func (p *peer) send(ctx context.Context, conn net.Conn) {
 	defer p.t.release(conn)
-	// The other end never writes after its greeting: a read returns when the connection ends, even if there is nothing to send.
+	// The peer never writes after the handshake, so this read detects a closed connection even when
+	// there is nothing to send.
 	broken := make(chan struct{})
 	p.t.start(func() { defer close(broken); io.Copy(io.Discard, conn) })
 	sent := of(p.t.metrics.sent, p.id)
@@ -200,7 +203,8 @@ func (p *peer) send(ctx context.Context, conn net.Conn) {
 	}
 }
 
-// dial tries the member's addresses and returns a connection on which it accepted us.
+// dial tries the member's addresses in turn and returns the first connection whose handshake is
+// accepted.
 func (p *peer) dial(ctx context.Context, k kind) (net.Conn, error) {
 	p.mu.Lock()
 	addresses := slices.Clone(p.addresses)
@@ -254,7 +258,8 @@ func (p *peer) greet(conn net.Conn, k kind) error {
 	if err := writeFrame(conn, h.append(nil)); err != nil {
 		return err
 	}
-	// Nothing follows the answer until we wrote something, so that the buffer cannot swallow what belongs to others.
+	// The peer sends nothing after its response until we write again, so this buffer cannot consume
+	// later data.
 	answer, err := readFrame(bufio.NewReaderSize(conn, 64), nil)
 	if err != nil {
 		return unexpected(err)
@@ -270,7 +275,7 @@ func (p *peer) greet(conn net.Conn, k kind) error {
 	return nil
 }
 
-// verdictError is what a verdict and the text behind it say.
+// verdictError converts a verdict and the text after it to an error, or nil.
 func verdictError(b []byte) error {
 	switch {
 	case len(b) == 0:
@@ -281,7 +286,8 @@ func verdictError(b []byte) error {
 	return errors.New(string(b[1:]))
 }
 
-// SendSnapshot offers a snapshot to a member and streams it. It returns nil once the member has stored it.
+// SendSnapshot offers a snapshot to a member and streams it. It returns nil once the member has
+// stored it.
 func (t *Transport) SendSnapshot(ctx context.Context, offer *raftpb.Message, write func(io.Writer) error) error {
 	p, err := t.peer(offer.GetTo())
 	if err != nil {
@@ -307,7 +313,7 @@ func (t *Transport) SendSnapshot(ctx context.Context, offer *raftpb.Message, wri
 	if err := w.Flush(); err != nil {
 		return err
 	}
-	if err := writeFrame(conn); err != nil { // the end
+	if err := writeFrame(conn); err != nil { // an empty frame ends the stream
 		return err
 	}
 	answer, err := readFrame(bufio.NewReader(conn), nil)
@@ -317,7 +323,8 @@ func (t *Transport) SendSnapshot(ctx context.Context, offer *raftpb.Message, wri
 	return verdictError(answer)
 }
 
-// chunks writes each piece as a frame. An empty frame would mean the end.
+// chunks is a writer that splits its input into frames. It never writes an empty frame, which would
+// end the stream.
 type chunks struct{ conn net.Conn }
 
 func (c chunks) Write(b []byte) (int, error) {
@@ -344,7 +351,7 @@ func (t *Transport) peer(id uint64) (*peer, error) {
 	return nil, fmt.Errorf("%w: member %x is not known", ErrUnreachable, id)
 }
 
-// start runs f as a part of Run and reports false if that has ended.
+// start runs f in Run's goroutine group. It returns false if Run has stopped.
 func (t *Transport) start(f func()) bool {
 	t.mu.RLock()
 	defer t.mu.RUnlock()

@@ -36,7 +36,7 @@ func (t *Transport) serve(ctx context.Context, raw net.Conn) {
 		if t.worthTelling(h.Sender) {
 			t.cfg.Logger.Warn("refused a member", "peer", hexid.ID(h.Sender), "remote", raw.RemoteAddr(), "reason", reason)
 		}
-		_ = writeFrame(conn, []byte{byte(v)}, []byte(reason)) // refused either way
+		_ = writeFrame(conn, []byte{byte(v)}, []byte(reason)) // the connection is closed either way
 		return
 	}
 	if !t.adopt(raw, h) {
@@ -62,7 +62,7 @@ func (t *Transport) serve(ctx context.Context, raw net.Conn) {
 	}
 }
 
-// judge decides whether to talk with whom a hello comes from.
+// judge decides whether to accept a handshake, and returns the reason if not.
 func (t *Transport) judge(h hello) (verdict, string) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -84,7 +84,8 @@ func (t *Transport) judge(h hello) (verdict, string) {
 	return accepted, ""
 }
 
-// refusalPause is how often the log says that the same member was refused: one that was left behind comes again for as long as it lives.
+// refusalPause is the minimum interval between log lines about rejecting the same member. A stale
+// member keeps reconnecting for as long as it runs.
 const refusalPause = time.Minute
 
 func (t *Transport) worthTelling(refused uint64) bool {
@@ -93,14 +94,15 @@ func (t *Transport) worthTelling(refused uint64) bool {
 	if time.Since(t.refused[refused]) < refusalPause {
 		return false
 	}
-	if len(t.refused) >= maxConnections { // somebody invents senders
+	if len(t.refused) >= maxConnections { // bound the map against made-up sender IDs
 		clear(t.refused)
 	}
 	t.refused[refused] = time.Now()
 	return true
 }
 
-// adopt notes whose connection it is. A member that opens a new one for messages has given up the old one.
+// adopt associates a connection with its sender. A new message connection replaces the sender's old
+// one.
 func (t *Transport) adopt(conn net.Conn, h hello) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -110,7 +112,8 @@ func (t *Transport) adopt(conn net.Conn, h hello) bool {
 	t.conns[conn] = h.Sender
 	p := t.peers[h.Sender]
 	if p == nil && len(h.Addresses) > 0 && len(t.peers) < maxStrangers {
-		// It joined while this member was away, and may lead by now. Without an answer it would not send what this member has missed.
+		// The sender joined while this member was down, and may be the leader by now. It will send
+		// the missed entries only if this member responds.
 		p = t.add(h.Sender)
 	}
 	if p != nil {
@@ -126,7 +129,8 @@ func (t *Transport) adopt(conn net.Conn, h hello) bool {
 	return true
 }
 
-// current reports whether a member still sent its messages on this connection, which ended.
+// current reports whether conn, which has ended, was still the member's message connection, and if
+// so unregisters it.
 func (t *Transport) current(conn net.Conn, peer uint64) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -208,5 +212,5 @@ func (c *chunkReader) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// snapshotPause is how long a sender may take for the next piece of a snapshot.
+// snapshotPause is the timeout for each chunk of a snapshot.
 const snapshotPause = time.Minute

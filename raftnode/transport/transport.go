@@ -1,4 +1,5 @@
-// Package transport carries raft messages, snapshots and small calls between the members of a cluster.
+// Package transport carries raft messages, snapshots and small RPCs between the members of a
+// cluster.
 package transport
 
 import (
@@ -19,56 +20,60 @@ import (
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
-// Config is everything a Transport needs.
+// Config configures a Transport.
 type Config struct {
 	ID        uint64
 	ClusterID uint64
-	Addresses []string     // host:port where the others reach this member
+	Addresses []string     // host:port addresses advertised to the other members
 	Listener  net.Listener // plain TCP; Run closes it
-	// ServerTLS and ClientTLS wrap accepted and opened connections in TLS; for mutual TLS the first verifies client certificates. Nil: plain TCP, or a
-	// Listener whose connections are decrypted already.
+	// ServerTLS and ClientTLS secure incoming and outgoing connections. For mutual TLS, ServerTLS
+	// must verify client certificates. Nil means plain TCP, or a Listener that already terminates
+	// TLS.
 	ServerTLS, ClientTLS *tls.Config
 
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
 }
 
-// Handler receives what other members send. Its methods are called by several goroutines.
+// Handler receives what other members send. Its methods are called concurrently.
 type Handler interface {
-	// Receive takes raft messages. It must not block.
+	// Receive handles raft messages. It must not block.
 	Receive(messages []*raftpb.Message)
-	// ReceiveSnapshot takes a snapshot: the raft message that offers it and the stream. It returns nil once the snapshot is safely stored.
+	// ReceiveSnapshot handles a snapshot: the MsgSnap that offers it, and the data stream. It
+	// returns nil once the snapshot is durable.
 	ReceiveSnapshot(ctx context.Context, offer *raftpb.Message, r io.Reader) error
-	// Answer answers another member's Call.
+	// Answer serves another member's Call.
 	Answer(from uint64, method string, payload []byte) ([]byte, error)
-	// Disconnected: the connection with a member broke.
+	// Disconnected reports that the connection to a member broke.
 	Disconnected(peer uint64)
-	// Removed: another member refused this one because it was removed from the cluster.
+	// Removed reports that a peer rejected this member because it was removed from the cluster.
 	Removed()
 }
 
-// Errors of Call and SendSnapshot that a caller may decide by.
+// Errors of Call and SendSnapshot that callers can test for.
 var (
-	// ErrUnreachable: there is no connection with the member. It received nothing.
+	// ErrUnreachable means that there is no connection to the member. It received nothing.
 	ErrUnreachable = errors.New("member is not reachable")
-	// ErrRefused: the member answers, but does not talk with us; the error's text has its reason.
+	// ErrRefused means that the member rejected the handshake. The error text includes its reason.
 	ErrRefused = errors.New("member refused the connection")
 )
 
 const (
 	dialTimeout  = 3 * time.Second
 	helloTimeout = 5 * time.Second
-	writeTimeout = 10 * time.Second // for one frame; a member that takes none for so long counts as gone
+	writeTimeout = 10 * time.Second // per frame; a member that accepts none for this long is disconnected
 	minRetry     = 20 * time.Millisecond
 	maxRetry     = 500 * time.Millisecond
-	// maxConnections bounds incoming connections: a member needs three, and some more while it reconnects.
+	// maxConnections bounds incoming connections. A member needs three, and a few more while it
+	// reconnects.
 	maxConnections = 256
-	maxCalls       = 64 // answered at once for one member
-	// maxStrangers: members that nobody has told us of are answered as long as we know no more than so many.
+	maxCalls       = 64 // concurrent RPCs served for one member
+	// maxStrangers bounds the number of peers up to which a member that connects without having
+	// been registered by SetPeer is added as a peer.
 	maxStrangers = 64
 )
 
-// Transport talks with the other members of a cluster.
+// Transport communicates with the other members of a cluster.
 type Transport struct {
 	cfg     Config
 	metrics metrics
@@ -76,15 +81,15 @@ type Transport struct {
 	mu      sync.RWMutex // guards the rest
 	peers   map[uint64]*peer
 	removed map[uint64]bool
-	conns   map[net.Conn]uint64  // every open connection (below TLS) and the member at its other end (0: unknown yet); closed on removal and at the end
-	inbound map[uint64]net.Conn  // the connection that a member sends its messages on
-	refused map[uint64]time.Time // when the log last said that a member was refused
+	conns   map[net.Conn]uint64  // open connections (below TLS) -> peer ID, or 0 if not yet known
+	inbound map[uint64]net.Conn  // the connection on which each member sends its messages
+	refused map[uint64]time.Time // when each member's rejection was last logged
 	handler Handler              // set while Run runs
 	ctx     context.Context      // of Run
 	group   *errgroup.Group      // of Run
 }
 
-// New checks the configuration and starts nothing.
+// New validates the configuration. It starts no goroutines.
 func New(cfg Config) (*Transport, error) {
 	if cfg.ID == 0 || cfg.Listener == nil {
 		return nil, errors.New("ID and Listener are needed")
@@ -98,7 +103,7 @@ func New(cfg Config) (*Transport, error) {
 	}, nil
 }
 
-// SetPeer makes a member known or changes its addresses, each host:port.
+// SetPeer registers a member or updates its host:port addresses.
 func (t *Transport) SetPeer(id uint64, addresses []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -112,7 +117,7 @@ func (t *Transport) SetPeer(id uint64, addresses []string) {
 	t.add(id).setAddresses(addresses)
 }
 
-// add makes a member known. The caller holds mu.
+// add registers a member. The caller holds mu.
 func (t *Transport) add(id uint64) *peer {
 	p := newPeer(t, id)
 	t.peers[id] = p
@@ -122,7 +127,8 @@ func (t *Transport) add(id uint64) *peer {
 	return p
 }
 
-// RemovePeer ends the connections with a member for good. When it connects again it is told that it was removed.
+// RemovePeer permanently closes the connections to a member. If it reconnects, it is told that it
+// was removed.
 func (t *Transport) RemovePeer(id uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -138,7 +144,7 @@ func (t *Transport) RemovePeer(id uint64) {
 	}
 }
 
-// Run accepts connections and sends what is queued until ctx ends.
+// Run accepts connections and sends queued messages until ctx is cancelled.
 func (t *Transport) Run(ctx context.Context, h Handler) error {
 	group, ctx := errgroup.WithContext(ctx)
 	t.mu.Lock()
@@ -147,7 +153,8 @@ func (t *Transport) Run(ctx context.Context, h Handler) error {
 		group.Go(func() error { p.run(ctx); return nil })
 	}
 	t.mu.Unlock()
-	// This goroutine ends last among those that start others, so that SetPeer never adds to a group that was waited for.
+	// This goroutine clears t.group before it exits, so that SetPeer never adds to a group whose
+	// Wait has returned.
 	group.Go(func() error {
 		<-ctx.Done()
 		t.mu.Lock()
@@ -185,7 +192,8 @@ func (t *Transport) Run(ctx context.Context, h Handler) error {
 	return group.Wait()
 }
 
-// Send queues messages for their members and never blocks. Messages for unknown members and past a queue's bound are dropped.
+// Send queues messages and never blocks. It drops messages for unknown members and those that
+// exceed a queue's bound.
 func (t *Transport) Send(messages []*raftpb.Message) {
 	if len(messages) == 0 {
 		return
@@ -199,7 +207,8 @@ func (t *Transport) Send(messages []*raftpb.Message) {
 	}
 }
 
-// ConnectedFor returns how long there has been a connection for messages to a member without a break; 0 if there is none.
+// ConnectedFor returns how long the message connection to a member has been up without
+// interruption, or 0 if it is down.
 func (t *Transport) ConnectedFor(id uint64) time.Duration {
 	t.mu.RLock()
 	p := t.peers[id]
@@ -215,7 +224,8 @@ func (t *Transport) ConnectedFor(id uint64) time.Duration {
 	return time.Since(p.connected)
 }
 
-// track notes an open connection, unless the transport ended or the bound is reached.
+// track registers an open connection. It returns false if the transport has stopped or an incoming
+// connection exceeds maxConnections.
 func (t *Transport) track(conn net.Conn, peer uint64) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -226,7 +236,8 @@ func (t *Transport) track(conn net.Conn, peer uint64) bool {
 	return true
 }
 
-// plain returns the connection below TLS. Closing that one never waits, which closing a tls.Conn may do to say goodbye.
+// plain returns the connection below TLS. Closing that never blocks, whereas closing a tls.Conn may
+// block on sending close_notify.
 func plain(conn net.Conn) net.Conn {
 	if c, ok := conn.(*tls.Conn); ok {
 		return c.NetConn()

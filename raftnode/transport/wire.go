@@ -13,7 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// docs/format/peer.md describes these bytes.
+// docs/format/peer.md describes this protocol.
 
 const (
 	version = 1
@@ -32,7 +32,7 @@ var (
 	errFrame   = errors.New("malformed frame")
 )
 
-// kind is what a connection is for.
+// kind is the purpose of a connection.
 type kind byte
 
 const (
@@ -41,17 +41,17 @@ const (
 	kindCalls
 )
 
-// hello opens every connection.
+// hello is the handshake that opens every connection.
 type hello struct {
 	Version       byte
 	Kind          kind
 	Cluster       uint64
-	Sender, Local uint64 // the member that connects, and the one that it believes to reach
-	// Addresses is where the sender can be reached: the receiver may have missed that it joined or moved.
+	Sender, Local uint64 // the connecting member, and the member that it expects to reach
+	// Addresses are the sender's own. The receiver may not know that it has joined or moved.
 	Addresses []string
 }
 
-const maxAddresses = 16 // of one member that count
+const maxAddresses = 16 // per member; further addresses are ignored
 
 func (h hello) append(dst []byte) []byte {
 	dst = append(dst, magic[:]...)
@@ -73,7 +73,7 @@ func decodeHello(b []byte) (hello, error) {
 	}
 	b = b[helloSize:]
 	if len(b) == 0 {
-		return h, nil // of a program that did not tell its addresses yet
+		return h, nil // from an older version that sends no addresses
 	}
 	size, n := binary.Uvarint(b)
 	if n <= 0 || size > uint64(len(b)-n) {
@@ -84,7 +84,7 @@ func decodeHello(b []byte) (hello, error) {
 	return h, nil
 }
 
-// verdict answers a hello, a snapshot and a call.
+// verdict is the status byte in the response to a hello, a snapshot or an RPC.
 type verdict byte
 
 const (
@@ -93,7 +93,8 @@ const (
 	refusedRemoved // the sender was removed from the cluster
 )
 
-// beginFrame reserves the place of a frame's header; endFrame fills it once the payload stands behind it.
+// beginFrame reserves space for a frame's header. endFrame fills it in after the payload has been
+// appended.
 func beginFrame(dst []byte) []byte { return append(dst[:0], make([]byte, frameHeader)...) }
 
 func endFrame(frame []byte) []byte {
@@ -112,7 +113,8 @@ func writeFrame(w io.Writer, payload ...[]byte) error {
 	return err
 }
 
-// readFrame returns the next payload; buf's memory is used if it suffices. At the end of the stream the error is io.EOF.
+// readFrame returns the next payload, reusing buf if it is large enough. It returns io.EOF at the
+// end of the stream.
 func readFrame(r *bufio.Reader, buf []byte) ([]byte, error) {
 	var header [frameHeader]byte
 	if _, err := io.ReadFull(r, header[:]); err != nil {
@@ -122,7 +124,7 @@ func readFrame(r *bufio.Reader, buf []byte) ([]byte, error) {
 	if size > maxFrame {
 		return nil, fmt.Errorf("%w: %d bytes, at most %d are allowed", errFrame, size, maxFrame)
 	}
-	// Memory grows with what really arrives, not with what the header promises.
+	// Allocate for the data that actually arrives, not for the size that the header claims.
 	buf = buf[:0]
 	for len(buf) < size {
 		n := min(size-len(buf), max(maxChunk, len(buf)))
@@ -169,7 +171,7 @@ func decodeMessages(b []byte) ([]*raftpb.Message, error) {
 	return messages, nil
 }
 
-// request is one Call; its answer is the same number, a verdict and the answer's or error's bytes.
+// request is one RPC. The response is the same ID, a verdict, and the result or the error text.
 type request struct {
 	ID      uint64
 	Method  string
