@@ -16,15 +16,15 @@ import (
 	"github.com/xebec-io/xebec/etcd/switchboard"
 )
 
-// administration is what a client may do or not, whatever keys it is about. The calls of the other services are judged by the member,
-// which knows the keys.
+// administration maps the methods whose authorization does not depend on keys to the permission
+// that they need. The member authorizes the other services' calls, because it knows the keys.
 var administration = map[string]auth.Call{
 	pb.Cluster_MemberAdd_FullMethodName:      auth.Administer,
 	pb.Cluster_MemberRemove_FullMethodName:   auth.Administer,
 	pb.Cluster_MemberUpdate_FullMethodName:   auth.Administer,
 	pb.Cluster_MemberPromote_FullMethodName:  auth.Administer,
 	pb.Cluster_MemberList_FullMethodName:     auth.Observe,
-	pb.Maintenance_Alarm_FullMethodName:      auth.Administer, // to list them is to observe
+	pb.Maintenance_Alarm_FullMethodName:      auth.Administer, // listing alarms needs only Observe
 	pb.Maintenance_Status_FullMethodName:     auth.Observe,
 	pb.Maintenance_Defragment_FullMethodName: auth.Administer,
 	pb.Maintenance_Hash_FullMethodName:       auth.Administer,
@@ -45,7 +45,7 @@ func (s *Server) permit(ctx context.Context, method string, req any) error {
 	return statusOf(s.cfg.Member.Permit(ctx, &auth.Operation{Call: call}))
 }
 
-// credentials returns what the client says about itself: a token, or else a certificate that was verified.
+// credentials returns the client's token, or else the common name of its verified certificate.
 func (s *Server) credentials(ctx context.Context) auth.Credentials {
 	for _, field := range []string{rpctypes.TokenFieldNameGRPC, rpctypes.TokenFieldNameSwagger} {
 		if v := metadata.ValueFromIncomingContext(ctx, field); len(v) > 0 {
@@ -63,7 +63,8 @@ func (s *Server) credentials(ctx context.Context) auth.Credentials {
 	return auth.Credentials{}
 }
 
-// connected tells gRPC about connections on which the switchboard has made the TLS handshake already.
+// connected is a TransportCredentials for connections whose TLS handshake the switchboard has
+// already done.
 type connected struct{}
 
 func (connected) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {

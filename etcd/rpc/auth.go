@@ -10,7 +10,7 @@ import (
 	"github.com/xebec-io/xebec/etcd/auth"
 )
 
-// authService manages users and roles. Whether the client may do it is judged by the member.
+// authService manages users and roles. The member authorizes the calls.
 type authService struct {
 	pb.UnimplementedAuthServer
 	member *etcd.Member
@@ -80,7 +80,7 @@ func (s *authService) UserDelete(ctx context.Context, r *pb.AuthUserDeleteReques
 	return &pb.AuthUserDeleteResponse{Header: h}, nil
 }
 
-// UserChangePassword with an empty password leaves the user without one that is right, as in etcd.
+// UserChangePassword with an empty password leaves the user without a valid password, as in etcd.
 func (s *authService) UserChangePassword(ctx context.Context, r *pb.AuthUserChangePasswordRequest) (*pb.AuthUserChangePasswordResponse, error) {
 	c := &auth.Change{Do: auth.SetPassword, User: r.Name}
 	if r.Password != "" {
@@ -170,7 +170,7 @@ func (s *authService) RoleRevokePermission(ctx context.Context, r *pb.AuthRoleRe
 	return &pb.AuthRoleRevokePermissionResponse{Header: h}, nil
 }
 
-// RoleGet shows root with a permission for everything, which it has without being given any.
+// RoleGet reports the root role as having a permission for all keys, which it has implicitly.
 func (s *authService) RoleGet(ctx context.Context, r *pb.AuthRoleGetRequest) (*pb.AuthRoleGetResponse, error) {
 	state, err := s.member.Auth(ctx, &auth.Operation{Call: auth.ReadRole, Name: r.Role})
 	if err != nil {

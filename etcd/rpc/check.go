@@ -10,7 +10,8 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// The functions here refuse what etcd refuses before a request reaches the store, with the same errors.
+// This file validates requests. It rejects what etcd rejects before a request reaches its store,
+// with the same errors.
 
 func checkRange(r *pb.RangeRequest) error {
 	if len(r.GetKey()) == 0 {
@@ -44,13 +45,13 @@ func checkDelete(r *pb.DeleteRangeRequest) error {
 	return nil
 }
 
-// checkTxn checks a transaction and everything nested in it. A nested transaction may have as many operations as the
-// longest list of the outer one leaves of maxOps, which also bounds the depth.
+// checkTxn validates a transaction and those nested in it. A nested transaction's limit is maxOps
+// minus the longest list of the outer one, which also bounds the depth.
 func checkTxn(r *pb.TxnRequest, maxOps int) error {
 	if err := checkTxnOps(r, maxOps); err != nil {
 		return err
 	}
-	// After the sizes are known to be bounded.
+	// Check for duplicate keys only once the sizes are known to be bounded.
 	if _, err := writesOf(r.Success); err != nil {
 		return err
 	}
@@ -78,7 +79,8 @@ func checkTxnOps(r *pb.TxnRequest, maxOps int) error {
 	return nil
 }
 
-// checkCompare is stricter than etcd in one point: there, a relation or target of an unknown number holds always.
+// checkCompare is stricter than etcd in one respect: it rejects an unknown operator or target,
+// which etcd treats as always true.
 func checkCompare(c *pb.Compare) error {
 	if len(c.GetKey()) == 0 {
 		return rpctypes.ErrGRPCEmptyKey
@@ -102,11 +104,12 @@ func checkOp(op *pb.RequestOp, maxOps int) error {
 	case *pb.RequestOp_RequestTxn:
 		return checkTxnOps(r.RequestTxn, maxOps)
 	default:
-		return rpctypes.ErrGRPCKeyNotFound // what etcd answers to an empty operation
+		return rpctypes.ErrGRPCKeyNotFound // etcd's error for an empty operation
 	}
 }
 
-// writes is what a list of operations may change: a key is put at most once, and not put where it is also deleted.
+// writes is the write set of a list of operations. A key may be put at most once, and may not be
+// both put and deleted.
 type writes struct {
 	puts    map[string]struct{}
 	deletes []interval // sorted and disjoint
@@ -115,9 +118,9 @@ type writes struct {
 // interval holds the keys k with from <= k < to.
 type interval struct{ from, to string }
 
-// writesOf collects the writes of a list, or returns ErrGRPCDuplicateKey. As in etcd the deletions of the list itself count
-// first, then the nested transactions in their order, then the puts of the list. The two branches of a nested
-// transaction exclude one another and may put the same key.
+// writesOf collects the writes of a list, or returns ErrGRPCDuplicateKey. As in etcd, the list's
+// own deletes are considered first, then the nested transactions in order, and then the list's
+// puts. The two branches of a nested transaction are mutually exclusive and may put the same key.
 func writesOf(list []*pb.RequestOp) (writes, error) {
 	all := writes{puts: make(map[string]struct{}), deletes: deletesOf(list)}
 	for _, op := range list {
@@ -174,8 +177,8 @@ func (w *writes) holds(key string) bool {
 	return found || i > 0 && key < w.deletes[i-1].to
 }
 
-// deletesOf collects what the list itself deletes. etcd takes the range end "\x00" literally here, so that a deletion of "every key
-// from k on" conflicts with nothing; so do we.
+// deletesOf collects the list's own deletes. Like etcd, it takes the range end "\x00" literally
+// here, so a delete of "every key from k on" conflicts with nothing.
 func deletesOf(list []*pb.RequestOp) []interval {
 	var out []interval
 	for _, op := range list {
@@ -201,7 +204,7 @@ func union(a, b []interval) []interval {
 	return merge(slices.Concat(a, b))
 }
 
-// merge sorts the intervals and joins those that touch, in place.
+// merge sorts the intervals and joins those that overlap or touch, in place.
 func merge(list []interval) []interval {
 	slices.SortFunc(list, func(a, b interval) int { return strings.Compare(a.from, b.from) })
 	out := list[:0]

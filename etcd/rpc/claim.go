@@ -10,11 +10,13 @@ import (
 	"github.com/xebec-io/xebec/etcd"
 )
 
-// Locks and elections are queues of keys. Who wants the name "n" makes the key "n/LEASE", with the hexadecimal ID of a lease; the oldest key
-// holds the name, and the others wait for those before them to go. The keys go when they are deleted, or with their lease. This is how etcd's client library
-// (clientv3/concurrency) does it too, so that its users and those of the services here queue up together.
+// Locks and elections are queues of keys. A client that wants the name "n" creates the key
+// "n/LEASE", where LEASE is its lease ID in hexadecimal. The oldest key holds the name, and each of
+// the others waits for those before it to be deleted, explicitly or with their lease. etcd's client
+// library (clientv3/concurrency) uses the same scheme, so its users and the users of these services
+// share one queue.
 
-// What the library says, which etcd passes on as it is.
+// The client library's error texts, which etcd returns unchanged.
 var (
 	errSessionExpired = errors.New("mutex: session is expired")
 	errNotLeader      = errors.New("election: not leader")
@@ -22,21 +24,22 @@ var (
 	errNoLeaderKey    = errors.New(`"leader" field must be provided`)
 )
 
-// sessionTTL is how long a claim holds, in seconds, if the client brings no lease of its own.
+// sessionTTL is the TTL in seconds of the lease that is granted if the client provides none.
 const sessionTTL = 60
 
-// claim is one key in the queue.
+// claim is one waiter's key in a lock or election queue.
 type claim struct {
 	member  *etcd.Member
 	queue   kv.Span
 	key     []byte
 	lease   kv.LeaseID
-	created kv.Revision // of the key: the place in the queue
+	created kv.Revision // the key's create revision, which is its position in the queue
 }
 
 func queueOf(name []byte) kv.Span { return kv.Prefix(append(name[:len(name):len(name)], '/')) }
 
-// enter puts a key at the end of the queue, or finds the one that the lease has there already. The value is for whoever looks.
+// enter appends a key to the queue, or finds the lease's existing key. value is what observers of
+// an election see.
 func enter(ctx context.Context, m *etcd.Member, name []byte, lease kv.LeaseID, value []byte) (*claim, error) {
 	if lease == 0 {
 		var err error
@@ -65,10 +68,12 @@ func enter(ctx context.Context, m *etcd.Member, name []byte, lease kv.LeaseID, v
 	return c, err
 }
 
-// wait returns when the claim is the first one. If it cannot wait any longer it gives the claim up.
+// wait blocks until the claim is first in the queue. On an error, including cancellation, it
+// deletes the claim.
 func (c *claim) wait(ctx context.Context) error {
 	for {
-		// This member has applied the claim, and with it all that are before it.
+		// A serializable read is enough: this member has applied the claim, and so all earlier
+		// ones.
 		ahead, err := c.member.Range(ctx, &kv.RangeRequest{
 			Span: c.queue, MaxCreateRevision: c.created - 1, SortTarget: kv.SortByCreate, SortOrder: kv.SortDescend,
 			Limit: 1, KeysOnly: true, Serializable: true,
@@ -88,7 +93,8 @@ func (c *claim) wait(ctx context.Context) error {
 	}
 }
 
-// holds returns the store's revision, and an error if the claim has ended with its lease.
+// holds returns the store's revision, or an error if the claim's key is gone, as when its lease has
+// expired.
 func (c *claim) holds(ctx context.Context) (kv.Revision, error) {
 	resp, err := c.member.Range(ctx, &kv.RangeRequest{Span: kv.Span{Key: c.key}, KeysOnly: true})
 	if err == nil && len(resp.KVs) == 0 {
@@ -100,7 +106,7 @@ func (c *claim) holds(ctx context.Context) (kv.Revision, error) {
 	return resp.Revision, nil
 }
 
-// proclaim changes the value, if the claim still stands.
+// proclaim updates the value, if the claim's key still exists.
 func (c *claim) proclaim(ctx context.Context, value []byte) (kv.Revision, error) {
 	resp, err := c.ifStands(ctx, kv.Op{Put: &kv.PutRequest{Key: c.key, Value: value, Lease: c.lease}})
 	if err != nil {
@@ -112,7 +118,7 @@ func (c *claim) proclaim(ctx context.Context, value []byte) (kv.Revision, error)
 	return resp.Revision, nil
 }
 
-// leave gives the claim up. It is no error if it has ended already.
+// leave deletes the claim's key. It is not an error if the key is already gone.
 func (c *claim) leave(ctx context.Context) (kv.Revision, error) {
 	resp, err := c.ifStands(ctx, kv.Op{Delete: &kv.DeleteRequest{Span: kv.Span{Key: c.key}}})
 	if err != nil {
@@ -128,7 +134,7 @@ func (c *claim) ifStands(ctx context.Context, op kv.Op) (*kv.TxnResponse, error)
 	})
 }
 
-// holder returns the first key of a queue, or errNoLeader, and the revision at which that was so.
+// holder returns the first key of a queue, or errNoLeader, and the revision of the read.
 func holder(ctx context.Context, m *etcd.Member, queue kv.Span) (*kv.KeyValue, kv.Revision, error) {
 	resp, err := m.Range(ctx, &kv.RangeRequest{Span: queue, SortTarget: kv.SortByCreate, SortOrder: kv.SortAscend, Limit: 1})
 	if err != nil {
@@ -140,12 +146,13 @@ func holder(ctx context.Context, m *etcd.Member, queue kv.Span) (*kv.KeyValue, k
 	return &resp.KVs[0], resp.Revision, nil
 }
 
-// observe reports each holder of a queue and each of their values, in order, until ctx ends or report fails.
+// observe reports each holder of a queue and each of its values, in order, until ctx is done or
+// report fails.
 func observe(ctx context.Context, m *etcd.Member, queue kv.Span, report func(*kv.KeyValue, kv.Revision) error) error {
 	for {
 		first, revision, err := holder(ctx, m, queue)
 		if errors.Is(err, errNoLeader) {
-			// The first who comes holds the name.
+			// The queue is empty, so the next key that is created holds the name.
 			err = follow(ctx, m, queue, revision, func(e *kv.Event, _ kv.Revision) (bool, error) {
 				if e.Type == kv.EventPut {
 					first, revision = &e.KV, e.KV.ModRevision
@@ -171,7 +178,8 @@ func observe(ctx context.Context, m *etcd.Member, queue kv.Span, report func(*kv
 	}
 }
 
-// follow hands on what happens to a span after a revision, until see is content or fails, or ctx ends.
+// follow passes a span's events after a revision to see, until see returns true or an error, or ctx
+// is done.
 func follow(ctx context.Context, m *etcd.Member, span kv.Span, after kv.Revision, see func(*kv.Event, kv.Revision) (bool, error)) error {
 	w, err := m.Watch(ctx, kv.WatchRequest{Span: span, Start: after + 1})
 	if err != nil {

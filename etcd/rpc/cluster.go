@@ -10,7 +10,7 @@ import (
 	"github.com/xebec-io/xebec/etcd/membership"
 )
 
-// clusterService answers without a revision in the header, as etcd does.
+// clusterService responds without a revision in the header, as etcd does.
 type clusterService struct {
 	pb.UnimplementedClusterServer
 	member *etcd.Member

@@ -14,7 +14,7 @@ import (
 	"github.com/xebec-io/xebec/etcd/membership"
 )
 
-// statuses is the one place where an error gets its gRPC code and etcd's text. The first match counts.
+// statuses maps errors to gRPC codes and etcd's error texts. The first match wins.
 var statuses = []struct{ err, status error }{
 	{kv.ErrCompacted, rpctypes.ErrGRPCCompacted},
 	{kv.ErrFutureRevision, rpctypes.ErrGRPCFutureRev},
@@ -65,7 +65,7 @@ var statuses = []struct{ err, status error }{
 	{context.DeadlineExceeded, rpctypes.ErrGRPCDeadlineExceeded},
 }
 
-// statusOf translates an error of the member. One that has a status already keeps it.
+// statusOf converts a member's error to a gRPC status. An error that already has a status keeps it.
 func statusOf(err error) error {
 	if err == nil {
 		return nil

@@ -22,16 +22,17 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 )
 
-// The gateway offers the gRPC services as JSON over HTTP/1: POST /v3/kv/range with a RangeRequest, and so on. Paths and bodies are
-// those of etcd, which has them from grpc-gateway: bytes in base64, 64-bit integers as strings, fields under their names in the .proto
-// files, unset ones left out. A stream of answers is one {"result": ...} a line.
+// The gateway serves the gRPC services as JSON over HTTP/1, for example POST /v3/kv/range with a
+// RangeRequest. Paths and bodies are the same as in etcd, which uses grpc-gateway: bytes are
+// base64, 64-bit integers are strings, fields have their .proto names, and unset fields are
+// omitted. A response stream has one {"result": ...} per line.
 //
-// The handlers are called as gRPC would call them, interceptors included, without a connection in between.
+// The gateway calls the handlers directly, including the interceptors, without a gRPC connection.
 
 // headerPrefix marks HTTP headers that become gRPC metadata.
 const headerPrefix = "Grpc-Metadata-"
 
-// addGateway adds a handler for each call of each service.
+// addGateway adds a handler for each method of each service.
 func (s *Server) addGateway(mux *http.ServeMux) {
 	for _, service := range s.services() {
 		for _, m := range service.desc.Methods {
@@ -56,7 +57,8 @@ func (s *Server) addGateway(mux *http.ServeMux) {
 	})
 }
 
-// paths reads where etcd's .proto files put a call. Those of the lock and election services are not published with the others; they follow the names.
+// paths returns a method's HTTP paths from the annotations in etcd's .proto files. The lock and
+// election services are not published with the others, so their paths are derived from their names.
 func paths(service, method string) []string {
 	found, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(service))
 	if err != nil {
@@ -75,7 +77,7 @@ func paths(service, method string) []string {
 	return list
 }
 
-// incoming gives the call what a gRPC client would send as metadata.
+// incoming converts a request's HTTP headers to gRPC metadata.
 func incoming(r *http.Request) context.Context {
 	md := metadata.MD{}
 	for name, values := range r.Header {
@@ -104,16 +106,17 @@ func (s *Server) callUnary(w http.ResponseWriter, r *http.Request, service any, 
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
-	_, _ = w.Write(text) // the client is gone if this fails
+	_, _ = w.Write(text) // fails only if the client is gone
 }
 
 func (s *Server) callStream(w http.ResponseWriter, r *http.Request, service any, info *grpc.StreamServerInfo, handler grpc.StreamHandler) {
-	// Answers go out while requests still come in.
+	// Responses are sent while requests are still being read.
 	if err := http.NewResponseController(w).EnableFullDuplex(); err != nil {
 		writeStatus(w, err)
 		return
 	}
-	// A stream may end before its body is read, and then net/http panics when it looks for the next request.
+	// A stream may end before its body is read, and net/http would then panic when it reads the
+	// next request on the connection.
 	w.Header().Set("Connection", "close")
 	body := s.newReader(w, r)
 	stream := &jsonStream{ctx: incoming(r), receive: body.next, w: w}
@@ -130,12 +133,13 @@ func (s *Server) callStream(w http.ResponseWriter, r *http.Request, service any,
 	}
 }
 
-// jsonStream is an HTTP request as a gRPC stream. Reading and writing may happen at the same time, each in one goroutine.
+// jsonStream adapts an HTTP request to grpc.ServerStream. One goroutine may read while another
+// writes.
 type jsonStream struct {
 	ctx     context.Context
 	receive func(any) error
 	w       http.ResponseWriter
-	begun   bool // something was sent
+	begun   bool // a response has been sent
 }
 
 func (s *jsonStream) Context() context.Context     { return s.ctx }
@@ -160,10 +164,11 @@ func (s *jsonStream) write(name string, message any) error {
 	return http.NewResponseController(s.w).Flush()
 }
 
-// jsonReader reads one message after the other from a body.
+// jsonReader reads a sequence of messages from a request body.
 type jsonReader struct{ *json.Decoder }
 
-// newReader bounds the body: base64 makes bytes a third longer, and escapes may double a text.
+// newReader limits the body to twice the message size, because base64 adds a third and escapes may
+// double a string.
 func (s *Server) newReader(w http.ResponseWriter, r *http.Request) *jsonReader {
 	return &jsonReader{json.NewDecoder(http.MaxBytesReader(w, r.Body, 2*int64(s.cfg.Member.MaxRequestBytes()+overhead)))}
 }
@@ -183,7 +188,7 @@ func (r *jsonReader) next(to any) error {
 	return nil
 }
 
-// only reads a body that is one message. An empty body is one without any field set.
+// only reads a body that is a single message. An empty body is a message with no fields set.
 func (r *jsonReader) only(to any) error {
 	if err := r.next(to); !errors.Is(err, io.EOF) {
 		return err
@@ -196,7 +201,7 @@ func encodeJSON(message any) ([]byte, error) {
 	if err != nil {
 		return nil, status.Error(codes.Internal, err.Error())
 	}
-	// protojson puts spaces at random places, so that nobody relies on them.
+	// protojson deliberately inserts random whitespace, so remove it.
 	var out bytes.Buffer
 	err = json.Compact(&out, text)
 	return out.Bytes(), err
@@ -222,7 +227,7 @@ func writeStatus(w http.ResponseWriter, err error) {
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(httpCode(s.Code()))
-	_, _ = w.Write(text) // the client is gone if this fails
+	_, _ = w.Write(text) // fails only if the client is gone
 }
 
 // httpCode is the mapping that google/rpc/code.proto recommends.

@@ -15,17 +15,17 @@ import (
 	"github.com/xebec-io/xebec/etcd"
 )
 
-// healthTime is how long a health check may take.
+// healthTime is the timeout of a health check.
 const healthTime = 5 * time.Second
 
-// healthCheck is one thing that may be wrong with a member.
+// healthCheck is one named check of a member.
 type healthCheck struct {
 	name string
 	ok   func(context.Context, *etcd.Member) error
 }
 
-// The checks of /livez, whose failure means that a restart may help, and of /readyz, whose failure means that clients should go elsewhere. The
-// names are etcd's.
+// The checks of /livez, whose failure means that a restart may help, and of /readyz, whose failure
+// means that clients should use another member. The names are etcd's.
 var (
 	live  = []healthCheck{{"serializable_read", readLocal}}
 	ready = []healthCheck{
@@ -42,7 +42,7 @@ func readLinear(ctx context.Context, m *etcd.Member) error {
 	return read(ctx, m, false)
 }
 
-// read reads as a client would.
+// read performs a Range, as a client would.
 func read(ctx context.Context, m *etcd.Member, serializable bool) error {
 	_, err := m.Range(ctx, &kv.RangeRequest{Span: kv.Span{Key: []byte("health")}, CountOnly: true, Serializable: serializable})
 	return err
@@ -62,7 +62,7 @@ func notLearner(_ context.Context, m *etcd.Member) error {
 	return nil
 }
 
-// addHealth serves the questions of monitors and load balancers. None of it needs authentication.
+// addHealth adds the health endpoints for monitors and load balancers. They need no authentication.
 func (s *Server) addHealth(mux *http.ServeMux) {
 	mux.HandleFunc("GET /health", s.health)
 	for path, checks := range map[string][]healthCheck{"livez": live, "readyz": ready} {
@@ -80,7 +80,8 @@ func (s *Server) addHealth(mux *http.ServeMux) {
 	}
 }
 
-// answerChecks answers "ok", with ?verbose also what was checked; a failure always says what.
+// answerChecks runs the checks and responds with "ok". It lists the individual results on failure
+// or with ?verbose.
 func (s *Server) answerChecks(w http.ResponseWriter, r *http.Request, path string, checks []healthCheck) {
 	ctx, cancel := context.WithTimeout(r.Context(), healthTime)
 	defer cancel()
@@ -109,8 +110,9 @@ func (s *Server) answerChecks(w http.ResponseWriter, r *http.Request, path strin
 	fmt.Fprintln(w, "ok")
 }
 
-// health answers in etcd's older form whether this member can serve: no alarm stands but those in ?exclude, and it can read - with ?serializable=true
-// its own data, else by way of a leader that has a quorum.
+// health serves etcd's older /health endpoint. A member is healthy if no alarm is active, other
+// than those in ?exclude, and a read succeeds. The read is linearizable, and so needs a leader with
+// a quorum, unless ?serializable=true.
 func (s *Server) health(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), healthTime)
 	defer cancel()

@@ -21,7 +21,8 @@ import (
 	"github.com/xebec-io/xebec/etcd/switchboard"
 )
 
-// newHTTP serves what comes as HTTP/1. Monitors get their part of it also on ports of their own.
+// newHTTP returns the HTTP/1 server. With monitorsOnly it serves only health and metrics, for
+// dedicated monitoring ports.
 func (s *Server) newHTTP(monitorsOnly bool) *http.Server {
 	mux := http.NewServeMux()
 	s.addHealth(mux)
@@ -51,7 +52,7 @@ func (s *Server) newHTTP(monitorsOnly bool) *http.Server {
 		ReadHeaderTimeout: 10 * time.Second,
 		IdleTimeout:       2 * time.Minute,
 		MaxHeaderBytes:    64 << 10,
-		// The handlers learn of the client what gRPC's do.
+		// Give handlers the same peer information as gRPC does.
 		ConnContext: func(ctx context.Context, conn net.Conn) context.Context {
 			p := &peer.Peer{Addr: conn.RemoteAddr(), LocalAddr: conn.LocalAddr()}
 			if state := switchboard.Handshake(conn); state != nil {
@@ -62,8 +63,8 @@ func (s *Server) newHTTP(monitorsOnly bool) *http.Server {
 	}
 }
 
-// admit decides which web pages may use the server from a browser. As in etcd, Config.Origins lets pages of other sites read answers,
-// and Config.Hosts refuses names that an attacker's DNS points here (CVE-2018-5702).
+// admit controls access from browsers. As in etcd, Config.Origins is the CORS allowlist, and
+// Config.Hosts is a Host header allowlist against DNS rebinding (CVE-2018-5702).
 func (s *Server) admit(next http.Handler) http.Handler {
 	anyOrigin, anyHost := allowsAll(s.cfg.Origins), allowsAll(s.cfg.Hosts)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -101,5 +102,5 @@ func hostname(hostPort string) string {
 func writeJSON(w http.ResponseWriter, code int, v any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)
-	_ = json.NewEncoder(w).Encode(v) // the client is gone if this fails
+	_ = json.NewEncoder(w).Encode(v) // fails only if the client is gone
 }

@@ -18,7 +18,8 @@ import (
 
 const snapshotMethod = "/etcdserverpb.Maintenance/Snapshot"
 
-// interceptUnary and interceptStream are around every call, whichever way it came.
+// interceptUnary and interceptStream wrap every call that reaches a service, over gRPC or the
+// gateway. Calls on the fast path bypass them; see Server.plain.
 func (s *Server) interceptUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	began := time.Now()
 	resp, err := s.metrics.unary(ctx, req, info, func(ctx context.Context, req any) (any, error) { return s.unary(ctx, req, info, handler) })
@@ -28,7 +29,8 @@ func (s *Server) interceptUnary(ctx context.Context, req any, info *grpc.UnarySe
 	return resp, err
 }
 
-// waits are the calls that take as long as others hold what they ask for.
+// waits lists the methods that block until a lock or an election is won, and so are never logged as
+// slow.
 var waits = map[string]bool{"/v3lockpb.Lock/Lock": true, "/v3electionpb.Election/Campaign": true}
 
 func clientAddress(ctx context.Context) string {
@@ -42,8 +44,9 @@ func (s *Server) interceptStream(srv any, ss grpc.ServerStream, info *grpc.Strea
 	return s.metrics.stream(srv, ss, info, func(srv any, ss grpc.ServerStream) error { return s.stream(srv, ss, info, handler) })
 }
 
-// unary checks what holds for every call: a learner answers only reads of its own state, a client that requires
-// a leader gets an error at once when there is none, and who may not make the call at all learns it here.
+// unary makes the checks that apply to every call. A learner serves only status requests and
+// serializable reads, a call that requires a leader fails at once if there is none, and
+// administrative calls are authorized.
 func (s *Server) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	if s.cfg.Member.Learner() && !learnerAnswers(req) {
 		return nil, rpctypes.ErrGRPCNotSupportedForLearner
@@ -69,7 +72,8 @@ func learnerAnswers(req any) bool {
 	}
 }
 
-// stream does the same for streams, and gives each a context that the server can end with a reason.
+// stream makes the same checks for streams, and gives each a context that the server can cancel
+// with a cause.
 func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
 	if s.cfg.Member.Learner() && info.FullMethod != snapshotMethod {
 		return rpctypes.ErrGRPCNotSupportedForLearner
@@ -105,11 +109,13 @@ func (s *Server) checkMetadata(ctx context.Context) (needsLeader bool, err error
 	return needsLeader, nil
 }
 
-// leaderlessRounds is how many election timeouts a stream that requires a leader survives without one. Streams are
-// dearer to set up again than calls are to repeat, so they get more patience.
+// leaderlessRounds is the number of election timeouts that a stream which requires a leader
+// survives without one. Streams get this grace period because re-establishing one costs more than
+// retrying a unary call.
 const leaderlessRounds = 3
 
-// watchLeader ends the streams that require a leader when there has been none for some time.
+// watchLeader cancels the streams that require a leader once there has been none for
+// leaderlessRounds.
 func (s *Server) watchLeader(ctx context.Context) error {
 	tick := time.NewTicker(s.cfg.Member.ElectionTimeout())
 	defer tick.Stop()
@@ -140,7 +146,7 @@ type stream struct {
 
 func (s *stream) Context() context.Context { return s.ctx }
 
-// streams holds the open ones.
+// streams is the set of open streams.
 type streams struct {
 	mu      sync.Mutex
 	open    map[*stream]struct{}
@@ -167,7 +173,7 @@ func (s *streams) remove(st *stream) {
 	delete(s.open, st)
 }
 
-// end cancels the streams that which selects.
+// end cancels the streams for which the function which returns true.
 func (s *streams) end(cause error, which func(*stream) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -178,7 +184,7 @@ func (s *streams) end(cause error, which func(*stream) bool) {
 	}
 }
 
-// stop ends all streams and takes no new ones.
+// stop cancels all streams and rejects new ones.
 func (s *streams) stop() {
 	s.mu.Lock()
 	s.stopped = true

@@ -35,10 +35,11 @@ func (s *kvService) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRes
 
 const (
 	firstChunk  = 10      // keys
-	chunkTarget = 1 << 20 // bytes; the number of keys follows it
+	chunkTarget = 1 << 20 // bytes; the number of keys adapts to it
 )
 
-// RangeStream answers a range in chunks of one revision, so that neither side ever holds all of a large answer.
+// RangeStream returns a range in chunks, all read at the same revision, so that neither side holds
+// a large response in memory.
 func (s *kvService) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServer) error {
 	if err := checkRange(r); err != nil {
 		return err
@@ -55,7 +56,7 @@ func (s *kvService) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServ
 	}
 	req := rangeRequest(r)
 	chunk := int64(firstChunk)
-	var revision kv.Revision // of the whole answer
+	var revision kv.Revision // of the whole response
 	var count int64
 	for {
 		req.Limit = min(chunk, left)
@@ -132,7 +133,8 @@ func (s *kvService) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse,
 	return out, nil
 }
 
-// Compact puts the old revisions out of reach at once. With Physical it answers when this member has their space back.
+// Compact makes the old revisions unreadable immediately. With Physical, it responds only after
+// this member has reclaimed their space.
 func (s *kvService) Compact(ctx context.Context, r *pb.CompactionRequest) (*pb.CompactionResponse, error) {
 	if err := s.member.Compact(ctx, kv.Revision(r.Revision)); err != nil {
 		return nil, statusOf(err)

@@ -31,7 +31,7 @@ func (s *leaseService) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest
 	return &pb.LeaseRevokeResponse{Header: header(s.member, s.member.Revision())}, nil
 }
 
-// LeaseTimeToLive answers a lease that does not exist with a TTL of -1, not with an error.
+// LeaseTimeToLive returns a TTL of -1, not an error, for a lease that does not exist.
 func (s *leaseService) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLiveRequest) (*pb.LeaseTimeToLiveResponse, error) {
 	out := &pb.LeaseTimeToLiveResponse{ID: r.ID, TTL: -1}
 	lease, err := s.member.Lease(ctx, kv.LeaseID(r.ID), r.Keys)
@@ -58,7 +58,7 @@ func (s *leaseService) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest
 	return out, nil
 }
 
-// LeaseKeepAlive answers a lease that does not exist with a TTL of 0.
+// LeaseKeepAlive returns a TTL of 0 for a lease that does not exist.
 func (s *leaseService) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
 	requests := receive(stream.Context(), stream.Recv)
 	for {
@@ -75,7 +75,8 @@ func (s *leaseService) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) erro
 		case <-stream.Context().Done():
 			return statusOf(context.Cause(stream.Context()))
 		}
-		// The revision is taken first: the client may then conclude that the lease lived at that revision.
+		// Read the revision first, so that the client can infer that the lease was alive at that
+		// revision.
 		out := &pb.LeaseKeepAliveResponse{Header: header(s.member, s.member.Revision()), ID: r.ID}
 		ttl, err := s.member.RenewLease(stream.Context(), kv.LeaseID(r.ID))
 		if err != nil && !errors.Is(err, kv.ErrLeaseNotFound) {

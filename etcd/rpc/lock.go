@@ -11,7 +11,8 @@ import (
 	"github.com/xebec-io/xebec/etcd"
 )
 
-// lockService and electionService are etcd's services of those names. claim.go does the work.
+// lockService and electionService are etcd's Lock and Election services. claim.go implements the
+// queue behind them.
 type (
 	lockService     struct{ member *etcd.Member }
 	electionService struct{ member *etcd.Member }
@@ -25,7 +26,8 @@ func (s *lockService) desc() *grpc.ServiceDesc {
 	}
 }
 
-// Lock answers when the caller holds the name. It then does until it calls Unlock, or its lease ends.
+// Lock blocks until the caller holds the lock. The caller holds it until it calls Unlock or its
+// lease ends.
 func (s *lockService) Lock(ctx context.Context, r *lockRequest) (*lockResponse, error) {
 	c, err := enter(ctx, s.member, r.Name, kv.LeaseID(r.Lease), nil)
 	if err != nil {
@@ -71,7 +73,7 @@ func (s *electionService) desc() *grpc.ServiceDesc {
 	}
 }
 
-// Campaign answers when the caller leads.
+// Campaign blocks until the caller is elected.
 func (s *electionService) Campaign(ctx context.Context, r *campaignRequest) (*campaignResponse, error) {
 	c, err := enter(ctx, s.member, r.Name, kv.LeaseID(r.Lease), r.Value)
 	if err != nil {
@@ -91,7 +93,7 @@ func (s *electionService) Proclaim(ctx context.Context, r *proclaimRequest) (*he
 	return s.asLeader(r.Leader, func(c *claim) (kv.Revision, error) { return c.proclaim(ctx, r.Value) })
 }
 
-// Resign lets the next one lead.
+// Resign gives up leadership to the next candidate.
 func (s *electionService) Resign(ctx context.Context, r *resignRequest) (*headerResponse, error) {
 	return s.asLeader(r.Leader, func(c *claim) (kv.Revision, error) { return c.leave(ctx) })
 }
@@ -110,7 +112,7 @@ func (s *electionService) asLeader(k *leaderKey, do func(*claim) (kv.Revision, e
 	return &headerResponse{Header: header(s.member, revision)}, nil
 }
 
-// Leader tells who leads now.
+// Leader returns the election's current leader.
 func (s *electionService) Leader(ctx context.Context, r *leaderRequest) (*leaderResponse, error) {
 	leader, revision, err := holder(ctx, s.member, queueOf(r.Name))
 	if err != nil {
@@ -119,7 +121,7 @@ func (s *electionService) Leader(ctx context.Context, r *leaderRequest) (*leader
 	return &leaderResponse{Header: header(s.member, revision), KV: keyValue(leader)}, nil
 }
 
-// Observe tells who leads, and every change of that.
+// Observe streams the election's current leader and every change.
 func (s *electionService) Observe(r *leaderRequest, stream grpc.ServerStream) error {
 	ctx := stream.Context()
 	err := observe(ctx, s.member, queueOf(r.Name), func(leader *kv.KeyValue, revision kv.Revision) error {
@@ -131,7 +133,8 @@ func (s *electionService) Observe(r *leaderRequest, stream grpc.ServerStream) er
 	return statusOf(err)
 }
 
-// method describes a call whose messages are those below, as generated code does for the others.
+// method builds the descriptor of a unary method with the message types below, as generated code
+// does for other services.
 func method[Req, Resp any](service, name string, serve func(context.Context, *Req) (*Resp, error)) grpc.MethodDesc {
 	info := grpc.UnaryServerInfo{FullMethod: "/" + service + "/" + name}
 	return grpc.MethodDesc{
@@ -150,15 +153,16 @@ func method[Req, Resp any](service, name string, serve func(context.Context, *Re
 	}
 }
 
-// tagged makes a struct whose fields have protobuf's tags a message. Each is filled once, so there is nothing to reset.
+// tagged turns a struct with protobuf field tags into a message. Each message is filled only once,
+// so Reset does nothing.
 type tagged struct{}
 
 func (tagged) Reset()         {}
 func (tagged) String() string { return "" }
 func (tagged) ProtoMessage()  {}
 
-// The messages are etcd's of the packages v3lockpb and v3electionpb, whose Go code belongs to etcd's server. Protobuf needs no more than the tags to
-// read and write them.
+// These are the messages of etcd's packages v3lockpb and v3electionpb, whose generated code is part
+// of etcd's server. Protobuf needs only the field tags to encode and decode them.
 type (
 	lockRequest struct {
 		Name  []byte `protobuf:"bytes,1,opt,name=name,proto3"`

@@ -23,8 +23,9 @@ import (
 	"github.com/xebec-io/xebec/etcd/dbfile"
 )
 
-// snapshotChunk is the size of the messages of a snapshot. etcd's have 32 KiB, which with their other fields is just too much for
-// the buffers that grpc-go's clients keep: they take and clear 1 MiB for each.
+// snapshotChunk is the size of a snapshot's messages. etcd uses 32 KiB, which with the other fields
+// just exceeds a size class of grpc-go's client buffer pool, so that a client takes and clears 1
+// MiB for each message.
 const snapshotChunk = 1<<20 - 4<<10
 
 type maintenanceService struct {
@@ -58,8 +59,8 @@ func (s *maintenanceService) Status(context.Context, *pb.StatusRequest) (*pb.Sta
 	return out, nil
 }
 
-// Alarm lists, raises and disarms. As in etcd a kind that is not set means all kinds in a list and nothing otherwise, and the answer has the alarms
-// that the request is about.
+// Alarm lists, activates or deactivates alarms. As in etcd, an unset alarm type means all types
+// when listing, and none otherwise. The response contains the alarms that were listed or affected.
 func (s *maintenanceService) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.AlarmResponse, error) {
 	one := etcd.Alarm{Kind: etcd.AlarmKind(r.Alarm), Member: r.MemberID}
 	out := &pb.AlarmResponse{}
@@ -96,7 +97,8 @@ func alarm(a etcd.Alarm) *pb.AlarmMember {
 	return &pb.AlarmMember{MemberID: a.Member, Alarm: pb.AlarmType(a.Kind)}
 }
 
-// Defragment has nothing to do: the store gives space back while it runs. Like MoveLeader's, the answer is empty in etcd too.
+// Defragment does nothing, because the store reclaims space while it runs. As with MoveLeader,
+// etcd's response is empty too.
 func (s *maintenanceService) Defragment(context.Context, *pb.DefragmentRequest) (*pb.DefragmentResponse, error) {
 	return &pb.DefragmentResponse{}, nil
 }
@@ -116,7 +118,7 @@ func (s *maintenanceService) HashKV(ctx context.Context, r *pb.HashKVRequest) (*
 		return nil, statusOf(err)
 	}
 	if h.CompactRevision == 0 {
-		h.CompactRevision = -1 // what etcd says before the first compaction
+		h.CompactRevision = -1 // etcd's value before the first compaction
 	}
 	return &pb.HashKVResponse{
 		Header:          header(s.member, s.member.Revision()),
@@ -134,7 +136,7 @@ func (s *maintenanceService) Snapshot(_ *pb.SnapshotRequest, stream pb.Maintenan
 		return statusOf(err)
 	}
 	defer file.Close()
-	// One goroutine makes the file while this one hashes and sends it.
+	// One goroutine generates the file while this one hashes and sends it.
 	in, out := io.Pipe()
 	var making sync.WaitGroup
 	defer making.Wait()
@@ -155,7 +157,7 @@ func (s *maintenanceService) Snapshot(_ *pb.SnapshotRequest, stream pb.Maintenan
 		}
 		hash.Write(chunk[:n])
 		left -= int64(n)
-		// All our servers have encoded the message when Send returns.
+		// Reusing chunk is safe: all our servers have encoded the message when Send returns.
 		if err := stream.Send(&pb.SnapshotResponse{RemainingBytes: uint64(max(left, 0)), Blob: chunk[:n], Version: dbfile.StorageVersion}); err != nil {
 			return err
 		}
@@ -171,8 +173,9 @@ func (s *maintenanceService) MoveLeader(ctx context.Context, r *pb.MoveLeaderReq
 	return &pb.MoveLeaderResponse{}, nil
 }
 
-// Downgrade finds no version to go to: the data are not those of an older etcd. Who wants to leave takes a snapshot with him. There is never a
-// downgrade under way, and to cancel none is no error in etcd either.
+// Downgrade rejects every target version, because the data is not in an older etcd's format. To
+// migrate to etcd, take a snapshot. No downgrade is ever in progress, and as in etcd, cancelling
+// none is not an error.
 func (s *maintenanceService) Downgrade(_ context.Context, r *pb.DowngradeRequest) (*pb.DowngradeResponse, error) {
 	switch r.Action {
 	case pb.DowngradeRequest_VALIDATE, pb.DowngradeRequest_ENABLE:

@@ -17,7 +17,7 @@ import (
 	"github.com/xebec-io/xebec/etcd/wire"
 )
 
-// metrics have the names that dashboards for etcd use.
+// metrics uses etcd's metric names, so that existing dashboards work.
 type metrics struct {
 	started, handled   *prometheus.CounterVec
 	seconds            *prometheus.HistogramVec // nil unless Config.Histograms
@@ -99,7 +99,8 @@ func (m *metrics) begin(ctx context.Context, fullMethod, kind, class string) fun
 	}
 }
 
-// clientVersion is what etcd's clients say about themselves. Anybody may say anything, so only what looks like a version gets a time series of its own.
+// clientVersion returns the label for the API version that an etcd client reports. The value is
+// untrusted, so only strings that look like a version get their own time series.
 func clientVersion(ctx context.Context) string {
 	if v := metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataClientAPIVersionKey); len(v) > 0 {
 		return versionLabel(v[0])
@@ -114,8 +115,8 @@ func versionLabel(v string) string {
 	return v
 }
 
-// direct counts the calls of one method that package wire had answered without the interceptors, when they are over. What almost all calls
-// count is looked up only once.
+// direct returns the function that records a finished fast-path call of one method, which bypasses
+// the interceptors. The counters that almost every call uses are looked up only once.
 func (m *metrics) direct(fullMethod, class, kind string) func(c *wire.Call, code codes.Code, took time.Duration) {
 	service, method, _ := strings.Cut(strings.TrimPrefix(fullMethod, "/"), "/")
 	started, succeeded := m.started.WithLabelValues(kind, service, method), m.handled.WithLabelValues(kind, service, method, codes.OK.String())
@@ -174,7 +175,7 @@ type countedConn struct {
 	bytes *metrics
 }
 
-// NonBlocking lets package wire write as to the socket itself.
+// NonBlocking gives package wire non-blocking writes to the socket, and still counts the bytes.
 func (c *countedConn) NonBlocking() func([]byte) int {
 	write := wire.NonBlocking(c.Conn)
 	if write == nil {

@@ -10,8 +10,8 @@ import (
 	"github.com/xebec-io/xebec/store"
 )
 
-// answerScan answers a range with one message that is never in memory whole: the index knows how long it will be, and values are
-// fetched as fast as the client takes them.
+// answerScan responds to a range with one message that is never fully in memory. Its length is
+// computed from the index, and values are fetched as fast as the client reads them.
 func (s *Server) answerScan(c *wire.Call, r *kv.RangeRequest) {
 	scan, err := s.cfg.Member.Scan(anonymous, r)
 	if err != nil {
@@ -29,7 +29,7 @@ func (s *Server) answerScan(c *wire.Call, r *kv.RangeRequest) {
 	c.AnswerInParts(size, func(w io.Writer) error { return b.write(w, h, scan) })
 }
 
-// scanBuffer is the memory that one answer after the other passes through.
+// scanBuffer is the pooled memory for encoding one response.
 type scanBuffer struct {
 	kvs     []kv.KeyValue
 	encoded []byte

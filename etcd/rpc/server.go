@@ -22,44 +22,45 @@ import (
 	"github.com/xebec-io/xebec/etcd/switchboard"
 )
 
-// Config is what a Server needs.
+// Config configures a Server.
 type Config struct {
 	Member *etcd.Member
 	Ports  []Port // Run closes them
-	// CommonNames makes a client without a token the user that its certificate names, as etcd's --client-cert-auth.
+	// CommonNames authenticates a client without a token by its certificate's common name, like
+	// etcd's --client-cert-auth.
 	CommonNames bool
 
-	// GRPCGo serves the calls with grpc-go's server instead of package wire. Clients see no difference but in speed.
+	// GRPCGo uses grpc-go's server instead of package wire. For clients, only the speed differs.
 	GRPCGo bool
 
 	MaxTxnOps        int           // operations in one list of a transaction; default 128
-	ProgressInterval time.Duration // between notifications of an idle watcher that wants them; default 10 minutes
+	ProgressInterval time.Duration // between progress notifications; default 10 minutes
 
-	MaxStreams uint32    // calls at the same time on one connection; default: 16384, or with grpc-go as many as it can count
+	MaxStreams uint32    // concurrent calls per connection; default 16384, unlimited with grpc-go
 	Keepalive  Keepalive // of gRPC connections
 
-	Origins   []string // of web pages that may read answers; none or "*": all
-	Hosts     []string // names under which a browser may reach a port without TLS; none or "*": all
+	Origins   []string // the CORS allowlist; none or "*": all
+	Hosts     []string // the Host header allowlist for ports without TLS; none or "*": all
 	Profiling bool     // serve /debug/pprof/
-	NoGateway bool     // no JSON over HTTP
+	NoGateway bool     // disable the JSON gateway
 
 	SlowCall time.Duration // a call that takes longer is logged; default 300 ms
 
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
-	Gatherer   prometheus.Gatherer // what /metrics shows; nil: no /metrics
-	Histograms bool                // also of the time that each call takes
+	Gatherer   prometheus.Gatherer // the source of /metrics; nil: no /metrics
+	Histograms bool                // also export latency histograms per method
 }
 
-// Port is where clients connect.
+// Port is a listener for clients.
 type Port struct {
 	net.Listener
 	TLS    *tls.Config // nil: connections are not encrypted
-	Plain  bool        // with TLS: take connections without it, too
+	Plain  bool        // with TLS: also accept plaintext connections
 	Serves Protocols   // 0: gRPC and HTTP
 }
 
-// Protocols is a set of what a Port serves.
+// Protocols is the set of protocols that a Port serves.
 type Protocols uint8
 
 const (
@@ -68,11 +69,11 @@ const (
 	Monitors           // only health and metrics, over HTTP
 )
 
-// Keepalive says when a silent connection counts as dead.
+// Keepalive configures gRPC keepalive pings.
 type Keepalive struct {
-	MinTime  time.Duration // clients that ping more often are cut off; default 5 seconds
-	Interval time.Duration // of our pings on an idle connection; default 2 hours, negative: none
-	Timeout  time.Duration // how long an answer may take; default 20 seconds
+	MinTime  time.Duration // clients that ping more often are disconnected; default 5 seconds
+	Interval time.Duration // between pings on an idle connection; default 2 hours, negative: none
+	Timeout  time.Duration // time to wait for a ping's acknowledgement; default 20 seconds
 }
 
 const (
@@ -80,13 +81,13 @@ const (
 	defaultProgressInterval = 10 * time.Minute
 	minProgressInterval     = 100 * time.Millisecond
 	defaultSlowCall         = 300 * time.Millisecond
-	// overhead is what a message may have beyond the request size limit, as in etcd.
+	// overhead is how far a message may exceed the request size limit, as in etcd.
 	overhead = 512 << 10
-	// stopTime is how long calls under way may take to end when the server stops.
+	// stopTime is the grace period for active calls at shutdown.
 	stopTime = 5 * time.Second
 )
 
-// Server answers clients of one member.
+// Server serves the clients of one member.
 type Server struct {
 	cfg     Config
 	streams streams
@@ -94,7 +95,7 @@ type Server struct {
 	slow    chan slowCall // to be logged
 }
 
-// New checks the configuration and starts nothing.
+// New validates the configuration. It starts no goroutines.
 func New(cfg Config) (*Server, error) {
 	if cfg.Member == nil || len(cfg.Ports) == 0 {
 		return nil, errors.New("serve clients: a member and a port are needed")
@@ -135,7 +136,8 @@ func (k *Keepalive) setDefaults() {
 	}
 }
 
-// Run serves until ctx ends. Then it refuses new calls, ends the streams, and gives other calls a moment to finish.
+// Run serves until ctx is cancelled. It then rejects new calls, cancels the streams, and gives
+// other calls stopTime to finish.
 func (s *Server) Run(ctx context.Context) error {
 	server := s.newWire()
 	if s.cfg.GRPCGo {
@@ -143,7 +145,7 @@ func (s *Server) Run(ctx context.Context) error {
 	}
 	web, monitors := s.newHTTP(false), s.newHTTP(true)
 
-	// The ports close with ctx; the servers are stopped after that and end by themselves.
+	// Cancelling ctx closes the ports and then stops the servers.
 	group, ctx := errgroup.WithContext(ctx)
 	serve := func(what string, serve func(net.Listener) error, l net.Listener) {
 		group.Go(func() error {
@@ -165,7 +167,7 @@ func (s *Server) Run(ctx context.Context) error {
 		if port.Serves&GRPC != 0 {
 			group.Go(func() error { return server.Run(ctx, board.Other()) })
 		} else {
-			board.Other().Close() // and with it whoever asks for that
+			board.Other().Close() // this also closes gRPC connections to the port
 		}
 		switch {
 		case port.Serves&HTTP != 0:
@@ -197,10 +199,10 @@ func (s *Server) register(server grpc.ServiceRegistrar) {
 // service is one of etcd's gRPC services.
 type service struct {
 	desc    *grpc.ServiceDesc
-	handler any // nil: desc knows it
+	handler any // nil if desc's handlers are already bound
 }
 
-// services are all of them. The JSON gateway calls them too.
+// services returns all services. The JSON gateway uses them too.
 func (s *Server) services() []service {
 	m := s.cfg.Member
 	return []service{
@@ -217,7 +219,7 @@ func (s *Server) services() []service {
 	}
 }
 
-// header says who answers. Revision 0 leaves the field out.
+// header returns the response header. A revision of 0 omits that field.
 func header(m *etcd.Member, revision kv.Revision) *pb.ResponseHeader {
 	return &pb.ResponseHeader{
 		ClusterId: m.ClusterID(),
@@ -233,8 +235,8 @@ type received[T any] struct {
 	err     error
 }
 
-// receive reads a stream in a goroutine of its own, because Recv cannot be waited for together with anything else. The
-// goroutine ends when the stream does, which is when its handler returns.
+// receive reads a stream in its own goroutine, because Recv cannot be used in a select. The
+// goroutine ends with the stream, that is, when its handler returns.
 func receive[T any](ctx context.Context, recv func() (T, error)) <-chan received[T] {
 	out := make(chan received[T])
 	go func() {

@@ -6,18 +6,20 @@ import (
 	"github.com/xebec-io/xebec/etcd"
 )
 
-// WatchStream is one stream of the Watch service for the simulator, which takes the steps that the service's loop takes in production.
+// WatchStream is one stream of the Watch service for the simulator, which drives it in place of the
+// service's loop.
 type WatchStream struct{ stream *watchStream }
 
-// SimulateWatch begins a stream. Events that take more than maxResponse bytes come in parts, if a watcher agrees to that.
+// SimulateWatch starts a stream. Responses larger than maxResponse bytes are fragmented for
+// watchers that allow it.
 func SimulateWatch(member *etcd.Member, client watchClient, maxResponse int) *WatchStream {
 	return &WatchStream{newWatchStream(&watchService{member: member, maxResponse: maxResponse}, client)}
 }
 
-// Handle takes a request of the client.
+// Handle handles a request from the client.
 func (w *WatchStream) Handle(r *pb.WatchRequest) error { return w.stream.handle(r) }
 
-// Deliver sends the next response of each watcher that has one, and reports whether any had.
+// Deliver sends the next response of each ready watcher, and reports whether any was ready.
 func (w *WatchStream) Deliver() (bool, error) {
 	select {
 	case <-w.stream.wake:
@@ -27,7 +29,7 @@ func (w *WatchStream) Deliver() (bool, error) {
 	}
 }
 
-// Notify tells idle watchers how far they are, as the service does now and then.
+// Notify sends progress notifications to idle watchers, as the service does periodically.
 func (w *WatchStream) Notify() error { return w.stream.notify() }
 
 // Close ends the stream.

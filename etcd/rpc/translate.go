@@ -7,8 +7,8 @@ import (
 	"github.com/xebec-io/xebec/api/kv"
 )
 
-// The functions here turn etcd's messages into the words of api/kv and back. Requests have passed the checks of
-// check.go; byte slices are shared, not copied.
+// This file converts between etcd's messages and the types of api/kv. Requests have been validated
+// by check.go. Byte slices are shared, not copied.
 
 func rangeRequest(r *pb.RangeRequest) *kv.RangeRequest {
 	return &kv.RangeRequest{
@@ -73,7 +73,8 @@ func ops(list []*pb.RequestOp) []kv.Op {
 	return out
 }
 
-// compare takes the right side from the field that belongs to the target. If the client filled another one, the right side is zero, as in etcd.
+// compare takes the operand from the field that matches the target. If the client set another
+// field, the operand is zero, as in etcd.
 func compare(c *pb.Compare) kv.Compare {
 	out := kv.Compare{
 		Span:   kv.Span{Key: c.Key, End: c.RangeEnd},
@@ -107,7 +108,8 @@ func deleteResponse(r *kv.DeleteResponse) *pb.DeleteRangeResponse {
 	return &pb.DeleteRangeResponse{Deleted: r.Deleted, PrevKvs: keyValues(r.PrevKVs)}
 }
 
-// txnResponse also fills the headers of the single answers: etcd sets only their revision.
+// txnResponse also sets the headers of the nested responses, which as in etcd contain only the
+// revision.
 func txnResponse(r *kv.TxnResponse) *pb.TxnResponse {
 	out := &pb.TxnResponse{Succeeded: r.Succeeded, Responses: make([]*pb.ResponseOp, len(r.Responses))}
 	for i := range r.Responses {
@@ -140,7 +142,7 @@ func opResponse(r *kv.OpResponse, rev kv.Revision) *pb.ResponseOp {
 	}
 }
 
-// keyValues makes all messages of a list in one allocation.
+// keyValues allocates all messages of a list together.
 func keyValues(list []kv.KeyValue) []*mvccpb.KeyValue {
 	if len(list) == 0 {
 		return nil

@@ -24,9 +24,9 @@ import (
 )
 
 const (
-	// noWatch is the ID in answers that belong to no watcher, or to all of the stream.
+	// noWatch is the watch ID in responses that concern no watcher, or all watchers of the stream.
 	noWatch = -1
-	// maxWatchers on one stream. Each holds a cursor of some hundred bytes.
+	// maxWatchers bounds the watchers on one stream. Each holds a cursor of a few hundred bytes.
 	maxWatchers = 100_000
 )
 
@@ -38,8 +38,8 @@ type watchService struct {
 	encoded          atomic.Pointer[encodedEvents]
 }
 
-// encodedEvents are events with their bytes. Those who watch the same get the same slice of events from the store, mostly one shortly after the other: so the last one is
-// worth keeping.
+// encodedEvents is a slice of events and its encoding. Identical watchers get the same slice from
+// the store, usually in quick succession, so the last encoding is cached.
 type encodedEvents struct {
 	events []kv.Event
 	bytes  []byte
@@ -54,24 +54,24 @@ func (s *watchService) encode(events []kv.Event) []byte {
 	return e.bytes
 }
 
-// eventsResponse is a WatchResponse with events.
+// eventsResponse is a WatchResponse with events that are already encoded.
 type eventsResponse struct {
 	header message.Header
 	id     int64
 	events []byte
-	more   bool // the next response follows at once
+	more   bool // another response follows immediately
 }
 
-// message is for those who do not want the bytes.
+// message decodes the response, for callers that need the generated type.
 func (r *eventsResponse) message() *pb.WatchResponse {
 	m := new(pb.WatchResponse)
 	if err := proto.Unmarshal(r.Encode(nil), m); err != nil {
-		panic(err) // we wrote it
+		panic(err) // we encoded it ourselves
 	}
 	return m
 }
 
-// More lets package wire write this response together with the next one.
+// More lets package wire coalesce this response's write with the next one.
 func (r *eventsResponse) More() bool { return r.more }
 
 func (r *eventsResponse) Size() int { return message.SizeWatch(r.header, r.id, r.events) }
@@ -80,43 +80,43 @@ func (r *eventsResponse) Encode(dst []byte) []byte {
 	return message.AppendWatch(dst, r.header, r.id, r.events)
 }
 
-// Watch serves all watchers of one stream with one loop. A watcher is a cursor: its events are read when they can be sent, so a
-// client that does not read costs the response that is under way and nothing more.
+// Watch serves all watchers of one stream in one loop. A watcher is a cursor whose events are read
+// only when they can be sent, so a client that does not read costs only the response in flight.
 func (s *watchService) Watch(stream pb.Watch_WatchServer) error {
 	w := newWatchStream(s, stream)
 	defer w.close()
 	return w.run(stream.Recv)
 }
 
-// watchClient is what the stream needs to answer.
+// watchClient is the sending side of a watch stream.
 type watchClient interface {
 	Context() context.Context
 	Send(*pb.WatchResponse) error
 }
 
-// watchStream belongs to the goroutine of run, but for the part below mu.
+// watchStream is owned by the goroutine that calls run, except for the fields guarded by mu.
 type watchStream struct {
 	service  *watchService
 	stream   watchClient
 	watchers map[int64]*watcher
 	nextID   int64
-	told     kv.Revision     // the newest up to which any watcher was told everything
-	held     *eventsResponse // the last response, until it is known whether another one follows
+	told     kv.Revision     // the highest revision in any response to a watcher
+	held     *eventsResponse // the last response, held until it is known whether another follows
 
-	// mu guards ready and watcher.queued, which the store's apply loop changes when events arrive. It is held for no more than
-	// an append.
+	// mu guards ready and watcher.queued, which the store's apply loop modifies when events arrive.
+	// It is held only briefly.
 	mu    sync.Mutex
 	ready []*watcher
-	wake  chan struct{} // has a token while ready is not empty
+	wake  chan struct{} // holds a token while ready is not empty
 }
 
 type watcher struct {
 	id       int64
 	cursor   *store.Watcher
-	first    kv.Revision // the start revision if the client named one; no progress is told before it
-	notify   bool        // the client wants to hear of progress
+	first    kv.Revision // the requested start revision, if any; no progress before it
+	notify   bool        // the client asked for progress notifications
 	fragment bool
-	sent     bool // something since the last progress notification
+	sent     bool // events were sent since the last progress tick
 	closed   bool
 	queued   bool // in watchStream.ready
 }
@@ -128,7 +128,7 @@ func newWatchStream(s *watchService, client watchClient) *watchStream {
 func (s *watchStream) run(receiveRequest func() (*pb.WatchRequest, error)) error {
 	ctx := s.stream.Context()
 	requests := receive(ctx, receiveRequest)
-	// Streams that began together, after a restart, should not all report in the same moment.
+	// Add jitter, so that streams that started together after a restart do not all notify at once.
 	interval := s.service.progressInterval
 	progress := time.NewTicker(interval + rand.N(interval/10+1))
 	defer progress.Stop()
@@ -138,7 +138,7 @@ func (s *watchStream) run(receiveRequest func() (*pb.WatchRequest, error)) error
 		case got := <-requests:
 			switch {
 			case errors.Is(got.err, io.EOF):
-				requests = nil // the client has no more requests, but goes on listening
+				requests = nil // the client has closed its sending side, but still receives
 			case got.err != nil:
 				return got.err
 			default:
@@ -181,7 +181,7 @@ func (s *watchStream) handle(r *pb.WatchRequest) error {
 	case *pb.WatchRequest_ProgressRequest:
 		return s.progress()
 	default:
-		return nil // of a newer client; etcd ignores it too
+		return nil // a request type of a newer client; etcd ignores it too
 	}
 }
 
@@ -216,7 +216,8 @@ func (s *watchStream) create(r *pb.WatchCreateRequest) error {
 	}
 	w := &watcher{id: id, first: req.Start, notify: r.ProgressNotify, fragment: r.Fragment}
 	if req.Start == 0 {
-		// The client resumes from the header's revision if the stream breaks, so the two must fit.
+		// If the stream breaks, the client resumes from the header's revision, so the watch must
+		// start right after it.
 		req.Start = now + 1
 	}
 	created := &pb.WatchResponse{Header: s.header(now), WatchId: id, Created: true}
@@ -235,7 +236,7 @@ func (s *watchStream) create(r *pb.WatchCreateRequest) error {
 	if err := s.send(created); err != nil {
 		return err
 	}
-	s.enqueue(w) // what happened since Start
+	s.enqueue(w) // deliver the events since Start
 	return nil
 }
 
@@ -245,7 +246,7 @@ func (s *watchStream) remove(w *watcher) {
 	delete(s.watchers, w.id)
 }
 
-// enqueue notes that a watcher may have events. It is called from the store's apply loop and never blocks.
+// enqueue marks a watcher as ready. The store's apply loop calls it, and it never blocks.
 func (s *watchStream) enqueue(w *watcher) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -260,7 +261,7 @@ func (s *watchStream) enqueue(w *watcher) {
 	}
 }
 
-// send sends a response behind those before it.
+// send sends a response, after the held one if there is one.
 func (s *watchStream) send(r *pb.WatchResponse) error {
 	if err := s.sendHeld(false); err != nil {
 		return err
@@ -280,8 +281,8 @@ func (s *watchStream) sendHeld(more bool) error {
 	return s.stream.Send(r.message())
 }
 
-// deliver sends one response for each watcher that is ready. Those with more to send go to the end of the queue, so that a watcher that
-// catches up with a long history does not hold up the others.
+// deliver sends one response for each ready watcher. Watchers with more to send are requeued at the
+// end, so that one catching up on a long history does not starve the others.
 func (s *watchStream) deliver() error {
 	s.mu.Lock()
 	ready := s.ready
@@ -305,7 +306,8 @@ func (s *watchStream) deliver() error {
 	return s.sendHeld(false)
 }
 
-// poll sends what the watcher has next. It returns whether there was something, and up to which revision the client now knows all.
+// poll sends the watcher's next events. It returns whether the watcher advanced and may have more,
+// and the revision up to which it has seen everything.
 func (s *watchStream) poll(w *watcher) (bool, kv.Revision, error) {
 	resp, some, err := w.cursor.Poll()
 	if errors.Is(err, kv.ErrCompacted) {
@@ -329,7 +331,8 @@ func (s *watchStream) sendCompacted(id int64) error {
 	})
 }
 
-// sendEvents splits a response that is too large, if the client can put it together again. Others it only holds: the caller goes on to send, or to sendHeld.
+// sendEvents sends a large response in fragments, if the watcher allows that. Any other response is
+// only held, and the caller must follow with send or sendHeld.
 func (s *watchStream) sendEvents(w *watcher, r kv.WatchResponse) error {
 	s.told = max(s.told, r.Revision)
 	encoded := s.service.encode(r.Events)
@@ -352,7 +355,8 @@ func (s *watchStream) sendEvents(w *watcher, r kv.WatchResponse) error {
 	return nil
 }
 
-// fragments cuts a list of events into parts of at most limit bytes, but at least one event.
+// fragments splits a list of events into parts of at most limit bytes, each with at least one
+// event.
 func fragments(events []*mvccpb.Event, limit int) func(yield func([]*mvccpb.Event) bool) {
 	return func(yield func([]*mvccpb.Event) bool) {
 		for len(events) > 0 {
@@ -372,7 +376,7 @@ func fragments(events []*mvccpb.Event, limit int) func(yield func([]*mvccpb.Even
 	}
 }
 
-// notify tells the idle watchers that asked for it how far they are.
+// notify sends progress notifications to the idle watchers that asked for them.
 func (s *watchStream) notify() error {
 	for _, w := range s.watchers {
 		if w.notify && !w.sent {
@@ -394,11 +398,13 @@ func (s *watchStream) notify() error {
 	return nil
 }
 
-// progressRounds is how often progress looks at all watchers: while it does, writes go on, and some hear of more than others did before.
+// progressRounds bounds the passes that progress makes over all watchers. Writes continue during a
+// pass, so watchers that are polled later may get ahead of those polled earlier.
 const progressRounds = 3
 
-// progress answers a progress request: one response without events that counts for all watchers of the stream. As in etcd there is no
-// answer while one of them is behind the others, whose progress would go backward; the client asks again.
+// progress handles a progress request with one response without events, which applies to all
+// watchers of the stream. As in etcd, there is no response while one watcher is behind the others,
+// because their progress would go backward. The client asks again.
 func (s *watchStream) progress() error {
 	for range progressRounds {
 		seen, err := s.seenByAll()
@@ -413,7 +419,8 @@ func (s *watchStream) progress() error {
 	return nil
 }
 
-// seenByAll sends each watcher what it has next, and returns up to which revision all of them know everything then; 0 if one waits for what is to come.
+// seenByAll sends each watcher its next events, and returns the revision up to which all of them
+// have then seen everything. It returns 0 if a watcher starts at a future revision.
 func (s *watchStream) seenByAll() (lowest kv.Revision, err error) {
 	for _, w := range s.watchers {
 		some, revision, err := s.poll(w)
@@ -422,7 +429,7 @@ func (s *watchStream) seenByAll() (lowest kv.Revision, err error) {
 		}
 		if some {
 			s.enqueue(w)
-			// The events that just went out may have been the last ones; then the revision holds.
+			// If these were the last events, the revision below is still current.
 		}
 		if w.closed {
 			continue
@@ -437,7 +444,7 @@ func (s *watchStream) seenByAll() (lowest kv.Revision, err error) {
 	return lowest, nil
 }
 
-// header has the store's present revision if none is given.
+// header returns the response header, with the store's current revision if revision is 0.
 func (s *watchStream) header(revision kv.Revision) *pb.ResponseHeader {
 	if revision == 0 {
 		revision = s.service.member.Revision()
