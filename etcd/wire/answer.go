@@ -26,8 +26,8 @@ type answerFields struct {
 }
 
 const (
-	indexed    = 0x80 // | index: an indexed field
-	inserted   = 0x40 // | name index, or 0 and a name: a literal that is added at firstPlace
+	indexed    = 0x80 // plus an index: an indexed field
+	inserted   = 0x40 // plus a name's index, or 0 and a name: a literal, added at firstPlace
 	firstPlace = 62
 	tableGone  = 0x20
 
