@@ -30,12 +30,11 @@
 // # Concurrency: flat combining
 //
 // Unlike raft.Node, a Node has no goroutine that owns the raft state, because waking one costs more
-// than a typical raft step. It uses flat combining (Hendler, Incze, Shavit and Tzafrir, 2010). An
-// input to the Core, such as a message, a tick, a proposal or finished disk I/O, is a closure
-// called a step. A goroutine adds its step to a queue and tries to take the lock on the Core. If it
-// gets the lock it becomes the combiner: it runs all queued steps, including those of other
-// goroutines, and dispatches the resulting Ready. Otherwise it returns at once and leaves its step
-// to the combiner.
+// than a typical raft step. It uses flat combining instead. An input to the Core, such as a
+// message, a tick, a proposal or finished disk I/O, is a closure called a step. A goroutine adds
+// its step to a queue and tries to take the lock on the Core. If it gets the lock it becomes the
+// combiner: it runs all queued steps, including those of other goroutines, and dispatches the
+// resulting Ready. Otherwise it returns at once and leaves its step to the combiner.
 //
 // For example, the transport delivers a MsgAppResp and becomes the combiner. Meanwhile the append
 // loop queues "entry 7 is durable" and the clock queues a tick. Both fail to take the lock and
