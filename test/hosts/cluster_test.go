@@ -70,7 +70,7 @@ func TestCluster(t *testing.T) {
 	}
 	first.shows("xebec kubectl -n kube-system get deployment coredns", "2/2")
 
-	s.hosts[1].run("xebec certs", "cluster.example.com")
+	s.hosts[1].run("xebec kubectl --tls-server-name cluster.example.com get nodes") // inherited
 
 	stranger := s.addHost()
 	stranger.fails(asNode+" --master", "admits only nodes")
