@@ -146,7 +146,7 @@ func (m *Member) compareOnce(ctx context.Context) error {
 			}
 		}
 		if against > len(members)/2 {
-			return fmt.Errorf("%w: %d of %d members agree on other data; remove this member and add it as a new one", ErrDiverged, against, len(members))
+			return fmt.Errorf("%w: %d of %d members agree on other data; at its next start this member rejoins by itself with their data", ErrDiverged, against, len(members))
 		}
 	}
 	if len(differ) > 0 && silent == 0 && agree <= len(members)/2 && m.node.Status().Leader == m.id.Member {
