@@ -177,6 +177,8 @@ func (m *Member) caller(ctx context.Context) (auth.Caller, *auth.State, error) {
 	case !state.Enabled || c == auth.Credentials{}:
 	case c.Token == "":
 		caller = auth.Caller{User: c.CommonName, Revision: state.Revision}
+	case m.cfg.NoTokens:
+		known = false
 	case signer != nil:
 		caller, known = signer.Caller(state, c.Token, m.cfg.Clock.Date())
 	default:
@@ -269,6 +271,9 @@ func (m *Member) Login(ctx context.Context, user, password string) (string, erro
 		if err := m.access.hash(ctx, func() error { return state.CheckPassword(user, password) }); err != nil {
 			m.cfg.Logger.Warn("refused a login", "user", user, "err", err)
 			return "", err
+		}
+		if m.cfg.NoTokens {
+			return "", auth.ErrLoginFailed
 		}
 		if m.access.signer != nil {
 			return m.access.signer.Sign(user, state.Revision, m.cfg.Clock.Date())

@@ -1,6 +1,8 @@
 package etcd
 
 import (
+	"cmp"
+	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -14,6 +16,8 @@ import (
 
 	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/etcd/membership"
+	"github.com/xebec-io/xebec/internal/loglimit"
+	"github.com/xebec-io/xebec/internal/wait"
 	"github.com/xebec-io/xebec/raftnode"
 )
 
@@ -59,9 +63,12 @@ type Config struct {
 	PeerURLs   []string // advertised to the other members
 	ClientURLs []string // advertised to clients in the member list
 
-	PeerListeners []net.Listener // at least one, without TLS; the member closes them
+	// PeerListeners accept connections from other members, with PeerTLS if that is set.
+	// PlainPeerListeners never use TLS; a cluster needs both while it changes to TLS. There must be
+	// at least one listener, and the member closes them.
+	PeerListeners, PlainPeerListeners []net.Listener
 	// PeerTLS secures incoming connections from other members. Its ClientAuth and ClientCAs decide
-	// who may connect. PeerClientTLS secures outgoing connections. Set both or neither.
+	// who may connect. PeerClientTLS is used to connect to https URLs, and is required with PeerTLS.
 	PeerTLS, PeerClientTLS *tls.Config
 
 	TickInterval   time.Duration // 0: 20ms
@@ -86,14 +93,18 @@ type Config struct {
 	// AllowQuorumLoss lets this member's clients make membership changes that could leave the
 	// cluster without a quorum.
 	AllowQuorumLoss bool
+	// MaxLearners limits the learners that AddMember adds while this member is the leader.
+	// 0: 1; negative: none.
+	MaxLearners int
 
-	MaxRequestBytes int   // 0: 1.5 MiB
+	MaxRequestBytes int   // 0: 1.5 MiB; at most 32 MiB are replicated
 	QuotaBytes      int64 // 0: limited only by the disk
 	CacheBytes      int64 // size of the value cache; 0: the store's default
 
 	AuthToken    string        // the token type, as in etcd's --auth-token; "": simple tokens
 	AuthTokenTTL time.Duration // lifetime of a simple token after its last use; 0: 5 minutes
 	BcryptCost   int           // for new passwords; 0: 10
+	NoTokens     bool          // issue and accept no tokens: clients need a certificate
 
 	Clock      Clock // nil: the system clock
 	Logger     *slog.Logger
@@ -122,9 +133,9 @@ func (c *Config) setDefaults() error {
 		return errors.New("the member needs a name")
 	case c.DataDir == "":
 		return errors.New("the member needs a data directory")
-	case len(c.PeerListeners) == 0:
+	case len(c.PeerListeners)+len(c.PlainPeerListeners) == 0:
 		return errors.New("the member needs a listener for the other members")
-	case (c.PeerTLS == nil) != (c.PeerClientTLS == nil):
+	case c.PeerTLS != nil && c.PeerClientTLS == nil:
 		return errors.New("TLS between members needs both a server's and a client's configuration")
 	}
 	var err error
@@ -136,7 +147,7 @@ func (c *Config) setDefaults() error {
 			return fmt.Errorf("members to join: %w", err)
 		}
 	}
-	if c.ClientURLs, err = membership.ParseClientURLs(c.ClientURLs); err != nil {
+	if c.ClientURLs, err = membership.ParseURLs(c.ClientURLs); err != nil {
 		return fmt.Errorf("client URLs: %w", err)
 	}
 	return c.setLimits()
@@ -188,8 +199,12 @@ func (c *Config) electionTimeout() time.Duration {
 // waiting forever. As in etcd, it allows for two elections.
 func (c *Config) requestTimeout() time.Duration { return 5*time.Second + 2*c.electionTimeout() }
 
+// maxCommandBytes is raft's limit for one proposal. It leaves room for the member's own proposals,
+// and stays within the bound of the peer protocol.
+func (c *Config) maxCommandBytes() int { return min(max(c.MaxRequestBytes, 8<<20), 32<<20) }
+
 // first returns the founding members of a new cluster, and this member's ID.
-func (c *Config) first() ([]membership.Member, uint64, error) {
+func (c *Config) first(ctx context.Context) ([]membership.Member, uint64, error) {
 	members, err := membership.ParseInitialCluster(c.InitialCluster, c.ClusterToken)
 	if err != nil {
 		return nil, 0, err
@@ -198,8 +213,27 @@ func (c *Config) first() ([]membership.Member, uint64, error) {
 	if i < 0 {
 		return nil, 0, fmt.Errorf("initial cluster %q does not have this member, %q", c.InitialCluster, c.Name)
 	}
-	if !slices.Equal(members[i].PeerURLs, c.PeerURLs) {
-		return nil, 0, fmt.Errorf("initial cluster has %q at %v, but its peer URLs are %v", c.Name, members[i].PeerURLs, c.PeerURLs)
+	same, err := c.resolvesTo(ctx, members[i].PeerURLs)
+	if !same {
+		return nil, 0, errors.Join(fmt.Errorf("initial cluster has %q at %v, but its peer URLs are %v", c.Name, members[i].PeerURLs, c.PeerURLs), err)
 	}
 	return members, members[i].ID, nil
+}
+
+// resolvesTo reports whether urls are this member's peer URLs. Like etcd, it retries failed lookups
+// for 30 seconds, because the DNS record of a new pod appears late.
+func (c *Config) resolvesTo(ctx context.Context, urls []string) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+	defer cancel()
+	log := loglimit.New(cmp.Or(c.Logger, slog.Default()))
+	for {
+		same, err := sameURLs(ctx, urls, c.PeerURLs)
+		if err == nil {
+			return same, nil
+		}
+		log.Warn("", "store: waiting for the peer URLs to resolve", "err", err)
+		if !wait.For(ctx, time.Second) {
+			return false, err
+		}
+	}
 }

@@ -117,7 +117,7 @@ func (r Restore) Run() (revision kv.Revision, err error) {
 	if cfg.PeerURLs, err = membership.ParseURLs(r.PeerURLs); err != nil {
 		return 0, fmt.Errorf("restore: peer URLs: %w", err)
 	}
-	members, own, err := cfg.first()
+	members, own, err := cfg.first(context.Background())
 	if err != nil {
 		return 0, fmt.Errorf("restore: %w", err)
 	}

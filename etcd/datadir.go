@@ -9,6 +9,7 @@ import (
 	"hash/crc32"
 	"io"
 	"io/fs"
+	"os"
 	"slices"
 	"strings"
 	"syscall"
@@ -38,6 +39,10 @@ import (
 // initialization therefore leaves either leftovers that are ignored or a member that can start.
 // recover.go lists the sibling directories that a recovery uses.
 //
+// If "member" is already there at the first start and cannot be replaced, because it is a mount
+// point or a symbolic link or contains other files, all of this happens one level down, in
+// "member/member". The data then stays on the disk that the operator chose.
+//
 // All founding members of a new cluster start with the same snapshot, which contains the member
 // list and, unless data was imported, has index 1 and term 1. A joining member starts with only its
 // identity and receives a snapshot from the leader.
@@ -48,10 +53,45 @@ type dataDir struct {
 
 const unfinished = ".new"
 
+// findDataDir returns the member's directory below the data directory at path.
+func findDataDir(filesystem vfs.FS, path string) dataDir {
+	d := dataDir{fs: filesystem, path: filesystem.PathJoin(path, "member")}
+	if exists(filesystem, d.path) && !d.hasData() {
+		d.path = filesystem.PathJoin(d.path, "member")
+	}
+	return d
+}
+
+// hasData reports whether the directory has any of the files of a member, or of an etcd.
+func (d dataDir) hasData() bool {
+	return slices.ContainsFunc([]string{d.identity(), d.wal(), d.store(), d.snapshots(), d.etcdDatabase()}, func(path string) bool {
+		_, err := d.fs.Stat(path)
+		return !errors.Is(err, fs.ErrNotExist) // an unreadable directory must not pass for an empty one
+	})
+}
+
+// removeIfEmpty removes path if it is an ordinary, empty directory, as wiping a member with
+// "rm -r member/*" leaves it.
+func removeIfEmpty(filesystem vfs.FS, path string) error {
+	if target, err := os.Readlink(path); err == nil && filesystem == vfs.Default {
+		if _, err := os.Stat(path); err != nil {
+			return fmt.Errorf("%s is a link to %s, which cannot be used; is its disk mounted? %w", path, target, err)
+		}
+		return nil
+	}
+	if names, err := filesystem.List(path); err == nil && len(names) == 0 {
+		_ = filesystem.Remove(path) // fails for a mount point, which findDataDir then uses
+	}
+	return nil
+}
+
 func (d dataDir) identity() string  { return d.fs.PathJoin(d.path, "identity") }
 func (d dataDir) wal() string       { return d.fs.PathJoin(d.path, "wal") }
 func (d dataDir) snapshots() string { return d.fs.PathJoin(d.path, "snapshot") }
 func (d dataDir) store() string     { return d.fs.PathJoin(d.path, "store") }
+
+// etcdDatabase is where etcd keeps its data.
+func (d dataDir) etcdDatabase() string { return d.fs.PathJoin(d.path, "snap", "db") }
 
 // formatVersion is the version of the whole directory's format. Increment it for every change under
 // "member" that older releases would not understand, and keep a directory of each version for
@@ -78,18 +118,34 @@ type identity struct {
 // lockDataDir creates the directory and locks it against other processes.
 func lockDataDir(filesystem vfs.FS, path string) (io.Closer, error) {
 	if err := disk.MkdirAll(filesystem, path); err != nil {
-		return nil, err
+		return nil, fmt.Errorf("%s: %w", unwritable(path), err)
 	}
 	lock, err := filesystem.Lock(filesystem.PathJoin(path, "lock"))
+	if _, notCreated := errors.AsType[*fs.PathError](err); notCreated {
+		return nil, fmt.Errorf("%s: %w", unwritable(path), err)
+	}
+	if errors.Is(err, syscall.ENOLCK) {
+		return nil, fmt.Errorf("the file system of the data directory %s does not support locks: %w", path, err)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("another process uses the data directory %s: %w", path, err)
 	}
 	return lock, nil
 }
 
+func unwritable(path string) string {
+	return fmt.Sprintf("the data directory %s must be a directory that user %d can write to, with all its files", path, os.Geteuid())
+}
+
 // openDataDir returns the member's directory and identity, and initializes them on the first start.
 func openDataDir(ctx context.Context, cfg *Config) (dataDir, identity, error) {
-	dir := dataDir{fs: cfg.FS, path: cfg.FS.PathJoin(cfg.DataDir, "member")}
+	if err := removeIfEmpty(cfg.FS, cfg.FS.PathJoin(cfg.DataDir, "member")); err != nil {
+		return dataDir{}, identity{}, err
+	}
+	dir := findDataDir(cfg.FS, cfg.DataDir)
+	if err := removeIfEmpty(cfg.FS, dir.path); err != nil {
+		return dir, identity{}, err
+	}
 	if err := dir.finishRecovery(); err != nil {
 		return dir, identity{}, err
 	}
@@ -97,23 +153,23 @@ func openDataDir(ctx context.Context, cfg *Config) (dataDir, identity, error) {
 	if err == nil || !errors.Is(err, fs.ErrNotExist) {
 		return dir, id, err
 	}
-	if db := cfg.FS.PathJoin(dir.path, "snap", "db"); exists(cfg.FS, db) {
+	if db := dir.etcdDatabase(); exists(cfg.FS, db) {
 		return dir, id, fmt.Errorf("%s belongs to an etcd: import it into another directory with `xebec snapshot restore %s`", cfg.DataDir, db)
 	}
 	// The directory is renamed into place only when complete, so this is not an interrupted
 	// initialization.
-	if slices.ContainsFunc([]string{dir.wal(), dir.store()}, func(path string) bool { return exists(cfg.FS, path) }) {
+	if dir.hasData() {
 		return dir, id, fmt.Errorf("%w: %s is missing", errNoIdentity, dir.identity())
 	}
 	var seed seed
 	if cfg.Join || len(cfg.JoinURLs) > 0 {
 		seed.identity, err = findCluster(ctx, cfg)
 	} else {
-		seed.members, seed.identity.Member, err = cfg.first()
+		seed.members, seed.identity.Member, err = cfg.first(ctx)
 		seed.identity.Cluster = membership.ClusterID(seed.members)
 	}
-	if err == nil && seed.identity.wasHere() {
-		err = fmt.Errorf("%w: %s is empty, but the others know it", errNoIdentity, cfg.DataDir)
+	if err == nil && seed.identity.hasRunBefore() {
+		err = fmt.Errorf("%w: %s is empty, but the other members have seen this one run", errNoIdentity, cfg.DataDir)
 	}
 	if err != nil {
 		return dir, identity{}, err
@@ -121,15 +177,15 @@ func openDataDir(ctx context.Context, cfg *Config) (dataDir, identity, error) {
 	return dir, seed.identity, dir.create(seed)
 }
 
-// wasHere reports whether this member has run before, which shows in its published client URLs.
-func (id identity) wasHere() bool {
+// hasRunBefore reports whether this member has run before, which shows in its published client URLs.
+func (id identity) hasRunBefore() bool {
 	return slices.ContainsFunc(id.Members, func(m membership.Member) bool { return m.ID == id.Member && len(m.ClientURLs) > 0 })
 }
 
 // ClusterOf returns the cluster ID stored in a data directory, or 0 if the directory has no member
 // yet.
 func ClusterOf(path string) (uint64, error) {
-	d := dataDir{fs: vfs.Default, path: vfs.Default.PathJoin(path, "member")}
+	d := findDataDir(vfs.Default, path)
 	for _, name := range []string{d.path, d.path + recoveredSuffix} {
 		id, err := dataDir{fs: d.fs, path: name}.readIdentity()
 		if !errors.Is(err, fs.ErrNotExist) {
@@ -174,7 +230,7 @@ func (d dataDir) readIdentity() (identity, error) {
 
 // errNoIdentity means that the member existed before, but its identity file is missing or damaged.
 // The other members still know it.
-var errNoIdentity = errors.New("the data directory does not say who this member is")
+var errNoIdentity = errors.New("the member's identity is lost")
 
 // sumField starts the last field of an identity file, the checksum of everything before it.
 const sumField = `,"sum":"`
@@ -205,7 +261,7 @@ func (d dataDir) prepare(s seed, suffix string) error {
 	final := d.path + suffix
 	d.path += unfinished
 	if err := d.fs.RemoveAll(d.path); err != nil {
-		return fmt.Errorf("remove what an interrupted start left: %w", err)
+		return fmt.Errorf("remove the leftovers of an interrupted start: %w", err)
 	}
 	if err := disk.MkdirAll(d.fs, d.path); err != nil {
 		return err
@@ -215,7 +271,7 @@ func (d dataDir) prepare(s seed, suffix string) error {
 	}
 	if len(s.members) > 0 {
 		if err := d.found(s); err != nil {
-			return fmt.Errorf("make the first state of the cluster: %w", err)
+			return fmt.Errorf("create the cluster's initial state: %w", err)
 		}
 	}
 	if err := disk.SyncDir(d.fs, d.path); err != nil {
@@ -227,7 +283,7 @@ func (d dataDir) prepare(s seed, suffix string) error {
 // rename durably renames a complete directory.
 func (d dataDir) rename(from, to string) error {
 	if err := d.fs.Rename(from, to); err != nil {
-		return fmt.Errorf("make data directory: %w", err)
+		return fmt.Errorf("create data directory: %w", err)
 	}
 	return disk.SyncDir(d.fs, d.fs.PathDir(to))
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -14,9 +15,9 @@ import (
 
 	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/etcd/auth"
-	"github.com/xebec-io/xebec/etcd/membership"
 	"github.com/xebec-io/xebec/etcd/switchboard"
 	"github.com/xebec-io/xebec/internal/hexid"
+	"github.com/xebec-io/xebec/internal/loglimit"
 	"github.com/xebec-io/xebec/raftnode"
 	"github.com/xebec-io/xebec/raftnode/transport"
 	"github.com/xebec-io/xebec/snapshot"
@@ -30,6 +31,8 @@ import (
 type Member struct {
 	cfg Config
 	id  identity
+
+	limitedLog *loglimit.Logger // for warnings that repeat
 
 	lock      io.Closer // of the data directory
 	dir       dataDir
@@ -75,7 +78,7 @@ func Open(ctx context.Context, cfg Config) (*Member, error) {
 }
 
 func newMember(cfg Config) *Member {
-	m := &Member{cfg: cfg, marks: newMarks(), raising: make(chan struct{}, 1)}
+	m := &Member{cfg: cfg, limitedLog: loglimit.New(cfg.Logger), marks: newMarks(), raising: make(chan struct{}, 1)}
 	m.renewals.wake = make(chan struct{}, 1)
 	if cfg.Registerer != nil {
 		m.registered.Registerer = cfg.Registerer
@@ -131,8 +134,8 @@ func (m *Member) open(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := cfg.FS.RemoveAll(m.dir.store() + damagedSuffix); err != nil {
-		return fmt.Errorf("remove what was repaired: %w", err)
+	if err := m.dir.removeDamaged(); err != nil {
+		return fmt.Errorf("remove damaged data after a repair: %w", err)
 	}
 	m.introduce()
 	cfg.Logger.Info("opened member", "name", cfg.Name, "member", hexid.ID(m.id.Member), "cluster", hexid.ID(m.id.Cluster),
@@ -169,9 +172,9 @@ func (m *Member) openState() error {
 		return err
 	}
 
-	m.ports = switchboard.New(cfg.PeerListeners, cfg.PeerTLS)
+	m.ports = cfg.peerPorts()
 	transport, err := transport.New(transport.Config{
-		ID: m.id.Member, ClusterID: m.id.Cluster, Addresses: membership.Addresses(cfg.PeerURLs),
+		ID: m.id.Member, ClusterID: m.id.Cluster, Addresses: cfg.PeerURLs,
 		Listener: m.ports.Other(), ClientTLS: cfg.PeerClientTLS,
 		Logger: cfg.Logger, Registerer: cfg.Registerer,
 	})
@@ -197,7 +200,7 @@ func (m *Member) openState() error {
 		Together:     m.together,
 		StateBytes:   m.store.SnapshotBytes,
 		TickInterval: cfg.TickInterval, HeartbeatTicks: cfg.HeartbeatTicks, ElectionTicks: cfg.ElectionTicks,
-		SnapshotEntries: cfg.SnapshotEntries, SnapshotInterval: cfg.SnapshotInterval,
+		SnapshotEntries: cfg.SnapshotEntries, SnapshotInterval: cfg.SnapshotInterval, MaxCommandBytes: cfg.maxCommandBytes(),
 		Logger: cfg.Logger, Registerer: cfg.Registerer,
 	})
 	if err != nil {
@@ -226,7 +229,7 @@ func (m *Member) closeState() error {
 func (m *Member) Close() error {
 	m.stop(kv.ErrStopped)
 	var errs []error
-	for _, l := range m.cfg.PeerListeners {
+	for _, l := range slices.Concat(m.cfg.PeerListeners, m.cfg.PlainPeerListeners) {
 		if err := l.Close(); err != nil && !errors.Is(err, net.ErrClosed) {
 			errs = append(errs, err)
 		}
@@ -265,6 +268,7 @@ func (m *Member) Run(ctx context.Context) error {
 	group.Go(func() error { return m.steer(ctx) })
 	group.Go(func() error { return m.inherit(ctx) })
 	group.Go(func() error { return m.checkSnapshots(ctx) })
+	group.Go(func() error { return m.reportLeaderless(ctx) })
 	err := group.Wait()
 	return errors.Join(err, m.dir.distrust(err))
 }

@@ -160,7 +160,7 @@ func (m *Member) makeChange(ctx context.Context, c membershipChange) error {
 		change, err = m.checkChange(c)
 	}
 	if err != nil {
-		m.cfg.Logger.Warn("refused a change of the members", "change", c.Kind, "peer", hexid.ID(c.Member.ID), "err", err)
+		m.cfg.Logger.Warn("store: rejected membership change", "change", c.Kind, "peer", hexid.ID(c.Member.ID), "err", err)
 		return err
 	}
 	if change.Kind == raftnode.RemoveMember && change.Member == m.id.Member {
@@ -178,7 +178,7 @@ func (m *Member) makeChange(ctx context.Context, c membershipChange) error {
 		}
 		return err
 	}
-	m.cfg.Logger.Info("changed the members", "change", c.Kind, "peer", hexid.ID(c.Member.ID))
+	m.cfg.Logger.Info("store: changed the membership", "change", c.Kind, "peer", hexid.ID(c.Member.ID))
 	return nil
 }
 
@@ -213,6 +213,7 @@ func (m *Member) checkChange(c membershipChange) (raftnode.ConfChange, error) {
 				active = func(uint64) bool { return true }
 			}
 		}
+		members.LearnerLimit = m.cfg.MaxLearners
 		err = allowed(members.CheckAdd(c.Member, active))
 	case changeRemove:
 		out.Kind = raftnode.RemoveMember
@@ -253,7 +254,7 @@ func (m *Member) introduce() {
 func (m *Member) membersChanged(list membership.List) {
 	for i := range list.Members {
 		if p := &list.Members[i]; p.ID != m.id.Member {
-			m.peers.SetPeer(p.ID, membership.Addresses(p.PeerURLs))
+			m.peers.SetPeer(p.ID, m.cfg.dialURLs(p.PeerURLs))
 		}
 	}
 	for id := range list.Removed {
@@ -274,6 +275,9 @@ func (m *Member) publish(ctx context.Context) error {
 		}
 		_, err := m.propose(ctx, command.Command{Records: map[string][]byte{name: own}})
 		if err != nil {
+			if ctx.Err() == nil && m.node.Status().Leader != 0 { // see reportLeaderless
+				m.limitedLog.Warn("", "store: publishing the member's name and client URLs failed; retrying", "err", err)
+			}
 			_ = m.cfg.Clock.Sleep(ctx, m.cfg.electionTimeout()) // the loop condition handles cancellation
 		}
 	}

@@ -83,7 +83,7 @@ func OpenRecovery(cfg RecoveryConfig) (*Recovery, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	r := &Recovery{cfg: cfg, dir: dataDir{fs: cfg.FS, path: cfg.FS.PathJoin(cfg.DataDir, "member")}}
+	r := &Recovery{cfg: cfg, dir: findDataDir(cfg.FS, cfg.DataDir)}
 	if err := r.open(); err != nil {
 		return nil, fmt.Errorf("recover %s: %w", cfg.DataDir, errors.Join(err, r.Close()))
 	}

@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -46,13 +46,13 @@ func (m *Member) repair(ctx context.Context, cause error, known relatives) error
 	var log *wal.CorruptError
 	switch {
 	case errors.As(cause, &damaged) && damaged.File != "":
-		m.cfg.Logger.Error("a snapshot is damaged: tries the one before it", "file", damaged.File, "err", cause)
+		m.cfg.Logger.Error("store: a snapshot is damaged; falling back to the previous one", "file", damaged.File, "err", cause)
 		return m.dir.putAside(damaged.File)
 	case errors.Is(cause, store.ErrDamaged):
-		m.cfg.Logger.Error("the store is damaged: builds it anew from the newest snapshot and the log", "err", cause)
+		m.cfg.Logger.Error("store: the store is damaged; rebuilding it from the newest snapshot and the log", "err", cause)
 		return m.dir.putAside(m.dir.store())
 	case errors.As(cause, &log), errors.Is(cause, raftnode.ErrLost), errors.Is(cause, errDistrusted), errors.Is(cause, errNoIdentity):
-		m.cfg.Logger.Error("the data is damaged: a new member takes this one's place and gets everything from the others", "err", cause)
+		m.cfg.Logger.Error("store: the data is damaged; rejoining the cluster under a new member ID", "err", cause)
 		heir, err := m.findHeir(ctx, known)
 		if err != nil {
 			return fmt.Errorf("%w; %w", cause, err)
@@ -60,7 +60,7 @@ func (m *Member) repair(ctx context.Context, cause error, known relatives) error
 		if err := m.dir.replace(seed{identity: heir}); err != nil {
 			return err
 		}
-		m.cfg.Logger.Info("begins anew", "member", hexid.ID(heir.Member), "instead of", hexid.ID(m.id.Member), "damaged data", m.dir.path+damagedSuffix)
+		m.cfg.Logger.Info("store: rejoined under a new member ID", "member", hexid.ID(heir.Member), "replaces", hexid.ID(m.id.Member), "damaged", m.dir.path+damagedSuffix)
 		m.id = heir
 		return nil
 	default:
@@ -75,11 +75,10 @@ var errNobodyElse = errors.New(`this member knows no other one that has the data
 // findHeir asks the peers to admit a replacement for this member, and retries until one does or ctx
 // is done.
 func (m *Member) findHeir(ctx context.Context, known relatives) (identity, error) {
-	if len(known.urls) == 0 {
+	cfg := m.cfg
+	if cfg.JoinURLs = cfg.dialURLs(cfg.othersOf(ctx, known.urls)); len(cfg.JoinURLs) == 0 {
 		return identity{}, errNobodyElse
 	}
-	cfg := m.cfg
-	cfg.JoinURLs = known.urls
 	heir, err := findCluster(ctx, &cfg)
 	if err == nil && m.id.Cluster != 0 && heir.Cluster != m.id.Cluster {
 		err = fmt.Errorf("the members at %v belong to another cluster", known.urls)
@@ -90,7 +89,7 @@ func (m *Member) findHeir(ctx context.Context, known relatives) (identity, error
 
 // relatives is what a damaged member still knows about its cluster.
 type relatives struct {
-	urls  []string // current or former peer URLs of the other members
+	urls  []string // current or former peer URLs of the members
 	voted bool     // the damaged member was a voter, or was due to become one
 }
 
@@ -101,7 +100,7 @@ func (m *Member) relatives() relatives {
 	add := func(members []membership.Member) {
 		for _, other := range members {
 			for _, url := range other.PeerURLs {
-				if !slices.Contains(m.cfg.PeerURLs, url) && !slices.Contains(known.urls, url) {
+				if !slices.Contains(known.urls, url) {
 					known.urls = append(known.urls, url)
 				}
 			}
@@ -132,7 +131,7 @@ func (m *Member) relativesOnDisk() relatives {
 			defer func() {
 				m.store = nil
 				if err := state.Close(); err != nil {
-					m.cfg.Logger.Warn("the store could not be closed", "err", err)
+					m.cfg.Logger.Warn("store: closing the store failed", "err", err)
 				}
 			}()
 		}
@@ -155,7 +154,7 @@ func (m *Member) inherit(ctx context.Context) error {
 			return nil
 		}
 		if _, err := m.PromoteMember(ctx, m.id.Member); err != nil {
-			m.cfg.Logger.Debug("does not vote yet", "member", hexid.ID(m.id.Member), "err", err)
+			m.limitedLog.Warn("", "store: waiting to be promoted to voter", "member", hexid.ID(m.id.Member), "err", err)
 		}
 	}
 	return nil
@@ -172,57 +171,60 @@ func (m *Member) confirmNew(ctx context.Context) error {
 		return nil // it has participated before, or it joined an existing cluster
 	}
 	members := m.Members()
-	client := &http.Client{Transport: &http.Transport{TLSClientConfig: httpTLS(m.cfg.PeerClientTLS)}, Timeout: m.cfg.electionTimeout()}
-	defer client.CloseIdleConnections()
-	answered := map[uint64]bool{}
-	told := time.Now()
+	responded := map[uint64]bool{}
+	began := time.Now()
 	for {
 		for _, other := range members.Members {
-			if other.ID == m.id.Member || answered[other.ID] {
-				continue
-			}
 			for _, url := range other.PeerURLs {
-				known, err := askMembers(ctx, client, http.MethodGet, url, membership.Member{PeerURLs: m.cfg.PeerURLs})
-				if errors.Is(err, errNotListed) && known.Cluster == m.id.Cluster {
-					known.Member, err = m.id.Member, nil // its peer URLs may have changed
+				if other.ID == m.id.Member || responded[other.ID] {
+					break
 				}
-				if all := (membership.List{Members: known.Members}); err == nil && known.Cluster == m.id.Cluster && all.Find(m.id.Member) == nil {
+				view, err := m.viewOf(ctx, url)
+				if err != nil {
+					if time.Since(began) > m.cfg.electionTimeout() && ctx.Err() == nil {
+						m.limitedLog.Warn(url, "store: waiting for the other founding members", "url", url, "err", err)
+					}
+					continue
+				}
+				if all := (membership.List{Members: view.Members}); all.Find(m.id.Member) == nil {
 					// This founding member was removed by an operator or the autopilot, and must
 					// not rejoin on its own.
 					return fmt.Errorf("%w; to let it join anew, empty its data directory and start it with --join %s", raftnode.ErrRemoved, url)
 				}
-				if err != nil {
-					if now := time.Now(); now.Sub(told) >= tellWaiting {
-						told = now
-						m.cfg.Logger.Info("waits for the other first members", "url", url, "err", err)
-					}
-					continue
-				}
-				answered[other.ID] = true
-				if known.Cluster == m.id.Cluster && known.wasHere() {
+				if view.hasRunBefore() {
 					return fmt.Errorf("%w: the data directory is new, but member %x is not", raftnode.ErrLost, m.id.Member)
 				}
-				break
+				responded[other.ID] = true
 			}
 		}
-		if len(answered) >= len(members.Members)/2 || !wait.For(ctx, m.cfg.TickInterval) {
+		if len(responded) >= len(members.Members)/2 || !wait.For(ctx, m.cfg.TickInterval) {
 			return nil
 		}
 	}
 }
 
-// tellWaiting is how often a founding member logs that it is waiting for its peers.
-const tellWaiting = 10 * time.Second
+// viewOf returns this member's identity with the member list of the peer at url.
+func (m *Member) viewOf(ctx context.Context, url string) (identity, error) {
+	ctx, cancel := context.WithTimeout(ctx, m.cfg.electionTimeout())
+	defer cancel()
+	view, err := requestMembers(ctx, &m.cfg, url, nil)
+	if err == nil && view.Cluster != m.id.Cluster {
+		err = fmt.Errorf("it belongs to cluster %x, not %x: all founding members need the same --initial-cluster and --initial-cluster-token",
+			view.Cluster, m.id.Cluster)
+	}
+	view.Member = m.id.Member
+	return view, err
+}
 
 // checkSnapshots verifies the snapshot files once after startup, because damage would otherwise go
 // unnoticed until they are needed. If one is damaged, a new snapshot is written at once.
 func (m *Member) checkSnapshots(ctx context.Context) error {
 	damaged, err := m.snapshots.RemoveDamaged(ctx)
 	for _, err := range damaged {
-		m.cfg.Logger.Error("removed a damaged snapshot and makes a new one", "err", err)
+		m.cfg.Logger.Error("store: removed a damaged snapshot; writing a new one", "err", err)
 	}
 	if err != nil && ctx.Err() == nil {
-		m.cfg.Logger.Warn("the snapshots could not be checked", "err", err)
+		m.cfg.Logger.Warn("store: verifying the snapshots failed", "err", err)
 	}
 	if len(damaged) > 0 {
 		m.history.SaveSnapshot()
@@ -270,7 +272,7 @@ func (d dataDir) checkTrust(path string, damage error) error {
 }
 
 // putAside renames a damaged file or directory instead of deleting it, because it may hold the last
-// copy of some data. A damaged store is deleted once the member has opened successfully.
+// copy of some data. See removeDamaged.
 func (d dataDir) putAside(path string) error {
 	if err := d.fs.RemoveAll(path + damagedSuffix); err != nil {
 		return fmt.Errorf("put %s aside: %w", path, err)
@@ -279,6 +281,23 @@ func (d dataDir) putAside(path string) error {
 		return fmt.Errorf("put %s aside: %w", path, err)
 	}
 	return disk.SyncDir(d.fs, d.fs.PathDir(path))
+}
+
+// removeDamaged deletes the damaged store and all damaged snapshots but the newest, which stays for
+// diagnosis. It is called after the member has opened successfully without them.
+func (d dataDir) removeDamaged() error {
+	names, err := d.fs.List(d.snapshots())
+	if err != nil {
+		return err
+	}
+	names = slices.DeleteFunc(names, func(name string) bool { return !strings.HasSuffix(name, ".snap"+damagedSuffix) })
+	slices.Sort(names) // in log order
+	for _, name := range names[:max(len(names)-1, 0)] {
+		if err := d.fs.Remove(d.fs.PathJoin(d.snapshots(), name)); err != nil {
+			return err
+		}
+	}
+	return d.fs.RemoveAll(d.store() + damagedSuffix)
 }
 
 // damagedSuffix marks what putAside has renamed.

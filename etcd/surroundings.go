@@ -29,7 +29,7 @@ type prompt interface {
 
 // peers is the part of transport.Transport that a Member uses.
 type peers interface {
-	SetPeer(id uint64, addresses []string)
+	SetPeer(id uint64, urls []string)
 	RemovePeer(id uint64)
 	ConnectedFor(id uint64) time.Duration
 }

@@ -1,41 +1,25 @@
 package etcd_test
 
 import (
-	"crypto/tls"
-	"net"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/xebec-io/xebec/etcd"
 	"github.com/xebec-io/xebec/etcd/etcdtest"
-	"github.com/xebec-io/xebec/internal/pki"
 	"github.com/xebec-io/xebec/internal/porttest"
 )
 
-// Members talk by mutual TLS: raft, calls and the question of a newcomer.
+// Members use mutual TLS for raft, for RPCs and for a joining member's request.
 func TestMutualTLS(t *testing.T) {
-	authority, err := pki.NewAuthority("test", time.Now())
-	if err != nil {
-		t.Fatal(err)
-	}
-	pair, err := authority.Issue(pki.Subject{User: "member", IPs: []net.IP{net.IPv4(127, 0, 0, 1)}}, time.Now())
-	if err != nil {
-		t.Fatal(err)
-	}
-	cert, err := pair.TLS()
-	if err != nil {
-		t.Fatal(err)
-	}
+	server, client := peerTLS(t)
 	secure := func(c *etcd.Config) {
 		c.InitialCluster = strings.ReplaceAll(c.InitialCluster, "http://", "https://")
 		for i := range c.PeerURLs {
 			c.PeerURLs[i] = strings.ReplaceAll(c.PeerURLs[i], "http://", "https://")
 		}
-		c.PeerTLS = &tls.Config{Certificates: []tls.Certificate{cert}, ClientCAs: authority.Pool(), ClientAuth: tls.RequireAndVerifyClientCert}
-		c.PeerClientTLS = &tls.Config{Certificates: []tls.Certificate{cert}, RootCAs: authority.Pool()}
+		c.PeerTLS, c.PeerClientTLS = server, client
 	}
 	members := etcdtest.Start(t, 2, secure)
 	put(t, members[0], "a", "1", 0)

@@ -6,6 +6,8 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/xebec-io/xebec/etcd/membership"
 )
 
 // way leads from one machine to another, in one direction.
@@ -20,9 +22,9 @@ type directory struct {
 	removed   map[uint64]bool
 }
 
-func (d *directory) SetPeer(id uint64, addresses []string) {
+func (d *directory) SetPeer(id uint64, urls []string) {
 	if !d.removed[id] {
-		d.addresses[id] = addresses
+		d.addresses[id] = membership.Addresses(urls)
 	}
 }
 

@@ -106,7 +106,7 @@ func (l *Log) open() (*Recovered, error) {
 	}
 	var err error
 	if l.lock, err = l.cfg.FS.Lock(l.cfg.FS.PathJoin(l.cfg.Dir, "LOCK")); err != nil {
-		return nil, fmt.Errorf("lock %s, is another process using it? %w", l.cfg.Dir, err)
+		return nil, fmt.Errorf("lock %s: %w", l.cfg.Dir, err)
 	}
 	recovered, err := l.load()
 	if err != nil {

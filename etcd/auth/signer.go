@@ -2,6 +2,7 @@ package auth
 
 import (
 	"crypto"
+	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -57,6 +58,9 @@ func newSigner(options map[string]string) (*Signer, error) {
 	}
 	var private, public []byte
 	for name, value := range options {
+		if value == "" { // as in etcd, the same as no option
+			continue
+		}
 		var err error
 		switch name {
 		case "sign-method":
@@ -67,7 +71,7 @@ func newSigner(options map[string]string) (*Signer, error) {
 		case "pub-key":
 			public, err = os.ReadFile(value)
 		default:
-			err = fmt.Errorf("unknown option")
+			err = errors.New("unknown option")
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%w: %s: %w", ErrInvalidOptions, name, err)

@@ -6,12 +6,13 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"net"
 	"net/url"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"go.etcd.io/etcd/client/pkg/v3/types"
 )
 
 // NewID makes the ID of a member as etcd does: the first 8 bytes, big-endian, of the SHA-1 of its sorted peer URLs, the cluster's
@@ -79,55 +80,25 @@ func ParseInitialCluster(text, token string) ([]Member, error) {
 	return members, nil
 }
 
-// ParseURLs checks a list of http and https URLs without a path and sorts it.
+// ParseURLs validates and sorts a list of URLs. As in etcd, each is http://host:port or
+// https://host:port, or names a Unix socket: unix://PATH, or unixs://PATH with TLS.
 func ParseURLs(list []string) ([]string, error) {
-	if len(list) == 0 {
-		return nil, errors.New("no URLs given")
+	urls, err := types.NewURLs(list)
+	if err != nil {
+		return nil, err
 	}
-	var out []string
-	for _, text := range list {
-		u, err := url.Parse(strings.TrimSpace(text))
-		if err != nil {
-			return nil, err
+	for _, u := range urls {
+		if u.Host+u.Path == "" {
+			return nil, fmt.Errorf("URL %q names no socket", &u)
 		}
-		if u.Scheme != "http" && u.Scheme != "https" {
-			return nil, fmt.Errorf("URL %q does not begin with http:// or https://", text)
-		}
-		if _, _, err := net.SplitHostPort(u.Host); err != nil {
-			return nil, fmt.Errorf("URL %q does not have the form scheme://host:port", text)
-		}
-		if u.Path != "" {
-			return nil, fmt.Errorf("URL %q has a path", text)
-		}
-		out = append(out, u.String())
 	}
-	slices.Sort(out)
-	return slices.Compact(out), nil
+	return slices.Compact(urls.StringSlice()), nil
 }
 
-// ParseClientURLs is ParseURLs for where clients go, which may also be a socket on the same machine: unix://PATH, or unixs://PATH with TLS.
-func ParseClientURLs(list []string) ([]string, error) {
-	var sockets, others []string
-	for _, text := range list {
-		text = strings.TrimSpace(text)
-		if scheme, path, _ := strings.Cut(text, "://"); scheme == "unix" || scheme == "unixs" {
-			if path == "" {
-				return nil, fmt.Errorf("URL %q names no socket", text)
-			}
-			sockets = append(sockets, text)
-			continue
-		}
-		others = append(others, text)
-	}
-	if len(others) > 0 || len(sockets) == 0 {
-		var err error
-		if others, err = ParseURLs(others); err != nil {
-			return nil, err
-		}
-	}
-	slices.Sort(sockets)
-	return append(others, slices.Compact(sockets)...), nil
-}
+// ParseClientURLs is the same as ParseURLs.
+//
+// Deprecated: Use ParseURLs.
+func ParseClientURLs(list []string) ([]string, error) { return ParseURLs(list) }
 
 // Addresses returns the host:port of each URL.
 func Addresses(urls []string) []string {

@@ -56,6 +56,8 @@ const (
 type List struct {
 	Members []Member
 	Removed map[uint64]bool // IDs that must never come back
+	// LearnerLimit replaces MaxLearners in CheckAdd, unless it is 0. A negative limit allows none.
+	LearnerLimit int
 }
 
 // Find returns the member with the ID, or nil.
@@ -128,7 +130,7 @@ func (l *List) CheckAdd(m Member, active func(uint64) bool) error {
 				learners++
 			}
 		}
-		if learners >= MaxLearners && !m.Standby || learners >= MaxStandbys {
+		if limit := cmp.Or(l.LearnerLimit, MaxLearners); learners >= limit && (!m.Standby || learners >= MaxStandbys) {
 			return ErrTooManyLearners
 		}
 		if m.Standby {

@@ -28,7 +28,6 @@ import (
 	"github.com/xebec-io/xebec/etcd"
 	"github.com/xebec-io/xebec/etcd/etcdtest"
 	"github.com/xebec-io/xebec/etcd/rpc"
-	"github.com/xebec-io/xebec/internal/porttest"
 )
 
 func cheap(cfg *etcd.Config) { cfg.BcryptCost = bcrypt.MinCost }
@@ -269,22 +268,7 @@ func TestWebTokens(t *testing.T) {
 // serve runs a server on a port of its own until the test ends.
 func serve(t *testing.T, cfg rpc.Config, secured *tls.Config) (address string) {
 	t.Helper()
-	listener := porttest.Listen(t)
-	cfg.Ports = []rpc.Port{{Listener: listener, TLS: secured}}
-	server, err := rpc.New(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	ctx, stop := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() { ended <- server.Run(ctx) }()
-	t.Cleanup(func() {
-		stop()
-		if err := <-ended; err != nil {
-			t.Error(err)
-		}
-	})
-	return listener.Addr().String()
+	return servePorts(t, cfg, rpc.Port{TLS: secured})[0]
 }
 
 // A client without a token is who its certificate says.
@@ -336,5 +320,15 @@ func TestCommonNames(t *testing.T) {
 			t.Errorf("put %s: %v, want %v", tc.key, err, tc.want)
 		}
 		c.Close()
+	}
+}
+
+// An empty --auth-token turns password logins off.
+func TestNoTokens(t *testing.T) {
+	m := etcdtest.Start(t, 1, func(c *etcd.Config) { cheap(c); c.NoTokens = true })[0]
+	c := m.Client(t)
+	secure(t, c)
+	if _, err := c.Authenticate(within(t), "root", "root"); !errors.Is(err, rpctypes.ErrAuthFailed) {
+		t.Errorf("login: %v", err)
 	}
 }

@@ -22,7 +22,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 )
 
-// The gateway serves the gRPC services as JSON over HTTP/1, for example POST /v3/kv/range with a
+// The gateway serves the gRPC services as JSON over HTTP, for example POST /v3/kv/range with a
 // RangeRequest. Paths and bodies are the same as in etcd, which uses grpc-gateway: bytes are
 // base64, 64-bit integers are strings, fields have their .proto names, and unset fields are
 // omitted. A response stream has one {"result": ...} per line.
@@ -32,12 +32,24 @@ import (
 // headerPrefix marks HTTP headers that become gRPC metadata.
 const headerPrefix = "Grpc-Metadata-"
 
-// addGateway adds a handler for each method of each service.
+// addGateway adds the gateway under /v3/, and under /v3beta/ for older clients.
 func (s *Server) addGateway(mux *http.ServeMux) {
+	gateway := s.overWebSocket(s.newGateway())
+	mux.Handle("/v3/", gateway)
+	mux.HandleFunc("/v3beta/", func(w http.ResponseWriter, r *http.Request) {
+		r = r.Clone(r.Context())
+		r.URL.Path = "/v3/" + strings.TrimPrefix(r.URL.Path, "/v3beta/")
+		gateway.ServeHTTP(w, r)
+	})
+}
+
+// newGateway returns a handler with a path for each method of each service.
+func (s *Server) newGateway() http.Handler {
+	handlers := map[string]http.HandlerFunc{}
 	for _, service := range s.services() {
 		for _, m := range service.desc.Methods {
 			for _, path := range paths(service.desc.ServiceName, m.MethodName) {
-				mux.HandleFunc("POST "+path, func(w http.ResponseWriter, r *http.Request) { s.callUnary(w, r, service.handler, m.Handler) })
+				handlers[path] = func(w http.ResponseWriter, r *http.Request) { s.callUnary(w, r, service.handler, m.Handler) }
 			}
 		}
 		for _, stream := range service.desc.Streams {
@@ -46,14 +58,21 @@ func (s *Server) addGateway(mux *http.ServeMux) {
 				IsClientStream: stream.ClientStreams, IsServerStream: stream.ServerStreams,
 			}
 			for _, path := range paths(service.desc.ServiceName, stream.StreamName) {
-				mux.HandleFunc("POST "+path, func(w http.ResponseWriter, r *http.Request) {
+				handlers[path] = func(w http.ResponseWriter, r *http.Request) {
 					s.callStream(w, r, service.handler, info, stream.Handler)
-				})
+				}
 			}
 		}
 	}
-	mux.HandleFunc("/v3/", func(w http.ResponseWriter, r *http.Request) {
-		writeStatus(w, status.Error(codes.NotFound, "Not Found"))
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch handler := handlers[r.URL.Path]; {
+		case handler == nil:
+			writeStatus(w, status.Error(codes.NotFound, "Not Found"))
+		case r.Method != http.MethodPost:
+			writeStatus(w, status.Error(codes.Unimplemented, "Method Not Allowed"))
+		default:
+			handler(w, r)
+		}
 	})
 }
 
@@ -116,8 +135,10 @@ func (s *Server) callStream(w http.ResponseWriter, r *http.Request, service any,
 		return
 	}
 	// A stream may end before its body is read, and net/http would then panic when it reads the
-	// next request on the connection.
-	w.Header().Set("Connection", "close")
+	// next request on an HTTP/1 connection.
+	if r.ProtoMajor == 1 {
+		w.Header().Set("Connection", "close")
+	}
 	body := s.newReader(w, r)
 	stream := &jsonStream{ctx: incoming(r), receive: body.next, w: w}
 	if !info.IsClientStream {

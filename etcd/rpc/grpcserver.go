@@ -16,14 +16,14 @@ import (
 	"github.com/xebec-io/xebec/etcd/wire"
 )
 
-// front is the gRPC server on which the services are registered: wire.Server or grpc-go's.
-type front interface {
+// grpcServer is the gRPC server on which the services are registered: wire.Server or grpc-go's.
+type grpcServer interface {
 	grpc.ServiceRegistrar
 	// Run serves until ctx is cancelled, and then waits up to stopTime for active calls to finish.
 	Run(ctx context.Context, l net.Listener) error
 }
 
-func (s *Server) newWire() front {
+func (s *Server) newWire() grpcServer {
 	keepalive := s.cfg.Keepalive
 	server := wire.New(wire.Config{
 		Credentials: connected{},
@@ -38,7 +38,7 @@ func (s *Server) newWire() front {
 	return server
 }
 
-func (s *Server) newGRPC() front {
+func (s *Server) newGRPC() stock {
 	maxStreams := s.cfg.MaxStreams
 	if maxStreams == 0 {
 		maxStreams = math.MaxUint32
@@ -58,7 +58,7 @@ func (s *Server) newGRPC() front {
 	return stock{server}
 }
 
-// stock adapts grpc-go's server to front.
+// stock adapts grpc-go's server to grpcServer.
 type stock struct{ *grpc.Server }
 
 func (s stock) Run(ctx context.Context, l net.Listener) error {

@@ -1,10 +1,14 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"expvar"
 	"fmt"
+	"log/slog"
+	"math"
 	"net"
 	"net/http"
 	"net/http/pprof"
@@ -21,37 +25,37 @@ import (
 	"github.com/xebec-io/xebec/etcd/switchboard"
 )
 
-// newHTTP returns the HTTP/1 server. With monitorsOnly it serves only health and metrics, for
-// dedicated monitoring ports.
-func (s *Server) newHTTP(monitorsOnly bool) *http.Server {
+// idleTimeout closes HTTP connections without requests. It is long, because etcd has none and some
+// connection pools do not expect one.
+const idleTimeout = 2 * time.Hour
+
+// newHTTP returns the server for the HTTP connections of a port. Requests are cancelled with ctx.
+func (s *Server) newHTTP(ctx context.Context, serves Protocols) *http.Server {
 	mux := http.NewServeMux()
 	s.addHealth(mux)
 	if s.cfg.Gatherer != nil {
-		mux.Handle("GET /metrics", promhttp.HandlerFor(s.cfg.Gatherer, promhttp.HandlerOpts{}))
+		mux.Handle("/metrics", promhttp.HandlerFor(s.cfg.Gatherer, promhttp.HandlerOpts{}))
 	}
-	if !monitorsOnly {
-		mux.HandleFunc("GET /version", func(w http.ResponseWriter, _ *http.Request) {
-			writeJSON(w, http.StatusOK, version.Versions{
-				Server: version.Version, Cluster: dbfile.StorageVersion, Storage: dbfile.StorageVersion,
-			})
-		})
-		mux.Handle("GET /debug/vars", expvar.Handler())
+	var handler http.Handler = mux
+	if serves&HTTP != 0 {
+		s.addClientPaths(mux)
+		handler = s.checkBrowser(mux)
 	}
-	if !monitorsOnly && !s.cfg.NoGateway {
-		s.addGateway(mux)
+	if serves&GRPC != 0 {
+		handler = s.withGRPC(handler)
 	}
-	if !monitorsOnly && s.cfg.Profiling {
-		mux.HandleFunc("/debug/pprof/", pprof.Index)
-		mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
-		mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
-		mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
-		mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
-	}
+	var protocols http.Protocols
+	protocols.SetHTTP1(true)
+	protocols.SetUnencryptedHTTP2(true) // the switchboard terminates TLS
 	return &http.Server{
-		Handler:           s.admit(mux),
+		Handler:           handler,
+		Protocols:         &protocols,
+		HTTP2:             &http.HTTP2Config{MaxConcurrentStreams: int(min(cmp.Or(s.cfg.MaxStreams, 1<<14), math.MaxInt32))},
 		ReadHeaderTimeout: 10 * time.Second,
-		IdleTimeout:       2 * time.Minute,
+		IdleTimeout:       idleTimeout,
 		MaxHeaderBytes:    64 << 10,
+		ErrorLog:          slog.NewLogLogger(s.cfg.Logger.Handler(), slog.LevelDebug),
+		BaseContext:       func(net.Listener) context.Context { return ctx },
 		// Give handlers the same peer information as gRPC does.
 		ConnContext: func(ctx context.Context, conn net.Conn) context.Context {
 			p := &peer.Peer{Addr: conn.RemoteAddr(), LocalAddr: conn.LocalAddr()}
@@ -63,22 +67,64 @@ func (s *Server) newHTTP(monitorsOnly bool) *http.Server {
 	}
 }
 
-// admit controls access from browsers. As in etcd, Config.Origins is the CORS allowlist, and
-// Config.Hosts is a Host header allowlist against DNS rebinding (CVE-2018-5702).
-func (s *Server) admit(next http.Handler) http.Handler {
-	anyOrigin, anyHost := allowsAll(s.cfg.Origins), allowsAll(s.cfg.Hosts)
+// addClientPaths adds the paths that monitoring ports do not have.
+func (s *Server) addClientPaths(mux *http.ServeMux) {
+	mux.HandleFunc("GET /version", func(w http.ResponseWriter, _ *http.Request) {
+		writeJSON(w, http.StatusOK, version.Versions{
+			Server: version.Version, Cluster: dbfile.StorageVersion, Storage: dbfile.StorageVersion,
+		})
+	})
+	mux.Handle("GET /debug/vars", expvar.Handler())
+	if !s.cfg.NoGateway {
+		s.addGateway(mux)
+	}
+	if s.cfg.Profiling {
+		mux.HandleFunc("/debug/pprof/", pprof.Index)
+		mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
+		mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
+		mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
+		mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
+	}
+}
+
+// withGRPC serves the gRPC calls of clients that may mix them with other requests on one HTTP/2
+// connection, such as proxies. It uses grpc-go's http.Handler, as etcd does on its TLS ports.
+func (s *Server) withGRPC(next http.Handler) http.Handler {
+	server := s.newGRPC()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		p, _ := peer.FromContext(r.Context())
-		if host := hostname(r.Host); !anyHost && p.AuthInfo == nil && !slices.Contains(s.cfg.Hosts, host) {
-			s.cfg.Logger.Warn("refused a request for an unknown host", "host", host)
+		if r.ProtoMajor != 2 || !strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc") {
+			next.ServeHTTP(w, r)
+			return
+		}
+		r = r.WithContext(r.Context()) // a copy
+		r.TLS = tlsState(r)
+		server.ServeHTTP(w, r)
+	})
+}
+
+// tlsState returns the state of the request's connection, or nil if it is not encrypted.
+func tlsState(r *http.Request) *tls.ConnectionState {
+	p, _ := peer.FromContext(r.Context())
+	if info, ok := p.AuthInfo.(credentials.TLSInfo); ok {
+		return &info.State
+	}
+	return nil
+}
+
+// checkBrowser controls access from browsers. As in etcd, Config.Origins is the CORS allowlist, and
+// Config.Hosts is a Host header allowlist against DNS rebinding (CVE-2018-5702).
+func (s *Server) checkBrowser(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if host := hostname(r.Host); tlsState(r) == nil && !allows(s.cfg.Hosts, host) {
+			s.rejections.Warn(host, "store: rejected request for a host that is not in --host-whitelist", "host", host, "remote", r.RemoteAddr)
 			http.Error(w, fmt.Sprintf("the host %q is not allowed: use TLS, or add it to --host-whitelist", host), http.StatusMisdirectedRequest)
 			return
 		}
 		origin := r.Header.Get("Origin")
-		if anyOrigin {
+		if allows(s.cfg.Origins, "*") {
 			origin = "*"
 		}
-		if anyOrigin || slices.Contains(s.cfg.Origins, origin) {
+		if allows(s.cfg.Origins, origin) {
 			w.Header().Set("Access-Control-Allow-Methods", "POST, GET, OPTIONS, PUT, DELETE")
 			w.Header().Set("Access-Control-Allow-Origin", origin)
 			w.Header().Set("Access-Control-Allow-Headers", "accept, content-type, authorization")
@@ -90,7 +136,10 @@ func (s *Server) admit(next http.Handler) http.Handler {
 	})
 }
 
-func allowsAll(list []string) bool { return len(list) == 0 || slices.Contains(list, "*") }
+// allows reports whether an allowlist admits a value. An empty list and "*" admit all.
+func allows(list []string, value string) bool {
+	return len(list) == 0 || slices.Contains(list, "*") || slices.Contains(list, value)
+}
 
 func hostname(hostPort string) string {
 	if host, _, err := net.SplitHostPort(hostPort); err == nil {

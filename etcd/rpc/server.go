@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -20,6 +21,7 @@ import (
 	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/etcd"
 	"github.com/xebec-io/xebec/etcd/switchboard"
+	"github.com/xebec-io/xebec/internal/loglimit"
 )
 
 // Config configures a Server.
@@ -93,6 +95,8 @@ type Server struct {
 	streams streams
 	metrics *metrics
 	slow    chan slowCall // to be logged
+
+	rejections *loglimit.Logger // for rejected HTTP requests
 }
 
 // New validates the configuration. It starts no goroutines.
@@ -118,7 +122,7 @@ func New(cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Server{cfg: cfg, metrics: metrics, slow: make(chan slowCall, 64)}, nil
+	return &Server{cfg: cfg, metrics: metrics, slow: make(chan slowCall, 64), rejections: loglimit.New(cfg.Logger)}, nil
 }
 
 func (k *Keepalive) setDefaults() {
@@ -139,53 +143,66 @@ func (k *Keepalive) setDefaults() {
 // Run serves until ctx is cancelled. It then rejects new calls, cancels the streams, and gives
 // other calls stopTime to finish.
 func (s *Server) Run(ctx context.Context) error {
-	server := s.newWire()
+	var server grpcServer
 	if s.cfg.GRPCGo {
 		server = s.newGRPC()
+	} else {
+		server = s.newWire()
 	}
-	web, monitors := s.newHTTP(false), s.newHTTP(true)
-
-	// Cancelling ctx closes the ports and then stops the servers.
 	group, ctx := errgroup.WithContext(ctx)
-	serve := func(what string, serve func(net.Listener) error, l net.Listener) {
-		group.Go(func() error {
-			if err := serve(l); err != nil && ctx.Err() == nil {
-				return fmt.Errorf("serve %s: %w", what, err)
-			}
-			return nil
-		})
-	}
 	for _, port := range s.cfg.Ports {
-		board := switchboard.New([]net.Listener{counted{port.Listener, s.metrics}}, port.TLS)
-		if port.TLS != nil && port.Plain {
-			board.AcceptPlain()
-		}
-		group.Go(func() error { return board.Run(ctx) })
-		if port.Serves == 0 {
-			port.Serves = GRPC | HTTP
-		}
-		if port.Serves&GRPC != 0 {
-			group.Go(func() error { return server.Run(ctx, board.Other()) })
-		} else {
-			board.Other().Close() // this also closes gRPC connections to the port
-		}
-		switch {
-		case port.Serves&HTTP != 0:
-			serve("HTTP", web.Serve, board.HTTP())
-		case port.Serves&Monitors != 0:
-			serve("monitors", monitors.Serve, board.HTTP())
-		default:
-			board.HTTP().Close()
-		}
+		s.servePort(ctx, group, port, server)
 	}
 	group.Go(func() error { return s.watchLeader(ctx) })
 	group.Go(func() error { return s.logSlowCalls(ctx) })
 	group.Go(func() error {
 		<-ctx.Done()
 		s.streams.stop()
-		return errors.Join(web.Close(), monitors.Close())
+		return nil
 	})
 	return group.Wait()
+}
+
+// servePort starts the goroutines that serve a port until ctx is cancelled.
+func (s *Server) servePort(ctx context.Context, group *errgroup.Group, port Port, server grpcServer) {
+	serves := cmp.Or(port.Serves, GRPC|HTTP)
+	route := switchboard.HTTP2ByRequest
+	switch {
+	case serves&GRPC == 0:
+		route = switchboard.HTTP2ToHTTP
+	case serves == GRPC:
+		route = switchboard.HTTP2ToOther
+	}
+	board := switchboard.NewBoard(switchboard.Config{
+		Ports: []switchboard.Port{{Listener: counted{port.Listener, s.metrics}, TLS: port.TLS, Plain: port.Plain}},
+		HTTP2: route, Logger: s.cfg.Logger,
+	})
+	group.Go(func() error { return board.Run(ctx) })
+	if serves&GRPC == 0 {
+		board.Other().Close()
+	} else {
+		group.Go(func() error { return server.Run(ctx, board.Other()) })
+	}
+	if serves == GRPC {
+		board.HTTP().Close()
+	} else {
+		group.Go(func() error { return s.serveHTTP(ctx, board.HTTP(), serves) })
+	}
+}
+
+// serveHTTP serves until ctx is cancelled, and then gives active requests stopTime to finish.
+func (s *Server) serveHTTP(ctx context.Context, l net.Listener, serves Protocols) error {
+	requests, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	server := s.newHTTP(requests, serves)
+	defer server.Close()
+	// The switchboard closes the listener when ctx is cancelled.
+	if err := server.Serve(l); ctx.Err() == nil {
+		return fmt.Errorf("serve HTTP: %w", err)
+	}
+	defer time.AfterFunc(stopTime, cancel).Stop()
+	_ = server.Shutdown(requests) // after a timeout, Close ends the remaining requests
+	return nil
 }
 
 // register adds all services to a server.

@@ -1,91 +1,152 @@
-// Package switchboard lets two servers share one port: clients that speak HTTP/1 go to one, all others to the other.
+// Package switchboard is a connection multiplexer, like cmux: it lets an HTTP server and one other
+// server share a port.
 //
-// etcd's client port answers gRPC beside /health and /metrics, and its peer port answers raft beside /members. A
-// Board accepts the connections, does the TLS handshake, looks at the first bytes that the client sends and hands the
-// connection on. Both protocols of a port must therefore begin with the client.
+// etcd's client port serves gRPC beside /health and /metrics, and its peer port serves raft beside
+// /members. A Board accepts connections, performs the TLS handshake, reads the client's first bytes
+// and hands the connection to one of two listeners. In both protocols the client must speak first.
+//
+// A client may stay silent for any time before its first request, as connection pools do. Such
+// connections are bounded in number, not in time. Every rejected connection is logged with its
+// reason, at a limited rate.
 package switchboard
 
 import (
+	"cmp"
+	"container/list"
 	"context"
 	"crypto/tls"
 	"errors"
 	"io"
+	"log/slog"
 	"net"
+	"sync"
+	"syscall"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/xebec-io/xebec/internal/loglimit"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
+// maxPending bounds the connections whose protocol is not known yet. A further one evicts the
+// oldest, so that silent clients cannot lock others out.
+const maxPending = 4096
+
+var errEvicted = errors.New("the client sent no request, and too many newer connections are waiting")
+
+// Config configures a Board.
+type Config struct {
+	Ports  []Port // at least one; Run closes them
+	HTTP2  HTTP2Route
+	Logger *slog.Logger
+}
+
+// Port is a listener without TLS, and the TLS configuration of its connections.
+type Port struct {
+	net.Listener
+	TLS   *tls.Config // nil: connections are not encrypted
+	Plain bool        // with TLS: also accept plaintext connections
+}
+
+// HTTP2Route says which server gets HTTP/2 connections. Those for the HTTP server arrive without
+// TLS state, so it must enable http.Protocols.UnencryptedHTTP2.
+type HTTP2Route int
+
 const (
-	// decisionTime is what a client has for the handshake and its first bytes.
-	decisionTime = 10 * time.Second
-	// maxUndecided bounds the connections that are in that state; more wait in the kernel's queue.
-	maxUndecided = 512
+	// HTTP2ToOther gives HTTP/2 to the other server. TLS clients that also offer HTTP/1.1 get that.
+	HTTP2ToOther HTTP2Route = iota
+	// HTTP2ToHTTP gives HTTP/2 to the HTTP server.
+	HTTP2ToHTTP
+	// HTTP2ByRequest gives the other server the connections of gRPC clients: all without TLS, and
+	// those with TLS that offer only HTTP/2 and whose first request is a gRPC call.
+	HTTP2ByRequest
 )
 
-// Board is one shared port, or several that serve the same.
+// Board multiplexes one port, or several that serve the same protocols.
 type Board struct {
-	listeners []net.Listener
-	tls       *tls.Config
-	mixed     bool
-	http      *line
-	other     *line
+	ports       []Port
+	http2       HTTP2Route
+	log         *loglimit.Logger
+	http, other *listener
+
+	mu         sync.Mutex // guards pending
+	pending    list.List  // of context.CancelCauseFunc, oldest first
+	maxPending int
 }
 
-// New takes over plain listeners, at least one. With a TLS configuration every connection is encrypted; clients that offer
-// HTTP/1.1 among others (curl, browsers, Go's http.Client) get that, since HTTP/2 means gRPC here.
-func New(listeners []net.Listener, config *tls.Config) *Board {
-	if config != nil {
-		config = config.Clone()
-		config.NextProtos = []string{"http/1.1", "h2"}
+// NewBoard returns a Board for the given ports. It starts no goroutines.
+func NewBoard(cfg Config) *Board {
+	addr := cfg.Ports[0].Addr()
+	b := &Board{
+		http2: cfg.HTTP2, http: newListener(addr, "HTTP"), other: newListener(addr, "gRPC"), maxPending: maxPending,
+		log: loglimit.New(cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))),
 	}
-	addr := listeners[0].Addr()
-	return &Board{listeners: listeners, tls: config, http: newLine(addr), other: newLine(addr)}
+	for _, port := range cfg.Ports {
+		if port.TLS != nil {
+			port.TLS = withALPN(port.TLS, cfg.HTTP2)
+		}
+		b.ports = append(b.ports, port)
+	}
+	return b
 }
 
-// AcceptPlain makes a Board with a TLS configuration take connections without TLS, too. Call it before Run.
-func (b *Board) AcceptPlain() { b.mixed = true }
+// New is NewBoard for listeners that share one TLS configuration, which may be nil.
+func New(listeners []net.Listener, config *tls.Config) *Board {
+	var cfg Config
+	for _, l := range listeners {
+		cfg.Ports = append(cfg.Ports, Port{Listener: l, TLS: config})
+	}
+	return NewBoard(cfg)
+}
 
-// HTTP is the listener for an HTTP/1 server.
+// AcceptPlain sets Port.Plain for all ports. Call it before Run.
+func (b *Board) AcceptPlain() {
+	for i := range b.ports {
+		b.ports[i].Plain = true
+	}
+}
+
+// HTTP returns the listener for the HTTP server. If it is closed, HTTP clients are rejected.
 func (b *Board) HTTP() net.Listener { return b.http }
 
-// Other is the listener for the other server.
+// Other returns the listener for the other server. If it is closed, its clients are rejected.
 func (b *Board) Other() net.Listener { return b.other }
 
-// Run accepts connections until ctx ends, then closes the ports and both listeners. Connections that were handed on stay with their servers.
+// Run accepts connections until ctx is cancelled, then closes the ports and both listeners.
+// Connections that were handed over stay with their servers.
 func (b *Board) Run(ctx context.Context) error {
-	var undecided errgroup.Group
-	undecided.SetLimit(maxUndecided)
-	defer undecided.Wait()
+	var routing sync.WaitGroup
+	defer routing.Wait()
 	defer b.other.Close()
 	defer b.http.Close()
 
 	group, ctx := errgroup.WithContext(ctx)
-	for _, l := range b.listeners {
-		group.Go(func() error { return b.accept(ctx, l, &undecided) })
-		group.Go(func() error { // Accept fails as soon as Close has begun; the port is free when it has ended
+	for _, port := range b.ports {
+		group.Go(func() error { return b.accept(ctx, port, &routing) })
+		group.Go(func() error { // Run waits for Close, because the port is free only after it returns
 			<-ctx.Done()
-			l.Close()
+			port.Close()
 			return nil
 		})
 	}
 	return group.Wait()
 }
 
-func (b *Board) accept(ctx context.Context, l net.Listener, undecided *errgroup.Group) error {
+func (b *Board) accept(ctx context.Context, port Port, routing *sync.WaitGroup) error {
 	for {
-		conn, err := l.Accept()
+		conn, err := port.Accept()
 		switch {
 		case err == nil:
-			undecided.Go(func() error {
-				b.connect(ctx, conn)
-				return nil
+			ctx, release := b.admit(ctx)
+			routing.Go(func() {
+				defer release()
+				b.dispatch(ctx, port, conn)
 			})
 		case ctx.Err() != nil:
 			return nil
-		case temporary(err): // out of file descriptors, mostly: others will be closed soon
+		case temporary(err): // usually out of file descriptors
+			b.log.Warn("", "store: accepting a connection failed", "address", port.Addr().String(), "err", err)
 			wait.For(ctx, 50*time.Millisecond)
 		default:
 			return err
@@ -93,122 +154,54 @@ func (b *Board) accept(ctx context.Context, l net.Listener, undecided *errgroup.
 	}
 }
 
-// connect hands one connection on, or closes it if the client does not say in time what it wants.
-func (b *Board) connect(ctx context.Context, conn net.Conn) {
-	plain := conn // conn changes below, while the function may run
-	stop := context.AfterFunc(ctx, func() { plain.SetDeadline(time.Unix(1, 0)) })
-	conn.SetDeadline(time.Now().Add(decisionTime))
-	conn, first, err := b.meet(ctx, conn)
-	if err != nil || !stop() {
-		stop()
-		conn.Close()
+// admit registers a pending connection. The context is cancelled if the connection is evicted.
+func (b *Board) admit(ctx context.Context) (_ context.Context, release func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.pending.Len() >= b.maxPending {
+		b.pending.Remove(b.pending.Front()).(context.CancelCauseFunc)(errEvicted)
+	}
+	entry := b.pending.PushBack(cancel)
+	return ctx, func() {
+		cancel(nil)
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.pending.Remove(entry)
+	}
+}
+
+// dispatch hands a connection to its server, or closes it.
+func (b *Board) dispatch(ctx context.Context, port Port, raw net.Conn) {
+	stop := context.AfterFunc(ctx, func() { raw.Close() })
+	conn, to, err := b.route(port, raw)
+	if !stop() {
+		err = context.Cause(ctx)
+	}
+	if err == nil {
+		err = to.offer(ctx, conn)
+	}
+	if err == nil {
 		return
 	}
-	conn.SetDeadline(time.Time{})
-	to := b.other
-	switch string(first) {
-	case "GET ", "HEAD", "POST", "PUT ", "DELE", "OPTI", "PATC":
-		to = b.http
-	}
-	to.offer(&begun{Conn: conn, first: first})
-}
-
-// tlsHandshake is the first byte that a client with TLS sends. No text begins with it.
-const tlsHandshake = 0x16
-
-// meet does the TLS handshake, if there is one, and reads the first bytes that the client then sends. The connection is to be closed also
-// after an error.
-func (b *Board) meet(ctx context.Context, conn net.Conn) (net.Conn, []byte, error) {
-	encrypted := b.tls != nil
-	if b.mixed {
-		first := make([]byte, 1)
-		if _, err := io.ReadFull(conn, first); err != nil {
-			return conn, nil, err
-		}
-		encrypted = first[0] == tlsHandshake
-		conn = &begun{Conn: conn, first: first}
-	}
-	if encrypted {
-		secured := tls.Server(conn, b.tls)
-		if err := secured.HandshakeContext(ctx); err != nil {
-			return conn, nil, err
-		}
-		conn = secured
-	}
-	first := make([]byte, 4)
-	_, err := io.ReadFull(conn, first)
-	return conn, first, err
-}
-
-// begun is a connection of which the first bytes were read already.
-type begun struct {
-	net.Conn
-	first []byte
-}
-
-// Handshake returns what the TLS handshake of a connection that a Board handed on has shown, or nil if it is not encrypted.
-func Handshake(conn net.Conn) *tls.ConnectionState {
-	if c, ok := conn.(*begun); ok {
-		if secured, ok := c.Conn.(*tls.Conn); ok {
-			return new(secured.ConnectionState())
-		}
-	}
-	return nil
-}
-
-func (c *begun) Read(p []byte) (int, error) {
-	if len(c.first) > 0 {
-		n := copy(p, c.first)
-		c.first = c.first[n:]
-		return n, nil
-	}
-	return c.Conn.Read(p)
-}
-
-// NonBlocking is that of package wire, if the connection has one. One with TLS has none.
-func (c *begun) NonBlocking() func([]byte) int {
-	if inner, ok := c.Conn.(interface{ NonBlocking() func([]byte) int }); ok {
-		return inner.NonBlocking()
-	}
-	return nil
-}
-
-// line is the listener of one of the two servers.
-type line struct {
-	addr   net.Addr
-	conns  chan net.Conn
-	ctx    context.Context // ends with Close
-	cancel context.CancelFunc
-}
-
-func newLine(addr net.Addr) *line {
-	ctx, cancel := context.WithCancel(context.Background())
-	return &line{addr: addr, conns: make(chan net.Conn), ctx: ctx, cancel: cancel}
-}
-
-func (l *line) offer(conn net.Conn) {
-	select {
-	case l.conns <- conn:
-	case <-l.ctx.Done():
-		conn.Close()
+	raw.Close()
+	if cause := context.Cause(ctx); cause == nil || errors.Is(cause, errEvicted) {
+		b.logRejection(raw, err)
 	}
 }
 
-func (l *line) Accept() (net.Conn, error) {
-	select {
-	case conn := <-l.conns:
-		return conn, nil
-	case <-l.ctx.Done():
-		return nil, net.ErrClosed
+func (b *Board) logRejection(conn net.Conn, err error) {
+	// TCP health checks and port scanners connect and leave.
+	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
+		return
 	}
+	remote, reason := conn.RemoteAddr().String(), err.Error()
+	host, _, _ := net.SplitHostPort(remote)
+	if op, ok := errors.AsType[*net.OpError](err); ok {
+		reason = op.Err.Error() // without the client's port, which differs every time
+	}
+	b.log.Warn(host+" "+reason, "store: rejected connection", "address", conn.LocalAddr().String(), "remote", remote, "err", err)
 }
-
-func (l *line) Close() error {
-	l.cancel()
-	return nil
-}
-
-func (l *line) Addr() net.Addr { return l.addr }
 
 func temporary(err error) bool {
 	var e interface{ Temporary() bool }

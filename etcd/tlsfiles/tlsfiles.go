@@ -1,8 +1,10 @@
-// Package tlsfiles makes TLS configurations of the files that etcd's flags name: certificates, keys, authorities and revocation lists.
+// Package tlsfiles builds TLS configurations from the files that etcd's flags name: certificates,
+// keys, CA bundles and revocation lists.
 //
-// Files says how one kind of connection is secured, those with clients or those between members. Server and Client make the
-// configurations of its two ends. Certificates and revocation lists are read again for every connection, so that a renewed file counts at
-// once; authorities are read when the program starts. SelfSigned makes the files for who has none.
+// Files describes one kind of connection, client or peer. Server and Client build the
+// configurations of its two ends. Certificates and revocation lists are read for every connection,
+// so a renewed file takes effect at once. CA bundles are read once. SelfSigned generates the files
+// for --auto-tls.
 package tlsfiles
 
 import (
@@ -24,14 +26,18 @@ import (
 // Files secure one kind of connection.
 type Files struct {
 	Cert, Key             string
-	ClientCert, ClientKey string // shown when connecting; "": Cert and Key
-	Authority             string // signs the other side's certificates; "": those of the system
-	Revoked               string // a revocation list in DER or PEM; "": none
+	ClientCert, ClientKey string // for outgoing connections; "": Cert and Key
+	Authority             string // the CA bundle for the other side's certificates; "": the system's
+	Revoked               string // a certificate revocation list in DER or PEM; "": none
 
-	RequireClient bool // refuse clients without a certificate; implied by Authority, as in etcd
-	// A client's certificate must have one of these names, if any are set. Only one of the lists may be used.
+	RequireClient bool // reject clients without a certificate; implied by Authority, as in etcd
+	// If set, a client's certificate must have one of these common names or host names. Only one of
+	// the lists may be used.
 	AllowedNames, AllowedHosts []string
-	// Self means that both sides show the same kind of self-signed certificate, which proves nothing but encrypts.
+	// VerifyAddress rejects a client whose certificate has subject alternative names, none of which
+	// is the address that it connects from.
+	VerifyAddress bool
+	// Self means that both sides use self-signed certificates, which encrypt but do not authenticate.
 	Self bool
 
 	Options
@@ -39,7 +45,7 @@ type Files struct {
 
 // Options are the same for all connections of a program.
 type Options struct {
-	CipherSuites           []uint16 // nil: Go's choice
+	CipherSuites           []uint16 // nil: Go's defaults
 	MinVersion, MaxVersion uint16   // 0: TLS 1.2, and the newest
 }
 
@@ -62,9 +68,9 @@ func ParseOptions(suites []string, minVersion, maxVersion string) (Options, erro
 	}
 	switch {
 	case o.MaxVersion != 0 && o.MinVersion > o.MaxVersion:
-		return o, fmt.Errorf("the least TLS version, %s, is above the greatest, %s", minVersion, maxVersion)
+		return o, fmt.Errorf("the minimum TLS version, %s, is above the maximum, %s", minVersion, maxVersion)
 	case o.MinVersion == tls.VersionTLS13 && len(suites) > 0:
-		return o, errors.New("cipher suites cannot be chosen when the least version is TLS1.3")
+		return o, errors.New("cipher suites cannot be configured when the minimum TLS version is TLS1.3")
 	}
 	return o, nil
 }
@@ -92,7 +98,7 @@ func version(name string) (uint16, error) {
 	}
 }
 
-// Server is for the side that accepts connections.
+// Server returns the configuration for accepting connections.
 func (f *Files) Server() (*tls.Config, error) {
 	if _, err := load(f.Cert, f.Key); err != nil {
 		return nil, err
@@ -109,10 +115,14 @@ func (f *Files) Server() (*tls.Config, error) {
 		}
 	}
 	config.VerifyConnection = f.verifyClient
+	if f.VerifyAddress {
+		config.GetConfigForClient = withAddressCheck(config.Clone())
+	}
 	return config, nil
 }
 
-// Client is for the side that connects, which needs no certificate unless the other side asks for one.
+// Client returns the configuration for outgoing connections. It needs a certificate only if the
+// server requests one.
 func (f *Files) Client() (*tls.Config, error) {
 	config, err := f.common()
 	if err != nil {
@@ -137,10 +147,10 @@ func (f *Files) Client() (*tls.Config, error) {
 
 func (f *Files) common() (*tls.Config, error) {
 	if (f.ClientCert == "") != (f.ClientKey == "") {
-		return nil, errors.New("the certificate for connecting needs its key, and the key its certificate")
+		return nil, errors.New("the client certificate and its key must be set together")
 	}
 	if len(f.AllowedNames) > 0 && len(f.AllowedHosts) > 0 {
-		return nil, errors.New("allowed common names and allowed hostnames exclude each other")
+		return nil, errors.New("allowed common names and allowed hostnames are mutually exclusive")
 	}
 	if f.Revoked != "" {
 		if _, err := readRevoked(f.Revoked); err != nil {
@@ -163,7 +173,7 @@ func load(cert, key string) (*tls.Certificate, error) {
 	return &pair, nil
 }
 
-// pool is nil, the system's authorities, if no file is named.
+// pool returns the CA pool, or nil for the system's.
 func (f *Files) pool() (*x509.CertPool, error) {
 	if f.Authority == "" {
 		return nil, nil
@@ -171,8 +181,8 @@ func (f *Files) pool() (*x509.CertPool, error) {
 	return pki.ReadPool(f.Authority)
 }
 
-// verifyClient is called after the client's certificate, if it showed one, was found to be signed by the right authority. Unlike other hooks it also runs
-// when an earlier session is resumed.
+// verifyClient checks revocation and the allowed names, after the certificate chain was verified.
+// Unlike VerifyPeerCertificate, this hook also runs for resumed sessions.
 func (f *Files) verifyClient(state tls.ConnectionState) error {
 	if f.Revoked != "" && len(state.PeerCertificates) > 0 {
 		revoked, err := readRevoked(f.Revoked)
@@ -195,7 +205,10 @@ func (f *Files) verifyClient(state tls.ConnectionState) error {
 			return nil
 		}
 	}
-	return errors.New("the client's certificate has none of the allowed names")
+	if len(state.VerifiedChains) == 0 {
+		return errors.New("allowed names are configured, but the client has no verified certificate: set a trusted CA file")
+	}
+	return fmt.Errorf("the client's certificate %q has none of the allowed names", state.VerifiedChains[0][0].Subject)
 }
 
 func (f *Files) allowed(c *x509.Certificate) bool {
@@ -218,11 +231,12 @@ func readRevoked(file string) (*x509.RevocationList, error) {
 	return list, nil
 }
 
-// SelfSigned returns the files of a self-signed certificate for some hosts in dir, which are made if they are not there yet.
+// SelfSigned returns the files of a self-signed certificate for hosts. It creates them in dir if
+// they do not exist.
 func SelfSigned(dir string, hosts []string, lifetime time.Duration) (Files, error) {
 	const name = "self"
 	if lifetime <= 0 {
-		return Files{}, errors.New("a self-signed certificate must count for at least a year")
+		return Files{}, errors.New("a self-signed certificate must be valid for at least a year")
 	}
 	if _, err := pki.Read(dir, name); errors.Is(err, os.ErrNotExist) {
 		authority, err := pki.NewAuthority("xebec-self", time.Now())

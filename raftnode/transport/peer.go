@@ -3,7 +3,6 @@ package transport
 import (
 	"bufio"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -29,9 +28,9 @@ type peer struct {
 	id      uint64
 	removed chan struct{} // closed when the member was removed
 
-	mu        sync.Mutex // guards the rest
-	addresses []string   // from the cluster's member list
-	told      []string   // as advertised in the member's own handshake
+	mu         sync.Mutex // guards the rest
+	addresses  []string   // from the cluster's member list
+	advertised []string   // as advertised in the member's own handshake
 	// Messages without entries are urgent and are sent first. A heartbeat queued behind megabytes
 	// of entries would arrive too late.
 	urgent, entries []*raftpb.Message
@@ -54,10 +53,10 @@ func (p *peer) setAddresses(addresses []string) {
 	p.addresses = slices.Clone(addresses)
 }
 
-func (p *peer) setTold(addresses []string) {
+func (p *peer) setAdvertised(addresses []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.told = addresses
+	p.advertised = addresses
 }
 
 func (p *peer) setConnected(since time.Time) {
@@ -129,7 +128,7 @@ func (p *peer) batch(frame []byte) ([]byte, error) {
 // Followers also stay connected to each other, although they exchange no messages. An election
 // therefore needs no handshake, and its winner knows how long the others have been connected.
 func (p *peer) run(ctx context.Context) {
-	retry, complaint := minRetry, ""
+	retry := minRetry
 	for {
 		select {
 		case <-ctx.Done():
@@ -141,9 +140,8 @@ func (p *peer) run(ctx context.Context) {
 		}
 		conn, err := p.dial(ctx, kindMessages)
 		if err != nil {
-			if err.Error() != complaint && ctx.Err() == nil {
-				complaint = err.Error()
-				p.t.cfg.Logger.Warn("connecting to a member failed", "peer", hexid.ID(p.id), "err", err)
+			if ctx.Err() == nil {
+				p.t.log.Warn(hexid.ID(p.id).String(), "transport: connecting to a peer failed", "peer", hexid.ID(p.id), "err", err)
 			}
 			_, _ = p.batch(nil) // drop them
 			select {
@@ -154,7 +152,7 @@ func (p *peer) run(ctx context.Context) {
 			retry = min(2*retry, maxRetry)
 			continue
 		}
-		retry, complaint = minRetry, ""
+		retry = minRetry
 		signal(p.wake) // send what was queued while connecting
 		p.setConnected(time.Now())
 		p.send(ctx, conn)
@@ -186,7 +184,7 @@ func (p *peer) send(ctx context.Context, conn net.Conn) {
 		}
 		var err error
 		if frame, err = p.batch(beginFrame(frame)); err != nil {
-			p.t.cfg.Logger.Error("encoding a message failed", "peer", hexid.ID(p.id), "err", err)
+			p.t.cfg.Logger.Error("transport: encoding a message failed", "peer", hexid.ID(p.id), "err", err)
 			return
 		}
 		if len(frame) == frameHeader {
@@ -208,19 +206,24 @@ func (p *peer) send(ctx context.Context, conn net.Conn) {
 func (p *peer) dial(ctx context.Context, k kind) (net.Conn, error) {
 	p.mu.Lock()
 	addresses := slices.Clone(p.addresses)
-	for _, address := range p.told {
+	for _, address := range p.advertised {
 		if !slices.Contains(addresses, address) {
 			addresses = append(addresses, address)
 		}
 	}
 	p.mu.Unlock()
-	err := errors.New("its address is not known")
+	if len(addresses) == 0 {
+		return nil, fmt.Errorf("%w: member %x has no known address", ErrUnreachable, p.id)
+	}
+	var errs []error
 	for _, address := range addresses {
-		var conn net.Conn
-		if conn, err = p.connect(ctx, address, k); err == nil {
+		conn, err := p.connect(ctx, address, k)
+		if err == nil {
 			return conn, nil
 		}
+		errs = append(errs, fmt.Errorf("%s: %w", address, err))
 	}
+	err := errors.Join(errs...)
 	if errors.Is(err, ErrRefused) {
 		return nil, err
 	}
@@ -228,31 +231,22 @@ func (p *peer) dial(ctx context.Context, k kind) (net.Conn, error) {
 }
 
 func (p *peer) connect(ctx context.Context, address string, k kind) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
-	defer cancel()
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+	conn, err := Dial(ctx, p.t.withScheme(address), p.t.cfg.ClientTLS)
 	if err != nil {
 		return nil, err
-	}
-	if cfg := p.t.cfg.ClientTLS; cfg != nil {
-		if cfg.ServerName == "" {
-			cfg = cfg.Clone()
-			cfg.ServerName, _, _ = net.SplitHostPort(address)
-		}
-		conn = tls.Client(conn, cfg)
 	}
 	if !p.t.track(conn, p.id) {
 		conn.Close()
 		return nil, errors.New("the transport has ended")
 	}
-	if err := p.greet(conn, k); err != nil {
+	if err := p.handshake(conn, k); err != nil {
 		p.t.release(conn)
 		return nil, err
 	}
 	return conn, nil
 }
 
-func (p *peer) greet(conn net.Conn, k kind) error {
+func (p *peer) handshake(conn net.Conn, k kind) error {
 	conn.SetDeadline(time.Now().Add(helloTimeout))
 	h := hello{Version: version, Kind: k, Cluster: p.t.cfg.ClusterID, Sender: p.t.cfg.ID, Local: p.id, Addresses: p.t.cfg.Addresses}
 	if err := writeFrame(conn, h.append(nil)); err != nil {

@@ -22,20 +22,16 @@ func (t *Transport) serve(ctx context.Context, raw net.Conn) {
 	}
 	conn.SetDeadline(time.Now().Add(helloTimeout))
 	r := bufio.NewReaderSize(conn, 64<<10)
-	b, err := readFrame(r, nil)
+	h, err := readHello(r)
 	if err != nil {
-		t.cfg.Logger.Debug("a connection ended before its greeting", "remote", raw.RemoteAddr(), "err", err)
-		return
-	}
-	h, err := decodeHello(b)
-	if err != nil {
-		t.cfg.Logger.Warn("refused a connection", "remote", raw.RemoteAddr(), "err", err)
-		return
-	}
-	if v, reason := t.judge(h); v != accepted {
-		if t.worthTelling(h.Sender) {
-			t.cfg.Logger.Warn("refused a member", "peer", hexid.ID(h.Sender), "remote", raw.RemoteAddr(), "reason", reason)
+		if ctx.Err() == nil && !errors.Is(err, io.EOF) { // health checks connect and leave
+			host, _, _ := net.SplitHostPort(raw.RemoteAddr().String())
+			t.log.Warn(host, "transport: rejected connection without a valid handshake", "remote", raw.RemoteAddr().String(), "err", err)
 		}
+		return
+	}
+	if v, reason := t.checkHello(h); v != accepted {
+		t.log.Warn(fmt.Sprint(h.Sender, reason), "transport: refused a member", "peer", hexid.ID(h.Sender), "remote", raw.RemoteAddr().String(), "reason", reason)
 		_ = writeFrame(conn, []byte{byte(v)}, []byte(reason)) // the connection is closed either way
 		return
 	}
@@ -58,12 +54,20 @@ func (t *Transport) serve(ctx context.Context, raw net.Conn) {
 		err = t.answerCalls(conn, h.Sender)
 	}
 	if err != nil && ctx.Err() == nil && !errors.Is(err, io.EOF) && !errors.Is(err, net.ErrClosed) {
-		t.cfg.Logger.Debug("a member's connection ended", "peer", hexid.ID(h.Sender), "err", err)
+		t.cfg.Logger.Debug("transport: peer connection ended", "peer", hexid.ID(h.Sender), "err", err)
 	}
 }
 
-// judge decides whether to accept a handshake, and returns the reason if not.
-func (t *Transport) judge(h hello) (verdict, string) {
+func readHello(r *bufio.Reader) (hello, error) {
+	b, err := readFrame(r, nil)
+	if err != nil {
+		return hello{}, err
+	}
+	return decodeHello(b)
+}
+
+// checkHello decides whether to accept a handshake, and returns the reason if not.
+func (t *Transport) checkHello(h hello) (verdict, string) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	switch {
@@ -84,23 +88,6 @@ func (t *Transport) judge(h hello) (verdict, string) {
 	return accepted, ""
 }
 
-// refusalPause is the minimum interval between log lines about rejecting the same member. A stale
-// member keeps reconnecting for as long as it runs.
-const refusalPause = time.Minute
-
-func (t *Transport) worthTelling(refused uint64) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if time.Since(t.refused[refused]) < refusalPause {
-		return false
-	}
-	if len(t.refused) >= maxConnections { // bound the map against made-up sender IDs
-		clear(t.refused)
-	}
-	t.refused[refused] = time.Now()
-	return true
-}
-
 // adopt associates a connection with its sender. A new message connection replaces the sender's old
 // one.
 func (t *Transport) adopt(conn net.Conn, h hello) bool {
@@ -117,7 +104,7 @@ func (t *Transport) adopt(conn net.Conn, h hello) bool {
 		p = t.add(h.Sender)
 	}
 	if p != nil {
-		p.setTold(h.Addresses)
+		p.setAdvertised(h.Addresses)
 		signal(p.back)
 	}
 	if h.Kind == kindMessages {

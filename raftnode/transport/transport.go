@@ -17,6 +17,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/xebec-io/xebec/internal/loglimit"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
@@ -24,11 +25,11 @@ import (
 type Config struct {
 	ID        uint64
 	ClusterID uint64
-	Addresses []string     // host:port addresses advertised to the other members
-	Listener  net.Listener // plain TCP; Run closes it
+	Addresses []string     // advertised to the other members; see SetPeer
+	Listener  net.Listener // without TLS; Run closes it
 	// ServerTLS and ClientTLS secure incoming and outgoing connections. For mutual TLS, ServerTLS
-	// must verify client certificates. Nil means plain TCP, or a Listener that already terminates
-	// TLS.
+	// must verify client certificates. A nil ServerTLS means plain TCP, or a Listener that already
+	// terminates TLS. With a nil ClientTLS, https addresses are verified by the system's CAs.
 	ServerTLS, ClientTLS *tls.Config
 
 	Logger     *slog.Logger
@@ -77,16 +78,16 @@ const (
 type Transport struct {
 	cfg     Config
 	metrics metrics
+	log     *loglimit.Logger // for failures that repeat
 
 	mu      sync.RWMutex // guards the rest
 	peers   map[uint64]*peer
 	removed map[uint64]bool
-	conns   map[net.Conn]uint64  // open connections (below TLS) -> peer ID, or 0 if not yet known
-	inbound map[uint64]net.Conn  // the connection on which each member sends its messages
-	refused map[uint64]time.Time // when each member's rejection was last logged
-	handler Handler              // set while Run runs
-	ctx     context.Context      // of Run
-	group   *errgroup.Group      // of Run
+	conns   map[net.Conn]uint64 // open connections (below TLS) -> peer ID, or 0 if not yet known
+	inbound map[uint64]net.Conn // the connection on which each member sends its messages
+	handler Handler             // set while Run runs
+	ctx     context.Context     // of Run
+	group   *errgroup.Group     // of Run
 }
 
 // New validates the configuration. It starts no goroutines.
@@ -99,11 +100,13 @@ func New(cfg Config) (*Transport, error) {
 	}
 	return &Transport{
 		cfg: cfg, peers: map[uint64]*peer{}, removed: map[uint64]bool{}, conns: map[net.Conn]uint64{}, inbound: map[uint64]net.Conn{},
-		refused: map[uint64]time.Time{}, metrics: newMetrics(cfg.Registerer),
+		metrics: newMetrics(cfg.Registerer), log: loglimit.New(cfg.Logger),
 	}, nil
 }
 
-// SetPeer registers a member or updates its host:port addresses.
+// SetPeer registers a member or updates its addresses. An address is a URL whose scheme (http,
+// https, unix or unixs) says how to connect. It may also be host:port, for a member that uses the
+// same scheme as this one.
 func (t *Transport) SetPeer(id uint64, addresses []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -178,11 +181,12 @@ func (t *Transport) Run(ctx context.Context, h Handler) error {
 			case errors.Is(err, net.ErrClosed):
 				return fmt.Errorf("accept members' connections: %w", err)
 			case err != nil: // out of file descriptors, for instance
-				t.cfg.Logger.Warn("accepting a connection failed", "err", err)
+				t.log.Warn("", "transport: accepting a connection failed", "err", err)
 				wait.For(ctx, maxRetry)
 				continue
 			}
 			if !t.track(conn, 0) {
+				t.log.Warn("", "transport: rejected connection: too many are open", "remote", conn.RemoteAddr().String())
 				conn.Close()
 				continue
 			}

@@ -59,28 +59,38 @@ func (h hello) append(dst []byte) []byte {
 	dst = binary.LittleEndian.AppendUint64(dst, h.Cluster)
 	dst = binary.LittleEndian.AppendUint64(dst, h.Sender)
 	dst = binary.LittleEndian.AppendUint64(dst, h.Local)
-	text := strings.Join(h.Addresses, " ")
+	// Older versions read only the first list, which has no schemes.
+	var hosts []string
+	for _, address := range h.Addresses {
+		hosts = append(hosts, parseAddress(address).target)
+	}
+	return appendList(appendList(dst, hosts), h.Addresses)
+}
+
+func appendList(dst []byte, list []string) []byte {
+	text := strings.Join(list, " ")
 	return append(binary.AppendUvarint(dst, uint64(len(text))), text...)
 }
 
 func decodeHello(b []byte) (hello, error) {
 	if len(b) < helloSize || [4]byte(b) != magic {
-		return hello{}, fmt.Errorf("%w: not a member's greeting", errFrame)
+		return hello{}, fmt.Errorf("%w: not a member's handshake", errFrame)
 	}
 	h := hello{
 		Version: b[4], Kind: kind(b[5]), Cluster: binary.LittleEndian.Uint64(b[6:]),
 		Sender: binary.LittleEndian.Uint64(b[14:]), Local: binary.LittleEndian.Uint64(b[22:]),
 	}
 	b = b[helloSize:]
-	if len(b) == 0 {
-		return h, nil // from an older version that sends no addresses
+	// The second list of addresses replaces the first. Older versions send one or none.
+	for lists := 0; lists < 2 && len(b) > 0; lists++ {
+		size, n := binary.Uvarint(b)
+		if n <= 0 || size > uint64(len(b)-n) {
+			return hello{}, fmt.Errorf("%w: truncated handshake", errFrame)
+		}
+		h.Addresses = strings.Fields(string(b[n : n+int(size)]))
+		h.Addresses = h.Addresses[:min(len(h.Addresses), maxAddresses)]
+		b = b[n+int(size):]
 	}
-	size, n := binary.Uvarint(b)
-	if n <= 0 || size > uint64(len(b)-n) {
-		return hello{}, fmt.Errorf("%w: a greeting that ends in the middle", errFrame)
-	}
-	h.Addresses = strings.Fields(string(b[n : n+int(size)]))
-	h.Addresses = h.Addresses[:min(len(h.Addresses), maxAddresses)]
 	return h, nil
 }
 

@@ -148,7 +148,7 @@ func pick(t *testing.T, rnd *rand.Rand, members []*member) (victim, other *membe
 
 func judge(log string) string {
 	switch {
-	case strings.Contains(log, "begins anew"):
+	case strings.Contains(log, "rejoined under a new member ID"):
 		return anew
 	case strings.Contains(log, "the store is damaged"):
 		return rebuilt
