@@ -2,9 +2,10 @@
 
 GO      ?= go
 VERSION ?= $(shell sed -n 's/^var Version = "\(.*\)"/\1/p' internal/release/release.go)
-LDFLAGS  = -s -w -X github.com/xebec-io/xebec/internal/release.Version=$(VERSION) -X k8s.io/component-base/version.gitVersion=$(CLIENT)
-# What "xebec kubectl version" says: the client compares it with the server's.
+LDFLAGS  = -s -w -X github.com/xebec-io/xebec/internal/release.Version=$(VERSION)
+# The version that programs built from k8s.io/kubernetes report. They compare it with the server's.
 CLIENT  ?= $(shell sed -n 's/^const Kubernetes = "\(.*\)"/\1/p' internal/release/release.go)
+PEER_LDFLAGS = -s -w -X k8s.io/component-base/version.gitVersion=$(CLIENT)
 
 # `make install` puts the program into $(DESTDIR)$(PREFIX)/bin.
 PREFIX  ?= /usr/local
@@ -125,7 +126,7 @@ differential: build
 conformance: ## Kubernetes' conformance tests and helm; rewrites docs/conformance.md; FOCUS=regexp runs some (root, mmdebstrap)
 conformance: build
 	cd test/upstream/conformance/peer && $(GO) build -ldflags '-s -w' -o $(CURDIR)/bin/conformance/ tool
-	cd test/upstream/conformance/peer && $(GO) test -c -vet=off -ldflags '$(LDFLAGS)' -o $(CURDIR)/bin/conformance/ k8s.io/kubernetes/test/e2e
+	cd test/upstream/conformance/peer && $(GO) test -c -vet=off -ldflags '$(PEER_LDFLAGS)' -o $(CURDIR)/bin/conformance/ k8s.io/kubernetes/test/e2e
 	cd bench/peer/etcd && $(GO) build -ldflags '-s -w' -o $(CURDIR)/bin/conformance/etcd go.etcd.io/etcd/server/v3
 	test/upstream/conformance/images.sh bin/conformance
 	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test -tags conformance -count=1 -v -parallel 7 -timeout 2h ./test/upstream/conformance \

@@ -4,20 +4,29 @@ import (
 	"cmp"
 	"context"
 	"os"
+	"os/signal"
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
+	_ "unsafe" // for go:linkname
 
 	"github.com/spf13/cobra"
 	"k8s.io/cli-runtime/pkg/genericclioptions"
 	"k8s.io/cli-runtime/pkg/genericiooptions"
+	_ "k8s.io/client-go/plugin/pkg/client/auth" // kubeconfigs with an auth-provider, as in kubectl
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
+	"k8s.io/component-base/cli"
 	"k8s.io/component-base/logs"
+	"k8s.io/component-base/version"
 	"k8s.io/kubectl/pkg/cmd"
+	"k8s.io/kubectl/pkg/cmd/plugin"
+	"k8s.io/kubectl/pkg/cmd/util"
 
 	"github.com/xebec-io/xebec/bootstrap"
 	"github.com/xebec-io/xebec/internal/access"
+	"github.com/xebec-io/xebec/internal/release"
 )
 
 func kubectlCommand() *cobra.Command {
@@ -29,31 +38,60 @@ where there is none, to whatever kubectl would. With a kubeconfig from "xebec ku
 master that is ready.`,
 		Example:            "  xebec kubectl get pods -A",
 		DisableFlagParsing: true, // all flags are kubectl's
-		RunE: func(c *cobra.Command, args []string) error {
-			given := slices.ContainsFunc(args, func(a string) bool { return a == "--kubeconfig" || strings.HasPrefix(a, "--kubeconfig=") })
-			if file := bootstrap.AdminConfig(bootstrap.Defaults().Dir); !given && readable(file) {
-				// kubectl reads the variable when its command is made.
-				if err := os.Setenv(clientcmd.RecommendedConfigPathEnvVar, file); err != nil {
-					return err
-				}
-			}
-			flags := genericclioptions.NewConfigFlags(true).WithDeprecatedPasswordFlag().WithDiscoveryBurst(300).WithDiscoveryQPS(50)
-			server := sync.OnceValue(func() string { return readyServer(c.Context(), flags) })
-			flags.WrapConfigFn = func(config *rest.Config) *rest.Config {
-				config.Host = cmp.Or(server(), config.Host)
-				return config
-			}
-			kubectl := cmd.NewDefaultKubectlCommandWithArgs(cmd.KubectlOptions{
-				PluginHandler: cmd.NewDefaultPluginHandler([]string{"kubectl"}),
-				Arguments:     append([]string{"kubectl"}, args...),
-				ConfigFlags:   flags,
-				IOStreams:     genericiooptions.IOStreams{In: os.Stdin, Out: os.Stdout, ErrOut: os.Stderr},
-			})
-			logs.AddFlags(kubectl.PersistentFlags())
-			kubectl.SetArgs(args)
-			return kubectl.ExecuteContext(c.Context())
-		},
+		RunE:               func(c *cobra.Command, args []string) error { return runKubectl(c.Context(), args) },
 	}
+}
+
+// runKubectl does what the main function of kubectl does, with another default kubeconfig and
+// failover between masters. kubectl prints its errors and exits by itself.
+func runKubectl(ctx context.Context, args []string) error {
+	given := slices.ContainsFunc(args, func(a string) bool { return a == "--kubeconfig" || strings.HasPrefix(a, "--kubeconfig=") })
+	if file := bootstrap.AdminConfig(bootstrap.Defaults().Dir); !given && readable(file) {
+		if err := os.Setenv(clientcmd.RecommendedConfigPathEnvVar, file); err != nil {
+			return err
+		}
+	}
+	if err := setKubectlVersion(); err != nil {
+		return err
+	}
+	// Most of kubectl's commands ignore the context, so main's handler would swallow a signal.
+	signal.Reset(syscall.SIGINT, syscall.SIGTERM)
+	// kubectl reads os.Args for its user agent, the default field manager and --record.
+	os.Args = append([]string{"kubectl"}, args...)
+	// The verbosity applies to plugins and kuberc, before flag parsing reports an invalid value.
+	_, _ = logs.GlogSetter(cmd.GetLogVerbosity(os.Args))
+
+	streams := genericiooptions.IOStreams{In: os.Stdin, Out: os.Stdout, ErrOut: os.Stderr}
+	flags := genericclioptions.NewConfigFlags(true).WithDeprecatedPasswordFlag().WithDiscoveryBurst(300).WithDiscoveryQPS(50).WithWarningPrinter(streams)
+	server := sync.OnceValue(func() string { return readyServer(ctx, flags) })
+	flags.WrapConfigFn = func(config *rest.Config) *rest.Config {
+		config.Host = cmp.Or(server(), config.Host)
+		return config
+	}
+	util.CheckErr(cli.RunNoErrOutput(cmd.NewDefaultKubectlCommandWithArgs(cmd.KubectlOptions{
+		PluginHandler: cmd.NewDefaultPluginHandler(plugin.ValidPluginFilenamePrefixes),
+		Arguments:     os.Args,
+		ConfigFlags:   flags,
+		IOStreams:     streams,
+	})))
+	return nil
+}
+
+// Kubernetes sets these variables with linker flags and has no function for it. Linking to them
+// gives `kubectl version` the right version in every build, also after a plain `go build`.
+var (
+	//go:linkname kubectlVersion k8s.io/component-base/version.gitVersion
+	kubectlVersion string
+	//go:linkname kubectlMajor k8s.io/component-base/version.gitMajor
+	kubectlMajor string
+	//go:linkname kubectlMinor k8s.io/component-base/version.gitMinor
+	kubectlMinor string
+)
+
+func setKubectlVersion() error {
+	kubectlVersion = release.Kubernetes
+	kubectlMajor, kubectlMinor, _ = strings.Cut(version.DefaultKubeBinaryVersion, ".")
+	return version.SetDynamicVersion(kubectlVersion)
 }
 
 // readyServer returns a master to fail over to. It is empty if the user chose a server, or if there
