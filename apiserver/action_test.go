@@ -43,21 +43,7 @@ func TestLog(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 
-	address := kubelet.Listener.Addr().(*net.TCPAddr)
-	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n"}}
-	node, err := s.CoreV1().Nodes().Create(ctx, node, metav1.CreateOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	node.Status.Addresses = []corev1.NodeAddress{{Type: corev1.NodeInternalIP, Address: address.IP.String()}}
-	node.Status.DaemonEndpoints.KubeletEndpoint.Port = int32(address.Port)
-	if _, err := s.CoreV1().Nodes().UpdateStatus(ctx, node, metav1.UpdateOptions{}); err != nil {
-		t.Fatal(err)
-	}
-	makePod(t, ctx, s, "p")
-	if err := s.CoreV1().Pods("default").Bind(ctx, &corev1.Binding{ObjectMeta: metav1.ObjectMeta{Name: "p"}, Target: corev1.ObjectReference{Name: "n"}}, metav1.CreateOptions{}); err != nil {
-		t.Fatal(err)
-	}
+	bindToKubelet(t, ctx, s, "p", kubelet)
 	log, err := s.CoreV1().Pods("default").GetLogs("p", &corev1.PodLogOptions{Follow: true}).Stream(ctx)
 	if err != nil {
 		t.Fatal(err)
@@ -84,6 +70,68 @@ func TestLog(t *testing.T) {
 	}
 	if text, err := s.CoreV1().RESTClient().Get().AbsPath("/api/v1/nodes/n/proxy/stats").DoRaw(ctx); err != nil || string(text) != "/stats\n\n" {
 		t.Errorf("the node's proxy answers %q, %v", text, err)
+	}
+}
+
+// bindToKubelet creates a pod on the node "n", whose kubelet is the given server.
+func bindToKubelet(t *testing.T, ctx context.Context, s *apitest.Server, pod string, kubelet *httptest.Server) {
+	t.Helper()
+	address := kubelet.Listener.Addr().(*net.TCPAddr)
+	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n"}}
+	node, err := s.CoreV1().Nodes().Create(ctx, node, metav1.CreateOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	node.Status.Addresses = []corev1.NodeAddress{{Type: corev1.NodeInternalIP, Address: address.IP.String()}}
+	node.Status.DaemonEndpoints.KubeletEndpoint.Port = int32(address.Port)
+	if _, err := s.CoreV1().Nodes().UpdateStatus(ctx, node, metav1.UpdateOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	makePod(t, ctx, s, pod)
+	binding := &corev1.Binding{ObjectMeta: metav1.ObjectMeta{Name: pod}, Target: corev1.ObjectReference{Name: "n"}}
+	if err := s.CoreV1().Pods("default").Bind(ctx, binding, metav1.CreateOptions{}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Clients offer the same list of subprotocols for every kind of stream. The one that is chosen must
+// exist for that kind.
+func TestWebSocketProtocolFitsTheStream(t *testing.T) {
+	const v4, v5, tunnel = "v4.channel.k8s.io", "v5.channel.k8s.io", "SPDY/3.1+portforward.k8s.io"
+	// Like a real kubelet, this one chooses among the protocols of all streams, whatever the path.
+	kubelet := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if socket, err := (&websocket.Upgrader{Subprotocols: []string{v5, tunnel, v4}}).Upgrade(w, r, nil); err == nil {
+			socket.Close()
+		}
+	}))
+	defer kubelet.Close()
+	s := apitest.Start(t, func(c *apiserver.Config) { c.Kubelet = kubelet.Client().Transport })
+	bindToKubelet(t, t.Context(), s, "p", kubelet)
+	pod := "ws" + strings.TrimPrefix(s.HTTP(t).Host, "http") + "/api/v1/namespaces/default/pods/p/"
+	for _, c := range []struct {
+		path    string
+		offered []string
+		want    string
+	}{
+		{"portforward?ports=80", []string{v5, v4}, v4},
+		{"portforward", []string{v5, tunnel}, tunnel},
+		{"portforward?ports=80", []string{v5}, "400 Bad Request"},
+		{"portforward?ports=80", nil, ""},
+		{"exec?command=ls", []string{v5, v4}, v5},
+		{"exec?command=ls", []string{tunnel, v4}, v4},
+		{"attach", []string{tunnel}, "400 Bad Request"},
+	} {
+		var got string
+		socket, response, err := (&websocket.Dialer{Subprotocols: c.offered}).DialContext(t.Context(), pod+c.path, nil)
+		if err == nil {
+			got = socket.Subprotocol()
+			socket.Close()
+		} else if response != nil {
+			got = response.Status
+		}
+		if got != c.want {
+			t.Errorf("%s with %q: got %q (%v), want %q", c.path, c.offered, got, err, c.want)
+		}
 	}
 }
 

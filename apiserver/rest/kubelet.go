@@ -13,14 +13,17 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/gorilla/websocket"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/util/portforward"
+	"k8s.io/apimachinery/pkg/util/remotecommand"
 )
 
-// kubeletPort is where kubelets listen if their node does not say.
+// kubeletPort is the default for a node whose status has no port.
 const kubeletPort = 10250
 
-// log passes a request for a container's output on to the pod's kubelet.
+// log proxies a request for a container's log to the pod's kubelet.
 func (c *call) log() error {
 	pod, container, err := c.container(c.query.Get("container"))
 	if err != nil {
@@ -35,7 +38,8 @@ func (c *call) log() error {
 	return c.toKubelet(pod.Spec.NodeName, path.Join("/containerLogs", pod.Namespace, pod.Name, container), query)
 }
 
-// exec connects a client with a new process in a container, attach with the container's own. The connection becomes a stream between the two ends; nothing here looks at it.
+// exec serves the exec and attach subresources. The upgraded connection is proxied to the kubelet
+// without being inspected.
 func (c *call) exec() error {
 	asked := c.query
 	is := func(name string) bool {
@@ -57,6 +61,9 @@ func (c *call) exec() error {
 	}
 	if c.Subresource == "exec" && len(o.Command) == 0 {
 		return apierrors.NewBadRequest("you must specify at least one command for the container")
+	}
+	if err := dropSubprotocols(c.r, portforward.WebsocketsSPDYTunnelingPrefix); err != nil {
+		return err
 	}
 	query := url.Values{"command": o.Command}
 	for name, on := range map[string]bool{"input": o.Stdin, "output": o.Stdout, "error": o.Stderr, "tty": o.TTY} {
@@ -85,11 +92,30 @@ func (c *call) portForward() error {
 	if err != nil {
 		return err
 	}
+	if err := dropSubprotocols(c.r, remotecommand.StreamProtocolV5Name); err != nil {
+		return err
+	}
 	query := url.Values{}
 	for _, port := range o.Ports {
 		query.Add("port", strconv.Itoa(int(port)))
 	}
 	return c.toKubelet(pod.Spec.NodeName, path.Join("/portForward", pod.Namespace, pod.Name), query)
+}
+
+// dropSubprotocols removes the WebSocket subprotocols with a prefix from the client's offer. Clients
+// offer one list for all streams, but a kubelet picks its translation by the offer alone, so it
+// must see only what exists for this stream: port forwarding has no v5, and exec has no tunnel.
+func dropSubprotocols(r *http.Request, prefix string) error {
+	offered := websocket.Subprotocols(r)
+	kept := slices.DeleteFunc(slices.Clone(offered), func(p string) bool { return strings.HasPrefix(p, prefix) })
+	if len(kept) == len(offered) {
+		return nil
+	}
+	if len(kept) == 0 {
+		return apierrors.NewBadRequest(fmt.Sprintf("the WebSocket subprotocols %q are not supported here: offer %s", offered, remotecommand.StreamProtocolV4Name))
+	}
+	r.Header.Set("Sec-WebSocket-Protocol", strings.Join(kept, ", "))
+	return nil
 }
 
 func (c *call) pod() (*corev1.Pod, error) {
@@ -109,7 +135,7 @@ func (c *call) container(asked string) (*corev1.Pod, string, error) {
 	return pod, container, err
 }
 
-// chooseContainer returns the container that a client means: the one it names, the annotated default, or the only one.
+// chooseContainer returns the requested container, else the annotated default, else the only one.
 func chooseContainer(pod *corev1.Pod, asked string) (string, error) {
 	if asked == "" {
 		asked = pod.Annotations["kubectl.kubernetes.io/default-container"]
@@ -124,8 +150,8 @@ func chooseContainer(pod *corev1.Pod, asked string) (string, error) {
 	if asked == "" && len(names) == 1 {
 		return names[0], nil
 	}
-	guest := func(c corev1.EphemeralContainer) bool { return c.Name == asked }
-	if slices.Contains(names, asked) || slices.Contains(initNames, asked) || slices.ContainsFunc(pod.Spec.EphemeralContainers, guest) {
+	ephemeral := func(c corev1.EphemeralContainer) bool { return c.Name == asked }
+	if slices.Contains(names, asked) || slices.Contains(initNames, asked) || slices.ContainsFunc(pod.Spec.EphemeralContainers, ephemeral) {
 		return asked, nil
 	}
 	if asked != "" {
@@ -138,7 +164,7 @@ func chooseContainer(pod *corev1.Pod, asked string) (string, error) {
 	return "", apierrors.NewBadRequest(message)
 }
 
-// toKubelet passes the request on to a node and streams the answer back.
+// toKubelet proxies the request to a node's kubelet and streams the response back.
 func (c *call) toKubelet(node, target string, query url.Values) error {
 	if c.api.Kubelet == nil {
 		return apierrors.NewServiceUnavailable("this server has no connection to kubelets")
@@ -174,8 +200,8 @@ func (c *call) toKubelet(node, target string, query url.Values) error {
 	return nil
 }
 
-// RefuseRedirect is for a proxy's ModifyResponse. A client follows a redirection with its credentials, wherever the server behind
-// sends it (CVE-2022-3172).
+// RefuseRedirect is a ModifyResponse function that rejects redirects. A client would follow them
+// with its credentials to wherever the backend points (CVE-2022-3172).
 func RefuseRedirect(r *http.Response) error {
 	if r.StatusCode/100 == 3 && r.Header.Get("Location") != "" {
 		return fmt.Errorf("it answered with a redirection (%d), which is not passed on", r.StatusCode)
