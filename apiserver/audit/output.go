@@ -18,9 +18,9 @@ import (
 	"gopkg.in/natefinch/lumberjack.v2"
 	auditv1 "k8s.io/apiserver/pkg/apis/audit/v1"
 	"k8s.io/client-go/rest"
-	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/xebec-io/xebec/apiserver/codec"
+	"github.com/xebec-io/xebec/internal/configfile"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
@@ -232,13 +232,12 @@ func (a *Auditor) openLog(c Log) (*output, error) {
 }
 
 func (a *Auditor) openWebhook(c Webhook) (*output, error) {
-	kubeconfig, err := clientcmd.LoadFromFile(c.ConfigFile)
+	config, ignored, err := configfile.Kubeconfig(c.ConfigFile)
 	if err != nil {
 		return nil, err
 	}
-	config, err := clientcmd.NewDefaultClientConfig(*kubeconfig, nil).ClientConfig()
-	if err != nil {
-		return nil, err
+	for _, err := range ignored {
+		a.logger.Warn("audit webhook configuration is partly ignored", "file", c.ConfigFile, "err", err)
 	}
 	config.Timeout = 30 * time.Second
 	client, err := rest.HTTPClientFor(config)

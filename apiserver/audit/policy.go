@@ -1,60 +1,51 @@
 package audit
 
 import (
-	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"slices"
 	"strings"
 
 	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/apimachinery/pkg/runtime/serializer"
 	"k8s.io/apiserver/pkg/apis/audit"
 	"k8s.io/apiserver/pkg/apis/audit/install"
 	"k8s.io/apiserver/pkg/apis/audit/validation"
+
+	"github.com/xebec-io/xebec/internal/configfile"
 )
 
-// policy says how much is told of which requests.
+// policy determines the audit level of each request.
 type policy struct{ audit.Policy }
 
-// decision is what a policy says of one request.
+// decision is the result of a policy for one request.
 type decision struct {
 	level             audit.Level
 	omitStages        []audit.Stage
 	omitManagedFields bool
 }
 
-// readPolicy reads a policy file. Fields that no policy has are ignored with a warning, as Kubernetes does it.
+// readPolicy reads a policy file. As in Kubernetes, unknown keys only cause a warning.
 func readPolicy(name string, logger *slog.Logger) (*policy, error) {
-	text, err := os.ReadFile(name)
+	text, err := configfile.Read(name)
 	if err != nil {
 		return nil, err
 	}
 	scheme := runtime.NewScheme()
 	install.Install(scheme)
-	obj, _, err := serializer.NewCodecFactory(scheme, serializer.EnableStrict).UniversalDecoder().Decode(text, nil, nil)
-	if runtime.IsStrictDecodingError(err) {
-		logger.Warn("the audit policy has fields that are ignored", "file", name, "err", err)
-		obj, _, err = serializer.NewCodecFactory(scheme).UniversalDecoder().Decode(text, nil, nil)
-	}
+	p, ignored, err := configfile.Decode(text, scheme, validation.ValidatePolicy)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
-	p, ok := obj.(*audit.Policy)
-	if !ok {
-		return nil, fmt.Errorf("%s is no Policy but a %T", name, obj)
-	}
-	if err := validation.ValidatePolicy(p).ToAggregate(); err != nil {
-		return nil, fmt.Errorf("%s: %w", name, err)
+	for _, err := range ignored {
+		logger.Warn("audit policy is partly ignored, so a rule may match more requests than intended", "file", name, "err", err)
 	}
 	if len(p.Rules) == 0 {
-		return nil, fmt.Errorf("%s: %w", name, errors.New("the policy has no rules"))
+		return nil, fmt.Errorf("%s: the policy has no rules", name)
 	}
 	return &policy{*p}, nil
 }
 
-// decide returns what the first rule says that fits a request. Where none does, nothing is told.
+// decide applies the first rule that matches a request. Without a match, the level is None.
 func (p *policy) decide(r *Request) decision {
 	for i := range p.Rules {
 		rule := &p.Rules[i]
@@ -70,7 +61,7 @@ func (p *policy) decide(r *Request) decision {
 	return decision{level: audit.LevelNone}
 }
 
-// matches reports whether a request fits everything that a rule says. What a rule leaves out fits everything.
+// matches reports whether a request meets all conditions of a rule. An omitted one always holds.
 func matches(rule *audit.PolicyRule, r *Request) bool {
 	switch {
 	case len(rule.Users) > 0 && !slices.Contains(rule.Users, r.User.Name),

@@ -74,16 +74,26 @@ rules:
 
 func TestPolicyErrors(t *testing.T) {
 	for text, want := range map[string]string{
-		"":                                      "'Kind' is missing",
+		"":                                      "kind: Policy",
 		header:                                  "no rules",
-		header + "rules: [{level: Everything}]": `rules[0].level: Unsupported value: "Everything"`,
-		"apiVersion: audit.k8s.io/v1\nkind: Event\n": "is no Policy",
+		header + "rules: [{level: Everything}]": `line 3: rules[0].level: Unsupported value: "Everything"`,
+		"apiVersion: audit.k8s.io/v1\nkind: Event\n": "kind: Policy",
 	} {
 		if _, err := policyFrom(t, text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q gives %v, want %q", text, err, want)
 		}
 	}
-	if _, err := policyFrom(t, header+"rules: [{level: None, moon: full}]"); err != nil {
-		t.Errorf("a field that no policy has: %v", err)
+}
+
+// A rule whose only condition is misspelt matches every request.
+func TestMisspeltKeyIsLogged(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "policy.yaml")
+	if err := os.WriteFile(file, []byte(header+"rules:\n- level: None\n  user: [probe]\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	var log strings.Builder
+	_, err := readPolicy(file, slog.New(slog.NewTextHandler(&log, nil)))
+	if want := `line 5: unknown key \"user\": did you mean \"users\"?`; err != nil || !strings.Contains(log.String(), want) {
+		t.Errorf("got %v and the log %q, want %s", err, &log, want)
 	}
 }

@@ -41,9 +41,42 @@ func TestTokenFile(t *testing.T) {
 			t.Errorf("%q: got %q, error %v; want %q", token, got, err, want)
 		}
 	}
-	for _, bad := range []string{"t1,ann\n", ",ann,1\n", "t1,ann,1\nt1,bob,2\n", "\"t1,ann,1\n"} {
-		if _, err := readTokens(strings.NewReader(bad)); err == nil {
-			t.Errorf("%q was read without an error", bad)
+}
+
+func TestTokenFileAsEditorsSaveIt(t *testing.T) {
+	const want = "ann 1 [a b system:authenticated]"
+	utf16 := "\xff\xfe" + strings.Join(strings.Split("t1,ann,1,\"a,b\"\r\n", ""), "\x00") + "\x00"
+	for text, want := range map[string]string{
+		"\ufefft1,ann,1,\"a,b\"\r\n":                want,
+		utf16:                                       want,
+		"t0,bob,0\rt1,ann,1,\"a,b\"\r":              want,
+		" t1 , ann, 1, \"a, b,\" \n":                want,
+		"# token,user\n\n,,,\nt1,ann,1,\"a,b\",,\n": want,
+		"#t1,ann,1\n":                               "nobody",
+		"\nt1,ann\n":                                "line 2: expected at least 3",
+		"t1;ann;1;a,b,c\n":                          "line 1: the columns must be separated by commas",
+		"t1\tann\t1\n":                              "line 1: the columns must be separated by commas",
+		"t1,ann,1,a,b\n":                            "line 1: expected at most 4",
+		"t1,ann,1,\u201ca\u201d\n":                  "line 1: only straight double quotes",
+		"Token,User,UID\n":                          "line 1: this is a header",
+		",ann,1\n":                                  "line 1: the token is empty",
+		"t1,,1\n":                                   "line 1: the user name is empty",
+		"t1,J\xfcrg,1\n":                            "line 1: the text is not UTF-8",
+		"t1,ann,1\n\nt1,bob,2\n":                    "line 3: the token is already in line 1",
+		"t0,bob,0\nt1,ann,1,\"a\nt2,eve,2,\"\n":     `line 2: extraneous or missing "`,
+	} {
+		path := filepath.Join(t.TempDir(), "tokens.csv")
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		got := "nobody"
+		if a, err := TokenFile(path); err != nil {
+			got = strings.TrimPrefix(err.Error(), path+": ")
+		} else if u, _ := askWith(a, "t1"); u != nil {
+			got = fmt.Sprint(u.Name, " ", u.UID, " ", u.Groups)
+		}
+		if !strings.HasPrefix(got, want) {
+			t.Errorf("%q: got %q, want %q", text, got, want)
 		}
 	}
 }

@@ -11,17 +11,20 @@ import (
 
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
-	"k8s.io/apimachinery/pkg/runtime/serializer"
+	"k8s.io/apimachinery/pkg/util/validation/field"
 	"k8s.io/apiserver/pkg/apis/apiserver"
+	"k8s.io/apiserver/pkg/apis/apiserver/install"
 	apiserverv1 "k8s.io/apiserver/pkg/apis/apiserver/v1"
 	"k8s.io/apiserver/pkg/apis/apiserver/validation"
 	"sigs.k8s.io/yaml"
 
 	"github.com/xebec-io/xebec/apiserver/registry"
+	"github.com/xebec-io/xebec/internal/configfile"
 )
 
-// NewFile returns the text of an EncryptionConfiguration with a new key for secrets and config maps. What is stored in the clear stays readable.
-// If the key is only to be known, nothing is encrypted with it yet: masters that do not have it could not read that.
+// NewFile returns an EncryptionConfiguration with a new key for secrets and config maps. Unencrypted
+// values stay readable. With onlyKnown the key only decrypts, which is the first step of a rollout:
+// masters that lack the key could not read what it encrypts.
 func NewFile(now time.Time, onlyKnown bool) ([]byte, error) {
 	key := make([]byte, 32)
 	rand.Read(key)
@@ -41,7 +44,7 @@ func NewFile(now time.Time, onlyKnown bool) ([]byte, error) {
 	return yaml.Marshal(c)
 }
 
-// Check says what is wrong with the text of an EncryptionConfiguration.
+// Check validates the text of an EncryptionConfiguration.
 func Check(text []byte) error {
 	var kms services
 	defer kms.close()
@@ -53,34 +56,26 @@ var registryPrefix = []byte("/registry/")
 
 // rules say how the values of each kind are encrypted.
 type rules struct {
-	hash       string // of the file that they are from; empty: there is none
+	hash       string // of the configuration file; empty if there is none
 	configured map[schema.GroupResource]chain
-	// builtIn has every kind of this program by its place in the store, those that are in the clear with a nil chain.
+	// builtIn has every built-in resource by its key prefix. The chain is nil if it is unencrypted.
 	builtIn map[string]chain
 	others  bool // there may be a rule for a kind that is not built in
 }
 
-// decoder reads configurations of the versions that there are, and refuses fields that they do not have.
-var decoder = func() runtime.Decoder {
+// decode reads an EncryptionConfiguration. As in Kubernetes, an unknown key is an error.
+func decode(text []byte) (*apiserver.EncryptionConfiguration, error) {
 	scheme := runtime.NewScheme()
-	for _, add := range []func(*runtime.Scheme) error{apiserver.AddToScheme, apiserverv1.AddToScheme} {
-		if err := add(scheme); err != nil {
-			panic(err) // the library contradicts itself
-		}
-	}
-	return serializer.NewCodecFactory(scheme, serializer.EnableStrict).UniversalDecoder()
-}()
+	install.Install(scheme)
+	c, ignored, err := configfile.Decode(text, scheme, func(c *apiserver.EncryptionConfiguration) field.ErrorList {
+		return validation.ValidateEncryptionConfiguration(c, true)
+	})
+	return c, errors.Join(append(ignored, err)...)
+}
 
 func newRules(text []byte, resources []*registry.Resource, kms *services) (*rules, error) {
-	obj, _, err := decoder.Decode(text, nil, nil)
+	c, err := decode(text)
 	if err != nil {
-		return nil, err
-	}
-	c, ok := obj.(*apiserver.EncryptionConfiguration)
-	if !ok {
-		return nil, fmt.Errorf("it is no EncryptionConfiguration but a %T", obj)
-	}
-	if err := validation.ValidateEncryptionConfiguration(c, true).ToAggregate(); err != nil {
 		return nil, err
 	}
 	r := &rules{hash: hash(text), configured: map[schema.GroupResource]chain{}, builtIn: map[string]chain{}}
@@ -103,7 +98,7 @@ func newRules(text []byte, resources []*registry.Resource, kms *services) (*rule
 	for _, row := range resources {
 		name := schema.GroupResource{Group: row.Group, Resource: row.Name}
 		known[name] = true
-		if row.Prefix != "" && r.builtIn[row.Prefix] == nil { // two versions of a kind may share their place
+		if row.Prefix != "" && r.builtIn[row.Prefix] == nil { // two versions may share a prefix
 			r.builtIn[row.Prefix] = r.of(name)
 		}
 	}
@@ -125,7 +120,7 @@ func (r *rules) of(name schema.GroupResource) chain {
 	return nil
 }
 
-// custom is of for the kinds that users define.
+// custom returns the rule for a custom resource.
 func (r *rules) custom(group, resource []byte) chain {
 	if !r.others {
 		return nil
@@ -143,7 +138,7 @@ func (r *rules) String() string {
 	return strings.Join(list, " ")
 }
 
-// chain is how the values of a kind are encrypted: by the first provider. Each of them may decrypt what is there.
+// chain is the providers of a resource. The first encrypts, and any of them may decrypt.
 type chain []provider
 
 // unlessPlain is nil for a chain that never encrypts and cannot decrypt.
@@ -158,7 +153,7 @@ func (c chain) seal(where, value []byte) ([]byte, error) {
 	return c[0].seal([]byte(c[0].prefix), where, value)
 }
 
-// open decrypts a value. first reports whether it is stored as seal would do it today.
+// open decrypts a value. first reports whether it was encrypted with the current key.
 func (c chain) open(where, stored []byte) (value []byte, first bool, err error) {
 	var errs []error
 	for i, p := range c {
@@ -169,7 +164,7 @@ func (c chain) open(where, stored []byte) (value []byte, first bool, err error) 
 		if err == nil {
 			return value, i == 0 && current, nil
 		}
-		if p.prefix != "" { // else it is encrypted, which is for the others to say more about
+		if p.prefix != "" { // identity's error only says that the value is encrypted
 			errs = append(errs, fmt.Errorf("%s: %w", p.name(), err))
 		}
 	}

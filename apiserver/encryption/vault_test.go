@@ -286,9 +286,9 @@ func TestKinds(t *testing.T) {
 
 func TestConfigurationErrors(t *testing.T) {
 	for text, want := range map[string]string{
-		"":                "Object 'Kind' is missing",
+		"":                "kind: EncryptionConfiguration",
 		config("secrets"): "resources[0].providers: Required value",
-		config("secrets", "{identity: {}, x: 1}"):                                                   `unknown field "resources[0].providers[0].x"`,
+		config("secrets", "{identity: {}, x: 1}"):                                                   `line 5: unknown key "x"`,
 		config("secrets", keyed("secretbox", "k", "YQ==")):                                          "resources[0].providers[0].secretbox.keys[0].secret: Invalid value",
 		config("secrets", "{kms: {name: k, endpoint: 'unix:///k', apiVersion: v1}}"):                "only apiVersion v2",
 		config("'*.*'", inTheClear) + "- resources: [secrets]\n  providers: [" + inTheClear + "]\n": "masked",

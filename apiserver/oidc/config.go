@@ -4,33 +4,34 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 
 	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/apimachinery/pkg/runtime/serializer"
+	"k8s.io/apimachinery/pkg/util/validation/field"
 	"k8s.io/apiserver/pkg/apis/apiserver"
 	"k8s.io/apiserver/pkg/apis/apiserver/install"
 	"k8s.io/apiserver/pkg/apis/apiserver/validation"
 	"k8s.io/apiserver/pkg/authentication/cel"
+
+	"github.com/xebec-io/xebec/internal/configfile"
 )
 
-// Flags are what kube-apiserver's --oidc-* flags say of one provider.
+// Flags are kube-apiserver's --oidc-* flags, which describe one provider.
 type Flags struct {
 	IssuerURL, ClientID, CAFile   string
-	UsernameClaim, UsernamePrefix string // the prefix "-" is none; empty: the issuer's URL and "#", but none for addresses of e-mail
+	UsernameClaim, UsernamePrefix string // prefix "-": none; empty: the issuer URL and "#", or none for the claim email
 	GroupsClaim, GroupsPrefix     string
 	RequiredClaims                map[string]string
 	SigningAlgorithms             []string
 }
 
-// Config says whose tokens are accepted. The zero value accepts none.
+// Config lists the providers whose tokens are accepted. The zero value accepts none.
 type Config struct {
 	Providers         []apiserver.JWTAuthenticator
 	SigningAlgorithms []string // nil: all that are safe
 }
 
-// Config returns what the flags mean.
+// Config converts the flags.
 func (f Flags) Config() (Config, error) {
 	if f.IssuerURL == "" && f.ClientID == "" {
 		return Config{}, nil
@@ -40,7 +41,7 @@ func (f Flags) Config() (Config, error) {
 	}
 	p := apiserver.JWTAuthenticator{Issuer: apiserver.Issuer{URL: f.IssuerURL, Audiences: []string{f.ClientID}}}
 	if f.CAFile != "" {
-		bundle, err := os.ReadFile(f.CAFile)
+		bundle, err := configfile.Read(f.CAFile)
 		if err != nil {
 			return Config{}, err
 		}
@@ -63,27 +64,23 @@ func (f Flags) Config() (Config, error) {
 	return Config{Providers: []apiserver.JWTAuthenticator{p}, SigningAlgorithms: f.SigningAlgorithms}, nil
 }
 
-// Read reads a file with an AuthenticationConfiguration, as kube-apiserver's --authentication-config has it.
+// Read reads an AuthenticationConfiguration, the file of kube-apiserver's --authentication-config.
+// As in Kubernetes, an unknown key is an error.
 func Read(path string) (Config, error) {
-	text, err := os.ReadFile(path)
+	text, err := configfile.Read(path)
 	if err != nil {
 		return Config{}, err
 	}
-	known := runtime.NewScheme()
-	install.Install(known)
-	decoded, err := runtime.Decode(serializer.NewCodecFactory(known, serializer.EnableStrict).UniversalDecoder(), text)
-	if err != nil {
-		return Config{}, fmt.Errorf("read %s: %w", path, err)
-	}
-	c, ok := decoded.(*apiserver.AuthenticationConfiguration)
-	if !ok {
-		return Config{}, fmt.Errorf("read %s: expected AuthenticationConfiguration, got %T", path, decoded)
-	}
-	if c.Anonymous != nil {
-		return Config{}, fmt.Errorf("read %s: anonymous: it cannot be configured here: who has no credentials may see the health of the server, and what roles give to system:unauthenticated", path)
-	}
-	if errs := validation.ValidateAuthenticationConfiguration(cel.NewDefaultCompiler(), c, nil); len(errs) > 0 {
-		return Config{}, fmt.Errorf("read %s: %w", path, errs.ToAggregate())
+	scheme := runtime.NewScheme()
+	install.Install(scheme)
+	c, ignored, err := configfile.Decode(text, scheme, func(c *apiserver.AuthenticationConfiguration) field.ErrorList {
+		if c.Anonymous != nil {
+			return field.ErrorList{field.Forbidden(field.NewPath("anonymous"), "not supported: anonymous access is always on; use RBAC to limit the group system:unauthenticated")}
+		}
+		return validation.ValidateAuthenticationConfiguration(cel.NewDefaultCompiler(), c, nil)
+	})
+	if err := errors.Join(append(ignored, err)...); err != nil {
+		return Config{}, fmt.Errorf("%s: %w", path, err)
 	}
 	return Config{Providers: c.JWT}, nil
 }

@@ -231,7 +231,7 @@ jwt:
 	}
 
 	for more, want := range map[string]string{
-		"unknown: 1\n":                    "unknown",
+		"unknown: 1\n":                    `: unknown key "unknown"`,
 		"anonymous: {enabled: true}\n":    "anonymous",
 		"- issuer: {url: http://plain}\n": "URL scheme must be https",
 	} {

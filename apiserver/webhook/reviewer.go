@@ -12,32 +12,38 @@ import (
 	"time"
 
 	"k8s.io/client-go/rest"
-	"k8s.io/client-go/tools/clientcmd"
+
+	"github.com/xebec-io/xebec/internal/configfile"
 )
 
-// Reviewer asks a server that knows users or their rights. How it is reached stands in a kubeconfig: its cluster is the server, its user is this API server.
+// Reviewer calls an authentication or authorization webhook. A kubeconfig describes the connection:
+// its cluster is the webhook, and its user is this API server.
 type Reviewer struct {
-	client *http.Client
-	url    string
+	client  *http.Client
+	url     string
+	ignored []error
 }
 
-// reviewTime bounds how long a request waits for such a server.
+// reviewTime is the timeout of one call.
 const reviewTime = 30 * time.Second
 
 // NewReviewer reads a kubeconfig.
 func NewReviewer(kubeconfig string) (*Reviewer, error) {
-	c, err := clientcmd.BuildConfigFromFlags("", kubeconfig)
+	c, ignored, err := configfile.Kubeconfig(kubeconfig)
 	if err != nil {
-		return nil, fmt.Errorf("read %s: %w", kubeconfig, err)
+		return nil, err
 	}
 	client, err := rest.HTTPClientFor(c)
 	if err != nil {
-		return nil, fmt.Errorf("read %s: %w", kubeconfig, err)
+		return nil, fmt.Errorf("%s: %w", kubeconfig, err)
 	}
-	return &Reviewer{client: client, url: c.Host}, nil
+	return &Reviewer{client: client, url: c.Host, ignored: ignored}, nil
 }
 
-// review posts a question and reads the same object back, with its status.
+// Ignored describes the parts of the kubeconfig that have no effect, such as misspelt keys.
+func (r *Reviewer) Ignored() []error { return r.ignored }
+
+// review posts a review and reads the same object back, with its status.
 func (r *Reviewer) review(ctx context.Context, question, answer any) error {
 	ctx, cancel := context.WithTimeout(ctx, reviewTime)
 	defer cancel()
@@ -61,17 +67,17 @@ func (r *Reviewer) review(ctx context.Context, question, answer any) error {
 	case err != nil:
 		return err
 	case len(text) > maxAnswer:
-		return errors.New("the answer is too long")
+		return errors.New("the response is too long")
 	case response.StatusCode != http.StatusOK && response.StatusCode != http.StatusCreated:
 		return fmt.Errorf("the server responded with status %d", response.StatusCode)
 	}
 	if err := json.Unmarshal(text, answer); err != nil {
-		return fmt.Errorf("read the answer: %w", err)
+		return fmt.Errorf("read the response: %w", err)
 	}
 	return nil
 }
 
-// memory keeps answers for a while. Failures to get one are not kept.
+// memory caches responses for a TTL. Failed calls are not cached.
 type memory[K comparable, V any] struct {
 	mu   sync.Mutex // guards kept
 	kept map[K]remembered[V]

@@ -2,13 +2,13 @@ package master
 
 import (
 	"context"
-	"os"
 
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/xebec-io/xebec/apiserver/authn"
 	"github.com/xebec-io/xebec/apiserver/oidc"
 	"github.com/xebec-io/xebec/bootstrap/internal/enroll"
+	"github.com/xebec-io/xebec/internal/configfile"
 	"github.com/xebec-io/xebec/internal/token"
 )
 
@@ -42,7 +42,7 @@ func (c Config) authenticator(a *api, issuer *token.Issuer) (authn.Authenticator
 func (c Config) issuer() (*token.Issuer, error) {
 	var keys [][]byte
 	for _, path := range append([]string{c.file(c.Files.AccountKey, "service-account.key")}, c.Files.OtherAccountKeys...) {
-		key, err := os.ReadFile(path)
+		key, err := configfile.Read(path)
 		if err != nil {
 			return nil, err
 		}

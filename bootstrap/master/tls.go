@@ -4,12 +4,12 @@ import (
 	"crypto/tls"
 	"net"
 	"net/http"
-	"os"
 	"path/filepath"
 	"time"
 
 	"github.com/xebec-io/xebec/apiserver/aggregation"
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
+	"github.com/xebec-io/xebec/internal/configfile"
 	"github.com/xebec-io/xebec/internal/identity"
 	"github.com/xebec-io/xebec/internal/pki"
 )
@@ -69,9 +69,9 @@ func (m *master) identity() (*aggregation.Identity, error) {
 	own := m.certificates[certs.FrontProxyClient]
 	i := &aggregation.Identity{Certificate: *own.Current(), Renewed: own.Current}
 	var err error
-	if i.Authority, err = os.ReadFile(m.file(m.Files.ProxyCA, "front-proxy-ca.crt")); err != nil {
+	if i.Authority, err = configfile.Read(m.file(m.Files.ProxyCA, "front-proxy-ca.crt")); err != nil {
 		return nil, err
 	}
-	i.Clients, err = os.ReadFile(m.file(m.Files.ClientCA, "ca.crt"))
+	i.Clients, err = configfile.Read(m.file(m.Files.ClientCA, "ca.crt"))
 	return i, err
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -12,7 +13,7 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/master"
 )
 
-// accessFlags name others who know users and their rights. They are called as kube-apiserver's.
+// accessFlags configure external authentication and authorization, under kube-apiserver's names.
 type accessFlags struct {
 	oidc   oidc.Flags
 	config string
@@ -44,7 +45,7 @@ func (a *accessFlags) add(f *pflag.FlagSet) {
 	f.DurationVar(&a.deniedTTL, "authorization-webhook-cache-unauthorized-ttl", 30*time.Second, "how long to cache unauthorized responses of the authorization webhook")
 }
 
-func (a *accessFlags) open() (access master.Access, err error) {
+func (a *accessFlags) open(log *slog.Logger) (access master.Access, err error) {
 	if a.config == "" {
 		access.OIDC, err = a.oidc.Config()
 	} else if a.oidc.IssuerURL != "" || a.oidc.ClientID != "" {
@@ -56,7 +57,7 @@ func (a *accessFlags) open() (access master.Access, err error) {
 		return access, err
 	}
 	if a.users != "" {
-		server, err := webhook.NewReviewer(a.users)
+		server, err := openWebhook(a.users, log)
 		if err == nil {
 			access.Users, err = server.Users(a.usersVersion, a.usersTTL)
 		}
@@ -65,7 +66,7 @@ func (a *accessFlags) open() (access master.Access, err error) {
 		}
 	}
 	if a.rights != "" {
-		server, err := webhook.NewReviewer(a.rights)
+		server, err := openWebhook(a.rights, log)
 		if err != nil {
 			return access, fmt.Errorf("--authorization-webhook-config-file: %w", err)
 		}
@@ -76,4 +77,15 @@ func (a *accessFlags) open() (access master.Access, err error) {
 		access.Rights = rights.Allowed
 	}
 	return access, nil
+}
+
+func openWebhook(kubeconfig string, log *slog.Logger) (*webhook.Reviewer, error) {
+	server, err := webhook.NewReviewer(kubeconfig)
+	if err != nil {
+		return nil, err
+	}
+	for _, err := range server.Ignored() {
+		log.Warn("webhook configuration is partly ignored", "file", kubeconfig, "err", err)
+	}
+	return server, nil
 }

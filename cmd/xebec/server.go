@@ -41,10 +41,10 @@ func serverCommand() *cobra.Command {
 			if cfg.Backup, err = backup.open(); err != nil {
 				return err
 			}
-			if cfg.Access, err = access.open(); err != nil {
+			cfg.Logger = newLogger()
+			if cfg.Access, err = access.open(cfg.Logger); err != nil {
 				return err
 			}
-			cfg.Logger = newLogger()
 			notes, err := api.apply(cmd.Flags(), &cfg)
 			if err != nil {
 				return err

@@ -2,27 +2,27 @@ package configfile
 
 import (
 	"fmt"
-	"slices"
 	"strings"
+
+	"go.yaml.in/yaml/v3"
 )
 
-// checkKey rejects an unknown key, and suggests the nearest known one.
-func checkKey(key string, known []string) error {
-	if slices.Contains(known, key) {
-		return nil
+// unknownKey describes a key that is not known. It suggests the nearest known key, or gives the hint.
+func unknownKey(key *yaml.Node, known []string, hint string) error {
+	fold := func(name string) string { return strings.NewReplacer("-", "", "_", "").Replace(strings.ToLower(name)) }
+	// "secret:abc", without a space, is one key. What follows the colon must stay out of the log.
+	name, _, joined := strings.Cut(key.Value, ":")
+	if joined {
+		return fmt.Errorf("line %d: the colon after %.100q needs a space after it", key.Line, name)
 	}
-	normalize := strings.NewReplacer("-", "", "_", "")
-	typed := normalize.Replace(strings.ToLower(key))
-	best, limit := "", min(len(typed)/3+1, 8)
+	typed := fold(name)
+	limit := min(len(typed)/3+1, 8)
 	for _, name := range known {
-		if d := distance(typed, normalize.Replace(name)); d <= limit {
-			best, limit = name, d-1
+		if d := distance(typed, fold(name)); d <= limit {
+			hint, limit = fmt.Sprintf("did you mean %q?", name), d-1
 		}
 	}
-	if best != "" {
-		return fmt.Errorf("unknown key %.100q: did you mean %q?", key, best)
-	}
-	return fmt.Errorf("unknown key %.100q: the keys are the flags of `xebec init --help`, without the dashes in front", key)
+	return fmt.Errorf("line %d: unknown key %.100q: %s", key.Line, name, hint)
 }
 
 // distance is the Levenshtein distance.

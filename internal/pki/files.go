@@ -12,6 +12,7 @@ import (
 
 	"k8s.io/client-go/util/cert"
 
+	"github.com/xebec-io/xebec/internal/configfile"
 	"github.com/xebec-io/xebec/internal/disk"
 )
 
@@ -34,11 +35,11 @@ func WriteCertificate(dir, name string, text []byte) error {
 
 // Read is the reverse of Write.
 func Read(dir, name string) (Pair, error) {
-	cert, err := os.ReadFile(filepath.Join(dir, name+".crt"))
+	cert, err := configfile.Read(filepath.Join(dir, name+".crt"))
 	if err != nil {
 		return Pair{}, err
 	}
-	key, err := os.ReadFile(filepath.Join(dir, name+".key"))
+	key, err := configfile.Read(filepath.Join(dir, name+".key"))
 	if err != nil {
 		return Pair{}, err
 	}
@@ -57,7 +58,7 @@ func ReadTLS(dir, name string) (tls.Certificate, error) {
 // ReadCertificate returns the first certificate of name.crt in dir.
 func ReadCertificate(dir, name string) (*x509.Certificate, error) {
 	file := filepath.Join(dir, name+".crt")
-	text, err := os.ReadFile(file)
+	text, err := configfile.Read(file)
 	if err != nil {
 		return nil, err
 	}
@@ -79,7 +80,7 @@ func ParseCertificate(text []byte) (*x509.Certificate, error) {
 
 // ReadPool reads CA certificates from a file.
 func ReadPool(file string) (*x509.CertPool, error) {
-	text, err := os.ReadFile(file)
+	text, err := configfile.Read(file)
 	if err != nil {
 		return nil, err
 	}

@@ -10,11 +10,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 
 	"k8s.io/client-go/util/keyutil"
 
+	"github.com/xebec-io/xebec/internal/configfile"
 	"github.com/xebec-io/xebec/internal/disk"
 )
 
@@ -34,7 +34,7 @@ func NewKey() (crypto.Signer, []byte, error) {
 // OpenKey reads name.key in dir, or creates it if it does not exist.
 func OpenKey(dir, name string) (crypto.Signer, error) {
 	file := filepath.Join(dir, name+".key")
-	text, err := os.ReadFile(file)
+	text, err := configfile.Read(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		key, text, err := NewKey()
 		if err != nil {

@@ -6,9 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"os"
 	"sync"
 	"time"
+
+	"github.com/xebec-io/xebec/internal/configfile"
 )
 
 // reloadInterval is how stale a Reloader's view of its files may be.
@@ -54,8 +55,8 @@ func (r *Reloader) Check() (*tls.Certificate, error) {
 }
 
 func (r *Reloader) load() error {
-	cert, certErr := os.ReadFile(r.certFile)
-	key, keyErr := os.ReadFile(r.keyFile)
+	cert, certErr := configfile.Read(r.certFile)
+	key, keyErr := configfile.Read(r.keyFile)
 	if err := errors.Join(certErr, keyErr); err != nil {
 		return err
 	}

@@ -1,16 +1,10 @@
-// Package configfile sets command-line flags from a YAML file whose keys are the flags' names.
-//
-// A scalar is the flag's value as written, a list repeats the flag, and a mapping repeats it with
-// key=value. A flag that was given on the command line wins over the file.
 package configfile
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
-	"os"
+	"slices"
 	"strings"
 
 	"github.com/spf13/pflag"
@@ -22,34 +16,40 @@ const Default = "/etc/xebec/config.yaml"
 
 const maxBytes = 1 << 20
 
-// Apply reads the file and sets the flags. Several commands share one file, so keys that are in known
-// but not in flags are skipped; any other key is an error. Only the Default file may be missing.
+// Apply sets flags from a YAML file whose keys are the flags' names. A scalar is the flag's value as
+// written, a list repeats the flag, and a mapping repeats it with key=value. A flag that was given
+// on the command line wins over the file.
+//
+// Several commands share one file, so keys that are in known but not in flags are skipped; any
+// other key is an error. Only the Default file may be missing.
 func Apply(path string, flags *pflag.FlagSet, known []string) error {
-	f, err := os.Open(path)
+	text, err := Read(path)
 	if errors.Is(err, fs.ErrNotExist) && path == Default {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	defer f.Close()
-	text, err := io.ReadAll(io.LimitReader(f, maxBytes+1))
-	if err == nil && len(text) > maxBytes {
-		err = errors.New("the file is larger than 1 MiB")
+	if len(text) > maxBytes {
+		return fmt.Errorf("%s: the file is larger than 1 MiB", path)
 	}
-	if err == nil {
-		err = apply(text, flags, known)
-	}
-	if err != nil {
+	if err := apply(text, flags, known); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	return nil
 }
 
 func apply(text []byte, flags *pflag.FlagSet, known []string) error {
-	settings, err := parse(text)
+	roots, err := parse(text)
 	if err != nil {
 		return err
+	}
+	var settings []*yaml.Node // keys and values, in turns
+	for _, root := range roots {
+		if root.Kind != yaml.MappingNode {
+			return fmt.Errorf("line %d: expected lines of the form `flag-name: value`", root.Line)
+		}
+		settings = append(settings, root.Content...)
 	}
 	seen := map[string]int{}
 	for i := 0; i < len(settings); i += 2 {
@@ -58,8 +58,8 @@ func apply(text []byte, flags *pflag.FlagSet, known []string) error {
 			return fmt.Errorf("line %d: %s is already set in line %d: use a list for several values", key.Line, key.Value, line)
 		}
 		seen[key.Value] = key.Line
-		if err := checkKey(key.Value, known); err != nil {
-			return fmt.Errorf("line %d: %w", key.Line, err)
+		if !slices.Contains(known, key.Value) {
+			return unknownKey(key, known, "the keys are the flags of `xebec init --help`, without the dashes in front")
 		}
 		if flag := flags.Lookup(key.Value); flag != nil && !flag.Changed {
 			if err := set(flags, flag, value); err != nil {
@@ -68,25 +68,6 @@ func apply(text []byte, flags *pflag.FlagSet, known []string) error {
 		}
 	}
 	return nil
-}
-
-// parse returns the keys and values of the file, in turns.
-func parse(text []byte) ([]*yaml.Node, error) {
-	var settings []*yaml.Node
-	for decoder := yaml.NewDecoder(bytes.NewReader(text)); ; {
-		var document yaml.Node
-		if err := decoder.Decode(&document); errors.Is(err, io.EOF) {
-			return settings, nil
-		} else if err != nil {
-			return nil, err
-		}
-		switch root := document.Content[0]; {
-		case root.Kind == yaml.MappingNode:
-			settings = append(settings, root.Content...)
-		case root.Tag != "!!null":
-			return nil, fmt.Errorf("line %d: expected lines of the form `flag-name: value`", root.Line)
-		}
-	}
 }
 
 func set(flags *pflag.FlagSet, flag *pflag.Flag, value *yaml.Node) error {
