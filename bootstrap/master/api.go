@@ -30,6 +30,7 @@ type api struct {
 	*apiserver.Server
 	listener net.Listener
 	tls      *tls.Config
+	netHTTP  bool
 	log      *slog.Logger
 	own      func() (*kubernetes.Clientset, error) // an in-process client with all permissions
 }
@@ -37,7 +38,7 @@ type api struct {
 // openAPI builds the API server on a store and opens its port.
 func (m *master) openAPI(kv storage.KV) error {
 	c := m.Config
-	a := &api{log: c.Logger}
+	a := &api{log: c.Logger, netHTTP: c.NetHTTP}
 	m.api = a
 	a.own = sync.OnceValues(func() (*kubernetes.Clientset, error) {
 		return kubernetes.NewForConfig(a.as("system:apiserver", authn.Masters))
@@ -116,7 +117,7 @@ func (a *api) run(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return a.Server.Run(ctx) })
 	group.Go(func() error {
-		if err := h2.ServeTLS(server, a.listener); !errors.Is(err, http.ErrServerClosed) {
+		if err := a.serve(server); !errors.Is(err, http.ErrServerClosed) {
 			return err
 		}
 		return nil
@@ -133,4 +134,11 @@ func (a *api) run(ctx context.Context) error {
 	err := group.Wait()
 	stopAuditing() // the last requests have been answered
 	return errors.Join(err, <-audited)
+}
+
+func (a *api) serve(server *http.Server) error {
+	if a.netHTTP {
+		return server.ServeTLS(a.listener, "", "")
+	}
+	return h2.ServeTLS(server, a.listener)
 }

@@ -66,6 +66,8 @@ type Config struct {
 	// CompactEvery is how far the history of the store reaches back at least. 0: five minutes.
 	CompactEvery time.Duration
 	Profiling    bool // the API serves /debug/pprof/
+	// NetHTTP serves HTTP/2 on the API port with net/http instead of package h2.
+	NetHTTP bool
 	// RequestTimeout is how long a client has to send a request and read the answer. 0: a minute.
 	RequestTimeout time.Duration
 	// RoutePods keeps routes to the pods of all nodes in this host's kernel, for webhooks, other API servers and the proxy.

@@ -56,6 +56,7 @@ func (f *apiFlags) add(set *pflag.FlagSet, cfg *master.Config) {
 	set.DurationVar(&cfg.CompactEvery, "etcd-compaction-interval", 5*time.Minute, "interval between compactions of the store; at least this much history is kept")
 	set.BoolVar(&cfg.ExtendTokens, "service-account-extend-token-expiration", true, "make the service account token injected into pods valid for a year, or until the pod ends, instead of an hour")
 	set.BoolVar(&cfg.Profiling, "profiling", true, "serve Go profiles under /debug/pprof/ to users authorized for that path")
+	set.BoolVar(&cfg.NetHTTP, "net-http", false, "serve the API's HTTP/2 with Go's net/http instead of the faster built-in HTTP/2 server")
 	set.StringVar(&f.nodePorts, "service-node-port-range", "30000-32767", "port range for NodePort services")
 	set.IntVar(&f.reading, "max-requests-inflight", 400, "added to --max-mutating-requests-inflight to give the concurrency limit that API Priority and Fairness divides among priority levels")
 	set.IntVar(&f.changing, "max-mutating-requests-inflight", 200, "added to --max-requests-inflight to give the concurrency limit that API Priority and Fairness divides among priority levels")
