@@ -10,7 +10,8 @@ import (
 	"github.com/xebec-io/xebec/apiserver/rest"
 )
 
-// audit writes down who asks for what, if there is a policy for it. What the server asks itself, such as whose a token is, is no news.
+// audit records requests according to the audit policy, if there is one. The server's requests to
+// itself, such as token lookups, are not recorded.
 func (s *Server) audit(next http.Handler) http.Handler {
 	if s.auditor == nil {
 		return next
@@ -33,16 +34,16 @@ func (s *Server) auditRefusal(refuse http.Handler) http.Handler {
 	return s.auditor.ObserveRefusal(refuse)
 }
 
-// described is what the audit policy decides by.
+// described returns the attributes that the audit policy matches.
 func described(r *http.Request) audit.Request {
 	d := audit.Request{Attributes: attributes(r)}
-	if path, ok := rest.ParsePath(r.URL.Path); ok {
+	if path := rest.PathOf(r); path != nil {
 		d.Version, d.LongRunning = path.Version, path.Streams(r)
 	}
 	return d
 }
 
-// auditDecision notes what authorization has decided, in Kubernetes' words.
+// auditDecision adds Kubernetes' annotations for the authorization decision to the audit event.
 func auditDecision(r *http.Request, err error) {
 	record := audit.From(r.Context())
 	switch {

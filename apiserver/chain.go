@@ -15,15 +15,16 @@ import (
 	"github.com/xebec-io/xebec/apiserver/authn"
 	"github.com/xebec-io/xebec/apiserver/authz"
 	"github.com/xebec-io/xebec/apiserver/discovery"
+	"github.com/xebec-io/xebec/apiserver/internal/latency"
 	"github.com/xebec-io/xebec/apiserver/openapi"
 	"github.com/xebec-io/xebec/apiserver/rest"
 	"github.com/xebec-io/xebec/internal/identity"
 )
 
-// step wraps what comes after it.
+// step is a filter: it wraps the rest of the chain.
 type step func(next http.Handler) http.Handler
 
-// chain is the way of every request, from top to bottom.
+// chain builds the filter chain that every request passes, from top to bottom.
 func (s *Server) chain(api *rest.API) (http.Handler, error) {
 	routes, err := s.routes(api)
 	if err != nil {
@@ -31,8 +32,9 @@ func (s *Server) chain(api *rest.API) (http.Handler, error) {
 	}
 	steps := []step{
 		growStack,
+		prepareContext,
 		newMetrics(s.config.Metrics, s.table, s.aggregator.Forwards).observe,
-		s.surviveFaults,
+		s.recoverPanics,
 		s.cutSlow,
 		s.authenticate,
 		s.audit,
@@ -47,7 +49,14 @@ func (s *Server) chain(api *rest.API) (http.Handler, error) {
 	return handler, nil
 }
 
-// routes are the first names of the paths that are served.
+// prepareContext parses the request's path once for all filters, and starts its latency tracker.
+func prepareContext(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		next.ServeHTTP(w, r.WithContext(latency.WithTracker(rest.WithPath(r.Context(), r.URL.Path))))
+	})
+}
+
+// routes dispatches a request by its path.
 func (s *Server) routes(api *rest.API) (http.Handler, error) {
 	documents, err := discovery.Handler(s.table)
 	if err != nil {
@@ -56,7 +65,7 @@ func (s *Server) routes(api *rest.API) (http.Handler, error) {
 	mux := http.NewServeMux()
 	mux.Handle("/openapi/", openapi.Handler(s.table))
 	mux.Handle("/", s.aggregator.Before(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if _, ok := rest.ParsePath(r.URL.Path); ok {
+		if rest.PathOf(r) != nil {
 			api.ServeHTTP(w, r)
 			return
 		}
@@ -75,8 +84,8 @@ func (s *Server) routes(api *rest.API) (http.Handler, error) {
 	return mux, nil
 }
 
-// surviveFaults turns a panic in a handler into an answer, and an entry of the log that says where it happened.
-func (s *Server) surviveFaults(next http.Handler) http.Handler {
+// recoverPanics turns a handler's panic into an error response and logs its stack.
+func (s *Server) recoverPanics(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		defer func() {
 			p := recover()
@@ -84,11 +93,11 @@ func (s *Server) surviveFaults(next http.Handler) http.Handler {
 				return
 			}
 			if p == http.ErrAbortHandler {
-				panic(p) // the answer was cut off, and the client must see that
+				panic(p) // the response was aborted, and the client must see that
 			}
-			s.config.Logger.Error("a request made the handler panic", "method", r.Method, "path", r.URL.Path, "panic", p, "stack", string(debug.Stack()))
-			if a, ok := w.(*answer); ok && a.code != 0 {
-				panic(http.ErrAbortHandler) // half an answer must not look like a whole one
+			s.config.Logger.Error("API handler panicked", "method", r.Method, "path", r.URL.Path, "panic", p, "stack", string(debug.Stack()))
+			if a, ok := w.(*statusWriter); ok && a.code != 0 {
+				panic(http.ErrAbortHandler) // a partial response must not look complete
 			}
 			rest.WriteError(w, r, apierrors.NewInternalError(errors.New("this request caused apiserver to panic. Look in the logs for details")))
 		}()
@@ -96,7 +105,7 @@ func (s *Server) surviveFaults(next http.Handler) http.Handler {
 	})
 }
 
-// authenticate finds out who asks. Credentials that are not valid end the request.
+// authenticate identifies the user, and rejects invalid credentials.
 func (s *Server) authenticate(next http.Handler) http.Handler {
 	refuse := s.auditRefusal(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		rest.WriteError(w, r, apierrors.NewUnauthorized("Unauthorized"))
@@ -111,7 +120,7 @@ func (s *Server) authenticate(next http.Handler) http.Handler {
 			err = fmt.Errorf("%w: the group %s is not valid over the network", authn.ErrInvalid, identity.InProcess)
 		}
 		if err != nil {
-			s.config.Logger.Info("credentials refused", "remote", r.RemoteAddr, "err", err)
+			s.config.Logger.Info("API authentication failed", "remote", r.RemoteAddr, "err", err)
 			refuse.ServeHTTP(w, r)
 			return
 		}
@@ -122,7 +131,7 @@ func (s *Server) authenticate(next http.Handler) http.Handler {
 	})
 }
 
-// impersonate lets a user act as somebody else, if he may.
+// impersonate switches to the user in the Impersonate-* headers, if the caller is permitted to.
 func (s *Server) impersonate(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		as, needs, err := authz.Impersonation(r.Header)
@@ -148,7 +157,7 @@ func (s *Server) impersonate(next http.Handler) http.Handler {
 	})
 }
 
-// authorize lets a request go on if its user may do what it asks for.
+// authorize rejects a request that its user has no permission for.
 func (s *Server) authorize(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		a := attributes(r)
@@ -165,24 +174,25 @@ func (s *Server) authorize(next http.Handler) http.Handler {
 	})
 }
 
-// entersContainer reports whether a request is a GET only because a WebSocket begins with one. The right to read is not enough for it.
+// entersContainer reports whether a request is a GET only because a WebSocket begins with one.
+// Permission to read is not enough for it.
 func entersContainer(a *authz.Attributes) bool {
 	return a.Verb == "get" && a.Group == "" && a.Resource == "pods" &&
 		(a.Subresource == "exec" || a.Subresource == "attach" || a.Subresource == "portforward")
 }
 
-// mayCreate is asked when a request with another verb turns out to create something.
+// mayCreate authorizes the verb create for a request with another verb that creates something.
 func (s *Server) mayCreate(r *http.Request) error {
 	a := attributes(r)
 	a.Verb = "create"
 	return s.allow(r.Context(), a)
 }
 
-// attributes are what authorization looks at.
+// attributes returns the authorization attributes of a request.
 func attributes(r *http.Request) authz.Attributes {
 	user, _ := authn.InProcess(r)
-	path, ok := rest.ParsePath(r.URL.Path)
-	if !ok {
+	path := rest.PathOf(r)
+	if path == nil {
 		return authz.Attributes{User: user, Verb: strings.ToLower(r.Method), Path: r.URL.Path}
 	}
 	a := authz.Attributes{
@@ -195,12 +205,13 @@ func attributes(r *http.Request) authz.Attributes {
 		a.Name = a.FieldSelector["metadata.name"] // so that a rule for single objects lets them be watched
 	}
 	if a.Group == "" && a.Resource == "namespaces" {
-		a.Namespace = a.Name // who may read namespaces in a namespace may read that one
+		a.Namespace = a.Name // a Role can grant access to its own namespace
 	}
 	return a
 }
 
-// selected returns the fields that a request is narrowed to. Only requests for many objects are: elsewhere a selector changes nothing, and must not widen what is allowed.
+// selected returns the exact matches of a request's field selector. It is only for collections:
+// elsewhere a selector has no effect and must not widen what is allowed.
 func selected(r *http.Request) map[string]string {
 	selector, err := fields.ParseSelector(r.URL.Query().Get("fieldSelector"))
 	if err != nil {

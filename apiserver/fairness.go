@@ -11,10 +11,11 @@ import (
 	"github.com/xebec-io/xebec/apiserver/rest"
 )
 
-// defaultSeats are those of a kube-apiserver: --max-requests-inflight and --max-mutating-requests-inflight.
+// defaultSeats is the sum of kube-apiserver's defaults for --max-requests-inflight and
+// --max-mutating-requests-inflight.
 const defaultSeats = 400 + 200
 
-// newGate returns the gate that bounds how many requests are answered at the same time.
+// newGate returns the API Priority and Fairness filter, which limits concurrent requests.
 func (s *Server) newGate() (*fairness.Gate, error) {
 	kind := func(name string) *cache.Kind {
 		row := s.table.View().Named(schema.GroupResource{Group: flowcontrolv1.GroupName, Resource: name})
@@ -25,15 +26,15 @@ func (s *Server) newGate() (*fairness.Gate, error) {
 	}
 	return fairness.New(fairness.Config{
 		Seats: s.config.Seats, Schemas: kind("flowschemas"), Levels: kind("prioritylevelconfigurations"),
-		Describe: s.weigh, Logger: s.config.Logger, Metrics: s.config.Metrics,
+		Describe: s.describeForFairness, Logger: s.config.Logger, Metrics: s.config.Metrics,
 	})
 }
 
-// weigh tells what a request's place depends on.
-func (s *Server) weigh(r *http.Request) fairness.Request {
+// describeForFairness returns what API Priority and Fairness classifies a request by.
+func (s *Server) describeForFairness(r *http.Request) fairness.Request {
 	f := fairness.Request{Attributes: attributes(r)}
-	path, ok := rest.ParsePath(r.URL.Path)
-	if !ok {
+	path := rest.PathOf(r)
+	if path == nil {
 		return f
 	}
 	f.Stream = path.Streams(r)

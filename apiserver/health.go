@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"runtime"
 	"slices"
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
@@ -12,15 +11,13 @@ import (
 
 // addHealth adds what is served beside the API itself: /, /version, /metrics, /healthz, /livez and /readyz.
 func (s *Server) addHealth(mux *http.ServeMux) {
-	info := s.config.Version
-	info.GoVersion, info.Compiler, info.Platform = runtime.Version(), runtime.Compiler, runtime.GOOS+"/"+runtime.GOARCH
-	version := func(w http.ResponseWriter, _ *http.Request) { writeIndented(w, info) }
+	version := func(w http.ResponseWriter, _ *http.Request) { writeIndented(w, s.config.Version) }
 	mux.HandleFunc("/version", version)
 	mux.HandleFunc("/version/{$}", version) // as clients ask that are generated from OpenAPI
 	mux.HandleFunc("/{$}", s.listPaths)
 	mux.Handle("/metrics", promhttp.HandlerFor(s.config.Metrics, promhttp.HandlerOpts{}))
 
-	alive := func(*http.Request) error { return nil } // an answer is the proof
+	alive := func(*http.Request) error { return nil } // responding proves it
 	ready := func(r *http.Request) error { return s.Ready(r.Context()) }
 	mux.Handle("/livez", health("livez", "ping", alive))
 	mux.Handle("/healthz", health("healthz", "store", ready))
@@ -31,7 +28,7 @@ func (s *Server) addHealth(mux *http.ServeMux) {
 	}
 }
 
-// listPaths tells who asks for nothing what there is.
+// listPaths serves the index of paths at /.
 func (s *Server) listPaths(w http.ResponseWriter, _ *http.Request) {
 	paths := []string{"/api", "/api/v1", "/apis", "/healthz", "/livez", "/metrics", "/openapi/v2", "/openapi/v3", "/readyz", "/version"}
 	for _, r := range s.table.View().Rows {

@@ -8,22 +8,28 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/version"
 
+	"github.com/xebec-io/xebec/apiserver/internal/latency"
 	"github.com/xebec-io/xebec/apiserver/registry"
 	"github.com/xebec-io/xebec/apiserver/rest"
 )
 
 // metrics have the names and labels that dashboards know from kube-apiserver.
 type metrics struct {
-	foreign     func(path string) bool // another API server answers it
-	table       *registry.Table
-	requests    *prometheus.CounterVec
-	duration    *prometheus.HistogramVec
-	inFlight    *prometheus.GaugeVec
-	longRunning *prometheus.GaugeVec
+	foreign      func(path string) bool // an aggregated API server serves the path
+	table        *registry.Table
+	requests     *prometheus.CounterVec
+	duration     *prometheus.HistogramVec
+	sli          *prometheus.HistogramVec
+	terminations *prometheus.CounterVec
+	certificates prometheus.Histogram
+	inFlight     *prometheus.GaugeVec
+	longRunning  *prometheus.GaugeVec
 }
 
 func newMetrics(r prometheus.Registerer, table *registry.Table, foreign func(path string) bool) *metrics {
+	const day = 24 * 3600
 	m := &metrics{
 		table: table, foreign: foreign,
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
@@ -32,20 +38,47 @@ func newMetrics(r prometheus.Registerer, table *registry.Table, foreign func(pat
 		}, []string{"verb", "group", "version", "resource", "subresource", "scope", "component", "code"}),
 		duration: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name:    "apiserver_request_duration_seconds",
-			Help:    "Time to answer, by verb, group, version, resource and scope. Watches do not count.",
+			Help:    "Response latency of requests that are not long-running, by verb, group, version, resource and scope.",
 			Buckets: []float64{.001, .005, .01, .025, .05, .1, .2, .4, .6, .8, 1, 1.5, 2, 3, 5, 10, 30, 60},
 		}, []string{"verb", "group", "version", "resource", "subresource", "scope", "component"}),
+		// Alerting rules select these buckets by their bounds, so they are kube-apiserver's.
+		sli: prometheus.NewHistogramVec(prometheus.HistogramOpts{
+			Name:    "apiserver_request_sli_duration_seconds",
+			Help:    "Response latency without the time in admission webhooks and priority and fairness queues.",
+			Buckets: []float64{.05, .1, .2, .4, .6, .8, 1, 1.25, 1.5, 2, 3, 4, 5, 6, 8, 10, 15, 20, 30, 45, 60},
+		}, []string{"verb", "group", "version", "resource", "subresource", "scope", "component"}),
+		terminations: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "apiserver_request_terminations_total",
+			Help: "Requests that timed out or were rejected by priority and fairness.",
+		}, []string{"verb", "group", "version", "resource", "subresource", "scope", "component", "code"}),
+		certificates: prometheus.NewHistogram(prometheus.HistogramOpts{
+			Name:    "apiserver_client_certificate_expiration_seconds",
+			Help:    "Remaining lifetime of the client certificate of each request.",
+			Buckets: []float64{0, 1800, 3600, 7200, 6 * 3600, 12 * 3600, day, 2 * day, 4 * day, 7 * day, 30 * day, 90 * day, 180 * day, 360 * day},
+		}),
 		inFlight: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "apiserver_current_inflight_requests",
-			Help: "Requests being answered now, by kind: readOnly or mutating.",
+			Help: "Requests in progress, by kind: readOnly or mutating.",
 		}, []string{"request_kind"}),
 		longRunning: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "apiserver_longrunning_requests",
 			Help: "Watches and other streams that are open now.",
 		}, []string{"verb", "group", "version", "resource", "subresource", "scope", "component"}),
 	}
-	r.MustRegister(m.requests, m.duration, m.inFlight, m.longRunning)
+	r.MustRegister(m.requests, m.duration, m.sli, m.terminations, m.certificates, m.inFlight, m.longRunning)
 	return m
+}
+
+// buildInfo is the constant metric whose labels are the server's version.
+func buildInfo(v version.Info) prometheus.Collector {
+	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "kubernetes_build_info",
+		Help: "Always 1; the labels give the Kubernetes version that is served.",
+		ConstLabels: prometheus.Labels{
+			"major": v.Major, "minor": v.Minor, "git_version": v.GitVersion, "git_commit": v.GitCommit, "git_tree_state": v.GitTreeState,
+			"build_date": v.BuildDate, "go_version": v.GoVersion, "compiler": v.Compiler, "platform": v.Platform,
+		},
+	}, func() float64 { return 1 })
 }
 
 // objectCounts reports how many objects of each resource there are.
@@ -72,14 +105,16 @@ func (c objectCounts) Collect(to chan<- prometheus.Metric) {
 // observe counts requests and measures how long they take.
 func (m *metrics) observe(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		answer := &answer{ResponseWriter: w}
-		path, ok := rest.ParsePath(r.URL.Path)
-		resource, subresource := path.Resource, path.Subresource
-		if ok && !m.served(&path) {
-			ok, resource, subresource = m.foreign(r.URL.Path), "", "" // which of those names exist only the other server knows
+		response, begin := &statusWriter{ResponseWriter: w}, time.Now()
+		if r.TLS != nil && len(r.TLS.VerifiedChains) > 0 {
+			m.certificates.Observe(r.TLS.VerifiedChains[0][0].NotAfter.Sub(begin).Seconds())
 		}
-		if !ok {
-			next.ServeHTTP(answer, r)
+		path := rest.PathOf(r)
+		var resource, subresource string // only an aggregated server knows which of its names exist
+		if path != nil && m.served(path) {
+			resource, subresource = path.Resource, path.Subresource
+		} else if path == nil || !m.foreign(r.URL.Path) {
+			next.ServeHTTP(response, r)
 			return
 		}
 		scope := "cluster"
@@ -90,7 +125,6 @@ func (m *metrics) observe(next http.Handler) http.Handler {
 			scope = "namespace"
 		}
 		labels := []string{metricVerb(path.Verb(r)), path.Group, path.Version, resource, subresource, scope, "apiserver"}
-		begin := time.Now()
 		if path.Streams(r) {
 			open := m.longRunning.WithLabelValues(labels...)
 			open.Inc()
@@ -100,15 +134,23 @@ func (m *metrics) observe(next http.Handler) http.Handler {
 			now.Inc()
 			defer now.Dec()
 		}
-		next.ServeHTTP(answer, r)
-		m.requests.WithLabelValues(append(labels, strconv.Itoa(max(answer.code, http.StatusOK)))...).Inc()
+		next.ServeHTTP(response, r)
+		withCode := append(labels, strconv.Itoa(max(response.code, http.StatusOK)))
+		m.requests.WithLabelValues(withCode...).Inc()
+		// An eviction's 429 comes from a disruption budget, not from overload.
+		if response.code == http.StatusGatewayTimeout || response.code == http.StatusTooManyRequests && subresource != "eviction" {
+			m.terminations.WithLabelValues(withCode...).Inc()
+		}
 		if !path.Streams(r) {
-			m.duration.WithLabelValues(labels...).Observe(time.Since(begin).Seconds())
+			elapsed := time.Since(begin)
+			m.duration.WithLabelValues(labels...).Observe(elapsed.Seconds())
+			m.sli.WithLabelValues(labels...).Observe((elapsed - latency.Excluded(r.Context())).Seconds())
 		}
 	})
 }
 
-// served reports whether a path names a resource that there is. Anybody can make up names, also without credentials: those must not become labels.
+// served reports whether a path names an existing resource. Other names must not become labels,
+// because even anonymous clients can make them up.
 func (m *metrics) served(p *rest.Path) bool {
 	row := m.table.View().Resource(schema.GroupVersionResource{Group: p.Group, Version: p.Version, Resource: p.Resource})
 	if row == nil {
@@ -152,20 +194,20 @@ func metricVerb(verb string) string {
 	return "other"
 }
 
-// answer remembers whether an answer has begun, and with which status code.
-type answer struct {
+// statusWriter records the status code of a response.
+type statusWriter struct {
 	http.ResponseWriter
-	code int // 0: not yet
+	code int // 0 until the response has begun
 }
 
-func (a *answer) WriteHeader(code int) {
+func (a *statusWriter) WriteHeader(code int) {
 	if a.code == 0 {
 		a.code = code
 	}
 	a.ResponseWriter.WriteHeader(code)
 }
 
-func (a *answer) Write(b []byte) (int, error) {
+func (a *statusWriter) Write(b []byte) (int, error) {
 	if a.code == 0 {
 		a.code = http.StatusOK
 	}
@@ -173,4 +215,4 @@ func (a *answer) Write(b []byte) (int, error) {
 }
 
 // Unwrap lets http.ResponseController reach what the connection can do.
-func (a *answer) Unwrap() http.ResponseWriter { return a.ResponseWriter }
+func (a *statusWriter) Unwrap() http.ResponseWriter { return a.ResponseWriter }

@@ -15,6 +15,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"runtime"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -45,43 +46,47 @@ import (
 type Config struct {
 	KV        storage.KV
 	Resources []*registry.Resource
-	// EncryptionFile is an EncryptionConfiguration: which kinds are stored encrypted, and how. It is followed, also if it comes later. Empty: none is.
+	// EncryptionFile is the path of an EncryptionConfiguration. It is reloaded when it changes or
+	// appears. If empty, nothing is encrypted.
 	EncryptionFile string
-	// Audit says which requests are written down, and where. Without a PolicyFile none is.
+	// Audit configures audit logging, which is off without a PolicyFile.
 	Audit audit.Config
-	// Seats are the requests that are answered at the same time. 0: 600. How they are shared is for FlowSchemas and PriorityLevelConfigurations to say.
+	// Seats is the concurrency limit that API Priority and Fairness divides. Zero means 600.
 	Seats int
-	// CompactEvery is how far the history of the store reaches back at least. 0: five minutes.
+	// CompactEvery is the interval between compactions of the store. Zero means five minutes.
 	CompactEvery time.Duration
 	// Profiling serves /debug/pprof/.
 	Profiling bool
-	// Plugins are the rules of admission that hold. Zero: the usual ones.
+	// Plugins are the enabled admission plugins. The zero value is the default set.
 	Plugins admission.Plugins
-	// RequestTimeout is how long a client has to send a request and read the answer, unless it is a stream. 0: a minute.
+	// RequestTimeout is the time that a client has to send a request and read the response, unless
+	// the request is long-running. Zero means a minute.
 	RequestTimeout time.Duration
-	// ExtendTokens lets the token that every pod gets count for a year, if the pod lives so long, instead of an hour.
+	// ExtendTokens makes the token injected into pods valid for a year instead of an hour.
 	ExtendTokens bool
 
 	Authenticate authn.Authenticator // nil: authn.InProcess only
-	// Authorize decides what the cluster's own rules do not allow. Nil: nothing more is.
+	// Authorize, if set, is consulted for requests that Node and RBAC do not allow.
 	Authorize func(authz.Attributes) (ok bool, reason string)
 	Tokens    *token.Issuer     // signs service account tokens; nil: none are issued
-	KeysURL   string            // where others are told to find the keys of those tokens; empty: at this master
-	Kubelet   http.RoundTripper // reaches kubelets by TLS; nil: logs cannot be read
-	Backends  http.RoundTripper // reaches pods and services, for what is passed on to them; nil: the network does
-	// Identity is what other API servers know this one by, to which APIServices lead. Nil: they lead nowhere.
+	KeysURL   string            // the published JWKS URL for those tokens; empty: this master's
+	Kubelet   http.RoundTripper // connects to kubelets; nil: no logs, exec or port forwarding
+	Backends  http.RoundTripper // connects to pods and services for proxying; nil: a default
+	// Identity is the front proxy certificate for aggregated API servers. Nil disables aggregation.
 	Identity *aggregation.Identity
 
-	// Address is where this master serves the API. While it lives, the service "kubernetes" leads there too. Zero: the service is left alone.
+	// Address is published as an endpoint of the service "kubernetes" while the server runs. If it is
+	// zero, the endpoints are not reconciled.
 	Address netip.AddrPort
-	// ServiceRange has the addresses of services; the first is that of the service "kubernetes". Zero: 10.96.0.0/16.
+	// ServiceRange is the range of cluster IPs. The service "kubernetes" has the first. Zero means
+	// 10.96.0.0/16.
 	ServiceRange netip.Prefix
 
 	// Routes serves further paths, by their http.ServeMux patterns. Requests for them are
 	// authenticated, audited, and authorized as non-resource URLs.
 	Routes map[string]http.Handler
 
-	Version version.Info // zero: that of the Kubernetes whose API this is
+	Version version.Info // zero: the Kubernetes version that is implemented
 	Logger  *slog.Logger
 	Metrics *prometheus.Registry // nil: one of its own
 }
@@ -96,11 +101,11 @@ type Server struct {
 	policy      *policy
 	upkeep      *upkeep.Upkeep
 	vault       *encryption.Vault // nil: nothing is encrypted
-	auditor     *audit.Auditor    // nil: nothing is written down
+	auditor     *audit.Auditor    // nil: no audit logging
 	gate        *fairness.Gate
 	handler     http.Handler
 	ledger      *ownership.Ledger
-	stop        context.CancelFunc // is called when Run shall end: watches end, clients go to another master
+	stop        context.CancelFunc // ends watches at shutdown, so that clients fail over
 }
 
 // New returns a Server. Its handler may be used at once; requests wait until Run has read the objects.
@@ -121,8 +126,9 @@ func New(c Config) (*Server, error) {
 		c.Seats = defaultSeats
 	}
 	if c.Version.GitVersion == "" {
-		c.Version = version.Info{Major: "1", Minor: "37", GitVersion: release.Kubernetes + "+xebec", GitTreeState: "clean", Platform: "linux/amd64"}
+		c.Version = version.Info{Major: "1", Minor: "37", GitVersion: release.Kubernetes + "+xebec", GitTreeState: "clean"}
 	}
+	c.Version.GoVersion, c.Version.Compiler, c.Version.Platform = runtime.Version(), runtime.Compiler, runtime.GOOS+"/"+runtime.GOARCH
 	if c.Backends == nil {
 		c.Backends = network()
 	}
@@ -153,7 +159,7 @@ func New(c Config) (*Server, error) {
 		KV: c.KV, Cache: s.cache, Table: table, Ledger: s.ledger, Webhooks: webhooks, Policy: s.policy, Plugins: c.Plugins, Outdated: outdated,
 	})
 	s.definitions = definition.New(definition.Config{Cache: s.cache, Table: table, Writer: writer, Call: webhooks.Call, Logger: c.Logger})
-	s.aggregator = aggregation.New(aggregation.Config{Identity: c.Identity, Cache: s.cache, Table: table, Writer: writer, Resolve: s.reach, Logger: c.Logger})
+	s.aggregator = aggregation.New(aggregation.Config{Identity: c.Identity, Cache: s.cache, Table: table, Writer: writer, Resolve: s.reach, Logger: c.Logger, Metrics: c.Metrics})
 	api := rest.New(rest.Config{
 		Table: table, Refresh: s.definitions.Refresh, Cache: s.cache, Writer: writer, Ledger: s.ledger,
 		Tokens: c.Tokens, Kubelet: c.Kubelet, Backends: c.Backends, Endpoint: s.podEndpoint, MayCreate: s.mayCreate, Policy: s.policy, Authenticate: c.Authenticate, Serving: serving,
@@ -167,7 +173,7 @@ func New(c Config) (*Server, error) {
 		work.Authentication = c.Identity.Authentication()
 	}
 	s.upkeep = upkeep.New(work)
-	c.Metrics.MustRegister(objectCounts{s})
+	c.Metrics.MustRegister(objectCounts{s}, buildInfo(c.Version))
 	if c.Audit.PolicyFile != "" {
 		c.Audit.Logger, c.Audit.Metrics = c.Logger, c.Metrics
 		var err error
@@ -183,7 +189,7 @@ func New(c Config) (*Server, error) {
 	return s, err
 }
 
-// network reaches pods and services. They have certificates of their own, if any, which nothing here could check.
+// network is the default transport to pods and services. There is no CA to verify them with.
 func network() http.RoundTripper {
 	return &http.Transport{
 		TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, TLSHandshakeTimeout: 10 * time.Second,
@@ -191,10 +197,10 @@ func network() http.RoundTripper {
 	}
 }
 
-// Handler answers every request to the API.
+// Handler serves the API.
 func (s *Server) Handler() http.Handler { return s.handler }
 
-// Run follows the store and does the upkeep until ctx ends. A Server runs once.
+// Run watches the store and runs the background tasks until ctx ends. A Server runs once.
 func (s *Server) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	context.AfterFunc(ctx, s.stop)
@@ -210,7 +216,8 @@ func (s *Server) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// Audit sends what is written down about requests until ctx ends, and then the rest. Who serves the Handler ends it after the last request, which is after Run.
+// Audit delivers audit events until ctx ends, and then flushes the rest. Cancel ctx only after the
+// last request has finished, which is after Run returns.
 func (s *Server) Audit(ctx context.Context) error {
 	if s.auditor == nil {
 		return nil
@@ -218,7 +225,7 @@ func (s *Server) Audit(ctx context.Context) error {
 	return s.auditor.Run(ctx)
 }
 
-// Ready says why the server cannot answer yet, or nil.
+// Ready returns nil if the server can serve requests, and otherwise the reason.
 func (s *Server) Ready(ctx context.Context) error {
 	if s.cache.Revision() == 0 {
 		return errors.New("the objects are being read from the store")

@@ -20,6 +20,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/prometheus/client_golang/prometheus"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/client-go/transport"
@@ -35,14 +36,15 @@ import (
 	"github.com/xebec-io/xebec/apiserver/write"
 )
 
-// User is the usual name in the certificate by which other API servers know this one. They believe nobody else what he says about users.
+// User is the default common name of the front proxy certificate. Aggregated API servers trust the
+// user headers of this client only.
 const User = "front-proxy-client"
 
-// Identity is what other API servers know this one and its users by.
+// Identity is the front proxy certificate, and the CAs that aggregated API servers need.
 type Identity struct {
 	Certificate tls.Certificate // with its Leaf
-	Authority   []byte          // PEM: who signed it
-	Clients     []byte          // PEM: who signs the certificates of this API's users
+	Authority   []byte          // PEM: the CA of Certificate
+	Clients     []byte          // PEM: the CA of users' client certificates
 	// Renewed, if set, returns the certificate to use now in place of Certificate. Its result must
 	// be the same pointer for as long as the certificate is the same.
 	Renewed func() *tls.Certificate
@@ -67,19 +69,21 @@ func (i *Identity) Authentication() map[string]string {
 
 // Config is what an Aggregator needs.
 type Config struct {
-	Identity *Identity // nil: nothing is passed on
+	Identity *Identity // nil disables aggregation
 	Cache    *cache.Cache
 	Table    *registry.Table
 	Writer   *write.Writer
 	Resolve  webhook.Resolver
 	Logger   *slog.Logger
+	Metrics  prometheus.Registerer // may be nil
 }
 
-// Aggregator passes requests on to other API servers, and keeps in the table what they serve.
+// Aggregator proxies requests to aggregated API servers, and keeps their resources in the table.
 type Aggregator struct {
 	Config
-	row   *registry.Resource // of the APIServices; nil if there are none
-	found map[string]*offer  // by the name of the APIService; only Run uses it
+	row     *registry.Resource // of the APIServices; nil if there are none
+	found   map[string]*offer  // by the name of the APIService; only Run uses it
+	metrics metrics
 
 	mu          sync.Mutex // guards the fields below
 	caller      *webhook.Caller
@@ -88,7 +92,7 @@ type Aggregator struct {
 
 // New returns an Aggregator for the APIServices in the cache.
 func New(c Config) *Aggregator {
-	a := &Aggregator{Config: c, found: map[string]*offer{}}
+	a := &Aggregator{Config: c, found: map[string]*offer{}, metrics: newMetrics(c.Metrics)}
 	if c.Identity != nil {
 		a.row = c.Table.View().Named(schema.GroupResource{Group: apiregistrationv1.GroupName, Resource: "apiservices"})
 	}

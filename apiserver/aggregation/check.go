@@ -25,24 +25,24 @@ import (
 	"github.com/xebec-io/xebec/apiserver/write"
 )
 
-// How often the other servers are asked: seldom while all of them answer.
+// Intervals of the availability check: calm while all servers are available, else eager.
 const (
 	calm  = 15 * time.Second
 	eager = time.Second
 
-	maxCheck   = 5 * time.Second // an answer takes no longer
+	maxCheck   = 5 * time.Second // timeout of one check
 	maxAtOnce  = 8
 	maxListing = 3 << 20 // bytes
 )
 
-// offer is what another server has said that it serves.
+// offer is the discovery result of an aggregated API server.
 type offer struct {
-	stale  bool // it does not answer
+	stale  bool // the server is unavailable
 	answer string
 	rows   []*registry.Resource
 }
 
-// round asks every server once, and waits until it is time for the next round, or an APIService changes.
+// round checks every server once, then waits for the next interval or a change of an APIService.
 func (a *Aggregator) round(ctx context.Context) {
 	kind := a.Cache.Kind(a.row)
 	state, watcher := kind.StateAndWatch(cache.Scope{})
@@ -92,7 +92,8 @@ func onlyStatus(e cache.Event) bool {
 	return semantic.Equal(a, b)
 }
 
-// ask brings the table and the conditions of the APIServices to what the servers say now. It reports whether all of them answered.
+// ask checks the servers and updates the table and the conditions of the APIServices. It reports
+// whether all are available.
 func (a *Aggregator) ask(ctx context.Context, services []*apiregistrationv1.APIService) (all bool) {
 	var mu sync.Mutex // guards all and found
 	all, found := true, map[string]*offer{}
@@ -109,7 +110,7 @@ func (a *Aggregator) ask(ctx context.Context, services []*apiregistrationv1.APIS
 				condition.Status, condition.Reason, condition.Message = apiregistrationv1.ConditionFalse, reason, err.Error()
 			}
 			if err := a.tell(ctx, s, condition); err != nil && ctx.Err() == nil {
-				a.Logger.Warn("the status of an APIService remains as it was", "name", s.Name, "err", err)
+				a.Logger.Warn("aggregator failed to update the status of an APIService", "name", s.Name, "err", err)
 			}
 			mu.Lock()
 			defer mu.Unlock()
@@ -119,9 +120,12 @@ func (a *Aggregator) ask(ctx context.Context, services []*apiregistrationv1.APIS
 				all = false
 				if known == nil || !known.stale {
 					known = a.stale(s)
+					a.metrics.unavailable.WithLabelValues(s.Name).Set(1)
+					a.metrics.outages.WithLabelValues(s.Name, reason).Inc()
 				}
 			case known == nil || known.stale || known.answer != string(list):
 				known = a.offer(s, list)
+				a.metrics.unavailable.WithLabelValues(s.Name).Set(0)
 			}
 			found[s.Name] = known
 			return nil
@@ -136,6 +140,9 @@ func (a *Aggregator) ask(ctx context.Context, services []*apiregistrationv1.APIS
 		if found[name] != o {
 			old = append(old, o.rows...)
 		}
+		if found[name] == nil {
+			a.metrics.forget(name)
+		}
 	}
 	for name, o := range found {
 		if a.found[name] != o {
@@ -149,7 +156,7 @@ func (a *Aggregator) ask(ctx context.Context, services []*apiregistrationv1.APIS
 	return all
 }
 
-// check asks a server for the resources of its version. The reason is Kubernetes' name of what is wrong.
+// check fetches a server's discovery document. On failure, reason is for the Available condition.
 func (a *Aggregator) check(ctx context.Context, s *apiregistrationv1.APIService) (list []byte, reason string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, maxCheck)
 	defer cancel()

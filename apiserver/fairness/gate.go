@@ -33,6 +33,7 @@ import (
 	"github.com/xebec-io/xebec/api/semantic"
 	"github.com/xebec-io/xebec/apiserver/authz"
 	"github.com/xebec-io/xebec/apiserver/cache"
+	"github.com/xebec-io/xebec/apiserver/internal/latency"
 )
 
 // Config is what a Gate needs.
@@ -153,6 +154,7 @@ func (s *schema) enter(ctx context.Context, r *Request) (leave func()) {
 const objectsPerSeat = 100
 
 func wait(ctx context.Context, ready <-chan struct{}) bool {
+	defer latency.Exclude(ctx)()
 	late := time.NewTimer(maxWaiting)
 	defer late.Stop()
 	select {

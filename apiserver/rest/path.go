@@ -1,6 +1,7 @@
 package rest
 
 import (
+	"context"
 	"net/http"
 	"net/url"
 	"slices"
@@ -16,7 +17,8 @@ import (
 //	                   |       Resource
 //	                   Namespace
 //
-// In /apis/apps/v1/... the group stands before the version. Without a namespace the resource follows the version.
+// In /apis/apps/v1/... the group precedes the version. Without a namespace the resource follows the
+// version.
 type Path struct {
 	Group, Version, Namespace, Resource, Name, Subresource string
 	Rest                                                   string // what follows a subresource
@@ -25,7 +27,7 @@ type Path struct {
 
 // ParsePath reports whether a URL path names a resource, and which.
 func ParsePath(path string) (Path, bool) {
-	parts := slices.AppendSeq(make([]string, 0, 8), strings.SplitSeq(strings.Trim(path, "/"), "/")) // most paths need no memory of the heap
+	parts := slices.AppendSeq(make([]string, 0, 8), strings.SplitSeq(strings.Trim(path, "/"), "/")) // usually on the stack
 	var p Path
 	switch {
 	case len(parts) >= 3 && parts[0] == "api":
@@ -38,7 +40,7 @@ func ParsePath(path string) (Path, bool) {
 	if parts[0] == "watch" && len(parts) > 1 {
 		p.watch, parts = true, parts[1:]
 	}
-	// What follows a namespace's name is a resource in it, but for the namespace's own subresources.
+	// What follows a namespace's name is a resource in it, except for the namespace's own subresources.
 	if parts[0] == "namespaces" && len(parts) > 2 && parts[2] != "status" && parts[2] != "finalize" {
 		p.Namespace, parts = parts[1], parts[2:]
 	}
@@ -56,7 +58,31 @@ func ParsePath(path string) (Path, bool) {
 	return p, p.Resource != ""
 }
 
-// Verb is what a request wants to do, in the words of authorization: get list watch create update patch delete deletecollection.
+type pathKey struct{}
+
+// WithPath parses a request's URL path and returns a context in which PathOf finds the result.
+func WithPath(ctx context.Context, urlPath string) context.Context {
+	return context.WithValue(ctx, pathKey{}, parseResourcePath(urlPath))
+}
+
+// PathOf returns the resource that a request names, or nil for a non-resource URL. The result is
+// shared and must not be modified. It is parsed anew if the request has not passed WithPath.
+func PathOf(r *http.Request) *Path {
+	if p, ok := r.Context().Value(pathKey{}).(*Path); ok {
+		return p
+	}
+	return parseResourcePath(r.URL.Path)
+}
+
+func parseResourcePath(urlPath string) *Path {
+	if p, ok := ParsePath(urlPath); ok {
+		return &p
+	}
+	return nil
+}
+
+// Verb returns the authorization verb of a request: get, list, watch, create, update, patch, delete
+// or deletecollection.
 func (p *Path) Verb(r *http.Request) string {
 	switch r.Method {
 	case http.MethodPost:
@@ -82,7 +108,8 @@ func (p *Path) Verb(r *http.Request) string {
 	return strings.ToLower(r.Method)
 }
 
-// asksToWatch is called by every step of a request, so it parses only a query that may have the word in it, plain or escaped.
+// asksToWatch is called by every filter, so it parses only a query that may contain the word,
+// plain or escaped.
 func asksToWatch(u *url.URL) bool {
 	if !strings.Contains(u.RawQuery, "watch") && !strings.Contains(u.RawQuery, "%") {
 		return false
@@ -91,7 +118,7 @@ func asksToWatch(u *url.URL) bool {
 	return watch != "" && !strings.EqualFold(watch, "false") && watch != "0"
 }
 
-// Streams reports whether the answer to a request lasts as long as its client wants.
+// Streams reports whether a request is long-running, such as a watch or an exec session.
 func (p *Path) Streams(r *http.Request) bool {
 	switch p.Subresource {
 	case "log", "exec", "attach", "portforward", "proxy":

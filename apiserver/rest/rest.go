@@ -146,12 +146,12 @@ const maxRequest = 34 * time.Second
 
 // ServeHTTP answers a request for a resource.
 func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	path, ok := ParsePath(r.URL.Path)
-	if !ok {
+	path := PathOf(r)
+	if path == nil {
 		http.NotFound(w, r)
 		return
 	}
-	row := a.row(r, &path)
+	row := a.row(r, path)
 	if row == nil || !row.Namespaced && path.Namespace != "" || row.Namespaced && path.Namespace == "" && path.Name != "" {
 		if path.Group == "" || a.serves(path.Group, path.Version) {
 			WriteError(w, r, noRoute(http.StatusNotFound))
@@ -160,7 +160,7 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 		return
 	}
-	c := &call{Path: path, api: a, w: w, r: r, query: r.URL.Query(), verb: path.Verb(r), row: row, warns: map[string]bool{}}
+	c := &call{Path: *path, api: a, w: w, r: r, query: r.URL.Query(), verb: path.Verb(r), row: row, warns: map[string]bool{}}
 	if err := c.serve(); err != nil {
 		WriteError(w, r, err)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/admission"
 	"github.com/xebec-io/xebec/apiserver/authz"
 	"github.com/xebec-io/xebec/apiserver/cache"
+	"github.com/xebec-io/xebec/apiserver/internal/latency"
 	"github.com/xebec-io/xebec/apiserver/registry"
 	"github.com/xebec-io/xebec/apiserver/webhook"
 )
@@ -103,6 +104,7 @@ func (c cluster) On(plugin string) bool { return c.plugins.On(plugin) }
 
 // Ask implements admission.Cluster.
 func (c cluster) Ask(ctx context.Context, server *webhook.Server, question, answer any) error {
+	defer latency.Exclude(ctx)()
 	return c.hooks.Call(ctx, server, question, answer)
 }
 
