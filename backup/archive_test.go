@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// archiveOf reads "s5 l1-9 l10-20": a snapshot of entry 5, pieces of the log from entry 1 to 9 and from 10 to 20.
+// archiveOf parses "s5 l1-9 l10-20": a snapshot at entry 5, and log segments with the entries 1 to 9
+// and 10 to 20.
 func archiveOf(t *testing.T, line string) *Archive {
 	t.Helper()
 	var objects []Object
@@ -15,7 +16,7 @@ func archiveOf(t *testing.T, line string) *Archive {
 		if _, err := fmt.Sscanf(word, "s%d", &first); err == nil {
 			objects = append(objects, Object{Name: fmt.Sprintf(snapshotName, "a", first, 1)})
 		} else if _, err := fmt.Sscanf(word, "l%d-%d", &first, &last); err == nil {
-			objects = append(objects, Object{Name: fmt.Sprintf(pieceName, "a", first, last, 1)})
+			objects = append(objects, Object{Name: fmt.Sprintf(segmentName, "a", first, last, 1)})
 		} else {
 			t.Fatalf("%q means nothing", word)
 		}
@@ -27,23 +28,23 @@ func archiveOf(t *testing.T, line string) *Archive {
 	return archives[0]
 }
 
-func TestPath(t *testing.T) {
+func TestCover(t *testing.T) {
 	for _, tc := range []struct {
 		name, archive, path string
 		gaps                []Gap
 	}{
 		{"nothing after the snapshot", "s5", "to 5", nil},
-		{"pieces that follow one another", "s5 l6-9 l10-12", "6-9 10-12 to 12", nil},
-		{"the snapshot is in the middle of a piece", "s5 l1-9 l10-12", "1-9 10-12 to 12", nil},
-		{"a large piece holds the small ones", "s5 l6-7 l6-12 l8-9 l10-12", "6-12 to 12", nil},
+		{"segments that follow one another", "s5 l6-9 l10-12", "6-9 10-12 to 12", nil},
+		{"the snapshot is in the middle of a segment", "s5 l1-9 l10-12", "1-9 10-12 to 12", nil},
+		{"a large segment holds the small ones", "s5 l6-7 l6-12 l8-9 l10-12", "6-12 to 12", nil},
 		{"two leaders wrote the same", "s5 l6-8 l6-9 l9-12 l10-11", "6-9 9-12 to 12", nil},
-		{"a piece is missing", "s5 l6-8 l10-12", "6-8 to 8", nil},
+		{"a segment is missing", "s5 l6-8 l10-12", "6-8 to 8", nil},
 		{"a snapshot closes a gap", "s5 l6-8 s20 l21-23", "6-8 to 8", []Gap{{8, 20}}},
 		{"a snapshot in a whole log", "s5 l6-18 l19-25 s20", "6-18 19-25 to 25", nil},
-		{"old pieces stayed", "l1-3 l4-5 s5 l6-7", "6-7 to 7", nil},
+		{"old segments stayed", "l1-3 l4-5 s5 l6-7", "6-7 to 7", nil},
 	} {
 		a := archiveOf(t, tc.archive)
-		path, reached := a.path(a.Snapshots[0].Index)
+		path, reached := cover(a.log, a.Snapshots[0].Index)
 		var words []string
 		for _, p := range path {
 			words = append(words, fmt.Sprintf("%d-%d", p.first, p.last))

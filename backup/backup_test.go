@@ -19,19 +19,19 @@ import (
 	"github.com/xebec-io/xebec/etcd/etcdtest"
 )
 
-// patience is how long a test waits for what must happen.
-const patience = 2 * time.Minute
+// waitTimeout is how long a test waits for something that must happen.
+const waitTimeout = 2 * time.Minute
 
 func eventually(t *testing.T, what string, f func() bool) {
 	t.Helper()
-	for end := time.Now().Add(patience); !f(); time.Sleep(5 * time.Millisecond) {
+	for end := time.Now().Add(waitTimeout); !f(); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatalf("still not true: %s", what)
 		}
 	}
 }
 
-// archive runs an archiver beside each member until the function it returns is called.
+// archive runs an archiver for each member until stop is called.
 func archive(t *testing.T, members []*etcdtest.Member, to backup.Target, configure func(*backup.Config)) (stop func()) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -54,7 +54,7 @@ func archive(t *testing.T, members []*etcdtest.Member, to backup.Target, configu
 
 func put(t *testing.T, m *etcdtest.Member, key, value string) kv.Revision {
 	t.Helper()
-	for end := time.Now().Add(patience); ; {
+	for end := time.Now().Add(waitTimeout); ; {
 		r, err := m.Txn(t.Context(), &kv.TxnRequest{Then: []kv.Op{{Put: &kv.PutRequest{Key: []byte(key), Value: []byte(value)}}}})
 		if err == nil {
 			return r.Revision
@@ -113,12 +113,13 @@ func directory(t *testing.T) backup.Target {
 	return to
 }
 
-// Clients write at the same time, so that entries hold several revisions, and the leader changes. Every revision can be had again, exactly.
+// Clients write concurrently, so that entries hold several revisions, and the leader changes. Each
+// revision can be restored exactly.
 func TestRestoreRevisions(t *testing.T) {
 	members := etcdtest.Start(t, 3, nil)
 	to := directory(t)
 	stop := archive(t, members, to, func(c *backup.Config) { c.SnapshotInterval = 100 * time.Millisecond })
-	// A leader that is replaced while it writes the very first snapshot leaves a gap behind that one: its successor begins anew.
+	// A leader change during the upload of the first snapshot would leave a gap.
 	eventually(t, "the archive begins", func() bool {
 		archives, err := backup.Archives(t.Context(), to)
 		return err == nil && len(archives) == 1 && len(archives[0].Snapshots) > 0
@@ -186,7 +187,7 @@ func TestRestoreRevisions(t *testing.T) {
 	}
 }
 
-// A time leads to what was there then.
+// Restoring a time gives the state at that time.
 func TestRestoreTime(t *testing.T) {
 	m := etcdtest.Start(t, 1, nil)[0]
 	to := directory(t)
@@ -274,7 +275,7 @@ func TestTargetFails(t *testing.T) {
 	}
 }
 
-// What is older than the oldest moment of interest goes, and nothing else.
+// Prune deletes what is older than the retention period, and nothing else.
 func TestPrune(t *testing.T) {
 	m := etcdtest.Start(t, 1, nil)[0]
 	to := directory(t)

@@ -12,10 +12,10 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Batch is a piece of the log: entries that follow one another, at least one.
+// Batch is one or more consecutive log entries. A segment consists of batches.
 type Batch struct {
 	Entries []*raftpb.Entry
-	// Revision of the store after the last entry; 0: not known.
+	// Revision of the store after the last entry; 0: unknown.
 	Revision int64
 	// Time at which the leader saw the last entry applied.
 	Time time.Time
@@ -24,20 +24,22 @@ type Batch struct {
 func (b *Batch) first() uint64 { return b.Entries[0].GetIndex() }
 func (b *Batch) last() uint64  { return b.Entries[len(b.Entries)-1].GetIndex() }
 
+func (b *Batch) end() RestorePoint { return RestorePoint{b.last(), b.Revision, b.Time} }
+
 const (
 	batchMagic   = "xebeclog"
 	batchVersion = 1
 	batchHeader  = 40 // magic, version, length of the entries, index of the first, revision, time
-	// maxBatchBytes is what a reader accepts; maxTakenBytes and one entry is what is written.
+	// maxBatchBytes is the largest batch that a reader accepts. A member writes about 16 MiB at most.
 	maxBatchBytes = 256 << 20
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// ErrDamaged is wrapped by the errors of reading what is not as it was written.
+// ErrDamaged means that an object's content is not what was written.
 var ErrDamaged = errors.New("damaged")
 
-// append writes the batch. Batches may stand behind one another.
+// append appends the batch's encoding to dst. Encoded batches may be concatenated.
 func (b *Batch) append(dst []byte) []byte {
 	start := len(dst)
 	dst = append(dst, batchMagic...)
@@ -68,13 +70,14 @@ func readBatch(r io.Reader) (*Batch, error) {
 	length := binary.LittleEndian.Uint32(header[12:])
 	switch version := binary.LittleEndian.Uint32(header[8:]); {
 	case string(header[:8]) != batchMagic:
-		return nil, fmt.Errorf("%w: this is no piece of a log", ErrDamaged)
+		return nil, fmt.Errorf("%w: this is not a log segment", ErrDamaged)
 	case version != batchVersion:
 		return nil, fmt.Errorf("format version %d, this program knows %d", version, batchVersion)
 	case length > maxBatchBytes:
-		return nil, fmt.Errorf("%w: a piece of %d bytes", ErrDamaged, length)
+		return nil, fmt.Errorf("%w: a batch of %d bytes", ErrDamaged, length)
 	}
-	content, err := io.ReadAll(io.LimitReader(r, int64(length)+4)) // grows with what is there, not with what a damaged length says
+	// The buffer grows with the data, so a damaged length cannot cause a large allocation.
+	content, err := io.ReadAll(io.LimitReader(r, int64(length)+4))
 	if err != nil {
 		return nil, err
 	}
@@ -99,7 +102,7 @@ func readBatch(r io.Reader) (*Batch, error) {
 		b.Entries, entries = append(b.Entries, e), rest
 	}
 	if len(b.Entries) == 0 {
-		return nil, fmt.Errorf("%w: a piece without entries", ErrDamaged)
+		return nil, fmt.Errorf("%w: a batch without entries", ErrDamaged)
 	}
 	return b, nil
 }

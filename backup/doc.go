@@ -1,18 +1,27 @@
-// Package backup keeps a copy of a cluster outside of it, up to the last moment, and finds the state of any moment in it.
+// Package backup continuously archives a cluster to external storage and finds the state at any
+// past moment in the archive (point-in-time recovery).
 //
-// One meets [Archiver], which a member runs, and [Archive], which is one cluster's copy on a [Target]: full snapshots, and the raft log since the first of
-// them in small pieces. Only the leader writes, several times a second. Its successor finds in the objects' names how far it came and goes on with the next
-// entry; the entries are committed, so two leaders that both write for a moment write the same.
+// Each member runs an [Archiver]. An [Archive] is one cluster's backup on a [Target]: full
+// snapshots, and the raft log since the first of them in segments. Only the leader writes, several
+// times a second. A new leader learns from the object names where the log ends and continues there.
+// The entries are committed, so two leaders that overlap for a moment write the same entries.
 //
-// What it promises:
+// Guarantees:
 //
-//  1. An object is read back and compared before anything relies on it, and checked again whenever it is read.
-//  2. What was acknowledged longer ago than Config.Interval, and the time that the target takes to store a piece, is in the archive. When the target
-//     does not keep up, the log and the metrics say so; the cluster never waits for it.
-//  3. Any revision between the oldest snapshot and the end can be had, unless Archive.Gaps names it.
+//  1. Every snapshot and segment is read back after it is written, and its checksums are verified
+//     whenever it is read.
+//  2. While [Status].Verified is true, an intact snapshot and a gapless log cover every write that
+//     was acknowledged more than Status.Lag ago. Later damage is noticed by the next audit if an
+//     object disappears or changes its size. Other damage is noticed, or made irrelevant by a new
+//     snapshot, within Config.SnapshotInterval.
+//  3. [Archive.Find] falls back to an older snapshot if one is damaged. It fails if the archive
+//     cannot produce the requested moment, and never substitutes an earlier one.
+//  4. An Archiver deletes objects only from its own cluster's archive.
+//  5. Every call to the target has a timeout, and the cluster never waits for the target.
 //
-// Times are the leader's clock when it saw entries applied. They stand beside the entries and are no part of the replicated state.
+// Times come from the leader's clock when it saw the entries applied. They are stored next to the
+// entries and are not part of the replicated state.
 //
-// The package leaves to others what the entries mean: package etcd applies them again (etcd.Restore). Targets are in package target. docs/format/backup.md
-// has the names and the bytes.
+// Package etcd replays the entries (etcd.Restore), package target implements the targets, and
+// docs/format/backup.md describes the object names and formats.
 package backup

@@ -17,47 +17,79 @@ import (
 )
 
 const (
-	s3Scheme = "s3://"
-	// partBytes is the memory that an upload of unknown length takes, and bounds it to 10,000 parts: 160 GB.
+	defaultEndpoint = "s3.amazonaws.com"
+	// partBytes is the memory that an upload of unknown length needs. With at most 10,000 parts, it
+	// limits an object to 160 GB.
 	partBytes = 16 << 20
 )
 
-// bucket keeps objects in S3-compatible storage.
+// bucket stores objects in S3-compatible storage.
 type bucket struct {
 	client       *minio.Client
 	name, prefix string
 }
 
-// openBucket reads s3://BUCKET/PREFIX?endpoint=HOST:PORT&region=REGION&insecure=true. The credentials come from where Amazon's own tools look: the
-// environment, ~/.aws/credentials, the machine's role.
+// openBucket parses s3://BUCKET/PREFIX?endpoint=HOST:PORT&region=REGION&insecure=true. As with the
+// AWS tools, the credentials come from the environment, ~/.aws/credentials or the instance's role.
+//
+// It rejects whatever it does not understand, because a mistyped endpoint option would otherwise
+// send the backups to the default endpoint.
 func openBucket(text string) (backup.Target, error) {
 	u, err := url.Parse(text)
+	switch {
+	case err != nil:
+		return nil, errors.Unwrap(err) // without the URL, which may contain a secret
+	case u.User != nil:
+		return nil, errors.New("the URL contains credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY instead")
+	case u.Host == "" || u.Port() != "":
+		return nil, fmt.Errorf("expected s3://BUCKET/PREFIX?endpoint=HOST:PORT, got %q", text)
+	case u.Fragment != "" || strings.Contains(u.Host+u.Path, "endpoint="):
+		return nil, fmt.Errorf(`the options in %q must start with "?" and be separated by "&"`, text)
+	}
+	endpoint, options, err := parseOptions(u.RawQuery)
 	if err != nil {
-		return nil, fmt.Errorf("open backups: %w", err)
+		return nil, err
 	}
-	options := u.Query()
-	endpoint := options.Get("endpoint")
-	if endpoint == "" {
-		endpoint = "s3.amazonaws.com"
-	}
-	if u.Host == "" || strings.Contains(endpoint, "/") {
-		return nil, fmt.Errorf("open backups: %q does not have the form s3://BUCKET/PREFIX?endpoint=HOST:PORT", text)
-	}
-	client, err := minio.New(endpoint, &minio.Options{
-		Secure: options.Get("insecure") != "true",
-		Region: options.Get("region"),
-		Creds: credentials.NewChainCredentials([]credentials.Provider{
-			&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}, &credentials.IAM{},
-		}),
+	options.Creds = credentials.NewChainCredentials([]credentials.Provider{
+		&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}, &credentials.IAM{},
 	})
+	client, err := minio.New(endpoint, options)
 	if err != nil {
-		return nil, fmt.Errorf("open backups: %w", err)
+		return nil, err
 	}
 	prefix := strings.Trim(u.Path, "/")
 	if prefix != "" {
 		prefix += "/"
 	}
 	return &bucket{client: client, name: u.Host, prefix: prefix}, nil
+}
+
+func parseOptions(query string) (endpoint string, _ *minio.Options, _ error) {
+	values, err := url.ParseQuery(query)
+	if err != nil {
+		return "", nil, err
+	}
+	endpoint, options := defaultEndpoint, &minio.Options{Secure: true}
+	for name, list := range values {
+		value := list[0]
+		switch {
+		case name != "endpoint" && name != "region" && name != "insecure":
+			return "", nil, fmt.Errorf("unknown option %q: the options are endpoint, region and insecure", name)
+		case len(list) > 1 || name == "endpoint" && value == "":
+			return "", nil, fmt.Errorf("the option %q needs exactly one value", name)
+		case name == "endpoint" && strings.Contains(value, "/"):
+			return "", nil, fmt.Errorf("the endpoint %q must be HOST or HOST:PORT; for plain HTTP add insecure=true", value)
+		case name == "endpoint":
+			endpoint = value
+		case name == "region":
+			options.Region = value
+		case value != "true" && value != "false":
+			return "", nil, fmt.Errorf("the option insecure must be true or false, not %q", value)
+		default:
+			options.Secure = value == "false"
+		}
+	}
+	return endpoint, options, nil
 }
 
 // Put implements backup.Target.
@@ -72,7 +104,7 @@ func (b *bucket) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, err := object.Stat(); err != nil { // the first request: GetObject makes none
+	if _, err := object.Stat(); err != nil { // GetObject itself sends no request
 		if minio.ToErrorResponse(err).StatusCode == http.StatusNotFound {
 			err = fmt.Errorf("%s: %w", name, fs.ErrNotExist)
 		}
@@ -82,15 +114,24 @@ func (b *bucket) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 }
 
 // List implements backup.Target.
-func (b *bucket) List(ctx context.Context) ([]backup.Object, error) {
-	ctx, cancel := context.WithCancel(ctx) // or the lister waits for us after an error
-	defer cancel()
+func (b *bucket) List(ctx context.Context) ([]backup.Object, error) { return b.list(ctx, b.prefix) }
+
+// ListDir lists the objects under dir.
+func (b *bucket) ListDir(ctx context.Context, dir string) ([]backup.Object, error) {
+	return b.list(ctx, b.prefix+dir+"/")
+}
+
+func (b *bucket) list(ctx context.Context, prefix string) ([]backup.Object, error) {
 	var list []backup.Object
-	for o := range b.client.ListObjects(ctx, b.name, minio.ListObjectsOptions{Prefix: b.prefix, Recursive: true}) {
+	for o := range b.client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: prefix, Recursive: true}) {
 		if o.Err != nil {
 			return nil, o.Err
 		}
 		list = append(list, backup.Object{Name: strings.TrimPrefix(o.Key, b.prefix), Bytes: o.Size})
+	}
+	// The client ends a listing without an error if ctx ends between two pages.
+	if err := ctx.Err(); err != nil {
+		return nil, err
 	}
 	return list, nil
 }

@@ -1,23 +1,35 @@
-// Package target has the places where backups go: a directory, or a bucket of S3-compatible storage.
+// Package target implements backup.Target for a directory and for a bucket of S3-compatible
+// storage.
 package target
 
 import (
 	"fmt"
-	"strings"
+	"regexp"
 
 	"github.com/xebec-io/xebec/backup"
 )
 
-// Usage says in a flag's description what Open takes.
+// Usage describes the argument of Open, for help texts.
 const Usage = "a directory, or s3://BUCKET/PREFIX?endpoint=HOST:PORT&region=REGION"
 
-// Open returns the target that a flag names.
-func Open(text string) (backup.Target, error) {
-	if text == "" {
-		return nil, fmt.Errorf("no place for backups is named: %s", Usage)
+// scheme matches the start of a URL, also of one with a single slash.
+var scheme = regexp.MustCompile(`^([A-Za-z][A-Za-z0-9+.-]*):/`)
+
+// Open returns the target that a flag names. It creates a directory that does not exist, and makes
+// no connection to a bucket.
+func Open(text string) (t backup.Target, err error) {
+	switch match := scheme.FindStringSubmatch(text); {
+	case text == "":
+		return nil, fmt.Errorf("no backup target is given: name %s", Usage)
+	case match == nil:
+		t, err = openDirectory(text)
+	case match[1] == "s3":
+		t, err = openBucket(text)
+	default:
+		err = fmt.Errorf("unsupported scheme %q: name %s", match[1], Usage)
 	}
-	if strings.HasPrefix(text, s3Scheme) {
-		return openBucket(text)
+	if err != nil {
+		return nil, fmt.Errorf("open backup target: %w", err)
 	}
-	return openDirectory(text)
+	return t, nil
 }

@@ -2,10 +2,13 @@ package target
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
+	"net/http/httptrace"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -19,10 +22,12 @@ func TestDirectory(t *testing.T) {
 }
 
 func TestBucket(t *testing.T) {
-	testTarget(t, targettest.Bucket(t))
+	place := targettest.Bucket(t)
+	testTarget(t, place)
+	testInterruptedListing(t, place)
 }
 
-// testTarget checks what backup.Target demands.
+// testTarget checks the contract of backup.Target.
 func testTarget(t *testing.T, place string) {
 	to, err := Open(place)
 	if err != nil {
@@ -86,7 +91,7 @@ func testTarget(t *testing.T, place string) {
 			t.Errorf("remove: %v", err)
 		}
 	}
-	// What cannot be read to its end leaves nothing.
+	// A failed upload leaves no object.
 	broken := io.MultiReader(strings.NewReader("half"), failing{})
 	if err := to.Put(t.Context(), "x/log/3", broken, -1); !errors.Is(err, errBroken) {
 		t.Errorf("put what cannot be read: %v", err)
@@ -102,10 +107,55 @@ type failing struct{}
 
 func (failing) Read([]byte) (int, error) { return 0, errBroken }
 
+// Open makes no connection, and the test never uses a target that Open wrongly returns.
 func TestOpenRefuses(t *testing.T) {
-	for _, place := range []string{"", "s3://", "s3:///prefix", "s3://bucket?endpoint=https://host"} {
-		if to, err := Open(place); err == nil {
-			t.Errorf("%q was opened as %v", place, to)
+	t.Chdir(t.TempDir())
+	const local = "endpoint=127.0.0.1:1"
+	for place, want := range map[string]string{
+		"":                                       "no backup target",
+		"gs://bucket/store":                      `unsupported scheme "gs"`,
+		"file:///mnt/backups":                    `unsupported scheme "file"`,
+		"s3:/bucket":                             "expected s3://BUCKET",
+		"s3://":                                  "expected s3://BUCKET",
+		"s3:///prefix?" + local:                  "expected s3://BUCKET",
+		"s3://bucket?endpoint=https://127.0.0.1": "HOST:PORT",
+		"s3://bucket?endpiont=127.0.0.1:1":       `unknown option "endpiont"`,
+		"s3://bucket?endpoint=":                  `"endpoint" needs exactly one value`,
+		"s3://bucket?" + local + "&" + local:     `"endpoint" needs exactly one value`,
+		"s3://bucket?" + local + ";region=here":  "semicolon",
+		"s3://bucket?" + local + "&insecure=yes": "true or false",
+		"s3://bucket/prefix&" + local:            `start with "?"`,
+		"s3://bucket/prefix#" + local:            `start with "?"`,
+		"s3://key:hunter2@bucket?" + local:       "AWS_ACCESS_KEY_ID",
+	} {
+		if _, err := Open(place); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") {
+			t.Errorf("open %q: got error %v, want one with %q", place, err, want)
 		}
+	}
+	if created, err := os.ReadDir("."); err != nil || len(created) > 0 {
+		t.Errorf("the working directory has %v, %v", created, err)
+	}
+}
+
+// A listing whose context ends between two pages must not look complete.
+func testInterruptedListing(t *testing.T, place string) {
+	to, err := Open(place)
+	if err != nil {
+		t.Fatal(err)
+	}
+	const pageSize = 1000
+	for i := range pageSize + 1 {
+		if err := to.Put(t.Context(), fmt.Sprint("many/", i), strings.NewReader(""), 0); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if all, err := to.List(t.Context()); err != nil || len(all) <= pageSize {
+		t.Fatalf("listed %d objects, %v", len(all), err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	afterFirstPage := &httptrace.ClientTrace{PutIdleConn: func(error) { cancel() }}
+	if some, err := to.List(httptrace.WithClientTrace(ctx, afterFirstPage)); !errors.Is(err, context.Canceled) {
+		t.Errorf("listed %d objects with error %v", len(some), err)
 	}
 }
