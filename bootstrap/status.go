@@ -93,6 +93,9 @@ func writeMasters(w io.Writer, masters []clusterapi.Master) {
 			fmt.Fprintf(w, "%s: %s\n", cmp.Or(m.Name, m.Address), m.Error)
 			continue
 		}
+		if m.Report.Backup != "" {
+			fmt.Fprintf(w, "Backup: %s\n", m.Report.Backup)
+		}
 		for _, c := range m.Report.Components {
 			if line := c.String(); line != "" {
 				fmt.Fprintf(w, "%s: %s\n", m.Name, line)

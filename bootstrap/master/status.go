@@ -36,6 +36,7 @@ func (m *master) report(ctx context.Context) *clusterapi.Report {
 	if m.store != nil {
 		s := m.store.Status()
 		report.ID, report.Leader, report.Revision = s.ID, s.Leader, int64(s.Revision)
+		report.Backup = m.store.BackupStatus()
 	}
 	return report
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -31,6 +32,8 @@ type Store struct {
 	*etcd.Member
 	config Config
 	server *rpc.Server
+
+	archiver atomic.Pointer[backup.Archiver] // nil until the backup component has started
 }
 
 // Open opens the data directory. It takes over the listeners in c, and closes them if it fails.
@@ -69,7 +72,20 @@ func (s *Store) archive(ctx context.Context) error {
 	defer metrics.Release()
 	c := *s.config.Backup
 	c.Source, c.Logger, c.Registerer = s.Member, s.config.Logger, metrics
-	return backup.New(c).Run(ctx)
+	archiver := backup.New(c)
+	s.archiver.Store(archiver)
+	return archiver.Run(ctx)
+}
+
+// BackupStatus says what could be restored now. It is empty unless this member is the one that
+// writes the backups.
+func (s *Store) BackupStatus() string {
+	if archiver := s.archiver.Load(); archiver != nil {
+		if status := archiver.Status(); status.Leading {
+			return status.String()
+		}
+	}
+	return ""
 }
 
 // Alive is the watchdog's check. Status takes the locks of raft and the state machine, so a
