@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"iter"
-	"path/filepath"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -97,14 +96,15 @@ type History struct {
 	Revision kv.Revision // the revision to stop at; 0 replays all entries
 }
 
-// replay fills a store with the state at a past revision (point-in-time recovery).
-func (r Restore) replay(s *store.Store) error {
+// replay fills a store with the state at a past revision (point-in-time recovery). It uses the
+// directory scratch for a temporary store.
+func (r Restore) replay(s *store.Store, scratch string) error {
 	h := r.History
 	meta, err := parseMeta(h.Meta)
 	if err != nil {
 		return err
 	}
-	state, err := openReplica(vfs.Default, filepath.Join(r.DataDir, "member"+replicaSuffix), meta, io.NopCloser(h.Snapshot))
+	state, err := openReplica(vfs.Default, scratch, meta, io.NopCloser(h.Snapshot))
 	if err != nil {
 		return err
 	}
@@ -123,7 +123,7 @@ func (r Restore) replay(s *store.Store) error {
 		}
 	}
 	if state.Revision() < h.Revision {
-		return fmt.Errorf("revision %d is not there: the entries end at revision %d", h.Revision, state.Revision())
+		return fmt.Errorf("revision %d is not in the archive, which ends at revision %d", h.Revision, state.Revision())
 	}
 	return state.found(s, r.Skip)
 }

@@ -62,6 +62,15 @@ func findDataDir(filesystem vfs.FS, path string) dataDir {
 	return d
 }
 
+// prepareDataDir is like findDataDir, but first removes empty directories that are in the way.
+func prepareDataDir(filesystem vfs.FS, path string) (dataDir, error) {
+	if err := removeIfEmpty(filesystem, filesystem.PathJoin(path, "member")); err != nil {
+		return dataDir{}, err
+	}
+	dir := findDataDir(filesystem, path)
+	return dir, removeIfEmpty(filesystem, dir.path)
+}
+
 // hasData reports whether the directory has any of the files of a member, or of an etcd.
 func (d dataDir) hasData() bool {
 	return slices.ContainsFunc([]string{d.identity(), d.wal(), d.store(), d.snapshots(), d.etcdDatabase()}, func(path string) bool {
@@ -139,11 +148,8 @@ func unwritable(path string) string {
 
 // openDataDir returns the member's directory and identity, and initializes them on the first start.
 func openDataDir(ctx context.Context, cfg *Config) (dataDir, identity, error) {
-	if err := removeIfEmpty(cfg.FS, cfg.FS.PathJoin(cfg.DataDir, "member")); err != nil {
-		return dataDir{}, identity{}, err
-	}
-	dir := findDataDir(cfg.FS, cfg.DataDir)
-	if err := removeIfEmpty(cfg.FS, dir.path); err != nil {
+	dir, err := prepareDataDir(cfg.FS, cfg.DataDir)
+	if err != nil {
 		return dir, identity{}, err
 	}
 	if err := dir.finishRecovery(); err != nil {

@@ -2,30 +2,27 @@ package main
 
 import (
 	"cmp"
-	"context"
-	"errors"
-	"fmt"
-	"io"
-	"os"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/xebec-io/xebec/etcd"
+	"github.com/xebec-io/xebec/backup/target"
+	"github.com/xebec-io/xebec/cmd/xebec/internal/snapshotcli"
 )
 
 func snapshotCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "snapshot",
-		Short: "Save the store's state, look at what is saved, begin anew from it",
-		Long: `Save the store's state, look at what is saved, begin anew from it.
+		Short: "Save, inspect and restore backups of the store",
+		Long: `Save, inspect and restore backups of the store.
 
-"save" and "status" are about files of etcd's kind: "etcdutl snapshot restore" takes what "save" writes, and "restore" takes what "etcdctl snapshot save"
-wrote from an etcd.
+"save" and "status" work on snapshot files, which have etcd's format: etcdutl can restore what "save"
+writes, and "restore" accepts what "etcdctl snapshot save" writes.
 
-"list", "verify" and "prune" are about archives, which members write with --backup. "restore --from" begins with the state of any moment in one.`,
+"list", "verify" and "prune" work on archives, the continuous backups that members write with
+--backup. "restore --from" restores any revision or time from an archive.`,
+		Example: "  xebec snapshot save backup.db\n  xebec snapshot list --from /mnt/backups",
 	}
 	c.AddCommand(snapshotSaveCommand(), snapshotStatusCommand(), snapshotRestoreCommand(),
 		snapshotListCommand(), snapshotVerifyCommand(), snapshotPruneCommand())
@@ -35,157 +32,156 @@ wrote from an etcd.
 func snapshotSaveCommand() *cobra.Command {
 	var f storeClientFlags
 	c := &cobra.Command{
-		Use:   "save FILE",
-		Short: "Save the state of one member",
-		Args:  cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
+		Use:     "save FILE",
+		Short:   "Download a snapshot from a running member",
+		Example: "  xebec snapshot save backup.db --endpoints 127.0.0.1:2379",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(c *cobra.Command, args []string) error {
 			cfg, err := f.config()
 			if err != nil {
 				return err
 			}
-			if len(cfg.Endpoints) != 1 {
-				return errors.New("--endpoints: a snapshot comes from one member")
-			}
-			begin := time.Now()
-			size, err := saveSnapshot(cmd.Context(), cfg, args[0])
-			if err != nil {
-				return fmt.Errorf("save snapshot: %w", err)
-			}
-			fmt.Fprintf(cmd.OutOrStdout(), "saved %s: %d bytes in %v\n", args[0], size, time.Since(begin).Round(time.Millisecond))
-			return nil
+			return snapshotcli.Save(c.Context(), c.OutOrStdout(), cfg, args[0])
 		},
 	}
 	f.add(c.Flags())
 	return c
 }
 
-// saveSnapshot gives the file its name only when it is complete, verified and on disk.
-func saveSnapshot(ctx context.Context, cfg clientv3.Config, path string) (size int64, err error) {
-	client, err := clientv3.New(cfg)
-	if err != nil {
-		return 0, err
-	}
-	defer client.Close()
-	partial := path + ".part"
-	file, err := os.OpenFile(partial, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return 0, err
-	}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, os.Remove(partial))
-		}
-	}()
-	stream, err := client.SnapshotWithVersion(ctx)
-	if err != nil {
-		return 0, errors.Join(err, file.Close())
-	}
-	size, err = io.Copy(file, stream.Snapshot)
-	if err := errors.Join(err, stream.Snapshot.Close(), file.Sync(), file.Close()); err != nil {
-		return 0, err
-	}
-	if _, err := etcd.SnapshotStatus(partial); err != nil {
-		return 0, err
-	}
-	return size, os.Rename(partial, path)
-}
-
 func snapshotStatusCommand() *cobra.Command {
 	return &cobra.Command{
-		Use:   "status FILE",
-		Short: "Verify a snapshot and say what it holds",
-		Args:  cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			s, err := etcd.SnapshotStatus(args[0])
-			if err != nil {
-				return fmt.Errorf("read snapshot: %w", err)
-			}
-			out := cmd.OutOrStdout()
-			fmt.Fprintf(out, "revision  %d\n", s.Revision)
-			if s.Keys >= 0 {
-				fmt.Fprintf(out, "keys      %d\n", s.Keys)
-			}
-			fmt.Fprintf(out, "bytes     %d\nhash      %x\nformat    %s\n", s.Bytes, s.Hash, s.Version)
-			return nil
-		},
+		Use:     "status FILE",
+		Short:   "Verify a snapshot file and show its revision, size and hash",
+		Example: "  xebec snapshot status backup.db",
+		Args:    cobra.ExactArgs(1),
+		RunE:    func(c *cobra.Command, args []string) error { return snapshotcli.Status(c.OutOrStdout(), args[0]) },
 	}
 }
 
 func snapshotRestoreCommand() *cobra.Command {
-	var (
-		r restoreFlags
-		a archiveFlags
-	)
+	var f restoreFlags
 	c := &cobra.Command{
 		Use:   "restore FILE | restore --from TARGET [--revision N] [--time T]",
-		Short: "Make the data directory of a member of a new cluster",
-		Long: `Make the data directory of a member of a new cluster that begins with the data of a file, or of a moment in an archive.
+		Short: "Create the data directory of a new cluster from a backup",
+		Long: `Create the data directory for a member of a new cluster, from a snapshot file or from an archive.
+A restore from an archive skips damaged snapshots. It fails if the archive cannot produce exactly
+the requested state, and then names the last revision that it can produce.
 
-Then start the member with "xebec store" and the same flags. The quickest way to more members is to start them empty, with --join. Or restore every one with
-the same --initial-cluster, from the same file or the same --revision.`,
+Afterwards start the member with "xebec store" and the same flags, and let further members join it
+with --join. Alternatively, restore every member with the same --initial-cluster, from the same file
+or at the same --revision.`,
+		Example: `  xebec snapshot restore backup.db --data-dir /var/lib/store
+  xebec snapshot restore --from /mnt/backups --time 10m --data-dir /var/lib/store`,
 		Args: cobra.MaximumNArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if (len(args) == 0) == (a.target == "") {
-				return errors.New("name either a file or --from")
-			}
-			if a.target != "" {
-				return a.restore(cmd.Context(), cmd.OutOrStdout(), r.complete())
-			}
-			return r.fromFile(cmd.OutOrStdout(), args[0])
-		},
+		RunE: f.run,
 	}
 	set := c.Flags()
-	set.SortFlags = false
-	a.add(set)
-	set.Int64Var(&a.moment.Revision, "revision", 0, "with --from: the revision to go back to (default: the newest)")
-	set.StringVar(&a.time, "time", "", `with --from: the time to go back to, as "2006-01-02T15:04:05Z", or as "10m" for ten minutes ago`)
-	r.add(set)
+	addArchiveFlags(set, &f.From, "the newest")
+	set.Int64Var(&f.Revision, "revision", 0, "revision to restore from the archive (default: the newest)")
+	set.StringVar(&f.Time, "time", "", `time to restore from the archive, such as "2006-01-02T15:04:05Z", or "10m" for ten minutes ago`)
+	f.add(set)
 	return c
 }
 
 func storeImportCommand() *cobra.Command {
-	var r restoreFlags
+	var f restoreFlags
 	c := &cobra.Command{
 		Use:   "import FILE",
-		Short: "Make a data directory of the snapshot of an etcd",
-		Long: `Make a data directory of what "etcdctl snapshot save" wrote: keys with their revisions and history, leases, users and roles.
+		Short: "Create a data directory from an etcd snapshot",
+		Long: `Create a data directory from a file that "etcdctl snapshot save" wrote. It gets the keys with their
+revisions and history, the leases, the users and the roles.
 
-Then start the member with "xebec store" and the same flags, and further members with --join.`,
-		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error { return r.fromFile(cmd.OutOrStdout(), args[0]) },
+Afterwards start the member with "xebec store" and the same flags, and let further members join it
+with --join.`,
+		Example: "  xebec store import etcd.db --data-dir /var/lib/store",
+		Args:    cobra.ExactArgs(1),
+		RunE:    f.run,
 	}
-	c.Flags().SortFlags = false
-	r.add(c.Flags())
+	f.add(c.Flags())
 	return c
 }
 
-// restoreFlags describe the member whose data directory is made.
-type restoreFlags etcd.Restore
+// restoreFlags are those of "etcdutl snapshot restore".
+type restoreFlags struct{ snapshotcli.Restore }
 
-func (r *restoreFlags) add(set *pflag.FlagSet) {
-	set.StringVar(&r.Name, "name", "default", "name of the member")
-	set.StringVar(&r.DataDir, "data-dir", "", "directory to make (default NAME.xebec)")
-	set.StringVar(&r.InitialCluster, "initial-cluster", "", "members of the new cluster: name=peerURL,... (default this one alone)")
-	set.StringVar(&r.ClusterToken, "initial-cluster-token", "etcd-cluster", "token of the new cluster")
-	set.StringSliceVar(&r.PeerURLs, "initial-advertise-peer-urls", []string{"http://localhost:2380"}, "where the others reach this member")
-	set.Int64Var((*int64)(&r.Skip), "bump-revision", 0, "leave out that many revisions and compact what was before, so that old watchers begin anew")
+func (f *restoreFlags) add(set *pflag.FlagSet) {
+	m := &f.Member
+	set.SortFlags = false
+	set.StringVar(&m.Name, "name", "default", "name of the new member")
+	set.StringVar(&m.DataDir, "data-dir", "", "data directory of the new member; it may exist, but must not hold a member (default NAME.xebec)")
+	set.StringVar(&m.InitialCluster, "initial-cluster", "", "members of the new cluster, as name=peerURL,... (default: only this member)")
+	set.StringVar(&m.ClusterToken, "initial-cluster-token", "etcd-cluster", "token from which the new cluster's ID is derived")
+	set.StringSliceVar(&m.PeerURLs, "initial-advertise-peer-urls", []string{"http://localhost:2380"}, "URLs at which the other members reach the new member")
+	set.Int64Var((*int64)(&m.Skip), "bump-revision", 0, "advance the revision by this amount and compact the history, so that clients of the old cluster list again")
+	set.BoolVar(&f.MarkCompacted, "mark-compacted", false, "compact the history before the bumped revision; --bump-revision implies this")
+	set.BoolVar(&m.SkipHashCheck, "skip-hash-check", false, "do not verify the SHA-256 at the end of the snapshot file")
+	set.Uint64("initial-memory-map-size", 0, "accepted for compatibility with etcdutl")
+	_ = set.MarkDeprecated("initial-memory-map-size", "it has no effect, because the store maps no file into memory") // the flag exists
 }
 
-// complete fills in the defaults that depend on other flags.
-func (r *restoreFlags) complete() etcd.Restore {
-	restore := etcd.Restore(*r)
-	restore.DataDir = cmp.Or(r.DataDir, r.Name+".xebec")
-	restore.InitialCluster = cmp.Or(r.InitialCluster, clusterOfOne(r.Name, r.PeerURLs))
-	return restore
-}
-
-func (r *restoreFlags) fromFile(out io.Writer, path string) error {
-	restore := r.complete()
-	restore.Path = path
-	revision, err := restore.Run()
-	if err != nil {
-		return err
+func (f *restoreFlags) run(c *cobra.Command, args []string) error {
+	m := &f.Member
+	if len(args) > 0 {
+		m.Path = args[0]
 	}
-	fmt.Fprintf(out, "restored %s, which has revision %d, to %s\n", path, revision, restore.DataDir)
-	return nil
+	m.DataDir = cmp.Or(m.DataDir, m.Name+".xebec")
+	m.InitialCluster = cmp.Or(m.InitialCluster, clusterOfOne(m.Name, m.PeerURLs))
+	return f.Run(c.Context(), c.OutOrStdout())
+}
+
+func addArchiveFlags(set *pflag.FlagSet, a *snapshotcli.Archives, byDefault string) {
+	set.StringVar(&a.Target, "from", "", "backup target that the members write to with --backup: "+target.Usage)
+	set.StringVar(&a.Name, "archive", "", `name of an archive, as "xebec snapshot list" shows it (default: `+byDefault+")")
+}
+
+func snapshotListCommand() *cobra.Command {
+	var a snapshotcli.Archives
+	c := &cobra.Command{
+		Use:     "list --from TARGET",
+		Short:   "List the archives on a backup target, with the revisions and times that they span",
+		Example: "  xebec snapshot list --from /mnt/backups",
+		Args:    cobra.NoArgs,
+		RunE:    func(c *cobra.Command, _ []string) error { return a.List(c.Context(), c.OutOrStdout()) },
+	}
+	addArchiveFlags(c.Flags(), &a, "all")
+	required(c, "from")
+	return c
+}
+
+func snapshotVerifyCommand() *cobra.Command {
+	var a snapshotcli.Archives
+	c := &cobra.Command{
+		Use:   "verify --from TARGET",
+		Short: "Read archives completely and show what can be restored",
+		Long: `Read archives completely and show the newest state that each can restore. The command fails if an
+object is damaged, part of the log is missing, or an archive has no intact snapshot.`,
+		Example: "  xebec snapshot verify --from /mnt/backups",
+		Args:    cobra.NoArgs,
+		RunE:    func(c *cobra.Command, _ []string) error { return a.Verify(c.Context(), c.OutOrStdout()) },
+	}
+	addArchiveFlags(c.Flags(), &a, "all")
+	required(c, "from")
+	return c
+}
+
+func snapshotPruneCommand() *cobra.Command {
+	var (
+		a    snapshotcli.Archives
+		keep time.Duration
+	)
+	c := &cobra.Command{
+		Use:   "prune --from TARGET --keep DURATION",
+		Short: "Delete backups that are older than a retention period",
+		Long: `Delete what is not needed to restore any moment within the retention period.
+
+Without --archive this applies to every cluster that uses the target, and also deletes whole
+archives that ended before the period. The newest archive always remains.`,
+		Example: "  xebec snapshot prune --from /mnt/backups --keep 168h",
+		Args:    cobra.NoArgs,
+		RunE:    func(c *cobra.Command, _ []string) error { return a.Prune(c.Context(), c.OutOrStdout(), keep) },
+	}
+	addArchiveFlags(c.Flags(), &a, "all")
+	c.Flags().DurationVar(&keep, "keep", 0, "retention period, such as 168h for a week")
+	required(c, "from", "keep")
+	return c
 }

@@ -34,6 +34,11 @@ func Open(path string) (*File, error) {
 	if err := checkHash(path); err != nil {
 		return nil, fmt.Errorf("open database file: %w", err)
 	}
+	return OpenIgnoringHash(path)
+}
+
+// OpenIgnoringHash is like Open, but checks only the structure of the database.
+func OpenIgnoringHash(path string) (*File, error) {
 	db, err := bbolt.Open(path, 0o400, &bbolt.Options{ReadOnly: true, Timeout: time.Second})
 	if err != nil {
 		return nil, fmt.Errorf("open database file: %w", err)

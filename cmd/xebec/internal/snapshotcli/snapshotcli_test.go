@@ -1,0 +1,169 @@
+package snapshotcli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+
+	"github.com/xebec-io/xebec/backup"
+	"github.com/xebec-io/xebec/backup/target"
+	"github.com/xebec-io/xebec/etcd"
+	"github.com/xebec-io/xebec/etcd/etcdtest"
+	"github.com/xebec-io/xebec/internal/wait"
+)
+
+// store is a single member that archives to a directory.
+type store struct {
+	*etcdtest.Member
+	client   *clientv3.Client
+	archiver *backup.Archiver
+	stop     func() // stops the archiver
+}
+
+func startStore(t *testing.T, dir string, snapshotInterval time.Duration) *store {
+	to, err := target.Open(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := &store{Member: etcdtest.Start(t, 1, nil)[0]}
+	s.client = s.Client(t)
+	s.archiver = backup.New(backup.Config{Source: s.Member.Member, Target: to, Interval: 5 * time.Millisecond, SnapshotInterval: snapshotInterval})
+	ctx, cancel := context.WithCancel(context.Background())
+	done := make(chan error)
+	go func() { done <- s.archiver.Run(ctx) }()
+	s.stop = sync.OnceFunc(func() {
+		cancel()
+		if err := <-done; err != nil {
+			t.Error(err)
+		}
+	})
+	t.Cleanup(s.stop)
+	return s
+}
+
+// write returns the revision of a new write, once that is archived.
+func (s *store) write(t *testing.T) int64 {
+	t.Helper()
+	r, err := s.client.Put(t.Context(), "key", "value")
+	if err == nil {
+		err = wait.Until(t.Context(), 2*time.Minute, func(context.Context) error {
+			if status := s.archiver.Status(); status.Revision < r.Header.Revision {
+				return errors.New(status.String())
+			}
+			return nil
+		})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return r.Header.Revision
+}
+
+func newMember(t *testing.T) etcd.Restore {
+	const url = "http://127.0.0.1:2380"
+	return etcd.Restore{Name: "new", DataDir: filepath.Join(t.TempDir(), "data"), InitialCluster: "new=" + url, PeerURLs: []string{url}}
+}
+
+// expect runs a command and checks that it fails or not, and that its output or error has the texts.
+func expect(t *testing.T, command func(context.Context, io.Writer) error, succeeds bool, texts ...string) {
+	t.Helper()
+	var out strings.Builder
+	err := command(t.Context(), &out)
+	if fmt.Fprint(&out, err); (err == nil) != succeeds {
+		t.Errorf("want success to be %v, got:\n%s", succeeds, &out)
+	}
+	for _, text := range texts {
+		if !strings.Contains(out.String(), text) {
+			t.Errorf("want %q, got:\n%s", text, &out)
+		}
+	}
+}
+
+func TestSnapshotFile(t *testing.T) {
+	s, path := startStore(t, t.TempDir(), time.Hour), filepath.Join(t.TempDir(), "saved.db")
+	revision := s.write(t)
+	cfg := clientv3.Config{Endpoints: []string{s.Address}, Logger: zap.NewNop()}
+	expect(t, func(ctx context.Context, w io.Writer) error { return Save(ctx, w, cfg, path) }, true, "saved "+path)
+	expect(t, func(_ context.Context, w io.Writer) error { return Status(w, path) }, true, fmt.Sprint("revision  ", revision))
+
+	r := Restore{Member: newMember(t), MarkCompacted: true}
+	r.Member.Path, r.Member.Skip, r.Member.SkipHashCheck = path, 1000, true
+	expect(t, r.Run, true, fmt.Sprint("has revision ", revision+1000))
+}
+
+func TestDamagedArchive(t *testing.T) {
+	from := Archives{Target: t.TempDir()}
+	snapshots := func() []string {
+		names, _ := filepath.Glob(from.Target + "/*/snapshot/0*") // the pattern is valid
+		return names
+	}
+	s := startStore(t, from.Target, 10*time.Millisecond)
+	last := s.write(t)
+	for len(snapshots()) < 2 {
+		last = s.write(t)
+	}
+	s.stop()
+	expect(t, from.Verify, true, fmt.Sprint("the newest restorable state is revision ", last))
+	expect(t, from.List, true, fmt.Sprintf("-%d ", last))
+
+	all := snapshots()
+	if err := os.Truncate(all[len(all)-1], 0); err != nil {
+		t.Fatal(err)
+	}
+	expect(t, from.Verify, false, filepath.Base(all[len(all)-1]), fmt.Sprint("the newest restorable state is revision ", last))
+	expect(t, Restore{Member: newMember(t), From: from}.Run, true, "using an older snapshot", fmt.Sprint("restored revision ", last))
+	expect(t, Restore{Member: newMember(t), From: from, Revision: last + 1}.Run, false, "is not in the archive")
+
+	if err := os.RemoveAll(filepath.Dir(all[0])); err != nil {
+		t.Fatal(err)
+	}
+	expect(t, from.Verify, false, "no intact snapshot", "nothing that can be restored")
+	expect(t, from.List, true, "none")
+	expect(t, Restore{Member: newMember(t), From: from}.Run, false, "no intact snapshot")
+}
+
+func TestSharedTarget(t *testing.T) {
+	from := Archives{Target: t.TempDir()}
+	a, b := startStore(t, from.Target, time.Hour), startStore(t, from.Target, time.Hour)
+	a.write(t)
+	b.write(t)
+	a.write(t)
+	last := b.write(t)
+	expect(t, Restore{Member: newMember(t), From: from}.Run, false, "choose one with --archive")
+
+	var err error
+	if from.Name, err = b.ArchiveName(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	expect(t, func(ctx context.Context, w io.Writer) error { return from.Prune(ctx, w, 0) }, true, "removed 0 objects")
+	expect(t, Restore{Member: newMember(t), From: from}.Run, true, fmt.Sprintf("restored revision %d of archive %s", last, from.Name))
+	from.Name = "other"
+	expect(t, from.List, false, `has no archive "other"`)
+}
+
+func TestRestoreRejects(t *testing.T) {
+	from, file := Archives{Target: t.TempDir()}, etcd.Restore{Path: "saved.db"}
+	for want, r := range map[string]Restore{
+		"either a snapshot file or --from": {Member: file, From: from},
+		"need --from":                      {Member: file, Revision: 5},
+		"needs --bump-revision":            {Member: file, MarkCompacted: true},
+		"only to a snapshot file":          {Member: etcd.Restore{SkipHashCheck: true}, From: from},
+		"name a --revision":                {Member: etcd.Restore{InitialCluster: "a=x,b=y"}, From: from},
+		"must not be negative":             {From: from, Revision: -1},
+		"in the future":                    {From: from, Time: "-10m"},
+		"neither a time":                   {From: from, Time: "yesterday"},
+		"has no archives":                  {From: from, Time: "10m"},
+	} {
+		expect(t, r.Run, false, want)
+	}
+}
