@@ -114,10 +114,11 @@ fuzz: ## every fuzzer, one after the other, for an hour each, or FUZZ=1m
 mutants: ## break the store in some 70 places, one after the other, and list what no test notices; some 20 minutes
 	$(GO) run ./sim/mutants
 
-upstream: ## a stock kube-apiserver on the store, and etcd's own end-to-end tests: half an hour
+upstream: ## a stock kube-apiserver on the store, etcd's own end-to-end tests, and etcd's configurations: half an hour
 upstream: build
 	cd test/upstream/kube-apiserver && XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test -count=1 -v -timeout 1h .
 	cd test/upstream/etcd && $(GO) run . -xebec $(CURDIR)/bin/xebec
+	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test -count=1 -timeout 1h -parallel 8 ./cmd/xebec/internal/etcdflags -run TestLikeEtcd -start-all
 
 differential: ## some 13,000 requests to a stock kube-apiserver and to ours; bin/differences.txt tells where the answers differ
 differential: build

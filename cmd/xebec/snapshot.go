@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -125,7 +126,7 @@ func (f *restoreFlags) run(c *cobra.Command, args []string) error {
 		m.Path = args[0]
 	}
 	m.DataDir = cmp.Or(m.DataDir, m.Name+".xebec")
-	m.InitialCluster = cmp.Or(m.InitialCluster, clusterOfOne(m.Name, m.PeerURLs))
+	m.InitialCluster = cmp.Or(m.InitialCluster, m.Name+"="+strings.Join(m.PeerURLs, ","+m.Name+"="))
 	return f.Run(c.Context(), c.OutOrStdout())
 }
 
