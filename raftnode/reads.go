@@ -14,16 +14,20 @@ import (
 // The leader must confirm its leadership with a quorum before it responds. One confirmation covers
 // its own reads and the queued requests of all other members.
 //
-// A read joins a batch before the request is sent, never after. Raft may drop a request if there is
-// no leader, a message is lost or the term changes. This member's reads are then requeued. Requests
-// from other members are discarded, because their senders retry.
+// A read joins a batch before the request is sent, never after. A response therefore confirms its
+// own batch and all earlier ones.
+//
+// A request without a response after two heartbeat intervals is overdue. It may have been lost, so
+// another request follows. But the round trip may simply be that long, so the batch stays in flight
+// and its late response counts. When the term changes, this member's reads are requeued. Requests
+// from other members are discarded then, because their senders retry.
 type reads struct {
 	session uint64 // part of the request, so that responses to an earlier run are ignored
 	number  uint64
 	waiting []uint64
 	others  []*raftpb.Message // on the leader: ReadIndex requests from other members
-	asked   []readBatch
-	known   []readBatch // read index known; waiting for the state machine to reach it
+	asked   []readBatch       // in flight, oldest first
+	known   []readBatch       // read index known; waiting for the state machine to reach it
 }
 
 type readBatch struct {
@@ -35,37 +39,46 @@ type readBatch struct {
 	index  uint64
 }
 
-// maxAsked is the number of ReadIndex requests that may be in flight. With two, a read that just
-// missed a request need not wait for its response.
-const maxAsked = 2
+const (
+	// maxAsked is the number of ReadIndex requests that may be in flight without being overdue. With
+	// two, a read that just missed a request need not wait for its response.
+	maxAsked = 2
+	// maxOverdue bounds all requests in flight. They span at least 32 heartbeat intervals, which is
+	// longer than any round trip at which a leader can stay elected.
+	maxOverdue = 32
+)
+
+func (b *readBatch) overdue(c *Core) bool { return c.now-b.tick > 2*c.cfg.HeartbeatTicks }
 
 // maxOthers bounds the queued requests from other members. Each member has few in flight.
 const maxOthers = 1024
 
 // take queues another member's ReadIndex request for the next batch.
-func (r *reads) take(question *raftpb.Message) {
+func (r *reads) take(request *raftpb.Message) {
 	if len(r.others) < maxOthers {
-		r.others = append(r.others, question)
+		r.others = append(r.others, request)
 	}
 }
 
 // postponed reports whether a new read would have to wait before its request can be sent.
 func (r *reads) postponed(c *Core) bool {
-	return len(r.asked) >= maxAsked || c.leader.Leader == 0 || !c.knowsCommit()
+	busy := len(r.asked) >= maxAsked && !r.asked[len(r.asked)-maxAsked].overdue(c)
+	return busy || c.leader.Leader == 0 || !c.knowsCommit()
 }
 
 func (r *reads) flush(c *Core) {
 	if !c.leader.Leading {
 		r.others = nil
 	}
-	if len(r.waiting)+len(r.others) == 0 || r.postponed(c) {
+	retry := len(r.asked) > 0 && r.asked[len(r.asked)-1].overdue(c)
+	if len(r.waiting)+len(r.others) == 0 && !retry || r.postponed(c) {
 		return
 	}
 	r.number++
 	r.asked = append(r.asked, readBatch{number: r.number, ids: r.waiting, others: r.others, term: c.leader.Term, tick: c.now})
 	r.waiting, r.others = nil, nil
-	question := binary.LittleEndian.AppendUint64(nil, r.session)
-	c.raft.ReadIndex(binary.LittleEndian.AppendUint64(question, r.number))
+	id := binary.LittleEndian.AppendUint64(nil, r.session)
+	c.raft.ReadIndex(binary.LittleEndian.AppendUint64(id, r.number))
 }
 
 // knowsCommit returns false if this member is a leader that may not yet know everything that
@@ -77,32 +90,33 @@ func (c *Core) knowsCommit() bool {
 	return !l.Leading || c.applied.Term == l.Term
 }
 
-// tick requeues the reads whose request was sent in an earlier term or has timed out.
+// tick requeues the reads whose request was sent in an earlier term or exceeds maxOverdue.
 func (r *reads) tick(c *Core) {
-	for len(r.asked) > 0 && (r.asked[0].term != c.leader.Term || c.now-r.asked[0].tick > 2*c.cfg.HeartbeatTicks) {
+	for len(r.asked) > 0 && (r.asked[0].term != c.leader.Term || len(r.asked) > maxOverdue) {
 		r.waiting = append(r.waiting, r.asked[0].ids...)
 		r.asked = r.asked[1:]
 	}
 }
 
-func (r *reads) confirmed(c *Core, answer raft.ReadState) {
-	if len(answer.RequestCtx) != 16 || binary.LittleEndian.Uint64(answer.RequestCtx) != r.session {
+func (r *reads) confirmed(c *Core, response raft.ReadState) {
+	if len(response.RequestCtx) != 16 || binary.LittleEndian.Uint64(response.RequestCtx) != r.session {
 		return
 	}
-	number := binary.LittleEndian.Uint64(answer.RequestCtx[8:])
+	number := binary.LittleEndian.Uint64(response.RequestCtx[8:])
 	i := slices.IndexFunc(r.asked, func(b readBatch) bool { return b.number == number })
 	if i < 0 {
-		return // the batch was requeued in the meantime
+		return // a later response has confirmed the batch, or it was requeued
 	}
-	b := r.asked[i]
-	b.index = answer.Index
-	r.asked = slices.Delete(r.asked, i, i+1)
-	for _, q := range b.others {
-		c.ready.Messages = append(c.ready.Messages, &raftpb.Message{
-			Type: raftpb.MsgReadIndexResp.Enum(), From: &c.cfg.ID, To: q.From, Term: &b.term, Index: &b.index, Entries: q.GetEntries(),
-		})
+	for _, b := range r.asked[:i+1] {
+		b.index = response.Index
+		for _, request := range b.others {
+			c.ready.Messages = append(c.ready.Messages, &raftpb.Message{
+				Type: raftpb.MsgReadIndexResp.Enum(), From: &c.cfg.ID, To: request.From, Term: &b.term, Index: &b.index, Entries: request.GetEntries(),
+			})
+		}
+		r.known = append(r.known, b)
 	}
-	r.known = append(r.known, b)
+	r.asked = slices.Delete(r.asked, 0, i+1)
 	r.applied(c)
 }
 
