@@ -43,7 +43,7 @@ type Member struct {
 	ports    *switchboard.Board
 	peers    peers
 	node     raft
-	prompt   prompt                      // node's asynchronous API; nil in the simulator
+	prompt   prompt                      // node's asynchronous API
 	drive    func(context.Context) error // runs node
 	history  history                     // node's log, for backups; nil in the simulator
 	leases   *leases

@@ -5,9 +5,12 @@ import (
 	"encoding/binary"
 	"errors"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/etcd/auth"
+	"github.com/xebec-io/xebec/internal/wait"
 	"github.com/xebec-io/xebec/store/command"
 )
 
@@ -48,7 +51,7 @@ func (m *Member) renew(ctx context.Context, ids []kv.LeaseID) ([]int64, error) {
 	}
 	ctx, cancel := m.withTimeout(ctx)
 	defer cancel()
-	answer, err := m.askPatiently(ctx, question)
+	answer, err := m.askWithRetries(ctx, question)
 	if err != nil {
 		return nil, err
 	}
@@ -62,15 +65,20 @@ func (m *Member) renew(ctx context.Context, ids []kv.LeaseID) ([]int64, error) {
 	return ttls, nil
 }
 
-// askPatiently sends a renewal RPC and retries it on timeout. The timeout starts at one election
-// timeout and doubles. The leader may have failed silently, and the leases would expire under its
-// successor.
-func (m *Member) askPatiently(ctx context.Context, question []byte) ([]byte, error) {
-	for limit := m.cfg.electionTimeout(); ; limit *= 2 {
-		try, cancel := m.cfg.Clock.WithTimeout(ctx, limit)
+// askWithRetries sends a renewal RPC and retries it on timeout, because the leader may have failed
+// silently and the leases would expire under its successor. The timeout starts at one election
+// timeout, or on slow links at twice the duration of the last renewal, and doubles.
+func (m *Member) askWithRetries(ctx context.Context, question []byte) ([]byte, error) {
+	clock := m.cfg.Clock
+	for limit := max(m.cfg.electionTimeout(), 2*time.Duration(m.renewals.lastTook.Load())); ; limit *= 2 {
+		began := clock.Now()
+		try, cancel := clock.WithTimeout(ctx, limit)
 		answer, err := m.askLeader(try, callRenew, question)
 		late := try.Err() != nil
 		cancel()
+		if err == nil {
+			m.renewals.lastTook.Store(int64(clock.Now().Sub(began)))
+		}
 		if err == nil || !late || ctx.Err() != nil {
 			return answer, err
 		}
@@ -130,11 +138,19 @@ func (m *Member) answerRenew(ctx context.Context, question []byte) ([]byte, erro
 
 // renewals is the queue of asynchronous renewals; see Member.Renew.
 type renewals struct {
-	wake chan struct{} // holds a token if the queue may be non-empty
+	wake     chan struct{} // holds a token if the queue may be non-empty
+	lastTook atomic.Int64  // the duration of the last successful renewal RPC
 
-	mu      sync.Mutex // guards the rest
+	mu      sync.Mutex // guards the next three
 	waiting []promptRenewal
 	stopped bool
+	taken   uint64 // the number of batches that have been taken
+
+	// Batches may overlap, but the responses on a keep-alive stream must follow the order of the
+	// requests. completing is held while callbacks run, and guards the fields below it.
+	completing sync.Mutex
+	completed  uint64            // the number of batches whose callbacks have run
+	early      map[uint64]func() // the callbacks of batches that wait for an earlier one
 }
 
 type promptRenewal struct {
@@ -160,8 +176,15 @@ func (r *renewals) notify() {
 	}
 }
 
-// take removes and returns the batch for the next RPC.
-func (r *renewals) take() []promptRenewal {
+func (r *renewals) pending() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.waiting) > 0
+}
+
+// take removes and returns the batch for the next RPC. Unless it is empty, the caller must pass its
+// number to complete.
+func (r *renewals) take() (_ []promptRenewal, number uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	n := min(len(r.waiting), maxRenewed)
@@ -171,7 +194,28 @@ func (r *renewals) take() []promptRenewal {
 	} else {
 		r.waiting = nil
 	}
-	return taken
+	if n > 0 {
+		r.taken++
+	}
+	return taken, r.taken
+}
+
+// complete passes a batch's callbacks to run once those of all earlier batches have run.
+func (r *renewals) complete(number uint64, callbacks func(), run func(func())) {
+	r.completing.Lock()
+	defer r.completing.Unlock()
+	if number != r.completed+1 {
+		if r.early == nil {
+			r.early = map[uint64]func(){}
+		}
+		r.early[number] = callbacks
+		return
+	}
+	for ; callbacks != nil; callbacks = r.early[r.completed+1] {
+		run(callbacks)
+		r.completed++
+		delete(r.early, r.completed)
+	}
 }
 
 // stop fails the queued renewals and rejects new ones.
@@ -187,34 +231,52 @@ func (r *renewals) stop() {
 }
 
 // renewPromptly sends the renewals that Renew has queued to the leader, one batch at a time.
+//
+// On a slow link, a lease could expire while its renewal waits for the batch ahead. Once per
+// leaseCheck, the queued renewals are therefore sent without waiting. The request timeout bounds
+// the number of such batches in flight.
 func (m *Member) renewPromptly(ctx context.Context) error {
 	defer m.renewals.stop()
+	var overtaking sync.WaitGroup
+	defer overtaking.Wait()
+	overtaking.Go(func() {
+		for wait.For(ctx, leaseCheck) {
+			if m.renewals.pending() {
+				overtaking.Go(func() { m.renewBatch(ctx) })
+			}
+		}
+	})
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-m.renewals.wake:
 		}
-		waiting := m.renewals.take()
-		if len(waiting) == 0 {
-			continue
-		}
-		ids := make([]kv.LeaseID, len(waiting))
-		for i := range waiting {
-			ids[i] = waiting[i].id
-		}
-		ttls, err := m.renew(ctx, ids)
-		m.together(func() {
-			for i, p := range waiting {
-				switch {
-				case err != nil:
-					p.done(0, err)
-				case ttls[i] == 0:
-					p.done(0, kv.ErrLeaseNotFound)
-				default:
-					p.done(ttls[i], nil)
-				}
-			}
-		})
+		m.renewBatch(ctx)
 	}
+}
+
+// renewBatch renews the next batch in the queue, if there is one.
+func (m *Member) renewBatch(ctx context.Context) {
+	waiting, number := m.renewals.take()
+	if len(waiting) == 0 {
+		return
+	}
+	ids := make([]kv.LeaseID, len(waiting))
+	for i := range waiting {
+		ids[i] = waiting[i].id
+	}
+	ttls, err := m.renew(ctx, ids)
+	m.renewals.complete(number, func() {
+		for i, p := range waiting {
+			switch {
+			case err != nil:
+				p.done(0, err)
+			case ttls[i] == 0:
+				p.done(0, kv.ErrLeaseNotFound)
+			default:
+				p.done(ttls[i], nil)
+			}
+		}
+	}, m.together)
 }

@@ -47,14 +47,26 @@ func Simulate(cfg Config, s Surroundings) (*Simulation, error) {
 	return &Simulation{Member: m, StateMachine: machine}, nil
 }
 
-// Connect attaches the member's raft node.
+// Connect attaches the member's raft node. The asynchronous methods work only if the node has them,
+// as a raftnode.Node does.
 func (s *Simulation) Connect(node raft) {
 	s.node = node
+	s.prompt, _ = node.(prompt)
 	s.introduce()
 }
 
-// Stop cancels the RPCs that the member is serving for its peers.
-func (s *Simulation) Stop() { s.stop(kv.ErrStopped) }
+// Stop cancels the RPCs that the member is serving for its peers, and fails the queued renewals.
+func (s *Simulation) Stop() {
+	s.stop(kv.ErrStopped)
+	s.renewals.stop()
+}
+
+// RenewalsPending reports whether Renew has queued renewals.
+func (s *Simulation) RenewalsPending() bool { return s.renewals.pending() }
+
+// RenewBatch sends the next batch of them. A real member does so whenever its previous batch has
+// completed, and also every LeaseCheck.
+func (s *Simulation) RenewBatch(ctx context.Context) { s.renewBatch(ctx) }
 
 // Answer serves an RPC from another member.
 func (s *Simulation) Answer(from uint64, method string, payload []byte) ([]byte, error) {

@@ -8,7 +8,7 @@ import (
 )
 
 // raft is the part of raftnode.Node that a Member uses; the methods are documented there. The
-// simulator has its own implementation.
+// simulator wraps it.
 type raft interface {
 	Status() raftnode.Status
 	Propose(ctx context.Context, command []byte) (any, error)

@@ -231,8 +231,8 @@ func (c *Config) setDefaults() error {
 	switch {
 	case c.ID == 0:
 		return errors.New("member ID is 0")
-	case c.Log == nil, c.StateMachine == nil, c.Snapshots == nil, c.Transport == nil:
-		return errors.New("Log, StateMachine, Snapshots and Transport are needed")
+	case c.Log == nil, c.StateMachine == nil, c.Snapshots == nil:
+		return errors.New("Log, StateMachine and Snapshots are required")
 	}
 	setDefault(&c.TickInterval, defaultTickInterval)
 	setDefault(&c.HeartbeatTicks, defaultHeartbeatTicks)

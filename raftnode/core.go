@@ -543,7 +543,10 @@ func (c *Core) Status() Status {
 
 // ResponsesToPeers returns the messages to send to other members once an append is durable.
 func ResponsesToPeers(m *raftpb.Message, self uint64) []*raftpb.Message {
-	var peers []*raftpb.Message
+	return appendResponses(nil, m, self)
+}
+
+func appendResponses(peers []*raftpb.Message, m *raftpb.Message, self uint64) []*raftpb.Message {
 	for _, r := range m.GetResponses() {
 		if r.GetTo() != self {
 			peers = append(peers, r)

@@ -4,7 +4,7 @@
 // A Node is one running member. Callers use Propose to write, ReadIndex before a linearizable local
 // read, ChangeMembers and TransferLeadership. A Node is built on Core, a pure state machine that
 // makes every decision and does no I/O, and on Storage, which performs the disk operations. The
-// simulator drives those two without a Node.
+// simulator runs a Node on its own network, clock and scheduler (see Simulation).
 //
 // Guarantees:
 //

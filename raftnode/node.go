@@ -33,6 +33,8 @@ type Node struct {
 	session uint64
 	storage Storage
 	metrics *metrics
+	network network
+	sim     Environment // nil in production; see blocking.go
 
 	steps   *steps // inputs for the Core, in order
 	appends *queue[*raftpb.Message]
@@ -68,12 +70,20 @@ const maxInboundBytes = 256 << 20
 // New recovers a Node. If the state machine is behind the start of the log, New restores it from
 // the newest snapshot file. It starts no goroutines.
 func New(cfg Config) (*Node, error) {
+	if cfg.Transport == nil {
+		return nil, errors.New("configure member: Transport is required")
+	}
+	return newNode(cfg, cfg.Transport)
+}
+
+func newNode(cfg Config, network network) (*Node, error) {
 	if err := cfg.setDefaults(); err != nil {
 		return nil, fmt.Errorf("configure member: %w", err)
 	}
 	n := &Node{
 		cfg:      cfg,
 		session:  newSession(),
+		network:  network,
 		storage:  Storage{Log: cfg.Log, StateMachine: cfg.StateMachine, Snapshots: cfg.Snapshots},
 		steps:    newSteps(),
 		appends:  newQueue[*raftpb.Message](),
@@ -177,8 +187,6 @@ func (n *Node) TransferLeadership(ctx context.Context, to uint64) error {
 	if !started {
 		return ErrNotLeader
 	}
-	ticker := time.NewTicker(n.cfg.TickInterval)
-	defer ticker.Stop()
 	for {
 		leading := false
 		if err := n.ask(ctx, func(c *Core) { leading = c.leader.Leading }); err != nil {
@@ -187,12 +195,8 @@ func (n *Node) TransferLeadership(ctx context.Context, to uint64) error {
 		if !leading {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
-			return contextError(ctx.Err())
-		case <-n.ended:
-			return kv.ErrStopped
-		case <-ticker.C:
+		if err := n.sleep(ctx, n.cfg.TickInterval); err != nil {
+			return contextError(err)
 		}
 	}
 }
@@ -206,7 +210,7 @@ func (n *Node) Status() Status { return *n.status.Load() }
 
 // Call makes an RPC to another member's Config.Handler.
 func (n *Node) Call(ctx context.Context, peer uint64, method string, payload []byte) ([]byte, error) {
-	answer, err := n.cfg.Transport.Call(ctx, peer, method, payload)
+	answer, err := n.network.Call(ctx, peer, method, payload)
 	if err != nil && ctx.Err() != nil {
 		return nil, contextError(ctx.Err())
 	}
@@ -266,16 +270,10 @@ func (n *Node) View(ctx context.Context) (SnapshotMeta, View, error) {
 
 // ask runs f as a step and waits until it has run. After an error, f may still run.
 func (n *Node) ask(ctx context.Context, f func(*Core)) error {
-	done := make(chan struct{})
-	n.tell(func(c *Core) error { f(c); close(done); return nil })
-	select {
-	case <-done:
-		return nil
-	case <-n.ended:
-		return kv.ErrStopped
-	case <-ctx.Done():
-		return contextError(ctx.Err())
-	}
+	done := make(chan struct{}, 1)
+	n.tell(func(c *Core) error { f(c); done <- struct{}{}; return nil })
+	_, err := receive(ctx, n, done)
+	return contextError(err)
 }
 
 // tell queues a step and tries to become the combiner. The step normally runs before tell returns,
@@ -347,7 +345,7 @@ func (n *Node) clock(ctx context.Context) error {
 	defer n.setLive(false)
 	ticker := time.NewTicker(n.cfg.TickInterval)
 	defer ticker.Stop()
-	nextSave, nextWeighing, nextExpiry := time.Now().Add(n.cfg.SnapshotInterval), time.Now(), time.Now()
+	timers := n.newTimers()
 	for {
 		n.advance()
 		select {
@@ -356,25 +354,35 @@ func (n *Node) clock(ctx context.Context) error {
 		case err := <-n.failed:
 			return err
 		case now := <-ticker.C:
-			n.steps.put(func(c *Core) error {
-				c.Tick()
-				n.publishStatus()
-				return nil
-			})
-			if now.After(nextSave) {
-				nextSave = now.Add(n.cfg.SnapshotInterval)
-				n.applies.put(func() error { return n.save(1) })
-			}
-			if now.After(nextWeighing) {
-				nextWeighing = now.Add(time.Second)
-				n.applies.put(n.saveIfShrunk)
-			}
-			if now.After(nextExpiry) {
-				nextExpiry = now.Add(expiryInterval)
-				n.steps.put(func(*Core) error { n.expire(now); return nil })
-			}
+			n.tick(now, &timers)
 		case <-n.steps.wake:
 		}
+	}
+}
+
+// timers holds the times at which the clock loop's periodic work is due.
+type timers struct{ save, shrinkCheck, expiry time.Time }
+
+func (n *Node) newTimers() timers { return timers{save: n.now().Add(n.cfg.SnapshotInterval)} }
+
+// tick queues a tick for the Core, and the periodic work that is due.
+func (n *Node) tick(now time.Time, due *timers) {
+	n.steps.put(func(c *Core) error {
+		c.Tick()
+		n.publishStatus()
+		return nil
+	})
+	if now.After(due.save) {
+		due.save = now.Add(n.cfg.SnapshotInterval)
+		n.applies.put(func() error { return n.save(1) })
+	}
+	if now.After(due.shrinkCheck) {
+		due.shrinkCheck = now.Add(time.Second)
+		n.applies.put(n.saveIfShrunk)
+	}
+	if now.After(due.expiry) {
+		due.expiry = now.Add(expiryInterval)
+		n.steps.put(func(*Core) error { n.expire(now); return nil })
 	}
 }
 
@@ -389,7 +397,7 @@ func (n *Node) setLive(live bool) {
 const expiryInterval = 200 * time.Millisecond
 
 func (n *Node) dispatch(ready Ready) {
-	n.cfg.Transport.Send(ready.Messages)
+	n.network.Send(ready.Messages)
 	if slices.ContainsFunc(ready.Appends, urgent) {
 		n.appends.put(ready.Appends...)
 	} else {
@@ -402,7 +410,7 @@ func (n *Node) dispatch(ready Ready) {
 		n.applies.put(func() error { return n.sendSnapshot(m) })
 	}
 	if reads := ready.Reads; len(reads) > 0 {
-		n.group.Go(func() error { // the callbacks may do slow reads, so keep them off the combiner
+		n.spawn(func() error { // the callbacks may do slow reads, so keep them off the combiner
 			n.cfg.Together(func() {
 				for _, sequence := range reads {
 					n.reads.finish(sequence, Result{})
@@ -451,12 +459,8 @@ func (n *Node) publishStatus() {
 // appendLoop writes all queued appends to the log with one fsync (group commit). It first runs a
 // combining pass, so that the proposals that have arrived become an entry of the same write.
 func (n *Node) appendLoop(ctx context.Context) error {
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-n.appends.wake:
-		}
+	var responses []*raftpb.Message
+	for n.awaitWork(ctx, n.appends.wake) {
 		if n.steps.proposed.Load() {
 			n.tell(func(*Core) error { return nil })
 		}
@@ -468,7 +472,8 @@ func (n *Node) appendLoop(ctx context.Context) error {
 			return err // the responses are never sent, so none of these appends is acknowledged
 		}
 		for _, m := range appends {
-			n.cfg.Transport.Send(ResponsesToPeers(m, n.cfg.ID))
+			responses = appendResponses(responses[:0], m, n.cfg.ID)
+			n.network.Send(responses)
 			if meta := m.GetSnapshot().GetMetadata(); meta.GetIndex() != 0 {
 				n.applies.put(func() error { return n.restore(meta) }) // queued ahead of the entries that follow
 			}
@@ -480,16 +485,13 @@ func (n *Node) appendLoop(ctx context.Context) error {
 			return nil
 		})
 	}
+	return nil
 }
 
 // applyLoop owns the state machine.
 func (n *Node) applyLoop(ctx context.Context) error {
-	for {
-		work, ok := n.applies.wait(ctx)
-		if !ok {
-			return nil
-		}
-		for _, f := range work {
+	for n.awaitWork(ctx, n.applies.wake) {
+		for _, f := range n.applies.take() {
 			if ctx.Err() != nil {
 				return nil
 			}
@@ -498,6 +500,7 @@ func (n *Node) applyLoop(ctx context.Context) error {
 			}
 		}
 	}
+	return nil
 }
 
 func (n *Node) apply(m *raftpb.Message) error {

@@ -1,9 +1,6 @@
 package raftnode
 
-import (
-	"context"
-	"sync"
-)
+import "sync"
 
 // queue is a multi-producer, single-consumer queue whose consumer takes all items at once. It has
 // no bound of its own, so put never blocks. The producers limit what they add.
@@ -44,18 +41,4 @@ func (q *queue[T]) take() []T {
 	items := q.items
 	q.items = nil
 	return items
-}
-
-// wait blocks until the queue is not empty and takes all items. It returns false if ctx is done.
-func (q *queue[T]) wait(ctx context.Context) ([]T, bool) {
-	for {
-		select {
-		case <-ctx.Done():
-			return nil, false
-		case <-q.wake:
-			if items := q.take(); len(items) > 0 {
-				return items, true
-			}
-		}
-	}
 }

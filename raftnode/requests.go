@@ -73,7 +73,7 @@ func (n *Node) Submit(command []byte, limit time.Duration, done func(Result)) {
 	if len(command) > n.cfg.MaxCommandBytes {
 		err = fmt.Errorf("%w: command of %d bytes, at most %d are allowed", ErrTooLarge, len(command), n.cfg.MaxCommandBytes)
 	} else {
-		_, err = n.writes.add(len(command), time.Now().Add(limit), done, func(w *waiter) {
+		_, err = n.writes.add(len(command), n.now().Add(limit), done, func(w *waiter) {
 			n.steps.putWrite(func(c *Core) error { c.Propose(w.sequence, command); return nil })
 		})
 	}
@@ -147,17 +147,12 @@ func (n *Node) start(ctx context.Context, size int, start func(c *Core, sequence
 // await waits for the result of a proposal. If ctx is done first, it withdraws the proposal unless
 // it is already in flight.
 func (n *Node) await(ctx context.Context, w *waiter) (any, error) {
-	select {
-	case r := <-w.results:
+	r, err := receive(ctx, n, w.results)
+	if err == nil {
 		return r.Value, r.Err
-	case <-n.ended:
-		select {
-		case r := <-w.results: // a leader that removed itself has stopped but has a result
-			return r.Value, r.Err
-		default:
-			return nil, kv.ErrStopped
-		}
-	case <-ctx.Done():
+	}
+	if err == kv.ErrStopped {
+		return nil, err
 	}
 	n.metrics.failed.Inc()
 	undone := false
@@ -195,18 +190,15 @@ func (n *Node) ReadIndex(ctx context.Context) error {
 		return err
 	}
 	n.advance()
-	select {
-	case r := <-results:
+	r, err := receive(ctx, n, results)
+	if err == nil {
 		return r.Err
-	case <-n.ended:
-		return kv.ErrStopped
-	case <-ctx.Done():
-		n.reads.finish(w.sequence, Result{})
-		if n.Status().Leader == 0 && errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			return kv.ErrNoLeader
-		}
-		return contextError(ctx.Err())
 	}
+	n.reads.finish(w.sequence, Result{})
+	if n.Status().Leader == 0 && errors.Is(err, context.DeadlineExceeded) {
+		return kv.ErrNoLeader
+	}
+	return contextError(err)
 }
 
 // Await is the asynchronous form of ReadIndex. Despite its name it does not block. It calls done
@@ -218,7 +210,7 @@ func (n *Node) Await(limit time.Duration, done func(error)) {
 		done(nil)
 		return
 	}
-	if _, err := n.read(time.Now().Add(limit), func(r Result) { done(r.Err) }); err != nil {
+	if _, err := n.read(n.now().Add(limit), func(r Result) { done(r.Err) }); err != nil {
 		done(err)
 	}
 }
@@ -281,7 +273,7 @@ func (ws *waiters) finish(sequence uint64, r Result) {
 	}
 }
 
-// late returns the requests whose deadline has passed.
+// late returns the requests whose deadline has passed, oldest first.
 func (ws *waiters) late(now time.Time) []uint64 {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
@@ -291,6 +283,7 @@ func (ws *waiters) late(now time.Time) []uint64 {
 			late = append(late, sequence)
 		}
 	}
+	slices.Sort(late)
 	return late
 }
 
@@ -298,7 +291,7 @@ func (ws *waiters) late(now time.Time) []uint64 {
 func (ws *waiters) stop() {
 	ws.mu.Lock()
 	ws.stopped = true
-	waiting := slices.Collect(maps.Keys(ws.waiting))
+	waiting := slices.Sorted(maps.Keys(ws.waiting))
 	ws.mu.Unlock()
 	for _, sequence := range waiting {
 		ws.finish(sequence, Result{Err: kv.ErrStopped})

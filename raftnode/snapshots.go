@@ -36,7 +36,7 @@ func (n *Node) save(entries uint64) error {
 		return err
 	}
 	n.saving, n.logged = true, 0
-	n.group.Go(func() error {
+	n.spawn(func() error {
 		size, err := n.cfg.Snapshots.Save(n.running, meta, view)
 		err = errors.Join(err, view.Close())
 		n.applies.put(func() error {
@@ -47,7 +47,7 @@ func (n *Node) save(entries uint64) error {
 				return nil
 			}
 			n.savedBytes = size
-			n.group.Go(n.storage.Trim(meta.Index))
+			n.spawn(n.storage.Trim(meta.Index))
 			return nil
 		})
 		return nil
@@ -65,9 +65,9 @@ func (n *Node) sendSnapshot(offer *raftpb.Message) error {
 	}
 	offer = proto.Clone(offer).(*raftpb.Message)
 	offer.Snapshot = meta.message()
-	n.group.Go(func() error {
+	n.spawn(func() error {
 		n.cfg.Logger.Info("sends a snapshot", "member", hexid.ID(n.cfg.ID), "peer", hexid.ID(offer.GetTo()), "index", meta.Index)
-		err := n.cfg.Transport.SendSnapshot(n.running, offer, func(w io.Writer) error {
+		err := n.network.SendSnapshot(n.running, offer, func(w io.Writer) error {
 			return n.cfg.Snapshots.Encode(w, meta, view)
 		})
 		if err := errors.Join(err, view.Close()); err != nil {

@@ -10,10 +10,11 @@ import (
 	"github.com/xebec-io/xebec/etcd/auth"
 )
 
-const (
-	patience  = 3 * time.Second       // of a client with one request
-	thinkTime = 30 * time.Millisecond // mean time between two of a client's requests
-)
+// thinkTime is the mean time between two requests of a client.
+const thinkTime = 30 * time.Millisecond
+
+// clientTimeout is a client's timeout for one request. It stays below etcdctl's five seconds.
+func (w *World) clientTimeout() time.Duration { return 3*time.Second + 4*w.profile.latency }
 
 // errGaveUp: the client heard nothing for too long.
 var errGaveUp = errors.New("the client gave up")
@@ -80,7 +81,7 @@ func describe(t *kv.TxnRequest) string {
 
 // do asks a member for something and has the ledger judge the answer. Then then hears of an error.
 func (w *World) do(p *process, r *request, then func(error)) {
-	began, finished := w.ledger.now(), false
+	began, asked, finished := w.ledger.now(), w.now, false
 	w.open++
 	finish := func(judge func(), err error) {
 		if finished {
@@ -90,20 +91,21 @@ func (w *World) do(p *process, r *request, then func(error)) {
 		w.open--
 		w.note("%v: request %d ends: %v", p, r.number, err)
 		judge()
+		w.checkAvailable(r.String(), asked, err)
 		then(err)
 	}
 	w.note("%v: %v", p, r)
 	p.spawn(func() {
-		ctx, _ := p.clock.WithTimeout(p.as(r.user), patience)
+		p.stall()
 		if r.get != nil {
-			answer, err := p.sim.Range(ctx, r.get)
+			answer, err := p.get(r.user, r.get)
 			finish(func() { w.ledger.read(r, began, answer, err) }, err)
 		} else {
-			answer, err := p.sim.Txn(ctx, r.txn)
+			answer, err := p.txn(r.user, r.txn)
 			finish(func() { w.ledger.answered(r, began, answer, err) }, err)
 		}
 	})
-	w.after(patience+patience/10, func() { finish(func() { w.report.Unknown++ }, errGaveUp) })
+	w.after(w.clientTimeout()*11/10, func() { finish(func() { w.report.Unknown++ }, errGaveUp) })
 }
 
 // as returns the context of a client's call. In a cluster without users nobody asks for the name.

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -9,9 +10,16 @@ import (
 
 	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/etcd/membership"
+	"github.com/xebec-io/xebec/raftnode"
 )
 
+// faulty reports whether faults are being injected.
+func (w *World) faulty() bool { return !w.calm && !w.profile.faultless }
+
 func (w *World) startFaults() {
+	if !w.faulty() {
+		return
+	}
 	w.repeatedly(w.profile.crashEvery, func() {
 		victims := w.present()
 		if w.rnd.IntN(10) > 0 { // else the lights go out for all
@@ -50,9 +58,10 @@ func (w *World) startFaults() {
 		}
 	})
 	w.repeatedly(w.profile.transferEvery, func() {
-		if p := w.anyone(); p != nil && p.core.Transfer(0) {
-			w.note("%v hands leadership on", p)
-			p.wake()
+		if p := w.anyone(); p != nil {
+			p.later(0, func() {
+				p.node.Step(func(c *raftnode.Core) { w.note("%v transfers leadership: %v", p, c.Transfer(0)) })
+			})
 		}
 	})
 }
@@ -105,16 +114,17 @@ func (w *World) ask(what string, do func(*process) error, then func(error)) {
 		return
 	}
 	w.note("%v: %s", p, what)
-	finished := false
+	asked, finished := w.now, false
 	finish := func(err error) {
 		if !finished {
 			finished = true
 			w.note("%v: %s: %v", p, what, err)
+			w.checkAvailable(what, asked, err)
 			then(err)
 		}
 	}
 	p.spawn(func() { finish(do(p)) })
-	w.after(3*patience, func() { finish(errGaveUp) })
+	w.after(3*w.clientTimeout(), func() { finish(errGaveUp) })
 }
 
 // stopFaults ends all that can be ended. Then every member must be able to write something, and all leases end.
@@ -128,24 +138,39 @@ func (w *World) stopFaults() {
 	}
 	for _, m := range w.present() {
 		m.start()
-		w.lastWrite(m)
+		w.probe(m)
 	}
-	w.after(leaseBound, func() {
+	w.after(w.leaseBound(), func() {
 		if n := w.ledger.model.Leases(); n > 0 {
-			w.fail("%d leases have not ended %v after the last renewal", n, leaseBound)
+			w.fail("%d leases have not ended %v after the last renewal", n, w.leaseBound())
 		}
 	})
 }
 
-// lastWrite tries to write by way of one member until it succeeds.
-func (w *World) lastWrite(m *member) {
-	m.toWrite = true
-	again := func() { w.after(100*time.Millisecond, func() { w.lastWrite(m) }) }
+// warmUp is the time that a new cluster gets to elect its first leader.
+const warmUp = 10 * time.Second
+
+// checkAvailable fails a run without faults if a request that was sent after the warm-up timed out
+// or took longer than the member's request timeout.
+func (w *World) checkAvailable(what string, sent time.Duration, err error) {
+	if !w.profile.faultless || sent < warmUp || errors.Is(err, kv.ErrStopped) { // stopped: the run is over
+		return
+	}
+	if took := w.now - sent; unknown(err) || undone(err) || took > requestTimeout {
+		w.fail("%s took %v and returned %v, although there are no faults", what, took, err)
+	}
+}
+
+// probe is the liveness check. It retries until one member has served a write and then a
+// linearizable read.
+func (w *World) probe(m *member) {
+	m.probing = true
+	again := func() { w.after(100*time.Millisecond, func() { w.probe(m) }) }
 	if m.run != nil && m.run.stranded() {
 		m.run.leave("is turned off: it was removed, and nobody can tell it")
 	}
 	if m.gone || m.id == 0 {
-		m.toWrite = false
+		m.probing = false
 		return
 	}
 	if m.run == nil {
@@ -158,12 +183,19 @@ func (w *World) lastWrite(m *member) {
 	}}}
 	sign(r.txn, r.number)
 	w.do(m.run, r, func(err error) {
-		if err != nil {
+		if err != nil || m.run == nil {
 			again()
 			return
 		}
-		m.toWrite = false
-		w.report.Recovery = max(w.report.Recovery, w.now-stormTime)
+		w.requests++
+		w.do(m.run, &request{number: w.requests, user: root, get: &kv.RangeRequest{Span: w.span()}}, func(err error) {
+			if err != nil {
+				again()
+				return
+			}
+			m.probing = false
+			w.report.Recovery = max(w.report.Recovery, w.now-stormTime)
+		})
 	})
 }
 
@@ -190,7 +222,7 @@ func (w *World) settled() bool {
 		return false
 	}
 	for _, m := range w.members {
-		if m.toWrite {
+		if m.probing {
 			return false
 		}
 	}
@@ -233,7 +265,7 @@ func (w *World) describe() string {
 		if m.run == nil {
 			fmt.Fprintf(&b, "; %v is down (for good: %v)", m, m.gone)
 		} else {
-			fmt.Fprintf(&b, "; %v, which has to write: %v, is %x: %+v", m, m.toWrite, m.id, m.run.core.Status())
+			fmt.Fprintf(&b, "; %v, still being probed: %v, is %x: %+v", m, m.probing, m.id, m.run.node.Status())
 		}
 	}
 	return b.String()

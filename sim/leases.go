@@ -11,9 +11,12 @@ import (
 // maxLease is the longest time to live, in seconds. They are short, so that many end while there is trouble.
 const maxLease = 8
 
-// leaseBound is within which all leases must have ended once nobody renews them and nothing is broken: the longest time to live by the slowest clock, twice if the
-// leader changed after the last fault, and what elections and the search for leases that have run out take.
-const leaseBound = 2*maxLease*time.Second*103/100 + 10*time.Second
+// leaseBound is the time within which all leases must end once nobody renews them and nothing is
+// broken: the longest TTL on the slowest clock, twice if the leader changes after the last fault,
+// plus the time for elections and for the expiry check. Slow links cause more split votes.
+func (w *World) leaseBound() time.Duration {
+	return 2*maxLease*time.Second*103/100 + 10*time.Second + 50*w.profile.latency
+}
 
 // holder is a client that has a lease and a key attached to it.
 type holder struct {
@@ -37,7 +40,7 @@ func (w *World) nextLease() {
 		h := &holder{w: w, id: w.leases, ttl: 2 + w.rnd.Int64N(maxLease-1)}
 		asked := w.now
 		w.ask("grant a lease", func(p *process) (err error) {
-			_, h.ttl, err = p.sim.GrantLease(p.context(), h.id, h.ttl)
+			h.ttl, err = p.grantLease(h.id, h.ttl)
 			return err
 		}, func(err error) {
 			if err != nil {
@@ -74,12 +77,12 @@ func (h *holder) hold() {
 			return
 		case w.rnd.IntN(10) == 0:
 			w.ledger.promiseOf(h.id).revoked = true
-			w.ask("revoke a lease", func(p *process) error { return p.sim.RevokeLease(p.context(), h.id) }, func(error) { w.nextLease() })
+			w.ask("revoke a lease", func(p *process) error { return p.revokeLease(h.id) }, func(error) { w.nextLease() })
 			return
 		}
 		asked := w.now
 		w.ask("renew a lease", func(p *process) error {
-			ttl, err := p.sim.RenewLease(p.context(), h.id)
+			ttl, err := p.renewLease(h.id)
 			if err == nil && ttl != h.ttl {
 				w.fail("lease %d was granted for %d seconds and renewed for %d", h.id, h.ttl, ttl)
 			}

@@ -46,12 +46,16 @@ func (m *machine) flush() error {
 func (m *machine) Durable() uint64 { return m.durable }
 
 func (m *machine) Apply(index uint64, proposals [][]byte) ([]any, error) {
+	if err := m.run.delay(m.w.profile.apply); err != nil {
+		return nil, err
+	}
 	answers, err := m.StateMachine.Apply(index, proposals)
 	if err != nil {
 		return nil, err
 	}
 	m.w.ledger.applied(m.member, index, proposals, answers)
 	m.compare()
+	m.w.note("%v applied %d", m.member, index)
 	return answers, nil
 }
 
@@ -99,6 +103,11 @@ func (m *machine) checkMembers(cs *raftpb.ConfState) {
 }
 
 func (m *machine) Restore(meta raftnode.SnapshotMeta, r io.Reader) error {
+	if m.run.node != nil { // otherwise the member is recovering, outside any task
+		if err := m.run.delay(m.w.profile.apply); err != nil {
+			return err
+		}
+	}
 	if err := m.StateMachine.Restore(meta, r); err != nil {
 		return err
 	}
@@ -106,5 +115,6 @@ func (m *machine) Restore(meta raftnode.SnapshotMeta, r io.Reader) error {
 		m.w.fail("%v restored a snapshot of entry %d and stands at %d", m.member, meta.Index, m.Applied())
 	}
 	m.compare()
+	m.w.note("%v restored %d", m.member, meta.Index)
 	return m.flush()
 }

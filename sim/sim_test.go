@@ -33,7 +33,7 @@ func TestSeeds(t *testing.T) {
 	}
 	fmt.Printf("%d seeds, %v of simulated time in %v: %+v\n", tried, total.Simulated.Round(time.Second), time.Since(began).Round(time.Second), total)
 	rare := total.Changes == 0 || total.Replaced == 0 && !*members // few seeds may well have none
-	if !t.Failed() && (tried >= 10 && (total.Crashes < tried || total.Snapshots == 0 || total.Operations < 100*tried) || tried >= 100 && rare) {
+	if !t.Failed() && (tried >= 10 && (total.Crashes < tried || total.Snapshots == 0 || total.Async < 10*tried || total.Operations < 100*tried) || tried >= 100 && rare) {
 		t.Errorf("too little happened: %+v", total)
 	}
 }
@@ -53,6 +53,28 @@ func run(t *testing.T, cfg Config) Report {
 		t.Errorf("seed %d: %v\nsee it again: go test ./sim -run TestSeeds -count=1 -sim.seeds=1 -sim.seed=%d%s -sim.trace", cfg.Seed, err, cfg.Seed, again)
 	}
 	return r
+}
+
+// With default timing and no faults, no read, write or lease request times out on slow links. The
+// longest round trip is 800 ms, close to the election timeout that also limits etcd.
+func TestDistance(t *testing.T) {
+	for i, latency := range []time.Duration{minLatency, 70 * time.Millisecond, 150 * time.Millisecond, maxLatency} {
+		t.Run(latency.String(), func(t *testing.T) {
+			cfg := Config{Seed: *first + uint64(i)}
+			if *trace {
+				cfg.Trace = os.Stdout
+			}
+			cryptotest.SetGlobalRandom(t, cfg.Seed)
+			w := newWorld(cfg)
+			p := &w.profile
+			p.latency, p.faultless, p.holders = latency, true, 10
+			p.logBytes = 64 << 20 // the default; with less, followers need snapshots on slow links
+			p.operate, p.autopilot, p.rot, p.users = false, false, false, false
+			if r, err := w.run(); err != nil || r.Operations < 20 || r.Events == 0 {
+				t.Errorf("%+v, %v\nreplay it with: go test ./sim -run %s -count=1 -sim.seed=%d -sim.trace", r, err, t.Name(), *first)
+			}
+		})
+	}
 }
 
 // The same seed is the same story.

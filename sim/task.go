@@ -2,6 +2,7 @@ package sim
 
 import (
 	"context"
+	"errors"
 	"iter"
 	"slices"
 	"time"
@@ -9,21 +10,25 @@ import (
 	"github.com/xebec-io/xebec/api/kv"
 )
 
-// task is a goroutine of production code that runs only while the World waits for it. So its calls may block as they do in production, and one
-// seed decides everything all the same.
+// task is a goroutine of production code, run as a coroutine of the World. Its calls can block as
+// they do in production, and the seed still determines the whole schedule.
 type task struct {
-	p     *process // ends with it
+	p     *process // the task ends with it
 	next  func() (struct{}, bool)
 	stop  func()
-	yield func(struct{}) bool
-	waits uint64 // numbers the times it waited: what was to end an earlier one does nothing
+	yield func(struct{}) bool // nil until the task has started
+	waits uint64              // counts its waits, so that a wake-up for an earlier one is ignored
+	ready func() bool         // the condition that it waits for, if any
+	// mustRun makes the task run even if the process ends before it starts, because it has to
+	// release something.
+	mustRun bool
 }
 
-// moment is how long it takes until a goroutine that may go on does.
-const moment = 20 * time.Microsecond
+// schedulingDelay is the mean time until a runnable goroutine runs.
+const schedulingDelay = 20 * time.Microsecond
 
-// spawn begins a task.
-func (p *process) spawn(f func()) {
+// spawn starts a task.
+func (p *process) spawn(f func()) *task {
 	t := &task{p: p}
 	t.next, t.stop = iter.Pull(func(yield func(struct{}) bool) {
 		t.yield = yield
@@ -31,9 +36,10 @@ func (p *process) spawn(f func()) {
 	})
 	p.tasks = append(p.tasks, t)
 	t.wake()
+	return t
 }
 
-// resume lets the task run until it waits again or ends.
+// resume runs the task until it blocks or ends.
 func (t *task) resume() {
 	more := false
 	t.run(func() { _, more = t.next() })
@@ -43,13 +49,15 @@ func (t *task) resume() {
 }
 
 func (t *task) run(f func()) {
-	t.p.w.running = t
+	w := t.p.w
+	outer := w.running
+	w.running = t
 	f()
-	t.p.w.running = nil
+	w.running = outer
 }
 
-// park lets the World go on until somebody calls wake or ctx ends, whose error it then returns. The caller looks whether there is what it
-// waits for: it may be woken for nothing.
+// park blocks until the task is woken, which may be spurious. It returns an error if ctx or the
+// process has ended.
 func (t *task) park(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -64,6 +72,32 @@ func (t *task) park(ctx context.Context) error {
 	return ctx.Err()
 }
 
+// wait blocks until ready returns true, or ctx or the process ends.
+func (t *task) wait(ctx context.Context, ready func() bool) error {
+	for !ready() {
+		t.ready = ready
+		err := t.park(ctx)
+		t.ready = nil
+		if err != nil && (errors.Is(err, kv.ErrStopped) || !ready()) {
+			return err
+		}
+	}
+	return nil
+}
+
+// delay blocks the running task for a random time with the given mean.
+func (p *process) delay(mean time.Duration) error { return p.clock.Sleep(p.context(), p.w.about(mean)) }
+
+// wakeReady wakes the tasks whose conditions are true.
+func (p *process) wakeReady() {
+	for _, t := range p.tasks {
+		if t.ready != nil && t.ready() {
+			t.ready = nil
+			t.wake()
+		}
+	}
+}
+
 func (t *task) wakeAfter(d time.Duration) {
 	this := t.waits
 	t.p.later(d, func() {
@@ -73,13 +107,17 @@ func (t *task) wakeAfter(d time.Duration) {
 	})
 }
 
-// wake lets the task go on soon.
-func (t *task) wake() { t.wakeAfter(t.p.w.about(moment)) }
+// wake makes the task run soon.
+func (t *task) wake() { t.wakeAfter(t.p.w.about(schedulingDelay)) }
 
-// endTasks has all calls that wait return kv.ErrStopped. The process has ended.
+// endTasks makes all blocked calls return kv.ErrStopped, once the process has ended.
 func (p *process) endTasks() {
-	for _, t := range slices.Clone(p.tasks) {
+	for len(p.tasks) > 0 {
+		t := p.tasks[0]
+		p.tasks = p.tasks[1:]
+		if t.mustRun && t.yield == nil {
+			t.resume()
+		}
 		t.run(t.stop)
 	}
-	p.tasks = nil
 }

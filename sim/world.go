@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/fnv"
 	"io"
+	"math"
 	"math/rand/v2"
 	"runtime/debug"
 	"time"
@@ -43,8 +44,10 @@ type World struct {
 // profile is how hard a seed makes it.
 type profile struct {
 	founders         int
-	drop, double     float64 // share of messages
-	delay            time.Duration
+	drop, double     float64       // share of messages
+	latency          time.Duration // of every link, one way
+	delay            time.Duration // mean jitter on top of that
+	faultless        bool          // no faults at all, so every request must succeed
 	disk, apply      time.Duration // mean of a sync, and of applying an entry
 	crashEvery       time.Duration // mean time between crashes, failures of a disk, cuts of the network, pauses, and changes of the leader
 	diskEvery        time.Duration
@@ -70,12 +73,13 @@ type Report struct {
 	Simulated  time.Duration // how long the World existed
 	Operations int           // with a known outcome
 	Unknown    int
+	Async      int // requests that took the asynchronous fast path
 	Crashes    int
 	Snapshots  int           // sent to members that were too far behind
 	Changes    int           // machines that joined or moved
 	Replaced   int           // because their disks were damaged
 	Events     int           // seen by watchers
-	Recovery   time.Duration // from the last fault until every member had written something
+	Recovery   time.Duration // from the last fault until every member had served a write and a read
 	Sequences  Tally         // of what people did to the members
 }
 
@@ -85,6 +89,7 @@ func (r *Report) add(other Report) {
 	r.Simulated += other.Simulated
 	r.Operations += other.Operations
 	r.Unknown += other.Unknown
+	r.Async += other.Async
 	r.Crashes += other.Crashes
 	r.Snapshots += other.Snapshots
 	r.Changes += other.Changes
@@ -126,8 +131,9 @@ func newWorld(cfg Config) *World {
 }
 
 // Run lets one seed happen and returns the first broken promise. The caller must have seeded crypto/rand, from which raft draws its election timeouts.
-func Run(cfg Config) (report Report, err error) {
-	w := newWorld(cfg)
+func Run(cfg Config) (Report, error) { return newWorld(cfg).run() }
+
+func (w *World) run() (report Report, err error) {
 	w.note("profile %+v", w.profile)
 	defer func() {
 		if r := recover(); r != nil { // an assertion, most likely raft's; the stores may hold locks and are left alone
@@ -192,7 +198,18 @@ func (w *World) drawProfile() profile {
 		autopilot:        w.rnd.IntN(3) > 0,
 		users:            w.rnd.IntN(3) == 0,
 		rot:              w.rnd.IntN(4) == 0,
+		latency:          w.drawLatency(),
 	}
+}
+
+const minLatency, maxLatency = time.Millisecond, 400 * time.Millisecond
+
+// drawLatency gives a third of the worlds a steady latency, distributed log-uniformly.
+func (w *World) drawLatency() time.Duration {
+	if w.rnd.IntN(3) > 0 {
+		return 0
+	}
+	return time.Duration(float64(minLatency) * math.Pow(float64(maxLatency/minLatency), w.rnd.Float64()))
 }
 
 // after has f called in the simulated future.
@@ -214,6 +231,11 @@ func (w *World) runUntil(end time.Duration, enough func() bool) {
 		e := heap.Pop(&w.events).(event)
 		w.now = e.at
 		e.do()
+		for _, m := range w.members {
+			if m.run != nil {
+				m.run.supervise()
+			}
+		}
 	}
 }
 
