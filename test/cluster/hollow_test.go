@@ -6,9 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"hash/fnv"
+	"maps"
 	"slices"
 	"time"
 
+	appsv1 "k8s.io/api/apps/v1"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -21,11 +23,10 @@ import (
 	"github.com/xebec-io/xebec/internal/informer"
 )
 
-// heartbeat is how often a hollow node shows life.
-const heartbeat = 200 * time.Millisecond
+// heartbeat is how often a hollow kubelet renews its lease.
+const heartbeat = 10 * time.Second
 
-// node adds a hollow node with this much CPU. It says that its pods run and are ready as soon as they are bound, and that they ended as soon as they are deleted.
-// Calling stop is like pulling the plug.
+// node registers a node with this much CPU and starts its hollow kubelet.
 func (c *cluster) node(name, cpu string) (stop func()) {
 	c.t.Helper()
 	node := &corev1.Node{
@@ -39,6 +40,17 @@ func (c *cluster) node(name, cpu string) (stop func()) {
 	if _, err := c.CoreV1().Nodes().Create(c.ctx, node, metav1.CreateOptions{}); err != nil {
 		c.t.Fatalf("add node %s: %v", name, err)
 	}
+	stop = c.kubelet(name)
+	c.await("node "+name+" is schedulable", func() (bool, any) {
+		taints := c.field(nodesPath+"/"+name, "spec.taints")
+		return taints == "", taints
+	})
+	return stop
+}
+
+// kubelet runs a hollow kubelet. It reports pods as running and ready as soon as they are bound, and
+// removes them as soon as they are deleted. After stop, the node is cut off and its pods still run.
+func (c *cluster) kubelet(name string) (stop func()) {
 	return c.run(func(ctx context.Context) error {
 		byNode := informers.WithTweakListOptions(func(o *metav1.ListOptions) { o.FieldSelector = "spec.nodeName=" + name })
 		factory := informers.NewSharedInformerFactoryWithOptions(c, 0, byNode)
@@ -62,7 +74,7 @@ func (c *cluster) node(name, cpu string) (stop func()) {
 	})
 }
 
-// beat renews the node's lease and says that it is ready.
+// beat renews the node's lease and reports the node as ready.
 func (c *cluster) beat(ctx context.Context, name string) {
 	leases := c.CoordinationV1().Leases(corev1.NamespaceNodeLease)
 	spec := coordinationv1.LeaseSpec{HolderIdentity: &name, LeaseDurationSeconds: ptr.To[int32](40), RenewTime: &metav1.MicroTime{Time: time.Now()}}
@@ -84,7 +96,7 @@ func (c *cluster) beat(ctx context.Context, name string) {
 			return
 		}
 	}
-	c.patchStatus(ctx, "node "+name, func(patch []byte) error {
+	c.patchStatus("node "+name, node.ResourceVersion, func(patch []byte) error {
 		_, err := c.CoreV1().Nodes().Patch(ctx, name, types.StrategicMergePatchType, patch, metav1.PatchOptions{}, "status")
 		return err
 	}, map[string]any{"conditions": []corev1.NodeCondition{readyNode()}})
@@ -94,18 +106,21 @@ func readyNode() corev1.NodeCondition {
 	return corev1.NodeCondition{Type: corev1.NodeReady, Status: corev1.ConditionTrue, Reason: "KubeletReady", LastHeartbeatTime: metav1.Now()}
 }
 
-// play is the life of a pod.
+// play takes a pod one step through its life cycle.
 func (c *cluster) play(ctx context.Context, pod *corev1.Pod) {
 	switch {
 	case pod == nil:
 	case pod.DeletionTimestamp != nil:
+		c.stopContainers(func(running *corev1.Pod) bool { return running.UID == pod.UID })
 		err := c.CoreV1().Pods(pod.Namespace).Delete(ctx, pod.Name, metav1.DeleteOptions{GracePeriodSeconds: ptr.To[int64](0), Preconditions: &metav1.Preconditions{UID: &pod.UID}})
 		c.report("end pod "+pod.Name, err)
-	case !isReady(pod): // new, or doubted while the node seemed lost
+	case pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed:
+	case !isReady(pod): // new, or marked unready while the node was unreachable
+		c.startContainers(pod)
 		hash := fnv.New32a()
 		hash.Write([]byte(pod.UID))
 		ip := fmt.Sprintf("10.244.%d.%d", hash.Sum32()>>8&0xff, hash.Sum32()&0xff)
-		c.patchStatus(ctx, "pod "+pod.Name, func(patch []byte) error {
+		c.patchStatus("pod "+pod.Name, pod.ResourceVersion, func(patch []byte) error {
 			_, err := c.CoreV1().Pods(pod.Namespace).Patch(ctx, pod.Name, types.StrategicMergePatchType, patch, metav1.PatchOptions{}, "status")
 			return err
 		}, map[string]any{
@@ -115,17 +130,37 @@ func (c *cluster) play(ctx context.Context, pod *corev1.Pod) {
 	}
 }
 
-func (c *cluster) patchStatus(ctx context.Context, what string, send func([]byte) error, status map[string]any) {
-	patch, err := json.Marshal(map[string]any{"status": status})
+// startContainers checks that no two pods of one StatefulSet ordinal ever run at the same time.
+func (c *cluster) startContainers(pod *corev1.Pod) {
+	if pod.Labels[appsv1.StatefulSetPodNameLabel] == "" {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	key := pod.Namespace + "/" + pod.Name
+	if other := c.running[key]; other != nil && other.UID != pod.UID {
+		c.t.Errorf("pod %s starts on %s while its predecessor still runs on %s", key, pod.Spec.NodeName, other.Spec.NodeName)
+	}
+	c.running[key] = pod
+}
+
+func (c *cluster) stopContainers(match func(*corev1.Pod) bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	maps.DeleteFunc(c.running, func(_ string, pod *corev1.Pod) bool { return match(pod) })
+}
+
+func (c *cluster) patchStatus(what, resourceVersion string, send func([]byte) error, status map[string]any) {
+	patch, err := json.Marshal(map[string]any{"metadata": map[string]any{"resourceVersion": resourceVersion}, "status": status})
 	if err == nil {
 		err = send(patch)
 	}
 	c.report("write the status of "+what, err)
 }
 
-// report complains about an answer that a kubelet would not get either.
+// report fails the test for an error that a kubelet does not expect.
 func (c *cluster) report(what string, err error) {
-	if err != nil && c.ctx.Err() == nil && !apierrors.IsNotFound(err) && !apierrors.IsConflict(err) && !errors.Is(err, context.Canceled) {
+	if err != nil && c.ctx.Err() == nil && !apierrors.IsTimeout(err) && !apierrors.IsNotFound(err) && !apierrors.IsConflict(err) && !errors.Is(err, context.Canceled) {
 		c.t.Errorf("%s: %v", what, err)
 	}
 }

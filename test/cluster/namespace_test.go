@@ -11,47 +11,48 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 )
 
-// A new namespace is furnished. A deleted one says what keeps it, and goes when that is gone.
+// A new namespace gets its service account and CA bundle. A deleted one reports what blocks it.
 func TestNamespace(t *testing.T) {
-	c := start(t)
-	namespaces := c.CoreV1().Namespaces()
-	if _, err := namespaces.Create(c.ctx, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "team"}}, metav1.CreateOptions{}); err != nil {
-		t.Fatal(err)
-	}
-	maps := c.CoreV1().ConfigMaps("team")
-	c.await("service account and authority", func() (bool, any) {
-		_, err := c.CoreV1().ServiceAccounts("team").Get(c.ctx, "default", metav1.GetOptions{})
-		if err != nil {
-			return false, err
+	simulate(t, func(t *testing.T, c *cluster) {
+		namespaces := c.CoreV1().Namespaces()
+		if _, err := namespaces.Create(c.ctx, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "team"}}, metav1.CreateOptions{}); err != nil {
+			t.Fatal(err)
 		}
-		m, err := maps.Get(c.ctx, "kube-root-ca.crt", metav1.GetOptions{})
-		return err == nil && m.Data["ca.crt"] == "the authority", err
-	})
-	held := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: "held", Finalizers: []string{"example.com/hold"}}}
-	if _, err := maps.Create(c.ctx, held, metav1.CreateOptions{}); err != nil {
-		t.Fatal(err)
-	}
-	if err := namespaces.Delete(c.ctx, "team", metav1.DeleteOptions{}); err != nil {
-		t.Fatal(err)
-	}
-	c.await("the namespace names what blocks it", func() (bool, any) {
-		ns, err := namespaces.Get(c.ctx, "team", metav1.GetOptions{})
-		if err != nil {
-			return false, err
-		}
-		for _, condition := range ns.Status.Conditions {
-			if condition.Type == corev1.NamespaceFinalizersRemaining && strings.Contains(condition.Message, "example.com/hold in 1 resource instances") {
-				return true, nil
+		maps := c.CoreV1().ConfigMaps("team")
+		c.await("service account and authority", func() (bool, any) {
+			_, err := c.CoreV1().ServiceAccounts("team").Get(c.ctx, "default", metav1.GetOptions{})
+			if err != nil {
+				return false, err
 			}
+			m, err := maps.Get(c.ctx, "kube-root-ca.crt", metav1.GetOptions{})
+			return err == nil && m.Data["ca.crt"] == "the authority", err
+		})
+		held := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: "held", Finalizers: []string{"example.com/hold"}}}
+		if _, err := maps.Create(c.ctx, held, metav1.CreateOptions{}); err != nil {
+			t.Fatal(err)
 		}
-		return false, ns.Status
-	})
-	if _, err := maps.Patch(c.ctx, "held", types.MergePatchType, []byte(`{"metadata":{"finalizers":null}}`), metav1.PatchOptions{}); err != nil {
-		t.Fatal(err)
-	}
-	c.await("the namespace goes", func() (bool, any) {
-		_, err := namespaces.Get(c.ctx, "team", metav1.GetOptions{})
-		return apierrors.IsNotFound(err), err
+		if err := namespaces.Delete(c.ctx, "team", metav1.DeleteOptions{}); err != nil {
+			t.Fatal(err)
+		}
+		c.await("the namespace names what blocks it", func() (bool, any) {
+			ns, err := namespaces.Get(c.ctx, "team", metav1.GetOptions{})
+			if err != nil {
+				return false, err
+			}
+			for _, condition := range ns.Status.Conditions {
+				if condition.Type == corev1.NamespaceFinalizersRemaining && strings.Contains(condition.Message, "example.com/hold in 1 resource instances") {
+					return true, nil
+				}
+			}
+			return false, ns.Status
+		})
+		if _, err := maps.Patch(c.ctx, "held", types.MergePatchType, []byte(`{"metadata":{"finalizers":null}}`), metav1.PatchOptions{}); err != nil {
+			t.Fatal(err)
+		}
+		c.await("the namespace goes", func() (bool, any) {
+			_, err := namespaces.Get(c.ctx, "team", metav1.GetOptions{})
+			return apierrors.IsNotFound(err), err
+		})
 	})
 }
 

@@ -3,14 +3,11 @@ package cluster
 import (
 	"strings"
 	"testing"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
-
-	"github.com/xebec-io/xebec/controllers"
 )
 
 // A pod that fits nowhere is told why, and gets its node when there is one.
@@ -62,56 +59,57 @@ func TestUnschedulable(t *testing.T) {
 	})
 }
 
-// When a node falls silent, its pods are replaced on another one. Every node has a pod range of its own.
+// When a node becomes unreachable, its pods are replaced on another one. Every node has a pod range of its own.
 func TestLostNode(t *testing.T) {
-	c := start(t, func(cfg *controllers.Config) { cfg.NodeGrace = 3 * time.Second })
-	unplug := c.node("goes", "4")
-	d := newDeployment("web", "web:1", 2)
-	for _, taint := range []string{corev1.TaintNodeUnreachable, corev1.TaintNodeNotReady} {
-		d.Spec.Template.Spec.Tolerations = append(d.Spec.Template.Spec.Tolerations,
-			corev1.Toleration{Key: taint, Operator: corev1.TolerationOpExists, Effect: corev1.TaintEffectNoExecute, TolerationSeconds: ptr.To[int64](0)})
-	}
-	if _, err := c.AppsV1().Deployments("default").Create(c.ctx, d, metav1.CreateOptions{}); err != nil {
-		t.Fatal(err)
-	}
-	c.rolledOut("web")
-	c.node("stays", "4")
-	ranges := map[string]string{}
-	c.await("pod ranges", func() (bool, any) {
-		nodes, err := c.CoreV1().Nodes().List(c.ctx, metav1.ListOptions{})
-		if err != nil {
-			return false, err
+	simulate(t, func(t *testing.T, c *cluster) {
+		unplug := c.node("goes", "4")
+		d := newDeployment("web", "web:1", 2)
+		for _, taint := range []string{corev1.TaintNodeUnreachable, corev1.TaintNodeNotReady} {
+			d.Spec.Template.Spec.Tolerations = append(d.Spec.Template.Spec.Tolerations,
+				corev1.Toleration{Key: taint, Operator: corev1.TolerationOpExists, Effect: corev1.TaintEffectNoExecute, TolerationSeconds: ptr.To[int64](0)})
 		}
-		for _, n := range nodes.Items {
-			if n.Spec.PodCIDR != "" {
-				ranges[n.Spec.PodCIDR] = n.Name
+		if _, err := c.AppsV1().Deployments("default").Create(c.ctx, d, metav1.CreateOptions{}); err != nil {
+			t.Fatal(err)
+		}
+		c.rolledOut("web")
+		c.node("stays", "4")
+		ranges := map[string]string{}
+		c.await("pod ranges", func() (bool, any) {
+			nodes, err := c.CoreV1().Nodes().List(c.ctx, metav1.ListOptions{})
+			if err != nil {
+				return false, err
+			}
+			for _, n := range nodes.Items {
+				if n.Spec.PodCIDR != "" {
+					ranges[n.Spec.PodCIDR] = n.Name
+				}
+			}
+			return len(ranges) == 2, ranges
+		})
+		for r := range ranges {
+			if !strings.HasPrefix(r, "10.244.") || !strings.HasSuffix(r, ".0/24") {
+				t.Errorf("a node has the pod range %s", r)
 			}
 		}
-		return len(ranges) == 2, ranges
-	})
-	for r := range ranges {
-		if !strings.HasPrefix(r, "10.244.") || !strings.HasSuffix(r, ".0/24") {
-			t.Errorf("a node has the pod range %s", r)
-		}
-	}
 
-	unplug()
-	c.await("both pods run on the other node", func() (bool, any) {
-		running := 0
-		for _, p := range c.pods("web") {
-			if p.Spec.NodeName == "stays" && p.Status.Phase == corev1.PodRunning {
-				running++
+		unplug()
+		c.await("both pods run on the other node", func() (bool, any) {
+			running := 0
+			for _, p := range c.pods("web") {
+				if p.Spec.NodeName == "stays" && p.Status.Phase == corev1.PodRunning {
+					running++
+				}
+			}
+			return running == 2, running
+		})
+		node, err := c.CoreV1().Nodes().Get(c.ctx, "goes", metav1.GetOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, condition := range node.Status.Conditions {
+			if condition.Type == corev1.NodeReady && condition.Status != corev1.ConditionUnknown {
+				t.Errorf("the silent node is %s=%s", condition.Type, condition.Status)
 			}
 		}
-		return running == 2, running
 	})
-	node, err := c.CoreV1().Nodes().Get(c.ctx, "goes", metav1.GetOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, condition := range node.Status.Conditions {
-		if condition.Type == corev1.NodeReady && condition.Status != corev1.ConditionUnknown {
-			t.Errorf("the silent node is %s=%s", condition.Type, condition.Status)
-		}
-	}
 }

@@ -1,10 +1,7 @@
 package cluster
 
-import "testing"
-
-const (
-	claimsPath = "/api/v1/namespaces/default/persistentvolumeclaims"
-	podsPath   = "/api/v1/namespaces/default/pods"
+import (
+	"testing"
 )
 
 // Of two deleted objects of each kind, the idle one goes and the other stays until its user lets go.
