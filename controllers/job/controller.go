@@ -78,7 +78,7 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 	if ptr.Deref(job.Spec.ManagedBy, batchv1.JobControllerName) != batchv1.JobControllerName {
 		return nil
 	}
-	settled := c.pods.Settled(job.UID)
+	settled := c.pods.Satisfied(ctx, job)
 	pods, err := c.pods.Claim(ctx, job, job.Spec.Selector, func(ctx context.Context) (metav1.Object, error) {
 		return c.Client.BatchV1().Jobs(job.Namespace).Get(ctx, job.Name, metav1.GetOptions{})
 	})

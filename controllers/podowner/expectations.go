@@ -7,22 +7,21 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// expectations remember which pods this controller created and deleted that the cache has not shown yet. While anything is expected for an
-// owner, its pods in the cache are not what exists, and counting them would create too many or delete too many.
+// expectations records the pod creations and deletions that the informer cache does not show yet.
+// While an owner has any, counting its pods in the cache would create or delete too many.
 //
-// An expectation is entered before the request is sent, since the watch may be faster than the answer, and is taken back when the request fails.
+// An expectation is added before the request is sent, because the watch event may arrive before the
+// response. It never expires: it ends when the cache shows the change, when the server rejects the
+// request, or when [Pods.Satisfied] finds that the cache agrees with the server.
 type expectations struct {
 	mu     sync.Mutex
-	owners map[types.UID]map[change]time.Time // when it was entered
+	owners map[types.UID]map[change]time.Time // when each was added
 }
 
 type change struct {
 	pod     string // name
 	removal bool
 }
-
-// patience bounds how long a change is waited for: a pod that was created and gone between two lists is never seen.
-const patience = 5 * time.Minute
 
 func newExpectations() *expectations {
 	return &expectations{owners: map[types.UID]map[change]time.Time{}}
@@ -37,7 +36,7 @@ func (e *expectations) expect(owner types.UID, c change, now time.Time) {
 	e.owners[owner][c] = now
 }
 
-// met is called when the cache shows the change, and when it will never happen.
+// met is called when the cache shows the change, and when it never will.
 func (e *expectations) met(owner types.UID, c change) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -47,20 +46,23 @@ func (e *expectations) met(owner types.UID, c change) {
 	}
 }
 
-// settled reports whether nothing is expected for owner any more.
-func (e *expectations) settled(owner types.UID, now time.Time) bool {
+// satisfied reports whether owner has no expectations.
+func (e *expectations) satisfied(owner types.UID) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	for c, since := range e.owners[owner] {
-		if now.Sub(since) > patience {
-			delete(e.owners[owner], c)
+	return len(e.owners[owner]) == 0
+}
+
+// addedBy returns the expectations of owner that were added at t or earlier.
+func (e *expectations) addedBy(owner types.UID, t time.Time) (changes []change) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for c, added := range e.owners[owner] {
+		if !added.After(t) {
+			changes = append(changes, c)
 		}
 	}
-	if len(e.owners[owner]) > 0 {
-		return false
-	}
-	delete(e.owners, owner)
-	return true
+	return changes
 }
 
 func (e *expectations) forget(owner types.UID) {

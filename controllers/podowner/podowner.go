@@ -2,7 +2,7 @@
 // creates and deletes the pods of one kind of workload, and tracks each write until the informer
 // cache reflects it.
 //
-// A controller must call Settled before it counts pods. While that returns false, the cache does
+// A controller must call Satisfied before it counts pods. While that returns false, the cache does
 // not yet show the controller's own writes.
 package podowner
 
@@ -10,6 +10,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"sync/atomic"
 	"time"
 
@@ -34,31 +35,37 @@ const Burst = 500
 // parallel bounds the requests that one reconciliation has in flight.
 const parallel = 32
 
+// verifyAfter is how long an expectation waits for the cache before it is checked with the server.
+const verifyAfter = 5 * time.Second
+
 // Owner is a workload.
 type Owner interface {
 	runtime.Object
 	metav1.Object
 }
 
-// Pods are those that the workloads of one kind own.
+// Pods controls the pods of all workloads of one kind.
 type Pods struct {
 	reconcile.Config
 	kind     schema.GroupVersionKind
 	informer cache.SharedIndexInformer
 	expected *expectations
+	loop     *reconcile.Loop[cache.ObjectName] // set by Watch
 
-	// MayAdopt tells whether a pod that belongs to nobody and matches the selector can be one of o's. Nil: always.
+	// MayAdopt reports whether o may adopt an orphan that matches its selector. Nil means always.
 	MayAdopt func(o Owner, orphan *corev1.Pod) bool
 }
 
-// New returns the pods of the workloads of a kind. Nothing happens until Watch.
+// New returns the pod control for workloads of a kind. Call Watch before any other method.
 func New(cfg reconcile.Config, kind schema.GroupVersionKind) *Pods {
 	return &Pods{Config: cfg, kind: kind, informer: cfg.Informers.Core().V1().Pods().Informer(), expected: newExpectations()}
 }
 
-// Watch wakes the owner of each pod that changes, and the one that it had before. A pod without an owner wakes all that adopters names.
+// Watch queues the current and the previous owner of each pod that changes. For an orphan, it
+// queues the workloads that adopters returns.
 func (p *Pods) Watch(loop *reconcile.Loop[cache.ObjectName], adopters func(*corev1.Pod) []cache.ObjectName) error {
-	wake := func(pod *corev1.Pod) {
+	p.loop = loop
+	enqueue := func(pod *corev1.Pod) {
 		ref := metav1.GetControllerOfNoCopy(pod)
 		switch {
 		case ref == nil:
@@ -85,14 +92,14 @@ func (p *Pods) Watch(loop *reconcile.Loop[cache.ObjectName], adopters func(*core
 				return
 			}
 			if !metav1.IsControlledBy(new, &metav1.ObjectMeta{UID: ownerUID(old)}) {
-				wake(old) // it lost the pod
+				enqueue(old) // it lost the pod
 			}
 		}
-		wake(current)
+		enqueue(current)
 	})
 }
 
-// WatchOwners wakes loop for each change of a workload of type T.
+// WatchOwners queues each workload of type T that changes.
 func WatchOwners[T any, P interface {
 	*T
 	Owner
@@ -115,7 +122,8 @@ func ownerUID(p *corev1.Pod) types.UID {
 	return ""
 }
 
-// Names adapts what a lister says about a pod (GetPodReplicaSets) to what Watch asks. An error means that nobody wants the pod.
+// Names converts the result of a lister method such as GetPodReplicaSets for Watch. These methods
+// return an error when no workload matches.
 func Names[T metav1.Object](owners []T, err error) []cache.ObjectName {
 	if err != nil {
 		return nil
@@ -127,15 +135,46 @@ func Names[T metav1.Object](owners []T, err error) []cache.ObjectName {
 	return names
 }
 
-// Settled reports whether the cache shows all that was done for an owner. It is asked before the pods are read: what becomes settled afterwards
-// is then in the cache that is looked at.
-func (p *Pods) Settled(owner types.UID) bool { return p.expected.settled(owner, time.Now()) }
+// Satisfied reports whether the cache shows all pod creations and deletions that were sent for o.
+// Call it before reading the pods. While it returns false, o is queued again every few seconds.
+//
+// The cache never shows a write that timed out without effect, or a pod that came and went between
+// two lists. Old expectations are therefore checked against the server.
+func (p *Pods) Satisfied(ctx context.Context, o Owner) bool {
+	for _, c := range p.expected.addedBy(o.GetUID(), time.Now().Add(-verifyAfter)) {
+		if !p.cacheIsCurrent(ctx, cache.NewObjectName(o.GetNamespace(), c.pod)) {
+			break
+		}
+		p.expected.met(o.GetUID(), c)
+	}
+	if p.Settled(o.GetUID()) {
+		return true
+	}
+	p.loop.AddAfter(cache.MetaObjectToName(o), verifyAfter)
+	return false
+}
 
-// Owned returns the pods that an owner has, without claiming any. They are shared: copy before changing.
+// Settled reports whether an owner has no open expectations. Unlike Satisfied, it does nothing to
+// resolve them.
+func (p *Pods) Settled(owner types.UID) bool { return p.expected.satisfied(owner) }
+
+// cacheIsCurrent reports whether the cache and the server agree on whether a pod exists and whether
+// it is being deleted. It returns false if the server cannot be reached.
+func (p *Pods) cacheIsCurrent(ctx context.Context, name cache.ObjectName) bool {
+	live, err := p.Client.CoreV1().Pods(name.Namespace).Get(ctx, name.Name, metav1.GetOptions{})
+	item, _, _ := p.informer.GetIndexer().GetByKey(name.String()) // an in-memory store does not fail
+	cached, exists := item.(*corev1.Pod)
+	if err != nil {
+		return apierrors.IsNotFound(err) && !exists
+	}
+	return exists && cached.UID == live.UID && (cached.DeletionTimestamp == nil) == (live.DeletionTimestamp == nil)
+}
+
+// Owned returns an owner's pods without claiming any. They are shared: copy before changing.
 func (p *Pods) Owned(owner types.UID) []*corev1.Pod { return pod.Owned(p.informer.GetIndexer(), owner) }
 
-// Claim returns the pods that o controls, after it adopted those that match selector and belong to nobody, and released those that stopped matching.
-// live asks the server for the owner.
+// Claim adopts the orphans that match selector, releases the pods that no longer match, and returns
+// the pods that o controls. live reads the owner from the server.
 func (p *Pods) Claim(ctx context.Context, o Owner, selector *metav1.LabelSelector, live func(context.Context) (metav1.Object, error)) ([]*corev1.Pod, error) {
 	candidates := p.Owned(o.GetUID())
 	for _, orphan := range pod.Orphans(p.informer.GetIndexer(), o.GetNamespace()) {
@@ -154,7 +193,8 @@ func (p *Pods) Claim(ctx context.Context, o Owner, selector *metav1.LabelSelecto
 	}.Settle(ctx, candidates)
 }
 
-// FromTemplate makes a pod for o. The name is chosen here and not by the server, so that it can be expected before it exists.
+// FromTemplate builds a pod for o. The name is generated here and not by the server, so that the
+// pod can be expected before it exists.
 func (p *Pods) FromTemplate(o Owner, template *corev1.PodTemplateSpec) *corev1.Pod {
 	const suffix, longest = 5, 63
 	prefix := o.GetName() + "-"
@@ -173,25 +213,25 @@ func (p *Pods) FromTemplate(o Owner, template *corev1.PodTemplateSpec) *corev1.P
 	}
 }
 
-// Create creates count pods, the i-th as next(i) makes it. It starts slowly: one pod, then twice as many each time. When all would fail for one reason (a
-// quota, say), few requests find out.
+// Create creates count pods, of which next(i) builds the i-th. It uses slow start: batches of 1, 2,
+// 4 and so on, so that few requests are sent when all would fail, for example on a quota.
 func (p *Pods) Create(ctx context.Context, o Owner, count int, next func(i int) *corev1.Pod) error {
 	for done, batch := 0, 1; done < count; batch *= 2 {
 		batch = min(batch, count-done)
 		var requests component.Group
 		requests.SetLimit(parallel)
-		var ending atomic.Bool
+		var terminating atomic.Bool
 		for i := range batch {
 			requests.Go(func() error {
 				err := p.create(ctx, o, next(done+i))
 				if apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
-					ending.Store(true)
+					terminating.Store(true)
 					return nil
 				}
 				return err
 			})
 		}
-		if err := requests.Wait(); err != nil || ending.Load() {
+		if err := requests.Wait(); err != nil || terminating.Load() {
 			return err
 		}
 		done += batch
@@ -199,19 +239,18 @@ func (p *Pods) Create(ctx context.Context, o Owner, count int, next func(i int) 
 	return nil
 }
 
-func (p *Pods) create(ctx context.Context, o Owner, wished *corev1.Pod) error {
-	expected := change{pod: wished.Name}
+func (p *Pods) create(ctx context.Context, o Owner, desired *corev1.Pod) error {
+	expected := change{pod: desired.Name}
 	p.expected.expect(o.GetUID(), expected, time.Now())
-	_, err := p.Client.CoreV1().Pods(wished.Namespace).Create(ctx, wished, metav1.CreateOptions{})
-	switch {
-	case err == nil:
-		p.Recorder.Eventf(o, corev1.EventTypeNormal, "SuccessfulCreate", "Created pod: %v", wished.Name)
+	_, err := p.Client.CoreV1().Pods(desired.Namespace).Create(ctx, desired, metav1.CreateOptions{})
+	if err == nil {
+		p.Recorder.Eventf(o, corev1.EventTypeNormal, "SuccessfulCreate", "Created pod: %v", desired.Name)
 		return nil
-	case apierrors.IsTimeout(err) || apierrors.IsServerTimeout(err) || ctx.Err() != nil:
-		return err // it may exist: go on expecting it
 	}
-	p.expected.met(o.GetUID(), expected)
-	if !apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
+	if rejected(err) {
+		p.expected.met(o.GetUID(), expected)
+	}
+	if ctx.Err() == nil && !apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
 		p.Recorder.Eventf(o, corev1.EventTypeWarning, "FailedCreate", "Error creating: %v", err)
 	}
 	return err
@@ -242,10 +281,20 @@ func (p *Pods) delete(ctx context.Context, o Owner, victim *corev1.Pod) error {
 		p.Recorder.Eventf(o, corev1.EventTypeNormal, "SuccessfulDelete", "Deleted pod: %v", victim.Name)
 		return nil
 	}
-	p.expected.met(o.GetUID(), expected)
 	if apierrors.IsNotFound(err) {
+		p.expected.met(o.GetUID(), expected)
 		return nil
+	}
+	if rejected(err) {
+		p.expected.met(o.GetUID(), expected)
 	}
 	p.Recorder.Eventf(o, corev1.EventTypeWarning, "FailedDelete", "Error deleting: %v", err)
 	return fmt.Errorf("delete pod %s: %w", victim.Name, err)
+}
+
+// rejected reports whether a failed write certainly had no effect. AlreadyExists does not qualify:
+// client-go repeats some failed requests, and the first attempt may have created the pod.
+func rejected(err error) bool {
+	var status apierrors.APIStatus
+	return errors.As(err, &status) && status.Status().Code < http.StatusInternalServerError && !apierrors.IsAlreadyExists(err)
 }

@@ -14,24 +14,25 @@ func TestExpectations(t *testing.T) {
 	made, removed := change{pod: "a"}, change{pod: "b", removal: true}
 	e.expect("set", made, now)
 	e.expect("set", removed, now)
-	if e.settled("set", now) {
-		t.Error("settled while a creation and a deletion are not seen")
+	if e.satisfied("set") {
+		t.Error("satisfied while a creation and a deletion are not seen")
 	}
 	e.met("set", made)
-	e.met("set", made) // the watch may tell twice
-	if e.settled("set", now) {
-		t.Error("settled while a deletion is not seen")
+	e.met("set", made) // the watch may report it twice
+	if e.satisfied("set") {
+		t.Error("satisfied while a deletion is not seen")
 	}
-	if !e.settled("other", now) {
+	if !e.satisfied("other") {
 		t.Error("owners share their expectations")
 	}
 	e.met("set", removed)
-	if !e.settled("set", now) {
-		t.Error("not settled after everything was seen")
+	if !e.satisfied("set") {
+		t.Error("not satisfied after everything was seen")
 	}
 	e.expect("set", made, now)
-	if !e.settled("set", now.Add(patience+time.Second)) {
-		t.Error("waits for ever for what is never seen")
+	e.expect("set", removed, now.Add(time.Second))
+	if got := e.addedBy("set", now); len(got) != 1 || got[0] != made {
+		t.Errorf("the older expectations are %v, want only the creation", got)
 	}
 }
 

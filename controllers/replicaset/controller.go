@@ -52,7 +52,7 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 	if err != nil {
 		return err
 	}
-	settled := c.pods.Settled(set.UID)
+	settled := c.pods.Satisfied(ctx, set)
 	pods, err := c.pods.Claim(ctx, set, set.Spec.Selector, func(ctx context.Context) (metav1.Object, error) {
 		return c.Client.AppsV1().ReplicaSets(set.Namespace).Get(ctx, set.Name, metav1.GetOptions{})
 	})

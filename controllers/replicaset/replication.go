@@ -79,7 +79,7 @@ func (c *Replication) reconcile(ctx context.Context, key cache.ObjectName) error
 	if err != nil {
 		return err
 	}
-	set, settled := asSet(r), c.pods.Settled(r.UID)
+	set, settled := asSet(r), c.pods.Satisfied(ctx, r)
 	pods, err := c.pods.Claim(ctx, r, set.Spec.Selector, func(ctx context.Context) (metav1.Object, error) {
 		return c.Client.CoreV1().ReplicationControllers(r.Namespace).Get(ctx, r.Name, metav1.GetOptions{})
 	})

@@ -64,7 +64,7 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 	live := func(ctx context.Context) (metav1.Object, error) {
 		return c.Client.AppsV1().StatefulSets(set.Namespace).Get(ctx, set.Name, metav1.GetOptions{})
 	}
-	settled := c.pods.Settled(set.UID)
+	settled := c.pods.Satisfied(ctx, set)
 	pods, err := c.pods.Claim(ctx, set, set.Spec.Selector, live)
 	if err != nil || set.DeletionTimestamp != nil {
 		return err
