@@ -10,10 +10,8 @@ import (
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	corelisters "k8s.io/client-go/listers/core/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/metadata"
-	"k8s.io/client-go/tools/cache"
-	"k8s.io/utils/ptr"
 
 	"github.com/xebec-io/xebec/controllers/reconcile"
 	"github.com/xebec-io/xebec/controllers/resource"
@@ -21,28 +19,32 @@ import (
 
 const (
 	workers = 4
-	// What is left mostly waits for pods to end: how soon to look again.
-	patience = time.Second
-	// How many objects one list returns.
-	page = 500
+	// pollInterval is the time between two passes over a namespace that is not empty yet.
+	pollInterval = time.Second
+	// pageSize limits the objects in one list response.
+	pageSize = 500
 )
 
-// Controller is the shell around plan.
-type Controller struct {
-	reconcile.Config
-	objects    metadata.Interface
-	loop       *reconcile.Loop[cache.ObjectName]
-	namespaces corelisters.NamespaceLister
+// key names one incarnation of a namespace.
+type key struct {
+	name string
+	uid  types.UID
 }
 
-// New registers the controller with the informers. It reaches all kinds through objects.
+// Controller empties and finalizes terminating namespaces.
+type Controller struct {
+	reconcile.Config
+	objects metadata.Interface
+	loop    *reconcile.Loop[key]
+}
+
+// New registers the controller with the informers. It accesses all resources through objects.
 func New(cfg reconcile.Config, objects metadata.Interface) (*Controller, error) {
-	namespaces := cfg.Informers.Core().V1().Namespaces()
-	c := &Controller{Config: cfg, objects: objects, namespaces: namespaces.Lister()}
+	c := &Controller{Config: cfg, objects: objects}
 	c.loop = reconcile.NewLoop(cfg, "namespace", workers, c.reconcile)
-	return c, reconcile.Watch(c.loop, namespaces.Informer(), func(_, new *corev1.Namespace) {
-		if new != nil && new.DeletionTimestamp != nil {
-			c.loop.Add(cache.MetaObjectToName(new))
+	return c, reconcile.Watch(c.loop, cfg.Informers.Core().V1().Namespaces().Informer(), func(old, new *corev1.Namespace) {
+		if awaitsCleanup(new) && (!awaitsCleanup(old) || old.UID != new.UID) {
+			c.loop.Add(key{new.Name, new.UID})
 		}
 	})
 }
@@ -50,43 +52,57 @@ func New(cfg reconcile.Config, objects metadata.Interface) (*Controller, error) 
 // Run works until ctx ends.
 func (c *Controller) Run(ctx context.Context) error { return c.loop.Run(ctx) }
 
-func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error {
-	ns, err := c.namespaces.Get(key.Name)
-	if apierrors.IsNotFound(err) || err == nil && ns.DeletionTimestamp == nil {
-		return nil
+func awaitsCleanup(ns *corev1.Namespace) bool {
+	return ns != nil && ns.DeletionTimestamp != nil && slices.Contains(ns.Spec.Finalizers, corev1.FinalizerKubernetes)
+}
+
+// live reads the namespace from the server. It returns nil if this incarnation needs no cleanup any
+// more. The cache must not decide that: content is deleted by the name of its namespace, and a new
+// namespace may have that name by now.
+func (c *Controller) live(ctx context.Context, k key) (*corev1.Namespace, error) {
+	ns, err := c.Client.CoreV1().Namespaces().Get(ctx, k.name, metav1.GetOptions{})
+	switch {
+	case apierrors.IsNotFound(err):
+		return nil, nil
+	case err != nil:
+		return nil, fmt.Errorf("get namespace: %w", err)
+	case ns.UID != k.uid || !awaitsCleanup(ns):
+		return nil, nil
 	}
-	if err != nil {
+	return ns, nil
+}
+
+func (c *Controller) reconcile(ctx context.Context, k key) error {
+	ns, err := c.live(ctx, k)
+	if ns == nil {
 		return err
 	}
-	if !slices.Contains(ns.Spec.Finalizers, corev1.FinalizerKubernetes) {
-		return nil // we are done; others may not be
-	}
-	served, discovery := resource.Served(c.Client.Discovery())
-	found := c.clear(ctx, key.Name, served)
-	if ns, err = c.report(ctx, ns, describe(ns.Status.Conditions, found, discovery, time.Now())); err != nil {
+	served, discoveryErr := resource.Served(c.Client.Discovery())
+	found := c.deleteContent(ctx, k, served)
+	if ns, err = c.updateStatus(ctx, ns, describe(ns.Status.Conditions, found, discoveryErr, time.Now())); err != nil {
 		return err
 	}
-	if !empty(found, discovery) {
-		c.loop.AddAfter(key, patience)
+	if !empty(found, discoveryErr) {
+		c.loop.AddAfter(k, pollInterval)
 		return nil
 	}
-	ns = ns.DeepCopy()
 	ns.Spec.Finalizers = slices.DeleteFunc(ns.Spec.Finalizers, func(f corev1.FinalizerName) bool { return f == corev1.FinalizerKubernetes })
 	if _, err := c.Client.CoreV1().Namespaces().Finalize(ctx, ns, metav1.UpdateOptions{}); err != nil && !apierrors.IsNotFound(err) {
 		return fmt.Errorf("finalize: %w", err)
 	}
-	c.Logger.Info("namespace is empty and goes", "namespace", ns.Name)
+	c.Logger.Info("namespace controller finalized a namespace", "namespace", ns.Name)
 	return nil
 }
 
-// clear deletes everything in the namespace. Pods go first, and the rest waits for them: a network policy must not go before the pods that it holds back.
-func (c *Controller) clear(ctx context.Context, namespace string, served []resource.Resource) []content {
+// deleteContent deletes everything in the namespace. The other resources wait until the pods are
+// gone, so that no pod outlives the NetworkPolicy that restricts it.
+func (c *Controller) deleteContent(ctx context.Context, k key, served []resource.Resource) []content {
 	var found []content
 	for _, pods := range []bool{true, false} {
 		for _, r := range served {
 			isPods := r.Group == "" && r.Resource == "pods"
 			if isPods == pods && r.Preferred && r.Namespaced && r.Can("delete", "list") {
-				found = append(found, c.clearOne(ctx, namespace, r))
+				found = append(found, c.deleteResource(ctx, k, r))
 			}
 		}
 		if !empty(found, nil) {
@@ -96,52 +112,70 @@ func (c *Controller) clear(ctx context.Context, namespace string, served []resou
 	return found
 }
 
-func (c *Controller) clearOne(ctx context.Context, namespace string, r resource.Resource) content {
-	result := content{resource: r.GroupVersionResource, finalizers: map[string]int{}}
-	api := c.objects.Resource(r.GroupVersionResource).Namespace(namespace)
-	options := metav1.DeleteOptions{PropagationPolicy: ptr.To(metav1.DeletePropagationBackground)}
+// deleteResource deletes the objects of one resource and returns what remains.
+func (c *Controller) deleteResource(ctx context.Context, k key, r resource.Resource) content {
+	api := c.objects.Resource(r.GroupVersionResource).Namespace(k.name)
+	found, uids := list(ctx, api, r)
+	if found.err != nil || len(uids) == 0 {
+		return found
+	}
+	// A pass takes many requests. Check that the listed objects are not a successor's.
+	if ns, err := c.live(ctx, k); ns == nil {
+		found.err = err
+		return found
+	}
+	options := metav1.DeleteOptions{PropagationPolicy: new(metav1.DeletePropagationBackground)}
+	var err error
 	if r.Can("deletecollection") {
-		if err := api.DeleteCollection(ctx, options, metav1.ListOptions{}); err != nil && !apierrors.IsNotFound(err) {
-			result.err = fmt.Errorf("delete %s: %w", r.GroupResource(), err)
-			return result
+		err = api.DeleteCollection(ctx, options, metav1.ListOptions{})
+	} else {
+		for name, uid := range uids {
+			options.Preconditions = &metav1.Preconditions{UID: &uid}
+			if failed := api.Delete(ctx, name, options); failed != nil && !apierrors.IsNotFound(failed) {
+				err = failed
+			}
 		}
 	}
+	found, _ = list(ctx, api, r)
+	if err != nil && !apierrors.IsNotFound(err) {
+		found.err = fmt.Errorf("delete %s: %w", r.GroupResource(), err)
+	}
+	return found
+}
+
+// list counts the objects of a resource. It also returns their UIDs by name.
+func list(ctx context.Context, api metadata.ResourceInterface, r resource.Resource) (found content, uids map[string]types.UID) {
+	found, uids = content{resource: r.GroupVersionResource, finalizers: map[string]int{}}, map[string]types.UID{}
 	for next := ""; ; {
-		list, err := api.List(ctx, metav1.ListOptions{Limit: page, Continue: next})
+		page, err := api.List(ctx, metav1.ListOptions{Limit: pageSize, Continue: next})
 		if apierrors.IsNotFound(err) {
-			return result // the kind itself is gone
+			return found, uids // the resource is no longer served
 		}
 		if err != nil {
-			result.err = fmt.Errorf("list %s: %w", r.GroupResource(), err)
-			return result
+			found.err = fmt.Errorf("list %s: %w", r.GroupResource(), err)
+			return found, uids
 		}
-		for i := range list.Items {
-			item := &list.Items[i]
-			if !r.Can("deletecollection") && item.DeletionTimestamp == nil {
-				if err := api.Delete(ctx, item.Name, options); err != nil && !apierrors.IsNotFound(err) {
-					result.err = fmt.Errorf("delete %s %s: %w", r.GroupResource(), item.Name, err)
-				}
-			}
-			result.left++
+		for _, item := range page.Items {
+			uids[item.Name] = item.UID
+			found.left++
 			for _, f := range item.Finalizers {
-				result.finalizers[f]++
+				found.finalizers[f]++
 			}
 		}
-		if next = list.Continue; next == "" {
-			return result
+		if next = page.Continue; next == "" {
+			return found, uids
 		}
 	}
 }
 
-func (c *Controller) report(ctx context.Context, ns *corev1.Namespace, conditions []corev1.NamespaceCondition) (*corev1.Namespace, error) {
+func (c *Controller) updateStatus(ctx context.Context, ns *corev1.Namespace, conditions []corev1.NamespaceCondition) (*corev1.Namespace, error) {
 	if ns.Status.Phase == corev1.NamespaceTerminating && equality.Semantic.DeepEqual(ns.Status.Conditions, conditions) {
 		return ns, nil
 	}
-	ns = ns.DeepCopy()
 	ns.Status.Phase, ns.Status.Conditions = corev1.NamespaceTerminating, conditions
 	updated, err := c.Client.CoreV1().Namespaces().UpdateStatus(ctx, ns, metav1.UpdateOptions{})
 	if err != nil {
-		return nil, fmt.Errorf("say what is left: %w", err)
+		return nil, fmt.Errorf("update status: %w", err)
 	}
 	return updated, nil
 }

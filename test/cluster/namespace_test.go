@@ -3,6 +3,7 @@ package cluster
 import (
 	"strings"
 	"testing"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -101,4 +102,30 @@ func TestEndpoints(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.await("one endpoint", serve(1))
+}
+
+func TestRecreatedNamespaceIsNotEmptied(t *testing.T) {
+	simulate(t, func(t *testing.T, c *cluster) {
+		const team = namespacesPath + "/team"
+		c.create(namespacesPath, "metadata: {name: team}")
+		c.create(team+"/secrets", "metadata: {name: held, finalizers: [example.com/hold]}")
+		c.delete(team)
+		time.Sleep(10 * time.Second)
+		// The namespace goes and is recreated, while the controller's cache shows it as terminating.
+		c.master.stall("namespaces")
+		c.patch(team+"/secrets/held", `{"metadata":{"finalizers":null}}`)
+		ns, err := c.CoreV1().Namespaces().Get(c.ctx, "team", metav1.GetOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		ns.Spec.Finalizers = nil
+		if _, err := c.CoreV1().Namespaces().Finalize(c.ctx, ns, metav1.UpdateOptions{}); err != nil {
+			t.Fatal(err)
+		}
+		c.await("the namespace is gone", func() (bool, any) { return c.get(team) == nil, nil })
+		c.create(namespacesPath, "metadata: {name: team}")
+		c.create(team+"/secrets", "metadata: {name: new}")
+		time.Sleep(30 * time.Second)
+		c.holds(team+"/secrets", "new")
+	})
 }
