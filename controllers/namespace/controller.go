@@ -19,6 +19,9 @@ import (
 
 const (
 	workers = 4
+	// admissionDelay precedes the first pass. Another master may admit an object until it learns that
+	// the namespace is terminating, and that object must not outlive the namespace.
+	admissionDelay = 5 * time.Second
 	// pollInterval is the time between two passes over a namespace that is not empty yet.
 	pollInterval = time.Second
 	// pageSize limits the objects in one list response.
@@ -44,7 +47,7 @@ func New(cfg reconcile.Config, objects metadata.Interface) (*Controller, error) 
 	c.loop = reconcile.NewLoop(cfg, "namespace", workers, c.reconcile)
 	return c, reconcile.Watch(c.loop, cfg.Informers.Core().V1().Namespaces().Informer(), func(old, new *corev1.Namespace) {
 		if awaitsCleanup(new) && (!awaitsCleanup(old) || old.UID != new.UID) {
-			c.loop.Add(key{new.Name, new.UID})
+			c.loop.AddAfter(key{new.Name, new.UID}, admissionDelay)
 		}
 	})
 }

@@ -129,3 +129,15 @@ func TestRecreatedNamespaceIsNotEmptied(t *testing.T) {
 		c.holds(team+"/secrets", "new")
 	})
 }
+
+// Another master may admit an object before it learns that the namespace is terminating.
+func TestNamespaceWaitsForLateObjects(t *testing.T) {
+	simulate(t, func(t *testing.T, c *cluster) {
+		c.create(namespacesPath, "metadata: {name: team}")
+		c.delete(namespacesPath + "/team")
+		time.Sleep(4 * time.Second)
+		c.expect(namespacesPath+"/team", "status.phase", "Terminating")
+		time.Sleep(2 * time.Second)
+		c.expect(namespacesPath+"/team", "status.phase", "")
+	})
+}
