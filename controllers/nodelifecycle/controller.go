@@ -8,13 +8,11 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/time/rate"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
 	corelisters "k8s.io/client-go/listers/core/v1"
 	"k8s.io/client-go/tools/cache"
@@ -25,10 +23,10 @@ import (
 
 const workers = 4
 
-// How soon a node whose eviction was put off is looked at again.
-const putOff = 5 * time.Second
+// taintRetry is how soon a node is processed again whose NoExecute taint was rate-limited.
+const taintRetry = 5 * time.Second
 
-// Controller is the shell around plan.
+// Controller monitors the heartbeats of all nodes and maintains their taints.
 type Controller struct {
 	reconcile.Config
 	grace time.Duration
@@ -36,28 +34,29 @@ type Controller struct {
 	nodes corelisters.NodeLister
 	pods  cache.Indexer
 
-	mu    sync.Mutex // guards the maps
-	signs map[string]sign
-	pacer map[string]*rate.Limiter // by zone
+	mu         sync.Mutex // guards the following
+	heartbeats map[string]heartbeat
+	zones      *zones
 }
 
-// sign is the last sign of life of a node. When it came is told by our own clock, so that the nodes' clocks do not matter.
-type sign struct {
-	came    time.Time
-	renewal time.Time // what the lease said then
+// heartbeat is a node's last status update or lease renewal.
+type heartbeat struct {
+	received time.Time // by our own clock, so that the nodes' clocks do not matter
+	renewal  time.Time // the lease's renewTime
 }
 
-// New registers the controller with the informers. A node that is silent for longer than grace is lost.
+// New registers the controller with the informers. A node that sends no heartbeat for longer
+// than grace is unreachable.
 func New(cfg reconcile.Config, grace time.Duration) (*Controller, error) {
 	nodes, leases := cfg.Informers.Core().V1().Nodes(), cfg.Informers.Coordination().V1().Leases()
 	pods := cfg.Informers.Core().V1().Pods().Informer()
 	c := &Controller{
-		Config: cfg,
-		grace:  grace,
-		nodes:  nodes.Lister(),
-		pods:   pods.GetIndexer(),
-		signs:  map[string]sign{},
-		pacer:  map[string]*rate.Limiter{},
+		Config:     cfg,
+		grace:      grace,
+		nodes:      nodes.Lister(),
+		pods:       pods.GetIndexer(),
+		heartbeats: map[string]heartbeat{},
+		zones:      newZones(),
 	}
 	c.loop = reconcile.NewLoop(cfg, "nodelifecycle", workers, c.reconcile)
 	c.loop.Await(pods.HasSynced)
@@ -65,7 +64,7 @@ func New(cfg reconcile.Config, grace time.Duration) (*Controller, error) {
 		reconcile.Watch(c.loop, nodes.Informer(), c.nodeChanged),
 		reconcile.Watch(c.loop, leases.Informer(), func(_, new *coordinationv1.Lease) {
 			if new != nil && new.Namespace == corev1.NamespaceNodeLease {
-				c.read(new)
+				c.observeLease(new)
 			}
 		}),
 	)
@@ -74,22 +73,22 @@ func New(cfg reconcile.Config, grace time.Duration) (*Controller, error) {
 // Run works until ctx ends.
 func (c *Controller) Run(ctx context.Context) error { return c.loop.Run(ctx) }
 
-// hear takes in a sign of life from the node's status.
-func (c *Controller) hear(node string) {
+// observeStatus records a heartbeat in the node's status.
+func (c *Controller) observeStatus(node string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.signs[node] = sign{came: time.Now(), renewal: c.signs[node].renewal}
+	c.heartbeats[node] = heartbeat{received: time.Now(), renewal: c.heartbeats[node].renewal}
 }
 
-// read takes in the node's lease, which is a sign of life when it was renewed since the last look.
-func (c *Controller) read(lease *coordinationv1.Lease) {
+// observeLease records a heartbeat if the lease was renewed since it was last seen.
+func (c *Controller) observeLease(lease *coordinationv1.Lease) {
 	if lease.Spec.RenewTime == nil {
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.signs[lease.Name].renewal.Equal(lease.Spec.RenewTime.Time) {
-		c.signs[lease.Name] = sign{came: time.Now(), renewal: lease.Spec.RenewTime.Time}
+	if !c.heartbeats[lease.Name].renewal.Equal(lease.Spec.RenewTime.Time) {
+		c.heartbeats[lease.Name] = heartbeat{received: time.Now(), renewal: lease.Spec.RenewTime.Time}
 	}
 }
 
@@ -97,21 +96,25 @@ func (c *Controller) nodeChanged(old, new *corev1.Node) {
 	switch {
 	case new == nil:
 		c.mu.Lock()
-		delete(c.signs, old.Name)
+		delete(c.heartbeats, old.Name)
 		c.mu.Unlock()
+		c.loop.Add(cache.MetaObjectToName(old))
 		return
 	case old == nil:
-		c.hear(new.Name)
+		c.observeStatus(new.Name)
 	case old.ResourceVersion == new.ResourceVersion:
 		return
-	case beat(old).Before(beat(new)):
-		c.hear(new.Name)
+	case statusHeartbeat(old).Before(statusHeartbeat(new)):
+		c.observeStatus(new.Name)
 	}
+	c.mu.Lock()
+	c.zones.set(new, readiness(new.Status.Conditions) == corev1.ConditionTrue)
+	c.mu.Unlock()
 	c.loop.Add(cache.MetaObjectToName(new))
 }
 
-// beat is the latest heartbeat in a node's status.
-func beat(node *corev1.Node) (latest time.Time) {
+// statusHeartbeat returns the latest heartbeat time in a node's conditions.
+func statusHeartbeat(node *corev1.Node) (latest time.Time) {
 	for _, condition := range node.Status.Conditions {
 		if condition.LastHeartbeatTime.After(latest) {
 			latest = condition.LastHeartbeatTime.Time
@@ -123,64 +126,71 @@ func beat(node *corev1.Node) (latest time.Time) {
 func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error {
 	node, err := c.nodes.Get(key.Name)
 	if apierrors.IsNotFound(err) {
+		c.updateZones(func() { c.zones.remove(key.Name) })
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	conditions, again := silence(node, c.lastSign(node.Name), time.Now(), c.grace)
-	lost := again == 0 && readiness(node.Status.Conditions) != corev1.ConditionUnknown
-	if lost {
-		// Perhaps it is our watch that fell silent. The server knows.
+	conditions, again := checkHeartbeat(node, c.lastHeartbeat(node.Name), time.Now(), c.grace)
+	expired := again == 0 && readiness(node.Status.Conditions) != corev1.ConditionUnknown
+	if expired {
+		// The lease cache may be stale.
 		lease, err := c.Client.CoordinationV1().Leases(corev1.NamespaceNodeLease).Get(ctx, node.Name, metav1.GetOptions{})
 		if err != nil && !apierrors.IsNotFound(err) {
-			return fmt.Errorf("look at the node's lease: %w", err)
+			return fmt.Errorf("get the node's lease: %w", err)
 		}
 		if err == nil {
-			c.read(lease)
+			c.observeLease(lease)
 		}
-		conditions, again = silence(node, c.lastSign(node.Name), time.Now(), c.grace)
-		lost = again == 0
+		conditions, again = checkHeartbeat(node, c.lastHeartbeat(node.Name), time.Now(), c.grace)
+		expired = again == 0
 	}
 	if again > 0 {
 		c.loop.AddAfter(key, again)
 	}
-	if lost {
-		if node, err = c.report(ctx, node, conditions); err != nil {
+	if expired {
+		if node, err = c.updateStatus(ctx, node, conditions); err != nil {
 			return err
 		}
-		c.Logger.Warn("node is lost", "node", node.Name, "silent", c.grace)
+		c.Logger.Warn("node lifecycle controller marked a node as unreachable", "node", node.Name, "grace", c.grace)
 		c.Recorder.Eventf(node, corev1.EventTypeNormal, "NodeNotReady", "Node %s status is now: NodeNotReady", node.Name)
 	}
 	if err := c.taint(ctx, node, conditions); err != nil {
 		return err
 	}
 	if readiness(conditions) == corev1.ConditionUnknown {
-		return c.doubtPods(ctx, node)
+		return c.markPodsNotReady(ctx, node)
 	}
 	return nil
 }
 
-func (c *Controller) lastSign(node string) time.Time {
+func (c *Controller) lastHeartbeat(node string) time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.signs[node].came
+	return c.heartbeats[node].received
 }
 
-func (c *Controller) report(ctx context.Context, node *corev1.Node, conditions []corev1.NodeCondition) (*corev1.Node, error) {
+func (c *Controller) updateStatus(ctx context.Context, node *corev1.Node, conditions []corev1.NodeCondition) (*corev1.Node, error) {
 	node = node.DeepCopy()
 	node.Status.Conditions = conditions
 	updated, err := c.Client.CoreV1().Nodes().UpdateStatus(ctx, node, metav1.UpdateOptions{})
 	if err != nil {
-		return nil, fmt.Errorf("mark node as lost: %w", err)
+		return nil, fmt.Errorf("mark node as unreachable: %w", err)
 	}
 	return updated, nil
 }
 
 func (c *Controller) taint(ctx context.Context, node *corev1.Node, conditions []corev1.NodeCondition) error {
-	wanted, refused := taints(node, conditions, time.Now(), func() bool { return c.mayEmpty(node) })
+	// The cache does not show yet a status that was just written.
+	disrupted := c.updateZones(func() { c.zones.set(node, readiness(conditions) == corev1.ConditionTrue) })
+	wanted, refused := taints(node, conditions, time.Now(), disrupted, func() bool {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		return c.zones.allow(node, time.Now(), c.grace)
+	})
 	if refused {
-		c.loop.AddAfter(cache.MetaObjectToName(node), putOff)
+		c.loop.AddAfter(cache.MetaObjectToName(node), taintRetry)
 	}
 	if equality.Semantic.DeepEqual(node.Spec.Taints, wanted) {
 		return nil
@@ -201,39 +211,28 @@ func (c *Controller) taint(ctx context.Context, node *corev1.Node, conditions []
 	return nil
 }
 
-// mayEmpty asks whether one more node of node's zone may lose its pods now.
-func (c *Controller) mayEmpty(node *corev1.Node) bool {
-	all, err := c.nodes.List(labels.Everything())
-	if err != nil {
-		return false
-	}
-	zone := node.Labels[corev1.LabelTopologyZone]
-	var ready, lost int
-	anyReady := false
-	for _, other := range all {
-		isReady := readiness(other.Status.Conditions) == corev1.ConditionTrue && other.Name != node.Name
-		anyReady = anyReady || isReady
-		if other.Labels[corev1.LabelTopologyZone] != zone {
-			continue
-		}
-		if isReady {
-			ready++
-		} else {
-			lost++
-		}
-	}
+// updateZones applies a change to the zones and reports whether the cluster is fully disrupted. When
+// a full disruption begins or ends, it queues all nodes.
+func (c *Controller) updateZones(change func()) (disrupted bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.pacer[zone] == nil {
-		c.pacer[zone] = rate.NewLimiter(normalPace, 1)
+	change()
+	if c.zones.evaluate(time.Now()) {
+		if c.zones.disrupted {
+			c.Logger.Warn("node lifecycle controller suspended evictions: no node is ready")
+		} else {
+			c.Logger.Info("node lifecycle controller resumed evictions")
+		}
+		for node := range c.heartbeats {
+			c.loop.Add(cache.ObjectName{Name: node})
+		}
 	}
-	limit := pace(ready, lost, anyReady)
-	c.pacer[zone].SetLimit(limit)
-	return limit > 0 && c.pacer[zone].Allow()
+	return c.zones.disrupted
 }
 
-// doubtPods marks the pods of a silent node as not ready, so that Services stop sending to them. A node that speaks and is not ready tells about its pods itself.
-func (c *Controller) doubtPods(ctx context.Context, node *corev1.Node) error {
+// markPodsNotReady sets the Ready condition of a node's pods to False, so that Services stop sending
+// traffic to them.
+func (c *Controller) markPodsNotReady(ctx context.Context, node *corev1.Node) error {
 	var failures []error
 	for _, p := range pod.OnNode(c.pods, node.Name) {
 		if !pod.Ready(p) {
@@ -242,7 +241,7 @@ func (c *Controller) doubtPods(ctx context.Context, node *corev1.Node) error {
 		patch, err := json.Marshal(map[string]any{
 			"metadata": map[string]any{"uid": p.UID},
 			"status": map[string]any{"conditions": []corev1.PodCondition{{
-				Type: corev1.PodReady, Status: corev1.ConditionFalse, Reason: "NodeNotReady", Message: "The pod's node is silent.",
+				Type: corev1.PodReady, Status: corev1.ConditionFalse, Reason: "NodeNotReady", Message: "The pod's node is not ready.",
 				ObservedGeneration: p.Generation, LastTransitionTime: metav1.Now(),
 			}}},
 		})

@@ -1,20 +1,24 @@
 // Package nodelifecycle monitors node heartbeats. It sets the conditions of a node that stops
 // sending them to Unknown, and taints unhealthy nodes so that no new pods are scheduled there.
 // Package podeviction evicts the existing pods in response to the taints.
+//
+// NoExecute taints are rate-limited per zone. When no node at all is ready (a full disruption), the
+// likely cause is a partition between masters and nodes, and evicted pods would have nowhere to go.
+// The controller then removes the NoExecute taints that it has set.
 package nodelifecycle
 
 import (
 	"slices"
 	"time"
 
-	"golang.org/x/time/rate"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// silence returns the conditions of a node that was last heard of at heard, with everything that only the node itself can know set to unknown when that is longer
-// ago than grace. again is how long the node may remain silent before it must be looked at again; 0 when it is lost already.
-func silence(node *corev1.Node, heard, now time.Time, grace time.Duration) (conditions []corev1.NodeCondition, again time.Duration) {
+// checkHeartbeat returns the conditions of a node whose last heartbeat arrived at heard. If that is
+// longer ago than grace, those that the kubelet reports are Unknown and again is 0. Otherwise again
+// is the rest of the grace period.
+func checkHeartbeat(node *corev1.Node, heard, now time.Time, grace time.Duration) (conditions []corev1.NodeCondition, again time.Duration) {
 	conditions = slices.Clone(node.Status.Conditions)
 	if left := heard.Add(grace).Sub(now); left > 0 {
 		return conditions, left
@@ -41,20 +45,25 @@ func readiness(conditions []corev1.NodeCondition) corev1.ConditionStatus {
 			return c.Status
 		}
 	}
-	return "" // never told
+	return "" // never reported
 }
 
-// ours are the taints that follow from a node's state. Others are the users'.
-var ours = []string{
+// managedTaints are derived from a node's state. All others belong to users.
+var managedTaints = []string{
 	corev1.TaintNodeNotReady, corev1.TaintNodeUnreachable, corev1.TaintNodeUnschedulable, corev1.TaintNodeMemoryPressure,
 	corev1.TaintNodeDiskPressure, corev1.TaintNodePIDPressure, corev1.TaintNodeNetworkUnavailable,
 }
 
-// taints returns the taints that a node should have. Taints that drive pods away (NoExecute) are only added while evict allows it, and carry the time of their
-// beginning, from which the pods' tolerationSeconds count: users' taints get one too.
-func taints(node *corev1.Node, conditions []corev1.NodeCondition, now time.Time, evict func() bool) (wanted []corev1.Taint, refused bool) {
+// taints returns the taints that a node should have. During a full disruption, none of the managed
+// ones is NoExecute. Otherwise a NoExecute taint is added only if evict allows it; refused reports
+// that it did not. Every NoExecute taint, also a user's, gets the time from which tolerations count.
+func taints(node *corev1.Node, conditions []corev1.NodeCondition, now time.Time, disrupted bool, evict func() bool) (wanted []corev1.Taint, refused bool) {
 	var due []corev1.Taint
-	add := func(key string, effect corev1.TaintEffect) { due = append(due, corev1.Taint{Key: key, Effect: effect}) }
+	add := func(key string, effect corev1.TaintEffect) {
+		if effect != corev1.TaintEffectNoExecute || !disrupted {
+			due = append(due, corev1.Taint{Key: key, Effect: effect})
+		}
+	}
 	switch readiness(conditions) {
 	case corev1.ConditionTrue:
 	case corev1.ConditionUnknown:
@@ -63,7 +72,7 @@ func taints(node *corev1.Node, conditions []corev1.NodeCondition, now time.Time,
 	case corev1.ConditionFalse:
 		add(corev1.TaintNodeNotReady, corev1.TaintEffectNoSchedule)
 		add(corev1.TaintNodeNotReady, corev1.TaintEffectNoExecute)
-	default: // a new node: nothing runs there that could be driven away
+	default: // a new node has no pods to evict
 		add(corev1.TaintNodeNotReady, corev1.TaintEffectNoSchedule)
 	}
 	for _, c := range conditions {
@@ -90,8 +99,8 @@ func taints(node *corev1.Node, conditions []corev1.NodeCondition, now time.Time,
 		i := slices.IndexFunc(due, func(t corev1.Taint) bool { return t.MatchTaint(&taint) })
 		if i >= 0 {
 			due = slices.Delete(due, i, i+1)
-		} else if slices.Contains(ours, taint.Key) {
-			continue // its reason is gone
+		} else if slices.Contains(managedTaints, taint.Key) {
+			continue // its cause is gone
 		}
 		if taint.Effect == corev1.TaintEffectNoExecute && taint.TimeAdded == nil {
 			taint.TimeAdded = &stamp
@@ -107,26 +116,4 @@ func taints(node *corev1.Node, conditions []corev1.NodeCondition, now time.Time,
 		wanted = append(wanted, taint)
 	}
 	return wanted, refused
-}
-
-// Limits on how many nodes a second are emptied, as in Kubernetes: the more nodes seem lost, the likelier it is that the network is what failed.
-const (
-	normalPace = rate.Limit(0.1)
-	slowPace   = rate.Limit(0.01)
-	largeZone  = 50
-)
-
-// pace is how fast the nodes of a zone may be emptied, of which ready and lost nodes are given. anyReady tells whether a node is ready in any zone: when none is,
-// pods could not go anywhere.
-func pace(ready, lost int, anyReady bool) rate.Limit {
-	switch {
-	case !anyReady:
-		return 0
-	case ready > 0 && lost > 2 && 100*lost >= 55*(ready+lost):
-		if ready+lost <= largeZone {
-			return 0
-		}
-		return slowPace
-	}
-	return normalPace
 }

@@ -16,13 +16,13 @@ func ready(status corev1.ConditionStatus) []corev1.NodeCondition {
 	return []corev1.NodeCondition{{Type: corev1.NodeReady, Status: status}}
 }
 
-func TestSilence(t *testing.T) {
+func TestCheckHeartbeat(t *testing.T) {
 	node := &corev1.Node{Status: corev1.NodeStatus{Conditions: ready(corev1.ConditionTrue)}}
-	conditions, again := silence(node, now.Add(-10*time.Second), now, 40*time.Second)
+	conditions, again := checkHeartbeat(node, now.Add(-10*time.Second), now, 40*time.Second)
 	if readiness(conditions) != corev1.ConditionTrue || again != 30*time.Second {
 		t.Errorf("heard of 10 s ago: ready is %s, again in %v", readiness(conditions), again)
 	}
-	conditions, again = silence(node, now.Add(-40*time.Second), now, 40*time.Second)
+	conditions, again = checkHeartbeat(node, now.Add(-40*time.Second), now, 40*time.Second)
 	if readiness(conditions) != corev1.ConditionUnknown || again != 0 || len(conditions) != 4 {
 		t.Errorf("silent for 40 s: %+v, again in %v", conditions, again)
 	}
@@ -54,7 +54,7 @@ func TestTaints(t *testing.T) {
 		{"cordoned", corev1.NodeSpec{Unschedulable: true}, ready(corev1.ConditionTrue), true, "[unschedulable:NoSchedule@0s]", false},
 		{"a user's taint gets its time", corev1.NodeSpec{Taints: []corev1.Taint{drain}}, ready(corev1.ConditionTrue), true, "[drain:NoExecute@0s]", false},
 	} {
-		wanted, refused := taints(&corev1.Node{Spec: test.spec}, test.conditions, now, func() bool { return test.mayEvict })
+		wanted, refused := taints(&corev1.Node{Spec: test.spec}, test.conditions, now, false, func() bool { return test.mayEvict })
 		var got []string
 		for _, taint := range wanted {
 			key := taint.Key
@@ -73,21 +73,23 @@ func TestTaints(t *testing.T) {
 	}
 }
 
-func TestPace(t *testing.T) {
-	for _, test := range []struct {
-		ready, lost int
-		anyReady    bool
-		want        rate.Limit
-	}{
-		{1, 1, true, normalPace},
-		{0, 1, false, 0},
-		{0, 5, true, normalPace}, // the zone burned down; the others can take its pods
-		{2, 3, true, 0},
-		{40, 60, true, slowPace},
-		{60, 40, true, normalPace},
+func TestEvictionRate(t *testing.T) {
+	for nodes, want := range map[census]rate.Limit{
+		{1, 1}: normalRate, {0, 5}: normalRate, {2, 3}: 0, {40, 60}: slowRate, {60, 40}: normalRate,
 	} {
-		if got := pace(test.ready, test.lost, test.anyReady); got != test.want {
-			t.Errorf("%d ready, %d lost, any ready %v: %v a second, want %v", test.ready, test.lost, test.anyReady, got, test.want)
+		if got := evictionRate(nodes); got != want {
+			t.Errorf("%+v: %v nodes per second, want %v", nodes, got, want)
 		}
+	}
+}
+
+// Zones of the same name in two regions have separate rate limits.
+func TestZoneIncludesRegion(t *testing.T) {
+	z := newZones()
+	in := func(region string) *corev1.Node {
+		return &corev1.Node{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{corev1.LabelTopologyRegion: region, corev1.LabelTopologyZone: "a"}}}
+	}
+	if !z.allow(in("east"), now, 0) || !z.allow(in("west"), now, 0) || z.allow(in("east"), now, 0) {
+		t.Error("want one taint at a time in each region")
 	}
 }
