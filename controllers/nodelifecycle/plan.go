@@ -100,7 +100,14 @@ func taints(node *corev1.Node, conditions []corev1.NodeCondition, now time.Time,
 		if i >= 0 {
 			due = slices.Delete(due, i, i+1)
 		} else if slices.Contains(managedTaints, taint.Key) {
-			continue // its cause is gone
+			// Between not-ready and unreachable, the taint is swapped and keeps its time. Otherwise a
+			// node that alternates between the two would never lose its pods.
+			i = slices.IndexFunc(due, func(t corev1.Taint) bool { return t.Effect == corev1.TaintEffectNoExecute })
+			if i < 0 || taint.Effect != corev1.TaintEffectNoExecute || slices.ContainsFunc(node.Spec.Taints, func(t corev1.Taint) bool { return t.MatchTaint(&due[i]) }) {
+				continue // its cause is gone
+			}
+			taint.Key = due[i].Key
+			due = slices.Delete(due, i, i+1)
 		}
 		if taint.Effect == corev1.TaintEffectNoExecute && taint.TimeAdded == nil {
 			taint.TimeAdded = &stamp

@@ -49,7 +49,7 @@ func TestTaints(t *testing.T) {
 		{"silent", corev1.NodeSpec{}, ready(corev1.ConditionUnknown), true, "[unreachable:NoSchedule@0s unreachable:NoExecute@0s]", false},
 		{"silent, but too many are", corev1.NodeSpec{}, ready(corev1.ConditionUnknown), false, "[unreachable:NoSchedule@0s]", true},
 		{"silent for long", corev1.NodeSpec{Taints: []corev1.Taint{lost}}, ready(corev1.ConditionUnknown), false, "[unreachable:NoExecute@1h0m0s unreachable:NoSchedule@0s]", false},
-		{"speaks again, in trouble", corev1.NodeSpec{Taints: []corev1.Taint{lost}}, ready(corev1.ConditionFalse), true, "[not-ready:NoSchedule@0s not-ready:NoExecute@0s]", false},
+		{"reachable again, but not ready", corev1.NodeSpec{Taints: []corev1.Taint{lost}}, ready(corev1.ConditionFalse), false, "[not-ready:NoExecute@1h0m0s not-ready:NoSchedule@0s]", false},
 		{"recovered", corev1.NodeSpec{Taints: []corev1.Taint{lost, users}}, ready(corev1.ConditionTrue), true, "[team:NoSchedule]", false},
 		{"cordoned", corev1.NodeSpec{Unschedulable: true}, ready(corev1.ConditionTrue), true, "[unschedulable:NoSchedule@0s]", false},
 		{"a user's taint gets its time", corev1.NodeSpec{Taints: []corev1.Taint{drain}}, ready(corev1.ConditionTrue), true, "[drain:NoExecute@0s]", false},

@@ -1,9 +1,12 @@
 package cluster
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
+
+	corev1 "k8s.io/api/core/v1"
 )
 
 // The first node to fail is tainted while the others still look healthy. Once all have failed, its
@@ -30,6 +33,29 @@ func TestFullPartitionEvictsNothing(t *testing.T) {
 		time.Sleep(6 * time.Minute)
 		if c.uid(podsPath+"/a") != "" || c.uid(podsPath+"/b") == "" {
 			t.Error("after the partition, only the pod of the node that stays away must be evicted")
+		}
+	})
+}
+
+// reportReady sets a node's Ready condition as its kubelet would.
+func (c *cluster) reportReady(node string, status corev1.ConditionStatus) {
+	c.t.Helper()
+	c.patch(nodesPath+"/"+node+"/status", fmt.Sprintf(
+		`{"status":{"conditions":[{"type":"Ready","status":%q,"lastHeartbeatTime":%[2]q,"lastTransitionTime":%[2]q}]}}`,
+		status, time.Now().Format(time.RFC3339)))
+}
+
+func TestFlappingNodeIsEvicted(t *testing.T) {
+	simulate(t, func(t *testing.T, c *cluster) {
+		c.node("stays", "4")
+		c.node("flaps", "4")()
+		c.create(podsPath, barePod("a", "flaps", ""))
+		for range 6 { // not ready for 40 s, then unreachable for 20 s
+			c.reportReady("flaps", corev1.ConditionFalse)
+			time.Sleep(time.Minute)
+		}
+		if c.uid(podsPath+"/a") != "" {
+			t.Error("the pod was not evicted")
 		}
 	})
 }
