@@ -37,6 +37,7 @@ type Controller struct {
 	mu         sync.Mutex // guards the following
 	heartbeats map[string]heartbeat
 	zones      *zones
+	podsMarked map[string]bool // nodes with Ready=False whose pods were marked as not ready
 }
 
 // heartbeat is a node's last status update or lease renewal.
@@ -57,11 +58,12 @@ func New(cfg reconcile.Config, grace time.Duration) (*Controller, error) {
 		pods:       pods.GetIndexer(),
 		heartbeats: map[string]heartbeat{},
 		zones:      newZones(),
+		podsMarked: map[string]bool{},
 	}
 	c.loop = reconcile.NewLoop(cfg, "nodelifecycle", workers, c.reconcile)
-	c.loop.Await(pods.HasSynced)
 	return c, errors.Join(
 		reconcile.Watch(c.loop, nodes.Informer(), c.nodeChanged),
+		reconcile.Watch(c.loop, pods, c.podChanged),
 		reconcile.Watch(c.loop, leases.Informer(), func(_, new *coordinationv1.Lease) {
 			if new != nil && new.Namespace == corev1.NamespaceNodeLease {
 				c.observeLease(new)
@@ -97,6 +99,7 @@ func (c *Controller) nodeChanged(old, new *corev1.Node) {
 	case new == nil:
 		c.mu.Lock()
 		delete(c.heartbeats, old.Name)
+		delete(c.podsMarked, old.Name)
 		c.mu.Unlock()
 		c.loop.Add(cache.MetaObjectToName(old))
 		return
@@ -156,13 +159,34 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 		c.Logger.Warn("node lifecycle controller marked a node as unreachable", "node", node.Name, "grace", c.grace)
 		c.Recorder.Eventf(node, corev1.EventTypeNormal, "NodeNotReady", "Node %s status is now: NodeNotReady", node.Name)
 	}
-	if err := c.taint(ctx, node, conditions); err != nil {
-		return err
+	return errors.Join(c.taint(ctx, node, conditions), c.syncPodReadiness(ctx, node, readiness(conditions)))
+}
+
+// syncPodReadiness marks the pods of a node that is not ready. A kubelet that reports its node as
+// not ready may still know better about single pods, so it is overruled only once per transition.
+func (c *Controller) syncPodReadiness(ctx context.Context, node *corev1.Node, ready corev1.ConditionStatus) error {
+	c.mu.Lock()
+	marked := c.podsMarked[node.Name]
+	c.mu.Unlock()
+	if ready == corev1.ConditionUnknown || ready == corev1.ConditionFalse && !marked {
+		if err := c.markPodsNotReady(ctx, node); err != nil {
+			return err
+		}
 	}
-	if readiness(conditions) == corev1.ConditionUnknown {
-		return c.markPodsNotReady(ctx, node)
-	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.podsMarked[node.Name] = ready == corev1.ConditionFalse
 	return nil
+}
+
+// podChanged catches a pod that the cache shows as ready only after its node became unreachable.
+func (c *Controller) podChanged(_, new *corev1.Pod) {
+	if new == nil || !pod.Ready(new) {
+		return
+	}
+	if node, err := c.nodes.Get(new.Spec.NodeName); err == nil && readiness(node.Status.Conditions) == corev1.ConditionUnknown {
+		c.loop.Add(cache.MetaObjectToName(node))
+	}
 }
 
 func (c *Controller) lastHeartbeat(node string) time.Time {

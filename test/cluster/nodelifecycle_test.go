@@ -59,3 +59,18 @@ func TestFlappingNodeIsEvicted(t *testing.T) {
 		}
 	})
 }
+
+// A kubelet whose runtime is dead reports the node, but cannot report its pods.
+func TestPodsOfNotReadyNodeBecomeUnready(t *testing.T) {
+	simulate(t, func(t *testing.T, c *cluster) {
+		stop := c.node("one", "4")
+		c.create(deploymentsPath, workload("web", "", ""))
+		c.rolledOut("web")
+		stop()
+		c.reportReady("one", corev1.ConditionFalse)
+		time.Sleep(time.Second)
+		if isReady(&c.pods("web")[0]) {
+			t.Error("the pod is still ready")
+		}
+	})
+}
