@@ -21,19 +21,22 @@ import (
 
 const workers = 4
 
-// Controller is the shell around plan.
+// Controller evicts pods from nodes with NoExecute taints.
 type Controller struct {
 	reconcile.Config
 	loop       *reconcile.Loop[cache.ObjectName]
 	nodes      corelisters.NodeLister
 	podsByNode cache.Indexer
 	pods       corelisters.PodLister
+	// started is when this master began to lead. No toleration counts from an earlier time: while
+	// the masters were away, a healthy node had no way to get rid of its taint.
+	started time.Time
 }
 
 // New registers the controller with the informers.
 func New(cfg reconcile.Config) (*Controller, error) {
 	nodes, pods := cfg.Informers.Core().V1().Nodes(), cfg.Informers.Core().V1().Pods()
-	c := &Controller{Config: cfg, nodes: nodes.Lister(), pods: pods.Lister(), podsByNode: pods.Informer().GetIndexer()}
+	c := &Controller{Config: cfg, nodes: nodes.Lister(), pods: pods.Lister(), podsByNode: pods.Informer().GetIndexer(), started: time.Now()}
 	c.loop = reconcile.NewLoop(cfg, "podeviction", workers, c.reconcile)
 	return c, errors.Join(
 		reconcile.Watch(c.loop, pods.Informer(), func(old, new *corev1.Pod) {
@@ -65,27 +68,40 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 	}
 	node, err := c.nodes.Get(p.Spec.NodeName)
 	if apierrors.IsNotFound(err) {
-		return nil // the controller podgc clears up after nodes that are gone
+		return nil // podgc removes the pods of deleted nodes
 	}
 	if err != nil {
 		return err
 	}
-	at, stays := due(node.Spec.Taints, p.Spec.Tolerations)
-	if stays {
+	if !c.mustLeave(p, node) {
 		return nil
 	}
-	if wait := time.Until(at); wait > 0 {
-		c.loop.AddAfter(key, wait)
-		return nil
+	live, err := c.Client.CoreV1().Nodes().Get(ctx, node.Name, metav1.GetOptions{})
+	if err != nil {
+		return fmt.Errorf("get node %s: %w", node.Name, err)
+	}
+	if !c.mustLeave(p, live) {
+		return reconcile.ErrStale
 	}
 	return c.evict(ctx, p)
 }
 
-// evict deletes p, after it wrote on it that the pod itself is not to blame.
+// mustLeave reports whether p has to leave node now. If it has to later, it is queued for then.
+func (c *Controller) mustLeave(p *corev1.Pod, node *corev1.Node) bool {
+	at, stays := due(node.Spec.Taints, p.Spec.Tolerations, later(c.started, boundAt(p)))
+	wait := time.Until(at)
+	if !stays && wait > 0 {
+		c.loop.AddAfter(cache.MetaObjectToName(p), wait)
+	}
+	return !stays && wait <= 0
+}
+
+// evict adds the DisruptionTarget condition to p and deletes it. It fails with a conflict if the
+// cached pod is stale, because its tolerations may have changed.
 func (c *Controller) evict(ctx context.Context, p *corev1.Pod) error {
 	api := c.Client.CoreV1().Pods(p.Namespace)
 	patch, err := json.Marshal(map[string]any{
-		"metadata": map[string]any{"uid": p.UID},
+		"metadata": map[string]any{"uid": p.UID, "resourceVersion": p.ResourceVersion},
 		"status": map[string]any{"conditions": []corev1.PodCondition{{
 			Type: corev1.DisruptionTarget, Status: corev1.ConditionTrue, Reason: "DeletionByTaintManager",
 			Message: "Taint manager: deleting due to NoExecute taint", ObservedGeneration: p.Generation, LastTransitionTime: metav1.Now(),

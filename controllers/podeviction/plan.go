@@ -3,44 +3,67 @@
 package podeviction
 
 import (
+	"math"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
+
+	"github.com/xebec-io/xebec/controllers/pod"
 )
 
-// due returns when a pod with these tolerations must leave a node with these taints; stays is true when it never has to.
+// maxSeconds is the longest toleration that a time.Duration can hold.
+const maxSeconds = int64(math.MaxInt64 / time.Second)
+
+// due returns when a pod with these tolerations must leave a node with these taints. stays is true
+// if it never has to.
 //
-// The time counts from when the taint was added, which is written on it: a new leader goes on where the last one ended. A taint that has no such time yet gets one
-// from the controller nodelifecycle, and is looked at again then.
-func due(taints []corev1.Taint, tolerations []corev1.Toleration) (at time.Time, stays bool) {
+// A toleration counts from the taint's timeAdded or from notBefore, whichever is later. A taint
+// without timeAdded gets one from the node lifecycle controller, which triggers another check.
+func due(taints []corev1.Taint, tolerations []corev1.Toleration, notBefore time.Time) (at time.Time, stays bool) {
 	stays = true
 	for i := range taints {
 		taint := &taints[i]
 		if taint.Effect != corev1.TaintEffectNoExecute {
 			continue
 		}
-		patience, tolerated := time.Duration(-1), false // the shortest of the tolerations that match; -1: without end
+		limit, tolerated := time.Duration(-1), false // the shortest matching toleration; -1: unlimited
 		for j := range tolerations {
 			if !tolerations[j].ToleratesTaint(klog.Logger{}, taint, true) {
 				continue
 			}
 			tolerated = true
 			if seconds := tolerations[j].TolerationSeconds; seconds != nil {
-				if d := time.Duration(max(0, *seconds)) * time.Second; patience < 0 || d < patience {
-					patience = d
+				if d := time.Duration(min(max(0, *seconds), maxSeconds)) * time.Second; limit < 0 || d < limit {
+					limit = d
 				}
 			}
 		}
 		if !tolerated {
 			return time.Time{}, false
 		}
-		if patience < 0 || taint.TimeAdded == nil {
+		if limit < 0 || taint.TimeAdded == nil {
 			continue
 		}
-		if end := taint.TimeAdded.Add(patience); stays || end.Before(at) {
+		if end := later(taint.TimeAdded.Time, notBefore).Add(limit); stays || end.Before(at) {
 			at, stays = end, false
 		}
 	}
 	return at, stays
+}
+
+// boundAt returns when a pod was bound to its node.
+func boundAt(p *corev1.Pod) time.Time {
+	// A pod that was created with a node name gets the condition only later, from its kubelet.
+	if c := pod.Condition(p, corev1.PodScheduled); c != nil {
+		return later(p.CreationTimestamp.Time, c.LastTransitionTime.Time)
+	}
+	return p.CreationTimestamp.Time
+}
+
+func later(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
 }
