@@ -6,14 +6,17 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/metadata"
+	"k8s.io/client-go/tools/pager"
+	"k8s.io/utils/lru"
 	"k8s.io/utils/ptr"
 
 	"github.com/xebec-io/xebec/controllers/owner"
@@ -24,29 +27,38 @@ import (
 
 const (
 	workers = 10
-	// How long deletions wait at the start for the graph to be complete. It need not be, since the server is asked before each, but then there are fewer questions.
+	// startup limits the wait for a complete graph. An incomplete one is safe, but causes more
+	// requests for owners.
 	startup = 30 * time.Second
-	// How soon an object is judged again whose owner exists but is not in the graph.
+	// recheck is how soon an object is processed again that depends on one missing from the graph.
 	recheck = 30 * time.Second
-	// How many owners are remembered to be gone. UIDs are never used again.
-	remembered = 4096
+	// absentCacheSize is how many absent owners are remembered. UIDs are never reused.
+	absentCacheSize = 4096
 )
 
-// Controller is the shell around graph and judge.
+// Controller keeps the graph up to date and carries out the verdicts of judge.
 type Controller struct {
 	reconcile.Config
 	objects  metadata.Interface
 	loop     *reconcile.Loop[types.UID]
 	graph    *graph
 	monitors *monitors
-
-	mu     sync.Mutex
-	absent map[types.UID]struct{}
+	// absent remembers owners that do not exist. The keys are of type ownerLookup.
+	absent *lru.Cache
 }
 
-// New builds the controller. It reaches all kinds through objects.
+// ownerLookup is where an owner was looked for. That it is not there says nothing about references
+// with the same UID in other namespaces, or with other names. If a monitor saw the owner's
+// deletion, resource and name are empty: its resource may be gone too by now.
+type ownerLookup struct {
+	resource        schema.GroupVersionResource
+	namespace, name string
+	uid             types.UID
+}
+
+// New builds the controller. It accesses all resources through objects.
 func New(cfg reconcile.Config, objects metadata.Interface) (*Controller, error) {
-	c := &Controller{Config: cfg, objects: objects, graph: newGraph(), absent: map[types.UID]struct{}{}}
+	c := &Controller{Config: cfg, objects: objects, graph: newGraph(), absent: lru.New(absentCacheSize)}
 	c.loop = reconcile.NewLoop(cfg, "garbagecollector", workers, c.reconcile)
 	c.monitors = &monitors{
 		server:  cfg.Client.Discovery(),
@@ -55,22 +67,25 @@ func New(cfg reconcile.Config, objects metadata.Interface) (*Controller, error) 
 		kinds:   map[schema.GroupVersionKind]resource.Resource{},
 		changed: func(r schema.GroupVersionResource, old, new *metav1.PartialObjectMetadata) {
 			if old != nil && (new == nil || old.UID != new.UID) {
-				c.judgeLater(c.graph.remove(old.UID))
+				if len(c.graph.owned(describe(r, old))) > 0 {
+					c.absent.Add(ownerLookup{namespace: old.Namespace, uid: old.UID}, nil)
+				}
+				c.enqueue(c.graph.remove(old.UID))
 			}
 			if new != nil {
-				c.judgeLater(c.graph.put(describe(r, new)))
+				c.enqueue(c.graph.put(describe(r, new)))
 			}
 		},
 		dropped: func(r schema.GroupVersionResource) {
 			for _, uid := range c.graph.of(r) {
-				c.judgeLater(c.graph.remove(uid))
+				c.enqueue(c.graph.remove(uid))
 			}
 		},
 	}
 	return c, nil
 }
 
-func (c *Controller) judgeLater(uids []types.UID) {
+func (c *Controller) enqueue(uids []types.UID) {
 	for _, uid := range uids {
 		c.loop.Add(uid)
 	}
@@ -83,7 +98,7 @@ func (c *Controller) Run(ctx context.Context) error {
 	defer stop()
 	refresh := func() {
 		if err := c.monitors.refresh(ctx); err != nil && ctx.Err() == nil {
-			c.Logger.Warn("cannot see all kinds; their objects are not collected", "err", err)
+			c.Logger.Warn("garbage collector failed to discover some resources", "err", err)
 		}
 	}
 	refresh()
@@ -119,28 +134,71 @@ func (c *Controller) reconcile(ctx context.Context, uid types.UID) error {
 	}
 	if !slices.ContainsFunc(o.owners, func(ref metav1.OwnerReference) bool {
 		owner := c.graph.get(ref.UID)
-		return owner == nil || owner.deletion == foreground
+		return owner == nil || owner.deletion == foreground || !owner.mayOwn(o)
 	}) {
-		return nil // all owners are there
+		return nil // all owners exist
 	}
 	return c.collect(ctx, o)
 }
 
-// finishForeground lets an owner go once no dependent blocks it any more. The dependents were marked to be judged when the deletion began.
+// finishForeground removes the finalizer from an owner once no dependent blocks it. The dependents
+// were queued when the deletion began.
 func (c *Controller) finishForeground(ctx context.Context, o *object) error {
-	if blocked(o.uid, c.graph.owned(o.uid)) {
+	if blocked(o.uid, c.graph.owned(o)) {
+		return nil
+	}
+	unseen, err := c.listDependents(ctx, o, c.monitors.covers)
+	if err != nil {
+		return err
+	}
+	if blocked(o.uid, unseen) {
+		c.loop.AddAfter(o.uid, recheck)
 		return nil
 	}
 	return c.finalize(ctx, o, metav1.FinalizerDeleteDependents)
 }
 
-// orphan takes the reference to o off its dependents, and then lets o go.
+// listDependents lists the dependents of o from the server, in all resources that skip does not
+// exclude. API groups that are unavailable are left out, so that they do not block every deletion.
+func (c *Controller) listDependents(ctx context.Context, o *object, skip func(resource.Resource) bool) (dependents []*object, err error) {
+	served, err := resource.Served(c.Client.Discovery())
+	if len(served) == 0 {
+		return nil, err
+	}
+	for _, r := range served {
+		if !collectable(r) || o.namespace != "" && !r.Namespaced || skip(r) {
+			continue
+		}
+		api := c.objects.Resource(r.GroupVersionResource).Namespace(o.namespace)
+		list := pager.New(func(ctx context.Context, options metav1.ListOptions) (runtime.Object, error) {
+			return api.List(ctx, options)
+		})
+		err := list.EachListItem(ctx, metav1.ListOptions{}, func(item runtime.Object) error {
+			if item := item.(*metav1.PartialObjectMetadata); names(item.OwnerReferences, o.uid) {
+				dependents = append(dependents, describe(r.GroupVersionResource, item))
+			}
+			return nil
+		})
+		if err != nil {
+			return nil, fmt.Errorf("list %s for dependents of %s: %w", r.GroupResource(), o, err)
+		}
+	}
+	return dependents, nil
+}
+
+// orphan removes the references to o from its dependents, and then the finalizer from o. The graph
+// is not enough here: a dependent that it does not show yet would be deleted after o.
 func (c *Controller) orphan(ctx context.Context, o *object) error {
-	if !c.monitors.synced() {
-		return fmt.Errorf("orphan the dependents of %s: not all are known: %w", o, reconcile.ErrStale)
+	listed, err := c.listDependents(ctx, o, func(resource.Resource) bool { return false })
+	if err != nil {
+		return err
+	}
+	dependents := map[types.UID]*object{}
+	for _, dependent := range append(c.graph.owned(o), listed...) {
+		dependents[dependent.uid] = dependent
 	}
 	var failures []error
-	for _, dependent := range c.graph.owned(o.uid) {
+	for _, dependent := range dependents {
 		live, err := c.live(ctx, dependent)
 		if err == nil && live != nil && names(live.OwnerReferences, o.uid) {
 			err = c.patch(ctx, dependent, owner.Patch(live, owner.Without(live.OwnerReferences, o.uid)))
@@ -155,7 +213,7 @@ func (c *Controller) orphan(ctx context.Context, o *object) error {
 	return c.finalize(ctx, o, metav1.FinalizerOrphanDependents)
 }
 
-// collect judges an object whose owners may be gone, on what the server says.
+// collect handles an object whose owners may be gone, based on its live state.
 func (c *Controller) collect(ctx context.Context, o *object) error {
 	live, err := c.live(ctx, o)
 	if err != nil || live == nil || live.DeletionTimestamp != nil {
@@ -164,10 +222,10 @@ func (c *Controller) collect(ctx context.Context, o *object) error {
 	states := map[types.UID]ownerState{}
 	for _, ref := range live.OwnerReferences {
 		if states[ref.UID], err = c.ownerState(ctx, o, ref); err != nil {
-			return fmt.Errorf("is %s %s, an owner of %s, gone? %w", ref.Kind, ref.Name, o, err)
+			return fmt.Errorf("look up %s %s, an owner of %s: %w", ref.Kind, ref.Name, o, err)
 		}
 	}
-	v := judge(live.OwnerReferences, live.Finalizers, func(uid types.UID) ownerState { return states[uid] }, c.graph.owned(o.uid))
+	v := judge(live.OwnerReferences, live.Finalizers, func(uid types.UID) ownerState { return states[uid] }, c.graph.owned(o))
 	switch {
 	case len(v.drop) > 0:
 		refs := live.OwnerReferences
@@ -185,21 +243,21 @@ func (c *Controller) collect(ctx context.Context, o *object) error {
 		if err := c.patch(ctx, o, owner.Patch(live, refs)); err != nil {
 			return err
 		}
-		live.ResourceVersion = "" // it is another now, by our own hand
+		live.ResourceVersion = "" // the patch changed it
 	}
 	preconditions := &metav1.Preconditions{UID: &live.UID}
 	if live.ResourceVersion != "" {
-		preconditions.ResourceVersion = &live.ResourceVersion // whoever gave it a new owner in the meantime saved it
+		preconditions.ResourceVersion = &live.ResourceVersion // it may get a new owner meanwhile
 	}
 	err = c.objects.Resource(o.resource).Namespace(o.namespace).Delete(ctx, o.name, metav1.DeleteOptions{Preconditions: preconditions, PropagationPolicy: &v.policy})
 	if err != nil && !apierrors.IsNotFound(err) {
 		return fmt.Errorf("delete %s: %w", o, err)
 	}
-	c.Logger.Debug("deleted an object whose owners are gone", "object", o.String(), "propagation", v.policy)
+	c.Logger.Debug("garbage collector deleted an object whose owners are gone", "object", o.String(), "propagation", v.policy)
 	return nil
 }
 
-// live asks the server for o; it returns nil when o is gone.
+// live reads o from the server. It returns nil if o is gone.
 func (c *Controller) live(ctx context.Context, o *object) (*metav1.PartialObjectMetadata, error) {
 	live, err := c.objects.Resource(o.resource).Namespace(o.namespace).Get(ctx, o.name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) || err == nil && live.UID != o.uid {
@@ -208,46 +266,62 @@ func (c *Controller) live(ctx context.Context, o *object) (*metav1.PartialObject
 	return live, err
 }
 
-// ownerState finds out about an owner of o: from the graph when it is there, else from the server.
+// ownerState looks up an owner of o: in the graph if it is there, and otherwise on the server.
 func (c *Controller) ownerState(ctx context.Context, o *object, ref metav1.OwnerReference) (ownerState, error) {
-	if known := c.graph.get(ref.UID); known != nil {
-		if known.deletion == foreground {
-			return waiting, nil
-		}
+	switch known := c.graph.get(ref.UID); {
+	case known == nil:
+	case !known.mayOwn(o):
+		c.warnInvalidNamespace(o, ref)
+	case known.deletion == foreground:
+		return waiting, nil
+	default:
 		return solid, nil
 	}
-	c.mu.Lock()
-	_, absent := c.absent[ref.UID]
-	c.mu.Unlock()
-	if absent {
-		return gone, nil
+	for _, namespace := range []string{o.namespace, ""} {
+		if _, deleted := c.absent.Get(ownerLookup{namespace: namespace, uid: ref.UID}); deleted {
+			return gone, nil
+		}
 	}
 	r, err := c.monitors.find(ref.APIVersion, ref.Kind)
 	if err != nil {
 		return solid, err
 	}
-	namespace := ""
+	lookup := ownerLookup{resource: r.GroupVersionResource, name: ref.Name, uid: ref.UID}
 	if r.Namespaced {
-		if namespace = o.namespace; namespace == "" {
-			return solid, fmt.Errorf("an object without namespace cannot be owned by one in a namespace")
+		if lookup.namespace = o.namespace; o.namespace == "" {
+			return solid, nil // the reference is invalid, and Kubernetes never collects such an object
 		}
 	}
-	live, err := c.objects.Resource(r.GroupVersionResource).Namespace(namespace).Get(ctx, ref.Name, metav1.GetOptions{})
+	if _, absent := c.absent.Get(lookup); absent {
+		return gone, nil
+	}
+	found, err := c.objects.Resource(lookup.resource).Namespace(lookup.namespace).Get(ctx, ref.Name, metav1.GetOptions{})
 	switch {
-	case apierrors.IsNotFound(err) || err == nil && live.UID != ref.UID:
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		if len(c.absent) >= remembered {
-			clear(c.absent)
-		}
-		c.absent[ref.UID] = struct{}{}
+	case objectNotFound(err) || err == nil && found.UID != ref.UID:
+		c.absent.Add(lookup, nil)
 		return gone, nil
 	case err != nil:
 		return solid, err
 	}
-	// The graph does not have it yet. Should it go before the graph ever sees it, nobody would tell.
+	// If the owner is deleted before the graph shows it, no event will queue o.
 	c.loop.AddAfter(o.uid, recheck)
 	return solid, nil
+}
+
+// objectNotFound tells a missing object from a resource or version that is no longer served, which
+// is a 404 too.
+func objectNotFound(err error) bool {
+	status, ok := errors.AsType[*apierrors.StatusError](err)
+	return ok && apierrors.IsNotFound(err) && !apierrors.IsUnexpectedServerError(err) &&
+		status.ErrStatus.Details != nil && status.ErrStatus.Details.Name != ""
+}
+
+func (c *Controller) warnInvalidNamespace(o *object, ref metav1.OwnerReference) {
+	subject := &corev1.ObjectReference{
+		APIVersion: o.resource.GroupVersion().String(), Kind: c.monitors.kindOf(o.resource), Namespace: o.namespace, Name: o.name, UID: o.uid,
+	}
+	c.Recorder.Eventf(subject, corev1.EventTypeWarning, "OwnerRefInvalidNamespace",
+		"Owner %s %s is in another namespace than %q, which makes the reference invalid", ref.Kind, ref.Name, o.namespace)
 }
 
 func (c *Controller) patch(ctx context.Context, o *object, patch []byte) error {
@@ -258,7 +332,7 @@ func (c *Controller) patch(ctx context.Context, o *object, patch []byte) error {
 	return nil
 }
 
-// finalize takes a finalizer off o.
+// finalize removes a finalizer from o.
 func (c *Controller) finalize(ctx context.Context, o *object, finalizer string) error {
 	live, err := c.live(ctx, o)
 	if err != nil || live == nil || !slices.Contains(live.Finalizers, finalizer) {
@@ -275,7 +349,7 @@ func (c *Controller) finalize(ctx context.Context, o *object, finalizer string) 
 	return c.patch(ctx, o, patch)
 }
 
-// String names the object for people.
+// String names the object in logs and errors.
 func (o *object) String() string {
 	if o.namespace == "" {
 		return fmt.Sprintf("%s %s", o.resource.GroupResource(), o.name)

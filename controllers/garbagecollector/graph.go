@@ -4,7 +4,8 @@
 // It watches the metadata of all resources and keeps a graph of owner references. A change queues
 // the objects that it may affect, and judge decides what to do with each. The graph may be stale,
 // so before it deletes an object the controller reads that object, and each owner that appears to
-// be missing, from the API server.
+// be missing, from the API server. Before it completes an orphaning deletion, it lists the owner's
+// dependents from the API server too.
 package garbagecollector
 
 import (
@@ -26,15 +27,20 @@ type object struct {
 	deletion        deletion
 }
 
-// deletion is how far an object is on its way out, as far as that concerns its dependents.
+// deletion is the state of an object's deletion, as far as it affects the dependents.
 type deletion int
 
 const (
 	none       deletion = iota
 	ending              // it is being deleted, and its dependents follow when it is gone
-	foreground          // its dependents go first
+	foreground          // its dependents are deleted first
 	orphaning           // its dependents lose their reference to it first
 )
+
+// mayOwn reports whether a reference from dependent to o is valid. None may cross namespaces.
+func (o *object) mayOwn(dependent *object) bool {
+	return o.namespace == "" || o.namespace == dependent.namespace
+}
 
 func describe(resource schema.GroupVersionResource, o metav1.Object) *object {
 	d := none
@@ -51,7 +57,8 @@ func describe(resource schema.GroupVersionResource, o metav1.Object) *object {
 	return &object{resource: resource, namespace: o.GetNamespace(), name: o.GetName(), uid: o.GetUID(), owners: o.GetOwnerReferences(), deletion: d}
 }
 
-// graph knows all objects and, for each UID that is named as an owner, the objects that name it: also when the owner is not known (yet).
+// graph holds all objects and, for each UID in an owner reference, the dependents, even if the
+// owner itself is unknown.
 type graph struct {
 	mu         sync.Mutex
 	objects    map[types.UID]*object
@@ -62,8 +69,8 @@ func newGraph() *graph {
 	return &graph{objects: map[types.UID]*object{}, dependents: map[types.UID]map[types.UID]struct{}{}}
 }
 
-// put takes in an object that is new or changed, and returns the objects that should be judged because of it.
-func (g *graph) put(o *object) (concerned []types.UID) {
+// put records a new or changed object and returns the objects that it affects.
+func (g *graph) put(o *object) (affected []types.UID) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	old := g.objects[o.uid]
@@ -78,10 +85,10 @@ func (g *graph) put(o *object) (concerned []types.UID) {
 		}
 		g.dependents[ref.UID][o.uid] = struct{}{}
 		owner := g.objects[ref.UID]
-		missing = missing || owner == nil || owner.deletion == foreground
+		missing = missing || owner == nil || owner.deletion == foreground || !owner.mayOwn(o)
 	}
 	if missing {
-		concerned = append(concerned, o.uid)
+		affected = append(affected, o.uid)
 	}
 	for _, ref := range old.owners {
 		if !names(o.owners, ref.UID) {
@@ -89,20 +96,21 @@ func (g *graph) put(o *object) (concerned []types.UID) {
 		}
 		// The owner may have waited for this reference to go, or to stop blocking.
 		if owner := g.objects[ref.UID]; owner != nil && owner.deletion == foreground {
-			concerned = append(concerned, ref.UID)
+			affected = append(affected, ref.UID)
 		}
 	}
 	if o.deletion != old.deletion && (o.deletion == foreground || o.deletion == orphaning) {
-		concerned = append(concerned, o.uid)
+		affected = append(affected, o.uid)
 	}
 	if o.deletion != old.deletion && o.deletion == foreground {
-		concerned = slices.AppendSeq(concerned, maps.Keys(g.dependents[o.uid]))
+		affected = slices.AppendSeq(affected, maps.Keys(g.dependents[o.uid]))
 	}
-	return concerned
+	return affected
 }
 
-// remove takes in that an object is gone, and returns the objects that should be judged because of it: those it owned, and owners that waited for it.
-func (g *graph) remove(uid types.UID) (concerned []types.UID) {
+// remove deletes an object and returns the objects that this affects: its dependents, and owners
+// that waited for it.
+func (g *graph) remove(uid types.UID) (affected []types.UID) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	o := g.objects[uid]
@@ -113,10 +121,10 @@ func (g *graph) remove(uid types.UID) (concerned []types.UID) {
 	for _, ref := range o.owners {
 		g.unlink(ref.UID, uid)
 		if owner := g.objects[ref.UID]; owner != nil && owner.deletion == foreground {
-			concerned = append(concerned, ref.UID)
+			affected = append(affected, ref.UID)
 		}
 	}
-	return slices.AppendSeq(concerned, maps.Keys(g.dependents[uid]))
+	return slices.AppendSeq(affected, maps.Keys(g.dependents[uid]))
 }
 
 func (g *graph) unlink(owner, dependent types.UID) {
@@ -130,20 +138,22 @@ func names(refs []metav1.OwnerReference, uid types.UID) bool {
 	return slices.ContainsFunc(refs, func(ref metav1.OwnerReference) bool { return ref.UID == uid })
 }
 
-// get returns what is known of an object, or nil. It is never changed afterwards.
+// get returns an object, or nil. The result is immutable.
 func (g *graph) get(uid types.UID) *object {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.objects[uid]
 }
 
-// owned returns the objects that name uid as an owner.
-func (g *graph) owned(uid types.UID) []*object {
+// owned returns the dependents of owner.
+func (g *graph) owned(owner *object) []*object {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	owned := make([]*object, 0, len(g.dependents[uid]))
-	for dependent := range g.dependents[uid] {
-		owned = append(owned, g.objects[dependent])
+	owned := make([]*object, 0, len(g.dependents[owner.uid]))
+	for uid := range g.dependents[owner.uid] {
+		if dependent := g.objects[uid]; owner.mayOwn(dependent) {
+			owned = append(owned, dependent)
+		}
 	}
 	return owned
 }

@@ -17,12 +17,12 @@ import (
 	"github.com/xebec-io/xebec/internal/informer"
 )
 
-// monitors watch the metadata of every kind that can be collected, and follow when kinds come and go.
+// monitors run a metadata informer for every collectable resource, and follow discovery.
 type monitors struct {
 	server  discovery.DiscoveryInterface
 	objects metadata.Interface
 	changed func(resource schema.GroupVersionResource, old, new *metav1.PartialObjectMetadata)
-	dropped func(resource schema.GroupVersionResource) // the kind is not served any more
+	dropped func(resource schema.GroupVersionResource) // the resource is no longer served
 
 	mu      sync.Mutex // guards the maps
 	running map[schema.GroupVersionResource]*monitor
@@ -35,16 +35,20 @@ type monitor struct {
 	synced cache.InformerSynced
 }
 
-// How often new kinds are looked for.
+// rediscovery is the interval between two discoveries.
 const rediscovery = 30 * time.Second
 
-// Events are not worth a watch: they name no owners and go by themselves.
+// Events have no owners and expire by themselves.
 var ignored = map[schema.GroupResource]bool{
 	{Resource: "events"}:                         true,
 	{Group: "events.k8s.io", Resource: "events"}: true,
 }
 
-// refresh starts and stops monitors so that they are what the server serves now.
+func collectable(r resource.Resource) bool {
+	return r.Preferred && r.Can("list", "watch", "delete") && !ignored[r.GroupResource()]
+}
+
+// refresh starts and stops monitors to match the resources that the server serves now.
 func (m *monitors) refresh(ctx context.Context) error {
 	served, err := resource.Served(m.server)
 	if len(served) == 0 && err != nil {
@@ -56,7 +60,7 @@ func (m *monitors) refresh(ctx context.Context) error {
 	wanted := map[schema.GroupVersionResource]bool{}
 	for _, r := range served {
 		kinds[r.GroupVersion().WithKind(r.Kind)] = r
-		if !r.Preferred || !r.Can("list", "watch", "delete") || ignored[r.GroupResource()] {
+		if !collectable(r) {
 			continue
 		}
 		wanted[r.GroupVersionResource] = true
@@ -67,7 +71,7 @@ func (m *monitors) refresh(ctx context.Context) error {
 		}
 	}
 	if err != nil {
-		// Some groups did not answer. What is not listed may still exist.
+		// Discovery failed for some groups. Their resources may still exist.
 		for kind, r := range kinds {
 			m.kinds[kind] = r
 		}
@@ -100,7 +104,7 @@ func (m *monitors) start(ctx context.Context, r schema.GroupVersionResource) err
 	return nil
 }
 
-// trim keeps of an object's metadata what the graph needs.
+// trim drops the metadata that the graph does not need.
 func trim(obj any) (any, error) {
 	if o, ok := obj.(*metav1.PartialObjectMetadata); ok {
 		o.ManagedFields, o.Annotations, o.Labels = nil, nil, nil
@@ -108,7 +112,15 @@ func trim(obj any) (any, error) {
 	return obj, nil
 }
 
-// synced reports whether the graph has all objects of all kinds.
+// covers reports whether the initial list of a resource is in the graph.
+func (m *monitors) covers(r resource.Resource) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	running := m.running[r.GroupVersionResource]
+	return running != nil && running.synced()
+}
+
+// synced reports whether the initial lists of all resources are in the graph.
 func (m *monitors) synced() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -120,7 +132,7 @@ func (m *monitors) synced() bool {
 	return len(m.running) > 0
 }
 
-// find returns the resource of a kind as owner references name it.
+// find returns the resource for the apiVersion and kind of an owner reference.
 func (m *monitors) find(apiVersion, kind string) (resource.Resource, error) {
 	version, err := schema.ParseGroupVersion(apiVersion)
 	if err != nil {
@@ -133,4 +145,16 @@ func (m *monitors) find(apiVersion, kind string) (resource.Resource, error) {
 		return resource.Resource{}, fmt.Errorf("the server does not serve %s %s", apiVersion, kind)
 	}
 	return r, nil
+}
+
+// kindOf returns the kind of a resource, or "" if it is no longer served.
+func (m *monitors) kindOf(r schema.GroupVersionResource) string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, served := range m.kinds {
+		if served.GroupVersionResource == r {
+			return served.Kind
+		}
+	}
+	return ""
 }

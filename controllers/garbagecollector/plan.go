@@ -11,19 +11,19 @@ import (
 type ownerState int
 
 const (
-	solid   ownerState = iota // it is there, or may be: its dependents stay
-	waiting                   // it is being deleted in the foreground: it wants its dependents gone
-	gone                      // the server said so
+	solid   ownerState = iota // it exists, or may exist: its dependents stay
+	waiting                   // it is in foreground deletion and waits for its dependents
+	gone                      // the server confirmed that it does not exist
 )
 
 // verdict is what to do about an object because of its owners.
 type verdict struct {
-	// drop are references to be taken off: the object lives on for another owner.
+	// drop lists the references to remove from an object that has another owner left.
 	drop []types.UID
-	// remove says that nobody wants the object any more; policy is what is to happen to its own dependents.
+	// remove says that the object is to be deleted, with this propagation policy.
 	remove bool
 	policy metav1.DeletionPropagation
-	// unblock says that no owner may wait for this object any more. It breaks a circle of objects that wait for one another.
+	// unblock clears blockOwnerDeletion first, to break a cycle of objects that wait for each other.
 	unblock bool
 }
 
@@ -47,9 +47,9 @@ func judge(refs []metav1.OwnerReference, finalizers []string, state func(types.U
 	case staying > 0:
 		return verdict{drop: append(leaving, wait...)}
 	case len(wait) > 0 && len(dependents) > 0:
-		// Whoever deletes in the foreground wants the whole tree gone before the root.
-		circle := slices.ContainsFunc(dependents, func(d *object) bool { return d.deletion == foreground })
-		return verdict{remove: true, policy: metav1.DeletePropagationForeground, unblock: circle}
+		// Foreground deletion removes the whole tree before its root.
+		cycle := slices.ContainsFunc(dependents, func(d *object) bool { return d.deletion == foreground })
+		return verdict{remove: true, policy: metav1.DeletePropagationForeground, unblock: cycle}
 	case slices.Contains(finalizers, metav1.FinalizerOrphanDependents):
 		return verdict{remove: true, policy: metav1.DeletePropagationOrphan}
 	case slices.Contains(finalizers, metav1.FinalizerDeleteDependents):
@@ -58,7 +58,7 @@ func judge(refs []metav1.OwnerReference, finalizers []string, state func(types.U
 	return verdict{remove: true, policy: metav1.DeletePropagationBackground}
 }
 
-// blocked reports whether an owner that is being deleted in the foreground must wait for one of its dependents.
+// blocked reports whether an owner in foreground deletion must wait for one of its dependents.
 func blocked(owner types.UID, dependents []*object) bool {
 	return slices.ContainsFunc(dependents, func(d *object) bool {
 		return slices.ContainsFunc(d.owners, func(ref metav1.OwnerReference) bool {
