@@ -8,11 +8,11 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/sync/errgroup"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
 	batchlisters "k8s.io/client-go/listers/batch/v1"
 	corelisters "k8s.io/client-go/listers/core/v1"
@@ -26,16 +26,17 @@ import (
 
 const (
 	workers = 5
-	// parallel bounds the finalizers that one reconciliation takes off at a time.
+	// parallel bounds the finalizers that one reconciliation removes at a time.
 	parallel = 32
 )
 
 var kind = batchv1.SchemeGroupVersion.WithKind("Job")
 
-// Controller is the shell around plan.
+// Controller runs Jobs, and deletes finished ones after their TTL.
 type Controller struct {
 	reconcile.Config
 	loop    *reconcile.Loop[cache.ObjectName]
+	orphans *reconcile.Loop[cache.ObjectName] // of pods
 	jobs    batchlisters.JobLister
 	allPods corelisters.PodLister
 	pods    *podowner.Pods
@@ -46,14 +47,21 @@ func New(cfg reconcile.Config) (*Controller, error) {
 	jobs := cfg.Informers.Batch().V1().Jobs()
 	c := &Controller{Config: cfg, jobs: jobs.Lister(), allPods: cfg.Informers.Core().V1().Pods().Lister(), pods: podowner.New(cfg, kind)}
 	c.loop = reconcile.NewLoop(cfg, "job", workers, c.reconcile)
+	c.orphans = reconcile.NewLoop(cfg, "job_orphan_pod", workers, c.reconcileOrphan)
 	return c, errors.Join(
+		c.watchOrphans(jobs.Informer(), cfg.Informers.Core().V1().Pods().Informer()),
 		podowner.WatchOwners[batchv1.Job](c.pods, c.loop, jobs.Informer()),
 		c.pods.Watch(c.loop, c.adopters),
 	)
 }
 
 // Run works until ctx ends.
-func (c *Controller) Run(ctx context.Context) error { return c.loop.Run(ctx) }
+func (c *Controller) Run(ctx context.Context) error {
+	var loops errgroup.Group
+	loops.Go(func() error { return c.loop.Run(ctx) })
+	loops.Go(func() error { return c.orphans.Run(ctx) })
+	return loops.Wait()
+}
 
 func (c *Controller) adopters(p *corev1.Pod) []cache.ObjectName {
 	jobs, err := c.jobs.GetPodJobs(p)
@@ -70,12 +78,12 @@ func (c *Controller) adopters(p *corev1.Pod) []cache.ObjectName {
 func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error {
 	job, err := c.jobs.Jobs(key.Namespace).Get(key.Name)
 	if apierrors.IsNotFound(err) {
-		return c.abandon(ctx, key)
+		return nil
 	}
 	if err != nil {
 		return err
 	}
-	if ptr.Deref(job.Spec.ManagedBy, batchv1.JobControllerName) != batchv1.JobControllerName {
+	if !managed(job) {
 		return nil
 	}
 	settled := c.pods.Satisfied(ctx, job)
@@ -86,7 +94,7 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 		return err
 	}
 	p := decide(observed{job: job, pods: pods, settled: settled, now: time.Now()})
-	// The order is that of counting: what the status does not say yet must not go.
+	// The status comes first: a pod must not go before it is recorded there.
 	if err := c.report(ctx, job, p.status); err != nil {
 		return err
 	}
@@ -123,19 +131,12 @@ func (c *Controller) newPod(job *batchv1.Job, a attempt) *corev1.Pod {
 	return p
 }
 
-// abandon releases the pods of a job that is gone: nobody will count them.
-func (c *Controller) abandon(ctx context.Context, key cache.ObjectName) error {
-	pods, err := c.allPods.Pods(key.Namespace).List(labels.Everything())
-	if err != nil {
-		return err
-	}
-	return c.release(ctx, slices.DeleteFunc(pods, func(p *corev1.Pod) bool {
-		ref := metav1.GetControllerOfNoCopy(p)
-		return !tracked(p) || ref == nil || ref.Kind != kind.Kind || ref.Name != key.Name
-	}))
+// managed reports whether job is this controller's and not that of one named in managedBy.
+func managed(job *batchv1.Job) bool {
+	return ptr.Deref(job.Spec.ManagedBy, batchv1.JobControllerName) == batchv1.JobControllerName
 }
 
-// release takes the finalizer off pods. A pod that changed meanwhile is looked at again.
+// release removes the tracking finalizer from pods. It fails with a conflict for a stale one.
 func (c *Controller) release(ctx context.Context, pods []*corev1.Pod) error {
 	var requests component.Group
 	requests.SetLimit(parallel)
@@ -156,7 +157,7 @@ func (c *Controller) release(ctx context.Context, pods []*corev1.Pod) error {
 	return requests.Wait()
 }
 
-// report writes the status when it changed, and tells of the job's end.
+// report writes the status when it changed, and records an event when the Job finishes.
 func (c *Controller) report(ctx context.Context, job *batchv1.Job, status batchv1.JobStatus) error {
 	err := reconcile.Report(ctx, job, status, func(o *batchv1.Job) *batchv1.JobStatus { return &o.Status }, c.Client.BatchV1().Jobs(job.Namespace).UpdateStatus)
 	if err != nil || finishedAt(&job.Status) != nil || finishedAt(&status) == nil {

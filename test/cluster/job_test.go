@@ -1,8 +1,10 @@
 package cluster
 
 import (
+	"fmt"
 	"slices"
 	"testing"
+	"time"
 
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -122,4 +124,53 @@ spec:
 	if !slices.Equal(hosts, []string{"parts-0", "parts-1", "parts-2"}) {
 		t.Errorf("the hosts were %v", hosts)
 	}
+}
+
+// job returns the manifest of a Job. meta is its name, perhaps followed by further metadata.
+func job(meta, spec string) string {
+	return fmt.Sprintf(`
+metadata: {name: %s}
+spec: {%s template: {metadata: {labels: {app: job}}, spec: {restartPolicy: Never, containers: [{name: c, image: i}]}}}`, meta, spec)
+}
+
+func TestPodsThatNoJobCountsLoseTheirFinalizer(t *testing.T) {
+	simulate(t, func(t *testing.T, c *cluster) {
+		const relabel = `{"metadata":{"labels":null}}`
+		for name, abandon := range map[string]func(name, pod string){
+			"orphaned":   func(name, _ string) { c.deleteWith(jobsPath+"/"+name, metav1.DeletePropagationOrphan) },
+			"relabelled": func(_, pod string) { c.patch(pod, relabel) },
+			"recreated": func(name, _ string) {
+				c.master.stop()
+				c.deleteWith(jobsPath+"/"+name, metav1.DeletePropagationBackground)
+				c.create(jobsPath, job(name, ""))
+				c.master.start()
+			},
+			"relabelled-and-deleted": func(_, pod string) {
+				c.master.stop()
+				c.patch(pod, relabel)
+				c.delete(pod)
+				c.master.start()
+			},
+		} {
+			c.create(jobsPath, job(name, ""))
+			time.Sleep(time.Second)
+			pod := podsPath + "/" + c.names(podsPath + "?labelSelector=job-name=" + name)[0]
+			abandon(name, pod)
+			time.Sleep(5 * time.Second)
+			if finalizers := c.field(pod, "metadata.finalizers"); finalizers != "" {
+				t.Errorf("%s: the pod still has the finalizers %s", name, finalizers)
+			}
+		}
+	})
+}
+
+// A Job that is missing from a stale cache is not gone.
+func TestFinalizerStaysWhileTheJobExists(t *testing.T) {
+	simulate(t, func(t *testing.T, c *cluster) {
+		c.master.stall("jobs")
+		c.create(jobsPath, job("foreign", "managedBy: example.com/queue,"))
+		c.create(podsPath, barePod("p, finalizers: [batch.kubernetes.io/job-tracking], "+c.ownedBy(jobsPath+"/foreign"), "one", ""))
+		time.Sleep(5 * time.Second)
+		c.expect(podsPath+"/p", "metadata.finalizers", "[batch.kubernetes.io/job-tracking]")
+	})
 }
