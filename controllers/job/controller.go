@@ -108,8 +108,10 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 		return err
 	}
 	if p.expired && job.DeletionTimestamp == nil {
+		// The resourceVersion protects a Job whose TTL was just raised.
 		err := c.Client.BatchV1().Jobs(job.Namespace).Delete(ctx, job.Name, metav1.DeleteOptions{
-			Preconditions: &metav1.Preconditions{UID: &job.UID}, PropagationPolicy: ptr.To(metav1.DeletePropagationForeground),
+			Preconditions:     &metav1.Preconditions{UID: &job.UID, ResourceVersion: &job.ResourceVersion},
+			PropagationPolicy: ptr.To(metav1.DeletePropagationForeground),
 		})
 		if err != nil && !apierrors.IsNotFound(err) {
 			return fmt.Errorf("delete the finished job: %w", err)

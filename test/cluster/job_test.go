@@ -174,3 +174,20 @@ func TestFinalizerStaysWhileTheJobExists(t *testing.T) {
 		c.expect(podsPath+"/p", "metadata.finalizers", "[batch.kubernetes.io/job-tracking]")
 	})
 }
+
+func TestRaisedTTLIsHonoured(t *testing.T) {
+	simulate(t, func(t *testing.T, c *cluster) {
+		c.node("one", "4")
+		c.create(jobsPath, job("done", "ttlSecondsAfterFinished: 10,"))
+		c.end("done", corev1.PodSucceeded)
+		time.Sleep(time.Second)
+		resume := c.master.stall("jobs")
+		c.patch(jobsPath+"/done", `{"spec":{"ttlSecondsAfterFinished":60}}`)
+		time.Sleep(30 * time.Second)
+		if c.uid(jobsPath+"/done") == "" {
+			t.Error("the job was deleted by its old TTL")
+		}
+		resume()
+		c.holds(jobsPath)
+	})
+}
