@@ -84,7 +84,7 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 		return err
 	}
 	if !managed(job) {
-		return nil
+		return c.expire(ctx, job)
 	}
 	settled := c.pods.Satisfied(ctx, job)
 	pods, err := c.pods.Claim(ctx, job, job.Spec.Selector, func(ctx context.Context) (metav1.Object, error) {
@@ -107,19 +107,29 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 	if err := c.pods.Create(ctx, job, len(p.create), func(i int) *corev1.Pod { return c.newPod(job, p.create[i]) }); err != nil {
 		return err
 	}
-	if p.expired && job.DeletionTimestamp == nil {
-		// The resourceVersion protects a Job whose TTL was just raised.
-		err := c.Client.BatchV1().Jobs(job.Namespace).Delete(ctx, job.Name, metav1.DeleteOptions{
-			Preconditions:     &metav1.Preconditions{UID: &job.UID, ResourceVersion: &job.ResourceVersion},
-			PropagationPolicy: ptr.To(metav1.DeletePropagationForeground),
-		})
-		if err != nil && !apierrors.IsNotFound(err) {
-			return fmt.Errorf("delete the finished job: %w", err)
-		}
-		return nil
-	}
 	if p.again > 0 {
 		c.loop.AddAfter(key, p.again)
+	}
+	return c.expire(ctx, job)
+}
+
+// expire deletes a Job that finished ttlSecondsAfterFinished ago, whichever controller manages it.
+func (c *Controller) expire(ctx context.Context, job *batchv1.Job) error {
+	end, ttl := finishedAt(&job.Status), job.Spec.TTLSecondsAfterFinished
+	if end == nil || end.IsZero() || ttl == nil || job.DeletionTimestamp != nil {
+		return nil
+	}
+	if left := time.Until(end.Add(time.Duration(*ttl) * time.Second)); left > 0 {
+		c.loop.AddAfter(cache.MetaObjectToName(job), left)
+		return nil
+	}
+	err := c.Client.BatchV1().Jobs(job.Namespace).Delete(ctx, job.Name, metav1.DeleteOptions{
+		// The resourceVersion protects a Job whose TTL was just raised.
+		Preconditions:     &metav1.Preconditions{UID: &job.UID, ResourceVersion: &job.ResourceVersion},
+		PropagationPolicy: new(metav1.DeletePropagationForeground),
+	})
+	if err != nil && !apierrors.IsNotFound(err) {
+		return fmt.Errorf("delete the finished job: %w", err)
 	}
 	return nil
 }

@@ -41,22 +41,17 @@ type plan struct {
 	release []*corev1.Pod // they are counted, or need not be: take the finalizer off
 	remove  []*corev1.Pod
 	create  []attempt     // which are all alike unless the job is indexed
-	expired bool          // the job has been finished for long enough: delete it
 	again   time.Duration // look again after this long; 0: not by time
 }
 
 func decide(o observed) plan {
 	p := plan{status: *o.job.Status.DeepCopy()}
 	spec, s := &o.job.Spec, &p.status
-	if end := finishedAt(&o.job.Status); end != nil {
+	if finishedAt(&o.job.Status) != nil {
 		for _, one := range o.pods {
 			if tracked(one) {
 				p.release = append(p.release, one)
 			}
-		}
-		if ttl := spec.TTLSecondsAfterFinished; ttl != nil {
-			left := end.Add(time.Duration(*ttl) * time.Second).Sub(o.now)
-			p.expired, p.again = left <= 0, max(left, 0)
 		}
 		return p
 	}

@@ -142,13 +142,6 @@ func TestLives(t *testing.T) {
 	w.end(corev1.PodSucceeded, 2)
 	w.steps()
 	expect(w, "active 0 succeeded 3 failed 0 SuccessCriteriaMet Complete")
-	w.job.Spec.TTLSecondsAfterFinished = ptr.To[int32](60)
-	if p := w.decide(); p.expired || p.again != time.Minute {
-		t.Errorf("expired %v, again in %v; want a minute", p.expired, p.again)
-	}
-	if w.now = w.now.Add(time.Minute); !w.decide().expired {
-		t.Error("a minute later the job has not expired")
-	}
 
 	// A failure is tried again after a while, one too many ends the job and what else it runs.
 	w = newWorld(3, 2, 1)

@@ -191,3 +191,14 @@ func TestRaisedTTLIsHonoured(t *testing.T) {
 		c.holds(jobsPath)
 	})
 }
+
+func TestTTLAppliesToJobsOfOtherControllers(t *testing.T) {
+	simulate(t, func(t *testing.T, c *cluster) {
+		c.create(jobsPath, job("foreign", "managedBy: example.com/queue, ttlSecondsAfterFinished: 10,"))
+		c.patch(jobsPath+"/foreign/status", `{"status":{"startTime":"2000-01-01T00:00:01Z","conditions":[
+			{"type":"FailureTarget","status":"True"},{"type":"Failed","status":"True","lastTransitionTime":"2000-01-01T00:00:01Z"}]}}`)
+		time.Sleep(5 * time.Second)
+		c.holds(jobsPath, "foreign")
+		c.holds(jobsPath)
+	})
+}
