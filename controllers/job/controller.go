@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -40,12 +41,22 @@ type Controller struct {
 	jobs    batchlisters.JobLister
 	allPods corelisters.PodLister
 	pods    *podowner.Pods
+
+	mu       sync.Mutex // guards failures
+	failures map[cache.ObjectName]jobFailures
+}
+
+// jobFailures is the failureRecord of the Job with this UID.
+type jobFailures struct {
+	uid types.UID
+	failureRecord
 }
 
 // New registers the controller with the informers.
 func New(cfg reconcile.Config) (*Controller, error) {
 	jobs := cfg.Informers.Batch().V1().Jobs()
 	c := &Controller{Config: cfg, jobs: jobs.Lister(), allPods: cfg.Informers.Core().V1().Pods().Lister(), pods: podowner.New(cfg, kind)}
+	c.failures = map[cache.ObjectName]jobFailures{}
 	c.loop = reconcile.NewLoop(cfg, "job", workers, c.reconcile)
 	c.orphans = reconcile.NewLoop(cfg, "job_orphan_pod", workers, c.reconcileOrphan)
 	return c, errors.Join(
@@ -78,6 +89,9 @@ func (c *Controller) adopters(p *corev1.Pod) []cache.ObjectName {
 func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error {
 	job, err := c.jobs.Jobs(key.Namespace).Get(key.Name)
 	if apierrors.IsNotFound(err) {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		delete(c.failures, key)
 		return nil
 	}
 	if err != nil {
@@ -93,7 +107,7 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 	if err != nil {
 		return err
 	}
-	p := decide(observed{job: job, pods: pods, settled: settled, now: time.Now()})
+	p := decide(observed{job: job, pods: pods, failures: c.recordFailures(job, pods), settled: settled, now: time.Now()})
 	// The status comes first: a pod must not go before it is recorded there.
 	if err := c.report(ctx, job, p.status); err != nil {
 		return err
@@ -111,6 +125,17 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 		c.loop.AddAfter(key, p.again)
 	}
 	return c.expire(ctx, job)
+}
+
+func (c *Controller) recordFailures(job *batchv1.Job, pods []*corev1.Pod) failureRecord {
+	key := cache.MetaObjectToName(job)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.failures[key].uid != job.UID {
+		delete(c.failures, key)
+	}
+	c.failures[key] = jobFailures{job.UID, c.failures[key].with(&job.Spec, pods)}
+	return c.failures[key].failureRecord
 }
 
 // expire deletes a Job that finished ttlSecondsAfterFinished ago, whichever controller manages it.

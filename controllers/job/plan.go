@@ -29,19 +29,20 @@ import (
 )
 
 type observed struct {
-	job     *batchv1.Job
-	pods    []*corev1.Pod // that the job controls, in whatever phase
-	settled bool          // the cache shows everything we did
-	now     time.Time
+	job      *batchv1.Job
+	pods     []*corev1.Pod // that the job controls, in whatever phase
+	failures failureRecord
+	settled  bool // the cache shows all of our pod writes
+	now      time.Time
 }
 
 // plan is carried out in the order of its fields.
 type plan struct {
 	status  batchv1.JobStatus
-	release []*corev1.Pod // they are counted, or need not be: take the finalizer off
+	release []*corev1.Pod // counted, or not to be counted: remove the finalizer
 	remove  []*corev1.Pod
-	create  []attempt     // which are all alike unless the job is indexed
-	again   time.Duration // look again after this long; 0: not by time
+	create  []attempt     // all alike unless the Job is indexed
+	again   time.Duration // requeue after this long; 0: only on events
 }
 
 func decide(o observed) plan {
@@ -102,10 +103,10 @@ func (p *plan) resize(o observed, b *board, active []*corev1.Pod, succeeded int)
 		wanted = 0
 	case spec.Completions != nil:
 		wanted = min(wanted, int(*spec.Completions)-succeeded)
-	case succeeded > 0: // the others may end, too, and no more begin
+	case succeeded > 0: // the running pods may finish, but no more start
 		wanted = min(wanted, len(active))
 	}
-	slices.SortFunc(active, func(a, b *corev1.Pod) int { // those that have done most stay
+	slices.SortFunc(active, func(a, b *corev1.Pod) int { // the oldest stay
 		return cmp.Or(a.CreationTimestamp.Compare(b.CreationTimestamp.Time), cmp.Compare(a.Name, b.Name))
 	})
 	var excess []*corev1.Pod
@@ -123,8 +124,8 @@ func (p *plan) resize(o observed, b *board, active []*corev1.Pod, succeeded int)
 	if lacking = min(lacking, podowner.Burst); lacking <= 0 {
 		return
 	}
-	switch wait := pause(o.pods, o.now); {
-	case wait > 0 && spec.BackoffLimitPerIndex == nil: // else each index pauses by itself
+	switch wait := o.failures.remaining(o.now); {
+	case wait > 0 && spec.BackoffLimitPerIndex == nil: // otherwise each index has its own back-off
 		p.again = soonest(p.again, wait)
 	case isIndexed(spec):
 		p.create, wait = b.next(o, lacking)
@@ -144,7 +145,7 @@ func (p *plan) dismiss(pods []*corev1.Pod) {
 	}
 }
 
-// count moves pods that ended through the steps that the package comment tells of.
+// count moves finished pods through the steps in the package comment.
 func (p *plan) count(o observed, b *board) {
 	s := &p.status
 	if s.UncountedTerminatedPods == nil {
@@ -166,7 +167,7 @@ func (p *plan) count(o observed, b *board) {
 	noted.Failed = slices.DeleteFunc(noted.Failed, free)
 	s.Failed += int32(was - len(noted.Failed))
 
-	over := verdict(s) != nil || o.job.DeletionTimestamp != nil // no pod gets a successor
+	over := verdict(s) != nil || o.job.DeletionTimestamp != nil // no pod is replaced any more
 	for _, one := range o.pods {
 		success, failure := one.Status.Phase == corev1.PodSucceeded, b.failure(one)
 		if failure == batchv1.PodFailurePolicyActionFailJob && verdict(s) == nil {
@@ -188,7 +189,7 @@ func (p *plan) count(o observed, b *board) {
 	}
 }
 
-// suspend keeps the condition, and the time at which the job began to run.
+// suspend maintains the Suspended condition and startTime.
 func (p *plan) suspend(o observed, suspended bool) {
 	s := &p.status
 	now := metav1.NewTime(o.now)
@@ -205,11 +206,12 @@ func (p *plan) suspend(o observed, suspended bool) {
 	}
 }
 
-// judge notes in the status why the job ends, when it does. Then its pods have to go before it is finished.
+// judge sets FailureTarget or SuccessCriteriaMet once the outcome is known. The Job finishes when
+// its pods have terminated.
 func (p *plan) judge(o observed, b *board, active []*corev1.Pod, succeeded, failed int32) {
 	spec, s := &o.job.Spec, &p.status
 	limit := ptr.Deref(spec.BackoffLimit, 6)
-	var restarts int32 // a container that the kubelet starts again has failed, too
+	var restarts int32 // a container restart counts as a failure
 	if spec.Template.Spec.RestartPolicy == corev1.RestartPolicyOnFailure {
 		for _, one := range active {
 			for _, c := range slices.Concat(one.Status.InitContainerStatuses, one.Status.ContainerStatuses) {
@@ -240,7 +242,7 @@ func (p *plan) judge(o observed, b *board, active []*corev1.Pod, succeeded, fail
 	}
 }
 
-// finish ends the job once nothing of it runs and everything is counted.
+// finish sets Complete or Failed once no pod runs and all are counted.
 func (p *plan) finish(v batchv1.JobCondition, now time.Time) {
 	s := &p.status
 	if s.Active > 0 || *s.Terminating > 0 || len(s.UncountedTerminatedPods.Succeeded)+len(s.UncountedTerminatedPods.Failed) > 0 {
@@ -267,49 +269,7 @@ func verdict(s *batchv1.JobStatus) *batchv1.JobCondition {
 	return nil
 }
 
-// backoff is how long to wait after failures in a row: ten seconds, twice as long for each further one, ten minutes at most.
-func backoff(failures int) time.Duration {
-	const first, longest, doublings = 10 * time.Second, 10 * time.Minute, 6
-	if failures <= 0 {
-		return 0
-	}
-	return min(first<<min(failures-1, doublings), longest)
-}
-
-// pause is what is left of the backoff for the failures since the last success.
-func pause(pods []*corev1.Pod, now time.Time) time.Duration {
-	var success, failure time.Time
-	for _, one := range pods {
-		if end := endOf(one); one.Status.Phase == corev1.PodSucceeded && end.After(success) {
-			success = end
-		}
-	}
-	failures := 0
-	for _, one := range pods {
-		end := endOf(one)
-		if one.Status.Phase != corev1.PodFailed || !end.After(success) {
-			continue
-		}
-		failures++
-		if end.After(failure) {
-			failure = end
-		}
-	}
-	return max(0, failure.Add(backoff(failures)).Sub(now))
-}
-
-// endOf returns when the last container of a pod that ended did so.
-func endOf(p *corev1.Pod) time.Time {
-	end := p.CreationTimestamp.Time
-	for _, c := range p.Status.ContainerStatuses {
-		if t := c.State.Terminated; t != nil && t.FinishedAt.After(end) {
-			end = t.FinishedAt.Time
-		}
-	}
-	return end
-}
-
-// finishedAt returns when the job ended for good, or nil.
+// finishedAt returns when the Job became Complete or Failed, or nil.
 func finishedAt(s *batchv1.JobStatus) *metav1.Time {
 	for _, kind := range []batchv1.JobConditionType{batchv1.JobComplete, batchv1.JobFailed} {
 		if c := condition(s, kind); c != nil && c.Status == corev1.ConditionTrue {

@@ -20,10 +20,11 @@ var noon = time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
 
 // world plays the API and the kubelets for one job.
 type world struct {
-	now  time.Time
-	job  *batchv1.Job
-	pods []*corev1.Pod
-	made int
+	now      time.Time
+	job      *batchv1.Job
+	pods     []*corev1.Pod
+	made     int
+	failures failureRecord
 }
 
 func newWorld(completions, parallelism, backoffLimit int32) *world {
@@ -31,7 +32,8 @@ func newWorld(completions, parallelism, backoffLimit int32) *world {
 }
 
 func (w *world) decide() plan {
-	return decide(observed{job: w.job, pods: w.pods, settled: true, now: w.now})
+	w.failures = w.failures.with(&w.job.Spec, w.pods)
+	return decide(observed{job: w.job, pods: w.pods, failures: w.failures, settled: true, now: w.now})
 }
 
 // carryOut does what the controller does, and stops before any step with which survive is false.

@@ -202,3 +202,22 @@ func TestTTLAppliesToJobsOfOtherControllers(t *testing.T) {
 		c.holds(jobsPath)
 	})
 }
+
+func TestBackoffOutlivesFailedPods(t *testing.T) {
+	simulate(t, func(t *testing.T, c *cluster) {
+		c.node("one", "4")
+		c.create(jobsPath, job("retry", ""))
+		time.Sleep(time.Second)
+		for _, backoff := range []time.Duration{10 * time.Second, 20 * time.Second} {
+			c.delete(podsPath + "/" + c.pods("job")[0].Name) // a deleted pod counts as failed
+			time.Sleep(backoff - 2*time.Second)
+			if n := len(c.pods("job")); n != 0 {
+				t.Fatalf("%d pods before the back-off of %v ended", n, backoff)
+			}
+			time.Sleep(3 * time.Second)
+			if n := len(c.pods("job")); n != 1 {
+				t.Fatalf("%d pods after the back-off of %v", n, backoff)
+			}
+		}
+	})
+}
