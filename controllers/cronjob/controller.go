@@ -21,7 +21,7 @@ import (
 
 const workers = 2
 
-// Controller is the shell around plan.
+// Controller starts the Jobs of all CronJobs.
 type Controller struct {
 	reconcile.Config
 	loop  *reconcile.Loop[cache.ObjectName]
@@ -63,7 +63,7 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 		return err
 	}
 	times, err := schedule.Parse(cron.Spec.Schedule, cron.Spec.TimeZone)
-	if err != nil { // the API server refuses it; trying again would not help
+	if err != nil { // a retry would not help
 		c.Recorder.Eventf(cron, corev1.EventTypeWarning, "UnparseableSchedule", "unparseable schedule %q: %v", cron.Spec.Schedule, err)
 		return nil
 	}
@@ -75,16 +75,11 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 	if p.missed != "" {
 		c.Recorder.Event(cron, corev1.EventTypeWarning, "MissSchedule", p.missed)
 	}
-	for _, job := range p.remove {
-		err := c.Client.BatchV1().Jobs(job.Namespace).Delete(ctx, job.Name, metav1.DeleteOptions{
-			Preconditions: &metav1.Preconditions{UID: &job.UID}, PropagationPolicy: ptr.To(metav1.DeletePropagationBackground),
-		})
-		if err != nil && !apierrors.IsNotFound(err) {
-			return fmt.Errorf("delete job %s: %w", job.Name, err)
-		}
+	if p.again > 0 {
+		c.loop.AddAfter(key, p.again)
 	}
 	if p.start != nil {
-		job, err := c.start(ctx, cron, p.start)
+		job, err := c.start(ctx, cron, p)
 		if err != nil {
 			return err
 		}
@@ -94,13 +89,23 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 	if err := c.report(ctx, cron, p.status); err != nil {
 		return err
 	}
-	if p.again > 0 {
-		c.loop.AddAfter(key, p.again)
+	// Until the status is written, a finished Job may be the only record that its time has run.
+	return c.delete(ctx, p.prune)
+}
+
+func (c *Controller) delete(ctx context.Context, jobs []*batchv1.Job) error {
+	for _, job := range jobs {
+		err := c.Client.BatchV1().Jobs(job.Namespace).Delete(ctx, job.Name, metav1.DeleteOptions{
+			Preconditions: &metav1.Preconditions{UID: &job.UID}, PropagationPolicy: ptr.To(metav1.DeletePropagationBackground),
+		})
+		if err != nil && !apierrors.IsNotFound(err) {
+			return fmt.Errorf("delete job %s: %w", job.Name, err)
+		}
 	}
 	return nil
 }
 
-// owned returns the jobs that cron controls. The cache may not show yet what was started last; the status names it.
+// owned returns the Jobs that cron controls, including active ones that the cache does not show yet.
 func (c *Controller) owned(ctx context.Context, cron *batchv1.CronJob) ([]*batchv1.Job, error) {
 	all, err := c.jobs.Jobs(cron.Namespace).List(labels.Everything())
 	if err != nil {
@@ -123,7 +128,7 @@ func (c *Controller) owned(ctx context.Context, cron *batchv1.CronJob) ([]*batch
 			continue
 		}
 		if err != nil {
-			return nil, fmt.Errorf("look at job %s: %w", ref.Name, err)
+			return nil, fmt.Errorf("get job %s: %w", ref.Name, err)
 		}
 		if metav1.IsControlledBy(job, cron) {
 			owned = append(owned, job)
@@ -132,9 +137,20 @@ func (c *Controller) owned(ctx context.Context, cron *batchv1.CronJob) ([]*batch
 	return owned, nil
 }
 
-// start creates a job, or finds that an earlier try did.
-func (c *Controller) start(ctx context.Context, cron *batchv1.CronJob, job *batchv1.Job) (*batchv1.Job, error) {
-	api := c.Client.BatchV1().Jobs(cron.Namespace)
+// start creates the Job that is due, or finds that an earlier attempt did.
+func (c *Controller) start(ctx context.Context, cron *batchv1.CronJob, p plan) (*batchv1.Job, error) {
+	// With a stale CronJob, this time may have run already, or the schedule may be suspended.
+	live, err := c.Client.BatchV1().CronJobs(cron.Namespace).Get(ctx, cron.Name, metav1.GetOptions{})
+	if apierrors.IsNotFound(err) || err == nil && live.ResourceVersion != cron.ResourceVersion {
+		return nil, reconcile.ErrStale
+	}
+	if err != nil {
+		return nil, fmt.Errorf("get cron job: %w", err)
+	}
+	if err := c.delete(ctx, p.replace); err != nil {
+		return nil, err
+	}
+	api, job := c.Client.BatchV1().Jobs(cron.Namespace), p.start
 	created, err := api.Create(ctx, job, metav1.CreateOptions{})
 	switch {
 	case err == nil:
@@ -148,10 +164,10 @@ func (c *Controller) start(ctx context.Context, cron *batchv1.CronJob, job *batc
 	}
 	existing, err := api.Get(ctx, job.Name, metav1.GetOptions{})
 	if err != nil {
-		return nil, fmt.Errorf("look at job %s: %w", job.Name, err)
+		return nil, fmt.Errorf("get job %s: %w", job.Name, err)
 	}
 	if !metav1.IsControlledBy(existing, cron) {
-		return nil, fmt.Errorf("the name of job %s is taken", job.Name)
+		return nil, fmt.Errorf("job %s exists and belongs to another owner", job.Name)
 	}
 	return existing, nil
 }

@@ -1,6 +1,10 @@
 // Package cronjob creates Jobs on the schedule of each CronJob and deletes old finished Jobs.
 //
 // plan decides what to do from the schedule and the existing Jobs; the controller carries it out.
+//
+// The name of a Job follows from its scheduled time, so the Jobs themselves record which times have
+// run, even if the write of status.lastScheduleTime is lost. Jobs that a user starts by hand count
+// for the history limits, but not for the concurrency policy.
 package cronjob
 
 import (
@@ -18,7 +22,6 @@ import (
 	"github.com/xebec-io/xebec/api/schedule"
 )
 
-// kind is repeated in every reference to a cron job.
 var kind = batchv1.SchemeGroupVersion.WithKind("CronJob")
 
 type observed struct {
@@ -29,11 +32,12 @@ type observed struct {
 }
 
 type plan struct {
-	remove []*batchv1.Job // ended long ago, or have to make place for the next
-	start  *batchv1.Job
-	status batchv1.CronJobStatus // as it is once all this is done, but for start
-	missed string                // why a time passed without a job, for an event
-	again  time.Duration         // until the next time; 0: there is none
+	replace []*batchv1.Job // active, and to be deleted before start is created
+	start   *batchv1.Job
+	status  batchv1.CronJobStatus // after replace, but without start
+	prune   []*batchv1.Job        // finished, and beyond the history limits
+	missed  string                // event message for a scheduled time that passed without a Job
+	again   time.Duration         // until the next scheduled time; 0: there is none
 }
 
 func decide(o observed) (p plan) {
@@ -41,6 +45,10 @@ func decide(o observed) (p plan) {
 	p = plan{status: batchv1.CronJobStatus{LastScheduleTime: o.cron.Status.LastScheduleTime, LastSuccessfulTime: o.cron.Status.LastSuccessfulTime}}
 	var active, succeeded, failed []*batchv1.Job
 	for _, j := range o.jobs {
+		at, scheduled := scheduledTime(o.cron, j)
+		if last := p.status.LastScheduleTime; scheduled && (last == nil || at.After(last.Time)) {
+			p.status.LastScheduleTime = &metav1.Time{Time: at}
+		}
 		switch {
 		case is(j, batchv1.JobComplete):
 			succeeded = append(succeeded, j)
@@ -49,11 +57,11 @@ func decide(o observed) (p plan) {
 			}
 		case is(j, batchv1.JobFailed):
 			failed = append(failed, j)
-		default:
+		case scheduled:
 			active = append(active, j)
 		}
 	}
-	p.remove = slices.Concat(oldest(succeeded, ptr.Deref(spec.SuccessfulJobsHistoryLimit, 3)), oldest(failed, ptr.Deref(spec.FailedJobsHistoryLimit, 1)))
+	p.prune = slices.Concat(oldest(succeeded, ptr.Deref(spec.SuccessfulJobsHistoryLimit, 3)), oldest(failed, ptr.Deref(spec.FailedJobsHistoryLimit, 1)))
 	defer func() {
 		slices.SortFunc(active, func(a, b *batchv1.Job) int { return cmp.Compare(a.Name, b.Name) })
 		for _, j := range active {
@@ -80,18 +88,27 @@ func decide(o observed) (p plan) {
 	}
 	if len(active) > 0 {
 		switch spec.ConcurrencyPolicy {
-		case batchv1.ForbidConcurrent: // its end wakes us, and the job begins then if it is not too late
+		case batchv1.ForbidConcurrent: // the Job starts when the active one finishes, if not too late
 			return p
 		case batchv1.ReplaceConcurrent:
-			p.remove = append(p.remove, active...)
-			active = nil
+			p.replace, active = active, nil
 		}
 	}
 	p.start = newJob(o.cron, due)
 	return p
 }
 
-// newJob makes the job of one time. Its name follows from the time, so that there is never a second one.
+func jobName(c *batchv1.CronJob, due time.Time) string {
+	return fmt.Sprintf("%s-%d", c.Name, due.Unix()/60)
+}
+
+// scheduledTime returns the time for which the controller created j. ok is false for a manual run.
+func scheduledTime(c *batchv1.CronJob, j *batchv1.Job) (at time.Time, ok bool) {
+	at, err := time.Parse(time.RFC3339, j.Annotations[batchv1.CronJobScheduledTimestampAnnotation])
+	return at, err == nil && j.Name == jobName(c, at)
+}
+
+// newJob builds the Job for a scheduled time.
 func newJob(c *batchv1.CronJob, due time.Time) *batchv1.Job {
 	template := c.Spec.JobTemplate.DeepCopy()
 	annotations := maps.Clone(template.Annotations)
@@ -102,7 +119,7 @@ func newJob(c *batchv1.CronJob, due time.Time) *batchv1.Job {
 	return &batchv1.Job{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace:         c.Namespace,
-			Name:              fmt.Sprintf("%s-%d", c.Name, due.Unix()/60),
+			Name:              jobName(c, due),
 			Labels:            template.Labels,
 			Annotations:       annotations,
 			CreationTimestamp: metav1.NewTime(due),
@@ -112,14 +129,14 @@ func newJob(c *batchv1.CronJob, due time.Time) *batchv1.Job {
 	}
 }
 
-// reference is how a cron job's status names a job.
+// reference returns the entry for j in status.active.
 func reference(j *batchv1.Job) corev1.ObjectReference {
 	return corev1.ObjectReference{
 		APIVersion: batchv1.SchemeGroupVersion.String(), Kind: "Job", Namespace: j.Namespace, Name: j.Name, UID: j.UID,
 	}
 }
 
-// oldest returns the jobs that are more than keep.
+// oldest returns all but the newest keep Jobs.
 func oldest(jobs []*batchv1.Job, keep int32) []*batchv1.Job {
 	slices.SortFunc(jobs, func(a, b *batchv1.Job) int {
 		return cmp.Or(a.CreationTimestamp.Compare(b.CreationTimestamp.Time), cmp.Compare(a.Name, b.Name))

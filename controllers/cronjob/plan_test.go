@@ -9,6 +9,7 @@ import (
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/utils/ptr"
 
 	"github.com/xebec-io/xebec/api/schedule"
@@ -16,10 +17,12 @@ import (
 
 var now = time.Date(2026, 1, 1, 12, 5, 30, 0, time.UTC)
 
-// aJob is written as name[/Complete|/Failed]; its name says its age, too.
+// aJob parses letter[/Complete|/Failed]. The letter is the Job's UID and gives its scheduled time:
+// a is 11:00, b is 11:01.
 func aJob(text string) *batchv1.Job {
-	name, condition, ended := strings.Cut(text, "/")
-	j := &batchv1.Job{ObjectMeta: metav1.ObjectMeta{Name: name, CreationTimestamp: metav1.NewTime(now.Add(time.Duration(name[0]) * time.Second))}}
+	letter, condition, ended := strings.Cut(text, "/")
+	j := newJob(&batchv1.CronJob{ObjectMeta: metav1.ObjectMeta{Name: "c"}}, now.Truncate(time.Hour).Add(time.Duration(letter[0]-'a')*time.Minute-time.Hour))
+	j.UID = types.UID(letter)
 	if ended {
 		j.Status.Conditions = []batchv1.JobCondition{{Type: batchv1.JobConditionType(condition), Status: corev1.ConditionTrue}}
 	}
@@ -68,8 +71,8 @@ func TestDecide(t *testing.T) {
 		if p.start != nil {
 			start = p.start.Name
 		}
-		for _, j := range p.remove {
-			removed = append(removed, j.Name)
+		for _, j := range append(p.prune, p.replace...) {
+			removed = append(removed, string(j.UID))
 		}
 		got := fmt.Sprintf("start %s, remove %v, active %d, again %v", start, removed, len(p.status.Active), p.again)
 		if p.missed != "" {

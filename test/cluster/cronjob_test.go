@@ -1,6 +1,8 @@
 package cluster
 
 import (
+	"fmt"
+	"net/http"
 	"testing"
 	"time"
 
@@ -46,5 +48,53 @@ func TestCronJob(t *testing.T) {
 	c.await("the success is noted", func() (bool, any) {
 		cron, err := crons.Get(c.ctx, "tick", metav1.GetOptions{})
 		return err == nil && cron.Status.LastSuccessfulTime != nil && len(cron.Status.Active) == 0, cron
+	})
+}
+
+func cronJob(name, schedule, spec string) string {
+	return fmt.Sprintf(`
+metadata: {name: %s}
+spec: {schedule: %q, %s jobTemplate: {spec: {template: {spec: {restartPolicy: Never, containers: [{name: c, image: i}]}}}}}`,
+		name, schedule, spec)
+}
+
+// The fake clock starts at midnight on 1 January 2000. This is the Job of the following minute.
+const firstTick = jobsPath + "/tick-15778081"
+
+func TestReplaceKeepsTheJobItJustStarted(t *testing.T) {
+	simulate(t, func(t *testing.T, c *cluster) {
+		c.create(cronJobsPath, cronJob("tick", "* * * * *", "concurrencyPolicy: Replace,"))
+		c.master.injectOnce(http.MethodPut, "/tick/status", fault{delay: 5 * time.Second, reject: http.StatusGatewayTimeout})
+		time.Sleep(61 * time.Second)
+		started := c.uid(firstTick)
+		time.Sleep(30 * time.Second)
+		if now := c.uid(firstTick); started == "" || now != started {
+			t.Errorf("job %q was replaced by %q", started, now)
+		}
+		c.expect(cronJobsPath+"/tick", "status.lastScheduleTime", "2000-01-01T00:01:00Z")
+	})
+}
+
+func TestScheduledTimeRunsOnceWithStaleCache(t *testing.T) {
+	simulate(t, func(t *testing.T, c *cluster) {
+		c.create(cronJobsPath, cronJob("tick", "* * * * *", ""))
+		time.Sleep(time.Second)
+		c.master.stall("cronjobs")
+		time.Sleep(time.Minute)
+		c.deleteWith(firstTick, metav1.DeletePropagationBackground)
+		time.Sleep(10 * time.Second)
+		c.expect(firstTick, "metadata.name", "")
+	})
+}
+
+// `kubectl create job --from=cronjob/tick` makes the CronJob the controller of a manual run.
+func TestManualJobIsNotSubjectToConcurrencyPolicy(t *testing.T) {
+	simulate(t, func(t *testing.T, c *cluster) {
+		for name, policy := range map[string]string{"a": "Forbid", "b": "Replace"} {
+			c.create(cronJobsPath, cronJob(name, "1 * * * *", "concurrencyPolicy: "+policy+","))
+			c.create(jobsPath, job(name+"-manual, "+c.ownedBy(cronJobsPath+"/"+name), ""))
+		}
+		time.Sleep(time.Minute)
+		c.holds(jobsPath, "a-15778081", "a-manual", "b-15778081", "b-manual")
 	})
 }
