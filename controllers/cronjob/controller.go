@@ -67,6 +67,9 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 		c.Recorder.Eventf(cron, corev1.EventTypeWarning, "UnparseableSchedule", "unparseable schedule %q: %v", cron.Spec.Schedule, err)
 		return nil
 	}
+	if times.Next(time.Now()).IsZero() {
+		c.Recorder.Eventf(cron, corev1.EventTypeWarning, "InvalidSchedule", "schedule %q matches no date in the next five years", cron.Spec.Schedule)
+	}
 	jobs, err := c.owned(ctx, cron)
 	if err != nil {
 		return err

@@ -98,3 +98,13 @@ func TestManualJobIsNotSubjectToConcurrencyPolicy(t *testing.T) {
 		c.holds(jobsPath, "a-15778081", "a-manual", "b-15778081", "b-manual")
 	})
 }
+
+func TestImpossibleScheduleGetsAnEvent(t *testing.T) {
+	simulate(t, func(t *testing.T, c *cluster) {
+		c.create(cronJobsPath, cronJob("never", "0 0 31 2 *", ""))
+		time.Sleep(time.Second)
+		if !c.hasEvent("InvalidSchedule") {
+			t.Error("no InvalidSchedule event")
+		}
+	})
+}
