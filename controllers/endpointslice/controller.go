@@ -6,6 +6,7 @@
 package endpointslice
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -28,20 +29,20 @@ import (
 
 const (
 	workers = 5
-	// The name by which the slices are marked as ours; Kubernetes' own, so that either finds the other's.
+	// managedBy is the label value of Kubernetes' controller, so that either takes over the other's slices.
 	managedBy = "endpointslice-controller.k8s.io"
-	// How many endpoints one slice holds.
+	// perSlice is the maximum number of endpoints in a slice.
 	perSlice = 100
 )
 
-// Controller is the shell around the library.
+// Controller feeds the library's reconciler from the informers.
 type Controller struct {
 	reconcile.Config
 	loop       *reconcile.Loop[cache.ObjectName]
 	services   corelisters.ServiceLister
 	pods       corelisters.PodLister
 	slices     discoverylisters.EndpointSliceLister
-	seen       *util.EndpointSliceTracker // what we wrote, so that a cache that is behind is recognised
+	seen       *util.EndpointSliceTracker // our own writes, to detect a stale cache
 	triggers   *util.TriggerTimeTracker
 	reconciler *endpointslice.Reconciler
 	log        logr.Logger
@@ -59,7 +60,8 @@ func New(cfg reconcile.Config) (*Controller, error) {
 		triggers: util.NewTriggerTimeTracker(),
 		log:      logr.FromSlogHandler(cfg.Logger.Handler()).WithValues("controller", "endpointslice"),
 	}
-	c.reconciler = endpointslice.NewReconciler(cfg.Client, core.Nodes().Lister(), perSlice, c.seen, topologycache.NewTopologyCache(), cfg.Recorder,
+	client := boundClient{cfg.Client, cmp.Or(cfg.Lifetime, context.Background())}
+	c.reconciler = endpointslice.NewReconciler(client, core.Nodes().Lister(), perSlice, c.seen, topologycache.NewTopologyCache(), cfg.Recorder,
 		managedBy, endpointslice.WithPreferSameTrafficDistributionEnabled(true))
 	c.loop = reconcile.NewLoop(cfg, "endpointslice", workers, c.reconcile)
 	c.loop.Await(core.Nodes().Informer().HasSynced)
@@ -82,22 +84,22 @@ func New(cfg reconcile.Config) (*Controller, error) {
 // Run works until ctx ends.
 func (c *Controller) Run(ctx context.Context) error { return c.loop.Run(ctx) }
 
-// sliceChanged repairs what others did to our slices; our own writes are known and cause nothing.
+// sliceChanged queues the Service of a slice that somebody else changed.
 func (c *Controller) sliceChanged(old, new *discoveryv1.EndpointSlice) {
 	switch {
 	case new == nil:
 		if c.reconciler.ManagedByController(old) && c.seen.Has(old) && !c.seen.HandleDeletion(old) {
-			c.wake(old)
+			c.enqueueService(old)
 		}
 	case old != nil && c.reconciler.ManagedByChanged(old, new):
-		c.wake(old)
-		c.wake(new)
+		c.enqueueService(old)
+		c.enqueueService(new)
 	case c.reconciler.ManagedByController(new) && c.seen.ShouldSync(new):
-		c.wake(new)
+		c.enqueueService(new)
 	}
 }
 
-func (c *Controller) wake(slice *discoveryv1.EndpointSlice) {
+func (c *Controller) enqueueService(slice *discoveryv1.EndpointSlice) {
 	if name := slice.Labels[discoveryv1.LabelServiceName]; name != "" {
 		// Several slices often change together.
 		c.loop.AddAfter(cache.NewObjectName(slice.Namespace, name), time.Second)
@@ -107,7 +109,7 @@ func (c *Controller) wake(slice *discoveryv1.EndpointSlice) {
 func (c *Controller) reconcile(_ context.Context, key cache.ObjectName) error {
 	svc, err := c.services.Services(key.Namespace).Get(key.Name)
 	if apierrors.IsNotFound(err) {
-		// The slices themselves go with their owner, by garbage collection.
+		// The garbage collector deletes the slices.
 		c.triggers.DeleteService(key.Parts())
 		c.reconciler.DeleteService(key.Parts())
 		c.seen.DeleteService(key.Parts())

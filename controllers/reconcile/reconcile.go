@@ -30,7 +30,7 @@ import (
 	"github.com/xebec-io/xebec/internal/informer"
 )
 
-// Config is what every controller is made of. The informers are started after all controllers were built.
+// Config is what every controller needs. The informers are started after the controller is built.
 type Config struct {
 	Client    kubernetes.Interface
 	Informers informers.SharedInformerFactory
@@ -42,7 +42,7 @@ type Config struct {
 	Lifetime context.Context
 }
 
-// The longest wait between two tries of a key that keeps failing.
+// maxRetry is the longest back-off for a key that keeps failing.
 const maxRetry = time.Minute
 
 // A reconciliation that takes longer marks its controller as stuck.
@@ -59,9 +59,9 @@ type Loop[K comparable] struct {
 	synced    []cache.InformerSynced
 }
 
-// NewLoop makes a loop that runs at most workers reconciliations at a time.
+// NewLoop returns a loop that runs at most workers reconciliations at a time.
 func NewLoop[K comparable](cfg Config, name string, workers int, reconcile func(context.Context, K) error) *Loop[K] {
-	return &Loop[K]{
+	l := &Loop[K]{
 		name:      name,
 		lifetime:  cmp.Or(cfg.Lifetime, context.Background()),
 		workers:   workers,
@@ -72,10 +72,13 @@ func NewLoop[K comparable](cfg Config, name string, workers int, reconcile func(
 			workqueue.TypedRateLimitingQueueConfig[K]{Name: name, MetricsProvider: cfg.Queues},
 		),
 	}
+	context.AfterFunc(l.lifetime, l.queue.ShutDown) // its goroutines must end even if Run is never called
+	return l
 }
 
-// Watch calls changed for each change that source sees, the objects that exist at the start included. old is nil for an object that is
-// new, and new is nil for one that is gone. The loop's workers start only when changed has been called for all that existed.
+// Watch calls changed for each event of source, including the initial objects. old is nil for an
+// added object, and new is nil for a deleted one. The loop's workers start only after changed has
+// been called for all initial objects.
 func Watch[K comparable, T any](l *Loop[K], source cache.SharedInformer, changed func(old, new *T)) error {
 	synced, err := informer.Watch(l.lifetime, source, changed)
 	if err != nil {
@@ -85,13 +88,13 @@ func Watch[K comparable, T any](l *Loop[K], source cache.SharedInformer, changed
 	return nil
 }
 
-// Await makes the workers wait for a cache that is read but causes no work by itself.
+// Await makes the workers wait until a cache has synced that is read but has no event handler.
 func (l *Loop[K]) Await(synced cache.InformerSynced) { l.synced = append(l.synced, synced) }
 
-// Add asks for a look at key.
+// Add queues key.
 func (l *Loop[K]) Add(key K) { l.queue.Add(key) }
 
-// AddAfter asks for a look at key once d has passed.
+// AddAfter queues key once d has passed.
 func (l *Loop[K]) AddAfter(key K, d time.Duration) { l.queue.AddAfter(key, d) }
 
 // Run works until ctx ends.
@@ -101,7 +104,7 @@ func (l *Loop[K]) Run(ctx context.Context) error {
 	if !cache.WaitForCacheSync(ctx.Done(), l.synced...) {
 		return nil // only the end of ctx breaks the wait
 	}
-	l.logger.Debug("caches are filled")
+	l.logger.Debug("controller caches synced")
 	var workers errgroup.Group
 	for range l.workers {
 		workers.Go(func() error {
@@ -115,7 +118,7 @@ func (l *Loop[K]) Run(ctx context.Context) error {
 
 func (l *Loop[K]) next(ctx context.Context) bool {
 	key, shutdown := l.queue.Get()
-	if shutdown {
+	if shutdown || ctx.Err() != nil { // a queue that is shut down still hands out its remaining keys
 		return false
 	}
 	defer l.queue.Done(key)
@@ -126,7 +129,7 @@ func (l *Loop[K]) next(ctx context.Context) bool {
 	case ctx.Err() != nil:
 	default:
 		l.queue.AddRateLimited(key)
-		// A conflict means that our cache was behind: the retry will see the newer object, and nobody needs to read of it.
+		// A conflict only means that the cache was stale. The retry will see the newer object.
 		level := slog.LevelWarn
 		if apierrors.IsConflict(err) || errors.Is(err, ErrStale) {
 			level = slog.LevelDebug
@@ -147,5 +150,6 @@ func (l *Loop[K]) guard(ctx context.Context, key K) error {
 	return err
 }
 
-// ErrStale is returned by a reconcile function that saw that its cache has not caught up with what it did itself.
+// ErrStale is returned by a reconcile function that finds its cache to be behind the server. The key
+// is retried without a warning.
 var ErrStale = errors.New("the cache is behind")

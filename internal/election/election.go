@@ -1,8 +1,14 @@
-// Package election lets one process of several do a job at a time. The seat is a Lease object in the API, so that whoever can
-// reach the API agrees on who holds it.
+// Package election runs a function in one process of several at a time. The leader holds a Lease
+// object and renews it; the others take over when they have seen no renewal for the lease duration.
 //
-// What Run promises: lead is running only while this process holds the Lease; the Lease is given back only after lead has
-// returned, so that a successor never works beside it; and when the Lease is lost, lead is cancelled before others may take over.
+// [Run] calls lead only after it has acquired the Lease. It cancels lead before the Lease can expire
+// for the others, and releases the Lease only after lead has returned.
+//
+// The package does not guarantee mutual exclusion, because there is no fencing: the API server does
+// not check that a write comes from the current leader. Two leaders can overlap if a process is
+// paused for longer than the lease duration, if clocks run at very different rates (their offsets do
+// not matter), if lead is slow to return, or if a request that it has sent is applied late. Writes
+// that must not be repeated need their own preconditions.
 package election
 
 import (
@@ -10,6 +16,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync"
 	"time"
 
 	"github.com/go-logr/logr"
@@ -22,10 +29,10 @@ import (
 	"github.com/xebec-io/xebec/internal/component"
 )
 
-// Config names the seat and the candidate.
+// Config names the Lease and the candidate.
 type Config struct {
 	Client    kubernetes.Interface
-	Namespace string // where the Lease lives; "kube-system" when empty
+	Namespace string // of the Lease; "kube-system" when empty
 	Name      string // of the Lease
 	Identity  string // of this candidate; no two may share one
 
@@ -33,11 +40,12 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// Timing says how fast a leader that fell silent is replaced. Zero values mean Kubernetes' own: 15 s, 10 s, 2 s.
+// Timing says how fast an unresponsive leader is replaced. The defaults are those of Kubernetes:
+// 15 s, 10 s and 2 s.
 type Timing struct {
-	Lease time.Duration // others wait this long after the last renewal before they take the seat
+	Lease time.Duration // others wait this long after the last renewal before they take over
 	Renew time.Duration // a leader that cannot renew for this long steps down; shorter than Lease
-	Retry time.Duration // between two tries to renew or to take the seat
+	Retry time.Duration // between two attempts to renew or acquire the Lease
 }
 
 func (t Timing) orDefault() Timing {
@@ -53,8 +61,8 @@ func (t Timing) orDefault() Timing {
 	return t
 }
 
-// Run campaigns until ctx ends, and calls lead each time this process wins the seat. It returns nil when ctx ended, and lead's
-// error when lead ended by itself with one.
+// Run campaigns until ctx ends, and calls lead each time this process becomes the leader. It returns
+// nil when ctx ends, and the error of lead if that fails.
 func Run(ctx context.Context, cfg Config, lead func(context.Context) error) error {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
@@ -73,27 +81,29 @@ func Run(ctx context.Context, cfg Config, lead func(context.Context) error) erro
 	return nil
 }
 
-// term is one campaign and, when it is won, one time in office. The elector runs on a context of its own, because it gives the
-// Lease back as soon as its context ends, and that must wait for lead.
+// term campaigns once and, if it wins, runs lead.
 func term(ctx context.Context, cfg Config, lead func(context.Context) error) error {
-	logger := cfg.Logger.With("lease", cfg.Name)
-	quiet := klog.NewContext(context.WithoutCancel(ctx), logr.Discard()) // the elector's own log would repeat ours
-	seat, vacate := context.WithCancel(quiet)
-	defer vacate()
-
-	won := make(chan context.Context, 1) // the context ends when the Lease is lost
-	timing := cfg.Timing.orDefault()
-	elector, err := leaderelection.NewLeaderElector(leaderelection.LeaderElectionConfig{
-		Name: cfg.Name,
-		Lock: &resourcelock.LeaseLock{
+	logger, timing := cfg.Logger.With("lease", cfg.Name), cfg.Timing.orDefault()
+	work, stopWork := context.WithCancel(ctx)
+	defer stopWork()
+	lock := &expiringLock{
+		Interface: &resourcelock.LeaseLock{
 			LeaseMeta:  metav1.ObjectMeta{Namespace: cfg.Namespace, Name: cfg.Name},
 			Client:     cfg.Client.CoordinationV1(),
 			LockConfig: resourcelock.ResourceLockConfig{Identity: cfg.Identity},
 		},
-		LeaseDuration:   timing.Lease,
-		RenewDeadline:   timing.Renew,
-		RetryPeriod:     timing.Retry,
-		ReleaseOnCancel: true,
+		validity: (timing.Lease + timing.Renew) / 2,
+		expired:  stopWork,
+	}
+	won := make(chan context.Context, 1) // the context ends when the Lease is lost
+	// ReleaseOnCancel is not used. It releases before it cancels the leader's context, also after a
+	// failed renewal, and can then clear the Lease of a successor.
+	elector, err := leaderelection.NewLeaderElector(leaderelection.LeaderElectionConfig{
+		Name:          cfg.Name,
+		Lock:          lock,
+		LeaseDuration: timing.Lease,
+		RenewDeadline: timing.Renew,
+		RetryPeriod:   timing.Retry,
 		Callbacks: leaderelection.LeaderCallbacks{
 			OnStartedLeading: func(held context.Context) { won <- held },
 			OnStoppedLeading: func() {},
@@ -102,28 +112,28 @@ func term(ctx context.Context, cfg Config, lead func(context.Context) error) err
 	if err != nil {
 		return fmt.Errorf("campaign for %s: %w", cfg.Name, err)
 	}
-	over := make(chan struct{}) // closed when the elector has ended, the Lease given back
-	go func() {
-		defer close(over)
-		elector.Run(seat)
+
+	// The elector outlives ctx: it renews the Lease until lead has returned. Its log would repeat ours.
+	detached := klog.NewContext(context.WithoutCancel(ctx), logr.Discard())
+	electing, stopElecting := context.WithCancel(detached)
+	var running sync.WaitGroup
+	running.Go(func() { elector.Run(electing) })
+	defer func() {
+		stopElecting()
+		running.Wait()
+		if err := lock.release(detached); err != nil {
+			logger.Warn("leader election failed to release the lease, which will expire", "err", err)
+		}
 	}()
 
 	select {
-	case <-ctx.Done():
-		vacate()
-		<-over
+	case <-work.Done():
 		return nil
 	case held := <-won:
-		logger.Info("leading", "identity", cfg.Identity)
-		work, stop := context.WithCancel(ctx)
-		lost := context.AfterFunc(held, stop)
-		err := component.Catch(func() error { return lead(work) }) // the Lease is released after a panic, too
-		lost()
-		stop()
-		vacate()
-		<-over
-		logger.Info("not leading any more", "identity", cfg.Identity)
-		if err != nil && !errors.Is(err, context.Canceled) {
+		logger.Info("leader election won", "identity", cfg.Identity)
+		defer logger.Info("leadership ended", "identity", cfg.Identity)
+		defer context.AfterFunc(held, stopWork)()
+		if err := component.Catch(func() error { return lead(work) }); !errors.Is(err, context.Canceled) {
 			return err
 		}
 		return nil

@@ -10,7 +10,8 @@ import (
 	"k8s.io/client-go/kubernetes/fake"
 )
 
-// One of two leads; when it stops, it gives the seat back after its work has ended, and the other one takes over without waiting for the lease to run out.
+// A leader that stops releases the Lease after its work has ended, and the other candidate takes
+// over without waiting for the Lease to expire.
 func TestSuccession(t *testing.T) {
 	api := fake.NewClientset()
 	timing := Timing{Lease: time.Hour, Renew: 30 * time.Minute, Retry: 5 * time.Millisecond}
@@ -29,7 +30,7 @@ func TestSuccession(t *testing.T) {
 	ctx := t.Context()
 	run := func(ctx context.Context, name string, started, ended chan struct{}) {
 		defer close(ended)
-		if err := Run(ctx, Config{Client: api, Name: "seat", Identity: name, Timing: timing}, lead(started)); err != nil {
+		if err := Run(ctx, Config{Client: api, Name: "test", Identity: name, Timing: timing}, lead(started)); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -50,7 +51,7 @@ func TestSuccession(t *testing.T) {
 
 func TestFailureOfTheWork(t *testing.T) {
 	broken := errors.New("broken")
-	err := Run(t.Context(), Config{Client: fake.NewClientset(), Name: "seat", Identity: "one"}, func(context.Context) error { return broken })
+	err := Run(t.Context(), Config{Client: fake.NewClientset(), Name: "test", Identity: "one"}, func(context.Context) error { return broken })
 	if !errors.Is(err, broken) {
 		t.Errorf("Run returned %v, want the error of the work", err)
 	}
