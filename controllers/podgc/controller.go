@@ -1,6 +1,7 @@
 package podgc
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -20,13 +21,13 @@ import (
 
 const (
 	interval = 20 * time.Second
-	// How long a node must be missing before it counts as gone: it may only be registering anew.
+	// quarantine is how long a node must be missing to count as deleted. It may register again.
 	quarantine = 40 * time.Second
-	// How many ended pods are kept.
+	// keep is how many terminated pods are kept.
 	keep = 12500
 )
 
-// Controller is the shell around choose. It has no queue: it looks at all pods now and then.
+// Controller has no queue: it checks all pods at a fixed interval.
 type Controller struct {
 	reconcile.Config
 	pods    corelisters.PodLister
@@ -56,7 +57,7 @@ func (c *Controller) Run(ctx context.Context) error {
 	defer tick.Stop()
 	for {
 		if err := c.collect(ctx); err != nil && ctx.Err() == nil {
-			c.Logger.Warn("cannot remove all dead pods, will retry", "err", err)
+			c.Logger.Warn("pod garbage collection failed, will retry", "err", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -66,61 +67,70 @@ func (c *Controller) Run(ctx context.Context) error {
 	}
 }
 
+// collect does one round. A pod or node that fails does not hold up the others.
 func (c *Controller) collect(ctx context.Context) error {
 	pods, err := c.pods.List(labels.Everything())
 	if err != nil {
 		return err
 	}
-	gone, err := c.gone(ctx, pods, time.Now())
-	if err != nil {
-		return err
-	}
-	for _, g := range choose(pods, func(node string) bool { return gone[node] }, keep) {
-		if err := c.remove(ctx, g); err != nil {
-			return err
+	nodes, err := c.nodeStates(ctx, pods, time.Now())
+	for _, g := range choose(pods, nodes, keep) {
+		if ctx.Err() != nil {
+			break
+		}
+		if failed := c.remove(ctx, g, nodes[g.pod.Spec.NodeName]); failed != nil {
+			err = failed
 		}
 	}
-	return nil
+	return err
 }
 
-// gone returns the nodes that pods name and that have been missing for long, also by the server's word.
-func (c *Controller) gone(ctx context.Context, pods []*corev1.Pod, now time.Time) (map[string]bool, error) {
-	missing, gone := map[string]time.Time{}, map[string]bool{}
+// nodeStates returns the states of the pods' nodes. Any state but inService leads to forced
+// deletions, so it is confirmed with the server.
+func (c *Controller) nodeStates(ctx context.Context, pods []*corev1.Pod, now time.Time) (states map[string]nodeState, err error) {
+	states = map[string]nodeState{}
+	missing := map[string]time.Time{}
 	for _, p := range pods {
 		name := p.Spec.NodeName
-		if _, seen := missing[name]; seen || name == "" {
+		if _, seen := states[name]; seen || name == "" {
 			continue
 		}
-		if _, err := c.nodes.Get(name); !apierrors.IsNotFound(err) {
+		states[name] = inService
+		cached, notCached := c.nodes.Get(name)
+		if notCached != nil {
+			missing[name] = cmp.Or(c.missing[name], now)
+			if now.Sub(missing[name]) < quarantine {
+				continue
+			}
+		} else if stateOf(cached) == inService {
 			continue
 		}
-		since, known := c.missing[name]
-		if !known {
-			since = now
+		switch live, failed := c.Client.CoreV1().Nodes().Get(ctx, name, metav1.GetOptions{}); {
+		case failed == nil:
+			states[name] = stateOf(live)
+		case !apierrors.IsNotFound(failed):
+			err = fmt.Errorf("get node %s: %w", name, failed)
+		case notCached != nil:
+			states[name] = deleted
 		}
-		missing[name] = since
-		if now.Sub(since) < quarantine {
-			continue
-		}
-		_, err := c.Client.CoreV1().Nodes().Get(ctx, name, metav1.GetOptions{})
-		if err != nil && !apierrors.IsNotFound(err) {
-			return nil, fmt.Errorf("is node %s gone? %w", name, err)
-		}
-		gone[name] = err != nil
 	}
 	c.missing = missing
-	return gone, nil
+	return states, err
 }
 
-func (c *Controller) remove(ctx context.Context, g garbage) error {
+func (c *Controller) remove(ctx context.Context, g garbage, node nodeState) error {
 	api := c.Client.CoreV1().Pods(g.pod.Namespace)
 	if g.lost {
-		patch, err := json.Marshal(map[string]any{
-			"metadata": map[string]any{"uid": g.pod.UID},
-			"status": map[string]any{"phase": corev1.PodFailed, "conditions": []corev1.PodCondition{{
+		status := map[string]any{"phase": corev1.PodFailed}
+		if node == deleted {
+			status["conditions"] = []corev1.PodCondition{{
 				Type: corev1.DisruptionTarget, Status: corev1.ConditionTrue, Reason: "DeletionByPodGC", Message: "PodGC: node no longer exists",
 				ObservedGeneration: g.pod.Generation, LastTransitionTime: metav1.Now(),
-			}}},
+			}}
+		}
+		// The resourceVersion keeps a pod that has succeeded meanwhile from being marked as failed.
+		patch, err := json.Marshal(map[string]any{
+			"metadata": map[string]any{"uid": g.pod.UID, "resourceVersion": g.pod.ResourceVersion}, "status": status,
 		})
 		if err != nil {
 			return err
@@ -133,6 +143,6 @@ func (c *Controller) remove(ctx context.Context, g garbage) error {
 	if err != nil && !apierrors.IsNotFound(err) {
 		return fmt.Errorf("remove pod %s/%s: %w", g.pod.Namespace, g.pod.Name, err)
 	}
-	c.Logger.Info("removed a dead pod", "pod", cache.MetaObjectToName(g.pod), "node", g.pod.Spec.NodeName)
+	c.Logger.Info("pod garbage collector removed a pod", "pod", cache.MetaObjectToName(g.pod), "node", g.pod.Spec.NodeName)
 	return nil
 }

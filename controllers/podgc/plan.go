@@ -1,6 +1,6 @@
 // Package podgc is the pod garbage collector. It deletes pods whose node no longer exists,
-// terminating pods that were never scheduled, and the oldest terminated pods when there are too
-// many.
+// terminating pods on nodes that are out of service, terminating pods that were never scheduled, and
+// the oldest terminated pods when there are too many.
 package podgc
 
 import (
@@ -15,15 +15,34 @@ import (
 // garbage is a pod to be removed.
 type garbage struct {
 	pod  *corev1.Pod
-	lost bool // its node is gone: it did not end by itself, and that is to be written on it
+	lost bool // it has not terminated, and its node will never report that: mark it as failed
 }
 
-// choose returns what can go. gone reports whether a node is known not to exist; keep is how many ended pods may stay for people to look at.
-func choose(pods []*corev1.Pod, gone func(node string) bool, keep int) (chosen []garbage) {
+// nodeState says whether a node can still confirm the termination of its pods.
+type nodeState int
+
+const (
+	inService    nodeState = iota
+	outOfService           // an operator has declared that the node is shut down
+	deleted
+)
+
+func stateOf(node *corev1.Node) nodeState {
+	ready := slices.ContainsFunc(node.Status.Conditions, func(c corev1.NodeCondition) bool {
+		return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
+	})
+	if !ready && slices.ContainsFunc(node.Spec.Taints, func(t corev1.Taint) bool { return t.Key == corev1.TaintNodeOutOfService }) {
+		return outOfService
+	}
+	return inService
+}
+
+// choose returns the pods to remove. keep is how many terminated pods may stay for inspection.
+func choose(pods []*corev1.Pod, nodes map[string]nodeState, keep int) (chosen []garbage) {
 	var ended []*corev1.Pod
 	for _, p := range pods {
 		switch {
-		case p.Spec.NodeName != "" && gone(p.Spec.NodeName):
+		case nodes[p.Spec.NodeName] == deleted, nodes[p.Spec.NodeName] == outOfService && p.DeletionTimestamp != nil:
 			chosen = append(chosen, garbage{pod: p, lost: !pod.Terminal(p)})
 		case p.Spec.NodeName == "" && p.DeletionTimestamp != nil:
 			chosen = append(chosen, garbage{pod: p})
@@ -32,7 +51,7 @@ func choose(pods []*corev1.Pod, gone func(node string) bool, keep int) (chosen [
 		}
 	}
 	slices.SortFunc(ended, func(a, b *corev1.Pod) int {
-		evicted := func(p *corev1.Pod) int { // says least, goes first
+		evicted := func(p *corev1.Pod) int { // evicted pods have no logs and go first
 			if p.Status.Reason == "Evicted" {
 				return 0
 			}

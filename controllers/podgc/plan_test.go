@@ -31,14 +31,16 @@ func TestChoose(t *testing.T) {
 		made("waits", "", corev1.PodPending, time.Hour, false),
 		made("new", "here", corev1.PodSucceeded, time.Minute, false),
 		made("old", "here", corev1.PodSucceeded, time.Hour, false),
-		made("leaves", "here", corev1.PodSucceeded, time.Hour, true), // its kubelet is at it
+		made("leaves", "here", corev1.PodSucceeded, time.Hour, true), // its kubelet will remove it
+		made("tolerates", "off", corev1.PodRunning, time.Hour, false),
+		made("stuck", "off", corev1.PodRunning, time.Hour, true),
 		evicted,
 	}
 	var got []string
-	for _, g := range choose(pods, func(node string) bool { return node == "gone" }, 1) {
+	for _, g := range choose(pods, map[string]nodeState{"gone": deleted, "off": outOfService}, 1) {
 		got = append(got, fmt.Sprintf("%s %v", g.pod.Name, g.lost))
 	}
-	want := "[stranded true done-there false never-placed false evicted false old false]"
+	want := "[stranded true done-there false never-placed false stuck true evicted false old false]"
 	if fmt.Sprint(got) != want {
 		t.Errorf("chosen:\n %v\nwant\n %s", got, want)
 	}
