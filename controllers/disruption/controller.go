@@ -1,29 +1,30 @@
 package disruption
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	policyv1 "k8s.io/api/policy/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
-	"k8s.io/apimachinery/pkg/types"
 	appslisters "k8s.io/client-go/listers/apps/v1"
 	corelisters "k8s.io/client-go/listers/core/v1"
 	policylisters "k8s.io/client-go/listers/policy/v1"
 	"k8s.io/client-go/tools/cache"
-	"k8s.io/utils/ptr"
 
 	"github.com/xebec-io/xebec/controllers/reconcile"
 )
 
 const workers = 2
 
-// Controller is the shell around status.
+// Controller keeps the status of all budgets up to date.
 type Controller struct {
 	reconcile.Config
 	loop *reconcile.Loop[cache.ObjectName]
@@ -45,12 +46,11 @@ func New(cfg reconcile.Config) (*Controller, error) {
 		stateful: apps.StatefulSets().Lister(), replication: cfg.Informers.Core().V1().ReplicationControllers().Lister(),
 	}
 	c.loop = reconcile.NewLoop(cfg, "disruption", workers, c.reconcile)
-	for _, owners := range []cache.SharedIndexInformer{
-		apps.ReplicaSets().Informer(), apps.Deployments().Informer(), apps.StatefulSets().Informer(), cfg.Informers.Core().V1().ReplicationControllers().Informer(),
-	} {
-		c.loop.Await(owners.HasSynced)
-	}
 	return c, errors.Join(
+		watchScale[appsv1.Deployment](c, apps.Deployments().Informer()),
+		watchScale[appsv1.ReplicaSet](c, apps.ReplicaSets().Informer()),
+		watchScale[appsv1.StatefulSet](c, apps.StatefulSets().Informer()),
+		watchScale[corev1.ReplicationController](c, cfg.Informers.Core().V1().ReplicationControllers().Informer()),
 		reconcile.Watch(c.loop, budgets.Informer(), func(_, new *policyv1.PodDisruptionBudget) {
 			if new != nil {
 				c.loop.Add(cache.MetaObjectToName(new))
@@ -59,7 +59,7 @@ func New(cfg reconcile.Config) (*Controller, error) {
 		reconcile.Watch(c.loop, pods.Informer(), func(old, new *corev1.Pod) {
 			for _, p := range []*corev1.Pod{old, new} {
 				if p != nil {
-					c.concern(p)
+					c.enqueueBudgets(p.Namespace, func(b *policyv1.PodDisruptionBudget) bool { return selects(b, p) })
 				}
 			}
 		}),
@@ -69,17 +69,18 @@ func New(cfg reconcile.Config) (*Controller, error) {
 // Run works until ctx ends.
 func (c *Controller) Run(ctx context.Context) error { return c.loop.Run(ctx) }
 
-// concern adds the budgets that select a pod.
-func (c *Controller) concern(p *corev1.Pod) {
-	all, err := c.budgets.PodDisruptionBudgets(p.Namespace).List(labels.Everything())
-	if err != nil {
-		return // the cache has no errors
-	}
+func (c *Controller) enqueueBudgets(namespace string, affected func(*policyv1.PodDisruptionBudget) bool) {
+	all, _ := c.budgets.PodDisruptionBudgets(namespace).List(labels.Everything()) // a lister does not fail
 	for _, b := range all {
-		if selector, err := metav1.LabelSelectorAsSelector(b.Spec.Selector); err == nil && selector.Matches(labels.Set(p.Labels)) {
+		if affected(b) {
 			c.loop.Add(cache.MetaObjectToName(b))
 		}
 	}
+}
+
+func selects(b *policyv1.PodDisruptionBudget, p *corev1.Pod) bool {
+	selector, err := metav1.LabelSelectorAsSelector(b.Spec.Selector)
+	return err == nil && selector.Matches(labels.Set(p.Labels))
 }
 
 func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error {
@@ -90,50 +91,52 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 	if err != nil {
 		return err
 	}
-	selector, err := metav1.LabelSelectorAsSelector(b.Spec.Selector)
-	if err != nil {
-		return fmt.Errorf("read the selector: %w", err)
+	var s policyv1.PodDisruptionBudgetStatus
+	var again time.Duration
+	o, err := c.observe(ctx, b)
+	if err == nil {
+		s, again, err = status(o)
 	}
-	pods, err := c.pods.Pods(key.Namespace).List(selector)
 	if err != nil {
-		return err
-	}
-	s, again, err := status(observed{budget: b, pods: pods, scale: scaleOf(pods, c.wanted), now: time.Now()})
-	if err != nil {
-		return err
+		s = failSafe(b, err)
 	}
 	if again > 0 {
 		c.loop.AddAfter(key, again)
 	}
-	return reconcile.Report(ctx, b, s, func(b *policyv1.PodDisruptionBudget) *policyv1.PodDisruptionBudgetStatus { return &b.Status },
-		c.Client.PolicyV1().PodDisruptionBudgets(key.Namespace).UpdateStatus)
+	statusOf := func(b *policyv1.PodDisruptionBudget) *policyv1.PodDisruptionBudgetStatus { return &b.Status }
+	return errors.Join(err, reconcile.Report(ctx, b, s, statusOf, c.Client.PolicyV1().PodDisruptionBudgets(key.Namespace).UpdateStatus))
 }
 
-// wanted returns how many pods the owner of a pod wants: of a replica set that belongs to a deployment, the deployment.
-func (c *Controller) wanted(namespace string, owner *metav1.OwnerReference) (types.UID, int, bool) {
-	count := func(uid types.UID, replicas *int32) (types.UID, int, bool) {
-		return uid, int(ptr.Deref(replicas, 1)), uid == owner.UID
+// observe collects what the budget's status depends on.
+func (c *Controller) observe(ctx context.Context, b *policyv1.PodDisruptionBudget) (o observed, err error) {
+	o = observed{budget: b, now: time.Now()}
+	selector, err := metav1.LabelSelectorAsSelector(b.Spec.Selector)
+	if err != nil {
+		return o, fmt.Errorf("parse the selector: %w", err)
 	}
-	switch owner.Kind {
-	case "ReplicaSet":
-		set, err := c.sets.ReplicaSets(namespace).Get(owner.Name)
-		if err != nil || set.UID != owner.UID {
-			return "", 0, false
-		}
-		if above := metav1.GetControllerOfNoCopy(set); above != nil && above.Kind == "Deployment" {
-			if d, err := c.deployments.Deployments(namespace).Get(above.Name); err == nil && d.UID == above.UID {
-				return d.UID, int(ptr.Deref(d.Spec.Replicas, 1)), true
+	if o.pods, err = c.pods.Pods(b.Namespace).List(selector); err != nil {
+		return o, err
+	}
+	// An error goes into the status, so it must name the same pod each time.
+	slices.SortFunc(o.pods, func(a, b *corev1.Pod) int { return cmp.Compare(a.Name, b.Name) })
+	for _, p := range o.pods {
+		// An evicted pod counts again after evictionTime. Check that its deletion really failed,
+		// and is not just missing from the cache.
+		if since, ok := b.Status.DisruptedPods[p.Name]; ok && p.DeletionTimestamp == nil && o.now.Sub(since.Time) >= evictionTime {
+			live, err := c.Client.CoreV1().Pods(p.Namespace).Get(ctx, p.Name, metav1.GetOptions{})
+			if apierrors.IsNotFound(err) || err == nil && (live.UID != p.UID || live.DeletionTimestamp != nil) {
+				err = reconcile.ErrStale
+			}
+			if err != nil {
+				return o, fmt.Errorf("check evicted pod %s: %w", p.Name, err)
 			}
 		}
-		return count(set.UID, set.Spec.Replicas)
-	case "StatefulSet":
-		if set, err := c.stateful.StatefulSets(namespace).Get(owner.Name); err == nil {
-			return count(set.UID, set.Spec.Replicas)
-		}
-	case "ReplicationController":
-		if r, err := c.replication.ReplicationControllers(namespace).Get(owner.Name); err == nil {
-			return count(r.UID, r.Spec.Replicas)
+	}
+	if usesScale(b) {
+		s := &scales{Controller: c, namespace: b.Namespace}
+		if o.scale, err = s.sum(ctx, o.pods); s.polled {
+			c.loop.AddAfter(cache.MetaObjectToName(b), scaleRecheck)
 		}
 	}
-	return "", 0, false
+	return o, err
 }

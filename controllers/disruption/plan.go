@@ -8,32 +8,32 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	policyv1 "k8s.io/api/policy/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/intstr"
 	"k8s.io/component-helpers/apps/poddisruptionbudget"
 
 	"github.com/xebec-io/xebec/controllers/pod"
 )
 
-// evictionTime is how long an evicted pod may take until its deletion shows. After that it counts again.
+// evictionTime is how long an evicted pod may take to show its deletion. Then it counts again.
 const evictionTime = 2 * time.Minute
 
-// observed is everything that decides about a budget.
+// observed is everything that a budget's status depends on.
 type observed struct {
 	budget *policyv1.PodDisruptionBudget
 	pods   []*corev1.Pod // those that the budget selects
-	scale  int           // how many replicas their owners want, together
+	scale  int           // the sum of their controllers' desired replicas
 	now    time.Time
 }
 
-// status is what the budget's status should be. again is when to look anew though nothing changes; 0: never.
+// status computes the budget's status. again is when it changes without an event; 0 means never.
 func status(o observed) (s policyv1.PodDisruptionBudgetStatus, again time.Duration, err error) {
 	expected, desired, err := o.desired()
 	if err != nil {
 		return s, 0, err
 	}
-	leaving := map[string]metav1.Time{} // evicted, and not seen as such in the pod
+	leaving := map[string]metav1.Time{} // evicted, but not yet seen as terminating
 	healthy := 0
 	for _, p := range o.pods {
 		if p.DeletionTimestamp != nil {
@@ -84,19 +84,18 @@ func (o observed) desired() (expected, healthy int, err error) {
 	}
 }
 
-// scaleOf adds up what the owners of pods want. Pods without an owner, or with one that has no number, count for nothing.
-func scaleOf(pods []*corev1.Pod, wanted func(namespace string, owner *metav1.OwnerReference) (types.UID, int, bool)) int {
-	sum, seen := 0, map[types.UID]bool{}
-	for _, p := range pods {
-		owner := metav1.GetControllerOfNoCopy(p)
-		if owner == nil {
-			continue
-		}
-		uid, n, ok := wanted(p.Namespace, owner)
-		if ok && !seen[uid] {
-			seen[uid] = true
-			sum += n
-		}
-	}
-	return sum
+// usesScale reports whether a budget is relative to the desired replicas of the pods' controllers.
+func usesScale(b *policyv1.PodDisruptionBudget) bool {
+	return b.Spec.MaxUnavailable != nil || b.Spec.MinAvailable != nil && b.Spec.MinAvailable.Type == intstr.String
+}
+
+// failSafe returns the status of a budget that cannot be computed. It allows no eviction.
+func failSafe(b *policyv1.PodDisruptionBudget, cause error) policyv1.PodDisruptionBudgetStatus {
+	s := *b.Status.DeepCopy()
+	s.DisruptionsAllowed = 0
+	meta.SetStatusCondition(&s.Conditions, metav1.Condition{
+		Type: policyv1.DisruptionAllowedCondition, Status: metav1.ConditionFalse, ObservedGeneration: s.ObservedGeneration,
+		Reason: policyv1.SyncFailedReason, Message: cause.Error(),
+	})
+	return s
 }

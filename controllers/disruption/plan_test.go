@@ -8,7 +8,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	policyv1 "k8s.io/api/policy/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/intstr"
 )
 
@@ -57,23 +56,5 @@ func TestStatus(t *testing.T) {
 				t.Errorf("the condition is %+v", s.Conditions)
 			}
 		})
-	}
-}
-
-func TestScale(t *testing.T) {
-	var pods []*corev1.Pod
-	for _, owner := range []string{"a", "a", "b", "unknown", ""} {
-		p := &corev1.Pod{}
-		if owner != "" {
-			p.OwnerReferences = []metav1.OwnerReference{{UID: types.UID(owner), Controller: new(true)}}
-		}
-		pods = append(pods, p)
-	}
-	got := scaleOf(pods, func(_ string, owner *metav1.OwnerReference) (types.UID, int, bool) {
-		n, ok := map[types.UID]int{"a": 3, "b": 4}[owner.UID]
-		return owner.UID, n, ok
-	})
-	if got != 7 {
-		t.Errorf("the owners want %d, want 7", got)
 	}
 }

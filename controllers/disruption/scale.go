@@ -1,0 +1,150 @@
+package disruption
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+	autoscalingv1 "k8s.io/api/autoscaling/v1"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/tools/cache"
+	"k8s.io/utils/ptr"
+
+	"github.com/xebec-io/xebec/controllers/reconcile"
+)
+
+// scaleRecheck is how often the scale of an owner is read that no informer watches.
+const scaleRecheck = 30 * time.Second
+
+// scales finds out, for one reconciliation, how many replicas the owners of some pods want.
+type scales struct {
+	*Controller
+	namespace string
+	polled    bool // a scale subresource was read
+}
+
+// sum adds up the replicas of the pods' controllers. Pods without a controller add nothing. A
+// controller whose scale is unknown is an error, because too low a sum allows too many evictions.
+func (s *scales) sum(ctx context.Context, pods []*corev1.Pod) (sum int, err error) {
+	seen := map[types.UID]bool{}
+	for _, p := range pods {
+		ref := s.workloadOf(p)
+		if ref == nil || seen[ref.UID] {
+			continue
+		}
+		seen[ref.UID] = true
+		uid, replicas, err := s.replicas(ctx, ref)
+		if err == nil && uid != ref.UID {
+			err = errors.New("it was deleted and recreated")
+		}
+		if err != nil {
+			return 0, fmt.Errorf("get the scale of %s %s, which controls pod %s: %w", ref.Kind, ref.Name, p.Name, err)
+		}
+		sum += int(replicas)
+	}
+	return sum, nil
+}
+
+func groupKind(ref *metav1.OwnerReference) string {
+	return schema.FromAPIVersionAndKind(ref.APIVersion, ref.Kind).GroupKind().String()
+}
+
+// workloadOf returns the controller of a pod or, for a ReplicaSet of a Deployment, the Deployment.
+func (s *scales) workloadOf(p *corev1.Pod) *metav1.OwnerReference {
+	ref := metav1.GetControllerOfNoCopy(p)
+	if ref == nil || groupKind(ref) != "ReplicaSet.apps" {
+		return ref
+	}
+	if set, err := s.sets.ReplicaSets(s.namespace).Get(ref.Name); err == nil && set.UID == ref.UID {
+		if parent := metav1.GetControllerOfNoCopy(set); parent != nil && groupKind(parent) == "Deployment.apps" {
+			return parent
+		}
+	}
+	return ref
+}
+
+// replicas returns the UID and the desired replicas of the object that has the name in ref.
+func (s *scales) replicas(ctx context.Context, ref *metav1.OwnerReference) (types.UID, int32, error) {
+	var obj any
+	var err error
+	switch groupKind(ref) {
+	case "Deployment.apps":
+		obj, err = s.deployments.Deployments(s.namespace).Get(ref.Name)
+	case "ReplicaSet.apps":
+		obj, err = s.sets.ReplicaSets(s.namespace).Get(ref.Name)
+	case "StatefulSet.apps":
+		obj, err = s.stateful.StatefulSets(s.namespace).Get(ref.Name)
+	case "ReplicationController":
+		obj, err = s.replication.ReplicationControllers(s.namespace).Get(ref.Name)
+	default:
+		s.polled = true
+		obj, err = s.getScale(ctx, ref)
+	}
+	if err != nil {
+		return "", 0, err
+	}
+	return obj.(metav1.Object).GetUID(), replicasOf(obj), nil
+}
+
+func replicasOf(obj any) int32 {
+	var replicas *int32
+	switch o := obj.(type) {
+	case *appsv1.Deployment:
+		replicas = o.Spec.Replicas
+	case *appsv1.ReplicaSet:
+		replicas = o.Spec.Replicas
+	case *appsv1.StatefulSet:
+		replicas = o.Spec.Replicas
+	case *corev1.ReplicationController:
+		replicas = o.Spec.Replicas
+	case *autoscalingv1.Scale:
+		replicas = &o.Spec.Replicas
+	}
+	return ptr.Deref(replicas, 1)
+}
+
+// getScale reads the scale subresource of an object of any kind.
+func (s *scales) getScale(ctx context.Context, ref *metav1.OwnerReference) (*autoscalingv1.Scale, error) {
+	server := s.Client.Discovery()
+	served, err := server.ServerResourcesForGroupVersionWithContext(ctx, ref.APIVersion)
+	if err != nil {
+		return nil, fmt.Errorf("discover %s: %w", ref.APIVersion, err)
+	}
+	for _, r := range served.APIResources {
+		isScale := func(sub metav1.APIResource) bool { return sub.Name == r.Name+"/scale" }
+		if r.Kind != ref.Kind || !slices.ContainsFunc(served.APIResources, isScale) {
+			continue
+		}
+		body, err := server.RESTClient().Get().AbsPath("/apis", ref.APIVersion).NamespaceIfScoped(s.namespace, r.Namespaced).
+			Resource(r.Name).Name(ref.Name).SubResource("scale").SetHeader("Accept", "application/json").DoRaw(ctx)
+		if err != nil {
+			return nil, err
+		}
+		scale := &autoscalingv1.Scale{}
+		return scale, json.Unmarshal(body, scale)
+	}
+	return nil, errors.New("it has no scale subresource; use an integer minAvailable in the budget")
+}
+
+// watchScale queues the budgets of a namespace when a workload of type T appears there, disappears
+// or is scaled. No pod event need follow.
+func watchScale[T any, P interface {
+	*T
+	metav1.Object
+}](c *Controller, source cache.SharedInformer) error {
+	return reconcile.Watch(c.loop, source, func(old, new *T) {
+		if old == nil || new == nil || P(old).GetUID() != P(new).GetUID() || replicasOf(old) != replicasOf(new) ||
+			!equality.Semantic.DeepEqual(P(old).GetOwnerReferences(), P(new).GetOwnerReferences()) {
+			c.enqueueBudgets(P(cmp.Or(new, old)).GetNamespace(), usesScale)
+		}
+	})
+}
