@@ -30,7 +30,7 @@ import (
 	"github.com/xebec-io/xebec/controllers/reconcile"
 )
 
-// History is that of all workloads of one kind.
+// History manages the ControllerRevisions of all workloads of one kind.
 type History struct {
 	client    kubernetes.Interface
 	revisions appslisters.ControllerRevisionLister
@@ -45,15 +45,16 @@ func New(cfg reconcile.Config, kind schema.GroupVersionKind) *History {
 	return &History{client: cfg.Client, revisions: revisions.Lister(), kind: kind, Synced: revisions.Informer().HasSynced}
 }
 
-// Workload is what the history needs to know of one.
+// Workload is what History needs to know about a DaemonSet or StatefulSet.
 type Workload struct {
 	metav1.Object
 	Selector *metav1.LabelSelector
 	Template *corev1.PodTemplateSpec
-	Live     func(context.Context) (metav1.Object, error) // asks the server for the workload
+	Live     func(context.Context) (metav1.Object, error) // reads the workload from the server
 }
 
-// Current returns the revision of w's template, which has the highest number then, and the others, oldest first.
+// Current returns the revision for w's template, creating or renumbering it so that it is the
+// latest. It also returns the other revisions, oldest first.
 func (h *History) Current(ctx context.Context, w Workload) (current *appsv1.ControllerRevision, others []*appsv1.ControllerRevision, err error) {
 	all, err := h.revisions.ControllerRevisions(w.GetNamespace()).List(labels.Everything())
 	if err != nil {
@@ -95,8 +96,8 @@ func (h *History) Current(ctx context.Context, w Workload) (current *appsv1.Cont
 	return current, others, err
 }
 
-// create writes a revision. Its name follows from the template: when it is taken, either we made it a moment ago and the cache does not show it yet, or another template
-// has the same hash.
+// create writes a revision, named by the hash of its template. If the name exists, either the cache
+// does not show our own write yet, or the hash collides and the next one is tried.
 func (h *History) create(ctx context.Context, w Workload, number int64) (*appsv1.ControllerRevision, error) {
 	const longestName, tries = 253, 10
 	data, err := patchTo(w.Template)
@@ -129,7 +130,7 @@ func (h *History) create(ctx context.Context, w Workload, number int64) (*appsv1
 		}
 		existing, err := api.Get(ctx, r.Name, metav1.GetOptions{})
 		if err != nil {
-			return nil, fmt.Errorf("look at revision %s: %w", r.Name, err)
+			return nil, fmt.Errorf("get revision %s: %w", r.Name, err)
 		}
 		if metav1.IsControlledBy(existing, w.Object) && holds(existing, w.Template) {
 			return existing, nil
@@ -138,11 +139,18 @@ func (h *History) create(ctx context.Context, w Workload, number int64) (*appsv1
 	return nil, fmt.Errorf("the names of %d revisions of %s are taken", tries, w.GetName())
 }
 
-// Trim deletes the oldest of old until at most keep of those are left that nobody uses.
+// Trim truncates the history: it deletes the oldest unused revisions until keep of them are left.
+// A negative keep deletes none.
 func (h *History) Trim(ctx context.Context, old []*appsv1.ControllerRevision, keep int, used func(*appsv1.ControllerRevision) bool) error {
+	if keep < 0 {
+		return nil
+	}
 	unused := slices.DeleteFunc(slices.Clone(old), used)
 	for _, r := range unused[:max(0, len(unused)-keep)] {
-		err := h.client.AppsV1().ControllerRevisions(r.Namespace).Delete(ctx, r.Name, metav1.DeleteOptions{})
+		err := h.client.AppsV1().ControllerRevisions(r.Namespace).Delete(ctx, r.Name, metav1.DeleteOptions{
+			// A rollback renumbers the revision that it returns to, which must then stay.
+			Preconditions: &metav1.Preconditions{UID: &r.UID, ResourceVersion: &r.ResourceVersion},
+		})
 		if err != nil && !apierrors.IsNotFound(err) {
 			return fmt.Errorf("delete revision %s: %w", r.Name, err)
 		}
@@ -166,7 +174,8 @@ func Template(r *appsv1.ControllerRevision) (*corev1.PodTemplateSpec, error) {
 	return patch.Spec.Template, nil
 }
 
-// holds reports whether r was made for a template. Their encodings may differ: another version may have written r.
+// holds reports whether r stores a template. It compares decoded values, because another version
+// may have encoded r differently.
 func holds(r *appsv1.ControllerRevision, template *corev1.PodTemplateSpec) bool {
 	held, err := Template(r)
 	return err == nil && equality.Semantic.DeepEqual(held, template)
@@ -178,7 +187,7 @@ func patchTo(template *corev1.PodTemplateSpec) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode template: %w", err)
 	}
-	// Numbers must stay as they are written: a 64 bit one would lose digits as a float.
+	// A 64-bit integer would lose digits as a float.
 	whole := map[string]any{}
 	decoder := json.NewDecoder(bytes.NewReader(encoded))
 	decoder.UseNumber()

@@ -23,7 +23,7 @@ const workers = 2
 
 var kind = appsv1.SchemeGroupVersion.WithKind("StatefulSet")
 
-// Controller is the shell around plan.
+// Controller manages the pods, claims and revisions of all StatefulSets.
 type Controller struct {
 	reconcile.Config
 	loop    *reconcile.Loop[cache.ObjectName]
@@ -75,7 +75,7 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 	}
 	p := decide(observed{set: set, pods: pods, update: update.Name, settled: settled, now: time.Now()})
 	if err = c.settleClaims(ctx, set, pods, &p); err != nil {
-		p.create, p.remove = nil, nil // the status is still worth telling
+		p.create, p.remove = nil, nil // the status is still written
 	}
 	next := func(i int) *corev1.Pod { return c.newPod(set, p.create[i], p.status.CurrentRevision, update, old) }
 	err = errors.Join(
@@ -90,7 +90,7 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 	if p.again > 0 {
 		c.loop.AddAfter(key, p.again)
 	}
-	return c.history.Trim(ctx, old, int(max(0, ptr.Deref(set.Spec.RevisionHistoryLimit, 10))), func(r *appsv1.ControllerRevision) bool {
+	return c.history.Trim(ctx, old, int(ptr.Deref(set.Spec.RevisionHistoryLimit, 10)), func(r *appsv1.ControllerRevision) bool {
 		if r.Name == p.status.CurrentRevision {
 			return true
 		}
@@ -103,7 +103,8 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 	})
 }
 
-// newPod makes the pod of an ordinal: with the current template below the partition of an update, else with the new one.
+// newPod builds the pod for an ordinal: from the current revision below the partition, and from the
+// update revision otherwise.
 func (c *Controller) newPod(set *appsv1.StatefulSet, ordinal int, current string, update *appsv1.ControllerRevision, old []*appsv1.ControllerRevision) *corev1.Pod {
 	if ordinal < partition(set) {
 		for _, r := range old {

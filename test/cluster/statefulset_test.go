@@ -1,9 +1,11 @@
 package cluster
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -93,4 +95,19 @@ spec:
 	c.holds(claimsPath, "data-db-0", "data-db-2")
 	c.delete(sets + "/db")
 	c.holds(claimsPath, "data-db-2")
+}
+
+func TestNegativeHistoryLimitKeepsAllRevisions(t *testing.T) {
+	simulate(t, func(t *testing.T, c *cluster) {
+		c.node("one", "4")
+		c.create(statefulSetsPath, workload("db", "revisionHistoryLimit: -1,", ""))
+		for i := range 2 {
+			time.Sleep(time.Second)
+			c.patch(statefulSetsPath+"/db", fmt.Sprintf(`{"spec":{"template":{"metadata":{"labels":{"version":"%d"}}}}}`, i))
+		}
+		time.Sleep(time.Second)
+		if names := c.names(appsPath + "/controllerrevisions"); len(names) != 3 {
+			t.Errorf("the revisions are %v, want 3", names)
+		}
+	})
 }
