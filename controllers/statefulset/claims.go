@@ -16,12 +16,14 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/xebec-io/xebec/api/stateful"
+	"github.com/xebec-io/xebec/controllers/reconcile"
 )
 
-// The controller creates claims and never deletes one. It gives each the owner with which the retention policy wants
-// it to go, and leaves the rest to the garbage collector.
+// The controller creates claims and never deletes one. It sets their owner references according to
+// the retention policy, and the garbage collector does the rest.
 
-// claimOwners returns the owners that a claim of a pod should have. p is nil if the pod is yet to be made.
+// claimOwners returns the owners that a claim of a pod should have. p is nil if the pod does not
+// exist yet.
 func claimOwners(set *appsv1.StatefulSet, ordinal int, p *corev1.Pod, has []metav1.OwnerReference) []metav1.OwnerReference {
 	owners := slices.DeleteFunc(slices.Clone(has), func(r metav1.OwnerReference) bool {
 		return r.UID == set.UID || p != nil && r.UID == p.UID
@@ -29,7 +31,7 @@ func claimOwners(set *appsv1.StatefulSet, ordinal int, p *corev1.Pod, has []meta
 	const remove = appsv1.DeletePersistentVolumeClaimRetentionPolicyType
 	first, end := ordinals(set)
 	switch policy := set.Spec.PersistentVolumeClaimRetentionPolicy; {
-	case policy == nil, metav1.GetControllerOfNoCopy(&metav1.ObjectMeta{OwnerReferences: owners}) != nil: // it is another's
+	case policy == nil, metav1.GetControllerOfNoCopy(&metav1.ObjectMeta{OwnerReferences: owners}) != nil: // it has another controller
 	case policy.WhenScaled == remove && p != nil && (ordinal < first || ordinal >= end):
 		ref := metav1.NewControllerRef(p, corev1.SchemeGroupVersion.WithKind("Pod"))
 		ref.BlockOwnerDeletion = nil // the claim waits for the pod, which therefore must not wait for the claim
@@ -40,13 +42,14 @@ func claimOwners(set *appsv1.StatefulSet, ordinal int, p *corev1.Pod, has []meta
 	return owners
 }
 
-// leaving reports whether a claim is about to go, as one of an earlier pod of this name is. A new pod waits for a new one.
+// leaving reports whether a claim is being deleted, or will be with an earlier pod of this name. A
+// new pod must wait for a new claim.
 func leaving(claim *corev1.PersistentVolumeClaim, pod string) bool {
 	return claim.DeletionTimestamp != nil ||
 		slices.ContainsFunc(claim.OwnerReferences, func(r metav1.OwnerReference) bool { return r.Kind == "Pod" && r.Name == pod })
 }
 
-// claimChanged wakes the sets that a claim may be of.
+// claimChanged queues the sets that a claim may belong to.
 func (c *Controller) claimChanged(old, new *corev1.PersistentVolumeClaim) {
 	claim := cmp.Or(new, old)
 	sets, _ := c.sets.StatefulSets(claim.Namespace).List(labels.Everything()) // a cache does not fail
@@ -57,10 +60,17 @@ func (c *Controller) claimChanged(old, new *corev1.PersistentVolumeClaim) {
 	}
 }
 
-// settleClaims comes before a plan is carried out. It leaves in the plan only the new pods whose claims are there.
+// settleClaims creates and updates claims before a plan is carried out. It drops from the plan the
+// new pods whose claims are not ready.
 func (c *Controller) settleClaims(ctx context.Context, set *appsv1.StatefulSet, pods []*corev1.Pod, p *plan) error {
+	first, end := ordinals(set)
 	for _, template := range set.Spec.VolumeClaimTemplates {
 		for _, pod := range pods {
+			// A surplus pod gets to own its claims only when the scale-down proceeds. Until then,
+			// an eviction must not take the data.
+			if n, _ := ordinalOf(set.Name, pod.Name); (n < first || n >= end) && !p.scalingDown {
+				continue
+			}
 			if err := c.ownClaim(ctx, set, &template, pod, slices.Contains(p.remove, pod)); err != nil {
 				return err
 			}
@@ -80,7 +90,7 @@ func (c *Controller) settleClaims(ctx context.Context, set *appsv1.StatefulSet, 
 	return nil
 }
 
-// provideClaim returns a claim as the server has it, after creating it if there was none.
+// provideClaim reads a claim from the server, and creates it if it is missing.
 func (c *Controller) provideClaim(
 	ctx context.Context, set *appsv1.StatefulSet, template *corev1.PersistentVolumeClaim, ordinal int,
 ) (*corev1.PersistentVolumeClaim, error) {
@@ -101,7 +111,8 @@ func (c *Controller) provideClaim(
 	return claim, nil
 }
 
-// ownClaim corrects the owners of a pod's claim. Before the pod is removed they decide over data, so the server is asked.
+// ownClaim corrects the owners of a pod's claim. They decide whether data is deleted, so the claim
+// is read from the server before the pod is removed, and the set before the owners change.
 func (c *Controller) ownClaim(
 	ctx context.Context, set *appsv1.StatefulSet, template *corev1.PersistentVolumeClaim, pod *corev1.Pod, removing bool,
 ) error {
@@ -125,6 +136,13 @@ func (c *Controller) ownClaim(
 	owners := claimOwners(set, ordinal, pod, claim.OwnerReferences)
 	if equality.Semantic.DeepEqual(owners, claim.OwnerReferences) {
 		return nil
+	}
+	live, err := c.Client.AppsV1().StatefulSets(set.Namespace).Get(ctx, set.Name, metav1.GetOptions{})
+	if err != nil {
+		return fmt.Errorf("get stateful set: %w", err)
+	}
+	if live.UID != set.UID || live.Generation != set.Generation || live.DeletionTimestamp != nil {
+		return reconcile.ErrStale
 	}
 	claim = claim.DeepCopy()
 	claim.OwnerReferences = owners

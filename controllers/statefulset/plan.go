@@ -26,15 +26,17 @@ type observed struct {
 	set     *appsv1.StatefulSet
 	pods    []*corev1.Pod // that the set controls, in whatever phase
 	update  string        // name of the revision that the set's template has
-	settled bool          // the cache shows everything we did
+	settled bool          // the cache shows all of our pod writes
 	now     time.Time
 }
 
 type plan struct {
 	create []int // ordinals
 	remove []*corev1.Pod
-	status appsv1.StatefulSetStatus
-	again  time.Duration // look again after this long; 0: not by time
+	// scalingDown is set once nothing blocks the removal of surplus pods any more.
+	scalingDown bool
+	status      appsv1.StatefulSetStatus
+	again       time.Duration // requeue after this long; 0: only on events
 }
 
 // member is one ordinal: its pod, if there is one, and whether that has been ready for long enough.
@@ -47,7 +49,7 @@ type member struct {
 func decide(o observed) plan {
 	p := plan{status: *o.set.Status.DeepCopy()}
 	first, last := ordinals(o.set)
-	// So many ordinals lack more pods than one plan creates: whatever replicas says, the higher ones need no look yet.
+	// One plan creates at most Burst pods, so higher ordinals can wait, however large replicas is.
 	members := make([]member, min(last-first, len(o.pods)+podowner.Burst+1))
 	for i := range members {
 		members[i].ordinal = first + i
@@ -96,8 +98,9 @@ func decide(o observed) plan {
 	return p
 }
 
-// resize creates the pods that lack and removes those that are too many, and reports whether an update may go on. In order means: upwards, each when all before it
-// are available, and then downwards, each when the one after it is gone.
+// resize creates missing pods, removes surplus ones, and reports whether a rolling update may
+// proceed. With inOrder, a pod is created when all lower ordinals are available, and removed when
+// all higher ones are gone.
 func (p *plan) resize(members, condemned []member, inOrder bool) bool {
 	for _, m := range members {
 		switch {
@@ -113,8 +116,9 @@ func (p *plan) resize(members, condemned []member, inOrder bool) bool {
 			return false
 		}
 	}
+	p.scalingDown = len(condemned) > 0
 	for i, m := range condemned {
-		// Of several that do not work none goes: an application that is in trouble must not lose members too.
+		// While several surplus pods are unavailable, none of them is removed.
 		if inOrder && !m.available && slices.ContainsFunc(condemned[i+1:], func(m member) bool { return !m.available }) {
 			return false
 		}
@@ -128,7 +132,8 @@ func (p *plan) resize(members, condemned []member, inOrder bool) bool {
 	return true
 }
 
-// replaceOld removes pods of earlier revisions from the last one down to the partition, so that no more than allowed are unavailable.
+// replaceOld removes pods of earlier revisions, from the highest ordinal down to the partition and
+// within maxUnavailable.
 func (p *plan) replaceOld(o observed, members []member) {
 	strategy := &o.set.Spec.UpdateStrategy
 	if strategy.Type != appsv1.RollingUpdateStatefulSetStrategyType {
@@ -152,7 +157,7 @@ func (p *plan) replaceOld(o observed, members []member) {
 		if m.pod == nil || !pod.Active(m.pod) || revisionOf(m.pod) == o.update {
 			continue
 		}
-		if m.available { // what does not work is replaced at once
+		if m.available { // an unavailable pod is replaced at once
 			if budget <= 0 {
 				return
 			}
@@ -202,7 +207,7 @@ func count(b bool) int32 {
 	return 0
 }
 
-// identify gives a pod the name of an ordinal, under which the set's service finds it, too.
+// identify gives a pod the name, host name, labels and claims of an ordinal.
 func identify(p *corev1.Pod, set *appsv1.StatefulSet, ordinal int, revision string) *corev1.Pod {
 	p.Name = podName(set, ordinal)
 	p.Spec.Volumes = stateful.Volumes(set, p.Name, p.Spec.Volumes)

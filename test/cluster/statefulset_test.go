@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -109,5 +110,44 @@ func TestNegativeHistoryLimitKeepsAllRevisions(t *testing.T) {
 		if names := c.names(appsPath + "/controllerrevisions"); len(names) != 3 {
 			t.Errorf("the revisions are %v, want 3", names)
 		}
+	})
+}
+
+const deleteClaimsWhenScaled = `persistentVolumeClaimRetentionPolicy: {whenScaled: Delete},
+  volumeClaimTemplates: [{metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}],`
+
+// While a replica is unavailable the scale-down waits, and the surplus pod's data may be the only
+// good copy.
+func TestClaimSurvivesBlockedScaleDown(t *testing.T) {
+	simulate(t, func(t *testing.T, c *cluster) {
+		c.node("one", "4")
+		c.create(statefulSetsPath, workload("db", "replicas: 2, "+deleteClaimsWhenScaled, ""))
+		time.Sleep(time.Second)
+		c.patch(nodesPath+"/one", `{"spec":{"unschedulable":true}}`)
+		time.Sleep(time.Second)
+		c.delete(podsPath + "/db-0") // its replacement stays pending
+		time.Sleep(time.Second)
+		c.patch(statefulSetsPath+"/db", `{"spec":{"replicas":1}}`)
+		time.Sleep(time.Second)
+		c.delete(podsPath + "/db-1")
+		time.Sleep(time.Second)
+		c.holds(claimsPath, "data-db-0", "data-db-1")
+	})
+}
+
+// A scale-down that was undone before the controller acted on it deletes no data.
+func TestClaimSurvivesStaleScaleDown(t *testing.T) {
+	simulate(t, func(t *testing.T, c *cluster) {
+		c.node("one", "4")
+		c.create(statefulSetsPath, workload("db", "replicas: 2, "+deleteClaimsWhenScaled, ""))
+		time.Sleep(time.Second)
+		claim := c.uid(claimsPath + "/data-db-1")
+		c.master.injectOnce(http.MethodGet, "/data-db-1", fault{delay: 5 * time.Second})
+		c.patch(statefulSetsPath+"/db", `{"spec":{"replicas":1}}`)
+		time.Sleep(time.Second)
+		c.master.stall("statefulsets")
+		c.patch(statefulSetsPath+"/db", `{"spec":{"replicas":2}}`)
+		time.Sleep(10 * time.Second)
+		c.expect(claimsPath+"/data-db-1", "metadata.uid", claim)
 	})
 }
