@@ -112,6 +112,7 @@ func (h *History) create(ctx context.Context, w Workload, number int64) (*appsv1
 				Namespace:       w.GetNamespace(),
 				Name:            w.GetName()[:min(len(w.GetName()), longestName-1-len(hash))] + "-" + hash,
 				Labels:          maps.Clone(w.Template.Labels),
+				Annotations:     w.GetAnnotations(), // for kubernetes.io/change-cause
 				OwnerReferences: []metav1.OwnerReference{*metav1.NewControllerRef(w.Object, h.kind)},
 			},
 			Data:     runtime.RawExtension{Raw: data},

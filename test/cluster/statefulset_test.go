@@ -151,3 +151,20 @@ func TestClaimSurvivesStaleScaleDown(t *testing.T) {
 		c.expect(claimsPath+"/data-db-1", "metadata.uid", claim)
 	})
 }
+
+func TestRolloutHistoryShowsChangeCause(t *testing.T) {
+	simulate(t, func(t *testing.T, c *cluster) {
+		for resource, kind := range map[string]string{"statefulsets": "StatefulSet", "daemonsets": "DaemonSet"} {
+			c.create(appsPath+"/"+resource, strings.Replace(workload(resource, "", ""),
+				"metadata: {", "metadata: {annotations: {kubernetes.io/change-cause: because}, ", 1))
+			time.Sleep(time.Second)
+			viewer, err := polymorphichelpers.HistoryViewerFor(appsv1.SchemeGroupVersion.WithKind(kind).GroupKind(), c)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if history, err := viewer.ViewHistory("default", resource, 0); err != nil || !strings.Contains(history, "because") {
+				t.Errorf("history of the %s: %q, %v", kind, history, err)
+			}
+		}
+	})
+}
