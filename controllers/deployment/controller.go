@@ -2,7 +2,6 @@ package deployment
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
@@ -25,7 +24,7 @@ import (
 
 const workers = 5
 
-// Controller is the shell around plan.
+// Controller manages the ReplicaSets of all Deployments.
 type Controller struct {
 	reconcile.Config
 	loop        *reconcile.Loop[cache.ObjectName]
@@ -65,7 +64,7 @@ func (c *Controller) setChanged(old, new *appsv1.ReplicaSet) {
 			}
 			continue
 		}
-		// An orphan concerns every deployment that could adopt it.
+		// An orphan affects every Deployment that could adopt it.
 		all, err := c.deployments.Deployments(set.Namespace).List(labels.Everything())
 		if err != nil {
 			continue
@@ -78,7 +77,7 @@ func (c *Controller) setChanged(old, new *appsv1.ReplicaSet) {
 	}
 }
 
-// podChanged matters to deployments that wait for their old pods to end before they start new ones.
+// podChanged queues a Deployment with the Recreate strategy when one of its pods has terminated.
 func (c *Controller) podChanged(old, new *corev1.Pod) {
 	if old == nil || new != nil && (pod.Terminal(old) || !pod.Terminal(new)) {
 		return
@@ -119,10 +118,7 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 	if err := c.change(ctx, d, sets, p); err != nil {
 		return err
 	}
-	if d, err = c.note(ctx, d, p.revision); err != nil {
-		return err
-	}
-	if err := c.report(ctx, d, p.status); err != nil {
+	if err := c.report(ctx, d, p.status, p.revision); err != nil {
 		return err
 	}
 	if p.again > 0 {
@@ -131,7 +127,7 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 	return nil
 }
 
-// claim returns the replica sets that d controls, after it adopted those that it may and released those that stopped matching.
+// claim adopts and releases ReplicaSets, and returns those that d controls.
 func (c *Controller) claim(ctx context.Context, d *appsv1.Deployment) ([]*appsv1.ReplicaSet, error) {
 	all, err := c.sets.ReplicaSets(d.Namespace).List(labels.Everything())
 	if err != nil {
@@ -162,7 +158,8 @@ func (c *Controller) running(sets []*appsv1.ReplicaSet) map[types.UID]int {
 	return count
 }
 
-// change carries p out. The order matters when it is cut short: a new set exists before old ones shrink for it.
+// change carries out p. It creates the new set before it scales down the old ones, in case it is
+// interrupted.
 func (c *Controller) change(ctx context.Context, d *appsv1.Deployment, sets []*appsv1.ReplicaSet, p plan) error {
 	api := c.Client.AppsV1().ReplicaSets(d.Namespace)
 	if p.create != nil {
@@ -181,28 +178,13 @@ func (c *Controller) change(ctx context.Context, d *appsv1.Deployment, sets []*a
 		c.scaled(d, set, before[set.UID])
 	}
 	for _, set := range p.remove {
-		err := api.Delete(ctx, set.Name, metav1.DeleteOptions{Preconditions: &metav1.Preconditions{UID: &set.UID}})
+		// The resourceVersion protects a set that a rollback has scaled up again.
+		err := api.Delete(ctx, set.Name, metav1.DeleteOptions{Preconditions: &metav1.Preconditions{UID: &set.UID, ResourceVersion: &set.ResourceVersion}})
 		if err != nil && !apierrors.IsNotFound(err) {
 			return fmt.Errorf("delete replica set %s: %w", set.Name, err)
 		}
 	}
 	return nil
-}
-
-// note writes the revision on the deployment, and returns the deployment as it is then.
-func (c *Controller) note(ctx context.Context, d *appsv1.Deployment, revision string) (*appsv1.Deployment, error) {
-	if revision == "" {
-		return d, nil
-	}
-	patch, err := json.Marshal(map[string]any{"metadata": map[string]any{"annotations": map[string]string{revisionAnnotation: revision}}})
-	if err != nil {
-		return nil, err
-	}
-	noted, err := c.Client.AppsV1().Deployments(d.Namespace).Patch(ctx, d.Name, types.MergePatchType, patch, metav1.PatchOptions{})
-	if err != nil {
-		return nil, fmt.Errorf("note revision %s: %w", revision, err)
-	}
-	return noted, nil
 }
 
 func (c *Controller) scaled(d *appsv1.Deployment, set *appsv1.ReplicaSet, from int32) {
@@ -214,8 +196,8 @@ func (c *Controller) scaled(d *appsv1.Deployment, set *appsv1.ReplicaSet, from i
 	}
 }
 
-// create makes a new replica set. Its name follows from the template: when it is taken, either we made it a moment ago and the cache does not show it yet, or
-// another template has the same hash, and the next try uses another one.
+// create writes a new ReplicaSet, named by the hash of its template. If the name exists, either the
+// cache does not show our own write yet, or the hash collides and the retry uses another one.
 func (c *Controller) create(ctx context.Context, d *appsv1.Deployment, set *appsv1.ReplicaSet) error {
 	api := c.Client.AppsV1().ReplicaSets(d.Namespace)
 	_, err := api.Create(ctx, set, metav1.CreateOptions{})
@@ -230,20 +212,32 @@ func (c *Controller) create(ctx context.Context, d *appsv1.Deployment, set *apps
 	}
 	existing, err := api.Get(ctx, set.Name, metav1.GetOptions{})
 	if err != nil {
-		return fmt.Errorf("look at replica set %s: %w", set.Name, err)
+		return fmt.Errorf("get replica set %s: %w", set.Name, err)
 	}
 	if metav1.IsControlledBy(existing, d) && sameTemplate(existing, d) {
 		return reconcile.ErrStale
 	}
 	status := d.Status.DeepCopy()
 	status.CollisionCount = ptr.To(ptr.Deref(status.CollisionCount, 0) + 1)
-	if err := c.report(ctx, d, *status); err != nil {
+	if err := c.report(ctx, d, *status, ""); err != nil {
 		return err
 	}
 	return fmt.Errorf("replica set %s exists for another template: %w", set.Name, reconcile.ErrStale)
 }
 
-// report writes the status when it changed.
-func (c *Controller) report(ctx context.Context, d *appsv1.Deployment, status appsv1.DeploymentStatus) error {
-	return reconcile.Report(ctx, d, status, func(o *appsv1.Deployment) *appsv1.DeploymentStatus { return &o.Status }, c.Client.AppsV1().Deployments(d.Namespace).UpdateStatus)
+// report writes the status and, unless it is empty, the revision annotation. The annotation goes
+// through the status subresource too, where it does not count as a new generation.
+func (c *Controller) report(ctx context.Context, d *appsv1.Deployment, status appsv1.DeploymentStatus, revision string) error {
+	if revision == "" && equality.Semantic.DeepEqual(d.Status, status) {
+		return nil
+	}
+	d = d.DeepCopy()
+	d.Status = status
+	if revision != "" {
+		metav1.SetMetaDataAnnotation(&d.ObjectMeta, revisionAnnotation, revision)
+	}
+	if _, err := c.Client.AppsV1().Deployments(d.Namespace).UpdateStatus(ctx, d, metav1.UpdateOptions{}); err != nil && !apierrors.IsNotFound(err) {
+		return fmt.Errorf("update status: %w", err)
+	}
+	return nil
 }

@@ -203,3 +203,12 @@ func TestDeletionPolicies(t *testing.T) {
 		return len(pods) == 0, len(pods)
 	})
 }
+
+func TestRevisionAnnotationIsNotANewGeneration(t *testing.T) {
+	simulate(t, func(t *testing.T, c *cluster) {
+		c.create(deploymentsPath, workload("web", "replicas: 0,", ""))
+		if d := c.rolledOut("web"); d.Generation != 1 || d.Annotations["deployment.kubernetes.io/revision"] != "1" {
+			t.Errorf("generation %d with the annotations %v", d.Generation, d.Annotations)
+		}
+	})
+}
