@@ -142,7 +142,7 @@ func watchScale[T any, P interface {
 	metav1.Object
 }](c *Controller, source cache.SharedInformer) error {
 	return reconcile.Watch(c.loop, source, func(old, new *T) {
-		if old == nil || new == nil || P(old).GetUID() != P(new).GetUID() || replicasOf(old) != replicasOf(new) ||
+		if old == nil || new == nil || replicasOf(old) != replicasOf(new) ||
 			!equality.Semantic.DeepEqual(P(old).GetOwnerReferences(), P(new).GetOwnerReferences()) {
 			c.enqueueBudgets(P(cmp.Or(new, old)).GetNamespace(), usesScale)
 		}

@@ -66,15 +66,14 @@ func New(cfg reconcile.Config, objects metadata.Interface) (*Controller, error) 
 		running: map[schema.GroupVersionResource]*monitor{},
 		kinds:   map[schema.GroupVersionKind]resource.Resource{},
 		changed: func(r schema.GroupVersionResource, old, new *metav1.PartialObjectMetadata) {
-			if old != nil && (new == nil || old.UID != new.UID) {
-				if len(c.graph.owned(describe(r, old))) > 0 {
-					c.absent.Add(ownerLookup{namespace: old.Namespace, uid: old.UID}, nil)
-				}
-				c.enqueue(c.graph.remove(old.UID))
-			}
 			if new != nil {
 				c.enqueue(c.graph.put(describe(r, new)))
+				return
 			}
+			if len(c.graph.owned(describe(r, old))) > 0 {
+				c.absent.Add(ownerLookup{namespace: old.Namespace, uid: old.UID}, nil)
+			}
+			c.enqueue(c.graph.remove(old.UID))
 		},
 		dropped: func(r schema.GroupVersionResource) {
 			for _, uid := range c.graph.of(r) {

@@ -32,7 +32,7 @@ func (c *Controller) watchOrphans(jobs, pods cache.SharedInformer) error {
 	return errors.Join(
 		reconcile.Watch(c.orphans, pods, func(_, new *corev1.Pod) { c.enqueueIfTracked(new) }),
 		reconcile.Watch(c.orphans, jobs, func(old, new *batchv1.Job) {
-			if old != nil && (new == nil || new.UID != old.UID) {
+			if new == nil {
 				for _, p := range c.pods.Owned(old.UID) {
 					c.enqueueIfTracked(p)
 				}

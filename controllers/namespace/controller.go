@@ -46,7 +46,7 @@ func New(cfg reconcile.Config, objects metadata.Interface) (*Controller, error) 
 	c := &Controller{Config: cfg, objects: objects}
 	c.loop = reconcile.NewLoop(cfg, "namespace", workers, c.reconcile)
 	return c, reconcile.Watch(c.loop, cfg.Informers.Core().V1().Namespaces().Informer(), func(old, new *corev1.Namespace) {
-		if awaitsCleanup(new) && (!awaitsCleanup(old) || old.UID != new.UID) {
+		if awaitsCleanup(new) && !awaitsCleanup(old) {
 			c.loop.AddAfter(key{new.Name, new.UID}, admissionDelay)
 		}
 	})

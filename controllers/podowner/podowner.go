@@ -105,10 +105,8 @@ func WatchOwners[T any, P interface {
 	Owner
 }](p *Pods, loop *reconcile.Loop[cache.ObjectName], source cache.SharedInformer) error {
 	return reconcile.Watch(loop, source, func(old, new *T) {
-		if old != nil && (new == nil || P(old).GetUID() != P(new).GetUID()) {
-			p.expected.forget(P(old).GetUID())
-		}
 		if new == nil {
+			p.expected.forget(P(old).GetUID())
 			new = old
 		}
 		loop.Add(cache.MetaObjectToName(P(new)))

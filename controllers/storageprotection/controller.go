@@ -44,7 +44,7 @@ func New(cfg reconcile.Config) (*Controller, error) {
 	c.loop = reconcile.NewLoop(cfg, "storageprotection", workers, c.reconcile)
 	return c, errors.Join(
 		reconcile.Watch(c.loop, core.Pods().Informer(), func(old, new *corev1.Pod) {
-			if old != nil && (new == nil || new.DeletionTimestamp != nil || new.UID != old.UID) {
+			if old != nil && (new == nil || new.DeletionTimestamp != nil) {
 				c.wake(protection.Claim, old.Namespace, claimsOf(old)...)
 			}
 		}),

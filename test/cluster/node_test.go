@@ -3,6 +3,7 @@ package cluster
 import (
 	"strings"
 	"testing"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
@@ -111,5 +112,23 @@ func TestLostNode(t *testing.T) {
 				t.Errorf("the silent node is %s=%s", condition.Type, condition.Status)
 			}
 		}
+	})
+}
+
+// After a relist, an informer reports a pod that was deleted and recreated as one update.
+func TestSchedulerForgetsPodReplacedDuringRelist(t *testing.T) {
+	simulate(t, func(t *testing.T, c *cluster) {
+		const manifest = "metadata: {name: a}\nspec: {containers: [{name: c, image: i, resources: {requests: {cpu: 1}}}]}"
+		c.node("one", "1")
+		c.create(podsPath, manifest)
+		time.Sleep(time.Second)
+		resume := c.master.stall("pods")
+		c.delete(podsPath + "/a")
+		c.holds(podsPath)
+		c.create(podsPath, manifest)
+		c.master.breakWatches("pods", true)
+		resume()
+		time.Sleep(time.Minute)
+		c.expect(podsPath+"/a", "spec.nodeName", "one")
 	})
 }
