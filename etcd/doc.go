@@ -20,7 +20,7 @@
 //	datadir.go       the data directory; starting a new cluster, joining, restoring
 //	join.go          discovery of the cluster by a joining member
 //	member.go        Member: lifecycle, reads, transactions, watches, status
-//	prompt.go        the asynchronous fast path
+//	async.go         the asynchronous fast path
 //	machine.go       the store as raft's state machine
 //	snapshots.go     the snapshot directory, adapted to raftnode
 //	lease.go         leases and their expiry on the leader
@@ -35,10 +35,12 @@
 //	divergence.go    the corruption check: comparing hashes between members
 //	repair.go        repairing a damaged data directory
 //	recover.go       forcing a new cluster from a survivor after quorum loss
-//	database.go      export to and import from etcd's database file format
+//	database.go      export to etcd's database file format
+//	restore.go       creating a data directory from a database file or a backup
 //	archive.go       the member as a source for continuous backup
 //	replica.go       replaying a snapshot and log entries without a cluster
 //	metrics.go       Prometheus metrics
 //	surroundings.go  interfaces for the dependencies that the simulator replaces
 //	simulation.go    a Member driven by the simulator
+//	deprecated.go    former names of methods
 package etcd

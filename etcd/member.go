@@ -40,21 +40,21 @@ type Member struct {
 	store     *store.Store
 	snapshots *snapshot.Dir
 
-	ports    *switchboard.Board
-	peers    peers
-	node     raft
-	prompt   prompt                      // node's asynchronous API
-	drive    func(context.Context) error // runs node
-	history  history                     // node's log, for backups; nil in the simulator
-	leases   *leases
-	renewals renewals
-	access   *access
-	alarms   *alarms
-	space    *space
-	marks    *marks
-	metrics  *metrics
+	ports     *switchboard.Board
+	peers     peers
+	node      raft
+	asyncRaft asyncRaft                   // node's asynchronous API
+	drive     func(context.Context) error // runs node
+	history   history                     // node's log, for backups; nil in the simulator
+	leases    *leases
+	renewals  renewals
+	access    *access
+	alarms    *alarms
+	space     *space
+	marks     *marks
+	metrics   *metrics
 
-	gather     atomic.Pointer[func(func())] // see Gather
+	batcher    atomic.Pointer[func(func())] // see SetResponseBatcher
 	registered registrations                // the metrics of everything that openState opens
 
 	changing sync.Mutex      // held while this member, as leader, changes the membership
@@ -197,7 +197,7 @@ func (m *Member) openState() error {
 		Transport:    transport,
 		Handler:      m.answer,
 		Confirm:      m.confirmNew,
-		Together:     m.together,
+		Together:     m.batchResponses,
 		StateBytes:   m.store.SnapshotBytes,
 		TickInterval: cfg.TickInterval, HeartbeatTicks: cfg.HeartbeatTicks, ElectionTicks: cfg.ElectionTicks,
 		SnapshotEntries: cfg.SnapshotEntries, SnapshotInterval: cfg.SnapshotInterval, MaxCommandBytes: cfg.maxCommandBytes(),
@@ -206,7 +206,7 @@ func (m *Member) openState() error {
 	if err != nil {
 		return err
 	}
-	m.node, m.prompt, m.drive, m.history = node, node, node.Run, node
+	m.node, m.asyncRaft, m.drive, m.history = node, node, node.Run, node
 	// This check comes last because the repair needs the store's list of members to find peers with
 	// intact data.
 	return m.dir.checkTrust(m.dir.path, errDistrusted)
@@ -261,7 +261,7 @@ func (m *Member) Run(ctx context.Context) error {
 	group.Go(func() error { return m.watchDisk(ctx) })
 	group.Go(func() error { return m.watchSpace(ctx) })
 	group.Go(func() error { return m.expireLeases(ctx) })
-	group.Go(func() error { return m.renewPromptly(ctx) })
+	group.Go(func() error { return m.renewLoop(ctx) })
 	group.Go(func() error { return m.compareMarks(ctx) })
 	group.Go(func() error { return m.autoCompact(ctx) })
 	group.Go(func() error { return m.publish(ctx) })

@@ -30,7 +30,7 @@ func (m *Member) RenewLease(ctx context.Context, id kv.LeaseID) (int64, error) {
 	if err := m.Permit(ctx, &auth.Operation{Call: auth.RenewLease, Leases: []kv.LeaseID{id}}); err != nil {
 		return 0, err
 	}
-	if ttl, ok := m.Prolong(id); ok {
+	if ttl, ok := m.TryRenew(id); ok {
 		return ttl, nil
 	}
 	ttls, err := m.renew(ctx, []kv.LeaseID{id})
@@ -142,7 +142,7 @@ type renewals struct {
 	lastTook atomic.Int64  // the duration of the last successful renewal RPC
 
 	mu      sync.Mutex // guards the next three
-	waiting []promptRenewal
+	waiting []queuedRenewal
 	stopped bool
 	taken   uint64 // the number of batches that have been taken
 
@@ -153,12 +153,12 @@ type renewals struct {
 	early      map[uint64]func() // the callbacks of batches that wait for an earlier one
 }
 
-type promptRenewal struct {
+type queuedRenewal struct {
 	id   kv.LeaseID
 	done func(ttl int64, err error)
 }
 
-func (r *renewals) add(p promptRenewal) bool {
+func (r *renewals) add(p queuedRenewal) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.stopped || len(r.waiting) >= maxRenewals {
@@ -184,7 +184,7 @@ func (r *renewals) pending() bool {
 
 // take removes and returns the batch for the next RPC. Unless it is empty, the caller must pass its
 // number to complete.
-func (r *renewals) take() (_ []promptRenewal, number uint64) {
+func (r *renewals) take() (_ []queuedRenewal, number uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	n := min(len(r.waiting), maxRenewed)
@@ -230,12 +230,12 @@ func (r *renewals) stop() {
 	}
 }
 
-// renewPromptly sends the renewals that Renew has queued to the leader, one batch at a time.
+// renewLoop sends the renewals that Renew has queued to the leader, one batch at a time.
 //
 // On a slow link, a lease could expire while its renewal waits for the batch ahead. Once per
 // leaseCheck, the queued renewals are therefore sent without waiting. The request timeout bounds
 // the number of such batches in flight.
-func (m *Member) renewPromptly(ctx context.Context) error {
+func (m *Member) renewLoop(ctx context.Context) error {
 	defer m.renewals.stop()
 	var overtaking sync.WaitGroup
 	defer overtaking.Wait()
@@ -278,5 +278,5 @@ func (m *Member) renewBatch(ctx context.Context) {
 				p.done(ttls[i], nil)
 			}
 		}
-	}, m.together)
+	}, m.batchResponses)
 }

@@ -51,7 +51,7 @@ func Simulate(cfg Config, s Surroundings) (*Simulation, error) {
 // as a raftnode.Node does.
 func (s *Simulation) Connect(node raft) {
 	s.node = node
-	s.prompt, _ = node.(prompt)
+	s.asyncRaft, _ = node.(asyncRaft)
 	s.introduce()
 }
 

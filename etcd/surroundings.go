@@ -20,10 +20,10 @@ type raft interface {
 	Call(ctx context.Context, peer uint64, method string, payload []byte) ([]byte, error)
 }
 
-// prompt is the part of raftnode.Node that the asynchronous fast path uses.
-type prompt interface {
+// asyncRaft is the part of raftnode.Node that the asynchronous fast path uses.
+type asyncRaft interface {
 	Submit(command []byte, limit time.Duration, done func(raftnode.Result))
-	Await(limit time.Duration, done func(error))
+	ReadIndexAsync(limit time.Duration, done func(error))
 	Flush()
 }
 

@@ -31,6 +31,13 @@ var (
 // last voter. Nothing was changed.
 var ErrMembership = errors.New("membership change refused")
 
+var (
+	// ErrNotLeader means that the operation requires this member to be the leader.
+	ErrNotLeader = errors.New("this member is not the leader")
+	// ErrTooLarge means that the command exceeds Config.MaxCommandBytes.
+	ErrTooLarge = errors.New("request is too large")
+)
+
 // Config configures a Node.
 type Config struct {
 	ID        uint64 // this member's ID; never 0, and never reused after a removal
@@ -58,10 +65,10 @@ type Config struct {
 	OnLeader func(leading bool, term uint64)
 
 	// Together is an optional wrapper around each batch of completion callbacks. Its argument
-	// invokes the done functions of one or more Submit or Await calls, and Together must call it
-	// before returning. This lets the caller do shared work once per batch, such as writing all
-	// responses for a connection with one system call. It may be called concurrently. Timeouts and
-	// other failures to commit are reported outside it.
+	// invokes the done functions of one or more Submit or ReadIndexAsync calls, and Together must
+	// call it before returning. This lets the caller do shared work once per batch, such as writing
+	// all responses for a connection with one system call. It may be called concurrently. Timeouts
+	// and other failures to commit are reported outside it.
 	Together func(callBack func())
 
 	TickInterval   time.Duration // default 20ms

@@ -50,23 +50,23 @@ type Core struct {
 	log  *memlog
 	read uint64 // the last index that a backup has read; 0 if no backup reads the log
 
-	applied   SnapshotMeta   // the state machine's position; raft's is ahead during a restore
-	snapshot  uint64         // index of the last snapshot raft accepted; it sets the configuration
-	leader    Leadership     // as of the last call to Ready
-	now       int            // ticks since the start
-	appending int            // appends with entries that are not durable yet
-	last      uint64         // index of the newest entry passed to the log
-	answered  map[uint64]int // tick of each member's last response to this member as leader
-	expected  map[uint64]int // tick of each member's last conf change; silence counts from then
-	led       int            // tick at which this member became the leader
-	alone     bool           // the last result of Alone
-	sole      bool           // this has been the only member ever since it started
-	changing  uint64         // term of this leader's unapplied conf change, or 0
+	applied     SnapshotMeta   // the state machine's position; raft's is ahead during a restore
+	snapshot    uint64         // index of the last snapshot raft accepted; it sets the configuration
+	leader      Leadership     // as of the last call to Ready
+	now         int            // ticks since the start
+	appending   int            // appends with entries that are not durable yet
+	last        uint64         // index of the newest entry passed to the log
+	respondedAt map[uint64]int // tick of each member's last response to this member as leader
+	expected    map[uint64]int // tick of each member's last conf change; silence counts from then
+	led         int            // tick at which this member became the leader
+	alone       bool           // the last result of Alone
+	alwaysAlone bool           // this has been the only member ever since it started
+	changing    uint64         // term of this leader's unapplied conf change, or 0
 
-	proposals proposals
-	reads     reads
-	suspicion suspicion
-	ready     Ready // accumulates work between calls to Ready
+	proposals       proposals
+	reads           reads
+	failureDetector failureDetector
+	ready           Ready // accumulates work between calls to Ready
 }
 
 // Ready is the work that a Core asks its caller to do.
@@ -109,7 +109,7 @@ func NewCore(cfg CoreConfig) (*Core, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	c := &Core{cfg: cfg, applied: cfg.Applied, answered: map[uint64]int{}, expected: map[uint64]int{}}
+	c := &Core{cfg: cfg, applied: cfg.Applied, respondedAt: map[uint64]int{}, expected: map[uint64]int{}}
 	c.log = &memlog{
 		hardState: cfg.HardState, confState: cfg.Applied.ConfState, start: cfg.Start, startTerm: cfg.StartTerm,
 		snapshot: func() SnapshotMeta { return c.applied },
@@ -141,9 +141,9 @@ func NewCore(cfg CoreConfig) (*Core, error) {
 	c.raft = node
 	c.last = c.log.last()
 	members := cfg.Applied.ConfState
-	c.sole = len(members.GetVoters()) == 1 && members.GetVoters()[0] == cfg.ID && len(members.GetLearners()) == 0
+	c.alwaysAlone = len(members.GetVoters()) == 1 && members.GetVoters()[0] == cfg.ID && len(members.GetLearners()) == 0
 	c.leader.Term = cfg.HardState.GetTerm()
-	c.suspicion.active = true // the whole cluster may be starting, with no leader yet
+	c.failureDetector.active = true // the whole cluster may be starting, with no leader yet
 	c.trimLog()
 	return c, nil
 }
@@ -152,7 +152,7 @@ func NewCore(cfg CoreConfig) (*Core, error) {
 func (c *Core) Tick() {
 	c.now++
 	c.raft.Tick()
-	c.suspicion.tick(c)
+	c.failureDetector.tick(c)
 	c.proposals.tick(c)
 	c.reads.tick(c)
 }
@@ -201,9 +201,9 @@ func (c *Core) Alone() bool {
 	return c.alone
 }
 
-// postpones reports whether new proposals and reads would only be queued at the moment.
-func (c *Core) postpones() postponed {
-	return postponed{writes: c.proposals.postponed(c), reads: c.reads.postponed(c), leading: c.leader.Leading}
+// deferrals reports whether new proposals and reads would only be queued at the moment.
+func (c *Core) deferrals() deferred {
+	return deferred{writes: c.proposals.deferred(c), reads: c.reads.deferred(c), leading: c.leader.Leading}
 }
 
 // Transfer starts a leadership transfer to a voter. If to is 0, it picks the active voter with the
@@ -243,7 +243,7 @@ func (c *Core) ReportSnapshot(to uint64, ok bool) {
 // lost, and if that member is the leader, it may have failed.
 func (c *Core) Disconnected(peer uint64) {
 	c.raft.ReportUnreachable(peer)
-	c.suspicion.disconnected(c, peer)
+	c.failureDetector.disconnected(c, peer)
 }
 
 // Step processes a message from another member. If the error is ErrLost, the member must stop. Any
@@ -254,10 +254,10 @@ func (c *Core) Step(m *raftpb.Message) error {
 	}
 	// The commit index in a heartbeat never exceeds what this member has acknowledged as durable.
 	if m.GetType() == raftpb.MsgHeartbeat && m.GetCommit() > c.last && m.GetTerm() >= c.raft.BasicStatus().GetTerm() {
-		return fmt.Errorf("%w: %w: leader %x was told of entry %d, but the log ends at %d", ErrDisk, ErrLost, m.GetFrom(), m.GetCommit(), c.last)
+		return fmt.Errorf("%w: %w: leader %x has this member's acknowledgement of entry %d, but the log ends at %d", ErrDisk, ErrLost, m.GetFrom(), m.GetCommit(), c.last)
 	}
-	if c.sole && c.applied.Index >= c.last && fromMember(m) {
-		return fmt.Errorf("%w: %w: %x takes this member for one of its cluster, but here no other was ever a member", ErrDisk, ErrLost, m.GetFrom())
+	if c.alwaysAlone && c.applied.Index >= c.last && fromMember(m) {
+		return fmt.Errorf("%w: %w: %x treats this member as its peer, but this data directory never had other members", ErrDisk, ErrLost, m.GetFrom())
 	}
 	if m.GetType() == raftpb.MsgProp {
 		return c.proposals.take(c, m)
@@ -268,7 +268,7 @@ func (c *Core) Step(m *raftpb.Message) error {
 		}
 		return nil
 	}
-	c.suspicion.heard(m)
+	c.failureDetector.heard(m)
 	if m.GetType() == raftpb.MsgApp && len(m.GetEntries()) > 0 && c.full() {
 		return nil // the leader resends the entries after a heartbeat
 	}
@@ -277,7 +277,7 @@ func (c *Core) Step(m *raftpb.Message) error {
 		return err
 	}
 	if err == nil && (m.GetType() == raftpb.MsgAppResp || m.GetType() == raftpb.MsgHeartbeatResp) {
-		c.answered[m.GetFrom()] = c.now
+		c.respondedAt[m.GetFrom()] = c.now
 	}
 	if m.GetType() == raftpb.MsgSnap && c.raft.HasReady() {
 		c.collect(c.raft.Ready()) // find out right away whether raft accepted the snapshot
@@ -386,7 +386,7 @@ func (c *Core) Applied(m *raftpb.Message) error {
 
 // Restored reports that the state machine has been restored from a snapshot in Ready.Appends.
 func (c *Core) Restored(meta SnapshotMeta) {
-	c.applied, c.sole = meta, false
+	c.applied, c.alwaysAlone = meta, false
 	c.ready.Lost = append(c.ready.Lost, c.proposals.abandon()...)
 	c.progressed()
 }
@@ -395,7 +395,7 @@ func (c *Core) Restored(meta SnapshotMeta) {
 func (c *Core) Restoring() bool { return c.snapshot > c.applied.Index }
 
 func (c *Core) progressed() {
-	c.proposals.reviveOlderThan(c.applied.Term)
+	c.proposals.requeueOlderThan(c.applied.Term)
 	c.reads.applied(c)
 	c.trimLog()
 }
@@ -412,17 +412,17 @@ func (c *Core) trimLog() {
 	if c.log.bytes <= spare {
 		return
 	}
-	needless := c.applied.Index
+	droppable := c.applied.Index
 	if c.leader.Leading {
 		c.raft.WithProgress(func(_ uint64, _ raft.ProgressType, p tracker.Progress) {
 			if p.RecentActive || p.State != tracker.StateProbe {
-				needless = min(needless, max(p.Match, p.PendingSnapshot))
+				droppable = min(droppable, max(p.Match, p.PendingSnapshot))
 			} else {
 				spare = c.cfg.MaxLogBytes // it may only be restarting
 			}
 		})
 	}
-	c.log.trim(needless, spare)
+	c.log.trim(droppable, spare)
 	c.log.trim(c.applied.Index, slowFollowerFactor*c.cfg.MaxLogBytes)
 }
 
@@ -435,10 +435,10 @@ func (c *Core) applyConfChange(e *raftpb.Entry) error {
 	if err != nil {
 		return nil // rejected; the state machine made the same decision
 	}
-	c.applied.ConfState, c.sole = next, false
+	c.applied.ConfState, c.alwaysAlone = next, false
 	if c.expected[cc.GetNodeId()] = c.now; !isMember(next, cc.GetNodeId()) {
 		delete(c.expected, cc.GetNodeId())
-		delete(c.answered, cc.GetNodeId())
+		delete(c.respondedAt, cc.GetNodeId())
 	}
 	if e.GetIndex() <= c.snapshot {
 		return nil // raft already has the newer configuration of a snapshot awaiting restore
@@ -511,7 +511,7 @@ func (c *Core) leadership() Leadership {
 // RecentActive is not used because it is reset at every election timeout, and then briefly reports
 // all members as inactive.
 func (c *Core) active(id uint64) bool {
-	at, ever := c.answered[id]
+	at, ever := c.respondedAt[id]
 	return id == c.cfg.ID || ever && c.now-at <= c.cfg.ElectionTicks
 }
 
@@ -520,7 +520,7 @@ func (c *Core) silence(id uint64) int {
 	if id == c.cfg.ID {
 		return 0
 	}
-	return c.now - max(c.answered[id], c.expected[id], c.led)
+	return c.now - max(c.respondedAt[id], c.expected[id], c.led)
 }
 
 // Status returns the member's current status.

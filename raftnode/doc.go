@@ -42,7 +42,7 @@
 // single Ready. No goroutine was blocked or woken to step raft.
 //
 // Steps run one at a time in queue order, but on any goroutine, so they must not block.
-// Node.advance explains why no step is left behind, and the type steps explains which ones may be
+// Node.combine explains why no step is left behind, and the type steps explains which ones may be
 // deferred.
 //
 // # Snapshots

@@ -13,7 +13,7 @@ import (
 // proposals batches this member's commands, forwards them to the leader and retries them, so that
 // each is appended to the log only once.
 //
-// Commands queue up while earlier batches are in progress (see postponed), and then become the next
+// Commands queue up while earlier batches are in progress (see deferred), and then become the next
 // batch, which is one raft entry. The leader appends a batch, and a follower forwards it to the
 // leader. Raft's own forwarding is disabled: it loses proposals when a leader or a connection
 // fails, and the proposer cannot know whether a retry is safe. Two rules prevent both loss and
@@ -25,7 +25,7 @@ import (
 //   - Within a term a member numbers its batches from 1, and the leader accepts them only in that
 //     order. Unacknowledged batches can therefore be resent any number of times.
 //
-// A batch is in flight ("flying") from when it is appended or forwarded until its entry is applied
+// A batch is in flight from when it is appended or forwarded until its entry is applied
 // on this member.
 type proposals struct {
 	session  uint64
@@ -35,9 +35,9 @@ type proposals struct {
 	waiting      []proposal // ascending by sequence
 	waitingBytes int
 	bound        bool     // some waiting proposals may be restricted to one term
-	flying       []*batch // in flight, ascending by term and number
+	inFlight     []*batch // in flight, ascending by term and number
 	term, number uint64   // of the last batch sent
-	heardOf      int      // tick of the last evidence that the leader accepts our batches
+	lastProgress int      // tick of the last evidence that the leader accepts our batches
 
 	arrived   []*raftpb.Message // forwarded batches, queued while the log is being written
 	takenTerm uint64
@@ -57,9 +57,9 @@ type batch struct {
 	entry        *raftpb.Entry
 }
 
-// maxFlying is the number of batches that a follower may have in flight. A higher value makes
+// maxInFlightBatches is the number of batches that a follower may have in flight. A higher value makes
 // batches smaller, and a lower one makes a new batch wait longer.
-const maxFlying = 2
+const maxInFlightBatches = 2
 
 func (p *proposals) add(q proposal) {
 	p.waiting = append(p.waiting, q)
@@ -78,9 +78,9 @@ func (p *proposals) cancel(sequence uint64) bool {
 	return ok
 }
 
-// dropVoid drops the queued proposals that are restricted to a term in which this member is not the
+// dropStale drops the queued proposals that are restricted to a term in which this member is not the
 // leader.
-func (p *proposals) dropVoid(c *Core) {
+func (p *proposals) dropStale(c *Core) {
 	if !p.bound {
 		return
 	}
@@ -99,19 +99,19 @@ func (p *proposals) dropVoid(c *Core) {
 	})
 }
 
-// postponed reports whether a new proposal would have to wait. The leader waits while an entry is
+// deferred reports whether a new proposal would have to wait. The leader waits while an entry is
 // being written, so that the next fsync covers all proposals that arrive in the meantime.
-func (p *proposals) postponed(c *Core) bool {
+func (p *proposals) deferred(c *Core) bool {
 	if c.leader.Leading {
 		return c.appending > 0
 	}
-	return c.leader.Leader == 0 || len(p.flying) >= maxFlying
+	return c.leader.Leader == 0 || len(p.inFlight) >= maxInFlightBatches
 }
 
 // flush appends or forwards the queued proposals, unless they have to wait.
 func (p *proposals) flush(c *Core) {
-	p.dropVoid(c)
-	if !p.postponed(c) {
+	p.dropStale(c)
+	if !p.deferred(c) {
 		for _, m := range p.arrived {
 			p.admit(c, m)
 		}
@@ -119,12 +119,12 @@ func (p *proposals) flush(c *Core) {
 	}
 	for len(p.waiting) > 0 && c.leader.Leader != 0 {
 		full := p.waitingBytes >= p.maxBatch
-		if p.postponed(c) && !(c.leader.Leading && full) {
+		if p.deferred(c) && !(c.leader.Leading && full) {
 			return
 		}
 		if p.term != c.leader.Term {
 			p.term, p.number = c.leader.Term, 0
-			p.heardOf = c.now
+			p.lastProgress = c.now
 		}
 		b := p.nextBatch()
 		if c.leader.Leading {
@@ -135,7 +135,7 @@ func (p *proposals) flush(c *Core) {
 			c.ready.Messages = append(c.ready.Messages, p.message(c, b))
 		}
 		p.number++
-		p.flying = append(p.flying, b)
+		p.inFlight = append(p.inFlight, b)
 		for _, q := range b.proposals {
 			p.waitingBytes -= len(q.data)
 		}
@@ -230,11 +230,11 @@ func (p *proposals) admit(c *Core, m *raftpb.Message) {
 
 // tick resends the in-flight batches if none has been applied for half an election timeout.
 func (p *proposals) tick(c *Core) {
-	if len(p.flying) == 0 || c.leader.Leading || c.leader.Leader == 0 || c.now-p.heardOf < c.cfg.ElectionTicks/2 {
+	if len(p.inFlight) == 0 || c.leader.Leading || c.leader.Leader == 0 || c.now-p.lastProgress < c.cfg.ElectionTicks/2 {
 		return
 	}
-	p.heardOf = c.now
-	for _, b := range p.flying {
+	p.lastProgress = c.now
+	for _, b := range p.inFlight {
 		if b.term == c.leader.Term {
 			c.ready.Messages = append(c.ready.Messages, p.message(c, b))
 		}
@@ -243,7 +243,7 @@ func (p *proposals) tick(c *Core) {
 
 // applied removes the batch of an applied entry from the in-flight list.
 func (p *proposals) applied(c *Core, e *raftpb.Entry) {
-	if len(p.flying) == 0 || len(e.GetData()) == 0 {
+	if len(p.inFlight) == 0 || len(e.GetData()) == 0 {
 		return
 	}
 	data := e.GetData()
@@ -258,29 +258,29 @@ func (p *proposals) applied(c *Core, e *raftpb.Entry) {
 	if err != nil || header.Origin != p.session {
 		return
 	}
-	for i, b := range p.flying {
+	for i, b := range p.inFlight {
 		if b.proposals[0].sequence == header.First {
-			p.flying = slices.Delete(p.flying, i, i+1)
-			p.heardOf = c.now
+			p.inFlight = slices.Delete(p.inFlight, i, i+1)
+			p.lastProgress = c.now
 			return
 		}
 	}
 }
 
-// reviveOlderThan requeues the in-flight proposals of terms before the one being applied. They can
+// requeueOlderThan requeues the in-flight proposals of terms before the one being applied. They can
 // no longer be committed.
-func (p *proposals) reviveOlderThan(term uint64) {
-	if len(p.flying) == 0 || p.flying[0].term >= term {
+func (p *proposals) requeueOlderThan(term uint64) {
+	if len(p.inFlight) == 0 || p.inFlight[0].term >= term {
 		return
 	}
 	var again []proposal
-	for len(p.flying) > 0 && p.flying[0].term < term {
-		for _, q := range p.flying[0].proposals {
+	for len(p.inFlight) > 0 && p.inFlight[0].term < term {
+		for _, q := range p.inFlight[0].proposals {
 			again = append(again, q)
 			p.waitingBytes += len(q.data)
 			p.bound = p.bound || q.term != 0
 		}
-		p.flying = p.flying[1:]
+		p.inFlight = p.inFlight[1:]
 	}
 	p.waiting = append(again, p.waiting...)
 	slices.SortFunc(p.waiting, func(a, b proposal) int { return int(int64(a.sequence - b.sequence)) })
@@ -292,12 +292,12 @@ func (p *proposals) reviveOlderThan(term uint64) {
 // never arrives.
 func (p *proposals) abandon() []uint64 {
 	var lost []uint64
-	for _, b := range p.flying {
+	for _, b := range p.inFlight {
 		for _, q := range b.proposals {
 			lost = append(lost, q.sequence)
 		}
 	}
-	p.flying = nil
+	p.inFlight = nil
 	p.stream++
 	p.number = 0
 	return lost

@@ -22,27 +22,27 @@ import (
 // and its late response counts. When the term changes, this member's reads are requeued. Requests
 // from other members are discarded then, because their senders retry.
 type reads struct {
-	session uint64 // part of the request, so that responses to an earlier run are ignored
-	number  uint64
-	waiting []uint64
-	others  []*raftpb.Message // on the leader: ReadIndex requests from other members
-	asked   []readBatch       // in flight, oldest first
-	known   []readBatch       // read index known; waiting for the state machine to reach it
+	session   uint64 // part of the request, so that responses to an earlier run are ignored
+	number    uint64
+	waiting   []uint64
+	forwarded []*raftpb.Message // on the leader: ReadIndex requests from other members
+	inFlight  []readBatch       // in flight, oldest first
+	applying  []readBatch       // read index known; waiting for the state machine to reach it
 }
 
 type readBatch struct {
-	number uint64
-	ids    []uint64
-	others []*raftpb.Message
-	term   uint64
-	tick   int
-	index  uint64
+	number    uint64
+	ids       []uint64
+	forwarded []*raftpb.Message
+	term      uint64
+	tick      int
+	index     uint64
 }
 
 const (
-	// maxAsked is the number of ReadIndex requests that may be in flight without being overdue. With
-	// two, a read that just missed a request need not wait for its response.
-	maxAsked = 2
+	// maxInFlightReads is the number of ReadIndex requests that may be in flight without being
+	// overdue. With two, a read that just missed a request need not wait for its response.
+	maxInFlightReads = 2
 	// maxOverdue bounds all requests in flight. They span at least 32 heartbeat intervals, which is
 	// longer than any round trip at which a leader can stay elected.
 	maxOverdue = 32
@@ -50,33 +50,33 @@ const (
 
 func (b *readBatch) overdue(c *Core) bool { return c.now-b.tick > 2*c.cfg.HeartbeatTicks }
 
-// maxOthers bounds the queued requests from other members. Each member has few in flight.
-const maxOthers = 1024
+// maxForwardedReads bounds the queued requests from other members. Each member has few in flight.
+const maxForwardedReads = 1024
 
 // take queues another member's ReadIndex request for the next batch.
 func (r *reads) take(request *raftpb.Message) {
-	if len(r.others) < maxOthers {
-		r.others = append(r.others, request)
+	if len(r.forwarded) < maxForwardedReads {
+		r.forwarded = append(r.forwarded, request)
 	}
 }
 
-// postponed reports whether a new read would have to wait before its request can be sent.
-func (r *reads) postponed(c *Core) bool {
-	busy := len(r.asked) >= maxAsked && !r.asked[len(r.asked)-maxAsked].overdue(c)
+// deferred reports whether a new read would have to wait before its request can be sent.
+func (r *reads) deferred(c *Core) bool {
+	busy := len(r.inFlight) >= maxInFlightReads && !r.inFlight[len(r.inFlight)-maxInFlightReads].overdue(c)
 	return busy || c.leader.Leader == 0 || !c.knowsCommit()
 }
 
 func (r *reads) flush(c *Core) {
 	if !c.leader.Leading {
-		r.others = nil
+		r.forwarded = nil
 	}
-	retry := len(r.asked) > 0 && r.asked[len(r.asked)-1].overdue(c)
-	if len(r.waiting)+len(r.others) == 0 && !retry || r.postponed(c) {
+	retry := len(r.inFlight) > 0 && r.inFlight[len(r.inFlight)-1].overdue(c)
+	if len(r.waiting)+len(r.forwarded) == 0 && !retry || r.deferred(c) {
 		return
 	}
 	r.number++
-	r.asked = append(r.asked, readBatch{number: r.number, ids: r.waiting, others: r.others, term: c.leader.Term, tick: c.now})
-	r.waiting, r.others = nil, nil
+	r.inFlight = append(r.inFlight, readBatch{number: r.number, ids: r.waiting, forwarded: r.forwarded, term: c.leader.Term, tick: c.now})
+	r.waiting, r.forwarded = nil, nil
 	id := binary.LittleEndian.AppendUint64(nil, r.session)
 	c.raft.ReadIndex(binary.LittleEndian.AppendUint64(id, r.number))
 }
@@ -92,9 +92,9 @@ func (c *Core) knowsCommit() bool {
 
 // tick requeues the reads whose request was sent in an earlier term or exceeds maxOverdue.
 func (r *reads) tick(c *Core) {
-	for len(r.asked) > 0 && (r.asked[0].term != c.leader.Term || len(r.asked) > maxOverdue) {
-		r.waiting = append(r.waiting, r.asked[0].ids...)
-		r.asked = r.asked[1:]
+	for len(r.inFlight) > 0 && (r.inFlight[0].term != c.leader.Term || len(r.inFlight) > maxOverdue) {
+		r.waiting = append(r.waiting, r.inFlight[0].ids...)
+		r.inFlight = r.inFlight[1:]
 	}
 }
 
@@ -103,25 +103,25 @@ func (r *reads) confirmed(c *Core, response raft.ReadState) {
 		return
 	}
 	number := binary.LittleEndian.Uint64(response.RequestCtx[8:])
-	i := slices.IndexFunc(r.asked, func(b readBatch) bool { return b.number == number })
+	i := slices.IndexFunc(r.inFlight, func(b readBatch) bool { return b.number == number })
 	if i < 0 {
 		return // a later response has confirmed the batch, or it was requeued
 	}
-	for _, b := range r.asked[:i+1] {
+	for _, b := range r.inFlight[:i+1] {
 		b.index = response.Index
-		for _, request := range b.others {
+		for _, request := range b.forwarded {
 			c.ready.Messages = append(c.ready.Messages, &raftpb.Message{
 				Type: raftpb.MsgReadIndexResp.Enum(), From: &c.cfg.ID, To: request.From, Term: &b.term, Index: &b.index, Entries: request.GetEntries(),
 			})
 		}
-		r.known = append(r.known, b)
+		r.applying = append(r.applying, b)
 	}
-	r.asked = slices.Delete(r.asked, 0, i+1)
+	r.inFlight = slices.Delete(r.inFlight, 0, i+1)
 	r.applied(c)
 }
 
 func (r *reads) applied(c *Core) {
-	r.known = slices.DeleteFunc(r.known, func(b readBatch) bool {
+	r.applying = slices.DeleteFunc(r.applying, func(b readBatch) bool {
 		if b.index > c.applied.Index {
 			return false
 		}

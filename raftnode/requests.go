@@ -13,7 +13,8 @@ import (
 )
 
 // This file has the two kinds of client request, proposals and linearizable reads. Each has a
-// blocking form (Propose, ReadIndex) and an asynchronous form with a callback (Submit, Await).
+// blocking form (Propose, ReadIndex) and an asynchronous form with a callback (Submit,
+// ReadIndexAsync).
 
 // Propose replicates a command and returns the result from this member's state machine. Concurrent
 // commands are batched into one raft entry. A command that is lost in a leader change is retried,
@@ -67,7 +68,7 @@ func (n *Node) ChangeMembers(ctx context.Context, change ConfChange) error {
 
 // Submit is the asynchronous form of Propose. It calls done exactly once, when the command has been
 // applied, has failed, or the timeout limit has expired. done usually runs on the apply loop, so it
-// must not block. Call Flush after one or more calls to Submit or Await.
+// must not block. Call Flush after one or more calls to Submit or ReadIndexAsync.
 func (n *Node) Submit(command []byte, limit time.Duration, done func(Result)) {
 	var err error
 	if len(command) > n.cfg.MaxCommandBytes {
@@ -83,16 +84,16 @@ func (n *Node) Submit(command []byte, limit time.Duration, done func(Result)) {
 	}
 }
 
-// Flush starts processing the requests that Submit and Await have queued. Without it, they wait for
-// the next combining pass, which is at most a tick away.
+// Flush starts processing the requests that Submit and ReadIndexAsync have queued. Without it, they
+// wait for the next combining pass, which is at most a tick away.
 func (n *Node) Flush() {
-	n.advance()
+	n.combine()
 	if n.steps.proposed.Load() {
 		n.appends.notify()
 	}
 }
 
-// expire fails the Submit and Await requests whose deadline has passed.
+// expire fails the Submit and ReadIndexAsync requests whose deadline has passed.
 func (n *Node) expire(now time.Time) {
 	for _, sequence := range n.reads.late(now) {
 		err := kv.ErrTimeout
@@ -155,12 +156,12 @@ func (n *Node) await(ctx context.Context, w *waiter) (any, error) {
 		return nil, err
 	}
 	n.metrics.failed.Inc()
-	undone := false
-	if err := n.ask(context.Background(), func(c *Core) { undone = c.Cancel(w.sequence) }); err != nil {
+	withdrawn := false
+	if err := n.runStep(context.Background(), func(c *Core) { withdrawn = c.Cancel(w.sequence) }); err != nil {
 		return nil, err
 	}
 	n.writes.finish(w.sequence, Result{})
-	if undone && n.Status().Leader == 0 && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+	if withdrawn && n.Status().Leader == 0 && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return nil, kv.ErrNoLeader
 	}
 	return nil, contextError(ctx.Err())
@@ -189,7 +190,7 @@ func (n *Node) ReadIndex(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	n.advance()
+	n.combine()
 	r, err := receive(ctx, n, results)
 	if err == nil {
 		return r.Err
@@ -201,11 +202,11 @@ func (n *Node) ReadIndex(ctx context.Context) error {
 	return contextError(err)
 }
 
-// Await is the asynchronous form of ReadIndex. Despite its name it does not block. It calls done
+// ReadIndexAsync is the asynchronous form of ReadIndex. It calls done
 // exactly once: with nil when the state machine may be read, or with an error if the read was
 // rejected or the timeout limit expired. The callbacks of one batch of reads run one after another
 // on the same goroutine.
-func (n *Node) Await(limit time.Duration, done func(error)) {
+func (n *Node) ReadIndexAsync(limit time.Duration, done func(error)) {
 	if n.alone.Load() {
 		done(nil)
 		return

@@ -62,7 +62,7 @@ func (s *Simulation) Start(ctx context.Context) {
 				return <-s.failed
 			}
 			<-s.steps.wake
-			s.advance()
+			s.combine()
 		}
 		return nil
 	})
@@ -71,14 +71,14 @@ func (s *Simulation) Start(ctx context.Context) {
 // Tick does what the clock loop does once per Config.TickInterval.
 func (s *Simulation) Tick() {
 	s.tick(s.now(), &s.timers)
-	s.advance()
+	s.combine()
 }
 
 // Handler returns the receiver of the other members' messages.
 func (s *Simulation) Handler() transport.Handler { return handler{s.Node} }
 
 // Step queues f as a step.
-func (s *Simulation) Step(f func(*Core)) { s.tell(func(c *Core) error { f(c); return nil }) }
+func (s *Simulation) Step(f func(*Core)) { s.queueStep(func(c *Core) error { f(c); return nil }) }
 
 // Restoring reports whether raft has accepted a snapshot that is not yet in the state machine.
 func (s *Simulation) Restoring() bool { return s.core.Restoring() }
@@ -87,10 +87,10 @@ func (s *Simulation) Restoring() bool { return s.core.Restoring() }
 // Steps queue up meanwhile, as they do under contention in production. It must not be called again
 // before resume.
 func (s *Simulation) Stall() (resume func()) {
-	s.turn.Lock()
+	s.combiner.Lock()
 	return func() {
-		s.turn.Unlock()
-		s.advance()
+		s.combiner.Unlock()
+		s.combine()
 	}
 }
 

@@ -43,7 +43,7 @@ func (n *Node) save(entries uint64) error {
 			n.saving, n.saved = false, max(n.saved, meta.Index)
 			if err != nil {
 				// The log is not trimmed, so nothing is lost, and the next snapshot may succeed.
-				n.cfg.Logger.Error("snapshot failed", "member", hexid.ID(n.cfg.ID), "index", meta.Index, "err", err)
+				n.cfg.Logger.Error("raft: saving a snapshot failed", "member", hexid.ID(n.cfg.ID), "index", meta.Index, "err", err)
 				return nil
 			}
 			n.savedBytes = size
@@ -66,14 +66,14 @@ func (n *Node) sendSnapshot(offer *raftpb.Message) error {
 	offer = proto.Clone(offer).(*raftpb.Message)
 	offer.Snapshot = meta.message()
 	n.spawn(func() error {
-		n.cfg.Logger.Info("sends a snapshot", "member", hexid.ID(n.cfg.ID), "peer", hexid.ID(offer.GetTo()), "index", meta.Index)
+		n.cfg.Logger.Info("raft: sending a snapshot", "member", hexid.ID(n.cfg.ID), "peer", hexid.ID(offer.GetTo()), "index", meta.Index)
 		err := n.network.SendSnapshot(n.running, offer, func(w io.Writer) error {
 			return n.cfg.Snapshots.Encode(w, meta, view)
 		})
 		if err := errors.Join(err, view.Close()); err != nil {
-			n.cfg.Logger.Warn("sending a snapshot failed", "member", hexid.ID(n.cfg.ID), "peer", hexid.ID(offer.GetTo()), "err", err)
+			n.cfg.Logger.Warn("raft: sending a snapshot failed", "member", hexid.ID(n.cfg.ID), "peer", hexid.ID(offer.GetTo()), "err", err)
 		}
-		n.tell(func(c *Core) error { c.ReportSnapshot(offer.GetTo(), err == nil); return nil })
+		n.queueStep(func(c *Core) error { c.ReportSnapshot(offer.GetTo(), err == nil); return nil })
 		return nil
 	})
 	return nil
@@ -83,7 +83,7 @@ func (n *Node) sendSnapshot(offer *raftpb.Message) error {
 // exists after any later crash.
 func (h handler) ReceiveSnapshot(ctx context.Context, offer *raftpb.Message, r io.Reader) error {
 	if h.Status().Term > offer.GetTerm() {
-		return errors.New("the sender does not lead any more")
+		return errors.New("the sender is no longer the leader")
 	}
 	select {
 	case h.incoming <- struct{}{}:
@@ -98,11 +98,11 @@ func (h handler) ReceiveSnapshot(ctx context.Context, offer *raftpb.Message, r i
 		<-h.incoming
 		return err
 	}
-	h.tell(func(c *Core) error {
+	h.queueStep(func(c *Core) error {
 		if err := c.Step(offer); errors.Is(err, ErrLost) {
 			return err
 		} else if err != nil {
-			h.cfg.Logger.Warn("ignored a snapshot", "member", hexid.ID(h.cfg.ID), "err", err)
+			h.cfg.Logger.Warn("raft: ignored an invalid snapshot", "member", hexid.ID(h.cfg.ID), "err", err)
 		}
 		if !c.Restoring() { // raft ignored the snapshot
 			<-h.incoming
@@ -115,13 +115,13 @@ func (h handler) ReceiveSnapshot(ctx context.Context, offer *raftpb.Message, r i
 // restore restores the state machine from a snapshot that raft has accepted and the log has already
 // been reset to. It runs on the apply loop.
 func (n *Node) restore(meta *raftpb.SnapshotMetadata) error {
-	n.cfg.Logger.Info("restores a snapshot", "member", hexid.ID(n.cfg.ID), "index", meta.GetIndex())
+	n.cfg.Logger.Info("raft: restoring a snapshot", "member", hexid.ID(n.cfg.ID), "index", meta.GetIndex())
 	restored, err := n.storage.Restore(meta)
 	if err != nil {
 		return err
 	}
 	n.saved = max(n.saved, restored.Index)
-	n.tell(func(c *Core) error {
+	n.queueStep(func(c *Core) error {
 		c.Restored(restored)
 		<-n.incoming
 		return nil

@@ -116,7 +116,7 @@ func (s *Storage) Append(appends []*raftpb.Message) error {
 	for _, m := range appends {
 		if meta := m.GetSnapshot().GetMetadata(); meta.GetIndex() != 0 {
 			if err := s.Log.Reset(meta.GetIndex(), meta.GetTerm()); err != nil {
-				return fmt.Errorf("%w: start the log anew after entry %d: %w", ErrDisk, meta.GetIndex(), err)
+				return fmt.Errorf("%w: reset the log after entry %d: %w", ErrDisk, meta.GetIndex(), err)
 			}
 		}
 		var hs *raftpb.HardState
@@ -237,7 +237,7 @@ func (s *Storage) Restore(want *raftpb.SnapshotMetadata) (SnapshotMeta, error) {
 func (s *Storage) View() (SnapshotMeta, View, error) {
 	view, err := s.StateMachine.Snapshot()
 	if err != nil {
-		return SnapshotMeta{}, nil, fmt.Errorf("%w: view the state machine: %w", ErrDisk, err)
+		return SnapshotMeta{}, nil, fmt.Errorf("%w: snapshot the state machine: %w", ErrDisk, err)
 	}
 	return s.applied, view, nil
 }

@@ -62,11 +62,11 @@ func (p *process) txn(user string, r *kv.TxnRequest) (*kv.TxnResponse, error) {
 func (p *process) get(user string, r *kv.RangeRequest) (*kv.RangeResponse, error) {
 	c, timeout := callback[*kv.RangeResponse]{p: p}, p.w.clientTimeout()
 	if p.fastPath(user) {
-		if response, ok := p.sim.Peek(r); ok {
+		if response, ok := p.sim.TryRange(r); ok {
 			return response, nil
 		}
 		if !r.Serializable {
-			p.sim.Consult(r, timeout, c.done)
+			p.sim.RangeAsync(r, timeout, c.done)
 			return c.wait(timeout)
 		}
 	}

@@ -35,10 +35,10 @@
 //	    at the end: one write per connection
 //
 // The last step is write coalescing. Only raftnode knows where a batch of completions begins and
-// ends, and only wire owns the sockets, so Member.Gather connects the two. Linearizable reads
-// (Member.Consult) and lease renewals (Member.Renew) complete in batches in the same way, on other
-// goroutines. A response that is ready immediately (Member.Peek, Member.Prolong) is written by the
-// reader before it blocks.
+// ends, and only wire owns the sockets, so Member.SetResponseBatcher connects the two. Linearizable
+// reads (Member.RangeAsync) and lease renewals (Member.Renew) complete in batches in the same way,
+// on other goroutines. A response that is ready immediately (Member.TryRange, Member.TryRenew) is
+// written by the reader before it blocks.
 //
 // Inline handlers and write callbacks must not block: the former would stall every call on the
 // connection, and the latter the apply loop.

@@ -28,7 +28,7 @@ import (
 // rarely used fields fall back to the services, so that validation and its errors stay in one
 // place.
 func (s *Server) answerPromptly(server *wire.Server) {
-	s.cfg.Member.Gather(server.Together)
+	s.cfg.Member.SetResponseBatcher(server.Together)
 	for path, answer := range map[string]wire.Direct{
 		pb.KV_Range_FullMethodName:          s.promptRange,
 		pb.KV_Put_FullMethodName:            s.promptPut,
@@ -112,14 +112,14 @@ func (s *Server) promptRange(c *wire.Call, b []byte) bool {
 	filtered := r.MinModRevision|r.MaxModRevision|r.MinCreateRevision|r.MaxCreateRevision != 0 // a filter may scan many keys to return a few
 	small := r.Single() || !filtered && (r.CountOnly || r.Limit > 0 && r.Limit <= maxPromptKeys && r.SortTarget == kv.SortByKey)
 	if small {
-		if resp, ok := s.cfg.Member.Peek(&r); ok {
+		if resp, ok := s.cfg.Member.TryRange(&r); ok {
 			answer(resp, nil)
 			return true
 		}
 	}
 	r.Key, r.End = bytes.Clone(r.Key), bytes.Clone(r.End)
 	if small && !r.Serializable {
-		s.cfg.Member.Consult(&r, patience(c), answer)
+		s.cfg.Member.RangeAsync(&r, patience(c), answer)
 	} else {
 		c.Go(func() { s.answerScan(c, &r) })
 	}
@@ -254,7 +254,7 @@ func (s *Server) promptKeepAlive(c *wire.Call, b []byte) bool {
 		}
 		c.Send(message.SizeLease(h, id, ttl), func(dst []byte) []byte { return message.AppendLease(dst, h, id, ttl) })
 	}
-	if ttl, ok := s.cfg.Member.Prolong(id); ok {
+	if ttl, ok := s.cfg.Member.TryRenew(id); ok {
 		answer(ttl, nil)
 		return true
 	}

@@ -383,14 +383,14 @@ var mutants = []mutant{
 		name: "proposals are repeated as soon as there is a new leader",
 		file: "raftnode/core.go",
 		old:  "		c.ready.Leadership = &l\n",
-		new:  "		c.ready.Leadership = &l\n\t\tc.proposals.reviveOlderThan(l.Term)\n",
+		new:  "		c.ready.Leadership = &l\n\t\tc.proposals.requeueOlderThan(l.Term)\n",
 		by:   seeds(50),
 	},
 	{
 		name: "proposals are repeated once any entry is applied under a new leader",
 		file: "raftnode/core.go",
-		old:  "c.proposals.reviveOlderThan(c.applied.Term)",
-		new:  "c.proposals.reviveOlderThan(c.leadership().Term)",
+		old:  "c.proposals.requeueOlderThan(c.applied.Term)",
+		new:  "c.proposals.requeueOlderThan(c.leadership().Term)",
 		by:   seeds(100),
 	},
 	{
@@ -462,7 +462,7 @@ var mutants = []mutant{
 	{
 		name: "the autopilot removes who was silent once since this member leads",
 		file: "raftnode/core.go",
-		old:  "return c.now - max(c.answered[id], c.expected[id], c.led)",
+		old:  "return c.now - max(c.respondedAt[id], c.expected[id], c.led)",
 		new:  "return c.now - max(c.expected[id], c.led)",
 		by:   test("raftnode", "TestCore"),
 	},

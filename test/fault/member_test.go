@@ -142,7 +142,7 @@ func (m *member) complaints() []string {
 		if bytes.Contains(line, []byte("store: database failed")) && bytes.Contains(line, []byte("no space left on device")) {
 			continue // there was none, and the process has to end
 		}
-		for _, sign := range []string{"panic:", "fatal error:", "refuses to go on", "differs", "DATA RACE", "is corrupt", "is damaged", "lost data"} {
+		for _, sign := range []string{"panic:", "fatal error:", "raft panicked", "differs", "DATA RACE", "is corrupt", "is damaged", "lost data"} {
 			if bytes.Contains(line, []byte(sign)) {
 				found = append(found, string(line))
 			}

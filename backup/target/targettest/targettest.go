@@ -10,7 +10,9 @@ import (
 	"testing"
 )
 
-// Bucket runs a small S3 server until the test ends, and returns the place in it for target.Open. It sets the environment's credentials, so the test cannot be parallel. The go.mod in peer pins the server.
+// Bucket runs a small S3 server until the test ends, and returns the place in it for target.Open.
+// It sets the environment's credentials, so the test cannot be parallel. The go.mod in peer pins
+// the server.
 func Bucket(t *testing.T) string {
 	t.Helper()
 	here, err := exec.Command("go", "list", "-f", "{{.Dir}}", "github.com/xebec-io/xebec/backup/target/targettest").Output()

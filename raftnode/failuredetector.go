@@ -5,15 +5,16 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// suspicion is a failure detector for the leader. It starts an election early, without waiting for
-// the election timeout, when the connection to the leader breaks or this member has just started.
+// failureDetector is a failure detector for the leader. It starts an election early, without
+// waiting for the election timeout, when the connection to the leader breaks or this member has
+// just started.
 //
 // Followers reject a pre-vote while they believe that there is a leader, so each follower that lost
 // its connection first calls ForgetLeader. If the leader is in fact alive, the other followers have
 // not forgotten it, the pre-vote fails, and the next heartbeat restores the leader without changing
 // any term. Followers campaign one after another in ID order to avoid a split vote. There is only
 // one attempt. If it fails, raft's election timeout takes over.
-type suspicion struct {
+type failureDetector struct {
 	active bool
 	leader uint64 // the suspected leader; 0 if none was known
 	ticks  int
@@ -24,19 +25,19 @@ const (
 	staggerTicks = 3 // delay between candidates; enough for a pre-vote in one data centre
 )
 
-func (s *suspicion) disconnected(c *Core, peer uint64) {
+func (s *failureDetector) disconnected(c *Core, peer uint64) {
 	if l := c.leadership(); l.Leader == peer && !l.Leading {
-		*s = suspicion{active: true, leader: peer}
+		*s = failureDetector{active: true, leader: peer}
 	}
 }
 
-func (s *suspicion) heard(m *raftpb.Message) {
+func (s *failureDetector) heard(m *raftpb.Message) {
 	if m.GetType() == raftpb.MsgApp || m.GetType() == raftpb.MsgHeartbeat {
 		s.active = s.active && s.leader != 0 && s.leader != m.GetFrom()
 	}
 }
 
-func (s *suspicion) tick(c *Core) {
+func (s *failureDetector) tick(c *Core) {
 	if !s.active {
 		return
 	}

@@ -11,26 +11,26 @@ import (
 // A step is in one of three urgency classes, which decides who runs the next combining pass. A pass
 // always runs every queued step.
 //
-//   - Urgent (pressed): the goroutine that queued the step should combine now.
-//   - Deferred (postponed): the Core could only add the step to a pending batch. This applies to a
+//   - Urgent: the goroutine that queued the step should combine now.
+//   - Deferred: the Core could only add the step to a pending batch. This applies to a
 //     proposal while the log is being written, and to a read while the maximum number of ReadIndex
 //     requests is in flight. The step runs at the latest in the pass that ends that condition.
 //   - Left to the append loop (proposed): a proposal on a leader whose log is idle. The append loop
 //     must be woken for it anyway, so that loop combines. Proposals that arrive while it wakes up
 //     share the same write.
 type steps struct {
-	pressed  atomic.Bool
+	urgent   atomic.Bool
 	proposed atomic.Bool   // the append loop should combine
 	wake     chan struct{} // holds a token if the clock loop should combine
 
 	mu      sync.Mutex // guards the rest
 	waiting []func(*Core) error
 	spare   []func(*Core) error // an empty slice, kept for reuse
-	postponed
+	deferred
 }
 
-// postponed says which kinds of steps can be deferred.
-type postponed struct {
+// deferred says which kinds of steps can be deferred.
+type deferred struct {
 	writes  bool // proposals are waiting for the log or for the leader
 	reads   bool // reads are waiting for the leader
 	leading bool // this member is the leader; see steps.proposed
@@ -43,7 +43,7 @@ func (s *steps) put(step func(*Core) error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.waiting = append(s.waiting, step)
-	s.pressed.Store(true)
+	s.urgent.Store(true)
 }
 
 // putWrite queues a proposal.
@@ -56,7 +56,7 @@ func (s *steps) putWrite(step func(*Core) error) {
 	case s.leading:
 		s.proposed.Store(true)
 	default:
-		s.pressed.Store(true)
+		s.urgent.Store(true)
 	}
 }
 
@@ -66,22 +66,22 @@ func (s *steps) putRead(step func(*Core) error) {
 	defer s.mu.Unlock()
 	s.waiting = append(s.waiting, step)
 	if !s.reads {
-		s.pressed.Store(true)
+		s.urgent.Store(true)
 	}
 }
 
-// postpone sets which steps can be deferred from now on. Queued steps become urgent if a reason to
+// setDeferred sets which steps can be deferred from now on. Queued steps become urgent if a reason to
 // defer them has ended.
-func (s *steps) postpone(p postponed) {
+func (s *steps) setDeferred(p deferred) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.waiting) > 0 && (s.writes && !p.writes || s.reads && !p.reads || s.leading && !p.leading) {
-		s.pressed.Store(true)
+		s.urgent.Store(true)
 	}
-	s.postponed = p
+	s.deferred = p
 }
 
-func (s *steps) pressing() bool { return s.pressed.Load() }
+func (s *steps) hasUrgent() bool { return s.urgent.Load() }
 
 func (s *steps) notify() {
 	select {
@@ -94,7 +94,7 @@ func (s *steps) notify() {
 func (s *steps) take() []func(*Core) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.pressed.Store(false)
+	s.urgent.Store(false)
 	s.proposed.Store(false)
 	taken := s.waiting
 	s.waiting, s.spare = s.spare, nil

@@ -18,21 +18,21 @@ import (
 // client, so they must not be used for a request with credentials. When one returns false, the
 // caller falls back to the blocking method that it mirrors.
 
-// Gather installs a wrapper around each batch of completion callbacks, so that the server can
-// coalesce their writes. The wrapper must call its argument before it returns.
-func (m *Member) Gather(together func(callBack func())) { m.gather.Store(&together) }
+// SetResponseBatcher installs a wrapper around each batch of completion callbacks, so that the
+// server can coalesce their writes. The wrapper must call its argument before it returns.
+func (m *Member) SetResponseBatcher(batch func(callbacks func())) { m.batcher.Store(&batch) }
 
-func (m *Member) together(callBack func()) {
-	if gather := m.gather.Load(); gather != nil {
-		(*gather)(callBack)
+func (m *Member) batchResponses(callbacks func()) {
+	if batcher := m.batcher.Load(); batcher != nil {
+		(*batcher)(callbacks)
 		return
 	}
-	callBack()
+	callbacks()
 }
 
-// Flush starts processing the requests that Submit, SubmitGrant, SubmitRevoke and Consult have
+// Flush starts processing the requests that Submit, SubmitGrant, SubmitRevoke and RangeAsync have
 // queued. Call it soon after them. One Flush for many requests is much cheaper than one for each.
-func (m *Member) Flush() { m.prompt.Flush() }
+func (m *Member) Flush() { m.asyncRaft.Flush() }
 
 // Submit is the asynchronous form of Txn, with limit as its timeout. done is called exactly once,
 // usually on the apply loop, so it must not block. If the storage quota may be exhausted, Submit
@@ -41,18 +41,18 @@ func (m *Member) Submit(r *kv.TxnRequest, limit time.Duration, done func(*kv.Txn
 	if bytes := cost(r); bytes > 0 && !m.space.take(bytes) {
 		return false
 	}
-	m.submitPromptly(&command.Command{Txn: r}, sizeHint(r), limit, func(r store.Result) { done(r.Txn, r.Err) })
+	m.proposeAsync(&command.Command{Txn: r}, sizeHint(r), limit, func(r store.Result) { done(r.Txn, r.Err) })
 	return true
 }
 
-// submitPromptly proposes a command asynchronously. size is an estimate of its encoded length.
-func (m *Member) submitPromptly(c *command.Command, size int, limit time.Duration, done func(store.Result)) {
+// proposeAsync proposes a command asynchronously. size is an estimate of its encoded length.
+func (m *Member) proposeAsync(c *command.Command, size int, limit time.Duration, done func(store.Result)) {
 	encoded := c.Append((&auth.Proposal{}).Append(make([]byte, 0, size)))
 	if len(encoded) > m.cfg.MaxRequestBytes {
 		done(store.Result{Err: ErrRequestTooLarge})
 		return
 	}
-	m.prompt.Submit(encoded, min(limit, m.cfg.requestTimeout()), func(r raftnode.Result) {
+	m.asyncRaft.Submit(encoded, min(limit, m.cfg.requestTimeout()), func(r raftnode.Result) {
 		result, ok := r.Value.(*store.Result)
 		switch {
 		case r.Err != nil:
@@ -92,7 +92,7 @@ func (m *Member) SubmitGrant(id kv.LeaseID, ttl int64, limit time.Duration, done
 		done(lease.Lease{}, 0, err)
 		return true
 	}
-	m.submitPromptly(&grant, smallCommand, limit, func(r store.Result) {
+	m.proposeAsync(&grant, smallCommand, limit, func(r store.Result) {
 		if r.Err == nil {
 			m.metrics.granted.Inc()
 		}
@@ -103,7 +103,7 @@ func (m *Member) SubmitGrant(id kv.LeaseID, ttl int64, limit time.Duration, done
 
 // SubmitRevoke is the asynchronous form of RevokeLease. done is called as for Submit.
 func (m *Member) SubmitRevoke(id kv.LeaseID, limit time.Duration, done func(kv.Revision, error)) {
-	m.submitPromptly(&command.Command{LeaseRevoke: &id}, smallCommand, limit, func(r store.Result) {
+	m.proposeAsync(&command.Command{LeaseRevoke: &id}, smallCommand, limit, func(r store.Result) {
 		if r.Err == nil {
 			m.metrics.revoked.Inc()
 		}
@@ -125,9 +125,9 @@ func (m *Member) Guarded() bool {
 	return m.access.state.Enabled
 }
 
-// Peek is a non-blocking Range. It returns false if the read requires contacting other members, if
+// TryRange is a non-blocking Range. It returns false if the read requires contacting other members, if
 // it fails, or if authentication is enabled.
-func (m *Member) Peek(r *kv.RangeRequest) (*kv.RangeResponse, bool) {
+func (m *Member) TryRange(r *kv.RangeRequest) (*kv.RangeResponse, bool) {
 	if !r.Serializable && !m.node.Alone() {
 		return nil, false
 	}
@@ -135,10 +135,10 @@ func (m *Member) Peek(r *kv.RangeRequest) (*kv.RangeResponse, bool) {
 	return resp, err == nil && !m.Guarded() // checked after the read, which must not expose data written once auth is on
 }
 
-// Consult is the asynchronous form of a linearizable Range, with limit as its timeout. done is
+// RangeAsync is the asynchronous form of a linearizable Range, with limit as its timeout. done is
 // called exactly once. It does not run on the apply loop, so it may take a short time.
-func (m *Member) Consult(r *kv.RangeRequest, limit time.Duration, done func(*kv.RangeResponse, error)) {
-	m.prompt.Await(min(limit, m.cfg.requestTimeout()), func(err error) {
+func (m *Member) RangeAsync(r *kv.RangeRequest, limit time.Duration, done func(*kv.RangeResponse, error)) {
+	m.asyncRaft.ReadIndexAsync(min(limit, m.cfg.requestTimeout()), func(err error) {
 		if err != nil {
 			done(nil, err)
 			return
@@ -155,12 +155,12 @@ var anonymous = auth.WithCredentials(context.Background(), auth.Credentials{})
 // Renew is the asynchronous form of RenewLease. done is called exactly once and must not block. If
 // too many renewals are queued or the member has stopped, Renew returns false and does nothing.
 func (m *Member) Renew(id kv.LeaseID, done func(ttl int64, err error)) bool {
-	return m.renewals.add(promptRenewal{id, done})
+	return m.renewals.add(queuedRenewal{id, done})
 }
 
-// Prolong is a non-blocking RenewLease. It returns false if the renewal fails, or requires
+// TryRenew is a non-blocking RenewLease. It returns false if the renewal fails, or requires
 // contacting other members or writing to the log.
-func (m *Member) Prolong(id kv.LeaseID) (ttl int64, ok bool) {
+func (m *Member) TryRenew(id kv.LeaseID) (ttl int64, ok bool) {
 	if !m.node.Alone() {
 		return 0, false
 	}
