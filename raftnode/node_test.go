@@ -513,14 +513,25 @@ func TestLaggingMemberGetsASnapshot(t *testing.T) {
 	if lagging.received() == 0 {
 		t.Error("no snapshot was sent")
 	}
-	c.propose(c.members[id], "goes on")
-	c.converged()
+	// The leader keeps so little log that the member may need another snapshot at any time, which
+	// leaves the outcome of its proposal unknown.
+	c.eventually("a proposal of the member", func() bool {
+		_, err := c.members[id].Propose(testContext(t), []byte("goes on"))
+		if err != nil && !errors.Is(err, kv.ErrTimeout) {
+			t.Fatal(err)
+		}
+		return err == nil
+	})
+	want := c.converged()
+	if want[len(want)-1] != "goes on" {
+		t.Errorf("applied %q", want)
+	}
 	// Its log begins after the snapshot now. A state machine that lost everything is filled from the file.
 	c.stop(id)
 	lagging.disk.state = state{}
 	c.restart(id, lagging.disk)
-	if got := c.converged(); len(got) != 31 {
-		t.Errorf("applied %d commands after the loss", len(got))
+	if got := c.converged(); !slices.Equal(got, want) {
+		t.Errorf("applied %q after the loss, want %q", got, want)
 	}
 }
 
