@@ -9,28 +9,16 @@ import (
 	"github.com/xebec-io/xebec/apiserver/quota"
 )
 
-// countQuotas gives new quotas, and those with new limits, their first count. From then on it is kept with every change (package write).
+// countQuotas computes the first usage of new quotas and of those with new limits. From then on,
+// package write updates the usage with every change.
 func (u *Upkeep) countQuotas(ctx context.Context) error {
-	row := u.row("", "resourcequotas")
-	if row == nil {
-		return nil
-	}
-	kind := u.Cache.Kind(row)
-	state := kind.State()
-	if state.Since == u.quotasSeen {
-		return nil
-	}
-	var failed []error
-	for _, o := range objectsBelow(kind, kind.Prefix) {
-		obj, err := o.Decoded()
-		if err == nil && !quota.Known(obj.(*corev1.ResourceQuota)) {
-			err = u.Writer.CountQuota(ctx, obj.GetNamespace(), obj.GetName())
+	return follow(ctx, u, u.row("", "resourcequotas"), func(quotas []*corev1.ResourceQuota) error {
+		var errs []error
+		for _, q := range quotas {
+			if !quota.Known(q) {
+				errs = append(errs, u.Writer.CountQuota(ctx, q.Namespace, q.Name))
+			}
 		}
-		failed = append(failed, err)
-	}
-	if err := errors.Join(failed...); err != nil {
-		return err
-	}
-	u.quotasSeen = state.Since
-	return nil
+		return errors.Join(errs...)
+	})
 }

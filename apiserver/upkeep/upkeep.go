@@ -18,7 +18,6 @@ import (
 	"golang.org/x/sync/errgroup"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
-	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/apiserver/cache"
 	"github.com/xebec-io/xebec/apiserver/registry"
 	"github.com/xebec-io/xebec/apiserver/storage"
@@ -43,9 +42,8 @@ type Config struct {
 // Upkeep is the standing work of one master.
 type Upkeep struct {
 	Config
-	masters    map[string]seenLease
-	history    history
-	quotasSeen kv.Revision // the state of the quotas at which all had been counted
+	masters map[string]seenLease
+	history history
 }
 
 // New returns an Upkeep.
