@@ -9,13 +9,13 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/sync/errgroup"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"github.com/xebec-io/xebec/internal/cgroup"
+	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/mount"
 	"github.com/xebec-io/xebec/kubelet/plan"
 	"github.com/xebec-io/xebec/kubelet/probe"
@@ -110,7 +110,7 @@ func (w *worker) quiet(ctx context.Context, pod *corev1.Pod, o *plan.Observed) e
 			sidecars = append(sidecars, c.Name)
 		}
 	}
-	g, gctx := errgroup.WithContext(ctx)
+	g, gctx := component.WithContext(ctx)
 	for name, id := range running {
 		if !slices.Contains(sidecars, name) {
 			g.Go(func() error { return w.stopContainer(gctx, pod, id, name, "", time.Until(deadline)) })

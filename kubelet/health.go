@@ -40,7 +40,7 @@ func (w *worker) watchHealth(ctx context.Context, pod *corev1.Pod, o *plan.Obser
 		} else if o.Sandbox != nil && len(o.Sandbox.IPs) > 0 {
 			target.IP = o.Sandbox.IPs[0]
 		}
-		w.helpers.Go(func() {
+		w.spawn(watch, func() {
 			probe.Watch(watch, target, c.Started, before, probe.Report{
 				Health: func(h plan.Health) {
 					w.setHealth(c.ID, h)

@@ -27,13 +27,13 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"golang.org/x/sync/errgroup"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/informers"
 	"k8s.io/client-go/kubernetes"
 	corelisters "k8s.io/client-go/listers/core/v1"
 	"k8s.io/client-go/tools/record"
 
+	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/informer"
 )
 
@@ -155,7 +155,7 @@ func (k *Kubelet) Run(ctx context.Context) error {
 	services := factory.Core().V1().Services().Informer()
 	defer informer.Start(ctx, factory)()
 
-	g, ctx := errgroup.WithContext(ctx)
+	g, ctx := component.WithContext(ctx)
 	g.Go(func() error { return k.node.run(ctx) })
 	g.Go(func() error { return k.serve(ctx) })
 	g.Go(func() error { return k.pods.run(ctx, services.HasSynced) })

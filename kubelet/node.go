@@ -13,7 +13,6 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -23,6 +22,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/informer"
 	"github.com/xebec-io/xebec/internal/wait"
 )
@@ -61,7 +61,7 @@ func (n *node) run(ctx context.Context) error {
 		}
 	}
 	n.kubelet.Logger.Info("the node is registered", "node", n.kubelet.NodeName)
-	g, ctx := errgroup.WithContext(ctx)
+	g, ctx := component.WithContext(ctx)
 	g.Go(func() error { return n.keepLease(ctx) })
 	g.Go(func() error { return n.keepStatus(ctx) })
 	g.Go(func() error { return n.keepNetwork(ctx) })
@@ -133,6 +133,7 @@ func (n *node) keepStatus(ctx context.Context) error {
 }
 
 func (n *node) writeStatus(ctx context.Context, heartbeat bool) (wrote, ready bool, err error) {
+	defer component.Busy(ctx, 4*apiTimeout)() // a hung file system or a deadlock ignores the timeout
 	ctx, cancel := context.WithTimeout(ctx, apiTimeout)
 	defer cancel()
 	nodes := n.kubelet.Client.CoreV1().Nodes()

@@ -17,6 +17,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/informer"
 	"github.com/xebec-io/xebec/internal/wait"
 )
@@ -67,7 +68,9 @@ func (p *pods) run(ctx context.Context, ready cache.InformerSynced) error {
 		return nil
 	}
 	p.mu.Lock()
-	p.start = func(w *worker) { workers.Go(func() { w.run(ctx) }) }
+	p.start = func(w *worker) {
+		workers.Go(func() { component.Guard(ctx, func() { w.run(ctx) }) })
+	}
 	p.mu.Unlock()
 
 	defer informer.Start(ctx, factory)()

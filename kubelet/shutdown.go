@@ -9,6 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/kubelet/plan"
 )
 
@@ -50,7 +51,7 @@ func (k *Kubelet) stopPods(ctx context.Context) {
 		for _, pod := range running {
 			critical := pod.Spec.Priority != nil && *pod.Spec.Priority >= criticalPriority
 			if critical == (limit == criticalShutdownGrace) {
-				group.Go(func() { newWorker(k, pod).shutDown(ctx, pod, limit) })
+				group.Go(func() { component.Guard(ctx, func() { newWorker(k, pod).shutDown(ctx, pod, limit) }) })
 			}
 		}
 		group.Wait()
@@ -64,7 +65,7 @@ func (w *worker) shutDown(ctx context.Context, pod *corev1.Pod, limit time.Durat
 	if err == nil {
 		var report sync.WaitGroup
 		defer report.Wait()
-		report.Go(func() { w.reportShutdown(ctx, pod, o) })
+		report.Go(func() { component.Guard(ctx, func() { w.reportShutdown(ctx, pod, o) }) })
 		short := pod.DeepCopy()
 		short.DeletionGracePeriodSeconds = new(int64(min(gracePeriod(pod), limit) / time.Second))
 		err = w.quiet(ctx, short, o)

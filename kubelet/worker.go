@@ -140,10 +140,10 @@ func (w *worker) run(ctx context.Context) {
 	defer w.helpers.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	w.helpers.Go(func() { w.publisher.run(ctx) })
+	w.spawn(ctx, func() { w.publisher.run(ctx) })
 
 	for ctx.Err() == nil {
-		again, done := w.pass(ctx)
+		again, done := w.containedPass(ctx)
 		if done {
 			w.kubelet.pods.finished(w)
 			return
@@ -274,7 +274,7 @@ func (w *worker) refreshVolumes(ctx context.Context, pod *corev1.Pod) {
 		return
 	}
 	w.refreshed = time.Now()
-	w.helpers.Go(func() {
+	w.spawn(ctx, func() {
 		if err := w.volumes.Refresh(pod, w.kubelet.node.allocatable(), w.sources(ctx)); err != nil && ctx.Err() == nil {
 			w.log.Warn("cannot bring the pod's volumes up to date", "error", err)
 		}

@@ -20,6 +20,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/cache"
 
+	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/informer"
 	"github.com/xebec-io/xebec/internal/nftwatch"
 )
@@ -84,7 +85,7 @@ func reconcile(ctx context.Context, c Config, local func() error) error {
 	defer check.Stop()
 	reported := ""
 	for {
-		if err := local(); err != nil {
+		if err := watched(ctx, local); err != nil {
 			return fmt.Errorf("network: %w", err)
 		}
 		select {
@@ -98,13 +99,19 @@ func reconcile(ctx context.Context, c Config, local func() error) error {
 		}
 		list, err := nodes.Lister().List(labels.Everything())
 		if err == nil {
-			err = writeRoutes(routes(c.NodeName, c.PodRange, list))
+			err = watched(ctx, func() error { return writeRoutes(routes(c.NodeName, c.PodRange, list)) })
 		}
 		if err != nil && err.Error() != reported {
 			c.Logger.Error("routes to other nodes' pods failed; retrying", "err", err)
 		}
 		reported = fmt.Sprint(err)
 	}
+}
+
+// watched calls f, and reports the component as stuck if the kernel does not respond to it.
+func watched(ctx context.Context, f func() error) error {
+	defer component.Busy(ctx, 5*time.Minute)()
+	return f()
 }
 
 // prepare sets up or repairs what does not depend on other nodes.

@@ -18,6 +18,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/cache"
 
+	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/informer"
 	"github.com/xebec-io/xebec/internal/wait"
 	"github.com/xebec-io/xebec/proxy/rules"
@@ -31,6 +32,8 @@ const (
 	lastRetry  = time.Minute
 	// checkInterval is how long flushed rules go unnoticed.
 	checkInterval = 2 * time.Second
+	// stuckAfter is how long the kernel may take to accept a table.
+	stuckAfter = 5 * time.Minute
 )
 
 // Backend carries a table out. After an error it may have kept the old rules or written the new ones; Apply is called again.
@@ -124,7 +127,7 @@ func Run(ctx context.Context, c Config) error {
 		if err == nil {
 			table := rules.Build(c.NodeName, ours(services), slices)
 			table.AddHostPorts(c.NodeName, pods)
-			err = c.Backend.Apply(table)
+			err = apply(ctx, c.Backend, table)
 		}
 		metrics.observe(time.Since(start), err)
 		if err == nil {
@@ -164,4 +167,9 @@ func drain(c <-chan struct{}) {
 	case <-c:
 	default:
 	}
+}
+
+func apply(ctx context.Context, b Backend, table rules.Table) error {
+	defer component.Busy(ctx, stuckAfter)()
+	return b.Apply(table)
 }

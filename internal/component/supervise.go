@@ -130,13 +130,27 @@ func Guard(ctx context.Context, f func()) {
 }
 
 // Group is an errgroup.Group that returns a goroutine's panic as its error.
-type Group struct{ group errgroup.Group }
+type Group struct{ group *errgroup.Group }
+
+// WithContext returns a Group and a context that ends at the group's first error, or when Wait
+// returns.
+func WithContext(ctx context.Context) (*Group, context.Context) {
+	group, ctx := errgroup.WithContext(ctx)
+	return &Group{group}, ctx
+}
+
+func (g *Group) inner() *errgroup.Group {
+	if g.group == nil {
+		g.group = new(errgroup.Group)
+	}
+	return g.group
+}
 
 // SetLimit bounds the number of goroutines that run at a time.
-func (g *Group) SetLimit(n int) { g.group.SetLimit(n) }
+func (g *Group) SetLimit(n int) { g.inner().SetLimit(n) }
 
-// Go runs f in a new goroutine.
-func (g *Group) Go(f func() error) { g.group.Go(func() error { return Catch(f) }) }
+// Go runs f in a new goroutine. The first call on a zero Group must not run beside another.
+func (g *Group) Go(f func() error) { g.inner().Go(func() error { return Catch(f) }) }
 
 // Wait waits for all goroutines and returns the first error.
-func (g *Group) Wait() error { return g.group.Wait() }
+func (g *Group) Wait() error { return g.inner().Wait() }

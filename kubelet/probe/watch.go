@@ -8,6 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/wait"
 	"github.com/xebec-io/xebec/kubelet/plan"
 )
@@ -37,13 +38,14 @@ func Watch(ctx context.Context, t Target, started time.Time, before plan.Health,
 		h.Ready = h.Ready || c.ReadinessProbe == nil
 	})
 	var wg sync.WaitGroup
+	start := func(f func()) { wg.Go(func() { component.Guard(ctx, f) }) }
 	if c.LivenessProbe != nil {
-		wg.Go(func() {
+		start(func() {
 			w.loop(ctx, c.LivenessProbe, "Liveness", false, func(h *plan.Health, ok bool) { h.Failed = verdict("liveness", ok) })
 		})
 	}
 	if c.ReadinessProbe != nil {
-		wg.Go(func() {
+		start(func() {
 			w.loop(ctx, c.ReadinessProbe, "Readiness", true, func(h *plan.Health, ok bool) { h.Ready = ok })
 		})
 	}
