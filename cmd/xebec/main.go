@@ -13,10 +13,11 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/xebec-io/xebec/internal/release"
+	"github.com/xebec-io/xebec/internal/resident"
 )
 
 func main() {
-	// The first signal ends what runs in order; a second one ends the program at once.
+	// The first signal starts a graceful shutdown. A second one ends the program at once.
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop)
 	if err := rootCommand().ExecuteContext(ctx); err != nil {
@@ -34,16 +35,27 @@ var groups = []*cobra.Group{
 	{ID: "tools", Title: "Tools:"},
 }
 
-// commands are all subcommands, one file each, by heading; those of the empty one are started by others and not shown.
+// commands returns all subcommands by heading. Those under the empty heading are hidden, because
+// only Xebec starts them.
 func commands() map[string][]*cobra.Command {
 	return map[string][]*cobra.Command{
 		"laptop":  {upCommand(), downCommand()},
 		"hosts":   {initCommand(), joinCommand(), tokenCommand(), removeCommand(), resetCommand(), startCommand()},
 		"cluster": {statusCommand(), kubectlCommand(), kubeconfigCommand(), certsCommand()},
-		"parts":   {withConfigFile(serverCommand()), withConfigFile(nodeCommand()), storeCommand()},
-		"tools":   {memberCommand(), snapshotCommand(), imageCommand(), balancerCommand(), benchCommand()},
-		"":        {machineCommand(), gatewayCommand(), superviseCommand(), dnsCommand(), helloCommand()},
+		"parts":   {withConfigFile(serverCommand()), trimmed(withConfigFile(nodeCommand())), storeCommand()},
+		"tools":   {memberCommand(), snapshotCommand(), imageCommand(), trimmed(balancerCommand()), benchCommand()},
+		"": {
+			trimmed(machineCommand()), trimmed(gatewayCommand()), trimmed(superviseCommand()),
+			trimmed(dnsCommand()), trimmed(helloCommand()),
+		},
 	}
+}
+
+// trimmed makes a long-running command release its startup memory. Masters and store members do
+// that themselves, when they are ready.
+func trimmed(c *cobra.Command) *cobra.Command {
+	c.PersistentPreRun = func(*cobra.Command, []string) { resident.TrimAfterStart(newLogger()) }
+	return c
 }
 
 func rootCommand() *cobra.Command {
@@ -66,7 +78,7 @@ func rootCommand() *cobra.Command {
 	return root
 }
 
-// newLogger is the log of everything that runs for long. What Kubernetes' libraries have to say goes there too.
+// newLogger returns the logger of long-running commands, and sends klog's output to it.
 func newLogger() *slog.Logger {
 	log := slog.New(slog.NewTextHandler(os.Stderr, nil))
 	klog.SetSlogLogger(log)

@@ -4,18 +4,33 @@ package resident
 import (
 	"bufio"
 	"fmt"
+	"log/slog"
 	"os"
 	"runtime/debug"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
 
-// Trim gives back what only the start needed. That is first what it read, a store's log for example.
+// startup is how long TrimAfterStart lets a process start.
+const startup = 15 * time.Second
+
+// TrimAfterStart calls Trim once in the background, for a process that has no signal of readiness.
+func TrimAfterStart(log *slog.Logger) {
+	time.AfterFunc(startup, func() {
+		if err := Trim(); err != nil {
+			log.Warn("failed to release startup memory", "err", err)
+		}
+	})
+}
+
+// Trim releases the memory that only the start needed. It returns the free heap to the kernel, and
+// unmaps the pages of the program's code and constants.
 //
-// Then it takes the pages of the program's own file out of this process, its code and its constants. The program holds every part of the
-// cluster, and its start runs the initialisers of them all: 65 MB of pages, of which one part goes on to use less than half.
-// The kernel keeps them in its file cache, so that what is needed again comes back without the disk.
+// The program contains every part of the cluster, and runs the initializers of them all. That maps
+// 65 MB, of which any one part goes on to use less than half. The pages stay in the page cache, so
+// those that are needed again come back without disk I/O.
 func Trim() error {
 	debug.FreeOSMemory()
 	program, err := os.Executable()

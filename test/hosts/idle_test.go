@@ -6,23 +6,31 @@ import (
 	"time"
 )
 
-// BenchmarkIdleHost measures everything that `xebec init` leaves running, the DNS pod included. The
-// sandbox's first process is left out of the CPU time; its memory counts, because it shares pages.
+// BenchmarkIdleHost measures everything that `xebec init` leaves running. The host is the master,
+// the node, containerd and the two supervisors that stand in for systemd. The DNS pod, with its
+// shim and its pause container, is reported beside it.
 func BenchmarkIdleHost(b *testing.B) {
 	const settle, window, ticksPerSecond = 30 * time.Second, time.Minute, 100
 	h := newSite(b).addHost()
 	h.run("xebec init")
-	sum := func(script string) (total float64) {
-		_, err := fmt.Sscan(h.run(`for p in $(pgrep 'xebec|containerd|pause'); do `+script+`; done | awk '{s += $1} END {print s}'`), &total)
+	parts := map[string]string{ // command lines
+		"host": `^[^ ]*/(xebec (supervise|server|node)|containerd) `,
+		"dns":  `^[^ ]*/(xebec dns|containerd-shim|pause)`,
+	}
+	sum := func(part, script string) (total float64) {
+		out := h.run(`for p in $(pgrep -f '` + parts[part] + `'); do ` + script + `; done | awk '{s += $1} END {print s}'`)
+		_, err := fmt.Sscan(out, &total)
 		h.must(err)
 		return total
 	}
-	ticks := func() float64 { return sum(`[ $p = 1 ] || awk '{print $14 + $15 + $16 + $17}' /proc/$p/stat`) }
+	ticks := func(part string) float64 { return sum(part, `awk '{print $14 + $15 + $16 + $17}' /proc/$p/stat`) }
 	time.Sleep(settle)
 	for b.Loop() {
-		before := ticks()
+		before := map[string]float64{"host": ticks("host"), "dns": ticks("dns")}
 		time.Sleep(window)
-		b.ReportMetric(100*(ticks()-before)/ticksPerSecond/window.Seconds(), "%core")
-		b.ReportMetric(sum(`awk '/^Pss:/ {print $2}' /proc/$p/smaps_rollup`)*1024/1e6, "MB-PSS")
+		for part := range parts {
+			b.ReportMetric(100*(ticks(part)-before[part])/ticksPerSecond/window.Seconds(), part+"-%core")
+			b.ReportMetric(sum(part, `awk '/^Pss:/ {print $2}' /proc/$p/smaps_rollup`)*1024/1e6, part+"-MB-PSS")
+		}
 	}
 }
