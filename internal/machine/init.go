@@ -80,9 +80,14 @@ func supervise(service []string, log *slog.Logger) error {
 		delay    = firstRestart
 		stopping bool
 		restart  = time.NewTimer(0)
+		rotate   = time.Tick(logInterval)
 	)
 	for {
 		select {
+		case <-rotate:
+			if err := rotateLog(os.Stdout, maxLogBytes); err != nil {
+				log.Warn("log rotation failed", "err", err)
+			}
 		case <-restart.C:
 			process, err := os.StartProcess(service[0], service, &os.ProcAttr{Env: os.Environ(), Files: []*os.File{null, os.Stdout, os.Stderr}})
 			if err != nil {
@@ -110,7 +115,7 @@ func supervise(service []string, log *slog.Logger) error {
 			if time.Since(started) > steady {
 				delay = firstRestart
 			}
-			log.Warn("the service ended and starts again", "status", describe(status), "after", time.Since(started).Round(time.Millisecond), "in", delay)
+			log.Warn("service exited, restarting", "status", describe(status), "after", time.Since(started).Round(time.Millisecond), "in", delay)
 			restart.Reset(delay)
 			delay = min(2*delay, lastRestart)
 		}

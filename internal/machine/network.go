@@ -171,7 +171,10 @@ func connect(pid int, cfg Config) error {
 	attrs := netlink.NewLinkAttrs()
 	attrs.Name = fmt.Sprintf(portName, pid)
 	attrs.MasterIndex = bridge.Attrs().Index
-	if err := netlink.LinkAdd(&netlink.Veth{LinkAttrs: attrs, PeerName: "eth0", PeerNamespace: netlink.NsFd(ns)}); err != nil {
+	// A restarted machine keeps its MAC address, so the ARP entries of its neighbours stay valid.
+	mac := append(net.HardwareAddr{0x02, 0x78}, cfg.Address.Addr().AsSlice()[:4]...)
+	veth := &netlink.Veth{LinkAttrs: attrs, PeerName: "eth0", PeerNamespace: netlink.NsFd(ns), PeerHardwareAddr: mac}
+	if err := netlink.LinkAdd(veth); err != nil {
 		return fmt.Errorf("link to bridge %s: %w", cfg.Bridge, err)
 	}
 	outer, err := netlink.LinkByName(attrs.Name)

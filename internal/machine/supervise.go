@@ -40,6 +40,9 @@ func LogTail(dir string, offset int64) string {
 	if err != nil {
 		return ""
 	}
+	if offset > info.Size() {
+		offset = 0 // it was rotated
+	}
 	text, _ := io.ReadAll(io.NewSectionReader(f, max(offset, info.Size()-most), most))
 	return string(text)
 }
