@@ -47,11 +47,7 @@ func (c Config) removeFiles(keepDir bool) (left []string, err error) {
 	if keepDir {
 		return left, nil
 	}
-	// It stays if it has other content, is a mount point, or was named by a symbolic link.
-	if err := unix.Rmdir(c.Dir); err != nil && err != unix.ENOTEMPTY && err != unix.EBUSY && err != unix.ENOTDIR {
-		return left, &fs.PathError{Op: "remove", Path: c.Dir, Err: err}
-	}
-	return left, nil
+	return left, removeIfEmpty(c.Dir)
 }
 
 // sweep deletes the paths that match its patterns. It works on directory descriptors, so that the

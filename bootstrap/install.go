@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strings"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
 	"github.com/xebec-io/xebec/internal/bundle"
 )
@@ -51,18 +53,25 @@ func lockHost() (unlock func(), err error) {
 	return func() { l.Close() }, nil
 }
 
-// serviceEnvironment passes the caller's HTTP proxy on, for image pulls, and exempts the cluster.
+// serviceEnvironment passes the caller's HTTP proxy on, for image pulls, and exempts the cluster. A
+// caller without proxy variables keeps those of an earlier run, and one with empty ones drops them.
 func (s *setup) serviceEnvironment() []string {
 	lookup := func(name string) string { return cmp.Or(os.Getenv(name), os.Getenv(strings.ToLower(name))) }
 	var env []string
+	given := false
 	for _, name := range []string{"HTTP_PROXY", "HTTPS_PROXY"} {
+		_, upper := os.LookupEnv(name)
+		_, lower := os.LookupEnv(strings.ToLower(name))
+		given = given || upper || lower
 		if value := lookup(name); value != "" {
 			env = append(env, name+"="+value)
 		}
 	}
 	r := s.record
-	if env == nil {
+	if !given {
 		return r.Environment
+	} else if env == nil {
+		return nil
 	}
 	direct := []string{lookup("NO_PROXY"), "localhost", r.Address.String(), r.PodRange.String(), r.ServiceRange.String(), ".svc", "." + r.ClusterDomain}
 	return append(env, "NO_PROXY="+strings.Join(slices.DeleteFunc(direct, func(s string) bool { return s == "" }), ","))
@@ -116,9 +125,20 @@ func copyProgram(from, to string) error {
 		return err
 	}
 	defer os.Remove(out.Name())
+	labelAsProgram(out)
 	_, err = io.Copy(out, in)
 	if err = errors.Join(err, out.Chmod(0o755), out.Sync(), out.Close()); err != nil {
 		return err
 	}
 	return os.Rename(out.Name(), to)
+}
+
+// labelAsProgram gives f the SELinux label of the system's programs. With the label of /var/lib,
+// an enforcing policy would not let systemd run it. Hosts without SELinux have no label to copy.
+func labelAsProgram(f *os.File) {
+	const attribute = "security.selinux"
+	label := make([]byte, 256)
+	if n, err := unix.Getxattr("/usr/bin/env", attribute, label); err == nil {
+		_ = unix.Fsetxattr(int(f.Fd()), attribute, label[:n], 0) // if it matters, the start says so
+	}
 }

@@ -164,6 +164,7 @@ func startNodes(ctx context.Context, c Config) error {
 	}
 	flags := append(c.Registries.nodeFlags(), "--runtime-dir", runtime, "--sandboxed", "--cgroup-parent", c.cgroup())
 	var started []host.Host
+	since := time.Now()
 	for _, n := range c.nodes() {
 		h := c.host(n)
 		if err := c.cluster().StartNode(ctx, h, flags...); err != nil {
@@ -172,7 +173,7 @@ func startNodes(ctx context.Context, c Config) error {
 		started = append(started, h)
 	}
 	for _, h := range started {
-		if err := phase.AwaitNode(ctx, h, c.gateway().api()); err != nil {
+		if err := phase.AwaitNode(ctx, h, c.gateway().api(), since); err != nil {
 			return err
 		}
 	}

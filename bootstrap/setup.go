@@ -38,6 +38,8 @@ type HostConfig struct {
 	ConfigFile string
 	// ServerFlags and NodeFlags are further flags of `xebec server` and `xebec node`, by name.
 	ServerFlags, NodeFlags map[string][]string
+	// Unset names flags of the services that an earlier run has remembered and this one forgets.
+	Unset []string
 	// These repeat what the flags or the file tell the services, for the steps that precede them.
 	TLSSANs             []string
 	CertificateLifetime time.Duration
@@ -93,11 +95,28 @@ func newSetup(c HostConfig, master bool, progress io.Writer) (*setup, error) {
 	}
 	r := s.record
 	r.ConfigFile = cmp.Or(c.ConfigFile, r.ConfigFile, configfile.Default)
+	s.unsetFlags()
 	r.RuntimeEndpoint = cmp.Or(c.RuntimeEndpoint, r.RuntimeEndpoint)
 	maps.Copy(r.Flags[host.Master], c.ServerFlags)
 	maps.Copy(r.Flags[host.Node], c.NodeFlags)
 	s.host = host.NewLocal(c.Dir, r)
 	return s, nil
+}
+
+func (s *setup) unsetFlags() {
+	flags := s.record.Flags
+	for _, name := range s.Unset {
+		name = strings.TrimLeft(name, "-")
+		if flags[host.Master][name] == nil && flags[host.Node][name] == nil {
+			// Not an error, so that an interrupted run can be repeated.
+			fmt.Fprintf(s.progress, "warning: --unset %s: this host remembers no such flag\n", name)
+		}
+		delete(flags[host.Master], name)
+		delete(flags[host.Node], name)
+		if name == "container-runtime-endpoint" {
+			s.record.RuntimeEndpoint = ""
+		}
+	}
 }
 
 func newRecord(c HostConfig, master bool) (*host.Record, error) {
@@ -234,10 +253,11 @@ func (s *setup) startMaster(ctx context.Context) error {
 
 func (s *setup) nodePhase() phase.Phase {
 	return phase.Phase{Name: "start the node", Run: func(ctx context.Context) error {
+		since := time.Now()
 		if err := s.cluster().StartNode(ctx, s.host); err != nil {
 			return err
 		}
-		return phase.AwaitNode(ctx, s.host, host.BalancerAddress)
+		return phase.AwaitNode(ctx, s.host, host.BalancerAddress, since)
 	}}
 }
 

@@ -51,6 +51,7 @@ func (h *hostFlags) add(f *pflag.FlagSet) {
 	f.StringVar(&h.services, "service-cluster-ip-range", "", "address range of Services, chosen at init (default "+bootstrap.ServiceRange.String()+")")
 	f.StringVar(&c.ClusterDomain, "cluster-domain", "", "DNS domain of Services, chosen at init (default cluster.local)")
 	f.StringSliceVar(&c.IgnorePreflight, "ignore-preflight", nil, "preflight checks whose failures are only warnings, or all")
+	f.StringSliceVar(&c.Unset, "unset", nil, "names of flags that an earlier run on this host has remembered, to forget")
 	f.StringVar(&c.Dir, "dir", access.DefaultDir, "directory for all state of this host")
 	f.StringVar(&c.ConfigFile, "config", configfile.Default, "YAML file with settings; its keys are the names of these flags")
 
@@ -156,7 +157,8 @@ func flagNames(commands ...*cobra.Command) []string {
 	var names []string
 	for _, c := range commands {
 		c.Flags().VisitAll(func(f *pflag.Flag) {
-			if f.Name != "config" && f.Name != "dir" { // commands that need --dir do not read the file
+			// Commands that need --dir do not read the file, and --unset is no setting.
+			if f.Name != "config" && f.Name != "dir" && f.Name != "unset" {
 				names = append(names, f.Name)
 			}
 		})

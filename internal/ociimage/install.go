@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"debug/elf"
 	"errors"
 	"fmt"
 	"io"
@@ -22,6 +21,8 @@ import (
 	"github.com/opencontainers/go-digest"
 	oci "github.com/opencontainers/image-spec/specs-go/v1"
 	"golang.org/x/sys/unix"
+
+	"github.com/xebec-io/xebec/internal/release"
 )
 
 // sourceLabel is the image label that identifies the program an image was made from.
@@ -86,20 +87,10 @@ func (d *daemon) install(ctx context.Context, log *slog.Logger, image Image) err
 	return nil
 }
 
-// sourceID identifies an image's content without reading the program: the Go linker's build ID ends
-// in a hash of the file. A program without one gets a new ID each time, and is always installed.
+// sourceID identifies an image's content.
 func sourceID(image Image) (string, error) {
-	f, err := elf.Open(image.Program)
-	if err != nil {
-		return "", err
-	}
-	defer f.Close()
-	section := f.Section(".note.go.buildid")
-	if section == nil {
-		return rand.Text(), nil
-	}
-	note, err := section.Data()
-	return digest.FromString(image.Path + "\x00" + string(note)).String(), err
+	id, err := release.BuildID(image.Program)
+	return digest.FromString(image.Path + "\x00" + id).String(), err
 }
 
 func (d *daemon) hasImage(ctx context.Context, names []string, source string) (bool, error) {

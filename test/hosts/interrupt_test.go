@@ -58,6 +58,10 @@ func TestWrongSettingIsReported(t *testing.T) {
 	other.fails(asMaster, "masters use --encryption-provider-config")
 	other.fails(asNode+" --backup /mnt", "--backup is a setting of masters")
 
+	h.run(`HTTP_PROXY=http://127.0.0.1:9 xebec init && xebec init && grep -q HTTP_PROXY /var/lib/xebec/host.json &&
+		HTTP_PROXY= xebec init --unset request-timeout`)
+	h.fails("grep -E 'HTTP_PROXY|request-timeout' /var/lib/xebec/host.json /var/lib/xebec/services/*/spec.json")
+
 	h.run("xebec kubectl create configmap kept")
 	h.powerOff()
 	h.powerOn()

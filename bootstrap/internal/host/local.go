@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/service"
+	"github.com/xebec-io/xebec/internal/release"
 )
 
 // BalancerAddress is where a real host's node has its API load balancer. Port 6443 is left to a
@@ -47,7 +48,14 @@ func (l *Local) CertDir(r Role) string { return filepath.Join(l.DataDir(r), "pki
 
 // Start implements Host.
 func (l *Local) Start(ctx context.Context, r Role, flags []string) error {
-	spec := service.Spec{Name: r.Service(), Description: "Xebec master", Environment: l.Record.Environment, DataDir: l.DataDir(r)}
+	build, err := release.BuildID(l.Record.Program)
+	if err != nil {
+		return err
+	}
+	spec := service.Spec{
+		Name: r.Service(), Description: "Xebec master", BuildID: build,
+		Environment: l.Record.Environment, DataDir: l.DataDir(r),
+	}
 	own := []string{"--config=" + l.Record.ConfigFile, "--default=manage-firewall=true"}
 	if r == Node {
 		spec.Description, spec.RunsContainers, spec.After = "Xebec node", true, Master.Service()

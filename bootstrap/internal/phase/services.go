@@ -67,26 +67,36 @@ func AwaitMaster(ctx context.Context, h host.Host) error {
 	})
 }
 
-// AwaitNode waits until the node is Ready, as seen through the API at host:port.
-func AwaitNode(ctx context.Context, h host.Host, api string) error {
+// AwaitNode waits until the node is Ready, as seen through the API at host:port. The condition may
+// be left from an earlier run, so the kubelet must also have renewed its Lease after since.
+func AwaitNode(ctx context.Context, h host.Host, api string, since time.Time) error {
 	k, _, err := Client(api, h.CertDir(host.Node), certs.Kubelet)
 	if err != nil {
 		return err
 	}
-	return await(ctx, h, host.Node, func(ctx context.Context) error {
-		node, err := k.CoreV1().Nodes().Get(ctx, h.Name(), metav1.GetOptions{})
-		if err != nil {
-			return err
+	return await(ctx, h, host.Node, func(ctx context.Context) error { return nodeReady(ctx, k, h.Name(), since) })
+}
+
+func nodeReady(ctx context.Context, k kubernetes.Interface, name string, since time.Time) error {
+	lease, err := k.CoordinationV1().Leases(corev1.NamespaceNodeLease).Get(ctx, name, metav1.GetOptions{})
+	if err != nil {
+		return err
+	}
+	if renewed := lease.Spec.RenewTime; renewed == nil || renewed.Time.Before(since) {
+		return errors.New("the kubelet has not renewed its Lease")
+	}
+	node, err := k.CoreV1().Nodes().Get(ctx, name, metav1.GetOptions{})
+	if err != nil {
+		return err
+	}
+	for _, c := range node.Status.Conditions {
+		if c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue {
+			return nil
+		} else if c.Type == corev1.NodeReady {
+			return fmt.Errorf("%s: %s", c.Reason, c.Message)
 		}
-		for _, c := range node.Status.Conditions {
-			if c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue {
-				return nil
-			} else if c.Type == corev1.NodeReady {
-				return fmt.Errorf("%s: %s", c.Reason, c.Message)
-			}
-		}
-		return errors.New("the node has not reported its status yet")
-	})
+	}
+	return errors.New("the node has not reported its status yet")
 }
 
 // await waits for a service, and gives up early on one that keeps exiting, as it does with a wrong

@@ -18,6 +18,7 @@ type Spec struct {
 	Name        string
 	Description string
 	Command     []string // the first word is the absolute path of a xebec program
+	BuildID     string   // of the program; a new one restarts the service
 	Environment []string // NAME=value
 	DataDir     string   // its file system is mounted before the service starts
 	After       string   // a service that starts before this one and stops after it

@@ -106,6 +106,7 @@ func unit(spec Spec, environmentFile string) string {
 		words = append(words, strings.ReplaceAll(quote(word), "$", "$$"))
 	}
 	text := fmt.Sprintf(`# Written by xebec init or xebec join. Settings belong in /etc/xebec/config.yaml.
+# Build ID: %s
 [Unit]
 Description=%s
 Wants=network-online.target
@@ -125,7 +126,7 @@ WatchdogSec=120
 LimitNOFILE=1048576
 TasksMax=infinity
 OOMScoreAdjust=-999
-`, spec.Description, after, quote(spec.DataDir), strings.Join(words, " \\\n\t"),
+`, spec.BuildID, spec.Description, after, quote(spec.DataDir), strings.Join(words, " \\\n\t"),
 		strings.ReplaceAll(environmentFile, "%", "%%"), stopTimeout.Seconds())
 	if spec.RunsContainers {
 		text += "KillMode=process\nDelegate=yes\n"

@@ -23,3 +23,10 @@ func TestUnitKeepsArgumentsLiteral(t *testing.T) {
 		}
 	}
 }
+
+// Start restarts a service whose unit file would change.
+func TestNewBuildChangesUnit(t *testing.T) {
+	if unit(Spec{BuildID: "a"}, "") == unit(Spec{BuildID: "b"}, "") {
+		t.Error("the unit does not depend on the program's build")
+	}
+}
