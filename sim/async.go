@@ -35,7 +35,7 @@ func (c *callback[T]) done(value T, err error) {
 func (c *callback[T]) wait(timeout time.Duration) (T, error) {
 	p := c.p
 	p.w.report.Async++
-	p.later(p.w.about(schedulingDelay), p.sim.Flush) // other requests may share the flush
+	p.later(p.w.exponential(schedulingDelay), p.sim.Flush) // other requests may share the flush
 	completed := func() bool { return c.calls > 0 }
 	// The process may be paused when the first wait ends, so the second gives it time to tick.
 	for _, d := range []time.Duration{timeout, 10 * time.Second} {

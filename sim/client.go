@@ -16,29 +16,29 @@ const thinkTime = 30 * time.Millisecond
 // clientTimeout is a client's timeout for one request. It stays below etcdctl's five seconds.
 func (w *World) clientTimeout() time.Duration { return 3*time.Second + 4*w.profile.latency }
 
-// errGaveUp: the client heard nothing for too long.
+// errGaveUp means that the client timed out.
 var errGaveUp = errors.New("the client gave up")
 
-// startClients lets clients work, each with one request at a time, by way of any member.
+// startClients starts the clients. Each sends one request at a time, to a random member.
 func (w *World) startClients() {
 	for range w.profile.clients {
 		w.nextRequest()
 	}
 	w.repeatedly(500*time.Millisecond, func() {
-		if p := w.anyone(); p != nil && w.rnd.IntN(3) < w.profile.compactionWeight {
-			revision := max(1, w.ledger.model.Revision()-kv.Revision(w.rnd.IntN(30)))
+		if p := w.randomProcess(); p != nil && w.rnd.IntN(3) < w.profile.compactionWeight {
+			revision := max(1, w.checker.model.Revision()-kv.Revision(w.rnd.IntN(30)))
 			w.note("compact %d", revision)
-			p.spawn(func() { _ = p.sim.Compact(p.context(), revision) }) // the ledger sees whether it happened
+			p.spawn(func() { _ = p.sim.Compact(p.context(), revision) }) // the checker sees whether it happened
 		}
 	})
 }
 
 func (w *World) nextRequest() {
-	w.after(w.about(thinkTime), func() {
-		if w.calm {
+	w.after(w.exponential(thinkTime), func() {
+		if w.recovering {
 			return
 		}
-		if p := w.anyone(); p != nil {
+		if p := w.randomProcess(); p != nil {
 			w.do(p, w.newRequest(), func(error) { w.nextRequest() })
 		} else {
 			w.nextRequest()
@@ -46,10 +46,10 @@ func (w *World) nextRequest() {
 	})
 }
 
-// request is what a client wants: a transaction or a read.
+// request is a client's transaction or read.
 type request struct {
 	number int
-	user   string // "": the client does not say who it is
+	user   string // empty: anonymous
 	txn    *kv.TxnRequest
 	get    *kv.RangeRequest
 }
@@ -79,18 +79,18 @@ func describe(t *kv.TxnRequest) string {
 	return text
 }
 
-// do asks a member for something and has the ledger judge the answer. Then then hears of an error.
+// do sends a request to a member, checks the response, and passes its error to then.
 func (w *World) do(p *process, r *request, then func(error)) {
-	began, asked, finished := w.ledger.now(), w.now, false
+	began, asked, finished := w.checker.now(), w.now, false
 	w.open++
-	finish := func(judge func(), err error) {
+	finish := func(check func(), err error) {
 		if finished {
 			return
 		}
 		finished = true
 		w.open--
 		w.note("%v: request %d ends: %v", p, r.number, err)
-		judge()
+		check()
 		w.checkAvailable(r.String(), asked, err)
 		then(err)
 	}
@@ -98,17 +98,17 @@ func (w *World) do(p *process, r *request, then func(error)) {
 	p.spawn(func() {
 		p.stall()
 		if r.get != nil {
-			answer, err := p.get(r.user, r.get)
-			finish(func() { w.ledger.read(r, began, answer, err) }, err)
+			response, err := p.get(r.user, r.get)
+			finish(func() { w.checker.read(r, began, response, err) }, err)
 		} else {
-			answer, err := p.txn(r.user, r.txn)
-			finish(func() { w.ledger.answered(r, began, answer, err) }, err)
+			response, err := p.txn(r.user, r.txn)
+			finish(func() { w.checker.checkTxn(r, began, response, err) }, err)
 		}
 	})
 	w.after(w.clientTimeout()*11/10, func() { finish(func() { w.report.Unknown++ }, errGaveUp) })
 }
 
-// as returns the context of a client's call. In a cluster without users nobody asks for the name.
+// as returns the context of a user's request. The name is ignored while auth is disabled.
 func (p *process) as(user string) context.Context {
 	return auth.WithCredentials(p.context(), auth.Credentials{CommonName: user})
 }
@@ -128,10 +128,10 @@ func (w *World) span() kv.Span {
 	}
 }
 
-// newRequest has the forms that etcd's API allows: no transaction changes a key twice.
+// newRequest returns a random request that etcd's API allows: no transaction changes a key twice.
 func (w *World) newRequest() *request {
 	w.requests++
-	r := &request{number: w.requests, user: w.someUser()}
+	r := &request{number: w.requests, user: w.randomUser()}
 	if w.rnd.IntN(4) == 0 {
 		r.get = &kv.RangeRequest{Span: w.span(), Serializable: w.rnd.IntN(5) == 0}
 		if w.rnd.IntN(5) == 0 {
@@ -153,10 +153,10 @@ func (w *World) newRequest() *request {
 	switch w.rnd.IntN(6) {
 	case 0: // reads only
 		r.txn.Then = []kv.Op{read, {Range: &kv.RangeRequest{Span: w.span()}}}
-	case 1: // everything goes
+	case 1: // deletes everything
 		r.txn.Then = []kv.Op{{Delete: &kv.DeleteRequest{Span: kv.Prefix([]byte("key")), PrevKV: true}}}
-	case 2, 3: // if a key is as it was, or is not there, several others change together
-		r.txn.If = []kv.Compare{w.guess()}
+	case 2, 3: // compares one key and changes several
+		r.txn.If = []kv.Compare{w.plausibleCompare()}
 		for _, i := range w.rnd.Perm(keys)[:1+w.rnd.IntN(3)] {
 			r.txn.Then = append(r.txn.Then, change(fmt.Append(nil, "key", i)))
 		}
@@ -164,14 +164,14 @@ func (w *World) newRequest() *request {
 	default:
 		r.txn.Then = []kv.Op{change(w.key())}
 	}
-	sign(r.txn, r.number)
+	tag(r.txn, r.number)
 	return r
 }
 
-// guess is a condition that has a chance to hold.
-func (w *World) guess() kv.Compare {
+// plausibleCompare returns a condition that may well hold.
+func (w *World) plausibleCompare() kv.Compare {
 	key := w.key()
-	now := w.ledger.model.Keys(w.ledger.model.Revision())[string(key)]
+	now := w.checker.model.Keys(w.checker.model.Revision())[string(key)]
 	if w.rnd.IntN(2) == 0 {
 		return kv.Compare{Span: kv.Span{Key: key}, Target: kv.CompareMod, Number: int64(now.ModRevision)}
 	}
@@ -179,5 +179,5 @@ func (w *World) guess() kv.Compare {
 }
 
 func (w *World) oldRevision() kv.Revision {
-	return max(1, w.ledger.model.Revision()+1-kv.Revision(w.rnd.IntN(30)))
+	return max(1, w.checker.model.Revision()+1-kv.Revision(w.rnd.IntN(30)))
 }

@@ -10,13 +10,13 @@ import (
 	"github.com/xebec-io/xebec/etcd"
 )
 
-// clock is a member's: a little faster or slower than the World's. It stands still while the machine is suspended, as Linux's monotonic clock
-// does.
+// clock is a member's clock, which runs a little faster or slower than the World's. Like Linux's
+// monotonic clock, it stops while the machine is suspended.
 type clock struct {
 	w         *World
 	machine   uint64        // its number
-	skew      float64       // seconds of the World in one of the member's
-	suspended time.Duration // of the World, until now
+	skew      float64       // World seconds per second of this clock
+	suspended time.Duration // total time suspended, by the World's clock
 }
 
 var _ etcd.Clock = (*clock)(nil)
@@ -33,21 +33,21 @@ func (c *clock) Now() time.Time {
 	return epoch.Add(time.Duration(float64(c.w.now-c.suspended) / c.skew))
 }
 
-// Date is the clock on the wall. Every second somebody sets it, forward or backward, by moments or by years. What it says follows from the time alone, so that nothing
-// else in the story changes with it.
+// Date is the wall clock. It jumps every second, in either direction, by up to a year. The jump
+// depends only on the seed and the time, so it consumes no randomness from the rest of the run.
 func (c *clock) Date() time.Time {
 	now := c.Now().Round(0)
 	if c.w.cfg.TrueDates {
 		return now
 	}
-	hand := rand.New(rand.NewPCG(c.w.cfg.Seed, c.machine<<32|uint64(c.w.now/time.Second)))
-	furthest := []time.Duration{0, time.Second, time.Hour, 10_000 * time.Hour}[hand.IntN(4)]
-	return now.Add(time.Duration((2*hand.Float64() - 1) * float64(furthest)))
+	random := rand.New(rand.NewPCG(c.w.cfg.Seed, c.machine<<32|uint64(c.w.now/time.Second)))
+	maxJump := []time.Duration{0, time.Second, time.Hour, 10_000 * time.Hour}[random.IntN(4)]
+	return now.Add(time.Duration((2*random.Float64() - 1) * float64(maxJump)))
 }
 
-// until returns how long it takes the World to get to a time of the member's.
+// until returns the World time that remains until this clock shows at.
 func (c *clock) until(at time.Time) time.Duration {
-	return max(time.Duration(float64(at.Sub(c.Now()))*c.skew), 0) + time.Microsecond // which rounding may lose
+	return max(time.Duration(float64(at.Sub(c.Now()))*c.skew), 0) + time.Microsecond // to make up for rounding
 }
 
 func (c *clock) Sleep(ctx context.Context, d time.Duration) error {
@@ -65,19 +65,19 @@ func (c *clock) WithTimeout(ctx context.Context, d time.Duration) (context.Conte
 	if earlier, ok := ctx.Deadline(); ok && earlier.Before(at) {
 		at = earlier
 	}
-	return limited{ctx, c, at}, func() {}
+	return deadlineContext{ctx, c, at}, func() {}
 }
 
-// limited is a context that ends at a time of the member's clock.
-type limited struct {
+// deadlineContext is a context whose deadline is on a member's clock.
+type deadlineContext struct {
 	context.Context
 	clock *clock
 	at    time.Time
 }
 
-func (l limited) Deadline() (time.Time, bool) { return l.at, true }
+func (l deadlineContext) Deadline() (time.Time, bool) { return l.at, true }
 
-func (l limited) Err() error {
+func (l deadlineContext) Err() error {
 	if err := l.Context.Err(); err != nil {
 		return err
 	}
@@ -87,17 +87,17 @@ func (l limited) Err() error {
 	return nil
 }
 
-// life is a context that ends with a process.
-type life struct {
+// processContext is a context that ends with a process.
+type processContext struct {
 	context.Context
 	p *process
 }
 
-func (l life) Err() error {
+func (l processContext) Err() error {
 	if l.p.run != l.p {
 		return kv.ErrStopped
 	}
 	return nil
 }
 
-func (p *process) context() context.Context { return life{context.Background(), p} }
+func (p *process) context() context.Context { return processContext{context.Background(), p} }

@@ -12,7 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
-// The folders of a member, as etcd.Found makes them. The store has a disk of its own: see machine.
+// A member's directories, as etcd.Found creates them. The store has its own disk; see machine.
 const (
 	dataDir     = "data"
 	logDir      = dataDir + "/member/wal"
@@ -20,17 +20,17 @@ const (
 	storeDir    = dataDir + "/member/store"
 )
 
-// disk is a disk that can lose power, also between two steps of one write, and that can fail.
+// disk is a file system that can fail, and can lose power between two steps of a write.
 type disk struct {
 	vfs.FS
 	w     *World
 	mem   *vfs.MemFS
-	left  *vfs.MemFS // what is on it since the power was cut; nil before
-	cutIn int        // counts down the writing operations to the next cut; 0: none is planned
+	left  *vfs.MemFS // its content after the power cut; nil before
+	cutIn int        // write operations until the next power cut; 0: none is planned
 
-	failIn  int   // counts down the writing operations to the next one that fails; 0: none does
-	failure error // of that one and, if the disk is full, of all after it
-	failed  bool  // the process was told of a failure
+	failIn  int   // write operations until the next failure; 0: none is planned
+	failure error // the error of that operation; ENOSPC also fails all later ones
+	failed  bool  // an operation has returned that error
 }
 
 func newDisk(w *World) *disk { return diskOf(w, vfs.NewCrashableMem()) }
@@ -46,7 +46,7 @@ func diskOf(w *World, mem *vfs.MemFS) *disk {
 	return d
 }
 
-// write is called before everything that changes the disk.
+// write is called before every operation that changes the disk.
 func (d *disk) write() error {
 	if d.left == nil && d.cutIn > 0 {
 		if d.cutIn--; d.cutIn == 0 {
@@ -70,15 +70,15 @@ func (d *disk) write() error {
 	return d.failure
 }
 
-// fill lets every write fail until there is room again.
+// fill makes every write fail until repair.
 func (d *disk) fill() { d.failIn, d.failure = 1, syscall.ENOSPC }
 
 func (d *disk) full() bool { return d.failIn == 1 && errors.Is(d.failure, syscall.ENOSPC) }
 
-// repair ends all that was planned for the disk.
+// repair cancels all planned faults.
 func (d *disk) repair() { d.cutIn, d.failIn = 0, 0 }
 
-// cutPower decides what the disk keeps of that which was not synced: nothing, everything, or some sectors of the log's last record.
+// cutPower decides which unsynced data survives: none, all, or some sectors of the log's last record.
 func (d *disk) cutPower() {
 	if d.left != nil {
 		return
@@ -103,7 +103,7 @@ func (d *disk) everything() *vfs.MemFS {
 
 const sector = 512
 
-// tear gives some of the sectors that were written to the log's files but not synced their old content back.
+// tear reverts some unsynced sectors of the log's files to their old content.
 func tear(rnd *rand.Rand, disk, synced vfs.FS) error {
 	names, err := synced.List(logDir)
 	if err != nil {

@@ -1,16 +1,23 @@
-// Package sim runs a cluster of production code in one goroutine at a time, on simulated disks, network and clocks, and breaks it in every way that one seed can think of.
+// Package sim is a deterministic simulator for the store. It runs a cluster of production code, one
+// goroutine at a time, on simulated disks, links and clocks, and injects faults chosen by a seed.
 //
-// Each member is the real etcd.Member over the real raftnode.Core and Storage, wal.Log, store.Store and snapshot.Dir. Only raftnode.Node, the thin shell of loops,
-// and the transport are replaced, by the World's event loop: see member.go and node.go. Calls of the Member that block are tasks, see task.go. The network
-// drops, delays, doubles, reorders and cuts, in one direction or both; members pause, lose power (also in the middle of a write), get errors from
-// their disks, and start again from what those then hold; people and the autopilot add, promote, remove, replace and move members; somebody sets the clocks on the walls. Clients write, read, watch, hold leases and ask for what
-// they may not do meanwhile. After a while the faults stop, and the cluster must come to rest in good order.
+// Each member is a real etcd.Member on a real raftnode.Node, wal.Log, store.Store and snapshot.Dir.
+// The World's event loop replaces the transport (network.go) and the goroutine scheduler (task.go).
 //
-// The judges stand in ledger.go, which says what they check, and in package model.
+// The network drops, delays, duplicates and reorders messages, and partitions in one or both
+// directions. Members pause, lose power (also in the middle of a write), get disk errors, and
+// restart from what their disks then hold. An operator and the autopilot add, promote, remove,
+// replace and move members, and the wall clocks jump. Meanwhile clients write, read, watch, hold
+// leases and attempt what they are not permitted to do. After a while the faults stop, and the
+// cluster must recover and converge.
 //
-// # What one seed decides
+// checker.go lists the invariants, and package model is the reference that responses must equal.
 //
-// Everything but what Pebble and the sweeper of the store do in the background. Their files may differ from run to run, but
-// not what the store answers, nor from which entry it starts again: it writes to disk only when the World says so (the data stays far below the
-// size at which Pebble would do it by itself). So the same seed gives the same trace, and Report.Trace is its hash.
+// # Determinism
+//
+// The seed determines everything except the background work of Pebble and of the store's garbage
+// collection. Their files may differ between runs, but the store's responses and the entry that it
+// restarts from do not: it flushes only when the World says so, and the data stays far below the
+// size at which Pebble would flush by itself. The same seed therefore gives the same trace, whose
+// hash is Report.Trace.
 package sim

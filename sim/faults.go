@@ -14,7 +14,7 @@ import (
 )
 
 // faulty reports whether faults are being injected.
-func (w *World) faulty() bool { return !w.calm && !w.profile.faultless }
+func (w *World) faulty() bool { return !w.recovering && !w.profile.faultless }
 
 func (w *World) startFaults() {
 	if !w.faulty() {
@@ -22,8 +22,8 @@ func (w *World) startFaults() {
 	}
 	w.repeatedly(w.profile.crashEvery, func() {
 		victims := w.present()
-		if w.rnd.IntN(10) > 0 { // else the lights go out for all
-			victims = []*member{w.someone()}
+		if w.rnd.IntN(10) > 0 { // otherwise all members lose power
+			victims = []*member{w.randomMember()}
 		}
 		middle := w.rnd.IntN(2) == 0
 		for _, m := range victims {
@@ -37,28 +37,28 @@ func (w *World) startFaults() {
 		}
 	})
 	w.repeatedly(w.profile.diskEvery, func() {
-		m := w.someone()
+		m := w.randomMember()
 		if w.rnd.IntN(2) == 0 {
 			m.disk.failIn, m.disk.failure = 1+w.rnd.IntN(20), syscall.EIO
 			return
 		}
 		w.note("the disk of %v is full", m)
 		m.disk.fill()
-		w.after(w.about(time.Second), func() { m.disk.repair() })
+		w.after(w.exponential(time.Second), func() { m.disk.repair() })
 	})
 	w.repeatedly(w.profile.cutEvery, w.partition)
 	w.repeatedly(w.profile.pauseEvery, func() {
-		if p := w.anyone(); p != nil && p.paused <= w.now {
-			pause := w.about(time.Second)
+		if p := w.randomProcess(); p != nil && p.paused <= w.now {
+			pause := w.exponential(time.Second)
 			p.paused = w.now + pause
-			if w.rnd.IntN(2) == 0 { // the whole machine, and its clock with it
+			if w.rnd.IntN(2) == 0 { // the machine is suspended, and so is its clock
 				p.clock.suspended += pause
 			}
 			w.note("%v pauses until %v", p, p.paused)
 		}
 	})
 	w.repeatedly(w.profile.transferEvery, func() {
-		if p := w.anyone(); p != nil {
+		if p := w.randomProcess(); p != nil {
 			p.later(0, func() {
 				p.node.Step(func(c *raftnode.Core) { w.note("%v transfers leadership: %v", p, c.Transfer(0)) })
 			})
@@ -66,17 +66,17 @@ func (w *World) startFaults() {
 	})
 }
 
-// betray is the worst that can happen after a vote: who gave it loses power, and who was elected with it is cut off. If the vote was not on disk, another one
-// can be elected in the same term.
-func (w *World) betray(voter *process, elected *member) {
-	voter.later(w.about(w.profile.delay), func() {
-		if !w.calm {
+// crashVoter injects the worst fault after a vote: the voter loses power, and the candidate is
+// isolated. If the vote was not durable, a second leader can be elected in the same term.
+func (w *World) crashVoter(voter *process, elected *member) {
+	voter.later(w.exponential(w.profile.delay), func() {
+		if !w.recovering {
 			voter.die("loses power after its vote")
 		}
 	})
 	if w.rnd.IntN(2) == 0 {
-		w.after(w.about(2*w.profile.delay), func() {
-			if !w.calm {
+		w.after(w.exponential(2*w.profile.delay), func() {
+			if !w.recovering {
 				w.isolate(elected)
 			}
 		})
@@ -84,33 +84,33 @@ func (w *World) betray(voter *process, elected *member) {
 }
 
 func (w *World) repeatedly(mean time.Duration, f func()) {
-	w.after(w.about(mean), func() {
-		if !w.calm {
+	w.after(w.exponential(mean), func() {
+		if !w.recovering {
 			f()
 			w.repeatedly(mean, f)
 		}
 	})
 }
 
-// present returns the machines that are members, or were when they last heard of it.
+// present returns the machines that are members, or believe that they are.
 func (w *World) present() []*member {
 	return slices.DeleteFunc(slices.Clone(w.members), func(m *member) bool { return m.gone || m.id == 0 })
 }
 
-// someone returns a random one of them.
-func (w *World) someone() *member {
+// randomMember returns one of them.
+func (w *World) randomMember() *member {
 	all := w.present()
 	return all[w.rnd.IntN(len(all))]
 }
 
-// anyone returns a random member's process, or nil if that member is down.
-func (w *World) anyone() *process { return w.someone().run }
+// randomProcess returns a random member's process, or nil if that member is down.
+func (w *World) randomProcess() *process { return w.randomMember().run }
 
-// ask has any member do something and tells how it ended; errGaveUp if nobody knows.
+// ask runs do on a random member and passes the result to then, or errGaveUp on a timeout.
 func (w *World) ask(what string, do func(*process) error, then func(error)) {
-	p := w.anyone()
+	p := w.randomProcess()
 	if p == nil {
-		w.after(w.about(100*time.Millisecond), func() { then(errGaveUp) })
+		w.after(w.exponential(100*time.Millisecond), func() { then(errGaveUp) })
 		return
 	}
 	w.note("%v: %s", p, what)
@@ -127,10 +127,11 @@ func (w *World) ask(what string, do func(*process) error, then func(error)) {
 	w.after(3*w.clientTimeout(), func() { finish(errGaveUp) })
 }
 
-// stopFaults ends all that can be ended. Then every member must be able to write something, and all leases end.
+// stopFaults starts the recovery phase. Every member must then serve requests, and all leases must
+// expire.
 func (w *World) stopFaults() {
-	w.note("calm")
-	w.calm = true
+	w.note("the faults stop")
+	w.recovering = true
 	clear(w.cut)
 	for _, m := range w.members {
 		m.disk.repair()
@@ -141,7 +142,7 @@ func (w *World) stopFaults() {
 		w.probe(m)
 	}
 	w.after(w.leaseBound(), func() {
-		if n := w.ledger.model.Leases(); n > 0 {
+		if n := w.checker.model.Leases(); n > 0 {
 			w.fail("%d leases have not ended %v after the last renewal", n, w.leaseBound())
 		}
 	})
@@ -156,7 +157,7 @@ func (w *World) checkAvailable(what string, sent time.Duration, err error) {
 	if !w.profile.faultless || sent < warmUp || errors.Is(err, kv.ErrStopped) { // stopped: the run is over
 		return
 	}
-	if took := w.now - sent; unknown(err) || undone(err) || took > requestTimeout {
+	if took := w.now - sent; unknown(err) || notApplied(err) || took > requestTimeout {
 		w.fail("%s took %v and returned %v, although there are no faults", what, took, err)
 	}
 }
@@ -166,7 +167,7 @@ func (w *World) checkAvailable(what string, sent time.Duration, err error) {
 func (w *World) probe(m *member) {
 	m.probing = true
 	again := func() { w.after(100*time.Millisecond, func() { w.probe(m) }) }
-	if m.run != nil && m.run.stranded() {
+	if m.run != nil && m.run.orphaned() {
 		m.run.leave("is turned off: it was removed, and nobody can tell it")
 	}
 	if m.gone || m.id == 0 {
@@ -181,7 +182,7 @@ func (w *World) probe(m *member) {
 	r := &request{number: w.requests, user: root, txn: &kv.TxnRequest{Then: []kv.Op{
 		{Put: &kv.PutRequest{Key: fmt.Append(nil, "last/", m.name), Value: fmt.Append(nil, w.now)}},
 	}}}
-	sign(r.txn, r.number)
+	tag(r.txn, r.number)
 	w.do(m.run, r, func(err error) {
 		if err != nil || m.run == nil {
 			again()
@@ -194,13 +195,14 @@ func (w *World) probe(m *member) {
 				return
 			}
 			m.probing = false
-			w.report.Recovery = max(w.report.Recovery, w.now-stormTime)
+			w.report.Recovery = max(w.report.Recovery, w.now-faultTime)
 		})
 	})
 }
 
-// stranded reports whether a member was removed while it was away and knows nobody any more who could tell it.
-func (p *process) stranded() bool {
+// orphaned reports whether a member was removed while it was down, and knows no current member that
+// could tell it.
+func (p *process) orphaned() bool {
 	listed := p.w.listedAs(func(membership.Member) bool { return true })
 	return !slices.ContainsFunc(listed, func(m *member) bool { return m == p.member || p.locate(m.id) != nil })
 }
@@ -216,9 +218,9 @@ func (w *World) newest() *process {
 	return newest
 }
 
-// settled reports whether all members work, have the same, and nobody waits for anything.
-func (w *World) settled() bool {
-	if w.open > 0 || w.ledger.model.Leases() > 0 {
+// converged reports whether all members run and have applied the same entries, and nothing is pending.
+func (w *World) converged() bool {
+	if w.open > 0 || w.checker.model.Leases() > 0 {
 		return false
 	}
 	for _, m := range w.members {
@@ -226,15 +228,15 @@ func (w *World) settled() bool {
 			return false
 		}
 	}
-	for _, a := range w.audiences {
+	for _, a := range w.watchClients {
 		for _, c := range a.watchers {
-			if c.judge.Next != w.ledger.model.Revision()+1 {
+			if c.model.Next != w.checker.model.Revision()+1 {
 				return false
 			}
 		}
 	}
 	newest := w.newest()
-	if newest == nil || !w.staffed() {
+	if newest == nil || !w.autopilotIdle() {
 		return false
 	}
 	for _, m := range w.listed() {
@@ -245,7 +247,8 @@ func (w *World) settled() bool {
 	return true
 }
 
-// listed returns the machines that are members by now; nil is one that has not joined yet.
+// listed returns the machines on the newest member list. It returns a nil member if one of them has
+// not joined yet.
 func (w *World) listed() []*member {
 	var all []*member
 	for _, listed := range w.newest().sim.Members().Members {
@@ -260,10 +263,10 @@ func (w *World) listed() []*member {
 
 func (w *World) describe() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%d requests and %d leases open", w.open, w.ledger.model.Leases())
+	fmt.Fprintf(&b, "%d requests and %d leases open", w.open, w.checker.model.Leases())
 	for _, m := range w.members {
 		if m.run == nil {
-			fmt.Fprintf(&b, "; %v is down (for good: %v)", m, m.gone)
+			fmt.Fprintf(&b, "; %v is down (permanently: %v)", m, m.gone)
 		} else {
 			fmt.Fprintf(&b, "; %v, still being probed: %v, is %x: %+v", m, m.probing, m.id, m.run.node.Status())
 		}
@@ -271,10 +274,10 @@ func (w *World) describe() string {
 	return b.String()
 }
 
-// checkAtRest compares what the members have once nothing happens any more with the ledger.
-func (w *World) checkAtRest() {
-	l := w.ledger
-	want := l.model.Keys(l.model.Revision())
+// checkConverged compares the members' final state with the model.
+func (w *World) checkConverged() {
+	reference := w.checker.model
+	want := reference.Keys(reference.Revision())
 	var first uint32
 	for _, m := range w.listed() {
 		hash, revision, _, err := m.run.machine.data.HashKV(0)
@@ -285,8 +288,8 @@ func (w *World) checkAtRest() {
 		if first == 0 {
 			first = hash
 		}
-		if hash != first || revision != l.model.Revision() {
-			w.fail("at rest %v has the hash %x at revision %d, another one has %x, and the newest is %d", m, hash, revision, first, l.model.Revision())
+		if hash != first || revision != reference.Revision() {
+			w.fail("in the end %v has the hash %x at revision %d, another one has %x, and the newest is %d", m, hash, revision, first, reference.Revision())
 		}
 		got, err := m.run.machine.data.Range(&kv.RangeRequest{Span: kv.Prefix(nil)})
 		if err != nil {
@@ -294,11 +297,11 @@ func (w *World) checkAtRest() {
 			return
 		}
 		if len(got.KVs) != len(want) {
-			w.fail("at rest %v has %d keys, not %d", m, len(got.KVs), len(want))
+			w.fail("in the end %v has %d keys, not %d", m, len(got.KVs), len(want))
 		}
 		for _, k := range got.KVs {
 			if diff := difference(want[string(k.Key)], k); diff != "" {
-				w.fail("at rest %v has something else than what was written (-):\n%s", m, diff)
+				w.fail("the data of %v differs from the model (-):\n%s", m, diff)
 			}
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/xebec-io/xebec/api/kv"
 )
 
-// maxLease is the longest time to live, in seconds. They are short, so that many end while there is trouble.
+// maxLease is the longest TTL, in seconds. It is short, so that many leases expire during faults.
 const maxLease = 8
 
 // leaseBound is the time within which all leases must end once nobody renews them and nothing is
@@ -32,8 +32,8 @@ func (w *World) startLeases() {
 }
 
 func (w *World) nextLease() {
-	w.after(w.about(time.Second), func() {
-		if w.calm {
+	w.after(w.exponential(time.Second), func() {
+		if w.recovering {
 			return
 		}
 		w.leases++
@@ -44,10 +44,10 @@ func (w *World) nextLease() {
 			return err
 		}, func(err error) {
 			if err != nil {
-				w.nextLease() // if it exists, it ends by itself
+				w.nextLease() // if it was granted, it expires
 				return
 			}
-			w.ledger.leaseLives(h.id, asked, h.ttl)
+			w.checker.leaseExtended(h.id, asked, h.ttl)
 			h.attach()
 			h.hold()
 		})
@@ -59,24 +59,24 @@ func (h *holder) attach() {
 	r := &request{number: h.w.requests, user: root, txn: &kv.TxnRequest{Then: []kv.Op{
 		{Put: &kv.PutRequest{Key: fmt.Append(nil, "lease/", h.id), Lease: h.id}},
 	}}}
-	sign(r.txn, r.number)
-	if p := h.w.anyone(); p != nil {
+	tag(r.txn, r.number)
+	if p := h.w.randomProcess(); p != nil {
 		h.w.do(p, r, func(error) {})
 	}
 }
 
-// hold renews the lease for a while, then lets it end or ends it.
+// hold renews the lease for a while, and then lets it expire or revokes it.
 func (h *holder) hold() {
 	w := h.w
-	w.after(w.about(time.Duration(h.ttl)*time.Second/3), func() {
+	w.after(w.exponential(time.Duration(h.ttl)*time.Second/3), func() {
 		switch {
-		case w.calm:
+		case w.recovering:
 			return
 		case w.rnd.IntN(8) == 0:
 			w.nextLease()
 			return
 		case w.rnd.IntN(10) == 0:
-			w.ledger.promiseOf(h.id).revoked = true
+			w.checker.leaseStateOf(h.id).revoked = true
 			w.ask("revoke a lease", func(p *process) error { return p.revokeLease(h.id) }, func(error) { w.nextLease() })
 			return
 		}
@@ -90,9 +90,9 @@ func (h *holder) hold() {
 		}, func(err error) {
 			switch {
 			case err == nil:
-				w.ledger.leaseLives(h.id, asked, h.ttl)
+				w.checker.leaseExtended(h.id, asked, h.ttl)
 			case errors.Is(err, kv.ErrLeaseNotFound):
-				if p := w.ledger.promiseOf(h.id); w.now < p.until {
+				if p := w.checker.leaseStateOf(h.id); w.now < p.until {
 					w.fail("lease %d is unknown, a client was promised that it lasts until %v", h.id, p.until)
 				}
 				w.nextLease()

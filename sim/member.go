@@ -39,7 +39,7 @@ func (m *member) start() {
 	}
 	p := &process{
 		member: m, started: m.w.now, heard: map[uint64]time.Duration{},
-		directory: directory{addresses: map[uint64][]string{}, told: map[uint64]string{}, removed: map[uint64]bool{}},
+		directory: directory{addresses: map[uint64][]string{}, announced: map[uint64]string{}, removed: map[uint64]bool{}},
 	}
 	m.run = p
 	switch err := p.open(); {
@@ -50,7 +50,7 @@ func (m *member) start() {
 		p.die("lost its disk when it started")
 	case m.damaged:
 		p.leave("its log is damaged: " + err.Error())
-		m.w.bury(m)
+		m.w.replaceDamaged(m)
 	default:
 		m.run = nil
 		m.w.fail("start %v: %w", m, errors.Join(err, p.close()))

@@ -17,15 +17,15 @@ import (
 	"github.com/xebec-io/xebec/etcd/membership"
 )
 
-// way leads from one machine to another, in one direction.
-type way struct{ from, to *member }
+// link is the connection from one machine to another, in one direction.
+type link struct{ from, to *member }
 
-func (w way) String() string { return w.from.name + ">" + w.to.name }
+func (w link) String() string { return w.from.name + ">" + w.to.name }
 
-// directory is whom a process talks with and where it believes them to be: what transport.Transport knows in production.
+// directory holds a process's peers and their addresses, as transport.Transport does.
 type directory struct {
 	addresses map[uint64][]string
-	told      map[uint64]string // where those who connected said that they are
+	announced map[uint64]string // the addresses that peers announced when they connected
 	removed   map[uint64]bool
 }
 
@@ -40,30 +40,30 @@ func (d *directory) RemovePeer(id uint64) {
 	delete(d.addresses, id)
 }
 
-// locate returns the member with an ID if it lives where the process believes.
+// locate returns the member with an ID, if the process knows its current address.
 func (p *process) locate(id uint64) *member {
 	for _, m := range p.w.members {
-		if m.id == id && !p.removed[id] && (p.told[id] == m.address || slices.Contains(p.addresses[id], m.address)) {
+		if m.id == id && !p.removed[id] && (p.announced[id] == m.address || slices.Contains(p.addresses[id], m.address)) {
 			return m
 		}
 	}
 	return nil
 }
 
-// ConnectedFor is what transport.Transport tells: how long there has been a connection without a break.
+// ConnectedFor returns how long the connection to a member has been up.
 func (p *process) ConnectedFor(id uint64) time.Duration {
 	to := p.locate(id)
 	if to == nil || !p.w.reaches(p.member, to) {
 		return 0
 	}
-	return p.w.now - max(p.started, to.run.started, p.w.healed[way{p.member, to}])
+	return p.w.now - max(p.started, to.run.started, p.w.healed[link{p.member, to}])
 }
 
-// reaches reports whether anything sent now may arrive.
-func (w *World) reaches(from, to *member) bool { return !w.cut[way{from, to}] && to.run != nil }
+// reaches reports whether a message can arrive now.
+func (w *World) reaches(from, to *member) bool { return !w.cut[link{from, to}] && to.run != nil }
 
 // transit returns how long a message takes: the links' steady latency plus jitter.
-func (w *World) transit() time.Duration { return w.profile.latency + w.about(w.profile.delay) }
+func (w *World) transit() time.Duration { return w.profile.latency + w.exponential(w.profile.delay) }
 
 func (e environment) Send(messages []*raftpb.Message) {
 	for _, m := range messages {
@@ -71,17 +71,18 @@ func (e environment) Send(messages []*raftpb.Message) {
 	}
 }
 
-// send carries a message, if it is lucky, and maybe twice. Each copy has a delay of its own, so that they overtake one another.
+// send delivers a message, unless it is dropped, and sometimes twice. Each copy has its own delay,
+// so messages are reordered.
 func (p *process) send(m *raftpb.Message) {
 	w, from, to := p.w, p.member, p.locate(m.GetTo())
 	if to == nil || p.run != p || p.disk.left != nil {
 		return
 	}
 	if m.GetType() == raftpb.MsgVoteResp && !m.GetReject() && w.faulty() && w.rnd.IntN(4) == 0 {
-		w.betray(p, to)
+		w.crashVoter(p, to)
 	}
 	copies := 1
-	if w.faulty() && w.rnd.Float64() < w.profile.double {
+	if w.faulty() && w.rnd.Float64() < w.profile.duplicate {
 		copies = 2
 	}
 	for range copies {
@@ -92,11 +93,11 @@ func (p *process) send(m *raftpb.Message) {
 			if !w.reaches(from, to) {
 				return
 			}
-			if !p.greet(to.run) {
+			if !p.handshake(to.run) {
 				return
 			}
 			w.note("%v->%v %s term %d index %d commit %d, %d entries", from, to, m.GetType(), m.GetTerm(), m.GetIndex(), m.GetCommit(), len(m.GetEntries()))
-			to.run.receive(proto.Clone(m).(*raftpb.Message)) // raft changes some that it passes on
+			to.run.receive(proto.Clone(m).(*raftpb.Message)) // raft modifies some messages
 		})
 	}
 }
@@ -146,7 +147,7 @@ func (p *process) call(ctx context.Context, peer uint64, serve func(*process) ([
 	}
 	c := callback[[]byte]{p: p}
 	w.after(w.transit(), func() {
-		if !w.reaches(p.member, to) || !p.greet(to.run) {
+		if !w.reaches(p.member, to) || !p.handshake(to.run) {
 			c.done(nil, errBroken)
 			return
 		}
@@ -174,60 +175,61 @@ func (p *process) call(ctx context.Context, peer uint64, serve func(*process) ([
 	return c.value, c.err
 }
 
-// greet begins a connection: the other end learns where this member is, or refuses one that it knows to be removed, which then ends.
-func (p *process) greet(other *process) bool {
+// handshake tells the other process this member's address. It returns false if the other knows that
+// this member was removed, and this member then stops.
+func (p *process) handshake(other *process) bool {
 	if other.removed[p.id] {
 		p.later(p.w.transit(), p.node.Handler().Removed)
 		return false
 	}
-	other.told[p.id] = p.address
+	other.announced[p.id] = p.address
 	return true
 }
 
-// partition cuts some of the ways between members for a while, each direction by itself, or one member off.
+// partition cuts random links for a while, or isolates one member.
 func (w *World) partition() {
 	if w.rnd.IntN(2) == 0 {
-		w.isolate(w.someone())
+		w.isolate(w.randomMember())
 		return
 	}
-	var ways []way
+	var links []link
 	for _, from := range w.present() {
 		for _, to := range w.present() {
 			if from != to && w.rnd.IntN(3) == 0 {
-				ways = append(ways, way{from, to})
+				links = append(links, link{from, to})
 			}
 		}
 	}
-	w.cutWays(ways)
+	w.cutLinks(links)
 }
 
-// isolate cuts a member off from all others for a while.
+// isolate cuts all links of a member for a while.
 func (w *World) isolate(victim *member) {
-	var ways []way
+	var links []link
 	for _, m := range w.present() {
 		if m != victim {
-			ways = append(ways, way{m, victim}, way{victim, m})
+			links = append(links, link{m, victim}, link{victim, m})
 		}
 	}
-	w.cutWays(ways)
+	w.cutLinks(links)
 }
 
-func (w *World) cutWays(ways []way) {
-	w.note("cut %v", ways)
-	for _, way := range ways {
-		w.cut[way] = true
-		w.disconnect(way.from, way.to.id)
+func (w *World) cutLinks(links []link) {
+	w.note("cut %v", links)
+	for _, link := range links {
+		w.cut[link] = true
+		w.disconnect(link.from, link.to.id)
 	}
-	w.after(w.about(2*time.Second), func() {
-		w.note("heal %v", ways)
-		for _, way := range ways {
-			delete(w.cut, way)
-			w.healed[way] = w.now
+	w.after(w.exponential(2*time.Second), func() {
+		w.note("heal %v", links)
+		for _, link := range links {
+			delete(w.cut, link)
+			w.healed[link] = w.now
 		}
 	})
 }
 
-// disconnect tells a member that its connection with another one broke. It is not always noticed.
+// disconnect tells a member that its connection to a peer broke, unless that goes unnoticed.
 func (w *World) disconnect(m *member, peer uint64) {
 	if w.rnd.IntN(3) == 0 {
 		return

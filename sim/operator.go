@@ -13,30 +13,30 @@ import (
 	durable "github.com/xebec-io/xebec/internal/disk"
 )
 
-// Sequence is a kind of thing that people do to the members, in one or several steps.
+// Sequence is a kind of membership operation, of one or several steps.
 type Sequence int
 
 // The kinds.
 const (
 	AddVoter     Sequence = iota // a machine is added, and votes at once
 	AddLearner                   // a machine is added as a learner, and promoted later
-	Join                         // a machine is started and asks to be let in; the autopilot decides when it votes
-	RemoveMember                 // any member is taken out, if the product agrees: also one that is down, or leads
+	Join                         // a machine joins; the autopilot decides when to promote it
+	RemoveMember                 // a random member is removed, even one that is down or the leader
 	Replace                      // a machine is added as a learner and promoted, then any member is removed
-	Outlive                      // a voter is turned off for long, and the autopilot puts a standby in its place
-	Move                         // a member goes to another address
+	Outlive                      // a voter is turned off until the autopilot replaces it with a standby
+	Move                         // a member moves to another address
 	sequences
 )
 
 func (s Sequence) String() string {
-	return [...]string{"add a voter", "add a learner", "join", "remove", "replace", "outlive a voter", "move"}[s]
+	return [...]string{"add a voter", "add a learner", "join", "remove", "replace", "fail a voter", "move"}[s]
 }
 
-// Tally counts the sequences that came to their end, and how many of them reached their aim: the product may refuse a step, a change of the leader
-// may lose it, and where people do not learn whether it succeeded, they look at the list of the members.
+// Tally counts the sequences that ended, and those that reached their goal. The cluster may reject
+// a step or lose it in a leader change.
 type Tally [sequences]struct{ Ended, Reached int }
 
-// Ended is how many there were of all kinds.
+// Ended returns the total of all kinds.
 func (t Tally) Ended() (n int) {
 	for i := range t {
 		n += t[i].Ended
@@ -59,21 +59,21 @@ func (t Tally) String() string {
 	return text
 }
 
-// manyMembers are so many that people add no more.
-const manyMembers = 7
+// maxMembers is the size at which the operator stops adding members.
+const maxMembers = 7
 
-// startOperator changes the members in some of the worlds, one thing after another, whatever else happens.
+// startOperator runs one membership operation after another, in some worlds.
 func (w *World) startOperator() {
 	if !w.profile.operate {
 		return
 	}
-	w.after(w.about(w.profile.operateEvery), func() {
-		if w.calm {
+	w.after(w.exponential(w.profile.operateEvery), func() {
+		if w.recovering {
 			return
 		}
 		kind := w.drawSequence()
 		w.note("begin: %v", kind)
-		w.carryOut(kind, func(reached bool) {
+		w.runSequence(kind, func(reached bool) {
 			w.note("end: %v: %v", kind, reached)
 			w.report.Sequences[kind].Ended++
 			if reached {
@@ -84,10 +84,10 @@ func (w *World) startOperator() {
 	})
 }
 
-// drawSequence lets the cluster shrink as often as it grows.
+// drawSequence picks an operation, so that the cluster shrinks as often as it grows.
 func (w *World) drawSequence() Sequence {
 	kind := Sequence(w.rnd.IntN(int(sequences)))
-	if !w.profile.autopilot { // without it nobody would let a standby vote
+	if !w.profile.autopilot { // nothing else promotes a standby
 		switch kind {
 		case Join:
 			kind = AddVoter
@@ -96,13 +96,13 @@ func (w *World) drawSequence() Sequence {
 		}
 	}
 	all := len(w.listedAs(func(membership.Member) bool { return true }))
-	if grows := kind == AddVoter || kind == AddLearner || kind == Join; grows && all >= manyMembers || w.rnd.IntN(5) == 0 {
+	if grows := kind == AddVoter || kind == AddLearner || kind == Join; grows && all >= maxMembers || w.rnd.IntN(5) == 0 {
 		return RemoveMember
 	}
 	return kind
 }
 
-func (w *World) carryOut(kind Sequence, then func(reached bool)) {
+func (w *World) runSequence(kind Sequence, then func(reached bool)) {
 	switch kind {
 	case AddVoter:
 		w.add(false, then)
@@ -111,19 +111,19 @@ func (w *World) carryOut(kind Sequence, then func(reached bool)) {
 	case Join:
 		w.join(w.newMachine(), then)
 	case RemoveMember:
-		w.remove(w.someone(), then)
+		w.remove(w.randomMember(), then)
 	case Replace:
 		w.add(true, func(added bool) {
-			w.remove(w.someone(), func(removed bool) { then(added && removed) })
+			w.remove(w.randomMember(), func(removed bool) { then(added && removed) })
 		})
 	case Outlive:
-		w.outlive(then)
+		w.failVoter(then)
 	case Move:
 		w.move(then)
 	}
 }
 
-// newMachine returns one without data: one that the cluster refused, or a new one.
+// newMachine returns a machine without data: one that the cluster rejected, or a new one.
 func (w *World) newMachine() *member {
 	if m := w.spare; m != nil {
 		w.spare = nil
@@ -134,24 +134,24 @@ func (w *World) newMachine() *member {
 		w: w, name: fmt.Sprint("m", n), address: fmt.Sprintf("10.0.0.%d:2380", n), disk: newDisk(w), store: vfs.NewCrashableMem(),
 		clock: &clock{w: w, machine: uint64(n), skew: fastest + (slowest-fastest)*w.rnd.Float64()},
 	}
-	if err := durable.MkdirAll(m.store, storeDir); err != nil { // a data directory gets its name when this is done
+	if err := durable.MkdirAll(m.store, storeDir); err != nil { // as in a real data directory
 		w.fail("make the directory of %v: %w", m, err)
 	}
 	w.members = append(w.members, m)
 	return m
 }
 
-// refusals are answers after which a member is certainly not added.
-var refusals = []error{
+// rejections are the errors after which a member was certainly not added.
+var rejections = []error{
 	membership.ErrTooManyLearners, membership.ErrNotEnoughStarted, membership.ErrUnhealthy, membership.ErrPeerURLExists,
 }
 
-func refused(err error) bool {
-	return slices.ContainsFunc(refusals, func(refusal error) bool { return errors.Is(err, refusal) })
+func rejected(err error) bool {
+	return slices.ContainsFunc(rejections, func(rejection error) bool { return errors.Is(err, rejection) })
 }
 
-// add has a new machine join. It knows no more than its own address and asks the others who it is, as production's does. There may be only one
-// learner: if one waits already, that one is promoted.
+// add adds a new machine. As in production, it knows only its address and learns its ID from the
+// others. Only one learner is allowed, so if there is one already, add promotes that one.
 func (w *World) add(learner bool, then func(reached bool)) {
 	if waiting := w.listedAs(func(m membership.Member) bool { return m.Learner }); learner && len(waiting) > 0 {
 		w.promote(waiting[0], 20, then)
@@ -162,12 +162,12 @@ func (w *World) add(learner bool, then func(reached bool)) {
 		_, _, err := p.sim.AddMember(p.context(), []string{m.url()}, learner)
 		return err
 	}, func(err error) {
-		if refused(err) {
+		if rejected(err) {
 			w.spare = m
 			then(false)
 			return
 		}
-		m.findOut()
+		m.awaitID()
 		if learner {
 			w.promote(m, 20, then)
 		} else {
@@ -176,11 +176,11 @@ func (w *World) add(learner bool, then func(reached bool)) {
 	})
 }
 
-func (m *member) findOut() {
+func (m *member) awaitID() {
 	w := m.w
-	w.after(w.about(100*time.Millisecond), func() {
-		if p := w.anyone(); p == nil || !m.begin(p.cluster, p.sim.Members().Members) {
-			m.findOut()
+	w.after(w.exponential(100*time.Millisecond), func() {
+		if p := w.randomProcess(); p == nil || !m.begin(p.cluster, p.sim.Members().Members) {
+			m.awaitID()
 		}
 	})
 }
@@ -197,10 +197,10 @@ func (m *member) begin(cluster uint64, members []membership.Member) bool {
 	return true
 }
 
-// promote tries so often to make a learner a voter.
+// promote promotes a learner, with a limited number of attempts.
 func (w *World) promote(m *member, attempts int, then func(reached bool)) {
-	w.after(w.about(200*time.Millisecond), func() {
-		if w.calm {
+	w.after(w.exponential(200*time.Millisecond), func() {
+		if w.recovering {
 			return
 		}
 		w.ask("promote "+m.name, func(p *process) error {
@@ -217,15 +217,16 @@ func (w *World) promote(m *member, attempts int, then func(reached bool)) {
 	})
 }
 
-// join has a machine ask to be let in until it is, with an ID of its own making, so that it may ask again when an answer is lost.
+// join makes a machine ask to join until it gets a response. It chooses its own ID, so that the
+// request can be retried safely.
 func (w *World) join(m *member, then func(reached bool)) {
 	id := membership.NewID([]string{m.url()}, "", m.clock.Date())
 	var cluster uint64
 	var members []membership.Member
-	doubt := false // an answer was lost: it may still be let in
+	uncertain := false // a response was lost, so it may have been admitted
 	var ask func()
 	ask = func() {
-		w.ask("let in "+m.name, func(p *process) (err error) {
+		w.ask("admit "+m.name, func(p *process) (err error) {
 			cluster = p.cluster
 			members, err = p.sim.AdmitMember(p.context(), id, []string{m.url()})
 			return err
@@ -233,23 +234,23 @@ func (w *World) join(m *member, then func(reached bool)) {
 			switch {
 			case err == nil && m.begin(cluster, members):
 				then(true)
-			case refused(err), errors.Is(err, membership.ErrNotFound): // the latter: it was let in, and removed
-				if doubt {
-					m.findOut()
+			case rejected(err), errors.Is(err, membership.ErrNotFound): // the latter: admitted, and since removed
+				if uncertain {
+					m.awaitID()
 				} else {
 					w.spare = m
 				}
 				then(false)
 			default:
-				doubt = true
-				w.after(w.about(500*time.Millisecond), ask)
+				uncertain = true
+				w.after(w.exponential(500*time.Millisecond), ask)
 			}
 		})
 	}
 	ask()
 }
 
-// remove takes a member out, if the product agrees.
+// remove removes a member, if the cluster allows it.
 func (w *World) remove(m *member, then func(reached bool)) {
 	w.ask("remove "+m.name, func(p *process) error {
 		_, err := p.sim.RemoveMember(p.context(), m.id)
@@ -257,37 +258,38 @@ func (w *World) remove(m *member, then func(reached bool)) {
 	}, func(err error) { then(err == nil) })
 }
 
-// replaceAfter is how long a voter must be gone for the autopilot to replace it. Each leader counts anew, and few stay for long.
+// replaceAfter is how long a voter must be down before the autopilot replaces it. It is short,
+// because each leader restarts the count and few leaders last long.
 const replaceAfter = 1500 * time.Millisecond
 
-// outlive turns a voter off once there is a standby that the autopilot does not need otherwise, and on again when it should have replaced the voter. No other
-// one is off for so long, so the rest will do.
-func (w *World) outlive(then func(reached bool)) {
+// failVoter turns a voter off once there is a spare standby, and on again after the autopilot
+// should have replaced it. No other member is down for that long, so the quorum holds.
+func (w *World) failVoter(then func(reached bool)) {
 	voters := w.listedAs(func(m membership.Member) bool { return !m.Learner })
 	standbys := w.listedAs(func(m membership.Member) bool { return m.Standby && m.Learner })
 	if len(standbys) == 0 {
 		w.join(w.newMachine(), func(joined bool) {
 			if joined {
-				w.outlive(then)
+				w.failVoter(then)
 			} else {
 				then(false)
 			}
 		})
 		return
 	}
-	w.after(w.about(500*time.Millisecond), func() {
-		if len(voters)%2 == 0 && !w.calm {
-			w.outlive(then)
+	w.after(w.exponential(500*time.Millisecond), func() {
+		if len(voters)%2 == 0 && !w.recovering {
+			w.failVoter(then)
 			return
 		}
 		victim := voters[w.rnd.IntN(len(voters))]
-		if victim.run == nil || w.calm {
+		if victim.run == nil || w.recovering {
 			then(false)
 			return
 		}
 		victim.off = true
 		victim.run.die("is turned off")
-		w.after(2*replaceAfter+w.about(replaceAfter), func() {
+		w.after(2*replaceAfter+w.exponential(replaceAfter), func() {
 			victim.off = false
 			victim.start()
 			then(len(w.listedAs(func(m membership.Member) bool { return m.ID == victim.id })) == 0)
@@ -295,7 +297,7 @@ func (w *World) outlive(then func(reached bool)) {
 	})
 }
 
-// listedAs returns those machines that stand in a certain way on the newest list of the members.
+// listedAs returns the machines whose entry on the newest member list satisfies what.
 func (w *World) listedAs(what func(membership.Member) bool) (machines []*member) {
 	p := w.newest()
 	if p == nil {
@@ -309,11 +311,12 @@ func (w *World) listedAs(what func(membership.Member) bool) (machines []*member)
 	return machines
 }
 
-// maxVoters is up to which number the autopilot adds voters.
+// maxVoters is the number of voters at which the autopilot stops promoting.
 const maxVoters = 7
 
-// staffed reports whether the autopilot has nothing left to do: an even number of voters has no standby beside it, and an odd one at most one.
-func (w *World) staffed() bool {
+// autopilotIdle reports whether the autopilot has nothing left to do: there is no standby with an
+// even number of voters, and at most one with an odd number.
+func (w *World) autopilotIdle() bool {
 	if !w.profile.autopilot {
 		return true
 	}
@@ -322,20 +325,20 @@ func (w *World) staffed() bool {
 	return standbys == 0 || voters >= maxVoters || voters%2 == 1 && standbys == 1
 }
 
-// interrupt is the worst that can happen to a change of the members: its leader is cut off right then, and somebody who does not wait for it removes the same
-// member by way of the next one. What the first leader found to be right must not come true afterwards.
+// interrupt injects the worst fault during a membership change: the leader is isolated, and the
+// same member is removed through the next leader. The first change must not take effect after that.
 func (w *World) interrupt(leader *member, id uint64) {
 	w.isolate(leader)
-	w.after(w.about(2*time.Second), func() {
+	w.after(w.exponential(2*time.Second), func() {
 		for _, m := range w.listedAs(func(m membership.Member) bool { return m.ID == id }) {
 			w.remove(m, func(bool) {})
 		}
 	})
 }
 
-// move gives a member another address: first the others learn it, then it goes there.
+// move changes a member's address, first on the member list and then on the machine.
 func (w *World) move(then func(reached bool)) {
-	m := w.someone()
+	m := w.randomMember()
 	w.moves++
 	address := fmt.Sprintf("10.1.0.%d:2380", w.moves)
 	w.ask("move "+m.name, func(p *process) error {
@@ -347,10 +350,10 @@ func (w *World) move(then func(reached bool)) {
 	})
 }
 
-// follow has the machine go to an address as soon as the list of the members says so.
+// follow moves the machine to an address as soon as the member list has it.
 func (m *member) follow(address string) {
 	w := m.w
-	w.after(w.about(100*time.Millisecond), func() {
+	w.after(w.exponential(100*time.Millisecond), func() {
 		p := w.newest()
 		if m.gone || m.address == address {
 			return
@@ -371,7 +374,7 @@ func (m *member) follow(address string) {
 	})
 }
 
-// found makes the first members of the cluster.
+// found creates the founding members.
 func (w *World) found() error {
 	initial := ""
 	for range w.profile.founders {

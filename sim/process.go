@@ -142,7 +142,7 @@ func (p *process) stall() {
 	}
 	p.stalled = true
 	resume := p.node.Stall()
-	p.later(p.w.about(200*time.Microsecond), func() {
+	p.later(p.w.exponential(200*time.Microsecond), func() {
 		p.stalled = false
 		resume()
 	})
@@ -193,7 +193,7 @@ func (p *process) die(how string) {
 	p.disk.cutPower()
 	left, full := p.disk.left, p.disk.full()
 	if p.node != nil && !p.node.Restoring() && p.w.rnd.IntN(4) == 0 {
-		p.w.spoilSnapshot(left)
+		p.w.corruptSnapshot(left)
 	}
 	if err := p.end(); err != nil && !errors.Is(err, errPower) {
 		p.w.fail("close %v: %w", p, err)
@@ -203,10 +203,10 @@ func (p *process) die(how string) {
 		p.member.disk.fill()
 	}
 	pause := []time.Duration{time.Millisecond, time.Second}[p.w.rnd.IntN(2)]
-	if p.w.calm {
+	if p.w.recovering {
 		pause = 0
 	}
-	p.w.after(p.w.about(pause), p.member.start)
+	p.w.after(p.w.exponential(pause), p.member.start)
 }
 
 // end stops the process. The other members may notice that their connections broke.

@@ -12,13 +12,13 @@ import (
 var (
 	seeds   = flag.Int("sim.seeds", 20, "how many seeds to try; 0: no limit")
 	first   = flag.Uint64("sim.seed", 1, "the first of them")
-	limit   = flag.Duration("sim.time", 0, "begin no seed after that time; 0: no limit")
+	limit   = flag.Duration("sim.time", 0, "start no seed after that time; 0: no limit")
 	members = flag.Bool("sim.members", false, "change the members all the time")
-	changes = flag.Int("sim.sequences", 0, "begin no seed after that many sequences of such changes; 0: no limit")
+	changes = flag.Int("sim.sequences", 0, "start no seed after that many sequences of such changes; 0: no limit")
 	trace   = flag.Bool("sim.trace", false, "print everything that happens")
 )
 
-// TestSeeds lets clusters live through what seeds decide. One that fails prints how to see it again.
+// TestSeeds simulates a range of seeds. A failure prints the command that replays it.
 func TestSeeds(t *testing.T) {
 	var total Report
 	began, tried := time.Now(), 0
@@ -27,7 +27,7 @@ func TestSeeds(t *testing.T) {
 	}
 	for seed := *first; !enough(); seed++ {
 		tried++
-		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) { // so that -failfast ends with the first one that fails
+		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) { // a subtest, so that -failfast stops at the first failure
 			total.add(run(t, Config{Seed: seed, Members: *members}))
 		})
 	}
@@ -50,7 +50,7 @@ func run(t *testing.T, cfg Config) Report {
 	}
 	r, err := Run(cfg)
 	if err != nil {
-		t.Errorf("seed %d: %v\nsee it again: go test ./sim -run TestSeeds -count=1 -sim.seeds=1 -sim.seed=%d%s -sim.trace", cfg.Seed, err, cfg.Seed, again)
+		t.Errorf("seed %d: %v\nreplay it with: go test ./sim -run TestSeeds -count=1 -sim.seeds=1 -sim.seed=%d%s -sim.trace", cfg.Seed, err, cfg.Seed, again)
 	}
 	return r
 }
@@ -69,7 +69,7 @@ func TestDistance(t *testing.T) {
 			p := &w.profile
 			p.latency, p.faultless, p.holders = latency, true, 10
 			p.logBytes = 64 << 20 // the default; with less, followers need snapshots on slow links
-			p.operate, p.autopilot, p.rot, p.users = false, false, false, false
+			p.operate, p.autopilot, p.bitRot, p.users = false, false, false, false
 			if r, err := w.run(); err != nil || r.Operations < 20 || r.Events == 0 {
 				t.Errorf("%+v, %v\nreplay it with: go test ./sim -run %s -count=1 -sim.seed=%d -sim.trace", r, err, t.Name(), *first)
 			}
@@ -77,7 +77,7 @@ func TestDistance(t *testing.T) {
 	}
 }
 
-// The same seed is the same story.
+// The same seed gives the same run.
 func TestReplay(t *testing.T) {
 	cfg := Config{Seed: *first, Members: *members}
 	if a, b := run(t, cfg), run(t, cfg); a != b {
@@ -85,15 +85,15 @@ func TestReplay(t *testing.T) {
 	}
 }
 
-// Who sets the clocks on the walls changes dates and the names of new members, and nothing else.
+// Wall-clock jumps change timestamps and the IDs of new members, and nothing else.
 func TestDatesDoNotMatter(t *testing.T) {
 	cfg := Config{Seed: *first}
-	for p := newWorld(cfg).profile; p.operate || p.rot; p = newWorld(cfg).profile { // there, machines join, and the story is about their names, too
+	for p := newWorld(cfg).profile; p.operate || p.bitRot; p = newWorld(cfg).profile { // in those worlds members join, and their IDs affect the run
 		cfg.Seed++
 	}
 	jumping := run(t, cfg)
 	cfg.TrueDates = true
 	if steady := run(t, cfg); jumping != steady {
-		t.Errorf("seed %d gave %+v, and with steady clocks on the walls %+v", cfg.Seed, jumping, steady)
+		t.Errorf("seed %d gave %+v, and with steady wall clocks %+v", cfg.Seed, jumping, steady)
 	}
 }

@@ -86,7 +86,9 @@ func (t *task) wait(ctx context.Context, ready func() bool) error {
 }
 
 // delay blocks the running task for a random time with the given mean.
-func (p *process) delay(mean time.Duration) error { return p.clock.Sleep(p.context(), p.w.about(mean)) }
+func (p *process) delay(mean time.Duration) error {
+	return p.clock.Sleep(p.context(), p.w.exponential(mean))
+}
 
 // wakeReady wakes the tasks whose conditions are true.
 func (p *process) wakeReady() {
@@ -108,7 +110,7 @@ func (t *task) wakeAfter(d time.Duration) {
 }
 
 // wake makes the task run soon.
-func (t *task) wake() { t.wakeAfter(t.p.w.about(schedulingDelay)) }
+func (t *task) wake() { t.wakeAfter(t.p.w.exponential(schedulingDelay)) }
 
 // endTasks makes all blocked calls return kv.ErrStopped, once the process has ended.
 func (p *process) endTasks() {

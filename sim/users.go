@@ -10,10 +10,11 @@ import (
 
 const (
 	root  = auth.Root
-	alice = "alice" // may use some of the keys, and others now and then
+	alice = "alice" // may use some keys always, and others at times
 )
 
-// startUsers lets some worlds have users. Whoever asks for something that it may not do at that moment must be refused by every member.
+// startUsers enables authentication in some worlds. Every member must reject a request that is not
+// permitted at its position in the log.
 func (w *World) startUsers() {
 	if !w.profile.users {
 		return
@@ -41,12 +42,12 @@ func (w *World) startUsers() {
 			case 2:
 				change = auth.Change{Do: auth.GrantRole, User: alice, Role: alice}
 			}
-			w.ask("change who may do what", func(p *process) error { return p.sim.ChangeAuth(p.as(root), &change) }, func(error) {})
+			w.ask("change permissions", func(p *process) error { return p.sim.ChangeAuth(p.as(root), &change) }, func(error) {})
 		})
 	})
 }
 
-// setUp makes changes one after the other, each until it was certainly made.
+// setUp applies changes in order, retrying each until it has certainly succeeded.
 func (w *World) setUp(changes []auth.Change, then func()) {
 	if len(changes) == 0 {
 		then()
@@ -58,14 +59,14 @@ func (w *World) setUp(changes []auth.Change, then func()) {
 		if made {
 			changes = changes[1:]
 		}
-		if !w.calm {
+		if !w.recovering {
 			w.setUp(changes, then)
 		}
 	})
 }
 
-// someUser is who makes the next request.
-func (w *World) someUser() string {
+// randomUser returns the user of the next request.
+func (w *World) randomUser() string {
 	if !w.profile.users {
 		return ""
 	}

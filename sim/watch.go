@@ -12,47 +12,47 @@ import (
 	"github.com/xebec-io/xebec/sim/model"
 )
 
-// audience is a client that follows several spans on one stream of etcd's Watch service, first at one member, then at another. It goes on after each loss of the
-// connection where it was, as etcd's client does, and has the model judge what it is told.
-type audience struct {
+// watchClient watches several spans on one stream of etcd's Watch service. Like etcd's client, it
+// resumes on another member after losing its connection. The model checks what it receives.
+type watchClient struct {
 	w        *World
-	pace     time.Duration // mean time between two looks: some are slower than what happens
-	watchers []*watcher    // their places are their IDs
+	pace     time.Duration // mean time between polls; some clients fall behind
+	watchers []*watcher    // the index plus one is the watch ID
 	p        *process      // nil: there is no connection
 	stream   *rpc.WatchStream
 }
 
 type watcher struct {
 	request kv.WatchRequest
-	judge   *model.Watch
-	first   kv.Revision // that it asked the present member for
-	parts   []kv.Event  // of a response that is not complete
-	lost    bool        // the member ended the watch, because it wanted what was compacted
+	model   *model.Watch
+	first   kv.Revision // the start revision requested from the current member
+	parts   []kv.Event  // the fragments of an incomplete response
+	lost    bool        // the member cancelled the watch because of a compaction
 }
 
 func (w *World) startWatchers() {
 	for range 3 {
-		a := &audience{w: w, pace: []time.Duration{10 * time.Millisecond, 50 * time.Millisecond, time.Second}[w.rnd.IntN(3)]}
+		a := &watchClient{w: w, pace: []time.Duration{10 * time.Millisecond, 50 * time.Millisecond, time.Second}[w.rnd.IntN(3)]}
 		for i := range 2 {
 			r := kv.WatchRequest{Span: w.span(), PrevKV: w.rnd.IntN(2) == 0, NoPut: w.rnd.IntN(5) == 0, NoDelete: w.rnd.IntN(5) == 0}
 			if i == 0 {
 				r = kv.WatchRequest{Span: kv.Span{Key: []byte{0}, End: []byte{0}}, PrevKV: true} // everything
 			}
-			a.watchers = append(a.watchers, &watcher{request: r, judge: w.ledger.model.Watch(r, 2)}) // the empty store has revision 1
+			a.watchers = append(a.watchers, &watcher{request: r, model: w.checker.model.Watch(r, 2)}) // the empty store has revision 1
 		}
-		w.audiences = append(w.audiences, a)
-		a.look()
+		w.watchClients = append(w.watchClients, a)
+		a.poll()
 	}
 }
 
-// look takes what there is, and comes back later, sometimes at another member.
-func (a *audience) look() {
+// poll receives the pending responses and schedules the next poll, sometimes on another member.
+func (a *watchClient) poll() {
 	pace := a.pace
-	if a.w.calm {
+	if a.w.recovering {
 		pace = 10 * time.Millisecond
 	}
-	a.w.after(a.w.about(pace), a.look)
-	if a.p != nil && (a.p.run != a.p || !a.w.calm && a.w.rnd.IntN(20) == 0) {
+	a.w.after(a.w.exponential(pace), a.poll)
+	if a.p != nil && (a.p.run != a.p || !a.w.recovering && a.w.rnd.IntN(20) == 0) {
 		if a.p.run == a.p {
 			a.stream.Close()
 		}
@@ -63,9 +63,9 @@ func (a *audience) look() {
 	}
 }
 
-func (a *audience) listen() error {
+func (a *watchClient) listen() error {
 	if a.p == nil {
-		if a.p = a.w.anyone(); a.p == nil {
+		if a.p = a.w.randomProcess(); a.p == nil {
 			return nil
 		}
 		a.stream = rpc.SimulateWatch(a.p.sim.Member, a, 100)
@@ -88,7 +88,7 @@ func (a *audience) listen() error {
 			return err
 		}
 	}
-	if a.w.calm || a.w.rnd.IntN(3) == 0 {
+	if a.w.recovering || a.w.rnd.IntN(3) == 0 {
 		return a.stream.Notify()
 	}
 	if a.w.rnd.IntN(3) == 0 {
@@ -97,12 +97,12 @@ func (a *audience) listen() error {
 	return nil
 }
 
-func (a *audience) create(id int) error {
+func (a *watchClient) create(id int) error {
 	c := a.watchers[id]
-	c.judge.Resume()
-	c.first, c.parts, c.lost = c.judge.Next, nil, false
+	c.model.Resume()
+	c.first, c.parts, c.lost = c.model.Next, nil, false
 	r := &pb.WatchCreateRequest{
-		WatchId: int64(id + 1), Key: c.request.Key, RangeEnd: c.request.End, StartRevision: int64(c.judge.Next),
+		WatchId: int64(id + 1), Key: c.request.Key, RangeEnd: c.request.End, StartRevision: int64(c.model.Next),
 		PrevKv: c.request.PrevKV, ProgressNotify: true, Fragment: true,
 	}
 	if c.request.NoPut {
@@ -114,12 +114,12 @@ func (a *audience) create(id int) error {
 	return a.stream.Handle(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: r}})
 }
 
-// Context is that of the connection: nobody asks for the client's name.
-func (a *audience) Context() context.Context { return a.p.context() }
+// Context returns the stream's context, which has no credentials.
+func (a *watchClient) Context() context.Context { return a.p.context() }
 
-// Send takes a response of the member.
-func (a *audience) Send(r *pb.WatchResponse) error {
-	if r.WatchId == -1 && !r.Created { // progress of all
+// Send receives a response from the member.
+func (a *watchClient) Send(r *pb.WatchResponse) error {
+	if r.WatchId == -1 && !r.Created { // progress of all watchers
 		for _, c := range a.watchers {
 			a.progress(c, r)
 		}
@@ -133,7 +133,7 @@ func (a *audience) Send(r *pb.WatchResponse) error {
 	switch {
 	case r.CompactRevision != 0:
 		c.lost = true
-		a.judge(c.judge.Compacted(kv.Revision(r.CompactRevision)))
+		a.check(c.model.Compacted(kv.Revision(r.CompactRevision)))
 	case r.Canceled:
 		a.w.fail("%v ends a watch: %v", a.p, r)
 	case r.Created:
@@ -145,25 +145,25 @@ func (a *audience) Send(r *pb.WatchResponse) error {
 		}
 		a.w.report.Events += len(r.Events)
 		if !r.Fragment {
-			a.judge(c.judge.Take(kv.WatchResponse{Events: c.parts, Revision: kv.Revision(r.Header.Revision)}))
+			a.check(c.model.Take(kv.WatchResponse{Events: c.parts, Revision: kv.Revision(r.Header.Revision)}))
 			c.parts = nil
 		}
 	}
 	return nil
 }
 
-// progress says that a watcher has seen everything up to a revision. It may know that already, but not more.
-func (a *audience) progress(c *watcher, r *pb.WatchResponse) {
+// progress handles a notification that a watcher has seen everything up to a revision.
+func (a *watchClient) progress(c *watcher, r *pb.WatchResponse) {
 	switch upTo := kv.Revision(r.Header.Revision); {
 	case c.lost:
-	case upTo < c.first: // a member that is behind has nothing to say yet
+	case upTo < c.first: // a member that is behind must not report progress
 		a.w.fail("%v tells a watcher from revision %d that it has seen everything up to %d", a.p, c.first, upTo)
 	default:
-		a.judge(c.judge.Take(kv.WatchResponse{Revision: upTo}))
+		a.check(c.model.Take(kv.WatchResponse{Revision: upTo}))
 	}
 }
 
-func (a *audience) judge(err error) {
+func (a *watchClient) check(err error) {
 	if err != nil {
 		a.w.fail("a watcher at %v: %w", a.p, err)
 	}

@@ -14,42 +14,42 @@ import (
 	"github.com/xebec-io/xebec/api/kv"
 )
 
-// World is a cluster and all that happens to it.
+// World is a simulated cluster with its clients and faults.
 type World struct {
-	cfg     Config
-	rnd     *rand.Rand
-	now     time.Duration
-	events  events
-	running *task // nil: none
-	fingers uint64
-	profile profile
+	cfg       Config
+	rnd       *rand.Rand
+	now       time.Duration
+	events    events
+	running   *task // nil: none
+	traceHash uint64
+	profile   profile
 
-	members   []*member // all machines that ever were, in their order
-	cut       map[way]bool
-	healed    map[way]time.Duration // when it was last cut
-	ledger    *ledger
-	audiences []*audience
-	hashes    map[uint64]uint64 // index -> the store's hash there, as the first member that came by had it
+	members      []*member // every machine so far, in order of creation
+	cut          map[link]bool
+	healed       map[link]time.Duration // when each link was last restored
+	checker      *checker
+	watchClients []*watchClient
+	hashes       map[uint64]uint64 // the store's hash at each index, from the first member to reach it
 
-	requests int        // that clients made, for their numbers
-	open     int        // of them, that wait for an answer
-	leases   kv.LeaseID // the last one
-	moves    int        // to new addresses
-	spare    *member    // a machine that the cluster refused
-	calm     bool       // no more faults
-	failure  error      // the first broken promise
-	report   Report
+	requests   int        // the number of the last client request
+	open       int        // requests without a response yet
+	leases     kv.LeaseID // the last lease ID
+	moves      int        // the number of address changes
+	spare      *member    // a machine that the cluster rejected
+	recovering bool       // the faults have stopped
+	failure    error      // the first violated invariant
+	report     Report
 }
 
-// profile is how hard a seed makes it.
+// profile holds the parameters that the seed chooses for a run.
 type profile struct {
 	founders         int
-	drop, double     float64       // share of messages
+	drop, duplicate  float64       // fraction of messages
 	latency          time.Duration // of every link, one way
 	delay            time.Duration // mean jitter on top of that
 	faultless        bool          // no faults at all, so every request must succeed
-	disk, apply      time.Duration // mean of a sync, and of applying an entry
-	crashEvery       time.Duration // mean time between crashes, failures of a disk, cuts of the network, pauses, and changes of the leader
+	disk, apply      time.Duration // mean duration of a sync, and of applying an entry
+	crashEvery       time.Duration // mean time between two faults of a kind, like the next four
 	diskEvery        time.Duration
 	cutEvery         time.Duration
 	pauseEvery       time.Duration
@@ -60,17 +60,17 @@ type profile struct {
 	cacheBytes       int64
 	eventBytes       int64
 	compactionWeight int
-	operate          bool // somebody changes the members
+	operate          bool // an operator changes the membership
 	operateEvery     time.Duration
-	autopilot        bool // and it does, too
-	users            bool // there are users, who may not do everything
-	rot              bool // a log is damaged
+	autopilot        bool // so does the autopilot
+	users            bool // authentication is enabled
+	bitRot           bool // a log is damaged
 }
 
-// Report is what a run did. It is worth a look whether the faults that a test relies on took place.
+// Report summarizes a run. It shows whether the faults that a test relies on took place.
 type Report struct {
-	Trace      uint64        // hash of all that happened
-	Simulated  time.Duration // how long the World existed
+	Trace      uint64        // hash of the trace
+	Simulated  time.Duration // simulated time
 	Operations int           // with a known outcome
 	Unknown    int
 	Async      int // requests that took the asynchronous fast path
@@ -80,10 +80,10 @@ type Report struct {
 	Replaced   int           // because their disks were damaged
 	Events     int           // seen by watchers
 	Recovery   time.Duration // from the last fault until every member had served a write and a read
-	Sequences  Tally         // of what people did to the members
+	Sequences  Tally         // membership operations
 }
 
-// add sums reports up.
+// add adds another report to r.
 func (r *Report) add(other Report) {
 	r.Trace ^= other.Trace
 	r.Simulated += other.Simulated
@@ -100,43 +100,45 @@ func (r *Report) add(other Report) {
 }
 
 const (
-	stormTime = 20 * time.Second // of the simulated clock, with faults
-	calmTime  = 60 * time.Second // within which the cluster must recover after them
+	faultTime    = 20 * time.Second // simulated time with faults
+	recoveryTime = 60 * time.Second // the cluster must recover within this time
 )
 
-// Config says what shall happen.
+// Config configures a run.
 type Config struct {
 	Seed      uint64
-	Members   bool      // the members change all the time, not only in some of the worlds and now and then
-	TrueDates bool      // nobody sets the clocks on the walls; see clock.Date
-	Trace     io.Writer // is told everything; nil: nobody is
+	Members   bool      // change the membership constantly, and in every world
+	TrueDates bool      // the wall clocks do not jump; see clock.Date
+	Trace     io.Writer // receives the trace; may be nil
 }
 
 func newWorld(cfg Config) *World {
 	w := &World{
-		cfg: cfg, rnd: rand.New(rand.NewPCG(cfg.Seed, 0x5eed)), cut: map[way]bool{}, healed: map[way]time.Duration{}, hashes: map[uint64]uint64{},
+		cfg: cfg, rnd: rand.New(rand.NewPCG(cfg.Seed, 0x5eed)), cut: map[link]bool{}, healed: map[link]time.Duration{}, hashes: map[uint64]uint64{},
 	}
 	w.profile = w.drawProfile()
 	if cfg.Members {
 		p := &w.profile
 		p.operate, p.operateEvery = true, 200*time.Millisecond
-		// A change needs some time without other trouble, and a leader to see who is gone.
+		// A membership change needs a quiet period, and a leader that lasts long enough to notice
+		// dead members.
 		p.transferEvery, p.crashEvery = 5*time.Second, max(p.crashEvery, 2*time.Second)
 		p.diskEvery, p.cutEvery = max(p.diskEvery, 10*time.Second), max(p.cutEvery, 3*time.Second)
 	}
 	w.profile.autopilot = w.profile.autopilot && w.profile.operate
-	w.profile.rot = w.profile.rot && !w.profile.operate // who removes members must not meet a loss that nobody can help
-	w.ledger = newLedger(w)
+	w.profile.bitRot = w.profile.bitRot && !w.profile.operate // removals plus a lost disk could cost the quorum
+	w.checker = newChecker(w)
 	return w
 }
 
-// Run lets one seed happen and returns the first broken promise. The caller must have seeded crypto/rand, from which raft draws its election timeouts.
+// Run simulates one seed and returns the first violated invariant. The caller must have seeded
+// crypto/rand, which raft uses for its election timeouts.
 func Run(cfg Config) (Report, error) { return newWorld(cfg).run() }
 
 func (w *World) run() (report Report, err error) {
 	w.note("profile %+v", w.profile)
 	defer func() {
-		if r := recover(); r != nil { // an assertion, most likely raft's; the stores may hold locks and are left alone
+		if r := recover(); r != nil { // most likely raft's assertion; the stores may hold locks, so they stay open
 			err = fmt.Errorf("after %v: panic: %v\n%s", w.now, r, debug.Stack())
 			return
 		}
@@ -155,19 +157,19 @@ func (w *World) run() (report Report, err error) {
 	w.startWatchers()
 	w.startFaults()
 	w.startOperator()
-	w.startRot()
-	w.runUntil(stormTime, nil)
+	w.startBitRot()
+	w.runUntil(faultTime, nil)
 	if w.failure == nil {
 		w.stopFaults()
-		w.runUntil(stormTime+calmTime, w.settled)
+		w.runUntil(faultTime+recoveryTime, w.converged)
 	}
-	if w.failure == nil && !w.settled() {
-		w.fail("the cluster has not recovered %v after the last fault: %s", calmTime, w.describe())
+	if w.failure == nil && !w.converged() {
+		w.fail("the cluster has not recovered %v after the last fault: %s", recoveryTime, w.describe())
 	}
 	if w.failure == nil {
-		w.checkAtRest()
+		w.checkConverged()
 	}
-	w.report.Trace, w.report.Simulated = w.fingers, w.now
+	w.report.Trace, w.report.Simulated = w.traceHash, w.now
 	return w.report, w.failure
 }
 
@@ -177,7 +179,7 @@ func (w *World) drawProfile() profile {
 	return profile{
 		founders:         []int{3, 3, 5}[w.rnd.IntN(3)],
 		drop:             pick(0, 0.01, 0.1),
-		double:           pick(0, 0.05),
+		duplicate:        pick(0, 0.05),
 		delay:            time.Duration(pick(0.2, 1, 10) * float64(time.Millisecond)),
 		disk:             time.Duration(pick(0.2, 2, 20) * float64(time.Millisecond)),
 		apply:            time.Duration(pick(0.1, 0.1, 5) * float64(time.Millisecond)),
@@ -197,7 +199,7 @@ func (w *World) drawProfile() profile {
 		operateEvery:     2 * time.Second,
 		autopilot:        w.rnd.IntN(3) > 0,
 		users:            w.rnd.IntN(3) == 0,
-		rot:              w.rnd.IntN(4) == 0,
+		bitRot:           w.rnd.IntN(4) == 0,
 		latency:          w.drawLatency(),
 	}
 }
@@ -212,14 +214,14 @@ func (w *World) drawLatency() time.Duration {
 	return time.Duration(float64(minLatency) * math.Pow(float64(maxLatency/minLatency), w.rnd.Float64()))
 }
 
-// after has f called in the simulated future.
+// after schedules f in simulated time.
 func (w *World) after(d time.Duration, f func()) {
 	w.events.last++
 	heap.Push(&w.events, event{at: w.now + d, number: w.events.last, do: f})
 }
 
-// about draws a duration with this mean; long ones are rare, very short ones are not.
-func (w *World) about(mean time.Duration) time.Duration {
+// exponential returns an exponentially distributed duration with the given mean.
+func (w *World) exponential(mean time.Duration) time.Duration {
 	return time.Duration(w.rnd.ExpFloat64() * float64(mean))
 }
 
@@ -252,15 +254,15 @@ func (w *World) named(id uint64) string {
 // note adds a line to the trace.
 func (w *World) note(format string, args ...any) {
 	h := fnv.New64a()
-	fmt.Fprintf(h, "%d %d ", w.fingers, w.now)
+	fmt.Fprintf(h, "%d %d ", w.traceHash, w.now)
 	fmt.Fprintf(h, format, args...)
-	w.fingers = h.Sum64()
+	w.traceHash = h.Sum64()
 	if w.cfg.Trace != nil {
 		fmt.Fprintf(w.cfg.Trace, "%10.6f  %s\n", w.now.Seconds(), fmt.Sprintf(format, args...))
 	}
 }
 
-// fail notes a broken promise. The first one ends the run.
+// fail records a violated invariant. The first one ends the run.
 func (w *World) fail(format string, args ...any) {
 	if w.failure == nil {
 		w.failure = fmt.Errorf("after %v: %w", w.now, fmt.Errorf(format, args...))
@@ -281,7 +283,7 @@ func (w *World) close() {
 
 var errPower = errors.New("no power")
 
-// events is a heap: the earliest first, and those of one moment in the order in which they were made.
+// events is a min-heap by time, and then by order of creation.
 type events struct {
 	heap []event
 	last uint64

@@ -1,5 +1,6 @@
-// Package model says what the store must answer, in the plainest way: it keeps a whole copy of the keys for every revision, and shares no code with the
-// store. The store's own tests and the simulator compare with it.
+// Package model is the reference model of the store. It keeps a full copy of the keys for every
+// revision and shares no code with the store. The store's tests and the simulator compare against
+// it.
 package model
 
 import (
@@ -13,7 +14,7 @@ import (
 	"github.com/xebec-io/xebec/store/lease"
 )
 
-// Model is the state after some commands. The zero value is not ready: see New.
+// Model is the state after some commands. Use New to create one.
 type Model struct {
 	states []map[string]kv.KeyValue // by revision
 	events [][]kv.Event             // by revision, with PrevKV
@@ -21,7 +22,7 @@ type Model struct {
 	leases map[kv.LeaseID]bool
 }
 
-// Result is the answer to one command. It can be converted to the store's, which has the same fields.
+// Result is the result of one command. It is convertible to store.Result.
 type Result struct {
 	Revision kv.Revision
 	Txn      *kv.TxnResponse
@@ -37,10 +38,10 @@ func New() *Model {
 // Revision returns the revision of the last change.
 func (m *Model) Revision() kv.Revision { return kv.Revision(len(m.states) - 1) }
 
-// Floor returns the oldest revision that can be read.
+// Floor returns the compaction revision, the oldest that can be read.
 func (m *Model) Floor() kv.Revision { return m.floor }
 
-// Events returns what happened at a revision, with what was replaced.
+// Events returns the events of a revision, with their previous values.
 func (m *Model) Events(rev kv.Revision) []kv.Event { return m.events[rev] }
 
 // Keys returns the keys that existed at a revision. They must not be changed.
@@ -49,10 +50,10 @@ func (m *Model) Keys(rev kv.Revision) map[string]kv.KeyValue { return m.states[r
 // HasLease reports whether the lease exists.
 func (m *Model) HasLease(id kv.LeaseID) bool { return m.leases[id] }
 
-// Leases returns how many there are.
+// Leases returns the number of leases.
 func (m *Model) Leases() int { return len(m.leases) }
 
-// Apply does one command.
+// Apply applies one command.
 func (m *Model) Apply(c *command.Command) Result {
 	result := Result{}
 	switch {
@@ -95,7 +96,7 @@ func (m *Model) Apply(c *command.Command) Result {
 // everything is the span of all keys.
 var everything = kv.Span{End: []byte{0}}
 
-// draft is the state of a transaction that is under way.
+// draft is the state of a transaction in progress.
 type draft struct {
 	m      *Model
 	keys   map[string]kv.KeyValue
@@ -258,7 +259,7 @@ func (d *draft) run(before map[string]kv.KeyValue, t *kv.TxnRequest) *kv.TxnResp
 	return response
 }
 
-// Range answers from the newest state.
+// Range reads from the newest state.
 func (m *Model) Range(q *kv.RangeRequest) (*kv.RangeResponse, error) {
 	rev := q.Revision
 	switch {
@@ -272,7 +273,7 @@ func (m *Model) Range(q *kv.RangeRequest) (*kv.RangeResponse, error) {
 	return rangeIn(m.states[rev], q, m.Revision()), nil
 }
 
-// RangeAt answers as a store whose newest revision is now.
+// RangeAt reads as a store would whose newest revision is now.
 func (m *Model) RangeAt(q *kv.RangeRequest, now kv.Revision) *kv.RangeResponse {
 	rev := q.Revision
 	if rev <= 0 {

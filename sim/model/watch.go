@@ -7,26 +7,27 @@ import (
 	"github.com/xebec-io/xebec/api/kv"
 )
 
-// Watch holds what one watcher is told against the model. It checks the nine promises that etcd's robustness tests check, one after the other, so that a
-// failure names the one that was broken.
+// Watch checks one watcher's responses against the model. It checks the nine guarantees of etcd's
+// robustness tests one by one, so that a failure names the violated one.
 type Watch struct {
-	Next kv.Revision // the first revision that the watcher has not seen: where it goes on after its connection broke
+	Next kv.Revision // the first revision not yet seen, where the watcher resumes
 
 	m        *Model
 	request  kv.WatchRequest
-	resumed  bool        // nothing came since the watch began or went on
-	bookmark kv.Revision // up to which a response here said that the watcher has seen everything
+	resumed  bool        // nothing was received since the watch started or resumed
+	bookmark kv.Revision // the revision of the last progress on this connection
 }
 
-// Watch returns the judge of a watcher that begins at next.
+// Watch returns a checker for a watcher that starts at next.
 func (m *Model) Watch(r kv.WatchRequest, next kv.Revision) *Watch {
 	return &Watch{Next: next, m: m, request: r, resumed: true}
 }
 
-// Resume is called when the watcher goes on elsewhere, at Next.
+// Resume is called when the watcher reconnects, starting at Next.
 func (w *Watch) Resume() { w.resumed, w.bookmark = true, 0 }
 
-// Compacted says why the watcher must not be told that it wants what was compacted, and history begins at floor; else that is where it goes on.
+// Compacted checks a compaction error that names the revision floor. If it is justified, the
+// watcher continues from there.
 func (w *Watch) Compacted(floor kv.Revision) error {
 	if w.Next >= floor || floor > w.m.floor {
 		return fmt.Errorf("revision %d is called compacted up to %d, but everything from %d on can be read", w.Next, floor, w.m.floor)
@@ -35,16 +36,17 @@ func (w *Watch) Compacted(floor kv.Revision) error {
 	return nil
 }
 
-// response is one of them, beside what it must hold.
+// response is a watch response together with the events that it must contain.
 type response struct {
 	*Watch
 	got  []kv.Event
 	upTo kv.Revision
-	want []kv.Event // of interest, from Next to upTo or to the last event, whichever is later
+	want []kv.Event // the matching events from Next to upTo or the last event, whichever is later
 }
 
-// promises are etcd's, by the names that its tests have for them. Each says how a response breaks it, or "".
-var promises = []struct {
+// guarantees lists etcd's watch guarantees under the names of its tests. Each check returns how a
+// response violates it, or "".
+var guarantees = []struct {
 	name   string
 	broken func(*response) string
 }{
@@ -60,7 +62,7 @@ var promises = []struct {
 	{"content", (*response).different},
 }
 
-// Take returns how a response breaks a promise, and else notes what the watcher has seen.
+// Take checks a response and records what the watcher has seen.
 func (w *Watch) Take(r kv.WatchResponse) error {
 	told := &response{Watch: w, got: r.Events, upTo: r.Revision}
 	last := r.Revision
@@ -77,9 +79,9 @@ func (w *Watch) Take(r kv.WatchResponse) error {
 			}
 		}
 	}
-	for _, promise := range promises {
-		if how := promise.broken(told); how != "" {
-			return fmt.Errorf("watch %s..%s from %d is not %s: %s", w.request.Key, w.request.End, w.Next, promise.name, how)
+	for _, guarantee := range guarantees {
+		if how := guarantee.broken(told); how != "" {
+			return fmt.Errorf("watch %s..%s from %d is not %s: %s", w.request.Key, w.request.End, w.Next, guarantee.name, how)
 		}
 	}
 	w.Next = max(w.Next, r.Revision+1)
@@ -111,7 +113,8 @@ func (r *response) disorder() string {
 	return ""
 }
 
-// afterBookmark finds an event that an earlier response said was seen, or that this one says so of and does not have.
+// afterBookmark finds an event at or before an earlier progress revision, or one that this
+// response's progress skips.
 func (r *response) afterBookmark() string {
 	if r.upTo < r.bookmark {
 		return fmt.Sprintf("everything up to %d was seen, now only up to %d", r.bookmark, r.upTo)
@@ -128,7 +131,8 @@ func (r *response) afterBookmark() string {
 	return ""
 }
 
-// change names an event: the state machine, unlike etcd's API, can write a key several times at one revision.
+// change identifies an event. Unlike etcd's API, the state machine can write a key several times in
+// one revision.
 type change struct {
 	revision kv.Revision
 	key      string
@@ -155,7 +159,7 @@ func (r *response) repeated() string {
 	return ""
 }
 
-// torn finds a revision of which only a part came.
+// torn finds a revision that was delivered only in part.
 func (r *response) torn() string {
 	parts, whole := map[kv.Revision]int{}, map[kv.Revision]int{}
 	for i := range r.got {
@@ -192,7 +196,8 @@ func (r *response) missing() string {
 	return ""
 }
 
-// wrongPrevious finds an event that does not tell what it replaced. It may be silent about what was compacted since.
+// wrongPrevious finds an event with a wrong previous value. The value may be absent if it was
+// compacted.
 func (r *response) wrongPrevious() string {
 	for i := range r.got {
 		got, want := r.got[i].PrevKV, r.want[i].PrevKV
@@ -230,7 +235,7 @@ func (r *response) wrongCreation() string {
 	return ""
 }
 
-// different compares the rest.
+// different compares the remaining fields.
 func (r *response) different() string {
 	for i := range r.got {
 		if r.got[i].Type != r.want[i].Type || !same(&r.got[i].KV, &r.want[i].KV) {

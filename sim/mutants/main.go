@@ -1,10 +1,10 @@
-// Mutants measures the power of the store's tests: it breaks the store in one place at a time and sees who notices.
+// Mutants runs mutation tests on the store: it injects one bug at a time and checks that a test fails.
 //
-// The table in table.go names the breaks, each with the test, or the number of the simulator's seeds, that is expected to catch it.
-// Among them are the shapes of the correctness bugs that etcd has had. A broken file exists for the compiler only (go build -overlay): the
-// checkout is never touched.
+// table.go lists the mutants, each with the test or the number of simulator seeds that must catch
+// it. Some reproduce correctness bugs that etcd has had. A mutated file exists only for the
+// compiler (go build -overlay), so the checkout is never changed.
 //
-// A check that also fails on the unbroken store proves nothing, so that is tried first.
+// A check that also fails without the mutation proves nothing, so that is tried first.
 package main
 
 import (
@@ -86,7 +86,8 @@ type lab struct {
 	dir  string // for what is built
 }
 
-// checkTime ends a test that hangs. That does not count as noticing: on a busy machine it may only have been slow.
+// checkTime ends a test that hangs. That does not count as catching the mutant, because the machine
+// may only have been slow.
 const checkTime = 20 * time.Minute
 
 func newLab(ctx context.Context) (*lab, error) {
@@ -98,7 +99,8 @@ func newLab(ctx context.Context) (*lab, error) {
 	return &lab{ctx: ctx, root: strings.TrimSpace(string(out)), dir: dir}, err
 }
 
-// checkSound runs the checks that the mutants need on the unbroken store, the simulator once with as many seeds as any of them wants.
+// checkSound runs the checks that the mutants need on the unbroken store, the simulator once with
+// as many seeds as any of them wants.
 func (l *lab) checkSound(mutants []mutant) error {
 	longest := map[check]int{}
 	for _, m := range mutants {
@@ -119,7 +121,7 @@ func (l *lab) checkSound(mutants []mutant) error {
 	return nil
 }
 
-// try breaks the store and reports whether the mutant's check noticed.
+// try applies a mutant and reports whether its check fails.
 func (l *lab) try(m mutant) (caught bool, err error) {
 	path := filepath.Join(l.root, m.file)
 	source, err := os.ReadFile(path)

@@ -11,19 +11,20 @@ import (
 	"github.com/xebec-io/xebec/etcd/membership"
 )
 
-// startRot changes one bit of one member's log in some of the worlds, while the member is stopped. It must notice before it says anything wrong, or work as if
-// nothing had happened. After a power cut that would be too much to ask: the last record of a log cannot be told from one that the cut tore.
-func (w *World) startRot() {
-	if !w.profile.rot {
+// startBitRot flips one bit in the log of a cleanly stopped member, in some worlds. The member must
+// detect it before it responds incorrectly, or be unaffected. That cannot be required after a power
+// cut, because a corrupt last record looks like a torn one.
+func (w *World) startBitRot() {
+	if !w.profile.bitRot {
 		return
 	}
-	w.after(time.Duration(w.rnd.Int64N(int64(stormTime))), func() {
-		p := w.anyone()
-		if p == nil || w.calm {
+	w.after(time.Duration(w.rnd.Int64N(int64(faultTime))), func() {
+		p := w.randomProcess()
+		if p == nil || w.recovering {
 			return
 		}
 		p.disk.repair()
-		w.note("%v is stopped in good order", p)
+		w.note("%v is stopped cleanly", p)
 		if err := errors.Join(p.machine.flush(), p.end()); err != nil {
 			w.fail("stop %v: %w", p, err)
 			return
@@ -32,7 +33,7 @@ func (w *World) startRot() {
 		if err := w.flipBit(p.disk); err != nil {
 			w.fail("damage the log of %v: %w", p, err)
 		}
-		w.after(w.about(time.Second), p.member.start)
+		w.after(w.exponential(time.Second), p.member.start)
 	})
 }
 
@@ -49,7 +50,7 @@ func (w *World) flipBit(d *disk) error {
 		return err
 	}
 	written := len(content)
-	for written > 1 && content[written-1] == 0 { // a log's file is longer than what is in it
+	for written > 1 && content[written-1] == 0 { // a segment is preallocated with zeros
 		written--
 	}
 	bit := w.rnd.IntN(8 * written)
@@ -58,8 +59,9 @@ func (w *World) flipBit(d *disk) error {
 	return overwrite(d.mem, path, content)
 }
 
-// spoilSnapshot makes the newest snapshot on a disk unreadable. Unless it was just received, the log and the store do without.
-func (w *World) spoilSnapshot(disk vfs.FS) {
+// corruptSnapshot makes the newest snapshot on a disk unreadable. The log and the store do not need
+// it, unless it was just received.
+func (w *World) corruptSnapshot(disk vfs.FS) {
 	names, err := disk.List(snapshotDir)
 	if err != nil {
 		return // not even the directory was synced
@@ -75,14 +77,14 @@ func (w *World) spoilSnapshot(disk vfs.FS) {
 	}
 }
 
-// bury replaces a member that does not start any more because its disk is damaged.
-func (w *World) bury(m *member) {
+// replaceDamaged replaces a member that no longer starts because its disk is damaged.
+func (w *World) replaceDamaged(m *member) {
 	w.ask("remove the damaged "+m.name, func(p *process) error {
 		_, err := p.sim.RemoveMember(p.context(), m.id)
 		return err
 	}, func(err error) {
 		if err != nil && !errors.Is(err, membership.ErrNotFound) {
-			w.after(w.about(time.Second), func() { w.bury(m) })
+			w.after(w.exponential(time.Second), func() { w.replaceDamaged(m) })
 			return
 		}
 		w.report.Replaced++

@@ -10,10 +10,11 @@ import (
 	"github.com/xebec-io/xebec/store"
 )
 
-// machine is the member's state machine with an observer: what it answers is compared with the ledger, and its hashes with those of the others.
+// machine wraps a member's state machine. It passes the results to the checker, and compares the
+// store's hashes with those of the other members.
 //
-// The store also flushes by itself, in the background, and no seed decides how far that got at a power cut. So a cut leaves what
-// the last flush left that the World asked for.
+// The store also flushes in the background, which the seed does not control. A power cut therefore
+// leaves the state of the last flush that the World requested.
 type machine struct {
 	raftnode.StateMachine // set once the store is open
 	*member
@@ -49,21 +50,21 @@ func (m *machine) Apply(index uint64, proposals [][]byte) ([]any, error) {
 	if err := m.run.delay(m.w.profile.apply); err != nil {
 		return nil, err
 	}
-	answers, err := m.StateMachine.Apply(index, proposals)
+	results, err := m.StateMachine.Apply(index, proposals)
 	if err != nil {
 		return nil, err
 	}
-	m.w.ledger.applied(m.member, index, proposals, answers)
+	m.w.checker.applied(m.member, index, proposals, results)
 	m.compare()
 	m.w.note("%v applied %d", m.member, index)
-	return answers, nil
+	return results, nil
 }
 
 func (m *machine) ApplyConf(index uint64, change raftnode.ConfChange, cs *raftpb.ConfState) error {
 	if err := m.StateMachine.ApplyConf(index, change, cs); err != nil {
 		return err
 	}
-	m.w.ledger.applied(m.member, index, nil, nil)
+	m.w.checker.applied(m.member, index, nil, nil)
 	m.compare()
 	m.checkMembers(cs)
 	return nil
@@ -81,7 +82,7 @@ func (m *machine) compare() {
 	}
 }
 
-// checkMembers compares the list of the members with raft's configuration.
+// checkMembers compares the member list with raft's configuration.
 func (m *machine) checkMembers(cs *raftpb.ConfState) {
 	votes := map[uint64]bool{}
 	for _, id := range cs.GetVoters() {
@@ -112,7 +113,7 @@ func (m *machine) Restore(meta raftnode.SnapshotMeta, r io.Reader) error {
 		return err
 	}
 	if m.Applied() != meta.Index {
-		m.w.fail("%v restored a snapshot of entry %d and stands at %d", m.member, meta.Index, m.Applied())
+		m.w.fail("%v restored a snapshot of entry %d but has applied %d", m.member, meta.Index, m.Applied())
 	}
 	m.compare()
 	m.w.note("%v restored %d", m.member, meta.Index)
