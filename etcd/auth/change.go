@@ -7,7 +7,7 @@ import (
 	"slices"
 )
 
-// Change is what an administrator wants changed. Do says which of the other fields count.
+// Change is an administrative change of users and roles. Do says which other fields are used.
 type Change struct {
 	Do         Verb        `json:"do"`
 	User       string      `json:"user,omitempty"`
@@ -49,8 +49,8 @@ var changes = map[Verb]func(*draft, *Change) error{
 	RevokePermission: (*draft).revokePermission,
 }
 
-// Change returns the State after a change, and the records that differ, where nil means deleted. A change that was made already
-// changes nothing and is no error. Whether the caller may do it is for Permit.
+// Change returns the State after a change and the changed records, where nil means deleted.
+// Repeating a change has no effect and is not an error. The caller must authorize it with Permit.
 func (s *State) Change(c *Change) (*State, map[string][]byte, error) {
 	apply, ok := changes[c.Do]
 	if !ok {
@@ -71,7 +71,8 @@ func (s *State) Change(c *Change) (*State, map[string][]byte, error) {
 	return &d.State, d.records, nil
 }
 
-// draft is the next State while it is made. Its maps are its own, the users and roles in them are not: they are replaced, never changed.
+// draft is the next State under construction. It owns its maps, but shares the users and roles in
+// them, so these are replaced and never modified.
 type draft struct {
 	State
 	records   map[string][]byte
@@ -107,7 +108,7 @@ func (d *draft) enable(*Change) error {
 	case !root.root:
 		return ErrRootRole
 	}
-	d.Revision-- // as in etcd, this is no change of who may do what
+	d.Revision-- // as in etcd, this does not change any permission
 	d.Enabled, d.Since = true, d.Revision
 	return nil
 }
@@ -206,7 +207,7 @@ func (d *draft) addRole(c *Change) error {
 	return nil
 }
 
-// deleteRole also takes the role from all who have it.
+// deleteRole also revokes the role from all users.
 func (d *draft) deleteRole(c *Change) error {
 	switch {
 	case d.Enabled && c.Role == Root:
@@ -224,7 +225,7 @@ func (d *draft) deleteRole(c *Change) error {
 	return nil
 }
 
-// grantPermission replaces one for the same span.
+// grantPermission replaces an existing permission for the same span.
 func (d *draft) grantPermission(c *Change) error {
 	p := c.Permission
 	switch {
@@ -249,7 +250,7 @@ func comparePermissions(a Permission, b *Permission) int {
 	return cmp.Or(bytes.Compare(a.Key, b.Key), bytes.Compare(a.End, b.End))
 }
 
-// valid reports whether there is a key in the permission's span, and anything allowed with it.
+// valid reports whether the permission has a non-empty span and grants some access.
 func (p *Permission) valid() bool {
 	s := p.span()
 	return len(p.Key) > 0 && (s.Single() || s.Unbounded() || bytes.Compare(p.Key, p.End) < 0) &&

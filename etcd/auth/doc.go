@@ -1,13 +1,16 @@
-// Package auth decides who may do what in the store, as etcd does: users have roles, roles have permissions on keys and spans
-// of keys, and the role root may do everything.
+// Package auth implements etcd's authentication and role-based authorization: users have roles,
+// roles have permissions on keys and key ranges, and the role root may do everything.
 //
-// A State holds all of it at one moment. It lives in the store's system records, so the members agree on it and snapshots carry
-// it. It is changed by a Change that goes through raft, and asked by State.Permit, the one place where a caller is allowed or
-// refused anything; the table there says what each call takes.
+// A State is an immutable snapshot of users and roles. It is stored in the store's system records,
+// so it is replicated and included in snapshots. A Change, which goes through raft, produces the
+// next State. State.Permit makes every authorization decision, from a table of what each call
+// needs.
 //
-// What clients want travels in the raft log with their names (Proposal). Entry judges it when it is applied, against the State of
-// that moment: a permission that was revoked while a write was on its way stops the write on every member alike.
+// A client's command is written to the raft log with the client's identity (Proposal). Entry
+// authorizes it at apply time, against the State at that point of the log. A permission that is
+// revoked while a write is in flight therefore rejects the write on every member alike.
 //
-// Who a caller is, is proven by a password once and by a token afterwards (Tokens, Signer), or by a client certificate. The formats are
-// described in docs/format/auth.md. Everything here is free of I/O but the reading of key files in NewSigner.
+// A client authenticates once with a password and then with a token (Tokens, Signer), or with a
+// client certificate. docs/format/auth.md describes the formats. The only I/O in this package is
+// NewSigner's reading of key files.
 package auth

@@ -5,21 +5,22 @@ import (
 	"github.com/xebec-io/xebec/store/command"
 )
 
-// Entry judges the proposals of one raft entry when it is applied. Since the store changes only after the whole entry is judged,
-// it keeps in mind what the earlier proposals may do to the later ones.
+// Entry authorizes the proposals of one raft entry at apply time. The store changes only after the
+// whole entry is authorized, so Entry tracks how earlier proposals may affect later ones.
 type Entry struct {
 	State  *State        // after the proposals so far
-	Logins []Recognition // that count from now on
+	Logins []Recognition // successful logins, whose tokens are valid from now on
 
 	keys     LeaseKeys
 	attached map[kv.LeaseID][]string
 }
 
-// NewEntry begins with the State and the leases from before the entry.
+// NewEntry starts from the State and the leases before the entry.
 func NewEntry(s *State, keys LeaseKeys) *Entry { return &Entry{State: s, keys: keys} }
 
-// Judge returns the command that the store shall apply for the next proposal, or why it is refused; a login leads to neither. The last
-// error is about bytes that no member wrote.
+// Judge authorizes the next proposal. It returns the command for the store to apply, or the reason
+// for rejecting it; a successful login returns neither. The last result reports a malformed
+// proposal.
 func (e *Entry) Judge(proposal []byte) (store []byte, refusal, err error) {
 	p, err := Decode(proposal)
 	switch {
@@ -70,7 +71,7 @@ func (e *Entry) change(p *Proposal) (store []byte, refusal, err error) {
 	return (&command.Command{Records: records}).Append(nil), nil, nil
 }
 
-// login counts if the password, which was checked before the proposal, is still the user's.
+// login succeeds if the password, which was checked before the proposal, has not changed since.
 func (e *Entry) login(l *Recognition) error {
 	switch {
 	case !e.State.Enabled:
@@ -82,7 +83,7 @@ func (e *Entry) login(l *Recognition) error {
 	return nil
 }
 
-// leaseKeys counts a key as attached as soon as a put of this entry may have attached it.
+// leaseKeys treats a key as attached as soon as a put in this entry may have attached it.
 func (e *Entry) leaseKeys(id kv.LeaseID) []string {
 	keys := e.keys(id)
 	if more := e.attached[id]; len(more) > 0 {

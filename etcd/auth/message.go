@@ -8,14 +8,14 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Messages are users and roles as etcd keeps them in its database: marshalled authpb messages by name.
+// Messages are users and roles as etcd stores them: marshalled authpb messages by name.
 type Messages struct {
 	Enabled      bool
 	Revision     uint64
 	Users, Roles map[string][]byte
 }
 
-// types has no entry for what a newer etcd may know.
+// types maps the known permission types. A newer etcd may have others.
 var types = map[authpb.Permission_Type]Access{
 	authpb.Permission_READ:      Read,
 	authpb.Permission_WRITE:     Write,
@@ -33,12 +33,12 @@ func (p *Permission) Message() *authpb.Permission {
 	return out
 }
 
-// PermissionOf is the opposite of Message. A type that is not known gives no access, which no Change accepts.
+// PermissionOf is the inverse of Message. An unknown type grants no access, which Change rejects.
 func PermissionOf(m *authpb.Permission) *Permission {
 	return &Permission{Access: types[m.PermType], Key: m.Key, End: m.RangeEnd}
 }
 
-// Messages returns the state as an etcd would have it.
+// Messages returns the state in etcd's form.
 func (s *State) Messages() (Messages, error) {
 	out := Messages{Enabled: s.Enabled, Revision: s.Revision, Users: map[string][]byte{}, Roles: map[string][]byte{}}
 	var err error
@@ -62,7 +62,7 @@ func (s *State) Messages() (Messages, error) {
 	return out, nil
 }
 
-// RecordsOf returns the records of a State that came from an etcd.
+// RecordsOf returns the records of a State that is imported from etcd.
 func RecordsOf(m Messages) (map[string][]byte, error) {
 	if !m.Enabled && len(m.Users)+len(m.Roles) == 0 {
 		return nil, nil
@@ -83,7 +83,7 @@ func RecordsOf(m Messages) (map[string][]byte, error) {
 		}
 		role := &Role{}
 		for _, p := range r.KeyPermission {
-			// etcd can have several for one span, which count together.
+			// etcd can have several permissions for one span; they add up.
 			one := PermissionOf(p)
 			if at, has := slices.BinarySearchFunc(role.Permissions, one, comparePermissions); has {
 				role.Permissions[at].Access |= one.Access

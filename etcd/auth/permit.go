@@ -10,24 +10,24 @@ import (
 // Call is a kind of operation.
 type Call uint8
 
-// The calls, with the fields of Operation that tell more about them.
+// The calls, with the fields of Operation that they use.
 const (
-	Administer    Call = iota // everything that has no line of its own: compaction, members, maintenance, users and roles
+	Administer    Call = iota // everything else: compaction, members, maintenance, users and roles
 	Range                     // Span
 	Txn                       // Txn
 	Watch                     // Span
 	GrantLease                //
 	RevokeLease               // Leases: the one
 	RenewLease                // Leases: the one
-	DescribeLease             // Leases: the one, if its keys are wanted too
+	DescribeLease             // Leases: the one, if its keys are requested too
 	ListLeases                // Leases: all
 	Observe                   // members, status, alarms
 	ReadUser                  // Name
 	ReadRole                  // Name
-	Login                     // also: is authentication on
+	Login                     // also AuthStatus
 )
 
-// Operation is one thing that a caller wants.
+// Operation is a request to authorize.
 type Operation struct {
 	Call   Call
 	Span   kv.Span
@@ -36,25 +36,25 @@ type Operation struct {
 	Name   string
 }
 
-// rule says what an operation takes.
+// rule says what an operation requires.
 type rule struct {
 	who who
-	// needs are the permissions that it takes besides.
+	// needs checks the permissions that the operation also requires.
 	needs func(*Operation, LeaseKeys) iter.Seq2[Access, kv.Span]
-	// own, if it is true, allows the operation to a user without the role root.
+	// own, if it returns true, allows the operation to a user without the role root.
 	own func(*User, *Operation) bool
 }
 
-// who must be calling. The zero value is the strictest.
+// who is the kind of caller that a rule requires. The zero value is the strictest.
 type who uint8
 
 const (
 	root who = iota
-	user     // who says who it is; root needs no permissions
+	user     // any authenticated user; root needs no permissions
 	anybody
 )
 
-// rules are those of etcd.
+// rules are the same as in etcd.
 var rules = [...]rule{
 	Administer:    {who: root},
 	Range:         {who: anybody, needs: readSpan},
@@ -74,7 +74,8 @@ var rules = [...]rule{
 // LeaseKeys returns the keys that are attached to a lease.
 type LeaseKeys func(kv.LeaseID) []string
 
-// Permit reports why the caller may not do something, or nil. All authorization of the store is decided here.
+// Permit authorizes an operation: it returns why the caller may not perform it, or nil. Every
+// authorization decision of the store is made here.
 func (s *State) Permit(c Caller, o *Operation, keys LeaseKeys) error {
 	if !s.Enabled || c.internal {
 		return nil
@@ -136,7 +137,8 @@ func useLeases(access Access, leases []kv.LeaseID, keys LeaseKeys, yield func(Ac
 	return true
 }
 
-// useTxn asks for what either branch needs, because which one is taken tells something about the keys that are compared.
+// useTxn requires the permissions of both branches, because the branch taken reveals something
+// about the compared keys.
 func useTxn(o *Operation, keys LeaseKeys) iter.Seq2[Access, kv.Span] {
 	return func(yield func(Access, kv.Span) bool) { useBranches(o.Txn, keys, yield) }
 }
@@ -162,7 +164,7 @@ func useOp(op *kv.Op, keys LeaseKeys, yield func(Access, kv.Span) bool) bool {
 	case op.Range != nil:
 		return yield(Read, op.Range.Span)
 	case op.Put != nil:
-		// Who attaches a key to a lease decides how long the lease's other keys live.
+		// Attaching a key to a lease also affects the lease's other keys.
 		return yield(writing(op.Put.PrevKV), kv.Span{Key: op.Put.Key}) &&
 			(op.Put.Lease == 0 || useLeases(Write, []kv.LeaseID{op.Put.Lease}, keys, yield))
 	case op.Delete != nil:
@@ -174,7 +176,7 @@ func useOp(op *kv.Op, keys LeaseKeys, yield func(Access, kv.Span) bool) bool {
 	}
 }
 
-// writing is what a change takes, which may return what it replaces.
+// writing returns the access that a write needs. Returning the previous value is also a read.
 func writing(returns bool) Access {
 	if returns {
 		return Read | Write

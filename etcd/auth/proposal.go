@@ -7,7 +7,8 @@ import (
 	"fmt"
 )
 
-// Proposal is what a client wants of the cluster, with its name, as the raft log carries it. One of the last three fields is set.
+// Proposal is a client's request with its identity, as stored in the raft log. One of the last
+// three fields is set.
 type Proposal struct {
 	Caller  Caller
 	Command []byte // of store/command
@@ -15,24 +16,25 @@ type Proposal struct {
 	Login   *Recognition
 }
 
-// Recognition tells all members that who shows the token is the user.
+// Recognition assigns a token to a user on all members.
 type Recognition struct {
 	User     string `json:"user"`
-	Revision uint64 `json:"revision"` // at which the password was right; later the one at which the token begins to count
+	Revision uint64 `json:"revision"` // when the password was checked; after apply, when the token became valid
 	Token    string `json:"token"`
 }
 
-// ErrMalformed is wrapped by the errors of reading a Proposal.
+// ErrMalformed is wrapped by the errors of decoding a Proposal.
 var ErrMalformed = errors.New("malformed proposal")
 
-// The first byte of a Proposal. Commands of the store begin with smaller ones.
+// The first byte of a Proposal. The store's commands start with smaller values.
 const (
 	kindCommand = 0x80 + iota
 	kindChange
 	kindLogin
 )
 
-// Append writes the proposal. Command comes last, so that the caller can leave it out and append it to the result.
+// Append encodes the proposal. Command comes last, so the caller can omit it and append it to the
+// result.
 func (p *Proposal) Append(dst []byte) []byte {
 	kind, content := byte(kindCommand), p.Command
 	switch {
@@ -56,7 +58,8 @@ func marshal(value any) []byte {
 	return text
 }
 
-// Decode reads what is in the raft log. What is no proposal of a client is a command of this program.
+// Decode decodes a proposal from the raft log. Anything that is not a client's proposal is an
+// internal command.
 func Decode(b []byte) (Proposal, error) {
 	if len(b) == 0 || b[0] < kindCommand {
 		return Proposal{Caller: Internal, Command: b}, nil

@@ -11,23 +11,25 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 )
 
-// Signer makes JSON Web Tokens and knows them again. Members that have the same keys recognize each other's without having talked.
+// Signer issues and verifies JSON Web Tokens. Members with the same keys accept each other's tokens
+// without communicating.
 type Signer struct {
 	method jwt.SigningMethod
 	ttl    time.Duration
-	sign   any // nil: there is only a key to verify with
+	sign   any // nil: there is only a verification key
 	verify any
 }
 
-// claims are etcd's.
+// claims are the same as in etcd.
 type claims struct {
 	Username string `json:"username"`
 	Revision uint64 `json:"revision"`
 	jwt.RegisteredClaims
 }
 
-// NewSigner reads the value of etcd's --auth-token: "jwt,sign-method=RS256,pub-key=FILE,priv-key=FILE,ttl=5m". For "simple", or nothing, there
-// is no Signer: Tokens does the work.
+// NewSigner parses the value of etcd's --auth-token, such as
+// "jwt,sign-method=RS256,pub-key=FILE,priv-key=FILE,ttl=5m". For "simple" or "" it returns nil, and
+// Tokens is used instead.
 func NewSigner(flag string) (*Signer, error) {
 	kind, list, _ := strings.Cut(flag, ",")
 	options := map[string]string{}
@@ -80,7 +82,7 @@ func newSigner(options map[string]string) (*Signer, error) {
 	return s, s.setKeys(private, public)
 }
 
-// setKeys reads the keys in the form that the method wants. The public one follows from the private one.
+// setKeys parses the keys for the signing method. The public key is derived from the private one.
 func (s *Signer) setKeys(private, public []byte) error {
 	var readPrivate, readPublic func([]byte) (any, error)
 	switch s.method.(type) {
@@ -125,7 +127,7 @@ func reader[K any](read func([]byte) (K, error)) func([]byte) (any, error) {
 	return func(b []byte) (any, error) { return read(b) }
 }
 
-// Sign makes a token for a user whose password was right at a revision.
+// Sign issues a token for a user whose password was checked at a revision.
 func (s *Signer) Sign(user string, revision uint64, now time.Time) (string, error) {
 	if s.sign == nil {
 		return "", ErrVerifyOnly
@@ -136,8 +138,9 @@ func (s *Signer) Sign(user string, revision uint64, now time.Time) (string, erro
 	}).SignedString(s.sign)
 }
 
-// Caller returns who shows the token, or false if it is not good. The caller keeps the revision of the login, so that after any change of
-// users or roles the token does not permit the use of keys any more, as in etcd.
+// Caller returns the token's user, or false if the token is invalid. The caller has the revision of
+// the login. As in etcd, the token therefore gives no access to keys after any change of users or
+// roles.
 func (s *Signer) Caller(state *State, token string, now time.Time) (Caller, bool) {
 	var c claims
 	_, err := jwt.ParseWithClaims(token, &c, func(*jwt.Token) (any, error) { return s.verify, nil },

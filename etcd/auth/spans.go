@@ -8,11 +8,11 @@ import (
 	"github.com/xebec-io/xebec/api/kv"
 )
 
-// spans is a set of keys as intervals: sorted, and neither overlapping nor touching, so that a span of keys is in the set if
-// and only if it is in one interval.
+// spans is a set of keys, as sorted intervals that neither overlap nor touch. A span of keys is
+// therefore in the set if and only if it lies within one interval.
 type spans []interval
 
-// interval holds the keys from begin up to, but without, end. A nil end is above every key.
+// interval is the half-open range of keys [begin, end). A nil end is above every key.
 type interval struct{ begin, end []byte }
 
 func newInterval(s kv.Span) interval {
@@ -26,7 +26,7 @@ func newInterval(s kv.Span) interval {
 	}
 }
 
-// newSpans joins intervals in any order.
+// newSpans merges intervals, which may be in any order.
 func newSpans(list []interval) spans {
 	slices.SortFunc(list, func(a, b interval) int { return bytes.Compare(a.begin, b.begin) })
 	var set spans
@@ -42,10 +42,11 @@ func newSpans(list []interval) spans {
 	return set
 }
 
-// reaches reports whether an interval that ends at end has every key below limit.
+// reaches reports whether an interval that ends at end extends at least to limit.
 func reaches(end, limit []byte) bool { return end == nil || bytes.Compare(end, limit) >= 0 }
 
-// covers reports whether every key of s is in the set. As in etcd, a span whose end is not above its key counts as that key.
+// covers reports whether every key of s is in the set. As in etcd, a span whose end is not above
+// its key stands for that key alone.
 func (set spans) covers(s kv.Span) bool {
 	i := sort.Search(len(set), func(i int) bool { return bytes.Compare(set[i].begin, s.Key) > 0 }) - 1
 	if i < 0 || set[i].end != nil && bytes.Compare(s.Key, set[i].end) >= 0 {

@@ -16,16 +16,16 @@ import (
 // Root is the name of the user that must exist, and of the role that may do everything.
 const Root = "root"
 
-// Access is what can be done with keys; the values can be joined.
+// Access is a bit set of the allowed operations on keys.
 type Access uint8
 
-// The kinds of access. Deleting is writing.
+// The kinds of access. A delete is a write.
 const (
 	Read Access = 1 << iota
 	Write
 )
 
-// State is who may do what at one moment. It never changes; Change returns the next one.
+// State is an immutable snapshot of users and roles. Change returns the next one.
 type State struct {
 	settings
 	users map[string]*User
@@ -34,19 +34,19 @@ type State struct {
 
 type settings struct {
 	Enabled bool `json:"enabled,omitempty"`
-	// Revision counts the changes. The first State has 1, so that 0 can mean "nobody".
+	// Revision counts the changes. It starts at 1, so that 0 can mean "not authenticated".
 	Revision uint64 `json:"revision"`
-	// Since is the revision at which Enabled became true. Tokens from before are void.
+	// Since is the revision at which Enabled became true. Older tokens are invalid.
 	Since uint64 `json:"since,omitempty"`
 }
 
-// User is one user. What the roles permit together is computed when one of them changes.
+// User is one user. The union of its roles' permissions is recomputed when one of them changes.
 type User struct {
 	Name       string   `json:"-"`
 	Password   []byte   `json:"password,omitempty"`   // bcrypt
-	NoPassword bool     `json:"noPassword,omitempty"` // only certificates count
+	NoPassword bool     `json:"noPassword,omitempty"` // authenticates only with a certificate
 	Roles      []string `json:"roles,omitempty"`      // sorted
-	// Since is the revision at which the user or its password was made. Tokens from before are void.
+	// Since is the revision at which the user or its password was set. Older tokens are invalid.
 	Since uint64 `json:"since"`
 
 	root        bool
@@ -76,7 +76,7 @@ const (
 	recordRole     = Records + "role/" // + name
 )
 
-// Load reads the State that the records hold. Without any it is that of a new cluster: off, without users.
+// Load reads a State from its records. Without any, authentication is off and there are no users.
 func Load(records iter.Seq2[string, []byte]) (*State, error) {
 	s := &State{settings: settings{Revision: 1}, users: map[string]*User{}, roles: map[string]*Role{}}
 	for name, value := range records {
@@ -102,13 +102,13 @@ func Load(records iter.Seq2[string, []byte]) (*State, error) {
 	return s, nil
 }
 
-// compile computes what the user's roles permit.
+// compile computes the union of the permissions of the user's roles.
 func (s *State) compile(u *User) {
 	var read, write []interval
 	u.root = slices.Contains(u.Roles, Root)
 	for _, name := range u.Roles {
 		role := s.roles[name]
-		if role == nil { // root can be granted without being there
+		if role == nil { // root can be granted even if the role does not exist
 			continue
 		}
 		for i := range role.Permissions {
@@ -136,7 +136,8 @@ func (s *State) Role(name string) *Role { return s.roles[name] }
 // Roles returns the names of all roles, sorted.
 func (s *State) Roles() []string { return slices.Sorted(maps.Keys(s.roles)) }
 
-// HashPassword makes of a password what a Change carries. It takes long on purpose; cost is the logarithm of how long.
+// HashPassword returns the bcrypt hash of a password, for a Change. Its running time grows
+// exponentially with cost.
 func HashPassword(password string, cost int) ([]byte, error) {
 	return bcrypt.GenerateFromPassword([]byte(password), cost)
 }
@@ -157,7 +158,7 @@ func (s *State) CheckPassword(user, password string) error {
 	return nil
 }
 
-// Knows reports whether a proof that was given at a revision still says who the user is.
+// Knows reports whether credentials that were issued at a revision are still valid for the user.
 func (s *State) Knows(user string, revision uint64) bool {
 	u := s.users[user]
 	return s.Enabled && u != nil && revision >= max(u.Since, s.Since)

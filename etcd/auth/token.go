@@ -8,17 +8,18 @@ import (
 	"time"
 )
 
-// DefaultTokenTTL is how long a token counts after its last use.
+// DefaultTokenTTL is how long a token stays valid after its last use.
 const DefaultTokenTTL = 5 * time.Minute
 
-// Tokens remembers who may show which token. Every member has the same ones, because logins go through raft, but each forgets those
-// that it has not seen for the time to live. They are not on disk: after a restart clients log in again, which etcd's do by themselves.
+// Tokens maps simple tokens to users. Logins go through raft, so every member learns every token,
+// but each expires those that it has not seen for the TTL. Tokens are not persisted: after a
+// restart clients log in again, which etcd's client does automatically.
 type Tokens struct {
 	ttl time.Duration
 
 	mu    sync.Mutex
 	known map[string]*recognized
-	sweep int // how many there may be until the forgotten ones are removed
+	sweep int // the number of tokens at which the expired ones are removed
 }
 
 type recognized struct {
@@ -27,10 +28,10 @@ type recognized struct {
 	until    time.Time
 }
 
-// minSweep keeps few tokens from being looked through at each login.
+// minSweep avoids scanning a small map on every login.
 const minSweep = 64
 
-// NewTokens begins without any; ttl 0 means DefaultTokenTTL.
+// NewTokens returns an empty set. A ttl of 0 means DefaultTokenTTL.
 func NewTokens(ttl time.Duration) *Tokens {
 	if ttl <= 0 {
 		ttl = DefaultTokenTTL
@@ -38,10 +39,10 @@ func NewTokens(ttl time.Duration) *Tokens {
 	return &Tokens{ttl: ttl, known: map[string]*recognized{}, sweep: minSweep}
 }
 
-// NewToken makes one that nobody can guess.
+// NewToken returns a random token.
 func NewToken() string { return rand.Text() }
 
-// Add remembers a login.
+// Add records a login.
 func (t *Tokens) Add(l Recognition, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -56,8 +57,8 @@ func (t *Tokens) Add(l Recognition, now time.Time) {
 	t.known[l.Token] = &recognized{user: l.User, revision: l.Revision, until: now.Add(t.ttl)}
 }
 
-// Caller returns who shows the token, and lets it count for a full time to live again. It returns false if the token is unknown or
-// void.
+// Caller returns the token's user and restarts its TTL. It returns false if the token is unknown or
+// invalid.
 func (t *Tokens) Caller(s *State, token string, now time.Time) (Caller, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -69,13 +70,13 @@ func (t *Tokens) Caller(s *State, token string, now time.Time) (Caller, bool) {
 	return Caller{User: r.user, Revision: s.Revision}, true
 }
 
-// Issue returns a token as the client gets it: with the index of an entry, after which every member knows the token. So a member that
-// has not come so far can tell that it should look again later.
+// Issue returns the token for the client. It includes the index of an entry after which every
+// member knows the token, so that a lagging member can tell that it must catch up first.
 func Issue(token string, index uint64) string {
 	return token + "." + strconv.FormatUint(index, 10)
 }
 
-// Issued takes apart what Issue made.
+// Issued is the inverse of Issue.
 func Issued(text string) (token string, index uint64, ok bool) {
 	token, number, found := strings.Cut(text, ".")
 	index, err := strconv.ParseUint(number, 10, 64)

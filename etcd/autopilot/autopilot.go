@@ -1,42 +1,47 @@
-// Package autopilot decides which of the members that joined by themselves vote, so that an operator only has to start and stop machines.
+// Package autopilot decides which of the self-joined members vote, so that an operator only has to
+// start and stop machines.
 //
-// Who joins is a standby: it receives everything and has no vote. The leader tells how the members do, and Next answers with the one change that helps next:
+// A joining member is a standby: a learner that replicates everything and does not vote. Given the
+// leader's view of the members, Next returns the next membership change:
 //
-//   - an even number of voters bears no more losses than one voter less, so a standby that has caught up makes it odd;
-//   - two standbys that have caught up join an odd number of voters together;
-//   - a voter that has been gone for Config.GoneAfter makes room for a standby that has caught up.
+//   - An even number of voters is no safer than one voter less, so one ready standby is promoted.
+//   - With an odd number of voters, ready standbys are promoted in pairs.
+//   - A voter that has been unreachable for Config.GoneAfter is replaced by a ready standby.
 //
-// So one standby beside three voters waits for one of them to be lost, and two become the fourth and fifth voter.
+// So one standby beside three voters waits until a voter fails, and two standbys become the fourth
+// and fifth voter.
 //
-// Next is a pure function. Package etcd carries the steps out and checks each against the quorum again.
+// Next is a pure function. Package etcd executes the steps, and checks each against the quorum
+// again.
 package autopilot
 
 import "time"
 
-// Config is what an operator chooses.
+// Config holds the operator's settings.
 type Config struct {
-	GoneAfter time.Duration // a voter that has not answered the leader once for so long is gone
-	MaxVoters int           // odd; more standbys stay what they are
+	GoneAfter time.Duration // a voter that has not responded to the leader for this long is dead
+	MaxVoters int           // odd; further standbys are not promoted
 }
 
 // Member is one member as the leader sees it.
 type Member struct {
 	ID     uint64
 	Voter  bool
-	Active bool          // it answered the leader lately; true of the leader itself
-	Silent time.Duration // for how long it has not answered the leader
-	// Ready: a standby that has nearly all of the log. It stays false for a learner that somebody added by hand: that one waits to be promoted by hand.
+	Active bool          // it responded to the leader recently; true for the leader itself
+	Silent time.Duration // how long it has not responded to the leader
+	// Ready marks a standby that has nearly all of the log. It is false for a learner that an
+	// operator added, which only an operator promotes.
 	Ready bool
 }
 
-// Kind tells what a Step does.
+// Kind says what a Step does.
 type Kind int
 
 // The kinds of steps.
 const (
-	Wait    Kind = iota // nothing is to be done
-	Promote             // give a standby its vote
-	Remove              // take out a voter that is gone
+	Wait    Kind = iota // do nothing
+	Promote             // make a standby a voter
+	Remove              // remove a dead voter
 )
 
 // Step is the next change.
@@ -46,11 +51,11 @@ type Step struct {
 	Reason string // for the log
 }
 
-// Next looks at the members and says what to do.
+// Next returns the next step for the members.
 func (c Config) Next(members []Member) Step {
 	var gone, ready []uint64
 	voters := 0
-	silent := false // a voter does not answer now; before the cluster grows it must be back or be replaced, since more voters need more of them
+	silent := false // a voter is unreachable; the cluster must not grow, because the quorum would grow too
 	for _, m := range members {
 		switch {
 		case !m.Voter:
@@ -73,7 +78,7 @@ func (c Config) Next(members []Member) Step {
 	case !odd && voters < c.MaxVoters:
 		return Step{Promote, ready[0], "makes the number of voters odd"}
 	case len(gone) > 0:
-		// Removing comes before promoting: in between fewer members have to stay alive than with one voter too many.
+		// Remove before promoting, because the intermediate cluster then has the smaller quorum.
 		return Step{Remove, gone[0], "it is gone and a standby can take its place"}
 	case odd && len(ready) > 1 && voters+2 <= c.MaxVoters && !silent:
 		return Step{Promote, ready[0], "two standbys become voters together"}

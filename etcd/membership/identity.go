@@ -15,9 +15,10 @@ import (
 	"go.etcd.io/etcd/client/pkg/v3/types"
 )
 
-// NewID makes the ID of a member as etcd does: the first 8 bytes, big-endian, of the SHA-1 of its sorted peer URLs, the cluster's
-// token and, for a member that joins later, the time. The first members of a cluster so agree on all IDs without having talked. etcd counts the time
-// in seconds: there a member that is replaced within a second gets the ID back that must never be used again.
+// NewID computes a member ID as etcd does: the first 8 bytes, big-endian, of the SHA-1 of the
+// sorted peer URLs, the cluster token and, for a member that joins later, the time. The founding
+// members therefore agree on all IDs without communicating. The time is in nanoseconds. With etcd's
+// seconds, a member that is replaced within a second would get its removed ID again.
 func NewID(peerURLs []string, token string, joined time.Time) uint64 {
 	text := strings.Join(slices.Sorted(slices.Values(peerURLs)), "") + token
 	if !joined.IsZero() {
@@ -27,7 +28,7 @@ func NewID(peerURLs []string, token string, joined time.Time) uint64 {
 	return binary.BigEndian.Uint64(sum[:8])
 }
 
-// ClusterID makes the ID of a cluster from its first members, as etcd does.
+// ClusterID computes a cluster's ID from its founding members, as etcd does.
 func ClusterID(members []Member) uint64 {
 	ids := make([]uint64, len(members))
 	for i := range members {
@@ -42,8 +43,8 @@ func ClusterID(members []Member) uint64 {
 	return binary.BigEndian.Uint64(sum[:8])
 }
 
-// ParseInitialCluster reads the value of etcd's --initial-cluster, "name=url,name=url,...", in which a name may come again with further
-// URLs, into the first members of a cluster, sorted by ID.
+// ParseInitialCluster parses etcd's --initial-cluster, "name=url,name=url,...", in which a repeated
+// name has several URLs. It returns the founding members, sorted by ID.
 func ParseInitialCluster(text, token string) ([]Member, error) {
 	urls := map[string][]string{}
 	for part := range strings.SplitSeq(text, ",") {

@@ -1,8 +1,9 @@
-// Package membership holds the rules about who is in a cluster: how IDs are made, how the words of etcd's flags are
-// read, and which changes are allowed.
+// Package membership holds the rules of cluster membership: how IDs are computed, how etcd's flags
+// are parsed, and which changes are allowed.
 //
-// Everything here is a pure function on values. A List is what the replicated state says at one moment; the
-// check functions look at a wished change and return the error that etcd gives. Carrying a change out is for package etcd.
+// All functions are pure. A List is a snapshot of the replicated membership. Its Check methods
+// validate a proposed change and return the error that etcd would. Package etcd executes the
+// changes.
 package membership
 
 import (
@@ -16,46 +17,47 @@ type Member struct {
 	ID       uint64   `json:"id"`
 	PeerURLs []string `json:"peerURLs"` // where the other members reach it; sorted
 	Learner  bool     `json:"isLearner,omitempty"`
-	Standby  bool     `json:"standby,omitempty"` // it joined by itself: the autopilot decides when it votes
+	Standby  bool     `json:"standby,omitempty"` // it added itself, and the autopilot may promote it
 	Attributes
 }
 
-// Attributes is what a member tells of itself when it starts.
+// Attributes are what a member publishes about itself when it starts.
 type Attributes struct {
 	Name       string   `json:"name,omitempty"` // empty until the member has started
 	ClientURLs []string `json:"clientURLs,omitempty"`
 }
 
-// Started reports whether the member was ever there.
+// Started reports whether the member has ever run.
 func (m *Member) Started() bool { return m.Name != "" }
 
-// Why a change is refused.
+// Reasons for rejecting a change.
 var (
 	ErrExists        = errors.New("member ID already exists")
 	ErrNotFound      = errors.New("member not found")
 	ErrPeerURLExists = errors.New("peer URL belongs to another member")
 	ErrNotLearner    = errors.New("only a learner can be promoted")
-	// ErrLearnerBehind: the learner has not caught up with the leader yet; try again later.
+	// ErrLearnerBehind means that the learner has not caught up with the leader. Retry later.
 	ErrLearnerBehind = errors.New("learner is not in sync with the leader yet")
-	// ErrTooManyLearners: a leader sends everything to each learner as well.
+	// ErrTooManyLearners limits the load on the leader, which replicates to each learner too.
 	ErrTooManyLearners = errors.New("too many learners in the cluster")
-	// ErrNotEnoughStarted: after the change the members that have ever started would be no quorum.
+	// ErrNotEnoughStarted means that the started members would not be a quorum after the change.
 	ErrNotEnoughStarted = errors.New("not enough started members for a quorum after the change")
-	// ErrUnhealthy: after the change the members that answer now would be no quorum.
+	// ErrUnhealthy means that the responsive members would not be a quorum after the change.
 	ErrUnhealthy = errors.New("not enough healthy members for a quorum after the change")
 )
 
 const (
 	// MaxLearners is etcd's default.
 	MaxLearners = 1
-	// MaxStandbys is how many learners there may be for another one to join by itself: enough to grow one member to five at once.
+	// MaxStandbys is the number of learners at which no further standby may join. It lets a single
+	// member grow to five at once.
 	MaxStandbys = 4
 )
 
-// List is the membership at one moment, sorted by ID.
+// List is a snapshot of the membership, sorted by ID.
 type List struct {
 	Members []Member
-	Removed map[uint64]bool // IDs that must never come back
+	Removed map[uint64]bool // IDs that must never be used again
 	// LearnerLimit replaces MaxLearners in CheckAdd, unless it is 0. A negative limit allows none.
 	LearnerLimit int
 }
@@ -79,7 +81,7 @@ func (l *List) urlTaken(urls []string, except uint64) bool {
 	return false
 }
 
-// quorum counts the voters that would be there after a change.
+// quorum counts the voters after a change.
 type quorum struct{ voters, started, active int }
 
 func (q quorum) check() error {
@@ -93,7 +95,8 @@ func (q quorum) check() error {
 	return nil
 }
 
-// votersWithout counts the present voters other than id. Active tells who answers the leader now.
+// votersWithout counts the current voters other than id. active reports whether a member responds
+// to the leader.
 func (l *List) votersWithout(id uint64, active func(uint64) bool) quorum {
 	var q quorum
 	for i := range l.Members {
@@ -112,8 +115,9 @@ func (l *List) votersWithout(id uint64, active func(uint64) bool) quorum {
 	return q
 }
 
-// CheckAdd reports whether m may join. The new member counts as a voter that is down, except in a cluster of one, which could
-// not grow otherwise. So does a learner, because it is meant to vote soon, but not a standby.
+// CheckAdd reports whether m may join. The new member counts as a voter that is down, except in a
+// cluster of one, which could not grow otherwise. This includes a learner, because it is meant to
+// vote soon, but not a standby.
 func (l *List) CheckAdd(m Member, active func(uint64) bool) error {
 	switch {
 	case l.Removed[m.ID]:
@@ -148,8 +152,8 @@ func (l *List) CheckAdd(m Member, active func(uint64) bool) error {
 	return q.check()
 }
 
-// Former returns the member whose place a newcomer takes, because it has one of its URLs, or nil. One that lost its data comes back so as another one. If
-// that member is alive, it is an error.
+// Former returns the member that a newcomer replaces because they share a URL, or nil. This is how
+// a member that lost its data rejoins under a new ID. It is an error if that member is alive.
 func (l *List) Former(newcomer Member, active func(uint64) bool) (*Member, error) {
 	for i := range l.Members {
 		m := &l.Members[i]
@@ -166,7 +170,8 @@ func (l *List) Former(newcomer Member, active func(uint64) bool) (*Member, error
 	return nil, nil
 }
 
-// CheckRemove reports whether the member may leave. One that is down can always go if the rest is a quorum.
+// CheckRemove reports whether the member may be removed. One that is down always may, if the others
+// are a quorum.
 func (l *List) CheckRemove(id uint64, active func(uint64) bool) error {
 	m := l.Find(id)
 	if m == nil {
@@ -178,7 +183,8 @@ func (l *List) CheckRemove(id uint64, active func(uint64) bool) error {
 	return l.votersWithout(id, active).check()
 }
 
-// CheckPromote reports whether the learner may become a voter. Behind tells whether it lacks much of the log.
+// CheckPromote reports whether the learner may become a voter. behind says that it lags far behind
+// the leader's log.
 func (l *List) CheckPromote(id uint64, behind bool, active func(uint64) bool) error {
 	m := l.Find(id)
 	switch {
@@ -209,7 +215,7 @@ func (l *List) CheckUpdate(m Member) error {
 	return nil
 }
 
-// Sort brings the members in the order of their IDs.
+// Sort sorts the members by ID.
 func (l *List) Sort() {
 	slices.SortFunc(l.Members, func(a, b Member) int { return cmp.Compare(a.ID, b.ID) })
 }

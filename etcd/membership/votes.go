@@ -5,10 +5,10 @@ import "fmt"
 // Votes counts the voters of a cluster, for its quorum and fault tolerance.
 type Votes struct {
 	Voters int
-	Alive  int // of them
+	Alive  int // responsive voters
 }
 
-// Votes counts those that there are.
+// Votes counts the current voters.
 func (l *List) Votes(alive func(uint64) bool) Votes {
 	var v Votes
 	for i := range l.Members {
@@ -19,7 +19,7 @@ func (l *List) Votes(alive func(uint64) bool) Votes {
 	return v
 }
 
-// With returns the votes with one more.
+// With returns the counts with one more voter.
 func (v Votes) With(alive bool) Votes {
 	v.Voters++
 	if alive {
@@ -28,7 +28,7 @@ func (v Votes) With(alive bool) Votes {
 	return v
 }
 
-// Without returns the votes with one less.
+// Without returns the counts with one voter less.
 func (v Votes) Without(alive bool) Votes {
 	v.Voters--
 	if alive {
@@ -37,10 +37,10 @@ func (v Votes) Without(alive bool) Votes {
 	return v
 }
 
-// Quorum is how many voters have to be alive.
+// Quorum returns how many voters must be alive.
 func (v Votes) Quorum() int { return v.Voters/2 + 1 }
 
-// Enough reports whether the cluster can go on.
+// Enough reports whether the cluster has a quorum.
 func (v Votes) Enough() bool { return v.Voters > 0 && v.Alive >= v.Quorum() }
 
 func (v Votes) String() string {
