@@ -126,7 +126,7 @@ func (m *Member) RaiseAlarm(ctx context.Context, a Alarm) error { return m.raise
 
 func (m *Member) raise(ctx context.Context, a Alarm, by []byte) error {
 	_, err := m.propose(ctx, command.Command{Records: map[string][]byte{a.record(): by}})
-	m.cfg.Logger.Warn("alarm", "alarm", a.Kind, "member", hexid.ID(a.Member), "err", err)
+	m.cfg.Logger.Warn("store: raised alarm", "alarm", a.Kind, "member", hexid.ID(a.Member), "err", err)
 	return err
 }
 
@@ -137,13 +137,13 @@ func (m *Member) DisarmAlarm(ctx context.Context, a Alarm) (bool, error) {
 	}
 	stood := slices.Contains(m.Alarms(), a)
 	_, err := m.propose(ctx, command.Command{Records: map[string][]byte{a.record(): nil}})
-	m.cfg.Logger.Info("disarmed alarm", "alarm", a.Kind, "member", hexid.ID(a.Member), "err", err)
+	m.cfg.Logger.Info("store: disarmed alarm", "alarm", a.Kind, "member", hexid.ID(a.Member), "err", err)
 	return stood, err
 }
 
-// makeRoom checks the quota for a write of the given size. If this member is out of space, it
+// reserveSpace checks the quota for a write of the given size. If this member is out of space, it
 // raises the NOSPACE alarm and returns ErrNoSpace.
-func (m *Member) makeRoom(ctx context.Context, bytes int64) error {
+func (m *Member) reserveSpace(ctx context.Context, bytes int64) error {
 	if m.space.take(bytes) {
 		return nil
 	}

@@ -71,10 +71,10 @@ func (m *Member) autoCompact(ctx context.Context) error {
 			}
 			// The next compaction makes up for a failed one.
 			if err := m.Compact(ctx, to); err != nil && !errors.Is(err, kv.ErrCompacted) {
-				m.cfg.Logger.Warn("compaction failed", "revision", to, "err", err)
+				m.cfg.Logger.Warn("store: automatic compaction failed", "revision", to, "err", err)
 				continue
 			}
-			m.cfg.Logger.Debug("compacted", "revision", to)
+			m.cfg.Logger.Debug("store: compacted automatically", "revision", to)
 		}
 	}
 }

@@ -34,7 +34,7 @@ var (
 	// ErrNotLeader means that the operation requires this member to be the leader.
 	ErrNotLeader = raftnode.ErrNotLeader
 	// ErrBadTransferee means that the target of a leadership transfer is not a voting member.
-	ErrBadTransferee = errors.New("leadership cannot go to that member")
+	ErrBadTransferee = errors.New("the target of the leadership transfer is not a voter")
 	// ErrDiverged means that this member's data differs from that of the majority. The member
 	// stops, so that the data is not served.
 	ErrDiverged = errors.New("this member's data differs from that of the other members")
@@ -68,7 +68,8 @@ type Config struct {
 	// at least one listener, and the member closes them.
 	PeerListeners, PlainPeerListeners []net.Listener
 	// PeerTLS secures incoming connections from other members. Its ClientAuth and ClientCAs decide
-	// who may connect. PeerClientTLS is used to connect to https URLs, and is required with PeerTLS.
+	// who may connect. PeerClientTLS is used to connect to https URLs, and is required with
+	// PeerTLS.
 	PeerTLS, PeerClientTLS *tls.Config
 
 	TickInterval   time.Duration // 0: 20ms
@@ -134,9 +135,9 @@ func (c *Config) setDefaults() error {
 	case c.DataDir == "":
 		return errors.New("the member needs a data directory")
 	case len(c.PeerListeners)+len(c.PlainPeerListeners) == 0:
-		return errors.New("the member needs a listener for the other members")
+		return errors.New("the member needs a peer listener")
 	case c.PeerTLS != nil && c.PeerClientTLS == nil:
-		return errors.New("TLS between members needs both a server's and a client's configuration")
+		return errors.New("PeerTLS requires PeerClientTLS")
 	}
 	var err error
 	if c.PeerURLs, err = membership.ParseURLs(c.PeerURLs); err != nil {
@@ -211,7 +212,7 @@ func (c *Config) first(ctx context.Context) ([]membership.Member, uint64, error)
 	}
 	i := slices.IndexFunc(members, func(m membership.Member) bool { return m.Name == c.Name })
 	if i < 0 {
-		return nil, 0, fmt.Errorf("initial cluster %q does not have this member, %q", c.InitialCluster, c.Name)
+		return nil, 0, fmt.Errorf("initial cluster %q does not list this member, %q", c.InitialCluster, c.Name)
 	}
 	same, err := c.resolvesTo(ctx, members[i].PeerURLs)
 	if !same {

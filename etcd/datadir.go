@@ -107,9 +107,9 @@ func (d dataDir) etcdDatabase() string { return d.fs.PathJoin(d.path, "snap", "d
 // TestOldDirectories.
 const formatVersion = 1
 
-// distrusted is a marker file in "member" or "store". If it exists, that directory is corrupt and
-// must not be used again; see repair.go.
-const distrusted = "distrusted"
+// corruptMarker is a marker file in "member" or "store". If it exists, that directory is corrupt
+// and must not be used again; see repair.go.
+const corruptMarker = "distrusted"
 
 // identity identifies a member. It never changes: a member that has lost its data rejoins with a
 // new ID.
@@ -183,7 +183,8 @@ func openDataDir(ctx context.Context, cfg *Config) (dataDir, identity, error) {
 	return dir, seed.identity, dir.create(seed)
 }
 
-// hasRunBefore reports whether this member has run before, which shows in its published client URLs.
+// hasRunBefore reports whether this member has run before, which shows in its published client
+// URLs.
 func (id identity) hasRunBefore() bool {
 	return slices.ContainsFunc(id.Members, func(m membership.Member) bool { return m.ID == id.Member && len(m.ClientURLs) > 0 })
 }

@@ -170,7 +170,8 @@ func (d deniedFS) Lock(name string) (io.Closer, error) {
 	return d.FS.Lock(name)
 }
 
-// Files of another user are reported as such. They are neither damage to repair nor a second process.
+// Files of another user are reported as such. They are neither damage to repair nor a second
+// process.
 func TestForeignOwner(t *testing.T) {
 	m := etcdtest.Start(t, 1, nil)[0]
 	put(t, m, "a", "1", 0)

@@ -19,28 +19,31 @@
 //	config.go        configuration and defaults
 //	datadir.go       the data directory; starting a new cluster, joining, restoring
 //	join.go          discovery of the cluster by a joining member
+//	peerurl.go       comparing and dialing peer URLs
+//	peerhttp.go      HTTP on the peer port
 //	member.go        Member: lifecycle, reads, transactions, watches, status
+//	leaderless.go    logging why a member has no leader
 //	async.go         the asynchronous fast path
-//	machine.go       the store as raft's state machine
+//	statemachine.go  the store as raft's state machine
 //	snapshots.go     the snapshot directory, adapted to raftnode
 //	lease.go         leases and their expiry on the leader
 //	renew.go         batched lease renewal
 //	members.go       membership changes
-//	steer.go         the autopilot loop: promoting standbys, removing dead voters
-//	call.go          RPCs between members
-//	access.go        authentication and authorization, also on the apply path
+//	autopilot.go     the autopilot loop: promoting standbys, removing dead voters
+//	peerrpc.go       RPCs between members
+//	auth.go          authentication and authorization, also on the apply path
 //	alarm.go         alarms, and the requests that they block
-//	space.go         the storage quota and the free disk space check
+//	quota.go         the storage quota and the free disk space check
 //	autocompact.go   automatic compaction
-//	divergence.go    the corruption check: comparing hashes between members
+//	corruptcheck.go  the corruption check: comparing hashes between members
 //	repair.go        repairing a damaged data directory
 //	recover.go       forcing a new cluster from a survivor after quorum loss
 //	database.go      export to etcd's database file format
 //	restore.go       creating a data directory from a database file or a backup
 //	archive.go       the member as a source for continuous backup
-//	replica.go       replaying a snapshot and log entries without a cluster
+//	replay.go        replaying a snapshot and log entries without a cluster
 //	metrics.go       Prometheus metrics
-//	surroundings.go  interfaces for the dependencies that the simulator replaces
+//	deps.go          interfaces for the dependencies that the simulator replaces
 //	simulation.go    a Member driven by the simulator
 //	deprecated.go    former names of methods
 package etcd

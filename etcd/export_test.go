@@ -19,9 +19,9 @@ func (m *Member) Agrees(ctx context.Context, peer uint64) bool {
 }
 
 // ErrBack is why RemoveAsGone refuses.
-var ErrBack = errBack
+var ErrBack = errResponsive
 
 // RemoveAsGone carries out the autopilot's decision that a voter is gone.
 func (m *Member) RemoveAsGone(ctx context.Context, id uint64) error {
-	return m.changeInTime(ctx, membershipChange{Kind: changeRemove, Member: membership.Member{ID: id}, silent: m.cfg.ReplaceAfter})
+	return m.changeWithTimeout(ctx, membershipChange{Kind: changeRemove, Member: membership.Member{ID: id}, silent: m.cfg.ReplaceAfter})
 }

@@ -151,14 +151,14 @@ func (m *Member) expireLeases(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-tick.C:
-			m.passTime(ctx)
+			m.checkLeases(ctx)
 		}
 	}
 }
 
-// passTime revokes expired leases and checkpoints the remaining TTL of others. Whatever fails
+// checkLeases revokes expired leases and checkpoints the remaining TTL of others. Whatever fails
 // becomes due again soon.
-func (m *Member) passTime(ctx context.Context) {
+func (m *Member) checkLeases(ctx context.Context) {
 	status := m.node.Status()
 	if status.Leader != m.id.Member {
 		m.leases.demote()
@@ -193,7 +193,7 @@ func (m *Member) passTime(ctx context.Context) {
 	if err == nil {
 		m.metrics.expired.Add(float64(len(due.Expired)))
 	}
-	m.cfg.Logger.Debug("revoked expired leases", "count", len(due.Expired), "err", err)
+	m.cfg.Logger.Debug("store: revoked expired leases", "count", len(due.Expired), "err", err)
 }
 
 // confirmTerm returns nil if this member was still the leader of term at the time of the call.
@@ -214,7 +214,7 @@ func (m *Member) GrantLease(ctx context.Context, id kv.LeaseID, ttl int64) (kv.L
 	if err != nil {
 		return 0, 0, err
 	}
-	if err := m.makeRoom(ctx, leaseOverhead); err != nil {
+	if err := m.reserveSpace(ctx, leaseOverhead); err != nil {
 		return 0, 0, err
 	}
 	result, err := m.propose(ctx, grant)
@@ -255,7 +255,7 @@ func (m *Member) Lease(ctx context.Context, id kv.LeaseID, keys bool) (l Lease, 
 		o.Leases = []kv.LeaseID{id}
 	}
 	err = m.read(ctx, o, func() error {
-		answer, err := m.askLeader(ctx, callLease, binary.BigEndian.AppendUint64(nil, uint64(id)))
+		answer, err := m.callLeader(ctx, callLease, binary.BigEndian.AppendUint64(nil, uint64(id)))
 		if err != nil {
 			return err
 		}

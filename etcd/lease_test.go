@@ -24,7 +24,8 @@ func (f *flying) WithTimeout(ctx context.Context, _ time.Duration) (context.Cont
 	return context.WithDeadline(ctx, time.Unix(0, 0))
 }
 
-// slowLog is the raft of a leader that applies everything, but so late that only those are still there who wait without a limit.
+// slowLog is the raft of a leader that applies everything, but so late that only those are still
+// there who wait without a limit.
 type slowLog struct {
 	raft
 	machine  raftnode.StateMachine

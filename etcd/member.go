@@ -115,7 +115,7 @@ func (m *Member) open(ctx context.Context) error {
 	}
 	m.dir, m.id, err = openDataDir(ctx, cfg)
 	if errors.Is(err, errNoIdentity) {
-		err = m.repair(ctx, err, m.relativesOnDisk())
+		err = m.repair(ctx, err, m.knownPeersOnDisk())
 	}
 	if err != nil {
 		return err
@@ -125,7 +125,7 @@ func (m *Member) open(ctx context.Context) error {
 		if damage == nil {
 			break
 		}
-		known := m.relatives()
+		known := m.knownPeers()
 		if err := m.closeState(); err != nil || repairs == maxRepairs {
 			return errors.Join(damage, err)
 		}
@@ -138,7 +138,7 @@ func (m *Member) open(ctx context.Context) error {
 		return fmt.Errorf("remove damaged data after a repair: %w", err)
 	}
 	m.introduce()
-	cfg.Logger.Info("opened member", "name", cfg.Name, "member", hexid.ID(m.id.Member), "cluster", hexid.ID(m.id.Cluster),
+	cfg.Logger.Info("store: opened member", "name", cfg.Name, "member", hexid.ID(m.id.Member), "cluster", hexid.ID(m.id.Cluster),
 		"index", m.store.Applied(), "revision", m.store.Revision())
 	return nil
 }
@@ -147,7 +147,7 @@ func (m *Member) open(ctx context.Context) error {
 // them. After an error the caller must call closeState.
 func (m *Member) openState() error {
 	cfg := &m.cfg
-	if err := m.dir.checkTrust(m.dir.store(), store.ErrDamaged); err != nil {
+	if err := m.dir.checkNotMarked(m.dir.store(), store.ErrDamaged); err != nil {
 		return err
 	}
 	var err error
@@ -209,7 +209,7 @@ func (m *Member) openState() error {
 	m.node, m.asyncRaft, m.drive, m.history = node, node, node.Run, node
 	// This check comes last because the repair needs the store's list of members to find peers with
 	// intact data.
-	return m.dir.checkTrust(m.dir.path, errDistrusted)
+	return m.dir.checkNotMarked(m.dir.path, errMarkedCorrupt)
 }
 
 // closeState closes what openState opened.
@@ -265,12 +265,12 @@ func (m *Member) Run(ctx context.Context) error {
 	group.Go(func() error { return m.compareMarks(ctx) })
 	group.Go(func() error { return m.autoCompact(ctx) })
 	group.Go(func() error { return m.publish(ctx) })
-	group.Go(func() error { return m.steer(ctx) })
-	group.Go(func() error { return m.inherit(ctx) })
+	group.Go(func() error { return m.runAutopilot(ctx) })
+	group.Go(func() error { return m.regainVote(ctx) })
 	group.Go(func() error { return m.checkSnapshots(ctx) })
 	group.Go(func() error { return m.reportLeaderless(ctx) })
 	err := group.Wait()
-	return errors.Join(err, m.dir.distrust(err))
+	return errors.Join(err, m.dir.markCorrupt(err))
 }
 
 // watchDisk stops the member if its store fails in the background.
@@ -359,7 +359,7 @@ func (m *Member) readRange(ctx context.Context, r *kv.RangeRequest, read func() 
 // kv.ErrTimeout it may or may not take effect.
 func (m *Member) Txn(ctx context.Context, r *kv.TxnRequest) (*kv.TxnResponse, error) {
 	if bytes := cost(r); bytes > 0 {
-		if err := m.makeRoom(ctx, bytes); err != nil {
+		if err := m.reserveSpace(ctx, bytes); err != nil {
 			return nil, err
 		}
 	}

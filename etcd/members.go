@@ -21,7 +21,7 @@ type membershipChange struct {
 	Force  bool              `json:",omitempty"` // proceed even if the quorum could be lost
 
 	silent time.Duration // for a removal: how long the member must still have been silent
-	term   uint64        // the term of the leader that validates it; see settle
+	term   uint64        // the term of the leader that validates it; see awaitPendingChanges
 }
 
 type changeKind string
@@ -79,7 +79,7 @@ func (m *Member) change(ctx context.Context, c membershipChange) ([]membership.M
 	if err != nil {
 		return nil, err
 	}
-	answer, err := m.askLeader(ctx, callChange, payload)
+	answer, err := m.callLeader(ctx, callChange, payload)
 	if err != nil {
 		return nil, err
 	}
@@ -108,7 +108,7 @@ func (m *Member) changeHere(ctx context.Context, c membershipChange) error {
 	}
 	defer m.changing.Unlock()
 	var err error
-	if c.term, err = m.settle(ctx); err != nil {
+	if c.term, err = m.awaitPendingChanges(ctx); err != nil {
 		return err
 	}
 	if c.Kind == changeJoin {
@@ -117,11 +117,11 @@ func (m *Member) changeHere(ctx context.Context, c membershipChange) error {
 	return m.makeChange(ctx, c)
 }
 
-// settle waits until this leader has applied every earlier membership change, and returns its term.
-// A change whose caller gave up may be in the log but not yet committed. A ReadIndex would not wait
-// for it, but a later entry does, so settle proposes a no-op. No other member can add a change
-// until the term ends.
-func (m *Member) settle(ctx context.Context) (term uint64, err error) {
+// awaitPendingChanges waits until this leader has applied every earlier membership change, and
+// returns its term. A change whose caller gave up may be in the log but not yet committed. A
+// ReadIndex would not wait for it, but a later entry does, so it proposes a no-op. No other member
+// can add a change until the term ends.
+func (m *Member) awaitPendingChanges(ctx context.Context) (term uint64, err error) {
 	status := m.node.Status()
 	if status.Leader != m.id.Member {
 		return 0, ErrNotLeader
@@ -218,7 +218,7 @@ func (m *Member) checkChange(c membershipChange) (raftnode.ConfChange, error) {
 	case changeRemove:
 		out.Kind = raftnode.RemoveMember
 		if m.silence(status, c.Member.ID) < c.silent {
-			return out, errBack
+			return out, errResponsive
 		}
 		return out, allowed(members.CheckRemove(c.Member.ID, active))
 	case changePromote:
@@ -269,13 +269,15 @@ func (m *Member) publish(ctx context.Context) error {
 		return err
 	}
 	name := idName(recordAttributes, m.id.Member)
-	for ctx.Err() == nil {
+	for attempt := 0; ctx.Err() == nil; attempt++ {
 		if known, ok := m.store.Record(name); ok && string(known) == string(own) {
 			return nil
 		}
 		_, err := m.propose(ctx, command.Command{Records: map[string][]byte{name: own}})
 		if err != nil {
-			if ctx.Err() == nil && m.node.Status().Leader != 0 { // see reportLeaderless
+			// A joining member's first attempt often times out while it receives a snapshot, and
+			// reportLeaderless covers the time without a leader.
+			if attempt > 0 && ctx.Err() == nil && m.node.Status().Leader != 0 {
 				m.limitedLog.Warn("", "store: publishing the member's name and client URLs failed; retrying", "err", err)
 			}
 			_ = m.cfg.Clock.Sleep(ctx, m.cfg.electionTimeout()) // the loop condition handles cancellation

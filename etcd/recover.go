@@ -129,7 +129,7 @@ func (r *Recovery) open() error {
 		return err
 	}
 	if core.Applied.Index == 0 {
-		return errors.New("this member was never sent the cluster's data")
+		return errors.New("this member has never received the cluster's data")
 	}
 	r.LastIndex, r.LastTerm = core.Applied.Index, core.Applied.Term
 	var rest []*raftpb.Entry
@@ -177,7 +177,7 @@ func (r *Recovery) describe() error {
 	}
 	var err error
 	if r.cfg.PeerURLs, err = membership.ParseURLs(r.cfg.PeerURLs); err != nil {
-		return fmt.Errorf("where will other members reach this one? %w", err)
+		return fmt.Errorf("peer URLs of the recovered member: %w", err)
 	}
 	return nil
 }
@@ -213,7 +213,7 @@ func (r *Recovery) run() (Recovered, error) {
 		return Recovered{}, err
 	}
 	if err := r.cfg.FS.Rename(r.dir.path, result.Old); err != nil {
-		return Recovered{}, fmt.Errorf("put the old state aside: %w", err)
+		return Recovered{}, fmt.Errorf("rename the old state: %w", err)
 	}
 	return result, r.dir.finishRecovery()
 }

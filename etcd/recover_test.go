@@ -17,8 +17,8 @@ import (
 	"github.com/xebec-io/xebec/etcd/etcdtest"
 )
 
-// Two of three members are gone for good. The third becomes a new cluster with everything that was acknowledged, also what only its log has, and
-// the old ones can not come back into it.
+// Two of three members are gone for good. The third becomes a new cluster with everything that was
+// acknowledged, also what only its log has, and the old ones can not come back into it.
 func TestRecover(t *testing.T) {
 	members := etcdtest.Start(t, 3, func(c *etcd.Config) { c.FS = vfs.NewCrashableMem() })
 	survivor := members[(leader(t, members)+1)%3] // a follower, which hears last what is committed

@@ -56,7 +56,7 @@ func (m *Member) renew(ctx context.Context, ids []kv.LeaseID) ([]int64, error) {
 		return nil, err
 	}
 	if len(answer) != len(question) {
-		return nil, errors.New("the leader's answer is malformed")
+		return nil, errors.New("the leader's response is malformed")
 	}
 	ttls := make([]int64, len(ids))
 	for i := range ttls {
@@ -73,7 +73,7 @@ func (m *Member) askWithRetries(ctx context.Context, question []byte) ([]byte, e
 	for limit := max(m.cfg.electionTimeout(), 2*time.Duration(m.renewals.lastTook.Load())); ; limit *= 2 {
 		began := clock.Now()
 		try, cancel := clock.WithTimeout(ctx, limit)
-		answer, err := m.askLeader(try, callRenew, question)
+		answer, err := m.callLeader(try, callRenew, question)
 		late := try.Err() != nil
 		cancel()
 		if err == nil {

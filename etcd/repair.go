@@ -41,19 +41,19 @@ const maxRepairs = 8
 
 // repair repairs the damage that cause describes, so that the member can be opened again. It
 // returns cause if there is no repair for it.
-func (m *Member) repair(ctx context.Context, cause error, known relatives) error {
+func (m *Member) repair(ctx context.Context, cause error, known knownPeers) error {
 	var damaged *snapshot.CorruptError
 	var log *wal.CorruptError
 	switch {
 	case errors.As(cause, &damaged) && damaged.File != "":
 		m.cfg.Logger.Error("store: a snapshot is damaged; falling back to the previous one", "file", damaged.File, "err", cause)
-		return m.dir.putAside(damaged.File)
+		return m.dir.quarantine(damaged.File)
 	case errors.Is(cause, store.ErrDamaged):
 		m.cfg.Logger.Error("store: the store is damaged; rebuilding it from the newest snapshot and the log", "err", cause)
-		return m.dir.putAside(m.dir.store())
-	case errors.As(cause, &log), errors.Is(cause, raftnode.ErrLost), errors.Is(cause, errDistrusted), errors.Is(cause, errNoIdentity):
+		return m.dir.quarantine(m.dir.store())
+	case errors.As(cause, &log), errors.Is(cause, raftnode.ErrLost), errors.Is(cause, errMarkedCorrupt), errors.Is(cause, errNoIdentity):
 		m.cfg.Logger.Error("store: the data is damaged; rejoining the cluster under a new member ID", "err", cause)
-		heir, err := m.findHeir(ctx, known)
+		heir, err := m.joinAsReplacement(ctx, known)
 		if err != nil {
 			return fmt.Errorf("%w; %w", cause, err)
 		}
@@ -68,16 +68,16 @@ func (m *Member) repair(ctx context.Context, cause error, known relatives) error
 	}
 }
 
-// errNobodyElse tells the operator what to do when no peer is known.
-var errNobodyElse = errors.New(`this member knows no other one that has the data: if there is one, start this one with --join and its peer URL; ` +
-	`else move the data directory away and restore a backup with "xebec snapshot restore"`)
+// errNoPeers tells the operator what to do when no peer is known.
+var errNoPeers = errors.New(`no other member is known: if there is one, start this member with --join and its peer URL; ` +
+	`otherwise move the data directory away and restore a backup with "xebec snapshot restore"`)
 
-// findHeir asks the peers to admit a replacement for this member, and retries until one does or ctx
-// is done.
-func (m *Member) findHeir(ctx context.Context, known relatives) (identity, error) {
+// joinAsReplacement asks the peers to admit a replacement for this member, and retries until one
+// does or ctx is done.
+func (m *Member) joinAsReplacement(ctx context.Context, known knownPeers) (identity, error) {
 	cfg := m.cfg
 	if cfg.JoinURLs = cfg.dialURLs(cfg.othersOf(ctx, known.urls)); len(cfg.JoinURLs) == 0 {
-		return identity{}, errNobodyElse
+		return identity{}, errNoPeers
 	}
 	heir, err := findCluster(ctx, &cfg)
 	if err == nil && m.id.Cluster != 0 && heir.Cluster != m.id.Cluster {
@@ -87,16 +87,16 @@ func (m *Member) findHeir(ctx context.Context, known relatives) (identity, error
 	return heir, err
 }
 
-// relatives is what a damaged member still knows about its cluster.
-type relatives struct {
+// knownPeers is what a damaged member still knows about its cluster.
+type knownPeers struct {
 	urls  []string // current or former peer URLs of the members
 	voted bool     // the damaged member was a voter, or was due to become one
 }
 
-// relatives collects the known peers from the configuration and from every readable part of the
+// knownPeers collects the known peers from the configuration and from every readable part of the
 // data directory.
-func (m *Member) relatives() relatives {
-	known := relatives{voted: true}
+func (m *Member) knownPeers() knownPeers {
+	known := knownPeers{voted: true}
 	add := func(members []membership.Member) {
 		for _, other := range members {
 			for _, url := range other.PeerURLs {
@@ -121,9 +121,9 @@ func (m *Member) relatives() relatives {
 	return known
 }
 
-// relativesOnDisk is like relatives, for a member that has lost its identity and so cannot be
+// knownPeersOnDisk is like knownPeers, for a member that has lost its identity and so cannot be
 // opened. Its store may still list the peers.
-func (m *Member) relativesOnDisk() relatives {
+func (m *Member) knownPeersOnDisk() knownPeers {
 	if exists(m.cfg.FS, m.dir.store()) {
 		state, err := store.Open(store.Config{FS: m.cfg.FS, Dir: m.dir.store(), Logger: m.cfg.Logger})
 		if err == nil {
@@ -136,11 +136,11 @@ func (m *Member) relativesOnDisk() relatives {
 			}()
 		}
 	}
-	return m.relatives()
+	return m.knownPeers()
 }
 
-// inherit requests promotion until this member is a voter, if it replaces one.
-func (m *Member) inherit(ctx context.Context) error {
+// regainVote requests promotion until this member is a voter, if it replaces one.
+func (m *Member) regainVote(ctx context.Context) error {
 	if !m.id.Heir {
 		return nil
 	}
@@ -232,12 +232,12 @@ func (m *Member) checkSnapshots(ctx context.Context) error {
 	return nil
 }
 
-// errDistrusted means that an earlier run of the member marked its data as corrupt.
-var errDistrusted = errors.New("the data was found to be wrong")
+// errMarkedCorrupt means that an earlier run of the member marked its data as corrupt.
+var errMarkedCorrupt = errors.New("the data was marked as corrupt")
 
-// distrust marks the store or the whole directory as corrupt, if the error that stopped the member
-// calls for it. The next start then repairs it.
-func (d dataDir) distrust(reason error) error {
+// markCorrupt marks the store or the whole directory as corrupt, if the error that stopped the
+// member calls for it. The next start then repairs it.
+func (d dataDir) markCorrupt(reason error) error {
 	var path string
 	switch {
 	case errors.Is(reason, raftnode.ErrLost), errors.Is(reason, ErrDiverged):
@@ -247,17 +247,17 @@ func (d dataDir) distrust(reason error) error {
 	default:
 		return nil
 	}
-	file, err := d.fs.Create(d.fs.PathJoin(path, distrusted), vfs.WriteCategoryUnspecified)
+	file, err := d.fs.Create(d.fs.PathJoin(path, corruptMarker), vfs.WriteCategoryUnspecified)
 	if err != nil {
-		return fmt.Errorf("distrust %s: %w", path, err)
+		return fmt.Errorf("mark %s as corrupt: %w", path, err)
 	}
 	_, err = io.WriteString(file, reason.Error()+"\n")
 	return errors.Join(err, file.Sync(), file.Close(), disk.SyncDir(d.fs, path))
 }
 
-// checkTrust returns an error with the recorded reason if distrust has marked this path.
-func (d dataDir) checkTrust(path string, damage error) error {
-	file, err := d.fs.Open(d.fs.PathJoin(path, distrusted))
+// checkNotMarked returns an error with the recorded reason if markCorrupt has marked this path.
+func (d dataDir) checkNotMarked(path string, damage error) error {
+	file, err := d.fs.Open(d.fs.PathJoin(path, corruptMarker))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -271,14 +271,14 @@ func (d dataDir) checkTrust(path string, damage error) error {
 	return fmt.Errorf("%w: %s", damage, bytes.TrimSpace(reason))
 }
 
-// putAside renames a damaged file or directory instead of deleting it, because it may hold the last
-// copy of some data. See removeDamaged.
-func (d dataDir) putAside(path string) error {
+// quarantine renames a damaged file or directory instead of deleting it, because it may hold the
+// last copy of some data. See removeDamaged.
+func (d dataDir) quarantine(path string) error {
 	if err := d.fs.RemoveAll(path + damagedSuffix); err != nil {
-		return fmt.Errorf("put %s aside: %w", path, err)
+		return fmt.Errorf("quarantine %s: %w", path, err)
 	}
 	if err := d.fs.Rename(path, path+damagedSuffix); err != nil {
-		return fmt.Errorf("put %s aside: %w", path, err)
+		return fmt.Errorf("quarantine %s: %w", path, err)
 	}
 	return disk.SyncDir(d.fs, d.fs.PathDir(path))
 }
@@ -300,7 +300,7 @@ func (d dataDir) removeDamaged() error {
 	return d.fs.RemoveAll(d.store() + damagedSuffix)
 }
 
-// damagedSuffix marks what putAside has renamed.
+// damagedSuffix marks what quarantine has renamed.
 const damagedSuffix = ".damaged"
 
 // replace swaps in the directory of a replacement member, and keeps the old one under another name.
@@ -310,7 +310,7 @@ func (d dataDir) replace(s seed) error {
 		return err
 	}
 	if _, err := d.fs.Stat(d.path); err == nil {
-		if err := d.putAside(d.path); err != nil {
+		if err := d.quarantine(d.path); err != nil {
 			return err
 		}
 	}

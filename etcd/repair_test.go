@@ -91,7 +91,8 @@ func TestDamagedStore(t *testing.T) {
 	}
 }
 
-// A damaged log may lack votes and acknowledged entries: the member comes back as another one, with everything that the others have.
+// A damaged log may lack votes and acknowledged entries: the member comes back as another one, with
+// everything that the others have.
 func TestDamagedLog(t *testing.T) {
 	members := etcdtest.Start(t, 3, nil)
 	for i := range 5 {
@@ -110,7 +111,8 @@ func TestDamagedLog(t *testing.T) {
 	voteAgain(t, members, "a", "4")
 }
 
-// With neither a log nor a store a member does not know what it voted for, although it still knows who it is.
+// With neither a log nor a store a member does not know what it voted for, although it still knows
+// who it is.
 func TestIdentityAlone(t *testing.T) {
 	members := etcdtest.Start(t, 3, nil)
 	put(t, members[0], "a", "1", 0)
@@ -131,7 +133,8 @@ func TestIdentityAlone(t *testing.T) {
 	voteAgain(t, members, "a", "1")
 }
 
-// A member that began alone knows the others from its store only. When it must not go on with its data, it begins anew with theirs.
+// A member that began alone knows the others from its store only. When it must not go on with its
+// data, it begins anew with theirs.
 func TestFounderBeginsAnew(t *testing.T) {
 	first := etcdtest.Start(t, 1, func(c *etcd.Config) { c.Autopilot = true })[0]
 	put(t, first, "a", "1", 0)
@@ -163,7 +166,8 @@ func TestFounderBeginsAnew(t *testing.T) {
 	}
 }
 
-// A member that began alone and lost its disk begins alone again, until one of the others talks to it. Then it ends, and joins them if it is told where.
+// A member that began alone and lost its disk begins alone again, until one of the others talks to
+// it. Then it ends, and joins them if it is told where.
 func TestSoleFounderWithEmptyDisk(t *testing.T) {
 	first := etcdtest.Start(t, 1, func(c *etcd.Config) { c.Autopilot = true })[0]
 	put(t, first, "a", "1", 0)
@@ -221,7 +225,8 @@ func TestDamagedLogOfTheOnlyMember(t *testing.T) {
 	}
 }
 
-// A member whose disk is an empty one is recognised by the others. It ends before it votes twice, and joins anew when it starts again.
+// A member whose disk is an empty one is recognised by the others. It ends before it votes twice,
+// and joins anew when it starts again.
 func TestEmptyDisk(t *testing.T) {
 	members := etcdtest.Start(t, 3, nil)
 	put(t, members[0], "a", "1", 0)
@@ -247,8 +252,9 @@ func TestEmptyDisk(t *testing.T) {
 	voteAgain(t, members, "a", "1")
 }
 
-// A member whose disk is an older copy is recognised by the leader, to which it has told what it had. Another leader does not know that. So if there is a new one before it comes to
-// that, the member becomes like the others, and everything begins again.
+// A member whose disk is an older copy is recognised by the leader, to which it has told what it
+// had. Another leader does not know that. So if there is a new one before it comes to that, the
+// member becomes like the others, and everything begins again.
 func TestOlderDisk(t *testing.T) {
 	members := etcdtest.Start(t, 3, func(c *etcd.Config) { c.FS = vfs.NewCrashableMem() })
 	for try := 1; ; try++ {
@@ -268,8 +274,9 @@ func TestOlderDisk(t *testing.T) {
 	}
 }
 
-// returnToOlderDisk has member i write and acknowledge something that its disk then does not have any more. It reports whether the member ended for that reason; else there was another
-// leader, and it goes on.
+// returnToOlderDisk has member i write and acknowledge something that its disk then does not have
+// any more. It reports whether the member ended for that reason; else there was another leader, and
+// it goes on.
 func returnToOlderDisk(t *testing.T, members []*etcdtest.Member, i int, value string) bool {
 	t.Helper()
 	m := members[i]

@@ -74,13 +74,13 @@ func (s *Simulation) Answer(from uint64, method string, payload []byte) ([]byte,
 }
 
 // PassTime runs one check for expired leases. A real member does so every LeaseCheck.
-func (s *Simulation) PassTime(ctx context.Context) { s.passTime(ctx) }
+func (s *Simulation) PassTime(ctx context.Context) { s.checkLeases(ctx) }
 
 // LeaseCheck is how often a member checks for expired leases.
 const LeaseCheck = leaseCheck
 
 // Steer runs the autopilot until ctx is cancelled.
-func (s *Simulation) Steer(ctx context.Context) { _ = s.steer(ctx) } // it never fails
+func (s *Simulation) Steer(ctx context.Context) { _ = s.runAutopilot(ctx) } // it never fails
 
 // Introduce publishes the member's attributes: its name and client URLs.
 func (s *Simulation) Introduce(ctx context.Context) error { return s.publish(ctx) }
@@ -93,7 +93,7 @@ func (s *Simulation) Compare(ctx context.Context) error { return s.compareOnce(c
 func Found(fs vfs.FS, cfg Config) (member, cluster uint64, err error) {
 	cfg.FS = fs
 	if cfg.Join {
-		return 0, 0, errors.New("a member that joins founds nothing")
+		return 0, 0, errors.New("a joining member cannot bootstrap a cluster")
 	}
 	_, id, err := openDataDir(context.Background(), &cfg)
 	return id.Member, id.Cluster, err

@@ -24,14 +24,18 @@ func storeRecoverCommand() *cobra.Command {
 	)
 	c := &cobra.Command{
 		Use:   "recover --data-dir DIR",
-		Short: "After the loss of a quorum: make a survivor a new cluster of one",
-		Long: `Make a stopped member that survived the loss of its cluster's quorum the only member of a new cluster, with all data that it has.
+		Short: "Turn a surviving member into a new cluster after a loss of quorum",
+		Long: `Turn a stopped member into the only member of a new cluster, with all the data that it has.
 
-This is for when a majority of the members is gone for good. As long as a majority can come back, start them instead: nothing is lost then. If
-several members survived, recover the one that has most, as this command tells without --yes, and let the others join it with empty
+Use this only when a majority of the members is lost for good. If a majority can come back, start
+those members instead, and no data is lost. If several members survived, run this without --yes on
+each to find the one with the most data. Recover that one, and let the others join it with empty
 data directories.
 
-DIR is that of "xebec store", or of a master.`,
+DIR is the data directory of "xebec store" or of a master.`,
+		Example: `  # Show what the member has, then recover it
+  xebec store recover --data-dir /var/lib/xebec/store
+  xebec store recover --data-dir /var/lib/xebec/store --yes`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var err error
@@ -46,7 +50,7 @@ DIR is that of "xebec store", or of a master.`,
 			out := cmd.OutOrStdout()
 			describeRecovery(out, r)
 			if !yes {
-				fmt.Fprintln(out, "\nNothing was changed. Run this again with --yes to do it.")
+				fmt.Fprintln(out, "\nNothing was changed. Run this again with --yes to recover the member.")
 				return r.Close()
 			}
 			done, err := r.Run()
@@ -55,7 +59,7 @@ DIR is that of "xebec store", or of a master.`,
 			}
 			fmt.Fprintf(out, `
 Done: member %s of the new cluster %s, at revision %d.
-Start it as before. Its former state is in %s; remove that when all is well.
+Start it as before. Its previous state is in %s; remove that once the cluster works.
 `, hexid.ID(done.Member), hexid.ID(done.Cluster), done.Revision, done.Old)
 			return nil
 		},
@@ -63,14 +67,14 @@ Start it as before. Its former state is in %s; remove that when all is well.
 	f := c.Flags()
 	f.SortFlags = false
 	f.StringVar(&cfg.DataDir, "data-dir", "", "the member's data directory")
-	f.StringSliceVar(&cfg.PeerURLs, "initial-advertise-peer-urls", nil, "where others will reach this member (default: where they did)")
-	f.Int64Var(&skip, "bump-revision", 1_000_000_000, "leave out that many revisions: clients may have seen writes that are lost, and must read anew")
-	f.BoolVar(&yes, "yes", false, "do it")
+	f.StringSliceVar(&cfg.PeerURLs, "initial-advertise-peer-urls", nil, "peer URLs of the recovered member (default: its current ones)")
+	f.Int64Var(&skip, "bump-revision", 1_000_000_000, "number of revisions to skip, so that clients that saw lost writes have to list again")
+	f.BoolVar(&yes, "yes", false, "perform the recovery; without this flag, only show what it would do")
 	required(c, "data-dir")
 	return c
 }
 
-// findStore returns the store's data directory, which on a master is below the master's own, and that below the one of its machine.
+// findStore returns the store's data directory. dir may also be that of a master or of its sandbox.
 func findStore(dir string) (string, error) {
 	for _, below := range []string{"", "store", filepath.Join("data", "store")} {
 		path := filepath.Join(dir, below)
@@ -86,7 +90,7 @@ func findStore(dir string) (string, error) {
 }
 
 func describeRecovery(w io.Writer, r *etcd.Recovery) {
-	fmt.Fprintf(w, "Member %s of cluster %s. Its log ends with entry %d of term %d, which makes revision %d.\n",
+	fmt.Fprintf(w, "Member %s of cluster %s. Its log ends with entry %d of term %d, at revision %d.\n",
 		describeMember(&r.Member), hexid.ID(r.Cluster), r.LastIndex, r.LastTerm, r.Revision)
 	fmt.Fprint(w, `
 It becomes the only member of a new cluster, with all keys, leases and users that it has.
@@ -98,9 +102,9 @@ It becomes the only member of a new cluster, with all keys, leases and users tha
 		}
 		fmt.Fprintf(w, `
 The others are given up: %s.
-  - What they acknowledged and this member never received is lost. If one of them still has its data directory, run this command there too, without --yes:
-    the one with the higher term, or in the same term the higher entry, has more. Recover that one.
-  - They must not run on with their old data. The new cluster refuses them; a majority of them would go on as the old one.
+  - Writes that they acknowledged and this member never received are lost. If one of them still has its data, run this command there without --yes.
+    Recover the member with the highest term, or in the same term the highest entry.
+  - Do not start them with their old data. The new cluster rejects them, and a majority of them would continue as the old cluster.
 `, strings.Join(others, ", "))
 	}
 }

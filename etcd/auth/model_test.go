@@ -10,8 +10,8 @@ import (
 	"github.com/xebec-io/xebec/api/kv"
 )
 
-// letters are the keys of the model's world. Spans begin and end only there, so what holds for a letter and for the key right behind it
-// holds for all keys up to the next letter.
+// letters are the keys of the model's world. Spans begin and end only there, so what holds for a
+// letter and for the key right behind it holds for all keys up to the next letter.
 const letters = "abcdefgh"
 
 // set is a set of keys: two bits for each letter, one for itself and one for the key behind it.
@@ -41,7 +41,8 @@ func setOf(s kv.Span) set {
 	return keys
 }
 
-// model is what State does, in the plainest way: it knows the permissions one by one and looks at single keys.
+// model is what State does, in the plainest way: it knows the permissions one by one and looks at
+// single keys.
 type model struct {
 	enabled  bool
 	revision uint64

@@ -142,7 +142,8 @@ func HashPassword(password string, cost int) ([]byte, error) {
 	return bcrypt.GenerateFromPassword([]byte(password), cost)
 }
 
-// CheckPassword reports why the user cannot log in with the password. It takes as long as HashPassword.
+// CheckPassword reports why the user cannot log in with the password. It takes as long as
+// HashPassword.
 func (s *State) CheckPassword(user, password string) error {
 	u := s.users[user]
 	switch {

@@ -79,7 +79,7 @@ func (c Config) Next(members []Member) Step {
 		return Step{Promote, ready[0], "makes the number of voters odd"}
 	case len(gone) > 0:
 		// Remove before promoting, because the intermediate cluster then has the smaller quorum.
-		return Step{Remove, gone[0], "it is gone and a standby can take its place"}
+		return Step{Remove, gone[0], "it is unreachable and a standby can replace it"}
 	case odd && len(ready) > 1 && voters+2 <= c.MaxVoters && !silent:
 		return Step{Promote, ready[0], "two standbys become voters together"}
 	}

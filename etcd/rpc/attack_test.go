@@ -27,12 +27,14 @@ func memory() int64 {
 // What clients may cost that do nothing, or do not stop. The process here is the clients' too.
 const (
 	idleBytes = 96 << 10 // for each connection
-	// floodBytes is for all requests together. A member takes 128 MiB of requests that wait for their result; each is there several times on
-	// its way from the client into the log and the database, whose caches are the rest.
+	// floodBytes is for all requests together. A member takes 128 MiB of requests that wait for
+	// their result; each is there several times on its way from the client into the log and the
+	// database, whose caches are the rest.
 	floodBytes = 1 << 30
 )
 
-// idleClients is a thousand, or as many as fit: each takes four files of this process, two for a connection of either kind.
+// idleClients is a thousand, or as many as fit: each takes four files of this process, two for a
+// connection of either kind.
 func idleClients(t *testing.T) int64 {
 	t.Helper()
 	var files unix.Rlimit
@@ -42,7 +44,8 @@ func idleClients(t *testing.T) int64 {
 	return int64(min(1000, (files.Cur-200)/4))
 }
 
-// A thousand connections that say nothing and a thousand that only say hello cost a bounded amount of memory, and others are served meanwhile.
+// A thousand connections that say nothing and a thousand that only say hello cost a bounded amount
+// of memory, and others are served meanwhile.
 func TestIdleClients(t *testing.T) {
 	m, c := start(t, nil)
 	if _, err := c.Put(within(t), "k", "1"); err != nil {

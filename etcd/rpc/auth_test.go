@@ -43,7 +43,8 @@ func login(t *testing.T, m *etcdtest.Member, user string) *clientv3.Client {
 	return c
 }
 
-// secure makes the users root and alice, who has what is below a/ and may read c, and enables authentication.
+// secure makes the users root and alice, who has what is below a/ and may read c, and enables
+// authentication.
 func secure(t *testing.T, c *clientv3.Client) {
 	t.Helper()
 	ctx := within(t)
@@ -152,7 +153,8 @@ func TestPermissions(t *testing.T) {
 	}
 }
 
-// watchOnce returns why a watch did not begin. The client has no error of its own for that, only the text.
+// watchOnce returns why a watch did not begin. The client has no error of its own for that, only
+// the text.
 func watchOnce(ctx context.Context, c *clientv3.Client, key string) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -165,7 +167,8 @@ func watchOnce(ctx context.Context, c *clientv3.Client, key string) error {
 	return r.Err()
 }
 
-// A login at one member counts at all, also at one that has not heard of it yet; what is revoked anywhere is refused everywhere.
+// A login at one member counts at all, also at one that has not heard of it yet; what is revoked
+// anywhere is refused everywhere.
 func TestTokensCountEverywhere(t *testing.T) {
 	members := etcdtest.Start(t, 3, cheap)
 	secure(t, members[0].Client(t))

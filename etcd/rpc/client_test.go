@@ -12,7 +12,8 @@ import (
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
-// A client that was told of one member learns the others from it, and goes on there with its watch and its lease when that one has stopped.
+// A client that was told of one member learns the others from it, and goes on there with its watch
+// and its lease when that one has stopped.
 func TestClientFailsOver(t *testing.T) {
 	members := etcdtest.Start(t, 3, nil)
 	c, ctx := members[0].Client(t), within(t)

@@ -1,11 +1,11 @@
 // Package rpc serves the etcd v3 API on a member: the gRPC services KV, Watch, Lease, Cluster,
 // Maintenance, Auth, Lock and Election, with etcd's messages, validation and error codes. On the
-// same port it serves HTTP/1: the same services as JSON, /health, /livez, /readyz, /version and
+// same port it serves HTTP: the same services as JSON, /health, /livez, /readyz, /version and
 // /metrics.
 //
-// New creates a Server and Run serves its ports. translate.go converts messages to api/kv values,
-// errors.go converts errors to gRPC statuses, and check.go rejects the requests that etcd rejects
-// before they reach its store. Package etcd implements the semantics of each call.
+// New creates a Server and Run serves its ports. convert.go converts messages to api/kv values,
+// errors.go converts errors to gRPC statuses, and validate.go rejects the requests that etcd
+// rejects before they reach its store. Package etcd implements the semantics of each call.
 // docs/etcd-compatibility.md lists the differences from etcd.
 //
 // # The asynchronous fast path
@@ -13,15 +13,15 @@
 // On the regular path, each call gets a goroutine, is decoded into generated messages, passes the
 // interceptors and blocks in a method of etcd.Member. With the wire transport, the most frequent
 // calls (Range, Put, DeleteRange, Txn, LeaseGrant, LeaseRevoke and LeaseKeepAlive) skip all of
-// that. An inline handler in prompt.go decodes the request on the connection's reader goroutine and
-// submits it with a completion callback. The handler declines anything unusual, such as a request
-// with credentials or an invalid one, and the call then takes the regular path.
+// that. An inline handler in fastpath.go decodes the request on the connection's reader goroutine
+// and submits it with a completion callback. The handler declines anything unusual, such as a
+// request with credentials or an invalid one, and the call then takes the regular path.
 //
 // The fast path batches at both ends. This is the path of a Put:
 //
 //	reader goroutine, one per connection
 //	  for each buffered request:
-//	    wire.Direct -> promptPut -> Member.Submit -> raftnode.Node.Submit    only queues it
+//	    wire.Direct -> fastPut -> Member.Submit -> raftnode.Node.Submit      only queues it
 //	  before the next read from the socket:
 //	    wire.Config.Handled -> Member.Flush -> raftnode.Node.Flush           starts the batch
 //	                                   |

@@ -37,8 +37,8 @@ type endpoint struct {
 
 var fuzzed = slices.Concat(harmless, drastic)
 
-// drastic calls may rightly end a member's work, have it connect to any address, or wait for ever. They go to a member with authentication, which
-// has to read them and to refuse.
+// drastic calls may rightly end a member's work, have it connect to any address, or wait for ever.
+// They go to a member with authentication, which has to read them and to refuse.
 var drastic = []endpoint{
 	{"/etcdserverpb.Cluster/MemberAdd", "/v3/cluster/member/add", false},
 	{"/etcdserverpb.Cluster/MemberRemove", "/v3/cluster/member/remove", false},
@@ -95,14 +95,16 @@ var harmless = []endpoint{
 	{"/etcdserverpb.Auth/RoleList", "/v3/auth/role/list", false},
 }
 
-// A watch stream goes on when its client has said everything. So the fuzzers ask for one more watcher, and leave when that is answered.
+// A watch stream goes on when its client has said everything. So the fuzzers ask for one more
+// watcher, and leave when that is answered.
 const (
 	watchMethod = "/etcdserverpb.Watch/Watch"
 	watchPath   = "/v3/watch"
 	lastWatch   = 1 << 40
 )
 
-// fuzzLimit is how long a member may take for one request: far longer than it does, so that only one that hangs is reported.
+// fuzzLimit is how long a member may take for one request: far longer than it does, so that only
+// one that hangs is reported.
 const fuzzLimit = 2 * time.Minute
 
 // fuzzMember forgets quickly, so that an hour of requests fits into memory.
@@ -159,7 +161,8 @@ func (bytesCodec) Name() string                        { return "proto" }
 func (bytesCodec) Marshal(v any) ([]byte, error)       { return *v.(*[]byte), nil }
 func (bytesCodec) Unmarshal(b []byte, v any) (_ error) { *v.(*[]byte) = slices.Clone(b); return }
 
-// FuzzCalls sends any bytes as the request of each call. Each gets an answer or an error that says what is wrong, and the member goes on.
+// FuzzCalls sends any bytes as the request of each call. Each gets an answer or an error that says
+// what is wrong, and the member goes on.
 func FuzzCalls(f *testing.F) {
 	victimOf := victims(f)
 	lease := wire{1: int64(60), 2: int64(7)}.append(nil)
@@ -260,7 +263,8 @@ func FuzzGateway(f *testing.F) {
 	})
 }
 
-// FuzzHTTP sends any bytes to the port for clients, beginning with what monitors ask. The member hangs up after the client, and goes on.
+// FuzzHTTP sends any bytes to the port for clients, beginning with what monitors ask. The member
+// hangs up after the client, and goes on.
 func FuzzHTTP(f *testing.F) {
 	m := fuzzMember(f)
 	for _, request := range []string{

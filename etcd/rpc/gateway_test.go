@@ -44,7 +44,8 @@ func request(t *testing.T, m *etcdtest.Member, path, body string, header ...stri
 	return resp
 }
 
-// The requests and what is looked for in the answers are those of etcd's tests with curl, which passed through grpc-gateway.
+// The requests and what is looked for in the answers are those of etcd's tests with curl, which
+// passed through grpc-gateway.
 func TestGateway(t *testing.T) {
 	m, _ := start(t, nil)
 	for _, tc := range []struct {
@@ -149,7 +150,8 @@ func TestGatewayAuth(t *testing.T) {
 	}
 }
 
-// A browser that an attacker's DNS sent here names a host that is not on the list, and gets no answer. With TLS the certificate speaks for itself.
+// A browser that an attacker's DNS sent here names a host that is not on the list, and gets no
+// answer. With TLS the certificate speaks for itself.
 func TestAllowedHosts(t *testing.T) {
 	m, _ := start(t, nil)
 	authority, err := pki.NewAuthority("test", time.Now())

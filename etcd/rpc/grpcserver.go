@@ -34,11 +34,11 @@ func (s *Server) newWire() grpcServer {
 		GraceTime: stopTime, Logger: s.cfg.Logger,
 	})
 	s.register(server)
-	s.answerPromptly(server)
+	s.registerFastPath(server)
 	return server
 }
 
-func (s *Server) newGRPC() stock {
+func (s *Server) newGRPC() grpcGoServer {
 	maxStreams := s.cfg.MaxStreams
 	if maxStreams == 0 {
 		maxStreams = math.MaxUint32
@@ -55,13 +55,13 @@ func (s *Server) newGRPC() stock {
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: s.cfg.Keepalive.Interval, Timeout: s.cfg.Keepalive.Timeout}),
 	)
 	s.register(server)
-	return stock{server}
+	return grpcGoServer{server}
 }
 
-// stock adapts grpc-go's server to grpcServer.
-type stock struct{ *grpc.Server }
+// grpcGoServer adapts grpc-go's server to grpcServer.
+type grpcGoServer struct{ *grpc.Server }
 
-func (s stock) Run(ctx context.Context, l net.Listener) error {
+func (s grpcGoServer) Run(ctx context.Context, l net.Listener) error {
 	served := make(chan error, 1)
 	go func() { served <- s.Serve(l) }()
 	select {

@@ -68,21 +68,21 @@ func (s *Server) addHealth(mux *http.ServeMux) {
 	for path, checks := range map[string][]healthCheck{"livez": live, "readyz": ready} {
 		mux.HandleFunc("GET /"+path, func(w http.ResponseWriter, r *http.Request) {
 			excluded, allowed := r.URL.Query()["exclude"], r.URL.Query()["allowlist"]
-			s.answerChecks(w, r, path, slices.DeleteFunc(slices.Clone(checks), func(c healthCheck) bool {
+			s.serveChecks(w, r, path, slices.DeleteFunc(slices.Clone(checks), func(c healthCheck) bool {
 				return slices.Contains(excluded, c.name) || len(allowed) > 0 && !slices.Contains(allowed, c.name)
 			}))
 		})
 		for _, c := range checks {
 			mux.HandleFunc("GET /"+path+"/"+c.name, func(w http.ResponseWriter, r *http.Request) {
-				s.answerChecks(w, r, path, []healthCheck{c})
+				s.serveChecks(w, r, path, []healthCheck{c})
 			})
 		}
 	}
 }
 
-// answerChecks runs the checks and responds with "ok". It lists the individual results on failure
+// serveChecks runs the checks and responds with "ok". It lists the individual results on failure
 // or with ?verbose.
-func (s *Server) answerChecks(w http.ResponseWriter, r *http.Request, path string, checks []healthCheck) {
+func (s *Server) serveChecks(w http.ResponseWriter, r *http.Request, path string, checks []healthCheck) {
 	ctx, cancel := context.WithTimeout(r.Context(), healthTime)
 	defer cancel()
 	var report strings.Builder
@@ -98,7 +98,7 @@ func (s *Server) answerChecks(w http.ResponseWriter, r *http.Request, path strin
 		fmt.Fprintf(&report, "[+]%s ok\n", c.name)
 	}
 	if failed {
-		s.cfg.Logger.Warn("unhealthy", "path", "/"+path, "reason", report.String())
+		s.cfg.Logger.Warn("store: health check failed", "path", "/"+path, "reason", report.String())
 		http.Error(w, report.String(), http.StatusServiceUnavailable)
 		return
 	}
@@ -116,7 +116,7 @@ func (s *Server) answerChecks(w http.ResponseWriter, r *http.Request, path strin
 func (s *Server) health(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), healthTime)
 	defer cancel()
-	reason := s.illness(ctx, r.URL.Query()["exclude"], r.URL.Query().Get("serializable") == "true")
+	reason := s.healthFailure(ctx, r.URL.Query()["exclude"], r.URL.Query().Get("serializable") == "true")
 	s.metrics.health(reason == "")
 	answer := struct {
 		Health string `json:"health"`
@@ -125,12 +125,12 @@ func (s *Server) health(w http.ResponseWriter, r *http.Request) {
 	code := http.StatusOK
 	if reason != "" {
 		answer.Health, code = "false", http.StatusServiceUnavailable
-		s.cfg.Logger.Warn("unhealthy", "path", "/health", "reason", reason)
+		s.cfg.Logger.Warn("store: health check failed", "path", "/health", "reason", reason)
 	}
 	writeJSON(w, code, answer)
 }
 
-func (s *Server) illness(ctx context.Context, excluded []string, serializable bool) string {
+func (s *Server) healthFailure(ctx context.Context, excluded []string, serializable bool) string {
 	m := s.cfg.Member
 	for _, a := range m.Alarms() {
 		if kind := pb.AlarmType(a.Kind).String(); !slices.Contains(excluded, kind) {

@@ -24,7 +24,7 @@ func (s *Server) interceptUnary(ctx context.Context, req any, info *grpc.UnarySe
 	began := time.Now()
 	resp, err := s.metrics.unary(ctx, req, info, func(ctx context.Context, req any) (any, error) { return s.unary(ctx, req, info, handler) })
 	if took := time.Since(began); took > s.cfg.SlowCall && !waits[info.FullMethod] {
-		s.cfg.Logger.Warn("slow call", "method", info.FullMethod, "took", took, "client", clientAddress(ctx), "err", err)
+		s.cfg.Logger.Warn("store: slow request", "method", info.FullMethod, "took", took, "client", clientAddress(ctx), "err", err)
 	}
 	return resp, err
 }
@@ -48,7 +48,7 @@ func (s *Server) interceptStream(srv any, ss grpc.ServerStream, info *grpc.Strea
 // serializable reads, a call that requires a leader fails at once if there is none, and
 // administrative calls are authorized.
 func (s *Server) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-	if s.cfg.Member.Learner() && !learnerAnswers(req) {
+	if s.cfg.Member.Learner() && !learnerServes(req) {
 		return nil, rpctypes.ErrGRPCNotSupportedForLearner
 	}
 	if _, err := s.checkMetadata(ctx); err != nil {
@@ -61,7 +61,7 @@ func (s *Server) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo,
 	return handler(ctx, req)
 }
 
-func learnerAnswers(req any) bool {
+func learnerServes(req any) bool {
 	switch r := req.(type) {
 	case *pb.StatusRequest:
 		return true

@@ -11,8 +11,8 @@ import (
 	"github.com/xebec-io/xebec/etcd"
 )
 
-// lockService and electionService are etcd's Lock and Election services. claim.go implements the
-// queue behind them.
+// lockService and electionService are etcd's Lock and Election services. lockqueue.go implements
+// the queue behind them.
 type (
 	lockService     struct{ member *etcd.Member }
 	electionService struct{ member *etcd.Member }

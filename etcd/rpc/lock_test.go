@@ -15,8 +15,9 @@ import (
 	"github.com/xebec-io/xebec/etcd/etcdtest"
 )
 
-// wire is a protobuf message as it travels: by field number a number, bytes, or a wire. The tests speak to the services
-// in it because etcd's generated code belongs to its server, and because it shows that the numbers are right.
+// wire is a protobuf message as it travels: by field number a number, bytes, or a wire. The tests
+// speak to the services in it because etcd's generated code belongs to its server, and because it
+// shows that the numbers are right.
 type wire map[protowire.Number]any
 
 func (w wire) append(b []byte) []byte {
@@ -118,7 +119,8 @@ func grant(t *testing.T, c *clientv3.Client) clientv3.LeaseID {
 	return r.ID
 }
 
-// Those who lock through the service and those who do it with etcd's client library wait for each other.
+// Those who lock through the service and those who do it with etcd's client library wait for each
+// other.
 func TestLock(t *testing.T) {
 	members := etcdtest.Start(t, 3, nil)
 	c, other := members[0].Client(t), members[1].Client(t)

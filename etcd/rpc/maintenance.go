@@ -162,7 +162,7 @@ func (s *maintenanceService) Snapshot(_ *pb.SnapshotRequest, stream pb.Maintenan
 			return err
 		}
 	}
-	s.logger.Info("sent a snapshot to a client", "revision", file.Revision, "bytes", file.Bytes(), "took", time.Since(begin))
+	s.logger.Info("store: sent a snapshot to a client", "revision", file.Revision, "bytes", file.Bytes(), "took", time.Since(begin))
 	return stream.Send(&pb.SnapshotResponse{Blob: hash.Sum(nil), Version: dbfile.StorageVersion})
 }
 

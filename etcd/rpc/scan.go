@@ -19,7 +19,7 @@ func (s *Server) answerScan(c *wire.Call, r *kv.RangeRequest) {
 		return
 	}
 	defer scan.Close()
-	h := promptHeader(s.cfg.Member, scan.Summary.Revision)
+	h := fastHeader(s.cfg.Member, scan.Summary.Revision)
 	size := message.SizeRange(h, &scan.Summary)
 	for key, value := range scan.Sizes() {
 		size += message.SizeRangeKey(&key, value)

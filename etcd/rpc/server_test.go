@@ -242,7 +242,8 @@ func TestRequireLeader(t *testing.T) {
 	if _, err := stream.Recv(); !errors.Is(rpctypes.Error(err), rpctypes.ErrNoLeader) {
 		t.Errorf("the stream ended with %v", err)
 	}
-	// The member that stopped may have handed leadership on, so the other one leads for a moment before it finds itself alone.
+	// The member that stopped may have handed leadership on, so the other one leads for a moment
+	// before it finds itself alone.
 	for {
 		_, err := pb.NewKVClient(c.ActiveConnection()).Range(ctx, &pb.RangeRequest{Key: []byte("a"), Serializable: true})
 		if errors.Is(rpctypes.Error(err), rpctypes.ErrNoLeader) {

@@ -340,7 +340,7 @@ func (s *watchStream) sendEvents(w *watcher, r kv.WatchResponse) error {
 		if err := s.sendHeld(true); err != nil {
 			return err
 		}
-		s.held = &eventsResponse{header: promptHeader(s.service.member, r.Revision), id: w.id, events: encoded}
+		s.held = &eventsResponse{header: fastHeader(s.service.member, r.Revision), id: w.id, events: encoded}
 		return nil
 	}
 	header, left := s.header(r.Revision), events(r.Events)

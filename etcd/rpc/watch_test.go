@@ -34,7 +34,8 @@ func (a *audience) progress() (revisions []int64) {
 	return revisions
 }
 
-// What is said of all watchers must not take back what some of them were told before, when another one begins in the past.
+// What is said of all watchers must not take back what some of them were told before, when another
+// one begins in the past.
 func TestProgressDoesNotGoBackward(t *testing.T) {
 	m, c := start(t, nil)
 	for range 6 { // each so large that it is read alone
@@ -77,7 +78,8 @@ func TestProgressDoesNotGoBackward(t *testing.T) {
 	}
 }
 
-// A watcher of what comes next hears of progress without a write. One that names a revision of the future hears nothing before it.
+// A watcher of what comes next hears of progress without a write. One that names a revision of the
+// future hears nothing before it.
 func TestProgressOfAnIdleStore(t *testing.T) {
 	m, _ := start(t, nil)
 	now := int64(m.Revision())

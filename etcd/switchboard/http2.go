@@ -19,7 +19,7 @@ const (
 	// client that is still idle then is taken for a gRPC channel.
 	firstRequestTimeout = 5 * time.Second
 	// maxPeeked bounds the bytes read ahead: headers, and a body within the initial window.
-	maxPeeked = 256 << 10
+	maxPeeked = 160 << 10
 	// maxFrameSize and headerTableSize are the limits of HTTP/2 before any SETTINGS.
 	maxFrameSize    = 16 << 10
 	headerTableSize = 4 << 10
@@ -39,6 +39,7 @@ func startsWithGRPC(conn *peekedConn) (bool, error) {
 	input := io.TeeReader(io.LimitReader(conn.Conn, maxPeeked), seen)
 	framer := http2.NewFramer(conn, input)
 	framer.SetMaxReadFrameSize(maxFrameSize)
+	framer.MaxHeaderListSize = maxPeeked
 	framer.ReadMetaHeaders = hpack.NewDecoder(headerTableSize, nil)
 	if err := framer.WriteSettings(); err != nil {
 		return false, err

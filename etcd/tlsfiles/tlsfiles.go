@@ -37,7 +37,8 @@ type Files struct {
 	// VerifyAddress rejects a client whose certificate has subject alternative names, none of which
 	// is the address that it connects from.
 	VerifyAddress bool
-	// Self means that both sides use self-signed certificates, which encrypt but do not authenticate.
+	// Self means that both sides use self-signed certificates, which encrypt but do not
+	// authenticate.
 	Self bool
 
 	Options

@@ -112,7 +112,7 @@ func (c *Call) reply(size int, encode func([]byte) []byte, last bool) {
 		c.due--
 		c.complete()
 	}
-	c.conn.spoken()
+	c.conn.signalOrDefer()
 }
 
 // end ends a stream with status OK once all outstanding responses have been sent.
@@ -201,7 +201,7 @@ func (c *Call) push(message []byte) {
 func (c *Call) drained() {
 	if c.answered {
 		c.conn.unread--
-		c.conclude()
+		c.queueTrailers()
 	}
 	notify(c.room)
 }
@@ -226,11 +226,11 @@ func (c *Call) finish(failure []byte) {
 		c.conn.unread++
 		return
 	}
-	c.conclude()
+	c.queueTrailers()
 }
 
-// conclude queues the trailers and closes the call.
-func (c *Call) conclude() {
+// queueTrailers queues the trailers and closes the call.
+func (c *Call) queueTrailers() {
 	fields := &c.conn.fields
 	c.conn.block(c.id, true, func(dst []byte) []byte {
 		if !c.begun {
@@ -270,7 +270,7 @@ func (c *Call) forget() {
 	} else if c.method.over != nil {
 		c.method.over(c, c.code, time.Since(c.began))
 	}
-	c.conn.settle()
+	c.conn.closeIfDrained()
 }
 
 // refuse rejects a request before it reaches a service.

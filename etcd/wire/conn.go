@@ -41,19 +41,19 @@ type conn struct {
 	lastID  uint32 // the highest stream ID that the client has opened
 	running int    // number of running handlers
 	held    int64  // buffered request bytes of all calls; see maxHeldBytes
-	leaving farewell
+	goAway  goAwayState
 	output
 	alive
 }
 
-// farewell is the state of a connection's graceful shutdown, which uses two GOAWAY frames (RFC
+// goAwayState is the state of a connection's graceful shutdown, which uses two GOAWAY frames (RFC
 // 9113, section 6.8).
-type farewell int
+type goAwayState int
 
 const (
-	staying   farewell = iota
-	announced          // first GOAWAY sent; new calls may still be in transit
-	confirmed          // final GOAWAY sent; new calls are ignored
+	goAwayNone      goAwayState = iota
+	goAwayAnnounced             // first GOAWAY sent; new calls may still be in transit
+	goAwayFinal                 // final GOAWAY sent; new calls are ignored
 )
 
 var errEnded = errors.New("the last call has ended")
@@ -89,13 +89,13 @@ func (c *conn) run() error {
 	c.watch()
 	err := c.read()
 	c.cancel()
-	c.net.SetWriteDeadline(time.Now().Add(farewellTime))
+	c.net.SetWriteDeadline(time.Now().Add(goAwayTimeout))
 	c.mu.Lock()
 	c.timer.Stop()
 	for _, call := range c.calls {
 		call.abandon()
 	}
-	c.explain(err)
+	c.sendErrorGoAway(err)
 	c.close()
 	c.mu.Unlock()
 	<-writing
@@ -106,8 +106,9 @@ func (c *conn) run() error {
 	return err
 }
 
-// explain sends a GOAWAY with an error code if the connection ends because of a protocol violation.
-func (c *conn) explain(err error) {
+// sendErrorGoAway sends a GOAWAY with an error code if the connection ends because of a protocol
+// violation.
+func (c *conn) sendErrorGoAway(err error) {
 	code := http2.ErrCodeNo
 	var broken http2.ConnectionError
 	switch {
@@ -125,7 +126,7 @@ func (c *conn) explain(err error) {
 
 // read handles frames until a connection error or a network error occurs.
 func (c *conn) read() error {
-	if err := c.hello(); err != nil {
+	if err := c.readPreface(); err != nil {
 		return err
 	}
 	for {
@@ -149,7 +150,7 @@ func (c *conn) read() error {
 	}
 }
 
-func (c *conn) hello() error {
+func (c *conn) readPreface() error {
 	preface := make([]byte, len(http2.ClientPreface))
 	if _, err := io.ReadFull(reader{c}, preface); err != nil {
 		return err
@@ -248,7 +249,7 @@ func (c *conn) begin(id uint32, h *header, ended bool) (*Call, error) {
 	}
 	c.lastID = id
 	c.idleFrames = 0
-	if c.leaving == confirmed {
+	if c.goAway == goAwayFinal {
 		return nil, nil // the GOAWAY has told the client to retry elsewhere
 	}
 	if uint32(len(c.calls)) >= c.server.cfg.MaxCalls {
@@ -396,7 +397,7 @@ func (c *conn) await() error {
 		c.progress.Wait()
 		c.reading = true
 	}
-	if c.leaving == confirmed && len(c.calls) == 0 {
+	if c.goAway == goAwayFinal && len(c.calls) == 0 {
 		return errEnded
 	}
 	return nil
@@ -416,40 +417,41 @@ func (c *conn) reset(e http2.StreamError) error {
 }
 
 // drain starts a graceful shutdown by sending the first GOAWAY and a ping. New calls are still
-// accepted until the client acknowledges the ping or farewellTime has passed.
+// accepted until the client acknowledges the ping or goAwayTimeout has passed.
 func (c *conn) drain() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.leaving != staying {
+	if c.goAway != goAwayNone {
 		return
 	}
-	c.leaving = announced
+	c.goAway = goAwayAnnounced
 	_ = c.framer.WriteGoAway(maxWindow, http2.ErrCodeNo, []byte("graceful_stop")) // maxWindow is also the highest stream ID
 	_ = c.framer.WritePing(false, farewellPing)
 	c.signal()
-	time.AfterFunc(farewellTime, c.depart)
+	time.AfterFunc(goAwayTimeout, c.sendFinalGoAway)
 }
 
-// depart sends the final GOAWAY. The connection accepts no new calls and closes after the last one.
-func (c *conn) depart() {
+// sendFinalGoAway sends the final GOAWAY. The connection accepts no new calls and closes after the
+// last one.
+func (c *conn) sendFinalGoAway() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.leaving == confirmed {
+	if c.goAway == goAwayFinal {
 		return
 	}
-	c.leaving = confirmed
+	c.goAway = goAwayFinal
 	_ = c.framer.WriteGoAway(c.lastID, http2.ErrCodeNo, nil)
 	for _, call := range c.calls {
 		if call.served == nil && call.method.unary == nil { // a stream that only the Direct function has served
 			call.fail(errStopping)
 		}
 	}
-	c.settle()
+	c.closeIfDrained()
 }
 
-// settle closes the connection if the final GOAWAY was sent and no call remains.
-func (c *conn) settle() {
-	if c.leaving == confirmed && len(c.calls) == 0 {
+// closeIfDrained closes the connection if the final GOAWAY was sent and no call remains.
+func (c *conn) closeIfDrained() {
+	if c.goAway == goAwayFinal && len(c.calls) == 0 {
 		c.ending = true
 		c.signal()
 	}

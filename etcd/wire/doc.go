@@ -17,15 +17,15 @@
 //
 // Files, in the order in which a call passes through them:
 //
-//	server.go     service registration, accepting connections, graceful shutdown
-//	conn.go       one connection: the preface, reading frames, GOAWAY
-//	header.go     decoding and validating request headers
-//	call.go       one call: request messages in, response out
-//	output.go     the write buffer and outbound flow control
-//	parts.go      responses that are produced in chunks while being sent
-//	together.go   write coalescing for a batch of responses
-//	stream.go     grpc.ServerStream: a call as its service sees it
-//	answer.go     HPACK encoding of response headers and trailers
-//	keepalive.go  keepalive pings and ping rate enforcement
-//	limits.go     the bounds on what a client can consume
+//	server.go      service registration, accepting connections, graceful shutdown
+//	conn.go        one connection: the preface, reading frames, GOAWAY
+//	header.go      decoding and validating request headers
+//	call.go        one call: request messages in, response out
+//	output.go      the write buffer and outbound flow control
+//	chunked.go     responses that are produced in chunks while being sent
+//	writebatch.go  write coalescing for a batch of responses
+//	stream.go      grpc.ServerStream: a call as its service sees it
+//	trailers.go    HPACK encoding of response headers and trailers
+//	keepalive.go   keepalive pings and ping rate enforcement
+//	limits.go      the bounds on what a client can consume
 package wire

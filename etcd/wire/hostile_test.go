@@ -33,7 +33,8 @@ func (r *recording) SetDeadline(time.Time) error      { return nil }
 func (r *recording) SetReadDeadline(time.Time) error  { return nil }
 func (r *recording) SetWriteDeadline(time.Time) error { return nil }
 
-// play serves a client that sends so and hangs up. It returns why the connection ended, and what the client got.
+// play serves a client that sends so and hangs up. It returns why the connection ended, and what
+// the client got.
 func play(t testing.TB, s *Server, input io.Reader) ([]byte, error) {
 	r := &recording{in: input}
 	c := newConn(context.Background(), s, r, nil, nil)
@@ -78,7 +79,8 @@ func (s *script) call(id uint32, path string, more ...string) {
 	s.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: s.fields(path, more...), EndHeaders: true})
 }
 
-// Everything that a client can do to keep a server busy ends its connection, and leaves nothing behind.
+// Everything that a client can do to keep a server busy ends its connection, and leaves nothing
+// behind.
 func TestHostileClients(t *testing.T) {
 	for _, tc := range []struct {
 		name string
@@ -253,7 +255,8 @@ func liveHeap() uint64 {
 	return sample[0].Value.Uint64()
 }
 
-// Calls that differ from earlier ones in their timeout alone are not checked again. That must change nothing.
+// Calls that differ from earlier ones in their timeout alone are not checked again. That must
+// change nothing.
 func TestHeadersAgain(t *testing.T) {
 	var block bytes.Buffer
 	encoder := hpack.NewEncoder(&block)

@@ -10,7 +10,8 @@ import (
 	testpb "google.golang.org/grpc/interop/grpc_testing"
 )
 
-// The tests by which the implementations of gRPC show that they understand each other. A failure ends the process and says why.
+// The tests by which the implementations of gRPC show that they understand each other. A failure
+// ends the process and says why.
 func TestInteroperability(t *testing.T) {
 	for _, server := range []struct {
 		name string

@@ -57,7 +57,7 @@ func (c *conn) watch() {
 func (c *conn) handlePing(f *http2.PingFrame) error {
 	if f.IsAck() {
 		if f.Data == farewellPing {
-			c.depart()
+			c.sendFinalGoAway()
 		}
 		c.mu.Lock()
 		expected := c.asked && f.Data == keepalivePing

@@ -35,11 +35,12 @@ const (
 	// maxPingStrikes bounds the pings that arrive too early between two responses.
 	maxPingStrikes = 2
 
-	// helloTime is the timeout for the handshake, the client preface and the first SETTINGS frame.
-	helloTime = 20 * time.Second
-	// farewellTime is how long a client has to acknowledge a GOAWAY. It also bounds the final write
-	// and read when a connection closes.
-	farewellTime = time.Second
+	// prefaceTimeout is the timeout for the handshake, the client preface and the first SETTINGS
+	// frame.
+	prefaceTimeout = 20 * time.Second
+	// goAwayTimeout is how long a client has to acknowledge a GOAWAY. It also bounds the final
+	// write and read when a connection closes.
+	goAwayTimeout = time.Second
 	// idlePing is the minimum interval between a client's pings while it has no active call.
 	idlePing = 2 * time.Hour
 )

@@ -43,7 +43,7 @@ type output struct {
 	tryWrite func([]byte) int
 
 	spoke         bool // a response was sent since the client's last ping
-	fields        answerFields
+	fields        responseFields
 	maxFrame      int
 	window        int64 // the connection's send window
 	initialWindow int64 // the send window of a new stream
@@ -96,12 +96,13 @@ func (o *output) signal() {
 	}
 }
 
-// spoken is like signal, but defers the write if a response batch is open; see Server.Together.
-func (c *conn) spoken() {
+// signalOrDefer is like signal, but defers the write if a response batch is open; see
+// Server.Together.
+func (c *conn) signalOrDefer() {
 	if c.reading || c.writing || c.noted {
 		return
 	}
-	if c.noted = c.server.gathering.note(c); !c.noted {
+	if c.noted = c.server.writeBatch.note(c); !c.noted {
 		c.signal()
 	}
 }
@@ -296,7 +297,7 @@ func (c *conn) writeLoop() {
 			c.net.Close()
 			return
 		case over:
-			c.net.SetReadDeadline(time.Now().Add(farewellTime))
+			c.net.SetReadDeadline(time.Now().Add(goAwayTimeout))
 			return
 		}
 	}

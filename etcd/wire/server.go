@@ -82,7 +82,7 @@ type Server struct {
 	services map[string]bool
 	held     atomic.Int64 // bytes, see maxHeldBytes
 
-	gathering gathering
+	writeBatch writeBatch
 
 	mu    sync.Mutex // guards conns
 	conns map[*conn]struct{}
@@ -193,10 +193,10 @@ func (s *Server) serve(ctx, running context.Context, plain net.Conn) {
 	stop := context.AfterFunc(running, func() { plain.Close() })
 	defer stop()
 	defer plain.Close()
-	plain.SetDeadline(time.Now().Add(helloTime))
+	plain.SetDeadline(time.Now().Add(prefaceTimeout))
 	secured, info, err := s.cfg.Credentials.ServerHandshake(plain)
 	if err != nil {
-		s.cfg.Logger.Debug("refused a connection", "client", plain.RemoteAddr().String(), "err", err)
+		s.cfg.Logger.Debug("grpc: handshake failed", "client", plain.RemoteAddr().String(), "err", err)
 		return
 	}
 	c := newConn(running, s, secured, info, NonBlocking(secured))
@@ -210,7 +210,7 @@ func (s *Server) serve(ctx, running context.Context, plain net.Conn) {
 	s.mu.Lock()
 	delete(s.conns, c)
 	s.mu.Unlock()
-	s.cfg.Logger.Debug("connection ended", "client", plain.RemoteAddr().String(), "err", err)
+	s.cfg.Logger.Debug("grpc: connection ended", "client", plain.RemoteAddr().String(), "err", err)
 }
 
 func (s *Server) drain() {

@@ -159,7 +159,8 @@ func exchange(t *testing.T, s grpc.ClientStream, body []byte) {
 	}
 }
 
-// Messages that are larger than the windows of both sides arrive whole, also when many share a connection.
+// Messages that are larger than the windows of both sides arrive whole, also when many share a
+// connection.
 func TestFlowControl(t *testing.T) {
 	c := dial(t, listen(t, newEcho(Config{})), grpc.WithInitialWindowSize(64<<10), grpc.WithInitialConnWindowSize(64<<10))
 	ctx := limit(t)
@@ -265,7 +266,8 @@ func TestDirectStream(t *testing.T) {
 	}
 }
 
-// A Direct function may answer later. A client that has no more messages still gets all answers, also if the service took over in between.
+// A Direct function may answer later. A client that has no more messages still gets all answers,
+// also if the service took over in between.
 func TestLateAnswers(t *testing.T) {
 	server := newEcho(Config{})
 	late := make(chan func(), 100)

@@ -82,7 +82,7 @@ func (p *peer) caller(ctx context.Context) (*caller, error) {
 	}
 	if !p.t.start(func() { c.receive(); forget() }) {
 		forget()
-		return nil, fmt.Errorf("%w: the transport has ended", ErrUnreachable)
+		return nil, fmt.Errorf("%w: the transport has stopped", ErrUnreachable)
 	}
 	return c, nil
 }
@@ -151,7 +151,7 @@ func (t *Transport) answerCalls(conn net.Conn, from uint64) error {
 			defer func() { <-slots }()
 			answer, err := t.handler.Answer(from, q.Method, q.Payload)
 			if err == nil && len(answer) > maxFrame-16 {
-				err = errors.New("the answer is too large")
+				err = errors.New("the response is too large")
 			}
 			v := accepted
 			if err != nil {

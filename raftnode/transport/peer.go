@@ -237,7 +237,7 @@ func (p *peer) connect(ctx context.Context, address string, k kind) (net.Conn, e
 	}
 	if !p.t.track(conn, p.id) {
 		conn.Close()
-		return nil, errors.New("the transport has ended")
+		return nil, errors.New("the transport has stopped")
 	}
 	if err := p.handshake(conn, k); err != nil {
 		p.t.release(conn)
@@ -337,7 +337,7 @@ func (t *Transport) peer(id uint64) (*peer, error) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	if t.group == nil {
-		return nil, fmt.Errorf("%w: the transport does not run", ErrUnreachable)
+		return nil, fmt.Errorf("%w: the transport is not running", ErrUnreachable)
 	}
 	if p := t.peers[id]; p != nil {
 		return p, nil

@@ -255,7 +255,8 @@ func TestConnectsAhead(t *testing.T) {
 	}
 }
 
-// A member that was away may be called by one that joined meanwhile, or moved. It must be able to answer.
+// A member that was away may be called by one that joined meanwhile, or moved. It must be able to
+// answer.
 func TestStrangersAreAnswered(t *testing.T) {
 	old, other := run(t, Config{ID: 1, ClusterID: 9}), run(t, Config{ID: 3, ClusterID: 9})
 	l, err := net.Listen("tcp", "127.0.0.1:0")

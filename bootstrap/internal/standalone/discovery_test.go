@@ -64,7 +64,8 @@ func TestDiscovery(t *testing.T) {
 		t.Errorf("initial cluster %q, server name %q", m.InitialCluster, m.PeerClientTLS.ServerName)
 	}
 
-	// The member finds itself by its name's address. From then on it does not depend on the records.
+	// The member finds itself by its name's address. From then on it does not depend on the
+	// records.
 	_, _, err := etcd.Found(vfs.Default, c.Member)
 	noError(t, err)
 	c.Discovery.Suffix = "green"

@@ -25,7 +25,8 @@ import (
 	"github.com/xebec-io/xebec/etcd/tlsfiles"
 )
 
-// complete validates the settings, and fills in the fields of StoreConfig that no flag sets directly.
+// complete validates the settings, and fills in the fields of StoreConfig that no flag sets
+// directly.
 func (s *settings) complete() error {
 	for _, step := range []func() error{
 		s.checkAbsent, s.completeCluster, s.completeTiming, s.completeCompaction, s.completeTLS, s.completeLog,

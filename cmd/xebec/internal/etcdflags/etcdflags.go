@@ -1,10 +1,10 @@
-// Package etcdflags reads the configuration of `xebec store` as etcd reads its own: from flags, from
-// ETCD_* environment variables, or from a YAML file.
+// Package etcdflags reads the configuration of `xebec store` as etcd reads its own: from flags,
+// from ETCD_* environment variables, or from a YAML file.
 //
-// Whatever etcd 3.7 accepts has one of three outcomes here. It means the same; or it tunes something
-// that Xebec does not have, and gets a warning; or Xebec cannot honor it, and the error wraps
-// ErrUnsupported. A setting that restricts access never gets only a warning. Some input that etcd
-// rejects is accepted. differential_test.go checks all this against etcd's own parser.
+// Whatever etcd 3.7 accepts has one of three outcomes here. It means the same; or it tunes
+// something that Xebec does not have, and gets a warning; or Xebec cannot honor it, and the error
+// wraps ErrUnsupported. A setting that restricts access never gets only a warning. Some input that
+// etcd rejects is accepted. differential_test.go checks all this against etcd's own parser.
 package etcdflags
 
 import (

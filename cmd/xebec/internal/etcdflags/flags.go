@@ -18,7 +18,8 @@ const (
 	defaultClientURL = "http://localhost:2379"
 )
 
-// settings holds the values of all flags. Most are fields of StoreConfig; complete converts the rest.
+// settings holds the values of all flags. Most are fields of StoreConfig; complete converts the
+// rest.
 type settings struct {
 	bootstrap.StoreConfig
 	set        *pflag.FlagSet

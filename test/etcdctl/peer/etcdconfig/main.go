@@ -28,7 +28,8 @@ import (
 	"go.etcd.io/etcd/server/v3/etcdmain"
 )
 
-// config mirrors the first fields of etcdmain.config, which is not exported. go.mod pins its version.
+// config mirrors the first fields of etcdmain.config, which is not exported. go.mod pins its
+// version.
 type config struct {
 	embed.Config
 	flags *flag.FlagSet
@@ -89,7 +90,8 @@ func serve() error {
 	return nil
 }
 
-// parse returns the value of every setting by the name of its flag, or nil if etcd rejects the input.
+// parse returns the value of every setting by the name of its flag, or nil if etcd rejects the
+// input.
 func parse(args []string) map[string]string {
 	defer func() { _ = recover() }() // etcd panics on some invalid values
 	if newConfig().flags.Parse(args) != nil {

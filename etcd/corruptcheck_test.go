@@ -18,7 +18,8 @@ func TestDivergedMemberStops(t *testing.T) {
 	ended := make(chan error, 1)
 	go func() { ended <- odd.Wait() }()
 	limit := within(t).Done()
-	// Each entry that is applied covers the false mark with a right one, so it may take more than one.
+	// Each entry that is applied covers the false mark with a right one, so it may take more than
+	// one.
 	for {
 		odd.Falsify()
 		select {
@@ -35,7 +36,8 @@ func TestDivergedMemberStops(t *testing.T) {
 	}
 }
 
-// Of two members that differ nobody knows who is right: both go on, and nothing is changed until somebody decides.
+// Of two members that differ nobody knows who is right: both go on, and nothing is changed until
+// somebody decides.
 func TestDivergenceWithoutMajority(t *testing.T) {
 	members := etcdtest.Start(t, 2, func(c *etcd.Config) { c.CompareInterval = 20 * time.Millisecond })
 	put(t, members[0], "a", "1", 0)

@@ -49,7 +49,7 @@ func NewSigner(flag string) (*Signer, error) {
 	case "jwt":
 		return newSigner(options)
 	default:
-		return nil, fmt.Errorf("%w: there are no tokens of kind %q", ErrInvalidOptions, kind)
+		return nil, fmt.Errorf("%w: unknown token type %q", ErrInvalidOptions, kind)
 	}
 }
 
@@ -99,7 +99,7 @@ func (s *Signer) setKeys(private, public []byte) error {
 	case *jwt.SigningMethodEd25519:
 		readPrivate, readPublic = reader(jwt.ParseEdPrivateKeyFromPEM), reader(jwt.ParseEdPublicKeyFromPEM)
 	default:
-		return fmt.Errorf("%w: %s does not sign", ErrInvalidMethod, s.method.Alg())
+		return fmt.Errorf("%w: %s is not a signing method", ErrInvalidMethod, s.method.Alg())
 	}
 	var err error
 	if len(public) > 0 {

@@ -108,7 +108,7 @@ func (c *claim) holds(ctx context.Context) (kv.Revision, error) {
 
 // proclaim updates the value, if the claim's key still exists.
 func (c *claim) proclaim(ctx context.Context, value []byte) (kv.Revision, error) {
-	resp, err := c.ifStands(ctx, kv.Op{Put: &kv.PutRequest{Key: c.key, Value: value, Lease: c.lease}})
+	resp, err := c.ifKeyExists(ctx, kv.Op{Put: &kv.PutRequest{Key: c.key, Value: value, Lease: c.lease}})
 	if err != nil {
 		return 0, err
 	}
@@ -120,14 +120,14 @@ func (c *claim) proclaim(ctx context.Context, value []byte) (kv.Revision, error)
 
 // leave deletes the claim's key. It is not an error if the key is already gone.
 func (c *claim) leave(ctx context.Context) (kv.Revision, error) {
-	resp, err := c.ifStands(ctx, kv.Op{Delete: &kv.DeleteRequest{Span: kv.Span{Key: c.key}}})
+	resp, err := c.ifKeyExists(ctx, kv.Op{Delete: &kv.DeleteRequest{Span: kv.Span{Key: c.key}}})
 	if err != nil {
-		return 0, fmt.Errorf("give up the claim: %w", err)
+		return 0, fmt.Errorf("leave the queue: %w", err)
 	}
 	return resp.Revision, nil
 }
 
-func (c *claim) ifStands(ctx context.Context, op kv.Op) (*kv.TxnResponse, error) {
+func (c *claim) ifKeyExists(ctx context.Context, op kv.Op) (*kv.TxnResponse, error) {
 	return c.member.Txn(ctx, &kv.TxnRequest{
 		If:   []kv.Compare{{Span: kv.Span{Key: c.key}, Target: kv.CompareCreate, Number: int64(c.created)}},
 		Then: []kv.Op{op},

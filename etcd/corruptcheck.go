@@ -135,7 +135,7 @@ func (m *Member) compareOnce(ctx context.Context) error {
 			silent++
 		case different:
 			differ = append(differ, opponent{peer.ID, newest})
-			m.cfg.Logger.Error("the data of two members differs", "member", hexid.ID(m.id.Member), "peer", hexid.ID(peer.ID))
+			m.cfg.Logger.Error("store: the data of two members differs", "member", hexid.ID(m.id.Member), "peer", hexid.ID(peer.ID))
 		}
 	}
 	for _, one := range differ {
@@ -162,7 +162,7 @@ func (m *Member) dispute(ctx context.Context, peer uint64) {
 	if m.disputed {
 		return
 	}
-	m.cfg.Logger.Error("the members' data differs and no majority agrees: refuses changes until one of them is removed or the alarm is disarmed", "peer", hexid.ID(peer))
+	m.cfg.Logger.Error("store: the members' data differs and no majority agrees; writes are rejected until one of them is removed or the alarm is disarmed", "peer", hexid.ID(peer))
 	m.disputed = m.RaiseAlarm(ctx, Alarm{AlarmCorrupt, peer}) == nil
 }
 

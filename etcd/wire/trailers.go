@@ -15,11 +15,11 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// answerFields is a minimal HPACK encoder for response headers and trailers. Almost all responses
+// responseFields is a minimal HPACK encoder for response headers and trailers. Almost all responses
 // have the same two fields, the content-type and grpc-status 0. These enter the client's dynamic
 // table on first use and take one byte each afterwards. All other fields are sent as literals
 // without indexing.
-type answerFields struct {
+type responseFields struct {
 	contentType, success uint8 // their indexes in the dynamic table; 0 if absent
 	small                bool  // the client's table is smaller than the default, and is not used
 	shrink               bool  // a table size update to 0 must be sent
@@ -39,14 +39,14 @@ const (
 
 // resize handles SETTINGS_HEADER_TABLE_SIZE. A client that allows less than the default size gets
 // no dynamic table entries.
-func (a *answerFields) resize(size uint32) {
+func (a *responseFields) resize(size uint32) {
 	if size < defaultTableSize && !a.small {
-		*a = answerFields{small: true, shrink: true}
+		*a = responseFields{small: true, shrink: true}
 	}
 }
 
 // start begins a header block, with the table size update if one is due.
-func (a *answerFields) start(dst []byte) []byte {
+func (a *responseFields) start(dst []byte) []byte {
 	if a.shrink {
 		a.shrink = false
 		return append(dst, tableGone)
@@ -55,7 +55,7 @@ func (a *answerFields) start(dst []byte) []byte {
 }
 
 // first appends the response headers.
-func (a *answerFields) first(dst []byte, subtype string, md metadata.MD) []byte {
+func (a *responseFields) first(dst []byte, subtype string, md metadata.MD) []byte {
 	dst = append(a.start(dst), indexed|placeStatus200)
 	switch {
 	case subtype != "" || a.small:
@@ -73,7 +73,7 @@ func (a *answerFields) first(dst []byte, subtype string, md metadata.MD) []byte 
 }
 
 // last appends the trailers. failure is nil for status OK.
-func (a *answerFields) last(dst, failure []byte, md metadata.MD) []byte {
+func (a *responseFields) last(dst, failure []byte, md metadata.MD) []byte {
 	dst = a.start(dst)
 	switch {
 	case failure != nil:

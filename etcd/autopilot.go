@@ -14,15 +14,17 @@ import (
 // maxVoters is etcd's recommended maximum. More voters only slow down writes.
 const maxVoters = 7
 
-// steerPause is the back-off after a rejected change, whose cause is unlikely to clear at once.
-const steerPause = 5 * time.Second
+// autopilotRetryDelay is the back-off after a rejected change, whose cause is unlikely to clear at
+// once.
+const autopilotRetryDelay = 5 * time.Second
 
-// errBack means that a voter that was about to be removed for its silence is responding again.
-var errBack = errors.New("the member is back")
+// errResponsive means that a voter that was about to be removed for its silence is responding
+// again.
+var errResponsive = errors.New("the member is responding again")
 
-// steer runs the autopilot, which promotes standbys and removes dead voters, while this member is
-// the leader.
-func (m *Member) steer(ctx context.Context) error {
+// runAutopilot runs the autopilot, which promotes standbys and removes dead voters, while this
+// member is the leader.
+func (m *Member) runAutopilot(ctx context.Context) error {
 	if !m.cfg.Autopilot {
 		return nil
 	}
@@ -33,7 +35,7 @@ func (m *Member) steer(ctx context.Context) error {
 		if status.Leader != m.id.Member {
 			continue
 		}
-		step := pilot.Next(m.crew(status))
+		step := pilot.Next(m.autopilotView(status))
 		if step.Kind == autopilot.Wait {
 			continue
 		}
@@ -41,42 +43,42 @@ func (m *Member) steer(ctx context.Context) error {
 		change := membershipChange{Member: membership.Member{ID: step.Member}, Force: m.cfg.AllowQuorumLoss}
 		switch step.Kind {
 		case autopilot.Promote:
-			log.Info("autopilot promotes a standby")
+			log.Info("autopilot: promoting a standby")
 			change.Kind = changePromote
 		case autopilot.Remove:
-			log.Warn("autopilot removes a voter")
+			log.Warn("autopilot: removing a voter")
 			change.Kind, change.silent = changeRemove, m.cfg.ReplaceAfter
 		}
 		// The change is not forwarded if leadership has moved, because the new leader decides for
 		// itself.
-		if err := m.changeInTime(ctx, change); err != nil && ctx.Err() == nil {
-			log.Warn("autopilot has to wait", "err", err)
-			_ = clock.Sleep(ctx, steerPause) // the loop condition handles cancellation
+		if err := m.changeWithTimeout(ctx, change); err != nil && ctx.Err() == nil {
+			log.Warn("autopilot: membership change failed; retrying", "err", err)
+			_ = clock.Sleep(ctx, autopilotRetryDelay) // the loop condition handles cancellation
 		}
 	}
 	return nil
 }
 
-func (m *Member) changeInTime(ctx context.Context, c membershipChange) error {
+func (m *Member) changeWithTimeout(ctx context.Context, c membershipChange) error {
 	ctx, cancel := m.withTimeout(ctx)
 	defer cancel()
 	return m.changeHere(ctx, c)
 }
 
-// crew describes the members to the autopilot. Only the leader has this information.
-func (m *Member) crew(status raftnode.Status) []autopilot.Member {
+// autopilotView describes the members to the autopilot. Only the leader has this information.
+func (m *Member) autopilotView(status raftnode.Status) []autopilot.Member {
 	// A healthy follower may lag by this many entries under load.
 	const near = 5000
-	var crew []autopilot.Member
+	var autopilotView []autopilot.Member
 	for _, member := range m.Members().Members {
 		peer := status.Peers[member.ID]
-		crew = append(crew, autopilot.Member{
+		autopilotView = append(autopilotView, autopilot.Member{
 			ID: member.ID, Voter: !member.Learner,
 			Active: m.answers(status, member.ID), Silent: m.silence(status, member.ID),
 			Ready: member.Standby && member.Started() && !peer.Snapshot && peer.Match+near > status.Commit,
 		})
 	}
-	return crew
+	return autopilotView
 }
 
 // silence returns the time since a member last responded to this leader.

@@ -33,7 +33,7 @@ var errMalformedCall = errors.New("malformed call")
 func (m *Member) answer(from uint64, method string, payload []byte) ([]byte, error) {
 	ctx, cancel := m.withTimeout(m.running)
 	defer cancel()
-	out, err := m.answerHere(ctx, from, method, payload)
+	out, err := m.serveLocally(ctx, from, method, payload)
 	if err == nil {
 		return append([]byte{0}, out...), nil
 	}
@@ -45,7 +45,7 @@ func (m *Member) answer(from uint64, method string, payload []byte) ([]byte, err
 	return nil, err
 }
 
-func (m *Member) answerHere(ctx context.Context, from uint64, method string, payload []byte) ([]byte, error) {
+func (m *Member) serveLocally(ctx context.Context, from uint64, method string, payload []byte) ([]byte, error) {
 	switch method {
 	case callRenew:
 		return m.answerRenew(ctx, payload)
@@ -66,17 +66,17 @@ func (m *Member) ask(ctx context.Context, peer uint64, method string, payload []
 	case err != nil:
 		return nil, err
 	case len(answer) == 0 || int(answer[0]) > len(refusals):
-		return nil, errors.New("the member's answer is malformed")
+		return nil, errors.New("the peer's response is malformed")
 	case answer[0] > 0:
 		return nil, refusals[answer[0]-1]
 	}
 	return answer[1:], nil
 }
 
-// askLeader sends an RPC to the current leader, which may be this member. The request is made as
+// callLeader sends an RPC to the current leader, which may be this member. The request is made as
 // this member, without the client's credentials. It retries through an election, up to the request
 // timeout.
-func (m *Member) askLeader(ctx context.Context, method string, payload []byte) ([]byte, error) {
+func (m *Member) callLeader(ctx context.Context, method string, payload []byte) ([]byte, error) {
 	ctx, cancel := m.withTimeout(ctx)
 	defer cancel()
 	for {
@@ -85,7 +85,7 @@ func (m *Member) askLeader(ctx context.Context, method string, payload []byte) (
 		switch leader := m.node.Status().Leader; leader {
 		case 0:
 		case m.id.Member:
-			answer, err = m.answerHere(auth.WithoutCredentials(ctx), m.id.Member, method, payload)
+			answer, err = m.serveLocally(auth.WithoutCredentials(ctx), m.id.Member, method, payload)
 		default:
 			answer, err = m.ask(ctx, leader, method, payload)
 		}

@@ -2,8 +2,8 @@ package wire
 
 import "sync"
 
-// gathering tracks the connections whose writes are deferred to the end of a response batch.
-type gathering struct {
+// writeBatch tracks the connections whose writes are deferred to the end of a response batch.
+type writeBatch struct {
 	mu    sync.Mutex // guards the rest; may be taken while holding conn.mu
 	open  int        // calls of Together in progress
 	conns []*conn
@@ -11,7 +11,7 @@ type gathering struct {
 
 // note defers a connection's write until the next call of Together returns. It returns false if no
 // such call is in progress.
-func (g *gathering) note(c *conn) bool {
+func (g *writeBatch) note(c *conn) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.open == 0 {
@@ -33,7 +33,7 @@ const maxPosted = 8
 // Calls may overlap. The first to return flushes all connections deferred so far, so a response
 // never waits for more than one batch.
 func (s *Server) Together(answer func()) {
-	g := &s.gathering
+	g := &s.writeBatch
 	g.mu.Lock()
 	g.open++
 	g.mu.Unlock()

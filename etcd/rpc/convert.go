@@ -8,7 +8,7 @@ import (
 )
 
 // This file converts between etcd's messages and the types of api/kv. Requests have been validated
-// by check.go. Byte slices are shared, not copied.
+// by validate.go. Byte slices are shared, not copied.
 
 func rangeRequest(r *pb.RangeRequest) *kv.RangeRequest {
 	return &kv.RangeRequest{

@@ -54,8 +54,8 @@ func awaitRoles(t *testing.T, m *etcdtest.Member, want string) {
 	eventually(t, "the members are "+want, func() bool { got = roles(m.Members()); return got == want })
 }
 
-// One member grows to three by starting others. The next one stands by until a voter is lost for good, and a member that lost its disk comes back under
-// its old address.
+// One member grows to three by starting others. The next one stands by until a voter is lost for
+// good, and a member that lost its disk comes back under its old address.
 func TestAutopilot(t *testing.T) {
 	first := etcdtest.Start(t, 1, func(c *etcd.Config) { c.Autopilot, c.ReplaceAfter = true, 5*time.Second })[0]
 	put(t, first, "a", "1", 0)
@@ -86,7 +86,8 @@ func TestAutopilot(t *testing.T) {
 	put(t, again, "b", "1", 0)
 }
 
-// A newcomer's question that arrives again, when the newcomer is there or long gone, changes nothing.
+// A newcomer's question that arrives again, when the newcomer is there or long gone, changes
+// nothing.
 func TestJoinTwice(t *testing.T) {
 	first := etcdtest.Start(t, 1, nil)[0]
 	put(t, first, "a", "1", 0)

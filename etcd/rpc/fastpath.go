@@ -19,23 +19,23 @@ import (
 	"github.com/xebec-io/xebec/store/lease"
 )
 
-// answerPromptly installs the asynchronous fast path (see the package comment): inline handlers for
-// the most frequent calls, which avoid the generated messages and, except for large ranges, a
+// registerFastPath installs the asynchronous fast path (see the package comment): inline handlers
+// for the most frequent calls, which avoid the generated messages and, except for large ranges, a
 // goroutine per call. Reads are served on the spot where possible, and writes are responded to by
 // the apply loop.
 //
 // The handlers accept only simple, valid requests. Requests with credentials, invalid requests and
 // rarely used fields fall back to the services, so that validation and its errors stay in one
 // place.
-func (s *Server) answerPromptly(server *wire.Server) {
+func (s *Server) registerFastPath(server *wire.Server) {
 	s.cfg.Member.SetResponseBatcher(server.Together)
 	for path, answer := range map[string]wire.Direct{
-		pb.KV_Range_FullMethodName:          s.promptRange,
-		pb.KV_Put_FullMethodName:            s.promptPut,
-		pb.KV_DeleteRange_FullMethodName:    s.promptDelete,
-		pb.KV_Txn_FullMethodName:            s.promptTxn,
-		pb.Lease_LeaseGrant_FullMethodName:  s.promptGrant,
-		pb.Lease_LeaseRevoke_FullMethodName: s.promptRevoke,
+		pb.KV_Range_FullMethodName:          s.fastRange,
+		pb.KV_Put_FullMethodName:            s.fastPut,
+		pb.KV_DeleteRange_FullMethodName:    s.fastDelete,
+		pb.KV_Txn_FullMethodName:            s.fastTxn,
+		pb.Lease_LeaseGrant_FullMethodName:  s.fastGrant,
+		pb.Lease_LeaseRevoke_FullMethodName: s.fastRevoke,
 	} {
 		count := s.metrics.direct(path, "unary", "unary")
 		server.Direct(path, answer, func(c *wire.Call, code codes.Code, took time.Duration) {
@@ -49,7 +49,7 @@ func (s *Server) answerPromptly(server *wire.Server) {
 		})
 	}
 	keepAlive := pb.Lease_LeaseKeepAlive_FullMethodName
-	server.Direct(keepAlive, s.promptKeepAlive, s.metrics.direct(keepAlive, "stream", "bidi_stream"))
+	server.Direct(keepAlive, s.fastKeepAlive, s.metrics.direct(keepAlive, "stream", "bidi_stream"))
 }
 
 // slowCall is a slow call to be logged. Another goroutine logs it, because the apply loop must
@@ -65,7 +65,7 @@ func (s *Server) logSlowCalls(ctx context.Context) error {
 	for {
 		select {
 		case c := <-s.slow:
-			s.cfg.Logger.Warn("slow call", "method", c.method, "took", c.took, "client", c.client, "code", c.code.String())
+			s.cfg.Logger.Warn("store: slow request", "method", c.method, "took", c.took, "client", c.client, "code", c.code.String())
 		case <-ctx.Done():
 			return nil
 		}
@@ -87,8 +87,8 @@ func (s *Server) plain(c *wire.Call) bool {
 		(c.Metadata(rpctypes.MetadataRequireLeaderKey) == "" || s.cfg.Member.Leadership().Leader != 0) && !s.cfg.Member.Learner()
 }
 
-// promptHeader returns the response header in the form that package message encodes.
-func promptHeader(m *etcd.Member, revision kv.Revision) message.Header {
+// fastHeader returns the response header in the form that package message encodes.
+func fastHeader(m *etcd.Member, revision kv.Revision) message.Header {
 	return message.Header{Cluster: m.ClusterID(), Member: m.ID(), Revision: revision, Term: m.Leadership().Term}
 }
 
@@ -96,7 +96,7 @@ func promptHeader(m *etcd.Member, revision kv.Revision) message.Header {
 // wait while it runs.
 const maxPromptKeys = 100
 
-func (s *Server) promptRange(c *wire.Call, b []byte) bool {
+func (s *Server) fastRange(c *wire.Call, b []byte) bool {
 	r, ok := message.ReadRange(b)
 	if !ok || len(r.Key) == 0 || !s.plain(c) {
 		return false
@@ -106,7 +106,7 @@ func (s *Server) promptRange(c *wire.Call, b []byte) bool {
 			c.Fail(statusOf(err))
 			return
 		}
-		h := promptHeader(s.cfg.Member, resp.Revision)
+		h := fastHeader(s.cfg.Member, resp.Revision)
 		c.Answer(message.SizeRange(h, resp), func(dst []byte) []byte { return message.AppendRange(dst, h, resp) })
 	}
 	filtered := r.MinModRevision|r.MaxModRevision|r.MinCreateRevision|r.MaxCreateRevision != 0 // a filter may scan many keys to return a few
@@ -129,13 +129,13 @@ func (s *Server) promptRange(c *wire.Call, b []byte) bool {
 // anonymous is the context of a client without credentials.
 var anonymous = auth.WithCredentials(context.Background(), auth.Credentials{})
 
-func (s *Server) promptPut(c *wire.Call, b []byte) bool {
+func (s *Server) fastPut(c *wire.Call, b []byte) bool {
 	put, ok := message.ReadPut(b)
 	if !ok || !plainPut(&put) || !s.plain(c) {
 		return false
 	}
 	return s.submit(c, &kv.TxnRequest{Then: []kv.Op{{Put: &put}}}, func(r *kv.TxnResponse) {
-		h, resp := promptHeader(s.cfg.Member, r.Revision), r.Responses[0].Put
+		h, resp := fastHeader(s.cfg.Member, r.Revision), r.Responses[0].Put
 		c.Answer(message.SizePut(h, resp), func(dst []byte) []byte { return message.AppendPut(dst, h, resp) })
 	})
 }
@@ -144,13 +144,13 @@ func plainPut(r *kv.PutRequest) bool {
 	return len(r.Key) > 0 && !(r.IgnoreValue && len(r.Value) > 0) && !(r.IgnoreLease && r.Lease != 0)
 }
 
-func (s *Server) promptDelete(c *wire.Call, b []byte) bool {
+func (s *Server) fastDelete(c *wire.Call, b []byte) bool {
 	del, ok := message.ReadDelete(b)
 	if !ok || len(del.Key) == 0 || !s.plain(c) {
 		return false
 	}
 	return s.submit(c, &kv.TxnRequest{Then: []kv.Op{{Delete: &del}}}, func(r *kv.TxnResponse) {
-		h, resp := promptHeader(s.cfg.Member, r.Revision), r.Responses[0].Delete
+		h, resp := fastHeader(s.cfg.Member, r.Revision), r.Responses[0].Delete
 		c.Answer(message.SizeDelete(h, resp), func(dst []byte) []byte { return message.AppendDelete(dst, h, resp) })
 	})
 }
@@ -158,7 +158,7 @@ func (s *Server) promptDelete(c *wire.Call, b []byte) bool {
 // maxPromptOps bounds the length of each list in a transaction on the fast path.
 const maxPromptOps = 8
 
-func (s *Server) promptTxn(c *wire.Call, b []byte) bool {
+func (s *Server) fastTxn(c *wire.Call, b []byte) bool {
 	txn, ok := message.ReadTxn(b, min(maxPromptOps, s.cfg.MaxTxnOps))
 	if !ok || !plainOps(txn.Then) || !plainOps(txn.Else) || !s.plain(c) {
 		return false
@@ -169,7 +169,7 @@ func (s *Server) promptTxn(c *wire.Call, b []byte) bool {
 		}
 	}
 	return s.submit(c, &txn, func(r *kv.TxnResponse) {
-		h := promptHeader(s.cfg.Member, r.Revision)
+		h := fastHeader(s.cfg.Member, r.Revision)
 		c.Answer(message.SizeTxn(h, r), func(dst []byte) []byte { return message.AppendTxn(dst, h, r) })
 	})
 }
@@ -210,7 +210,7 @@ func (s *Server) submit(c *wire.Call, r *kv.TxnRequest, answer func(*kv.TxnRespo
 	})
 }
 
-func (s *Server) promptGrant(c *wire.Call, b []byte) bool {
+func (s *Server) fastGrant(c *wire.Call, b []byte) bool {
 	id, ttl, ok := message.ReadGrant(b)
 	if !ok || !s.plain(c) {
 		return false
@@ -220,12 +220,12 @@ func (s *Server) promptGrant(c *wire.Call, b []byte) bool {
 			c.Fail(statusOf(err))
 			return
 		}
-		h := promptHeader(s.cfg.Member, revision)
+		h := fastHeader(s.cfg.Member, revision)
 		c.Answer(message.SizeLease(h, l.ID, l.TTL), func(dst []byte) []byte { return message.AppendLease(dst, h, l.ID, l.TTL) })
 	})
 }
 
-func (s *Server) promptRevoke(c *wire.Call, b []byte) bool {
+func (s *Server) fastRevoke(c *wire.Call, b []byte) bool {
 	id, ok := message.ReadLeaseID(b)
 	if !ok || !s.plain(c) {
 		return false
@@ -235,18 +235,18 @@ func (s *Server) promptRevoke(c *wire.Call, b []byte) bool {
 			c.Fail(statusOf(err))
 			return
 		}
-		h := promptHeader(s.cfg.Member, revision)
+		h := fastHeader(s.cfg.Member, revision)
 		c.Answer(message.SizeEmpty(h), func(dst []byte) []byte { return message.AppendEmpty(dst, h) })
 	})
 	return true
 }
 
-func (s *Server) promptKeepAlive(c *wire.Call, b []byte) bool {
+func (s *Server) fastKeepAlive(c *wire.Call, b []byte) bool {
 	id, ok := message.ReadLeaseID(b)
 	if !ok || !s.plain(c) {
 		return false
 	}
-	h := promptHeader(s.cfg.Member, s.cfg.Member.Revision()) // read first: the client may infer that the lease was alive at this revision
+	h := fastHeader(s.cfg.Member, s.cfg.Member.Revision()) // read first: the client may infer that the lease was alive at this revision
 	answer := func(ttl int64, err error) {
 		if err != nil && !errors.Is(err, kv.ErrLeaseNotFound) {
 			c.Fail(statusOf(err))

@@ -238,7 +238,7 @@ func (m *Member) ChangeAuth(ctx context.Context, c *auth.Change) error {
 		return err
 	}
 	_, err = m.submit(ctx, (&auth.Proposal{Caller: caller, Change: c}).Append(nil))
-	m.cfg.Logger.Info("change of users and roles", "change", c.Do, "user", c.User, "role", c.Role, "by", caller.User, "err", err)
+	m.cfg.Logger.Info("store: changed users or roles", "change", c.Do, "user", c.User, "role", c.Role, "by", caller.User, "err", err)
 	return err
 }
 
@@ -269,7 +269,7 @@ func (m *Member) Login(ctx context.Context, user, password string) (string, erro
 		}
 		state := m.access.now()
 		if err := m.access.hash(ctx, func() error { return state.CheckPassword(user, password) }); err != nil {
-			m.cfg.Logger.Warn("refused a login", "user", user, "err", err)
+			m.cfg.Logger.Warn("store: rejected login", "user", user, "err", err)
 			return "", err
 		}
 		if m.cfg.NoTokens {

@@ -61,7 +61,8 @@ var readings = []reading{
 	},
 }
 
-// fill sets the fields of a message at random. What is in the lists and the oneofs is never missing, and transactions have none within them.
+// fill sets the fields of a message at random. What is in the lists and the oneofs is never
+// missing, and transactions have none within them.
 func fill(r *rand.Rand, m protoreflect.Message) {
 	fields := m.Descriptor().Fields()
 	for i := range fields.Len() {
