@@ -10,6 +10,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
+	"github.com/xebec-io/xebec/apiserver/registry"
 	"github.com/xebec-io/xebec/internal/token"
 )
 
@@ -33,17 +34,26 @@ func (s *Server) exists(resource, namespace string, ref *token.Reference) bool {
 	if ref == nil {
 		return true
 	}
-	kind := s.cache.Kind(s.table.View().Named(schema.GroupResource{Resource: resource}))
-	found := kind.Get(kind.Key(namespace, ref.Name))
-	if found == nil {
-		return false
-	}
-	obj, err := found.Decoded()
-	if err != nil || string(obj.GetUID()) != ref.UID {
+	obj := s.cached(resource, namespace, ref.Name)
+	if obj == nil || string(obj.GetUID()) != ref.UID {
 		return false
 	}
 	end := obj.GetDeletionTimestamp()
 	return end == nil || time.Since(end.Time) < token.Leeway
+}
+
+// cached returns an object of the core group from the cache, or nil. It must not be modified.
+func (s *Server) cached(resource, namespace, name string) registry.Object {
+	kind := s.cache.Kind(s.table.View().Named(schema.GroupResource{Resource: resource}))
+	found := kind.Get(kind.Key(namespace, name))
+	if found == nil {
+		return nil
+	}
+	obj, err := found.Decoded()
+	if err != nil {
+		return nil
+	}
+	return obj
 }
 
 // addIssuer adds the documents of OpenID Connect Discovery, by which others verify tokens without asking for each.

@@ -96,6 +96,7 @@ type Server struct {
 	config      Config
 	table       *registry.Table
 	cache       *cache.Cache
+	writer      *write.Writer
 	definitions *definition.Keeper
 	aggregator  *aggregation.Aggregator
 	policy      *policy
@@ -158,6 +159,7 @@ func New(c Config) (*Server, error) {
 	writer := write.New(write.Config{
 		KV: c.KV, Cache: s.cache, Table: table, Ledger: s.ledger, Webhooks: webhooks, Policy: s.policy, Plugins: c.Plugins, Outdated: outdated,
 	})
+	s.writer = writer
 	s.definitions = definition.New(definition.Config{Cache: s.cache, Table: table, Writer: writer, Call: webhooks.Call, Logger: c.Logger})
 	s.aggregator = aggregation.New(aggregation.Config{Identity: c.Identity, Cache: s.cache, Table: table, Writer: writer, Resolve: s.reach, Logger: c.Logger, Metrics: c.Metrics})
 	api := rest.New(rest.Config{

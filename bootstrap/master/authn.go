@@ -2,6 +2,7 @@ package master
 
 import (
 	"context"
+	"net/http"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -20,6 +21,7 @@ func (c Config) authenticator(a *api, issuer *token.Issuer) (authn.Authenticator
 		authn.InProcess,
 		enroll.Authenticator(secret),
 		authn.ServiceAccount(issuer, func(ctx context.Context, b token.Binding) bool { return a.Alive(ctx, b) }),
+		authn.For(c.Issuer, func(r *http.Request) (*authn.User, error) { return a.AuthenticateLegacyToken(r) }),
 	}
 	if c.TokenFile != "" {
 		tokens, err := authn.TokenFile(c.TokenFile)

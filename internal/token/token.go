@@ -38,6 +38,7 @@ type Binding struct {
 type claims struct {
 	jwt.RegisteredClaims
 	Binding Binding `json:"kubernetes.io"`
+	Legacy
 }
 
 // Issuer signs and verifies the tokens of one cluster. It is safe for concurrent use.
@@ -89,7 +90,7 @@ func (i *Issuer) Issue(b Binding, audiences []string, now time.Time, lifetime ti
 	if len(audiences) == 0 {
 		audiences = []string{i.url}
 	}
-	token := jwt.NewWithClaims(jwt.GetSigningMethod(i.keys[0].Algorithm), claims{
+	return i.sign(claims{
 		RegisteredClaims: jwt.RegisteredClaims{
 			Issuer:    i.url,
 			Subject:   Username(b.Namespace, b.ServiceAccount.Name),
@@ -101,6 +102,10 @@ func (i *Issuer) Issue(b Binding, audiences []string, now time.Time, lifetime ti
 		},
 		Binding: b,
 	})
+}
+
+func (i *Issuer) sign(c jwt.Claims) (string, error) {
+	token := jwt.NewWithClaims(jwt.GetSigningMethod(i.keys[0].Algorithm), c)
 	token.Header["kid"] = i.keys[0].KeyID
 	return token.SignedString(i.key)
 }
