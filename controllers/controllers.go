@@ -1,5 +1,5 @@
 // Package controllers runs the loops that reconcile actual state toward desired state: one package
-// each, named in the table below.
+// each, named in table.go.
 //
 // Run takes part in a leader election, and the winner runs all controllers on one set of informers.
 // Each is supervised by itself: one that fails restarts while the others go on. A controller has a
@@ -7,6 +7,7 @@
 package controllers
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"net/netip"
@@ -22,32 +23,13 @@ import (
 	"k8s.io/client-go/metadata"
 	"k8s.io/client-go/tools/record"
 
-	"github.com/xebec-io/xebec/controllers/certificate"
-	"github.com/xebec-io/xebec/controllers/cronjob"
-	"github.com/xebec-io/xebec/controllers/daemonset"
-	"github.com/xebec-io/xebec/controllers/deployment"
-	"github.com/xebec-io/xebec/controllers/disruption"
-	"github.com/xebec-io/xebec/controllers/endpoints"
-	"github.com/xebec-io/xebec/controllers/endpointslice"
-	"github.com/xebec-io/xebec/controllers/garbagecollector"
-	"github.com/xebec-io/xebec/controllers/job"
-	"github.com/xebec-io/xebec/controllers/mirror"
-	"github.com/xebec-io/xebec/controllers/namespace"
-	"github.com/xebec-io/xebec/controllers/nodeipam"
-	"github.com/xebec-io/xebec/controllers/nodelifecycle"
 	"github.com/xebec-io/xebec/controllers/pod"
-	"github.com/xebec-io/xebec/controllers/podeviction"
-	"github.com/xebec-io/xebec/controllers/podgc"
 	"github.com/xebec-io/xebec/controllers/reconcile"
-	"github.com/xebec-io/xebec/controllers/replicaset"
-	"github.com/xebec-io/xebec/controllers/rootca"
-	"github.com/xebec-io/xebec/controllers/serviceaccount"
-	"github.com/xebec-io/xebec/controllers/statefulset"
-	"github.com/xebec-io/xebec/controllers/storageprotection"
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/election"
 	"github.com/xebec-io/xebec/internal/informer"
 	"github.com/xebec-io/xebec/internal/pki"
+	"github.com/xebec-io/xebec/internal/token"
 )
 
 // Config is what the controllers need of the cluster.
@@ -62,53 +44,25 @@ type Config struct {
 	Authority    *pki.Authority // signs certificates that are asked for by the API; nil: nobody does
 	NodeGrace    time.Duration  // a node silent for longer is not ready; default 40 s
 
+	ServiceCIDR netip.Prefix  // the addresses of Services; default 10.96.0.0/16
+	Tokens      *token.Issuer // signs the tokens in service accounts' Secrets; nil: they stay empty
+	// Selection switches controllers on and off by their Names: "*" for all, "NAME" and "-NAME".
+	// Empty: all.
+	Selection []string
+
 	Election   election.Timing
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
 }
 
-type runner interface{ Run(context.Context) error }
-
-// table names all controllers.
-func table(cfg Config) []struct {
-	name  string
-	build func(reconcile.Config) (runner, error)
-} {
-	return []struct {
-		name  string
-		build func(reconcile.Config) (runner, error)
-	}{
-		{"deployment", plain(deployment.New)},
-		{"replicaset", plain(replicaset.New)},
-		{"replication", plain(replicaset.NewReplication)},
-		{"daemonset", plain(daemonset.New)},
-		{"statefulset", plain(statefulset.New)},
-		{"job", plain(job.New)},
-		{"cronjob", plain(cronjob.New)},
-		{"endpoints", plain(endpoints.New)},
-		{"endpointslice", plain(endpointslice.New)},
-		{"mirror", plain(mirror.New)},
-		{"nodelifecycle", func(c reconcile.Config) (runner, error) { return nodelifecycle.New(c, cfg.NodeGrace) }},
-		{"podeviction", plain(podeviction.New)},
-		{"disruption", plain(disruption.New)},
-		{"nodeipam", func(c reconcile.Config) (runner, error) { return nodeipam.New(c, cfg.PodCIDR, cfg.NodeCIDRBits) }},
-		{"podgc", plain(podgc.New)},
-		{"storageprotection", plain(storageprotection.New)},
-		{"namespace", func(c reconcile.Config) (runner, error) { return namespace.New(c, cfg.Metadata) }},
-		{"garbagecollector", func(c reconcile.Config) (runner, error) { return garbagecollector.New(c, cfg.Metadata) }},
-		{"serviceaccount", plain(serviceaccount.New)},
-		{"certificate", func(c reconcile.Config) (runner, error) { return certificate.New(c, cfg.Authority) }},
-		{"rootca", func(c reconcile.Config) (runner, error) { return rootca.New(c, cfg.CA) }},
-	}
-}
-
-// plain adapts a constructor that needs nothing but what all controllers get.
-func plain[T runner](build func(reconcile.Config) (T, error)) func(reconcile.Config) (runner, error) {
-	return func(cfg reconcile.Config) (runner, error) { return build(cfg) }
-}
-
 // Run runs the controllers whenever this master leads, until ctx ends.
 func Run(ctx context.Context, cfg Config) error {
+	if err := CheckSelection(cfg.Selection); err != nil {
+		return err
+	}
+	if !cfg.ServiceCIDR.IsValid() {
+		cfg.ServiceCIDR = netip.MustParsePrefix("10.96.0.0/16")
+	}
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -141,6 +95,9 @@ func lead(ctx context.Context, cfg Config, metrics *reconcile.Metrics) error {
 	defer stop() // before Shutdown, which waits for the informers
 	var running errgroup.Group
 	for _, entry := range table(cfg) {
+		if !selected(cfg.Selection, entry.name) || entry.name == tokenController && cfg.Tokens == nil {
+			continue
+		}
 		// A controller that fails is built again and sees every cached object as new. The others go on.
 		attempt := func(lifetime context.Context) error {
 			c, err := entry.build(reconcile.Config{
@@ -152,7 +109,7 @@ func lead(ctx context.Context, cfg Config, metrics *reconcile.Metrics) error {
 				Lifetime:  lifetime,
 			})
 			if err != nil {
-				return err
+				return cmp.Or(lifetime.Err(), err) // informers that have stopped refuse new handlers
 			}
 			factory.Start(ctx.Done())
 			return c.Run(lifetime)

@@ -3,6 +3,7 @@ package master
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"time"
@@ -49,6 +50,20 @@ func (m *master) components() []component.Component {
 	return table
 }
 
+// minNodeGrace lets a kubelet miss one renewal of its Lease, which is due every 10 seconds.
+const minNodeGrace = 20 * time.Second
+
+// checkControllers runs at the start, because the controllers themselves start only on the leader.
+func (c Config) checkControllers() error {
+	if c.NodeGrace != 0 && c.NodeGrace < minNodeGrace {
+		return fmt.Errorf("--node-monitor-grace-period %s would mark healthy nodes as unreachable: use at least %s", c.NodeGrace, minNodeGrace)
+	}
+	if err := controllers.CheckSelection(c.Controllers); err != nil {
+		return fmt.Errorf("--controllers: %w", err)
+	}
+	return nil
+}
+
 func (m *master) runControllers(ctx context.Context) error {
 	config := m.api.as("system:kube-controller-manager")
 	k, err := kubernetes.NewForConfig(config)
@@ -75,10 +90,17 @@ func (m *master) runControllers(ctx context.Context) error {
 			return err
 		}
 	}
+	issuer, err := m.issuer()
+	if err != nil {
+		return err
+	}
 	metrics := component.NewRegisterer(m.metrics)
 	defer metrics.Release()
 	return controllers.Run(ctx, controllers.Config{
-		Client: k, Metadata: objects, Identity: m.Name, PodCIDR: m.PodRange, CA: ca, Authority: authority, Logger: m.Logger, Registerer: metrics,
+		Client: k, Metadata: objects, Identity: m.Name, Selection: m.Controllers,
+		PodCIDR: m.PodRange, ServiceCIDR: m.ServiceRange, NodeGrace: m.NodeGrace,
+		CA: ca, Authority: authority, Tokens: issuer,
+		Logger: m.Logger, Registerer: metrics,
 	})
 }
 

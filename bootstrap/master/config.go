@@ -76,6 +76,10 @@ type Config struct {
 	ManageFirewall bool
 	// WithoutControllers and WithoutScheduler leave their work to others.
 	WithoutControllers, WithoutScheduler bool
+	// Controllers is controllers.Config.Selection.
+	Controllers []string
+	// NodeGrace is how long a node may be silent before it counts as unreachable. 0: 40 seconds.
+	NodeGrace time.Duration
 	// EncryptionFile says which kinds of objects are stored encrypted, and how. Empty: encryption.yaml in CertDir, as soon as it is there.
 	EncryptionFile string
 	Access         Access

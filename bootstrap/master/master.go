@@ -37,6 +37,9 @@ type master struct {
 
 // Run runs a master until ctx ends.
 func Run(ctx context.Context, c Config) (err error) {
+	if err := c.checkControllers(); err != nil {
+		return err
+	}
 	m := &master{Config: c, metrics: prometheus.NewRegistry()}
 	m.metrics.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	m.set = component.NewSet(c.Logger, m.metrics)

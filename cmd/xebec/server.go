@@ -4,12 +4,14 @@ import (
 	"fmt"
 	"net/netip"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/xebec-io/xebec/bootstrap"
 	"github.com/xebec-io/xebec/bootstrap/master"
+	"github.com/xebec-io/xebec/controllers"
 )
 
 func serverCommand() *cobra.Command {
@@ -81,6 +83,8 @@ func serverCommand() *cobra.Command {
 	backup.add(f)
 	f.StringVar(&cfg.TokenFile, "token-auth-file", "", "users with tokens: a line token,user,uid,\"group1,group2\" each")
 	f.BoolVar(&cfg.WithoutControllers, "disable-controllers", false, "do not run the controllers: others do")
+	f.StringSliceVar(&cfg.Controllers, "controllers", nil, "controllers to run: * for all (the default), NAME to add one, -NAME to leave one out; the names are "+strings.Join(controllers.Names(), ", "))
+	f.DurationVar(&cfg.NodeGrace, "node-monitor-grace-period", 40*time.Second, "how long a node may be silent before it is marked unreachable")
 	f.BoolVar(&cfg.WithoutScheduler, "disable-scheduler", false, "do not run the scheduler: another does")
 	api.add(f, &cfg)
 	access.add(f)

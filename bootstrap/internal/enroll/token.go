@@ -65,8 +65,7 @@ func roleOf(groups []string) Role {
 	return ""
 }
 
-// CreateToken creates a token that any number of hosts can use until it expires. It also deletes
-// the tokens that have expired.
+// CreateToken creates a token that any number of hosts can use until it expires.
 func CreateToken(ctx context.Context, k kubernetes.Interface, role Role, ttl time.Duration) (Token, error) {
 	if ttl < time.Second {
 		return Token{}, fmt.Errorf("--ttl %s: a token must be valid for at least 1s", ttl)
@@ -74,9 +73,6 @@ func CreateToken(ctx context.Context, k kubernetes.Interface, role Role, ttl tim
 	ca, err := k.Discovery().RESTClient().Get().AbsPath(identity.CAPath).DoRaw(ctx)
 	if err != nil {
 		return Token{}, fmt.Errorf("get the cluster's CA (do the masters run this release?): %w", err)
-	}
-	if err := deleteExpiredTokens(ctx, k); err != nil {
-		return Token{}, err
 	}
 	random := strings.ToLower(rand.Text())
 	id, secret := random[:6], random[6:22]
@@ -93,18 +89,6 @@ func CreateToken(ctx context.Context, k kubernetes.Interface, role Role, ttl tim
 		return Token{}, fmt.Errorf("store the token: %w", err)
 	}
 	return t, nil
-}
-
-func deleteExpiredTokens(ctx context.Context, k kubernetes.Interface) error {
-	tokens, err := ListTokens(ctx, k)
-	for _, t := range tokens {
-		if !t.Expires.IsZero() && t.Expires.Before(time.Now()) {
-			if err := secrets(k).Delete(ctx, tokenSecretPrefix+t.ID, metav1.DeleteOptions{}); err != nil && !apierrors.IsNotFound(err) {
-				return fmt.Errorf("delete expired token %s: %w", t.ID, err)
-			}
-		}
-	}
-	return err
 }
 
 // ListTokens returns the tokens that have a role, including expired ones, ordered by ID.

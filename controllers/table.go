@@ -1,0 +1,122 @@
+package controllers
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/xebec-io/xebec/controllers/certificate"
+	"github.com/xebec-io/xebec/controllers/cronjob"
+	"github.com/xebec-io/xebec/controllers/daemonset"
+	"github.com/xebec-io/xebec/controllers/deployment"
+	"github.com/xebec-io/xebec/controllers/disruption"
+	"github.com/xebec-io/xebec/controllers/endpoints"
+	"github.com/xebec-io/xebec/controllers/endpointslice"
+	"github.com/xebec-io/xebec/controllers/garbagecollector"
+	"github.com/xebec-io/xebec/controllers/internal/migration"
+	"github.com/xebec-io/xebec/controllers/internal/servicecidr"
+	"github.com/xebec-io/xebec/controllers/internal/tokens"
+	"github.com/xebec-io/xebec/controllers/job"
+	"github.com/xebec-io/xebec/controllers/mirror"
+	"github.com/xebec-io/xebec/controllers/namespace"
+	"github.com/xebec-io/xebec/controllers/nodeipam"
+	"github.com/xebec-io/xebec/controllers/nodelifecycle"
+	"github.com/xebec-io/xebec/controllers/podeviction"
+	"github.com/xebec-io/xebec/controllers/podgc"
+	"github.com/xebec-io/xebec/controllers/reconcile"
+	"github.com/xebec-io/xebec/controllers/replicaset"
+	"github.com/xebec-io/xebec/controllers/rootca"
+	"github.com/xebec-io/xebec/controllers/serviceaccount"
+	"github.com/xebec-io/xebec/controllers/statefulset"
+	"github.com/xebec-io/xebec/controllers/storageprotection"
+)
+
+type runner interface{ Run(context.Context) error }
+
+type entry struct {
+	name  string
+	build func(reconcile.Config) (runner, error)
+}
+
+// table names all controllers.
+func table(cfg Config) []entry {
+	return []entry{
+		{"deployment", plain(deployment.New)},
+		{"replicaset", plain(replicaset.New)},
+		{"replication", plain(replicaset.NewReplication)},
+		{"daemonset", plain(daemonset.New)},
+		{"statefulset", plain(statefulset.New)},
+		{"job", plain(job.New)},
+		{"cronjob", plain(cronjob.New)},
+		{"endpoints", plain(endpoints.New)},
+		{"endpointslice", plain(endpointslice.New)},
+		{"mirror", plain(mirror.New)},
+		{"nodelifecycle", func(c reconcile.Config) (runner, error) { return nodelifecycle.New(c, cfg.NodeGrace) }},
+		{"podeviction", plain(podeviction.New)},
+		{"disruption", plain(disruption.New)},
+		{"nodeipam", func(c reconcile.Config) (runner, error) { return nodeipam.New(c, cfg.PodCIDR, cfg.NodeCIDRBits) }},
+		{"podgc", plain(podgc.New)},
+		{"storageprotection", plain(storageprotection.New)},
+		{"namespace", func(c reconcile.Config) (runner, error) { return namespace.New(c, cfg.Metadata) }},
+		{"garbagecollector", func(c reconcile.Config) (runner, error) { return garbagecollector.New(c, cfg.Metadata) }},
+		{"serviceaccount", plain(serviceaccount.New)},
+		{"certificate", func(c reconcile.Config) (runner, error) { return certificate.New(c, cfg.Authority) }},
+		{"rootca", func(c reconcile.Config) (runner, error) { return rootca.New(c, cfg.CA) }},
+		{tokenController, func(c reconcile.Config) (runner, error) { return tokens.NewFiller(c, cfg.Tokens, cfg.CA) }},
+		{"legacy-token-cleaner", plain(tokens.NewLegacyCleaner)},
+		{"tokencleaner", plain(tokens.NewBootstrapCleaner)},
+		{"ipaddress", plain(servicecidr.NewAddresses)},
+		{"servicecidr", func(c reconcile.Config) (runner, error) { return servicecidr.NewRanges(c, cfg.ServiceCIDR) }},
+		{"storageversionmigrator", func(c reconcile.Config) (runner, error) { return migration.New(c, cfg.Metadata) }},
+	}
+}
+
+const tokenController = "serviceaccount-token"
+
+// Names returns the names of all controllers, sorted.
+func Names() []string {
+	var names []string
+	for _, e := range table(Config{}) {
+		names = append(names, e.name)
+	}
+	slices.Sort(names)
+	return names
+}
+
+// CheckSelection returns an error if a value for Config.Selection names an unknown controller.
+func CheckSelection(selection []string) error {
+	names := Names()
+	for _, item := range selection {
+		if item = strings.TrimSpace(item); item != "*" && !slices.Contains(names, strings.TrimPrefix(item, "-")) {
+			return fmt.Errorf("unknown controller %q: use *, NAME or -NAME with one of %s", item, strings.Join(names, ", "))
+		}
+	}
+	if len(selection) > 0 && !slices.ContainsFunc(names, func(name string) bool { return selected(selection, name) }) {
+		return errors.New("no controller is selected: write *,-NAME to run all but one")
+	}
+	return nil
+}
+
+// selected follows kube-controller-manager: the first item that names a controller decides, and
+// otherwise "*" does.
+func selected(selection []string, name string) bool {
+	all := len(selection) == 0
+	for _, item := range selection {
+		switch strings.TrimSpace(item) {
+		case name:
+			return true
+		case "-" + name:
+			return false
+		case "*":
+			all = true
+		}
+	}
+	return all
+}
+
+// plain adapts a constructor that needs nothing but what all controllers get.
+func plain[T runner](build func(reconcile.Config) (T, error)) func(reconcile.Config) (runner, error) {
+	return func(cfg reconcile.Config) (runner, error) { return build(cfg) }
+}
