@@ -71,7 +71,7 @@ func writeReport(t *testing.T, all []*test) {
 		t.Fatal(err)
 	}
 	head, _, _ := strings.Cut(string(old), marker)
-	if err := os.WriteFile(*report, []byte(head+marker+summary(all)+lists(all)), 0o644); err != nil {
+	if err := os.WriteFile(*report, []byte(head+marker+summary(all)+failures(all)), 0o644); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -93,18 +93,15 @@ func summary(all []*test) string {
 	return text
 }
 
-func lists(all []*test) string {
-	var failed, passed strings.Builder
+func failures(all []*test) string {
+	var failed strings.Builder
 	for _, c := range all {
 		name := strings.NewReplacer(" [Conformance]", "", " [NodeConformance]", "", "*", `\*`).Replace(c.name)
-		if c.results[ours].passed && c.results[theirs].passed == c.results[theirs].ran {
-			fmt.Fprintf(&passed, "- %s\n", name)
-		} else {
+		if !c.results[ours].passed || c.results[theirs].passed != c.results[theirs].ran {
 			fmt.Fprintf(&failed, "| %s | %s | %s |\n", name, c.results[ours], c.results[theirs])
 		}
 	}
-	return "\n### Failed\n\n| test | with Xebec's | with Kubernetes' |\n| --- | --- | --- |\n" + failed.String() +
-		"\n### Passed\n\n" + passed.String()
+	return "\n### Failed\n\n| test | with Xebec's | with Kubernetes' |\n| --- | --- | --- |\n" + failed.String()
 }
 
 func (r *result) String() string {
