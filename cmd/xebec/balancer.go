@@ -15,9 +15,10 @@ func balancerCommand() *cobra.Command {
 		masters    []string
 	)
 	c := &cobra.Command{
-		Use:   "balancer",
-		Short: "Spread connections to the API over the masters",
-		Args:  cobra.NoArgs,
+		Use:     "balancer",
+		Short:   "Run a TCP load balancer in front of the masters' API",
+		Example: "  xebec balancer --masters 192.0.2.11:6443,192.0.2.12:6443 --certificate-authority ca.crt",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			check, err := bootstrap.HealthCheck(ca)
 			if err != nil {
@@ -31,9 +32,9 @@ func balancerCommand() *cobra.Command {
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&listen, "listen", "127.0.0.1:6443", "where clients connect")
-	f.StringSliceVar(&masters, "masters", nil, "the masters, host:port each")
-	f.StringVar(&ca, "certificate-authority", "", "who signed the masters' certificates")
+	f.StringVar(&listen, "listen", "127.0.0.1:6443", "address on which to accept client connections")
+	f.StringSliceVar(&masters, "masters", nil, "API addresses of the masters, as HOST:PORT")
+	f.StringVar(&ca, "certificate-authority", "", "CA bundle for verifying the masters' certificates in health checks")
 	required(c, "masters", "certificate-authority")
 	return c
 }

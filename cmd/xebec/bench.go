@@ -37,6 +37,8 @@ func benchCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "bench",
 		Short: "Measure the store side by side with etcd",
+		Example: `  xebec bench --quick
+  xebec bench --rows put --endpoints 127.0.0.1:2379`,
 		Long: `Measure the store side by side with etcd, on this machine: each row of the table is run against both in turn, several times, on new
 members with empty data directories. With --endpoints a store that runs already is measured instead, whatever it is; the benchmark
 writes below xebec-bench/ and removes those keys.
@@ -47,15 +49,15 @@ An interrupt ends it early, with the table of what was measured until then.`,
 	}
 	set := c.Flags()
 	set.SortFlags = false
-	set.StringVar(&f.rows, "rows", "", "only rows whose name matches this regular expression, and those that prepare their data")
-	set.BoolVar(&f.list, "list", false, "list the rows and measure nothing")
-	set.IntVar(&f.pairs, "pairs", 5, "how often each row meets each system")
-	set.DurationVar(&f.duration, "duration", 1500*time.Millisecond, "time of one load")
-	set.BoolVar(&f.quick, "quick", false, "try it out: one pair of one second each")
-	set.BoolVar(&f.long, "long", false, "other rows: the large ones on three members, and those that take an hour for each system")
-	set.StringVar(&f.peer, "etcd", "bin/etcd", "etcd's program")
-	set.StringVar(&f.folder, "data-dir", "/var/tmp", "folder for the members' data, on a disk")
-	set.StringVar(&f.results, "json", "", "folder for a file with a line of JSON for each run")
+	set.StringVar(&f.rows, "rows", "", "run only the benchmarks whose names match this regular expression, and those that prepare their data")
+	set.BoolVar(&f.list, "list", false, "list the benchmarks without running them")
+	set.IntVar(&f.pairs, "pairs", 5, "number of runs of each benchmark against each system")
+	set.DurationVar(&f.duration, "duration", 1500*time.Millisecond, "duration of one run")
+	set.BoolVar(&f.quick, "quick", false, "trial run: one pair of runs, one second each")
+	set.BoolVar(&f.long, "long", false, "run the long benchmarks instead: large data sets on three members, and those that take an hour per system")
+	set.StringVar(&f.peer, "etcd", "bin/etcd", "path of the etcd binary")
+	set.StringVar(&f.folder, "data-dir", "/var/tmp", "directory for the members' data; it must be on a disk")
+	set.StringVar(&f.results, "json", "", "directory in which to save the results, one line of JSON per run")
 	set.Lookup("json").NoOptDefVal = "bench/results"
 	f.store.add(set)
 	c.AddCommand(benchAPICommand(), benchTableCommand(), benchReportCommand())
@@ -64,9 +66,10 @@ An interrupt ends it early, with the table of what was measured until then.`,
 
 func benchTableCommand() *cobra.Command {
 	return &cobra.Command{
-		Use:   "table FILE...",
-		Short: "Print the table of results that --json has kept, of one benchmark or several together",
-		Args:  cobra.MinimumNArgs(1),
+		Use:     "table FILE...",
+		Short:   "Print a table of results saved with --json",
+		Example: "  xebec bench table bench/results/*.jsonl",
+		Args:    cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, files []string) error {
 			samples, err := readSamples(files)
 			if err != nil {
@@ -79,9 +82,10 @@ func benchTableCommand() *cobra.Command {
 
 func benchReportCommand() *cobra.Command {
 	return &cobra.Command{
-		Use:   "report FILE... > report.html",
-		Short: "Make one web page of such results, with plots",
-		Args:  cobra.MinimumNArgs(1),
+		Use:     "report FILE... > report.html",
+		Short:   "Write an HTML report with plots from results saved with --json",
+		Example: "  xebec bench report bench/results/*.jsonl > report.html",
+		Args:    cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, files []string) error {
 			samples, err := readSamples(files)
 			if err != nil {

@@ -29,20 +29,21 @@ func benchAPICommand() *cobra.Command {
 		Long: `Measure the API server side by side with kube-apiserver on etcd, on this machine. Several rows share one start of the servers.
 
 An interrupt ends it early, with the table of what was measured until then.`,
-		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
+		Example: "  xebec bench api --rows create --pairs 1",
+		Args:    cobra.NoArgs,
+		RunE:    func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
 	}
 	set := c.Flags()
 	set.SortFlags = false
-	set.StringVar(&f.rows, "rows", "", "only rows whose name matches this regular expression")
-	set.BoolVar(&f.list, "list", false, "list the rows and measure nothing")
-	set.IntVar(&f.suite.Pairs, "pairs", 3, "how often each row meets each system")
-	set.DurationVar(&f.suite.Duration, "duration", 1500*time.Millisecond, "time of one load")
+	set.StringVar(&f.rows, "rows", "", "run only the benchmarks whose names match this regular expression")
+	set.BoolVar(&f.list, "list", false, "list the benchmarks without running them")
+	set.IntVar(&f.suite.Pairs, "pairs", 3, "number of runs of each benchmark against each system")
+	set.DurationVar(&f.suite.Duration, "duration", 1500*time.Millisecond, "duration of one run")
 	set.BoolVar(&f.alone, "alone", false, "measure only Xebec")
-	set.StringVar(&f.apiserver, "kube-apiserver", "bin/kube-apiserver", "kube-apiserver's program")
-	set.StringVar(&f.etcd, "etcd", "bin/etcd", "etcd's program")
-	set.StringVar(&f.suite.Folder, "data-dir", "/var/tmp", "folder for the masters' data, on a disk")
-	set.StringVar(&f.results, "json", "", "folder for a file with a line of JSON for each run")
+	set.StringVar(&f.apiserver, "kube-apiserver", "bin/kube-apiserver", "path of the kube-apiserver binary")
+	set.StringVar(&f.etcd, "etcd", "bin/etcd", "path of the etcd binary")
+	set.StringVar(&f.suite.Folder, "data-dir", "/var/tmp", "directory for the masters' data; it must be on a disk")
+	set.StringVar(&f.results, "json", "", "directory in which to save the results, one line of JSON per run")
 	set.Lookup("json").NoOptDefVal = "bench/results"
 	return c
 }

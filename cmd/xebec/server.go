@@ -8,9 +8,11 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/xebec-io/xebec/bootstrap"
 	"github.com/xebec-io/xebec/bootstrap/master"
+	"github.com/xebec-io/xebec/cmd/xebec/internal/flaggroup"
 	"github.com/xebec-io/xebec/controllers"
 )
 
@@ -25,7 +27,9 @@ func serverCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "server",
 		Short: "Run a master: store, API server, controllers and scheduler",
-		Args:  cobra.NoArgs,
+		Example: `  xebec server --name m1 --advertise-address 192.0.2.11 --initial-cluster m1=https://192.0.2.11:2380
+  xebec server --name m2 --advertise-address 192.0.2.12 --join https://192.0.2.11:2380`,
+		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var err error
 			if cfg.Address, err = netip.ParseAddr(address); err != nil {
@@ -57,37 +61,52 @@ func serverCommand() *cobra.Command {
 			return master.Run(cmd.Context(), cfg)
 		},
 	}
-	f := c.Flags()
-	f.SortFlags = false
-	f.StringVar(&cfg.Name, "name", "", "name of this master, unique in the cluster")
-	f.StringVar(&cfg.DataDir, "data-dir", "/var/lib/xebec/server", "where it keeps its data")
-	f.StringVar(&cfg.CertDir, "cert-dir", "", "certificates and keys (default DATA-DIR/pki)")
-	f.StringVar(&address, "advertise-address", "", "where other hosts reach this master")
-	f.StringVar(&cfg.InitialCluster, "initial-cluster", "", "masters of a new cluster: name=https://address:2380,...")
-	f.StringVar(&cfg.ClusterToken, "initial-cluster-token", bootstrap.ClusterToken, "tells clusters apart that have the same addresses")
-	f.StringSliceVar(&cfg.Join, "join", nil, "instead: https://address:2380 of some masters of a running cluster, which this one joins")
-	f.DurationVar(&cfg.ReplaceAfter, "replace-after", 5*time.Minute, "how long a master must not have answered to be replaced by one that has no vote yet")
-	f.Uint16Var(&cfg.APIPort, "secure-port", 6443, "port of the API")
-	f.Uint16Var(&cfg.PeerPort, "peer-port", 2380, "port for the other masters' stores")
-	f.Uint16Var(&cfg.ClientPort, "client-port", 2379, "port of the store's etcd API, for operators")
-	f.StringVar(&pods, "cluster-cidr", "10.244.0.0/16", "addresses of pods")
-	f.BoolVar(&cfg.RoutePods, "route-pods", false, "keep routes to the pods on this host, which is no node: webhooks and other API servers are reached by them (root)")
-	f.BoolVar(&cfg.ManageFirewall, "manage-firewall", false, "keep the ports of the API and the store open in iptables, ufw and firewalld (needs root)")
-	f.StringVar(&services, "service-cluster-ip-range", "10.96.0.0/16", "addresses of services")
-	f.StringVar(&cfg.Issuer, "service-account-issuer", "https://kubernetes.default.svc.cluster.local", "issuer of service account tokens")
-	f.StringVar(&cfg.ClusterDomain, "cluster-domain", "cluster.local", "DNS domain of the cluster's services")
-	f.StringSliceVar(&cfg.TLSSANs, "tls-san", nil, "further DNS names and IP addresses for the API server's certificate")
-	f.DurationVar(&cfg.CertificateLifetime, "certificate-lifetime", 0, "lifetime of the certificates that this master issues; they are renewed halfway (default one year)")
-	f.StringArrayVar(&cfg.AdminKubeconfigs, "admin-kubeconfig", nil, "kubeconfig in which this master renews the administrator's certificate; can be repeated")
-	f.StringVar(&cfg.AdminCertDir, "admin-cert-dir", "", "directory in which this master renews admin.crt and store-client.crt (default --cert-dir)")
-	backup.add(f)
-	f.StringVar(&cfg.TokenFile, "token-auth-file", "", "users with tokens: a line token,user,uid,\"group1,group2\" each")
-	f.BoolVar(&cfg.WithoutControllers, "disable-controllers", false, "do not run the controllers: others do")
-	f.StringSliceVar(&cfg.Controllers, "controllers", nil, "controllers to run: * for all (the default), NAME to add one, -NAME to leave one out; the names are "+strings.Join(controllers.Names(), ", "))
-	f.DurationVar(&cfg.NodeGrace, "node-monitor-grace-period", 40*time.Second, "how long a node may be silent before it is marked unreachable")
-	f.BoolVar(&cfg.WithoutScheduler, "disable-scheduler", false, "do not run the scheduler: another does")
-	api.add(f, &cfg)
-	access.add(f)
+	c.Flags().SortFlags = false
+	flaggroup.Add(c,
+		flaggroup.Group{Title: "Master", Define: func(f *pflag.FlagSet) {
+			f.StringVar(&cfg.Name, "name", "", "name of this master, unique in the cluster")
+			f.StringVar(&cfg.DataDir, "data-dir", "/var/lib/xebec/server", "directory for this master's store and keys")
+			f.StringVar(&address, "advertise-address", "", "IP address at which other hosts reach this master")
+			f.Uint16Var(&cfg.APIPort, "secure-port", 6443, "port of the Kubernetes API")
+			f.BoolVar(&cfg.RoutePods, "route-pods", false, "add routes to the pods on a master that is not a node, to reach webhooks and aggregated APIs (needs root)")
+			f.BoolVar(&cfg.ManageFirewall, "manage-firewall", false, "keep the ports of the API and the store open in iptables, ufw and firewalld (needs root)")
+		}},
+		flaggroup.Group{Title: "Store", Define: func(f *pflag.FlagSet) {
+			f.StringVar(&cfg.InitialCluster, "initial-cluster", "", "store members of a new cluster, as NAME=https://ADDRESS:2380,...")
+			f.StringVar(&cfg.ClusterToken, "initial-cluster-token", bootstrap.ClusterToken, "token that distinguishes a new cluster from others at the same addresses")
+			f.StringSliceVar(&cfg.Join, "join", nil, "peer URLs of masters of a running cluster to join, as https://ADDRESS:2380; replaces --initial-cluster")
+			f.DurationVar(&cfg.ReplaceAfter, "replace-after", 5*time.Minute, "how long a voting master may be unreachable before a standby replaces it")
+			f.Uint16Var(&cfg.PeerPort, "peer-port", 2380, "port for Raft traffic between the masters")
+			f.Uint16Var(&cfg.ClientPort, "client-port", 2379, "port of the store's etcd API, for etcdctl")
+		}},
+		flaggroup.Group{Title: "Backup", Define: backup.add},
+		flaggroup.Group{Title: "Cluster", Define: func(f *pflag.FlagSet) {
+			f.StringVar(&pods, "cluster-cidr", "10.244.0.0/16", "address range of pods; each node takes a /24")
+			f.StringVar(&services, "service-cluster-ip-range", "10.96.0.0/16", "address range of Services")
+			f.StringVar(&cfg.ClusterDomain, "cluster-domain", "cluster.local", "DNS domain of the cluster's services")
+			f.StringVar(&cfg.Issuer, "service-account-issuer", "https://kubernetes.default.svc.cluster.local", "issuer (iss claim) of service account tokens")
+		}},
+		flaggroup.Group{Title: "Certificate", Define: func(f *pflag.FlagSet) {
+			f.StringVar(&cfg.CertDir, "cert-dir", "", "directory with the certificates and keys (default DATA-DIR/pki)")
+			f.StringSliceVar(&cfg.TLSSANs, "tls-san", nil, "further DNS names and IP addresses for the API server's certificate")
+			f.DurationVar(&cfg.CertificateLifetime, "certificate-lifetime", 0, "lifetime of the certificates that this master issues; they are renewed halfway (default one year)")
+			f.StringArrayVar(&cfg.AdminKubeconfigs, "admin-kubeconfig", nil, "kubeconfig in which this master renews the administrator's certificate; can be repeated")
+			f.StringVar(&cfg.AdminCertDir, "admin-cert-dir", "", "directory in which this master renews admin.crt and store-client.crt (default --cert-dir)")
+		}},
+		flaggroup.Group{Title: "Controller", Define: func(f *pflag.FlagSet) {
+			f.StringSliceVar(&cfg.Controllers, "controllers", nil, "controllers to run: * for all (the default), NAME to add one, -NAME to leave one out; the names are "+strings.Join(controllers.Names(), ", "))
+			f.DurationVar(&cfg.NodeGrace, "node-monitor-grace-period", 40*time.Second, "how long a node may be silent before it is marked unreachable")
+			f.BoolVar(&cfg.WithoutControllers, "disable-controllers", false, "run no controllers, for use with kube-controller-manager")
+			f.BoolVar(&cfg.WithoutScheduler, "disable-scheduler", false, "run no scheduler, for use with kube-scheduler")
+		}},
+		flaggroup.Group{Title: "API server", Define: func(f *pflag.FlagSet) { api.add(f, &cfg) }},
+		flaggroup.Group{Title: "Authentication and authorization", Define: func(f *pflag.FlagSet) {
+			f.StringVar(&cfg.TokenFile, "token-auth-file", "", "CSV file of static tokens, one line per user: token,user,uid,\"group1,group2\"")
+			access.add(f)
+		}},
+		flaggroup.Group{Title: "Audit", Define: api.addAudit},
+	)
+	addOtherAPIFlags(c.Flags())
 	required(c, "name", "advertise-address")
 	c.MarkFlagsOneRequired("initial-cluster", "join", "etcd-servers")
 	return c

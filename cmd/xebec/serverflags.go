@@ -70,8 +70,10 @@ func (f *apiFlags) add(set *pflag.FlagSet, cfg *master.Config) {
 	set.StringVar(&f.etcd.certificates.Authority, "etcd-cafile", "", "CA bundle for verifying the certificates of --etcd-servers")
 	set.StringVar(&f.etcd.certificates.Cert, "etcd-certfile", "", "client certificate for connections to --etcd-servers")
 	set.StringVar(&f.etcd.certificates.Key, "etcd-keyfile", "", "private key for --etcd-certfile")
-	f.addAudit(set)
+}
 
+// addOtherAPIFlags adds the flags of kube-apiserver that set does not have yet.
+func addOtherAPIFlags(set *pflag.FlagSet) {
 	for _, other := range otherAPIFlags {
 		if set.Lookup(other.name) == nil {
 			other.add(set)

@@ -19,6 +19,8 @@ func parseServerFlags(args ...string) (master.Config, []string, error) {
 	)
 	set := pflag.NewFlagSet("server", pflag.ContinueOnError)
 	f.add(set, &cfg)
+	f.addAudit(set)
+	addOtherAPIFlags(set)
 	if err := set.Parse(args); err != nil {
 		return cfg, nil, err
 	}
@@ -77,6 +79,8 @@ func TestWebhookIsNotAskedAgainstTheModes(t *testing.T) {
 	cfg := master.Config{Access: master.Access{Rights: func(authz.Attributes) (bool, string) { return true, "" }}}
 	set := pflag.NewFlagSet("server", pflag.PanicOnError)
 	f.add(set, &cfg)
+	f.addAudit(set)
+	addOtherAPIFlags(set)
 	set.Parse([]string{"--authorization-mode=Node,RBAC"})
 	if _, err := f.apply(set, &cfg); err == nil || !strings.Contains(err.Error(), "needs Webhook") {
 		t.Errorf("got %v", err)

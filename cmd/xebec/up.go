@@ -52,8 +52,8 @@ If --dir holds a cluster already, for example after a reboot, it is started with
 	f := c.Flags()
 	f.SortFlags = false
 	f.StringVar(&cfg.Name, "name", cfg.Name, "name of the cluster; a second one on this machine needs its own --name, --dir and --subnet")
-	f.IntVar(&cfg.Masters, "masters", cfg.Masters, "how many masters: 1, 3, 5 or 7")
-	f.IntVar(&cfg.Nodes, "nodes", cfg.Nodes, "how many nodes")
+	f.IntVar(&cfg.Masters, "masters", cfg.Masters, "number of masters: 1, 3, 5 or 7")
+	f.IntVar(&cfg.Nodes, "nodes", cfg.Nodes, "number of nodes")
 	f.BoolVar(&cfg.Example, "example", cfg.Example, "start the example application")
 	f.BoolVar(&isolated, "isolated", false, "give the cluster no route beyond this host; images then come from \"xebec image import\"")
 	f.StringVar(&subnet, "subnet", subnet, "addresses of the masters and nodes, a /24 or wider that this machine does not use")
@@ -94,5 +94,5 @@ func withStoredSettings(cfg bootstrap.Config, given func(flag string) bool) boot
 }
 
 func addDirFlag(c *cobra.Command, dir *string) {
-	c.Flags().StringVar(dir, "dir", bootstrap.Defaults().Dir, "where the cluster keeps everything")
+	c.Flags().StringVar(dir, "dir", bootstrap.Defaults().Dir, "directory for all of the cluster's state")
 }
