@@ -16,14 +16,17 @@ import (
 
 const prometheusPackage = "github.com/prometheus/client_golang/prometheus"
 
+// metric describes one definition.
+type metric struct{ kind, help, pkg string }
+
 // metricNames returns the metrics that the packages define, and the positions of definitions whose
 // names it could not work out. It reads the source because scraping shows a metric with labels
 // only after the event that it counts has happened.
 //
 // A definition is a literal of one of Prometheus' Opts types or a call of NewDesc. Its name may be
 // built from constants, and from the parameters of a helper in the same package.
-func metricNames(all []*packages.Package) (names map[string]bool, unresolved []token.Position) {
-	names = map[string]bool{}
+func metricNames(all []*packages.Package) (names map[string]*metric, unresolved []token.Position) {
+	names = map[string]*metric{}
 	for _, p := range all {
 		if p.Imports[prometheusPackage] == nil {
 			continue
@@ -36,7 +39,8 @@ func metricNames(all []*packages.Package) (names map[string]bool, unresolved []t
 			}
 			for _, args := range source.callsAround(n) {
 				if name, ok := source.name(parts, args); ok {
-					names[name] = true
+					help, _ := source.evaluate(parts["Help"], args) // checkMetricsReference rejects an empty one
+					names[name] = &metric{kind: source.kind(n), help: help, pkg: p.PkgPath}
 				} else {
 					unresolved = append(unresolved, p.Fset.Position(n.Pos()))
 				}
@@ -83,12 +87,12 @@ func (s *metricSource) inspect(visit func(ast.Node)) {
 	}
 }
 
-// nameParts returns the expressions for Namespace, Subsystem and Name if n defines a metric.
+// nameParts returns the expressions for Namespace, Subsystem, Name and Help if n defines a metric.
 func (s *metricSource) nameParts(n ast.Node) (map[string]ast.Expr, bool) {
 	switch n := n.(type) {
 	case *ast.CallExpr:
 		if f := typeutil.StaticCallee(s.TypesInfo, n); f != nil && f.FullName() == prometheusPackage+".NewDesc" {
-			return map[string]ast.Expr{"Name": n.Args[0]}, true
+			return map[string]ast.Expr{"Name": n.Args[0], "Help": n.Args[1]}, true
 		}
 	case *ast.CompositeLit:
 		kind := s.TypesInfo.TypeOf(n).String()
@@ -104,6 +108,16 @@ func (s *metricSource) nameParts(n ast.Node) (map[string]ast.Expr, bool) {
 		return fields, fields["Name"] != nil
 	}
 	return nil, false
+}
+
+// kind returns the type of the metric that n defines. NewDesc does not tell it.
+func (s *metricSource) kind(n ast.Node) string {
+	literal, ok := n.(*ast.CompositeLit)
+	if !ok {
+		return ""
+	}
+	name := strings.TrimPrefix(s.TypesInfo.TypeOf(literal).String(), prometheusPackage+".")
+	return strings.ToLower(strings.TrimSuffix(name, "Opts"))
 }
 
 // callsAround returns the arguments of each call of the innermost function around n. Where there

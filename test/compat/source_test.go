@@ -28,7 +28,7 @@ func TestSource(t *testing.T) {
 		}
 		after, unresolved := metricNames(current)
 		for _, name := range slices.Sorted(maps.Keys(before)) {
-			if !after[name] {
+			if after[name] == nil {
 				t.Errorf("the released metric %s is no longer defined", name)
 			}
 		}
@@ -37,6 +37,8 @@ func TestSource(t *testing.T) {
 		}
 		t.Logf("%d released metrics, %d now", len(before), len(after))
 	})
+
+	t.Run("reference", func(t *testing.T) { checkMetricsReference(t, current) })
 }
 
 // load parses and type-checks all packages of the module in dir.
