@@ -43,14 +43,14 @@ type Cache struct {
 	logger   *slog.Logger
 	progress progress
 
-	mu    sync.Mutex // held while changes of the store are applied, and while kinds come and go: no change falls in between
+	mu    sync.Mutex // serializes applying the store's events with changes to kinds
 	kinds atomic.Pointer[kinds]
 }
 
 // New returns an empty cache. Reads wait until Run has filled it.
 func New(c Config) *Cache {
 	cache := &Cache{store: c.KV, logger: c.Logger}
-	present := &kinds{byRow: map[*registry.Resource]*Kind{}, byPrefix: map[string][]*Kind{}}
+	present := &kinds{byRow: map[*registry.Resource]*Kind{}, byPrefix: map[string][]*Kind{}, retired: map[*registry.Resource]time.Time{}}
 	for _, r := range c.Resources {
 		if r.Prefix != "" { // else nothing is stored, as for bindings
 			present.add(newKind(r, c.KV, &cache.progress))
@@ -88,6 +88,13 @@ const (
 
 // Run fills the cache and follows the store until ctx ends.
 func (c *Cache) Run(ctx context.Context) error {
+	var sweeper sync.WaitGroup
+	defer sweeper.Wait()
+	sweeper.Go(func() {
+		for wait.For(ctx, sweepInterval) {
+			c.sweep()
+		}
+	})
 	loaded, pause := false, firstPause
 	for {
 		began := time.Now()
@@ -102,13 +109,13 @@ func (c *Cache) Run(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return nil
 		}
-		if errors.Is(err, kv.ErrCompacted) { // changes were missed: only a new start helps
+		if errors.Is(err, kv.ErrCompacted) { // events were missed: reload
 			loaded = false
 		}
 		if time.Since(began) > maxPause {
 			pause = firstPause
 		}
-		c.logger.Warn("the cache does not follow the store, trying again", "err", err, "revision", c.Revision(), "in", pause)
+		c.logger.Warn("watch cache lost its watch on the store, retrying", "err", err, "revision", c.Revision(), "in", pause)
 		if !wait.For(ctx, pause) {
 			return nil
 		}
@@ -191,7 +198,7 @@ func (c *Cache) follow(ctx context.Context) error {
 	}
 }
 
-// take applies an answer of the store's watch. changes is empty before and after.
+// take applies a response of the store's watch. changes is empty before and after.
 func (c *Cache) take(resp *kv.WatchResponse, changes map[*Kind][]kv.Event) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -23,7 +23,7 @@ type Event struct {
 	Old    *Object // what it was before; nil if it is new
 }
 
-// shrink makes the states small that the change has left behind.
+// shrink releases the large forms of the revisions that the event has superseded.
 func (e Event) shrink() {
 	if e.Old != nil {
 		e.Old.shrink()
@@ -37,6 +37,7 @@ func (e Event) shrink() {
 const (
 	maxEvents       = 1 << 15
 	maxHistoryBytes = 64 << 20
+	maxIdleBytes    = 1 << 20 // above this, events that are older than sweepInterval are dropped
 )
 
 // freshEvents is how many changes a replaced state stays decoded for. Watchers that keep up have seen it by then.
@@ -53,6 +54,7 @@ type history struct {
 	first  uint64      // the number of events[0]
 	floor  kv.Revision // of the newest change that is no longer here
 	bytes  int
+	swept  uint64 // end() at the last sweep
 }
 
 func (h *history) end() uint64 { return h.first + uint64(len(h.events)) }
@@ -64,16 +66,29 @@ func (h *history) add(e Event) {
 		h.events[i].shrink()
 	}
 	for len(h.events) > h.limit || h.bytes > maxHistoryBytes && len(h.events) > 1 {
-		dropped := &h.events[0]
-		h.bytes -= len(dropped.Object.Value)
-		h.floor = dropped.Object.Revision
-		*dropped = Event{}
-		h.events = h.events[1:]
-		h.first++
+		h.dropOldest()
 	}
 }
 
-// reset forgets everything. The numbers go on, one is left out: whoever waited at the end is now behind.
+// sweep drops the events that were already here at the last sweep, down to maxIdleBytes. Otherwise
+// a burst of large objects would stay in memory until later events push it out.
+func (h *history) sweep() {
+	for h.first < h.swept && h.bytes > maxIdleBytes {
+		h.dropOldest()
+	}
+	h.swept = h.end()
+}
+
+func (h *history) dropOldest() {
+	dropped := &h.events[0]
+	h.bytes -= len(dropped.Object.Value)
+	h.floor = dropped.Object.Revision
+	*dropped = Event{}
+	h.events = h.events[1:]
+	h.first++
+}
+
+// reset drops all events. It skips one number, so that a watcher at the end is now too old.
 func (h *history) reset(floor kv.Revision) {
 	*h = history{limit: h.limit, first: h.end() + 1, floor: floor}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// kinds is all that is cached, at one moment. It never changes.
+// kinds is an immutable snapshot of the set of cached resources.
 type kinds struct {
 	byRow    map[*registry.Resource]*Kind
 	byPrefix map[string][]*Kind               // Resource.Prefix -> kinds; several where one stored kind is served in two versions
@@ -26,25 +26,53 @@ func (k *kinds) add(kind *Kind) {
 	k.byPrefix[r.Prefix] = append(slices.Clip(k.byPrefix[r.Prefix]), kind)
 }
 
-// maxRetired is how long a row is known after it was replaced: longer than a request for one object takes.
-const maxRetired = time.Minute
+func (k *kinds) clone() *kinds {
+	return &kinds{byRow: maps.Clone(k.byRow), byPrefix: maps.Clone(k.byPrefix), retired: maps.Clone(k.retired)}
+}
 
-// ErrEnded ends the watchers of a kind that was replaced. They can go on where they were, with the kind that follows it.
+const (
+	// maxRetired is how long a replaced resource stays known: longer than a request for one object.
+	maxRetired = time.Minute
+	// sweepInterval is how often the cache releases memory that only past requests needed.
+	sweepInterval = time.Minute
+)
+
+// sweep forgets retired resources, and trims the history of the others.
+func (c *Cache) sweep() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	next := c.kinds.Load().clone()
+	for r, since := range next.retired {
+		if time.Since(since) >= maxRetired {
+			delete(next.retired, r)
+			delete(next.byRow, r)
+		}
+	}
+	c.kinds.Store(next)
+	for _, sharing := range next.byPrefix {
+		for _, k := range sharing {
+			k.sweep()
+		}
+	}
+}
+
+func (k *Kind) sweep() {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.history.sweep()
+	k.forgetLocked()
+}
+
+// ErrEnded ends the watchers of a replaced resource. They can resume on its successor.
 var ErrEnded = errors.New("the kind is no longer served in this form")
 
-// Replace lets rows go, and fills the cache for others. Where one follows another, its objects are at hand; the others are read from the store, which must not take long.
+// Replace removes the resources in old and adds those in rows. A successor inherits the objects of
+// its predecessor. Others are read from the store, during which the cache takes no updates.
 func (c *Cache) Replace(ctx context.Context, old, rows []*registry.Resource) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	before := c.kinds.Load()
-	next := &kinds{byRow: maps.Clone(before.byRow), byPrefix: maps.Clone(before.byPrefix), retired: map[*registry.Resource]time.Time{}}
-	for r, since := range before.retired {
-		if time.Since(since) < maxRetired {
-			next.retired[r] = since
-		} else {
-			delete(next.byRow, r)
-		}
-	}
+	next := before.clone()
 	for _, r := range old {
 		next.retired[r] = time.Now()
 		next.byPrefix[r.Prefix] = slices.DeleteFunc(slices.Clone(next.byPrefix[r.Prefix]), func(k *Kind) bool { return k.Resource == r })
@@ -86,7 +114,8 @@ func (k *Kind) load(ctx context.Context, revision kv.Revision) error {
 	return nil
 }
 
-// inherit takes the objects and the history of a kind that is stored at the same place. They are decoded anew, by the rules of the new row.
+// inherit copies the objects and the history of a resource with the same key prefix. They are
+// decoded anew, with the new resource's schema.
 func (k *Kind) inherit(from *Kind) {
 	from.mu.Lock()
 	defer from.mu.Unlock()

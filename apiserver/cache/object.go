@@ -1,12 +1,14 @@
 package cache
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"strconv"
 	"sync"
 	"sync/atomic"
+	"weak"
 
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -17,8 +19,8 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// Object is one state of one API object. It never changes: everybody who lists, watches or reads it shares the decoded form and the encodings,
-// which are made when first needed. All methods are safe from any goroutine.
+// Object is one immutable revision of an API object. All readers share its decoded form and its
+// encodings, which are computed on first use. It is safe for concurrent use.
 type Object struct {
 	Key      string // in the store: /registry/pods/default/web
 	Revision kv.Revision
@@ -33,10 +35,11 @@ type Object struct {
 	made atomic.Pointer[any]
 }
 
-// lazy is a value that the first who needs it makes for all.
+// lazy is a value that is computed by its first user and shared with the others.
 type lazy[T any] struct {
 	atomic.Pointer[outcome[T]]
-	making sync.Mutex
+	making    sync.Mutex               // held while computing; guards transient
+	transient weak.Pointer[outcome[T]] // in place of Pointer, for a value that is too large to keep
 }
 
 type outcome[T any] struct {
@@ -44,21 +47,27 @@ type outcome[T any] struct {
 	err   error
 }
 
-func (l *lazy[T]) get(make func() (T, error)) (T, error) {
+// get returns the value. Unless keep is set, it is shared only until the next garbage collection,
+// which is long enough for the watchers of one event.
+func (l *lazy[T]) get(keep bool, compute func() (T, error)) (T, error) {
 	o := l.Load()
-	if o == nil {
-		l.making.Lock()
-		defer l.making.Unlock()
-		if o = l.Load(); o == nil {
-			o = &outcome[T]{}
-			o.value, o.err = make()
+	if o != nil {
+		return o.value, o.err
+	}
+	l.making.Lock()
+	defer l.making.Unlock()
+	if o = cmp.Or(l.Load(), l.transient.Value()); o == nil {
+		o = &outcome[T]{}
+		if o.value, o.err = compute(); keep {
 			l.Store(o)
+		} else {
+			l.transient = weak.Make(o)
 		}
 	}
 	return o.value, o.err
 }
 
-// NewObject is the object that a key of the store holds. decoded may be nil; else it becomes the object's: the caller must not change it any more.
+// NewObject returns the Object for a stored value. It takes ownership of decoded, which may be nil.
 func NewObject(r *registry.Resource, key string, revision kv.Revision, value []byte, decoded registry.Object) *Object {
 	o := &Object{Key: key, Revision: revision, Value: value, resource: r}
 	if decoded != nil {
@@ -73,7 +82,7 @@ func (o *Object) stamp(obj registry.Object) registry.Object {
 	return obj
 }
 
-// version is a revision as clients see it. What was never written (a dry run) has none.
+// version formats a resourceVersion. The result of a dry run has none.
 func version(r kv.Revision) string {
 	if r == 0 {
 		return ""
@@ -82,7 +91,7 @@ func version(r kv.Revision) string {
 }
 
 // Decoded is the object with its resourceVersion and without its kind and apiVersion. It is shared: read only.
-func (o *Object) Decoded() (registry.Object, error) { return o.decoded.get(o.load) }
+func (o *Object) Decoded() (registry.Object, error) { return o.decoded.get(!o.resource.Large, o.load) }
 
 func (o *Object) load() (registry.Object, error) {
 	obj, err := codec.Load(o.resource, o.Value)
@@ -95,15 +104,16 @@ func (o *Object) load() (registry.Object, error) {
 // cheap reports whether the object may be decoded more than once. A custom one may need a webhook for it.
 func (o *Object) cheap() bool { return o.resource.Unmarshal == nil }
 
-// glance is Decoded for who only makes an encoding of it. That is no reason to keep a form which is several times as large, and all pointers.
-func (o *Object) glance() (registry.Object, error) {
+// decodeOnce is Decoded for callers that only encode the result. It does not keep the decoded form,
+// which is several times as large and full of pointers.
+func (o *Object) decodeOnce() (registry.Object, error) {
 	if o.cheap() && o.decoded.Load() == nil {
 		return o.load()
 	}
 	return o.Decoded()
 }
 
-// shrink lets go of the large forms of a state that is past. Who still needs them makes them again.
+// shrink releases the large forms of an old revision. They are recomputed if needed.
 func (o *Object) shrink() {
 	if o.cheap() {
 		o.decoded.Store(nil)
@@ -112,7 +122,8 @@ func (o *Object) shrink() {
 	}
 }
 
-// Made is what make turns the object into, such as a policy with its expressions read. It is kept as long as this state of the object: make must always give the same.
+// Made memoizes a value derived from the object, such as a policy with compiled expressions. All
+// callers for one resource must pass the same function.
 func (o *Object) Made(make func(registry.Object) any) (any, error) {
 	if made := o.made.Load(); made != nil {
 		return *made, nil
@@ -126,10 +137,10 @@ func (o *Object) Made(make func(registry.Object) any) (any, error) {
 	return made, nil
 }
 
-// JSON is the object as it stands in a list: without kind and apiVersion, beginning with {"metadata".
+// JSON is the object as an item of a list: without kind and apiVersion, beginning with {"metadata".
 func (o *Object) JSON() ([]byte, error) {
-	return o.json.get(func() ([]byte, error) {
-		obj, err := o.glance()
+	return o.json.get(!o.resource.Large, func() ([]byte, error) {
+		obj, err := o.decodeOnce()
 		if err != nil {
 			return nil, err
 		}
@@ -139,8 +150,8 @@ func (o *Object) JSON() ([]byte, error) {
 
 // MetadataJSON is the value of the object's field metadata, which stands beside each row of a table.
 func (o *Object) MetadataJSON() ([]byte, error) {
-	return o.metadata.get(func() ([]byte, error) {
-		obj, err := o.glance()
+	return o.metadata.get(true, func() ([]byte, error) {
+		obj, err := o.decodeOnce()
 		if err != nil {
 			return nil, err
 		}
@@ -148,10 +159,10 @@ func (o *Object) MetadataJSON() ([]byte, error) {
 	})
 }
 
-// Proto is the object's protobuf message as it stands in a list: without an envelope.
+// Proto is the object's protobuf message as an item of a list: without an envelope.
 func (o *Object) Proto() (codec.Spliced, error) {
-	return o.proto.get(func() (codec.Spliced, error) {
-		obj, err := o.glance()
+	return o.proto.get(true, func() (codec.Spliced, error) {
+		obj, err := o.decodeOnce()
 		if err != nil {
 			return codec.Spliced{}, err
 		}
@@ -163,7 +174,7 @@ func (o *Object) Proto() (codec.Spliced, error) {
 	})
 }
 
-// At is the same content as of another revision: what a watcher is told when an object is gone.
+// At returns the same content with another revision, as in the event for a deletion.
 func (o *Object) At(revision kv.Revision) *Object {
 	return &Object{Key: o.Key, Revision: revision, Value: o.Value, resource: o.resource}
 }

@@ -3,8 +3,8 @@
 //
 // The CRD's schema, defaults, CEL rules, subresources and printer columns become the functions of
 // that Resource. They are evaluated by Kubernetes' published libraries, so a CRD has the same
-// meaning here. They are compiled on first use, because clusters often have hundreds of CRDs and
-// use few.
+// meaning here. Clusters often have hundreds of large CRDs and use few, so a schema is loaded and
+// compiled on first use, and released when it is idle.
 //
 // The package does no I/O except for calling conversion webhooks. Package definition watches the
 // cluster's CRDs.
@@ -27,19 +27,46 @@ import (
 
 // Definition is a CustomResourceDefinition that is ready for use.
 type Definition struct {
-	Served []*registry.Resource // a row for each version that is served
-	Stored *registry.Resource   // the row of the version in which the objects are kept. It may be served, too
+	Served []*registry.Resource // one resource for each served version
+	Stored *registry.Resource   // the resource of the storage version, which may also be served
 
+	load      Loader
 	versions  map[string]*kind
 	stored    *kind
 	types     func() (managedfields.TypeConverter, error)
-	converter *converter // nil: versions differ only in name and in which fields they have
+	converter *converter // nil: the conversion strategy is None
 }
 
-// New returns what a definition defines. It must be valid, and have accepted names. call asks the webhook that converts objects from one version to another, if there
-// is one. When it cannot, failed is called: objects that could not be read then are not read again by these rows.
+// Loader returns a whole CRD. The result is not modified.
+type Loader func() (*apiextensionsv1.CustomResourceDefinition, error)
+
+// Summary returns a CRD without its schemas and large metadata, which are nearly all of its size.
+// It suffices for NewLazy, Settle and Established, and shares memory with crd.
+func Summary(crd *apiextensionsv1.CustomResourceDefinition) *apiextensionsv1.CustomResourceDefinition {
+	summary := *crd
+	summary.ManagedFields, summary.Annotations = nil, nil
+	if approval, ok := crd.Annotations[apiextensionsv1.KubeAPIApprovedAnnotation]; ok {
+		summary.Annotations = map[string]string{apiextensionsv1.KubeAPIApprovedAnnotation: approval}
+	}
+	summary.Spec.Versions = slices.Clone(crd.Spec.Versions)
+	for i := range summary.Spec.Versions {
+		summary.Spec.Versions[i].Schema = nil
+	}
+	return &summary
+}
+
+// New is NewLazy for a CRD that stays in memory as a whole.
 func New(crd *apiextensionsv1.CustomResourceDefinition, call Caller, failed func()) *Definition {
-	d := &Definition{versions: map[string]*kind{}}
+	return NewLazy(crd, func() (*apiextensionsv1.CustomResourceDefinition, error) { return crd, nil }, call, failed)
+}
+
+// NewLazy returns the resources of a valid CRD whose names are accepted. crd may be a Summary; load
+// is called whenever a schema is needed.
+//
+// call reaches the conversion webhook, if there is one. If a conversion fails, failed is called:
+// the cache keeps that error, so the caller has to replace the Definition in order to retry.
+func NewLazy(crd *apiextensionsv1.CustomResourceDefinition, load Loader, call Caller, failed func()) *Definition {
+	d := &Definition{load: load, versions: map[string]*kind{}}
 	if c := crd.Spec.Conversion; c != nil && c.Strategy == apiextensionsv1.WebhookConverter && c.Webhook != nil && c.Webhook.ClientConfig != nil {
 		d.converter = newConverter(c.Webhook, call, failed)
 	}
@@ -51,7 +78,6 @@ func New(crd *apiextensionsv1.CustomResourceDefinition, call Caller, failed func
 			definition:       d,
 			version:          v,
 		}
-		k.rules = sync.OnceValues(k.compile)
 		d.versions[v.Name] = k
 		if v.Storage {
 			d.stored = k
@@ -64,7 +90,7 @@ func New(crd *apiextensionsv1.CustomResourceDefinition, call Caller, failed func
 			d.Stored = row
 		}
 		switch {
-		case v.Served && v.Storage: // it comes first: who wants objects in any version gets them without a conversion
+		case v.Served && v.Storage: // first, so that readers of any version need no conversion
 			d.Served = slices.Insert(d.Served, 0, row)
 		case v.Served:
 			d.Served = append(d.Served, row)
@@ -81,12 +107,28 @@ func (d *Definition) Rows() []*registry.Resource {
 	return append(slices.Clone(d.Served), d.Stored)
 }
 
-// kind is one version of what a definition defines.
+// ReleaseIdle frees the compiled schemas that were not used since its last call. They take about
+// six times the size of their JSON, and are compiled again on the next use.
+func (d *Definition) ReleaseIdle() {
+	for _, k := range d.versions {
+		k.mu.Lock()
+		if !k.used {
+			k.compiled = nil
+		}
+		k.used = false
+		k.mu.Unlock()
+	}
+}
+
+// kind is one version of a custom resource.
 type kind struct {
 	schema.GroupVersionKind
 	definition *Definition
 	version    *apiextensionsv1.CustomResourceDefinitionVersion
-	rules      func() (*rules, error)
+
+	mu       sync.Mutex // guards the fields below, and is held while compiling
+	compiled *rules     // nil before the first use and after ReleaseIdle
+	used     bool       // since the last ReleaseIdle
 }
 
 func (k *kind) row(crd *apiextensionsv1.CustomResourceDefinition) *registry.Resource {
@@ -140,7 +182,7 @@ func (k *kind) hasStatus() bool {
 func (k *kind) convert(obj *Object, to *kind) (registry.Object, error) {
 	out := *obj
 	out.APIVersion, out.Kind = to.GroupVersion().String(), to.Kind
-	if to == k || len(obj.Content) == 0 && obj.Name == "" { // somebody only wants to know the type
+	if to == k || len(obj.Content) == 0 && obj.Name == "" { // the caller only wants the type
 		return &out, nil
 	}
 	if k.definition.converter != nil {
@@ -158,7 +200,7 @@ func (k *kind) convert(obj *Object, to *kind) (registry.Object, error) {
 	return &out, nil
 }
 
-// fromStore reads what was stored, perhaps as another version: it gets the defaults of that version.
+// fromStore defaults a stored object by the schema of its stored version, and converts it.
 func (k *kind) fromStore(obj *Object) (registry.Object, error) {
 	stored, err := schema.ParseGroupVersion(obj.APIVersion)
 	was := k.definition.versions[stored.Version]

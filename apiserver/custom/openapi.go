@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"reflect"
 
+	structural "k8s.io/apiextensions-apiserver/pkg/apiserver/schema"
 	openapiv2 "k8s.io/apiextensions-apiserver/pkg/controller/openapi/v2"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/managedfields"
@@ -12,14 +13,18 @@ import (
 	"github.com/xebec-io/xebec/apiserver/openapi"
 )
 
-// openAPI describes the kind to clients. Nil schema: anything may be in it.
+// openAPI returns the kind's schema for a version of OpenAPI. It is built anew for each call.
 func (k *kind) openAPI(version int) *spec.Schema {
 	anything := &spec.Schema{SchemaProps: spec.SchemaProps{Type: spec.StringOrArray{"object"}}}
-	rules, err := k.rules()
-	if err != nil || rules.schema == nil {
+	props, err := k.loadSchema()
+	if err != nil || props == nil {
 		return anything
 	}
-	schema := rules.schema.Unfold()
+	schema, err := structural.NewStructural(props)
+	if err != nil {
+		return anything // requests for the resource report the error
+	}
+	schema = schema.Unfold()
 	if version == 2 {
 		if schema.XPreserveUnknownFields {
 			return anything // kubectl would take a list of fields for all of them
@@ -41,7 +46,7 @@ func addMeta(s *spec.Schema) {
 	s.SetProperty("metadata", *openapi.Reference(metav1.ObjectMeta{}).WithDescription(objectDoc["metadata"]))
 }
 
-// addEmbedded does it for the objects within an object.
+// addEmbedded adds them to embedded resources.
 func addEmbedded(s *spec.Schema, version int) {
 	if s == nil {
 		return
@@ -71,9 +76,6 @@ func addEmbedded(s *spec.Schema, version int) {
 func (d *Definition) mergeTypes() (managedfields.TypeConverter, error) {
 	models := openapi.Models(reflect.TypeFor[metav1.ObjectMeta]())
 	for _, k := range d.versions {
-		if _, err := k.rules(); err != nil {
-			return nil, err
-		}
 		schema := k.openAPI(3)
 		schema.AddExtension("x-kubernetes-group-version-kind", []any{map[string]any{"group": k.Group, "version": k.Version, "kind": k.Kind}})
 		models[openapi.ModelName(k.GroupVersionKind)] = schema

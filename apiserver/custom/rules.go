@@ -3,6 +3,7 @@ package custom
 import (
 	"fmt"
 
+	"k8s.io/apiextensions-apiserver/pkg/apihelpers"
 	"k8s.io/apiextensions-apiserver/pkg/apis/apiextensions"
 	apiextensionsv1 "k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/v1"
 	structural "k8s.io/apiextensions-apiserver/pkg/apiserver/schema"
@@ -17,28 +18,65 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// rules are what a version's schema says, compiled.
+// rules is the compiled schema of a version.
 type rules struct {
 	schema        *structural.Structural
 	whole, status schemavalidation.SchemaValidator // status is nil if the schema has none
 	cel           *cel.Validator                   // nil without rules in CEL
 }
 
-// compile fails only for definitions that validation would not let in.
+// rules returns the compiled schema. It fails only for a CRD that validation would have rejected.
+func (k *kind) rules() (_ *rules, err error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.used = true; k.compiled == nil {
+		k.compiled, err = k.compile()
+	}
+	return k.compiled, err
+}
+
+// loadSchema returns a private copy of the version's schema, or nil if it has none.
+func (k *kind) loadSchema() (*apiextensions.JSONSchemaProps, error) {
+	crd, err := k.definition.load()
+	if err != nil {
+		return nil, err
+	}
+	s, err := apihelpers.GetSchemaForVersion(crd, k.Version)
+	if err != nil || s == nil || s.OpenAPIV3Schema == nil {
+		return nil, err
+	}
+	props := &apiextensions.JSONSchemaProps{}
+	return props, apiextensionsv1.Convert_v1_JSONSchemaProps_To_apiextensions_JSONSchemaProps(s.OpenAPIV3Schema, props, nil)
+}
+
+// dropDescriptions removes what only the OpenAPI documents need.
+func dropDescriptions(s *apiextensions.JSONSchemaProps) {
+	if s == nil {
+		return
+	}
+	s.Description = ""
+	for name, property := range s.Properties {
+		dropDescriptions(&property)
+		s.Properties[name] = property
+	}
+	if s.Items != nil {
+		dropDescriptions(s.Items.Schema)
+	}
+	if s.AdditionalProperties != nil {
+		dropDescriptions(s.AdditionalProperties.Schema)
+	}
+}
+
 func (k *kind) compile() (*rules, error) {
 	r := &rules{}
-	var props *apiextensions.JSONSchemaProps
-	if s := k.version.Schema; s != nil && s.OpenAPIV3Schema != nil {
-		props = &apiextensions.JSONSchemaProps{}
-		if err := apiextensionsv1.Convert_v1_JSONSchemaProps_To_apiextensions_JSONSchemaProps(s.OpenAPIV3Schema, props, nil); err != nil {
-			return nil, fmt.Errorf("read the schema of %s: %w", k.GroupVersionKind, err)
-		}
-		var err error
-		if r.schema, err = structural.NewStructural(props); err != nil {
-			return nil, fmt.Errorf("read the schema of %s: %w", k.GroupVersionKind, err)
-		}
+	props, err := k.loadSchema()
+	if err == nil {
+		dropDescriptions(props)
+		r.schema, err = structural.NewStructural(props)
 	}
-	var err error
+	if err != nil {
+		return nil, fmt.Errorf("read the schema of %s: %w", k.GroupVersionKind, err)
+	}
 	if r.whole, _, err = schemavalidation.NewSchemaValidator(props); err != nil {
 		return nil, fmt.Errorf("compile the schema of %s: %w", k.GroupVersionKind, err)
 	}
@@ -53,7 +91,7 @@ func (k *kind) compile() (*rules, error) {
 	return r, nil
 }
 
-// prune takes out what the schema does not have, and reports its paths to unknown if that is not nil.
+// prune removes the fields that the schema lacks, and reports their paths to unknown if it is set.
 func (r *rules) prune(content map[string]any, unknown func(path string)) {
 	options := structural.UnknownFieldPathOptions{TrackUnknownFieldPaths: unknown != nil}
 	paths := pruning.PruneWithOptions(content, r.schema, true, options)
@@ -69,7 +107,7 @@ func (r *rules) fillIn(content map[string]any) { defaulting.Default(content, r.s
 func (k *kind) fillIn(obj *Object) {
 	rules, err := k.rules()
 	if err != nil {
-		return // validation says so
+		return // validation reports it
 	}
 	if obj.Content == nil {
 		obj.Content = map[string]any{}

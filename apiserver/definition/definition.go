@@ -12,6 +12,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -40,23 +41,33 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// Keeper keeps the table as the definitions want it.
+// Keeper is the CRD controller.
 type Keeper struct {
 	Config
 	row *registry.Resource // of the definitions themselves; nil if they are not served
 
 	mu   sync.Mutex // guards what follows, and the table's custom rows
-	seen string     // the state of the definitions that the table shows
+	seen string     // id of the snapshot that the table reflects
 	kept map[types.UID]*entry
 
 	broken chan struct{} // gets a value when an entry is broken
 }
 
-// entry is a definition whose kind is served.
+// entry is a CRD whose resources are served.
 type entry struct {
-	crd *apiextensionsv1.CustomResourceDefinition
+	crd *apiextensionsv1.CustomResourceDefinition // a custom.Summary
 	*custom.Definition
-	broken atomic.Bool // its webhook has failed: rows that have not seen it have to take over
+	object atomic.Pointer[cache.Object] // the latest revision with the same spec
+	broken atomic.Bool                  // its conversion webhook has failed, so it must be replaced
+}
+
+// load implements custom.Loader.
+func (e *entry) load() (*apiextensionsv1.CustomResourceDefinition, error) {
+	obj, err := e.object.Load().Decoded()
+	if err != nil {
+		return nil, err
+	}
+	return obj.(*apiextensionsv1.CustomResourceDefinition), nil
 }
 
 // New returns a Keeper for the definitions in the cache.
@@ -65,7 +76,7 @@ func New(c Config) *Keeper {
 	return &Keeper{Config: c, row: row, kept: map[types.UID]*entry{}, broken: make(chan struct{}, 1)}
 }
 
-// Refresh brings the table to what the store has now.
+// Refresh updates the table from the current state of the store.
 func (k *Keeper) Refresh(ctx context.Context) error {
 	if k.row == nil {
 		return nil
@@ -76,7 +87,7 @@ func (k *Keeper) Refresh(ctx context.Context) error {
 	return k.follow(ctx)
 }
 
-// Run does all this whenever a definition changes, until ctx ends.
+// Run reconciles CRDs whenever one changes, until ctx ends.
 func (k *Keeper) Run(ctx context.Context) error {
 	if k.row == nil || k.Cache.Wait(ctx, 1) != nil {
 		return nil
@@ -87,7 +98,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 		k.watch(ctx, func() {
 			select {
 			case changed <- struct{}{}:
-			default: // it will look anyway
+			default: // a signal is already pending
 			}
 		})
 		return nil
@@ -96,13 +107,32 @@ func (k *Keeper) Run(ctx context.Context) error {
 		k.clean(ctx, changed)
 		return nil
 	})
+	g.Go(func() error {
+		for wait.For(ctx, idleSchemas) {
+			k.releaseIdle()
+		}
+		return nil
+	})
 	return g.Wait()
 }
 
-// afterError is the pause before something that failed is tried again.
+// idleSchemas is the interval of releaseIdle. A compiled schema is released one to two intervals
+// after its last use.
+const idleSchemas = time.Minute
+
+func (k *Keeper) releaseIdle() {
+	k.mu.Lock()
+	entries := slices.Collect(maps.Values(k.kept))
+	k.mu.Unlock()
+	for _, e := range entries {
+		e.ReleaseIdle()
+	}
+}
+
+// afterError is the delay before a retry.
 const afterError = 200 * time.Millisecond
 
-// afterBreak is the pause before objects are converted again that a webhook could not convert.
+// afterBreak is the delay before failed webhook conversions are retried.
 const afterBreak = time.Second
 
 func (k *Keeper) watch(ctx context.Context, changed func()) {
@@ -116,7 +146,7 @@ func (k *Keeper) watch(ctx context.Context, changed func()) {
 		}
 		changed()
 		if err != nil && ctx.Err() == nil {
-			k.Logger.Warn("a custom resource definition is not served as it should be, trying again", "err", err)
+			k.Logger.Warn("CRD controller failed to reconcile, retrying", "err", err)
 			wait.For(ctx, afterError)
 			continue
 		}
@@ -144,47 +174,55 @@ func (k *Keeper) watch(ctx context.Context, changed func()) {
 	}
 }
 
-// definitions returns all of them as the cache has them, and a name for this state.
-func (k *Keeper) definitions() ([]*apiextensionsv1.CustomResourceDefinition, string, error) {
+// snapshot is all CRDs in the cache at one moment.
+type snapshot struct {
+	crds    []*apiextensionsv1.CustomResourceDefinition // as custom.Summary
+	objects []*cache.Object                             // in the same order
+	id      string                                      // changes whenever a CRD does
+}
+
+func (k *Keeper) snapshot() (s snapshot, err error) {
 	kind := k.Cache.Kind(k.row)
 	state := kind.State()
-	var all []*apiextensionsv1.CustomResourceDefinition
-	var err error
 	state.Range(kind.Prefix, "", func(o *cache.Object) bool {
-		var obj registry.Object
-		if obj, err = o.Decoded(); err == nil {
-			all = append(all, obj.(*apiextensionsv1.CustomResourceDefinition))
+		var summary any
+		summary, err = o.Made(func(obj registry.Object) any { return custom.Summary(obj.(*apiextensionsv1.CustomResourceDefinition)) })
+		if err == nil {
+			s.crds, s.objects = append(s.crds, summary.(*apiextensionsv1.CustomResourceDefinition)), append(s.objects, o)
 		}
 		return err == nil
 	})
-	return all, fmt.Sprint(state.Since, len(all)), err
+	s.id = fmt.Sprint(state.Since, len(s.crds))
+	return s, err
 }
 
-// follow brings the table to what the cache has.
+// follow updates the table from the cache.
 func (k *Keeper) follow(ctx context.Context) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	all, state, err := k.definitions()
-	if err != nil || state == k.seen {
+	now, err := k.snapshot()
+	if err != nil || now.id == k.seen {
 		return err
 	}
 	var old, rows, oldServed, served []*registry.Resource
 	kept := map[types.UID]*entry{}
-	for _, crd := range all {
+	for i, crd := range now.crds {
 		if !custom.Established(crd) {
 			continue
 		}
 		before := k.kept[crd.UID]
 		if before != nil && same(before.crd, crd) && !before.broken.Load() {
+			before.object.Store(now.objects[i])
 			kept[crd.UID] = before
 			continue
 		}
 		e := &entry{crd: crd}
-		e.Definition = custom.New(crd, k.Call, func() {
+		e.object.Store(now.objects[i])
+		e.Definition = custom.NewLazy(crd, e.load, k.Call, func() {
 			e.broken.Store(true)
 			select {
 			case k.broken <- struct{}{}:
-			default: // it is known that something is
+			default: // a signal is already pending
 			}
 		})
 		kept[crd.UID] = e
@@ -201,7 +239,7 @@ func (k *Keeper) follow(ctx context.Context) error {
 		}
 		k.Table.Replace(oldServed, served)
 	}
-	k.kept, k.seen = kept, state
+	k.kept, k.seen = kept, now.id
 	return nil
 }
 
@@ -211,12 +249,13 @@ func same(a, b *apiextensionsv1.CustomResourceDefinition) bool {
 		semantic.Equal(a.Status.AcceptedNames, b.Status.AcceptedNames)
 }
 
-// settle writes the status of the definitions that have got new names, or lost some.
+// settle updates the accepted names and conditions in the status of CRDs.
 func (k *Keeper) settle(ctx context.Context) error {
-	all, _, err := k.definitions()
+	s, err := k.snapshot()
 	if err != nil {
 		return err
 	}
+	all := s.crds
 	var failed []error
 	for _, crd := range all {
 		wanted := crd.DeepCopy()
@@ -262,13 +301,13 @@ func (k *Keeper) stored(uid types.UID) *registry.Resource {
 	return nil
 }
 
-// deleted returns the definitions that wait for their objects to go.
+// deleted returns the terminating CRDs whose custom resources must be deleted.
 func (k *Keeper) deleted() []*apiextensionsv1.CustomResourceDefinition {
-	all, _, err := k.definitions()
+	s, err := k.snapshot()
 	if err != nil {
-		return nil // watch says so
+		return nil // watch logs it
 	}
-	return slices.DeleteFunc(all, func(crd *apiextensionsv1.CustomResourceDefinition) bool {
+	return slices.DeleteFunc(s.crds, func(crd *apiextensionsv1.CustomResourceDefinition) bool {
 		return crd.DeletionTimestamp == nil || !slices.Contains(crd.Finalizers, apiextensionsv1.CustomResourceCleanupFinalizer)
 	})
 }

@@ -27,9 +27,15 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// Handler serves /api, /apis and what is below them down to a group and version. The documents are made anew when the table has changed.
+// Handler serves /api, /apis and the paths below them down to a group and version. The documents
+// are rebuilt on the first request after the table has changed.
 func Handler(table *registry.Table) (http.Handler, error) {
 	h := &handler{table: table}
+	table.Subscribe(func(*registry.View) {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		h.made = nil // its view refers to removed resources
+	})
 	_, err := h.current()
 	return h, err
 }
@@ -70,7 +76,7 @@ func (h *handler) current() (*documents, error) {
 	return d, nil
 }
 
-// document is an answer in each form that it may be asked for in.
+// document is a response in each of its encodings.
 type document struct {
 	json, protobuf []byte
 	etag           string
@@ -79,7 +85,7 @@ type document struct {
 const (
 	jsonType     = "application/json"
 	protobufType = "application/vnd.kubernetes.protobuf"
-	// aggregatedAs is what follows the type where a client asks for the aggregated form, and in the answer.
+	// aggregatedAs is the media type's parameters for aggregated discovery.
 	aggregatedAs = ";g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
 )
 
@@ -156,7 +162,7 @@ func negotiate(accept string, mayAggregate bool) (contentType string, aggregated
 	return jsonType, false
 }
 
-// apiGroup is the resources of a group, by version: those of the table's order first, and the ones that users define from the most stable to the least.
+// apiGroup is the resources of a group by version, from the most stable version to the least.
 type apiGroup struct {
 	name     string
 	versions []*apiVersion

@@ -3,94 +3,22 @@
 // prints them, and `kubectl apply` uses them to find the merge strategy of lists and whether the
 // server validates fields.
 //
-// The documents are built on first use, because they take time and several megabytes and many
-// servers never get a request for them.
+// A document is built on its first request, and only its compressed bytes are kept. The Go values
+// from which it is encoded take ten times the size of its JSON.
 package openapi
 
 import (
-	"crypto/rand"
-	"net/http"
 	"reflect"
 	"slices"
 	"strings"
-	"sync"
 
 	"k8s.io/apimachinery/pkg/runtime/schema"
-	"k8s.io/kube-openapi/pkg/cached"
-	"k8s.io/kube-openapi/pkg/handler"
-	"k8s.io/kube-openapi/pkg/handler3"
 	"k8s.io/kube-openapi/pkg/openapiconv"
 	"k8s.io/kube-openapi/pkg/spec3"
 	"k8s.io/kube-openapi/pkg/validation/spec"
 
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
-
-// Handler serves /openapi/v2, /openapi/v3 and what is below that.
-func Handler(table *registry.Table) http.Handler { return &documents{table: table} }
-
-// documents follow the table: those of versions whose rows have changed are made anew.
-type documents struct {
-	table *registry.Table
-
-	mu   sync.Mutex // guards everything below
-	seen *registry.View
-	rows map[schema.GroupVersion][]*registry.Resource
-	v2   http.Handler
-	v3   *handler3.OpenAPIService
-}
-
-// ServeHTTP implements http.Handler.
-func (d *documents) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	v2, v3 := d.current()
-	switch path := strings.TrimSuffix(r.URL.Path, "/"); {
-	case path == "/openapi/v2":
-		v2.ServeHTTP(w, r)
-	case path == "/openapi/v3":
-		v3.HandleDiscovery(w, r)
-	case strings.HasPrefix(path, "/openapi/v3/"):
-		v3.HandleGroupVersion(w, r)
-	default:
-		http.NotFound(w, r)
-	}
-}
-
-func (d *documents) current() (http.Handler, *handler3.OpenAPIService) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	view := d.table.View()
-	if d.seen == view {
-		return d.v2, d.v3
-	}
-	d.seen = view
-	local := slices.DeleteFunc(slices.Clone(view.Rows), func(r *registry.Resource) bool { return r.Remote })
-	all := http.NewServeMux()
-	handler.NewOpenAPIServiceLazy(once(func() (*spec.Swagger, error) {
-		document, _, err := describe(local, 2)
-		return document, err
-	})).RegisterOpenAPIVersionedService("/openapi/v2", all)
-	d.v2 = all
-
-	if d.v3 == nil {
-		d.v3 = handler3.NewOpenAPIService()
-	}
-	now := map[schema.GroupVersion][]*registry.Resource{}
-	for _, r := range local {
-		now[r.GroupVersion()] = append(now[r.GroupVersion()], r)
-	}
-	for version, rows := range now {
-		if !slices.Equal(rows, d.rows[version]) {
-			d.v3.UpdateGroupVersionLazy(root(version)[1:], once(func() (*spec3.OpenAPI, error) { return describeV3(rows) }))
-		}
-	}
-	for version := range d.rows {
-		if now[version] == nil {
-			d.v3.DeleteGroupVersion(root(version)[1:])
-		}
-	}
-	d.rows = now
-	return d.v2, d.v3
-}
 
 func describeV3(rows []*registry.Resource) (*spec3.OpenAPI, error) {
 	document, choices, err := describe(rows, 3)
@@ -104,15 +32,6 @@ func describeV3(rows []*registry.Resource) (*spec3.OpenAPI, error) {
 	return converted, nil
 }
 
-// once makes a document when it is first asked for. The library keeps the bytes of the one that it replaces unless their
-// etags differ. Clients get another etag, which is computed from the bytes.
-func once[T any](make func() (T, error)) cached.Value[T] {
-	return cached.Once(cached.Func(func() (T, string, error) {
-		document, err := make()
-		return document, rand.Text(), err
-	}))
-}
-
 // root is the path that the resources of a group and version are below.
 func root(v schema.GroupVersion) string {
 	if v.Group == "" {
@@ -121,7 +40,8 @@ func root(v schema.GroupVersion) string {
 	return "/apis/" + v.Group + "/" + v.Version
 }
 
-// describe makes the document of some resources for a version of OpenAPI, in the form of version 2, and the definitions that are different in version 3.
+// describe builds the document of some resources for a version of OpenAPI. The result has the form
+// of version 2; choices are the definitions that only version 3 can express.
 func describe(resources []*registry.Resource, version int) (_ *spec.Swagger, choices map[string]spec.Schema, _ error) {
 	types := newTypes()
 	types.version = version
@@ -166,7 +86,7 @@ func Models(goTypes ...reflect.Type) map[string]*spec.Schema {
 	return models
 }
 
-// ModelName is how the definition of a kind is called that users define: com.example.v1.Widget.
+// ModelName is the name of a custom kind's definition, such as com.example.v1.Widget.
 func ModelName(kind schema.GroupVersionKind) string {
 	parts := strings.Split(kind.Group, ".")
 	slices.Reverse(parts)

@@ -108,6 +108,9 @@ func (r *routes) object() spec.Schema {
 		return r.types.of(reflect.TypeOf(r.New()))
 	}
 	kind := r.GroupVersion().WithKind(r.Kind)
+	if _, ok := r.types.definitions[ModelName(kind)]; ok { // a custom schema is expensive to build
+		return *spec.RefSchema("#/definitions/" + ModelName(kind))
+	}
 	s := r.Schema(r.types.version)
 	s.AddExtension(kindKey, []any{kindExtension(kind)})
 	r.types.of(reflect.TypeFor[metav1.ObjectMeta]())

@@ -41,53 +41,58 @@ type Part struct {
 	Subresource string
 }
 
-// managerKey is a part of a kind by the rules that the row has.
+// managerKey identifies a field manager. A changed CRD has a new row, and so a new manager.
 type managerKey struct {
 	row  *registry.Resource // nil for a Scale
 	part Part
 }
 
-// bookkeeper is the library as it is set up for one part.
-type bookkeeper struct {
+// fieldManager is the library's field manager for one resource or subresource.
+type fieldManager struct {
 	*managedfields.FieldManager
 	types managedfields.TypeConverter
 }
 
-// Ledger keeps the accounts. All methods may be called from any goroutine.
+// Ledger maintains the managedFields of objects. It is safe for concurrent use.
 type Ledger struct {
 	versions versions
-	types    func() managedfields.TypeConverter // reading the schema takes a while: it is done when first needed
+	types    func() managedfields.TypeConverter // lazy, because parsing the schema is slow
 
 	mu       sync.Mutex // guards managers
-	managers map[managerKey]*bookkeeper
+	managers map[managerKey]*fieldManager
 
 	creations, changes *memory
 }
 
 // New returns a Ledger for the objects of the table's kinds.
 func New(table *registry.Table) *Ledger {
-	return &Ledger{
+	l := &Ledger{
 		versions:  versions{Scheme: scheme.Scheme, table: table},
 		types:     sync.OnceValue(func() managedfields.TypeConverter { return applyconfigurations.NewTypeConverter(scheme.Scheme) }),
-		managers:  map[managerKey]*bookkeeper{},
+		managers:  map[managerKey]*fieldManager{},
 		creations: newMemory(),
 		changes:   newMemory(),
 	}
+	table.Subscribe(func(view *registry.View) {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		maps.DeleteFunc(l.managers, func(k managerKey, _ *fieldManager) bool { return k.row != nil && !view.Has(k.row) })
+	})
+	return l
 }
 
-// Prepare does beforehand what would make the first change slow.
+// Prepare parses the built-in schema, which would otherwise slow down the first write.
 func (l *Ledger) Prepare() { l.types() }
 
-func (l *Ledger) manager(p Part) (*bookkeeper, error) {
-	view := l.versions.table.View()
-	key := managerKey{view.Kind(p.GroupVersionKind), p}
+func (l *Ledger) manager(p Part) (*fieldManager, error) {
+	key := managerKey{l.versions.table.View().Kind(p.GroupVersionKind), p}
 	l.mu.Lock()
 	m := l.managers[key]
 	l.mu.Unlock()
 	if m != nil {
 		return m, nil
 	}
-	// The types of a large custom kind take a while. Other kinds do not wait for them; who needs the same ones now makes them as well.
+	// The lock is not held, so that other kinds do not wait for the types of a large custom kind.
 	var types managedfields.TypeConverter
 	if p.Kind == "Scale" { // no apply configuration has it; it has no lists either, so that its schema follows from the object
 		types = managedfields.NewDeducedTypeConverter()
@@ -103,14 +108,15 @@ func (l *Ledger) manager(p Part) (*bookkeeper, error) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	maps.DeleteFunc(l.managers, func(k managerKey, _ *bookkeeper) bool { return k.row != nil && !view.Has(k.row) })
-	m = &bookkeeper{library, types}
-	l.managers[key] = m
+	m = &fieldManager{library, types}
+	if key.row == nil || l.versions.table.View().Has(key.row) { // it may have been removed meanwhile
+		l.managers[key] = m
+	}
 	return m, nil
 }
 
-// Update books the difference between old (nil: there was nothing) and obj on a manager. An object that the schema does not fit keeps the account that it
-// had, as in Kubernetes: it is not refused for that.
+// Update makes manager the owner of the fields in which obj differs from old, which is nil for a
+// create. As in Kubernetes, an object that does not fit the schema keeps its managedFields.
 func (l *Ledger) Update(p Part, old, obj registry.Object, manager string) {
 	obj.GetObjectKind().SetGroupVersionKind(p.GroupVersionKind)
 	defer obj.GetObjectKind().SetGroupVersionKind(schema.GroupVersionKind{})
@@ -127,20 +133,20 @@ func (l *Ledger) Update(p Part, old, obj registry.Object, manager string) {
 		return
 	}
 	key := occasion{p, shape}
-	account, known := l.creations.get(key)
+	entries, known := l.creations.get(key)
 	if !known {
 		l.compare(p, nil, obj, manager)
 		l.creations.put(key, slices.Clone(obj.GetManagedFields()))
 		return
 	}
-	account = slices.Clone(account)
-	for i := range account { // there is one, unless the object says nothing
-		account[i].Manager, account[i].Time = manager, new(metav1.Now())
+	entries = slices.Clone(entries)
+	for i := range entries { // there is one, unless the object says nothing
+		entries[i].Manager, entries[i].Time = manager, new(metav1.Now())
 	}
-	obj.SetManagedFields(account)
+	obj.SetManagedFields(entries)
 }
 
-// compare is the long way of Update, for objects that say their kind.
+// compare is the slow path of Update. obj must have its kind set.
 func (l *Ledger) compare(p Part, old, obj registry.Object, manager string) {
 	before, err := l.named(p, old)
 	if err != nil {
@@ -155,8 +161,8 @@ func (l *Ledger) compare(p Part, old, obj registry.Object, manager string) {
 	}
 }
 
-// Apply returns old (nil: there is nothing) with what a manager wants to be in it. Where that belongs to others, the error is a conflict that names them,
-// unless he takes it by force.
+// Apply is server-side apply: it merges a manager's configuration into old, which may be nil.
+// Without force, changing another manager's fields is a Conflict error that names the owners.
 func (l *Ledger) Apply(p Part, old registry.Object, wish map[string]any, manager string, force bool) (registry.Object, error) {
 	before, err := l.named(p, old)
 	if err != nil {
@@ -178,7 +184,7 @@ func (l *Ledger) Apply(p Part, old registry.Object, wish map[string]any, manager
 	return obj, nil
 }
 
-// named is an object that says its kind: a new one for nil.
+// named returns obj with its kind set, or an empty object for nil.
 func (l *Ledger) named(p Part, obj registry.Object) (registry.Object, error) {
 	if obj == nil {
 		fresh, err := l.versions.New(p.GroupVersionKind)
@@ -190,7 +196,8 @@ func (l *Ledger) named(p Part, obj registry.Object) (registry.Object, error) {
 	return registry.Named(obj, p.GroupVersionKind), nil
 }
 
-// Settle takes back new times in the account of an object that is otherwise as it was, so that a change that changes nothing writes nothing.
+// Settle reverts the timestamps in managedFields if nothing else has changed, so that a no-op
+// update writes nothing.
 func Settle(obj, old registry.Object) {
 	now, before := obj.GetManagedFields(), old.GetManagedFields()
 	moved := false
@@ -214,7 +221,7 @@ type versions struct {
 	table *registry.Table
 }
 
-// New returns an empty object that says its kind.
+// New returns an empty object with its kind set.
 func (v versions) New(kind schema.GroupVersionKind) (runtime.Object, error) {
 	if row := v.table.View().Kind(kind); row != nil {
 		obj := row.New()

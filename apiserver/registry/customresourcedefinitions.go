@@ -20,7 +20,8 @@ import (
 	"github.com/xebec-io/xebec/api/scheme"
 )
 
-// A definition gives users a kind of their own. What it means is in package custom; here it is an object like others. Its rules are long, and those of the published library.
+// customResourceDefinitions stores CRDs, with the validation of Kubernetes' library. Package custom
+// serves the resources that they define.
 func customResourceDefinitions() *Resource {
 	return &Resource{
 		Group: apiextensionsv1.GroupName, Version: "v1", Kind: "CustomResourceDefinition", Name: "customresourcedefinitions", Singular: "customresourcedefinition",
@@ -29,6 +30,7 @@ func customResourceDefinitions() *Resource {
 		New:            func() Object { return &apiextensionsv1.CustomResourceDefinition{} },
 		NewList:        func() runtime.Object { return &apiextensionsv1.CustomResourceDefinitionList{} },
 		BareFinalizers: true,
+		Large:          true,
 		Types: func() (managedfields.TypeConverter, error) {
 			return applyconfiguration.NewTypeConverter(scheme.Scheme), nil
 		},
@@ -66,7 +68,8 @@ func customResourceDefinitions() *Resource {
 	}
 }
 
-// rememberStored keeps the list of versions in which objects may be stored: the present one, and those before it until somebody has migrated the objects.
+// rememberStored adds the storage version to status.storedVersions. Earlier versions stay listed
+// until the objects have been migrated.
 func rememberStored(d *apiextensionsv1.CustomResourceDefinition) {
 	for _, v := range d.Spec.Versions {
 		if v.Storage && !slices.Contains(d.Status.StoredVersions, v.Name) {
@@ -84,7 +87,8 @@ func validateDefinition(d, old *apiextensionsv1.CustomResourceDefinition) field.
 	})
 }
 
-// checkDefinitions calls a rule of the library, which wants its own types and checks the metadata, too: what the machinery says about that is left out here.
+// checkDefinitions calls a validation function of the library, which takes internal types. It drops
+// the errors about metadata, which package write reports for every kind.
 func checkDefinitions(d, old *apiextensionsv1.CustomResourceDefinition, rule func(_ context.Context, d, old *apiextensions.CustomResourceDefinition) field.ErrorList) field.ErrorList {
 	var now, before apiextensions.CustomResourceDefinition
 	for to, from := range map[*apiextensions.CustomResourceDefinition]*apiextensionsv1.CustomResourceDefinition{&now: d, &before: old} {
@@ -102,7 +106,7 @@ func checkDefinitions(d, old *apiextensionsv1.CustomResourceDefinition, rule fun
 	})
 }
 
-// definitionWarnings are about what a definition says and nobody acts upon.
+// definitionWarnings reports the parts of a CRD's schema that have no effect.
 func definitionWarnings(d, old *apiextensionsv1.CustomResourceDefinition) (warnings []string) {
 	var known []string
 	if old != nil {

@@ -130,6 +130,9 @@ type Resource struct {
 	CreateOnUpdate, RequireVersion bool
 	// ReturnDeleted answers a deletion with the object instead of a Status.
 	ReturnDeleted bool
+	// Large marks a kind whose objects take megabytes when decoded and are seldom read. The watch
+	// cache keeps only their stored bytes, and decodes them on demand.
+	Large bool
 	// Expire removes objects this long after their last change (events: an hour). 0: never.
 	Expire time.Duration
 	// Index is the field selector that many watchers use, each with one value ("spec.nodeName"). They are woken only by what concerns them.

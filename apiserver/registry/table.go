@@ -8,15 +8,17 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 )
 
-// Table is what is served at the moment: the built-in kinds, and after them those that users define, which come and go. All methods may be called from any goroutine.
+// Table is the set of served resources: the built-in ones, followed by custom and aggregated ones,
+// which come and go. It is safe for concurrent use.
 type Table struct {
-	mu   sync.Mutex // held by who changes the table
-	view atomic.Pointer[View]
+	mu          sync.Mutex // serializes changes and guards subscribers
+	subscribers []func(*View)
+	view        atomic.Pointer[View]
 }
 
-// View is the table at one moment. It never changes.
+// View is an immutable snapshot of the table.
 type View struct {
-	// Rows are all rows, with the remote ones. They are only found here.
+	// Rows are all resources. Aggregated (remote) ones are not found by the lookup methods.
 	Rows       []*Resource
 	byResource map[schema.GroupVersionResource]*Resource
 	byKind     map[schema.GroupVersionKind]*Resource
@@ -32,7 +34,7 @@ func NewTable(rows []*Resource) *Table {
 
 func newView(rows []*Resource) *View {
 	v := &View{Rows: rows, byResource: map[schema.GroupVersionResource]*Resource{}, byKind: map[schema.GroupVersionKind]*Resource{}, byName: map[schema.GroupResource]*Resource{}}
-	for _, r := range rows { // of two that claim one name, the first has it
+	for _, r := range rows { // if two have the same name, the first wins
 		if r.Remote {
 			continue
 		}
@@ -64,10 +66,23 @@ func (v *View) Kind(kind schema.GroupVersionKind) *Resource { return v.byKind[ki
 // Has reports whether a row is in the table.
 func (v *View) Has(r *Resource) bool { return v.byResource[r.GroupVersion().WithResource(r.Name)] == r }
 
-// Replace takes rows out and puts others in, at once.
+// Subscribe calls f with the current view, and with each new one before Replace returns. Caches use
+// it to release what they hold for removed resources. f must be quick and must not call Replace.
+func (t *Table) Subscribe(f func(*View)) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.subscribers = append(t.subscribers, f)
+	f(t.View())
+}
+
+// Replace atomically removes the resources in old and adds those in rows.
 func (t *Table) Replace(old, rows []*Resource) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	kept := slices.DeleteFunc(slices.Clone(t.View().Rows), func(r *Resource) bool { return slices.Contains(old, r) })
-	t.view.Store(newView(append(kept, rows...)))
+	view := newView(append(kept, rows...))
+	t.view.Store(view)
+	for _, f := range t.subscribers {
+		f(view)
+	}
 }
