@@ -3,6 +3,8 @@ package apiserver_test
 import (
 	"context"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -13,8 +15,12 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/apiserver"
 	"github.com/xebec-io/xebec/apiserver/apitest"
+	"github.com/xebec-io/xebec/apiserver/authn"
+	"github.com/xebec-io/xebec/apiserver/storage"
+	"github.com/xebec-io/xebec/apiserver/storage/storagetest"
 	"github.com/xebec-io/xebec/etcd/etcdtest"
 )
 
@@ -136,5 +142,86 @@ func TestQuotaOnThreeMasters(t *testing.T) {
 	}
 	if len(list.Items) != allowed || created.Load() != allowed || used(t, ctx, masters[2]) != fmt.Sprint("configmaps=", allowed) {
 		t.Errorf("there are %d objects, %d creations succeeded, the quota has %s; %d are allowed", len(list.Items), created.Load(), used(t, ctx, masters[2]), allowed)
+	}
+}
+
+// laggingStore is a store whose watches deliver nothing between pause and resume.
+type laggingStore struct {
+	storage.KV
+	paused atomic.Pointer[chan struct{}]
+	// afterTxn is called after each transaction on a config map.
+	afterTxn func(succeeded bool)
+}
+
+func (s *laggingStore) pause() { s.paused.Store(new(make(chan struct{}))) }
+
+func (s *laggingStore) resume() {
+	if paused := s.paused.Swap(nil); paused != nil {
+		close(*paused)
+	}
+}
+
+func (s *laggingStore) Txn(ctx context.Context, r *kv.TxnRequest) (*kv.TxnResponse, error) {
+	resp, err := s.KV.Txn(ctx, r)
+	if err == nil && len(r.If) > 0 && strings.HasPrefix(string(r.If[0].Key), "/registry/configmaps/default/") {
+		s.afterTxn(resp.Succeeded)
+	}
+	return resp, err
+}
+
+func (s *laggingStore) Watch(ctx context.Context, r kv.WatchRequest) (storage.Watch, error) {
+	w, err := s.KV.Watch(ctx, r)
+	return laggingWatch{w, s}, err
+}
+
+type laggingWatch struct {
+	storage.Watch
+	store *laggingStore
+}
+
+func (w laggingWatch) Next(ctx context.Context) (kv.WatchResponse, error) {
+	resp, err := w.Watch.Next(ctx)
+	if paused := w.store.paused.Load(); paused != nil {
+		select {
+		case <-*paused:
+		case <-ctx.Done():
+		}
+	}
+	return resp, err
+}
+
+func TestDeletionIsChargedToAQuotaThatIsNotCachedYet(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	first := apitest.Start(t)
+	store := &laggingStore{KV: first.KV}
+	store.afterTxn = func(bool) { store.resume() }
+	second := apitest.Start(t, func(c *apiserver.Config) { c.KV = store })
+	makeMap(t, ctx, first, "m")
+	if err := second.Ready(ctx); err != nil { // now it has the config map
+		t.Fatal(err)
+	}
+	store.pause()
+	limit(t, ctx, first, corev1.ResourceList{"configmaps": resource.MustParse("5")})
+	if err := second.CoreV1().ConfigMaps("default").Delete(ctx, "m", metav1.DeleteOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	if got := used(t, ctx, first); got != "configmaps=0" {
+		t.Errorf("after the deletion the quota has %s", got)
+	}
+}
+
+func TestCommittedWriteSucceedsThoughTheCacheLags(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	store := &laggingStore{KV: storagetest.New(t), afterTxn: func(bool) { cancel() }}
+	s := apitest.Start(t, func(c *apiserver.Config) { c.KV = store })
+	limit(t, ctx, s, corev1.ResourceList{"configmaps": resource.MustParse("5")})
+	store.pause()
+	admin := authn.WithUser(ctx, &authn.User{Name: "admin", Groups: []string{authn.Masters}})
+	r := httptest.NewRequestWithContext(admin, "POST", "/api/v1/namespaces/default/configmaps", strings.NewReader(`{"metadata":{"name":"m"}}`))
+	response := httptest.NewRecorder()
+	if s.Handler().ServeHTTP(response, r); response.Code != http.StatusCreated {
+		t.Errorf("the object was written, but the response is %d %s", response.Code, response.Body)
 	}
 }

@@ -33,7 +33,7 @@ func (w *Writer) Create(ctx context.Context, t Target, obj registry.Object) (*ca
 		return nil, errVersionAtCreation
 	}
 	dropDuplicateOwners(&t, obj)
-	w.book(&t, nil, obj)
+	w.trackFields(&t, nil, obj)
 	if err := admission.Admit(ctx, t.attributes(admission.Create, obj, nil), cluster{w}); err != nil {
 		return nil, err
 	}

@@ -25,32 +25,33 @@ import (
 //
 //  1. charge reads the namespace's quotas from the cache and computes their new status.used. It
 //     rejects the change if that exceeds a hard limit.
-//  2. bill.add extends the object's transaction. It compares that each quota to be updated is still
-//     at the revision that was read, and that no quota in the namespace is newer than the newest
-//     one read, which detects a quota created in the meantime. It then puts the updated quotas.
-//  3. pay commits. If a comparison fails, nothing is written, and Writer.change syncs the cache and
-//     starts again.
+//  2. quotaDelta.add extends the object's transaction. It compares that each quota to be updated is
+//     still at the revision that was read, and that no quota in the namespace is newer than the
+//     newest one read, which detects a quota created meanwhile. It then puts the updated quotas.
+//  3. Writer.commit runs it. If a comparison fails, nothing is written, and Writer.change syncs the
+//     cache and starts again.
 //
 // For example, a quota allows 10 pods, 9 exist, and two masters each create one. Both read used=9
 // at revision 100 and prepare used=10. The first transaction commits. The second fails its
 // comparison with revision 100, is retried with used=10, and is rejected as Forbidden.
 //
-// Correctness rests on the comparisons alone. The quota lock (tills) only prevents writers on the
+// Correctness rests on the comparisons alone. The quota lock only prevents writers on the
 // same master from conflicting with each other.
 //
-// Every create is guarded by the comparisons, even if the cache shows no quota. An update or delete
-// that changes no usage according to the cache is not, so it can miss a quota that this master has
-// not seen yet.
+// Every write in a namespace is guarded, even if the cache shows no quota. An update or delete that
+// changes no usage according to the cache only checks that no quota has been created, so it needs
+// no lock and does not conflict with changes of the usage. It can still miss a limit that was just
+// added to an existing quota through another master.
 
-// bill is the quota delta of one change: the ResourceQuota updates to commit with it, and the
-// revisions that they were computed from.
-type bill struct {
+// quotaDelta is the ResourceQuota updates to commit with one change, and the revisions that they
+// were computed from.
+type quotaDelta struct {
 	row     *registry.Resource // the ResourceQuota resource
 	span    kv.Span            // key range of the namespace's quotas
 	newest  kv.Revision        // highest mod revision read in span
 	own     string             // key of the object being changed
 	entries []entry
-	paid    func() // releases the quota lock, if charge took it
+	lock    *sync.Mutex // the quota lock, if charge took it
 }
 
 // entry is the update of one ResourceQuota: its key, the mod revision that was read, and the
@@ -61,44 +62,40 @@ type entry struct {
 	value []byte
 }
 
-// tills is the quota lock, striped by namespace. It serializes the quota-changing writes of a
+// quotaLocks is the quota lock, striped by namespace. It serializes the quota-changing writes of a
 // namespace on this master, because only one of several concurrent transactions could commit.
-// charge acquires it and bill.paid releases it.
-type tills [64]sync.Mutex
+// charge acquires it and quotaDelta.unlock releases it.
+type quotaLocks [64]sync.Mutex
 
-func (t *tills) of(namespace string) *sync.Mutex {
+func (l *quotaLocks) of(namespace string) *sync.Mutex {
 	h := fnv.New32a()
 	h.Write([]byte(namespace))
-	return &t[h.Sum32()%uint32(len(t))]
+	return &l[h.Sum32()%uint32(len(l))]
 }
 
 var quotas = schema.GroupResource{Resource: "resourcequotas"}
 
 // charge computes the quota delta of a change from old to obj, or returns Forbidden if a quota does
-// not allow the change. It returns nil if no quota is affected.
+// not allow the change. It returns nil for a resource that quotas do not count.
 //
-// A non-nil bill may hold the quota lock. The caller must call its paid function exactly once,
-// directly or through pay, whether or not the change is committed.
-func (w *Writer) charge(ctx context.Context, t *Target, key string, old *cache.Object, obj registry.Object) (*bill, error) {
+// The result may hold the quota lock. The caller must unlock it once, directly or through commit.
+func (w *Writer) charge(ctx context.Context, t *Target, key string, old *cache.Object, obj registry.Object) (*quotaDelta, error) {
 	row := w.table.View().Named(quotas)
 	// Resources with a TTL (events) expire without passing through here and are not counted.
-	if row == nil || !t.Resource.Namespaced || t.Resource.Expire > 0 || old == nil && obj == nil {
+	if row == nil || !t.Resource.Namespaced || t.Resource.Expire > 0 {
 		return nil, nil
 	}
 	kind := w.cache.Kind(row)
-	b := &bill{row: row, span: kv.Prefix([]byte(kind.Key(t.Namespace, ""))), own: key, paid: func() {}}
+	d := &quotaDelta{row: row, span: kv.Prefix([]byte(kind.Key(t.Namespace, ""))), own: key}
 	limited := false
 	if kind.Len() > 0 {
-		kind.State().Range(string(b.span.Key), "", func(*cache.Object) bool {
+		kind.State().Range(string(d.span.Key), "", func(*cache.Object) bool {
 			limited = true
 			return false
 		})
 	}
 	if !limited {
-		if old != nil {
-			return nil, nil
-		}
-		return b, nil // the transaction checks that no quota has been created meanwhile
+		return d, nil // the transaction checks that no quota has been created meanwhile
 	}
 	var before registry.Object
 	if old != nil {
@@ -106,34 +103,33 @@ func (w *Writer) charge(ctx context.Context, t *Target, key string, old *cache.O
 		if before, err = old.Decoded(); err != nil {
 			return nil, err
 		}
-		if err := w.fill(ctx, b, t, before, obj); err == nil && len(b.entries) == 0 {
-			return nil, nil // most updates change no usage and need no lock
+		if err := w.fill(ctx, d, t, before, obj); err == nil && len(d.entries) == 0 {
+			return d, nil // most updates change no usage and need no lock
 		}
 	}
-	till := w.tills.of(t.Namespace)
-	till.Lock()
-	b.paid = till.Unlock
-	err := w.fill(ctx, b, t, before, obj)
+	d.lock = w.quotaLocks.of(t.Namespace)
+	d.lock.Lock()
+	err := w.fill(ctx, d, t, before, obj)
 	if err != nil { // the cached usage may be stale: sync and check again before rejecting
 		if err = w.cache.Sync(ctx); err == nil {
-			err = w.fill(ctx, b, t, before, obj)
+			err = w.fill(ctx, d, t, before, obj)
 		}
 	}
 	if err != nil {
-		b.paid()
+		d.unlock()
 		return nil, err
 	}
-	return b, nil
+	return d, nil
 }
 
-// fill recomputes b.entries and b.newest from the cached quotas. If a quota is new or its limits
+// fill recomputes d.entries and d.newest from the cached quotas. If a quota is new or its limits
 // have changed, its usage is first counted from scratch.
-func (w *Writer) fill(ctx context.Context, b *bill, t *Target, before, after registry.Object) (err error) {
-	b.entries, b.newest = nil, 0
-	kind := w.cache.Kind(b.row)
-	kind.State().Range(string(b.span.Key), "", func(o *cache.Object) bool {
-		b.newest = max(b.newest, o.Revision)
-		if o.Key == b.own {
+func (w *Writer) fill(ctx context.Context, d *quotaDelta, t *Target, before, after registry.Object) (err error) {
+	d.entries, d.newest = nil, 0
+	kind := w.cache.Kind(d.row)
+	kind.State().Range(string(d.span.Key), "", func(o *cache.Object) bool {
+		d.newest = max(d.newest, o.Revision)
+		if o.Key == d.own {
 			return true // a change to a quota is not charged to that quota
 		}
 		var obj registry.Object
@@ -156,8 +152,8 @@ func (w *Writer) fill(ctx context.Context, b *bill, t *Target, before, after reg
 		}
 		q.Status.Used = used
 		var value []byte
-		if value, err = codec.Store(b.row, q); err == nil {
-			b.entries = append(b.entries, entry{o.Key, o.Revision, value})
+		if value, err = codec.Store(d.row, q); err == nil {
+			d.entries = append(d.entries, entry{o.Key, o.Revision, value})
 		}
 		return err == nil
 	})
@@ -216,15 +212,26 @@ func (w *Writer) CountQuota(ctx context.Context, namespace, name string) error {
 	return err
 }
 
-// add appends the bill's comparisons and quota updates to txn. A nil bill adds nothing.
-func (b *bill) add(txn *kv.TxnRequest) {
-	if b == nil {
+// add appends the comparisons and quota updates to txn. A nil delta adds nothing.
+func (d *quotaDelta) add(txn *kv.TxnRequest) {
+	if d == nil {
 		return
 	}
-	txn.If = append(txn.If, kv.Compare{Span: b.span, Target: kv.CompareMod, Result: kv.Less, Number: int64(b.newest) + 1})
-	for _, e := range b.entries {
+	nothingNewer := kv.Compare{Span: d.span, Target: kv.CompareMod, Result: kv.Less, Number: int64(d.newest) + 1}
+	if d.lock == nil {
+		nothingNewer.Target = kv.CompareCreate
+	}
+	txn.If = append(txn.If, nothingNewer)
+	for _, e := range d.entries {
 		key := kv.Span{Key: []byte(e.key)}
 		txn.If = append(txn.If, kv.Compare{Span: key, Target: kv.CompareMod, Number: int64(e.old)})
 		txn.Then = append(txn.Then, kv.Op{Put: &kv.PutRequest{Key: key.Key, Value: e.value}})
+	}
+}
+
+// unlock releases the quota lock, if it is held.
+func (d *quotaDelta) unlock() {
+	if d != nil && d.lock != nil {
+		d.lock.Unlock()
 	}
 }

@@ -36,7 +36,7 @@ func (w *Writer) Update(ctx context.Context, t Target, wish func(old registry.Ob
 		if err != nil {
 			return verdict{}, err
 		}
-		w.book(&t, before, obj)
+		w.trackFields(&t, before, obj)
 		if err := w.prepareUpdate(ctx, &t, obj, before); err != nil {
 			return verdict{}, err
 		}
@@ -72,7 +72,7 @@ func (w *Writer) createByUpdate(ctx context.Context, t *Target, wish func(regist
 	}
 	clearSystemFields(obj)
 	obj.SetResourceVersion("")
-	w.book(t, nil, obj)
+	w.trackFields(t, nil, obj)
 	if err := admission.Admit(ctx, t.attributes(admission.Create, obj, nil), cluster{w}); err != nil {
 		return verdict{}, err
 	}
