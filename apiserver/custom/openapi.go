@@ -3,6 +3,7 @@ package custom
 import (
 	"fmt"
 	"reflect"
+	"strings"
 
 	structural "k8s.io/apiextensions-apiserver/pkg/apiserver/schema"
 	openapiv2 "k8s.io/apiextensions-apiserver/pkg/controller/openapi/v2"
@@ -30,10 +31,21 @@ func (k *kind) openAPI(version int) *spec.Schema {
 			return anything // kubectl would take a list of fields for all of them
 		}
 		schema = openapiv2.ToStructuralOpenAPIV2(schema)
+		(&structural.Visitor{Structural: func(s *structural.Structural) bool {
+			s.Default = structural.JSON{} // as in Kubernetes, version 2 has no defaults
+			return true
+		}}).Visit(schema)
 	}
 	s := schema.ToKubeOpenAPI()
 	addMeta(s)
 	addEmbedded(s, version)
+	var selectable []any
+	for _, f := range k.version.SelectableFields {
+		selectable = append(selectable, map[string]any{"fieldPath": strings.TrimPrefix(f.JSONPath, ".")})
+	}
+	if selectable != nil {
+		s.AddExtension("x-kubernetes-selectable-fields", selectable)
+	}
 	return s
 }
 

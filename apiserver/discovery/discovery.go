@@ -8,6 +8,7 @@ package discovery
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha512"
 	"encoding/json"
 	"fmt"
@@ -174,9 +175,33 @@ type apiVersion struct {
 	stale     bool // they are not known
 }
 
+// groupOrder lists the built-in groups by their priority in Kubernetes.
+var groupOrder = []string{
+	"", "apiregistration.k8s.io", "apps", "events.k8s.io", "authentication.k8s.io", "authorization.k8s.io", "autoscaling", "batch",
+	"certificates.k8s.io", "networking.k8s.io", "policy", "rbac.authorization.k8s.io", "storage.k8s.io", "admissionregistration.k8s.io",
+	"apiextensions.k8s.io", "scheduling.k8s.io", "coordination.k8s.io", "node.k8s.io", "discovery.k8s.io", "resource.k8s.io",
+	"flowcontrol.apiserver.k8s.io", "storagemigration.k8s.io",
+}
+
+// compareGroups orders built-in groups before custom ones, and those before aggregated ones. kubectl
+// resolves an ambiguous name to the first group that has it, so the order must not depend on when
+// a master learned of a group.
+func compareGroups(a, b *registry.Resource) int {
+	rank := func(r *registry.Resource) int {
+		if i := slices.Index(groupOrder, r.Group); i >= 0 {
+			return i
+		}
+		if r.Remote {
+			return len(groupOrder) + 1
+		}
+		return len(groupOrder)
+	}
+	return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.Group, b.Group))
+}
+
 func group(resources []*registry.Resource) (groups []*apiGroup) {
 	byName := map[string]*apiGroup{}
-	for _, r := range resources {
+	for _, r := range slices.SortedStableFunc(slices.Values(resources), compareGroups) {
 		g := byName[r.Group]
 		if g == nil {
 			g = &apiGroup{name: r.Group}

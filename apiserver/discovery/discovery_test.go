@@ -44,14 +44,8 @@ func TestClientFindsResources(t *testing.T) {
 			for _, g := range groups {
 				names = append(names, g.Name)
 			}
-			var want []string
-			for _, r := range registry.All(registry.Options{}) {
-				if !slices.Contains(want, r.Group) {
-					want = append(want, r.Group)
-				}
-			}
-			if !slices.Equal(names, want) {
-				t.Errorf("groups %q, want %q", names, want)
+			if !slices.Equal(names, groupOrder) {
+				t.Errorf("groups %q, want %q", names, groupOrder)
 			}
 			found := map[string]metav1.APIResource{}
 			for _, list := range lists {
@@ -123,5 +117,16 @@ func TestNegotiate(t *testing.T) {
 	}
 	if _, aggregated := negotiate(v2, false); aggregated {
 		t.Error("a path without an aggregated form was negotiated as such")
+	}
+}
+
+// kubectl resolves an ambiguous name to the first group that has it.
+func TestOrderOfGroupsIgnoresTheirAge(t *testing.T) {
+	var got []string
+	for _, g := range group([]*registry.Resource{{Group: "a.aggregated", Remote: true}, {Group: "z.custom"}, {Group: "batch"}, {Group: "b.custom"}, {Group: "autoscaling"}}) {
+		got = append(got, g.name)
+	}
+	if want := []string{"autoscaling", "batch", "b.custom", "z.custom", "a.aggregated"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

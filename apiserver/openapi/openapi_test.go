@@ -4,11 +4,13 @@ import (
 	"bytes"
 	"net/http"
 	"net/http/httptest"
+	"reflect"
 	"strings"
 	"testing"
 
 	openapi_v2 "github.com/google/gnostic-models/openapiv2"
 	"google.golang.org/protobuf/proto"
+	appsv1 "k8s.io/api/apps/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/util/strategicpatch"
 	"k8s.io/cli-runtime/pkg/resource"
@@ -112,5 +114,15 @@ func TestVersion2(t *testing.T) {
 	}
 	if n := len(document.Definitions.GetAdditionalProperties()); n < 100 {
 		t.Errorf("%d definitions, want those of all kinds", n)
+	}
+}
+
+// Helm validates manifests against the required fields.
+func TestRequiredFields(t *testing.T) {
+	models := Models(reflect.TypeFor[appsv1.StatefulSet]())
+	for model, want := range map[string]string{"core.v1.GRPCAction": "port", "apps.v1.StatefulSetSpec": "selector template", "apps.v1.StatefulSet": "spec"} {
+		if got := strings.Join(models["io.k8s.api."+model].Required, " "); got != want {
+			t.Errorf("%s requires %q, want %q", model, got, want)
+		}
 	}
 }

@@ -92,7 +92,7 @@ func (r *routes) add() {
 		r.part(item, "scale", scale, "get", "update", "patch")
 	}
 	for _, a := range r.Actions {
-		if strings.HasSuffix(a.Kind, "Options") { // A stream to a container, which OpenAPI has no words for.
+		if strings.HasSuffix(a.Kind, "Options") { // A stream, which OpenAPI cannot describe.
 			continue
 		}
 		kind := schema.GroupVersionKind{Group: a.Group, Version: a.Version, Kind: a.Kind}
@@ -171,6 +171,9 @@ func (r *routes) operation(path, scope string, v verb, of target) {
 		Produces:    bodyTypes,
 		Parameters:  queryParameters(v.query),
 	}}
+	if v.name == "deletecollection" {
+		op.Parameters = append(op.Parameters, queryParameters(metav1.DeleteOptions{})...)
+	}
 	op.AddExtension("x-kubernetes-action", v.action)
 	op.AddExtension(kindKey, kindExtension(of.kind))
 

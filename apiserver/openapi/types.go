@@ -3,7 +3,6 @@ package openapi
 import (
 	"fmt"
 	"reflect"
-	"slices"
 	"strings"
 	"sync"
 
@@ -51,7 +50,7 @@ func (t *typeSet) mergeRule(name string) merge.TypeDef {
 	return merge.TypeDef{}
 }
 
-// What the generated types tell of themselves.
+// Methods by which generated types describe themselves.
 type (
 	named      interface{ OpenAPIModelName() string }
 	documented interface{ SwaggerDoc() map[string]string }
@@ -63,7 +62,7 @@ type (
 	choice interface{ OpenAPIV3OneOfTypes() []string }
 )
 
-// of returns the schema of a type: of a struct a reference, after its definition.
+// of returns the schema of a type. For a struct it adds a definition and returns a reference.
 func (t *typeSet) of(goType reflect.Type) spec.Schema {
 	switch goType.Kind() {
 	case reflect.Pointer:
@@ -134,7 +133,7 @@ func (t *typeSet) definition(name string, goType reflect.Type, value any) spec.S
 	if rule.Map != nil && rule.Map.ElementRelationship == merge.Atomic {
 		s.AddExtension("x-kubernetes-map-type", "atomic")
 	}
-	t.fields(&s, goType, doc, mergeRules(rule))
+	t.fields(&s, name, goType, doc, mergeRules(rule))
 	if object, ok := reflect.New(goType).Interface().(runtime.Object); ok {
 		if kinds, _, err := scheme.Scheme.ObjectKinds(object); err == nil {
 			var list []any
@@ -166,7 +165,7 @@ func mergeRules(of merge.TypeDef) map[string]merge.StructField {
 	return rules
 }
 
-func (t *typeSet) fields(s *spec.Schema, goType reflect.Type, doc map[string]string, rules map[string]merge.StructField) {
+func (t *typeSet) fields(s *spec.Schema, model string, goType reflect.Type, doc map[string]string, rules map[string]merge.StructField) {
 	for f := range goType.Fields() {
 		name, options, _ := strings.Cut(f.Tag.Get("json"), ",")
 		switch {
@@ -177,13 +176,15 @@ func (t *typeSet) fields(s *spec.Schema, goType reflect.Type, doc map[string]str
 			if d, ok := reflect.Zero(f.Type).Interface().(documented); ok {
 				inner = d.SwaggerDoc()
 			}
-			t.fields(s, f.Type, inner, rules)
+			t.fields(s, model, f.Type, inner, rules)
 			continue
 		}
 		property := t.of(f.Type)
 		property.Description = doc[name]
 		if rule, ok := rules[name]; ok {
-			property.Default = rule.Default
+			if t.version == 3 { // as in Kubernetes, version 2 has no defaults
+				property.Default = rule.Default
+			}
 			mergeExtensions(&property, rule.Type)
 		}
 		for key, tag := range map[string]string{"x-kubernetes-patch-strategy": "patchStrategy", "x-kubernetes-patch-merge-key": "patchMergeKey"} {
@@ -192,13 +193,13 @@ func (t *typeSet) fields(s *spec.Schema, goType reflect.Type, doc map[string]str
 			}
 		}
 		s.SetProperty(name, property)
-		if optional := strings.Split(options, ","); !slices.Contains(optional, "omitempty") && !slices.Contains(optional, "omitzero") {
+		if required(model, name, strings.Split(options, ",")) {
 			s.AddRequired(name)
 		}
 	}
 }
 
-// mergeExtensions writes down whether a list or map is one value or has parts that several clients can own.
+// mergeExtensions adds the list type or map type, by which server-side apply merges the field.
 func mergeExtensions(property *spec.Schema, rule merge.TypeRef) {
 	switch {
 	case rule.Inlined.List != nil && rule.Inlined.List.ElementRelationship == merge.Atomic:

@@ -248,9 +248,13 @@ func (c *call) fits(verb string) bool {
 	return true
 }
 
-// refuseVerb says that the path has other verbs, or none. Custom resources have an answer of their own, as in Kubernetes.
+// refuseVerb returns 405 if the path has other verbs, else 404. As in Kubernetes, the errors for
+// custom resources are worded differently.
 func (c *call) refuseVerb() error {
 	if c.row.Unmarshal != nil {
+		if c.Subresource != "" && c.handler("get") == nil {
+			return apierrors.NewNotFound(c.groupResource(), c.Name)
+		}
 		return apierrors.NewMethodNotSupported(c.groupResource(), c.verb)
 	}
 	for _, verb := range []string{"get", "list", "create", "update", "patch", "delete", "deletecollection"} {
