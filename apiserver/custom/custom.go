@@ -15,6 +15,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	apiextensionsv1 "k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -77,6 +78,7 @@ func NewLazy(crd *apiextensionsv1.CustomResourceDefinition, load Loader, call Ca
 			GroupVersionKind: schema.GroupVersionKind{Group: crd.Spec.Group, Version: v.Name, Kind: crd.Status.AcceptedNames.Kind},
 			definition:       d,
 			version:          v,
+			retention:        firstRetention,
 		}
 		d.versions[v.Name] = k
 		if v.Storage {
@@ -107,15 +109,21 @@ func (d *Definition) Rows() []*registry.Resource {
 	return append(slices.Clone(d.Served), d.Stored)
 }
 
-// ReleaseIdle frees the compiled schemas that were not used since its last call. They take about
-// six times the size of their JSON, and are compiled again on the next use.
+// How long a compiled schema stays in memory after its last use. Many kinds are written once, when
+// a chart is installed. One that has to be compiled a second time is probably in regular use.
+const (
+	firstRetention = 5 * time.Second
+	laterRetention = 10 * time.Minute
+)
+
+// ReleaseIdle frees the compiled schemas that have been idle for their retention time. They take
+// about seven times the size of their JSON, and are compiled again on the next use.
 func (d *Definition) ReleaseIdle() {
 	for _, k := range d.versions {
 		k.mu.Lock()
-		if !k.used {
-			k.compiled = nil
+		if k.compiled != nil && time.Since(k.lastUse) >= k.retention {
+			k.compiled, k.retention = nil, laterRetention
 		}
-		k.used = false
 		k.mu.Unlock()
 	}
 }
@@ -126,9 +134,10 @@ type kind struct {
 	definition *Definition
 	version    *apiextensionsv1.CustomResourceDefinitionVersion
 
-	mu       sync.Mutex // guards the fields below, and is held while compiling
-	compiled *rules     // nil before the first use and after ReleaseIdle
-	used     bool       // since the last ReleaseIdle
+	mu        sync.Mutex // guards the fields below, and is held while compiling
+	compiled  *rules     // nil before the first use and after ReleaseIdle
+	lastUse   time.Time
+	retention time.Duration
 }
 
 func (k *kind) row(crd *apiextensionsv1.CustomResourceDefinition) *registry.Resource {

@@ -2,6 +2,7 @@ package custom
 
 import (
 	"fmt"
+	"time"
 
 	"k8s.io/apiextensions-apiserver/pkg/apihelpers"
 	"k8s.io/apiextensions-apiserver/pkg/apis/apiextensions"
@@ -29,7 +30,7 @@ type rules struct {
 func (k *kind) rules() (_ *rules, err error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.used = true; k.compiled == nil {
+	if k.lastUse = time.Now(); k.compiled == nil {
 		k.compiled, err = k.compile()
 	}
 	return k.compiled, err

@@ -108,7 +108,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 		return nil
 	})
 	g.Go(func() error {
-		for wait.For(ctx, idleSchemas) {
+		for wait.For(ctx, releaseEvery) {
 			k.releaseIdle()
 		}
 		return nil
@@ -116,9 +116,8 @@ func (k *Keeper) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// idleSchemas is the interval of releaseIdle. A compiled schema is released one to two intervals
-// after its last use.
-const idleSchemas = time.Minute
+// releaseEvery is how often idle compiled schemas are released.
+const releaseEvery = 5 * time.Second
 
 func (k *Keeper) releaseIdle() {
 	k.mu.Lock()

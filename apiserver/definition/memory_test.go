@@ -23,7 +23,7 @@ const sampleBytes = 32 << 10
 // liveHeap estimates the live heap from the memory profile, after the caches have had time to drop
 // what is idle. It leaves out the store, which has bounds of its own and here its files in memory.
 func liveHeap() int {
-	time.Sleep(5 * time.Minute) // on synctest's clock
+	time.Sleep(4 * time.Minute) // on synctest's clock
 	for range 3 {               // pools take two cycles to empty, and the profile lags behind
 		runtime.GC()
 	}

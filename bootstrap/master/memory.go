@@ -2,6 +2,7 @@ package master
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/xebec-io/xebec/internal/resident"
@@ -9,7 +10,7 @@ import (
 )
 
 // limitMemory releases the memory that only the start needed, and then tunes the garbage collector
-// until ctx ends.
+// and releases unused memory until ctx ends.
 func (a *api) limitMemory(ctx context.Context) error {
 	for ready := false; !ready; ready = a.Ready(ctx) == nil {
 		if !wait.For(ctx, time.Second) {
@@ -19,7 +20,12 @@ func (a *api) limitMemory(ctx context.Context) error {
 	if err := resident.Trim(); err != nil {
 		a.log.Warn("failed to release startup memory", "err", err)
 	}
-	resident.LimitGarbage(ctx)
+	var tuning sync.WaitGroup
+	defer tuning.Wait()
+	tuning.Go(func() { resident.LimitGarbage(ctx) })
+	if err := resident.ReleaseWhenQuiet(ctx); err != nil {
+		a.log.Warn("failed to release unused memory", "err", err)
+	}
 	<-ctx.Done()
 	return nil
 }

@@ -37,7 +37,8 @@ func (m *master) openStore(ctx context.Context) (*member.Store, error) {
 			Name: m.Name, DataDir: filepath.Join(m.DataDir, "store"),
 			InitialCluster: m.InitialCluster, ClusterToken: m.ClusterToken, JoinURLs: m.Join,
 			Autopilot: true, ReplaceAfter: m.ReplaceAfter,
-			PeerURLs: []string{m.url(m.PeerPort)}, ClientURLs: []string{m.url(m.ClientPort)},
+			CacheBytes: 8 << 20, // the API server's watch cache already holds every object
+			PeerURLs:   []string{m.url(m.PeerPort)}, ClientURLs: []string{m.url(m.ClientPort)},
 			PeerListeners: []net.Listener{peers}, PeerTLS: server, PeerClientTLS: client,
 		},
 		Server: rpc.Config{Ports: []rpc.Port{{Listener: clients, TLS: server}}},

@@ -43,3 +43,21 @@ func TestGarbageIsInProportion(t *testing.T) {
 		}
 	}
 }
+
+func TestMemoryIsReleasedOnlyWhenQuiet(t *testing.T) {
+	const mb = 1 << 20
+	released, previous := usage{live: 400 * mb, held: 450 * mb}, usage{allocated: 1000 * mb}
+	for name, c := range map[string]struct {
+		now           usage
+		grown, shrunk bool
+	}{
+		"a little garbage": {now: usage{1001 * mb, 400 * mb, 490 * mb}},
+		"still busy":       {now: usage{1100 * mb, 100 * mb, 900 * mb}},
+		"after a burst":    {now: usage{1001 * mb, 400 * mb, 600 * mb}, grown: true},
+		"caches expired":   {now: usage{1001 * mb, 100 * mb, 450 * mb}, shrunk: true},
+	} {
+		if grown, shrunk := changeSince(released, previous, c.now); grown != c.grown || shrunk != c.shrunk {
+			t.Errorf("%s: grown %v, shrunk %v", name, grown, shrunk)
+		}
+	}
+}
