@@ -3,8 +3,13 @@ package main
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io/fs"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -35,7 +40,7 @@ func kubectlCommand() *cobra.Command {
 		Short: "Kubernetes' own kubectl, connected to this machine's cluster",
 		Long: `Kubernetes' own kubectl. Without --kubeconfig it talks to the cluster of this master or of "xebec up";
 where there is none, to whatever kubectl would. With a kubeconfig from "xebec kubeconfig" it picks a
-master that is ready.`,
+master that is ready. Run through a link named kubectl, xebec is this command.`,
 		Example:            "  xebec kubectl get pods -A",
 		DisableFlagParsing: true, // all flags are kubectl's
 		RunE:               func(c *cobra.Command, args []string) error { return runKubectl(c.Context(), args) },
@@ -69,12 +74,49 @@ func runKubectl(ctx context.Context, args []string) error {
 		return config
 	}
 	util.CheckErr(cli.RunNoErrOutput(cmd.NewDefaultKubectlCommandWithArgs(cmd.KubectlOptions{
-		PluginHandler: cmd.NewDefaultPluginHandler(plugin.ValidPluginFilenamePrefixes),
+		PluginHandler: pluginHandler{cmd.NewDefaultPluginHandler(plugin.ValidPluginFilenamePrefixes)},
 		Arguments:     os.Args,
 		ConfigFlags:   flags,
 		IOStreams:     streams,
 	})))
 	return nil
+}
+
+// pluginHandler gives plugins a KUBECTL_PATH that they can run as kubectl. kubectl's own handler
+// names the executable, which here needs the argument "kubectl" first.
+type pluginHandler struct{ cmd.PluginHandler }
+
+// Execute implements cmd.PluginHandler.
+func (h pluginHandler) Execute(path string, args, env []string) error {
+	const variable = "KUBECTL_PATH="
+	env = slices.DeleteFunc(env, func(e string) bool { return strings.HasPrefix(e, variable) })
+	if link, err := linkKubectl(); err != nil {
+		fmt.Fprintln(os.Stderr, "Warning: the plugin gets no KUBECTL_PATH:", err)
+	} else {
+		env = append(env, variable+link)
+	}
+	return h.PluginHandler.Execute(path, args, env)
+}
+
+// linkKubectl returns a symbolic link named kubectl to this program, in the user's cache directory.
+func linkKubectl() (string, error) {
+	program, err := os.Executable()
+	if err != nil {
+		return "", err
+	}
+	cache, err := os.UserCacheDir()
+	if err != nil {
+		return "", err
+	}
+	dir := filepath.Join(cache, "xebec", fmt.Sprintf("%.8x", sha256.Sum256([]byte(program))))
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return "", err
+	}
+	link := filepath.Join(dir, "kubectl")
+	if err := os.Symlink(program, link); err != nil && !errors.Is(err, fs.ErrExist) {
+		return "", err
+	}
+	return link, nil
 }
 
 // Kubernetes sets these variables with linker flags and has no function for it. Linking to them

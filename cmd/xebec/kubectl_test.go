@@ -35,16 +35,17 @@ func TestKubectlBehavesLikeUpstream(t *testing.T) {
 	write := func(name, text string) string {
 		t.Helper()
 		path := filepath.Join(home, name)
-		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		if err := os.WriteFile(path, []byte(text), 0o700); err != nil {
 			t.Fatal(err)
 		}
 		return path
 	}
 	kubeconfig := write("config", fmt.Sprintf("current-context: c\ncontexts: [{name: c, context: {cluster: c}}]\nclusters: [{name: c, cluster: {server: %q}}]\n", s.HTTP(t).Host))
 	kuberc := write("kuberc", "apiVersion: kubectl.config.k8s.io/v1beta1\nkind: Preference\naliases: [{name: ns, command: get, appendArgs: [namespaces]}]\n")
+	write("kubectl-hello", "#!/bin/sh\nexec \"$KUBECTL_PATH\" get namespaces \"$@\"\n")
 	kubectl := func(args string) *exec.Cmd {
 		c := exec.CommandContext(t.Context(), os.Args[0], append(strings.Fields("kubectl "+args), "--kubeconfig="+kubeconfig)...)
-		c.Env = []string{asProgram + "=1", "HOME=" + home, "KUBERC=" + kuberc, "GORACE=atexit_sleep_ms=0"}
+		c.Env = []string{asProgram + "=1", "HOME=" + home, "PATH=" + home, "KUBERC=" + kuberc, "GORACE=atexit_sleep_ms=0"}
 		return c
 	}
 	for _, group := range []string{"a.example.com", "z.example.com"} {
@@ -70,6 +71,7 @@ func TestKubectlBehavesLikeUpstream(t *testing.T) {
 		{"version", "Client Version: " + release.Kubernetes + "\n", 0},
 		{"get wg", "could also match", 0},
 		{"get --no-such-flag", "unknown flag", 1},
+		{"hello", "kube-system", 0},
 		{"ns", "kube-system", 0},
 		{"label ns default a=b --record -o yaml", "change-cause: kubectl label ns default", 0},
 	} {

@@ -7,6 +7,8 @@ import (
 	"log/slog"
 	"os"
 	"os/signal"
+	"path/filepath"
+	"slices"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -20,6 +22,9 @@ func main() {
 	// The first signal starts a graceful shutdown. A second one ends the program at once.
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop)
+	if filepath.Base(os.Args[0]) == "kubectl" {
+		os.Args = slices.Insert(os.Args, 1, "kubectl")
+	}
 	if err := rootCommand().ExecuteContext(ctx); err != nil {
 		fmt.Fprintln(os.Stderr, "xebec:", err)
 		os.Exit(1)
