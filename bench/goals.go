@@ -104,6 +104,8 @@ var goals = slices.Concat(
 		{"API watch event, 1000 watchers", p99, ofPeer(1. / 2)},
 		{"API idle, empty", memory, bound{limit: 100e6, absolute: true}},
 		{"API idle, 50k pods", memory, ofPeer(1. / 5)},
+		{"API install 100 CRDs", memory, ofPeer(1. / 3)},
+		{"API idle, 5 minutes after deleting 100 CRDs", memory, bound{limit: 50e6, absolute: true, beside: "API idle, before 100 CRDs"}},
 		{"API ready, empty", p50, within(300 * time.Millisecond)},
 		{"API ready, 50k pods", p50, within(time.Second)},
 		spreadGoal("API get pod, 48 in flight", "API get pod, 16 in flight"),

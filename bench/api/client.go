@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
@@ -25,7 +26,8 @@ const (
 
 var protobufCodec = protobuf.NewSerializer(scheme.Scheme, scheme.Scheme)
 
-// client is one connection of HTTP/2. It sends what client-go sends, but decodes only what a load needs: it shares the cores with the servers.
+// client is one HTTP/2 connection. It sends what client-go sends, but decodes only what a load
+// needs, because it shares the cores with the servers.
 type client struct {
 	url       string
 	transport *http.Transport
@@ -48,16 +50,17 @@ type request struct {
 	method, path string
 	object       runtime.Object // the body
 	patch        string         // or a strategic merge patch
+	json         any            // or a body to send as JSON
 	accept       string
 	gzip         bool
-	into         runtime.Object // takes the answer; nil: it is read and dropped
+	into         runtime.Object // takes the response; nil: it is read and dropped
 }
 
 func post(path string, object runtime.Object) request {
 	return request{method: http.MethodPost, path: path, object: object}
 }
 
-// do sends a request and reads all of the answer.
+// do sends a request and reads all of the response.
 func (c *client) do(ctx context.Context, r request) error {
 	body, err := c.open(ctx, r)
 	if err != nil {
@@ -76,7 +79,7 @@ func (c *client) do(ctx context.Context, r request) error {
 
 var dropped = sync.Pool{New: func() any { return new([256 << 10]byte) }}
 
-// drop reads an answer in large pieces, as client-go does. For each of io.Discard's 8 KiB the server would be sent a window update.
+// drop reads a response in large pieces, as client-go does. For each of io.Discard's 8 KiB the server would be sent a window update.
 func drop(body io.Reader) error {
 	buffer := dropped.Get().(*[256 << 10]byte)
 	defer dropped.Put(buffer)
@@ -84,7 +87,7 @@ func drop(body io.Reader) error {
 	return err
 }
 
-// open sends a request and returns the body of its answer, if that is a success.
+// open sends a request and returns the body of its response, if that is a success.
 func (c *client) open(ctx context.Context, r request) (io.ReadCloser, error) {
 	header := http.Header{"User-Agent": {user}, "Accept": {cmp.Or(r.accept, runtime.ContentTypeProtobuf)}}
 	if r.gzip {
@@ -97,6 +100,12 @@ func (c *client) open(ctx context.Context, r request) (io.ReadCloser, error) {
 	if r.object != nil {
 		header.Set("Content-Type", runtime.ContentTypeProtobuf)
 		if err := (runtime.WithVersionEncoder{Encoder: protobufCodec, ObjectTyper: scheme.Scheme}).Encode(r.object, body); err != nil {
+			return nil, err
+		}
+	}
+	if r.json != nil {
+		header.Set("Content-Type", jsonMedia)
+		if err := json.NewEncoder(body).Encode(r.json); err != nil {
 			return nil, err
 		}
 	}

@@ -24,6 +24,8 @@ type cluster struct {
 	servers  *bench.Servers
 	system   System
 	duration time.Duration // of a load
+	crds     int
+	settle   time.Duration
 
 	local   *bootstrap.Local
 	places  []place

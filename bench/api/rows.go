@@ -4,14 +4,19 @@ import (
 	"context"
 	"regexp"
 	"slices"
+	"time"
 
 	"github.com/xebec-io/xebec/bench"
 )
 
-// Stage is rows that run one after the other on the same servers. None depends on an earlier one, but what those left in memory stays.
+// Stage is rows that run one after the other on the same servers. Except for those with CRDs, none
+// depends on an earlier one, but what those left in memory stays.
 type Stage struct {
 	Masters int
 	Rows    []Row
+
+	crds   int           // for installCRDs and deleteCRDs
+	settle time.Duration // between deleteCRDs and its measurement; such a stage runs only once
 }
 
 // Row is one kind of load, a line of the table.
@@ -33,7 +38,7 @@ var (
 
 // Rows that leave objects behind come last: the faster system has more of them afterwards.
 var stages = []Stage{
-	{1, []Row{
+	{Masters: 1, Rows: []Row{
 		{"API ready, empty", 0, firstStart},
 		{"API idle, empty", 0, idle},
 		getRow,
@@ -48,19 +53,24 @@ var stages = []Stage{
 		{"API create configmap, 16 in flight", 0, closed(16, createConfigMap)},
 		{"API create pod, 16 in flight", 0, closed(16, createPod)},
 	}},
-	{3, []Row{
+	{Masters: 3, Rows: []Row{
 		getRow, cachedRow, watchRow,
 		// Each of them as busy as the one alone.
 		{"API get pod, 48 in flight", 500, closed(48, getPod(""))},
 		{"API get pod from the cache, 48 in flight", 500, closed(48, getPod("?resourceVersion=0"))},
 		{"API watch event, 3000 watchers", 500, fanOut(3000)},
 	}},
-	{1, []Row{
+	{Masters: 1, Rows: []Row{
 		{"API list 10k pods, protobuf", 10_000, closed(1, listPods(request{}))},
 		{"API list 10k pods, protobuf, gzip", 10_000, closed(1, listPods(request{gzip: true}))},
 		{"API list 10k pods, JSON", 10_000, closed(1, listPods(request{accept: jsonMedia}))},
 		{"API idle, 50k pods", 50_000, idle},
 		{"API ready, 50k pods", 50_000, restart},
+	}},
+	{Masters: 1, crds: 100, settle: 5 * time.Minute, Rows: []Row{
+		{"API idle, before 100 CRDs", 0, idle},
+		{"API install 100 CRDs", 0, installCRDs},
+		{"API idle, 5 minutes after deleting 100 CRDs", 0, deleteCRDs},
 	}},
 }
 

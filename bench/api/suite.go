@@ -28,16 +28,24 @@ type Suite struct {
 	Done     func(bench.Sample) error
 }
 
-// rowTimeout ends a row that hangs. The slowest, for which 40,000 pods are created, takes a minute.
-const rowTimeout = 5 * time.Minute
+// rowTimeout ends a row that hangs. The slowest waits five minutes for memory to be released.
+const rowTimeout = 20 * time.Minute
 
 // Runs returns how many samples Run will make.
 func (s *Suite) Runs() int {
 	rows := 0
 	for _, stage := range s.Stages {
-		rows += len(stage.Rows)
+		rows += len(stage.Rows) * s.pairs(stage)
 	}
-	return rows * s.Pairs * len(s.Systems)
+	return rows * len(s.Systems)
+}
+
+// pairs returns how often a stage meets each system.
+func (s *Suite) pairs(stage Stage) int {
+	if stage.settle > 0 {
+		return min(s.Pairs, 1)
+	}
+	return s.Pairs
 }
 
 // Run measures everything and hands each sample to Done. All stages meet all systems once before any does so again.
@@ -45,6 +53,9 @@ func (s *Suite) Runs() int {
 func (s *Suite) Run(ctx context.Context) error {
 	for pair := range s.Pairs {
 		for _, stage := range s.Stages {
+			if pair >= s.pairs(stage) {
+				continue
+			}
 			for _, system := range s.Systems {
 				if err := s.runStage(ctx, pair+1, stage, system); err != nil {
 					return fmt.Errorf("%s: %w", system.name, err)
@@ -60,7 +71,7 @@ func (s *Suite) runStage(ctx context.Context, pair int, stage Stage, system Syst
 	if err != nil {
 		return err
 	}
-	c := &cluster{servers: servers, system: system, duration: s.Duration}
+	c := &cluster{servers: servers, system: system, duration: s.Duration, crds: stage.crds, settle: stage.settle}
 	defer func() { err = errors.Join(err, c.close()) }()
 	if err := c.open(ctx, stage.Masters); err != nil {
 		return err

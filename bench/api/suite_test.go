@@ -16,7 +16,8 @@ func TestEveryRowLeavesASample(t *testing.T) {
 		Systems: []System{Xebec(program.Xebec(t))}, Stages: Stages(regexp.MustCompile("")),
 		Pairs: 1, Duration: time.Millisecond, Folder: "/var/tmp",
 	}
-	for _, stage := range suite.Stages {
+	for i, stage := range suite.Stages {
+		suite.Stages[i].crds, suite.Stages[i].settle = min(stage.crds, 2), 0
 		for i := range stage.Rows {
 			stage.Rows[i].pods = min(stage.Rows[i].pods, 48) // one for each worker
 		}
@@ -39,7 +40,7 @@ func TestEveryRowLeavesASample(t *testing.T) {
 		t.Errorf("%d of %d samples: %v", len(samples)/2, suite.Runs(), err)
 	}
 	var table strings.Builder
-	if err := bench.Table(&table, samples); err != nil || !strings.Contains(table.String(), " of 30 goals") {
+	if err := bench.Table(&table, samples); err != nil || !strings.Contains(table.String(), " of 32 goals") {
 		t.Errorf("not every goal has found its row: %v\n%s", err, &table)
 	}
 }
