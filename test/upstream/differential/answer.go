@@ -18,20 +18,23 @@ import (
 	"k8s.io/apimachinery/pkg/util/net"
 )
 
-// Answer is what a server said to a request, without what differs from one time to the next.
+// Answer is a server's response, without the parts that differ from run to run.
 type Answer struct {
 	Code     int      `json:"code"`
 	Warnings []string `json:"warnings,omitempty"`
 	Body     any      `json:"body,omitempty"`
+	// NoOp is set if an update or patch left the object at its last seen resourceVersion.
+	NoOp bool `json:"noOp,omitempty"`
 }
 
-// Server is an API server that can be asked.
+// Server is an API server under test.
 type Server struct {
 	Client *http.Client // sends credentials that may do everything
 	URL    string
 }
 
-// Ask sends the corpus and returns the answers by the names of the requests. The requests of a case follow one another; cases go side by side.
+// Ask sends the corpus and returns the responses by request name. The requests of a case are
+// sequential, and cases run concurrently.
 func (s *Server) Ask(ctx context.Context, cases []Case) (map[string]*Answer, error) {
 	var mu sync.Mutex // guards answers
 	answers := map[string]*Answer{}
@@ -44,6 +47,7 @@ func (s *Server) Ask(ctx context.Context, cases []Case) (map[string]*Answer, err
 				return fmt.Errorf("prepare %s: %w", c.Name, err)
 			}
 			for _, r := range c.Requests {
+				time.Sleep(r.After)
 				a, err := s.ask(ctx, r, v)
 				for begin := time.Now(); r.Soon && err == nil && a.Code < 400 && time.Since(begin) < time.Minute; {
 					a, err = s.ask(ctx, r, v)
@@ -112,7 +116,7 @@ func (s *Server) ask(ctx context.Context, r Request, v *values) (*Answer, error)
 		a.Body = v.plain(string(data))
 		return a, nil
 	}
-	v.learn(a.Body)
+	a.NoOp = v.learn(a.Body) && (r.Method == http.MethodPut || r.Method == http.MethodPatch)
 	a.Body = v.normal(a.Body, "")
 	if status, ok := a.Body.(object); ok && status["kind"] == "Status" {
 		sortCauses(status)
@@ -121,7 +125,10 @@ func (s *Server) ask(ctx context.Context, r Request, v *values) (*Answer, error)
 }
 
 // values are what $NAMESPACE, $NUMBER, $VERSION and $UID stand for in a case.
-type values struct{ namespace, number, version, uid string }
+type values struct {
+	namespace, number, version, uid string
+	versions                        map[string]string // the last seen resourceVersion, by UID
+}
 
 func (v *values) fill(s string) string {
 	if !strings.Contains(s, "$") {
@@ -130,18 +137,26 @@ func (v *values) fill(s string) string {
 	return strings.NewReplacer("$NAMESPACE", v.namespace, "$NUMBER", v.number, "$VERSION", v.version, "$UID", v.uid).Replace(s)
 }
 
-func (v *values) learn(body any) {
+// learn records the UID and resourceVersion of a response's object, and reports whether it had seen
+// that version before.
+func (v *values) learn(body any) (seen bool) {
 	o, _ := body.(object)
 	meta, _ := o["metadata"].(object)
 	uid, ok := meta["uid"].(string)
 	if !ok { // a list's version is not that of an object
-		return
+		return false
 	}
-	if v.uid = uid; o["kind"] == "ResourceQuota" { // our server writes its count at any moment
+	version, ok := meta["resourceVersion"].(string)
+	if v.uid = uid; o["kind"] == "ResourceQuota" { // our server writes its usage at any moment
 		v.version = ""
-	} else if version, ok := meta["resourceVersion"].(string); ok {
-		v.version = version
+	} else if ok {
+		if v.versions == nil {
+			v.versions = map[string]string{}
+		}
+		seen = v.versions[uid] == version
+		v.version, v.versions[uid] = version, version
 	}
+	return seen
 }
 
 var (

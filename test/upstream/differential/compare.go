@@ -8,11 +8,14 @@ import (
 	"strings"
 )
 
-// Compare tells in what our answer differs from the reference's, a line for each place. Nothing: they are equal.
+// Compare returns one line for each difference between our response and the reference's.
 func Compare(ours, theirs *Answer) []string {
 	var lines []string
 	if ours.Code != theirs.Code {
 		lines = append(lines, fmt.Sprintf("code: %d, not %d", ours.Code, theirs.Code))
+	}
+	if ours.NoOp != theirs.NoOp {
+		lines = append(lines, fmt.Sprintf("no-op: %v, not %v", ours.NoOp, theirs.NoOp))
 	}
 	for _, w := range theirs.Warnings {
 		if !slices.Contains(ours.Warnings, w) {

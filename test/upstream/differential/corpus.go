@@ -1,8 +1,12 @@
 // Package differential sends the same requests to a stock kube-apiserver and to Xebec's API server and compares the answers.
 //
-// The corpus is made from what stands in testdata/objects: a file for each kind with objects of that kind, the smallest and full ones. Each object is created, read, changed in
-// every way and deleted (life.go); then it is created, updated and given a status with one field after the other missing, wrong or added, as the kind's Go type has them
-// (fields.go). Requests that belong together for another reason are written by hand, in testdata/cases. Nothing is random: the corpus is the same every time.
+// The corpus is generated from testdata/objects, which has a minimal and some full objects of each
+// kind. Each object is created, read, changed in every way, written again unchanged, and deleted
+// (life.go). Then it is created and updated with one field after the other missing, wrong or added
+// (fields.go). testdata/cases has further sequences of requests. Nothing is random.
+//
+// Other tests compare custom resources, the discovery and OpenAPI documents, the default roles, the
+// permissions of nodes, and what the controllers create.
 //
 // `make differential` runs it. docs/kubernetes-compatibility.md has the result.
 package differential
@@ -15,7 +19,9 @@ import (
 	"net/http"
 	"path"
 	"reflect"
+	"slices"
 	"strings"
+	"time"
 
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"sigs.k8s.io/yaml"
@@ -152,6 +158,8 @@ type Request struct {
 	Body   string
 	// Soon repeats it until it is refused, for a minute at most: admission learns of a new rule from a cache.
 	Soon bool
+	// After is a pause before the request.
+	After time.Duration
 }
 
 //go:embed testdata/objects testdata/cases
@@ -159,7 +167,7 @@ var testdata embed.FS
 
 // Corpus returns all cases.
 func Corpus() ([]Case, error) {
-	var cases []Case
+	var cases, repeated []Case
 	for _, k := range kinds {
 		objects, err := k.objects()
 		if err != nil {
@@ -167,11 +175,11 @@ func Corpus() ([]Case, error) {
 		}
 		cases = append(cases, life(k, objects), broken(k, objects))
 		if !k.restless {
-			cases = append(cases, changed(k, objects))
+			cases, repeated = append(cases, changed(k, objects)), append(repeated, repeats(k, objects))
 		}
 	}
 	written, err := byHand()
-	return append(cases, written...), err
+	return slices.Concat(cases, written, repeated), err
 }
 
 type object = map[string]any

@@ -23,6 +23,7 @@ import (
 
 var (
 	reference = flag.String("reference", "", "the kube-apiserver to compare with")
+	manager   = flag.String("controller-manager", "", "the kube-controller-manager to compare with")
 	keep      = flag.String("keep", "", "folder that keeps the reference's answers for the next run")
 	report    = flag.String("report", "differences.txt", "file for what differs in each answer")
 )
@@ -61,15 +62,16 @@ func TestAnswers(t *testing.T) {
 	if err := os.WriteFile(*report, []byte(details.String()), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	for _, reason := range Reasons {
-		if t.Logf("| %d | %s |", explained[reason], reason.Why); explained[reason] == 0 && !reason.Seldom {
-			t.Error("no answer differs for that reason any more")
-		}
-	}
+	logReasons(t, Reasons, explained)
 	t.Log("\n" + table(cases, equal, total))
 }
 
 func startOurs(t *testing.T) *Server {
+	s, _ := startOurAPI(t)
+	return s
+}
+
+func startOurAPI(t *testing.T) (*Server, *apitest.Server) {
 	authority, err := pki.NewAuthority("accounts", time.Now())
 	if err != nil {
 		t.Fatal(err)
@@ -81,7 +83,7 @@ func startOurs(t *testing.T) *Server {
 	server := apitest.Start(t, func(c *apiserver.Config) { c.Tokens = issuer })
 	admin := &authn.User{Name: "admin", UID: "admin", Groups: []string{authn.Masters, authn.Authenticated}}
 	transport := client.InProcess(server.Handler(), admin).Transport
-	return &Server{Client: &http.Client{Transport: transport}, URL: server.Rest.Host}
+	return &Server{Client: &http.Client{Transport: transport}, URL: server.Rest.Host}, server
 }
 
 func table(cases []Case, equal, total map[string]int) string {

@@ -3,6 +3,7 @@ package differential
 import (
 	"net/http"
 	"strings"
+	"time"
 
 	"k8s.io/apimachinery/pkg/runtime"
 )
@@ -55,6 +56,33 @@ func life(k kind, objects []object) Case {
 	}
 	s.about = ""
 	s.unusual(objects[0])
+	return s.case_
+}
+
+// repeats sends the same writes several times, as kubectl apply and controllers do. A write that
+// changes nothing must keep the resourceVersion, or everything that watches the object runs again.
+func repeats(k kind, objects []object) Case {
+	s := &steps{kind: k, case_: Case{Kind: k.title(), Name: k.title() + "/repeats"}}
+	rounds := []string{"", " again", " a third time"}
+	for _, round := range rounds {
+		first := len(s.case_.Requests)
+		for _, o := range objects {
+			name := nameOf(o)
+			s.about = strings.TrimPrefix(name, "$NAMESPACE-") + ": "
+			s.add("apply"+round, http.MethodPatch, k.at(name)+"?fieldManager=applier&force=true", applyPatch, o)
+			s.add("merge patch"+round, http.MethodPatch, k.at(name), mergePatch, o)
+			same := runtime.DeepCopyJSON(o)
+			same["metadata"].(object)["resourceVersion"] = "$VERSION"
+			s.add("update"+round, http.MethodPut, k.at(name), "", same)
+			if status, ok := o["status"]; ok {
+				s.add("patch the status"+round, http.MethodPatch, k.at(name, "status"), mergePatch, object{"status": status})
+			}
+			if round == rounds[len(rounds)-1] {
+				s.add("delete", http.MethodDelete, k.at(name)+"?gracePeriodSeconds=0", "", nil)
+			}
+		}
+		s.case_.Requests[first].After = time.Second // the resolution of the times in managedFields
+	}
 	return s.case_
 }
 

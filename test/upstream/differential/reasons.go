@@ -65,6 +65,10 @@ var Reasons = []*Reason{
 	// Traces of the reference's internal types.
 	because("The reference leaves a DaemonSet's template generation out of tables and partial metadata.",
 		`^DaemonSet/life/.*(table|metadata)$`, `annotations has: ."deprecated`),
+	because("A write that changes nothing visible is a no-op; the reference stores a new version.",
+		`^PersistentVolumeClaim/repeats/.*merge patch$|^HorizontalPodAutoscaler.autoscaling.v1/.*patch the status`, `^no-op: true, not false`),
+	because("An update that completes a deletion returns the deletion's resourceVersion; the reference returns the one before.",
+		`^deletion/take the finalizers away`, `^no-op: false, not true`),
 	because("The reference counts a generation for a change that leaves the webhooks as they are.",
 		`WebhookConfiguration/(life/full|.*caBundle missing)`, `^\.metadata\.generation: 1, not 2`),
 	because("A Job that takes the labels of its template does not get those that are generated for its pods.",

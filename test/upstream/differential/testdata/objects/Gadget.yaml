@@ -1,0 +1,4 @@
+metadata: {name: $NAMESPACE-smallest}
+---
+metadata: {name: $NAMESPACE-full}
+anything: {goes: [here]}
