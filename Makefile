@@ -22,7 +22,7 @@ export CGO_ENABLED = 0
 # What is built does not depend on the state of the repository, its owner or its path.
 export GOFLAGS := $(GOFLAGS) -buildvcs=false -trimpath
 
-.PHONY: help build install up down test test-guest test-hosts bench-idle check generate bench bench-api sim sim-membership soak fuzz mutants upstream differential conformance dist runtime
+.PHONY: help build install up down test test-guest test-hosts bench-idle check generate bench bench-api sim sim-membership soak fuzz mutants upstream differential kubectl-tests conformance dist runtime
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
@@ -86,7 +86,7 @@ bench: build
 	cd bench/peer/etcd && $(GO) build -ldflags '-s -w' -o $(CURDIR)/bin/etcd go.etcd.io/etcd/server/v3
 	bin/xebec bench --json $(BENCH_FLAGS)
 
-bench-api: ## the API server side by side with kube-apiserver on etcd, some 15 minutes; BENCH_FLAGS=--help lists more
+bench-api: ## the API server side by side with kube-apiserver on etcd, some 30 minutes; BENCH_FLAGS=--help lists more
 bench-api: build
 	cd bench/peer/etcd && $(GO) build -ldflags '-s -w' -o $(CURDIR)/bin/etcd go.etcd.io/etcd/server/v3
 	cd test/upstream/kube-apiserver && $(GO) build -ldflags '-s -w' -o $(CURDIR)/bin/kube-apiserver k8s.io/kubernetes/cmd/kube-apiserver
@@ -122,10 +122,17 @@ upstream: build
 	cd test/upstream/etcd && $(GO) run . -xebec $(CURDIR)/bin/xebec
 	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test -count=1 -timeout 1h -parallel 8 ./cmd/xebec/internal/etcdflags -run TestLikeEtcd -start-all
 
-differential: ## some 13,000 requests to a stock kube-apiserver and to ours; bin/differences.txt tells where the answers differ
+differential: ## some 14,000 requests to a stock kube-apiserver and to ours; bin/differences.txt tells where the answers differ
 differential: build
-	cd test/upstream/kube-apiserver && $(GO) build -o $(CURDIR)/bin/kube-apiserver k8s.io/kubernetes/cmd/kube-apiserver
-	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test -tags differential -count=1 -v -timeout 1h ./test/upstream/differential -reference $(CURDIR)/bin/kube-apiserver -report $(CURDIR)/bin/differences.txt
+	cd test/upstream/kube-apiserver && $(GO) build -o $(CURDIR)/bin/ k8s.io/kubernetes/cmd/kube-apiserver k8s.io/kubernetes/cmd/kube-controller-manager
+	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test -tags differential -count=1 -v -timeout 1h ./test/upstream/differential -reference $(CURDIR)/bin/kube-apiserver \
+		-controller-manager $(CURDIR)/bin/kube-controller-manager -report $(CURDIR)/bin/differences.txt
+
+kubectl-tests: ## Kubernetes' own kubectl tests, with a stock kubectl and with xebec kubectl; FOCUS=regexp runs some (root)
+kubectl-tests: build
+	cd test/upstream/kube-apiserver && $(GO) build -ldflags '$(PEER_LDFLAGS)' -o $(CURDIR)/bin/kubernetes/ tool
+	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test -tags kubectl -count=1 -v -timeout 3h ./test/upstream/kubectl -focus '$(FOCUS)' \
+		-kubernetes "$$(cd test/upstream/kube-apiserver && $(GO) list -m -f '{{.Dir}}' k8s.io/kubernetes)" -peers $(CURDIR)/bin/kubernetes -logs $(CURDIR)/bin/kubectl-tests
 
 conformance: ## Kubernetes' conformance tests and helm; rewrites docs/conformance.md; FOCUS=regexp runs some (root, mmdebstrap)
 conformance: build
