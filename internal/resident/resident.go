@@ -37,23 +37,31 @@ func Trim() error {
 	if err != nil {
 		return err
 	}
-	maps, err := os.Open("/proc/self/maps")
+	maps, err := os.Open("/proc/self/smaps")
 	if err != nil {
 		return err
 	}
 	defer maps.Close()
 	lines := bufio.NewScanner(maps)
+	mapping := "" // the header line of the current mapping, if it is of the program
 	for lines.Scan() {
-		var from, to uintptr
-		var access string
-		if !strings.HasSuffix(lines.Text(), " "+program) {
+		if strings.HasSuffix(lines.Text(), " "+program) {
+			mapping = lines.Text()
+		}
+		anonymous, found := strings.CutPrefix(lines.Text(), "Anonymous:")
+		if !found || mapping == "" {
 			continue
 		}
-		if _, err := fmt.Sscanf(lines.Text(), "%x-%x %s", &from, &to, &access); err != nil {
-			return fmt.Errorf("read %q of /proc/self/maps: %w", lines.Text(), err)
+		var from, to uintptr
+		var access string
+		if _, err := fmt.Sscanf(mapping, "%x-%x %s", &from, &to, &access); err != nil {
+			return fmt.Errorf("read %q of /proc/self/smaps: %w", mapping, err)
 		}
-		if strings.Contains(access, "w") {
-			continue // variables, which the file does not have
+		mapping = ""
+		// The file does not have variables, nor the read-only pages that a dynamic linker has
+		// relocated. Those would come back with null pointers.
+		if strings.Contains(access, "w") || strings.TrimSpace(anonymous) != "0 kB" {
+			continue
 		}
 		if _, _, errno := unix.Syscall(unix.SYS_MADVISE, from, to-from, unix.MADV_DONTNEED); errno != 0 {
 			return fmt.Errorf("madvise: %w", errno)
