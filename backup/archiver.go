@@ -119,11 +119,12 @@ func (a *Archiver) step(ctx, background context.Context, timeout time.Duration) 
 	}
 	if a.session == nil {
 		a.session = newSession(background, a)
-		a.published.Store(a.session.status(nil))
+		a.publish()
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, errStalled)
 	defer cancel()
 	err := a.session.step(ctx)
+	a.session.stepErr = err
 	if err == errRenamed {
 		a.endSession()
 		return
@@ -131,13 +132,13 @@ func (a *Archiver) step(ctx, background context.Context, timeout time.Duration) 
 	if err != nil {
 		a.metrics.failures.Inc()
 	}
-	a.publish(err)
+	a.publish()
 	a.log(a.Status())
 }
 
-// publish makes the session's state visible. err is the error of the last step.
-func (a *Archiver) publish(err error) {
-	a.published.Store(a.session.status(err))
+// publish makes the session's state visible.
+func (a *Archiver) publish() {
+	a.published.Store(a.session.status())
 	a.metrics.index.Set(float64(a.session.restorable.Index))
 }
 

@@ -33,6 +33,7 @@ type session struct {
 	scrubbed time.Time // since when everything that a restore needs has been read
 
 	restorable RestorePoint // the newest state known to be restorable, and when it was current
+	stepErr    error        // of the last step
 	damage     error        // why the archive needs a new snapshot; cleared once it is verified
 
 	job       chan func() // receives the running job's completion; nil if none is running
@@ -61,12 +62,11 @@ func (s *session) verified() bool {
 	return s.base.Index > 0 && s.base.Index >= s.logStart && s.audits.err == nil
 }
 
-// status returns what to publish after a step that ended with err.
-func (s *session) status(err error) *published {
+func (s *session) status() *published {
 	return &published{
 		Status: Status{
 			Leading: true, Verified: s.verified(), Revision: s.restorable.Revision,
-			Err: cmp.Or(err, s.snapshots.err, s.damage, s.audits.err),
+			Err: cmp.Or(s.stepErr, s.snapshots.err, s.damage, s.audits.err),
 		},
 		completeAt: cmp.Or(s.restorable.Time, s.began),
 	}
@@ -93,7 +93,7 @@ func (s *session) step(ctx context.Context) error {
 		s.job = nil
 		complete()
 		s.update()
-		s.publish(nil) // writing the log may take long
+		s.publish() // writing the log may take long
 	default:
 	}
 	s.startJob(ctx)
