@@ -98,6 +98,7 @@ func New(cfg Config) *Archiver {
 // Run archives until ctx ends, and then makes a last attempt to archive the remaining entries. The
 // member must keep running until Run returns. A failing target is retried and is not an error.
 func (a *Archiver) Run(ctx context.Context) error {
+	defer a.target.drain(2 * shutdownTimeout) // so that cancelled uploads remove their partial files
 	defer a.running.Wait()
 	defer a.endSession()
 	steps, cancel := context.WithCancel(context.WithoutCancel(ctx))

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"path/filepath"
 	"reflect"
@@ -14,7 +13,6 @@ import (
 
 	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/backup"
-	"github.com/xebec-io/xebec/backup/target"
 	"github.com/xebec-io/xebec/etcd"
 	"github.com/xebec-io/xebec/etcd/etcdtest"
 )
@@ -104,20 +102,11 @@ func restore(t *testing.T, from backup.Target, m backup.Moment) (*etcdtest.Membe
 	return etcdtest.Run(t, etcd.Config{Name: "new", DataDir: r.DataDir, InitialCluster: r.InitialCluster, PeerURLs: r.PeerURLs}, l), nil
 }
 
-func directory(t *testing.T) backup.Target {
-	t.Helper()
-	to, err := target.Open(filepath.Join(t.TempDir(), "backups"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return to
-}
-
 // Clients write concurrently, so that entries hold several revisions, and the leader changes. Each
 // revision can be restored exactly.
 func TestRestoreRevisions(t *testing.T) {
 	members := etcdtest.Start(t, 3, nil)
-	to := directory(t)
+	to := newMemory()
 	stop := archive(t, members, to, func(c *backup.Config) { c.SnapshotInterval = 100 * time.Millisecond })
 	// A leader change during the upload of the first snapshot would leave a gap.
 	eventually(t, "the archive begins", func() bool {
@@ -190,7 +179,7 @@ func TestRestoreRevisions(t *testing.T) {
 // Restoring a time gives the state at that time.
 func TestRestoreTime(t *testing.T) {
 	m := etcdtest.Start(t, 1, nil)[0]
-	to := directory(t)
+	to := newMemory()
 	stop := archive(t, []*etcdtest.Member{m}, to, nil)
 	extent := func() backup.Extent {
 		archives, err := backup.Archives(t.Context(), to)
@@ -220,32 +209,10 @@ func TestRestoreTime(t *testing.T) {
 	}
 }
 
-// brokenTarget refuses to store anything while it is broken.
-type brokenTarget struct {
-	backup.Target
-	mu     sync.Mutex
-	broken bool
-}
-
-func (b *brokenTarget) set(broken bool) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.broken = broken
-}
-
-func (b *brokenTarget) Put(ctx context.Context, name string, content io.Reader, size int64) error {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.broken {
-		return errors.New("no space left")
-	}
-	return b.Target.Put(ctx, name, content, size)
-}
-
 // While the target fails the cluster goes on, and the archive gets everything afterwards.
 func TestTargetFails(t *testing.T) {
 	m := etcdtest.Start(t, 1, nil)[0]
-	to := &brokenTarget{Target: directory(t)}
+	to := newMemory()
 	stop := archive(t, []*etcdtest.Member{m}, to, nil)
 	archived := func(revision kv.Revision) func() bool {
 		return func() bool {
@@ -258,11 +225,11 @@ func TestTargetFails(t *testing.T) {
 		}
 	}
 	eventually(t, "the first write is archived", archived(put(t, m, "a", "1")))
-	to.set(true)
+	to.intercept(refuse("put", ""))
 	for i := range 20 {
 		put(t, m, "b", fmt.Sprint(i))
 	}
-	to.set(false)
+	to.intercept(nil)
 	last := put(t, m, "c", "1")
 	eventually(t, "the last write is archived", archived(last))
 	stop()
@@ -278,7 +245,7 @@ func TestTargetFails(t *testing.T) {
 // Prune deletes what is older than the retention period, and nothing else.
 func TestPrune(t *testing.T) {
 	m := etcdtest.Start(t, 1, nil)[0]
-	to := directory(t)
+	to := newMemory()
 	stop := archive(t, []*etcdtest.Member{m}, to, func(c *backup.Config) { c.SnapshotInterval = 10 * time.Millisecond })
 	snapshots := func() int {
 		archives, err := backup.Archives(t.Context(), to)

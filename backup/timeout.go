@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/xebec-io/xebec/internal/component"
+	"github.com/xebec-io/xebec/internal/wait"
 )
 
 const (
@@ -36,6 +37,16 @@ type timeoutTarget struct {
 
 func withTimeouts(t Target) *timeoutTarget {
 	return &timeoutTarget{target: t, calls: make(chan struct{}, maxCalls)}
+}
+
+// drain waits until the calls in progress have returned, or the timeout has passed.
+func (t *timeoutTarget) drain(timeout time.Duration) {
+	_ = wait.Until(context.Background(), timeout, func(context.Context) error { // the rest stay abandoned
+		if len(t.calls) > 0 {
+			return errStalled
+		}
+		return nil
+	})
 }
 
 // call is one operation with its watchdog, which cancels ctx unless it is reset in time.

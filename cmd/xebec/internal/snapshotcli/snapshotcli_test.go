@@ -30,11 +30,26 @@ type store struct {
 	stop     func() // stops the archiver
 }
 
+// fencedTarget lets a test wait for the uploads that a stopped archiver has abandoned.
+type fencedTarget struct {
+	backup.Target
+	uploads sync.RWMutex
+}
+
+func (f *fencedTarget) Put(ctx context.Context, name string, content io.Reader, size int64) error {
+	if !f.uploads.TryRLock() {
+		return context.Canceled
+	}
+	defer f.uploads.RUnlock()
+	return f.Target.Put(ctx, name, content, size)
+}
+
 func startStore(t *testing.T, dir string, snapshotInterval time.Duration) *store {
-	to, err := target.Open(dir)
+	directory, err := target.Open(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
+	to := &fencedTarget{Target: directory}
 	s := &store{Member: etcdtest.Start(t, 1, nil)[0]}
 	s.client = s.Client(t)
 	s.archiver = backup.New(backup.Config{Source: s.Member.Member, Target: to, Interval: 5 * time.Millisecond, SnapshotInterval: snapshotInterval})
@@ -46,6 +61,7 @@ func startStore(t *testing.T, dir string, snapshotInterval time.Duration) *store
 		if err := <-done; err != nil {
 			t.Error(err)
 		}
+		to.uploads.Lock()
 	})
 	t.Cleanup(s.stop)
 	return s
