@@ -23,7 +23,7 @@ func (w *worker) event(pod *corev1.Pod, spec *corev1.Container, kind, reason, me
 	}
 	ref, err := reference.GetReference(scheme.Scheme, pod)
 	if err != nil {
-		w.log.Warn("cannot refer to the pod in an event", "error", err)
+		w.log.Warn("recording a pod event failed", "err", err)
 		return
 	}
 	if spec != nil {

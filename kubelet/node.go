@@ -55,12 +55,12 @@ func (n *node) run(ctx context.Context) error {
 		if err == nil {
 			break
 		}
-		n.kubelet.Logger.Warn("cannot register the node yet", "error", err)
+		n.kubelet.Logger.Warn("node registration failed, will retry", "err", err)
 		if !wait.For(ctx, delay) {
 			return nil
 		}
 	}
-	n.kubelet.Logger.Info("the node is registered", "node", n.kubelet.NodeName)
+	n.kubelet.Logger.Info("node registered", "node", n.kubelet.NodeName)
 	g, ctx := component.WithContext(ctx)
 	g.Go(func() error { return n.keepLease(ctx) })
 	g.Go(func() error { return n.keepStatus(ctx) })
@@ -117,7 +117,7 @@ func (n *node) keepStatus(ctx context.Context) error {
 	for {
 		wrote, ready, err := n.writeStatus(ctx, time.Since(written) >= heartbeatInterval)
 		if err != nil && ctx.Err() == nil {
-			n.kubelet.Logger.Warn("cannot write the node's status", "error", err)
+			n.kubelet.Logger.Warn("node status update failed", "err", err)
 		}
 		if wrote {
 			written = time.Now()
@@ -360,7 +360,7 @@ func (n *node) keepNetwork(ctx context.Context) error {
 			if ctx.Err() != nil {
 				return nil
 			}
-			k.Logger.Error("cannot configure the pods' network", "error", err)
+			k.Logger.Error("pod network configuration failed", "err", err)
 			if !wait.For(ctx, retryDelay) {
 				return nil
 			}

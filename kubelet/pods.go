@@ -79,7 +79,7 @@ func (p *pods) run(ctx context.Context, ready cache.InformerSynced) error {
 	}
 	for {
 		if err := p.adoptOrphans(ctx); err != nil && ctx.Err() == nil {
-			k.Logger.Warn("cannot look for what removed pods left behind", "error", err)
+			k.Logger.Warn("orphaned pod cleanup failed", "err", err)
 		}
 		if err := k.pruneLogLinks(); err != nil {
 			k.Logger.Warn("removing stale log links failed", "err", err)

@@ -191,7 +191,7 @@ func (k *Kubelet) watchRuntime(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return nil
 		}
-		k.Logger.Warn("events of the container runtime broke off", "error", err)
+		k.Logger.Warn("container event stream failed, reconnecting", "err", err)
 		if !wait.For(ctx, time.Second) {
 			return nil
 		}
@@ -238,7 +238,7 @@ func (k *Kubelet) rotateLogs(ctx context.Context) error {
 				return err
 			})
 			if err != nil && ctx.Err() == nil {
-				k.Logger.Warn("cannot rotate a container's log", "error", err)
+				k.Logger.Warn("container log rotation failed", "err", err)
 			}
 		}
 	}

@@ -170,7 +170,7 @@ func (w *worker) pass(parent context.Context) (again time.Time, done bool) {
 	o, err := w.observe(ctx)
 	if err != nil {
 		if ctx.Err() == nil {
-			w.log.Warn("cannot look at the pod's containers", "error", err)
+			w.log.Warn("reading the pod's container statuses failed", "err", err)
 		}
 		return time.Now().Add(retryDelay), false
 	}
@@ -180,7 +180,7 @@ func (w *worker) pass(parent context.Context) (again time.Time, done bool) {
 			if ctx.Err() != nil {
 				return time.Now(), false
 			}
-			w.log.Warn("cannot remove the pod yet", "error", err)
+			w.log.Warn("pod cleanup failed, will retry", "err", err)
 			return time.Now().Add(retryDelay), false
 		}
 		return time.Time{}, true
@@ -190,7 +190,7 @@ func (w *worker) pass(parent context.Context) (again time.Time, done bool) {
 	if pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed {
 		// What ended stays ended, whoever said so.
 		if err := w.quiet(ctx, pod, o); err != nil && ctx.Err() == nil {
-			w.log.Warn("cannot end what is left of the pod", "error", err)
+			w.log.Warn("stopping the orphaned pod failed", "err", err)
 			return time.Now().Add(retryDelay), false
 		}
 		return time.Now().Add(resync), false
@@ -203,7 +203,7 @@ func (w *worker) pass(parent context.Context) (again time.Time, done bool) {
 	}
 	if p.Deadline || p.Ended {
 		if err := w.quiet(ctx, pod, o); err != nil {
-			w.log.Warn("cannot end the pod's containers", "error", err)
+			w.log.Warn("stopping the pod's containers failed", "err", err)
 			return time.Now().Add(retryDelay), false
 		}
 		if o, err = w.observe(ctx); err != nil {
@@ -212,7 +212,7 @@ func (w *worker) pass(parent context.Context) (again time.Time, done bool) {
 	}
 	w.publisher.publish(plan.Status(pod, o, time.Now()))
 	if acted, err := w.carryOut(ctx, pod, o, &p); err != nil && ctx.Err() == nil {
-		w.log.Warn("cannot do what is due for the pod", "error", err)
+		w.log.Warn("pod sync failed", "err", err)
 		return time.Now().Add(retryDelay), false
 	} else if acted {
 		return time.Now(), false
@@ -276,7 +276,7 @@ func (w *worker) refreshVolumes(ctx context.Context, pod *corev1.Pod) {
 	w.refreshed = time.Now()
 	w.spawn(ctx, func() {
 		if err := w.volumes.Refresh(pod, w.kubelet.node.allocatable(), w.sources(ctx)); err != nil && ctx.Err() == nil {
-			w.log.Warn("cannot bring the pod's volumes up to date", "error", err)
+			w.log.Warn("volume refresh failed", "err", err)
 		}
 	})
 }

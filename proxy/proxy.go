@@ -134,7 +134,7 @@ func Run(ctx context.Context, c Config) error {
 			retry = firstRetry
 			continue
 		}
-		c.Logger.Error("the rules of Services could not be written, trying again", "err", err, "in", retry)
+		c.Logger.Error("proxy rule sync failed, will retry", "err", err, "in", retry)
 		if !wait.For(ctx, retry) {
 			return nil
 		}

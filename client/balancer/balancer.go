@@ -117,12 +117,12 @@ func (b *Balancer) Run(ctx context.Context) error {
 				cancel()
 				return errors.Join(err, g.Wait())
 			}
-			b.cfg.Logger.Warn("accept failed", "err", err)
+			b.cfg.Logger.Warn("load balancer failed to accept a connection", "err", err)
 			wait.For(ctx, 100*time.Millisecond) // out of file descriptors: some will be closed
 			continue
 		}
 		if !b.enter() {
-			b.cfg.Logger.Warn("too many connections, one refused", "limit", maxConnections)
+			b.cfg.Logger.Warn("load balancer refused a connection: too many are open", "limit", maxConnections)
 			client.Close()
 			continue
 		}
@@ -179,7 +179,7 @@ func (b *Balancer) forward(ctx context.Context, client net.Conn) {
 		<-done
 		return
 	}
-	b.cfg.Logger.Warn("no master takes connections")
+	b.cfg.Logger.Warn("load balancer has no healthy master")
 }
 
 // forwardHalf copies one direction and passes its end on, so that a half-closed connection stays usable the other way.
@@ -249,14 +249,14 @@ func (b *Balancer) report(addr string, err error) {
 	}
 	if err == nil {
 		if to.failed >= failures {
-			b.cfg.Logger.Info("master answers again", "master", addr)
+			b.cfg.Logger.Info("load balancer: master is healthy again", "master", addr)
 		}
 		to.failed = 0
 		return
 	}
 	to.failed++
 	if to.failed == failures {
-		b.cfg.Logger.Warn("master does not answer, its connections end", "master", addr, "err", err, "connections", len(to.conns))
+		b.cfg.Logger.Warn("load balancer: master failed its health check, closing its connections", "master", addr, "err", err, "connections", len(to.conns))
 	}
 	if to.failed >= failures {
 		to.closeAll()

@@ -93,7 +93,7 @@ func (p *publisher) run(ctx context.Context) {
 			if err == nil || ctx.Err() != nil {
 				break
 			}
-			p.kubelet.Logger.Warn("cannot write a pod's status", "error", err)
+			p.kubelet.Logger.Warn("pod status update failed", "err", err)
 			if !wait.For(ctx, delay) {
 				return
 			}
