@@ -135,7 +135,7 @@ func (d *Dir) List() ([]Info, error) {
 		info, err := d.describe(name)
 		var corrupt *CorruptError
 		if errors.As(err, &corrupt) {
-			d.cfg.Logger.Warn("left out a damaged snapshot", "file", name, "error", err)
+			d.cfg.Logger.Warn("left out a damaged snapshot", "file", name, "err", err)
 			continue
 		}
 		if err != nil {

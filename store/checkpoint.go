@@ -59,7 +59,7 @@ func (s *Store) saveIndex() error {
 	defer v.db.release()
 	s.unsaved.Store(0)
 	if err := v.saveIndex(s.failed); err != nil {
-		s.log.Warn("the index's checkpoint cannot be written; the next start will take longer", "error", err)
+		s.log.Warn("the index's checkpoint cannot be written; the next start will take longer", "err", err)
 		return v.db.dropIndex()
 	}
 	return nil

@@ -172,7 +172,7 @@ func (w *writer) readIndex() (upTo, swept kv.Revision, err error) {
 		if err := w.db.dropIndex(); err != nil {
 			return 0, 0, err
 		}
-		w.db.log.Warn("the index's checkpoint cannot be used; reading the whole history instead", "directory", w.db.path, "error", err)
+		w.db.log.Warn("the index's checkpoint cannot be used; reading the whole history instead", "directory", w.db.path, "err", err)
 		return 0, swept, nil
 	}
 	w.tree, w.db.indexed = tree, upTo
