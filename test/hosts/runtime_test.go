@@ -1,0 +1,32 @@
+package hosts
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/xebec-io/xebec/internal/release"
+)
+
+// startContainerd starts a containerd as a distribution would, with its default paths. The host has
+// no registry, so the sandbox image is the one that a node imports.
+const startContainerd = `mkdir -p /etc/containerd; cat >/etc/containerd/config.toml <<END
+version = 3
+[plugins.'io.containerd.cri.v1.images'.pinned_images]
+sandbox = '%s'
+[plugins.'io.containerd.cri.v1.runtime']
+restrict_oom_score_adj = true
+enable_unprivileged_ports = true
+END
+PATH=/usr/local/bin/runtime:$PATH setsid containerd >/var/log/containerd.log 2>&1 </dev/null &`
+
+func TestExistingRuntime(t *testing.T) {
+	h := newSite(t).addHost()
+	h.run(fmt.Sprintf(startContainerd, release.PauseImage()))
+	h.run("xebec init --container-runtime-endpoint unix:///run/containerd/containerd.sock", "This host is ready")
+	h.run("test ! -e /var/lib/xebec/node/containerd")
+	h.run("pgrep -a containerd-shim", "-address /run/containerd/containerd.sock")
+	h.run("xebec kubectl -n kube-system exec deployment/coredns -- /xebec --version", "xebec version")
+
+	h.run("xebec reset --yes; pgrep -x containerd")
+	h.fails("pgrep -f '^/xebec dns|^/pause'")
+}
