@@ -99,12 +99,13 @@ sim-membership: ## 1,000 random changes of its members, by people and by the aut
 	cd sim && $(GO) test -run TestSeeds -count=1 -timeout 2h -sim.members -sim.seeds=0 -sim.sequences=1000
 
 SOAK ?= 1h
-soak: ## the simulator with new seeds for an hour, or SOAK=8h; then 200 tortures of real processes (root), as long again of stalling disks, and 10,000 damaged sectors
+soak: ## the simulator with new seeds for an hour, or SOAK=8h; then 200 tortures of real processes (root), as long again of stalling disks, 1,000 seeds of the controllers under faults, and 10,000 damaged sectors
 soak: build
 	cd sim && $(GO) test -run TestSeeds -count=1 -timeout 0 -sim.seeds=0 -sim.time=$(SOAK) -sim.seed=$$(date +%s)
 	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test ./test/fault -count=1 -timeout 0 -fault.seeds=200 -fault.seed=$$(date +%s) -fault.time=15s
 	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test ./test/fault -count=1 -timeout 0 -run TestStalls -v -fault.stalls=$(SOAK)
 	$(GO) test ./backup -count=1 -timeout 0 -run TestFaultyTarget -backup.seeds=2000 -backup.seed=$$(date +%s)
+	$(GO) test ./test/cluster -count=1 -timeout 0 -run TestFaults -cluster.seeds=1000 -cluster.seed=$$(date +%s)
 	$(GO) test ./apiserver/authz -count=1 -run TestDecisionsEqualModel -authz.decisions=1000000
 	$(GO) test ./test/corruption -count=1 -timeout 0 -corruption.changes=10000 -corruption.seed=$$(date +%s)
 

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -61,6 +62,7 @@ func TestMain(m *testing.M) {
 	// variable, and would sleep for years when a fake clock starts before that time.
 	utilruntime.ErrorHandlers = utilruntime.ErrorHandlers[:1]
 	klog.SetLogger(logr.Discard()) // client-go logs each injected fault
+	debug.SetGCPercent(400)        // the heap is small, and a fifth of the time went into collecting it
 	m.Run()
 }
 
@@ -255,12 +257,21 @@ func (c *cluster) hasEvent(reason string) bool {
 	return len(c.names("/api/v1/namespaces/default/events?fieldSelector=reason="+reason)) > 0
 }
 
-// names returns the names of the objects in a collection.
-func (c *cluster) names(path string) (names []string) {
+// list returns the objects in a collection.
+func (c *cluster) list(path string) (objects []*unstructured.Unstructured) {
 	c.t.Helper()
 	items, _ := c.get(path).Object["items"].([]any)
 	for _, item := range items {
-		names = append(names, (&unstructured.Unstructured{Object: item.(map[string]any)}).GetName())
+		objects = append(objects, &unstructured.Unstructured{Object: item.(map[string]any)})
+	}
+	return objects
+}
+
+// names returns the names of the objects in a collection.
+func (c *cluster) names(path string) (names []string) {
+	c.t.Helper()
+	for _, obj := range c.list(path) {
+		names = append(names, obj.GetName())
 	}
 	return names
 }

@@ -92,7 +92,7 @@ func TestManualJobIsNotSubjectToConcurrencyPolicy(t *testing.T) {
 	simulate(t, func(t *testing.T, c *cluster) {
 		for name, policy := range map[string]string{"a": "Forbid", "b": "Replace"} {
 			c.create(cronJobsPath, cronJob(name, "1 * * * *", "concurrencyPolicy: "+policy+","))
-			c.create(jobsPath, job(name+"-manual, "+c.ownedBy(cronJobsPath+"/"+name), ""))
+			c.create(jobsPath, job(name+"-manual, "+c.ownedBy(cronJobsPath+"/"+name), "", ""))
 		}
 		time.Sleep(time.Minute)
 		c.holds(jobsPath, "a-15778081", "a-manual", "b-15778081", "b-manual")

@@ -127,10 +127,11 @@ spec:
 }
 
 // job returns the manifest of a Job. meta is its name, perhaps followed by further metadata.
-func job(meta, spec string) string {
+func job(meta, spec, podSpec string) string {
 	return fmt.Sprintf(`
 metadata: {name: %s}
-spec: {%s template: {metadata: {labels: {app: job}}, spec: {restartPolicy: Never, containers: [{name: c, image: i}]}}}`, meta, spec)
+spec: {%s template: {metadata: {labels: {app: job}}, spec: {%s restartPolicy: Never, containers: [{name: c, image: i}]}}}`,
+		meta, spec, podSpec)
 }
 
 func TestPodsThatNoJobCountsLoseTheirFinalizer(t *testing.T) {
@@ -142,7 +143,7 @@ func TestPodsThatNoJobCountsLoseTheirFinalizer(t *testing.T) {
 			"recreated": func(name, _ string) {
 				c.master.stop()
 				c.deleteWith(jobsPath+"/"+name, metav1.DeletePropagationBackground)
-				c.create(jobsPath, job(name, ""))
+				c.create(jobsPath, job(name, "", ""))
 				c.master.start()
 			},
 			"relabelled-and-deleted": func(_, pod string) {
@@ -152,7 +153,7 @@ func TestPodsThatNoJobCountsLoseTheirFinalizer(t *testing.T) {
 				c.master.start()
 			},
 		} {
-			c.create(jobsPath, job(name, ""))
+			c.create(jobsPath, job(name, "", ""))
 			time.Sleep(time.Second)
 			pod := podsPath + "/" + c.names(podsPath + "?labelSelector=job-name=" + name)[0]
 			abandon(name, pod)
@@ -168,7 +169,7 @@ func TestPodsThatNoJobCountsLoseTheirFinalizer(t *testing.T) {
 func TestFinalizerStaysWhileTheJobExists(t *testing.T) {
 	simulate(t, func(t *testing.T, c *cluster) {
 		c.master.stall("jobs")
-		c.create(jobsPath, job("foreign", "managedBy: example.com/queue,"))
+		c.create(jobsPath, job("foreign", "managedBy: example.com/queue,", ""))
 		c.create(podsPath, barePod("p, finalizers: [batch.kubernetes.io/job-tracking], "+c.ownedBy(jobsPath+"/foreign"), "one", ""))
 		time.Sleep(5 * time.Second)
 		c.expect(podsPath+"/p", "metadata.finalizers", "[batch.kubernetes.io/job-tracking]")
@@ -178,7 +179,7 @@ func TestFinalizerStaysWhileTheJobExists(t *testing.T) {
 func TestRaisedTTLIsHonoured(t *testing.T) {
 	simulate(t, func(t *testing.T, c *cluster) {
 		c.node("one", "4")
-		c.create(jobsPath, job("done", "ttlSecondsAfterFinished: 10,"))
+		c.create(jobsPath, job("done", "ttlSecondsAfterFinished: 10,", ""))
 		c.end("done", corev1.PodSucceeded)
 		time.Sleep(time.Second)
 		resume := c.master.stall("jobs")
@@ -194,7 +195,7 @@ func TestRaisedTTLIsHonoured(t *testing.T) {
 
 func TestTTLAppliesToJobsOfOtherControllers(t *testing.T) {
 	simulate(t, func(t *testing.T, c *cluster) {
-		c.create(jobsPath, job("foreign", "managedBy: example.com/queue, ttlSecondsAfterFinished: 10,"))
+		c.create(jobsPath, job("foreign", "managedBy: example.com/queue, ttlSecondsAfterFinished: 10,", ""))
 		c.patch(jobsPath+"/foreign/status", `{"status":{"startTime":"2000-01-01T00:00:01Z","conditions":[
 			{"type":"FailureTarget","status":"True"},{"type":"Failed","status":"True","lastTransitionTime":"2000-01-01T00:00:01Z"}]}}`)
 		time.Sleep(5 * time.Second)
@@ -206,7 +207,7 @@ func TestTTLAppliesToJobsOfOtherControllers(t *testing.T) {
 func TestBackoffOutlivesFailedPods(t *testing.T) {
 	simulate(t, func(t *testing.T, c *cluster) {
 		c.node("one", "4")
-		c.create(jobsPath, job("retry", ""))
+		c.create(jobsPath, job("retry", "", ""))
 		time.Sleep(time.Second)
 		for _, backoff := range []time.Duration{10 * time.Second, 20 * time.Second} {
 			c.delete(podsPath + "/" + c.pods("job")[0].Name) // a deleted pod counts as failed
