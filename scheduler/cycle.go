@@ -10,21 +10,22 @@ import (
 	"github.com/xebec-io/xebec/scheduler/framework"
 )
 
-// cycle chooses nodes. It is pure but for the dice that decide between equals, which it is given.
+// cycle is the scheduling cycle: it filters and scores nodes. It is pure except for the random
+// source that breaks ties.
 type cycle struct {
 	plugins []framework.Plugin
-	dice    *rand.Rand
-	start   int // where the last search ended; each begins there, so that all nodes get their turn
+	random  *rand.Rand
+	start   int // where the last search ended and the next begins, so that all nodes get a turn
 }
 
-// unfit says why a pod fits nowhere.
+// unfit explains why a pod is unschedulable.
 type unfit struct {
 	nodes   int
-	reasons map[string]int  // on how many nodes
-	wakes   framework.Event // what may change it
+	reasons map[string]int  // number of nodes by reason
+	wakes   framework.Event // the cluster events that may make it schedulable
 }
 
-// Error has the form that Kubernetes' users and tools know.
+// Error uses the wording of Kubernetes, which tools match.
 func (u *unfit) Error() string {
 	if u.nodes == 0 {
 		return "no nodes available to schedule pods"
@@ -62,10 +63,11 @@ func (c *cycle) place(pod *framework.Pod, cluster *framework.Snapshot) (*framewo
 			winners = append(winners, fitting[i])
 		}
 	}
-	return winners[c.dice.IntN(len(winners))], nil
+	return winners[c.random.IntN(len(winners))], nil
 }
 
-// filter returns nodes on which pod can run: all of them in a small cluster, enough to choose from in a large one.
+// filter returns feasible nodes for pod: all of them in a small cluster, and a sample in a large
+// one.
 func (c *cycle) filter(pod *framework.Pod, cluster *framework.Snapshot) ([]*framework.Node, *unfit) {
 	type check struct {
 		reasons func(*framework.Node) []string
@@ -106,7 +108,8 @@ nodes:
 	return fitting, nil
 }
 
-// enough is how many fitting nodes are worth comparing: all up to 100, then a part that shrinks from half of them to a twentieth, as in Kubernetes.
+// enough returns how many feasible nodes are scored (percentageOfNodesToScore in Kubernetes): all
+// up to 100 nodes, and then a share that shrinks from 50 % to 5 %.
 func enough(nodes int) int {
 	const small = 100
 	if nodes <= small {

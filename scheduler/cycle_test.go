@@ -25,7 +25,7 @@ import (
 func TestPlacement(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		cluster := newState(nil)
-		search := &cycle{plugins: plugins.All(), dice: rand.New(rand.NewPCG(1, 1))}
+		search := &cycle{plugins: plugins.All(), random: rand.New(rand.NewPCG(1, 1))}
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			labels, on := map[string]string{}, ""
 			var owners []metav1.OwnerReference
@@ -90,7 +90,7 @@ func TestSearchIsBounded(t *testing.T) {
 	for i := range 1000 {
 		cluster.setNode(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprintf("node-%04d", i)}, Status: corev1.NodeStatus{Allocatable: allocatable("2", "4Gi", "10")}})
 	}
-	search := &cycle{plugins: plugins.All(), dice: rand.New(rand.NewPCG(1, 1))}
+	search := &cycle{plugins: plugins.All(), random: rand.New(rand.NewPCG(1, 1))}
 	pod, err := framework.NewPod(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "p"}})
 	if err != nil {
 		t.Fatal(err)
@@ -122,7 +122,7 @@ func BenchmarkPlace(b *testing.B) {
 			cluster.assume(pod(-i*20-j-1), name)
 		}
 	}
-	search := &cycle{plugins: plugins.All(), dice: rand.New(rand.NewPCG(1, 1))}
+	search := &cycle{plugins: plugins.All(), random: rand.New(rand.NewPCG(1, 1))}
 	for i := 0; b.Loop(); i++ {
 		p := pod(i)
 		node, problem := search.place(p, cluster.snapshot())

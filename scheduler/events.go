@@ -20,7 +20,7 @@ func (s *scheduler) nodeChanged(old, new *corev1.Node) {
 	s.queue.wake(nodeEvent(old, new), time.Now())
 }
 
-// nodeEvent names what changed about a node that could let a pod fit.
+// nodeEvent returns the changes of a node that could make a pod schedulable.
 func nodeEvent(old, new *corev1.Node) (event framework.Event) {
 	if old == nil {
 		return framework.NodeAdded
@@ -56,11 +56,11 @@ func (s *scheduler) podChanged(old, new *corev1.Pod) {
 	}
 	pod, err := framework.NewPod(new)
 	if err != nil {
-		s.Logger.Warn("pod cannot be understood", "pod", cache.MetaObjectToName(new), "err", err)
+		s.Logger.Warn("scheduler ignores an invalid pod", "pod", cache.MetaObjectToName(new), "err", err)
 		return
 	}
 	if new.Spec.NodeName == "" {
-		if !s.state.has(new.UID) { // else this is news from before our binding
+		if !s.state.has(new.UID) { // otherwise the pod is assumed, and this event predates its binding
 			s.queue.set(pod, now)
 		}
 		return
@@ -70,7 +70,7 @@ func (s *scheduler) podChanged(old, new *corev1.Pod) {
 	s.queue.wake(podEvent(old, new), now)
 }
 
-// podEvent names what changed about a pod that has a node and could let another pod fit.
+// podEvent returns the changes of a bound pod that could make another pod schedulable.
 func podEvent(old, new *corev1.Pod) (event framework.Event) {
 	if old == nil || old.Spec.NodeName == "" {
 		return framework.PodAssigned

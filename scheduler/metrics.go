@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// metrics keep the names that Kubernetes dashboards know.
+// metrics use the names of kube-scheduler, for existing dashboards.
 type metrics struct {
 	attempts *prometheus.CounterVec
 	duration *prometheus.HistogramVec
@@ -45,8 +45,8 @@ func (m *metrics) tried(result string, took time.Duration) {
 }
 
 func (m *metrics) waiting(q *queue) {
-	ready, resting, parked := q.counts()
-	m.pending.WithLabelValues("active").Set(float64(ready))
-	m.pending.WithLabelValues("backoff").Set(float64(resting))
-	m.pending.WithLabelValues("unschedulable").Set(float64(parked))
+	active, backoff, unschedulable := q.counts()
+	m.pending.WithLabelValues("active").Set(float64(active))
+	m.pending.WithLabelValues("backoff").Set(float64(backoff))
+	m.pending.WithLabelValues("unschedulable").Set(float64(unschedulable))
 }

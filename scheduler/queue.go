@@ -16,67 +16,70 @@ import (
 
 // queue holds the pods that need a node. A pod is in one of four states:
 //
-//	ready --take--> taken --done--> (gone)
-//	  ^               | |
-//	  |          retry| |park
-//	  |               v v
-//	resting <--wake-- parked
+//	active --take--> in flight --remove--> (gone)
+//	  ^                | |
+//	  |          retry | | markUnschedulable
+//	  |    +-----------+ |
+//	  |    v             v
+//	back-off <--wake-- unschedulable
 //
-// A parked pod fits nowhere, and rests or becomes ready only after a change of the cluster that could help it, or after parkedFor. A resting one waits until its back-off
-// has passed. Time is an argument everywhere.
+// An unschedulable pod leaves that state after a cluster event that could help it, or after
+// maxUnschedulable. A pod in back-off becomes active when its delay has passed. The current time is
+// always an argument.
 type queue struct {
 	mu      sync.Mutex
 	pods    map[types.UID]*entry
-	ready   entries // by priority, then by age
-	resting entries // by the end of the back-off
+	active  entries // by priority, then by age
+	backoff entries // by the end of the back-off
 
-	// changes counts what happened in the cluster; seen is the count at which each kind of event happened last. A pod that was being tried while something happened
-	// may have been judged by the cluster before.
+	// changes counts cluster events, and seen has the count at which each kind last occurred. They
+	// tell whether an event arrived while a pod was in flight, and so may be missing from the
+	// snapshot that it was scheduled against.
 	changes uint64
 	seen    [bits.UintSize]uint64
 
-	signal chan struct{} // has a value when a pod may have become ready
+	signal chan struct{} // has a value when a pod may have become active
 }
 
 const (
-	firstBackoff = time.Second
-	maxBackoff   = 10 * time.Second
-	parkedFor    = 5 * time.Minute // a safeguard against events that nobody thought of
+	firstBackoff     = time.Second
+	maxBackoff       = 10 * time.Second
+	maxUnschedulable = 5 * time.Minute // a safeguard against missed events
 )
 
 type status int
 
 const (
-	isReady status = iota
-	isResting
-	isTaken
-	isParked
-	isGone // still in a heap, to be skipped there
+	isActive status = iota
+	isBackingOff
+	isInFlight
+	isUnschedulable
+	isGone // removed, but still in a heap, where it is skipped
 )
 
 type entry struct {
 	pod    *framework.Pod
-	trying *framework.Pod // what pod was when it was taken; belongs to the taker
+	trying *framework.Pod // pod when it was taken; owned by the caller of take
 	status status
 	tries  int
-	since  time.Time       // when it came, or was parked
+	since  time.Time       // when it was added or became unschedulable
 	until  time.Time       // the end of its back-off
-	wakes  framework.Event // what may help it
-	taken  uint64          // changes when it was taken
+	wakes  framework.Event // the events that may make it schedulable
+	taken  uint64          // queue.changes when it was taken
 }
 
 func newQueue() *queue {
-	ready := func(a, b *entry) bool {
+	active := func(a, b *entry) bool {
 		if p, q := corev1helpers.PodPriority(a.pod.Pod), corev1helpers.PodPriority(b.pod.Pod); p != q {
 			return p > q
 		}
 		return a.since.Before(b.since)
 	}
-	resting := func(a, b *entry) bool { return a.until.Before(b.until) }
-	return &queue{pods: map[types.UID]*entry{}, ready: entries{less: ready}, resting: entries{less: resting}, signal: make(chan struct{}, 1)}
+	backoff := func(a, b *entry) bool { return a.until.Before(b.until) }
+	return &queue{pods: map[types.UID]*entry{}, active: entries{less: active}, backoff: entries{less: backoff}, signal: make(chan struct{}, 1)}
 }
 
-// set adds a pod or replaces what is known of it. A change of a parked pod may be what makes it fit.
+// set adds or updates a pod. An update may make an unschedulable pod schedulable.
 func (q *queue) set(pod *framework.Pod, now time.Time) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -89,12 +92,12 @@ func (q *queue) set(pod *framework.Pod, now time.Time) {
 	}
 	changed := !maps.Equal(e.pod.Labels, pod.Labels) || !equality.Semantic.DeepEqual(e.pod.Spec, pod.Spec)
 	e.pod = pod
-	if changed && e.status == isParked {
+	if changed && e.status == isUnschedulable {
 		q.move(e, now)
 	}
 }
 
-// remove forgets a pod: it is gone, or has a node.
+// remove forgets a pod that was deleted or bound.
 func (q *queue) remove(uid types.UID) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -104,31 +107,31 @@ func (q *queue) remove(uid types.UID) {
 	}
 }
 
-// take returns the next pod to be tried. When there is none it returns how long it takes until there may be one.
+// take returns the next pod to schedule or, if there is none, how long to wait for one.
 func (q *queue) take(now time.Time) (*entry, time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for e := q.resting.first(isResting); e != nil && !e.until.After(now); e = q.resting.first(isResting) {
-		heap.Pop(&q.resting)
+	for e := q.backoff.first(isBackingOff); e != nil && !e.until.After(now); e = q.backoff.first(isBackingOff) {
+		heap.Pop(&q.backoff)
 		q.move(e, now)
 	}
-	e := q.ready.first(isReady)
+	e := q.active.first(isActive)
 	if e == nil {
-		if next := q.resting.first(isResting); next != nil {
+		if next := q.backoff.first(isBackingOff); next != nil {
 			return nil, next.until.Sub(now)
 		}
-		return nil, parkedFor
+		return nil, maxUnschedulable
 	}
-	heap.Pop(&q.ready)
-	e.status, e.trying, e.taken = isTaken, e.pod, q.changes
+	heap.Pop(&q.active)
+	e.status, e.trying, e.taken = isInFlight, e.pod, q.changes
 	return e, 0
 }
 
-// park puts back a pod that fits nowhere until one of wakes happens.
-func (q *queue) park(e *entry, wakes framework.Event, now time.Time) {
+// markUnschedulable puts back a pod that fits on no node, until one of the events in wakes occurs.
+func (q *queue) markUnschedulable(e *entry, wakes framework.Event, now time.Time) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if !q.rest(e, now) {
+	if !q.startBackoff(e, now) {
 		return
 	}
 	e.wakes, e.since = wakes, now
@@ -138,21 +141,22 @@ func (q *queue) park(e *entry, wakes framework.Event, now time.Time) {
 			return
 		}
 	}
-	e.status = isParked
+	e.status = isUnschedulable
 }
 
-// retry puts back a pod whose trial failed for a reason that has nothing to do with the cluster's state.
+// retry puts back a pod whose attempt failed with an error, such as a failed binding.
 func (q *queue) retry(e *entry, now time.Time) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.rest(e, now) {
+	if q.startBackoff(e, now) {
 		q.move(e, now)
 	}
 }
 
-// rest sets the end of the back-off, which doubles with each try. It reports whether the pod still needs a node.
-func (q *queue) rest(e *entry, now time.Time) bool {
-	if e.status != isTaken {
+// startBackoff sets the end of the back-off, which doubles with each attempt. It reports whether
+// the pod still needs a node.
+func (q *queue) startBackoff(e *entry, now time.Time) bool {
+	if e.status != isInFlight {
 		return false
 	}
 	e.until = now.Add(min(maxBackoff, firstBackoff<<min(e.tries, 10)))
@@ -160,7 +164,7 @@ func (q *queue) rest(e *entry, now time.Time) bool {
 	return true
 }
 
-// wake tells parked pods that something changed.
+// wake requeues the unschedulable pods that an event may help.
 func (q *queue) wake(event framework.Event, now time.Time) {
 	if event == 0 {
 		return
@@ -174,31 +178,31 @@ func (q *queue) wake(event framework.Event, now time.Time) {
 		}
 	}
 	for _, e := range q.pods {
-		if e.status == isParked && e.wakes&event != 0 {
+		if e.status == isUnschedulable && e.wakes&event != 0 {
 			q.move(e, now)
 		}
 	}
 }
 
-// flush wakes pods that were parked for very long.
+// flush requeues pods that have been unschedulable for maxUnschedulable.
 func (q *queue) flush(now time.Time) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, e := range q.pods {
-		if e.status == isParked && now.Sub(e.since) >= parkedFor {
+		if e.status == isUnschedulable && now.Sub(e.since) >= maxUnschedulable {
 			q.move(e, now)
 		}
 	}
 }
 
-// move makes a pod ready, or lets it rest until its back-off has passed.
+// move puts a pod into the active queue, or into the back-off queue if its delay has not passed.
 func (q *queue) move(e *entry, now time.Time) {
 	if e.until.After(now) {
-		e.status = isResting
-		heap.Push(&q.resting, e)
+		e.status = isBackingOff
+		heap.Push(&q.backoff, e)
 	} else {
-		e.status = isReady
-		heap.Push(&q.ready, e)
+		e.status = isActive
+		heap.Push(&q.active, e)
 	}
 	select {
 	case q.signal <- struct{}{}:
@@ -207,23 +211,23 @@ func (q *queue) move(e *entry, now time.Time) {
 }
 
 // counts returns how many pods are in each state, for the metrics.
-func (q *queue) counts() (ready, resting, parked int) {
+func (q *queue) counts() (active, backoff, unschedulable int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, e := range q.pods {
 		switch e.status {
-		case isReady, isTaken:
-			ready++
-		case isResting:
-			resting++
-		case isParked:
-			parked++
+		case isActive, isInFlight:
+			active++
+		case isBackingOff:
+			backoff++
+		case isUnschedulable:
+			unschedulable++
 		}
 	}
-	return ready, resting, parked
+	return active, backoff, unschedulable
 }
 
-// entries is a heap. Entries that left their state stay in it until they come to the top.
+// entries is a heap with lazy deletion: an entry that changed state stays until it reaches the top.
 type entries struct {
 	list []*entry
 	less func(a, b *entry) bool
@@ -240,7 +244,7 @@ func (h *entries) Pop() any {
 	return last
 }
 
-// first returns the top entry without taking it off, after dropping those that are not in state want any more.
+// first returns the top entry without removing it, after dropping those no longer in state want.
 func (h *entries) first(want status) *entry {
 	for len(h.list) > 0 {
 		if h.list[0].status == want {

@@ -37,7 +37,7 @@ func TestQueue(t *testing.T) {
 	take("nothing")
 
 	// A parked pod wakes only for what concerns it, and not before its back-off has passed.
-	q.park(first, framework.NodeAdded, now)
+	q.markUnschedulable(first, framework.NodeAdded, now)
 	q.wake(framework.PodGone, now)
 	take("nothing")
 	q.wake(framework.NodeAdded, now)
@@ -50,9 +50,9 @@ func TestQueue(t *testing.T) {
 
 	// What happens while a pod is being tried counts for it too.
 	q.wake(framework.PodGone, now)
-	q.park(first, framework.PodGone, now)
+	q.markUnschedulable(first, framework.PodGone, now)
 	now = now.Add(2 * firstBackoff)
-	q.park(take("first"), framework.NodeAdded, now)
+	q.markUnschedulable(take("first"), framework.NodeAdded, now)
 
 	// A failed binding is tried again by time alone; a pod that was removed while it was tried is not.
 	q.retry(second, now)
@@ -64,7 +64,7 @@ func TestQueue(t *testing.T) {
 	take("nothing")
 
 	// No event was thought of: it is tried again at last.
-	now = now.Add(parkedFor)
+	now = now.Add(maxUnschedulable)
 	q.flush(now)
 	take("first")
 	if ready, resting, parked := q.counts(); ready != 1 || resting != 0 || parked != 0 {

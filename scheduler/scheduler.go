@@ -55,9 +55,9 @@ type Config struct {
 const (
 	// parallel bounds the requests in flight: bindings and conditions.
 	parallel = 32
-	// A request that takes longer has failed; the pod is tried again.
+	// requestTimeout limits each request. After a timeout, the pod is retried.
 	requestTimeout = 30 * time.Second
-	// How often what depends on time alone is looked at.
+	// housekeeping is the interval for expiring assumed pods and flushing unschedulable ones.
 	housekeeping = 10 * time.Second
 	// A scheduling cycle that takes longer, the wait for a request slot included, is stuck.
 	stuckAfter = 5 * time.Minute
@@ -72,11 +72,11 @@ func Run(ctx context.Context, cfg Config) error {
 		cfg.Name = corev1.DefaultSchedulerName
 	}
 	metrics := newMetrics(cfg.Registerer)
-	seat := election.Config{Client: cfg.Client, Name: "kube-scheduler", Identity: cfg.Identity, Timing: cfg.Election, Logger: cfg.Logger}
-	return election.Run(ctx, seat, func(ctx context.Context) error { return lead(ctx, cfg, metrics) })
+	lease := election.Config{Client: cfg.Client, Name: "kube-scheduler", Identity: cfg.Identity, Timing: cfg.Election, Logger: cfg.Logger}
+	return election.Run(ctx, lease, func(ctx context.Context) error { return lead(ctx, cfg, metrics) })
 }
 
-// scheduler is one time in office.
+// scheduler is the state of one term as leader.
 type scheduler struct {
 	Config
 	metrics  *metrics
@@ -102,7 +102,7 @@ func lead(ctx context.Context, cfg Config, m *metrics) error {
 		metrics:  m,
 		recorder: events.NewRecorder(scheme.Scheme, corev1.EventSource{Component: cfg.Name}),
 		queue:    newQueue(),
-		cycle:    &cycle{plugins: plugins.All(), dice: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))},
+		cycle:    &cycle{plugins: plugins.All(), random: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))},
 		state: newState(func(name string) labels.Set {
 			if namespace, err := namespaces.Get(name); err == nil {
 				return namespace.Labels
@@ -123,7 +123,7 @@ func lead(ctx context.Context, cfg Config, m *metrics) error {
 	factory.Start(ctx.Done())
 	defer factory.Shutdown()
 	defer stop() // before Shutdown, which waits for the informers
-	// A decision on half of the cluster would be a wrong one.
+	// Scheduling against a partial cache would overcommit nodes.
 	if cache.WaitForCacheSync(ctx.Done(), nodes, pods, core.Namespaces().Informer().HasSynced) {
 		component.Guard(ctx, func() { s.run(ctx) })
 	}
@@ -148,7 +148,7 @@ func (s *scheduler) run(ctx context.Context) {
 		case now := <-tick.C:
 			s.queue.flush(now)
 			if expired := s.state.expire(now); expired > 0 {
-				s.Logger.Warn("bindings were accepted but never showed up", "pods", expired)
+				s.Logger.Warn("scheduler expired assumed pods whose bindings never appeared", "pods", expired)
 				s.queue.wake(framework.PodGone, now)
 			}
 		}
@@ -164,7 +164,7 @@ func (s *scheduler) schedule(ctx context.Context, e *entry) {
 	node, problem := s.cycle.place(pod, s.state.snapshot())
 	if problem != nil {
 		s.metrics.tried(unschedulable, time.Since(start))
-		s.queue.park(e, problem.wakes, time.Now())
+		s.queue.markUnschedulable(e, problem.wakes, time.Now())
 		s.requests.Go(func() error {
 			component.Guard(ctx, func() { s.explain(ctx, pod, corev1.PodReasonUnschedulable, problem) })
 			return nil
@@ -193,20 +193,20 @@ func (s *scheduler) bind(ctx context.Context, e *entry, pod *framework.Pod, node
 		return
 	}
 	s.state.forget(pod.UID)
-	s.queue.wake(framework.PodGone, time.Now()) // the room that was kept for it is free again
+	s.queue.wake(framework.PodGone, time.Now()) // its assumed resources are free again
 	if apierrors.IsNotFound(err) || ctx.Err() != nil {
 		s.queue.remove(pod.UID)
 		return
 	}
 	s.metrics.attempts.WithLabelValues(failed).Inc()
-	s.Logger.Warn("binding failed, will retry", "pod", cache.MetaObjectToName(pod), "node", node, "err", err)
+	s.Logger.Warn("scheduler failed to bind a pod, will retry", "pod", cache.MetaObjectToName(pod), "node", node, "err", err)
 	s.queue.retry(e, time.Now())
-	if !apierrors.IsConflict(err) { // else somebody else was first, and the watch will tell
+	if !apierrors.IsConflict(err) { // a conflict means that the pod is bound already, which the watch will show
 		s.explain(ctx, pod, corev1.PodReasonSchedulerError, fmt.Errorf("bind to %s: %w", node, err))
 	}
 }
 
-// explain tells the pod's owner why it has no node.
+// explain records in an event and in the PodScheduled condition why a pod has no node.
 func (s *scheduler) explain(ctx context.Context, pod *framework.Pod, reason string, problem error) {
 	message := problem.Error()
 	s.recorder.Event(pod.Pod, corev1.EventTypeWarning, "FailedScheduling", message)
@@ -228,6 +228,6 @@ func (s *scheduler) explain(ctx context.Context, pod *framework.Pod, reason stri
 		_, err = s.Client.CoreV1().Pods(pod.Namespace).Patch(request, pod.Name, types.StrategicMergePatchType, patch, metav1.PatchOptions{}, "status")
 	}
 	if err != nil && !apierrors.IsNotFound(err) && !errors.Is(err, context.Canceled) {
-		s.Logger.Warn("cannot write why a pod has no node", "pod", cache.MetaObjectToName(pod), "err", err)
+		s.Logger.Warn("scheduler failed to update the PodScheduled condition", "pod", cache.MetaObjectToName(pod), "err", err)
 	}
 }

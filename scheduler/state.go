@@ -13,17 +13,18 @@ import (
 	"github.com/xebec-io/xebec/scheduler/framework"
 )
 
-// state is the cluster as the scheduler believes it to be: what the API showed, and the pods that it assigned itself and whose binding the API has not shown yet
-// (they are "assumed"). Without these, the next pod would be given the same room again.
+// state is the scheduler's cache of the cluster: what the informers show, plus assumed pods, whose
+// binding was sent but is not visible yet. Without these, the next pod would get the same
+// resources.
 //
-// Nodes are copied when they change after a snapshot was taken, and only then: a snapshot costs one pointer a node.
+// Nodes are copy-on-write, so a snapshot costs one pointer per node.
 type state struct {
 	mu        sync.Mutex
 	nodes     []*framework.Node          // known to the API; by name
 	lost      map[string]*framework.Node // known only from their pods
 	places    map[types.UID]place
-	private   map[*framework.Node]bool // made since the last snapshot; the others are shared with it, and copied before they change
-	last      *framework.Snapshot      // nil when something changed since
+	private   map[*framework.Node]bool // created since the last snapshot; the others are shared with it
+	last      *framework.Snapshot      // nil if something has changed since
 	namespace func(string) labels.Set
 }
 
@@ -33,7 +34,7 @@ type place struct {
 	expires time.Time // of an assumed pod whose binding was accepted
 }
 
-// How long an accepted binding may take to show up in the watch before the pod is believed to be gone.
+// An assumed pod expires if its accepted binding has not appeared in the watch after this long.
 const assumedFor = 2 * time.Minute
 
 func newState(namespace func(string) labels.Set) *state {
@@ -42,7 +43,7 @@ func newState(namespace func(string) labels.Set) *state {
 
 func byName(n *framework.Node, name string) int { return cmp.Compare(n.Name, name) }
 
-// edit returns the node to be changed, which nobody else sees. An unknown node is made.
+// edit returns a node that is not shared with a snapshot, and creates it if it is unknown.
 func (s *state) edit(name string) *framework.Node {
 	s.last = nil
 	i, found := slices.BinarySearchFunc(s.nodes, name, byName)
@@ -72,7 +73,7 @@ func (s *state) setNode(node *corev1.Node) {
 	}
 }
 
-// removeNode keeps the node's pods: they are told of one by one, and the node may come back before.
+// removeNode keeps the node's pods: each gets its own event, and the node may come back first.
 func (s *state) removeNode(name string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -88,21 +89,21 @@ func (s *state) removeNode(name string) {
 	}
 }
 
-// setPod takes in that the API shows p bound to a node.
+// setPod records that the API shows p as bound.
 func (s *state) setPod(p *framework.Pod) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.put(p, place{node: p.Spec.NodeName})
 }
 
-// assume counts p on node until the API shows it there, the binding fails (forget), or it does not show up (expire).
+// assume counts p on node until the API shows it there, or until forget or expire drops it.
 func (s *state) assume(p *framework.Pod, node string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.put(p, place{node: node, assumed: true})
 }
 
-// accepted starts the time within which the API must show an assumed pod.
+// accepted starts the expiry timer of an assumed pod.
 func (s *state) accepted(uid types.UID, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -137,7 +138,7 @@ func (s *state) removePod(uid types.UID) {
 	s.take(uid)
 }
 
-// forget drops a pod that was assumed and whose binding failed. When the API shows it bound nonetheless, it stays.
+// forget drops an assumed pod whose binding failed. A pod that the API shows as bound stays.
 func (s *state) forget(uid types.UID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -154,7 +155,7 @@ func (s *state) has(uid types.UID) bool {
 	return ok
 }
 
-// expire forgets assumed pods that never showed up, and returns how many those were.
+// expire drops assumed pods whose binding never appeared, and returns their number.
 func (s *state) expire(now time.Time) (expired int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -167,7 +168,7 @@ func (s *state) expire(now time.Time) (expired int) {
 	return expired
 }
 
-// snapshot returns the cluster as it is now. It never changes afterwards.
+// snapshot returns an immutable view of the cluster.
 func (s *state) snapshot() *framework.Snapshot {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -19,7 +19,7 @@ import (
 
 const workers = 2
 
-// Controller is the shell around plan.go.
+// Controller approves, signs and deletes CertificateSigningRequests.
 type Controller struct {
 	reconcile.Config
 	authority *pki.Authority
@@ -98,7 +98,7 @@ func (c *Controller) approve(ctx context.Context, r *certificatesv1.CertificateS
 		if _, err := c.Client.CertificatesV1().CertificateSigningRequests().UpdateApproval(ctx, r.Name, decided, metav1.UpdateOptions{}); err != nil {
 			return false, fmt.Errorf("approve: %w", err)
 		}
-		return true, nil // the change brings the request back here, to be signed
+		return true, nil // the update queues the request again, for signing
 	}
 	return false, nil
 }
@@ -122,6 +122,6 @@ func (c *Controller) sign(ctx context.Context, r *certificatesv1.CertificateSign
 	if _, err := c.Client.CertificatesV1().CertificateSigningRequests().UpdateStatus(ctx, answered, metav1.UpdateOptions{}); err != nil {
 		return fmt.Errorf("write the certificate: %w", err)
 	}
-	c.Logger.Info("answered a certificate signing request", "request", r.Name, "signer", r.Spec.SignerName, "user", r.Spec.Username, "refusal", refusal)
+	c.Logger.Info("certificate controller answered a signing request", "request", r.Name, "signer", r.Spec.SignerName, "user", r.Spec.Username, "refusal", refusal)
 	return nil
 }

@@ -15,13 +15,13 @@ import (
 	"github.com/xebec-io/xebec/internal/pki"
 )
 
-// How long requests are kept for people to look at, after they were answered or, if nobody does, after they came.
+// How long a request is kept after it was answered or, if it never is, after its creation.
 const (
 	keepAnswered = time.Hour
 	keepPending  = 24 * time.Hour
 )
 
-// longest is how long a certificate is good for whose request does not want less.
+// longest is the maximum and default validity of a certificate.
 const longest = 365 * 24 * time.Hour
 
 func condition(r *certificatesv1.CertificateSigningRequest, kind certificatesv1.RequestConditionType) *certificatesv1.CertificateSigningRequestCondition {
@@ -53,8 +53,9 @@ func expiry(r *certificatesv1.CertificateSigningRequest) (time.Time, bool) {
 	return end, true
 }
 
-// rights are those of which one must be had by who asks for a node's certificate, so that it is approved without a person. They are subresources that may be created. Empty: it is no such request, or
-// somebody has decided about it.
+// rights returns the subresources that authorize automatic approval of a node's request: the
+// requester must be allowed to create one of them. It is empty for other requests, and for those
+// already approved or denied.
 func rights(r *certificatesv1.CertificateSigningRequest) []string {
 	const signer = certificatesv1.KubeAPIServerClientKubeletSignerName
 	if r.Spec.SignerName != signer || len(r.Status.Certificate) > 0 || condition(r, certificatesv1.CertificateApproved) != nil || condition(r, certificatesv1.CertificateDenied) != nil {
@@ -70,7 +71,8 @@ func rights(r *certificatesv1.CertificateSigningRequest) []string {
 	return []string{"nodeclient"}
 }
 
-// order reads an approved request that is to be signed here. The error is for who asked: it cannot be signed.
+// order parses an approved request for a built-in signer. An error means that it cannot be signed,
+// and is reported to the requester.
 func order(r *certificatesv1.CertificateSigningRequest) (*x509.CertificateRequest, pki.Order, error) {
 	check := certificate.Signers[r.Spec.SignerName]
 	if check == nil || condition(r, certificatesv1.CertificateApproved) == nil || condition(r, certificatesv1.CertificateFailed) != nil || len(r.Status.Certificate) > 0 {

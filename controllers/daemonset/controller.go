@@ -24,13 +24,13 @@ import (
 
 const (
 	workers = 2
-	// A pod that ends by itself is replaced after the first wait, and each time after twice as long.
-	firstWait, longestWait = time.Second, 15 * time.Minute
+	// The exponential back-off for replacing a pod that terminated.
+	firstBackoff, maxBackoff = time.Second, 15 * time.Minute
 )
 
 var kind = appsv1.SchemeGroupVersion.WithKind("DaemonSet")
 
-// Controller is the shell around plan.
+// Controller manages the pods and revisions of all DaemonSets.
 type Controller struct {
 	reconcile.Config
 	loop    *reconcile.Loop[cache.ObjectName]
@@ -46,7 +46,7 @@ func New(cfg reconcile.Config) (*Controller, error) {
 	sets, nodes := cfg.Informers.Apps().V1().DaemonSets(), cfg.Informers.Core().V1().Nodes()
 	c := &Controller{
 		Config: cfg, sets: sets.Lister(), nodes: nodes.Lister(),
-		pods: podowner.New(cfg, kind), history: revision.New(cfg, kind), ended: flowcontrol.NewBackOff(firstWait, longestWait),
+		pods: podowner.New(cfg, kind), history: revision.New(cfg, kind), ended: flowcontrol.NewBackOff(firstBackoff, maxBackoff),
 	}
 	c.loop = reconcile.NewLoop(cfg, "daemonset", workers, c.reconcile)
 	c.loop.Await(c.history.Synced)
@@ -60,14 +60,14 @@ func New(cfg reconcile.Config) (*Controller, error) {
 // Run works until ctx ends.
 func (c *Controller) Run(ctx context.Context) error { return c.loop.Run(ctx) }
 
-// nodeChanged matters when other sets may fit the node now. Most changes are heartbeats.
+// nodeChanged queues all sets when a node's labels or taints change. It ignores heartbeats.
 func (c *Controller) nodeChanged(old, new *corev1.Node) {
 	if old != nil && new != nil && equality.Semantic.DeepEqual(old.Labels, new.Labels) && equality.Semantic.DeepEqual(old.Spec.Taints, new.Spec.Taints) {
 		return
 	}
 	sets, err := c.sets.List(labels.Everything())
 	if err != nil {
-		return // a cache has no errors
+		return // a lister does not fail
 	}
 	for _, set := range sets {
 		c.loop.Add(cache.MetaObjectToName(set))
@@ -124,7 +124,7 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 	})
 }
 
-// replaceEnded moves the pods that ended to those that are removed, each at its time.
+// replaceEnded adds the terminated pods whose back-off has passed to those that are removed.
 func (c *Controller) replaceEnded(set *appsv1.DaemonSet, p *plan) {
 	now := time.Now()
 	for _, pod := range p.ended {

@@ -26,23 +26,24 @@ type observed struct {
 	nodes   []*corev1.Node
 	pods    []*corev1.Pod // that the set controls, in whatever phase
 	hash    string        // of the template's revision; pods have it in a label
-	settled bool          // the cache shows everything we did
+	settled bool          // the cache shows all of our pod writes
 	now     time.Time
 }
 
 type plan struct {
 	create []string      // nodes that get a pod
-	remove []*corev1.Pod // that should not be there
-	ended  []*corev1.Pod // that ended by themselves, and make place for the next
+	remove []*corev1.Pod // surplus, outdated or on an ineligible node
+	ended  []*corev1.Pod // terminated, and to be replaced after a back-off
 	status appsv1.DaemonSetStatus
-	again  time.Duration // look again after this long; 0: not by time
+	again  time.Duration // requeue after this long; 0: only on events
 }
 
-// place is one node that should have a pod. Of its living pods, old and new are the first with another template and with the current one.
+// place is a node that should have a pod. old and new are its first active pods of an earlier and
+// of the current revision.
 type place struct {
 	node               string
 	old, new           *corev1.Pod
-	oldServes, newDoes bool // they are available
+	oldServes, newDoes bool // whether old and new are available
 }
 
 func decide(o observed) plan {
@@ -114,16 +115,16 @@ func decide(o observed) plan {
 			case !updated(one, o.hash) && here.old == nil && (here.new == nil || surge(1) > 0):
 				here.old = one
 			default:
-				p.remove = append(p.remove, one) // one too many
+				p.remove = append(p.remove, one) // a duplicate
 			}
 		}
 		here.oldServes, here.newDoes = available(here.old), available(here.new)
 		places = append(places, here)
 	}
 	s.NumberUnavailable = s.DesiredNumberScheduled - s.NumberAvailable
-	for _, node := range slices.Sorted(maps.Keys(on)) { // that does not exist
+	for _, node := range slices.Sorted(maps.Keys(on)) { // nodes that do not exist
 		for _, one := range living(on[node]) {
-			if one.Spec.NodeName == "" { // no node ever runs it; the others are the pod collector's
+			if one.Spec.NodeName == "" { // it will never be scheduled; podgc removes the bound ones
 				p.remove = append(p.remove, one)
 			}
 		}
@@ -144,7 +145,8 @@ func decide(o observed) plan {
 	return p
 }
 
-// replaceBefore deletes old pods, whose successors come when they are gone, so that at most so many nodes have no available pod.
+// replaceBefore is the maxUnavailable strategy: it deletes old pods before their replacements are
+// created, within the limit of nodes without an available pod.
 func (p *plan) replaceBefore(places []place, unavailable int) {
 	for _, at := range places {
 		if !at.oldServes && !at.newDoes {
@@ -154,7 +156,7 @@ func (p *plan) replaceBefore(places []place, unavailable int) {
 	for _, at := range places {
 		switch {
 		case at.old == nil:
-		case !at.oldServes: // nothing is lost with it
+		case !at.oldServes: // it is unavailable anyway
 			p.remove = append(p.remove, at.old)
 		case unavailable > 0:
 			unavailable--
@@ -163,7 +165,8 @@ func (p *plan) replaceBefore(places []place, unavailable int) {
 	}
 }
 
-// replaceAfter creates new pods beside the old ones, at most surge at a time, and deletes an old one when its successor is available.
+// replaceAfter is the maxSurge strategy: it creates new pods beside the old ones, at most surge at
+// a time, and deletes an old pod when its replacement is available.
 func (p *plan) replaceAfter(places []place, surge int) {
 	for _, at := range places {
 		if at.old != nil && at.new != nil && !at.newDoes {
@@ -177,7 +180,7 @@ func (p *plan) replaceAfter(places []place, surge int) {
 			if at.newDoes {
 				p.remove = append(p.remove, at.old)
 			}
-		case !at.oldServes: // a successor can only help
+		case !at.oldServes: // the old pod is unavailable anyway
 			p.create = append(p.create, at.node)
 		case surge > 0:
 			surge--
@@ -186,7 +189,7 @@ func (p *plan) replaceAfter(places []place, surge int) {
 	}
 }
 
-// limit reads a number or percentage of nodes from the strategy; a part of a node counts as one.
+// limit resolves a number or percentage of nodes from the strategy, rounding up.
 func limit(set *appsv1.DaemonSet, of func(*appsv1.RollingUpdateDaemonSet) *intstr.IntOrString) func(nodes int) int {
 	update := set.Spec.UpdateStrategy.RollingUpdate
 	return func(nodes int) int {
@@ -195,7 +198,7 @@ func limit(set *appsv1.DaemonSet, of func(*appsv1.RollingUpdateDaemonSet) *intst
 		}
 		n, err := intstr.GetScaledValueFromIntOrPercent(of(update), nodes, true)
 		if err != nil {
-			return 0 // the API server refuses other texts
+			return 0 // the API server rejects invalid values
 		}
 		return n
 	}
@@ -209,7 +212,7 @@ func updated(p *corev1.Pod, hash string) bool {
 	return p.Labels[appsv1.ControllerRevisionHashLabelKey] == hash
 }
 
-// filter tells of a node whether a pod should run there, and whether one that is there may stay.
+// filter reports for a node whether a pod should be scheduled there, and whether one may stay.
 func filter(spec *corev1.PodSpec) func(*corev1.Node) (run, stay bool) {
 	affinity := nodeaffinity.NewRequiredNodeAffinity(spec.NodeSelector, spec.Affinity)
 	tolerations := tolerations(spec)
@@ -235,7 +238,8 @@ func filter(spec *corev1.PodSpec) func(*corev1.Node) (run, stay bool) {
 	}
 }
 
-// tolerations are those of a template and those that every daemon has: it stays when its node is in trouble, as it may be what helps.
+// tolerations returns those of the template plus the defaults of every daemon pod, which stays on
+// an unhealthy node because it may be needed to repair it.
 func tolerations(spec *corev1.PodSpec) []corev1.Toleration {
 	type trouble struct {
 		taint  string
@@ -262,7 +266,8 @@ func tolerations(spec *corev1.PodSpec) []corev1.Toleration {
 	return list
 }
 
-// pinned makes a template into that of the pod for one node. The scheduler still decides whether there is room; that the rest fits was decided here.
+// pinned returns the template with a node affinity for one node. The scheduler still checks that
+// the pod fits there.
 func pinned(template *corev1.PodTemplateSpec, node, hash string) *corev1.PodTemplateSpec {
 	template = template.DeepCopy()
 	if template.Labels == nil {
@@ -282,7 +287,7 @@ func pinned(template *corev1.PodTemplateSpec, node, hash string) *corev1.PodTemp
 	return template
 }
 
-// nodeOf returns the node that a pod is on, or that it was made for.
+// nodeOf returns the node that a pod is bound to or was created for.
 func nodeOf(p *corev1.Pod) string {
 	if p.Spec.NodeName != "" || p.Spec.Affinity == nil || p.Spec.Affinity.NodeAffinity == nil {
 		return p.Spec.NodeName

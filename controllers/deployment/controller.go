@@ -169,7 +169,7 @@ func (c *Controller) change(ctx context.Context, d *appsv1.Deployment, sets []*a
 	}
 	before := map[types.UID]int32{}
 	for _, set := range sets {
-		before[set.UID] = wished(set)
+		before[set.UID] = replicasOf(set)
 	}
 	for _, set := range p.update {
 		if _, err := api.Update(ctx, set, metav1.UpdateOptions{}); err != nil {
@@ -188,7 +188,7 @@ func (c *Controller) change(ctx context.Context, d *appsv1.Deployment, sets []*a
 }
 
 func (c *Controller) scaled(d *appsv1.Deployment, set *appsv1.ReplicaSet, from int32) {
-	switch to := wished(set); {
+	switch to := replicasOf(set); {
 	case to > from:
 		c.Recorder.Eventf(d, corev1.EventTypeNormal, "ScalingReplicaSet", "Scaled up replica set %s from %d to %d", set.Name, from, to)
 	case to < from:

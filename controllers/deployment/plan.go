@@ -28,10 +28,10 @@ type observed struct {
 type plan struct {
 	create   *appsv1.ReplicaSet   // for the current template
 	update   []*appsv1.ReplicaSet // changed copies
-	remove   []*appsv1.ReplicaSet // revisions that nobody will go back to
+	remove   []*appsv1.ReplicaSet // beyond the history limit
 	revision string               // what the deployment's annotation should say; empty: leave it
 	status   appsv1.DeploymentStatus
-	again    time.Duration // look again after this long; 0: not by time
+	again    time.Duration // requeue after this long; 0: only on events
 }
 
 func decide(o observed) plan {
@@ -54,7 +54,7 @@ func decide(o observed) plan {
 	return r.plan(o)
 }
 
-// rollout is the state that one step is worked out on: copies of the replica sets, changed as the step goes along.
+// rollout is the working state of one step: copies of the ReplicaSets, which the step modifies.
 type rollout struct {
 	deployment *appsv1.Deployment
 	current    *appsv1.ReplicaSet   // of the deployment's template; nil when there is none yet
@@ -63,7 +63,7 @@ type rollout struct {
 	pods       map[types.UID]int
 	removed    []*appsv1.ReplicaSet
 
-	replicas    int32 // what the deployment wishes
+	replicas    int32 // desired
 	surge       int32 // how many pods there may be more than that
 	unavailable int32 // how many fewer may be available
 }
@@ -86,7 +86,8 @@ func byAge(a, b *appsv1.ReplicaSet) int {
 	return cmp.Or(a.CreationTimestamp.Compare(b.CreationTimestamp.Time), cmp.Compare(a.Name, b.Name))
 }
 
-// bounds resolves maxSurge (rounded up) and maxUnavailable (rounded down). One of them is at least 1, or nothing could ever move.
+// bounds resolves maxSurge (rounded up) and maxUnavailable (rounded down). One of them
+// is at least 1, or nothing could ever move.
 func bounds(d *appsv1.Deployment, replicas int32) (surge, unavailable int32) {
 	rolling := d.Spec.Strategy.RollingUpdate
 	if d.Spec.Strategy.Type == appsv1.RecreateDeploymentStrategyType || rolling == nil {
@@ -95,7 +96,7 @@ func bounds(d *appsv1.Deployment, replicas int32) (surge, unavailable int32) {
 	resolve := func(v *intstr.IntOrString, roundUp bool) int32 {
 		n, err := intstr.GetScaledValueFromIntOrPercent(intstr.ValueOrDefault(v, intstr.FromInt32(0)), int(replicas), roundUp)
 		if err != nil {
-			return 0 // the API server lets none such in
+			return 0 // the API server rejects invalid values
 		}
 		return int32(n)
 	}
@@ -109,7 +110,7 @@ func bounds(d *appsv1.Deployment, replicas int32) (surge, unavailable int32) {
 // roll makes one step of a rolling update.
 func (r *rollout) roll() {
 	r.ensure(r.grown)
-	if want := r.grown(wished(r.current)); want != wished(r.current) && !r.created {
+	if want := r.grown(replicasOf(r.current)); want != replicasOf(r.current) && !r.created {
 		r.scale(r.current, want)
 		return // its pods come first; then the old ones may go
 	}
@@ -119,40 +120,40 @@ func (r *rollout) roll() {
 	}
 }
 
-// grown is how many pods the current set may have, when it has now, without breaking the surge.
+// grown returns the size to which the current set may grow from now, within maxSurge.
 func (r *rollout) grown(now int32) int32 {
 	if now > r.replicas {
 		return r.replicas
 	}
 	total := now
 	for _, set := range r.old {
-		total += wished(set)
+		total += replicasOf(set)
 	}
 	return now + max(0, min(r.replicas+r.surge-total, r.replicas-now))
 }
 
-// shrinkOld takes away old pods: first those that are not available anyway, then as many available ones as can be spared.
+// shrinkOld scales down the old sets: first by their unavailable pods, then within maxUnavailable.
 func (r *rollout) shrinkOld() {
 	least := r.replicas - r.unavailable
-	total, available := wished(r.current), r.current.Status.AvailableReplicas
+	total, available := replicasOf(r.current), r.current.Status.AvailableReplicas
 	for _, set := range r.old {
-		total += wished(set)
+		total += replicasOf(set)
 		available += set.Status.AvailableReplicas
 	}
-	// The current set's pods that are not available yet may never be: they must not stand in for old ones.
-	room := total - least - (wished(r.current) - r.current.Status.AvailableReplicas)
+	// The current set's unavailable pods may never become available, and do not replace old ones.
+	room := total - least - (replicasOf(r.current) - r.current.Status.AvailableReplicas)
 	for _, set := range r.old {
-		broken := max(0, min(room, wished(set)-set.Status.AvailableReplicas))
+		broken := max(0, min(room, replicasOf(set)-set.Status.AvailableReplicas))
 		if broken > 0 {
-			r.scale(set, wished(set)-broken)
+			r.scale(set, replicasOf(set)-broken)
 			room -= broken
 		}
 	}
 	spare := min(room, available-least)
 	for _, set := range r.old {
-		n := max(0, min(spare, wished(set)))
+		n := max(0, min(spare, replicasOf(set)))
 		if n > 0 {
-			r.scale(set, wished(set)-n)
+			r.scale(set, replicasOf(set)-n)
 			spare -= n
 		}
 	}
@@ -163,7 +164,7 @@ func (r *rollout) recreate() {
 	r.follow()
 	running := 0
 	for _, set := range r.old {
-		if wished(set) > 0 {
+		if replicasOf(set) > 0 {
 			r.scale(set, 0)
 			running++
 		}
@@ -173,7 +174,7 @@ func (r *rollout) recreate() {
 		return
 	}
 	r.ensure(func(int32) int32 { return r.replicas })
-	if wished(r.current) != r.replicas {
+	if replicasOf(r.current) != r.replicas {
 		r.scale(r.current, r.replicas)
 	}
 	if r.complete(r.count()) {
@@ -181,20 +182,20 @@ func (r *rollout) recreate() {
 	}
 }
 
-// sizeChanged reports whether the wished number of pods is another than when the sets were last scaled.
+// sizeChanged reports whether the desired number of pods has changed since the last scaling.
 func (r *rollout) sizeChanged() bool {
 	for _, set := range r.all() {
-		if desired, ok := number(set, desiredReplicas); ok && wished(set) > 0 && desired != r.replicas {
+		if desired, ok := number(set, desiredReplicas); ok && replicasOf(set) > 0 && desired != r.replicas {
 			return true
 		}
 	}
 	return false
 }
 
-// resize follows a change of the wished number of pods. In the middle of a rollout every set gets its share, so that the mixture stays the same.
+// resize follows a change of spec.replicas. During a rollout it scales the sets proportionally.
 func (r *rollout) resize() {
 	sets := r.all()
-	active := slices.DeleteFunc(slices.Clone(sets), func(s *appsv1.ReplicaSet) bool { return wished(s) == 0 })
+	active := slices.DeleteFunc(slices.Clone(sets), func(s *appsv1.ReplicaSet) bool { return replicasOf(s) == 0 })
 	switch {
 	case len(sets) == 0:
 		return
@@ -207,9 +208,9 @@ func (r *rollout) resize() {
 		}
 		r.scale(only, r.replicas)
 		return
-	case r.current != nil && wished(r.current) == r.replicas && r.current.Status.AvailableReplicas == r.replicas:
+	case r.current != nil && replicasOf(r.current) == r.replicas && r.current.Status.AvailableReplicas == r.replicas:
 		for _, set := range r.old {
-			if wished(set) > 0 {
+			if replicasOf(set) > 0 {
 				r.scale(set, 0)
 			}
 		}
@@ -220,19 +221,20 @@ func (r *rollout) resize() {
 
 	var total, allowed int32
 	for _, set := range active {
-		total += wished(set)
+		total += replicasOf(set)
 	}
 	if r.replicas > 0 {
 		allowed = r.replicas + r.surge
 	}
 	missing := allowed - total
-	// The largest set comes first and takes what rounding leaves. Among equals a growing deployment prefers the newer, a shrinking one the older.
+	// The largest set comes first and takes what rounding leaves. Among equals
+	// a growing deployment prefers the newer, a shrinking one the older.
 	slices.SortStableFunc(active, func(a, b *appsv1.ReplicaSet) int {
 		age := byAge(a, b)
 		if missing > 0 {
 			age = -age
 		}
-		return cmp.Or(cmp.Compare(wished(b), wished(a)), age)
+		return cmp.Or(cmp.Compare(replicasOf(b), replicasOf(a)), age)
 	})
 	shares := make([]int32, len(active))
 	left := missing
@@ -248,14 +250,14 @@ func (r *rollout) resize() {
 	}
 	shares[0] += left
 	for i, set := range active {
-		r.scale(set, max(0, wished(set)+shares[i]))
+		r.scale(set, max(0, replicasOf(set)+shares[i]))
 	}
 }
 
-// share is how much set must grow so that its part of all pods stays what it was before the deployment's size changed to allowed.
+// share returns how much set must grow to keep its proportion when the total changes to allowed.
 func (r *rollout) share(set *appsv1.ReplicaSet, allowed int32) int32 {
 	if r.replicas == 0 {
-		return -wished(set)
+		return -replicasOf(set)
 	}
 	before, ok := number(set, maxReplicas)
 	if !ok || before <= 0 {
@@ -264,8 +266,8 @@ func (r *rollout) share(set *appsv1.ReplicaSet, allowed int32) int32 {
 	if before <= 0 {
 		return 0
 	}
-	scaled := (int64(wished(set))*int64(allowed) + int64(before)/2) / int64(before)
-	return int32(scaled) - wished(set)
+	scaled := (int64(replicasOf(set))*int64(allowed) + int64(before)/2) / int64(before)
+	return int32(scaled) - replicasOf(set)
 }
 
 // forget drops the oldest sets without pods beyond the history limit.
@@ -280,13 +282,13 @@ func (r *rollout) forget() {
 	}
 	slices.SortStableFunc(past, func(a, b *appsv1.ReplicaSet) int { return cmp.Compare(revisionOf(a), revisionOf(b)) })
 	for _, set := range past[:excess] {
-		if wished(set) == 0 && set.Status.Replicas == 0 && set.Status.ObservedGeneration >= set.Generation {
+		if replicasOf(set) == 0 && set.Status.Replicas == 0 && set.Status.ObservedGeneration >= set.Generation {
 			r.removed = append(r.removed, set)
 		}
 	}
 }
 
-// scale wishes n pods for set, and notes on it for what size of the deployment that was.
+// scale sets the replicas of set to n, and annotates it with the Deployment's current size.
 func (r *rollout) scale(set *appsv1.ReplicaSet, n int32) {
 	set.Spec.Replicas = &n
 	r.noteSize(set)
@@ -299,7 +301,7 @@ func (r *rollout) all() []*appsv1.ReplicaSet {
 	return append(r.old[:len(r.old):len(r.old)], r.current)
 }
 
-func wished(set *appsv1.ReplicaSet) int32 { return ptr.Deref(set.Spec.Replicas, 1) }
+func replicasOf(set *appsv1.ReplicaSet) int32 { return ptr.Deref(set.Spec.Replicas, 1) }
 
 // plan compares the copies with what was observed.
 func (r *rollout) plan(o observed) plan {

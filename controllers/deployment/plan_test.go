@@ -129,12 +129,12 @@ func (w *world) step() string {
 		set := p.create.DeepCopy()
 		set.UID, set.CreationTimestamp = types.UID(set.Name), metav1.NewTime(w.now)
 		w.sets[set.Name], w.images[set.Name] = set, set.Spec.Template.Spec.Containers[0].Image
-		log = append(log, fmt.Sprintf("create %s with %d pods as revision %s", w.images[set.Name], wished(set), set.Annotations[revisionAnnotation]))
+		log = append(log, fmt.Sprintf("create %s with %d pods as revision %s", w.images[set.Name], replicasOf(set), set.Annotations[revisionAnnotation]))
 	}
 	for _, set := range p.update {
 		old := w.sets[set.Name]
-		if wished(old) != wished(set) {
-			log = append(log, fmt.Sprintf("scale %s from %d to %d", w.images[set.Name], wished(old), wished(set)))
+		if replicasOf(old) != replicasOf(set) {
+			log = append(log, fmt.Sprintf("scale %s from %d to %d", w.images[set.Name], replicasOf(old), replicasOf(set)))
 		}
 		if a, b := old.Annotations[revisionAnnotation], set.Annotations[revisionAnnotation]; a != b {
 			log = append(log, fmt.Sprintf("%s becomes revision %s, was %s", w.images[set.Name], b, set.Annotations[revisionHistoryAnnotation]))
@@ -159,7 +159,7 @@ func (w *world) step() string {
 // settle makes the replica sets' status what their controller would make it in the end.
 func (w *world) settle() {
 	for name, set := range w.sets {
-		n := wished(set)
+		n := replicasOf(set)
 		set.Status = appsv1.ReplicaSetStatus{Replicas: n, ReadyReplicas: n, AvailableReplicas: n, ObservedGeneration: set.Generation}
 		if w.broken[w.images[name]] {
 			set.Status.ReadyReplicas, set.Status.AvailableReplicas = 0, 0

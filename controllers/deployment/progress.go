@@ -12,7 +12,7 @@ import (
 	"k8s.io/utils/ptr"
 )
 
-// Reasons of the condition Progressing; kubectl rollout status decides by some of them.
+// Reasons of the Progressing condition. kubectl rollout status matches some of them.
 const (
 	reasonCreated   = "NewReplicaSetCreated"
 	reasonFound     = "FoundNewReplicaSet"
@@ -32,7 +32,7 @@ func (r *rollout) count() appsv1.DeploymentStatus {
 	}
 	var wish, terminating int32
 	for _, set := range r.all() {
-		wish += wished(set)
+		wish += replicasOf(set)
 		s.Replicas += set.Status.Replicas
 		s.ReadyReplicas += set.Status.ReadyReplicas
 		s.AvailableReplicas += set.Status.AvailableReplicas
@@ -66,7 +66,7 @@ func (r *rollout) status(now time.Time) (s appsv1.DeploymentStatus, again time.D
 	return s, r.reportProgress(&s, now)
 }
 
-// reportFailures hands up what keeps a replica set from making pods; the current one's trouble matters most.
+// reportFailures copies a ReplicaSet's ReplicaFailure condition, preferring the current set's.
 func (r *rollout) reportFailures(s *appsv1.DeploymentStatus, now time.Time) {
 	for _, rs := range slices.Backward(r.all()) { // the current set is the last
 		for _, c := range rs.Status.Conditions {
@@ -79,7 +79,8 @@ func (r *rollout) reportFailures(s *appsv1.DeploymentStatus, now time.Time) {
 	unset(s, appsv1.DeploymentReplicaFailure)
 }
 
-// reportProgress keeps the condition Progressing. Its update time moves with each progress, and the deadline counts from there.
+// reportProgress maintains the Progressing condition. The deadline counts from its lastUpdateTime,
+// which each progress resets.
 func (r *rollout) reportProgress(s *appsv1.DeploymentStatus, now time.Time) (again time.Duration) {
 	deadline := ptr.Deref(r.deployment.Spec.ProgressDeadlineSeconds, math.MaxInt32)
 	if deadline == math.MaxInt32 {
@@ -143,7 +144,7 @@ func condition(s *appsv1.DeploymentStatus, kind appsv1.DeploymentConditionType) 
 	return nil
 }
 
-// set changes a condition only when its status or reason do: a new message alone is not worth a write.
+// set updates a condition only if its status or reason changes, not for a new message alone.
 func set(s *appsv1.DeploymentStatus, now time.Time, kind appsv1.DeploymentConditionType, status corev1.ConditionStatus, reason, message string) {
 	c := condition(s, kind)
 	if c == nil {

@@ -14,7 +14,7 @@ import (
 	"github.com/xebec-io/xebec/controllers/pod"
 )
 
-// Annotations by which Kubernetes' deployment controller and kubectl know each other's doing.
+// Annotations that Kubernetes' deployment controller and kubectl share.
 const (
 	revisionAnnotation        = "deployment.kubernetes.io/revision"
 	revisionHistoryAnnotation = "deployment.kubernetes.io/revision-history" // earlier revisions with the same template
@@ -27,7 +27,8 @@ const maxHistoryLength = 2000
 
 var kind = appsv1.SchemeGroupVersion.WithKind("Deployment")
 
-// follow brings the current set's revision and annotations up to date. A set that becomes current again, by an undo, gets the next revision.
+// follow brings the current set's revision and annotations up to date. A set that
+// becomes current again, by an undo, gets the next revision.
 func (r *rollout) follow() {
 	if r.current == nil {
 		return
@@ -56,7 +57,7 @@ func (r *rollout) follow() {
 	}
 }
 
-// ensure makes sure that there is a set for the deployment's template. A new one starts with size(0) pods.
+// ensure adds a set for the Deployment's template if there is none. It starts with size(0) pods.
 func (r *rollout) ensure(size func(now int32) int32) {
 	if r.current == nil {
 		r.current, r.created = newSet(r.deployment), true
@@ -102,13 +103,14 @@ func sameTemplate(set *appsv1.ReplicaSet, d *appsv1.Deployment) bool {
 	made := set.Spec.Template
 	made.Labels = maps.Clone(made.Labels)
 	delete(made.Labels, appsv1.DefaultDeploymentUniqueLabelKey)
-	wished := d.Spec.Template
-	wished.Labels = maps.Clone(wished.Labels)
-	delete(wished.Labels, appsv1.DefaultDeploymentUniqueLabelKey)
-	return equality.Semantic.DeepEqual(made, wished)
+	desired := d.Spec.Template
+	desired.Labels = maps.Clone(desired.Labels)
+	delete(desired.Labels, appsv1.DefaultDeploymentUniqueLabelKey)
+	return equality.Semantic.DeepEqual(made, desired)
 }
 
-// copyAnnotations hands a deployment's annotations (such as kubernetes.io/change-cause) down to its current set, but for those that are about the deployment itself.
+// copyAnnotations copies a Deployment's annotations, such as kubernetes.io/change-cause, to its
+// current set, except those that the controller and kubectl manage.
 func copyAnnotations(to, from map[string]string) {
 	for name, value := range from {
 		switch name {
@@ -119,7 +121,7 @@ func copyAnnotations(to, from map[string]string) {
 	}
 }
 
-// noteSize writes the deployment's size on set: that is how a later look knows that it changed.
+// noteSize annotates set with the Deployment's size, so that sizeChanged can detect a change.
 func (r *rollout) noteSize(set *appsv1.ReplicaSet) {
 	if set.Annotations == nil {
 		set.Annotations = map[string]string{}

@@ -21,7 +21,7 @@ import (
 
 const workers = 5
 
-// Controller is the shell around plan.
+// Controller writes the Endpoints of all Services that have a selector.
 type Controller struct {
 	reconcile.Config
 	loop      *reconcile.Loop[cache.ObjectName]
@@ -55,7 +55,7 @@ func New(cfg reconcile.Config) (*Controller, error) {
 			}
 		}),
 		reconcile.Watch(c.loop, core.Endpoints().Informer(), func(old, new *corev1.Endpoints) {
-			// Additions too: a service may have gone while nobody led.
+			// Additions count too: the Service may have been deleted while no master led.
 			if new == nil {
 				new = old
 			}

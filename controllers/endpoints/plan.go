@@ -22,10 +22,10 @@ const (
 	managedBy     = "endpoints.kubernetes.io/managed-by"
 	managerName   = "endpoint-controller"
 	truncated     = "truncated"
-	mostAddresses = 1000 // an object must stay small enough to be sent to every node at each change
+	mostAddresses = 1000 // the object is sent to every watcher on each change
 )
 
-// decide returns the Endpoints that service should have, or nil when current is as it should be.
+// decide returns the Endpoints that service should have, or nil if current is up to date.
 func decide(service *corev1.Service, pods []*corev1.Pod, current *corev1.Endpoints, trigger time.Time) *corev1.Endpoints {
 	wanted := &corev1.Endpoints{ObjectMeta: metav1.ObjectMeta{Namespace: service.Namespace, Name: service.Name}}
 	if current != nil {
@@ -61,7 +61,7 @@ func decide(service *corev1.Service, pods []*corev1.Pod, current *corev1.Endpoin
 	return wanted
 }
 
-// subsets groups the pods by the ports that they offer: a port with a name may have another number in each pod.
+// subsets groups the pods by their ports. A named port may have a different number in each pod.
 func subsets(service *corev1.Service, pods []*corev1.Pod) []corev1.EndpointSubset {
 	var sets []corev1.EndpointSubset
 	for _, pod := range pods {
@@ -87,7 +87,7 @@ func subsets(service *corev1.Service, pods []*corev1.Pod) []corev1.EndpointSubse
 			sets[i].NotReadyAddresses = append(sets[i].NotReadyAddresses, address)
 		}
 	}
-	// The order is part of the object: without one, each look would write it anew.
+	// Without a stable order, every reconciliation would rewrite the object.
 	for i := range sets {
 		slices.SortFunc(sets[i].Addresses, byIP)
 		slices.SortFunc(sets[i].NotReadyAddresses, byIP)
@@ -102,7 +102,7 @@ func byPort(a, b corev1.EndpointPort) int {
 	return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Port, b.Port), cmp.Compare(a.Protocol, b.Protocol))
 }
 
-// addressOf returns the pod's address of the service's first IP family, the only one that this form can tell.
+// addressOf returns the pod's address in the Service's first IP family. Endpoints hold only that.
 func addressOf(service *corev1.Service, pod *corev1.Pod) (corev1.EndpointAddress, bool) {
 	family := corev1.IPv4Protocol
 	if len(service.Spec.IPFamilies) > 0 {
@@ -145,7 +145,7 @@ func portsOf(service *corev1.Service, pod *corev1.Pod) []corev1.EndpointPort {
 	return ports
 }
 
-// cut drops addresses beyond what fits, those that are not ready first.
+// cut truncates the addresses to the limit, dropping unready ones first.
 func cut(sets []corev1.EndpointSubset) (kept []corev1.EndpointSubset, over bool) {
 	room := mostAddresses
 	take := func(addresses []corev1.EndpointAddress) []corev1.EndpointAddress {

@@ -15,11 +15,11 @@ import (
 	"github.com/xebec-io/xebec/controllers/pod"
 )
 
-// board is how the indexes of an indexed job stand. That of another job is empty.
+// board is the state of the completion indexes of an Indexed Job. It is empty for other Jobs.
 //
-// That an index is completed or has failed stands in the job's status, and its pod keeps the finalizer until the
-// status is seen to say so. How often an index has failed so far (backoffLimitPerIndex) stands in the annotations of its
-// latest pod, which therefore keeps the finalizer until its successor is seen.
+// Completed and failed indexes are stored in the Job's status, and a pod keeps its finalizer until
+// the cached status has its index. The failure count of an index (backoffLimitPerIndex) is stored in
+// the annotations of its latest pod, which keeps its finalizer until the cache shows the successor.
 type board struct {
 	spec              *batchv1.JobSpec
 	recorded          indexes.Set // completed, by the status that was observed
@@ -83,7 +83,7 @@ func (b *board) attemptOf(p *corev1.Pod) (a attempt, ok bool) {
 	return attempt{index, failures, ignored}, err == nil && isIndexed(b.spec) && index >= 0 && index < int(*b.spec.Completions)
 }
 
-// supersedes reports whether a pod knows more of its index's past than another, which may be nil.
+// supersedes reports whether a pod is a later attempt at its index than other, which may be nil.
 func (b *board) supersedes(p, other *corev1.Pod) bool {
 	if other == nil {
 		return true
@@ -93,7 +93,7 @@ func (b *board) supersedes(p, other *corev1.Pod) bool {
 	return own.number() > others.number() || own.number() == others.number() && b.failure(p) != ""
 }
 
-// failure is the consequence of a pod that has failed and is not done with; else it is empty.
+// failure returns the podFailurePolicy action for a failed pod that is still tracked, or "".
 func (b *board) failure(p *corev1.Pod) batchv1.PodFailurePolicyAction {
 	if !tracked(p) || !hasFailed(b.spec, p) {
 		return ""
@@ -119,7 +119,7 @@ func (b *board) report(s *batchv1.JobStatus) {
 	}
 }
 
-// sift parts active pods into the first of each open index and the rest.
+// sift splits active pods into the first of each open index and the rest.
 func (b *board) sift(active []*corev1.Pod) (useful, useless []*corev1.Pod) {
 	taken := map[int]bool{}
 	for _, p := range active {
@@ -132,7 +132,8 @@ func (b *board) sift(active []*corev1.Pod) (useful, useless []*corev1.Pod) {
 	return useful, useless
 }
 
-// next returns up to n attempts at the lowest indexes that need one, and how long until one that pauses may go on.
+// next returns up to n attempts at the lowest indexes that need one, and the time until the next
+// back-off ends.
 func (b *board) next(o observed, n int) (list []attempt, again time.Duration) {
 	taken := map[int]bool{}
 	for _, p := range o.pods {
@@ -171,7 +172,7 @@ func (b *board) successor(index int) (attempt, time.Time) {
 	return a, endOf(last).Add(backoff(a.number()))
 }
 
-// assign makes a new pod of a job an attempt at an index, which it finds in its name, its host name and its environment.
+// assign puts an attempt's index into the name, host name and environment of a new pod.
 func assign(p *corev1.Pod, job *batchv1.Job, a attempt) {
 	const key, variable = batchv1.JobCompletionIndexAnnotation, "JOB_COMPLETION_INDEX"
 	const random, longest = 5, 63

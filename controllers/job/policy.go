@@ -12,7 +12,8 @@ import (
 	"github.com/xebec-io/xebec/controllers/pod"
 )
 
-// hasFailed reports whether a pod will not succeed. A job that replaces pods while they terminate gives them up then.
+// hasFailed reports whether a pod counts as failed. A terminating pod does, unless
+// podReplacementPolicy is Failed.
 func hasFailed(spec *batchv1.JobSpec, p *corev1.Pod) bool {
 	if pod.Terminal(p) || p.DeletionTimestamp == nil {
 		return p.Status.Phase == corev1.PodFailed
@@ -25,7 +26,7 @@ func awaitsEnds(spec *batchv1.JobSpec) bool {
 	return ptr.Deref(spec.PodReplacementPolicy, "") == batchv1.Failed
 }
 
-// consequence is what the first rule of the podFailurePolicy that is about a failed pod asks for, and why.
+// consequence returns the action of the first podFailurePolicy rule that matches p, and a message.
 func consequence(spec *batchv1.JobSpec, p *corev1.Pod) (action batchv1.PodFailurePolicyAction, why string) {
 	if policy := spec.PodFailurePolicy; policy != nil {
 		for i, rule := range policy.Rules {
@@ -37,7 +38,7 @@ func consequence(spec *batchv1.JobSpec, p *corev1.Pod) (action batchv1.PodFailur
 	return batchv1.PodFailurePolicyActionCount, ""
 }
 
-// symptom tells what a rule finds in a pod; empty: nothing.
+// symptom describes what a rule matches in a pod. It is empty if the rule does not match.
 func symptom(rule *batchv1.PodFailurePolicyRule, p *corev1.Pod) string {
 	for _, pattern := range rule.OnPodConditions {
 		if c := pod.Condition(p, pattern.Type); c != nil && c.Status == pattern.Status {

@@ -22,7 +22,7 @@ import (
 
 const workers = 2
 
-// Controller is the shell around plan.
+// Controller writes the mirrored EndpointSlices of all Services without a selector.
 type Controller struct {
 	reconcile.Config
 	loop      *reconcile.Loop[cache.ObjectName]
@@ -53,7 +53,7 @@ func (c *Controller) Run(ctx context.Context) error { return c.loop.Run(ctx) }
 
 // reconcile writes before it deletes, so that a service whose ports change is never without endpoints.
 func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error {
-	// The one error of a lister is that there is none.
+	// A lister's only error is NotFound.
 	service, _ := c.services.Services(key.Namespace).Get(key.Name)
 	endpoints, _ := c.endpoints.Endpoints(key.Namespace).Get(key.Name)
 	wanted := plan(service, endpoints)

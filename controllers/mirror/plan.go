@@ -21,18 +21,20 @@ import (
 )
 
 const (
-	// managedBy marks the slices. It is Kubernetes' own name, so that either finds the other's.
+	// managedBy is the label value of Kubernetes' controller, so that either takes over the other's
+	// slices.
 	managedBy = "endpointslicemirroring-controller.k8s.io"
-	// perSlice is the most that a slice may hold. Further addresses with the same ports are not mirrored.
+	// perSlice is the capacity of a slice. Further addresses with the same ports are not mirrored.
 	perSlice = 1000
 )
 
-// marks are the labels by which the slices of a service are found.
+// marks returns the labels that identify the mirrored slices of a Service.
 func marks(service string) labels.Set {
 	return labels.Set{discoveryv1.LabelServiceName: service, discoveryv1.LabelManagedBy: managedBy}
 }
 
-// plan returns the slices that there shall be, by name: one for each set of ports and family of addresses. Either argument may be nil.
+// plan returns the desired slices by name, one for each set of ports and address family. Either
+// argument may be nil.
 func plan(service *corev1.Service, from *corev1.Endpoints) map[string]*discoveryv1.EndpointSlice {
 	if service == nil || len(service.Spec.Selector) > 0 || from == nil || from.DeletionTimestamp != nil ||
 		from.Labels[discoveryv1.LabelSkipMirror] == "true" || metav1.HasAnnotation(from.ObjectMeta, resourcelock.LeaderElectionRecordAnnotationKey) {
@@ -73,7 +75,7 @@ func endpoints(addresses []corev1.EndpointAddress, family discoveryv1.AddressTyp
 	return found
 }
 
-// emptySlice has a name that follows from what it is for, so that a controller whose cache is behind cannot make a second one.
+// emptySlice derives the name from the slice's purpose, so that a stale cache causes no duplicate.
 func emptySlice(from *corev1.Endpoints, ports []corev1.EndpointPort, family discoveryv1.AddressType) *discoveryv1.EndpointSlice {
 	slice := &discoveryv1.EndpointSlice{AddressType: family, ObjectMeta: metav1.ObjectMeta{
 		Namespace: from.Namespace, Labels: labels.Merge(from.Labels, marks(from.Name)), Annotations: maps.Clone(from.Annotations),

@@ -13,7 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 )
 
-// content is what was found of one resource after its objects were asked to go.
+// content is what remains of one resource after its objects were deleted.
 type content struct {
 	resource   schema.GroupVersionResource
 	left       int
@@ -26,7 +26,7 @@ func empty(found []content, discovery error) bool {
 	return discovery == nil && !slices.ContainsFunc(found, func(c content) bool { return c.left > 0 || c.err != nil })
 }
 
-// describe returns the namespace's conditions: what is in the way, with Kubernetes' types and reasons.
+// describe returns the namespace's conditions, with the types and reasons of Kubernetes.
 func describe(old []corev1.NamespaceCondition, found []content, discovery error, now time.Time) []corev1.NamespaceCondition {
 	var failures, remaining, finalizing []string
 	for _, c := range found {
@@ -50,8 +50,8 @@ func describe(old []corev1.NamespaceCondition, found []content, discovery error,
 	slices.Sort(finalizing)
 
 	conditions := slices.Clone(old)
-	set := func(kind corev1.NamespaceConditionType, problem bool, reason, message, calmReason, calm string) {
-		c := corev1.NamespaceCondition{Type: kind, Status: corev1.ConditionFalse, Reason: calmReason, Message: calm, LastTransitionTime: metav1.NewTime(now)}
+	set := func(kind corev1.NamespaceConditionType, problem bool, reason, message, okReason, okMessage string) {
+		c := corev1.NamespaceCondition{Type: kind, Status: corev1.ConditionFalse, Reason: okReason, Message: okMessage, LastTransitionTime: metav1.NewTime(now)}
 		if problem {
 			c.Status, c.Reason, c.Message = corev1.ConditionTrue, reason, message
 		}

@@ -17,17 +17,18 @@ import (
 	"github.com/xebec-io/xebec/controllers/reconcile"
 )
 
-// Controller is the shell around ranges.
+// Controller allocates the pod CIDRs of all nodes.
 type Controller struct {
 	reconcile.Config
 	loop  *reconcile.Loop[cache.ObjectName]
 	nodes corelisters.NodeLister
 
-	mu     sync.Mutex // guards ranges: the watch gives back while the worker gives out
+	mu     sync.Mutex // guards ranges: the event handler releases while the worker allocates
 	ranges *ranges
 }
 
-// New registers the controller with the informers. Each node gets a part of all with a prefix of the given length.
+// New registers the controller with the informers. Each node gets a subnet of all with a prefix
+// length of bits.
 func New(cfg reconcile.Config, all netip.Prefix, bits int) (*Controller, error) {
 	ranges, err := newRanges(all, bits)
 	if err != nil {
@@ -39,11 +40,12 @@ func New(cfg reconcile.Config, all netip.Prefix, bits int) (*Controller, error) 
 	return c, reconcile.Watch(c.loop, nodes.Informer(), c.nodeChanged)
 }
 
-// Run works until ctx ends. It asks the server itself, and not a cache that may be behind, for what earlier leaders gave out.
+// Run works until ctx ends. It first lists the existing allocations from the server, because the
+// cache may be stale.
 func (c *Controller) Run(ctx context.Context) error {
 	nodes, err := c.Client.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
 	if err != nil {
-		return fmt.Errorf("learn the ranges in use: %w", err)
+		return fmt.Errorf("list the allocated pod CIDRs: %w", err)
 	}
 	for i := range nodes.Items {
 		c.nodeChanged(nil, &nodes.Items[i])
@@ -67,7 +69,7 @@ func (c *Controller) nodeChanged(old, new *corev1.Node) {
 		err = c.ranges.hold(new.Name, part)
 	}
 	if err != nil && old == nil {
-		c.Logger.Error("a node's pod range is not its own: its pods are unreachable until the node is registered anew", "node", new.Name, "range", new.Spec.PodCIDR, "err", err)
+		c.Logger.Error("node IPAM found an invalid or duplicate pod CIDR: delete the node and register it again", "node", new.Name, "range", new.Spec.PodCIDR, "err", err)
 	}
 }
 
@@ -86,7 +88,7 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 		c.Recorder.Event(node, corev1.EventTypeWarning, "CIDRNotAvailable", "Node has no pod range: all are taken")
 		return fmt.Errorf("no pod range is left")
 	}
-	// The resource version makes sure that the range goes to the node that was looked at, and not to a new one of that name.
+	// The preconditions keep the subnet from going to a new node of the same name.
 	patch, err := json.Marshal(map[string]any{
 		"metadata": map[string]any{"uid": node.UID, "resourceVersion": node.ResourceVersion},
 		"spec":     map[string]any{"podCIDR": part.String(), "podCIDRs": []string{part.String()}},
@@ -97,6 +99,6 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 	if _, err := c.Client.CoreV1().Nodes().Patch(ctx, node.Name, types.MergePatchType, patch, metav1.PatchOptions{}); err != nil {
 		return fmt.Errorf("write pod range %v: %w", part, err)
 	}
-	c.Logger.Info("node has a pod range", "node", node.Name, "range", part)
+	c.Logger.Info("node IPAM allocated a pod CIDR", "node", node.Name, "range", part)
 	return nil
 }

@@ -8,12 +8,12 @@ import (
 	"net/netip"
 )
 
-// ranges is the pod range, cut into equal parts.
+// ranges is the cluster's pod CIDR, divided into subnets of equal size.
 type ranges struct {
 	all   netip.Prefix
 	bits  int
-	taken map[netip.Prefix]string // by node
-	next  uint64                  // where the last search ended: a part that was given back is given out again as late as possible
+	taken map[netip.Prefix]string // subnet -> node
+	next  uint64                  // where the last search ended, so that a freed subnet is reused late
 }
 
 func newRanges(all netip.Prefix, bits int) (*ranges, error) {
@@ -23,7 +23,7 @@ func newRanges(all netip.Prefix, bits int) (*ranges, error) {
 	return &ranges{all: all, bits: bits, taken: map[netip.Prefix]string{}}, nil
 }
 
-// hold notes that node has part. It fails when another node does.
+// hold records that node has the subnet part. It fails if another node has it.
 func (r *ranges) hold(node string, part netip.Prefix) error {
 	if holder, ok := r.taken[part]; ok && holder != node {
 		return fmt.Errorf("%v belongs to node %s", part, holder)
@@ -32,7 +32,7 @@ func (r *ranges) hold(node string, part netip.Prefix) error {
 	return nil
 }
 
-// release gives back what node had.
+// release frees the subnet of node.
 func (r *ranges) release(node string) {
 	for part, holder := range r.taken {
 		if holder == node {
@@ -41,7 +41,7 @@ func (r *ranges) release(node string) {
 	}
 }
 
-// give returns a free part, which node holds from then on; the one it holds when it has one.
+// give returns the subnet of node, and allocates one if it has none.
 func (r *ranges) give(node string) (netip.Prefix, bool) {
 	for part, holder := range r.taken {
 		if holder == node {
@@ -60,7 +60,7 @@ func (r *ranges) give(node string) (netip.Prefix, bool) {
 	return netip.Prefix{}, false
 }
 
-// used also sees nodes whose range was cut to another size once.
+// used also detects overlaps with subnets of another size.
 func (r *ranges) used(part netip.Prefix) bool {
 	if _, ok := r.taken[part]; ok {
 		return true
@@ -73,7 +73,7 @@ func (r *ranges) used(part netip.Prefix) bool {
 	return false
 }
 
-// part returns the i-th part of the range.
+// part returns the i-th subnet.
 func (r *ranges) part(i uint64) netip.Prefix {
 	address := r.all.Addr().As16()
 	shift := r.all.Addr().BitLen() - r.bits

@@ -21,9 +21,9 @@ import (
 type claim int
 
 const (
-	ignore  claim = iota // it belongs to another, or to nobody and does not match
+	ignore  claim = iota // it has another controller, or has none and does not match
 	keep                 // it is ours and matches
-	adopt                // it matches and belongs to nobody
+	adopt                // it matches and has no controller
 	release              // it is ours and stopped matching
 )
 
@@ -46,18 +46,19 @@ func judge(controller metav1.Object, selector labels.Selector, obj metav1.Object
 	return ignore
 }
 
-// Claims are those of one controller on objects of type T.
+// Claims adopts and releases objects of type T for one controller (a ControllerRefManager).
 type Claims[T metav1.Object] struct {
 	Controller metav1.Object
 	Kind       schema.GroupVersionKind // of the controller
 	Selector   *metav1.LabelSelector
-	// Live asks the server for the controller. The cache may not know yet that it is gone, and what it adopted would come back to life.
+	// Live reads the controller from the server. If a deleted controller adopted an object, the
+	// garbage collector would delete that too.
 	Live func(context.Context) (metav1.Object, error)
 	// Patch sends a merge patch for the named object.
 	Patch func(ctx context.Context, name string, patch []byte) (T, error)
 }
 
-// Settle adopts and releases among objects, and returns those that the controller owns then.
+// Settle claims objects: it adopts and releases them, and returns those that the controller owns.
 func (c Claims[T]) Settle(ctx context.Context, objects []T) ([]T, error) {
 	selector, err := metav1.LabelSelectorAsSelector(c.Selector)
 	if err != nil {
@@ -78,7 +79,7 @@ func (c Claims[T]) Settle(ctx context.Context, objects []T) ([]T, error) {
 			if !checked {
 				live, err := c.Live(ctx)
 				if err != nil {
-					return nil, fmt.Errorf("may adopt? %w", err)
+					return nil, fmt.Errorf("get the controller before adopting: %w", err)
 				}
 				if live.GetUID() != c.Controller.GetUID() || live.GetDeletionTimestamp() != nil {
 					return nil, fmt.Errorf("adopt for a controller that is gone: %w", reconcile.ErrStale)
@@ -112,8 +113,8 @@ func Without(refs []metav1.OwnerReference, uid types.UID) []metav1.OwnerReferenc
 	return kept
 }
 
-// Patch returns the merge patch that gives obj exactly the owner references refs. It holds only for the version of obj that was looked at:
-// if another writer was first, the server answers with a conflict.
+// Patch returns a merge patch that sets the owner references of obj to refs. It fails with a
+// conflict if obj has changed.
 func Patch(obj metav1.Object, refs []metav1.OwnerReference) []byte {
 	if refs == nil {
 		refs = []metav1.OwnerReference{}

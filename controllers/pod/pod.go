@@ -12,12 +12,13 @@ import (
 	"k8s.io/client-go/tools/cache"
 )
 
-// Terminal reports whether pod's containers have ended for good.
+// Terminal reports whether pod's phase is Succeeded or Failed.
 func Terminal(pod *corev1.Pod) bool {
 	return pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed
 }
 
-// Active reports whether pod counts as one of its owner's replicas: it neither ended nor is it being deleted.
+// Active reports whether pod counts as one of its owner's replicas: it is neither terminal
+// nor being deleted.
 func Active(pod *corev1.Pod) bool { return !Terminal(pod) && pod.DeletionTimestamp == nil }
 
 // Condition returns the condition of the given type, or nil.
@@ -36,7 +37,8 @@ func Ready(pod *corev1.Pod) bool {
 	return c != nil && c.Status == corev1.ConditionTrue
 }
 
-// AvailableIn returns how long it takes until pod has been ready for minReady: 0 when it is available now. ok is false when it is not ready at all.
+// AvailableIn returns the time until pod has been ready for minReady, or 0 if it is available now.
+// ok is false if it is not ready.
 func AvailableIn(pod *corev1.Pod, minReady time.Duration, now time.Time) (d time.Duration, ok bool) {
 	if !Ready(pod) {
 		return 0, false
@@ -57,7 +59,8 @@ const (
 	byNode       = "node"
 )
 
-// AddIndexes makes Owned, Orphans and OnNode work on informer's cache. It is called once, before the informer starts.
+// AddIndexes makes Owned, Orphans and OnNode work on informer's cache. Call it once, before
+// the informer starts.
 func AddIndexes(informer cache.SharedIndexInformer) error {
 	err := informer.AddIndexers(cache.Indexers{
 		byController: func(obj any) ([]string, error) {
@@ -97,7 +100,7 @@ func Orphans(pods cache.Indexer, namespace string) []*corev1.Pod {
 	return lookup(pods, byController, orphans(namespace))
 }
 
-// OnNode returns the pods bound to the named node; those not yet bound when the name is empty.
+// OnNode returns the pods bound to the named node; or the unscheduled ones for an empty name.
 func OnNode(pods cache.Indexer, node string) []*corev1.Pod { return lookup(pods, byNode, node) }
 
 func lookup(pods cache.Indexer, index, value string) []*corev1.Pod {

@@ -11,7 +11,8 @@ import (
 	"k8s.io/utils/dump"
 )
 
-// TemplateHash names a template in labels (pod-template-hash, controller-revision-hash), computed as Kubernetes does. collisions makes another hash when a name was taken.
+// TemplateHash computes the value of the pod-template-hash and controller-revision-hash labels as
+// Kubernetes does. collisions changes the hash after a name collision.
 func TemplateHash(template *corev1.PodTemplateSpec, collisions *int32) string {
 	h := fnv.New32a()
 	fmt.Fprint(h, dump.ForHash(*template))

@@ -5,7 +5,7 @@ import (
 	"k8s.io/client-go/util/workqueue"
 )
 
-// Metrics measures the controllers' queues under the names that Kubernetes dashboards know.
+// Metrics exports the workqueue_* metrics of Kubernetes for the controllers' queues.
 type Metrics struct {
 	depth, unfinished, longest *prometheus.GaugeVec
 	adds, retries              *prometheus.CounterVec

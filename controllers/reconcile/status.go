@@ -10,7 +10,8 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 )
 
-// Report gives obj a status, which is the field that of returns, by way of update. Nothing is sent when it is the same, and an object that is gone needs none.
+// Report updates the status of obj, unless it is unchanged. of returns the status field, and update
+// is the UpdateStatus method of a client. NotFound is not an error.
 func Report[T runtime.Object, S any](ctx context.Context, obj T, status S, of func(T) *S, update func(context.Context, T, metav1.UpdateOptions) (T, error)) error {
 	if equality.Semantic.DeepEqual(*of(obj), status) {
 		return nil

@@ -22,7 +22,7 @@ const workers = 5
 
 var kind = appsv1.SchemeGroupVersion.WithKind("ReplicaSet")
 
-// Controller is the shell around plan.
+// Controller manages the pods of all ReplicaSets.
 type Controller struct {
 	reconcile.Config
 	loop *reconcile.Loop[cache.ObjectName]
@@ -73,7 +73,8 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 	return err
 }
 
-// crowd counts, for each node, the active pods of set and of the sets that share its owner: during a rolling update they serve the same purpose.
+// crowd counts the active pods per node of set and of the other sets of its Deployment, which
+// serve the same purpose during a rolling update.
 func (c *Controller) crowd(set *appsv1.ReplicaSet) map[string]int {
 	related := []*appsv1.ReplicaSet{set}
 	if ref := metav1.GetControllerOfNoCopy(set); ref != nil {
@@ -97,7 +98,7 @@ func (c *Controller) crowd(set *appsv1.ReplicaSet) map[string]int {
 	return count
 }
 
-// change creates and deletes what p says. The reason names, for the status, what it was doing.
+// change creates or deletes pods. reason is for the ReplicaFailure condition, should it fail.
 func (c *Controller) change(ctx context.Context, set *appsv1.ReplicaSet, p plan) (reason string, err error) {
 	if p.create > 0 {
 		return "FailedCreate", c.pods.Create(ctx, set, p.create, func(int) *corev1.Pod { return c.pods.FromTemplate(set, &set.Spec.Template) })

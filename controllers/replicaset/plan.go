@@ -24,8 +24,8 @@ import (
 type observed struct {
 	set     *appsv1.ReplicaSet
 	pods    []*corev1.Pod  // that the set controls, in whatever phase
-	crowd   map[string]int // node -> active pods there of all sets that share this set's owner: a node with many loses one first
-	settled bool           // the cache shows everything we did
+	crowd   map[string]int // active pods per node, of all sets with this set's owner
+	settled bool           // the cache shows all of our pod writes
 	now     time.Time
 }
 
@@ -33,7 +33,7 @@ type plan struct {
 	create int
 	remove []*corev1.Pod
 	status appsv1.ReplicaSetStatus
-	again  time.Duration // look again after this long; 0: not by time
+	again  time.Duration // requeue after this long; 0: only on events
 }
 
 func decide(o observed) plan {
@@ -61,7 +61,7 @@ func decide(o observed) plan {
 	return result
 }
 
-// status counts the pods as they are. again is when the next pod will have been ready for long enough to be available.
+// status counts the pods. again is when the next one passes minReadySeconds.
 func status(o observed, active []*corev1.Pod, terminating int32) (s appsv1.ReplicaSetStatus, again time.Duration) {
 	s = *o.set.Status.DeepCopy()
 	s.ObservedGeneration = o.set.Generation
@@ -102,8 +102,8 @@ func failed(s *appsv1.ReplicaSetStatus, reason string, err error, now time.Time)
 	}
 }
 
-// firstToGo sorts pods by how little is lost with them, in Kubernetes' order: not assigned to a node, pending, not ready, low deletion cost, on a
-// crowded node, ready for a short time, restarted often, young.
+// firstToGo sorts pods for a scale-down in Kubernetes' order: unscheduled, pending, not ready, low
+// deletion cost, on a crowded node, ready for a short time, restarted often, young.
 func firstToGo(pods []*corev1.Pod, crowd map[string]int, now time.Time) []*corev1.Pod {
 	type candidate struct {
 		pod *corev1.Pod
@@ -128,7 +128,7 @@ func firstToGo(pods []*corev1.Pod, crowd map[string]int, now time.Time) []*corev
 		}}
 	}
 	slices.SortFunc(candidates, func(a, b candidate) int {
-		// Equal to all rules: the UID is as good as a die, and the same die for everybody.
+		// The UID breaks ties in a way that is random but stable.
 		return cmp.Or(slices.Compare(a.key[:], b.key[:]), cmp.Compare(a.pod.UID, b.pod.UID))
 	})
 	sorted := make([]*corev1.Pod, len(pods))
@@ -145,8 +145,8 @@ func truth(b bool) int64 {
 	return 0
 }
 
-// magnitude is an age on a scale where each step doubles it: pods of about the same age count as equal, so that not all pods of one
-// moment (and with them perhaps one zone) go together.
+// magnitude is an age on a logarithmic scale. Pods of about the same age rank equally, so that a
+// scale-down does not remove just the pods that were created together, perhaps in one zone.
 func magnitude(since metav1.Time, now time.Time) int64 {
 	if since.IsZero() {
 		return 0
@@ -168,7 +168,7 @@ func restarts(p *corev1.Pod) (most int64) {
 func deletionCost(p *corev1.Pod) int64 {
 	cost, err := strconv.ParseInt(p.Annotations[corev1.PodDeletionCost], 10, 32)
 	if err != nil {
-		return 0 // absent; the API server refuses other texts
+		return 0 // absent; the API server rejects invalid values
 	}
 	return cost
 }

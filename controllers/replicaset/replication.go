@@ -16,7 +16,8 @@ import (
 	"github.com/xebec-io/xebec/controllers/reconcile"
 )
 
-// Replication does for ReplicationControllers, the older form of replica sets, what Controller does for those. The plan is the same.
+// Replication manages the pods of ReplicationControllers, the predecessor of ReplicaSets, with the
+// same plan as Controller.
 type Replication struct {
 	reconcile.Config
 	loop        *reconcile.Loop[cache.ObjectName]
@@ -38,7 +39,7 @@ func NewReplication(cfg reconcile.Config) (*Replication, error) {
 // Run works until ctx ends.
 func (c *Replication) Run(ctx context.Context) error { return c.loop.Run(ctx) }
 
-// asSet is a replication controller as the plan sees it.
+// asSet converts a ReplicationController for the plan.
 func asSet(r *corev1.ReplicationController) *appsv1.ReplicaSet {
 	set := &appsv1.ReplicaSet{
 		ObjectMeta: r.ObjectMeta,

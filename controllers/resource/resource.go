@@ -26,11 +26,11 @@ func (r Resource) Can(verbs ...string) bool {
 	return !slices.ContainsFunc(verbs, func(v string) bool { return !slices.Contains(r.Verbs, v) })
 }
 
-// Served asks the server. When some groups could not be read, the error says so and the others are returned.
+// Served runs discovery. If it fails for some groups, it returns the others and an error.
 func Served(server discovery.DiscoveryInterface) ([]Resource, error) {
 	groups, lists, err := server.ServerGroupsAndResources()
 	if err != nil {
-		err = fmt.Errorf("discover what is served: %w", err)
+		err = fmt.Errorf("discover resources: %w", err)
 	}
 	rank := map[schema.GroupVersion]int{} // 0: the group's preferred version
 	for _, group := range groups {
@@ -44,11 +44,11 @@ func Served(server discovery.DiscoveryInterface) ([]Resource, error) {
 	for _, list := range lists {
 		version, parseErr := schema.ParseGroupVersion(list.GroupVersion)
 		if parseErr != nil {
-			continue // not a group that anybody could ask for
+			continue // no request could name it
 		}
 		for _, r := range list.APIResources {
 			if strings.Contains(r.Name, "/") {
-				continue // a part of another resource
+				continue // a subresource
 			}
 			all = append(all, Resource{GroupVersionResource: version.WithResource(r.Name), Kind: r.Kind, Namespaced: r.Namespaced, Verbs: r.Verbs})
 		}

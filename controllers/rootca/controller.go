@@ -26,7 +26,7 @@ const (
 	description = "Contains a CA bundle that can be used to verify the kube-apiserver when using internal endpoints such as the internal service IP or kubernetes.default.svc. No other usage is guaranteed across distributions of Kubernetes clusters."
 )
 
-// Controller is so simple that it has no plan: the ConfigMap is made to hold the bundle and nothing else.
+// Controller creates the ConfigMap and resets its data to the bundle.
 type Controller struct {
 	reconcile.Config
 	data       map[string]string

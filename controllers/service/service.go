@@ -8,10 +8,10 @@ import (
 	"k8s.io/endpointslice/util"
 )
 
-// Touched returns the Services whose endpoints a change of a pod may change: those that select it now, and when its labels changed, also those that did before.
-// old is nil for a new pod, new for one that is gone.
+// Touched returns the Services that a change of a pod may affect: those that select it now and, if
+// its labels changed, those that did before. old is nil for an added pod, new for a deleted one.
 func Touched(services corelisters.ServiceLister, old, new *corev1.Pod) []cache.ObjectName {
-	// The library tells absence by interfaces that are nil, which nil pointers are not.
+	// The library expects a nil interface, which a nil pointer is not.
 	var before, after any
 	if old != nil {
 		before = old
@@ -25,7 +25,7 @@ func Touched(services corelisters.ServiceLister, old, new *corev1.Pod) []cache.O
 	}
 	keys, err := util.GetServicesToUpdate(services, change)
 	if err != nil {
-		return nil // a lister of a cache does not fail
+		return nil // a lister does not fail
 	}
 	names := make([]cache.ObjectName, 0, len(keys))
 	for key := range keys {
@@ -36,7 +36,8 @@ func Touched(services corelisters.ServiceLister, old, new *corev1.Pod) []cache.O
 	return names
 }
 
-// Published reports whether the control plane publishes the service's endpoints. Without a selector they are the user's, and an external name has none.
+// Published reports whether the control plane manages the Service's endpoints. It does not for a
+// Service without a selector or of type ExternalName.
 func Published(service *corev1.Service) bool {
 	return service.Spec.Selector != nil && service.Spec.Type != corev1.ServiceTypeExternalName
 }

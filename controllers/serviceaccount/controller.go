@@ -21,7 +21,7 @@ const (
 	name    = "default"
 )
 
-// Controller is so simple that it has no plan: an account that is missing is made.
+// Controller creates the account wherever it is missing.
 type Controller struct {
 	reconcile.Config
 	loop       *reconcile.Loop[cache.ObjectName]

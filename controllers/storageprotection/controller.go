@@ -23,10 +23,10 @@ import (
 
 const workers = 2
 
-// key names an object; its finalizer tells its kind.
+// key names an object; the finalizer implies its kind.
 type key struct{ finalizer, namespace, name string }
 
-// Controller takes the finalizers off.
+// Controller removes the protection finalizers.
 type Controller struct {
 	reconcile.Config
 	loop   *reconcile.Loop[key]
@@ -45,23 +45,23 @@ func New(cfg reconcile.Config) (*Controller, error) {
 	return c, errors.Join(
 		reconcile.Watch(c.loop, core.Pods().Informer(), func(old, new *corev1.Pod) {
 			if old != nil && (new == nil || new.DeletionTimestamp != nil) {
-				c.wake(protection.Claim, old.Namespace, claimsOf(old)...)
+				c.enqueue(protection.Claim, old.Namespace, claimsOf(old)...)
 			}
 		}),
 		reconcile.Watch(c.loop, c.caches[protection.Claim], func(old, new *corev1.PersistentVolumeClaim) {
 			claim := cmp.Or(old, new)
-			c.wake(protection.Claim, claim.Namespace, claim.Name)
-			c.wake(protection.Class, "", classesOf(claim)...)
+			c.enqueue(protection.Claim, claim.Namespace, claim.Name)
+			c.enqueue(protection.Class, "", classesOf(claim)...)
 		}),
 		reconcile.Watch(c.loop, c.caches[protection.Volume], func(old, new *corev1.PersistentVolume) {
 			volume := cmp.Or(old, new)
-			c.wake(protection.Volume, "", volume.Name)
+			c.enqueue(protection.Volume, "", volume.Name)
 			if class := volume.Spec.VolumeAttributesClassName; class != nil {
-				c.wake(protection.Class, "", *class)
+				c.enqueue(protection.Class, "", *class)
 			}
 		}),
 		reconcile.Watch(c.loop, c.caches[protection.Class], func(old, new *storagev1.VolumeAttributesClass) {
-			c.wake(protection.Class, "", cmp.Or(old, new).Name)
+			c.enqueue(protection.Class, "", cmp.Or(old, new).Name)
 		}),
 	)
 }
@@ -69,13 +69,14 @@ func New(cfg reconcile.Config) (*Controller, error) {
 // Run works until ctx ends.
 func (c *Controller) Run(ctx context.Context) error { return c.loop.Run(ctx) }
 
-func (c *Controller) wake(finalizer, namespace string, names ...string) {
+func (c *Controller) enqueue(finalizer, namespace string, names ...string) {
 	for _, name := range names {
 		c.loop.Add(key{finalizer, namespace, name})
 	}
 }
 
-// recheck is when storage that is in use is looked at again unasked: a cache that starts anew may never show its user.
+// recheck is how often storage in use is checked without an event. After a relist, the cache may
+// never show its user.
 const recheck = 5 * time.Minute
 
 func (c *Controller) reconcile(ctx context.Context, k key) error {
@@ -89,7 +90,7 @@ func (c *Controller) reconcile(ctx context.Context, k key) error {
 	}
 	used, err := c.used(ctx, obj)
 	if err != nil {
-		return fmt.Errorf("look for its users: %w", err)
+		return fmt.Errorf("check whether it is in use: %w", err)
 	}
 	if used {
 		c.loop.AddAfter(k, recheck)
@@ -98,7 +99,8 @@ func (c *Controller) reconcile(ctx context.Context, k key) error {
 	return c.release(ctx, k, obj)
 }
 
-// used asks the server: a cache may not show yet who began to use the object just before it was deleted.
+// used lists from the server, because the cache may not show a user that appeared just before the
+// deletion.
 func (c *Controller) used(ctx context.Context, obj metav1.Object) (bool, error) {
 	core, name := c.Client.CoreV1(), obj.GetName()
 	switch o := obj.(type) {

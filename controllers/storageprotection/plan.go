@@ -12,7 +12,7 @@ import (
 	"k8s.io/utils/ptr"
 )
 
-// claimsOf returns the names of the claims that a pod keeps.
+// claimsOf returns the names of the claims that a pod protects from deletion.
 func claimsOf(p *corev1.Pod) (names []string) {
 	if p.Spec.NodeName == "" {
 		return nil
@@ -30,7 +30,7 @@ func claimsOf(p *corev1.Pod) (names []string) {
 	return names
 }
 
-// classesOf returns the VolumeAttributesClasses that a claim wants, has, or is on its way to.
+// classesOf returns the desired, current and target VolumeAttributesClasses of a claim.
 func classesOf(c *corev1.PersistentVolumeClaim) []string {
 	names := []string{ptr.Deref(c.Spec.VolumeAttributesClassName, ""), ptr.Deref(c.Status.CurrentVolumeAttributesClassName, "")}
 	if change := c.Status.ModifyVolumeStatus; change != nil {
@@ -39,7 +39,7 @@ func classesOf(c *corev1.PersistentVolumeClaim) []string {
 	return slices.DeleteFunc(names, func(name string) bool { return name == "" })
 }
 
-// waits reports whether an object is deleted and has the finalizer.
+// waits reports whether an object is being deleted and has the finalizer.
 func waits(o metav1.Object, finalizer string) bool {
 	return o.GetDeletionTimestamp() != nil && slices.Contains(o.GetFinalizers(), finalizer)
 }

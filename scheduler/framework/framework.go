@@ -13,20 +13,23 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// MaxScore is the best that a plugin can say of a node; 0 is the worst.
+// MaxScore is the highest score that a plugin can give a node. The lowest is 0.
 const MaxScore = 100
 
-// Plugin has an opinion on where a pod should run. Its functions look at the pod and the cluster once, and return what is then asked of each node.
+// Plugin filters or scores nodes. Its functions are called once per pod, and so can precompute what
+// they need for all nodes (PreFilter and PreScore in Kubernetes).
 type Plugin struct {
 	Name string
 
-	// Filter returns a function that says why the pod cannot run on a node; no reasons mean that it can. It returns nil when the plugin has nothing against any node.
-	// Reasons are counted over all nodes and shown to the user: "0/3 nodes are available: 3 Insufficient cpu."
+	// Filter returns a function that gives the reasons why the pod cannot run on a node, or none if
+	// it can. Filter returns nil if all nodes pass. Reasons are counted over all nodes and shown to
+	// the user: "0/3 nodes are available: 3 Insufficient cpu."
 	Filter func(pod *Pod, cluster *Snapshot) func(node *Node) (reasons []string)
-	// Wakes are the changes of the cluster after which a pod that this plugin rejected may fit.
+	// Wakes are the cluster events after which a pod that this plugin rejected may be schedulable
+	// (EventsToRegister in Kubernetes).
 	Wakes Event
 
-	// Score returns how good each of nodes is for the pod, from 0 to MaxScore; nil when all are equally good.
+	// Score returns a score from 0 to MaxScore for each of nodes, or nil if all are equal.
 	Score func(pod *Pod, cluster *Snapshot, nodes []*Node) []int64
 	// Weight multiplies the score.
 	Weight int64
@@ -38,11 +41,11 @@ type Event uint
 const (
 	NodeAdded Event = 1 << iota
 	NodeLabels
-	NodeTaints // and whether it is cordoned
+	NodeTaints // includes cordoning
 	NodeResources
 	PodAssigned
-	PodLabels // of a pod that has a node
-	PodGone   // a pod that had a node ended, was deleted or shrank
+	PodLabels // of a bound pod
+	PodGone   // a bound pod terminated, was deleted or was resized
 
 	Everything Event = 1<<iota - 1
 )
@@ -50,11 +53,12 @@ const (
 // Snapshot is the cluster at one moment.
 type Snapshot struct {
 	Nodes []*Node // by name
-	// Repelling lists the nodes that have pods with required anti-affinity: they may refuse others.
+	// Repelling lists the nodes that have pods with required anti-affinity.
 	Repelling []*Node
-	// Wishing lists the nodes that have pods with preferences about other pods: they may like or dislike others.
+	// Wishing lists the nodes that have pods with preferred affinity or anti-affinity.
 	Wishing []*Node
-	// NamespaceLabels answers for affinity terms that select namespaces.
+	// NamespaceLabels returns the labels of a namespace, for affinity terms with a
+	// namespaceSelector.
 	NamespaceLabels func(namespace string) labels.Set
 }
 
@@ -64,11 +68,11 @@ type Node struct {
 	Pods        []*Pod
 	Allocatable Resources
 	Requested   Resources // by all pods
-	Weighed     Resources // like Requested, but pods that ask for nothing count a little
+	Weighed     Resources // like Requested, with default values for missing requests
 	Images      map[string]int64
 
 	repelling int // pods with required anti-affinity
-	wishing   int // pods with preferences about other pods
+	wishing   int // pods with preferred affinity or anti-affinity
 }
 
 // NewNode returns node with pods on it. node is nil for a name that is known only from pods.
@@ -81,7 +85,7 @@ func NewNode(node *corev1.Node, pods []*Pod) *Node {
 	return n
 }
 
-// Describe replaces what is known of the node itself.
+// Describe replaces the Node object and keeps the pods.
 func (n *Node) Describe(node *corev1.Node) {
 	n.Node, n.Allocatable, n.Images = node, Resources{}, nil
 	if node == nil {
@@ -134,5 +138,5 @@ func (n *Node) count(p *Pod, sign int) {
 // Repels reports whether the node has a pod with required anti-affinity.
 func (n *Node) Repels() bool { return n.repelling > 0 }
 
-// Wishes reports whether the node has a pod with preferences about other pods.
+// Wishes reports whether the node has a pod with preferred affinity or anti-affinity.
 func (n *Node) Wishes() bool { return n.wishing > 0 }

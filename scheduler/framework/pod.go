@@ -10,36 +10,36 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// Pod is a pod with what plugins ask about it worked out once.
+// Pod is a pod with the values that plugins need, computed once.
 type Pod struct {
 	*corev1.Pod
 	Requests Resources
-	Weight   Resources // like Requests, but a pod that asks for nothing counts a little
+	Weight   Resources // like Requests, with default values for missing requests
 	Ports    []HostPort
 	Affinity Affinity
 	Owner    types.UID // of its controller; empty when it has none
 }
 
-// HostPort is a port of the node that a pod takes.
+// HostPort is a port that a pod occupies on its node.
 type HostPort struct {
 	Address  string // "0.0.0.0" for all
 	Protocol corev1.Protocol
 	Port     int32
 }
 
-// Collides reports whether two pods cannot both have their port.
+// Collides reports whether two host ports conflict.
 func (p HostPort) Collides(other HostPort) bool {
 	return p.Port == other.Port && p.Protocol == other.Protocol &&
 		(p.Address == other.Address || p.Address == "0.0.0.0" || other.Address == "0.0.0.0")
 }
 
-// Affinity holds a pod's rules about other pods.
+// Affinity holds a pod's inter-pod affinity and anti-affinity terms.
 type Affinity struct {
 	Required, RequiredAnti   []Term
 	Preferred, PreferredAnti []Term // with weights
 }
 
-// Term selects pods; the rule is about nodes that share the value of a label with the node of such a pod.
+// Term is a parsed affinity term. It selects pods, and applies to their topology domains.
 type Term struct {
 	TopologyKey string
 	Weight      int64
@@ -64,7 +64,7 @@ func (s *Snapshot) labelsOf(namespace string) labels.Set {
 	return s.NamespaceLabels(namespace)
 }
 
-// NewPod works out the figures of pod. It fails when a selector of its affinity cannot be read.
+// NewPod computes the derived values of pod. It fails if an affinity selector is invalid.
 func NewPod(pod *corev1.Pod) (*Pod, error) {
 	p := &Pod{Pod: pod}
 	p.Requests, p.Weight = requests(pod)

@@ -6,7 +6,7 @@ import (
 	resourcehelper "k8s.io/component-helpers/resource"
 )
 
-// Resources are amounts as plain numbers: quantities are too slow to compare a million times.
+// Resources holds amounts as integers, because comparing quantities is too slow.
 type Resources struct {
 	MilliCPU  int64
 	Memory    int64 // bytes
@@ -52,13 +52,14 @@ func (r *Resources) add(other Resources, sign int64) {
 	}
 }
 
-// A container that asks for nothing still uses something. For scores it counts as much as Kubernetes counts it.
+// For scoring, a container without requests counts with the default values of Kubernetes.
 var unasked = corev1.ResourceList{
 	corev1.ResourceCPU:    resource.MustParse("100m"),
 	corev1.ResourceMemory: resource.MustParse("200Mi"),
 }
 
-// requests returns what pod asks for, and the same with something in the place of nothing. Pods that are resized count with what they have or wish, whichever is more.
+// requests returns the requests of pod, without and with default values for missing ones. During a
+// resize, the larger of the actual and the desired value counts.
 func requests(pod *corev1.Pod) (asked, weighed Resources) {
 	options := resourcehelper.PodResourcesOptions{UseStatusResources: true}
 	asked = ResourcesOf(resourcehelper.PodRequests(pod, options))

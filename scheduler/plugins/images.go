@@ -9,16 +9,17 @@ import (
 	"github.com/xebec-io/xebec/scheduler/framework"
 )
 
-// images prefers nodes that have the pod's images already. An image counts by its size and by how many nodes have it, so that one node does not collect all pods of an image.
+// images is the ImageLocality plugin: it prefers nodes that have the pod's images. An image counts
+// by its size and by the share of nodes that have it, so that one node does not attract all pods.
 var images = framework.Plugin{
 	Name:   "ImageLocality",
 	Weight: 1,
 	Score: func(pod *framework.Pod, cluster *framework.Snapshot, nodes []*framework.Node) []int64 {
 		const megabyte = 1 << 20
-		const negligible, large = 23 * megabyte, 1000 * megabyte // below the first an image does not matter, above the second more does not matter more
+		const negligible, large = 23 * megabyte, 1000 * megabyte // sizes are clamped to this range
 
 		containers := slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers)
-		spread := make(map[string]float64, len(containers)) // the part of all nodes that has the image
+		spread := make(map[string]float64, len(containers)) // the share of nodes that have the image
 		for _, c := range containers {
 			name := imageName(c)
 			if _, done := spread[name]; done {

@@ -31,7 +31,7 @@ var nodeAffinity = framework.Plugin{
 		}
 		preferred, err := nodeaffinity.NewPreferredSchedulingTerms(pod.Spec.Affinity.NodeAffinity.PreferredDuringSchedulingIgnoredDuringExecution)
 		if err != nil {
-			return nil // a wish that cannot be read binds nobody
+			return nil // an invalid preference is ignored
 		}
 		scores := make([]int64, len(nodes))
 		for i, node := range nodes {

@@ -2,7 +2,8 @@ package plugins
 
 import "github.com/xebec-io/xebec/scheduler/framework"
 
-// ownerSpread puts the pods of one owner on different nodes, so that a node that fails takes few of them. Pods that say themselves how they want to be spread are left to topologySpread.
+// ownerSpread prefers different nodes for the pods of one controller, so that a node failure takes
+// few of them. Pods with their own constraints are left to topologySpread.
 var ownerSpread = framework.Plugin{
 	Name:   "OwnerSpread",
 	Weight: 2,

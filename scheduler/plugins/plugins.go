@@ -6,7 +6,7 @@ package plugins
 
 import "github.com/xebec-io/xebec/scheduler/framework"
 
-// All returns the plugins in the order in which they are asked: cheap ones that reject many nodes come first.
+// All returns the plugins in the order in which they run. Cheap, selective filters come first.
 func All() []framework.Plugin {
 	return []framework.Plugin{
 		unschedulable,
@@ -22,7 +22,8 @@ func All() []framework.Plugin {
 	}
 }
 
-// normalize scales raw scores so that the best becomes MaxScore. With reverse, low raw scores are the good ones. It returns nil when all are equal.
+// normalize scales raw scores so that the best becomes MaxScore. With reverse, lower is better. It
+// returns nil if all are equal.
 func normalize(raw []int64, reverse bool) []int64 {
 	if len(raw) == 0 {
 		return nil

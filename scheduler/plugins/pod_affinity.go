@@ -4,7 +4,8 @@ import (
 	"github.com/xebec-io/xebec/scheduler/framework"
 )
 
-// podAffinity honours spec.affinity.podAffinity and podAntiAffinity, those of the pods that run already included: they may refuse the new one.
+// podAffinity is the InterPodAffinity plugin. It applies the new pod's podAffinity and
+// podAntiAffinity, and those of the existing pods.
 var podAffinity = framework.Plugin{
 	Name:   "InterPodAffinity",
 	Weight: 2,
@@ -13,7 +14,7 @@ var podAffinity = framework.Plugin{
 	Score:  scorePodAffinity,
 }
 
-// place is a value of a topology label: all nodes that have it are one place.
+// place is a topology domain: the nodes that have one value of a label.
 type place struct{ key, value string }
 
 func filterPodAffinity(pod *framework.Pod, cluster *framework.Snapshot) func(*framework.Node) []string {
@@ -21,7 +22,7 @@ func filterPodAffinity(pod *framework.Pod, cluster *framework.Snapshot) func(*fr
 	if len(refused) == 0 && len(pod.Affinity.Required) == 0 && len(pod.Affinity.RequiredAnti) == 0 {
 		return nil
 	}
-	friends := make([]map[place]bool, len(pod.Affinity.Required)) // by term: where a matching pod is
+	friends := make([]map[place]bool, len(pod.Affinity.Required)) // by term: domains with a matching pod
 	enemies := map[place]bool{}
 	for i := range friends {
 		friends[i] = map[place]bool{}
@@ -68,7 +69,7 @@ func placeOf(node *framework.Node, term framework.Term) (place, bool) {
 	return place{term.TopologyKey, value}, ok
 }
 
-// refusedPlaces are those where a running pod does not want pod beside it.
+// refusedPlaces returns the domains that the anti-affinity of existing pods closes to pod.
 func refusedPlaces(pod *framework.Pod, cluster *framework.Snapshot) map[place]bool {
 	refused := map[place]bool{}
 	for _, node := range cluster.Repelling {
@@ -83,7 +84,8 @@ func refusedPlaces(pod *framework.Pod, cluster *framework.Snapshot) map[place]bo
 	return refused
 }
 
-// firstOfItsKind reports whether pod may ignore its affinity because it is about pods like itself and there is none yet: else a group could never start.
+// firstOfItsKind reports whether pod matches its own affinity terms and no other pod does. It may
+// then go anywhere, or the group could never start.
 func firstOfItsKind(pod *framework.Pod, cluster *framework.Snapshot, friends []map[place]bool) bool {
 	for i, term := range pod.Affinity.Required {
 		if len(friends[i]) > 0 || !term.Matches(pod, cluster) {

@@ -2,7 +2,7 @@ package plugins
 
 import "github.com/xebec-io/xebec/scheduler/framework"
 
-// ports keeps two pods that want the same port of the host on different nodes.
+// ports is the NodePorts plugin: it keeps pods with conflicting host ports on different nodes.
 var ports = framework.Plugin{
 	Name:  "NodePorts",
 	Wakes: framework.NodeAdded | framework.PodGone,

@@ -7,7 +7,8 @@ import (
 	"github.com/xebec-io/xebec/scheduler/framework"
 )
 
-// resources keeps the sum of requests on a node within what the node has, and prefers nodes with much left.
+// resources is the NodeResourcesFit plugin: it keeps the requests on a node within its allocatable
+// resources, and prefers the least allocated nodes.
 var resources = framework.Plugin{
 	Name:   "NodeResourcesFit",
 	Weight: 1,
@@ -18,7 +19,7 @@ var resources = framework.Plugin{
 			if taken.Pods+1 > have.Pods {
 				reasons = append(reasons, "Too many pods")
 			}
-			// Who asks for nothing fits also where others took too much.
+			// A pod without a request fits on an overcommitted node too.
 			if want.MilliCPU > 0 && want.MilliCPU > have.MilliCPU-taken.MilliCPU {
 				reasons = append(reasons, "Insufficient cpu")
 			}
@@ -46,7 +47,8 @@ var resources = framework.Plugin{
 	},
 }
 
-// balance prefers nodes whose CPU and memory would be used to the same degree, so that neither is left over without the other.
+// balance is the NodeResourcesBalancedAllocation plugin: it prefers nodes on which equal shares of
+// CPU and memory would be requested.
 var balance = framework.Plugin{
 	Name:   "NodeResourcesBalancedAllocation",
 	Weight: 1,
@@ -60,7 +62,7 @@ var balance = framework.Plugin{
 	},
 }
 
-// fractions returns which parts of the node's CPU and memory would be used with pod on it, at most 1.
+// fractions returns the shares of the node's CPU and memory that would be requested, at most 1.
 func fractions(pod *framework.Pod, node *framework.Node) (cpu, memory float64) {
 	part := func(used, have int64) float64 {
 		if have <= 0 || used >= have {

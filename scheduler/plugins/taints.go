@@ -7,7 +7,8 @@ import (
 	"github.com/xebec-io/xebec/scheduler/framework"
 )
 
-// taints keeps pods off nodes that have a taint they do not tolerate, and prefers nodes with few taints of the kind PreferNoSchedule.
+// taints is the TaintToleration plugin: it keeps pods off nodes whose taints they do not tolerate,
+// and prefers nodes with few PreferNoSchedule taints.
 var taints = framework.Plugin{
 	Name:   "TaintToleration",
 	Weight: 3,

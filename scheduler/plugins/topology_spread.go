@@ -12,7 +12,8 @@ import (
 	"github.com/xebec-io/xebec/scheduler/framework"
 )
 
-// topologySpread honours spec.topologySpreadConstraints: the numbers of matching pods in any two domains (nodes, zones, ...) differ by at most maxSkew.
+// topologySpread is the PodTopologySpread plugin: the numbers of matching pods in any two domains,
+// such as nodes or zones, may differ by at most maxSkew.
 var topologySpread = framework.Plugin{
 	Name:   "PodTopologySpread",
 	Weight: 2,
@@ -44,10 +45,10 @@ var topologySpread = framework.Plugin{
 		for i, node := range nodes {
 			for _, rule := range rules {
 				if domain, ok := node.Labels[rule.TopologyKey]; ok {
-					// Few domains make each one's count weigh less, as in Kubernetes: zones must not outweigh nodes.
+					// As in Kubernetes, the weight grows with the number of domains.
 					crowd[i] += int64(float64(rule.pods[domain]) * math.Log(float64(len(rule.pods)+2)) * 100)
 				} else {
-					crowd[i] += math.MaxInt32 // better anywhere with the label
+					crowd[i] += math.MaxInt32 // any node with the label is better
 				}
 			}
 		}
@@ -55,14 +56,14 @@ var topologySpread = framework.Plugin{
 	},
 }
 
-// spreadRule is a constraint with the pods counted that it is about.
+// spreadRule is a constraint with the counts of its matching pods.
 type spreadRule struct {
 	corev1.TopologySpreadConstraint
 	pods map[string]int64 // by domain; eligible domains without pods are there with 0
 	self int64            // 1 when the constraint counts the pod itself
 }
 
-// least is the number of pods in the emptiest domain; 0 while there are fewer domains than the constraint demands.
+// least returns the pod count of the emptiest domain, or 0 if there are fewer than minDomains.
 func (r spreadRule) least() int64 {
 	if len(r.pods) < int(ptr.Deref(r.MinDomains, 1)) {
 		return 0
@@ -82,7 +83,7 @@ func spreadRules(pod *framework.Pod, cluster *framework.Snapshot, when corev1.Un
 		}
 		selector, err := metav1.LabelSelectorAsSelector(constraint.LabelSelector)
 		if err != nil {
-			continue // the API server lets none such in
+			continue // the API server rejects invalid selectors
 		}
 		for _, key := range constraint.MatchLabelKeys {
 			if value, ok := pod.Labels[key]; ok {
@@ -111,7 +112,8 @@ func spreadRules(pod *framework.Pod, cluster *framework.Snapshot, when corev1.Un
 	return rules
 }
 
-// eligible reports whether a node's domain counts for the constraint: by default when the pod's node affinity allows the node, whatever its taints.
+// eligible reports whether a node counts for the constraint. By default it does if the pod's node
+// affinity allows it, regardless of taints.
 func eligible(pod *framework.Pod, node *framework.Node, constraint corev1.TopologySpreadConstraint) bool {
 	if ptr.Deref(constraint.NodeAffinityPolicy, corev1.NodeInclusionPolicyHonor) == corev1.NodeInclusionPolicyHonor {
 		if matches, err := nodeaffinity.GetRequiredNodeAffinity(pod.Pod).Match(node.Node); err != nil || !matches {

@@ -6,7 +6,7 @@ import (
 	"github.com/xebec-io/xebec/scheduler/framework"
 )
 
-// unschedulable keeps pods off cordoned nodes, unless they tolerate the taint that stands for it.
+// unschedulable keeps pods off cordoned nodes, unless they tolerate the unschedulable taint.
 var unschedulable = framework.Plugin{
 	Name:  "NodeUnschedulable",
 	Wakes: framework.NodeAdded | framework.NodeTaints,
