@@ -100,6 +100,7 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 	case wanted == nil:
 		return nil
 	case current == nil:
+		c.loop.ConfirmCreation(key)
 		_, err = api.Create(ctx, wanted, metav1.CreateOptions{})
 	default:
 		_, err = api.Update(ctx, wanted, metav1.UpdateOptions{})

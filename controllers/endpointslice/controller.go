@@ -9,12 +9,16 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/go-logr/logr"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	corelisters "k8s.io/client-go/listers/core/v1"
 	discoverylisters "k8s.io/client-go/listers/discovery/v1"
@@ -33,6 +37,8 @@ const (
 	managedBy = "endpointslice-controller.k8s.io"
 	// perSlice is the maximum number of endpoints in a slice.
 	perSlice = 100
+	// verifyAfter is how long the cache may look stale before it is compared with the server.
+	verifyAfter = 5 * time.Second
 )
 
 // Controller feeds the library's reconciler from the informers.
@@ -43,6 +49,7 @@ type Controller struct {
 	pods       corelisters.PodLister
 	slices     discoverylisters.EndpointSliceLister
 	seen       *util.EndpointSliceTracker // our own writes, to detect a stale cache
+	staleSince sync.Map                   // Service name -> time.Time at which the tracker first found the cache stale
 	triggers   *util.TriggerTimeTracker
 	reconciler *endpointslice.Reconciler
 	log        logr.Logger
@@ -106,10 +113,11 @@ func (c *Controller) enqueueService(slice *discoveryv1.EndpointSlice) {
 	}
 }
 
-func (c *Controller) reconcile(_ context.Context, key cache.ObjectName) error {
+func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error {
 	svc, err := c.services.Services(key.Namespace).Get(key.Name)
 	if apierrors.IsNotFound(err) {
 		// The garbage collector deletes the slices.
+		c.staleSince.Delete(key)
 		c.triggers.DeleteService(key.Parts())
 		c.reconciler.DeleteService(key.Parts())
 		c.seen.DeleteService(key.Parts())
@@ -122,10 +130,8 @@ func (c *Controller) reconcile(_ context.Context, key cache.ObjectName) error {
 	if err != nil {
 		return err
 	}
-	all, err := c.slices.EndpointSlices(key.Namespace).List(labels.SelectorFromSet(labels.Set{
-		discoveryv1.LabelServiceName: key.Name,
-		discoveryv1.LabelManagedBy:   managedBy,
-	}))
+	ours := labels.SelectorFromSet(labels.Set{discoveryv1.LabelServiceName: key.Name, discoveryv1.LabelManagedBy: managedBy})
+	all, err := c.slices.EndpointSlices(key.Namespace).List(ours)
 	if err != nil {
 		return err
 	}
@@ -136,8 +142,37 @@ func (c *Controller) reconcile(_ context.Context, key cache.ObjectName) error {
 		}
 	}
 	if c.seen.StaleSlices(svc, existing) {
+		if err := c.verifyCache(ctx, key, ours, all); err != nil {
+			return err
+		}
+		c.seen.DeleteService(key.Parts())
+	}
+	c.staleSince.Delete(key)
+	trigger := c.triggers.ComputeEndpointLastChangeTriggerTime(key.Namespace, svc, pods)
+	err = c.reconciler.Reconcile(c.log, svc, pods, existing, trigger)
+	if c.seen.StaleSlices(svc, existing) { // it has written something
+		c.loop.ConfirmCreation(key)
+	}
+	return err
+}
+
+// verifyCache returns nil if the cached slices of a Service are current although the tracker says
+// otherwise. The tracker waits for ever for a slice that came and went between two lists.
+func (c *Controller) verifyCache(ctx context.Context, key cache.ObjectName, selector labels.Selector, cached []*discoveryv1.EndpointSlice) error {
+	if since, _ := c.staleSince.LoadOrStore(key, time.Now()); time.Since(since.(time.Time)) < verifyAfter {
 		return reconcile.ErrStale
 	}
-	trigger := c.triggers.ComputeEndpointLastChangeTriggerTime(key.Namespace, svc, pods)
-	return c.reconciler.Reconcile(c.log, svc, pods, existing, trigger)
+	live, err := c.Client.DiscoveryV1().EndpointSlices(key.Namespace).List(ctx, metav1.ListOptions{LabelSelector: selector.String()})
+	if err != nil {
+		return fmt.Errorf("list slices: %w", err)
+	}
+	versions := map[string]string{}
+	for _, slice := range live.Items {
+		versions[slice.Name] = slice.ResourceVersion
+	}
+	differs := func(slice *discoveryv1.EndpointSlice) bool { return versions[slice.Name] != slice.ResourceVersion }
+	if len(versions) != len(cached) || slices.ContainsFunc(cached, differs) {
+		return reconcile.ErrStale
+	}
+	return nil
 }

@@ -58,7 +58,7 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 	endpoints, _ := c.endpoints.Endpoints(key.Namespace).Get(key.Name)
 	wanted := plan(service, endpoints)
 	for name, slice := range wanted {
-		if err := c.write(ctx, slice); err != nil {
+		if err := c.write(ctx, key, slice); err != nil {
 			return fmt.Errorf("write slice %s: %w", name, err)
 		}
 	}
@@ -70,7 +70,7 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 		if wanted[slice.Name] != nil {
 			continue
 		}
-		err := c.Client.DiscoveryV1().EndpointSlices(key.Namespace).Delete(ctx, slice.Name, metav1.DeleteOptions{})
+		err := c.Client.DiscoveryV1().EndpointSlices(key.Namespace).Delete(ctx, slice.Name, metav1.DeleteOptions{Preconditions: &metav1.Preconditions{UID: &slice.UID}})
 		if err != nil && !apierrors.IsNotFound(err) {
 			return fmt.Errorf("delete slice %s: %w", slice.Name, err)
 		}
@@ -78,10 +78,11 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 	return nil
 }
 
-func (c *Controller) write(ctx context.Context, wanted *discoveryv1.EndpointSlice) error {
+func (c *Controller) write(ctx context.Context, key cache.ObjectName, wanted *discoveryv1.EndpointSlice) error {
 	api := c.Client.DiscoveryV1().EndpointSlices(wanted.Namespace)
 	old, err := c.slices.EndpointSlices(wanted.Namespace).Get(wanted.Name)
 	if err != nil {
+		c.loop.ConfirmCreation(key)
 		if _, err = api.Create(ctx, wanted, metav1.CreateOptions{}); apierrors.IsAlreadyExists(err) {
 			return reconcile.ErrStale
 		}

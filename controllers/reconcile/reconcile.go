@@ -45,6 +45,9 @@ type Config struct {
 // maxRetry is the longest back-off for a key that keeps failing.
 const maxRetry = time.Minute
 
+// confirmAfter is the delay of ConfirmCreation.
+const confirmAfter = 30 * time.Second
+
 // A reconciliation that takes longer marks its controller as stuck.
 const stuckAfter = 10 * time.Minute
 
@@ -96,6 +99,10 @@ func (l *Loop[K]) Add(key K) { l.queue.Add(key) }
 
 // AddAfter queues key once d has passed.
 func (l *Loop[K]) AddAfter(key K, d time.Duration) { l.queue.AddAfter(key, d) }
+
+// ConfirmCreation queues key again after a while. Call it when an object is about to be created: if
+// that is deleted again between two lists of an informer, no event will ever mention it.
+func (l *Loop[K]) ConfirmCreation(key K) { l.queue.AddAfter(key, confirmAfter) }
 
 // Run works until ctx ends.
 func (l *Loop[K]) Run(ctx context.Context) error {

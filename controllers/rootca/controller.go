@@ -69,6 +69,7 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 	current, err := c.maps.ConfigMaps(ns.Name).Get(name)
 	switch {
 	case apierrors.IsNotFound(err):
+		c.loop.ConfirmCreation(key)
 		_, err = api.Create(ctx, &corev1.ConfigMap{
 			ObjectMeta: metav1.ObjectMeta{Namespace: ns.Name, Name: name, Annotations: map[string]string{annotation: description}},
 			Data:       c.data,

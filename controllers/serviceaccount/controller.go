@@ -62,6 +62,7 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 	if _, err := c.accounts.ServiceAccounts(ns.Name).Get(name); !apierrors.IsNotFound(err) {
 		return err
 	}
+	c.loop.ConfirmCreation(key)
 	account := &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Namespace: ns.Name, Name: name}}
 	_, err = c.Client.CoreV1().ServiceAccounts(ns.Name).Create(ctx, account, metav1.CreateOptions{})
 	if err != nil && !apierrors.IsAlreadyExists(err) && !apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {

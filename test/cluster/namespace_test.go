@@ -141,3 +141,42 @@ func TestNamespaceWaitsForLateObjects(t *testing.T) {
 		c.expect(namespacesPath+"/team", "status.phase", "")
 	})
 }
+
+// An object that is created and deleted between two lists causes no event, and must still come back.
+func TestObjectsThatTheCacheNeverShows(t *testing.T) {
+	simulate(t, func(t *testing.T, c *cluster) {
+		const team = namespacesPath + "/team"
+		const allSlices = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices"
+		c.create(namespacesPath+"/default/endpoints", "metadata: {name: manual}\nsubsets: [{addresses: [{ip: 10.0.0.1}], ports: [{port: 80}]}]")
+		time.Sleep(time.Second)
+		resume := map[string]func(){}
+		for _, resource := range []string{"serviceaccounts", "configmaps", "endpoints", "endpointslices"} {
+			resume[resource] = c.master.stall(resource)
+		}
+		c.create(namespacesPath, "metadata: {name: team}")
+		c.create(servicesPath, webService)
+		c.create(servicesPath, "metadata: {name: manual}\nspec: {ports: [{port: 80}]}")
+		time.Sleep(time.Second)
+		collections := []string{
+			team + "/serviceaccounts?fieldSelector=metadata.name=default",
+			team + "/configmaps?fieldSelector=metadata.name=kube-root-ca.crt",
+			namespacesPath + "/default/endpoints?fieldSelector=metadata.name=web",
+			allSlices + "?labelSelector=kubernetes.io/service-name=web",
+			allSlices + "?labelSelector=kubernetes.io/service-name=manual",
+		}
+		for _, collection := range collections {
+			path, _, _ := strings.Cut(collection, "?")
+			c.delete(path + "/" + c.names(collection)[0])
+		}
+		for resource := range resume {
+			c.master.breakWatches(resource, true)
+			resume[resource]()
+		}
+		time.Sleep(2 * time.Minute)
+		for _, collection := range collections {
+			if n := len(c.names(collection)); n != 1 {
+				t.Errorf("%s has %d objects, want 1", collection, n)
+			}
+		}
+	})
+}
