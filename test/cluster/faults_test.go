@@ -80,14 +80,22 @@ func newScenario(t *testing.T, seed uint64) *scenario {
 }
 
 func (s *scenario) play() {
-	nodes := s.newNodeUser()
-	users := append(s.newUsers(), nodes)
+	nodes, namespaces := s.newNodeUser(), &namespaceUser{s}
+	users := append(s.newUsers(), nodes, namespaces)
 	faults := s.newFaults()
 	for end := time.Now().Add(faultTime); time.Now().Before(end) && !s.t.Failed(); {
 		faults.step()
-		nodes.step() // its script has fixed times
+		nodes.step()        // its script has fixed times
+		namespaces.ensure() // as soon as the old one is gone
 		pick(s, users...).step()
 		time.Sleep(s.duration(3 * time.Second))
+	}
+	// Later actions and leaders cover up a controller that is stuck, so end with a burst of faults.
+	faults.stop()
+	faults.failOneIn(2)
+	for _, u := range slices.Concat(users, users, users) {
+		u.step()
+		time.Sleep(500 * time.Millisecond)
 	}
 	faults.stop()
 	s.logf("the faults stop")
@@ -201,8 +209,8 @@ type faults struct {
 // changes often.
 func (s *scenario) newFaults() *faults {
 	f := &faults{scenario: s}
-	f.episodes = append(f.episodes, f.staleCache)
-	for _, episode := range []func() func(){f.failingRequests, f.staleCache, f.brokenWatches, f.partitionedLeader, f.restartedLeader} {
+	f.episodes = append(f.episodes, f.staleCache, f.laggingCache)
+	for _, episode := range []func() func(){f.brokenWatches, f.partitionedLeader, f.restartedLeader} {
 		if s.oneIn(2) {
 			f.episodes = append(f.episodes, episode)
 		}
@@ -219,17 +227,23 @@ func (f *faults) step() {
 	}
 	if f.end == nil {
 		f.next = time.Now().Add(f.duration(30 * time.Second))
+		if f.oneIn(2) {
+			f.logf("requests fail often")
+			f.failOneIn(often)
+		}
 		f.end = pick(f.scenario, f.episodes...)()
 		return
 	}
 	f.logf("the episode ends")
 	f.end()
+	f.failOneIn(rarely)
 	f.end, f.next = nil, time.Now().Add(f.duration(15*time.Second))
 }
 
 func (f *faults) stop() {
 	if f.end != nil {
 		f.end()
+		f.end = nil
 	}
 	for _, m := range f.masters {
 		m.inject(nil)
@@ -250,10 +264,11 @@ func (f *faults) failOneIn(n int) {
 	}
 }
 
-func (f *faults) failingRequests() (end func()) {
-	f.logf("requests fail often")
-	f.failOneIn(often)
-	return func() { f.failOneIn(rarely) }
+func (f *faults) laggingCache() (end func()) {
+	m, lag := f.leader(), f.duration(2*time.Second)
+	f.logf("watches lag by %v per read", lag)
+	m.slowWatches(lag)
+	return func() { m.slowWatches(0) }
 }
 
 var watchedResources = []string{
@@ -300,7 +315,7 @@ func (f *faults) partitionedLeader() (end func()) {
 	f.logf("the leader is cut off")
 	heals := f.next
 	f.leader().inject(func(*http.Request) fault { return fault{delay: time.Until(heals)} })
-	return func() { f.failOneIn(rarely) }
+	return func() {}
 }
 
 func (f *faults) restartedLeader() (end func()) {

@@ -36,6 +36,7 @@ type link struct {
 	mu      sync.Mutex
 	decide  func(*http.Request) fault
 	stalls  map[string]chan struct{} // by resource; closed when the stall ends
+	lag     time.Duration            // of each read from a watch
 	watches map[*watchBody]bool
 	expired map[string]bool // watches, by watchID, that cannot resume and have to relist
 }
@@ -69,6 +70,13 @@ func (l *link) stall(resource string) (resume func()) {
 	ended := make(chan struct{})
 	l.stalls[resource] = ended
 	return func() { close(ended) }
+}
+
+// slowWatches delays each read from every watch by lag. A busy watch falls further and further behind.
+func (l *link) slowWatches(lag time.Duration) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.lag = lag
 }
 
 // breakWatches ends the watches of a resource and drops their undelivered events. With relist, the
@@ -183,7 +191,7 @@ func (l *link) newWatchBody(r *http.Request, body io.ReadCloser) *watchBody {
 func (w *watchBody) Read(p []byte) (int, error) {
 	n, err := w.ReadCloser.Read(p)
 	w.link.mu.Lock()
-	stall := w.link.stalls[w.resource]
+	stall, lag := w.link.stalls[w.resource], w.link.lag
 	w.link.mu.Unlock()
 	if stall != nil {
 		select {
@@ -191,7 +199,7 @@ func (w *watchBody) Read(p []byte) (int, error) {
 		case <-w.ctx.Done():
 		}
 	}
-	if w.ctx.Err() != nil {
+	if !pause(w.ctx, lag) {
 		return 0, io.ErrUnexpectedEOF
 	}
 	return n, err

@@ -29,7 +29,6 @@ func (s *scenario) newUsers() []user {
 		s.newTolerationUser(),
 		s.newBudgetUser(),
 		s.newCronUser(),
-		&namespaceUser{s},
 		&ownerUser{scenario: s},
 		&serviceUser{s},
 		&workloadUser{scenario: s, resource: "deployments", name: "web"},
@@ -248,18 +247,17 @@ type namespaceUser struct{ *scenario }
 
 const scratch = namespacesPath + "/scratch"
 
-func (u *namespaceUser) ensure() (created bool) {
+func (u *namespaceUser) ensure() {
 	if u.get(scratch) != nil {
-		return false
+		return
 	}
 	u.try(http.MethodPost, namespacesPath, "metadata: {name: scratch}")
 	u.try(http.MethodPost, scratch+"/secrets", "metadata: {name: data}")
 	u.keep(scratch + "/secrets/data")
-	return true
 }
 
 func (u *namespaceUser) step() {
-	if !u.ensure() && u.uid(scratch) != "" {
+	if u.uid(scratch) != "" {
 		u.release(scratch + "/secrets/data")
 		u.try(http.MethodDelete, scratch, "")
 	}
@@ -317,6 +315,14 @@ type serviceUser struct{ *scenario }
 const webService = "metadata: {name: web}\nspec: {selector: {app: web}, ports: [{port: 80}]}"
 
 func (u *serviceUser) step() {
+	if u.oneIn(2) { // only what the controllers derive from it
+		const allSlices = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices"
+		u.try(http.MethodDelete, namespacesPath+"/default/endpoints/web", "")
+		for _, name := range u.names(allSlices + "?labelSelector=" + discoveryv1.LabelServiceName + "=web") {
+			u.try(http.MethodDelete, allSlices+"/"+name, "")
+		}
+		return
+	}
 	u.try(http.MethodDelete, servicesPath+"/web", "")
 	if !u.oneIn(3) {
 		u.try(http.MethodPost, servicesPath, webService)
