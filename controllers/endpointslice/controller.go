@@ -95,7 +95,10 @@ func (c *Controller) Run(ctx context.Context) error { return c.loop.Run(ctx) }
 func (c *Controller) sliceChanged(old, new *discoveryv1.EndpointSlice) {
 	switch {
 	case new == nil:
-		if c.reconciler.ManagedByController(old) && c.seen.Has(old) && !c.seen.HandleDeletion(old) {
+		// The tracker cannot tell whose deletion it was: it does not know a slice whose creation
+		// timed out after it took effect.
+		if c.reconciler.ManagedByController(old) {
+			c.seen.HandleDeletion(old)
 			c.enqueueService(old)
 		}
 	case old != nil && c.reconciler.ManagedByChanged(old, new):
@@ -150,7 +153,7 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 	c.staleSince.Delete(key)
 	trigger := c.triggers.ComputeEndpointLastChangeTriggerTime(key.Namespace, svc, pods)
 	err = c.reconciler.Reconcile(c.log, svc, pods, existing, trigger)
-	if c.seen.StaleSlices(svc, existing) { // it has written something
+	if err != nil || c.seen.StaleSlices(svc, existing) { // it may have created a slice
 		c.loop.ConfirmCreation(key)
 	}
 	return err

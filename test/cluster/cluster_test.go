@@ -42,19 +42,20 @@ import (
 const patience = 2 * time.Minute
 
 const (
-	namespacesPath   = "/api/v1/namespaces"
-	nodesPath        = "/api/v1/nodes"
-	claimsPath       = "/api/v1/namespaces/default/persistentvolumeclaims"
-	configMapsPath   = "/api/v1/namespaces/default/configmaps"
-	podsPath         = "/api/v1/namespaces/default/pods"
-	secretsPath      = "/api/v1/namespaces/default/secrets"
-	servicesPath     = "/api/v1/namespaces/default/services"
-	appsPath         = "/apis/apps/v1/namespaces/default"
-	deploymentsPath  = appsPath + "/deployments"
-	statefulSetsPath = appsPath + "/statefulsets"
-	cronJobsPath     = "/apis/batch/v1/namespaces/default/cronjobs"
-	jobsPath         = "/apis/batch/v1/namespaces/default/jobs"
-	budgetsPath      = "/apis/policy/v1/namespaces/default/poddisruptionbudgets"
+	namespacesPath     = "/api/v1/namespaces"
+	nodesPath          = "/api/v1/nodes"
+	claimsPath         = "/api/v1/namespaces/default/persistentvolumeclaims"
+	configMapsPath     = "/api/v1/namespaces/default/configmaps"
+	podsPath           = "/api/v1/namespaces/default/pods"
+	secretsPath        = "/api/v1/namespaces/default/secrets"
+	servicesPath       = "/api/v1/namespaces/default/services"
+	appsPath           = "/apis/apps/v1/namespaces/default"
+	deploymentsPath    = appsPath + "/deployments"
+	statefulSetsPath   = appsPath + "/statefulsets"
+	cronJobsPath       = "/apis/batch/v1/namespaces/default/cronjobs"
+	jobsPath           = "/apis/batch/v1/namespaces/default/jobs"
+	endpointSlicesPath = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices"
+	budgetsPath        = "/apis/policy/v1/namespaces/default/poddisruptionbudgets"
 )
 
 func TestMain(m *testing.M) {

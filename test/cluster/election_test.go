@@ -66,6 +66,6 @@ func TestNoWriteAfterTheTermEnds(t *testing.T) {
 		time.Sleep(time.Second)
 		c.master.stop()
 		time.Sleep(time.Minute)
-		c.holds("/apis/discovery.k8s.io/v1/namespaces/default/endpointslices", "kubernetes")
+		c.holds(endpointSlicesPath, "kubernetes")
 	})
 }

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -146,7 +147,6 @@ func TestNamespaceWaitsForLateObjects(t *testing.T) {
 func TestObjectsThatTheCacheNeverShows(t *testing.T) {
 	simulate(t, func(t *testing.T, c *cluster) {
 		const team = namespacesPath + "/team"
-		const allSlices = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices"
 		c.create(namespacesPath+"/default/endpoints", "metadata: {name: manual}\nsubsets: [{addresses: [{ip: 10.0.0.1}], ports: [{port: 80}]}]")
 		time.Sleep(time.Second)
 		resume := map[string]func(){}
@@ -161,8 +161,8 @@ func TestObjectsThatTheCacheNeverShows(t *testing.T) {
 			team + "/serviceaccounts?fieldSelector=metadata.name=default",
 			team + "/configmaps?fieldSelector=metadata.name=kube-root-ca.crt",
 			namespacesPath + "/default/endpoints?fieldSelector=metadata.name=web",
-			allSlices + "?labelSelector=kubernetes.io/service-name=web",
-			allSlices + "?labelSelector=kubernetes.io/service-name=manual",
+			endpointSlicesPath + "?labelSelector=kubernetes.io/service-name=web",
+			endpointSlicesPath + "?labelSelector=kubernetes.io/service-name=manual",
 		}
 		for _, collection := range collections {
 			path, _, _ := strings.Cut(collection, "?")
@@ -177,6 +177,20 @@ func TestObjectsThatTheCacheNeverShows(t *testing.T) {
 			if n := len(c.names(collection)); n != 1 {
 				t.Errorf("%s has %d objects, want 1", collection, n)
 			}
+		}
+	})
+}
+
+func TestSliceComesBackAfterLostCreateResponse(t *testing.T) {
+	simulate(t, func(t *testing.T, c *cluster) {
+		const ofWeb = endpointSlicesPath + "?labelSelector=kubernetes.io/service-name=web"
+		c.master.injectOnce(http.MethodPost, "/endpointslices", fault{loseResponse: http.StatusGatewayTimeout})
+		c.create(servicesPath, webService)
+		time.Sleep(time.Minute)
+		c.delete(endpointSlicesPath + "/" + c.names(ofWeb)[0])
+		time.Sleep(5 * time.Second)
+		if names := c.names(ofWeb); len(names) != 1 {
+			t.Errorf("the service has the slices %v, want one", names)
 		}
 	})
 }

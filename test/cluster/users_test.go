@@ -316,10 +316,9 @@ const webService = "metadata: {name: web}\nspec: {selector: {app: web}, ports: [
 
 func (u *serviceUser) step() {
 	if u.oneIn(2) { // only what the controllers derive from it
-		const allSlices = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices"
 		u.try(http.MethodDelete, namespacesPath+"/default/endpoints/web", "")
-		for _, name := range u.names(allSlices + "?labelSelector=" + discoveryv1.LabelServiceName + "=web") {
-			u.try(http.MethodDelete, allSlices+"/"+name, "")
+		for _, name := range u.names(endpointSlicesPath + "?labelSelector=" + discoveryv1.LabelServiceName + "=web") {
+			u.try(http.MethodDelete, endpointSlicesPath+"/"+name, "")
 		}
 		return
 	}
