@@ -69,6 +69,9 @@ type user interface {
 
 func newScenario(t *testing.T, seed uint64) *scenario {
 	s := &scenario{cluster: startAPI(t), rand: rand.New(rand.NewPCG(seed, 0)), kept: map[string]string{}}
+	// Events are sent without a context. One that the link delays outlives its master, and synctest
+	// requires all goroutines to end.
+	t.Cleanup(func() { time.Sleep(time.Minute) })
 	for _, name := range []string{"a", "b"} {
 		m := s.newMaster(name, election.Timing{}, t.Output())
 		m.observe = func(r *http.Request, status int) { s.checkLeader(m, r, status) }
