@@ -29,7 +29,7 @@ start_kubernetes() {
 	xebec store --data-dir="$TMPDIR/data" &
 	kube-apiserver "${api[@]}" --etcd-servers=http://127.0.0.1:2379 --endpoint-reconciler-type=none \
 		--tls-cert-file="$CERTS/apiserver.crt" --tls-private-key-file="$CERTS/apiserver.key" \
-		--service-account-issuer=https://kubernetes.default.svc --service-account-key-file="$CERTS/service-account.key" \
+		--service-account-issuer=https://kubernetes.default.svc --service-account-key-file="$CERTS/service-account.crt" \
 		--service-account-signing-key-file="$CERTS/service-account.key" &
 	await kubectl get --raw /readyz
 	cp "$HOME/.kube/config" "$TMPDIR/controllers.kubeconfig"
