@@ -34,35 +34,35 @@ func newMetrics(r prometheus.Registerer, table *registry.Table, foreign func(pat
 		table: table, foreign: foreign,
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "apiserver_request_total",
-			Help: "Requests, by verb, group, version, resource, scope and HTTP code.",
+			Help: "Number of API requests, by verb, group, version, resource, scope and HTTP status code.",
 		}, []string{"verb", "group", "version", "resource", "subresource", "scope", "component", "code"}),
 		duration: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name:    "apiserver_request_duration_seconds",
-			Help:    "Response latency of requests that are not long-running, by verb, group, version, resource and scope.",
+			Help:    "Response latency in seconds of requests that are not long-running, by verb, group, version, resource and scope.",
 			Buckets: []float64{.001, .005, .01, .025, .05, .1, .2, .4, .6, .8, 1, 1.5, 2, 3, 5, 10, 30, 60},
 		}, []string{"verb", "group", "version", "resource", "subresource", "scope", "component"}),
 		// Alerting rules select these buckets by their bounds, so they are kube-apiserver's.
 		sli: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name:    "apiserver_request_sli_duration_seconds",
-			Help:    "Response latency without the time in admission webhooks and priority and fairness queues.",
+			Help:    "Response latency in seconds, excluding time spent in admission webhooks and in priority and fairness queues.",
 			Buckets: []float64{.05, .1, .2, .4, .6, .8, 1, 1.25, 1.5, 2, 3, 4, 5, 6, 8, 10, 15, 20, 30, 45, 60},
 		}, []string{"verb", "group", "version", "resource", "subresource", "scope", "component"}),
 		terminations: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "apiserver_request_terminations_total",
-			Help: "Requests that timed out or were rejected by priority and fairness.",
+			Help: "Number of requests that timed out or were rejected by API Priority and Fairness.",
 		}, []string{"verb", "group", "version", "resource", "subresource", "scope", "component", "code"}),
 		certificates: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name:    "apiserver_client_certificate_expiration_seconds",
-			Help:    "Remaining lifetime of the client certificate of each request.",
+			Help:    "Remaining lifetime in seconds of the client certificate presented with each request.",
 			Buckets: []float64{0, 1800, 3600, 7200, 6 * 3600, 12 * 3600, day, 2 * day, 4 * day, 7 * day, 30 * day, 90 * day, 180 * day, 360 * day},
 		}),
 		inFlight: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "apiserver_current_inflight_requests",
-			Help: "Requests in progress, by kind: readOnly or mutating.",
+			Help: "Number of requests in flight that are not long-running, by kind: readOnly or mutating.",
 		}, []string{"request_kind"}),
 		longRunning: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "apiserver_longrunning_requests",
-			Help: "Watches and other streams that are open now.",
+			Help: "Number of active long-running requests, such as watches.",
 		}, []string{"verb", "group", "version", "resource", "subresource", "scope", "component"}),
 	}
 	r.MustRegister(m.requests, m.duration, m.sli, m.terminations, m.certificates, m.inFlight, m.longRunning)
@@ -73,7 +73,7 @@ func newMetrics(r prometheus.Registerer, table *registry.Table, foreign func(pat
 func buildInfo(v version.Info) prometheus.Collector {
 	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "kubernetes_build_info",
-		Help: "Always 1; the labels give the Kubernetes version that is served.",
+		Help: "Always 1. The labels give the Kubernetes version that the API server implements.",
 		ConstLabels: prometheus.Labels{
 			"major": v.Major, "minor": v.Minor, "git_version": v.GitVersion, "git_commit": v.GitCommit, "git_tree_state": v.GitTreeState,
 			"build_date": v.BuildDate, "go_version": v.GoVersion, "compiler": v.Compiler, "platform": v.Platform,
@@ -84,7 +84,7 @@ func buildInfo(v version.Info) prometheus.Collector {
 // objectCounts reports how many objects of each resource there are.
 type objectCounts struct{ *Server }
 
-var objectsMetric = prometheus.NewDesc("apiserver_resource_objects", "Objects that are stored, by group and resource.", []string{"group", "resource"}, nil)
+var objectsMetric = prometheus.NewDesc("apiserver_resource_objects", "Number of stored objects, by group and resource.", []string{"group", "resource"}, nil)
 
 // Describe implements prometheus.Collector.
 func (objectCounts) Describe(to chan<- *prometheus.Desc) { to <- objectsMetric }

@@ -12,14 +12,14 @@ type metrics struct {
 
 func newMetrics(r prometheus.Registerer, status func() Status) *metrics {
 	m := &metrics{
-		index:     prometheus.NewGauge(prometheus.GaugeOpts{Name: "xebec_backup_index", Help: "The last raft entry that can be restored from the archive."}),
-		bytes:     prometheus.NewCounter(prometheus.CounterOpts{Name: "xebec_backup_log_bytes_total", Help: "Bytes of the log that were archived."}),
-		snapshots: prometheus.NewCounter(prometheus.CounterOpts{Name: "xebec_backup_snapshots_total", Help: "Full snapshots that were archived."}),
-		failures:  prometheus.NewCounter(prometheus.CounterOpts{Name: "xebec_backup_failures_total", Help: "Attempts to archive that failed."}),
+		index:     prometheus.NewGauge(prometheus.GaugeOpts{Name: "xebec_backup_index", Help: "Index of the last Raft entry that can be restored from the backup archive."}),
+		bytes:     prometheus.NewCounter(prometheus.CounterOpts{Name: "xebec_backup_log_bytes_total", Help: "Number of bytes of the Raft log written to the backup archive."}),
+		snapshots: prometheus.NewCounter(prometheus.CounterOpts{Name: "xebec_backup_snapshots_total", Help: "Number of full snapshots written to the backup archive."}),
+		failures:  prometheus.NewCounter(prometheus.CounterOpts{Name: "xebec_backup_failures_total", Help: "Number of backup failures: failed writes to the archive, and audits that failed or found damage."}),
 	}
 	lag := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "xebec_backup_lag_seconds",
-		Help: "Time since the archive last held a restorable copy of every write. 0 on members that are not the leader.",
+		Help: "Time in seconds since the backup archive last held a restorable copy of every write. It is 0 on members that are not the leader.",
 	}, func() float64 { return status().Lag.Seconds() })
 	verified := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "xebec_backup_verified",

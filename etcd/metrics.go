@@ -43,34 +43,34 @@ func newMetrics(m *Member, registerer prometheus.Registerer) (*metrics, error) {
 	one := func() float64 { return 1 }
 
 	out.applySeconds = prometheus.NewHistogram(prometheus.HistogramOpts{
-		Name: "etcd_server_apply_duration_seconds", Help: "Time to apply a batch of requests.",
+		Name: "etcd_server_apply_duration_seconds", Help: "Time in seconds to apply a batch of committed requests.",
 		Buckets: prometheus.ExponentialBuckets(0.0001, 2, 20), ConstLabels: prometheus.Labels{"version": "v3", "op": "Batch", "success": "true"},
 	})
 	out.roundTrip = prometheus.NewHistogramVec(prometheus.HistogramOpts{
-		Name: "etcd_network_peer_round_trip_time_seconds", Help: "Time until another member answers a question.",
+		Name: "etcd_network_peer_round_trip_time_seconds", Help: "Round-trip time in seconds of corruption check requests, by peer.",
 		Buckets: prometheus.ExponentialBuckets(0.0001, 2, 16),
 	}, []string{"To"})
 	all = append(all, out.applySeconds, out.roundTrip, alarmCollector{m.alarms})
 
-	out.slowApplies = counter("etcd_server_slow_apply_total", "Batches that took more than 100 ms to apply.")
-	out.slowReads = counter("etcd_server_slow_read_indexes_total", "Reads that waited more than 500 ms for the leader.")
-	out.failedReads = counter("etcd_server_read_indexes_failed_total", "Reads that got no answer from a leader.")
-	out.granted = counter("etcd_debugging_lease_granted_total", "Leases that clients of this member got.")
-	out.revoked = counter("etcd_debugging_lease_revoked_total", "Leases that clients of this member ended.")
-	out.renewed = counter("etcd_debugging_lease_renewed_total", "Renewals of leases while this member led.")
-	out.expired = counter("etcd_debugging_server_lease_expired_total", "Leases that ran out while this member led.")
+	out.slowApplies = counter("etcd_server_slow_apply_total", "Number of batches that took more than 100 ms to apply.")
+	out.slowReads = counter("etcd_server_slow_read_indexes_total", "Number of linearizable reads that waited more than 500 ms for a read index.")
+	out.failedReads = counter("etcd_server_read_indexes_failed_total", "Number of linearizable reads that failed to obtain a read index.")
+	out.granted = counter("etcd_debugging_lease_granted_total", "Number of leases granted through this member.")
+	out.revoked = counter("etcd_debugging_lease_revoked_total", "Number of leases revoked by clients through this member.")
+	out.renewed = counter("etcd_debugging_lease_renewed_total", "Number of lease renewals handled while this member was the leader.")
+	out.expired = counter("etcd_debugging_server_lease_expired_total", "Number of leases that expired while this member was the leader.")
 
-	gauge("etcd_server_quota_backend_bytes", "Size up to which the database may grow.", nil, func() float64 { return float64(m.space.limit()) })
-	gauge("etcd_server_is_learner", "Whether this member only listens: 1 if it does.", nil, func() float64 {
+	gauge("etcd_server_quota_backend_bytes", "Storage quota of the database in bytes.", nil, func() float64 { return float64(m.space.limit()) })
+	gauge("etcd_server_is_learner", "Whether this member is a learner: 1 if it is, 0 otherwise.", nil, func() float64 {
 		if m.Learner() {
 			return 1
 		}
 		return 0
 	})
-	gauge("etcd_server_id", "Always 1, with the member's ID.", prometheus.Labels{"server_id": hexid.ID(m.id.Member).String()}, one)
-	gauge("etcd_server_version", "Always 1, with the version of etcd whose API is served.", prometheus.Labels{"server_version": version.Version}, one)
-	gauge("etcd_cluster_version", "Always 1, with that version's first two parts.", prometheus.Labels{"cluster_version": version.Cluster(version.Version)}, one)
-	gauge("etcd_server_go_version", "Always 1, with the version of Go.", prometheus.Labels{"server_go_version": runtime.Version()}, one)
+	gauge("etcd_server_id", "Always 1. The label is the ID of this member.", prometheus.Labels{"server_id": hexid.ID(m.id.Member).String()}, one)
+	gauge("etcd_server_version", "Always 1. The label is the etcd version whose API this member implements.", prometheus.Labels{"server_version": version.Version}, one)
+	gauge("etcd_cluster_version", "Always 1. The label is the major and minor etcd version whose API this member implements.", prometheus.Labels{"cluster_version": version.Cluster(version.Version)}, one)
+	gauge("etcd_server_go_version", "Always 1. The label is the Go version that the binary was built with.", prometheus.Labels{"server_go_version": runtime.Version()}, one)
 
 	if registerer == nil {
 		return out, nil
@@ -136,7 +136,7 @@ func (m *metrics) synced(took time.Duration, err error) {
 // alarmCollector exports a gauge of 1 for every active alarm.
 type alarmCollector struct{ *alarms }
 
-var alarmDesc = prometheus.NewDesc("etcd_debugging_server_alarms", "Alarms that stand, by member and kind.", []string{"server_id", "alarm_type"}, nil)
+var alarmDesc = prometheus.NewDesc("etcd_debugging_server_alarms", "Set to 1 for each active alarm, by member and alarm type.", []string{"server_id", "alarm_type"}, nil)
 
 func (alarmCollector) Describe(out chan<- *prometheus.Desc) { out <- alarmDesc }
 

@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// metrics keep the names that dashboards know from kube-proxy.
+// metrics uses kube-proxy's metric names, so that existing dashboards work.
 type metrics struct {
 	sync   prometheus.Histogram
 	last   prometheus.Gauge
@@ -16,11 +16,11 @@ type metrics struct {
 func newMetrics(r prometheus.Registerer) *metrics {
 	m := &metrics{
 		sync: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "kubeproxy_sync_proxy_rules_duration_seconds", Help: "Time to write the rules after a change.",
+			Name: "kubeproxy_sync_proxy_rules_duration_seconds", Help: "Time in seconds to sync the proxy rules to the kernel.",
 			Buckets: prometheus.ExponentialBuckets(0.001, 2, 15),
 		}),
-		last:   prometheus.NewGauge(prometheus.GaugeOpts{Name: "kubeproxy_sync_proxy_rules_last_timestamp_seconds", Help: "When the rules were last written."}),
-		failed: prometheus.NewCounter(prometheus.CounterOpts{Name: "kubeproxy_sync_proxy_rules_failures_total", Help: "Changes that the kernel refused."}),
+		last:   prometheus.NewGauge(prometheus.GaugeOpts{Name: "kubeproxy_sync_proxy_rules_last_timestamp_seconds", Help: "Time of the last successful sync of the proxy rules, in seconds since the Unix epoch."}),
+		failed: prometheus.NewCounter(prometheus.CounterOpts{Name: "kubeproxy_sync_proxy_rules_failures_total", Help: "Number of failed syncs of the proxy rules."}),
 	}
 	if r != nil {
 		r.MustRegister(m.sync, m.last, m.failed)

@@ -11,10 +11,10 @@ type metrics struct {
 func newMetrics(registerer prometheus.Registerer, n *Node) *metrics {
 	m := &metrics{
 		leaderChanges: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "etcd_server_leader_changes_seen_total", Help: "The number of leader changes seen.",
+			Name: "etcd_server_leader_changes_seen_total", Help: "Number of leader changes seen by this member.",
 		}),
 		failed: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "etcd_server_proposals_failed_total", Help: "The total number of failed proposals seen.",
+			Name: "etcd_server_proposals_failed_total", Help: "Number of Raft proposals that failed.",
 		}),
 	}
 	gauge := func(name, help string, value func(Status) float64) prometheus.Collector {
@@ -28,11 +28,11 @@ func newMetrics(registerer prometheus.Registerer, n *Node) *metrics {
 	}
 	if registerer != nil {
 		registerer.MustRegister(m.leaderChanges, m.failed,
-			gauge("etcd_server_has_leader", "Whether or not a leader exists. 1 is existence, 0 is not.", func(s Status) float64 { return truth(s.Leader != 0) }),
-			gauge("etcd_server_is_leader", "Whether or not this member is a leader. 1 if is, 0 otherwise.", func(s Status) float64 { return truth(s.Leader == s.ID) }),
-			gauge("etcd_server_proposals_committed_total", "The total number of consensus proposals committed.", func(s Status) float64 { return float64(s.Commit) }),
-			gauge("etcd_server_proposals_applied_total", "The total number of consensus proposals applied.", func(s Status) float64 { return float64(s.Applied) }),
-			gauge("etcd_server_proposals_pending", "The current number of pending proposals to commit.", func(Status) float64 { return float64(n.writes.count()) }),
+			gauge("etcd_server_has_leader", "Whether this member knows of a leader: 1 if it does, 0 otherwise.", func(s Status) float64 { return truth(s.Leader != 0) }),
+			gauge("etcd_server_is_leader", "Whether this member is the leader: 1 if it is, 0 otherwise.", func(s Status) float64 { return truth(s.Leader == s.ID) }),
+			gauge("etcd_server_proposals_committed_total", "Number of Raft entries committed (the commit index).", func(s Status) float64 { return float64(s.Commit) }),
+			gauge("etcd_server_proposals_applied_total", "Number of Raft entries applied (the applied index).", func(s Status) float64 { return float64(s.Applied) }),
+			gauge("etcd_server_proposals_pending", "Number of Raft proposals from this member that are still pending.", func(Status) float64 { return float64(n.writes.count()) }),
 		)
 	}
 	return m

@@ -26,31 +26,31 @@ func newMetrics(s *Store, registerer prometheus.Registerer) (*metrics, error) {
 		m.collectors = append(m.collectors, prometheus.NewGaugeFunc(
 			prometheus.GaugeOpts{Namespace: "etcd", Subsystem: subsystem, Name: name, Help: help}, value))
 	}
-	m.ranges = counter("range_total", "Total number of ranges seen by this member.")
-	m.puts = counter("put_total", "Total number of puts seen by this member.")
-	m.deletes = counter("delete_total", "Total number of deletes seen by this member.")
-	m.txns = counter("txn_total", "Total number of txns seen by this member.")
+	m.ranges = counter("range_total", "Number of range requests seen by this member.")
+	m.puts = counter("put_total", "Number of put requests seen by this member.")
+	m.deletes = counter("delete_total", "Number of delete requests seen by this member.")
+	m.txns = counter("txn_total", "Number of transactions seen by this member.")
 	m.commitSeconds = prometheus.NewHistogram(prometheus.HistogramOpts{
 		Namespace: "etcd", Subsystem: "disk", Name: "backend_commit_duration_seconds",
-		Help: "Time to write the changes of an entry to the database.", Buckets: prometheus.ExponentialBuckets(0.001, 2, 14),
+		Help: "Time in seconds to commit applied changes to the database.", Buckets: prometheus.ExponentialBuckets(0.001, 2, 14),
 	})
 	m.collectors = append(m.collectors, m.commitSeconds)
-	gauge("mvcc", "db_total_size_in_bytes", "Bytes that the database takes on disk.", func() float64 {
+	gauge("mvcc", "db_total_size_in_bytes", "Size of the database on disk in bytes.", func() float64 {
 		total, _ := s.Size()
 		return float64(total)
 	})
-	gauge("mvcc", "db_total_size_in_use_in_bytes", "Bytes of the database that hold data.", func() float64 {
+	gauge("mvcc", "db_total_size_in_use_in_bytes", "Size in bytes of the part of the database that is in use.", func() float64 {
 		_, inUse := s.Size()
 		return float64(inUse)
 	})
-	gauge("debugging_mvcc", "keys_total", "Total number of keys.", func() float64 {
+	gauge("debugging_mvcc", "keys_total", "Number of keys in the store.", func() float64 {
 		v := s.view.Load()
 		return float64(v.keys.Len())
 	})
-	gauge("debugging_mvcc", "current_revision", "The current revision of the store.", func() float64 { return float64(s.Revision()) })
-	gauge("debugging_mvcc", "compact_revision", "The revision of the last compaction in store.", func() float64 { return float64(s.CompactRevision()) })
-	gauge("debugging_mvcc", "watcher_total", "Total number of watchers.", func() float64 { return float64(s.events.Watchers()) })
-	gauge("debugging_store", "cache_bytes", "Bytes of values in memory.", func() float64 { return float64(s.cache.Bytes()) })
+	gauge("debugging_mvcc", "current_revision", "Current revision of the store.", func() float64 { return float64(s.Revision()) })
+	gauge("debugging_mvcc", "compact_revision", "Revision of the last compaction of the store.", func() float64 { return float64(s.CompactRevision()) })
+	gauge("debugging_mvcc", "watcher_total", "Number of active watchers.", func() float64 { return float64(s.events.Watchers()) })
+	gauge("debugging_store", "cache_bytes", "Size in bytes of the in-memory value cache.", func() float64 { return float64(s.cache.Bytes()) })
 	if registerer == nil {
 		return m, nil
 	}

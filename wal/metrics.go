@@ -17,17 +17,17 @@ func newMetrics() *metrics {
 	return &metrics{
 		syncSeconds: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Namespace: "etcd", Subsystem: "disk", Name: "wal_fsync_duration_seconds",
-			Help:    "Time of the fdatasync calls of the write-ahead log.",
+			Help:    "Latency in seconds of fdatasync calls on the write-ahead log.",
 			Buckets: prometheus.ExponentialBuckets(0.001, 2, 14),
 		}),
 		writeSeconds: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Namespace: "etcd", Subsystem: "disk", Name: "wal_write_duration_seconds",
-			Help:    "Time of the write calls of the write-ahead log.",
+			Help:    "Latency in seconds of write calls on the write-ahead log.",
 			Buckets: prometheus.ExponentialBuckets(0.001, 2, 14),
 		}),
 		writtenBytes: prometheus.NewGauge(prometheus.GaugeOpts{
 			Namespace: "etcd", Subsystem: "disk", Name: "wal_write_bytes_total",
-			Help: "Bytes written to the write-ahead log.",
+			Help: "Number of bytes written to the write-ahead log.",
 		}),
 	}
 }

@@ -12,11 +12,11 @@ func newMetrics(r prometheus.Registerer) metrics {
 	m := metrics{
 		unavailable: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "aggregator_unavailable_apiservice",
-			Help: "1 if the server of an APIService fails its availability check, else 0.",
+			Help: "Whether an APIService fails its availability check: 1 if it is unavailable, 0 otherwise.",
 		}, []string{"name"}),
 		outages: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "aggregator_unavailable_apiservice_total",
-			Help: "Times that an APIService became unavailable, by reason.",
+			Help: "Number of times an APIService became unavailable, by name and reason.",
 		}, []string{"name", "reason"}),
 	}
 	if r != nil {

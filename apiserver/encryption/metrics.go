@@ -13,15 +13,15 @@ func newMetrics(r prometheus.Registerer) *metrics {
 	m := &metrics{
 		transformations: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "apiserver_storage_transformation_operations_total",
-			Help: "Values that were encrypted (to_storage) and decrypted (from_storage), by whether it worked.",
+			Help: "Number of encryption (to_storage) and decryption (from_storage) operations, by status.",
 		}, []string{"transformation_type", "status"}),
 		reloads: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "apiserver_encryption_config_controller_automatic_reloads_total",
-			Help: "Changes of the encryption configuration, by whether it could be used.",
+			Help: "Number of automatic reloads of the encryption configuration, by status.",
 		}, []string{"status"}),
 		configuration: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "apiserver_encryption_config_controller_last_config_info",
-			Help: "The hash of the encryption configuration in use. It is the same on all masters unless one is behind.",
+			Help: "Always 1. The label is the hash of the encryption configuration in use, which is the same on all API servers that are up to date.",
 		}, []string{"hash"}),
 	}
 	r.MustRegister(m.transformations, m.reloads, m.configuration)

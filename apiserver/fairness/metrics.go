@@ -18,15 +18,15 @@ func newMetrics(r prometheus.Registerer) *metrics {
 	m := &metrics{
 		served: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "apiserver_flowcontrol_dispatched_requests_total",
-			Help: "Requests that got a seat, by priority level and flow schema.",
+			Help: "Number of requests dispatched by API Priority and Fairness, by priority level and flow schema.",
 		}, []string{"priority_level", "flow_schema"}),
 		refused: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "apiserver_flowcontrol_rejected_requests_total",
-			Help: "Requests that were refused: their queue was full, or they waited too long.",
+			Help: "Number of requests rejected by API Priority and Fairness because the queue was full or the wait timed out.",
 		}, []string{"priority_level", "flow_schema", "reason"}),
 		waited: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name:    "apiserver_flowcontrol_request_wait_duration_seconds",
-			Help:    "Time that requests waited for a seat, by whether they got one.",
+			Help:    "Time in seconds that requests waited in a priority and fairness queue, by whether they were then executed.",
 			Buckets: []float64{0, .005, .02, .05, .1, .2, .5, 1, 2, 5, 10, 15, 30},
 		}, []string{"priority_level", "flow_schema", "execute"}),
 	}
@@ -46,10 +46,10 @@ func (m *metrics) of(level, schema string) *counts {
 type loads struct{ *Gate }
 
 var (
-	runningMetric = prometheus.NewDesc("apiserver_flowcontrol_current_executing_requests", "Requests that have a seat now.", []string{"priority_level"}, nil)
-	waitingMetric = prometheus.NewDesc("apiserver_flowcontrol_current_inqueue_requests", "Requests that wait for a seat now.", []string{"priority_level"}, nil)
-	nominalMetric = prometheus.NewDesc("apiserver_flowcontrol_nominal_limit_seats", "Seats of a level by its shares.", []string{"priority_level"}, nil)
-	currentMetric = prometheus.NewDesc("apiserver_flowcontrol_current_limit_seats", "Seats of a level now, with what it borrows and lends.", []string{"priority_level"}, nil)
+	runningMetric = prometheus.NewDesc("apiserver_flowcontrol_current_executing_requests", "Number of requests currently executing, by priority level.", []string{"priority_level"}, nil)
+	waitingMetric = prometheus.NewDesc("apiserver_flowcontrol_current_inqueue_requests", "Number of requests currently queued, by priority level.", []string{"priority_level"}, nil)
+	nominalMetric = prometheus.NewDesc("apiserver_flowcontrol_nominal_limit_seats", "Nominal concurrency limit of each priority level in seats, derived from its concurrency shares.", []string{"priority_level"}, nil)
+	currentMetric = prometheus.NewDesc("apiserver_flowcontrol_current_limit_seats", "Current concurrency limit of each priority level in seats, after borrowing and lending.", []string{"priority_level"}, nil)
 )
 
 // Describe implements prometheus.Collector.

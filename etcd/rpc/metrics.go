@@ -37,24 +37,24 @@ func newMetrics(r prometheus.Registerer, histograms bool) (*metrics, error) {
 		return prometheus.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, labels)
 	}
 	m := &metrics{
-		started:   counters("grpc_server_started_total", "Calls that clients began.", labels...),
-		handled:   counters("grpc_server_handled_total", "Calls that ended, by their result.", append(labels, "grpc_code")...),
-		clients:   counters("etcd_server_client_requests_total", "Calls, by the version of the client.", "type", "client_api_version"),
-		received:  counter("network_client_grpc_received_bytes_total", "Bytes that clients sent on all connections."),
-		sent:      counter("network_client_grpc_sent_bytes_total", "Bytes that were sent to clients on all connections."),
-		healthy:   counter("server_health_success", "Questions on /health that were answered with true."),
-		unhealthy: counter("server_health_failures", "Questions on /health that were answered with false."),
+		started:   counters("grpc_server_started_total", "Number of RPCs started on the server.", labels...),
+		handled:   counters("grpc_server_handled_total", "Number of RPCs completed on the server, by gRPC status code.", append(labels, "grpc_code")...),
+		clients:   counters("etcd_server_client_requests_total", "Number of client requests, by type and client API version.", "type", "client_api_version"),
+		received:  counter("network_client_grpc_received_bytes_total", "Number of bytes received from clients on all connections."),
+		sent:      counter("network_client_grpc_sent_bytes_total", "Number of bytes sent to clients on all connections."),
+		healthy:   counter("server_health_success", "Number of successful health checks on /health."),
+		unhealthy: counter("server_health_failures", "Number of failed health checks on /health."),
 		checks: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Name: "etcd_server_healthcheck", Help: "The last result of each check of /livez and /readyz: 1 is good.",
+			Name: "etcd_server_healthcheck", Help: "Result of the last run of each /livez and /readyz check: 1 for success, 0 for failure.",
 		}, []string{"type", "name"}),
-		checksTotal: counters("etcd_server_healthchecks_total", "Checks of /livez and /readyz, by their result.", "type", "name", "status"),
+		checksTotal: counters("etcd_server_healthchecks_total", "Number of runs of each /livez and /readyz check, by result.", "type", "name", "status"),
 	}
 	all := []prometheus.Collector{
 		m.started, m.handled, m.clients, m.received, m.sent, m.healthy, m.unhealthy, m.checks, m.checksTotal,
 	}
 	if histograms {
 		m.seconds = prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "grpc_server_handling_seconds", Help: "Time until a call was answered.", Buckets: prometheus.DefBuckets,
+			Name: "grpc_server_handling_seconds", Help: "Time in seconds that the server took to handle an RPC.", Buckets: prometheus.DefBuckets,
 		}, labels)
 		all = append(all, m.seconds)
 	}

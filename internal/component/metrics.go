@@ -16,9 +16,9 @@ func newMetrics(r prometheus.Registerer, s *Set) *metrics {
 	m := &metrics{
 		set: s,
 		failures: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "xebec_component_failures_total", Help: "Errors and panics of a supervised component.",
+			Name: "xebec_component_failures_total", Help: "Number of errors and panics of each supervised component.",
 		}, []string{"component"}),
-		healthy: prometheus.NewDesc("xebec_component_healthy", "1 if the component runs without a problem, else 0.", []string{"component"}, nil),
+		healthy: prometheus.NewDesc("xebec_component_healthy", "Whether a supervised component is healthy: 1 if it reports no problem, 0 otherwise.", []string{"component"}, nil),
 	}
 	if r != nil {
 		r.MustRegister(m.failures, m)

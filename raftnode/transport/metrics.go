@@ -17,8 +17,8 @@ func newMetrics(r prometheus.Registerer) metrics {
 		return prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: "etcd", Subsystem: "network", Name: name, Help: help}, []string{label})
 	}
 	m := metrics{
-		sent:     counter("peer_sent_bytes_total", "Bytes of messages sent to a member.", "To"),
-		received: counter("peer_received_bytes_total", "Bytes of messages received from a member.", "From"),
+		sent:     counter("peer_sent_bytes_total", "Number of bytes of Raft messages sent to each peer, excluding snapshots.", "To"),
+		received: counter("peer_received_bytes_total", "Number of bytes of Raft messages received from each peer, excluding snapshots.", "From"),
 	}
 	if r != nil {
 		r.MustRegister(m.sent, m.received)
