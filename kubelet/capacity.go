@@ -13,20 +13,20 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 )
 
-// Below these the node takes no more pods.
+// The node reports MemoryPressure or DiskPressure when fewer bytes than these are available.
 const (
 	minMemory = 100 << 20
 	minDisk   = 1 << 30
 )
 
-// machine is what this machine has.
+// machine holds the host's capacity, available resources and system information.
 type machine struct {
 	memory, availableMemory int64
 	disk, availableDisk     int64
 	info                    corev1.NodeSystemInfo
 }
 
-// lookAtMachine reads what the kernel tells; the disk is the one that holds dir.
+// lookAtMachine reads the host's resources. The disk figures are for the file system of dir.
 func lookAtMachine(dir string) (*machine, error) {
 	m := &machine{}
 	text, err := os.ReadFile("/proc/meminfo")
@@ -75,7 +75,7 @@ func lookAtMachine(dir string) (*machine, error) {
 	return m, nil
 }
 
-// firstLine is empty if the machine does not tell.
+// firstLine returns the first line of a file, or "" if the file cannot be read.
 func firstLine(path string) string {
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -107,7 +107,7 @@ func (m *machine) capacity(pods int) corev1.ResourceList {
 	}
 }
 
-// allocatable is what is left after what is reserved, and never less than nothing.
+// allocatable returns capacity minus reserved resources, clamped at zero.
 func allocatable(capacity, reserved corev1.ResourceList) corev1.ResourceList {
 	left := capacity.DeepCopy()
 	for name, quantity := range reserved {

@@ -2,7 +2,8 @@ package kubelet
 
 import corev1 "k8s.io/api/core/v1"
 
-// ComponentsHealthy is the node condition that describes the node's other components, such as the proxy.
+// ComponentsHealthy is the node condition that describes the node's other components, such as the
+// proxy.
 const ComponentsHealthy corev1.NodeConditionType = "XebecComponentsHealthy"
 
 // Health is the state of the node's other components.
@@ -14,7 +15,8 @@ type Health struct {
 	NotReady string
 }
 
-// checkComponents sets the condition ComponentsHealthy, and returns why the node is not ready, if so.
+// checkComponents sets the ComponentsHealthy condition. It returns the reason why the node is not
+// ready, or "" if there is none.
 func (n *node) checkComponents(s *corev1.NodeStatus) string {
 	if n.kubelet.Health == nil {
 		return ""

@@ -20,7 +20,7 @@ import (
 
 const annotationLog = "xebec.io/log"
 
-// failure is why a container does not start: the reason that its status shows, and the details.
+// failure is an error that keeps a container from starting, with the reason for its status.
 type failure struct {
 	reason string
 	err    error
@@ -29,7 +29,7 @@ type failure struct {
 func (f *failure) Error() string { return f.err.Error() }
 func (f *failure) Unwrap() error { return f.err }
 
-// startContainer starts a container as the plan says and notes what went wrong.
+// startContainer starts a planned container. It records a failure with its retry back-off.
 func (w *worker) startContainer(ctx context.Context, pod *corev1.Pod, sandbox *plan.Sandbox, s *plan.Start) {
 	err := w.tryStart(ctx, pod, sandbox, s)
 	if ctx.Err() != nil {
@@ -69,7 +69,7 @@ func (w *worker) tryStart(ctx context.Context, pod *corev1.Pod, sandbox *plan.Sa
 			return err
 		}
 	}
-	// Containers see the pod's addresses, which the API may not have yet.
+	// The downward API exposes the pod's IPs, which may not be in the stored status yet.
 	pod = pod.DeepCopy()
 	plan.SetAddresses(&pod.Status, pod, &plan.Observed{Sandbox: sandbox, HostIPs: k.hostIPs()})
 	config, err := w.containerConfig(ctx, pod, sandbox, s, image)
@@ -179,7 +179,7 @@ const (
 	minCPUShares = 2
 )
 
-// resources turns requests and limits into what the kernel enforces.
+// resources converts a container's requests and limits to cgroup settings.
 func (k *Kubelet) resources(pod *corev1.Pod, spec *corev1.Container) *cri.LinuxContainerResources {
 	r := &cri.LinuxContainerResources{CpuPeriod: cpuPeriod}
 	cpu, limited := spec.Resources.Limits[corev1.ResourceCPU]
@@ -198,7 +198,8 @@ func (k *Kubelet) resources(pod *corev1.Pod, spec *corev1.Container) *cri.LinuxC
 	return r
 }
 
-// oomScore tells the kernel whom to end first when memory runs out: who asked for nothing first, then who asked for little.
+// oomScore returns the container's oom_score_adj. The OOM killer picks BestEffort pods first, then
+// Burstable containers with small memory requests, and Guaranteed pods last.
 func (k *Kubelet) oomScore(pod *corev1.Pod, spec *corev1.Container) int64 {
 	switch plan.QOSClass(pod) {
 	case corev1.PodQOSGuaranteed:
@@ -214,7 +215,7 @@ func (k *Kubelet) oomScore(pod *corev1.Pod, spec *corev1.Container) int64 {
 	return min(max(1000-1000*request.Value()/total.Value(), 3), 999)
 }
 
-// readUpTo returns the beginning of a file.
+// readUpTo returns at most the first n bytes of a file.
 func readUpTo(path string, n int64) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {

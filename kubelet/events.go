@@ -8,7 +8,7 @@ import (
 	"k8s.io/client-go/tools/reference"
 )
 
-// startEvents lets pods' and the node's events go to the API, in bounded number.
+// startEvents starts the rate-limited recorder that sends pod and node events to the API server.
 func (k *Kubelet) startEvents() (stop func()) {
 	broadcaster := record.NewBroadcaster()
 	broadcaster.StartRecordingToSink(&typedcorev1.EventSinkImpl{Interface: k.Client.CoreV1().Events("")})
@@ -16,10 +16,10 @@ func (k *Kubelet) startEvents() (stop func()) {
 	return broadcaster.Shutdown
 }
 
-// event tells users what happens to a pod or, with a spec, to one of its containers.
+// event records an Event for the pod or, if spec is not nil, for that container.
 func (w *worker) event(pod *corev1.Pod, spec *corev1.Container, kind, reason, message string) {
 	if pod.Name == "" {
-		return // an orphan whose name nobody knows any more
+		return // The pod is an orphan whose name is unknown.
 	}
 	ref, err := reference.GetReference(scheme.Scheme, pod)
 	if err != nil {

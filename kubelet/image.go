@@ -13,10 +13,11 @@ import (
 	"github.com/xebec-io/xebec/kubelet/plan"
 )
 
-// ensureImage returns the container's image, which it pulls if the container's policy wants that.
+// ensureImage returns the container's image, pulling it if the pull policy requires that.
 //
-// An image that was imported from an archive is pinned and satisfies every policy: no registry has it. This differs from
-// upstream, where the policy Always, which is the default for the tag latest, makes imported images unusable.
+// An image imported from an archive is pinned and satisfies every pull policy, because no registry
+// has it. This differs from upstream, where the Always policy (the default for the latest tag)
+// makes imported images unusable.
 func (w *worker) ensureImage(ctx context.Context, pod *corev1.Pod, spec *corev1.Container) (*cri.Image, error) {
 	images := w.kubelet.runtime.images
 	ref := &cri.ImageSpec{Image: spec.Image, UserSpecifiedImage: spec.Image}
@@ -50,8 +51,8 @@ func (w *worker) ensureImage(ctx context.Context, pod *corev1.Pod, spec *corev1.
 	return status.Image, nil
 }
 
-// pull tries each matching credential of the pod's pull secrets, or none if none matches. An unusable
-// secret is reported and skipped, since the image may not need it.
+// pull tries each matching credential of the pod's pull secrets, or none if none matches. An
+// unusable secret is reported and skipped, since the image may not need it.
 func (w *worker) pull(ctx context.Context, pod *corev1.Pod, image *cri.ImageSpec) (*cri.PullImageResponse, error) {
 	config, err := w.kubelet.sandboxConfig(pod, 0)
 	if err != nil {

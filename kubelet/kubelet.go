@@ -1,14 +1,16 @@
 // Package kubelet runs the pods of one node.
 //
-// [New] takes a [Config] with everything a node needs; [Kubelet.Run] registers the node, keeps its Lease and status, and runs a
-// worker for each pod that is bound to it. A worker wakes when its pod, one of its containers or a probe's result changes,
-// looks at what the runtime reports, and carries out what package plan decides. Work is never polled for; each worker
-// looks again once a minute in case an event was lost.
+// [New] takes a [Config]. [Kubelet.Run] registers the node, maintains its Lease and status, and
+// runs one pod worker for each pod bound to it. A worker wakes when its pod, one of its containers
+// or a probe result changes. It reads the runtime's state and executes the actions that package
+// plan computes. Workers are event-driven, with a resync once a minute in case an event was lost.
 //
-// Promises: containers outlive a kubelet, and the next one goes on with them as they are. A pod is removed from the
-// API only after its containers, network and volumes are gone. The kubelet acts on pods and on its node, nothing else.
+// Containers survive a kubelet restart, and the new kubelet adopts them as they are. The kubelet
+// deletes a pod from the API only after its containers, network and volumes are gone. It acts only
+// on pods and on its own node.
 //
-// The container runtime is reached through its CRI socket; package internal/containerd starts one.
+// The kubelet talks to the container runtime through its CRI socket. Package internal/containerd
+// starts such a runtime.
 package kubelet
 
 import (
@@ -37,25 +39,27 @@ import (
 	"github.com/xebec-io/xebec/internal/informer"
 )
 
-// Config is what a node needs. Fields without a default are required.
+// Config configures a Kubelet. Fields are required unless they have a default or are optional.
 type Config struct {
 	Client          kubernetes.Interface
 	NodeName        string
-	RuntimeEndpoint string // the CRI socket's path
-	RootDir         string // absolute; pods' volumes and files are below it
-	LogDir          string // containers' logs; default: RootDir/logs
+	RuntimeEndpoint string // path of the CRI socket
+	RootDir         string // absolute path; holds pod volumes and files
+	LogDir          string // container log directory; default: RootDir/logs
 
 	// Addresses of the node, the primary one first.
 	Addresses []netip.Addr
 	Labels    map[string]string
-	Taints    []corev1.Taint // only when the node registers for the first time
-	// PodCIDR, if set, is written to the node when it registers. Otherwise a controller assigns one.
+	Taints    []corev1.Taint // applied only when the Node object is created
+	// PodCIDR, if set, is written to the node when it registers. Otherwise a controller assigns
+	// one.
 	PodCIDR string
-	// ConfigureNetwork is called with the node's pod ranges when they are known or change, before pods are started.
-	// It writes the CNI configuration. nil: somebody else does.
+	// ConfigureNetwork writes the CNI configuration. It is called with the node's pod CIDRs before
+	// any pod starts, and again when they change. If it is nil, CNI is configured externally.
 	ConfigureNetwork func(ctx context.Context, podCIDRs []netip.Prefix) error
 
-	// ResolvConf is the resolver file that pods inherit. Default: that with the host's real name servers.
+	// ResolvConf is the resolv.conf file that pods inherit. The default is the file that lists the
+	// host's upstream name servers.
 	ResolvConf string
 	// LogLinkDir, if set, gets a link to each container's log, named as in /var/log/containers.
 	LogLinkDir string
@@ -65,16 +69,20 @@ type Config struct {
 	ClusterDNS    []netip.Addr
 	ClusterDomain string              // default: cluster.local
 	MaxPods       int                 // default: 110
-	Reserved      corev1.ResourceList // what pods cannot have of the machine
-	CgroupParent  string              // cgroup of all pods, or a slice if the runtime uses systemd; default: /xebec/NODE
+	Reserved      corev1.ResourceList // subtracted from capacity to give allocatable
+	// CgroupParent is the parent cgroup of all pods, or a slice if the runtime uses the systemd
+	// cgroup driver. The default is /xebec/NODE.
+	CgroupParent string
 
-	// Listener accepts connections from the API server, normally at port 10250; nil: there is no server.
+	// Listener accepts connections from the API server, normally on port 10250. If it is nil, the
+	// kubelet API is not served.
 	Listener net.Listener
-	// TLS holds the server's certificate and, in ClientCAs, who signs clients'. Clients without a certificate are refused.
+	// TLS holds the serving certificate and the client CAs. Clients must present a certificate.
 	TLS *tls.Config
-	// Allow tells whether the owner of a certificate may read logs and run commands; default: members of system:masters.
+	// Allow authorizes a client certificate to use the kubelet API, such as logs and exec. The
+	// default allows members of system:masters.
 	Allow func(client *x509.Certificate) bool
-	// Routes are further handlers of the server, by http.ServeMux pattern. Allow guards them too.
+	// Routes are additional HTTP handlers, keyed by http.ServeMux pattern. Allow applies to them.
 	Routes map[string]http.Handler
 
 	// Health, if set, reports on the other components of the node, for the node's conditions.
@@ -86,7 +94,7 @@ type Config struct {
 }
 
 const (
-	resync = time.Minute // how long an event that was lost may go unnoticed
+	resync = time.Minute // longest delay before a missed event is noticed
 
 	maxLogBytes    = 10 << 20
 	maxLogFiles    = 5
@@ -135,7 +143,8 @@ func New(c Config) (*Kubelet, error) {
 	return k, nil
 }
 
-// Run serves until ctx is done. Containers go on running.
+// Run runs the kubelet until ctx is done. Containers keep running after it returns, unless
+// HostStopping reports a host shutdown.
 func (k *Kubelet) Run(ctx context.Context) error {
 	if err := k.makeDirs(); err != nil {
 		return fmt.Errorf("kubelet: %w", err)

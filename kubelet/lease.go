@@ -25,7 +25,7 @@ func (n *node) keepLease(ctx context.Context) error {
 		lease, err = n.renewLease(ctx, lease)
 		delay := leaseRenewal
 		if err != nil && ctx.Err() == nil {
-			lease = nil // Read it again. With an error, client-go returns an empty object and not nil.
+			lease = nil // Fetch it again. On error, client-go returns an empty object, not nil.
 			delay = min(firstAPIRetry<<min(failures, 10), leaseRenewal/2)
 			failures++
 			n.kubelet.Logger.Warn("node lease renewal failed", "err", err)
@@ -60,7 +60,8 @@ func (n *node) renewLease(ctx context.Context, last *coordinationv1.Lease) (*coo
 	return leases.Update(ctx, lease, metav1.UpdateOptions{})
 }
 
-// createLease makes the Lease belong to the node, so that it goes with it.
+// createLease creates the Lease with an owner reference to the Node, so that it is garbage
+// collected when the Node is deleted.
 func (n *node) createLease(ctx context.Context, now metav1.MicroTime) (*coordinationv1.Lease, error) {
 	k := n.kubelet
 	object, err := k.Client.CoreV1().Nodes().Get(ctx, k.NodeName, metav1.GetOptions{})

@@ -9,7 +9,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// linkLog links to a container's log under the name from which log collectors read its identity.
+// linkLog creates a symlink to a container's log. Log collectors parse the pod, namespace and
+// container from the link's name.
 func (k *Kubelet) linkLog(pod *corev1.Pod, container, id, log string) error {
 	if k.LogLinkDir == "" {
 		return nil
@@ -19,8 +20,8 @@ func (k *Kubelet) linkLog(pod *corev1.Pod, container, id, log string) error {
 	return os.Symlink(log, filepath.Join(k.LogLinkDir, name[:min(len(name), maxName)]+".log"))
 }
 
-// pruneLogLinks removes this kubelet's links whose log is gone. A rotation removes a log for a moment
-// only, and leaves a file with its name as a prefix.
+// pruneLogLinks removes this kubelet's symlinks whose log no longer exists. A log is briefly
+// missing during rotation, so a link is kept if a rotated file with the same prefix exists.
 func (k *Kubelet) pruneLogLinks() error {
 	if k.LogLinkDir == "" {
 		return nil

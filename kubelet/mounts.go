@@ -20,7 +20,7 @@ import (
 	"github.com/xebec-io/xebec/kubelet/podenv"
 )
 
-// mounts returns what the container sees besides its image, and where it leaves its termination message.
+// mounts returns the container's mounts and the host path of its termination message file.
 func (w *worker) mounts(pod *corev1.Pod, sandbox *plan.Sandbox, s *plan.Start, env *podenv.Vars) ([]*cri.Mount, string, error) {
 	k := w.kubelet
 	spec := s.Spec
@@ -29,7 +29,7 @@ func (w *worker) mounts(pod *corev1.Pod, sandbox *plan.Sandbox, s *plan.Start, e
 		return slices.ContainsFunc(list, func(m *cri.Mount) bool { return filepath.Clean(m.ContainerPath) == path })
 	}
 	subPaths := filepath.Join(k.podDir(pod.UID), "subpaths", spec.Name)
-	// These are the mounts of the previous instance, which has exited.
+	// Remove the subPath mounts of the previous container instance, which has exited.
 	if err := mount.RemoveAll(subPaths); err != nil {
 		return nil, "", err
 	}
@@ -58,7 +58,8 @@ func (w *worker) mounts(pod *corev1.Pod, sandbox *plan.Sandbox, s *plan.Start, e
 		}
 		added := &cri.Mount{ContainerPath: m.MountPath, HostPath: path, Readonly: m.ReadOnly, Propagation: propagation}
 		list = append(list, added)
-		// The kubelet writes to these volumes as root, so a container must not (CVE-2017-1002102).
+		// The kubelet writes to these volumes as root, so containers must not be able to modify
+		// them (CVE-2017-1002102).
 		if v := &pod.Spec.Volumes[j]; v.ConfigMap != nil || v.Secret != nil || v.DownwardAPI != nil || v.Projected != nil {
 			added.Readonly = true
 			projections = append(projections, added)
@@ -108,8 +109,8 @@ func enclosing(list []*cri.Mount, m *cri.Mount) (parent *cri.Mount, path string)
 	return parent, path
 }
 
-// makeMountPoint creates a place for source in a volume. The runtime cannot, since it has mounted
-// the volume read-only by then.
+// makeMountPoint creates the mount point for source inside a volume. The runtime cannot create it,
+// because it has already mounted the volume read-only by then.
 func makeMountPoint(volume, path, source string) error {
 	root, err := os.OpenRoot(volume)
 	if err != nil {
@@ -128,7 +129,7 @@ func makeMountPoint(volume, path, source string) error {
 	return root.WriteFile(path, nil, 0o644)
 }
 
-// subPath makes a part of a volume appear at target. A part that does not exist becomes a directory.
+// subPath bind-mounts a path inside a volume at target. A missing path is created as a directory.
 func subPath(volume, path, target string) error {
 	if !filepath.IsLocal(path) {
 		return fmt.Errorf("path %q is outside of the volume", path)
@@ -148,8 +149,8 @@ func subPath(volume, path, target string) error {
 	return mount.Beneath(volume, path, target)
 }
 
-// mkdirLikeRoot creates the missing directories of path with the mode of the volume's root, whatever
-// the umask: a user who may write to the volume may write to them.
+// mkdirLikeRoot creates the missing directories of path with the mode of the volume's root,
+// regardless of the umask, so that any user who can write to the volume can write to them.
 func mkdirLikeRoot(root *os.Root, path string) error {
 	info, err := root.Stat(".")
 	if err != nil {

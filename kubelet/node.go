@@ -28,13 +28,15 @@ import (
 )
 
 const (
-	statusInterval    = 10 * time.Second // between looks at the machine
-	heartbeatInterval = 5 * time.Minute  // between writes of an unchanged status; the Lease is the sign of life
+	statusInterval = 10 * time.Second // how often the node status is computed
+	// heartbeatInterval is how often an unchanged status is written. The Lease signals liveness.
+	heartbeatInterval = 5 * time.Minute
 	notReadyInterval  = 250 * time.Millisecond
 	maxImages         = 50
 )
 
-// node keeps the API's Node object: registration, status, Lease, and the network that follows from its pod ranges.
+// node manages the Node object: its registration, status and Lease. It also configures the pod
+// network from the node's pod CIDRs.
 type node struct {
 	kubelet *Kubelet
 
@@ -111,7 +113,8 @@ func (n *node) register(ctx context.Context) error {
 	return err
 }
 
-// keepStatus looks at the machine and the runtime and writes what changed.
+// keepStatus periodically computes the node status and writes it if it changed or a heartbeat is
+// due.
 func (n *node) keepStatus(ctx context.Context) error {
 	var written time.Time
 	for {
@@ -133,7 +136,8 @@ func (n *node) keepStatus(ctx context.Context) error {
 }
 
 func (n *node) writeStatus(ctx context.Context, heartbeat bool) (wrote, ready bool, err error) {
-	defer component.Busy(ctx, 4*apiTimeout)() // a hung file system or a deadlock ignores the timeout
+	// A hung file system or a deadlock would ignore the context's timeout.
+	defer component.Busy(ctx, 4*apiTimeout)()
 	ctx, cancel := context.WithTimeout(ctx, apiTimeout)
 	defer cancel()
 	nodes := n.kubelet.Client.CoreV1().Nodes()
@@ -167,7 +171,7 @@ func (n *node) writeStatus(ctx context.Context, heartbeat bool) (wrote, ready bo
 	}
 }
 
-// sameStatus compares what matters: heartbeat times do not.
+// sameStatus reports whether two statuses are equal, ignoring heartbeat times.
 func sameStatus(a, b *corev1.NodeStatus) bool {
 	a, b = a.DeepCopy(), b.DeepCopy()
 	for _, s := range []*corev1.NodeStatus{a, b} {
@@ -178,7 +182,8 @@ func sameStatus(a, b *corev1.NodeStatus) bool {
 	return equality.Semantic.DeepEqual(a, b)
 }
 
-// status tells what the machine has and how it is. Conditions and extended resources that others set are taken over from old.
+// status computes the node status. Conditions and extended resources that other components set are
+// preserved from old.
 func (n *node) status(ctx context.Context, old *corev1.NodeStatus) (corev1.NodeStatus, error) {
 	k := n.kubelet
 	m, err := lookAtMachine(k.RootDir)
@@ -233,7 +238,8 @@ func (n *node) status(ctx context.Context, old *corev1.NodeStatus) (corev1.NodeS
 	return s, nil
 }
 
-// askRuntime fills in what the container runtime knows, and returns why pods cannot be started now, if so.
+// askRuntime adds the runtime's version and images to s. It returns the reason why the runtime
+// cannot start pods, or "" if it can.
 func (n *node) askRuntime(ctx context.Context, s *corev1.NodeStatus) (problem string) {
 	rt := n.kubelet.runtime
 	ctx, cancel := context.WithTimeout(ctx, statusInterval)
@@ -292,14 +298,14 @@ func setNodeCondition(s *corev1.NodeStatus, kind corev1.NodeConditionType, statu
 	s.Conditions = append(s.Conditions, c)
 }
 
-// allocatable is what pods can have of the node.
+// allocatable returns the node's allocatable resources.
 func (n *node) allocatable() corev1.ResourceList {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.resources
 }
 
-// waitForNetwork returns when pods can get addresses; false: ctx is done.
+// waitForNetwork blocks until the pod network is configured. It returns false if ctx is done first.
 func (n *node) waitForNetwork(ctx context.Context) bool {
 	select {
 	case <-ctx.Done():
@@ -309,7 +315,7 @@ func (n *node) waitForNetwork(ctx context.Context) bool {
 	}
 }
 
-// keepNetwork configures the network when the node's pod ranges are known, and again when they change.
+// keepNetwork configures the network once the node has pod CIDRs, and again when they change.
 func (n *node) keepNetwork(ctx context.Context) error {
 	k := n.kubelet
 	if k.ConfigureNetwork == nil {
@@ -374,7 +380,7 @@ func (n *node) keepNetwork(ctx context.Context) error {
 	}
 }
 
-// waitForNetwork returns when the runtime has taken notice of the network's configuration; pods that start before fail.
+// waitForNetwork blocks until the runtime reports NetworkReady. Pods started earlier would fail.
 func (r *runtime) waitForNetwork(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()

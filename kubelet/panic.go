@@ -13,8 +13,8 @@ import (
 // panicDelay is the wait before a pod is synced again after a panic.
 const panicDelay = 10 * time.Second
 
-// containedPass is pass with its panic confined to the pod. A pod that causes one would otherwise
-// restart the kubelet again and again.
+// containedPass calls pass and recovers from a panic, so that only this pod is affected. Otherwise
+// a pod that triggers a panic would put the kubelet into a crash loop.
 func (w *worker) containedPass(ctx context.Context) (again time.Time, done bool) {
 	err := component.Catch(func() error {
 		again, done = w.pass(ctx)

@@ -22,21 +22,21 @@ import (
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
-// pods holds a worker for each pod of the node. A pod without one that left something on the node gets a worker that cleans
-// up after it.
+// pods holds one worker for each pod on the node. An orphaned pod that left sandboxes or files
+// behind also gets a worker, which cleans them up.
 type pods struct {
 	kubelet *Kubelet
 
-	mu      sync.Mutex // guards workers and start; a worker's own lock may be taken inside
+	mu      sync.Mutex // guards workers and start; acquired before worker.mu
 	workers map[types.UID]*worker
-	start   func(*worker) // nil: not running
+	start   func(*worker) // nil until run sets it
 }
 
 func newPods(k *Kubelet) *pods {
 	return &pods{kubelet: k, workers: map[types.UID]*worker{}}
 }
 
-// run starts a worker for each pod that is bound to the node, and returns when all workers have.
+// run starts a worker for each pod bound to the node. It returns after all workers have exited.
 func (p *pods) run(ctx context.Context, ready cache.InformerSynced) error {
 	k := p.kubelet
 	factory := informers.NewSharedInformerFactoryWithOptions(k.Client, 0, informers.WithTweakListOptions(func(o *metav1.ListOptions) {
@@ -62,8 +62,8 @@ func (p *pods) run(ctx context.Context, ready cache.InformerSynced) error {
 	var workers sync.WaitGroup
 	defer workers.Wait()
 	ctx, cancel := context.WithCancel(ctx)
-	defer cancel() // before the wait, so that a panic is not stuck behind the workers
-	// The network and the services' addresses are part of what a pod is started with.
+	defer cancel() // Runs before workers.Wait, so that a panic does not block on the workers.
+	// Starting a pod requires the pod network and, for environment variables, the Service cache.
 	if !cache.WaitForCacheSync(ctx.Done(), ready) || !k.node.waitForNetwork(ctx) {
 		return nil
 	}
@@ -106,7 +106,7 @@ func (p *pods) update(pod *corev1.Pod) {
 	w.update(pod)
 }
 
-// gone is told when the API has no such pod any more.
+// gone handles the deletion of a pod from the API.
 func (p *pods) gone(pod *corev1.Pod) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -119,8 +119,8 @@ func (p *pods) gone(pod *corev1.Pod) {
 	}
 }
 
-// finished is told by a worker that removed everything of its pod. It stays known until the API says that the pod is gone, or
-// a late update would start the pod anew.
+// finished is called by a worker that has cleaned up its pod. The worker stays in the map until the
+// pod is deleted from the API, because a late update would otherwise start the pod again.
 func (p *pods) finished(w *worker) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -145,7 +145,8 @@ func (p *pods) wakeAll() {
 	}
 }
 
-// adoptOrphans starts workers that clean up after pods that the API no longer has: their sandboxes, or only their files.
+// adoptOrphans starts cleanup workers for pods that no longer exist in the API but still have
+// sandboxes or files on the node.
 func (p *pods) adoptOrphans(ctx context.Context) error {
 	left := map[types.UID]*corev1.Pod{}
 	dirs, err := os.ReadDir(p.kubelet.podsDir())
@@ -162,7 +163,7 @@ func (p *pods) adoptOrphans(ctx context.Context) error {
 	for _, s := range sandboxes {
 		uid := types.UID(s.Labels[labelPodUID])
 		if uid == "" || s.Annotations[annotationGrace] == "" {
-			continue // not of our making
+			continue // This kubelet did not create the sandbox.
 		}
 		left[uid] = sandboxPod(s)
 	}
@@ -181,7 +182,7 @@ func (p *pods) adoptOrphans(ctx context.Context) error {
 	return nil
 }
 
-// sandboxPod is what a sandbox tells about its pod: enough to stop it.
+// sandboxPod reconstructs enough of a pod from its sandbox to stop it.
 func sandboxPod(s *cri.PodSandbox) *corev1.Pod {
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
 		UID: types.UID(s.Labels[labelPodUID]), Name: s.Labels[labelPodName], Namespace: s.Labels[labelPodNamespace],
@@ -192,8 +193,8 @@ func sandboxPod(s *cri.PodSandbox) *corev1.Pod {
 	return pod
 }
 
-// makeDirs creates the kubelet's directories. That of the pods holds their secrets, so it is closed
-// to the node's other users, also if it exists already.
+// makeDirs creates the kubelet's directories. The pods directory holds secrets, so other users are
+// denied access to it, even if it already exists.
 func (k *Kubelet) makeDirs() error {
 	if err := os.MkdirAll(k.podsDir(), 0o750); err != nil {
 		return err
@@ -203,15 +204,15 @@ func (k *Kubelet) makeDirs() error {
 
 func (k *Kubelet) podsDir() string { return filepath.Join(k.RootDir, "pods") }
 
-// podDir holds what belongs to one pod: volumes, its hosts file, the last words of its containers.
+// podDir returns the directory for a pod's volumes, hosts file and termination messages.
 func (k *Kubelet) podDir(uid types.UID) string { return filepath.Join(k.podsDir(), string(uid)) }
 
-// podLogDir holds the logs of a pod's containers, named as log collectors expect it.
+// podLogDir returns the directory for a pod's container logs, named as log collectors expect.
 func (k *Kubelet) podLogDir(pod *corev1.Pod) string {
 	return filepath.Join(k.LogDir, pod.Namespace+"_"+pod.Name+"_"+string(pod.UID))
 }
 
-// list returns the pods that the API has on this node.
+// list returns the pods that are bound to this node and still exist in the API.
 func (p *pods) list() *corev1.PodList {
 	list := &corev1.PodList{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "PodList"}}
 	p.mu.Lock()
@@ -224,7 +225,7 @@ func (p *pods) list() *corev1.PodList {
 	return list
 }
 
-// byName returns the newest pod of a name; nil: there is none.
+// byName returns the newest pod with the given name, or nil if there is none.
 func (p *pods) byName(namespace, name string) *corev1.Pod {
 	p.mu.Lock()
 	defer p.mu.Unlock()

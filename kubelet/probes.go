@@ -11,8 +11,8 @@ import (
 	"github.com/xebec-io/xebec/kubelet/probe"
 )
 
-// watchHealth probes each running container, and forgets those that have ended. o is given the health of containers that are
-// new to it.
+// watchHealth starts probing newly running containers and stops probing those that have exited. It
+// adds the initial health of each new container to o.
 func (w *worker) watchHealth(ctx context.Context, pod *corev1.Pod, o *plan.Observed) {
 	running := map[string]bool{}
 	for i := range o.Containers {
@@ -57,8 +57,9 @@ func (w *worker) watchHealth(ctx context.Context, pod *corev1.Pod, o *plan.Obser
 	}
 }
 
-// firstHealth is what is known of a container before its probes have spoken. One that ran before this kubelet did is as the
-// API says, so that a new kubelet does not take healthy pods out of their services.
+// firstHealth returns a container's health before its first probe result. A container that predates
+// this kubelet keeps the state in the pod status, so that a kubelet restart does not remove healthy
+// pods from their Services.
 func firstHealth(pod *corev1.Pod, spec *corev1.Container, c *plan.Container) plan.Health {
 	h := plan.Health{Started: spec.StartupProbe == nil}
 	for _, list := range [][]corev1.ContainerStatus{pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses} {
@@ -95,7 +96,7 @@ func (w *worker) stopProbes() {
 	}
 }
 
-// target is how probes and hooks reach a container.
+// target returns the probe.Target through which probes and hooks reach a container.
 func (w *worker) target(pod *corev1.Pod, spec *corev1.Container, id string) probe.Target {
 	return probe.Target{
 		Container: spec,

@@ -19,18 +19,19 @@ import (
 	"github.com/xebec-io/xebec/kubelet/podlog"
 )
 
-// Labels and annotations of sandboxes and containers. The labels are upstream's: tools for CRI runtimes look for them.
+// Labels and annotations on sandboxes and containers. The labels match upstream's, because CRI
+// tools rely on them.
 const (
 	labelPodName       = "io.kubernetes.pod.name"
 	labelPodNamespace  = "io.kubernetes.pod.namespace"
 	labelPodUID        = "io.kubernetes.pod.uid"
 	labelContainerName = "io.kubernetes.container.name"
 
-	annotationGrace   = "xebec.io/grace-period" // of a sandbox: how long the pod's containers have to end
+	annotationGrace   = "xebec.io/grace-period" // on a sandbox: the termination grace period
 	annotationBackoff = "xebec.io/backoff"      // see plan.Container
 	annotationImage   = "xebec.io/image"
-	annotationMessage = "xebec.io/termination-message" // where the container leaves its last words
-	annotationTail    = "xebec.io/termination-log"     // set: if it leaves none, the log's end tells
+	annotationMessage = "xebec.io/termination-message" // host path of the termination message file
+	annotationTail    = "xebec.io/termination-log"     // set for the policy FallbackToLogsOnError
 )
 
 const (
@@ -40,7 +41,7 @@ const (
 	maxRuntimeMessage = 32 << 20
 )
 
-// runtime is the container runtime, by its CRI.
+// runtime is a CRI client for the container runtime.
 type runtime struct {
 	cri.RuntimeServiceClient
 	images cri.ImageServiceClient
@@ -58,7 +59,8 @@ func dialRuntime(endpoint string) (*runtime, error) {
 	return &runtime{cri.NewRuntimeServiceClient(conn), cri.NewImageServiceClient(conn), conn}, nil
 }
 
-// plainErrors makes errors say what the runtime said, without the words of the protocol: users read them in events.
+// plainErrors strips the gRPC prefix and status code from errors, because users read them in
+// events.
 func plainErrors(ctx context.Context, method string, request, answer any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption) error {
 	err := invoke(ctx, method, request, answer, conn, options...)
 	if err != nil {
@@ -69,7 +71,7 @@ func plainErrors(ctx context.Context, method string, request, answer any, conn *
 
 func (r *runtime) Close() error { return r.conn.Close() }
 
-// sandboxes lists the sandboxes of a pod, or of all pods, the newest first.
+// sandboxes lists the sandboxes of a pod, or of all pods if uid is empty, in the runtime's order.
 func (r *runtime) sandboxes(ctx context.Context, uid types.UID) ([]*cri.PodSandbox, error) {
 	filter := &cri.PodSandboxFilter{}
 	if uid != "" {
@@ -169,7 +171,8 @@ func clock(ns int64) time.Time {
 	return time.Unix(0, ns)
 }
 
-// lastWords is what an ended container wrote to its termination message file, or to its log if it may speak so.
+// lastWords returns an exited container's termination message. If the message is empty and the
+// container failed, the FallbackToLogsOnError policy uses the tail of its log instead.
 func lastWords(s *cri.ContainerStatus) string {
 	if text, err := readUpTo(s.Annotations[annotationMessage], maxMessageBytes); err == nil && len(text) > 0 {
 		return string(text)
@@ -203,7 +206,7 @@ func (k *Kubelet) containerEvents(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// Whatever happened before the stream began is seen by looking once.
+	// Resync all pods to catch changes from before the stream was opened.
 	k.pods.wakeAll()
 	for {
 		event, err := stream.Recv()
@@ -226,7 +229,7 @@ func (k *Kubelet) rotateLogs(ctx context.Context) error {
 			State: &cri.ContainerStateValue{State: cri.ContainerState_CONTAINER_RUNNING},
 		}})
 		if err != nil {
-			continue // the worker that needs the runtime says so
+			continue // Pod workers already log runtime errors.
 		}
 		for _, c := range list.Containers {
 			path := c.Annotations[annotationLog]

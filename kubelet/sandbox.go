@@ -30,13 +30,13 @@ const (
 	maxSetupRetry   = 30 * time.Second
 
 	maxHostname = 63
-	// What a resolver takes.
+	// These are the resolver's limits for resolv.conf.
 	maxNameservers = 3
 	maxSearches    = 32
 )
 
-// startSandbox makes the pod's volumes and its sandbox. If that fails the plan tries again, soon at first: what a pod
-// refers to is often made a moment after it.
+// startSandbox creates the pod's volumes and sandbox. A failure is retried with a short initial
+// back-off, because the objects that a pod refers to are often created just after it.
 func (w *worker) startSandbox(ctx context.Context, pod *corev1.Pod, attempt uint32) {
 	reason, err := w.makeSandbox(ctx, pod, attempt)
 	if ctx.Err() != nil {
@@ -68,7 +68,7 @@ func (w *worker) makeSandbox(ctx context.Context, pod *corev1.Pod, attempt uint3
 		if _, err := k.runtime.StopPodSandbox(ctx, &cri.StopPodSandboxRequest{PodSandboxId: s.Id}); err != nil {
 			return reasonSandbox, fmt.Errorf("stop the old sandbox: %w", err)
 		}
-		// The last one keeps its containers, for their state and logs.
+		// Keep the previous sandbox, for the statuses and logs of its containers.
 		if s.Metadata.Attempt+1 < attempt {
 			if _, err := k.runtime.RemovePodSandbox(ctx, &cri.RemovePodSandboxRequest{PodSandboxId: s.Id}); err != nil {
 				return reasonSandbox, fmt.Errorf("remove an old sandbox: %w", err)
@@ -94,8 +94,9 @@ func (w *worker) makeSandbox(ctx context.Context, pod *corev1.Pod, attempt uint3
 	return "", nil
 }
 
-// sandboxConfig depends on nothing but its arguments and the kubelet's configuration: containers are made with the same one,
-// also by a kubelet that did not make the sandbox.
+// sandboxConfig builds the CRI sandbox configuration from the pod and the node's configuration. It
+// keeps no state, because creating a container needs the same configuration, even after a kubelet
+// restart.
 func (k *Kubelet) sandboxConfig(pod *corev1.Pod, attempt uint32) (*cri.PodSandboxConfig, error) {
 	dns, err := k.dns(pod)
 	if err != nil {
@@ -130,14 +131,14 @@ func (k *Kubelet) sandboxConfig(pod *corev1.Pod, attempt uint32) (*cri.PodSandbo
 			c.Linux.Sysctls[sysctl.Name] = sysctl.Value
 		}
 	}
-	if !pod.Spec.HostNetwork { // which has the host's name, and no other
+	if !pod.Spec.HostNetwork { // A hostNetwork pod always uses the host's name.
 		c.Hostname = k.hostname(pod)
 	}
 	return c, nil
 }
 
-// podCgroup is the parent of the pod's containers. Under systemd all pods share one slice, because
-// nobody would stop a slice per pod.
+// podCgroup returns the parent cgroup of the pod's containers. With the systemd driver all pods
+// share one slice, because nothing would stop per-pod slices.
 func (k *Kubelet) podCgroup(uid types.UID) string {
 	if strings.HasSuffix(k.CgroupParent, ".slice") {
 		return k.CgroupParent
@@ -145,7 +146,7 @@ func (k *Kubelet) podCgroup(uid types.UID) string {
 	return filepath.Join(k.CgroupParent, "pod"+string(uid))
 }
 
-// namespaces says what the pod shares with its node and its containers with one another.
+// namespaces returns which Linux namespaces the pod shares with the node and among its containers.
 func namespaces(pod *corev1.Pod) *cri.NamespaceOption {
 	n := &cri.NamespaceOption{Network: cri.NamespaceMode_POD, Ipc: cri.NamespaceMode_POD, Pid: cri.NamespaceMode_CONTAINER}
 	if pod.Spec.HostNetwork {
@@ -197,7 +198,8 @@ func (k *Kubelet) fqdn(pod *corev1.Pod) string {
 	return strings.Join([]string{cmp.Or(pod.Spec.Hostname, pod.Name), pod.Spec.Subdomain, pod.Namespace, "svc", k.ClusterDomain}, ".")
 }
 
-// resolvConf is looked up for each pod, since the host may learn its name servers late.
+// resolvConf returns the path of the resolv.conf that pods inherit. It is looked up for each pod,
+// because the host may get its name servers after the kubelet has started.
 func (k *Kubelet) resolvConf() string {
 	if k.ResolvConf != "" {
 		return k.ResolvConf
@@ -271,7 +273,7 @@ func parseResolvConf(r io.Reader) (*cri.DNSConfig, error) {
 		case "nameserver":
 			c.Servers = append(c.Servers, fields[1])
 		case "search":
-			c.Searches = fields[1:] // the last line counts
+			c.Searches = fields[1:] // The last search line wins.
 		case "options":
 			c.Options = fields[1:]
 		}
@@ -310,6 +312,6 @@ func (k *Kubelet) writeHosts(pod *corev1.Pod, ips []string) (string, error) {
 	if err := os.MkdirAll(filepath.Dir(path), 0o750); err != nil {
 		return "", err
 	}
-	// Written in place: running containers have this very file mounted.
+	// Write in place, because running containers have this inode bind-mounted.
 	return path, errors.Join(os.WriteFile(path, b.Bytes(), 0o644), os.Chmod(path, 0o644))
 }

@@ -9,7 +9,8 @@ import (
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// Parts of /proc and /sys that tell about or change the whole machine. Runtimes hide them unless a container asks to see them.
+// These paths in /proc and /sys expose or modify host-wide state. They are masked or read-only
+// unless the container sets procMount to Unmasked.
 var (
 	maskedPaths = []string{
 		"/proc/asound", "/proc/acpi", "/proc/interrupts", "/proc/kcore", "/proc/keys", "/proc/latency_stats", "/proc/timer_list",
@@ -18,11 +19,11 @@ var (
 	readonlyPaths = []string{"/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"}
 )
 
-// supported rejects a pod that asks for isolation that this kubelet cannot give. Pod Security lets a
-// pod with a user namespace run as root, so ignoring the field would make it the node's root.
+// supported rejects a pod that requests isolation this kubelet cannot provide. Pod Security allows
+// a pod with a user namespace to run as root, so ignoring hostUsers would give it root on the node.
 //
-// The pod stays Pending with the reason in its status. If it failed, its controller would replace it
-// in a tight loop.
+// The pod stays Pending with the reason in its status. If it were marked Failed, its controller
+// would replace it in a tight loop.
 func supported(pod *corev1.Pod) error {
 	if pod.Spec.HostUsers != nil && !*pod.Spec.HostUsers {
 		return errors.New("this node does not support user namespaces: remove hostUsers: false from the pod")
@@ -30,8 +31,8 @@ func supported(pod *corev1.Pod) error {
 	return nil
 }
 
-// containerSecurity joins what the pod, the container and the image say about who the container is and what it may do. The container
-// has the last word.
+// containerSecurity computes the effective security context from the pod, the container and the
+// image. The container's settings take precedence.
 func containerSecurity(pod *corev1.Pod, spec *corev1.Container, image *cri.Image) (*cri.LinuxContainerSecurityContext, error) {
 	p, c := pod.Spec.SecurityContext, spec.SecurityContext
 	if p == nil {
@@ -70,7 +71,7 @@ func containerSecurity(pod *corev1.Pod, spec *corev1.Container, image *cri.Image
 	return s, user(s, p, c, image)
 }
 
-// user sets whom the container runs as, and refuses root where the pod forbids it.
+// user sets the container's user and group, and enforces runAsNonRoot.
 func user(s *cri.LinuxContainerSecurityContext, p *corev1.PodSecurityContext, c *corev1.SecurityContext, image *cri.Image) error {
 	uid := cmp.Or(c.RunAsUser, p.RunAsUser)
 	switch {

@@ -25,22 +25,24 @@ import (
 	"github.com/xebec-io/xebec/kubelet/podlog"
 )
 
-// serve answers the API server: logs, and commands, terminals and ports of running containers. Paths and parameters are
-// upstream's.
+// serve runs the kubelet API, which the API server calls for logs, exec, attach and port
+// forwarding. Paths and parameters match upstream's.
 func (k *Kubelet) serve(ctx context.Context) error {
 	if k.Listener == nil {
 		return nil
 	}
 	config := k.TLS.Clone()
 	config.ClientAuth = tls.RequireAndVerifyClientCert
-	config.NextProtos = []string{"http/1.1"} // terminals and ports take over the connection
+	// Streaming requests need HTTP/1.1 connection upgrades.
+	config.NextProtos = []string{"http/1.1"}
 	server := &http.Server{
 		Handler:           k.handler(),
 		TLSConfig:         config,
 		ReadHeaderTimeout: 10 * time.Second,
 		IdleTimeout:       90 * time.Second,
 		BaseContext:       func(net.Listener) context.Context { return ctx },
-		ErrorLog:          log.New(io.Discard, "", 0), // clients that hang up are no news
+		// Client disconnects are not worth logging.
+		ErrorLog: log.New(io.Discard, "", 0),
 	}
 	stopped := context.AfterFunc(ctx, func() { server.Close() })
 	defer stopped()
@@ -74,11 +76,12 @@ func (k *Kubelet) handler() http.Handler {
 
 func (k *Kubelet) servePods(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
-	// The client may have gone; there is nobody else to tell.
+	// A write error means that the client has disconnected, so it cannot be reported.
 	_ = json.NewEncoder(w).Encode(k.pods.list())
 }
 
-// lookUp finds the pod that the path names, and answers the request if there is none.
+// lookUp returns the pod named in the request path. If there is none, it responds with 404 and
+// returns nil.
 func (k *Kubelet) lookUp(w http.ResponseWriter, r *http.Request) *corev1.Pod {
 	pod := k.pods.byName(r.PathValue("namespace"), r.PathValue("pod"))
 	if pod == nil {
@@ -121,7 +124,7 @@ func (k *Kubelet) serveLogs(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// instance returns the newest container of a name, or the one before it.
+// instance returns the newest instance of the named container, or the previous one.
 func (k *Kubelet) instance(ctx context.Context, pod *corev1.Pod, name string, previous bool) (*cri.Container, error) {
 	list, err := k.runtime.ListContainers(ctx, &cri.ListContainersRequest{Filter: &cri.ContainerFilter{
 		LabelSelector: map[string]string{labelPodUID: string(pod.UID), labelContainerName: name},
@@ -203,7 +206,7 @@ func isSet(q url.Values, name string) bool {
 	return err == nil && on
 }
 
-// flusher sends each line at once: somebody may be reading along.
+// flusher flushes after each write, so that a client following the log sees lines immediately.
 type flusher struct {
 	w http.ResponseWriter
 	c *http.ResponseController
@@ -217,7 +220,7 @@ func (f flusher) Write(p []byte) (int, error) {
 	return n, f.c.Flush()
 }
 
-// streams are those of a process that the client wants. A terminal has one output.
+// streams returns the standard streams that the client requested. A TTY has no separate stderr.
 func streams(r *http.Request) translation.Options {
 	q := r.URL.Query()
 	tty := isSet(q, "tty")
@@ -272,7 +275,8 @@ func (k *Kubelet) servePortForward(w http.ResponseWriter, r *http.Request) {
 	k.handOver(w, r, answer.GetUrl(), err)
 }
 
-// running finds the running container that the path names, and answers the request if there is none.
+// running returns the running container named in the request path. If there is none, it writes an
+// error response and returns nil.
 func (k *Kubelet) running(w http.ResponseWriter, r *http.Request) *cri.Container {
 	pod := k.lookUp(w, r)
 	if pod == nil {
@@ -289,7 +293,7 @@ func (k *Kubelet) running(w http.ResponseWriter, r *http.Request) *cri.Container
 	return c
 }
 
-// handOver connects the client with the runtime's streaming server, which listens on this machine only.
+// handOver proxies the request to the runtime's streaming server, which listens only locally.
 func (k *Kubelet) handOver(w http.ResponseWriter, r *http.Request, address string, err error) {
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
@@ -301,7 +305,9 @@ func (k *Kubelet) handOver(w http.ResponseWriter, r *http.Request, address strin
 		return
 	}
 	var runtime http.Handler = proxy.NewUpgradeAwareHandler(target, nil, false, true, streamError{})
-	switch { // runtimes speak SPDY, and of the protocols over WebSocket only those that kubectl does not use
+	// Runtimes support SPDY but not the WebSocket subprotocols that kubectl uses, so translate
+	// those.
+	switch {
 	case wsstream.IsWebSocketRequestWithStreamCloseProtocol(r):
 		runtime = translation.NewStreamTranslatorHandler(target, &http.Transport{}, 0, streams(r))
 	case wsstream.IsWebSocketRequestWithTunnelingProtocol(r):

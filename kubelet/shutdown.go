@@ -13,8 +13,8 @@ import (
 	"github.com/xebec-io/xebec/kubelet/plan"
 )
 
-// When the host shuts down, ordinary pods stop first and critical ones, such as DNS, afterwards. With
-// the margins this takes at most 50 s, within the 60 s that the service manager allows.
+// When the host shuts down, ordinary pods stop first and critical ones, such as DNS, afterwards.
+// With the margins this takes at most 50 s, within the 60 s that the service manager allows.
 const (
 	shutdownGrace         = 30 * time.Second
 	criticalShutdownGrace = 10 * time.Second
@@ -23,7 +23,7 @@ const (
 	criticalPriority = 2_000_000_000 // of the class system-cluster-critical
 )
 
-// stopPods stops all pods with their hooks and grace periods. The workers must have returned.
+// stopPods stops all pods, honoring preStop hooks and grace periods. The workers must have exited.
 func (k *Kubelet) stopPods(ctx context.Context) {
 	k.Logger.Info("the host is shutting down; stopping all pods")
 	listing, cancel := context.WithTimeout(ctx, shutdownMargin)
@@ -33,7 +33,8 @@ func (k *Kubelet) stopPods(ctx context.Context) {
 		k.Logger.Error("stopping pods failed", "err", err)
 		return
 	}
-	// The sandbox has to do for a pod that the API server has not reported since the kubelet started.
+	// Fall back to the sandbox's metadata for a pod that the API server has not reported since the
+	// kubelet started.
 	running := map[types.UID]*corev1.Pod{}
 	for _, s := range sandboxes {
 		if s.State == cri.PodSandboxState_SANDBOX_READY && s.Annotations[annotationGrace] != "" {
@@ -75,8 +76,9 @@ func (w *worker) shutDown(ctx context.Context, pod *corev1.Pod, limit time.Durat
 	}
 }
 
-// reportShutdown takes the pod out of its Services. A pod that restarts always returns after the
-// reboot. Any other fails, as upstream: a Job that exits with 0 on SIGTERM has not done its work.
+// reportShutdown marks the pod not ready, which removes it from its Services. A pod with
+// restartPolicy Always runs again after the reboot. Any other pod is marked Failed, as it is
+// upstream, because a Job that exits with 0 on SIGTERM has not completed its work.
 func (w *worker) reportShutdown(ctx context.Context, pod *corev1.Pod, o *plan.Observed) {
 	if pod.ResourceVersion == "" || ended(pod.Status.Phase) {
 		return

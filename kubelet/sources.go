@@ -9,7 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// sources asks the API for what a pod refers to, for the length of one pass.
+// sources fetches the API objects that a pod refers to. It is valid for one pod sync.
 type sources struct {
 	ctx    context.Context
 	worker *worker
@@ -42,8 +42,8 @@ func (s sources) TrustBundles(selected metav1.ListOptions) (texts []string, _ er
 	return texts, nil
 }
 
-// tokens are the service account tokens of a pod, by audience and path. The lock of the pod's volumes guards them: only
-// volumes ask for tokens.
+// tokens caches a pod's service account tokens by audience and path. Only volumes request tokens,
+// so the lock of the pod's volume.Set guards it.
 type tokens map[string]token
 
 type token struct {
@@ -51,7 +51,8 @@ type token struct {
 	renew time.Time
 }
 
-// maxTokenAge is when a token is replaced even if it would live on: what leaked must not be of use for long.
+// maxTokenAge is the age at which a token is refreshed even if it is far from expiring, so that
+// pods do not keep using a long-lived token that may have leaked.
 const maxTokenAge = 24 * time.Hour
 
 func (s sources) Token(pod *corev1.Pod, p *corev1.ServiceAccountTokenProjection) (string, error) {
@@ -77,7 +78,9 @@ func (s sources) Token(pod *corev1.Pod, p *corev1.ServiceAccountTokenProjection)
 	issued, err := w.kubelet.Client.CoreV1().ServiceAccounts(pod.Namespace).CreateToken(ctx, account, r, metav1.CreateOptions{})
 	if err != nil {
 		if t, ok := w.tokens[key]; ok {
-			return t.value, nil // it is still valid for a fifth of its life
+			// Use the cached token. At least a fifth of its lifetime was left when the refresh
+			// became due.
+			return t.value, nil
 		}
 		return "", err
 	}

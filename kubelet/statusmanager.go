@@ -16,17 +16,17 @@ import (
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
-// publisher writes one pod's status to the API, beside the worker: containers never wait for the API server. Only the newest
-// status is written; what is older by then is skipped.
+// publisher is the status manager for one pod. It writes the status from its own goroutine, so that
+// container operations never wait for the API server. Only the newest status is written.
 type publisher struct {
 	kubelet *Kubelet
-	changed chan struct{} // holds one: there is a status to write
+	changed chan struct{} // capacity 1; signals a status to write
 
 	writing sync.Mutex // held during a write, taken before mu
 
-	mu     sync.Mutex        // guards the following; held for moments only
-	object *corev1.Pod       // the newest that the API showed
-	want   *corev1.PodStatus // the newest status; nil: none was computed yet
+	mu     sync.Mutex        // guards the fields below; held only briefly
+	object *corev1.Pod       // the newest version seen from the API server
+	want   *corev1.PodStatus // the newest computed status, or nil
 }
 
 const (
@@ -39,7 +39,8 @@ func (p *publisher) init(k *Kubelet, pod *corev1.Pod) {
 	p.kubelet, p.object, p.changed = k, pod, make(chan struct{}, 1)
 }
 
-// stored notes what the API has. Answers to writes and events of the watch may overtake one another.
+// stored records a version of the pod from the API server, unless a newer one is known. Write
+// responses and watch events can arrive out of order.
 func (p *publisher) stored(pod *corev1.Pod) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -53,8 +54,8 @@ func revision(pod *corev1.Pod) uint64 {
 	return n
 }
 
-// withStatus returns the pod with the status that the worker last computed: what the API shows may lag behind. An end that
-// somebody else declared counts.
+// withStatus returns the pod with the status that the worker last computed, since the stored status
+// may lag behind. A terminal phase in the stored status wins, even if another component set it.
 func (p *publisher) withStatus(pod *corev1.Pod) *corev1.Pod {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -70,7 +71,7 @@ func ended(phase corev1.PodPhase) bool {
 	return phase == corev1.PodSucceeded || phase == corev1.PodFailed
 }
 
-// publish leaves a status to be written.
+// publish queues a status to be written, replacing any that is still pending.
 func (p *publisher) publish(status corev1.PodStatus) {
 	p.mu.Lock()
 	p.want = &status
@@ -101,7 +102,7 @@ func (p *publisher) run(ctx context.Context) {
 	}
 }
 
-// write brings the API's status up to date and returns when it is.
+// write synchronously writes the newest status to the API server, retrying on conflict.
 func (p *publisher) write(ctx context.Context) error {
 	p.writing.Lock()
 	defer p.writing.Unlock()
@@ -128,7 +129,7 @@ func (p *publisher) write(ctx context.Context) error {
 			}
 		}
 		if apierrors.IsNotFound(err) || err == nil && written.UID != pod.UID {
-			return nil // nobody asks for this pod's status any more
+			return nil // The pod was deleted or replaced.
 		}
 		if err != nil {
 			return fmt.Errorf("write status of pod %s/%s: %w", pod.Namespace, pod.Name, err)
@@ -138,12 +139,12 @@ func (p *publisher) write(ctx context.Context) error {
 	}
 }
 
-// owned are the conditions that the kubelet decides.
+// owned lists the pod conditions that the kubelet owns.
 var owned = []corev1.PodConditionType{
 	corev1.PodReadyToStartContainers, corev1.PodInitialized, corev1.ContainersReady, corev1.PodReady,
 }
 
-// merge returns the stored status with everything that is the kubelet's replaced.
+// merge returns the stored status with the kubelet-owned fields replaced by those of want.
 func merge(stored, want *corev1.PodStatus) corev1.PodStatus {
 	s := *want.DeepCopy()
 	s.NominatedNodeName = stored.NominatedNodeName
@@ -161,7 +162,7 @@ func merge(stored, want *corev1.PodStatus) corev1.PodStatus {
 			others = append(others, c)
 		}
 	}
-	// In one order, whatever the stored one: equal statuses must be equal.
+	// Sort the conditions, so that equivalent statuses compare equal.
 	slices.SortStableFunc(others, func(a, b corev1.PodCondition) int { return slices.Index(owned, a.Type) - slices.Index(owned, b.Type) })
 	s.Conditions = others
 	return s

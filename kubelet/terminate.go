@@ -21,11 +21,12 @@ import (
 	"github.com/xebec-io/xebec/kubelet/probe"
 )
 
-// minGracePeriod is what a container gets to end after its hook used up the pod's time, as upstream has it.
+// minGracePeriod is the time that a container gets to exit even if its preStop hook used up the
+// grace period. The value matches upstream's.
 const minGracePeriod = 2 * time.Second
 
-// end ends a pod that is to be removed: containers, network, volumes, logs, and at last the object in the API. It may be
-// repeated after an error or an interruption.
+// end terminates a deleted pod. It removes the containers, network, volumes and logs, and finally
+// the API object. It is safe to retry after an error or an interruption.
 func (w *worker) end(ctx context.Context, pod *corev1.Pod, removed bool, o *plan.Observed) error {
 	k := w.kubelet
 	if err := w.quiet(ctx, pod, o); err != nil {
@@ -76,7 +77,7 @@ func (w *worker) removeFiles() error {
 	if err := mount.RemoveAll(k.podDir(w.uid)); err != nil {
 		return err
 	}
-	// An orphan's name may be unknown; its UID is in the name of the folder.
+	// An orphan's name may be unknown, so match the log directory by UID.
 	logs, err := filepath.Glob(filepath.Join(k.LogDir, "*_"+string(w.uid)))
 	if err != nil {
 		return err
@@ -92,8 +93,8 @@ func (w *worker) removeFiles() error {
 	return nil
 }
 
-// quiet ends every container of the pod, then its sandboxes and with them the network. What it finds ended stays as it is, to be
-// looked at.
+// quiet stops all containers of the pod, then its sandboxes, which tears down the network. Exited
+// containers are kept for their statuses and logs.
 func (w *worker) quiet(ctx context.Context, pod *corev1.Pod, o *plan.Observed) error {
 	w.stopProbes()
 	deadline := time.Now().Add(gracePeriod(pod))
@@ -103,7 +104,7 @@ func (w *worker) quiet(ctx context.Context, pod *corev1.Pod, o *plan.Observed) e
 			running[c.Name] = c.ID
 		}
 	}
-	// Sidecars serve the others until those have ended, then they end in the reverse order of their start.
+	// Sidecars stop after the other containers, in reverse start order.
 	var sidecars []string
 	for i := range pod.Spec.InitContainers {
 		if c := &pod.Spec.InitContainers[i]; plan.IsSidecar(c) {
@@ -142,7 +143,7 @@ func (w *worker) quiet(ctx context.Context, pod *corev1.Pod, o *plan.Observed) e
 	return nil
 }
 
-// stopContainer runs the container's preStop hook and asks it to end; after the grace period it is killed.
+// stopContainer runs the preStop hook and stops the container, killing it after the grace period.
 func (w *worker) stopContainer(ctx context.Context, pod *corev1.Pod, id, name, message string, grace time.Duration) error {
 	spec := containerSpec(pod, name)
 	if message == "" {
@@ -171,7 +172,8 @@ func (w *worker) stopContainer(ctx context.Context, pod *corev1.Pod, id, name, m
 	return nil
 }
 
-// firstStop tells whether this is the first attempt to end the container: hooks run once.
+// firstStop reports whether this is the first attempt to stop the container, so that its preStop
+// hook runs only once.
 func (w *worker) firstStop(id string) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -14,35 +14,35 @@ import (
 	"github.com/xebec-io/xebec/kubelet/volume"
 )
 
-// worker runs one pod: it is the only one who starts and ends the pod's containers.
+// worker is the pod worker. It alone starts and stops the containers of its pod.
 //
-// Others hand it news by update, gone and wake, which never block. A pass over the pod may take long (an image is
-// pulled, a container takes its time to end); news that cannot wait, namely that the pod is to end or to end sooner,
-// interrupt it.
+// Other goroutines notify it through update, gone and wake, which never block. A sync (see pass)
+// can take long, for example during an image pull or a graceful stop. Deleting the pod or
+// shortening its grace period therefore cancels the sync in progress.
 type worker struct {
 	kubelet *Kubelet
 	log     *slog.Logger
 	uid     types.UID
 	volumes *volume.Set
-	news    chan struct{} // holds one: something changed since the last pass began
+	news    chan struct{} // capacity 1; signals a change since the last sync began
 
-	mu        sync.Mutex // guards the following; held for moments only
+	mu        sync.Mutex // guards the fields below; held only briefly
 	pod       *corev1.Pod
-	removed   bool // the API has no such pod any more
-	done      bool // nothing of the pod is left on the node
+	removed   bool // the pod was deleted from the API
+	done      bool // the pod is fully cleaned up
 	interrupt context.CancelFunc
 	health    map[string]plan.Health // by container ID
 	hooked    map[string]bool        // containers whose preStop hook has run, by ID
 
-	// Only run and what it calls touch the following.
+	// The fields below are used only by run and the functions it calls.
 	setup     *plan.Failure
 	failures  map[string]plan.Failure
 	verdict   *plan.Verdict
 	probes    map[string]context.CancelFunc // by container ID
-	refreshed time.Time                     // when the volumes were last brought up to date
+	refreshed time.Time                     // when the volumes were last refreshed
 	tokens    tokens
 	publisher publisher
-	helpers   sync.WaitGroup // probes, the publisher and refreshes of volumes
+	helpers   sync.WaitGroup // probes, the publisher and volume refreshes
 }
 
 func newWorker(k *Kubelet, pod *corev1.Pod) *worker {
@@ -81,7 +81,7 @@ func (w *worker) update(pod *corev1.Pod) {
 	w.wake()
 }
 
-// gone notes that the API has no such pod, and tells whether nothing of it is left.
+// gone records that the pod was deleted from the API, and reports whether cleanup is complete.
 func (w *worker) gone() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -95,7 +95,7 @@ func (w *worker) gone() bool {
 	return w.done
 }
 
-// finish notes that nothing of the pod is left, and tells whether the API has no such pod either.
+// finish records that cleanup is complete, and reports whether the pod was deleted from the API.
 func (w *worker) finish() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -103,7 +103,7 @@ func (w *worker) finish() bool {
 	return w.removed
 }
 
-// current returns the pod as the API last showed it; nil: it has none.
+// current returns the latest pod from the API server, or nil if it was deleted.
 func (w *worker) current() *corev1.Pod {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -113,7 +113,7 @@ func (w *worker) current() *corev1.Pod {
 	return w.pod
 }
 
-// gracePeriod is how long the pod's containers have to end.
+// gracePeriod returns the pod's effective termination grace period.
 func gracePeriod(pod *corev1.Pod) time.Duration {
 	seconds := int64(corev1.DefaultTerminationGracePeriodSeconds)
 	if pod.Spec.TerminationGracePeriodSeconds != nil {
@@ -125,7 +125,8 @@ func gracePeriod(pod *corev1.Pod) time.Duration {
 	return time.Duration(seconds) * time.Second
 }
 
-// begin returns the newest pod and a context that ends when the pass has to make way.
+// begin starts a sync. It returns a context that is canceled when the sync is interrupted, the
+// latest pod, and whether the pod was deleted from the API.
 func (w *worker) begin(ctx context.Context) (context.Context, *corev1.Pod, bool) {
 	ctx, cancel := context.WithCancel(ctx)
 	w.mu.Lock()
@@ -135,7 +136,7 @@ func (w *worker) begin(ctx context.Context) (context.Context, *corev1.Pod, bool)
 	return ctx, w.pod, w.removed
 }
 
-// run works for the pod until nothing of it is left, or ctx is done.
+// run syncs the pod until it is fully cleaned up or ctx is done.
 func (w *worker) run(ctx context.Context) {
 	defer w.helpers.Wait()
 	ctx, cancel := context.WithCancel(ctx)
@@ -158,13 +159,14 @@ func (w *worker) run(ctx context.Context) {
 	}
 }
 
-// refreshInterval is how often files that show API objects are compared with them.
+// refreshInterval is how often files projected from API objects are refreshed.
 const refreshInterval = time.Minute
 
-// retryDelay follows an error of the runtime or the API that says nothing about the pod.
+// retryDelay is the wait after a runtime or API error that is not specific to the pod.
 const retryDelay = time.Second
 
-// pass looks at the pod once and does what is due. It returns when to look again if no news comes before.
+// pass syncs the pod once, like upstream's SyncPod. It returns when to sync again if no event
+// arrives first, and whether the pod is fully cleaned up.
 func (w *worker) pass(parent context.Context) (again time.Time, done bool) {
 	ctx, pod, removed := w.begin(parent)
 	o, err := w.observe(ctx)
@@ -188,7 +190,7 @@ func (w *worker) pass(parent context.Context) (again time.Time, done bool) {
 
 	pod = w.publisher.withStatus(pod)
 	if pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed {
-		// What ended stays ended, whoever said so.
+		// A terminal phase is final, regardless of which component set it.
 		if err := w.quiet(ctx, pod, o); err != nil && ctx.Err() == nil {
 			w.log.Warn("stopping the orphaned pod failed", "err", err)
 			return time.Now().Add(retryDelay), false
@@ -224,7 +226,7 @@ func (w *worker) pass(parent context.Context) (again time.Time, done bool) {
 	return p.Wake, false
 }
 
-// observe adds what only the kubelet knows to what the runtime reports.
+// observe returns the runtime's state of the pod, plus probe results and recorded failures.
 func (w *worker) observe(ctx context.Context) (*plan.Observed, error) {
 	o, err := w.kubelet.runtime.observe(ctx, w.uid)
 	if err != nil {
@@ -241,8 +243,8 @@ func (w *worker) observe(ctx context.Context) (*plan.Observed, error) {
 	return o, nil
 }
 
-// carryOut does what the plan says, and tells whether it did anything. What keeps a container from starting is no error
-// here: it is noted, shown in the pod's status, and part of the next plan.
+// carryOut executes the plan and reports whether it started or stopped anything. A failure to start
+// a container is not returned as an error. It is recorded for the pod status and the next plan.
 func (w *worker) carryOut(ctx context.Context, pod *corev1.Pod, o *plan.Observed, p *plan.Plan) (acted bool, err error) {
 	for _, kill := range p.Kill {
 		w.stopProbe(kill.ID)
@@ -267,8 +269,8 @@ func (w *worker) carryOut(ctx context.Context, pod *corev1.Pod, o *plan.Observed
 	return len(p.Kill) > 0 || p.NewSandbox || len(p.Start) > 0, nil
 }
 
-// refreshVolumes brings files that show API objects up to date, beside the worker: the API may be slow to answer, and
-// containers must not wait for that.
+// refreshVolumes refreshes the files projected from API objects. It does so in the background, so
+// that a slow API server does not delay container operations.
 func (w *worker) refreshVolumes(ctx context.Context, pod *corev1.Pod) {
 	if time.Since(w.refreshed) < refreshInterval {
 		return

@@ -8,23 +8,25 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// Plan is what is due for a pod now. The fields are in the order in which they are carried out.
+// Plan lists the actions needed to sync a pod. They are executed in the order of the fields.
 type Plan struct {
-	Kill       []Kill   // containers to end, one after the other
-	NewSandbox bool     // end what is left of the old sandbox, then make a new one
-	Attempt    uint32   // of the new sandbox
-	Remove     []string // ended containers whose state and log nobody can ask for any longer
+	Kill       []Kill   // containers to stop, one at a time
+	NewSandbox bool     // stop what remains of the old sandbox, then create a new one
+	Attempt    uint32   // attempt number of the new sandbox
+	Remove     []string // exited containers whose status and logs are no longer needed
 	Start      []Start  // containers to start, in this order
 
-	// Ended: every container has ended for good. The sandbox is not needed any more.
+	// Ended means that all containers have terminated and will not restart, so the sandbox can be
+	// stopped.
 	Ended bool
-	// Deadline: the pod ran longer than it may: it is ended and has failed.
+	// Deadline means that the pod exceeded activeDeadlineSeconds. It must be stopped and has
+	// failed.
 	Deadline bool
-	// Wake is when the plan changes by time alone; zero: only events change it.
+	// Wake is when the plan must be recomputed even if no event occurs. Zero means never.
 	Wake time.Time
 }
 
-// Kill is a container to end.
+// Kill is a container to stop.
 type Kill struct {
 	ID, Name, Message string
 }
@@ -33,12 +35,12 @@ type Kill struct {
 type Start struct {
 	Spec    *corev1.Container
 	Attempt int
-	Backoff time.Duration // to be kept with the new container
-	Replace string        // ID of a container that was created but never started; removed first
-	Target  string        // ID of a container whose processes it sees; empty: none
+	Backoff time.Duration // restart back-off to store with the new container
+	Replace string        // ID of a created but never started container to remove first
+	Target  string        // ID of the container whose PID namespace to join, if any
 }
 
-// Next returns what is due for the pod at this moment.
+// Next returns the actions needed to sync the pod at the given time.
 func Next(pod *corev1.Pod, o *Observed, now time.Time) Plan {
 	n := &next{pod: pod, o: o, now: now}
 	if deadline, ok := deadline(pod); ok {
@@ -78,7 +80,7 @@ type next struct {
 	o      *Observed
 	now    time.Time
 	plan   Plan
-	failed bool // an init container failed for good
+	failed bool // an init container failed and will not be restarted
 }
 
 func (n *next) wakeAt(t time.Time) {
@@ -87,7 +89,7 @@ func (n *next) wakeAt(t time.Time) {
 	}
 }
 
-// everythingEnded tells, for a pod without a working sandbox, that no container wants one.
+// everythingEnded reports, for a pod without a ready sandbox, whether no container needs a new one.
 func (n *next) everythingEnded() bool {
 	for i := range n.pod.Spec.InitContainers {
 		spec := &n.pod.Spec.InitContainers[i]
@@ -99,7 +101,8 @@ func (n *next) everythingEnded() bool {
 	for i := range n.pod.Spec.Containers {
 		spec := &n.pod.Spec.Containers[i]
 		c := n.o.latest(spec.Name, "")
-		// A container that still seems to run lost its sandbox, and with it its network: it ends as well.
+		// A container that still appears to be running has lost its sandbox and network, so it is
+		// treated as terminated.
 		if c == nil || c.State == Created || restarts(n.pod, spec, false, c) {
 			return false
 		}
@@ -118,8 +121,8 @@ func (n *next) newSandbox() {
 	}
 }
 
-// removeOld keeps the newest two instances of each container: the state and the log of the one before the current
-// one can be asked for.
+// removeOld plans the removal of all but the two newest instances of each container. The previous
+// instance is kept for lastState and kubectl logs --previous.
 func (n *next) removeOld() {
 	for i := range n.o.Containers {
 		c := &n.o.Containers[i]
@@ -135,11 +138,12 @@ func (n *next) removeOld() {
 	}
 }
 
-// initContainers starts init containers in order, each when the one before has done its work, and keeps sidecars
-// running. It reports whether the containers proper may run.
+// initContainers starts the init containers in order, each after the previous one has completed,
+// and keeps sidecars running. It reports whether the regular containers may run.
 func (n *next) initContainers() bool {
 	specs := n.pod.Spec.InitContainers
-	// What ran later proves that what comes before was done, even if its container was removed since.
+	// If a later container exists, all earlier init containers have completed, even if they have
+	// since been removed.
 	done := -1
 	for i := range specs {
 		if n.o.latest(specs[i].Name, n.o.Sandbox.ID) != nil {
@@ -157,7 +161,7 @@ func (n *next) initContainers() bool {
 		c := n.o.latest(spec.Name, n.o.Sandbox.ID)
 		if IsSidecar(spec) {
 			if n.finished() {
-				continue // endSidecars takes care of it
+				continue // endSidecars stops it.
 			}
 			n.maintain(spec, true, c)
 			if i > done && (c == nil || c.State != Running || !n.o.Health[c.ID].Started) {
@@ -178,7 +182,7 @@ func (n *next) initContainers() bool {
 	return true
 }
 
-// finished tells that every container proper has ended and will not run again.
+// finished reports whether all regular containers have terminated and will not be restarted.
 func (n *next) finished() bool {
 	for i := range n.pod.Spec.Containers {
 		spec := &n.pod.Spec.Containers[i]
@@ -201,7 +205,8 @@ func (n *next) containers() {
 	}
 }
 
-// ephemeralContainers starts each of them once, also while init containers run: those may be what somebody wants to look at.
+// ephemeralContainers starts each ephemeral container once. It does so even while init containers
+// run, because a user may want to debug those.
 func (n *next) ephemeralContainers() {
 	for i := range n.pod.Spec.EphemeralContainers {
 		e := &n.pod.Spec.EphemeralContainers[i]
@@ -213,7 +218,7 @@ func (n *next) ephemeralContainers() {
 	}
 }
 
-// endSidecars ends the containers that ran beside the others, the last started first; then the pod has ended.
+// endSidecars stops running sidecars in reverse start order. The pod has ended when none is left.
 func (n *next) endSidecars() {
 	for i := range slices.Backward(n.pod.Spec.InitContainers) {
 		if c := n.o.latest(n.pod.Spec.InitContainers[i].Name, ""); c != nil && c.State == Running {
@@ -223,7 +228,8 @@ func (n *next) endSidecars() {
 	n.plan.Ended = len(n.plan.Kill) == 0
 }
 
-// maintain starts a container that should run and ends one that must not go on as it is.
+// maintain starts or restarts a container that should be running, and stops one that failed a probe
+// or whose image changed.
 func (n *next) maintain(spec *corev1.Container, init bool, c *Container) {
 	if c != nil && c.State == Running {
 		if reason := n.o.Health[c.ID].Failed; reason != "" {
@@ -243,7 +249,7 @@ func (n *next) maintain(spec *corev1.Container, init bool, c *Container) {
 	start := Start{Spec: spec}
 	switch {
 	case c == nil:
-		// Instances in an older sandbox count: the number of restarts never goes back.
+		// Count instances in older sandboxes too, so that the restart count never decreases.
 		if old := n.o.latest(spec.Name, ""); old != nil {
 			start.Attempt = old.Attempt + 1
 		}
@@ -262,7 +268,7 @@ func (n *next) maintain(spec *corev1.Container, init bool, c *Container) {
 	n.plan.Start = append(n.plan.Start, start)
 }
 
-// deadline is when the pod must have ended, if its spec limits its time.
+// deadline returns when the pod's activeDeadlineSeconds expires, if it has a deadline.
 func deadline(pod *corev1.Pod) (time.Time, bool) {
 	if pod.Spec.ActiveDeadlineSeconds == nil || pod.Status.StartTime == nil {
 		return time.Time{}, false

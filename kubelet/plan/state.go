@@ -1,9 +1,10 @@
-// Package plan decides what a node does for one pod.
+// Package plan computes the actions and the status for one pod on a node.
 //
-// [Next] compares the pod with what the runtime reports ([Observed]) and answers with the actions that are due;
-// [Status] tells the pod's status as Kubernetes defines it. Both are pure: the clock is an argument and nothing
-// is remembered between calls, so a kubelet that starts anew decides as the one before. What must survive (how often
-// a container was restarted, how long to wait before the next time) is kept by the runtime with each container.
+// [Next] compares the pod spec with the runtime's state ([Observed]) and returns the actions to
+// take. [Status] computes the pod status as Kubernetes defines it. Both are pure functions: the
+// time is an argument and no state is kept between calls, so a restarted kubelet makes the same
+// decisions. State that must survive a restart (restart counts and back-off delays) is stored in
+// the runtime with each container.
 package plan
 
 import (
@@ -12,27 +13,27 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// Observed is everything that is known about a pod on this node.
+// Observed is the actual state of a pod on this node.
 type Observed struct {
-	Sandbox    *Sandbox           // the newest one; nil: none
+	Sandbox    *Sandbox           // the newest sandbox, or nil
 	Containers []Container        // of all sandboxes, in any order
-	Health     map[string]Health  // by container ID; a running container without an entry has just started
-	Failures   map[string]Failure // by container name: the last attempt to start it, until one succeeds
-	Setup      *Failure           // the last attempt to make volumes and sandbox, until one succeeds
-	HostIPs    []string           // of the node, the primary one first
-	Stopping   bool               // the pod is being ended
-	Verdict    *Verdict           // the pod has failed, whatever its containers say
+	Health     map[string]Health  // by container ID; no entry means that it has just started
+	Failures   map[string]Failure // last failed start by container name; cleared on success
+	Setup      *Failure           // last failed volume or sandbox setup; cleared on success
+	HostIPs    []string           // the node's IPs, primary first
+	Stopping   bool               // the pod is terminating
+	Verdict    *Verdict           // if set, the pod has failed regardless of container states
 }
 
-// Verdict is why a pod failed for a reason that lies outside of its containers.
+// Verdict is a pod-level failure: one that is not caused by the pod's containers.
 type Verdict struct {
 	Reason, Message string
 }
 
-// DeadlineExceeded is the verdict on a pod that ran longer than its spec allows.
+// DeadlineExceeded is the failure of a pod that exceeded its activeDeadlineSeconds.
 var DeadlineExceeded = Verdict{"DeadlineExceeded", "Pod was active on the node longer than the specified deadline"}
 
-// Sandbox is the pod's environment: its network and its first process.
+// Sandbox is a CRI pod sandbox: the pod's network and its pause process.
 type Sandbox struct {
 	ID      string
 	Attempt uint32
@@ -46,7 +47,7 @@ type Container struct {
 	ID, Name, SandboxID string
 	Attempt             int // number of instances before this one
 	State               State
-	Image               string // as the pod's spec named it
+	Image               string // as written in the pod spec
 	ImageID             string
 
 	Created, Started, Finished time.Time
@@ -54,14 +55,15 @@ type Container struct {
 	ExitCode        int32
 	Reason, Message string
 
-	// Backoff is how long to wait after this instance's end before the next one starts.
+	// Backoff is the delay between this instance's exit and the start of the next one.
 	Backoff time.Duration
 }
 
 // State is a container's state.
 type State int
 
-// States of a container. Unknown is one that the runtime lost sight of: it counts as ended with an error.
+// Container states. Unknown means that the runtime lost track of the container, which is treated as
+// a failed exit.
 const (
 	Unknown State = iota
 	Created
@@ -69,14 +71,14 @@ const (
 	Exited
 )
 
-// Health is what the probes found out about a running container.
+// Health holds the probe results of a running container.
 type Health struct {
 	Started bool   // the startup probe succeeded, or there is none
 	Ready   bool   // the readiness probe succeeds, or there is none
-	Failed  string // not empty: why the liveness or startup probe wants it restarted
+	Failed  string // if set, why a liveness or startup probe requires a restart
 }
 
-// Failure is an attempt that did not succeed.
+// Failure records a failed attempt to start a container or set up a sandbox.
 type Failure struct {
 	Reason, Message string
 	At              time.Time
@@ -84,20 +86,21 @@ type Failure struct {
 	Retry           time.Time // when to try again: At plus Delay
 }
 
-// Back-off between attempts: the first retry comes at once or after the initial delay, then the delay doubles.
+// Retries use exponential back-off. The first retry happens immediately or after initialBackoff,
+// and the delay then doubles up to maxBackoff.
 const (
 	initialBackoff = 10 * time.Second
 	maxBackoff     = 5 * time.Minute
-	// A container that ran this long is thought healthy: its next end starts the sequence anew.
+	// The back-off is reset when a container exits after running for at least this long.
 	forgiveAfter = 2 * maxBackoff
 )
 
-// Backoff returns the delay that follows delay.
+// Backoff returns the next exponential back-off delay after delay.
 func Backoff(delay time.Duration) time.Duration {
 	return min(max(initialBackoff, 2*delay), maxBackoff)
 }
 
-// pause is how long to wait after the end of c.
+// pause returns the restart delay after c exits.
 func (c *Container) pause() time.Duration {
 	if !c.Started.IsZero() && c.Finished.Sub(c.Started) >= forgiveAfter {
 		return 0
@@ -109,7 +112,8 @@ func (c *Container) ended() bool { return c.State == Exited || c.State == Unknow
 
 func (c *Container) succeeded() bool { return c.State == Exited && c.ExitCode == 0 }
 
-// latest returns the newest instance of a container in the given sandbox, or in any if sandbox is empty.
+// latest returns the newest instance of a container in the given sandbox, or in any if sandbox is
+// empty.
 func (o *Observed) latest(name, sandbox string) *Container {
 	var found *Container
 	for i := range o.Containers {
@@ -121,7 +125,7 @@ func (o *Observed) latest(name, sandbox string) *Container {
 	return found
 }
 
-// before returns the newest ended instance older than c.
+// before returns the newest terminated instance that is older than c.
 func (o *Observed) before(c *Container) *Container {
 	var found *Container
 	for i := range o.Containers {
@@ -133,19 +137,20 @@ func (o *Observed) before(c *Container) *Container {
 	return found
 }
 
-// IsSidecar tells whether an init container runs beside the containers instead of before them.
+// IsSidecar reports whether an init container is a sidecar, which runs alongside the regular
+// containers.
 func IsSidecar(c *corev1.Container) bool {
 	return c.RestartPolicy != nil && *c.RestartPolicy == corev1.ContainerRestartPolicyAlways
 }
 
-// Ephemeral is an ephemeral container as any other: one that is never restarted.
+// Ephemeral converts an ephemeral container to a Container with restart policy Never.
 func Ephemeral(e *corev1.EphemeralContainer) *corev1.Container {
 	c := corev1.Container(e.EphemeralContainerCommon)
 	c.RestartPolicy = new(corev1.ContainerRestartPolicyNever)
 	return &c
 }
 
-// restarts tells whether a container that ended as c did is started again.
+// restarts reports whether the restart policy requires a restart of the terminated container c.
 func restarts(pod *corev1.Pod, spec *corev1.Container, init bool, c *Container) bool {
 	policy := pod.Spec.RestartPolicy
 	if spec.RestartPolicy != nil {
@@ -157,7 +162,7 @@ func restarts(pod *corev1.Pod, spec *corev1.Container, init bool, c *Container) 
 	case corev1.RestartPolicyOnFailure:
 		return !c.succeeded()
 	default:
-		// An init container that succeeded has done its work, whatever the pod's policy.
+		// An init container that succeeded is not restarted, even under the Always policy.
 		return !init || IsSidecar(spec) || !c.succeeded()
 	}
 }

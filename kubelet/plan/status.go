@@ -10,7 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Reasons for which a container waits, as upstream names them.
+// Reasons for a container's waiting state, with upstream's names.
 const (
 	reasonCreating     = "ContainerCreating"
 	reasonInitializing = "PodInitializing"
@@ -23,8 +23,8 @@ const (
 
 const showPullFailure = 2 * time.Second
 
-// Status tells the pod's status. The pod's own status is the one written last: times of transition, the start time
-// and conditions that others set are taken over from it.
+// Status computes the pod status. pod.Status must be the most recent status: transition times, the
+// start time and conditions set by other components are preserved from it.
 func Status(pod *corev1.Pod, o *Observed, now time.Time) corev1.PodStatus {
 	status := *pod.Status.DeepCopy()
 	status.ObservedGeneration = pod.Generation
@@ -51,7 +51,7 @@ func Status(pod *corev1.Pod, o *Observed, now time.Time) corev1.PodStatus {
 	return status
 }
 
-// SetAddresses fills in the addresses of node and pod as far as they are known.
+// SetAddresses sets the host IPs and pod IPs in status, if they are known.
 func SetAddresses(status *corev1.PodStatus, pod *corev1.Pod, o *Observed) {
 	status.HostIP, status.HostIPs = "", nil
 	for _, ip := range o.HostIPs {
@@ -60,7 +60,7 @@ func SetAddresses(status *corev1.PodStatus, pod *corev1.Pod, o *Observed) {
 	if len(o.HostIPs) > 0 {
 		status.HostIP = o.HostIPs[0]
 	}
-	// An ended pod keeps its last addresses in the status, as upstream does.
+	// A terminated pod keeps its last IPs in the status, as it does upstream.
 	ips := []string(nil)
 	if pod.Spec.HostNetwork {
 		ips = o.HostIPs
@@ -76,7 +76,8 @@ func SetAddresses(status *corev1.PodStatus, pod *corev1.Pod, o *Observed) {
 	}
 }
 
-// initialized tells whether the init containers have done their work: then the containers proper may run.
+// initialized reports whether the init containers have completed, so that the regular containers
+// may run.
 func initialized(pod *corev1.Pod, o *Observed) bool {
 	for i := range pod.Spec.Containers {
 		if o.latest(pod.Spec.Containers[i].Name, "") != nil {
@@ -111,7 +112,7 @@ func (s *statuses) of(specs []corev1.Container, init bool) []corev1.ContainerSta
 	return list
 }
 
-// ephemeral containers serve nobody, so they are never ready.
+// ephemeral returns the statuses of the ephemeral containers, which are never ready.
 func (s *statuses) ephemeral() (list []corev1.ContainerStatus) {
 	for i := range s.pod.Spec.EphemeralContainers {
 		status := s.container(Ephemeral(&s.pod.Spec.EphemeralContainers[i]), false)
@@ -140,7 +141,8 @@ func (s *statuses) container(spec *corev1.Container, init bool) corev1.Container
 		health := s.o.Health[c.ID]
 		status.State.Running = &corev1.ContainerStateRunning{StartedAt: seconds(c.Started)}
 		*status.Started = health.Started
-		status.Ready = health.Started && health.Ready && (!init || IsSidecar(spec)) // an init container is ready when it is done
+		// An init container other than a sidecar is ready only once it has completed.
+		status.Ready = health.Started && health.Ready && (!init || IsSidecar(spec))
 	default:
 		status.Ready = init && !IsSidecar(spec) && c.succeeded()
 		if waiting := s.nextAttempt(spec, init, c); waiting != nil {
@@ -153,7 +155,7 @@ func (s *statuses) container(spec *corev1.Container, init bool) corev1.Container
 	return status
 }
 
-// waiting is why a container that never ran does not run yet.
+// waiting returns the waiting state of a container that has not started yet.
 func (s *statuses) waiting(spec *corev1.Container, init bool) *corev1.ContainerStateWaiting {
 	if f, ok := s.o.Failures[spec.Name]; ok {
 		return f.waiting(spec, s.now)
@@ -164,7 +166,8 @@ func (s *statuses) waiting(spec *corev1.Container, init bool) *corev1.ContainerS
 	return &corev1.ContainerStateWaiting{Reason: reasonCreating}
 }
 
-// waiting shows a failure. One to pull an image becomes, after a moment, the wait for the next attempt.
+// waiting returns the waiting state for a failure. ErrImagePull turns into ImagePullBackOff after
+// showPullFailure.
 func (f *Failure) waiting(spec *corev1.Container, now time.Time) *corev1.ContainerStateWaiting {
 	if f.Reason == ReasonPull && !now.Before(f.At.Add(showPullFailure)) {
 		return &corev1.ContainerStateWaiting{
@@ -174,7 +177,8 @@ func (f *Failure) waiting(spec *corev1.Container, now time.Time) *corev1.Contain
 	return &corev1.ContainerStateWaiting{Reason: f.Reason, Message: f.Message}
 }
 
-// nextAttempt is why an ended container that will run again does not run yet; nil: it starts at once, or never.
+// nextAttempt returns the waiting state of a terminated container whose restart is delayed. It
+// returns nil if the container restarts immediately or not at all.
 func (s *statuses) nextAttempt(spec *corev1.Container, init bool, c *Container) *corev1.ContainerStateWaiting {
 	if s.o.Stopping || s.o.Verdict != nil || !restarts(s.pod, spec, init, c) {
 		return nil
@@ -200,7 +204,7 @@ func terminated(c *Container) *corev1.ContainerStateTerminated {
 		FinishedAt:  seconds(c.Finished),
 		ContainerID: "containerd://" + c.ID,
 	}
-	if c.Started.IsZero() { // it never got that far
+	if c.Started.IsZero() { // The container never started.
 		t.StartedAt = t.FinishedAt
 	}
 	if t.Reason == "" && c.succeeded() {
@@ -211,7 +215,8 @@ func terminated(c *Container) *corev1.ContainerStateTerminated {
 	return t
 }
 
-// phase sums the containers up: https://kubernetes.io/docs/concepts/workloads/pods/pod-lifecycle/#pod-phase
+// phase derives the pod phase from the container states. See
+// https://kubernetes.io/docs/concepts/workloads/pods/pod-lifecycle/#pod-phase
 func phase(pod *corev1.Pod, o *Observed, initialized bool) corev1.PodPhase {
 	if !initialized {
 		for i := range pod.Spec.InitContainers {
@@ -238,7 +243,7 @@ func phase(pod *corev1.Pod, o *Observed, initialized bool) corev1.PodPhase {
 		}
 	}
 	for i := range pod.Spec.InitContainers {
-		// A pod has not ended before its sidecars have.
+		// The pod does not reach a terminal phase until its sidecars have exited.
 		if c := o.latest(pod.Spec.InitContainers[i].Name, ""); c != nil && c.State == Running {
 			running++
 		}
@@ -269,7 +274,7 @@ func conditions(status *corev1.PodStatus, pod *corev1.Pod, o *Observed, initiali
 
 	set(corev1.PodReadyToStartContainers, o.Sandbox != nil && o.Sandbox.Ready && !ended, "", "")
 	if initialized && status.Phase == corev1.PodSucceeded {
-		// True with a reason, as upstream has it.
+		// Upstream sets a reason here even though the condition is true.
 		SetCondition(status, corev1.PodCondition{Type: corev1.PodInitialized, Status: corev1.ConditionTrue, Reason: endedReason, ObservedGeneration: pod.Generation}, now)
 	} else {
 		set(corev1.PodInitialized, initialized, "ContainersNotInitialized", "containers with incomplete status: "+names(status.InitContainerStatuses))
@@ -297,7 +302,8 @@ func conditions(status *corev1.PodStatus, pod *corev1.Pod, o *Observed, initiali
 	set(corev1.PodScheduled, true, "", "")
 }
 
-// SetCondition replaces the condition of its type; the time of transition moves only when the status changes.
+// SetCondition adds or replaces the condition of c's type. The transition time changes only when
+// the status does.
 func SetCondition(status *corev1.PodStatus, c corev1.PodCondition, now time.Time) {
 	c.LastTransitionTime = seconds(now)
 	for i := range status.Conditions {
@@ -315,7 +321,8 @@ func SetCondition(status *corev1.PodStatus, c corev1.PodCondition, now time.Time
 	status.Conditions = append(status.Conditions, c)
 }
 
-// seconds is t as the API keeps it; a status that had more would always differ from the stored one.
+// seconds truncates t to the API's precision. Otherwise a computed status would always differ from
+// the stored one.
 func seconds(t time.Time) metav1.Time {
 	return metav1.Time{Time: t.Truncate(time.Second)}
 }
@@ -330,8 +337,8 @@ func names(list []corev1.ContainerStatus) string {
 	return "[" + strings.Join(unready, " ") + "]"
 }
 
-// QOSClass is the pod's quality of service: guaranteed when every container has limits for CPU and memory that
-// equal its requests, best effort when none asks for any, burstable otherwise.
+// QOSClass returns the pod's QoS class: Guaranteed if every container has CPU and memory limits
+// equal to its requests, BestEffort if none has such requests or limits, and Burstable otherwise.
 func QOSClass(pod *corev1.Pod) corev1.PodQOSClass {
 	guaranteed, bestEffort := true, true
 	for _, list := range [][]corev1.Container{pod.Spec.InitContainers, pod.Spec.Containers} {

@@ -13,8 +13,8 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 )
 
-// Sources answers for the objects that an environment refers to. An object that does not exist is a NotFound
-// error of the API.
+// Sources fetches the objects that environment variables refer to. Its methods return an API
+// NotFound error for a missing object.
 type Sources interface {
 	ConfigMap(namespace, name string) (*corev1.ConfigMap, error)
 	Secret(namespace, name string) (*corev1.Secret, error)
@@ -52,8 +52,9 @@ func (v *Vars) All(yield func(name, value string) bool) {
 	}
 }
 
-// Resolve computes a container's environment: first the cluster's services, then envFrom, then env, where a later
-// definition replaces an earlier one. A reference to something that does not exist is an error unless it is optional.
+// Resolve computes a container's environment: first the cluster's services, then envFrom, then env,
+// where a later definition replaces an earlier one. A reference to something that does not exist is
+// an error unless it is optional.
 func Resolve(pod *corev1.Pod, container *corev1.Container, services []*corev1.Service, node corev1.ResourceList, from Sources) (*Vars, error) {
 	vars := &Vars{}
 	serviceVars(vars, pod, services)
@@ -107,7 +108,7 @@ func (v *Vars) from(namespace string, source *corev1.EnvFromSource, from Sources
 	return nil
 }
 
-// valueOf returns the value of one variable; false: it refers to something optional that does not exist.
+// valueOf returns the value of one variable, or false if it refers to a missing optional source.
 func valueOf(pod *corev1.Pod, container *corev1.Container, e *corev1.EnvVar, node corev1.ResourceList, from Sources, vars *Vars) (string, bool, error) {
 	if e.ValueFrom == nil {
 		return Expand(e.Value, vars.Get), true, nil
@@ -153,8 +154,8 @@ func present(value string, ok bool, optional *bool, kind, namespace, name, key s
 	return value, ok, nil
 }
 
-// serviceVars tells a container where services are, in the way of Docker links: the API's own service always, those
-// of the pod's namespace unless the pod does not want them.
+// serviceVars sets the Docker-link-style service environment variables. It always includes the
+// kubernetes Service, and those in the pod's namespace unless enableServiceLinks is false.
 func serviceVars(vars *Vars, pod *corev1.Pod, services []*corev1.Service) {
 	links := pod.Spec.EnableServiceLinks == nil || *pod.Spec.EnableServiceLinks
 	services = slices.Clone(services)
@@ -202,7 +203,8 @@ func envName(s string) string {
 	return strings.ToUpper(strings.ReplaceAll(s, "-", "_"))
 }
 
-// Expand replaces $(NAME) by the variable's value. $$ stands for one $, and a name that is not defined stays as it is written.
+// Expand replaces $(NAME) with the variable's value. $$ is an escaped $, and references to
+// undefined variables are left unchanged.
 func Expand(s string, get func(name string) (string, bool)) string {
 	if !strings.Contains(s, "$") {
 		return s

@@ -1,7 +1,7 @@
-// Package podenv computes what a container sees of its pod and of the cluster: environment variables, the fields and
-// resources of the downward API, and the expansion of $(NAME) in commands.
+// Package podenv computes a container's environment variables and downward API values, and expands
+// $(NAME) references in commands.
 //
-// Everything here is a pure function; [Sources] is how it asks for ConfigMaps and Secrets.
+// The package does no I/O of its own. It reads ConfigMaps and Secrets through [Sources].
 package podenv
 
 import (
@@ -16,7 +16,8 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 )
 
-// Field returns a field of the pod by its path in the downward API, such as metadata.name or metadata.labels['app'].
+// Field returns a field of the pod by its path in the downward API, such as metadata.name or
+// metadata.labels['app'].
 func Field(pod *corev1.Pod, path string) (string, error) {
 	if name, key, ok := subscript(path); ok {
 		switch name {
@@ -72,7 +73,7 @@ func subscript(path string) (name, key string, ok bool) {
 	return name, key, ok
 }
 
-// lines writes labels or annotations as key="value" lines, sorted, as files of the downward API show them.
+// lines formats labels or annotations as sorted key="value" lines, as in downward API files.
 func lines(m map[string]string) string {
 	var b strings.Builder
 	for _, key := range slices.Sorted(maps.Keys(m)) {
@@ -81,8 +82,8 @@ func lines(m map[string]string) string {
 	return b.String()
 }
 
-// Resource returns a request or limit of a container in units of the divisor, rounded up. A limit that is not set is what the
-// node can give.
+// Resource returns a container's request or limit in units of the divisor, rounded up. An unset
+// limit defaults to the node's allocatable amount.
 func Resource(pod *corev1.Pod, container *corev1.Container, ref *corev1.ResourceFieldSelector, node corev1.ResourceList) (string, error) {
 	if ref.ContainerName != "" {
 		container = nil

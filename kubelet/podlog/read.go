@@ -1,7 +1,7 @@
-// Package podlog reads the logs that a container runtime writes, and keeps them from filling the disk.
+// Package podlog reads and rotates the container logs that a runtime writes.
 //
-// The format is the CRI's: one line an entry, with the time, the stream, a tag and the text. The tag P says that the
-// text goes on in the next entry, F that the line is complete.
+// Logs use the CRI format: each line is an entry with a timestamp, a stream, a tag and the text.
+// The tag P marks a partial line that continues in the next entry, and F marks a full line.
 //
 //	2026-10-06T00:17:09.669794202Z stdout F hello
 package podlog
@@ -20,15 +20,15 @@ import (
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
-// Options say which part of a log is wanted.
+// Options selects the part of a log to read.
 type Options struct {
-	Tail       *int64    // only that many lines from the end
-	Since      time.Time // only what was written at that time or later
-	Limit      *int64    // end after that many bytes
-	Timestamps bool      // each line begins with its time
-	Stream     string    // only stdout or stderr; empty: both
-	Follow     bool      // go on until the container ends
-	Previous   bool      // of the container's instance before the current one
+	Tail       *int64    // number of lines to read from the end
+	Since      time.Time // skip entries before this time
+	Limit      *int64    // maximum number of bytes to return
+	Timestamps bool      // prefix each line with its timestamp
+	Stream     string    // "stdout" or "stderr"; empty means both
+	Follow     bool      // stream until the container exits
+	Previous   bool      // read the previous container instance's log
 }
 
 // ErrBadFormat says that a log is not in the CRI's format.
@@ -36,12 +36,12 @@ var ErrBadFormat = errors.New("unexpected log format")
 
 const (
 	pollInterval = 100 * time.Millisecond
-	// The runtime splits longer lines into entries of 16 KiB.
+	// maxEntry bounds the size of one entry. The runtime splits long lines into 16 KiB entries.
 	maxEntry = 1 << 20
 )
 
-// Read copies the wanted part of the log at path to w. With Follow it ends when running no longer says true and everything
-// was read; a log that is rotated meanwhile is followed into the new file.
+// Read copies the selected part of the log at path to w. With Follow, it returns once running
+// reports false and the log is fully read, and it follows the log across rotations.
 func Read(ctx context.Context, path string, o Options, w io.Writer, running func(context.Context) bool) error {
 	f, err := os.Open(path)
 	if err != nil {
@@ -55,7 +55,7 @@ func Read(ctx context.Context, path string, o Options, w io.Writer, running func
 	}
 	out := &writer{w: w, options: o, lineStart: true}
 	entries := bufio.NewReaderSize(f, 64<<10)
-	var partial []byte // an entry whose end is not written yet
+	var partial []byte // an entry that is not completely written yet
 	for {
 		line, err := entries.ReadSlice('\n')
 		if len(line) > 0 {
@@ -76,14 +76,15 @@ func Read(ctx context.Context, path string, o Options, w io.Writer, running func
 			return nil
 		}
 
-		// At the end of the file. Ask first whether the container runs, then look once more: what it wrote last must not
-		// be lost.
+		// This is the end of the file. Check whether the container is running before checking for
+		// new data, so that its final output is not lost.
 		more := running(ctx)
 		if grown(f) {
 			continue
 		}
 		if next := successor(f, path); next != nil {
-			// The runtime writes to the old file until it opened the new one: now the old one has all it will ever have.
+			// The runtime writes to the old file until it opens the new one, so the old file is now
+			// complete. Drain it before switching.
 			if grown(f) {
 				next.Close()
 				continue
@@ -102,7 +103,7 @@ func Read(ctx context.Context, path string, o Options, w io.Writer, running func
 	}
 }
 
-// grown tells whether there is something to read behind the current position, which is the last known end.
+// grown reports whether f has data past the current offset, which is its last known end.
 func grown(f *os.File) bool {
 	position, err := f.Seek(0, io.SeekCurrent)
 	if err != nil {
@@ -112,7 +113,7 @@ func grown(f *os.File) bool {
 	return err == nil && info.Size() > position
 }
 
-// successor opens the file that took the place of f after a rotation.
+// successor opens the file that replaced f in a rotation. It returns nil if there is none.
 func successor(f *os.File, path string) *os.File {
 	old, err := f.Stat()
 	if err != nil {
@@ -129,7 +130,7 @@ func successor(f *os.File, path string) *os.File {
 	return next
 }
 
-// writer turns entries into what the caller wants to see.
+// writer filters and formats log entries according to the options.
 type writer struct {
 	w         io.Writer
 	options   Options
@@ -137,7 +138,7 @@ type writer struct {
 	written   int64
 }
 
-// entry writes one entry; done: the limit is reached.
+// entry writes one log entry and reports whether the byte limit has been reached.
 func (w *writer) entry(line []byte) (done bool, err error) {
 	e, err := parse(line)
 	if err != nil {
@@ -170,7 +171,7 @@ type entry struct {
 	time    time.Time
 	stream  string
 	partial bool
-	text    []byte // with the line's end, unless it is partial
+	text    []byte // includes the newline unless the entry is partial
 }
 
 func parse(line []byte) (entry, error) {
@@ -183,7 +184,7 @@ func parse(line []byte) (entry, error) {
 		return entry{}, fmt.Errorf("%w: %.100q", ErrBadFormat, line)
 	}
 	e := entry{time: t, stream: string(fields[1]), text: fields[3]}
-	// Tags may be followed by others, after a colon.
+	// The field may hold several colon-separated tags. Only the first is used.
 	tag, _, _ := bytes.Cut(fields[2], []byte(":"))
 	if string(tag) == "P" {
 		e.partial = true
@@ -220,7 +221,8 @@ func seekTail(f *os.File, n int64) error {
 	return err
 }
 
-// Tail returns up to max bytes of the text of the last n lines, for a container's termination message.
+// Tail returns up to max bytes of the text of the last n lines, for a container's termination
+// message.
 func Tail(path string, n, max int64) (string, error) {
 	var b bytes.Buffer
 	err := Read(context.Background(), path, Options{Tail: &n}, &b, nil)

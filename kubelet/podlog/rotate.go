@@ -10,8 +10,9 @@ import (
 	"time"
 )
 
-// Rotate begins a new log file if the one at path is larger than maxBytes, and keeps at most keep files. reopen tells the
-// runtime to open the path anew; until then it writes on to the renamed file, and nothing is lost.
+// Rotate rotates the log at path if it is larger than maxBytes, and keeps at most keep files.
+// reopen must make the runtime reopen the path. Until then the runtime keeps writing to the renamed
+// file, so no output is lost.
 func Rotate(path string, maxBytes int64, keep int, reopen func() error) error {
 	info, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -31,7 +32,7 @@ func Rotate(path string, maxBytes int64, keep int, reopen func() error) error {
 	if err != nil {
 		return err
 	}
-	slices.Sort(files) // by time
+	slices.Sort(files) // oldest first
 	for len(files) > keep-1 {
 		if err := os.Remove(files[0]); err != nil {
 			return err

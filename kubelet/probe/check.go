@@ -1,7 +1,7 @@
-// Package probe finds out how containers are.
+// Package probe runs container probes and lifecycle hooks.
 //
-// [Check] asks once: by a command in the container, HTTP, TCP or gRPC. [Watch] asks again and again, as a container's
-// startup, liveness and readiness probes say, and reports each change.
+// [Check] runs one exec, HTTP, TCP or gRPC probe. [Watch] runs a container's startup, liveness and
+// readiness probes periodically and reports each change in the results.
 package probe
 
 import (
@@ -29,17 +29,18 @@ import (
 // Target is a running container.
 type Target struct {
 	Container *corev1.Container
-	IP        string // of its pod
+	IP        string // the pod IP
 	// Exec runs a command in the container and returns its exit code and output.
 	Exec func(ctx context.Context, command []string, timeout time.Duration) (exit int32, output []byte, err error)
 }
 
 const (
 	userAgent = "kube-probe/xebec"
-	maxBody   = 10 << 10 // of an answer, to be shown in an event
+	maxBody   = 10 << 10 // maximum bytes of probe output to include in an event
 )
 
-// Check returns nil if the container answers well within the timeout, and otherwise what it answered.
+// Check runs a probe once. It returns nil if the probe succeeds within the timeout, and otherwise
+// an error that describes the failure.
 func Check(ctx context.Context, h *corev1.ProbeHandler, t Target, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -64,7 +65,7 @@ func Check(ctx context.Context, h *corev1.ProbeHandler, t Target, timeout time.D
 	return errors.New("the probe has no action that this kubelet knows")
 }
 
-// Hook runs a lifecycle hook. The context bounds it.
+// Hook runs a lifecycle hook. Its only timeout is that of ctx.
 func Hook(ctx context.Context, h *corev1.LifecycleHandler, t Target) error {
 	switch {
 	case h.Exec != nil:
@@ -91,7 +92,8 @@ func (t Target) exec(ctx context.Context, command []string, timeout time.Duratio
 	return nil
 }
 
-// client does not verify certificates: a probe asks whether a container answers, by its address, not who it is.
+// client skips certificate verification, because a probe connects by IP address and checks the
+// container's health, not its identity.
 var client = &http.Client{
 	Transport: &http.Transport{
 		TLSClientConfig:   &tls.Config{InsecureSkipVerify: true},
@@ -99,7 +101,7 @@ var client = &http.Client{
 		Proxy:             nil,
 	},
 	CheckRedirect: func(r *http.Request, via []*http.Request) error {
-		// An answer that sends us to another host is an answer.
+		// Do not follow a redirect to another host. The redirect itself counts as the response.
 		if r.URL.Hostname() != via[0].URL.Hostname() || len(via) >= 10 {
 			return http.ErrUseLastResponse
 		}
@@ -169,7 +171,7 @@ func (t Target) grpc(ctx context.Context, action *corev1.GRPCAction) error {
 	return nil
 }
 
-// address finds the port, which may be given by the name of a container port.
+// address returns the host:port to probe, resolving a named container port.
 func (t Target) address(host string, port intstr.IntOrString) (string, error) {
 	if host == "" {
 		host = t.IP

@@ -13,14 +13,15 @@ import (
 	"github.com/xebec-io/xebec/kubelet/plan"
 )
 
-// Report receives what a watch finds out. Both functions are called from the watch's goroutines and must not block.
+// Report holds the callbacks for probe results. They are called from Watch's goroutines and must
+// not block.
 type Report struct {
-	Health  func(plan.Health)    // the new state, after each change
-	Failure func(message string) // one failed probe, for an event
+	Health  func(plan.Health)    // called with the new state after each change
+	Failure func(message string) // called for a failed probe, to record an event
 }
 
-// Watch probes one container until ctx is done. before is what is known already: a container that ran before this kubelet
-// did is not thought unready until proven otherwise.
+// Watch probes one container until ctx is done. before is the initial state, so that a container
+// that was ready before a kubelet restart stays ready until a probe shows otherwise.
 func Watch(ctx context.Context, t Target, started time.Time, before plan.Health, report Report) {
 	w := &watch{target: t, started: started, report: report, health: before}
 	c := t.Container
@@ -78,15 +79,17 @@ func (w *watch) change(f func(*plan.Health)) {
 	}
 }
 
-// firstRetry is when an eager probe asks for the second time; each later distance is twice the one before, up to the period.
+// firstRetry is the delay before an eager probe's second attempt. The delay then doubles until it
+// reaches the probe's period.
 const firstRetry = 100 * time.Millisecond
 
-// loop probes until ctx is done, the container must be restarted, or a startup probe succeeds, and lets set note each
-// result that reached its threshold.
+// loop runs a probe until ctx is done, the container must be restarted, or a startup probe
+// succeeds. It calls set for each result that reaches its threshold.
 //
-// An eager probe waits for something to begin. Upstream asks once a period, so that a server that needs half a second
-// to start is found ready after ten. Here the first attempts follow one another quickly; their failures count for nothing, so
-// thresholds mean what they say.
+// Eager probes (startup and readiness) wait for the container to come up. Upstream probes once per
+// period, so a server that starts in half a second is found ready only after ten. Here the first
+// attempts are retried quickly. Their failures are not counted, so failureThreshold keeps its
+// meaning.
 func (w *watch) loop(ctx context.Context, p *corev1.Probe, name string, eager bool, set func(h *plan.Health, ok bool)) {
 	period := seconds(p.PeriodSeconds, 10)
 	timeout := seconds(p.TimeoutSeconds, 1)
@@ -129,7 +132,8 @@ func (w *watch) loop(ctx context.Context, p *corev1.Probe, name string, eager bo
 			if failures >= need(p.FailureThreshold, 3) {
 				w.change(func(h *plan.Health) { set(h, false) })
 				if name != "Readiness" {
-					return // the container is restarted, and its successor has a watch of its own
+					// The container will be restarted, and the new instance gets its own Watch.
+					return
 				}
 			}
 		}

@@ -20,16 +20,18 @@ const (
 	newLink     = "..data_new"
 )
 
-// publish makes dir show the files, all of them at one moment, and reports whether anything changed. The layout is the one
-// that programs in containers know and watch:
+// publish atomically updates dir to contain the given files, and reports whether anything changed.
+// It uses the layout of upstream's AtomicWriter, which programs in containers watch for changes:
 //
 //	dir/KEY    -> ..data/KEY
-//	dir/..data -> ..N           the moment: this link is replaced by a rename
+//	dir/..data -> ..N           replaced atomically by a rename
 //	dir/..N/KEY                 the content
 //
-// A crash leaves at most a folder ..N that nothing points to; the next publish removes it.
+// Renaming the ..data symlink is the commit point. A crash leaves at most an unreferenced ..N
+// directory, which the next publish removes.
 //
-// All access goes through an os.Root, so no symbolic link in the volume leads a write outside of it.
+// All access goes through an os.Root, so a symlink in the volume cannot redirect a write outside
+// it.
 func publish(dir string, want Files, group *int64) (changed bool, err error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
@@ -61,8 +63,8 @@ func publish(dir string, want Files, group *int64) (changed bool, err error) {
 	return true, links(root, next, want)
 }
 
-// links creates the names that users see, and removes stale names and old content. Other entries are
-// the mount points of nested volumes: removing one would unmount it in the container.
+// links creates the user-visible symlinks, and removes stale symlinks and old data directories.
+// Other entries are mount points of nested volumes. Removing one would unmount it in the container.
 func links(root *os.Root, current string, want Files) error {
 	visible := map[string]bool{}
 	for path := range want {
@@ -117,7 +119,7 @@ func writeAll(root *os.Root, dir string, want Files, group *int64) error {
 	return nil
 }
 
-// makeDirs creates directories that everybody may read, whatever the umask.
+// makeDirs creates world-readable directories, regardless of the umask.
 func makeDirs(root *os.Root, dir string) error {
 	err := root.MkdirAll(dir, 0o755)
 	for ; err == nil && dir != "."; dir = filepath.Dir(dir) {
@@ -126,7 +128,7 @@ func makeDirs(root *os.Root, dir string) error {
 	return err
 }
 
-// mode lets the pod's group read the file.
+// mode returns the file's mode, with read access for the pod's fsGroup if it has one.
 func (f File) mode(group *int64) fs.FileMode {
 	if group != nil {
 		return f.Mode | 0o440
@@ -151,7 +153,8 @@ func same(root *os.Root, dir string, want Files, group *int64) bool {
 	return err == nil && count == len(want)
 }
 
-// holds reports whether path is a regular file with this content and mode. It never blocks on a FIFO.
+// holds reports whether path is a regular file with this content and mode. It never blocks on a
+// FIFO.
 func holds(root *os.Root, path string, data []byte, mode fs.FileMode) bool {
 	f, err := root.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {

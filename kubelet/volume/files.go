@@ -13,16 +13,16 @@ import (
 	"github.com/xebec-io/xebec/kubelet/podenv"
 )
 
-// Sources answers for the objects that volumes show.
+// Sources fetches the API objects that are projected into volumes.
 type Sources interface {
 	podenv.Sources
-	// Token returns a token for the pod's service account that is valid for a good while longer.
+	// Token returns a token for the pod's service account, refreshing it well before it expires.
 	Token(pod *corev1.Pod, t *corev1.ServiceAccountTokenProjection) (string, error)
 	// TrustBundles returns the certificates, in PEM, of each ClusterTrustBundle that is selected.
 	TrustBundles(metav1.ListOptions) ([]string, error)
 }
 
-// File is one file of a volume that shows API objects.
+// File is one file of a ConfigMap, Secret, downward API or projected volume.
 type File struct {
 	Data []byte
 	Mode fs.FileMode
@@ -33,7 +33,8 @@ type Files map[string]File
 
 const defaultMode = 0o644
 
-// files computes the content of a volume that shows API objects; false: the volume is of another kind.
+// files computes the content of a ConfigMap, Secret, downward API or projected volume. It returns
+// false for other volume types.
 func files(pod *corev1.Pod, v *corev1.VolumeSource, node corev1.ResourceList, from Sources) (Files, bool, error) {
 	p := projector{pod: pod, node: node, from: from, files: Files{}}
 	var err error
@@ -164,7 +165,8 @@ func (p *projector) downward(items []corev1.DownwardAPIVolumeFile) error {
 	return nil
 }
 
-// add refuses a path that leaves the volume. The API server does so too, but this is where files are written.
+// add adds a file, rejecting a path that escapes the volume. The API server validates this too, but
+// the check is repeated here because the kubelet writes the files.
 func (p *projector) add(path string, data []byte, m *int32) error {
 	if !filepath.IsLocal(path) || path == "." {
 		return fmt.Errorf("path %q is outside of the volume", path)

@@ -12,7 +12,8 @@ import (
 	"k8s.io/apimachinery/pkg/fields"
 )
 
-// trustBundles adds a file with the certificates of a ClusterTrustBundle, or of some of a signer's, each once.
+// trustBundles adds a file with the deduplicated certificates of the ClusterTrustBundles selected
+// by name, or by signer and labels.
 func (p *projector) trustBundles(b *corev1.ClusterTrustBundleProjection) error {
 	texts, err := p.trusted(b)
 	if err != nil {
@@ -33,7 +34,8 @@ func (p *projector) trusted(b *corev1.ClusterTrustBundleProjection) ([]string, e
 	if b.Name != nil {
 		return p.from.TrustBundles(metav1.ListOptions{FieldSelector: fields.OneTermEqualSelector("metadata.name", *b.Name).String()})
 	}
-	if b.SignerName == nil || b.LabelSelector == nil { // no selector selects nothing, an empty one all
+	// A nil label selector matches nothing, and an empty one matches everything.
+	if b.SignerName == nil || b.LabelSelector == nil {
 		return nil, nil
 	}
 	labels, err := metav1.LabelSelectorAsSelector(b.LabelSelector)

@@ -1,8 +1,9 @@
-// Package volume makes the volumes of pods: empty directories, paths of the host, and files that show ConfigMaps, Secrets,
-// fields of the pod and tokens.
+// Package volume sets up pod volumes: emptyDir, hostPath, configMap, secret, downwardAPI and
+// projected.
 //
-// A [Set] holds the volumes of one pod below one directory. Files that show API objects change all at one moment, never
-// half; secrets and tokens are kept in memory only. Everything is found again after a restart: the directory is the state.
+// A [Set] holds the volumes of one pod under one directory. Files projected from API objects are
+// updated atomically. Secrets and tokens are stored only on tmpfs. The directory is the only state,
+// so a restarted kubelet finds all volumes again.
 package volume
 
 import (
@@ -22,14 +23,14 @@ import (
 type Set struct {
 	dir string
 
-	mu     sync.Mutex // one at a time makes, refreshes or removes volumes
-	closed bool       // after Remove: a late Refresh must not bring files back
+	mu     sync.Mutex // serializes Make, Refresh and Remove
+	closed bool       // set by Remove, so that a late Refresh cannot recreate files
 }
 
-// New returns the volumes below dir. Nothing is touched.
+// New returns the Set of volumes under dir. It does not access the file system.
 func New(dir string) *Set { return &Set{dir: dir} }
 
-// Make makes every volume of the pod, and brings those that exist up to date.
+// Make sets up all volumes of the pod and updates those that already exist.
 func (s *Set) Make(pod *corev1.Pod, node corev1.ResourceList, from Sources) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -45,7 +46,7 @@ func (s *Set) Make(pod *corev1.Pod, node corev1.ResourceList, from Sources) erro
 	return nil
 }
 
-// Refresh brings files that show API objects up to date.
+// Refresh updates the files that are projected from API objects.
 func (s *Set) Refresh(pod *corev1.Pod, node corev1.ResourceList, from Sources) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -57,7 +58,7 @@ func (s *Set) Refresh(pod *corev1.Pod, node corev1.ResourceList, from Sources) e
 		v := &pod.Spec.Volumes[i]
 		dir := filepath.Join(s.dir, v.Name)
 		if _, err := os.Lstat(filepath.Join(dir, currentLink)); err != nil {
-			continue // Make has not got this far. Without its tmpfs, a secret would go to disk.
+			continue // Make has not set it up yet. Without its tmpfs, a secret would go to disk.
 		}
 		want, shows, err := files(pod, &v.VolumeSource, node, from)
 		if err == nil && shows {
@@ -70,7 +71,7 @@ func (s *Set) Refresh(pod *corev1.Pod, node corev1.ResourceList, from Sources) e
 	return errors.Join(errs...)
 }
 
-// Remove unmounts and deletes everything. Containers must have ended.
+// Remove unmounts and deletes all volumes. The pod's containers must have exited.
 func (s *Set) Remove() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -120,7 +121,7 @@ func group(pod *corev1.Pod) *int64 {
 	return pod.Spec.SecurityContext.FSGroup
 }
 
-// makeDir makes a directory, on disk or in memory, that belongs to the pod's group.
+// makeDir creates a directory, on disk or as a tmpfs, that is owned by the pod's fsGroup if set.
 func makeDir(dir string, memory bool, limit int64, mode fs.FileMode, group *int64) error {
 	if err := os.MkdirAll(dir, 0o750); err != nil {
 		return err

@@ -20,8 +20,8 @@ type Keyring struct{ entries []entry }
 
 type entry struct {
 	scope *url.URL
-	// auth has no ServerAddress: containerd drops the credentials unless that is a URL of the very
-	// host that it contacts.
+	// auth has no ServerAddress, because containerd ignores the credentials unless that field is a
+	// URL of exactly the host it contacts.
 	auth *cri.AuthConfig
 }
 
@@ -77,7 +77,7 @@ func (k *Keyring) matching(repository *url.URL) (found []*cri.AuthConfig) {
 		return strings.Compare(b.scope.Host+b.scope.Path, a.scope.Host+a.scope.Path)
 	})
 	for _, e := range k.entries {
-		// With slashes for dots, a wildcard matches within one label of the host name.
+		// Replacing dots with slashes makes a wildcard match within one label of the host name.
 		host, _ := path.Match(strings.ReplaceAll(e.scope.Hostname(), ".", "/"), strings.ReplaceAll(repository.Hostname(), ".", "/"))
 		if host && e.scope.Port() == repository.Port() && strings.HasPrefix(repository.Path, e.scope.Path) {
 			found = append(found, e.auth)
