@@ -1,5 +1,6 @@
-// Package proxy makes Services and the host ports of pods work on a node: it watches them, lets package rules decide where
-// connections go, and a [Backend] carry that out in the kernel. No traffic passes through this process, and none stops when it does.
+// Package proxy implements Services and pod host ports on a node, like kube-proxy. It watches the
+// API, computes the forwarding table with package rules, and has a [Backend] program it into the
+// kernel. No traffic passes through this process, so traffic keeps flowing when it stops.
 package proxy
 
 import (
@@ -25,18 +26,20 @@ import (
 )
 
 const (
-	// gather is how long a change waits for others: a rollout changes many slices in a moment.
+	// gather is the delay for batching changes, since a rollout updates many EndpointSlices at
+	// once.
 	gather = 50 * time.Millisecond
-	// firstRetry and lastRetry bound the pause after the kernel refused a change.
+	// firstRetry and lastRetry bound the back-off after a failed sync.
 	firstRetry = time.Second
 	lastRetry  = time.Minute
-	// checkInterval is how long flushed rules go unnoticed.
+	// checkInterval is how often the proxy checks whether its rules were flushed.
 	checkInterval = 2 * time.Second
-	// stuckAfter is how long the kernel may take to accept a table.
+	// stuckAfter is how long Apply may take before the proxy is reported as stuck.
 	stuckAfter = 5 * time.Minute
 )
 
-// Backend carries a table out. After an error it may have kept the old rules or written the new ones; Apply is called again.
+// Backend programs a table into the kernel. After an error, either the old or the new rules may be
+// in effect, and Apply is retried.
 type Backend interface {
 	Apply(rules.Table) error
 }
@@ -48,8 +51,10 @@ type checker interface {
 
 // Config is what a Proxy needs.
 type Config struct {
-	Client   kubernetes.Interface
-	AsNode   kubernetes.Interface // reads the pods of this node: a right to those of all must not be on every node
+	Client kubernetes.Interface
+	// AsNode has the node's own credentials and is used to watch the pods on this node, so that
+	// nodes do not need permission to read all pods.
+	AsNode   kubernetes.Interface
 	NodeName string
 	Backend  Backend
 
@@ -57,7 +62,7 @@ type Config struct {
 	Registerer prometheus.Registerer
 }
 
-// Run keeps the backend at what the API says until ctx ends.
+// Run keeps the backend in sync with the API until ctx is done.
 func Run(ctx context.Context, c Config) error {
 	if c.Client == nil || c.AsNode == nil || c.NodeName == "" || c.Backend == nil {
 		return errors.New("proxy: Client, AsNode, NodeName and Backend are required")
@@ -77,7 +82,7 @@ func Run(ctx context.Context, c Config) error {
 	notify := func() {
 		select {
 		case changed <- struct{}{}:
-		default: // one is waiting already, and will see this change too
+		default: // A sync is already pending and will include this change.
 		}
 	}
 	handler := cache.ResourceEventHandlerFuncs{
@@ -88,14 +93,14 @@ func Run(ctx context.Context, c Config) error {
 			return fmt.Errorf("proxy: %w", err)
 		}
 	}
-	// Most pods ask for no port of the node, and their many changes are no news here.
+	// Most pods have no host port, so their frequent updates need not trigger a sync.
 	_, err := pods.Informer().AddEventHandler(cache.FilteringResourceEventHandler{FilterFunc: usesHostPort, Handler: handler})
 	if err != nil {
 		return fmt.Errorf("proxy: %w", err)
 	}
 	defer informer.Start(ctx, factory)()
 	defer informer.Start(ctx, onNode)()
-	// Rules from half of the objects would cut connections that the other half needs.
+	// Wait for the caches to sync. Rules built from partial data would break existing connections.
 	if !cache.WaitForCacheSync(ctx.Done(), services.Informer().HasSynced, slices.Informer().HasSynced, pods.Informer().HasSynced) {
 		return nil
 	}
@@ -143,7 +148,7 @@ func Run(ctx context.Context, c Config) error {
 	}
 }
 
-// ours leaves out the Services that ask for another proxy.
+// ours filters out the Services that the service-proxy-name label assigns to another proxy.
 func ours(list []*corev1.Service) []*corev1.Service {
 	var kept []*corev1.Service
 	for _, s := range list {

@@ -10,19 +10,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Registers hold 4 bytes each; a key of several parts lies in neighbouring ones.
+// Each nftables register holds 4 bytes. A concatenated key occupies consecutive registers.
 const (
-	keyRegister  = unix.NFT_REG32_00 // 4 of them: a key
-	dataRegister = unix.NFT_REG32_04 // 2 of them: an endpoint's address and port
+	keyRegister  = unix.NFT_REG32_00 // 4 registers: the lookup key
+	dataRegister = unix.NFT_REG32_04 // 2 registers: an endpoint's address and port
 	workRegister = unix.NFT_REG32_08
 )
 
-// Limits of the maps that grow by traffic or by Services.
+// maxClients limits the size of the session affinity map, which grows with traffic.
 const maxClients = 1 << 18
 
-// choice is a way to choose an endpoint; each has a chain, shared by all frontends that want it.
+// choice identifies a load-balancing chain. All frontends with the same choice share one chain.
 type choice struct {
-	count    int // of endpoints
+	count    int // number of endpoints
 	nodePort bool
 	affinity time.Duration
 }
@@ -38,12 +38,12 @@ func (c choice) chain() string {
 	return fmt.Sprintf("%s-%d", name, c.count)
 }
 
-// addSets stages the maps. Their keys are padded to whole registers.
+// addSets adds the sets and maps to the transaction. Their keys are padded to whole registers.
 func (k *Kernel) addSets() {
 	concat := func(types ...nftables.SetDatatype) nftables.SetDatatype {
 		t, err := nftables.ConcatSetType(types...)
 		if err != nil {
-			panic(err) // more types than fit: our own mistake
+			panic(err) // Too many types in one key is a programming error.
 		}
 		return t
 	}
@@ -60,12 +60,12 @@ func (k *Kernel) addSets() {
 	k.hairpin = &nftables.Set{Table: k.table, Name: "hairpin", KeyType: concat(address, address)}
 	for _, s := range []*nftables.Set{k.services, k.endpoints, k.affinity, k.masquerade, k.hairpin} {
 		if err := k.conn.AddSet(s, nil); err != nil {
-			panic(err) // a set that contradicts itself: our own mistake
+			panic(err) // An inconsistent set definition is a programming error.
 		}
 	}
 }
 
-// addBaseChains stages the rules that never change.
+// addBaseChains adds the static chains and rules to the transaction.
 func (k *Kernel) addBaseChains() {
 	dispatch := k.conn.AddChain(&nftables.Chain{Table: k.table, Name: "dispatch"})
 	for _, h := range []struct {
@@ -76,7 +76,8 @@ func (k *Kernel) addBaseChains() {
 		k.rule(c, []expr.Any{&expr.Verdict{Kind: expr.VerdictJump, Chain: dispatch.Name}})
 	}
 
-	// First by the address that the packet is sent to, then, if that is this node's own, by the port alone. Loopback is left out: what comes from 127.0.0.1 can't leave the host.
+	// Match on the destination address first. Then, if the address is local, match node ports by
+	// port alone. Loopback is excluded, because packets from 127.0.0.1 cannot leave the host.
 	local := []expr.Any{
 		&expr.Fib{Register: workRegister, FlagDADDR: true, ResultADDRTYPE: true},
 		&expr.Cmp{Op: expr.CmpOpEq, Register: workRegister, Data: binaryutil.NativeEndian.PutUint32(unix.RTN_LOCAL)},
@@ -114,10 +115,12 @@ func (k *Kernel) addBaseChains() {
 		&expr.Cmp{Op: expr.CmpOpNeq, Register: workRegister, Data: make([]byte, 4)},
 		&expr.Masq{},
 	})
-	// A pod that reaches itself by a Service must see the answer come from that Service, so the answer has to pass here too.
+	// Masquerade hairpin traffic. When a pod reaches itself through a Service, the reply must pass
+	// through the node's NAT so that it appears to come from the Service.
 	k.rule(post, []expr.Any{source(keyRegister), destination(keyRegister + 1), lookup(k.hairpin, 0), &expr.Masq{}})
 
-	// Whoever gets here with an address of a Service found no endpoint behind it.
+	// Reject packets that are still addressed to the Service CIDR after DNAT: they have no
+	// endpoint.
 	network := k.serviceRange.Addr().As4()
 	for _, h := range []struct {
 		name string
@@ -138,7 +141,7 @@ func (k *Kernel) addBaseChains() {
 
 const icmpPortUnreachable = 3
 
-// addChain stages the chain that carries out a choice.
+// addChain adds the load-balancing chain for a choice to the transaction.
 func (k *Kernel) addChain(c choice) {
 	chain := k.conn.AddChain(&nftables.Chain{Table: k.table, Name: c.chain()})
 	k.chains[c] = true
@@ -151,7 +154,8 @@ func (k *Kernel) addChain(c choice) {
 		k.rule(chain, choose, forward)
 		return
 	}
-	// A client that is known goes where it was. Either way it is known from now on for the time of the affinity.
+	// Session affinity: a known client goes to its previous endpoint, and a new one gets a random
+	// endpoint. Both rules restart the client's affinity timeout.
 	client := append([]expr.Any{source(keyRegister)}, frontendAt(keyRegister+1, c.nodePort)...)
 	remember := []expr.Any{&expr.Dynset{
 		SrcRegKey: keyRegister, SrcRegData: dataRegister, SetName: k.affinity.Name, SetID: k.affinity.ID,
@@ -178,7 +182,8 @@ func destination(register uint32) expr.Any {
 	return &expr.Payload{DestRegister: register, Base: expr.PayloadBaseNetworkHeader, Offset: 16, Len: 4}
 }
 
-// frontendExpr loads the frontend that a packet is for into the key registers.
+// frontendExpr loads the packet's destination address, protocol and port into the key registers.
+// For a node port, the address is 0.0.0.0.
 func frontendExpr(nodePort bool) []expr.Any { return frontendAt(keyRegister, nodePort) }
 
 func frontendAt(register uint32, nodePort bool) []expr.Any {
@@ -193,7 +198,8 @@ func frontendAt(register uint32, nodePort bool) []expr.Any {
 	}
 }
 
-// lookup goes on only if the set has the key; of a map it loads the value into data, unless that is 0.
+// lookup matches if the set contains the key. For a map, it also loads the value into the register
+// data, unless data is 0.
 func lookup(s *nftables.Set, data uint32) expr.Any {
 	return &expr.Lookup{SourceRegister: keyRegister, SetName: s.Name, SetID: s.ID, DestRegister: data, IsDestRegSet: data != 0}
 }

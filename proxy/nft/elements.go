@@ -13,23 +13,23 @@ import (
 	"github.com/xebec-io/xebec/proxy/rules"
 )
 
-// protocols are the numbers that IP headers have for them.
+// protocols maps Service protocols to IP protocol numbers.
 var protocols = map[corev1.Protocol]byte{corev1.ProtocolTCP: unix.IPPROTO_TCP, corev1.ProtocolUDP: unix.IPPROTO_UDP, corev1.ProtocolSCTP: unix.IPPROTO_SCTP}
 
-// frontendKey is address . protocol . port, each in a register of 4 bytes.
+// frontendKey encodes the concatenation "address . protocol . port", with 4 bytes for each part.
 func frontendKey(f rules.Frontend) []byte {
 	address := f.Address.As4()
 	key := append(address[:], protocols[f.Protocol], 0, 0, 0)
 	return append(binary.BigEndian.AppendUint16(key, f.Port), 0, 0)
 }
 
-// endpointValue is address . port.
+// endpointValue encodes the concatenation "address . port".
 func endpointValue(a netip.AddrPort) []byte {
 	address := a.Addr().As4()
 	return append(binary.BigEndian.AppendUint16(address[:], a.Port()), 0, 0)
 }
 
-// endpointElements number a frontend's endpoints.
+// endpointElements returns a frontend's entries in the endpoints map, keyed by frontend and index.
 func endpointElements(f rules.Frontend, list []netip.AddrPort) []nftables.SetElement {
 	elements := make([]nftables.SetElement, len(list))
 	for i, a := range list {
@@ -47,7 +47,7 @@ func hairpinElement(a netip.Addr) nftables.SetElement {
 	return nftables.SetElement{Key: append(b[:], b[:]...)}
 }
 
-// parseAffinity reads which frontend a client uses, and which endpoint it was given.
+// parseAffinity decodes the frontend and the assigned endpoint from a session affinity entry.
 func parseAffinity(e nftables.SetElement) (rules.Frontend, netip.AddrPort, bool) {
 	if len(e.Key) < 16 || len(e.Val) < 6 {
 		return rules.Frontend{}, netip.AddrPort{}, false
@@ -65,7 +65,7 @@ func equal(a, b rules.Target) bool {
 	return a.Affinity == b.Affinity && a.Masquerade == b.Masquerade && slices.Equal(a.Endpoints, b.Endpoints)
 }
 
-// addresses are those of all endpoints.
+// addresses returns the IP addresses of all endpoints in the table.
 func addresses(t rules.Table) map[netip.Addr]bool {
 	all := map[netip.Addr]bool{}
 	for _, target := range t {
@@ -76,7 +76,7 @@ func addresses(t rules.Table) map[netip.Addr]bool {
 	return all
 }
 
-// missing returns what a has and b has not.
+// missing returns the elements of a that are not in b.
 func missing(a, b []netip.AddrPort) []netip.AddrPort {
 	var list []netip.AddrPort
 	for _, e := range a {

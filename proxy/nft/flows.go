@@ -11,15 +11,16 @@ import (
 	"github.com/xebec-io/xebec/proxy/rules"
 )
 
-// flows matches what the kernel remembers of UDP clients whose endpoint is gone. Unlike a TCP connection such a flow does not break: as long as the client sends, it would lead
-// into the void.
+// flows matches stale conntrack entries: UDP flows to endpoints that were removed. Unlike a TCP
+// connection, such a flow is never reset, so it would blackhole traffic for as long as the client
+// keeps sending.
 type flows map[flow]bool
 
 type flow struct {
 	frontend, endpoint netip.AddrPort
 }
 
-// forgetFlows makes the kernel forget them.
+// forgetFlows deletes the conntrack entries of UDP flows to endpoints that are not in next.
 func forgetFlows(old, next rules.Table) error {
 	gone := flows{}
 	for f, t := range old {

@@ -1,14 +1,16 @@
-// Package nft carries a rules.Table out in the kernel, by nftables over netlink.
+// Package nft programs a rules.Table into the kernel, using nftables over netlink.
 //
-// The rules themselves are few and almost never change; Services live in maps that they look into. A frontend is one element of the
-// map "services", which leads to a chain that knows how to choose among N endpoints, and N elements of the map "endpoints". So a change
-// of a Service writes only that Service's elements, whatever the number of others, and each write is one transaction: the kernel shows all of it or nothing.
+// There are only a few rules, and they rarely change. They look Services up in maps. A frontend has
+// one element in the map "services", which selects a chain that picks one of N endpoints, and N
+// elements in the map "endpoints". Changing a Service therefore writes only that Service's
+// elements, regardless of how many Services exist. Each write is one atomic transaction.
 //
 //	map services  { 10.96.0.1 . tcp . 443 : goto pick-3 ; 0.0.0.0 . tcp . 30080 : goto pick-node-3 }
 //	map endpoints { 10.96.0.1 . tcp . 443 . 0 : 10.213.0.11 . 6443 ; ... . 1 : ... ; ... . 2 : ... }
 //	chain pick-3  { dnat to the element of endpoints for (daddr . protocol . dport . random mod 3) }
 //
-// What is still addressed to the service range after that has no endpoint, and is refused.
+// Packets that are still addressed to the Service CIDR after DNAT have no endpoint and are
+// rejected.
 package nft
 
 import (
@@ -31,13 +33,14 @@ const (
 	affinityMap = "affinity"
 )
 
-// masqueradeMark is the bit of a packet's mark that asks for masquerading, the one that Kubernetes uses.
+// masqueradeMark is the packet mark bit that requests masquerading. Kubernetes uses the same bit.
 const masqueradeMark = 0x4000
 
-// maxTransaction is room for about 100 000 Services.
+// maxTransaction is the netlink send buffer size in bytes, enough for about 100,000 Services.
 const maxTransaction = 64 << 20
 
-// Kernel is the nftables table of one network namespace. One goroutine uses it.
+// Kernel is the nftables proxy backend for one network namespace. It is not safe for concurrent
+// use.
 type Kernel struct {
 	conn         *nftables.Conn
 	watch        *nftwatch.Table
@@ -45,20 +48,20 @@ type Kernel struct {
 
 	table      *nftables.Table
 	services   *nftables.Set // frontend -> chain
-	endpoints  *nftables.Set // frontend . number -> endpoint
+	endpoints  *nftables.Set // frontend . index -> endpoint
 	affinity   *nftables.Set // client . frontend -> endpoint, with a timeout
-	masquerade *nftables.Set // frontends whose clients are hidden
-	hairpin    *nftables.Set // endpoint . endpoint: a pod that reaches itself
+	masquerade *nftables.Set // frontends whose traffic is masqueraded
+	hairpin    *nftables.Set // endpoint . endpoint, to match hairpin traffic
 	chains     map[choice]bool
 	ruleCount  int
 
-	now rules.Table // what the kernel has; nil: unknown, so the next Apply replaces the table
+	now rules.Table // last applied table; if nil, the next Apply does a full sync
 }
 
 // Open connects to the kernel in the current network namespace and changes nothing. The rules of an
 // earlier process keep serving until the first Apply replaces them in one transaction.
 func Open(serviceRange netip.Prefix) (*Kernel, error) {
-	// A transaction is sent as a whole, so it has to fit into the socket's buffer.
+	// A transaction is sent in one write, so it must fit in the socket's send buffer.
 	conn, err := nftables.New(nftables.AsLasting(), nftables.WithSockOptions(func(c *netlink.Conn) error { return c.SetWriteBuffer(maxTransaction) }))
 	if err != nil {
 		return nil, fmt.Errorf("nftables: %w", err)
@@ -71,11 +74,12 @@ func Open(serviceRange netip.Prefix) (*Kernel, error) {
 	return &Kernel{conn: conn, watch: watch, serviceRange: serviceRange.Masked(), table: table}, nil
 }
 
-// Close lets go of the kernel; the table stays, so that connections keep working while the proxy is replaced.
+// Close closes the netlink connections. The rules stay in place, so that Services keep working
+// while the proxy restarts.
 func (k *Kernel) Close() error { return errors.Join(k.conn.CloseLasting(), k.watch.Close()) }
 
 // Intact reports whether the rules are as the last Apply left them. If another program has flushed
-// them, the next Apply writes everything anew.
+// them, the next Apply does a full sync.
 func (k *Kernel) Intact() bool {
 	if k.now != nil && !k.watch.Intact() {
 		k.now = nil
@@ -86,29 +90,31 @@ func (k *Kernel) Intact() bool {
 // Remove deletes the table, if there is one.
 func (k *Kernel) Remove() error {
 	k.now = nil
-	k.conn.AddTable(k.table) // so that there is one to delete
+	k.conn.AddTable(k.table) // Deleting a missing table would fail the transaction.
 	k.conn.DelTable(k.table)
 	return k.conn.Flush()
 }
 
-// reset stages a new, empty table in place of any old one.
+// reset adds operations to the transaction that replace any existing table with an empty one.
 func (k *Kernel) reset() {
 	k.now, k.chains, k.ruleCount = rules.Table{}, map[choice]bool{}, 0
-	k.conn.AddTable(k.table) // so that there is one to delete
+	k.conn.AddTable(k.table) // Deleting a missing table would fail the transaction.
 	k.conn.DelTable(k.table)
 	k.conn.AddTable(k.table)
 	k.addSets()
 	k.addBaseChains()
 }
 
-// Apply makes the kernel do what the table says. It writes the difference to what it wrote before; after an error nothing of it took effect, and the next call writes everything anew.
+// Apply programs next into the kernel, writing only the difference from the previous table. If the
+// transaction fails, none of it takes effect and the next call does a full sync. Apply can also
+// fail after the rules are in place, while removing stale affinity and conntrack entries.
 func (k *Kernel) Apply(next rules.Table) error {
 	if !k.Intact() {
 		clients := k.stickyClients(next)
 		k.reset()
 		for chunk := range slices.Chunk(clients, maxElements) {
 			if err := k.conn.SetAddElements(k.affinity, chunk); err != nil {
-				panic(err) // only an anonymous set is rejected here: our own mistake
+				panic(err) // Only an anonymous set is rejected here: a programming error.
 			}
 		}
 	}
@@ -137,12 +143,13 @@ func (k *Kernel) Apply(next rules.Table) error {
 	return errors.Join(k.forgetClients(old, next), forgetFlows(old, next))
 }
 
-// difference holds the elements that come or go, for each map.
+// difference holds the elements to add to or delete from each map.
 type difference struct {
 	services, endpoints, masquerade, hairpin []nftables.SetElement
 }
 
-// add notes a frontend's elements. One without endpoints has none: whoever asks for it is refused by what comes after.
+// add records a frontend's elements. A frontend without endpoints has none, so its traffic is not
+// translated and, within the Service CIDR, reaches the reject rule.
 func (d *difference) add(f rules.Frontend, t rules.Target) {
 	if len(t.Endpoints) == 0 {
 		return
@@ -154,10 +161,11 @@ func (d *difference) add(f rules.Frontend, t rules.Target) {
 	}
 }
 
-// maxElements in one netlink message, whose attributes are limited to 64 KiB.
+// maxElements is the number of elements per netlink message, whose attributes are limited to 64
+// KiB.
 const maxElements = 400
 
-// stage puts a difference into the transaction, in few messages.
+// stage adds a difference to the transaction, batching its elements into few messages.
 func (k *Kernel) stage(d difference, do func(*nftables.Set, []nftables.SetElement) error) {
 	for _, part := range []struct {
 		set  *nftables.Set
@@ -165,7 +173,7 @@ func (k *Kernel) stage(d difference, do func(*nftables.Set, []nftables.SetElemen
 	}{{k.services, d.services}, {k.endpoints, d.endpoints}, {k.masquerade, d.masquerade}, {k.hairpin, d.hairpin}} {
 		for chunk := range slices.Chunk(part.list, maxElements) {
 			if err := do(part.set, chunk); err != nil {
-				panic(err) // only an element that does not fit its set is refused here: our own mistake
+				panic(err) // An element that does not fit its set is a programming error.
 			}
 		}
 	}
@@ -181,7 +189,8 @@ func (k *Kernel) needChain(f rules.Frontend, t rules.Target) {
 	}
 }
 
-// hairpins returns how the set of all endpoints changes, each paired with itself.
+// hairpins returns the elements to delete from and add to the hairpin set, which pairs each
+// endpoint address with itself.
 func hairpins(old, next rules.Table) (gone, come []nftables.SetElement) {
 	before, after := addresses(old), addresses(next)
 	for a := range before {
@@ -197,11 +206,12 @@ func hairpins(old, next rules.Table) (gone, come []nftables.SetElement) {
 	return gone, come
 }
 
-// stickyClients reads the session affinities of the table in the kernel that remain valid under next.
+// stickyClients reads the session affinities of the table in the kernel that remain valid under
+// next.
 func (k *Kernel) stickyClients(next rules.Table) []nftables.SetElement {
 	elements, err := k.conn.GetSetElements(&nftables.Set{Table: k.table, Name: affinityMap})
 	if err != nil {
-		return nil // There is no table yet. At worst, clients are balanced anew.
+		return nil // There is no table yet. At worst, clients lose their session affinity.
 	}
 	var kept []nftables.SetElement
 	for _, e := range elements {
@@ -214,7 +224,7 @@ func (k *Kernel) stickyClients(next rules.Table) []nftables.SetElement {
 	return kept
 }
 
-// forgetClients lets clients choose anew whose endpoint is gone.
+// forgetClients deletes the session affinity entries that point to removed endpoints.
 func (k *Kernel) forgetClients(old, next rules.Table) error {
 	lost := false
 	for f, t := range old {
@@ -223,7 +233,7 @@ func (k *Kernel) forgetClients(old, next rules.Table) error {
 	if !lost {
 		return nil
 	}
-	// A client may time out between reading and deleting, which spoils the transaction: then once more.
+	// An entry may expire between the read and the delete, which fails the transaction, so retry.
 	var err error
 	for range 5 {
 		var elements []nftables.SetElement

@@ -7,10 +7,11 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// UsesHostPort tells whether a pod asks for a port of its node. Pods on the node's own network listen there themselves.
+// UsesHostPort reports whether a pod needs host port forwarding. A hostNetwork pod does not,
+// because it listens on the node's ports directly.
 func UsesHostPort(pod *corev1.Pod) bool { return !pod.Spec.HostNetwork && len(hostPorts(pod)) > 0 }
 
-// AddHostPorts makes a frontend of each port of the node that one of its pods asks for.
+// AddHostPorts adds a frontend for each host port of the pods on the node.
 func (t Table) AddHostPorts(node string, pods []*corev1.Pod) {
 	for _, pod := range pods {
 		address, err := netip.ParseAddr(pod.Status.PodIP)

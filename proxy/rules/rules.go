@@ -1,6 +1,7 @@
-// Package rules says where the traffic of Services goes: [Build] turns Services and EndpointSlices into a [Table], a plain value in which every
-// address that clients may use ([Frontend]) has its list of pods. It decides traffic policies, readiness and draining; a kernel backend only has
-// to carry the table out. Pure: no clock, no I/O.
+// Package rules computes where Service traffic goes. [Build] turns Services and EndpointSlices into
+// a [Table], which maps each address that clients connect to ([Frontend]) to its endpoints. The
+// package applies traffic policies, readiness and the handling of terminating endpoints, so a
+// kernel backend only has to program the table. It is pure: it uses no clock and does no I/O.
 package rules
 
 import (
@@ -13,7 +14,8 @@ import (
 	discoveryv1 "k8s.io/api/discovery/v1"
 )
 
-// Frontend is where clients connect to. A node port has the address 0.0.0.0: any address of the node.
+// Frontend is an address, port and protocol that clients connect to. A node port has the address
+// 0.0.0.0, which stands for any address of the node.
 type Frontend struct {
 	Address  netip.Addr
 	Port     uint16
@@ -22,19 +24,22 @@ type Frontend struct {
 
 // Target is where a Frontend's connections go.
 type Target struct {
-	// Endpoints are ordered and without repetition. A frontend without any refuses connections; one of them is chosen at random for each.
+	// Endpoints is sorted and has no duplicates. Each connection goes to a random endpoint. A
+	// frontend without endpoints rejects connections.
 	Endpoints []netip.AddrPort
-	// Affinity, when not 0, keeps a client at one endpoint until it has been away for that long.
+	// Affinity is the ClientIP session affinity timeout: a client keeps its endpoint until it has
+	// made no new connection for this long. Zero disables affinity.
 	Affinity time.Duration
-	// Masquerade hides the client's address from the pod, so that answers come back the same way. Traffic that enters the cluster at this node and may
-	// leave it for another one needs that.
+	// Masquerade enables source NAT, so that replies return through this node. External traffic
+	// needs it if it may be forwarded to a pod on another node.
 	Masquerade bool
 }
 
-// Table is all that a node has to know. Every address in it is IPv4.
+// Table is the complete forwarding table of a node. All addresses in it are IPv4.
 type Table map[Frontend]Target
 
-// Build makes the table of a node. Of a Service's slices all must be given, of those that belong to none, any.
+// Build computes the table for a node. slices must include all EndpointSlices of the given
+// Services. Any other slices are ignored.
 func Build(node string, services []*corev1.Service, slices []*discoveryv1.EndpointSlice) Table {
 	byService := map[key][]*discoveryv1.EndpointSlice{}
 	for _, s := range slices {
@@ -56,7 +61,7 @@ func Build(node string, services []*corev1.Service, slices []*discoveryv1.Endpoi
 
 type key struct{ namespace, name string }
 
-// add makes the frontends of one port of a service.
+// add adds the frontends for one port of a Service.
 func (t Table) add(s *corev1.Service, port *corev1.ServicePort, list []endpoint) {
 	protocol := cmp.Or(port.Protocol, corev1.ProtocolTCP)
 	var affinity time.Duration
@@ -83,7 +88,7 @@ func (t Table) add(s *corev1.Service, port *corev1.ServicePort, list []endpoint)
 	}
 }
 
-// put adds a frontend for each IPv4 address among list and one.
+// put adds a frontend for each IPv4 address in list, and for one if it is an IPv4 address.
 func (t Table) put(list []string, one string, port uint16, protocol corev1.Protocol, target Target) {
 	for _, text := range append(slices.Clone(list), one) {
 		if a, err := netip.ParseAddr(text); err == nil && a.Is4() {
@@ -92,12 +97,12 @@ func (t Table) put(list []string, one string, port uint16, protocol corev1.Proto
 	}
 }
 
-// endpoint is a pod's port, with what the policies ask about it.
+// endpoint is a pod's address and port, with the properties that endpoint selection depends on.
 type endpoint struct {
 	address  netip.AddrPort
 	local    bool
 	ready    bool
-	draining bool // terminating, and still able to answer
+	draining bool // terminating but still serving
 }
 
 func endpoints(node, port string, list []*discoveryv1.EndpointSlice) []endpoint {
@@ -125,7 +130,8 @@ func endpoints(node, port string, list []*discoveryv1.EndpointSlice) []endpoint 
 				ready:    c.Ready == nil || *c.Ready,
 				draining: c.Terminating != nil && *c.Terminating && (c.Serving == nil || *c.Serving),
 			}
-			// While an endpoint moves between slices it may stand in both; the better news is the newer.
+			// An endpoint that is moving between slices may appear in both. Treat it as ready if
+			// either copy is ready.
 			if at, twice := seen[next.address]; twice {
 				found[at].ready = found[at].ready || next.ready
 				continue
@@ -138,7 +144,8 @@ func endpoints(node, port string, list []*discoveryv1.EndpointSlice) []endpoint 
 	return found
 }
 
-// choose returns the endpoints that are ready or, if there are none, those that drain: a rollout that replaces every pod at once then loses no connection.
+// choose returns the ready endpoints, or the terminating but serving ones if none is ready. This
+// avoids dropping connections during a rollout that replaces all pods at once.
 func choose(list []endpoint, localOnly bool) []netip.AddrPort {
 	for _, usable := range []func(endpoint) bool{
 		func(e endpoint) bool { return e.ready },
