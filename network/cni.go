@@ -9,10 +9,11 @@ import (
 	"path/filepath"
 )
 
-// podLink is the bridge that a node's pods are on.
+// podLink is the name of the bridge that a node's pods are attached to.
 const podLink = "xebec-pods"
 
-// configuration is a CNI configuration list (https://www.cni.dev/docs/spec/), with the fields of the plugins bridge and host-local.
+// configuration is a CNI configuration list (https://www.cni.dev/docs/spec/), with the fields that
+// the bridge and host-local plugins need.
 type configuration struct {
 	CNIVersion string   `json:"cniVersion"`
 	Name       string   `json:"name"`
@@ -20,10 +21,11 @@ type configuration struct {
 }
 
 type plugin struct {
-	Type        string     `json:"type"`
-	Bridge      string     `json:"bridge,omitempty"`
-	IsGateway   bool       `json:"isGateway,omitempty"`
-	HairpinMode bool       `json:"hairpinMode,omitempty"` // lets a pod reach itself through a Service
+	Type      string `json:"type"`
+	Bridge    string `json:"bridge,omitempty"`
+	IsGateway bool   `json:"isGateway,omitempty"`
+	// HairpinMode lets a pod reach itself through a Service.
+	HairpinMode bool       `json:"hairpinMode,omitempty"`
 	IPAM        *addresses `json:"ipam,omitempty"`
 }
 
@@ -38,8 +40,9 @@ type subnet struct {
 	Subnet netip.Prefix `json:"subnet"`
 }
 
-// podNetwork describes how pods get their links and addresses. State is where the addresses in use are kept. Pods' ports on the node are left to the
-// proxy: the plugin portmap runs iptables or nft, which a host need not have.
+// podNetwork returns the CNI configuration for the given pod CIDRs. state is the directory for IPAM
+// allocations. Host ports are left to the proxy, because the portmap plugin runs iptables or nft,
+// which may not be installed.
 func podNetwork(pods []netip.Prefix, state string) configuration {
 	ranges := make([][]subnet, len(pods))
 	for i, p := range pods {
@@ -56,7 +59,8 @@ func podNetwork(pods []netip.Prefix, state string) configuration {
 	}
 }
 
-// WriteCNI writes the configuration from which the container runtime makes pods' networks into confDir. Pods that run keep what they have.
+// WriteCNI writes the CNI configuration for the container runtime to confDir. Running pods are not
+// affected.
 func WriteCNI(confDir, stateDir string, pods []netip.Prefix) error {
 	if len(pods) == 0 {
 		return errors.New("the node has no range of pod addresses")
@@ -68,7 +72,7 @@ func WriteCNI(confDir, stateDir string, pods []netip.Prefix) error {
 	if err := os.MkdirAll(confDir, 0o755); err != nil {
 		return err
 	}
-	// The runtime reads the folder whenever it changes, so the file must appear whole.
+	// The runtime reloads the directory on every change, so the file must be written atomically.
 	path := filepath.Join(confDir, "10-xebec.conflist")
 	if err := os.WriteFile(path+".tmp", content, 0o644); err != nil {
 		return fmt.Errorf("write CNI configuration: %w", err)

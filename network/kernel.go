@@ -17,7 +17,7 @@ import (
 	"github.com/xebec-io/xebec/internal/kmod"
 )
 
-// routeProtocol marks the routes that are ours, so that we find them again and touch no others.
+// routeProtocol tags the routes that this package creates, so that it never modifies other routes.
 const routeProtocol netlink.RouteProtocol = 0x58
 
 const tableName = "xebec-network"
@@ -45,8 +45,9 @@ func enable(sysctl string) error {
 	return os.WriteFile(sysctl, []byte("1"), 0)
 }
 
-// routeServices leads the node's own connections to Services out by its main link. They never get there: the proxy redirects them, or refuses them. But without any route the
-// kernel would give up before it asks the proxy.
+// routeServices adds a route for the Service CIDR through the node's primary interface. Packets
+// never take this route, because the proxy's rules redirect or reject them. Without any route,
+// however, the kernel would fail the node's own connections before they reach those rules.
 func routeServices(c Config) error {
 	filter := &netlink.Route{Dst: ipNet(c.ServiceRange), Src: c.Address.AsSlice()}
 	if have, err := netlink.RouteListFiltered(netlink.FAMILY_V4, filter, netlink.RT_FILTER_DST|netlink.RT_FILTER_SRC); err == nil && len(have) > 0 {
@@ -72,7 +73,7 @@ func routeServices(c Config) error {
 	return fmt.Errorf("no link has the node's address %s", c.Address)
 }
 
-// writeRoutes makes the kernel's routes to other nodes' pods equal to the list.
+// writeRoutes reconciles the kernel's routes to other nodes' pod CIDRs with list.
 func writeRoutes(list []route) error {
 	old, err := netlink.RouteListFiltered(netlink.FAMILY_V4, &netlink.Route{Protocol: routeProtocol}, netlink.RT_FILTER_PROTOCOL)
 	if err != nil {
@@ -104,14 +105,14 @@ func ipNet(p netip.Prefix) *net.IPNet {
 	return &net.IPNet{IP: p.Masked().Addr().AsSlice(), Mask: net.CIDRMask(p.Bits(), 32)}
 }
 
-// hidePods gives what pods send to the world outside the node's own address.
+// hidePods masquerades traffic from pods to destinations outside the cluster's pod CIDR.
 func hidePods(pods netip.Prefix) error {
 	conn, err := nftables.New()
 	if err != nil {
 		return fmt.Errorf("nftables: %w", err)
 	}
 	table := &nftables.Table{Name: tableName, Family: nftables.TableFamilyIPv4}
-	conn.AddTable(table) // so that there is one to replace
+	conn.AddTable(table) // Deleting a missing table would fail the transaction.
 	conn.DelTable(table)
 	conn.AddTable(table)
 	chain := conn.AddChain(&nftables.Chain{

@@ -1,10 +1,11 @@
-// Package network connects the pods of a node with those of the others.
+// Package network connects the pods of a node to the pods of other nodes.
 //
-// Every node has a range of pod addresses, and its pods are on a bridge there (WriteCNI). Run makes the node a router: it keeps a
-// route to each other node's range by that node's address, and hides pods behind the node where they talk to what is no pod, since nobody else knows the way back to them.
-// Nodes must reach one another without a router between them.
+// Each node has a pod CIDR, and its pods are attached to a local bridge (see [WriteCNI]). [Run]
+// makes the node a router. It maintains a route to each other node's pod CIDR via that node's IP.
+// It also masquerades pod traffic to destinations other than pods, which have no route back to pod
+// IPs. All nodes must be on the same layer 2 network.
 //
-// All of it lives in the network namespace of the caller, and is found again, not doubled, after a restart.
+// Everything is set up in the caller's network namespace. Setup is idempotent across restarts.
 package network
 
 import (
@@ -25,22 +26,23 @@ import (
 	"github.com/xebec-io/xebec/internal/nftwatch"
 )
 
-// checkInterval is how long it takes at most to restore what another program has removed.
+// checkInterval is how often routes and rules that another program removed are restored.
 const checkInterval = 2 * time.Second
 
 // Config is what a node's network needs.
 type Config struct {
 	Client   kubernetes.Interface
 	NodeName string
-	Address  netip.Addr // the node's own
+	Address  netip.Addr // the node's IP
 
-	PodRange     netip.Prefix // of all nodes' pods
+	PodRange     netip.Prefix // the cluster CIDR, which contains every node's pod CIDR
 	ServiceRange netip.Prefix
 
 	Logger *slog.Logger
 }
 
-// Run keeps the node's routes at what the API says until ctx ends. They stay afterwards: pods keep talking while this process is replaced.
+// Run keeps the node's routes in sync with the Node objects until ctx is done. The routes stay in
+// place afterwards, so that pod traffic continues while this process restarts.
 func Run(ctx context.Context, c Config) error {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
@@ -56,14 +58,14 @@ func Run(ctx context.Context, c Config) error {
 	return reconcile(ctx, c, func() error { return prepare(c, table) })
 }
 
-// Route is the part of Run that a host without pods needs in order to reach them, as a master does for webhooks.
-// It uses Client, PodRange and Logger, which must be there.
+// Route is like Run but only maintains the routes. It is for a host that runs no pods but must
+// reach them, such as a master that calls webhooks. It requires Client, PodRange and Logger.
 func Route(ctx context.Context, c Config) error {
 	return reconcile(ctx, c, func() error { return nil })
 }
 
-// reconcile calls local and writes the routes, on every change of a node and on a timer. An error of
-// local ends it: the node cannot run pods then.
+// reconcile calls local and syncs the routes, on every Node change and periodically. It returns if
+// local fails, because the node cannot run pods in that case.
 func reconcile(ctx context.Context, c Config, local func() error) error {
 	factory := informers.NewSharedInformerFactory(c.Client, 0)
 	nodes := factory.Core().V1().Nodes()
@@ -71,7 +73,7 @@ func reconcile(ctx context.Context, c Config, local func() error) error {
 	notify := func() {
 		select {
 		case changed <- struct{}{}:
-		default: // one is waiting already, and will see this change too
+		default: // A sync is already pending and will include this change.
 		}
 	}
 	_, err := nodes.Informer().AddEventHandler(cache.ResourceEventHandlerFuncs{
@@ -114,7 +116,7 @@ func watched(ctx context.Context, f func() error) error {
 	return f()
 }
 
-// prepare sets up or repairs what does not depend on other nodes.
+// prepare sets up or repairs the node-local state: masquerading, sysctls and the Service route.
 func prepare(c Config, table *nftwatch.Table) error {
 	if !table.Intact() {
 		if err := hidePods(c.PodRange); err != nil {

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Remove deletes the bridge, the routes and the nftables table of a node's network, as far as they
-// exist. The pods must be gone.
+// Remove deletes the node's pod bridge, routes and nftables table, if they exist. All pods must
+// have been removed first.
 func Remove(serviceRange netip.Prefix) error {
 	errs := []error{writeRoutes(nil)}
 	if serviceRange.IsValid() {

@@ -7,14 +7,15 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// route leads to the pods of another node.
+// route is a route to another node's pod CIDR.
 type route struct {
 	pods netip.Prefix
 	via  netip.Addr
 }
 
-// routes returns a route to each other node's pods, in order. Nodes without an address or a pod range have no pods yet.
-// A range outside that of all pods does not count: a node can register with any, and would draw that traffic to itself.
+// routes returns the sorted routes to the other nodes' pod CIDRs. It skips nodes without an IP or a
+// pod CIDR, which have no pods yet. It ignores a CIDR outside the cluster CIDR, because a node can
+// register with any CIDR and could otherwise hijack that traffic.
 func routes(self string, pods netip.Prefix, nodes []*corev1.Node) []route {
 	var list []route
 	for _, n := range nodes {

@@ -1,5 +1,6 @@
-// Package dns answers the names of Services and pods. It is CoreDNS with its kubernetes plugin, which follows the API and
-// answers by the rules of https://github.com/kubernetes/dns/blob/master/docs/specification.md; this package only chooses the configuration.
+// Package dns is the cluster DNS server for Services and pods. It only configures and runs CoreDNS,
+// whose kubernetes plugin watches the API and implements
+// https://github.com/kubernetes/dns/blob/master/docs/specification.md.
 package dns
 
 import (
@@ -10,7 +11,7 @@ import (
 
 	"github.com/coredns/caddy"
 
-	// CoreDNS finds its plugins by what they register when they are imported. Their order is CoreDNS' own.
+	// CoreDNS plugins register themselves on import. CoreDNS determines their order.
 	_ "github.com/coredns/coredns/core/dnsserver"
 	_ "github.com/coredns/coredns/plugin/cache"
 	_ "github.com/coredns/coredns/plugin/errors"
@@ -24,11 +25,11 @@ import (
 	"github.com/xebec-io/xebec/internal/resolvconf"
 )
 
-// Config is what the server needs beside the API, which it finds as every pod does.
+// Config configures the server. API access uses the pod's in-cluster configuration.
 type Config struct {
-	Domain string // of the cluster: "cluster.local"
+	Domain string // the cluster domain, such as "cluster.local"
 	Port   uint16
-	// Upstreams answer all other names; without any, those do not exist.
+	// Upstreams resolve names outside the cluster domain. If it is empty, those do not resolve.
 	Upstreams []netip.Addr
 }
 
@@ -59,7 +60,7 @@ func (c Config) Corefile() string {
 `, c.Port, c.Domain, forward)
 }
 
-// Run answers until ctx ends.
+// Run serves DNS until ctx is done.
 func Run(ctx context.Context, c Config) error {
 	caddy.Quiet = true
 	server, err := caddy.Start(caddy.CaddyfileInput{Contents: []byte(c.Corefile()), Filepath: "Corefile", ServerTypeName: "dns"})
