@@ -1,5 +1,5 @@
-// Package client is how the parts of a cluster reach its API: always by client-go, over the network or, for
-// what runs in the API server's own process, straight into its handler (InProcess).
+// Package client provides client-go plumbing for cluster components. They reach the API server over
+// the network or, if they run in its process, by calling its handler directly ([InProcess]).
 package client
 
 import (
@@ -16,7 +16,8 @@ import (
 	"github.com/xebec-io/xebec/internal/identity"
 )
 
-// InProcess returns a client configuration whose requests the handler answers as requests of the user: no socket, no TLS, no credentials.
+// InProcess returns a loopback client configuration. Its requests go directly to handler,
+// authenticated as user, without a socket, TLS or credentials.
 func InProcess(handler http.Handler, user *authn.User) *rest.Config {
 	if user != nil && identity.NeedsInProcess(user.Name) {
 		marked := *user
@@ -24,10 +25,11 @@ func InProcess(handler http.Handler, user *authn.User) *rest.Config {
 		user = &marked
 	}
 	return &rest.Config{
-		Host:           "http://in-process",
-		Transport:      &transport{handler: handler, user: user},
-		QPS:            -1,                // the server bounds what is in flight; a second bound would only add waiting
-		WarningHandler: rest.NoWarnings{}, // they are for people
+		Host:      "http://in-process",
+		Transport: &transport{handler: handler, user: user},
+		// Disable client-side rate limiting. The server already limits requests in flight.
+		QPS:            -1,
+		WarningHandler: rest.NoWarnings{}, // Warnings are meant for human users.
 		ContentConfig: rest.ContentConfig{
 			AcceptContentTypes: "application/vnd.kubernetes.protobuf,application/json",
 			ContentType:        "application/vnd.kubernetes.protobuf",
@@ -35,8 +37,8 @@ func InProcess(handler http.Handler, user *authn.User) *rest.Config {
 	}
 }
 
-// transport answers a request by calling the handler in a goroutine of its own. That ends with the request's context, or when the body is closed,
-// as it would for a connection that breaks.
+// transport serves each request by calling the handler in a new goroutine. The handler's context is
+// canceled when the request's context ends or the response body is closed, as on a disconnect.
 type transport struct {
 	handler http.Handler
 	user    *authn.User
@@ -56,7 +58,7 @@ func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
 		defer cancel()
 		defer in.Body.Close()
 		defer func() {
-			// net/http ends the connection where a handler gives up by panic; so do we.
+			// Like net/http, abort the response if the handler panics.
 			if p := recover(); p != nil {
 				w.fail(errors.New("in-process request: the handler gave up"))
 			}
@@ -81,7 +83,7 @@ func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
 	}, nil
 }
 
-// answer is a response's body; closing it ends the handler, also one that waits for something to write.
+// answer is a response body. Closing it cancels the handler, even an idle one such as a watch.
 type answer struct {
 	*io.PipeReader
 	cancel context.CancelFunc
@@ -92,7 +94,8 @@ func (a answer) Close() error {
 	return a.PipeReader.Close()
 }
 
-// responseWriter hands the body over through a pipe. started closes when status and sent (or err) are set; they do not change afterwards.
+// responseWriter streams the response body through a pipe. started is closed once status and sent,
+// or err, are set. Those fields do not change afterwards.
 type responseWriter struct {
 	body    *io.PipeWriter
 	header  http.Header
@@ -117,7 +120,7 @@ func (w *responseWriter) Write(p []byte) (int, error) {
 	return w.body.Write(p)
 }
 
-// Flush does no more than the first Write would: the pipe has no buffer.
+// Flush only sends the header, because the pipe is unbuffered.
 func (w *responseWriter) Flush() { w.WriteHeader(http.StatusOK) }
 
 func (w *responseWriter) fail(err error) {

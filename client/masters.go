@@ -13,10 +13,11 @@ import (
 	"k8s.io/client-go/tools/cache"
 )
 
-// apiService is the Service through which pods reach the API; its endpoints are the living masters.
+// apiService is the Service through which pods reach the API. Its endpoints are the live masters.
 const apiService = "kubernetes"
 
-// FollowMasters calls set with the addresses (host:port) of all masters, now and at every change, until ctx ends.
+// FollowMasters calls set with the addresses (host:port) of all masters, now and at every change,
+// until ctx ends.
 func FollowMasters(ctx context.Context, k kubernetes.Interface, set func([]string)) error {
 	factory := informers.NewSharedInformerFactoryWithOptions(k, 0, informers.WithNamespace(metav1.NamespaceDefault),
 		informers.WithTweakListOptions(func(o *metav1.ListOptions) { o.LabelSelector = discoveryv1.LabelServiceName + "=" + apiService }))

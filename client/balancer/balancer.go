@@ -1,9 +1,10 @@
-// Package balancer spreads connections over the masters, so that a cluster needs no load balancer beside it: every node
-// runs one on its loopback address, and so does the machine of whoever uses kubectl.
+// Package balancer is a client-side TCP load balancer for the API servers, so that a cluster needs
+// no external one. Every node runs one on its loopback address, and so does the host where kubectl
+// is used.
 //
-// It works on connections, not on requests: TLS goes through it untouched, and a client sees the master's own certificate.
-// A master that stops answering its health check loses its connections at once, so that clients connect again, to another
-// one, instead of waiting for an answer from a host that hangs.
+// It balances connections, not requests. TLS is passed through, so clients see the master's own
+// certificate. When a master fails its health checks, its connections are closed immediately, so
+// that clients reconnect to another master instead of waiting on a hung host.
 package balancer
 
 import (
@@ -26,17 +27,17 @@ const (
 	dialTimeout   = 2 * time.Second
 	checkInterval = time.Second
 	checkTimeout  = 2 * time.Second
-	// failures in a row that make a master unhealthy.
+	// failures is the number of consecutive failures after which a master is unhealthy.
 	failures = 2
-	// maxConnections at a time; further ones are closed at once.
+	// maxConnections limits concurrent connections. Further ones are closed immediately.
 	maxConnections = 10_000
 )
 
 // Config is what a Balancer needs.
 type Config struct {
-	Listener net.Listener // Run closes it
-	Backends []string     // host:port of the masters known at the start
-	// Check reports whether the backend serves now. It is called once a second for each of them, with a time limit.
+	Listener net.Listener // closed by Run
+	Backends []string     // initial masters, as host:port
+	// Check is the health check. It is called once a second for each backend, with a timeout.
 	Check  func(ctx context.Context, backend string) error
 	Logger *slog.Logger
 }
@@ -45,18 +46,18 @@ type Config struct {
 type Balancer struct {
 	cfg Config
 
-	mu       sync.Mutex // guards all below; held briefly, never while waiting for the network
+	mu       sync.Mutex // guards the fields below; never held during network waits
 	backends map[string]*backend
 	open     int
 }
 
 type backend struct {
-	listed bool // by the last call of Set
-	failed int  // checks or dials in a row
+	listed bool // included in the last call to Set
+	failed int  // consecutive failed health checks or dials
 	conns  map[*pair]struct{}
 }
 
-// pair is a client's connection and the one that it is forwarded to.
+// pair is a client connection and its backend connection.
 type pair struct{ client, server net.Conn }
 
 func (p *pair) close() {
@@ -71,9 +72,14 @@ func New(cfg Config) *Balancer {
 	return b
 }
 
-// Set replaces the list of backends. One that is no longer listed gets no new connections while a listed one answers, and is forgotten when it fails its health check: a
-// master that has not announced itself yet, or was taken off the list by mistake, keeps its clients. An empty list is ignored: it would cut a node off for good, while an outdated master can
-// still tell the new ones.
+// Set replaces the list of backends.
+//
+// A backend that is no longer listed gets no new connections while a listed one is healthy, but it
+// is removed only once it fails its health checks. A master that has not registered yet, or was
+// dropped from the list by mistake, therefore keeps its clients.
+//
+// An empty list is ignored. It would disconnect the node permanently, whereas a master from a stale
+// list can still report the current ones.
 func (b *Balancer) Set(backends []string) {
 	if len(backends) == 0 {
 		return
@@ -118,7 +124,8 @@ func (b *Balancer) Run(ctx context.Context) error {
 				return errors.Join(err, g.Wait())
 			}
 			b.cfg.Logger.Warn("load balancer failed to accept a connection", "err", err)
-			wait.For(ctx, 100*time.Millisecond) // out of file descriptors: some will be closed
+			// Probably out of file descriptors; wait for some to be closed.
+			wait.For(ctx, 100*time.Millisecond)
 			continue
 		}
 		if !b.enter() {
@@ -151,7 +158,7 @@ func (b *Balancer) leave() {
 	b.open--
 }
 
-// forward connects a client to the first backend that takes it, and copies until either side ends.
+// forward connects a client to the first backend that accepts, and proxies data in both directions.
 func (b *Balancer) forward(ctx context.Context, client net.Conn) {
 	defer client.Close()
 	for _, addr := range b.candidates() {
@@ -182,7 +189,8 @@ func (b *Balancer) forward(ctx context.Context, client net.Conn) {
 	b.cfg.Logger.Warn("load balancer has no healthy master")
 }
 
-// forwardHalf copies one direction and passes its end on, so that a half-closed connection stays usable the other way.
+// forwardHalf copies one direction and propagates EOF as a half-close, so that the other direction
+// stays usable.
 func forwardHalf(to, from net.Conn) {
 	_, err := io.Copy(to, from)
 	if half, ok := to.(interface{ CloseWrite() error }); ok && err == nil {
@@ -193,7 +201,8 @@ func forwardHalf(to, from net.Conn) {
 	from.Close()
 }
 
-// candidates returns the backends in the order to try: healthy ones first, listed ones before others, then by the fewest connections.
+// candidates returns the backends in the order to try: healthy ones first, listed ones before
+// others, then by the fewest connections.
 func (b *Balancer) candidates() []string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -219,7 +228,7 @@ func rank(ok bool) int {
 	return 0
 }
 
-// register returns false if the backend left the list while it was dialled.
+// register tracks a connection. It returns false if the backend was removed during the dial.
 func (b *Balancer) register(addr string, p *pair) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -239,7 +248,7 @@ func (b *Balancer) unregister(addr string, p *pair) {
 	}
 }
 
-// report counts what a dial or a check showed.
+// report records the result of a dial or a health check.
 func (b *Balancer) report(addr string, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
