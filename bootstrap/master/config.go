@@ -18,69 +18,80 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
 )
 
-// Config is what a master needs to know.
+// Config configures a master (a control plane node).
 type Config struct {
 	Name    string
 	DataDir string
 	// CertDir holds the CAs, certificates and keys that docs/certificates.md lists for a master.
 	CertDir string
-	Address netip.Addr // where other hosts reach this one
+	Address netip.Addr // the address advertised to other hosts
 
 	APIPort, PeerPort, ClientPort uint16
 
-	InitialCluster string // the store's first members, in the form of etcd's flag
+	InitialCluster string // initial store members, as in etcd's --initial-cluster
 	ClusterToken   string
-	// Join has peer URLs of masters of a running cluster that this one joins instead. It gets a vote when that helps.
-	Join         []string
-	ReplaceAfter time.Duration // a master whose store did not answer for so long gives its vote to a standby; 0: 5 minutes
+	// Join lists peer URLs of an existing cluster to join instead of bootstrapping a new one. The
+	// new member is promoted to voter when that benefits the cluster's fault tolerance.
+	Join []string
+	// ReplaceAfter is how long a voting member may be unreachable before a standby replaces it. The
+	// default is 5 minutes.
+	ReplaceAfter time.Duration
 
-	// Etcd names servers of the etcd API that are used in place of a member of its own. Nil: none.
+	// Etcd, if set, configures an external etcd cluster to use instead of the embedded member.
 	Etcd *clientv3.Config
 
-	Backup *backup.Config // where the store is archived, without the source; nil: nowhere
+	// Backup, if set, configures continuous backup of the store. The master fills in the source.
+	Backup *backup.Config
 
 	PodRange, ServiceRange netip.Prefix
-	Issuer                 string // of service account tokens
-	KeysURL                string // where others are told to find their keys; empty: at this master
-	TokenFile              string // users with tokens of their own; empty: none
-	// CertificateLifetime applies to all certificates that this master issues. 0: one year.
+	Issuer                 string // issuer of service account tokens
+	KeysURL                string // advertised JWKS URI; default: on this master
+	TokenFile              string // static token file; optional
+	// CertificateLifetime applies to all certificates that this master issues. The default is a
+	// year.
 	CertificateLifetime time.Duration
-	// TLSSANs are further DNS names and IP addresses for the API server's certificate.
+	// TLSSANs are additional DNS names and IP addresses for the API server's certificate.
 	TLSSANs []string
-	// ClusterDomain is the DNS domain of Services. Empty: cluster.local.
+	// ClusterDomain is the DNS domain of Services. The default is cluster.local.
 	ClusterDomain string
 	// AdminKubeconfigs are files in which this master renews the administrator's certificate.
 	AdminKubeconfigs []string
-	// AdminCertDir holds admin.crt and store-client.crt, which this master renews. Empty: CertDir.
+	// AdminCertDir holds admin.crt and store-client.crt, which this master renews. The default is
+	// CertDir.
 	AdminCertDir string
-	// Files are used in place of those in CertDir.
+	// Files overrides individual certificates and keys in CertDir.
 	Files Files
-	// Bind is where the API listens. Zero: everywhere.
+	// Bind is the address that the API server listens on. The zero value means all addresses.
 	Bind       netip.Addr
-	TLSMin     uint16   // 0: TLS 1.2
-	TLSCiphers []uint16 // nil: Go's choice
+	TLSMin     uint16   // minimum TLS version; default: TLS 1.2
+	TLSCiphers []uint16 // cipher suites; default: Go's
 	NodePorts  registry.PortRange
 	Plugins    admission.Plugins
-	Seats      int          // requests that are answered at the same time; 0: 600
-	Audit      audit.Config // which requests are written down
-	// CompactEvery is how far the history of the store reaches back at least. 0: five minutes.
+	Seats      int          // limit on requests in flight; default: 600
+	Audit      audit.Config // audit logging
+	// CompactEvery is the compaction interval, and thus the minimum history that the store retains.
+	// The default is five minutes.
 	CompactEvery time.Duration
-	Profiling    bool // the API serves /debug/pprof/
+	Profiling    bool // serve /debug/pprof/ on the API port
 	// NetHTTP serves HTTP/2 on the API port with net/http instead of package h2.
 	NetHTTP bool
-	// RequestTimeout is how long a client has to send a request and read the answer. 0: a minute.
+	// RequestTimeout is how long a client has to send a request and read the response. The default
+	// is one minute.
 	RequestTimeout time.Duration
-	// RoutePods keeps routes to the pods of all nodes in this host's kernel, for webhooks, other API servers and the proxy.
+	// RoutePods maintains routes from this host to all pod CIDRs, so that the API server can reach
+	// webhooks, aggregated API servers and targets of the proxy subresource.
 	RoutePods bool
 	// ManageFirewall keeps this master's ports open in the host's firewall.
 	ManageFirewall bool
-	// WithoutControllers and WithoutScheduler leave their work to others.
+	// WithoutControllers and WithoutScheduler disable the built-in controllers and scheduler.
 	WithoutControllers, WithoutScheduler bool
-	// Controllers is controllers.Config.Selection.
+	// Controllers selects the controllers to run. See controllers.Config.Selection.
 	Controllers []string
-	// NodeGrace is how long a node may be silent before it counts as unreachable. 0: 40 seconds.
+	// NodeGrace is how long a node may miss heartbeats before it is marked unreachable. The default
+	// is 40 seconds.
 	NodeGrace time.Duration
-	// EncryptionFile says which kinds of objects are stored encrypted, and how. Empty: encryption.yaml in CertDir, as soon as it is there.
+	// EncryptionFile is the path of the configuration for encryption at rest. The default is
+	// encryption.yaml in CertDir, which takes effect as soon as it exists.
 	EncryptionFile string
 	Access         Access
 	ExtendTokens   bool // see apiserver.Config
@@ -88,17 +99,18 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// Files are certificates and keys in PEM, by their paths. An empty one stands in Config.CertDir.
+// Files holds the paths of PEM certificates and keys. An empty path selects the default file in
+// Config.CertDir.
 type Files struct {
-	ClientCA                           string   // of clients
-	TLSCert, TLSKey                    string   // of the API server
-	AccountKey                         string   // for service account tokens
-	OtherAccountKeys                   []string // whose tokens count too
-	KubeletCA, KubeletCert, KubeletKey string   // for the way to kubelets
-	ProxyCA, ProxyCert, ProxyKey       string   // for the way to other API servers
+	ClientCA                           string   // CA for client certificates
+	TLSCert, TLSKey                    string   // the API server's serving certificate
+	AccountKey                         string   // signs service account tokens
+	OtherAccountKeys                   []string // additional token verification keys
+	KubeletCA, KubeletCert, KubeletKey string   // for connections to kubelets
+	ProxyCA, ProxyCert, ProxyKey       string   // front proxy, for aggregated API servers
 }
 
-// file returns a path, or that of a file in CertDir.
+// file returns path, or the named file in CertDir if path is empty.
 func (c Config) file(path, name string) string {
 	if path != "" {
 		return path
@@ -106,12 +118,14 @@ func (c Config) file(path, name string) string {
 	return filepath.Join(c.CertDir, name)
 }
 
-// EncryptionFile is the name in CertDir of the configuration that all masters share, with the keys for what is stored encrypted.
+// EncryptionFile is the name, in CertDir, of the configuration for encryption at rest. It contains
+// the keys and is shared by all masters.
 const EncryptionFile = certs.EncryptionFile
 
-// Access names others who know users and their rights. The zero value is nobody.
+// Access configures external authenticators and authorizers. The zero value configures none.
 type Access struct {
-	OIDC   oidc.Config
-	Users  authn.Authenticator                             // is asked last
-	Rights func(authz.Attributes) (ok bool, reason string) // decides what no role allows
+	OIDC  oidc.Config
+	Users authn.Authenticator // last authenticator in the chain
+	// Rights is an authorizer that is consulted for requests that RBAC does not allow.
+	Rights func(authz.Attributes) (ok bool, reason string)
 }
