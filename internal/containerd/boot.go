@@ -10,7 +10,7 @@ import (
 	"github.com/xebec-io/xebec/internal/mount"
 )
 
-// loadOverlay loads the file system that holds the containers' layers.
+// loadOverlay loads the overlayfs kernel module, which container image layers need.
 func loadOverlay() error {
 	if list, err := os.ReadFile("/proc/filesystems"); err != nil || bytes.Contains(list, []byte("\toverlay\n")) {
 		return err
@@ -18,8 +18,8 @@ func loadOverlay() error {
 	return kmod.Load("overlay")
 }
 
-// dropStaleState removes the state that containerd and runc wrote before the last boot. It names
-// process IDs that belong to other programs by now, and a power cut may have left it half written.
+// dropStaleState removes the state that containerd and runc wrote before the last boot. Its PIDs
+// may now belong to other processes, and a power failure may have left it incomplete.
 func (r *Runtime) dropStaleState() error {
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
@@ -29,7 +29,7 @@ func (r *Runtime) dropStaleState() error {
 	if last, _ := os.ReadFile(marker); bytes.Equal(last, boot) {
 		return nil
 	}
-	// Running shims prove that the state is current although it has no marker.
+	// If shims are running, the state is from this boot even though the marker is missing.
 	shims, err := r.processes()
 	if err == nil && len(shims) == 0 {
 		err = errors.Join(mount.RemoveAll(filepath.Join(r.Dir, "state")), mount.RemoveAll(r.shimState()))

@@ -1,12 +1,12 @@
-// Package containerd runs a containerd of its own for one node.
+// Package containerd runs a dedicated containerd instance for one node.
 //
-// [New] takes the folder of programs (package bundle) and a data directory; [Runtime.Run] starts containerd
-// there and keeps it running; [Runtime.Wait] tells when pods can be started. Everything that containerd
-// keeps (images, state, socket, log) lies below the data directory, so any number of them run on one machine,
-// also in network and mount namespaces that the caller prepared.
+// [New] takes the directory of binaries (see package bundle) and a data directory. [Runtime.Run]
+// starts containerd and restarts it when it exits. [Runtime.Wait] blocks until it is ready. Images,
+// state, the socket and the log are all under the data directory, so several instances can run on
+// one host, including in network and mount namespaces that the caller has set up.
 //
-// Containers are children of shims and not of containerd: they outlive Run, and the next Run finds them.
-// [Runtime.Purge] ends them and takes away every mount and file.
+// Containers are children of their shims, not of containerd, so they survive Run and the next Run
+// reattaches to them. [Runtime.Purge] kills them and removes all mounts and files.
 package containerd
 
 import (
@@ -29,20 +29,21 @@ import (
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
-// Config says where a containerd lives and what it starts.
+// Config configures a containerd instance.
 type Config struct {
-	Programs     string // folder with containerd, its shim, runc and the CNI plugins
-	Dir          string // absolute; everything containerd keeps is below it
-	SandboxImage string // the image of the first container of every pod; it must be imported before a pod starts
-	CNIConfDir   string // where the network's configuration will appear; default: Dir/cni
-	Cgroup       string // where the kubelet places its pods; Purge removes it
-	CNIBinDir    string // optional: where other CNI plugins are installed
+	Programs     string // directory with containerd, its shim, runc and CNI plugins
+	Dir          string // absolute path of the data directory
+	SandboxImage string // pause image; must be imported before a pod starts
+	CNIConfDir   string // CNI configuration directory; default: Dir/cni
+	Cgroup       string // parent cgroup of the kubelet's pods; removed by Purge
+	CNIBinDir    string // optional directory with additional CNI plugins
 	Registries   Registries
 	Logger       *slog.Logger
 }
 
 const (
-	// A socket's path has to fit into sockaddr_un; the longest one here is Dir/containerd.sock.ttrpc.
+	// A socket's path has to fit into sockaddr_un; the longest one here is
+	// Dir/containerd.sock.ttrpc.
 	maxSocketPath = 107
 
 	startTimeout  = 2 * time.Minute
@@ -79,10 +80,10 @@ func New(c Config) (*Runtime, error) {
 	return r, nil
 }
 
-// Socket is the path at which containerd serves, for CRI clients and its own.
+// Socket returns the path of the socket that serves both the CRI and containerd's native API.
 func (r *Runtime) Socket() string { return filepath.Join(r.Dir, "containerd.sock") }
 
-// Run keeps containerd running until ctx is done, then ends it and leaves the containers alone.
+// Run keeps containerd running until ctx is done, then stops it. Containers keep running.
 func (r *Runtime) Run(ctx context.Context) error {
 	if err := errors.Join(loadOverlay(), r.dropStaleState(), r.Registries.write(r.hostsDir())); err != nil {
 		return fmt.Errorf("containerd: %w", err)
@@ -117,14 +118,14 @@ func (r *Runtime) Run(ctx context.Context) error {
 	}
 }
 
-// serve runs one containerd process. It dies with this process, by the parent death signal, which the kernel sends
-// when the *thread* that started the child ends: hence the lock.
+// serve runs one containerd process. Pdeathsig terminates it when this process dies. The kernel
+// sends that signal when the parent thread exits, so the goroutine is locked to its thread.
 func (r *Runtime) serve(ctx context.Context, config string, output *boundedLog) error {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 
 	cmd := exec.CommandContext(ctx, filepath.Join(r.Programs, programDaemon), "--config", config)
-	// containerd and its shims look for one another, and for runc, in the path.
+	// containerd and its shims find each other and runc through PATH.
 	cmd.Env = append(os.Environ(), "PATH="+r.Programs+":"+os.Getenv("PATH"))
 	cmd.Stdout, cmd.Stderr = output, output
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGTERM}
@@ -133,7 +134,8 @@ func (r *Runtime) serve(ctx context.Context, config string, output *boundedLog) 
 	return cmd.Run()
 }
 
-// Wait returns when containerd responds to CRI requests, or with the end of its log after startTimeout.
+// Wait blocks until containerd responds to CRI requests. After startTimeout, it returns an error
+// that includes the tail of containerd's log.
 func (r *Runtime) Wait(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
@@ -160,8 +162,9 @@ func (r *Runtime) hostsDir() string { return filepath.Join(r.Dir, "certs.d") }
 
 func (r *Runtime) shimState() string { return filepath.Join(r.Dir, "runc") }
 
-// config is containerd's configuration. Cgroups are written directly (a host may have no systemd), and
-// oom_score_adj never goes below containerd's own: lowering it needs a capability that not every host gives.
+// config returns containerd's config.toml. It uses the cgroupfs driver, because the host may not
+// run systemd. It never sets oom_score_adj below containerd's own, because that needs a capability
+// that some hosts do not grant.
 func (r *Runtime) config() string {
 	plugins, hosts := "'"+r.Programs+"'", ""
 	if r.CNIBinDir != "" {

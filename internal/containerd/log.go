@@ -7,12 +7,14 @@ import (
 	"sync"
 )
 
-// boundedLog is a file that never grows past a size: the full file becomes PATH.1, replacing the one before.
+// boundedLog is a log file with size-based rotation. A full file is renamed to PATH.1, replacing
+// the previous one.
 type boundedLog struct {
 	path string
 	max  int64
 
-	mu   sync.Mutex // guards what follows; exec copies standard output and error from two goroutines
+	// mu guards the fields below, because stdout and stderr may be written concurrently.
+	mu   sync.Mutex
 	file *os.File
 	size int64
 }

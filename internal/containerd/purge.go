@@ -20,9 +20,9 @@ import (
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
-// Purge ends every container and shim of this runtime, unmounts everything below its directory and removes
-// the directory. Run must have returned. It may be called again after a failure, and for a runtime whose processes
-// were killed.
+// Purge kills all containers and shims of this runtime, unmounts everything under its directory and
+// removes the directory. Run must have returned. Purge is safe to retry after a failure, and to
+// call after the runtime's processes were killed.
 func (r *Runtime) Purge(ctx context.Context) error {
 	if err := r.dropStaleState(); err != nil {
 		return fmt.Errorf("containerd: purge %s: %w", r.Dir, err)
@@ -35,7 +35,7 @@ func (r *Runtime) Purge(ctx context.Context) error {
 		return fmt.Errorf("containerd: purge %s: %w", r.Dir, err)
 	}
 	for _, socket := range sockets {
-		// Normally a shim removes its own; what is left belongs to one that was killed.
+		// A shim normally removes its own socket, but a killed one leaves it behind.
 		if err := os.Remove(socket); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return fmt.Errorf("containerd: purge %s: %w", r.Dir, err)
 		}
@@ -66,7 +66,8 @@ func (r *Runtime) deleteContainers(ctx context.Context) error {
 	return nil
 }
 
-// killProcesses ends the shims (and a containerd that outlived its supervisor) and waits until they are gone.
+// killProcesses kills the shims, and any containerd that outlived its supervisor, and waits for
+// them to exit.
 func (r *Runtime) killProcesses(ctx context.Context) error {
 	for {
 		pids, err := r.processes()
@@ -84,7 +85,8 @@ func (r *Runtime) killProcesses(ctx context.Context) error {
 	}
 }
 
-// processes finds this runtime's processes by the socket or configuration that their command lines name.
+// processes returns the PIDs of this runtime's processes, identified by the socket or configuration
+// path on their command lines.
 func (r *Runtime) processes() ([]int, error) {
 	entries, err := os.ReadDir("/proc")
 	if err != nil {
@@ -96,7 +98,7 @@ func (r *Runtime) processes() ([]int, error) {
 		if err != nil {
 			continue
 		}
-		// A process may end while we look; a zombie has an empty command line.
+		// A process may exit during the scan, and a zombie has an empty command line.
 		line, err := os.ReadFile(filepath.Join("/proc", e.Name(), "cmdline"))
 		if err != nil {
 			continue
@@ -116,7 +118,7 @@ func (r *Runtime) processes() ([]int, error) {
 	return pids, nil
 }
 
-// shimSockets lists the sockets of this runtime's shims; they lie outside of its directory.
+// shimSockets lists the sockets of this runtime's shims, which are outside its data directory.
 func (r *Runtime) shimSockets() []string {
 	var sockets []string
 	files, _ := filepath.Glob(filepath.Join(r.Dir, "state", "io.containerd.runtime.v2.task", "*", "*", "bootstrap.json"))

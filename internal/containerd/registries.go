@@ -10,11 +10,11 @@ import (
 	"strings"
 )
 
-// Registries says how image registries are reached. A registry is HOST or HOST:PORT, as in the names
-// of its images.
+// Registries configures access to image registries. A registry is named HOST or HOST:PORT, as in
+// image references.
 type Registries struct {
 	Mirrors  []string // REGISTRY=URL, tried in order before the registry itself
-	CAs      []string // REGISTRY=FILE, also for the hosts of mirrors
+	CAs      []string // REGISTRY=FILE; also applies to mirror hosts
 	Insecure []string // registries that speak plain HTTP
 }
 
