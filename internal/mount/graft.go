@@ -10,9 +10,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Graft bind-mounts source at target without creating target on disk. It covers target's parent with
-// a tmpfs and binds the parent's entries back in, except the paths in hide. The caller must have a
-// private mount namespace. Graft does nothing if source is at target already.
+// Graft bind-mounts source at target without creating target on disk. It covers target's parent
+// with a tmpfs and binds the parent's entries back in, except the paths in hide. The caller must
+// have a private mount namespace. Graft does nothing if source is at target already.
 func Graft(source, target string, hide ...string) error {
 	want, err := os.Stat(source)
 	if err != nil {
@@ -35,7 +35,7 @@ func Graft(source, target string, hide ...string) error {
 		return fmt.Errorf("cover %s: %w", parent, err)
 	}
 	for _, e := range entries {
-		// The open directory still leads to what is covered.
+		// The open descriptor still refers to the directory under the tmpfs.
 		from, to := fmt.Sprintf("/proc/self/fd/%d/%s", dir.Fd(), e.Name()), filepath.Join(parent, e.Name())
 		if to == target || slices.Contains(hide, to) {
 			continue

@@ -1,4 +1,4 @@
-// Package mount makes bind and tmpfs mounts, and removes directories that may contain mounts.
+// Package mount creates bind and tmpfs mounts, and removes directories that may contain mounts.
 package mount
 
 import (
@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Points lists the mount points at or below dir, the outermost first. Like the kernel, it names them
-// by paths without symbolic links.
+// Points lists the mount points at or below dir, the outermost first. Like the kernel, it names
+// them by paths without symbolic links.
 func Points(dir string) ([]string, error) {
 	dir, err := filepath.Abs(dir)
 	if err == nil {
@@ -48,8 +48,8 @@ func Points(dir string) ([]string, error) {
 	return points, lines.Err()
 }
 
-// Detach unmounts everything at or below dir, the innermost first. What is still in use stays usable for those who
-// use it.
+// Detach lazily unmounts everything at or below dir, innermost first. A busy mount remains usable
+// by the processes that have it open.
 func Detach(dir string) error {
 	points, err := Points(dir)
 	if err != nil {
@@ -65,7 +65,7 @@ func Detach(dir string) error {
 	}
 	var errs []error
 	for _, point := range slices.Backward(points) {
-		// A mount may vanish meanwhile, as a container ends.
+		// A mount may disappear concurrently when a container exits.
 		err := unix.Unmount(point, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW)
 		if err != nil && err != unix.EINVAL && err != unix.ENOENT {
 			errs = append(errs, fmt.Errorf("unmount %s: %w", point, err))
@@ -92,7 +92,7 @@ func RemoveAll(dir string) error {
 
 var unescape = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`).Replace
 
-// Memory mounts a file system in memory at dir, with at most bytes of content; 0: half of the machine's memory.
+// Memory mounts a tmpfs at dir with a size limit in bytes. Zero means half of the host's memory.
 func Memory(dir string, bytes int64) error {
 	options := "mode=0777"
 	if bytes > 0 {
@@ -104,9 +104,9 @@ func Memory(dir string, bytes int64) error {
 	return nil
 }
 
-// Beneath bind-mounts root/path at target, without the mounts below it. Symbolic links in path that
-// lead out of root are rejected, also if somebody changes them concurrently: the file is opened once
-// and that descriptor is mounted. target is created as a file or a directory, as needed.
+// Beneath bind-mounts the subpath root/path at target, non-recursively. It rejects symlinks in path
+// that escape root, even if they change concurrently, because it opens the file once and mounts
+// that descriptor. It creates target as a file or a directory, as needed.
 func Beneath(root, path, target string) error {
 	dir, err := unix.Open(root, unix.O_PATH|unix.O_CLOEXEC, 0)
 	if err != nil {
