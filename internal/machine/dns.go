@@ -17,9 +17,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Machines send their DNS queries to the gateway, which asks whatever the host would ask at that
-// moment. A copy of the host's server list would be useless if it names a loopback or IPv6 address,
-// would bypass the split DNS of a VPN, and would go stale when a laptop changes networks.
+// Machines send their DNS queries to the gateway, which forwards them to the host's current name
+// servers. A copy of the host's server list would not work if it has loopback or IPv6 addresses,
+// would bypass a VPN's split DNS, and would go stale when a laptop changes networks.
 
 const (
 	resolvConf = "/etc/resolv.conf"
@@ -29,10 +29,11 @@ const (
 	queryTimeout = 2 * time.Second // for each server
 )
 
-// machineResolvConf names the gateway, and keeps the host's search domains and options.
+// machineResolvConf returns a resolv.conf with the gateway as its name server and the host's search
+// domains and options.
 func (g Gateway) machineResolvConf() string {
 	text := fmt.Sprintf("nameserver %s\n", g.Bridge.Address.Addr())
-	host, _ := os.ReadFile(resolvConf) // a host need not have one
+	host, _ := os.ReadFile(resolvConf) // The file is optional.
 	for line := range strings.Lines(string(host)) {
 		if words := strings.Fields(line); len(words) > 1 && (words[0] == "search" || words[0] == "domain" || words[0] == "options") {
 			text += strings.Join(words, " ") + "\n"
@@ -46,7 +47,8 @@ func (g Gateway) listenAddress(port uint16) string {
 	return netip.AddrPortFrom(g.Bridge.Address.Addr(), port).String()
 }
 
-// isMachine keeps the relays from serving the host's neighbours, who could route to the bridge.
+// isMachine reports whether a client is in the bridge's subnet. The relays use it to reject other
+// hosts on the LAN, which could route packets to the bridge.
 func (g Gateway) isMachine(client net.Addr) bool {
 	a, err := netip.ParseAddrPort(client.String())
 	return err == nil && g.Bridge.Address.Contains(a.Addr())
@@ -71,7 +73,8 @@ func (g Gateway) relayDNS(ctx context.Context, group *errgroup.Group) error {
 		}
 		select {
 		case slots <- struct{}{}:
-			_ = w.WriteMsg(askHostResolvers(ctx, w.RemoteAddr().Network(), query)) // the client retries
+			// On error, the client retries.
+			_ = w.WriteMsg(askHostResolvers(ctx, w.RemoteAddr().Network(), query))
 			<-slots
 		default:
 		}
@@ -100,15 +103,15 @@ func askHostResolvers(ctx context.Context, network string, query *dns.Msg) *dns.
 	for _, server := range servers {
 		response, _, err := client.ExchangeContext(ctx, query, net.JoinHostPort(server, "53"))
 		if err == nil && response.Rcode != dns.RcodeServerFailure && response.Rcode != dns.RcodeRefused {
-			response.Compress = true // or it may no longer fit the client's buffer
+			response.Compress = true // Uncompressed, it may exceed the client's buffer.
 			return response
 		}
 	}
 	return new(dns.Msg).SetRcode(query, dns.RcodeServerFailure)
 }
 
-// keepResolvConf makes text the machine's /etc/resolv.conf for as long as the process lives. The
-// kernel drops the mount whenever the host replaces its own file, as NetworkManager does.
+// keepResolvConf keeps text mounted as the machine's /etc/resolv.conf for the life of the process.
+// The kernel drops the mount whenever the host replaces its own file, as NetworkManager does.
 func keepResolvConf(text []byte, log *slog.Logger) {
 	failing := false
 	ensure := func() {
@@ -129,8 +132,8 @@ func keepResolvConf(text []byte, log *slog.Logger) {
 	}()
 }
 
-// mountResolvConf uses move_mount because that, unlike mount, can cover a symbolic link. The file is
-// often a link into /run, which dangles in a machine.
+// mountResolvConf mounts text over /etc/resolv.conf. It uses move_mount, which unlike mount can
+// cover a symlink. The file is often a symlink into /run, which dangles inside a machine.
 func mountResolvConf(text []byte) error {
 	const own = "/run/xebec-resolv.conf"
 	if err := os.WriteFile(own, text, 0o644); err != nil {

@@ -21,32 +21,33 @@ import (
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
-// Gateway is the host's side of the machines' network: the bridge, the rules for what may cross it,
-// and a process that restores those rules when somebody flushes them.
+// Gateway is the host side of the machines' network: the bridge, its forwarding rules, and a daemon
+// that restores those rules if they are flushed.
 //
-// With Egress, the machines' connections leave with the host's address (NAT), and the process relays
-// DNS queries to the host's resolvers and connections to a proxy on the host's loopback interface.
-// Without it, nothing is forwarded from or to the bridge, even if the host forwards.
+// With Egress, outbound connections are masqueraded to the host's address. The daemon also relays
+// DNS queries to the host's resolvers, and connections to an HTTP proxy on the host's loopback
+// interface. Without Egress, nothing is forwarded to or from the bridge, even if the host has IP
+// forwarding enabled.
 type Gateway struct {
-	Name   string // of its nftables table and firewall rules; at most 15 characters
-	Dir    string // its own files: configuration, log, process id
+	Name   string // names the nftables table and firewall rules; at most 15 characters
+	Dir    string // directory for the configuration, log and PID file
 	Bridge Bridge
 	Egress bool
 
 	Environ []string `json:"-"` // the host's environment, with its proxy variables
-	NoProxy []string `json:"-"` // further names that machines reach without the proxy
+	NoProxy []string `json:"-"` // additional NO_PROXY entries for machines
 }
 
 const (
 	gatewayFile = "gateway.json"
-	// syncInterval is the longest that flushed rules stay missing, or a new uplink unusable.
+	// syncInterval is how often flushed rules are restored and new uplinks are detected.
 	syncInterval = 5 * time.Second
-	// startTimeout is for a slow, busy host.
+	// startTimeout is generous, to allow for a slow or busy host.
 	startTimeout = 3 * time.Minute
 )
 
-// Start sets the network up, and starts the gateway's process unless it runs. The command, with Dir
-// appended, must call RunGateway. The process goes on when the caller ends.
+// Start sets up the network and starts the gateway daemon unless it is already running. The
+// command, with Dir appended, must call RunGateway. The daemon outlives the caller.
 func (g Gateway) Start(ctx context.Context, command ...string) error {
 	if err := NewBridge(g.Bridge); err != nil {
 		return err
@@ -76,7 +77,7 @@ func (g Gateway) Start(ctx context.Context, command ...string) error {
 	return nil
 }
 
-// spawn returns when the process has written a byte to the pipe at readyFD.
+// spawn starts the daemon and waits until it signals readiness by writing a byte to readyFD.
 func (g Gateway) spawn(ctx context.Context, command []string) error {
 	log, err := os.OpenFile(filepath.Join(g.Dir, LogFile), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {
@@ -96,7 +97,7 @@ func (g Gateway) spawn(ctx context.Context, command []string) error {
 	if err != nil {
 		return err
 	}
-	go func() { _ = cmd.Wait() }() // only reaps it while we live
+	go func() { _ = cmd.Wait() }() // Reap the daemon if it exits before this process.
 
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
@@ -107,7 +108,7 @@ func (g Gateway) spawn(ctx context.Context, command []string) error {
 	if err == nil {
 		return nil
 	}
-	_ = cmd.Process.Kill() // fails only if it has ended
+	_ = cmd.Process.Kill() // This fails only if it has already exited.
 	if err == io.EOF {
 		return errors.New("it exited")
 	}
@@ -117,7 +118,7 @@ func (g Gateway) spawn(ctx context.Context, command []string) error {
 // readyFD is the first of exec.Cmd.ExtraFiles.
 const readyFD = 3
 
-// RunGateway is the process that Gateway.Start starts. It runs until ctx ends.
+// RunGateway runs the daemon that Gateway.Start spawns, until ctx is done.
 func RunGateway(ctx context.Context, dir string, log *slog.Logger) error {
 	text, err := os.ReadFile(filepath.Join(dir, gatewayFile))
 	if err != nil {
@@ -137,7 +138,7 @@ func RunGateway(ctx context.Context, dir string, log *slog.Logger) error {
 		}
 	}
 	ready := os.NewFile(readyFD, "ready")
-	_, _ = ready.Write([]byte{1}) // fails only if nobody waits any more
+	_, _ = ready.Write([]byte{1}) // This fails only if the parent has stopped waiting.
 	ready.Close()
 
 	group.Go(func() error { return firewall.Run(ctx, g.firewall(), log) })
@@ -164,15 +165,15 @@ func (g Gateway) sync() error {
 	return setForwarding(append(uplinks, g.Bridge.Name), "1")
 }
 
-// Remove undoes Start, once the process has been stopped. It is no error if nothing is left.
+// Remove undoes Start. The daemon must have been stopped. Remove is idempotent.
 func (g Gateway) Remove(ctx context.Context) error {
 	if err := errors.Join(g.releaseUplinks(), g.Bridge.Remove()); err != nil {
-		return err // the rules still have something to restrict
+		return err // Keep the rules, because forwarding may still be enabled.
 	}
 	return errors.Join(g.removeRules(), firewall.Remove(ctx, g.Name))
 }
 
-// Connect completes a machine's configuration with the way to this gateway.
+// Connect returns c with the bridge, environment, default route and DNS settings for this gateway.
 func (g Gateway) Connect(c Config) Config {
 	c.Bridge, c.Env = g.Bridge.Name, g.machineEnviron()
 	if g.Egress {
@@ -193,8 +194,9 @@ func (g Gateway) Ports() []uint16 {
 	return ports
 }
 
-// firewall includes the contained ranges because br_netfilter shows bridged packets to the host's
-// forward chains. The gateway's own rules drop what must not cross the bridge.
+// firewall returns the host firewall configuration. It includes the Contained ranges, because
+// br_netfilter passes bridged packets through the host's forward chains. The gateway's own rules
+// drop the traffic that must not cross the bridge.
 func (g Gateway) firewall() firewall.Config {
 	subnet := g.Bridge.Address.Masked()
 	c := firewall.Config{Name: g.Name, Routed: slices.Concat([]netip.Prefix{subnet}, g.Bridge.Contained), Ports: firewall.TCP(g.Ports()...)}

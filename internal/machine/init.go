@@ -16,17 +16,18 @@ import (
 const (
 	firstRestart = 500 * time.Millisecond
 	lastRestart  = 30 * time.Second
-	// steady is how long a service must have run for its next failure to count as the first.
+	// steady is how long a service must run for its restart back-off to be reset.
 	steady = time.Minute
 )
 
-// Init is the first process of a machine: it waits for the network, sets the machine up and keeps the service running until it gets SIGTERM, which it
-// passes on. It returns when the service has ended after that.
+// Init runs as PID 1 of a machine. It waits for the network, sets up the machine and supervises the
+// service. On SIGTERM it forwards the signal, and returns once the service has exited.
 func Init(name string, service []string, log *slog.Logger) error {
 	if os.Getpid() != 1 {
 		return errors.New("this command is the first process of a machine that `xebec up` makes, and no use by itself")
 	}
-	// The write end closes when the network is there, or when `xebec up` died; the service will tell the second by itself.
+	// The parent closes the pipe when the network is ready. It also closes if `xebec up` dies, in
+	// which case the service reports the missing network itself.
 	resolvConf, err := io.ReadAll(os.Stdin)
 	if err != nil {
 		return fmt.Errorf("wait for the network: %w", err)
@@ -40,31 +41,32 @@ func Init(name string, service []string, log *slog.Logger) error {
 	return supervise(service, log)
 }
 
-// setUp gives the machine a name and the mounts in which it must differ from its host.
+// setUp sets the machine's host name and creates the mounts that differ from the host's.
 func setUp(name string) error {
 	if err := unix.Sethostname([]byte(name)); err != nil {
 		return fmt.Errorf("host name: %w", err)
 	}
-	// First of all: nothing that is mounted here may reach the host.
+	// This must come first, so that no later mount propagates to the host.
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
 		return fmt.Errorf("make mounts private: %w", err)
 	}
-	// /proc shows the namespaces of the process that mounts it; /run has sockets and network namespaces by name. /sys stays: a new one would hide
-	// the cgroups.
+	// Mount a new /proc, which reflects the namespaces of the process that mounts it, and a new
+	// /run, which holds sockets and named network namespaces. Keep /sys, because a new one would
+	// hide the cgroup mounts.
 	for _, m := range []struct{ kind, at, data string }{{"proc", "/proc", ""}, {"tmpfs", "/run", "mode=755"}} {
 		if err := unix.Mount(m.kind, m.at, m.kind, unix.MS_NOSUID|unix.MS_NODEV, m.data); err != nil {
 			return fmt.Errorf("mount %s: %w", m.at, err)
 		}
 	}
-	// A volume's mountPropagation needs shared mounts. These are new peer groups, without the host.
+	// A volume's mountPropagation needs shared mounts. The new peer groups exclude the host.
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_SHARED, ""); err != nil {
 		return fmt.Errorf("make mounts shared: %w", err)
 	}
 	return nil
 }
 
-// supervise is the machine's service manager. As first process it also inherits every orphan, whose end it must take note of; os/exec would compete for
-// those notes, so the service is started and awaited by hand.
+// supervise runs the service and restarts it with back-off. As PID 1, it must also reap orphaned
+// processes. That would race with os/exec's Wait, so it starts and waits for the service directly.
 func supervise(service []string, log *slog.Logger) error {
 	null, err := os.Open(os.DevNull)
 	if err != nil {
@@ -122,7 +124,8 @@ func supervise(service []string, log *slog.Logger) error {
 	}
 }
 
-// reap takes note of every child that ended, and reports whether the service was among them. Signals merge, so one may stand for many.
+// reap reaps all exited children and reports whether the service was one of them. It loops because
+// SIGCHLD signals are coalesced.
 func reap(service int) (status unix.WaitStatus, ended bool) {
 	for {
 		var s unix.WaitStatus

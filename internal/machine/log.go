@@ -14,9 +14,9 @@ const (
 	logInterval = 30 * time.Second
 )
 
-// rotateLog copies the file that out appends to, to PATH.1, and truncates it, once it is larger
-// than limit. The service shares the open file, so it cannot be renamed; what is written between
-// the copy and the truncation is lost. Output that is not a regular file is left alone.
+// rotateLog rotates out by copy and truncate once it is larger than limit. The copy is PATH.1.
+// Renaming would not work, because the service shares the open file. Output written between the
+// copy and the truncation is lost. If out is not a regular file, rotateLog does nothing.
 func rotateLog(out *os.File, limit int64) error {
 	if info, err := out.Stat(); err != nil || !info.Mode().IsRegular() || info.Size() <= limit {
 		return err

@@ -1,11 +1,12 @@
-// Package machine makes several hosts of one: a Machine is a process tree with network, mount, process, IPC and host name
-// namespaces of its own, joined to the others by a bridge. What runs in it sees a host with one network card.
+// Package machine simulates several hosts on one, using Linux namespaces. A Machine is a process
+// tree with its own network, mount, PID, IPC and UTS namespaces, connected to the others by a
+// bridge. Its processes see a host with one network interface.
 //
-// The first process of a machine (Init) starts one service and starts it again when it ends, as a host's service manager
-// would. When that first process ends, the kernel ends everything in the machine and takes its mounts and network away: stopping a machine leaves
-// no container, mount or link behind.
+// A machine's PID 1 ([Init]) runs one service and restarts it when it exits, like a service
+// manager. When PID 1 exits, the kernel kills all processes in the machine and removes its mounts
+// and network, so stopping a machine leaves no container, mount or interface behind.
 //
-// What machines reach beyond their subnet is up to the [Gateway], a process on the host.
+// The [Gateway], a daemon on the host, controls what machines can reach outside their subnet.
 package machine
 
 import (
@@ -27,31 +28,32 @@ import (
 // Config describes a machine.
 type Config struct {
 	Name    string       // host name; unique on the bridge
-	Dir     string       // its own files: log, process id
-	Bridge  string       // from NewBridge
-	Address netip.Prefix // on the bridge
+	Dir     string       // directory for the log and PID file
+	Bridge  string       // name of a bridge created by NewBridge
+	Address netip.Prefix // the machine's address on the bridge
 	// Router is the next hop of the default route. Without one, the machine has no default route.
 	Router netip.Addr
 	// ResolvConf replaces the host's /etc/resolv.conf in the machine, unless it is empty.
 	ResolvConf string
-	Env        []string // of its processes; nil means the caller's
-	// Init is the command line whose program calls Init in the new namespaces.
+	Env        []string // environment; nil means the caller's
+	// Init is the command to run in the new namespaces. It must call the function Init.
 	Init []string
 }
 
-// Machine is a running machine, known by its first process. The start time guards against another process that got the same number later.
+// Machine is a namespace sandbox, identified by its init process. The start time guards against PID
+// reuse.
 type Machine struct {
 	PID   int
 	Start uint64 // in clock ticks since boot
 }
 
-// pidFile is below Config.Dir.
+// pidFile is the name of the PID file in Config.Dir.
 const pidFile = "pid"
 
-// LogFile is where the output of a machine's processes goes, below Config.Dir.
+// LogFile is the name of the file in Config.Dir that receives the machine's output.
 const LogFile = "log"
 
-// Start brings a machine up. It goes on when the caller ends.
+// Start starts a machine, which outlives the caller.
 func Start(cfg Config) (Machine, error) {
 	m, err := start(cfg)
 	if err != nil {
@@ -70,7 +72,7 @@ func start(cfg Config) (Machine, error) {
 	}
 	defer log.Close()
 
-	// Init reads ResolvConf from this pipe, and its end says that the network is there.
+	// Init reads ResolvConf from this pipe. EOF tells it that the network is ready.
 	ready, release, err := os.Pipe()
 	if err != nil {
 		return Machine{}, err
@@ -88,7 +90,7 @@ func start(cfg Config) (Machine, error) {
 	if err := cmd.Start(); err != nil {
 		return Machine{}, err
 	}
-	// The process is the machine's owner from here on; ours only has to take note of its end while we live.
+	// The machine runs independently from here on. Reap its init if it exits before this process.
 	go func() { _ = cmd.Wait() }()
 
 	err = connect(cmd.Process.Pid, cfg)
@@ -105,8 +107,8 @@ func start(cfg Config) (Machine, error) {
 	return Machine{}, err
 }
 
-// Record makes Find return the process for this directory. Start does it for machines, and other
-// processes can be tracked the same way if their standard output is a file in the directory.
+// Record writes the PID file that Find reads. Start calls it for machines. Other processes can be
+// tracked the same way if their standard output is a file in the directory.
 func Record(dir string, pid int) (Machine, error) {
 	start, err := startTime(pid)
 	if err != nil {
@@ -128,18 +130,19 @@ func Find(dir string) (Machine, bool, error) {
 	}
 	var m Machine
 	if _, err := fmt.Sscanf(string(b), "%d %d", &m.PID, &m.Start); err != nil {
-		return Machine{}, false, nil // a power cut left the file incomplete
+		return Machine{}, false, nil // A power failure left the file incomplete.
 	}
 	return m, m.Alive() && m.logsTo(dir), nil
 }
 
-// logsTo reports whether the process writes its output into dir. Pid and start time alone can
-// repeat after a reboot, and they do not tell a directory from its copy.
+// logsTo reports whether the process writes its output into dir. The PID and start time are not
+// enough: they can repeat after a reboot, and do not distinguish a directory from its copy.
 func (m Machine) logsTo(dir string) bool {
 	output := fmt.Sprintf("/proc/%d/fd/1", m.PID)
 	name, err := os.Readlink(output) // follows a rename of the directory
 	if errors.Is(err, fs.ErrPermission) {
-		return os.Geteuid() != 0 // other users may ask, and cannot signal root's processes
+		// Trust the PID file for non-root callers, who cannot signal root's processes.
+		return os.Geteuid() != 0
 	}
 	if err != nil || !filepath.IsAbs(name) {
 		return false
@@ -164,7 +167,7 @@ func (m Machine) Alive() bool {
 	return err == nil && start == m.Start
 }
 
-// Stop asks the machine's service to end, and ends everything in the machine when it did or when the time is over.
+// Stop shuts the machine down gracefully with SIGTERM, and kills it after the timeout.
 func (m Machine) Stop(timeout time.Duration) error {
 	for _, step := range []struct {
 		signal syscall.Signal
@@ -177,7 +180,8 @@ func (m Machine) Stop(timeout time.Duration) error {
 			return fmt.Errorf("stop process %d: %w", m.PID, err)
 		}
 		for end := time.Now().Add(step.wait); m.Alive() && time.Now().Before(end); {
-			time.Sleep(10 * time.Millisecond) // not our child when another xebec started it, so there is nothing to wait on
+			// Poll, because the process may not be a child of this one.
+			time.Sleep(10 * time.Millisecond)
 		}
 	}
 	if m.Alive() {
@@ -186,7 +190,7 @@ func (m Machine) Stop(timeout time.Duration) error {
 	return nil
 }
 
-// Kill ends everything in the machine at once, as a power cut would.
+// Kill kills all processes in the machine immediately, like a power failure.
 func (m Machine) Kill() error {
 	if !m.Alive() {
 		return nil
@@ -200,7 +204,7 @@ func startTime(pid int) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	// The second field is the program's name in parentheses, which may hold anything.
+	// The second field is the command name in parentheses, which may contain any character.
 	fields := strings.Fields(string(b[strings.LastIndexByte(string(b), ')')+1:]))
 	if len(fields) < 20 {
 		return 0, fmt.Errorf("process %d: unexpected stat", pid)

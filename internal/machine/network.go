@@ -13,22 +13,23 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Bridge is the network that joins machines with one another and with this host.
+// Bridge is the Linux bridge that connects machines to each other and to this host.
 type Bridge struct {
-	Name    string       // of the link; 15 characters at most
-	Address netip.Prefix // this host's own on the bridge
-	// Contained are ranges that machines use among themselves. This host drops what is sent to them, so that it never leaves by the default route.
+	Name    string       // interface name; at most 15 characters
+	Address netip.Prefix // the host's address on the bridge
+	// Contained lists the CIDRs that machines use among themselves. The host has blackhole routes
+	// for them, so that such traffic never leaves by the default route.
 	Contained []netip.Prefix
 }
 
-// bridgeGroup is the link group of every Bridge, by which rules tell them from other interfaces.
+// bridgeGroup is the interface group of every Bridge, which lets rules match these bridges.
 const bridgeGroup = 0x58
 
-// ErrBridgeTaken says that an interface of the bridge's name belongs to somebody else.
+// ErrBridgeTaken means that an interface with the bridge's name has another owner.
 var ErrBridgeTaken = errors.New("belongs to another cluster or program")
 
 // CheckOwner returns an error that wraps ErrBridgeTaken if the interface exists and is not this
-// bridge, or if other machines than the given ones run on it.
+// bridge, or if machines other than own are attached to it.
 func (b Bridge) CheckOwner(own []Machine) error {
 	link, err := netlink.LinkByName(b.Name)
 	if missing := (netlink.LinkNotFoundError{}); errors.As(err, &missing) {
@@ -55,7 +56,8 @@ func (b Bridge) CheckOwner(own []Machine) error {
 		if _, err := fmt.Sscanf(l.Attrs().Name, portName, &pid); err != nil || l.Attrs().MasterIndex != link.Attrs().Index {
 			continue
 		}
-		// The link of a machine that ended can linger, and one that is ending has closed its files.
+		// Skip dead machines. The veth of an exited machine can linger, and an exiting machine has
+		// already closed its files.
 		_, err := os.Readlink(fmt.Sprintf("/proc/%d/fd/1", pid))
 		if err == nil && !slices.ContainsFunc(own, func(m Machine) bool { return m.PID == pid }) {
 			return taken
@@ -64,10 +66,10 @@ func (b Bridge) CheckOwner(own []Machine) error {
 	return nil
 }
 
-// portName is the format of the host's end of a machine's link, with the machine's pid.
+// portName is the name format for the host end of a machine's veth pair. It takes the PID.
 const portName = "xb%d"
 
-// listLinks repeats a listing that the kernel interrupted because links changed meanwhile.
+// listLinks lists the network interfaces, retrying if a concurrent change interrupts the dump.
 func listLinks() (links []netlink.Link, err error) {
 	for range 10 {
 		if links, err = netlink.LinkList(); !errors.Is(err, netlink.ErrDumpInterrupted) {
@@ -80,9 +82,10 @@ func listLinks() (links []netlink.Link, err error) {
 	return links, nil
 }
 
-// NewBridge makes the link and the routes that b describes.
+// NewBridge creates the bridge and its blackhole routes.
 func NewBridge(b Bridge) error {
-	// Without an address of its own, a bridge takes that of a port and changes it when the port goes.
+	// Set a fixed MAC address. Otherwise the bridge uses that of a port, and changes it when the
+	// port is removed.
 	ip := b.Address.Addr().As4()
 	mac := net.HardwareAddr{0x02, bridgeGroup, ip[0], ip[1], ip[2], ip[3]}
 	err := netlink.LinkAdd(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: b.Name, Group: bridgeGroup, HardwareAddr: mac}})
@@ -107,7 +110,7 @@ func NewBridge(b Bridge) error {
 	return nil
 }
 
-// Remove takes the link and the routes away; it is no error if they are gone.
+// Remove deletes the bridge and its routes. It is idempotent.
 func (b Bridge) Remove() error {
 	var errs []error
 	for _, p := range b.Contained {
@@ -121,7 +124,8 @@ func (b Bridge) Remove() error {
 	return errors.Join(errs...)
 }
 
-// removeLinks removes a bridge with the links on it. Those of machines that ended would go by themselves, but only when the last of their connections timed out.
+// removeLinks deletes a bridge and its ports. The kernel would remove the ports of exited machines
+// itself, but only after their last connection has timed out.
 func removeLinks(bridge string) error {
 	link, err := netlink.LinkByName(bridge)
 	if missing := (netlink.LinkNotFoundError{}); errors.As(err, &missing) {
@@ -144,13 +148,14 @@ func removeLinks(bridge string) error {
 	return netlink.LinkDel(link)
 }
 
-// blackhole has a metric of the bridge's own: several bridges may contain the same ranges, and each removes only what it made.
+// blackhole returns the blackhole route for p. Its metric is specific to the bridge, so that
+// several bridges can contain the same CIDR and each removes only its own route.
 func (b Bridge) blackhole(p netip.Prefix) *netlink.Route {
 	own := b.Address.Masked().Addr().As4()
 	return &netlink.Route{Dst: ipNet(p.Masked()), Type: unix.RTN_BLACKHOLE, Priority: int(own[1])<<16 | int(own[2])<<8 | int(own[3]) | 1}
 }
 
-// connect gives the namespace of a process a loopback and a link eth0 to the bridge.
+// connect sets up lo and eth0, a veth attached to the bridge, in a process's network namespace.
 func connect(pid int, cfg Config) error {
 	ns, err := netns.GetFromPid(pid)
 	if err != nil {
@@ -167,7 +172,7 @@ func connect(pid int, cfg Config) error {
 	if err != nil {
 		return fmt.Errorf("bridge %s: %w", cfg.Bridge, err)
 	}
-	// The outer end needs a name that is unique on this host; the kernel removes both ends with the namespace.
+	// The host end needs a unique name. The kernel removes both ends along with the namespace.
 	attrs := netlink.NewLinkAttrs()
 	attrs.Name = fmt.Sprintf(portName, pid)
 	attrs.MasterIndex = bridge.Attrs().Index

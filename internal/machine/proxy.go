@@ -19,8 +19,8 @@ import (
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
-// proxyVariables are read in upper case first and then in lower case, as Go programs do. The port
-// is the gateway's, for a proxy that only the host itself can reach.
+// proxyVariables are read in upper case first and then in lower case, as Go programs do. port is
+// where the gateway relays a proxy that listens on the host's loopback interface.
 var proxyVariables = []struct {
 	name string
 	port uint16
@@ -42,7 +42,7 @@ func (g Gateway) getenv(name string) string {
 // loopbackProxy is a proxy on the host's loopback interface, which the gateway relays.
 type loopbackProxy struct {
 	variable string
-	port     uint16 // of the relay
+	port     uint16 // the relay's port
 	target   string // host:port
 	relayed  string // the variable's value for machines
 }
@@ -56,7 +56,7 @@ func (g Gateway) loopbackProxies() []loopbackProxy {
 		}
 		u, err := url.Parse(value)
 		if err != nil {
-			continue // passed on as it is, for its reader to reject
+			continue // Pass it on unchanged, for the program that uses it to reject.
 		}
 		if a, _ := netip.ParseAddr(u.Hostname()); !a.IsLoopback() && !a.IsUnspecified() && u.Hostname() != "localhost" {
 			continue
@@ -111,7 +111,7 @@ func (g Gateway) relayProxies(ctx context.Context, group *errgroup.Group, log *s
 		group.Go(func() error {
 			for ctx.Err() == nil {
 				client, err := l.Accept()
-				if err != nil { // closed, or out of file descriptors for now
+				if err != nil { // The listener is closed, or file descriptors ran out.
 					wait.For(ctx, time.Second)
 					continue
 				}
@@ -143,7 +143,7 @@ func (g Gateway) relay(ctx context.Context, client net.Conn, target string) erro
 	sent := make(chan struct{})
 	go func() {
 		defer close(sent)
-		_, _ = io.Copy(server, client) // both peers see a broken connection for themselves
+		_, _ = io.Copy(server, client) // Both peers notice a broken connection themselves.
 		_ = server.(*net.TCPConn).CloseWrite()
 	}()
 	_, _ = io.Copy(client, server)

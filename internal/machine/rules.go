@@ -19,7 +19,8 @@ func (g Gateway) table() *nftables.Table {
 	return &nftables.Table{Name: g.Name, Family: nftables.TableFamilyIPv4}
 }
 
-// forwardRules decide what crosses the bridge. The uplinks forward only for the sake of bridges.
+// forwardRules returns the rules that filter traffic to and from the bridge. They also limit the
+// given uplinks to forwarding to machine bridges.
 func (g Gateway) forwardRules(uplinks []string) []rule {
 	from, to := linkIs(expr.MetaKeyIIFNAME, expr.CmpOpEq, g.Bridge.Name), linkIs(expr.MetaKeyOIFNAME, expr.CmpOpEq, g.Bridge.Name)
 	accept, drop := rule{&expr.Verdict{Kind: expr.VerdictAccept}}, rule{&expr.Verdict{Kind: expr.VerdictDrop}}
@@ -41,7 +42,8 @@ func (g Gateway) forwardRules(uplinks []string) []rule {
 	return rules
 }
 
-// redirectDNS leads queries to the relay, which leaves port 53 to a name server on the host.
+// redirectDNS redirects DNS queries to the relay's port, so that port 53 stays free for a name
+// server on the host.
 func (g Gateway) redirectDNS(protocol byte) rule {
 	return slices.Concat(
 		linkIs(expr.MetaKeyIIFNAME, expr.CmpOpEq, g.Bridge.Name),
@@ -55,8 +57,8 @@ func (g Gateway) redirectDNS(protocol byte) rule {
 		})
 }
 
-// writeRules replaces the gateway's table in one transaction, unless it is complete. Counting the
-// rules is enough for that, because the list of uplinks only grows or becomes empty.
+// writeRules replaces the gateway's table in one transaction, unless it is up to date. Comparing
+// rule counts is enough to tell, because the list of uplinks only grows or becomes empty.
 func (g Gateway) writeRules(uplinks []string) error {
 	type chain struct {
 		nftables.Chain

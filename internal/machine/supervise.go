@@ -16,7 +16,7 @@ func Supervise(dir string, service []string, log *slog.Logger) error {
 	if err != nil {
 		return err
 	}
-	_, taken, _ := Find(dir) // an unreadable record is replaced
+	_, taken, _ := Find(dir) // An unreadable PID file is replaced.
 	if !taken {
 		_, err = Record(dir, os.Getpid())
 	}
@@ -41,7 +41,7 @@ func LogTail(dir string, offset int64) string {
 		return ""
 	}
 	if offset > info.Size() {
-		offset = 0 // it was rotated
+		offset = 0 // The log was rotated.
 	}
 	text, _ := io.ReadAll(io.NewSectionReader(f, max(offset, info.Size()-most), most))
 	return string(text)

@@ -18,8 +18,8 @@ import (
 	"github.com/xebec-io/xebec/internal/disk"
 )
 
-// Forwarding is enabled interface by interface, and net.ipv4.ip_forward is left alone. Writing that
-// resets other sysctls, and nobody could tell later whether Docker or a VPN has come to rely on it.
+// Forwarding is enabled per interface, and net.ipv4.ip_forward is never written. Writing it resets
+// other sysctls, and it could not be safely undone, since Docker or a VPN may come to rely on it.
 
 // uplinksFile holds the boot id, and then the interfaces on which the gateway enabled forwarding.
 const uplinksFile = "uplinks"
@@ -48,7 +48,7 @@ func setForwarding(links []string, value string) error {
 	return errors.Join(errs...)
 }
 
-// claimedUplinks returns the interfaces that forward only because of this gateway.
+// claimedUplinks returns the interfaces on which this gateway has enabled forwarding.
 func (g Gateway) claimedUplinks() ([]string, error) {
 	text, err := os.ReadFile(filepath.Join(g.Dir, uplinksFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -61,8 +61,8 @@ func (g Gateway) claimedUplinks() ([]string, error) {
 	return words[1:], nil
 }
 
-// claimUplinks records the interfaces on which responses can arrive and that do not forward yet.
-// It returns them after those claimed earlier.
+// claimUplinks records the interfaces that can receive replies and do not have forwarding enabled
+// yet. It returns the previously claimed interfaces followed by the new ones.
 func (g Gateway) claimUplinks() ([]string, error) {
 	claimed, err := g.claimedUplinks()
 	if err != nil || hostForwards() {
@@ -79,7 +79,8 @@ func (g Gateway) claimUplinks() ([]string, error) {
 			slices.Contains(claimed, a.Name) || readSysctl(forwardingSysctl(a.Name)) != "0" {
 			continue
 		}
-		if addresses, _ := netlink.AddrList(link, netlink.FAMILY_V4); len(addresses) > 0 { // else the next sync looks again
+		// On error, the next sync retries.
+		if addresses, _ := netlink.AddrList(link, netlink.FAMILY_V4); len(addresses) > 0 {
 			claimed = append(claimed, a.Name)
 		}
 	}
@@ -90,14 +91,15 @@ func (g Gateway) claimUplinks() ([]string, error) {
 	return claimed, disk.ReplaceFile(filepath.Join(g.Dir, uplinksFile), []byte(text), 0o644)
 }
 
-// releaseUplinks disables forwarding again. Another gateway that needs it claims it at its next sync.
+// releaseUplinks disables forwarding again. Another gateway that needs it claims it at its next
+// sync.
 func (g Gateway) releaseUplinks() error {
 	claimed, err := g.claimedUplinks()
 	return errors.Join(err, setForwarding(claimed, "0"))
 }
 
-// LoadBridgeNetfilter loads the kernel module that nodes need for Services. The module would also
-// start to filter the host's own bridges, such as those of virtual machines, so that is turned off.
+// LoadBridgeNetfilter loads br_netfilter, which nodes need for Services. It then disables bridge
+// filtering on the host, where it would affect other bridges, such as those of virtual machines.
 func LoadBridgeNetfilter(ctx context.Context) error {
 	const sysctls = "/proc/sys/net/bridge/"
 	if _, err := os.Stat(sysctls); err == nil {
