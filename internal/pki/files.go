@@ -46,7 +46,7 @@ func Read(dir, name string) (Pair, error) {
 	return Pair{Cert: cert, Key: key}, nil
 }
 
-// ReadTLS is Read with the result in the form of crypto/tls.
+// ReadTLS is like Read but returns a tls.Certificate.
 func ReadTLS(dir, name string) (tls.Certificate, error) {
 	pair, err := Read(dir, name)
 	if err != nil {
@@ -104,8 +104,9 @@ func ReadAuthority(dir, name string) (*Authority, error) {
 	return a, nil
 }
 
-// OpenAuthority is ReadAuthority, but creates the CA if its certificate does not exist. A
-// certificate without its key is an error: a new CA would invalidate all that the old one signed.
+// OpenAuthority is like ReadAuthority but creates the CA if its certificate does not exist. A
+// certificate without its key is an error, because a new CA would invalidate all issued
+// certificates.
 func OpenAuthority(dir, name string, now time.Time) (*Authority, error) {
 	if _, err := os.Stat(filepath.Join(dir, name+".crt")); !errors.Is(err, fs.ErrNotExist) {
 		return ReadAuthority(dir, name)

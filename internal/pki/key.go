@@ -45,7 +45,7 @@ func OpenKey(dir, name string) (crypto.Signer, error) {
 	if err != nil {
 		return nil, err
 	}
-	parsed, _ := keyutil.ParsePrivateKeyPEM(text) // its error says no more than ours
+	parsed, _ := keyutil.ParsePrivateKeyPEM(text) // The error below is just as informative.
 	key, ok := parsed.(crypto.Signer)
 	if !ok {
 		return nil, fmt.Errorf("%s holds no private key in PEM: restore the file, or remove it to get a new key", file)

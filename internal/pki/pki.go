@@ -33,7 +33,7 @@ type Pair struct {
 	Cert, Key []byte
 }
 
-// TLS returns the pair in the form of crypto/tls.
+// TLS returns the pair as a tls.Certificate.
 func (p Pair) TLS() (tls.Certificate, error) { return tls.X509KeyPair(p.Cert, p.Key) }
 
 // Authority is a CA with its private key.
@@ -111,7 +111,7 @@ func (a *Authority) Issue(s Subject, now time.Time) (Pair, error) {
 	return Pair{Cert: cert, Key: keyPEM}, err
 }
 
-// Certify returns a certificate, in PEM, for an existing key. It expires with the CA at the latest.
+// Certify returns a PEM certificate for an existing key. It expires no later than the CA.
 func (a *Authority) Certify(key crypto.PublicKey, s Subject, now time.Time) ([]byte, error) {
 	if s.Lifetime == 0 {
 		s.Lifetime = DefaultLifetime
@@ -129,15 +129,15 @@ func (a *Authority) Certify(key crypto.PublicKey, s Subject, now time.Time) ([]b
 	return a.sign(template, key)
 }
 
-// Order holds the usages and the lifetime of a certificate that answers a signing request.
+// Order holds the signing options for a certificate signing request: key usages and lifetime.
 type Order struct {
 	Usage    x509.KeyUsage
 	Purposes []x509.ExtKeyUsage
 	Lifetime time.Duration
 }
 
-// Sign returns a certificate, in PEM, for the key and the names in a signing request. It is not a
-// CA certificate, and it expires with the CA at the latest.
+// Sign returns a PEM certificate for the key and names in a certificate signing request. The result
+// is never a CA certificate, and it expires no later than the CA.
 func (a *Authority) Sign(request *x509.CertificateRequest, o Order, now time.Time) ([]byte, error) {
 	if err := request.CheckSignature(); err != nil {
 		return nil, fmt.Errorf("sign certificate for %q: %w", request.Subject.CommonName, err)

@@ -15,9 +15,9 @@ import (
 // reloadInterval is how stale a Reloader's view of its files may be.
 const reloadInterval = time.Second
 
-// Reloader follows a certificate file and its key file. It reads them when it is used and needs no
-// goroutine. While they are unreadable or do not match, as between two writes, it keeps the last
-// good pair.
+// Reloader reloads a certificate and its key when their files change. It checks the files on use
+// and needs no goroutine. If they are unreadable or do not match, for example between two writes,
+// it keeps the last valid pair.
 type Reloader struct {
 	certFile, keyFile string
 
@@ -43,7 +43,7 @@ func (r *Reloader) Current() *tls.Certificate {
 	return current
 }
 
-// Check is Current, and also says why the files could not be loaded the last time.
+// Check is like Current but also returns the error from the last attempt to load the files.
 func (r *Reloader) Check() (*tls.Certificate, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -71,12 +71,12 @@ func (r *Reloader) load() error {
 	return nil
 }
 
-// GetCertificate is for the field of that name in tls.Config.
+// GetCertificate implements tls.Config.GetCertificate.
 func (r *Reloader) GetCertificate(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	return r.Current(), nil
 }
 
-// GetClientCertificate is for the field of that name in tls.Config.
+// GetClientCertificate implements tls.Config.GetClientCertificate.
 func (r *Reloader) GetClientCertificate(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 	return r.Current(), nil
 }
@@ -111,7 +111,8 @@ func (t *rotatingTransport) WrappedRoundTripper() http.RoundTripper {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if cert := t.source.Current(); cert != t.cert {
-		// The old transport is not told to close idle connections: a request may be about to use one.
+		// The old transport is not told to close idle connections: a request may be about to use
+		// one.
 		t.cert, t.transport = cert, t.build(*cert)
 	}
 	return t.transport
