@@ -12,7 +12,8 @@ import (
 	"github.com/go-jose/go-jose/v4"
 )
 
-// webKeys describes public keys as RFC 7517 does, each once. Their IDs are those that Kubernetes would give them.
+// webKeys converts public keys to deduplicated JSON Web Keys (RFC 7517). Key IDs are computed as in
+// Kubernetes.
 func webKeys(public []any) (keys []jose.JSONWebKey, _ error) {
 	for _, key := range public {
 		web := jose.JSONWebKey{Key: key, Use: "sig"}

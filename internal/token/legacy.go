@@ -9,7 +9,7 @@ import (
 
 // The labels of a Secret with a legacy token. Their values are dates in the form of time.DateOnly.
 const (
-	// LastUsedLabel is kept by the API server.
+	// LastUsedLabel is the date on which the token was last used. The API server maintains it.
 	LastUsedLabel = "kubernetes.io/legacy-token-last-used"
 	// InvalidSinceLabel makes the API server reject the token.
 	InvalidSinceLabel = "kubernetes.io/legacy-token-invalid-since"
@@ -17,8 +17,9 @@ const (
 
 const legacyIssuer = "kubernetes/serviceaccount"
 
-// Legacy is what the token in a Secret of the type kubernetes.io/service-account-token says. Such a
-// token has no expiry and no audience. It is valid as long as the Secret holds it.
+// Legacy holds the claims of a legacy token, which is stored in a Secret of type
+// kubernetes.io/service-account-token. Such a token has no expiry and no audience. It is valid as
+// long as the Secret holds it.
 type Legacy struct {
 	Namespace  string `json:"kubernetes.io/serviceaccount/namespace,omitempty"`
 	Account    string `json:"kubernetes.io/serviceaccount/service-account.name,omitempty"`

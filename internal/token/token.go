@@ -1,8 +1,9 @@
-// Package token makes and checks the tokens of service accounts: JSON Web Tokens with the claims that Kubernetes gives
-// them, so that libraries which read those understand these.
+// Package token issues and verifies service account tokens. They are JSON Web Tokens with the same
+// claims as in Kubernetes, so existing libraries can read them.
 //
-// A token is bound to its service account, and perhaps to a pod, a secret or a node. Verify checks signature, issuer, audience and time;
-// whether the bound objects still exist is for the caller, who has the objects.
+// A token is bound to its service account and optionally to a pod, a Secret or a node. Verify
+// checks the signature, issuer, audience and validity period. The caller must check that the bound
+// objects still exist.
 package token
 
 import (
@@ -26,13 +27,14 @@ type Reference struct {
 	UID  string `json:"uid"`
 }
 
-// Binding is what a token stands for; its JSON is the claim "kubernetes.io".
+// Binding is the private claim "kubernetes.io": the service account and the bound objects.
 type Binding struct {
 	Namespace      string     `json:"namespace"`
 	ServiceAccount Reference  `json:"serviceaccount"`
 	Pod            *Reference `json:"pod,omitempty"`
 	Secret         *Reference `json:"secret,omitempty"`
-	Node           *Reference `json:"node,omitempty"` // beside a pod it only says where that runs
+	// Node is only informational if Pod is set: it names the pod's node.
+	Node *Reference `json:"node,omitempty"`
 }
 
 type claims struct {
@@ -45,16 +47,17 @@ type claims struct {
 type Issuer struct {
 	url  string
 	key  crypto.Signer
-	keys []jose.JSONWebKey // whose signatures count; the first is that of key
-	// signed has the *claims of tokens with a right signature, by their SHA-256. To check one costs more than to answer a get.
+	keys []jose.JSONWebKey // verification keys; the first is the public half of key
+	// signed caches the *claims of tokens with a valid signature, keyed by the token's SHA-256.
+	// Verifying a signature costs more than serving a GET request.
 	signed *lru.Cache
 }
 
-// maxSigned bounds Issuer.signed to some megabytes.
+// maxSigned limits the Issuer.signed cache to a few megabytes.
 const maxSigned = 8192
 
-// NewIssuer takes a private key of RSA or ECDSA, and other keys whose tokens still count, all in PEM.
-// The url names the issuer and is the audience of tokens that ask for none.
+// NewIssuer returns an Issuer that signs with the RSA or ECDSA private key in keyPEM. othersPEM
+// holds additional verification keys. url is the issuer URL and the default audience.
 func NewIssuer(url string, keyPEM []byte, othersPEM ...[]byte) (*Issuer, error) {
 	private, err := keyutil.ParsePrivateKeyPEM(keyPEM)
 	if err != nil {
@@ -79,13 +82,13 @@ func NewIssuer(url string, keyPEM []byte, othersPEM ...[]byte) (*Issuer, error) 
 	return &Issuer{url: url, key: key, keys: keys, signed: lru.New(maxSigned)}, nil
 }
 
-// URL names the issuer.
+// URL returns the issuer URL.
 func (i *Issuer) URL() string { return i.url }
 
-// Keys are the public ones by which tokens are verified. They are shared: read only.
+// Keys returns the public verification keys as a JWKS. The caller must not modify them.
 func (i *Issuer) Keys() jose.JSONWebKeySet { return jose.JSONWebKeySet{Keys: i.keys} }
 
-// Issue makes a token that is valid for lifetime from now on.
+// Issue returns a token that is valid from now for the given lifetime.
 func (i *Issuer) Issue(b Binding, audiences []string, now time.Time, lifetime time.Duration) (string, error) {
 	if len(audiences) == 0 {
 		audiences = []string{i.url}
@@ -110,14 +113,15 @@ func (i *Issuer) sign(c jwt.Claims) (string, error) {
 	return token.SignedString(i.key)
 }
 
-// Verified is what a valid token says. Its references are shared: read only.
+// Verified holds the claims of a valid token. The caller must not modify its references.
 type Verified struct {
 	Binding
 	ID        string
-	Audiences []string // of those that were asked for
+	Audiences []string // the requested audiences that the token is valid for
 }
 
-// Verify accepts a token that at the time now is valid for any of some audiences. None stand for the issuer's own.
+// Verify checks that a token is valid at the given time for at least one of the audiences. The
+// default audience is the issuer URL.
 func (i *Issuer) Verify(raw string, now time.Time, audiences ...string) (Verified, error) {
 	if len(audiences) == 0 {
 		audiences = []string{i.url}
@@ -136,10 +140,10 @@ func (i *Issuer) Verify(raw string, now time.Time, audiences ...string) (Verifie
 	return Verified{Binding: c.Binding, ID: c.ID, Audiences: slices.DeleteFunc(slices.Clone(audiences), foreign)}, nil
 }
 
-// Leeway is by how much the clocks of masters may differ, as in Kubernetes.
+// Leeway is the tolerated clock skew between masters. The value matches Kubernetes.
 const Leeway = time.Minute
 
-// read returns the claims of a token that one of the keys has signed.
+// read verifies a token's signature and returns its claims without validating them.
 func (i *Issuer) read(raw string) (*claims, error) {
 	sum := sha256.Sum256([]byte(raw))
 	if c, ok := i.signed.Get(sum); ok {
