@@ -5,10 +5,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Forget asks the kernel to drop what it caches of a file, which must be synced. Reading it afterwards reads the disk, and a large
-// file that is written once does not push more useful ones out of memory. Where that cannot be had, nothing happens.
+// Forget drops a file from the page cache. The file must have been synced. Later reads then come
+// from the disk, and a large file that is written once does not evict more useful pages. Forget is
+// best effort and does nothing where it is unsupported.
 func Forget(f vfs.File) {
 	if fd := f.Fd(); fd != vfs.InvalidFd {
-		_ = unix.Fadvise(int(fd), 0, 0, unix.FADV_DONTNEED) // advice: there is nothing to do about a refusal
+		// This is only advice, so errors are ignored.
+		_ = unix.Fadvise(int(fd), 0, 0, unix.FADV_DONTNEED)
 	}
 }

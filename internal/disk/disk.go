@@ -1,5 +1,6 @@
-// Package disk makes directories and their entries durable. A new, renamed or removed file survives a power cut
-// only after its directory was synced; the functions here do that on the disk seam that wal, snapshot and store share.
+// Package disk makes directories and their entries durable. Creating, renaming or removing a file
+// survives a power failure only after its directory is synced. The functions here do that through
+// the vfs.FS abstraction that wal, snapshot and store share.
 package disk
 
 import (
@@ -10,8 +11,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// MkdirAll makes dir and its missing parents, and makes every one of them durable, also those that were there: the process that made them
-// may have died before it could sync.
+// MkdirAll creates dir and any missing parents, and makes all of them durable. That includes
+// directories that already existed, because their creator may have crashed before syncing them.
 func MkdirAll(fsys vfs.FS, dir string) error {
 	if err := fsys.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("make directory %s: %w", dir, err)
@@ -23,7 +24,7 @@ func MkdirAll(fsys vfs.FS, dir string) error {
 		}
 		err := SyncDir(fsys, parent)
 		if errors.Is(err, fs.ErrPermission) {
-			return nil // a directory that we cannot read was made, with what leads to it, by somebody else
+			return nil // This process did not create an unreadable directory or its ancestors.
 		}
 		if err != nil {
 			return err
@@ -32,7 +33,7 @@ func MkdirAll(fsys vfs.FS, dir string) error {
 	}
 }
 
-// SyncDir makes the names in dir durable: files created, renamed and removed there before the call stay so.
+// SyncDir fsyncs dir, which makes earlier creations, renames and removals in it durable.
 func SyncDir(fsys vfs.FS, dir string) error {
 	d, err := fsys.OpenDir(dir)
 	if err != nil {

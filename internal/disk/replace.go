@@ -11,10 +11,10 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// ReplaceFile atomically and durably sets the content of a file: a reader, also after a power cut,
-// sees all of the old content or all of the new. A file that already has the content is not
-// touched. A new file gets the given mode; an existing one keeps its owner, and loses the
-// permissions that the mode does not have.
+// ReplaceFile atomically and durably replaces the content of a file. A reader sees either the old
+// or the new content, even after a power failure. A file that already has the content is not
+// touched. A new file gets the given mode. An existing file keeps its owner and loses any
+// permissions that are not in mode.
 //
 // The temporary file has a fixed name, so that interrupted calls leave at most one behind.
 // Concurrent writers of one file must therefore hold a lock, such as that of [LockDir].
