@@ -15,8 +15,8 @@ import (
 
 const root = "/sys/fs/cgroup"
 
-// Remove removes a group and the groups in it, in every hierarchy. Their processes must have ended;
-// the kernel may need a moment longer to notice.
+// Remove removes a cgroup and its descendants from every hierarchy. Their processes must have
+// exited. It retries briefly, because the kernel may still report the cgroup as busy.
 func Remove(path string) error { return remove(root, path) }
 
 func remove(root, path string) error {
@@ -36,7 +36,7 @@ func remove(root, path string) error {
 	return errors.Join(errs...)
 }
 
-// RemoveEmpty removes a group from every hierarchy in which it has neither groups nor processes.
+// RemoveEmpty removes a cgroup from every hierarchy in which it has no children and no processes.
 func RemoveEmpty(path string) error {
 	list, err := hierarchies(root)
 	if path = filepath.Clean("/" + path); err != nil || path == "/" {
