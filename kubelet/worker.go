@@ -192,7 +192,7 @@ func (w *worker) pass(parent context.Context) (again time.Time, done bool) {
 	if pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed {
 		// A terminal phase is final, regardless of which component set it.
 		if err := w.quiet(ctx, pod, o); err != nil && ctx.Err() == nil {
-			w.log.Warn("stopping the orphaned pod failed", "err", err)
+			w.log.Warn("stopping the terminated pod's containers failed", "err", err)
 			return time.Now().Add(retryDelay), false
 		}
 		return time.Now().Add(resync), false
