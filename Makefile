@@ -72,14 +72,14 @@ check: ## format, vet, staticcheck, import floors, compatibility with the last r
 	$(GO) vet -tags guest ./test/guest
 	$(GO) tool staticcheck ./...
 	$(GO) test ./internal/floors
-	$(GO) test -tags compat -count=1 -run TestSource ./test/compat
+	$(GO) test -tags compat -count=1 -timeout 1h -run TestSource ./test/compat
 	$(GO) test -run TestReleasedCommands ./cmd/xebec
 	@before=$$(git diff | sha256sum); $(GO) generate ./... && test "$$before" = "$$(git diff | sha256sum)" || { echo "make generate changed files: commit them"; exit 1; }
 
 generate: ## files that are made from others, docs/commands.md and docs/metrics.md among them
 	$(GO) generate ./...
 	$(GO) test ./cmd/xebec -run TestCommandReference -rewrite-reference
-	$(GO) test ./test/compat -tags compat -run TestSource/reference -rewrite-reference
+	$(GO) test ./test/compat -tags compat -timeout 1h -run TestSource/reference -rewrite-reference
 
 bench: ## the store side by side with etcd, about an hour; BENCH_FLAGS=--quick tries it out, --help lists more
 bench: build

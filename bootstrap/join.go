@@ -89,6 +89,9 @@ func (s *setup) findCluster(ctx context.Context, c JoinConfig) (*enroll.Client, 
 		return nil, nil, err
 	}
 	for _, h := range info.Hosts {
+		if !s.again && r.Node && h.Name == r.Name && h.Address == r.Address {
+			return nil, nil, fmt.Errorf("the cluster still lists this host from an earlier join: run `xebec remove %s` on a master, and then this command again", r.Name)
+		}
 		joining.Hosts = append(joining.Hosts, preflight.Host{Name: h.Name, Address: h.Address})
 	}
 	// Only the peer ports of live masters are checked: a host may be joining to replace a dead one.

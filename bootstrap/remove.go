@@ -123,13 +123,38 @@ func (c RemoveConfig) drain(ctx context.Context, k kubernetes.Interface, node *c
 	if err := drain.RunCordonOrUncordon(helper, node, true); err != nil {
 		return err
 	}
-	if fresh, err := k.CoreV1().Nodes().Get(ctx, node.Name, metav1.GetOptions{}); err == nil && readiness(fresh) != "Ready" {
-		helper.SkipWaitForDeleteTimeoutSeconds = 1 // no kubelet will confirm; the pods go with the Node
+	var cancel context.CancelFunc
+	helper.Ctx, cancel = untilNotReady(ctx, k, node.Name)
+	defer cancel()
+	err := drain.RunNodeDrain(helper, node.Name)
+	if err != nil && helper.Ctx.Err() != nil && ctx.Err() == nil {
+		// No kubelet will confirm the deletions. The pods go with the Node.
+		helper.Ctx, helper.SkipWaitForDeleteTimeoutSeconds = ctx, 1
+		err = drain.RunNodeDrain(helper, node.Name)
 	}
-	if err := drain.RunNodeDrain(helper, node.Name); err != nil {
-		return fmt.Errorf("%w\nThe node stays cordoned. If the host has died meanwhile, run this again; if a disruption budget blocks, --force overrides it", err)
+	if err == nil {
+		return nil
 	}
-	return nil
+	advice := fmt.Sprintf("The node stays cordoned: run this again, or keep it with `xebec kubectl uncordon %s`", node.Name)
+	if !c.Force {
+		advice += ". If a disruption budget blocks the drain, --force overrides it"
+	}
+	return fmt.Errorf("%w\n%s", err, advice)
+}
+
+// untilNotReady returns a context that also ends when a node is not Ready. A host that has just died
+// still counts as Ready for the nodes' grace period.
+func untilNotReady(ctx context.Context, k kubernetes.Interface, name string) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	go func() {
+		defer cancel()
+		for more := true; more; more = wait.For(ctx, time.Second) {
+			if node, err := k.CoreV1().Nodes().Get(ctx, name, metav1.GetOptions{}); err == nil && readiness(node) != "Ready" {
+				return
+			}
+		}
+	}()
+	return ctx, cancel
 }
 
 // removeMember retries: the store refuses a change just after another, and a master that removes

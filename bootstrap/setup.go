@@ -8,6 +8,7 @@ import (
 	"io"
 	"io/fs"
 	"maps"
+	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -152,10 +153,26 @@ const resetAdvice = "To start over, run `xebec reset`, which deletes this host's
 
 func (s *setup) checkSameHost(master bool) error {
 	r := s.record
+	if err := checkAddressKept(r); err != nil {
+		return err
+	}
 	if r.Master != master || s.NoNode && r.Node || cmp.Or(s.Name, r.Name) != r.Name || cmp.Or(s.Address, r.Address) != r.Address {
 		return fmt.Errorf("this host is already set up as %s, and that cannot be changed. %s", describeHost(r), resetAdvice)
 	}
 	return nil
+}
+
+// checkAddressKept returns an error if the host no longer has the address that it was set up with.
+func checkAddressKept(r *host.Record) error {
+	addresses, err := net.InterfaceAddrs()
+	if err != nil {
+		return err
+	}
+	if slices.ContainsFunc(addresses, func(a net.Addr) bool { return strings.HasPrefix(a.String(), r.Address.String()+"/") }) {
+		return nil
+	}
+	return fmt.Errorf("this host was set up with the address %s and no longer has it. Give it that address again, if need be as a second one. "+
+		"Or, if the cluster has other masters, run `xebec remove %s` on one, `xebec reset` here, which deletes this host's data, and join again", r.Address, r.Name)
 }
 
 func describeHost(r *host.Record) string {
@@ -267,6 +284,9 @@ func Start(ctx context.Context, dir string, progress io.Writer) error {
 	r, err := readHost(dir)
 	if err != nil {
 		return err
+	}
+	if err := checkAddressKept(r); err != nil {
+		fmt.Fprintln(progress, "warning:", err) // DHCP may still be at work
 	}
 	s := &setup{HostConfig: HostConfig{Dir: dir}, record: r, host: host.NewLocal(dir, r)}
 	var phases []phase.Phase

@@ -136,7 +136,8 @@ func writeNodes(ctx context.Context, k kubernetes.Interface, w io.Writer) error 
 	for i := range pods.Items {
 		p := &pods.Items[i]
 		all[p.Spec.NodeName]++
-		if p.Status.Phase == corev1.PodRunning {
+		waits := func(c corev1.ContainerStatus) bool { return c.State.Waiting != nil } // as in a crash loop
+		if p.Status.Phase == corev1.PodRunning && !slices.ContainsFunc(p.Status.ContainerStatuses, waits) {
 			running[p.Spec.NodeName]++
 		}
 	}
@@ -145,7 +146,11 @@ func writeNodes(ctx context.Context, k kubernetes.Interface, w io.Writer) error 
 	var notes string
 	for i := range nodes.Items {
 		n := &nodes.Items[i]
-		fmt.Fprintf(t, "%s\t%s\t%s\t%d\t%d\n", n.Name, internalIP(n), readiness(n), all[n.Name], running[n.Name])
+		status := readiness(n)
+		if n.Spec.Unschedulable {
+			status += ",SchedulingDisabled"
+		}
+		fmt.Fprintf(t, "%s\t%s\t%s\t%d\t%d\n", n.Name, internalIP(n), status, all[n.Name], running[n.Name])
 		for _, c := range n.Status.Conditions {
 			if c.Message != "" && (c.Type == kubelet.ComponentsHealthy || c.Type == corev1.NodeReady && c.Status != corev1.ConditionTrue) {
 				notes += fmt.Sprintf("%s: %s\n", n.Name, c.Message)

@@ -21,6 +21,7 @@ import (
 	etcdclient "github.com/xebec-io/xebec/etcd/client"
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/pki"
+	"github.com/xebec-io/xebec/raftnode"
 )
 
 // master is the running process.
@@ -40,6 +41,11 @@ func Run(ctx context.Context, c Config) (err error) {
 	if err := c.checkControllers(); err != nil {
 		return err
 	}
+	defer func() {
+		if errors.Is(err, raftnode.ErrRemoved) {
+			err = fmt.Errorf("%w; a host of `xebec init` or `xebec join` can join again after `xebec reset`, which deletes its data", err)
+		}
+	}()
 	m := &master{Config: c, metrics: prometheus.NewRegistry()}
 	m.metrics.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	m.set = component.NewSet(c.Logger, m.metrics)

@@ -93,6 +93,7 @@ func TestCluster(t *testing.T) {
 	s.must(os.WriteFile(workstation.Kubeconfig, []byte(first.run("xebec kubeconfig")), 0o600))
 	s.killMasters(workstation, healthy)
 
+	first.run("xebec kubectl cordon "+last.name+" && xebec status", "Ready,SchedulingDisabled")
 	first.fails("xebec remove "+last.name+" < /dev/null", "not confirmed")
 	first.fails("xebec remove --yes "+last.name, "default/web")
 	first.run("xebec remove --yes --force " + last.name)
