@@ -11,8 +11,8 @@ import (
 // Table is the set of served resources: the built-in ones, followed by custom and aggregated ones,
 // which come and go. It is safe for concurrent use.
 type Table struct {
-	mu          sync.Mutex // serializes changes and guards subscribers
-	subscribers []func(*View)
+	mu          sync.Mutex     // serializes changes and guards subscribers
+	subscribers *[]func(*View) // a pointer keeps Table comparable, as it was released
 	view        atomic.Pointer[View]
 }
 
@@ -27,7 +27,7 @@ type View struct {
 
 // NewTable returns a table of these rows.
 func NewTable(rows []*Resource) *Table {
-	t := &Table{}
+	t := &Table{subscribers: new([]func(*View))}
 	t.view.Store(newView(rows))
 	return t
 }
@@ -71,7 +71,7 @@ func (v *View) Has(r *Resource) bool { return v.byResource[r.GroupVersion().With
 func (t *Table) Subscribe(f func(*View)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.subscribers = append(t.subscribers, f)
+	*t.subscribers = append(*t.subscribers, f)
 	f(t.View())
 }
 
@@ -82,7 +82,7 @@ func (t *Table) Replace(old, rows []*Resource) {
 	kept := slices.DeleteFunc(slices.Clone(t.View().Rows), func(r *Resource) bool { return slices.Contains(old, r) })
 	view := newView(append(kept, rows...))
 	t.view.Store(view)
-	for _, f := range t.subscribers {
+	for _, f := range *t.subscribers {
 		f(view)
 	}
 }

@@ -21,7 +21,7 @@ import (
 type Reviewer struct {
 	client  *http.Client
 	url     string
-	ignored []error
+	ignored *[]error // a pointer keeps Reviewer comparable, as it was released
 }
 
 // reviewTime is the timeout of one call.
@@ -37,11 +37,11 @@ func NewReviewer(kubeconfig string) (*Reviewer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", kubeconfig, err)
 	}
-	return &Reviewer{client: client, url: c.Host, ignored: ignored}, nil
+	return &Reviewer{client: client, url: c.Host, ignored: &ignored}, nil
 }
 
 // Ignored describes the parts of the kubeconfig that have no effect, such as misspelt keys.
-func (r *Reviewer) Ignored() []error { return r.ignored }
+func (r *Reviewer) Ignored() []error { return *r.ignored }
 
 // review posts a review and reads the same object back, with its status.
 func (r *Reviewer) review(ctx context.Context, question, answer any) error {

@@ -49,7 +49,7 @@ type Controller struct {
 	pods       corelisters.PodLister
 	slices     discoverylisters.EndpointSliceLister
 	seen       *util.EndpointSliceTracker // our own writes, to detect a stale cache
-	staleSince sync.Map                   // Service name -> time.Time at which the tracker first found the cache stale
+	staleSince *sync.Map                  // Service name -> time.Time at which the tracker first found the cache stale
 	triggers   *util.TriggerTimeTracker
 	reconciler *endpointslice.Reconciler
 	log        logr.Logger
@@ -59,13 +59,14 @@ type Controller struct {
 func New(cfg reconcile.Config) (*Controller, error) {
 	core, slices := cfg.Informers.Core().V1(), cfg.Informers.Discovery().V1().EndpointSlices()
 	c := &Controller{
-		Config:   cfg,
-		services: core.Services().Lister(),
-		pods:     core.Pods().Lister(),
-		slices:   slices.Lister(),
-		seen:     util.NewEndpointSliceTracker(),
-		triggers: util.NewTriggerTimeTracker(),
-		log:      logr.FromSlogHandler(cfg.Logger.Handler()).WithValues("controller", "endpointslice"),
+		staleSince: new(sync.Map),
+		Config:     cfg,
+		services:   core.Services().Lister(),
+		pods:       core.Pods().Lister(),
+		slices:     slices.Lister(),
+		seen:       util.NewEndpointSliceTracker(),
+		triggers:   util.NewTriggerTimeTracker(),
+		log:        logr.FromSlogHandler(cfg.Logger.Handler()).WithValues("controller", "endpointslice"),
 	}
 	client := boundClient{cfg.Client, cmp.Or(cfg.Lifetime, context.Background())}
 	c.reconciler = endpointslice.NewReconciler(client, core.Nodes().Lister(), perSlice, c.seen, topologycache.NewTopologyCache(), cfg.Recorder,

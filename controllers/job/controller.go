@@ -36,14 +36,18 @@ var kind = batchv1.SchemeGroupVersion.WithKind("Job")
 // Controller runs Jobs, and deletes finished ones after their TTL.
 type Controller struct {
 	reconcile.Config
-	loop    *reconcile.Loop[cache.ObjectName]
-	orphans *reconcile.Loop[cache.ObjectName] // of pods
-	jobs    batchlisters.JobLister
-	allPods corelisters.PodLister
-	pods    *podowner.Pods
+	loop     *reconcile.Loop[cache.ObjectName]
+	orphans  *reconcile.Loop[cache.ObjectName] // of pods
+	jobs     batchlisters.JobLister
+	allPods  corelisters.PodLister
+	pods     *podowner.Pods
+	failures *failureLog
+}
 
-	mu       sync.Mutex // guards failures
-	failures map[cache.ObjectName]jobFailures
+// failureLog remembers the failed pods of each Job.
+type failureLog struct {
+	mu    sync.Mutex
+	byJob map[cache.ObjectName]jobFailures
 }
 
 // jobFailures is the failureRecord of the Job with this UID.
@@ -56,7 +60,7 @@ type jobFailures struct {
 func New(cfg reconcile.Config) (*Controller, error) {
 	jobs := cfg.Informers.Batch().V1().Jobs()
 	c := &Controller{Config: cfg, jobs: jobs.Lister(), allPods: cfg.Informers.Core().V1().Pods().Lister(), pods: podowner.New(cfg, kind)}
-	c.failures = map[cache.ObjectName]jobFailures{}
+	c.failures = &failureLog{byJob: map[cache.ObjectName]jobFailures{}}
 	c.loop = reconcile.NewLoop(cfg, "job", workers, c.reconcile)
 	c.orphans = reconcile.NewLoop(cfg, "job_orphan_pod", workers, c.reconcileOrphan)
 	return c, errors.Join(
@@ -89,9 +93,9 @@ func (c *Controller) adopters(p *corev1.Pod) []cache.ObjectName {
 func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error {
 	job, err := c.jobs.Jobs(key.Namespace).Get(key.Name)
 	if apierrors.IsNotFound(err) {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		delete(c.failures, key)
+		c.failures.mu.Lock()
+		defer c.failures.mu.Unlock()
+		delete(c.failures.byJob, key)
 		return nil
 	}
 	if err != nil {
@@ -129,13 +133,13 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 
 func (c *Controller) recordFailures(job *batchv1.Job, pods []*corev1.Pod) failureRecord {
 	key := cache.MetaObjectToName(job)
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.failures[key].uid != job.UID {
-		delete(c.failures, key)
+	c.failures.mu.Lock()
+	defer c.failures.mu.Unlock()
+	if c.failures.byJob[key].uid != job.UID {
+		delete(c.failures.byJob, key)
 	}
-	c.failures[key] = jobFailures{job.UID, c.failures[key].with(&job.Spec, pods)}
-	return c.failures[key].failureRecord
+	c.failures.byJob[key] = jobFailures{job.UID, c.failures.byJob[key].with(&job.Spec, pods)}
+	return c.failures.byJob[key].failureRecord
 }
 
 // expire deletes a Job that finished ttlSecondsAfterFinished ago, whichever controller manages it.
