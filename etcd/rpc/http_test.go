@@ -17,7 +17,6 @@ import (
 	"github.com/gorilla/websocket"
 	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"golang.org/x/net/http2"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
@@ -100,6 +99,8 @@ func TestHTTPPaths(t *testing.T) {
 		ports = append(ports, rpc.Port{TLS: serverTLS, Serves: serves})
 	}
 	addresses := servePorts(t, rpc.Config{Member: m.Member, Profiling: true, Gatherer: prometheus.NewRegistry()}, ports...)
+	var onlyHTTP2 http.Protocols
+	onlyHTTP2.SetHTTP2(true)
 	for _, c := range []struct {
 		name      string
 		transport http.RoundTripper
@@ -107,7 +108,7 @@ func TestHTTPPaths(t *testing.T) {
 	}{
 		{"HTTP/1.1", &http.Transport{TLSClientConfig: clientTLS.Clone()}, 1},
 		{"either", &http.Transport{TLSClientConfig: clientTLS.Clone(), ForceAttemptHTTP2: true}, 2},
-		{"only HTTP/2", &http2.Transport{TLSClientConfig: clientTLS.Clone()}, 2},
+		{"only HTTP/2", &http.Transport{TLSClientConfig: clientTLS.Clone(), Protocols: &onlyHTTP2}, 2},
 	} {
 		client := &http.Client{Transport: c.transport}
 		for i, serves := range kinds {
