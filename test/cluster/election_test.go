@@ -18,7 +18,7 @@ import (
 func TestLeaderThatIsCutOff(t *testing.T) {
 	for name, tc := range map[string]struct{ lastReply, partition time.Duration }{
 		"partition heals around the takeover": {0, 20 * time.Second},
-		"last renewal is confirmed late":     {9 * time.Second, time.Minute},
+		"last renewal is confirmed late":      {9 * time.Second, time.Minute},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
