@@ -79,7 +79,7 @@ func Open(ctx context.Context, cfg Config) (*Member, error) {
 
 func newMember(cfg Config) *Member {
 	m := &Member{cfg: cfg, limitedLog: loglimit.New(cfg.Logger), marks: newMarks(), raising: make(chan struct{}, 1)}
-	m.renewals.wake = make(chan struct{}, 1)
+	m.renewals.wake, m.renewals.queued = make(chan struct{}, 1), make(chan struct{}, 1)
 	if cfg.Registerer != nil {
 		m.registered.Registerer = cfg.Registerer
 		m.cfg.Registerer = &m.registered

@@ -139,6 +139,7 @@ func (m *Member) answerRenew(ctx context.Context, question []byte) ([]byte, erro
 // renewals is the queue of asynchronous renewals; see Member.Renew.
 type renewals struct {
 	wake     chan struct{} // holds a token if the queue may be non-empty
+	queued   chan struct{} // the same, for the goroutine that starts overtaking batches
 	lastTook atomic.Int64  // the duration of the last successful renewal RPC
 
 	mu      sync.Mutex // guards the next three
@@ -170,9 +171,11 @@ func (r *renewals) add(p queuedRenewal) bool {
 }
 
 func (r *renewals) notify() {
-	select {
-	case r.wake <- struct{}{}:
-	default:
+	for _, c := range [...]chan struct{}{r.wake, r.queued} {
+		select {
+		case c <- struct{}{}:
+		default:
+		}
 	}
 }
 
@@ -240,8 +243,13 @@ func (m *Member) renewLoop(ctx context.Context) error {
 	var overtaking sync.WaitGroup
 	defer overtaking.Wait()
 	overtaking.Go(func() {
-		for wait.For(ctx, leaseCheck) {
-			if m.renewals.pending() {
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-m.renewals.queued:
+			}
+			if wait.For(ctx, leaseCheck) && m.renewals.pending() {
 				overtaking.Go(func() { m.renewBatch(ctx) })
 			}
 		}

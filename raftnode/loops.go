@@ -9,14 +9,22 @@ import (
 
 // clock ticks the Core, schedules snapshots and request timeouts, and acts as the combiner when
 // another goroutine has reached maxPasses.
+//
+// While the member is alone it has no heartbeat to send and no election to hold, so it ticks only
+// once per heartbeat interval. Wake-ups are most of what an idle member costs.
 func (n *Node) clock(ctx context.Context) error {
 	n.setLive(true)
 	defer n.setLive(false)
 	ticker := time.NewTicker(n.cfg.TickInterval)
 	defer ticker.Stop()
 	timers := n.newTimers()
+	slow := false
 	for {
 		n.combine()
+		if alone := n.Alone(); alone != slow {
+			slow = alone
+			ticker.Reset(n.tickInterval(alone))
+		}
 		select {
 		case <-ctx.Done():
 			return nil
@@ -27,6 +35,13 @@ func (n *Node) clock(ctx context.Context) error {
 		case <-n.steps.wake:
 		}
 	}
+}
+
+func (n *Node) tickInterval(alone bool) time.Duration {
+	if alone {
+		return time.Duration(n.cfg.HeartbeatTicks) * n.cfg.TickInterval
+	}
+	return n.cfg.TickInterval
 }
 
 // timers holds the times at which the clock loop's periodic work is due.
