@@ -15,7 +15,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/types"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"github.com/xebec-io/xebec/internal/resolvconf"
@@ -111,11 +110,11 @@ func (k *Kubelet) sandboxConfig(pod *corev1.Pod, attempt uint32) (*cri.PodSandbo
 		},
 		Annotations: map[string]string{annotationGrace: gracePeriod(pod).String()},
 		Linux: &cri.LinuxPodSandboxConfig{
-			CgroupParent:    k.podCgroup(pod.UID),
 			SecurityContext: sandboxSecurity(pod),
 			Sysctls:         map[string]string{},
 		},
 	}
+	k.setSandboxResources(c.Linux, pod)
 	for key, value := range pod.Annotations {
 		if _, ours := c.Annotations[key]; !ours {
 			c.Annotations[key] = value
@@ -135,15 +134,6 @@ func (k *Kubelet) sandboxConfig(pod *corev1.Pod, attempt uint32) (*cri.PodSandbo
 		c.Hostname = k.hostname(pod)
 	}
 	return c, nil
-}
-
-// podCgroup returns the parent cgroup of the pod's containers. With the systemd driver all pods
-// share one slice, because nothing would stop per-pod slices.
-func (k *Kubelet) podCgroup(uid types.UID) string {
-	if strings.HasSuffix(k.CgroupParent, ".slice") {
-		return k.CgroupParent
-	}
-	return filepath.Join(k.CgroupParent, "pod"+string(uid))
 }
 
 // namespaces returns which Linux namespaces the pod shares with the node and among its containers.
