@@ -150,6 +150,10 @@ func merge(stored, want *corev1.PodStatus) corev1.PodStatus {
 	s.NominatedNodeName = stored.NominatedNodeName
 	s.ResourceClaimStatuses = stored.ResourceClaimStatuses
 	s.Resize = stored.Resize
+	owned := owned
+	if slices.ContainsFunc(s.Conditions, func(c corev1.PodCondition) bool { return c.Reason == corev1.PodReasonTerminationByKubelet }) {
+		owned = append([]corev1.PodConditionType{corev1.DisruptionTarget}, owned...)
+	}
 	var others []corev1.PodCondition
 	for _, c := range stored.Conditions {
 		if !slices.Contains(owned, c.Type) {

@@ -29,7 +29,7 @@ const minGracePeriod = 2 * time.Second
 // the API object. It is safe to retry after an error or an interruption.
 func (w *worker) end(ctx context.Context, pod *corev1.Pod, removed bool, o *plan.Observed) error {
 	k := w.kubelet
-	if err := w.quiet(ctx, pod, o); err != nil {
+	if err := w.release(ctx, pod, o); err != nil {
 		return err
 	}
 	if !removed && !ended(pod.Status.Phase) {
@@ -69,11 +69,24 @@ func (w *worker) end(ctx context.Context, pod *corev1.Pod, removed bool, o *plan
 	return nil
 }
 
-func (w *worker) removeFiles() error {
-	k := w.kubelet
-	if err := w.volumes.Remove(); err != nil {
+// release stops a pod for good and removes its volumes. Exited containers and their logs are kept.
+func (w *worker) release(ctx context.Context, pod *corev1.Pod, o *plan.Observed) error {
+	if err := w.quiet(ctx, pod, o); err != nil {
 		return err
 	}
+	if err := errors.Join(mount.RemoveAll(filepath.Join(w.kubelet.podDir(w.uid), "subpaths")), w.volumes.Remove()); err != nil {
+		return fmt.Errorf("remove the pod's volumes: %w", err)
+	}
+	select {
+	case <-w.stopped:
+	default:
+		close(w.stopped)
+	}
+	return nil
+}
+
+func (w *worker) removeFiles() error {
+	k := w.kubelet
 	if err := mount.RemoveAll(k.podDir(w.uid)); err != nil {
 		return err
 	}
@@ -97,7 +110,7 @@ func (w *worker) removeFiles() error {
 // containers are kept for their statuses and logs.
 func (w *worker) quiet(ctx context.Context, pod *corev1.Pod, o *plan.Observed) error {
 	w.stopProbes()
-	deadline := time.Now().Add(gracePeriod(pod))
+	deadline := time.Now().Add(w.gracePeriod(pod))
 	running := map[string]string{}
 	for i := range o.Containers {
 		if c := &o.Containers[i]; c.State == plan.Running {

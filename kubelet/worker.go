@@ -25,19 +25,21 @@ type worker struct {
 	uid     types.UID
 	volumes *volume.Set
 	news    chan struct{} // capacity 1; signals a change since the last sync began
+	stopped chan struct{} // closed once no container of the pod runs or will run again
 
 	mu        sync.Mutex // guards the fields below; held only briefly
 	pod       *corev1.Pod
 	removed   bool // the pod was deleted from the API
 	done      bool // the pod is fully cleaned up
 	interrupt context.CancelFunc
+	verdict   *plan.Verdict          // set by fail
+	maxGrace  time.Duration          // set by fail
 	health    map[string]plan.Health // by container ID
 	hooked    map[string]bool        // containers whose preStop hook has run, by ID
 
 	// The fields below are used only by run and the functions it calls.
 	setup     *plan.Failure
 	failures  map[string]plan.Failure
-	verdict   *plan.Verdict
 	probes    map[string]context.CancelFunc // by container ID
 	refreshed time.Time                     // when the volumes were last refreshed
 	tokens    tokens
@@ -52,7 +54,9 @@ func newWorker(k *Kubelet, pod *corev1.Pod) *worker {
 		uid:       pod.UID,
 		volumes:   volume.New(filepath.Join(k.podDir(pod.UID), "volumes")),
 		news:      make(chan struct{}, 1),
+		stopped:   make(chan struct{}),
 		pod:       pod,
+		maxGrace:  ownGracePeriod,
 		interrupt: func() {},
 		health:    map[string]plan.Health{},
 		failures:  map[string]plan.Failure{},
@@ -191,7 +195,7 @@ func (w *worker) pass(parent context.Context) (again time.Time, done bool) {
 	pod = w.publisher.withStatus(pod)
 	if pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed {
 		// A terminal phase is final, regardless of which component set it.
-		if err := w.quiet(ctx, pod, o); err != nil && ctx.Err() == nil {
+		if err := w.release(ctx, pod, o); err != nil && ctx.Err() == nil {
 			w.log.Warn("stopping the terminated pod's containers failed", "err", err)
 			return time.Now().Add(retryDelay), false
 		}
@@ -200,17 +204,22 @@ func (w *worker) pass(parent context.Context) (again time.Time, done bool) {
 
 	w.watchHealth(parent, pod, o)
 	p := plan.Next(pod, o, time.Now())
-	if p.Deadline {
-		w.verdict = &plan.DeadlineExceeded
+	if p.Deadline && o.Verdict == nil {
+		w.fail(plan.DeadlineExceeded, ownGracePeriod)
+		return time.Now(), false
 	}
-	if p.Deadline || p.Ended {
-		if err := w.quiet(ctx, pod, o); err != nil {
-			w.log.Warn("stopping the pod's containers failed", "err", err)
+	if o.Verdict != nil || p.Ended {
+		if err = w.release(ctx, pod, o); err == nil {
+			o, err = w.observe(ctx)
+		}
+		if err != nil {
+			if ctx.Err() == nil {
+				w.log.Warn("stopping the pod's containers failed", "err", err)
+			}
 			return time.Now().Add(retryDelay), false
 		}
-		if o, err = w.observe(ctx); err != nil {
-			return time.Now().Add(retryDelay), false
-		}
+		w.publisher.publish(plan.Status(pod, o, time.Now()))
+		return time.Now().Add(resync), false
 	}
 	w.publisher.publish(plan.Status(pod, o, time.Now()))
 	if acted, err := w.carryOut(ctx, pod, o, &p); err != nil && ctx.Err() == nil {
@@ -233,10 +242,11 @@ func (w *worker) observe(ctx context.Context) (*plan.Observed, error) {
 		return nil, err
 	}
 	o.HostIPs = w.kubelet.hostIPs()
-	o.Failures, o.Setup, o.Verdict = w.failures, w.setup, w.verdict
+	o.Failures, o.Setup = w.failures, w.setup
 	o.Health = map[string]plan.Health{}
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	o.Verdict = w.verdict
 	for id, h := range w.health {
 		o.Health[id] = h
 	}

@@ -28,10 +28,13 @@ type Observed struct {
 // Verdict is a pod-level failure: one that is not caused by the pod's containers.
 type Verdict struct {
 	Reason, Message string
+	// Disruption says that the node ended a healthy pod, as in an eviction. The pod then gets the
+	// DisruptionTarget condition, which a Job's pod failure policy can match.
+	Disruption bool
 }
 
 // DeadlineExceeded is the failure of a pod that exceeded its activeDeadlineSeconds.
-var DeadlineExceeded = Verdict{"DeadlineExceeded", "Pod was active on the node longer than the specified deadline"}
+var DeadlineExceeded = Verdict{Reason: "DeadlineExceeded", Message: "Pod was active on the node longer than the specified deadline"}
 
 // Sandbox is a CRI pod sandbox: the pod's network and its pause process.
 type Sandbox struct {

@@ -300,6 +300,12 @@ func conditions(status *corev1.PodStatus, pod *corev1.Pod, o *Observed, initiali
 	}
 	set(corev1.PodReady, ready, reason, message)
 	set(corev1.PodScheduled, true, "", "")
+	if v := o.Verdict; v != nil && v.Disruption {
+		SetCondition(status, corev1.PodCondition{
+			Type: corev1.DisruptionTarget, Status: corev1.ConditionTrue, ObservedGeneration: pod.Generation,
+			Reason: corev1.PodReasonTerminationByKubelet, Message: v.Message,
+		}, now)
+	}
 }
 
 // SetCondition adds or replaces the condition of c's type. The transition time changes only when
