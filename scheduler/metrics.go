@@ -11,6 +11,7 @@ type metrics struct {
 	attempts *prometheus.CounterVec
 	duration *prometheus.HistogramVec
 	pending  *prometheus.GaugeVec
+	victims  prometheus.Histogram
 }
 
 // The values of the label result.
@@ -23,28 +24,32 @@ const (
 func newMetrics(r prometheus.Registerer) *metrics {
 	m := &metrics{
 		attempts: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "scheduler_schedule_attempts_total", Help: "Tries to find a node for a pod, by result.",
+			Name: "scheduler_schedule_attempts_total", Help: "Scheduling attempts, by result.",
 		}, []string{"result"}),
 		duration: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "scheduler_scheduling_attempt_duration_seconds", Help: "Time that a try takes, without the binding.",
+			Name: "scheduler_scheduling_attempt_duration_seconds", Help: "Duration of a scheduling attempt, without the binding.",
 			Buckets: prometheus.ExponentialBuckets(1e-4, 2, 15),
 		}, []string{"result"}),
 		pending: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "scheduler_pending_pods", Help: "Pods without a node, by the queue they wait in.",
 		}, []string{"queue"}),
+		victims: prometheus.NewHistogram(prometheus.HistogramOpts{
+			Name: "scheduler_preemption_victims", Help: "Pods that one preemption deletes.",
+			Buckets: prometheus.ExponentialBuckets(1, 2, 7),
+		}),
 	}
 	if r != nil {
-		r.MustRegister(m.attempts, m.duration, m.pending)
+		r.MustRegister(m.attempts, m.duration, m.pending, m.victims)
 	}
 	return m
 }
 
-func (m *metrics) tried(result string, took time.Duration) {
+func (m *metrics) attempted(result string, took time.Duration) {
 	m.attempts.WithLabelValues(result).Inc()
 	m.duration.WithLabelValues(result).Observe(took.Seconds())
 }
 
-func (m *metrics) waiting(q *queue) {
+func (m *metrics) observeQueue(q *queue) {
 	active, backoff, unschedulable := q.counts()
 	m.pending.WithLabelValues("active").Set(float64(active))
 	m.pending.WithLabelValues("backoff").Set(float64(backoff))

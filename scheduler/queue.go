@@ -9,7 +9,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/types"
-	corev1helpers "k8s.io/component-helpers/scheduling/corev1"
+	"k8s.io/apimachinery/pkg/util/sets"
 
 	"github.com/xebec-io/xebec/scheduler/framework"
 )
@@ -31,6 +31,12 @@ type queue struct {
 	pods    map[types.UID]*entry
 	active  entries // by priority, then by age
 	backoff entries // by the end of the back-off
+	// unschedulable groups those pods by the events that they wait for, so that an event visits
+	// only the pods that it wakes.
+	unschedulable map[framework.Event]sets.Set[*entry]
+	count         [isGone + 1]int // of pods by status
+
+	initialBackoff, maxBackoff time.Duration
 
 	// changes counts cluster events, and seen has the count at which each kind last occurred. They
 	// tell whether an event arrived while a pod was in flight, and so may be missing from the
@@ -41,11 +47,7 @@ type queue struct {
 	signal chan struct{} // has a value when a pod may have become active
 }
 
-const (
-	firstBackoff     = time.Second
-	maxBackoff       = 10 * time.Second
-	maxUnschedulable = 5 * time.Minute // a safeguard against missed events
-)
+const maxUnschedulable = 5 * time.Minute // a safeguard against missed events
 
 type status int
 
@@ -58,43 +60,88 @@ const (
 )
 
 type entry struct {
-	pod    *framework.Pod
-	trying *framework.Pod // pod when it was taken; owned by the caller of take
-	status status
-	tries  int
-	since  time.Time       // when it was added or became unschedulable
-	until  time.Time       // the end of its back-off
-	wakes  framework.Event // the events that may make it schedulable
-	taken  uint64          // queue.changes when it was taken
+	pod     *framework.Pod
+	trying  *framework.Pod // pod when it was taken; owned by the caller of take
+	status  status
+	delay   time.Duration   // its latest back-off
+	changed bool            // while in flight, so that the outcome of the attempt may be outdated
+	since   time.Time       // when it was added or became unschedulable
+	until   time.Time       // the end of its back-off
+	wakes   framework.Event // the events that may make it schedulable
+	taken   uint64          // queue.changes when it was taken
 }
 
-func newQueue() *queue {
+func newQueue(initialBackoff, maxBackoff time.Duration) *queue {
 	active := func(a, b *entry) bool {
-		if p, q := corev1helpers.PodPriority(a.pod.Pod), corev1helpers.PodPriority(b.pod.Pod); p != q {
+		if p, q := priority(a.pod), priority(b.pod); p != q {
 			return p > q
 		}
 		return a.since.Before(b.since)
 	}
 	backoff := func(a, b *entry) bool { return a.until.Before(b.until) }
-	return &queue{pods: map[types.UID]*entry{}, active: entries{less: active}, backoff: entries{less: backoff}, signal: make(chan struct{}, 1)}
+	return &queue{
+		pods: map[types.UID]*entry{}, active: entries{less: active}, backoff: entries{less: backoff},
+		unschedulable:  map[framework.Event]sets.Set[*entry]{},
+		initialBackoff: initialBackoff, maxBackoff: maxBackoff, signal: make(chan struct{}, 1),
+	}
 }
 
-// set adds or updates a pod. An update may make an unschedulable pod schedulable.
+// set adds or updates a pod.
 func (q *queue) set(pod *framework.Pod, now time.Time) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	e := q.pods[pod.UID]
-	if e == nil {
-		e = &entry{pod: pod, since: now}
-		q.pods[pod.UID] = e
-		q.move(e, now)
+	if e := q.pods[pod.UID]; e != nil {
+		q.replace(e, pod, now)
 		return
 	}
-	changed := !maps.Equal(e.pod.Labels, pod.Labels) || !equality.Semantic.DeepEqual(e.pod.Spec, pod.Spec)
-	e.pod = pod
-	if changed && e.status == isUnschedulable {
-		q.move(e, now)
+	e := &entry{pod: pod, since: now}
+	q.pods[pod.UID] = e
+	q.count[e.status]++
+	q.move(e, now)
+}
+
+// update is like set, but ignores a pod that is not in the queue.
+func (q *queue) update(pod *framework.Pod, now time.Time) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if e := q.pods[pod.UID]; e != nil {
+		q.replace(e, pod, now)
 	}
+}
+
+// replace stores a new version of a pod, and retries it if the change may make it schedulable.
+func (q *queue) replace(e *entry, pod *framework.Pod, now time.Time) {
+	old := e.pod
+	e.pod = pod
+	if !maps.Equal(old.Labels, pod.Labels) || !equality.Semantic.DeepEqual(old.Spec, pod.Spec) ||
+		!equality.Semantic.DeepEqual(old.Status.ResourceClaimStatuses, pod.Status.ResourceClaimStatuses) {
+		q.reconsider(e, now)
+	}
+}
+
+// activate retries a pod without waiting for a cluster event.
+func (q *queue) activate(uid types.UID, now time.Time) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if e := q.pods[uid]; e != nil {
+		q.reconsider(e, now)
+	}
+}
+
+func (q *queue) reconsider(e *entry, now time.Time) {
+	switch e.status {
+	case isUnschedulable:
+		q.move(e, now)
+	case isInFlight:
+		e.changed = true
+	}
+}
+
+// has reports whether a pod still needs a node.
+func (q *queue) has(uid types.UID) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.pods[uid] != nil
 }
 
 // remove forgets a pod that was deleted or bound.
@@ -102,7 +149,7 @@ func (q *queue) remove(uid types.UID) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if e := q.pods[uid]; e != nil {
-		e.status = isGone
+		q.setStatus(e, isGone)
 		delete(q.pods, uid)
 	}
 }
@@ -123,7 +170,8 @@ func (q *queue) take(now time.Time) (*entry, time.Duration) {
 		return nil, maxUnschedulable
 	}
 	heap.Pop(&q.active)
-	e.status, e.trying, e.taken = isInFlight, e.pod, q.changes
+	q.setStatus(e, isInFlight)
+	e.trying, e.taken, e.changed = e.pod, q.changes, false
 	return e, 0
 }
 
@@ -135,13 +183,15 @@ func (q *queue) markUnschedulable(e *entry, wakes framework.Event, now time.Time
 		return
 	}
 	e.wakes, e.since = wakes, now
+	outdated := e.changed
 	for i, at := range q.seen {
-		if wakes&(1<<i) != 0 && at > e.taken {
-			q.move(e, now)
-			return
-		}
+		outdated = outdated || wakes&(1<<i) != 0 && at > e.taken
 	}
-	e.status = isUnschedulable
+	if outdated {
+		q.move(e, now)
+	} else {
+		q.setStatus(e, isUnschedulable)
+	}
 }
 
 // retry puts back a pod whose attempt failed with an error, such as a failed binding.
@@ -159,8 +209,8 @@ func (q *queue) startBackoff(e *entry, now time.Time) bool {
 	if e.status != isInFlight {
 		return false
 	}
-	e.until = now.Add(min(maxBackoff, firstBackoff<<min(e.tries, 10)))
-	e.tries++
+	e.delay = min(q.maxBackoff, max(q.initialBackoff, 2*e.delay))
+	e.until = now.Add(e.delay)
 	return true
 }
 
@@ -177,9 +227,11 @@ func (q *queue) wake(event framework.Event, now time.Time) {
 			q.seen[i] = q.changes
 		}
 	}
-	for _, e := range q.pods {
-		if e.status == isUnschedulable && e.wakes&event != 0 {
-			q.move(e, now)
+	for wakes, group := range q.unschedulable {
+		if wakes&event != 0 {
+			for e := range group {
+				q.move(e, now)
+			}
 		}
 	}
 }
@@ -188,9 +240,11 @@ func (q *queue) wake(event framework.Event, now time.Time) {
 func (q *queue) flush(now time.Time) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for _, e := range q.pods {
-		if e.status == isUnschedulable && now.Sub(e.since) >= maxUnschedulable {
-			q.move(e, now)
+	for _, group := range q.unschedulable {
+		for e := range group {
+			if now.Sub(e.since) >= maxUnschedulable {
+				q.move(e, now)
+			}
 		}
 	}
 }
@@ -198,10 +252,10 @@ func (q *queue) flush(now time.Time) {
 // move puts a pod into the active queue, or into the back-off queue if its delay has not passed.
 func (q *queue) move(e *entry, now time.Time) {
 	if e.until.After(now) {
-		e.status = isBackingOff
+		q.setStatus(e, isBackingOff)
 		heap.Push(&q.backoff, e)
 	} else {
-		e.status = isActive
+		q.setStatus(e, isActive)
 		heap.Push(&q.active, e)
 	}
 	select {
@@ -210,21 +264,26 @@ func (q *queue) move(e *entry, now time.Time) {
 	}
 }
 
+func (q *queue) setStatus(e *entry, to status) {
+	if e.status == isUnschedulable {
+		q.unschedulable[e.wakes].Delete(e)
+	}
+	if to == isUnschedulable {
+		if q.unschedulable[e.wakes] == nil {
+			q.unschedulable[e.wakes] = sets.New[*entry]()
+		}
+		q.unschedulable[e.wakes].Insert(e)
+	}
+	q.count[e.status]--
+	q.count[to]++
+	e.status = to
+}
+
 // counts returns how many pods are in each state, for the metrics.
 func (q *queue) counts() (active, backoff, unschedulable int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for _, e := range q.pods {
-		switch e.status {
-		case isActive, isInFlight:
-			active++
-		case isBackingOff:
-			backoff++
-		case isUnschedulable:
-			unschedulable++
-		}
-	}
-	return active, backoff, unschedulable
+	return q.count[isActive] + q.count[isInFlight], q.count[isBackingOff], q.count[isUnschedulable]
 }
 
 // entries is a heap with lazy deletion: an entry that changed state stays until it reaches the top.

@@ -11,7 +11,8 @@ import (
 
 func TestQueue(t *testing.T) {
 	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
-	q := newQueue()
+	const firstBackoff = time.Second
+	q := newQueue(firstBackoff, 10*time.Second)
 	take := func(want string) *entry {
 		t.Helper()
 		e, _ := q.take(now)
@@ -36,25 +37,25 @@ func TestQueue(t *testing.T) {
 	second := take("second")
 	take("nothing")
 
-	// A parked pod wakes only for what concerns it, and not before its back-off has passed.
+	// An unschedulable pod wakes only for its own events, and not before its back-off has passed.
 	q.markUnschedulable(first, framework.NodeAdded, now)
 	q.wake(framework.PodGone, now)
 	take("nothing")
 	q.wake(framework.NodeAdded, now)
 	take("nothing")
 	if _, wait := q.take(now); wait != firstBackoff {
-		t.Errorf("the next look is in %v, want %v", wait, firstBackoff)
+		t.Errorf("the wait is %v, want %v", wait, firstBackoff)
 	}
 	now = now.Add(firstBackoff)
 	first = take("first")
 
-	// What happens while a pod is being tried counts for it too.
+	// An event during the attempt counts too.
 	q.wake(framework.PodGone, now)
 	q.markUnschedulable(first, framework.PodGone, now)
 	now = now.Add(2 * firstBackoff)
 	q.markUnschedulable(take("first"), framework.NodeAdded, now)
 
-	// A failed binding is tried again by time alone; a pod that was removed while it was tried is not.
+	// A failed binding is retried after the back-off, unless the pod was removed meanwhile.
 	q.retry(second, now)
 	now = now.Add(firstBackoff)
 	second = take("second")
@@ -63,11 +64,19 @@ func TestQueue(t *testing.T) {
 	now = now.Add(time.Minute)
 	take("nothing")
 
-	// No event was thought of: it is tried again at last.
+	// Without any event, a pod is retried after maxUnschedulable.
 	now = now.Add(maxUnschedulable)
 	q.flush(now)
+	first = take("first")
+
+	// A change of the pod during the attempt outdates the result.
+	relabelled := aPod(t, "first", "")
+	relabelled.Labels = map[string]string{"app": "web"}
+	q.set(relabelled, now)
+	q.markUnschedulable(first, framework.NodeAdded, now)
+	now = now.Add(10 * time.Second)
 	take("first")
-	if ready, resting, parked := q.counts(); ready != 1 || resting != 0 || parked != 0 {
-		t.Errorf("%d ready, %d resting, %d parked; want the one that is being tried", ready, resting, parked)
+	if active, backoff, unschedulable := q.counts(); active != 1 || backoff != 0 || unschedulable != 0 {
+		t.Errorf("%d active, %d in back-off, %d unschedulable; want only the one in flight", active, backoff, unschedulable)
 	}
 }

@@ -2,35 +2,33 @@
 //
 // The scheduling queue yields the next pod, the scheduling cycle selects a node from a snapshot of
 // the cluster state, and the binding is sent asynchronously while the next pod is scheduled. The
-// queue, cycle and state are pure: they receive the time and the cluster as values. This file feeds
-// them from informers and writes the results to the API. Package plugins filters and scores the
-// nodes.
+// queue, cycle, preemption and state are pure: they receive the time and the cluster as values.
+// events.go feeds them from informers, and binding.go and unschedulable.go write the results to the
+// API. Package plugins filters and scores the nodes.
 //
 // An unschedulable pod gets a PodScheduled condition and an event that say how many nodes failed
-// for each reason. It is retried after a cluster event that could make it schedulable. The
-// scheduler does not preempt pods.
+// for each reason. If it would fit without some pods of lower priority, these are deleted and the
+// pod is nominated for their node. It is retried after a cluster event that could make it
+// schedulable.
 package scheduler
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 	corev1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
-	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/informers"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/kubernetes/scheme"
 	typedcorev1 "k8s.io/client-go/kubernetes/typed/core/v1"
+	policylisters "k8s.io/client-go/listers/policy/v1"
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/client-go/tools/record"
 
@@ -38,7 +36,7 @@ import (
 	"github.com/xebec-io/xebec/internal/election"
 	"github.com/xebec-io/xebec/internal/informer"
 	"github.com/xebec-io/xebec/scheduler/framework"
-	"github.com/xebec-io/xebec/scheduler/plugins"
+	"github.com/xebec-io/xebec/scheduler/internal/profile"
 )
 
 // Config is what the scheduler needs of the cluster.
@@ -53,8 +51,10 @@ type Config struct {
 }
 
 const (
-	// parallel bounds the requests in flight: bindings and conditions.
-	parallel = 32
+	// maxRequests limits the pods with requests in flight: bindings, conditions and preemptions.
+	maxRequests = 32
+	// maxPreBinds limits the pods in their pre-bind steps, which mostly wait.
+	maxPreBinds = 1024
 	// requestTimeout limits each request. After a timeout, the pod is retried.
 	requestTimeout = 30 * time.Second
 	// housekeeping is the interval for expiring assumed pods and flushing unschedulable ones.
@@ -71,63 +71,72 @@ func Run(ctx context.Context, cfg Config) error {
 	if cfg.Name == "" {
 		cfg.Name = corev1.DefaultSchedulerName
 	}
+	settings := profile.Default(cfg.Name)
 	metrics := newMetrics(cfg.Registerer)
 	lease := election.Config{Client: cfg.Client, Name: "kube-scheduler", Identity: cfg.Identity, Timing: cfg.Election, Logger: cfg.Logger}
-	return election.Run(ctx, lease, func(ctx context.Context) error { return lead(ctx, cfg, metrics) })
+	return election.Run(ctx, lease, func(ctx context.Context) error { return lead(ctx, cfg, settings, metrics) })
 }
 
 // scheduler is the state of one term as leader.
 type scheduler struct {
 	Config
-	metrics  *metrics
-	recorder record.EventRecorder
-	state    *state
-	queue    *queue
-	cycle    *cycle
-	requests errgroup.Group
+	metrics   *metrics
+	state     *state
+	queue     *queue
+	budgets   policylisters.PodDisruptionBudgetLister
+	cycles    map[string]*cycle               // by schedulerName
+	recorders map[string]record.EventRecorder // by schedulerName
+
+	requests, preBinds errgroup.Group
+	cancelPreBind      sync.Map // a context.CancelFunc by pod UID
 }
 
-func lead(ctx context.Context, cfg Config, m *metrics) error {
+func lead(ctx context.Context, cfg Config, settings profile.Config, m *metrics) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	events := record.NewBroadcaster(record.WithContext(ctx))
 	defer events.Shutdown()
 	events.StartRecordingToSink(&typedcorev1.EventSinkImpl{Interface: cfg.Client.CoreV1().Events("")})
 
-	factory := informers.NewSharedInformerFactoryWithOptions(cfg.Client, 0, informers.WithTransform(informer.Trim))
+	factory := informers.NewSharedInformerFactoryWithOptions(cfg.Client, 0, informers.WithTransform(trim))
 	core := factory.Core().V1()
 	namespaces := core.Namespaces().Lister()
 	s := &scheduler{
-		Config:   cfg,
-		metrics:  m,
-		recorder: events.NewRecorder(scheme.Scheme, corev1.EventSource{Component: cfg.Name}),
-		queue:    newQueue(),
-		cycle:    &cycle{plugins: plugins.All(), random: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))},
+		Config:    cfg,
+		metrics:   m,
+		queue:     newQueue(settings.InitialBackoff, settings.MaxBackoff),
+		budgets:   factory.Policy().V1().PodDisruptionBudgets().Lister(),
+		cycles:    map[string]*cycle{},
+		recorders: map[string]record.EventRecorder{},
 		state: newState(func(name string) labels.Set {
 			if namespace, err := namespaces.Get(name); err == nil {
 				return namespace.Labels
 			}
 			return nil
-		}),
+		}, workloadSelector(factory)),
 	}
-	s.requests.SetLimit(parallel)
+	s.requests.SetLimit(maxRequests)
+	s.preBinds.SetLimit(maxPreBinds)
+	for _, p := range settings.Profiles {
+		s.cycles[p.Name] = &cycle{Profile: p, random: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))}
+		s.recorders[p.Name] = events.NewRecorder(scheme.Scheme, corev1.EventSource{Component: p.Name})
+	}
 
-	nodes, err := informer.Watch(ctx, core.Nodes().Informer(), s.nodeChanged)
-	if err != nil {
-		return err
-	}
-	pods, err := informer.Watch(ctx, core.Pods().Informer(), s.podChanged)
-	if err != nil {
+	nodes, nodesErr := informer.Watch(ctx, core.Nodes().Informer(), s.nodeChanged)
+	pods, podsErr := informer.Watch(ctx, core.Pods().Informer(), s.podChanged)
+	_, namespacesErr := informer.Watch(ctx, core.Namespaces().Informer(), s.namespaceChanged)
+	if err := errors.Join(nodesErr, podsErr, namespacesErr); err != nil {
 		return err
 	}
 	factory.Start(ctx.Done())
 	defer factory.Shutdown()
 	defer stop() // before Shutdown, which waits for the informers
-	// Scheduling against a partial cache would overcommit nodes.
-	if cache.WaitForCacheSync(ctx.Done(), nodes, pods, core.Namespaces().Informer().HasSynced) {
+	// Scheduling against a partial cache would overcommit nodes. Only the end of ctx breaks the wait.
+	factory.WaitForCacheSync(ctx.Done())
+	if cache.WaitForCacheSync(ctx.Done(), nodes, pods) {
 		component.Guard(ctx, func() { s.run(ctx) })
 	}
-	return s.requests.Wait()
+	return errors.Join(s.requests.Wait(), s.preBinds.Wait())
 }
 
 func (s *scheduler) run(ctx context.Context) {
@@ -139,7 +148,7 @@ func (s *scheduler) run(ctx context.Context) {
 			s.schedule(ctx, next)
 			continue
 		}
-		s.metrics.waiting(s.queue)
+		s.metrics.observeQueue(s.queue)
 		timer := time.NewTimer(wait)
 		select {
 		case <-ctx.Done():
@@ -160,74 +169,26 @@ func (s *scheduler) run(ctx context.Context) {
 func (s *scheduler) schedule(ctx context.Context, e *entry) {
 	defer component.Busy(ctx, stuckAfter)()
 	start := time.Now()
-	pod := e.trying
-	node, problem := s.cycle.place(pod, s.state.snapshot())
+	c, cluster := s.cycles[e.trying.Spec.SchedulerName], s.state.snapshot()
+	node, problem := c.place(e.trying, cluster)
 	if problem != nil {
-		s.metrics.tried(unschedulable, time.Since(start))
-		s.queue.markUnschedulable(e, problem.wakes, time.Now())
-		s.requests.Go(func() error {
-			component.Guard(ctx, func() { s.explain(ctx, pod, corev1.PodReasonUnschedulable, problem) })
-			return nil
-		})
+		s.metrics.attempted(unschedulable, time.Since(start))
+		s.reject(ctx, e, c, cluster, problem)
 		return
 	}
-	s.state.assume(pod, node.Name)
-	s.metrics.tried(scheduled, time.Since(start))
-	s.requests.Go(func() error {
-		component.Guard(ctx, func() { s.bind(ctx, e, pod, node.Name) })
+	s.metrics.attempted(scheduled, time.Since(start))
+	s.assign(ctx, e, c, node)
+}
+
+// recorder returns the event recorder of the pod's profile.
+func (s *scheduler) recorder(pod *framework.Pod) record.EventRecorder {
+	return s.recorders[pod.Spec.SchedulerName]
+}
+
+// async runs f in group, after waiting for a free slot.
+func async(ctx context.Context, group *errgroup.Group, f func()) {
+	group.Go(func() error {
+		component.Guard(ctx, f)
 		return nil
 	})
-}
-
-func (s *scheduler) bind(ctx context.Context, e *entry, pod *framework.Pod, node string) {
-	request, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	err := s.Client.CoreV1().Pods(pod.Namespace).Bind(request, &corev1.Binding{
-		ObjectMeta: metav1.ObjectMeta{Namespace: pod.Namespace, Name: pod.Name, UID: pod.UID},
-		Target:     corev1.ObjectReference{Kind: "Node", Name: node},
-	}, metav1.CreateOptions{})
-	if err == nil {
-		s.state.accepted(pod.UID, time.Now())
-		s.queue.remove(pod.UID)
-		s.recorder.Eventf(pod.Pod, corev1.EventTypeNormal, "Scheduled", "Successfully assigned %v/%v to %v", pod.Namespace, pod.Name, node)
-		return
-	}
-	s.state.forget(pod.UID)
-	s.queue.wake(framework.PodGone, time.Now()) // its assumed resources are free again
-	if apierrors.IsNotFound(err) || ctx.Err() != nil {
-		s.queue.remove(pod.UID)
-		return
-	}
-	s.metrics.attempts.WithLabelValues(failed).Inc()
-	s.Logger.Warn("scheduler failed to bind a pod, will retry", "pod", cache.MetaObjectToName(pod), "node", node, "err", err)
-	s.queue.retry(e, time.Now())
-	if !apierrors.IsConflict(err) { // a conflict means that the pod is bound already, which the watch will show
-		s.explain(ctx, pod, corev1.PodReasonSchedulerError, fmt.Errorf("bind to %s: %w", node, err))
-	}
-}
-
-// explain records in an event and in the PodScheduled condition why a pod has no node.
-func (s *scheduler) explain(ctx context.Context, pod *framework.Pod, reason string, problem error) {
-	message := problem.Error()
-	s.recorder.Event(pod.Pod, corev1.EventTypeWarning, "FailedScheduling", message)
-	for _, c := range pod.Status.Conditions {
-		if c.Type == corev1.PodScheduled && c.Status == corev1.ConditionFalse && c.Reason == reason && c.Message == message {
-			return
-		}
-	}
-	patch, err := json.Marshal(map[string]any{
-		"metadata": map[string]any{"uid": pod.UID},
-		"status": map[string]any{"conditions": []corev1.PodCondition{{
-			Type: corev1.PodScheduled, Status: corev1.ConditionFalse, Reason: reason, Message: message,
-			ObservedGeneration: pod.Generation, LastTransitionTime: metav1.Now(),
-		}}},
-	})
-	if err == nil {
-		request, cancel := context.WithTimeout(ctx, requestTimeout)
-		defer cancel()
-		_, err = s.Client.CoreV1().Pods(pod.Namespace).Patch(request, pod.Name, types.StrategicMergePatchType, patch, metav1.PatchOptions{}, "status")
-	}
-	if err != nil && !apierrors.IsNotFound(err) && !errors.Is(err, context.Canceled) {
-		s.Logger.Warn("scheduler failed to update the PodScheduled condition", "pod", cache.MetaObjectToName(pod), "err", err)
-	}
 }

@@ -18,7 +18,7 @@ func allocatable(cpu, memory, pods string) corev1.ResourceList {
 	}
 }
 
-func aPod(t *testing.T, name, node string) *framework.Pod {
+func aPod(t testing.TB, name, node string) *framework.Pod {
 	t.Helper()
 	p, err := framework.NewPod(&corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Name: name, UID: types.UID(name)},
@@ -36,7 +36,7 @@ func aPod(t *testing.T, name, node string) *framework.Pod {
 func TestState(t *testing.T) {
 	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n"}, Status: corev1.NodeStatus{Allocatable: allocatable("8", "4Gi", "10")}}
-	s := newState(nil)
+	s := newState(nil, nil)
 	taken := func() int64 {
 		if nodes := s.snapshot().Nodes; len(nodes) == 1 {
 			return nodes[0].Requested.MilliCPU
@@ -52,10 +52,11 @@ func TestState(t *testing.T) {
 		{"the node appears", func() { s.setNode(node) }, 1000},
 		{"a pod is assumed", func() { s.assume(aPod(t, "b", ""), "n") }, 2000},
 		{"the API shows it", func() { s.setPod(aPod(t, "b", "n")) }, 2000},
-		{"its binding fails all the same (the answer was lost)", func() { s.forget("b") }, 2000},
+		{"it is assumed again, by a cycle that began earlier", func() { s.assume(aPod(t, "b", ""), "other") }, 2000},
+		{"its binding fails although it is bound (the response was lost)", func() { s.forget("b") }, 2000},
 		{"another binding fails", func() { s.assume(aPod(t, "c", ""), "n"); s.forget("c") }, 2000},
 		{"a binding is accepted and never shown", func() { s.assume(aPod(t, "d", ""), "n"); s.accepted("d", now); s.expire(now.Add(time.Second)) }, 3000},
-		{"for long", func() { s.expire(now.Add(assumedFor + time.Second)) }, 2000},
+		{"the assumed pod expires", func() { s.expire(now.Add(assumedFor + time.Second)) }, 2000},
 		{"a pod ends", func() { s.removePod("a") }, 1000},
 		{"the node goes", func() { s.removeNode("n") }, -1},
 		{"and comes back", func() { s.setNode(node) }, 1000},

@@ -34,6 +34,7 @@ var groupsOf = map[string][]string{
 	"leases":         {"coordination.k8s.io"},
 	"endpointslices": {"discovery.k8s.io"},
 	"replicasets":    {"apps"},
+	"statefulsets":   {"apps"},
 	"events":         {"", "events.k8s.io"},
 
 	"certificatesigningrequests": {"certificates.k8s.io"},
@@ -42,6 +43,7 @@ var groupsOf = map[string][]string{
 	"tokenreviews":               {"authentication.k8s.io"},
 	"subjectaccessreviews":       {"authorization.k8s.io"},
 	"localsubjectaccessreviews":  {"authorization.k8s.io"},
+	"poddisruptionbudgets":       {"policy"},
 	"runtimeclasses":             {"node.k8s.io"},
 	"resourceclaims":             {"resource.k8s.io"},
 	"resourceslices":             {"resource.k8s.io"},
@@ -101,7 +103,9 @@ var userRules = map[string][]rule{
 	identity.ControllerManager: {{verbs: all, resources: all}, {verbs: []string{"get"}, paths: all}},
 
 	identity.Scheduler: {
-		{verbs: read, resources: []string{"nodes", "pods", "namespaces", "services", "replicasets", "leases"}},
+		{verbs: read, resources: []string{"nodes", "pods", "namespaces", "services", "leases", "poddisruptionbudgets"}},
+		{verbs: read, resources: []string{"replicasets", "replicationcontrollers", "statefulsets"}},
+		{verbs: []string{"delete"}, resources: []string{"pods"}}, // to preempt
 		{verbs: []string{"create"}, resources: []string{"pods/binding", "bindings"}},
 		{verbs: []string{"update", "patch"}, resources: []string{"pods/status"}},
 		{verbs: write, resources: []string{"events", "leases"}},

@@ -5,6 +5,8 @@
 package framework
 
 import (
+	"cmp"
+	"context"
 	"maps"
 	"slices"
 
@@ -21,9 +23,15 @@ const MaxScore = 100
 type Plugin struct {
 	Name string
 
+	// PreFilter returns the names of the only nodes that can pass Filter, or nil if it cannot tell.
+	// An error rejects the pod on all nodes, and is shown to the user.
+	PreFilter func(pod *Pod, cluster *Snapshot) (nodes []string, err error)
 	// Filter returns a function that gives the reasons why the pod cannot run on a node, or none if
 	// it can. Filter returns nil if all nodes pass. Reasons are counted over all nodes and shown to
 	// the user: "0/3 nodes are available: 3 Insufficient cpu."
+	//
+	// The function is also called with trial nodes (see [Node.Trial]). It must then answer for a
+	// cluster in which the trial replaces its base.
 	Filter func(pod *Pod, cluster *Snapshot) func(node *Node) (reasons []string)
 	// Wakes are the cluster events after which a pod that this plugin rejected may be schedulable
 	// (EventsToRegister in Kubernetes).
@@ -33,6 +41,22 @@ type Plugin struct {
 	Score func(pod *Pod, cluster *Snapshot, nodes []*Node) []int64
 	// Weight multiplies the score.
 	Weight int64
+
+	// PostFilter is called for a pod that fits nowhere, with the nodes that this plugin rejected. It
+	// may return a function that removes the obstacle, which runs outside the scheduling cycle.
+	PostFilter func(pod *Pod, rejected []*Node) func(context.Context) error
+	// Reserve sets aside what the pod needs on the chosen node, before the next pod is scheduled. It
+	// returns nil if the pod needs nothing.
+	Reserve func(pod *Pod, node *Node) (Reservation, error)
+}
+
+// Reservation is what a plugin holds in memory for a pod until the pod is bound.
+type Reservation interface {
+	// PreBind writes the reservation to the API and waits until the pod can use it. It runs outside
+	// the scheduling cycle, and must limit its own duration. After an error the pod is retried.
+	PreBind(ctx context.Context) error
+	// Release is called once at the end, whether or not PreBind was called or succeeded.
+	Release()
 }
 
 // Event is a set of changes in the cluster.
@@ -41,13 +65,15 @@ type Event uint
 const (
 	NodeAdded Event = 1 << iota
 	NodeLabels
-	NodeTaints // includes cordoning
-	NodeResources
+	NodeTaints    // includes cordoning
+	NodeResources // allocatable resources or declared features
 	PodAssigned
 	PodLabels // of a bound pod
-	PodGone   // a bound pod terminated, was deleted or was resized
+	PodGone   // a bound pod terminated, was deleted or was resized, or a nomination ended
 
-	Everything Event = 1<<iota - 1
+	Everything Event = 1<<iota - 1 // all changes of nodes and pods
+
+	Devices = Everything + 1 // a ResourceClaim, ResourceSlice or DeviceClass changed
 )
 
 // Snapshot is the cluster at one moment.
@@ -55,11 +81,38 @@ type Snapshot struct {
 	Nodes []*Node // by name
 	// Repelling lists the nodes that have pods with required anti-affinity.
 	Repelling []*Node
-	// Wishing lists the nodes that have pods with preferred affinity or anti-affinity.
+	// Wishing lists the nodes that have pods whose affinity terms affect scores.
 	Wishing []*Node
 	// NamespaceLabels returns the labels of a namespace, for affinity terms with a
 	// namespaceSelector.
 	NamespaceLabels func(namespace string) labels.Set
+	// WorkloadSelector selects the pods that belong to the same Services and controller as pod. It
+	// is optional, and returns an empty selector for a pod that belongs to none.
+	WorkloadSelector func(pod *Pod) labels.Selector
+	// ImageCounts is an optional index for [Snapshot.NodesWithImage].
+	ImageCounts map[string]int
+}
+
+// Node returns the node with this name, or nil.
+func (s *Snapshot) Node(name string) *Node {
+	i, found := slices.BinarySearchFunc(s.Nodes, name, func(n *Node, name string) int { return cmp.Compare(n.Name, name) })
+	if !found {
+		return nil
+	}
+	return s.Nodes[i]
+}
+
+// NodesWithImage returns how many nodes have an image.
+func (s *Snapshot) NodesWithImage(name string) (count int) {
+	if s.ImageCounts != nil {
+		return s.ImageCounts[name]
+	}
+	for _, node := range s.Nodes {
+		if _, ok := node.Images[name]; ok {
+			count++
+		}
+	}
+	return count
 }
 
 // Node is a node with the pods bound to it.
@@ -70,9 +123,11 @@ type Node struct {
 	Requested   Resources // by all pods
 	Weighed     Resources // like Requested, with default values for missing requests
 	Images      map[string]int64
+	// Base is the snapshot's node that this one is a trial of. It is nil for the snapshot's nodes.
+	Base *Node
 
 	repelling int // pods with required anti-affinity
-	wishing   int // pods with preferred affinity or anti-affinity
+	wishing   int // pods whose affinity terms affect scores
 }
 
 // NewNode returns node with pods on it. node is nil for a name that is known only from pods.
@@ -109,6 +164,16 @@ func (n *Node) Clone() *Node {
 	return &c
 }
 
+// Trial returns the node as it would be with other pods on it. Preemption uses trials to ask the
+// filters whether a pod would fit without some victims, or next to nominated pods.
+func (n *Node) Trial(pods []*Pod) *Node {
+	trial := &Node{Node: n.Node, Allocatable: n.Allocatable, Images: n.Images, Base: cmp.Or(n.Base, n)}
+	for _, p := range pods {
+		trial.Add(p)
+	}
+	return trial
+}
+
 // Add puts a pod on the node.
 func (n *Node) Add(p *Pod) {
 	n.Pods = append(n.Pods, p)
@@ -130,7 +195,7 @@ func (n *Node) count(p *Pod, sign int) {
 	if len(p.Affinity.RequiredAnti) > 0 {
 		n.repelling += sign
 	}
-	if len(p.Affinity.Preferred)+len(p.Affinity.PreferredAnti) > 0 {
+	if len(p.Affinity.Required)+len(p.Affinity.Preferred)+len(p.Affinity.PreferredAnti) > 0 {
 		n.wishing += sign
 	}
 }
@@ -138,5 +203,6 @@ func (n *Node) count(p *Pod, sign int) {
 // Repels reports whether the node has a pod with required anti-affinity.
 func (n *Node) Repels() bool { return n.repelling > 0 }
 
-// Wishes reports whether the node has a pod with preferred affinity or anti-affinity.
+// Wishes reports whether the node has a pod whose affinity terms affect the scores of other pods:
+// any term but required anti-affinity.
 func (n *Node) Wishes() bool { return n.wishing > 0 }

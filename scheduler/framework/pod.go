@@ -8,6 +8,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/utils/ptr"
 )
 
 // Pod is a pod with the values that plugins need, computed once.
@@ -18,6 +19,8 @@ type Pod struct {
 	Ports    []HostPort
 	Affinity Affinity
 	Owner    types.UID // of its controller; empty when it has none
+
+	lacks signature // the bits that none of its labels sets
 }
 
 // HostPort is a port that a pod occupies on its node.
@@ -44,17 +47,18 @@ type Term struct {
 	TopologyKey string
 	Weight      int64
 
-	selector          labels.Selector
+	selector          Selector
 	namespaces        []string
-	namespaceSelector labels.Selector // matches none when the term has none, all when it is empty
+	namespaceSelector labels.Selector // nil when the term has none
 }
 
 // Matches reports whether the term selects pod.
 func (t Term) Matches(pod *Pod, cluster *Snapshot) bool {
-	if !t.selector.Matches(labels.Set(pod.Labels)) {
+	if !t.selector.Matches(pod) {
 		return false
 	}
-	return slices.Contains(t.namespaces, pod.Namespace) || t.namespaceSelector.Matches(cluster.labelsOf(pod.Namespace))
+	return slices.Contains(t.namespaces, pod.Namespace) ||
+		t.namespaceSelector != nil && t.namespaceSelector.Matches(cluster.labelsOf(pod.Namespace))
 }
 
 func (s *Snapshot) labelsOf(namespace string) labels.Set {
@@ -66,12 +70,15 @@ func (s *Snapshot) labelsOf(namespace string) labels.Set {
 
 // NewPod computes the derived values of pod. It fails if an affinity selector is invalid.
 func NewPod(pod *corev1.Pod) (*Pod, error) {
-	p := &Pod{Pod: pod}
+	p := &Pod{Pod: pod, lacks: ^signatureOf(pod.Labels)}
 	p.Requests, p.Weight = requests(pod)
 	if ref := metav1.GetControllerOfNoCopy(pod); ref != nil {
 		p.Owner = ref.UID
 	}
-	for _, c := range slices.Concat(pod.Spec.Containers, pod.Spec.InitContainers) {
+	for i, c := range slices.Concat(pod.Spec.Containers, pod.Spec.InitContainers) {
+		if i >= len(pod.Spec.Containers) && ptr.Deref(c.RestartPolicy, "") != corev1.ContainerRestartPolicyAlways {
+			continue // of the init containers, only sidecars keep their ports
+		}
 		for _, port := range c.Ports {
 			if port.HostPort == 0 {
 				continue
@@ -103,35 +110,34 @@ func NewPod(pod *corev1.Pod) (*Pod, error) {
 	return p, nil
 }
 
-func terms(pod *corev1.Pod, required []corev1.PodAffinityTerm, preferred []corev1.WeightedPodAffinityTerm) (must, may []Term, err error) {
+func terms(pod *corev1.Pod, required []corev1.PodAffinityTerm, preferred []corev1.WeightedPodAffinityTerm) (hard, soft []Term, err error) {
 	for _, t := range required {
 		compiled, err := compile(pod, t, 0)
 		if err != nil {
 			return nil, nil, err
 		}
-		must = append(must, compiled)
+		hard = append(hard, compiled)
 	}
 	for _, t := range preferred {
 		compiled, err := compile(pod, t.PodAffinityTerm, int64(t.Weight))
 		if err != nil {
 			return nil, nil, err
 		}
-		may = append(may, compiled)
+		soft = append(soft, compiled)
 	}
-	return must, may, nil
+	return hard, soft, nil
 }
 
 func compile(pod *corev1.Pod, t corev1.PodAffinityTerm, weight int64) (Term, error) {
-	compiled := Term{TopologyKey: t.TopologyKey, Weight: weight, namespaces: t.Namespaces}
-	var err error
-	if compiled.selector, err = metav1.LabelSelectorAsSelector(t.LabelSelector); err != nil {
+	selector, err := metav1.LabelSelectorAsSelector(t.LabelSelector)
+	if err != nil {
 		return Term{}, err
 	}
-	if compiled.namespaceSelector, err = metav1.LabelSelectorAsSelector(t.NamespaceSelector); err != nil {
-		return Term{}, err
-	}
-	if len(t.Namespaces) == 0 && t.NamespaceSelector == nil {
+	compiled := Term{TopologyKey: t.TopologyKey, Weight: weight, selector: NewSelector(selector), namespaces: t.Namespaces}
+	if t.NamespaceSelector != nil {
+		compiled.namespaceSelector, err = metav1.LabelSelectorAsSelector(t.NamespaceSelector)
+	} else if len(t.Namespaces) == 0 {
 		compiled.namespaces = []string{pod.Namespace}
 	}
-	return compiled, nil
+	return compiled, err
 }

@@ -1,6 +1,8 @@
 package framework
 
 import (
+	"maps"
+
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	resourcehelper "k8s.io/component-helpers/resource"
@@ -53,18 +55,27 @@ func (r *Resources) add(other Resources, sign int64) {
 }
 
 // For scoring, a container without requests counts with the default values of Kubernetes.
-var unasked = corev1.ResourceList{
+var defaultRequests = corev1.ResourceList{
 	corev1.ResourceCPU:    resource.MustParse("100m"),
 	corev1.ResourceMemory: resource.MustParse("200Mi"),
 }
 
-// requests returns the requests of pod, without and with default values for missing ones. During a
-// resize, the larger of the actual and the desired value counts.
-func requests(pod *corev1.Pod) (asked, weighed Resources) {
-	options := resourcehelper.PodResourcesOptions{UseStatusResources: true}
-	asked = ResourcesOf(resourcehelper.PodRequests(pod, options))
-	options.NonMissingContainerRequests = unasked
-	weighed = ResourcesOf(resourcehelper.PodRequests(pod, options))
-	asked.Pods, weighed.Pods = 1, 1
-	return asked, weighed
+// requests returns the requests of pod, without and with default values for missing ones. They
+// include overhead, and pod-level requests replace those of the containers. During a resize, the
+// largest of the desired, the allocated and the actual value counts, unless the desired value is
+// infeasible.
+func requests(pod *corev1.Pod) (exact, defaulted Resources) {
+	options := resourcehelper.PodResourcesOptions{UseStatusResources: true, InPlacePodLevelResourcesVerticalScalingEnabled: true}
+	list := resourcehelper.PodRequests(pod, options)
+	options.NonMissingContainerRequests = defaultRequests
+	if resourcehelper.IsPodLevelRequestsSet(pod) {
+		// The containers share the pod's requests, so one without its own needs no default.
+		options.NonMissingContainerRequests = maps.Clone(defaultRequests)
+		for name := range list {
+			delete(options.NonMissingContainerRequests, name)
+		}
+	}
+	exact, defaulted = ResourcesOf(list), ResourcesOf(resourcehelper.PodRequests(pod, options))
+	exact.Pods, defaulted.Pods = 1, 1
+	return exact, defaulted
 }

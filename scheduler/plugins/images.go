@@ -4,8 +4,6 @@ import (
 	"slices"
 	"strings"
 
-	corev1 "k8s.io/api/core/v1"
-
 	"github.com/xebec-io/xebec/scheduler/framework"
 )
 
@@ -18,39 +16,38 @@ var images = framework.Plugin{
 		const megabyte = 1 << 20
 		const negligible, large = 23 * megabyte, 1000 * megabyte // sizes are clamped to this range
 
-		containers := slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers)
-		spread := make(map[string]float64, len(containers)) // the share of nodes that have the image
-		for _, c := range containers {
-			name := imageName(c)
-			if _, done := spread[name]; done {
-				continue
-			}
-			have := 0
-			for _, node := range cluster.Nodes {
-				if _, ok := node.Images[name]; ok {
-					have++
+		names := imageNames(pod)
+		scores := make([]int64, len(nodes))
+		for _, name := range names {
+			if have := cluster.NodesWithImage(name); have > 0 {
+				share := float64(have) / float64(len(cluster.Nodes))
+				for i, node := range nodes {
+					scores[i] += int64(float64(node.Images[name]) * share)
 				}
 			}
-			spread[name] = float64(have) / float64(max(1, len(cluster.Nodes)))
 		}
-		scores := make([]int64, len(nodes))
-		for i, node := range nodes {
-			var sum float64
-			for _, c := range containers {
-				name := imageName(c)
-				sum += float64(node.Images[name]) * spread[name]
-			}
-			most := float64(large * max(1, len(containers)))
-			scores[i] = int64((min(max(sum, negligible), most) - negligible) / (most - negligible) * framework.MaxScore)
+		limit := large * int64(max(1, len(names)))
+		for i, size := range scores {
+			scores[i] = (min(max(size, negligible), limit) - negligible) * framework.MaxScore / (limit - negligible)
 		}
 		return scores
 	},
 }
 
-// imageName is the container's image as nodes report it, with its tag.
-func imageName(c corev1.Container) string {
-	if strings.LastIndex(c.Image, ":") <= strings.LastIndex(c.Image, "/") {
-		return c.Image + ":latest"
+// imageNames returns the images of the pod's containers and volumes as nodes report them, with a tag.
+func imageNames(pod *framework.Pod) (names []string) {
+	for _, c := range slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers) {
+		names = append(names, c.Image)
 	}
-	return c.Image
+	for _, volume := range pod.Spec.Volumes {
+		if volume.Image != nil {
+			names = append(names, volume.Image.Reference)
+		}
+	}
+	for i, name := range names {
+		if strings.LastIndex(name, ":") <= strings.LastIndex(name, "/") {
+			names[i] += ":latest"
+		}
+	}
+	return names
 }

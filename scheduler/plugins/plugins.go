@@ -1,46 +1,73 @@
-// Package plugins contains the scheduler's filter and score plugins. [All] lists them.
+// Package plugins contains the scheduler's filter and score plugins. [All] lists them with their
+// default arguments, and [Configure] builds one with other arguments.
 //
-// Failure reasons and weights match Kubernetes' default profile. There is no NodeName plugin,
-// because a pod with spec.nodeName is already bound.
+// Failure reasons, scores and weights match Kubernetes' default profile. There is no NodeName
+// plugin, because a pod with spec.nodeName is already bound.
 package plugins
 
-import "github.com/xebec-io/xebec/scheduler/framework"
+import (
+	"fmt"
+	"slices"
+
+	configv1 "k8s.io/kube-scheduler/config/v1"
+
+	"github.com/xebec-io/xebec/scheduler/framework"
+)
 
 // All returns the plugins in the order in which they run. Cheap, selective filters come first.
 func All() []framework.Plugin {
 	return []framework.Plugin{
 		unschedulable,
 		taints,
-		nodeAffinity,
+		nodeAffinity(configv1.NodeAffinityArgs{}),
 		ports,
-		resources,
-		balance,
+		resourcesFit(configv1.NodeResourcesFitArgs{}),
+		balancedAllocation(configv1.NodeResourcesBalancedAllocationArgs{}),
 		images,
-		topologySpread,
-		ownerSpread,
-		podAffinity,
+		topologySpread(configv1.PodTopologySpreadArgs{}),
+		podAffinity(configv1.InterPodAffinityArgs{}),
+		declaredFeatures,
+		resourceClaims,
 	}
 }
 
-// normalize scales raw scores so that the best becomes MaxScore. With reverse, lower is better. It
-// returns nil if all are equal.
-func normalize(raw []int64, reverse bool) []int64 {
-	if len(raw) == 0 {
+// Configure returns the named plugin of [All] with the arguments of a KubeSchedulerConfiguration.
+// decode fills in a pointer to the plugin's type of arguments.
+func Configure(name string, decode func(args any) error) (framework.Plugin, error) {
+	switch name {
+	case nodeAffinityName:
+		return configure(decode, checkNodeAffinity, nodeAffinity)
+	case resourcesFitName:
+		return configure(decode, checkResourcesFit, resourcesFit)
+	case balancedAllocationName:
+		return configure(decode, checkBalancedAllocation, balancedAllocation)
+	case topologySpreadName:
+		return configure(decode, checkTopologySpread, topologySpread)
+	case podAffinityName:
+		return configure(decode, checkPodAffinity, podAffinity)
+	}
+	return framework.Plugin{}, fmt.Errorf("plugin %s takes no arguments", name)
+}
+
+func configure[Args any](decode func(any) error, check func(Args) error, build func(Args) framework.Plugin) (framework.Plugin, error) {
+	var args Args
+	if err := decode(&args); err != nil {
+		return framework.Plugin{}, err
+	}
+	if err := check(args); err != nil {
+		return framework.Plugin{}, err
+	}
+	return build(args), nil
+}
+
+// scaleToMax scales scores in place, so that the highest becomes MaxScore and 0 stays 0.
+func scaleToMax(scores []int64) []int64 {
+	if len(scores) == 0 {
 		return nil
 	}
-	low, high := raw[0], raw[0]
-	for _, s := range raw {
-		low, high = min(low, s), max(high, s)
+	highest := max(1, slices.Max(scores))
+	for i := range scores {
+		scores[i] = scores[i] * framework.MaxScore / highest
 	}
-	if low == high {
-		return nil
-	}
-	for i, s := range raw {
-		if reverse {
-			raw[i] = (high - s) * framework.MaxScore / (high - low)
-		} else {
-			raw[i] = (s - low) * framework.MaxScore / (high - low)
-		}
-	}
-	return raw
+	return scores
 }

@@ -2,74 +2,87 @@ package plugins
 
 import (
 	"fmt"
-	"math"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
+	configv1 "k8s.io/kube-scheduler/config/v1"
+	"k8s.io/utils/ptr"
 
 	"github.com/xebec-io/xebec/scheduler/framework"
 )
 
-// resources is the NodeResourcesFit plugin: it keeps the requests on a node within its allocatable
-// resources, and prefers the least allocated nodes.
-var resources = framework.Plugin{
-	Name:   "NodeResourcesFit",
-	Weight: 1,
-	Wakes:  framework.NodeAdded | framework.NodeResources | framework.PodGone,
-	Filter: func(pod *framework.Pod, _ *framework.Snapshot) func(*framework.Node) []string {
-		return func(node *framework.Node) (reasons []string) {
-			want, have, taken := &pod.Requests, &node.Allocatable, &node.Requested
-			if taken.Pods+1 > have.Pods {
-				reasons = append(reasons, "Too many pods")
-			}
-			// A pod without a request fits on an overcommitted node too.
-			if want.MilliCPU > 0 && want.MilliCPU > have.MilliCPU-taken.MilliCPU {
-				reasons = append(reasons, "Insufficient cpu")
-			}
-			if want.Memory > 0 && want.Memory > have.Memory-taken.Memory {
-				reasons = append(reasons, "Insufficient memory")
-			}
-			if want.Ephemeral > 0 && want.Ephemeral > have.Ephemeral-taken.Ephemeral {
-				reasons = append(reasons, "Insufficient ephemeral-storage")
-			}
-			for name, amount := range want.Others {
-				if amount > 0 && amount > have.Others[name]-taken.Others[name] {
-					reasons = append(reasons, fmt.Sprintf("Insufficient %v", name))
-				}
-			}
-			return reasons
-		}
-	},
-	Score: func(pod *framework.Pod, _ *framework.Snapshot, nodes []*framework.Node) []int64 {
-		scores := make([]int64, len(nodes))
-		for i, node := range nodes {
-			cpu, memory := fractions(pod, node)
-			scores[i] = int64((2 - cpu - memory) / 2 * framework.MaxScore)
-		}
-		return scores
-	},
-}
+const resourcesFitName = "NodeResourcesFit"
 
-// balance is the NodeResourcesBalancedAllocation plugin: it prefers nodes on which equal shares of
-// CPU and memory would be requested.
-var balance = framework.Plugin{
-	Name:   "NodeResourcesBalancedAllocation",
-	Weight: 1,
-	Score: func(pod *framework.Pod, _ *framework.Snapshot, nodes []*framework.Node) []int64 {
-		scores := make([]int64, len(nodes))
-		for i, node := range nodes {
-			cpu, memory := fractions(pod, node)
-			scores[i] = int64((1 - math.Abs(cpu-memory)/2) * framework.MaxScore)
-		}
-		return scores
-	},
-}
-
-// fractions returns the shares of the node's CPU and memory that would be requested, at most 1.
-func fractions(pod *framework.Pod, node *framework.Node) (cpu, memory float64) {
-	part := func(used, have int64) float64 {
-		if have <= 0 || used >= have {
-			return 1
-		}
-		return float64(used) / float64(have)
+// resourcesFit keeps the requests on a node within its allocatable resources, and scores nodes by
+// how full they would be.
+func resourcesFit(args configv1.NodeResourcesFitArgs) framework.Plugin {
+	ignored := func(name corev1.ResourceName) bool {
+		group, _, _ := strings.Cut(string(name), "/")
+		return isExtended(name) && (slices.Contains(args.IgnoredResources, string(name)) || slices.Contains(args.IgnoredResourceGroups, group))
 	}
-	return part(node.Weighed.MilliCPU+pod.Weight.MilliCPU, node.Allocatable.MilliCPU),
-		part(node.Weighed.Memory+pod.Weight.Memory, node.Allocatable.Memory)
+	strategy := ptr.Deref(args.ScoringStrategy, configv1.ScoringStrategy{})
+	return framework.Plugin{
+		Name:   resourcesFitName,
+		Weight: 1,
+		Wakes:  framework.NodeAdded | framework.NodeResources | framework.PodGone,
+		Filter: func(pod *framework.Pod, _ *framework.Snapshot) func(*framework.Node) []string {
+			return func(node *framework.Node) (reasons []string) {
+				want, have, taken := &pod.Requests, &node.Allocatable, &node.Requested
+				if taken.Pods+1 > have.Pods {
+					reasons = append(reasons, "Too many pods")
+				}
+				// A pod without a request fits on an overcommitted node too.
+				if want.MilliCPU > 0 && want.MilliCPU > have.MilliCPU-taken.MilliCPU {
+					reasons = append(reasons, "Insufficient cpu")
+				}
+				if want.Memory > 0 && want.Memory > have.Memory-taken.Memory {
+					reasons = append(reasons, "Insufficient memory")
+				}
+				if want.Ephemeral > 0 && want.Ephemeral > have.Ephemeral-taken.Ephemeral {
+					reasons = append(reasons, "Insufficient ephemeral-storage")
+				}
+				for name, amount := range want.Others {
+					if amount > 0 && amount > have.Others[name]-taken.Others[name] && !ignored(name) {
+						reasons = append(reasons, fmt.Sprintf("Insufficient %v", name))
+					}
+				}
+				return reasons
+			}
+		},
+		Score: func(pod *framework.Pod, _ *framework.Snapshot, nodes []*framework.Node) []int64 {
+			scores := make([]int64, len(nodes))
+			var usages []usage
+			for i, node := range nodes {
+				usages = appendUsages(usages[:0], strategy.Resources, &pod.Weight, &node.Weighed, &node.Allocatable)
+				scores[i] = allocationScore(&strategy, usages)
+			}
+			return scores
+		},
+	}
+}
+
+// isExtended reports whether name is an extended resource, such as example.com/gpu.
+func isExtended(name corev1.ResourceName) bool {
+	return strings.Contains(string(name), "/") && !strings.Contains(string(name), corev1.ResourceDefaultNamespacePrefix)
+}
+
+func checkResourcesFit(args configv1.NodeResourcesFitArgs) error {
+	for _, name := range args.IgnoredResources {
+		if !isExtended(corev1.ResourceName(name)) || len(validation.IsQualifiedName(name)) > 0 {
+			return fmt.Errorf("ignoredResources: %q is not an extended resource, such as example.com/gpu", name)
+		}
+	}
+	for _, group := range args.IgnoredResourceGroups {
+		if len(validation.IsDNS1123Subdomain(group)) > 0 {
+			return fmt.Errorf("ignoredResourceGroups: %q is not a domain, such as example.com", group)
+		}
+	}
+	if args.ScoringStrategy != nil {
+		if err := checkStrategy(*args.ScoringStrategy); err != nil {
+			return fmt.Errorf("scoringStrategy: %w", err)
+		}
+	}
+	return nil
 }

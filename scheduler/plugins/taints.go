@@ -15,25 +15,36 @@ var taints = framework.Plugin{
 	Wakes:  framework.NodeAdded | framework.NodeTaints,
 	Filter: func(pod *framework.Pod, _ *framework.Snapshot) func(*framework.Node) []string {
 		return func(node *framework.Node) []string {
-			for _, taint := range node.Spec.Taints {
-				if taint.Effect != corev1.TaintEffectPreferNoSchedule && !tolerates(pod, taint) {
-					return []string{"node(s) had untolerated taint(s)"}
-				}
+			if !toleratesNode(pod, node) {
+				return []string{"node(s) had untolerated taint(s)"}
 			}
 			return nil
 		}
 	},
 	Score: func(pod *framework.Pod, _ *framework.Snapshot, nodes []*framework.Node) []int64 {
-		disliked := make([]int64, len(nodes))
+		untolerated := make([]int64, len(nodes))
 		for i, node := range nodes {
 			for _, taint := range node.Spec.Taints {
 				if taint.Effect == corev1.TaintEffectPreferNoSchedule && !tolerates(pod, taint) {
-					disliked[i]++
+					untolerated[i]++
 				}
 			}
 		}
-		return normalize(disliked, true)
+		for i, score := range scaleToMax(untolerated) {
+			untolerated[i] = framework.MaxScore - score
+		}
+		return untolerated
 	},
+}
+
+// toleratesNode reports whether pod tolerates all taints of node that forbid scheduling.
+func toleratesNode(pod *framework.Pod, node *framework.Node) bool {
+	for _, taint := range node.Spec.Taints {
+		if taint.Effect != corev1.TaintEffectPreferNoSchedule && !tolerates(pod, taint) {
+			return false
+		}
+	}
+	return true
 }
 
 func tolerates(pod *framework.Pod, taint corev1.Taint) bool {

@@ -25,7 +25,7 @@ func TestUnschedulable(t *testing.T) {
 	if _, err := api.Create(c.ctx, pod, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	const want = "0/1 nodes are available: 1 Insufficient cpu."
+	const want = "0/1 nodes are available: 1 Insufficient cpu. preemption: 0/1 nodes are available: 1 Preemption is not helpful for scheduling."
 	c.await("condition PodScheduled", func() (bool, any) {
 		p, err := api.Get(c.ctx, "big", metav1.GetOptions{})
 		if err != nil {

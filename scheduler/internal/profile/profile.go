@@ -1,0 +1,44 @@
+// Package profile reads a KubeSchedulerConfiguration and turns each of its profiles into a list of
+// plugins. Whatever the file asks for that the scheduler does not carry out is an error.
+package profile
+
+import (
+	"time"
+
+	"github.com/xebec-io/xebec/scheduler/framework"
+	"github.com/xebec-io/xebec/scheduler/plugins"
+)
+
+// Config is a checked KubeSchedulerConfiguration with its defaults filled in.
+type Config struct {
+	InitialBackoff, MaxBackoff time.Duration // between the attempts for one pod
+	Profiles                   []Profile
+}
+
+// Profile says how the pods with one schedulerName are scheduled.
+type Profile struct {
+	Name string
+	// NodesToScore is the percentage of the nodes at which the search for feasible ones ends. With
+	// 0 it depends on the size of the cluster.
+	NodesToScore int
+	Plugins      []framework.Plugin
+	Preemption   *Preemption // nil if it is disabled
+}
+
+// Preemption limits the search for nodes with victims. It ends at the larger of the two numbers.
+type Preemption struct {
+	CandidatePercentage, Candidates int
+}
+
+// Default returns Kubernetes' default configuration, with one profile of this name.
+func Default(name string) Config {
+	return Config{
+		InitialBackoff: time.Second,
+		MaxBackoff:     10 * time.Second,
+		Profiles:       []Profile{defaultProfile(name)},
+	}
+}
+
+func defaultProfile(name string) Profile {
+	return Profile{Name: name, Plugins: plugins.All(), Preemption: &Preemption{CandidatePercentage: 10, Candidates: 100}}
+}
