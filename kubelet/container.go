@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
@@ -35,6 +37,8 @@ func (w *worker) startContainer(ctx context.Context, pod *corev1.Pod, sandbox *p
 	if ctx.Err() != nil {
 		return
 	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	if err == nil {
 		delete(w.failures, s.Spec.Name)
 		return
@@ -44,11 +48,18 @@ func (w *worker) startContainer(ctx context.Context, pod *corev1.Pod, sandbox *p
 		f = &failure{"CreateContainerError", err}
 	}
 	now := time.Now()
-	delay := plan.Backoff(w.failures[s.Spec.Name].Delay)
-	if f.reason == reasonConfig {
-		delay = min(max(firstSetupRetry, 2*w.failures[s.Spec.Name].Delay), maxSetupRetry)
+	var last time.Duration
+	if old := w.failures[s.Spec.Name]; old.Image == s.Spec.Image {
+		last = old.Delay
 	}
-	w.failures[s.Spec.Name] = plan.Failure{Reason: f.reason, Message: f.Error(), At: now, Delay: delay, Retry: now.Add(delay)}
+	delay := plan.Backoff(last)
+	if f.reason == reasonConfig || status.Code(err) == codes.Unavailable {
+		delay = min(max(firstSetupRetry, 2*last), maxSetupRetry)
+	}
+	w.failures[s.Spec.Name] = plan.Failure{
+		Reason: f.reason, Message: f.Error(), At: now, Delay: delay, Retry: now.Add(delay), Image: s.Spec.Image,
+	}
+	w.wake()
 	w.event(pod, s.Spec, corev1.EventTypeWarning, "Failed", "Error: "+f.reason+": "+f.Error())
 }
 
@@ -87,6 +98,8 @@ func (w *worker) tryStart(ctx context.Context, pod *corev1.Pod, sandbox *plan.Sa
 		return err
 	}
 	w.event(pod, s.Spec, corev1.EventTypeNormal, "Created", "Created container: "+s.Spec.Name)
+	w.setStarting(created.ContainerId)
+	defer w.setStarting("")
 	if _, err := k.runtime.StartContainer(ctx, &cri.StartContainerRequest{ContainerId: created.ContainerId}); err != nil {
 		return &failure{"RunContainerError", err}
 	}
@@ -97,14 +110,23 @@ func (w *worker) tryStart(ctx context.Context, pod *corev1.Pod, sandbox *plan.Sa
 	k.metrics.containerStart.Observe(time.Since(start).Seconds())
 
 	if l := s.Spec.Lifecycle; l != nil && l.PostStart != nil {
-		if err := probe.Hook(ctx, l.PostStart, w.target(pod, s.Spec, created.ContainerId)); err != nil {
+		if err := probe.Hook(ctx, l.PostStart, w.target(pod, s.Spec, created.ContainerId)); err != nil && ctx.Err() == nil {
 			w.event(pod, s.Spec, corev1.EventTypeWarning, "FailedPostStartHook", "PostStartHook failed: "+err.Error())
-			if err := w.stopContainer(ctx, pod, created.ContainerId, s.Spec.Name, "its postStart hook failed", gracePeriod(pod)); err != nil {
+			kill := plan.Kill{ID: created.ContainerId, Name: s.Spec.Name, Message: "failed its postStart hook"}
+			if err := w.stopContainers(ctx, pod, []plan.Kill{kill}); err != nil {
 				return &failure{"PostStartHookError", err}
 			}
 		}
 	}
 	return nil
+}
+
+// setStarting names the container that is being started. It counts as waiting, and is not probed,
+// until its postStart hook has returned.
+func (w *worker) setStarting(id string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.starting = id
 }
 
 func (w *worker) containerConfig(ctx context.Context, pod *corev1.Pod, sandbox *plan.Sandbox, s *plan.Start, image *cri.Image) (*cri.ContainerConfig, error) {
@@ -146,6 +168,7 @@ func (w *worker) containerConfig(ctx context.Context, pod *corev1.Pod, sandbox *
 		},
 		Annotations: map[string]string{
 			annotationBackoff: s.Backoff.String(),
+			annotationEpoch:   strconv.Itoa(s.Epoch),
 			annotationImage:   spec.Image,
 			annotationMessage: message,
 			annotationLog:     fullLogPath,
@@ -173,12 +196,16 @@ func expandAll(list []string, env *podenv.Vars) []string {
 	return expanded
 }
 
-// readUpTo returns at most the first n bytes of a file.
-func readUpTo(path string, n int64) ([]byte, error) {
+// readTail returns at most the last n bytes of a file.
+func readTail(path string, n int64) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
-	return io.ReadAll(io.LimitReader(f, n))
+	size, err := f.Seek(0, io.SeekEnd)
+	if err != nil {
+		return nil, err
+	}
+	return io.ReadAll(io.NewSectionReader(f, max(size-n, 0), n))
 }

@@ -37,6 +37,7 @@ import (
 
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/informer"
+	"github.com/xebec-io/xebec/kubelet/internal/objects"
 )
 
 // Config configures a Kubelet. Fields are required unless they have a default or are optional.
@@ -108,6 +109,7 @@ type Kubelet struct {
 	events   record.EventRecorder
 	metrics  *metrics
 	pods     *pods
+	objects  *objects.Cache
 	services corelisters.ServiceLister
 	node     *node
 }
@@ -138,6 +140,7 @@ func New(c Config) (*Kubelet, error) {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
 	k := &Kubelet{Config: c, metrics: newMetrics(c.Registerer)}
+	k.objects = objects.New(c.Client)
 	k.pods = newPods(k)
 	k.node = newNode(k)
 	return k, nil

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -60,7 +61,7 @@ func (w *worker) mounts(pod *corev1.Pod, sandbox *plan.Sandbox, s *plan.Start, e
 		list = append(list, added)
 		// The kubelet writes to these volumes as root, so containers must not be able to modify
 		// them (CVE-2017-1002102).
-		if v := &pod.Spec.Volumes[j]; v.ConfigMap != nil || v.Secret != nil || v.DownwardAPI != nil || v.Projected != nil {
+		if isProjected(&pod.Spec.Volumes[j]) {
 			added.Readonly = true
 			projections = append(projections, added)
 		}
@@ -173,4 +174,30 @@ func mkdirLikeRoot(root *os.Root, path string) error {
 		}
 	}
 	return nil
+}
+
+// maxEnvFileBytes bounds what is read from a file that a container controls.
+const maxEnvFileBytes = 1 << 20
+
+// readVolumeFile reads a regular file that a container wrote. It follows no link out of the volume
+// and does not block on a FIFO.
+func readVolumeFile(volume, path string) ([]byte, error) {
+	root, err := os.OpenRoot(volume)
+	if err != nil {
+		return nil, err
+	}
+	defer root.Close()
+	// Check before opening, because opening a device can have side effects.
+	if info, err := root.Stat(path); err == nil && !info.Mode().IsRegular() {
+		return nil, fmt.Errorf("%s is not a regular file", path)
+	}
+	f, err := root.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	if info, err := f.Stat(); err != nil || !info.Mode().IsRegular() || info.Size() > maxEnvFileBytes {
+		return nil, cmp.Or(err, fmt.Errorf("%s must be a regular file of at most 1 MiB", path))
+	}
+	return io.ReadAll(io.LimitReader(f, maxEnvFileBytes))
 }

@@ -2,8 +2,11 @@ package kubelet
 
 import (
 	"context"
+	"slices"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	corev1 "k8s.io/api/core/v1"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 
@@ -12,8 +15,16 @@ import (
 )
 
 // watchHealth starts probing newly running containers and stops probing those that have exited. It
-// adds the initial health of each new container to o.
+// adds the initial health of each new container to o. Once the pod is stopping, only readiness
+// probes continue.
 func (w *worker) watchHealth(ctx context.Context, pod *corev1.Pod, o *plan.Observed) {
+	if o.Stopping && !w.readinessOnly {
+		w.readinessOnly = true
+		for id, stop := range w.probes {
+			stop()
+			delete(w.probes, id)
+		}
+	}
 	running := map[string]bool{}
 	for i := range o.Containers {
 		c := &o.Containers[i]
@@ -25,13 +36,20 @@ func (w *worker) watchHealth(ctx context.Context, pod *corev1.Pod, o *plan.Obser
 		if w.probes[c.ID] != nil || spec == nil {
 			continue
 		}
-		before := firstHealth(pod, spec, c)
+		before, known := o.Health[c.ID]
+		if !known {
+			before = firstHealth(pod, spec, c)
+		}
 		w.setHealth(c.ID, before)
 		o.Health[c.ID] = before
 
 		watch, stop := context.WithCancel(ctx)
 		w.probes[c.ID] = stop
-		if spec.StartupProbe == nil && spec.LivenessProbe == nil && spec.ReadinessProbe == nil {
+		if w.readinessOnly {
+			spec = spec.DeepCopy()
+			spec.StartupProbe, spec.LivenessProbe = nil, nil
+		}
+		if w.readinessOnly && !before.Started || spec.StartupProbe == nil && spec.LivenessProbe == nil && spec.ReadinessProbe == nil {
 			continue
 		}
 		target := w.target(pod, spec, c.ID)
@@ -59,14 +77,18 @@ func (w *worker) watchHealth(ctx context.Context, pod *corev1.Pod, o *plan.Obser
 
 // firstHealth returns a container's health before its first probe result. A container that predates
 // this kubelet keeps the state in the pod status, so that a kubelet restart does not remove healthy
-// pods from their Services.
+// pods from their Services. As upstream, it must pass its readiness probe again if the pod was
+// marked not ready meanwhile, because its container statuses may then be long out of date.
 func firstHealth(pod *corev1.Pod, spec *corev1.Container, c *plan.Container) plan.Health {
 	h := plan.Health{Started: spec.StartupProbe == nil}
+	podReady := slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
+		return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue
+	})
 	for _, list := range [][]corev1.ContainerStatus{pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses} {
 		for i := range list {
 			if s := &list[i]; s.ContainerID == "containerd://"+c.ID {
 				h.Started = h.Started || s.Started != nil && *s.Started
-				h.Ready = s.Ready
+				h.Ready = s.Ready && podReady
 			}
 		}
 	}
@@ -88,6 +110,7 @@ func (w *worker) stopProbe(id string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	delete(w.health, id)
+	delete(w.hooked, id)
 }
 
 func (w *worker) stopProbes() {
@@ -102,13 +125,16 @@ func (w *worker) target(pod *corev1.Pod, spec *corev1.Container, id string) prob
 		Container: spec,
 		IP:        pod.Status.PodIP,
 		Exec: func(ctx context.Context, command []string, timeout time.Duration) (int32, []byte, error) {
-			answer, err := w.kubelet.runtime.ExecSync(ctx, &cri.ExecSyncRequest{
+			response, err := w.kubelet.runtime.ExecSync(ctx, &cri.ExecSyncRequest{
 				ContainerId: id, Cmd: command, Timeout: int64((timeout + time.Second - 1) / time.Second),
 			})
+			if status.Code(err) == codes.DeadlineExceeded {
+				err = context.DeadlineExceeded
+			}
 			if err != nil {
 				return 0, nil, err
 			}
-			return answer.ExitCode, append(answer.Stdout, answer.Stderr...), nil
+			return response.ExitCode, append(response.Stdout, response.Stderr...), nil
 		},
 	}
 }

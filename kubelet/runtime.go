@@ -5,16 +5,17 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
+	"slices"
+	"strconv"
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/grpc/status"
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"github.com/xebec-io/xebec/internal/wait"
+	criclient "github.com/xebec-io/xebec/kubelet/internal/cri"
 	"github.com/xebec-io/xebec/kubelet/plan"
 	"github.com/xebec-io/xebec/kubelet/podlog"
 )
@@ -29,16 +30,16 @@ const (
 
 	annotationGrace   = "xebec.io/grace-period" // on a sandbox: the termination grace period
 	annotationBackoff = "xebec.io/backoff"      // see plan.Container
+	annotationEpoch   = "xebec.io/epoch"        // see plan.Container
 	annotationImage   = "xebec.io/image"
 	annotationMessage = "xebec.io/termination-message" // host path of the termination message file
 	annotationTail    = "xebec.io/termination-log"     // set for the policy FallbackToLogsOnError
 )
 
 const (
-	maxMessageBytes   = 4096
-	maxLogTailBytes   = 2048
-	maxLogTailLines   = 80
-	maxRuntimeMessage = 32 << 20
+	maxMessageBytes = 4096
+	maxLogTailBytes = 2048
+	maxLogTailLines = 80
 )
 
 // runtime is a CRI client for the container runtime.
@@ -49,24 +50,11 @@ type runtime struct {
 }
 
 func dialRuntime(endpoint string) (*runtime, error) {
-	conn, err := grpc.NewClient("unix://"+strings.TrimPrefix(endpoint, "unix://"),
-		grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxRuntimeMessage)),
-		grpc.WithUnaryInterceptor(plainErrors))
+	conn, err := criclient.Dial(endpoint)
 	if err != nil {
-		return nil, fmt.Errorf("connect to the container runtime: %w", err)
+		return nil, err
 	}
 	return &runtime{cri.NewRuntimeServiceClient(conn), cri.NewImageServiceClient(conn), conn}, nil
-}
-
-// plainErrors strips the gRPC prefix and status code from errors, because users read them in
-// events.
-func plainErrors(ctx context.Context, method string, request, answer any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption) error {
-	err := invoke(ctx, method, request, answer, conn, options...)
-	if err != nil {
-		return errors.New(status.Convert(err).Message())
-	}
-	return nil
 }
 
 func (r *runtime) Close() error { return r.conn.Close() }
@@ -150,31 +138,36 @@ func container(sandbox string, s *cri.ContainerStatus) plan.Container {
 		}[s.State],
 		Image:    s.Annotations[annotationImage],
 		ImageID:  s.ImageRef,
-		Created:  clock(s.CreatedAt),
-		Started:  clock(s.StartedAt),
-		Finished: clock(s.FinishedAt),
+		Created:  fromNanoseconds(s.CreatedAt),
+		Started:  fromNanoseconds(s.StartedAt),
+		Finished: fromNanoseconds(s.FinishedAt),
 		ExitCode: s.ExitCode,
 		Reason:   s.Reason,
 		Message:  s.Message,
 	}
 	c.Backoff, _ = time.ParseDuration(s.Annotations[annotationBackoff])
+	c.Epoch, _ = strconv.Atoi(s.Annotations[annotationEpoch])
+	c.RecursiveReadOnly = slices.ContainsFunc(s.Mounts, (*cri.Mount).GetRecursiveReadOnly)
+	if u := s.User.GetLinux(); u != nil {
+		c.User = &corev1.ContainerUser{Linux: &corev1.LinuxContainerUser{UID: u.Uid, GID: u.Gid, SupplementalGroups: u.SupplementalGroups}}
+	}
 	if c.State == plan.Exited && c.Message == "" {
-		c.Message = lastWords(s)
+		c.Message = terminationMessage(s)
 	}
 	return c
 }
 
-func clock(ns int64) time.Time {
+func fromNanoseconds(ns int64) time.Time {
 	if ns == 0 {
 		return time.Time{}
 	}
 	return time.Unix(0, ns)
 }
 
-// lastWords returns an exited container's termination message. If the message is empty and the
-// container failed, the FallbackToLogsOnError policy uses the tail of its log instead.
-func lastWords(s *cri.ContainerStatus) string {
-	if text, err := readUpTo(s.Annotations[annotationMessage], maxMessageBytes); err == nil && len(text) > 0 {
+// terminationMessage returns what an exited container wrote to its message file. If that is empty
+// and the container failed, the FallbackToLogsOnError policy uses the tail of its log instead.
+func terminationMessage(s *cri.ContainerStatus) string {
+	if text, err := readTail(s.Annotations[annotationMessage], maxMessageBytes); err == nil && len(text) > 0 {
 		return string(text)
 	}
 	if s.Annotations[annotationTail] == "" || s.ExitCode == 0 {

@@ -24,6 +24,7 @@ import (
 const (
 	reasonMount   = "FailedMount"
 	reasonSandbox = "FailedCreatePodSandBox"
+	mountFailed   = "MountVolume.SetUp failed for "
 
 	firstSetupRetry = 500 * time.Millisecond
 	maxSetupRetry   = 30 * time.Second
@@ -36,11 +37,13 @@ const (
 
 // startSandbox creates the pod's volumes and sandbox. A failure is retried with a short initial
 // back-off, because the objects that a pod refers to are often created just after it.
-func (w *worker) startSandbox(ctx context.Context, pod *corev1.Pod, attempt uint32) {
-	reason, err := w.makeSandbox(ctx, pod, attempt)
+func (w *worker) startSandbox(ctx context.Context, pod *corev1.Pod, o *plan.Observed, attempt uint32) {
+	reason, err := w.makeSandbox(ctx, pod, o, attempt)
 	if ctx.Err() != nil {
 		return
 	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	if err == nil {
 		w.setup = nil
 		return
@@ -50,14 +53,14 @@ func (w *worker) startSandbox(ctx context.Context, pod *corev1.Pod, attempt uint
 		delay = min(2*w.setup.Delay, maxSetupRetry)
 	}
 	message := map[string]string{
-		reasonMount:   "MountVolume.SetUp failed for ",
+		reasonMount:   mountFailed,
 		reasonSandbox: "Failed to create pod sandbox: ",
 	}[reason] + err.Error()
 	w.setup = &plan.Failure{Reason: reason, Message: message, Delay: delay, Retry: time.Now().Add(delay)}
 	w.event(pod, nil, corev1.EventTypeWarning, reason, message)
 }
 
-func (w *worker) makeSandbox(ctx context.Context, pod *corev1.Pod, attempt uint32) (reason string, err error) {
+func (w *worker) makeSandbox(ctx context.Context, pod *corev1.Pod, o *plan.Observed, attempt uint32) (reason string, err error) {
 	k := w.kubelet
 	old, err := k.runtime.sandboxes(ctx, w.uid)
 	if err != nil {
@@ -67,8 +70,9 @@ func (w *worker) makeSandbox(ctx context.Context, pod *corev1.Pod, attempt uint3
 		if _, err := k.runtime.StopPodSandbox(ctx, &cri.StopPodSandboxRequest{PodSandboxId: s.Id}); err != nil {
 			return reasonSandbox, fmt.Errorf("stop the old sandbox: %w", err)
 		}
-		// Keep the previous sandbox, for the statuses and logs of its containers.
-		if s.Metadata.Attempt+1 < attempt {
+		// Removing a sandbox removes its containers, which are the only record of what has completed.
+		used := slices.ContainsFunc(o.Containers, func(c plan.Container) bool { return c.SandboxID == s.Id })
+		if !used && s.Metadata.Attempt+1 < attempt {
 			if _, err := k.runtime.RemovePodSandbox(ctx, &cri.RemovePodSandboxRequest{PodSandboxId: s.Id}); err != nil {
 				return reasonSandbox, fmt.Errorf("remove an old sandbox: %w", err)
 			}
@@ -77,7 +81,6 @@ func (w *worker) makeSandbox(ctx context.Context, pod *corev1.Pod, attempt uint3
 	if err := w.volumes.Make(pod, k.node.allocatable(), w.sources(ctx)); err != nil {
 		return reasonMount, err
 	}
-	w.refreshed = time.Now()
 	config, err := k.sandboxConfig(pod, attempt)
 	if err != nil {
 		return reasonSandbox, err
@@ -226,19 +229,22 @@ func (k *Kubelet) dns(pod *corev1.Pod) (*cri.DNSConfig, error) {
 		c.Servers = append(c.Servers, d.Nameservers...)
 		c.Searches = append(c.Searches, d.Searches...)
 		for _, o := range d.Options {
-			c.Options = slices.DeleteFunc(c.Options, func(have string) bool {
-				name, _, _ := strings.Cut(have, ":")
-				return name == o.Name
-			})
 			option := o.Name
 			if o.Value != nil {
 				option += ":" + *o.Value
 			}
-			c.Options = append(c.Options, option)
+			c.Options = setOption(c.Options, option)
 		}
 	}
 	c.Servers, c.Searches = unique(c.Servers, maxNameservers), unique(c.Searches, maxSearches)
 	return c, nil
+}
+
+// setOption adds a resolver option, NAME or NAME:VALUE, in place of any other of that name.
+func setOption(options []string, option string) []string {
+	name, _, _ := strings.Cut(option, ":")
+	same := func(other string) bool { return other == name || strings.HasPrefix(other, name+":") }
+	return append(slices.DeleteFunc(options, same), option)
 }
 
 func unique(list []string, most int) []string {
@@ -263,9 +269,16 @@ func parseResolvConf(r io.Reader) (*cri.DNSConfig, error) {
 		case "nameserver":
 			c.Servers = append(c.Servers, fields[1])
 		case "search":
-			c.Searches = fields[1:] // The last search line wins.
+			c.Searches = nil // The last search line wins.
+			for _, domain := range fields[1:] {
+				if domain != "." {
+					c.Searches = append(c.Searches, strings.TrimSuffix(domain, "."))
+				}
+			}
 		case "options":
-			c.Options = fields[1:]
+			for _, option := range fields[1:] {
+				c.Options = setOption(c.Options, option)
+			}
 		}
 	}
 	return c, lines.Err()

@@ -2,14 +2,20 @@ package kubelet
 
 import (
 	"context"
+	"fmt"
+	"slices"
 	"time"
 
-	authv1 "k8s.io/api/authentication/v1"
+	certificatesv1 "k8s.io/api/certificates/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/xebec-io/xebec/api/references"
+	"github.com/xebec-io/xebec/kubelet/internal/objects"
 )
 
-// sources fetches the API objects that a pod refers to. It is valid for one pod sync.
+// sources gives environment variables and volumes access to what a pod refers to. API objects come
+// from the node's cache, so containers can restart while the API server is unreachable.
 type sources struct {
 	ctx    context.Context
 	worker *worker
@@ -18,76 +24,87 @@ type sources struct {
 func (w *worker) sources(ctx context.Context) sources { return sources{ctx, w} }
 
 func (s sources) ConfigMap(namespace, name string) (*corev1.ConfigMap, error) {
-	ctx, cancel := context.WithTimeout(s.ctx, apiTimeout)
-	defer cancel()
-	return s.worker.kubelet.Client.CoreV1().ConfigMaps(namespace).Get(ctx, name, metav1.GetOptions{})
+	return objects.Get[corev1.ConfigMap](s.ctx, s.worker.objects, objects.ConfigMaps, namespace, name)
 }
 
 func (s sources) Secret(namespace, name string) (*corev1.Secret, error) {
-	ctx, cancel := context.WithTimeout(s.ctx, apiTimeout)
-	defer cancel()
-	return s.worker.kubelet.Client.CoreV1().Secrets(namespace).Get(ctx, name, metav1.GetOptions{})
+	return objects.Get[corev1.Secret](s.ctx, s.worker.objects, objects.Secrets, namespace, name)
 }
 
 func (s sources) TrustBundles(selected metav1.ListOptions) (texts []string, _ error) {
-	ctx, cancel := context.WithTimeout(s.ctx, apiTimeout)
-	defer cancel()
-	list, err := s.worker.kubelet.Client.CertificatesV1().ClusterTrustBundles().List(ctx, selected)
-	if err != nil {
-		return nil, err
+	bundles, err := objects.List[certificatesv1.ClusterTrustBundle](s.ctx, s.worker.objects, objects.Query{
+		Resource: objects.ClusterTrustBundles, Fields: selected.FieldSelector, Labels: selected.LabelSelector,
+	})
+	for _, b := range bundles {
+		texts = append(texts, b.Spec.TrustBundle)
 	}
-	for i := range list.Items {
-		texts = append(texts, list.Items[i].Spec.TrustBundle)
-	}
-	return texts, nil
+	return texts, err
 }
-
-// tokens caches a pod's service account tokens by audience and path. Only volumes request tokens,
-// so the lock of the pod's volume.Set guards it.
-type tokens map[string]token
-
-type token struct {
-	value string
-	renew time.Time
-}
-
-// maxTokenAge is the age at which a token is refreshed even if it is far from expiring, so that
-// pods do not keep using a long-lived token that may have leaked.
-const maxTokenAge = 24 * time.Hour
 
 func (s sources) Token(pod *corev1.Pod, p *corev1.ServiceAccountTokenProjection) (string, error) {
-	w := s.worker
-	key := p.Audience + "\x00" + p.Path
-	if t, ok := w.tokens[key]; ok && time.Now().Before(t.renew) {
-		return t.value, nil
-	}
-	r := &authv1.TokenRequest{Spec: authv1.TokenRequestSpec{
-		ExpirationSeconds: p.ExpirationSeconds,
-		BoundObjectRef:    &authv1.BoundObjectReference{APIVersion: "v1", Kind: "Pod", Name: pod.Name, UID: pod.UID},
-	}}
-	if p.Audience != "" {
-		r.Spec.Audiences = []string{p.Audience}
-	}
-	account := pod.Spec.ServiceAccountName
-	if account == "" {
-		account = "default"
-	}
 	ctx, cancel := context.WithTimeout(s.ctx, apiTimeout)
 	defer cancel()
-	now := time.Now()
-	issued, err := w.kubelet.Client.CoreV1().ServiceAccounts(pod.Namespace).CreateToken(ctx, account, r, metav1.CreateOptions{})
-	if err != nil {
-		if t, ok := w.tokens[key]; ok {
-			// Use the cached token. At least a fifth of its lifetime was left when the refresh
-			// became due.
-			return t.value, nil
+	return s.worker.tokens.Token(ctx, s.worker.kubelet.Client.CoreV1().ServiceAccounts(pod.Namespace), pod, p)
+}
+
+func (s sources) VolumeFile(pod *corev1.Pod, volume, path string) ([]byte, error) {
+	i := slices.IndexFunc(pod.Spec.Volumes, func(v corev1.Volume) bool { return v.Name == volume })
+	if i < 0 {
+		return nil, fmt.Errorf("the pod has no volume %q", volume)
+	}
+	return readVolumeFile(s.worker.volumes.Path(&pod.Spec.Volumes[i]), path)
+}
+
+// watchSources starts watching the objects that the pod names. For an adopted pod, this fills the
+// cache before a container needs it.
+func (w *worker) watchSources(pod *corev1.Pod) {
+	for _, to := range references.OfPod(pod) {
+		if r := objects.Resource(to.Resource); (r == objects.ConfigMaps || r == objects.Secrets) && to.Name != "" {
+			w.objects.Watch(objects.Named(r, pod.Namespace, to.Name))
 		}
-		return "", err
 	}
-	if w.tokens == nil {
-		w.tokens = tokens{}
+}
+
+// sourcesChanged refreshes the volumes, and retries what may have failed for lack of an object.
+func (w *worker) sourcesChanged() {
+	for _, changed := range w.volumeChanges {
+		signal(changed)
 	}
-	life := issued.Status.ExpirationTimestamp.Sub(now)
-	w.tokens[key] = token{issued.Status.Token, now.Add(min(life*4/5, maxTokenAge))}
-	return issued.Status.Token, nil
+	w.retryEarly.Store(true)
+	w.wake()
+}
+
+// refreshInterval is how often a volume is refreshed without a change, which renews tokens and
+// certificates.
+const refreshInterval = time.Minute
+
+// refreshVolumes starts one goroutine per projected volume, so that a slow or failing source delays
+// no other volume and no container operation. They run until the pod terminates.
+func (w *worker) refreshVolumes(ctx context.Context) {
+	if w.stopRefresh != nil {
+		return
+	}
+	ctx, w.stopRefresh = context.WithCancel(ctx)
+	for i, changed := range w.volumeChanges {
+		w.spawn(ctx, func() {
+			for latest := w.current(); latest != nil; latest = w.current() {
+				pod := *latest
+				pod.Spec.Volumes = pod.Spec.Volumes[i : i+1]
+				if err := w.volumes.Refresh(&pod, w.kubelet.node.allocatable(), w.sources(ctx)); err != nil && ctx.Err() == nil {
+					w.event(latest, nil, corev1.EventTypeWarning, reasonMount, mountFailed+err.Error())
+				}
+				select {
+				case <-ctx.Done():
+					return
+				case <-changed:
+				case <-time.After(refreshInterval):
+				}
+			}
+		})
+	}
+}
+
+// isProjected reports whether the kubelet writes a volume's files from API objects.
+func isProjected(v *corev1.Volume) bool {
+	return v.ConfigMap != nil || v.Secret != nil || v.DownwardAPI != nil || v.Projected != nil
 }

@@ -76,10 +76,7 @@ func (p *publisher) publish(status corev1.PodStatus) {
 	p.mu.Lock()
 	p.want = &status
 	p.mu.Unlock()
-	select {
-	case p.changed <- struct{}{}:
-	default:
-	}
+	signal(p.changed)
 }
 
 func (p *publisher) run(ctx context.Context) {
@@ -142,6 +139,7 @@ func (p *publisher) write(ctx context.Context) error {
 // owned lists the pod conditions that the kubelet owns.
 var owned = []corev1.PodConditionType{
 	corev1.PodReadyToStartContainers, corev1.PodInitialized, corev1.ContainersReady, corev1.PodReady,
+	corev1.AllContainersRestarting,
 }
 
 // merge returns the stored status with the kubelet-owned fields replaced by those of want.
@@ -149,6 +147,7 @@ func merge(stored, want *corev1.PodStatus) corev1.PodStatus {
 	s := *want.DeepCopy()
 	s.NominatedNodeName = stored.NominatedNodeName
 	s.ResourceClaimStatuses = stored.ResourceClaimStatuses
+	s.ExtendedResourceClaimStatus = stored.ExtendedResourceClaimStatus
 	s.Resize = stored.Resize
 	owned := owned
 	if slices.ContainsFunc(s.Conditions, func(c corev1.PodCondition) bool { return c.Reason == corev1.PodReasonTerminationByKubelet }) {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -25,25 +24,58 @@ import (
 // grace period. The value matches upstream's.
 const minGracePeriod = 2 * time.Second
 
-// end terminates a deleted pod. It removes the containers, network, volumes and logs, and finally
-// the API object. It is safe to retry after an error or an interruption.
-func (w *worker) end(ctx context.Context, pod *corev1.Pod, removed bool, o *plan.Observed) error {
-	k := w.kubelet
-	if err := w.release(ctx, pod, o); err != nil {
+// terminate stops a pod that has finished, failed or was deleted, and reports its final status. It
+// is safe to retry after an error or an interruption. parent is the worker's context.
+func (w *worker) terminate(ctx, parent context.Context, pod *corev1.Pod, o *plan.Observed) error {
+	if w.terminated() {
+		return nil
+	}
+	if w.stopRefresh != nil {
+		w.stopRefresh()
+	}
+	o.Stopping = true
+	w.watchHealth(parent, pod, o)
+	if err := w.whileReporting(parent, true, func() error { return w.quiet(ctx, pod, o) }); err != nil {
 		return err
 	}
-	if !removed && !ended(pod.Status.Phase) {
-		o, err := w.observe(ctx)
-		if err != nil {
-			return err
-		}
+	w.stopProbes()
+	w.objects.Close()
+	if err := errors.Join(mount.RemoveAll(filepath.Join(w.kubelet.podDir(w.uid), "subpaths")), w.volumes.Remove()); err != nil {
+		return fmt.Errorf("remove the pod's volumes: %w", err)
+	}
+	o, err := w.observe(ctx)
+	if err != nil {
+		return err
+	}
+	// A terminal phase is final, regardless of which component set it.
+	if !ended(pod.Status.Phase) {
 		o.Stopping = true
 		w.publisher.publish(plan.Status(w.publisher.withStatus(pod), o, time.Now()))
+	}
+	close(w.stopped)
+	w.wake() // whileReporting may have consumed the wake-up for a deletion.
+	return nil
+}
+
+// terminated reports whether terminate has completed.
+func (w *worker) terminated() bool {
+	select {
+	case <-w.stopped:
+		return true
+	default:
+		return false
+	}
+}
+
+// cleanUp removes what a terminated and deleted pod left: its containers, logs and files, and
+// finally the API object. It is safe to retry.
+func (w *worker) cleanUp(ctx context.Context, pod *corev1.Pod, removed bool) error {
+	k := w.kubelet
+	if !removed {
 		if err := w.publisher.write(ctx); err != nil {
 			return err
 		}
 	}
-
 	sandboxes, err := k.runtime.sandboxes(ctx, w.uid)
 	if err != nil {
 		return err
@@ -59,28 +91,14 @@ func (w *worker) end(ctx context.Context, pod *corev1.Pod, removed bool, o *plan
 	if removed {
 		return nil
 	}
+	ctx, cancel := context.WithTimeout(ctx, apiTimeout)
+	defer cancel()
 	err = k.Client.CoreV1().Pods(pod.Namespace).Delete(ctx, pod.Name, metav1.DeleteOptions{
 		GracePeriodSeconds: new(int64),
 		Preconditions:      &metav1.Preconditions{UID: &pod.UID},
 	})
 	if err != nil && !apierrors.IsNotFound(err) && !apierrors.IsConflict(err) {
 		return fmt.Errorf("remove the pod from the API: %w", err)
-	}
-	return nil
-}
-
-// release stops a pod for good and removes its volumes. Exited containers and their logs are kept.
-func (w *worker) release(ctx context.Context, pod *corev1.Pod, o *plan.Observed) error {
-	if err := w.quiet(ctx, pod, o); err != nil {
-		return err
-	}
-	if err := errors.Join(mount.RemoveAll(filepath.Join(w.kubelet.podDir(w.uid), "subpaths")), w.volumes.Remove()); err != nil {
-		return fmt.Errorf("remove the pod's volumes: %w", err)
-	}
-	select {
-	case <-w.stopped:
-	default:
-		close(w.stopped)
 	}
 	return nil
 }
@@ -109,46 +127,21 @@ func (w *worker) removeFiles() error {
 // quiet stops all containers of the pod, then its sandboxes, which tears down the network. Exited
 // containers are kept for their statuses and logs.
 func (w *worker) quiet(ctx context.Context, pod *corev1.Pod, o *plan.Observed) error {
-	w.stopProbes()
-	deadline := time.Now().Add(w.gracePeriod(pod))
-	running := map[string]string{}
+	var kills []plan.Kill
 	for i := range o.Containers {
-		if c := &o.Containers[i]; c.State == plan.Running {
-			running[c.Name] = c.ID
+		if c := &o.Containers[i]; c.State == plan.Running || c.State == plan.Unknown {
+			kills = append(kills, plan.Kill{ID: c.ID, Name: c.Name})
 		}
 	}
-	// Sidecars stop after the other containers, in reverse start order.
-	var sidecars []string
-	for i := range pod.Spec.InitContainers {
-		if c := &pod.Spec.InitContainers[i]; plan.IsSidecar(c) {
-			sidecars = append(sidecars, c.Name)
-		}
-	}
-	g, gctx := component.WithContext(ctx)
-	for name, id := range running {
-		if !slices.Contains(sidecars, name) {
-			g.Go(func() error { return w.stopContainer(gctx, pod, id, name, "", time.Until(deadline)) })
-		}
-	}
-	if err := g.Wait(); err != nil {
+	if err := w.stopContainers(ctx, pod, kills); err != nil {
 		return err
 	}
-	for _, name := range slices.Backward(sidecars) {
-		if id, ok := running[name]; ok {
-			if err := w.stopContainer(ctx, pod, id, name, "", time.Until(deadline)); err != nil {
-				return err
-			}
-		}
-	}
-
 	sandboxes, err := w.kubelet.runtime.sandboxes(ctx, w.uid)
 	if err != nil {
 		return err
 	}
+	// A sandbox that is not ready, as after a reboot, holds its IP address until it is stopped.
 	for _, s := range sandboxes {
-		if s.State != cri.PodSandboxState_SANDBOX_READY {
-			continue
-		}
 		if _, err := w.kubelet.runtime.StopPodSandbox(ctx, &cri.StopPodSandboxRequest{PodSandboxId: s.Id}); err != nil {
 			return fmt.Errorf("stop sandbox: %w", err)
 		}
@@ -156,31 +149,78 @@ func (w *worker) quiet(ctx context.Context, pod *corev1.Pod, o *plan.Observed) e
 	return nil
 }
 
-// stopContainer runs the preStop hook and stops the container, killing it after the grace period.
-func (w *worker) stopContainer(ctx context.Context, pod *corev1.Pod, id, name, message string, grace time.Duration) error {
-	spec := containerSpec(pod, name)
-	if message == "" {
-		message = "Stopping container " + name
-	} else {
-		message = fmt.Sprintf("Container %s is ended: %s", name, message)
+// stopContainers stops containers in parallel, within one grace period. All preStop hooks start at
+// once. A sidecar gets its signal only after the other containers and all later sidecars have
+// exited, or when the grace period is over.
+func (w *worker) stopContainers(ctx context.Context, pod *corev1.Pod, kills []plan.Kill) error {
+	exited := make([]chan struct{}, len(kills))
+	for i := range exited {
+		exited[i] = make(chan struct{})
 	}
-	start := time.Now()
-	if spec != nil && grace > 0 && w.firstStop(id) {
+	g, ctx := component.WithContext(ctx)
+	for i, kill := range kills {
+		var after []chan struct{}
+		for j, other := range kills {
+			if stopRank(pod, other.Name) < stopRank(pod, kill.Name) {
+				after = append(after, exited[j])
+			}
+		}
+		g.Go(func() error {
+			err := w.stopContainer(ctx, pod, kill, after)
+			if err == nil {
+				close(exited[i])
+			}
+			return err
+		})
+	}
+	return g.Wait()
+}
+
+// stopRank orders containers for termination: 0 for all but sidecars, then the last sidecar first.
+func stopRank(pod *corev1.Pod, name string) int {
+	for i := range pod.Spec.InitContainers {
+		if c := &pod.Spec.InitContainers[i]; c.Name == name && plan.IsSidecar(c) {
+			return len(pod.Spec.InitContainers) - i
+		}
+	}
+	return 0
+}
+
+// stopContainer runs the preStop hook, waits for the channels in after to close, and stops the
+// container. It is killed when the grace period is over.
+func (w *worker) stopContainer(ctx context.Context, pod *corev1.Pod, kill plan.Kill, after []chan struct{}) error {
+	grace := w.gracePeriod(pod)
+	if kill.GraceSeconds != nil {
+		grace = time.Duration(*kill.GraceSeconds) * time.Second
+	}
+	deadline := time.Now().Add(grace)
+	graceful, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	if spec := containerSpec(pod, kill.Name); spec != nil && w.firstStop(kill.ID) {
+		message := "Stopping container " + kill.Name
+		if kill.Message != "" {
+			message = "Container " + kill.Name + " " + kill.Message
+		}
 		w.event(pod, spec, corev1.EventTypeNormal, "Killing", message)
-		if spec.Lifecycle != nil && spec.Lifecycle.PreStop != nil {
-			hook, cancel := context.WithTimeout(ctx, grace)
-			err := probe.Hook(hook, spec.Lifecycle.PreStop, w.target(pod, spec, id))
-			cancel()
-			if err != nil && ctx.Err() == nil {
+		if grace > 0 && spec.Lifecycle != nil && spec.Lifecycle.PreStop != nil {
+			if err := probe.Hook(graceful, spec.Lifecycle.PreStop, w.target(pod, spec, kill.ID)); err != nil && ctx.Err() == nil {
 				w.event(pod, spec, corev1.EventTypeWarning, "FailedPreStopHook", "PreStopHook failed: "+err.Error())
 			}
 		}
-		grace = max(grace-time.Since(start), minGracePeriod)
+	}
+	for _, exited := range after {
+		select {
+		case <-exited:
+		case <-graceful.Done():
+		}
+	}
+	if grace > 0 {
+		grace = max(time.Until(deadline), minGracePeriod)
 	}
 	// The runtime takes whole seconds; zero means to kill at once.
 	seconds := int64((max(grace, 0) + time.Second - 1) / time.Second)
-	if _, err := w.kubelet.runtime.StopContainer(ctx, &cri.StopContainerRequest{ContainerId: id, Timeout: seconds}); err != nil {
-		return fmt.Errorf("stop container %s: %w", name, err)
+	if _, err := w.kubelet.runtime.StopContainer(ctx, &cri.StopContainerRequest{ContainerId: kill.ID, Timeout: seconds}); err != nil {
+		return fmt.Errorf("stop container %s: %w", kill.Name, err)
 	}
 	return nil
 }
@@ -211,7 +251,7 @@ func containerSpec(pod *corev1.Pod, name string) *corev1.Container {
 	return nil
 }
 
-// remove removes an ended container and its log.
+// remove removes an exited container, its log and its termination message file.
 func (r *runtime) remove(ctx context.Context, id string) error {
 	status, err := r.ContainerStatus(ctx, &cri.ContainerStatusRequest{ContainerId: id})
 	if err != nil {
@@ -224,7 +264,7 @@ func (r *runtime) remove(ctx context.Context, id string) error {
 	path := status.Status.LogPath
 	rotated, err := filepath.Glob(path + ".*")
 	errs = append(errs, err)
-	for _, file := range append(rotated, path) {
+	for _, file := range append(rotated, path, status.Status.Annotations[annotationMessage]) {
 		if err := os.Remove(file); err != nil && !errors.Is(err, os.ErrNotExist) {
 			errs = append(errs, err)
 		}

@@ -3,13 +3,18 @@ package kubelet
 import (
 	"context"
 	"log/slog"
+	"maps"
 	"path/filepath"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/xebec-io/xebec/kubelet/internal/objects"
+	"github.com/xebec-io/xebec/kubelet/internal/tokens"
 	"github.com/xebec-io/xebec/kubelet/plan"
 	"github.com/xebec-io/xebec/kubelet/volume"
 )
@@ -27,6 +32,11 @@ type worker struct {
 	news    chan struct{} // capacity 1; signals a change since the last sync began
 	stopped chan struct{} // closed once no container of the pod runs or will run again
 
+	objects       *objects.View
+	tokens        tokens.Cache
+	volumeChanges map[int]chan struct{} // like news, for each projected volume by index
+	retryEarly    atomic.Bool           // an object that the pod refers to has changed
+
 	mu        sync.Mutex // guards the fields below; held only briefly
 	pod       *corev1.Pod
 	removed   bool // the pod was deleted from the API
@@ -36,15 +46,18 @@ type worker struct {
 	maxGrace  time.Duration          // set by fail
 	health    map[string]plan.Health // by container ID
 	hooked    map[string]bool        // containers whose preStop hook has run, by ID
-
-	// The fields below are used only by run and the functions it calls.
+	starting  string                 // see setStarting
+	replaced  []string               // see setReplaced
 	setup     *plan.Failure
 	failures  map[string]plan.Failure
-	probes    map[string]context.CancelFunc // by container ID
-	refreshed time.Time                     // when the volumes were last refreshed
-	tokens    tokens
-	publisher publisher
-	helpers   sync.WaitGroup // probes, the publisher and volume refreshes
+
+	// The fields below are used only by run and the functions it calls. During whileReporting, the
+	// first two belong to the reporting goroutine.
+	probes        map[string]context.CancelFunc // by container ID
+	readinessOnly bool                          // the pod is stopping, so only readiness is probed
+	stopRefresh   context.CancelFunc            // nil until the volumes are being refreshed
+	publisher     publisher
+	helpers       sync.WaitGroup // probes, the publisher and volume refreshes
 }
 
 func newWorker(k *Kubelet, pod *corev1.Pod) *worker {
@@ -63,13 +76,23 @@ func newWorker(k *Kubelet, pod *corev1.Pod) *worker {
 		probes:    map[string]context.CancelFunc{},
 		hooked:    map[string]bool{},
 	}
+	w.volumeChanges = map[int]chan struct{}{}
+	for i := range pod.Spec.Volumes {
+		if isProjected(&pod.Spec.Volumes[i]) {
+			w.volumeChanges[i] = make(chan struct{}, 1)
+		}
+	}
+	w.objects = k.objects.View(w.sourcesChanged)
 	w.publisher.init(k, pod)
 	return w
 }
 
-func (w *worker) wake() {
+func (w *worker) wake() { signal(w.news) }
+
+// signal sends to a channel of capacity 1, unless a signal is already pending.
+func signal(c chan<- struct{}) {
 	select {
-	case w.news <- struct{}{}:
+	case c <- struct{}{}:
 	default:
 	}
 }
@@ -79,9 +102,13 @@ func (w *worker) update(pod *corev1.Pod) {
 	if gracePeriod(pod) < gracePeriod(w.pod) || pod.DeletionTimestamp != nil && w.pod.DeletionTimestamp == nil {
 		w.interrupt()
 	}
+	old := w.pod
 	w.pod = pod
 	w.mu.Unlock()
 	w.publisher.stored(pod)
+	if old.Generation != pod.Generation || !maps.Equal(old.Labels, pod.Labels) || !maps.Equal(old.Annotations, pod.Annotations) {
+		w.sourcesChanged() // Downward API volumes show these.
+	}
 	w.wake()
 }
 
@@ -142,6 +169,7 @@ func (w *worker) begin(ctx context.Context) (context.Context, *corev1.Pod, bool)
 
 // run syncs the pod until it is fully cleaned up or ctx is done.
 func (w *worker) run(ctx context.Context) {
+	defer w.objects.Close()
 	defer w.helpers.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -163,9 +191,6 @@ func (w *worker) run(ctx context.Context) {
 	}
 }
 
-// refreshInterval is how often files projected from API objects are refreshed.
-const refreshInterval = time.Minute
-
 // retryDelay is the wait after a runtime or API error that is not specific to the pod.
 const retryDelay = time.Second
 
@@ -173,66 +198,76 @@ const retryDelay = time.Second
 // arrives first, and whether the pod is fully cleaned up.
 func (w *worker) pass(parent context.Context) (again time.Time, done bool) {
 	ctx, pod, removed := w.begin(parent)
+	again, done, err := w.sync(ctx, parent, w.publisher.withStatus(pod), removed)
+	switch {
+	case err == nil:
+		return again, done
+	case ctx.Err() != nil:
+		return time.Now(), false
+	}
+	w.log.Warn("pod sync failed, will retry", "err", err)
+	return time.Now().Add(retryDelay), false
+}
+
+// sync is the body of pass. ctx ends when the sync is interrupted, and parent when the worker ends.
+func (w *worker) sync(ctx, parent context.Context, pod *corev1.Pod, removed bool) (again time.Time, done bool, err error) {
+	deleted := removed || pod.DeletionTimestamp != nil
+	if w.terminated() && !deleted {
+		return time.Now().Add(resync), false, nil
+	}
+	w.endBackoffIfChanged()
 	o, err := w.observe(ctx)
 	if err != nil {
-		if ctx.Err() == nil {
-			w.log.Warn("reading the pod's container statuses failed", "err", err)
-		}
-		return time.Now().Add(retryDelay), false
+		return again, false, err
 	}
-
-	if removed || pod.DeletionTimestamp != nil {
-		if err := w.end(ctx, pod, removed, o); err != nil {
-			if ctx.Err() != nil {
-				return time.Now(), false
-			}
-			w.log.Warn("pod cleanup failed, will retry", "err", err)
-			return time.Now().Add(retryDelay), false
+	if deleted {
+		if err = w.terminate(ctx, parent, pod, o); err == nil {
+			err = w.cleanUp(ctx, pod, removed)
 		}
-		return time.Time{}, true
+		return again, err == nil, err
 	}
-
-	pod = w.publisher.withStatus(pod)
-	if pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed {
-		// A terminal phase is final, regardless of which component set it.
-		if err := w.release(ctx, pod, o); err != nil && ctx.Err() == nil {
-			w.log.Warn("stopping the terminated pod's containers failed", "err", err)
-			return time.Now().Add(retryDelay), false
-		}
-		return time.Now().Add(resync), false
+	if ended(pod.Status.Phase) || o.Verdict != nil {
+		return time.Now().Add(resync), false, w.terminate(ctx, parent, pod, o)
 	}
 
 	w.watchHealth(parent, pod, o)
 	p := plan.Next(pod, o, time.Now())
-	if p.Deadline && o.Verdict == nil {
+	if p.Deadline {
 		w.fail(plan.DeadlineExceeded, ownGracePeriod)
-		return time.Now(), false
+		return time.Now(), false, nil
 	}
-	if o.Verdict != nil || p.Ended {
-		if err = w.release(ctx, pod, o); err == nil {
-			o, err = w.observe(ctx)
+	if p.Ended {
+		return time.Now().Add(resync), false, w.terminate(ctx, parent, pod, o)
+	}
+	w.watchSources(pod)
+	w.refreshVolumes(parent)
+	w.report(pod, o)
+	if len(p.Kill) > 0 || p.NewSandbox || len(p.Remove) > 0 || len(p.Start) > 0 {
+		return time.Now(), false, w.whileReporting(parent, false, func() error { return w.carryOut(ctx, pod, o, &p) })
+	}
+	if p.Wake.IsZero() {
+		return time.Now().Add(resync), false, nil
+	}
+	return p.Wake, false, nil
+}
+
+// endBackoffIfChanged makes failed volume setups and container configurations due again if an
+// object that the pod refers to has changed.
+func (w *worker) endBackoffIfChanged() {
+	if !w.retryEarly.Swap(false) {
+		return
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.setup != nil {
+		w.setup.Retry = time.Time{}
+	}
+	for name, f := range w.failures {
+		if f.Reason == reasonConfig {
+			f.Retry = time.Time{}
+			w.failures[name] = f
 		}
-		if err != nil {
-			if ctx.Err() == nil {
-				w.log.Warn("stopping the pod's containers failed", "err", err)
-			}
-			return time.Now().Add(retryDelay), false
-		}
-		w.publisher.publish(plan.Status(pod, o, time.Now()))
-		return time.Now().Add(resync), false
 	}
-	w.publisher.publish(plan.Status(pod, o, time.Now()))
-	if acted, err := w.carryOut(ctx, pod, o, &p); err != nil && ctx.Err() == nil {
-		w.log.Warn("pod sync failed", "err", err)
-		return time.Now().Add(retryDelay), false
-	} else if acted {
-		return time.Now(), false
-	}
-	w.refreshVolumes(parent, pod)
-	if due := w.refreshed.Add(refreshInterval); p.Wake.IsZero() || due.Before(p.Wake) {
-		return due, false
-	}
-	return p.Wake, false
 }
 
 // observe returns the runtime's state of the pod, plus probe results and recorded failures.
@@ -242,53 +277,51 @@ func (w *worker) observe(ctx context.Context) (*plan.Observed, error) {
 		return nil, err
 	}
 	o.HostIPs = w.kubelet.hostIPs()
-	o.Failures, o.Setup = w.failures, w.setup
-	o.Health = map[string]plan.Health{}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	o.Verdict = w.verdict
-	for id, h := range w.health {
-		o.Health[id] = h
+	o.Health, o.Failures, o.Setup, o.Verdict = maps.Clone(w.health), maps.Clone(w.failures), w.setup, w.verdict
+	for i := range o.Containers {
+		if c := &o.Containers[i]; c.ID == w.starting || c.State == plan.Exited && slices.Contains(w.replaced, c.ID) {
+			c.State = plan.Created
+		}
 	}
 	return o, nil
 }
 
-// carryOut executes the plan and reports whether it started or stopped anything. A failure to start
-// a container is not returned as an error. It is recorded for the pod status and the next plan.
-func (w *worker) carryOut(ctx context.Context, pod *corev1.Pod, o *plan.Observed, p *plan.Plan) (acted bool, err error) {
-	for _, kill := range p.Kill {
-		w.stopProbe(kill.ID)
-		if err := w.stopContainer(ctx, pod, kill.ID, kill.Name, kill.Message, gracePeriod(pod)); err != nil {
-			return false, err
-		}
+// carryOut executes the plan. A failure to start a sandbox or a container is not returned as an
+// error. It is recorded for the pod status and the next plan.
+func (w *worker) carryOut(ctx context.Context, pod *corev1.Pod, o *plan.Observed, p *plan.Plan) error {
+	w.setReplaced(p)
+	defer w.setReplaced(&plan.Plan{})
+	if err := w.stopContainers(ctx, pod, p.Kill); err != nil {
+		return err
 	}
 	if p.NewSandbox {
-		w.startSandbox(ctx, pod, p.Attempt)
-	}
-	for _, id := range p.Remove {
-		if err := w.kubelet.runtime.remove(ctx, id); err != nil {
-			return false, err
-		}
+		w.startSandbox(ctx, pod, o, p.Attempt)
 	}
 	for i := range p.Start {
 		if ctx.Err() != nil {
-			return false, ctx.Err()
+			return ctx.Err()
 		}
 		w.startContainer(ctx, pod, o.Sandbox, &p.Start[i])
 	}
-	return len(p.Kill) > 0 || p.NewSandbox || len(p.Start) > 0, nil
+	for _, id := range p.Remove {
+		if err := w.kubelet.runtime.remove(ctx, id); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
-// refreshVolumes refreshes the files projected from API objects. It does so in the background, so
-// that a slow API server does not delay container operations.
-func (w *worker) refreshVolumes(ctx context.Context, pod *corev1.Pod) {
-	if time.Since(w.refreshed) < refreshInterval {
-		return
-	}
-	w.refreshed = time.Now()
-	w.spawn(ctx, func() {
-		if err := w.volumes.Refresh(pod, w.kubelet.node.allocatable(), w.sources(ctx)); err != nil && ctx.Err() == nil {
-			w.log.Warn("volume refresh failed", "err", err)
+// setReplaced names the containers that a plan stops and starts again. They count as waiting in
+// between, because under the Never policy the API lets no container leave the terminated state.
+func (w *worker) setReplaced(p *plan.Plan) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.replaced = nil
+	for _, kill := range p.Kill {
+		if slices.ContainsFunc(p.Start, func(s plan.Start) bool { return s.Spec.Name == kill.Name }) {
+			w.replaced = append(w.replaced, kill.ID)
 		}
-	})
+	}
 }

@@ -1,16 +1,15 @@
 package plan
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 )
 
-// Plan lists the actions needed to sync a pod. They are executed in the order of the fields.
+// Plan lists the actions needed to sync a pod. Containers are stopped before any is started.
 type Plan struct {
-	Kill       []Kill   // containers to stop, one at a time
+	Kill       []Kill   // containers to stop
 	NewSandbox bool     // stop what remains of the old sandbox, then create a new one
 	Attempt    uint32   // attempt number of the new sandbox
 	Remove     []string // exited containers whose status and logs are no longer needed
@@ -29,6 +28,8 @@ type Plan struct {
 // Kill is a container to stop.
 type Kill struct {
 	ID, Name, Message string
+	// GraceSeconds, if set, replaces the pod's termination grace period.
+	GraceSeconds *int64
 }
 
 // Start is a container to start.
@@ -38,10 +39,12 @@ type Start struct {
 	Backoff time.Duration // restart back-off to store with the new container
 	Replace string        // ID of a created but never started container to remove first
 	Target  string        // ID of the container whose PID namespace to join, if any
+	Epoch   int           // epoch to store with the new container
 }
 
 // Next returns the actions needed to sync the pod at the given time.
 func Next(pod *corev1.Pod, o *Observed, now time.Time) Plan {
+	o = o.inEpoch(pod)
 	n := &next{pod: pod, o: o, now: now}
 	if deadline, ok := deadline(pod); ok {
 		if !now.Before(deadline) {
@@ -61,6 +64,9 @@ func Next(pod *corev1.Pod, o *Observed, now time.Time) Plan {
 	}
 
 	n.removeOld()
+	if o.trigger != nil && !n.endEpoch() {
+		return n.plan
+	}
 	initialized := n.initContainers()
 	if n.failed {
 		n.endSidecars()
@@ -89,18 +95,41 @@ func (n *next) wakeAt(t time.Time) {
 	}
 }
 
+func (n *next) kill(c *Container, message string, graceSeconds *int64) {
+	n.plan.Kill = append(n.plan.Kill, Kill{ID: c.ID, Name: c.Name, Message: message, GraceSeconds: graceSeconds})
+}
+
+// endEpoch kills all containers but the ephemeral ones at once, as upstream does for the
+// RestartAllContainers action. It reports whether the pod can start over.
+func (n *next) endEpoch() bool {
+	trigger := n.o.trigger
+	var due time.Time
+	for _, spec := range slices.Concat(n.pod.Spec.InitContainers, n.pod.Spec.Containers) {
+		if c := n.o.latest(spec.Name, ""); c != nil && c.State == Running {
+			n.kill(c, "will be restarted because container "+trigger.Name+" exited", new(int64))
+		} else if c == trigger {
+			due = c.Finished.Add(c.restartDelay(&spec))
+		}
+	}
+	if n.now.Before(due) {
+		n.wakeAt(due)
+		return false
+	}
+	return len(n.plan.Kill) == 0
+}
+
 // everythingEnded reports, for a pod without a ready sandbox, whether no container needs a new one.
 func (n *next) everythingEnded() bool {
 	for i := range n.pod.Spec.InitContainers {
 		spec := &n.pod.Spec.InitContainers[i]
-		c := n.o.latest(spec.Name, "")
+		c := n.o.current(spec.Name, "")
 		if c != nil && c.ended() && !c.succeeded() && !IsSidecar(spec) && !restarts(n.pod, spec, true, c) {
 			return true
 		}
 	}
 	for i := range n.pod.Spec.Containers {
 		spec := &n.pod.Spec.Containers[i]
-		c := n.o.latest(spec.Name, "")
+		c := n.o.current(spec.Name, "")
 		// A container that still appears to be running has lost its sandbox and network, so it is
 		// treated as terminated.
 		if c == nil || c.State == Created || restarts(n.pod, spec, false, c) {
@@ -114,6 +143,11 @@ func (n *next) newSandbox() {
 	if f := n.o.Setup; f != nil && n.now.Before(f.Retry) {
 		n.wakeAt(f.Retry)
 		return
+	}
+	for i := range n.o.Containers {
+		if c := &n.o.Containers[i]; c.State == Running {
+			n.kill(c, "lost its sandbox", nil)
+		}
 	}
 	n.plan.NewSandbox = true
 	if n.o.Sandbox != nil {
@@ -146,19 +180,19 @@ func (n *next) initContainers() bool {
 	// since been removed.
 	done := -1
 	for i := range specs {
-		if n.o.latest(specs[i].Name, n.o.Sandbox.ID) != nil {
+		if n.o.current(specs[i].Name, n.o.Sandbox.ID) != nil {
 			done = i - 1
 		}
 	}
 	for i := range n.pod.Spec.Containers {
-		if n.o.latest(n.pod.Spec.Containers[i].Name, n.o.Sandbox.ID) != nil {
+		if n.o.current(n.pod.Spec.Containers[i].Name, n.o.Sandbox.ID) != nil {
 			done = len(specs) - 1
 		}
 	}
 
 	for i := range specs {
 		spec := &specs[i]
-		c := n.o.latest(spec.Name, n.o.Sandbox.ID)
+		c := n.o.current(spec.Name, n.o.Sandbox.ID)
 		if IsSidecar(spec) {
 			if n.finished() {
 				continue // endSidecars stops it.
@@ -186,7 +220,7 @@ func (n *next) initContainers() bool {
 func (n *next) finished() bool {
 	for i := range n.pod.Spec.Containers {
 		spec := &n.pod.Spec.Containers[i]
-		c := n.o.latest(spec.Name, "")
+		c := n.o.current(spec.Name, "")
 		if c == nil || !c.ended() || restarts(n.pod, spec, false, c) {
 			return false
 		}
@@ -201,7 +235,7 @@ func (n *next) containers() {
 	}
 	for i := range n.pod.Spec.Containers {
 		spec := &n.pod.Spec.Containers[i]
-		n.maintain(spec, false, n.o.latest(spec.Name, ""))
+		n.maintain(spec, false, n.o.current(spec.Name, ""))
 	}
 }
 
@@ -222,7 +256,7 @@ func (n *next) ephemeralContainers() {
 func (n *next) endSidecars() {
 	for i := range slices.Backward(n.pod.Spec.InitContainers) {
 		if c := n.o.latest(n.pod.Spec.InitContainers[i].Name, ""); c != nil && c.State == Running {
-			n.plan.Kill = append(n.plan.Kill, Kill{c.ID, c.Name, "the pod's containers have ended"})
+			n.kill(c, "", nil)
 		}
 	}
 	n.plan.Ended = len(n.plan.Kill) == 0
@@ -232,26 +266,32 @@ func (n *next) endSidecars() {
 // or whose image changed.
 func (n *next) maintain(spec *corev1.Container, init bool, c *Container) {
 	if c != nil && c.State == Running {
-		if reason := n.o.Health[c.ID].Failed; reason != "" {
-			n.plan.Kill = append(n.plan.Kill, Kill{c.ID, c.Name, reason})
-		} else if c.Image != "" && c.Image != spec.Image {
-			n.plan.Kill = append(n.plan.Kill, Kill{c.ID, c.Name, fmt.Sprintf("its image changed from %s to %s", c.Image, spec.Image)})
+		if health := n.o.Health[c.ID]; c.outdated(spec) {
+			// Start it in the same plan, because a new image restarts it under every policy.
+			n.kill(c, "definition changed, will be restarted", nil)
+			n.plan.Start = append(n.plan.Start, Start{Spec: spec, Attempt: c.Attempt + 1, Epoch: n.o.epoch})
+		} else if health.Failed != "" {
+			message, grace := probeFailure(spec, health)
+			n.kill(c, message, grace)
 		}
 		return
 	}
-	if f, ok := n.o.Failures[spec.Name]; ok && n.now.Before(f.Retry) {
+	if f, ok := n.o.failure(spec); ok && n.now.Before(f.Retry) {
 		n.wakeAt(f.Retry)
 		if shown := f.At.Add(showPullFailure); f.Reason == ReasonPull && n.now.Before(shown) {
 			n.wakeAt(shown)
 		}
 		return
 	}
-	start := Start{Spec: spec}
+	start := Start{Spec: spec, Epoch: n.o.epoch}
 	switch {
 	case c == nil:
 		// Count instances in older sandboxes too, so that the restart count never decreases.
 		if old := n.o.latest(spec.Name, ""); old != nil {
 			start.Attempt = old.Attempt + 1
+			if old.Epoch < n.o.epoch {
+				start.Backoff = Backoff(old.restartDelay(spec))
+			}
 		}
 	case c.State == Created:
 		start.Attempt, start.Backoff, start.Replace = c.Attempt, c.Backoff, c.ID
@@ -259,13 +299,29 @@ func (n *next) maintain(spec *corev1.Container, init bool, c *Container) {
 		if !restarts(n.pod, spec, init, c) {
 			return
 		}
-		if due := c.Finished.Add(c.pause()); n.now.Before(due) {
+		if due := c.Finished.Add(c.restartDelay(spec)); n.now.Before(due) {
 			n.wakeAt(due)
 			return
 		}
-		start.Attempt, start.Backoff = c.Attempt+1, Backoff(c.pause())
+		if c.State == Unknown {
+			n.kill(c, "is in an unknown state, will be restarted", nil) // It may still be running.
+		}
+		start.Attempt, start.Backoff = c.Attempt+1, Backoff(c.restartDelay(spec))
 	}
 	n.plan.Start = append(n.plan.Start, start)
+}
+
+// probeFailure returns the message and the grace period for stopping a container that failed its
+// startup or liveness probe.
+func probeFailure(spec *corev1.Container, h Health) (message string, graceSeconds *int64) {
+	message, probe := "failed startup probe", spec.StartupProbe
+	if h.Started {
+		message, probe = "failed liveness probe", spec.LivenessProbe
+	}
+	if probe != nil {
+		graceSeconds = probe.TerminationGracePeriodSeconds
+	}
+	return message + ", will be restarted", graceSeconds
 }
 
 // deadline returns when the pod's activeDeadlineSeconds expires, if it has a deadline.

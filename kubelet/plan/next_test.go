@@ -150,7 +150,7 @@ func TestNextSandbox(t *testing.T) {
 		want    string
 	}{
 		{"a pod whose sandbox died gets a new one", corev1.RestartPolicyAlways, "a:exit1", 3, "sandbox 4"},
-		{"also if its containers seem to run", corev1.RestartPolicyAlways, "a:running", 0, "sandbox 1"},
+		{"also if its containers seem to run", corev1.RestartPolicyAlways, "a:running", 0, "kill a0; sandbox 1"},
 		{"a pod that never restarts has ended", corev1.RestartPolicyNever, "a:running", 0, "ended"},
 		{"work that is done is not repeated", corev1.RestartPolicyOnFailure, "a:exit0", 0, "ended"},
 	} {
@@ -183,7 +183,7 @@ func TestNextEndsWhatMustNotGoOn(t *testing.T) {
 	o := seen("a:running b:running")
 	o.Health["a0"] = Health{Started: true, Failed: "it failed its liveness probe"}
 	p.Spec.Containers[1].Image = "new"
-	if got, want := Next(p, o, t0).String(), "kill a0; kill b0"; got != want {
+	if got, want := Next(p, o, t0).String(), "kill a0; kill b0; start b1"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

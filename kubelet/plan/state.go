@@ -23,6 +23,9 @@ type Observed struct {
 	HostIPs    []string           // the node's IPs, primary first
 	Stopping   bool               // the pod is terminating
 	Verdict    *Verdict           // if set, the pod has failed regardless of container states
+
+	epoch   int        // see inEpoch
+	trigger *Container // the container whose exit ended the previous epoch, until the next begins
 }
 
 // Verdict is a pod-level failure: one that is not caused by the pod's containers.
@@ -60,6 +63,12 @@ type Container struct {
 
 	// Backoff is the delay between this instance's exit and the start of the next one.
 	Backoff time.Duration
+	// Epoch is how often all containers had been restarted together when this instance started.
+	Epoch int
+
+	User *corev1.ContainerUser // the identity of the first process, if the runtime reports it
+	// RecursiveReadOnly says that the mounts that ask for it are recursively read-only.
+	RecursiveReadOnly bool
 }
 
 // State is a container's state.
@@ -87,6 +96,13 @@ type Failure struct {
 	At              time.Time
 	Delay           time.Duration
 	Retry           time.Time // when to try again: At plus Delay
+	Image           string    // if set, the failure no longer counts once the spec has another image
+}
+
+// failure returns the last failed start of a container with its present image.
+func (o *Observed) failure(spec *corev1.Container) (Failure, bool) {
+	f, ok := o.Failures[spec.Name]
+	return f, ok && (f.Image == "" || f.Image == spec.Image)
 }
 
 // Retries use exponential back-off. The first retry happens immediately or after initialBackoff,
@@ -95,7 +111,7 @@ const (
 	initialBackoff = 10 * time.Second
 	maxBackoff     = 5 * time.Minute
 	// The back-off is reset when a container exits after running for at least this long.
-	forgiveAfter = 2 * maxBackoff
+	backoffReset = 2 * maxBackoff
 )
 
 // Backoff returns the next exponential back-off delay after delay.
@@ -103,12 +119,16 @@ func Backoff(delay time.Duration) time.Duration {
 	return min(max(initialBackoff, 2*delay), maxBackoff)
 }
 
-// pause returns the restart delay after c exits.
-func (c *Container) pause() time.Duration {
-	if !c.Started.IsZero() && c.Finished.Sub(c.Started) >= forgiveAfter {
+// restartDelay returns how long to wait after c exits. A new image starts without delay.
+func (c *Container) restartDelay(spec *corev1.Container) time.Duration {
+	if c.outdated(spec) || !c.Started.IsZero() && c.Finished.Sub(c.Started) >= backoffReset {
 		return 0
 	}
 	return c.Backoff
+}
+
+func (c *Container) outdated(spec *corev1.Container) bool {
+	return c.Image != "" && c.Image != spec.Image
 }
 
 func (c *Container) ended() bool { return c.State == Exited || c.State == Unknown }
@@ -149,23 +169,6 @@ func IsSidecar(c *corev1.Container) bool {
 // Ephemeral converts an ephemeral container to a Container with restart policy Never.
 func Ephemeral(e *corev1.EphemeralContainer) *corev1.Container {
 	c := corev1.Container(e.EphemeralContainerCommon)
-	c.RestartPolicy = new(corev1.ContainerRestartPolicyNever)
+	c.RestartPolicy, c.RestartPolicyRules = new(corev1.ContainerRestartPolicyNever), nil
 	return &c
-}
-
-// restarts reports whether the restart policy requires a restart of the terminated container c.
-func restarts(pod *corev1.Pod, spec *corev1.Container, init bool, c *Container) bool {
-	policy := pod.Spec.RestartPolicy
-	if spec.RestartPolicy != nil {
-		policy = corev1.RestartPolicy(*spec.RestartPolicy)
-	}
-	switch policy {
-	case corev1.RestartPolicyNever:
-		return false
-	case corev1.RestartPolicyOnFailure:
-		return !c.succeeded()
-	default:
-		// An init container that succeeded is not restarted, even under the Always policy.
-		return !init || IsSidecar(spec) || !c.succeeded()
-	}
 }

@@ -15,6 +15,7 @@ const (
 	reasonCreating     = "ContainerCreating"
 	reasonInitializing = "PodInitializing"
 	reasonCrashLoop    = "CrashLoopBackOff"
+	reasonRestartAll   = "RestartingAllContainers"
 	reasonPullBackOff  = "ImagePullBackOff"
 
 	// ReasonPull is the reason of a Failure to pull an image.
@@ -26,6 +27,7 @@ const showPullFailure = 2 * time.Second
 // Status computes the pod status. pod.Status must be the most recent status: transition times, the
 // start time and conditions set by other components are preserved from it.
 func Status(pod *corev1.Pod, o *Observed, now time.Time) corev1.PodStatus {
+	o = o.inEpoch(pod)
 	status := *pod.Status.DeepCopy()
 	status.ObservedGeneration = pod.Generation
 	if status.StartTime == nil {
@@ -47,8 +49,15 @@ func Status(pod *corev1.Pod, o *Observed, now time.Time) corev1.PodStatus {
 	if o.Verdict != nil {
 		status.Phase, status.Reason, status.Message = corev1.PodFailed, o.Verdict.Reason, o.Verdict.Message
 	}
+	if o.Stopping && status.Phase == corev1.PodPending && !o.anyRunning() {
+		status.Phase = corev1.PodFailed // It was deleted before all of its containers had started.
+	}
 	conditions(&status, pod, o, s.initialized, now)
 	return status
+}
+
+func (o *Observed) anyRunning() bool {
+	return slices.ContainsFunc(o.Containers, func(c Container) bool { return c.State == Running })
 }
 
 // SetAddresses sets the host IPs and pod IPs in status, if they are known.
@@ -125,11 +134,18 @@ func (s *statuses) ephemeral() (list []corev1.ContainerStatus) {
 func (s *statuses) container(spec *corev1.Container, init bool) corev1.ContainerStatus {
 	status := corev1.ContainerStatus{Name: spec.Name, Image: spec.Image, Started: new(bool)}
 	c := s.o.latest(spec.Name, "")
+	status.VolumeMounts = mountStatuses(spec, c)
+	if c == nil && s.o.Stopping && s.initialized {
+		status.State.Terminated = &corev1.ContainerStateTerminated{
+			ExitCode: 137, Reason: "ContainerStatusUnknown", Message: "The pod was terminated before the container started",
+		}
+		return status
+	}
 	if c == nil {
 		status.State.Waiting = s.waiting(spec, init)
 		return status
 	}
-	status.RestartCount = int32(c.Attempt)
+	status.RestartCount, status.User = int32(c.Attempt), c.User
 	status.ContainerID, status.ImageID = "containerd://"+c.ID, c.ImageID
 	if old := s.o.before(c); old != nil {
 		status.LastTerminationState.Terminated = terminated(old)
@@ -155,9 +171,24 @@ func (s *statuses) container(spec *corev1.Container, init bool) corev1.Container
 	return status
 }
 
+// mountStatuses returns the status of a container's volume mounts. c is nil if it has no instance.
+func mountStatuses(spec *corev1.Container, c *Container) (list []corev1.VolumeMountStatus) {
+	for _, m := range spec.VolumeMounts {
+		status := corev1.VolumeMountStatus{Name: m.Name, MountPath: m.MountPath, ReadOnly: m.ReadOnly}
+		if m.ReadOnly {
+			status.RecursiveReadOnly = new(corev1.RecursiveReadOnlyDisabled)
+			if c != nil && c.RecursiveReadOnly && m.RecursiveReadOnly != nil && *m.RecursiveReadOnly != corev1.RecursiveReadOnlyDisabled {
+				status.RecursiveReadOnly = new(corev1.RecursiveReadOnlyEnabled)
+			}
+		}
+		list = append(list, status)
+	}
+	return list
+}
+
 // waiting returns the waiting state of a container that has not started yet.
 func (s *statuses) waiting(spec *corev1.Container, init bool) *corev1.ContainerStateWaiting {
-	if f, ok := s.o.Failures[spec.Name]; ok {
+	if f, ok := s.o.failure(spec); ok {
 		return f.waiting(spec, s.now)
 	}
 	if init || len(s.pod.Spec.InitContainers) > 0 && !s.initialized {
@@ -180,13 +211,21 @@ func (f *Failure) waiting(spec *corev1.Container, now time.Time) *corev1.Contain
 // nextAttempt returns the waiting state of a terminated container whose restart is delayed. It
 // returns nil if the container restarts immediately or not at all.
 func (s *statuses) nextAttempt(spec *corev1.Container, init bool, c *Container) *corev1.ContainerStateWaiting {
-	if s.o.Stopping || s.o.Verdict != nil || !restarts(s.pod, spec, init, c) {
+	if s.o.Stopping || s.o.Verdict != nil {
 		return nil
 	}
-	if f, ok := s.o.Failures[spec.Name]; ok {
+	ephemeral := slices.ContainsFunc(s.pod.Spec.EphemeralContainers, func(e corev1.EphemeralContainer) bool { return e.Name == spec.Name })
+	superseded := c.Epoch < s.o.epoch && !ephemeral
+	if !superseded && !restarts(s.pod, spec, init, c) {
+		return nil
+	}
+	if f, ok := s.o.failure(spec); ok {
 		return f.waiting(spec, s.now)
 	}
-	if pause := c.pause(); s.now.Before(c.Finished.Add(pause)) {
+	if superseded {
+		return &corev1.ContainerStateWaiting{Reason: reasonRestartAll, Message: "A restart rule restarts all containers of the pod"}
+	}
+	if pause := c.restartDelay(spec); s.now.Before(c.Finished.Add(pause)) {
 		return &corev1.ContainerStateWaiting{
 			Reason:  reasonCrashLoop,
 			Message: fmt.Sprintf("back-off %s restarting failed container=%s pod=%s_%s(%s)", pause, spec.Name, s.pod.Name, s.pod.Namespace, s.pod.UID),
@@ -218,14 +257,14 @@ func terminated(c *Container) *corev1.ContainerStateTerminated {
 // phase derives the pod phase from the container states. See
 // https://kubernetes.io/docs/concepts/workloads/pods/pod-lifecycle/#pod-phase
 func phase(pod *corev1.Pod, o *Observed, initialized bool) corev1.PodPhase {
-	if !initialized {
-		for i := range pod.Spec.InitContainers {
-			spec := &pod.Spec.InitContainers[i]
-			c := o.latest(spec.Name, "")
-			if c != nil && c.ended() && !c.succeeded() && !IsSidecar(spec) && (o.Stopping || !restarts(pod, spec, true, c)) {
-				return corev1.PodFailed
-			}
+	for i := range pod.Spec.InitContainers {
+		spec := &pod.Spec.InitContainers[i]
+		c := o.current(spec.Name, "")
+		if c != nil && c.ended() && !c.succeeded() && !IsSidecar(spec) && (o.Stopping || !restarts(pod, spec, true, c)) {
+			return corev1.PodFailed
 		}
+	}
+	if !initialized {
 		return corev1.PodPending
 	}
 	var waiting, running, again, failed int
@@ -236,9 +275,9 @@ func phase(pod *corev1.Pod, o *Observed, initialized bool) corev1.PodPhase {
 			waiting++
 		case c.State == Running:
 			running++
-		case c.State == Created || !o.Stopping && restarts(pod, spec, false, c):
+		case !o.Stopping && (c.State == Created || c.Epoch < o.epoch || restarts(pod, spec, false, c)):
 			again++
-		case !c.succeeded():
+		case !c.succeeded() || c.Epoch < o.epoch:
 			failed++
 		}
 	}
@@ -280,17 +319,18 @@ func conditions(status *corev1.PodStatus, pod *corev1.Pod, o *Observed, initiali
 		set(corev1.PodInitialized, initialized, "ContainersNotInitialized", "containers with incomplete status: "+names(status.InitContainerStatuses))
 	}
 
-	reason, message := "ContainersNotReady", "containers with unready status: "+names(status.ContainerStatuses)
+	var serving []corev1.ContainerStatus
+	for i := range pod.Spec.InitContainers {
+		if IsSidecar(&pod.Spec.InitContainers[i]) {
+			serving = append(serving, status.InitContainerStatuses[i])
+		}
+	}
+	serving = append(serving, status.ContainerStatuses...)
+	reason, message := "ContainersNotReady", "containers with unready status: "+names(serving)
 	if ended {
 		reason, message = endedReason, ""
 	}
-	ready := !ended
-	for _, c := range status.ContainerStatuses {
-		ready = ready && c.Ready
-	}
-	for i := range pod.Spec.InitContainers {
-		ready = ready && (!IsSidecar(&pod.Spec.InitContainers[i]) || status.InitContainerStatuses[i].Ready)
-	}
+	ready := !ended && !slices.ContainsFunc(serving, func(c corev1.ContainerStatus) bool { return !c.Ready })
 	set(corev1.ContainersReady, ready, reason, message)
 	for _, gate := range pod.Spec.ReadinessGates {
 		i := slices.IndexFunc(status.Conditions, func(c corev1.PodCondition) bool { return c.Type == gate.ConditionType })
@@ -300,6 +340,14 @@ func conditions(status *corev1.PodStatus, pod *corev1.Pod, o *Observed, initiali
 	}
 	set(corev1.PodReady, ready, reason, message)
 	set(corev1.PodScheduled, true, "", "")
+	if o.trigger != nil && !ended {
+		SetCondition(status, corev1.PodCondition{
+			Type: corev1.AllContainersRestarting, Status: corev1.ConditionTrue, ObservedGeneration: pod.Generation,
+			Reason: "RestartAllContainersStarted", Message: "container " + o.trigger.Name + " exited with a code that restarts all containers",
+		}, now)
+	} else if canRestartAll(pod) {
+		set(corev1.AllContainersRestarting, false, endedReason, "")
+	}
 	if v := o.Verdict; v != nil && v.Disruption {
 		SetCondition(status, corev1.PodCondition{
 			Type: corev1.DisruptionTarget, Status: corev1.ConditionTrue, ObservedGeneration: pod.Generation,

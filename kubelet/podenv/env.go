@@ -3,6 +3,7 @@ package podenv
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"net"
 	"slices"
@@ -11,6 +12,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/xebec-io/xebec/kubelet/internal/envfile"
 )
 
 // Sources fetches the objects that environment variables refer to. Its methods return an API
@@ -18,6 +21,13 @@ import (
 type Sources interface {
 	ConfigMap(namespace, name string) (*corev1.ConfigMap, error)
 	Secret(namespace, name string) (*corev1.Secret, error)
+}
+
+// FileSources is implemented by Sources that support fileKeyRef.
+type FileSources interface {
+	// VolumeFile reads a file in one of the pod's volumes. The error for a missing file wraps
+	// fs.ErrNotExist.
+	VolumeFile(pod *corev1.Pod, volume, path string) ([]byte, error)
 }
 
 // Vars is an environment: unique names in the order of their first definition.
@@ -136,8 +146,29 @@ func valueOf(pod *corev1.Pod, container *corev1.Container, e *corev1.EnvVar, nod
 		}
 		value, ok := s.Data[key.Key]
 		return present(string(value), ok, key.Optional, "secret", pod.Namespace, key.Name, key.Key)
+	case ref.FileKeyRef != nil:
+		if files, ok := from.(FileSources); ok {
+			return fileValue(pod, ref.FileKeyRef, files)
+		}
 	}
-	return "", false, errors.New("its source is of a kind that this kubelet does not know")
+	return "", false, errors.New("this kubelet does not support its source")
+}
+
+// fileValue reads a variable from an env file. As upstream, an empty value counts as missing.
+func fileValue(pod *corev1.Pod, ref *corev1.FileKeySelector, from FileSources) (string, bool, error) {
+	optional := ref.Optional != nil && *ref.Optional
+	text, err := from.VolumeFile(pod, ref.VolumeName, ref.Path)
+	if err != nil && !(optional && errors.Is(err, fs.ErrNotExist)) {
+		return "", false, fmt.Errorf("read env file: %w", err)
+	}
+	value, err := envfile.Lookup(string(text), ref.Key)
+	if err != nil {
+		return "", false, fmt.Errorf("couldn't parse env file %q: %w", ref.Path, err)
+	}
+	if value == "" && !optional {
+		return "", false, fmt.Errorf("environment variable key %q not found in file %q", ref.Key, ref.Path)
+	}
+	return value, value != "", nil
 }
 
 func missing(err error, optional *bool) (string, bool, error) {

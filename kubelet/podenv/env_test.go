@@ -139,7 +139,7 @@ func ExampleExpand() {
 }
 
 func TestFieldFiles(t *testing.T) {
-	if got, err := Field(testPod(), "metadata.labels"); err != nil || got != "a=\"1\"\nb=\"2\"\n" {
+	if got, err := Field(testPod(), "metadata.labels"); err != nil || got != "a=\"1\"\nb=\"2\"" {
 		t.Errorf("labels: %q, %v", got, err)
 	}
 	if _, err := Field(testPod(), "spec.secret"); err == nil {

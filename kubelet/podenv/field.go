@@ -75,15 +75,15 @@ func subscript(path string) (name, key string, ok bool) {
 
 // lines formats labels or annotations as sorted key="value" lines, as in downward API files.
 func lines(m map[string]string) string {
-	var b strings.Builder
+	var list []string
 	for _, key := range slices.Sorted(maps.Keys(m)) {
-		fmt.Fprintf(&b, "%s=%q\n", key, m[key])
+		list = append(list, fmt.Sprintf("%s=%q", key, m[key]))
 	}
-	return b.String()
+	return strings.Join(list, "\n")
 }
 
 // Resource returns a container's request or limit in units of the divisor, rounded up. An unset
-// limit defaults to the node's allocatable amount.
+// limit defaults to the pod's limit, or else to the node's allocatable amount.
 func Resource(pod *corev1.Pod, container *corev1.Container, ref *corev1.ResourceFieldSelector, node corev1.ResourceList) (string, error) {
 	if ref.ContainerName != "" {
 		container = nil
@@ -102,8 +102,11 @@ func Resource(pod *corev1.Pod, container *corev1.Container, ref *corev1.Resource
 	var value resource.Quantity
 	switch kind {
 	case "limits":
-		var set bool
-		if value, set = container.Resources.Limits[corev1.ResourceName(name)]; !set {
+		value = container.Resources.Limits[corev1.ResourceName(name)]
+		if value.IsZero() && pod.Spec.Resources != nil {
+			value = pod.Spec.Resources.Limits[corev1.ResourceName(name)]
+		}
+		if value.IsZero() {
 			value = node[corev1.ResourceName(name)]
 		}
 	case "requests":

@@ -48,7 +48,7 @@ func TestRead(t *testing.T) {
 		{"limit", Options{Limit: number(6)}, "one\ntw"},
 		{"one stream", Options{Stream: "stderr"}, "two\n"},
 		{"timestamps stand before lines, not before parts", Options{Timestamps: true, Tail: number(3)},
-			"2026-01-01T00:00:03.5Z three\n2026-01-01T00:00:04.5Z four\n"},
+			"2026-01-01T00:00:03.500000000Z three\n2026-01-01T00:00:04.500000000Z four\n"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			var b strings.Builder
@@ -145,4 +145,33 @@ func FuzzParse(f *testing.F) {
 			t.Errorf("%q grew to %q", line, e.text)
 		}
 	})
+}
+
+type writerFunc func([]byte) (int, error)
+
+func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
+
+func TestTailOfGrowingLog(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "0.log")
+	write(t, path, sample+"2026-01-01T00:00:05Z stdout F fi")
+	got := ""
+	err := Read(t.Context(), path, Options{Tail: number(1)}, writerFunc(func(p []byte) (int, error) {
+		if got == "" {
+			write(t, path, "ve\n")
+		}
+		got += string(p)
+		return len(p), nil
+	}), nil)
+	if err != nil || got != "four\n" {
+		t.Errorf("got %q, %v; want the last line that was complete", got, err)
+	}
+}
+
+func TestDamagedEntryIsSkipped(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "0.log")
+	write(t, path, sample+"\x00\x00\n2026-01-01T00:00:05Z stdout F five\n")
+	var b strings.Builder
+	if err := Read(t.Context(), path, Options{}, &b, nil); err != nil || !strings.HasSuffix(b.String(), "four\nfive\n") {
+		t.Errorf("got %q, %v", b.String(), err)
+	}
 }

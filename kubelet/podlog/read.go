@@ -14,6 +14,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"math"
 	"os"
 	"time"
 
@@ -38,6 +39,8 @@ const (
 	pollInterval = 100 * time.Millisecond
 	// maxEntry bounds the size of one entry. The runtime splits long lines into 16 KiB entries.
 	maxEntry = 1 << 20
+	// timestampFormat is RFC 3339 with exactly nine decimals, so that timestamps line up and sort.
+	timestampFormat = "2006-01-02T15:04:05.000000000Z07:00"
 )
 
 // Read copies the selected part of the log at path to w. With Follow, it returns once running
@@ -53,10 +56,14 @@ func Read(ctx context.Context, path string, o Options, w io.Writer, running func
 			return fmt.Errorf("read %s: %w", path, err)
 		}
 	}
+	left := int64(math.MaxInt64) // entries still to read
+	if o.Tail != nil && !o.Follow {
+		left = *o.Tail // The container may append more while the tail is read.
+	}
 	out := &writer{w: w, options: o, lineStart: true}
 	entries := bufio.NewReaderSize(f, 64<<10)
 	var partial []byte // an entry that is not completely written yet
-	for {
+	for left > 0 {
 		line, err := entries.ReadSlice('\n')
 		if len(line) > 0 {
 			partial = append(partial, line...)
@@ -66,7 +73,7 @@ func Read(ctx context.Context, path string, o Options, w io.Writer, running func
 			if done, err := out.entry(partial); done || err != nil {
 				return err
 			}
-			partial = partial[:0]
+			partial, left = partial[:0], left-1
 			continue
 		case errors.Is(err, bufio.ErrBufferFull) && len(partial) < maxEntry:
 			continue
@@ -101,6 +108,7 @@ func Read(ctx context.Context, path string, o Options, w io.Writer, running func
 			return nil
 		}
 	}
+	return nil
 }
 
 // grown reports whether f has data past the current offset, which is its last known end.
@@ -136,19 +144,24 @@ type writer struct {
 	options   Options
 	lineStart bool
 	written   int64
+	valid     bool // an entry has been parsed, so the file is in the right format
 }
 
 // entry writes one log entry and reports whether the byte limit has been reached.
 func (w *writer) entry(line []byte) (done bool, err error) {
 	e, err := parse(line)
+	if err != nil && w.valid {
+		return false, nil // Skip a damaged entry, as a power cut can leave one.
+	}
 	if err != nil {
 		return false, err
 	}
+	w.valid = true
 	if w.options.Stream != "" && w.options.Stream != e.stream || e.time.Before(w.options.Since) {
 		return false, nil
 	}
 	if w.options.Timestamps && w.lineStart {
-		if done, err := w.write([]byte(e.time.Format(time.RFC3339Nano) + " ")); done || err != nil {
+		if done, err := w.write([]byte(e.time.Format(timestampFormat) + " ")); done || err != nil {
 			return done, err
 		}
 	}
@@ -193,10 +206,11 @@ func parse(line []byte) (entry, error) {
 	return e, nil
 }
 
-// seekTail moves f to the beginning of its last n lines.
+// seekTail moves f to the beginning of its last n complete lines. An entry that the runtime is
+// still writing does not count.
 func seekTail(f *os.File, n int64) error {
 	end, err := f.Seek(0, io.SeekEnd)
-	if err != nil || n <= 0 {
+	if err != nil {
 		return err
 	}
 	block := make([]byte, 32<<10)
@@ -207,11 +221,10 @@ func seekTail(f *os.File, n int64) error {
 			return err
 		}
 		for i := size - 1; i >= 0; i-- {
-			// The newline at the very end belongs to the last line.
-			if block[i] != '\n' || position+i == end-1 {
+			if block[i] != '\n' {
 				continue
 			}
-			if n--; n == 0 {
+			if n--; n < 0 {
 				_, err := f.Seek(position+i+1, io.SeekStart)
 				return err
 			}

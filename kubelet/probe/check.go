@@ -6,6 +6,7 @@ package probe
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -13,6 +14,8 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -24,31 +27,45 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"github.com/xebec-io/xebec/internal/wait"
+	"github.com/xebec-io/xebec/kubelet/podenv"
 )
 
 // Target is a running container.
 type Target struct {
 	Container *corev1.Container
 	IP        string // the pod IP
-	// Exec runs a command in the container and returns its exit code and output.
+	// Exec runs a command in the container and returns its exit code and output. It enforces
+	// the timeout, unless that is zero, and then returns an error that wraps
+	// context.DeadlineExceeded. Any other error means that the command could not be run.
 	Exec func(ctx context.Context, command []string, timeout time.Duration) (exit int32, output []byte, err error)
 }
 
 const (
 	userAgent = "kube-probe/xebec"
-	maxBody   = 10 << 10 // maximum bytes of probe output to include in an event
+	hookAgent = "kube-lifecycle/xebec"
+	maxOutput = 10 << 10 // maximum bytes of a probe's output to read
 )
+
+// notRunError says that a probe could not be run, which tells nothing about the container.
+type notRunError struct{ error }
 
 // Check runs a probe once. It returns nil if the probe succeeds within the timeout, and otherwise
 // an error that describes the failure.
 func Check(ctx context.Context, h *corev1.ProbeHandler, t Target, timeout time.Duration) error {
+	if h.Exec != nil {
+		// The runtime enforces the timeout, so that a stalled runtime does not fail the probe.
+		return t.exec(ctx, t.expand(h.Exec.Command), timeout)
+	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	switch {
-	case h.Exec != nil:
-		return t.exec(ctx, h.Exec.Command, timeout)
 	case h.HTTPGet != nil:
-		return t.httpGet(ctx, h.HTTPGet)
+		status, err := t.httpGet(ctx, h.HTTPGet, userAgent)
+		if err == nil && (status < http.StatusOK || status >= http.StatusBadRequest) {
+			// The body is left out, because events can be read more widely than the endpoint.
+			return fmt.Errorf("HTTP probe failed with statuscode: %d", status)
+		}
+		return err
 	case h.TCPSocket != nil:
 		address, err := t.address(h.TCPSocket.Host, h.TCPSocket.Port)
 		if err != nil {
@@ -65,13 +82,21 @@ func Check(ctx context.Context, h *corev1.ProbeHandler, t Target, timeout time.D
 	return errors.New("the probe has no action that this kubelet knows")
 }
 
-// Hook runs a lifecycle hook. Its only timeout is that of ctx.
+// Hook runs a lifecycle hook. Its only timeout is that of ctx. As upstream, an HTTP hook succeeds
+// with any response status, and falls back from HTTPS to HTTP.
 func Hook(ctx context.Context, h *corev1.LifecycleHandler, t Target) error {
 	switch {
 	case h.Exec != nil:
 		return t.exec(ctx, h.Exec.Command, 0)
 	case h.HTTPGet != nil:
-		return t.httpGet(ctx, h.HTTPGet)
+		_, err := t.httpGet(ctx, h.HTTPGet, hookAgent)
+		if errors.Is(err, http.ErrSchemeMismatch) {
+			plain := h.HTTPGet.DeepCopy()
+			plain.Scheme = corev1.URISchemeHTTP
+			plain.HTTPHeaders = slices.DeleteFunc(plain.HTTPHeaders, func(h corev1.HTTPHeader) bool { return strings.EqualFold(h.Name, "Authorization") })
+			_, err = t.httpGet(ctx, plain, hookAgent)
+		}
+		return err
 	case h.Sleep != nil:
 		if !wait.For(ctx, time.Duration(h.Sleep.Seconds)*time.Second) {
 			return ctx.Err()
@@ -81,13 +106,29 @@ func Hook(ctx context.Context, h *corev1.LifecycleHandler, t Target) error {
 	return errors.New("the hook has no action that this kubelet knows")
 }
 
+// expand replaces $(NAME) with the literal values of the container's env. As upstream, a variable
+// with valueFrom counts as empty.
+func (t Target) expand(command []string) (expanded []string) {
+	var env podenv.Vars
+	for _, e := range t.Container.Env {
+		env.Set(e.Name, e.Value)
+	}
+	for _, word := range command {
+		expanded = append(expanded, podenv.Expand(word, env.Get))
+	}
+	return expanded
+}
+
 func (t Target) exec(ctx context.Context, command []string, timeout time.Duration) error {
 	exit, output, err := t.Exec(ctx, command, timeout)
+	if errors.Is(err, context.DeadlineExceeded) {
+		return fmt.Errorf("command timed out: %q timed out after %s", strings.Join(command, " "), timeout)
+	}
 	if err != nil {
-		return err
+		return notRunError{err}
 	}
 	if exit != 0 {
-		return fmt.Errorf("command %q ended with exit code %d: %s", strings.Join(command, " "), exit, bytes.TrimSpace(output[:min(len(output), maxBody)]))
+		return fmt.Errorf("command %q ended with exit code %d: %s", strings.Join(command, " "), exit, bytes.TrimSpace(output[:min(len(output), maxOutput)]))
 	}
 	return nil
 }
@@ -96,63 +137,63 @@ func (t Target) exec(ctx context.Context, command []string, timeout time.Duratio
 // container's health, not its identity.
 var client = &http.Client{
 	Transport: &http.Transport{
-		TLSClientConfig:   &tls.Config{InsecureSkipVerify: true},
-		DisableKeepAlives: true,
-		Proxy:             nil,
+		TLSClientConfig:    &tls.Config{InsecureSkipVerify: true},
+		DisableKeepAlives:  true,
+		DisableCompression: true,
+		Proxy:              nil,
 	},
 	CheckRedirect: func(r *http.Request, via []*http.Request) error {
 		// Do not follow a redirect to another host. The redirect itself counts as the response.
-		if r.URL.Hostname() != via[0].URL.Hostname() || len(via) >= 10 {
+		if r.URL.Hostname() != via[0].URL.Hostname() {
 			return http.ErrUseLastResponse
+		}
+		if len(via) >= 10 {
+			return errors.New("stopped after 10 redirects")
 		}
 		return nil
 	},
 }
 
-func (t Target) httpGet(ctx context.Context, get *corev1.HTTPGetAction) error {
+// httpGet sends the request and returns the response's status code.
+func (t Target) httpGet(ctx context.Context, get *corev1.HTTPGetAction, agent string) (int, error) {
 	address, err := t.address(get.Host, get.Port)
 	if err != nil {
-		return err
+		return 0, err
 	}
-	scheme := strings.ToLower(string(get.Scheme))
-	if scheme == "" {
-		scheme = "http"
-	}
-	path := get.Path
-	if !strings.HasPrefix(path, "/") {
-		path = "/" + path
-	}
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+"://"+address+path, nil)
+	target, err := url.Parse(get.Path) // The path may have a query.
 	if err != nil {
-		return err
+		target = &url.URL{Path: get.Path}
 	}
-	r.Header.Set("User-Agent", userAgent)
-	r.Header.Set("Accept", "*/*")
+	target.Scheme, target.Host = cmp.Or(strings.ToLower(string(get.Scheme)), "http"), address
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, target.String(), nil)
+	if err != nil {
+		return 0, notRunError{err}
+	}
 	for _, h := range get.HTTPHeaders {
-		if strings.EqualFold(h.Name, "Host") {
-			r.Host = h.Value
-		} else {
-			r.Header.Add(h.Name, h.Value)
-		}
+		r.Header.Add(h.Name, h.Value)
 	}
-	answer, err := client.Do(r)
+	// A header of the probe replaces the default, and an empty one removes it.
+	if r.Header["User-Agent"] == nil {
+		r.Header.Set("User-Agent", agent)
+	}
+	if r.Header["Accept"] == nil {
+		r.Header.Set("Accept", "*/*")
+	} else if r.Header.Get("Accept") == "" {
+		r.Header.Del("Accept")
+	}
+	r.Host = r.Header.Get("Host")
+	response, err := client.Do(r)
 	if err != nil {
-		return err
+		return 0, err
 	}
-	defer answer.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(answer.Body, maxBody))
-	if err != nil {
-		return err
-	}
-	if answer.StatusCode < 200 || answer.StatusCode >= 400 {
-		return fmt.Errorf("HTTP probe failed with statuscode: %d: %s", answer.StatusCode, bytes.TrimSpace(body))
-	}
-	return nil
+	defer response.Body.Close()
+	_, err = io.Copy(io.Discard, io.LimitReader(response.Body, maxOutput))
+	return response.StatusCode, err
 }
 
 func (t Target) grpc(ctx context.Context, action *corev1.GRPCAction) error {
 	conn, err := grpc.NewClient("passthrough:///"+net.JoinHostPort(t.IP, strconv.Itoa(int(action.Port))),
-		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithUserAgent(userAgent))
+		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithUserAgent(userAgent), grpc.WithNoProxy())
 	if err != nil {
 		return err
 	}
@@ -161,12 +202,12 @@ func (t Target) grpc(ctx context.Context, action *corev1.GRPCAction) error {
 	if action.Service != nil {
 		r.Service = *action.Service
 	}
-	answer, err := grpc_health_v1.NewHealthClient(conn).Check(ctx, r)
+	response, err := grpc_health_v1.NewHealthClient(conn).Check(ctx, r)
 	if err != nil {
 		return err
 	}
-	if answer.Status != grpc_health_v1.HealthCheckResponse_SERVING {
-		return fmt.Errorf("service %q is %s", r.Service, answer.Status)
+	if response.Status != grpc_health_v1.HealthCheckResponse_SERVING {
+		return fmt.Errorf("service %q is %s", r.Service, response.Status)
 	}
 	return nil
 }
@@ -187,5 +228,5 @@ func (t Target) address(host string, port intstr.IntOrString) (string, error) {
 	if _, err := strconv.ParseUint(port.StrVal, 10, 16); err == nil {
 		return net.JoinHostPort(host, port.StrVal), nil
 	}
-	return "", fmt.Errorf("the container has no port named %q", port.StrVal)
+	return "", notRunError{fmt.Errorf("the container has no port named %q", port.StrVal)}
 }

@@ -69,7 +69,7 @@ func TestCheck(t *testing.T) {
 		"http":                   {get("/ok", web1), ""},
 		"http by port name":      {get("ok", intstr.FromString("web")), ""},
 		"http to another host":   {get("/away", web1), ""},
-		"http not found":         {get("/no", web1), "statuscode: 404: no such thing"},
+		"http not found":         {get("/no", web1), "statuscode: 404"},
 		"an unknown port name":   {get("/ok", intstr.FromString("tea")), `no port named "tea"`},
 		"tcp":                    {corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: web1}}, ""},
 		"grpc":                   {call(""), ""},
@@ -123,7 +123,7 @@ func TestWatch(t *testing.T) {
 				var got []string
 				target := Target{Container: &tc.container, Exec: func(context.Context, []string, time.Duration) (int32, []byte, error) {
 					if at := time.Since(start); at < tc.from || at >= tc.to {
-						return 0, nil, errors.New("no answer")
+						return 1, nil, nil
 					}
 					return 0, nil, nil
 				}}
@@ -152,5 +152,75 @@ func TestWatch(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// The runtime is down for a minute, and afterwards the probe's command times out.
+func TestProbeThatCannotRunIsDiscarded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		start := time.Now()
+		probe := &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{}}, PeriodSeconds: 1, FailureThreshold: 1}
+		target := Target{Container: &corev1.Container{LivenessProbe: probe}, Exec: func(ctx context.Context, _ []string, _ time.Duration) (int32, []byte, error) {
+			if _, ok := ctx.Deadline(); ok {
+				t.Error("a stalled runtime would make the probe time out")
+			}
+			if time.Since(start) < time.Minute {
+				return 0, nil, errors.New("connection refused")
+			}
+			return 0, nil, context.DeadlineExceeded
+		}}
+		Watch(t.Context(), target, start, plan.Health{}, Report{Failure: func(string) {}, Health: func(plan.Health) {}})
+		if took := time.Since(start); took != time.Minute {
+			t.Errorf("the container was given up after %s, want 1m", took)
+		}
+	})
+}
+
+func TestAdoptedContainerLosesReadinessAtItsThreshold(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		start := time.Now()
+		probe := &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{}}, PeriodSeconds: 10, FailureThreshold: 2}
+		target := Target{Container: &corev1.Container{ReadinessProbe: probe}, Exec: func(context.Context, []string, time.Duration) (int32, []byte, error) {
+			return 1, nil, nil
+		}}
+		ctx, cancel := context.WithCancel(t.Context())
+		Watch(ctx, target, start.Add(-time.Hour), plan.Health{Started: true, Ready: true}, Report{Failure: func(string) {}, Health: func(plan.Health) { cancel() }})
+		if took := time.Since(start); took != 10*time.Second {
+			t.Errorf("not ready after %s, want 10s", took)
+		}
+	})
+}
+
+func TestExecProbeExpandsVariables(t *testing.T) {
+	var got []string
+	target := Target{
+		Container: &corev1.Container{Env: []corev1.EnvVar{{Name: "FILE", Value: "/f"}}},
+		Exec: func(_ context.Context, command []string, _ time.Duration) (int32, []byte, error) {
+			got = command
+			return 0, nil, nil
+		},
+	}
+	err := Check(t.Context(), &corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"$(FILE)", "$(OTHER)"}}}, target, time.Second)
+	if err != nil || strings.Join(got, " ") != "/f $(OTHER)" {
+		t.Errorf("ran %q, %v", got, err)
+	}
+}
+
+func TestHTTPHook(t *testing.T) {
+	requests := make(chan string, 1)
+	web := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		requests <- fmt.Sprint(r.Host, r.URL, r.Header["User-Agent"], r.Header["Accept"], r.Header["Authorization"])
+		w.WriteHeader(http.StatusInternalServerError)
+	}))
+	defer web.Close()
+	err := Hook(t.Context(), &corev1.LifecycleHandler{HTTPGet: &corev1.HTTPGetAction{
+		Scheme: corev1.URISchemeHTTPS, Path: "/a?b=c", Port: intstr.FromInt(web.Listener.Addr().(*net.TCPAddr).Port),
+		HTTPHeaders: []corev1.HTTPHeader{{Name: "host", Value: "h"}, {Name: "User-Agent", Value: "mine"}, {Name: "Accept"}, {Name: "Authorization", Value: "x"}},
+	}}, Target{IP: "127.0.0.1"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, want := <-requests, "h/a?b=c [mine] [] []"; got != want {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -2,6 +2,7 @@ package probe
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -28,7 +29,7 @@ func Watch(ctx context.Context, t Target, started time.Time, before plan.Health,
 	if c.StartupProbe != nil && !before.Started {
 		w.loop(ctx, c.StartupProbe, "Startup", true, func(h *plan.Health, ok bool) {
 			h.Started = h.Started || ok
-			h.Failed = verdict("startup", ok)
+			h.Failed = failureMessage("startup", ok)
 		})
 		if ctx.Err() != nil || !w.health.Started {
 			return
@@ -42,18 +43,18 @@ func Watch(ctx context.Context, t Target, started time.Time, before plan.Health,
 	start := func(f func()) { wg.Go(func() { component.Guard(ctx, f) }) }
 	if c.LivenessProbe != nil {
 		start(func() {
-			w.loop(ctx, c.LivenessProbe, "Liveness", false, func(h *plan.Health, ok bool) { h.Failed = verdict("liveness", ok) })
+			w.loop(ctx, c.LivenessProbe, "Liveness", false, func(h *plan.Health, ok bool) { h.Failed = failureMessage("liveness", ok) })
 		})
 	}
 	if c.ReadinessProbe != nil {
 		start(func() {
-			w.loop(ctx, c.ReadinessProbe, "Readiness", true, func(h *plan.Health, ok bool) { h.Ready = ok })
+			w.loop(ctx, c.ReadinessProbe, "Readiness", !before.Ready, func(h *plan.Health, ok bool) { h.Ready = ok })
 		})
 	}
 	wg.Wait()
 }
 
-func verdict(probe string, ok bool) string {
+func failureMessage(probe string, ok bool) string {
 	if ok {
 		return ""
 	}
@@ -109,11 +110,13 @@ func (w *watch) loop(ctx context.Context, p *corev1.Probe, name string, eager bo
 		if !wait.For(ctx, delay) {
 			return
 		}
+		start := time.Now()
 		err := Check(ctx, &p.ProbeHandler, w.target, timeout)
 		if ctx.Err() != nil {
 			return
 		}
-		delay = period
+		delay = period - time.Since(start)
+		_, notRun := errors.AsType[notRunError](err)
 		switch {
 		case err == nil:
 			successes, failures = successes+1, 0
@@ -126,6 +129,9 @@ func (w *watch) loop(ctx context.Context, p *corev1.Probe, name string, eager bo
 			}
 		case quick < period:
 			delay, quick = quick, 2*quick
+		case notRun:
+			// As upstream, discard the result. A runtime that is down must not get containers killed.
+			w.report.Failure(fmt.Sprintf("%s probe errored and resulted in unknown state: %v", name, err))
 		default:
 			successes, failures = 0, failures+1
 			w.report.Failure(fmt.Sprintf("%s probe failed: %v", name, err))

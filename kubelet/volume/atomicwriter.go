@@ -13,6 +13,8 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+
+	"k8s.io/utils/ptr"
 )
 
 const (
@@ -109,8 +111,8 @@ func writeAll(root *os.Root, dir string, want Files, group *int64) error {
 			return err
 		}
 		_, err = f.Write(want[path].Data)
-		if err == nil && group != nil {
-			err = f.Chown(-1, int(*group))
+		if err == nil {
+			err = f.Chown(int(ptr.Deref(want[path].owner, -1)), int(ptr.Deref(group, -1)))
 		}
 		if err := errors.Join(err, f.Chmod(want[path].mode(group)), f.Close()); err != nil {
 			return err

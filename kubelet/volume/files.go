@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -26,6 +27,8 @@ type Sources interface {
 type File struct {
 	Data []byte
 	Mode fs.FileMode
+
+	owner *int64 // nil means root
 }
 
 // Files maps paths in a volume to content.
@@ -84,7 +87,7 @@ func (p *projector) source(s *corev1.VolumeProjection) error {
 		if err != nil {
 			return fmt.Errorf("token of service account %s/%s: %w", p.pod.Namespace, p.pod.Spec.ServiceAccountName, err)
 		}
-		return p.add(s.ServiceAccountToken.Path, []byte(token), nil)
+		return p.addPrivate(s.ServiceAccountToken.Path, []byte(token))
 	}
 	kind, _ := json.Marshal(s)
 	return fmt.Errorf("this kubelet does not know the projected source %s", kind)
@@ -173,6 +176,44 @@ func (p *projector) add(path string, data []byte, m *int32) error {
 	}
 	p.files[filepath.Clean(path)] = File{Data: data, Mode: mode(m, p.mode)}
 	return nil
+}
+
+// addPrivate adds a credential. As upstream, it is closed to other users if the pod's user or
+// fsGroup is known.
+func (p *projector) addPrivate(path string, data []byte) error {
+	owner := commonUser(p.pod)
+	if owner == nil && group(p.pod) == nil {
+		return p.add(path, data, nil)
+	}
+	if err := p.add(path, data, nil); err != nil {
+		return err
+	}
+	p.files[filepath.Clean(path)] = File{Data: data, Mode: 0o600, owner: owner}
+	return nil
+}
+
+// commonUser returns the runAsUser of the pod's containers, or nil unless all have the same.
+func commonUser(pod *corev1.Pod) (common *int64) {
+	var contexts []*corev1.SecurityContext
+	for _, c := range slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers) {
+		contexts = append(contexts, c.SecurityContext)
+	}
+	for _, c := range pod.Spec.EphemeralContainers {
+		contexts = append(contexts, c.SecurityContext)
+	}
+	for _, c := range contexts {
+		var user *int64
+		if c != nil && c.RunAsUser != nil {
+			user = c.RunAsUser
+		} else if pod.Spec.SecurityContext != nil {
+			user = pod.Spec.SecurityContext.RunAsUser
+		}
+		if user == nil || common != nil && *user != *common {
+			return nil
+		}
+		common = user
+	}
+	return common
 }
 
 func mode(m *int32, otherwise fs.FileMode) fs.FileMode {

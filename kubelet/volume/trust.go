@@ -27,7 +27,7 @@ func (p *projector) trustBundles(b *corev1.ClusterTrustBundleProjection) error {
 		certificates = append(certificates, string(pem.EncodeToMemory(block)))
 	}
 	slices.Sort(certificates)
-	return p.add(b.Path, []byte(strings.Join(slices.Compact(certificates), "")), nil)
+	return p.addPrivate(b.Path, []byte(strings.Join(slices.Compact(certificates), "")))
 }
 
 func (p *projector) trusted(b *corev1.ClusterTrustBundleProjection) ([]string, error) {

@@ -23,8 +23,9 @@ import (
 type Set struct {
 	dir string
 
-	mu     sync.Mutex // serializes Make, Refresh and Remove
-	closed bool       // set by Remove, so that a late Refresh cannot recreate files
+	mu     sync.RWMutex // held for reading by Make and Refresh, and for writing by Remove
+	closed bool         // set by Remove, so that a late Refresh cannot recreate files
+	locks  sync.Map     // a *sync.Mutex by volume name; taken after mu
 }
 
 // New returns the Set of volumes under dir. It does not access the file system.
@@ -32,8 +33,8 @@ func New(dir string) *Set { return &Set{dir: dir} }
 
 // Make sets up all volumes of the pod and updates those that already exist.
 func (s *Set) Make(pod *corev1.Pod, node corev1.ResourceList, from Sources) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.mu.RLock()
+	defer s.mu.RUnlock()
 	if s.closed {
 		return errors.New("the pod's volumes are removed")
 	}
@@ -46,29 +47,43 @@ func (s *Set) Make(pod *corev1.Pod, node corev1.ResourceList, from Sources) erro
 	return nil
 }
 
-// Refresh updates the files that are projected from API objects.
+// Refresh updates the files that are projected from API objects. Calls for different volumes do
+// not wait for each other.
 func (s *Set) Refresh(pod *corev1.Pod, node corev1.ResourceList, from Sources) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.mu.RLock()
+	defer s.mu.RUnlock()
 	if s.closed {
 		return nil
 	}
 	var errs []error
 	for i := range pod.Spec.Volumes {
 		v := &pod.Spec.Volumes[i]
-		dir := filepath.Join(s.dir, v.Name)
-		if _, err := os.Lstat(filepath.Join(dir, currentLink)); err != nil {
-			continue // Make has not set it up yet. Without its tmpfs, a secret would go to disk.
-		}
-		want, shows, err := files(pod, &v.VolumeSource, node, from)
-		if err == nil && shows {
-			_, err = publish(dir, want, group(pod))
-		}
-		if err != nil {
+		if err := s.refresh(pod, v, node, from); err != nil {
 			errs = append(errs, fmt.Errorf("volume %q: %w", v.Name, err))
 		}
 	}
 	return errors.Join(errs...)
+}
+
+func (s *Set) refresh(pod *corev1.Pod, v *corev1.Volume, node corev1.ResourceList, from Sources) error {
+	defer s.lock(v.Name)()
+	dir := filepath.Join(s.dir, v.Name)
+	if _, err := os.Lstat(filepath.Join(dir, currentLink)); err != nil {
+		return nil // Make has not set it up yet. Without its tmpfs, a secret would go to disk.
+	}
+	want, projected, err := files(pod, &v.VolumeSource, node, from)
+	if err == nil && projected {
+		_, err = publish(dir, want, group(pod))
+	}
+	return err
+}
+
+// lock serializes the updates of one volume, so that older content never replaces newer.
+func (s *Set) lock(name string) (unlock func()) {
+	entry, _ := s.locks.LoadOrStore(name, new(sync.Mutex))
+	mu := entry.(*sync.Mutex)
+	mu.Lock()
+	return mu.Unlock
 }
 
 // Remove unmounts and deletes all volumes. The pod's containers must have exited.
@@ -88,6 +103,7 @@ func (s *Set) Path(v *corev1.Volume) string {
 }
 
 func (s *Set) make(pod *corev1.Pod, v *corev1.Volume, node corev1.ResourceList, from Sources) error {
+	defer s.lock(v.Name)()
 	dir := filepath.Join(s.dir, v.Name)
 	switch {
 	case v.HostPath != nil:
@@ -99,11 +115,11 @@ func (s *Set) make(pod *corev1.Pod, v *corev1.Volume, node corev1.ResourceList, 
 		}
 		return makeDir(dir, v.EmptyDir.Medium == corev1.StorageMediumMemory, limit, 0o777, group(pod))
 	}
-	want, shows, err := files(pod, &v.VolumeSource, node, from)
+	want, projected, err := files(pod, &v.VolumeSource, node, from)
 	if err != nil {
 		return err
 	}
-	if !shows {
+	if !projected {
 		return errors.New("this kubelet does not mount volumes of this kind")
 	}
 	secret := v.Secret != nil || v.Projected != nil

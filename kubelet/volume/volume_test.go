@@ -130,7 +130,7 @@ func TestPublishReplacesAllAtOnce(t *testing.T) {
 			t.Errorf("left over: %v", seen)
 		}
 	}
-	file := func(text string, mode fs.FileMode) File { return File{[]byte(text), mode} }
+	file := func(text string, mode fs.FileMode) File { return File{Data: []byte(text), Mode: mode} }
 	step(Files{"a": file("1", 0o644), "d/x": file("2", 0o600)}, true)
 	step(Files{"a": file("1", 0o644), "d/x": file("2", 0o600)}, false)
 	step(Files{"a": file("1", 0o644), "d/x": file("2", 0o644)}, true)
@@ -190,7 +190,7 @@ func TestPublishKeepsMountPoints(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if _, err := publish(dir, Files{"a": {[]byte("1"), 0o644}}, nil); err != nil {
+	if _, err := publish(dir, Files{"a": {Data: []byte("1"), Mode: 0o644}}, nil); err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range []string{"tls", "key"} {
@@ -201,7 +201,7 @@ func TestPublishKeepsMountPoints(t *testing.T) {
 }
 
 func TestPublishFollowsNoLinkOutOfTheVolume(t *testing.T) {
-	dir, outside, want := t.TempDir(), t.TempDir(), Files{"a": {[]byte("1"), 0o600}}
+	dir, outside, want := t.TempDir(), t.TempDir(), Files{"a": {Data: []byte("1"), Mode: 0o600}}
 	rel, _ := filepath.Rel(dir, outside)
 	for _, err := range []error{os.WriteFile(filepath.Join(outside, "a"), []byte("1"), 0o600), os.Symlink(rel, filepath.Join(dir, currentLink))} {
 		if err != nil {

@@ -24,6 +24,8 @@ type cluster struct {
 	kubernetes.Interface
 	http       *rest.Config // for clients that take over connections
 	kubeletTLS *tls.Config
+	asKubelet  kubernetes.Interface // goes through cable
+	cable      cable
 }
 
 func newCluster(t testing.TB) *cluster {
@@ -60,6 +62,15 @@ func newCluster(t testing.TB) *cluster {
 	c := &cluster{Interface: server, http: server.HTTP(t), kubeletTLS: &tls.Config{
 		Certificates: []tls.Certificate{certificate(pki.Subject{User: "system:node:" + nodeName, IPs: []net.IP{net.IPv4(127, 0, 0, 1)}})}, ClientCAs: ca.Pool(),
 	}}
+	transport, err := rest.TransportFor(server.Rest)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.cable.next = transport
+	c.cable.plug()
+	if c.asKubelet, err = kubernetes.NewForConfigAndClient(server.Rest, &http.Client{Transport: &c.cable}); err != nil {
+		t.Fatal(err)
+	}
 	// A controller makes this in a whole cluster.
 	_, err = server.CoreV1().ConfigMaps("default").Create(t.Context(), &corev1.ConfigMap{
 		ObjectMeta: metav1.ObjectMeta{Name: "kube-root-ca.crt"}, Data: map[string]string{"ca.crt": "a certificate"},

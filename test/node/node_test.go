@@ -80,7 +80,7 @@ func TestNode(t *testing.T) {
 	m.startProxy(whole)
 
 	t.Run("pods", func(t *testing.T) {
-		for name, test := range map[string]func(*testing.T, *machine){
+		m.runAll(t, map[string]func(*testing.T, *machine){
 			"everything a container sees":  seesItsWorld,
 			"read-only and nested volumes": readOnlyAndNestedVolumes,
 			"user namespaces are rejected": rejectsUserNamespace,
@@ -94,13 +94,12 @@ func TestNode(t *testing.T) {
 			"a command in a container":     runsCommands,
 			"sidecar":                      sidecar,
 			"an image from docker save":    importsDockerArchive,
-		} {
-			t.Run(name, func(t *testing.T) {
-				t.Parallel()
-				test(t, m)
-			})
-		}
+		})
 	})
+
+	t.Run("lifecycle", func(t *testing.T) { m.runAll(t, lifecycleTests) })
+	t.Run("containers restart without masters", func(t *testing.T) { restartsWithoutMasters(t, m) })
+	t.Run("a runtime outage kills no container", func(t *testing.T) { survivesRuntimeOutage(t, m) })
 
 	t.Run("a new kubelet goes on", func(t *testing.T) {
 		kept := m.create(t, `
@@ -211,6 +210,16 @@ spec: {containers: [{name: a, args: [wait]}]}`)
 	})
 }
 
+// runAll runs tests as parallel subtests.
+func (m *machine) runAll(t *testing.T, tests map[string]func(*testing.T, *machine)) {
+	for name, test := range tests {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			test(t, m)
+		})
+	}
+}
+
 // BenchmarkPod measures the time from a pod's creation to Ready, one pod at a time.
 func BenchmarkPod(b *testing.B) {
 	if skip != "" {
@@ -309,7 +318,7 @@ func (m *machine) startKubelet(t testing.TB) (stop func()) {
 		t.Fatal(err)
 	}
 	k, err := kubelet.New(kubelet.Config{
-		Client: m.api, NodeName: nodeName, RuntimeEndpoint: m.runtime.Socket(), RootDir: filepath.Join(m.dir, "kubelet"),
+		Client: m.api.asKubelet, NodeName: nodeName, RuntimeEndpoint: m.runtime.Socket(), RootDir: filepath.Join(m.dir, "kubelet"),
 		Addresses: []netip.Addr{netip.MustParseAddr("127.0.0.1")}, PodCIDR: "10.244.1.0/24",
 		ConfigureNetwork: func(_ context.Context, pods []netip.Prefix) error {
 			return network.WriteCNI(m.runtime.CNIConfDir, filepath.Join(m.dir, "addresses"), pods)

@@ -56,7 +56,7 @@ spec:
 `)
 	pod = m.waitForPod(t, pod.Name, running)
 	want := []string{
-		"from the init container", "blue", "open sesame", `app="world"`, "", "blue", "COLOR=blue", "IP=" + pod.Status.PodIP, "blue sky",
+		"from the init container", "blue", "open sesame", `app="world"`, "blue", "COLOR=blue", "IP=" + pod.Status.PodIP, "blue sky",
 	}
 	m.waitForLog(t, pod, corev1.PodLogOptions{}, is(strings.Join(want, "\n")+"\n"))
 	if !strings.HasPrefix(pod.Status.PodIP, "10.244.1.") {

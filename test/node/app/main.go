@@ -1,6 +1,7 @@
 // Command app is what the containers of these tests run: it does what its arguments say, one after the other.
 //
 //	app [write PATH TEXT] [append PATH TEXT] [print TEXT] [echo] [cat PATH] [env NAME] [serve ADDRESS] [catch] [wait] [exit CODE]
+//	    [await PATH TEXT] [once PATH CODE] [ignore] [trap] [id]
 package main
 
 import (
@@ -11,6 +12,7 @@ import (
 	"os/signal"
 	"strconv"
 	"syscall"
+	"time"
 )
 
 func main() {
@@ -61,6 +63,26 @@ func main() {
 			signal.Notify(signals, syscall.SIGTERM)
 			for range signals {
 			}
+		case "await": // until the file has this content
+			for path, want := next(), next(); ; time.Sleep(20 * time.Millisecond) {
+				if text, _ := os.ReadFile(path); string(text) == want {
+					break
+				}
+			}
+		case "once": // create the file and exit, unless it exists
+			path, code := next(), next()
+			if _, err := os.Stat(path); err != nil {
+				args = []string{"write", path, "", "exit", code}
+			}
+		case "ignore": // SIGTERM
+			signal.Ignore(syscall.SIGTERM)
+		case "trap": // go on after SIGTERM
+			signals := make(chan os.Signal, 1)
+			signal.Notify(signals, syscall.SIGTERM)
+			fmt.Println("trapping")
+			<-signals
+		case "id":
+			fmt.Printf("%d:%d\n", os.Getuid(), os.Getgid())
 		case "exit":
 			code, err := strconv.Atoi(next())
 			fail(err)
