@@ -80,6 +80,9 @@ func (s *setup) findCluster(ctx context.Context, c JoinConfig) (*enroll.Client, 
 	if r.Master && info.Role != enroll.MasterRole {
 		return nil, nil, errors.New("this token admits only nodes: get one with `xebec token create --master`")
 	}
+	if r.Master && r.Completed && len(info.PeerURLs) > 0 && !slices.Contains(info.PeerURLs, phase.PeerURL(r.Address)) {
+		return nil, nil, fmt.Errorf("this master was removed from the cluster, and cannot return with its old data. %s", resetAdvice)
+	}
 	for _, flag := range info.SharedFlags {
 		if r.Master && !s.has(host.Master, flag) {
 			return nil, nil, fmt.Errorf("the cluster's masters use --%s: copy that file to this host and give the flag here too", flag)

@@ -235,6 +235,10 @@ func (s *setup) run(ctx context.Context, joining *preflight.Cluster, phases []ph
 	if err := phase.Run(ctx, s.progress, append([]phase.Phase{{Name: "install the program", Run: s.installProgram}}, phases...)); err != nil {
 		return fmt.Errorf("%w\nFix the cause and run the same command again: it continues where it stopped", err)
 	}
+	r.Completed = true
+	if err := r.Write(s.Dir); err != nil {
+		return err
+	}
 	fmt.Fprintf(s.progress, "\nThis host is ready: %s.\n", describeHost(r))
 	if !s.host.Services.StartsAtBoot() {
 		fmt.Fprintf(s.progress, "There is no systemd, so Xebec's own supervisor runs the services in the background.\n"+
@@ -276,27 +280,6 @@ func (s *setup) nodePhase() phase.Phase {
 		}
 		return phase.AwaitNode(ctx, s.host, host.BalancerAddress, since)
 	}}
-}
-
-// Start starts the services of a host that Init or Join has set up, as systemd does at boot. It does
-// not wait for a quorum, which may need other hosts to be started too.
-func Start(ctx context.Context, dir string, progress io.Writer) error {
-	r, err := readHost(dir)
-	if err != nil {
-		return err
-	}
-	if err := checkAddressKept(r); err != nil {
-		fmt.Fprintln(progress, "warning:", err) // DHCP may still be at work
-	}
-	s := &setup{HostConfig: HostConfig{Dir: dir}, record: r, host: host.NewLocal(dir, r)}
-	var phases []phase.Phase
-	if r.Master {
-		phases = append(phases, phase.Phase{Name: "start the master", Run: s.startMaster})
-	}
-	if r.Node {
-		phases = append(phases, phase.Phase{Name: "start the node", Run: func(ctx context.Context) error { return s.cluster().StartNode(ctx, s.host) }})
-	}
-	return phase.Run(ctx, progress, phases)
 }
 
 // ErrNoHost says that neither Init nor Join has run in a directory.

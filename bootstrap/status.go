@@ -102,6 +102,23 @@ func writeMasters(w io.Writer, masters []clusterapi.Master) {
 			}
 		}
 	}
+	writeBackupGaps(w, masters)
+}
+
+// writeBackupGaps warns if only some masters have a backup target, because only the leader writes.
+func writeBackupGaps(w io.Writer, masters []clusterapi.Master) {
+	if !slices.ContainsFunc(masters, func(m clusterapi.Master) bool { return m.Report != nil && m.Report.BacksUp }) {
+		return
+	}
+	for _, m := range masters {
+		switch {
+		case m.Report == nil, m.Report.BacksUp:
+		case m.Report.Leader == m.ID:
+			fmt.Fprintf(w, "Backup: NOT RUNNING, because the leader %s has no --backup. Give every master the same target.\n", m.Name)
+		default:
+			fmt.Fprintf(w, "Backup: stops if %s becomes the leader, because it has no --backup. Give every master the same target.\n", m.Name)
+		}
+	}
 }
 
 func storeRole(m clusterapi.Master) string {

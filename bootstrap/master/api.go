@@ -23,6 +23,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 	"github.com/xebec-io/xebec/apiserver/storage"
 	"github.com/xebec-io/xebec/client"
+	"github.com/xebec-io/xebec/internal/token"
 )
 
 // api is the API server with its listener.
@@ -31,6 +32,7 @@ type api struct {
 	listener net.Listener
 	tls      *tls.Config
 	netHTTP  bool
+	tokens   *token.Issuer
 	log      *slog.Logger
 	own      func() (*kubernetes.Clientset, error) // an in-process client with all permissions
 }
@@ -78,6 +80,7 @@ func (m *master) openAPI(kv storage.KV) error {
 	if cfg.Tokens, err = c.issuer(); err != nil {
 		return err
 	}
+	a.tokens = cfg.Tokens
 	if cfg.Identity, err = m.identity(); err != nil {
 		return err
 	}

@@ -90,16 +90,12 @@ func (m *master) runControllers(ctx context.Context) error {
 			return err
 		}
 	}
-	issuer, err := m.issuer()
-	if err != nil {
-		return err
-	}
 	metrics := component.NewRegisterer(m.metrics)
 	defer metrics.Release()
 	return controllers.Run(ctx, controllers.Config{
 		Client: k, Metadata: objects, Identity: m.Name, Selection: m.Controllers,
 		PodCIDR: m.PodRange, ServiceCIDR: m.ServiceRange, NodeGrace: m.NodeGrace,
-		CA: ca, Authority: authority, Tokens: issuer,
+		CA: ca, Authority: authority, Tokens: m.api.tokens,
 		Logger: m.Logger, Registerer: metrics,
 	})
 }

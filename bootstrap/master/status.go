@@ -36,7 +36,7 @@ func (m *master) report(ctx context.Context) *clusterapi.Report {
 	if m.store != nil {
 		s := m.store.Status()
 		report.ID, report.Leader, report.Revision = s.ID, s.Leader, int64(s.Revision)
-		report.Backup = m.store.BackupStatus()
+		report.BacksUp, report.Backup = m.Backup != nil, m.store.BackupStatus()
 	}
 	return report
 }

@@ -18,6 +18,9 @@ func statusCommand() *cobra.Command {
 			if _, isUp := upCluster(target); isUp {
 				return bootstrap.Status(c.Context(), target.Dir, c.OutOrStdout())
 			}
+			if err := bootstrap.CheckHost(target.Dir); err != nil && target.Kubeconfig == "" {
+				c.PrintErrln("warning:", err)
+			}
 			kubeconfig, err := target.Load()
 			if err != nil {
 				return err

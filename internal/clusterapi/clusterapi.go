@@ -45,6 +45,7 @@ type Report struct {
 	Leader     uint64             `json:"leader,string"` // 0: none known
 	Revision   int64              `json:"revision"`
 	NotReady   string             `json:"notReady,omitempty"` // why the API is not ready
+	BacksUp    bool               `json:"backsUp,omitempty"`  // it writes backups whenever it leads
 	Backup     string             `json:"backup,omitempty"`   // what can be restored; only the leader reports it
 	Components []component.Status `json:"components"`
 }

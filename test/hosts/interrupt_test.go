@@ -65,8 +65,11 @@ func TestWrongSettingIsReported(t *testing.T) {
 	h.run("xebec kubectl create configmap kept")
 	h.powerOff()
 	h.powerOn()
-	h.run("xebec start")
+	h.fails("echo 'request-timeout: 0s' > /etc/xebec/config.yaml; xebec start", "keeps exiting", "--request-timeout 0s")
+	h.run("xebec stop && rm /etc/xebec/config.yaml && xebec start")
 	h.shows("xebec kubectl get configmaps", "kept")
+	h.run("xebec stop && xebec stop")
+	h.fails("xebec kubectl get configmaps")
 
 	h.run("mv /var/lib/xebec/server /opt/disk && ln -s /opt/disk /var/lib/xebec/server")
 	h.run(`xebec reset --yes && test -z "$(ls /opt/disk)"`, "Secrets in backups cannot be read")

@@ -45,6 +45,8 @@ type Record struct {
 	RuntimeEndpoint string `json:"runtimeEndpoint,omitempty"`
 	// KeepDir says that the state directory existed before.
 	KeepDir bool `json:"keepDir,omitempty"`
+	// Completed says that a run of `xebec init` or `xebec join` has succeeded.
+	Completed bool `json:"completed,omitempty"`
 }
 
 // Flags are the values that the user gave to flags of a service, by name.

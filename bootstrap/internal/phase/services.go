@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"path/filepath"
 	"strings"
@@ -64,6 +65,18 @@ func AwaitMaster(ctx context.Context, h host.Host) error {
 	}
 	return await(ctx, h, host.Master, func(ctx context.Context) error {
 		return k.RESTClient().Get().AbsPath("/readyz").MaxRetries(0).Do(ctx).Error()
+	})
+}
+
+// AwaitListener waits until a service accepts connections at host:port, which it does once it has
+// accepted its settings.
+func AwaitListener(ctx context.Context, h host.Host, r host.Role, address string) error {
+	return await(ctx, h, r, func(ctx context.Context) error {
+		conn, err := (&net.Dialer{Timeout: 5 * time.Second}).DialContext(ctx, "tcp", address)
+		if err != nil {
+			return err
+		}
+		return conn.Close()
 	})
 }
 

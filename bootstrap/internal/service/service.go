@@ -30,6 +30,8 @@ type Spec struct {
 type Manager interface {
 	// Start installs and starts the service. A running service is restarted if its spec has changed.
 	Start(context.Context, Spec) error
+	// Stop stops a service, if it exists. It stays installed.
+	Stop(ctx context.Context, name string) error
 	// Remove stops and uninstalls a service, if it exists.
 	Remove(ctx context.Context, name string) error
 	// Log returns the last lines that the service wrote since this Manager started it.

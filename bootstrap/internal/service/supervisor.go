@@ -78,12 +78,18 @@ func stop(dir string) error {
 	return err
 }
 
-func (s *supervisor) Remove(_ context.Context, name string) error {
-	dir := filepath.Join(s.dir, name)
-	if err := stop(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
+func (s *supervisor) Stop(_ context.Context, name string) error {
+	if err := stop(filepath.Join(s.dir, name)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return os.RemoveAll(dir)
+	return nil
+}
+
+func (s *supervisor) Remove(ctx context.Context, name string) error {
+	if err := s.Stop(ctx, name); err != nil {
+		return err
+	}
+	return os.RemoveAll(filepath.Join(s.dir, name))
 }
 
 func (s *supervisor) Log(_ context.Context, name string) string {

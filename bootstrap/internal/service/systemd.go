@@ -59,6 +59,13 @@ func stopUnit(ctx context.Context, name string) error {
 	return systemctl(ctx, "stop", name)
 }
 
+func (s *systemd) Stop(ctx context.Context, name string) error {
+	if _, err := os.Stat(s.file(name)); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return stopUnit(ctx, name)
+}
+
 func (s *systemd) Remove(ctx context.Context, name string) error {
 	if _, err := os.Stat(s.file(name)); errors.Is(err, fs.ErrNotExist) {
 		return nil
