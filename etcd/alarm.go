@@ -11,6 +11,7 @@ import (
 
 	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/etcd/auth"
+	"github.com/xebec-io/xebec/etcd/internal/quota"
 	"github.com/xebec-io/xebec/internal/hexid"
 	"github.com/xebec-io/xebec/store"
 	"github.com/xebec-io/xebec/store/command"
@@ -105,7 +106,7 @@ func (l *alarmList) refusal(encoded []byte) error {
 	switch {
 	case l.corrupt && (c.Txn != nil && writes(c.Txn) || c.Compact != nil || c.LeaseGrant != nil || c.LeaseRevoke != nil):
 		return ErrCorrupt
-	case l.noSpace && (c.Txn != nil && cost(c.Txn) > 0 || c.LeaseGrant != nil):
+	case l.noSpace && (c.Txn != nil && quota.Cost(c.Txn) > 0 || c.LeaseGrant != nil):
 		return ErrNoSpace
 	}
 	return nil
@@ -144,7 +145,7 @@ func (m *Member) DisarmAlarm(ctx context.Context, a Alarm) (bool, error) {
 // reserveSpace checks the quota for a write of the given size. If this member is out of space, it
 // raises the NOSPACE alarm and returns ErrNoSpace.
 func (m *Member) reserveSpace(ctx context.Context, bytes int64) error {
-	if m.space.take(bytes) {
+	if m.space.Take(bytes) {
 		return nil
 	}
 	select {

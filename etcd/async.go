@@ -7,6 +7,7 @@ import (
 
 	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/etcd/auth"
+	"github.com/xebec-io/xebec/etcd/internal/quota"
 	"github.com/xebec-io/xebec/raftnode"
 	"github.com/xebec-io/xebec/store"
 	"github.com/xebec-io/xebec/store/command"
@@ -38,7 +39,7 @@ func (m *Member) Flush() { m.asyncRaft.Flush() }
 // usually on the apply loop, so it must not block. If the storage quota may be exhausted, Submit
 // returns false and does nothing.
 func (m *Member) Submit(r *kv.TxnRequest, limit time.Duration, done func(*kv.TxnResponse, error)) bool {
-	if bytes := cost(r); bytes > 0 && !m.space.take(bytes) {
+	if bytes := quota.Cost(r); bytes > 0 && !m.space.Take(bytes) {
 		return false
 	}
 	m.proposeAsync(&command.Command{Txn: r}, sizeHint(r), limit, func(r store.Result) { done(r.Txn, r.Err) })
@@ -84,7 +85,7 @@ func sizeHint(r *kv.TxnRequest) int {
 
 // SubmitGrant is the asynchronous form of GrantLease. It follows the same rules as Submit.
 func (m *Member) SubmitGrant(id kv.LeaseID, ttl int64, limit time.Duration, done func(lease.Lease, kv.Revision, error)) bool {
-	if !m.space.take(leaseOverhead) {
+	if !m.space.Take(quota.LeaseCost) {
 		return false
 	}
 	grant, err := m.grant(id, ttl)
@@ -164,10 +165,10 @@ func (m *Member) TryRenew(id kv.LeaseID) (ttl int64, ok bool) {
 	if !m.node.Alone() {
 		return 0, false
 	}
-	r, err := m.leases.renew(id)
-	if err != nil || r.recorded {
+	r, err := m.leases.Renew(id)
+	if err != nil || r.Recorded {
 		return 0, false
 	}
 	m.metrics.renewed.Inc()
-	return r.ttl, true
+	return r.TTL, true
 }

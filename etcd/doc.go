@@ -14,14 +14,19 @@
 // because its disk fails or its data has diverged from the others, Run returns an error that names
 // the cause.
 //
+// The packages below internal hold the parts that need no Member: datadir (the directory's layout
+// and its crash-safe changes), expiry (the lease clock) and quota (free space).
+//
 // Files:
 //
 //	config.go        configuration and defaults
-//	datadir.go       the data directory; starting a new cluster, joining, restoring
+//	datadir.go       the first start: a new cluster's initial state, or joining
 //	join.go          discovery of the cluster by a joining member
 //	peerurl.go       comparing and dialing peer URLs
 //	peerhttp.go      HTTP on the peer port
-//	member.go        Member: lifecycle, reads, transactions, watches, status
+//	member.go        Member: lifecycle and status
+//	kv.go            reads, transactions and compaction
+//	watch.go         watches
 //	leaderless.go    logging why a member has no leader
 //	async.go         the asynchronous fast path
 //	statemachine.go  the store as raft's state machine
@@ -33,7 +38,7 @@
 //	peerrpc.go       RPCs between members
 //	auth.go          authentication and authorization, also on the apply path
 //	alarm.go         alarms, and the requests that they block
-//	quota.go         the storage quota and the free disk space check
+//	quota.go         raising and clearing the NOSPACE alarm
 //	autocompact.go   automatic compaction
 //	corruptcheck.go  the corruption check: comparing hashes between members
 //	repair.go        repairing a damaged data directory

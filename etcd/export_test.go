@@ -25,3 +25,9 @@ var ErrBack = errResponsive
 func (m *Member) RemoveAsGone(ctx context.Context, id uint64) error {
 	return m.changeWithTimeout(ctx, membershipChange{Kind: changeRemove, Member: membership.Member{ID: id}, silent: m.cfg.ReplaceAfter})
 }
+
+// AddLearnerInTerm proposes a change that this member validated as the leader of term.
+func (m *Member) AddLearnerInTerm(ctx context.Context, term uint64, learner membership.Member) error {
+	learner.Learner = true
+	return m.makeChange(ctx, membershipChange{Kind: changeAdd, Member: learner, term: term})
+}

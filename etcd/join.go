@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/xebec-io/xebec/etcd/internal/datadir"
 	"github.com/xebec-io/xebec/etcd/membership"
 	"github.com/xebec-io/xebec/internal/loglimit"
 	"github.com/xebec-io/xebec/internal/wait"
@@ -25,17 +26,17 @@ import (
 
 // findCluster asks the cluster's members for this member's identity, and retries until one provides
 // it or ctx is done.
-func findCluster(ctx context.Context, cfg *Config) (identity, error) {
+func findCluster(ctx context.Context, cfg *Config) (datadir.Identity, error) {
 	urls, err := cfg.joinTargets(ctx)
 	if err != nil {
-		return identity{}, err
+		return datadir.Identity{}, err
 	}
 	log := loglimit.New(cfg.Logger)
 	// The joining member chooses its own ID, so that the cluster can recognize a retried request.
 	proposedID := membership.NewID(cfg.PeerURLs, "", time.Now())
 	for {
 		for _, peer := range urls {
-			var id identity
+			var id datadir.Identity
 			if id, err = joinThrough(ctx, cfg, peer, proposedID); err == nil {
 				return id, nil
 			}
@@ -45,7 +46,7 @@ func findCluster(ctx context.Context, cfg *Config) (identity, error) {
 			log.Warn(peer, "store: cannot join yet", "url", peer, "err", err)
 		}
 		if !wait.For(ctx, cfg.electionTimeout()) {
-			return identity{}, fmt.Errorf("join the cluster: %w", errors.Join(context.Cause(ctx), err))
+			return datadir.Identity{}, fmt.Errorf("join the cluster: %w", errors.Join(context.Cause(ctx), err))
 		}
 	}
 }
@@ -72,12 +73,12 @@ func (c *Config) joinTargets(ctx context.Context) ([]string, error) {
 }
 
 // joinThrough makes one attempt to learn this member's identity from a peer.
-func joinThrough(ctx context.Context, cfg *Config, peer string, proposedID uint64) (identity, error) {
+func joinThrough(ctx context.Context, cfg *Config, peer string, proposedID uint64) (datadir.Identity, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*cfg.requestTimeout())
 	defer cancel()
 	id, err := requestMembers(ctx, cfg, peer, nil)
 	if err != nil {
-		return identity{}, err
+		return datadir.Identity{}, err
 	}
 	own, err := findByURLs(ctx, id.Members, cfg.PeerURLs)
 	if len(cfg.JoinURLs) > 0 {
@@ -86,12 +87,12 @@ func joinThrough(ctx context.Context, cfg *Config, peer string, proposedID uint6
 			newcomer.PeerURLs = own.PeerURLs
 		}
 		if id, err = requestMembers(ctx, cfg, peer, &newcomer); err != nil {
-			return identity{}, err
+			return datadir.Identity{}, err
 		}
 		own, err = findByURLs(ctx, id.Members, newcomer.PeerURLs)
 	}
 	if own == nil {
-		return identity{}, errors.Join(fmt.Errorf("%s knows no member at %v: add it first (etcdctl member add)", peer, cfg.PeerURLs), err)
+		return datadir.Identity{}, errors.Join(fmt.Errorf("%s knows no member at %v: add it first (etcdctl member add)", peer, cfg.PeerURLs), err)
 	}
 	id.Member = own.ID
 	return id, nil
@@ -99,25 +100,25 @@ func joinThrough(ctx context.Context, cfg *Config, peer string, proposedID uint6
 
 // requestMembers returns a peer's cluster ID and member list. If newcomer is not nil, the peer adds
 // it first.
-func requestMembers(ctx context.Context, cfg *Config, peer string, newcomer *membership.Member) (identity, error) {
+func requestMembers(ctx context.Context, cfg *Config, peer string, newcomer *membership.Member) (datadir.Identity, error) {
 	resp, err := sendMembersRequest(ctx, cfg, peer, newcomer)
 	if err != nil {
-		return identity{}, err
+		return datadir.Identity{}, err
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode == http.StatusGone {
-		return identity{}, fmt.Errorf("%s: %w", peer, membership.ErrNotFound)
+		return datadir.Identity{}, fmt.Errorf("%s: %w", peer, membership.ErrNotFound)
 	}
 	if resp.StatusCode != http.StatusOK {
 		reason, _ := io.ReadAll(io.LimitReader(resp.Body, 1024))
-		return identity{}, fmt.Errorf("%s responded with %s: %s", peer, resp.Status, bytes.TrimSpace(reason))
+		return datadir.Identity{}, fmt.Errorf("%s responded with %s: %s", peer, resp.Status, bytes.TrimSpace(reason))
 	}
-	var id identity
+	var id datadir.Identity
 	if id.Cluster, err = strconv.ParseUint(resp.Header.Get(clusterHeader), 16, 64); err != nil {
-		return identity{}, fmt.Errorf("%s responded without a cluster ID: is it a peer URL?", peer)
+		return datadir.Identity{}, fmt.Errorf("%s responded without a cluster ID: is it a peer URL?", peer)
 	}
 	if err := json.NewDecoder(io.LimitReader(resp.Body, maxMembersBytes)).Decode(&id.Members); err != nil {
-		return identity{}, fmt.Errorf("read the members from %s: %w", peer, err)
+		return datadir.Identity{}, fmt.Errorf("read the members from %s: %w", peer, err)
 	}
 	return id, nil
 }

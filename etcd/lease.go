@@ -5,22 +5,18 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"math/rand/v2"
-	"sync"
 	"time"
 
 	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/etcd/auth"
-	"github.com/xebec-io/xebec/store"
+	"github.com/xebec-io/xebec/etcd/internal/quota"
 	"github.com/xebec-io/xebec/store/command"
-	"github.com/xebec-io/xebec/store/lease"
 )
 
 const (
 	maxLeaseTTL = 9_000_000_000 // seconds, as in etcd
 	// leaseCheck is how often the leader checks for expired leases.
 	leaseCheck = 100 * time.Millisecond
-	// leaseBatch bounds what one check proposes. The rest waits for the next check.
-	leaseBatch = 1000
 )
 
 // Lease describes a lease and its remaining time.
@@ -28,118 +24,6 @@ type Lease struct {
 	ID             kv.LeaseID
 	TTL, Remaining int64 // seconds
 	Keys           [][]byte
-}
-
-// leases tracks lease expiry. Only the leader runs the clock for the leases in the replicated
-// state. On other members the clock is empty.
-//
-// A leader may have been deposed without knowing it, and its clock is then meaningless. So it
-// revokes leases with proposals that are valid only in its own term, and a renewal succeeds only
-// after a quorum has confirmed that the term was still current.
-type leases struct {
-	store *store.Store
-	time  Clock
-
-	mu    sync.Mutex // guards the rest; the apply loop takes it, so never block while holding it
-	clock *lease.Clock
-	term  uint64 // the leader term that the clock belongs to; 0 if not the leader
-}
-
-func newLeases(s *store.Store, time Clock) *leases {
-	return &leases{store: s, time: time, clock: lease.NewClock()}
-}
-
-// applied updates the clock with the lease commands of an applied entry.
-func (l *leases) applied(commands [][]byte, results []store.Result) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.term == 0 {
-		return
-	}
-	for i := range results {
-		if results[i].Txn != nil || results[i].Err != nil {
-			continue
-		}
-		c, err := command.Decode(commands[i])
-		if err != nil {
-			continue // the store would have failed
-		}
-		switch {
-		case c.LeaseGrant != nil:
-			l.clock.Grant(results[i].Lease, l.time.Now())
-		case c.LeaseRevoke != nil:
-			l.clock.Revoke(*c.LeaseRevoke)
-		}
-		for _, cp := range c.LeaseCheckpoint {
-			l.clock.Checkpoint(cp)
-		}
-	}
-}
-
-// restored is called after a snapshot has replaced all leases, which happens only on a follower.
-func (l *leases) restored() { l.demote() }
-
-// leads returns the term for which the clock is running, or 0.
-func (l *leases) leads() uint64 {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.term
-}
-
-func (l *leases) promote(term uint64, extend time.Duration) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	// Entries applied from now on reach the clock through applied. Granting a lease twice is
-	// harmless.
-	l.term = term
-	l.clock.Promote(l.time.Now(), extend, l.store.Leases())
-}
-
-func (l *leases) demote() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.term = 0
-	l.clock.Demote()
-}
-
-// due returns the expiries and checkpoints to propose, and the only term in which they are valid.
-func (l *leases) due() (term uint64, due lease.Due) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.term == 0 {
-		return 0, lease.Due{}
-	}
-	return l.term, l.clock.Due(l.time.Now(), leaseBatch)
-}
-
-// renewal is the result of renewing a lease on the leader's clock.
-type renewal struct {
-	ttl      int64
-	term     uint64 // leadership in this term must be confirmed afterwards
-	recorded bool   // a checkpoint with a shorter remaining TTL must be cleared first
-}
-
-func (l *leases) renew(id kv.LeaseID) (r renewal, err error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if r.term = l.term; r.term == 0 {
-		return r, ErrNotLeader
-	}
-	r.ttl, r.recorded, err = l.clock.Renew(id, l.time.Now())
-	return r, err
-}
-
-func (l *leases) remaining(id kv.LeaseID) (left time.Duration, term uint64, err error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.term == 0 {
-		return 0, 0, ErrNotLeader
-	}
-	left, ok := l.clock.Remaining(id, l.time.Now())
-	if !ok {
-		return 0, l.term, kv.ErrLeaseNotFound
-	}
-	return left, l.term, nil
 }
 
 // expireLeases expires leases while this member is the leader.
@@ -161,18 +45,18 @@ func (m *Member) expireLeases(ctx context.Context) error {
 func (m *Member) checkLeases(ctx context.Context) {
 	status := m.node.Status()
 	if status.Leader != m.id.Member {
-		m.leases.demote()
+		m.leases.Demote()
 		return
 	}
-	if m.leases.leads() != status.Term {
+	if m.leases.Term() != status.Term {
 		// Apply everything that earlier leaders committed first, or the clock could start for a
 		// lease that has been revoked.
 		if err := m.Sync(ctx); err != nil {
 			return
 		}
-		m.leases.promote(status.Term, m.cfg.electionTimeout())
+		m.leases.Promote(status.Term, m.cfg.electionTimeout())
 	}
-	term, due := m.leases.due()
+	term, due := m.leases.Due()
 	if m.alarms.Load().corrupt {
 		due.Expired = nil // all members would reject the revocations
 	}
@@ -214,7 +98,7 @@ func (m *Member) GrantLease(ctx context.Context, id kv.LeaseID, ttl int64) (kv.L
 	if err != nil {
 		return 0, 0, err
 	}
-	if err := m.reserveSpace(ctx, leaseOverhead); err != nil {
+	if err := m.reserveSpace(ctx, quota.LeaseCost); err != nil {
 		return 0, 0, err
 	}
 	result, err := m.propose(ctx, grant)
@@ -276,7 +160,7 @@ func (m *Member) answerLease(ctx context.Context, payload []byte) ([]byte, error
 	if err := m.Sync(ctx); err != nil {
 		return nil, err
 	}
-	left, term, err := m.leases.remaining(id)
+	left, term, err := m.leases.Remaining(id)
 	if status := m.node.Status(); status.Leader != m.id.Member || status.Term != term {
 		return nil, ErrNotLeader
 	}

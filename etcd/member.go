@@ -14,7 +14,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/xebec-io/xebec/api/kv"
-	"github.com/xebec-io/xebec/etcd/auth"
+	"github.com/xebec-io/xebec/etcd/internal/datadir"
+	"github.com/xebec-io/xebec/etcd/internal/expiry"
+	"github.com/xebec-io/xebec/etcd/internal/quota"
 	"github.com/xebec-io/xebec/etcd/switchboard"
 	"github.com/xebec-io/xebec/internal/hexid"
 	"github.com/xebec-io/xebec/internal/loglimit"
@@ -22,7 +24,6 @@ import (
 	"github.com/xebec-io/xebec/raftnode/transport"
 	"github.com/xebec-io/xebec/snapshot"
 	"github.com/xebec-io/xebec/store"
-	"github.com/xebec-io/xebec/store/command"
 	"github.com/xebec-io/xebec/wal"
 )
 
@@ -30,12 +31,12 @@ import (
 // the cluster block until Run has started, and return kv.ErrStopped after it has ended.
 type Member struct {
 	cfg Config
-	id  identity
+	id  datadir.Identity
 
 	limitedLog *loglimit.Logger // for warnings that repeat
 
 	lock      io.Closer // of the data directory
-	dir       dataDir
+	dir       datadir.Dir
 	log       *wal.Log
 	store     *store.Store
 	snapshots *snapshot.Dir
@@ -46,11 +47,11 @@ type Member struct {
 	asyncRaft asyncRaft                   // node's asynchronous API
 	drive     func(context.Context) error // runs node
 	history   history                     // node's log, for backups; nil in the simulator
-	leases    *leases
+	leases    *expiry.Tracker
 	renewals  renewals
 	access    *access
 	alarms    *alarms
-	space     *space
+	space     *quota.Space
 	marks     *marks
 	metrics   *metrics
 
@@ -91,9 +92,9 @@ func newMember(cfg Config) *Member {
 // assemble creates the components that depend on the store, and returns raft's state machine.
 func (m *Member) assemble() (*machine, error) {
 	cfg := &m.cfg
-	m.leases = newLeases(m.store, cfg.Clock)
+	m.leases = expiry.New(m.store, cfg.Clock.Now)
 	m.alarms = newAlarms(m.store)
-	m.space = &space{store: m.store, fs: cfg.FS, dir: cfg.DataDir, quota: cfg.QuotaBytes, maxRequest: int64(cfg.MaxRequestBytes)}
+	m.space = quota.New(m.store, cfg.FS, cfg.DataDir, cfg.QuotaBytes, int64(cfg.MaxRequestBytes))
 	var err error
 	if m.access, err = newAccess(cfg, m.store); err != nil {
 		return nil, err
@@ -110,11 +111,11 @@ func (m *Member) assemble() (*machine, error) {
 func (m *Member) open(ctx context.Context) error {
 	cfg := &m.cfg
 	var err error
-	if m.lock, err = lockDataDir(cfg.FS, cfg.DataDir); err != nil {
+	if m.lock, err = datadir.Lock(cfg.FS, cfg.DataDir); err != nil {
 		return err
 	}
 	m.dir, m.id, err = openDataDir(ctx, cfg)
-	if errors.Is(err, errNoIdentity) {
+	if errors.Is(err, datadir.ErrNoIdentity) {
 		err = m.repair(ctx, err, m.knownPeersOnDisk())
 	}
 	if err != nil {
@@ -134,7 +135,7 @@ func (m *Member) open(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := m.dir.removeDamaged(); err != nil {
+	if err := m.dir.RemoveDamaged(); err != nil {
 		return fmt.Errorf("remove damaged data after a repair: %w", err)
 	}
 	m.introduce()
@@ -147,17 +148,17 @@ func (m *Member) open(ctx context.Context) error {
 // them. After an error the caller must call closeState.
 func (m *Member) openState() error {
 	cfg := &m.cfg
-	if err := m.dir.checkNotMarked(m.dir.store(), store.ErrDamaged); err != nil {
+	if err := m.dir.CheckNotMarked(m.dir.Store(), store.ErrDamaged); err != nil {
 		return err
 	}
 	var err error
 	m.store, err = store.Open(store.Config{
-		FS: cfg.FS, Dir: m.dir.store(), CacheBytes: cfg.CacheBytes, Logger: cfg.Logger, Registerer: cfg.Registerer,
+		FS: cfg.FS, Dir: m.dir.Store(), CacheBytes: cfg.CacheBytes, Logger: cfg.Logger, Registerer: cfg.Registerer,
 	})
 	if err != nil {
 		return err
 	}
-	log, recovered, err := wal.Open(wal.Config{FS: cfg.FS, Dir: m.dir.wal(), Logger: cfg.Logger, Registerer: cfg.Registerer})
+	log, recovered, err := wal.Open(wal.Config{FS: cfg.FS, Dir: m.dir.WAL(), Logger: cfg.Logger, Registerer: cfg.Registerer})
 	if err != nil {
 		return err
 	}
@@ -165,9 +166,9 @@ func (m *Member) openState() error {
 	// A founding member has a log and a store from the moment its directory is renamed into place.
 	// Without them it would not know how it has voted.
 	if first := len(m.id.Members) == 0; first && recovered.Start == 0 && len(recovered.Entries) == 0 && m.store.Applied() == 0 {
-		return fmt.Errorf("%w: %s has an identity, but no log and no store", raftnode.ErrLost, m.dir.path)
+		return fmt.Errorf("%w: %s has an identity, but no log and no store", raftnode.ErrLost, m.dir.Path)
 	}
-	m.snapshots, err = snapshot.OpenDir(snapshot.Config{FS: cfg.FS, Dir: m.dir.snapshots(), Keep: cfg.SnapshotKeep, Logger: cfg.Logger})
+	m.snapshots, err = snapshot.OpenDir(snapshot.Config{FS: cfg.FS, Dir: m.dir.Snapshots(), Keep: cfg.SnapshotKeep, Logger: cfg.Logger})
 	if err != nil {
 		return err
 	}
@@ -209,7 +210,7 @@ func (m *Member) openState() error {
 	m.node, m.asyncRaft, m.drive, m.history = node, node, node.Run, node
 	// This check comes last because the repair needs the store's list of members to find peers with
 	// intact data.
-	return m.dir.checkNotMarked(m.dir.path, errMarkedCorrupt)
+	return m.dir.CheckNotMarked(m.dir.Path, errMarkedCorrupt)
 }
 
 // closeState closes what openState opened.
@@ -270,7 +271,7 @@ func (m *Member) Run(ctx context.Context) error {
 	group.Go(func() error { return m.checkSnapshots(ctx) })
 	group.Go(func() error { return m.reportLeaderless(ctx) })
 	err := group.Wait()
-	return errors.Join(err, m.dir.markCorrupt(err))
+	return errors.Join(err, m.markCorrupt(err))
 }
 
 // watchDisk stops the member if its store fails in the background.
@@ -295,161 +296,9 @@ func (m *Member) MaxRequestBytes() int { return m.cfg.MaxRequestBytes }
 // ElectionTimeout is how long a member waits without a leader before it campaigns.
 func (m *Member) ElectionTimeout() time.Duration { return m.cfg.electionTimeout() }
 
-// Revision returns the newest revision that this member has applied.
-func (m *Member) Revision() kv.Revision { return m.store.Revision() }
-
-// CompactRevision returns the oldest revision that can be read.
-func (m *Member) CompactRevision() kv.Revision { return m.store.CompactRevision() }
-
-// Sync is a linearizable read barrier. It returns when this member has applied every write that was
-// acknowledged, by any member, before the call.
-func (m *Member) Sync(ctx context.Context) error {
-	ctx, cancel := m.withTimeout(ctx)
-	defer cancel()
-	began := time.Now()
-	err := m.node.ReadIndex(ctx)
-	m.metrics.synced(time.Since(began), err)
-	return err
-}
-
 // withTimeout applies the member's request timeout. An earlier deadline of ctx still holds.
 func (m *Member) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	return m.cfg.Clock.WithTimeout(ctx, m.cfg.requestTimeout())
-}
-
-// Range returns the keys of a span. Unless the request is serializable it sees every write
-// acknowledged before the call.
-func (m *Member) Range(ctx context.Context, r *kv.RangeRequest) (resp *kv.RangeResponse, err error) {
-	err = m.readRange(ctx, r, func() (err error) {
-		resp, err = m.store.Range(r)
-		return err
-	})
-	if err != nil {
-		return nil, err
-	}
-	return resp, nil
-}
-
-// Scan is a streaming Range, for responses that are too large to hold in memory. The caller must
-// close the result.
-func (m *Member) Scan(ctx context.Context, r *kv.RangeRequest) (scan *store.Scan, err error) {
-	err = m.readRange(ctx, r, func() (err error) {
-		scan, err = m.store.Scan(r)
-		return err
-	})
-	if err != nil && scan != nil { // the permissions changed during the read
-		scan.Close()
-		return nil, err
-	}
-	return scan, err
-}
-
-// readRange waits for the read barrier, unless the request is serializable, and then calls read if
-// the client is authorized.
-func (m *Member) readRange(ctx context.Context, r *kv.RangeRequest, read func() error) error {
-	if !r.Serializable {
-		if err := m.Sync(ctx); err != nil {
-			return err
-		}
-	}
-	return m.read(ctx, &auth.Operation{Call: auth.Range, Span: r.Span}, read)
-}
-
-// Txn executes a transaction. If it returns no error, the transaction is on disk on a quorum. After
-// kv.ErrTimeout it may or may not take effect.
-func (m *Member) Txn(ctx context.Context, r *kv.TxnRequest) (*kv.TxnResponse, error) {
-	if bytes := cost(r); bytes > 0 {
-		if err := m.reserveSpace(ctx, bytes); err != nil {
-			return nil, err
-		}
-	}
-	result, err := m.propose(ctx, command.Command{Txn: r})
-	if err != nil {
-		return nil, err
-	}
-	return result.Txn, nil
-}
-
-// Compact discards the history before a revision.
-func (m *Member) Compact(ctx context.Context, revision kv.Revision) error {
-	_, err := m.propose(ctx, command.Command{Compact: &revision})
-	return err
-}
-
-// Reclaim waits for physical compaction: it returns when the history compacted so far no longer
-// takes space on this member, or when ctx is done. As in etcd, the request timeout does not apply,
-// because a client would retry after a timeout and be told that the revision is already compacted.
-func (m *Member) Reclaim(ctx context.Context) error { return m.store.Reclaim(ctx) }
-
-// propose replicates and applies a command on behalf of the client in ctx, if there is one. A
-// command that is rejected at apply time returns an error.
-func (m *Member) propose(ctx context.Context, c command.Command) (*store.Result, error) {
-	caller, _, err := m.caller(ctx)
-	if err != nil {
-		return nil, err
-	}
-	var client []byte
-	if caller != auth.Internal {
-		client = (&auth.Proposal{Caller: caller}).Append(nil)
-	}
-	return m.submit(ctx, c.Append(client))
-}
-
-func (m *Member) submit(ctx context.Context, encoded []byte) (*store.Result, error) {
-	if len(encoded) > m.cfg.MaxRequestBytes {
-		return nil, ErrRequestTooLarge
-	}
-	ctx, cancel := m.withTimeout(ctx)
-	defer cancel()
-	value, err := m.node.Propose(ctx, encoded)
-	if err != nil {
-		return nil, err
-	}
-	result, ok := value.(*store.Result)
-	if !ok {
-		return nil, fmt.Errorf("apply returned %T", value)
-	}
-	return result, result.Err
-}
-
-// Watch watches a span for changes. It implements apiserver/storage.KV.
-func (m *Member) Watch(_ context.Context, r kv.WatchRequest) (Watch, error) {
-	w, err := m.store.Watch(r, nil)
-	if err != nil {
-		return nil, err
-	}
-	return watch{w}, nil
-}
-
-// Subscribe is like Watch, for callers that serve many watchers from one goroutine. ready is called
-// when the watcher has new events after Poll found none. It must not block.
-func (m *Member) Subscribe(r kv.WatchRequest, ready func()) (*store.Watcher, error) {
-	return m.store.Watch(r, ready)
-}
-
-// Watch is a cursor over the changes to a span. Next blocks until there are changes. On an idle
-// span it returns a progress notification every few seconds: a response without events, whose
-// Revision says how far the watch has advanced. A Watch is not safe for concurrent use.
-type Watch = interface {
-	Next(context.Context) (kv.WatchResponse, error)
-	Close()
-}
-
-// idleProgress is how often an idle watch reports its revision.
-const idleProgress = 2 * time.Second
-
-var errIdle = errors.New("nothing happened")
-
-type watch struct{ *store.Watcher }
-
-func (w watch) Next(ctx context.Context) (kv.WatchResponse, error) {
-	waiting, cancel := context.WithTimeoutCause(ctx, idleProgress, errIdle)
-	defer cancel()
-	resp, err := w.Watcher.Next(waiting)
-	if errors.Is(err, errIdle) {
-		resp, _, err = w.Poll()
-	}
-	return resp, err
 }
 
 // MoveLeader transfers leadership from this member, which must be the leader, to another.
@@ -486,7 +335,7 @@ type Status struct {
 
 // Status returns the member's current status.
 func (m *Member) Status() Status {
-	s := Status{Status: m.node.Status(), Learner: m.Learner(), Revision: m.Revision(), Quota: m.space.limit()}
+	s := Status{Status: m.node.Status(), Learner: m.Learner(), Revision: m.Revision(), Quota: m.space.Limit()}
 	s.Size, s.SizeInUse = m.store.Size()
 	return s
 }
@@ -502,21 +351,4 @@ func (m *Member) Learner() bool {
 		}
 	}
 	return false
-}
-
-// KVHash is a hash over the history that two members must agree on.
-type KVHash struct {
-	Hash                      uint32
-	Revision, CompactRevision kv.Revision
-}
-
-// HashKV hashes the history up to a revision, 0 for the newest.
-func (m *Member) HashKV(ctx context.Context, revision kv.Revision) (KVHash, error) {
-	if revision == 0 {
-		if err := m.Sync(ctx); err != nil {
-			return KVHash{}, err
-		}
-	}
-	hash, at, compacted, err := m.store.HashKV(revision)
-	return KVHash{Hash: hash, Revision: at, CompactRevision: compacted}, err
 }

@@ -186,6 +186,20 @@ func TestMembershipChanges(t *testing.T) {
 	put(t, second, "b", "2", 0)
 }
 
+// A change that was validated in an earlier term is dropped, because another leader may have changed
+// the members since.
+func TestChangeFromAnEarlierTerm(t *testing.T) {
+	m := etcdtest.Start(t, 1, nil)[0]
+	put(t, m, "a", "1", 0)
+	term, learner := m.Status().Term, membership.Member{ID: 7, PeerURLs: []string{"http://" + porttest.Listen(t).Addr().String()}}
+	if err := m.AddLearnerInTerm(within(t), term-1, learner); err == nil || len(m.Members().Members) != 1 {
+		t.Fatalf("in the earlier term: %v, members: %v", err, m.Members().Members)
+	}
+	if err := m.AddLearnerInTerm(within(t), term, learner); err != nil {
+		t.Errorf("in the current term: %v", err)
+	}
+}
+
 // A lease ends with its keys when nobody renews it, and its time goes on under another leader.
 func TestLeases(t *testing.T) {
 	members := etcdtest.Start(t, 3, nil)

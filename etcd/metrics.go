@@ -60,7 +60,7 @@ func newMetrics(m *Member, registerer prometheus.Registerer) (*metrics, error) {
 	out.renewed = counter("etcd_debugging_lease_renewed_total", "Number of lease renewals handled while this member was the leader.")
 	out.expired = counter("etcd_debugging_server_lease_expired_total", "Number of leases that expired while this member was the leader.")
 
-	gauge("etcd_server_quota_backend_bytes", "Storage quota of the database in bytes.", nil, func() float64 { return float64(m.space.limit()) })
+	gauge("etcd_server_quota_backend_bytes", "Storage quota of the database in bytes.", nil, func() float64 { return float64(m.space.Limit()) })
 	gauge("etcd_server_is_learner", "Whether this member is a learner: 1 if it is, 0 otherwise.", nil, func() float64 {
 		if m.Learner() {
 			return 1

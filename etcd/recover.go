@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/xebec-io/xebec/api/kv"
+	"github.com/xebec-io/xebec/etcd/internal/datadir"
 	"github.com/xebec-io/xebec/etcd/membership"
 	"github.com/xebec-io/xebec/internal/hexid"
 	"github.com/xebec-io/xebec/raftnode"
@@ -30,8 +31,8 @@ import (
 // cluster are rejected and two histories cannot mix.
 type Recovery struct {
 	cfg RecoveryConfig
-	dir dataDir
-	id  identity
+	dir datadir.Dir
+	id  datadir.Identity
 
 	lock  io.Closer
 	log   *wal.Log
@@ -68,12 +69,8 @@ type Recovered struct {
 	Old             string // directory with the member's former state
 }
 
-// Suffixes of the directories that a recovery creates next to "member".
-const (
-	oldSuffix       = ".old-"      // + the old cluster's ID: the previous state
-	recoveredSuffix = ".recovered" // the complete new state, before its final rename
-	replicaSuffix   = ".replica"   // a temporary store
-)
+// oldSuffix and the old cluster's ID name the directory that keeps the state before a recovery.
+const oldSuffix = ".old-"
 
 // OpenRecovery locks and reads the data directory of a stopped member.
 func OpenRecovery(cfg RecoveryConfig) (*Recovery, error) {
@@ -83,7 +80,7 @@ func OpenRecovery(cfg RecoveryConfig) (*Recovery, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	r := &Recovery{cfg: cfg, dir: findDataDir(cfg.FS, cfg.DataDir)}
+	r := &Recovery{cfg: cfg, dir: datadir.Find(cfg.FS, cfg.DataDir)}
 	if err := r.open(); err != nil {
 		return nil, fmt.Errorf("recover %s: %w", cfg.DataDir, errors.Join(err, r.Close()))
 	}
@@ -91,29 +88,29 @@ func OpenRecovery(cfg RecoveryConfig) (*Recovery, error) {
 }
 
 func (r *Recovery) open() error {
-	if _, err := r.cfg.FS.Stat(r.cfg.DataDir); err != nil { // lockDataDir would create it
+	if _, err := r.cfg.FS.Stat(r.cfg.DataDir); err != nil { // datadir.Lock would create it
 		return err
 	}
 	var err error
-	if r.lock, err = lockDataDir(r.cfg.FS, r.cfg.DataDir); err != nil {
+	if r.lock, err = datadir.Lock(r.cfg.FS, r.cfg.DataDir); err != nil {
 		return fmt.Errorf("stop the member first: %w", err)
 	}
-	if err := r.dir.finishRecovery(); err != nil {
+	if err := r.dir.FinishReplace(); err != nil {
 		return err
 	}
-	if r.id, err = r.dir.readIdentity(); errors.Is(err, fs.ErrNotExist) {
+	if r.id, err = r.dir.ReadIdentity(); errors.Is(err, fs.ErrNotExist) {
 		return errors.New("this is not the data directory of a member")
 	} else if err != nil {
 		return err
 	}
-	if r.store, err = store.Open(store.Config{FS: r.cfg.FS, Dir: r.dir.store(), Logger: r.cfg.Logger}); err != nil {
+	if r.store, err = store.Open(store.Config{FS: r.cfg.FS, Dir: r.dir.Store(), Logger: r.cfg.Logger}); err != nil {
 		return err
 	}
 	var recovered *wal.Recovered
-	if r.log, recovered, err = wal.Open(wal.Config{FS: r.cfg.FS, Dir: r.dir.wal(), Logger: r.cfg.Logger}); err != nil {
+	if r.log, recovered, err = wal.Open(wal.Config{FS: r.cfg.FS, Dir: r.dir.WAL(), Logger: r.cfg.Logger}); err != nil {
 		return err
 	}
-	files, err := snapshot.OpenDir(snapshot.Config{FS: r.cfg.FS, Dir: r.dir.snapshots(), Logger: r.cfg.Logger})
+	files, err := snapshot.OpenDir(snapshot.Config{FS: r.cfg.FS, Dir: r.dir.Snapshots(), Logger: r.cfg.Logger})
 	if err != nil {
 		return err
 	}
@@ -153,7 +150,7 @@ func (r *Recovery) replay(old *raftnode.Storage, rest []*raftpb.Entry) error {
 		return err
 	}
 	defer view.Close()
-	if r.state, err = openReplica(r.cfg.FS, r.dir.path+replicaSuffix, meta, pipe(view)); err != nil {
+	if r.state, err = openReplica(r.cfg.FS, r.dir.Replica(), meta, pipe(view)); err != nil {
 		return err
 	}
 	_, err = r.state.follow(rest)
@@ -198,24 +195,20 @@ func (r *Recovery) run() (Recovered, error) {
 		PeerURLs:   r.cfg.PeerURLs,
 		Attributes: r.Member.Attributes,
 	}
-	members := []membership.Member{own}
-	next := seed{
-		identity: identity{Member: own.ID, Cluster: membership.ClusterID(members)},
-		members:  members,
-		fill:     func(s *store.Store) error { return r.state.found(s, r.cfg.Skip) },
-	}
+	next := seed{members: []membership.Member{own}, fill: func(s *store.Store) error { return r.state.found(s, r.cfg.Skip) }}
+	id := next.identity(own.ID)
 	result := Recovered{
-		Cluster: next.identity.Cluster, Member: own.ID, Revision: r.Revision + r.cfg.Skip,
-		Old: r.dir.path + oldSuffix + hexid.ID(r.id.Cluster).String(),
+		Cluster: id.Cluster, Member: own.ID, Revision: r.Revision + r.cfg.Skip,
+		Old: r.dir.Path + oldSuffix + hexid.ID(r.id.Cluster).String(),
 	}
-	err := r.dir.prepare(next, recoveredSuffix)
+	err := r.dir.Stage(id, next.write)
 	if err := errors.Join(err, r.closeFiles()); err != nil {
 		return Recovered{}, err
 	}
-	if err := r.cfg.FS.Rename(r.dir.path, result.Old); err != nil {
+	if err := r.cfg.FS.Rename(r.dir.Path, result.Old); err != nil {
 		return Recovered{}, fmt.Errorf("rename the old state: %w", err)
 	}
-	return result, r.dir.finishRecovery()
+	return result, r.dir.FinishReplace()
 }
 
 func (r *Recovery) closeFiles() error {
@@ -243,19 +236,4 @@ func (r *Recovery) Close() error {
 		r.lock = nil
 	}
 	return err
-}
-
-// finishRecovery performs the last step of a recovery, the rename, including after a crash just
-// before it. If the old state has not been moved aside yet, the new state is discarded.
-func (d dataDir) finishRecovery() error {
-	recovered := d.path + recoveredSuffix
-	if _, err := d.fs.Stat(recovered); errors.Is(err, fs.ErrNotExist) {
-		return nil
-	} else if err != nil {
-		return err
-	}
-	if _, err := d.fs.Stat(d.path); err == nil {
-		return d.fs.RemoveAll(recovered)
-	}
-	return d.rename(recovered, d.path)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/etcd/auth"
+	"github.com/xebec-io/xebec/etcd/internal/expiry"
 	"github.com/xebec-io/xebec/internal/wait"
 	"github.com/xebec-io/xebec/store/command"
 )
@@ -90,12 +91,12 @@ func (m *Member) answerRenew(ctx context.Context, question []byte) ([]byte, erro
 	if len(question) == 0 || len(question)%8 != 0 {
 		return nil, errMalformedCall
 	}
-	renewed := make([]renewal, len(question)/8)
+	renewed := make([]expiry.Renewal, len(question)/8)
 	id := func(i int) kv.LeaseID { return kv.LeaseID(binary.BigEndian.Uint64(question[8*i:])) }
 	missing := false
 	for i := range renewed {
 		var err error
-		renewed[i], err = m.leases.renew(id(i))
+		renewed[i], err = m.leases.Renew(id(i))
 		missing = missing || errors.Is(err, kv.ErrLeaseNotFound)
 	}
 	if missing { // a grant acknowledged by another member may not be applied here yet
@@ -103,14 +104,14 @@ func (m *Member) answerRenew(ctx context.Context, question []byte) ([]byte, erro
 			return nil, err
 		}
 		for i := range renewed {
-			if renewed[i].ttl == 0 {
-				renewed[i], _ = m.leases.renew(id(i)) // loss of leadership shows in the term, checked below
+			if renewed[i].TTL == 0 {
+				renewed[i], _ = m.leases.Renew(id(i)) // loss of leadership shows in the term, checked below
 			}
 		}
 	}
-	term := renewed[0].term
+	term := renewed[0].Term
 	for _, r := range renewed {
-		if r.term != term {
+		if r.Term != term {
 			return nil, ErrNotLeader // leadership was interrupted, even if it has been regained
 		}
 	}
@@ -120,13 +121,13 @@ func (m *Member) answerRenew(ctx context.Context, question []byte) ([]byte, erro
 	answer := make([]byte, 0, len(question))
 	var clear []command.LeaseCheckpoint
 	for i, r := range renewed {
-		if r.recorded {
+		if r.Recorded {
 			clear = append(clear, command.LeaseCheckpoint{ID: id(i)})
 		}
-		if r.ttl > 0 {
+		if r.TTL > 0 {
 			m.metrics.renewed.Inc()
 		}
-		answer = binary.BigEndian.AppendUint64(answer, uint64(r.ttl))
+		answer = binary.BigEndian.AppendUint64(answer, uint64(r.TTL))
 	}
 	if len(clear) > 0 {
 		if err := m.node.ProposeInTerm(ctx, term, [][]byte{(&command.Command{LeaseCheckpoint: clear}).Append(nil)}); err != nil {

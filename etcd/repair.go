@@ -1,20 +1,14 @@
 package etcd
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"io/fs"
 	"slices"
-	"strings"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
+	"github.com/xebec-io/xebec/etcd/internal/datadir"
 	"github.com/xebec-io/xebec/etcd/membership"
-	"github.com/xebec-io/xebec/internal/disk"
 	"github.com/xebec-io/xebec/internal/hexid"
 	"github.com/xebec-io/xebec/internal/wait"
 	"github.com/xebec-io/xebec/raftnode"
@@ -47,20 +41,20 @@ func (m *Member) repair(ctx context.Context, cause error, known knownPeers) erro
 	switch {
 	case errors.As(cause, &damaged) && damaged.File != "":
 		m.cfg.Logger.Error("store: a snapshot is damaged; falling back to the previous one", "file", damaged.File, "err", cause)
-		return m.dir.quarantine(damaged.File)
+		return m.dir.Quarantine(damaged.File)
 	case errors.Is(cause, store.ErrDamaged):
 		m.cfg.Logger.Error("store: the store is damaged; rebuilding it from the newest snapshot and the log", "err", cause)
-		return m.dir.quarantine(m.dir.store())
-	case errors.As(cause, &log), errors.Is(cause, raftnode.ErrLost), errors.Is(cause, errMarkedCorrupt), errors.Is(cause, errNoIdentity):
+		return m.dir.Quarantine(m.dir.Store())
+	case errors.As(cause, &log), errors.Is(cause, raftnode.ErrLost), errors.Is(cause, errMarkedCorrupt), errors.Is(cause, datadir.ErrNoIdentity):
 		m.cfg.Logger.Error("store: the data is damaged; rejoining the cluster under a new member ID", "err", cause)
 		heir, err := m.joinAsReplacement(ctx, known)
 		if err != nil {
 			return fmt.Errorf("%w; %w", cause, err)
 		}
-		if err := m.dir.replace(seed{identity: heir}); err != nil {
+		if err := m.dir.Replace(heir); err != nil {
 			return err
 		}
-		m.cfg.Logger.Info("store: rejoined under a new member ID", "member", hexid.ID(heir.Member), "replaces", hexid.ID(m.id.Member), "damaged", m.dir.path+damagedSuffix)
+		m.cfg.Logger.Info("store: rejoined under a new member ID", "member", hexid.ID(heir.Member), "replaces", hexid.ID(m.id.Member), "damaged", m.dir.Path+datadir.DamagedSuffix)
 		m.id = heir
 		return nil
 	default:
@@ -74,10 +68,10 @@ var errNoPeers = errors.New(`no other member is known: if there is one, start th
 
 // joinAsReplacement asks the peers to admit a replacement for this member, and retries until one
 // does or ctx is done.
-func (m *Member) joinAsReplacement(ctx context.Context, known knownPeers) (identity, error) {
+func (m *Member) joinAsReplacement(ctx context.Context, known knownPeers) (datadir.Identity, error) {
 	cfg := m.cfg
 	if cfg.JoinURLs = cfg.dialURLs(cfg.othersOf(ctx, known.urls)); len(cfg.JoinURLs) == 0 {
-		return identity{}, errNoPeers
+		return datadir.Identity{}, errNoPeers
 	}
 	heir, err := findCluster(ctx, &cfg)
 	if err == nil && m.id.Cluster != 0 && heir.Cluster != m.id.Cluster {
@@ -124,8 +118,8 @@ func (m *Member) knownPeers() knownPeers {
 // knownPeersOnDisk is like knownPeers, for a member that has lost its identity and so cannot be
 // opened. Its store may still list the peers.
 func (m *Member) knownPeersOnDisk() knownPeers {
-	if exists(m.cfg.FS, m.dir.store()) {
-		state, err := store.Open(store.Config{FS: m.cfg.FS, Dir: m.dir.store(), Logger: m.cfg.Logger})
+	if datadir.Exists(m.cfg.FS, m.dir.Store()) {
+		state, err := store.Open(store.Config{FS: m.cfg.FS, Dir: m.dir.Store(), Logger: m.cfg.Logger})
 		if err == nil {
 			m.store = state
 			defer func() {
@@ -191,7 +185,7 @@ func (m *Member) confirmNew(ctx context.Context) error {
 					// not rejoin on its own.
 					return fmt.Errorf("%w; to let it join anew, empty its data directory and start it with --join %s", raftnode.ErrRemoved, url)
 				}
-				if view.hasRunBefore() {
+				if view.HasRunBefore() {
 					return fmt.Errorf("%w: the data directory is new, but member %x is not", raftnode.ErrLost, m.id.Member)
 				}
 				responded[other.ID] = true
@@ -204,7 +198,7 @@ func (m *Member) confirmNew(ctx context.Context) error {
 }
 
 // viewOf returns this member's identity with the member list of the peer at url.
-func (m *Member) viewOf(ctx context.Context, url string) (identity, error) {
+func (m *Member) viewOf(ctx context.Context, url string) (datadir.Identity, error) {
 	ctx, cancel := context.WithTimeout(ctx, m.cfg.electionTimeout())
 	defer cancel()
 	view, err := requestMembers(ctx, &m.cfg, url, nil)
@@ -237,82 +231,12 @@ var errMarkedCorrupt = errors.New("the data was marked as corrupt")
 
 // markCorrupt marks the store or the whole directory as corrupt, if the error that stopped the
 // member calls for it. The next start then repairs it.
-func (d dataDir) markCorrupt(reason error) error {
-	var path string
+func (m *Member) markCorrupt(reason error) error {
 	switch {
 	case errors.Is(reason, raftnode.ErrLost), errors.Is(reason, ErrDiverged):
-		path = d.path
+		return m.dir.MarkCorrupt(m.dir.Path, reason)
 	case errors.Is(reason, store.ErrDamaged):
-		path = d.store()
-	default:
-		return nil
+		return m.dir.MarkCorrupt(m.dir.Store(), reason)
 	}
-	file, err := d.fs.Create(d.fs.PathJoin(path, corruptMarker), vfs.WriteCategoryUnspecified)
-	if err != nil {
-		return fmt.Errorf("mark %s as corrupt: %w", path, err)
-	}
-	_, err = io.WriteString(file, reason.Error()+"\n")
-	return errors.Join(err, file.Sync(), file.Close(), disk.SyncDir(d.fs, path))
-}
-
-// checkNotMarked returns an error with the recorded reason if markCorrupt has marked this path.
-func (d dataDir) checkNotMarked(path string, damage error) error {
-	file, err := d.fs.Open(d.fs.PathJoin(path, corruptMarker))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	reason, err := io.ReadAll(file)
-	if err := errors.Join(err, file.Close()); err != nil {
-		return err
-	}
-	return fmt.Errorf("%w: %s", damage, bytes.TrimSpace(reason))
-}
-
-// quarantine renames a damaged file or directory instead of deleting it, because it may hold the
-// last copy of some data. See removeDamaged.
-func (d dataDir) quarantine(path string) error {
-	if err := d.fs.RemoveAll(path + damagedSuffix); err != nil {
-		return fmt.Errorf("quarantine %s: %w", path, err)
-	}
-	if err := d.fs.Rename(path, path+damagedSuffix); err != nil {
-		return fmt.Errorf("quarantine %s: %w", path, err)
-	}
-	return disk.SyncDir(d.fs, d.fs.PathDir(path))
-}
-
-// removeDamaged deletes the damaged store and all damaged snapshots but the newest, which stays for
-// diagnosis. It is called after the member has opened successfully without them.
-func (d dataDir) removeDamaged() error {
-	names, err := d.fs.List(d.snapshots())
-	if err != nil {
-		return err
-	}
-	names = slices.DeleteFunc(names, func(name string) bool { return !strings.HasSuffix(name, ".snap"+damagedSuffix) })
-	slices.Sort(names) // in log order
-	for _, name := range names[:max(len(names)-1, 0)] {
-		if err := d.fs.Remove(d.fs.PathJoin(d.snapshots(), name)); err != nil {
-			return err
-		}
-	}
-	return d.fs.RemoveAll(d.store() + damagedSuffix)
-}
-
-// damagedSuffix marks what quarantine has renamed.
-const damagedSuffix = ".damaged"
-
-// replace swaps in the directory of a replacement member, and keeps the old one under another name.
-// A crash leaves the old directory, the new one, or a final rename that openDataDir completes.
-func (d dataDir) replace(s seed) error {
-	if err := d.prepare(s, recoveredSuffix); err != nil {
-		return err
-	}
-	if _, err := d.fs.Stat(d.path); err == nil {
-		if err := d.quarantine(d.path); err != nil {
-			return err
-		}
-	}
-	return d.finishRecovery()
+	return nil
 }

@@ -5,12 +5,14 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/etcd/auth"
+	"github.com/xebec-io/xebec/etcd/internal/expiry"
 	"github.com/xebec-io/xebec/etcd/membership"
 	"github.com/xebec-io/xebec/raftnode"
 	"github.com/xebec-io/xebec/store"
@@ -36,7 +38,7 @@ func newMachine(s *store.Store) (*machine, error) {
 		return nil, err
 	}
 	return &machine{
-		Store: s, access: access, alarms: newAlarms(s), leases: newLeases(s, systemClock{}), marks: newMarks(), membersChanged: func(membership.List) {},
+		Store: s, access: access, alarms: newAlarms(s), leases: expiry.New(s, time.Now), marks: newMarks(), membersChanged: func(membership.List) {},
 	}, nil
 }
 

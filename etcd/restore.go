@@ -2,19 +2,13 @@ package etcd
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 	"iter"
-	"os"
-	"path/filepath"
-	"syscall"
-
-	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/etcd/auth"
 	"github.com/xebec-io/xebec/etcd/dbfile"
+	"github.com/xebec-io/xebec/etcd/internal/datadir"
 	"github.com/xebec-io/xebec/etcd/membership"
 	"github.com/xebec-io/xebec/store"
 	"github.com/xebec-io/xebec/store/lease"
@@ -52,83 +46,22 @@ func (r Restore) Run() (revision kv.Revision, err error) {
 	if err != nil {
 		return 0, fmt.Errorf("restore: %w", err)
 	}
-	err = withVacantDataDir(r.DataDir, func(dir dataDir) error {
-		return dir.create(seed{
-			identity: identity{Member: own, Cluster: membership.ClusterID(members)},
-			members:  members,
-			fill: func(s *store.Store) (err error) {
-				if r.History != nil {
-					err = r.replay(s, dir.path+replicaSuffix)
-				} else {
-					err = r.fill(s)
-				}
-				revision = s.Revision()
-				return err
-			},
-		})
+	err = datadir.WithVacant(r.DataDir, func(dir datadir.Dir) error {
+		initial := seed{members: members, fill: func(s *store.Store) (err error) {
+			if r.History != nil {
+				err = r.replay(s, dir.Replica())
+			} else {
+				err = r.fill(s)
+			}
+			revision = s.Revision()
+			return err
+		}}
+		return dir.Create(initial.identity(own), initial.write)
 	})
 	if err != nil {
 		return 0, fmt.Errorf("restore: %w", err)
 	}
 	return revision, nil
-}
-
-// withVacantDataDir locks a data directory that has no member yet and calls create.
-func withVacantDataDir(path string, create func(dataDir) error) (err error) {
-	lockFile := filepath.Join(path, "lock")
-	hadDir, hadLock := exists(vfs.Default, path), exists(vfs.Default, lockFile)
-	lock, err := lockDataDir(vfs.Default, path)
-	if err != nil {
-		return err
-	}
-	defer func() {
-		if err != nil && !hadLock {
-			err = errors.Join(err, os.Remove(lockFile))
-		}
-		if err != nil && !hadDir {
-			err = errors.Join(err, os.Remove(path))
-		}
-		err = errors.Join(err, lock.Close())
-	}()
-	dir, err := prepareDataDir(vfs.Default, path)
-	if err != nil {
-		return err
-	}
-	if dir.hasData() || exists(dir.fs, dir.path+recoveredSuffix) {
-		return fmt.Errorf("the data directory %s already has a member's data: move it away or choose another directory", path)
-	}
-	if err := create(dir); err != nil {
-		return errors.Join(err, os.RemoveAll(dir.path+unfinished))
-	}
-	return errors.Join(chownToParent(lockFile), chownToParent(dir.path))
-}
-
-// chownToParent gives a file or a tree to the owner of the directory that contains it, if the
-// process runs as root. A restore is often run with sudo, into a directory that belongs to the
-// service's user, who must be able to use the result.
-func chownToParent(path string) error {
-	if os.Geteuid() != 0 {
-		return nil
-	}
-	parent, err := os.OpenRoot(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
-	defer parent.Close()
-	info, err := parent.Stat(".")
-	if err != nil {
-		return err
-	}
-	owner := info.Sys().(*syscall.Stat_t)
-	if owner.Uid == 0 {
-		return nil
-	}
-	return fs.WalkDir(parent.FS(), filepath.Base(path), func(name string, _ fs.DirEntry, err error) error {
-		if err != nil {
-			return err
-		}
-		return parent.Lchown(name, int(owner.Uid), int(owner.Gid))
-	})
 }
 
 // fill imports the snapshot, which is an etcd database file, into a store.

@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/xebec-io/xebec/api/kv"
+	"github.com/xebec-io/xebec/etcd/internal/datadir"
 	"github.com/xebec-io/xebec/etcd/membership"
 	"github.com/xebec-io/xebec/raftnode"
 	"github.com/xebec-io/xebec/store"
@@ -38,12 +39,12 @@ func Simulate(cfg Config, s Surroundings) (*Simulation, error) {
 		return nil, err
 	}
 	m := newMember(cfg)
-	m.id, m.store, m.peers = identity{Member: s.ID, Cluster: s.Cluster, Members: s.Members}, s.Store, s.Peers
+	m.id, m.store, m.peers = datadir.Identity{Member: s.ID, Cluster: s.Cluster, Members: s.Members}, s.Store, s.Peers
 	machine, err := m.assemble()
 	if err != nil {
 		return nil, err
 	}
-	m.leases.clock.CheckpointInterval = s.CheckpointInterval
+	m.leases.SetCheckpointInterval(s.CheckpointInterval)
 	return &Simulation{Member: m, StateMachine: machine}, nil
 }
 

@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/xebec-io/xebec/etcd/internal/expiry"
 	"github.com/xebec-io/xebec/etcd/membership"
 	"github.com/xebec-io/xebec/raftnode"
 	"github.com/xebec-io/xebec/store"
@@ -73,7 +74,7 @@ type machine struct {
 	*store.Store
 	access  *access
 	alarms  *alarms
-	leases  *leases
+	leases  *expiry.Tracker
 	marks   *marks
 	metrics *metrics // nil for a replica
 	// membersChanged is called after every change to the members or their addresses.
@@ -94,7 +95,7 @@ func (m *machine) Apply(index uint64, proposals [][]byte) ([]any, error) {
 	}
 	m.marks.add(m.Store.Hash())
 	m.alarms.applied(m.Store, w.commands)
-	m.leases.applied(w.commands, results)
+	m.leases.Applied(w.commands, results)
 	return w.answers, nil
 }
 
@@ -175,7 +176,7 @@ func (m *machine) Restore(_ raftnode.SnapshotMeta, r io.Reader) error {
 	}
 	m.marks.reset()
 	m.alarms.load(m.Store)
-	m.leases.restored()
+	m.leases.Demote() // only a follower restores a snapshot
 	m.membersChanged(readMembers(m.Store))
 	return nil
 }

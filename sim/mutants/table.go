@@ -457,7 +457,7 @@ var mutants = []mutant{
 		file: "etcd/members.go",
 		old:  "Member: c.Member.ID, Term: c.term}",
 		new:  "Member: c.Member.ID}",
-		by:   changes(30),
+		by:   test("etcd", "TestChangeFromAnEarlierTerm"),
 	},
 	{
 		name: "the autopilot removes who was silent once since this member leads",
@@ -482,9 +482,9 @@ var mutants = []mutant{
 	},
 	{
 		name: "leases go by the clock on the wall",
-		file: "etcd/lease.go",
-		old:  "return l.term, l.clock.Due(l.time.Now(), leaseBatch)",
-		new:  "return l.term, l.clock.Due(l.time.Date(), leaseBatch)",
+		file: "etcd/member.go",
+		old:  "expiry.New(m.store, cfg.Clock.Now)",
+		new:  "expiry.New(m.store, cfg.Clock.Date)",
 		by:   seeds(10),
 	},
 	{
