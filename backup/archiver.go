@@ -22,8 +22,8 @@ import (
 type Source interface {
 	// Leading reports whether this member is the leader.
 	Leading() bool
-	// ArchiveName returns the name of the cluster's archive. It is the same on every member for the
-	// cluster's whole life. A cluster that is created from another's data has a new name.
+	// ArchiveName returns the name of the cluster's archive. It is the same on every member.
+	// A cluster that is created from another's data has a new name.
 	ArchiveName(ctx context.Context) (string, error)
 	// EntriesAfter returns consecutive applied entries that follow index, if there are any. The
 	// revision is that of the store after the last of them, or 0 if more entries follow. The error

@@ -26,6 +26,9 @@ func (s *session) startAudit() {
 	want := max(s.written.Index, s.base.Index)
 	s.runJob(func(ctx context.Context) func() {
 		a, err := openArchive(ctx, s.target, s.archive)
+		if err == nil {
+			err = s.leaveIfForked(ctx, a)
+		}
 		if err != nil {
 			return func() { s.auditFailed(err) }
 		}

@@ -18,6 +18,7 @@
 //     cannot produce the requested moment, and never substitutes an earlier one.
 //  4. An Archiver deletes objects only from its own cluster's archive.
 //  5. Every call to the target has a timeout, and the cluster never waits for the target.
+//  6. A cluster whose data was rolled back or copied starts a new archive (fork.go).
 //
 // Times come from the leader's clock when it saw the entries applied. They are stored next to the
 // entries and are not part of the replicated state.

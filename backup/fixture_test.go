@@ -2,6 +2,7 @@ package backup_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -27,18 +28,21 @@ import (
 // cluster is a replicated log without sockets, so that tests can run hours of it on a synthetic
 // clock. Entry i creates revision i, and the state is the concatenation of all entries.
 type cluster struct {
-	name string
+	name    string
+	id      uint64
+	history string // part of every entry
 
 	mu        sync.Mutex  // guards the rest
 	times     []time.Time // when each entry was acknowledged
 	compacted uint64      // entries up to this index are only in snapshots
 	leader    int
+	renamed   string // the archive's name after StartArchive
 }
 
 const entryBytes = 32
 
 func newCluster(name string) *cluster {
-	return &cluster{name: name, times: []time.Time{time.Now()}, compacted: 1}
+	return &cluster{name: name, id: uint64(name[0]), history: name, times: []time.Time{time.Now()}, compacted: 1}
 }
 
 // write acknowledges one entry and returns its revision.
@@ -79,7 +83,9 @@ func (c *cluster) revisionBefore(t time.Time) int64 {
 	return int64(n)
 }
 
-func (c *cluster) entry(index uint64) []byte { return fmt.Appendf(nil, "%-16.16s%16d", c.name, index) }
+func (c *cluster) entry(index uint64) []byte {
+	return fmt.Appendf(nil, "%-16.16s%16d", c.history, index)
+}
 
 func (c *cluster) state(revision int64) []byte {
 	var state []byte
@@ -101,7 +107,25 @@ func (m member) Leading() bool {
 	return m.leader == m.id
 }
 
-func (m member) ArchiveName(context.Context) (string, error) { return m.name, nil }
+func (m member) ArchiveName(context.Context) (string, error) { return m.archiveName(), nil }
+
+func (c *cluster) archiveName() string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return cmp.Or(c.renamed, c.name)
+}
+
+func (m member) Sync(context.Context) error { return nil }
+
+func (m member) StartArchive(context.Context) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.history == m.name {
+		panic("a new archive was started without a fork")
+	}
+	m.renamed = m.name + "-" + m.history
+	return nil
+}
 
 func (m member) EntriesAfter(_ context.Context, index uint64) ([]*raftpb.Entry, kv.Revision, error) {
 	m.mu.Lock()
@@ -124,7 +148,7 @@ func (m member) View(context.Context) (snapshot.Meta, backup.View, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	revision := int64(len(m.times))
-	meta := snapshot.Meta{Index: uint64(revision), Term: 1, Revision: revision, Time: time.Now()}
+	meta := snapshot.Meta{Index: uint64(revision), Term: 1, Revision: revision, ClusterID: m.cluster.id, Time: time.Now()}
 	return meta, io.NopCloser(bytes.NewReader(m.state(revision))).(backup.View), nil
 }
 
@@ -180,7 +204,7 @@ func (c *cluster) open(t *testing.T, from backup.Target) *backup.Archive {
 		t.Fatal(err)
 	}
 	for _, a := range archives {
-		if a.Name == c.name {
+		if a.Name == c.archiveName() {
 			return a
 		}
 	}

@@ -125,9 +125,9 @@ func (a *Archiver) putMarker(ctx context.Context, name string) error {
 	return nil
 }
 
-// checkpoint records that the archive is complete, if that is due.
+// checkpoint records that the archive is complete, periodically and at shutdown.
 func (s *session) checkpoint(ctx context.Context) error {
-	if !s.verified() || s.polled.Sub(s.checkpointed) < checkpointInterval {
+	if !s.verified() || s.polled.Sub(s.checkpointed) < checkpointInterval && s.background.Err() == nil {
 		return nil
 	}
 	if err := s.putMarker(ctx, fmt.Sprintf(checkpointName, s.archive, s.polled.UnixNano(), s.written.Index)); err != nil {

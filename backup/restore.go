@@ -74,6 +74,9 @@ var ErrNotInArchive = errors.New("the archive does not have that moment")
 // Find returns the history that leads to a moment, starting from the newest intact snapshot before
 // it. It reads that snapshot once to verify it. The caller must close History.Snapshot.
 func (a *Archive) Find(ctx context.Context, m Moment) (*History, error) {
+	if err := a.checkOneCluster(ctx); err != nil {
+		return nil, err
+	}
 	base, skipped, err := a.findSnapshot(ctx, m)
 	if err != nil {
 		return nil, err

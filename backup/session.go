@@ -72,7 +72,8 @@ func (s *session) status() *published {
 	}
 }
 
-// errRenamed ends a session. It occurs if two leaders proposed a name for a new archive.
+// errRenamed ends a session. It occurs after a fork, or if two leaders proposed a name for a new
+// archive.
 var errRenamed = errors.New("the archive's name has changed")
 
 func (s *session) step(ctx context.Context) error {
@@ -108,6 +109,9 @@ func (s *session) step(ctx context.Context) error {
 func (s *session) resume(ctx context.Context, name string) error {
 	a, err := openArchive(ctx, s.target, name)
 	if err != nil {
+		return err
+	}
+	if err := s.leaveIfForked(ctx, a); err != nil {
 		return err
 	}
 	s.archive = name

@@ -101,6 +101,9 @@ func (a *Archive) Check(ctx context.Context) (_ RestorePoint, problems []error) 
 			return RestorePoint{}, problems
 		}
 	}
+	if err := a.checkOneCluster(ctx); err != nil {
+		return RestorePoint{}, append(problems, err)
+	}
 	_, end, err := a.latest(ctx, &intact)
 	if err != nil {
 		problems = append(problems, fmt.Errorf("%s: the newest state cannot be restored: %w", a.Name, err))
@@ -151,6 +154,13 @@ func (c *intactObjects) add(o Object, end RestorePoint) {
 		c.ends = map[Object]RestorePoint{}
 	}
 	c.ends[o] = end
+}
+
+func (c *intactObjects) has(o Object) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	_, ok := c.ends[o]
+	return ok
 }
 
 // check calls read unless the object is known to be intact.

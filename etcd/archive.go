@@ -36,19 +36,25 @@ const maxTakenBytes = 16 << 20
 func (m *Member) Leading() bool { return m.node.Status().Leader == m.id.Member }
 
 // ArchiveName returns the name under which package backup stores this cluster. The first call
-// generates and replicates the name. It changes only when a new cluster is created from the data.
+// generates the name. It changes by StartArchive, and when a new cluster is created from the data.
 func (m *Member) ArchiveName(ctx context.Context) (string, error) {
 	for {
 		if name, ok := m.store.Record(recordArchive); ok {
 			return string(name), nil
 		}
-		unique := make([]byte, 4)
-		rand.Read(unique) // never fails
-		name := time.Now().UTC().Format("20060102T150405Z") + "-" + hex.EncodeToString(unique)
-		if _, err := m.propose(ctx, command.Command{Records: map[string][]byte{recordArchive: []byte(name)}}); err != nil {
+		if err := m.StartArchive(ctx); err != nil {
 			return "", err
 		}
 	}
+}
+
+// StartArchive generates and replicates a new ArchiveName.
+func (m *Member) StartArchive(ctx context.Context) error {
+	unique := make([]byte, 4)
+	rand.Read(unique) // never fails
+	name := time.Now().UTC().Format("20060102T150405Z") + "-" + hex.EncodeToString(unique)
+	_, err := m.propose(ctx, command.Command{Records: map[string][]byte{recordArchive: []byte(name)}})
+	return err
 }
 
 // EntriesAfter returns the applied entries after index from the in-memory log. It also returns the
@@ -123,7 +129,7 @@ func (r Restore) replay(s *store.Store, scratch string) error {
 		}
 	}
 	if state.Revision() < h.Revision {
-		return fmt.Errorf("revision %d is not in the archive, which ends at revision %d", h.Revision, state.Revision())
+		return fmt.Errorf("the history ends at revision %d, before revision %d", state.Revision(), h.Revision)
 	}
 	return state.found(s, r.Skip)
 }

@@ -35,7 +35,8 @@ func openDataDir(ctx context.Context, cfg *Config) (datadir.Dir, datadir.Identit
 		return dir, id, err
 	}
 	if db := dir.EtcdDatabase(); datadir.Exists(cfg.FS, db) {
-		return dir, id, fmt.Errorf("%s belongs to an etcd: import it into another directory with `xebec snapshot restore %s`", cfg.DataDir, db)
+		return dir, id, fmt.Errorf("%s belongs to an etcd: save it with `etcdctl snapshot save`, and import that file into another directory "+
+			"with `xebec snapshot restore`. That command also reads %s, which lacks the last writes unless etcd stopped cleanly", cfg.DataDir, db)
 	}
 	// The directory is renamed into place only when complete, so this is not an interrupted
 	// initialization.

@@ -1,13 +1,16 @@
 package target
 
 import (
+	"cmp"
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"net/http"
 	"net/url"
+	"os"
 	"strings"
 
 	"github.com/minio/minio-go/v7"
@@ -53,6 +56,9 @@ func openBucket(text string) (backup.Target, error) {
 	options.Creds = credentials.NewChainCredentials([]credentials.Provider{
 		&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}, &credentials.IAM{},
 	})
+	if options.Transport, err = newTransport(options.Secure); err != nil {
+		return nil, err
+	}
 	client, err := minio.New(endpoint, options)
 	if err != nil {
 		return nil, err
@@ -70,6 +76,13 @@ func parseOptions(query string) (endpoint string, _ *minio.Options, _ error) {
 		return "", nil, err
 	}
 	endpoint, options := defaultEndpoint, &minio.Options{Secure: true}
+	if text := cmp.Or(os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL")); text != "" && !values.Has("endpoint") {
+		u, err := url.Parse(text)
+		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || strings.Trim(u.Path, "/") != "" {
+			return "", nil, errors.New("AWS_ENDPOINT_URL_S3 or AWS_ENDPOINT_URL must be https://HOST[:PORT] or http://HOST[:PORT]")
+		}
+		endpoint, options.Secure = u.Host, u.Scheme == "https"
+	}
 	for name, list := range values {
 		value := list[0]
 		switch {
@@ -92,6 +105,24 @@ func parseOptions(query string) (endpoint string, _ *minio.Options, _ error) {
 	return endpoint, options, nil
 }
 
+// newTransport trusts only the CAs in AWS_CA_BUNDLE if that is set, as the AWS tools do.
+func newTransport(secure bool) (*http.Transport, error) {
+	transport, err := minio.DefaultTransport(secure)
+	bundle := os.Getenv("AWS_CA_BUNDLE")
+	if err != nil || !secure || bundle == "" {
+		return transport, err
+	}
+	pem, err := os.ReadFile(bundle)
+	if err != nil {
+		return nil, fmt.Errorf("AWS_CA_BUNDLE: %w", err)
+	}
+	transport.TLSClientConfig.RootCAs = x509.NewCertPool()
+	if !transport.TLSClientConfig.RootCAs.AppendCertsFromPEM(pem) {
+		return nil, fmt.Errorf("AWS_CA_BUNDLE: %s has no PEM certificate", bundle)
+	}
+	return transport, nil
+}
+
 // Put implements backup.Target.
 func (b *bucket) Put(ctx context.Context, name string, content io.Reader, size int64) error {
 	_, err := b.client.PutObject(ctx, b.name, b.prefix+name, content, size, minio.PutObjectOptions{PartSize: partBytes, SendContentMd5: true})
@@ -100,17 +131,12 @@ func (b *bucket) Put(ctx context.Context, name string, content io.Reader, size i
 
 // Open implements backup.Target.
 func (b *bucket) Open(ctx context.Context, name string) (io.ReadCloser, error) {
-	object, err := b.client.GetObject(ctx, b.name, b.prefix+name, minio.GetObjectOptions{})
-	if err != nil {
-		return nil, err
+	// Core sends one GET. The Client's reader would send a HEAD first.
+	object, _, _, err := minio.Core{Client: b.client}.GetObject(ctx, b.name, b.prefix+name, minio.GetObjectOptions{})
+	if response := minio.ToErrorResponse(err); response.StatusCode == http.StatusNotFound && response.Code != minio.NoSuchBucket {
+		return nil, fmt.Errorf("%s: %w", name, fs.ErrNotExist)
 	}
-	if _, err := object.Stat(); err != nil { // GetObject itself sends no request
-		if minio.ToErrorResponse(err).StatusCode == http.StatusNotFound {
-			err = fmt.Errorf("%s: %w", name, fs.ErrNotExist)
-		}
-		return nil, errors.Join(err, object.Close())
-	}
-	return object, nil
+	return object, err
 }
 
 // List implements backup.Target.

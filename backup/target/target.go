@@ -4,6 +4,7 @@ package target
 
 import (
 	"fmt"
+	"os"
 	"regexp"
 
 	"github.com/xebec-io/xebec/backup"
@@ -32,4 +33,14 @@ func Open(text string) (t backup.Target, err error) {
 		return nil, fmt.Errorf("open backup target: %w", err)
 	}
 	return t, nil
+}
+
+// OpenExisting is like Open, for readers: a directory that does not exist is an error.
+func OpenExisting(text string) (backup.Target, error) {
+	if text != "" && !scheme.MatchString(text) {
+		if _, err := os.Stat(text); err != nil {
+			return nil, fmt.Errorf("open backup target: %w", err)
+		}
+	}
+	return Open(text)
 }

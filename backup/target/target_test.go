@@ -3,16 +3,20 @@ package target
 import (
 	"bytes"
 	"context"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
+	"net/http"
+	"net/http/httptest"
 	"net/http/httptrace"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/xebec-io/xebec/backup/target/targettest"
 )
@@ -157,5 +161,37 @@ func testInterruptedListing(t *testing.T, place string) {
 	afterFirstPage := &httptrace.ClientTrace{PutIdleConn: func(error) { cancel() }}
 	if some, err := to.List(httptrace.WithClientTrace(ctx, afterFirstPage)); !errors.Is(err, context.Canceled) {
 		t.Errorf("listed %d objects with error %v", len(some), err)
+	}
+}
+
+func TestBucketFromEnvironment(t *testing.T) {
+	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Last-Modified", time.Now().UTC().Format(http.TimeFormat))
+		io.WriteString(w, r.Method+" "+r.URL.Path)
+	}))
+	defer server.Close()
+	bundle := filepath.Join(t.TempDir(), "ca.pem")
+	must(t, os.WriteFile(bundle, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600))
+	for name, value := range map[string]string{
+		"AWS_ENDPOINT_URL_S3": server.URL, "AWS_CA_BUNDLE": bundle, "AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret",
+	} {
+		t.Setenv(name, value)
+	}
+	to, err := Open("s3://bucket?region=here")
+	must(t, err)
+	if host := to.(*bucket).client.EndpointURL().String(); host != server.URL {
+		t.Fatalf("the endpoint is %s", host)
+	}
+	object, err := to.Open(t.Context(), "a")
+	must(t, err)
+	defer object.Close()
+	if got, err := io.ReadAll(object); string(got) != "GET /bucket/a" {
+		t.Errorf("read %q, %v", got, err)
+	}
+	for _, name := range []string{"AWS_CA_BUNDLE", "AWS_ENDPOINT_URL_S3"} {
+		t.Setenv(name, "nonsense")
+		if _, err := Open("s3://bucket"); err == nil || !strings.Contains(err.Error(), name) {
+			t.Errorf("with a wrong %s: %v", name, err)
+		}
 	}
 }

@@ -1,10 +1,12 @@
 package snapshotcli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"text/tabwriter"
 	"time"
 
@@ -20,14 +22,14 @@ type Archives struct {
 
 // open returns the selected archives, the newest last. There is at least one.
 func (s Archives) open(ctx context.Context) ([]*backup.Archive, error) {
-	t, err := target.Open(s.Target)
+	t, err := target.OpenExisting(s.Target)
 	if err != nil {
 		return nil, err
 	}
 	if s.Name == "" {
 		archives, err := backup.Archives(ctx, t)
 		if err == nil && len(archives) == 0 {
-			err = fmt.Errorf("%s has no archives", s.Target)
+			err = fmt.Errorf("%s has no archives: name the target that --backup writes to, not an archive inside it", s.Target)
 		}
 		return archives, err
 	}
@@ -98,14 +100,14 @@ func (s Archives) Prune(ctx context.Context, w io.Writer, keep time.Duration) er
 	if keep < 0 {
 		return errors.New("--keep must not be negative")
 	}
-	count, size, err := s.prune(ctx, time.Now().Add(-keep))
+	count, size, err := s.prune(ctx, w, time.Now().Add(-keep))
 	if err == nil || count > 0 {
 		fmt.Fprintf(w, "removed %d objects, %d bytes\n", count, size)
 	}
 	return err
 }
 
-func (s Archives) prune(ctx context.Context, since time.Time) (count int, size int64, _ error) {
+func (s Archives) prune(ctx context.Context, w io.Writer, since time.Time) (count int, size int64, _ error) {
 	if s.Name != "" {
 		named, err := s.open(ctx)
 		if err != nil {
@@ -113,9 +115,20 @@ func (s Archives) prune(ctx context.Context, since time.Time) (count int, size i
 		}
 		return named[0].Prune(ctx, since)
 	}
-	t, err := target.Open(s.Target)
+	t, err := target.OpenExisting(s.Target)
 	if err != nil {
 		return 0, 0, err
 	}
-	return backup.Prune(ctx, t, since)
+	before, err := backup.Archives(ctx, t)
+	if err != nil {
+		return 0, 0, err
+	}
+	count, size, err = backup.Prune(ctx, t, since)
+	after, listErr := backup.Archives(ctx, t)
+	for _, a := range before {
+		if listErr == nil && !slices.ContainsFunc(after, func(b *backup.Archive) bool { return b.Name == a.Name }) {
+			fmt.Fprintf(w, "deleted the archive %s, which ended before the retention period\n", a.Name)
+		}
+	}
+	return count, size, cmp.Or(err, listErr)
 }

@@ -73,6 +73,9 @@ func (r Restore) fromArchive(ctx context.Context, w io.Writer) error {
 	if err != nil {
 		return err
 	}
+	if len(archives) > 1 {
+		fmt.Fprintf(w, "using %s, the newest of %d archives; `xebec snapshot list` shows the others, and --archive selects one\n", a.Name, len(archives))
+	}
 	h, err := a.Find(ctx, moment)
 	if err != nil {
 		return explain(a, err)

@@ -138,7 +138,7 @@ func TestDamagedArchive(t *testing.T) {
 	}
 	expect(t, from.Verify, false, filepath.Base(all[len(all)-1]), fmt.Sprint("the newest restorable state is revision ", last))
 	expect(t, Restore{Member: newMember(t), From: from}.Run, true, "using an older snapshot", fmt.Sprint("restored revision ", last))
-	expect(t, Restore{Member: newMember(t), From: from, Revision: last + 1}.Run, false, "is not in the archive")
+	expect(t, Restore{Member: newMember(t), From: from, Revision: last + 1}.Run, false, "the history ends at")
 
 	if err := os.RemoveAll(filepath.Dir(all[0])); err != nil {
 		t.Fatal(err)
@@ -178,6 +178,7 @@ func TestRestoreRejects(t *testing.T) {
 		"must not be negative":             {From: from, Revision: -1},
 		"in the future":                    {From: from, Time: "-10m"},
 		"neither a time":                   {From: from, Time: "yesterday"},
+		"no such file or directory":        {From: Archives{Target: filepath.Join(from.Target, "typo")}},
 		"has no archives":                  {From: from, Time: "10m"},
 	} {
 		expect(t, r.Run, false, want)
