@@ -89,7 +89,8 @@ func Names() []string {
 func CheckSelection(selection []string) error {
 	names := Names()
 	for _, item := range selection {
-		if item = strings.TrimSpace(item); item != "*" && !slices.Contains(names, strings.TrimPrefix(item, "-")) {
+		item = strings.TrimSpace(item)
+		if item != "*" && !slices.ContainsFunc(names, func(name string) bool { return means(strings.TrimPrefix(item, "-"), name) }) {
 			return fmt.Errorf("unknown controller %q: use *, NAME or -NAME with one of %s", item, strings.Join(names, ", "))
 		}
 	}
@@ -104,16 +105,32 @@ func CheckSelection(selection []string) error {
 func selected(selection []string, name string) bool {
 	all := len(selection) == 0
 	for _, item := range selection {
-		switch strings.TrimSpace(item) {
-		case name:
-			return true
-		case "-" + name:
-			return false
-		case "*":
-			all = true
+		item, off := strings.CutPrefix(strings.TrimSpace(item), "-")
+		if means(item, name) {
+			return !off
 		}
+		all = all || item == "*"
 	}
 	return all
+}
+
+// means reports whether an item of a selection names a controller, in Xebec's spelling or in that of
+// kube-controller-manager.
+func means(item, name string) bool {
+	fold := func(s string) string { return strings.ReplaceAll(strings.TrimSuffix(s, "-controller"), "-", "") }
+	return fold(item) == fold(name) || upstreamNames[fold(item)] == name
+}
+
+// upstreamNames are those names of kube-controller-manager, without dashes, that differ from Xebec's.
+var upstreamNames = map[string]string{
+	"endpoint":                         "endpoints",
+	"endpointslicemirroring":           "mirror",
+	"legacyserviceaccounttokencleaner": "legacy-token-cleaner",
+	"podgarbagecollector":              "podgc",
+	"replicationcontroller":            "replication",
+	"rootcacertificatepublisher":       "rootca",
+	"rootcacertpublisher":              "rootca",
+	"tainteviction":                    "podeviction",
 }
 
 // plain adapts a constructor that needs nothing but what all controllers get.

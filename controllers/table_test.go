@@ -57,15 +57,17 @@ func send(t *testing.T, k *apitest.Server, method, path, body string) {
 
 func TestSelection(t *testing.T) {
 	for text, want := range map[string]string{
-		"*":            "job podgc",
-		"*, -job":      "podgc",
-		"-job,*":       "podgc",
-		"job":          "job",
-		"job,-job":     "job",
-		"-job":         "no controller is selected",
-		"*,-jobs":      `unknown controller "-jobs"`,
-		"*,,-podgc":    `unknown controller ""`,
-		"rootca,podgc": "podgc",
+		"*":                                "job podgc",
+		"*, -job":                          "podgc",
+		"*,-job-controller":                "podgc",
+		"pod-garbage-collector-controller": "podgc",
+		"-job,*":                           "podgc",
+		"job":                              "job",
+		"job,-job":                         "job",
+		"-job":                             "no controller is selected",
+		"*,-jobs":                          `unknown controller "-jobs"`,
+		"*,,-podgc":                        `unknown controller ""`,
+		"rootca,podgc":                     "podgc",
 	} {
 		selection := strings.Split(text, ",")
 		got := strings.Join(slices.DeleteFunc([]string{"job", "podgc"}, func(name string) bool { return !selected(selection, name) }), " ")

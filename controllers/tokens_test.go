@@ -87,6 +87,15 @@ func TestServiceAccountTokenSecret(t *testing.T) {
 	send(t, k, "PATCH", namespace+"/secrets/ci", `{"metadata":{"labels":null}}`)
 	shows(t, "system:serviceaccount:default:robot", user(second))
 
+	send(t, k, "PATCH", namespace+"/serviceaccounts/robot", `{"secrets":[{"name":"old"},{"name":"ci"}]}`)
+	send(t, k, "POST", namespace+"/secrets", fmt.Sprintf(secret, "old", "robot"))
+	shows(t, "ci:3 old:3", filledSecrets(k, "default"))
+	send(t, k, "DELETE", namespace+"/secrets/old", `{}`)
+	shows(t, "1", func(ctx context.Context) (string, error) {
+		account, err := k.CoreV1().ServiceAccounts("default").Get(ctx, "robot", metav1.GetOptions{})
+		return fmt.Sprint(len(account.Secrets)), err
+	})
+
 	send(t, k, "DELETE", namespace+"/serviceaccounts/robot", `{}`)
 	shows(t, "rejected", user(second))
 	shows(t, "", filledSecrets(k, "default"))

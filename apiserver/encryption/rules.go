@@ -59,8 +59,9 @@ type rules struct {
 	hash       string // of the configuration file; empty if there is none
 	configured map[schema.GroupResource]chain
 	// builtIn has every built-in resource by its key prefix. The chain is nil if it is unencrypted.
-	builtIn map[string]chain
-	others  bool // there may be a rule for a kind that is not built in
+	builtIn  map[string]chain
+	misspelt []string // resources of the core group that do not exist
+	others   bool     // there may be a rule for a kind that is not built in
 }
 
 // decode reads an EncryptionConfiguration. As in Kubernetes, an unknown key is an error.
@@ -104,6 +105,9 @@ func newRules(text []byte, resources []*registry.Resource, kms *services) (*rule
 	}
 	for name := range r.configured {
 		r.others = r.others || !known[name]
+		if !known[name] && name.Group == "" && name.Resource != "*" {
+			r.misspelt = append(r.misspelt, name.Resource)
+		}
 	}
 	return r, nil
 }

@@ -94,6 +94,10 @@ func (v *Vault) use(r *rules) {
 	v.rules.Store(r)
 	v.metrics.config(r.hash)
 	v.Logger.Info("encryption at rest", "file", v.File, "hash", r.hash, "kinds", r.String())
+	if len(r.misspelt) > 0 {
+		v.Logger.Warn("encryption: these resources do not exist, so their rules encrypt nothing; write the plural and the group, as in secrets or deployments.apps",
+			"file", v.File, "resources", r.misspelt)
+	}
 }
 
 // lookEvery is how often the file is compared with what is in use.

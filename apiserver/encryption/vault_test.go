@@ -284,6 +284,13 @@ func TestKinds(t *testing.T) {
 	}
 }
 
+func TestMisspeltResource(t *testing.T) {
+	v := open(t, storagetest.New(t), config("secret, configmaps, widgets.example.com", keyed("secretbox", "k", keyA)))
+	if got := fmt.Sprint(v.rules.Load().misspelt); got != "[secret]" {
+		t.Errorf("got %s", got)
+	}
+}
+
 func TestConfigurationErrors(t *testing.T) {
 	for text, want := range map[string]string{
 		"":                "kind: EncryptionConfiguration",

@@ -21,6 +21,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/cache"
 	"github.com/xebec-io/xebec/apiserver/codec"
 	"github.com/xebec-io/xebec/apiserver/fairness"
+	"github.com/xebec-io/xebec/internal/seconds"
 )
 
 const (
@@ -83,7 +84,7 @@ func (c *call) watch() error {
 
 	length := time.Duration(float64(minWatch) * (1 + rand.Float64()))
 	if o.TimeoutSeconds != nil && *o.TimeoutSeconds > 0 {
-		length = time.Duration(*o.TimeoutSeconds) * time.Second
+		length = seconds.Duration(*o.TimeoutSeconds)
 	}
 	ctx, cancel := context.WithTimeout(c.context(), length)
 	defer cancel()

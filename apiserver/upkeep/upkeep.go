@@ -22,6 +22,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 	"github.com/xebec-io/xebec/apiserver/storage"
 	"github.com/xebec-io/xebec/apiserver/write"
+	"github.com/xebec-io/xebec/internal/loglimit"
 )
 
 // Config is what an Upkeep needs.
@@ -92,6 +93,7 @@ func (u *Upkeep) Run(ctx context.Context) error {
 
 func (u *Upkeep) repeat(ctx context.Context, t task) {
 	const afterError = time.Second
+	log := loglimit.New(u.Logger)
 	for {
 		next := t.every
 		attempt, cancel := context.WithTimeout(ctx, time.Minute)
@@ -102,7 +104,7 @@ func (u *Upkeep) repeat(ctx context.Context, t task) {
 		}
 		if err != nil {
 			next = min(next, afterError)
-			u.Logger.Warn("upkeep failed, trying again", "task", t.name, "err", err)
+			log.Warn(err.Error(), "upkeep: task failed, retrying", "task", t.name, "err", err)
 		}
 		select {
 		case <-time.After(next):

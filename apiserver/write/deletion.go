@@ -7,6 +7,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/xebec-io/xebec/apiserver/registry"
+	"github.com/xebec-io/xebec/internal/seconds"
 )
 
 // fate is the effect of a delete request on an object.
@@ -50,7 +51,7 @@ func deletion(r *registry.Resource, obj registry.Object, o *metav1.DeleteOptions
 	if obj.GetDeletionTimestamp() == nil && obj.GetGeneration() > 0 {
 		obj.SetGeneration(obj.GetGeneration() + 1)
 	}
-	if until := now.Add(time.Duration(grace) * time.Second); obj.GetDeletionTimestamp() == nil || grace == 0 && obj.GetDeletionTimestamp().After(until) {
+	if until := now.Add(seconds.Duration(grace)); obj.GetDeletionTimestamp() == nil || grace == 0 && obj.GetDeletionTimestamp().After(until) {
 		obj.SetDeletionTimestamp(new(metav1.NewTime(until).Rfc3339Copy()))
 		obj.SetDeletionGracePeriodSeconds(&grace)
 	} else if grace == 0 {
@@ -68,7 +69,7 @@ func deletion(r *registry.Resource, obj registry.Object, o *metav1.DeleteOptions
 // shorten reduces the grace period from left to asked seconds, both counted from the start of the
 // deletion. It never moves deletionTimestamp into the past.
 func shorten(obj registry.Object, left, asked int64, now time.Time) {
-	end := obj.GetDeletionTimestamp().Add(time.Duration(asked-left) * time.Second)
+	end := obj.GetDeletionTimestamp().Add(seconds.Duration(asked) - seconds.Duration(left))
 	if end.Before(now) {
 		end = now
 		asked = min(asked, 1) // a graceful deletion stays graceful

@@ -49,7 +49,9 @@ func (m *master) openCertificates(ctx context.Context) error {
 	m.certificates = map[string]*pki.Reloader{}
 	for name, flags := range files {
 		var err error
-		if m.certificates[name], err = pki.NewReloader(m.file(flags[0], name+".crt"), m.file(flags[1], name+".key")); err != nil {
+		if m.certificates[name], err = pki.NewReloader(m.file(flags[0], name+".crt"), m.file(flags[1], name+".key")); errors.Is(err, os.ErrNotExist) {
+			return fmt.Errorf("%w; `xebec init` and `xebec join` set up a master with its certificates", err)
+		} else if err != nil {
 			return err
 		}
 	}

@@ -24,11 +24,11 @@ func (m *master) openStore(ctx context.Context) (*member.Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	peers, err := listen(m.PeerPort)
+	peers, err := m.listenForStore(m.PeerPort)
 	if err != nil {
 		return nil, err
 	}
-	clients, err := listen(m.ClientPort)
+	clients, err := m.listenForStore(m.ClientPort)
 	if err != nil {
 		return nil, errors.Join(err, peers.Close())
 	}
@@ -44,6 +44,14 @@ func (m *master) openStore(ctx context.Context) (*member.Store, error) {
 		Server: rpc.Config{Ports: []rpc.Port{{Listener: clients, TLS: server}}},
 		Backup: m.Backup, Logger: m.Logger, Metrics: m.metrics,
 	})
+}
+
+// listenForStore listens on all addresses, unless the whole master is confined to loopback.
+func (c Config) listenForStore(port uint16) (net.Listener, error) {
+	if c.Bind.IsLoopback() && c.Address.IsLoopback() {
+		return net.Listen("tcp", netip.AddrPortFrom(c.Address, port).String())
+	}
+	return listen(port)
 }
 
 func (c Config) url(port uint16) string {

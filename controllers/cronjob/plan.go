@@ -20,6 +20,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/xebec-io/xebec/api/schedule"
+	"github.com/xebec-io/xebec/internal/seconds"
 )
 
 var kind = batchv1.SchemeGroupVersion.WithKind("CronJob")
@@ -82,7 +83,7 @@ func decide(o observed) (p plan) {
 	if due.IsZero() {
 		return p
 	}
-	if deadline := spec.StartingDeadlineSeconds; deadline != nil && due.Add(time.Duration(*deadline)*time.Second).Before(o.now) {
+	if deadline := spec.StartingDeadlineSeconds; deadline != nil && due.Add(seconds.Duration(*deadline)).Before(o.now) {
 		p.missed = "Missed scheduled time to start a job: " + due.UTC().Format(time.RFC1123Z)
 		return p
 	}

@@ -48,6 +48,7 @@ func TestDecide(t *testing.T) {
 		{"it has run", last(5), "", "start nothing, remove [], active 0, again 4m30s"},
 		{"only the last of the missed times counts", last(-600), "", "start c-29454485, remove [], active 0, again 4m30s"},
 		{"too late", func(c *batchv1.CronJob) { c.Spec.StartingDeadlineSeconds = ptr.To[int64](20) }, "", "start nothing, remove [], active 0, again 4m30s, missed"},
+		{"a deadline of centuries", func(c *batchv1.CronJob) { c.Spec.StartingDeadlineSeconds = ptr.To[int64](9999999999) }, "", "start c-29454485, remove [], active 0, again 4m30s"},
 		{"suspended", func(c *batchv1.CronJob) { c.Spec.Suspend = ptr.To(true) }, "", "start nothing, remove [], active 0, again 0s"},
 		{"beside another", policy(batchv1.AllowConcurrent), "a", "start c-29454485, remove [], active 1, again 4m30s"},
 		{"not beside another", policy(batchv1.ForbidConcurrent), "a b/Complete", "start nothing, remove [], active 1, again 4m30s"},

@@ -8,6 +8,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/utils/ptr"
+
+	"github.com/xebec-io/xebec/internal/seconds"
 )
 
 // The back-off after a failed pod starts at ten seconds and doubles up to ten minutes.
@@ -75,7 +77,7 @@ func endOf(p *corev1.Pod) (end time.Time) {
 	case !end.IsZero():
 		return end
 	case p.DeletionTimestamp != nil:
-		return p.DeletionTimestamp.Add(-time.Duration(ptr.Deref(p.DeletionGracePeriodSeconds, 0)) * time.Second)
+		return p.DeletionTimestamp.Add(-seconds.Duration(ptr.Deref(p.DeletionGracePeriodSeconds, 0)))
 	}
 	return p.CreationTimestamp.Time
 }

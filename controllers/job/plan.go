@@ -26,6 +26,7 @@ import (
 
 	"github.com/xebec-io/xebec/controllers/pod"
 	"github.com/xebec-io/xebec/controllers/podowner"
+	"github.com/xebec-io/xebec/internal/seconds"
 )
 
 type observed struct {
@@ -220,7 +221,7 @@ func (p *plan) judge(o observed, b *board, active []*corev1.Pod, succeeded, fail
 		}
 	}
 	if deadline := spec.ActiveDeadlineSeconds; deadline != nil && s.StartTime != nil {
-		left := s.StartTime.Add(time.Duration(*deadline) * time.Second).Sub(o.now)
+		left := s.StartTime.Add(seconds.Duration(*deadline)).Sub(o.now)
 		if left <= 0 {
 			set(s, batchv1.JobFailureTarget, corev1.ConditionTrue, batchv1.JobReasonDeadlineExceeded, "Job was active longer than specified deadline", o.now)
 			return

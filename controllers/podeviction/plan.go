@@ -3,17 +3,14 @@
 package podeviction
 
 import (
-	"math"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
 
 	"github.com/xebec-io/xebec/controllers/pod"
+	"github.com/xebec-io/xebec/internal/seconds"
 )
-
-// maxSeconds is the longest toleration that a time.Duration can hold.
-const maxSeconds = int64(math.MaxInt64 / time.Second)
 
 // due returns when a pod with these tolerations must leave a node with these taints. stays is true
 // if it never has to.
@@ -33,8 +30,8 @@ func due(taints []corev1.Taint, tolerations []corev1.Toleration, notBefore time.
 				continue
 			}
 			tolerated = true
-			if seconds := tolerations[j].TolerationSeconds; seconds != nil {
-				if d := time.Duration(min(max(0, *seconds), maxSeconds)) * time.Second; limit < 0 || d < limit {
+			if n := tolerations[j].TolerationSeconds; n != nil {
+				if d := seconds.Duration(max(0, *n)); limit < 0 || d < limit {
 					limit = d
 				}
 			}

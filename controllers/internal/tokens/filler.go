@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -12,22 +13,38 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/xebec-io/xebec/controllers/reconcile"
+	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/token"
 )
 
 // Filler writes a token, the CA bundle and the namespace into each Secret of the type
 // kubernetes.io/service-account-token, and deletes the Secret if its ServiceAccount does not exist.
+// It removes the name of a deleted Secret from the ServiceAccount.
 type Filler struct {
 	*secretLoop
 	cfg    reconcile.Config
 	issuer *token.Issuer
 	ca     []byte
+
+	references *reconcile.Loop[reference]
 }
+
+// reference is the entry for a deleted token Secret in a ServiceAccount's field secrets.
+type reference struct{ namespace, account, secret string }
 
 // NewFiller returns the controller. The CA bundle is PEM.
 func NewFiller(cfg reconcile.Config, issuer *token.Issuer, ca []byte) (c *Filler, err error) {
 	c = &Filler{cfg: cfg, issuer: issuer, ca: ca}
+	c.references = reconcile.NewLoop(cfg, "serviceaccount-token-references", 1, c.removeReference)
 	c.secretLoop, err = newSecretLoop(cfg, "serviceaccount-token", metav1.NamespaceAll, corev1.SecretTypeServiceAccountToken, c.sync)
+	if err != nil {
+		return nil, err
+	}
+	err = reconcile.Watch(c.Loop, c.secrets, func(old, new *corev1.Secret) {
+		if new == nil {
+			c.references.Add(reference{old.Namespace, old.Annotations[corev1.ServiceAccountNameKey], old.Name})
+		}
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -42,6 +59,35 @@ func NewFiller(cfg reconcile.Config, issuer *token.Issuer, ca []byte) (c *Filler
 			}
 		}
 	})
+}
+
+// Run works until ctx ends.
+func (c *Filler) Run(ctx context.Context) error {
+	group, ctx := component.WithContext(ctx)
+	group.Go(func() error { return c.secretLoop.Run(ctx) })
+	group.Go(func() error { return c.references.Run(ctx) })
+	return group.Wait()
+}
+
+func (c *Filler) removeReference(ctx context.Context, r reference) error {
+	core := c.cfg.Client.CoreV1()
+	account, err := core.ServiceAccounts(r.namespace).Get(ctx, r.account, metav1.GetOptions{})
+	if apierrors.IsNotFound(err) {
+		return nil
+	} else if err != nil {
+		return fmt.Errorf("get service account: %w", err)
+	}
+	listed := len(account.Secrets)
+	account.Secrets = slices.DeleteFunc(account.Secrets, func(s corev1.ObjectReference) bool { return s.Name == r.secret })
+	if len(account.Secrets) == listed {
+		return nil
+	}
+	// The Secret may have been created again.
+	if _, err := core.Secrets(r.namespace).Get(ctx, r.secret, metav1.GetOptions{}); !apierrors.IsNotFound(err) {
+		return err
+	}
+	_, err = core.ServiceAccounts(r.namespace).Update(ctx, account, metav1.UpdateOptions{})
+	return err
 }
 
 func (c *Filler) sync(ctx context.Context, s *corev1.Secret) error {
