@@ -26,8 +26,8 @@ func (m *Member) RemoveAsGone(ctx context.Context, id uint64) error {
 	return m.changeWithTimeout(ctx, membershipChange{Kind: changeRemove, Member: membership.Member{ID: id}, silent: m.cfg.ReplaceAfter})
 }
 
-// AddLearnerInTerm proposes a change that this member validated as the leader of term.
-func (m *Member) AddLearnerInTerm(ctx context.Context, term uint64, learner membership.Member) error {
-	learner.Learner = true
-	return m.makeChange(ctx, membershipChange{Kind: changeAdd, Member: learner, term: term})
+// ValidateRemoval validates a removal on the leader, and returns the step that proposes it.
+func (m *Member) ValidateRemoval(id uint64) (propose func(context.Context) error, _ error) {
+	change, err := m.checkChange(membershipChange{Kind: changeRemove, Member: membership.Member{ID: id}, Force: true, term: m.node.Status().Term})
+	return func(ctx context.Context) error { return m.node.ChangeMembers(ctx, change) }, err
 }

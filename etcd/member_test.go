@@ -189,14 +189,23 @@ func TestMembershipChanges(t *testing.T) {
 // A change that was validated in an earlier term is dropped, because another leader may have changed
 // the members since.
 func TestChangeFromAnEarlierTerm(t *testing.T) {
-	m := etcdtest.Start(t, 1, nil)[0]
-	put(t, m, "a", "1", 0)
-	term, learner := m.Status().Term, membership.Member{ID: 7, PeerURLs: []string{"http://" + porttest.Listen(t).Addr().String()}}
-	if err := m.AddLearnerInTerm(within(t), term-1, learner); err == nil || len(m.Members().Members) != 1 {
-		t.Fatalf("in the earlier term: %v, members: %v", err, m.Members().Members)
-	}
-	if err := m.AddLearnerInTerm(within(t), term, learner); err != nil {
-		t.Errorf("in the current term: %v", err)
+	members := etcdtest.Start(t, 3, nil)
+	var old, next *etcdtest.Member
+	var propose func(context.Context) error
+	eventually(t, "the leader has validated a removal", func() bool {
+		i := leader(t, members)
+		old, next = members[i], members[(i+1)%3]
+		var err error
+		propose, err = old.ValidateRemoval(members[(i+2)%3].ID())
+		return err == nil
+	})
+	eventually(t, "another member leads", func() bool {
+		_ = old.MoveLeader(within(t), next.ID()) // the condition decides
+		now := old.Status().Leader
+		return now != 0 && now != old.ID()
+	})
+	if err := propose(within(t)); err == nil {
+		t.Errorf("the removal took effect: %v", old.Members().Members)
 	}
 }
 
