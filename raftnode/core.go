@@ -426,6 +426,14 @@ func (c *Core) trimLog() {
 	c.log.trim(c.applied.Index, slowFollowerFactor*c.cfg.MaxLogBytes)
 }
 
+// releaseLog drops the spare entries up to an index if this member is alone and no backup reads
+// the log, because nothing will ask for them.
+func (c *Core) releaseLog(upTo uint64) {
+	if c.alone && c.read == 0 {
+		c.log.trim(upTo, 0)
+	}
+}
+
 func (c *Core) applyConfChange(e *raftpb.Entry) error {
 	_, _, cc, err := decodeConfChange(e.GetData())
 	if err != nil {

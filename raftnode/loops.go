@@ -45,7 +45,10 @@ func (n *Node) tickInterval(alone bool) time.Duration {
 }
 
 // timers holds the times at which the clock loop's periodic work is due.
-type timers struct{ save, shrinkCheck, expiry time.Time }
+type timers struct {
+	save, shrinkCheck, expiry, release time.Time
+	applied                            uint64 // the index at the last release; only steps use it
+}
 
 func (n *Node) newTimers() timers { return timers{save: n.now().Add(n.cfg.SnapshotInterval)} }
 
@@ -63,6 +66,14 @@ func (n *Node) tick(now time.Time, due *timers) {
 	if now.After(due.shrinkCheck) {
 		due.shrinkCheck = now.Add(time.Second)
 		n.applies.put(n.saveIfShrunk)
+	}
+	if now.After(due.release) {
+		due.release = now.Add(time.Minute)
+		n.steps.put(func(c *Core) error {
+			c.releaseLog(due.applied)
+			due.applied = c.applied.Index
+			return nil
+		})
 	}
 	if now.After(due.expiry) {
 		due.expiry = now.Add(expiryInterval)

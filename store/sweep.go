@@ -31,7 +31,8 @@ import (
 // A crash loses at most the record of the sweep's progress. The sweeper then rescans the same
 // changes, and deleting them again is harmless.
 //
-// The same goroutine writes the index checkpoints, so the two never run concurrently.
+// The same goroutine writes the index checkpoints, so the two never run concurrently. It also
+// expires the watchers' buffered events.
 type sweeper struct {
 	s      *Store
 	cancel context.CancelFunc
@@ -87,11 +88,19 @@ func (w *sweeper) notify() {
 	}
 }
 
+// eventLifetime is how long the watchers' event buffer keeps an event, at least, if it has room.
+const eventLifetime = time.Minute
+
 func (w *sweeper) run(ctx context.Context) {
+	expiry := time.NewTicker(eventLifetime)
+	defer expiry.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
+		case <-expiry.C:
+			w.s.events.Expire()
+			continue
 		case <-w.wake:
 		}
 		if err := w.sweep(ctx); err != nil {

@@ -63,9 +63,10 @@ type Log struct {
 	mu       sync.Mutex
 	revision kv.Revision // newest that was appended
 	bytes    int64       // held by all windows
-	order    ring.Queue[*group]
 	// order is the eviction queue: the group of every batch in every window, oldest first. It still
 	// has entries for the batches of removed groups.
+	order    ring.Queue[*group]
+	old      int // how many entries of order were there at the last Expire
 	groups   map[groupKey]*group
 	singles  map[string][]*group // groups of a single key
 	ranges   intervals           // all others
@@ -199,16 +200,33 @@ func eventBytes(e *kv.Event) int64 {
 // trim evicts the oldest batches until the windows are within their bound.
 func (l *Log) trim() {
 	for l.bytes > l.max {
-		g := l.order.Pop()
-		if len(g.members) == 0 {
-			l.bytes -= batchOverhead
-			continue
-		}
-		b := g.window.Pop()
-		g.joined = joined{}
-		g.from = b.Revision + 1
-		l.bytes -= b.bytes
+		l.evict()
 	}
+}
+
+// evict drops the oldest batch.
+func (l *Log) evict() {
+	l.old = max(l.old-1, 0)
+	g := l.order.Pop()
+	if len(g.members) == 0 {
+		l.bytes -= batchOverhead
+		return
+	}
+	b := g.window.Pop()
+	g.joined = joined{}
+	g.from = b.Revision + 1
+	l.bytes -= b.bytes
+}
+
+// Expire evicts the batches that were already there at the previous call, so that a burst of writes
+// does not hold memory for ever. A cursor that still needs them continues from the history.
+func (l *Log) Expire() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for l.old > 0 {
+		l.evict()
+	}
+	l.old = l.order.Len()
 }
 
 // Reset is called after a snapshot has replaced the store's state. It clears all windows and wakes
@@ -227,7 +245,7 @@ func (l *Log) Reset(revision kv.Revision) {
 		g.from = revision + 1
 	}
 	l.order = ring.Queue[*group]{}
-	l.bytes = 0
+	l.bytes, l.old = 0, 0
 	l.revision = revision
 	l.mu.Unlock()
 	for _, ready := range wake {

@@ -54,6 +54,26 @@ func TestCursorSeesItsSpanInOrder(t *testing.T) {
 	}
 }
 
+func TestExpire(t *testing.T) {
+	l := NewLog(1<<20, 1)
+	current := l.Open(Interest{Span: kv.Prefix([]byte("k"))}, 0, func() {})
+	slow := l.Open(Interest{Span: kv.Prefix([]byte("k"))}, 0, func() {})
+	l.Append(2, []kv.Event{put("k1", 2)}, noPrevious)
+	keys(t, current)
+	l.Expire()
+	l.Append(3, []kv.Event{put("k2", 3)}, noPrevious)
+	l.Expire()
+	if got, _, _ := keys(t, current); !slices.Equal(got, []string{"k2"}) {
+		t.Errorf("the current cursor got %q", got)
+	}
+	if got, _, found := keys(t, slow); found != Gone {
+		t.Errorf("the slow cursor got %q, %v", got, found)
+	}
+	if l.Expire(); l.bytes != 0 {
+		t.Errorf("%d bytes remain", l.bytes)
+	}
+}
+
 // A cursor that falls out of the window is sent to the history up to the window's start, and then goes on in
 // memory.
 func TestSlowCursorIsSentToTheHistory(t *testing.T) {
