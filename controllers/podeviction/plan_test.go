@@ -29,7 +29,7 @@ func TestDue(t *testing.T) {
 		{"not tolerated", []corev1.Taint{lost}, nil, -2},
 		{"tolerated for ever", []corev1.Taint{lost}, []corev1.Toleration{tolerate("lost", nil)}, -1},
 		{"tolerated for a time", []corev1.Taint{lost}, []corev1.Toleration{tolerate("lost", ptr.To[int64](300))}, 300 * time.Second},
-		{"tolerated for longer than a Duration", []corev1.Taint{lost}, []corev1.Toleration{tolerate("lost", ptr.To[int64](1<<34+1<<32))}, time.Duration(maxSeconds) * time.Second},
+		{"tolerated for longer than a Duration", []corev1.Taint{lost}, []corev1.Toleration{tolerate("lost", ptr.To[int64](1<<34+1<<32))}, 250 * 365 * 24 * time.Hour},
 		{"the shortest counts", []corev1.Taint{lost}, []corev1.Toleration{tolerate("", nil), tolerate("lost", ptr.To[int64](30))}, 30 * time.Second},
 		{"the first to end counts", []corev1.Taint{later, lost}, []corev1.Toleration{tolerate("lost", ptr.To[int64](300)), tolerate("later", ptr.To[int64](10))}, 70 * time.Second},
 		{"one of two is not tolerated", []corev1.Taint{lost, later}, []corev1.Toleration{tolerate("lost", nil)}, -2},
