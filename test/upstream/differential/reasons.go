@@ -67,6 +67,8 @@ var Reasons = []*Reason{
 		`^DaemonSet/life/.*(table|metadata)$`, `annotations has: ."deprecated`),
 	because("A write that changes nothing visible is a no-op; the reference stores a new version.",
 		`^PersistentVolumeClaim/repeats/.*merge patch$|^HorizontalPodAutoscaler.autoscaling.v1/.*patch the status`, `^no-op: true, not false`),
+	because("Both date a signing request's condition by the second, so timing decides whether a repeated write is a no-op.",
+		`^CertificateSigningRequest/.*patch the status`, `^no-op: `),
 	because("An update that completes a deletion returns the deletion's resourceVersion; the reference returns the one before.",
 		`^deletion/take the finalizers away`, `^no-op: false, not true`),
 	because("The reference counts a generation for a change that leaves the webhooks as they are.",
