@@ -28,6 +28,7 @@ import (
 //	scores NAME ...              like try, but print the scores of the plugin that plugin= names
 //	preempt NAME ...             print the victims of a pod that fits nowhere, and nominate it
 //	gone NAME                    end a pod
+//	profile NAME                 schedule with the profile in the input from now on
 //	budget NAME allowed=N        add a disruption budget for the pods with the label app=NAME
 //
 // The input of node and pod may have the object's status under the key status. Further arguments
@@ -132,6 +133,12 @@ func (s *script) run(t *testing.T, d *datadriven.TestData) string {
 	case "gone":
 		s.cluster.removePod(c.meta.UID)
 		s.cluster.nominate(c.meta.UID, nomination{})
+	case "profile":
+		config, err := profile.Parse([]byte("apiVersion: kubescheduler.config.k8s.io/v1\nkind: KubeSchedulerConfiguration\nprofiles: [{" + d.Input + "}]"))
+		if err != nil {
+			return err.Error()
+		}
+		s.cycle.Profile = config.Profiles[0]
 	case "budget":
 		s.budgets = append(s.budgets, &policyv1.PodDisruptionBudget{
 			ObjectMeta: c.meta,

@@ -44,6 +44,9 @@ type Config struct {
 	Client   kubernetes.Interface
 	Identity string // of this master in the election
 	Name     string // pods with this schedulerName are ours; default "default-scheduler"
+	// Settings, if set, replace the default profile. Their profiles have names of their own, so Name
+	// is not used then.
+	Settings *Settings
 
 	Election   election.Timing
 	Logger     *slog.Logger
@@ -72,6 +75,9 @@ func Run(ctx context.Context, cfg Config) error {
 		cfg.Name = corev1.DefaultSchedulerName
 	}
 	settings := profile.Default(cfg.Name)
+	if cfg.Settings != nil {
+		settings = cfg.Settings.config
+	}
 	metrics := newMetrics(cfg.Registerer)
 	lease := election.Config{Client: cfg.Client, Name: "kube-scheduler", Identity: cfg.Identity, Timing: cfg.Election, Logger: cfg.Logger}
 	return election.Run(ctx, lease, func(ctx context.Context) error { return lead(ctx, cfg, settings, metrics) })

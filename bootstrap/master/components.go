@@ -107,7 +107,7 @@ func (m *master) runScheduler(ctx context.Context) error {
 	}
 	metrics := component.NewRegisterer(m.metrics)
 	defer metrics.Release()
-	return scheduler.Run(ctx, scheduler.Config{Client: k, Identity: m.Name, Logger: m.Logger, Registerer: metrics})
+	return scheduler.Run(ctx, scheduler.Config{Client: k, Identity: m.Name, Settings: m.Scheduler, Logger: m.Logger, Registerer: metrics})
 }
 
 func (m *master) routePods(ctx context.Context) error {

@@ -16,6 +16,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 	"github.com/xebec-io/xebec/backup"
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
+	"github.com/xebec-io/xebec/scheduler"
 )
 
 // Config configures a master (a control plane node).
@@ -85,6 +86,8 @@ type Config struct {
 	ManageFirewall bool
 	// WithoutControllers and WithoutScheduler disable the built-in controllers and scheduler.
 	WithoutControllers, WithoutScheduler bool
+	// Scheduler holds the scheduler's profiles. Nil selects the default profile.
+	Scheduler *scheduler.Settings
 	// Controllers selects the controllers to run. See controllers.Config.Selection.
 	Controllers []string
 	// NodeGrace is how long a node may miss heartbeats before it is marked unreachable. The default

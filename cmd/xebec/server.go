@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"net/netip"
 	"path/filepath"
@@ -14,6 +15,7 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/master"
 	"github.com/xebec-io/xebec/cmd/xebec/internal/flaggroup"
 	"github.com/xebec-io/xebec/controllers"
+	"github.com/xebec-io/xebec/scheduler"
 )
 
 func serverCommand() *cobra.Command {
@@ -23,6 +25,7 @@ func serverCommand() *cobra.Command {
 		backup                  backupFlags
 		api                     apiFlags
 		access                  accessFlags
+		schedulerConfig         string
 	)
 	c := &cobra.Command{
 		Use:   "server",
@@ -49,6 +52,14 @@ func serverCommand() *cobra.Command {
 			}
 			if cfg.Backup, err = backup.open(); err != nil {
 				return err
+			}
+			if schedulerConfig != "" {
+				if cfg.WithoutScheduler {
+					return errors.New("--scheduler-config has no effect with --disable-scheduler: remove one of them")
+				}
+				if cfg.Scheduler, err = scheduler.LoadSettings(schedulerConfig); err != nil {
+					return fmt.Errorf("--scheduler-config: %w", err)
+				}
 			}
 			cfg.Logger = newLogger()
 			if cfg.Access, err = access.open(cfg.Logger); err != nil {
@@ -101,6 +112,7 @@ func serverCommand() *cobra.Command {
 			f.DurationVar(&cfg.NodeGrace, "node-monitor-grace-period", 40*time.Second, "how long a node may be silent before it is marked unreachable")
 			f.BoolVar(&cfg.WithoutControllers, "disable-controllers", false, "run no controllers, for use with kube-controller-manager")
 			f.BoolVar(&cfg.WithoutScheduler, "disable-scheduler", false, "run no scheduler, for use with kube-scheduler")
+			f.StringVar(&schedulerConfig, "scheduler-config", "", "KubeSchedulerConfiguration file with the scheduler's profiles; give all masters the same")
 		}},
 		flaggroup.Group{Title: "API server", Define: func(f *pflag.FlagSet) { api.add(f, &cfg) }},
 		flaggroup.Group{Title: "Authentication and authorization", Define: func(f *pflag.FlagSet) {

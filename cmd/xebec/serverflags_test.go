@@ -1,6 +1,8 @@
 package main
 
 import (
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -120,5 +122,22 @@ func TestServerFlags(t *testing.T) {
 			t.Errorf("--%s is there twice", f.name)
 		}
 		seen[f.name] = true
+	}
+}
+
+func TestSchedulerConfigIsCheckedAtTheStart(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "scheduler.yaml")
+	must(t, os.WriteFile(path, []byte("{apiVersion: kubescheduler.config.k8s.io/v1, kind: KubeSchedulerConfiguration, extenders: []}"), 0o600))
+	for flag, want := range map[string]string{
+		"--disable-scheduler=false":               "extenders is not supported",
+		"--disable-scheduler":                     "has no effect with --disable-scheduler",
+		"--scheduler-config=" + path + ".missing": "no such file",
+	} {
+		c := serverCommand()
+		c.SilenceUsage, c.SilenceErrors = true, true
+		c.SetArgs([]string{"--name=m", "--advertise-address=127.0.0.1", "--initial-cluster=unused", "--data-dir=" + t.TempDir(), "--scheduler-config=" + path, flag})
+		if err := c.ExecuteContext(t.Context()); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want an error with %q", flag, err, want)
+		}
 	}
 }
