@@ -14,7 +14,7 @@ type chart struct {
 	Series []series
 }
 
-// axis says how numbers become places and labels.
+// axis maps values to positions and labels.
 type axis struct {
 	Label  string
 	Log    bool // equal ratios are equally far apart

@@ -35,7 +35,8 @@ type Cluster struct {
 	system System
 	folder string
 
-	// mu guards the list and each member's process against resident, which is called beside a load. The load itself reads them without it.
+	// mu guards the member list and each member's process against resident, which runs concurrently
+	// with a load. The load itself reads them without the lock.
 	mu      sync.Mutex
 	members []*member
 }
@@ -105,7 +106,7 @@ func (c *Cluster) enlist(client, peer string) (*member, error) {
 	return m, nil
 }
 
-// command is what starts a member among those on the list, in a cluster that is "new" or "existing".
+// command returns the command line of a member, for the cluster state "new" or "existing".
 func (c *Cluster) command(m *member, state string) []string {
 	var initial []string
 	for _, m := range c.members {
@@ -130,8 +131,8 @@ func connect(cfg clientv3.Config) (*clientv3.Client, error) {
 	return clientv3.New(cfg)
 }
 
-// freeAddresses finds ports below those that the kernel gives to outgoing connections: a client that tries to reach a stopped member
-// must not be given the port of that very member.
+// freeAddresses finds ports below the ephemeral range. Otherwise a client that dials a stopped
+// member could be assigned that member's port.
 func freeAddresses(n int) ([]string, error) {
 	var found []string
 	for port := 20_000 + os.Getpid()%1000*10; port < 32_000 && len(found) < n; port++ {
@@ -156,7 +157,8 @@ func (c *Cluster) launch(m *member) error {
 	defer log.Close()
 	process := exec.Command(m.command[0], m.command[1:]...)
 	process.Stdout, process.Stderr = log, log
-	// Not in our process group: an interrupt of the terminal is for us alone. But nothing may outlive us.
+	// A separate process group keeps Ctrl-C from reaching the server. It must still die with this
+	// process.
 	process.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	if err := process.Start(); err != nil {
 		return err
@@ -269,7 +271,7 @@ func (c *Cluster) Add(ctx context.Context) (time.Duration, error) {
 		if err == nil {
 			break
 		}
-		// For some seconds after one of them has started, members let nobody in.
+		// Members reject new members for some seconds after one of them has started.
 		if !errors.Is(err, rpctypes.ErrUnhealthy) || time.Since(began) > startTimeout || !wait.For(ctx, 100*time.Millisecond) {
 			return 0, fmt.Errorf("add a member: %w", err)
 		}
@@ -328,7 +330,7 @@ func (c *Cluster) resident() (int64, error) {
 	return total, nil
 }
 
-// explain adds what a member said last to an error that its end may have caused.
+// explain adds a member's last output to an error that its exit may have caused.
 func (c *Cluster) explain(m *member, err error) error {
 	text, _ := os.ReadFile(c.logOf(m))
 	return fmt.Errorf("%s: %w: %s", m.name, err, bytes.TrimSpace(text[max(0, len(text)-500):]))

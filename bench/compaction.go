@@ -19,8 +19,8 @@ func overwrite(keys, inFlight int) Load {
 	})
 }
 
-// steadily overwrites 20 of the first keys every 10 ms. So every system is given the same, and the faster one has no more to keep. One that
-// cannot keep up shows that in its throughput.
+// steadily overwrites 20 of the first keys every 10 ms. The fixed rate gives every system the same
+// history to keep. A system that cannot keep up shows a lower throughput.
 func steadily(keys int, period time.Duration) Load {
 	const together, every = 20, 10 * time.Millisecond
 	return func(ctx context.Context, t *Target) (result Outcome, err error) {
@@ -56,7 +56,7 @@ func compact(ctx context.Context, t *Target) error {
 	return err
 }
 
-// compactedEvery removes the history every so often while a load goes on.
+// compactedEvery compacts the history periodically during a load.
 func compactedEvery(interval time.Duration, load Load) Load {
 	return func(ctx context.Context, t *Target) (Outcome, error) {
 		compacting, stop := context.WithCancel(ctx)
@@ -75,7 +75,8 @@ func compactedEvery(interval time.Duration, load Load) Load {
 	}
 }
 
-// compactUnder removes all history, and repeats a load until that is done. The latency is the compaction's, the gap the load's.
+// compactUnder compacts all history and repeats a load until the compaction ends. The latency is
+// the compaction's, and the gap is the load's.
 func compactUnder(load Load) Load {
 	return func(ctx context.Context, t *Target) (Outcome, error) {
 		var gap time.Duration

@@ -1,9 +1,12 @@
-// Package bench measures a store that speaks the etcd v3 API: Xebec and, for comparison, etcd, side by side on one machine.
+// Package bench benchmarks stores that serve the etcd v3 API: Xebec and etcd, side by side on one
+// machine.
 //
-// A [Row] is one kind of load; the table [Rows] lists them. A [Suite] runs each row against each [System] in turn, A B A B, so that whatever else
-// the machine does meets both. Every run has servers that are processes of their own and start on empty data directories, with fsync, and leaves
-// one [Sample] for each row of its series. [Table] prints the medians, and which goals they meet.
+// A [Row] is one workload, and [Rows] lists them. A [Suite] interleaves the runs of each [System],
+// A B A B, so that other load on the machine affects both alike. Every run starts server processes
+// on empty data directories, with fsync, and yields one [Sample] for each row of its series.
+// [Table] prints the medians and which goals they meet.
 //
-// The figures of the servers (CPU, memory, bytes written) are the kernel's, from /proc, summed over all members. CPU per operation is the one to trust
-// most: clients and servers share the cores, so that throughput also depends on what the client costs.
+// The servers' CPU time, memory and bytes written come from /proc, summed over all members. CPU per
+// operation is the most reliable figure: clients and servers share the cores, so throughput also
+// depends on the client's cost.
 package bench

@@ -13,11 +13,13 @@ type goal struct {
 	bound
 }
 
-// bound says what a figure is held against. Throughput has to reach the limit, everything else to stay within it.
+// bound is the kind of a goal's limit. Throughput must reach the limit, and every other figure must
+// stay below it.
 type bound struct {
 	limit    float64
 	absolute bool // the limit has the unit of the column; else it is a multiple of the second system's figure
-	// beside is the title of another row. The first system's figure there is what an absolute limit is added to, and another is a multiple of.
+	// beside is the title of a baseline row. An absolute limit is added to the first system's
+	// figure in that row, and a relative limit multiplies it.
 	beside string
 }
 

@@ -41,7 +41,8 @@ func create(inFlight int) Load {
 	})
 }
 
-// update is how Kubernetes updates an object: if it still has the revision that was read. Each worker has an object of its own.
+// update is Kubernetes' compare-and-swap: it writes an object only if its revision is unchanged.
+// Each worker has its own object.
 func update(inFlight int) Load {
 	revisions := make([]int64, inFlight)
 	load := closed(inFlight, func(ctx context.Context, w *worker) error {
@@ -86,7 +87,7 @@ func list(inFlight, from int, options ...clientv3.OpOption) Load {
 	})
 }
 
-// role is what a member does in raft.
+// role is a member's raft role.
 type role string
 
 const leader, followers role = "leader", "followers"
@@ -111,7 +112,8 @@ func from(r role, load Load) Load {
 	}
 }
 
-// pages reads all keys at one revision, so many at a time. An operation is a key, a latency the time of one page.
+// pages reads all keys at one revision, page by page. An operation is a key, and a latency is the
+// time of one page.
 func pages(size int64) Load {
 	return func(ctx context.Context, t *Target) (result Outcome, err error) {
 		from, end := prefix, clientv3.GetPrefixRangeEnd(prefix)
@@ -131,7 +133,8 @@ func pages(size int64) Load {
 	}
 }
 
-// wholeRanges reads everything in one answer, several times at once. What the servers need for it is in the highest memory.
+// wholeRanges reads all keys in one response, several times concurrently. The peak memory shows
+// what that costs the servers.
 func wholeRanges(together int) Load {
 	return func(ctx context.Context, t *Target) (Outcome, error) {
 		result := Outcome{Operations: together, Latencies: make([]time.Duration, together)}

@@ -18,8 +18,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// light sends requests with a client that writes HTTP/2 frames itself, with one goroutine for each connection: it leaves the cores to the servers. It
-// speaks without TLS, and its requests must be small.
+// light sends requests with a minimal client that writes HTTP/2 frames itself, with one goroutine
+// per connection, and so leaves the CPU to the servers. It does not support TLS or large requests.
 func light(inFlight int, method string, request func(w *worker) proto.Message) Load {
 	return func(ctx context.Context, t *Target) (Outcome, error) {
 		latencies := make([][]time.Duration, min(inFlight, len(t.Clients)))

@@ -81,7 +81,7 @@ func (g *gaps) take() time.Duration {
 	return longest
 }
 
-// closed keeps inFlight operations going for t.Duration: each worker starts its next one when the last was answered.
+// closed is a closed-loop load: it keeps inFlight operations running for t.Duration.
 func closed(inFlight int, operation func(ctx context.Context, w *worker) error) Load {
 	return func(ctx context.Context, t *Target) (Outcome, error) {
 		latencies := make([][]time.Duration, inFlight)
@@ -133,7 +133,8 @@ func counted(count, inFlight int, operation func(ctx context.Context, w *worker,
 	}
 }
 
-// fill writes keys 0 to keys-1 with 256 bytes each, so many of them in one transaction. An operation is a key.
+// fill writes keys 0 to keys-1 with 256-byte values, in batched transactions. An operation is a
+// key.
 func fill(keys, together int) Load { return fillWith(keys, together, 256) }
 
 // fillWith is fill with values of another size.

@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// restart stops the first member in order and starts it again. The latency is the time from the start of its process to its first answer.
+// restart stops the first member gracefully and starts it again. The latency is the time from its
+// process start to its first response.
 func restart(ctx context.Context, t *Target) (Outcome, error) {
 	if err := t.Cluster.Stop(ctx, 0); err != nil {
 		return Outcome{}, err
@@ -18,7 +19,8 @@ func restart(ctx context.Context, t *Target) (Outcome, error) {
 	return Outcome{Operations: 1, Latencies: []time.Duration{time.Since(start)}}, nil
 }
 
-// addMember adds an empty member. The latency is the time from the start of its process until it has everything.
+// addMember adds an empty member. The latency is the time from its process start until it has
+// caught up.
 func addMember(ctx context.Context, t *Target) (Outcome, error) {
 	took, err := t.Cluster.Add(ctx)
 	return Outcome{Operations: 1, Latencies: []time.Duration{took}}, err
@@ -27,8 +29,9 @@ func addMember(ctx context.Context, t *Target) (Outcome, error) {
 // trials is how often a run ends a leader: 20 times in five pairs.
 const trials = 4
 
-// outage ends the leader while writes go on, waits for the next one, and starts the member again. A latency is the longest time without an
-// acknowledged write from the end of the leader until its return.
+// outage stops the leader under write load, waits for a new leader, and restarts the member. A
+// latency is the longest time without an acknowledged write between the stop and the member's
+// return.
 func outage(end func(c *Cluster, ctx context.Context, member int) error) Load {
 	return func(ctx context.Context, t *Target) (Outcome, error) {
 		writes := &openWrites{gaps: gaps{last: time.Now()}}
@@ -72,8 +75,8 @@ const (
 	outageStep   = 10 * time.Millisecond
 )
 
-// openWrites sends a write every 2 ms whether the last ones were answered or not: a request that died with the leader must not keep the next
-// from showing that there is a new one.
+// openWrites is an open-loop load of one write every 2 ms. A request that was lost with the leader
+// therefore does not hide that a new leader is serving.
 type openWrites struct {
 	gaps gaps
 	mu   sync.Mutex

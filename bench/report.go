@@ -15,7 +15,7 @@ import (
 //go:embed report.html
 var reportPage string
 
-// Report writes all samples as one HTML page that needs nothing else: the table, and pictures of what a table cannot show.
+// Report writes all samples as one self-contained HTML page with the table and charts.
 func Report(out io.Writer, samples []Sample) error {
 	var table strings.Builder
 	if err := Table(&table, samples); err != nil {
@@ -49,7 +49,7 @@ type chapter struct {
 	Charts      []chart
 }
 
-// about tells where the samples come from.
+// about describes the origin of the samples.
 func about(samples []Sample) string {
 	if len(samples) == 0 {
 		return "No results."
@@ -111,7 +111,8 @@ func throughputs(samples []Sample, systems []string) []chart {
 	return charts
 }
 
-// distributions has the latencies of each row over the part of requests that were slower, on a scale that widens toward the slowest.
+// distributions plots each row's latency against the fraction of slower requests, on a scale that
+// expands the tail.
 func distributions(samples []Sample, systems []string) []chart {
 	samples = slices.DeleteFunc(slices.Clone(samples), func(s Sample) bool { return len(s.Quantiles) != len(quantileParts) })
 	rarity := func(part float64) float64 { return 1 / (1 - part) }
@@ -162,7 +163,8 @@ func signed(ns float64) string {
 	return strings.TrimSuffix(time.Duration(ns).Round(outageStep).String(), "0s")
 }
 
-// courses has one line of the first run of each system: a median of runs of different lengths would be none of them.
+// courses plots the first run of each system over time. Runs differ in length, so their median
+// would be meaningless.
 func courses(samples []Sample, systems []string, value func(Moment) int64) []chart {
 	samples = slices.DeleteFunc(slices.Clone(samples), func(s Sample) bool { return len(s.Course) < 3 })
 	var charts []chart

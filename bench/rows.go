@@ -15,7 +15,8 @@ type Row struct {
 	Members []int // the row is measured on clusters of each of these sizes
 	Prepare Load  // not measured; may be nil
 	Load    Load
-	// Then are measured after it, one after the other, on the same members with all that was written: a million keys are loaded once.
+	// Then lists rows that run next on the same members and data, so that a million keys are loaded
+	// only once.
 	Then []Row
 
 	Own   bool          // the load ends members, compacts, or speaks without TLS: only for members that the benchmark has started
@@ -39,7 +40,7 @@ func (r Row) Series() []Row { return append([]Row{r}, r.Then...) }
 // Load keeps a store busy until t.Duration is over, or does one thing however long it takes.
 type Load func(ctx context.Context, t *Target) (Outcome, error)
 
-// Target is the store that a load is for.
+// Target is the store under load.
 type Target struct {
 	Clients  []*clientv3.Client // spread evenly over the members, the leader's first
 	Duration time.Duration
@@ -49,7 +50,7 @@ type Target struct {
 	workers atomic.Uint64 // that there were: each has other random numbers
 }
 
-// Outcome is what came of a load.
+// Outcome is the result of a load.
 type Outcome struct {
 	Operations int             // 0 if only the latencies mean something
 	Latencies  []time.Duration // in any order
@@ -117,7 +118,8 @@ var Rows = []Row{
 	{Name: "five ranges of 400 MB together", Members: one, Prepare: fillWith(100_000, 10, 4000), Load: wholeRanges(5)},
 }
 
-// LongRows are measured only when asked for: on three members what Rows has for one only, and what takes an hour for each system.
+// LongRows run only on request: the three-member variants of single-member Rows, and rows that take
+// an hour per system.
 var LongRows = append(withThree(Rows), hourRows...)
 
 func withThree(rows []Row) (more []Row) {

@@ -39,7 +39,7 @@ type Sample struct {
 	Others float64 `json:"others"` // the part of the machine, 0 to 1, that neither servers nor benchmark used
 }
 
-// Moment is what the servers together occupied at some time of a load.
+// Moment is the servers' combined usage at one time during a load.
 type Moment struct {
 	After    time.Duration `json:"after_ns"` // since the load began
 	Resident int64         `json:"resident_bytes"`
@@ -88,7 +88,7 @@ func (s *Sample) setMeters(before, after meters) {
 	s.Others = max(0, float64(others)/float64(s.Took)/float64(runtime.NumCPU()))
 }
 
-// percentile returns the smallest value that is not below the given part of all, 0 if there are none. The values are sorted.
+// percentile returns the nearest-rank percentile of sorted values, or 0 if there are none.
 func percentile(sorted []time.Duration, part float64) time.Duration {
 	if len(sorted) == 0 {
 		return 0

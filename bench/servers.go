@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// Servers are processes that are measured together, whatever they speak. They are what package bench/api has in place of a [Cluster].
+// Servers are processes that are measured together, whatever their protocol. Package bench/api uses
+// them instead of a [Cluster].
 type Servers struct{ cluster Cluster }
 
 // OpenServers makes a folder for the data and the logs of servers below parent, which must be on a disk.
@@ -53,7 +54,8 @@ func (s *Servers) Ended() error {
 	return nil
 }
 
-// Measure runs a load and returns a sample of what its clients saw and the servers spent. To name it is left to the caller.
+// Measure runs a load and returns a sample with the clients' results and the servers' resource
+// usage. The caller names the sample.
 func (s *Servers) Measure(load func() (Outcome, error)) (Sample, error) {
 	sample := Sample{Time: time.Now().UTC().Truncate(time.Second), Machine: machine()}
 	err := sample.take(&s.cluster, load)

@@ -22,7 +22,8 @@ type Suite struct {
 	Done     func(Sample) error
 }
 
-// connections that the clients of a run share. More of them cost the servers more, fewer make a queue of their own.
+// connections is the number of connections that a run's clients share. More cost the servers more,
+// and fewer become a bottleneck.
 const connections = 6
 
 // runTimeout ends a series that hangs, so that the others are measured. The slowest take a quarter as long.
@@ -44,8 +45,9 @@ func (s *Suite) Runs() int {
 	return samples
 }
 
-// Run measures everything, one run after the other, and hands each sample to Done. All rows meet all systems once before any of them does so
-// again: whoever interrupts it has a whole table. A row that fails is a sample with an error, and so are those that were to follow it.
+// Run runs the suite sequentially and passes each sample to Done. Every row runs against every
+// system before any is repeated, so an interrupted suite still has a complete table. A failed row,
+// and each row that was to follow it, yields a sample with an error.
 func (s *Suite) Run(ctx context.Context) error {
 	measure := s.measureRunning
 	if s.Running == nil {

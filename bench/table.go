@@ -39,7 +39,8 @@ func perOperation(s Sample, whole float64) float64 {
 	return whole / float64(s.Operations)
 }
 
-// Table writes the medians of all runs of each row and system, and under them the first system's share of the second's. Then it says which goals are met.
+// Table writes the medians of each row and system, the ratio of the first system to the second, and
+// which goals are met.
 func Table(out io.Writer, samples []Sample) error {
 	header := []string{"", ""}
 	for _, c := range columns {
@@ -88,7 +89,7 @@ func title(row string, members int) string {
 	return fmt.Sprintf("%s, %d members", row, members)
 }
 
-// grouped puts samples with the same key together, groups and members in the order of their first appearance.
+// grouped groups samples by key, in the order of first appearance.
 func grouped(samples []Sample, key func(Sample) string) [][]Sample {
 	var groups [][]Sample
 	place := map[string]int{}
@@ -112,7 +113,8 @@ func each(samples []Sample, value func(Sample) float64) []float64 {
 	return values
 }
 
-// spread is how far the runs lie apart, lowest to highest, in parts of the median: of the throughput, or of the median latency where there is none.
+// spread is the range of the runs as a fraction of their median. It uses the throughput, or the
+// median latency for rows without one.
 func spread(runs []Sample) string {
 	values := each(runs, Sample.PerSecond)
 	if median(values) == 0 {
@@ -124,7 +126,8 @@ func spread(runs []Sample) string {
 	return percent((slices.Max(values) - slices.Min(values)) / median(values))
 }
 
-// others is the highest share that the rest of the machine's work had in one of the runs: a disturbed run shows itself.
+// others is the highest share of CPU that other processes had in any run. It reveals a disturbed
+// run.
 func others(runs []Sample) string {
 	if len(runs) == 0 {
 		return "-"
@@ -206,7 +209,7 @@ func aligned(lines [][]string) []string {
 	return texts
 }
 
-// String tells a run in one line.
+// String describes a run in one line.
 func (s Sample) String() string {
 	text := title(s.Row, s.Members) + ": " + s.System
 	if s.Error != "" {

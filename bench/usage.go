@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// tick is the unit in which Linux tells processor time, whatever its own clock does.
+// tick is USER_HZ, the unit in which Linux reports CPU time.
 const tick = time.Second / 100
 
 // meters are read before and after a load.
@@ -97,10 +97,11 @@ func processCPU(pid int) (time.Duration, error) {
 	return parseStat(stat)
 }
 
-// diskWritten is what the disk with this folder has been given to write, by anyone; 0 if the file system has no disk of its own.
+// diskWritten returns the bytes that all processes have written to the disk of this directory, or 0
+// if its file system has no block device.
 //
-// The kernel's count for each process would leave out others, but it is no use: it takes a change of 100 bytes for as much as the page cache
-// keeps in one piece there, up to 256 KiB in a file that was written in large steps.
+// The kernel's per-process counter is unusable here: it charges a whole page cache folio, up to 256
+// KiB, for a change of 100 bytes.
 func diskWritten(folder string) (int64, error) {
 	var stat unix.Stat_t
 	if err := unix.Stat(folder, &stat); err != nil {
@@ -123,7 +124,7 @@ func residentBytes(pid int) (int64, error) {
 	return kilobytes * 1024, err
 }
 
-// machineBusy is the processor time that all cores together have spent on anything, and that a hypervisor gave to others.
+// machineBusy returns the busy time of all cores, including time stolen by a hypervisor.
 func machineBusy() (time.Duration, error) {
 	stat, err := os.ReadFile("/proc/stat")
 	if err != nil {
@@ -165,7 +166,8 @@ func machine() string {
 	return fmt.Sprintf("%s, %d cores, Linux %s", model, runtime.NumCPU(), bytes.TrimSpace(kernel))
 }
 
-// parseStat reads the processor time from /proc/PID/stat: fields 14 and 15, of which the second, a name, may contain anything.
+// parseStat reads the CPU time from fields 14 and 15 of /proc/PID/stat. Field 2, the name, may
+// contain any character.
 func parseStat(text []byte) (time.Duration, error) {
 	fields := bytes.Fields(text[bytes.LastIndexByte(text, ')')+1:])
 	if len(fields) < 13 {
@@ -174,7 +176,8 @@ func parseStat(text []byte) (time.Duration, error) {
 	return sum(fields[11:13])
 }
 
-// parseBusy reads the first line of /proc/stat: user, nice, system, idle, iowait, irq, softirq, steal, and guests, who are part of user.
+// parseBusy reads the first line of /proc/stat: user, nice, system, idle, iowait, irq, softirq and
+// steal. Guest time is included in user.
 func parseBusy(text []byte) (time.Duration, error) {
 	line, _, _ := bytes.Cut(text, []byte("\n"))
 	fields := bytes.Fields(line)

@@ -15,8 +15,9 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// fanOut has many watchers of one prefix. A writer goes on when all of them have seen its last write; an operation is one event at one watcher,
-// its latency the time since the write was sent.
+// fanOut measures many watchers of one prefix. A writer continues once all of them have seen its
+// last write. An operation is one event at one watcher, and its latency counts from when the write
+// was sent.
 func fanOut(watchers, writers int) Load {
 	const watched = prefix + "watched/"
 	type write struct {
@@ -117,8 +118,8 @@ func besideStuckWatcher(load Load) Load {
 	}
 }
 
-// catchUp watches from so many revisions ago, again and again. An operation is one event; a latency is the time of one whole
-// pass, and there is none if not even the first was finished.
+// catchUp repeatedly watches from an old revision. An operation is one event. A latency is the time
+// of a complete pass, so there is none if the first pass did not finish.
 func catchUp(revisions int) Load {
 	return func(ctx context.Context, t *Target) (Outcome, error) {
 		now, err := t.Clients[0].Get(ctx, prefix)

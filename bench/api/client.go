@@ -45,7 +45,7 @@ func newClient(kubeconfig *clientcmdapi.Config) (*client, error) {
 	return &client{config.Host, &http.Transport{TLSClientConfig: secure, ForceAttemptHTTP2: true, DisableCompression: true}}, nil
 }
 
-// request is a GET that accepts protobuf, unless it says something else.
+// request is one API request. By default it is a GET that accepts protobuf.
 type request struct {
 	method, path string
 	object       runtime.Object // the body
@@ -79,7 +79,8 @@ func (c *client) do(ctx context.Context, r request) error {
 
 var dropped = sync.Pool{New: func() any { return new([256 << 10]byte) }}
 
-// drop reads a response in large pieces, as client-go does. For each of io.Discard's 8 KiB the server would be sent a window update.
+// drop discards a response in large reads, as client-go does. With io.Discard's 8 KiB reads, the
+// server would get a window update for each.
 func drop(body io.Reader) error {
 	buffer := dropped.Get().(*[256 << 10]byte)
 	defer dropped.Put(buffer)

@@ -36,7 +36,8 @@ type cluster struct {
 }
 
 const (
-	// connections that the user has with each master. With 1,000 watches each stays below the 100 streams that a kube-apiserver allows.
+	// connections is the number of client connections per master. With 1,000 watches, each stays
+	// below kube-apiserver's limit of 100 streams.
 	connections  = 12
 	startTimeout = 2 * time.Minute
 )
@@ -85,7 +86,8 @@ func (c *cluster) connect(n int, as pki.Subject) ([]*client, error) {
 	return clients, nil
 }
 
-// start measures the time from the start of the first process until every master is ready and has the pods in its cache.
+// start measures the time from the start of the first process until every master is ready and has
+// the pods in its cache.
 func (c *cluster) start(ctx context.Context) (bench.Sample, error) {
 	return c.servers.Measure(func() (none bench.Outcome, _ error) {
 		begin := time.Now()
@@ -106,7 +108,8 @@ func (c *cluster) start(ctx context.Context) (bench.Sample, error) {
 	})
 }
 
-// startStores returns when they listen: a kube-apiserver that finds no store waits a second before it tries again.
+// startStores returns once the stores listen, because a kube-apiserver that finds no store waits a
+// second before it retries.
 func (c *cluster) startStores(ctx context.Context) error {
 	if c.system.store == nil {
 		return nil

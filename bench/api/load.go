@@ -28,7 +28,7 @@ func restart(ctx context.Context, c *cluster) (bench.Sample, error) {
 	return sample, c.admins[0].do(ctx, request{path: podPath(c.pods - 1)}) // to start without the data would be easy
 }
 
-// idle is for the memory at its end.
+// idle sends no requests. It measures the memory at its end.
 func idle(ctx context.Context, c *cluster) (bench.Sample, error) {
 	return c.servers.Measure(func() (bench.Outcome, error) {
 		wait.For(ctx, c.duration)
@@ -130,7 +130,8 @@ func patchStatus(ctx context.Context, w *worker) error {
 	return w.do(ctx, request{method: http.MethodPatch, path: w.pod() + "/status", patch: patch})
 }
 
-// renewLease does what a kubelet does: it sends the lease that it got last, with a new time. The first update creates it.
+// renewLease updates a Lease as a kubelet does: it sends the last version with a new time. The
+// first update creates it.
 func renewLease(ctx context.Context, w *worker) error {
 	if w.lease == nil {
 		name := fmt.Sprintf("node-%d", w.id)

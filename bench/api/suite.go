@@ -1,11 +1,14 @@
-// Package api measures the Kubernetes API: Xebec's masters and, for comparison, kube-apiserver on etcd, side by side on one machine.
+// Package api benchmarks the Kubernetes API of Xebec's masters and of kube-apiserver on etcd, side
+// by side on one machine.
 //
-// A [Row] is one kind of load, and a [Stage] the rows that share one start of the servers, because a kube-apiserver takes longer
-// to start and to fill than a row to run. A [Suite] runs each stage against each [System] in turn. Every row leaves a sample
-// for the table and the report of package bench.
+// A [Row] is one workload. A [Stage] groups the rows that share one start of the servers, because
+// starting and filling a kube-apiserver takes longer than running a row. A [Suite] runs each stage
+// against each [System] in turn. Each row yields a sample for the table and the report of package
+// bench.
 //
-// Both systems have the same certificates, encrypt the same kinds, sync their logs and run neither controllers nor a scheduler.
-// The client is a user with a certificate and a role.
+// Both systems have the same certificates, encrypt the same resources, sync their logs, and run
+// neither controllers nor a scheduler. The client authenticates with a certificate and is
+// authorized by a role.
 package api
 
 import (
@@ -48,8 +51,9 @@ func (s *Suite) pairs(stage Stage) int {
 	return s.Pairs
 }
 
-// Run measures everything and hands each sample to Done. All stages meet all systems once before any does so again.
-// A row that fails is a sample with an error; servers that do not start end the suite.
+// Run runs the suite and passes each sample to Done. Every stage runs against every system before
+// any is repeated. A failed row yields a sample with an error. Servers that do not start end the
+// suite.
 func (s *Suite) Run(ctx context.Context) error {
 	for pair := range s.Pairs {
 		for _, stage := range s.Stages {

@@ -35,7 +35,8 @@ func Xebec(program string) System {
 	}}
 }
 
-// Kubernetes is a kube-apiserver and an etcd for each master. They speak with one another without TLS, which is in their favour.
+// Kubernetes is one kube-apiserver and one etcd per master. They connect without TLS, which favours
+// them.
 func Kubernetes(apiserver, etcd string) System {
 	store := func(c *cluster, p place) []string {
 		client, peer := "http://"+p.store.String(), "http://"+p.peer.String()

@@ -19,13 +19,15 @@ import (
 
 const (
 	writers = 8
-	// stamp stands in a changed pod before the digit of its writer, so that watchers need not decode it.
+	// stamp precedes the writer's number in a changed pod, so that watchers need not decode the
+	// pod.
 	stamp    = "changed-by-writer-"
 	maxEvent = 16 << 10
 )
 
-// fanOut has watchers on all pods. Each of some writers changes a pod, waits until every watcher has seen that, and changes the next.
-// An operation is one event at one watcher, and its latency counts from when the change was sent.
+// fanOut measures watch fan-out. Each writer changes a pod, waits until every watcher has seen the
+// change, and changes the next. An operation is one event at one watcher, and its latency counts
+// from when the change was sent.
 func fanOut(watchers int) load {
 	return func(ctx context.Context, c *cluster) (bench.Sample, error) {
 		var reading sync.WaitGroup
@@ -55,7 +57,7 @@ func fanOut(watchers int) load {
 	}
 }
 
-// audience is where watchers tell each writer when they saw its change.
+// audience collects, for each writer, the times at which the watchers saw its change.
 type audience struct {
 	seen      [writers]chan time.Time // with room for all watchers
 	latencies [writers][]time.Duration

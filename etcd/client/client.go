@@ -1,6 +1,6 @@
-// Package client is the store of an API server on the other side of a network: apiserver/storage.KV over etcd's own client, for any server that
-// speaks the etcd v3 API. It gives the same answers and errors as an etcd.Member in the same process; package
-// etcd/conformance proves it.
+// Package client implements apiserver/storage.KV with etcd's client, for any remote server of the
+// etcd v3 API. It returns the same results and errors as an in-process etcd.Member, which package
+// etcd/conformance checks.
 package client
 
 import (
@@ -66,7 +66,8 @@ var refusals = map[error]error{
 	rpctypes.ErrStopped:                    kv.ErrStopped,
 }
 
-// translate turns a server's error into the store's word for it. The end of the caller's own context is told as a Member tells it.
+// translate converts a server's error to the corresponding error of api/kv. A cancelled context is
+// reported as a Member reports it.
 func translate(ctx context.Context, err error) error {
 	if err == nil {
 		return nil
@@ -97,13 +98,15 @@ type watch struct {
 	next      kv.Revision // what comes before is known
 }
 
-// idleProgress is how often a watch on an idle span reports its revision. All watches share the question to the server.
+// idleProgress is how often a watch on an idle span reports its revision. All watches share one
+// progress request.
 const idleProgress = 2 * time.Second
 
-// Watch follows the changes of a span. The watch outlives ctx, which is for its beginning alone.
+// Watch watches a span for changes. ctx applies only to creating the watch.
 func (c *KV) Watch(ctx context.Context, r kv.WatchRequest) (Watch, error) {
 	w := &watch{owner: c, next: r.Start}
-	// Without a leader the server may never hear of changes; then the stream must break and be set up elsewhere.
+	// A server without a leader may never receive changes, so the stream must fail and reconnect to
+	// another.
 	w.ctx, w.cancel = context.WithCancel(clientv3.WithRequireLeader(context.WithoutCancel(ctx)))
 	options := []clientv3.OpOption{clientv3.WithCreatedNotify(), clientv3.WithFragment(), clientv3.WithRev(int64(r.Start))}
 	if !r.Single() {
@@ -173,7 +176,7 @@ func (w *watch) Next(ctx context.Context) (kv.WatchResponse, error) {
 	}
 }
 
-// askProgress has the server tell all watches how far they are, unless another watch just asked.
+// askProgress requests a progress notification for all watches, unless another watch just did.
 func (c *KV) askProgress(ctx context.Context) error {
 	now, last := time.Now().UnixNano(), c.asked.Load()
 	if now-last < int64(idleProgress/2) || !c.asked.CompareAndSwap(last, now) {

@@ -1,8 +1,8 @@
-// Package conformance checks that a store keeps the contract of apiserver/storage.KV, with etcd's semantics. It runs on a member
-// in the same process, on a client of one, and on a client of an upstream etcd.
+// Package conformance checks that a store implements apiserver/storage.KV with etcd's semantics. It
+// runs against an in-process member, a client of a member, and a client of etcd.
 //
-// The checks share one store and keep to keys of their own, so they also hold on a store that is in use, as long as nobody else
-// compacts it.
+// The checks share one store and use separate keys. They also pass on a store that is in use,
+// unless another client compacts it.
 package conformance
 
 import (

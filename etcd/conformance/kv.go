@@ -127,8 +127,8 @@ func comparisons(c *checker) {
 	}
 }
 
-// A transaction has one revision and may hold others. Its reads see its writes; its conditions, nested ones included, are all
-// judged before the first write.
+// A transaction has one revision and may contain nested ones. Its reads see its writes. All its
+// comparisons, including nested ones, are evaluated before the first write.
 func transactions(c *checker) {
 	before := c.put("a", "1")
 	span := kv.Span{Key: c.key("a")}

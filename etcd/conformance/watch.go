@@ -56,7 +56,7 @@ func watchFromNow(c *checker) {
 	c.equal("events", c.next(w, 4), []string{"+a=1", "+b=1", "+c=1", "-a"})
 }
 
-// A watch begins in the past, goes on into the present, and misses and repeats nothing on the way.
+// A watch starts at a past revision and continues with live events, without a gap or a duplicate.
 func watchFromPast(c *checker) {
 	const half = 300
 	var want []string
@@ -144,7 +144,7 @@ func compaction(c *checker) {
 	got := c.get(kv.RangeRequest{Span: c.all(), Revision: last})
 	c.equal("at the compacted revision", c.names(got.KVs), []string{"a", "b"})
 
-	// Whether Watch or the first Next says it is left to the store.
+	// The store may return the error from Watch or from the first Next.
 	w, err := c.kv.Watch(c.ctx, kv.WatchRequest{Span: c.all(), Start: first})
 	if err == nil {
 		defer w.Close()

@@ -1,13 +1,15 @@
-// Package dbfile reads and writes etcd's own database file: the form in which `etcdctl snapshot save` hands out a
-// store, and from which `etcdutl snapshot restore` makes a new one.
+// Package dbfile reads and writes etcd's database file, the format of `etcdctl snapshot save` and
+// `etcdutl snapshot restore`.
 //
-// The file is a bbolt database. New plans one for a history, which is then written in one go, as it is sent: bbolt itself would need a file to write to.
-// Open reads one that an etcd or a Xebec wrote. Both pass the changes one by one, so a database may be larger than memory. What a snapshot has behind the
-// database, a SHA-256 of it, is added by who sends it and checked by Open.
+// The file is a bbolt database. New plans a file for a history, which is then streamed in one pass,
+// because bbolt itself can write only to a seekable file. Open reads a file written by etcd or
+// Xebec. Both process one change at a time, so a database may be larger than memory. A snapshot
+// ends with a SHA-256 of the database, which the sender appends and Open verifies.
 //
-// The layout is that of etcd 3.7 (storage version 3.7): a bucket "key" with one entry for each kept revision, under the
-// key <main revision, 8 bytes>_<sub revision, 8 bytes>, followed by a 't' for a deletion; a bucket "lease"; and "meta", "cluster" and "members" for what
-// concerns the members, which a restore replaces.
+// The layout is that of etcd's storage version 3.7. The bucket "key" has one entry per retained
+// revision, under the key <main revision, 8 bytes>_<sub revision, 8 bytes>, followed by 't' for a
+// tombstone. The bucket "lease" has the leases. The buckets "meta", "cluster" and "members"
+// describe the cluster, and a restore replaces them.
 package dbfile
 
 import (
@@ -30,7 +32,7 @@ type Lease struct {
 	TTL, Remaining int64 // seconds; a Remaining of 0 is the full TTL
 }
 
-// Meta is what the file says beside the keys.
+// Meta is the content of the file other than the keys.
 type Meta struct {
 	Index, Term     uint64 // of the last raft entry in it
 	CompactRevision kv.Revision
@@ -40,7 +42,7 @@ type Meta struct {
 	Auth            Auth
 }
 
-// Auth is who may do what.
+// Auth is the authentication state: users and roles.
 type Auth struct {
 	Enabled      bool
 	Revision     uint64

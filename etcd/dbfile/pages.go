@@ -6,9 +6,10 @@ import (
 	"io"
 )
 
-// The format of bbolt, as far as it takes to write a new file from front to back. Numbers have the byte order of the machine. A page
-// begins with its ID, its kind, the number of its elements and how many more pages belong to it. Then come the elements, and then keys and values.
-// An element says where its key begins, counted from itself.
+// This file implements enough of bbolt's format to write a new file sequentially. Numbers have the
+// machine's byte order. A page starts with its ID, its type, its number of elements and its number
+// of overflow pages. The elements follow, and then the keys and values. Each element has the offset
+// of its key, relative to itself.
 const (
 	pageBytes    = 4096
 	headerBytes  = 16
@@ -21,7 +22,8 @@ const (
 
 	bucketElement = 0x01 // the value of an element of the root's leaf is a bucket
 
-	// nodeBytes is about how large the nodes of a tree become. bbolt makes them one page, and can read any size: fewer are faster to write.
+	// nodeBytes is the target size of a tree node. bbolt writes nodes of one page but reads any
+	// size, and fewer nodes are faster to write.
 	nodeBytes = 16 * pageBytes
 )
 
@@ -95,7 +97,8 @@ type node struct {
 
 func (n *node) bytes() int { return headerBytes + len(n.elements) + len(n.content) }
 
-// begin notes that the next element has a key of this length; the caller then appends key and value to the content.
+// begin starts an element with a key of this length. The caller then appends the key and the value
+// to the content.
 func (n *node) begin(key int) {
 	if n.count == 0 {
 		n.first = key
@@ -103,7 +106,7 @@ func (n *node) begin(key int) {
 	n.count++
 }
 
-// write writes the page and empties the node. Only now it is known how far the contents are from the elements.
+// write writes the page and empties the node. The offsets of the keys are known only at this point.
 func (n *node) write(p *pages) (first []byte, id uint64, err error) {
 	if p.w != nil {
 		position := n.elements // of the key, which is the first field of a branch's element and the second of a leaf's
@@ -121,7 +124,8 @@ func (n *node) write(p *pages) (first []byte, id uint64, err error) {
 	return first, id, err
 }
 
-// tree writes a bucket whose keys come in ascending order: its leaves as they are full, and the branches behind them.
+// tree writes a bucket whose keys arrive in ascending order. It writes each leaf when it is full,
+// and each branch after its children.
 type tree struct {
 	pages    *pages
 	leaf     node
@@ -146,7 +150,7 @@ func (t *tree) put(flags uint32, key []byte, appendValue func([]byte) []byte) er
 	return nil
 }
 
-// close writes a node and tells the branch above it, which is at that level.
+// close writes a node and adds it to its parent, the branch at the given level.
 func (t *tree) close(n *node, level int) error {
 	key, id, err := n.write(t.pages)
 	if err != nil {
@@ -168,7 +172,7 @@ func (t *tree) close(n *node, level int) error {
 	return nil
 }
 
-// end writes what is left and returns the ID of the root.
+// end writes the remaining nodes and returns the root's page ID.
 func (t *tree) end() (root uint64, err error) {
 	n := &t.leaf
 	for level := 0; level < len(t.branches); level++ {

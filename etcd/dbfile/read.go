@@ -28,8 +28,8 @@ type File struct {
 	db *bbolt.DB
 }
 
-// Open checks the hash at the end of a snapshot, if there is one (a database copied from an etcd's data directory has none), and the
-// structure of the database.
+// Open verifies the database's structure and, if there is one, the hash at the end. A database that
+// was copied from etcd's data directory has no hash.
 func Open(path string) (*File, error) {
 	if err := checkHash(path); err != nil {
 		return nil, fmt.Errorf("open database file: %w", err)
@@ -95,7 +95,8 @@ func checkStructure(tx *bbolt.Tx) error {
 	return nil
 }
 
-// Meta returns what the file says beside the keys. Members and configuration are left out: a restore makes new ones.
+// Meta returns the content other than the keys. It omits the members and the configuration, which a
+// restore replaces.
 func (f *File) Meta() (Meta, error) {
 	var m Meta
 	err := f.db.View(func(tx *bbolt.Tx) error {
@@ -200,7 +201,7 @@ func parseChange(k, v []byte) (Change, error) {
 	}, nil
 }
 
-// Summary is what `etcdutl snapshot status` tells of a file.
+// Summary is what `etcdutl snapshot status` reports for a file.
 type Summary struct {
 	Hash     uint32 // of all buckets, keys and values
 	Revision kv.Revision

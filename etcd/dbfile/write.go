@@ -18,7 +18,7 @@ import (
 	"github.com/xebec-io/xebec/etcd/message"
 )
 
-// Database is a database file that does not exist yet: its size is known, and it can be written to anywhere in one go.
+// Database is a planned database file. Its size is known, and it can be streamed to any writer.
 type Database struct {
 	meta      Meta
 	changes   iter.Seq2[Change, error]
@@ -26,14 +26,14 @@ type Database struct {
 	layout    layout
 }
 
-// layout is what the beginning of a file says about the rest.
+// layout is what the file's header must know about the rest of the file.
 type layout struct {
 	roots []uint64 // of the buckets
 	pages uint64
 }
 
-// New plans a file for changes, which must come in the order of their revisions. It goes through the outline, which may differ from them
-// in the bytes of the values but not in their lengths; WriteTo goes through the changes.
+// New plans a file for changes in revision order. It iterates over outline, whose values must have
+// the same lengths as those of changes but may have other content. WriteTo iterates over changes.
 func New(m Meta, outline, changes iter.Seq2[Change, error]) (*Database, error) {
 	d, err := plan(m, outline, nodeBytes)
 	if err != nil {
@@ -205,7 +205,8 @@ func revisionKey(key []byte, main kv.Revision, sub int64, deleted bool) []byte {
 	return key
 }
 
-// A lease is etcd's leasepb.Lease, whose Go package belongs to the server: fields 1 to 3 are ID, TTL and remaining TTL.
+// A lease is encoded as etcd's leasepb.Lease, whose Go package is in the server module. Fields 1 to
+// 3 are ID, TTL and remaining TTL.
 
 func appendLease(b []byte, l Lease) []byte {
 	for i, v := range [...]int64{int64(l.ID), l.TTL, l.Remaining} {

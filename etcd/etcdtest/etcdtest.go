@@ -1,4 +1,5 @@
-// Package etcdtest runs store clusters within a test: real members with disks in memory, which talk over the loopback device.
+// Package etcdtest runs store clusters in a test. The members are real, with in-memory disks, and
+// connect over loopback.
 package etcdtest
 
 import (
@@ -35,7 +36,8 @@ type Member struct {
 // grpcGo lets members serve clients with grpc-go's server.
 var grpcGo bool
 
-// RunOnBoth runs the tests of a package twice: with our own server for clients, and with grpc-go's; fuzzers run once. It is for TestMain.
+// RunOnBoth is a TestMain that runs the tests twice: with Xebec's gRPC server and with grpc-go's.
+// Fuzzers run once.
 func RunOnBoth(m *testing.M) int {
 	code := m.Run()
 	if flag.Lookup("test.fuzz").Value.String() != "" {
@@ -46,10 +48,11 @@ func RunOnBoth(m *testing.M) int {
 	return max(code, m.Run())
 }
 
-// patience is for what takes a moment, on a machine that does something else.
+// patience is the timeout for short operations, with room for an overloaded machine.
 const patience = 2 * time.Minute
 
-// Start runs a new cluster of n members until the test ends, and returns when every one of them answers. Configure, which may be nil, changes each member's configuration.
+// Start runs a new cluster of n members until the test ends, and returns when all of them serve
+// reads. configure, if not nil, changes each member's configuration.
 func Start(t testing.TB, n int, configure func(*etcd.Config)) []*Member {
 	t.Helper()
 	listeners := make([]net.Listener, n)
@@ -82,7 +85,8 @@ func Start(t testing.TB, n int, configure func(*etcd.Config)) []*Member {
 	return members
 }
 
-// Run runs one member until the test ends, or until Stop. One that is to start again needs a port that the test has reserved (package porttest).
+// Run runs one member until Stop or the end of the test. A member that will be restarted needs a
+// port reserved with package porttest.
 func Run(t testing.TB, cfg etcd.Config, peers net.Listener) *Member {
 	t.Helper()
 	clients := porttest.Listen(t)
@@ -115,7 +119,8 @@ func Run(t testing.TB, cfg etcd.Config, peers net.Listener) *Member {
 	return m
 }
 
-// Stop ends the member in good order and returns why it ended, if it did so by itself. It may be called again.
+// Stop stops the member gracefully. If the member had already failed, it returns that error. It may
+// be called repeatedly.
 func (m *Member) Stop() error {
 	m.cancel()
 	err := <-m.ended

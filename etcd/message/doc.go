@@ -1,7 +1,8 @@
-// Package message reads and writes the messages of the etcd v3 API that there are most of, straight from and to the words of api/kv. It uses neither
-// reflection nor the generated types, and allocates next to nothing.
+// Package message is a protobuf codec for the most frequent messages of the etcd v3 API. It
+// converts directly between bytes and the types of api/kv, without reflection or the generated
+// types, and with almost no allocations.
 //
-// Requests share the memory of the bytes that they were read from. What is malformed, or has fields that these functions do not know, is
-// not read at all: they return false, and the caller leaves the message to the protobuf library. Answers have the meaning
-// of the generated types' bytes; the tests compare both ways with random messages.
+// Decoded requests alias the input bytes. For a malformed message, or one with unknown fields, the
+// functions return false, and the caller falls back to the protobuf library. Encoded responses are
+// equivalent to those of the generated types. The tests compare both directions on random messages.
 package message

@@ -6,7 +6,8 @@ import (
 	"github.com/xebec-io/xebec/api/kv"
 )
 
-// fields goes through the fields of a message. Only numbers and bytes are known: the messages here have no others.
+// fields iterates over the fields of a message. It supports only the varint and length-delimited
+// wire types, which is all that these messages use.
 type fields struct {
 	rest   []byte
 	bad    bool // the rest makes no sense
@@ -145,7 +146,8 @@ func ReadDelete(b []byte) (r kv.DeleteRequest, ok bool) {
 	return r, !f.bad
 }
 
-// ReadTxn reads a TxnRequest without transactions in it, and with at most limit comparisons, and operations in either list.
+// ReadTxn decodes a TxnRequest that has no nested transactions, at most limit comparisons, and at
+// most limit operations per branch.
 func ReadTxn(b []byte, limit int) (r kv.TxnRequest, ok bool) {
 	f := fields{rest: b}
 	for f.next() {

@@ -6,14 +6,15 @@ import (
 	"github.com/xebec-io/xebec/api/kv"
 )
 
-// Header says who answers, and when.
+// Header is the ResponseHeader: the responding member, and its revision and term.
 type Header struct {
 	Cluster, Member uint64
 	Revision        kv.Revision
 	Term            uint64
 }
 
-// Sizes and bytes of fields. As in all messages of this version of protobuf, what is zero is left out.
+// These functions compute the sizes of fields and append them. As in proto3, zero values are
+// omitted.
 
 func sizeNumber(id protowire.Number, n uint64) int {
 	if n == 0 {
@@ -43,7 +44,8 @@ func appendBytes(dst []byte, id protowire.Number, b []byte) []byte {
 	return append(appendMessage(dst, id, len(b)), b...)
 }
 
-// A message within a message is there also if it is empty. Size is that of its content, which the caller appends.
+// An embedded message is encoded even if it is empty. The size is that of its content, which the
+// caller appends.
 
 func sizeMessage(id protowire.Number, size int) int {
 	return protowire.SizeTag(id) + protowire.SizeVarint(uint64(size)) + size
@@ -218,7 +220,8 @@ func AppendLease(dst []byte, h Header, id kv.LeaseID, ttl int64) []byte {
 	return appendNumber(appendNumber(h.append(dst), 2, uint64(id)), 3, uint64(ttl))
 }
 
-// AppendEvents appends events as the field of a WatchResponse that holds them. Watchers that see the same events can share these bytes.
+// AppendEvents appends the events field of a WatchResponse. Watchers that see the same events can
+// share these bytes.
 func AppendEvents(dst []byte, events []kv.Event) []byte {
 	for i := range events {
 		e := &events[i]

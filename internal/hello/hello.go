@@ -1,5 +1,5 @@
-// Package hello is the example application: a web server that tells where it runs, so that one sees with a browser how a
-// Service spreads requests over pods and nodes.
+// Package hello is the example application: a web server that reports its pod and node, to show how
+// a Service spreads requests.
 package hello
 
 import (
@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// Handler answers every path with the pod, the node and the greeting of the environment (POD_NAME, NODE_NAME, GREETING).
+// Handler responds to every path with the values of POD_NAME, NODE_NAME and GREETING.
 func Handler(getenv func(string) string) http.Handler {
 	host, _ := os.Hostname()
 	answer := fmt.Sprintf("%s from pod %s on node %s\n",

@@ -1,5 +1,5 @@
-// Package hexid shows the IDs of members and clusters as etcd's tools do: an operator can search the logs for what
-// `etcdctl member list` prints.
+// Package hexid formats member and cluster IDs as etcd's tools do, so that an operator can search
+// the logs for an ID from `etcdctl member list`.
 package hexid
 
 import (

@@ -1,4 +1,4 @@
-// Package namespacetest is for tests that make networks and hosts out of the kernel's namespaces.
+// Package namespacetest supports tests that build networks and hosts from Linux namespaces.
 package namespacetest
 
 import (
@@ -12,7 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Missing says why such tests cannot run here; empty: they can. To be root is not enough: in most containers root may not administer anything.
+// Missing returns why such tests cannot run here, or "" if they can. Being root is not enough,
+// because root in most containers lacks the capabilities.
 func Missing() string {
 	header := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
 	var data [2]unix.CapUserData
@@ -39,7 +40,8 @@ func Need(t testing.TB) {
 	}
 }
 
-// Enter moves the test to a network of its own, in which nothing is, and of which nothing remains. What the test's goroutine does is done there.
+// Enter moves the test's goroutine into a new, empty network namespace, which is removed with the
+// test.
 func Enter(t testing.TB) {
 	t.Helper()
 	Need(t)

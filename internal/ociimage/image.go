@@ -177,8 +177,8 @@ func (l *layout) writeTo(w io.Writer) error {
 	return t.Close()
 }
 
-// writeLayer writes the image's only layer. Its bytes depend on nothing but the program, so that the image's digest is
-// the same on every node.
+// writeLayer writes the image's only layer. Its bytes depend only on the program, so the image has
+// the same digest on every node.
 func writeLayer(w io.Writer, image Image) error {
 	f, err := os.Open(image.Program)
 	if err != nil {

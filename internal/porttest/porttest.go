@@ -1,7 +1,8 @@
-// Package porttest gives tests ports that stay theirs while nobody listens on them.
+// Package porttest reserves ports for a test, also while nothing listens on them.
 //
-// A port that was found free and given back is anybody's: packages are tested at the same time, and every connection on the loopback device takes a port, too. So a
-// member that a test stops could find its port taken when it starts again.
+// A port that was found free and then closed can be taken by any process: packages are tested in
+// parallel, and every loopback connection uses a port too. A member that a test restarts could
+// otherwise find its port in use.
 package porttest
 
 import (
@@ -12,11 +13,12 @@ import (
 	"testing"
 )
 
-// Reserve returns an address on the loopback device that belongs to the test until it ends. Whoever knows it can listen there, also another process, one after the
-// other. While nobody does, connections are refused.
+// Reserve returns a loopback address that belongs to the test until it ends. Any process that knows
+// it can listen there, one at a time. Without a listener, connections are refused.
 //
-// It rests on a socket that is bound to the port and never listens. The system gives such a port to nobody who asks for any, but shares it with a listener that asks for just this one if
-// both have SO_REUSEADDR, as all of Go's have.
+// The reservation is a bound socket that never listens. The kernel does not assign such a port as
+// an ephemeral one, but lets a listener bind to it explicitly if both have SO_REUSEADDR, as Go's
+// sockets do.
 func Reserve(t testing.TB) string {
 	t.Helper()
 	fd, address, err := hold()
@@ -59,7 +61,7 @@ func bind(fd int) (address string, err error) {
 	return fmt.Sprintf("127.0.0.1:%d", bound.(*syscall.SockaddrInet4).Port), nil
 }
 
-// Listen listens on a port that it reserves. When the listener is closed, another one can be had with ListenAt.
+// Listen reserves a port and listens on it. After the listener is closed, ListenAt opens another.
 func Listen(t testing.TB) net.Listener {
 	t.Helper()
 	return ListenAt(t, Reserve(t))

@@ -8,15 +8,16 @@ import (
 	"time"
 )
 
-// Left to itself, Go lets garbage grow until it takes as much memory as what is in use. That is little for an empty store, which
-// would collect all the time, and much for one with a million keys. Here both may have garbageBytes, and a part of what is in use.
+// By default, Go lets garbage grow as large as the live heap. An empty store would then collect
+// constantly, and one with a million keys would waste much memory. Here the allowance is
+// garbageBytes plus a fraction of the live heap.
 const (
 	garbageBytes = 24 << 20
 	garbagePart  = 0.4
 	maxPercent   = 400
 )
 
-// LimitGarbage keeps the garbage in proportion until ctx ends. Who has set GOGC knows better.
+// LimitGarbage tunes the garbage collector's target until ctx ends. It does nothing if GOGC is set.
 func LimitGarbage(ctx context.Context) {
 	if os.Getenv("GOGC") != "" {
 		return
@@ -42,7 +43,7 @@ func LimitGarbage(ctx context.Context) {
 	}
 }
 
-// garbagePercent returns how much garbage may collect beside so many bytes in use, in percent of them.
+// garbagePercent returns the GOGC value for a live heap of inUse bytes.
 func garbagePercent(inUse uint64) int {
 	return int(100 * min(garbagePart+garbageBytes/float64(max(inUse, 1)), maxPercent/100))
 }

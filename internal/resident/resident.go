@@ -28,9 +28,9 @@ func TrimAfterStart(log *slog.Logger) {
 // Trim releases the memory that only the start needed. It returns the free heap to the kernel, and
 // unmaps the pages of the program's code and constants.
 //
-// The program contains every part of the cluster, and runs the initializers of them all. That maps
-// 65 MB, of which any one part goes on to use less than half. The pages stay in the page cache, so
-// those that are needed again come back without disk I/O.
+// The program contains every component and runs all their initializers. That maps 65 MB, of which
+// any one component then uses less than half. The pages stay in the page cache, so those that are
+// needed again return without disk I/O.
 func Trim() error {
 	debug.FreeOSMemory()
 	program, err := os.Executable()

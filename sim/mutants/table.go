@@ -37,7 +37,8 @@ func seeds(n int) check { return check{pkg: "sim", run: "^TestSeeds$", seeds: n}
 
 func changes(n int) check { return check{pkg: "sim", run: "^TestSeeds$", seeds: n, members: true} }
 
-// The table. What is said to be broken must follow from the replacement alone, and the replacement must compile.
+// mutants lists the faults. Each replacement must compile, and must by itself cause the fault that
+// its name describes.
 var mutants = []mutant{
 	// wal
 	{

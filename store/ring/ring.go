@@ -1,7 +1,8 @@
 // Package ring provides a queue that reuses its memory.
 package ring
 
-// Queue is a first-in, first-out queue that grows as needed and can be read at any position. The zero Queue is empty.
+// Queue is a first-in, first-out queue that grows as needed and can be read at any position. The
+// zero Queue is empty.
 type Queue[T any] struct {
 	items []T // the length is zero or a power of two
 	head  int

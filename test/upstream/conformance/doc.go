@@ -1,7 +1,8 @@
-// Package conformance runs what others wrote against a cluster of ours: Kubernetes' conformance tests, its controller manager
-// and scheduler, and helm. `make conformance` builds them from the module in the folder peer, and runs the tests, which have
-// the build tag conformance.
+// Package conformance runs outside software against a Xebec cluster: Kubernetes' conformance tests,
+// its controller manager and scheduler, and helm. `make conformance` builds them from the module in
+// peer/ and runs the tests, which have the build tag conformance.
 //
-// A cluster is the program's master and three hollow nodes: our kubelet on a container runtime that runs nothing. Tests that need
-// containers get the cluster of `xebec up`. All of it lives in namespaces of the kernel that have no route out, and ends with them.
+// A cluster is one master and three hollow nodes, which are Xebec's kubelet on a fake container
+// runtime. Tests that need containers use a cluster of `xebec up`. Everything runs in network
+// namespaces without a route out.
 package conformance

@@ -124,7 +124,7 @@ func (s *Server) ask(ctx context.Context, r Request, v *values) (*Answer, error)
 	return a, nil
 }
 
-// values are what $NAMESPACE, $NUMBER, $VERSION and $UID stand for in a case.
+// values are the substitutions for $NAMESPACE, $NUMBER, $VERSION and $UID in a case.
 type values struct {
 	namespace, number, version, uid string
 	versions                        map[string]string // the last seen resourceVersion, by UID
@@ -163,18 +163,18 @@ var (
 	uids = regexp.MustCompile(`[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}`)
 	// times are those of this run; the corpus itself uses those of 2020.
 	times = regexp.MustCompile(`20[3-9]\d-\d\d-\d\dT[\d:.]+Z|202[1-9]-\d\d-\d\dT[\d:.]+Z`)
-	// addresses are what services get: by chance, unless the client asks for a certain one.
+	// addresses matches the addresses of Services, which are random unless the client chooses one.
 	addresses = regexp.MustCompile(`\b10\.96\.\d+\.\d+\b`)
 	ages      = regexp.MustCompile(`^(\d+[smhdy])+$|^<invalid>$`)
 	random    = regexp.MustCompile(`\b(made-|kube-api-access-)[a-z0-9]{5}\b`)
-	// goValues are whole objects in a refusal, written with the names that their fields have in the server's own Go types.
+	// goValues matches objects that an error quotes with the field names of the server's Go types.
 	goValues = regexp.MustCompile(`((?:Invalid|Unsupported|Duplicate) value: )\[?\{.*\}\]?(: |$)`)
 	// nodePorts are as a table shows them.
 	nodePorts = regexp.MustCompile(`:3\d{4}/`)
 	// source is the place in the server's source where its table of kinds is made.
 	source = regexp.MustCompile(` in scheme "[^"]*"`)
 	memory = regexp.MustCompile(`0x[0-9a-f]{6,}`)
-	// versions are resource versions where they stand in a text.
+	// versions matches resource versions inside a text.
 	versions = regexp.MustCompile(`(in record \(|, current: |resourceVersion\\*":\\*"|resourceVersion:)\d+`)
 )
 
@@ -192,7 +192,7 @@ func (v *values) plain(s string) string {
 	return memory.ReplaceAllString(s, "POINTER")
 }
 
-// withoutDiff cuts a text where it goes on to show two Go values side by side: they are written for people, and differently each time.
+// withoutDiff cuts a diff of two Go values off a text, because its format is not stable.
 func withoutDiff(s string) string {
 	s, _, _ = strings.Cut(s, "\n@@ ")
 	for _, sign := range []string{"\n  ", "\n\u00a0\u00a0", "\n- ", "\n+ "} {
@@ -238,7 +238,8 @@ func (v *values) normal(value any, field string) any {
 	return value
 }
 
-// sortCauses puts the causes of a refusal in order, and takes them out of the message, which repeats them: nobody depends on which rule is checked first.
+// sortCauses sorts the causes of an error and removes their repetition from the message. No client
+// depends on the order of validation rules.
 func sortCauses(status object) {
 	details, _ := status["details"].(object)
 	causes, _ := details["causes"].([]any)

@@ -1,4 +1,5 @@
-// Package differential sends the same requests to a stock kube-apiserver and to Xebec's API server and compares the answers.
+// Package differential sends the same requests to a stock kube-apiserver and to Xebec's API server
+// and compares the answers.
 //
 // The corpus is generated from testdata/objects, which has a minimal and some full objects of each
 // kind. Each object is created, read, changed in every way, written again unchanged, and deleted
@@ -34,7 +35,8 @@ type kind struct {
 	group, version, name string
 	resource             string // plural
 	cluster              bool   // not in a namespace
-	// restless: the server itself changes such objects soon after their creation, so that what a later request finds depends on time. They are only created, without effect.
+	// restless marks objects that the server changes soon after creation, so that later responses
+	// depend on timing. They are created only in a dry run.
 	restless bool
 }
 
@@ -111,7 +113,7 @@ func (k kind) groupVersion() schema.GroupVersion {
 	return schema.GroupVersion{Group: k.group, Version: k.version}
 }
 
-// title names a kind in reports: as kubectl does, with the group or version only where the name alone says too little.
+// title names a kind in reports, with its group or version only if the name is ambiguous.
 func (k kind) title() string {
 	switch k.group + "/" + k.version + " " + k.name {
 	case "events.k8s.io/v1 Event", "autoscaling/v1 HorizontalPodAutoscaler":
@@ -148,7 +150,8 @@ type Case struct {
 	Requests []Request
 }
 
-// Request is one request. $NAMESPACE stands for the case's namespace, $VERSION and $UID for those of the object that was answered last.
+// Request is one request. $NAMESPACE is replaced by the case's namespace, and $VERSION and $UID by
+// those of the last returned object.
 type Request struct {
 	Name   string // unique in the corpus
 	Method string
@@ -156,7 +159,8 @@ type Request struct {
 	Type   string // of the body; empty: JSON
 	Accept string // empty: JSON
 	Body   string
-	// Soon repeats it until it is refused, for a minute at most: admission learns of a new rule from a cache.
+	// Soon repeats the request until it is rejected, for up to a minute, because admission reads
+	// new rules from a cache.
 	Soon bool
 	// After is a pause before the request.
 	After time.Duration
@@ -214,8 +218,9 @@ func text(o any) string {
 	return string(b)
 }
 
-// byHand reads testdata/cases. A file is a case; its requests begin with a line "[SOON] METHOD PATH [TYPE]", have a body in YAML or JSON, and are separated by lines "---". Lines that begin
-// with # before a request say what it is about.
+// byHand reads testdata/cases. A file is a case; its requests begin with a line "[SOON] METHOD PATH
+// [TYPE]", have a body in YAML or JSON, and are separated by lines "---". Lines that begin with #
+// before a request say what it is about.
 func byHand() ([]Case, error) {
 	const dir = "testdata/cases"
 	files, err := fs.ReadDir(testdata, dir)

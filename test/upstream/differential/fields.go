@@ -15,7 +15,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 )
 
-// broken creates the objects of a kind, without effect, with one field after the other missing, wrong, or added; then it does the same to their status.
+// broken creates the objects of a kind in a dry run, with each field missing, invalid or added. It
+// then does the same to their status.
 func broken(k kind, objects []object) Case {
 	s := &steps{kind: k, case_: Case{Kind: k.title(), Name: k.title() + "/fields"}}
 	f := &fielder{seen: map[string]bool{}, kind: k, values: wrongValues}
@@ -76,7 +77,8 @@ type fielder struct {
 	seen   map[string]bool // Go type, field and kind of change: the same type in another place is checked by the same rules
 }
 
-// once are the types that every kind uses in the same way; they are taken apart for the kind that they are named with.
+// once lists the types that all kinds use in the same way. Their fields are varied only for the
+// kind named here.
 var once = map[reflect.Type]string{
 	reflect.TypeFor[corev1.PodSpec]():                   "Pod",
 	reflect.TypeFor[corev1.PersistentVolumeClaimSpec](): "PersistentVolumeClaim",
@@ -143,7 +145,8 @@ func (f *fielder) fields(v object, t reflect.Type, path []any) {
 	}
 }
 
-// try emits the object with another value at path, nil for none, unless the same was done to the same field before.
+// try emits the object with another value at path, or none if the value is nil. It skips a change
+// that was already tried on that field.
 func (f *fielder) try(path []any, parent reflect.Type, what string, value any) {
 	if len(path) == 0 {
 		return

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// Reason says why some answers differ, and may.
+// Reason explains an accepted difference between the responses.
 type Reason struct {
 	Why           string
 	Seldom        bool // it depends on timing, and most runs do not meet it
@@ -84,7 +84,8 @@ var Reasons = []*Reason{
 // refusal matches what differs within a Status.
 const refusal = `^\.(message|details)`
 
-// Explain returns the reason that covers all that differs in the answer to a request, or nil. Where the codes differ, so does the rest.
+// Explain returns the reason that covers all differences in a response, or nil. A different status
+// code implies a different body.
 func Explain(request string, lines []string) *Reason {
 	if strings.HasPrefix(lines[0], "code:") {
 		lines = lines[:1]

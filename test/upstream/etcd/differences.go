@@ -2,14 +2,15 @@ package main
 
 import "regexp"
 
-// suites are the packages of etcd's tests, and which tests of them we run. The others of e2e are about etcd's own files, its proxies, its
-// older versions, or failpoints that a build for tests has.
+// suites lists the packages of etcd's tests and which of their tests run. The other e2e tests cover
+// etcd's own files, its proxies, older versions, or failpoints.
 var suites = []struct{ name, run string }{
 	{"common", "."},
 	{"e2e", "^Test(CtlV3|CurlV3|HTTP|Auth|Watch|StartWatcher|LeaseRevoke_C|Member|RemoveNon|Runtime.*Size|ClusterVersion|RestoreCompaction|TxnRange|Graceful)"},
 }
 
-// difference is a test that Xebec does not pass, on purpose or not yet. docs/etcd-compatibility.md has the same list.
+// difference is a test that Xebec does not pass, on purpose or not yet. docs/etcd-compatibility.md
+// has the same list.
 type difference struct {
 	test   *regexp.Regexp
 	reason string

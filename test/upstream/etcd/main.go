@@ -1,10 +1,12 @@
 // Command etcd runs etcd's own end-to-end tests on `xebec store`.
 //
-// The tests come from the published module go.etcd.io/etcd/tests/v3 and are run as they are. They start what they find under the names etcd,
-// etcdctl and etcdutl: the first is Xebec, the other two are etcd's. What does not pass, and why, stands in differences.go.
+// The tests come unchanged from the module go.etcd.io/etcd/tests/v3. They run programs named etcd,
+// etcdctl and etcdutl. The first is Xebec, and the other two are etcd's. differences.go lists the
+// expected failures and their reasons.
 //
-// Some of the tests allow a cluster ten seconds for everything, which a busy machine does not give them. So a test that fails is run once more, alone,
-// and then with a stock etcd: one that etcd fails here as well decides nothing. The rest are bugs of Xebec.
+// Some tests have a ten-second limit, which a busy machine can exceed. So a failed test is retried
+// alone, and then with a stock etcd. If etcd fails too, the test is inconclusive. Any other failure
+// is a bug in Xebec.
 package main
 
 import (
@@ -85,7 +87,8 @@ func run(ctx context.Context) error {
 			return err
 		}
 		fmt.Printf("%s: %d tests\n", s.name, len(tests))
-		// Each runs in a process of its own, because the tests after one that left something behind would skip themselves.
+		// Each test runs in its own process, because the tests skip themselves after one has leaked
+		// a goroutine.
 		got := make([]outcomes, len(tests))
 		group, running := errgroup.WithContext(ctx)
 		group.SetLimit(max(*parallel, 1))
@@ -125,7 +128,8 @@ func newBench(ctx context.Context, dir, xebec string) (*bench, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The tests look for certificates beside their own directory, and leave sockets in it. So each gets a new one.
+	// The tests look for certificates next to their directory and leave sockets in it, so each gets
+	// a new one.
 	work := filepath.Join(dir, "tests")
 	if err := errors.Join(os.MkdirAll(b.bin, 0o700), os.MkdirAll(b.stock, 0o700), os.MkdirAll(work, 0o700)); err != nil {
 		return nil, err
@@ -147,7 +151,8 @@ func newBench(ctx context.Context, dir, xebec string) (*bench, error) {
 	}
 	scripts := map[string]string{
 		filepath.Join(b.bin, "etcd"): fmt.Sprintf("#!/bin/sh\nexec '%s' store \"$@\"\n", xebec),
-		// The ports of the tests are fixed: in a network of their own nobody else has them. And no server outlives the tests that started it.
+		// The tests use fixed ports, so each gets its own network namespace. Its servers die with
+		// it.
 		b.wrapper: fmt.Sprintf("#!/bin/sh\ncd \"$(mktemp -d -p '%s')\" && exec unshare %s sh -c 'ip link set lo up && \"$0\" \"$@\"' \"$@\"\n", work, isolation()),
 	}
 	for path, content := range scripts {
