@@ -11,8 +11,8 @@ import (
 	"github.com/xebec-io/xebec/etcd/etcdtest"
 )
 
-// BenchmarkPut has 64 clients write to 3 members with real disks, all in one process: its profile shows where a write goes. One iteration is a
-// second of it.
+// BenchmarkPut has 64 clients write to 3 members with real disks, all in one process: its profile
+// shows where a write goes. One iteration is a second of it.
 func BenchmarkPut(b *testing.B) {
 	members := etcdtest.Start(b, 3, func(c *etcd.Config) { c.FS, c.DataDir = nil, b.TempDir() })
 	var cfg clientv3.Config

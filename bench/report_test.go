@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// The page is whole: every chapter that has something to show is there, and every picture is well-formed and within its frame.
+// The report has a section for every kind of data, and every chart is well-formed and within its
+// frame.
 func TestReport(t *testing.T) {
 	var samples []Sample
 	for _, system := range []string{"xebec", "etcd"} {

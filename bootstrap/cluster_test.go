@@ -182,7 +182,8 @@ func TestKubeconfigOfItsOwn(t *testing.T) {
 	}
 }
 
-// The masters of a new cluster encrypt from the start. Those of one that has run without a key first have to know it, all of them.
+// A new cluster encrypts from the start. One that has run without a key must first distribute it to
+// all masters.
 func TestFirstKey(t *testing.T) {
 	for _, ran := range []bool{false, true} {
 		c := Defaults()

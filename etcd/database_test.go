@@ -36,7 +36,8 @@ func export(t *testing.T, m *etcdtest.Member) string {
 	return path
 }
 
-// A cluster's file becomes another cluster, whose members begin with equal data: revisions, history and leases of the old one.
+// A cluster restored from a database file has the old one's revisions, history and leases on every
+// member.
 func TestRestoreDatabase(t *testing.T) {
 	old := etcdtest.Start(t, 1, nil)[0]
 	put(t, old, "a", "1", 0)

@@ -41,7 +41,8 @@ func eventually(t *testing.T, what string, f func() bool) {
 	}
 }
 
-// transient reports whether a request may succeed when it is made again: there was an election, or the machine is very slow.
+// transient reports whether a request may succeed on retry, as after an election or on a very slow
+// machine.
 func transient(err error) bool {
 	return errors.Is(err, kv.ErrTimeout) || errors.Is(err, kv.ErrNoLeader)
 }

@@ -69,7 +69,7 @@ func TestWriteCNI(t *testing.T) {
 	}
 }
 
-// In a network namespace of its own: what prepare and writeRoutes make can be made again, and only our routes go.
+// prepare and writeRoutes are idempotent, and remove only Xebec's routes.
 func TestKernel(t *testing.T) {
 	namespacetest.Enter(t)
 	if err := netlink.LinkAdd(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "eth0"}}); err != nil {

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// BenchmarkPropose has 64 clients write by way of the leader of three members; their disks are memory, so that what remains is the
-// processor time of raft, batching and loopback.
+// BenchmarkPropose has 64 clients write through the leader of three members. The disks are in
+// memory, so it measures the CPU time of raft, batching and loopback.
 func BenchmarkPropose(b *testing.B) {
 	c := newCluster(b, 3, nil)
 	leader := c.leader()

@@ -36,7 +36,8 @@ func TestLostEntriesAreNoticed(t *testing.T) {
 	}
 }
 
-// A member that began alone and lost its disk would begin alone again, while those that joined later still count on it.
+// A founding member that lost its disk must not start a new single-member cluster while those that
+// joined it still exist.
 func TestLostClusterIsNoticed(t *testing.T) {
 	core := func(last uint64) *Core {
 		var entries []*raftpb.Entry

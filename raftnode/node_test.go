@@ -25,7 +25,8 @@ import (
 	"github.com/xebec-io/xebec/raftnode/transport"
 )
 
-// disk is what a test member keeps when it is killed: a log, a state machine and the newest snapshot, in memory.
+// disk is what a test member keeps when it is killed: a log, a state machine and the newest
+// snapshot, in memory.
 type disk struct {
 	mu        sync.Mutex
 	log       Recovered
@@ -556,7 +557,8 @@ func TestLargeEntriesAreSavedSooner(t *testing.T) {
 	c.eventually("a snapshot", func() bool { return saved() > 0 })
 }
 
-// A log that is far from its bound still gives way to a snapshot once the state has become much smaller than it.
+// A log below its size limit is still replaced by a snapshot once the state has become much
+// smaller.
 func TestShrunkStateIsSavedSooner(t *testing.T) {
 	var size, asked atomic.Int64
 	size.Store(10_000)

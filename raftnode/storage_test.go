@@ -60,7 +60,8 @@ func TestRecover(t *testing.T) {
 	}
 }
 
-// A crash while a snapshot that is newer than the log is restored leaves a member that can start: the log never ends before the state machine.
+// A crash while restoring a snapshot that is newer than the log leaves a member that can start. The
+// log never ends before the state machine.
 func TestRecoverCrash(t *testing.T) {
 	d := &disk{log: Recovered{Start: 5, StartTerm: 2}}
 	d.save(t, 9, 3)

@@ -182,7 +182,7 @@ func TestDamagedFile(t *testing.T) {
 	}
 }
 
-// A file that became shorter, or that the disk cannot read any more, is damaged as much as one with a wrong checksum.
+// A truncated or unreadable file counts as damaged, like one with a wrong checksum.
 func TestUnreadable(t *testing.T) {
 	mem := vfs.NewMem()
 	info := mustCreate(t, mustOpenDir(t, mem, 2), 1)
@@ -212,8 +212,8 @@ func TestUnreadable(t *testing.T) {
 	}
 }
 
-// Every disk operation of a Create fails once, and the machine loses power right then: whatever part of the unsynced
-// data survives, the snapshots are those from before and perhaps the new one, all intact.
+// Each disk operation of Create fails once, together with a power cut. Whichever unsynced data
+// survives, the old snapshots and possibly the new one are intact.
 func TestCrashAtEveryOperation(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for n := int32(0); ; n++ {

@@ -98,7 +98,8 @@ func BenchmarkRange(b *testing.B) {
 	}
 }
 
-// BenchmarkWatch measures what watchers of one range add to a put: none, and a thousand that each take the event.
+// BenchmarkWatch measures the cost that watchers of one range add to a put, with none and with a
+// thousand.
 func BenchmarkWatch(b *testing.B) {
 	for _, n := range []int{0, 1000} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {

@@ -10,7 +10,8 @@ import (
 	"github.com/xebec-io/xebec/api/kv"
 )
 
-// A store that starts from a checkpoint answers as one that read its whole history, wherever in a random life the checkpoint and the power cut were.
+// A store that starts from a checkpoint responds like one that read its whole history, for random
+// positions of the checkpoint and the power cut.
 func TestOpenFromCheckpoint(t *testing.T) {
 	for seed := range uint64(12) {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {

@@ -12,8 +12,9 @@ import (
 	"github.com/xebec-io/xebec/api/kv"
 )
 
-// While entries are applied and compacted, every reader sees whole transactions, and every watcher sees all of them.
-// Each transaction writes the same value to all keys, some of which it deletes and creates again.
+// While entries are applied and compacted, every reader sees whole transactions, and every watcher
+// sees all of them. Each transaction writes the same value to all keys, some of which it deletes
+// and creates again.
 func TestReadersSeeWholeTransactions(t *testing.T) {
 	const entries, keys = 500, 200
 	s, err := Open(Config{FS: vfs.NewMem(), Dir: "store", CacheBytes: 4096, EventBytes: 20_000})
@@ -107,7 +108,7 @@ func TestReadersSeeWholeTransactions(t *testing.T) {
 	}
 }
 
-// A compaction that overtakes a reader takes versions away from under it. It gets all keys as they were, or hears that they are gone.
+// A reader that is overtaken by a compaction gets either all keys at its revision or ErrCompacted.
 func TestCompactionOvertakesReaders(t *testing.T) {
 	const rounds, keys = 30, 500
 	s, err := Open(Config{FS: vfs.NewMem(), Dir: "store", CacheBytes: -1}) // reading is slow

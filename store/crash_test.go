@@ -49,7 +49,8 @@ func (o *outages) record(on bool) {
 	o.on = on
 }
 
-// Whenever the power fails, the store is afterwards exactly at some earlier entry, and not before what it had called durable.
+// After a power cut at any point, the store is exactly at some entry, and not before the last one
+// that it reported as durable.
 func TestPowerCutLeavesAnEntryWhole(t *testing.T) {
 	disk := newOutages()
 	s := open(t, disk)

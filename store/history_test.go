@@ -14,8 +14,8 @@ import (
 	"github.com/xebec-io/xebec/api/kv"
 )
 
-// A snapshot's history stays what it was, also when the store is compacted while it is read. What is made of it
-// with Import is an equal store.
+// An exported history is stable while the store is compacted, and importing it gives an equal
+// store.
 func TestHistoryExportAndImport(t *testing.T) {
 	s := open(t, vfs.NewMem())
 	s.apply(put("a", "1"), put("b", "1"), remove("b"), put("c", "1"), compact(4), put("a", "2"), put("c", "2"), remove("c"))

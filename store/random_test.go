@@ -20,8 +20,9 @@ import (
 
 var seeds = flag.Uint64("seeds", 3, "how many random histories TestRandom plays")
 
-// Random commands go to the model and to three members: one with all caches, one without any, and one that now and then loses
-// power or is brought up by a snapshot of another. All have to give the model's answers, and equal hashes.
+// Random commands go to the model and to three stores: one with all caches, one without any, and
+// one that sometimes loses power or restores another's snapshot. All must match the model and have
+// equal hashes.
 func TestRandom(t *testing.T) {
 	for seed := range *seeds {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
@@ -149,7 +150,8 @@ func (g *generator) txn(depth int) *kv.TxnRequest {
 	return t
 }
 
-// ops also has transactions that write one key several times, which etcd's API refuses before they get to the store.
+// ops includes transactions that write one key several times, which the etcd API rejects before
+// they reach the store.
 func (g *generator) ops(depth int) []kv.Op {
 	ops := make([]kv.Op, g.IntN(4))
 	for i := range ops {

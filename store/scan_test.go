@@ -13,7 +13,8 @@ import (
 	"github.com/xebec-io/xebec/store/cache"
 )
 
-// A scan gives what Range gave when it began, though all of that is deleted and swept from the disk before it is read.
+// A scan returns the state at its start, even if that is deleted and swept from the disk before it
+// is read.
 func TestScanOutlivesCompaction(t *testing.T) {
 	f := open(t, vfs.NewMem())
 	f.cache = cache.New(0)

@@ -120,7 +120,8 @@ func TestDamagedOptions(t *testing.T) {
 	}
 }
 
-// Were it the size of the tables, a store of values that compress well would write one useless snapshot after the other.
+// With the size of the tables instead, a store with highly compressible values would write useless
+// snapshots constantly.
 func TestSnapshotBytesAreNotCompressed(t *testing.T) {
 	const size = 1 << 20
 	s := open(t, vfs.NewMem())

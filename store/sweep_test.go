@@ -59,7 +59,8 @@ func TestIndexForgets(t *testing.T) {
 	}
 }
 
-// Long runs of garbage go at once, and nothing goes with them: not what stands at their ends, nor a single change between two.
+// A long run of garbage is deleted as one range, which must not include the live changes at its
+// ends or between two runs.
 func TestSweepLeavesWhatIsReadable(t *testing.T) {
 	f := open(t, vfs.NewMem())
 	for round := range 3 {

@@ -34,7 +34,8 @@ type discardFile struct{ vfs.File }
 func (discardFile) WriteAt(p []byte, _ int64) (int, error) { return len(p), nil }
 func (discardFile) SyncData() error                        { return nil }
 
-// BenchmarkSync appends and syncs batches: without a disk for the CPU time and the allocations, with one for the latency.
+// BenchmarkSync appends and syncs batches: without a disk for the CPU time and the allocations,
+// with one for the latency.
 func BenchmarkSync(b *testing.B) {
 	for _, on := range []string{"nothing", "disk"} {
 		for _, batch := range []int{1, 64} {

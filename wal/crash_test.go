@@ -36,7 +36,8 @@ func (m model) String() string {
 	return describe(r)
 }
 
-// step does one random thing to the log, and to the model what it should do. It says whether that is to be durable now.
+// step applies one random operation to the log and to the model, and reports whether it must be
+// durable now.
 func (m *model) step(l *Log, rng *rand.Rand) (synced bool, err error) {
 	switch n := rng.IntN(20); {
 	case n < 12:
@@ -75,8 +76,9 @@ func (m *model) append(l *Log, rng *rand.Rand) error {
 	return l.Append(hs, m.entries[from:])
 }
 
-// Every disk operation fails once, and right then the machine loses power, with some of the unsynced data surviving, or the process dies. The
-// next Open finds what was acknowledged, or that and all of the write that was under way, and what it finds is durable.
+// Each disk operation fails once, together with a kill or a power cut that keeps some unsynced
+// data. The next Open finds the acknowledged writes, possibly plus the whole write that was in
+// progress, and makes them durable.
 func TestCrashAtEveryOperation(t *testing.T) {
 	const steps = 100
 	cfg := Config{Dir: dir, SegmentBytes: 600}
@@ -134,7 +136,8 @@ func TestCrashAtEveryOperation(t *testing.T) {
 	}
 }
 
-// checkCrashed opens the log that a crash left and goes on with it. What Open returned, and what is synced later, survives the next power cut.
+// checkCrashed opens the log after a crash and appends to it. What Open returned, and what is
+// synced later, survives the next power cut.
 func checkCrashed(t *testing.T, mem *vfs.MemFS, segmentBytes int64, acked, pending model) {
 	t.Helper()
 	afterPowerCut := func() string {
@@ -199,7 +202,8 @@ func (f files) with(name string, content []byte) files {
 	return f
 }
 
-// The last write reaches the disk up to each of its bytes, or in any mixture of its pieces, in a new file and in a recycled one.
+// The last write is torn at each byte, or in any combination of its sectors, in a new and in a
+// recycled file.
 func TestTornTail(t *testing.T) {
 	for _, recycled := range []bool{false, true} {
 		t.Run(fmt.Sprintf("recycled=%v", recycled), func(t *testing.T) {
@@ -264,7 +268,8 @@ func TestTornTail(t *testing.T) {
 	}
 }
 
-// The process is killed, and then the sector with the last records is damaged. They were acknowledged, so they are not taken for torn ones.
+// The process is killed, and then the sector with the last records is damaged. They were
+// acknowledged, so they must not count as a torn tail.
 func TestCorruptionOfTheLastRecords(t *testing.T) {
 	l, _ := mustOpen(t, Config{FS: vfs.NewMem(), Dir: dir})
 	for i := range uint64(3) {
@@ -285,7 +290,8 @@ func TestCorruptionOfTheLastRecords(t *testing.T) {
 	}
 }
 
-// One byte anywhere in the log is damaged after a clean stop. Either that is refused, naming the file, or the byte had no meaning.
+// One byte of the log is damaged after a clean stop. Open fails and names the file, unless the byte
+// was unused.
 func TestCorruption(t *testing.T) {
 	const segmentBytes = 300
 	l, _ := mustOpen(t, Config{FS: vfs.NewMem(), Dir: dir, SegmentBytes: segmentBytes})
@@ -341,7 +347,8 @@ func TestCorruption(t *testing.T) {
 	}
 }
 
-// After a power cut the file that says how far the log was synced may know nothing. A later record still tells damage from a torn tail.
+// After a power cut, the file with the synced position may be empty. A later record still
+// distinguishes damage from a torn tail.
 func TestCorruptionAfterPowerCut(t *testing.T) {
 	l, _ := mustOpen(t, Config{FS: vfs.NewMem(), Dir: dir})
 	first := l.writer.offset

@@ -105,7 +105,8 @@ func TestReopen(t *testing.T) {
 	must(t, reopen(t, l, "term 7 vote 1 commit 101 start 100/7: 101/7=z").Close())
 }
 
-// Whatever was staged goes to the disk with one write and one fdatasync, which then is noted. Nothing does when nothing was staged.
+// All staged records are written with one write and one fdatasync, which is then recorded. Without
+// staged records there is no I/O.
 func TestSyncCost(t *testing.T) {
 	var ops []errorfs.OpKind
 	fs := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {

@@ -29,7 +29,8 @@ func FuzzReplay(f *testing.F) {
 	})
 }
 
-// The term that a snapshot taught the member may be newer than its last hard state, in which it may have voted.
+// The term of a received snapshot may be newer than that of the last hard state, in which the
+// member may have voted.
 func TestHardStateAfterReset(t *testing.T) {
 	var log replay
 	payload := appendHardState(appendOpening(nil, state{next: 1}), hardState(3, 2, 1))

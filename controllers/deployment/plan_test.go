@@ -177,7 +177,8 @@ func (w *world) status() string {
 	return log
 }
 
-// The pods and the status of their set come by different watches. Either may be the last to tell that the old ones are gone.
+// Pods and their ReplicaSet's status arrive through different watches. Either may be the last to
+// show that the old pods are gone.
 func TestRecreateWaitsForTheOldSetsStatus(t *testing.T) {
 	var w world
 	w.deploy("new", func(_ string, usual int32) int32 { return usual }, true)

@@ -33,8 +33,8 @@ func exit(p *corev1.Pod, code int32) {
 	p.Status.ContainerStatuses = []corev1.ContainerStatus{{Name: "main", State: state}}
 }
 
-// Each index exits with the codes that it is given, one attempt after the other; without one it runs for ever.
-// Reconciliations are cut short anywhere, and pods vanish as soon as they are released.
+// Each index exits with the given codes, one per attempt, and runs for ever without one.
+// Reconciliations are interrupted at random, and pods vanish as soon as their finalizer is removed.
 func TestIndexedLives(t *testing.T) {
 	type codes = map[string][]int32
 	const rules = `podFailurePolicy: {rules: [

@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// members reads a line such as "1 2!3 4+ 5-": voters, ! one that has not answered for so many minutes, + a standby that has caught up, - one that has not.
+// members parses a line such as "1 2!3 4+ 5-". A plain number is a voter, !N marks one that has
+// been silent for N minutes, + is a standby that has caught up, and - is one that has not.
 func members(t *testing.T, line string) []Member {
 	t.Helper()
 	var list []Member
@@ -61,7 +62,8 @@ func TestNext(t *testing.T) {
 	}
 }
 
-// From any beginning the steps come to an end, and with all members alive they end with an odd number of voters or without a standby.
+// The autopilot converges from any state. With all members alive, it ends with an odd number of
+// voters or without a standby.
 func TestComesToRest(t *testing.T) {
 	pilot := Config{GoneAfter: time.Minute, MaxVoters: 7}
 	for voters := 1; voters <= 7; voters++ {

@@ -134,7 +134,8 @@ func TestOpenRefusesOtherFiles(t *testing.T) {
 	}
 }
 
-// Databases of every shape are what bbolt takes for its own: it finds nothing wrong, every revision, and can go on writing.
+// bbolt accepts databases of every shape: its check passes, it finds every revision, and it can
+// write to them.
 func TestShapes(t *testing.T) {
 	for _, tc := range []struct{ changes, size, nodeBytes int }{
 		{0, 0, nodeBytes}, {1, 0, nodeBytes}, {3, 3 * nodeBytes, nodeBytes}, {20_000, 0, nodeBytes}, {3000, 900, nodeBytes}, {3000, 10, 600},

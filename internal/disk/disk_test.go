@@ -8,7 +8,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
-// A directory is there after a power cut, also when the process that made it failed to sync some of its parents.
+// A directory survives a power cut, even if the process that created it failed to sync some of its
+// parents.
 func TestMkdirAllIsDurable(t *testing.T) {
 	for n := int32(0); ; n++ {
 		mem := vfs.NewCrashableMem()

@@ -1,7 +1,8 @@
-// Package floors holds the rule of who may import whom, as a table and one test.
+// Package floors holds the import rules, as a table and one test.
 //
-// A package belongs to the longest prefix that names it. It may import its own prefix and those in its row, nothing else
-// of this module. Change the design (docs/ARCHITECTURE.md) first, then the table; never the table to make a build pass.
+// A package belongs to the longest matching prefix. Within this module it may import only its own
+// prefix and those in its row. Change the design (docs/ARCHITECTURE.md) before the table, and never
+// change the table just to make a build pass.
 package floors
 
 import (
@@ -19,7 +20,8 @@ const module = "github.com/xebec-io/xebec/"
 // everything may be imported by those who wire and those who judge; nobody imports them.
 const everything = "*"
 
-// floors lists, from the ground up, what each part may import. internal/... and api/... are open to all floors above them.
+// floors lists what each layer may import, lowest first. All higher layers may import internal/...
+// and api/....
 var floors = map[string][]string{
 	// ground
 	"api":      {},
@@ -53,7 +55,8 @@ var floors = map[string][]string{
 // leaves are imported only by one another.
 var leaves = []string{"bootstrap", "cmd", "bench", "sim", "test"}
 
-// foreign modules that the product must never import, with the exceptions that are published for others' use. They are peers, built by test/ and bench/ in modules of their own.
+// foreign lists the modules that the product must not import, except for their packages that are
+// published as libraries. test/ and bench/ build them as peers, in separate modules.
 var foreign = []string{
 	"k8s.io/kubernetes",
 	"k8s.io/apiserver/pkg/server",
@@ -90,11 +93,11 @@ func TestFloors(t *testing.T) {
 	}
 }
 
-// forTests reports whether a package only serves the tests of others, by its name: apitest, as the standard library's httptest. Such a package looks at everything, as tests do, and
-// no product code imports it.
+// forTests reports whether a package is a test helper, by a name like apitest. Such a package may
+// import anything, and no product code may import it.
 func forTests(pkg string) bool { return strings.HasSuffix(pkg, "test") }
 
-// check reports each import that the table forbids. Tests may look at every floor, but not at foreign peers.
+// check reports each forbidden import. Tests may import every layer, but no foreign peer.
 func check(t *testing.T, pkg string, imports []string, test bool) {
 	for _, imported := range imports {
 		for _, f := range foreign {

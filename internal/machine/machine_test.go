@@ -34,7 +34,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// serve answers each connection with the host name and its process id, then ends: the machine has to start it again.
+// serve responds to a connection with the host name and its process ID, and then exits, so that the
+// machine must restart it.
 func serve() {
 	l, err := net.Listen("tcp", ":7000")
 	if err != nil {

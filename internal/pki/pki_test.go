@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// handshake connects a client to a server that demands certificates of clients, and returns what the server learned of the client.
+// handshake connects a client to a server that requires client certificates, and returns the
+// identity that the server saw.
 func handshake(t *testing.T, ca *Authority, server, client Pair) (*x509.Certificate, error) {
 	t.Helper()
 	serverCert, err := server.TLS()

@@ -21,7 +21,8 @@ import (
 
 var serviceRange = netip.MustParsePrefix("10.96.0.0/16")
 
-// enterNamespace moves the test to a network of its own, in which pods are addresses of one link: 10.1.0.1 to .5.
+// enterNamespace moves the test into a new network namespace, in which the pods are the addresses
+// 10.1.0.1 to 10.1.0.5 of one link.
 func enterNamespace(t *testing.T) {
 	t.Helper()
 	namespacetest.Enter(t)

@@ -12,8 +12,9 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// TestBuild runs the transcripts in testdata: "service", "endpoints" and "pod" take an object as YAML, "table" prints what a node does with all of
-// them so far. Run with -rewrite to accept new output.
+// TestBuild runs the transcripts in testdata: "service", "endpoints" and "pod" take an object as
+// YAML, "table" prints what a node does with all of them so far. Run with -rewrite to accept new
+// output.
 func TestBuild(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		var (

@@ -60,7 +60,7 @@ func TestDecodeCutShort(t *testing.T) {
 	}
 }
 
-// FuzzDecode checks that any bytes are either refused or a command that is written and read back as the same.
+// FuzzDecode checks that any input is either rejected or survives a round trip.
 func FuzzDecode(f *testing.F) {
 	for _, c := range samples() {
 		f.Add(c.Append(nil))

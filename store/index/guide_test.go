@@ -9,7 +9,8 @@ import (
 	"github.com/xebec-io/xebec/api/kv"
 )
 
-// Keys of few different bytes are what a guide could confuse: they end in zeros, are prefixes of each other, and have equal heads.
+// These keys are hard for the prefix hint: they end in zeros, are prefixes of each other, and have
+// equal leading bytes.
 func TestSimilarKeys(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	var tree Tree

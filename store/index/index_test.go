@@ -75,8 +75,8 @@ func valid(t *testing.T, n *node, root bool, from, to []byte) {
 	}
 }
 
-// Random creations, updates, deletions and compactions: every View keeps answering for every revision that it
-// knows and that is not compacted.
+// Under random creations, updates, deletions and compactions, every View serves all its revisions
+// that are not compacted.
 func TestModel(t *testing.T) {
 	const total = 1200 // keys
 	for seed := range uint64(2) {

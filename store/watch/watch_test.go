@@ -74,8 +74,8 @@ func TestExpire(t *testing.T) {
 	}
 }
 
-// A cursor that falls out of the window is sent to the history up to the window's start, and then goes on in
-// memory.
+// A cursor that falls out of the window reads from the history up to the window's start, and then
+// continues in memory.
 func TestSlowCursorIsSentToTheHistory(t *testing.T) {
 	l := NewLog(4*(batchOverhead+eventOverhead+1), 1)
 	slow := l.Open(Interest{Span: kv.Span{Key: []byte("a")}}, 0, func() {})

@@ -11,7 +11,7 @@ import (
 	"k8s.io/kubectl/pkg/polymorphichelpers"
 )
 
-// A daemon set's life: a pod on each node, also on one that comes later; an update, its history, and the way back.
+// A DaemonSet runs a pod on each node, including a new one, and can be updated and rolled back.
 func TestDaemonSet(t *testing.T) {
 	c := start(t)
 	c.node("one", "1")

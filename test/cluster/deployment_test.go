@@ -166,7 +166,8 @@ func TestDeployment(t *testing.T) {
 	})
 }
 
-// Foreground deletion ends when the last dependent is gone; orphaning leaves them, and an equal deployment adopts them.
+// Foreground deletion ends when the last dependent is gone; orphaning leaves them, and an equal
+// deployment adopts them.
 func TestDeletionPolicies(t *testing.T) {
 	c := start(t)
 	c.node("one", "4")
@@ -197,7 +198,8 @@ func TestDeletionPolicies(t *testing.T) {
 		t.Errorf("the pods were not left and adopted: before %d, after %d, or others", len(before), len(after))
 	}
 	remove(metav1.DeletePropagationForeground)
-	// The replica set's controller may replace a pod before it sees that the set is going. Such a pod is collected afterwards.
+	// The ReplicaSet controller may replace a pod before it sees the set's deletion. That pod is
+	// garbage-collected later.
 	c.await("no pod is left", func() (bool, any) {
 		pods := c.pods("web")
 		return len(pods) == 0, len(pods)

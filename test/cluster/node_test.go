@@ -60,7 +60,8 @@ func TestUnschedulable(t *testing.T) {
 	})
 }
 
-// When a node becomes unreachable, its pods are replaced on another one. Every node has a pod range of its own.
+// When a node becomes unreachable, its pods are replaced on another one. Every node has a pod range
+// of its own.
 func TestLostNode(t *testing.T) {
 	simulate(t, func(t *testing.T, c *cluster) {
 		unplug := c.node("goes", "4")

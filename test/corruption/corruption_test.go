@@ -36,8 +36,8 @@ const (
 	powerCut  = "a power cut"
 )
 
-// One sector after another is changed on the disk of a member that is down. Whenever it is back, it has what the others have, and nobody
-// ever reads anything else from it. It says which file was damaged.
+// Sectors are damaged one at a time on the disk of a stopped member. After each restart it has the
+// same data as the others, never serves anything else, and names the damaged file.
 func TestSectors(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(*seed, 0))
 	members := newCluster(t, 3)
@@ -61,7 +61,8 @@ func TestSectors(t *testing.T) {
 			past.put(t, rnd, other)
 		}
 		victim.eventually(t, "it has everything", func() bool { return victim.now().Revision() == other.now().Revision() })
-		// Damage may come to light long after it was done. To ruin a second member while one is being replaced would cost the quorum.
+		// Damage may be detected much later. Damaging a second member while one is being replaced
+		// would lose the quorum.
 		for _, m := range members {
 			if !m.votes(t, len(members)) {
 				outcomes["waited for an earlier repair"]++
@@ -93,7 +94,7 @@ func TestSectors(t *testing.T) {
 		victim.eventually(t, "it votes again", func() bool { return victim.votes(t, len(members)) })
 		past.check(t, about, victim, false)
 		outcome := judge(victim.log.String())
-		// The log itself cannot know what it had synced in the last moments before a power cut. The leader does.
+		// The log cannot know what it synced just before a power cut, but the leader does.
 		byLeader := end == powerCut && strings.Contains(victim.log.String(), "lost data that it had acknowledged")
 		all = append(all, c)
 		// Damage to a snapshot may come to light at a later start only.

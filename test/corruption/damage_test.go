@@ -1,4 +1,5 @@
-// Package corruption damages the disks of a cluster's members, a sector at a time, and watches what they make of it.
+// Package corruption damages the disks of a cluster's members, one sector at a time, and checks
+// that they recover.
 package corruption
 
 import (
@@ -131,7 +132,8 @@ func overwrite(disk vfs.FS, path string, offset int64, content []byte) error {
 	return errors.Join(err, file.Sync(), file.Close())
 }
 
-// named reports whether a log names the file. A database calls its tables by their numbers, and of its other files only the directory is named.
+// named reports whether a log names the file. Pebble names its tables by number, and its other
+// files only by their directory.
 func (c change) named(log string) bool {
 	parts := strings.Split(c.path, "/")
 	stem, kind, _ := strings.Cut(parts[len(parts)-1], ".")

@@ -64,7 +64,8 @@ func newCluster(t *testing.T, n int) []*member {
 	return members
 }
 
-// start runs the member on its disk until stop. When it ends because it found damage, it starts again, as a service manager would have it.
+// start runs the member until stop. Like a service manager, it restarts a member that exits because
+// of damage.
 func (m *member) start(t *testing.T) {
 	t.Helper()
 	m.log = new(journal)
@@ -117,8 +118,9 @@ func (m *member) stop(t *testing.T) {
 	m.ended <- nil // for who asks again
 }
 
-// kill leaves the disk as it is when the process is killed, or when the power fails, and then ends the member. If that still wrote to its log, which it may have told others, the disk stays
-// as the member left it: no process that was killed lacks what it had said.
+// kill captures the disk as after a kill or a power cut, and then stops the member. If the member
+// wrote to its log after the capture, it may have acknowledged those entries, so the disk is kept
+// as the member left it.
 func (m *member) kill(t *testing.T, unsynced int, rnd *rand.Rand) {
 	t.Helper()
 	left := m.disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: unsynced, RNG: rnd})
@@ -166,7 +168,8 @@ func (m *member) eventually(t *testing.T, what string, f func() bool) {
 	}
 }
 
-// put writes a value that the key never had, by way of the member, and returns the revision. A write without an answer may have taken effect: then it is not made again.
+// put writes a new value through the member and returns the revision. A write without a response is
+// not repeated if it took effect.
 func (m *member) put(t *testing.T, key, value string) kv.Revision {
 	t.Helper()
 	span := kv.Span{Key: []byte(key)}

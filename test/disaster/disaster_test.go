@@ -122,7 +122,8 @@ func show(t *testing.T, log string) {
 	t.Logf("%s:\n%s", log, text)
 }
 
-// killUnderLoad writes as fast as it can once the backup has begun, kills all members after a while and returns what was acknowledged until then.
+// killUnderLoad writes at full speed once the backup has started, then kills all members and
+// returns the acknowledged writes.
 func killUnderLoad(t *testing.T, members []*exec.Cmd, endpoints []string, archive string) (all []write, killed time.Time) {
 	t.Helper()
 	client, err := clientv3.New(clientv3.Config{Endpoints: endpoints, Logger: zap.NewNop()})

@@ -1,7 +1,7 @@
 // Package etcdctl drives real store processes with the stock tools of etcd.
 //
-// The tools are built from their published modules, which the go.mod in peer pins. The scripts in testdata are what a user of
-// etcd would type.
+// The tools are built from their published modules, which the go.mod in peer pins. The scripts in
+// testdata are what a user of etcd would type.
 package etcdctl
 
 import (
@@ -62,8 +62,8 @@ func build(t *testing.T) string {
 	return dir
 }
 
-// addresses gives each member a loopback address of its own, where nobody else listens, and one port for both its URLs: so the
-// flags of all members are known before the first one starts, and no port can be taken in between.
+// addresses gives each member its own loopback address, and one port for both its URLs. All flags
+// are then known before the first member starts, and no port can be taken in between.
 func addresses(env *testscript.Env) error {
 	for range 100 {
 		network := fmt.Sprintf("127.%d.%d", 1+rand.IntN(254), rand.IntN(255))

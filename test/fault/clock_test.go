@@ -10,8 +10,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// inOtherTime is what this test's program is started with to become the program after the next argument, with a monotonic clock that is ahead by that
-// duration. The machine's own clock cannot be stepped without harm to everything else on it.
+// inOtherTime is the argument that makes the test binary execute another program in a time
+// namespace, with its monotonic clock ahead by the next argument. Stepping the machine's own clock
+// would disturb everything else on it.
 const inOtherTime = "run-in-other-time"
 
 func init() {

@@ -35,7 +35,8 @@ func newDisk(t *testing.T) *disk {
 	return d
 }
 
-// memory is where the blocks of an image are. It must have room for what the members of several clusters write: an image that cannot grow is a broken disk, not a full one.
+// memory is the file system that holds the disk images. It needs room for several clusters, because
+// an image that cannot grow acts as a broken disk and not as a full one.
 const memory, memoryBytes = "/dev/shm", 4 * diskBytes
 
 // mountImage makes an ext4 in a file that has no name any more when it is in use.

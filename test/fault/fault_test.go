@@ -1,5 +1,5 @@
-// Package fault tortures three real store processes, each on a host of its own, while clients work, and judges afterwards whether what the
-// clients were told can be true.
+// Package fault injects faults into three real store processes on separate hosts while clients
+// work, and then checks the clients' history for consistency.
 package fault
 
 import (
@@ -144,7 +144,8 @@ func starts(members []*member) string {
 	return fmt.Sprintf("processes started %d times", total)
 }
 
-// report tells what happened, and how to see it again. The seed decides the faults, but not how the machine schedules the processes.
+// report describes a failure and how to replay it. The seed fixes the faults, but not the
+// scheduling of the processes.
 func report(t *testing.T, tr *trouble, members []*member, seed uint64) {
 	t.Logf("see it again, perhaps after some tries: go test ./test/fault -count=1 -fault.seeds=1 -fault.seed=%d -fault.time=%v", seed, *storm)
 	t.Log(strings.Join(tr.log, "\n"))

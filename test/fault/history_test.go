@@ -12,12 +12,14 @@ import (
 	"github.com/xebec-io/xebec/store/command"
 )
 
-// history is what the clients did and were told. In the end it is held against the simulator's model of the store.
+// history records the clients' requests and responses, and is checked against the simulator's model
+// of the store.
 //
-// Every answer names a revision, and the watchers tell what each revision changed. So there is one order in which everything must have happened:
-// the changes by their revisions, each read behind the change whose revision it has. It remains to be seen whether each answer is the one that the
-// model gives at that place, and whether the order agrees with the clients': what began after something else ended must have a newer state.
-// Together that is strict serializability.
+// Every response has a revision, and the watchers show what each revision changed. That fixes one
+// serial order: changes by revision, and each read after the change with its revision. The check is
+// that every response matches the model at that position, and that the order respects real time: an
+// operation that began after another ended must not see an older state. Together this is strict
+// serializability.
 type history struct {
 	mu         sync.Mutex // guards the rest
 	operations []*operation
@@ -199,8 +201,8 @@ func (o *operation) compare(m *model.Model) error {
 	return nil
 }
 
-// explain finds out who made a change that nobody was answered for: a lease that ended, or an operation whose outcome is unknown, and that has not
-// taken effect before.
+// explain attributes a change that no response accounts for, either to an expired lease or to an
+// operation with an unknown outcome that has not taken effect yet.
 func (h *history) explain(m *model.Model, events []kv.Event) error {
 	rev := events[0].KV.ModRevision
 	if strings.HasPrefix(string(events[0].KV.Key), leased) && events[0].Type == kv.EventDelete {

@@ -15,7 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// member is one process of `xebec store`, its host and its disk. It starts again when it ends, as a service manager would have it.
+// member is one `xebec store` process with its host and disk. It is restarted when it exits, as by
+// a service manager.
 type member struct {
 	t       *testing.T
 	host    *host

@@ -18,8 +18,8 @@ import (
 	"github.com/vishvananda/netns"
 )
 
-// network is a few hosts on a bridge. Each has a network namespace of its own, and so have the bridge and the clients: nothing of it can be seen from
-// this machine, and nothing gets out.
+// network is a few hosts on a bridge. The hosts, the bridge and the clients each have a network
+// namespace, with no route to this machine or beyond.
 type network struct {
 	home  namespace // of the bridge and the clients
 	hosts []*host
@@ -142,7 +142,7 @@ func (h *host) prepareFilter() error {
 	return h.filter.Flush()
 }
 
-// refuse drops everything that comes from another host, or lets it in again. What goes there is not concerned.
+// refuse drops or admits the packets from another host. It does not affect the other direction.
 func (h *host) refuse(from netip.Addr, on bool) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -19,8 +19,8 @@ var (
 	spinners = flag.Int("fault.spinners", runtime.NumCPU(), "cores that are kept busy meanwhile")
 )
 
-// A slow disk is no reason for an election: heartbeats do not wait for the log. Again and again the disks of some members, or of all, take half a second
-// for a write, on a machine without an idle core.
+// A slow disk causes no election, because heartbeats do not wait for the log. The disks of some or
+// all members repeatedly take half a second per write, on a machine without an idle core.
 func TestStallsElectNobody(t *testing.T) {
 	if *stalling == 0 {
 		t.Skip("it depends on timing, and so is a part of make soak: -fault.stalls=1h")

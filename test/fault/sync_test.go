@@ -18,8 +18,8 @@ import (
 	"github.com/xebec-io/xebec/test/program"
 )
 
-// The kernel is the witness that no write is acknowledged before it is synced. Each write has a value of its own and reads it back, so that strace
-// sees that value go into the log and, in the answer, into a socket.
+// strace shows that no write is acknowledged before it is synced. Each write has a unique value and
+// reads it back, so the value appears both in the write to the log and in the response.
 func TestSyncedBeforeAcknowledged(t *testing.T) {
 	namespacetest.Need(t)
 	strace, err := exec.LookPath("strace")
@@ -64,13 +64,14 @@ func TestSyncedBeforeAcknowledged(t *testing.T) {
 
 var (
 	witness = regexp.MustCompile(`witness-\d+-\d+\.`)
-	// A call that others interrupt has two lines: "1 fsync(3</a> <unfinished ...>", and "1 <... fsync resumed>) = 0".
+	// A call that others interrupt has two lines: "1 fsync(3</a> <unfinished ...>", and "1 <...
+	// fsync resumed>) = 0".
 	callBegins = regexp.MustCompile(`^\d+ +(\w+)\(\d+<([^>]*)>`)
 	callWorked = regexp.MustCompile(`\) += \d+\n$`)
 )
 
-// judgeTrace counts the values that went into a socket. Early are those for which no sync of the log had ended by then that began after they
-// were written there.
+// judgeTrace counts the values that were written to a socket. A value is early if no sync of the
+// log both began after its write and ended before the response.
 func judgeTrace(trace string) (answered int, early []string) {
 	written := map[string][]string{} // by file
 	synced := map[string]bool{}

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// trouble is what happens to the members, as one seed decides. Each kind has its own story beside the others.
+// trouble injects the faults that a seed chooses. The kinds of faults run concurrently.
 type trouble struct {
 	t       *testing.T
 	members []*member

@@ -25,9 +25,9 @@ type change struct {
 	version string // empty: its client does not know it
 }
 
-// A thousand clients each create, update and delete an object at the master that leads the store, which is killed in
-// the middle of it. They go on at the others, and so does a watch. It sees each write once, with the version that
-// was acknowledged.
+// A thousand clients each create, update and delete an object through the leading master, which is
+// killed meanwhile. The clients and a watch fail over. The watch sees each write once, with its
+// acknowledged resourceVersion.
 func TestKilledMaster(t *testing.T) {
 	const clients, writes = 1000, 3
 	s := newSite(t)
@@ -125,7 +125,8 @@ func (w *writer) write(api typedcorev1.SecretInterface, kind watch.EventType) (v
 	return now.ResourceVersion, nil
 }
 
-// follow watches for count events after a version. When a watch breaks, it goes on from its last event at the next master.
+// follow watches count events after a version. If the watch breaks, it resumes from its last event
+// at the next master.
 func (s *site) follow(masters []*master, version string, count int) (map[string][]change, error) {
 	seen := map[string][]change{}
 	for turn := 0; s.ctx.Err() == nil; turn++ {

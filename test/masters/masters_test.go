@@ -130,7 +130,8 @@ func (s *site) await(masters ...*master) {
 	}
 }
 
-// A master with --etcd-servers keeps nothing itself: another one finds it all, also more than fits gRPC's usual message.
+// A master with --etcd-servers has no local state, so another master finds all its data, even more
+// than gRPC's default message size.
 func TestOutsideEtcd(t *testing.T) {
 	s := newSite(t)
 	peer, client := "http://"+porttest.Reserve(t), "https://"+porttest.Reserve(t)

@@ -1,5 +1,6 @@
-// Package up tests the whole product as its users meet it: `xebec up`, kubectl, a master that dies, a node that goes away, `xebec down`.
-// Everything is real; only the names and addresses differ from the defaults, so that it runs beside a cluster that is in use, and beside itself.
+// Package up tests the whole product end to end: `xebec up`, kubectl, the loss of a master and of a
+// node, and `xebec down`. Only names and addresses differ from the defaults, so that it can run
+// next to another cluster.
 package up
 
 import (
@@ -219,7 +220,8 @@ func (c *cluster) testRollout(t *testing.T) {
 	c.answers("First ")
 }
 
-// answers waits until the service begins its answers like that. Nodes learn of a rollout's end a moment after the API does.
+// answers waits until the Service's responses start with a prefix. Nodes learn of a rollout's end
+// shortly after the API does.
 func (c *cluster) answers(beginning string) {
 	c.Helper()
 	c.eventually("answers of the new pods", func() error {
@@ -231,7 +233,8 @@ func (c *cluster) answers(beginning string) {
 	})
 }
 
-// While somebody writes, the leading master is killed with all that runs on it. Nothing acknowledged is lost, the writer goes on, and the master comes back.
+// The leading master is killed under write load. No acknowledged write is lost, the writer
+// continues, and the master returns.
 func (c *cluster) testLeaderDies(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	type result struct {

@@ -13,7 +13,8 @@ import (
 	"testing"
 )
 
-// TestConformance runs the tests of testdata/tests.txt with each crew, or on real nodes. It fails where one does not end as that file says.
+// TestConformance runs the tests in testdata/tests.txt with each set of controllers, or on real
+// nodes. It fails if a result differs from that file.
 func TestConformance(t *testing.T) {
 	all := readTests(t)
 	pattern, err := regexp.Compile(*focus)
@@ -48,7 +49,7 @@ func TestConformance(t *testing.T) {
 	}
 }
 
-// deal spreads tests over clusters that run at the same time. Those that need one to themselves, and the slow ones, mostly wait.
+// deal distributes the tests over concurrent clusters. Serial and slow tests mostly wait.
 func deal(tests []*test) map[string][]*test {
 	const serialClusters = 5
 	hands, serial := map[string][]*test{}, 0

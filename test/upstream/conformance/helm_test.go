@@ -10,7 +10,8 @@ import (
 	"testing"
 )
 
-// A release from its installation to its end, by server-side apply as helm 4 does it, and by patches as helm 3 did.
+// A release goes through its whole lifecycle, with server-side apply as in helm 4 and with patches
+// as in helm 3.
 func TestHelm(t *testing.T) {
 	c := start(t, ours)
 	for _, serverSide := range []string{"true", "false"} {
@@ -39,7 +40,8 @@ func TestHelm(t *testing.T) {
 	}
 }
 
-// awaitRelease waits until the objects of the release, and the secrets in which helm keeps its history, are just these.
+// awaitRelease waits until the objects of the release, and the secrets in which helm keeps its
+// history, are just these.
 func (c *cluster) awaitRelease(namespace string, want ...string) {
 	c.t.Helper()
 	const columns = `{range .items[*]}{.kind} {.data.from} {.status.readyReplicas} {.spec.text} {.spec.times} {.spec.containers[*].image} ` +

@@ -20,7 +20,8 @@ import (
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
-// hollow is a container runtime that only keeps the books. A container runs from when it is started until it is stopped.
+// hollow is a fake container runtime that only tracks state. A container runs from its start until
+// it is stopped.
 type hollow struct {
 	cri.UnimplementedRuntimeServiceServer
 	events chan *cri.ContainerEventResponse
@@ -170,8 +171,8 @@ func (h *hollow) StartContainer(_ context.Context, r *cri.StartContainerRequest)
 	return &cri.StartContainerResponse{}, nil
 }
 
-// stopTime is how long a container takes to end. One test changes a pod's image and then expects to find it ready still, which
-// it would lose against a kubelet whose runtime takes no time.
+// stopTime is how long a container takes to stop. One test changes a pod's image and expects the
+// pod to be still ready, a race that it would lose against an instant runtime.
 const stopTime = 500 * time.Millisecond
 
 func (h *hollow) StopContainer(ctx context.Context, r *cri.StopContainerRequest) (*cri.StopContainerResponse, error) {
@@ -232,7 +233,7 @@ func (h *hollow) ListContainers(_ context.Context, r *cri.ListContainersRequest)
 	return list, nil
 }
 
-// everyImage has all images but those that tests name for a rollout that shall get stuck: of no registry, or of an invalid one.
+// everyImage has every image except the invalid ones with which tests make a rollout stall.
 type everyImage struct {
 	cri.UnimplementedImageServiceServer
 }

@@ -11,7 +11,8 @@ import (
 	"github.com/xebec-io/xebec/internal/machine"
 )
 
-// startReal returns the cluster of `xebec up`: three masters, and two nodes that run containers from the images of images.sh.
+// startReal returns the cluster of `xebec up`: three masters, and two nodes that run containers
+// from the images of images.sh.
 func startReal(t *testing.T) *cluster {
 	c := newCluster(t)
 	dir, err := os.MkdirTemp("", "xc") // the names of sockets and links have to be short

@@ -28,8 +28,9 @@ var (
 	report    = flag.String("report", "differences.txt", "file for what differs in each answer")
 )
 
-// TestAnswers sends the corpus to both servers and compares their answers. The table goes to the log, and every difference to the report.
-// It fails for a difference without a reason, and for a reason without a difference.
+// TestAnswers sends the corpus to both servers and compares their answers. The table goes to the
+// log, and every difference to the report. It fails for a difference without a reason, and for a
+// reason without a difference.
 func TestAnswers(t *testing.T) {
 	cases, err := Corpus()
 	if err != nil {

@@ -19,10 +19,12 @@ import (
 //go:embed testdata/node.yaml
 var objectsOfNode string
 
-// restricted is what the reference's authorizer allows a node for any object, and leaves to NodeRestriction. Ours allows it only for the node's own.
+// restricted is what the reference's authorizer allows a node on any object, and leaves to
+// NodeRestriction. Xebec's allows it only on the node's own objects.
 var restricted = regexp.MustCompile(`^((update|patch) (nodes|nodes/status|pods/status)|delete pods|create pods/eviction)$`)
 
-// A node may do what the reference's Node authorizer allows it: with its own objects, another node's, and nobody's.
+// A node has the permissions that the reference's Node authorizer gives it, on its own objects,
+// another node's, and unrelated ones.
 func TestRightsOfNodes(t *testing.T) {
 	v := &values{namespace: "shop"}
 	ours, theirs := startOurs(t), startReference(t, *reference)

@@ -26,7 +26,8 @@ func TestDefaultRoles(t *testing.T) {
 	t.Logf("%d grants were compared", theirs.Len())
 }
 
-// grants has a line for each single thing that a role allows, for each binding, and for each of its subjects.
+// grants has a line for each single thing that a role allows, for each binding, and for each of its
+// subjects.
 func grants(t *testing.T, s *Server) sets.Set[string] {
 	all := sets.New[string]()
 	for _, resource := range []string{"clusterroles", "clusterrolebindings", "roles", "rolebindings"} {

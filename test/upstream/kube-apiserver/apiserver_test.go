@@ -1,6 +1,7 @@
 // Package apiserver runs a stock kube-apiserver on a store of three members.
 //
-// The kube-apiserver is built from its published module, which go.mod pins. XEBEC_PROGRAM names the xebec to test.
+// The kube-apiserver is built from its published module, which go.mod pins. XEBEC_PROGRAM names the
+// xebec to test.
 package apiserver
 
 import (
@@ -81,7 +82,8 @@ func object(i int) *corev1.ConfigMap {
 	}
 }
 
-// lists reads everything in the ways that clients have: at once, in pages, from the watch cache, and a part of it by label.
+// lists reads all objects in each way that clients do: at once, in pages, from the watch cache, and
+// by label.
 func lists(t *testing.T, api typedcorev1.ConfigMapInterface, want int) {
 	t.Helper()
 	for name, o := range map[string]metav1.ListOptions{
@@ -139,7 +141,8 @@ func conflicts(t *testing.T, api typedcorev1.ConfigMapInterface) {
 	}
 }
 
-// outage raises counters while the store's leader is killed. No acknowledged step may be missing, and none may have happened that nobody tried.
+// outage increments counters while the store's leader is killed. No acknowledged increment may be
+// lost, and no other may appear.
 func outage(t *testing.T, api typedcorev1.ConfigMapInterface, store *store) {
 	t.Helper()
 	var steps, failures atomic.Int64
@@ -165,7 +168,8 @@ func outage(t *testing.T, api typedcorev1.ConfigMapInterface, store *store) {
 				o.Data["n"] = strconv.Itoa(acknowledged + 1)
 				next, err := api.Update(t.Context(), o, metav1.UpdateOptions{})
 				if err != nil {
-					// It may have happened. What is there now must be the last acknowledged step or this one.
+					// The write may have taken effect, so the value is either the last acknowledged
+					// one or this one.
 					failures.Add(1)
 					if next, err = reread(t.Context(), api, name); err != nil {
 						return err
@@ -224,7 +228,7 @@ type observer struct {
 	err     error
 }
 
-// observe watches all objects from the state that a list has shown. As every client does, it resumes where it was if the stream ends.
+// observe watches all objects from the revision of a list, and resumes if the stream ends.
 func observe(t *testing.T, api typedcorev1.ConfigMapInterface, from *corev1.ConfigMapList) *observer {
 	o := &observer{objects: map[string]string{}}
 	for i := range from.Items {
