@@ -14,7 +14,7 @@ import (
 	"github.com/xebec-io/xebec/internal/sudo"
 )
 
-// Kubeconfig returns a configuration for any client of Kubernetes that makes it the cluster's administrator.
+// Kubeconfig returns the kubeconfig of the cluster's administrator.
 func Kubeconfig(c Config) (*api.Config, error) {
 	ca, err := os.ReadFile(filepath.Join(c.pkiDir(), "ca.crt"))
 	if err != nil {
@@ -40,7 +40,8 @@ func newKubeconfig(name, server string, ca []byte, user pki.Pair) *api.Config {
 // AdminConfig is the cluster's own kubeconfig file.
 func AdminConfig(dir string) string { return access.AdminConfig(dir) }
 
-// writeKubeconfig writes AdminConfig, adds the cluster to the user's file and makes it the current one there. Everything else in that file stays.
+// writeKubeconfig writes AdminConfig, adds the cluster to the user's kubeconfig and makes it the
+// current context. The rest of that file is unchanged.
 func writeKubeconfig(_ context.Context, c Config) error {
 	ours, err := Kubeconfig(c)
 	if err != nil {

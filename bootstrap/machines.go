@@ -51,8 +51,8 @@ func startMasters(ctx context.Context, c Config) error {
 	return nil
 }
 
-// members are the masters that have the cluster's data, if there is a cluster already: a master whose disk was lost must join them. To begin a cluster
-// with the others that lost theirs would make a second, empty one.
+// members returns the masters that have the data of an existing cluster. A master that lost its
+// disk must join them. Bootstrapping with other such masters would create a second, empty cluster.
 func (c Config) members() ([]sandbox, error) {
 	first, err := membership.ParseInitialCluster(c.initialCluster(), ClusterToken)
 	if err != nil {
@@ -87,7 +87,8 @@ func peerURLs(masters []sandbox) []string {
 	return urls
 }
 
-// HealthCheck returns a function that asks a master (host:port) whether it is ready. The file has the certificate of the masters' authority.
+// HealthCheck returns a function that checks the readiness of a master (host:port). The file holds
+// the cluster's CA certificate.
 func HealthCheck(caFile string) (func(ctx context.Context, master string) error, error) {
 	pool, err := pki.ReadPool(caFile)
 	if err != nil {

@@ -80,7 +80,8 @@ func Run(ctx context.Context, cfg Config) error {
 	return election.Run(ctx, seat, func(ctx context.Context) error { return lead(ctx, cfg, metrics) })
 }
 
-// lead runs all controllers on caches of its own, which it drops when it returns: a master that does not lead holds no copy of the cluster.
+// lead runs all controllers on their own informer caches, which it drops when it returns. A master
+// that is not the leader therefore holds no such copy of the cluster.
 func lead(ctx context.Context, cfg Config, metrics *reconcile.Metrics) error {
 	events := record.NewBroadcaster(record.WithContext(ctx))
 	defer events.Shutdown()

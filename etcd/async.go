@@ -115,10 +115,10 @@ func (m *Member) SubmitRevoke(id kv.LeaseID, limit time.Duration, done func(kv.R
 // smallCommand is a buffer size that fits a command without keys.
 const smallCommand = 32
 
-// Guarded reports whether authentication is enabled. It also returns true while the auth state is
+// AuthEnabled reports whether authentication is enabled. It also returns true while the auth state is
 // locked for writing, as during a snapshot restore, because that may enable authentication and the
 // fast path cannot wait for it.
-func (m *Member) Guarded() bool {
+func (m *Member) AuthEnabled() bool {
 	if !m.access.mu.TryRLock() {
 		return true
 	}
@@ -133,7 +133,7 @@ func (m *Member) TryRange(r *kv.RangeRequest) (*kv.RangeResponse, bool) {
 		return nil, false
 	}
 	resp, err := m.store.Range(r)
-	return resp, err == nil && !m.Guarded() // checked after the read, which must not expose data written once auth is on
+	return resp, err == nil && !m.AuthEnabled() // checked after the read, which must not expose data written once auth is on
 }
 
 // RangeAsync is the asynchronous form of a linearizable Range, with limit as its timeout. done is

@@ -110,7 +110,7 @@ func TestJoinTwice(t *testing.T) {
 	}
 }
 
-// A learner that somebody added by etcd's API stays one, whatever the autopilot could do with it.
+// A learner that an operator added by etcd's API stays one, whatever the autopilot could do with it.
 func TestAutopilotLeavesLearnersAlone(t *testing.T) {
 	first := etcdtest.Start(t, 1, func(c *etcd.Config) { c.Autopilot = true })[0]
 	put(t, first, "a", "1", 0)

@@ -37,7 +37,7 @@ func TestDivergedMemberStops(t *testing.T) {
 }
 
 // Of two members that differ nobody knows who is right: both go on, and nothing is changed until
-// somebody decides.
+// an operator decides.
 func TestDivergenceWithoutMajority(t *testing.T) {
 	members := etcdtest.Start(t, 2, func(c *etcd.Config) { c.CompareInterval = 20 * time.Millisecond })
 	put(t, members[0], "a", "1", 0)

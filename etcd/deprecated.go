@@ -27,3 +27,8 @@ func (m *Member) Consult(r *kv.RangeRequest, limit time.Duration, done func(*kv.
 //
 // Deprecated: Use [Member.TryRenew].
 func (m *Member) Prolong(id kv.LeaseID) (ttl int64, ok bool) { return m.TryRenew(id) }
+
+// Guarded is the former name of AuthEnabled.
+//
+// Deprecated: Use [Member.AuthEnabled].
+func (m *Member) Guarded() bool { return m.AuthEnabled() }

@@ -109,7 +109,7 @@ func TestRestart(t *testing.T) {
 	}
 }
 
-// A member whose store is gone builds it anew from its snapshot and its log.
+// A member whose store is gone rebuilds it from its snapshot and its log.
 func TestStoreIsRebuilt(t *testing.T) {
 	m := etcdtest.Start(t, 1, func(c *etcd.Config) { c.SnapshotEntries = 5 })[0]
 	for i := range 23 {

@@ -97,7 +97,7 @@ func TestRecover(t *testing.T) {
 		}
 	}
 	eventually(t, "the old member was refused", func() bool {
-		return strings.Contains(log.String(), "refused a member") && strings.Contains(log.String(), "let it join anew")
+		return strings.Contains(log.String(), "refused a member") && strings.Contains(log.String(), "let it rejoin")
 	})
 	if got := get(t, alone, "new"); got != "1" {
 		t.Errorf("new = %q", got)

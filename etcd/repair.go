@@ -183,7 +183,7 @@ func (m *Member) confirmNew(ctx context.Context) error {
 				if all := (membership.List{Members: view.Members}); all.Find(m.id.Member) == nil {
 					// This founding member was removed by an operator or the autopilot, and must
 					// not rejoin on its own.
-					return fmt.Errorf("%w; to let it join anew, empty its data directory and start it with --join %s", raftnode.ErrRemoved, url)
+					return fmt.Errorf("%w; to let it rejoin, empty its data directory and start it with --join %s", raftnode.ErrRemoved, url)
 				}
 				if view.HasRunBefore() {
 					return fmt.Errorf("%w: the data directory is new, but member %x is not", raftnode.ErrLost, m.id.Member)

@@ -134,7 +134,7 @@ func TestIdentityAlone(t *testing.T) {
 }
 
 // A member that began alone knows the others from its store only. When it must not go on with its
-// data, it begins anew with theirs.
+// data, it starts again with theirs.
 func TestFounderBeginsAnew(t *testing.T) {
 	first := etcdtest.Start(t, 1, func(c *etcd.Config) { c.Autopilot = true })[0]
 	put(t, first, "a", "1", 0)
@@ -226,7 +226,7 @@ func TestDamagedLogOfTheOnlyMember(t *testing.T) {
 }
 
 // A member whose disk is an empty one is recognised by the others. It ends before it votes twice,
-// and joins anew when it starts again.
+// and rejoins when it starts again.
 func TestEmptyDisk(t *testing.T) {
 	members := etcdtest.Start(t, 3, nil)
 	put(t, members[0], "a", "1", 0)

@@ -13,7 +13,7 @@ import (
 // requests also use the blocking method, as those of the API server and of grpc-go do.
 
 func (p *process) fastPath(user string) bool {
-	return user == "" && !p.sim.Guarded() && p.w.rnd.IntN(4) > 0
+	return user == "" && !p.sim.AuthEnabled() && p.w.rnd.IntN(4) > 0
 }
 
 // callback receives the result of an asynchronous call, for a task that waits for it.

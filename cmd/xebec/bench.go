@@ -136,7 +136,8 @@ func (f *benchFlags) run(cmd *cobra.Command) error {
 	})
 }
 
-// collectSamples tells of each of all samples that run makes, keeps them in the folder results if there is one, and prints their table.
+// collectSamples reports each sample of run, saves them in the directory results if that is set,
+// and prints their table.
 func collectSamples(cmd *cobra.Command, results string, all int, run func(done func(bench.Sample) error) error) error {
 	record := func(bench.Sample) error { return nil }
 	if results != "" {

@@ -119,7 +119,8 @@ func (f *apiFlags) addAudit(set *pflag.FlagSet) {
 	}
 }
 
-// apply writes what the flags say into the configuration, and checks those that have no effect. Notes are for the log.
+// apply copies the flags into the configuration and checks those that have no effect. It returns
+// notes for the log.
 func (f *apiFlags) apply(set *pflag.FlagSet, cfg *master.Config) (notes []string, err error) {
 	if cfg.Bind, err = netip.ParseAddr(f.bind); err != nil {
 		return nil, fmt.Errorf("--bind-address: %w", err)
@@ -211,17 +212,18 @@ func (f *apiFlags) applyAudit() {
 }
 
 const (
-	oneStore    = "there is one store, which is asked when a request needs it"
-	onlyTuning  = "it tunes something that is not there"
+	oneStore    = "Xebec uses one store and has no such setting"
+	onlyTuning  = "it tunes a part that Xebec does not have"
 	noTracing   = "there is no tracing"
 	notYet      = "it is not supported"
-	ownLogs     = "the log goes to the standard error"
+	ownLogs     = "logs go to standard error"
 	fixedAccess = "kubelets are reached by TLS at the addresses that they report"
 )
 
-// otherAPIFlags let the start scripts of a kube-apiserver run as long as what they ask for is what they get. Whatever else they ask for is refused, with the reason.
+// otherAPIFlags are kube-apiserver's flags that Xebec accepts only with values that match its
+// behaviour. Other values are rejected with the reason.
 var otherAPIFlags = []otherFlag{
-	{"aggregator-reject-forwarding-redirect", true, "true", "redirects of other API servers are passed on to nobody"},
+	{"aggregator-reject-forwarding-redirect", true, "true", "redirects from aggregated API servers are never forwarded"},
 	{"allow-metric-labels", false, "*", onlyTuning},
 	{"allow-metric-labels-manifest", false, "*", onlyTuning},
 	{"allow-privileged", true, "true", "PodSecurity decides who may run privileged containers"},
@@ -233,22 +235,22 @@ var otherAPIFlags = []otherFlag{
 	{"debug-socket-path", false, "", notYet},
 	{"default-not-ready-toleration-seconds", false, "300", "it is always 300"},
 	{"default-unreachable-toleration-seconds", false, "300", "it is always 300"},
-	{"default-watch-cache-size", false, "*", "every kind has a cache that grows by itself"},
+	{"default-watch-cache-size", false, "*", "watch caches are sized automatically"},
 	{"delete-collection-workers", false, "*", onlyTuning},
 	{"disable-http2-serving", true, "false", "HTTP/2 is always served"},
 	{"disabled-metrics", false, "*", onlyTuning},
 	{"egress-selector-config-file", false, "", notYet},
 	{"emulated-version", false, "", "there is one version"},
 	{"emulation-forward-compatible", true, "false", "there is one version"},
-	{"enable-aggregator-routing", true, "true", "other API servers are reached at their endpoints"},
-	{"enable-bootstrap-token-auth", true, "true", "bootstrap tokens always count"},
+	{"enable-aggregator-routing", true, "true", "aggregated API servers are reached at their endpoints"},
+	{"enable-bootstrap-token-auth", true, "true", "bootstrap tokens are always accepted"},
 	{"enable-garbage-collector", true, "true", "the controllers always collect garbage"},
 	{"enable-logs-handler", true, "false", "logs of the host are not served"},
 	{"enable-priority-and-fairness", true, "true", "it is always on"},
-	{"encryption-provider-config-automatic-reload", true, "true", "the file is always followed"},
+	{"encryption-provider-config-automatic-reload", true, "true", "the file is always reloaded"},
 	{"endpoint-reconciler-type", false, "lease", "masters find one another by their leases"},
-	{"etcd-count-metric-poll-period", false, "*", "objects are counted when somebody asks"},
-	{"etcd-db-metric-poll-interval", false, "*", "the size is told when somebody asks"},
+	{"etcd-count-metric-poll-period", false, "*", "objects are counted at each scrape"},
+	{"etcd-db-metric-poll-interval", false, "*", "the size is read at each scrape"},
 	{"etcd-healthcheck-timeout", false, "*", oneStore},
 	{"etcd-prefix", false, "/registry", "it is always /registry"},
 	{"etcd-readycheck-timeout", false, "*", oneStore},
@@ -262,24 +264,24 @@ var otherAPIFlags = []otherFlag{
 	{"kubelet-preferred-address-types", false, "*", fixedAccess},
 	{"kubelet-read-only-port", false, "*", fixedAccess},
 	{"kubelet-timeout", false, "*", fixedAccess},
-	{"kubernetes-service-node-port", false, "0", "the service kubernetes has no port on the nodes"},
+	{"kubernetes-service-node-port", false, "0", "the Service kubernetes has no node port"},
 	{"lease-reuse-duration-seconds", false, "*", "events need no leases"},
-	{"livez-grace-period", false, "*", "a master is alive as soon as it answers"},
+	{"livez-grace-period", false, "*", "/livez succeeds as soon as the master listens"},
 	{"log-flush-frequency", false, "*", ownLogs},
 	{"log-text-info-buffer-size", false, "*", ownLogs},
 	{"log-text-split-stream", true, "*", ownLogs},
 	{"logging-format", false, "text", ownLogs},
 	{"max-connection-bytes-per-sec", false, "0", "connections have no such limit"},
-	{"min-request-timeout", false, "1800", "a watch lasts half an hour to an hour, if its client does not say"},
+	{"min-request-timeout", false, "1800", "a watch lasts half an hour to an hour, unless its client sets a timeout"},
 	{"permit-address-sharing", true, "false", notYet},
 	{"permit-port-sharing", true, "false", notYet},
 	{"runtime-config", false, "", "versions are served as they are by default in Kubernetes"},
 	{"runtime-config-emulation-forward-compatible", true, "false", "there is one version"},
-	{"service-account-lookup", true, "true", "a token ends with its service account"},
+	{"service-account-lookup", true, "true", "a token is invalid once its ServiceAccount is deleted"},
 	{"show-hidden-metrics-for-version", false, "*", onlyTuning},
-	{"shutdown-delay-duration", false, "*", "clients go to another master at once"},
-	{"shutdown-send-retry-after", true, "*", "clients go to another master at once"},
-	{"shutdown-watch-termination-grace-period", false, "*", "watches end in order"},
+	{"shutdown-delay-duration", false, "*", "clients fail over immediately"},
+	{"shutdown-send-retry-after", true, "*", "clients fail over immediately"},
+	{"shutdown-watch-termination-grace-period", false, "*", "watches are always closed gracefully"},
 	{"storage-backend", false, "etcd3", oneStore},
 	{"storage-initialization-timeout", false, "*", oneStore},
 	{"storage-media-type", false, "application/vnd.kubernetes.protobuf", "objects are stored as protobuf"},
@@ -290,7 +292,7 @@ var otherAPIFlags = []otherFlag{
 	{"v", false, "*", ownLogs},
 	{"vmodule", false, "*", ownLogs},
 	{"watch-cache", true, "true", "reads always come from the cache"},
-	{"watch-cache-sizes", false, "*", "every kind has a cache that grows by itself"},
+	{"watch-cache-sizes", false, "*", "watch caches are sized automatically"},
 
 	{"admission-control-config-file", false, "", notYet},
 	{"anonymous-auth", true, "true", "anonymous requests may only ask for the master's health and version"},
@@ -301,11 +303,11 @@ var otherAPIFlags = []otherFlag{
 	{"peer-advertise-ip", false, "", notYet},
 	{"peer-advertise-port", false, "", notYet},
 	{"peer-ca-file", false, "", notYet},
-	{"requestheader-allowed-names", false, "*", "nobody speaks for others here; other API servers are told the name in --proxy-client-cert-file"},
-	{"requestheader-extra-headers-prefix", false, "X-Remote-Extra-", "that is what other API servers are sent"},
-	{"requestheader-group-headers", false, "X-Remote-Group", "that is what other API servers are sent"},
-	{"requestheader-uid-headers", false, "*", "other API servers are always sent X-Remote-Uid"},
-	{"requestheader-username-headers", false, "X-Remote-User", "that is what other API servers are sent"},
+	{"requestheader-allowed-names", false, "*", "request header authentication is not accepted; aggregated API servers are given the name in --proxy-client-cert-file"},
+	{"requestheader-extra-headers-prefix", false, "X-Remote-Extra-", "aggregated API servers always get this header"},
+	{"requestheader-group-headers", false, "X-Remote-Group", "aggregated API servers always get this header"},
+	{"requestheader-uid-headers", false, "*", "aggregated API servers always get X-Remote-Uid"},
+	{"requestheader-username-headers", false, "X-Remote-User", "aggregated API servers always get this header"},
 	{"service-account-max-token-expiration", false, "0s", notYet},
 	{"service-account-signing-endpoint", false, "", notYet},
 }

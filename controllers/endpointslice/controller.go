@@ -92,7 +92,7 @@ func New(cfg reconcile.Config) (*Controller, error) {
 // Run works until ctx ends.
 func (c *Controller) Run(ctx context.Context) error { return c.loop.Run(ctx) }
 
-// sliceChanged queues the Service of a slice that somebody else changed.
+// sliceChanged queues the Service of a slice that another client changed.
 func (c *Controller) sliceChanged(old, new *discoveryv1.EndpointSlice) {
 	switch {
 	case new == nil:

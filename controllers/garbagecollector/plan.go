@@ -27,7 +27,8 @@ type verdict struct {
 	unblock bool
 }
 
-// judge decides about an object that is not being deleted. dependents are those that name it as their owner.
+// judge decides whether to collect an object that is not being deleted. dependents are the objects
+// that name it as an owner.
 func judge(refs []metav1.OwnerReference, finalizers []string, state func(types.UID) ownerState, dependents []*object) verdict {
 	var staying int
 	var leaving, wait []types.UID

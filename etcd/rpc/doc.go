@@ -30,7 +30,7 @@
 //	                                   |
 //	                                   v
 //	apply loop, after applying the entry
-//	  raftnode.Config.Together -> Member.together -> wire.Server.Together
+//	  raftnode.Config.Together -> Member.batchResponses -> wire.Server.Together
 //	    for each request: callback -> wire.Call.Answer                       only buffers it
 //	    at the end: one write per connection
 //

@@ -74,9 +74,9 @@ func packFile(t *tar.Writer, dir, name string) error {
 	return err
 }
 
-// unpack leaves the archive's programs in a folder below dataDir that is named by their hashes, so that a new
-// version never writes over programs that are running. The lock file makes others wait; a crash at any point
-// leaves a temporary folder that the next call removes.
+// unpack extracts the programs into a directory below dataDir that is named by their hashes, so
+// that a new version never overwrites running programs. A lock file serializes callers. A crash
+// leaves a temporary directory, which the next call removes.
 func unpack(r io.Reader, dataDir string) (string, error) {
 	z, err := zstd.NewReader(r, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(64<<20))
 	if err != nil {

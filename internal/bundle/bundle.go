@@ -1,12 +1,12 @@
-// Package bundle carries the container runtime inside the xebec binary: containerd, its runc shim, runc, the
-// CNI plugins and pause. A node needs a Linux kernel and nothing else.
+// Package bundle embeds the container runtime in the xebec binary: containerd, its runc shim, runc,
+// the CNI plugins and pause. A node needs only a Linux kernel.
 //
-// [Find] answers where the programs are: in a folder that the caller names, packed in this binary (built with
-// the tag "bundle", see deploy/runtime), or in the checkout that the binary was built in.
+// [Find] locates the programs: in a directory that the caller names, in this binary (built with the
+// tag "bundle", see deploy/runtime), or in the checkout that the binary was built in.
 //
-// Promises: a folder that [Find] returns holds every program of [Programs]; what was unpacked is checked
-// against its hashes each time, so a damaged file is replaced and never run; any number of processes may
-// call [Find] for one data directory at the same time. The archive's format is in docs/format/bundle.md.
+// A directory that [Find] returns holds every program of [Programs]. Unpacked files are verified by
+// their hashes on each call, so a damaged one is replaced and never run. Several processes may call
+// [Find] for one data directory concurrently. docs/format/bundle.md describes the archive.
 package bundle
 
 import (
@@ -27,8 +27,8 @@ var Programs = []string{
 var ErrNotFound = errors.New("a node needs the container runtime, which this xebec binary lacks (`go install` cannot build it): " +
 	"replace the binary with one from a package, or run `make install` in a clone of the repository")
 
-// Find returns the folder with the programs of the runtime. A non-empty override is used as it is; the packed
-// runtime is unpacked below dataDir on first use.
+// Find returns the directory with the runtime's programs. A non-empty override is used as it is.
+// Otherwise the embedded runtime is unpacked below dataDir on first use.
 func Find(override, dataDir string) (string, error) {
 	if override != "" {
 		return override, complete(override)

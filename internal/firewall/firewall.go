@@ -7,7 +7,7 @@
 //     them at the top of INPUT and FORWARD.
 //   - firewalld: two policies in its permanent configuration.
 //
-// [Ensure] adds the rules of a [Config] once, and [Run] puts them back when somebody flushes the
+// [Ensure] adds the rules of a [Config] once, and [Run] puts them back when another program flushes the
 // firewall. [Remove] takes them out again; a host that leaves the cluster calls it with [Master]
 // and [Node]. A host without a firewall is not changed at all.
 //

@@ -112,7 +112,7 @@ func additions(c Config, have []string) []string {
 			commands = append(commands, ":"+chain+" - [0:0]") // creates or flushes it
 			commands = append(commands, want...)
 		}
-		// A jump that exists stays where it is: rules that somebody put above it are meant to win.
+		// A jump that exists stays where it is: rules that an operator put above it are meant to win.
 		if !slices.Contains(have, "-A "+hook+" -j "+chain) {
 			commands = append(commands, "-I "+hook+" -j "+chain)
 		}

@@ -74,7 +74,7 @@ func (t *Transport) checkHello(h hello) (verdict, string) {
 	case h.Version != version:
 		return refused, fmt.Sprintf("protocol version %d is not understood, only %d", h.Version, version)
 	case h.Cluster != t.cfg.ClusterID:
-		return refused, fmt.Sprintf("this is cluster %x, not %x; if this one was recovered from that one, remove the other member's data and let it join anew",
+		return refused, fmt.Sprintf("this is cluster %x, not %x; if this one was recovered from that one, remove the other member's data and let it rejoin",
 			t.cfg.ClusterID, h.Cluster)
 	case h.Local != t.cfg.ID:
 		return refused, fmt.Sprintf("this is member %x, not %x", t.cfg.ID, h.Local)

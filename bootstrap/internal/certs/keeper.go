@@ -53,7 +53,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		next := time.Now().Add(k.check(ctx))
 		for wait.For(ctx, min(time.Until(next), pollInterval)) {
-			// A certificate that somebody else has replaced may be due long before the next check.
+			// A certificate that another process has replaced may be due long before the next check.
 			if !time.Now().Before(next) || k.replaced() {
 				break
 			}
