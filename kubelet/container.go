@@ -68,10 +68,11 @@ const reasonConfig = "CreateContainerConfigError"
 func (w *worker) tryStart(ctx context.Context, pod *corev1.Pod, sandbox *plan.Sandbox, s *plan.Start) error {
 	k := w.kubelet
 	start := time.Now()
-	if err := supported(pod); err != nil {
+	sandboxConfig, err := k.sandboxConfig(pod, sandbox.Attempt)
+	if err != nil {
 		return &failure{reasonConfig, err}
 	}
-	image, err := w.ensureImage(ctx, pod, s.Spec)
+	images, err := w.ensureImages(ctx, pod, s.Spec, sandboxConfig)
 	if err != nil {
 		return err
 	}
@@ -83,11 +84,7 @@ func (w *worker) tryStart(ctx context.Context, pod *corev1.Pod, sandbox *plan.Sa
 	// The downward API exposes the pod's IPs, which may not be in the stored status yet.
 	pod = pod.DeepCopy()
 	plan.SetAddresses(&pod.Status, pod, &plan.Observed{Sandbox: sandbox, HostIPs: k.hostIPs()})
-	config, err := w.containerConfig(ctx, pod, sandbox, s, image)
-	if err != nil {
-		return &failure{reasonConfig, err}
-	}
-	sandboxConfig, err := k.sandboxConfig(pod, sandbox.Attempt)
+	config, err := w.containerConfig(ctx, pod, sandbox, s, images)
 	if err != nil {
 		return &failure{reasonConfig, err}
 	}
@@ -129,7 +126,7 @@ func (w *worker) setStarting(id string) {
 	w.starting = id
 }
 
-func (w *worker) containerConfig(ctx context.Context, pod *corev1.Pod, sandbox *plan.Sandbox, s *plan.Start, image *cri.Image) (*cri.ContainerConfig, error) {
+func (w *worker) containerConfig(ctx context.Context, pod *corev1.Pod, sandbox *plan.Sandbox, s *plan.Start, images containerImages) (*cri.ContainerConfig, error) {
 	k := w.kubelet
 	spec := s.Spec
 	services, err := k.services.List(labels.Everything())
@@ -140,16 +137,24 @@ func (w *worker) containerConfig(ctx context.Context, pod *corev1.Pod, sandbox *
 	if err != nil {
 		return nil, err
 	}
-	security, err := containerSecurity(pod, spec, image)
+	security, err := k.containerSecurity(pod, spec, images.root)
+	if err == nil && hostHasSELinux() {
+		err = k.runtime.checkSELinux(ctx, security.SelinuxOptions)
+	}
 	if err != nil {
 		return nil, err
 	}
 	if n := security.NamespaceOptions; s.Target != "" && n.Pid == cri.NamespaceMode_CONTAINER {
 		n.Pid, n.TargetId = cri.NamespaceMode_TARGET, s.Target
 	}
-	mounts, message, err := w.mounts(pod, sandbox, s, env)
+	mounts, message, err := w.mounts(ctx, pod, sandbox, s, env, images)
 	if err != nil {
 		return nil, err
+	}
+	// With ID-mapped mounts, files keep their owners as the container sees them.
+	for _, m := range mounts {
+		userns := security.NamespaceOptions.UsernsOptions
+		m.UidMappings, m.GidMappings = userns.GetUids(), userns.GetGids()
 	}
 	logPath := filepath.Join(spec.Name, strconv.Itoa(s.Attempt)+".log")
 	fullLogPath := filepath.Join(k.podLogDir(pod), logPath)
@@ -158,7 +163,7 @@ func (w *worker) containerConfig(ctx context.Context, pod *corev1.Pod, sandbox *
 	}
 	c := &cri.ContainerConfig{
 		Metadata:   &cri.ContainerMetadata{Name: spec.Name, Attempt: uint32(s.Attempt)},
-		Image:      &cri.ImageSpec{Image: image.Id, UserSpecifiedImage: spec.Image},
+		Image:      &cri.ImageSpec{Image: images.root.Id, UserSpecifiedImage: spec.Image},
 		Command:    expandAll(spec.Command, env),
 		Args:       expandAll(spec.Args, env),
 		WorkingDir: spec.WorkingDir,

@@ -4,81 +4,72 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/xebec-io/xebec/kubelet/internal/images"
 	"github.com/xebec-io/xebec/kubelet/internal/pullsecret"
-	"github.com/xebec-io/xebec/kubelet/plan"
 )
 
-// ensureImage returns the container's image, pulling it if the pull policy requires that.
-//
-// An image imported from an archive is pinned and satisfies every pull policy, because no registry
-// has it. This differs from upstream, where the Always policy (the default for the latest tag)
-// makes imported images unusable.
-func (w *worker) ensureImage(ctx context.Context, pod *corev1.Pod, spec *corev1.Container) (*cri.Image, error) {
-	images := w.kubelet.runtime.images
-	ref := &cri.ImageSpec{Image: spec.Image, UserSpecifiedImage: spec.Image}
-	status, err := images.ImageStatus(ctx, &cri.ImageStatusRequest{Image: ref})
-	if err != nil {
-		return nil, &failure{"InvalidImageName", fmt.Errorf("look up image %q: %w", spec.Image, err)}
-	}
-	present := status.Image
-	if present != nil && (present.Pinned || spec.ImagePullPolicy != corev1.PullAlways) {
-		w.event(pod, spec, corev1.EventTypeNormal, "Pulled", fmt.Sprintf("Container image %q already present on machine", spec.Image))
-		return present, nil
-	}
-	if spec.ImagePullPolicy == corev1.PullNever {
-		return nil, &failure{"ErrImageNeverPull", fmt.Errorf("container image %q is not present with pull policy of Never", spec.Image)}
-	}
-
-	w.event(pod, spec, corev1.EventTypeNormal, "Pulling", fmt.Sprintf("Pulling image %q", spec.Image))
-	start := time.Now()
-	pulled, err := w.pull(ctx, pod, ref)
-	if err != nil {
-		return nil, &failure{plan.ReasonPull, fmt.Errorf("pull image %q: %w", spec.Image, err)}
-	}
-	w.event(pod, spec, corev1.EventTypeNormal, "Pulled", fmt.Sprintf("Successfully pulled image %q in %s", spec.Image, time.Since(start).Round(time.Millisecond)))
-	status, err = images.ImageStatus(ctx, &cri.ImageStatusRequest{Image: &cri.ImageSpec{Image: pulled.ImageRef}})
-	if err == nil && status.Image == nil {
-		err = errors.New("it vanished after it was pulled")
-	}
-	if err != nil {
-		return nil, &failure{plan.ReasonPull, fmt.Errorf("look up image %q: %w", spec.Image, err)}
-	}
-	return status.Image, nil
+// containerImages holds the images that a container needs.
+type containerImages struct {
+	root    *cri.Image
+	volumes map[string]*cri.ImageSpec // by volume name
 }
 
-// pull tries each matching credential of the pod's pull secrets, or none if none matches. An
-// unusable secret is reported and skipped, since the image may not need it.
-func (w *worker) pull(ctx context.Context, pod *corev1.Pod, image *cri.ImageSpec) (*cri.PullImageResponse, error) {
-	config, err := w.kubelet.sandboxConfig(pod, 0)
-	if err != nil {
-		return nil, err
+// ensureImages returns the container's image and those of the image volumes that it mounts, pulling
+// them if necessary.
+func (w *worker) ensureImages(ctx context.Context, pod *corev1.Pod, spec *corev1.Container, sandbox *cri.PodSandboxConfig) (containerImages, error) {
+	ensure := func(name string, policy corev1.PullPolicy) (*cri.Image, error) {
+		image, err := w.kubelet.images.Ensure(ctx, images.Request{
+			Image: name, Policy: policy, Sandbox: sandbox,
+			Secrets: func() *pullsecret.Keyring { return w.pullSecrets(ctx, pod) },
+			Event:   func(kind, reason, message string) { w.event(pod, spec, kind, reason, message) },
+		})
+		if e, ok := errors.AsType[*images.Error](err); ok {
+			return nil, &failure{e.Reason, e}
+		}
+		return image, err
 	}
+	root, err := ensure(spec.Image, spec.ImagePullPolicy)
+	if err != nil {
+		return containerImages{}, err
+	}
+	found := containerImages{root, map[string]*cri.ImageSpec{}}
+	for _, v := range pod.Spec.Volumes {
+		if v.Image == nil || !slices.ContainsFunc(spec.VolumeMounts, func(m corev1.VolumeMount) bool { return m.Name == v.Name }) {
+			continue
+		}
+		image, err := ensure(v.Image.Reference, v.Image.PullPolicy)
+		if err != nil {
+			return containerImages{}, err
+		}
+		name := image.Id
+		if image.Pinned && len(image.RepoTags) > 0 {
+			name = image.RepoTags[0] // containerd mounts an imported image only by its name.
+		}
+		found.volumes[v.Name] = &cri.ImageSpec{Image: name, UserSpecifiedImage: v.Image.Reference}
+	}
+	return found, nil
+}
+
+// pullSecrets returns the credentials of the pod's image pull secrets. An unusable secret is
+// reported and skipped, since the image may not need it.
+func (w *worker) pullSecrets(ctx context.Context, pod *corev1.Pod) *pullsecret.Keyring {
 	var keyring pullsecret.Keyring
 	for _, ref := range pod.Spec.ImagePullSecrets {
+		if ref.Name == "" {
+			continue // The API accepts an empty name, and upstream ignores it.
+		}
 		secret, err := w.sources(ctx).Secret(pod.Namespace, ref.Name)
 		if err == nil {
 			err = keyring.Add(secret)
 		}
 		if err != nil {
-			w.event(pod, nil, corev1.EventTypeWarning, "FailedToRetrieveImagePullSecret", err.Error())
+			w.event(pod, nil, corev1.EventTypeWarning, "FailedToRetrieveImagePullSecret", fmt.Sprintf("Unable to use image pull secret %s: %v", ref.Name, err))
 		}
 	}
-	credentials := keyring.Lookup(image.Image)
-	if len(credentials) == 0 {
-		credentials = []*cri.AuthConfig{nil}
-	}
-	var errs []error
-	for _, auth := range credentials {
-		pulled, err := w.kubelet.runtime.images.PullImage(ctx, &cri.PullImageRequest{Image: image, Auth: auth, SandboxConfig: config})
-		if err == nil {
-			return pulled, nil
-		}
-		errs = append(errs, err)
-	}
-	return nil, errors.Join(errs...)
+	return &keyring
 }

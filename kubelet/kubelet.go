@@ -37,7 +37,10 @@ import (
 
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/informer"
+	"github.com/xebec-io/xebec/kubelet/internal/credentialprovider"
+	"github.com/xebec-io/xebec/kubelet/internal/images"
 	"github.com/xebec-io/xebec/kubelet/internal/objects"
+	"github.com/xebec-io/xebec/kubelet/internal/userns"
 )
 
 // Config configures a Kubelet. Fields are required unless they have a default or are optional.
@@ -66,6 +69,11 @@ type Config struct {
 	LogLinkDir string
 	// HostStopping, if set, is called when Run ends. If it returns true, Run stops all pods first.
 	HostStopping func() bool
+
+	MaxParallelImagePulls int // default: 5
+	// CredentialProviderConfig, if set, is the path of a CredentialProviderConfig file, whose plugins
+	// are in CredentialProviderBinDir.
+	CredentialProviderConfig, CredentialProviderBinDir string
 
 	ClusterDNS    []netip.Addr
 	ClusterDomain string              // default: cluster.local
@@ -105,13 +113,16 @@ const (
 // Kubelet runs one node's pods.
 type Kubelet struct {
 	Config
-	runtime  *runtime
-	events   record.EventRecorder
-	metrics  *metrics
-	pods     *pods
-	objects  *objects.Cache
-	services corelisters.ServiceLister
-	node     *node
+	runtime   *runtime
+	events    record.EventRecorder
+	metrics   *metrics
+	pods      *pods
+	images    *images.Puller
+	providers []*credentialprovider.Plugin
+	userns    *userns.Allocator
+	objects   *objects.Cache
+	services  corelisters.ServiceLister
+	node      *node
 }
 
 // New checks the configuration. It starts nothing.
@@ -141,6 +152,13 @@ func New(c Config) (*Kubelet, error) {
 	}
 	k := &Kubelet{Config: c, metrics: newMetrics(c.Registerer)}
 	k.objects = objects.New(c.Client)
+	k.userns = userns.New(k.podsDir())
+	if c.CredentialProviderConfig != "" {
+		var err error
+		if k.providers, err = credentialprovider.Load(c.CredentialProviderConfig, c.CredentialProviderBinDir); err != nil {
+			return nil, fmt.Errorf("kubelet: image credential providers: %w", err)
+		}
+	}
 	k.pods = newPods(k)
 	k.node = newNode(k)
 	return k, nil
@@ -158,6 +176,10 @@ func (k *Kubelet) Run(ctx context.Context) error {
 	}
 	defer rt.Close()
 	k.runtime = rt
+	k.images = images.New(images.Config{
+		Runtime: rt.images, Dir: filepath.Join(k.RootDir, "image-pulls"), MaxParallel: cmp.Or(k.MaxParallelImagePulls, 5),
+		DockerConfig: filepath.Join(k.RootDir, "config.json"), Providers: k.providers,
+	})
 
 	stopEvents := k.startEvents()
 	defer stopEvents()

@@ -2,6 +2,7 @@ package kubelet
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -15,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
+	"k8s.io/utils/ptr"
 
 	"github.com/xebec-io/xebec/internal/mount"
 	"github.com/xebec-io/xebec/kubelet/plan"
@@ -22,12 +24,13 @@ import (
 )
 
 // mounts returns the container's mounts and the host path of its termination message file.
-func (w *worker) mounts(pod *corev1.Pod, sandbox *plan.Sandbox, s *plan.Start, env *podenv.Vars) ([]*cri.Mount, string, error) {
+func (w *worker) mounts(ctx context.Context, pod *corev1.Pod, sandbox *plan.Sandbox, s *plan.Start, env *podenv.Vars, images containerImages) ([]*cri.Mount, string, error) {
 	k := w.kubelet
 	spec := s.Spec
+	relabel := hostHasSELinux()
 	var list, projections []*cri.Mount
 	has := func(path string) bool {
-		return slices.ContainsFunc(list, func(m *cri.Mount) bool { return filepath.Clean(m.ContainerPath) == path })
+		return slices.ContainsFunc(list, func(m *cri.Mount) bool { return m.ContainerPath == path })
 	}
 	subPaths := filepath.Join(k.podDir(pod.UID), "subpaths", spec.Name)
 	// Remove the subPath mounts of the previous container instance, which has exited.
@@ -40,43 +43,42 @@ func (w *worker) mounts(pod *corev1.Pod, sandbox *plan.Sandbox, s *plan.Start, e
 		if j < 0 {
 			return nil, "", fmt.Errorf("the pod has no volume %q", m.Name)
 		}
-		path := w.volumes.Path(&pod.Spec.Volumes[j])
-		if sub := cmp.Or(m.SubPath, podenv.Expand(m.SubPathExpr, env.Get)); sub != "" {
+		v := &pod.Spec.Volumes[j]
+		sub, err := subPathOf(m, env)
+		if err != nil {
+			return nil, "", fmt.Errorf("subPath of volume %q: %w", m.Name, err)
+		}
+		added := &cri.Mount{ContainerPath: filepath.Join("/", m.MountPath), Readonly: m.ReadOnly, Propagation: propagation(m)}
+		if added.RecursiveReadOnly, err = k.runtime.recursiveReadOnly(ctx, sandbox.Handler, m); err != nil {
+			return nil, "", err
+		}
+		list = append(list, added)
+		if v.Image != nil {
+			added.Image, added.ImageSubPath, added.Readonly = images.volumes[v.Name], sub, true
+			continue
+		}
+		added.HostPath, added.SelinuxRelabel = w.volumes.Path(v), relabel && v.HostPath == nil
+		if sub != "" {
 			target := filepath.Join(subPaths, strconv.Itoa(i))
-			if err := subPath(path, sub, target); err != nil {
+			if err := subPath(added.HostPath, sub, target); err != nil {
 				return nil, "", fmt.Errorf("subPath of volume %q: %w", m.Name, err)
 			}
-			path = target
+			added.HostPath = target
 		}
-		propagation := cri.MountPropagation_PROPAGATION_PRIVATE
-		if m.MountPropagation != nil {
-			switch *m.MountPropagation {
-			case corev1.MountPropagationHostToContainer:
-				propagation = cri.MountPropagation_PROPAGATION_HOST_TO_CONTAINER
-			case corev1.MountPropagationBidirectional:
-				propagation = cri.MountPropagation_PROPAGATION_BIDIRECTIONAL
-			}
-		}
-		added := &cri.Mount{ContainerPath: m.MountPath, HostPath: path, Readonly: m.ReadOnly, Propagation: propagation}
-		list = append(list, added)
 		// The kubelet writes to these volumes as root, so containers must not be able to modify
 		// them (CVE-2017-1002102).
-		if isProjected(&pod.Spec.Volumes[j]) {
+		if isProjected(v) {
 			added.Readonly = true
 			projections = append(projections, added)
 		}
 	}
 
 	if !has("/etc/hosts") {
-		ips := []string(nil)
-		if sandbox != nil {
-			ips = sandbox.IPs
-		}
-		path, err := k.writeHosts(pod, ips)
+		path, err := k.writeHosts(pod, sandbox.IPs)
 		if err != nil {
 			return nil, "", err
 		}
-		list = append(list, &cri.Mount{ContainerPath: "/etc/hosts", HostPath: path})
+		list = append(list, &cri.Mount{ContainerPath: "/etc/hosts", HostPath: path, SelinuxRelabel: relabel})
 	}
 
 	message := filepath.Join(k.podDir(pod.UID), "messages", spec.Name+"."+strconv.Itoa(s.Attempt))
@@ -86,8 +88,8 @@ func (w *worker) mounts(pod *corev1.Pod, sandbox *plan.Sandbox, s *plan.Start, e
 	if err := errors.Join(os.WriteFile(message, nil, 0o666), os.Chmod(message, 0o666)); err != nil {
 		return nil, "", err
 	}
-	if path := cmp.Or(spec.TerminationMessagePath, corev1.TerminationMessagePathDefault); !has(path) {
-		list = append(list, &cri.Mount{ContainerPath: path, HostPath: message})
+	if path := filepath.Join("/", cmp.Or(spec.TerminationMessagePath, corev1.TerminationMessagePathDefault)); !has(path) {
+		list = append(list, &cri.Mount{ContainerPath: path, HostPath: message, SelinuxRelabel: relabel})
 	}
 	for _, m := range list {
 		if parent, path := enclosing(list, m); slices.Contains(projections, parent) {
@@ -97,6 +99,32 @@ func (w *worker) mounts(pod *corev1.Pod, sandbox *plan.Sandbox, s *plan.Start, e
 		}
 	}
 	return list, message, nil
+}
+
+func propagation(m *corev1.VolumeMount) cri.MountPropagation {
+	switch ptr.Deref(m.MountPropagation, corev1.MountPropagationNone) {
+	case corev1.MountPropagationHostToContainer:
+		return cri.MountPropagation_PROPAGATION_HOST_TO_CONTAINER
+	case corev1.MountPropagationBidirectional:
+		return cri.MountPropagation_PROPAGATION_BIDIRECTIONAL
+	}
+	return cri.MountPropagation_PROPAGATION_PRIVATE
+}
+
+// subPathOf returns a mount's subPath, or "". An unset or empty variable is an error, because the
+// container would otherwise get a larger part of the volume than intended.
+func subPathOf(m *corev1.VolumeMount, env *podenv.Vars) (path string, err error) {
+	path = cmp.Or(m.SubPath, podenv.Expand(m.SubPathExpr, func(name string) (string, bool) {
+		value, _ := env.Get(name)
+		if value == "" {
+			err = fmt.Errorf("missing value for %s", name)
+		}
+		return value, true
+	}))
+	if err == nil && (filepath.IsAbs(path) || slices.Contains(strings.Split(path, "/"), "..")) {
+		err = fmt.Errorf("path %q must be relative and must not contain '..'", path)
+	}
+	return path, err
 }
 
 // enclosing returns the innermost mount that contains m's mount point, and the path within it.

@@ -113,6 +113,7 @@ func sandbox(s *cri.PodSandboxStatus) *plan.Sandbox {
 	b := &plan.Sandbox{
 		ID:      s.Id,
 		Attempt: s.Metadata.Attempt,
+		Handler: s.RuntimeHandler,
 		Ready:   s.State == cri.PodSandboxState_SANDBOX_READY,
 		Created: time.Unix(0, s.CreatedAt),
 	}

@@ -16,6 +16,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
+	"k8s.io/utils/ptr"
 
 	"github.com/xebec-io/xebec/internal/resolvconf"
 	"github.com/xebec-io/xebec/kubelet/plan"
@@ -29,7 +30,8 @@ const (
 	firstSetupRetry = 500 * time.Millisecond
 	maxSetupRetry   = 30 * time.Second
 
-	maxHostname = 63
+	maxHostname       = 63
+	maxKernelHostname = 64
 	// These are the resolver's limits for resolv.conf.
 	maxNameservers = 3
 	maxSearches    = 32
@@ -81,6 +83,10 @@ func (w *worker) makeSandbox(ctx context.Context, pod *corev1.Pod, o *plan.Obser
 	if err := w.volumes.Make(pod, k.node.allocatable(), w.sources(ctx)); err != nil {
 		return reasonMount, err
 	}
+	handler, err := w.runtimeHandler(ctx, pod)
+	if err != nil {
+		return reasonSandbox, err
+	}
 	config, err := k.sandboxConfig(pod, attempt)
 	if err != nil {
 		return reasonSandbox, err
@@ -89,7 +95,7 @@ func (w *worker) makeSandbox(ctx context.Context, pod *corev1.Pod, o *plan.Obser
 		return reasonSandbox, err
 	}
 	start := time.Now()
-	if _, err := k.runtime.RunPodSandbox(ctx, &cri.RunPodSandboxRequest{Config: config}); err != nil {
+	if _, err := k.runtime.RunPodSandbox(ctx, &cri.RunPodSandboxRequest{Config: config, RuntimeHandler: handler}); err != nil {
 		return reasonSandbox, err
 	}
 	k.metrics.sandboxStart.Observe(time.Since(start).Seconds())
@@ -104,6 +110,10 @@ func (k *Kubelet) sandboxConfig(pod *corev1.Pod, attempt uint32) (*cri.PodSandbo
 	if err != nil {
 		return nil, err
 	}
+	security, err := k.sandboxSecurity(pod)
+	if err != nil {
+		return nil, err
+	}
 	c := &cri.PodSandboxConfig{
 		Metadata:     &cri.PodSandboxMetadata{Name: pod.Name, Namespace: pod.Namespace, Uid: string(pod.UID), Attempt: attempt},
 		LogDirectory: k.podLogDir(pod),
@@ -113,7 +123,7 @@ func (k *Kubelet) sandboxConfig(pod *corev1.Pod, attempt uint32) (*cri.PodSandbo
 		},
 		Annotations: map[string]string{annotationGrace: gracePeriod(pod).String()},
 		Linux: &cri.LinuxPodSandboxConfig{
-			SecurityContext: sandboxSecurity(pod),
+			SecurityContext: security,
 			Sysctls:         map[string]string{},
 		},
 	}
@@ -134,61 +144,27 @@ func (k *Kubelet) sandboxConfig(pod *corev1.Pod, attempt uint32) (*cri.PodSandbo
 		}
 	}
 	if !pod.Spec.HostNetwork { // A hostNetwork pod always uses the host's name.
-		c.Hostname = k.hostname(pod)
+		name, fqdn := k.hostname(pod)
+		if c.Hostname = name; fqdn != "" && isTrue(pod.Spec.SetHostnameAsFQDN) {
+			c.Hostname = fqdn
+		}
+		if len(c.Hostname) > maxKernelHostname {
+			return nil, fmt.Errorf("FQDN %s is too long for setHostnameAsFQDN (%d characters is the max)", fqdn, maxKernelHostname)
+		}
 	}
 	return c, nil
 }
 
-// namespaces returns which Linux namespaces the pod shares with the node and among its containers.
-func namespaces(pod *corev1.Pod) *cri.NamespaceOption {
-	n := &cri.NamespaceOption{Network: cri.NamespaceMode_POD, Ipc: cri.NamespaceMode_POD, Pid: cri.NamespaceMode_CONTAINER}
-	if pod.Spec.HostNetwork {
-		n.Network = cri.NamespaceMode_NODE
-	}
-	if pod.Spec.HostIPC {
-		n.Ipc = cri.NamespaceMode_NODE
-	}
-	if pod.Spec.HostPID {
-		n.Pid = cri.NamespaceMode_NODE
-	} else if pod.Spec.ShareProcessNamespace != nil && *pod.Spec.ShareProcessNamespace {
-		n.Pid = cri.NamespaceMode_POD
-	}
-	return n
-}
-
-func sandboxSecurity(pod *corev1.Pod) *cri.LinuxSandboxSecurityContext {
-	s := &cri.LinuxSandboxSecurityContext{
-		NamespaceOptions: namespaces(pod),
-		Seccomp:          &cri.SecurityProfile{ProfileType: cri.SecurityProfile_RuntimeDefault},
-	}
-	// The sandbox has to be privileged for any container in it to be.
-	for _, specs := range [][]corev1.Container{pod.Spec.InitContainers, pod.Spec.Containers} {
-		for i := range specs {
-			if c := specs[i].SecurityContext; c != nil && c.Privileged != nil && *c.Privileged {
-				s.Privileged = true
-			}
-		}
-	}
-	return s
-}
-
-func (k *Kubelet) hostname(pod *corev1.Pod) string {
-	name := cmp.Or(pod.Spec.Hostname, pod.Name)
+// hostname returns the pod's host name, and its name in the cluster's DNS if it has one.
+func (k *Kubelet) hostname(pod *corev1.Pod) (name, fqdn string) {
+	name = ptr.Deref(pod.Spec.HostnameOverride, cmp.Or(pod.Spec.Hostname, pod.Name))
 	if len(name) > maxHostname {
 		name = strings.TrimRight(name[:maxHostname], "-.")
 	}
-	if pod.Spec.SetHostnameAsFQDN != nil && *pod.Spec.SetHostnameAsFQDN {
-		return cmp.Or(k.fqdn(pod), name)
+	if pod.Spec.Subdomain == "" || pod.Spec.HostnameOverride != nil {
+		return name, ""
 	}
-	return name
-}
-
-// fqdn is the pod's name in the cluster's DNS, if it has one.
-func (k *Kubelet) fqdn(pod *corev1.Pod) string {
-	if pod.Spec.Subdomain == "" {
-		return ""
-	}
-	return strings.Join([]string{cmp.Or(pod.Spec.Hostname, pod.Name), pod.Spec.Subdomain, pod.Namespace, "svc", k.ClusterDomain}, ".")
+	return name, strings.Join([]string{name, pod.Spec.Subdomain, pod.Namespace, "svc", k.ClusterDomain}, ".")
 }
 
 // resolvConf returns the path of the resolv.conf that pods inherit. It is looked up for each pod,
@@ -297,12 +273,12 @@ func (k *Kubelet) writeHosts(pod *corev1.Pod, ips []string) (string, error) {
 	} else {
 		b.WriteString("# Kubernetes-managed hosts file.\n127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n" +
 			"fe00::0\tip6-localnet\nfe00::0\tip6-mcastprefix\nfe00::1\tip6-allnodes\nfe00::2\tip6-allrouters\n")
+		names, fqdn := k.hostname(pod)
+		if fqdn != "" {
+			names = fqdn + "\t" + names
+		}
 		for _, ip := range ips {
-			names := []string{k.hostname(pod)}
-			if fqdn := k.fqdn(pod); fqdn != "" {
-				names = unique([]string{fqdn, cmp.Or(pod.Spec.Hostname, pod.Name)}, 2)
-			}
-			fmt.Fprintf(&b, "%s\t%s\n", ip, strings.Join(names, "\t"))
+			fmt.Fprintf(&b, "%s\t%s\n", ip, names)
 		}
 	}
 	if len(pod.Spec.HostAliases) > 0 {

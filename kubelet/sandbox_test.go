@@ -123,13 +123,13 @@ func TestContainerSecurity(t *testing.T) {
 		{"the pod's", `{runAsUser: 5}`, `{}`, numbered, "5"},
 		{"the container's", `{runAsUser: 5}`, `{runAsUser: 6}`, numbered, "6"},
 		{"no root allowed, by the image", `{runAsNonRoot: true}`, `{}`, root, "image will run as root"},
-		{"no root allowed, by number", `{runAsNonRoot: true, runAsUser: 0}`, `{}`, numbered, "will run as root"},
+		{"no root allowed, by number", `{runAsNonRoot: true, runAsUser: 0}`, `{}`, numbered, "breaks non-root policy"},
 		{"no root allowed, a name proves nothing", `{runAsNonRoot: true}`, `{}`, named, "cannot verify"},
 		{"the container allows it", `{runAsNonRoot: true}`, `{runAsNonRoot: false, runAsUser: 0}`, root, "0"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			pod := parsePod(t, "spec: {securityContext: "+tc.pod+", containers: [{name: a, securityContext: "+tc.container+"}]}")
-			s, err := containerSecurity(pod, &pod.Spec.Containers[0], tc.image)
+			s, err := testKubelet(t).containerSecurity(pod, &pod.Spec.Containers[0], tc.image)
 			got := fmt.Sprint(s.GetRunAsUser().GetValue())
 			if err != nil {
 				got = err.Error()

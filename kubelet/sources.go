@@ -47,6 +47,12 @@ func (s sources) Token(pod *corev1.Pod, p *corev1.ServiceAccountTokenProjection)
 	return s.worker.tokens.Token(ctx, s.worker.kubelet.Client.CoreV1().ServiceAccounts(pod.Namespace), pod, p)
 }
 
+func (s sources) PodCertificate(pod *corev1.Pod, p *corev1.PodCertificateProjection) (key, chain []byte, err error) {
+	ctx, cancel := context.WithTimeout(s.ctx, apiTimeout)
+	defer cancel()
+	return s.worker.certificates.Credential(ctx, pod, p)
+}
+
 func (s sources) VolumeFile(pod *corev1.Pod, volume, path string) ([]byte, error) {
 	i := slices.IndexFunc(pod.Spec.Volumes, func(v corev1.Volume) bool { return v.Name == volume })
 	if i < 0 {

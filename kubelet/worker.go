@@ -13,7 +13,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/xebec-io/xebec/kubelet/internal/coverage"
 	"github.com/xebec-io/xebec/kubelet/internal/objects"
+	"github.com/xebec-io/xebec/kubelet/internal/podcert"
 	"github.com/xebec-io/xebec/kubelet/internal/tokens"
 	"github.com/xebec-io/xebec/kubelet/plan"
 	"github.com/xebec-io/xebec/kubelet/volume"
@@ -34,6 +36,7 @@ type worker struct {
 
 	objects       *objects.View
 	tokens        tokens.Cache
+	certificates  *podcert.Set
 	volumeChanges map[int]chan struct{} // like news, for each projected volume by index
 	retryEarly    atomic.Bool           // an object that the pod refers to has changed
 
@@ -83,6 +86,7 @@ func newWorker(k *Kubelet, pod *corev1.Pod) *worker {
 		}
 	}
 	w.objects = k.objects.View(w.sourcesChanged)
+	w.certificates = podcert.New(k.Client, w.objects)
 	w.publisher.init(k, pod)
 	return w
 }
@@ -230,8 +234,22 @@ func (w *worker) sync(ctx, parent context.Context, pod *corev1.Pod, removed bool
 		return time.Now().Add(resync), false, w.terminate(ctx, parent, pod, o)
 	}
 
+	// Only a pod that never ran is checked, so that an upgrade stops no pod.
+	if o.Sandbox == nil && pod.Status.Phase != corev1.PodRunning {
+		if err := coverage.Check(pod); err != nil {
+			w.event(pod, nil, corev1.EventTypeWarning, coverage.Reason, err.Error())
+			w.fail(plan.Verdict{Reason: coverage.Reason, Message: "Pod was rejected: " + err.Error()}, ownGracePeriod)
+			return time.Now(), false, nil
+		}
+	}
+
 	w.watchHealth(parent, pod, o)
 	p := plan.Next(pod, o, time.Now())
+	if len(p.Start) > 0 && wantsUserNamespace(pod) && !w.kubelet.userns.Has(pod.UID) {
+		// A kubelet that ignored hostUsers created this sandbox. No new container can join it.
+		o.Sandbox.Ready = false
+		p = plan.Next(pod, o, time.Now())
+	}
 	if p.Deadline {
 		w.fail(plan.DeadlineExceeded, ownGracePeriod)
 		return time.Now(), false, nil

@@ -115,6 +115,8 @@ func (n *node) runKubelet(ctx context.Context) error {
 			return network.WriteCNI(n.paths.cniConf, filepath.Join(n.DataDir, "addresses"), pods)
 		},
 		ClusterDNS: n.ClusterDNS, ClusterDomain: n.ClusterDomain, CgroupParent: n.cgroup,
+		MaxParallelImagePulls:    n.MaxParallelImagePulls,
+		CredentialProviderConfig: n.CredentialProviderConfig, CredentialProviderBinDir: n.CredentialProviderBinDir,
 		Listener: listener, TLS: n.kubeletTLS(),
 		Routes: map[string]http.Handler{
 			ociimage.Route: ociimage.Handler(n.runtimeSocket()),

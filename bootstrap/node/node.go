@@ -62,6 +62,10 @@ type Config struct {
 	// configure the node's own containerd.
 	RegistryMirrors, RegistryCAs, InsecureRegistries []string
 
+	MaxParallelImagePulls int // 0: 5
+	// CredentialProviderConfig configures the image credential plugins in CredentialProviderBinDir.
+	CredentialProviderConfig, CredentialProviderBinDir string
+
 	// StandardPaths puts pods, logs and CNI files where third-party software expects them.
 	StandardPaths bool
 	// Sandboxed marks a node of `xebec up`, which mounts its data at the standard paths.
@@ -135,6 +139,10 @@ func (n *node) prepare() (err error) {
 	switch {
 	case n.MaxPods < 0:
 		return errors.New("--max-pods must not be negative")
+	case n.MaxParallelImagePulls < 0:
+		return errors.New("--max-parallel-image-pulls must not be negative")
+	case n.CredentialProviderConfig != "" && !filepath.IsAbs(n.CredentialProviderBinDir):
+		return errors.New("--image-credential-provider-config needs --image-credential-provider-bin-dir with an absolute path")
 	case !filepath.IsAbs(n.paths.root) || !filepath.IsAbs(n.paths.logs):
 		return errors.New("--root-dir and --pod-logs-dir must be absolute paths")
 	case n.paths.socket != "" && !filepath.IsAbs(n.paths.socket):

@@ -45,6 +45,7 @@ type Sandbox struct {
 	Attempt uint32
 	Ready   bool
 	IPs     []string
+	Handler string // the runtime handler; empty for the default
 	Created time.Time
 }
 

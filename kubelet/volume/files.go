@@ -23,6 +23,12 @@ type Sources interface {
 	TrustBundles(metav1.ListOptions) ([]string, error)
 }
 
+// CertificateSources is implemented by Sources that support podCertificate projections.
+type CertificateSources interface {
+	// PodCertificate returns the current private key and certificate chain, in PEM.
+	PodCertificate(*corev1.Pod, *corev1.PodCertificateProjection) (key, chain []byte, err error)
+}
+
 // File is one file of a ConfigMap, Secret, downward API or projected volume.
 type File struct {
 	Data []byte
@@ -82,6 +88,10 @@ func (p *projector) source(s *corev1.VolumeProjection) error {
 		return p.downward(s.DownwardAPI.Items)
 	case s.ClusterTrustBundle != nil:
 		return p.trustBundles(s.ClusterTrustBundle)
+	case s.PodCertificate != nil:
+		if from, ok := p.from.(CertificateSources); ok {
+			return p.podCertificate(s.PodCertificate, from)
+		}
 	case s.ServiceAccountToken != nil:
 		token, err := p.from.Token(p.pod, s.ServiceAccountToken)
 		if err != nil {
@@ -91,6 +101,16 @@ func (p *projector) source(s *corev1.VolumeProjection) error {
 	}
 	kind, _ := json.Marshal(s)
 	return fmt.Errorf("this kubelet does not know the projected source %s", kind)
+}
+
+func (p *projector) podCertificate(c *corev1.PodCertificateProjection, from CertificateSources) error {
+	key, chain, err := from.PodCertificate(p.pod, c)
+	for path, data := range map[string][]byte{c.CredentialBundlePath: slices.Concat(key, chain), c.KeyPath: key, c.CertificateChainPath: chain} {
+		if err == nil && path != "" {
+			err = p.addPrivate(path, data)
+		}
+	}
+	return err
 }
 
 func (p *projector) configMap(name string, items []corev1.KeyToPath, optional *bool) error {
@@ -181,15 +201,11 @@ func (p *projector) add(path string, data []byte, m *int32) error {
 // addPrivate adds a credential. As upstream, it is closed to other users if the pod's user or
 // fsGroup is known.
 func (p *projector) addPrivate(path string, data []byte) error {
-	owner := commonUser(p.pod)
-	if owner == nil && group(p.pod) == nil {
-		return p.add(path, data, nil)
+	err := p.add(path, data, nil)
+	if owner := commonUser(p.pod); err == nil && (owner != nil || group(p.pod) != nil) {
+		p.files[filepath.Clean(path)] = File{Data: data, Mode: 0o600, owner: owner}
 	}
-	if err := p.add(path, data, nil); err != nil {
-		return err
-	}
-	p.files[filepath.Clean(path)] = File{Data: data, Mode: 0o600, owner: owner}
-	return nil
+	return err
 }
 
 // commonUser returns the runAsUser of the pod's containers, or nil unless all have the same.

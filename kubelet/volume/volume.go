@@ -1,5 +1,5 @@
 // Package volume sets up pod volumes: emptyDir, hostPath, configMap, secret, downwardAPI and
-// projected.
+// projected. Image volumes are left to the container runtime.
 //
 // A [Set] holds the volumes of one pod under one directory. Files projected from API objects are
 // updated atomically. Secrets and tokens are stored only on tmpfs. The directory is the only state,
@@ -106,6 +106,8 @@ func (s *Set) make(pod *corev1.Pod, v *corev1.Volume, node corev1.ResourceList, 
 	defer s.lock(v.Name)()
 	dir := filepath.Join(s.dir, v.Name)
 	switch {
+	case v.Image != nil:
+		return nil // The runtime mounts it.
 	case v.HostPath != nil:
 		return hostPath(v.HostPath)
 	case v.EmptyDir != nil:

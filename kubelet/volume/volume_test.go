@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/utils/ptr"
 	"sigs.k8s.io/yaml"
 )
 
@@ -210,5 +211,26 @@ func TestPublishFollowsNoLinkOutOfTheVolume(t *testing.T) {
 	}
 	if changed, err := publish(dir, want, nil); err != nil || !changed {
 		t.Errorf("content outside of the volume was taken as current: changed %v, error %v", changed, err)
+	}
+}
+
+func TestTokenIsClosedToOtherUsers(t *testing.T) {
+	token := &corev1.VolumeSource{Projected: &corev1.ProjectedVolumeSource{Sources: []corev1.VolumeProjection{
+		{ServiceAccountToken: &corev1.ServiceAccountTokenProjection{Path: "token"}},
+	}}}
+	for spec, want := range map[string]File{
+		`{containers: [{}]}`: {Mode: 0o644},
+		`{containers: [{}], securityContext: {fsGroup: 1}}`:                                      {Mode: 0o600},
+		`{containers: [{}], securityContext: {runAsUser: 7}}`:                                    {Mode: 0o600, owner: new(int64(7))},
+		`{containers: [{}, {securityContext: {runAsUser: 8}}], securityContext: {runAsUser: 7}}`: {Mode: 0o644},
+	} {
+		var pod corev1.Pod
+		if err := yaml.UnmarshalStrict([]byte(spec), &pod.Spec); err != nil {
+			t.Fatal(err)
+		}
+		got, _, err := files(&pod, token, nil, objects{})
+		if f := got["token"]; err != nil || f.Mode != want.Mode || !ptr.Equal(f.owner, want.owner) {
+			t.Errorf("%s: %+v, %v", spec, f, err)
+		}
 	}
 }

@@ -83,7 +83,6 @@ func TestNode(t *testing.T) {
 		m.runAll(t, map[string]func(*testing.T, *machine){
 			"everything a container sees":  seesItsWorld,
 			"read-only and nested volumes": readOnlyAndNestedVolumes,
-			"user namespaces are rejected": rejectsUserNamespace,
 			"a private image":              pullsWithSecretThroughMirror,
 			"a crash is repeated":          restartsAfterCrash,
 			"on the node's network":        hostNetwork,
@@ -97,6 +96,7 @@ func TestNode(t *testing.T) {
 		})
 	})
 
+	t.Run("security", func(t *testing.T) { m.runAll(t, securityTests) })
 	t.Run("lifecycle", func(t *testing.T) { m.runAll(t, lifecycleTests) })
 	t.Run("containers restart without masters", func(t *testing.T) { restartsWithoutMasters(t, m) })
 	t.Run("a runtime outage kills no container", func(t *testing.T) { survivesRuntimeOutage(t, m) })
@@ -243,6 +243,9 @@ func start(t testing.TB) *machine {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "xebec-node-") // shorter than t.TempDir: sockets need short paths
 	if err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Chmod(dir, 0o711); err != nil { // The root of a user namespace must reach its rootfs.
 		t.Fatal(err)
 	}
 	m := &machine{dir: dir, api: newCluster(t), log: slog.New(slog.NewTextHandler(logWriter{t}, nil))}

@@ -45,4 +45,10 @@ spec:
   containers: [{name: a, image: "`+image+`"}]`)
 	m.waitForPod(t, pod.Name, func(p *corev1.Pod) bool { return p.Status.Phase == corev1.PodSucceeded })
 	m.remove(t, pod.Name, 0)
+
+	pod = m.create(t, `
+metadata: {name: without-secret}
+spec: {containers: [{name: a, image: "`+image+`", imagePullPolicy: Never}]}`)
+	m.waitForPod(t, pod.Name, waitsWith("ErrImageNeverPull"))
+	m.remove(t, pod.Name, 0)
 }

@@ -29,8 +29,8 @@ func TestLookup(t *testing.T) {
 		"10.0.0.5:5000/app": "10.0.0.5:5000",
 	} {
 		var got []string
-		for _, auth := range k.Lookup(image) {
-			got = append(got, auth.Username+auth.ServerAddress)
+		for _, c := range k.Lookup(image) {
+			got = append(got, c.Auth.Username+c.Auth.ServerAddress)
 		}
 		if strings.Join(got, " ") != want {
 			t.Errorf("%s: got %q, want %q", image, got, want)

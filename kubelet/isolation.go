@@ -1,0 +1,88 @@
+package kubelet
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+
+	corev1 "k8s.io/api/core/v1"
+	nodev1 "k8s.io/api/node/v1"
+	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/xebec-io/xebec/kubelet/internal/objects"
+)
+
+func wantsUserNamespace(pod *corev1.Pod) bool {
+	return pod.Spec.HostUsers != nil && !*pod.Spec.HostUsers
+}
+
+// runtimeHandler returns the CRI handler of the pod's RuntimeClass, or "" for the default. It
+// returns an error if that handler cannot give the pod the user namespace that it asks for.
+func (w *worker) runtimeHandler(ctx context.Context, pod *corev1.Pod) (handler string, _ error) {
+	if name := pod.Spec.RuntimeClassName; name != nil && *name != "" {
+		class, err := objects.Get[nodev1.RuntimeClass](ctx, w.objects, objects.RuntimeClasses, "", *name)
+		if err != nil {
+			return "", err
+		}
+		handler = class.Handler
+	}
+	if !wantsUserNamespace(pod) {
+		return handler, nil
+	}
+	// Pod Security lets such a pod run as root, so a runtime must not get to ignore the setting.
+	features, err := w.kubelet.runtime.features(ctx, handler)
+	if err == nil && !features.GetUserNamespaces() {
+		err = errors.New("can't set `spec.hostUsers: false`, runtime does not support user namespaces")
+	}
+	return handler, err
+}
+
+// features returns what a runtime handler supports. It returns nil if the runtime does not tell.
+func (r *runtime) features(ctx context.Context, handler string) (*cri.RuntimeHandlerFeatures, error) {
+	status, err := r.Status(ctx, &cri.StatusRequest{})
+	if err != nil {
+		return nil, fmt.Errorf("read the runtime's features: %w", err)
+	}
+	for _, h := range status.RuntimeHandlers {
+		if h.Name == handler {
+			return h.Features, nil
+		}
+	}
+	return nil, nil
+}
+
+// recursiveReadOnly reports whether a mount is to be made recursively read-only.
+func (r *runtime) recursiveReadOnly(ctx context.Context, handler string, m *corev1.VolumeMount) (bool, error) {
+	if !m.ReadOnly || m.RecursiveReadOnly == nil || *m.RecursiveReadOnly == corev1.RecursiveReadOnlyDisabled {
+		return false, nil
+	}
+	features, err := r.features(ctx, handler)
+	if err == nil && !features.GetRecursiveReadOnlyMounts() && *m.RecursiveReadOnly == corev1.RecursiveReadOnlyEnabled {
+		err = fmt.Errorf("volume %q requested recursive read-only mode, but it is not supported by the runtime", m.Name)
+	}
+	return features.GetRecursiveReadOnlyMounts(), err
+}
+
+func hostHasSELinux() bool {
+	_, err := os.Stat("/sys/fs/selinux/enforce")
+	return err == nil
+}
+
+// checkSELinux returns an error if the runtime says that it would ignore a container's SELinux
+// label, as containerd does unless it is configured otherwise. The type spc_t is unconfined anyway.
+func (r *runtime) checkSELinux(ctx context.Context, label *cri.SELinuxOption) error {
+	if label == nil || label.Type == "spc_t" {
+		return nil
+	}
+	status, err := r.Status(ctx, &cri.StatusRequest{Verbose: true})
+	if err != nil {
+		return fmt.Errorf("read the runtime's configuration: %w", err)
+	}
+	var config struct{ EnableSelinux *bool }
+	if json.Unmarshal([]byte(status.Info["config"]), &config) == nil && config.EnableSelinux != nil && !*config.EnableSelinux {
+		return errors.New("seLinuxOptions would be ignored, because SELinux is off in the container runtime: remove them, or use a runtime with enable_selinux")
+	}
+	return nil
+}
