@@ -82,7 +82,11 @@ require (
 	sigs.k8s.io/yaml v1.6.0
 )
 
-require go.etcd.io/etcd/pkg/v3 v3.7.3
+require (
+	github.com/godbus/dbus/v5 v5.2.2
+	go.etcd.io/etcd/pkg/v3 v3.7.3
+	k8s.io/kubelet v0.37.2
+)
 
 require (
 	cel.dev/expr v0.25.2 // indirect

@@ -1,6 +1,10 @@
 package kubelet
 
-import corev1 "k8s.io/api/core/v1"
+import (
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/xebec-io/xebec/kubelet/internal/nodestatus"
+)
 
 // ComponentsHealthy is the node condition that describes the node's other components, such as the
 // proxy.
@@ -26,6 +30,6 @@ func (n *node) checkComponents(s *corev1.NodeStatus) string {
 	if !h.Healthy {
 		reason = "ComponentFailing"
 	}
-	setNodeCondition(s, ComponentsHealthy, h.Healthy, reason, h.Message)
+	nodestatus.SetCondition(s, ComponentsHealthy, h.Healthy, reason, h.Message)
 	return h.NotReady
 }

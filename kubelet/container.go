@@ -182,7 +182,7 @@ func (w *worker) containerConfig(ctx context.Context, pod *corev1.Pod, sandbox *
 		Stdin:     spec.Stdin,
 		StdinOnce: spec.StdinOnce,
 		Tty:       spec.TTY,
-		Linux:     &cri.LinuxContainerConfig{Resources: k.resources(pod, spec), SecurityContext: security},
+		Linux:     &cri.LinuxContainerConfig{Resources: k.cgroups.Container(pod, spec), SecurityContext: security},
 	}
 	if spec.TerminationMessagePolicy == corev1.TerminationMessageFallbackToLogsOnError {
 		c.Annotations[annotationTail] = "true"

@@ -35,11 +35,16 @@ import (
 	corelisters "k8s.io/client-go/listers/core/v1"
 	"k8s.io/client-go/tools/record"
 
+	"github.com/xebec-io/xebec/internal/cgroup"
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/informer"
+	"github.com/xebec-io/xebec/kubelet/internal/admission"
+	"github.com/xebec-io/xebec/kubelet/internal/cgroups"
 	"github.com/xebec-io/xebec/kubelet/internal/credentialprovider"
+	"github.com/xebec-io/xebec/kubelet/internal/eviction"
 	"github.com/xebec-io/xebec/kubelet/internal/images"
 	"github.com/xebec-io/xebec/kubelet/internal/objects"
+	"github.com/xebec-io/xebec/kubelet/internal/stats"
 	"github.com/xebec-io/xebec/kubelet/internal/userns"
 )
 
@@ -76,22 +81,27 @@ type Config struct {
 	CredentialProviderConfig, CredentialProviderBinDir string
 
 	ClusterDNS    []netip.Addr
-	ClusterDomain string              // default: cluster.local
-	MaxPods       int                 // default: 110
-	Reserved      corev1.ResourceList // subtracted from capacity to give allocatable
-	// CgroupParent is the parent cgroup of all pods, or a slice if the runtime uses the systemd
-	// cgroup driver. The default is /xebec/NODE.
+	ClusterDomain string // default: cluster.local
+	MaxPods       int    // default: 110
+	// Reserved is the cpu, memory, ephemeral-storage and pid that pods cannot use.
+	Reserved corev1.ResourceList
+	Policy   ResourcePolicy
+	// CgroupParent is the parent cgroup of all pods. The default is /xebec/NODE.
 	CgroupParent string
+	// CgroupSlice takes its place if the runtime uses the systemd cgroup driver, and must be set
+	// then. It is a path such as /xebec.slice.
+	CgroupSlice string
 
 	// Listener accepts connections from the API server, normally on port 10250. If it is nil, the
 	// kubelet API is not served.
 	Listener net.Listener
-	// TLS holds the serving certificate and the client CAs. Clients must present a certificate.
+	// TLS holds the serving certificate and the client CAs.
 	TLS *tls.Config
-	// Allow authorizes a client certificate to use the kubelet API, such as logs and exec. The
-	// default allows members of system:masters.
+	// Allow says which client certificates may use the whole kubelet API, such as logs and exec. The
+	// default allows members of system:masters. The API server authorizes all other clients.
 	Allow func(client *x509.Certificate) bool
-	// Routes are additional HTTP handlers, keyed by http.ServeMux pattern. Allow applies to them.
+	// Routes are additional HTTP handlers, keyed by http.ServeMux pattern. They are authorized
+	// like the others.
 	Routes map[string]http.Handler
 
 	// Health, if set, reports on the other components of the node, for the node's conditions.
@@ -123,6 +133,12 @@ type Kubelet struct {
 	objects   *objects.Cache
 	services  corelisters.ServiceLister
 	node      *node
+
+	cgroups    *cgroups.Manager
+	ledger     admission.Ledger
+	thresholds eviction.Thresholds
+	pressure   eviction.Pressure
+	stats      *stats.Collector
 }
 
 // New checks the configuration. It starts nothing.
@@ -150,7 +166,11 @@ func New(c Config) (*Kubelet, error) {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
-	k := &Kubelet{Config: c, metrics: newMetrics(c.Registerer)}
+	k := &Kubelet{Config: c}
+	if err := k.initResources(cgroup.Host()); err != nil {
+		return nil, fmt.Errorf("kubelet: %w", err)
+	}
+	k.metrics = newMetrics(k)
 	k.objects = objects.New(c.Client)
 	k.userns = userns.New(k.podsDir())
 	if c.CredentialProviderConfig != "" {
@@ -180,6 +200,11 @@ func (k *Kubelet) Run(ctx context.Context) error {
 		Runtime: rt.images, Dir: filepath.Join(k.RootDir, "image-pulls"), MaxParallel: cmp.Or(k.MaxParallelImagePulls, 5),
 		DockerConfig: filepath.Join(k.RootDir, "config.json"), Providers: k.providers,
 	})
+	k.stats = &stats.Collector{Config: stats.Config{Cgroups: k.cgroups, Runtime: rt, Images: rt.images, RootDir: k.RootDir, Dirs: k.podDirs}}
+	// Admission needs the allocatable resources, even before the API server has answered.
+	if err := k.node.setResources(&corev1.NodeStatus{}); err != nil {
+		return fmt.Errorf("kubelet: %w", err)
+	}
 
 	stopEvents := k.startEvents()
 	defer stopEvents()
@@ -190,7 +215,9 @@ func (k *Kubelet) Run(ctx context.Context) error {
 	defer informer.Start(ctx, factory)()
 
 	g, ctx := component.WithContext(ctx)
-	g.Go(func() error { return k.node.run(ctx) })
+	g.Go(func() error { return k.node.Run(ctx) })
+	g.Go(func() error { return k.node.keepNetwork(ctx) })
+	g.Go(func() error { return k.protect(ctx) })
 	g.Go(func() error { return k.serve(ctx) })
 	g.Go(func() error { return k.pods.run(ctx, services.HasSynced) })
 	g.Go(func() error { return k.watchRuntime(ctx) })

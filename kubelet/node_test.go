@@ -15,9 +15,10 @@ func TestExtendedResourcesStay(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer absent.Close()
-	n := &node{kubelet: &Kubelet{Config: Config{RootDir: t.TempDir(), MaxPods: 7}, runtime: absent}}
-	old := &corev1.NodeStatus{Capacity: corev1.ResourceList{"example.com/dongle": resource.MustParse("4"), "pods": resource.MustParse("1")}}
-	status, err := n.status(t.Context(), old)
+	k := testKubelet(t)
+	k.MaxPods, k.runtime = 7, absent
+	status := &corev1.NodeStatus{Capacity: corev1.ResourceList{"example.com/dongle": resource.MustParse("4"), "pods": resource.MustParse("1")}}
+	err = k.node.status(t.Context(), status)
 	if dongles := status.Allocatable["example.com/dongle"]; err != nil || dongles.Value() != 4 || status.Allocatable.Pods().Value() != 7 {
 		t.Errorf("allocatable are %v, error %v", status.Allocatable, err)
 	}

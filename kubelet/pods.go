@@ -26,6 +26,9 @@ import (
 // behind also gets a worker, which cleans them up.
 type pods struct {
 	kubelet *Kubelet
+	// listed is closed once the ledger has the pods that were running at the start. New pods are
+	// admitted only then.
+	listed chan struct{}
 
 	mu      sync.Mutex // guards workers and start; acquired before worker.mu
 	workers map[types.UID]*worker
@@ -33,7 +36,7 @@ type pods struct {
 }
 
 func newPods(k *Kubelet) *pods {
-	return &pods{kubelet: k, workers: map[types.UID]*worker{}}
+	return &pods{kubelet: k, listed: make(chan struct{}), workers: map[types.UID]*worker{}}
 }
 
 // run starts a worker for each pod bound to the node. It returns after all workers have exited.
@@ -42,18 +45,12 @@ func (p *pods) run(ctx context.Context, ready cache.InformerSynced) error {
 	factory := informers.NewSharedInformerFactoryWithOptions(k.Client, 0, informers.WithTweakListOptions(func(o *metav1.ListOptions) {
 		o.FieldSelector = fields.OneTermEqualSelector("spec.nodeName", k.NodeName).String()
 	}))
-	source := factory.Core().V1().Pods().Informer()
-	_, err := source.AddEventHandler(cache.ResourceEventHandlerFuncs{
-		AddFunc:    func(obj any) { p.update(obj.(*corev1.Pod)) },
-		UpdateFunc: func(_, obj any) { p.update(obj.(*corev1.Pod)) },
-		DeleteFunc: func(obj any) {
-			if last, ok := obj.(cache.DeletedFinalStateUnknown); ok {
-				obj = last.Obj
-			}
-			if pod, ok := obj.(*corev1.Pod); ok {
-				p.gone(pod)
-			}
-		},
+	listed, err := informer.Watch(ctx, factory.Core().V1().Pods().Informer(), func(old, pod *corev1.Pod) {
+		if pod == nil {
+			p.gone(old)
+		} else {
+			p.update(pod)
+		}
 	})
 	if err != nil {
 		return fmt.Errorf("watch pods: %w", err)
@@ -74,9 +71,10 @@ func (p *pods) run(ctx context.Context, ready cache.InformerSynced) error {
 	p.mu.Unlock()
 
 	defer informer.Start(ctx, factory)()
-	if !cache.WaitForCacheSync(ctx.Done(), source.HasSynced) {
+	if !cache.WaitForCacheSync(ctx.Done(), listed) {
 		return nil
 	}
+	close(p.listed)
 	for {
 		if err := p.adoptOrphans(ctx); err != nil && ctx.Err() == nil {
 			k.Logger.Warn("orphaned pod cleanup failed", "err", err)
@@ -96,9 +94,17 @@ func (p *pods) update(pod *corev1.Pod) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	// The scheduler may fill the room of a terminated or deleted pod at once, so it is freed here, in
+	// the order of the watch events.
+	if ended(pod.Status.Phase) {
+		p.kubelet.ledger.Release(pod.UID)
+	}
 	w := p.workers[pod.UID]
 	if w == nil {
 		w = newWorker(p.kubelet, pod)
+		if pod.Status.StartTime != nil && !ended(pod.Status.Phase) {
+			w.restore(pod)
+		}
 		p.workers[pod.UID] = w
 		p.start(w)
 		return
@@ -108,6 +114,7 @@ func (p *pods) update(pod *corev1.Pod) {
 
 // gone handles the deletion of a pod from the API.
 func (p *pods) gone(pod *corev1.Pod) {
+	p.kubelet.ledger.Release(pod.UID)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	w := p.workers[pod.UID]
@@ -210,6 +217,11 @@ func (k *Kubelet) podDir(uid types.UID) string { return filepath.Join(k.podsDir(
 // podLogDir returns the directory for a pod's container logs, named as log collectors expect.
 func (k *Kubelet) podLogDir(pod *corev1.Pod) string {
 	return filepath.Join(k.LogDir, pod.Namespace+"_"+pod.Name+"_"+string(pod.UID))
+}
+
+// podDirs returns the directories in which a pod takes space: for volumes and for logs.
+func (k *Kubelet) podDirs(pod *corev1.Pod) (volumes, logs string) {
+	return filepath.Join(k.podDir(pod.UID), "volumes"), k.podLogDir(pod)
 }
 
 // list returns the pods that are bound to this node and still exist in the API.

@@ -60,6 +60,7 @@ func (w *worker) watchHealth(ctx context.Context, pod *corev1.Pod, o *plan.Obser
 		}
 		w.spawn(watch, func() {
 			probe.Watch(watch, target, c.Started, before, probe.Report{
+				Result: w.kubelet.metrics.probeObserver(pod, c.Name),
 				Health: func(h plan.Health) {
 					w.setHealth(c.ID, h)
 					w.wake()

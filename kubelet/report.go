@@ -17,7 +17,7 @@ import (
 // report publishes the status of a pod that has not terminated. It withholds a terminal phase,
 // which terminate reports once nothing runs any more.
 func (w *worker) report(pod *corev1.Pod, o *plan.Observed) {
-	status := plan.Status(pod, o, time.Now())
+	status := w.status(pod, o)
 	if ended(status.Phase) {
 		return
 	}

@@ -87,6 +87,9 @@ func (w *worker) makeSandbox(ctx context.Context, pod *corev1.Pod, o *plan.Obser
 	if err != nil {
 		return reasonSandbox, err
 	}
+	if err := k.createCgroup(ctx, pod); err != nil {
+		return reasonSandbox, err
+	}
 	config, err := k.sandboxConfig(pod, attempt)
 	if err != nil {
 		return reasonSandbox, err
@@ -127,7 +130,7 @@ func (k *Kubelet) sandboxConfig(pod *corev1.Pod, attempt uint32) (*cri.PodSandbo
 			Sysctls:         map[string]string{},
 		},
 	}
-	k.setSandboxResources(c.Linux, pod)
+	k.cgroups.Sandbox(c.Linux, pod)
 	for key, value := range pod.Annotations {
 		if _, ours := c.Annotations[key]; !ours {
 			c.Annotations[key] = value

@@ -10,6 +10,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 	"sigs.k8s.io/yaml"
+
+	"github.com/xebec-io/xebec/internal/cgroup"
 )
 
 func testKubelet(t *testing.T) *Kubelet {
@@ -18,6 +20,10 @@ func testKubelet(t *testing.T) *Kubelet {
 		NodeName: "n1", ClusterDomain: "cluster.local", ClusterDNS: []netip.Addr{netip.MustParseAddr("10.96.0.10")},
 		RootDir: t.TempDir(), CgroupParent: "/xebec/n1",
 	}}
+	if err := k.initResources(cgroup.At(t.TempDir())); err != nil {
+		t.Fatal(err)
+	}
+	k.metrics = newMetrics(k)
 	k.node = newNode(k)
 	return k
 }
@@ -89,25 +95,6 @@ func TestSandboxOnTheNodesNetworkHasNoNameOfItsOwn(t *testing.T) {
 		c, err := k.sandboxConfig(parsePod(t, "spec: "+spec), 0)
 		if err != nil || c.Hostname != want {
 			t.Errorf("%s: host name %q, %v; want %q", spec, c.GetHostname(), err, want)
-		}
-	}
-}
-
-func TestResources(t *testing.T) {
-	k := testKubelet(t)
-	for _, tc := range []struct {
-		resources             string
-		shares, quota, memory int64
-	}{
-		{`{}`, 2, 0, 0},
-		{`{requests: {cpu: 250m}, limits: {cpu: "1", memory: 64Mi}}`, 256, 100000, 64 << 20},
-		{`{limits: {cpu: 500m}}`, 512, 50000, 0},
-		{`{limits: {cpu: 1m}}`, 2, 1000, 0},
-	} {
-		pod := parsePod(t, "spec: {containers: [{name: a, resources: "+tc.resources+"}]}")
-		r := k.resources(pod, &pod.Spec.Containers[0])
-		if r.CpuShares != tc.shares || r.CpuQuota != tc.quota || r.MemoryLimitInBytes != tc.memory {
-			t.Errorf("%s: %v", tc.resources, r)
 		}
 	}
 }

@@ -2,60 +2,45 @@ package kubelet
 
 import (
 	"context"
-	"crypto/tls"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
-	"log"
-	"net"
 	"net/http"
 	"net/url"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus/promhttp"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/proxy"
 	translation "k8s.io/apiserver/pkg/util/proxy"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 	"k8s.io/streaming/pkg/httpstream/wsstream"
 
+	"github.com/xebec-io/xebec/kubelet/internal/server"
+	"github.com/xebec-io/xebec/kubelet/internal/stats"
 	"github.com/xebec-io/xebec/kubelet/podlog"
 )
 
 // serve runs the kubelet API, which the API server calls for logs, exec, attach and port
-// forwarding. Paths and parameters match upstream's.
+// forwarding, and monitoring systems for metrics. Paths and parameters match upstream's.
 func (k *Kubelet) serve(ctx context.Context) error {
 	if k.Listener == nil {
 		return nil
 	}
-	config := k.TLS.Clone()
-	config.ClientAuth = tls.RequireAndVerifyClientCert
-	// Streaming requests need HTTP/1.1 connection upgrades.
-	config.NextProtos = []string{"http/1.1"}
-	server := &http.Server{
-		Handler:           k.handler(),
-		TLSConfig:         config,
-		ReadHeaderTimeout: 10 * time.Second,
-		IdleTimeout:       90 * time.Second,
-		BaseContext:       func(net.Listener) context.Context { return ctx },
-		// Client disconnects are not worth logging.
-		ErrorLog: log.New(io.Discard, "", 0),
-	}
-	stopped := context.AfterFunc(ctx, func() { server.Close() })
-	defer stopped()
-	if err := server.ServeTLS(k.Listener, "", ""); ctx.Err() == nil {
-		return fmt.Errorf("serve the API server: %w", err)
-	}
-	return nil
+	return server.Serve(ctx, server.Config{
+		Listener: k.Listener, TLS: k.TLS, Handler: k.handler(), Client: k.Client, NodeName: k.NodeName, Trusted: k.Allow, Logger: k.Logger,
+	})
 }
 
 func (k *Kubelet) handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "ok") })
-	mux.HandleFunc("GET /pods", k.servePods)
+	mux.HandleFunc("GET /pods", func(w http.ResponseWriter, _ *http.Request) { server.WriteJSON(w, k.pods.list()) })
+	mux.HandleFunc("GET /configz", k.serveConfig)
+	mux.Handle("GET /metrics/probes", promhttp.HandlerFor(k.metrics.probeRegistry, promhttp.HandlerOpts{}))
+	server.HandleStats(mux, k.NodeName, &stats.Cache{Collector: k.stats, Pods: k.ledger.Pods})
 	mux.HandleFunc("GET /containerLogs/{namespace}/{pod}/{container}", k.serveLogs)
 	for _, method := range []string{"GET ", "POST "} {
 		mux.HandleFunc(method+"/exec/{namespace}/{pod}/{container}", k.serveExec)
@@ -65,19 +50,7 @@ func (k *Kubelet) handler() http.Handler {
 	for pattern, handler := range k.Routes {
 		mux.Handle(pattern, handler)
 	}
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.TLS == nil || len(r.TLS.PeerCertificates) == 0 || !k.Allow(r.TLS.PeerCertificates[0]) {
-			http.Error(w, "Forbidden: this certificate may not use the kubelet", http.StatusForbidden)
-			return
-		}
-		mux.ServeHTTP(w, r)
-	})
-}
-
-func (k *Kubelet) servePods(w http.ResponseWriter, _ *http.Request) {
-	w.Header().Set("Content-Type", "application/json")
-	// A write error means that the client has disconnected, so it cannot be reported.
-	_ = json.NewEncoder(w).Encode(k.pods.list())
+	return mux
 }
 
 // lookUp returns the pod named in the request path. If there is none, it responds with 404 and
@@ -233,10 +206,10 @@ func (k *Kubelet) serveExec(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	o := streams(r)
-	answer, err := k.runtime.Exec(r.Context(), &cri.ExecRequest{
+	response, err := k.runtime.Exec(r.Context(), &cri.ExecRequest{
 		ContainerId: c.Id, Cmd: r.URL.Query()["command"], Tty: o.Tty, Stdin: o.Stdin, Stdout: o.Stdout, Stderr: o.Stderr,
 	})
-	k.handOver(w, r, answer.GetUrl(), err)
+	k.proxyStream(w, r, response.GetUrl(), err)
 }
 
 func (k *Kubelet) serveAttach(w http.ResponseWriter, r *http.Request) {
@@ -245,8 +218,8 @@ func (k *Kubelet) serveAttach(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	o := streams(r)
-	answer, err := k.runtime.Attach(r.Context(), &cri.AttachRequest{ContainerId: c.Id, Tty: o.Tty, Stdin: o.Stdin, Stdout: o.Stdout, Stderr: o.Stderr})
-	k.handOver(w, r, answer.GetUrl(), err)
+	response, err := k.runtime.Attach(r.Context(), &cri.AttachRequest{ContainerId: c.Id, Tty: o.Tty, Stdin: o.Stdin, Stdout: o.Stdout, Stderr: o.Stderr})
+	k.proxyStream(w, r, response.GetUrl(), err)
 }
 
 func (k *Kubelet) servePortForward(w http.ResponseWriter, r *http.Request) {
@@ -271,8 +244,8 @@ func (k *Kubelet) servePortForward(w http.ResponseWriter, r *http.Request) {
 		}
 		request.Port = append(request.Port, int32(port))
 	}
-	answer, err := k.runtime.PortForward(r.Context(), request)
-	k.handOver(w, r, answer.GetUrl(), err)
+	response, err := k.runtime.PortForward(r.Context(), request)
+	k.proxyStream(w, r, response.GetUrl(), err)
 }
 
 // running returns the running container named in the request path. If there is none, it writes an
@@ -293,8 +266,8 @@ func (k *Kubelet) running(w http.ResponseWriter, r *http.Request) *cri.Container
 	return c
 }
 
-// handOver proxies the request to the runtime's streaming server, which listens only locally.
-func (k *Kubelet) handOver(w http.ResponseWriter, r *http.Request, address string, err error) {
+// proxyStream proxies the request to the runtime's streaming server, which listens only locally.
+func (k *Kubelet) proxyStream(w http.ResponseWriter, r *http.Request, address string, err error) {
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return

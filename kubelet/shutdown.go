@@ -10,6 +10,7 @@ import (
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"github.com/xebec-io/xebec/internal/component"
+	"github.com/xebec-io/xebec/kubelet/internal/qos"
 	"github.com/xebec-io/xebec/kubelet/plan"
 )
 
@@ -19,13 +20,16 @@ const (
 	shutdownGrace         = 30 * time.Second
 	criticalShutdownGrace = 10 * time.Second
 	shutdownMargin        = 5 * time.Second
-
-	criticalPriority = 2_000_000_000 // of the class system-cluster-critical
 )
 
 // stopPods stops all pods, honoring preStop hooks and grace periods. The workers must have exited.
 func (k *Kubelet) stopPods(ctx context.Context) {
 	k.Logger.Info("the host is shutting down; stopping all pods")
+	// The pods cannot wait for this, because the masters may be gone already.
+	var announcement sync.WaitGroup
+	defer announcement.Wait()
+	announcement.Go(func() { component.Guard(ctx, func() { k.node.announceShutdown(ctx) }) })
+
 	listing, cancel := context.WithTimeout(ctx, shutdownMargin)
 	defer cancel()
 	sandboxes, err := k.runtime.sandboxes(listing, "")
@@ -50,13 +54,34 @@ func (k *Kubelet) stopPods(ctx context.Context) {
 	for _, limit := range []time.Duration{shutdownGrace, criticalShutdownGrace} {
 		var group sync.WaitGroup
 		for _, pod := range running {
-			critical := pod.Spec.Priority != nil && *pod.Spec.Priority >= criticalPriority
-			if critical == (limit == criticalShutdownGrace) {
+			if qos.Critical(pod) == (limit == criticalShutdownGrace) {
 				group.Go(func() { component.Guard(ctx, func() { newWorker(k, pod).shutDown(ctx, pod, limit) }) })
 			}
 		}
 		group.Wait()
 	}
+}
+
+// announceShutdown makes the node NotReady, so that the replacements of its pods go elsewhere.
+func (n *node) announceShutdown(ctx context.Context) {
+	n.mu.Lock()
+	n.shuttingDown = true
+	n.mu.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, shutdownMargin)
+	defer cancel()
+	if err := n.Flush(ctx); err != nil {
+		n.Logger.Warn("reporting the node's shutdown failed", "err", err)
+	}
+}
+
+// shutdownReason returns upstream's message for the Ready condition during a shutdown, or else "".
+func (n *node) shutdownReason() string {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.shuttingDown {
+		return "node is shutting down"
+	}
+	return ""
 }
 
 func (w *worker) shutDown(ctx context.Context, pod *corev1.Pod, limit time.Duration) {
@@ -85,9 +110,10 @@ func (w *worker) reportShutdown(ctx context.Context, pod *corev1.Pod, o *plan.Ob
 	}
 	unready := *o // The worker is new and has no probe results, so no container counts as ready.
 	if pod.Spec.RestartPolicy != corev1.RestartPolicyAlways {
-		unready.Verdict = &plan.Verdict{Reason: "Terminated", Message: "The pod was stopped because its node shut down."}
+		unready.Verdict = &plan.Verdict{Reason: "Terminated", Message: "Pod was terminated in response to imminent node shutdown.", Disruption: true}
 	}
-	w.publisher.publish(plan.Status(pod, &unready, time.Now()))
+	w.restore(pod)
+	w.publisher.publish(w.status(pod, &unready))
 	ctx, cancel := context.WithTimeout(ctx, shutdownMargin)
 	defer cancel()
 	if err := w.publisher.write(ctx); err != nil {

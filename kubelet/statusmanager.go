@@ -139,7 +139,7 @@ func (p *publisher) write(ctx context.Context) error {
 // owned lists the pod conditions that the kubelet owns.
 var owned = []corev1.PodConditionType{
 	corev1.PodReadyToStartContainers, corev1.PodInitialized, corev1.ContainersReady, corev1.PodReady,
-	corev1.AllContainersRestarting,
+	corev1.AllContainersRestarting, corev1.PodResizePending, corev1.PodResizeInProgress,
 }
 
 // merge returns the stored status with the kubelet-owned fields replaced by those of want.

@@ -13,7 +13,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 
-	"github.com/xebec-io/xebec/internal/cgroup"
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/mount"
 	"github.com/xebec-io/xebec/kubelet/plan"
@@ -43,6 +42,7 @@ func (w *worker) terminate(ctx, parent context.Context, pod *corev1.Pod, o *plan
 	if err := errors.Join(mount.RemoveAll(filepath.Join(w.kubelet.podDir(w.uid), "subpaths")), w.volumes.Remove()); err != nil {
 		return fmt.Errorf("remove the pod's volumes: %w", err)
 	}
+	w.releaseResources(ctx)
 	o, err := w.observe(ctx)
 	if err != nil {
 		return err
@@ -50,7 +50,7 @@ func (w *worker) terminate(ctx, parent context.Context, pod *corev1.Pod, o *plan
 	// A terminal phase is final, regardless of which component set it.
 	if !ended(pod.Status.Phase) {
 		o.Stopping = true
-		w.publisher.publish(plan.Status(w.publisher.withStatus(pod), o, time.Now()))
+		w.publisher.publish(w.status(w.publisher.withStatus(pod), o))
 	}
 	close(w.stopped)
 	w.wake() // whileReporting may have consumed the wake-up for a deletion.
@@ -85,7 +85,7 @@ func (w *worker) cleanUp(ctx context.Context, pod *corev1.Pod, removed bool) err
 			return fmt.Errorf("remove sandbox: %w", err)
 		}
 	}
-	if err := w.removeFiles(); err != nil {
+	if err := w.removeFiles(ctx); err != nil {
 		return fmt.Errorf("remove the pod's files: %w", err)
 	}
 	if removed {
@@ -103,8 +103,11 @@ func (w *worker) cleanUp(ctx context.Context, pod *corev1.Pod, removed bool) err
 	return nil
 }
 
-func (w *worker) removeFiles() error {
+func (w *worker) removeFiles(ctx context.Context) error {
 	k := w.kubelet
+	if err := k.cgroups.Remove(ctx, w.uid); err != nil {
+		return err
+	}
 	if err := mount.RemoveAll(k.podDir(w.uid)); err != nil {
 		return err
 	}
@@ -117,9 +120,6 @@ func (w *worker) removeFiles() error {
 		if err := os.RemoveAll(dir); err != nil {
 			return err
 		}
-	}
-	if group := k.podCgroup(w.uid); group != k.CgroupParent {
-		return cgroup.Remove(group)
 	}
 	return nil
 }

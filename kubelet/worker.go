@@ -16,6 +16,7 @@ import (
 	"github.com/xebec-io/xebec/kubelet/internal/coverage"
 	"github.com/xebec-io/xebec/kubelet/internal/objects"
 	"github.com/xebec-io/xebec/kubelet/internal/podcert"
+	"github.com/xebec-io/xebec/kubelet/internal/resize"
 	"github.com/xebec-io/xebec/kubelet/internal/tokens"
 	"github.com/xebec-io/xebec/kubelet/plan"
 	"github.com/xebec-io/xebec/kubelet/volume"
@@ -34,6 +35,7 @@ type worker struct {
 	news    chan struct{} // capacity 1; signals a change since the last sync began
 	stopped chan struct{} // closed once no container of the pod runs or will run again
 
+	size          resize.State
 	objects       *objects.View
 	tokens        tokens.Cache
 	certificates  *podcert.Set
@@ -174,6 +176,7 @@ func (w *worker) begin(ctx context.Context) (context.Context, *corev1.Pod, bool)
 // run syncs the pod until it is fully cleaned up or ctx is done.
 func (w *worker) run(ctx context.Context) {
 	defer w.objects.Close()
+	defer w.kubelet.metrics.forgetProbes(w.uid)
 	defer w.helpers.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -243,6 +246,9 @@ func (w *worker) sync(ctx, parent context.Context, pod *corev1.Pod, removed bool
 		}
 	}
 
+	if pod, err = w.allocate(ctx, pod, o); pod == nil {
+		return time.Now(), false, err
+	}
 	w.watchHealth(parent, pod, o)
 	p := plan.Next(pod, o, time.Now())
 	if len(p.Start) > 0 && wantsUserNamespace(pod) && !w.kubelet.userns.Has(pod.UID) {
@@ -257,6 +263,7 @@ func (w *worker) sync(ctx, parent context.Context, pod *corev1.Pod, removed bool
 	if p.Ended {
 		return time.Now().Add(resync), false, w.terminate(ctx, parent, pod, o)
 	}
+	w.resize(ctx, pod, o, &p)
 	w.watchSources(pod)
 	w.refreshVolumes(parent)
 	w.report(pod, o)
@@ -295,6 +302,9 @@ func (w *worker) observe(ctx context.Context) (*plan.Observed, error) {
 		return nil, err
 	}
 	o.HostIPs = w.kubelet.hostIPs()
+	if o.Sandbox != nil && w.kubelet.node.stranded(o.Sandbox) {
+		o.Sandbox.Ready = false
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	o.Health, o.Failures, o.Setup, o.Verdict = maps.Clone(w.health), maps.Clone(w.failures), w.setup, w.verdict

@@ -24,6 +24,8 @@ type plugin struct {
 	Type      string `json:"type"`
 	Bridge    string `json:"bridge,omitempty"`
 	IsGateway bool   `json:"isGateway,omitempty"`
+	// ForceAddress replaces the bridge's address when the node's pod CIDR has changed.
+	ForceAddress bool `json:"forceAddress,omitempty"`
 	// HairpinMode lets a pod reach itself through a Service.
 	HairpinMode bool       `json:"hairpinMode,omitempty"`
 	IPAM        *addresses `json:"ipam,omitempty"`
@@ -52,7 +54,7 @@ func podNetwork(pods []netip.Prefix, state string) configuration {
 		CNIVersion: "1.0.0", Name: "xebec",
 		Plugins: []plugin{
 			{
-				Type: "bridge", Bridge: podLink, IsGateway: true, HairpinMode: true,
+				Type: "bridge", Bridge: podLink, IsGateway: true, ForceAddress: true, HairpinMode: true,
 				IPAM: &addresses{Type: "host-local", DataDir: state, Ranges: ranges, Routes: []map[string]string{{"dst": "0.0.0.0/0"}}},
 			},
 		},

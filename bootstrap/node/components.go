@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/netip"
 	"os"
+	"path"
 	"path/filepath"
 	"strconv"
 
@@ -21,7 +22,7 @@ import (
 	"github.com/xebec-io/xebec/proxy/nft"
 )
 
-// components is the table of a node, in the order of their start.
+// components lists the node's components in start order.
 func (n *node) components() []component.Component {
 	var table []component.Component
 	if n.ManageFirewall {
@@ -79,7 +80,7 @@ func (n *node) prepareRuntime(ctx context.Context) error {
 			return err
 		}
 		if systemd {
-			n.cgroup = "/xebec.slice"
+			n.slice = podSlice
 		}
 		if name != "containerd" {
 			n.Logger.Warn("images can be imported into containerd only; load this image for the add-ons yourself", "runtime", name, "image", release.Image())
@@ -114,7 +115,8 @@ func (n *node) runKubelet(ctx context.Context) error {
 		ConfigureNetwork: func(_ context.Context, pods []netip.Prefix) error {
 			return network.WriteCNI(n.paths.cniConf, filepath.Join(n.DataDir, "addresses"), pods)
 		},
-		ClusterDNS: n.ClusterDNS, ClusterDomain: n.ClusterDomain, CgroupParent: n.cgroup,
+		ClusterDNS: n.ClusterDNS, ClusterDomain: n.ClusterDomain,
+		CgroupParent: path.Join(n.CgroupParent, n.Name), CgroupSlice: n.slice, Policy: n.Policy,
 		MaxParallelImagePulls:    n.MaxParallelImagePulls,
 		CredentialProviderConfig: n.CredentialProviderConfig, CredentialProviderBinDir: n.CredentialProviderBinDir,
 		Listener: listener, TLS: n.kubeletTLS(),

@@ -15,7 +15,6 @@ import (
 	"net"
 	"net/netip"
 	"os"
-	"path"
 	"path/filepath"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -25,14 +24,16 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
 	"github.com/xebec-io/xebec/client/balancer"
 	"github.com/xebec-io/xebec/internal/bundle"
+	"github.com/xebec-io/xebec/internal/cgroup"
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/containerd"
 	"github.com/xebec-io/xebec/internal/pki"
 	"github.com/xebec-io/xebec/internal/release"
 	"github.com/xebec-io/xebec/internal/resolvconf"
+	"github.com/xebec-io/xebec/kubelet"
 )
 
-// Config is what a node needs to know.
+// Config configures a node.
 type Config struct {
 	Name    string
 	DataDir string // absolute
@@ -42,14 +43,16 @@ type Config struct {
 	Masters []string // host:port of some masters; the others are learned from them
 	// BalancerAddress is where the API load balancer listens. Empty: 127.0.0.1:6443.
 	BalancerAddress string
-	// HealthCheck asks a master whether it serves.
+	// HealthCheck reports whether a master is ready.
 	HealthCheck func(ctx context.Context, master string) error
 
 	PodRange, ServiceRange netip.Prefix
 	ClusterDNS             []netip.Addr
 	ClusterDomain          string
 
-	CgroupParent string // the pods' control groups are in CgroupParent/Name
+	// CgroupParent has the pods' cgroups, in CgroupParent/Name. If it is /xebec and the host runs
+	// systemd, or if an external runtime uses the systemd driver, they are in xebec.slice instead.
+	CgroupParent string
 
 	Runtime string // folder with the runtime's programs; empty: those in this binary
 
@@ -75,13 +78,19 @@ type Config struct {
 
 	Labels         []string // KEY=VALUE
 	Taints         []string // KEY[=VALUE]:EFFECT, applied when the node first registers
-	SystemReserved []string // RESOURCE=QUANTITY, subtracted from what pods can request
+	SystemReserved []string // RESOURCE=QUANTITY, which pods cannot use
 	MaxPods        int      // 0: 110
+	Policy         kubelet.ResourcePolicy
 
 	Logger *slog.Logger
 }
 
-const kubeletPort = 10250
+const (
+	kubeletPort = 10250
+
+	defaultCgroupParent = "/xebec"
+	podSlice            = "/xebec.slice"
+)
 
 // node is the running process.
 type node struct {
@@ -93,7 +102,7 @@ type node struct {
 	programs        string
 	paths           layout
 	object          registration
-	cgroup          string // of all pods
+	slice           string // of all pods; empty with the cgroupfs driver
 	asNode, asProxy *kubernetes.Clientset
 
 	ca           *x509.CertPool
@@ -111,6 +120,10 @@ func Run(ctx context.Context, c Config) error {
 	err := n.prepare()
 	if err != nil {
 		return err
+	}
+	// containerd and its shims inherit the score. No container can get a lower one than they have.
+	if err := os.WriteFile("/proc/self/oom_score_adj", []byte("-999"), 0); err != nil {
+		c.Logger.Info("the node, its runtime and Guaranteed pods are not protected from the OOM killer; that needs CAP_SYS_RESOURCE", "err", err)
 	}
 	if err := n.openCertificates(); err != nil {
 		return fmt.Errorf("certificates: %w", err)
@@ -134,7 +147,14 @@ func (n *node) prepare() (err error) {
 	if n.object, err = n.registration(); err != nil {
 		return err
 	}
-	n.paths, n.cgroup = n.layout(), path.Join(n.CgroupParent, n.Name)
+	if err := n.Policy.Validate(); err != nil {
+		return err
+	}
+	if n.Sandboxed {
+		// The disk is the user's and may be full of other things. Disk pressure still frees images.
+		n.Policy.ImageGCHighPercent = 100
+	}
+	n.paths = n.layout()
 	registries := containerd.Registries{Mirrors: n.RegistryMirrors, CAs: n.RegistryCAs, Insecure: n.InsecureRegistries}
 	switch {
 	case n.MaxPods < 0:
@@ -161,8 +181,12 @@ func (n *node) prepare() (err error) {
 		return err
 	}
 	if n.paths.socket == "" {
+		if n.CgroupParent == defaultCgroupParent && cgroup.SystemdRuns() {
+			n.slice = podSlice
+		}
 		n.runtime, err = containerd.New(containerd.Config{
-			Programs: n.programs, Dir: filepath.Join(n.DataDir, "containerd"), SandboxImage: release.PauseImage(),
+			SystemdCgroup: n.slice != "",
+			Programs:      n.programs, Dir: filepath.Join(n.DataDir, "containerd"), SandboxImage: release.PauseImage(),
 			CNIConfDir: n.paths.cniConf, CNIBinDir: n.paths.cniBin, Registries: registries, Logger: n.Logger,
 		})
 		if err != nil {

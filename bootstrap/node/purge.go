@@ -70,6 +70,11 @@ func (c Config) purgeCgroups() error {
 	if c.CgroupParent == "" || c.Name == "" {
 		return nil
 	}
+	if cgroup.SystemdRuns() && c.CgroupParent == defaultCgroupParent {
+		if err := cgroup.Remove(podSlice); err != nil {
+			return err
+		}
+	}
 	if err := cgroup.Remove(path.Join(c.CgroupParent, c.Name)); err != nil {
 		return err
 	}

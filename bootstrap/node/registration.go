@@ -47,8 +47,8 @@ func (c Config) registration() (registration, error) {
 	for _, text := range c.SystemReserved {
 		name, value, _ := strings.Cut(text, "=")
 		amount, err := resource.ParseQuantity(value)
-		if err != nil || amount.Sign() < 0 || !slices.Contains([]string{"cpu", "memory", "ephemeral-storage"}, name) {
-			return r, fmt.Errorf("--system-reserved: %q: want cpu, memory or ephemeral-storage with an amount, such as memory=512Mi", text)
+		if err != nil || amount.Sign() < 0 || !slices.Contains([]string{"cpu", "memory", "ephemeral-storage", "pid"}, name) {
+			return r, fmt.Errorf("--system-reserved: %q: want cpu, memory, ephemeral-storage or pid with an amount, such as memory=512Mi", text)
 		}
 		r.reserved[corev1.ResourceName(name)] = amount
 	}

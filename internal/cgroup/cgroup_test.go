@@ -32,7 +32,7 @@ func TestRemove(t *testing.T) {
 				}
 			}
 			for range 2 {
-				if err := remove(root, "/xebec/pod1"); err != nil {
+				if err := At(root).Remove(t.Context(), "/xebec/pod1"); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -52,7 +52,7 @@ func TestRemove(t *testing.T) {
 
 func TestRootIsNeverRemoved(t *testing.T) {
 	for _, path := range []string{"", "/", "a/.."} {
-		if err := remove(t.TempDir(), path); err == nil {
+		if err := At(t.TempDir()).Remove(t.Context(), path); err == nil {
 			t.Errorf("%q: no error", path)
 		}
 	}

@@ -18,6 +18,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -31,14 +32,15 @@ import (
 
 // Config configures a containerd instance.
 type Config struct {
-	Programs     string // directory with containerd, its shim, runc and CNI plugins
-	Dir          string // absolute path of the data directory
-	SandboxImage string // pause image; must be imported before a pod starts
-	CNIConfDir   string // CNI configuration directory; default: Dir/cni
-	Cgroup       string // parent cgroup of the kubelet's pods; removed by Purge
-	CNIBinDir    string // optional directory with additional CNI plugins
-	Registries   Registries
-	Logger       *slog.Logger
+	Programs      string // directory with containerd, its shim, runc and CNI plugins
+	Dir           string // absolute path of the data directory
+	SandboxImage  string // pause image; must be imported before a pod starts
+	CNIConfDir    string // CNI configuration directory; default: Dir/cni
+	Cgroup        string // parent cgroup of the kubelet's pods; removed by Purge
+	CNIBinDir     string // optional directory with additional CNI plugins
+	SystemdCgroup bool   // use the systemd cgroup driver for new sandboxes; the others keep theirs
+	Registries    Registries
+	Logger        *slog.Logger
 }
 
 const (
@@ -162,9 +164,8 @@ func (r *Runtime) hostsDir() string { return filepath.Join(r.Dir, "certs.d") }
 
 func (r *Runtime) shimState() string { return filepath.Join(r.Dir, "runc") }
 
-// config returns containerd's config.toml. It uses the cgroupfs driver, because the host may not
-// run systemd. It never sets oom_score_adj below containerd's own, because that needs a capability
-// that some hosts do not grant.
+// config returns containerd's config.toml. It never sets oom_score_adj below containerd's own,
+// because that needs a capability that some hosts do not grant.
 func (r *Runtime) config() string {
 	plugins, hosts := "'"+r.Programs+"'", ""
 	if r.CNIBinDir != "" {
@@ -174,7 +175,7 @@ func (r *Runtime) config() string {
 		hosts = r.hostsDir()
 	}
 	return strings.NewReplacer(
-		"{plugins}", plugins, "{hosts}", hosts,
+		"{plugins}", plugins, "{hosts}", hosts, "{systemd}", strconv.FormatBool(r.SystemdCgroup),
 		"{dir}", r.Dir, "{programs}", r.Programs, "{sandbox}", r.SandboxImage, "{cni}", r.CNIConfDir, "{runc}", r.shimState(),
 	).Replace(`version = 4
 root = '{dir}/root'
@@ -220,6 +221,6 @@ runtime_path = '{programs}/containerd-shim-runc-v2'
 [plugins.'io.containerd.cri.v1.runtime'.containerd.runtimes.runc.options]
 BinaryName = '{programs}/runc'
 Root = '{runc}'
-SystemdCgroup = false
+SystemdCgroup = {systemd}
 `)
 }

@@ -19,6 +19,8 @@ import (
 type Report struct {
 	Health  func(plan.Health)    // called with the new state after each change
 	Failure func(message string) // called for a failed probe, to record an event
+	// Result, if set, is called for every probe. The result is successful, failed or unknown.
+	Result func(probeType, result string, took time.Duration)
 }
 
 // Watch probes one container until ctx is done. before is the initial state, so that a container
@@ -117,6 +119,7 @@ func (w *watch) loop(ctx context.Context, p *corev1.Probe, name string, eager bo
 		}
 		delay = period - time.Since(start)
 		_, notRun := errors.AsType[notRunError](err)
+		w.count(name, err, notRun, time.Since(start))
 		switch {
 		case err == nil:
 			successes, failures = successes+1, 0
@@ -143,6 +146,18 @@ func (w *watch) loop(ctx context.Context, p *corev1.Probe, name string, eager bo
 				}
 			}
 		}
+	}
+}
+
+func (w *watch) count(probeType string, err error, notRun bool, took time.Duration) {
+	result := "successful"
+	if notRun {
+		result = "unknown"
+	} else if err != nil {
+		result = "failed"
+	}
+	if w.report.Result != nil {
+		w.report.Result(probeType, result, took)
 	}
 }
 

@@ -314,13 +314,13 @@ func (m *machine) startRuntime(t testing.TB) {
 	}
 }
 
-func (m *machine) startKubelet(t testing.TB) (stop func()) {
+func (m *machine) startKubelet(t testing.TB, options ...func(*kubelet.Config)) (stop func()) {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	k, err := kubelet.New(kubelet.Config{
+	config := kubelet.Config{
 		Client: m.api.asKubelet, NodeName: nodeName, RuntimeEndpoint: m.runtime.Socket(), RootDir: filepath.Join(m.dir, "kubelet"),
 		Addresses: []netip.Addr{netip.MustParseAddr("127.0.0.1")}, PodCIDR: "10.244.1.0/24",
 		ConfigureNetwork: func(_ context.Context, pods []netip.Prefix) error {
@@ -328,7 +328,13 @@ func (m *machine) startKubelet(t testing.TB) (stop func()) {
 		},
 		HostStopping: m.hostStopping.Load, LogLinkDir: m.dir,
 		CgroupParent: os.Getenv(insideVariable), Logger: m.log, Listener: listener, TLS: m.api.kubeletTLS,
-	})
+		// The machine's own disk may be nearly full.
+		Policy: kubelet.ResourcePolicy{EvictionHard: []string{"nodefs.available<1Mi", "imagefs.available<1Mi"}},
+	}
+	for _, option := range options {
+		option(&config)
+	}
+	k, err := kubelet.New(config)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -2,6 +2,7 @@
 //
 //	app [write PATH TEXT] [append PATH TEXT] [print TEXT] [echo] [cat PATH] [env NAME] [serve ADDRESS] [catch] [wait] [exit CODE]
 //	    [await PATH TEXT] [once PATH CODE] [ignore] [trap] [id]
+//	    [allocate MIB] [threads COUNT] [fill PATH MIB]
 package main
 
 import (
@@ -87,6 +88,15 @@ func main() {
 			code, err := strconv.Atoi(next())
 			fail(err)
 			os.Exit(code)
+		case "allocate", "threads":
+			n, err := strconv.Atoi(next())
+			fail(err)
+			consume(command, n)
+		case "fill":
+			path := next()
+			n, err := strconv.Atoi(next())
+			fail(err)
+			fill(path, n)
 		default:
 			fail(fmt.Errorf("unknown command %q", command))
 		}

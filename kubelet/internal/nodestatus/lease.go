@@ -1,4 +1,4 @@
-package kubelet
+package nodestatus
 
 import (
 	"context"
@@ -18,7 +18,7 @@ const (
 )
 
 // keepLease renews the node's Lease, the heartbeat that the node lifecycle controller watches.
-func (n *node) keepLease(ctx context.Context) error {
+func (n *Node) keepLease(ctx context.Context) error {
 	var lease *coordinationv1.Lease
 	for failures := 0; ; {
 		var err error
@@ -26,9 +26,9 @@ func (n *node) keepLease(ctx context.Context) error {
 		delay := leaseRenewal
 		if err != nil && ctx.Err() == nil {
 			lease = nil // Fetch it again. On error, client-go returns an empty object, not nil.
-			delay = min(firstAPIRetry<<min(failures, 10), leaseRenewal/2)
+			delay = min(firstRetry<<min(failures, 10), leaseRenewal/2)
 			failures++
-			n.kubelet.Logger.Warn("node lease renewal failed", "err", err)
+			n.Logger.Warn("node lease renewal failed", "err", err)
 		} else {
 			failures = 0
 		}
@@ -38,15 +38,14 @@ func (n *node) keepLease(ctx context.Context) error {
 	}
 }
 
-func (n *node) renewLease(ctx context.Context, last *coordinationv1.Lease) (*coordinationv1.Lease, error) {
+func (n *Node) renewLease(ctx context.Context, last *coordinationv1.Lease) (*coordinationv1.Lease, error) {
 	ctx, cancel := context.WithTimeout(ctx, leaseRenewal)
 	defer cancel()
-	k := n.kubelet
-	leases := k.Client.CoordinationV1().Leases(corev1.NamespaceNodeLease)
+	leases := n.Client.CoordinationV1().Leases(corev1.NamespaceNodeLease)
 	now := metav1.NowMicro()
 	if last == nil {
 		var err error
-		last, err = leases.Get(ctx, k.NodeName, metav1.GetOptions{})
+		last, err = leases.Get(ctx, n.Name, metav1.GetOptions{})
 		if apierrors.IsNotFound(err) {
 			return n.createLease(ctx, now)
 		}
@@ -56,24 +55,23 @@ func (n *node) renewLease(ctx context.Context, last *coordinationv1.Lease) (*coo
 	}
 	lease := last.DeepCopy()
 	seconds := int32(leaseDuration / time.Second)
-	lease.Spec.HolderIdentity, lease.Spec.LeaseDurationSeconds, lease.Spec.RenewTime = &k.NodeName, &seconds, &now
+	lease.Spec.HolderIdentity, lease.Spec.LeaseDurationSeconds, lease.Spec.RenewTime = &n.Name, &seconds, &now
 	return leases.Update(ctx, lease, metav1.UpdateOptions{})
 }
 
 // createLease creates the Lease with an owner reference to the Node, so that it is garbage
 // collected when the Node is deleted.
-func (n *node) createLease(ctx context.Context, now metav1.MicroTime) (*coordinationv1.Lease, error) {
-	k := n.kubelet
-	object, err := k.Client.CoreV1().Nodes().Get(ctx, k.NodeName, metav1.GetOptions{})
+func (n *Node) createLease(ctx context.Context, now metav1.MicroTime) (*coordinationv1.Lease, error) {
+	object, err := n.Client.CoreV1().Nodes().Get(ctx, n.Name, metav1.GetOptions{})
 	if err != nil {
 		return nil, err
 	}
 	seconds := int32(leaseDuration / time.Second)
-	return k.Client.CoordinationV1().Leases(corev1.NamespaceNodeLease).Create(ctx, &coordinationv1.Lease{
+	return n.Client.CoordinationV1().Leases(corev1.NamespaceNodeLease).Create(ctx, &coordinationv1.Lease{
 		ObjectMeta: metav1.ObjectMeta{
-			Name: k.NodeName, Namespace: corev1.NamespaceNodeLease,
+			Name: n.Name, Namespace: corev1.NamespaceNodeLease,
 			OwnerReferences: []metav1.OwnerReference{{APIVersion: "v1", Kind: "Node", Name: object.Name, UID: object.UID}},
 		},
-		Spec: coordinationv1.LeaseSpec{HolderIdentity: &k.NodeName, LeaseDurationSeconds: &seconds, RenewTime: &now},
+		Spec: coordinationv1.LeaseSpec{HolderIdentity: &n.Name, LeaseDurationSeconds: &seconds, RenewTime: &now},
 	}, metav1.CreateOptions{})
 }

@@ -1,4 +1,4 @@
-package kubelet
+package nodestatus
 
 import (
 	"errors"
@@ -23,9 +23,8 @@ func TestLeaseIsRenewedAfterFailure(t *testing.T) {
 			client.PrependReactor(verb, "leases", func(clienttesting.Action) (bool, apiruntime.Object, error) {
 				return !failed.Swap(true), nil, errors.New("connection refused")
 			})
-			k := testKubelet(t)
-			k.Client, k.Logger = client, slog.New(slog.DiscardHandler)
-			go k.node.keepLease(t.Context())
+			n := New(Config{Client: client, Name: "n1", Logger: slog.New(slog.DiscardHandler)})
+			go n.keepLease(t.Context())
 
 			time.Sleep(time.Minute)
 			lease, err := client.CoordinationV1().Leases(corev1.NamespaceNodeLease).Get(t.Context(), "n1", metav1.GetOptions{})
