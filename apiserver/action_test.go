@@ -65,7 +65,7 @@ func TestLog(t *testing.T) {
 	}
 	close(more)
 
-	if text, _ := s.CoreV1().Pods("default").GetLogs("p", &corev1.PodLogOptions{Previous: true}).DoRaw(ctx); !strings.Contains(string(text), "not passed on") {
+	if text, _ := s.CoreV1().Pods("default").GetLogs("p", &corev1.PodLogOptions{Previous: true}).DoRaw(ctx); !strings.Contains(string(text), "not forwarded") {
 		t.Errorf("a kubelet's redirection leads to %q", text)
 	}
 	if text, err := s.CoreV1().RESTClient().Get().AbsPath("/api/v1/nodes/n/proxy/stats").DoRaw(ctx); err != nil || string(text) != "/stats\n\n" {

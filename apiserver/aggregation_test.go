@@ -144,7 +144,7 @@ func TestOtherServersAnswerForTheirGroups(t *testing.T) {
 		t.Errorf("the forecast is %v, error %v", forecast, err)
 	}
 	_, err = dynamic.NewForConfigOrDie(s.Rest).Resource(forecasts).Namespace("default").Get(ctx, "elsewhere", metav1.GetOptions{})
-	if err == nil || !strings.Contains(err.Error(), "not passed on") {
+	if err == nil || !strings.Contains(err.Error(), "not forwarded") {
 		t.Errorf("a redirection: %v", err)
 	}
 	changes.Stop()

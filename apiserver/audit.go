@@ -18,7 +18,7 @@ func (s *Server) audit(next http.Handler) http.Handler {
 	}
 	observed := s.auditor.Observe(next)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if user, _ := authn.InProcess(r); r.RemoteAddr == "in-process" && user != nil && user.Name == "system:apiserver" {
+		if user := authn.UserFrom(r.Context()); r.RemoteAddr == "in-process" && user != nil && user.Name == "system:apiserver" {
 			next.ServeHTTP(w, r)
 			return
 		}
@@ -26,16 +26,16 @@ func (s *Server) audit(next http.Handler) http.Handler {
 	})
 }
 
-// auditRefusal is audit for requests whose credentials are not valid.
-func (s *Server) auditRefusal(refuse http.Handler) http.Handler {
+// auditAuthnFailure audits requests that fail authentication.
+func (s *Server) auditAuthnFailure(reject http.Handler) http.Handler {
 	if s.auditor == nil {
-		return refuse
+		return reject
 	}
-	return s.auditor.ObserveRefusal(refuse)
+	return s.auditor.ObserveRefusal(reject)
 }
 
-// described returns the attributes that the audit policy matches.
-func described(r *http.Request) audit.Request {
+// auditAttributes returns the attributes that the audit policy matches.
+func auditAttributes(r *http.Request) audit.Request {
 	d := audit.Request{Attributes: attributes(r)}
 	if path := rest.PathOf(r); path != nil {
 		d.Version, d.LongRunning = path.Version, path.Streams(r)

@@ -10,16 +10,19 @@ import (
 	"github.com/xebec-io/xebec/apiserver/cache"
 )
 
-// bindings are the RoleBindings, or the ClusterRoleBindings, as authorization wants them. Those of a namespace are indexed when they are first asked
-// for, and forgotten when any object of the kind changes: they are never older than the cache.
+// bindings indexes the RoleBindings or the ClusterRoleBindings for the RBAC authorizer. A namespace
+// is indexed on first use, and the whole index is dropped when any binding changes, so it is never
+// staler than the watch cache.
 type bindings struct {
-	kind *cache.Kind // nil: not served
+	kind *cache.Kind // nil if the resource is not served
 	last atomic.Pointer[indexedBindings]
 }
 
 type indexedBindings struct {
-	state      cache.State
-	namespaces sync.Map // of authz.Bindings; only those that have some, because anybody can make up names
+	state cache.State
+	// namespaces maps a namespace to its authz.Bindings. It holds only namespaces that have
+	// bindings, because any client can make up names.
+	namespaces sync.Map
 }
 
 func (b *bindings) in(namespace string) authz.Bindings {
@@ -36,7 +39,7 @@ func (b *bindings) in(namespace string) authz.Bindings {
 	}
 	var all authz.Bindings
 	indexed.state.Range(b.kind.Key(namespace, ""), "", func(o *cache.Object) bool {
-		obj, _ := o.Decoded() // one that cannot be read allows nothing; who reads it is told
+		obj, _ := o.Decoded() // an undecodable binding grants nothing; its readers get the error
 		switch binding := obj.(type) {
 		case *rbacv1.RoleBinding:
 			all.Add(namespace, binding.Subjects, binding.RoleRef)

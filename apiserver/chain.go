@@ -21,8 +21,8 @@ import (
 	"github.com/xebec-io/xebec/internal/identity"
 )
 
-// step is a filter: it wraps the rest of the chain.
-type step func(next http.Handler) http.Handler
+// filter wraps the rest of the handler chain.
+type filter func(next http.Handler) http.Handler
 
 // chain builds the filter chain that every request passes, from top to bottom.
 func (s *Server) chain(api *rest.API) (http.Handler, error) {
@@ -30,16 +30,16 @@ func (s *Server) chain(api *rest.API) (http.Handler, error) {
 	if err != nil {
 		return nil, err
 	}
-	steps := []step{
+	steps := []filter{
 		growStack,
 		prepareContext,
 		newMetrics(s.config.Metrics, s.table, s.aggregator.Forwards).observe,
 		s.recoverPanics,
-		s.cutSlow,
+		s.withTimeout,
 		s.authenticate,
 		s.audit,
 		s.impersonate,
-		s.gate.Limit,
+		s.flowControl.Limit,
 		s.authorize,
 	}
 	handler := routes
@@ -60,7 +60,7 @@ func prepareContext(next http.Handler) http.Handler {
 func (s *Server) routes(api *rest.API) (http.Handler, error) {
 	documents, err := discovery.Handler(s.table)
 	if err != nil {
-		return nil, fmt.Errorf("describe the resources: %w", err)
+		return nil, fmt.Errorf("build the discovery documents: %w", err)
 	}
 	mux := http.NewServeMux()
 	mux.Handle("/openapi/", openapi.Handler(s.table))
@@ -107,7 +107,7 @@ func (s *Server) recoverPanics(next http.Handler) http.Handler {
 
 // authenticate identifies the user, and rejects invalid credentials.
 func (s *Server) authenticate(next http.Handler) http.Handler {
-	refuse := s.auditRefusal(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	reject := s.auditAuthnFailure(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		rest.WriteError(w, r, apierrors.NewUnauthorized("Unauthorized"))
 	}))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -116,12 +116,12 @@ func (s *Server) authenticate(next http.Handler) http.Handler {
 		if err == nil {
 			user, err = s.config.Authenticate(r)
 		}
-		if own, _ := authn.InProcess(r); own == nil && user != nil && user.In(identity.InProcess) {
+		if own := authn.UserFrom(r.Context()); own == nil && user != nil && user.In(identity.InProcess) {
 			err = fmt.Errorf("%w: the group %s is not valid over the network", authn.ErrInvalid, identity.InProcess)
 		}
 		if err != nil {
 			s.config.Logger.Info("API authentication failed", "remote", r.RemoteAddr, "err", err)
-			refuse.ServeHTTP(w, r)
+			reject.ServeHTTP(w, r)
 			return
 		}
 		if user == nil {
@@ -143,7 +143,7 @@ func (s *Server) impersonate(next http.Handler) http.Handler {
 			next.ServeHTTP(w, r)
 			return
 		}
-		user, _ := authn.InProcess(r)
+		user := authn.UserFrom(r.Context())
 		for _, a := range needs {
 			a.User = user
 			if err := s.allow(r.Context(), a); err != nil {
@@ -152,7 +152,7 @@ func (s *Server) impersonate(next http.Handler) http.Handler {
 			}
 		}
 		audit.From(r.Context()).Impersonated(as)
-		authz.Forget(r.Header)
+		authz.StripImpersonationHeaders(r.Header)
 		next.ServeHTTP(w, r.WithContext(authn.WithUser(r.Context(), as)))
 	})
 }
@@ -174,8 +174,8 @@ func (s *Server) authorize(next http.Handler) http.Handler {
 	})
 }
 
-// entersContainer reports whether a request is a GET only because a WebSocket begins with one.
-// Permission to read is not enough for it.
+// entersContainer reports whether a request is an exec, attach or port-forward that uses GET only
+// because of the WebSocket handshake. Read permission is not enough for it.
 func entersContainer(a *authz.Attributes) bool {
 	return a.Verb == "get" && a.Group == "" && a.Resource == "pods" &&
 		(a.Subresource == "exec" || a.Subresource == "attach" || a.Subresource == "portforward")
@@ -190,7 +190,7 @@ func (s *Server) mayCreate(r *http.Request) error {
 
 // attributes returns the authorization attributes of a request.
 func attributes(r *http.Request) authz.Attributes {
-	user, _ := authn.InProcess(r)
+	user := authn.UserFrom(r.Context())
 	path := rest.PathOf(r)
 	if path == nil {
 		return authz.Attributes{User: user, Verb: strings.ToLower(r.Method), Path: r.URL.Path}
@@ -199,10 +199,10 @@ func attributes(r *http.Request) authz.Attributes {
 		User: user, Verb: path.Verb(r), Group: path.Group, Resource: path.Resource, Subresource: path.Subresource, Namespace: path.Namespace, Name: path.Name,
 	}
 	if a.Verb == "list" || a.Verb == "watch" || a.Verb == "deletecollection" {
-		a.FieldSelector = selected(r)
+		a.FieldSelector = exactFieldMatches(r)
 	}
 	if a.Name == "" && (a.Verb == "list" || a.Verb == "watch") {
-		a.Name = a.FieldSelector["metadata.name"] // so that a rule for single objects lets them be watched
+		a.Name = a.FieldSelector["metadata.name"] // lets a rule with resourceNames allow a watch
 	}
 	if a.Group == "" && a.Resource == "namespaces" {
 		a.Namespace = a.Name // a Role can grant access to its own namespace
@@ -210,9 +210,10 @@ func attributes(r *http.Request) authz.Attributes {
 	return a
 }
 
-// selected returns the exact matches of a request's field selector. It is only for collections:
-// elsewhere a selector has no effect and must not widen what is allowed.
-func selected(r *http.Request) map[string]string {
+// exactFieldMatches returns the exact matches in a request's field selector. Use it only for
+// collection requests: elsewhere a selector has no effect and must not widen the user's
+// permissions.
+func exactFieldMatches(r *http.Request) map[string]string {
 	selector, err := fields.ParseSelector(r.URL.Query().Get("fieldSelector"))
 	if err != nil {
 		return nil

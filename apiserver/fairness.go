@@ -15,14 +15,14 @@ import (
 // --max-mutating-requests-inflight.
 const defaultSeats = 400 + 200
 
-// newGate returns the API Priority and Fairness filter, which limits concurrent requests.
-func (s *Server) newGate() (*fairness.Gate, error) {
+// newFlowControl returns the API Priority and Fairness filter, which limits concurrent requests.
+func (s *Server) newFlowControl() (*fairness.Controller, error) {
 	kind := func(name string) *cache.Kind {
-		row := s.table.View().Named(schema.GroupResource{Group: flowcontrolv1.GroupName, Resource: name})
-		if row == nil {
+		resource := s.table.View().Named(schema.GroupResource{Group: flowcontrolv1.GroupName, Resource: name})
+		if resource == nil {
 			return nil
 		}
-		return s.cache.Kind(row)
+		return s.cache.Kind(resource)
 	}
 	return fairness.New(fairness.Config{
 		Seats: s.config.Seats, Schemas: kind("flowschemas"), Levels: kind("prioritylevelconfigurations"),
@@ -30,7 +30,8 @@ func (s *Server) newGate() (*fairness.Gate, error) {
 	})
 }
 
-// describeForFairness returns what API Priority and Fairness classifies a request by.
+// describeForFairness returns the attributes by which API Priority and Fairness classifies a
+// request.
 func (s *Server) describeForFairness(r *http.Request) fairness.Request {
 	f := fairness.Request{Attributes: attributes(r)}
 	path := rest.PathOf(r)
@@ -39,9 +40,9 @@ func (s *Server) describeForFairness(r *http.Request) fairness.Request {
 	}
 	f.Stream = path.Streams(r)
 	if f.Verb == "list" && f.Name == "" {
-		row := s.table.View().Resource(schema.GroupVersionResource{Group: path.Group, Version: path.Version, Resource: path.Resource})
-		if row != nil && row.Prefix != "" {
-			f.Objects = s.cache.Kind(row).Len()
+		resource := s.table.View().Resource(schema.GroupVersionResource{Group: path.Group, Version: path.Version, Resource: path.Resource})
+		if resource != nil && resource.Prefix != "" {
+			f.Objects = s.cache.Kind(resource).Len()
 		}
 	}
 	return f

@@ -9,20 +9,21 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// addHealth adds what is served beside the API itself: /, /version, /metrics, /healthz, /livez and /readyz.
+// addHealth adds the non-resource endpoints /, /version, /metrics, /healthz, /livez and /readyz.
 func (s *Server) addHealth(mux *http.ServeMux) {
 	version := func(w http.ResponseWriter, _ *http.Request) { writeIndented(w, s.config.Version) }
 	mux.HandleFunc("/version", version)
-	mux.HandleFunc("/version/{$}", version) // as clients ask that are generated from OpenAPI
+	mux.HandleFunc("/version/{$}", version) // used by clients generated from OpenAPI
 	mux.HandleFunc("/{$}", s.listPaths)
 	mux.Handle("/metrics", promhttp.HandlerFor(s.config.Metrics, promhttp.HandlerOpts{}))
 
-	alive := func(*http.Request) error { return nil } // responding proves it
+	alive := func(*http.Request) error { return nil } // any response proves liveness
 	ready := func(r *http.Request) error { return s.Ready(r.Context()) }
 	mux.Handle("/livez", health("livez", "ping", alive))
 	mux.Handle("/healthz", health("healthz", "store", ready))
 	mux.Handle("/readyz", health("readyz", "store", ready))
-	for _, name := range []string{"livez", "healthz", "readyz"} { // the single checks that monitors of Kubernetes know
+	// Serve the individual checks too, as kube-apiserver does.
+	for _, name := range []string{"livez", "healthz", "readyz"} {
 		mux.Handle("/"+name+"/ping", health(name, "ping", alive))
 		mux.Handle("/"+name+"/etcd", health(name, "etcd", ready))
 	}
@@ -47,7 +48,7 @@ func writeIndented(w http.ResponseWriter, document any) {
 	encoder.Encode(document)
 }
 
-// health answers "ok", or 500 and what is wrong. ?verbose lists the check, as Kubernetes does.
+// health responds with "ok", or with 500 and the error. ?verbose lists the check, as in Kubernetes.
 func health(name, check string, do func(*http.Request) error) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")

@@ -14,7 +14,7 @@ import (
 
 func TestControllerManagerIsNoAdministratorOverTheNetwork(t *testing.T) {
 	s := apitest.Start(t, func(c *apiserver.Config) {
-		c.Authenticate = authn.First(authn.InProcess, func(r *http.Request) (*authn.User, error) {
+		c.Authenticate = authn.Union(authn.InProcess, func(r *http.Request) (*authn.User, error) {
 			return &authn.User{Name: identity.ControllerManager, Groups: r.Header.Values("Group")}, nil
 		})
 	})

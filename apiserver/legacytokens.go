@@ -26,7 +26,7 @@ func (s *Server) AuthenticateLegacyToken(r *http.Request) (*authn.User, error) {
 	}
 	l, err := s.config.Tokens.VerifyLegacy(raw)
 	if err != nil {
-		return nil, nil // another authenticator may know it, and authn.ServiceAccount rejects it
+		return nil, nil // another authenticator may accept it; authn.ServiceAccount rejects it
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), 10*time.Second)
 	defer cancel()
@@ -70,7 +70,8 @@ func (s *Server) recordTokenUse(ctx context.Context, secret *corev1.Secret) {
 	if last := secret.Labels[token.LastUsedLabel]; last == today || last == tomorrow {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, time.Second) // reads must not wait for a store without quorum
+	// Reads must not wait for a store without quorum.
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	target := write.Target{
 		Resource: s.table.View().Named(corev1.Resource("secrets")), Namespace: secret.Namespace, Name: secret.Name, Warn: func(string) {},

@@ -15,9 +15,9 @@ import (
 	"github.com/xebec-io/xebec/apiserver/rest"
 )
 
-// metrics have the names and labels that dashboards know from kube-apiserver.
+// metrics use the names and labels of kube-apiserver, so that existing dashboards work.
 type metrics struct {
-	foreign      func(path string) bool // an aggregated API server serves the path
+	aggregated   func(path string) bool // an aggregated API server serves the path
 	table        *registry.Table
 	requests     *prometheus.CounterVec
 	duration     *prometheus.HistogramVec
@@ -31,7 +31,7 @@ type metrics struct {
 func newMetrics(r prometheus.Registerer, table *registry.Table, foreign func(path string) bool) *metrics {
 	const day = 24 * 3600
 	m := &metrics{
-		table: table, foreign: foreign,
+		table: table, aggregated: foreign,
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "apiserver_request_total",
 			Help: "Number of API requests, by verb, group, version, resource, scope and HTTP status code.",
@@ -92,12 +92,12 @@ func (objectCounts) Describe(to chan<- *prometheus.Desc) { to <- objectsMetric }
 // Collect implements prometheus.Collector.
 func (c objectCounts) Collect(to chan<- prometheus.Metric) {
 	view := c.table.View()
-	for _, row := range view.Rows {
-		if view.Named(schema.GroupResource{Group: row.Group, Resource: row.Name}) != row {
-			continue // another version of what was counted
+	for _, resource := range view.Rows {
+		if view.Named(schema.GroupResource{Group: resource.Group, Resource: resource.Name}) != resource {
+			continue // another version of a resource that is already counted
 		}
-		if kind := c.cache.Kind(row); kind != nil {
-			to <- prometheus.MustNewConstMetric(objectsMetric, prometheus.GaugeValue, float64(kind.Len()), row.Group, row.Name)
+		if kind := c.cache.Kind(resource); kind != nil {
+			to <- prometheus.MustNewConstMetric(objectsMetric, prometheus.GaugeValue, float64(kind.Len()), resource.Group, resource.Name)
 		}
 	}
 }
@@ -113,7 +113,7 @@ func (m *metrics) observe(next http.Handler) http.Handler {
 		var resource, subresource string // only an aggregated server knows which of its names exist
 		if path != nil && m.served(path) {
 			resource, subresource = path.Resource, path.Subresource
-		} else if path == nil || !m.foreign(r.URL.Path) {
+		} else if path == nil || !m.aggregated(r.URL.Path) {
 			next.ServeHTTP(response, r)
 			return
 		}
@@ -152,18 +152,18 @@ func (m *metrics) observe(next http.Handler) http.Handler {
 // served reports whether a path names an existing resource. Other names must not become labels,
 // because even anonymous clients can make them up.
 func (m *metrics) served(p *rest.Path) bool {
-	row := m.table.View().Resource(schema.GroupVersionResource{Group: p.Group, Version: p.Version, Resource: p.Resource})
-	if row == nil {
+	resource := m.table.View().Resource(schema.GroupVersionResource{Group: p.Group, Version: p.Version, Resource: p.Resource})
+	if resource == nil {
 		return false
 	}
 	switch p.Subresource {
 	case "", "status", "scale", "finalize":
 		return true
 	}
-	return row.Part(p.Subresource) != nil || slices.ContainsFunc(row.Actions, func(a registry.Action) bool { return a.Name == p.Subresource })
+	return resource.Part(p.Subresource) != nil || slices.ContainsFunc(resource.Actions, func(a registry.Action) bool { return a.Name == p.Subresource })
 }
 
-// requestKind is Kubernetes' name of what a request does to the objects.
+// requestKind returns the value of the request_kind label.
 func requestKind(r *http.Request) string {
 	if r.Method == http.MethodGet || r.Method == http.MethodHead {
 		return "readOnly"
@@ -171,7 +171,7 @@ func requestKind(r *http.Request) string {
 	return "mutating"
 }
 
-// metricVerb is Kubernetes' name of a verb in metrics.
+// metricVerb returns the value of the verb label, as kube-apiserver spells it.
 func metricVerb(verb string) string {
 	switch verb {
 	case "create":
@@ -214,5 +214,5 @@ func (a *statusWriter) Write(b []byte) (int, error) {
 	return a.ResponseWriter.Write(b)
 }
 
-// Unwrap lets http.ResponseController reach what the connection can do.
+// Unwrap gives http.ResponseController access to the underlying ResponseWriter.
 func (a *statusWriter) Unwrap() http.ResponseWriter { return a.ResponseWriter }

@@ -58,7 +58,7 @@ func metric(t *testing.T, s *apitest.Server, prefix string) (float64, error) {
 func TestMetricsForAlerts(t *testing.T) {
 	certificate := &x509.Certificate{Subject: pkix.Name{CommonName: "anna"}, NotAfter: time.Now().Add(90 * time.Minute)}
 	s := apitest.Start(t, func(c *apiserver.Config) {
-		c.Authenticate = authn.First(authn.InProcess, authn.Certificate)
+		c.Authenticate = authn.Union(authn.InProcess, authn.Certificate)
 		c.Identity = &aggregation.Identity{Certificate: tls.Certificate{Leaf: certificate}}
 	})
 	r := httptest.NewRequest(http.MethodGet, "/version", nil)

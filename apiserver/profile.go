@@ -5,7 +5,7 @@ import (
 	"net/http/pprof"
 )
 
-// addProfiles adds Go's profiles. No default role but cluster-admin allows their paths.
+// addProfiles adds the pprof handlers. Of the default roles, only cluster-admin can access them.
 func addProfiles(mux *http.ServeMux) {
 	mux.HandleFunc("/debug/pprof/", pprof.Index)
 	mux.HandleFunc("/debug/pprof/profile", pprof.Profile)

@@ -84,7 +84,7 @@ func TestTokenReview(t *testing.T) {
 	issuer := newIssuer(t, "https://issuer")
 	alive := func(context.Context, token.Binding) bool { return true }
 	s := apitest.Start(t, func(c *apiserver.Config) {
-		c.Authenticate = authn.First(authn.InProcess, authn.ServiceAccount(issuer, alive))
+		c.Authenticate = authn.Union(authn.InProcess, authn.ServiceAccount(issuer, alive))
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()

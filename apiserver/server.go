@@ -75,8 +75,8 @@ type Config struct {
 	// Identity is the front proxy certificate for aggregated API servers. Nil disables aggregation.
 	Identity *aggregation.Identity
 
-	// Address is published as an endpoint of the service "kubernetes" while the server runs. If it is
-	// zero, the endpoints are not reconciled.
+	// Address is published as an endpoint of the service "kubernetes" while the server runs. If it
+	// is zero, the endpoints are not reconciled.
 	Address netip.AddrPort
 	// ServiceRange is the range of cluster IPs. The service "kubernetes" has the first. Zero means
 	// 10.96.0.0/16.
@@ -88,31 +88,32 @@ type Config struct {
 
 	Version version.Info // zero: the Kubernetes version that is implemented
 	Logger  *slog.Logger
-	Metrics *prometheus.Registry // nil: one of its own
+	Metrics *prometheus.Registry // nil: a private registry
 }
 
 // Server is the API server of one master.
 type Server struct {
-	config      Config
-	table       *registry.Table
-	cache       *cache.Cache
-	writer      *write.Writer
-	definitions *definition.Keeper
-	aggregator  *aggregation.Aggregator
-	policy      *policy
-	upkeep      *upkeep.Upkeep
-	vault       *encryption.Vault // nil: nothing is encrypted
-	auditor     *audit.Auditor    // nil: no audit logging
-	gate        *fairness.Gate
-	handler     http.Handler
-	ledger      *ownership.Ledger
-	stop        context.CancelFunc // ends watches at shutdown, so that clients fail over
+	config       Config
+	table        *registry.Table
+	cache        *cache.Cache
+	writer       *write.Writer
+	definitions  *definition.Controller
+	aggregator   *aggregation.Aggregator
+	lister       *authzLister
+	upkeep       *upkeep.Controller
+	transformer  *encryption.Transformer // nil: nothing is encrypted
+	auditor      *audit.Auditor          // nil: no audit logging
+	flowControl  *fairness.Controller
+	handler      http.Handler
+	fieldManager *ownership.FieldManager
+	stop         context.CancelFunc // ends watches at shutdown, so that clients fail over
 }
 
-// New returns a Server. Its handler may be used at once; requests wait until Run has read the objects.
+// New returns a Server. Its handler may be used at once; requests wait until Run has filled the
+// watch cache.
 func New(c Config) (*Server, error) {
 	if c.KV == nil || len(c.Resources) == 0 {
-		return nil, errors.New("an API server needs a store and resources")
+		return nil, errors.New("an API server requires a store and at least one resource")
 	}
 	if c.Authenticate == nil {
 		c.Authenticate = authn.InProcess
@@ -131,7 +132,7 @@ func New(c Config) (*Server, error) {
 	}
 	c.Version.GoVersion, c.Version.Compiler, c.Version.Platform = runtime.Version(), runtime.Compiler, runtime.GOOS+"/"+runtime.GOARCH
 	if c.Backends == nil {
-		c.Backends = network()
+		c.Backends = defaultBackendTransport()
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
@@ -139,32 +140,32 @@ func New(c Config) (*Server, error) {
 	if c.Metrics == nil {
 		c.Metrics = prometheus.NewRegistry()
 	}
-	var vault *encryption.Vault
+	var transformer *encryption.Transformer
 	var outdated func(context.Context, string) (bool, error)
 	if c.EncryptionFile != "" {
 		var err error
-		vault, err = encryption.New(encryption.Config{KV: c.KV, File: c.EncryptionFile, Resources: c.Resources, Logger: c.Logger, Metrics: c.Metrics})
+		transformer, err = encryption.New(encryption.Config{KV: c.KV, File: c.EncryptionFile, Resources: c.Resources, Logger: c.Logger, Metrics: c.Metrics})
 		if err != nil {
 			return nil, fmt.Errorf("encryption at rest: %w", err)
 		}
-		c.KV, outdated = vault, vault.Outdated
+		c.KV, outdated = transformer, transformer.Outdated
 	}
 	table := registry.NewTable(c.Resources)
 	serving, stop := context.WithCancel(context.Background())
-	s := &Server{config: c, vault: vault, table: table, ledger: ownership.New(table), stop: stop}
+	s := &Server{config: c, transformer: transformer, table: table, fieldManager: ownership.New(table), stop: stop}
 	s.cache = cache.New(cache.Config{KV: c.KV, Resources: c.Resources, Logger: c.Logger})
-	s.policy = newPolicy(s.cache, c.Resources)
-	s.policy.elsewhere = c.Authorize
-	webhooks := webhook.NewCaller(s.reach)
+	s.lister = newAuthzLister(s.cache, c.Resources)
+	s.lister.webhook = c.Authorize
+	webhooks := webhook.NewCaller(s.resolveService)
 	writer := write.New(write.Config{
-		KV: c.KV, Cache: s.cache, Table: table, Ledger: s.ledger, Webhooks: webhooks, Policy: s.policy, Plugins: c.Plugins, Outdated: outdated,
+		KV: c.KV, Cache: s.cache, Table: table, Ledger: s.fieldManager, Webhooks: webhooks, Policy: s.lister, Plugins: c.Plugins, Outdated: outdated,
 	})
 	s.writer = writer
 	s.definitions = definition.New(definition.Config{Cache: s.cache, Table: table, Writer: writer, Call: webhooks.Call, Logger: c.Logger})
-	s.aggregator = aggregation.New(aggregation.Config{Identity: c.Identity, Cache: s.cache, Table: table, Writer: writer, Resolve: s.reach, Logger: c.Logger, Metrics: c.Metrics})
+	s.aggregator = aggregation.New(aggregation.Config{Identity: c.Identity, Cache: s.cache, Table: table, Writer: writer, Resolve: s.resolveService, Logger: c.Logger, Metrics: c.Metrics})
 	api := rest.New(rest.Config{
-		Table: table, Refresh: s.definitions.Refresh, Cache: s.cache, Writer: writer, Ledger: s.ledger,
-		Tokens: c.Tokens, Kubelet: c.Kubelet, Backends: c.Backends, Endpoint: s.podEndpoint, MayCreate: s.mayCreate, Policy: s.policy, Authenticate: c.Authenticate, Serving: serving,
+		Table: table, Refresh: s.definitions.Refresh, Cache: s.cache, Writer: writer, Ledger: s.fieldManager,
+		Tokens: c.Tokens, Kubelet: c.Kubelet, Backends: c.Backends, Endpoint: s.podEndpoint, MayCreate: s.mayCreate, Policy: s.lister, Authenticate: c.Authenticate, Serving: serving,
 		ExtendTokens: c.ExtendTokens, RequestTimeout: c.RequestTimeout,
 	})
 	work := upkeep.Config{
@@ -179,20 +180,21 @@ func New(c Config) (*Server, error) {
 	if c.Audit.PolicyFile != "" {
 		c.Audit.Logger, c.Audit.Metrics = c.Logger, c.Metrics
 		var err error
-		if s.auditor, err = audit.New(c.Audit, described); err != nil {
+		if s.auditor, err = audit.New(c.Audit, auditAttributes); err != nil {
 			return nil, err
 		}
 	}
 	var err error
-	if s.gate, err = s.newGate(); err != nil {
+	if s.flowControl, err = s.newFlowControl(); err != nil {
 		return nil, err
 	}
 	s.handler, err = s.chain(api)
 	return s, err
 }
 
-// network is the default transport to pods and services. There is no CA to verify them with.
-func network() http.RoundTripper {
+// defaultBackendTransport is the default transport to pods and services. There is no CA to verify
+// them with.
+func defaultBackendTransport() http.RoundTripper {
 	return &http.Transport{
 		TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, TLSHandshakeTimeout: 10 * time.Second,
 		DialContext: (&net.Dialer{Timeout: 10 * time.Second}).DialContext, MaxIdleConnsPerHost: 4, IdleConnTimeout: 30 * time.Second,
@@ -206,12 +208,12 @@ func (s *Server) Handler() http.Handler { return s.handler }
 func (s *Server) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	context.AfterFunc(ctx, s.stop)
-	g.Go(func() error { return s.gate.Run(ctx) })
-	if s.vault != nil {
-		g.Go(func() error { return s.vault.Run(ctx) })
+	g.Go(func() error { return s.flowControl.Run(ctx) })
+	if s.transformer != nil {
+		g.Go(func() error { return s.transformer.Run(ctx) })
 	}
 	g.Go(func() error { return s.cache.Run(ctx) })
-	g.Go(func() error { s.ledger.Prepare(); return nil })
+	g.Go(func() error { s.fieldManager.Prepare(); return nil })
 	g.Go(func() error { return s.definitions.Run(ctx) })
 	g.Go(func() error { return s.aggregator.Run(ctx) })
 	g.Go(func() error { return s.upkeep.Run(ctx) })
@@ -230,12 +232,12 @@ func (s *Server) Audit(ctx context.Context) error {
 // Ready returns nil if the server can serve requests, and otherwise the reason.
 func (s *Server) Ready(ctx context.Context) error {
 	if s.cache.Revision() == 0 {
-		return errors.New("the objects are being read from the store")
+		return errors.New("the watch cache is not initialized yet")
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	if err := s.cache.Sync(ctx); err != nil {
-		return fmt.Errorf("the store does not answer: %w", err)
+		return fmt.Errorf("the store is not responding: %w", err)
 	}
 	return nil
 }

@@ -2,9 +2,10 @@ package apiserver
 
 import "net/http"
 
-// growStack gives the goroutine of a request the stack that it is going to need while there is little on it to move. Left alone it doubles
-// several times deep in a decoder, which was a fifth of the handler's time in the rows "create" and "get" of `make bench-api`. A GET gets
-// less: it may be a watch, and keep it.
+// growStack grows a request goroutine's stack up front, while there is little on it to copy.
+// Otherwise the stack doubles several times deep inside a decoder, which took a fifth of the
+// handler's time in the "create" and "get" rows of `make bench-api`. A GET gets a smaller stack,
+// because it may be a watch and keep it for a long time.
 func growStack(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodGet {

@@ -49,7 +49,7 @@ func (s *transcript) run(t *testing.T, d *datadriven.TestData) string {
 	case "start":
 		on, _ := d.Arg("on")
 		off, _ := d.Arg("off")
-		plugins, err := admission.Choose(on.Vals, off.Vals)
+		plugins, err := admission.NewPlugins(on.Vals, off.Vals)
 		if err != nil {
 			return err.Error()
 		}

@@ -17,7 +17,7 @@ func serve(h http.HandlerFunc) *http.Client {
 
 func TestRequestAndAnswer(t *testing.T) {
 	c := serve(func(w http.ResponseWriter, r *http.Request) {
-		u, _ := authn.InProcess(r)
+		u := authn.UserFrom(r.Context())
 		in, _ := io.ReadAll(r.Body)
 		w.Header().Set("X-Path", r.RequestURI)
 		w.WriteHeader(http.StatusCreated)

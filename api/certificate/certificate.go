@@ -1,6 +1,8 @@
-// Package certificate knows what may stand in a CertificateSigningRequest: for the API server, which takes it, and for the controllers, which approve and sign it.
+// Package certificate parses CertificateSigningRequests and checks them against the rules of the
+// built-in signers. The API server uses it to admit requests, and the controllers to approve and
+// sign them.
 //
-// The three signers of Kubernetes each have rules of their own. The texts are those of Kubernetes.
+// Each of Kubernetes' three signers has its own rules. The error messages are those of Kubernetes.
 package certificate
 
 import (
@@ -14,7 +16,7 @@ import (
 	certificatesv1 "k8s.io/api/certificates/v1"
 )
 
-// Parse reads spec.request.
+// Parse parses the PEM in spec.request.
 func Parse(request []byte) (*x509.CertificateRequest, error) {
 	block, _ := pem.Decode(request)
 	if block == nil || block.Type != "CERTIFICATE REQUEST" {
@@ -23,7 +25,7 @@ func Parse(request []byte) (*x509.CertificateRequest, error) {
 	return x509.ParseCertificateRequest(block.Bytes)
 }
 
-// Signers are those of Kubernetes, with what each refuses to sign.
+// Signers maps each built-in signer to the function that validates a request for it.
 var Signers = map[string]func(*x509.CertificateRequest, []certificatesv1.KeyUsage) error{
 	certificatesv1.KubeAPIServerClientSignerName:        client,
 	certificatesv1.KubeAPIServerClientKubeletSignerName: kubeletClient,
@@ -83,7 +85,8 @@ func ofNodes(r *x509.CertificateRequest) error {
 	return nil
 }
 
-// nodeUsages wants a purpose and digital signature. Only keys that can encrypt may say so, and need not.
+// nodeUsages requires the usages purpose and digital signature. Key encipherment is optional,
+// because only some keys can encrypt.
 func nodeUsages(r *x509.CertificateRequest, usages []certificatesv1.KeyUsage, purpose certificatesv1.KeyUsage) error {
 	wanted := []certificatesv1.KeyUsage{purpose, certificatesv1.UsageDigitalSignature, certificatesv1.UsageKeyEncipherment}
 	slices.Sort(wanted)

@@ -5,24 +5,25 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// ValidatingAdmissionPolicy makes a policy strict: what it cannot decide about is refused.
+// ValidatingAdmissionPolicy sets the defaults of a policy. Its failurePolicy defaults to Fail.
 func ValidatingAdmissionPolicy(p *admissionregistrationv1.ValidatingAdmissionPolicy) {
 	setNew(&p.Spec.FailurePolicy, admissionregistrationv1.Fail)
 	matchResources(p.Spec.MatchConstraints)
 }
 
-// ValidatingAdmissionPolicyBinding lets a binding concern everything that its policy does.
+// ValidatingAdmissionPolicyBinding sets the defaults of a binding, which then matches everything
+// that its policy does.
 func ValidatingAdmissionPolicyBinding(b *admissionregistrationv1.ValidatingAdmissionPolicyBinding) {
 	matchResources(b.Spec.MatchResources)
 }
 
-// MutatingAdmissionPolicy does the same for policies that change objects.
+// MutatingAdmissionPolicy sets the same defaults as ValidatingAdmissionPolicy.
 func MutatingAdmissionPolicy(p *admissionregistrationv1.MutatingAdmissionPolicy) {
 	setNew(&p.Spec.FailurePolicy, admissionregistrationv1.Fail)
 	matchResources(p.Spec.MatchConstraints)
 }
 
-// MutatingAdmissionPolicyBinding does the same for their bindings.
+// MutatingAdmissionPolicyBinding sets the same defaults as ValidatingAdmissionPolicyBinding.
 func MutatingAdmissionPolicyBinding(b *admissionregistrationv1.MutatingAdmissionPolicyBinding) {
 	matchResources(b.Spec.MatchResources)
 }

@@ -6,7 +6,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 )
 
-// Deployment sets the defaults of a deployment: one replica, replaced a quarter at a time.
+// Deployment sets the defaults of a Deployment: one replica, and rolling updates in steps of 25%.
 func Deployment(d *appsv1.Deployment) {
 	setNew(&d.Spec.Replicas, 1)
 	setNew(&d.Spec.RevisionHistoryLimit, 10)
@@ -27,7 +27,7 @@ func ReplicaSet(r *appsv1.ReplicaSet) {
 	PodTemplate(&r.Spec.Template)
 }
 
-// DaemonSet sets the defaults of a daemon set: one node's pod is replaced after the other.
+// DaemonSet sets the defaults of a DaemonSet: rolling updates, one node at a time.
 func DaemonSet(d *appsv1.DaemonSet) {
 	setNew(&d.Spec.RevisionHistoryLimit, 10)
 	strategy := &d.Spec.UpdateStrategy
@@ -40,13 +40,15 @@ func DaemonSet(d *appsv1.DaemonSet) {
 		setNew(&u.MaxUnavailable, intstr.FromInt32(0))
 		setNew(&u.MaxSurge, intstr.FromInt32(0))
 	}
-	if !metav1.HasAnnotation(d.ObjectMeta, appsv1.DeprecatedTemplateGeneration) { // as a default it has an owner in managedFields
+	if !metav1.HasAnnotation(d.ObjectMeta, appsv1.DeprecatedTemplateGeneration) {
+		// Set it as a default, so that it has an owner in managedFields.
 		metav1.SetMetaDataAnnotation(&d.ObjectMeta, appsv1.DeprecatedTemplateGeneration, "0")
 	}
 	PodTemplate(&d.Spec.Template)
 }
 
-// StatefulSet sets the defaults of a stateful set: one pod, and changes go from the last pod to the first, each when the one before is ready.
+// StatefulSet sets the defaults of a StatefulSet: one replica, and rolling updates from the highest
+// ordinal down, each after the previous pod is ready.
 func StatefulSet(s *appsv1.StatefulSet) {
 	setNew(&s.Spec.Replicas, 1)
 	setNew(&s.Spec.RevisionHistoryLimit, 10)

@@ -5,7 +5,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// HorizontalPodAutoscaler aims at four fifths of the CPU that the pods ask for.
+// HorizontalPodAutoscaler sets the defaults of an autoscaler. Its default target is 80% CPU
+// utilization.
 func HorizontalPodAutoscaler(a *autoscalingv2.HorizontalPodAutoscaler) {
 	setNew(&a.Spec.MinReplicas, 1)
 	if len(a.Spec.Metrics) == 0 {
@@ -24,7 +25,7 @@ func HorizontalPodAutoscaler(a *autoscalingv2.HorizontalPodAutoscaler) {
 	scalingRules(b.ScaleDown)
 }
 
-// scalingRules lets the number of pods double or vanish within a quarter of a minute.
+// scalingRules sets the default policy, which allows a change of 100% every 15 seconds.
 func scalingRules(r *autoscalingv2.HPAScalingRules, more ...autoscalingv2.HPAScalingPolicy) {
 	setNew(&r.SelectPolicy, autoscalingv2.MaxChangePolicySelect)
 	if r.Policies == nil {

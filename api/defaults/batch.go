@@ -8,7 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// Job sets the defaults of a job: one pod that has to succeed once, in seven attempts.
+// Job sets the defaults of a Job: one completion, one pod at a time, and a backoffLimit of 6.
 func Job(j *batchv1.Job) {
 	if len(j.Labels) == 0 && j.Spec.Template.Labels != nil {
 		j.Labels = maps.Clone(j.Spec.Template.Labels)
@@ -22,7 +22,7 @@ func Job(j *batchv1.Job) {
 		setNew(&spec.BackoffLimit, math.MaxInt32)
 	}
 	if spec.PodFailurePolicy != nil {
-		setNew(&spec.PodReplacementPolicy, batchv1.Failed) // its rules are about how a pod ended
+		setNew(&spec.PodReplacementPolicy, batchv1.Failed) // its rules need the pod's final state
 	}
 	failurePolicy(spec.PodFailurePolicy)
 	setNew(&spec.BackoffLimit, 6)
@@ -33,7 +33,8 @@ func Job(j *batchv1.Job) {
 	PodTemplate(&spec.Template)
 }
 
-// CronJob sets the defaults of a cron job, and of the jobs that it makes no more than their pods' defaults: they get theirs when they are made.
+// CronJob sets the defaults of a CronJob. In the job template it defaults only the pod template and
+// the pod failure policy; each Job gets its other defaults when it is created.
 func CronJob(c *batchv1.CronJob) {
 	set(&c.Spec.ConcurrencyPolicy, batchv1.AllowConcurrent)
 	setNew(&c.Spec.Suspend, false)

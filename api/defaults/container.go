@@ -37,11 +37,12 @@ func container(c *corev1.Container) {
 	}
 }
 
-// pullPolicy follows the tag: "latest", also when it is only implied, may mean another image tomorrow.
+// pullPolicy returns the default pull policy. It is Always for the tag "latest", explicit or
+// implied, because that tag moves.
 func pullPolicy(image string) corev1.PullPolicy {
 	name, err := reference.ParseNormalizedNamed(image)
 	if err != nil {
-		return corev1.PullIfNotPresent // Validation or the runtime will say what is wrong with the image.
+		return corev1.PullIfNotPresent // validation or the runtime reports the invalid name
 	}
 	if tagged, ok := name.(reference.Tagged); ok && tagged.Tag() == "latest" || reference.IsNameOnly(name) {
 		return corev1.PullAlways

@@ -1,8 +1,8 @@
-// Package defaults fills in what a client left out of an object, by the rules of Kubernetes 1.37: a function for each
-// kind, each changing only its argument.
+// Package defaults sets the default values of API objects, as Kubernetes 1.37 does. It has one
+// function per kind, which modifies only its argument.
 //
-// The machinery calls them on every object that it decodes, also on those read from the store. So they are idempotent,
-// cheap where nothing is missing, and depend on nothing but the object.
+// The API server calls them on every object that it decodes, including those read from the store.
+// They are therefore idempotent, cheap if nothing is missing, and depend only on the object.
 package defaults
 
 //lint:file-ignore SA1019 Endpoints are deprecated, and served all the same.
@@ -14,7 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 )
 
-// Namespace labels a namespace with its name, so that selectors can choose single namespaces.
+// Namespace labels a namespace with its name, so that selectors can match individual namespaces.
 func Namespace(ns *corev1.Namespace) {
 	if ns.Name != "" {
 		if ns.Labels == nil {
@@ -25,8 +25,8 @@ func Namespace(ns *corev1.Namespace) {
 	set(&ns.Status.Phase, corev1.NamespaceActive)
 }
 
-// Node takes all of a node's capacity as allocatable when the kubelet reserves nothing, and keeps the pod range and the list of ranges in
-// step. The single one wins, as old clients know only that.
+// Node defaults allocatable to the capacity, and keeps podCIDR and podCIDRs in sync. podCIDR wins,
+// because old clients know only that field.
 func Node(node *corev1.Node) {
 	switch spec := &node.Spec; {
 	case spec.PodCIDR == "" && len(spec.PodCIDRs) > 0:
@@ -41,14 +41,14 @@ func Node(node *corev1.Node) {
 	quantities(node.Status.Allocatable)
 }
 
-// ConfigMap makes an absent data an empty one.
+// ConfigMap defaults data to an empty map.
 func ConfigMap(c *corev1.ConfigMap) {
 	if c.Data == nil {
 		c.Data = map[string]string{}
 	}
 }
 
-// Secret makes a secret without a type an opaque one. What was written as text goes to the data, where it is read from.
+// Secret defaults the type to Opaque, and moves stringData into data.
 func Secret(s *corev1.Secret) {
 	set(&s.Type, corev1.SecretTypeOpaque)
 	for key, value := range s.StringData {
@@ -60,7 +60,7 @@ func Secret(s *corev1.Secret) {
 	s.StringData = nil
 }
 
-// Endpoints gives ports their protocol.
+// Endpoints defaults the protocol of ports to TCP.
 func Endpoints(e *corev1.Endpoints) {
 	for i := range e.Subsets {
 		for j := range e.Subsets[i].Ports {
@@ -69,7 +69,7 @@ func Endpoints(e *corev1.Endpoints) {
 	}
 }
 
-// EndpointSlice gives ports their name and protocol.
+// EndpointSlice defaults the name and protocol of ports.
 func EndpointSlice(e *discoveryv1.EndpointSlice) {
 	for i := range e.Ports {
 		setNew(&e.Ports[i].Name, "")
@@ -77,12 +77,12 @@ func EndpointSlice(e *discoveryv1.EndpointSlice) {
 	}
 }
 
-// PodCertificateRequest asks for a certificate of one day.
+// PodCertificateRequest defaults maxExpirationSeconds to one day.
 func PodCertificateRequest(r *certificatesv1.PodCertificateRequest) {
 	setNew(&r.Spec.MaxExpirationSeconds, 24*60*60)
 }
 
-// set gives a field that has its zero value another one.
+// set assigns a default to a field that has its zero value.
 func set[T comparable](field *T, value T) {
 	var zero T
 	if *field == zero {
@@ -90,14 +90,15 @@ func set[T comparable](field *T, value T) {
 	}
 }
 
-// setNew is set for optional fields: absent is nil, and a zero value was chosen by the client.
+// setNew is set for pointer fields: it assigns only if the pointer is nil, and keeps an explicit
+// zero.
 func setNew[T any](field **T, value T) {
 	if *field == nil {
 		*field = &value
 	}
 }
 
-// quantities rounds amounts finer than a thousandth up, the finest that Kubernetes counts in.
+// quantities rounds quantities up to a thousandth, the finest precision that Kubernetes uses.
 func quantities(list corev1.ResourceList) {
 	for name, amount := range list {
 		if !amount.RoundUp(resource.Milli) {

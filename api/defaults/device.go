@@ -5,7 +5,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// ResourceClaim sets the defaults of a claim: a request is for one device, and a toleration compares values.
+// ResourceClaim sets the defaults of a claim: a request is for one device, and a toleration's
+// operator is Equal.
 func ResourceClaim(c *resourcev1.ResourceClaim) {
 	deviceRequests(c.Spec.Devices.Requests)
 	if a := c.Status.Allocation; a != nil {
@@ -15,12 +16,13 @@ func ResourceClaim(c *resourcev1.ResourceClaim) {
 	}
 }
 
-// ResourceClaimTemplate sets the defaults of the claims that a template stands for.
+// ResourceClaimTemplate sets the defaults of a template's claim spec.
 func ResourceClaimTemplate(t *resourcev1.ResourceClaimTemplate) {
 	deviceRequests(t.Spec.Spec.Devices.Requests)
 }
 
-// ResourceSlice dates the taints of devices. Those of a stored slice all have a date, so reading one never asks the clock.
+// ResourceSlice defaults timeAdded of device taints to now. Stored slices always have it, so
+// reading one never depends on the clock.
 func ResourceSlice(s *resourcev1.ResourceSlice) {
 	for _, device := range s.Spec.Devices {
 		for i := range device.Taints {
@@ -29,7 +31,7 @@ func ResourceSlice(s *resourcev1.ResourceSlice) {
 	}
 }
 
-// DeviceTaintRule dates the rule's taint, as ResourceSlice does.
+// DeviceTaintRule defaults timeAdded of the rule's taint, as ResourceSlice does.
 func DeviceTaintRule(r *resourcev1.DeviceTaintRule) { deviceTaint(&r.Spec.Taint) }
 
 func deviceTaint(t *resourcev1.DeviceTaint) {

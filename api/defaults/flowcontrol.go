@@ -4,10 +4,11 @@ import (
 	flowcontrolv1 "k8s.io/api/flowcontrol/v1"
 )
 
-// FlowSchema puts a schema into the middle of the order.
+// FlowSchema defaults matchingPrecedence to 1000.
 func FlowSchema(s *flowcontrolv1.FlowSchema) { set(&s.Spec.MatchingPrecedence, 1000) }
 
-// PriorityLevelConfiguration gives a level an average share and many queues.
+// PriorityLevelConfiguration sets the defaults of a priority level: 30 shares and 64 queues if it
+// is limited.
 func PriorityLevelConfiguration(l *flowcontrolv1.PriorityLevelConfiguration) {
 	if e := l.Spec.Exempt; e != nil {
 		setNew(&e.NominalConcurrencyShares, 0)

@@ -4,8 +4,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// Pod sets the defaults of a pod. A few of them apply to pods only and not to templates of pods: requests follow limits,
-// and the ports of a pod on the host's network are host ports.
+// Pod sets the defaults of a pod. A few apply only to pods and not to pod templates: requests
+// default to limits, and with hostNetwork, host ports default to container ports.
 func Pod(pod *corev1.Pod) {
 	spec := &pod.Spec
 	if grace := spec.TerminationGracePeriodSeconds; grace != nil && *grace < 0 {
@@ -30,7 +30,8 @@ func PodTemplate(template *corev1.PodTemplateSpec) {
 }
 
 func podSpec(spec *corev1.PodSpec) {
-	// serviceAccount is the old name of serviceAccountName. Old clients read it, so the two stay equal.
+	// serviceAccount is the deprecated name of serviceAccountName. Old clients read it, so the two
+	// are kept equal.
 	set(&spec.ServiceAccountName, spec.DeprecatedServiceAccount)
 	spec.DeprecatedServiceAccount = spec.ServiceAccountName
 
@@ -55,7 +56,8 @@ func podSpec(spec *corev1.PodSpec) {
 		container(&spec.Containers[i])
 	}
 	for i := range spec.EphemeralContainers {
-		// The two types have the same fields; upstream defines one by conversion from the other, too.
+		// The two types have the same fields; upstream defines one by conversion from the other,
+		// too.
 		container((*corev1.Container)(&spec.EphemeralContainers[i].EphemeralContainerCommon))
 	}
 }
@@ -73,7 +75,7 @@ func containers(spec *corev1.PodSpec) func(yield func(*corev1.Container) bool) {
 	}
 }
 
-// requestLimits asks for as much as the limit where only a limit is given.
+// requestLimits defaults each missing request to its limit.
 func requestLimits(r *corev1.ResourceRequirements) {
 	if r.Limits == nil {
 		return
@@ -88,7 +90,7 @@ func requestLimits(r *corev1.ResourceRequirements) {
 	}
 }
 
-// podIPs keeps the single address and the list of addresses in step. The single one wins: old kubelets know only that.
+// podIPs keeps podIP and podIPs in sync. podIP wins, because old kubelets know only that field.
 func podIPs(status *corev1.PodStatus) {
 	switch {
 	case status.PodIP == "" && len(status.PodIPs) > 0:

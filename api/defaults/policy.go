@@ -7,19 +7,20 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 )
 
-// PriorityClass lets pods displace others, unless the class says otherwise.
+// PriorityClass defaults preemptionPolicy to PreemptLowerPriority.
 func PriorityClass(c *schedulingv1.PriorityClass) {
 	setNew(&c.PreemptionPolicy, corev1.PreemptLowerPriority)
 }
 
-// ResourceQuota rounds limits.
+// ResourceQuota rounds the quantities of a quota.
 func ResourceQuota(q *corev1.ResourceQuota) {
 	for _, list := range []corev1.ResourceList{q.Spec.Hard, q.Status.Hard, q.Status.Used} {
 		quantities(list)
 	}
 }
 
-// LimitRange completes what containers get by default: the limit is the maximum, and the request is the limit, or else the minimum.
+// LimitRange completes the defaults for containers: the default limit is the maximum, and the
+// default request is the default limit, or else the minimum.
 func LimitRange(r *corev1.LimitRange) {
 	for i := range r.Spec.Limits {
 		l := &r.Spec.Limits[i]
@@ -46,7 +47,7 @@ func complete(list *corev1.ResourceList, from corev1.ResourceList) {
 	}
 }
 
-// ReplicationController takes its selector and its labels from its template.
+// ReplicationController defaults the selector and the labels to the template's labels.
 func ReplicationController(r *corev1.ReplicationController) {
 	if t := r.Spec.Template; t != nil {
 		if len(r.Spec.Selector) == 0 {
@@ -60,14 +61,14 @@ func ReplicationController(r *corev1.ReplicationController) {
 	setNew(&r.Spec.Replicas, 1)
 }
 
-// IngressClass looks for its parameters in the whole cluster.
+// IngressClass defaults the scope of the parameters to Cluster.
 func IngressClass(c *networkingv1.IngressClass) {
 	if c.Spec.Parameters != nil {
 		setNew(&c.Spec.Parameters.Scope, networkingv1.IngressClassParametersReferenceScopeCluster)
 	}
 }
 
-// NetworkPolicy is about what comes in, and about what goes out if it has rules for that.
+// NetworkPolicy defaults policyTypes to Ingress, plus Egress if there are egress rules.
 func NetworkPolicy(p *networkingv1.NetworkPolicy) {
 	ports := func(list []networkingv1.NetworkPolicyPort) {
 		for i := range list {
@@ -88,13 +89,13 @@ func NetworkPolicy(p *networkingv1.NetworkPolicy) {
 	}
 }
 
-// StorageClass deletes volumes with their claims, and binds them at once.
+// StorageClass defaults reclaimPolicy to Delete and volumeBindingMode to Immediate.
 func StorageClass(c *storagev1.StorageClass) {
 	setNew(&c.ReclaimPolicy, corev1.PersistentVolumeReclaimDelete)
 	setNew(&c.VolumeBindingMode, storagev1.VolumeBindingImmediate)
 }
 
-// CSIDriver attaches volumes that outlive their pods.
+// CSIDriver sets the defaults of a driver: it requires attach and supports persistent volumes.
 func CSIDriver(d *storagev1.CSIDriver) {
 	spec := &d.Spec
 	setNew(&spec.AttachRequired, true)
@@ -109,7 +110,7 @@ func CSIDriver(d *storagev1.CSIDriver) {
 	setNew(&spec.PreventPodSchedulingIfMissing, false)
 }
 
-// PersistentVolume stays when its claim goes.
+// PersistentVolume sets the defaults of a volume. Its reclaim policy defaults to Retain.
 func PersistentVolume(v *corev1.PersistentVolume) {
 	set(&v.Status.Phase, corev1.VolumePending)
 	set(&v.Spec.PersistentVolumeReclaimPolicy, corev1.PersistentVolumeReclaimRetain)
@@ -123,7 +124,7 @@ func PersistentVolume(v *corev1.PersistentVolume) {
 	}
 }
 
-// PersistentVolumeClaim asks for a file system.
+// PersistentVolumeClaim sets the defaults of a claim. Its volumeMode defaults to Filesystem.
 func PersistentVolumeClaim(c *corev1.PersistentVolumeClaim) {
 	set(&c.Status.Phase, corev1.ClaimPending)
 	claim(&c.Spec)

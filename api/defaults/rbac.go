@@ -4,13 +4,13 @@ import (
 	rbacv1 "k8s.io/api/rbac/v1"
 )
 
-// RoleBinding names the group of the role, and of users and groups: there is only one.
+// RoleBinding defaults the apiGroup of the role, users and groups to its only valid value.
 func RoleBinding(b *rbacv1.RoleBinding) {
 	set(&b.RoleRef.APIGroup, rbacv1.GroupName)
 	subjects(b.Subjects)
 }
 
-// ClusterRoleBinding is the same for a binding that holds everywhere.
+// ClusterRoleBinding sets the same defaults as RoleBinding.
 func ClusterRoleBinding(b *rbacv1.ClusterRoleBinding) {
 	set(&b.RoleRef.APIGroup, rbacv1.GroupName)
 	subjects(b.Subjects)

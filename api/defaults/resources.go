@@ -8,8 +8,8 @@ import (
 	resourcehelper "k8s.io/component-helpers/resource"
 )
 
-// PodLevelResources completes the resources that a pod asks for as a whole by what its containers ask for. It is done once,
-// at creation, when admission can no longer add containers.
+// PodLevelResources defaults a pod's pod-level requests and limits from those of its containers. It
+// runs once, on create, after admission can no longer add containers.
 func PodLevelResources(pod *corev1.Pod) {
 	r := pod.Spec.Resources
 	if r == nil || len(r.Requests) == 0 && len(r.Limits) == 0 {
@@ -18,7 +18,7 @@ func PodLevelResources(pod *corev1.Pod) {
 	requests := resourcehelper.AggregateContainerRequests(pod, resourcehelper.PodResourcesOptions{})
 	limits := resourcehelper.AggregateContainerLimits(pod, resourcehelper.PodResourcesOptions{})
 
-	// Huge pages cannot be overcommitted: there the containers' limits are the pod's.
+	// Huge pages cannot be overcommitted, so the pod's limit is that of its containers.
 	for name, amount := range limits {
 		if _, asked := r.Requests[name]; isHugePages(name) && !asked {
 			setAmount(&r.Limits, name, amount)
@@ -71,8 +71,9 @@ func allLimited(spec *corev1.PodSpec, name corev1.ResourceName) bool {
 	return true
 }
 
-// QOSClass tells how a pod fares when its node runs short: those that promise the most are evicted last. Guaranteed pods limit CPU and
-// memory to what they request, best-effort ones name neither; all others are burstable.
+// QOSClass returns a pod's quality of service class, which determines the order of eviction under
+// node pressure. A Guaranteed pod has CPU and memory limits equal to its requests, and is evicted
+// last. A BestEffort pod has neither. All others are Burstable.
 func QOSClass(pod *corev1.Pod) corev1.PodQOSClass {
 	if r := pod.Spec.Resources; r != nil && resourcehelper.IsPodLevelResourcesSet(pod) {
 		return qosClass(r)

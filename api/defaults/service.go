@@ -5,7 +5,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 )
 
-// Service sets the defaults of a service. Addresses and node ports are chosen by the server at its creation (package registry).
+// Service sets the defaults of a Service. Package registry allocates cluster IPs and node ports
+// when it is created.
 func Service(svc *corev1.Service) {
 	spec := &svc.Spec
 	set(&spec.Type, corev1.ServiceTypeClusterIP)
@@ -45,8 +46,8 @@ func Service(svc *corev1.Service) {
 	}
 }
 
-// ExternallyReachable tells whether clients outside the cluster reach a service at addresses of its nodes. Only then does
-// its externalTrafficPolicy mean anything.
+// ExternallyReachable reports whether clients outside the cluster can reach a Service through its
+// nodes. externalTrafficPolicy applies only to such Services.
 func ExternallyReachable(svc *corev1.Service) bool {
 	return svc.Spec.Type == corev1.ServiceTypeLoadBalancer ||
 		svc.Spec.Type == corev1.ServiceTypeNodePort ||

@@ -5,7 +5,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// ValidatingWebhookConfiguration makes webhooks strict: without their answer nothing is changed.
+// ValidatingWebhookConfiguration sets the defaults of webhooks. Their failurePolicy defaults to
+// Fail.
 func ValidatingWebhookConfiguration(c *admissionregistrationv1.ValidatingWebhookConfiguration) {
 	for i := range c.Webhooks {
 		w := &c.Webhooks[i]
@@ -18,7 +19,8 @@ func ValidatingWebhookConfiguration(c *admissionregistrationv1.ValidatingWebhook
 	}
 }
 
-// MutatingWebhookConfiguration does the same for webhooks that change objects. They are asked once.
+// MutatingWebhookConfiguration sets the same defaults as ValidatingWebhookConfiguration, and a
+// reinvocationPolicy of Never.
 func MutatingWebhookConfiguration(c *admissionregistrationv1.MutatingWebhookConfiguration) {
 	for i := range c.Webhooks {
 		w := &c.Webhooks[i]

@@ -1,5 +1,5 @@
-// Package indexes is the sets of completion indexes that a Job writes as "0,3-5,7". What a Set costs depends on its
-// ranges, not on how many indexes they hold.
+// Package indexes implements the sets of completion indexes that an Indexed Job records as
+// "0,3-5,7". The cost of a Set depends on its number of ranges, not of indexes.
 package indexes
 
 import (
@@ -10,12 +10,12 @@ import (
 	"strings"
 )
 
-// Set is ranges in rising order that do not touch. It is a value: no method changes it.
+// Set is a list of ascending, non-adjacent ranges. It is immutable: no method modifies it.
 type Set []span
 
 type span struct{ first, last int }
 
-// Parse reads a set whose indexes are below end. Its errors are in Kubernetes' words.
+// Parse parses a set whose indexes must be below end. Its error messages are those of Kubernetes.
 func Parse(text string, end int) (Set, error) {
 	if text == "" {
 		return nil, nil
@@ -44,7 +44,7 @@ func Parse(text string, end int) (Set, error) {
 	return s, nil
 }
 
-// extend appends a range that does not begin before the last one does.
+// extend appends a range, or merges it into the last one. It must not begin before the last one.
 func extend(s Set, next span) Set {
 	if n := len(s); n > 0 && next.first <= s[n-1].last+1 {
 		s[n-1].last = max(s[n-1].last, next.last)
@@ -53,7 +53,8 @@ func extend(s Set, next span) Set {
 	return append(s, next)
 }
 
-// String is the form that Parse reads. Two neighbours are no range yet.
+// String returns the format that Parse reads. Two adjacent indexes are written as "1,2", not as a
+// range.
 func (s Set) String() string {
 	parts := make([]string, len(s))
 	for i, r := range s {
@@ -77,13 +78,13 @@ func (s Set) Len() (n int) {
 	return n
 }
 
-// First is the smallest index of a set that is not empty.
+// First returns the smallest index. The set must not be empty.
 func (s Set) First() int { return s[0].first }
 
 // Has reports whether an index is in the set.
 func (s Set) Has(index int) bool { return s.Skip(index) != index }
 
-// Skip returns the first index from this one on that is not in the set.
+// Skip returns the next absent index: the smallest one at or above index that is not in the set.
 func (s Set) Skip(index int) int {
 	if i := sort.Search(len(s), func(i int) bool { return s[i].last >= index }); i < len(s) && s[i].first <= index {
 		return s[i].last + 1
@@ -91,7 +92,7 @@ func (s Set) Skip(index int) int {
 	return index
 }
 
-// With returns the set with more indexes.
+// With returns the union of the set and more indexes.
 func (s Set) With(more ...int) (union Set) {
 	all := slices.Clone(s)
 	for _, index := range more {
@@ -107,7 +108,7 @@ func (s Set) With(more ...int) (union Set) {
 // Below returns the indexes that are below end.
 func (s Set) Below(end int) Set { return s.Common(Set{{0, end - 1}}) }
 
-// Common returns the indexes that are in both sets.
+// Common returns the intersection of two sets.
 func (s Set) Common(t Set) (both Set) {
 	for len(s) > 0 && len(t) > 0 {
 		if s[0].last > t[0].last {

@@ -2,24 +2,26 @@ package kv
 
 import "errors"
 
-// What the store refuses. Each stands for the etcd error of the same meaning; etcd/rpc holds the translation.
+// Errors of the store. Each corresponds to the etcd error of the same meaning; package etcd/rpc
+// translates them.
 var (
-	// ErrCompacted: the revision asked for is older than the last compaction.
+	// ErrCompacted means that the requested revision is older than the last compaction.
 	ErrCompacted = errors.New("required revision has been compacted")
-	// ErrFutureRevision: the revision asked for does not exist yet.
+	// ErrFutureRevision means that the requested revision does not exist yet.
 	ErrFutureRevision = errors.New("required revision is a future revision")
-	// ErrKeyNotFound: a put with IgnoreValue or IgnoreLease names a key that does not exist.
+	// ErrKeyNotFound means that a put with IgnoreValue or IgnoreLease names a missing key.
 	ErrKeyNotFound = errors.New("key not found")
-	// ErrLeaseNotFound: the request names a lease that does not exist (any more).
+	// ErrLeaseNotFound means that the lease does not exist or has expired.
 	ErrLeaseNotFound = errors.New("requested lease not found")
-	// ErrLeaseExists: a lease with the asked ID exists already.
+	// ErrLeaseExists means that a lease with the requested ID already exists.
 	ErrLeaseExists = errors.New("lease already exists")
-	// ErrTooManyRequests: a bounded queue is full. Nothing was done; try again later.
+	// ErrTooManyRequests means that a bounded queue is full. The request had no effect and may be
+	// retried later.
 	ErrTooManyRequests = errors.New("too many requests")
-	// ErrTimeout: no answer in time. The request may or may not take effect.
+	// ErrTimeout means that the request timed out. It may or may not take effect.
 	ErrTimeout = errors.New("request timed out")
-	// ErrNoLeader: the cluster has no leader now. Nothing was done.
+	// ErrNoLeader means that the cluster currently has no leader. The request had no effect.
 	ErrNoLeader = errors.New("no leader")
-	// ErrStopped: the member is shutting down.
+	// ErrStopped means that the member is shutting down.
 	ErrStopped = errors.New("server stopped")
 )

@@ -1,17 +1,18 @@
-// Package kv holds the plain words in which the store and its users speak: keys, revisions, requests and
-// events. They are values without behaviour of their own; the few functions here are pure.
+// Package kv defines the types that the store and its users share: keys, revisions, requests and
+// events. They are plain values, and the few functions here are pure.
 //
-// The meanings are those of the etcd v3 API (https://etcd.io/docs/v3.7/learning/api/): a revision numbers
-// every change of the whole store, a key lives from its creation to its deletion (a generation), and a version counts the
-// changes within one generation.
+// Their meanings are those of the etcd v3 API (https://etcd.io/docs/v3.7/learning/api/): a revision
+// numbers every change of the whole store, a generation is the life of a key from its creation to
+// its deletion, and a version counts the changes within one generation.
 //
-// Byte slices in a value handed to the store, and in one that it returned, are shared and must not be
-// modified by either side.
+// Byte slices in values that are passed to the store or returned by it are shared, and neither side
+// may modify them.
 package kv
 
 import "bytes"
 
-// Revision numbers the store's states. The empty store has revision 1; every transaction that writes adds one. In a request 0 means "now".
+// Revision numbers the store's states. The empty store has revision 1, and every transaction that
+// writes adds one. In a request, 0 means the current revision.
 type Revision int64
 
 // LeaseID names a lease; 0 is "no lease".
@@ -21,14 +22,14 @@ type LeaseID int64
 type KeyValue struct {
 	Key            []byte
 	Value          []byte
-	CreateRevision Revision // of this generation's first version
-	ModRevision    Revision // of this version
-	Version        int64    // 1 at creation; 0 only in the event of a deletion
+	CreateRevision Revision // revision at which the key was created
+	ModRevision    Revision // revision of this version
+	Version        int64    // 1 at creation; 0 only in a delete event
 	Lease          LeaseID
 }
 
-// Span is a set of neighbouring keys, in etcd's convention: with End empty, the one key Key; with End equal to
-// "\x00", every key from Key on; else the keys k with Key <= k < End.
+// Span is a key range, in etcd's convention. If End is empty, it is the single key Key. If End is
+// "\x00", it is every key from Key on. Otherwise it is the keys k with Key <= k < End.
 type Span struct {
 	Key []byte
 	End []byte
@@ -48,7 +49,7 @@ func (s Span) Contains(key []byte) bool {
 	return bytes.Compare(key, s.Key) >= 0 && (s.Unbounded() || bytes.Compare(key, s.End) < 0)
 }
 
-// Prefix is the span of all keys that start with p; the empty prefix is every key.
+// Prefix returns the span of all keys that start with p. The empty prefix matches every key.
 func Prefix(p []byte) Span {
 	if len(p) == 0 {
 		return Span{Key: []byte{0}, End: []byte{0}}

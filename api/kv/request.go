@@ -22,28 +22,29 @@ const (
 	SortDescend
 )
 
-// RangeRequest asks for the keys of a span as they were at one revision.
+// RangeRequest reads the keys of a span at one revision.
 type RangeRequest struct {
 	Span
-	Revision     Revision // 0: the newest
+	Revision     Revision // 0: the current revision
 	Limit        int64    // 0: no limit
 	SortOrder    SortOrder
 	SortTarget   SortTarget
-	KeysOnly     bool // leave the values out
+	KeysOnly     bool // omit the values
 	CountOnly    bool
-	Serializable bool // answer from this member's state without asking the leader
+	Serializable bool // read this member's state without consulting the leader
 
-	// Bounds on the found keys' revisions; 0 is no bound. They do not change Count.
+	// Filters on the revisions of the returned keys; 0 means no bound. They do not affect Count.
 	MinModRevision, MaxModRevision       Revision
 	MinCreateRevision, MaxCreateRevision Revision
 }
 
-// RangeResponse answers a RangeRequest.
+// RangeResponse is the response to a RangeRequest.
 type RangeResponse struct {
-	Revision Revision // of the store when it answered (etcd's header revision), not the one that was asked for
+	// Revision is the store's current revision (etcd's header revision), not the requested one.
+	Revision Revision
 	KVs      []KeyValue
-	More     bool  // Limit cut the answer
-	Count    int64 // keys in the span at the revision, whatever Limit is
+	More     bool  // Limit truncated the result
+	Count    int64 // keys in the span at the revision, regardless of Limit
 }
 
 // PutRequest writes one key.
@@ -52,28 +53,28 @@ type PutRequest struct {
 	Value       []byte
 	Lease       LeaseID
 	PrevKV      bool // return the version that this one replaces
-	IgnoreValue bool // keep the present value; the key must exist
-	IgnoreLease bool // keep the present lease; the key must exist
+	IgnoreValue bool // keep the current value; the key must exist
+	IgnoreLease bool // keep the current lease; the key must exist
 }
 
-// PutResponse answers a PutRequest.
+// PutResponse is the response to a PutRequest.
 type PutResponse struct {
-	PrevKV *KeyValue // nil unless asked for and there was one
+	PrevKV *KeyValue // nil unless requested and the key existed
 }
 
 // DeleteRequest removes the keys of a span.
 type DeleteRequest struct {
 	Span
-	PrevKV bool // return what is removed
+	PrevKV bool // return the deleted key-values
 }
 
-// DeleteResponse answers a DeleteRequest.
+// DeleteResponse is the response to a DeleteRequest.
 type DeleteResponse struct {
 	Deleted int64
 	PrevKVs []KeyValue
 }
 
-// CompareTarget is the field that a Compare looks at.
+// CompareTarget is the field that a Compare tests.
 type CompareTarget uint8
 
 // The targets, numbered as in etcd's Compare.
@@ -85,7 +86,7 @@ const (
 	CompareLease
 )
 
-// CompareResult is the relation that a Compare wants.
+// CompareResult is the relation that a Compare requires.
 type CompareResult uint8
 
 // The relations, numbered as in etcd's Compare.
@@ -96,14 +97,15 @@ const (
 	NotEqual
 )
 
-// Compare is a condition on a key, or on every key of a span. A key that does not exist has version, revisions and lease 0
-// and fails every comparison of its value; a span without keys is compared like one key that does not exist.
+// Compare is a condition on a key, or on every key of a span. A missing key has version, revisions
+// and lease 0, and fails every comparison of its value. An empty span is compared like one missing
+// key.
 type Compare struct {
 	Span
 	Target CompareTarget
 	Result CompareResult
-	Number int64  // the right side for every target but the value
-	Value  []byte // the right side for CompareValue
+	Number int64  // the right operand for all targets except CompareValue
+	Value  []byte // the right operand for CompareValue
 }
 
 // Op is one operation of a transaction: exactly one field is set.
@@ -114,7 +116,7 @@ type Op struct {
 	Txn    *TxnRequest
 }
 
-// OpResponse answers an Op in the field of the same name.
+// OpResponse is the response to an Op, in the field of the same name.
 type OpResponse struct {
 	Range  *RangeResponse
 	Put    *PutResponse
@@ -122,21 +124,22 @@ type OpResponse struct {
 	Txn    *TxnResponse
 }
 
-// TxnRequest does Then if every condition of If holds, else Else: all at one revision, all or nothing.
+// TxnRequest runs Then if every condition in If holds, and otherwise Else. It is atomic and takes
+// effect at a single revision.
 type TxnRequest struct {
 	If   []Compare
 	Then []Op
 	Else []Op
 }
 
-// TxnResponse answers a TxnRequest.
+// TxnResponse is the response to a TxnRequest.
 type TxnResponse struct {
-	Revision  Revision // of the store after the transaction
+	Revision  Revision // the store's revision after the transaction
 	Succeeded bool     // the conditions held
 	Responses []OpResponse
 }
 
-// EventType tells what happened to a key.
+// EventType is the type of a watch event.
 type EventType uint8
 
 // The types, numbered as in etcd's Event.
@@ -145,30 +148,31 @@ const (
 	EventDelete
 )
 
-// Event is one change of one key. In a deletion KV has only the key and the revision of the deletion.
+// Event is one change of one key. For a deletion, KV has only the key and the deletion's revision.
 type Event struct {
 	Type   EventType
 	KV     KeyValue
-	PrevKV *KeyValue // nil unless asked for and there was one that is not compacted away
+	PrevKV *KeyValue // nil unless requested, or if it does not exist or is compacted
 }
 
-// IsCreate reports whether the event began a generation of its key.
+// IsCreate reports whether the event created its key.
 func (e *Event) IsCreate() bool {
 	return e.Type == EventPut && e.KV.CreateRevision == e.KV.ModRevision
 }
 
-// WatchRequest asks for the changes of a span from a revision on.
+// WatchRequest watches the changes of a span, starting at a revision.
 type WatchRequest struct {
 	Span
-	Start    Revision // the first revision of interest; 0: what comes after now
+	Start    Revision // the first revision to deliver; 0: after the current one
 	PrevKV   bool
-	NoPut    bool // leave these events out
+	NoPut    bool // filter out events of these types
 	NoDelete bool
 }
 
-// WatchResponse is the next part of a watch. The events come in order of revision; those of one revision are never spread over two responses.
+// WatchResponse is the next batch of events of a watch, in revision order. The events of one
+// revision are never split across responses.
 type WatchResponse struct {
 	Events []Event
-	// Revision up to which the watcher has now seen everything of its span.
+	// Revision is the revision up to which the watcher has now received all events of its span.
 	Revision Revision
 }

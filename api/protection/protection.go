@@ -1,5 +1,5 @@
-// Package protection names the finalizers that keep storage while it is in use. Admission puts them on, a controller
-// takes them off.
+// Package protection defines the finalizers that block the deletion of storage objects while they
+// are in use. Admission adds them, and a controller removes them.
 package protection
 
 // The finalizers of a PersistentVolumeClaim, a PersistentVolume and a VolumeAttributesClass.

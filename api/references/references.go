@@ -1,5 +1,6 @@
-// Package references tells which other objects a node needs to run a pod: OfPod for those that the pod names, SecretsOf for those that a
-// PersistentVolume does. What a node may read follows from them. Whether they exist is left to the caller.
+// Package references finds the objects that a node needs to run a pod: OfPod those that the pod
+// references, and SecretsOf those that a PersistentVolume references. The node authorizer derives a
+// node's read permissions from them. The package does not check that they exist.
 package references
 
 import (
@@ -9,13 +10,15 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// Reference names an object by its resource, such as "secrets". If the resource has namespaces, it is in the pod's.
+// Reference identifies an object by resource, such as "secrets", and name. A namespaced object is
+// in the pod's namespace.
 type Reference struct {
 	Resource string
-	Name     string // empty: it is made or chosen later
+	Name     string // empty if it is generated or selected later
 }
 
-// OfPod returns what a pod refers to, perhaps more than once. The classes of its priority and its runtime do not count.
+// OfPod returns the objects that a pod references, possibly with duplicates. It omits the
+// PriorityClass and the RuntimeClass.
 func OfPod(pod *corev1.Pod) []Reference {
 	var l list
 	if name := pod.Spec.ServiceAccountName; name != "" {
@@ -100,7 +103,7 @@ func (l *list) volume(pod *corev1.Pod, v *corev1.Volume) {
 	}
 }
 
-// resourceClaims finds the names of those that are made for the pod in its status.
+// resourceClaims adds the pod's ResourceClaims. The names of generated ones are in its status.
 func (l *list) resourceClaims(pod *corev1.Pod) {
 	for _, claim := range pod.Spec.ResourceClaims {
 		name := claim.ResourceClaimName
@@ -116,8 +119,8 @@ func (l *list) resourceClaims(pod *corev1.Pod) {
 	}
 }
 
-// SecretsOf returns the secrets with which a node mounts a volume, but not those that only a driver's controller uses.
-// One without a namespace is in that of the volume's claim.
+// SecretsOf returns the secrets that a node needs to mount a volume, but not those that only a
+// driver's controller uses. A reference without a namespace gets that of the volume's claim.
 func SecretsOf(volume *corev1.PersistentVolume) (secrets []corev1.SecretReference) {
 	s := &volume.Spec
 	csi, azure, storageOS := orZero(s.CSI), orZero(s.AzureFile), orZero(orZero(s.StorageOS).SecretRef)

@@ -1,10 +1,11 @@
-// Package schedule reads the times at which cron jobs run: a crontab line ("30 4 * * 1-5", "@hourly") and the name of a time zone.
+// Package schedule parses the cron schedules of CronJobs: a crontab line ("30 4 * * 1-5",
+// "@hourly") and the name of a time zone.
 package schedule
 
 import (
 	"fmt"
 	"time"
-	_ "time/tzdata" // a node needs a Linux kernel, and no files about time zones
+	_ "time/tzdata" // so that the host needs no time zone database
 
 	"github.com/robfig/cron/v3"
 )
@@ -15,9 +16,9 @@ type Schedule struct {
 	zone  *time.Location
 }
 
-// Parse reads a crontab line. Without a zone, times are UTC.
+// Parse parses a crontab line. Without a zone, times are in UTC.
 func Parse(line string, zone *string) (s Schedule, err error) {
-	defer func() { // the library panics on some lines with a broken time zone
+	defer func() { // robfig/cron panics on some lines with a malformed time zone
 		if r := recover(); r != nil {
 			err = fmt.Errorf("invalid schedule format: %v", r)
 		}
@@ -32,13 +33,14 @@ func Parse(line string, zone *string) (s Schedule, err error) {
 	return s, err
 }
 
-// Next returns the first time after t, or a zero time if there is none within five years.
+// Next returns the first scheduled time after t, or the zero time if there is none within five
+// years.
 func (s Schedule) Next(t time.Time) time.Time { return s.times.Next(t.In(s.zone)) }
 
-// Last returns the last time after from and not after to, or a zero time.
+// Last returns the last scheduled time in (from, to], or the zero time.
 func (s Schedule) Last(from, to time.Time) (last time.Time) {
 	const hour, day = time.Hour, 24 * time.Hour
-	// Looking back in growing steps keeps the number of times between small, however long ago from is.
+	// Search backwards in growing windows, so that few times are visited however long ago from is.
 	for _, back := range []time.Duration{hour, day, 31 * day, 366 * day, 5 * 366 * day} {
 		start := to.Add(-back)
 		if start.Before(from) {

@@ -1,4 +1,5 @@
-// Package scheme knows the Go types of the kinds that Xebec speaks, and how they are written as JSON, YAML and protobuf.
+// Package scheme registers the Go types of the kinds that Xebec serves, and their JSON, YAML and
+// protobuf codecs.
 package scheme
 
 import (
@@ -32,15 +33,16 @@ import (
 	apiregistrationv1 "k8s.io/kube-aggregator/pkg/apis/apiregistration/v1"
 )
 
-// Scheme maps group, version and kind to Go types, both ways. It is complete when the program starts and never changes after.
+// Scheme maps between Go types and group, version and kind. It is built at startup and never
+// modified.
 var Scheme = build()
 
-// Codecs read and write the types of Scheme.
+// Codecs encode and decode the types of Scheme.
 var Codecs = serializer.NewCodecFactory(Scheme)
 
 func build() *runtime.Scheme {
 	scheme := runtime.NewScheme()
-	// A type that is registered twice under one name is a mistake of ours and stops the program at its start.
+	// Registering two types under one name is a programming error, and panics at startup.
 	for _, add := range []func(*runtime.Scheme) error{
 		corev1.AddToScheme,
 		admissionregistrationv1.AddToScheme,

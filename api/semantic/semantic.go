@@ -1,4 +1,4 @@
-// Package semantic compares API objects by their meaning.
+// Package semantic implements semantic equality of API objects.
 package semantic
 
 import (
@@ -8,9 +8,10 @@ import (
 	"k8s.io/apimachinery/pkg/api/equality"
 )
 
-// Equal is equality.Semantic.DeepEqual for values without cycles: an empty list or map equals none, and quantities and times count by what they
-// stand for. The library guards against cycles and panics at every field, which was a sixth of the row "patch pod" of `make bench-api`.
-// TestEqualsLibrary holds the two together.
+// Equal is a faster equality.Semantic.DeepEqual for values without cycles: an empty slice or map
+// equals nil, and quantities and times are compared by value. The library guards against cycles and
+// panics at every field, which took a sixth of the "patch pod" row of `make bench-api`.
+// TestEqualsLibrary checks that the two agree.
 func Equal(a, b any) bool { return equalAny(reflect.ValueOf(a), reflect.ValueOf(b)) }
 
 func equalAny(a, b reflect.Value) bool {

@@ -1,4 +1,5 @@
-// Package stateful says which claims the pods of a StatefulSet have. Validation and the controller must agree on it.
+// Package stateful derives the PersistentVolumeClaims and volumes of a StatefulSet's pods.
+// Validation and the controller must agree on them.
 package stateful
 
 import (
@@ -6,12 +7,13 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// ClaimName is the name of the claim that a pod has by a template.
+// ClaimName returns the name of a pod's claim for a volume claim template.
 func ClaimName(template *corev1.PersistentVolumeClaim, pod string) string {
 	return template.Name + "-" + pod
 }
 
-// Volumes returns those of a pod of the set: one for each claim template, then those of its own that have other names.
+// Volumes returns the volumes of a pod of the set: one for each claim template, followed by those
+// in own that have other names.
 func Volumes(set *appsv1.StatefulSet, pod string, own []corev1.Volume) (all []corev1.Volume) {
 	claimed := map[string]bool{}
 	for _, t := range set.Spec.VolumeClaimTemplates {

@@ -11,7 +11,7 @@ import (
 	netutils "k8s.io/utils/net"
 )
 
-// IPAddressName wants the address itself as the name, in the one form that it has.
+// IPAddressName requires the name to be an IP address in canonical form.
 func IPAddressName(name string, _ bool) (messages []string) {
 	for _, err := range validation.IsValidIP(&field.Path{}, name) {
 		messages = append(messages, err.Detail)
@@ -19,7 +19,7 @@ func IPAddressName(name string, _ bool) (messages []string) {
 	return messages
 }
 
-// IPAddress checks what has an address. That stays.
+// IPAddress validates an IPAddress. Its parentRef is immutable.
 func IPAddress(a, old *networkingv1.IPAddress) (errs field.ErrorList) {
 	path, parent := field.NewPath("spec", "parentRef"), a.Spec.ParentRef
 	if old != nil {
@@ -39,7 +39,8 @@ func IPAddress(a, old *networkingv1.IPAddress) (errs field.ErrorList) {
 	return errs
 }
 
-// ServiceCIDR checks the ranges of services' addresses. They stay, but a range of the other family may be added.
+// ServiceCIDR validates a ServiceCIDR. Its ranges are immutable, except that one of the other IP
+// family may be added.
 func ServiceCIDR(c, old *networkingv1.ServiceCIDR) (errs field.ErrorList) {
 	path, ranges := field.NewPath("spec", "cidrs"), c.Spec.CIDRs
 	if old != nil {

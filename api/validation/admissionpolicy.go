@@ -17,10 +17,11 @@ import (
 	"k8s.io/client-go/util/jsonpath"
 )
 
-// ValidatingAdmissionPolicy checks everything but what the expressions say, which needs more than this package to be read.
+// ValidatingAdmissionPolicy validates a policy, except for its CEL expressions, which package
+// registry compiles.
 func ValidatingAdmissionPolicy(p, _ *admissionregistrationv1.ValidatingAdmissionPolicy) field.ErrorList {
 	s, path := &p.Spec, field.NewPath("spec")
-	errs := policyHead(path, s.FailurePolicy, s.ParamKind, s.MatchConstraints, s.MatchConditions, s.Variables)
+	errs := policyCommon(path, s.FailurePolicy, s.ParamKind, s.MatchConstraints, s.MatchConditions, s.Variables)
 	if len(s.Validations) == 0 && len(s.AuditAnnotations) == 0 {
 		for _, name := range []string{"validations", "auditAnnotations"} {
 			errs = append(errs, field.Required(path.Child(name), "validations or auditAnnotations must contain at least one item"))
@@ -32,7 +33,7 @@ func ValidatingAdmissionPolicy(p, _ *admissionregistrationv1.ValidatingAdmission
 	return append(errs, auditAnnotations(path.Child("auditAnnotations"), p.Name, s.AuditAnnotations)...)
 }
 
-// ValidatingAdmissionPolicyStatus checks what somebody found out about the types of the expressions.
+// ValidatingAdmissionPolicyStatus validates the type-checking results and the conditions.
 func ValidatingAdmissionPolicyStatus(p, _ *admissionregistrationv1.ValidatingAdmissionPolicy) (errs field.ErrorList) {
 	path := field.NewPath("status")
 	if types := p.Status.TypeChecking; types != nil {
@@ -50,10 +51,10 @@ func ValidatingAdmissionPolicyStatus(p, _ *admissionregistrationv1.ValidatingAdm
 	return append(errs, metavalidation.ValidateConditions(p.Status.Conditions, path.Child("conditions"))...)
 }
 
-// MutatingAdmissionPolicy does the same for policies that change objects.
+// MutatingAdmissionPolicy validates a mutating policy, except for its CEL expressions.
 func MutatingAdmissionPolicy(p, _ *admissionregistrationv1.MutatingAdmissionPolicy) field.ErrorList {
 	s, path := &p.Spec, field.NewPath("spec")
-	errs := policyHead(path, s.FailurePolicy, s.ParamKind, s.MatchConstraints, s.MatchConditions, s.Variables)
+	errs := policyCommon(path, s.FailurePolicy, s.ParamKind, s.MatchConstraints, s.MatchConditions, s.Variables)
 	if s.MatchConstraints != nil {
 		errs = append(errs, mutableOperations(path.Child("matchConstraints"), s.MatchConstraints)...)
 	}
@@ -66,10 +67,10 @@ func MutatingAdmissionPolicy(p, _ *admissionregistrationv1.MutatingAdmissionPoli
 	return append(errs, oneOf(path.Child("reinvocationPolicy"), s.ReinvocationPolicy, admissionregistrationv1.IfNeededReinvocationPolicy, admissionregistrationv1.NeverReinvocationPolicy)...)
 }
 
-// ValidatingAdmissionPolicyBinding checks what puts a policy into effect.
+// ValidatingAdmissionPolicyBinding validates the binding of a validating policy.
 func ValidatingAdmissionPolicyBinding(b, _ *admissionregistrationv1.ValidatingAdmissionPolicyBinding) field.ErrorList {
 	s, path := &b.Spec, field.NewPath("spec")
-	errs := bindingHead(path, s.PolicyName, s.ParamRef, s.MatchResources)
+	errs := bindingCommon(path, s.PolicyName, s.ParamRef, s.MatchResources)
 	at := path.Child("validationActions")
 	for i, action := range s.ValidationActions {
 		errs = append(errs, supportedValue(at.Index(i), action, admissionregistrationv1.Audit, admissionregistrationv1.Deny, admissionregistrationv1.Warn)...)
@@ -87,18 +88,18 @@ func ValidatingAdmissionPolicyBinding(b, _ *admissionregistrationv1.ValidatingAd
 	return errs
 }
 
-// MutatingAdmissionPolicyBinding does the same for a policy that changes objects.
+// MutatingAdmissionPolicyBinding validates the binding of a mutating policy.
 func MutatingAdmissionPolicyBinding(b, _ *admissionregistrationv1.MutatingAdmissionPolicyBinding) field.ErrorList {
 	path := field.NewPath("spec")
-	errs := bindingHead(path, b.Spec.PolicyName, b.Spec.ParamRef, b.Spec.MatchResources)
+	errs := bindingCommon(path, b.Spec.PolicyName, b.Spec.ParamRef, b.Spec.MatchResources)
 	if b.Spec.MatchResources != nil {
 		errs = append(errs, mutableOperations(path.Child("matchResources"), b.Spec.MatchResources)...)
 	}
 	return errs
 }
 
-// policyHead checks what both kinds of policies begin with.
-func policyHead(path *field.Path, failure *admissionregistrationv1.FailurePolicyType, params *admissionregistrationv1.ParamKind, match *admissionregistrationv1.MatchResources,
+// policyCommon validates the fields that both kinds of policy have.
+func policyCommon(path *field.Path, failure *admissionregistrationv1.FailurePolicyType, params *admissionregistrationv1.ParamKind, match *admissionregistrationv1.MatchResources,
 	conditions []admissionregistrationv1.MatchCondition, variables []admissionregistrationv1.Variable) (errs field.ErrorList) {
 	if failure == nil {
 		errs = append(errs, field.Required(path.Child("failurePolicy"), ""))
@@ -132,7 +133,7 @@ func policyHead(path *field.Path, failure *admissionregistrationv1.FailurePolicy
 	return errs
 }
 
-// The names that a variable can have in CEL.
+// The syntax and the reserved words of CEL identifiers.
 var (
 	identifier = regexp.MustCompile(`^[_a-zA-Z][_a-zA-Z0-9]*$`)
 	reserved   = strings.Fields("true false null in as break const continue else for function if import let loop package namespace return var void while")
@@ -196,7 +197,7 @@ func matchResources(path *field.Path, m *admissionregistrationv1.MatchResources)
 	return errs
 }
 
-// mutableOperations are those that leave an object which could be changed.
+// mutableOperations allows only the operations that have an object to mutate.
 func mutableOperations(path *field.Path, m *admissionregistrationv1.MatchResources) (errs field.ErrorList) {
 	for i := range m.ResourceRules {
 		for _, o := range m.ResourceRules[i].Operations {
@@ -284,8 +285,8 @@ func mutation(path *field.Path, m *admissionregistrationv1.Mutation) (errs field
 	return errs
 }
 
-// bindingHead checks what both kinds of bindings begin with.
-func bindingHead(path *field.Path, policy string, params *admissionregistrationv1.ParamRef, match *admissionregistrationv1.MatchResources) (errs field.ErrorList) {
+// bindingCommon validates the fields that both kinds of binding have.
+func bindingCommon(path *field.Path, policy string, params *admissionregistrationv1.ParamRef, match *admissionregistrationv1.MatchResources) (errs field.ErrorList) {
 	if policy == "" {
 		errs = append(errs, field.Required(path.Child("policyName"), ""))
 	} else {

@@ -13,7 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
-// Deployment checks a deployment. Its selector stays: pods that it no longer selects would be left behind.
+// Deployment validates a Deployment. Its selector is immutable, because a change would orphan pods.
 func Deployment(d, old *appsv1.Deployment) field.ErrorList {
 	spec, path := &d.Spec, field.NewPath("spec")
 	errs := replicated(path, spec.Replicas, spec.MinReadySeconds, spec.Selector, &spec.Template)
@@ -34,7 +34,7 @@ func Deployment(d, old *appsv1.Deployment) field.ErrorList {
 	return errs
 }
 
-// ReplicaSet checks a replica set. Its selector stays, too.
+// ReplicaSet validates a ReplicaSet. Its selector is immutable.
 func ReplicaSet(r, old *appsv1.ReplicaSet) field.ErrorList {
 	spec, path := &r.Spec, field.NewPath("spec")
 	errs := replicated(path, spec.Replicas, spec.MinReadySeconds, spec.Selector, &spec.Template)
@@ -44,7 +44,7 @@ func ReplicaSet(r, old *appsv1.ReplicaSet) field.ErrorList {
 	return errs
 }
 
-// replicated checks what deployments and replica sets have in common.
+// replicated validates the fields that Deployments and ReplicaSets have in common.
 func replicated(path *field.Path, replicas *int32, minReady int32, selector *metav1.LabelSelector, template *corev1.PodTemplateSpec) (errs field.ErrorList) {
 	if replicas != nil {
 		errs = append(errs, nonNegative(path.Child("replicas"), *replicas)...)
@@ -53,11 +53,12 @@ func replicated(path *field.Path, replicas *int32, minReady int32, selector *met
 	if selector == nil {
 		errs = append(errs, field.Required(path.Child("selector"), ""))
 	}
-	return append(errs, selected(path, "deployment", "ReplicaSet", selector, template)...)
+	return append(errs, selectorAndTemplate(path, "deployment", "ReplicaSet", selector, template)...)
 }
 
-// selected checks a template of pods that run for ever, and that the selector finds them. The names of the workload are those that the errors use.
-func selected(path *field.Path, workload, kind string, selector *metav1.LabelSelector, template *corev1.PodTemplateSpec) (errs field.ErrorList) {
+// selectorAndTemplate validates the template of long-running pods, and that the selector matches
+// it. workload and kind are used in error messages.
+func selectorAndTemplate(path *field.Path, workload, kind string, selector *metav1.LabelSelector, template *corev1.PodTemplateSpec) (errs field.ErrorList) {
 	at := path.Child("selector")
 	if selector != nil {
 		errs = append(errs, metavalidation.ValidateLabelSelector(selector, metavalidation.LabelSelectorValidationOptions{}, at)...)
@@ -103,7 +104,7 @@ func deploymentStrategy(path *field.Path, s *appsv1.DeploymentStrategy) field.Er
 	unavailable, surge := *s.RollingUpdate.MaxUnavailable, *s.RollingUpdate.MaxSurge
 	errs := countOrPercent(at.Child("maxUnavailable"), unavailable)
 	errs = append(errs, countOrPercent(at.Child("maxSurge"), surge)...)
-	if amountOf(unavailable) == 0 && amountOf(surge) == 0 { // The update could never begin.
+	if amountOf(unavailable) == 0 && amountOf(surge) == 0 { // The rollout could never start.
 		errs = append(errs, field.Invalid(at.Child("maxUnavailable"), unavailable, "may not be 0 when `maxSurge` is 0"))
 	}
 	return append(errs, notMoreThanAll(at.Child("maxUnavailable"), unavailable)...)
@@ -116,7 +117,7 @@ func countOrPercent(path *field.Path, v intstr.IntOrString) field.ErrorList {
 	return nonNegative(path, v.IntVal)
 }
 
-// amountOf is the number or the percentage.
+// amountOf returns the number or the percentage.
 func amountOf(v intstr.IntOrString) int {
 	if v.Type == intstr.String && len(validation.IsValidPercent(v.StrVal)) == 0 {
 		amount, _ := strconv.Atoi(v.StrVal[:len(v.StrVal)-1])
@@ -132,7 +133,7 @@ func notMoreThanAll(path *field.Path, v intstr.IntOrString) field.ErrorList {
 	return nil
 }
 
-// DeploymentStatus checks that the counts of a deployment can be true.
+// DeploymentStatus validates that a Deployment's replica counts are consistent.
 func DeploymentStatus(d, old *appsv1.Deployment) field.ErrorList {
 	s, path := &d.Status, field.NewPath("status")
 	errs := nonNegative(path.Child("observedGeneration"), s.ObservedGeneration)
@@ -145,7 +146,8 @@ func DeploymentStatus(d, old *appsv1.Deployment) field.ErrorList {
 	return append(errs, collisions(path.Child("collisionCount"), s.CollisionCount, before)...)
 }
 
-// collisions checks a count that is part of the names of what a workload makes. If it went back, they would collide again.
+// collisions validates a collisionCount, which is part of the names that a workload generates. If
+// it decreased, the names would collide again.
 func collisions(path *field.Path, count, old *int32) (errs field.ErrorList) {
 	now := int32(0)
 	if count != nil {
@@ -158,7 +160,7 @@ func collisions(path *field.Path, count, old *int32) (errs field.ErrorList) {
 	return errs
 }
 
-// ReplicaSetStatus checks that the counts of a replica set can be true.
+// ReplicaSetStatus validates that a ReplicaSet's replica counts are consistent.
 func ReplicaSetStatus(r, _ *appsv1.ReplicaSet) field.ErrorList {
 	s, path := &r.Status, field.NewPath("status")
 	errs := nonNegative(path.Child("observedGeneration"), s.ObservedGeneration)
@@ -170,7 +172,7 @@ type count struct {
 	is   int32
 }
 
-// counts checks numbers of pods, each of which is a part of all.
+// counts validates replica counts, none of which may exceed all.
 func counts(path *field.Path, all, ready, available int32, terminating *int32, own count) field.ErrorList {
 	errs := nonNegative(path.Child("replicas"), all)
 	for _, c := range []count{own, {"readyReplicas", ready}, {"availableReplicas", available}} {

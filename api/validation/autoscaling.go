@@ -11,7 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
-// HorizontalPodAutoscaler checks what is scaled, within which bounds, and by which metrics.
+// HorizontalPodAutoscaler validates the scale target, the replica bounds and the metrics.
 func HorizontalPodAutoscaler(a, old *autoscalingv2.HorizontalPodAutoscaler) (errs field.ErrorList) {
 	spec, path := &a.Spec, field.NewPath("spec")
 	most := path.Child("maxReplicas")
@@ -25,7 +25,7 @@ func HorizontalPodAutoscaler(a, old *autoscalingv2.HorizontalPodAutoscaler) (err
 		if *least < 0 {
 			errs = append(errs, field.Invalid(path.Child("minReplicas"), *least, "must be greater than or equal to 0"))
 		}
-		if *least == 0 && !slices.ContainsFunc(spec.Metrics, countsWithoutPods) {
+		if *least == 0 && !slices.ContainsFunc(spec.Metrics, supportsScaleToZero) {
 			errs = append(errs, field.Forbidden(path.Child("metrics"), "must specify at least one Object or External metric to support scaling to zero replicas"))
 		}
 		if spec.MaxReplicas < *least {
@@ -35,7 +35,8 @@ func HorizontalPodAutoscaler(a, old *autoscalingv2.HorizontalPodAutoscaler) (err
 	target := &spec.ScaleTargetRef
 	errs = append(errs, objectReference(path.Child("scaleTargetRef"), target)...)
 	if old == nil || old.Spec.ScaleTargetRef.Kind != target.Kind || old.Spec.ScaleTargetRef.APIVersion != target.APIVersion {
-		errs = append(errs, referenceVersion(path.Child("scaleTargetRef"), target, target.Kind == "ReplicationController")...) // nothing else in the core group has replicas
+		// ReplicationController is the only scalable kind in the core group.
+		errs = append(errs, referenceVersion(path.Child("scaleTargetRef"), target, target.Kind == "ReplicationController")...)
 	}
 	for i := range spec.Metrics {
 		errs = append(errs, metric(path.Child("metrics").Index(i), &spec.Metrics[i])...)
@@ -47,12 +48,12 @@ func HorizontalPodAutoscaler(a, old *autoscalingv2.HorizontalPodAutoscaler) (err
 	return errs
 }
 
-// countsWithoutPods reports whether a metric can tell that there is work while there are no pods.
-func countsWithoutPods(m autoscalingv2.MetricSpec) bool {
+// supportsScaleToZero reports whether a metric has a value while there are no pods.
+func supportsScaleToZero(m autoscalingv2.MetricSpec) bool {
 	return m.Type == autoscalingv2.ObjectMetricSourceType || m.Type == autoscalingv2.ExternalMetricSourceType
 }
 
-// HorizontalPodAutoscalerStatus checks the counts of an autoscaler.
+// HorizontalPodAutoscalerStatus validates the replica counts of an autoscaler.
 func HorizontalPodAutoscalerStatus(a, _ *autoscalingv2.HorizontalPodAutoscaler) field.ErrorList {
 	path := field.NewPath("status")
 	return append(nonNegative(path.Child("currentReplicas"), a.Status.CurrentReplicas), nonNegative(path.Child("desiredReplicas"), a.Status.DesiredReplicas)...)
@@ -69,7 +70,7 @@ func objectReference(path *field.Path, ref *autoscalingv2.CrossVersionObjectRefe
 	return append(pathSegment(path.Child("kind"), ref.Kind, ""), pathSegment(path.Child("name"), ref.Name, "")...)
 }
 
-// referenceVersion checks the group and version of a reference. core is true where an object of the core group can be meant.
+// referenceVersion validates the apiVersion of a reference. core allows the core group.
 func referenceVersion(path *field.Path, ref *autoscalingv2.CrossVersionObjectReference, core bool) field.ErrorList {
 	version, err := schema.ParseGroupVersion(ref.APIVersion)
 	if err == nil && version.Group == "" && !core {
@@ -137,7 +138,7 @@ func metric(path *field.Path, m *autoscalingv2.MetricSpec) (errs field.ErrorList
 		}},
 	}
 	var kinds []autoscalingv2.MetricSourceType
-	var given []int // of sources
+	var given []int // indexes into sources
 	for i, s := range sources {
 		kinds = append(kinds, s.kind)
 		if s.there {

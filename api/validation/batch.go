@@ -20,7 +20,8 @@ import (
 	"github.com/xebec-io/xebec/api/semantic"
 )
 
-// Job checks a job. What it runs stays, but for where a suspended one will run.
+// Job validates a Job. Its template is immutable, except for the fields that a suspended Job may
+// change.
 func Job(j, old *batchv1.Job) field.ErrorList {
 	spec, path := &j.Spec, field.NewPath("spec")
 	errs := jobSpec(path, spec)
@@ -54,7 +55,7 @@ func Job(j, old *batchv1.Job) field.ErrorList {
 	return append(errs, immutable(path.Child("template"), spec.Template, changeableTemplate(&spec.Template, old))...)
 }
 
-// generatedLabels checks that the labels by which a job finds its pods are its own, unless it brings a selector.
+// generatedLabels validates the generated labels and selector of a Job without a manual selector.
 func generatedLabels(j *batchv1.Job) (errs field.ErrorList) {
 	if ptr.Deref(j.Spec.ManualSelector, false) {
 		return nil
@@ -74,8 +75,9 @@ func generatedLabels(j *batchv1.Job) (errs field.ErrorList) {
 	return errs
 }
 
-// changeableTemplate returns the template that an update is compared with: the old one, for a suspended job without pods with those fields of the new one that say where its
-// pods will run and with how much.
+// changeableTemplate returns the template that an update must equal. That is the old template,
+// except that a suspended Job without active pods may change its scheduling directives and
+// container resources.
 func changeableTemplate(now *corev1.PodTemplateSpec, job *batchv1.Job) corev1.PodTemplateSpec {
 	suspended := job.Status.StartTime == nil
 	for _, c := range job.Status.Conditions {
@@ -109,7 +111,7 @@ func changeableTemplate(now *corev1.PodTemplateSpec, job *batchv1.Job) corev1.Po
 	return old
 }
 
-// jobSpec checks a job's wish, which the template of a cron job has, too.
+// jobSpec validates the spec of a Job, or of a CronJob's job template.
 func jobSpec(path *field.Path, spec *batchv1.JobSpec) (errs field.ErrorList) {
 	for _, n := range []struct {
 		name string
@@ -143,7 +145,7 @@ func jobSpec(path *field.Path, spec *batchv1.JobSpec) (errs field.ErrorList) {
 	return errs
 }
 
-// longestCronJobName leaves room for the time that the names of its jobs end in.
+// longestCronJobName leaves room for the timestamp suffix in the names of its Jobs.
 const longestCronJobName = 52
 
 // CronJob checks a cron job.
@@ -174,7 +176,7 @@ func CronJob(c, old *batchv1.CronJob) (errs field.ErrorList) {
 	return errs
 }
 
-// cronTimes checks when a cron job runs.
+// cronTimes validates the schedule and time zone of a CronJob.
 func cronTimes(path *field.Path, spec *batchv1.CronJobSpec) (errs field.ErrorList) {
 	at := path.Child("schedule")
 	if spec.Schedule == "" {

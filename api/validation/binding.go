@@ -5,7 +5,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
-// Binding checks that a pod is bound to a node.
+// Binding validates that the target of a Binding is a node.
 func Binding(b, _ *corev1.Binding) (errs field.ErrorList) {
 	kind, name := field.NewPath("target", "kind"), field.NewPath("target", "name")
 	if b.Target.Kind != "" && b.Target.Kind != "Node" {

@@ -19,17 +19,19 @@ import (
 	"github.com/xebec-io/xebec/api/semantic"
 )
 
-// CertificateSigningRequest checks a new request, or a change of its metadata: nothing else of it can be changed there.
+// CertificateSigningRequest validates a create, or an update of the main resource, which can change
+// only metadata.
 func CertificateSigningRequest(r, old *certificatesv1.CertificateSigningRequest) field.ErrorList {
 	return signingRequest(r, old, false, false)
 }
 
-// CertificateSigningRequestStatus checks what a signer writes: the certificate, once, but no decision whether it may be signed.
+// CertificateSigningRequestStatus validates a status update. A signer may set the certificate once,
+// but may not approve or deny the request.
 func CertificateSigningRequestStatus(r, old *certificatesv1.CertificateSigningRequest) field.ErrorList {
 	return signingRequest(r, old, false, true)
 }
 
-// CertificateSigningRequestApproval checks that decision.
+// CertificateSigningRequestApproval validates an update of the approval subresource.
 func CertificateSigningRequestApproval(r, old *certificatesv1.CertificateSigningRequest) field.ErrorList {
 	return signingRequest(r, old, true, false)
 }
@@ -139,7 +141,8 @@ func signingConditions(path *field.Path, list []certificatesv1.CertificateSignin
 		at := path.Index(i)
 		errs = append(errs, required(at.Child("type"), string(c.Type))...)
 		switch c.Type {
-		case certificatesv1.CertificateApproved, certificatesv1.CertificateDenied, certificatesv1.CertificateFailed: // decisions, which are not taken back
+		case certificatesv1.CertificateApproved, certificatesv1.CertificateDenied, certificatesv1.CertificateFailed:
+			// These conditions are final.
 			errs = append(errs, oneOf(at.Child("status"), c.Status, corev1.ConditionTrue)...)
 		default:
 			errs = append(errs, oneOf(at.Child("status"), c.Status, corev1.ConditionFalse, corev1.ConditionTrue, corev1.ConditionUnknown)...)
@@ -164,7 +167,8 @@ func conditionsOf(r *certificatesv1.CertificateSigningRequest, kind certificates
 	return found
 }
 
-// certificates says why a text is not one or several certificates in PEM and nothing else.
+// certificates returns an error unless the PEM blocks in text are one or more certificates and
+// nothing else.
 func certificates(text []byte) error {
 	if len(text) == 0 {
 		return nil

@@ -11,7 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
-// podContainers checks the containers of a pod, one by one and with each other.
+// podContainers validates the containers of a pod, individually and against each other.
 func podContainers(path *field.Path, spec *corev1.PodSpec, known volumeSet) (errs field.ErrorList) {
 	if len(spec.Containers) == 0 {
 		errs = append(errs, field.Required(path.Child("containers"), ""))
@@ -40,12 +40,13 @@ func podContainers(path *field.Path, spec *corev1.PodSpec, known volumeSet) (err
 		c := &spec.InitContainers[i]
 		unique(list.Index(i), c.Name)
 		errs = append(errs, initContainer(list.Index(i), c, spec)...)
-		errs = append(errs, uniqueHostPorts(list.Index(i), c, map[string]bool{})...) // They run one after the other.
+		// They run one after the other.
+		errs = append(errs, uniqueHostPorts(list.Index(i), c, map[string]bool{})...)
 	}
 	return append(errs, ephemeralContainers(path.Child("ephemeralContainers"), spec, names)...)
 }
 
-// container checks what all sorts of containers have in common.
+// container validates the fields that all types of container have.
 func container(path *field.Path, c *corev1.Container, spec *corev1.PodSpec, known volumeSet) (errs field.ErrorList) {
 	if c.Name == "" {
 		errs = append(errs, field.Required(path.Child("name"), ""))
@@ -110,7 +111,8 @@ func uniqueHostPorts(path *field.Path, c *corev1.Container, taken map[string]boo
 
 func initContainer(path *field.Path, c *corev1.Container, spec *corev1.PodSpec) (errs field.ErrorList) {
 	errs = restartPolicy(path, c)
-	if c.RestartPolicy != nil && *c.RestartPolicy == corev1.ContainerRestartPolicyAlways { // A sidecar lives as long as the containers.
+	if c.RestartPolicy != nil && *c.RestartPolicy == corev1.ContainerRestartPolicyAlways {
+		// A sidecar lives as long as the containers.
 		return append(errs, probes(path, c, spec)...)
 	}
 	const message = "may not be set for init containers without restartPolicy=Always"
@@ -134,7 +136,8 @@ func initContainer(path *field.Path, c *corev1.Container, spec *corev1.PodSpec) 
 	return errs
 }
 
-// ephemeralContainers are for looking into a running pod. names are those of its other containers.
+// ephemeralContainers validates a pod's ephemeral containers. names holds the names of its other
+// containers.
 func ephemeralContainers(path *field.Path, spec *corev1.PodSpec, names map[string]bool) (errs field.ErrorList) {
 	target := map[string]bool{}
 	for name, ok := range names {
@@ -224,7 +227,7 @@ func resizePolicy(path *field.Path, policies []corev1.ContainerResizePolicy, res
 	return errs
 }
 
-// probes checks how the kubelet learns how a container is, and what it does at its start and end.
+// probes validates the probes and lifecycle hooks of a container.
 func probes(path *field.Path, c *corev1.Container, spec *corev1.PodSpec) (errs field.ErrorList) {
 	grace := spec.TerminationGracePeriodSeconds
 	if c.Lifecycle != nil {
@@ -272,7 +275,7 @@ func probe(path *field.Path, p *corev1.Probe) field.ErrorList {
 	return errs
 }
 
-// handler checks that there is one way to ask or tell a container, and no second one.
+// handler validates that a probe or hook has exactly one action.
 func handler(path *field.Path, h corev1.ProbeHandler, sleep *corev1.SleepAction, grace *int64) (errs field.ErrorList) {
 	found := false
 	try := func(name string, set bool, check func(*field.Path) field.ErrorList) {
@@ -315,7 +318,7 @@ func handler(path *field.Path, h corev1.ProbeHandler, sleep *corev1.SleepAction,
 	return errs
 }
 
-// localPath checks a path inside of something: relative, and never up.
+// localPath validates a relative path without ".." segments.
 func localPath(path *field.Path, value string) (errs field.ErrorList) {
 	if strings.HasPrefix(value, "/") {
 		errs = append(errs, field.Invalid(path, value, "must be a relative path"))

@@ -7,10 +7,10 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
-// DaemonSet checks a daemon set. Its selector stays.
+// DaemonSet validates a DaemonSet. Its selector is immutable.
 func DaemonSet(d, old *appsv1.DaemonSet) field.ErrorList {
 	spec, path := &d.Spec, field.NewPath("spec")
-	errs := selected(path, "daemonset", "DaemonSet", spec.Selector, &spec.Template)
+	errs := selectorAndTemplate(path, "daemonset", "DaemonSet", spec.Selector, &spec.Template)
 	errs = append(errs, nonNegative(path.Child("minReadySeconds"), spec.MinReadySeconds)...)
 	errs = append(errs, daemonSetStrategy(path.Child("updateStrategy"), &spec.UpdateStrategy)...)
 	if n := spec.RevisionHistoryLimit; n != nil {
@@ -50,7 +50,7 @@ func daemonSetStrategy(path *field.Path, s *appsv1.DaemonSetUpdateStrategy) fiel
 	return errs
 }
 
-// DaemonSetStatus checks that the counts of a daemon set can be true.
+// DaemonSetStatus validates the counts in a DaemonSet's status.
 func DaemonSetStatus(d, old *appsv1.DaemonSet) field.ErrorList {
 	s, path := &d.Status, field.NewPath("status")
 	errs := nonNegative(path.Child("observedGeneration"), s.ObservedGeneration)
@@ -67,7 +67,7 @@ func DaemonSetStatus(d, old *appsv1.DaemonSet) field.ErrorList {
 	return append(errs, collisions(path.Child("collisionCount"), s.CollisionCount, before)...)
 }
 
-// ControllerRevision checks a revision, whose data is a patch and stays as it was written.
+// ControllerRevision validates a ControllerRevision. Its data is a patch, and is immutable.
 func ControllerRevision(r, old *appsv1.ControllerRevision) field.ErrorList {
 	errs, path := nonNegative(field.NewPath("revision"), r.Revision), field.NewPath("data")
 	if old != nil {

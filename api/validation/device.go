@@ -20,7 +20,8 @@ import (
 	"github.com/xebec-io/xebec/api/semantic"
 )
 
-// ResourceSlice checks what a driver publishes about its devices. Whose and where they are stays.
+// ResourceSlice validates the devices that a driver publishes. The driver, pool name and node name
+// are immutable.
 func ResourceSlice(s, old *resourcev1.ResourceSlice) field.ErrorList {
 	path, spec := field.NewPath("spec"), &s.Spec
 	limit := resourcev1.ResourceSliceMaxDevices
@@ -39,7 +40,7 @@ func ResourceSlice(s, old *resourcev1.ResourceSlice) field.ErrorList {
 	f.poolName(pool.Child("name"), spec.Pool.Name)
 	f.invalidIf(count <= 0, pool.Child("resourceSliceCount"), count, "must be greater than zero")
 	f.invalidIf(generation < 0, pool.Child("generation"), generation, "must be greater than or equal to zero")
-	f.sliceReach(path, spec)
+	f.sliceNodeSelection(path, spec)
 	f.invalidIf(spec.SharedCounters != nil && spec.Devices != nil, path, "", "only one of `sharedCounters` or `devices` is allowed")
 	for at, set := range each(path.Child("sharedCounters"), spec.SharedCounters) {
 		f.tooMany(at.Child("counters"), len(set.Counters), resourcev1.ResourceSliceMaxCountersPerCounterSet)
@@ -54,7 +55,7 @@ func ResourceSlice(s, old *resourcev1.ResourceSlice) field.ErrorList {
 	f.add(duplicates(path.Child("devices"), spec.Devices, func(d resourcev1.Device) string { return d.Name })...)
 	for at, d := range each(path.Child("devices"), spec.Devices) {
 		f.device(at, d)
-		f.deviceReach(at, d, ptr.Deref(spec.PerDeviceNodeSelection, false))
+		f.deviceNodeSelection(at, d, ptr.Deref(spec.PerDeviceNodeSelection, false))
 		had := func(o resourcev1.Device) bool {
 			return o.Name == d.Name && semantic.Equal(o.Capacity, d.Capacity)
 		}
@@ -65,15 +66,16 @@ func ResourceSlice(s, old *resourcev1.ResourceSlice) field.ErrorList {
 	return f.errs
 }
 
-// reach is the ways in which a slice, or a device, can say from which nodes it is used.
-type reach struct {
+// nodeSelection holds the fields by which a slice or a device selects the nodes that can use it.
+type nodeSelection struct {
 	node           *string
 	selector       *corev1.NodeSelector
 	all, perDevice *bool
 }
 
-// ways checks each way that is taken, and returns their names. noName is the refusal of an empty node name.
-func (f *findings) ways(path *field.Path, r reach, noName string) (taken []string) {
+// nodeSelection validates each field that is set, and returns their names. noName is the message
+// for an empty node name.
+func (f *errorList) nodeSelection(path *field.Path, r nodeSelection, noName string) (taken []string) {
 	if at := path.Child("nodeName"); r.node != nil && !f.invalidIf(*r.node == "", at, "", "%s", noName) {
 		f.add(nodeName(at, *r.node)...)
 		taken = append(taken, "`nodeName`")
@@ -92,10 +94,10 @@ func (f *findings) ways(path *field.Path, r reach, noName string) (taken []strin
 	return taken
 }
 
-func (f *findings) sliceReach(path *field.Path, s *resourcev1.ResourceSliceSpec) {
+func (f *errorList) sliceNodeSelection(path *field.Path, s *resourcev1.ResourceSliceSpec) {
 	const oneWay = "exactly one of `nodeName`, `nodeSelector`, `allNodes`, `perDeviceNodeSelection` is required"
-	r := reach{s.NodeName, s.NodeSelector, s.AllNodes, s.PerDeviceNodeSelection}
-	taken := f.ways(path, r, "must be either unset or set to a non-empty string")
+	r := nodeSelection{s.NodeName, s.NodeSelector, s.AllNodes, s.PerDeviceNodeSelection}
+	taken := f.nodeSelection(path, r, "must be either unset or set to a non-empty string")
 	f.requiredIf(len(taken) == 0, path, oneWay)
 	f.invalidIf(len(taken) > 1, path, "{"+strings.Join(taken, ", ")+"}", oneWay+", but multiple fields are set")
 	if s.NodeSelector != nil {
@@ -104,22 +106,22 @@ func (f *findings) sliceReach(path *field.Path, s *resourcev1.ResourceSliceSpec)
 	}
 }
 
-func (f *findings) deviceReach(path *field.Path, d *resourcev1.Device, own bool) {
+func (f *errorList) deviceNodeSelection(path *field.Path, d *resourcev1.Device, own bool) {
 	const (
 		perDevice = "`perDeviceNodeSelection` is set to true in the ResourceSlice spec"
 		oneWay    = "exactly one of `nodeName`, `nodeSelector`, or `allNodes` is required when " + perDevice
 	)
-	r := reach{node: d.NodeName, selector: d.NodeSelector, all: d.AllNodes}
+	r := nodeSelection{node: d.NodeName, selector: d.NodeSelector, all: d.AllNodes}
 	if !own {
-		f.invalidIf(r != reach{}, path, nil, "`nodeName`, `nodeSelector` and `allNodes` can only be set if "+perDevice)
+		f.invalidIf(r != nodeSelection{}, path, nil, "`nodeName`, `nodeSelector` and `allNodes` can only be set if "+perDevice)
 		return
 	}
-	taken := f.ways(path, r, "must not be empty")
+	taken := f.nodeSelection(path, r, "must not be empty")
 	f.requiredIf(len(taken) == 0, path, oneWay)
 	f.invalidIf(len(taken) > 1, path, "{"+strings.Join(taken, ", ")+"}", oneWay)
 }
 
-func (f *findings) device(path *field.Path, d *resourcev1.Device) {
+func (f *errorList) device(path *field.Path, d *resourcev1.Device) {
 	f.add(dnsLabel(path.Child("name"), d.Name)...)
 	n, limit := len(d.Attributes)+len(d.Capacity), resourcev1.ResourceSliceMaxAttributesAndCapacitiesPerDevice
 	f.invalidIf(n > limit, path, n, "the total number of attributes and capacities must not exceed %d", limit)
@@ -128,7 +130,7 @@ func (f *findings) device(path *field.Path, d *resourcev1.Device) {
 		at := path.Child("attributes").Key(string(name))
 		f.tooLong(at.Child("string"), len(ptr.Deref(a.StringValue, "")), resourcev1.DeviceAttributeMaxValueLength)
 		if text := a.VersionValue; text != nil {
-			v, err := version.ParseSemantic(*text) // which overlooks a "v" and spaces
+			v, err := version.ParseSemantic(*text) // it tolerates a leading "v" and spaces
 			f.invalidIf(err != nil || v.String() != *text, at.Child("version"), *text, "must be a string compatible with semver.org spec 2.0.0")
 			f.tooLong(at.Child("version"), len(*text), resourcev1.DeviceAttributeMaxValueLength)
 		}
@@ -145,7 +147,7 @@ func (f *findings) device(path *field.Path, d *resourcev1.Device) {
 }
 
 // attributeName checks "model" or "example.com/model".
-func (f *findings) attributeName(path *field.Path, name resourcev1.QualifiedName) {
+func (f *errorList) attributeName(path *field.Path, name resourcev1.QualifiedName) {
 	id := string(name)
 	if domain, rest, qualified := strings.Cut(id, "/"); qualified {
 		if !f.invalidIf(domain == "", path, "", "the domain must not be empty") {
@@ -159,8 +161,8 @@ func (f *findings) attributeName(path *field.Path, name resourcev1.QualifiedName
 	f.add(invalid(path, id, content.IsCIdentifier(id))...)
 }
 
-// bindingConditions checks the conditions that end the wait for a device, well or badly.
-func (f *findings) bindingConditions(parent *field.Path, good, bad []string) {
+// bindingConditions validates the conditions that signal a device's successful or failed binding.
+func (f *errorList) bindingConditions(parent *field.Path, good, bad []string) {
 	list := func(name string, own []string, otherName string, other []string) {
 		path := parent.Child(name)
 		f.invalidIf(len(own) == 0 && len(other) > 0, path, own, "%s are required to use %s", name, otherName)
@@ -176,8 +178,8 @@ func (f *findings) bindingConditions(parent *field.Path, good, bad []string) {
 	}
 }
 
-// capacities checks in which portions a device is shared out.
-func (f *findings) capacities(path *field.Path, d *resourcev1.Device) {
+// capacities validates the request policies for the capacities of a shared device.
+func (f *errorList) capacities(path *field.Path, d *resourcev1.Device) {
 	for name, c := range d.Capacity {
 		f.attributeName(path, name)
 		switch at, p := path.Key(string(name)).Child("requestPolicy"), c.RequestPolicy; {
@@ -188,19 +190,19 @@ func (f *findings) capacities(path *field.Path, d *resourcev1.Device) {
 			f.add(field.Forbidden(at, `exactly one policy can be specified, cannot specify "validValues" and "validRange" at the same time`))
 		case len(p.ValidValues) > 0:
 			if !f.requiredIf(p.Default == nil, at.Child("default"), "required when validValues is defined") {
-				f.portionList(at.Child("validValues"), p, &c.Value)
+				f.requestValues(at.Child("validValues"), p, &c.Value)
 			}
 		case p.ValidRange != nil:
 			const needed = "required when validRange is defined"
 			if !f.requiredIf(p.Default == nil, at.Child("default"), needed) &&
 				!f.requiredIf(p.ValidRange.Min == nil, at.Child("validRange", "min"), needed) {
-				f.portionRange(at.Child("validRange"), p.DeepCopy(), &c.Value)
+				f.requestRange(at.Child("validRange"), p.DeepCopy(), &c.Value)
 			}
 		}
 	}
 }
 
-func (f *findings) portionList(path *field.Path, p *resourcev1.CapacityRequestPolicy, whole *resource.Quantity) {
+func (f *errorList) requestValues(path *field.Path, p *resourcev1.CapacityRequestPolicy, whole *resource.Quantity) {
 	const mostPortions = 10
 	if f.tooMany(path, len(p.ValidValues), mostPortions) {
 		return
@@ -214,7 +216,7 @@ func (f *findings) portionList(path *field.Path, p *resourcev1.CapacityRequestPo
 	f.invalidIf(!listed, path, p.Default.String(), "default value is not valid according to the requestPolicy")
 }
 
-func (f *findings) portionRange(path *field.Path, p *resourcev1.CapacityRequestPolicy, whole *resource.Quantity) {
+func (f *errorList) requestRange(path *field.Path, p *resourcev1.CapacityRequestPolicy, whole *resource.Quantity) {
 	r := p.ValidRange
 	notAbove := func(name string, q, bound *resource.Quantity, refusal string) {
 		if q != nil && bound != nil {
@@ -230,7 +232,7 @@ func (f *findings) portionRange(path *field.Path, p *resourcev1.CapacityRequestP
 	if r.Step != nil && f.invalidIf(r.Step.Sign() <= 0, step, r.Step.String(), "must be greater than zero") {
 		return
 	}
-	scale, ok := f.portionScale(path, p)
+	scale, ok := f.requestScale(path, p)
 	if !ok || r.Step == nil {
 		return
 	}
@@ -243,8 +245,9 @@ func (f *findings) portionRange(path *field.Path, p *resourcev1.CapacityRequestP
 	}
 }
 
-// portionScale returns the unit in which the amounts of a range are counted, ones or thousandths, and whether all fit an int64 in it.
-func (f *findings) portionScale(path *field.Path, p *resourcev1.CapacityRequestPolicy) (scale resource.Scale, ok bool) {
+// requestScale returns the scale in which a range's quantities are compared, units or milli-units,
+// and whether all of them fit an int64 at that scale.
+func (f *errorList) requestScale(path *field.Path, p *resourcev1.CapacityRequestPolicy) (scale resource.Scale, ok bool) {
 	r, found := p.ValidRange, len(f.errs)
 	given := map[string]*resource.Quantity{"default": p.Default, "min": r.Min, "max": r.Max, "step": r.Step}
 	maps.DeleteFunc(given, func(_ string, q *resource.Quantity) bool { return q == nil })
@@ -264,7 +267,7 @@ func (f *findings) portionScale(path *field.Path, p *resourcev1.CapacityRequestP
 	return scale, len(f.errs) == found
 }
 
-// DeviceTaintRule checks a taint that an administrator puts on devices.
+// DeviceTaintRule validates a rule with which an administrator taints devices.
 func DeviceTaintRule(r, _ *resourcev1.DeviceTaintRule) field.ErrorList {
 	path := field.NewPath("spec")
 	f, _ := declared(resourcev1.Validate_DeviceTaintRuleSpec, path, &r.Spec, nil)
@@ -275,21 +278,21 @@ func DeviceTaintRule(r, _ *resourcev1.DeviceTaintRule) field.ErrorList {
 	return f.errs
 }
 
-// DeviceTaintRuleStatus checks the conditions of such a rule.
+// DeviceTaintRuleStatus validates the conditions of a DeviceTaintRule.
 func DeviceTaintRuleStatus(r, _ *resourcev1.DeviceTaintRule) field.ErrorList {
 	path := field.NewPath("status", "conditions")
-	f := findings{metavalidation.ValidateConditions(r.Status.Conditions, path)}
+	f := errorList{metavalidation.ValidateConditions(r.Status.Conditions, path)}
 	f.tooMany(path, len(r.Status.Conditions), resourcev1.DeviceTaintRuleStatusMaxConditions)
 	return f.errs
 }
 
-func (f *findings) deviceTaint(path *field.Path, t *resourcev1.DeviceTaint) {
+func (f *errorList) deviceTaint(path *field.Path, t *resourcev1.DeviceTaint) {
 	f.add(qualifiedName(path.Child("key"), t.Key)...)
 	f.add(invalid(path.Child("value"), t.Value, validation.IsValidLabelValue(t.Value))...)
 }
 
-// deviceAddress checks those of a device's three names that are given.
-func (f *findings) deviceAddress(path *field.Path, a *resourcev1.DeviceTaintSelector) {
+// deviceAddress validates the driver, pool and device names that are set.
+func (f *errorList) deviceAddress(path *field.Path, a *resourcev1.DeviceTaintSelector) {
 	if a.Driver != nil {
 		f.add(csiDriver(path.Child("driver"), *a.Driver)...)
 	}
@@ -301,7 +304,7 @@ func (f *findings) deviceAddress(path *field.Path, a *resourcev1.DeviceTaintSele
 	}
 }
 
-func (f *findings) poolName(path *field.Path, name string) {
+func (f *errorList) poolName(path *field.Path, name string) {
 	if f.requiredIf(name == "", path, "") || f.tooLong(path, len(name), resourcev1.PoolNameMaxLength) {
 		return
 	}

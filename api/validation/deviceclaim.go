@@ -22,15 +22,15 @@ import (
 	"github.com/xebec-io/xebec/api/semantic"
 )
 
-// The types of resource.k8s.io declare formats, enumerations and the sizes of lists, and bring the functions that
-// check them. What stands here is the rest.
+// The types of resource.k8s.io have generated declarative validation for formats, enumerations and
+// list sizes. This file implements the remaining rules.
 
-// declaredRules is such a function.
+// declaredRules is a generated declarative validation function.
 type declaredRules[T any] func(context.Context, operation.Operation, *field.Path, *T, *T) field.ErrorList
 
-// declared starts the findings about a value with what its type declares. more is false if a list is too long: its
-// items are not worth the time.
-func declared[T any](rules declaredRules[T], path *field.Path, value, old *T) (f findings, more bool) {
+// declared runs the declarative validation of a value. more is false if a list is too long, in
+// which case its items are not worth validating.
+func declared[T any](rules declaredRules[T], path *field.Path, value, old *T) (f errorList, more bool) {
 	op := operation.Operation{Type: operation.Create, Options: map[string]bool{"DRAPartitionableDevicesType": false}}
 	if old != nil {
 		op.Type = operation.Update
@@ -40,7 +40,7 @@ func declared[T any](rules declaredRules[T], path *field.Path, value, old *T) (f
 	return f, !slices.ContainsFunc(f.errs, func(e *field.Error) bool { return e.Type == field.ErrorTypeTooMany })
 }
 
-// DeviceClass checks a class of devices. Selectors that it has already are not compiled again.
+// DeviceClass validates a DeviceClass. Unchanged selectors are not compiled again.
 func DeviceClass(c, old *resourcev1.DeviceClass) field.ErrorList {
 	path := field.NewPath("spec")
 	var was *resourcev1.DeviceClassSpec
@@ -60,15 +60,15 @@ func DeviceClass(c, old *resourcev1.DeviceClass) field.ErrorList {
 	return f.errs
 }
 
-// ResourceClaim checks a claim for devices. What it asks for never changes.
+// ResourceClaim validates a ResourceClaim. Its spec is immutable.
 func ResourceClaim(c, old *resourcev1.ResourceClaim) field.ErrorList {
 	if old != nil {
-		return frozen(field.NewPath("spec"), c.Spec, old.Spec)
+		return immutableDeclared(field.NewPath("spec"), c.Spec, old.Spec)
 	}
 	return deviceClaim(field.NewPath("spec"), &c.Spec)
 }
 
-// ResourceClaimTemplate checks a template for claims, which never changes either.
+// ResourceClaimTemplate validates a ResourceClaimTemplate. Its spec is immutable.
 func ResourceClaimTemplate(t, old *resourcev1.ResourceClaimTemplate) field.ErrorList {
 	path := field.NewPath("spec")
 	errs := append(templateMeta(path.Child("metadata"), &t.Spec.ObjectMeta), deviceClaim(path.Child("spec"), &t.Spec.Spec)...)
@@ -78,9 +78,10 @@ func ResourceClaimTemplate(t, old *resourcev1.ResourceClaimTemplate) field.Error
 	return errs
 }
 
-// templateMeta checks the metadata of a claim that is yet to be made: labels and annotations, and nothing else.
+// templateMeta validates the metadata in a claim template, which may have only labels and
+// annotations.
 func templateMeta(path *field.Path, meta *metav1.ObjectMeta) field.ErrorList {
-	f := findings{metavalidation.ValidateLabels(meta.Labels, path.Child("labels"))}
+	f := errorList{metavalidation.ValidateLabels(meta.Labels, path.Child("labels"))}
 	f.add(apivalidation.ValidateAnnotations(meta.Annotations, path.Child("annotations"))...)
 	f.add(onlyLabelsAndAnnotations(path, meta)...)
 	return f.errs
@@ -107,7 +108,7 @@ func deviceClaim(path *field.Path, spec *resourcev1.ResourceClaimSpec) field.Err
 	return f.errs
 }
 
-func (f *findings) deviceRequest(path *field.Path, r *resourcev1.DeviceRequest) {
+func (f *errorList) deviceRequest(path *field.Path, r *resourcev1.DeviceRequest) {
 	const oneForm = "exactly one of `exactly` or `firstAvailable` is required"
 	f.add(dnsLabel(path.Child("name"), r.Name)...)
 	if f.requiredIf(r.Exactly == nil && len(r.FirstAvailable) == 0, path, oneForm) ||
@@ -130,12 +131,12 @@ func (f *findings) deviceRequest(path *field.Path, r *resourcev1.DeviceRequest) 
 	}
 }
 
-func (f *findings) deviceCount(path *field.Path, mode resourcev1.DeviceAllocationMode, n int64) {
+func (f *errorList) deviceCount(path *field.Path, mode resourcev1.DeviceAllocationMode, n int64) {
 	f.invalidIf(mode == resourcev1.DeviceAllocationModeAll && n != 0, path, n, "must not be specified when allocationMode is 'All'")
 	f.invalidIf(mode == resourcev1.DeviceAllocationModeExactCount && n <= 0, path, n, "must be greater than zero")
 }
 
-func (f *findings) deviceTolerations(parent *field.Path, list []resourcev1.DeviceToleration) {
+func (f *errorList) deviceTolerations(parent *field.Path, list []resourcev1.DeviceToleration) {
 	for at, t := range each(parent.Child("tolerations"), list) {
 		switch at = at.Child("value"); t.Operator {
 		case resourcev1.DeviceTolerationOpEqual:
@@ -146,8 +147,8 @@ func (f *findings) deviceTolerations(parent *field.Path, list []resourcev1.Devic
 	}
 }
 
-// deviceSelectors compiles expressions with the library that a scheduler evaluates them with.
-func (f *findings) deviceSelectors(parent *field.Path, list []resourcev1.DeviceSelector) {
+// deviceSelectors compiles CEL selectors with the library that the scheduler evaluates them with.
+func (f *errorList) deviceSelectors(parent *field.Path, list []resourcev1.DeviceSelector) {
 	for at, s := range each(parent.Child("selectors"), list) {
 		if f.requiredIf(s.CEL == nil, at.Child("cel"), "") {
 			continue
@@ -168,14 +169,15 @@ func (f *findings) deviceSelectors(parent *field.Path, list []resourcev1.DeviceS
 	}
 }
 
-func (f *findings) requestNames(parent *field.Path, names []string, claim *resourcev1.DeviceClaim) {
+func (f *errorList) requestNames(parent *field.Path, names []string, claim *resourcev1.DeviceClaim) {
 	for at, name := range each(parent.Child("requests"), names) {
 		f.requestName(at, *name, claim)
 	}
 }
 
-// requestName checks a reference to a request of the claim ("gpu"), or to one of its choices ("gpu/large").
-func (f *findings) requestName(path *field.Path, name string, claim *resourcev1.DeviceClaim) {
+// requestName validates a reference to a request of the claim ("gpu") or to a subrequest
+// ("gpu/large").
+func (f *errorList) requestName(path *field.Path, name string, claim *resourcev1.DeviceClaim) {
 	if strings.Count(name, "/") < 2 {
 		for part := range strings.SplitSeq(name, "/") {
 			f.add(dnsLabel(path, part)...)
@@ -188,13 +190,13 @@ func (f *findings) requestName(path *field.Path, name string, claim *resourcev1.
 	f.invalidIf(!known, path, name, "must be the name of a request in the claim or the name of a request and a subrequest separated by '/'")
 }
 
-func (f *findings) driverParameters(parent *field.Path, c *resourcev1.OpaqueDeviceConfiguration) {
+func (f *errorList) driverParameters(parent *field.Path, c *resourcev1.OpaqueDeviceConfiguration) {
 	if at := parent.Child("opaque"); !f.requiredIf(c == nil, at, "") {
 		f.jsonObject(at.Child("parameters"), c.Parameters.Raw, resourcev1.OpaqueParametersMaxLength)
 	}
 }
 
-func (f *findings) jsonObject(path *field.Path, raw []byte, limit int) {
+func (f *errorList) jsonObject(path *field.Path, raw []byte, limit int) {
 	if f.requiredIf(len(raw) == 0, path, "") || f.tooLong(path, len(raw), limit) {
 		return
 	}
@@ -210,14 +212,16 @@ func (f *findings) jsonObject(path *field.Path, raw []byte, limit int) {
 	}
 }
 
-// ResourceClaimStatus checks which devices a claim got, who uses them, and what their drivers say about them.
+// ResourceClaimStatus validates a claim's allocation, its consumers and the device statuses from
+// drivers.
 func ResourceClaimStatus(c, old *resourcev1.ResourceClaim) field.ErrorList {
 	path, s := field.NewPath("status"), &c.Status
-	// Each entry is about another allocated device. The declared rules compare every entry with every other.
+	// There is at most one entry per allocated device. Check that first, because declarative
+	// validation compares every pair of entries.
 	if n := len(s.Devices); n > resourcev1.AllocationResultsMaxSize {
 		return field.ErrorList{field.TooMany(path.Child("devices"), n, resourcev1.AllocationResultsMaxSize)}
 	}
-	var f findings
+	var f errorList
 	for at, d := range each(path.Child("devices"), s.Devices) {
 		if f.tooMany(at.Child("conditions"), len(d.Conditions), resourcev1.AllocatedDeviceStatusMaxConditions) {
 			return f.errs
@@ -247,14 +251,15 @@ func ResourceClaimStatus(c, old *resourcev1.ResourceClaim) field.ErrorList {
 	return f.errs
 }
 
-// Allocated reports whether the device that a status is about is part of an allocation, which may be nil.
+// Allocated reports whether the device of a device status is part of an allocation, which may be
+// nil.
 func Allocated(d *resourcev1.AllocatedDeviceStatus, a *resourcev1.AllocationResult) bool {
 	return a != nil && slices.ContainsFunc(a.Devices.Results, func(r resourcev1.DeviceRequestAllocationResult) bool {
 		return r.Driver == d.Driver && r.Pool == d.Pool && r.Device == d.Device && ptr.Equal((*string)(r.ShareID), d.ShareID)
 	})
 }
 
-func (f *findings) deviceStatus(path *field.Path, d *resourcev1.AllocatedDeviceStatus, a *resourcev1.AllocationResult) {
+func (f *errorList) deviceStatus(path *field.Path, d *resourcev1.AllocatedDeviceStatus, a *resourcev1.AllocationResult) {
 	f.deviceAddress(path, &resourcev1.DeviceTaintSelector{Driver: &d.Driver, Pool: &d.Pool, Device: &d.Device})
 	shown := map[string]string{"driver": d.Driver, "pool": d.Pool, "device": d.Device}
 	f.invalidIf(!Allocated(d, a), path, shown, "must be an allocated device in the claim")
@@ -269,7 +274,7 @@ func (f *findings) deviceStatus(path *field.Path, d *resourcev1.AllocatedDeviceS
 	}
 }
 
-func (f *findings) allocation(path *field.Path, a *resourcev1.AllocationResult, claim *resourcev1.DeviceClaim) {
+func (f *errorList) allocation(path *field.Path, a *resourcev1.AllocationResult, claim *resourcev1.DeviceClaim) {
 	for at, r := range each(path.Child("devices", "results"), a.Devices.Results) {
 		f.requestName(at.Child("request"), r.Request, claim)
 		f.add(dnsLabel(at.Child("device"), r.Device)...)

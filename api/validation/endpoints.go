@@ -53,7 +53,7 @@ func endpointAddress(path *field.Path, a *corev1.EndpointAddress) field.ErrorLis
 	return append(errs, reachableIP(path.Child("ip"), a.IP)...)
 }
 
-// reachableIP refuses addresses that mean something else on every machine.
+// reachableIP rejects addresses that have only local meaning: unspecified, loopback and link-local.
 func reachableIP(path *field.Path, text string) (errs field.ErrorList) {
 	address := netutils.ParseIPSloppy(text)
 	if address == nil {
@@ -78,7 +78,7 @@ func protocol(path *field.Path, p corev1.Protocol) field.ErrorList {
 	return oneOf(path, p, corev1.ProtocolSCTP, corev1.ProtocolTCP, corev1.ProtocolUDP)
 }
 
-// The most that fits into one endpoint slice.
+// Limits of one EndpointSlice.
 const (
 	maxEndpoints = 1000
 	maxAddresses = 100
@@ -86,11 +86,11 @@ const (
 	maxHints     = 8
 )
 
-// EndpointSlice checks addresses, ports and the size of the slice. The type of its addresses stays.
+// EndpointSlice validates the addresses, ports and size of a slice. Its addressType is immutable.
 func EndpointSlice(e, old *discoveryv1.EndpointSlice) field.ErrorList {
 	errs := oneOf(field.NewPath("addressType"), e.AddressType, discoveryv1.AddressTypeFQDN, discoveryv1.AddressTypeIPv4, discoveryv1.AddressTypeIPv6)
 	if old != nil {
-		errs = append(errs, frozen(field.NewPath("addressType"), e.AddressType, old.AddressType)...)
+		errs = append(errs, immutableDeclared(field.NewPath("addressType"), e.AddressType, old.AddressType)...)
 	}
 	errs = append(errs, slicePorts(field.NewPath("ports"), e.Ports)...)
 	path := field.NewPath("endpoints")
@@ -174,7 +174,7 @@ func sliceAddress(list *field.Path, i int, address string, kind discoveryv1.Addr
 		if !netutils.IsIPv6String(address) {
 			errs = append(errs, field.Invalid(list, address, "must be an IPv6 address"))
 		}
-	default: // The type itself is refused.
+	default: // The type itself is rejected.
 		return nil
 	}
 	return append(errs, reachableIP(path, address)...)

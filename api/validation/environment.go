@@ -11,7 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
-// environment checks the variables of a container and where their values come from.
+// environment validates the environment variables of a container and their sources.
 func environment(path *field.Path, c *corev1.Container, spec *corev1.PodSpec) (errs field.ErrorList) {
 	for i, v := range c.Env {
 		at := path.Child("env").Index(i)
@@ -120,7 +120,7 @@ func fileKeyRef(path *field.Path, f *corev1.FileKeySelector, spec *corev1.PodSpe
 	return errs
 }
 
-// The fields of a pod that its containers can read: as variables, and as files.
+// The pod fields that the downward API exposes as environment variables and as files.
 var (
 	variableFields = []string{
 		"metadata.name", "metadata.namespace", "metadata.uid", "spec.nodeName", "spec.serviceAccountName",
@@ -128,7 +128,7 @@ var (
 	}
 	fileFields = []string{"metadata.annotations", "metadata.labels", "metadata.name", "metadata.namespace", "metadata.uid"}
 
-	// anyFields are all that a field reference can name.
+	// anyFields lists all fields that a field reference can name.
 	anyFields = []string{
 		"metadata.annotations", "metadata.labels", "metadata.name", "metadata.namespace", "metadata.uid", "spec.nodeName", "spec.restartPolicy",
 		"spec.serviceAccountName", "spec.schedulerName", "status.phase", "status.hostIP", "status.hostIPs", "status.podIP", "status.podIPs",
@@ -146,7 +146,7 @@ func fieldRef(path *field.Path, f *corev1.ObjectFieldSelector, supported []strin
 			fmt.Sprintf("error converting fieldPath: unsupported pod version: %s", f.APIVersion))}
 	}
 	name := f.FieldPath
-	if name == "spec.host" { // Its name in times before v1.
+	if name == "spec.host" { // its name before v1
 		name = "spec.nodeName"
 	}
 	if base, subscript, ok := cutSubscript(name); ok {
@@ -181,7 +181,7 @@ var resourceFields = []string{
 func resourceFieldRef(path *field.Path, f *corev1.ResourceFieldSelector, file bool) (errs field.ErrorList) {
 	hugePages := strings.HasPrefix(f.Resource, "limits.hugepages-") || strings.HasPrefix(f.Resource, "requests.hugepages-")
 	switch {
-	case file && f.ContainerName == "": // A file is of the pod, not of one container.
+	case file && f.ContainerName == "": // A volume belongs to the pod, not to one container.
 		errs = append(errs, field.Required(path.Child("containerName"), ""))
 	case f.Resource == "":
 		errs = append(errs, field.Required(path.Child("resource"), ""))

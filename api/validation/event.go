@@ -12,11 +12,12 @@ import (
 )
 
 const (
-	longestWord = 128  // of an event's action, reason and reporting instance
-	longestNote = 1024 // of its message
+	longestWord = 128  // limit for an event's action, reason and reporting instance
+	longestNote = 1024 // limit for its message
 )
 
-// Event checks an event of the core group. Those without an eventTime are of the old kind, where nearly everything is allowed.
+// Event validates an event of the core group. An event without an eventTime is a legacy event, for
+// which nearly everything is allowed.
 func Event(e, _ *corev1.Event) field.ErrorList {
 	return event(e.Namespace, &eventsv1.Event{
 		EventTime: e.EventTime, Regarding: e.InvolvedObject, ReportingController: e.ReportingController, ReportingInstance: e.ReportingInstance,
@@ -24,8 +25,8 @@ func Event(e, _ *corev1.Event) field.ErrorList {
 	}, "reportingComponent")
 }
 
-// GroupEvent checks an event of the group events.k8s.io, which is stricter. Only the series of such an event may change: how often it
-// happened.
+// GroupEvent validates an event of the group events.k8s.io, whose rules are stricter. An update may
+// change only its series.
 func GroupEvent(e, old *eventsv1.Event) field.ErrorList {
 	errs := event(e.Namespace, e, "reportingController")
 	if old == nil {
@@ -38,7 +39,7 @@ func event(namespace string, e *eventsv1.Event, controller string) (errs field.E
 	object := e.Regarding.Namespace
 	mismatch := field.Invalid(field.NewPath("involvedObject", "namespace"), object, "does not match event.namespace")
 	if e.EventTime.IsZero() {
-		// Events about things outside namespaces are in none or in the default one.
+		// Events for cluster-scoped objects are in the default namespace or in none.
 		if object != namespace && (object != "" || namespace != metav1.NamespaceDefault) {
 			errs = append(errs, mismatch)
 		}
@@ -58,7 +59,7 @@ func event(namespace string, e *eventsv1.Event, controller string) (errs field.E
 	return append(errs, atMost(field.NewPath("message"), e.Note, longestNote)...)
 }
 
-// newGroupEvent wants the time of the event, and none of the old fields.
+// newGroupEvent requires eventTime, and forbids the deprecated fields.
 func newGroupEvent(e *eventsv1.Event) field.ErrorList {
 	errs := series(e.Series)
 	if e.EventTime.IsZero() {

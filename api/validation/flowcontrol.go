@@ -14,7 +14,7 @@ import (
 	"github.com/xebec-io/xebec/api/semantic"
 )
 
-// FlowSchema checks which requests a schema chooses. Those that every cluster needs stay as they are.
+// FlowSchema validates a FlowSchema. The specs of the mandatory ones cannot be changed.
 func FlowSchema(s, _ *flowcontrolv1.FlowSchema) (errs field.ErrorList) {
 	path := field.NewPath("spec")
 	spec := &s.Spec
@@ -65,7 +65,7 @@ func flowRule(path *field.Path, r *flowcontrolv1.PolicyRulesWithSubjects) (errs 
 	return errs
 }
 
-// flowSubject has what its kind says, and nothing of the other kinds.
+// flowSubject validates that a subject has the field for its kind and no other.
 func flowSubject(path *field.Path, s *flowcontrolv1.Subject) (errs field.ErrorList) {
 	kinds := []flowcontrolv1.SubjectKind{flowcontrolv1.SubjectKindGroup, flowcontrolv1.SubjectKindServiceAccount, flowcontrolv1.SubjectKindUser}
 	if !slices.Contains(kinds, s.Kind) {
@@ -125,7 +125,7 @@ func flowResources(path *field.Path, r *flowcontrolv1.ResourcePolicyRule) (errs 
 		})...)
 }
 
-// allOrSome checks a list that is either "*" alone or has members of its own.
+// allOrSome validates a list that is either the single wildcard "*" or explicit values.
 func allOrSome(path *field.Path, list []string, missing, others string, check func(*field.Path, string) field.ErrorList) (errs field.ErrorList) {
 	switch {
 	case len(list) == 0:
@@ -175,7 +175,8 @@ func FlowSchemaStatus(s, _ *flowcontrolv1.FlowSchema) field.ErrorList {
 	return uniqueConditions(s.Status.Conditions, func(c flowcontrolv1.FlowSchemaCondition) string { return string(c.Type) })
 }
 
-// PriorityLevelConfigurationStatus checks the conditions of a level. Nobody sets any.
+// PriorityLevelConfigurationStatus validates the conditions of a priority level. No component sets
+// any.
 func PriorityLevelConfigurationStatus(l, _ *flowcontrolv1.PriorityLevelConfiguration) field.ErrorList {
 	return uniqueConditions(l.Status.Conditions, func(c flowcontrolv1.PriorityLevelConfigurationCondition) string { return string(c.Type) })
 }
@@ -193,10 +194,11 @@ func uniqueConditions[T any](list []T, kind func(T) string) (errs field.ErrorLis
 	return errs
 }
 
-// maxFlowQueues bounds the queues of a level.
+// maxFlowQueues limits the number of queues of a priority level.
 const maxFlowQueues = 10_000_000
 
-// PriorityLevelConfiguration checks how much a level may do at the same time, and what becomes of the rest.
+// PriorityLevelConfiguration validates a priority level's concurrency shares and its limit
+// response.
 func PriorityLevelConfiguration(l, _ *flowcontrolv1.PriorityLevelConfiguration) (errs field.ErrorList) {
 	path := field.NewPath("spec")
 	spec := &l.Spec
@@ -210,14 +212,15 @@ func PriorityLevelConfiguration(l, _ *flowcontrolv1.PriorityLevelConfiguration) 
 	} else if e != nil {
 		errs = append(errs, field.Forbidden(path.Child("exempt"), ""))
 	}
-	errs = append(errs, justIf(spec.Type == flowcontrolv1.PriorityLevelEnablementLimited, path.Child("limited"), spec.Limited, limitedLevel)...)
+	errs = append(errs, unionMember(spec.Type == flowcontrolv1.PriorityLevelEnablementLimited, path.Child("limited"), spec.Limited, limitedLevel)...)
 	for _, fixed := range bootstrap.MandatoryPriorityLevelConfigurations {
 		if fixed.Name != l.Name {
 			continue
 		}
 		own, but := *spec, ""
 		if exempt {
-			own.Exempt, but = fixed.Spec.Exempt, " except the 'spec.exempt' field" // its share may be chosen
+			// Its shares may be changed.
+			own.Exempt, but = fixed.Spec.Exempt, " except the 'spec.exempt' field"
 		}
 		if !semantic.Equal(fixed.Spec, own) {
 			errs = append(errs, field.Invalid(path, *spec, fmt.Sprintf("spec of '%s'%s must equal the fixed value", l.Name, but)))
@@ -243,11 +246,11 @@ func limitedLevel(path *field.Path, l *flowcontrolv1.LimitedPriorityLevelConfigu
 	}
 	at, response := path.Child("limitResponse"), &l.LimitResponse
 	errs = append(errs, oneOf(at.Child("type"), response.Type, flowcontrolv1.LimitResponseTypeQueue, flowcontrolv1.LimitResponseTypeReject)...)
-	return append(errs, justIf(response.Type == flowcontrolv1.LimitResponseTypeQueue, at.Child("queuing"), response.Queuing, queuing)...)
+	return append(errs, unionMember(response.Type == flowcontrolv1.LimitResponseTypeQueue, at.Child("queuing"), response.Queuing, queuing)...)
 }
 
-// justIf checks a part that has to be there if it is chosen, and must not be there otherwise.
-func justIf[T any](chosen bool, path *field.Path, part *T, check func(*field.Path, *T) field.ErrorList) field.ErrorList {
+// unionMember validates a field that is required if it is chosen, and forbidden otherwise.
+func unionMember[T any](chosen bool, path *field.Path, part *T, check func(*field.Path, *T) field.ErrorList) field.ErrorList {
 	switch {
 	case chosen && part != nil:
 		return check(path, part)

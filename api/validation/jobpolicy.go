@@ -13,23 +13,24 @@ import (
 	"github.com/xebec-io/xebec/api/indexes"
 )
 
-// These bound the lists of indexes in a job's status.
+// These limits bound the size of the index lists in a Job's status.
 const (
 	manyIndexes      = 100_000
-	scatteredIndexes = 10_000 // of a job with more than manyIndexes, whose failures leave gaps
+	scatteredIndexes = 10_000 // for a Job with more than manyIndexes, whose failures leave gaps
 )
 
-// maxJobRules bounds the rules of a policy, and the patterns of a rule.
+// maxJobRules limits the rules of a policy, and the patterns of a rule.
 const maxJobRules = 20
 
 func indexed(spec *batchv1.JobSpec) bool {
 	return ptr.Deref(spec.CompletionMode, "") == batchv1.IndexedCompletion
 }
 
-// jobPolicies checks what says when a job has succeeded or failed.
+// jobPolicies validates the completion mode, the backoff limits, and the success and failure
+// policies.
 func jobPolicies(path *field.Path, spec *batchv1.JobSpec) field.ErrorList {
 	const needsIndexes = "requires indexed completion mode"
-	var f findings
+	var f errorList
 	perIndex := path.Child("backoffLimitPerIndex")
 	f.requiredIf(spec.MaxFailedIndexes != nil && spec.BackoffLimitPerIndex == nil, perIndex, "when maxFailedIndexes is specified")
 	mode := ptr.Deref(spec.CompletionMode, batchv1.NonIndexedCompletion)
@@ -58,7 +59,7 @@ func jobPolicies(path *field.Path, spec *batchv1.JobSpec) field.ErrorList {
 	return f.errs
 }
 
-func (f *findings) indexBounds(path *field.Path, spec *batchv1.JobSpec) {
+func (f *errorList) indexBounds(path *field.Path, spec *batchv1.JobSpec) {
 	bound := func(name string, n *int32, limit int32, when string) {
 		f.invalidIf(n != nil && *n > limit, path.Child(name), n, "must be less than or equal to %d%s", limit, when)
 	}
@@ -77,7 +78,7 @@ func (f *findings) indexBounds(path *field.Path, spec *batchv1.JobSpec) {
 	}
 }
 
-func (f *findings) successRules(path *field.Path, rules []batchv1.SuccessPolicyRule, completions int) {
+func (f *errorList) successRules(path *field.Path, rules []batchv1.SuccessPolicyRule, completions int) {
 	f.requiredIf(len(rules) == 0, path, "at least one rules must be specified when the successPolicy is specified")
 	f.tooMany(path, len(rules), maxJobRules)
 	for at, rule := range each(path, rules) {
@@ -94,13 +95,13 @@ func (f *findings) successRules(path *field.Path, rules []batchv1.SuccessPolicyR
 	}
 }
 
-func (f *findings) indexList(parent *field.Path, name, text string, completions int) indexes.Set {
+func (f *errorList) indexList(parent *field.Path, name, text string, completions int) indexes.Set {
 	set, err := indexes.Parse(text, completions)
 	f.invalidIf(err != nil, parent.Child(name), text, "error parsing %s: %v", name, err)
 	return set
 }
 
-func (f *findings) failureRules(path *field.Path, spec *batchv1.JobSpec) {
+func (f *errorList) failureRules(path *field.Path, spec *batchv1.JobSpec) {
 	if f.tooMany(path, len(spec.PodFailurePolicy.Rules), maxJobRules) {
 		return
 	}
@@ -122,7 +123,7 @@ func (f *findings) failureRules(path *field.Path, spec *batchv1.JobSpec) {
 	}
 }
 
-func (f *findings) exitCodes(path *field.Path, r *batchv1.PodFailurePolicyOnExitCodesRequirement, pod *corev1.PodSpec) {
+func (f *errorList) exitCodes(path *field.Path, r *batchv1.PodFailurePolicyOnExitCodesRequirement, pod *corev1.PodSpec) {
 	f.choice(path.Child("operator"), string(r.Operator), "In", "NotIn")
 	if name := r.ContainerName; name != nil {
 		known := slices.ContainsFunc(slices.Concat(pod.InitContainers, pod.Containers), func(c corev1.Container) bool { return c.Name == *name })
@@ -139,8 +140,8 @@ func (f *findings) exitCodes(path *field.Path, r *batchv1.PodFailurePolicyOnExit
 	}
 }
 
-// choice is oneOf that names the values also to who gave none.
-func (f *findings) choice(path *field.Path, value string, supported ...string) {
+// choice is like oneOf, but it also lists the valid values if the value is missing.
+func (f *errorList) choice(path *field.Path, value string, supported ...string) {
 	if !f.requiredIf(value == "", path, fmt.Sprintf("valid values: %q", supported)) {
 		f.add(supportedValue(path, value, supported...)...)
 	}

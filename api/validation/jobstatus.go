@@ -13,10 +13,11 @@ import (
 	"k8s.io/utils/ptr"
 )
 
-// JobStatus checks that the status of a job can be true, and that an end is final. A contradiction that the job has
-// already (its spec may have changed since) does not stand in the way of other changes.
+// JobStatus validates that a Job's status is consistent, and that a terminal state is final. An
+// inconsistency that the Job already has (its spec may have changed since) does not block other
+// updates.
 func JobStatus(j, old *batchv1.Job) field.ErrorList {
-	var f findings
+	var f errorList
 	had := sets.New[string]()
 	for _, e := range jobContradictions(old) {
 		had.Insert(e.Error())
@@ -43,7 +44,7 @@ func JobStatus(j, old *batchv1.Job) field.ErrorList {
 }
 
 func jobContradictions(j *batchv1.Job) field.ErrorList {
-	var f findings
+	var f errorList
 	path, s := field.NewPath("status"), &j.Status
 	ready, terminating := ptr.Deref(s.Ready, 0), ptr.Deref(s.Terminating, 0)
 	for _, c := range []count{{"active", s.Active}, {"succeeded", s.Succeeded}, {"failed", s.Failed}, {"ready", ready}, {"terminating", terminating}} {
@@ -75,8 +76,9 @@ func jobContradictions(j *batchv1.Job) field.ErrorList {
 	return f.errs
 }
 
-// jobEnd checks that a job ends in one way, which it has announced.
-func (f *findings) jobEnd(path *field.Path, j *batchv1.Job) {
+// jobEnd validates that a Job has at most one terminal condition, preceded by the matching interim
+// condition.
+func (f *errorList) jobEnd(path *field.Path, j *batchv1.Job) {
 	complete, completing := jobIs(j, batchv1.JobComplete), jobIs(j, batchv1.JobSuccessCriteriaMet)
 	failed, failing := jobIs(j, batchv1.JobFailed), jobIs(j, batchv1.JobFailureTarget)
 	never := func(wrong bool, what string) {
@@ -94,7 +96,7 @@ func (f *findings) jobEnd(path *field.Path, j *batchv1.Job) {
 	f.invalidIf(end.Before(j.Status.StartTime), at, end, "must be equal to or after `startTime`")
 }
 
-func (f *findings) jobIndexes(path *field.Path, j *batchv1.Job) {
+func (f *errorList) jobIndexes(path *field.Path, j *batchv1.Job) {
 	s, completions := &j.Status, int(ptr.Deref(j.Spec.Completions, math.MaxInt32))
 	done := f.indexList(path, "completedIndexes", s.CompletedIndexes, completions)
 	f.invalidIf(s.CompletedIndexes != "" && !indexed(&j.Spec), path.Child("completedIndexes"), s.CompletedIndexes,

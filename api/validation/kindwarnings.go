@@ -16,7 +16,7 @@ import (
 
 //lint:file-ignore SA1019 Deprecated fields are what some of this is about.
 
-// NodeWarnings is about fields that nobody reads, and ranges in forms that people read differently.
+// NodeWarnings warns about unused fields and ambiguous CIDRs.
 func NodeWarnings(n *corev1.Node) (warnings []string) {
 	if n.Spec.ConfigSource != nil {
 		warnings = append(warnings, "spec.configSource: the feature is removed")
@@ -30,7 +30,7 @@ func NodeWarnings(n *corev1.Node) (warnings []string) {
 	return warnings
 }
 
-// EndpointsWarnings is about the forms of addresses.
+// EndpointsWarnings warns about non-canonical IP addresses.
 func EndpointsWarnings(e *corev1.Endpoints) (warnings []string) {
 	for i, subset := range e.Subsets {
 		path := field.NewPath("subsets").Index(i)
@@ -44,7 +44,7 @@ func EndpointsWarnings(e *corev1.Endpoints) (warnings []string) {
 	return warnings
 }
 
-// EndpointSliceWarnings is about the forms of addresses, and about names in the place of addresses in a new slice.
+// EndpointSliceWarnings warns about non-canonical IP addresses, and about a new slice of type FQDN.
 func EndpointSliceWarnings(e, old *discoveryv1.EndpointSlice) (warnings []string) {
 	if old == nil && e.AddressType == discoveryv1.AddressTypeFQDN {
 		warnings = append(warnings, "spec.addressType: FQDN endpoints are deprecated")
@@ -57,7 +57,7 @@ func EndpointSliceWarnings(e, old *discoveryv1.EndpointSlice) (warnings []string
 	return warnings
 }
 
-// NetworkPolicyWarnings is about the forms of ranges.
+// NetworkPolicyWarnings warns about ambiguous CIDRs.
 func NetworkPolicyWarnings(p *networkingv1.NetworkPolicy) (warnings []string) {
 	eachPeer(&p.Spec, field.NewPath("spec"), func(path *field.Path, peer *networkingv1.NetworkPolicyPeer) {
 		if peer.IPBlock == nil {
@@ -72,7 +72,7 @@ func NetworkPolicyWarnings(p *networkingv1.NetworkPolicy) (warnings []string) {
 	return warnings
 }
 
-// ResourceQuotaWarnings is about quotas that allow more to be asked for than to be used.
+// ResourceQuotaWarnings warns about a quota for requests that exceeds the one for limits.
 func ResourceQuotaWarnings(q *corev1.ResourceQuota) (warnings []string) {
 	for _, r := range []struct{ limit, request, short corev1.ResourceName }{
 		{corev1.ResourceLimitsCPU, corev1.ResourceRequestsCPU, corev1.ResourceCPU},
@@ -92,7 +92,7 @@ func ResourceQuotaWarnings(q *corev1.ResourceQuota) (warnings []string) {
 	return warnings
 }
 
-// RuntimeClassWarnings is about old labels of nodes.
+// RuntimeClassWarnings warns about deprecated node labels.
 func RuntimeClassWarnings(c *nodev1.RuntimeClass) []string {
 	var w warner
 	if c.Scheduling != nil {
@@ -105,7 +105,7 @@ func RuntimeClassWarnings(c *nodev1.RuntimeClass) []string {
 	return w
 }
 
-// StorageClassWarnings is about old labels of nodes.
+// StorageClassWarnings warns about deprecated node labels.
 func StorageClassWarnings(c *storagev1.StorageClass) []string {
 	var w warner
 	for i, term := range c.AllowedTopologies {
@@ -118,7 +118,7 @@ func StorageClassWarnings(c *storagev1.StorageClass) []string {
 	return w
 }
 
-// CSIStorageCapacityWarnings is about old labels of nodes.
+// CSIStorageCapacityWarnings warns about deprecated node labels.
 func CSIStorageCapacityWarnings(c *storagev1.CSIStorageCapacity) []string {
 	var w warner
 	if c.NodeTopology == nil {
@@ -138,7 +138,7 @@ func CSIStorageCapacityWarnings(c *storagev1.CSIStorageCapacity) []string {
 	return w
 }
 
-// CSIDriverWarnings is about tokens that may end up in logs.
+// CSIDriverWarnings warns about service account tokens that may end up in logs.
 func CSIDriverWarnings(d *storagev1.CSIDriver) []string {
 	if len(d.Spec.TokenRequests) > 0 && d.Spec.ServiceAccountTokenInSecrets == nil {
 		return []string{"spec.serviceAccountTokenInSecrets is unset; if supported by this CSI driver, set to true to prevent possible logging of tokens in volume attributes"}

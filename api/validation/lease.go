@@ -5,7 +5,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
-// Lease checks the numbers of a lease.
+// Lease validates the duration and the transition count of a Lease.
 func Lease(l, _ *coordinationv1.Lease) (errs field.ErrorList) {
 	spec, path := &l.Spec, field.NewPath("spec")
 	if d := spec.LeaseDurationSeconds; d != nil && *d <= 0 {

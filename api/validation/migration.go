@@ -9,9 +9,10 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
-// StorageVersionMigration checks the wish to store all objects of a resource anew. It never changes.
+// StorageVersionMigration validates a request to rewrite all objects of a resource. Its spec is
+// immutable.
 func StorageVersionMigration(m, old *storagemigrationv1.StorageVersionMigration) field.ErrorList {
-	var f findings
+	var f errorList
 	path, of := field.NewPath("spec", "resource"), m.Spec.Resource
 	if at := path.Child("resource"); !f.requiredIf(of.Resource == "", at, "resource is required to be set") {
 		f.add(invalid(at, of.Resource, validation.IsDNS1035Label(of.Resource))...)
@@ -25,10 +26,10 @@ func StorageVersionMigration(m, old *storagemigrationv1.StorageVersionMigration)
 	return f.errs
 }
 
-// StorageVersionMigrationStatus checks that a migration has one beginning and one end.
+// StorageVersionMigrationStatus validates that a migration starts once and finishes once.
 func StorageVersionMigrationStatus(m, old *storagemigrationv1.StorageVersionMigration) field.ErrorList {
 	path, list := field.NewPath("status", "conditions"), m.Status.Conditions
-	f := findings{metavalidation.ValidateConditions(list, path)}
+	f := errorList{metavalidation.ValidateConditions(list, path)}
 	at, begin := field.NewPath("status", "resourceVersion"), m.Status.ResourceVersion
 	_, err := resourceversion.CompareResourceVersion(begin, "1")
 	f.invalidIf(begin != "" && err != nil, at, begin, "%v", err)

@@ -19,7 +19,8 @@ func Namespace(ns, _ *corev1.Namespace) (errs field.ErrorList) {
 	return errs
 }
 
-// FinalizerDomain checks that a finalizer has a domain, unless it is one of Kubernetes' first three.
+// FinalizerDomain checks that a finalizer has a domain, unless it is one of Kubernetes' three
+// standard finalizers.
 func FinalizerDomain(path *field.Path, name string) field.ErrorList {
 	standard := name == string(corev1.FinalizerKubernetes) || name == metav1.FinalizerOrphanDependents || name == metav1.FinalizerDeleteDependents
 	if standard || strings.Contains(name, "/") {
@@ -28,7 +29,7 @@ func FinalizerDomain(path *field.Path, name string) field.ErrorList {
 	return field.ErrorList{field.Invalid(path, name, "name is neither a standard finalizer name nor is it fully qualified")}
 }
 
-// NamespaceStatus checks that the phase follows the deletion.
+// NamespaceStatus checks that the phase is consistent with the deletion timestamp.
 func NamespaceStatus(ns, _ *corev1.Namespace) field.ErrorList {
 	phase, path := ns.Status.Phase, field.NewPath("status", "Phase")
 	switch {

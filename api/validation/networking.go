@@ -15,7 +15,7 @@ import (
 	netutils "k8s.io/utils/net"
 )
 
-// ingressClassAnnotation is how an ingress named its class before there was a field for it.
+// ingressClassAnnotation is the deprecated predecessor of spec.ingressClassName.
 const ingressClassAnnotation = "kubernetes.io/ingress.class"
 
 // Ingress checks hosts, paths and backends.
@@ -136,7 +136,7 @@ func ingressBackend(path *field.Path, b *networkingv1.IngressBackend) (errs fiel
 	return errs
 }
 
-// localReference checks what names an object of any kind.
+// localReference validates a reference to an object of any kind.
 func localReference(path *field.Path, group *string, kind, name string) (errs field.ErrorList) {
 	if group != nil {
 		errs = append(errs, dnsSubdomain(path.Child("apiGroup"), *group)...)
@@ -151,7 +151,7 @@ func localReference(path *field.Path, group *string, kind, name string) (errs fi
 	return errs
 }
 
-// IngressStatus checks the addresses at which an ingress can be reached.
+// IngressStatus validates the load balancer addresses of an Ingress.
 func IngressStatus(i, old *networkingv1.Ingress) (errs field.ErrorList) {
 	var known []string
 	if old != nil {
@@ -174,7 +174,7 @@ func IngressStatus(i, old *networkingv1.Ingress) (errs field.ErrorList) {
 	return errs
 }
 
-// IngressClass checks a class. Its controller stays.
+// IngressClass validates an IngressClass. Its controller is immutable.
 func IngressClass(c, old *networkingv1.IngressClass) (errs field.ErrorList) {
 	path := field.NewPath("spec")
 	if old != nil {
@@ -217,7 +217,7 @@ func IngressClass(c, old *networkingv1.IngressClass) (errs field.ErrorList) {
 
 // NetworkPolicy checks ports and peers.
 func NetworkPolicy(p, old *networkingv1.NetworkPolicy) field.ErrorList {
-	var known []string // ranges that were written when less was asked of them
+	var known []string // existing CIDRs, which may predate stricter validation
 	if old != nil {
 		eachPeer(&old.Spec, nil, func(_ *field.Path, peer *networkingv1.NetworkPolicyPeer) {
 			if peer.IPBlock != nil {

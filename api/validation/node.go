@@ -13,7 +13,8 @@ import (
 	netutils "k8s.io/utils/net"
 )
 
-// Node checks a node and its status. What other parts of the cluster rely on stays once it is set: the pod ranges and the provider's id.
+// Node validates a node and its status. The pod CIDRs and the provider ID are immutable once set,
+// because other components rely on them.
 func Node(node, old *corev1.Node) field.ErrorList {
 	errs := taints(field.NewPath("metadata", "taints"), node.Spec.Taints)
 	errs = append(errs, amounts(field.NewPath("status", "capacity"), node.Status.Capacity)...)

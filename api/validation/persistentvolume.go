@@ -13,7 +13,7 @@ import (
 	"github.com/xebec-io/xebec/api/semantic"
 )
 
-// PersistentVolume checks a volume. Where its data is stays.
+// PersistentVolume validates a PersistentVolume. Its source is immutable.
 func PersistentVolume(v, old *corev1.PersistentVolume) field.ErrorList {
 	spec, at := &v.Spec, field.NewPath("spec")
 	errs := persistentVolumeSpec(at, v.Name, spec, false)
@@ -37,7 +37,7 @@ func PersistentVolume(v, old *corev1.PersistentVolume) field.ErrorList {
 	return errs
 }
 
-// stableLabels are the successors of the labels of nodes that were beta.
+// stableLabels maps the beta node labels to their GA successors.
 var stableLabels = map[string]string{
 	corev1.LabelFailureDomainBetaZone:   corev1.LabelTopologyZone,
 	corev1.LabelFailureDomainBetaRegion: corev1.LabelTopologyRegion,
@@ -46,7 +46,8 @@ var stableLabels = map[string]string{
 	"beta.kubernetes.io/arch":           corev1.LabelArchStable,
 }
 
-// withStableLabels returns was with the successor of a label wherever is has it.
+// withStableLabels returns was with each beta label replaced by its successor, wherever the new
+// affinity uses the successor.
 func withStableLabels(was, is *corev1.VolumeNodeAffinity) *corev1.VolumeNodeAffinity {
 	if is == nil || is.Required == nil || was.Required == nil {
 		return was
@@ -63,7 +64,8 @@ func withStableLabels(was, is *corev1.VolumeNodeAffinity) *corev1.VolumeNodeAffi
 	return was
 }
 
-// persistentVolumeSpec checks a volume with this name, or (inline) what a volume attachment says of one that is no object.
+// persistentVolumeSpec validates the spec of the named volume or, if inline is set, the inline
+// volume spec of a VolumeAttachment.
 func persistentVolumeSpec(at *field.Path, name string, spec *corev1.PersistentVolumeSpec, inline bool) field.ErrorList {
 	errs := accessModes(at.Child("accessModes"), spec.AccessModes, "")
 	if inline {
@@ -88,7 +90,7 @@ func persistentVolumeSpec(at *field.Path, name string, spec *corev1.PersistentVo
 	return errs
 }
 
-// wholeVolume checks what describes a volume beside its source.
+// wholeVolume validates the fields of a PersistentVolume other than its source.
 func wholeVolume(at *field.Path, spec *corev1.PersistentVolumeSpec) (errs field.ErrorList) {
 	if len(spec.Capacity) == 0 {
 		errs = append(errs, field.Required(at.Child("capacity"), ""))
@@ -121,7 +123,7 @@ func wholeVolume(at *field.Path, spec *corev1.PersistentVolumeSpec) (errs field.
 	return errs
 }
 
-// inlineVolume refuses what only an object has.
+// inlineVolume rejects the fields that only a PersistentVolume object may have.
 func inlineVolume(at *field.Path, spec *corev1.PersistentVolumeSpec) (errs field.ErrorList) {
 	const context = " in the context of inline volumes"
 	for _, f := range []struct {
@@ -211,7 +213,7 @@ func persistentSource(at *field.Path, name string, spec *corev1.PersistentVolume
 			errs = append(errs, required(path.Child("secretRef", "name"), s.SecretRef.Name)...)
 		}
 	default:
-		errs = append(errs, persistentVendorSource(at, path, &spec.PersistentVolumeSource)...)
+		errs = append(errs, persistentInTreeSource(at, path, &spec.PersistentVolumeSource)...)
 	}
 	return errs
 }
@@ -228,7 +230,8 @@ func secretReference(path *field.Path, ref *corev1.SecretReference) (errs field.
 	return append(errs, dnsLabel(path.Child("namespace"), ref.Namespace)...)
 }
 
-// PersistentVolumeClaim checks a claim. It stays as it is, but for its size once it is bound.
+// PersistentVolumeClaim validates a claim. Its spec is mostly immutable, but a bound claim can be
+// resized.
 func PersistentVolumeClaim(c, old *corev1.PersistentVolumeClaim) field.ErrorList {
 	at := field.NewPath("spec")
 	errs := claimSpec(at, &c.Spec)
@@ -237,10 +240,11 @@ func PersistentVolumeClaim(c, old *corev1.PersistentVolumeClaim) field.ErrorList
 	}
 	now, before := c.Spec.DeepCopy(), old.Spec.DeepCopy()
 	if before.VolumeName == "" {
-		before.VolumeName = now.VolumeName // the binding
+		before.VolumeName = now.VolumeName // set when the claim is bound
 	}
 	if before.StorageClassName == nil {
-		before.StorageClassName = now.StorageClassName // a default class that came later
+		// A default class may be assigned retroactively.
+		before.StorageClassName = now.StorageClassName
 	}
 	was, is := before.Resources.Requests[corev1.ResourceStorage], now.Resources.Requests[corev1.ResourceStorage]
 	if c.Status.Phase == corev1.ClaimBound {
@@ -268,9 +272,9 @@ func PersistentVolumeClaim(c, old *corev1.PersistentVolumeClaim) field.ErrorList
 	return errs
 }
 
-// PersistentVolumeClaimStatus checks the sizes that a claim has got, and how far it has grown.
+// PersistentVolumeClaimStatus validates a claim's capacity and the state of its resize.
 func PersistentVolumeClaimStatus(c, _ *corev1.PersistentVolumeClaim) field.ErrorList {
-	var f findings
+	var f errorList
 	status := field.NewPath("status")
 	key := func(at *field.Path, name corev1.ResourceName) {
 		wrong := qualifiedName(at, string(name))
@@ -298,7 +302,7 @@ func PersistentVolumeClaimStatus(c, _ *corev1.PersistentVolumeClaim) field.Error
 	return f.errs
 }
 
-// claimSpec checks what a claim asks for.
+// claimSpec validates the spec of a PersistentVolumeClaim.
 func claimSpec(at *field.Path, spec *corev1.PersistentVolumeClaimSpec) field.ErrorList {
 	errs := accessModes(at.Child("accessModes"), spec.AccessModes, "at least 1 access mode is required")
 	if spec.Selector != nil {

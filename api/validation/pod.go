@@ -19,12 +19,12 @@ import (
 	"github.com/xebec-io/xebec/api/semantic"
 )
 
-// Pod checks a pod. Of an existing pod little may change: what it runs was decided when it was created.
+// Pod validates a pod. Most of an existing pod's spec is immutable.
 func Pod(pod, old *corev1.Pod) field.ErrorList {
 	if old != nil && maps.Equal(pod.Annotations, old.Annotations) && semantic.Equal(&pod.Spec, &old.Spec) {
-		return nil // nothing else is looked at, and these were
+		return nil // only these are validated, and they are unchanged
 	}
-	errs, path := podNow(pod), field.NewPath("spec")
+	errs, path := podCommon(pod), field.NewPath("spec")
 	if old != nil {
 		return append(errs, podUpdate(pod, old)...)
 	}
@@ -37,13 +37,13 @@ func Pod(pod, old *corev1.Pod) field.ErrorList {
 	return errs
 }
 
-// podNow checks a pod as it is, whatever it was before.
-func podNow(pod *corev1.Pod) field.ErrorList {
+// podCommon validates a pod without regard to its previous state.
+func podCommon(pod *corev1.Pod) field.ErrorList {
 	spec, path := &pod.Spec, field.NewPath("spec")
 	errs := podAnnotations(field.NewPath("metadata", "annotations"), pod.Annotations, spec)
 	errs = append(errs, podSpec(path, spec, &pod.ObjectMeta)...)
 
-	// These came too late to be asked of templates, which may exist.
+	// These rules do not apply to templates, because existing templates may predate them.
 	if spec.ServiceAccountName == "" {
 		for i, v := range spec.Volumes {
 			for j, source := range projections(&v) {
@@ -77,7 +77,7 @@ func podTemplate(path *field.Path, template *corev1.PodTemplateSpec) field.Error
 	return errs
 }
 
-// containers yields every container of a pod, of whatever sort, with its path.
+// containers yields the init, regular and ephemeral containers of a pod, with their paths.
 func containers(path *field.Path, spec *corev1.PodSpec) iter.Seq2[*field.Path, *corev1.Container] {
 	return func(yield func(*field.Path, *corev1.Container) bool) {
 		for i := range spec.InitContainers {
@@ -98,7 +98,7 @@ func containers(path *field.Path, spec *corev1.PodSpec) iter.Seq2[*field.Path, *
 	}
 }
 
-// podAnnotations checks the few annotations that mean something.
+// podAnnotations validates the few annotations that Kubernetes interprets.
 func podAnnotations(path *field.Path, annotations map[string]string, spec *corev1.PodSpec) (errs field.ErrorList) {
 	if value, ok := annotations[corev1.MirrorPodAnnotationKey]; ok && spec.NodeName == "" {
 		errs = append(errs, field.Invalid(path.Key(corev1.MirrorPodAnnotationKey), value, "must set spec.nodeName if mirror pod annotation is set"))
@@ -119,7 +119,7 @@ func podAnnotations(path *field.Path, annotations map[string]string, spec *corev
 	return errs
 }
 
-// podSpec checks a pod's wish. meta is nil for templates, whose pods have no name yet.
+// podSpec validates a pod spec. meta is nil for a template, whose pods have no name yet.
 func podSpec(path *field.Path, spec *corev1.PodSpec, meta *metav1.ObjectMeta) (errs field.ErrorList) {
 	if spec.TerminationGracePeriodSeconds == nil {
 		errs = append(errs, field.Required(path.Child("terminationGracePeriodSeconds"), ""))
@@ -153,7 +153,7 @@ func podSpec(path *field.Path, spec *corev1.PodSpec, meta *metav1.ObjectMeta) (e
 	return errs
 }
 
-// podScheduling checks what decides on the node.
+// podScheduling validates the fields that affect scheduling.
 func podScheduling(path *field.Path, spec *corev1.PodSpec) field.ErrorList {
 	errs := metavalidation.ValidateLabels(spec.NodeSelector, path.Child("nodeSelector"))
 	errs = append(errs, affinity(path.Child("affinity"), spec.Affinity)...)
@@ -180,19 +180,19 @@ func podScheduling(path *field.Path, spec *corev1.PodSpec) field.ErrorList {
 	return errs
 }
 
-// What the C library reads of /etc/resolv.conf.
+// The C library's limits for /etc/resolv.conf.
 const (
 	maxNameservers = 3
 	maxSearches    = 32
 	maxSearchChars = 2048
 )
 
-// podNetwork checks names, addresses and the use of the host's network.
+// podNetwork validates host names, addresses and hostNetwork.
 func podNetwork(path *field.Path, spec *corev1.PodSpec, template bool) (errs field.ErrorList) {
 	if spec.HostNetwork {
 		for i, c := range spec.Containers {
 			for j, p := range c.Ports {
-				// A template may leave the host port out: its pods get it by default.
+				// A template may omit the host port, which is defaulted in its pods.
 				if p.HostPort != p.ContainerPort && (p.HostPort != 0 || !template) {
 					errs = append(errs, field.Invalid(path.Child("containers").Index(i).Child("ports").Index(j).Child("hostPort"), p.HostPort,
 						"must match `containerPort` when `hostNetwork` is true"))

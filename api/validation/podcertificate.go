@@ -23,13 +23,14 @@ import (
 	"github.com/xebec-io/xebec/api/semantic"
 )
 
-// PodCertificateRequest checks what a node asks a signer for in the name of a pod. It never changes.
+// PodCertificateRequest validates a node's certificate request on behalf of a pod. Its spec is
+// immutable.
 func PodCertificateRequest(r, old *certificatesv1.PodCertificateRequest) field.ErrorList {
 	path, spec := field.NewPath("spec"), &r.Spec
 	if old != nil {
 		return immutable(path, r.Spec, old.Spec)
 	}
-	f := findings{signerName(path.Child("signerName"), spec.SignerName)}
+	f := errorList{signerName(path.Child("signerName"), spec.SignerName)}
 	party := func(role, name, uid string) {
 		f.add(dnsSubdomain(path.Child(role+"Name"), name)...)
 		f.invalidIf(uid == "", path.Child(role+"UID"), uid, "must not be empty")
@@ -38,7 +39,7 @@ func PodCertificateRequest(r, old *certificatesv1.PodCertificateRequest) field.E
 	party("pod", spec.PodName, string(spec.PodUID))
 	party("serviceAccount", spec.ServiceAccountName, string(spec.ServiceAccountUID))
 	party("node", string(spec.NodeName), string(spec.NodeUID))
-	f.signerNotes(path.Child("unverifiedUserAnnotations"), spec.UnverifiedUserAnnotations)
+	f.userAnnotations(path.Child("unverifiedUserAnnotations"), spec.UnverifiedUserAnnotations)
 	least, most := certificateLife(spec.SignerName)
 	n := *spec.MaxExpirationSeconds
 	f.invalidIf(n < least || n > most, path.Child("maxExpirationSeconds"), n, "must be in the range [%d, %d]", least, most)
@@ -49,10 +50,10 @@ func PodCertificateRequest(r, old *certificatesv1.PodCertificateRequest) field.E
 	return f.errs
 }
 
-// certificateProjection checks what a pod wants its node to ask for.
+// certificateProjection validates a podCertificate source of a projected volume.
 func certificateProjection(path *field.Path, p *corev1.PodCertificateProjection) field.ErrorList {
-	f := findings{signerName(path.Child("signerName"), p.SignerName)}
-	f.signerNotes(path.Child("userAnnotations"), p.UserAnnotations)
+	f := errorList{signerName(path.Child("signerName"), p.SignerName)}
+	f.userAnnotations(path.Child("userAnnotations"), p.UserAnnotations)
 	f.add(supportedValue(path.Child("keyType"), p.KeyType, "RSA3072", "RSA4096", "ECDSAP256", "ECDSAP384", "ECDSAP521", "ED25519")...)
 	least, most := certificateLife(p.SignerName)
 	at, n := path.Child("maxExpirationSeconds"), ptr.Deref(p.MaxExpirationSeconds, least)
@@ -61,7 +62,8 @@ func certificateProjection(path *field.Path, p *corev1.PodCertificateProjection)
 	return f.errs
 }
 
-// certificateLife is for how many seconds a pod may want a certificate of a signer.
+// certificateLife returns the bounds, in seconds, of the certificate lifetime that a pod may
+// request from a signer.
 func certificateLife(signer string) (least, most int32) {
 	const hour = 60 * 60
 	if domain, _, _ := strings.Cut(signer, "/"); strings.HasSuffix("."+domain, ".kubernetes.io") {
@@ -70,7 +72,7 @@ func certificateLife(signer string) (least, most int32) {
 	return hour, 91 * 24 * hour
 }
 
-func (f *findings) signerNotes(path *field.Path, notes map[string]string) {
+func (f *errorList) userAnnotations(path *field.Path, notes map[string]string) {
 	size := 0
 	for key, value := range notes {
 		f.add(validation.IsDomainPrefixedKey(path, strings.ToLower(key))...)
@@ -79,8 +81,8 @@ func (f *findings) signerNotes(path *field.Path, notes map[string]string) {
 	f.tooLong(path, size, apivalidation.TotalAnnotationSizeLimitB)
 }
 
-// podKey checks that a key is strong enough, and that who asks has its private half.
-func (f *findings) podKey(path *field.Path, der []byte) {
+// podKey validates the key's strength, and the proof that the requester holds the private key.
+func (f *errorList) podKey(path *field.Path, der []byte) {
 	if f.tooLong(path, len(der), 10<<10) {
 		return
 	}
@@ -103,10 +105,10 @@ func (f *findings) podKey(path *field.Path, der []byte) {
 	f.invalidIf(!weak && request.CheckSignature() != nil, path, field.OmitValueType{}, "invalid signature")
 }
 
-// PodCertificateRequestStatus checks a signer's answer, which is given once.
+// PodCertificateRequestStatus validates a signer's response, which can be written only once.
 func PodCertificateRequestStatus(r, old *certificatesv1.PodCertificateRequest, now time.Time) field.ErrorList {
 	path, s := field.NewPath("status"), &r.Status
-	f := findings{metavalidation.ValidateConditions(s.Conditions, path.Child("conditions"))}
+	f := errorList{metavalidation.ValidateConditions(s.Conditions, path.Child("conditions"))}
 	for i, c := range s.Conditions {
 		at := path.Child("conditions", fmt.Sprintf("[%d]", i))
 		unknown := supportedValue(at.Child("type"), c.Type, "Issued", "Denied", "Failed")
@@ -137,7 +139,8 @@ func PodCertificateRequestStatus(r, old *certificatesv1.PodCertificateRequest, n
 	return f.errs
 }
 
-// issuedLeaf returns the first certificate of a chain, or why the chain is no answer to a request.
+// issuedLeaf returns the first certificate of a chain, or the reason why the chain is not valid for
+// the request.
 func issuedLeaf(chain string, request []byte) (leaf *x509.Certificate, flaw string) {
 	for i, block := range pemBlocks(chain) {
 		switch c, err := x509.ParseCertificate(block.Bytes); {
@@ -161,7 +164,7 @@ func issuedLeaf(chain string, request []byte) (leaf *x509.Certificate, flaw stri
 	return leaf, ""
 }
 
-func (f *findings) leafNames(path *field.Path, leaf *x509.Certificate) {
+func (f *errorList) leafNames(path *field.Path, leaf *x509.Certificate) {
 	for _, name := range leaf.DNSNames {
 		f.invalidIf(name == "", path, name, "leaf certificate should not contain empty DNSName")
 		f.invalidIf(strings.Contains(name, ".."), path, name, "leaf certificate's DNSName should not contain '..'")
@@ -173,8 +176,9 @@ func (f *findings) leafNames(path *field.Path, leaf *x509.Certificate) {
 	}
 }
 
-// leafTimes checks that the status tells the certificate's own times, and leaves a node the time to renew it.
-func (f *findings) leafTimes(path *field.Path, r *certificatesv1.PodCertificateRequest, leaf *x509.Certificate, now time.Time) {
+// leafTimes validates that the times in the status match the certificate, and leave the node time
+// to renew it.
+func (f *errorList) leafTimes(path *field.Path, r *certificatesv1.PodCertificateRequest, leaf *x509.Certificate, now time.Time) {
 	const margin, skew = 10 * time.Minute, 5 * time.Minute
 	s, chain := &r.Status, path.Child("certificateChain")
 	begin, end, refresh := path.Child("notBefore"), path.Child("notAfter"), path.Child("beginRefreshAt")

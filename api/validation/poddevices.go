@@ -8,12 +8,13 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
-// podDevices checks that what a pod's status says about devices is about those that the pod asks for.
+// podDevices validates that the device information in a pod's status refers to devices that the pod
+// requests.
 func podDevices(path *field.Path, pod *corev1.Pod) field.ErrorList {
-	var f findings
+	var f errorList
 	s := &pod.Status
 	if len(s.ResourceClaimStatuses) > 0 {
-		f.madeClaims(path.Child("resourceClaimStatuses"), pod)
+		f.generatedClaims(path.Child("resourceClaimStatuses"), pod)
 	}
 	if s.ExtendedResourceClaimStatus != nil {
 		f.extendedClaim(path.Child("extendedResourceClaimStatus"), pod)
@@ -30,7 +31,7 @@ func podDevices(path *field.Path, pod *corev1.Pod) field.ErrorList {
 	return f.errs
 }
 
-func (f *findings) madeClaims(path *field.Path, pod *corev1.Pod) {
+func (f *errorList) generatedClaims(path *field.Path, pod *corev1.Pod) {
 	asked, seen := map[string]bool{}, map[string]bool{}
 	for _, c := range pod.Spec.ResourceClaims {
 		asked[c.Name] = true
@@ -46,7 +47,7 @@ func (f *findings) madeClaims(path *field.Path, pod *corev1.Pod) {
 	}
 }
 
-func (f *findings) extendedClaim(path *field.Path, pod *corev1.Pod) {
+func (f *errorList) extendedClaim(path *field.Path, pod *corev1.Pod) {
 	claim, mappings := pod.Status.ExtendedResourceClaimStatus, path.Child("requestMappings")
 	if at := path.Child("resourceClaimName"); !f.requiredIf(claim.ResourceClaimName == "", at, "") {
 		f.add(dnsSubdomain(at, claim.ResourceClaimName)...)
@@ -55,7 +56,7 @@ func (f *findings) extendedClaim(path *field.Path, pod *corev1.Pod) {
 	f.add(duplicates(mappings, claim.RequestMappings, itself)...)
 	for at, m := range each(mappings, claim.RequestMappings) {
 		f.add(dnsLabel(path.Child("requestName"), m.RequestName)...)
-		needs := needsOf(pod, m.ContainerName)
+		needs := resourcesOf(pod, m.ContainerName)
 		if f.invalidIf(needs == nil, at.Child("containerName"), m.ContainerName,
 			"must match the name of an entry in spec.initContainers.name or spec.containers.name") {
 			continue
@@ -66,8 +67,8 @@ func (f *findings) extendedClaim(path *field.Path, pod *corev1.Pod) {
 	}
 }
 
-// needsOf returns the resources of the container with this name, or nil.
-func needsOf(pod *corev1.Pod, name string) *corev1.ResourceRequirements {
+// resourcesOf returns the resource requirements of the named container, or nil.
+func resourcesOf(pod *corev1.Pod, name string) *corev1.ResourceRequirements {
 	for _, list := range [][]corev1.Container{pod.Spec.Containers, pod.Spec.InitContainers} {
 		for i := range list {
 			if list[i].Name == name {
@@ -78,8 +79,8 @@ func needsOf(pod *corev1.Pod, name string) *corev1.ResourceRequirements {
 	return nil
 }
 
-func (f *findings) deviceHealth(path *field.Path, c *corev1.ContainerStatus, pod *corev1.Pod) {
-	needs, extended := needsOf(pod, c.Name), pod.Status.ExtendedResourceClaimStatus
+func (f *errorList) deviceHealth(path *field.Path, c *corev1.ContainerStatus, pod *corev1.Pod) {
+	needs, extended := resourcesOf(pod, c.Name), pod.Status.ExtendedResourceClaimStatus
 	for at, r := range each(path, c.AllocatedResourcesStatus) {
 		reference, claimed := strings.CutPrefix(string(r.Name), "claim:")
 		switch claim, request, _ := strings.Cut(reference, "/"); {

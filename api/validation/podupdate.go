@@ -14,8 +14,8 @@ import (
 	"github.com/xebec-io/xebec/api/semantic"
 )
 
-// podUpdate lets images change, the deadline come closer, tolerations be added, and scheduling gates open. Before the last gate is open, the choice of
-// nodes may also become narrower.
+// podUpdate allows changing images, lowering activeDeadlineSeconds, adding tolerations and removing
+// scheduling gates. While the pod is gated, its node selection may also be narrowed.
 func podUpdate(pod, old *corev1.Pod) field.ErrorList {
 	errs, path := mirrorUpdate(pod, old), field.NewPath("spec")
 	for _, list := range []struct {
@@ -38,7 +38,7 @@ func podUpdate(pod, old *corev1.Pod) field.ErrorList {
 		return errs
 	}
 
-	// What may change is set back. Then nothing may differ.
+	// Revert the mutable fields; no other difference is allowed.
 	rest := pod.Spec.DeepCopy()
 	for i := range rest.Containers {
 		rest.Containers[i].Image = old.Spec.Containers[i].Image
@@ -65,7 +65,7 @@ const updatable = "`spec.containers[*].image`,`spec.initContainers[*].image`,`sp
 	"`spec.tolerations` (only additions to existing tolerations)," +
 	"`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)"
 
-// mirrorUpdate keeps the mark of pods that a kubelet runs from its own files.
+// mirrorUpdate rejects changes to the mirror pod annotation.
 func mirrorUpdate(pod, old *corev1.Pod) field.ErrorList {
 	is, marked := pod.Annotations[corev1.MirrorPodAnnotationKey]
 	was, before := old.Annotations[corev1.MirrorPodAnnotationKey]
@@ -106,7 +106,8 @@ func tolerationsUpdate(path *field.Path, is, was []corev1.Toleration) field.Erro
 	return nil
 }
 
-// narrowed checks that a pod which is not scheduled yet fits only on nodes where it did before, and sets its choice of nodes back.
+// narrowed validates that an update only narrows the node selection of a gated pod, and then resets
+// that selection in spec to the old one.
 func narrowed(path *field.Path, spec, old *corev1.PodSpec) (errs field.ErrorList) {
 	for key, value := range old.NodeSelector {
 		if is, ok := spec.NodeSelector[key]; !ok || is != value {
@@ -156,7 +157,7 @@ func extends(is, was []corev1.NodeSelectorRequirement) bool {
 	return len(is) >= len(was) && (len(was) == 0 || semantic.Equal(is[:len(was)], was))
 }
 
-// PodStatus checks what the kubelet and the scheduler write about a pod.
+// PodStatus validates a status update by the kubelet or the scheduler.
 func PodStatus(pod, old *corev1.Pod) field.ErrorList {
 	s, path := &pod.Status, field.NewPath("status")
 	errs := append(mirrorUpdate(pod, old), podDevices(path, pod)...)
@@ -218,7 +219,8 @@ func addresses(path *field.Path, shown any, is, was []string) (errs field.ErrorL
 	return errs
 }
 
-// revived finds containers that ended for good and are said to live again: a late or confused report. spec is nil for containers that never restart.
+// revived rejects a transition from terminated back to running for a container that cannot restart,
+// which indicates a stale or faulty report. spec is nil for containers that never restart.
 func revived(path *field.Path, is, was []corev1.ContainerStatus, spec *corev1.PodSpec) (errs field.ErrorList) {
 	for i, old := range was {
 		if old.State.Terminated == nil {
@@ -232,7 +234,7 @@ func revived(path *field.Path, is, was []corev1.ContainerStatus, spec *corev1.Po
 	return errs
 }
 
-// mayRestart applies the rules of the container, then its policy, then that of the pod.
+// mayRestart applies the container's restart rules, then its restart policy, then the pod's.
 func mayRestart(spec *corev1.PodSpec, name string, exitCode int32) bool {
 	if spec == nil {
 		return false
@@ -241,7 +243,7 @@ func mayRestart(spec *corev1.PodSpec, name string, exitCode int32) bool {
 	for _, c := range containers(field.NewPath("spec"), spec) {
 		for _, rule := range c.RestartPolicyRules {
 			if rule.Action == corev1.ContainerRestartRuleActionRestartAllContainers {
-				return true // Any container can bring all of them back.
+				return true // Any container can trigger a restart of all.
 			}
 			if codes := rule.ExitCodes; c.Name == name && codes != nil &&
 				slices.Contains(codes.Values, exitCode) == (codes.Operator == corev1.ContainerRestartRuleOnExitCodesOpIn) {

@@ -9,7 +9,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
-// PodDisruptionBudget checks that a budget says one thing: how many have to stay, or how many may go.
+// PodDisruptionBudget validates a budget, which may set minAvailable or maxUnavailable but not
+// both.
 func PodDisruptionBudget(b, _ *policyv1.PodDisruptionBudget) (errs field.ErrorList) {
 	spec, path := &b.Spec, field.NewPath("spec")
 	if spec.MinAvailable != nil && spec.MaxUnavailable != nil {
@@ -40,10 +41,10 @@ func PodDisruptionBudgetStatus(b, _ *policyv1.PodDisruptionBudget) field.ErrorLi
 	return append(errs, nonNegative(path.Child("expectedPods"), s.ExpectedPods)...)
 }
 
-// RuntimeClass checks a class. Its handler stays.
+// RuntimeClass validates a RuntimeClass. Its handler is immutable.
 func RuntimeClass(c, old *nodev1.RuntimeClass) (errs field.ErrorList) {
 	if old != nil {
-		errs = frozen(field.NewPath("handler"), c.Handler, old.Handler)
+		errs = immutableDeclared(field.NewPath("handler"), c.Handler, old.Handler)
 	}
 	if c.Handler == "" {
 		errs = append(errs, field.Required(field.NewPath("handler"), ""))
@@ -65,7 +66,7 @@ func RuntimeClass(c, old *nodev1.RuntimeClass) (errs field.ErrorList) {
 	return errs
 }
 
-// PodTemplate checks a template that stands for itself.
+// PodTemplate validates a standalone PodTemplate object.
 func PodTemplate(t, _ *corev1.PodTemplate) field.ErrorList {
 	return podTemplate(field.NewPath("template"), &t.Template)
 }
@@ -99,7 +100,7 @@ func ReplicationController(r, _ *corev1.ReplicationController) field.ErrorList {
 	return errs
 }
 
-// ReplicationControllerStatus checks that the counts can be true.
+// ReplicationControllerStatus validates that the replica counts are consistent.
 func ReplicationControllerStatus(r, _ *corev1.ReplicationController) field.ErrorList {
 	s, path := &r.Status, field.NewPath("status")
 	errs := nonNegative(path.Child("observedGeneration"), s.ObservedGeneration)

@@ -9,13 +9,13 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
-// SystemPriorities are the classes that every cluster has. Their names begin with "system-", as nobody else's may.
+// SystemPriorities are the built-in priority classes. Their name prefix "system-" is reserved.
 var SystemPriorities = map[string]int32{"system-cluster-critical": 2_000_000_000, "system-node-critical": 2_000_001_000}
 
-// maxUserPriority leaves room above for the classes of the system.
+// maxUserPriority leaves the higher values for the system classes.
 const maxUserPriority = 1_000_000_000
 
-// PriorityClass checks a class. Its value stays, because it is copied into pods.
+// PriorityClass validates a PriorityClass. Its value is immutable, because it is copied into pods.
 func PriorityClass(c, old *schedulingv1.PriorityClass) (errs field.ErrorList) {
 	if old != nil {
 		if c.Value != old.Value {

@@ -12,7 +12,7 @@ import (
 	"github.com/xebec-io/xebec/api/semantic"
 )
 
-// ResourceQuota checks limits and scopes. The scopes stay.
+// ResourceQuota validates the limits and scopes of a quota. The scopes are immutable.
 func ResourceQuota(q, old *corev1.ResourceQuota) field.ErrorList {
 	path := field.NewPath("spec")
 	errs := quotaAmounts(path.Child("hard"), q.Spec.Hard)
@@ -54,7 +54,7 @@ func quotaAmounts(path *field.Path, list corev1.ResourceList) (errs field.ErrorL
 	return errs
 }
 
-// computeQuota are the resources that only pods use.
+// computeQuota reports whether a name is a compute resource, which only pods use.
 func computeQuota(name corev1.ResourceName) bool {
 	switch name {
 	case corev1.ResourceCPU, corev1.ResourceMemory, corev1.ResourceLimitsCPU, corev1.ResourceLimitsMemory, corev1.ResourceRequestsCPU, corev1.ResourceRequestsMemory:
@@ -80,7 +80,7 @@ func knownScope(s corev1.ResourceQuotaScope) bool {
 	return false
 }
 
-// scopedResources checks that a scope means something for the resources that a quota limits.
+// scopedResources validates that a scope applies to the resources that a quota limits.
 func scopedResources(path *field.Path, scope corev1.ResourceQuotaScope, shown any, hard corev1.ResourceList) (errs field.ErrorList) {
 	for name := range hard {
 		if !knownScope(scope) || strings.Contains(string(name), "/") || !quotaResource(name) {
@@ -142,7 +142,7 @@ func scopeSelector(path *field.Path, s *corev1.ScopeSelector, hard corev1.Resour
 	return append(errs, conflictingScopes(path, scopes, s)...)
 }
 
-// LimitRange checks that the limits of each type can be kept.
+// LimitRange validates that the limits of each type are consistent.
 func LimitRange(r, _ *corev1.LimitRange) (errs field.ErrorList) {
 	types := map[corev1.LimitType]bool{}
 	for i := range r.Spec.Limits {
@@ -200,7 +200,7 @@ func limitItem(path *field.Path, l *corev1.LimitRangeItem) (errs field.ErrorList
 	return errs
 }
 
-// limitOrder checks that min <= defaultRequest <= default <= max, as far as they are there.
+// limitOrder validates min <= defaultRequest <= default <= max, for the values that are set.
 func limitOrder(path *field.Path, l *corev1.LimitRangeItem, name corev1.ResourceName) (errs field.ErrorList) {
 	min, hasMin := l.Min[name]
 	max, hasMax := l.Max[name]

@@ -8,13 +8,13 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
-// RBACName allows whatever can stand in a path: roles are called "system:node" and the like.
+// RBACName allows any valid path segment, because roles have names such as "system:node".
 func RBACName(name string, _ bool) []string { return content.IsPathSegmentName(name) }
 
-// Role checks a role of a namespace.
+// Role validates a Role.
 func Role(r, _ *rbacv1.Role) field.ErrorList { return policyRules(r.Rules, true) }
 
-// ClusterRole checks a role for the whole cluster.
+// ClusterRole validates a ClusterRole.
 func ClusterRole(r, _ *rbacv1.ClusterRole) field.ErrorList {
 	errs := policyRules(r.Rules, false)
 	if r.AggregationRule == nil {
@@ -56,7 +56,8 @@ func policyRules(rules []rbacv1.PolicyRule, namespaced bool) (errs field.ErrorLi
 	return errs
 }
 
-// RoleBinding checks who gets which role in a namespace. The role cannot change: who may bind one role may not turn that into another.
+// RoleBinding validates a RoleBinding. Its roleRef is immutable, so that a user who may bind one
+// role cannot swap it for another.
 func RoleBinding(b, old *rbacv1.RoleBinding) field.ErrorList {
 	errs := append(roleRef(&b.RoleRef, "Role", "ClusterRole"), roleSubjects(b.Subjects, true)...)
 	if old != nil {
@@ -65,7 +66,7 @@ func RoleBinding(b, old *rbacv1.RoleBinding) field.ErrorList {
 	return errs
 }
 
-// ClusterRoleBinding is the same for the whole cluster.
+// ClusterRoleBinding validates a ClusterRoleBinding, with the same rules as RoleBinding.
 func ClusterRoleBinding(b, old *rbacv1.ClusterRoleBinding) field.ErrorList {
 	errs := append(roleRef(&b.RoleRef, "ClusterRole"), roleSubjects(b.Subjects, false)...)
 	if old != nil {

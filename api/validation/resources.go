@@ -31,7 +31,7 @@ func amount(path *field.Path, name corev1.ResourceName, quantity resource.Quanti
 	return errs
 }
 
-// countable resources come in whole pieces: objects, and whatever a device plugin offers.
+// countable reports whether a resource must be an integer: object counts and extended resources.
 func countable(name corev1.ResourceName) bool {
 	switch name {
 	case corev1.ResourcePods, corev1.ResourceQuotas, corev1.ResourceServices, corev1.ResourceReplicationControllers, corev1.ResourceSecrets,
@@ -41,7 +41,8 @@ func countable(name corev1.ResourceName) bool {
 	return extended(name)
 }
 
-// native resources are Kubernetes' own; extended ones are those of others, and named with their domain.
+// native reports whether a resource is defined by Kubernetes. Extended resources are defined by
+// others, and have their domain as a prefix.
 func native(name corev1.ResourceName) bool {
 	return !strings.Contains(string(name), "/") || strings.Contains(string(name), corev1.ResourceDefaultNamespacePrefix)
 }
@@ -51,7 +52,8 @@ func extended(name corev1.ResourceName) bool {
 		len(validation.IsQualifiedName(corev1.DefaultResourceRequestsPrefix+string(name))) == 0
 }
 
-// resources checks requests and limits. valid decides on the names: what a container can have is more than what a pod can have as a whole.
+// resources validates requests and limits. valid validates the resource names, because containers
+// support more resources than the pod level does.
 func resources(path *field.Path, r *corev1.ResourceRequirements, valid func(*field.Path, corev1.ResourceName) field.ErrorList, claims []corev1.PodResourceClaim) (errs field.ErrorList) {
 	limits, requests := path.Child("limits"), path.Child("requests")
 	hugePages, others := false, false
@@ -86,7 +88,8 @@ func resources(path *field.Path, r *corev1.ResourceRequirements, valid func(*fie
 	return append(errs, claimedResources(path.Child("claims"), r.Claims, claims)...)
 }
 
-// overcommittable resources can be promised to more containers than there are pieces, because a container can do with less for a while.
+// overcommittable reports whether a resource's request may be below its limit, because a container
+// can temporarily run with less.
 func overcommittable(name corev1.ResourceName) bool { return native(name) && !isHugePages(name) }
 
 func isHugePages(name corev1.ResourceName) bool {
@@ -135,7 +138,8 @@ func resourceName(path *field.Path, name corev1.ResourceName) field.ErrorList {
 	return field.ErrorList{field.Invalid(path, name, "must be a standard resource type or fully qualified")}
 }
 
-// claimedResources checks that a container uses only devices that its pod claims, and each once.
+// claimedResources validates that a container uses only its pod's resource claims, and each only
+// once.
 func claimedResources(path *field.Path, uses []corev1.ResourceClaim, claims []corev1.PodResourceClaim) (errs field.ErrorList) {
 	var known []string
 	for _, c := range claims {
@@ -177,7 +181,7 @@ func claimedResources(path *field.Path, uses []corev1.ResourceClaim, claims []co
 	return errs
 }
 
-// podResources checks what a pod asks for as a whole against what its containers ask for.
+// podResources validates the pod-level resources against those of the containers.
 func podResources(path *field.Path, spec *corev1.PodSpec) field.ErrorList {
 	r := spec.Resources
 	if r == nil {

@@ -9,17 +9,17 @@ import (
 	"github.com/xebec-io/xebec/api/semantic"
 )
 
-// SubjectAccessReview checks a question about the rights of a user.
+// SubjectAccessReview validates a review of a user's access.
 func SubjectAccessReview(r, _ *authorizationv1.SubjectAccessReview) field.ErrorList {
 	return append(subjectAccess(&r.Spec), emptyMeta(r.ObjectMeta, "must be empty")...)
 }
 
-// SelfSubjectAccessReview checks a question about one's own rights.
+// SelfSubjectAccessReview validates a review of the caller's own access.
 func SelfSubjectAccessReview(r, _ *authorizationv1.SelfSubjectAccessReview) field.ErrorList {
 	return append(access(r.Spec.ResourceAttributes, r.Spec.NonResourceAttributes), emptyMeta(r.ObjectMeta, "must be empty")...)
 }
 
-// LocalSubjectAccessReview checks a question about the rights of a user in the review's namespace.
+// LocalSubjectAccessReview validates a review of a user's access in the review's namespace.
 func LocalSubjectAccessReview(r, _ *authorizationv1.LocalSubjectAccessReview) field.ErrorList {
 	meta := r.ObjectMeta
 	meta.Namespace = ""
@@ -60,7 +60,8 @@ func access(resource *authorizationv1.ResourceAttributes, path *authorizationv1.
 	if s := resource.FieldSelector; s != nil {
 		at := at.Child("fieldSelector")
 		errs = append(errs, selectorForm(at, s.RawSelector, len(s.Requirements))...)
-		for i, r := range s.Requirements { // newer clients may know more operators: they narrow nothing here
+		// Unknown operators from newer clients are allowed and ignored.
+		for i, r := range s.Requirements {
 			options := metav1validation.FieldSelectorValidationOptions{AllowUnknownOperatorInRequirement: true}
 			errs = append(errs, metav1validation.ValidateFieldSelectorRequirement(r, options, at.Child("requirements").Index(i))...)
 		}
@@ -76,7 +77,7 @@ func access(resource *authorizationv1.ResourceAttributes, path *authorizationv1.
 	return errs
 }
 
-// selectorForm wants a selector in one of its two forms: as text or as a list.
+// selectorForm requires exactly one of rawSelector and requirements.
 func selectorForm(path *field.Path, raw string, requirements int) field.ErrorList {
 	switch {
 	case raw != "" && requirements > 0:

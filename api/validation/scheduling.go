@@ -96,7 +96,8 @@ func nodeAffinity(path *field.Path, a *corev1.NodeAffinity) field.ErrorList {
 	return errs
 }
 
-// nodeSelectorTerm checks a choice of nodes. strict is false for preferences, where a value that no label can have only matches nothing.
+// nodeSelectorTerm validates a node selector term. strict is false for preferred terms, where an
+// invalid label value merely matches nothing.
 func nodeSelectorTerm(path *field.Path, term *corev1.NodeSelectorTerm, strict bool) (errs field.ErrorList) {
 	for i, r := range term.MatchExpressions {
 		at := path.Child("matchExpressions").Index(i)
@@ -168,8 +169,8 @@ func podAffinityTerm(path *field.Path, term *corev1.PodAffinityTerm) field.Error
 	return append(errs, metavalidation.ValidateLabelName(term.TopologyKey, at)...)
 }
 
-// labelKeys checks keys whose values come from the pod itself. By now those values stand in the selector, too (package registry), so that a key
-// that is there twice was also written there by the client.
+// labelKeys validates matchLabelKeys and mismatchLabelKeys. Package registry has already merged
+// them into the selector, so a key that occurs there twice was also set there by the client.
 func labelKeys(path *field.Path, match, mismatch []string, selector *metav1.LabelSelector) (errs field.ErrorList) {
 	for _, list := range []struct {
 		name string

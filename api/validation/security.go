@@ -11,17 +11,18 @@ import (
 	"k8s.io/component-helpers/node/util/sysctl"
 )
 
-// isTrue reads an optional switch of a part that may itself be missing.
+// isTrue reads an optional boolean field of a struct that may be nil.
 func isTrue[T any](part *T, of func(*T) *bool) bool {
 	return part != nil && of(part) != nil && *of(part)
 }
 
-// podSecurity checks what a pod shares with its host, and as whom it runs.
+// podSecurity validates a pod's host namespaces and its security context.
 func podSecurity(path *field.Path, spec *corev1.PodSpec) (errs field.ErrorList) {
 	if spec.HostPID && spec.ShareProcessNamespace != nil && *spec.ShareProcessNamespace {
 		errs = append(errs, field.Invalid(path.Child("shareProcessNamespace"), true, "ShareProcessNamespace and HostPID cannot both be enabled"))
 	}
-	if spec.HostUsers != nil && !*spec.HostUsers { // In a user namespace of its own, other namespaces of the host cannot be used well.
+	if spec.HostUsers != nil && !*spec.HostUsers {
+		// A pod with its own user namespace cannot use the host's other namespaces.
 		const message = "when `hostUsers` is false"
 		for _, f := range []struct {
 			name string
@@ -104,7 +105,8 @@ const maxSysctlName = 253
 
 var sysctlName = regexp.MustCompile(`^([a-z0-9]([-_a-z0-9]*[a-z0-9])?[\./])*[a-z0-9]([-_a-z0-9]*[a-z0-9])?$`)
 
-// sysctls checks kernel settings. Those of a namespace that the pod shares with its host would change the host.
+// sysctls validates a pod's sysctls. One in a namespace that the pod shares with the host would
+// affect the host.
 func sysctls(path *field.Path, list []corev1.Sysctl, spec *corev1.PodSpec) (errs field.ErrorList) {
 	seen := map[string]bool{}
 	for i, s := range list {
@@ -180,7 +182,7 @@ func appArmorProfile(path *field.Path, p *corev1.AppArmorProfile) (errs field.Er
 	return errs
 }
 
-// operatingSystem refuses, for a pod that names its system, what the other one has.
+// operatingSystem rejects, for a pod that sets spec.os, the fields of the other operating system.
 func operatingSystem(path *field.Path, spec *corev1.PodSpec) (errs field.ErrorList) {
 	if spec.OS == nil {
 		return nil

@@ -14,7 +14,7 @@ import (
 	"github.com/xebec-io/xebec/api/defaults"
 )
 
-// Service checks a service of each type, before the server has chosen addresses and node ports for it.
+// Service validates a Service of any type, before its cluster IPs and node ports are allocated.
 func Service(svc, old *corev1.Service) (errs field.ErrorList) {
 	spec, path := &svc.Spec, field.NewPath("spec")
 	if old != nil {
@@ -144,7 +144,8 @@ func sessionAffinity(path *field.Path, spec *corev1.ServiceSpec) field.ErrorList
 
 const maxAffinitySeconds = 86400
 
-// serviceAddresses checks that the first address stands in both fields, and that addresses and families agree.
+// serviceAddresses validates that clusterIP equals the first of clusterIPs, and that the IPs match
+// ipFamilies.
 func serviceAddresses(path *field.Path, spec *corev1.ServiceSpec, old *corev1.Service) (errs field.ErrorList) {
 	ips, families := path.Child("clusterIPs"), path.Child("ipFamilies")
 	switch {
@@ -185,7 +186,7 @@ func serviceAddresses(path *field.Path, spec *corev1.ServiceSpec, old *corev1.Se
 	if len(spec.ClusterIPs) > 2 {
 		errs = append(errs, field.Invalid(ips, spec.ClusterIPs, "may only hold up to 2 values"))
 	}
-	if wrong || headless(spec) { // What follows would only repeat it.
+	if wrong || headless(spec) { // Further errors would be redundant.
 		return errs
 	}
 	if len(spec.ClusterIPs) > 1 {
@@ -205,7 +206,8 @@ func serviceAddresses(path *field.Path, spec *corev1.ServiceSpec, old *corev1.Se
 	return errs
 }
 
-// serviceAddressUpdate lets a service gain or lose its second address and family. The first ones stay while it has any.
+// serviceAddressUpdate allows adding or removing the secondary cluster IP and family. The primary
+// ones are immutable as long as the Service has a cluster IP.
 func serviceAddressUpdate(spec, old *corev1.ServiceSpec) (errs field.ErrorList) {
 	if spec.Type == corev1.ServiceTypeExternalName || old.Type == corev1.ServiceTypeExternalName || headless(spec) && headless(old) {
 		return nil
@@ -256,7 +258,7 @@ func externalIPs(path *field.Path, spec *corev1.ServiceSpec, old *corev1.Service
 	return errs
 }
 
-// serviceBalancer checks the fields that speak to load balancers.
+// serviceBalancer validates the load balancer fields.
 func serviceBalancer(path *field.Path, svc, old *corev1.Service) (errs field.ErrorList) {
 	const message = "may only be used when `type` is 'LoadBalancer'"
 	spec, balancer := &svc.Spec, svc.Spec.Type == corev1.ServiceTypeLoadBalancer
@@ -342,7 +344,7 @@ func trafficPolicies(path *field.Path, svc *corev1.Service) (errs field.ErrorLis
 	return errs
 }
 
-// ServiceStatus checks what a load balancer tells of itself.
+// ServiceStatus validates the load balancer status.
 func ServiceStatus(svc, old *corev1.Service) (errs field.ErrorList) {
 	path, list := field.NewPath("status", "loadBalancer", "ingress"), svc.Status.LoadBalancer.Ingress
 	if svc.Spec.Type != corev1.ServiceTypeLoadBalancer && len(list) > 0 {

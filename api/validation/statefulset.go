@@ -7,17 +7,17 @@ import (
 	"github.com/xebec-io/xebec/api/stateful"
 )
 
-// StatefulSet checks a stateful set. What its pods are known by stays.
+// StatefulSet validates a StatefulSet. The fields that determine its pods' identity are immutable.
 func StatefulSet(s, old *appsv1.StatefulSet) (errs field.ErrorList) {
 	spec, path := &s.Spec, field.NewPath("spec")
 	if spec.Selector == nil {
 		errs = append(errs, field.Required(path.Child("selector"), ""))
 	}
-	// The pods' host names and subdomain come from the set, whatever the template says.
+	// The StatefulSet determines its pods' host name and subdomain, regardless of the template.
 	template := *spec.Template.DeepCopy()
 	template.Spec.Hostname, template.Spec.Subdomain = "", ""
 	template.Spec.Volumes = stateful.Volumes(s, s.Name, template.Spec.Volumes)
-	errs = append(errs, selected(path, "statefulset", "StatefulSet", spec.Selector, &template)...)
+	errs = append(errs, selectorAndTemplate(path, "statefulset", "StatefulSet", spec.Selector, &template)...)
 	if spec.Replicas != nil {
 		errs = append(errs, nonNegative(path.Child("replicas"), *spec.Replicas)...)
 	}
@@ -76,11 +76,11 @@ func statefulSetStrategy(path *field.Path, s *appsv1.StatefulSetUpdateStrategy) 
 	return errs
 }
 
-// StatefulSetStatus checks that the counts of a stateful set can be true.
+// StatefulSetStatus validates that a StatefulSet's replica counts are consistent.
 func StatefulSetStatus(s, old *appsv1.StatefulSet) field.ErrorList {
 	status, path := &s.Status, field.NewPath("status")
 	errs := nonNegative(path.Child("observedGeneration"), status.ObservedGeneration)
-	f := findings{append(errs, nonNegative(path.Child("replicas"), status.Replicas)...)}
+	f := errorList{append(errs, nonNegative(path.Child("replicas"), status.Replicas)...)}
 	ready, available := count{"readyReplicas", status.ReadyReplicas}, count{"availableReplicas", status.AvailableReplicas}
 	for _, c := range []count{ready, available, {"currentReplicas", status.CurrentReplicas}, {"updatedReplicas", status.UpdatedReplicas}} {
 		f.add(nonNegative(path.Child(c.name), c.is)...)

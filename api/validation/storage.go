@@ -16,14 +16,14 @@ import (
 	"github.com/xebec-io/xebec/api/semantic"
 )
 
-// StorageClass checks a class. What describes its volumes stays.
+// StorageClass validates a StorageClass. The fields that describe its volumes are immutable.
 func StorageClass(c, old *storagev1.StorageClass) (errs field.ErrorList) {
 	if old != nil {
 		errs = slices.Concat(
-			frozen(field.NewPath("parameters"), c.Parameters, old.Parameters),
-			frozen(field.NewPath("provisioner"), c.Provisioner, old.Provisioner),
-			frozen(field.NewPath("reclaimPolicy"), c.ReclaimPolicy, old.ReclaimPolicy),
-			frozen(field.NewPath("volumeBindingMode"), c.VolumeBindingMode, old.VolumeBindingMode),
+			immutableDeclared(field.NewPath("parameters"), c.Parameters, old.Parameters),
+			immutableDeclared(field.NewPath("provisioner"), c.Provisioner, old.Provisioner),
+			immutableDeclared(field.NewPath("reclaimPolicy"), c.ReclaimPolicy, old.ReclaimPolicy),
+			immutableDeclared(field.NewPath("volumeBindingMode"), c.VolumeBindingMode, old.VolumeBindingMode),
 		)
 	}
 	errs = append(errs, provisioner(field.NewPath("provisioner"), c.Provisioner)...)
@@ -46,7 +46,7 @@ func provisioner(path *field.Path, name string) field.ErrorList {
 	return qualifiedName(path, strings.ToLower(name))
 }
 
-// parameters are for the provisioner; only their size matters here.
+// parameters validates the size of a provisioner's opaque parameters.
 func parameters(path *field.Path, list map[string]string) (errs field.ErrorList) {
 	const most, largest = 512, 256 << 10
 	if len(list) > most {
@@ -66,7 +66,8 @@ func parameters(path *field.Path, list map[string]string) (errs field.ErrorList)
 }
 
 func topologies(path *field.Path, terms []corev1.TopologySelectorTerm) (errs field.ErrorList) {
-	seen := map[string]bool{new(corev1.TopologySelectorTerm).String(): true} // Kubernetes calls an empty term a duplicate
+	// Kubernetes reports an empty term as a duplicate.
+	seen := map[string]bool{new(corev1.TopologySelectorTerm).String(): true}
 	for i, term := range terms {
 		keys := map[string]bool{}
 		for j, e := range term.MatchLabelExpressions {
@@ -89,7 +90,7 @@ func topologies(path *field.Path, terms []corev1.TopologySelectorTerm) (errs fie
 	return errs
 }
 
-// CSIDriver checks what a driver says of itself.
+// CSIDriver validates the capabilities that a CSIDriver declares.
 func CSIDriver(d, old *storagev1.CSIDriver) (errs field.ErrorList) {
 	spec, path := &d.Spec, field.NewPath("spec")
 	for _, f := range []struct {
@@ -136,7 +137,7 @@ func CSIDriver(d, old *storagev1.CSIDriver) (errs field.ErrorList) {
 	return errs
 }
 
-// CSINode checks the drivers of a node. One that is there stays as it is.
+// CSINode validates the drivers of a node. An existing entry is immutable.
 func CSINode(n, old *storagev1.CSINode) (errs field.ErrorList) {
 	names := map[string]bool{}
 	for i, d := range n.Spec.Drivers {
@@ -168,7 +169,8 @@ func CSINode(n, old *storagev1.CSINode) (errs field.ErrorList) {
 			continue
 		}
 		for _, before := range old.Spec.Drivers {
-			before.Allocatable = d.Allocatable // the kubelet corrects it when volumes do not fit
+			// Allocatable is mutable: the kubelet updates it when volumes do not fit.
+			before.Allocatable = d.Allocatable
 			if before.Name == d.Name && !semantic.Equal(before, d) {
 				errs = append(errs, field.Invalid(field.NewPath("spec", "drivers"), d, "field is immutable"))
 			}
@@ -177,7 +179,7 @@ func CSINode(n, old *storagev1.CSINode) (errs field.ErrorList) {
 	return errs
 }
 
-// VolumeAttachment checks what is attached where. That stays.
+// VolumeAttachment validates a VolumeAttachment. Its spec is immutable.
 func VolumeAttachment(a, old *storagev1.VolumeAttachment) field.ErrorList {
 	spec, path := &a.Spec, field.NewPath("spec")
 	errs := csiDriver(path.Child("attacher"), spec.Attacher)
@@ -203,12 +205,13 @@ func VolumeAttachment(a, old *storagev1.VolumeAttachment) field.ErrorList {
 		}
 	}
 	if old != nil {
-		errs = append(errs, frozen(field.NewPath("spec"), a.Spec, old.Spec)...)
+		errs = append(errs, immutableDeclared(field.NewPath("spec"), a.Spec, old.Spec)...)
 	}
 	return errs
 }
 
-// CSIStorageCapacity checks how much a class can still provide in a part of the cluster. What it is about stays.
+// CSIStorageCapacity validates the capacity that a storage class has left in a topology segment.
+// The class and the topology are immutable.
 func CSIStorageCapacity(c, old *storagev1.CSIStorageCapacity) (errs field.ErrorList) {
 	if old != nil {
 		if !semantic.Equal(c.NodeTopology, old.NodeTopology) {
@@ -227,7 +230,7 @@ func CSIStorageCapacity(c, old *storagev1.CSIStorageCapacity) (errs field.ErrorL
 	return errs
 }
 
-// VolumeAttributesClass checks a class of properties that volumes can be given. It stays as it is.
+// VolumeAttributesClass validates a VolumeAttributesClass. Its driver and parameters are immutable.
 func VolumeAttributesClass(c, old *storagev1.VolumeAttributesClass) (errs field.ErrorList) {
 	if old != nil {
 		if c.DriverName != old.DriverName {

@@ -10,9 +10,10 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
-// ClusterTrustBundle checks a set of authorities, and its name, which begins with that of its signer.
+// ClusterTrustBundle validates a bundle's CA certificates and its name, which must start with its
+// signer's name.
 func ClusterTrustBundle(b, old *certificatesv1.ClusterTrustBundle) field.ErrorList {
-	var f findings
+	var f errorList
 	meta, signer := field.NewPath("metadata"), field.NewPath("spec", "signerName")
 	if b.GenerateName != "" {
 		f.add(invalid(meta.Child("generateName"), b.GenerateName, bundleName(b.Spec.SignerName, b.GenerateName, true))...)
@@ -45,7 +46,7 @@ func bundleName(signer, name string, generated bool) []string {
 }
 
 func trustAnchors(path *field.Path, text string) field.ErrorList {
-	var f findings
+	var f errorList
 	if f.tooLong(path, len(text), 1<<20) {
 		return f.errs
 	}

@@ -1,8 +1,9 @@
-// Package validation tells what is wrong with an object, by the rules of Kubernetes 1.37 and in its words: tools and people know
-// the fields and texts of these errors.
+// Package validation validates API objects with the rules and the error messages of Kubernetes
+// 1.37, because tools and users rely on the field paths and texts of these errors.
 //
-// There is a function for each kind. It gets an object with its defaults set, and what it was before an update, or nil when it is being
-// created. ObjectMeta is checked by the machinery, the same for every kind. Nothing here changes its arguments.
+// There is one function per kind. It takes an object with its defaults set, and the old object for
+// an update or nil for a create. The API server validates ObjectMeta separately, in the same way
+// for every kind. No function modifies its arguments.
 package validation
 
 import (
@@ -16,7 +17,7 @@ import (
 	"github.com/xebec-io/xebec/api/semantic"
 )
 
-// invalid makes an error of each message that the checks of package util/validation return.
+// invalid converts the messages from package util/validation into Invalid errors.
 func invalid(path *field.Path, value any, messages []string) (errs field.ErrorList) {
 	for _, message := range messages {
 		errs = append(errs, field.Invalid(path, value, message))
@@ -24,7 +25,7 @@ func invalid(path *field.Path, value any, messages []string) (errs field.ErrorLi
 	return errs
 }
 
-// oneOf checks a value that has no default: it is required, and one of those supported.
+// oneOf validates a required value that must be one of those supported.
 func oneOf[T ~string](path *field.Path, value T, supported ...T) field.ErrorList {
 	if value == "" {
 		return field.ErrorList{field.Required(path, "")}
@@ -83,8 +84,9 @@ func immutable(path *field.Path, value, old any) field.ErrorList {
 	return apivalidation.ValidateImmutableField(value, old, path)
 }
 
-// frozen is immutable for the fields whose type declares it: Kubernetes does not quote their value.
-func frozen(path *field.Path, value, old any) field.ErrorList {
+// immutableDeclared is immutable for fields with declarative validation, whose value Kubernetes
+// omits from the error.
+func immutableDeclared(path *field.Path, value, old any) field.ErrorList {
 	if semantic.Equal(value, old) {
 		return nil
 	}
@@ -98,8 +100,8 @@ func atMost(path *field.Path, value string, limit int) field.ErrorList {
 	return field.ErrorList{field.Invalid(path, "", fmt.Sprintf("can have at most %v characters", limit))}
 }
 
-// ip and cidr are as strict as Kubernetes is since 1.36: no leading zeros, no IPv4 in IPv6. Values that an object has already
-// (old) stay allowed.
+// ip and cidr validate strictly, as Kubernetes has since 1.36: no leading zeros and no IPv4-mapped
+// IPv6 addresses. Values that the object already has (old) remain allowed.
 func ip(path *field.Path, value string, old []string) field.ErrorList {
 	return validation.IsValidIPForLegacyField(path, value, true, old)
 }

@@ -13,12 +13,12 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
-// volumeSet holds the sound volumes of a pod by their names. Mounts of others are refused.
+// volumeSet holds a pod's valid volumes by name. Mounts of other volumes are rejected.
 type volumeSet map[string]*corev1.Volume
 
 func volumes(path *field.Path, list []corev1.Volume, meta *metav1.ObjectMeta) (known volumeSet, errs field.ErrorList) {
 	known = volumeSet{}
-	created := map[string]bool{} // Claims that will be made for this pod.
+	created := map[string]bool{} // the claims of this pod's ephemeral volumes
 	for _, v := range list {
 		if v.Ephemeral != nil && meta != nil && meta.Name != "" {
 			created[meta.Name+"-"+v.Name] = true
@@ -123,7 +123,7 @@ func oneVolumeSource(volume *field.Path, name string, v *corev1.Volume, meta *me
 			errs = append(errs, field.Invalid(volume.Child("name"), v.Name, targetTooLong))
 		}
 	default:
-		return vendorSource(volume, path, &v.VolumeSource)
+		return inTreeSource(volume, path, &v.VolumeSource)
 	}
 	return errs
 }
@@ -157,8 +157,8 @@ func items(path *field.Path, list []corev1.KeyToPath) (errs field.ErrorList) {
 	return errs
 }
 
-// filePath checks where in a volume a file goes. Names that begin with two dots belong to the kubelet, which replaces all files at once by
-// a link of such a name.
+// filePath validates the path of a file in a volume. Names that start with ".." are reserved for
+// the kubelet, which updates all files atomically through a symlink with such a name.
 func filePath(path *field.Path, value string) field.ErrorList {
 	errs := localPath(path, value)
 	if strings.HasPrefix(value, "..") && !strings.HasPrefix(value, "../") {
@@ -191,7 +191,7 @@ func projections(v *corev1.Volume) []corev1.VolumeProjection {
 	return v.Projected.Sources
 }
 
-// projected checks a volume that is put together from several sources, whose files must not hide each other.
+// projected validates a projected volume, whose sources must not have conflicting paths.
 func projected(path *field.Path, p *corev1.ProjectedVolumeSource) field.ErrorList {
 	errs := fileMode(path.Child("defaultMode"), p.DefaultMode)
 	taken := map[string]bool{}
@@ -299,7 +299,7 @@ func trustBundle(path *field.Path, b *corev1.ClusterTrustBundleProjection) (errs
 	return append(errs, filePath(path.Child("path"), b.Path)...)
 }
 
-// ephemeralVolume checks the claim that is made for a pod.
+// ephemeralVolume validates the claim template of a generic ephemeral volume.
 func ephemeralVolume(path *field.Path, v *corev1.EphemeralVolumeSource) (errs field.ErrorList) {
 	path = path.Child("volumeClaimTemplate")
 	if v.VolumeClaimTemplate == nil {
@@ -312,7 +312,7 @@ func ephemeralVolume(path *field.Path, v *corev1.EphemeralVolumeSource) (errs fi
 	return append(errs, claimSpec(path.Child("spec"), spec)...)
 }
 
-// onlyLabelsAndAnnotations refuses all other metadata in the template of a claim.
+// onlyLabelsAndAnnotations rejects all other metadata in a claim template.
 func onlyLabelsAndAnnotations(path *field.Path, meta *metav1.ObjectMeta) (errs field.ErrorList) {
 	for f, value := range reflect.ValueOf(*meta).Fields() {
 		if f.Name != "Labels" && f.Name != "Annotations" && !value.IsZero() {
@@ -322,7 +322,7 @@ func onlyLabelsAndAnnotations(path *field.Path, meta *metav1.ObjectMeta) (errs f
 	return errs
 }
 
-// volumeMounts checks where a container sees its volumes.
+// volumeMounts validates the volume mounts of a container.
 func volumeMounts(path *field.Path, c *corev1.Container, known volumeSet) (errs field.ErrorList) {
 	devices, devicePaths := map[string]bool{}, map[string]bool{}
 	for _, d := range c.VolumeDevices {

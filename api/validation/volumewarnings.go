@@ -10,7 +10,7 @@ import (
 	"k8s.io/utils/ptr"
 )
 
-// volume is about sources that have no driver any more, and about files that hide each other.
+// volume warns about sources whose driver was removed, and about overlapping file paths.
 func (w *warner) volume(path *field.Path, v *corev1.Volume) {
 	w.oldSources(path, v.VolumeSource)
 	if v.Ephemeral != nil && v.Ephemeral.VolumeClaimTemplate != nil {
@@ -43,7 +43,8 @@ func (w *warner) volume(path *field.Path, v *corev1.Volume) {
 	}
 }
 
-// withoutDriver says since when Kubernetes does not know the drivers of these sources, by the names that it gives them.
+// withoutDriver holds the deprecation messages for the sources whose drivers Kubernetes has
+// removed, by field name.
 var withoutDriver = map[string]string{
 	"photonPersistentDisk": "deprecated in v1.11, non-functional in v1.16+",
 	"gitRepo":              "deprecated in v1.11, and disabled by default in v1.33+",
@@ -56,7 +57,7 @@ var withoutDriver = map[string]string{
 	"rbd":                  "deprecated in v1.28, non-functional in v1.31+",
 }
 
-// oldSources looks at a struct of pointers to sources.
+// oldSources warns about the deprecated sources in a struct of pointers to sources.
 func (w *warner) oldSources(path *field.Path, sources any) {
 	for f, value := range reflect.ValueOf(sources).Fields() {
 		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
@@ -65,13 +66,13 @@ func (w *warner) oldSources(path *field.Path, sources any) {
 			continue
 		}
 		if name == "storageos" {
-			name = "storageOS" // as Kubernetes says it here
+			name = "storageOS" // Kubernetes' spelling in this warning
 		}
 		w.warn(path.Child(name), "%s", message)
 	}
 }
 
-// files are those of a volume, with what puts each there.
+// files holds the file paths of a volume, each with the source that projects it.
 type files struct {
 	all      []file
 	overlaps []string
@@ -86,14 +87,14 @@ func (f file) String() string {
 	return fmt.Sprintf("%q (%s)", f.path, f.by)
 }
 
-// add notes which files a new one hides, or would have as its directory.
+// add adds a file, and records the files whose paths overlap with it.
 func (f *files) add(path, by string) {
-	if len(f.all) >= enough {
+	if len(f.all) >= maxCompared {
 		return
 	}
 	fresh := file{strings.TrimRight(path, "/"), by}
 	for _, known := range f.all {
-		if len(f.overlaps) < enough && fresh.path != "" && known.path != "" && (strings.HasPrefix(known.path+"/", fresh.path+"/") || strings.HasPrefix(fresh.path+"/", known.path+"/")) {
+		if len(f.overlaps) < maxCompared && fresh.path != "" && known.path != "" && (strings.HasPrefix(known.path+"/", fresh.path+"/") || strings.HasPrefix(fresh.path+"/", known.path+"/")) {
 			f.overlaps = append(f.overlaps, fmt.Sprintf("%s with %s", fresh, known))
 		}
 	}
@@ -133,7 +134,7 @@ func (f *files) projection(p *corev1.VolumeProjection) {
 	}
 }
 
-// PersistentVolumeWarnings is about a volume.
+// PersistentVolumeWarnings returns the warnings for a PersistentVolume.
 func PersistentVolumeWarnings(v *corev1.PersistentVolume) []string {
 	var w warner
 	w.oldAnnotation(v.Annotations, corev1.BetaStorageClassAnnotation, `deprecated since v1.8; use "storageClassName" attribute instead`)
@@ -146,12 +147,12 @@ func PersistentVolumeWarnings(v *corev1.PersistentVolume) []string {
 		w.nodeTerms(path.Child("nodeAffinity", "required", "nodeSelectorTerms"), a.Required.NodeSelectorTerms)
 	}
 	sources := v.Spec.PersistentVolumeSource
-	sources.Flocker, sources.Quobyte = nil, nil // of these Kubernetes warns in pods only
+	sources.Flocker, sources.Quobyte = nil, nil // Kubernetes warns about these only in pods
 	w.oldSources(path, sources)
 	return w
 }
 
-// PersistentVolumeClaimWarnings is about a claim.
+// PersistentVolumeClaimWarnings returns the warnings for a PersistentVolumeClaim.
 func PersistentVolumeClaimWarnings(c *corev1.PersistentVolumeClaim) []string {
 	var w warner
 	w.oldAnnotation(c.Annotations, corev1.BetaStorageClassAnnotation, `deprecated since v1.8; use "storageClassName" attribute instead`)

@@ -13,19 +13,21 @@ import (
 	"k8s.io/utils/ptr"
 )
 
-// The functions in this file tell what is allowed and most likely not meant. Clients print it.
+// The functions in this file return warnings about values that are valid but probably unintended.
+// Clients print them.
 
-// PodWarnings is about a new pod.
+// PodWarnings returns the warnings for a new pod.
 func PodWarnings(pod *corev1.Pod) []string {
 	return append(nameWarnings("the Pod's hostname", pod.Name), podWarnings(nil, &pod.ObjectMeta, &pod.Spec)...)
 }
 
-// WorkloadWarnings is about the name of a new workload, from which its pods get theirs, and about the template of those pods.
+// WorkloadWarnings returns the warnings for a new workload: for its name, from which pod names are
+// derived, and for its pod template.
 func WorkloadWarnings(workload metav1.Object, path *field.Path, template *corev1.PodTemplateSpec) []string {
 	return append(nameWarnings("Pod names and hostnames", workload.GetName()), TemplateWarnings(path, template)...)
 }
 
-// TemplateWarnings is about a template of pods.
+// TemplateWarnings returns the warnings for a pod template.
 func TemplateWarnings(path *field.Path, template *corev1.PodTemplateSpec) []string {
 	return podWarnings(path, &template.ObjectMeta, &template.Spec)
 }
@@ -37,7 +39,7 @@ func nameWarnings(use, name string) []string {
 	return nil
 }
 
-// oldNodeLabels are labels of nodes that have better names now, or none.
+// oldNodeLabels holds the deprecation messages for node labels.
 var oldNodeLabels = map[string]string{
 	"beta.kubernetes.io/arch":                       `deprecated since v1.14; use "kubernetes.io/arch" instead`,
 	"beta.kubernetes.io/os":                         `deprecated since v1.14; use "kubernetes.io/os" instead`,
@@ -63,8 +65,9 @@ const (
 	noPod = "a null labelSelector results in matching no pod"
 )
 
-// enough bounds what is compared pair by pair, and what is said about it: an object can name a hundred thousand ports or files.
-const enough = 100
+// maxCompared limits pairwise comparisons and the warnings that they produce, because an object can
+// list a hundred thousand ports or files.
+const maxCompared = 100
 
 // warner collects warnings about fields.
 type warner []string
@@ -73,7 +76,7 @@ func (w *warner) warn(at *field.Path, format string, args ...any) {
 	*w = append(*w, at.String()+": "+fmt.Sprintf(format, args...))
 }
 
-// wholeBytes warns of a tenth of a byte, which is what "100m" means.
+// wholeBytes warns about fractional byte values: "100m" means a tenth of a byte.
 func (w *warner) wholeBytes(at *field.Path, list corev1.ResourceList, names ...corev1.ResourceName) {
 	for _, name := range names {
 		if q, ok := list[name]; ok && q.MilliValue()%1000 != 0 {
@@ -82,7 +85,7 @@ func (w *warner) wholeBytes(at *field.Path, list corev1.ResourceList, names ...c
 	}
 }
 
-// podWarnings is about a pod, or with a path about a template.
+// podWarnings returns the warnings for a pod or, if path is set, for a template.
 func podWarnings(path *field.Path, meta *metav1.ObjectMeta, spec *corev1.PodSpec) []string {
 	var w warner
 	annotations, at := path.Child("metadata", "annotations"), path.Child("spec")
@@ -117,7 +120,7 @@ func podWarnings(path *field.Path, meta *metav1.ObjectMeta, spec *corev1.PodSpec
 	return w
 }
 
-// placement is about what decides on the node.
+// placement warns about the fields that affect scheduling.
 func (w *warner) placement(path *field.Path, spec *corev1.PodSpec) {
 	for _, label := range slices.Sorted(maps.Keys(spec.NodeSelector)) {
 		if message := oldNodeLabels[label]; message != "" {
@@ -172,7 +175,8 @@ func (w *warner) nodeTerms(path *field.Path, terms []corev1.NodeSelectorTerm) {
 	}
 }
 
-// nodeTerm is about old labels and, where validation lets them pass, about values that no label can have.
+// nodeTerm warns about deprecated labels and, where validation allows them, about invalid label
+// values.
 func (w *warner) nodeTerm(path *field.Path, term *corev1.NodeSelectorTerm, values bool) {
 	for i, e := range term.MatchExpressions {
 		at := path.Child("matchExpressions").Index(i)
@@ -190,7 +194,7 @@ func (w *warner) nodeTerm(path *field.Path, term *corev1.NodeSelectorTerm, value
 	}
 }
 
-// names is about lists in which something comes twice, and about addresses in forms that people read differently.
+// names warns about duplicate list entries and ambiguous IP addresses.
 func (w *warner) names(path *field.Path, spec *corev1.PodSpec) {
 	known := map[string]bool{}
 	for i, alias := range spec.HostAliases {
@@ -219,7 +223,7 @@ func (w *warner) names(path *field.Path, spec *corev1.PodSpec) {
 	}
 }
 
-// profiles is about annotations that no longer do what they say, where the field that does is missing.
+// profiles warns about obsolete security profile annotations whose replacement field is not set.
 func (w *warner) profiles(path *field.Path, meta *metav1.ObjectMeta, spec *corev1.PodSpec) {
 	annotations, pod := path.Child("metadata", "annotations"), spec.SecurityContext
 	if pod == nil {
@@ -245,7 +249,7 @@ func (w *warner) profiles(path *field.Path, meta *metav1.ObjectMeta, spec *corev
 	}
 }
 
-// appArmorAnnotation is a profile as the annotation has it.
+// appArmorAnnotation formats a profile as the value of the legacy annotation.
 func appArmorAnnotation(p *corev1.AppArmorProfile) string {
 	switch p.Type {
 	case corev1.AppArmorProfileTypeRuntimeDefault:
@@ -256,7 +260,7 @@ func appArmorAnnotation(p *corev1.AppArmorProfile) string {
 	return corev1.DeprecatedAppArmorBetaProfileNamePrefix + ptr.Deref(p.LocalhostProfile, "")
 }
 
-// ports is about ports that several containers name, of which only one can have each.
+// ports warns about ports that several containers declare, although only one can listen on each.
 func (w *warner) ports(path *field.Path, spec *corev1.PodSpec) {
 	type usedPort struct {
 		at *field.Path
@@ -272,7 +276,7 @@ func (w *warner) ports(path *field.Path, spec *corev1.PodSpec) {
 			}
 			for _, other := range used[key] {
 				switch {
-				case len(*w) >= enough:
+				case len(*w) >= maxCompared:
 				case p.HostIP == other.HostIP && p.HostPort == other.HostPort:
 					w.warn(at, "duplicate port definition with %s", other.at)
 				case p.HostPort == 0 || other.HostPort == 0:
@@ -281,7 +285,7 @@ func (w *warner) ports(path *field.Path, spec *corev1.PodSpec) {
 					w.warn(at, "dangerously ambiguous port definition with %s", other.at)
 				}
 			}
-			if len(used[key]) < enough {
+			if len(used[key]) < maxCompared {
 				used[key] = append(used[key], usedPort{at, p})
 			}
 			if other := names[p.Name]; other != nil {
@@ -294,7 +298,8 @@ func (w *warner) ports(path *field.Path, spec *corev1.PodSpec) {
 	*w = append(*w, sameNames...)
 }
 
-// ServiceWarnings is about fields that a service of its type has no use for, and about old ways to say things.
+// ServiceWarnings warns about fields that the Service's type ignores, and about deprecated
+// settings.
 func ServiceWarnings(svc *corev1.Service) []string {
 	var w warner
 	say := func(is bool, text string) {

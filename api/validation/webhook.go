@@ -12,7 +12,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
-// ValidatingWebhookConfiguration checks everything but the match conditions, which need more than this package to be read.
+// ValidatingWebhookConfiguration validates webhooks, except for the CEL in their match conditions,
+// which package registry compiles.
 func ValidatingWebhookConfiguration(c, _ *admissionregistrationv1.ValidatingWebhookConfiguration) (errs field.ErrorList) {
 	names := map[string]bool{}
 	for i, w := range c.Webhooks {
@@ -24,7 +25,8 @@ func ValidatingWebhookConfiguration(c, _ *admissionregistrationv1.ValidatingWebh
 	return errs
 }
 
-// MutatingWebhookConfiguration does the same for webhooks that change objects.
+// MutatingWebhookConfiguration applies the same rules to mutating webhooks, and validates their
+// reinvocationPolicy.
 func MutatingWebhookConfiguration(c, _ *admissionregistrationv1.MutatingWebhookConfiguration) (errs field.ErrorList) {
 	names := map[string]bool{}
 	for i := range c.Webhooks {
@@ -100,13 +102,14 @@ func webhookRule(path *field.Path, r *admissionregistrationv1.RuleWithOperations
 	return append(errs, ruleResources(path.Child("resources"), r.Resources)...)
 }
 
-// ruleResources checks names such as pods, pods/status, pods/* and */*: none may say again what another says.
+// ruleResources validates names such as pods, pods/status, pods/* and */*. They must not overlap.
 func ruleResources(path *field.Path, list []string) (errs field.ErrorList) {
 	if len(list) == 0 {
 		return field.ErrorList{field.Required(path, "")}
 	}
 	plain := false
-	all, every := map[string]bool{}, map[string]bool{} // resources with all subresources; subresources of every resource
+	// all holds the resources with all subresources, and every the subresources of all resources.
+	all, every := map[string]bool{}, map[string]bool{}
 	for i, name := range list {
 		if name == "" {
 			errs = append(errs, field.Required(path.Index(i), ""))

@@ -1,8 +1,8 @@
-// Package admission implements admission control: the rules that mutate or reject an object, based
-// on other objects in the cluster, after it is decoded and before it is stored. It contains the
-// built-in admission plugins and runs admission webhooks and policies.
+// Package admission implements admission control: the plugins that mutate or reject an object,
+// based on other objects in the cluster, after it is decoded and before it is stored. It contains
+// the built-in admission plugins and runs admission webhooks and policies.
 //
-// [Admit] is the mutating phase and [Check] the validating phase. The rules and their error
+// [Admit] is the mutating phase and [Validate] the validating phase. The rules and their error
 // messages are those of Kubernetes.
 package admission
 
@@ -24,7 +24,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/webhook"
 )
 
-// Operation is what happens to an object.
+// Operation is the operation that a request performs on an object.
 type Operation uint8
 
 // The operations.
@@ -32,31 +32,33 @@ const (
 	Create Operation = 1 << iota
 	Update
 	Delete
-	Connect // to a container or through a proxy
+	Connect // exec, attach, port-forward or proxy
 
 	always = Create | Update | Delete | Connect
 )
 
-// Attributes describe a change that asks for admission.
+// Attributes describe a request that is subject to admission.
 type Attributes struct {
 	Operation   Operation
-	User        *authn.User // nil: the server itself
+	User        *authn.User // nil for the API server's own writes
 	DryRun      bool
-	Warn        func(string)            // tells the client; nil: nobody listens
-	Annotate    func(key, value string) // adds something to the request's entry in the audit log; nil: there is none
+	Warn        func(string)            // sends a warning to the client; may be nil
+	Annotate    func(key, value string) // adds an audit annotation; may be nil
 	Resource    *registry.Resource
 	Subresource string
 	Namespace   string
-	Name        string // empty at a creation without a name
+	Name        string // empty for a create without a name
 	Object, Old registry.Object
-	Manager     string                // of the fields that are changed
-	Deletion    *metav1.DeleteOptions // of a Delete
-	// Sent is the kind of Object and Old where they are what an action is sent, and not of the Resource.
+	Manager     string                // the field manager
+	Deletion    *metav1.DeleteOptions // set for Delete
+	// Sent is the kind of Object and Old if they are the body of a subresource request, such as a
+	// Binding or an Eviction, rather than objects of Resource.
 	Sent schema.GroupVersionKind
-	// Admitted changes follow from an action. Webhooks and policies have seen that, and are not asked again.
+	// Admitted marks a write that results from a subresource request. Webhooks and policies have
+	// already seen that request and are not called again.
 	Admitted bool
 
-	rounds rounds
+	reinvocation reinvocation
 }
 
 func (a *Attributes) warn(text string) {
@@ -71,7 +73,7 @@ func (a *Attributes) annotate(key, value string) {
 	}
 }
 
-// kind is that of Object and Old for who sees the change by a row.
+// kind returns the kind of Object and Old as presented in the given version of the resource.
 func (a *Attributes) kind(as *registry.Resource) schema.GroupVersionKind {
 	if !a.Sent.Empty() {
 		return a.Sent
@@ -79,7 +81,7 @@ func (a *Attributes) kind(as *registry.Resource) schema.GroupVersionKind {
 	return as.GroupVersion().WithKind(as.Kind)
 }
 
-// convert returns an object as another version of its kind.
+// convert converts an object to another version of its resource.
 func (a *Attributes) convert(obj registry.Object, from, to *registry.Resource) (registry.Object, error) {
 	if obj == nil || from == to || !a.Sent.Empty() {
 		return obj, nil
@@ -87,95 +89,113 @@ func (a *Attributes) convert(obj registry.Object, from, to *registry.Resource) (
 	return registry.Convert(obj, from, to)
 }
 
-// replace gives Object another content. Whoever holds the object sees it.
+// replace overwrites Object in place, so that every holder of the pointer sees the new content.
 func (a *Attributes) replace(with registry.Object) {
 	reflect.ValueOf(a.Object).Elem().Set(reflect.ValueOf(with).Elem())
 }
 
-// Cluster is what the rules see of the objects. What it returns is shared: read only.
+// Cluster gives admission plugins read access to the cluster. The objects that it returns are
+// shared and must not be modified.
 type Cluster interface {
-	// Get returns an object, nil if there is none.
+	// Get returns an object, or nil if it does not exist.
 	Get(ctx context.Context, resource schema.GroupResource, namespace, name string) (registry.Object, error)
-	// List returns the objects of a namespace, or of all if it is empty. It may be behind by a moment.
+	// List returns the objects in a namespace, or in all namespaces if it is empty. The result may
+	// be slightly stale.
 	List(resource schema.GroupResource, namespace string) ([]registry.Object, error)
-	// Versions returns the other versions in which a kind is served.
+	// Versions returns the other served versions of a resource.
 	Versions(*registry.Resource) []*registry.Resource
-	// Kind returns the row of a kind, nil if it is not served here.
+	// Kind returns the resource for a kind, or nil if this server does not serve it.
 	Kind(schema.GroupVersionKind) *registry.Resource
-	// Find returns an object in the version of a row, nil if there is none.
+	// Find returns an object in the version of r, or nil if it does not exist.
 	Find(ctx context.Context, r *registry.Resource, namespace, name string) (registry.Object, error)
-	// All returns the objects of a row, of a namespace or of all. It may be behind by a moment.
+	// All is List for the version of r.
 	All(r *registry.Resource, namespace string) ([]registry.Object, error)
-	// Made returns what make turns every object of a kind into. It is kept as long as an object stays as it is: nobody else may make something of the same kind.
+	// Made returns the result of make for every object of a resource. Each result is memoized until
+	// its object changes, so all callers for one resource must pass the same function.
 	Made(resource schema.GroupResource, make func(registry.Object) any) ([]any, error)
-	// Merge returns an object with what a patch sets in it, by the rules of server-side apply.
+	// Merge merges a patch into an object by the rules of server-side apply.
 	Merge(kind schema.GroupVersionKind, obj registry.Object, patch map[string]any) (registry.Object, error)
-	// Allowed reports whether somebody may do something, and why not.
+	// Allowed authorizes a request, and returns the reason for a denial.
 	Allowed(authz.Attributes) (ok bool, reason string)
-	// On reports whether a plugin is switched on.
+	// On reports whether a plugin is enabled.
 	On(plugin string) bool
 	// Ask calls a webhook.
-	Ask(ctx context.Context, server *webhook.Server, question, answer any) error
+	Ask(ctx context.Context, server *webhook.Server, request, response any) error
 }
 
-// step is a row of the table.
+// step is one function of an admission plugin, with the requests that it applies to.
 type step struct {
-	plugin string    // Kubernetes' name, by which it is switched on and off; empty: it always holds
-	on     Operation // one or several
-	kind   string    // a resource; empty: every one
+	plugin string    // the plugin's name in Kubernetes; empty: cannot be disabled
+	on     Operation // a bit set
+	kind   string    // the resource name; empty: all resources
 	do     func(context.Context, *Attributes, Cluster) error
 }
 
-var steps = []step{
-	{"", Create, "", kindStays},                                  // a kind whose definition is being deleted takes nothing new
-	{"NamespaceLifecycle", Create, "", namespaceIsThere},         // nothing new in a namespace that is missing or ends
-	{"NamespaceLifecycle", Delete, "namespaces", namespaceMayGo}, // the cluster's own namespaces stay
+var mutators = []step{
+	// Reject new objects of a terminating CRD.
+	{"", Create, "", rejectTerminatingCRD},
+	// Reject new objects in a missing or terminating namespace.
+	{"NamespaceLifecycle", Create, "", requireActiveNamespace},
+	// System namespaces cannot be deleted.
+	{"NamespaceLifecycle", Delete, "namespaces", protectSystemNamespaces},
 	{"TaintNodesByCondition", Create, "nodes", taintNewNode},
 	{"AlwaysPullImages", Create | Update, "pods", pullAlways},
-	{"ServiceAccount", Create, "pods", giveServiceAccount},                      // every pod has one, and its token
-	{"DefaultTolerationSeconds", Create | Update, "pods", tolerateFailures},     // a pod outlives its node's failure by five minutes
-	{"Priority", Create | Update, "pods", setPriority},                          // a class stands for a number
-	{"LimitRanger", Create, "pods", giveLimits},                                 // containers that ask for nothing get what their namespace gives
-	{"RuntimeClass", Create, "pods", applyRuntimeClass},                         // a runtime has its price and its nodes
-	{"DefaultStorageClass", Create, "persistentvolumeclaims", giveStorageClass}, // a claim without a class gets one
-	{"DefaultIngressClass", Create, "ingresses", giveIngressClass},              // an ingress without a class gets one
+	// Set a pod's service account and mount its token.
+	{"ServiceAccount", Create, "pods", setServiceAccount},
+	// Tolerate a failed node for five minutes.
+	{"DefaultTolerationSeconds", Create | Update, "pods", addDefaultTolerations},
+	// Resolve a pod's PriorityClass to a priority.
+	{"Priority", Create | Update, "pods", setPriority},
+	// Apply the namespace's default requests and limits.
+	{"LimitRanger", Create, "pods", setDefaultLimits},
+	// Add the overhead and scheduling constraints of the RuntimeClass.
+	{"RuntimeClass", Create, "pods", applyRuntimeClass},
+	// Assign the default class to a claim without one.
+	{"DefaultStorageClass", Create, "persistentvolumeclaims", setDefaultStorageClass},
+	// Assign the default class to an Ingress without one.
+	{"DefaultIngressClass", Create, "ingresses", setDefaultIngressClass},
 	{"ExtendedResourceToleration", Create | Update, "pods", tolerateExtendedResources},
 	{"StorageObjectInUseProtection", Create, "", protectStorage},
 	{"PodTopologyLabels", Create, "pods", copyTopology},
 }
 
-// actions are about what is sent to an action of an object, and never stored.
-var actions = []step{
+// subresourceMutators mutate the body of a subresource request, such as a Binding, which is never
+// stored.
+var subresourceMutators = []step{
 	{"PodTopologyLabels", Create, "", copyTopology},
 }
 
-// actionChecks judge it.
-var actionChecks = []step{
+// subresourceValidators validate the body of a subresource request.
+var subresourceValidators = []step{
 	{"NodeRestriction", Create, "", restrictNode},
-	{"ValidatingAdmissionPolicy", always, "", askPolicies},
-	{"ValidatingAdmissionWebhook", always, "", askWebhooks},
+	{"ValidatingAdmissionPolicy", always, "", validateByPolicies},
+	{"ValidatingAdmissionWebhook", always, "", validateByWebhooks},
 }
 
-// wishes are what users want to be changed.
-var wishes = []step{
+// dynamicMutators run the mutating policies and webhooks that users have configured.
+var dynamicMutators = []step{
 	{"MutatingAdmissionPolicy", Create | Update | Connect, "", mutateByPolicies},
 	{"MutatingAdmissionWebhook", always, "", mutateByWebhooks},
 }
 
-// checks come after validation and change nothing.
-var checks = []step{
+// validators run after the object's own validation and must not modify it.
+var validators = []step{
 	{"", Create | Update, "", guardDevices},
 	{"", Update, "", guardPodCertificate},
 	{"NodeRestriction", Create | Update | Delete, "", restrictNode},
 	{"ServiceAccount", Create | Update, "", limitSecrets},
 	{"LimitPodHardAntiAffinityTopology", Create | Update, "pods", limitAntiAffinity},
 	{"AlwaysPullImages", Create | Update, "pods", checkPullAlways},
-	{"Priority", Create | Update, "priorityclasses", oneDefault},                // pods without a class have one at most
-	{"LimitRanger", Create, "pods", keepLimits},                                 // nobody asks for more than his namespace allows
-	{"LimitRanger", Update, "", keepLimitsOfResize},                             // nor by a resize
-	{"LimitRanger", Create | Update, "persistentvolumeclaims", keepClaimLimits}, // nor for a larger volume
-	{"PodSecurity", Create | Update, "namespaces", checkLevels},                 // a namespace's labels name levels that exist
-	{"PodSecurity", Create | Update, "", keepSecurity},                          // no pod may do more than its namespace's level allows
+	// Allow at most one global default class.
+	{"Priority", Create | Update, "priorityclasses", checkSingleDefault},
+	// Enforce the namespace's minimums and maximums on pods, resizes and claims.
+	{"LimitRanger", Create, "pods", checkLimits},
+	{"LimitRanger", Update, "", checkResizeLimits},
+	{"LimitRanger", Create | Update, "persistentvolumeclaims", checkClaimLimits},
+	// A namespace's labels must name existing levels.
+	{"PodSecurity", Create | Update, "namespaces", checkLevels},
+	// Enforce the namespace's Pod Security level.
+	{"PodSecurity", Create | Update, "", checkPodSecurity},
 	{"PersistentVolumeClaimResize", Update, "persistentvolumeclaims", checkExpansion},
 	{"RuntimeClass", Create, "pods", checkOverhead},
 	{"CertificateApproval", Update, "", guardApproval},
@@ -185,21 +205,24 @@ var checks = []step{
 	{"DenyServiceExternalIPs", Create | Update, "services", denyExternalIPs},
 	{"NodeDeclaredFeatureValidator", Update, "", checkNodeFeatures},
 	{"PodResizeValidator", Update, "", checkResizeFits},
-	{"ValidatingAdmissionPolicy", Create | Update | Delete, "", askPolicies},  // users' own rules
-	{"ValidatingAdmissionWebhook", Create | Update | Delete, "", askWebhooks}, // and those that only a program of theirs knows
+	// Run the user-defined CEL policies and webhooks.
+	{"ValidatingAdmissionPolicy", Create | Update | Delete, "", validateByPolicies},
+	{"ValidatingAdmissionWebhook", Create | Update | Delete, "", validateByWebhooks},
 }
 
-// Admit lets every rule that concerns a change look at it before it is validated. Rules may change Object; an error refuses the change.
+// Admit runs the mutating phase of admission, before the object is validated. Plugins may modify
+// Object; an error rejects the request.
 func Admit(ctx context.Context, a *Attributes, cluster Cluster) error {
-	return mutate(ctx, steps, a, cluster)
+	return mutate(ctx, mutators, a, cluster)
 }
 
-// mutate runs steps and users' wishes, and both again if a wish has changed something.
+// mutate runs the built-in steps and then the mutating policies and webhooks. If a policy or
+// webhook changed the object, it runs both a second time (reinvocation).
 func mutate(ctx context.Context, steps []step, a *Attributes, cluster Cluster) error {
 	if err := run(ctx, steps, a, cluster); err != nil {
 		return err
 	}
-	if err := run(ctx, wishes, a, cluster); err != nil || !a.rounds.changed {
+	if err := run(ctx, dynamicMutators, a, cluster); err != nil || !a.reinvocation.changed {
 		return err
 	}
 	before := a.Object.DeepCopyObject()
@@ -207,28 +230,28 @@ func mutate(ctx context.Context, steps []step, a *Attributes, cluster Cluster) e
 		return err
 	}
 	if !semantic.Equal(before, a.Object) {
-		a.rounds.somethingChanged()
+		a.reinvocation.objectChanged()
 	}
-	a.rounds.second = true
-	return run(ctx, wishes, a, cluster)
+	a.reinvocation.second = true
+	return run(ctx, dynamicMutators, a, cluster)
 }
 
-// Check asks the rules that judge the object as it would be stored.
-func Check(ctx context.Context, a *Attributes, cluster Cluster) error {
-	return run(ctx, checks, a, cluster)
+// Validate runs the validating phase of admission on the object as it would be stored.
+func Validate(ctx context.Context, a *Attributes, cluster Cluster) error {
+	return run(ctx, validators, a, cluster)
 }
 
-// AdmitSent lets the rules change and judge what is sent to an action.
+// AdmitSent runs both phases of admission on the body of a subresource request.
 func AdmitSent(ctx context.Context, a *Attributes, cluster Cluster) error {
-	if err := mutate(ctx, actions, a, cluster); err != nil {
+	if err := mutate(ctx, subresourceMutators, a, cluster); err != nil {
 		return err
 	}
-	return run(ctx, actionChecks, a, cluster)
+	return run(ctx, subresourceValidators, a, cluster)
 }
 
 func run(ctx context.Context, steps []step, a *Attributes, cluster Cluster) error {
 	for _, s := range steps {
-		builtIn := a.Resource.Unmarshal == nil // a custom kind may have the name of one
+		builtIn := a.Resource.Unmarshal == nil // a custom resource may share a built-in name
 		if s.on&a.Operation == 0 || s.kind != "" && (a.Resource.Name != s.kind || !builtIn || a.Subresource != "") {
 			continue
 		}
@@ -255,20 +278,21 @@ func forbidden(a *Attributes, format string, args ...any) *apierrors.StatusError
 	return apierrors.NewForbidden(schema.GroupResource{Group: a.Resource.Group, Resource: a.Resource.Name}, name, fmt.Errorf(format, args...))
 }
 
-// invalid is a refusal that Kubernetes counts as validation, although it depends on the cluster or on who asks.
+// invalid returns a rejection that Kubernetes reports as a validation error, although it depends on
+// the cluster's state or on the user.
 func invalid(a *Attributes, path *field.Path, format string, args ...any) error {
 	kind := schema.GroupKind{Group: a.Resource.Group, Kind: a.Resource.Kind}
 	return apierrors.NewInvalid(kind, a.Name, field.ErrorList{field.Forbidden(path, fmt.Sprintf(format, args...))})
 }
 
-func kindStays(_ context.Context, a *Attributes, _ Cluster) error {
+func rejectTerminatingCRD(_ context.Context, a *Attributes, _ Cluster) error {
 	if a.Resource.Ending != "" {
 		return forbidden(a, "%s", a.Resource.Ending)
 	}
 	return nil
 }
 
-func namespaceIsThere(ctx context.Context, a *Attributes, cluster Cluster) error {
+func requireActiveNamespace(ctx context.Context, a *Attributes, cluster Cluster) error {
 	if a.Namespace == "" || !a.Resource.Namespaced {
 		return nil
 	}
@@ -283,16 +307,16 @@ func namespaceIsThere(ctx context.Context, a *Attributes, cluster Cluster) error
 	if ns.Status.Phase != corev1.NamespaceTerminating {
 		return nil
 	}
-	refusal := forbidden(a, "unable to create new content in namespace %s because it is being terminated", a.Namespace)
-	refusal.ErrStatus.Details.Causes = append(refusal.ErrStatus.Details.Causes, metav1.StatusCause{
+	rejection := forbidden(a, "unable to create new content in namespace %s because it is being terminated", a.Namespace)
+	rejection.ErrStatus.Details.Causes = append(rejection.ErrStatus.Details.Causes, metav1.StatusCause{
 		Type:    corev1.NamespaceTerminatingCause,
 		Message: fmt.Sprintf("namespace %s is being terminated", a.Namespace),
 		Field:   "metadata.namespace",
 	})
-	return refusal
+	return rejection
 }
 
-func namespaceMayGo(_ context.Context, a *Attributes, _ Cluster) error {
+func protectSystemNamespaces(_ context.Context, a *Attributes, _ Cluster) error {
 	switch a.Name {
 	case metav1.NamespaceDefault, metav1.NamespaceSystem, metav1.NamespacePublic:
 		return forbidden(a, "this namespace may not be deleted")

@@ -15,7 +15,8 @@ import (
 	"github.com/xebec-io/xebec/apiserver/authz"
 )
 
-// guardSubject refuses to ask for a certificate of the group that may do everything.
+// guardSubject implements CertificateSubjectRestriction: it rejects a CSR for a client certificate
+// in the group system:masters.
 func guardSubject(_ context.Context, a *Attributes, _ Cluster) error {
 	spec := &a.Object.(*certificatesv1.CertificateSigningRequest).Spec
 	wanted, err := certificate.Parse(spec.Request)
@@ -28,7 +29,8 @@ func guardSubject(_ context.Context, a *Attributes, _ Cluster) error {
 	return nil
 }
 
-// guardApproval asks of who approves a request the right to "approve" its signer.
+// guardApproval implements CertificateApproval: approving a CSR requires the "approve" permission
+// on its signer.
 func guardApproval(_ context.Context, a *Attributes, cluster Cluster) error {
 	old, ok := a.Old.(*certificatesv1.CertificateSigningRequest)
 	if ok && a.Subresource == "approval" && !mayUseSigner(a, cluster, "approve", old.Spec.SignerName) {
@@ -37,7 +39,8 @@ func guardApproval(_ context.Context, a *Attributes, cluster Cluster) error {
 	return nil
 }
 
-// guardSigning asks of who answers a request the right to "sign".
+// guardSigning implements CertificateSigning: changing the status of a CSR requires the "sign"
+// permission on its signer.
 func guardSigning(_ context.Context, a *Attributes, cluster Cluster) error {
 	old, ok := a.Old.(*certificatesv1.CertificateSigningRequest)
 	if !ok || a.Subresource != "status" {
@@ -50,7 +53,7 @@ func guardSigning(_ context.Context, a *Attributes, cluster Cluster) error {
 	return nil
 }
 
-// guardPodCertificate is guardSigning for the requests of pods.
+// guardPodCertificate is guardSigning for PodCertificateRequests.
 func guardPodCertificate(_ context.Context, a *Attributes, cluster Cluster) error {
 	old, ok := a.Old.(*certificatesv1.PodCertificateRequest)
 	if !ok || semantic.Equal(a.Object.(*certificatesv1.PodCertificateRequest).Status, old.Status) {
@@ -62,8 +65,9 @@ func guardPodCertificate(_ context.Context, a *Attributes, cluster Cluster) erro
 	return nil
 }
 
-// guardTrustBundle asks of who says which authorities are a signer's the right to "attest". Labels count, since pods
-// choose bundles by them; owners and finalizers are the garbage collector's business.
+// guardTrustBundle implements ClusterTrustBundleAttest: writing a signer's trust bundle requires
+// the "attest" permission. Label changes need it too, because pods select bundles by label. Changes
+// to owner references and finalizers do not, because the garbage collector makes them.
 func guardTrustBundle(_ context.Context, a *Attributes, cluster Cluster) error {
 	b := a.Object.(*certificatesv1.ClusterTrustBundle)
 	old, _ := a.Old.(*certificatesv1.ClusterTrustBundle)
@@ -74,7 +78,8 @@ func guardTrustBundle(_ context.Context, a *Attributes, cluster Cluster) error {
 	return nil
 }
 
-// mayUseSigner reports whether the user has a right to a signer, or to all of its domain.
+// mayUseSigner reports whether the user has a permission on a signer or on the signer's whole
+// domain.
 func mayUseSigner(a *Attributes, cluster Cluster, verb, signer string) bool {
 	if a.User == nil {
 		return true

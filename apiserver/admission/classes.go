@@ -15,7 +15,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// newest returns the object that was created last. Of two of one age it is the one whose name comes first.
+// newest returns the most recently created object. Ties go to the name that sorts first.
 func newest[T registry.Object](list []T) (found T, ok bool) {
 	for _, obj := range list {
 		age, best := obj.GetCreationTimestamp(), found
@@ -26,8 +26,8 @@ func newest[T registry.Object](list []T) (found T, ok bool) {
 	return found, ok
 }
 
-// giveStorageClass gives a claim without a class the default one.
-func giveStorageClass(_ context.Context, a *Attributes, cluster Cluster) error {
+// setDefaultStorageClass assigns the default StorageClass to a claim that has none.
+func setDefaultStorageClass(_ context.Context, a *Attributes, cluster Cluster) error {
 	claim := a.Object.(*corev1.PersistentVolumeClaim)
 	if _, named := claim.Annotations[corev1.BetaStorageClassAnnotation]; named || claim.Spec.StorageClassName != nil {
 		return nil
@@ -48,8 +48,8 @@ func giveStorageClass(_ context.Context, a *Attributes, cluster Cluster) error {
 	return nil
 }
 
-// giveIngressClass gives an ingress without a class the default one.
-func giveIngressClass(_ context.Context, a *Attributes, cluster Cluster) error {
+// setDefaultIngressClass assigns the default IngressClass to an Ingress that has none.
+func setDefaultIngressClass(_ context.Context, a *Attributes, cluster Cluster) error {
 	ingress := a.Object.(*networkingv1.Ingress)
 	if _, named := ingress.Annotations["kubernetes.io/ingress.class"]; named || ingress.Spec.IngressClassName != nil {
 		return nil
@@ -70,7 +70,7 @@ func giveIngressClass(_ context.Context, a *Attributes, cluster Cluster) error {
 	return nil
 }
 
-// applyRuntimeClass adds to a pod what its runtime costs and where it is.
+// applyRuntimeClass adds the overhead and the scheduling constraints of its RuntimeClass to a pod.
 func applyRuntimeClass(ctx context.Context, a *Attributes, cluster Cluster) error {
 	pod := a.Object.(*corev1.Pod)
 	var overhead corev1.ResourceList
@@ -87,7 +87,7 @@ func applyRuntimeClass(ctx context.Context, a *Attributes, cluster Cluster) erro
 			overhead = class.Overhead.PodFixed
 		}
 		if class.Scheduling != nil {
-			if err := schedule(a, pod, class.Scheduling); err != nil {
+			if err := applyScheduling(a, pod, class.Scheduling); err != nil {
 				return err
 			}
 		}
@@ -102,7 +102,8 @@ func applyRuntimeClass(ctx context.Context, a *Attributes, cluster Cluster) erro
 	return nil
 }
 
-// checkOverhead refuses an overhead that is not that of the pod's runtime, whoever wrote it.
+// checkOverhead rejects a pod whose overhead differs from its RuntimeClass's, whether the client or
+// a webhook set it.
 func checkOverhead(ctx context.Context, a *Attributes, cluster Cluster) error {
 	spec := &a.Object.(*corev1.Pod).Spec
 	if spec.Overhead == nil {
@@ -116,7 +117,7 @@ func checkOverhead(ctx context.Context, a *Attributes, cluster Cluster) error {
 	return forbidden(a, "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead")
 }
 
-func schedule(a *Attributes, pod *corev1.Pod, s *nodev1.Scheduling) error {
+func applyScheduling(a *Attributes, pod *corev1.Pod, s *nodev1.Scheduling) error {
 	for key, value := range s.NodeSelector {
 		if own, ok := pod.Spec.NodeSelector[key]; ok && own != value {
 			return forbidden(a, "conflict: runtimeClass.scheduling.nodeSelector[%s] = %s; pod.spec.nodeSelector[%s] = %s", key, value, key, own)

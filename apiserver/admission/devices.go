@@ -14,8 +14,9 @@ import (
 	"github.com/xebec-io/xebec/apiserver/authz"
 )
 
-// guardDevices keeps access to devices that others use in the namespaces that are labelled for it, and the parts of a
-// claim's status with those whose they are.
+// guardDevices authorizes writes for dynamic resource allocation. It allows admin access to devices
+// only in namespaces that are labelled for it, and checks who may change which part of a
+// ResourceClaim's status.
 func guardDevices(ctx context.Context, a *Attributes, cluster Cluster) error {
 	var admin *field.Path
 	switch o := a.Object.(type) {
@@ -62,8 +63,8 @@ func adminResult(a *resourcev1.AllocationResult) *field.Path {
 	return nil
 }
 
-// guardClaimStatus leaves the allocation to schedulers, and what is said about a device to its driver. The right to
-// update and the right to patch count alike.
+// guardClaimStatus allows only schedulers to change the allocation, and only a device's driver to
+// change the device's status. Either the update or the patch permission suffices.
 func guardClaimStatus(a *Attributes, cluster Cluster, is, was *resourcev1.ResourceClaimStatus) error {
 	may := func(prefix, part, namespace, name string) bool {
 		return a.User == nil || slices.ContainsFunc([]string{"update", "patch"}, func(verb string) bool {
@@ -96,7 +97,7 @@ func guardClaimStatus(a *Attributes, cluster Cluster, is, was *resourcev1.Resour
 	return nil
 }
 
-// runsAt reports whether a user is a pod on the one node that an allocation is for.
+// runsAt reports whether the user is a pod on the single node that an allocation selects.
 func runsAt(u *authn.User, a *resourcev1.AllocationResult) bool {
 	node := u.Extra["authentication.kubernetes.io/node-name"]
 	only := &corev1.NodeSelector{NodeSelectorTerms: []corev1.NodeSelectorTerm{{

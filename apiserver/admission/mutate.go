@@ -20,9 +20,9 @@ func readMutatingPolicy(obj registry.Object) any {
 	source := obj.(*admissionregistrationv1.MutatingAdmissionPolicy)
 	s := &source.Spec
 	p := newPolicy(source.Name, s.FailurePolicy, s.ParamKind, s.MatchConstraints, s.MatchConditions, s.Variables)
-	p.asksAgain = s.ReinvocationPolicy == admissionregistrationv1.IfNeededReinvocationPolicy
+	p.reinvoke = s.ReinvocationPolicy == admissionregistrationv1.IfNeededReinvocationPolicy
 	for i := range s.Mutations {
-		m, _ := p.compiler.CompileMutation(&s.Mutations[i], p.sees.Params)
+		m, _ := p.compiler.CompileMutation(&s.Mutations[i], p.variables.Params)
 		p.mutations = append(p.mutations, m)
 	}
 	return p
@@ -33,80 +33,81 @@ func readMutatingBinding(obj registry.Object) any {
 	return newBinding(source.Name, source.Spec.PolicyName, source.Spec.ParamRef, source.Spec.MatchResources)
 }
 
-// mutateByPolicies lets every policy that concerns a change rewrite the object, one after the other.
+// mutateByPolicies applies every matching MutatingAdmissionPolicy to the object, in sequence.
 func mutateByPolicies(ctx context.Context, a *Attributes, cluster Cluster) error {
-	if unguarded(a) {
+	if exemptFromPolicies(a) {
 		return nil
 	}
-	var asked []*trial
-	var refusals []string
+	var asked []*evaluation
+	var rejections []string
 	reason := metav1.StatusReason("")
-	refuse := func(t *trial, err error, why metav1.StatusReason) {
-		if t.policy.lenient {
+	reject := func(t *evaluation, err error, why metav1.StatusReason) {
+		if t.policy.ignoreFailure {
 			return
 		}
 		text := fmt.Sprintf("policy %q denied request: %v", t.policy.name, err)
 		if t.binding != nil {
 			text = fmt.Sprintf("policy '%s' with binding '%s' denied request: %v", t.policy.name, t.binding.name, err)
 		}
-		if len(refusals) == 0 {
+		if len(rejections) == 0 {
 			reason = why
 		}
-		refusals = append(refusals, text)
+		rejections = append(rejections, text)
 	}
-	err := trials(ctx, a, cluster, &mutating, func(t *trial) { asked = append(asked, t) }, func(t *trial, err error) { refuse(t, err, "") })
+	err := forEachEvaluation(ctx, a, cluster, &mutating, func(t *evaluation) { asked = append(asked, t) }, func(t *evaluation, err error) { reject(t, err, "") })
 	if err != nil {
 		return err
 	}
 	for _, t := range asked {
-		key := t.turn()
-		if !a.rounds.includes(key) {
+		key := t.invocation()
+		if !a.reinvocation.includes(key) {
 			continue
 		}
-		concerned, errs := t.mutate(ctx, a, cluster)
+		matches, errs := t.mutate(ctx, a, cluster)
 		for _, err := range errs {
-			refuse(t, err, metav1.StatusReasonInvalid)
+			reject(t, err, metav1.StatusReasonInvalid)
 		}
-		if concerned && t.policy.asksAgain {
-			a.rounds.wantsMore(key)
+		if matches && t.policy.reinvoke {
+			a.reinvocation.register(key)
 		}
 	}
-	if len(refusals) == 0 {
+	if len(rejections) == 0 {
 		return nil
 	}
-	refusal := forbidden(a, "%s", refusals[0])
-	refusal.ErrStatus.Message = refusals[0]
+	rejection := forbidden(a, "%s", rejections[0])
+	rejection.ErrStatus.Message = rejections[0]
 	if reason != "" {
-		refusal.ErrStatus.Reason = reason // and the code stays 403, as in Kubernetes
+		rejection.ErrStatus.Reason = reason // the code stays 403, as in Kubernetes
 	}
-	for _, text := range refusals {
-		refusal.ErrStatus.Details.Causes = append(refusal.ErrStatus.Details.Causes, metav1.StatusCause{Message: text})
+	for _, text := range rejections {
+		rejection.ErrStatus.Details.Causes = append(rejection.ErrStatus.Details.Causes, metav1.StatusCause{Message: text})
 	}
-	return refusal
+	return rejection
 }
 
-func (t *trial) turn() turn {
-	key := turn{kind: "policy", name: t.policy.name, part: t.binding.name}
+func (t *evaluation) invocation() invocation {
+	key := invocation{kind: "policy", name: t.policy.name, part: t.binding.name}
 	if t.params != nil {
 		key.params = t.params.GetNamespace() + "/" + t.params.GetName()
 	}
 	return key
 }
 
-// mutate carries out the mutations of a policy, each on what the last one left.
-func (t *trial) mutate(ctx context.Context, a *Attributes, cluster Cluster) (concerned bool, errs []error) {
-	if err := t.see(a, cluster); err != nil { // others have changed the object since the policies were looked up
+// mutate applies the mutations of a policy, each to the result of the previous one.
+func (t *evaluation) mutate(ctx context.Context, a *Attributes, cluster Cluster) (matches bool, errs []error) {
+	// An earlier policy may have changed the object.
+	if err := t.refreshObject(a, cluster); err != nil {
 		return false, []error{err}
 	}
-	concerned, err := t.concerned(ctx)
+	matches, err := t.conditionsHold(ctx)
 	if err != nil {
 		return false, []error{err}
 	}
-	if !concerned {
+	if !matches {
 		return false, nil
 	}
 	for _, m := range t.policy.mutations {
-		err := t.see(a, cluster)
+		err := t.refreshObject(a, cluster)
 		if err == nil {
 			err = t.apply(ctx, m, a, cluster)
 		}
@@ -117,17 +118,17 @@ func (t *trial) mutate(ctx context.Context, a *Attributes, cluster Cluster) (con
 	return true, errs
 }
 
-// see shows the policy the object as it is now.
-func (t *trial) see(a *Attributes, cluster Cluster) error {
-	now, err := a.change(t.as, t.about.Request, cluster)
+// refreshObject updates the CEL variable "object" to the current state of the object.
+func (t *evaluation) refreshObject(a *Attributes, cluster Cluster) error {
+	now, err := a.activation(t.as, t.activation.Request, cluster)
 	if err == nil {
-		t.about.Object = now.Object
+		t.activation.Object = now.Object
 	}
 	return err
 }
 
-func (t *trial) apply(ctx context.Context, m *expression.Mutation, a *Attributes, cluster Cluster) error {
-	fields, patch, err := t.policy.compiler.Evaluate(ctx, t.about, celconfig.RuntimeCELCostBudget).Mutate(m)
+func (t *evaluation) apply(ctx context.Context, m *expression.Mutation, a *Attributes, cluster Cluster) error {
+	fields, patch, err := t.policy.compiler.Evaluate(ctx, t.activation, celconfig.RuntimeCELCostBudget).Mutate(m)
 	if err != nil {
 		return err
 	}
@@ -142,7 +143,7 @@ func (t *trial) apply(ctx context.Context, m *expression.Mutation, a *Attributes
 		return a.mutated(obj, t.as)
 	}
 	obj, err = a.patched(obj, t.as, patch)
-	if errors.Is(err, jsonpatch.ErrTestFailed) { // a patch that begins with a test is for objects that pass it
+	if errors.Is(err, jsonpatch.ErrTestFailed) { // a failed test operation skips the patch
 		return nil
 	}
 	if err != nil {

@@ -19,7 +19,7 @@ import (
 	"github.com/xebec-io/xebec/internal/release"
 )
 
-// taintNewNode keeps pods off a node until the controller nodelifecycle has seen it ready.
+// taintNewNode keeps pods off a new node until the node lifecycle controller has seen it ready.
 func taintNewNode(_ context.Context, a *Attributes, _ Cluster) error {
 	spec := &a.Object.(*corev1.Node).Spec
 	taint := corev1.Taint{Key: corev1.TaintNodeNotReady, Effect: corev1.TaintEffectNoSchedule}
@@ -29,7 +29,7 @@ func taintNewNode(_ context.Context, a *Attributes, _ Cluster) error {
 	return nil
 }
 
-// copyTopology labels a pod with the zone and the region of its node, when it gets one.
+// copyTopology copies the zone and region labels of a node to a pod when the pod is bound to it.
 func copyTopology(ctx context.Context, a *Attributes, cluster Cluster) error {
 	var name string
 	switch o := a.Object.(type) {
@@ -53,7 +53,7 @@ func copyTopology(ctx context.Context, a *Attributes, cluster Cluster) error {
 	return nil
 }
 
-// changedOnNode returns the pod of an update that changes what a node has to do, or nil.
+// changedOnNode returns the pod if the request changes the spec of a bound pod, and otherwise nil.
 func changedOnNode(a *Attributes) *corev1.Pod {
 	if pod, ok := a.Object.(*corev1.Pod); ok && pod.Spec.NodeName != "" && pod.Generation != a.Old.GetGeneration() {
 		return pod
@@ -70,7 +70,7 @@ func nodeOf(ctx context.Context, a *Attributes, cluster Cluster, pod *corev1.Pod
 	return node, err
 }
 
-// checkNodeFeatures refuses a change of a pod that its node does not say it can carry out.
+// checkNodeFeatures rejects a pod update that needs features which its node has not declared.
 func checkNodeFeatures(ctx context.Context, a *Attributes, cluster Cluster) error {
 	pod := changedOnNode(a)
 	if pod == nil {
@@ -96,7 +96,7 @@ func checkNodeFeatures(ctx context.Context, a *Attributes, cluster Cluster) erro
 	return forbidden(a, "pod update requires features %s which are not available on node %q", missing, node.Name)
 }
 
-// checkResizeFits refuses a size that the pod's node could not give even if it ran nothing else.
+// checkResizeFits rejects a resize that exceeds the allocatable resources of the pod's node.
 func checkResizeFits(ctx context.Context, a *Attributes, cluster Cluster) error {
 	pod := changedOnNode(a)
 	if pod == nil || a.Subresource != "resize" {
@@ -106,9 +106,9 @@ func checkResizeFits(ctx context.Context, a *Attributes, cluster Cluster) error 
 	if err != nil {
 		return err
 	}
-	because := func(cause metav1.CauseType, refusal *apierrors.StatusError) error {
-		refusal.ErrStatus.Details.Causes = []metav1.StatusCause{{Type: cause}}
-		return refusal
+	because := func(cause metav1.CauseType, rejection *apierrors.StatusError) error {
+		rejection.ErrStatus.Details.Causes = []metav1.StatusCause{{Type: cause}}
+		return rejection
 	}
 	if system := cmp.Or(node.Labels[corev1.LabelOSStable], "linux"); system != "linux" {
 		return because("UnsupportedPlatform", forbidden(a, "pod resize is only supported on linux nodes, node %q is %q", node.Name, system))

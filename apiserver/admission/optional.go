@@ -9,8 +9,9 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 
-// pulling returns the containers of a pod that is new or has a new image. Other updates must not change a pod's policy.
-func pulling(a *Attributes) []*corev1.Container {
+// containersToPull returns the containers of a pod that is new or has a new image. Other updates
+// must not change the pull policy.
+func containersToPull(a *Attributes) []*corev1.Container {
 	list, had := containersOf(a.Object.(*corev1.Pod)), map[string]bool{}
 	if old, ok := a.Old.(*corev1.Pod); ok {
 		for _, c := range containersOf(old) {
@@ -32,9 +33,10 @@ func containersOf(pod *corev1.Pod) (all []*corev1.Container) {
 	return all
 }
 
-// pullAlways makes a pod show its credentials to the registry, even for an image that another's pod brought to the node.
+// pullAlways implements AlwaysPullImages. It forces a pod to present its credentials to the
+// registry, even if another pod has already pulled the image to the node.
 func pullAlways(_ context.Context, a *Attributes, _ Cluster) error {
-	for _, c := range pulling(a) {
+	for _, c := range containersToPull(a) {
 		c.ImagePullPolicy = corev1.PullAlways
 	}
 	for _, v := range a.Object.(*corev1.Pod).Spec.Volumes {
@@ -45,9 +47,9 @@ func pullAlways(_ context.Context, a *Attributes, _ Cluster) error {
 	return nil
 }
 
-// checkPullAlways refuses a pod in which a webhook has undone pullAlways.
+// checkPullAlways rejects a pod in which a webhook has undone pullAlways.
 func checkPullAlways(_ context.Context, a *Attributes, _ Cluster) error {
-	for _, c := range pulling(a) {
+	for _, c := range containersToPull(a) {
 		if c.ImagePullPolicy != corev1.PullAlways {
 			return forbidden(a, `container %s: imagePullPolicy: Unsupported value: %q: supported values: "Always"`, c.Name, c.ImagePullPolicy)
 		}
@@ -55,7 +57,8 @@ func checkPullAlways(_ context.Context, a *Attributes, _ Cluster) error {
 	return nil
 }
 
-// tolerateExtendedResources lets a pod that asks for a resource such as example.com/gpu onto the nodes that are tainted with its name.
+// tolerateExtendedResources implements ExtendedResourceToleration: a pod that requests a resource
+// such as example.com/gpu tolerates the taint of that name.
 func tolerateExtendedResources(_ context.Context, a *Attributes, _ Cluster) error {
 	pod, names := a.Object.(*corev1.Pod), sets.New[string]()
 	for _, c := range containersOf(pod) {
@@ -74,7 +77,8 @@ func tolerateExtendedResources(_ context.Context, a *Attributes, _ Cluster) erro
 	return nil
 }
 
-// limitAntiAffinity lets a pod keep others off its node, but not out of a whole zone.
+// limitAntiAffinity implements LimitPodHardAntiAffinityTopology: required anti-affinity may keep
+// other pods off a node, but not out of a whole zone.
 func limitAntiAffinity(_ context.Context, a *Attributes, _ Cluster) error {
 	affinity := a.Object.(*corev1.Pod).Spec.Affinity
 	if affinity == nil || affinity.PodAntiAffinity == nil {
@@ -89,7 +93,8 @@ func limitAntiAffinity(_ context.Context, a *Attributes, _ Cluster) error {
 	return nil
 }
 
-// denyExternalIPs lets a service keep the external addresses that it has, and take no more.
+// denyExternalIPs implements DenyServiceExternalIPs: a Service may keep its external IPs but not
+// add any.
 func denyExternalIPs(_ context.Context, a *Attributes, _ Cluster) error {
 	var had []string
 	if old, ok := a.Old.(*corev1.Service); ok {

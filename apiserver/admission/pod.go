@@ -17,11 +17,12 @@ import (
 const (
 	tokenVolumePrefix = "kube-api-access-"
 	tokenPath         = "/var/run/secrets/kubernetes.io/serviceaccount"
-	// TokenSeconds is the lifetime of the token that every pod gets. The odd seconds tell it from one that somebody asked for.
+	// TokenSeconds is the lifetime of the token that is injected into every pod. The extra seven
+	// seconds distinguish it from a token that a user requested explicitly.
 	TokenSeconds = 60*60 + 7
 )
 
-func giveServiceAccount(ctx context.Context, a *Attributes, cluster Cluster) error {
+func setServiceAccount(ctx context.Context, a *Attributes, cluster Cluster) error {
 	pod := a.Object.(*corev1.Pod)
 	if _, mirror := pod.Annotations[corev1.MirrorPodAnnotationKey]; mirror {
 		if pod.Spec.ServiceAccountName != "" {
@@ -45,9 +46,10 @@ func giveServiceAccount(ctx context.Context, a *Attributes, cluster Cluster) err
 		pod.Spec.ImagePullSecrets = append([]corev1.LocalObjectReference(nil), account.ImagePullSecrets...)
 	}
 	automount := true
-	for _, wish := range []*bool{account.AutomountServiceAccountToken, pod.Spec.AutomountServiceAccountToken} { // the pod's wish counts more
-		if wish != nil {
-			automount = *wish
+	// The pod's setting wins.
+	for _, setting := range []*bool{account.AutomountServiceAccountToken, pod.Spec.AutomountServiceAccountToken} {
+		if setting != nil {
+			automount = *setting
 		}
 	}
 	if automount {
@@ -56,7 +58,8 @@ func giveServiceAccount(ctx context.Context, a *Attributes, cluster Cluster) err
 	return nil
 }
 
-// limitSecrets keeps a pod to the secrets that its service account lists, if that wants it. A mirror pod has neither.
+// limitSecrets restricts a pod to the secrets that its service account lists, if the account has
+// the enforce-mountable-secrets annotation. A mirror pod may reference no secrets.
 func limitSecrets(ctx context.Context, a *Attributes, cluster Cluster) error {
 	pod, ok := a.Object.(*corev1.Pod)
 	if !ok || a.Operation == Update && a.Subresource != "ephemeralcontainers" {
@@ -91,7 +94,8 @@ func limitSecrets(ctx context.Context, a *Attributes, cluster Cluster) error {
 	return nil
 }
 
-// mountToken gives every container that mounts nothing at the well-known path the token, the cluster's CA and the pod's namespace.
+// mountToken mounts the token, the cluster's CA and the pod's namespace into every container that
+// has no mount at the well-known path.
 func mountToken(spec *corev1.PodSpec) {
 	name := ""
 	for _, v := range spec.Volumes {
@@ -145,7 +149,7 @@ func tokenSources() *corev1.ProjectedVolumeSource {
 	}
 }
 
-func tolerateFailures(_ context.Context, a *Attributes, _ Cluster) error {
+func addDefaultTolerations(_ context.Context, a *Attributes, _ Cluster) error {
 	pod := a.Object.(*corev1.Pod)
 	tolerated := func(taint string) bool {
 		for _, t := range pod.Spec.Tolerations {

@@ -19,32 +19,32 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// admissionPolicy is what a ValidatingAdmissionPolicy and a MutatingAdmissionPolicy have in common, ready to be asked.
+// admissionPolicy is a compiled ValidatingAdmissionPolicy or MutatingAdmissionPolicy.
 type admissionPolicy struct {
-	name       string
-	concern    concern
-	params     *admissionregistrationv1.ParamKind
-	lenient    bool // where it cannot decide, it does not mind
-	compiler   *expression.Compiler
-	sees       expression.Sees
-	conditions []*expression.Program
+	name          string
+	matcher       matcher
+	params        *admissionregistrationv1.ParamKind
+	ignoreFailure bool // failurePolicy is Ignore
+	compiler      *expression.Compiler
+	variables     expression.Variables
+	conditions    []*expression.Program
 
-	validations []demand // of a validating one
-	notes       []note
-	mutations   []*expression.Mutation // of a mutating one
-	asksAgain   bool
+	validations      []compiledValidation // validating policies only
+	auditAnnotations []auditAnnotation
+	mutations        []*expression.Mutation // mutating policies only
+	reinvoke         bool
 }
 
-// policyKind is one of both kinds of policies, with what puts them into effect.
+// policyKind describes the validating or the mutating policies, and their bindings.
 type policyKind struct {
-	policies, bindings      string // resources
+	policies, bindings      string // resource names
 	readPolicy, readBinding func(registry.Object) any
 }
 
 // binding puts a policy into effect.
 type binding struct {
 	name, policy string
-	concern      *concern // nil: what concerns the policy
+	matcher      *matcher // nil: the policy's own matcher decides
 	params       *admissionregistrationv1.ParamRef
 	actions      []admissionregistrationv1.ValidationAction
 }
@@ -52,53 +52,55 @@ type binding struct {
 func newPolicy(name string, failure *admissionregistrationv1.FailurePolicyType, params *admissionregistrationv1.ParamKind, match *admissionregistrationv1.MatchResources,
 	conditions []admissionregistrationv1.MatchCondition, variables []admissionregistrationv1.Variable) *admissionPolicy {
 	p := &admissionPolicy{
-		name: name, params: params, lenient: failure != nil && *failure == admissionregistrationv1.Ignore,
-		compiler: expression.NewComposed(), sees: expression.Sees{Params: params != nil, Authorizer: true},
+		name: name, params: params, ignoreFailure: failure != nil && *failure == admissionregistrationv1.Ignore,
+		compiler: expression.NewComposed(), variables: expression.Variables{Params: params != nil, Authorizer: true},
 	}
 	if match != nil {
-		p.concern = resources(match)
+		p.matcher = newResourceMatcher(match)
 	}
-	// What cannot be read says so itself when it is evaluated. It was read once, when the policy was written.
+	// An expression that does not compile returns its error when it is evaluated. It did compile
+	// when the policy was validated.
 	for _, v := range variables {
-		_ = p.compiler.Define(v.Name, v.Expression, p.sees)
+		_ = p.compiler.Define(v.Name, v.Expression, p.variables)
 	}
 	for _, c := range conditions {
-		p.conditions = append(p.conditions, p.read(c.Expression, p.sees, cel.BoolType))
+		p.conditions = append(p.conditions, p.compile(c.Expression, p.variables, cel.BoolType))
 	}
 	return p
 }
 
-func (p *admissionPolicy) read(text string, sees expression.Sees, returns ...*cel.Type) *expression.Program {
-	program, _ := p.compiler.Compile(text, sees, returns...)
+func (p *admissionPolicy) compile(text string, vars expression.Variables, returns ...*cel.Type) *expression.Program {
+	program, _ := p.compiler.Compile(text, vars, returns...)
 	return program
 }
 
 func newBinding(name, policy string, params *admissionregistrationv1.ParamRef, match *admissionregistrationv1.MatchResources) *binding {
 	b := &binding{name: name, policy: policy, params: params}
 	if match != nil {
-		c := resources(match)
-		b.concern = &c
+		c := newResourceMatcher(match)
+		b.matcher = &c
 	}
 	return b
 }
 
-func resources(m *admissionregistrationv1.MatchResources) concern {
-	c := newConcern(m.MatchPolicy, m.ObjectSelector, m.NamespaceSelector)
+func newResourceMatcher(m *admissionregistrationv1.MatchResources) matcher {
+	c := newMatcher(m.MatchPolicy, m.ObjectSelector, m.NamespaceSelector)
 	c.rules, c.except, c.everything = m.ResourceRules, m.ExcludeResourceRules, len(m.ResourceRules) == 0
 	return c
 }
 
-// trial is a policy that has to decide about a change, by one of its bindings and with one of the objects that this names as params.
-type trial struct {
-	policy  *admissionPolicy
-	binding *binding // nil: the policy itself cannot be used
-	as      *registry.Resource
-	params  registry.Object
-	about   *expression.Change
+// evaluation is one run of a policy on a request, with one of its bindings and one param object.
+type evaluation struct {
+	policy     *admissionPolicy
+	binding    *binding // nil if the policy itself is misconfigured
+	as         *registry.Resource
+	params     registry.Object
+	activation *expression.Activation
 }
 
-// trials calls try for every policy that concerns a change, in the order of the names, and failed where it cannot be told whether or how one does.
-func trials(ctx context.Context, a *Attributes, cluster Cluster, kind *policyKind, try func(*trial), failed func(*trial, error)) error {
+// forEachEvaluation calls try for every policy that matches the request, in name order. It calls
+// failed for a policy or binding whose matchers or params cannot be resolved.
+func forEachEvaluation(ctx context.Context, a *Attributes, cluster Cluster, kind *policyKind, try func(*evaluation), failed func(*evaluation, error)) error {
 	bindings, err := cluster.Made(schema.GroupResource{Group: admissionregistrationv1.GroupName, Resource: kind.bindings}, kind.readBinding)
 	if err != nil || len(bindings) == 0 {
 		return err
@@ -109,19 +111,19 @@ func trials(ctx context.Context, a *Attributes, cluster Cluster, kind *policyKin
 	}
 	for _, made := range policies {
 		p := made.(*admissionPolicy)
-		as := p.concern.row(a, cluster)
+		as := p.matcher.match(a, cluster)
 		if as == nil {
 			continue
 		}
-		if selected, err := p.concern.selects(ctx, a, cluster); err != nil {
-			failed(&trial{policy: p}, fmt.Errorf("failed to configure policy: %w", err))
+		if selected, err := p.matcher.selects(ctx, a, cluster); err != nil {
+			failed(&evaluation{policy: p}, fmt.Errorf("failed to configure policy: %w", err))
 			continue
 		} else if !selected {
 			continue
 		}
 		for _, made := range bindings {
 			if b := made.(*binding); b.policy == p.name {
-				t := trial{policy: p, binding: b, as: as}
+				t := evaluation{policy: p, binding: b, as: as}
 				if err := t.withParams(ctx, a, cluster, try); err != nil {
 					failed(&t, fmt.Errorf("failed to configure binding: %w", err))
 				}
@@ -131,10 +133,11 @@ func trials(ctx context.Context, a *Attributes, cluster Cluster, kind *policyKin
 	return nil
 }
 
-// withParams calls try once for each object that the binding names, or just once where the policy has no params.
-func (t trial) withParams(ctx context.Context, a *Attributes, cluster Cluster, try func(*trial)) error {
-	if c := t.binding.concern; c != nil {
-		if c.row(a, cluster) == nil {
+// withParams calls try once for each param object that the binding selects, or just once if the
+// policy has no params.
+func (t evaluation) withParams(ctx context.Context, a *Attributes, cluster Cluster, try func(*evaluation)) error {
+	if c := t.binding.matcher; c != nil {
+		if c.match(a, cluster) == nil {
 			return nil
 		}
 		if selected, err := c.selects(ctx, a, cluster); err != nil || !selected {
@@ -148,13 +151,13 @@ func (t trial) withParams(ctx context.Context, a *Attributes, cluster Cluster, t
 	for _, p := range params {
 		with := t
 		with.params = p
-		if with.about, err = a.change(t.as, describe(a, t.as), cluster); err != nil {
+		if with.activation, err = a.activation(t.as, newAdmissionRequest(a, t.as), cluster); err != nil {
 			return err
 		}
 		if p != nil {
-			with.about.Params = p
+			with.activation.Params = p
 		}
-		if with.about.Namespace, err = surroundings(ctx, a, cluster); err != nil {
+		if with.activation.Namespace, err = namespaceObject(ctx, a, cluster); err != nil {
 			return err
 		}
 		try(&with)
@@ -162,26 +165,26 @@ func (t trial) withParams(ctx context.Context, a *Attributes, cluster Cluster, t
 	return nil
 }
 
-func (t *trial) findParams(ctx context.Context, a *Attributes, cluster Cluster) (found []registry.Object, err error) {
+func (t *evaluation) findParams(ctx context.Context, a *Attributes, cluster Cluster) (found []registry.Object, err error) {
 	kind, ref := t.policy.params, t.binding.params
 	if kind == nil || ref == nil {
 		return []registry.Object{nil}, nil
 	}
-	row := cluster.Kind(schema.FromAPIVersionAndKind(kind.APIVersion, kind.Kind))
-	if row == nil {
+	resource := cluster.Kind(schema.FromAPIVersionAndKind(kind.APIVersion, kind.Kind))
+	if resource == nil {
 		return nil, fmt.Errorf("paramKind kind `%v` not known", kind.String())
 	}
 	namespace := ref.Namespace
 	switch {
-	case !row.Namespaced && namespace != "":
+	case !resource.Namespaced && namespace != "":
 		return nil, errors.New("paramRef.namespace must not be provided for a cluster-scoped `paramKind`")
-	case row.Namespaced && namespace == "":
-		if namespace = describe(a, a.Resource).Namespace; namespace == "" {
+	case resource.Namespaced && namespace == "":
+		if namespace = newAdmissionRequest(a, a.Resource).Namespace; namespace == "" {
 			return nil, errors.New("cannot use namespaced paramRef in policy binding that matches cluster-scoped resources")
 		}
 	}
 	if ref.Name != "" {
-		obj, err := cluster.Find(ctx, row, namespace, ref.Name)
+		obj, err := cluster.Find(ctx, resource, namespace, ref.Name)
 		if err != nil {
 			return nil, err
 		}
@@ -193,7 +196,7 @@ func (t *trial) findParams(ctx context.Context, a *Attributes, cluster Cluster) 
 		if err != nil {
 			return nil, err
 		}
-		all, err := cluster.All(row, namespace)
+		all, err := cluster.All(resource, namespace)
 		if err != nil {
 			return nil, err
 		}
@@ -207,25 +210,25 @@ func (t *trial) findParams(ctx context.Context, a *Attributes, cluster Cluster) 
 		return nil, errors.New("no params found for policy binding with `Deny` parameterNotFoundAction")
 	}
 	for i := range found {
-		found[i] = registry.Named(found[i], row.GroupVersion().WithKind(row.Kind))
+		found[i] = registry.Named(found[i], resource.GroupVersion().WithKind(resource.Kind))
 	}
 	return found, nil
 }
 
-// concerned reports whether the match conditions want the policy to decide. They do not see the namespace.
-func (t *trial) concerned(ctx context.Context) (bool, error) {
+// conditionsHold evaluates the policy's match conditions. They have no access to namespaceObject.
+func (t *evaluation) conditionsHold(ctx context.Context) (bool, error) {
 	if len(t.policy.conditions) == 0 {
 		return true, nil
 	}
-	about := *t.about
-	about.Namespace = nil
-	return t.policy.compiler.Evaluate(ctx, &about, celconfig.RuntimeCELCostBudgetMatchConditions).All(t.policy.conditions)
+	activation := *t.activation
+	activation.Namespace = nil
+	return t.policy.compiler.Evaluate(ctx, &activation, celconfig.RuntimeCELCostBudgetMatchConditions).All(t.policy.conditions)
 }
 
-// change is what expressions see of a change, in the version of a row.
-func (a *Attributes) change(as *registry.Resource, request *admissionv1.AdmissionRequest, cluster Cluster) (*expression.Change, error) {
+// activation returns the CEL variables for the request, in the given version of the resource.
+func (a *Attributes) activation(as *registry.Resource, request *admissionv1.AdmissionRequest, cluster Cluster) (*expression.Activation, error) {
 	info := request.UserInfo
-	c := &expression.Change{Request: request, Authorizer: rights{cluster}}
+	c := &expression.Activation{Request: request, Authorizer: celAuthorizer{cluster}}
 	extra := map[string][]string{}
 	for key, values := range info.Extra {
 		extra[key] = values
@@ -249,8 +252,8 @@ func (a *Attributes) change(as *registry.Resource, request *admissionv1.Admissio
 	return c, nil
 }
 
-// surroundings is the namespace of an object as expressions see it, or nil.
-func surroundings(ctx context.Context, a *Attributes, cluster Cluster) (*corev1.Namespace, error) {
+// namespaceObject returns the value of the CEL variable of that name, or nil.
+func namespaceObject(ctx context.Context, a *Attributes, cluster Cluster) (*corev1.Namespace, error) {
 	if !a.Resource.Namespaced {
 		return nil, nil
 	}

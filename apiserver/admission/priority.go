@@ -12,7 +12,7 @@ import (
 
 var priorityClasses = schema.GroupResource{Group: schedulingv1.GroupName, Resource: "priorityclasses"}
 
-// defaultClass is the class of pods that name none, or nil.
+// defaultClass returns the global default PriorityClass, or nil.
 func defaultClass(cluster Cluster) (*schedulingv1.PriorityClass, error) {
 	all, err := cluster.List(priorityClasses, "")
 	if err != nil {
@@ -27,7 +27,7 @@ func defaultClass(cluster Cluster) (*schedulingv1.PriorityClass, error) {
 	return found, nil
 }
 
-// setPriority writes into a pod what its class says.
+// setPriority sets a pod's priority and preemption policy from its PriorityClass.
 func setPriority(ctx context.Context, a *Attributes, cluster Cluster) error {
 	pod := a.Object.(*corev1.Pod)
 	if old, ok := a.Old.(*corev1.Pod); ok {
@@ -75,7 +75,8 @@ func classOf(ctx context.Context, pod *corev1.Pod, cluster Cluster) (*scheduling
 	if class, ok := found.(*schedulingv1.PriorityClass); ok {
 		return class, nil
 	}
-	if value, ok := validation.SystemPriorities[name]; ok { // the cluster is so young that its own classes are not there yet
+	if value, ok := validation.SystemPriorities[name]; ok {
+		// A new cluster has not created the system classes yet.
 		class := &schedulingv1.PriorityClass{Value: value}
 		class.Name = name
 		return class, nil
@@ -83,8 +84,8 @@ func classOf(ctx context.Context, pod *corev1.Pod, cluster Cluster) (*scheduling
 	return nil, nil
 }
 
-// oneDefault refuses a second class for pods that name none.
-func oneDefault(_ context.Context, a *Attributes, cluster Cluster) error {
+// checkSingleDefault rejects a second global default PriorityClass.
+func checkSingleDefault(_ context.Context, a *Attributes, cluster Cluster) error {
 	class := a.Object.(*schedulingv1.PriorityClass)
 	if !class.GlobalDefault {
 		return nil

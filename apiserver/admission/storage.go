@@ -12,7 +12,7 @@ import (
 	"github.com/xebec-io/xebec/api/protection"
 )
 
-// protectStorage gives storage the finalizer that keeps it while it is in use.
+// protectStorage adds the finalizer that blocks deletion of a storage object while it is in use.
 func protectStorage(_ context.Context, a *Attributes, _ Cluster) error {
 	var finalizer string
 	switch a.Object.(type) {
@@ -31,7 +31,8 @@ func protectStorage(_ context.Context, a *Attributes, _ Cluster) error {
 	return nil
 }
 
-// checkExpansion lets a claim grow if its class says that its volumes can. Validation has seen to it that the claim is bound.
+// checkExpansion allows a claim to grow only if its StorageClass allows volume expansion.
+// Validation has already checked that the claim is bound.
 func checkExpansion(ctx context.Context, a *Attributes, cluster Cluster) error {
 	claim, old := a.Object.(*corev1.PersistentVolumeClaim), a.Old.(*corev1.PersistentVolumeClaim)
 	if claim.Spec.Resources.Requests.Storage().Cmp(*old.Spec.Resources.Requests.Storage()) <= 0 {

@@ -19,15 +19,15 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// demand is an expression that must be true.
-type demand struct {
+// compiledValidation is a CEL expression that must evaluate to true.
+type compiledValidation struct {
 	admissionregistrationv1.Validation
 	holds   *expression.Program
-	message *expression.Program // nil: there is none
+	message *expression.Program // nil without a messageExpression
 }
 
-// note is something that a policy wants to be written into the audit log.
-type note struct {
+// auditAnnotation is a compiled audit annotation of a policy.
+type auditAnnotation struct {
 	key   string
 	value *expression.Program
 }
@@ -39,14 +39,14 @@ func readValidatingPolicy(obj registry.Object) any {
 	s := &source.Spec
 	p := newPolicy(source.Name, s.FailurePolicy, s.ParamKind, s.MatchConstraints, s.MatchConditions, s.Variables)
 	for _, v := range s.Validations {
-		read := demand{Validation: v, holds: p.read(v.Expression, p.sees, cel.BoolType)}
+		read := compiledValidation{Validation: v, holds: p.compile(v.Expression, p.variables, cel.BoolType)}
 		if v.MessageExpression != "" {
-			read.message = p.read(v.MessageExpression, expression.Sees{Params: p.sees.Params}, cel.StringType)
+			read.message = p.compile(v.MessageExpression, expression.Variables{Params: p.variables.Params}, cel.StringType)
 		}
 		p.validations = append(p.validations, read)
 	}
 	for _, n := range s.AuditAnnotations {
-		p.notes = append(p.notes, note{n.Key, p.read(n.ValueExpression, p.sees, cel.StringType, cel.NullType)})
+		p.auditAnnotations = append(p.auditAnnotations, auditAnnotation{n.Key, p.compile(n.ValueExpression, p.variables, cel.StringType, cel.NullType)})
 	}
 	return p
 }
@@ -58,15 +58,17 @@ func readValidatingBinding(obj registry.Object) any {
 	return b
 }
 
-// objection is what a policy has against a change.
-type objection struct {
-	index   int // of the validation
+// denial is a failed validation of a policy.
+type denial struct {
+	index   int // position in spec.validations
 	message string
 	reason  metav1.StatusReason // empty: Invalid
-	broken  bool                // it is about the policy, not the change, and no binding can make less of it than a refusal
+	// broken marks an error in the policy itself, which rejects the request regardless of the
+	// validationActions.
+	broken bool
 }
 
-// failure is an entry of the audit annotation that lists what was found against a change that was not refused.
+// failure is an entry in the validation_failure audit annotation, for the Audit action.
 type failure struct {
 	Message           string                                     `json:"message"`
 	Policy            string                                     `json:"policy"`
@@ -76,26 +78,27 @@ type failure struct {
 }
 
 const (
-	maxFailures = 50
-	maxNote     = 10 << 10 // bytes
+	maxFailures       = 50
+	maxAnnotationSize = 10 << 10 // bytes
 )
 
-// askPolicies asks every validating policy that concerns a change. All are asked, and the first that denies it gives the reason.
-func askPolicies(ctx context.Context, a *Attributes, cluster Cluster) error {
-	if unguarded(a) {
+// validateByPolicies evaluates every matching ValidatingAdmissionPolicy. All are evaluated, and the
+// first denial is returned.
+func validateByPolicies(ctx context.Context, a *Attributes, cluster Cluster) error {
+	if exemptFromPolicies(a) {
 		return nil
 	}
-	var refusal error
+	var rejection error
 	var failures []failure
-	deny := func(t *trial, o objection) {
-		if refusal == nil {
-			refusal = t.refuse(a, o)
+	deny := func(t *evaluation, o denial) {
+		if rejection == nil {
+			rejection = t.reject(a, o)
 		}
 	}
-	notes := notebook{}
-	err := trials(ctx, a, cluster, &validating, func(t *trial) {
-		objections, written := t.validate(ctx)
-		for _, o := range objections {
+	notes := auditAnnotations{}
+	err := forEachEvaluation(ctx, a, cluster, &validating, func(t *evaluation) {
+		denials, written := t.validate(ctx)
+		for _, o := range denials {
 			if o.broken {
 				deny(t, o)
 				continue
@@ -114,9 +117,9 @@ func askPolicies(ctx context.Context, a *Attributes, cluster Cluster) error {
 		for key, value := range written {
 			notes.add(t.policy.name+"/"+key, value)
 		}
-	}, func(t *trial, err error) {
-		if !t.policy.lenient {
-			deny(t, objection{message: err.Error()})
+	}, func(t *evaluation, err error) {
+		if !t.policy.ignoreFailure {
+			deny(t, denial{message: err.Error()})
 		}
 	})
 	if err != nil {
@@ -128,17 +131,19 @@ func askPolicies(ctx context.Context, a *Attributes, cluster Cluster) error {
 			a.annotate("validation.policy.admission.k8s.io/validation_failure", string(text))
 		}
 	}
-	return refusal
+	return rejection
 }
 
-// unguarded changes are not shown to policies: those of policies, or a broken one could not be removed, and the server's own deletions, or the objects of a definition that is gone would stay.
-func unguarded(a *Attributes) bool {
+// exemptFromPolicies reports whether policies skip a request. They skip requests for policies and
+// bindings, so that a broken one can be removed. They also skip the API server's own deletions, so
+// that they cannot keep the custom resources of a deleted CRD.
+func exemptFromPolicies(a *Attributes) bool {
 	of := []string{validating.policies, validating.bindings, mutating.policies, mutating.bindings}
 	return a.Admitted || a.Resource.Group == admissionregistrationv1.GroupName && slices.Contains(of, a.Resource.Name) || a.Operation == Delete && a.User == nil
 }
 
-// refuse is the answer to a client whose change a policy does not allow.
-func (t *trial) refuse(a *Attributes, o objection) error {
+// reject returns the API error for a denial.
+func (t *evaluation) reject(a *Attributes, o denial) error {
 	text := fmt.Sprintf("ValidatingAdmissionPolicy '%s' denied request: %s", t.policy.name, o.message)
 	if t.binding != nil {
 		text = fmt.Sprintf("ValidatingAdmissionPolicy '%s' with binding '%s' denied request: %s", t.policy.name, t.binding.name, o.message)
@@ -159,26 +164,26 @@ var codes = map[metav1.StatusReason]int32{
 	metav1.StatusReasonInvalid:               http.StatusUnprocessableEntity,
 }
 
-// validate returns what the policy has against the change, and what it wants to be written down.
-func (t *trial) validate(ctx context.Context) (found []objection, notes map[string]string) {
-	cannot := func(err error) []objection {
-		if t.policy.lenient {
+// validate returns the policy's denials and audit annotations.
+func (t *evaluation) validate(ctx context.Context) (found []denial, notes map[string]string) {
+	cannot := func(err error) []denial {
+		if t.policy.ignoreFailure {
 			return nil
 		}
-		return []objection{{message: err.Error()}}
+		return []denial{{message: err.Error()}}
 	}
-	concerned, err := t.concerned(ctx)
+	matches, err := t.conditionsHold(ctx)
 	if err != nil {
 		return cannot(err), nil
 	}
-	if !concerned {
+	if !matches {
 		return nil, nil
 	}
-	e := t.policy.compiler.Evaluate(ctx, t.about, celconfig.RuntimeCELCostBudget)
+	e := t.policy.compiler.Evaluate(ctx, t.activation, celconfig.RuntimeCELCostBudget)
 	for i, v := range t.policy.validations {
-		o, err := v.judge(e)
+		o, err := v.check(e)
 		switch {
-		case errors.Is(err, expression.ErrBudget): // then nothing counts that was found before
+		case errors.Is(err, expression.ErrBudget): // discards the earlier results
 			return cannot(err), nil
 		case err != nil:
 			for _, o := range cannot(err) {
@@ -190,9 +195,9 @@ func (t *trial) validate(ctx context.Context) (found []objection, notes map[stri
 			found = append(found, *o)
 		}
 	}
-	e = t.policy.compiler.Evaluate(ctx, t.about, celconfig.RuntimeCELCostBudget)
+	e = t.policy.compiler.Evaluate(ctx, t.activation, celconfig.RuntimeCELCostBudget)
 	notes = map[string]string{}
-	for _, n := range t.policy.notes {
+	for _, n := range t.policy.auditAnnotations {
 		value, err := e.Value(n.value)
 		switch {
 		case errors.Is(err, expression.ErrBudget):
@@ -211,20 +216,21 @@ func (t *trial) validate(ctx context.Context) (found []objection, notes map[stri
 	return found, notes
 }
 
-// judge returns an objection if the expression is not true.
-func (v *demand) judge(e *expression.Evaluation) (*objection, error) {
+// check returns a denial if the expression does not evaluate to true.
+func (v *compiledValidation) check(e *expression.Evaluation) (*denial, error) {
 	value, err := e.Value(v.holds)
 	if err != nil || value == celtypes.True {
 		return nil, err
 	}
-	o := &objection{message: strings.TrimSpace(v.Message)}
+	o := &denial{message: strings.TrimSpace(v.Message)}
 	if v.Reason != nil {
 		o.reason = *v.Reason
 	}
 	if v.message != nil {
 		text, err := e.Value(v.message)
 		if errors.Is(err, expression.ErrBudget) {
-			return nil, fmt.Errorf("failed messageExpression: %s", err) // not wrapped: what was found before still counts
+			// The error is not wrapped, so that earlier results are kept.
+			return nil, fmt.Errorf("failed messageExpression: %s", err)
 		}
 		if err == nil {
 			s, _ := text.Value().(string)
@@ -239,17 +245,18 @@ func (v *demand) judge(e *expression.Evaluation) (*objection, error) {
 	return o, nil
 }
 
-// notebook collects what policies want to be written into the audit log. Bindings with different params may have several values for one key.
-type notebook map[string][]string
+// auditAnnotations collects the audit annotations of policies. Bindings with different params may
+// produce several values for one key.
+type auditAnnotations map[string][]string
 
-func (n notebook) add(key, value string) {
-	value = value[:min(len(value), maxNote)]
+func (n auditAnnotations) add(key, value string) {
+	value = value[:min(len(value), maxAnnotationSize)]
 	if !slices.Contains(n[key], value) {
 		n[key] = append(n[key], value)
 	}
 }
 
-func (n notebook) copyTo(a *Attributes) {
+func (n auditAnnotations) copyTo(a *Attributes) {
 	for key, values := range n {
 		a.annotate(key, strings.Join(values, ", "))
 	}

@@ -24,15 +24,16 @@ import (
 	"github.com/xebec-io/xebec/apiserver/webhook"
 )
 
-// hook is a webhook of either kind, ready to be asked. A validating one has the same fields but reinvocationPolicy.
+// hook is a compiled mutating or validating webhook. A validating webhook has the same fields
+// except for reinvocationPolicy.
 type hook struct {
 	admissionregistrationv1.MutatingWebhook
 	configuration string
-	concern       concern
+	matcher       matcher
 	conditions    []*expression.Program
 }
 
-// hooks returns the webhooks of a kind, in the order in which they are asked.
+// hooks returns the mutating or the validating webhooks, in call order.
 func hooks(cluster Cluster, resource string) (all []*hook, err error) {
 	configurations, err := cluster.Made(schema.GroupResource{Group: admissionregistrationv1.GroupName, Resource: resource}, readHooks)
 	for _, c := range configurations {
@@ -41,18 +42,19 @@ func hooks(cluster Cluster, resource string) (all []*hook, err error) {
 	return all, err
 }
 
-// conditionExpressions reads the match conditions of webhooks. They have no variables of their own.
+// conditionExpressions compiles the match conditions of webhooks, which cannot define variables.
 var conditionExpressions = expression.New()
 
 func readHooks(configuration registry.Object) any {
 	var all []*hook
 	add := func(w admissionregistrationv1.MutatingWebhook) {
-		h := &hook{MutatingWebhook: w, configuration: configuration.GetName(), concern: newConcern(w.MatchPolicy, w.ObjectSelector, w.NamespaceSelector)}
+		h := &hook{MutatingWebhook: w, configuration: configuration.GetName(), matcher: newMatcher(w.MatchPolicy, w.ObjectSelector, w.NamespaceSelector)}
 		for _, rule := range w.Rules {
-			h.concern.rules = append(h.concern.rules, admissionregistrationv1.NamedRuleWithOperations{RuleWithOperations: rule})
+			h.matcher.rules = append(h.matcher.rules, admissionregistrationv1.NamedRuleWithOperations{RuleWithOperations: rule})
 		}
 		for _, c := range w.MatchConditions {
-			p, _ := conditionExpressions.Compile(c.Expression, expression.Sees{Authorizer: true}) // it says so itself if it cannot be read
+			// A compile error is returned on evaluation.
+			p, _ := conditionExpressions.Compile(c.Expression, expression.Variables{Authorizer: true})
 			h.conditions = append(h.conditions, p)
 		}
 		all = append(all, h)
@@ -74,15 +76,17 @@ func readHooks(configuration registry.Object) any {
 	return all
 }
 
-// exempt changes concern nobody else: those of the kinds that decide about webhooks, or a broken one could not be removed, and the server's own deletions, or
-// the objects of a definition that is gone would stay as long as the webhook that went with it.
-func exempt(a *Attributes) bool {
+// exemptFromWebhooks reports whether webhooks skip a request. They skip requests for the group
+// admissionregistration.k8s.io, so that a broken webhook can be removed. They also skip the API
+// server's own deletions: otherwise the custom resources of a deleted CRD would remain for as long
+// as their webhook does.
+func exemptFromWebhooks(a *Attributes) bool {
 	return a.Admitted || a.Resource.Group == admissionregistrationv1.GroupName || a.Operation == Delete && a.User == nil
 }
 
-// mutateByWebhooks lets every webhook that concerns a change rewrite the object, one after the other.
+// mutateByWebhooks calls every matching mutating webhook, in sequence.
 func mutateByWebhooks(ctx context.Context, a *Attributes, cluster Cluster) error {
-	if exempt(a) {
+	if exemptFromWebhooks(a) {
 		return nil
 	}
 	all, err := hooks(cluster, "mutatingwebhookconfigurations")
@@ -90,8 +94,8 @@ func mutateByWebhooks(ctx context.Context, a *Attributes, cluster Cluster) error
 		return err
 	}
 	for _, h := range all {
-		key := turn{kind: "webhook", name: h.configuration, part: h.Name}
-		if !a.rounds.includes(key) {
+		key := invocation{kind: "webhook", name: h.configuration, part: h.Name}
+		if !a.reinvocation.includes(key) {
 			continue
 		}
 		asked, err := h.mutate(ctx, a, cluster)
@@ -99,26 +103,26 @@ func mutateByWebhooks(ctx context.Context, a *Attributes, cluster Cluster) error
 			return err
 		}
 		if asked && h.ReinvocationPolicy != nil && *h.ReinvocationPolicy == admissionregistrationv1.IfNeededReinvocationPolicy {
-			a.rounds.wantsMore(key)
+			a.reinvocation.register(key)
 		}
 	}
 	return nil
 }
 
 func (h *hook) mutate(ctx context.Context, a *Attributes, cluster Cluster) (asked bool, err error) {
-	as, answer, err := h.ask(ctx, a, cluster)
-	if err != nil || answer == nil {
+	as, response, err := h.call(ctx, a, cluster)
+	if err != nil || response == nil {
 		return false, err
 	}
-	if !answer.Allowed {
-		return true, h.denial(answer.Result)
+	if !response.Allowed {
+		return true, h.denial(response.Result)
 	}
-	if len(answer.Patch) == 0 || a.Object == nil {
+	if len(response.Patch) == 0 || a.Object == nil {
 		return true, nil
 	}
 	obj, err := a.convert(a.Object, a.Resource, as)
 	if err == nil {
-		obj, err = a.patched(obj, as, answer.Patch)
+		obj, err = a.patched(obj, as, response.Patch)
 	}
 	if err == nil {
 		err = a.mutated(obj, as)
@@ -154,9 +158,10 @@ func (a *Attributes) patched(obj registry.Object, r *registry.Resource, patch []
 	return fresh, nil
 }
 
-// askWebhooks asks every validating webhook that concerns a change, all at the same time. One that denies it is enough.
-func askWebhooks(ctx context.Context, a *Attributes, cluster Cluster) error {
-	if exempt(a) {
+// validateByWebhooks calls all matching validating webhooks concurrently. One denial rejects the
+// request.
+func validateByWebhooks(ctx context.Context, a *Attributes, cluster Cluster) error {
+	if exemptFromWebhooks(a) {
 		return nil
 	}
 	all, err := hooks(cluster, "validatingwebhookconfigurations")
@@ -166,14 +171,14 @@ func askWebhooks(ctx context.Context, a *Attributes, cluster Cluster) error {
 	errs := make(chan error, len(all))
 	for i := range all {
 		go func() {
-			_, answer, err := all[i].ask(ctx, a, cluster)
-			if err == nil && answer != nil && !answer.Allowed {
-				err = all[i].denial(answer.Result)
+			_, response, err := all[i].call(ctx, a, cluster)
+			if err == nil && response != nil && !response.Allowed {
+				err = all[i].denial(response.Result)
 			}
 			errs <- err
 		}()
 	}
-	for range all { // nobody is left behind: each has its timeout
+	for range all { // wait for all; each call has a timeout
 		if e := <-errs; e != nil && err == nil {
 			err = e
 		}
@@ -181,18 +186,19 @@ func askWebhooks(ctx context.Context, a *Attributes, cluster Cluster) error {
 	return err
 }
 
-// ask returns the webhook's answer, and the row by which it sees the object. Nil: it is not concerned, or could not be reached and does not mind.
-func (h *hook) ask(ctx context.Context, a *Attributes, cluster Cluster) (*registry.Resource, *admissionv1.AdmissionResponse, error) {
-	as := h.concern.row(a, cluster)
+// call returns the webhook's response and the version of the resource that was sent to it. Both are
+// nil if the webhook does not match, or if it failed and its failurePolicy is Ignore.
+func (h *hook) call(ctx context.Context, a *Attributes, cluster Cluster) (*registry.Resource, *admissionv1.AdmissionResponse, error) {
+	as := h.matcher.match(a, cluster)
 	if as == nil {
 		return nil, nil, nil
 	}
-	selected, err := h.concern.selects(ctx, a, cluster)
+	selected, err := h.matcher.selects(ctx, a, cluster)
 	if err != nil || !selected {
 		return nil, nil, err
 	}
-	request := describe(a, as)
-	if concerned, err := h.conditionsHold(ctx, a, as, request, cluster); err != nil || !concerned {
+	request := newAdmissionRequest(a, as)
+	if matches, err := h.conditionsHold(ctx, a, as, request, cluster); err != nil || !matches {
 		return nil, nil, err
 	}
 	if err := addObjects(request, a, as); err != nil {
@@ -207,28 +213,28 @@ func (h *hook) ask(ctx context.Context, a *Attributes, cluster Cluster) (*regist
 	}
 	limited, cancel := context.WithTimeout(ctx, time.Duration(seconds)*time.Second)
 	defer cancel()
-	question := &admissionv1.AdmissionReview{TypeMeta: metav1.TypeMeta{APIVersion: admissionv1.SchemeGroupVersion.String(), Kind: "AdmissionReview"}, Request: request}
-	answer := &admissionv1.AdmissionReview{}
-	if err = cluster.Ask(limited, server(&h.ClientConfig), question, answer); err == nil {
-		err = sound(request, answer)
+	review := &admissionv1.AdmissionReview{TypeMeta: metav1.TypeMeta{APIVersion: admissionv1.SchemeGroupVersion.String(), Kind: "AdmissionReview"}, Request: request}
+	response := &admissionv1.AdmissionReview{}
+	if err = cluster.Ask(limited, server(&h.ClientConfig), review, response); err == nil {
+		err = verifyResponse(request, response)
 	}
 	if err != nil {
 		return nil, nil, h.failed(a, err)
 	}
-	for _, text := range answer.Response.Warnings {
+	for _, text := range response.Response.Warnings {
 		a.warn(text)
 	}
-	for key, value := range answer.Response.AuditAnnotations {
+	for key, value := range response.Response.AuditAnnotations {
 		a.annotate(h.Name+"/"+key, value)
 	}
-	return as, answer.Response, nil
+	return as, response.Response, nil
 }
 
-// sound checks that an answer is one.
-func sound(request *admissionv1.AdmissionRequest, answer *admissionv1.AdmissionReview) error {
-	switch r := answer.Response; {
-	case answer.Kind != "AdmissionReview" || answer.APIVersion != admissionv1.SchemeGroupVersion.String():
-		return fmt.Errorf("expected webhook response of %s, Kind=AdmissionReview, got %s, Kind=%s", admissionv1.SchemeGroupVersion, answer.APIVersion, answer.Kind)
+// verifyResponse checks that an AdmissionReview is a well-formed response to the request.
+func verifyResponse(request *admissionv1.AdmissionRequest, response *admissionv1.AdmissionReview) error {
+	switch r := response.Response; {
+	case response.Kind != "AdmissionReview" || response.APIVersion != admissionv1.SchemeGroupVersion.String():
+		return fmt.Errorf("expected webhook response of %s, Kind=AdmissionReview, got %s, Kind=%s", admissionv1.SchemeGroupVersion, response.APIVersion, response.Kind)
 	case r == nil:
 		return errors.New("webhook response was absent")
 	case r.UID != request.UID:
@@ -239,7 +245,7 @@ func sound(request *admissionv1.AdmissionRequest, answer *admissionv1.AdmissionR
 	return nil
 }
 
-// failed is what becomes of a change when a webhook cannot answer: that is for the webhook to say.
+// failed applies the webhook's failurePolicy to an error.
 func (h *hook) failed(a *Attributes, err error) error {
 	err = fmt.Errorf("failed calling webhook %q: %w", h.Name, err)
 	if h.FailurePolicy != nil && *h.FailurePolicy == admissionregistrationv1.Ignore {
@@ -249,7 +255,7 @@ func (h *hook) failed(a *Attributes, err error) error {
 	return apierrors.NewInternalError(err)
 }
 
-// denial is the answer to a client whose change a webhook does not allow.
+// denial returns the API error for a request that the webhook denied.
 func (h *hook) denial(result *metav1.Status) error {
 	status := metav1.Status{}
 	if result != nil {
@@ -285,27 +291,27 @@ func server(c *admissionregistrationv1.WebhookClientConfig) *webhook.Server {
 	return s
 }
 
-// conditionsHold reports whether the match conditions want the change to be asked about.
+// conditionsHold evaluates the webhook's match conditions.
 func (h *hook) conditionsHold(ctx context.Context, a *Attributes, as *registry.Resource, request *admissionv1.AdmissionRequest, cluster Cluster) (bool, error) {
 	if len(h.conditions) == 0 {
 		return true, nil
 	}
-	about, err := a.change(as, request, cluster)
+	activation, err := a.activation(as, request, cluster)
 	if err != nil {
 		return false, err
 	}
-	holds, err := conditionExpressions.Evaluate(ctx, about, celconfig.RuntimeCELCostBudgetMatchConditions).All(h.conditions)
+	holds, err := conditionExpressions.Evaluate(ctx, activation, celconfig.RuntimeCELCostBudgetMatchConditions).All(h.conditions)
 	if err != nil && (h.FailurePolicy == nil || *h.FailurePolicy != admissionregistrationv1.Ignore) {
 		return false, forbidden(a, "%w", err)
 	}
 	return holds, nil
 }
 
-// itself is the user of what the server does by itself.
-var itself = &authn.User{Name: "system:apiserver", Groups: []string{authn.Masters, authn.Authenticated}}
+// apiServerUser is the user of the API server's own writes.
+var apiServerUser = &authn.User{Name: "system:apiserver", Groups: []string{authn.Masters, authn.Authenticated}}
 
-// describe is the question about a change, without the objects.
-func describe(a *Attributes, as *registry.Resource) *admissionv1.AdmissionRequest {
+// newAdmissionRequest returns the AdmissionRequest for a request, without the objects.
+func newAdmissionRequest(a *Attributes, as *registry.Resource) *admissionv1.AdmissionRequest {
 	kind := func(r *registry.Resource) metav1.GroupVersionKind {
 		return metav1.GroupVersionKind(a.kind(r))
 	}
@@ -315,7 +321,7 @@ func describe(a *Attributes, as *registry.Resource) *admissionv1.AdmissionReques
 	original, requested := kind(a.Resource), resource(a.Resource)
 	user := a.User
 	if user == nil {
-		user = itself
+		user = apiServerUser
 	}
 	request := &admissionv1.AdmissionRequest{
 		UID: uuid.NewUUID(), Kind: kind(as), Resource: resource(as), SubResource: a.Subresource,
@@ -323,14 +329,14 @@ func describe(a *Attributes, as *registry.Resource) *admissionv1.AdmissionReques
 		Name: a.Name, Namespace: a.Namespace, Operation: admissionv1.Operation(operationNames[a.Operation]), DryRun: &a.DryRun,
 		UserInfo: user.Info(),
 	}
-	if isNamespace(a.Resource) { // a namespace is said to be in itself
+	if isNamespace(a.Resource) { // as in Kubernetes, a namespace is in itself
 		request.Namespace = a.Name
 	}
 	request.Options.Object = a.options()
 	return request
 }
 
-// options are those of the operation. A connection has none but its Object.
+// options returns the options of the operation. For Connect, Object holds them.
 func (a *Attributes) options() runtime.Object {
 	var dryRun []string
 	if a.DryRun {
@@ -352,7 +358,7 @@ func (a *Attributes) options() runtime.Object {
 	return nil
 }
 
-// addObjects adds to a question what it is about, as webhooks get it.
+// addObjects adds the encoded object and old object to an AdmissionRequest.
 func addObjects(request *admissionv1.AdmissionRequest, a *Attributes, as *registry.Resource) error {
 	for to, obj := range map[*runtime.RawExtension]registry.Object{&request.Object: a.Object, &request.OldObject: a.Old} {
 		if obj == nil {

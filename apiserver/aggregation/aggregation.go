@@ -42,7 +42,7 @@ const User = "front-proxy-client"
 
 // Identity is the front proxy certificate, and the CAs that aggregated API servers need.
 type Identity struct {
-	Certificate tls.Certificate // with its Leaf
+	Certificate tls.Certificate // Leaf must be set
 	Authority   []byte          // PEM: the CA of Certificate
 	Clients     []byte          // PEM: the CA of users' client certificates
 	// Renewed, if set, returns the certificate to use now in place of Certificate. Its result must
@@ -50,10 +50,11 @@ type Identity struct {
 	Renewed func() *tls.Certificate
 }
 
-// Authentication is the content of the config map extension-apiserver-authentication, which the library of Kubernetes' API servers reads.
+// Authentication returns the data of the ConfigMap extension-apiserver-authentication, which
+// extension API servers built on k8s.io/apiserver read.
 func (i *Identity) Authentication() map[string]string {
 	list := func(values ...string) string {
-		text, _ := json.Marshal(values) // strings always have a JSON
+		text, _ := json.Marshal(values) // encoding strings cannot fail
 		return string(text)
 	}
 	return map[string]string{
@@ -81,20 +82,20 @@ type Config struct {
 // Aggregator proxies requests to aggregated API servers, and keeps their resources in the table.
 type Aggregator struct {
 	Config
-	row     *registry.Resource // of the APIServices; nil if there are none
-	found   map[string]*offer  // by the name of the APIService; only Run uses it
-	metrics metrics
+	resource *registry.Resource     // the APIService resource; nil if it is not served
+	found    map[string]*discovered // by APIService name; only Run uses it
+	metrics  metrics
 
 	mu          sync.Mutex // guards the fields below
 	caller      *webhook.Caller
-	certificate *tls.Certificate // that of caller
+	certificate *tls.Certificate // the one that caller presents
 }
 
 // New returns an Aggregator for the APIServices in the cache.
 func New(c Config) *Aggregator {
-	a := &Aggregator{Config: c, found: map[string]*offer{}, metrics: newMetrics(c.Metrics)}
+	a := &Aggregator{Config: c, found: map[string]*discovered{}, metrics: newMetrics(c.Metrics)}
 	if c.Identity != nil {
-		a.row = c.Table.View().Named(schema.GroupResource{Group: apiregistrationv1.GroupName, Resource: "apiservices"})
+		a.resource = c.Table.View().Named(schema.GroupResource{Group: apiregistrationv1.GroupName, Resource: "apiservices"})
 	}
 	return a
 }
@@ -114,13 +115,13 @@ func (a *Aggregator) currentCaller() *webhook.Caller {
 	return a.caller
 }
 
-// Before lets other servers answer what is theirs, and next the rest.
+// Before wraps a handler: it proxies the requests for aggregated APIs and passes the rest to next.
 func (a *Aggregator) Before(next http.Handler) http.Handler {
-	if a.row == nil {
+	if a.resource == nil {
 		return next
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		service := a.claims(r.URL.Path)
+		service := a.serviceFor(r.URL.Path)
 		if service == nil {
 			next.ServeHTTP(w, r)
 			return
@@ -131,18 +132,20 @@ func (a *Aggregator) Before(next http.Handler) http.Handler {
 	})
 }
 
-// Forwards reports whether another server answers a path.
-func (a *Aggregator) Forwards(path string) bool { return a.row != nil && a.claims(path) != nil }
+// Forwards reports whether an aggregated API server serves a path.
+func (a *Aggregator) Forwards(path string) bool {
+	return a.resource != nil && a.serviceFor(path) != nil
+}
 
-// claims returns the APIService that a path belongs to, or nil if it is for this server.
-func (a *Aggregator) claims(path string) *apiregistrationv1.APIService {
+// serviceFor returns the APIService that a path belongs to, or nil if it is served locally.
+func (a *Aggregator) serviceFor(path string) *apiregistrationv1.APIService {
 	below, ok := strings.CutPrefix(path, "/apis/")
 	group, below, hasVersion := strings.Cut(below, "/")
 	version, _, _ := strings.Cut(below, "/")
 	if !ok || !hasVersion || version == "" {
 		return nil
 	}
-	kind := a.Cache.Kind(a.row)
+	kind := a.Cache.Kind(a.resource)
 	o := kind.Get(kind.Key("", version+"."+group))
 	if o == nil || a.local(schema.GroupVersion{Group: group, Version: version}) {
 		return nil
@@ -158,12 +161,13 @@ func (a *Aggregator) claims(path string) *apiregistrationv1.APIService {
 	return service
 }
 
-// local reports whether this server has the version itself. Then nobody can take it.
+// local reports whether this server serves the group version itself. An APIService cannot override
+// it.
 func (a *Aggregator) local(version schema.GroupVersion) bool {
 	return slices.ContainsFunc(a.Table.View().Rows, func(r *registry.Resource) bool { return !r.Remote && r.GroupVersion() == version })
 }
 
-// server is where an APIService listens.
+// server returns the connection settings of an APIService.
 func server(s *apiregistrationv1.APIService) *webhook.Server {
 	return &webhook.Server{
 		Service:  &webhook.Service{Namespace: s.Spec.Service.Namespace, Name: s.Spec.Service.Name, Port: ptr.Deref(s.Spec.Service.Port, 443)},
@@ -172,17 +176,17 @@ func server(s *apiregistrationv1.APIService) *webhook.Server {
 }
 
 func (a *Aggregator) forward(w http.ResponseWriter, r *http.Request, service *apiregistrationv1.APIService) error {
-	carrier, address, err := a.currentCaller().Transport(server(service))
+	roundTripper, address, err := a.currentCaller().Transport(server(service))
 	if err != nil {
 		return apierrors.NewServiceUnavailable(err.Error())
 	}
-	user, _ := authn.InProcess(r)
+	user := authn.UserFrom(r.Context())
 	if user == nil {
-		return apierrors.NewInternalError(errors.New("nobody sent this request"))
+		return apierrors.NewInternalError(errors.New("the request has no authenticated user"))
 	}
 	proxy := &httputil.ReverseProxy{
-		Transport:     carrier,
-		FlushInterval: -1, // events of a watch are sent as they come
+		Transport:     roundTripper,
+		FlushInterval: -1, // stream watch events without buffering
 		Rewrite: func(p *httputil.ProxyRequest) {
 			p.Out.URL.Scheme, p.Out.URL.Host, p.Out.Host = address.Scheme, address.Host, address.Host
 			p.Out.Header.Del("Authorization")
@@ -196,14 +200,15 @@ func (a *Aggregator) forward(w http.ResponseWriter, r *http.Request, service *ap
 			}
 		},
 	}
-	fairness.Settled(r.Context()) // a watch costs the other server something, not this one
+	fairness.WatchInitialized(r.Context()) // a proxied watch needs no seat here
 	proxy.ServeHTTP(w, r)
 	return nil
 }
 
-// Run asks the other servers what they serve, again and again, until ctx ends.
+// Run checks the availability and discovery of the aggregated API servers periodically, until ctx
+// ends.
 func (a *Aggregator) Run(ctx context.Context) error {
-	if a.row == nil || a.Cache.Wait(ctx, 1) != nil {
+	if a.resource == nil || a.Cache.Wait(ctx, 1) != nil {
 		return nil
 	}
 	for ctx.Err() == nil {

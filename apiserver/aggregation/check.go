@@ -25,26 +25,27 @@ import (
 	"github.com/xebec-io/xebec/apiserver/write"
 )
 
-// Intervals of the availability check: calm while all servers are available, else eager.
+// Intervals and limits of the availability check. The retry interval applies while any server is
+// unavailable.
 const (
-	calm  = 15 * time.Second
-	eager = time.Second
+	checkInterval = 15 * time.Second
+	retryInterval = time.Second
 
-	maxCheck   = 5 * time.Second // timeout of one check
-	maxAtOnce  = 8
-	maxListing = 3 << 20 // bytes
+	checkTimeout        = 5 * time.Second // timeout of one check
+	maxConcurrentChecks = 8
+	maxDiscoverySize    = 3 << 20 // bytes
 )
 
-// offer is the discovery result of an aggregated API server.
-type offer struct {
-	stale  bool // the server is unavailable
-	answer string
-	rows   []*registry.Resource
+// discovered is the discovery result of an aggregated API server.
+type discovered struct {
+	stale     bool // the server is unavailable
+	document  string
+	resources []*registry.Resource
 }
 
 // round checks every server once, then waits for the next interval or a change of an APIService.
 func (a *Aggregator) round(ctx context.Context) {
-	kind := a.Cache.Kind(a.row)
+	kind := a.Cache.Kind(a.resource)
 	state, watcher := kind.StateAndWatch(cache.Scope{})
 	defer watcher.Close()
 	var services []*apiregistrationv1.APIService
@@ -54,9 +55,9 @@ func (a *Aggregator) round(ctx context.Context) {
 		}
 		return true
 	})
-	wait := calm
-	if !a.ask(ctx, services) {
-		wait = eager
+	wait := checkInterval
+	if !a.checkAll(ctx, services) {
+		wait = retryInterval
 	}
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
@@ -78,7 +79,7 @@ func (a *Aggregator) round(ctx context.Context) {
 	}
 }
 
-// onlyStatus reports whether an event is one of those that the checks themselves make.
+// onlyStatus reports whether an event leaves the spec unchanged, as the checks' own updates do.
 func onlyStatus(e cache.Event) bool {
 	if e.Type != cache.Modified || e.Old == nil {
 		return false
@@ -92,13 +93,13 @@ func onlyStatus(e cache.Event) bool {
 	return semantic.Equal(a, b)
 }
 
-// ask checks the servers and updates the table and the conditions of the APIServices. It reports
-// whether all are available.
-func (a *Aggregator) ask(ctx context.Context, services []*apiregistrationv1.APIService) (all bool) {
+// checkAll checks the servers and updates the table and the conditions of the APIServices. It
+// reports whether all are available.
+func (a *Aggregator) checkAll(ctx context.Context, services []*apiregistrationv1.APIService) (all bool) {
 	var mu sync.Mutex // guards all and found
-	all, found := true, map[string]*offer{}
+	all, found := true, map[string]*discovered{}
 	var g errgroup.Group
-	g.SetLimit(maxAtOnce)
+	g.SetLimit(maxConcurrentChecks)
 	for _, s := range services {
 		g.Go(func() error {
 			list, reason, err := a.check(ctx, s)
@@ -109,7 +110,7 @@ func (a *Aggregator) ask(ctx context.Context, services []*apiregistrationv1.APIS
 			if err != nil {
 				condition.Status, condition.Reason, condition.Message = apiregistrationv1.ConditionFalse, reason, err.Error()
 			}
-			if err := a.tell(ctx, s, condition); err != nil && ctx.Err() == nil {
+			if err := a.setCondition(ctx, s, condition); err != nil && ctx.Err() == nil {
 				a.Logger.Warn("aggregator failed to update the status of an APIService", "name", s.Name, "err", err)
 			}
 			mu.Lock()
@@ -123,8 +124,8 @@ func (a *Aggregator) ask(ctx context.Context, services []*apiregistrationv1.APIS
 					a.metrics.unavailable.WithLabelValues(s.Name).Set(1)
 					a.metrics.outages.WithLabelValues(s.Name, reason).Inc()
 				}
-			case known == nil || known.stale || known.answer != string(list):
-				known = a.offer(s, list)
+			case known == nil || known.stale || known.document != string(list):
+				known = a.parseDiscovery(s, list)
 				a.metrics.unavailable.WithLabelValues(s.Name).Set(0)
 			}
 			found[s.Name] = known
@@ -135,10 +136,10 @@ func (a *Aggregator) ask(ctx context.Context, services []*apiregistrationv1.APIS
 	if ctx.Err() != nil {
 		return false
 	}
-	var old, rows []*registry.Resource
+	var old, resources []*registry.Resource
 	for name, o := range a.found {
 		if found[name] != o {
-			old = append(old, o.rows...)
+			old = append(old, o.resources...)
 		}
 		if found[name] == nil {
 			a.metrics.forget(name)
@@ -146,19 +147,20 @@ func (a *Aggregator) ask(ctx context.Context, services []*apiregistrationv1.APIS
 	}
 	for name, o := range found {
 		if a.found[name] != o {
-			rows = append(rows, o.rows...)
+			resources = append(resources, o.resources...)
 		}
 	}
-	if len(old)+len(rows) > 0 {
-		a.Table.Replace(old, rows)
+	if len(old)+len(resources) > 0 {
+		a.Table.Replace(old, resources)
 	}
 	a.found = found
 	return all
 }
 
-// check fetches a server's discovery document. On failure, reason is for the Available condition.
+// check fetches a server's discovery document. On failure it also returns the reason to set in the
+// Available condition.
 func (a *Aggregator) check(ctx context.Context, s *apiregistrationv1.APIService) (list []byte, reason string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, maxCheck)
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	where := server(s)
 	if _, err := a.Resolve(ctx, *where.Service); apierrors.IsNotFound(err) {
@@ -167,7 +169,7 @@ func (a *Aggregator) check(ctx context.Context, s *apiregistrationv1.APIService)
 		return nil, "MissingEndpoints", err
 	}
 	const failed = "FailedDiscoveryCheck"
-	carrier, address, err := a.currentCaller().Transport(where)
+	roundTripper, address, err := a.currentCaller().Transport(where)
 	if err != nil {
 		return nil, failed, err
 	}
@@ -178,12 +180,12 @@ func (a *Aggregator) check(ctx context.Context, s *apiregistrationv1.APIService)
 	}
 	request.Header.Set("Accept", "application/json")
 	transport.SetAuthProxyHeaders(request, "system:kube-aggregator", "", []string{authn.Masters}, nil)
-	response, err := carrier.RoundTrip(request)
+	response, err := roundTripper.RoundTrip(request)
 	if err != nil {
 		return nil, failed, fmt.Errorf("failing or missing response from %s: %w", address, err)
 	}
 	defer response.Body.Close()
-	list, err = io.ReadAll(io.LimitReader(response.Body, maxListing))
+	list, err = io.ReadAll(io.LimitReader(response.Body, maxDiscoverySize))
 	if err == nil && response.StatusCode != http.StatusOK {
 		err = fmt.Errorf("bad status from %s: %d", address, response.StatusCode)
 	}
@@ -193,18 +195,19 @@ func (a *Aggregator) check(ctx context.Context, s *apiregistrationv1.APIService)
 	return list, "", nil
 }
 
-// tell writes the condition of an APIService, unless it says so already.
-func (a *Aggregator) tell(ctx context.Context, s *apiregistrationv1.APIService, c apiregistrationv1.APIServiceCondition) error {
+// setCondition writes the condition of an APIService, unless it is already set.
+func (a *Aggregator) setCondition(ctx context.Context, s *apiregistrationv1.APIService, c apiregistrationv1.APIServiceCondition) error {
 	same := func(old apiregistrationv1.APIServiceCondition) bool {
-		return old.Type == c.Type && old.Status == c.Status && old.Reason == c.Reason // the message may name another endpoint on each master
+		// The message may name another endpoint on each master.
+		return old.Type == c.Type && old.Status == c.Status && old.Reason == c.Reason
 	}
 	if slices.ContainsFunc(s.Status.Conditions, same) {
 		return nil
 	}
-	t := write.Target{Resource: a.row, Subresource: "status", Name: s.Name, Manager: "kube-apiserver", Warn: func(string) {}}
+	t := write.Target{Resource: a.resource, Subresource: "status", Name: s.Name, Manager: "kube-apiserver", Warn: func(string) {}}
 	_, _, err := a.Writer.Update(ctx, t, func(old registry.Object) (registry.Object, error) {
 		if old == nil || old.GetUID() != s.UID {
-			return nil, apierrors.NewNotFound(schema.GroupResource{Group: a.row.Group, Resource: a.row.Name}, s.Name)
+			return nil, apierrors.NewNotFound(schema.GroupResource{Group: a.resource.Group, Resource: a.resource.Name}, s.Name)
 		}
 		now := old.DeepCopyObject().(*apiregistrationv1.APIService)
 		c.LastTransitionTime = metav1.Now()
@@ -227,38 +230,39 @@ func (a *Aggregator) tell(ctx context.Context, s *apiregistrationv1.APIService, 
 	return err
 }
 
-// stale makes the row of a server that does not answer. Without one, who empties a namespace would believe that he had seen every kind.
-func (a *Aggregator) stale(s *apiregistrationv1.APIService) *offer {
-	o, row := &offer{stale: true}, &registry.Resource{Group: s.Spec.Group, Version: s.Spec.Version, Remote: true, Stale: true}
-	if !a.local(row.GroupVersion()) {
-		o.rows = append(o.rows, row)
+// stale returns a placeholder resource for an unavailable server. Without it, the namespace
+// controller would wrongly conclude that it had seen every resource.
+func (a *Aggregator) stale(s *apiregistrationv1.APIService) *discovered {
+	o, resource := &discovered{stale: true}, &registry.Resource{Group: s.Spec.Group, Version: s.Spec.Version, Remote: true, Stale: true}
+	if !a.local(resource.GroupVersion()) {
+		o.resources = append(o.resources, resource)
 	}
 	return o
 }
 
-// offer makes the rows of what a server says that it has.
-func (a *Aggregator) offer(s *apiregistrationv1.APIService, answer []byte) *offer {
-	o := &offer{answer: string(answer)}
+// parseDiscovery converts a server's APIResourceList into resources for the table.
+func (a *Aggregator) parseDiscovery(s *apiregistrationv1.APIService, response []byte) *discovered {
+	o := &discovered{document: string(response)}
 	version := schema.GroupVersion{Group: s.Spec.Group, Version: s.Spec.Version}
 	var list metav1.APIResourceList
-	if err := json.Unmarshal(answer, &list); err != nil {
-		a.Logger.Warn("what another API server says about itself cannot be read", "name", s.Name, "err", err)
+	if err := json.Unmarshal(response, &list); err != nil {
+		a.Logger.Warn("aggregator failed to parse a discovery document", "name", s.Name, "err", err)
 	}
 	if a.local(version) {
 		return o
 	}
 	byName := map[string]*registry.Resource{}
-	row := func(name string, namespaced bool) *registry.Resource {
+	resource := func(name string, namespaced bool) *registry.Resource {
 		r := byName[name]
 		if r == nil {
 			r = &registry.Resource{Group: version.Group, Version: version.Version, Name: name, Namespaced: namespaced, Remote: true, Verbs: metav1.Verbs{}}
-			byName[name], o.rows = r, append(o.rows, r)
+			byName[name], o.resources = r, append(o.resources, r)
 		}
 		return r
 	}
 	for _, entry := range list.APIResources {
 		name, part, isPart := strings.Cut(entry.Name, "/")
-		r := row(name, entry.Namespaced)
+		r := resource(name, entry.Namespaced)
 		if isPart {
 			action := registry.Action{Name: part, Group: entry.Group, Version: entry.Version, Kind: entry.Kind, Verbs: entry.Verbs}
 			if action.Version == "" {

@@ -31,8 +31,8 @@ type Server struct {
 	kubernetes.Interface
 }
 
-// Start runs an API server until the test ends. It is ready when Start returns, and has the system's objects and the default service account, which
-// a controller would make.
+// Start runs an API server until the test ends. When Start returns, the server is ready and has the
+// system objects and the default service account, which a controller would normally create.
 func Start(t testing.TB, configure ...func(*apiserver.Config)) *Server {
 	t.Helper()
 	c := apiserver.Config{
@@ -45,7 +45,7 @@ func Start(t testing.TB, configure ...func(*apiserver.Config)) *Server {
 	}
 	s, err := apiserver.New(c)
 	if err != nil {
-		t.Fatalf("make an API server: %v", err)
+		t.Fatalf("create an API server: %v", err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
@@ -69,7 +69,8 @@ func Start(t testing.TB, configure ...func(*apiserver.Config)) *Server {
 	return server
 }
 
-// HTTP serves the API on a port of the loopback until the test ends, everybody being a member of system:masters, and returns a client's configuration.
+// HTTP serves the API on a loopback port until the test ends, and returns a client configuration.
+// Every request is treated as coming from system:masters.
 func (s *Server) HTTP(t testing.TB) *rest.Config {
 	t.Helper()
 	h := httptest.NewServer(asMaster(s.Handler()))
@@ -90,10 +91,10 @@ func (s *Server) awaitSystem(t testing.TB) {
 	}
 	defer w.Stop()
 	if _, ok := <-w.ResultChan(); !ok {
-		t.Fatal("the namespace default was not made in time")
+		t.Fatal("the namespace default was not created in time")
 	}
 	account := &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Name: "default"}}
 	if _, err := s.CoreV1().ServiceAccounts("default").Create(ctx, account, metav1.CreateOptions{}); err != nil && !apierrors.IsAlreadyExists(err) {
-		t.Fatalf("make the default service account: %v", err)
+		t.Fatalf("create the default service account: %v", err)
 	}
 }

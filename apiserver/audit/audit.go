@@ -29,7 +29,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/authz"
 )
 
-// Config is what kube-apiserver's flags --audit-* say.
+// Config holds the settings of kube-apiserver's --audit-* flags.
 type Config struct {
 	PolicyFile string
 	Log        Log
@@ -39,24 +39,24 @@ type Config struct {
 	Metrics prometheus.Registerer
 }
 
-// Request is what the policy decides by.
+// Request holds the attributes that the policy matches.
 type Request struct {
 	authz.Attributes
-	Version     string // of the API group
-	LongRunning bool   // its answer lasts as long as the client wants
+	Version     string // the API version in the request's path
+	LongRunning bool   // a watch, exec or similar
 }
 
-// Auditor writes events about requests.
+// Auditor records audit events for requests.
 type Auditor struct {
-	policy  *policy
-	outputs []*output
-	metrics *metrics
-	logger  *slog.Logger
-	// describe tells what a request is about.
+	policy   *policy
+	backends []*backend
+	metrics  *metrics
+	logger   *slog.Logger
+	// describe returns the attributes of a request.
 	describe func(*http.Request) Request
 }
 
-// New reads the policy and opens the outputs. Run carries out what they do later.
+// New reads the policy and opens the backends. Backends in batch mode deliver only while Run runs.
 func New(c Config, describe func(*http.Request) Request) (*Auditor, error) {
 	p, err := readPolicy(c.PolicyFile, c.Logger)
 	if err != nil {
@@ -68,28 +68,28 @@ func New(c Config, describe func(*http.Request) Request) (*Auditor, error) {
 		if err != nil {
 			return nil, fmt.Errorf("--audit-log-path: %w", err)
 		}
-		a.outputs = append(a.outputs, o)
+		a.backends = append(a.backends, o)
 	}
 	if c.Webhook.ConfigFile != "" {
 		o, err := a.openWebhook(c.Webhook)
 		if err != nil {
 			return nil, fmt.Errorf("--audit-webhook-config-file: %w", err)
 		}
-		a.outputs = append(a.outputs, o)
+		a.backends = append(a.backends, o)
 	}
 	return a, nil
 }
 
-// Run sends what is queued until ctx ends, and then the rest.
+// Run delivers buffered events until ctx ends, and then flushes the rest.
 func (a *Auditor) Run(ctx context.Context) error {
 	var g errgroup.Group
-	for _, o := range a.outputs {
+	for _, o := range a.backends {
 		g.Go(func() error { return o.run(ctx) })
 	}
 	return g.Wait()
 }
 
-// Observe writes the events of the requests that next answers.
+// Observe is the audit filter: it records the events of the requests that next handles.
 func (a *Auditor) Observe(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		record, streams := a.begin(r)
@@ -98,40 +98,41 @@ func (a *Auditor) Observe(next http.Handler) http.Handler {
 			return
 		}
 		w.Header().Set(audit.HeaderAuditID, string(record.event.AuditID))
-		if !record.tell(audit.StageRequestReceived) {
+		if !record.emit(audit.StageRequestReceived) {
 			a.metrics.rejected.Inc()
 			http.Error(w, fmt.Sprintf("Internal Server Error: %q: failed to store audit event", r.RequestURI), http.StatusInternalServerError)
 			return
 		}
-		answer := &answer{ResponseWriter: w, record: record, streams: streams}
+		response := &responseWriter{ResponseWriter: w, record: record, streams: streams}
 		defer func() {
 			if p := recover(); p != nil {
 				record.Status(&metav1.Status{
 					Status: metav1.StatusFailure, Code: http.StatusInternalServerError, Reason: metav1.StatusReasonInternalError, Message: fmt.Sprintf("APIServer panic'd: %v", p),
 				})
-				record.tell(audit.StagePanic)
+				record.emit(audit.StagePanic)
 				panic(p)
 			}
-			if !answer.begun {
+			if !response.begun {
 				record.Status(&metav1.Status{Status: metav1.StatusSuccess, Code: http.StatusOK, Message: "Connection closed early"})
 				if streams {
-					record.tell(audit.StageResponseStarted)
+					record.emit(audit.StageResponseStarted)
 				}
 			}
-			record.tell(audit.StageResponseComplete)
+			record.emit(audit.StageResponseComplete)
 		}()
-		next.ServeHTTP(answer, r.WithContext(context.WithValue(r.Context(), contextKey{}, record)))
+		next.ServeHTTP(response, r.WithContext(context.WithValue(r.Context(), contextKey{}, record)))
 	})
 }
 
-// ObserveRefusal writes one event of each request that refuse answers, because its credentials are not valid.
-func (a *Auditor) ObserveRefusal(refuse http.Handler) http.Handler {
+// ObserveRefusal records one event for each request that fails authentication. reject is the
+// handler that rejects such requests.
+func (a *Auditor) ObserveRefusal(reject http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if record, _ := a.begin(r); record != nil {
 			record.Status(&metav1.Status{Message: attempted(r)})
-			w = &answer{ResponseWriter: w, record: record, streams: true}
+			w = &responseWriter{ResponseWriter: w, record: record, streams: true}
 		}
-		refuse.ServeHTTP(w, r)
+		reject.ServeHTTP(w, r)
 	})
 }
 
@@ -163,53 +164,54 @@ func attempted(r *http.Request) string {
 	return "Authentication failed, attempted: " + strings.Join(list, ", ")
 }
 
-// answer tells a record when the answer begins, and how.
-type answer struct {
+// responseWriter records the status code and the start of the response.
+type responseWriter struct {
 	http.ResponseWriter
 	record  *Record
 	streams bool
 	begun   bool
 }
 
-func (a *answer) begin(code int) {
+func (a *responseWriter) begin(code int) {
 	if a.begun {
 		return
 	}
 	a.begun = true
 	a.record.code(code)
 	if a.streams {
-		a.record.tell(audit.StageResponseStarted)
+		a.record.emit(audit.StageResponseStarted)
 	}
 }
 
-func (a *answer) WriteHeader(code int) {
+func (a *responseWriter) WriteHeader(code int) {
 	a.begin(code)
 	a.ResponseWriter.WriteHeader(code)
 }
 
-func (a *answer) Write(b []byte) (int, error) {
+func (a *responseWriter) Write(b []byte) (int, error) {
 	a.begin(http.StatusOK)
 	return a.ResponseWriter.Write(b)
 }
 
-// Hijack implements http.Hijacker: the protocol changes.
-func (a *answer) Hijack() (net.Conn, *bufio.ReadWriter, error) {
+// Hijack implements http.Hijacker. It records status 101, Switching Protocols.
+func (a *responseWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	a.begin(http.StatusSwitchingProtocols)
 	return http.NewResponseController(a.ResponseWriter).Hijack()
 }
 
-// Unwrap lets http.ResponseController reach what the connection can do.
-func (a *answer) Unwrap() http.ResponseWriter { return a.ResponseWriter }
+// Unwrap gives http.ResponseController access to the underlying ResponseWriter.
+func (a *responseWriter) Unwrap() http.ResponseWriter { return a.ResponseWriter }
 
 type contextKey struct{}
 
-// From returns the record of the request that a context belongs to, or nil if it is not audited. All methods of a nil record do nothing.
+// From returns the record of the context's request, or nil if it is not audited. The methods of a
+// nil record do nothing.
 func From(ctx context.Context) *Record {
 	r, _ := ctx.Value(contextKey{}).(*Record)
 	return r
 }
 
-var errStopped = errors.New("the output was stopped")
+var errStopped = errors.New("the audit backend has stopped")
 
-// drain is how long an output may take for what is queued at the end.
-const drain = 5 * time.Second
+// drainTimeout is how long a backend may take to flush its buffer at shutdown.
+const drainTimeout = 5 * time.Second

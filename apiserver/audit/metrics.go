@@ -2,7 +2,7 @@ package audit
 
 import "github.com/prometheus/client_golang/prometheus"
 
-// metrics have the names that dashboards know from kube-apiserver.
+// metrics use the names of kube-apiserver, so that existing dashboards work.
 type metrics struct {
 	events   prometheus.Counter
 	errors   *prometheus.CounterVec

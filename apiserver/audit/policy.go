@@ -61,7 +61,8 @@ func (p *policy) decide(r *Request) decision {
 	return decision{level: audit.LevelNone}
 }
 
-// matches reports whether a request meets all conditions of a rule. An omitted one always holds.
+// matches reports whether a request meets all conditions of a rule. An omitted condition always
+// holds.
 func matches(rule *audit.PolicyRule, r *Request) bool {
 	switch {
 	case len(rule.Users) > 0 && !slices.Contains(rule.Users, r.User.Name),

@@ -26,7 +26,8 @@ import (
 	"github.com/xebec-io/xebec/apiserver/codec"
 )
 
-// Record is what is known of one request. Its methods may be called from any goroutine that works for the request, and do nothing on a nil one.
+// Record is the audit context of one request. Its methods are safe for concurrent use and do
+// nothing on a nil Record.
 type Record struct {
 	auditor *Auditor
 	rule    decision
@@ -62,7 +63,7 @@ func newRecord(a *Auditor, r *http.Request, what *Request, rule decision) *Recor
 	return &Record{auditor: a, rule: rule, event: e}
 }
 
-// Impersonated tells as whom the sender acts.
+// Impersonated records the impersonated user.
 func (r *Record) Impersonated(u *authn.User) {
 	if r == nil {
 		return
@@ -73,7 +74,7 @@ func (r *Record) Impersonated(u *authn.User) {
 	r.event.ImpersonatedUser = &info
 }
 
-// Annotate adds something that a part of the server has found out. The first value of a key stays.
+// Annotate adds an audit annotation. The first value for a key wins.
 func (r *Record) Annotate(key, value string) {
 	if r == nil {
 		return
@@ -88,14 +89,15 @@ func (r *Record) Annotate(key, value string) {
 	}
 }
 
-// Sent tells which object came with the request.
+// Sent records the request object.
 func (r *Record) Sent(obj runtime.Object, kind schema.GroupVersionKind) {
 	if r == nil {
 		return
 	}
 	var text []byte
 	if r.rule.level.GreaterOrEqual(audit.LevelRequest) {
-		text, _ = codec.Encode(obj, kind, codec.JSON) // what cannot be encoded is not told; the request will fail by itself
+		// An object that cannot be encoded is omitted; the request fails anyway.
+		text, _ = codec.Encode(obj, kind, codec.JSON)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -112,7 +114,7 @@ func (r *Record) Sent(obj runtime.Object, kind schema.GroupVersionKind) {
 	r.event.RequestObject = r.unknown(text)
 }
 
-// SentPatch tells which patch came with the request.
+// SentPatch records a patch as the request object.
 func (r *Record) SentPatch(patch []byte) {
 	if r == nil || r.rule.level.Less(audit.LevelRequest) {
 		return
@@ -126,14 +128,14 @@ func (r *Record) SentPatch(patch []byte) {
 	}
 }
 
-// Answered tells what goes to the client. The parts are those of the answer's body.
+// Answered records the response object. parts are the pieces of the response body.
 func (r *Record) Answered(format codec.Format, parts ...[]byte) {
 	if r == nil || r.rule.level.Less(audit.LevelRequestResponse) {
 		return
 	}
 	text, err := toJSON(format, slices.Concat(parts...))
 	if err != nil {
-		r.auditor.logger.Warn("an answer is missing in its audit event", "auditID", r.event.AuditID, "err", err)
+		r.auditor.logger.Warn("audit failed to encode a response object", "auditID", r.event.AuditID, "err", err)
 		return
 	}
 	r.mu.Lock()
@@ -141,7 +143,7 @@ func (r *Record) Answered(format codec.Format, parts ...[]byte) {
 	r.event.ResponseObject = r.unknown(text)
 }
 
-// Status tells how the request ended. The code of the HTTP answer wins.
+// Status records the response status. The HTTP status code overrides its code.
 func (r *Record) Status(s *metav1.Status) {
 	if r == nil {
 		return
@@ -160,8 +162,9 @@ func (r *Record) code(code int) {
 	r.event.ResponseStatus.Code = int32(code)
 }
 
-// tell sends the event of a stage to every output. It reports false if one that must not lose any did not take it.
-func (r *Record) tell(stage audit.Stage) bool {
+// emit sends the event of a stage to every backend. It returns false if a backend in
+// blocking-strict mode failed.
+func (r *Record) emit(stage audit.Stage) bool {
 	if slices.Contains(r.rule.omitStages, stage) {
 		return true
 	}
@@ -174,17 +177,17 @@ func (r *Record) tell(stage audit.Stage) bool {
 	r.auditor.metrics.events.Inc()
 	text, err := json.Marshal(&r.event)
 	if err != nil {
-		r.auditor.logger.Error("an audit event cannot be encoded", "auditID", r.event.AuditID, "err", err)
+		r.auditor.logger.Error("audit failed to encode an event", "auditID", r.event.AuditID, "err", err)
 		r.auditor.metrics.errors.WithLabelValues("encode").Inc()
 		return true
 	}
 	kept := true
-	for _, o := range r.auditor.outputs {
+	for _, o := range r.auditor.backends {
 		own := text
 		if len(text) > o.maxEvent {
 			own = r.withoutObjectsLocked()
 		}
-		if err := o.take(own); err != nil {
+		if err := o.process(own); err != nil {
 			o.lost(1, err)
 			kept = kept && o.Mode != BlockingStrict
 		}
@@ -192,7 +195,8 @@ func (r *Record) tell(stage audit.Stage) bool {
 	return kept
 }
 
-// withoutObjectsLocked is the event for an output that takes none of this size.
+// withoutObjectsLocked encodes the truncated event, for a backend whose size limit the full event
+// exceeds.
 func (r *Record) withoutObjectsLocked() []byte {
 	short := r.event
 	short.RequestObject, short.ResponseObject = nil, nil
@@ -200,11 +204,11 @@ func (r *Record) withoutObjectsLocked() []byte {
 	for k, v := range r.event.Annotations {
 		short.Annotations[k] = v
 	}
-	text, _ := json.Marshal(&short) // it could be encoded with the objects
+	text, _ := json.Marshal(&short) // the full event was encoded without error
 	return text
 }
 
-// unknown is an object as it stands in an event; nil if there is none.
+// unknown wraps encoded JSON for inclusion in an event. It returns nil for empty input.
 func (r *Record) unknown(text []byte) *runtime.Unknown {
 	if len(text) == 0 {
 		return nil
@@ -215,7 +219,7 @@ func (r *Record) unknown(text []byte) *runtime.Unknown {
 	return &runtime.Unknown{Raw: text, ContentType: runtime.ContentTypeJSON}
 }
 
-// toJSON turns the body of an answer into JSON.
+// toJSON converts a response body to JSON.
 func toJSON(format codec.Format, body []byte) ([]byte, error) {
 	switch format {
 	case codec.JSON:
@@ -224,7 +228,7 @@ func toJSON(format codec.Format, body []byte) ([]byte, error) {
 	default:
 		return yaml.YAMLToJSON(body)
 	}
-	about, raw, err := codec.Unseal(body)
+	about, raw, err := codec.Unwrap(body)
 	if err != nil {
 		return nil, err
 	}
@@ -250,7 +254,8 @@ func toJSON(format codec.Format, body []byte) ([]byte, error) {
 	return codec.Encode(obj, kind, codec.JSON)
 }
 
-// withoutManagedFields takes the managedFields out of an object, the items of a list and the rows of a table.
+// withoutManagedFields removes managedFields from an object, the items of a list or the rows of a
+// table.
 func withoutManagedFields(text []byte) []byte {
 	if !bytes.Contains(text, []byte(`"managedFields"`)) {
 		return text

@@ -19,7 +19,7 @@ import (
 	"github.com/xebec-io/xebec/internal/token"
 )
 
-// Groups that Kubernetes gives by itself.
+// Built-in groups of Kubernetes.
 const (
 	Authenticated   = "system:authenticated"
 	Unauthenticated = "system:unauthenticated"
@@ -28,26 +28,28 @@ const (
 	ServiceAccounts = "system:serviceaccounts"
 )
 
-// User is who a request comes from. It is read-only once made.
+// User is the identity of a request's sender. It must not be modified after it is created.
 type User struct {
 	Name   string
 	UID    string
 	Groups []string
 	Extra  map[string][]string
-	// Audiences are those that a token was meant for, of the ones that were asked for (WithAudiences). Other credentials have none.
+	// Audiences are those audiences of the token that were also requested with WithAudiences. Other
+	// credentials have none.
 	Audiences []string
 }
 
 // In reports whether the user belongs to a group.
 func (u *User) In(group string) bool { return slices.Contains(u.Groups, group) }
 
-// Node returns the node whose kubelet the user is. That takes both the name and the group.
+// Node returns the node name if the user is a kubelet, which requires both the name prefix and the
+// group.
 func (u *User) Node() (name string, ok bool) {
 	name, ok = strings.CutPrefix(u.Name, "system:node:")
 	return name, ok && u.In(Nodes)
 }
 
-// Info is the user in Kubernetes' form.
+// Info converts the user to a UserInfo.
 func (u *User) Info() authenticationv1.UserInfo {
 	info := authenticationv1.UserInfo{Username: u.Name, UID: u.UID, Groups: u.Groups}
 	for key, values := range u.Extra {
@@ -62,45 +64,50 @@ func (u *User) Info() authenticationv1.UserInfo {
 // Anonymous is the user of a request without credentials.
 var Anonymous = &User{Name: "system:anonymous", Groups: []string{Unauthenticated}}
 
-// ErrInvalid is the answer to credentials that were given and are not valid: the request ends with 401, it does not go on as anonymous.
+// ErrInvalid means that credentials were presented but are not valid. The request fails with 401
+// instead of continuing as anonymous.
 var ErrInvalid = errors.New("invalid credentials")
 
 type audiencesKey struct{}
 
-// WithAudiences returns a context in which tokens count that are meant for others than this API: somebody wants to know whose they are.
+// WithAudiences returns a context in which tokens are verified for the given audiences instead of
+// this API server's, as a TokenReview requires.
 func WithAudiences(ctx context.Context, list []string) context.Context {
 	return context.WithValue(ctx, audiencesKey{}, list)
 }
 
-// Audiences are those of WithAudiences. None stand for this API.
+// Audiences returns the audiences set by WithAudiences. An empty list means this API server's.
 func Audiences(ctx context.Context) []string {
 	list, _ := ctx.Value(audiencesKey{}).([]string)
 	return list
 }
 
-// Authenticator returns the user of a request, nil if it has no credentials of the kind that it checks, or an error that wraps ErrInvalid.
+// Authenticator returns the user of a request. It returns nil if the request has no credentials of
+// the type that it checks, and an error that wraps ErrInvalid if they are not valid.
 type Authenticator func(*http.Request) (*User, error)
 
-// First asks each authenticator in turn. What one of them refuses another may know: a token says nothing of who made it. Nobody's request is Anonymous's, if it has no credentials.
-func First(list ...Authenticator) Authenticator {
+// Union tries each authenticator in turn. It continues after an error, because a token that one
+// authenticator rejects may belong to another. A request without credentials is Anonymous.
+func Union(list ...Authenticator) Authenticator {
 	return func(r *http.Request) (*User, error) {
-		var refused error
+		var errs error
 		for _, a := range list {
 			u, err := a(r)
 			if u != nil {
 				return u, nil
 			}
-			refused = errors.Join(refused, err)
+			errs = errors.Join(errs, err)
 		}
-		if refused != nil {
-			return nil, refused
+		if errs != nil {
+			return nil, errs
 		}
 		return Anonymous, nil
 	}
 }
 
-// For has others judge tokens for an audience, unless the request asks about other ones. A user without audiences has that one.
-func For(audience string, others Authenticator) Authenticator {
+// ForAudience wraps an authenticator so that tokens must be valid for audience, unless the context
+// requests other audiences. A user without audiences is assumed to have the given one.
+func ForAudience(audience string, others Authenticator) Authenticator {
 	orOwn := func(list []string) []string {
 		if len(list) == 0 {
 			return []string{audience}
@@ -124,29 +131,36 @@ func For(audience string, others Authenticator) Authenticator {
 
 type contextKey struct{}
 
-// WithUser returns a context whose requests come from u. Only code in this process can make one.
+// WithUser returns a context that carries the authenticated user. Only code in this process can
+// create one.
 func WithUser(ctx context.Context, u *User) context.Context {
 	return context.WithValue(ctx, contextKey{}, u)
 }
 
-// InProcess knows the users of WithUser.
-func InProcess(r *http.Request) (*User, error) {
-	u, _ := r.Context().Value(contextKey{}).(*User)
-	return u, nil
+// UserFrom returns the user that WithUser stored in a context, or nil. Behind the authentication
+// filter it is the authenticated user of any request.
+func UserFrom(ctx context.Context) *User {
+	u, _ := ctx.Value(contextKey{}).(*User)
+	return u
 }
 
-// KubeletClient is who the API server is for kubelets. It shows that certificate to whatever address a node gives as its own, which may be an API server's:
-// there it must not count.
+// InProcess is the Authenticator for in-process clients, which set their user with WithUser.
+func InProcess(r *http.Request) (*User, error) { return UserFrom(r.Context()), nil }
+
+// KubeletClient is the common name that the API server presents to kubelets. It presents that
+// certificate to whatever address a node reports, which could be an API server's, so API servers
+// must not accept it.
 const KubeletClient = "kube-apiserver-kubelet-client"
 
-// Certificate knows the holders of verified client certificates: the common name is the user, the organizations are the groups.
+// Certificate authenticates verified X.509 client certificates. The common name is the user, and
+// the organizations are the groups.
 func Certificate(r *http.Request) (*User, error) {
 	if r.TLS == nil || len(r.TLS.VerifiedChains) == 0 {
 		return nil, nil
 	}
 	expired := func(c *x509.Certificate) bool { return time.Now().After(c.NotAfter) }
 	if !slices.ContainsFunc(r.TLS.VerifiedChains, func(chain []*x509.Certificate) bool { return !slices.ContainsFunc(chain, expired) }) {
-		return nil, errors.Join(ErrInvalid, errors.New("the client certificate has expired since the connection was made"))
+		return nil, errors.Join(ErrInvalid, errors.New("the client certificate has expired since the TLS handshake"))
 	}
 	subject := r.TLS.VerifiedChains[0][0].Subject
 	if subject.CommonName == "" {
@@ -158,7 +172,8 @@ func Certificate(r *http.Request) (*User, error) {
 	return &User{Name: subject.CommonName, Groups: append(slices.Clone(subject.Organization), Authenticated)}, nil
 }
 
-// ServiceAccount knows the holders of service account tokens. alive reports whether what the token is bound to still exists.
+// ServiceAccount authenticates service account tokens. alive reports whether the objects that a
+// token is bound to still exist.
 func ServiceAccount(issuer *token.Issuer, alive func(context.Context, token.Binding) bool) Authenticator {
 	const extra = "authentication.kubernetes.io/"
 	return func(r *http.Request) (*User, error) {
@@ -171,7 +186,7 @@ func ServiceAccount(issuer *token.Issuer, alive func(context.Context, token.Bind
 			return nil, errors.Join(ErrInvalid, err)
 		}
 		if !alive(r.Context(), b.Binding) {
-			return nil, errors.Join(ErrInvalid, errors.New("what the token is bound to is gone"))
+			return nil, errors.Join(ErrInvalid, errors.New("the object that the token is bound to no longer exists"))
 		}
 		u := &User{
 			Name:   token.Username(b.Namespace, b.ServiceAccount.Name),

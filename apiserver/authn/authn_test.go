@@ -34,7 +34,7 @@ func TestFirst(t *testing.T) {
 		return "Bearer " + raw
 	}
 	alive := func(_ context.Context, b token.Binding) bool { return b.ServiceAccount.Name != "deleted" }
-	authenticate := First(InProcess, Certificate, ServiceAccount(issuer, alive))
+	authenticate := Union(InProcess, Certificate, ServiceAccount(issuer, alive))
 
 	for _, tc := range []struct {
 		name          string
@@ -104,7 +104,7 @@ func TestConnectionDoesNotOutliveItsCertificates(t *testing.T) {
 
 func TestFor(t *testing.T) {
 	var asked []string
-	others := For("here", func(r *http.Request) (*User, error) {
+	others := ForAudience("here", func(r *http.Request) (*User, error) {
 		asked = Audiences(r.Context())
 		return &User{Name: "anna", Audiences: strings.Fields(r.Header.Get("For"))}, nil
 	})

@@ -12,7 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// Bootstrappers is the group of everybody with a bootstrap token.
+// Bootstrappers is the group of all users with a bootstrap token.
 const Bootstrappers = "system:bootstrappers"
 
 var (
@@ -20,8 +20,8 @@ var (
 	bootstrapGroup = regexp.MustCompile(`^system:bootstrappers:[a-z0-9:-]{0,255}[a-z0-9]$`)
 )
 
-// Bootstrap knows the holders of bootstrap tokens, by which machines join a cluster before they have certificates. Such a token is a secret in the namespace kube-system,
-// which get returns by its name, or nil.
+// Bootstrap authenticates bootstrap tokens, with which machines join a cluster before they have
+// certificates. Each token is a Secret in kube-system; get returns it by name, or nil.
 func Bootstrap(get func(ctx context.Context, name string) (*corev1.Secret, error)) Authenticator {
 	return func(r *http.Request) (*User, error) {
 		parts := bootstrapToken.FindStringSubmatch(Bearer(r))
@@ -32,7 +32,7 @@ func Bootstrap(get func(ctx context.Context, name string) (*corev1.Secret, error
 		if err != nil {
 			return nil, err
 		}
-		if !admits(s, parts[1], parts[2], time.Now()) {
+		if !validBootstrapToken(s, parts[1], parts[2], time.Now()) {
 			return nil, errors.Join(ErrInvalid, errors.New("no such bootstrap token"))
 		}
 		u := &User{Name: "system:bootstrap:" + parts[1], Groups: []string{Bootstrappers, Authenticated}}
@@ -45,8 +45,9 @@ func Bootstrap(get func(ctx context.Context, name string) (*corev1.Secret, error
 	}
 }
 
-// admits reports whether a secret is that of a token that may be used now to authenticate.
-func admits(s *corev1.Secret, id, secret string, now time.Time) bool {
+// validBootstrapToken reports whether a Secret matches the token and currently allows
+// authentication.
+func validBootstrapToken(s *corev1.Secret, id, secret string, now time.Time) bool {
 	if s == nil || s.DeletionTimestamp != nil || s.Type != corev1.SecretTypeBootstrapToken || string(s.Data["token-id"]) != id {
 		return false
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/xebec-io/xebec/internal/configfile"
 )
 
-// Bearer returns the token of a request, or "".
+// Bearer returns the bearer token of a request, or "".
 func Bearer(r *http.Request) string {
 	scheme, raw, ok := strings.Cut(r.Header.Get("Authorization"), " ")
 	if !ok || !strings.EqualFold(scheme, "Bearer") {

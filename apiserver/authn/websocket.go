@@ -10,11 +10,12 @@ import (
 	"github.com/gorilla/websocket"
 )
 
-// tokenProtocol begins the name of a WebSocket subprotocol that ends with a token. A browser can send no header of its own there.
+// tokenProtocol is the prefix of a WebSocket subprotocol that carries a bearer token. Browsers
+// cannot set headers on a WebSocket request.
 const tokenProtocol = "base64url.bearer.authorization.k8s.io."
 
-// MoveWebSocketToken takes a token out of a request's subprotocols, so that nobody behind this server sees it, and makes it the header Authorization
-// unless there is one. Errors wrap ErrInvalid.
+// MoveWebSocketToken removes a bearer token from a request's subprotocols, so that no backend sees
+// it, and puts it into the Authorization header unless that is set. Errors wrap ErrInvalid.
 func MoveWebSocketToken(r *http.Request) error {
 	const header = "Sec-WebSocket-Protocol"
 	if !websocket.IsWebSocketUpgrade(r) {
@@ -28,11 +29,11 @@ func MoveWebSocketToken(r *http.Request) error {
 	}
 	raw, err := base64.RawURLEncoding.DecodeString(protocols[i][len(tokenProtocol):])
 	if err != nil {
-		return fmt.Errorf("%w: the token among the subprotocols: %w", ErrInvalid, err)
+		return fmt.Errorf("%w: decode the token in the WebSocket subprotocols: %w", ErrInvalid, err)
 	}
 	protocols = slices.Delete(protocols, i, i+1)
 	if len(protocols) == 0 || slices.ContainsFunc(protocols, isToken) {
-		return fmt.Errorf("%w: the subprotocols must be one token and at least one that the answer can name", ErrInvalid)
+		return fmt.Errorf("%w: the WebSocket subprotocols must include exactly one token and at least one other protocol", ErrInvalid)
 	}
 	r.Header.Set(header, strings.Join(protocols, ","))
 	if r.Header.Get("Authorization") == "" {

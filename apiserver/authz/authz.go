@@ -15,21 +15,26 @@ import (
 	"github.com/xebec-io/xebec/internal/identity"
 )
 
-// Attributes are what a decision depends on. For a path that is no resource (/healthz) only User, Verb and Path are set.
+// Attributes describe a request for authorization. For a non-resource URL such as /healthz, only
+// User, Verb and Path are set.
 type Attributes struct {
-	User        *authn.User
-	Verb        string // get list watch create update patch delete deletecollection; for a path the HTTP method in lower case
+	User *authn.User
+	// Verb is get, list, watch, create, update, patch, delete or deletecollection. For a
+	// non-resource URL it is the HTTP method in lower case.
+	Verb        string
 	Group       string
 	Resource    string
 	Subresource string
 	Namespace   string
-	Name        string // empty for lists and creations
+	Name        string // empty for list and create
 	Path        string
-	// FieldSelector has the fields that a list, watch or deletecollection is narrowed to, by name ("spec.nodeName").
+	// FieldSelector holds the exact matches of a list, watch or deletecollection, by field name
+	// (such as "spec.nodeName").
 	FieldSelector map[string]string
 }
 
-// groupsOf has the groups of the resources that the rules of this package name, other than the core one.
+// groupsOf maps the resources in this package's rules to their API groups. Resources of the core
+// group are omitted.
 var groupsOf = map[string][]string{
 	"leases":         {"coordination.k8s.io"},
 	"endpointslices": {"discovery.k8s.io"},
@@ -52,7 +57,8 @@ var groupsOf = map[string][]string{
 	"volumeattachments":          {"storage.k8s.io"},
 }
 
-// builtInKind reports whether the resource is the one that the rules mean: custom kinds may have the same names in other groups.
+// builtInKind reports whether the request is for the built-in resource of that name. A custom
+// resource may have the same name in another group.
 func (a *Attributes) builtInKind() bool {
 	if groups, ok := groupsOf[a.Resource]; ok {
 		return slices.Contains(groups, a.Group)
@@ -60,7 +66,8 @@ func (a *Attributes) builtInKind() bool {
 	return a.Group == ""
 }
 
-// rule allows verbs on resources, or on paths. "*" is everything; "pods/*" is every subresource of pods, but not pods. A path may end in "*".
+// rule allows verbs on resources or on non-resource paths. "*" matches everything; "pods/*" matches
+// every subresource of pods, but not pods. A path may end in "*".
 type rule struct {
 	verbs, resources, paths []string
 }
@@ -71,14 +78,14 @@ var (
 	write = []string{"create", "update", "patch", "delete", "deletecollection"}
 )
 
-// proxyRules are for the proxy and the network of a node, which share a user.
+// proxyRules are for a node's service proxy and network agent, which share a user.
 var proxyRules = []rule{
 	{verbs: read, resources: []string{"services", "endpoints", "endpointslices", "nodes"}},
 	{verbs: []string{"create", "update", "patch"}, resources: []string{"events"}},
 }
 
-// groupRules and userRules are those of the groups and users that the cluster itself consists of. They are apart
-// because a user may have any name, also that of a group.
+// groupRules and userRules hold the built-in permissions of the cluster's own components. They are
+// separate because a user may have the same name as a group.
 var groupRules = map[string][]rule{
 	authn.Masters: {{verbs: all, resources: all}, {verbs: all, paths: all}},
 
@@ -89,7 +96,8 @@ var groupRules = map[string][]rule{
 
 	authn.Unauthenticated: {
 		{verbs: []string{"get", "head"}, paths: []string{"/healthz", "/livez", "/readyz", "/version", identity.CAPath}},
-		// A renewal is authenticated by its signature, since the node's certificate may have expired.
+		// A renewal is authenticated by its signature, since the node's certificate may have
+		// expired.
 		{verbs: []string{"post"}, paths: []string{identity.RenewPath}},
 	},
 	authn.Authenticated: {{verbs: []string{"get", "head"}, paths: []string{
@@ -99,7 +107,8 @@ var groupRules = map[string][]rule{
 }
 
 var userRules = map[string][]rule{
-	// Controllers delete what they did not make (a namespace's contents, what lost its owner), so they reach every kind.
+	// Controllers delete objects that they did not create (a namespace's contents, dependents of a
+	// deleted owner), so they need access to every resource.
 	identity.ControllerManager: {{verbs: all, resources: all}, {verbs: []string{"get"}, paths: all}},
 
 	identity.Scheduler: {
@@ -118,15 +127,16 @@ var userRules = map[string][]rule{
 	},
 }
 
-// Cluster is what a decision depends on beside the request.
+// Cluster provides the cluster state that authorization depends on.
 type Cluster interface {
 	Objects
 	Policy
-	// Elsewhere asks whom the cluster leaves decisions to that no rule here has taken.
+	// Elsewhere consults the external (webhook) authorizer for a request that no rule here allows.
 	Elsewhere(Attributes) (ok bool, reason string)
 }
 
-// Allowed decides. The reason is for the one who was refused; it is empty where there is nothing to say but that no rule allows it.
+// Allowed authorizes a request. The reason explains a denial to the user; it is empty if simply no
+// rule allows the request.
 func Allowed(a Attributes, c Cluster) (ok bool, reason string) {
 	for _, r := range rulesOfName(a.User) {
 		if r.covers(a) {
@@ -158,7 +168,8 @@ func Allowed(a Attributes, c Cluster) (ok bool, reason string) {
 	return false, reason
 }
 
-// BuiltIn reports whether a user has rights by himself, which no role shows. Members of system:masters do not count: a role says the same.
+// BuiltIn reports whether a user has built-in permissions that no RBAC role shows. It is false for
+// system:masters, whose permissions a role also grants.
 func BuiltIn(u *authn.User) bool {
 	return rulesOfName(u) != nil || u.In(authn.Nodes) || u.In(identity.Proxies)
 }

@@ -11,14 +11,15 @@ import (
 	"github.com/xebec-io/xebec/internal/token"
 )
 
-// Bindings are those of one namespace, or of the whole cluster, by their subjects: a decision does not cost more for the bindings of others.
-// The zero value has none. After the last Add any number of goroutines may read them.
+// Bindings indexes the role bindings of one namespace, or the cluster role bindings, by subject, so
+// that other users' bindings do not slow down a decision. The zero value is empty. After the last
+// Add it is safe for concurrent reads.
 type Bindings struct {
 	roles         []rbacv1.RoleRef // one for each binding
-	users, groups map[string][]int // places in roles
+	users, groups map[string][]int // indexes into roles
 }
 
-// Add takes a binding. The namespace of a ClusterRoleBinding is empty.
+// Add adds a binding. namespace is empty for a ClusterRoleBinding.
 func (b *Bindings) Add(namespace string, subjects []rbacv1.Subject, role rbacv1.RoleRef) {
 	if b.Len() == 0 {
 		b.users, b.groups = map[string][]int{}, map[string][]int{}
@@ -39,10 +40,10 @@ func (b *Bindings) Add(namespace string, subjects []rbacv1.Subject, role rbacv1.
 	b.roles = append(b.roles, role)
 }
 
-// Len returns how many bindings there are.
+// Len returns the number of bindings.
 func (b Bindings) Len() int { return len(b.roles) }
 
-// rolesOf goes through the roles of the bindings that mean a user, in the order in which those were added.
+// rolesOf yields the roles that are bound to a user, in the order in which the bindings were added.
 func (b Bindings) rolesOf(u *authn.User) iter.Seq[rbacv1.RoleRef] {
 	return func(yield func(rbacv1.RoleRef) bool) {
 		places := append(make([]int, 0, 16), b.users[u.Name]...)

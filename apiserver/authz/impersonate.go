@@ -13,8 +13,9 @@ import (
 	"github.com/xebec-io/xebec/apiserver/authn"
 )
 
-// Impersonation reads the headers by which a user asks to act as somebody else. It returns as whom, and the rights that this takes; their User is still to be
-// filled in. Without such headers as is nil.
+// Impersonation parses the Impersonate-* headers. It returns the impersonated user and the
+// permissions that the impersonation requires; the caller must set their User. as is nil if there
+// are no such headers.
 func Impersonation(h http.Header) (as *authn.User, needs []Attributes, err error) {
 	if !impersonates(h) {
 		return nil, nil, nil
@@ -81,7 +82,7 @@ func impersonates(h http.Header) bool {
 	return false
 }
 
-// serviceAccount takes the user name of a service account apart.
+// serviceAccount splits the user name of a service account into namespace and name.
 func serviceAccount(user string) (namespace, name string, ok bool) {
 	rest, ok := strings.CutPrefix(user, "system:serviceaccount:")
 	if !ok {
@@ -91,8 +92,9 @@ func serviceAccount(user string) (namespace, name string, ok bool) {
 	return namespace, name, ok && namespace != "" && name != "" && !strings.Contains(name, ":")
 }
 
-// Forget removes what Impersonation reads, once it is settled.
-func Forget(h http.Header) {
+// StripImpersonationHeaders removes the headers that Impersonation reads. Call it once the
+// impersonation is authorized.
+func StripImpersonationHeaders(h http.Header) {
 	for name := range h {
 		if strings.HasPrefix(name, headerPrefix) {
 			h.Del(name)

@@ -53,7 +53,7 @@ func TestImpersonation(t *testing.T) {
 		if as != tc.as || !slices.Equal(rights, strings.Fields(tc.needs)) {
 			t.Errorf("%s: as %s, needs %s", tc.headers, as, rights)
 		}
-		if Forget(h); len(h) != 1 {
+		if StripImpersonationHeaders(h); len(h) != 1 {
 			t.Errorf("%s: left %v", tc.headers, h)
 		}
 	}

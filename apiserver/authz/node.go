@@ -14,15 +14,15 @@ import (
 	"github.com/xebec-io/xebec/api/references"
 )
 
-// Objects answers what the rules for nodes ask about the cluster. All that it hands out is read only.
+// Objects gives the node authorizer access to the cluster's objects, which must not be modified.
 type Objects interface {
 	// Bound calls yield for each pod bound to the node until it returns false.
 	Bound(node string, yield func(*corev1.Pod) bool)
-	// Object returns one of a built-in kind, or nil.
+	// Object returns an object of a built-in resource, or nil.
 	Object(resource schema.GroupResource, namespace, name string) runtime.Object
 }
 
-// nodeRule allows a kubelet verbs on a resource, or on one subresource of it.
+// nodeRule allows a kubelet to use verbs on a resource or on one of its subresources.
 type nodeRule struct {
 	verbs       []string
 	subresource string
@@ -30,23 +30,25 @@ type nodeRule struct {
 }
 
 var (
-	get, create    = []string{"get"}, []string{"create"}
-	follow, change = []string{"list", "watch"}, []string{"update", "patch"}
-	manage         = []string{"get", "update", "patch", "delete"}
+	get, create       = []string{"get"}, []string{"create"}
+	listWatch, change = []string{"list", "watch"}, []string{"update", "patch"}
+	manage            = []string{"get", "update", "patch", "delete"}
 )
 
-// nodeRules are those of Kubernetes' Node authorizer, by resource. Where that leaves it to the plugin NodeRestriction whose node or pod is changed, it is
-// decided here already. Whose object is created only the plugin can tell, because that is in the body.
+// nodeRules are the rules of Kubernetes' Node authorizer, by resource. Kubernetes leaves it to the
+// NodeRestriction admission plugin to check that a kubelet changes only its own node and pods; here
+// the authorizer checks that too. For a create only the plugin can, because the owner is in the
+// body.
 var nodeRules = map[string][]nodeRule{
 	"nodes":    {{create, "", nil}, {read, "", named}, {change, "", named}, {change, "status", named}},
 	"csinodes": {{create, "", nil}, {manage, "", named}},
 	"leases":   {{create, "", amongNodeLeases}, {manage, "", ownLease}},
 	"pods": {
-		{create, "", nil}, {follow, "", narrowed}, {read, "", assigned},
+		{create, "", nil}, {listWatch, "", selectsNode}, {read, "", assigned},
 		{change, "status", assigned}, {[]string{"delete"}, "", assigned}, {create, "eviction", assigned},
 	},
-	"podcertificaterequests": {{create, "", nil}, {follow, "", narrowed}, {get, "", assigned}},
-	"resourceslices":         {{create, "", nil}, {follow, "", narrowed}, {[]string{"deletecollection"}, "", narrowed}, {manage, "", assigned}},
+	"podcertificaterequests": {{create, "", nil}, {listWatch, "", selectsNode}, {get, "", assigned}},
+	"resourceslices":         {{create, "", nil}, {listWatch, "", selectsNode}, {[]string{"deletecollection"}, "", selectsNode}, {manage, "", assigned}},
 	"volumeattachments":      {{get, "", assigned}},
 
 	"secrets":                {{read, "", used}, {read, "", usedByVolume}},
@@ -65,15 +67,15 @@ var nodeRules = map[string][]nodeRule{
 	"tokenreviews":              {{create, "", nil}},
 	"subjectaccessreviews":      {{create, "", nil}},
 	"localsubjectaccessreviews": {{create, "", nil}},
-	// selfnodeclient is the right to a new certificate for the same node. kubeadm gives it by a binding.
+	// selfnodeclient allows a node to renew its own certificate. kubeadm grants it with a binding.
 	"certificatesigningrequests": {{create, "", nil}, {read, "", nil}, {create, "selfnodeclient", nil}},
 }
 
-// nodeRequest is that of a kubelet, for a built-in kind.
+// nodeRequest is a kubelet's request for a built-in resource.
 type nodeRequest struct {
 	Attributes
 	Objects
-	node string // never empty, which would match all that belongs to no node
+	node string // never empty, which would match all unassigned objects
 }
 
 func (r nodeRequest) allowed() (ok bool, reason string) {
@@ -90,11 +92,11 @@ func (r nodeRequest) allowed() (ok bool, reason string) {
 }
 
 func named(r nodeRequest) bool           { return r.Name == r.node }
-func narrowed(r nodeRequest) bool        { return r.FieldSelector["spec.nodeName"] == r.node }
+func selectsNode(r nodeRequest) bool     { return r.FieldSelector["spec.nodeName"] == r.node }
 func amongNodeLeases(r nodeRequest) bool { return r.Namespace == corev1.NamespaceNodeLease }
 func ownLease(r nodeRequest) bool        { return amongNodeLeases(r) && named(r) }
 
-// assigned reports whether the object names the node as its own.
+// assigned reports whether the object is assigned to the node.
 func assigned(r nodeRequest) bool {
 	switch o := r.Object(schema.GroupResource{Group: r.Group, Resource: r.Resource}, r.Namespace, r.Name).(type) {
 	case *corev1.Pod:
@@ -112,7 +114,7 @@ func assigned(r nodeRequest) bool {
 // used reports whether a pod of the node refers to the object.
 func used(r nodeRequest) bool { return r.uses(r.Resource, r.Namespace, r.Name) }
 
-// claimed reports whether a pod of the node has the claim of a PersistentVolume.
+// claimed reports whether a pod of the node uses the claim that a PersistentVolume is bound to.
 func claimed(r nodeRequest) bool {
 	volume := r.boundVolume(r.Name)
 	return volume != nil && r.uses("persistentvolumeclaims", volume.Spec.ClaimRef.Namespace, volume.Spec.ClaimRef.Name)
@@ -131,7 +133,8 @@ func usedByVolume(r nodeRequest) bool {
 	})
 }
 
-// volumeOf returns the volume of a claim, or nil. Anybody may write a volume's name into his claim: it counts only if the volume agrees.
+// volumeOf returns the volume of a claim, or nil. Any user can put a volume's name into a claim, so
+// the volume's claimRef must point back to it.
 func (r nodeRequest) volumeOf(namespace, name string) *corev1.PersistentVolume {
 	claim, ok := r.Object(corev1.Resource("persistentvolumeclaims"), namespace, name).(*corev1.PersistentVolumeClaim)
 	if !ok {
@@ -143,7 +146,7 @@ func (r nodeRequest) volumeOf(namespace, name string) *corev1.PersistentVolume {
 	return nil
 }
 
-// boundVolume returns a volume that names a claim, or nil.
+// boundVolume returns the named volume if it has a claimRef, and otherwise nil.
 func (r nodeRequest) boundVolume(name string) *corev1.PersistentVolume {
 	if volume, ok := r.Object(corev1.Resource("persistentvolumes"), "", name).(*corev1.PersistentVolume); ok && volume.Spec.ClaimRef != nil {
 		return volume
@@ -157,7 +160,8 @@ func (r nodeRequest) uses(resource, namespace, name string) bool {
 	})
 }
 
-// anyPod reports whether a pod of the node satisfies is. Mirror pods do not count: a node makes them itself.
+// anyPod reports whether any pod of the node satisfies the predicate. Mirror pods are ignored,
+// because the node creates them itself.
 func (r nodeRequest) anyPod(is func(*corev1.Pod) bool) (found bool) {
 	r.Bound(r.node, func(pod *corev1.Pod) bool {
 		_, mirror := pod.Annotations[corev1.MirrorPodAnnotationKey]

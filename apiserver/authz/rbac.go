@@ -10,20 +10,22 @@ import (
 	"github.com/xebec-io/xebec/apiserver/authn"
 )
 
-// Policy is what people have decided about who may do what: the objects of rbac.authorization.k8s.io. Everything that it hands out is read only.
+// Policy provides the RBAC roles and bindings. Its results must not be modified.
 type Policy interface {
-	// Bindings returns those of a namespace; without one those of the whole cluster.
+	// Bindings returns the RoleBindings of a namespace, or the ClusterRoleBindings if it is empty.
 	Bindings(namespace string) Bindings
-	// Rules returns what a role allows, and whether there is such a role. A Role is one of the namespace.
+	// Rules returns the rules of a role and whether the role exists. A Role is looked up in
+	// namespace.
 	Rules(namespace string, role rbacv1.RoleRef) ([]rbacv1.PolicyRule, bool)
 }
 
-// RulesOf returns the rules that bindings give to a user in a namespace; without one, those that hold everywhere.
+// RulesOf returns the rules that are bound to a user in a namespace, including the cluster-wide
+// ones. With an empty namespace it returns only those.
 func RulesOf(u *authn.User, namespace string, p Policy) iter.Seq[*rbacv1.PolicyRule] {
 	return func(yield func(*rbacv1.PolicyRule) bool) {
 		visit := func(scope string) (more bool) {
 			for role := range p.Bindings(scope).rolesOf(u) {
-				rules, _ := p.Rules(scope, role) // a binding may be there before its role
+				rules, _ := p.Rules(scope, role) // a binding may exist before its role
 				for i := range rules {
 					if !yield(&rules[i]) {
 						return false
@@ -38,7 +40,7 @@ func RulesOf(u *authn.User, namespace string, p Policy) iter.Seq[*rbacv1.PolicyR
 	}
 }
 
-// asRule is the smallest rule that allows a request.
+// asRule returns the narrowest rule that allows a request.
 func asRule(a Attributes) rbacv1.PolicyRule {
 	if a.Resource == "" {
 		return rbacv1.PolicyRule{Verbs: []string{a.Verb}, NonResourceURLs: []string{a.Path}}
@@ -53,8 +55,8 @@ func asRule(a Attributes) rbacv1.PolicyRule {
 	return r
 }
 
-// covers reports whether one rule allows everything that another one does. Whether a request is allowed and whether a user may pass a rule on
-// are both decided by it, so nobody can pass on more than he has.
+// covers reports whether r allows everything that other does. Both authorization and the escalation
+// check use it, so users cannot grant more than they hold.
 func covers(r, other *rbacv1.PolicyRule) bool {
 	if !each(other.Verbs, func(v string) bool { return has(r.Verbs, v) }) {
 		return false
@@ -73,7 +75,8 @@ func each(list []string, f func(string) bool) bool {
 
 func has(list []string, s string) bool { return slices.Contains(list, "*") || slices.Contains(list, s) }
 
-// coversResource knows "pods", "pods/log", "*/log" (of every resource) and "*" (everything). "pods" does not cover "pods/log".
+// coversResource understands "pods", "pods/log", "*/log" (that subresource of every resource) and
+// "*" (everything). "pods" does not cover "pods/log".
 func coversResource(list []string, name string) bool {
 	if has(list, name) {
 		return true

@@ -20,15 +20,15 @@ import (
 )
 
 const (
-	maxDepth    = 128     // of lists and objects in one another
-	maxEntries  = 20_000  // of one list or object
-	maxValues   = 250_000 // of a whole body
-	maxExpanded = 8 << 20 // bytes of YAML with its aliases written out
+	maxDepth    = 128     // nesting of lists and objects
+	maxEntries  = 20_000  // per list or object
+	maxValues   = 250_000 // per body
+	maxExpanded = 8 << 20 // bytes of YAML after alias expansion
 
 	maxQuantity = 100 // characters
 	maxExponent = 3   // digits
 
-	// maxMerged bounds the lists of a strategic merge, whose time grows with the square of their length.
+	// maxMerged limits the lists in a strategic merge, which takes time quadratic in their length.
 	maxMerged = 3_000
 )
 
@@ -36,11 +36,11 @@ func tooLarge(format string, limit int) error {
 	return apierrors.NewRequestEntityTooLargeError(fmt.Sprintf(format, limit))
 }
 
-// tally counts the values of a body.
-type tally int
+// valueCounter counts the values in a body.
+type valueCounter int
 
-// count takes in a value, which is the nth of its list or object.
-func (t *tally) count(depth, nth int) error {
+// count counts one value, the nth of its list or object, and checks the limits.
+func (t *valueCounter) count(depth, nth int) error {
 	switch *t++; {
 	case depth > maxDepth:
 		return tooLarge("nested deeper than %d levels", maxDepth)
@@ -64,16 +64,17 @@ func checkQuantity(text []byte) error {
 	return nil
 }
 
-// JSON checks a text that is to be decoded into a value of into's type, or merged with one. into may be nil.
+// JSON checks a document that will be decoded into, or merged with, a value of into's type. into
+// may be nil.
 func JSON(data []byte, into any) error {
 	type level struct {
 		*layout
 		object  bool
 		entries int
 	}
-	var values tally
+	var values valueCounter
 	open := make([]level, 1, 16)
-	next, key := layoutOf(into), false // what the coming token is
+	next, key := layoutOf(into), false // describe the next token
 	for len(data) > 0 {
 		var err error
 		size, top := 1, &open[len(open)-1]
@@ -104,7 +105,7 @@ func JSON(data []byte, into any) error {
 	return nil
 }
 
-// tokenSize is the length of the string, number or word that data begins with.
+// tokenSize returns the length of the string, number or literal at the start of data.
 func tokenSize(data []byte) int {
 	if data[0] != '"' {
 		if end := bytes.IndexAny(data, ",]}"); end > 0 {
@@ -124,12 +125,14 @@ func tokenSize(data []byte) int {
 }
 
 // Protobuf checks a message that is to be decoded into a value of into's type.
-func Protobuf(message []byte, into any) error { return new(tally).message(message, layoutOf(into), 1) }
+func Protobuf(message []byte, into any) error {
+	return new(valueCounter).message(message, layoutOf(into), 1)
+}
 
-func (t *tally) message(data []byte, l *layout, depth int) error {
+func (t *valueCounter) message(data []byte, l *layout, depth int) error {
 	for nth := 1; len(data) > 0; nth++ {
 		number, wire, size := protowire.ConsumeField(data)
-		if size < 0 { // the decoder is more lenient, and would go on unchecked
+		if size < 0 { // the decoder is more lenient and would continue unchecked
 			return apierrors.NewBadRequest("malformed protobuf: " + protowire.ParseError(size).Error())
 		}
 		err := t.count(depth, nth)
@@ -149,8 +152,8 @@ func (t *tally) message(data []byte, l *layout, depth int) error {
 	return nil
 }
 
-// YAML converts a text to JSON, which is yet to be checked, unless its aliases stand for too much. An error about its
-// form is the YAML library's.
+// YAML converts a document to JSON, unless its aliases expand to too much. The caller must still
+// check the JSON. Syntax errors come from the YAML library.
 func YAML(data []byte) ([]byte, error) {
 	if bytes.IndexByte(data, '&') >= 0 && bytes.IndexByte(data, '*') >= 0 && !json.Valid(data) {
 		var root yamltree.Node
@@ -158,26 +161,27 @@ func YAML(data []byte) ([]byte, error) {
 			return nil, err
 		}
 		if expand(&root, 0, maxExpanded) < 0 {
-			return nil, tooLarge("its aliases stand for more than %d bytes", maxExpanded)
+			return nil, tooLarge("YAML aliases expand to more than %d bytes", maxExpanded)
 		}
 	}
 	return yaml.YAMLToJSON(data)
 }
 
-// expand returns what is left of a budget when a node is written out; less than nothing if it does not suffice.
+// expand subtracts the expanded size of a node from budget. The result is negative if the budget is
+// exceeded.
 func expand(n *yamltree.Node, depth, budget int) int {
 	if n.Alias != nil {
 		n = n.Alias
 	}
-	budget -= len(n.Value) + depth // its indentation, which also ends an alias that contains itself
+	budget -= len(n.Value) + depth // counting indentation also stops a recursive alias
 	for i := 0; i < len(n.Content) && budget >= 0; i++ {
 		budget = expand(n.Content[i], depth+1, budget)
 	}
 	return budget
 }
 
-// Merge checks a strategic merge: the lists of the patch, and those of the object that have their names, may together
-// cost what one of maxMerged items does.
+// Merge limits the cost of a strategic merge patch. The lists in the patch, and the object's lists
+// with the same names, may together cost as much as one list of maxMerged items.
 func Merge(object, patch map[string]any) error {
 	cost, named := 0, map[string]bool{}
 	eachList(patch, "", func(name string, items int) {

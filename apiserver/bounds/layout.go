@@ -13,17 +13,18 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 )
 
-// layout tells where in a Go type there are structs and quantities: "1e999999" is harmless as a label, where it may be
-// the hash of a commit. A list has the layout of its items. Nil is a type with nothing inside, or an unknown one.
+// layout describes where a Go type has structs and quantities. The position matters: "1e999999" is
+// harmless as a label value, where it may be a commit hash. A list has the layout of its items. Nil
+// stands for a scalar or unknown type.
 type layout struct {
 	byName   map[string]*layout
 	byNumber map[protowire.Number]*layout
-	values   *layout // of a map
+	values   *layout // the layout of a map's values
 }
 
 var (
 	quantity = &layout{}
-	// layouts remembers them by reflect.Type. The types are the program's, so it is bounded.
+	// layouts caches layouts by reflect.Type. It is bounded by the types compiled into the program.
 	layouts sync.Map
 )
 
@@ -43,7 +44,7 @@ func describe(t reflect.Type, known map[reflect.Type]*layout) *layout {
 	switch kind := t.Kind(); {
 	case kind == reflect.Pointer, kind == reflect.Slice:
 		return describe(t.Elem(), known)
-	case kind == reflect.Map: // in protobuf a list of messages: 1 key, 2 value
+	case kind == reflect.Map: // in protobuf, a map is a list of entries with the value in field 2
 		values := describe(t.Elem(), known)
 		return &layout{values: values, byNumber: map[protowire.Number]*layout{2: values}}
 	case kind != reflect.Struct, known[t] != nil:
@@ -70,7 +71,8 @@ func describe(t reflect.Type, known map[reflect.Type]*layout) *layout {
 	return l
 }
 
-// named returns the layout of a field, given its name as a JSON string. Some decoders do not mind its case.
+// named returns the layout of a field, given its name as a JSON string. Some decoders match names
+// case-insensitively.
 func (l *layout) named(quoted []byte) *layout {
 	switch {
 	case l == nil:
@@ -82,7 +84,7 @@ func (l *layout) named(quoted []byte) *layout {
 		return inner
 	}
 	var name string
-	_ = json.Unmarshal(quoted, &name) // what is no string names no field
+	_ = json.Unmarshal(quoted, &name) // an invalid string matches no field
 	for known, inner := range l.byName {
 		if strings.EqualFold(known, name) {
 			return inner

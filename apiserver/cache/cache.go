@@ -37,7 +37,7 @@ type Config struct {
 	Logger    *slog.Logger
 }
 
-// Cache is the present state of all resources and their last changes.
+// Cache holds the current objects of all resources and their recent events.
 type Cache struct {
 	store    storage.KV
 	logger   *slog.Logger
@@ -50,9 +50,9 @@ type Cache struct {
 // New returns an empty cache. Reads wait until Run has filled it.
 func New(c Config) *Cache {
 	cache := &Cache{store: c.KV, logger: c.Logger}
-	present := &kinds{byRow: map[*registry.Resource]*Kind{}, byPrefix: map[string][]*Kind{}, retired: map[*registry.Resource]time.Time{}}
+	present := &kinds{byResource: map[*registry.Resource]*Kind{}, byPrefix: map[string][]*Kind{}, retired: map[*registry.Resource]time.Time{}}
 	for _, r := range c.Resources {
-		if r.Prefix != "" { // else nothing is stored, as for bindings
+		if r.Prefix != "" { // some resources, such as bindings, are never stored
 			present.add(newKind(r, c.KV, &cache.progress))
 		}
 	}
@@ -60,33 +60,33 @@ func New(c Config) *Cache {
 	return cache
 }
 
-// Kind returns the objects of a resource.
-func (c *Cache) Kind(r *registry.Resource) *Kind { return c.kinds.Load().byRow[r] }
+// Kind returns the cache of one resource.
+func (c *Cache) Kind(r *registry.Resource) *Kind { return c.kinds.Load().byResource[r] }
 
-// Revision is how far the cache has followed the store; 0 before it is filled.
+// Revision returns the store revision that the cache has reached, or 0 before it is filled.
 func (c *Cache) Revision() kv.Revision { return c.progress.get() }
 
-// Wait returns when the cache has reached a revision, or with the cause of ctx.
+// Wait blocks until the cache has reached a revision. If ctx ends first, it returns the cause.
 func (c *Cache) Wait(ctx context.Context, r kv.Revision) error { return c.progress.wait(ctx, r) }
 
-// Sync returns when the cache has everything that was acknowledged before the call.
+// Sync blocks until the cache contains every write that was acknowledged before the call.
 func (c *Cache) Sync(ctx context.Context) error {
 	resp, err := c.store.Range(ctx, &kv.RangeRequest{Span: kv.Span{Key: registryPrefix}, CountOnly: true})
 	if err != nil {
-		return fmt.Errorf("ask the store for its revision: %w", err)
+		return fmt.Errorf("read the store's revision: %w", err)
 	}
 	return c.Wait(ctx, resp.Revision)
 }
 
 var registryPrefix = []byte("/registry/")
 
-// Pauses before the store is asked again after an error.
+// Back-off between retries after a store error.
 const (
-	firstPause = 100 * time.Millisecond
-	maxPause   = 2 * time.Second
+	minBackoff = 100 * time.Millisecond
+	maxBackoff = 2 * time.Second
 )
 
-// Run fills the cache and follows the store until ctx ends.
+// Run fills the cache and watches the store until ctx ends.
 func (c *Cache) Run(ctx context.Context) error {
 	var sweeper sync.WaitGroup
 	defer sweeper.Wait()
@@ -95,7 +95,7 @@ func (c *Cache) Run(ctx context.Context) error {
 			c.sweep()
 		}
 	})
-	loaded, pause := false, firstPause
+	loaded, pause := false, minBackoff
 	for {
 		began := time.Now()
 		var err error
@@ -104,7 +104,7 @@ func (c *Cache) Run(ctx context.Context) error {
 			loaded = err == nil
 		}
 		if err == nil {
-			err = c.follow(ctx)
+			err = c.watchStore(ctx)
 		}
 		if ctx.Err() != nil {
 			return nil
@@ -112,18 +112,18 @@ func (c *Cache) Run(ctx context.Context) error {
 		if errors.Is(err, kv.ErrCompacted) { // events were missed: reload
 			loaded = false
 		}
-		if time.Since(began) > maxPause {
-			pause = firstPause
+		if time.Since(began) > maxBackoff {
+			pause = minBackoff
 		}
 		c.logger.Warn("watch cache lost its watch on the store, retrying", "err", err, "revision", c.Revision(), "in", pause)
 		if !wait.For(ctx, pause) {
 			return nil
 		}
-		pause = min(2*pause, maxPause)
+		pause = min(2*pause, maxBackoff)
 	}
 }
 
-// load reads every object as it was at one revision.
+// load lists all objects at a single revision.
 func (c *Cache) load(ctx context.Context) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -151,8 +151,9 @@ func (c *Cache) load(ctx context.Context) error {
 	return nil
 }
 
-// pages calls visit for every key of a span as it was at a revision, one call at a time, in no order. The keys are in the store's
-// memory and the values on its disk: so the keys tell where each page ends, and the values of several are read at the same time.
+// pages calls visit for every key of a span at a revision. The calls are serialized but unordered.
+// The store keeps keys in memory and values on disk, so a cheap keys-only range finds the page
+// boundaries, and several pages of values are then read concurrently.
 func pages(ctx context.Context, store storage.KV, span kv.Span, revision kv.Revision, visit func(*kv.KeyValue)) error {
 	const size, atOnce = 1000, 4
 	var visiting sync.Mutex
@@ -181,8 +182,8 @@ func pages(ctx context.Context, store storage.KV, span kv.Span, revision kv.Revi
 	return readers.Wait()
 }
 
-// follow applies the store's changes from where the cache is.
-func (c *Cache) follow(ctx context.Context) error {
+// watchStore applies the store's events, starting after the cache's revision.
+func (c *Cache) watchStore(ctx context.Context) error {
 	w, err := c.store.Watch(ctx, kv.WatchRequest{Span: kv.Prefix(nil), Start: c.Revision() + 1})
 	if err != nil {
 		return fmt.Errorf("watch the store: %w", err)
@@ -194,12 +195,13 @@ func (c *Cache) follow(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		c.take(&resp, changes)
+		c.applyResponse(&resp, changes)
 	}
 }
 
-// take applies a response of the store's watch. changes is empty before and after.
-func (c *Cache) take(resp *kv.WatchResponse, changes map[*Kind][]kv.Event) {
+// applyResponse applies one response of the store's watch. changes is scratch space, and is empty
+// before and after the call.
+func (c *Cache) applyResponse(resp *kv.WatchResponse, changes map[*Kind][]kv.Event) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	present := c.kinds.Load()

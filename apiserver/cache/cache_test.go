@@ -133,7 +133,7 @@ func TestStateStays(t *testing.T) {
 	if s.Since != 3 || s.Revision != 7 || count(s) != 2 {
 		t.Errorf("state since %d at %d with %d objects", s.Since, s.Revision, count(s))
 	}
-	if old, ok := k.remembered(5); !ok || old.Revision != 5 || count(old) != 2 {
+	if old, ok := k.retainedSnapshot(5); !ok || old.Revision != 5 || count(old) != 2 {
 		t.Errorf("state at 5: %+v, %v", old, ok)
 	}
 	if now := k.State(); count(now) != 1 {

@@ -6,7 +6,7 @@ import (
 	"github.com/xebec-io/xebec/api/kv"
 )
 
-// EventType tells what happened to an object.
+// EventType is the type of a watch event.
 type EventType uint8
 
 // The types of events.
@@ -19,8 +19,8 @@ const (
 // Event is one change of one object.
 type Event struct {
 	Type   EventType
-	Object *Object // what it is now; in a deletion, what it was last, with the deletion's revision
-	Old    *Object // what it was before; nil if it is new
+	Object *Object // the new state; for a deletion, the last state with the deletion's revision
+	Old    *Object // the previous state; nil for Added
 }
 
 // shrink releases the large forms of the revisions that the event has superseded.
@@ -33,26 +33,28 @@ func (e Event) shrink() {
 	}
 }
 
-// Bounds of a kind's history. A watcher that falls further behind has to list again.
+// Limits of a resource's event history. A watcher that falls further behind must relist.
 const (
 	maxEvents       = 1 << 15
 	maxHistoryBytes = 64 << 20
 	maxIdleBytes    = 1 << 20 // above this, events that are older than sweepInterval are dropped
 )
 
-// freshEvents is how many changes a replaced state stays decoded for. Watchers that keep up have seen it by then.
+// freshEvents is the number of events for which a superseded object stays decoded. Watchers that
+// keep up have seen it by then.
 const freshEvents = 256
 
-// history is the last changes of a kind, numbered from 1 on. The cursor of a watcher is such a number.
+// history holds the recent events of a resource, numbered from 1. A watcher's cursor is such a
+// number.
 //
 //	first         end
 //	|             |
 //	e e e e e e e .     every change after revision floor
 type history struct {
-	limit  int // of events
+	limit  int // maximum number of events
 	events []Event
 	first  uint64      // the number of events[0]
-	floor  kv.Revision // of the newest change that is no longer here
+	floor  kv.Revision // revision of the newest dropped event
 	bytes  int
 	swept  uint64 // end() at the last sweep
 }

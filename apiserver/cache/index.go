@@ -6,7 +6,8 @@ import (
 	"github.com/xebec-io/xebec/apiserver/codec"
 )
 
-// Indexed returns the objects whose field that Resource.Index names has a value, in no order.
+// Indexed returns the objects whose indexed field (Resource.Index) has the given value, in no
+// particular order.
 func (k *Kind) Indexed(value string) []*Object {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -45,7 +46,7 @@ func (k *Kind) indexValue(o *Object) string {
 	}
 	obj, err := o.Decoded()
 	if err != nil {
-		return "" // who reads the object is told
+		return "" // readers of the object get the error
 	}
 	return k.Resource.Fields(obj)[k.Resource.Index]
 }

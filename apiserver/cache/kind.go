@@ -12,23 +12,25 @@ import (
 	"github.com/xebec-io/xebec/apiserver/storage"
 )
 
-// Kind holds the objects of one resource: the present ones in order of their keys, and the last changes in order of their revisions.
+// Kind is the watch cache of one resource. It holds the current objects in key order and the recent
+// events in revision order.
 type Kind struct {
 	Resource *registry.Resource
-	Prefix   string // of the keys: /registry/pods/
+	Prefix   string // key prefix, such as /registry/pods/
 
 	source storage.KV
-	store  *progress // of the whole cache
+	store  *progress // the revision of the whole cache
 
-	mu      sync.Mutex // guards everything below; held for moments only, never while encoding or waiting
-	items   *btree.BTreeG[*Object]
-	last    kv.Revision // of the newest change here
-	history history
-	scopes  map[Scope]*watchers
-	past    []State
-	written map[string]*Object              // what this server wrote and the store's watch has yet to bring, by key
-	index   map[string]map[*Object]struct{} // by the value of the field that Resource.Index names; nil without one
-	ended   bool                            // nothing more comes
+	mu        sync.Mutex // guards the fields below; never held while encoding or waiting
+	items     *btree.BTreeG[*Object]
+	last      kv.Revision // revision of this resource's newest event
+	history   history
+	scopes    map[Scope]*watchers
+	snapshots []State
+	// written holds, by key, this server's writes that the store's watch has not delivered yet.
+	written map[string]*Object
+	index   map[string]map[*Object]struct{} // by the value of the field Resource.Index
+	ended   bool                            // the resource was replaced; no more events
 }
 
 func newKind(r *registry.Resource, source storage.KV, store *progress) *Kind {
@@ -42,7 +44,7 @@ func newItems() *btree.BTreeG[*Object] {
 	return btree.NewG(32, func(a, b *Object) bool { return a.Key < b.Key })
 }
 
-// Key is where an object of this kind is stored.
+// Key returns the store key of an object.
 func (k *Kind) Key(namespace, name string) string {
 	if k.Resource.Namespaced {
 		return k.Prefix + namespace + "/" + name
@@ -50,7 +52,7 @@ func (k *Kind) Key(namespace, name string) string {
 	return k.Prefix + name
 }
 
-// Get returns the object that a key holds, or nil.
+// Get returns the object with a key, or nil.
 func (k *Kind) Get(key string) *Object {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -65,22 +67,23 @@ func (k *Kind) Len() int {
 	return k.items.Len()
 }
 
-// State is everything of a kind at one revision. It does not change.
+// State is an immutable snapshot of all objects of a resource at one revision.
 type State struct {
-	Revision kv.Revision // of the store
-	Since    kv.Revision // the state is the same at every revision from here to Revision
+	Revision kv.Revision // the store revision of the snapshot
+	Since    kv.Revision // the snapshot is valid for all revisions from Since to Revision
 	items    *btree.BTreeG[*Object]
 }
 
-// State returns the present state.
+// State returns a snapshot of the current objects.
 func (k *Kind) State() State {
-	reached := k.store.get() // before the lock: every change up to here is in items
+	reached := k.store.get() // read before locking, so that items has every event up to it
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.stateLocked(reached)
 }
 
-// Since returns the field of that name of the present state: an earlier State with the same is still true.
+// Since returns State().Since without taking a snapshot. An earlier State with the same Since is
+// still current.
 func (k *Kind) Since() kv.Revision {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -91,19 +94,21 @@ func (k *Kind) stateLocked(reached kv.Revision) State {
 	return State{Revision: max(reached, k.last), Since: k.last, items: k.items.Clone()}
 }
 
-// Range calls visit for the objects whose keys begin with prefix, from a key on ("" for all), in order, until it returns false.
+// Range calls visit in key order for the objects with a key prefix, starting at the key from (""
+// for the first), until visit returns false.
 func (s State) Range(prefix, from string, visit func(*Object) bool) {
 	s.items.AscendGreaterOrEqual(&Object{Key: max(prefix, from)}, func(o *Object) bool {
 		return strings.HasPrefix(o.Key, prefix) && visit(o)
 	})
 }
 
-// Wrote tells about an object that this server has just written, so that what is decoded and encoded of it for the answer serves everybody.
-// It returns the one to answer with, which is the cache's if the store's watch was faster.
+// Wrote primes the cache with an object that this server has just written, so that watchers and
+// readers reuse the decoding and encoding done for the response. It returns the Object to respond
+// with, which is the cached one if the store's watch delivered it first.
 func (k *Kind) Wrote(o *Object) *Object {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if o.resource != k.Resource { // the kind has new rules
+	if o.resource != k.Resource { // the resource was replaced meanwhile
 		return o
 	}
 	if k.last < o.Revision {
@@ -114,22 +119,22 @@ func (k *Kind) Wrote(o *Object) *Object {
 	return o
 }
 
-// arrivedLocked returns the object of a change.
-func (k *Kind) arrivedLocked(pair *kv.KeyValue) *Object {
+// objectForEventLocked returns the Object for a store event. It reuses one passed to Wrote.
+func (k *Kind) objectForEventLocked(pair *kv.KeyValue) *Object {
 	if o := k.written[string(pair.Key)]; o != nil && o.Revision == pair.ModRevision {
 		return o
 	}
 	return &Object{Key: string(pair.Key), Revision: pair.ModRevision, Value: pair.Value, resource: k.Resource}
 }
 
-// apply takes over the changes of one answer of the store's watch. Those of one revision come in one call.
+// apply applies the events of one watch response. All events of a revision arrive in one call.
 func (k *Kind) apply(events []kv.Event) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	woken := map[*watchers]struct{}{}
 	for i := range events {
 		e := &events[i]
-		o := k.arrivedLocked(&e.KV)
+		o := k.objectForEventLocked(&e.KV)
 		if w := k.written[o.Key]; w != nil && w.Revision <= o.Revision {
 			delete(k.written, o.Key)
 		}
@@ -137,7 +142,7 @@ func (k *Kind) apply(events []kv.Event) {
 		var change Event
 		switch {
 		case e.Type == kv.EventDelete && old == nil:
-			continue // a deletion of what came and went within a compacted stretch
+			continue // created and deleted within a compacted range
 		case e.Type == kv.EventDelete:
 			k.items.Delete(old)
 			change = Event{Type: Deleted, Object: old.At(o.Revision), Old: old}
@@ -151,7 +156,7 @@ func (k *Kind) apply(events []kv.Event) {
 		k.last = e.KV.ModRevision
 		k.history.add(change)
 		k.reindexLocked(change)
-		for _, w := range k.concernedLocked(change) {
+		for _, w := range k.matchingWatchersLocked(change) {
 			w.last = k.history.end()
 			woken[w] = struct{}{}
 		}
@@ -159,14 +164,14 @@ func (k *Kind) apply(events []kv.Event) {
 	for w := range woken {
 		w.wake()
 	}
-	k.forgetLocked()
+	k.dropOldSnapshotsLocked()
 }
 
-// reset starts anew from a full state at a revision. Watchers that were here lose their place.
+// reset replaces all objects with a full list at a revision. Existing watchers get a TooOldError.
 func (k *Kind) reset(items *btree.BTreeG[*Object], revision kv.Revision) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.items, k.last, k.past = items, revision, nil
+	k.items, k.last, k.snapshots = items, revision, nil
 	k.written, k.index = map[string]*Object{}, map[string]map[*Object]struct{}{}
 	items.Ascend(func(o *Object) bool {
 		k.reindexLocked(Event{Type: Added, Object: o})
@@ -179,7 +184,7 @@ func (k *Kind) reset(items *btree.BTreeG[*Object], revision kv.Revision) {
 	}
 }
 
-// TooOldError says that the changes after a revision are no longer known.
+// TooOldError means that the events after a revision are no longer in the history.
 type TooOldError struct{ Asked, Oldest kv.Revision }
 
 func (e *TooOldError) Error() string {

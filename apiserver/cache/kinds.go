@@ -15,23 +15,25 @@ import (
 
 // kinds is an immutable snapshot of the set of cached resources.
 type kinds struct {
-	byRow    map[*registry.Resource]*Kind
-	byPrefix map[string][]*Kind               // Resource.Prefix -> kinds; several where one stored kind is served in two versions
-	retired  map[*registry.Resource]time.Time // rows that are no longer served, and since when: a request may still be using one
+	byResource map[*registry.Resource]*Kind
+	byPrefix   map[string][]*Kind // by Resource.Prefix; one Kind per served version
+	// retired records when a resource was replaced. Requests may still be using it.
+	retired map[*registry.Resource]time.Time
 }
 
 func (k *kinds) add(kind *Kind) {
 	r := kind.Resource
-	k.byRow[r] = kind
+	k.byResource[r] = kind
 	k.byPrefix[r.Prefix] = append(slices.Clip(k.byPrefix[r.Prefix]), kind)
 }
 
 func (k *kinds) clone() *kinds {
-	return &kinds{byRow: maps.Clone(k.byRow), byPrefix: maps.Clone(k.byPrefix), retired: maps.Clone(k.retired)}
+	return &kinds{byResource: maps.Clone(k.byResource), byPrefix: maps.Clone(k.byPrefix), retired: maps.Clone(k.retired)}
 }
 
 const (
-	// maxRetired is how long a replaced resource stays known: longer than a request for one object.
+	// maxRetired is how long a replaced resource stays known. It exceeds the duration of a
+	// single-object request.
 	maxRetired = time.Minute
 	// sweepInterval is how often the cache releases memory that only past requests needed.
 	sweepInterval = time.Minute
@@ -45,7 +47,7 @@ func (c *Cache) sweep() {
 	for r, since := range next.retired {
 		if time.Since(since) >= maxRetired {
 			delete(next.retired, r)
-			delete(next.byRow, r)
+			delete(next.byResource, r)
 		}
 	}
 	c.kinds.Store(next)
@@ -60,15 +62,16 @@ func (k *Kind) sweep() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.history.sweep()
-	k.forgetLocked()
+	k.dropOldSnapshotsLocked()
 }
 
 // ErrEnded ends the watchers of a replaced resource. They can resume on its successor.
-var ErrEnded = errors.New("the kind is no longer served in this form")
+var ErrEnded = errors.New("the resource was changed or removed")
 
-// Replace removes the resources in old and adds those in rows. A successor inherits the objects of
-// its predecessor. Others are read from the store, during which the cache takes no updates.
-func (c *Cache) Replace(ctx context.Context, old, rows []*registry.Resource) error {
+// Replace removes the resources in old and adds those in resources. A resource inherits the objects
+// of one with the same key prefix. Otherwise its objects are read from the store, and the cache
+// applies no events meanwhile.
+func (c *Cache) Replace(ctx context.Context, old, resources []*registry.Resource) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	before := c.kinds.Load()
@@ -80,7 +83,7 @@ func (c *Cache) Replace(ctx context.Context, old, rows []*registry.Resource) err
 			delete(next.byPrefix, r.Prefix)
 		}
 	}
-	for _, r := range rows {
+	for _, r := range resources {
 		k := newKind(r, c.store, &c.progress)
 		if sharing := before.byPrefix[r.Prefix]; len(sharing) > 0 {
 			k.inherit(sharing[0])
@@ -90,32 +93,32 @@ func (c *Cache) Replace(ctx context.Context, old, rows []*registry.Resource) err
 		next.add(k)
 		for _, o := range old {
 			if o.GroupVersion() == r.GroupVersion() && o.Prefix == r.Prefix {
-				next.byRow[o] = k
+				next.byResource[o] = k
 			}
 		}
 	}
 	c.kinds.Store(next)
 	for _, r := range old {
-		before.byRow[r].end()
+		before.byResource[r].end()
 	}
 	return nil
 }
 
-// load reads the objects of a new kind as they were at a revision that the cache has reached.
+// load lists the objects of a new resource at a revision that the cache has reached.
 func (k *Kind) load(ctx context.Context, revision kv.Revision) error {
 	items := newItems()
 	err := pages(ctx, k.source, kv.Prefix([]byte(k.Prefix)), revision, func(pair *kv.KeyValue) {
 		items.ReplaceOrInsert(&Object{Key: string(pair.Key), Revision: pair.ModRevision, Value: pair.Value, resource: k.Resource})
 	})
 	if err != nil {
-		return fmt.Errorf("load the new kind %s: %w", k.Resource.Name, err)
+		return fmt.Errorf("load the new resource %s: %w", k.Resource.Name, err)
 	}
 	k.reset(items, revision)
 	return nil
 }
 
 // inherit copies the objects and the history of a resource with the same key prefix. They are
-// decoded anew, with the new resource's schema.
+// decoded again with the new resource's schema.
 func (k *Kind) inherit(from *Kind) {
 	from.mu.Lock()
 	defer from.mu.Unlock()
@@ -140,7 +143,7 @@ func (k *Kind) inherit(from *Kind) {
 	}
 }
 
-// end tells the watchers that nothing more comes from here.
+// end terminates the watchers with ErrEnded.
 func (k *Kind) end() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -150,7 +153,8 @@ func (k *Kind) end() {
 	}
 }
 
-// route returns the kinds that are stored below a key's first one or two names: pods, services/specs.
+// route returns the caches for a key, matching its first one or two segments, such as pods or
+// services/specs.
 func (k *kinds) route(key []byte) []*Kind {
 	rest, ok := bytes.CutPrefix(key, registryPrefix)
 	if !ok {

@@ -22,7 +22,7 @@ import (
 // Object is one immutable revision of an API object. All readers share its decoded form and its
 // encodings, which are computed on first use. It is safe for concurrent use.
 type Object struct {
-	Key      string // in the store: /registry/pods/default/web
+	Key      string // the store key, such as /registry/pods/default/web
 	Revision kv.Revision
 	Value    []byte // as stored, but never encrypted
 
@@ -32,7 +32,7 @@ type Object struct {
 	json, metadata lazy[[]byte]
 	proto          lazy[codec.Spliced]
 
-	made atomic.Pointer[any]
+	memo atomic.Pointer[any]
 }
 
 // lazy is a value that is computed by its first user and shared with the others.
@@ -90,7 +90,8 @@ func version(r kv.Revision) string {
 	return strconv.FormatInt(int64(r), 10)
 }
 
-// Decoded is the object with its resourceVersion and without its kind and apiVersion. It is shared: read only.
+// Decoded returns the decoded object, with its resourceVersion but without kind and apiVersion. It
+// is shared and must not be modified.
 func (o *Object) Decoded() (registry.Object, error) { return o.decoded.get(!o.resource.Large, o.load) }
 
 func (o *Object) load() (registry.Object, error) {
@@ -101,7 +102,8 @@ func (o *Object) load() (registry.Object, error) {
 	return o.stamp(obj), nil
 }
 
-// cheap reports whether the object may be decoded more than once. A custom one may need a webhook for it.
+// cheap reports whether the object may be decoded more than once. A custom resource may need a
+// conversion webhook call each time.
 func (o *Object) cheap() bool { return o.resource.Unmarshal == nil }
 
 // decodeOnce is Decoded for callers that only encode the result. It does not keep the decoded form,
@@ -125,7 +127,7 @@ func (o *Object) shrink() {
 // Made memoizes a value derived from the object, such as a policy with compiled expressions. All
 // callers for one resource must pass the same function.
 func (o *Object) Made(make func(registry.Object) any) (any, error) {
-	if made := o.made.Load(); made != nil {
+	if made := o.memo.Load(); made != nil {
 		return *made, nil
 	}
 	obj, err := o.Decoded()
@@ -133,11 +135,12 @@ func (o *Object) Made(make func(registry.Object) any) (any, error) {
 		return nil, err
 	}
 	made := make(obj)
-	o.made.Store(&made)
+	o.memo.Store(&made)
 	return made, nil
 }
 
-// JSON is the object as an item of a list: without kind and apiVersion, beginning with {"metadata".
+// JSON returns the object encoded as a list item: without kind and apiVersion, beginning with
+// {"metadata".
 func (o *Object) JSON() ([]byte, error) {
 	return o.json.get(!o.resource.Large, func() ([]byte, error) {
 		obj, err := o.decodeOnce()
@@ -148,7 +151,7 @@ func (o *Object) JSON() ([]byte, error) {
 	})
 }
 
-// MetadataJSON is the value of the object's field metadata, which stands beside each row of a table.
+// MetadataJSON returns the encoded metadata, which accompanies each row of a Table.
 func (o *Object) MetadataJSON() ([]byte, error) {
 	return o.metadata.get(true, func() ([]byte, error) {
 		obj, err := o.decodeOnce()
@@ -159,7 +162,7 @@ func (o *Object) MetadataJSON() ([]byte, error) {
 	})
 }
 
-// Proto is the object's protobuf message as an item of a list: without an envelope.
+// Proto returns the object's protobuf message as a list item, without an envelope.
 func (o *Object) Proto() (codec.Spliced, error) {
 	return o.proto.get(true, func() (codec.Spliced, error) {
 		obj, err := o.decodeOnce()

@@ -7,11 +7,12 @@ import (
 	"github.com/xebec-io/xebec/api/kv"
 )
 
-// progress is the revision up to which the cache has followed the store. One goroutine raises it, any number wait for it.
+// progress is the store revision that the cache has reached. One goroutine raises it, and any
+// number may wait for it.
 type progress struct {
 	mu       sync.Mutex
 	revision kv.Revision
-	raised   chan struct{} // closed when revision grows; nil while nobody waits
+	raised   chan struct{} // closed when revision increases; nil if there are no waiters
 }
 
 func (p *progress) get() kv.Revision {
@@ -33,7 +34,7 @@ func (p *progress) raise(to kv.Revision) {
 	}
 }
 
-// wait returns when the revision is at least to, or with the cause of ctx.
+// wait blocks until the revision is at least to. If ctx ends first, it returns the cause.
 func (p *progress) wait(ctx context.Context, to kv.Revision) error {
 	for {
 		p.mu.Lock()

@@ -6,17 +6,18 @@ import (
 	"github.com/xebec-io/xebec/api/kv"
 )
 
-// Scope is the part of a kind that a watcher is woken for. It is never smaller than what the watcher wants; the watcher still has to select.
+// Scope selects the events that wake a watcher. It may be wider than the watcher's selectors, so
+// the watcher must still filter.
 type Scope struct {
 	Namespace, Name string // empty: any
-	Index           string // a value of the field that Resource.Index names; empty: any
+	Index           string // a value of the field Resource.Index; empty: any
 }
 
-// watchers are those of one scope.
+// watchers is the shared state of all watchers with one scope.
 type watchers struct {
 	count  int
-	last   uint64        // the number after the last change that concerns them
-	change chan struct{} // closed at the next one; nil while nobody waits
+	last   uint64        // the number after the last event in the scope
+	change chan struct{} // closed on the next event; nil if there are no waiters
 }
 
 func (w *watchers) wake() {
@@ -26,7 +27,8 @@ func (w *watchers) wake() {
 	}
 }
 
-// Watcher is a cursor over the changes of a kind. It holds a number and no events, so a slow one costs nothing. One goroutine uses it.
+// Watcher is a cursor over the events of a resource. It buffers no events, so a slow watcher costs
+// no memory. It is not safe for concurrent use.
 type Watcher struct {
 	kind  *Kind
 	scope Scope
@@ -37,7 +39,7 @@ type Watcher struct {
 // maxPoll bounds the events that one Poll returns.
 const maxPoll = 256
 
-// Watch returns a cursor after a revision. Close it.
+// Watch returns a Watcher that starts after a revision. The caller must close it.
 func (k *Kind) Watch(scope Scope, after kv.Revision) (*Watcher, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -48,7 +50,7 @@ func (k *Kind) Watch(scope Scope, after kv.Revision) (*Watcher, error) {
 	return k.watchLocked(scope, next, after), nil
 }
 
-// StateAndWatch returns the present state and a cursor that stands right after it.
+// StateAndWatch returns a current snapshot and a Watcher that starts right after it.
 func (k *Kind) StateAndWatch(scope Scope) (State, *Watcher) {
 	reached := k.store.get()
 	k.mu.Lock()
@@ -67,8 +69,8 @@ func (k *Kind) watchLocked(scope Scope, next uint64, from kv.Revision) *Watcher 
 	return &Watcher{kind: k, scope: scope, next: next, from: from}
 }
 
-// Poll appends the changes that came since the last call to buf, at most a bounded number. If there are none it returns the revision up to which the
-// watcher has seen everything, and a channel that is closed when there is more.
+// Poll appends up to maxPoll new events to buf. If there are none, it returns the revision that the
+// watcher has reached and a channel that is closed when more events arrive.
 func (w *Watcher) Poll(buf []Event) (events []Event, seen kv.Revision, more <-chan struct{}, err error) {
 	k := w.kind
 	reached := k.store.get()
@@ -78,7 +80,7 @@ func (w *Watcher) Poll(buf []Event) (events []Event, seen kv.Revision, more <-ch
 	switch {
 	case k.ended:
 		return buf, 0, nil, ErrEnded
-	case group.last <= w.next: // whatever came since is not for this scope
+	case group.last <= w.next: // no new event is in this scope
 		w.next = h.end()
 		if group.change == nil {
 			group.change = make(chan struct{})
@@ -93,7 +95,7 @@ func (w *Watcher) Poll(buf []Event) (events []Event, seen kv.Revision, more <-ch
 	return append(buf, rest...), 0, nil, nil
 }
 
-// Close gives the cursor back.
+// Close releases the Watcher.
 func (w *Watcher) Close() {
 	w.kind.mu.Lock()
 	defer w.kind.mu.Unlock()
@@ -103,8 +105,8 @@ func (w *Watcher) Close() {
 	}
 }
 
-// concernedLocked returns the watchers that a change may be for.
-func (k *Kind) concernedLocked(e Event) []*watchers {
+// matchingWatchersLocked returns the watchers whose scope includes an event.
+func (k *Kind) matchingWatchersLocked(e Event) []*watchers {
 	namespace, name := "", strings.TrimPrefix(e.Object.Key, k.Prefix)
 	if k.Resource.Namespaced {
 		namespace, name, _ = strings.Cut(name, "/")

@@ -18,31 +18,33 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// Format is a way to write an object.
+// Format is a serialization format.
 type Format string
 
-// The formats, by the names that HTTP gives them.
+// The formats, named by their media types.
 const (
 	JSON     Format = "application/json"
 	YAML     Format = "application/yaml"
 	Protobuf Format = "application/vnd.kubernetes.protobuf"
 )
 
-// Formats are all of them, in the order in which Kubernetes names them.
+// Formats lists all formats, in the order in which Kubernetes lists them.
 var Formats = []Format{JSON, YAML, Protobuf}
 
-// Body is what a client sent.
+// Body is a request body.
 type Body struct {
 	Format Format
 	Data   []byte
-	// Validation says what to do about unknown and duplicate fields: one of the metav1.FieldValidation constants; empty is Warn.
+	// Validation is the fieldValidation mode for unknown and duplicate fields: one of the
+	// metav1.FieldValidation constants. Empty means Warn.
 	Validation string
-	// Unmarshal reads JSON into the object, as registry.Resource has it. Nil: as the object's Go type says.
+	// Unmarshal is the resource's own JSON decoder (registry.Resource.Unmarshal). If it is nil, the
+	// object's Go type determines the decoding.
 	Unmarshal func(data []byte, obj registry.Object) (strict []error, err error)
 }
 
-// Decode reads a body that must hold an object of the kind want into obj. The kind may be left out of the body. It returns warnings, and errors in
-// the words of Kubernetes, ready to be answered.
+// Decode decodes the body, which must be of the kind want, into obj. The body may omit its kind.
+// Warnings and errors have Kubernetes' wording and can be returned to the client as they are.
 func (b Body) Decode(obj runtime.Object, want schema.GroupVersionKind) (warnings []string, err error) {
 	if b.Format == Protobuf {
 		return nil, b.decodeProtobuf(obj, want)
@@ -93,7 +95,8 @@ func (b Body) Decode(obj runtime.Object, want schema.GroupVersionKind) (warnings
 	return StrictWarnings(strict), nil
 }
 
-// Unmarshal reads JSON into an object by a kind's own rules, or without any as its Go type says. It returns the fields that are unknown or come twice.
+// Unmarshal decodes JSON into obj with the decoder own, or by the object's Go type if own is nil.
+// strict lists the unknown and duplicate fields.
 func Unmarshal(data []byte, obj runtime.Object, own func([]byte, registry.Object) ([]error, error)) (strict []error, err error) {
 	if own != nil {
 		return own(data, obj.(registry.Object))
@@ -106,7 +109,7 @@ func (b Body) decodeProtobuf(obj runtime.Object, want schema.GroupVersionKind) e
 	if !ok {
 		return apierrors.NewBadRequest(fmt.Sprintf("%s has no protobuf form", want.Kind))
 	}
-	meta, raw, err := Unseal(b.Data)
+	meta, raw, err := Unwrap(b.Data)
 	if err != nil {
 		return b.unrecognized(want, err)
 	}
@@ -126,7 +129,7 @@ func (b Body) decodeProtobuf(obj runtime.Object, want schema.GroupVersionKind) e
 	return nil
 }
 
-// completeKind is what a body says it holds; what it leaves out is as wanted.
+// completeKind returns the kind that a body declares, with omitted parts taken from want.
 func completeKind(meta runtime.TypeMeta, want schema.GroupVersionKind) (schema.GroupVersionKind, error) {
 	gv, err := schema.ParseGroupVersion(meta.APIVersion)
 	if err != nil {
@@ -145,16 +148,17 @@ func completeKind(meta runtime.TypeMeta, want schema.GroupVersionKind) (schema.G
 func sameKind(got, want schema.GroupVersionKind) error {
 	builtIn := scheme.Scheme.Recognizes(want)
 	switch {
-	case got == want, want.Group == metav1.GroupName && got.Kind == want.Kind: // options are of every group
+	case got == want, want.Group == metav1.GroupName && got.Kind == want.Kind:
+		// Options exist in every group.
 		return nil
 	case !scheme.Scheme.Recognizes(got) && builtIn:
 		return cannotHandle(got, want, fmt.Errorf("no kind %q is registered for version %q", got.Kind, got.GroupVersion()))
 	case got.Kind == want.Kind:
 		return apierrors.NewBadRequest(fmt.Sprintf("the API version in the data (%s) does not match the expected API version (%s)", got.GroupVersion(), want.GroupVersion()))
-	case !builtIn: // a kind that users define has no type that could be named
+	case !builtIn: // a custom resource has no Go type to name
 		return apierrors.NewBadRequest(fmt.Sprintf("the kind in the data (%s) does not match the expected kind (%s)", got.Kind, want.Kind))
 	}
-	// Kubernetes names the Go types: that of the version that came, and that of its own, which has no version.
+	// Kubernetes' message names two Go types: the versioned one and its internal one.
 	return cannotHandle(got, want, fmt.Errorf("converting (%s.%s) to (%s.%s): unknown conversion", got.Version, got.Kind, internalPackage(want.Group), want.Kind))
 }
 
@@ -186,7 +190,8 @@ func (b Body) unrecognized(want schema.GroupVersionKind, err error) error {
 	return apierrors.NewBadRequest(fmt.Sprintf("the object provided is unrecognized (must be of type %s): %v (%s%s)", want.Kind, err, text, dots))
 }
 
-// StrictWarnings are the texts in which Kubernetes tells a client about unknown and duplicate fields. An error of the YAML library holds several.
+// StrictWarnings converts strict decoding errors into Kubernetes' warnings about unknown and
+// duplicate fields. One error of the YAML library may yield several warnings.
 func StrictWarnings(strict []error) []string {
 	var texts []string
 	for _, err := range strict {
@@ -202,7 +207,7 @@ func StrictWarnings(strict []error) []string {
 	return texts
 }
 
-// Encode writes an object of any kind. It sets the kind in the bytes, not in obj.
+// Encode encodes an object of any kind. It sets the kind in the output and does not modify obj.
 func Encode(obj runtime.Object, gvk schema.GroupVersionKind, f Format) ([]byte, error) {
 	apiVersion, kind := gvk.ToAPIVersionAndKind()
 	if f == Protobuf {
@@ -210,7 +215,7 @@ func Encode(obj runtime.Object, gvk schema.GroupVersionKind, f Format) ([]byte, 
 		if !ok {
 			return nil, fmt.Errorf("%s has no protobuf form", kind)
 		}
-		return Seal(m, runtime.TypeMeta{APIVersion: apiVersion, Kind: kind})
+		return Wrap(m, runtime.TypeMeta{APIVersion: apiVersion, Kind: kind})
 	}
 	b, err := json.Marshal(obj)
 	if err != nil {
@@ -229,7 +234,8 @@ func Encode(obj runtime.Object, gvk schema.GroupVersionKind, f Format) ([]byte, 
 	return append(b, '\n'), nil
 }
 
-// JSONHead begins the JSON of an object whose own JSON lacks the kind; the object's, without its opening brace, follows.
+// JSONHead returns the opening brace, kind and apiVersion of a JSON object. The caller appends the
+// JSON of an object without a kind, minus its opening brace.
 func JSONHead(apiVersion, kind string) []byte {
 	return fmt.Appendf(nil, `{"kind":%q,"apiVersion":%q,`, kind, apiVersion)
 }

@@ -23,7 +23,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// Message is what the generated code of every Kubernetes type offers.
+// Message is the interface of the generated protobuf code of Kubernetes types.
 type Message interface {
 	runtime.ProtobufReverseMarshaller
 	Reset()
@@ -35,7 +35,7 @@ var (
 	tail  = []byte{0x1a, 0, 0x22, 0}
 )
 
-// AppendHead appends the part of an envelope that stands before an object of size bytes.
+// AppendHead appends the part of the envelope that precedes an object of size bytes.
 func AppendHead(dst []byte, meta runtime.TypeMeta, size int) []byte {
 	dst = append(dst, magic...)
 	dst = protowire.AppendTag(dst, 1, protowire.BytesType)
@@ -48,11 +48,11 @@ func AppendHead(dst []byte, meta runtime.TypeMeta, size int) []byte {
 	return protowire.AppendVarint(dst, uint64(size))
 }
 
-// AppendTail appends the part of an envelope that stands after the object.
+// AppendTail appends the part of the envelope that follows the object.
 func AppendTail(dst []byte) []byte { return append(dst, tail...) }
 
-// Seal encodes a message in its envelope.
-func Seal(m runtime.ProtobufReverseMarshaller, meta runtime.TypeMeta) ([]byte, error) {
+// Wrap encodes a message in its envelope.
+func Wrap(m runtime.ProtobufReverseMarshaller, meta runtime.TypeMeta) ([]byte, error) {
 	size := m.Size()
 	b := AppendHead(make([]byte, 0, size+len(meta.APIVersion)+len(meta.Kind)+32), meta, size)
 	b = b[:len(b)+size]
@@ -62,8 +62,8 @@ func Seal(m runtime.ProtobufReverseMarshaller, meta runtime.TypeMeta) ([]byte, e
 	return AppendTail(b), nil
 }
 
-// Unseal reads an envelope. The object's bytes share memory with b.
-func Unseal(b []byte) (runtime.TypeMeta, []byte, error) {
+// Unwrap decodes an envelope. The object's bytes share memory with b.
+func Unwrap(b []byte) (runtime.TypeMeta, []byte, error) {
 	if !bytes.HasPrefix(b, magic) {
 		return runtime.TypeMeta{}, nil, fmt.Errorf("provided data does not appear to be a protobuf message, expected prefix %v", magic)
 	}
@@ -74,13 +74,14 @@ func Unseal(b []byte) (runtime.TypeMeta, []byte, error) {
 	return u.TypeMeta, u.Raw, nil
 }
 
-// Encrypted begins every value that is not stored in the clear. Package encryption says what follows.
+// Encrypted is the prefix of every encrypted value. Package encryption defines the rest.
 const Encrypted = "k8s:enc:"
 
-// Unreadable stands for a value that cannot be decrypted: Load says why.
+// Unreadable returns a placeholder for a value that cannot be decrypted. Load fails on it with the
+// given error text.
 func Unreadable(why error) []byte { return append([]byte(Encrypted), why.Error()...) }
 
-// Store returns an object as the store keeps it, without its resourceVersion, which is the revision of its key.
+// Store encodes an object for storage. It omits the resourceVersion, which is the key's revision.
 func Store(r *registry.Resource, obj registry.Object) (_ []byte, err error) {
 	meta := runtime.TypeMeta{APIVersion: r.GroupVersion().String(), Kind: r.Kind}
 	if r.StoreAs != nil {
@@ -95,12 +96,12 @@ func Store(r *registry.Resource, obj registry.Object) (_ []byte, err error) {
 	obj.SetResourceVersion("")
 	defer obj.SetResourceVersion(version)
 	if m, ok := obj.(runtime.ProtobufReverseMarshaller); ok {
-		return Seal(m, meta)
+		return Wrap(m, meta)
 	}
 	return json.Marshal(obj)
 }
 
-// Load reads what Store wrote, or what a Kubernetes API server did, and fills in defaults.
+// Load decodes a value that Store or kube-apiserver wrote, and applies defaults.
 func Load(r *registry.Resource, value []byte) (_ registry.Object, err error) {
 	if why, ok := bytes.CutPrefix(value, []byte(Encrypted)); ok {
 		return nil, fmt.Errorf("the stored value is encrypted and cannot be read: %.200q", why)
@@ -112,7 +113,7 @@ func Load(r *registry.Resource, value []byte) (_ registry.Object, err error) {
 		}
 	}
 	if m, ok := obj.(Message); ok && bytes.HasPrefix(value, magic) {
-		_, raw, err := Unseal(value)
+		_, raw, err := Unwrap(value)
 		if err != nil {
 			return nil, err
 		}
@@ -128,7 +129,8 @@ func Load(r *registry.Resource, value []byte) (_ registry.Object, err error) {
 			return nil, err
 		}
 	}
-	if r.Default != nil && r.Unmarshal == nil { // what users define has the defaults of the version that is stored, from FromStore
+	if r.Default != nil && r.Unmarshal == nil {
+		// FromStore defaults a custom resource, in its stored version.
 		r.Default(obj)
 	}
 	return obj, nil

@@ -8,7 +8,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 )
 
-// Spliced is a protobuf message in two pieces, of which the second is memory of a stored value.
+// Spliced is a protobuf message in two pieces. The second shares memory with a stored value.
 type Spliced struct{ Own, Shared []byte }
 
 // Len is the size of the message.
@@ -16,8 +16,9 @@ func (s Spliced) Len() int { return len(s.Own) + len(s.Shared) }
 
 var scratch = sync.Pool{New: func() any { return new(bytes.Buffer) }}
 
-// Splice encodes a message and keeps only what the value that it was loaded from does not end with. Unless a default was missing
-// in the store, that is the beginning up to the resourceVersion: 100 bytes, whatever the size of the object.
+// Splice encodes a message and shares its common suffix with the stored value that it was decoded
+// from. Unless a default was missing in the store, only the bytes up to the resourceVersion differ:
+// about 100 bytes, whatever the size of the object.
 func Splice(m runtime.ProtobufReverseMarshaller, value []byte) (Spliced, error) {
 	buffer, size := scratch.Get().(*bytes.Buffer), m.Size()
 	defer scratch.Put(buffer)
@@ -35,10 +36,10 @@ func Splice(m runtime.ProtobufReverseMarshaller, value []byte) (Spliced, error) 
 	return Spliced{Own: bytes.Clone(message[:own]), Shared: value[shared:]}, nil
 }
 
-// Text reads one string of a stored object without decoding it, by the numbers of the fields that lead there. It has no answer
-// for a value that is not protobuf, or lacks the field.
+// Text extracts one string field from a stored object without decoding it. path holds the protobuf
+// field numbers. ok is false if the value is not protobuf or lacks the field.
 func Text(value []byte, path []protowire.Number) (text string, ok bool) {
-	const object = 2 // in the envelope
+	const object = 2 // the object's field number in the envelope
 	if value, ok = bytes.CutPrefix(value, magic); !ok {
 		return "", false
 	}
@@ -49,7 +50,7 @@ func Text(value []byte, path []protowire.Number) (text string, ok bool) {
 	return string(value), value != nil
 }
 
-// content returns what a field of a message holds, or nil.
+// content returns the bytes of a field of a message, or nil.
 func content(message []byte, field protowire.Number) []byte {
 	for {
 		number, kind, size := protowire.ConsumeField(message)

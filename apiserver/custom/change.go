@@ -33,24 +33,24 @@ func (k *kind) prepareCreate(obj registry.Object) {
 func (k *kind) prepareUpdate(obj, old registry.Object) {
 	now, before := obj.(*Object), old.(*Object)
 	if k.hasStatus() {
-		keep(now.Content, before.Content, "status")
+		copyField(now.Content, before.Content, "status")
 	}
 	if !semantic.Equal(now.Content, before.Content) {
 		now.Generation = before.Generation + 1
 	}
 }
 
-// prepareStatus leaves of an update nothing but the status, and who wrote it.
+// prepareStatus discards all changes of an update except those to the status and managedFields.
 func prepareStatus(obj, old registry.Object) {
 	now, before := obj.(*Object), old.DeepCopyObject().(*Object)
 	managers := now.ManagedFields
-	keep(before.Content, now.Content, "status")
+	copyField(before.Content, now.Content, "status")
 	now.ObjectMeta, now.Content = before.ObjectMeta, before.Content
 	now.ManagedFields = managers
 }
 
-// keep makes a field of an object what it is in another.
-func keep(content, from map[string]any, name string) {
+// copyField copies a top-level field from another object, or deletes it if it is absent there.
+func copyField(content, from map[string]any, name string) {
 	if value, ok := from[name]; ok {
 		content[name] = runtime.DeepCopyJSONValue(value)
 	} else {
@@ -58,8 +58,8 @@ func keep(content, from map[string]any, name string) {
 	}
 }
 
-// whole is an object as rules see it.
-func (k *kind) whole(obj registry.Object) map[string]any {
+// unstructured returns an object in the form that schema validation and CEL rules see.
+func (k *kind) unstructured(obj registry.Object) map[string]any {
 	o := *obj.(*Object)
 	o.APIVersion, o.Kind = k.GroupVersion().String(), k.Kind
 	return o.Whole()
@@ -70,7 +70,7 @@ func (k *kind) validate(obj, old registry.Object) field.ErrorList {
 	if err != nil {
 		return field.ErrorList{field.InternalError(nil, err)}
 	}
-	whole := k.whole(obj)
+	whole := k.unstructured(obj)
 	if old == nil {
 		errs := schemavalidation.ValidateCustomResource(nil, whole, rules.whole)
 		errs = append(errs, k.validateReplicas(whole)...)
@@ -78,8 +78,8 @@ func (k *kind) validate(obj, old registry.Object) field.ErrorList {
 		errs = append(errs, listtype.ValidateListSetsAndMaps(nil, rules.schema, whole)...)
 		return append(errs, rules.evaluate(whole, nil, errs)...)
 	}
-	// What was wrong before and has not changed may stay.
-	before := k.whole(old)
+	// Validation ratcheting: an invalid value may stay if it has not changed.
+	before := k.unstructured(old)
 	pair := common.NewCorrelatedObject(whole, before, &model.Structural{Structural: rules.schema})
 	errs := schemavalidation.ValidateCustomResourceUpdate(nil, whole, before, rules.whole, schemavalidation.WithRatcheting(pair))
 	errs = append(errs, k.validateReplicas(whole)...)
@@ -93,7 +93,7 @@ func (k *kind) validateStatus(obj, old registry.Object) field.ErrorList {
 	if err != nil {
 		return field.ErrorList{field.InternalError(nil, err)}
 	}
-	whole, before := k.whole(obj), k.whole(old)
+	whole, before := k.unstructured(obj), k.unstructured(old)
 	pair := common.NewCorrelatedObject(whole, before, &model.Structural{Structural: rules.schema})
 	var errs field.ErrorList
 	if status, ok := whole["status"]; ok && rules.status != nil {
@@ -111,7 +111,8 @@ func (r *rules) validateLists(whole, before map[string]any) field.ErrorList {
 	return listtype.ValidateListSetsAndMaps(nil, r.schema, whole)
 }
 
-// evaluate asks the rules in CEL, unless what is already found would only confuse them. Their cost is bounded.
+// evaluate runs the CEL rules within a cost budget. It skips them if found has errors that would
+// make their results misleading.
 func (r *rules) evaluate(whole, before map[string]any, found field.ErrorList, options ...cel.Option) field.ErrorList {
 	if r.cel == nil {
 		return nil
@@ -128,7 +129,7 @@ func (r *rules) evaluate(whole, before map[string]any, found field.ErrorList, op
 	return errs
 }
 
-// finalizerWarnings are about the names of new finalizers.
+// finalizerWarnings returns warnings about the names of newly added finalizers.
 func finalizerWarnings(obj, old registry.Object) (warnings []string) {
 	var before []string
 	if old != nil {

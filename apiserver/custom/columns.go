@@ -16,7 +16,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// finder is a simple JSON path, ready for use. Nil: one that cannot be read, which leads nowhere.
+// finder is a compiled simple JSONPath. An invalid path is nil and matches nothing.
 type finder struct{ path *jsonpath.JSONPath }
 
 func newFinder(path string) finder {
@@ -27,7 +27,7 @@ func newFinder(path string) finder {
 	return finder{parsed}
 }
 
-// find returns the first value that the path leads to, or nil.
+// find returns the first value that the path matches, or nil.
 func (f finder) find(whole map[string]any) any {
 	if f.path == nil {
 		return nil
@@ -39,7 +39,7 @@ func (f finder) find(whole map[string]any) any {
 	return found[0][0].Interface()
 }
 
-// selectableFields are what field selectors may ask for.
+// selectableFields returns the function that extracts the fields for field selectors.
 func selectableFields(selectable []apiextensionsv1.SelectableField) func(registry.Object) fields.Set {
 	finders := map[string]finder{}
 	for _, f := range selectable {
@@ -57,7 +57,8 @@ func selectableFields(selectable []apiextensionsv1.SelectableField) func(registr
 	}
 }
 
-// columns make the table of a kind: the name, and what the definition wants, or the age.
+// columns returns the Table columns and cell function of a resource: the name, followed by the
+// CRD's printer columns or else the age.
 func columns(wanted []apiextensionsv1.CustomResourceColumnDefinition) ([]metav1.TableColumnDefinition, func(registry.Object, time.Time) []any) {
 	if len(wanted) == 0 {
 		wanted = []apiextensionsv1.CustomResourceColumnDefinition{
@@ -83,7 +84,7 @@ func columns(wanted []apiextensionsv1.CustomResourceColumnDefinition) ([]metav1.
 	}
 }
 
-// cell is a value in a column of a type; one of another type is not shown.
+// cell formats a value for a column type. It returns nil for a value of another type.
 func cell(columnType string, value any, now time.Time) any {
 	switch columnType {
 	case "string":

@@ -20,16 +20,17 @@ import (
 	"github.com/xebec-io/xebec/apiserver/webhook"
 )
 
-// Caller asks a webhook.
-type Caller func(ctx context.Context, server *webhook.Server, question, answer any) error
+// Caller calls a conversion webhook.
+type Caller func(ctx context.Context, server *webhook.Server, request, response any) error
 
-// maxConversion bounds how long a webhook may take. A state of an object is converted once for all who want it, so that no request's end can end it.
-const maxConversion = 10 * time.Second
+// conversionTimeout limits a webhook call. Each revision of an object is converted once for all
+// readers, so the call does not use any request's context.
+const conversionTimeout = 10 * time.Second
 
-// converter lets a webhook convert objects.
+// converter converts objects by calling a conversion webhook.
 type converter struct {
 	server  *webhook.Server
-	version string // of the questions
+	version string // of ConversionReview
 	call    Caller
 	failed  func()
 }
@@ -39,7 +40,7 @@ func newConverter(hook *apiextensionsv1.WebhookConversion, call Caller, failed f
 	if s := hook.ClientConfig.Service; s != nil {
 		c.server.Service = &webhook.Service{Namespace: s.Namespace, Name: s.Name, Path: ptr.Deref(s.Path, ""), Port: ptr.Deref(s.Port, 443)}
 	}
-	for _, version := range hook.ConversionReviewVersions { // the first that we know
+	for _, version := range hook.ConversionReviewVersions { // the first supported one
 		if c.version == "" && slices.Contains([]string{"v1", "v1beta1"}, version) {
 			c.version = version
 		}
@@ -53,7 +54,7 @@ func (c *converter) convert(obj *Object, from, to *kind) (converted *Object, err
 			c.failed()
 		}
 	}()
-	ctx, cancel := context.WithTimeout(context.Background(), maxConversion)
+	ctx, cancel := context.WithTimeout(context.Background(), conversionTimeout)
 	defer cancel()
 	asked := *obj
 	asked.APIVersion, asked.Kind = from.GroupVersion().String(), from.Kind
@@ -61,22 +62,22 @@ func (c *converter) convert(obj *Object, from, to *kind) (converted *Object, err
 	if err != nil {
 		return nil, err
 	}
-	question := &apiextensionsv1.ConversionReview{
+	request := &apiextensionsv1.ConversionReview{
 		TypeMeta: metav1.TypeMeta{Kind: "ConversionReview", APIVersion: apiextensionsv1.GroupName + "/" + c.version},
 		Request: &apiextensionsv1.ConversionRequest{
 			UID: uuid.NewUUID(), DesiredAPIVersion: to.GroupVersion().String(), Objects: []runtime.RawExtension{{Raw: text}},
 		},
 	}
-	answer := &apiextensionsv1.ConversionReview{}
-	if err := c.call(ctx, c.server, question, answer); err != nil {
+	review := &apiextensionsv1.ConversionReview{}
+	if err := c.call(ctx, c.server, request, review); err != nil {
 		return nil, err
 	}
-	response := answer.Response
+	response := review.Response
 	switch {
 	case response == nil:
 		return nil, errors.New("no response provided")
-	case c.version == "v1" && response.UID != question.Request.UID:
-		return nil, fmt.Errorf("expected response.uid=%q, got %q", question.Request.UID, response.UID)
+	case c.version == "v1" && response.UID != request.Request.UID:
+		return nil, fmt.Errorf("expected response.uid=%q, got %q", request.Request.UID, response.UID)
 	case response.Result.Status != metav1.StatusSuccess && response.Result.Message != "":
 		return nil, errors.New(response.Result.Message)
 	case response.Result.Status != metav1.StatusSuccess:
@@ -88,16 +89,17 @@ func (c *converter) convert(obj *Object, from, to *kind) (converted *Object, err
 	if err := json.Unmarshal(response.ConvertedObjects[0].Raw, converted); err != nil {
 		return nil, err
 	}
-	return converted, converted.follow(obj, to)
+	return converted, converted.restoreMetadata(obj, to)
 }
 
-// follow gives a converted object the metadata that it had, of which a webhook may only change labels and annotations.
-func (o *Object) follow(before *Object, as *kind) error {
+// restoreMetadata checks a converted object and restores its original metadata. A webhook may
+// change only labels and annotations.
+func (o *Object) restoreMetadata(before *Object, as *kind) error {
 	if want := as.GroupVersion().String(); o.APIVersion != want || o.Kind != as.Kind {
 		return fmt.Errorf("returned %s %s, expected %s %s", o.APIVersion, o.Kind, want, as.Kind)
 	}
 	if o.Name != before.Name || o.Namespace != before.Namespace || o.UID != before.UID {
-		return errors.New("returned another object: name, namespace and UID must stay")
+		return errors.New("returned a different object: name, namespace and UID must not change")
 	}
 	labels, annotations, path := o.Labels, o.Annotations, field.NewPath("metadata")
 	errs := metav1validation.ValidateLabels(labels, path.Child("labels"))

@@ -42,7 +42,7 @@ type Definition struct {
 type Loader func() (*apiextensionsv1.CustomResourceDefinition, error)
 
 // Summary returns a CRD without its schemas and large metadata, which are nearly all of its size.
-// It suffices for NewLazy, Settle and Established, and shares memory with crd.
+// It suffices for NewLazy, ReconcileStatus and Established, and shares memory with crd.
 func Summary(crd *apiextensionsv1.CustomResourceDefinition) *apiextensionsv1.CustomResourceDefinition {
 	summary := *crd
 	summary.ManagedFields, summary.Annotations = nil, nil
@@ -87,21 +87,21 @@ func NewLazy(crd *apiextensionsv1.CustomResourceDefinition, load Loader, call Ca
 	}
 	for i := range crd.Spec.Versions {
 		v := &crd.Spec.Versions[i]
-		row := d.versions[v.Name].row(crd)
+		resource := d.versions[v.Name].resource(crd)
 		if v.Storage {
-			d.Stored = row
+			d.Stored = resource
 		}
 		switch {
 		case v.Served && v.Storage: // first, so that readers of any version need no conversion
-			d.Served = slices.Insert(d.Served, 0, row)
+			d.Served = slices.Insert(d.Served, 0, resource)
 		case v.Served:
-			d.Served = append(d.Served, row)
+			d.Served = append(d.Served, resource)
 		}
 	}
 	return d
 }
 
-// Rows returns all rows that objects are read by.
+// Rows returns the resources of all served versions and of the storage version.
 func (d *Definition) Rows() []*registry.Resource {
 	if slices.Contains(d.Served, d.Stored) {
 		return d.Served
@@ -140,7 +140,7 @@ type kind struct {
 	retention time.Duration
 }
 
-func (k *kind) row(crd *apiextensionsv1.CustomResourceDefinition) *registry.Resource {
+func (k *kind) resource(crd *apiextensionsv1.CustomResourceDefinition) *registry.Resource {
 	names := crd.Status.AcceptedNames
 	r := &registry.Resource{
 		Group: k.Group, Version: k.Version, Kind: k.Kind, ListKind: names.ListKind,
@@ -157,7 +157,7 @@ func (k *kind) row(crd *apiextensionsv1.CustomResourceDefinition) *registry.Reso
 		Types:     k.definition.types,
 		Schema:    k.openAPI,
 
-		Default:        func(obj registry.Object) { k.fillIn(obj.(*Object)) },
+		Default:        func(obj registry.Object) { k.applyDefaults(obj.(*Object)) },
 		PrepareCreate:  k.prepareCreate,
 		PrepareUpdate:  k.prepareUpdate,
 		Validate:       k.validate,
@@ -187,7 +187,7 @@ func (k *kind) hasStatus() bool {
 	return k.version.Subresources != nil && k.version.Subresources.Status != nil
 }
 
-// convert returns an object of this version as another one.
+// convert converts an object from this version to another.
 func (k *kind) convert(obj *Object, to *kind) (registry.Object, error) {
 	out := *obj
 	out.APIVersion, out.Kind = to.GroupVersion().String(), to.Kind
@@ -218,7 +218,7 @@ func (k *kind) fromStore(obj *Object) (registry.Object, error) {
 	}
 	if rules, err := was.rules(); err == nil {
 		rules.prune(obj.Content, nil)
-		rules.fillIn(obj.Content)
+		rules.applyDefaults(obj.Content)
 	}
 	if obj.Generation == 0 {
 		obj.Generation = 1

@@ -13,22 +13,25 @@ import (
 	"github.com/xebec-io/xebec/apiserver/ownership"
 )
 
-// Object is an object of a kind that users define. Its metadata has a Go type like everybody's, so that the machinery treats it like everybody's.
+// Object is a custom resource. Its metadata has the same Go type as that of built-in objects, so
+// generic code handles both alike.
 type Object struct {
 	metav1.TypeMeta
 	metav1.ObjectMeta
-	// Content is everything else, as JSON decodes it: map[string]any, []any, string, int64, float64, bool and nil.
+	// Content holds all other fields as decoded JSON: map[string]any, []any, string, int64,
+	// float64, bool and nil.
 	Content map[string]any
 }
 
-var _ ownership.Untyped = (*Object)(nil)
+var _ ownership.Unstructured = (*Object)(nil)
 
 // DeepCopyObject implements runtime.Object.
 func (o *Object) DeepCopyObject() runtime.Object {
 	return &Object{TypeMeta: o.TypeMeta, ObjectMeta: *o.ObjectMeta.DeepCopy(), Content: runtime.DeepCopyJSON(o.Content)}
 }
 
-// MarshalJSON implements json.Marshaler. Kind and apiVersion are only there if they are set, and the metadata comes before the rest.
+// MarshalJSON implements json.Marshaler. It writes kind and apiVersion only if they are set, and
+// the metadata before the other fields.
 func (o *Object) MarshalJSON() ([]byte, error) {
 	var b bytes.Buffer
 	b.WriteByte('{')
@@ -54,7 +57,8 @@ func (o *Object) MarshalJSON() ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// UnmarshalJSON implements json.Unmarshaler, for what is stored: fields of the metadata that cannot be read are left out, because old servers did not look at them.
+// UnmarshalJSON implements json.Unmarshaler for stored objects. It drops malformed metadata fields,
+// because old servers did not validate them.
 func (o *Object) UnmarshalJSON(data []byte) error {
 	whole := map[string]any{}
 	if err := kjson.UnmarshalCaseSensitivePreserveInts(data, &whole); err != nil {
@@ -64,7 +68,7 @@ func (o *Object) UnmarshalJSON(data []byte) error {
 	return err
 }
 
-// Whole implements ownership.Untyped.
+// Whole returns the unstructured content of the object. It implements ownership.Unstructured.
 func (o *Object) Whole() map[string]any {
 	whole := make(map[string]any, len(o.Content)+3)
 	for name, value := range o.Content {
@@ -74,20 +78,21 @@ func (o *Object) Whole() map[string]any {
 		whole["apiVersion"], whole["kind"] = o.APIVersion, o.Kind
 	}
 	metadata, err := runtime.DefaultUnstructuredConverter.ToUnstructured(&o.ObjectMeta)
-	if err != nil { // it is a struct of strings, numbers, times and lists of them
-		panic(fmt.Sprintf("metadata that cannot be written: %v", err))
+	if err != nil { // cannot fail: ObjectMeta has only plain fields
+		panic(fmt.Sprintf("convert ObjectMeta to unstructured: %v", err))
 	}
 	whole["metadata"] = metadata
 	return whole
 }
 
-// SetWhole implements ownership.Untyped.
+// SetWhole sets the unstructured content of the object. It implements ownership.Unstructured.
 func (o *Object) SetWhole(whole map[string]any) error {
 	_, err := o.set(whole, objectmeta.ObjectMetaOptions{})
 	return err
 }
 
-// set takes an object apart. It returns the paths of fields that metadata does not have, if the options want them.
+// set splits unstructured content into TypeMeta, ObjectMeta and Content. It returns the paths of
+// unknown metadata fields if the options ask for them.
 func (o *Object) set(whole map[string]any, options objectmeta.ObjectMetaOptions) (unknown []string, err error) {
 	for name, field := range map[string]*string{"kind": &o.Kind, "apiVersion": &o.APIVersion} {
 		value, isText := whole[name].(string)

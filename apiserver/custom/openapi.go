@@ -14,7 +14,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/openapi"
 )
 
-// openAPI returns the kind's schema for a version of OpenAPI. It is built anew for each call.
+// openAPI returns the resource's schema for a version of OpenAPI. Each call builds a new one.
 func (k *kind) openAPI(version int) *spec.Schema {
 	anything := &spec.Schema{SchemaProps: spec.SchemaProps{Type: spec.StringOrArray{"object"}}}
 	props, err := k.loadSchema()
@@ -28,7 +28,7 @@ func (k *kind) openAPI(version int) *spec.Schema {
 	schema = schema.Unfold()
 	if version == 2 {
 		if schema.XPreserveUnknownFields {
-			return anything // kubectl would take a list of fields for all of them
+			return anything // kubectl would reject fields that are not listed
 		}
 		schema = openapiv2.ToStructuralOpenAPIV2(schema)
 		(&structural.Visitor{Structural: func(s *structural.Structural) bool {
@@ -58,7 +58,7 @@ func addMeta(s *spec.Schema) {
 	s.SetProperty("metadata", *openapi.Reference(metav1.ObjectMeta{}).WithDescription(objectDoc["metadata"]))
 }
 
-// addEmbedded adds them to embedded resources.
+// addEmbedded adds those fields to embedded resources.
 func addEmbedded(s *spec.Schema, version int) {
 	if s == nil {
 		return
@@ -84,7 +84,8 @@ func addEmbedded(s *spec.Schema, version int) {
 	}
 }
 
-// mergeTypes tells server-side apply how the lists of every version merge.
+// mergeTypes returns the type converter from which server-side apply learns how each version's
+// lists merge.
 func (d *Definition) mergeTypes() (managedfields.TypeConverter, error) {
 	models := openapi.Models(reflect.TypeFor[metav1.ObjectMeta]())
 	for _, k := range d.versions {
@@ -94,7 +95,7 @@ func (d *Definition) mergeTypes() (managedfields.TypeConverter, error) {
 	}
 	converter, err := managedfields.NewTypeConverter(models, false)
 	if err != nil {
-		return nil, fmt.Errorf("read how %s merges: %w", d.stored.GroupVersionKind, err)
+		return nil, fmt.Errorf("build the type converter for %s: %w", d.stored.GroupVersionKind, err)
 	}
 	return converter, nil
 }

@@ -23,7 +23,7 @@ import (
 type rules struct {
 	schema        *structural.Structural
 	whole, status schemavalidation.SchemaValidator // status is nil if the schema has none
-	cel           *cel.Validator                   // nil without rules in CEL
+	cel           *cel.Validator                   // nil if there are no CEL rules
 }
 
 // rules returns the compiled schema. It fails only for a CRD that validation would have rejected.
@@ -102,10 +102,10 @@ func (r *rules) prune(content map[string]any, unknown func(path string)) {
 	}
 }
 
-func (r *rules) fillIn(content map[string]any) { defaulting.Default(content, r.schema) }
+func (r *rules) applyDefaults(content map[string]any) { defaulting.Default(content, r.schema) }
 
-// fillIn gives an object its defaults.
-func (k *kind) fillIn(obj *Object) {
+// applyDefaults applies the schema's defaults to an object.
+func (k *kind) applyDefaults(obj *Object) {
 	rules, err := k.rules()
 	if err != nil {
 		return // validation reports it
@@ -113,10 +113,10 @@ func (k *kind) fillIn(obj *Object) {
 	if obj.Content == nil {
 		obj.Content = map[string]any{}
 	}
-	rules.fillIn(obj.Content)
+	rules.applyDefaults(obj.Content)
 }
 
-// unmarshal reads what a client sent.
+// unmarshal decodes and prunes a request body.
 func (k *kind) unmarshal(data []byte, obj registry.Object) (strict []error, err error) {
 	rules, err := k.rules()
 	if err != nil {
@@ -133,7 +133,7 @@ func (k *kind) unmarshal(data []byte, obj registry.Object) (strict []error, err 
 	}
 	o.Kind, o.APIVersion = "", ""
 	rules.prune(o.Content, func(path string) { unknown = append(unknown, path) })
-	// Resources within the resource have metadata of their own.
+	// Embedded resources have metadata of their own.
 	invalid, paths := objectmeta.CoerceWithOptions(nil, o.Content, rules.schema, false, objectmeta.CoerceOptions{ReturnUnknownFieldPaths: true})
 	if invalid != nil {
 		return nil, invalid

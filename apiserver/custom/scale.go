@@ -11,20 +11,21 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// path takes a simple JSON path apart: ".spec.replicas".
+// path splits a simple JSONPath such as ".spec.replicas".
 func path(s string) []string { return strings.Split(strings.TrimPrefix(s, "."), ".") }
 
 func scale(s *apiextensionsv1.CustomResourceSubresourceScale) *registry.Scale {
-	wished, present := path(s.SpecReplicasPath), path(s.StatusReplicasPath)
+	desired, present := path(s.SpecReplicasPath), path(s.StatusReplicasPath)
 	return &registry.Scale{
-		Path: wished,
+		Path: desired,
 		Unset: func(obj registry.Object) bool {
-			_, ok, err := unstructured.NestedInt64(obj.(*Object).Content, wished...)
+			_, ok, err := unstructured.NestedInt64(obj.(*Object).Content, desired...)
 			return !ok || err != nil
 		},
 		Replicas: func(obj registry.Object) (spec, status int32, selector string) {
 			content := obj.(*Object).Content
-			want, _, _ := unstructured.NestedInt64(content, wished...) // validation has looked at the types
+			// Validation has checked the types.
+			want, _, _ := unstructured.NestedInt64(content, desired...)
 			have, _, _ := unstructured.NestedInt64(content, present...)
 			if s.LabelSelectorPath != nil {
 				selector, _, _ = unstructured.NestedString(content, path(*s.LabelSelectorPath)...)
@@ -33,7 +34,8 @@ func scale(s *apiextensionsv1.CustomResourceSubresourceScale) *registry.Scale {
 		},
 		Set: func(obj registry.Object, replicas int32) {
 			content := obj.(*Object).Content
-			_ = unstructured.SetNestedField(content, int64(replicas), wished...) // it fails if a parent is no object, which the schema does not allow
+			// Fails only if a parent is not an object, which the schema forbids.
+			_ = unstructured.SetNestedField(content, int64(replicas), desired...)
 		},
 	}
 }

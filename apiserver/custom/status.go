@@ -9,10 +9,10 @@ import (
 	apiextensionsv1 "k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/v1"
 )
 
-// Settle brings the status of a definition to what it should be, given the others: which of its names it may have, and whether its kind is served.
-// A name belongs to the definition that had it first, until that is gone.
-func Settle(crd *apiextensionsv1.CustomResourceDefinition, others []*apiextensionsv1.CustomResourceDefinition) {
-	settleApproval(crd)
+// ReconcileStatus updates the accepted names and the conditions of a CRD, given the other CRDs. A
+// name belongs to the CRD that claimed it first, until that CRD is deleted.
+func ReconcileStatus(crd *apiextensionsv1.CustomResourceDefinition, others []*apiextensionsv1.CustomResourceDefinition) {
+	setApprovalCondition(crd)
 	if slices.Equal(names(crd.Spec.Names), names(crd.Status.AcceptedNames)) && apihelpers.IsCRDConditionTrue(crd, apiextensionsv1.NamesAccepted) {
 		return
 	}
@@ -23,7 +23,8 @@ func Settle(crd *apiextensionsv1.CustomResourceDefinition, others []*apiextensio
 		}
 		taken := []apiextensionsv1.CustomResourceDefinitionNames{other.Status.AcceptedNames}
 		if apihelpers.FindCRDCondition(other, apiextensionsv1.NamesAccepted) == nil && before(other, crd) {
-			taken = append(taken, other.Spec.Names) // it will get them: another master may be about to say so
+			// The older CRD wins; another master may be about to record that.
+			taken = append(taken, other.Spec.Names)
 		}
 		for _, n := range taken {
 			for _, name := range append([]string{n.Plural, n.Singular}, n.ShortNames...) {
@@ -35,13 +36,13 @@ func Settle(crd *apiextensionsv1.CustomResourceDefinition, others []*apiextensio
 	condition := apiextensionsv1.CustomResourceDefinitionCondition{
 		Type: apiextensionsv1.NamesAccepted, Status: apiextensionsv1.ConditionTrue, Reason: "NoConflicts", Message: "no conflicts found",
 	}
-	refuse := func(reason string, err error) {
+	reject := func(reason string, err error) {
 		condition.Status, condition.Reason, condition.Message = apiextensionsv1.ConditionFalse, reason, err.Error()
 	}
 	wanted, accepted := crd.Spec.Names, &crd.Status.AcceptedNames
 	accept := func(wanted string, has *string, taken map[string]bool, reason string) {
 		if wanted != *has && taken[wanted] {
-			refuse(reason, inUse(wanted))
+			reject(reason, inUse(wanted))
 			return
 		}
 		*has = wanted
@@ -55,7 +56,7 @@ func Settle(crd *apiextensionsv1.CustomResourceDefinition, others []*apiextensio
 		}
 	}
 	if len(conflicts) > 0 {
-		refuse("ShortNamesConflict", errors.Join(conflicts...))
+		reject("ShortNamesConflict", errors.Join(conflicts...))
 	} else {
 		accepted.ShortNames = wanted.ShortNames
 	}
@@ -64,7 +65,8 @@ func Settle(crd *apiextensionsv1.CustomResourceDefinition, others []*apiextensio
 	accepted.Categories = wanted.Categories
 	apihelpers.SetCRDCondition(crd, condition)
 
-	// Once served, always served. Every master serves what it reads here as established, so there is nothing to wait for.
+	// A CRD stays Established once it is. Every master serves a CRD as soon as it reads that
+	// condition, so no delay is needed.
 	switch {
 	case apihelpers.IsCRDConditionTrue(crd, apiextensionsv1.Established):
 	case condition.Status == apiextensionsv1.ConditionTrue:
@@ -80,12 +82,12 @@ func Settle(crd *apiextensionsv1.CustomResourceDefinition, others []*apiextensio
 
 func inUse(name string) error { return fmt.Errorf("%q is already in use", name) }
 
-// names are all names of a kind, in one list.
+// names flattens all names of a CRD into one list.
 func names(n apiextensionsv1.CustomResourceDefinitionNames) []string {
 	return slices.Concat([]string{n.Plural, n.Singular, n.Kind, n.ListKind, ""}, n.ShortNames, []string{""}, n.Categories)
 }
 
-// before orders definitions by age.
+// before orders CRDs by creation time, then by name.
 func before(a, b *apiextensionsv1.CustomResourceDefinition) bool {
 	if a.CreationTimestamp.Equal(&b.CreationTimestamp) {
 		return a.Name < b.Name
@@ -93,8 +95,8 @@ func before(a, b *apiextensionsv1.CustomResourceDefinition) bool {
 	return a.CreationTimestamp.Before(&b.CreationTimestamp)
 }
 
-// settleApproval says whether a definition in a group of the Kubernetes community has that community's approval.
-func settleApproval(crd *apiextensionsv1.CustomResourceDefinition) {
+// setApprovalCondition sets the API approval condition of a CRD in a protected Kubernetes group.
+func setApprovalCondition(crd *apiextensionsv1.CustomResourceDefinition) {
 	if !apihelpers.IsProtectedCommunityGroup(crd.Spec.Group) {
 		return
 	}
@@ -114,7 +116,7 @@ func settleApproval(crd *apiextensionsv1.CustomResourceDefinition) {
 	apihelpers.SetCRDCondition(crd, c)
 }
 
-// Established reports whether the kind of a definition is served.
+// Established reports whether a CRD's resources are served.
 func Established(crd *apiextensionsv1.CustomResourceDefinition) bool {
 	return apihelpers.IsCRDConditionTrue(crd, apiextensionsv1.Established) || apihelpers.IsCRDConditionTrue(crd, apiextensionsv1.NamesAccepted)
 }

@@ -32,25 +32,25 @@ func TestSettle(t *testing.T) {
 		}
 	}
 	// Whoever is looked at first: the older one gets the name.
-	Settle(second, all)
+	ReconcileStatus(second, all)
 	state(second, "False", "False")
 	if c := apihelpers.FindCRDCondition(second, apiextensionsv1.NamesAccepted); c.Reason != "ShortNamesConflict" || c.Message != `"w" is already in use` {
 		t.Errorf("the conflict is told as %+v", c)
 	}
-	Settle(first, all)
+	ReconcileStatus(first, all)
 	state(first, "True", "True")
 	if first.Status.AcceptedNames.Plural != "widgets" {
 		t.Errorf("accepted names %+v", first.Status.AcceptedNames)
 	}
 
 	// When it is gone, the other one gets it.
-	Settle(second, all[1:])
+	ReconcileStatus(second, all[1:])
 	state(second, "True", "True")
 
 	// A definition that has lost a name stays established.
 	second.Spec.Names.ShortNames = []string{"x"}
 	third := definition("xylophones", "Xylophone", 0, "x")
-	Settle(third, []*apiextensionsv1.CustomResourceDefinition{third})
-	Settle(second, []*apiextensionsv1.CustomResourceDefinition{second, third})
+	ReconcileStatus(third, []*apiextensionsv1.CustomResourceDefinition{third})
+	ReconcileStatus(second, []*apiextensionsv1.CustomResourceDefinition{second, third})
 	state(second, "False", "True")
 }

@@ -32,25 +32,25 @@ import (
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
-// Config is what a Keeper needs.
+// Config is what a Controller needs.
 type Config struct {
 	Cache  *cache.Cache
 	Table  *registry.Table
 	Writer *write.Writer
-	Call   custom.Caller // reaches the webhooks that convert objects
+	Call   custom.Caller // calls conversion webhooks
 	Logger *slog.Logger
 }
 
-// Keeper is the CRD controller.
-type Keeper struct {
+// Controller is the CRD controller.
+type Controller struct {
 	Config
-	row *registry.Resource // of the definitions themselves; nil if they are not served
+	resource *registry.Resource // the CRD resource; nil if it is not served
 
-	mu   sync.Mutex // guards what follows, and the table's custom rows
-	seen string     // id of the snapshot that the table reflects
-	kept map[types.UID]*entry
+	mu      sync.Mutex // guards the fields below, and the custom resources in the table
+	seen    string     // id of the snapshot that the table reflects
+	entries map[types.UID]*entry
 
-	broken chan struct{} // gets a value when an entry is broken
+	broken chan struct{} // signalled when an entry becomes broken
 }
 
 // entry is a CRD whose resources are served.
@@ -70,32 +70,32 @@ func (e *entry) load() (*apiextensionsv1.CustomResourceDefinition, error) {
 	return obj.(*apiextensionsv1.CustomResourceDefinition), nil
 }
 
-// New returns a Keeper for the definitions in the cache.
-func New(c Config) *Keeper {
-	row := c.Table.View().Named(schema.GroupResource{Group: apiextensionsv1.GroupName, Resource: "customresourcedefinitions"})
-	return &Keeper{Config: c, row: row, kept: map[types.UID]*entry{}, broken: make(chan struct{}, 1)}
+// New returns a Controller for the CRDs in the cache.
+func New(c Config) *Controller {
+	resource := c.Table.View().Named(schema.GroupResource{Group: apiextensionsv1.GroupName, Resource: "customresourcedefinitions"})
+	return &Controller{Config: c, resource: resource, entries: map[types.UID]*entry{}, broken: make(chan struct{}, 1)}
 }
 
 // Refresh updates the table from the current state of the store.
-func (k *Keeper) Refresh(ctx context.Context) error {
-	if k.row == nil {
+func (c *Controller) Refresh(ctx context.Context) error {
+	if c.resource == nil {
 		return nil
 	}
-	if err := k.Cache.Sync(ctx); err != nil {
+	if err := c.Cache.Sync(ctx); err != nil {
 		return err
 	}
-	return k.follow(ctx)
+	return c.syncTable(ctx)
 }
 
 // Run reconciles CRDs whenever one changes, until ctx ends.
-func (k *Keeper) Run(ctx context.Context) error {
-	if k.row == nil || k.Cache.Wait(ctx, 1) != nil {
+func (c *Controller) Run(ctx context.Context) error {
+	if c.resource == nil || c.Cache.Wait(ctx, 1) != nil {
 		return nil
 	}
-	changed := make(chan struct{}, 1) // for the deletions
+	changed := make(chan struct{}, 1) // wakes runFinalizer
 	var g errgroup.Group
 	g.Go(func() error {
-		k.watch(ctx, func() {
+		c.watch(ctx, func() {
 			select {
 			case changed <- struct{}{}:
 			default: // a signal is already pending
@@ -104,12 +104,12 @@ func (k *Keeper) Run(ctx context.Context) error {
 		return nil
 	})
 	g.Go(func() error {
-		k.clean(ctx, changed)
+		c.runFinalizer(ctx, changed)
 		return nil
 	})
 	g.Go(func() error {
 		for wait.For(ctx, releaseEvery) {
-			k.releaseIdle()
+			c.releaseIdle()
 		}
 		return nil
 	})
@@ -119,40 +119,40 @@ func (k *Keeper) Run(ctx context.Context) error {
 // releaseEvery is how often idle compiled schemas are released.
 const releaseEvery = 5 * time.Second
 
-func (k *Keeper) releaseIdle() {
-	k.mu.Lock()
-	entries := slices.Collect(maps.Values(k.kept))
-	k.mu.Unlock()
+func (c *Controller) releaseIdle() {
+	c.mu.Lock()
+	entries := slices.Collect(maps.Values(c.entries))
+	c.mu.Unlock()
 	for _, e := range entries {
 		e.ReleaseIdle()
 	}
 }
 
-// afterError is the delay before a retry.
-const afterError = 200 * time.Millisecond
+// retryDelay is the delay before a failed reconciliation is retried.
+const retryDelay = 200 * time.Millisecond
 
-// afterBreak is the delay before failed webhook conversions are retried.
-const afterBreak = time.Second
+// conversionRetryDelay is the delay before failed webhook conversions are retried.
+const conversionRetryDelay = time.Second
 
-func (k *Keeper) watch(ctx context.Context, changed func()) {
-	kind := k.Cache.Kind(k.row)
+func (c *Controller) watch(ctx context.Context, changed func()) {
+	kind := c.Cache.Kind(c.resource)
 	_, watcher := kind.StateAndWatch(cache.Scope{})
 	defer func() { watcher.Close() }()
 	for ctx.Err() == nil {
-		err := k.follow(ctx)
+		err := c.syncTable(ctx)
 		if err == nil {
-			err = k.settle(ctx)
+			err = c.syncStatus(ctx)
 		}
 		changed()
 		if err != nil && ctx.Err() == nil {
-			k.Logger.Warn("CRD controller failed to reconcile, retrying", "err", err)
-			wait.For(ctx, afterError)
+			c.Logger.Warn("CRD controller failed to reconcile, retrying", "err", err)
+			wait.For(ctx, retryDelay)
 			continue
 		}
 		for more := (<-chan struct{})(nil); more == nil; {
 			var events []cache.Event
 			events, _, more, err = watcher.Poll(nil)
-			if err != nil { // it was too far behind: the state has everything
+			if err != nil { // fell too far behind: resync from a snapshot
 				watcher.Close()
 				_, watcher = kind.StateAndWatch(cache.Scope{})
 				break
@@ -162,11 +162,11 @@ func (k *Keeper) watch(ctx context.Context, changed func()) {
 			}
 			select {
 			case <-more:
-			case <-k.broken:
-				wait.For(ctx, afterBreak)
-				k.mu.Lock()
-				k.seen = ""
-				k.mu.Unlock()
+			case <-c.broken:
+				wait.For(ctx, conversionRetryDelay)
+				c.mu.Lock()
+				c.seen = ""
+				c.mu.Unlock()
 			case <-ctx.Done():
 			}
 		}
@@ -175,13 +175,13 @@ func (k *Keeper) watch(ctx context.Context, changed func()) {
 
 // snapshot is all CRDs in the cache at one moment.
 type snapshot struct {
-	crds    []*apiextensionsv1.CustomResourceDefinition // as custom.Summary
+	crds    []*apiextensionsv1.CustomResourceDefinition // each is a custom.Summary
 	objects []*cache.Object                             // in the same order
 	id      string                                      // changes whenever a CRD does
 }
 
-func (k *Keeper) snapshot() (s snapshot, err error) {
-	kind := k.Cache.Kind(k.row)
+func (c *Controller) snapshot() (s snapshot, err error) {
+	kind := c.Cache.Kind(c.resource)
 	state := kind.State()
 	state.Range(kind.Prefix, "", func(o *cache.Object) bool {
 		var summary any
@@ -195,21 +195,21 @@ func (k *Keeper) snapshot() (s snapshot, err error) {
 	return s, err
 }
 
-// follow updates the table from the cache.
-func (k *Keeper) follow(ctx context.Context) error {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	now, err := k.snapshot()
-	if err != nil || now.id == k.seen {
+// syncTable updates the table from the cache.
+func (c *Controller) syncTable(ctx context.Context) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	now, err := c.snapshot()
+	if err != nil || now.id == c.seen {
 		return err
 	}
-	var old, rows, oldServed, served []*registry.Resource
+	var old, resources, oldServed, served []*registry.Resource
 	kept := map[types.UID]*entry{}
 	for i, crd := range now.crds {
 		if !custom.Established(crd) {
 			continue
 		}
-		before := k.kept[crd.UID]
+		before := c.entries[crd.UID]
 		if before != nil && same(before.crd, crd) && !before.broken.Load() {
 			before.object.Store(now.objects[i])
 			kept[crd.UID] = before
@@ -217,40 +217,40 @@ func (k *Keeper) follow(ctx context.Context) error {
 		}
 		e := &entry{crd: crd}
 		e.object.Store(now.objects[i])
-		e.Definition = custom.NewLazy(crd, e.load, k.Call, func() {
+		e.Definition = custom.NewLazy(crd, e.load, c.Call, func() {
 			e.broken.Store(true)
 			select {
-			case k.broken <- struct{}{}:
+			case c.broken <- struct{}{}:
 			default: // a signal is already pending
 			}
 		})
 		kept[crd.UID] = e
-		rows, served = append(rows, e.Rows()...), append(served, e.Served...)
+		resources, served = append(resources, e.Rows()...), append(served, e.Served...)
 	}
-	for uid, before := range k.kept {
+	for uid, before := range c.entries {
 		if kept[uid] != before {
 			old, oldServed = append(old, before.Rows()...), append(oldServed, before.Served...)
 		}
 	}
-	if len(old)+len(rows) > 0 {
-		if err := k.Cache.Replace(ctx, old, rows); err != nil {
+	if len(old)+len(resources) > 0 {
+		if err := c.Cache.Replace(ctx, old, resources); err != nil {
 			return err
 		}
-		k.Table.Replace(oldServed, served)
+		c.Table.Replace(oldServed, served)
 	}
-	k.kept, k.seen = kept, now.id
+	c.entries, c.seen = kept, now.id
 	return nil
 }
 
-// same reports whether two states of a definition serve a kind in the same way.
+// same reports whether two revisions of a CRD are served identically.
 func same(a, b *apiextensionsv1.CustomResourceDefinition) bool {
 	return a.Generation == b.Generation && (a.DeletionTimestamp == nil) == (b.DeletionTimestamp == nil) &&
 		semantic.Equal(a.Status.AcceptedNames, b.Status.AcceptedNames)
 }
 
-// settle updates the accepted names and conditions in the status of CRDs.
-func (k *Keeper) settle(ctx context.Context) error {
-	s, err := k.snapshot()
+// syncStatus updates the accepted names and conditions in the status of CRDs.
+func (c *Controller) syncStatus(ctx context.Context) error {
+	s, err := c.snapshot()
 	if err != nil {
 		return err
 	}
@@ -258,11 +258,11 @@ func (k *Keeper) settle(ctx context.Context) error {
 	var failed []error
 	for _, crd := range all {
 		wanted := crd.DeepCopy()
-		custom.Settle(wanted, all)
+		custom.ReconcileStatus(wanted, all)
 		if semantic.Equal(wanted.Status, crd.Status) {
 			continue
 		}
-		err := k.update(ctx, crd.Name, func(now *apiextensionsv1.CustomResourceDefinition) { custom.Settle(now, all) })
+		err := c.update(ctx, crd.Name, func(now *apiextensionsv1.CustomResourceDefinition) { custom.ReconcileStatus(now, all) })
 		if err != nil {
 			failed = append(failed, err)
 		}
@@ -270,12 +270,12 @@ func (k *Keeper) settle(ctx context.Context) error {
 	return errors.Join(failed...)
 }
 
-// update changes the status of a definition, if it is still there.
-func (k *Keeper) update(ctx context.Context, name string, change func(*apiextensionsv1.CustomResourceDefinition)) error {
-	t := write.Target{Resource: k.row, Subresource: "status", Name: name, Manager: "kube-apiserver", Warn: func(string) {}}
-	_, _, err := k.Writer.Update(ctx, t, func(old registry.Object) (registry.Object, error) {
+// update changes the status of a CRD, if it still exists.
+func (c *Controller) update(ctx context.Context, name string, change func(*apiextensionsv1.CustomResourceDefinition)) error {
+	t := write.Target{Resource: c.resource, Subresource: "status", Name: name, Manager: "kube-apiserver", Warn: func(string) {}}
+	_, _, err := c.Writer.Update(ctx, t, func(old registry.Object) (registry.Object, error) {
 		if old == nil {
-			return nil, apierrors.NewNotFound(schema.GroupResource{Group: k.row.Group, Resource: k.row.Name}, name)
+			return nil, apierrors.NewNotFound(schema.GroupResource{Group: c.resource.Group, Resource: c.resource.Name}, name)
 		}
 		crd := old.DeepCopyObject().(*apiextensionsv1.CustomResourceDefinition)
 		change(crd)
@@ -285,24 +285,24 @@ func (k *Keeper) update(ctx context.Context, name string, change func(*apiextens
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("update the status of the definition %s: %w", name, err)
+		return fmt.Errorf("update the status of the CRD %s: %w", name, err)
 	}
 	return nil
 }
 
-// stored returns the row by which the objects of a definition are kept, or nil if its kind was never served.
-func (k *Keeper) stored(uid types.UID) *registry.Resource {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if e := k.kept[uid]; e != nil {
+// stored returns the resource of a CRD's storage version, or nil if the CRD was never established.
+func (c *Controller) stored(uid types.UID) *registry.Resource {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if e := c.entries[uid]; e != nil {
 		return e.Stored
 	}
 	return nil
 }
 
 // deleted returns the terminating CRDs whose custom resources must be deleted.
-func (k *Keeper) deleted() []*apiextensionsv1.CustomResourceDefinition {
-	s, err := k.snapshot()
+func (c *Controller) deleted() []*apiextensionsv1.CustomResourceDefinition {
+	s, err := c.snapshot()
 	if err != nil {
 		return nil // watch logs it
 	}

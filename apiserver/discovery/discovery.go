@@ -35,35 +35,35 @@ func Handler(table *registry.Table) (http.Handler, error) {
 	table.Subscribe(func(*registry.View) {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		h.made = nil // its view refers to removed resources
+		h.cached = nil // its view refers to removed resources
 	})
 	_, err := h.current()
 	return h, err
 }
 
 type handler struct {
-	table *registry.Table
-	mu    sync.Mutex // guards made
-	made  *documents
+	table  *registry.Table
+	mu     sync.Mutex // guards made
+	cached *documents
 }
 
-// documents describe the table at one moment.
+// documents are the discovery documents for one view of the table.
 type documents struct {
-	of                *registry.View
-	plain, aggregated map[string]*document // by path
+	of                 *registry.View
+	legacy, aggregated map[string]*document // by path
 }
 
 func (h *handler) current() (*documents, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	view := h.table.View()
-	if h.made != nil && h.made.of == view {
-		return h.made, nil
+	if h.cached != nil && h.cached.of == view {
+		return h.cached, nil
 	}
 	groups := group(view.Rows)
-	d := &documents{of: view, plain: map[string]*document{}, aggregated: map[string]*document{}}
-	for path, object := range plain(groups) {
-		if err := add(d.plain, path, object); err != nil {
+	d := &documents{of: view, legacy: map[string]*document{}, aggregated: map[string]*document{}}
+	for path, object := range legacyDocuments(groups) {
+		if err := add(d.legacy, path, object); err != nil {
 			return nil, err
 		}
 	}
@@ -73,7 +73,7 @@ func (h *handler) current() (*documents, error) {
 			return nil, err
 		}
 	}
-	h.made = d
+	h.cached = d
 	return d, nil
 }
 
@@ -110,7 +110,7 @@ func add(to map[string]*document, path string, object runtime.Object) error {
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Method != http.MethodGet && r.Method != http.MethodHead {
 		w.Header().Set("Allow", "GET, HEAD")
-		http.Error(w, "discovery can only be read", http.StatusMethodNotAllowed)
+		http.Error(w, "discovery supports only GET and HEAD", http.StatusMethodNotAllowed)
 		return
 	}
 	documents, err := h.current()
@@ -119,7 +119,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	path := strings.TrimSuffix(r.URL.Path, "/")
-	d, as := documents.plain[path], ""
+	d, as := documents.legacy[path], ""
 	contentType, aggregated := negotiate(r.Header.Get("Accept"), documents.aggregated[path] != nil)
 	if aggregated {
 		d, as = documents.aggregated[path], aggregatedAs
@@ -143,10 +143,11 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Content-Type", contentType+as)
 	w.Header().Set("Content-Length", strconv.Itoa(len(body)))
-	w.Write(body) // The client has gone when this fails; there is nobody to tell.
+	w.Write(body) // fails only if the client has disconnected
 }
 
-// negotiate returns the first form in an Accept header that there is. Clients list the best first.
+// negotiate returns the first supported media type in an Accept header. Clients list their
+// preference first.
 func negotiate(accept string, mayAggregate bool) (contentType string, aggregated bool) {
 	for clause := range strings.SplitSeq(accept, ",") {
 		kind, params, err := mime.ParseMediaType(clause)
@@ -172,7 +173,7 @@ type apiGroup struct {
 type apiVersion struct {
 	name      string
 	resources []*registry.Resource
-	stale     bool // they are not known
+	stale     bool // the aggregated API server is unavailable
 }
 
 // groupOrder lists the built-in groups by their priority in Kubernetes.
@@ -183,9 +184,9 @@ var groupOrder = []string{
 	"flowcontrol.apiserver.k8s.io", "storagemigration.k8s.io",
 }
 
-// compareGroups orders built-in groups before custom ones, and those before aggregated ones. kubectl
-// resolves an ambiguous name to the first group that has it, so the order must not depend on when
-// a master learned of a group.
+// compareGroups orders built-in groups before custom ones, and those before aggregated ones.
+// kubectl resolves an ambiguous name to the first group that has it, so the order must not depend
+// on when a master learned of a group.
 func compareGroups(a, b *registry.Resource) int {
 	rank := func(r *registry.Resource) int {
 		if i := slices.Index(groupOrder, r.Group); i >= 0 {
@@ -234,7 +235,7 @@ func verbs(r *registry.Resource) metav1.Verbs {
 	return allVerbs
 }
 
-// subresources returns what can be reached below an object, in the order of their names.
+// subresources returns the subresources of a resource, sorted by name.
 func subresources(r *registry.Resource) []registry.Action {
 	part := metav1.Verbs{"get", "patch", "update"}
 	list := append([]registry.Action(nil), r.Actions...)

@@ -19,8 +19,8 @@ func sorted(list []registry.Action) []registry.Action {
 	return list
 }
 
-// plain makes the documents that every client understands, by path.
-func plain(groups []*apiGroup) map[string]runtime.Object {
+// legacyDocuments builds the unaggregated discovery documents, by path.
+func legacyDocuments(groups []*apiGroup) map[string]runtime.Object {
 	core := &metav1.APIVersions{TypeMeta: metav1.TypeMeta{Kind: "APIVersions"}, ServerAddressByClientCIDRs: []metav1.ServerAddressByClientCIDR{}}
 	others := &metav1.APIGroupList{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "APIGroupList"}, Groups: []metav1.APIGroup{}}
 	documents := map[string]runtime.Object{"/api": core, "/apis": others}
@@ -51,7 +51,7 @@ func plain(groups []*apiGroup) map[string]runtime.Object {
 func resourceList(groupVersion string, resources []*registry.Resource) *metav1.APIResourceList {
 	list := &metav1.APIResourceList{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "APIResourceList"}, GroupVersion: groupVersion}
 	if groupVersion == "v1" {
-		list.APIVersion = "" // as it was before there were groups
+		list.APIVersion = "" // the core group's document predates API groups
 	}
 	for _, r := range resources {
 		if r.Kind != "" {
@@ -72,7 +72,8 @@ func resourceList(groupVersion string, resources []*registry.Resource) *metav1.A
 	return list
 }
 
-// storageHash changes when a kind is stored in another version. Tools that migrate stored objects look for that.
+// storageHash returns the storageVersionHash, which changes with the storage version. Storage
+// migration tools watch it.
 func storageHash(r *registry.Resource) string {
 	if r.Prefix == "" { // Never stored.
 		return ""
@@ -87,7 +88,8 @@ func storageHash(r *registry.Resource) string {
 	return base64.StdEncoding.EncodeToString(sum[:8])
 }
 
-// aggregate makes the two documents that hold everything: that of the core group, and that of all others.
+// aggregate builds the two aggregated discovery documents: one for the core group and one for all
+// others.
 func aggregate(groups []*apiGroup) (core, others *apidiscoveryv2.APIGroupDiscoveryList) {
 	kind := metav1.TypeMeta{APIVersion: "apidiscovery.k8s.io/v2", Kind: "APIGroupDiscoveryList"}
 	core = &apidiscoveryv2.APIGroupDiscoveryList{TypeMeta: kind}
@@ -121,7 +123,7 @@ func aggregateResources(resources []*registry.Resource) (list []apidiscoveryv2.A
 		if r.Namespaced {
 			entry.Scope = apidiscoveryv2.ScopeNamespace
 		}
-		if r.Kind == "" { // it only has subresources. So clients know that it is none itself
+		if r.Kind == "" { // it has only subresources; an empty kind tells clients so
 			entry.ResponseKind = &metav1.GroupVersionKind{}
 		}
 		for _, sub := range subresources(r) {

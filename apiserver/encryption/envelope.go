@@ -9,13 +9,14 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// envelope is a value that a key management service protects, as Kubernetes stores it: a protobuf message with
+// envelope is a value encrypted with KMS v2, in Kubernetes' storage format (EncryptedObject). It is
+// a protobuf message with these fields:
 //
 //	1 bytes   data         the encrypted value
-//	2 string  keyID        the service's name of its key
-//	3 bytes   source       a secret that the service encrypted
-//	4 map     annotations  what the service wants to hear when it decrypts
-//	5 varint  sourceType   0: the secret is the key of the value; 1: the key is derived from it
+//	2 string  keyID        the ID of the KMS key
+//	3 bytes   source       the DEK source, encrypted by the KMS
+//	4 map     annotations  passed back to the KMS for decryption
+//	5 varint  sourceType   0: the source is the DEK; 1: it is a seed to derive the DEK from
 type envelope struct {
 	data        []byte
 	keyID       string
@@ -26,7 +27,7 @@ type envelope struct {
 
 const seedSource = 1
 
-// Bounds of Kubernetes.
+// The same limits as in Kubernetes.
 const (
 	maxKeyID       = 1 << 10
 	maxSource      = 1 << 10
@@ -40,18 +41,18 @@ func (e *envelope) valid() error {
 	}
 	switch {
 	case e.keyID == "" || len(e.keyID) > maxKeyID:
-		return fmt.Errorf("the ID of the service's key has %d bytes, not 1 to %d", len(e.keyID), maxKeyID)
+		return fmt.Errorf("the KMS key ID has %d bytes, not 1 to %d", len(e.keyID), maxKeyID)
 	case len(e.source) == 0 || len(e.source) > maxSource:
-		return fmt.Errorf("the encrypted secret has %d bytes, not 1 to %d", len(e.source), maxSource)
+		return fmt.Errorf("the encrypted DEK source has %d bytes, not 1 to %d", len(e.source), maxSource)
 	case size > maxAnnotations:
 		return fmt.Errorf("the annotations have %d bytes, more than %d", size, maxAnnotations)
 	case e.sourceType > seedSource:
-		return fmt.Errorf("secrets of type %d are not known", e.sourceType)
+		return fmt.Errorf("unknown DEK source type %d", e.sourceType)
 	}
 	return nil
 }
 
-// id tells secrets apart.
+// id returns a cache key for the envelope's DEK source.
 func (e *envelope) id() string {
 	bare := *e
 	bare.data = nil
@@ -78,7 +79,7 @@ func (e *envelope) append(b []byte) []byte {
 	return b
 }
 
-// parseEnvelope reads an envelope, whose parts share memory with b.
+// parseEnvelope decodes an envelope. Its fields share memory with b.
 func parseEnvelope(b []byte) (e envelope, err error) {
 	err = eachField(b, func(n protowire.Number, v []byte, number uint64) (err error) {
 		switch n {
@@ -114,7 +115,7 @@ func parseEnvelope(b []byte) (e envelope, err error) {
 	return e, err
 }
 
-// eachField calls f for each field of a message, with its bytes or its number.
+// eachField calls f for each field of a protobuf message, with its bytes or its varint value.
 func eachField(b []byte, f func(n protowire.Number, v []byte, number uint64) error) error {
 	for len(b) > 0 {
 		n, kind, size := protowire.ConsumeTag(b)

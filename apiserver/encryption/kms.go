@@ -25,34 +25,38 @@ import (
 	kms "k8s.io/kms/apis/v2"
 )
 
-// Times of Kubernetes: a service that answers is asked again every minute. One that fails is asked every time that the Vault looks; what it gave last may encrypt for a while longer.
+// Intervals as in Kubernetes. A healthy KMS plugin is polled every minute, a failing one on every
+// reload check. The last seed remains usable for encryption until seedValidity has passed.
 const (
-	askEvery = time.Minute
-	goodFor  = 3 * time.Minute
+	pollInterval = time.Minute
+	seedValidity = 3 * time.Minute
 )
 
-// maxSeeds bounds the seeds that a service has decrypted and that are kept. There is one for each start of each master since all was last stored anew.
+// maxSeeds limits the cache of decrypted seeds. There is one seed for each start of each master
+// since all objects were last rewritten.
 const maxSeeds = 10000
 
-// services are the key management services that configurations have named. They stay connected until the end: a request may still need one that is named no more.
-type services struct {
+// kmsPlugins holds the KMS plugins of all configurations loaded so far. They stay connected until
+// shutdown, because a request may still need one that was removed from the configuration.
+type kmsPlugins struct {
 	mu    sync.Mutex
-	known map[serviceConfig]*service
+	known map[kmsConfig]*kmsPlugin
 }
 
-type serviceConfig struct {
+type kmsConfig struct {
 	name, endpoint string
 	timeout        time.Duration
 }
 
-// connect returns the service that a configuration names. That it does not answer is no error: it may start later than this program.
-func (s *services) connect(c *apiserver.KMSConfiguration) (*service, error) {
+// connect returns the plugin for a configuration. An unreachable plugin is not an error, because it
+// may start after this process.
+func (s *kmsPlugins) connect(c *apiserver.KMSConfiguration) (*kmsPlugin, error) {
 	if c.APIVersion != "v2" {
 		return nil, fmt.Errorf("KMS provider %s: only apiVersion v2 is supported, not %q", c.Name, c.APIVersion)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	config := serviceConfig{c.Name, c.Endpoint, c.Timeout.Duration}
+	config := kmsConfig{c.Name, c.Endpoint, c.Timeout.Duration}
 	if known := s.known[config]; known != nil {
 		return known, nil
 	}
@@ -70,16 +74,16 @@ func (s *services) connect(c *apiserver.KMSConfiguration) (*service, error) {
 	if err != nil {
 		return nil, fmt.Errorf("KMS provider %s: %w", c.Name, err)
 	}
-	added := &service{serviceConfig: config, connection: connection, client: kms.NewKeyManagementServiceClient(connection), seeds: map[string][]byte{}}
-	_ = added.refresh(context.Background(), time.Now()) // else the next look at it says what is wrong
+	added := &kmsPlugin{kmsConfig: config, connection: connection, client: kms.NewKeyManagementServiceClient(connection), seeds: map[string][]byte{}}
+	_ = added.refresh(context.Background(), time.Now()) // the next refresh reports the error
 	if s.known == nil {
-		s.known = map[serviceConfig]*service{}
+		s.known = map[kmsConfig]*kmsPlugin{}
 	}
 	s.known[config] = added
 	return added, nil
 }
 
-// socketOf returns the path of unix:///path, and @name of unix:///@name.
+// socketOf returns the path for unix:///path, and @name for unix:///@name.
 func socketOf(endpoint string) (string, error) {
 	u, err := url.Parse(endpoint)
 	if err != nil {
@@ -94,8 +98,8 @@ func socketOf(endpoint string) (string, error) {
 	return u.Path, nil
 }
 
-// refresh asks each service for its present key, if it is time. It yields those that fail.
-func (s *services) refresh(ctx context.Context) iter.Seq2[string, error] {
+// refresh polls each plugin that is due for its current key ID. It yields the plugins that fail.
+func (s *kmsPlugins) refresh(ctx context.Context) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -107,7 +111,7 @@ func (s *services) refresh(ctx context.Context) iter.Seq2[string, error] {
 	}
 }
 
-func (s *services) close() {
+func (s *kmsPlugins) close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, service := range s.known {
@@ -116,77 +120,82 @@ func (s *services) close() {
 	clear(s.known)
 }
 
-// service is a method whose keys nobody has who has only this machine's disk. This program makes a seed, which the service encrypts with a key that it keeps to itself. Each value is
-// encrypted by AES-GCM under a key of its own, derived from the seed; the encrypted seed is stored beside the value.
-type service struct {
-	serviceConfig
+// kmsPlugin implements envelope encryption with KMS v2, so that access to this machine's disk does
+// not reveal the keys. This process generates a seed, which the KMS encrypts with a key that never
+// leaves it. Each value is encrypted with AES-GCM under its own key, derived from the seed. The
+// encrypted seed is stored with the value.
+type kmsPlugin struct {
+	kmsConfig
 	connection *grpc.ClientConn
 	client     kms.KeyManagementServiceClient
 
-	next    time.Time // when it is asked again; only refresh uses it
-	present atomic.Pointer[seed]
+	next    time.Time // time of the next poll; only refresh uses it
+	current atomic.Pointer[seed]
 
-	mu    sync.Mutex        // guards what follows
-	seeds map[string][]byte // decrypted ones, by envelope.id
-	down  time.Time         // until then it is not asked to decrypt, since it did not answer: a thousand values must not wait for it one after the other
+	mu    sync.Mutex        // guards the fields below
+	seeds map[string][]byte // decrypted seeds, by envelope.id
+	// down is the time until which decryption fails fast after the plugin was unreachable, so that
+	// a thousand values do not each wait for the timeout.
+	down time.Time
 }
 
-var errSilent = errors.New("the key management service does not answer")
+var errUnreachable = errors.New("the KMS plugin is not responding")
 
-// seed is what a service encrypted for this program.
+// seed is a DEK seed together with its encrypted form.
 type seed struct {
 	secret []byte
 	envelope
-	until time.Time // it may encrypt
+	until time.Time // usable for encryption until then
 }
 
-func (s *service) call(ctx context.Context) (context.Context, context.CancelFunc) {
+func (s *kmsPlugin) call(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, s.timeout)
 }
 
-// refresh prolongs the present seed, or makes a new one if the service has a new key.
-func (s *service) refresh(ctx context.Context, now time.Time) error {
+// refresh extends the validity of the current seed, or generates a new one if the KMS key has
+// changed.
+func (s *kmsPlugin) refresh(ctx context.Context, now time.Time) error {
 	if now.Before(s.next) {
 		return nil
 	}
 	ctx, cancel := s.call(ctx)
 	defer cancel()
-	answer, err := s.client.Status(ctx, &kms.StatusRequest{})
+	response, err := s.client.Status(ctx, &kms.StatusRequest{})
 	switch {
 	case err != nil:
 		return err
-	case answer.Healthz != "ok":
-		return fmt.Errorf("its health is %q", answer.Healthz)
-	case answer.Version != "v2" && answer.Version != "v2beta1":
-		return fmt.Errorf("it speaks version %q, not v2", answer.Version)
+	case response.Healthz != "ok":
+		return fmt.Errorf("the KMS plugin reports health %q", response.Healthz)
+	case response.Version != "v2" && response.Version != "v2beta1":
+		return fmt.Errorf("the KMS plugin reports API version %q, not v2", response.Version)
 	}
-	if old := s.present.Load(); old != nil && old.keyID == answer.KeyId {
+	if old := s.current.Load(); old != nil && old.keyID == response.KeyId {
 		prolonged := *old
-		prolonged.until = now.Add(goodFor)
-		s.present.Store(&prolonged)
-		s.next = now.Add(askEvery)
+		prolonged.until = now.Add(seedValidity)
+		s.current.Store(&prolonged)
+		s.next = now.Add(pollInterval)
 		return nil
 	}
-	made := &seed{secret: make([]byte, 32), until: now.Add(goodFor)}
+	made := &seed{secret: make([]byte, 32), until: now.Add(seedValidity)}
 	rand.Read(made.secret)
 	resp, err := s.client.Encrypt(ctx, &kms.EncryptRequest{Plaintext: made.secret, Uid: uuid.NewString()})
 	if err != nil {
 		return fmt.Errorf("encrypt a seed: %w", err)
 	}
-	if resp.KeyId != answer.KeyId {
-		return fmt.Errorf("it encrypts with key %q, and says that it is %q", resp.KeyId, answer.KeyId)
+	if resp.KeyId != response.KeyId {
+		return fmt.Errorf("the KMS plugin encrypted with key %q, but its status reports key %q", resp.KeyId, response.KeyId)
 	}
 	made.envelope = envelope{keyID: resp.KeyId, source: resp.Ciphertext, annotations: resp.Annotations, sourceType: seedSource}
 	if err := made.valid(); err != nil {
 		return err
 	}
 	s.keep(made.id(), made.secret)
-	s.present.Store(made)
-	s.next = now.Add(askEvery)
+	s.current.Store(made)
+	s.next = now.Add(pollInterval)
 	return nil
 }
 
-func (s *service) keep(id string, secret []byte) {
+func (s *kmsPlugin) keep(id string, secret []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.seeds) >= maxSeeds {
@@ -195,7 +204,7 @@ func (s *service) keep(id string, secret []byte) {
 	s.seeds[id] = secret
 }
 
-// derivedKey returns the cipher of one value. info is random and stands before it.
+// derivedKey derives the cipher for one value. info is random and is stored before the ciphertext.
 func derivedKey(secret, info []byte) (gcm, error) {
 	key, err := hkdf.Expand(sha256.New, secret, string(info), 32)
 	if err != nil {
@@ -210,10 +219,10 @@ func derivedKey(secret, info []byte) (gcm, error) {
 
 const infoSize = 32
 
-func (s *service) seal(dst, where, value []byte) ([]byte, error) {
-	present := s.present.Load()
+func (s *kmsPlugin) seal(dst, where, value []byte) ([]byte, error) {
+	present := s.current.Load()
 	if present == nil || time.Now().After(present.until) {
-		return nil, errSilent
+		return nil, errUnreachable
 	}
 	info := make([]byte, infoSize)
 	rand.Read(info)
@@ -228,7 +237,7 @@ func (s *service) seal(dst, where, value []byte) ([]byte, error) {
 	return e.append(dst), nil
 }
 
-func (s *service) open(where, sealed []byte) ([]byte, bool, error) {
+func (s *kmsPlugin) open(where, sealed []byte) ([]byte, bool, error) {
 	e, err := parseEnvelope(sealed)
 	if err != nil {
 		return nil, false, err
@@ -256,12 +265,12 @@ func (s *service) open(where, sealed []byte) ([]byte, bool, error) {
 		return nil, false, err
 	}
 	value, _, err := key.open(where, data)
-	present := s.present.Load()
+	present := s.current.Load()
 	return value, present != nil && e.keyID == present.keyID && e.sourceType == seedSource, err
 }
 
-// secret returns what the service decrypts from an envelope.
-func (s *service) secret(e *envelope) ([]byte, error) {
+// secret returns the decrypted DEK source of an envelope, from the cache or from the plugin.
+func (s *kmsPlugin) secret(e *envelope) ([]byte, error) {
 	id := e.id()
 	s.mu.Lock()
 	known, down := s.seeds[id], s.down
@@ -270,19 +279,19 @@ func (s *service) secret(e *envelope) ([]byte, error) {
 	case known != nil:
 		return known, nil
 	case time.Now().Before(down):
-		return nil, errSilent
+		return nil, errUnreachable
 	}
 	ctx, cancel := s.call(context.Background())
 	defer cancel()
 	resp, err := s.client.Decrypt(ctx, &kms.DecryptRequest{Ciphertext: e.source, Uid: uuid.NewString(), KeyId: e.keyID, Annotations: e.annotations})
 	if code := status.Code(err); code == codes.DeadlineExceeded || code == codes.Unavailable {
 		s.mu.Lock()
-		s.down = time.Now().Add(lookEvery / 2)
+		s.down = time.Now().Add(reloadInterval / 2)
 		s.mu.Unlock()
-		return nil, errSilent
+		return nil, errUnreachable
 	}
 	if err != nil {
-		return nil, fmt.Errorf("ask the key management service: %w", err)
+		return nil, fmt.Errorf("decrypt the DEK source with the KMS plugin: %w", err)
 	}
 	s.keep(id, resp.Plaintext)
 	return resp.Plaintext, nil

@@ -106,7 +106,7 @@ func TestKeyManagementService(t *testing.T) {
 	k.key = "B"
 	k.mu.Unlock()
 	for _, s := range v.kms.known {
-		if err := s.refresh(t.Context(), time.Now().Add(2*askEvery)); err != nil {
+		if err := s.refresh(t.Context(), time.Now().Add(2*pollInterval)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -120,7 +120,7 @@ func TestKeyManagementService(t *testing.T) {
 	}
 	for _, s := range v.kms.known {
 		s.timeout = time.Millisecond
-		if s.refresh(t.Context(), time.Now().Add(10*askEvery)) == nil {
+		if s.refresh(t.Context(), time.Now().Add(10*pollInterval)) == nil {
 			t.Error("nobody notices that the service is gone")
 		}
 	}

@@ -16,13 +16,14 @@ import (
 	"github.com/xebec-io/xebec/apiserver/codec"
 )
 
-// provider is one way to encrypt, with one key. Values that are stored by it begin with its prefix, which ends in the key's name. That of identity is empty.
+// provider is one encryption method with one key. The values that it writes begin with its prefix,
+// which ends in the key's name. The identity provider's prefix is empty.
 type provider struct {
 	prefix string
 	method
 }
 
-// name is for people: "secretbox:v1:key1".
+// name returns the provider's name for messages, such as "secretbox:v1:key1".
 func (p provider) name() string {
 	if p.prefix == "" {
 		return "identity"
@@ -30,15 +31,16 @@ func (p provider) name() string {
 	return strings.TrimSuffix(strings.TrimPrefix(p.prefix, codec.Encrypted), ":")
 }
 
-// method encrypts and decrypts. where is the value's key in the store: those that can bind the value to it, so that nobody can put one in another's place.
+// method encrypts and decrypts values. where is the value's key in the store. AEAD methods use it
+// as authenticated data, so that an attacker cannot move a value to another key.
 type method interface {
 	// seal appends the encrypted value to dst.
 	seal(dst, where, value []byte) ([]byte, error)
-	// open returns the value, and whether seal would use the same key.
+	// open returns the plaintext, and whether seal would use the same key.
 	open(where, sealed []byte) (value []byte, current bool, err error)
 }
 
-func newChain(list []apiserver.ProviderConfiguration, kms *services) (chain, error) {
+func newChain(list []apiserver.ProviderConfiguration, kms *kmsPlugins) (chain, error) {
 	var c chain
 	for _, p := range list {
 		switch {
@@ -91,9 +93,9 @@ func newAES(k apiserver.Key) (cipher.Block, error) {
 	return aes.NewCipher(secret)
 }
 
-var errShort = errors.New("the stored value is cut off")
+var errShort = errors.New("the stored value is truncated")
 
-// identity stores values as they are.
+// identity stores values unencrypted.
 type identity struct{}
 
 func (identity) seal(_, _, value []byte) ([]byte, error) { return value, nil }
@@ -105,9 +107,9 @@ func (identity) open(_, stored []byte) ([]byte, bool, error) {
 	return stored, true, nil
 }
 
-// box is XSalsa20 with Poly1305:
+// box is the secretbox provider, XSalsa20 with Poly1305:
 //
-//	nonce, 24 bytes | sealed value
+//	nonce, 24 bytes | ciphertext
 type box struct{ key [32]byte }
 
 func (b box) seal(dst, _, value []byte) ([]byte, error) {
@@ -124,14 +126,14 @@ func (b box) open(_, sealed []byte) ([]byte, bool, error) {
 	copy(nonce[:], sealed)
 	value, ok := secretbox.Open(nil, sealed[len(nonce):], &nonce, &b.key)
 	if !ok {
-		return nil, false, errors.New("the key does not fit, or the value was changed")
+		return nil, false, errors.New("wrong key or corrupted value")
 	}
 	return value, true, nil
 }
 
-// gcm is AES in Galois counter mode:
+// gcm is the aesgcm provider, AES in Galois/Counter Mode:
 //
-//	nonce, 12 bytes | sealed value, bound to its place
+//	nonce, 12 bytes | ciphertext, authenticated together with the store key
 type gcm struct{ cipher.AEAD }
 
 func newGCM(block cipher.Block) (gcm, error) {
@@ -148,9 +150,10 @@ func (g gcm) open(where, sealed []byte) ([]byte, bool, error) {
 	return value, true, err
 }
 
-// cbc is AES in cipher block chaining mode. It cannot tell whether a value was changed; it is here for data that was written by it.
+// cbc is the aescbc provider, AES in cipher block chaining mode. It cannot detect tampering, and is
+// supported for existing data.
 //
-//	first block | encrypted value, padded by 1 to 16 bytes that each say how many they are
+//	IV, 16 bytes | ciphertext, with 1 to 16 bytes of PKCS #7 padding
 type cbc struct{ cipher.Block }
 
 func (c cbc) seal(dst, _, value []byte) ([]byte, error) {
@@ -174,7 +177,7 @@ func (c cbc) open(_, sealed []byte) ([]byte, bool, error) {
 	cipher.NewCBCDecrypter(c, sealed[:aes.BlockSize]).CryptBlocks(value, value)
 	padding := int(value[len(value)-1])
 	if padding == 0 || padding > aes.BlockSize || !bytes.Equal(value[len(value)-padding:], bytes.Repeat(value[len(value)-1:], padding)) {
-		return nil, false, errors.New("the key does not fit")
+		return nil, false, errors.New("wrong key: invalid padding")
 	}
 	return value[:len(value)-padding], true, nil
 }

@@ -22,9 +22,9 @@ import (
 	"github.com/xebec-io/xebec/internal/configfile"
 )
 
-// NewFile returns an EncryptionConfiguration with a new key for secrets and config maps. Unencrypted
-// values stay readable. With onlyKnown the key only decrypts, which is the first step of a rollout:
-// masters that lack the key could not read what it encrypts.
+// NewFile returns an EncryptionConfiguration with a new key for secrets and config maps.
+// Unencrypted values stay readable. With onlyKnown the key only decrypts, which is the first step
+// of a rollout: masters that lack the key could not read what it encrypts.
 func NewFile(now time.Time, onlyKnown bool) ([]byte, error) {
 	key := make([]byte, 32)
 	rand.Read(key)
@@ -46,7 +46,7 @@ func NewFile(now time.Time, onlyKnown bool) ([]byte, error) {
 
 // Check validates the text of an EncryptionConfiguration.
 func Check(text []byte) error {
-	var kms services
+	var kms kmsPlugins
 	defer kms.close()
 	_, err := newRules(text, nil, &kms)
 	return err
@@ -54,14 +54,14 @@ func Check(text []byte) error {
 
 var registryPrefix = []byte("/registry/")
 
-// rules say how the values of each kind are encrypted.
+// rules map each resource to its encryption providers.
 type rules struct {
 	hash       string // of the configuration file; empty if there is none
 	configured map[schema.GroupResource]chain
 	// builtIn has every built-in resource by its key prefix. The chain is nil if it is unencrypted.
 	builtIn  map[string]chain
 	misspelt []string // resources of the core group that do not exist
-	others   bool     // there may be a rule for a kind that is not built in
+	others   bool     // a rule may apply to a custom resource
 }
 
 // decode reads an EncryptionConfiguration. As in Kubernetes, an unknown key is an error.
@@ -74,7 +74,7 @@ func decode(text []byte) (*apiserver.EncryptionConfiguration, error) {
 	return c, errors.Join(append(ignored, err)...)
 }
 
-func newRules(text []byte, resources []*registry.Resource, kms *services) (*rules, error) {
+func newRules(text []byte, resources []*registry.Resource, kms *kmsPlugins) (*rules, error) {
 	c, err := decode(text)
 	if err != nil {
 		return nil, err
@@ -96,11 +96,12 @@ func newRules(text []byte, resources []*registry.Resource, kms *services) (*rule
 		}
 	}
 	known := map[schema.GroupResource]bool{}
-	for _, row := range resources {
-		name := schema.GroupResource{Group: row.Group, Resource: row.Name}
+	for _, resource := range resources {
+		name := schema.GroupResource{Group: resource.Group, Resource: resource.Name}
 		known[name] = true
-		if row.Prefix != "" && r.builtIn[row.Prefix] == nil { // two versions may share a prefix
-			r.builtIn[row.Prefix] = r.of(name)
+		if resource.Prefix != "" && r.builtIn[resource.Prefix] == nil {
+			// Two versions may share a prefix.
+			r.builtIn[resource.Prefix] = r.of(name)
 		}
 	}
 	for name := range r.configured {
@@ -114,7 +115,8 @@ func newRules(text []byte, resources []*registry.Resource, kms *services) (*rule
 
 var everything = schema.GroupResource{Group: "*", Resource: "*"}
 
-// of returns the rule for a kind: the one that names it, or its group, or everything.
+// of returns the providers for a resource: from the rule for its name, else for its group, else for
+// all resources.
 func (r *rules) of(name schema.GroupResource) chain {
 	for _, key := range []schema.GroupResource{name, {Group: name.Group, Resource: "*"}, everything} {
 		if c, ok := r.configured[key]; ok {
@@ -124,7 +126,7 @@ func (r *rules) of(name schema.GroupResource) chain {
 	return nil
 }
 
-// custom returns the rule for a custom resource.
+// custom returns the providers for a custom resource.
 func (r *rules) custom(group, resource []byte) chain {
 	if !r.others {
 		return nil
@@ -132,7 +134,7 @@ func (r *rules) custom(group, resource []byte) chain {
 	return r.of(schema.GroupResource{Group: string(group), Resource: string(resource)})
 }
 
-// String names the kinds and the first provider of each, for the log.
+// String lists the resources and the first provider of each, for the log.
 func (r *rules) String() string {
 	var list []string
 	for name, c := range r.configured {
@@ -145,7 +147,7 @@ func (r *rules) String() string {
 // chain is the providers of a resource. The first encrypts, and any of them may decrypt.
 type chain []provider
 
-// unlessPlain is nil for a chain that never encrypts and cannot decrypt.
+// unlessPlain returns nil for a chain that has only identity providers, and otherwise c.
 func (c chain) unlessPlain() chain {
 	if !slices.ContainsFunc(c, func(p provider) bool { return p.prefix != "" }) {
 		return nil
@@ -173,7 +175,7 @@ func (c chain) open(where, stored []byte) (value []byte, first bool, err error) 
 		}
 	}
 	if len(errs) == 0 {
-		return nil, false, errors.New("no provider of its kind's rule knows the form in which it is stored")
+		return nil, false, errors.New("no provider configured for its resource matches the stored value's prefix")
 	}
 	return nil, false, errors.Join(errs...)
 }

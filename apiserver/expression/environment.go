@@ -13,36 +13,38 @@ import (
 	"k8s.io/apiserver/pkg/cel/mutation"
 )
 
-// Sees are the variables that an expression has beside object, oldObject, request and namespaceObject.
-type Sees struct {
-	Params     bool // params: an object that somebody named for this purpose
-	Authorizer bool // authorizer, which tells what the user may do, and authorizer.requestResource
-	Patches    bool // the types Object and JSONPatch, in which changes are written
+// Variables selects the optional CEL variables that an expression has in addition to object,
+// oldObject, request and namespaceObject.
+type Variables struct {
+	Params     bool // params, the policy's param object
+	Authorizer bool // authorizer and authorizer.requestResource
+	Patches    bool // the types Object and JSONPatch, for mutations
 }
 
-// always is the version since which everything here is there.
+// always is the IntroducedVersion of declarations that are available in every version.
 var always = version.MajorMinor(1, 0)
 
-// environments are what expressions see that have no variables of their own. Each takes some milliseconds to make.
-var environments = func() map[Sees]func() (*environment.EnvSet, error) {
-	all := map[Sees]func() (*environment.EnvSet, error){}
+// environments holds the shared CEL environments for expressions without composited variables. Each
+// takes a few milliseconds to build, so it is built on first use.
+var environments = func() map[Variables]func() (*environment.EnvSet, error) {
+	all := map[Variables]func() (*environment.EnvSet, error){}
 	for i := range 8 {
-		sees := Sees{Params: i&1 != 0, Authorizer: i&2 != 0, Patches: i&4 != 0}
-		all[sees] = sync.OnceValues(func() (*environment.EnvSet, error) { return declare(base(), sees, nil) })
+		vars := Variables{Params: i&1 != 0, Authorizer: i&2 != 0, Patches: i&4 != 0}
+		all[vars] = sync.OnceValues(func() (*environment.EnvSet, error) { return declare(base(), vars, nil) })
 	}
 	return all
 }()
 
-// base has the functions that expressions in Kubernetes have.
+// base returns Kubernetes' base CEL environment, with its function libraries.
 func base() *environment.EnvSet {
 	return environment.MustBaseEnvSet(environment.DefaultCompatibilityVersion())
 }
 
-// types are those that a kind has, for who wants to know whether an expression fits it. Nil: anything.
+// types holds the declared types of object and params, for type checking. Nil means dynamic.
 type types struct{ object, params *apiservercel.DeclType }
 
-// declare adds the variables that an expression sees.
-func declare(set *environment.EnvSet, sees Sees, known *types) (*environment.EnvSet, error) {
+// declare extends an environment with the variables of an expression.
+func declare(set *environment.EnvSet, vars Variables, known *types) (*environment.EnvSet, error) {
 	object, params := cel.DynType, cel.DynType
 	declared := []*apiservercel.DeclType{namespaceType, requestType}
 	if known != nil && known.object != nil {
@@ -57,20 +59,20 @@ func declare(set *environment.EnvSet, sees Sees, known *types) (*environment.Env
 		cel.Variable("request", requestType.CelType()),
 		cel.Variable("namespaceObject", namespaceType.CelType()),
 	}
-	if sees.Params {
+	if vars.Params {
 		options = append(options, cel.Variable("params", params))
 	}
-	if sees.Authorizer {
+	if vars.Authorizer {
 		options = append(options, cel.Variable("authorizer", library.AuthorizerType), cel.Variable("authorizer.requestResource", library.ResourceCheckType))
 	}
 	set, err := set.Extend(environment.VersionedOptions{IntroducedVersion: always, EnvOptions: options, DeclTypes: declared})
-	if err == nil && sees.Patches {
+	if err == nil && vars.Patches {
 		set, err = set.Extend(environment.VersionedOptions{IntroducedVersion: always, EnvOptions: []cel.EnvOption{
 			common.ResolverEnvOption(&mutation.DynamicTypeResolver{}), environment.UnversionedLib(library.JSONPatch),
 		}})
 	}
 	if err != nil {
-		return nil, fmt.Errorf("declare the variables of expressions: %w", err)
+		return nil, fmt.Errorf("declare the CEL variables: %w", err)
 	}
 	return set, nil
 }

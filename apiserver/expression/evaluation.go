@@ -22,8 +22,9 @@ import (
 	"k8s.io/apiserver/pkg/cel/library"
 )
 
-// Change is what expressions are asked about. Objects say their kind. What is nil is null.
-type Change struct {
+// Activation holds the values of the CEL variables for one admission request. The objects must have
+// their kind set. A nil field is null in CEL.
+type Activation struct {
 	Object, OldObject runtime.Object
 	Request           *admissionv1.AdmissionRequest // without the objects
 	Namespace         *corev1.Namespace
@@ -32,18 +33,21 @@ type Change struct {
 	Authorizer        authorizer.UnconditionalAuthorizer
 }
 
-// Evaluation gives the values of expressions for one change. Variables are computed when somebody first uses them, and only once. It belongs to one goroutine.
+// Evaluation evaluates expressions for one admission request. Each variable is computed once, on
+// first use. It is not safe for concurrent use.
 type Evaluation struct {
-	ctx    context.Context // of the request: variables are computed in callbacks that get none
+	ctx    context.Context // the request's; stored because variable callbacks get no context
 	values map[string]any
-	left   int64 // of the budget; below zero: nothing is evaluated any more
+	left   int64 // remaining cost budget; negative once it is exceeded
 }
 
-// ErrBudget says that expressions together cost too much. The rest of them is not evaluated.
+// ErrBudget means that the expressions together exceeded the cost budget. The remaining ones are
+// not evaluated.
 var ErrBudget = errors.New("validation failed due to running out of cost budget, no further validation rules will be run")
 
-// Evaluate begins an evaluation. The budget is in the units of Kubernetes' limits (k8s.io/apiserver/pkg/apis/cel).
-func (c *Compiler) Evaluate(ctx context.Context, about *Change, budget int64) *Evaluation {
+// Evaluate begins an evaluation. The budget is in the units of Kubernetes' limits
+// (k8s.io/apiserver/pkg/apis/cel).
+func (c *Compiler) Evaluate(ctx context.Context, about *Activation, budget int64) *Evaluation {
 	e := &Evaluation{ctx: ctx, left: budget, values: map[string]any{
 		"object": value(about.Object), "oldObject": value(about.OldObject), "params": value(about.Params),
 		"request":         sync.OnceValue(func() ref.Val { return common.SchemalessTypedToVal(about.Request) }),
@@ -59,10 +63,10 @@ func (c *Compiler) Evaluate(ctx context.Context, about *Change, budget int64) *E
 	return e
 }
 
-// value lets expressions look at an object. It is read as far as they ask.
+// value returns a lazy CEL value for an object. Fields are converted only when they are accessed.
 func value(obj runtime.Object) func() ref.Val {
 	return sync.OnceValue(func() ref.Val {
-		if o, ok := obj.(interface{ Whole() map[string]any }); ok { // its Go type does not tell its fields
+		if o, ok := obj.(interface{ Whole() map[string]any }); ok { // a custom resource
 			return celtypes.DefaultTypeAdapter.NativeToValue(o.Whole())
 		}
 		return common.SchemalessTypedToVal(obj)
@@ -86,7 +90,7 @@ func (e *Evaluation) variables(c *Compiler) ref.Val {
 	return all
 }
 
-// Value evaluates an expression. After ErrBudget there are no more values.
+// Value evaluates an expression. After ErrBudget, all further calls fail.
 func (e *Evaluation) Value(p *Program) (ref.Val, error) {
 	if p.err != nil {
 		return nil, fmt.Errorf("compilation error: %w", p.err)
@@ -106,12 +110,12 @@ func (e *Evaluation) Value(p *Program) (ref.Val, error) {
 
 func (e *Evaluation) run(p *Program) (ref.Val, error) {
 	result, details, err := p.program.ContextEval(e.ctx, e.values)
-	e.pay(details)
+	e.charge(details)
 	return result, err
 }
 
-// pay subtracts what an expression has cost. What is not known is too much.
-func (e *Evaluation) pay(details *cel.EvalDetails) {
+// charge subtracts an expression's cost from the budget. An unknown cost exhausts it.
+func (e *Evaluation) charge(details *cel.EvalDetails) {
 	if e.left < 0 {
 		return
 	}
@@ -126,7 +130,8 @@ func (e *Evaluation) pay(details *cel.EvalDetails) {
 	e.left -= int64(cost)
 }
 
-// All reports whether all conditions hold. One that does not decides, even if others have no value.
+// All reports whether all conditions are true. A false condition decides the result even if others
+// fail with an error.
 func (e *Evaluation) All(conditions []*Program) (bool, error) {
 	var errs []error
 	for _, p := range conditions {
@@ -146,7 +151,7 @@ func (e *Evaluation) All(conditions []*Program) (bool, error) {
 	return true, nil
 }
 
-// requested is what a request is about, for authorizer.requestResource.
+// requested adapts an AdmissionRequest for authorizer.requestResource.
 type requested struct{ *admissionv1.AdmissionRequest }
 
 var _ library.Resource = requested{}

@@ -2,7 +2,7 @@
 // webhooks and the expressions of admission policies.
 //
 // A [Compiler] compiles a set of related expressions, and an [Evaluation] computes their values for
-// one admission request ([Change]). The language, function libraries and limits come from
+// one admission request ([Activation]). The language, function libraries and limits come from
 // Kubernetes' published library; variables and error messages match its admission control. Cost is
 // tracked at run time, and all expressions of an Evaluation share one budget.
 package expression
@@ -18,45 +18,46 @@ import (
 	"k8s.io/apiserver/pkg/cel/environment"
 )
 
-// Compiler reads expressions. Once it has read the last one, its methods may be called from any goroutine.
+// Compiler compiles CEL expressions. After the last one is compiled, it is safe for concurrent use.
 type Compiler struct {
-	// With variables of their own, expressions have an environment of their own, too: own is the type of the variable "variables", and made has what was made of it.
+	// Expressions with composited variables need their own environments. own is the type of the
+	// variable "variables", and envs caches the environments that declare it.
 	own       *apiservercel.DeclType
 	known     *types
-	made      map[Sees]*environment.EnvSet
+	envs      map[Variables]*environment.EnvSet
 	variables []variable
 }
 
-// variable is an expression with a name. The others use it as variables.NAME.
+// variable is a composited variable: a named expression that others use as variables.NAME.
 type variable struct {
 	name    string
 	program *Program
 }
 
-// New returns a Compiler of expressions that have no variables of their own.
+// New returns a Compiler for expressions without composited variables.
 func New() *Compiler { return &Compiler{} }
 
-// NewComposed returns a Compiler of expressions that use others by name.
+// NewComposed returns a Compiler for expressions with composited variables; see Define.
 func NewComposed() *Compiler {
-	return &Compiler{own: apiservercel.NewObjectType("kubernetes.variables", map[string]*apiservercel.DeclField{}), made: map[Sees]*environment.EnvSet{}}
+	return &Compiler{own: apiservercel.NewObjectType("kubernetes.variables", map[string]*apiservercel.DeclField{}), envs: map[Variables]*environment.EnvSet{}}
 }
 
-func (c *Compiler) environment(sees Sees) (*cel.Env, error) {
+func (c *Compiler) environment(vars Variables) (*cel.Env, error) {
 	var set *environment.EnvSet
 	var err error
 	switch {
 	case c.own == nil:
-		set, err = environments[sees]()
-	case c.made[sees] != nil:
-		set = c.made[sees]
+		set, err = environments[vars]()
+	case c.envs[vars] != nil:
+		set = c.envs[vars]
 	default:
 		set, err = base().Extend(environment.VersionedOptions{
 			IntroducedVersion: always, EnvOptions: []cel.EnvOption{cel.Variable("variables", c.own.CelType())}, DeclTypes: []*apiservercel.DeclType{c.own},
 		})
 		if err == nil {
-			set, err = declare(set, sees, c.known)
+			set, err = declare(set, vars, c.known)
 		}
-		c.made[sees] = set
+		c.envs[vars] = set
 	}
 	if err != nil {
 		return nil, err
@@ -64,15 +65,16 @@ func (c *Compiler) environment(sees Sees) (*cel.Env, error) {
 	return set.StoredExpressionsEnv(), nil
 }
 
-// Define gives an expression a name, by which those see it that are read later. It may be of any type.
-func (c *Compiler) Define(name, text string, sees Sees) error {
-	p, err := c.Compile(text, sees)
+// Define adds a composited variable of any type. Only expressions that are compiled later can use
+// it.
+func (c *Compiler) Define(name, text string, vars Variables) error {
+	p, err := c.Compile(text, vars)
 	c.own.Fields[name] = apiservercel.NewDeclField(name, declared(p.returns), true, nil, nil)
 	c.variables = append(c.variables, variable{name, p})
 	return err
 }
 
-// Program is an expression that has been read. One that could not be read says so again whenever it is evaluated.
+// Program is a compiled expression. If compilation failed, every evaluation returns that error.
 type Program struct {
 	text    string
 	program cel.Program
@@ -80,15 +82,16 @@ type Program struct {
 	err     error
 }
 
-// Compile reads an expression that has to give one of some types; without any it may be every type.
-func (c *Compiler) Compile(text string, sees Sees, returns ...*cel.Type) (*Program, error) {
+// Compile compiles an expression whose result must have one of the types in returns, or any type if
+// returns is empty.
+func (c *Compiler) Compile(text string, vars Variables, returns ...*cel.Type) (*Program, error) {
 	p := &Program{text: text}
-	p.err = c.compile(p, sees, returns)
+	p.err = c.compile(p, vars, returns)
 	return p, p.err
 }
 
-func (c *Compiler) compile(p *Program, sees Sees, returns []*cel.Type) error {
-	env, err := c.environment(sees)
+func (c *Compiler) compile(p *Program, vars Variables, returns []*cel.Type) error {
+	env, err := c.environment(vars)
 	if err != nil {
 		return err
 	}
@@ -127,7 +130,8 @@ var scalars = []*apiservercel.DeclType{
 	apiservercel.NullType, apiservercel.StringType, apiservercel.TimestampType, apiservercel.UintType,
 }
 
-// declared is a type of the language as the type of a field. What has no such form can be anything.
+// declared converts a CEL type to the declared type of a field. A type without such a form becomes
+// dynamic.
 func declared(t *cel.Type) *apiservercel.DeclType {
 	if t == nil {
 		return apiservercel.DynType

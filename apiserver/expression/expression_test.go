@@ -15,7 +15,7 @@ import (
 	celconfig "k8s.io/apiserver/pkg/apis/cel"
 )
 
-var podChange = Change{
+var podChange = Activation{
 	Object: &corev1.Pod{
 		TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: "Pod"},
 		ObjectMeta: metav1.ObjectMeta{Name: "web", Labels: map[string]string{"app": "web"}},
@@ -29,7 +29,7 @@ var podChange = Change{
 func TestValues(t *testing.T) {
 	c := NewComposed()
 	for _, v := range [][2]string{{"images", "object.spec.containers.map(c, c.image)"}, {"first", "variables.images[0]"}, {"broken", "object.spec.none"}} {
-		if err := c.Define(v[0], v[1], Sees{Params: true}); err != nil {
+		if err := c.Define(v[0], v[1], Variables{Params: true}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -43,7 +43,7 @@ func TestValues(t *testing.T) {
 		"variables.first.startsWith(params.data.registry)",
 		"variables.images.all(i, i.endsWith(':1'))",
 	} {
-		p, err := c.Compile(text, Sees{Params: true}, cel.BoolType)
+		p, err := c.Compile(text, Variables{Params: true}, cel.BoolType)
 		if err != nil {
 			t.Errorf("%s: %v", text, err)
 			continue
@@ -52,7 +52,7 @@ func TestValues(t *testing.T) {
 			t.Errorf("%s is %v, error %v", text, value, err)
 		}
 	}
-	p, err := c.Compile("variables.broken == 1", Sees{}, cel.BoolType)
+	p, err := c.Compile("variables.broken == 1", Variables{}, cel.BoolType)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,7 +70,7 @@ func TestRefusals(t *testing.T) {
 		{"variables.a", "undeclared reference to 'variables'"},
 		{"request.none == ''", "undefined field 'none'"},
 	} {
-		p, err := New().Compile(tc.text, Sees{}, cel.BoolType)
+		p, err := New().Compile(tc.text, Variables{}, cel.BoolType)
 		if err == nil || !strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%s: %v, want %s", tc.text, err, tc.want)
 		}
@@ -93,7 +93,7 @@ func TestConditions(t *testing.T) {
 	} {
 		var conditions []*Program
 		for _, text := range tc.texts {
-			p, err := New().Compile(text, Sees{}, cel.BoolType)
+			p, err := New().Compile(text, Variables{}, cel.BoolType)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -110,11 +110,11 @@ func TestConditions(t *testing.T) {
 func TestBudget(t *testing.T) {
 	c := NewComposed()
 	const long = "[1,2,3,4,5,6,7,8,9,10].all(a, [1,2,3,4,5,6,7,8,9,10].all(b, [1,2,3,4,5,6,7,8,9,10].all(c, a + b + c > 0)))"
-	if err := c.Define("long", long, Sees{}); err != nil {
+	if err := c.Define("long", long, Variables{}); err != nil {
 		t.Fatal(err)
 	}
 	read := func(text string) *Program {
-		p, err := c.Compile(text, Sees{}, cel.BoolType)
+		p, err := c.Compile(text, Variables{}, cel.BoolType)
 		if err != nil {
 			t.Fatal(err)
 		}

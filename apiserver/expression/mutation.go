@@ -16,13 +16,14 @@ import (
 	"k8s.io/apiserver/pkg/cel/mutation/dynamic"
 )
 
-// Mutation is an expression whose value says what is to be changed in an object: its fields, as in server-side apply, or the steps of a JSON patch.
+// Mutation is a compiled mutation of a MutatingAdmissionPolicy. It evaluates to an apply
+// configuration or to the operations of a JSON patch.
 type Mutation struct {
-	program *Program
-	steps   bool
+	program   *Program
+	jsonPatch bool
 }
 
-// CompileMutation reads a mutation of a policy. It has params if the policy has.
+// CompileMutation compiles a policy's mutation. params tells whether the policy has a paramKind.
 func (c *Compiler) CompileMutation(m *admissionregistrationv1.Mutation, params bool) (*Mutation, error) {
 	text, returns, steps := "", celtypes.NewObjectType(mutation.ObjectTypeName), false
 	switch {
@@ -31,18 +32,19 @@ func (c *Compiler) CompileMutation(m *admissionregistrationv1.Mutation, params b
 	case m.ApplyConfiguration != nil:
 		text = m.ApplyConfiguration.Expression
 	}
-	p, err := c.Compile(text, Sees{Params: params, Authorizer: true, Patches: true}, returns)
+	p, err := c.Compile(text, Variables{Params: params, Authorizer: true, Patches: true}, returns)
 	return &Mutation{p, steps}, err
 }
 
-// Mutate evaluates a mutation. One of the results is nil: fields are for server-side apply, patch is a JSON patch.
+// Mutate evaluates a mutation. It returns either fields, an apply configuration, or patch, a JSON
+// patch.
 func (e *Evaluation) Mutate(m *Mutation) (fields map[string]any, patch []byte, err error) {
 	result, err := e.Value(m.program)
 	switch {
 	case err != nil:
 		return nil, nil, err
-	case m.steps:
-		patch, err = document(result)
+	case m.jsonPatch:
+		patch, err = encodeJSONPatch(result)
 		return nil, patch, err
 	}
 	object, ok := result.(*dynamic.ObjectVal)
@@ -59,8 +61,8 @@ func (e *Evaluation) Mutate(m *Mutation) (fields map[string]any, patch []byte, e
 	return fields, nil, nil
 }
 
-// document writes steps as the JSON patch that they mean.
-func document(steps ref.Val) ([]byte, error) {
+// encodeJSONPatch encodes a CEL list of JSONPatch values as a JSON patch.
+func encodeJSONPatch(steps ref.Val) ([]byte, error) {
 	list, ok := steps.(traits.Lister)
 	if !ok {
 		return nil, errors.New("type mismatch: JSONPatchType.expression should evaluate to array")

@@ -6,8 +6,9 @@ import (
 	"k8s.io/kube-openapi/pkg/validation/spec"
 )
 
-// NewTyped returns a Compiler that knows what the objects and the params look like, and so finds fields that they do not have. It is there to warn people: an expression is evaluated without, because the same
-// policy can be for several kinds. A schema must not refer to others. Nil: anything.
+// NewTyped returns a Compiler that knows the schemas of object and params, so that it detects
+// unknown fields. It is only for type-checking warnings: evaluation is untyped, because one policy
+// may match several kinds. The schemas must not contain references. A nil schema means dynamic.
 func NewTyped(object, params *spec.Schema) *Compiler {
 	c := NewComposed()
 	c.known = &types{object: typeOf("object", object), params: typeOf("params", params)}
@@ -25,9 +26,9 @@ func typeOf(name string, s *spec.Schema) *apiservercel.DeclType {
 	return t.MaybeAssignTypeName("kubernetes." + name)
 }
 
-// Misfit says why an expression does not fit the types, in the compiler's words. Empty: it does.
-func (c *Compiler) Misfit(text string, sees Sees) (string, error) {
-	env, err := c.environment(sees)
+// Misfit type-checks an expression. It returns the compiler's messages, or "" if there are none.
+func (c *Compiler) Misfit(text string, vars Variables) (string, error) {
+	env, err := c.environment(vars)
 	if err != nil {
 		return "", err
 	}

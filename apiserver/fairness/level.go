@@ -9,67 +9,73 @@ import (
 	"k8s.io/apiserver/pkg/util/shufflesharding"
 )
 
-// expected is the time in seconds that a request is taken to need until it is over. Queues start from this guess and are put right by what was really needed.
-const expected = 0.003
+// estimatedServiceTime is the assumed duration of a request, in seconds. A queue is charged this
+// estimate at dispatch, and corrected by the actual duration when the request finishes.
+const estimatedServiceTime = 0.003
 
-// level gives the seats of one priority level to its requests.
+// level assigns the seats of one priority level to its requests, by shuffle sharding and fair
+// queuing.
 //
-// Each flow of requests is dealt a hand of queues and uses the emptiest of them, so that two flows seldom share all of theirs. Seats go to queues as if all that have work got
-// equal parts at every moment. That ideal world has a clock, progress: the seat-seconds that a queue got there which always had work. A queue's start is the progress
-// at which its next request begins; of all queues the one goes on whose next request would end first.
+// Shuffle sharding deals each flow a hand of queues, and a request joins the one with the least
+// work, so two flows seldom share all their queues. Fair queuing approximates an ideal system in
+// which all non-empty queues get equal service at every moment. That system's virtual time is
+// progress: the seat-seconds that an always busy queue would have received. A queue's start is the
+// virtual time at which its next request starts. The next request to be dispatched is the one with
+// the earliest virtual finish time.
 //
-// Times come from the caller. All methods may be called from any goroutine.
+// The caller supplies the time. All methods are safe for concurrent use.
 type level struct {
 	mu    sync.Mutex // guards everything below
 	limit int        // seats
 
-	exempt  bool    // everything goes at once; seats are only counted
-	queues  []queue // none: what does not fit at once is refused
-	dealer  *shufflesharding.Dealer
-	maxWait int // requests in a queue
+	exempt         bool    // no limit; seats are only counted
+	queues         []queue // empty: reject requests instead of queuing them
+	dealer         *shufflesharding.Dealer
+	maxQueueLength int // maximum length of a queue
 
-	at       time.Time // up to when progress and demand are counted
+	at       time.Time // when progress and demand were last updated
 	progress float64
-	busy     int // queues that have requests
-	taken    int // seats
-	wanted   int // seats of requests that wait
+	busy     int // queues with waiting or running requests
+	taken    int // occupied seats
+	wanted   int // seats of the waiting requests
 	running  int // requests
 	waiting  int // requests
-	dealt    int // hands
-	last     int // the queue that went on last: of several that could, another is next
+	dealt    int // number of hands dealt
+	last     int // the queue dispatched last; ties are broken round-robin
 	demand   demand
 }
 
 type queue struct {
 	waiting []*ticket // oldest first
 	running int
-	taken   int     // seats
-	start   float64 // in progress
-	work    float64 // seat-seconds of those that wait
+	taken   int     // occupied seats
+	start   float64 // in virtual time
+	work    float64 // seat-seconds of the waiting requests
 }
 
-// ticket is a request's place.
+// ticket is the state of one waiting or running request.
 type ticket struct {
 	queue   *queue
 	seats   int
-	arrived float64       // in progress
+	arrived float64       // in virtual time
 	began   time.Time     // zero while it waits
-	ready   chan struct{} // closed when it may go on; nil if it could at once
+	ready   chan struct{} // closed on dispatch; nil if it was dispatched at once
 }
 
-func (t *ticket) work() float64 { return float64(t.seats) * expected }
+func (t *ticket) work() float64 { return float64(t.seats) * estimatedServiceTime }
 
 func newLevel(limit int) *level { return &level{limit: limit} }
 
-// queued makes a level let requests wait in queues.
+// queued enables queuing for a level.
 func (l *level) queued(queues, hand, length int) (*level, error) {
 	var err error
 	l.dealer, err = shufflesharding.NewDealer(queues, hand)
-	l.queues, l.maxWait = make([]queue, queues), length
+	l.queues, l.maxQueueLength = make([]queue, queues), length
 	return l, err
 }
 
-// enter asks for seats. It returns nil if the request is refused. One with a ready channel waits until that is closed, or until it gives up. The hash tells flows apart.
+// enter requests seats for the flow with the given hash. It returns nil if the request is rejected.
+// If the ticket has a ready channel, the caller must wait until it is closed or call cancel.
 func (l *level) enter(now time.Time, hash uint64, seats int) *ticket {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -83,7 +89,7 @@ func (l *level) enter(now time.Time, hash uint64, seats int) *ticket {
 		return t
 	}
 	q := l.dealLocked(hash)
-	if l.taken >= l.limit && len(q.waiting) >= l.maxWait {
+	if l.taken >= l.limit && len(q.waiting) >= l.maxQueueLength {
 		return nil
 	}
 	if q.idle() {
@@ -103,7 +109,7 @@ func (l *level) enter(now time.Time, hash uint64, seats int) *ticket {
 	return t
 }
 
-// leave gives the seats of a request back that went on.
+// leave releases the seats of a dispatched request.
 func (l *level) leave(now time.Time, t *ticket) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -113,7 +119,7 @@ func (l *level) leave(now time.Time, t *ticket) {
 	if q := t.queue; q != nil {
 		q.running--
 		q.taken -= t.seats
-		q.start -= float64(t.seats) * (expected - now.Sub(t.began).Seconds())
+		q.start -= float64(t.seats) * (estimatedServiceTime - now.Sub(t.began).Seconds())
 		q.bound()
 		if q.idle() {
 			l.busy--
@@ -122,8 +128,9 @@ func (l *level) leave(now time.Time, t *ticket) {
 	l.dispatchLocked(now, nil)
 }
 
-// giveUp takes a request out of its queue. It returns false if the request may go on after all: then it has seats to give back.
-func (l *level) giveUp(now time.Time, t *ticket) bool {
+// cancel removes a request from its queue. It returns false if the request was dispatched
+// meanwhile; the caller must then release its seats.
+func (l *level) cancel(now time.Time, t *ticket) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !t.began.IsZero() {
@@ -139,7 +146,7 @@ func (l *level) giveUp(now time.Time, t *ticket) bool {
 	if q.idle() {
 		l.busy--
 	}
-	l.dispatchLocked(now, nil) // it may have kept smaller ones waiting
+	l.dispatchLocked(now, nil) // it may have blocked narrower requests
 	return true
 }
 
@@ -152,7 +159,7 @@ func (l *level) resize(now time.Time, limit int) {
 	l.dispatchLocked(now, nil)
 }
 
-// measure returns how many seats were wanted since it was called last.
+// measure returns the seat demand since its last call.
 func (l *level) measure(now time.Time) demand {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -162,14 +169,14 @@ func (l *level) measure(now time.Time) demand {
 	return d
 }
 
-// load returns the requests that go on and those that wait.
+// load returns the numbers of running and waiting requests.
 func (l *level) load() (running, waiting int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.running, l.waiting
 }
 
-// advanceLocked counts the time that has passed. It comes before every change.
+// advanceLocked advances the virtual time and the demand statistics. Call it before every change.
 func (l *level) advanceLocked(now time.Time) {
 	passed := max(now.Sub(l.at).Seconds(), 0)
 	if l.at.IsZero() {
@@ -182,14 +189,14 @@ func (l *level) advanceLocked(now time.Time) {
 	}
 }
 
-// dealLocked returns the queue of a flow's hand that has the least work.
+// dealLocked returns the queue with the least work in a flow's hand.
 func (l *level) dealLocked(hash uint64) *queue {
-	var space [15]int // the largest hand
+	var space [15]int // the maximum hand size
 	hand := l.dealer.DealIntoHand(hash, space[:])
 	l.dealt++
 	var best *queue
 	for i := range hand {
-		q := &l.queues[hand[(i+l.dealt)%len(hand)]] // of equal ones not always the same
+		q := &l.queues[hand[(i+l.dealt)%len(hand)]] // rotate, to vary how ties are broken
 		if best == nil || q.work < best.work {
 			best = q
 		}
@@ -197,7 +204,8 @@ func (l *level) dealLocked(hash uint64) *queue {
 	return best
 }
 
-// dispatchLocked lets requests go on while there are seats. only is the queue in which all that wait are, if the caller knows one.
+// dispatchLocked dispatches requests while there are free seats. only is an optional hint: the
+// queue that may hold all waiting requests.
 func (l *level) dispatchLocked(now time.Time, only *queue) {
 	for l.waiting > 0 && l.taken < l.limit {
 		q := only
@@ -206,7 +214,7 @@ func (l *level) dispatchLocked(now time.Time, only *queue) {
 		}
 		t := q.waiting[0]
 		if !l.fitsLocked(t.seats) {
-			return // smaller ones wait too, or it would never have its turn
+			return // narrower requests wait too, or this one would starve
 		}
 		q.waiting[0] = nil
 		q.waiting = q.waiting[1:]
@@ -221,7 +229,8 @@ func (l *level) dispatchLocked(now time.Time, only *queue) {
 	}
 }
 
-// nextLocked returns the queue whose first request would end first in the ideal world. There is one.
+// nextLocked returns the queue whose first request has the earliest virtual finish time. At least
+// one request must be waiting.
 func (l *level) nextLocked() *queue {
 	best, end := -1, math.Inf(1)
 	for i := range l.queues {
@@ -239,7 +248,8 @@ func (l *level) nextLocked() *queue {
 }
 
 func (l *level) fitsLocked(seats int) bool {
-	return l.taken+seats <= l.limit || l.running == 0 && l.limit > 0 // one that needs more than there are has them all
+	// A request wider than the limit runs alone.
+	return l.taken+seats <= l.limit || l.running == 0 && l.limit > 0
 }
 
 func (l *level) seatLocked(now time.Time, t *ticket) {
@@ -253,14 +263,15 @@ func (l *level) seatLocked(now time.Time, t *ticket) {
 
 func (q *queue) idle() bool { return len(q.waiting) == 0 && q.running == 0 }
 
-// bound keeps a queue from saving up what it did not use: its next request does not begin before it arrived.
+// bound keeps a queue from accumulating credit: its next request cannot start, in virtual time,
+// before it arrived.
 func (q *queue) bound() {
 	if len(q.waiting) > 0 {
 		q.start = max(q.start, q.waiting[0].arrived)
 	}
 }
 
-// demand is how many seats were wanted over a time.
+// demand holds time-weighted statistics of the number of seats requested.
 type demand struct {
 	seconds, sum, squares float64
 	high                  float64
@@ -273,8 +284,8 @@ func (d *demand) add(seats, seconds float64) {
 	d.high = max(d.high, seats)
 }
 
-// usual is the average and a deviation above it.
-func (d *demand) usual() float64 {
+// envelope returns the mean demand plus one standard deviation.
+func (d *demand) envelope() float64 {
 	if d.seconds == 0 {
 		return d.high
 	}

@@ -134,7 +134,7 @@ func TestQueuesAreBounded(t *testing.T) {
 	if l.enter(now, 0, 1) != nil {
 		t.Error("a queue of two takes a third")
 	}
-	if !l.giveUp(now, second) || l.giveUp(now, first) {
+	if !l.cancel(now, second) || l.cancel(now, first) {
 		t.Error("one that waits cannot give up, or one that goes on can")
 	}
 	l.leave(now, first)
@@ -156,15 +156,15 @@ func TestQueuesAreBounded(t *testing.T) {
 
 // The seats of the levels that every cluster begins with are those that Kubernetes has for them, and idle ones help those that need more.
 func TestSeatsAreLent(t *testing.T) {
-	members := map[string]*member{}
-	var list []*member
+	members := map[string]*priorityLevel{}
+	var list []*priorityLevel
 	for _, l := range slices.Concat(bootstrap.MandatoryPriorityLevelConfigurations, bootstrap.SuggestedPriorityLevelConfigurations) {
-		m := &member{level: newLevel(0), patience: &patience{}, spec: l}
+		m := &priorityLevel{level: newLevel(0), retryAfter: &retryAfter{}, spec: l}
 		m.exempt = l.Spec.Type == flowcontrolv1.PriorityLevelEnablementExempt
 		members[l.Name] = m
 		list = append(list, m)
 	}
-	slices.SortFunc(list, func(a, b *member) int { return cmp.Compare(a.spec.Name, b.spec.Name) })
+	slices.SortFunc(list, func(a, b *priorityLevel) int { return cmp.Compare(a.spec.Name, b.spec.Name) })
 	divide(600, list)
 	for name, want := range map[string][3]int{
 		"exempt": {0, 0, 600}, "catch-all": {13, 13, 613}, "system": {74, 50, 674}, "node-high": {98, 73, 698},
@@ -204,8 +204,8 @@ func TestDemand(t *testing.T) {
 	var d demand
 	d.add(0, 1)
 	d.add(10, 1)
-	if d.high != 10 || math.Abs(d.usual()-10) > 1e-9 { // 5 on average, give or take 5
-		t.Errorf("%+v is usually %v", d, d.usual())
+	if d.high != 10 || math.Abs(d.envelope()-10) > 1e-9 { // 5 on average, give or take 5
+		t.Errorf("%+v is usually %v", d, d.envelope())
 	}
 }
 

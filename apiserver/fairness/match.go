@@ -11,11 +11,11 @@ import (
 	"github.com/xebec-io/xebec/internal/token"
 )
 
-// matches reports whether a schema chooses a request.
+// matches reports whether a FlowSchema matches a request.
 func matches(s *flowcontrolv1.FlowSchemaSpec, a *authz.Attributes) bool {
 	for i := range s.Rules {
 		rule := &s.Rules[i]
-		if !slices.ContainsFunc(rule.Subjects, func(s flowcontrolv1.Subject) bool { return is(a.User, &s) }) {
+		if !slices.ContainsFunc(rule.Subjects, func(s flowcontrolv1.Subject) bool { return matchesSubject(a.User, &s) }) {
 			continue
 		}
 		if a.Resource == "" {
@@ -27,7 +27,7 @@ func matches(s *flowcontrolv1.FlowSchemaSpec, a *authz.Attributes) bool {
 			continue
 		}
 		for i := range rule.ResourceRules {
-			if chooses(&rule.ResourceRules[i], a) {
+			if matchesResource(&rule.ResourceRules[i], a) {
 				return true
 			}
 		}
@@ -35,7 +35,7 @@ func matches(s *flowcontrolv1.FlowSchemaSpec, a *authz.Attributes) bool {
 	return false
 }
 
-func chooses(r *flowcontrolv1.ResourcePolicyRule, a *authz.Attributes) bool {
+func matchesResource(r *flowcontrolv1.ResourcePolicyRule, a *authz.Attributes) bool {
 	name := a.Resource
 	if a.Subresource != "" {
 		name += "/" + a.Subresource
@@ -49,18 +49,18 @@ func chooses(r *flowcontrolv1.ResourcePolicyRule, a *authz.Attributes) bool {
 	return has(r.Namespaces, a.Namespace)
 }
 
-// has reports whether a list names a value or, by "*" alone, every value.
+// has reports whether a list contains a value or consists of the wildcard "*".
 func has(list []string, value string) bool {
 	return len(list) == 1 && list[0] == "*" || slices.Contains(list, value)
 }
 
-// covers reports whether a path is a URL of a rule or lies below it.
+// covers reports whether a path equals a rule's URL or lies below it.
 func covers(url, path string) bool {
 	below := strings.TrimSuffix(strings.TrimSuffix(url, "*"), "/") + "/"
 	return url == "*" || url == path || strings.HasPrefix(path, below)
 }
 
-func is(u *authn.User, s *flowcontrolv1.Subject) bool {
+func matchesSubject(u *authn.User, s *flowcontrolv1.Subject) bool {
 	switch {
 	case s.User != nil:
 		return s.User.Name == "*" || s.User.Name == u.Name
@@ -74,7 +74,7 @@ func is(u *authn.User, s *flowcontrolv1.Subject) bool {
 	return false
 }
 
-// flow is what tells a schema's flows apart.
+// flow returns the flow distinguisher of a request.
 func flow(s *flowcontrolv1.FlowSchemaSpec, a *authz.Attributes) string {
 	switch {
 	case s.DistinguisherMethod == nil:

@@ -2,16 +2,16 @@ package fairness
 
 import "github.com/prometheus/client_golang/prometheus"
 
-// metrics have the names that dashboards know from kube-apiserver.
+// metrics use the names of kube-apiserver, so that existing dashboards work.
 type metrics struct {
-	served, refused *prometheus.CounterVec
-	waited          *prometheus.HistogramVec
+	served, rejected *prometheus.CounterVec
+	waited           *prometheus.HistogramVec
 }
 
-// counts are those of one schema.
+// counts holds the metrics of one FlowSchema.
 type counts struct {
-	served, full, late        prometheus.Counter
-	servedAfter, refusedAfter prometheus.Observer
+	served, full, late         prometheus.Counter
+	servedAfter, rejectedAfter prometheus.Observer
 }
 
 func newMetrics(r prometheus.Registerer) *metrics {
@@ -20,7 +20,7 @@ func newMetrics(r prometheus.Registerer) *metrics {
 			Name: "apiserver_flowcontrol_dispatched_requests_total",
 			Help: "Number of requests dispatched by API Priority and Fairness, by priority level and flow schema.",
 		}, []string{"priority_level", "flow_schema"}),
-		refused: prometheus.NewCounterVec(prometheus.CounterOpts{
+		rejected: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "apiserver_flowcontrol_rejected_requests_total",
 			Help: "Number of requests rejected by API Priority and Fairness because the queue was full or the wait timed out.",
 		}, []string{"priority_level", "flow_schema", "reason"}),
@@ -30,20 +30,20 @@ func newMetrics(r prometheus.Registerer) *metrics {
 			Buckets: []float64{0, .005, .02, .05, .1, .2, .5, 1, 2, 5, 10, 15, 30},
 		}, []string{"priority_level", "flow_schema", "execute"}),
 	}
-	r.MustRegister(m.served, m.refused, m.waited)
+	r.MustRegister(m.served, m.rejected, m.waited)
 	return m
 }
 
 func (m *metrics) of(level, schema string) *counts {
 	return &counts{
 		served: m.served.WithLabelValues(level, schema),
-		full:   m.refused.WithLabelValues(level, schema, "queue-full"), late: m.refused.WithLabelValues(level, schema, "time-out"),
-		servedAfter: m.waited.WithLabelValues(level, schema, "true"), refusedAfter: m.waited.WithLabelValues(level, schema, "false"),
+		full:   m.rejected.WithLabelValues(level, schema, "queue-full"), late: m.rejected.WithLabelValues(level, schema, "time-out"),
+		servedAfter: m.waited.WithLabelValues(level, schema, "true"), rejectedAfter: m.waited.WithLabelValues(level, schema, "false"),
 	}
 }
 
-// loads reports what the levels are doing now.
-type loads struct{ *Gate }
+// loads collects the current state of the priority levels.
+type loads struct{ *Controller }
 
 var (
 	runningMetric = prometheus.NewDesc("apiserver_flowcontrol_current_executing_requests", "Number of requests currently executing, by priority level.", []string{"priority_level"}, nil)

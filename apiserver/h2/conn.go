@@ -15,42 +15,45 @@ import (
 	"golang.org/x/net/http2/hpack"
 )
 
-// conn is one client's connection. One goroutine reads it (run), one writes to it (writeLoop), and each request has one for its handler.
+// conn is an HTTP/2 connection. One goroutine reads from it (run), one writes to it (writeLoop),
+// and each request's handler has its own.
 type conn struct {
 	server  *http.Server
 	net     net.Conn
-	socket  *socket // below net
+	socket  *socket // the connection below TLS
 	handler http.Handler
-	base    context.Context // has the values of all requests; each is cancelled by its stream
+	base    context.Context // parent of all request contexts; never cancelled
 	tls     *tls.ConnectionState
 	remote  string
-	in      *http2.Framer // the reading goroutine's
+	in      *http2.Framer // used only by the reader goroutine
 
-	// mu guards the rest, and the streams. It is never held while waiting for the network or for a handler.
-	mu       sync.Mutex
-	streams  map[uint32]*stream // that are not closed
-	lastID   uint32             // of a stream that began
-	servedID uint32             // and of one that got a handler
-	handlers int                // that run
-	credit   credit             // of all bodies together
-	leaving  bool               // the client was told that no new stream is served
-	quiet    time.Time          // since when there is no stream
-	idle     *time.Timer        // nil without an IdleTimeout
+	// mu guards the fields below and the streams. It is never held while waiting for the network or
+	// for a handler.
+	mu         sync.Mutex
+	streams    map[uint32]*stream // the open streams
+	lastID     uint32             // highest stream ID received
+	servedID   uint32             // highest stream ID given to a handler
+	handlers   int                // number of running handlers
+	recvWindow recvWindow         // the connection's receive window
+	goingAway  bool               // GOAWAY was sent: no new streams are served
+	idleSince  time.Time          // when the last stream closed
+	idle       *time.Timer        // nil without an IdleTimeout
 	output
 }
 
 var (
 	errProtocol = http2.ConnectionError(http2.ErrCodeProtocol)
 	errFlow     = http2.ConnectionError(http2.ErrCodeFlowControl)
-	errGone     = errors.New("the client is gone")
+	errGone     = errors.New("the client has disconnected")
 )
 
 func newConn(server *http.Server, secured net.Conn, below *socket, handler http.Handler) *conn {
 	c := &conn{
 		server: server, net: secured, socket: below, handler: handler, base: context.Background(), remote: secured.RemoteAddr().String(),
-		in: http2.NewFramer(nil, secured), streams: map[uint32]*stream{}, credit: credit{left: connectionWindow}, quiet: time.Now(),
+		in: http2.NewFramer(nil, secured), streams: map[uint32]*stream{}, recvWindow: recvWindow{left: connectionWindow}, idleSince: time.Now(),
 	}
-	if h, ok := handler.(interface{ BaseContext() context.Context }); ok { // so net/http hands it to any TLSNextProto
+	// net/http provides this to TLSNextProto.
+	if h, ok := handler.(interface{ BaseContext() context.Context }); ok {
 		c.base = context.WithoutCancel(h.BaseContext())
 	}
 	c.in.SetReuseFrames()
@@ -67,25 +70,26 @@ func newConn(server *http.Server, secured net.Conn, below *socket, handler http.
 	return c
 }
 
-// run serves the connection until it has ended, and all its handlers. When serving ends, the client is told to leave.
+// run serves the connection until it is closed and all its handlers have returned. It sends GOAWAY
+// when serving ends.
 func (c *conn) run(serving context.Context) {
 	var writer sync.WaitGroup
-	c.net.SetReadDeadline(time.Now().Add(helloTime))
+	c.net.SetReadDeadline(time.Now().Add(prefaceTimeout))
 	writer.Go(c.writeLoop)
-	err := c.hello()
+	err := c.readPreface()
 	if err == nil {
-		c.watchIdleness()
+		c.startIdleTimer()
 		stop := context.AfterFunc(serving, func() {
 			c.mu.Lock()
 			defer c.mu.Unlock()
-			c.leave()
+			c.goAway()
 		})
 		err = c.read()
 		stop()
 	}
 	c.end(err)
-	// Were the socket closed with something unread, the client might lose what we said last.
-	late := time.AfterFunc(farewellTime, func() { c.socket.Close() })
+	// Closing a socket with unread data resets it, and the client could lose our last frames.
+	late := time.AfterFunc(closeTimeout, func() { c.socket.Close() })
 	writer.Wait()
 	io.Copy(io.Discard, c.net)
 	late.Stop()
@@ -98,7 +102,7 @@ func (c *conn) run(serving context.Context) {
 	}
 }
 
-func (c *conn) hello() error {
+func (c *conn) readPreface() error {
 	preface := make([]byte, len(http2.ClientPreface))
 	if _, err := io.ReadFull(c.net, preface); err != nil {
 		return err
@@ -120,7 +124,7 @@ func (c *conn) hello() error {
 	return c.handleSettings(settings)
 }
 
-// read handles frames until one of them, or the network, ends the connection.
+// read handles frames until a connection error or a network error occurs.
 func (c *conn) read() error {
 	for {
 		header, err := c.in.ReadFrameHeader()
@@ -134,7 +138,7 @@ func (c *conn) read() error {
 	}
 }
 
-// receive takes a frame, or the reason why there is none. What is wrong with only one stream ends only that.
+// receive handles a frame or a frame error. A stream error resets only that stream.
 func (c *conn) receive(header http2.FrameHeader, frame http2.Frame, err error) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -143,17 +147,17 @@ func (c *conn) receive(header http2.FrameHeader, frame http2.Frame, err error) e
 	}
 	if wrong, ok := err.(http2.StreamError); ok {
 		if header.Type == http2.FrameHeaders {
-			c.lastID = max(c.lastID, wrong.StreamID) // its body may be on the way
+			c.lastID = max(c.lastID, wrong.StreamID) // its DATA frames may be in flight
 		}
 		c.reset(wrong.StreamID, wrong.Code)
 		err = nil
 	}
-	for c.queuedBytes() > maxBacklogBytes && !c.ending { // the client asks for more than it reads
+	for c.queuedBytes() > maxBacklogBytes && !c.ending { // the client is not reading our replies
 		c.flush()
 		c.progress.Wait()
 	}
 	if c.failed {
-		return errGone // what TLS has read ahead could not be answered
+		return errGone // frames that TLS has buffered can no longer be answered
 	}
 	return err
 }
@@ -179,19 +183,19 @@ func (c *conn) handle(frame http2.Frame) error {
 			c.out.WritePing(true, f.Data)
 			c.flush()
 		}
-	case *http2.PriorityFrame: // priorities mean nothing here
+	case *http2.PriorityFrame: // priorities are ignored
 		if f.StreamDep == f.StreamID {
 			return malformed(f.StreamID)
 		}
 	case *http2.GoAwayFrame:
-		c.leave()
+		c.goAway()
 	case *http2.PushPromiseFrame:
 		return errProtocol
 	}
 	return nil
 }
 
-// stream returns nil for one that is closed, and an error too for one that has not begun.
+// stream returns an open stream. It returns nil for a closed stream, and an error for an idle one.
 func (c *conn) stream(id uint32) (*stream, error) {
 	if id > c.lastID || id%2 == 0 {
 		return nil, errProtocol
@@ -201,7 +205,7 @@ func (c *conn) stream(id uint32) (*stream, error) {
 
 func malformed(id uint32) error { return http2.StreamError{StreamID: id, Code: http2.ErrCodeProtocol} }
 
-// handleHeaders begins a request, or ends its body.
+// handleHeaders starts a request, or handles its trailers.
 func (c *conn) handleHeaders(f *http2.MetaHeadersFrame) error {
 	id, trailers := f.StreamID, f.StreamEnded() && len(f.PseudoFields()) == 0
 	switch s := c.streams[id]; {
@@ -213,11 +217,11 @@ func (c *conn) handleHeaders(f *http2.MetaHeadersFrame) error {
 		return s.body.add(nil, true)
 	case s != nil, f.HasPriority() && f.Priority.StreamDep == id:
 		return malformed(id)
-	case id <= c.lastID && trailers: // it was answered before its end
+	case id <= c.lastID && trailers: // the response was completed before the request
 		return nil
 	case id <= c.lastID:
 		return errProtocol
-	case c.leaving: // the client knows that it has to ask elsewhere
+	case c.goingAway: // after GOAWAY the client retries on another connection
 		c.lastID = id
 		return nil
 	case len(c.streams) >= maxStreams || c.handlers >= maxHandlers:
@@ -232,19 +236,19 @@ func (c *conn) handleData(f *http2.DataFrame) error {
 	if err != nil {
 		return err
 	}
-	size := int(f.Length) // with the padding
-	if !c.credit.spend(size) {
+	size := int(f.Length) // includes padding
+	if !c.recvWindow.spend(size) {
 		return errFlow
 	}
 	code := http2.ErrCodeStreamClosed
 	if s != nil && !s.body.complete {
-		if s.body.credit.spend(size) {
+		if s.body.recvWindow.spend(size) {
 			s.body.consumed(size - len(f.Data()))
 			return s.body.add(f.Data(), f.StreamEnded())
 		}
 		code = http2.ErrCodeFlowControl
 	}
-	c.refund(0, &c.credit, size)
+	c.refund(0, &c.recvWindow, size)
 	return http2.StreamError{StreamID: f.StreamID, Code: code}
 }
 
@@ -257,7 +261,7 @@ func (c *conn) handleWindow(f *http2.WindowUpdateFrame) error {
 		return nil
 	}
 	s, err := c.stream(f.StreamID)
-	if s != nil && !s.widen(int64(f.Increment)) {
+	if s != nil && !s.adjustWindow(int64(f.Increment)) {
 		return http2.StreamError{StreamID: s.id, Code: http2.ErrCodeFlowControl}
 	}
 	return err
@@ -280,11 +284,11 @@ func (c *conn) handleSettings(f *http2.SettingsFrame) error {
 			c.encoder.SetMaxDynamicTableSize(setting.Val)
 		case http2.SettingInitialWindowSize:
 			for _, s := range c.streams {
-				if !s.widen(int64(setting.Val) - c.firstWindow) {
+				if !s.adjustWindow(int64(setting.Val) - c.streamSendWindow) {
 					return errFlow
 				}
 			}
-			c.firstWindow = int64(setting.Val)
+			c.streamSendWindow = int64(setting.Val)
 		}
 	}
 	c.out.WriteSettingsAck()
@@ -292,7 +296,7 @@ func (c *conn) handleSettings(f *http2.SettingsFrame) error {
 	return nil
 }
 
-// reset tells the client that a stream is over before its time.
+// reset aborts a stream with RST_STREAM.
 func (c *conn) reset(id uint32, code http2.ErrCode) {
 	c.out.WriteRSTStream(id, code)
 	c.flush()
@@ -301,8 +305,8 @@ func (c *conn) reset(id uint32, code http2.ErrCode) {
 	}
 }
 
-// watchIdleness has the client leave when it has had no stream for the server's IdleTimeout.
-func (c *conn) watchIdleness() {
+// startIdleTimer sends GOAWAY once the connection has had no stream for the server's IdleTimeout.
+func (c *conn) startIdleTimer() {
 	limit := c.server.IdleTimeout
 	if limit <= 0 {
 		return
@@ -312,22 +316,23 @@ func (c *conn) watchIdleness() {
 	c.idle = time.AfterFunc(limit, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		switch left := limit - time.Since(c.quiet); {
+		switch left := limit - time.Since(c.idleSince); {
 		case c.ending:
 		case len(c.streams) > 0:
 			c.idle.Reset(limit)
 		case left > 0:
 			c.idle.Reset(left)
 		default:
-			c.leave()
+			c.goAway()
 		}
 	})
 }
 
-// leave serves no new stream, and ends the connection after the last one.
-func (c *conn) leave() {
-	if !c.leaving {
-		c.leaving = true
+// goAway shuts the connection down gracefully: it sends GOAWAY, and closes the connection after the
+// last stream.
+func (c *conn) goAway() {
+	if !c.goingAway {
+		c.goingAway = true
 		c.out.WriteGoAway(c.servedID, http2.ErrCodeNo, nil)
 		c.flush()
 	}
@@ -336,7 +341,7 @@ func (c *conn) leave() {
 	}
 }
 
-// end closes all streams, and tells the client what it did wrong, if that is the reason.
+// end closes all streams. If reason is a connection error, it sends the code in a GOAWAY frame.
 func (c *conn) end(reason error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

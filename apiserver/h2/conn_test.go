@@ -126,7 +126,7 @@ func (p *peer) expectEndAfter(d time.Duration) {
 	p.t.Helper()
 	began := time.Now()
 	<-p.ended
-	if took := time.Since(began); took > d+2*farewellTime || took < d-farewellTime {
+	if took := time.Since(began); took > d+2*closeTimeout || took < d-closeTimeout {
 		p.t.Errorf("the connection ended after %v, want %v", took, d)
 	}
 }
@@ -202,7 +202,7 @@ func TestLargeHeaderIsAnswered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := greeted(t, waits)
 		p.ask(1, true, "a", strings.Repeat("a", 3000), "b", strings.Repeat("b", 3000))
-		p.expect("HEADERS 1 431", "DATA 1 39 end")
+		p.expect("HEADERS 1 431", "DATA 1 32 end")
 	})
 }
 
@@ -251,7 +251,7 @@ func TestCreditComesBack(t *testing.T) {
 		p.frames()
 		p.conn.mu.Lock()
 		defer p.conn.mu.Unlock()
-		if c := p.conn.credit; c.left+c.owed != connectionWindow {
+		if c := p.conn.recvWindow; c.left+c.owed != connectionWindow {
 			t.Errorf("%d bytes are lost", connectionWindow-c.left-c.owed)
 		}
 	})
@@ -327,7 +327,7 @@ func TestClientThatDoesNotRead(t *testing.T) {
 					t.Fatal("the server reads on, and keeps the answers")
 				}
 			}
-			if took := time.Since(began); took != writeTime {
+			if took := time.Since(began); took != writeTimeout {
 				t.Errorf("it was cut after %v", took)
 			}
 		})
@@ -358,7 +358,7 @@ func TestDeadlines(t *testing.T) {
 }
 
 func TestEnds(t *testing.T) {
-	inBubble(t, "without a greeting", func(t *testing.T) { connect(t, waits).expectEndAfter(helloTime) })
+	inBubble(t, "without a greeting", func(t *testing.T) { connect(t, waits).expectEndAfter(prefaceTimeout) })
 	inBubble(t, "when idle", func(t *testing.T) {
 		p := greeted(t, waits)
 		p.ask(1, true)
@@ -413,8 +413,8 @@ func FuzzFrames(f *testing.F) {
 			}
 			p.net.Close()
 			<-p.ended
-			if c := p.conn; len(c.streams)+len(c.turns) > 0 || c.credit.left+c.credit.owed != connectionWindow {
-				t.Errorf("%d streams, %d turns and the credit %+v are left", len(c.streams), len(c.turns), c.credit)
+			if c := p.conn; len(c.streams)+len(c.roundRobin) > 0 || c.recvWindow.left+c.recvWindow.owed != connectionWindow {
+				t.Errorf("%d streams, %d turns and the credit %+v are left", len(c.streams), len(c.roundRobin), c.recvWindow)
 			}
 		})
 	})

@@ -3,33 +3,37 @@ package h2
 import "time"
 
 const (
-	// maxStreams is how many requests a client may have open on a connection.
+	// maxStreams limits the concurrent streams of a connection.
 	maxStreams = 250
-	// maxHandlers bounds those and the ones that the client has reset while their handlers still run (CVE-2023-44487).
+	// maxHandlers limits the running handlers, including those whose streams the client has reset
+	// (the rapid reset attack, CVE-2023-44487).
 	maxHandlers = 2 * maxStreams
-	// streamWindow and connectionWindow bound the bytes of bodies that their handlers have not read.
+	// streamWindow and connectionWindow are the receive windows. They limit the request body bytes
+	// that handlers have not read yet.
 	streamWindow, connectionWindow = 256 << 10, 4 << 20
-	// maxSettings bounds those in one frame: each may concern every stream.
+	// maxSettings limits the settings in one frame, because each may affect every stream.
 	maxSettings = 32
 
-	// maxQueuedBytes is how much output may wait before handlers do. As much may be on its way to the kernel.
+	// maxQueuedBytes is the size of the write queue at which handlers block. The same amount may be
+	// in the process of being written.
 	maxQueuedBytes = 64 << 10
-	// maxBacklogBytes is how much output may wait before nothing more is read. Only what is exempt from flow control gets there.
+	// maxBacklogBytes is the size of the write queue at which the reader stops. Only frames that
+	// are exempt from flow control can fill it that far.
 	maxBacklogBytes = 1 << 20
 
-	// helloTime is what a client has for its first frames.
-	helloTime = 10 * time.Second
-	// writeTime is how long a client may leave its socket full.
-	writeTime = 2 * time.Minute
-	// farewellTime is what a client has to read the last frames and close the connection.
-	farewellTime = time.Second
+	// prefaceTimeout is the time that a client has to send its preface and SETTINGS.
+	prefaceTimeout = 10 * time.Second
+	// writeTimeout is how long a write may block on a full socket.
+	writeTimeout = 2 * time.Minute
+	// closeTimeout is the time that a client has to read the last frames and close the connection.
+	closeTimeout = time.Second
 )
 
-// These are the protocol's.
+// Constants of the protocol.
 const (
 	frameHeader   = 9
-	maxFrameSize  = 16 << 10 // every peer accepts that, and is told that we accept no more
+	maxFrameSize  = 16 << 10 // the minimum that every peer accepts, and our maximum
 	initialWindow = 65_535
 	maxWindow     = 1<<31 - 1
-	tableSize     = 4096 // of header compression
+	tableSize     = 4096 // HPACK dynamic table
 )

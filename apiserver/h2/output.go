@@ -13,49 +13,52 @@ import (
 	"golang.org/x/net/http2/hpack"
 )
 
-// output is what a connection has to send, guarded by conn.mu.
+// output is the write queue of a connection. It is guarded by conn.mu.
 //
-// Frames that may go are in queued. Bytes for which there or at the client is no room stay with the Write that brought them, which waits.
-// Those of such streams whose own window is open are in turns, and who writes queues a frame of each in turn.
+// queued holds the frames that are ready to be sent. Data that fits neither the queue nor the
+// client's flow control window stays with the blocked Write call. Such streams are listed in
+// roundRobin if their own window is open, and the writer queues one frame from each in turn.
 type output struct {
-	queued  *[]byte       // nil: nothing
-	batch   uint64        // counts how often the queue was taken
-	out     *http2.Framer // appends to queued, and so cannot fail
+	queued  *[]byte       // nil if empty
+	batch   uint64        // incremented each time the queue is taken
+	out     *http2.Framer // appends to queued, so it cannot fail
 	encoder *hpack.Encoder
-	block   bytes.Buffer // what encoder writes to
+	block   bytes.Buffer // the encoder's output
 
-	window      int64 // what the client accepts on the connection
-	firstWindow int64 // and on a new stream
-	turns       []*stream
+	window           int64 // the connection's send window
+	streamSendWindow int64 // the send window of a new stream
+	roundRobin       []*stream
 
-	wanted   bool      // somebody has flushed since the queue was taken
-	writing  bool      // somebody is in write, or about to be; writeLoop ends after that
-	ending   bool      // nothing is sent after what is queued now
-	failed   bool      // not even that
-	work     sync.Cond // for writeLoop: one of those has changed
-	progress sync.Cond // for the reading goroutine: the queue was taken, or a handler has returned from a connection that is ending
+	flushRequested bool      // flush was called since the queue was taken
+	writing        bool      // a goroutine is in write or about to be; writeLoop waits for it
+	ending         bool      // nothing is sent after the frames that are queued now
+	failed         bool      // a write failed, so those are dropped too
+	work           sync.Cond // wakes writeLoop when one of the flags above changes
+	// progress wakes the reader when the queue was taken, or when a handler returns on a connection
+	// that is ending.
+	progress sync.Cond
 }
 
-// place is where a frame stands while the queue has not been taken.
-type place struct {
+// framePos is the position of a frame in the queue, valid until the queue is taken.
+type framePos struct {
 	batch  uint64
 	offset int
 }
 
 func (o *output) init(mu *sync.Mutex) {
 	o.out, o.encoder = http2.NewFramer(o, nil), hpack.NewEncoder(&o.block)
-	o.window, o.firstWindow = initialWindow, initialWindow
+	o.window, o.streamSendWindow = initialWindow, initialWindow
 	o.work.L, o.progress.L = mu, mu
-	o.batch, o.wanted = 1, true
+	o.batch, o.flushRequested = 1, true
 }
 
-// Write queues frames. It is there for out.
+// Write queues encoded frames. It is the io.Writer of out.
 func (o *output) Write(p []byte) (int, error) {
 	if o.ending {
 		return len(p), nil
 	}
 	if o.queued == nil {
-		o.queued = borrow()
+		o.queued = getBuffer()
 	}
 	*o.queued = append(*o.queued, p...)
 	return len(p), nil
@@ -68,10 +71,10 @@ func (o *output) queuedBytes() int {
 	return len(*o.queued)
 }
 
-// queueFrame is for those with a payload, which out would copy twice.
+// queueFrame queues a frame with a payload, which out would copy twice.
 func (o *output) queueFrame(s *stream, kind http2.FrameType, flags http2.Flags, payload []byte) {
-	if kind != http2.FrameContinuation { // the flag for the end of the stream stands in the first frame of a header
-		s.last = place{o.batch, o.queuedBytes()}
+	if kind != http2.FrameContinuation { // END_STREAM belongs on the HEADERS frame
+		s.last = framePos{o.batch, o.queuedBytes()}
 	}
 	var header [frameHeader]byte
 	binary.BigEndian.PutUint32(header[:], uint32(len(payload))<<8|uint32(kind))
@@ -81,10 +84,11 @@ func (o *output) queueFrame(s *stream, kind http2.FrameType, flags http2.Flags, 
 	o.Write(payload)
 }
 
-// queueHeaders queues the fields with a status, or with 0 as trailers.
+// queueHeaders queues a header block with a status, or trailers if status is 0.
 func (o *output) queueHeaders(s *stream, status int, fields []hpack.HeaderField) {
 	if status != 0 {
-		o.encoder.WriteField(hpack.HeaderField{Name: ":status", Value: strconv.Itoa(status)}) // to a buffer: that cannot fail
+		// Writing to a buffer cannot fail.
+		o.encoder.WriteField(hpack.HeaderField{Name: ":status", Value: strconv.Itoa(status)})
 	}
 	for _, field := range fields {
 		o.encoder.WriteField(field)
@@ -96,24 +100,25 @@ func (o *output) queueHeaders(s *stream, status int, fields []hpack.HeaderField)
 	o.queueFrame(s, kind, http2.FlagHeadersEndHeaders, o.block.Next(maxFrameSize))
 }
 
-// queueEnd ends a stream: with its last frame if that is still here.
+// queueEnd ends a stream. It sets END_STREAM on the stream's last frame if that is still queued,
+// and otherwise queues an empty DATA frame.
 func (o *output) queueEnd(s *stream) {
 	if s.last.batch == o.batch && !o.ending {
-		(*o.queued)[s.last.offset+4] |= byte(http2.FlagDataEndStream) // it is the same for HEADERS
+		(*o.queued)[s.last.offset+4] |= byte(http2.FlagDataEndStream) // the same bit as for HEADERS
 		return
 	}
 	o.queueFrame(s, http2.FrameData, http2.FlagDataEndStream, nil)
 }
 
-// queueData returns when all of p is queued, or the stream is closed.
+// queueData blocks until all of p is queued or the stream is closed.
 func (c *conn) queueData(s *stream, p []byte) error {
 	s.pending = p
-	for len(c.turns) == 0 && c.advance(s) {
+	for len(c.roundRobin) == 0 && c.advance(s) {
 	}
-	if c.hurry(); len(s.pending) == 0 {
+	if c.flushIfFull(); len(s.pending) == 0 {
 		return nil
 	}
-	c.enter(s)
+	c.schedule(s)
 	c.flush()
 	err := s.await(&s.deadline, func() bool { return len(s.pending) == 0 })
 	if err != nil && s.err == nil {
@@ -122,7 +127,7 @@ func (c *conn) queueData(s *stream, p []byte) error {
 	return err
 }
 
-// advance queues a frame of what is pending on a stream, if it can.
+// advance queues one DATA frame of a stream's pending bytes, if the windows and the queue allow it.
 func (o *output) advance(s *stream) bool {
 	size := min(int64(len(s.pending)), s.window, o.window, maxFrameSize)
 	if size <= 0 || o.queuedBytes() >= maxQueuedBytes {
@@ -137,69 +142,71 @@ func (o *output) advance(s *stream) bool {
 	return true
 }
 
-// enter gives a stream a turn, if it can use one and has none.
-func (o *output) enter(s *stream) bool {
-	if s.inTurn || len(s.pending) == 0 || s.window <= 0 {
+// schedule adds a stream to roundRobin if it can send and is not there yet.
+func (o *output) schedule(s *stream) bool {
+	if s.scheduled || len(s.pending) == 0 || s.window <= 0 {
 		return false
 	}
-	s.inTurn, o.turns = true, append(o.turns, s)
+	s.scheduled, o.roundRobin = true, append(o.roundRobin, s)
 	return true
 }
 
-func (o *output) withdraw(s *stream) {
-	if s.inTurn {
-		s.inTurn, o.turns = false, slices.DeleteFunc(o.turns, func(other *stream) bool { return other == s })
+func (o *output) unschedule(s *stream) {
+	if s.scheduled {
+		s.scheduled, o.roundRobin = false, slices.DeleteFunc(o.roundRobin, func(other *stream) bool { return other == s })
 	}
 }
 
-// resume wakes writeLoop if a stream can go on.
+// resume wakes writeLoop if a blocked stream can send again.
 func (o *output) resume() {
-	if len(o.turns) > 0 && o.window > 0 {
+	if len(o.roundRobin) > 0 && o.window > 0 {
 		o.flush()
 	}
 }
 
-// flush has what is queued written soon.
+// flush asks writeLoop to write the queue. It does not wait.
 func (o *output) flush() {
-	if !o.wanted {
-		o.wanted = true
+	if !o.flushRequested {
+		o.flushRequested = true
 		o.work.Signal()
 	}
 }
 
-// finish ends writeLoop after what is queued.
+// finish makes writeLoop exit after writing the queued frames.
 func (o *output) finish() {
 	o.ending = true
 	o.work.Signal()
 	o.progress.Broadcast()
 }
 
-// take returns what can be sent now, or nil.
+// take removes and returns the frames that can be sent now, or nil.
 func (o *output) take() *[]byte {
-	for len(o.turns) > 0 && o.window > 0 && o.queuedBytes() < maxQueuedBytes {
-		s := o.turns[0]
-		o.turns[0], o.turns, s.inTurn = nil, o.turns[1:], false
+	for len(o.roundRobin) > 0 && o.window > 0 && o.queuedBytes() < maxQueuedBytes {
+		s := o.roundRobin[0]
+		o.roundRobin[0], o.roundRobin, s.scheduled = nil, o.roundRobin[1:], false
 		o.advance(s)
-		o.enter(s)
+		o.schedule(s)
 	}
 	frames := o.queued
-	o.queued, o.wanted = nil, false
+	o.queued, o.flushRequested = nil, false
 	o.batch++
 	o.resume()
 	o.progress.Broadcast()
 	return frames
 }
 
-// writeLoop writes what is flushed until the connection ends, and then sees to it that the reading goroutine ends too.
+// writeLoop writes flushed frames until the connection ends. It then sets a read deadline, so that
+// the reader goroutine exits too.
 func (c *conn) writeLoop() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for c.writing || !c.ending || c.queued != nil {
-		if c.writing || !c.wanted && !c.ending {
+		if c.writing || !c.flushRequested && !c.ending {
 			c.work.Wait()
 			continue
 		}
-		// A goroutine that is woken runs before all others. Those of this connection have yet to say what they have.
+		// Go runs a newly woken goroutine first. Yield, so that this connection's other handlers
+		// can add their frames to the same write.
 		c.mu.Unlock()
 		runtime.Gosched()
 		c.mu.Lock()
@@ -208,12 +215,13 @@ func (c *conn) writeLoop() {
 			c.write()
 		}
 	}
-	c.net.SetReadDeadline(time.Now().Add(farewellTime))
+	c.net.SetReadDeadline(time.Now().Add(closeTimeout))
 }
 
-// hurry has a full queue written before the next handler runs. writeLoop may be letting a thousand others go first, and those of this
-// connection would all have to wait and be woken once more.
-func (c *conn) hurry() {
+// flushIfFull starts writing a full queue before the next handler runs. writeLoop may have yielded
+// to a thousand other goroutines, and this connection's handlers would all have to block and be
+// woken again.
+func (c *conn) flushIfFull() {
 	if c.writing || c.queuedBytes() < maxQueuedBytes {
 		return
 	}
@@ -225,7 +233,8 @@ func (c *conn) hurry() {
 	}()
 }
 
-// write sends the queue, and again as long as it is full. The caller has set writing and holds mu, which is let go meanwhile.
+// write sends the queue, and repeats while it is full. The caller has set writing and holds mu,
+// which is released during I/O.
 func (c *conn) write() {
 	for more := true; more; more = c.queuedBytes() >= maxQueuedBytes {
 		frames := c.take()
@@ -233,9 +242,9 @@ func (c *conn) write() {
 			break
 		}
 		c.mu.Unlock()
-		c.net.SetWriteDeadline(time.Now().Add(writeTime))
-		err := c.socket.together(c.net, *frames)
-		giveBack(frames)
+		c.net.SetWriteDeadline(time.Now().Add(writeTimeout))
+		err := c.socket.writeBatch(c.net, *frames)
+		putBuffer(frames)
 		if err != nil {
 			c.socket.Close()
 		}
@@ -245,7 +254,7 @@ func (c *conn) write() {
 			c.finish()
 		}
 	}
-	if c.writing = false; c.wanted || c.ending {
+	if c.writing = false; c.flushRequested || c.ending {
 		c.work.Signal()
 	}
 }

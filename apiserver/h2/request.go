@@ -14,8 +14,9 @@ import (
 	"golang.org/x/net/http2"
 )
 
-// request returns what header fields ask for, without a body; nil if they are malformed (RFC 9113, 8.2 and 8.3).
-// The framer has checked the characters of names and values, and the order of the fields.
+// request converts a header block to a request without a body. It returns nil if the request is
+// malformed (RFC 9113, 8.2 and 8.3). The framer has already checked the characters of names and
+// values, and the order of the fields.
 func request(f *http2.MetaHeadersFrame) *http.Request {
 	fields := f.RegularFields()
 	r := &http.Request{
@@ -23,7 +24,7 @@ func request(f *http2.MetaHeadersFrame) *http.Request {
 		Header: make(http.Header, len(fields)), Body: http.NoBody,
 	}
 	for _, field := range fields {
-		if ofConnection(field.Name) || field.Name == "te" && field.Value != "trailers" {
+		if isConnectionHeader(field.Name) || field.Name == "te" && field.Value != "trailers" {
 			return nil
 		}
 		r.Header.Add(field.Name, field.Value)
@@ -56,24 +57,26 @@ func request(f *http2.MetaHeadersFrame) *http.Request {
 	return r
 }
 
-// ofConnection reports whether a field, by its name in small letters, exists only in HTTP/1.
-func ofConnection(name string) bool {
+// isConnectionHeader reports whether a lower-case name is a connection-specific header, which
+// HTTP/2 forbids.
+func isConnectionHeader(name string) bool {
 	return name == "connection" || name == "keep-alive" || name == "proxy-connection" || name == "transfer-encoding" || name == "upgrade"
 }
 
-// body is that of a request, guarded by conn.mu. One goroutine at a time reads it, which may outlive the handler.
+// body is a request body, guarded by conn.mu. One goroutine at a time reads it, and that goroutine
+// may outlive the handler.
 type body struct {
-	stream   *stream
-	unread   bytes.Buffer
-	credit   credit
-	missing  int64 // bytes, by Content-Length; negative: not known
-	complete bool  // the client has ended the stream
-	closed   bool  // nobody wants more of it
-	expects  bool  // the client waits for the status 100
-	deadline time.Time
+	stream     *stream
+	unread     bytes.Buffer
+	recvWindow recvWindow
+	missing    int64 // bytes left according to Content-Length; negative if unknown
+	complete   bool  // the client has sent END_STREAM
+	closed     bool  // Close was called
+	expects    bool  // the client is waiting for 100 Continue
+	deadline   time.Time
 }
 
-// add takes what the client has sent, and was charged for.
+// add appends received data, which has already been charged to the receive windows.
 func (b *body) add(p []byte, last bool) error {
 	b.unread.Write(p)
 	if b.closed {
@@ -89,12 +92,12 @@ func (b *body) add(p []byte, last bool) error {
 	return nil
 }
 
-// consumed lets the client send so many bytes more.
+// consumed returns size bytes to the receive windows.
 func (b *body) consumed(size int) {
 	s := b.stream
-	s.conn.refund(0, &s.conn.credit, size)
+	s.conn.refund(0, &s.conn.recvWindow, size)
 	if !b.complete && !b.closed && s.err == nil {
-		s.conn.refund(s.id, &b.credit, size)
+		s.conn.refund(s.id, &b.recvWindow, size)
 	}
 }
 
@@ -127,7 +130,7 @@ func (b *body) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// Close implements io.Closer. It ends a Read that waits.
+// Close implements io.Closer. It unblocks a pending Read.
 func (b *body) Close() error {
 	b.stream.conn.mu.Lock()
 	defer b.stream.conn.mu.Unlock()
@@ -137,13 +140,13 @@ func (b *body) Close() error {
 	return nil
 }
 
-// credit is the flow control for what a client sends, on a stream or on the connection.
-type credit struct {
-	left int // what the client may still send
-	owed int // what it has sent, is no longer kept, and was not granted anew
+// recvWindow is the flow control window for receiving, on a stream or on the connection.
+type recvWindow struct {
+	left int // bytes that the client may still send
+	owed int // bytes consumed but not yet returned in a WINDOW_UPDATE
 }
 
-func (c *credit) spend(size int) bool {
+func (c *recvWindow) spend(size int) bool {
 	if size > c.left {
 		return false
 	}
@@ -151,9 +154,10 @@ func (c *credit) spend(size int) bool {
 	return true
 }
 
-// refund notes that bytes of a stream, or with 0 of the connection, are no longer kept. The client hears of it when that doubles its
-// credit at least: so small requests cause no frame, and a client without credit gets whatever there is.
-func (c *conn) refund(id uint32, of *credit, size int) {
+// refund returns consumed bytes to the window of a stream, or of the connection if id is 0. It
+// sends WINDOW_UPDATE only when that at least doubles the window. So small requests cause no frame,
+// and a client with an empty window gets whatever is available.
+func (c *conn) refund(id uint32, of *recvWindow, size int) {
 	if of.owed += size; of.owed > 0 && of.owed >= of.left {
 		c.out.WriteWindowUpdate(id, uint32(of.owed))
 		c.flush()

@@ -12,17 +12,17 @@ import (
 	"golang.org/x/net/http2/hpack"
 )
 
-// response is the http.ResponseWriter of a stream. Its own fields are the handler's.
+// response is the http.ResponseWriter of a stream. Only the handler's goroutine uses its fields.
 type response struct {
 	stream *stream
 	head   bool // the method is HEAD
 	header http.Header
 
 	status   int                 // 0 before WriteHeader
-	fields   []hpack.HeaderField // the header as it was then, until it is queued
-	sniff    bool                // it had no Content-Type
-	trailers []string            // the names that it announced
-	missing  int64               // bytes, by its Content-Length; negative: not known
+	fields   []hpack.HeaderField // the header as of WriteHeader, until it is queued
+	sniff    bool                // the handler set no Content-Type
+	trailers []string            // the names announced in the Trailer header
+	missing  int64               // bytes left according to Content-Length; negative if unknown
 }
 
 // Header implements http.ResponseWriter.
@@ -57,21 +57,22 @@ func (w *response) WriteHeader(status int) {
 	}
 }
 
-// appendFields leaves out what HTTP/2 cannot say.
+// appendFields appends a header's values, except those that are invalid in HTTP/2.
 func appendFields(fields []hpack.HeaderField, name string, values []string) []hpack.HeaderField {
 	if !httpguts.ValidHeaderFieldName(name) {
 		return fields
 	}
 	name = strings.ToLower(name)
 	for _, value := range values {
-		if !ofConnection(name) && httpguts.ValidHeaderFieldValue(value) {
+		if !isConnectionHeader(name) && httpguts.ValidHeaderFieldValue(value) {
 			fields = append(fields, hpack.HeaderField{Name: name, Value: value})
 		}
 	}
 	return fields
 }
 
-// inform sends a status that is not the last. There may be any number, and they are exempt from flow control: so none is added to a full queue.
+// inform sends an informational (1xx) response. A handler may send any number, and they are exempt
+// from flow control, so they are dropped while the queue is full.
 func (w *response) inform(status int, fields []hpack.HeaderField) {
 	s, c := w.stream, w.stream.conn
 	c.mu.Lock()
@@ -123,7 +124,8 @@ func (w *response) begin() error {
 	return s.err
 }
 
-// FlushError is what http.ResponseController flushes with. It has all that was written sent, and does not wait for that.
+// FlushError implements flushing for http.ResponseController. It schedules the queued frames for
+// writing and does not wait.
 func (w *response) FlushError() error {
 	w.WriteHeader(http.StatusOK)
 	c := w.stream.conn
@@ -135,12 +137,13 @@ func (w *response) FlushError() error {
 }
 
 // Flush implements http.Flusher.
-func (w *response) Flush() { _ = w.FlushError() } // the next Write tells of an error
+func (w *response) Flush() { _ = w.FlushError() } // the next Write returns the error
 
-// SetReadDeadline is what http.ResponseController sets one with.
+// SetReadDeadline is called by http.ResponseController.
 func (w *response) SetReadDeadline(at time.Time) error { return w.set(&w.stream.body.deadline, at) }
 
-// SetWriteDeadline is what http.ResponseController sets one with. A Write that misses it resets the stream.
+// SetWriteDeadline is called by http.ResponseController. A Write that misses the deadline resets
+// the stream.
 func (w *response) SetWriteDeadline(at time.Time) error { return w.set(&w.stream.deadline, at) }
 
 func (w *response) set(deadline *time.Time, at time.Time) error {
@@ -151,10 +154,11 @@ func (w *response) set(deadline *time.Time, at time.Time) error {
 	return nil
 }
 
-// EnableFullDuplex is asked for by http.ResponseController. In HTTP/2 it is always on.
+// EnableFullDuplex is called by http.ResponseController. HTTP/2 is always full duplex.
 func (w *response) EnableFullDuplex() error { return nil }
 
-// end completes the answer after its handler has returned. One that is shorter than it said stays open, and is reset by serve.
+// end completes the response after the handler has returned. A response that is shorter than its
+// Content-Length stays open, and serve resets it.
 func (w *response) end() {
 	w.WriteHeader(http.StatusOK)
 	trailers := w.trailerFields()
@@ -171,7 +175,7 @@ func (w *response) end() {
 	if !s.body.complete {
 		c.out.WriteRSTStream(s.id, http2.ErrCodeNo) // the client may stop sending: RFC 9113, 8.1
 	}
-	s.close(errAnswered)
+	s.close(errResponseComplete)
 	c.flush()
 }
 

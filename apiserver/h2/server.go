@@ -10,10 +10,11 @@ import (
 	"golang.org/x/net/http2"
 )
 
-// ServeTLS is server.ServeTLS, with the certificates in its TLSConfig and this package for HTTP/2. It takes the server's TLSNextProto.
+// ServeTLS is like server.ServeTLS with the certificates of server.TLSConfig, but it serves HTTP/2
+// with this package. It overwrites server.TLSNextProto.
 //
-// IdleTimeout, MaxHeaderBytes and ErrorLog count as they do in net/http; ReadTimeout, WriteTimeout and HTTP2 do not. Shutdown tells every
-// client to go elsewhere, and waits for the requests that have begun.
+// IdleTimeout, MaxHeaderBytes and ErrorLog work as in net/http; ReadTimeout, WriteTimeout and HTTP2
+// are ignored. Shutdown sends GOAWAY to every client and waits for the requests in flight.
 func ServeTLS(server *http.Server, l net.Listener) error {
 	serving, stop := context.WithCancel(context.Background())
 	server.RegisterOnShutdown(stop)
@@ -37,11 +38,12 @@ func (l listener) Accept() (net.Conn, error) {
 	return &socket{Conn: c}, nil
 }
 
-// socket is a connection below TLS, which by itself makes a system call for each record of 16 KiB.
+// socket is the connection below TLS. It coalesces writes, because crypto/tls makes one system call
+// for each 16 KiB record.
 type socket struct {
 	net.Conn
-	mu   sync.Mutex // guards held, and keeps the records in order: TLS may write one of its own at any time
-	held *[]byte    // nil: writes pass
+	mu   sync.Mutex // guards held and orders records; TLS may write its own at any time
+	held *[]byte    // nil: writes pass through
 }
 
 func (s *socket) Write(record []byte) (int, error) {
@@ -54,10 +56,11 @@ func (s *socket) Write(record []byte) (int, error) {
 	return len(record), nil
 }
 
-// together writes p to what stands on the socket, and all that comes of it to the kernel at once. One goroutine at a time calls it.
-func (s *socket) together(above net.Conn, p []byte) error {
-	records := borrow()
-	defer giveBack(records)
+// writeBatch writes p to the TLS connection above the socket, and sends all resulting records with
+// one system call. It must not be called concurrently.
+func (s *socket) writeBatch(above net.Conn, p []byte) error {
+	records := getBuffer()
+	defer putBuffer(records)
 	s.mu.Lock()
 	s.held = records
 	s.mu.Unlock()
@@ -72,12 +75,12 @@ func (s *socket) together(above net.Conn, p []byte) error {
 	return err
 }
 
-// A connection has buffers only while it has something to send: most, most of the time, have not.
+// buffers is a pool, because most connections have nothing to send most of the time.
 var buffers = sync.Pool{New: func() any { return new([]byte) }}
 
-func borrow() *[]byte { return buffers.Get().(*[]byte) }
+func getBuffer() *[]byte { return buffers.Get().(*[]byte) }
 
-func giveBack(b *[]byte) {
+func putBuffer(b *[]byte) {
 	if cap(*b) <= 2*maxQueuedBytes {
 		*b = (*b)[:0]
 		buffers.Put(b)

@@ -15,37 +15,37 @@ import (
 	"golang.org/x/net/http2"
 )
 
-// stream is one request and its answer, guarded by conn.mu.
+// stream is one request and its response. It is guarded by conn.mu.
 type stream struct {
 	conn    *conn
 	id      uint32
-	cancel  context.CancelFunc // of the request
-	changed sync.Cond          // anything that await may wait for
-	err     error              // why it is closed; nil: it is in conn.streams
+	cancel  context.CancelFunc // cancels the request's context
+	changed sync.Cond          // signalled on any change that await may wait for
+	err     error              // why it was closed; nil while it is in conn.streams
 	body    body
 
-	begun    bool   // the header of the answer is queued
-	window   int64  // what the client accepts
-	pending  []byte // of a Write that waits
-	inTurn   bool   // it is in output.turns
-	last     place  // of its last frame
-	deadline time.Time
+	begun     bool     // the response header has been queued
+	window    int64    // the send window
+	pending   []byte   // data of a blocked Write
+	scheduled bool     // it is in output.roundRobin
+	last      framePos // position of its last frame
+	deadline  time.Time
 }
 
-var errAnswered = errors.New("the request has been answered")
+var errResponseComplete = errors.New("the response is already complete")
 
 // begin starts the handler of a request.
 func (c *conn) begin(f *http2.MetaHeadersFrame) error {
 	handler, r := c.handler, request(f)
 	switch {
 	case f.Truncated:
-		handler, r = http.HandlerFunc(refuseHeader), &http.Request{ContentLength: -1}
+		handler, r = http.HandlerFunc(rejectLargeHeader), &http.Request{ContentLength: -1}
 	case r == nil:
 		return malformed(f.StreamID)
 	}
-	s := &stream{conn: c, id: f.StreamID, window: c.firstWindow}
+	s := &stream{conn: c, id: f.StreamID, window: c.streamSendWindow}
 	s.changed.L = &c.mu
-	s.body = body{stream: s, credit: credit{left: streamWindow}, missing: r.ContentLength, complete: f.StreamEnded()}
+	s.body = body{stream: s, recvWindow: recvWindow{left: streamWindow}, missing: r.ContentLength, complete: f.StreamEnded()}
 	if !s.body.complete {
 		r.Body, s.body.expects = &s.body, strings.EqualFold(r.Header.Get("Expect"), "100-continue")
 	}
@@ -59,11 +59,12 @@ func (c *conn) begin(f *http2.MetaHeadersFrame) error {
 	return nil
 }
 
-func refuseHeader(w http.ResponseWriter, _ *http.Request) {
-	http.Error(w, "the header of the request is too large", http.StatusRequestHeaderFieldsTooLarge)
+func rejectLargeHeader(w http.ResponseWriter, _ *http.Request) {
+	http.Error(w, "the request header is too large", http.StatusRequestHeaderFieldsTooLarge)
 }
 
-// serve runs the handler. Whatever ends that but a return leaves the client with an error, never with half an answer that looks whole.
+// serve runs the handler. If the handler exits other than by returning, the stream is reset, so
+// that the client never takes a partial response for a complete one.
 func (s *stream) serve(handler http.Handler, r *http.Request) {
 	c := s.conn
 	defer func() {
@@ -84,7 +85,8 @@ func (s *stream) serve(handler http.Handler, r *http.Request) {
 	w.end()
 }
 
-// await returns when a condition holds, or with an error when the stream is closed or the deadline has passed. That may change meanwhile.
+// await blocks until a condition holds. It returns an error if the stream is closed or the deadline
+// passes. The deadline may change during the wait.
 func (s *stream) await(deadline *time.Time, holds func() bool) error {
 	for s.err == nil && !holds() {
 		if deadline.IsZero() {
@@ -96,7 +98,7 @@ func (s *stream) await(deadline *time.Time, holds func() bool) error {
 			return os.ErrDeadlineExceeded
 		}
 		timer := time.AfterFunc(left, func() {
-			s.conn.mu.Lock() // or the call could come before the Wait
+			s.conn.mu.Lock() // otherwise the broadcast could precede the Wait
 			defer s.conn.mu.Unlock()
 			s.changed.Broadcast()
 		})
@@ -106,26 +108,27 @@ func (s *stream) await(deadline *time.Time, holds func() bool) error {
 	return s.err
 }
 
-// widen changes what the client accepts, and reports whether that is within the protocol's bound.
-func (s *stream) widen(by int64) bool {
+// adjustWindow changes the send window, and reports whether it stays within the protocol's limit.
+func (s *stream) adjustWindow(by int64) bool {
 	s.window += by
-	if s.conn.enter(s) {
+	if s.conn.schedule(s) {
 		s.conn.resume()
 	}
 	return s.window <= maxWindow
 }
 
-// close ends the stream for its handler and for the connection. The client knows of it, or is told by the caller.
+// close ends the stream for its handler and for the connection. It sends nothing: the caller
+// informs the client if necessary.
 func (s *stream) close(reason error) {
 	c := s.conn
 	s.err, s.pending = reason, nil
 	s.body.drop()
 	s.cancel()
 	s.changed.Broadcast()
-	c.withdraw(s)
+	c.unschedule(s)
 	delete(c.streams, s.id)
 	if len(c.streams) == 0 {
-		if c.quiet = time.Now(); c.leaving {
+		if c.idleSince = time.Now(); c.goingAway {
 			c.finish()
 		}
 	}

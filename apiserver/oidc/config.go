@@ -18,8 +18,10 @@ import (
 
 // Flags are kube-apiserver's --oidc-* flags, which describe one provider.
 type Flags struct {
-	IssuerURL, ClientID, CAFile   string
-	UsernameClaim, UsernamePrefix string // prefix "-": none; empty: the issuer URL and "#", or none for the claim email
+	IssuerURL, ClientID, CAFile string
+	// A UsernamePrefix of "-" means none. If it is empty, the prefix is the issuer URL and "#", or
+	// none for the email claim.
+	UsernameClaim, UsernamePrefix string
 	GroupsClaim, GroupsPrefix     string
 	RequiredClaims                map[string]string
 	SigningAlgorithms             []string
@@ -28,7 +30,7 @@ type Flags struct {
 // Config lists the providers whose tokens are accepted. The zero value accepts none.
 type Config struct {
 	Providers         []apiserver.JWTAuthenticator
-	SigningAlgorithms []string // nil: all that are safe
+	SigningAlgorithms []string // nil: all supported algorithms
 }
 
 // Config converts the flags.

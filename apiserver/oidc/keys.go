@@ -16,48 +16,51 @@ import (
 )
 
 const (
-	// pause is how long a provider is left alone after it was asked for its keys: anybody can send tokens that name unknown ones.
-	pause       = 10 * time.Second
-	fetchTime   = 30 * time.Second
-	maxDocument = 1 << 20
+	// minFetchInterval rate-limits key fetches, because any client can send tokens with unknown key
+	// IDs.
+	minFetchInterval = 10 * time.Second
+	fetchTimeout     = 30 * time.Second
+	maxDocument      = 1 << 20
 )
 
-// keys are the public keys of a provider. They are fetched when a token needs one that is not known: providers change them now and then.
+// keys caches the public keys (JWKS) of a provider. Providers rotate their keys, so they are
+// fetched again when a token has an unknown key ID.
 type keys struct {
 	issuer, discovery string
 	client            *http.Client
 	now               func() time.Time
 
-	known atomic.Pointer[map[string]any] // by their ID
-	turn  chan struct{}                  // has room for the one who fetches, and so guards the rest
-	last  time.Time
-	err   error
+	known atomic.Pointer[map[string]any] // by key ID
+	// fetching is a semaphore that is held during a fetch. It guards the fields below.
+	fetching chan struct{}
+	last     time.Time
+	err      error
 }
 
 func newKeys(issuer, discovery string, client *http.Client, now func() time.Time) *keys {
 	if discovery == "" {
 		discovery = strings.TrimSuffix(issuer, "/") + "/.well-known/openid-configuration"
 	}
-	k := &keys{issuer: issuer, discovery: discovery, client: client, now: now, turn: make(chan struct{}, 1)}
+	k := &keys{issuer: issuer, discovery: discovery, client: client, now: now, fetching: make(chan struct{}, 1)}
 	k.known.Store(&map[string]any{})
 	return k
 }
 
-// get returns a key. A provider with one key need not give it an ID.
+// get returns the key with an ID. A provider with a single key may omit the ID.
 func (k *keys) get(ctx context.Context, id string) (any, error) {
 	if key := k.find(id); key != nil {
 		return key, nil
 	}
 	select {
-	case k.turn <- struct{}{}:
-		defer func() { <-k.turn }()
+	case k.fetching <- struct{}{}:
+		defer func() { <-k.fetching }()
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	if key := k.find(id); key != nil { // somebody else has fetched it
+	if key := k.find(id); key != nil { // another request has just fetched it
 		return key, nil
 	}
-	if k.now().Sub(k.last) >= pause {
+	if k.now().Sub(k.last) >= minFetchInterval {
 		found, err := k.fetch(ctx)
 		k.last, k.err = k.now(), err
 		if err == nil {
@@ -84,7 +87,8 @@ func (k *keys) find(id string) any {
 }
 
 func (k *keys) fetch(ctx context.Context) (map[string]any, error) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), fetchTime) // others wait for the keys too: who goes away must not keep them from getting any
+	// Other requests wait for this fetch too.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), fetchTimeout)
 	defer cancel()
 	var about struct {
 		Issuer string `json:"issuer"`
@@ -94,13 +98,14 @@ func (k *keys) fetch(ctx context.Context) (map[string]any, error) {
 		return nil, err
 	}
 	if about.Issuer != k.issuer {
-		return nil, fmt.Errorf("%s says that its issuer is %q", k.discovery, about.Issuer)
+		return nil, fmt.Errorf("%s reports a different issuer, %q", k.discovery, about.Issuer)
 	}
 	if about.Keys == "" {
-		return nil, fmt.Errorf("%s does not say where the keys are", k.discovery)
+		return nil, fmt.Errorf("%s has no jwks_uri", k.discovery)
 	}
 	var set struct {
-		Keys []json.RawMessage `json:"keys"` // one that cannot be read does not spoil the others
+		// The keys are decoded one by one, so that an invalid key does not affect the others.
+		Keys []json.RawMessage `json:"keys"`
 	}
 	if err := k.read(ctx, about.Keys, &set); err != nil {
 		return nil, err
@@ -108,12 +113,12 @@ func (k *keys) fetch(ctx context.Context) (map[string]any, error) {
 	found := map[string]any{}
 	for _, text := range set.Keys {
 		var key jose.JSONWebKey
-		if key.UnmarshalJSON(text) == nil && signs(&key) {
+		if key.UnmarshalJSON(text) == nil && isSigningKey(&key) {
 			found[key.KeyID] = key.Key
 		}
 	}
 	if len(found) == 0 {
-		return nil, fmt.Errorf("%s has no key for signatures", about.Keys)
+		return nil, fmt.Errorf("%s has no supported signing key", about.Keys)
 	}
 	return found, nil
 }
@@ -123,17 +128,17 @@ func (k *keys) read(ctx context.Context, url string, into any) error {
 	if err != nil {
 		return err
 	}
-	answer, err := k.client.Do(r)
+	response, err := k.client.Do(r)
 	if err != nil {
 		return err
 	}
-	defer answer.Body.Close()
-	text, err := io.ReadAll(io.LimitReader(answer.Body, maxDocument+1))
+	defer response.Body.Close()
+	text, err := io.ReadAll(io.LimitReader(response.Body, maxDocument+1))
 	switch {
 	case err != nil:
 		return fmt.Errorf("read %s: %w", url, err)
-	case answer.StatusCode != http.StatusOK:
-		return fmt.Errorf("read %s: %s", url, answer.Status)
+	case response.StatusCode != http.StatusOK:
+		return fmt.Errorf("read %s: %s", url, response.Status)
 	case len(text) > maxDocument:
 		return fmt.Errorf("read %s: it has more than %d bytes", url, maxDocument)
 	}
@@ -143,8 +148,8 @@ func (k *keys) read(ctx context.Context, url string, into any) error {
 	return nil
 }
 
-// signs reports whether a key is one for the signatures that are accepted.
-func signs(k *jose.JSONWebKey) bool {
+// isSigningKey reports whether a key can verify signatures of the supported algorithms.
+func isSigningKey(k *jose.JSONWebKey) bool {
 	if k.Use != "" && k.Use != "sig" {
 		return false
 	}

@@ -30,7 +30,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/authn"
 )
 
-// algorithms are the signatures that are safe.
+// algorithms lists the supported signing algorithms, all of which are considered safe.
 var algorithms = []string{"RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512"}
 
 // provider is one issuer of tokens.
@@ -42,7 +42,8 @@ type provider struct {
 	now        func() time.Time
 }
 
-// New returns what knows the holders of tokens. own are issuers that this API server is itself. now may be nil.
+// New returns an authenticator for the providers' ID tokens. own lists this API server's own issuer
+// URLs, which no provider may use. now may be nil.
 func New(c Config, own []string, now func() time.Time) (authn.Authenticator, error) {
 	if now == nil {
 		now = time.Now
@@ -64,14 +65,14 @@ func New(c Config, own []string, now func() time.Time) (authn.Authenticator, err
 			return nil, fmt.Errorf("oidc: issuer %q: %w", p.Issuer.URL, errs.ToAggregate())
 		}
 		if p.Issuer.EgressSelectorType != "" {
-			return nil, fmt.Errorf("oidc: issuer %q: egressSelectorType: there is one way out, and nothing to choose", p.Issuer.URL)
+			return nil, fmt.Errorf("oidc: issuer %q: egressSelectorType is not supported: remove it", p.Issuer.URL)
 		}
 		trust := &tls.Config{MinVersion: tls.VersionTLS12}
 		if bundle := p.Issuer.CertificateAuthority; bundle != "" {
 			trust.RootCAs = x509.NewCertPool()
-			trust.RootCAs.AppendCertsFromPEM([]byte(bundle)) // validation has read it
+			trust.RootCAs.AppendCertsFromPEM([]byte(bundle)) // validation has already parsed it
 		}
-		client := &http.Client{Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: trust, TLSHandshakeTimeout: fetchTime, IdleConnTimeout: time.Minute, ForceAttemptHTTP2: true}}
+		client := &http.Client{Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: trust, TLSHandshakeTimeout: fetchTimeout, IdleConnTimeout: time.Minute, ForceAttemptHTTP2: true}}
 		providers[p.Issuer.URL] = &provider{p, rules, newKeys(p.Issuer.URL, p.Issuer.DiscoveryURL, client, now), accepted, now}
 	}
 	return func(r *http.Request) (*authn.User, error) {
@@ -96,7 +97,7 @@ func New(c Config, own []string, now func() time.Time) (authn.Authenticator, err
 	}, nil
 }
 
-// user verifies a token and returns its holder.
+// user verifies a token and maps its claims to a user.
 func (p *provider) user(ctx context.Context, raw string) (*authn.User, error) {
 	claims := jwt.MapClaims{}
 	parser := jwt.NewParser(jwt.WithValidMethods(p.algorithms), jwt.WithoutClaimsValidation())
@@ -131,7 +132,7 @@ func (p *provider) user(ctx context.Context, raw string) (*authn.User, error) {
 	return u, nil
 }
 
-// skew is how far the provider's clock may be ahead.
+// skew is how far the provider's clock may be ahead of ours.
 const skew = 5 * time.Minute
 
 func (p *provider) current(claims jwt.MapClaims) error {
@@ -194,7 +195,7 @@ func (p *provider) groups(ctx context.Context, claims jwt.MapClaims, seen traits
 	}
 	list, isList := value.([]any)
 	if !isList {
-		list = []any{value} // one group may stand by itself
+		list = []any{value} // a single group may be a plain string
 	}
 	var groups []string
 	for _, g := range list {
@@ -257,7 +258,7 @@ func (p *provider) extra(ctx context.Context, claims jwt.MapClaims, seen traits.
 	return extra, nil
 }
 
-// check asks the rules about the claims and about the user that they make.
+// check evaluates the claim validation rules and the user validation rules.
 func (p *provider) check(ctx context.Context, claims jwt.MapClaims, seen traits.Mapper, u *authn.User) error {
 	for _, r := range p.ClaimValidationRules {
 		if r.Claim == "" {
@@ -321,7 +322,8 @@ func text(claims jwt.MapClaims, name string) (string, error) {
 	return s, nil
 }
 
-// texts is the value of an expression that gives a string or several. Empty ones are left out.
+// texts converts the value of an expression that returns a string or a list of strings. It omits
+// empty strings.
 func texts(value ref.Val) (found []string, err error) {
 	add := func(v ref.Val) error {
 		s, ok := v.Value().(string)
@@ -348,7 +350,8 @@ func texts(value ref.Val) (found []string, err error) {
 	return found, nil
 }
 
-// mapper lets expressions write names that are none in CEL: claims.example__dot__com is the claim "example.com".
+// mapper unescapes claim names that are not valid CEL identifiers: claims.example__dot__com is the
+// claim "example.com".
 type mapper struct{ traits.Mapper }
 
 // Find implements traits.Mapper.

@@ -164,7 +164,7 @@ func TestFlags(t *testing.T) {
 	if _, err := authenticate(request(fresh)); err == nil || i.asked.Load() != 1 {
 		t.Errorf("a new key at once: %v", err)
 	}
-	now = now.Add(pause)
+	now = now.Add(minFetchInterval)
 	if _, err := authenticate(request(fresh)); err != nil || i.asked.Load() != 2 {
 		t.Errorf("a new key after a pause: %v", err)
 	}

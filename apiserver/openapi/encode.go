@@ -47,10 +47,10 @@ func (e *encoded) writeTo(w io.Writer) error {
 }
 
 // newV3 returns the OpenAPI v3 document of one group and version.
-func newV3(rows []*registry.Resource) *document {
-	d := &document{rows: rows}
+func newV3(resources []*registry.Resource) *document {
+	d := &document{resources: resources}
 	d.json = sync.OnceValues(func() (*encoded, error) {
-		described, err := describeV3(rows)
+		described, err := describeV3(resources)
 		if err != nil {
 			return nil, err
 		}
@@ -76,23 +76,23 @@ func newV3(rows []*registry.Resource) *document {
 
 // newV2 returns the OpenAPI v2 document of all resources. With many CRDs it has tens of megabytes,
 // and converting it to protobuf in one piece would take gigabytes, so it is encoded in parts.
-func newV2(rows []*registry.Resource) *document {
+func newV2(resources []*registry.Resource) *document {
 	return &document{
-		rows: rows,
+		resources: resources,
 		json: sync.OnceValues(func() (*encoded, error) {
-			return encode(func(w io.Writer) error { return writeV2JSON(w, rows) })
+			return encode(func(w io.Writer) error { return writeV2JSON(w, resources) })
 		}),
 		protobuf: sync.OnceValues(func() (*encoded, error) {
-			return encode(func(w io.Writer) error { return writeV2Protobuf(w, rows) })
+			return encode(func(w io.Writer) error { return writeV2Protobuf(w, resources) })
 		}),
 	}
 }
 
 // eachV2Part calls visit with the document of the built-in resources, and then with that of each
 // custom resource. A definition occurs only in the first part that needs it.
-func eachV2Part(rows []*registry.Resource, visit func(*spec.Swagger) error) error {
+func eachV2Part(resources []*registry.Resource, visit func(*spec.Swagger) error) error {
 	parts := [][]*registry.Resource{nil}
-	for _, r := range rows {
+	for _, r := range resources {
 		if r.Schema == nil {
 			parts[0] = append(parts[0], r)
 		} else {
@@ -120,8 +120,8 @@ func eachV2Part(rows []*registry.Resource, visit func(*spec.Swagger) error) erro
 
 // writeV2Protobuf relies on protobuf's rule that concatenated messages are merged: the lists of
 // paths and definitions are appended to each other.
-func writeV2Protobuf(w io.Writer, rows []*registry.Resource) error {
-	return eachV2Part(rows, func(part *spec.Swagger) error {
+func writeV2Protobuf(w io.Writer, resources []*registry.Resource) error {
+	return eachV2Part(resources, func(part *spec.Swagger) error {
 		text, err := part.MarshalJSON()
 		if err != nil {
 			return err
@@ -131,13 +131,13 @@ func writeV2Protobuf(w io.Writer, rows []*registry.Resource) error {
 }
 
 // writeV2JSON streams the definitions, and ends with the rest of the document, which is small.
-func writeV2JSON(w io.Writer, rows []*registry.Resource) error {
+func writeV2JSON(w io.Writer, resources []*registry.Resource) error {
 	if _, err := io.WriteString(w, `{"definitions":{`); err != nil {
 		return err
 	}
 	var rest *spec.Swagger
 	comma := ""
-	err := eachV2Part(rows, func(part *spec.Swagger) error {
+	err := eachV2Part(resources, func(part *spec.Swagger) error {
 		for _, name := range slices.Sorted(maps.Keys(part.Definitions)) {
 			text, err := part.Definitions[name].MarshalJSON()
 			if err != nil {

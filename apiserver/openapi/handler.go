@@ -36,7 +36,7 @@ type documents struct {
 
 // document builds each of its encodings on first use.
 type document struct {
-	rows           []*registry.Resource
+	resources      []*registry.Resource
 	json, protobuf func() (*encoded, error)
 }
 
@@ -51,18 +51,18 @@ func (d *documents) next(view *registry.View) *documents {
 		byPath[path] = append(byPath[path], r)
 	}
 	next := &documents{v2: reuse(d.v2, local, newV2), v3: map[string]*document{}}
-	for path, rows := range byPath {
-		next.v3[path] = reuse(d.v3[path], rows, newV3)
+	for path, resources := range byPath {
+		next.v3[path] = reuse(d.v3[path], resources, newV3)
 	}
 	next.index = sync.OnceValues(func() (*encoded, error) { return encode(next.writeIndex) })
 	return next
 }
 
-func reuse(old *document, rows []*registry.Resource, create func([]*registry.Resource) *document) *document {
-	if old != nil && slices.Equal(old.rows, rows) {
+func reuse(old *document, resources []*registry.Resource, create func([]*registry.Resource) *document) *document {
+	if old != nil && slices.Equal(old.resources, resources) {
 		return old
 	}
-	return create(rows)
+	return create(resources)
 }
 
 // writeIndex lists the v3 documents with their hashes, under which clients cache them for ever.
@@ -131,7 +131,7 @@ func serve(w http.ResponseWriter, r *http.Request, contentType string, build fun
 		return
 	}
 	header.Set("Content-Type", contentType)
-	// A write fails only if the client has gone.
+	// A write fails only if the client has disconnected.
 	if strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
 		header.Set("Content-Encoding", "gzip")
 		_, _ = w.Write(e.gzipped)

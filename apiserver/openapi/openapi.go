@@ -20,8 +20,8 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-func describeV3(rows []*registry.Resource) (*spec3.OpenAPI, error) {
-	document, choices, err := describe(rows, 3)
+func describeV3(resources []*registry.Resource) (*spec3.OpenAPI, error) {
+	document, choices, err := describe(resources, 3)
 	if err != nil {
 		return nil, err
 	}
@@ -32,7 +32,7 @@ func describeV3(rows []*registry.Resource) (*spec3.OpenAPI, error) {
 	return converted, nil
 }
 
-// root is the path that the resources of a group and version are below.
+// root returns the URL path of a group and version.
 func root(v schema.GroupVersion) string {
 	if v.Group == "" {
 		return "/api/" + v.Version
@@ -41,7 +41,7 @@ func root(v schema.GroupVersion) string {
 }
 
 // describe builds the document of some resources for a version of OpenAPI. The result has the form
-// of version 2; choices are the definitions that only version 3 can express.
+// of version 2; choices holds the oneOf definitions that only version 3 can express.
 func describe(resources []*registry.Resource, version int) (_ *spec.Swagger, choices map[string]spec.Schema, _ error) {
 	types := newTypes()
 	types.version = version
@@ -93,7 +93,7 @@ func ModelName(kind schema.GroupVersionKind) string {
 	return strings.Join(parts, ".") + "." + kind.Version + "." + kind.Kind
 }
 
-// Reference refers to the definition of a Go type.
+// Reference returns a $ref to the definition of a Go type.
 func Reference(value interface{ OpenAPIModelName() string }) *spec.Schema {
 	return spec.RefSchema("#/definitions/" + value.OpenAPIModelName())
 }

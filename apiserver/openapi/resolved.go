@@ -9,7 +9,8 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// Resolved describes a kind in one piece: what its schema refers to stands in it. A type that contains itself ends there in an object of which nothing is said.
+// Resolved returns the schema of a resource with all references inlined. A recursive reference
+// becomes an object without properties.
 func Resolved(r *registry.Resource) *spec.Schema {
 	if r.Schema != nil {
 		return resolve(r.Schema(3), Models(reflect.TypeFor[metav1.ObjectMeta]()), nil)
@@ -24,7 +25,8 @@ func Resolved(r *registry.Resource) *spec.Schema {
 	return resolve(&root, models, nil)
 }
 
-// resolve returns a copy of a schema without references. within has the definitions that it is a part of.
+// resolve returns a copy of a schema with its references inlined. within holds the enclosing
+// definitions, to detect recursion.
 func resolve(s *spec.Schema, models map[string]*spec.Schema, within map[string]bool) *spec.Schema {
 	if s == nil {
 		return nil

@@ -16,43 +16,43 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// verb is how a verb of the API looks in HTTP.
+// verb describes how an API verb maps to HTTP.
 type verb struct {
 	name       string
 	method     string
-	collection bool   // It goes to the path of all objects and not to that of one.
-	action     string // In x-kubernetes-action.
-	id         string // Begins the operation's id, by which generated clients name their functions.
+	collection bool   // uses the collection's path instead of an object's
+	action     string // the value of x-kubernetes-action
+	id         string // prefix of the operation ID, which names generated client functions
 	text       string
-	query      any // The options that can stand in the query, or nil.
-	body       any // What is sent. Nil: nothing, or the object where sends is true.
+	query      any // the options type of the query parameters, or nil
+	body       any // the request body; nil: the object if sends is set, else none
 	sends      bool
-	answer     any // Nil: the object.
+	response   any // nil: the object
 }
 
 var verbs = []verb{
 	{name: "list", method: "get", collection: true, action: "list", id: "list", text: "list or watch objects of kind", query: metav1.ListOptions{}},
 	{name: "create", method: "post", collection: true, action: "post", id: "create", text: "create a", query: metav1.CreateOptions{}, sends: true},
 	{name: "deletecollection", method: "delete", collection: true, action: "deletecollection", id: "deleteCollection", text: "delete a collection of",
-		query: metav1.ListOptions{}, body: metav1.DeleteOptions{}, answer: metav1.Status{}},
+		query: metav1.ListOptions{}, body: metav1.DeleteOptions{}, response: metav1.Status{}},
 	{name: "get", method: "get", action: "get", id: "read", text: "read the specified"},
 	{name: "update", method: "put", action: "put", id: "replace", text: "replace the specified", query: metav1.UpdateOptions{}, sends: true},
 	{name: "patch", method: "patch", action: "patch", id: "patch", text: "partially update the specified", query: metav1.PatchOptions{}, body: metav1.Patch{}},
-	{name: "delete", method: "delete", action: "delete", id: "delete", text: "delete a", query: metav1.DeleteOptions{}, body: metav1.DeleteOptions{}, answer: metav1.Status{}},
+	{name: "delete", method: "delete", action: "delete", id: "delete", text: "delete a", query: metav1.DeleteOptions{}, body: metav1.DeleteOptions{}, response: metav1.Status{}},
 }
 
-// routes makes the paths of one resource.
+// routes builds the paths of one resource.
 type routes struct {
 	*registry.Resource
 	types *typeSet
 	paths map[string]spec.PathItem
 }
 
-// target is what the operations of a path are about: the resource, or a subresource of it.
+// target is the resource or subresource that the operations of a path act on.
 type target struct {
 	kind   schema.GroupVersionKind
 	schema spec.Schema
-	suffix string // Ends the operation's id.
+	suffix string // suffix of the operation ID
 }
 
 func (r *routes) add() {
@@ -79,25 +79,26 @@ func (r *routes) add() {
 	}
 
 	if r.Status != nil {
-		r.part(item, "status", whole, "get", "update", "patch")
+		r.subresource(item, "status", whole, "get", "update", "patch")
 	}
 	for _, p := range r.Parts {
-		r.part(item, p.Name, whole, "get", "update", "patch")
+		r.subresource(item, p.Name, whole, "get", "update", "patch")
 	}
 	if r.Finalize != nil {
-		r.part(item, "finalize", whole, "update")
+		r.subresource(item, "finalize", whole, "update")
 	}
 	if r.Scale != nil {
 		scale := target{kind: autoscalingv1.SchemeGroupVersion.WithKind("Scale"), schema: r.types.of(reflect.TypeFor[autoscalingv1.Scale]())}
-		r.part(item, "scale", scale, "get", "update", "patch")
+		r.subresource(item, "scale", scale, "get", "update", "patch")
 	}
 	for _, a := range r.Actions {
-		if strings.HasSuffix(a.Kind, "Options") { // A stream, which OpenAPI cannot describe.
+		if strings.HasSuffix(a.Kind, "Options") {
+			// OpenAPI cannot describe a streaming subresource.
 			continue
 		}
 		kind := schema.GroupVersionKind{Group: a.Group, Version: a.Version, Kind: a.Kind}
 		if object, err := scheme.Scheme.New(kind); err == nil {
-			r.part(item, a.Name, target{kind: kind, schema: r.types.of(reflect.TypeOf(object))}, a.Verbs...)
+			r.subresource(item, a.Name, target{kind: kind, schema: r.types.of(reflect.TypeOf(object))}, a.Verbs...)
 		}
 	}
 }
@@ -117,7 +118,7 @@ func (r *routes) object() spec.Schema {
 	return r.types.define(ModelName(kind), *s)
 }
 
-// list is the schema of a list of them.
+// list returns the schema of the resource's list kind.
 func (r *routes) list() spec.Schema {
 	if r.Schema == nil {
 		return r.types.of(reflect.TypeOf(r.NewList()))
@@ -144,8 +145,8 @@ func (r *routes) scope() string {
 	return ""
 }
 
-// part adds a subresource.
-func (r *routes) part(item, name string, of target, served ...string) {
+// subresource adds the operations of a subresource.
+func (r *routes) subresource(item, name string, of target, served ...string) {
 	of.suffix = strings.ToUpper(name[:1]) + name[1:]
 	for _, v := range verbs {
 		if slices.Contains(served, v.name) {
@@ -182,16 +183,16 @@ func (r *routes) operation(path, scope string, v verb, of target) {
 		options := r.types.of(reflect.TypeOf(v.body))
 		body = &options
 	}
-	answer := of.schema
+	response := of.schema
 	if v.sends {
 		body = &of.schema
 	}
-	if v.answer != nil {
-		answer = r.types.of(reflect.TypeOf(v.answer))
+	if v.response != nil {
+		response = r.types.of(reflect.TypeOf(v.response))
 	}
 	switch v.name {
 	case "list":
-		answer = r.list()
+		response = r.list()
 		op.Produces = slices.Concat(bodyTypes, watchTypes)
 	case "patch":
 		op.Consumes = patchTypes
@@ -202,7 +203,7 @@ func (r *routes) operation(path, scope string, v verb, of target) {
 			Name: "body", In: "body", Schema: body, Required: v.method != "delete",
 		}})
 	}
-	op.Responses = r.responses(answer, v.method == "post")
+	op.Responses = r.responses(response, v.method == "post")
 
 	item, known := r.paths[path]
 	if !known {
@@ -223,8 +224,8 @@ func (r *routes) operation(path, scope string, v verb, of target) {
 	r.paths[path] = item
 }
 
-// supported leaves out, for a custom resource, the media types that need a Go type. Clients choose
-// by this list: kubectl apply sends a strategic merge patch if one is offered.
+// supported omits, for a custom resource, the media types that need a Go type. Clients rely on this
+// list: kubectl apply sends a strategic merge patch if one is offered.
 func (r *routes) supported(mediaTypes []string) []string {
 	if r.Schema == nil {
 		return mediaTypes
@@ -234,7 +235,8 @@ func (r *routes) supported(mediaTypes []string) []string {
 	})
 }
 
-// operationID makes names like createAppsV1NamespacedDeployment and deleteAppsV1CollectionNamespacedDeployment.
+// operationID makes names like createAppsV1NamespacedDeployment and
+// deleteAppsV1CollectionNamespacedDeployment.
 func operationID(v verb, group, version, object string) string {
 	where := strings.ToUpper(group[:1]) + group[1:] + strings.ToUpper(version[:1]) + version[1:]
 	if v.name == "deletecollection" {
@@ -266,7 +268,7 @@ func pathParameters(path string) (list []spec.Parameter) {
 	return list
 }
 
-// queryParameters are the plain fields of an options type.
+// queryParameters returns the scalar fields of an options type as query parameters.
 func queryParameters(options any) (list []spec.Parameter) {
 	if options == nil {
 		return nil

@@ -19,18 +19,20 @@ import (
 
 // typeSet collects the definitions of Go types and of everything that they refer to.
 type typeSet struct {
-	version     int // of OpenAPI
+	version     int // the OpenAPI version, 2 or 3
 	merging     []*merge.Schema
 	definitions spec.Definitions
-	// choices are definitions that JSON can write in several ways, as "1" or 1. Only version 3 can say so.
+	// choices holds the oneOf definitions, for types with several JSON forms such as "1" and 1.
+	// Only version 3 can express them.
 	choices map[string]spec.Schema
 }
 
-// builtinMerging holds the merge rules of the built-in types. client-go has them, made from comments that Go types no longer have at run time.
+// builtinMerging holds the merge rules of the built-in types. They come from client-go, which
+// generates them from source comments that are not available at run time.
 var builtinMerging = sync.OnceValue(func() *merge.Schema {
 	pod := &corev1.Pod{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Pod"}}
 	typed, err := applyconfigurations.NewTypeConverter(scheme.Scheme).ObjectToTyped(pod)
-	if err != nil { // the schema is a constant of client-go, and so is the pod
+	if err != nil { // cannot fail: the schema and the pod are constants
 		panic(fmt.Sprintf("read the merge rules of the built-in types: %v", err))
 	}
 	return typed.Schema()
@@ -40,7 +42,7 @@ func newTypes() *typeSet {
 	return &typeSet{version: 3, merging: []*merge.Schema{builtinMerging()}, definitions: spec.Definitions{}, choices: map[string]spec.Schema{}}
 }
 
-// mergeRule finds how a type merges.
+// mergeRule returns the merge rules of a named type.
 func (t *typeSet) mergeRule(name string) merge.TypeDef {
 	for _, s := range t.merging {
 		if rule, ok := s.FindNamedType(name); ok {
@@ -50,11 +52,12 @@ func (t *typeSet) mergeRule(name string) merge.TypeDef {
 	return merge.TypeDef{}
 }
 
-// Methods by which generated types describe themselves.
+// Interfaces through which generated types describe themselves.
 type (
 	named      interface{ OpenAPIModelName() string }
 	documented interface{ SwaggerDoc() map[string]string }
-	// primitive types look different from outside than their Go fields do, such as quantities, which are strings.
+	// primitive types have a JSON form that differs from their Go fields. Quantities, for example,
+	// are strings.
 	primitive interface {
 		OpenAPISchemaType() []string
 		OpenAPISchemaFormat() string
@@ -89,7 +92,7 @@ func (t *typeSet) of(goType reflect.Type) spec.Schema {
 	case reflect.Float64:
 		return *spec.Float64Property()
 	}
-	return spec.Schema{} // Anything.
+	return spec.Schema{} // any value
 }
 
 func (t *typeSet) reference(goType reflect.Type) spec.Schema {
@@ -99,13 +102,13 @@ func (t *typeSet) reference(goType reflect.Type) spec.Schema {
 		name = n.OpenAPIModelName()
 	}
 	if _, ok := t.definitions[name]; !ok {
-		t.definitions[name] = spec.Schema{} // Types may refer to themselves.
+		t.definitions[name] = spec.Schema{} // a placeholder, because types may be recursive
 		t.definitions[name] = t.definition(name, goType, value)
 	}
 	return *spec.RefSchema("#/definitions/" + name)
 }
 
-// define adds a definition of its own, and returns the reference to it.
+// define adds a definition and returns a reference to it.
 func (t *typeSet) define(name string, s spec.Schema) spec.Schema {
 	t.definitions[name] = s
 	return *spec.RefSchema("#/definitions/" + name)
@@ -154,7 +157,7 @@ func kindExtension(kind schema.GroupVersionKind) map[string]any {
 	return map[string]any{"group": kind.Group, "version": kind.Version, "kind": kind.Kind}
 }
 
-// mergeRules returns how each field of a type merges, by its name.
+// mergeRules returns the merge rule of each field of a type, by field name.
 func mergeRules(of merge.TypeDef) map[string]merge.StructField {
 	rules := map[string]merge.StructField{}
 	if of.Map != nil {

@@ -12,49 +12,55 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// maxManagers is the number of entries beyond which the library merges the oldest.
+// maxManagers is the number of managedFields entries beyond which the managedfields library merges
+// the oldest.
 const maxManagers = 10
 
-// recall is the short way of Update for a change, and reports whether it applies. TestRecallEqualsCompare holds it to the long way.
+// updateFromMemo is the fast path of Update for an existing object, and reports whether it applied.
+// TestRecallEqualsCompare checks that it equals the slow path.
 //
-// Apart from its times, the new account follows from the old one, the manager, and which fields were added, changed and removed. The objects of
-// one template go through the same changes, and a lease through one again and again, so the library's answer is remembered. To read, compare
-// and write the account was over a third of a patch (BenchmarkUpdateStatus).
-func (l *Ledger) recall(p Part, old, obj registry.Object, manager string) bool {
-	if !ordinary(p, old, obj) {
+// Apart from timestamps, the new managedFields depend only on the old ones, the manager, and the
+// sets of added, changed and removed fields. Objects from one template undergo the same changes,
+// and a lease the same change repeatedly, so the library's result is memoized. Decoding, comparing
+// and encoding managedFields took over a third of a patch (BenchmarkUpdateStatus).
+func (f *FieldManager) updateFromMemo(p Part, old, obj registry.Object, manager string) bool {
+	if !memoizable(p, old, obj) {
 		return false
 	}
-	account := old.GetManagedFields()
+	entries := old.GetManagedFields()
 	before, after := differing(p, old, obj)
-	key, err := l.changeKey(p, before, after, account, manager)
+	key, err := f.changeKey(p, before, after, entries, manager)
 	if err != nil {
 		return false
 	}
-	next, known := l.changes.get(key)
+	next, known := f.changes.get(key)
 	if !known {
-		timeless := slices.Clone(account) // so that the answer shows which entry gets a new time
+		// Clear the timestamps, so that the result shows which entry gets a new one.
+		timeless := slices.Clone(entries)
 		for i := range timeless {
 			timeless[i].Time = nil
 		}
 		before.SetManagedFields(timeless)
-		l.compare(p, before, after, manager)
+		f.compare(p, before, after, manager)
 		next = after.GetManagedFields()
-		l.changes.put(key, next)
+		f.changes.put(key, next)
 	}
-	obj.SetManagedFields(dated(next, account))
+	obj.SetManagedFields(withTimestamps(next, entries))
 	return true
 }
 
-// ordinary reports whether the library would start from the old account, and look neither at its times nor at another version of the object.
-func ordinary(p Part, old, obj registry.Object) bool {
-	account, sent, version := old.GetManagedFields(), obj.GetManagedFields(), p.GroupVersion().String()
-	_, untyped := obj.(Untyped)
-	return !untyped && old.GetUID() != "" && len(account) > 0 && len(account) < maxManagers &&
-		!slices.ContainsFunc(account, func(e metav1.ManagedFieldsEntry) bool { return e.APIVersion != version || e.FieldsV1 == nil }) &&
-		(sent == nil || p.Subresource != "" || reflect.DeepEqual(sent, account))
+// memoizable reports whether the library would start from the old managedFields, and would look
+// neither at their timestamps nor at another version of the object.
+func memoizable(p Part, old, obj registry.Object) bool {
+	entries, sent, version := old.GetManagedFields(), obj.GetManagedFields(), p.GroupVersion().String()
+	_, untyped := obj.(Unstructured)
+	return !untyped && old.GetUID() != "" && len(entries) > 0 && len(entries) < maxManagers &&
+		!slices.ContainsFunc(entries, func(e metav1.ManagedFieldsEntry) bool { return e.APIVersion != version || e.FieldsV1 == nil }) &&
+		(sent == nil || p.Subresource != "" || reflect.DeepEqual(sent, entries))
 }
 
-// differing returns shallow copies of two objects without their accounts, and without a spec or status that is the same in both.
+// differing returns shallow copies of two objects without managedFields, and without the spec or
+// status if it is equal in both.
 func differing(p Part, old, obj registry.Object) (before, after registry.Object) {
 	before, after = registry.Named(old, p.GroupVersionKind), registry.Named(obj, p.GroupVersionKind)
 	before.SetManagedFields(nil)
@@ -69,28 +75,29 @@ func differing(p Part, old, obj registry.Object) (before, after registry.Object)
 	return before, after
 }
 
-// changeKey hashes all that the new account follows from.
-func (l *Ledger) changeKey(p Part, before, after registry.Object, account []metav1.ManagedFieldsEntry, manager string) (occasion, error) {
+// changeKey hashes everything that the new managedFields depend on.
+func (f *FieldManager) changeKey(p Part, before, after registry.Object, entries []metav1.ManagedFieldsEntry, manager string) (memoKey, error) {
 	var h maphash.Hash
-	h.SetSeed(l.changes.seed)
+	h.SetSeed(f.changes.seed)
 	if !newValues(&h, reflect.ValueOf(before).Elem(), reflect.ValueOf(after).Elem()) {
 		h.Reset()
-		if err := l.hashDifference(&h, p, before, after); err != nil {
-			return occasion{}, err
+		if err := f.hashDifference(&h, p, before, after); err != nil {
+			return memoKey{}, err
 		}
 	}
 	writeString(&h, manager)
-	for _, e := range account {
+	for _, e := range entries {
 		for _, text := range []string{e.Manager, string(e.Operation), e.Subresource, e.FieldsType, e.FieldsV1.GetRawString()} {
 			writeString(&h, text)
 		}
 	}
-	return occasion{p, h.Sum64()}, nil
+	return memoKey{p, h.Sum64()}, nil
 }
 
-// hashDifference asks the library which fields were added, changed and removed.
-func (l *Ledger) hashDifference(h *maphash.Hash, p Part, before, after registry.Object) error {
-	m, err := l.manager(p)
+// hashDifference hashes the sets of added, changed and removed fields, as the library computes
+// them.
+func (f *FieldManager) hashDifference(h *maphash.Hash, p Part, before, after registry.Object) error {
+	m, err := f.manager(p)
 	if err != nil {
 		return err
 	}
@@ -114,25 +121,26 @@ func (l *Ledger) hashDifference(h *maphash.Hash, p Part, before, after registry.
 	return nil
 }
 
-// dated returns a remembered account in the library's order, with the present time where it has one and else the time of the old account.
-func dated(remembered, old []metav1.ManagedFieldsEntry) []metav1.ManagedFieldsEntry {
-	account := slices.Clone(remembered)
-	for i, e := range account {
+// withTimestamps returns memoized entries in the library's order. An entry that has a timestamp
+// gets the current time, and the others keep their time from the old entries.
+func withTimestamps(memoized, old []metav1.ManagedFieldsEntry) []metav1.ManagedFieldsEntry {
+	entries := slices.Clone(memoized)
+	for i, e := range entries {
 		if e.Time != nil {
-			account[i].Time = new(metav1.Now())
+			entries[i].Time = new(metav1.Now())
 			continue
 		}
 		for _, was := range old {
 			if was.Manager == e.Manager && was.Operation == e.Operation && was.Subresource == e.Subresource {
-				account[i].Time = was.Time
+				entries[i].Time = was.Time
 			}
 		}
 	}
-	slices.SortFunc(account, func(a, b metav1.ManagedFieldsEntry) int {
+	slices.SortFunc(entries, func(a, b metav1.ManagedFieldsEntry) int {
 		return cmp.Or(cmp.Compare(a.Operation, b.Operation), cmp.Compare(seconds(a.Time), seconds(b.Time)),
 			cmp.Compare(a.Manager, b.Manager), cmp.Compare(a.Subresource, b.Subresource))
 	})
-	return account
+	return entries
 }
 
 func seconds(t *metav1.Time) int64 {

@@ -50,7 +50,7 @@ func TestRecallEqualsCompare(t *testing.T) {
 					manager = fmt.Sprint("m", 30-step)
 					metav1.SetMetaDataLabel(&pod.ObjectMeta, manager, "x")
 				}
-				if ordinary(part, old, pod) {
+				if memoizable(part, old, pod) {
 					short++
 				}
 				want := registry.Named(pod.DeepCopy(), kind)

@@ -7,14 +7,15 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// ignored are the fields that a request for a part cannot change whatever it says, so that nobody owns them by it.
-func ignored(p Part, row *registry.Resource) map[fieldpath.APIVersion]fieldpath.Filter {
+// ignored returns the reset fields of a resource or subresource: the fields that such a request
+// cannot change, and therefore cannot come to own.
+func ignored(p Part, resource *registry.Resource) map[fieldpath.APIVersion]fieldpath.Filter {
 	fields := fieldpath.NewSet()
-	custom := row != nil && row.Unmarshal != nil
+	custom := resource != nil && resource.Unmarshal != nil
 	switch p.Subresource {
 	case "", "finalize":
-		if custom && row.Status == nil {
-			return nil // status is a field like any other
+		if custom && resource.Status == nil {
+			return nil // without the status subresource, status is an ordinary field
 		}
 		fields.Insert(fieldpath.MakePathOrDie("status"))
 		if p.GroupKind() == signingRequest {
@@ -28,7 +29,7 @@ func ignored(p Part, row *registry.Resource) map[fieldpath.APIVersion]fieldpath.
 		if custom {
 			fields.Insert(fieldpath.MakePathOrDie("metadata"))
 		}
-		for _, path := range keptByStatus[p.GroupKind()] {
+		for _, path := range statusResetFields[p.GroupKind()] {
 			fields.Insert(path)
 		}
 	default:
@@ -39,8 +40,9 @@ func ignored(p Part, row *registry.Resource) map[fieldpath.APIVersion]fieldpath.
 
 var signingRequest = schema.GroupKind{Group: "certificates.k8s.io", Kind: "CertificateSigningRequest"}
 
-// keptByStatus is what else a change of the status leaves alone, for the kinds of which Kubernetes says so.
-var keptByStatus = map[schema.GroupKind][]fieldpath.Path{
+// statusResetFields lists the further fields that a status update cannot change, for the kinds for
+// which Kubernetes declares them.
+var statusResetFields = map[schema.GroupKind][]fieldpath.Path{
 	{Kind: "Pod"}:                                       {fieldpath.MakePathOrDie("metadata", "deletionTimestamp"), fieldpath.MakePathOrDie("metadata", "ownerReferences")},
 	{Group: "apps", Kind: "Deployment"}:                 {fieldpath.MakePathOrDie("metadata", "labels")},
 	{Group: "storage.k8s.io", Kind: "VolumeAttachment"}: {fieldpath.MakePathOrDie("metadata")},

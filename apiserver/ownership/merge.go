@@ -14,16 +14,17 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// Merge returns an object with what a patch sets in it, by the rules of server-side apply. Nobody becomes the owner of these fields. Lists and maps that are one value must not be in the patch: its
-// author would remove what he does not know.
-func (l *Ledger) Merge(kind schema.GroupVersionKind, obj registry.Object, patch map[string]any) (registry.Object, error) {
-	types, err := l.typesOf(kind, l.versions.table.View().Kind(kind))
+// Merge merges a patch into an object by the rules of server-side apply, without recording an owner
+// for the fields. The patch must not contain atomic lists or maps, because it would remove items
+// that its author does not know about.
+func (f *FieldManager) Merge(kind schema.GroupVersionKind, obj registry.Object, patch map[string]any) (registry.Object, error) {
+	types, err := f.typesOf(kind, f.versions.table.View().Kind(kind))
 	if err != nil {
 		return nil, err
 	}
-	wish := &unstructured.Unstructured{Object: patch}
-	wish.SetGroupVersionKind(kind)
-	set, err := types.ObjectToTyped(wish)
+	desired := &unstructured.Unstructured{Object: patch}
+	desired.SetGroupVersionKind(kind)
+	set, err := types.ObjectToTyped(desired)
 	if err != nil {
 		return nil, fmt.Errorf("failed to convert patch object to typed object: %w", err)
 	}
@@ -42,7 +43,7 @@ func (l *Ledger) Merge(kind schema.GroupVersionKind, obj registry.Object, patch 
 	if err != nil {
 		return nil, fmt.Errorf("failed to convert typed object to object: %w", err)
 	}
-	result, err := l.versions.typed(after, kind)
+	result, err := f.versions.typed(after, kind)
 	if err != nil {
 		return nil, err
 	}
@@ -50,7 +51,7 @@ func (l *Ledger) Merge(kind schema.GroupVersionKind, obj registry.Object, patch 
 	return result, nil
 }
 
-// atomics returns the paths of the lists and maps in a value that are always replaced as a whole.
+// atomics returns the paths of the atomic lists and maps in a value.
 func atomics(path fieldpath.Path, s *merge.Schema, of merge.TypeRef, v value.Value) (found []string) {
 	rule, ok := s.Resolve(of)
 	switch {

@@ -1,10 +1,10 @@
-// Package ownership is the field manager: it tracks in metadata.managedFields which manager set
-// each field of an object. Server-side apply uses this to detect conflicts and to remove the fields
-// that a manager no longer applies.
+// Package ownership tracks in metadata.managedFields which field manager set each field of an
+// object. Server-side apply uses this to detect conflicts and to remove the fields that a manager
+// no longer applies.
 //
 // The rules come from k8s.io/apimachinery/pkg/util/managedfields, and the list types (map, set or
-// atomic) from the schema of client-go's apply configurations. A [Ledger] connects both to the
-// resources of the registry.
+// atomic) from the schema of client-go's apply configurations. A [FieldManager] connects both to
+// the resources of the registry.
 package ownership
 
 import (
@@ -26,133 +26,143 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// Untyped is an object whose Go type does not tell its fields.
-type Untyped interface {
+// Unstructured is an object without a Go type for its fields, such as a custom resource.
+type Unstructured interface {
 	registry.Object
-	// Whole is the object as JSON decodes it. It shares memory with the object: read only.
+	// Whole returns the unstructured content. It shares memory with the object and must not be
+	// modified.
 	Whole() map[string]any
-	// SetWhole is the way back. The map becomes the object's.
+	// SetWhole sets the unstructured content. The object takes ownership of the map.
 	SetWhole(map[string]any) error
 }
 
-// Part is what a request changes: a kind of objects, or a subresource of it.
+// Part identifies the kind and the optional subresource that a request changes.
 type Part struct {
 	schema.GroupVersionKind
 	Subresource string
 }
 
-// managerKey identifies a field manager. A changed CRD has a new row, and so a new manager.
+// managerKey identifies a kindManager. A changed CRD has a new Resource, and so a new manager.
 type managerKey struct {
-	row  *registry.Resource // nil for a Scale
-	part Part
+	resource *registry.Resource // nil for a Scale
+	part     Part
 }
 
-// fieldManager is the library's field manager for one resource or subresource.
-type fieldManager struct {
+// kindManager is the managedfields library's field manager for one resource or subresource.
+type kindManager struct {
 	*managedfields.FieldManager
 	types managedfields.TypeConverter
 }
 
-// Ledger maintains the managedFields of objects. It is safe for concurrent use.
+// FieldManager maintains the managedFields of objects. It is safe for concurrent use.
+type FieldManager = Ledger
+
+// Ledger is the former name of FieldManager. It remains the defined type because fields of
+// write.Config and rest.Config have it, and apidiff does not follow an alias in another package.
+//
+// Deprecated: Use [FieldManager].
 type Ledger struct {
 	versions versions
 	types    func() managedfields.TypeConverter // lazy, because parsing the schema is slow
 
 	mu       sync.Mutex // guards managers
-	managers map[managerKey]*fieldManager
+	managers map[managerKey]*kindManager
 
-	creations, changes *memory
+	creations, changes *memo
 }
 
-// New returns a Ledger for the objects of the table's kinds.
-func New(table *registry.Table) *Ledger {
-	l := &Ledger{
+// New returns a FieldManager for the resources in the table.
+func New(table *registry.Table) *FieldManager {
+	l := &FieldManager{
 		versions:  versions{Scheme: scheme.Scheme, table: table},
 		types:     sync.OnceValue(func() managedfields.TypeConverter { return applyconfigurations.NewTypeConverter(scheme.Scheme) }),
-		managers:  map[managerKey]*fieldManager{},
-		creations: newMemory(),
-		changes:   newMemory(),
+		managers:  map[managerKey]*kindManager{},
+		creations: newMemo(),
+		changes:   newMemo(),
 	}
 	table.Subscribe(func(view *registry.View) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		maps.DeleteFunc(l.managers, func(k managerKey, _ *fieldManager) bool { return k.row != nil && !view.Has(k.row) })
+		maps.DeleteFunc(l.managers, func(k managerKey, _ *kindManager) bool { return k.resource != nil && !view.Has(k.resource) })
 	})
 	return l
 }
 
 // Prepare parses the built-in schema, which would otherwise slow down the first write.
-func (l *Ledger) Prepare() { l.types() }
+func (f *FieldManager) Prepare() { f.types() }
 
-func (l *Ledger) manager(p Part) (*fieldManager, error) {
-	key := managerKey{l.versions.table.View().Kind(p.GroupVersionKind), p}
-	l.mu.Lock()
-	m := l.managers[key]
-	l.mu.Unlock()
+func (f *FieldManager) manager(p Part) (*kindManager, error) {
+	key := managerKey{f.versions.table.View().Kind(p.GroupVersionKind), p}
+	f.mu.Lock()
+	m := f.managers[key]
+	f.mu.Unlock()
 	if m != nil {
 		return m, nil
 	}
-	// The lock is not held, so that other kinds do not wait for the types of a large custom kind.
+	// The lock is not held, so that other kinds need not wait while a large CRD's schema is
+	// converted.
 	var types managedfields.TypeConverter
-	if p.Kind == "Scale" { // no apply configuration has it; it has no lists either, so that its schema follows from the object
+	if p.Kind == "Scale" {
+		// It has no apply configuration, and no lists, so its schema can be deduced.
 		types = managedfields.NewDeducedTypeConverter()
 	} else {
 		var err error
-		if types, err = l.typesOf(p.GroupVersionKind, key.row); err != nil {
+		if types, err = f.typesOf(p.GroupVersionKind, key.resource); err != nil {
 			return nil, err
 		}
 	}
-	library, err := managedfields.NewDefaultFieldManager(types, l.versions, l.versions, l.versions, p.GroupVersionKind, p.GroupVersion(), p.Subresource, ignored(p, key.row))
+	library, err := managedfields.NewDefaultFieldManager(types, f.versions, f.versions, f.versions, p.GroupVersionKind, p.GroupVersion(), p.Subresource, ignored(p, key.resource))
 	if err != nil {
 		return nil, err
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	m = &fieldManager{library, types}
-	if key.row == nil || l.versions.table.View().Has(key.row) { // it may have been removed meanwhile
-		l.managers[key] = m
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	m = &kindManager{library, types}
+	if key.resource == nil || f.versions.table.View().Has(key.resource) {
+		// It may have been removed meanwhile.
+		f.managers[key] = m
 	}
 	return m, nil
 }
 
 // Update makes manager the owner of the fields in which obj differs from old, which is nil for a
 // create. As in Kubernetes, an object that does not fit the schema keeps its managedFields.
-func (l *Ledger) Update(p Part, old, obj registry.Object, manager string) {
+func (f *FieldManager) Update(p Part, old, obj registry.Object, manager string) {
 	obj.GetObjectKind().SetGroupVersionKind(p.GroupVersionKind)
 	defer obj.GetObjectKind().SetGroupVersionKind(schema.GroupVersionKind{})
-	if old != nil && l.recall(p, old, obj, manager) {
+	if old != nil && f.updateFromMemo(p, old, obj, manager) {
 		return
 	}
 	if old != nil || obj.GetManagedFields() != nil {
-		l.compare(p, old, obj, manager)
+		f.compare(p, old, obj, manager)
 		return
 	}
-	shape, ok := l.creations.shape(obj)
+	shape, ok := f.creations.fingerprint(obj)
 	if !ok {
-		l.compare(p, nil, obj, manager)
+		f.compare(p, nil, obj, manager)
 		return
 	}
-	key := occasion{p, shape}
-	entries, known := l.creations.get(key)
+	key := memoKey{p, shape}
+	entries, known := f.creations.get(key)
 	if !known {
-		l.compare(p, nil, obj, manager)
-		l.creations.put(key, slices.Clone(obj.GetManagedFields()))
+		f.compare(p, nil, obj, manager)
+		f.creations.put(key, slices.Clone(obj.GetManagedFields()))
 		return
 	}
 	entries = slices.Clone(entries)
-	for i := range entries { // there is one, unless the object says nothing
+	for i := range entries { // there is one entry, unless the object sets no field
 		entries[i].Manager, entries[i].Time = manager, new(metav1.Now())
 	}
 	obj.SetManagedFields(entries)
 }
 
 // compare is the slow path of Update. obj must have its kind set.
-func (l *Ledger) compare(p Part, old, obj registry.Object, manager string) {
-	before, err := l.named(p, old)
+func (f *FieldManager) compare(p Part, old, obj registry.Object, manager string) {
+	before, err := f.named(p, old)
 	if err != nil {
 		return
 	}
-	m, err := l.manager(p)
+	m, err := f.manager(p)
 	if err != nil {
 		return
 	}
@@ -163,20 +173,20 @@ func (l *Ledger) compare(p Part, old, obj registry.Object, manager string) {
 
 // Apply is server-side apply: it merges a manager's configuration into old, which may be nil.
 // Without force, changing another manager's fields is a Conflict error that names the owners.
-func (l *Ledger) Apply(p Part, old registry.Object, wish map[string]any, manager string, force bool) (registry.Object, error) {
-	before, err := l.named(p, old)
+func (f *FieldManager) Apply(p Part, old registry.Object, desired map[string]any, manager string, force bool) (registry.Object, error) {
+	before, err := f.named(p, old)
 	if err != nil {
 		return nil, err
 	}
-	m, err := l.manager(p)
+	m, err := f.manager(p)
 	if err != nil {
 		return nil, err
 	}
-	after, err := m.Apply(before, &unstructured.Unstructured{Object: wish}, manager, force)
+	after, err := m.Apply(before, &unstructured.Unstructured{Object: desired}, manager, force)
 	if err != nil {
 		return nil, err
 	}
-	obj, err := l.versions.typed(after, p.GroupVersionKind)
+	obj, err := f.versions.typed(after, p.GroupVersionKind)
 	if err != nil {
 		return nil, err
 	}
@@ -185,9 +195,9 @@ func (l *Ledger) Apply(p Part, old registry.Object, wish map[string]any, manager
 }
 
 // named returns obj with its kind set, or an empty object for nil.
-func (l *Ledger) named(p Part, obj registry.Object) (registry.Object, error) {
+func (f *FieldManager) named(p Part, obj registry.Object) (registry.Object, error) {
 	if obj == nil {
-		fresh, err := l.versions.New(p.GroupVersionKind)
+		fresh, err := f.versions.New(p.GroupVersionKind)
 		if err != nil {
 			return nil, err
 		}
@@ -196,9 +206,9 @@ func (l *Ledger) named(p Part, obj registry.Object) (registry.Object, error) {
 	return registry.Named(obj, p.GroupVersionKind), nil
 }
 
-// Settle reverts the timestamps in managedFields if nothing else has changed, so that a no-op
-// update writes nothing.
-func Settle(obj, old registry.Object) {
+// IgnoreTimestampChanges reverts the timestamps in managedFields if nothing else has changed, so
+// that a no-op update writes nothing.
+func IgnoreTimestampChanges(obj, old registry.Object) {
 	now, before := obj.GetManagedFields(), old.GetManagedFields()
 	moved := false
 	same := slices.EqualFunc(now, before, func(a, b metav1.ManagedFieldsEntry) bool {
@@ -215,7 +225,8 @@ func Settle(obj, old registry.Object) {
 	}
 }
 
-// versions converts objects for the library: between the versions of a kind, which meet in the form that is stored.
+// versions gives the managedfields library a converter between the versions of a resource.
+// Conversions go through the storage version.
 type versions struct {
 	*runtime.Scheme
 	table *registry.Table
@@ -223,8 +234,8 @@ type versions struct {
 
 // New returns an empty object with its kind set.
 func (v versions) New(kind schema.GroupVersionKind) (runtime.Object, error) {
-	if row := v.table.View().Kind(kind); row != nil {
-		obj := row.New()
+	if resource := v.table.View().Kind(kind); resource != nil {
+		obj := resource.New()
 		obj.GetObjectKind().SetGroupVersionKind(kind)
 		return obj, nil
 	}
@@ -236,7 +247,8 @@ func (v versions) New(kind schema.GroupVersionKind) (runtime.Object, error) {
 	return obj, nil
 }
 
-// ConvertToVersion returns in as the same kind of another version. The library forgets managers of versions that are not served.
+// ConvertToVersion converts an object to another version of its kind. The library drops the
+// managers of versions that are not served.
 func (v versions) ConvertToVersion(in runtime.Object, target runtime.GroupVersioner) (runtime.Object, error) {
 	from := in.GetObjectKind().GroupVersionKind()
 	version, ok := target.(schema.GroupVersion)
@@ -263,7 +275,7 @@ func (v versions) ConvertToVersion(in runtime.Object, target runtime.GroupVersio
 	return obj, nil
 }
 
-// typed is an object as a value of its kind's Go type.
+// typed converts an object to the Go type of its kind.
 func (v versions) typed(obj runtime.Object, kind schema.GroupVersionKind) (registry.Object, error) {
 	generic, ok := obj.(*unstructured.Unstructured)
 	if !ok {
@@ -273,7 +285,7 @@ func (v versions) typed(obj runtime.Object, kind schema.GroupVersionKind) (regis
 	if err != nil {
 		return nil, err
 	}
-	if untyped, ok := fresh.(Untyped); ok {
+	if untyped, ok := fresh.(Unstructured); ok {
 		err = untyped.SetWhole(generic.Object)
 	} else {
 		err = runtime.DefaultUnstructuredConverter.FromUnstructured(generic.Object, fresh)
@@ -287,7 +299,7 @@ func (v versions) typed(obj runtime.Object, kind schema.GroupVersionKind) (regis
 func asObject(obj runtime.Object) (registry.Object, error) {
 	o, ok := obj.(registry.Object)
 	if !ok {
-		return nil, errors.New("an object without metadata has no managers")
+		return nil, errors.New("an object without metadata has no managedFields")
 	}
 	return o, nil
 }

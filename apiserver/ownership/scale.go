@@ -12,14 +12,15 @@ import (
 // ScalePart is the scale subresource of any kind.
 var ScalePart = Part{GroupVersionKind: autoscalingv1.SchemeGroupVersion.WithKind("Scale"), Subresource: "scale"}
 
-// Replicas translates between the account of an object that has replicas and that of its scale, which has this one field of it.
-func Replicas(account []metav1.ManagedFieldsEntry, row *registry.Resource) *managedfields.ScaleHandler {
+// Replicas returns the handler that translates between an object's managedFields and those of its
+// Scale, which shares only the replicas field.
+func Replicas(entries []metav1.ManagedFieldsEntry, resource *registry.Resource) *managedfields.ScaleHandler {
 	path := fieldpath.MakePathOrDie("spec", "replicas")
-	if row.Scale.Path != nil {
+	if resource.Scale.Path != nil {
 		path = nil
-		for _, name := range row.Scale.Path {
+		for _, name := range resource.Scale.Path {
 			path = append(path, fieldpath.PathElement{FieldName: &name})
 		}
 	}
-	return managedfields.NewScaleHandler(account, row.GroupVersion(), managedfields.ResourcePathMappings{row.GroupVersion().String(): path})
+	return managedfields.NewScaleHandler(entries, resource.GroupVersion(), managedfields.ResourcePathMappings{resource.GroupVersion().String(): path})
 }

@@ -11,26 +11,27 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// structured spares values of a kind's Go type the check that they fit its schema, which is half of an update's price: they always do. What a client sends to
-// be applied is no such value, and is checked.
+// structured is a TypeConverter that skips schema validation for values of a kind's Go type. They
+// always fit the schema, and validating them is half the cost of an update. A client's apply
+// configuration is unstructured and is still validated.
 type structured struct {
 	managedfields.TypeConverter
 	kind  schema.GroupVersionKind
-	empty *typed.TypedValue // knows the schema
+	empty *typed.TypedValue // provides the schema
 }
 
-func (l *Ledger) typesOf(kind schema.GroupVersionKind, row *registry.Resource) (managedfields.TypeConverter, error) {
-	obj, err := l.versions.New(kind)
+func (f *FieldManager) typesOf(kind schema.GroupVersionKind, resource *registry.Resource) (managedfields.TypeConverter, error) {
+	obj, err := f.versions.New(kind)
 	if err != nil {
 		return nil, err
 	}
-	types := l.types()
-	if row != nil && row.Types != nil {
-		if types, err = row.Types(); err != nil {
+	types := f.types()
+	if resource != nil && resource.Types != nil {
+		if types, err = resource.Types(); err != nil {
 			return nil, err
 		}
 	}
-	if _, ok := obj.(Untyped); ok {
+	if _, ok := obj.(Unstructured); ok {
 		return untyped{types}, nil
 	}
 	empty, err := types.ObjectToTyped(obj)
@@ -40,18 +41,18 @@ func (l *Ledger) typesOf(kind schema.GroupVersionKind, row *registry.Resource) (
 	return structured{types, kind, empty}, nil
 }
 
-// untyped lets the library see an object without a Go type of its own as what it is.
+// untyped is a TypeConverter that converts an Unstructured object from its unstructured content.
 type untyped struct{ managedfields.TypeConverter }
 
-// ObjectToTyped is part of the interface managedfields.TypeConverter.
+// ObjectToTyped implements managedfields.TypeConverter.
 func (u untyped) ObjectToTyped(obj runtime.Object, opts ...typed.ValidationOptions) (*typed.TypedValue, error) {
-	if o, ok := obj.(Untyped); ok {
+	if o, ok := obj.(Unstructured); ok {
 		obj = &unstructured.Unstructured{Object: o.Whole()}
 	}
 	return u.TypeConverter.ObjectToTyped(obj, opts...)
 }
 
-// ObjectToTyped is part of the interface managedfields.TypeConverter.
+// ObjectToTyped implements managedfields.TypeConverter.
 func (s structured) ObjectToTyped(obj runtime.Object, opts ...typed.ValidationOptions) (*typed.TypedValue, error) {
 	if _, generic := obj.(*unstructured.Unstructured); generic || obj.GetObjectKind().GroupVersionKind() != s.kind {
 		return s.TypeConverter.ObjectToTyped(obj, opts...)

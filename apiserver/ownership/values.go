@@ -9,9 +9,11 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// newValues hashes where two addressable values of one type differ, and reports whether that is only in values that both have, outside of
-// lists: a lease's time, a label's text. Then the places alone say what the library would find, which takes it a tenth of
-// the row "renew lease" of `make bench-api`. TestNewValuesTellsChangesApart holds this to the library.
+// newValues hashes the positions at which two addressable values of one type differ. It reports
+// whether they differ only in scalars that both have, outside of lists, such as a lease's renewal
+// time or a label's value. In that case the positions alone determine the result of the
+// managedfields library's comparison, which takes a tenth of the "renew lease" row of `make
+// bench-api`. TestNewValuesTellsChangesApart checks this against the library.
 func newValues(h *maphash.Hash, a, b reflect.Value) bool {
 	differ := func(so bool) bool {
 		maphash.WriteComparable(h, so)
@@ -21,13 +23,13 @@ func newValues(h *maphash.Hash, a, b reflect.Value) bool {
 		return none && b.IsZero() && differ(false)
 	}
 	switch x, y := a.Addr().Interface(), b.Addr().Interface(); x := x.(type) {
-	case *metav1.Time: // as exact as their JSON
+	case *metav1.Time: // compared at the precision of their JSON form
 		return x.IsZero() == y.(*metav1.Time).IsZero() && differ(x.Unix() != y.(*metav1.Time).Unix())
 	case *metav1.MicroTime:
 		return x.IsZero() == y.(*metav1.MicroTime).IsZero() && differ(x.UnixMicro() != y.(*metav1.MicroTime).UnixMicro())
 	case *map[string]string:
-		return differ(true) && newTexts(h, *x, *y.(*map[string]string))
-	case json.Marshaler: // its fields are not those of its JSON
+		return differ(true) && newStringValues(h, *x, *y.(*map[string]string))
+	case json.Marshaler: // its JSON form differs from its Go fields
 		return reflect.DeepEqual(x, y) && differ(false)
 	}
 	switch {
@@ -47,8 +49,8 @@ func newValues(h *maphash.Hash, a, b reflect.Value) bool {
 	return reflect.DeepEqual(a.Addr().Interface(), b.Addr().Interface()) && differ(false)
 }
 
-// newTexts is newValues for labels and their like.
-func newTexts(h *maphash.Hash, a, b map[string]string) bool {
+// newStringValues is newValues for string maps, such as labels.
+func newStringValues(h *maphash.Hash, a, b map[string]string) bool {
 	if len(a) != len(b) {
 		return false
 	}

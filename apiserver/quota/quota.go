@@ -20,7 +20,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// Usage is what an object uses, by all the names that a quota may limit it by. Nil is no object.
+// Usage returns an object's usage under every resource name that a quota can limit. obj may be nil.
 func Usage(kind schema.GroupResource, obj registry.Object) corev1.ResourceList {
 	used := corev1.ResourceList{}
 	if obj == nil {
@@ -44,7 +44,7 @@ func Usage(kind schema.GroupResource, obj registry.Object) corev1.ResourceList {
 	return used
 }
 
-// addPod counts what a pod asks for, until it has ended.
+// addPod adds a pod's requests and limits, unless the pod has terminated.
 func addPod(used corev1.ResourceList, pod *corev1.Pod) {
 	if pod.Status.Phase == corev1.PodFailed || pod.Status.Phase == corev1.PodSucceeded {
 		return
@@ -83,7 +83,7 @@ func addClaim(used corev1.ResourceList, claim *corev1.PersistentVolumeClaim) {
 	}
 }
 
-// addDevices counts, by class, the most devices that a claim can get.
+// addDevices adds the maximum number of devices that a claim can be allocated, by device class.
 func addDevices(used corev1.ResourceList, claim *resourcev1.ResourceClaim) {
 	for _, request := range claim.Spec.Devices.Requests {
 		most := map[string]int64{}
@@ -123,7 +123,7 @@ func addService(used corev1.ResourceList, svc *corev1.Service) {
 	}
 }
 
-// covers reports whether a quota is about an object. One with scopes is about pods only.
+// covers reports whether a quota's scopes match an object. A quota with scopes matches only pods.
 func covers(q *corev1.ResourceQuota, obj registry.Object) bool {
 	var wanted []corev1.ScopedResourceSelectorRequirement
 	for _, scope := range q.Spec.Scopes {
@@ -166,7 +166,7 @@ func inScope(pod *corev1.Pod, r *corev1.ScopedResourceSelectorRequirement) bool 
 	return false
 }
 
-// bestEffort pods ask for no CPU and no memory.
+// bestEffort reports whether a pod has no CPU or memory requests or limits.
 func bestEffort(pod *corev1.Pod) bool {
 	for _, list := range []corev1.ResourceList{
 		resourcehelper.PodRequests(pod, resourcehelper.PodResourcesOptions{}), resourcehelper.PodLimits(pod, resourcehelper.PodResourcesOptions{}),
@@ -198,13 +198,14 @@ func crossesNamespaces(a *corev1.Affinity) bool {
 	return slices.ContainsFunc(terms, func(t corev1.PodAffinityTerm) bool { return len(t.Namespaces) > 0 || t.NamespaceSelector != nil })
 }
 
-// Known reports whether a quota's count is there: a new quota, or one with new limits, has to be counted first.
+// Known reports whether a quota's status has the usage for its current limits. A new or changed
+// quota must be counted first.
 func Known(q *corev1.ResourceQuota) bool {
 	return len(q.Status.Hard) == len(q.Spec.Hard) && maps.EqualFunc(q.Spec.Hard, q.Status.Hard, func(a, b resource.Quantity) bool { return a.Cmp(b) == 0 }) &&
 		len(q.Status.Used) == len(q.Spec.Hard)
 }
 
-// Count is the status of a quota, given everything in its namespace.
+// Count computes the status of a quota from all objects in its namespace.
 func Count(q *corev1.ResourceQuota, objects func(yield func(schema.GroupResource, registry.Object) bool)) corev1.ResourceQuotaStatus {
 	status := corev1.ResourceQuotaStatus{Hard: q.Spec.Hard.DeepCopy(), Used: corev1.ResourceList{}}
 	for name := range q.Spec.Hard {
@@ -221,7 +222,7 @@ func Count(q *corev1.ResourceQuota, objects func(yield func(schema.GroupResource
 	return status
 }
 
-// add changes a count by an amount, if the quota has that count.
+// add adds an amount to a resource's usage or subtracts it, if the quota tracks that resource.
 func add(used corev1.ResourceList, name corev1.ResourceName, amount resource.Quantity, sign int) {
 	sum, ok := used[name]
 	if !ok {
@@ -235,8 +236,9 @@ func add(used corev1.ResourceList, name corev1.ResourceName, amount resource.Qua
 	used[name] = sum
 }
 
-// Charge returns the count of a quota after an object has changed from old to obj, either of which may be nil. Nil: the count stays.
-// Where quotas are enforced, it refuses a change that uses more than is left.
+// Charge returns a quota's usage after an object changes from old to obj, either of which may be
+// nil. It returns nil if the usage is unchanged. With enforce, it rejects a change that exceeds the
+// quota.
 func Charge(q *corev1.ResourceQuota, kind schema.GroupResource, old, obj registry.Object, enforce bool) (corev1.ResourceList, error) {
 	before, after := corev1.ResourceList{}, corev1.ResourceList{}
 	if old != nil && covers(q, old) {
@@ -245,7 +247,7 @@ func Charge(q *corev1.ResourceQuota, kind schema.GroupResource, old, obj registr
 	if obj != nil && covers(q, obj) {
 		after = Usage(kind, obj)
 		if pod, ok := obj.(*corev1.Pod); ok && old == nil && enforce {
-			if err := sayWhatIsNeeded(q, pod); err != nil {
+			if err := requireComputeResources(q, pod); err != nil {
 				return nil, err
 			}
 		}
@@ -277,7 +279,7 @@ func Charge(q *corev1.ResourceQuota, kind schema.GroupResource, old, obj registr
 	return used, nil
 }
 
-// text lists the amounts of some resources: "cpu=1,memory=1Gi".
+// text formats the amounts of the named resources, as in "cpu=1,memory=1Gi".
 func text(names, amounts corev1.ResourceList) string {
 	var parts []string
 	for _, name := range slices.Sorted(maps.Keys(names)) {
@@ -287,8 +289,9 @@ func text(names, amounts corev1.ResourceList) string {
 	return strings.Join(parts, ",")
 }
 
-// sayWhatIsNeeded refuses a pod with containers that do not say how much of a limited resource they need. It is so for CPU and memory only.
-func sayWhatIsNeeded(q *corev1.ResourceQuota, pod *corev1.Pod) error {
+// requireComputeResources rejects a pod whose containers lack a request or limit that the quota
+// restricts. This applies only to CPU and memory.
+func requireComputeResources(q *corev1.ResourceQuota, pod *corev1.Pod) error {
 	var missing []string
 	for _, name := range slices.Sorted(maps.Keys(q.Status.Hard)) {
 		plain, limit := corev1.ResourceName(strings.TrimPrefix(string(name), "requests.")), false
@@ -308,7 +311,7 @@ func sayWhatIsNeeded(q *corev1.ResourceQuota, pod *corev1.Pod) error {
 				silent = append(silent, c.Name)
 			}
 		}
-		if len(silent) > 0 && !podSays(pod, plain, limit) {
+		if len(silent) > 0 && !hasPodLevelResource(pod, plain, limit) {
 			missing = append(missing, fmt.Sprintf("%s for: %s", name, strings.Join(silent, ",")))
 		}
 	}
@@ -318,8 +321,8 @@ func sayWhatIsNeeded(q *corev1.ResourceQuota, pod *corev1.Pod) error {
 	return nil
 }
 
-// podSays reports whether a pod asks for a resource as a whole.
-func podSays(pod *corev1.Pod, name corev1.ResourceName, limit bool) bool {
+// hasPodLevelResource reports whether a pod has a pod-level request or limit for a resource.
+func hasPodLevelResource(pod *corev1.Pod, name corev1.ResourceName, limit bool) bool {
 	r := cmp.Or(pod.Spec.Resources, &corev1.ResourceRequirements{})
 	list := r.Requests
 	if limit {

@@ -23,7 +23,7 @@ var (
 	}
 )
 
-// Package admission asks the policies of both kinds.
+// Package admission evaluates the validating and the mutating policies.
 func validatingAdmissionPolicies() *Resource {
 	return &Resource{
 		Group: "admissionregistration.k8s.io", Version: "v1", Kind: "ValidatingAdmissionPolicy",
@@ -34,19 +34,19 @@ func validatingAdmissionPolicies() *Resource {
 		BareFinalizers: true,
 		RequireVersion: true,
 
-		Default: change(defaults.ValidatingAdmissionPolicy),
-		PrepareCreate: change(func(p *admissionregistrationv1.ValidatingAdmissionPolicy) {
+		Default: mutator(defaults.ValidatingAdmissionPolicy),
+		PrepareCreate: mutator(func(p *admissionregistrationv1.ValidatingAdmissionPolicy) {
 			p.Generation, p.Status = 1, admissionregistrationv1.ValidatingAdmissionPolicyStatus{}
 		}),
-		PrepareUpdate: changeFrom(func(p, old *admissionregistrationv1.ValidatingAdmissionPolicy) {
+		PrepareUpdate: mutatorWithOld(func(p, old *admissionregistrationv1.ValidatingAdmissionPolicy) {
 			p.Status = old.Status
-			countChange(p, old, p.Spec, old.Spec)
+			bumpGeneration(p, old, p.Spec, old.Spec)
 		}),
-		Validate: answerFrom(func(p, old *admissionregistrationv1.ValidatingAdmissionPolicy) field.ErrorList {
-			return append(validation.ValidatingAdmissionPolicy(p, old), readValidations(&p.Spec)...)
+		Validate: typedWithOld(func(p, old *admissionregistrationv1.ValidatingAdmissionPolicy) field.ErrorList {
+			return append(validation.ValidatingAdmissionPolicy(p, old), compileValidations(&p.Spec)...)
 		}),
-		Status:         changeFrom(func(p, old *admissionregistrationv1.ValidatingAdmissionPolicy) { p.Spec = old.Spec }),
-		ValidateStatus: answerFrom(validation.ValidatingAdmissionPolicyStatus),
+		Status:         mutatorWithOld(func(p, old *admissionregistrationv1.ValidatingAdmissionPolicy) { p.Spec = old.Spec }),
+		ValidateStatus: typedWithOld(validation.ValidatingAdmissionPolicyStatus),
 
 		Columns: []metav1.TableColumnDefinition{
 			nameColumn, numberColumn("Validations", "Validations indicates the number of validation rules defined in this configuration"), paramKindColumn, ageColumn,
@@ -67,12 +67,12 @@ func validatingAdmissionPolicyBindings() *Resource {
 		BareFinalizers: true,
 		RequireVersion: true,
 
-		Default:       change(defaults.ValidatingAdmissionPolicyBinding),
-		PrepareCreate: change(func(b *admissionregistrationv1.ValidatingAdmissionPolicyBinding) { b.Generation = 1 }),
-		PrepareUpdate: changeFrom(func(b, old *admissionregistrationv1.ValidatingAdmissionPolicyBinding) {
-			countChange(b, old, b.Spec, old.Spec)
+		Default:       mutator(defaults.ValidatingAdmissionPolicyBinding),
+		PrepareCreate: mutator(func(b *admissionregistrationv1.ValidatingAdmissionPolicyBinding) { b.Generation = 1 }),
+		PrepareUpdate: mutatorWithOld(func(b, old *admissionregistrationv1.ValidatingAdmissionPolicyBinding) {
+			bumpGeneration(b, old, b.Spec, old.Spec)
 		}),
-		Validate: answerFrom(validation.ValidatingAdmissionPolicyBinding),
+		Validate: typedWithOld(validation.ValidatingAdmissionPolicyBinding),
 
 		Columns: policyBindingColumns,
 		Cells: cells(func(b *admissionregistrationv1.ValidatingAdmissionPolicyBinding, now time.Time) []any {
@@ -91,11 +91,13 @@ func mutatingAdmissionPolicies() *Resource {
 		BareFinalizers: true,
 		RequireVersion: true,
 
-		Default:       change(defaults.MutatingAdmissionPolicy),
-		PrepareCreate: change(func(p *admissionregistrationv1.MutatingAdmissionPolicy) { p.Generation = 1 }),
-		PrepareUpdate: changeFrom(func(p, old *admissionregistrationv1.MutatingAdmissionPolicy) { countChange(p, old, p.Spec, old.Spec) }),
-		Validate: answerFrom(func(p, old *admissionregistrationv1.MutatingAdmissionPolicy) field.ErrorList {
-			return append(validation.MutatingAdmissionPolicy(p, old), readMutations(&p.Spec)...)
+		Default:       mutator(defaults.MutatingAdmissionPolicy),
+		PrepareCreate: mutator(func(p *admissionregistrationv1.MutatingAdmissionPolicy) { p.Generation = 1 }),
+		PrepareUpdate: mutatorWithOld(func(p, old *admissionregistrationv1.MutatingAdmissionPolicy) {
+			bumpGeneration(p, old, p.Spec, old.Spec)
+		}),
+		Validate: typedWithOld(func(p, old *admissionregistrationv1.MutatingAdmissionPolicy) field.ErrorList {
+			return append(validation.MutatingAdmissionPolicy(p, old), compileMutations(&p.Spec)...)
 		}),
 
 		Columns: []metav1.TableColumnDefinition{
@@ -117,12 +119,12 @@ func mutatingAdmissionPolicyBindings() *Resource {
 		BareFinalizers: true,
 		RequireVersion: true,
 
-		Default:       change(defaults.MutatingAdmissionPolicyBinding),
-		PrepareCreate: change(func(b *admissionregistrationv1.MutatingAdmissionPolicyBinding) { b.Generation = 1 }),
-		PrepareUpdate: changeFrom(func(b, old *admissionregistrationv1.MutatingAdmissionPolicyBinding) {
-			countChange(b, old, b.Spec, old.Spec)
+		Default:       mutator(defaults.MutatingAdmissionPolicyBinding),
+		PrepareCreate: mutator(func(b *admissionregistrationv1.MutatingAdmissionPolicyBinding) { b.Generation = 1 }),
+		PrepareUpdate: mutatorWithOld(func(b, old *admissionregistrationv1.MutatingAdmissionPolicyBinding) {
+			bumpGeneration(b, old, b.Spec, old.Spec)
 		}),
-		Validate: answerFrom(validation.MutatingAdmissionPolicyBinding),
+		Validate: typedWithOld(validation.MutatingAdmissionPolicyBinding),
 
 		Columns: policyBindingColumns,
 		Cells: cells(func(b *admissionregistrationv1.MutatingAdmissionPolicyBinding, now time.Time) []any {
@@ -148,58 +150,60 @@ func paramRef(r *admissionregistrationv1.ParamRef) string {
 	return r.Selector.String()
 }
 
-// reader finds the expressions of a policy that cannot be evaluated. Those that are empty are none: validation has said so.
-type reader struct {
-	compiler *expression.Compiler
-	sees     expression.Sees
-	errs     field.ErrorList
+// policyChecker finds the expressions of a policy that do not compile. It skips empty ones, which
+// validation has already reported.
+type policyChecker struct {
+	compiler  *expression.Compiler
+	variables expression.Variables
+	errs      field.ErrorList
 }
 
-func (r *reader) check(path *field.Path, text string, err error) {
+func (r *policyChecker) check(path *field.Path, text string, err error) {
 	if err != nil && strings.TrimSpace(text) != "" {
 		r.errs = append(r.errs, field.Invalid(path, text, err.Error()))
 	}
 }
 
-func (r *reader) read(path *field.Path, text string, sees expression.Sees, returns ...*cel.Type) {
-	_, err := r.compiler.Compile(text, sees, returns...)
+func (r *policyChecker) compile(path *field.Path, text string, vars expression.Variables, returns ...*cel.Type) {
+	_, err := r.compiler.Compile(text, vars, returns...)
 	r.check(path, text, err)
 }
 
-// readHead reads what both kinds of policies begin with. Match conditions do not see the variables. What comes later only sees them where composed is set.
-func readHead(params *admissionregistrationv1.ParamKind, conditions []admissionregistrationv1.MatchCondition, variables []admissionregistrationv1.Variable, composed bool) *reader {
-	r := &reader{compiler: expression.New(), sees: expression.Sees{Params: params != nil, Authorizer: true}}
+// newPolicyChecker compiles the match conditions and variables, which both kinds of policy have.
+// Match conditions cannot use the variables; later expressions can if composed is set.
+func newPolicyChecker(params *admissionregistrationv1.ParamKind, conditions []admissionregistrationv1.MatchCondition, variables []admissionregistrationv1.Variable, composed bool) *policyChecker {
+	r := &policyChecker{compiler: expression.New(), variables: expression.Variables{Params: params != nil, Authorizer: true}}
 	path := field.NewPath("spec")
 	for i, c := range conditions {
-		r.read(path.Child("matchConditions").Index(i).Child("expression"), strings.TrimSpace(c.Expression), r.sees, cel.BoolType)
+		r.compile(path.Child("matchConditions").Index(i).Child("expression"), strings.TrimSpace(c.Expression), r.variables, cel.BoolType)
 	}
 	if composed {
 		r.compiler = expression.NewComposed()
 	}
 	for i, v := range variables {
-		r.check(path.Child("variables").Index(i).Child("expression"), v.Expression, r.compiler.Define(v.Name, v.Expression, r.sees))
+		r.check(path.Child("variables").Index(i).Child("expression"), v.Expression, r.compiler.Define(v.Name, v.Expression, r.variables))
 	}
 	return r
 }
 
-func readValidations(s *admissionregistrationv1.ValidatingAdmissionPolicySpec) field.ErrorList {
-	r, path := readHead(s.ParamKind, s.MatchConditions, s.Variables, len(s.Variables) > 0), field.NewPath("spec")
+func compileValidations(s *admissionregistrationv1.ValidatingAdmissionPolicySpec) field.ErrorList {
+	r, path := newPolicyChecker(s.ParamKind, s.MatchConditions, s.Variables, len(s.Variables) > 0), field.NewPath("spec")
 	for i, v := range s.Validations {
 		at := path.Child("validations").Index(i)
-		r.read(at.Child("expression"), v.Expression, r.sees, cel.BoolType)
-		r.read(at.Child("messageExpression"), v.MessageExpression, expression.Sees{Params: r.sees.Params}, cel.StringType)
+		r.compile(at.Child("expression"), v.Expression, r.variables, cel.BoolType)
+		r.compile(at.Child("messageExpression"), v.MessageExpression, expression.Variables{Params: r.variables.Params}, cel.StringType)
 	}
 	for i, a := range s.AuditAnnotations {
-		r.read(path.Child("auditAnnotations").Index(i).Child("valueExpression"), a.ValueExpression, r.sees, cel.StringType, cel.NullType)
+		r.compile(path.Child("auditAnnotations").Index(i).Child("valueExpression"), a.ValueExpression, r.variables, cel.StringType, cel.NullType)
 	}
 	return r.errs
 }
 
-func readMutations(s *admissionregistrationv1.MutatingAdmissionPolicySpec) field.ErrorList {
-	r, path := readHead(s.ParamKind, s.MatchConditions, s.Variables, true), field.NewPath("spec", "mutations")
+func compileMutations(s *admissionregistrationv1.MutatingAdmissionPolicySpec) field.ErrorList {
+	r, path := newPolicyChecker(s.ParamKind, s.MatchConditions, s.Variables, true), field.NewPath("spec", "mutations")
 	for i := range s.Mutations {
 		m, at := &s.Mutations[i], path.Index(i)
-		_, err := r.compiler.CompileMutation(m, r.sees.Params)
+		_, err := r.compiler.CompileMutation(m, r.variables.Params)
 		switch {
 		case m.PatchType == admissionregistrationv1.PatchTypeJSONPatch && m.JSONPatch != nil:
 			r.check(at.Child("jsonPatch", "expression"), strings.TrimSpace(m.JSONPatch.Expression), err)

@@ -18,7 +18,8 @@ import (
 	rules "github.com/xebec-io/xebec/api/validation"
 )
 
-// An APIService gives a version of a group to another API server, to which package aggregation passes its requests on.
+// An APIService delegates a group version to an extension API server, to which package aggregation
+// proxies its requests.
 func apiServices() *Resource {
 	return &Resource{
 		Group: apiregistrationv1.GroupName, Version: "v1", Kind: "APIService", Name: "apiservices", Singular: "apiservice", Categories: []string{"api-extensions"},
@@ -31,12 +32,12 @@ func apiServices() *Resource {
 		},
 		RequireVersion: true,
 
-		Default: change(func(s *apiregistrationv1.APIService) {
+		Default: mutator(func(s *apiregistrationv1.APIService) {
 			if s.Spec.Service != nil && s.Spec.Service.Port == nil {
 				s.Spec.Service.Port = new(int32(443))
 			}
 		}),
-		PrepareCreate: change(func(s *apiregistrationv1.APIService) {
+		PrepareCreate: mutator(func(s *apiregistrationv1.APIService) {
 			s.Status = apiregistrationv1.APIServiceStatus{}
 			if s.Spec.Service == nil {
 				s.Status.Conditions = []apiregistrationv1.APIServiceCondition{{
@@ -45,11 +46,11 @@ func apiServices() *Resource {
 				}}
 			}
 		}),
-		PrepareUpdate:  changeFrom(func(s, old *apiregistrationv1.APIService) { s.Status = *old.Status.DeepCopy() }),
-		ValidName:      rules.RBACName, // any part of a path
-		Validate:       answerFrom(func(s, _ *apiregistrationv1.APIService) field.ErrorList { return validateAPIService(s) }),
-		Status:         changeFrom(func(s, old *apiregistrationv1.APIService) { s.Spec = old.Spec }),
-		ValidateStatus: answerFrom(func(s, _ *apiregistrationv1.APIService) field.ErrorList { return validateAPIServiceStatus(s) }),
+		PrepareUpdate:  mutatorWithOld(func(s, old *apiregistrationv1.APIService) { s.Status = *old.Status.DeepCopy() }),
+		ValidName:      rules.RBACName, // any valid path segment
+		Validate:       typedWithOld(func(s, _ *apiregistrationv1.APIService) field.ErrorList { return validateAPIService(s) }),
+		Status:         mutatorWithOld(func(s, old *apiregistrationv1.APIService) { s.Spec = old.Spec }),
+		ValidateStatus: typedWithOld(func(s, _ *apiregistrationv1.APIService) field.ErrorList { return validateAPIServiceStatus(s) }),
 
 		Columns: []metav1.TableColumnDefinition{
 			nameColumn,

@@ -24,33 +24,34 @@ func horizontalPodAutoscalers() *Resource {
 		New:     func() Object { return &autoscalingv2.HorizontalPodAutoscaler{} },
 		NewList: func() runtime.Object { return &autoscalingv2.HorizontalPodAutoscalerList{} },
 
-		Default:       change(defaults.HorizontalPodAutoscaler),
-		PrepareCreate: change(prepareAutoscaler),
-		PrepareUpdate: changeFrom(prepareAutoscalerUpdate),
-		Validate:      answerFrom(validation.HorizontalPodAutoscaler),
-		Status:        changeFrom(func(a, old *autoscalingv2.HorizontalPodAutoscaler) { a.Spec = old.Spec }),
+		Default:       mutator(defaults.HorizontalPodAutoscaler),
+		PrepareCreate: mutator(prepareAutoscaler),
+		PrepareUpdate: mutatorWithOld(prepareAutoscalerUpdate),
+		Validate:      typedWithOld(validation.HorizontalPodAutoscaler),
+		Status:        mutatorWithOld(func(a, old *autoscalingv2.HorizontalPodAutoscaler) { a.Spec = old.Spec }),
 
-		ValidateStatus: answerFrom(validation.HorizontalPodAutoscalerStatus),
+		ValidateStatus: typedWithOld(validation.HorizontalPodAutoscalerStatus),
 		Columns:        autoscalerColumns,
 		Cells:          cells(autoscalerCells),
 	}
 }
 
-// oldHorizontalPodAutoscalers serves the same objects in version 1, which knows one metric. The others stand in annotations there.
-func oldHorizontalPodAutoscalers() *Resource {
+// horizontalPodAutoscalersV1 serves the same objects as autoscaling/v1, which has a field for only
+// one metric. The other metrics are in annotations.
+func horizontalPodAutoscalersV1() *Resource {
 	modern := horizontalPodAutoscalers()
 	newer := func(obj Object) *autoscalingv2.HorizontalPodAutoscaler {
 		if obj == nil {
 			return nil
 		}
-		return newerAutoscaler(obj.(*autoscalingv1.HorizontalPodAutoscaler))
+		return autoscalerToV2(obj.(*autoscalingv1.HorizontalPodAutoscaler))
 	}
-	// prepare lets the rules of version 2 change an object of version 1.
+	// prepare applies a v2 function to a v1 object.
 	prepare := func(rule func(a, old *autoscalingv2.HorizontalPodAutoscaler)) func(obj, old Object) {
 		return func(obj, old Object) {
 			a := newer(obj)
 			rule(a, newer(old))
-			*obj.(*autoscalingv1.HorizontalPodAutoscaler) = *olderAutoscaler(a)
+			*obj.(*autoscalingv1.HorizontalPodAutoscaler) = *autoscalerToV1(a)
 		}
 	}
 	r := *modern
@@ -63,14 +64,14 @@ func oldHorizontalPodAutoscalers() *Resource {
 		return a, nil
 	}
 	r.FromStore = func(obj Object) (Object, error) {
-		return olderAutoscaler(obj.(*autoscalingv2.HorizontalPodAutoscaler)), nil
+		return autoscalerToV1(obj.(*autoscalingv2.HorizontalPodAutoscaler)), nil
 	}
-	r.Default = change(func(a *autoscalingv1.HorizontalPodAutoscaler) {
+	r.Default = mutator(func(a *autoscalingv1.HorizontalPodAutoscaler) {
 		if a.Spec.MinReplicas == nil {
 			a.Spec.MinReplicas = new(int32(1))
 		}
 		kind := a.TypeMeta
-		*a = *olderAutoscaler(newerAutoscaler(a)) // as it will be read
+		*a = *autoscalerToV1(autoscalerToV2(a)) // normalize, as a later read would
 		a.TypeMeta = kind
 	})
 	r.PrepareCreate = func(obj Object) {
@@ -95,7 +96,7 @@ func prepareAutoscaler(a *autoscalingv2.HorizontalPodAutoscaler) {
 
 func prepareAutoscalerUpdate(a, old *autoscalingv2.HorizontalPodAutoscaler) {
 	a.Status = old.Status
-	countChange(a, old, a.Spec, old.Spec)
+	bumpGeneration(a, old, a.Spec, old.Spec)
 }
 
 var autoscalerColumns = []metav1.TableColumnDefinition{
@@ -119,7 +120,7 @@ func autoscalerCells(a *autoscalingv2.HorizontalPodAutoscaler, now time.Time) []
 	}
 }
 
-// metricCell shows the first metrics, each as what it is and what it should be.
+// metricCell formats the first metrics, each as current/target.
 func metricCell(a *autoscalingv2.HorizontalPodAutoscaler) string {
 	const shown = 2
 	var list []string
@@ -142,7 +143,8 @@ func metricCell(a *autoscalingv2.HorizontalPodAutoscaler) string {
 			target = m.External.Target
 		}
 		text := name + metricText(&target, &now)
-		if target.AverageValue != nil && (m.Object != nil || m.External != nil) { // the others always are averages
+		if target.AverageValue != nil && (m.Object != nil || m.External != nil) {
+			// The other types are always averages.
 			text += " (avg)"
 		}
 		list = append(list, text)

@@ -7,12 +7,13 @@ import (
 	"github.com/xebec-io/xebec/api/validation"
 )
 
-// Bindings are never stored: creating one writes the chosen node into the pod of the same name, as pods/binding does.
+// Bindings are never stored: creating one writes the chosen node into the pod of the same name, as
+// pods/binding does.
 func bindings() *Resource {
 	return &Resource{
 		Version: "v1", Kind: "Binding", Name: "bindings", Singular: "binding", Namespaced: true,
 		New:      func() Object { return &corev1.Binding{} },
-		Validate: answerFrom(validation.Binding),
+		Validate: typedWithOld(validation.Binding),
 		Verbs:    metav1.Verbs{"create"},
 	}
 }

@@ -13,8 +13,9 @@ import (
 	"github.com/xebec-io/xebec/apiserver/authn"
 )
 
-// A request for a certificate never changes. Who approves it writes to its approval, who signs it to its status; package admission checks that they may, package controllers/certificate does both for the
-// certificates of Kubernetes itself.
+// The spec of a CertificateSigningRequest is immutable. Approvers write to the approval
+// subresource, and signers to the status; package admission checks their permissions. Package
+// controllers/certificate approves and signs for the built-in signers.
 func certificateSigningRequests() *Resource {
 	spec, status := certificatesv1.CertificateSigningRequestSpec{}.SwaggerDoc(), certificatesv1.CertificateSigningRequestStatus{}.SwaggerDoc()
 	return &Resource{
@@ -25,7 +26,7 @@ func certificateSigningRequests() *Resource {
 		NewList:   func() runtime.Object { return &certificatesv1.CertificateSigningRequestList{} },
 		ValidName: anyName,
 
-		PrepareCreate: change(func(r *certificatesv1.CertificateSigningRequest) {
+		PrepareCreate: mutator(func(r *certificatesv1.CertificateSigningRequest) {
 			r.Spec.Username, r.Spec.UID, r.Spec.Groups, r.Spec.Extra = "", "", nil, nil
 			r.Status = certificatesv1.CertificateSigningRequestStatus{}
 		}),
@@ -39,28 +40,28 @@ func certificateSigningRequests() *Resource {
 				s.Extra[key] = values
 			}
 		},
-		PrepareUpdate: changeFrom(func(r, old *certificatesv1.CertificateSigningRequest) { r.Spec, r.Status = old.Spec, old.Status }),
-		Validate:      answerFrom(validation.CertificateSigningRequest),
+		PrepareUpdate: mutatorWithOld(func(r, old *certificatesv1.CertificateSigningRequest) { r.Spec, r.Status = old.Spec, old.Status }),
+		Validate:      typedWithOld(validation.CertificateSigningRequest),
 
-		Status: changeFrom(func(r, old *certificatesv1.CertificateSigningRequest) {
+		Status: mutatorWithOld(func(r, old *certificatesv1.CertificateSigningRequest) {
 			r.Spec = old.Spec
 			keepDecision(r, old, certificatesv1.CertificateApproved)
 			keepDecision(r, old, certificatesv1.CertificateDenied)
-			dateConditions(r, old)
+			defaultConditionTimes(r, old)
 		}),
-		ValidateStatus: answerFrom(validation.CertificateSigningRequestStatus),
+		ValidateStatus: typedWithOld(validation.CertificateSigningRequestStatus),
 		Parts: []Part{{
 			Name: "approval",
-			Prepare: changeFrom(func(r, old *certificatesv1.CertificateSigningRequest) {
-				dateConditions(r, old)
+			Prepare: mutatorWithOld(func(r, old *certificatesv1.CertificateSigningRequest) {
+				defaultConditionTimes(r, old)
 				conditions := r.Status.Conditions
 				r.Spec, r.Status = old.Spec, old.Status
 				r.Status.Conditions = conditions
 			}),
-			Validate: answerFrom(validation.CertificateSigningRequestApproval),
+			Validate: typedWithOld(validation.CertificateSigningRequestApproval),
 		}},
 
-		Fields: answer(func(r *certificatesv1.CertificateSigningRequest) fields.Set {
+		Fields: typed(func(r *certificatesv1.CertificateSigningRequest) fields.Set {
 			return fields.Set{"spec.signerName": r.Spec.SignerName}
 		}),
 		Columns: []metav1.TableColumnDefinition{
@@ -77,7 +78,8 @@ func certificateSigningRequests() *Resource {
 	}
 }
 
-// keepDecision brings back what was decided, so that a signer who sends it as he read it does not change it. If there is more or less of it now, validation says so.
+// keepDecision restores the Approved or Denied conditions, so that a signer that sends them back
+// does not alter them. If their number has changed, validation reports it.
 func keepDecision(r, old *certificatesv1.CertificateSigningRequest, kind certificatesv1.RequestConditionType) {
 	of := func(r *certificatesv1.CertificateSigningRequest) (at []int) {
 		for i, c := range r.Status.Conditions {
@@ -96,8 +98,8 @@ func keepDecision(r, old *certificatesv1.CertificateSigningRequest, kind certifi
 	}
 }
 
-// dateConditions fills in the times that a client left out.
-func dateConditions(r, old *certificatesv1.CertificateSigningRequest) {
+// defaultConditionTimes fills in the condition timestamps that the client omitted.
+func defaultConditionTimes(r, old *certificatesv1.CertificateSigningRequest) {
 	now := metav1.Now()
 	for i := range r.Status.Conditions {
 		c := &r.Status.Conditions[i]

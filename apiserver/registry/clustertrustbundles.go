@@ -21,10 +21,10 @@ func clusterTrustBundles() *Resource {
 		NewList:        func() runtime.Object { return &certificatesv1.ClusterTrustBundleList{} },
 		RequireVersion: true,
 
-		ValidName: anyName, // it depends on the signer: Validate checks it
-		Validate:  answerFrom(validation.ClusterTrustBundle),
+		ValidName: anyName, // depends on the signer; Validate checks it
+		Validate:  typedWithOld(validation.ClusterTrustBundle),
 
-		Fields: answer(func(b *certificatesv1.ClusterTrustBundle) fields.Set {
+		Fields: typed(func(b *certificatesv1.ClusterTrustBundle) fields.Set {
 			return fields.Set{"spec.signerName": b.Spec.SignerName}
 		}),
 		Columns: []metav1.TableColumnDefinition{nameColumn, column("SignerName", doc["signerName"])},

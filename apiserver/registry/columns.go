@@ -10,7 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/duration"
 )
 
-// none stands where a cell has nothing to show.
+// none is the text of an empty cell.
 const none = "<none>"
 
 var (
@@ -26,7 +26,7 @@ func numberColumn(name, description string) metav1.TableColumnDefinition {
 	return metav1.TableColumnDefinition{Name: name, Type: "integer", Description: description}
 }
 
-// wide makes a column one that only `kubectl get -o wide` shows.
+// wide marks a column that only `kubectl get -o wide` shows.
 func wide(c metav1.TableColumnDefinition) metav1.TableColumnDefinition {
 	c.Priority = 1
 	return c
@@ -47,7 +47,7 @@ func templateCells(template *corev1.PodTemplateSpec) []any {
 	return []any{strings.Join(names, ","), strings.Join(images, ",")}
 }
 
-// age is how long ago something happened, as a person would say it: "5d", "3h12m".
+// age formats the time since t, as in "5d" or "3h12m".
 func age(t, now time.Time) string {
 	if t.IsZero() {
 		return "<unknown>"
@@ -77,7 +77,7 @@ func or(values ...string) string {
 	return ""
 }
 
-// nameAndAge are the cells of a kind that has nothing more to show.
+// nameAndAge returns the cells of a resource that has only these two columns.
 func nameAndAge(obj Object, now time.Time) []any {
 	return []any{obj.GetName(), age(obj.GetCreationTimestamp().Time, now)}
 }

@@ -8,7 +8,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 )
 
-// The statuses of components are never stored: package rest finds them out when it is asked.
+// ComponentStatuses are never stored: package rest computes them on request.
 func componentStatuses() *Resource {
 	return &Resource{
 		Version: "v1", Kind: "ComponentStatus", Name: "componentstatuses", Singular: "componentstatus", ShortNames: []string{"cs"},

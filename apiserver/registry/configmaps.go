@@ -18,8 +18,8 @@ func configMaps() *Resource {
 		New:     func() Object { return &corev1.ConfigMap{} },
 		NewList: func() runtime.Object { return &corev1.ConfigMapList{} },
 
-		Default:  change(defaults.ConfigMap),
-		Validate: answerFrom(validation.ConfigMap),
+		Default:  mutator(defaults.ConfigMap),
+		Validate: typedWithOld(validation.ConfigMap),
 
 		Columns: []metav1.TableColumnDefinition{nameColumn, column("Data", corev1.ConfigMap{}.SwaggerDoc()["data"]), ageColumn},
 		Cells: cells(func(c *corev1.ConfigMap, now time.Time) []any {

@@ -19,7 +19,7 @@ func controllerRevisions() *Resource {
 		New:     func() Object { return &appsv1.ControllerRevision{} },
 		NewList: func() runtime.Object { return &appsv1.ControllerRevisionList{} },
 
-		Validate: answerFrom(validation.ControllerRevision),
+		Validate: typedWithOld(validation.ControllerRevision),
 
 		Columns: []metav1.TableColumnDefinition{
 			nameColumn,

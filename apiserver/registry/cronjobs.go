@@ -22,22 +22,22 @@ func cronJobs() *Resource {
 		New:     func() Object { return &batchv1.CronJob{} },
 		NewList: func() runtime.Object { return &batchv1.CronJobList{} },
 
-		Default: change(defaults.CronJob),
-		PrepareCreate: change(func(c *batchv1.CronJob) {
+		Default: mutator(defaults.CronJob),
+		PrepareCreate: mutator(func(c *batchv1.CronJob) {
 			c.Status = batchv1.CronJobStatus{}
 			c.Generation = 1
 			dropDisabledJobFields(&c.Spec.JobTemplate.Spec)
 		}),
-		PrepareUpdate: changeFrom(func(c, old *batchv1.CronJob) {
+		PrepareUpdate: mutatorWithOld(func(c, old *batchv1.CronJob) {
 			c.Status = old.Status
 			dropDisabledJobFields(&c.Spec.JobTemplate.Spec)
-			countChange(c, old, c.Spec, old.Spec)
+			bumpGeneration(c, old, c.Spec, old.Spec)
 		}),
-		Validate: answerFrom(validation.CronJob),
-		Warnings: answerFrom(func(c, old *batchv1.CronJob) []string {
+		Validate: typedWithOld(validation.CronJob),
+		Warnings: typedWithOld(func(c, old *batchv1.CronJob) []string {
 			return workloadWarnings(c, old, field.NewPath("spec", "jobTemplate", "spec", "template"), &c.Spec.JobTemplate.Spec.Template)
 		}),
-		Status: changeFrom(func(c, old *batchv1.CronJob) { c.Spec = old.Spec }),
+		Status: mutatorWithOld(func(c, old *batchv1.CronJob) { c.Spec = old.Spec }),
 
 		Columns: slices.Concat([]metav1.TableColumnDefinition{
 			nameColumn,

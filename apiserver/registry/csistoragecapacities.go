@@ -18,8 +18,8 @@ func csiStorageCapacities() *Resource {
 		NewList:        func() runtime.Object { return &storagev1.CSIStorageCapacityList{} },
 		RequireVersion: true,
 
-		Validate: answerFrom(validation.CSIStorageCapacity),
-		Warnings: answerFrom(func(o, _ *storagev1.CSIStorageCapacity) []string { return validation.CSIStorageCapacityWarnings(o) }),
+		Validate: typedWithOld(validation.CSIStorageCapacity),
+		Warnings: typedWithOld(func(o, _ *storagev1.CSIStorageCapacity) []string { return validation.CSIStorageCapacityWarnings(o) }),
 
 		Columns: []metav1.TableColumnDefinition{
 			nameColumn,

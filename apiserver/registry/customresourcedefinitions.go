@@ -37,24 +37,24 @@ func customResourceDefinitions() *Resource {
 		RequireVersion: true,
 		Cleanup:        apiextensionsv1.CustomResourceCleanupFinalizer,
 
-		Default: change(apiextensionsv1.SetObjectDefaults_CustomResourceDefinition),
-		PrepareCreate: change(func(d *apiextensionsv1.CustomResourceDefinition) {
+		Default: mutator(apiextensionsv1.SetObjectDefaults_CustomResourceDefinition),
+		PrepareCreate: mutator(func(d *apiextensionsv1.CustomResourceDefinition) {
 			d.Status = apiextensionsv1.CustomResourceDefinitionStatus{}
 			d.Generation = 1
 			rememberStored(d)
 		}),
-		PrepareUpdate: changeFrom(func(d, old *apiextensionsv1.CustomResourceDefinition) {
+		PrepareUpdate: mutatorWithOld(func(d, old *apiextensionsv1.CustomResourceDefinition) {
 			d.Status = *old.Status.DeepCopy()
-			countChange(d, old, d.Spec, old.Spec)
+			bumpGeneration(d, old, d.Spec, old.Spec)
 			rememberStored(d)
 		}),
-		Validate: answerFrom(validateDefinition),
-		Warnings: answerFrom(definitionWarnings),
-		Status:   changeFrom(func(d, old *apiextensionsv1.CustomResourceDefinition) { d.Spec = old.Spec }),
-		ValidateStatus: answerFrom(func(d, old *apiextensionsv1.CustomResourceDefinition) field.ErrorList {
+		Validate: typedWithOld(validateDefinition),
+		Warnings: typedWithOld(definitionWarnings),
+		Status:   mutatorWithOld(func(d, old *apiextensionsv1.CustomResourceDefinition) { d.Spec = old.Spec }),
+		ValidateStatus: typedWithOld(func(d, old *apiextensionsv1.CustomResourceDefinition) field.ErrorList {
 			return checkDefinitions(d, old, crdvalidation.ValidateUpdateCustomResourceDefinitionStatus)
 		}),
-		Terminating: change(func(d *apiextensionsv1.CustomResourceDefinition) {
+		Terminating: mutator(func(d *apiextensionsv1.CustomResourceDefinition) {
 			for i := range d.Status.Conditions {
 				if d.Status.Conditions[i].Type == apiextensionsv1.Terminating {
 					return
@@ -87,8 +87,8 @@ func validateDefinition(d, old *apiextensionsv1.CustomResourceDefinition) field.
 	})
 }
 
-// checkDefinitions calls a validation function of the library, which takes internal types. It drops
-// the errors about metadata, which package write reports for every kind.
+// checkDefinitions calls a validation function of apiextensions-apiserver, which takes internal
+// types. It drops the errors about metadata, which package write reports for every kind.
 func checkDefinitions(d, old *apiextensionsv1.CustomResourceDefinition, rule func(_ context.Context, d, old *apiextensions.CustomResourceDefinition) field.ErrorList) field.ErrorList {
 	var now, before apiextensions.CustomResourceDefinition
 	for to, from := range map[*apiextensions.CustomResourceDefinition]*apiextensionsv1.CustomResourceDefinition{&now: d, &before: old} {
@@ -97,12 +97,12 @@ func checkDefinitions(d, old *apiextensionsv1.CustomResourceDefinition, rule fun
 		}
 	}
 	path := field.NewPath("metadata")
-	said := apivalidation.ValidateObjectMeta(&d.ObjectMeta, false, apivalidation.NameIsDNSSubdomain, path)
+	metaErrs := apivalidation.ValidateObjectMeta(&d.ObjectMeta, false, apivalidation.NameIsDNSSubdomain, path)
 	if d != old {
-		said = append(said, apivalidation.ValidateObjectMetaUpdate(&d.ObjectMeta, &old.ObjectMeta, path)...)
+		metaErrs = append(metaErrs, apivalidation.ValidateObjectMetaUpdate(&d.ObjectMeta, &old.ObjectMeta, path)...)
 	}
 	return slices.DeleteFunc(rule(context.Background(), &now, &before), func(e *field.Error) bool {
-		return slices.ContainsFunc(said, func(s *field.Error) bool { return s.Error() == e.Error() })
+		return slices.ContainsFunc(metaErrs, func(s *field.Error) bool { return s.Error() == e.Error() })
 	})
 }
 

@@ -25,31 +25,31 @@ func daemonSets() *Resource {
 		New:     func() Object { return &appsv1.DaemonSet{} },
 		NewList: func() runtime.Object { return &appsv1.DaemonSetList{} },
 
-		Default: change(defaults.DaemonSet),
-		PrepareCreate: change(func(d *appsv1.DaemonSet) {
+		Default: mutator(defaults.DaemonSet),
+		PrepareCreate: mutator(func(d *appsv1.DaemonSet) {
 			d.Status = appsv1.DaemonSetStatus{}
 			d.Generation = 1
 			countTemplates(d, nil)
 			dropDisabledFields(&d.Spec.Template.Spec)
 		}),
-		PrepareUpdate: changeFrom(func(d, old *appsv1.DaemonSet) {
+		PrepareUpdate: mutatorWithOld(func(d, old *appsv1.DaemonSet) {
 			d.Status = old.Status
 			dropDisabledFields(&d.Spec.Template.Spec)
-			countChange(d, old, d.Spec, old.Spec)
+			bumpGeneration(d, old, d.Spec, old.Spec)
 			countTemplates(d, old)
 		}),
-		Validate: answerFrom(validation.DaemonSet),
-		Warnings: answerFrom(func(d, old *appsv1.DaemonSet) []string {
+		Validate: typedWithOld(validation.DaemonSet),
+		Warnings: typedWithOld(func(d, old *appsv1.DaemonSet) []string {
 			if old != nil && semantic.Equal(d.Spec.Template, old.Spec.Template) {
 				return nil
 			}
 			return validation.TemplateWarnings(field.NewPath("spec", "template"), &d.Spec.Template)
 		}),
-		Status: changeFrom(func(d, old *appsv1.DaemonSet) {
+		Status: mutatorWithOld(func(d, old *appsv1.DaemonSet) {
 			d.Spec = old.Spec
 			countTemplates(d, old)
 		}),
-		ValidateStatus: answerFrom(validation.DaemonSetStatus),
+		ValidateStatus: typedWithOld(validation.DaemonSetStatus),
 
 		Columns: slices.Concat([]metav1.TableColumnDefinition{
 			nameColumn,
@@ -73,7 +73,8 @@ func daemonSets() *Resource {
 	}
 }
 
-// countTemplates keeps an annotation that says how many templates a daemon set had. Nothing needs it any more, and tools still show it.
+// countTemplates maintains the deprecated template generation annotation of a DaemonSet. Nothing
+// depends on it, but tools still show it.
 func countTemplates(d, old *appsv1.DaemonSet) {
 	count := 1
 	if old != nil {

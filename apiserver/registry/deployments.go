@@ -23,28 +23,29 @@ func deployments() *Resource {
 		New:     func() Object { return &appsv1.Deployment{} },
 		NewList: func() runtime.Object { return &appsv1.DeploymentList{} },
 
-		Default: change(defaults.Deployment),
-		PrepareCreate: change(func(d *appsv1.Deployment) {
+		Default: mutator(defaults.Deployment),
+		PrepareCreate: mutator(func(d *appsv1.Deployment) {
 			d.Status = appsv1.DeploymentStatus{}
 			d.Generation = 1
 			dropDisabledFields(&d.Spec.Template.Spec)
 		}),
-		PrepareUpdate: changeFrom(func(d, old *appsv1.Deployment) {
+		PrepareUpdate: mutatorWithOld(func(d, old *appsv1.Deployment) {
 			d.Status = old.Status
 			dropDisabledFields(&d.Spec.Template.Spec)
-			// Annotations count too: the controller copies them to the replica sets.
+			// Annotation changes also increment the generation, because the controller copies
+			// annotations to the ReplicaSets.
 			if !semantic.Equal(d.Spec, old.Spec) || !semantic.Equal(d.Annotations, old.Annotations) {
 				d.Generation = old.Generation + 1
 			}
 		}),
-		Validate: answerFrom(validation.Deployment),
-		Warnings: answerFrom(func(w, old *appsv1.Deployment) []string {
+		Validate: typedWithOld(validation.Deployment),
+		Warnings: typedWithOld(func(w, old *appsv1.Deployment) []string {
 			return workloadWarnings(w, old, field.NewPath("spec", "template"), &w.Spec.Template)
 		}),
-		Status: changeFrom(func(d, old *appsv1.Deployment) {
+		Status: mutatorWithOld(func(d, old *appsv1.Deployment) {
 			d.Spec, d.Labels = old.Spec, old.Labels
 		}),
-		ValidateStatus: answerFrom(validation.DeploymentStatus),
+		ValidateStatus: typedWithOld(validation.DeploymentStatus),
 		Scale: &Scale{
 			Replicas: func(obj Object) (spec, status int32, selector string) {
 				d := obj.(*appsv1.Deployment)
@@ -71,7 +72,7 @@ func deployments() *Resource {
 	}
 }
 
-// selectorString writes a selector the way that clients put it into a query.
+// selectorString formats a selector in the syntax of the labelSelector query parameter.
 func selectorString(s *metav1.LabelSelector) string {
 	selector, err := metav1.LabelSelectorAsSelector(s)
 	if err != nil {

@@ -18,8 +18,8 @@ func deviceClasses() *Resource {
 		ReturnDeleted: true,
 
 		PrepareCreate: func(obj Object) { obj.SetGeneration(1) },
-		PrepareUpdate: changeFrom(func(c, old *resourcev1.DeviceClass) { countChange(c, old, c.Spec, old.Spec) }),
-		Validate:      answerFrom(validation.DeviceClass),
+		PrepareUpdate: mutatorWithOld(func(c, old *resourcev1.DeviceClass) { bumpGeneration(c, old, c.Spec, old.Spec) }),
+		Validate:      typedWithOld(validation.DeviceClass),
 
 		Columns: []metav1.TableColumnDefinition{nameColumn, ageColumn},
 		Cells:   nameAndAge,

@@ -21,21 +21,22 @@ func deviceTaintRules() *Resource {
 		NewList:        func() runtime.Object { return &resourcev1.DeviceTaintRuleList{} },
 		RequireVersion: true,
 
-		Default:       change(defaults.DeviceTaintRule),
-		PrepareCreate: change(func(r *resourcev1.DeviceTaintRule) { r.Status, r.Generation = resourcev1.DeviceTaintRuleStatus{}, 1 }),
-		PrepareUpdate: changeFrom(func(r, old *resourcev1.DeviceTaintRule) {
+		Default:       mutator(defaults.DeviceTaintRule),
+		PrepareCreate: mutator(func(r *resourcev1.DeviceTaintRule) { r.Status, r.Generation = resourcev1.DeviceTaintRuleStatus{}, 1 }),
+		PrepareUpdate: mutatorWithOld(func(r, old *resourcev1.DeviceTaintRule) {
 			r.Status = old.Status
 			if is, was := &r.Spec.Taint, &old.Spec.Taint; is.Effect != was.Effect && is.TimeAdded.Equal(was.TimeAdded) {
-				is.TimeAdded = new(metav1.Now().Rfc3339Copy()) // tolerations count from the beginning of an effect
+				// tolerationSeconds count from when the effect began.
+				is.TimeAdded = new(metav1.Now().Rfc3339Copy())
 			}
-			countChange(r, old, r.Spec, old.Spec)
+			bumpGeneration(r, old, r.Spec, old.Spec)
 		}),
-		Validate: answerFrom(validation.DeviceTaintRule),
-		Status: changeFrom(func(o, old *resourcev1.DeviceTaintRule) {
+		Validate: typedWithOld(validation.DeviceTaintRule),
+		Status: mutatorWithOld(func(o, old *resourcev1.DeviceTaintRule) {
 			metav1.ResetObjectMetaForStatus(o, old)
 			o.Spec = old.Spec
 		}),
-		ValidateStatus: answerFrom(validation.DeviceTaintRuleStatus),
+		ValidateStatus: typedWithOld(validation.DeviceTaintRuleStatus),
 
 		Columns: []metav1.TableColumnDefinition{
 			nameColumn, column("Key", doc["key"]), column("Value", doc["value"]), column("Effect", doc["effect"]),

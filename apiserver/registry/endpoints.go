@@ -24,9 +24,9 @@ func endpoints() *Resource {
 		CreateOnUpdate: true,
 		Deprecated:     "v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice",
 
-		Default:  change(defaults.Endpoints),
-		Validate: answerFrom(validation.Endpoints),
-		Warnings: answerFrom(func(o, _ *corev1.Endpoints) []string { return validation.EndpointsWarnings(o) }),
+		Default:  mutator(defaults.Endpoints),
+		Validate: typedWithOld(validation.Endpoints),
+		Warnings: typedWithOld(func(o, _ *corev1.Endpoints) []string { return validation.EndpointsWarnings(o) }),
 
 		Columns: []metav1.TableColumnDefinition{nameColumn, column("Endpoints", corev1.Endpoints{}.SwaggerDoc()["subsets"]), ageColumn},
 		Cells: cells(func(e *corev1.Endpoints, now time.Time) []any {

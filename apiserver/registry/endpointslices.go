@@ -20,12 +20,12 @@ func endpointSlices() *Resource {
 		New:     func() Object { return &discoveryv1.EndpointSlice{} },
 		NewList: func() runtime.Object { return &discoveryv1.EndpointSliceList{} },
 
-		Default: change(defaults.EndpointSlice),
-		PrepareCreate: change(func(e *discoveryv1.EndpointSlice) {
+		Default: mutator(defaults.EndpointSlice),
+		PrepareCreate: mutator(func(e *discoveryv1.EndpointSlice) {
 			dropTopology(e)
 			e.Generation = 1
 		}),
-		PrepareUpdate: changeFrom(func(e, old *discoveryv1.EndpointSlice) {
+		PrepareUpdate: mutatorWithOld(func(e, old *discoveryv1.EndpointSlice) {
 			same := e.AddressType == old.AddressType && semantic.Equal(e.Endpoints, old.Endpoints) &&
 				semantic.Equal(e.Ports, old.Ports) && semantic.Equal(e.Labels, old.Labels)
 			if !same {
@@ -33,8 +33,8 @@ func endpointSlices() *Resource {
 			}
 			dropTopology(e)
 		}),
-		Validate: answerFrom(validation.EndpointSlice),
-		Warnings: answerFrom(validation.EndpointSliceWarnings),
+		Validate: typedWithOld(validation.EndpointSlice),
+		Warnings: typedWithOld(validation.EndpointSliceWarnings),
 
 		Columns: []metav1.TableColumnDefinition{
 			nameColumn,
@@ -64,7 +64,8 @@ func endpointSlices() *Resource {
 	}
 }
 
-// dropTopology takes out a field of the beta version, which v1 only shows in objects from those days.
+// dropTopology clears deprecatedTopology, which v1 shows only for objects created through the beta
+// API.
 func dropTopology(e *discoveryv1.EndpointSlice) {
 	for i := range e.Endpoints {
 		e.Endpoints[i].DeprecatedTopology = nil

@@ -14,10 +14,10 @@ import (
 	"github.com/xebec-io/xebec/api/validation"
 )
 
-// eventLife is how long an event is kept after its last change.
-const eventLife = time.Hour
+// eventTTL is how long an event is kept after its last update.
+const eventTTL = time.Hour
 
-// Events are served by two groups, with fields of different names, and stored once, as v1.
+// Events are served by two API groups with different field names, and stored once, as core/v1.
 func events() *Resource {
 	return &Resource{
 		Version: "v1", Kind: "Event", Name: "events", Singular: "event", ShortNames: []string{"ev"}, Namespaced: true,
@@ -25,13 +25,13 @@ func events() *Resource {
 		New:            func() Object { return &corev1.Event{} },
 		NewList:        func() runtime.Object { return &corev1.EventList{} },
 		CreateOnUpdate: true,
-		Expire:         eventLife,
+		Expire:         eventTTL,
 
 		BareFinalizers: true,
-		ValidName:      anyName, // it begins with that of any object
-		Validate:       answerFrom(validation.Event),
+		ValidName:      anyName, // it starts with the name of an arbitrary object
+		Validate:       typedWithOld(validation.Event),
 
-		Fields: answer(func(e *corev1.Event) fields.Set {
+		Fields: typed(func(e *corev1.Event) fields.Set {
 			object := &e.InvolvedObject
 			return fields.Set{
 				"involvedObject.kind":            object.Kind,
@@ -61,11 +61,11 @@ func groupEvents() *Resource {
 		StoreAs:        func(obj Object) (Object, error) { return coreEvent(obj.(*eventsv1.Event)), nil },
 		FromStore:      func(obj Object) (Object, error) { return groupEvent(obj.(*corev1.Event)), nil },
 		CreateOnUpdate: true,
-		Expire:         eventLife,
+		Expire:         eventTTL,
 
-		Validate: answerFrom(validation.GroupEvent),
+		Validate: typedWithOld(validation.GroupEvent),
 
-		Fields: answer(func(e *eventsv1.Event) fields.Set {
+		Fields: typed(func(e *eventsv1.Event) fields.Set {
 			object := &e.Regarding
 			return fields.Set{
 				"regarding.kind":            object.Kind,
@@ -155,7 +155,8 @@ func eventCells(e *corev1.Event, now time.Time) []any {
 	if last.IsZero() {
 		last = first
 	}
-	count := cmp.Or(e.Count, 1) // The newer way of recording leaves the count out for events that happened once.
+	// The events.k8s.io recorder omits the count for a single occurrence.
+	count := cmp.Or(e.Count, 1)
 	if e.Series != nil {
 		last, count = e.Series.LastObservedTime.Time, e.Series.Count
 	}

@@ -11,7 +11,8 @@ import (
 	"github.com/xebec-io/xebec/api/validation"
 )
 
-// Which requests share which seats. Package fairness goes by these objects.
+// FlowSchemas and PriorityLevelConfigurations configure API Priority and Fairness (package
+// fairness).
 func flowSchemas() *Resource {
 	return &Resource{
 		Group: flowcontrolv1.GroupName, Version: "v1", Kind: "FlowSchema", Name: "flowschemas", Singular: "flowschema",
@@ -19,21 +20,21 @@ func flowSchemas() *Resource {
 		New:     func() Object { return &flowcontrolv1.FlowSchema{} },
 		NewList: func() runtime.Object { return &flowcontrolv1.FlowSchemaList{} },
 
-		Default: change(defaults.FlowSchema),
-		PrepareCreate: change(func(s *flowcontrolv1.FlowSchema) {
+		Default: mutator(defaults.FlowSchema),
+		PrepareCreate: mutator(func(s *flowcontrolv1.FlowSchema) {
 			s.Status = flowcontrolv1.FlowSchemaStatus{}
 			s.Generation = 1
 		}),
-		PrepareUpdate: changeFrom(func(s, old *flowcontrolv1.FlowSchema) {
+		PrepareUpdate: mutatorWithOld(func(s, old *flowcontrolv1.FlowSchema) {
 			s.Status = old.Status
-			countChange(s, old, s.Spec, old.Spec)
+			bumpGeneration(s, old, s.Spec, old.Spec)
 		}),
-		Validate: answerFrom(validation.FlowSchema),
-		Status: changeFrom(func(s, old *flowcontrolv1.FlowSchema) {
+		Validate: typedWithOld(validation.FlowSchema),
+		Status: mutatorWithOld(func(s, old *flowcontrolv1.FlowSchema) {
 			metav1.ResetObjectMetaForStatus(s, old)
 			s.Spec = old.Spec
 		}),
-		ValidateStatus: answerFrom(validation.FlowSchemaStatus),
+		ValidateStatus: typedWithOld(validation.FlowSchemaStatus),
 
 		Columns: []metav1.TableColumnDefinition{
 			nameColumn,
@@ -65,21 +66,21 @@ func priorityLevelConfigurations() *Resource {
 		New:     func() Object { return &flowcontrolv1.PriorityLevelConfiguration{} },
 		NewList: func() runtime.Object { return &flowcontrolv1.PriorityLevelConfigurationList{} },
 
-		Default: change(defaults.PriorityLevelConfiguration),
-		PrepareCreate: change(func(l *flowcontrolv1.PriorityLevelConfiguration) {
+		Default: mutator(defaults.PriorityLevelConfiguration),
+		PrepareCreate: mutator(func(l *flowcontrolv1.PriorityLevelConfiguration) {
 			l.Status = flowcontrolv1.PriorityLevelConfigurationStatus{}
 			l.Generation = 1
 		}),
-		PrepareUpdate: changeFrom(func(l, old *flowcontrolv1.PriorityLevelConfiguration) {
+		PrepareUpdate: mutatorWithOld(func(l, old *flowcontrolv1.PriorityLevelConfiguration) {
 			l.Status = old.Status
-			countChange(l, old, l.Spec, old.Spec)
+			bumpGeneration(l, old, l.Spec, old.Spec)
 		}),
-		Validate: answerFrom(validation.PriorityLevelConfiguration),
-		Status: changeFrom(func(l, old *flowcontrolv1.PriorityLevelConfiguration) {
+		Validate: typedWithOld(validation.PriorityLevelConfiguration),
+		Status: mutatorWithOld(func(l, old *flowcontrolv1.PriorityLevelConfiguration) {
 			metav1.ResetObjectMetaForStatus(l, old)
 			l.Spec = old.Spec
 		}),
-		ValidateStatus: answerFrom(validation.PriorityLevelConfigurationStatus),
+		ValidateStatus: typedWithOld(validation.PriorityLevelConfigurationStatus),
 
 		Columns: []metav1.TableColumnDefinition{
 			nameColumn,

@@ -20,23 +20,23 @@ func ingresses() *Resource {
 		New:     func() Object { return &networkingv1.Ingress{} },
 		NewList: func() runtime.Object { return &networkingv1.IngressList{} },
 
-		PrepareCreate: change(func(i *networkingv1.Ingress) {
+		PrepareCreate: mutator(func(i *networkingv1.Ingress) {
 			i.Status = networkingv1.IngressStatus{}
 			i.Generation = 1
 		}),
-		PrepareUpdate: changeFrom(func(i, old *networkingv1.Ingress) {
+		PrepareUpdate: mutatorWithOld(func(i, old *networkingv1.Ingress) {
 			i.Status = old.Status
-			countChange(i, old, i.Spec, old.Spec)
+			bumpGeneration(i, old, i.Spec, old.Spec)
 		}),
-		Validate: answerFrom(validation.Ingress),
-		Warnings: answerFrom(func(i, old *networkingv1.Ingress) []string {
+		Validate: typedWithOld(validation.Ingress),
+		Warnings: typedWithOld(func(i, old *networkingv1.Ingress) []string {
 			if _, ok := i.Annotations["kubernetes.io/ingress.class"]; ok && old == nil {
 				return []string{`annotation "kubernetes.io/ingress.class" is deprecated, please use 'spec.ingressClassName' instead`}
 			}
 			return nil
 		}),
-		Status:         changeFrom(func(i, old *networkingv1.Ingress) { i.Spec = old.Spec }),
-		ValidateStatus: answerFrom(validation.IngressStatus),
+		Status:         mutatorWithOld(func(i, old *networkingv1.Ingress) { i.Spec = old.Spec }),
+		ValidateStatus: typedWithOld(validation.IngressStatus),
 
 		Columns: []metav1.TableColumnDefinition{
 			nameColumn,
@@ -72,12 +72,12 @@ func ingressClasses() *Resource {
 		New:     func() Object { return &networkingv1.IngressClass{} },
 		NewList: func() runtime.Object { return &networkingv1.IngressClassList{} },
 
-		Default:       change(defaults.IngressClass),
-		PrepareCreate: change(func(c *networkingv1.IngressClass) { c.Generation = 1 }),
-		PrepareUpdate: changeFrom(func(c, old *networkingv1.IngressClass) {
-			countChange(c, old, c.Spec, old.Spec)
+		Default:       mutator(defaults.IngressClass),
+		PrepareCreate: mutator(func(c *networkingv1.IngressClass) { c.Generation = 1 }),
+		PrepareUpdate: mutatorWithOld(func(c, old *networkingv1.IngressClass) {
+			bumpGeneration(c, old, c.Spec, old.Spec)
 		}),
-		Validate: answerFrom(validation.IngressClass),
+		Validate: typedWithOld(validation.IngressClass),
 
 		Columns: []metav1.TableColumnDefinition{
 			nameColumn,

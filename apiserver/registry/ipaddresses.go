@@ -19,7 +19,7 @@ func ipAddresses() *Resource {
 		NewList:   func() runtime.Object { return &networkingv1.IPAddressList{} },
 		ValidName: validation.IPAddressName,
 
-		Validate: answerFrom(validation.IPAddress),
+		Validate: typedWithOld(validation.IPAddress),
 
 		Columns: []metav1.TableColumnDefinition{nameColumn, column("ParentRef", networkingv1.IPAddressSpec{}.SwaggerDoc()["parentRef"])},
 		Cells: cells(func(a *networkingv1.IPAddress, _ time.Time) []any {

@@ -28,26 +28,26 @@ func jobs() *Resource {
 		New:              func() Object { return &batchv1.Job{} },
 		NewList:          func() runtime.Object { return &batchv1.JobList{} },
 
-		Default: change(defaults.Job),
-		PrepareCreate: change(func(j *batchv1.Job) {
-			selectOwnPods(j)
+		Default: mutator(defaults.Job),
+		PrepareCreate: mutator(func(j *batchv1.Job) {
+			generateSelector(j)
 			j.Status = batchv1.JobStatus{}
 			j.Generation = 1
 			dropDisabledJobFields(&j.Spec)
 		}),
-		PrepareUpdate: changeFrom(func(j, old *batchv1.Job) {
+		PrepareUpdate: mutatorWithOld(func(j, old *batchv1.Job) {
 			j.Status = old.Status
 			dropDisabledJobFields(&j.Spec)
-			countChange(j, old, j.Spec, old.Spec)
+			bumpGeneration(j, old, j.Spec, old.Spec)
 		}),
-		Validate: answerFrom(validation.Job),
-		Warnings: answerFrom(func(j, old *batchv1.Job) []string {
+		Validate: typedWithOld(validation.Job),
+		Warnings: typedWithOld(func(j, old *batchv1.Job) []string {
 			return workloadWarnings(j, old, field.NewPath("spec", "template"), &j.Spec.Template)
 		}),
-		Status:         changeFrom(func(j, old *batchv1.Job) { j.Spec = old.Spec }),
-		ValidateStatus: answerFrom(validation.JobStatus),
+		Status:         mutatorWithOld(func(j, old *batchv1.Job) { j.Spec = old.Spec }),
+		ValidateStatus: typedWithOld(validation.JobStatus),
 
-		Fields: answer(func(j *batchv1.Job) fields.Set {
+		Fields: typed(func(j *batchv1.Job) fields.Set {
 			return fields.Set{"status.successful": strconv.Itoa(int(j.Status.Succeeded))}
 		}),
 		Columns: slices.Concat([]metav1.TableColumnDefinition{
@@ -79,8 +79,8 @@ func jobs() *Resource {
 	}
 }
 
-// selectOwnPods gives a job that brings no selector one that matches its pods and no others.
-func selectOwnPods(j *batchv1.Job) {
+// generateSelector gives a Job without a manual selector one that matches only its own pods.
+func generateSelector(j *batchv1.Job) {
 	if ptr.Deref(j.Spec.ManualSelector, false) {
 		return
 	}
@@ -88,10 +88,10 @@ func selectOwnPods(j *batchv1.Job) {
 		j.Spec.Template.Labels = map[string]string{}
 	}
 	uid := string(j.UID)
-	for label, value := range map[string]string{ // those without a prefix are for old clients
+	for label, value := range map[string]string{ // the unprefixed labels are for old clients
 		"job-name": j.Name, batchv1.JobNameLabel: j.Name, "controller-uid": uid, batchv1.ControllerUidLabel: uid,
 	} {
-		if _, ok := j.Spec.Template.Labels[label]; !ok { // validation refuses another value
+		if _, ok := j.Spec.Template.Labels[label]; !ok { // validation rejects any other value
 			j.Spec.Template.Labels[label] = value
 		}
 	}

@@ -18,11 +18,11 @@ func leases() *Resource {
 		NewList:        func() runtime.Object { return &coordinationv1.LeaseList{} },
 		BareFinalizers: true,
 		CreateOnUpdate: true,
-		RequireVersion: true, // A holder must not take a lease that another one has just renewed.
+		RequireVersion: true, // a blind update could take over a lease that was just renewed
 
-		PrepareCreate: change(dropElection),
-		PrepareUpdate: changeFrom(func(l, _ *coordinationv1.Lease) { dropElection(l) }),
-		Validate:      answerFrom(validation.Lease),
+		PrepareCreate: mutator(dropElection),
+		PrepareUpdate: mutatorWithOld(func(l, _ *coordinationv1.Lease) { dropElection(l) }),
+		Validate:      typedWithOld(validation.Lease),
 
 		Columns: []metav1.TableColumnDefinition{nameColumn, column("Holder", coordinationv1.LeaseSpec{}.SwaggerDoc()["holderIdentity"]), ageColumn},
 		Cells: cells(func(l *coordinationv1.Lease, now time.Time) []any {
@@ -35,7 +35,8 @@ func leases() *Resource {
 	}
 }
 
-// dropElection takes out what belongs to coordinated leader election, which is off by default in Kubernetes 1.37 and not served here.
+// dropElection clears the fields of coordinated leader election, which is off by default in
+// Kubernetes 1.37 and not served here.
 func dropElection(l *coordinationv1.Lease) {
 	l.Spec.Strategy = nil
 	l.Spec.PreferredHolder = nil

@@ -8,7 +8,8 @@ import (
 	"github.com/xebec-io/xebec/api/validation"
 )
 
-// A limit range gives the containers of its namespace requests and limits, and bounds them (package admission).
+// A LimitRange sets defaults and bounds for the requests and limits of containers in its namespace.
+// Package admission enforces it.
 func limitRanges() *Resource {
 	return &Resource{
 		Version: "v1", Kind: "LimitRange", Name: "limitranges", Singular: "limitrange", ShortNames: []string{"limits"}, Namespaced: true,
@@ -17,7 +18,7 @@ func limitRanges() *Resource {
 		NewList:        func() runtime.Object { return &corev1.LimitRangeList{} },
 		CreateOnUpdate: true,
 
-		Default:  change(defaults.LimitRange),
-		Validate: answerFrom(validation.LimitRange),
+		Default:  mutator(defaults.LimitRange),
+		Validate: typedWithOld(validation.LimitRange),
 	}
 }

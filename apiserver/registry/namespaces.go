@@ -14,8 +14,8 @@ import (
 	"github.com/xebec-io/xebec/api/validation"
 )
 
-// A namespace is deleted in two steps: it stays, as Terminating, until the namespace controller has deleted what is inside
-// and takes the finalizer "kubernetes" out of its spec.
+// A namespace is deleted in two steps. It stays in the phase Terminating until the namespace
+// controller has deleted its contents and removed the finalizer "kubernetes" from its spec.
 func namespaces() *Resource {
 	return &Resource{
 		Version: "v1", Kind: "Namespace", Name: "namespaces", Singular: "namespace", ShortNames: []string{"ns"},
@@ -24,30 +24,30 @@ func namespaces() *Resource {
 		NewList: func() runtime.Object { return &corev1.NamespaceList{} },
 		Verbs:   metav1.Verbs{"create", "delete", "get", "list", "patch", "update", "watch"},
 
-		Default: change(defaults.Namespace),
-		PrepareCreate: change(func(ns *corev1.Namespace) {
+		Default: mutator(defaults.Namespace),
+		PrepareCreate: mutator(func(ns *corev1.Namespace) {
 			ns.Status = corev1.NamespaceStatus{Phase: corev1.NamespaceActive}
 			if !slices.Contains(ns.Spec.Finalizers, corev1.FinalizerKubernetes) {
 				ns.Spec.Finalizers = append(ns.Spec.Finalizers, corev1.FinalizerKubernetes)
 			}
 		}),
-		PrepareUpdate: changeFrom(func(ns, old *corev1.Namespace) {
+		PrepareUpdate: mutatorWithOld(func(ns, old *corev1.Namespace) {
 			ns.Spec.Finalizers = old.Spec.Finalizers
 			ns.Status = old.Status
 		}),
 		ValidName: apivalidation.ValidateNamespaceName,
-		Validate:  answerFrom(validation.Namespace),
+		Validate:  typedWithOld(validation.Namespace),
 
-		Status:         changeFrom(func(ns, old *corev1.Namespace) { ns.Spec = old.Spec }),
-		ValidateStatus: answerFrom(validation.NamespaceStatus),
-		Finalize:       changeFrom(func(ns, old *corev1.Namespace) { ns.Status = old.Status }),
-		Held:           answer(func(ns *corev1.Namespace) bool { return len(ns.Spec.Finalizers) > 0 }),
-		Terminating: change(func(ns *corev1.Namespace) {
+		Status:         mutatorWithOld(func(ns, old *corev1.Namespace) { ns.Spec = old.Spec }),
+		ValidateStatus: typedWithOld(validation.NamespaceStatus),
+		Finalize:       mutatorWithOld(func(ns, old *corev1.Namespace) { ns.Status = old.Status }),
+		Held:           typed(func(ns *corev1.Namespace) bool { return len(ns.Spec.Finalizers) > 0 }),
+		Terminating: mutator(func(ns *corev1.Namespace) {
 			ns.Status.Phase, ns.DeletionGracePeriodSeconds = corev1.NamespaceTerminating, nil
 		}),
 		ReturnDeleted: true,
 
-		Fields: answer(func(ns *corev1.Namespace) fields.Set {
+		Fields: typed(func(ns *corev1.Namespace) fields.Set {
 			return fields.Set{"status.phase": string(ns.Status.Phase)}
 		}),
 		Columns: []metav1.TableColumnDefinition{nameColumn, column("Status", "The status of the namespace"), ageColumn},

@@ -18,13 +18,13 @@ func networkPolicies() *Resource {
 		New:     func() Object { return &networkingv1.NetworkPolicy{} },
 		NewList: func() runtime.Object { return &networkingv1.NetworkPolicyList{} },
 
-		Default:       change(defaults.NetworkPolicy),
-		PrepareCreate: change(func(p *networkingv1.NetworkPolicy) { p.Generation = 1 }),
-		PrepareUpdate: changeFrom(func(p, old *networkingv1.NetworkPolicy) {
-			countChange(p, old, p.Spec, old.Spec)
+		Default:       mutator(defaults.NetworkPolicy),
+		PrepareCreate: mutator(func(p *networkingv1.NetworkPolicy) { p.Generation = 1 }),
+		PrepareUpdate: mutatorWithOld(func(p, old *networkingv1.NetworkPolicy) {
+			bumpGeneration(p, old, p.Spec, old.Spec)
 		}),
-		Validate: answerFrom(validation.NetworkPolicy),
-		Warnings: answerFrom(func(o, _ *networkingv1.NetworkPolicy) []string { return validation.NetworkPolicyWarnings(o) }),
+		Validate: typedWithOld(validation.NetworkPolicy),
+		Warnings: typedWithOld(func(o, _ *networkingv1.NetworkPolicy) []string { return validation.NetworkPolicyWarnings(o) }),
 
 		Columns: []metav1.TableColumnDefinition{nameColumn, column("Pod-Selector", networkingv1.NetworkPolicySpec{}.SwaggerDoc()["podSelector"]), ageColumn},
 		Cells: cells(func(p *networkingv1.NetworkPolicy, now time.Time) []any {

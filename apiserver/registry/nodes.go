@@ -15,7 +15,7 @@ import (
 	"github.com/xebec-io/xebec/api/validation"
 )
 
-// A kubelet creates its node together with the status, so a creation keeps it.
+// A kubelet registers its node together with the status, so a create keeps the status.
 func nodes() *Resource {
 	return &Resource{
 		Version: "v1", Kind: "Node", Name: "nodes", Singular: "node", ShortNames: []string{"no"},
@@ -23,22 +23,22 @@ func nodes() *Resource {
 		New:     func() Object { return &corev1.Node{} },
 		NewList: func() runtime.Object { return &corev1.NodeList{} },
 
-		Default: change(defaults.Node),
-		PrepareCreate: change(func(node *corev1.Node) {
+		Default: mutator(defaults.Node),
+		PrepareCreate: mutator(func(node *corev1.Node) {
 			dropDisabledNodeFields(node)
 			node.Status.Config = nil
 		}),
-		PrepareUpdate: changeFrom(func(node, old *corev1.Node) {
+		PrepareUpdate: mutatorWithOld(func(node, old *corev1.Node) {
 			dropDisabledNodeFields(node)
 			node.Status = old.Status
 		}),
-		Validate:       answerFrom(validation.Node),
-		Warnings:       answerFrom(func(o, _ *corev1.Node) []string { return validation.NodeWarnings(o) }),
-		Status:         changeFrom(func(node, old *corev1.Node) { node.Spec, node.Status.Config = old.Spec, nil }),
-		ValidateStatus: answerFrom(validation.Node),
+		Validate:       typedWithOld(validation.Node),
+		Warnings:       typedWithOld(func(o, _ *corev1.Node) []string { return validation.NodeWarnings(o) }),
+		Status:         mutatorWithOld(func(node, old *corev1.Node) { node.Spec, node.Status.Config = old.Spec, nil }),
+		ValidateStatus: typedWithOld(validation.Node),
 		Actions:        []Action{proxied("NodeProxyOptions")},
 
-		Fields: answer(func(node *corev1.Node) fields.Set {
+		Fields: typed(func(node *corev1.Node) fields.Set {
 			return fields.Set{"spec.unschedulable": strconv.FormatBool(node.Spec.Unschedulable)}
 		}),
 		Columns: []metav1.TableColumnDefinition{

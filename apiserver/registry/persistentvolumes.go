@@ -22,14 +22,14 @@ func persistentVolumes() *Resource {
 		NewList:       func() runtime.Object { return &corev1.PersistentVolumeList{} },
 		ReturnDeleted: true,
 
-		Default: change(defaults.PersistentVolume),
-		PrepareCreate: change(func(v *corev1.PersistentVolume) {
+		Default: mutator(defaults.PersistentVolume),
+		PrepareCreate: mutator(func(v *corev1.PersistentVolume) {
 			v.Status = corev1.PersistentVolumeStatus{Phase: corev1.VolumePending, LastPhaseTransitionTime: new(metav1.Now())}
 		}),
-		PrepareUpdate: changeFrom(func(v, old *corev1.PersistentVolume) { v.Status = old.Status }),
-		Validate:      answerFrom(validation.PersistentVolume),
-		Warnings:      answerFrom(func(o, _ *corev1.PersistentVolume) []string { return validation.PersistentVolumeWarnings(o) }),
-		Status: changeFrom(func(v, old *corev1.PersistentVolume) {
+		PrepareUpdate: mutatorWithOld(func(v, old *corev1.PersistentVolume) { v.Status = old.Status }),
+		Validate:      typedWithOld(validation.PersistentVolume),
+		Warnings:      typedWithOld(func(o, _ *corev1.PersistentVolume) []string { return validation.PersistentVolumeWarnings(o) }),
+		Status: mutatorWithOld(func(v, old *corev1.PersistentVolume) {
 			v.Spec = old.Spec
 			switch given := v.Status.LastPhaseTransitionTime; {
 			case v.Status.Phase == old.Status.Phase:
@@ -77,25 +77,25 @@ func persistentVolumeClaims() *Resource {
 		NewList:       func() runtime.Object { return &corev1.PersistentVolumeClaimList{} },
 		ReturnDeleted: true,
 
-		Default: change(defaults.PersistentVolumeClaim),
-		PrepareCreate: change(func(c *corev1.PersistentVolumeClaim) {
+		Default: mutator(defaults.PersistentVolumeClaim),
+		PrepareCreate: mutator(func(c *corev1.PersistentVolumeClaim) {
 			c.Status = corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimPending}
 			if ref := c.Spec.DataSourceRef; ref != nil && ptr.Deref(ref.Namespace, "") != "" {
-				c.Spec.DataSourceRef = nil // of a feature that is off
+				c.Spec.DataSourceRef = nil // behind a disabled feature gate
 			}
 			matchDataSources(&c.Spec, false)
 		}),
-		PrepareUpdate: changeFrom(func(c, old *corev1.PersistentVolumeClaim) {
+		PrepareUpdate: mutatorWithOld(func(c, old *corev1.PersistentVolumeClaim) {
 			c.Status = old.Status
 			matchDataSources(&c.Spec, old.Spec.DataSource != nil)
 		}),
-		Validate: answerFrom(validation.PersistentVolumeClaim),
-		Warnings: answerFrom(func(o, _ *corev1.PersistentVolumeClaim) []string { return validation.PersistentVolumeClaimWarnings(o) }),
-		Status: changeFrom(func(c, old *corev1.PersistentVolumeClaim) {
+		Validate: typedWithOld(validation.PersistentVolumeClaim),
+		Warnings: typedWithOld(func(o, _ *corev1.PersistentVolumeClaim) []string { return validation.PersistentVolumeClaimWarnings(o) }),
+		Status: mutatorWithOld(func(c, old *corev1.PersistentVolumeClaim) {
 			c.Spec = old.Spec
-			c.Status.HealthStatus = nil // of a feature that is off
+			c.Status.HealthStatus = nil // behind a disabled feature gate
 		}),
-		ValidateStatus: answerFrom(validation.PersistentVolumeClaimStatus),
+		ValidateStatus: typedWithOld(validation.PersistentVolumeClaimStatus),
 
 		Columns: []metav1.TableColumnDefinition{
 			nameColumn,
@@ -125,8 +125,9 @@ func persistentVolumeClaims() *Resource {
 	}
 }
 
-// matchDataSources fills in the one of a claim's two sources that is missing. dataSource is the old form of dataSourceRef:
-// by itself it knows claims and snapshots, and ignores other kinds unless the claim had a source before.
+// matchDataSources fills in whichever of dataSource and dataSourceRef is missing. dataSource is the
+// older field: on its own it supports only claims and snapshots, and other kinds are dropped unless
+// the claim already had a source.
 func matchDataSources(spec *corev1.PersistentVolumeClaimSpec, had bool) {
 	switch s, ref := spec.DataSource, spec.DataSourceRef; {
 	case s == nil && ref != nil && ptr.Deref(ref.Namespace, "") == "":
@@ -140,10 +141,10 @@ func matchDataSources(spec *corev1.PersistentVolumeClaimSpec, had bool) {
 	}
 }
 
-// unset stands where an optional value has not been chosen.
+// unset is the cell text for an optional value that is not set.
 const unset = "<unset>"
 
-// modes lists access modes in the short form that people know, each once.
+// modes formats access modes in their short form, such as RWO, without duplicates.
 func modes(list []corev1.PersistentVolumeAccessMode) string {
 	var short []string
 	for _, m := range []struct {

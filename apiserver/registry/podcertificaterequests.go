@@ -24,19 +24,19 @@ func podCertificateRequests() *Resource {
 		NewList:        func() runtime.Object { return &certificatesv1.PodCertificateRequestList{} },
 		RequireVersion: true,
 
-		Default:       change(defaults.PodCertificateRequest),
-		PrepareCreate: change(func(r *certificatesv1.PodCertificateRequest) { r.Status = certificatesv1.PodCertificateRequestStatus{} }),
-		PrepareUpdate: changeFrom(func(r, old *certificatesv1.PodCertificateRequest) { r.Status = old.Status }),
-		Validate:      answerFrom(validation.PodCertificateRequest),
-		Status: changeFrom(func(o, old *certificatesv1.PodCertificateRequest) {
+		Default:       mutator(defaults.PodCertificateRequest),
+		PrepareCreate: mutator(func(r *certificatesv1.PodCertificateRequest) { r.Status = certificatesv1.PodCertificateRequestStatus{} }),
+		PrepareUpdate: mutatorWithOld(func(r, old *certificatesv1.PodCertificateRequest) { r.Status = old.Status }),
+		Validate:      typedWithOld(validation.PodCertificateRequest),
+		Status: mutatorWithOld(func(o, old *certificatesv1.PodCertificateRequest) {
 			metav1.ResetObjectMetaForStatus(o, old)
 			o.Spec = old.Spec
 		}),
-		ValidateStatus: answerFrom(func(r, old *certificatesv1.PodCertificateRequest) field.ErrorList {
+		ValidateStatus: typedWithOld(func(r, old *certificatesv1.PodCertificateRequest) field.ErrorList {
 			return validation.PodCertificateRequestStatus(r, old, time.Now())
 		}),
 
-		Fields: answer(func(r *certificatesv1.PodCertificateRequest) fields.Set {
+		Fields: typed(func(r *certificatesv1.PodCertificateRequest) fields.Set {
 			return fields.Set{"spec.signerName": r.Spec.SignerName, "spec.podName": r.Spec.PodName, "spec.nodeName": string(r.Spec.NodeName)}
 		}),
 		Columns: []metav1.TableColumnDefinition{

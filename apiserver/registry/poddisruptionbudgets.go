@@ -11,7 +11,8 @@ import (
 	"github.com/xebec-io/xebec/api/validation"
 )
 
-// An eviction asks the budget of its pod (package rest); a controller says in the status how much is left of it.
+// An eviction checks the budget of its pod (package rest). The disruption controller maintains the
+// allowed disruptions in the status.
 func podDisruptionBudgets() *Resource {
 	return &Resource{
 		Group: "policy", Version: "v1", Kind: "PodDisruptionBudget", Name: "poddisruptionbudgets", Singular: "poddisruptionbudget", ShortNames: []string{"pdb"}, Namespaced: true,
@@ -22,17 +23,17 @@ func podDisruptionBudgets() *Resource {
 		ValidName:      anyName,
 		RequireVersion: true,
 
-		PrepareCreate: change(func(b *policyv1.PodDisruptionBudget) {
+		PrepareCreate: mutator(func(b *policyv1.PodDisruptionBudget) {
 			b.Status = policyv1.PodDisruptionBudgetStatus{}
 			b.Generation = 1
 		}),
-		PrepareUpdate: changeFrom(func(b, old *policyv1.PodDisruptionBudget) {
+		PrepareUpdate: mutatorWithOld(func(b, old *policyv1.PodDisruptionBudget) {
 			b.Status = old.Status
-			countChange(b, old, b.Spec, old.Spec)
+			bumpGeneration(b, old, b.Spec, old.Spec)
 		}),
-		Validate:       answerFrom(validation.PodDisruptionBudget),
-		Status:         changeFrom(func(b, old *policyv1.PodDisruptionBudget) { b.Spec = old.Spec }),
-		ValidateStatus: answerFrom(validation.PodDisruptionBudgetStatus),
+		Validate:       typedWithOld(validation.PodDisruptionBudget),
+		Status:         mutatorWithOld(func(b, old *policyv1.PodDisruptionBudget) { b.Spec = old.Spec }),
+		ValidateStatus: typedWithOld(validation.PodDisruptionBudgetStatus),
 
 		Columns: []metav1.TableColumnDefinition{
 			nameColumn,

@@ -20,21 +20,22 @@ func pods() *Resource {
 		New:     func() Object { return &corev1.Pod{} },
 		NewList: func() runtime.Object { return &corev1.PodList{} },
 
-		Default:       change(defaults.Pod),
-		PrepareCreate: change(preparePod),
-		PrepareUpdate: changeFrom(preparePodUpdate),
-		Validate:      answerFrom(validation.Pod),
-		Warnings: answerFrom(func(pod, old *corev1.Pod) []string {
-			if old != nil { // People seldom change pods by hand, and nodes do it often.
+		Default:       mutator(defaults.Pod),
+		PrepareCreate: mutator(preparePod),
+		PrepareUpdate: mutatorWithOld(preparePodUpdate),
+		Validate:      typedWithOld(validation.Pod),
+		Warnings: typedWithOld(func(pod, old *corev1.Pod) []string {
+			if old != nil {
+				// Updates mostly come from nodes, not from people who would read a warning.
 				return nil
 			}
 			return validation.PodWarnings(pod)
 		}),
-		Status:         changeFrom(preparePodStatus),
-		ValidateStatus: answerFrom(validation.PodStatus),
+		Status:         mutatorWithOld(preparePodStatus),
+		ValidateStatus: typedWithOld(validation.PodStatus),
 		Parts: []Part{
-			{Name: "ephemeralcontainers", Prepare: changeFrom(preparePodEphemeralContainers), Validate: answerFrom(validation.PodEphemeralContainers)},
-			{Name: "resize", Prepare: changeFrom(preparePodResize), Validate: answerFrom(validation.PodResize)},
+			{Name: "ephemeralcontainers", Prepare: mutatorWithOld(preparePodEphemeralContainers), Validate: typedWithOld(validation.PodEphemeralContainers)},
+			{Name: "resize", Prepare: mutatorWithOld(preparePodResize), Validate: typedWithOld(validation.PodResize)},
 		},
 		Actions: []Action{
 			{Name: "attach", Version: "v1", Kind: "PodAttachOptions", Verbs: metav1.Verbs{"create", "get"}},
@@ -49,7 +50,7 @@ func pods() *Resource {
 		ReturnDeleted: true,
 
 		Index: "spec.nodeName", IndexPath: []protowire.Number{2, 10},
-		Fields: answer(func(pod *corev1.Pod) fields.Set {
+		Fields: typed(func(pod *corev1.Pod) fields.Set {
 			return fields.Set{
 				"spec.nodeName":            pod.Spec.NodeName,
 				"spec.restartPolicy":       string(pod.Spec.RestartPolicy),
@@ -87,19 +88,21 @@ func preparePodUpdate(pod, old *corev1.Pod) {
 	if pod.Spec.Resources == nil { // An old client that does not know the field.
 		pod.Spec.Resources = old.Spec.Resources.DeepCopy()
 	}
-	countChange(pod, old, pod.Spec, old.Spec)
+	bumpGeneration(pod, old, pod.Spec, old.Spec)
 }
 
-// preparePodEphemeralContainers leaves of an update nothing but the ephemeral containers.
+// preparePodEphemeralContainers discards all changes of an update except those to the ephemeral
+// containers.
 func preparePodEphemeralContainers(pod, old *corev1.Pod) {
 	containers := pod.Spec.EphemeralContainers
 	keepPod(pod, old)
 	pod.Spec.EphemeralContainers = containers
 	dropDisabledFields(&pod.Spec)
-	countChange(pod, old, pod.Spec, old.Spec)
+	bumpGeneration(pod, old, pod.Spec, old.Spec)
 }
 
-// preparePodResize leaves of an update nothing but what containers may use. Containers that come in another order, or by other names, are left for validation to refuse.
+// preparePodResize discards all changes of an update except those to resources and resize policies.
+// Reordered or renamed containers are left for validation to reject.
 func preparePodResize(pod, old *corev1.Pod) {
 	containers, initContainers, resources := pod.Spec.Containers, pod.Spec.InitContainers, pod.Spec.Resources
 	keepPod(pod, old)
@@ -108,10 +111,10 @@ func preparePodResize(pod, old *corev1.Pod) {
 		pod.Spec.Resources = resources
 	}
 	dropDisabledFields(&pod.Spec)
-	countChange(pod, old, pod.Spec, old.Spec)
+	bumpGeneration(pod, old, pod.Spec, old.Spec)
 }
 
-// keepPod brings back what only other requests may change. Who writes the fields is still recorded.
+// keepPod resets the metadata, spec and status to their old values, except for managedFields.
 func keepPod(pod, old *corev1.Pod) {
 	managers := pod.ManagedFields
 	pod.ObjectMeta, pod.Spec, pod.Status = *old.ObjectMeta.DeepCopy(), *old.Spec.DeepCopy(), old.Status
@@ -133,14 +136,15 @@ func resized(is, was []corev1.Container) []corev1.Container {
 	return merged
 }
 
-// preparePodStatus lets kubelets and the scheduler write what they observe. Owner references and the deletion stay as they
-// are: old kubelets damage them.
+// preparePodStatus prepares a status update by a kubelet or the scheduler. It preserves the owner
+// references and the deletion fields, which old kubelets corrupt.
 func preparePodStatus(pod, old *corev1.Pod) {
 	pod.Spec = old.Spec
 	pod.DeletionTimestamp = old.DeletionTimestamp
 	pod.DeletionGracePeriodSeconds = old.DeletionGracePeriodSeconds
 	pod.OwnerReferences = old.OwnerReferences
-	pod.Status.NodeAllocatableResourceClaimStatuses, pod.Status.VolumeHealth = nil, nil // of features that are off
+	// These fields are behind disabled feature gates.
+	pod.Status.NodeAllocatableResourceClaimStatuses, pod.Status.VolumeHealth = nil, nil
 	if pod.Status.QOSClass == "" {
 		pod.Status.QOSClass = old.Status.QOSClass
 	}
@@ -153,7 +157,8 @@ func preparePodStatus(pod, old *corev1.Pod) {
 	keepObservedGenerations(&pod.Status, &old.Status)
 }
 
-// keepObservedGenerations protects what generation a status was written for from clients that do not know the field.
+// keepObservedGenerations preserves observedGeneration in updates from clients that do not know the
+// field.
 func keepObservedGenerations(status, old *corev1.PodStatus) {
 	if status.ObservedGeneration == 0 {
 		status.ObservedGeneration = old.ObservedGeneration
@@ -169,7 +174,8 @@ func keepObservedGenerations(status, old *corev1.PodStatus) {
 	}
 }
 
-// podGracePeriod gives containers time to end. There is nothing to wait for where none runs.
+// podGracePeriod returns the grace period of a deletion. It is 0 for a pod that is unscheduled or
+// has terminated.
 func podGracePeriod(obj Object, asked *int64) int64 {
 	pod := obj.(*corev1.Pod)
 	if pod.Spec.NodeName == "" || pod.Status.Phase == corev1.PodFailed || pod.Status.Phase == corev1.PodSucceeded {
@@ -187,8 +193,9 @@ func podGracePeriod(obj Object, asked *int64) int64 {
 	return *asked
 }
 
-// resolveLabelKeys writes the pod's own values of matchLabelKeys and mismatchLabelKeys into the selectors beside them, so
-// that the scheduler has only selectors to look at. A nil selector matches nothing and stays so.
+// resolveLabelKeys merges the pod's values for matchLabelKeys and mismatchLabelKeys into the
+// adjacent label selectors, so that the scheduler needs only the selectors. A nil selector matches
+// nothing and stays nil.
 func resolveLabelKeys(pod *corev1.Pod) {
 	add := func(selector *metav1.LabelSelector, keys []string, operator metav1.LabelSelectorOperator) {
 		for _, key := range keys {
@@ -208,7 +215,7 @@ func resolveLabelKeys(pod *corev1.Pod) {
 	}
 }
 
-// affinityTerms yields every term about other pods, required or preferred, near or apart.
+// affinityTerms yields all pod affinity and anti-affinity terms, both required and preferred.
 func affinityTerms(affinity *corev1.Affinity) func(yield func(*corev1.PodAffinityTerm) bool) {
 	return func(yield func(*corev1.PodAffinityTerm) bool) {
 		if affinity == nil {

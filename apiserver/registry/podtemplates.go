@@ -22,17 +22,17 @@ func podTemplates() *Resource {
 		NewList:       func() runtime.Object { return &corev1.PodTemplateList{} },
 		ReturnDeleted: true,
 
-		Default: change(func(t *corev1.PodTemplate) { defaults.PodTemplate(&t.Template) }),
-		PrepareCreate: change(func(t *corev1.PodTemplate) {
+		Default: mutator(func(t *corev1.PodTemplate) { defaults.PodTemplate(&t.Template) }),
+		PrepareCreate: mutator(func(t *corev1.PodTemplate) {
 			t.Generation = 1
 			dropDisabledFields(&t.Template.Spec)
 		}),
-		PrepareUpdate: changeFrom(func(t, old *corev1.PodTemplate) {
+		PrepareUpdate: mutatorWithOld(func(t, old *corev1.PodTemplate) {
 			dropDisabledFields(&t.Template.Spec)
-			countChange(t, old, t.Template, old.Template)
+			bumpGeneration(t, old, t.Template, old.Template)
 		}),
-		Validate: answerFrom(validation.PodTemplate),
-		Warnings: answerFrom(func(t, old *corev1.PodTemplate) []string {
+		Validate: typedWithOld(validation.PodTemplate),
+		Warnings: typedWithOld(func(t, old *corev1.PodTemplate) []string {
 			if old != nil && old.Generation == t.Generation {
 				return nil
 			}

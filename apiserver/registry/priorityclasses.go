@@ -20,9 +20,9 @@ func priorityClasses() *Resource {
 		New:     func() Object { return &schedulingv1.PriorityClass{} },
 		NewList: func() runtime.Object { return &schedulingv1.PriorityClassList{} },
 
-		Default:       change(defaults.PriorityClass),
-		PrepareCreate: change(func(c *schedulingv1.PriorityClass) { c.Generation = 1 }),
-		Validate:      answerFrom(validation.PriorityClass),
+		Default:       mutator(defaults.PriorityClass),
+		PrepareCreate: mutator(func(c *schedulingv1.PriorityClass) { c.Generation = 1 }),
+		Validate:      typedWithOld(validation.PriorityClass),
 
 		Columns: []metav1.TableColumnDefinition{
 			nameColumn,

@@ -4,15 +4,15 @@ import (
 	"net/netip"
 )
 
-// Options are what the rows need to know of the cluster. The zero value is the usual cluster.
+// Options are the cluster settings that resources depend on. The zero value selects the defaults.
 type Options struct {
-	// ServiceRange is where services get their cluster addresses from. Zero: 10.96.0.0/16.
+	// ServiceRange is the range from which cluster IPs are allocated. Zero means 10.96.0.0/16.
 	ServiceRange netip.Prefix
-	// NodePorts is where services get their node ports from. Zero: 30000-32767.
+	// NodePorts is the range from which node ports are allocated. Zero means 30000-32767.
 	NodePorts PortRange
 }
 
-// All returns the table: every kind that the API server serves, those of one group and version together.
+// All returns every built-in resource, grouped by API group and version.
 func All(o Options) []*Resource {
 	if !o.ServiceRange.IsValid() {
 		o.ServiceRange = netip.MustParsePrefix("10.96.0.0/16")
@@ -49,7 +49,7 @@ func All(o Options) []*Resource {
 		cronJobs(),
 
 		horizontalPodAutoscalers(),
-		oldHorizontalPodAutoscalers(),
+		horizontalPodAutoscalersV1(),
 
 		podDisruptionBudgets(),
 

@@ -21,23 +21,23 @@ func replicaSets() *Resource {
 		New:     func() Object { return &appsv1.ReplicaSet{} },
 		NewList: func() runtime.Object { return &appsv1.ReplicaSetList{} },
 
-		Default: change(defaults.ReplicaSet),
-		PrepareCreate: change(func(r *appsv1.ReplicaSet) {
+		Default: mutator(defaults.ReplicaSet),
+		PrepareCreate: mutator(func(r *appsv1.ReplicaSet) {
 			r.Status = appsv1.ReplicaSetStatus{}
 			r.Generation = 1
 			dropDisabledFields(&r.Spec.Template.Spec)
 		}),
-		PrepareUpdate: changeFrom(func(r, old *appsv1.ReplicaSet) {
+		PrepareUpdate: mutatorWithOld(func(r, old *appsv1.ReplicaSet) {
 			r.Status = old.Status
 			dropDisabledFields(&r.Spec.Template.Spec)
-			countChange(r, old, r.Spec, old.Spec)
+			bumpGeneration(r, old, r.Spec, old.Spec)
 		}),
-		Validate: answerFrom(validation.ReplicaSet),
-		Warnings: answerFrom(func(w, old *appsv1.ReplicaSet) []string {
+		Validate: typedWithOld(validation.ReplicaSet),
+		Warnings: typedWithOld(func(w, old *appsv1.ReplicaSet) []string {
 			return workloadWarnings(w, old, field.NewPath("spec", "template"), &w.Spec.Template)
 		}),
-		Status:         changeFrom(func(r, old *appsv1.ReplicaSet) { r.Spec = old.Spec }),
-		ValidateStatus: answerFrom(validation.ReplicaSetStatus),
+		Status:         mutatorWithOld(func(r, old *appsv1.ReplicaSet) { r.Spec = old.Spec }),
+		ValidateStatus: typedWithOld(validation.ReplicaSetStatus),
 		Scale: &Scale{
 			Replicas: func(obj Object) (spec, status int32, selector string) {
 				r := obj.(*appsv1.ReplicaSet)

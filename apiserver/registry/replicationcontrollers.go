@@ -18,7 +18,7 @@ import (
 	"github.com/xebec-io/xebec/api/validation"
 )
 
-// The replica set's predecessor, with a simpler selector.
+// ReplicationController is the predecessor of ReplicaSet, with a simpler selector.
 func replicationControllers() *Resource {
 	return &Resource{
 		Version: "v1", Kind: "ReplicationController", Name: "replicationcontrollers", Singular: "replicationcontroller", ShortNames: []string{"rc"}, Categories: []string{"all"}, Namespaced: true,
@@ -27,23 +27,23 @@ func replicationControllers() *Resource {
 		New:              func() Object { return &corev1.ReplicationController{} },
 		NewList:          func() runtime.Object { return &corev1.ReplicationControllerList{} },
 
-		Default: change(defaults.ReplicationController),
-		PrepareCreate: change(func(r *corev1.ReplicationController) {
+		Default: mutator(defaults.ReplicationController),
+		PrepareCreate: mutator(func(r *corev1.ReplicationController) {
 			r.Status = corev1.ReplicationControllerStatus{}
 			r.Generation = 1
 			dropDisabledFields(&podsOf(r).Spec)
 		}),
-		PrepareUpdate: changeFrom(func(r, old *corev1.ReplicationController) {
+		PrepareUpdate: mutatorWithOld(func(r, old *corev1.ReplicationController) {
 			r.Status = old.Status
 			dropDisabledFields(&podsOf(r).Spec)
-			countChange(r, old, r.Spec, old.Spec)
+			bumpGeneration(r, old, r.Spec, old.Spec)
 		}),
-		Validate: answerFrom(validation.ReplicationController),
-		Warnings: answerFrom(func(r, old *corev1.ReplicationController) []string {
+		Validate: typedWithOld(validation.ReplicationController),
+		Warnings: typedWithOld(func(r, old *corev1.ReplicationController) []string {
 			return workloadWarnings(r, old, field.NewPath("spec", "template"), podsOf(r))
 		}),
-		Status:         changeFrom(func(r, old *corev1.ReplicationController) { r.Spec = old.Spec }),
-		ValidateStatus: answerFrom(validation.ReplicationControllerStatus),
+		Status:         mutatorWithOld(func(r, old *corev1.ReplicationController) { r.Spec = old.Spec }),
+		ValidateStatus: typedWithOld(validation.ReplicationControllerStatus),
 		Scale: &Scale{
 			Replicas: func(obj Object) (spec, status int32, selector string) {
 				r := obj.(*corev1.ReplicationController)
@@ -52,7 +52,7 @@ func replicationControllers() *Resource {
 			Set: func(obj Object, replicas int32) { obj.(*corev1.ReplicationController).Spec.Replicas = &replicas },
 		},
 
-		Fields: answer(func(r *corev1.ReplicationController) fields.Set {
+		Fields: typed(func(r *corev1.ReplicationController) fields.Set {
 			return fields.Set{"status.replicas": strconv.Itoa(int(r.Status.Replicas))}
 		}),
 		Columns: slices.Concat([]metav1.TableColumnDefinition{
@@ -72,7 +72,7 @@ func replicationControllers() *Resource {
 	}
 }
 
-// podsOf is the template of a controller's pods, an empty one if it is missing, which validation refuses.
+// podsOf returns the pod template, or an empty one if it is missing (which validation rejects).
 func podsOf(r *corev1.ReplicationController) *corev1.PodTemplateSpec {
 	return cmp.Or(r.Spec.Template, &corev1.PodTemplateSpec{})
 }

@@ -24,142 +24,171 @@ import (
 	"github.com/xebec-io/xebec/apiserver/authn"
 )
 
-// Object is an API object of any kind: what Kubernetes' generated types are by themselves.
+// Object is an API object of any kind. Kubernetes' generated types implement it.
 type Object interface {
 	runtime.Object
 	metav1.Object
 }
 
-// Resource is one row. The functions may be nil where a kind needs nothing. They are called with objects of the type that
-// New returns, and may change only the object named obj. Where obj is being created, old is nil.
+// Resource describes one served resource; it is a row of the [Table]. Functions that a resource
+// does not need may be nil. They are called with objects of the type that New returns, and may
+// modify only obj. old is nil for a create.
 //
-// A creation passes Default, PrepareCreate, Validate, Allocate; an update Default, PrepareUpdate, Validate, Allocate. Then the object
-// is written together with its Claims.
+// A create runs Default, PrepareCreate, Validate and Allocate. An update runs Default,
+// PrepareUpdate, Validate and Allocate. The object is then written together with its Claims.
 type Resource struct {
 	Group, Version, Kind string
-	ListKind             string // empty: the kind with "List" behind it
+	ListKind             string // empty: Kind + "List"
 	Name                 string // plural, as in the path: "pods"
 	Singular             string
 	ShortNames           []string
-	Categories           []string // "all"
+	Categories           []string // such as "all"
 	Namespaced           bool
 
-	// Remote kinds are served by another API server: the row is there so that discovery tells of them. It has nothing of what follows but Verbs and Actions. Without a kind it only has those.
+	// Remote marks a resource of an aggregated API server, which is listed only for discovery. Of
+	// the fields below it sets only Verbs and Actions. If its Kind is empty, it has only
+	// subresources.
 	Remote bool
-	// Stale marks a remote row that has only Group and Version: which kinds there are is not known now.
+	// Stale marks a placeholder for an aggregated API whose discovery has failed. It has only Group
+	// and Version.
 	Stale bool
 
-	// Prefix is where Kubernetes keeps the kind below /registry/ ("pods", "minions", "services/specs").
+	// Prefix is the key prefix below /registry/, as in Kubernetes ("pods", "minions",
+	// "services/specs").
 	Prefix string
-	// StoreAs and FromStore convert between the served type and the stored one where they differ (events.k8s.io/v1 is stored as v1). What StoreAs returns says its kind.
+	// StoreAs and FromStore convert between the served type and the stored type where they differ
+	// (events.k8s.io/v1 is stored as v1). The result of StoreAs has its kind set.
 	StoreAs   func(Object) (Object, error)
 	FromStore func(Object) (Object, error)
 
 	New     func() Object
 	NewList func() runtime.Object
-	// Unmarshal reads JSON into an object that New returned, where its Go type does not tell which fields there are. Strict errors are about fields that are unknown or come twice.
+	// Unmarshal decodes JSON into an object from New. It is set for custom resources, whose Go type
+	// does not define their fields. strict lists the unknown and duplicate fields.
 	Unmarshal func(data []byte, obj Object) (strict []error, err error)
-	// Types tells which lists of the kind are maps or sets, for server-side apply. Nil: client-go knows it.
+	// Types returns the type converter that tells server-side apply which lists are maps or sets.
+	// If it is nil, client-go's schema of the built-in types is used.
 	Types func() (managedfields.TypeConverter, error)
-	// Schema describes a kind in OpenAPI whose Go type does not. Version 2 can say less than 3.
+	// Schema returns the OpenAPI schema of a custom resource. OpenAPI v2 can express less than v3.
 	Schema func(version int) *spec.Schema
 
-	// Default fills in what the client left out. It runs on every decoded object, also on those read from the store.
+	// Default applies defaults. It runs on every decoded object, including those read from the
+	// store.
 	Default func(obj Object)
-	// PrepareCreate drops what a client may not set at creation, such as the status, and sets the first generation. It runs before Validate.
+	// PrepareCreate clears the fields that a client may not set on create, such as the status, and
+	// sets the first generation. It runs before Validate.
 	PrepareCreate func(obj Object)
-	// Author writes into a new object who made it. It runs after PrepareCreate.
+	// Author records the requesting user in a new object. It runs after PrepareCreate.
 	Author func(obj Object, user *authn.User)
-	// PrepareUpdate keeps what an update of the main resource may not touch, such as the status, and raises the generation when the wish (spec) changed.
+	// PrepareUpdate restores the fields that an update of the main resource may not change, such as
+	// the status, and increments the generation if the spec has changed.
 	PrepareUpdate func(obj, old Object)
-	// Validate checks everything but ObjectMeta, which the machinery checks for every kind (ValidName decides on the name).
+	// Validate validates everything except ObjectMeta, which package write validates for every
+	// resource, using ValidName for the name.
 	Validate func(obj, old Object) field.ErrorList
-	// ValidName returns what is wrong with a name; prefix is true for a generateName. Nil: a DNS subdomain.
+	// ValidName returns the errors in a name; prefix is true for a generateName. Nil requires a DNS
+	// subdomain.
 	ValidName func(name string, prefix bool) []string
-	// BareFinalizers lets finalizers have names without a domain, as those of custom kinds may.
+	// BareFinalizers allows finalizer names without a domain, as custom resources do.
 	BareFinalizers bool
 	// Warnings are sent to the client in Warning headers.
 	Warnings func(obj, old Object) []string
-	// Deprecated is a warning for everybody who uses this version of the kind.
+	// Deprecated is a deprecation warning that is sent with every request for this version.
 	Deprecated string
 
-	// Claims are names that at most one object may hold at a time, as keys below /registry/ (a service's addresses and node ports). They are
-	// taken and given back in the transaction that writes the object.
+	// Claims returns an object's exclusive allocations, such as a Service's cluster IPs and node
+	// ports, as keys below /registry/. At most one object holds each key. They are acquired and
+	// released in the transaction that writes the object.
 	Claims func(obj Object) []string
-	// Allocate fills in what the server chooses at creation or update (addresses, ports). taken reports whether a claim is held. It is called again when another
-	// writer took a claim first.
+	// Allocate fills in the values that the server allocates on create or update (cluster IPs,
+	// ports). taken reports whether a key of Claims is held. Allocate is called again if another
+	// writer takes a key first.
 	Allocate func(obj, old Object, taken func(claim string) bool) *field.Error
 
-	// GracePeriod is how long (in seconds) a deletion waits for the object's owner to finish; asked is what the client wants, or nil. 0 deletes at once. Nil: always at once.
+	// GracePeriod returns the grace period of a deletion in seconds; asked is the client's value,
+	// or nil. A result of 0, or a nil function, means immediate deletion.
 	GracePeriod func(obj Object, asked *int64) int64
 
-	// Fields are the values that field selectors can ask for, beside metadata.name and metadata.namespace.
+	// Fields returns the fields that field selectors can use, besides metadata.name and
+	// metadata.namespace.
 	Fields func(obj Object) fields.Set
 
-	// Columns and Cells make `kubectl get`; Cells returns one value a column, also for those of priority 1 (-o wide). Ages are counted to now.
+	// Columns and Cells define the Table that `kubectl get` prints. Cells returns one value per
+	// column, including the columns of priority 1 (-o wide). Ages are relative to now.
 	Columns []metav1.TableColumnDefinition
 	Cells   func(obj Object, now time.Time) []any
 
-	// Status, when set, serves the status subresource: it gets an update in obj and must bring everything but the status back to old.
+	// Status enables the status subresource. It must reset everything in obj except the status to
+	// old.
 	Status         func(obj, old Object)
 	ValidateStatus func(obj, old Object) field.ErrorList
-	// Scale, when set, serves the scale subresource.
+	// Scale enables the scale subresource.
 	Scale *Scale
-	// Parts are other subresources of this sort.
+	// Parts are further subresources that work like status.
 	Parts []Part
-	// Actions are the subresources that do something with the object. The machinery knows each by its name; here they are declared for discovery.
+	// Actions are the subresources with their own behaviour. Package rest implements each by name;
+	// they are declared here for discovery.
 	Actions []Action
-	// Verbs are those that the resource has ("create" only for bindings). Nil: all of them.
+	// Verbs lists the supported verbs (for bindings, only "create"). Nil means all.
 	Verbs metav1.Verbs
 
-	// Finalize, when set, serves the finalize subresource, as Status does: everything but the kind's own finalizers comes back from old.
+	// Finalize enables the finalize subresource. Like Status, it must reset everything except the
+	// finalizers in the spec to old.
 	Finalize func(obj, old Object)
-	// Held reports whether such a finalizer still keeps a deleted object (a namespace's spec.finalizers). Nil: never.
+	// Held reports whether such finalizers (a namespace's spec.finalizers) still block the
+	// deletion. Nil means never.
 	Held func(obj Object) bool
-	// LeavesDependents: a deletion that does not say what becomes of the objects that belong to this one leaves them alone. It is so for kinds that were there before owner references.
+	// LeavesDependents makes Orphan the default propagation policy of a deletion. It is set for
+	// resources that predate owner references.
 	LeavesDependents bool
-	// Terminating marks an object whose deletion has begun and waits for others (a namespace's phase).
+	// Terminating updates an object whose deletion has begun but is blocked, for example a
+	// namespace's phase.
 	Terminating func(obj Object)
 
-	// Cleanup is a finalizer that every deletion adds: somebody has to tidy up first.
+	// Cleanup is a finalizer that is added on every deletion, so that a controller can clean up
+	// first.
 	Cleanup string
-	// Ending says why nothing new of this kind can be created, if so.
+	// Ending is set while the resource's CRD is terminating. It is the message with which creates
+	// are rejected.
 	Ending string
 
-	// CreateOnUpdate lets a PUT create the object; RequireVersion refuses an update that does not say which resourceVersion it is based on.
+	// CreateOnUpdate allows a PUT to create the object. RequireVersion rejects an update without a
+	// resourceVersion.
 	CreateOnUpdate, RequireVersion bool
-	// ReturnDeleted answers a deletion with the object instead of a Status.
+	// ReturnDeleted makes a delete respond with the object instead of a Status.
 	ReturnDeleted bool
 	// Large marks a kind whose objects take megabytes when decoded and are seldom read. The watch
 	// cache keeps only their stored bytes, and decodes them on demand.
 	Large bool
-	// Expire removes objects this long after their last change (events: an hour). 0: never.
+	// Expire is the TTL of objects after their last update (an hour for events). 0 means none.
 	Expire time.Duration
-	// Index is the field selector that many watchers use, each with one value ("spec.nodeName"). They are woken only by what concerns them.
+	// Index is a field by which the watch cache indexes objects and watchers, because many watchers
+	// select one value each ("spec.nodeName"). An event then wakes only the matching watchers.
 	Index string
-	// IndexPath has the protobuf numbers of the fields that lead to it, so that no object is decoded for it. It comes with every Index.
+	// IndexPath holds the protobuf field numbers of the indexed field, so that it can be read
+	// without decoding the object. It is required with Index.
 	IndexPath []protowire.Number
 }
 
-// Scale connects a kind with autoscaling/v1 Scale.
+// Scale maps a resource to autoscaling/v1 Scale.
 type Scale struct {
-	// Path is where the wished number stands in the object. Nil: spec.replicas.
+	// Path is the path of the desired replica count. Nil means spec.replicas.
 	Path []string
-	// Unset reports whether it stands there. Nil: always.
+	// Unset reports whether that field is missing. Nil means that it is always present.
 	Unset    func(obj Object) bool
 	Replicas func(obj Object) (spec, status int32, selector string)
 	Set      func(obj Object, replicas int32)
 }
 
-// Part is a subresource that shows the whole object and changes some of it, as status does.
+// Part is a subresource that, like status, returns the whole object and updates a part of it.
 type Part struct {
 	Name string
-	// Prepare gets an update in obj and must bring everything else back to old.
+	// Prepare must reset everything in obj except that part to old.
 	Prepare  func(obj, old Object)
 	Validate func(obj, old Object) field.ErrorList
 }
 
-// Part returns the part of this name, or nil.
+// Part returns the named subresource from Parts, or nil.
 func (r *Resource) Part(name string) *Part {
 	for i := range r.Parts {
 		if r.Parts[i].Name == name {
@@ -169,25 +198,26 @@ func (r *Resource) Part(name string) *Part {
 	return nil
 }
 
-// Action is a subresource with a behaviour of its own, such as pods/log.
+// Action is a subresource with its own behaviour, such as pods/log.
 type Action struct {
 	Name string
-	// Group, Version and Kind are of the object that a client sends, or of the resource where it sends none.
+	// Group, Version and Kind are those of the request body, or of the resource if there is no
+	// body.
 	Group, Version, Kind string
 	Verbs                metav1.Verbs
 }
 
-// proxied passes any request on to the object itself.
+// proxied returns the proxy subresource.
 func proxied(kind string) Action {
 	return Action{Name: "proxy", Version: "v1", Kind: kind, Verbs: metav1.Verbs{"create", "delete", "get", "patch", "update"}}
 }
 
-// GroupVersion is the row's API group and version.
+// GroupVersion returns the resource's API group and version.
 func (r *Resource) GroupVersion() schema.GroupVersion {
 	return schema.GroupVersion{Group: r.Group, Version: r.Version}
 }
 
-// List is the kind of a list of the row's objects.
+// List returns the resource's list kind.
 func (r *Resource) List() string {
 	if r.ListKind != "" {
 		return r.ListKind
@@ -195,7 +225,7 @@ func (r *Resource) List() string {
 	return r.Kind + "List"
 }
 
-// Convert returns an object as another version of its kind, both of which are stored in the same place.
+// Convert converts an object between two versions of a resource that share their storage.
 func Convert(obj Object, from, to *Resource) (_ Object, err error) {
 	if from.StoreAs != nil {
 		if obj, err = from.StoreAs(obj.DeepCopyObject().(Object)); err != nil {
@@ -211,12 +241,14 @@ func Convert(obj Object, from, to *Resource) (_ Object, err error) {
 	return obj, nil
 }
 
-// Named is a copy of an object that says its kind, which those of the cache do not. What it points to is shared.
+// Named returns a shallow copy of an object with its kind and apiVersion set. Objects from the
+// watch cache have neither.
 func Named(obj Object, kind schema.GroupVersionKind) Object {
 	shallow := reflect.New(reflect.TypeOf(obj).Elem())
 	shallow.Elem().Set(reflect.ValueOf(obj).Elem())
 	named := shallow.Interface().(Object)
-	if says := named.GetObjectKind(); says.GroupVersionKind() != kind { // an unstructured one says it in a map, which is shared
+	if says := named.GetObjectKind(); says.GroupVersionKind() != kind {
+		// An unstructured object keeps it in a shared map.
 		says.SetGroupVersionKind(kind)
 	}
 	return named

@@ -22,18 +22,18 @@ func resourceClaims() *Resource {
 		NewList:       func() runtime.Object { return &resourcev1.ResourceClaimList{} },
 		ReturnDeleted: true,
 
-		Default: change(defaults.ResourceClaim),
-		PrepareCreate: change(func(c *resourcev1.ResourceClaim) {
+		Default: mutator(defaults.ResourceClaim),
+		PrepareCreate: mutator(func(c *resourcev1.ResourceClaim) {
 			c.Status = resourcev1.ResourceClaimStatus{}
 			dropDisabledClaimFields(&c.Spec)
 		}),
-		PrepareUpdate: changeFrom(func(c, old *resourcev1.ResourceClaim) {
+		PrepareUpdate: mutatorWithOld(func(c, old *resourcev1.ResourceClaim) {
 			c.Status = old.Status
 			dropDisabledClaimFields(&c.Spec)
 		}),
-		Validate:       answerFrom(validation.ResourceClaim),
-		Status:         changeFrom(prepareClaimStatus),
-		ValidateStatus: answerFrom(validation.ResourceClaimStatus),
+		Validate:       typedWithOld(validation.ResourceClaim),
+		Status:         mutatorWithOld(prepareClaimStatus),
+		ValidateStatus: typedWithOld(validation.ResourceClaimStatus),
 
 		Columns: []metav1.TableColumnDefinition{
 			nameColumn, column("State", "A summary of the current state (allocated, pending, reserved, etc.)."), ageColumn,
@@ -54,15 +54,16 @@ func resourceClaims() *Resource {
 	}
 }
 
-// prepareClaimStatus also forgets what drivers said about devices that the claim gives back: who deallocates need not know of it.
+// prepareClaimStatus also drops the device statuses of a claim that is deallocated, so that the
+// client that deallocates need not know about them.
 func prepareClaimStatus(c, old *resourcev1.ResourceClaim) {
 	metav1.ResetObjectMetaForStatus(c, old)
 	c.Spec = old.Spec
 	if a := c.Status.Allocation; a != nil {
 		for i := range a.Devices.Results {
-			a.Devices.Results[i].SkipNodeOperations = nil // of a feature that is off
+			a.Devices.Results[i].SkipNodeOperations = nil // behind a disabled feature gate
 		}
-		return // an allocation is given back whole or not at all
+		return // a claim is deallocated entirely or not at all
 	}
 	c.Status.Devices = slices.DeleteFunc(c.Status.Devices, func(d resourcev1.AllocatedDeviceStatus) bool {
 		return validation.Allocated(&d, old.Status.Allocation)

@@ -18,10 +18,10 @@ func resourceClaimTemplates() *Resource {
 		NewList:       func() runtime.Object { return &resourcev1.ResourceClaimTemplateList{} },
 		ReturnDeleted: true,
 
-		Default:       change(defaults.ResourceClaimTemplate),
-		PrepareCreate: change(func(t *resourcev1.ResourceClaimTemplate) { dropDisabledClaimFields(&t.Spec.Spec) }),
-		PrepareUpdate: changeFrom(func(t, _ *resourcev1.ResourceClaimTemplate) { dropDisabledClaimFields(&t.Spec.Spec) }),
-		Validate:      answerFrom(validation.ResourceClaimTemplate),
+		Default:       mutator(defaults.ResourceClaimTemplate),
+		PrepareCreate: mutator(func(t *resourcev1.ResourceClaimTemplate) { dropDisabledClaimFields(&t.Spec.Spec) }),
+		PrepareUpdate: mutatorWithOld(func(t, _ *resourcev1.ResourceClaimTemplate) { dropDisabledClaimFields(&t.Spec.Spec) }),
+		Validate:      typedWithOld(validation.ResourceClaimTemplate),
 
 		Columns: []metav1.TableColumnDefinition{nameColumn, ageColumn},
 		Cells:   nameAndAge,

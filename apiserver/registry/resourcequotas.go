@@ -15,7 +15,8 @@ import (
 	"github.com/xebec-io/xebec/api/validation"
 )
 
-// What a quota counts is kept in its status, in the transactions that change the objects (packages quota and write).
+// A quota's usage is kept in its status, and updated in the same transaction as the objects that it
+// counts (packages quota and write).
 func resourceQuotas() *Resource {
 	return &Resource{
 		Version: "v1", Kind: "ResourceQuota", Name: "resourcequotas", Singular: "resourcequota", ShortNames: []string{"quota"}, Namespaced: true,
@@ -24,18 +25,18 @@ func resourceQuotas() *Resource {
 		NewList:       func() runtime.Object { return &corev1.ResourceQuotaList{} },
 		ReturnDeleted: true,
 
-		Default:       change(defaults.ResourceQuota),
-		PrepareCreate: change(func(q *corev1.ResourceQuota) { q.Status = corev1.ResourceQuotaStatus{} }),
-		PrepareUpdate: changeFrom(func(q, old *corev1.ResourceQuota) { q.Status = old.Status }),
-		Validate:      answerFrom(validation.ResourceQuota),
-		Warnings: answerFrom(func(q, old *corev1.ResourceQuota) []string {
+		Default:       mutator(defaults.ResourceQuota),
+		PrepareCreate: mutator(func(q *corev1.ResourceQuota) { q.Status = corev1.ResourceQuotaStatus{} }),
+		PrepareUpdate: mutatorWithOld(func(q, old *corev1.ResourceQuota) { q.Status = old.Status }),
+		Validate:      typedWithOld(validation.ResourceQuota),
+		Warnings: typedWithOld(func(q, old *corev1.ResourceQuota) []string {
 			if old != nil {
 				return nil
 			}
 			return validation.ResourceQuotaWarnings(q)
 		}),
-		Status:         changeFrom(func(q, old *corev1.ResourceQuota) { q.Spec = old.Spec }),
-		ValidateStatus: answerFrom(validation.ResourceQuotaStatus),
+		Status:         mutatorWithOld(func(q, old *corev1.ResourceQuota) { q.Spec = old.Spec }),
+		ValidateStatus: typedWithOld(validation.ResourceQuotaStatus),
 
 		Columns: []metav1.TableColumnDefinition{
 			nameColumn,

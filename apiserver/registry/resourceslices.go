@@ -26,17 +26,17 @@ func resourceSlices() *Resource {
 		NewList:       func() runtime.Object { return &resourcev1.ResourceSliceList{} },
 		ReturnDeleted: true,
 
-		Default: change(defaults.ResourceSlice),
-		PrepareCreate: change(func(s *resourcev1.ResourceSlice) {
+		Default: mutator(defaults.ResourceSlice),
+		PrepareCreate: mutator(func(s *resourcev1.ResourceSlice) {
 			s.Generation = 1
 			dropDisabledSliceFields(&s.Spec)
 		}),
-		PrepareUpdate: changeFrom(func(s, old *resourcev1.ResourceSlice) {
-			countChange(s, old, s.Spec, old.Spec)
+		PrepareUpdate: mutatorWithOld(func(s, old *resourcev1.ResourceSlice) {
+			bumpGeneration(s, old, s.Spec, old.Spec)
 			dropDisabledSliceFields(&s.Spec)
 		}),
-		Validate: answerFrom(validation.ResourceSlice),
-		Warnings: answerFrom(func(s, _ *resourcev1.ResourceSlice) []string {
+		Validate: typedWithOld(validation.ResourceSlice),
+		Warnings: typedWithOld(func(s, _ *resourcev1.ResourceSlice) []string {
 			if name := s.Spec.Driver; name != strings.ToLower(name) {
 				return []string{fmt.Sprintf("spec.driver: driver names should be lowercase; %q contains uppercase characters", name)}
 			}
@@ -44,7 +44,7 @@ func resourceSlices() *Resource {
 		}),
 
 		Index: "spec.nodeName", IndexPath: []protowire.Number{2, 3},
-		Fields: answer(func(s *resourcev1.ResourceSlice) fields.Set {
+		Fields: typed(func(s *resourcev1.ResourceSlice) fields.Set {
 			return fields.Set{"spec.nodeName": ptr.Deref(s.Spec.NodeName, ""), "spec.driver": s.Spec.Driver, "spec.pool.name": s.Spec.Pool.Name}
 		}),
 		Columns: []metav1.TableColumnDefinition{

@@ -10,45 +10,47 @@ import (
 	"github.com/xebec-io/xebec/api/validation"
 )
 
-// review is a kind that is never stored: to create one is to ask a question, and the answer is its status.
+// review returns a create-only resource that is never stored. The response has the result in its
+// status.
 func review(group, kind string, make func() Object) *Resource {
 	singular := strings.ToLower(kind)
 	return &Resource{Group: group, Version: "v1", Kind: kind, Name: singular + "s", Singular: singular, New: make, Verbs: metav1.Verbs{"create"}}
 }
 
-// tokenReviews ask whose token it is.
+// tokenReviews authenticate a token.
 func tokenReviews() *Resource {
 	return review(authenticationv1.GroupName, "TokenReview", func() Object { return &authenticationv1.TokenReview{} })
 }
 
-// selfSubjectReviews ask who one is.
+// selfSubjectReviews return the caller's identity.
 func selfSubjectReviews() *Resource {
 	return review(authenticationv1.GroupName, "SelfSubjectReview", func() Object { return &authenticationv1.SelfSubjectReview{} })
 }
 
-// subjectAccessReviews ask whether somebody may do something.
+// subjectAccessReviews check a permission of any user.
 func subjectAccessReviews() *Resource {
 	r := review(authorizationv1.GroupName, "SubjectAccessReview", func() Object { return &authorizationv1.SubjectAccessReview{} })
-	r.Validate = answerFrom(validation.SubjectAccessReview)
+	r.Validate = typedWithOld(validation.SubjectAccessReview)
 	return r
 }
 
-// localSubjectAccessReviews ask it about one namespace, so that its administrator can be allowed to.
+// localSubjectAccessReviews check a permission within one namespace, so that they can be granted to
+// its administrator.
 func localSubjectAccessReviews() *Resource {
 	r := review(authorizationv1.GroupName, "LocalSubjectAccessReview", func() Object { return &authorizationv1.LocalSubjectAccessReview{} })
 	r.Namespaced = true
-	r.Validate = answerFrom(validation.LocalSubjectAccessReview)
+	r.Validate = typedWithOld(validation.LocalSubjectAccessReview)
 	return r
 }
 
-// selfSubjectAccessReviews ask whether one may do something.
+// selfSubjectAccessReviews check a permission of the caller.
 func selfSubjectAccessReviews() *Resource {
 	r := review(authorizationv1.GroupName, "SelfSubjectAccessReview", func() Object { return &authorizationv1.SelfSubjectAccessReview{} })
-	r.Validate = answerFrom(validation.SelfSubjectAccessReview)
+	r.Validate = typedWithOld(validation.SelfSubjectAccessReview)
 	return r
 }
 
-// selfSubjectRulesReviews ask what one may do in a namespace.
+// selfSubjectRulesReviews list the caller's permissions in a namespace.
 func selfSubjectRulesReviews() *Resource {
 	return review(authorizationv1.GroupName, "SelfSubjectRulesReview", func() Object { return &authorizationv1.SelfSubjectRulesReview{} })
 }

@@ -20,8 +20,8 @@ func roleBindings() *Resource {
 		NewList:        func() runtime.Object { return &rbacv1.RoleBindingList{} },
 		CreateOnUpdate: true,
 
-		Default:   change(defaults.RoleBinding),
-		Validate:  answerFrom(validation.RoleBinding),
+		Default:   mutator(defaults.RoleBinding),
+		Validate:  typedWithOld(validation.RoleBinding),
 		ValidName: validation.RBACName,
 
 		Columns: bindingColumns("roleBinding", rbacv1.RoleBinding{}.SwaggerDoc()["roleRef"]),
@@ -39,8 +39,8 @@ func clusterRoleBindings() *Resource {
 		NewList:        func() runtime.Object { return &rbacv1.ClusterRoleBindingList{} },
 		CreateOnUpdate: true,
 
-		Default:   change(defaults.ClusterRoleBinding),
-		Validate:  answerFrom(validation.ClusterRoleBinding),
+		Default:   mutator(defaults.ClusterRoleBinding),
+		Validate:  typedWithOld(validation.ClusterRoleBinding),
 		ValidName: validation.RBACName,
 
 		Columns: bindingColumns("clusterRoleBinding", rbacv1.ClusterRoleBinding{}.SwaggerDoc()["roleRef"]),

@@ -18,7 +18,7 @@ func roles() *Resource {
 		NewList:        func() runtime.Object { return &rbacv1.RoleList{} },
 		CreateOnUpdate: true,
 
-		Validate:  answerFrom(validation.Role),
+		Validate:  typedWithOld(validation.Role),
 		ValidName: validation.RBACName,
 
 		Columns: creationColumns,
@@ -34,7 +34,7 @@ func clusterRoles() *Resource {
 		NewList:        func() runtime.Object { return &rbacv1.ClusterRoleList{} },
 		CreateOnUpdate: true,
 
-		Validate:  answerFrom(validation.ClusterRole),
+		Validate:  typedWithOld(validation.ClusterRole),
 		ValidName: validation.RBACName,
 
 		Columns: creationColumns,
@@ -42,7 +42,7 @@ func clusterRoles() *Resource {
 	}
 }
 
-// creationColumns are what Kubernetes shows of kinds that have no columns of their own.
+// creationColumns are Kubernetes' default columns for resources that define none.
 var creationColumns = []metav1.TableColumnDefinition{
 	nameColumn, {Name: "Created At", Type: "date", Description: metav1.ObjectMeta{}.SwaggerDoc()["creationTimestamp"]},
 }

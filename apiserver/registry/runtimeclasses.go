@@ -19,8 +19,8 @@ func runtimeClasses() *Resource {
 		BareFinalizers: true,
 		CreateOnUpdate: true,
 		RequireVersion: true,
-		Validate:       answerFrom(validation.RuntimeClass),
-		Warnings:       answerFrom(func(o, _ *nodev1.RuntimeClass) []string { return validation.RuntimeClassWarnings(o) }),
+		Validate:       typedWithOld(validation.RuntimeClass),
+		Warnings:       typedWithOld(func(o, _ *nodev1.RuntimeClass) []string { return validation.RuntimeClassWarnings(o) }),
 
 		Columns: []metav1.TableColumnDefinition{nameColumn, column("Handler", nodev1.RuntimeClass{}.SwaggerDoc()["handler"]), ageColumn},
 		Cells: cells(func(c *nodev1.RuntimeClass, now time.Time) []any {

@@ -20,9 +20,9 @@ func secrets() *Resource {
 		New:     func() Object { return &corev1.Secret{} },
 		NewList: func() runtime.Object { return &corev1.SecretList{} },
 
-		Default:  change(defaults.Secret),
-		Validate: answerFrom(validation.Secret),
-		Warnings: answerFrom(func(s, _ *corev1.Secret) []string {
+		Default:  mutator(defaults.Secret),
+		Validate: typedWithOld(validation.Secret),
+		Warnings: typedWithOld(func(s, _ *corev1.Secret) []string {
 			if s.Type == corev1.SecretTypeTLS {
 				if _, err := tls.X509KeyPair(s.Data[corev1.TLSCertKey], s.Data[corev1.TLSPrivateKeyKey]); err != nil {
 					return []string{err.Error()}
@@ -31,7 +31,7 @@ func secrets() *Resource {
 			return nil
 		}),
 
-		Fields: answer(func(s *corev1.Secret) fields.Set { return fields.Set{"type": string(s.Type)} }),
+		Fields: typed(func(s *corev1.Secret) fields.Set { return fields.Set{"type": string(s.Type)} }),
 		Columns: []metav1.TableColumnDefinition{
 			nameColumn, column("Type", corev1.Secret{}.SwaggerDoc()["type"]), column("Data", corev1.Secret{}.SwaggerDoc()["data"]), ageColumn,
 		},

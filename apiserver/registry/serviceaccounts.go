@@ -13,8 +13,8 @@ func serviceAccounts() *Resource {
 		New:     func() Object { return &corev1.ServiceAccount{} },
 		NewList: func() runtime.Object { return &corev1.ServiceAccountList{} },
 
-		PrepareCreate: change(nameSecretsOnly),
-		PrepareUpdate: changeFrom(func(sa, _ *corev1.ServiceAccount) { nameSecretsOnly(sa) }),
+		PrepareCreate: mutator(nameSecretsOnly),
+		PrepareUpdate: mutatorWithOld(func(sa, _ *corev1.ServiceAccount) { nameSecretsOnly(sa) }),
 		Actions:       []Action{{Name: "token", Group: "authentication.k8s.io", Version: "v1", Kind: "TokenRequest", Verbs: metav1.Verbs{"create"}}},
 		ReturnDeleted: true,
 
@@ -23,7 +23,8 @@ func serviceAccounts() *Resource {
 	}
 }
 
-// nameSecretsOnly drops everything but the name from references to secrets: they are always in the account's namespace.
+// nameSecretsOnly drops everything but the name from references to secrets: they are always in the
+// account's namespace.
 func nameSecretsOnly(sa *corev1.ServiceAccount) {
 	for i := range sa.Secrets {
 		sa.Secrets[i] = corev1.ObjectReference{Name: sa.Secrets[i].Name}

@@ -18,10 +18,10 @@ func serviceCIDRs() *Resource {
 		New:     func() Object { return &networkingv1.ServiceCIDR{} },
 		NewList: func() runtime.Object { return &networkingv1.ServiceCIDRList{} },
 
-		PrepareCreate: change(func(c *networkingv1.ServiceCIDR) { c.Status = networkingv1.ServiceCIDRStatus{} }),
-		PrepareUpdate: changeFrom(func(c, old *networkingv1.ServiceCIDR) { c.Status = old.Status }),
-		Validate:      answerFrom(validation.ServiceCIDR),
-		Status: changeFrom(func(c, old *networkingv1.ServiceCIDR) {
+		PrepareCreate: mutator(func(c *networkingv1.ServiceCIDR) { c.Status = networkingv1.ServiceCIDRStatus{} }),
+		PrepareUpdate: mutatorWithOld(func(c, old *networkingv1.ServiceCIDR) { c.Status = old.Status }),
+		Validate:      typedWithOld(validation.ServiceCIDR),
+		Status: mutatorWithOld(func(c, old *networkingv1.ServiceCIDR) {
 			metav1.ResetObjectMetaForStatus(c, old)
 			c.Spec = old.Spec
 		}),

@@ -18,7 +18,7 @@ import (
 )
 
 func services(o Options) *Resource {
-	pool := servicePool{addresses: o.ServiceRange, ports: o.NodePorts}
+	pool := serviceAllocator{addresses: o.ServiceRange, ports: o.NodePorts}
 	return &Resource{
 		Version: "v1", Kind: "Service", Name: "services", Singular: "service", ShortNames: []string{"svc"}, Categories: []string{"all"}, Namespaced: true,
 		Prefix:         "services/specs",
@@ -27,15 +27,16 @@ func services(o Options) *Resource {
 		CreateOnUpdate: true,
 		ReturnDeleted:  true,
 
-		Default: change(defaults.Service),
-		PrepareCreate: change(func(svc *corev1.Service) {
+		Default: mutator(defaults.Service),
+		PrepareCreate: mutator(func(svc *corev1.Service) {
 			svc.Status = corev1.ServiceStatus{}
-			if svc.Spec.ClusterIP != "" && len(svc.Spec.ClusterIPs) == 0 { // An old client, which knows only the first address.
+			if svc.Spec.ClusterIP != "" && len(svc.Spec.ClusterIPs) == 0 {
+				// An old client knows only the first address.
 				svc.Spec.ClusterIPs = []string{svc.Spec.ClusterIP}
 			}
 			pool.fillFamilies(svc, nil)
 		}),
-		PrepareUpdate: changeFrom(func(svc, old *corev1.Service) {
+		PrepareUpdate: mutatorWithOld(func(svc, old *corev1.Service) {
 			svc.Status = old.Status
 			keepAllocated(&svc.Spec, &old.Spec)
 			matchClusterIPs(&svc.Spec, &old.Spec)
@@ -43,15 +44,15 @@ func services(o Options) *Resource {
 			pool.fillFamilies(svc, old)
 		}),
 		ValidName:      apivalidation.NameIsDNSLabel,
-		Validate:       answerFrom(validation.Service),
-		Warnings:       answerFrom(func(svc, _ *corev1.Service) []string { return validation.ServiceWarnings(svc) }),
-		Claims:         answer(serviceClaims),
+		Validate:       typedWithOld(validation.Service),
+		Warnings:       typedWithOld(func(svc, _ *corev1.Service) []string { return validation.ServiceWarnings(svc) }),
+		Claims:         typed(serviceClaims),
 		Allocate:       pool.allocate,
-		Status:         changeFrom(func(svc, old *corev1.Service) { svc.Spec = old.Spec }),
-		ValidateStatus: answerFrom(validation.ServiceStatus),
+		Status:         mutatorWithOld(func(svc, old *corev1.Service) { svc.Spec = old.Spec }),
+		ValidateStatus: typedWithOld(validation.ServiceStatus),
 		Actions:        []Action{proxied("ServiceProxyOptions")},
 
-		Fields: answer(func(svc *corev1.Service) fields.Set {
+		Fields: typed(func(svc *corev1.Service) fields.Set {
 			return fields.Set{"spec.clusterIP": svc.Spec.ClusterIP, "spec.type": string(svc.Spec.Type)}
 		}),
 		Columns: []metav1.TableColumnDefinition{
@@ -72,8 +73,8 @@ func services(o Options) *Resource {
 	}
 }
 
-// keepAllocated lets a client send the manifest that it created a service with again: what the server has chosen since is
-// taken over where the manifest says nothing.
+// keepAllocated copies allocated values from the old Service wherever the update omits them, so
+// that a client can resubmit its original manifest.
 func keepAllocated(spec, old *corev1.ServiceSpec) {
 	if hasClusterIP(spec) && hasClusterIP(old) {
 		if spec.ClusterIP == "" {
@@ -102,7 +103,7 @@ func keepAllocated(spec, old *corev1.ServiceSpec) {
 	}
 }
 
-// matchClusterIPs keeps the list of addresses in step with the first address for clients that changed only the latter.
+// matchClusterIPs keeps clusterIPs in sync with clusterIP for clients that changed only the latter.
 func matchClusterIPs(spec, old *corev1.ServiceSpec) {
 	if spec.ClusterIP == old.ClusterIP || !slices.Equal(spec.ClusterIPs, old.ClusterIPs) {
 		return
@@ -113,8 +114,8 @@ func matchClusterIPs(spec, old *corev1.ServiceSpec) {
 	}
 }
 
-// dropUnused clears what the service's new type has no use for and the client did not touch. What a client did set stays,
-// for validation to refuse.
+// dropUnused clears the fields that the Service's new type does not use, unless the client changed
+// them. Those are left for validation to reject.
 func dropUnused(svc, old *corev1.Service) {
 	spec, before := &svc.Spec, &old.Spec
 	if hasClusterIP(before) && !hasClusterIP(spec) {
@@ -161,13 +162,15 @@ func mayHaveNodePorts(spec *corev1.ServiceSpec) bool {
 	return spec.Type == corev1.ServiceTypeNodePort || spec.Type == corev1.ServiceTypeLoadBalancer
 }
 
-// hasNodePorts tells whether every port gets a node port. Load balancers that reach pods by themselves can do without.
+// hasNodePorts reports whether every port gets a node port. Load balancers that route directly to
+// pods can opt out.
 func hasNodePorts(spec *corev1.ServiceSpec) bool {
 	return mayHaveNodePorts(spec) &&
 		(spec.Type == corev1.ServiceTypeNodePort || spec.AllocateLoadBalancerNodePorts == nil || *spec.AllocateLoadBalancerNodePorts)
 }
 
-// hasHealthPort tells whether load balancers ask nodes if they have a pod of the service.
+// hasHealthPort reports whether the Service needs a healthCheckNodePort, on which load balancers
+// check whether a node has a local endpoint.
 func hasHealthPort(spec *corev1.ServiceSpec) bool {
 	return spec.Type == corev1.ServiceTypeLoadBalancer && spec.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal
 }

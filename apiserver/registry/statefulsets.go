@@ -23,20 +23,20 @@ func statefulSets() *Resource {
 		New:     func() Object { return &appsv1.StatefulSet{} },
 		NewList: func() runtime.Object { return &appsv1.StatefulSetList{} },
 
-		Default: change(defaults.StatefulSet),
-		PrepareCreate: change(func(s *appsv1.StatefulSet) {
+		Default: mutator(defaults.StatefulSet),
+		PrepareCreate: mutator(func(s *appsv1.StatefulSet) {
 			s.Status = appsv1.StatefulSetStatus{}
 			s.Generation = 1
 			dropDisabledFields(&s.Spec.Template.Spec)
 		}),
-		PrepareUpdate: changeFrom(func(s, old *appsv1.StatefulSet) {
+		PrepareUpdate: mutatorWithOld(func(s, old *appsv1.StatefulSet) {
 			s.Status = old.Status
 			dropDisabledFields(&s.Spec.Template.Spec)
-			countChange(s, old, s.Spec, old.Spec)
+			bumpGeneration(s, old, s.Spec, old.Spec)
 		}),
-		ValidName: apivalidation.NameIsDNSLabel, // pods have it in their host names
-		Validate:  answerFrom(validation.StatefulSet),
-		Warnings: answerFrom(func(s, old *appsv1.StatefulSet) []string {
+		ValidName: apivalidation.NameIsDNSLabel, // the name is part of its pods' host names
+		Validate:  typedWithOld(validation.StatefulSet),
+		Warnings: typedWithOld(func(s, old *appsv1.StatefulSet) []string {
 			var warnings []string
 			if old == nil || old.Generation != s.Generation {
 				warnings = validation.TemplateWarnings(field.NewPath("spec", "template"), &s.Spec.Template)
@@ -46,8 +46,8 @@ func statefulSets() *Resource {
 			}
 			return warnings
 		}),
-		Status:         changeFrom(func(s, old *appsv1.StatefulSet) { s.Spec = old.Spec }),
-		ValidateStatus: answerFrom(validation.StatefulSetStatus),
+		Status:         mutatorWithOld(func(s, old *appsv1.StatefulSet) { s.Spec = old.Spec }),
+		ValidateStatus: typedWithOld(validation.StatefulSetStatus),
 		Scale: &Scale{
 			Replicas: func(obj Object) (spec, status int32, selector string) {
 				s := obj.(*appsv1.StatefulSet)

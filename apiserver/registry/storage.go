@@ -23,9 +23,9 @@ func storageClasses() *Resource {
 		NewList:       func() runtime.Object { return &storagev1.StorageClassList{} },
 		ReturnDeleted: true,
 
-		Default:  change(defaults.StorageClass),
-		Validate: answerFrom(validation.StorageClass),
-		Warnings: answerFrom(func(o, _ *storagev1.StorageClass) []string { return validation.StorageClassWarnings(o) }),
+		Default:  mutator(defaults.StorageClass),
+		Validate: typedWithOld(validation.StorageClass),
+		Warnings: typedWithOld(func(o, _ *storagev1.StorageClass) []string { return validation.StorageClassWarnings(o) }),
 
 		Columns: []metav1.TableColumnDefinition{
 			nameColumn,
@@ -48,7 +48,7 @@ func storageClasses() *Resource {
 	}
 }
 
-// IsDefaultStorageClass reports whether claims that name no class get this one.
+// IsDefaultStorageClass reports whether a StorageClass is annotated as the default.
 func IsDefaultStorageClass(c *storagev1.StorageClass) bool {
 	return c.Annotations["storageclass.kubernetes.io/is-default-class"] == "true" || c.Annotations["storageclass.beta.kubernetes.io/is-default-class"] == "true"
 }
@@ -62,12 +62,12 @@ func csiDrivers() *Resource {
 		ReturnDeleted:  true,
 		RequireVersion: true,
 
-		Default: change(defaults.CSIDriver),
-		PrepareUpdate: changeFrom(func(d, old *storagev1.CSIDriver) {
-			countChange(d, old, d.Spec, old.Spec)
+		Default: mutator(defaults.CSIDriver),
+		PrepareUpdate: mutatorWithOld(func(d, old *storagev1.CSIDriver) {
+			bumpGeneration(d, old, d.Spec, old.Spec)
 		}),
-		Validate: answerFrom(validation.CSIDriver),
-		Warnings: answerFrom(func(d, old *storagev1.CSIDriver) []string {
+		Validate: typedWithOld(validation.CSIDriver),
+		Warnings: typedWithOld(func(d, old *storagev1.CSIDriver) []string {
 			if old != nil && semantic.Equal(d.Spec.TokenRequests, old.Spec.TokenRequests) {
 				return nil
 			}
@@ -109,11 +109,11 @@ func csiNodes() *Resource {
 		ReturnDeleted:  true,
 		RequireVersion: true,
 
-		// All that the status has is of a feature that is off.
-		PrepareCreate: change(func(n *storagev1.CSINode) { n.Status = storagev1.CSINodeStatus{} }),
-		PrepareUpdate: changeFrom(func(n, old *storagev1.CSINode) { n.Status = old.Status }),
-		Validate:      answerFrom(validation.CSINode),
-		Status: changeFrom(func(n, old *storagev1.CSINode) {
+		// All status fields are behind a disabled feature gate.
+		PrepareCreate: mutator(func(n *storagev1.CSINode) { n.Status = storagev1.CSINodeStatus{} }),
+		PrepareUpdate: mutatorWithOld(func(n, old *storagev1.CSINode) { n.Status = old.Status }),
+		Validate:      typedWithOld(validation.CSINode),
+		Status: mutatorWithOld(func(n, old *storagev1.CSINode) {
 			metav1.ResetObjectMetaForStatus(n, old)
 			n.Spec, n.Status = old.Spec, old.Status
 		}),
@@ -134,14 +134,14 @@ func volumeAttachments() *Resource {
 		ReturnDeleted:  true,
 		RequireVersion: true,
 
-		PrepareCreate: change(func(a *storagev1.VolumeAttachment) { a.Status = storagev1.VolumeAttachmentStatus{} }),
-		PrepareUpdate: changeFrom(func(a, old *storagev1.VolumeAttachment) { a.Status = old.Status }),
-		Validate:      answerFrom(validation.VolumeAttachment),
-		Status: changeFrom(func(a, old *storagev1.VolumeAttachment) {
+		PrepareCreate: mutator(func(a *storagev1.VolumeAttachment) { a.Status = storagev1.VolumeAttachmentStatus{} }),
+		PrepareUpdate: mutatorWithOld(func(a, old *storagev1.VolumeAttachment) { a.Status = old.Status }),
+		Validate:      typedWithOld(validation.VolumeAttachment),
+		Status: mutatorWithOld(func(a, old *storagev1.VolumeAttachment) {
 			metav1.ResetObjectMetaForStatus(a, old)
 			a.Spec = old.Spec
 		}),
-		ValidateStatus: answerFrom(validation.VolumeAttachment),
+		ValidateStatus: typedWithOld(validation.VolumeAttachment),
 
 		Columns: []metav1.TableColumnDefinition{
 			nameColumn,

@@ -20,16 +20,16 @@ func storageVersionMigrations() *Resource {
 		NewList:        func() runtime.Object { return &storagemigrationv1.StorageVersionMigrationList{} },
 		RequireVersion: true,
 
-		PrepareCreate: change(func(m *storagemigrationv1.StorageVersionMigration) {
+		PrepareCreate: mutator(func(m *storagemigrationv1.StorageVersionMigration) {
 			m.Status = storagemigrationv1.StorageVersionMigrationStatus{}
 		}),
-		PrepareUpdate: changeFrom(func(m, old *storagemigrationv1.StorageVersionMigration) { m.Status = old.Status }),
-		Validate:      answerFrom(validation.StorageVersionMigration),
-		Status: changeFrom(func(o, old *storagemigrationv1.StorageVersionMigration) {
+		PrepareUpdate: mutatorWithOld(func(m, old *storagemigrationv1.StorageVersionMigration) { m.Status = old.Status }),
+		Validate:      typedWithOld(validation.StorageVersionMigration),
+		Status: mutatorWithOld(func(o, old *storagemigrationv1.StorageVersionMigration) {
 			metav1.ResetObjectMetaForStatus(o, old)
 			o.Spec = old.Spec
 		}),
-		ValidateStatus: answerFrom(validation.StorageVersionMigrationStatus),
+		ValidateStatus: typedWithOld(validation.StorageVersionMigrationStatus),
 
 		Columns: []metav1.TableColumnDefinition{
 			column("Name", nameColumn.Description), column("Resource", "GroupResource to migrate"), column("Status", "Status of the migration"),

@@ -18,23 +18,23 @@ type Table struct {
 
 // View is an immutable snapshot of the table.
 type View struct {
-	// Rows are all resources. Aggregated (remote) ones are not found by the lookup methods.
+	// Rows lists all resources. The lookup methods do not find aggregated (remote) ones.
 	Rows       []*Resource
 	byResource map[schema.GroupVersionResource]*Resource
 	byKind     map[schema.GroupVersionKind]*Resource
 	byName     map[schema.GroupResource]*Resource
 }
 
-// NewTable returns a table of these rows.
-func NewTable(rows []*Resource) *Table {
+// NewTable returns a table of the given resources.
+func NewTable(resources []*Resource) *Table {
 	t := &Table{subscribers: new([]func(*View))}
-	t.view.Store(newView(rows))
+	t.view.Store(newView(resources))
 	return t
 }
 
-func newView(rows []*Resource) *View {
-	v := &View{Rows: rows, byResource: map[schema.GroupVersionResource]*Resource{}, byKind: map[schema.GroupVersionKind]*Resource{}, byName: map[schema.GroupResource]*Resource{}}
-	for _, r := range rows { // if two have the same name, the first wins
+func newView(resources []*Resource) *View {
+	v := &View{Rows: resources, byResource: map[schema.GroupVersionResource]*Resource{}, byKind: map[schema.GroupVersionKind]*Resource{}, byName: map[schema.GroupResource]*Resource{}}
+	for _, r := range resources { // if two have the same name, the first wins
 		if r.Remote {
 			continue
 		}
@@ -51,19 +51,19 @@ func newView(rows []*Resource) *View {
 	return v
 }
 
-// View returns the table as it is now.
+// View returns the current snapshot of the table.
 func (t *Table) View() *View { return t.view.Load() }
 
-// Resource returns the row that a path names, or nil.
+// Resource returns the resource with a group, version and name, or nil.
 func (v *View) Resource(name schema.GroupVersionResource) *Resource { return v.byResource[name] }
 
-// Named returns a row of a resource in any version, or nil.
+// Named returns the named resource in any version, or nil.
 func (v *View) Named(name schema.GroupResource) *Resource { return v.byName[name] }
 
-// Kind returns the row of a kind, or nil.
+// Kind returns the resource for a kind, or nil.
 func (v *View) Kind(kind schema.GroupVersionKind) *Resource { return v.byKind[kind] }
 
-// Has reports whether a row is in the table.
+// Has reports whether a resource is in the table.
 func (v *View) Has(r *Resource) bool { return v.byResource[r.GroupVersion().WithResource(r.Name)] == r }
 
 // Subscribe calls f with the current view, and with each new one before Replace returns. Caches use
@@ -75,12 +75,12 @@ func (t *Table) Subscribe(f func(*View)) {
 	f(t.View())
 }
 
-// Replace atomically removes the resources in old and adds those in rows.
-func (t *Table) Replace(old, rows []*Resource) {
+// Replace atomically removes the resources in old and adds those in resources.
+func (t *Table) Replace(old, resources []*Resource) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	kept := slices.DeleteFunc(slices.Clone(t.View().Rows), func(r *Resource) bool { return slices.Contains(old, r) })
-	view := newView(append(kept, rows...))
+	view := newView(append(kept, resources...))
 	t.view.Store(view)
 	for _, f := range *t.subscribers {
 		f(view)

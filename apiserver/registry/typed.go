@@ -10,47 +10,51 @@ import (
 	"github.com/xebec-io/xebec/api/validation"
 )
 
-// The functions of a row take any Object. These wrap one that is written for the kind's own type.
+// The functions of a Resource take any Object. The adapters below wrap functions that are written
+// for the resource's own Go type.
 
-// change wraps a function that changes an object.
-func change[T Object](f func(T)) func(Object) {
+// mutator adapts a function that modifies an object.
+func mutator[T Object](f func(T)) func(Object) {
 	return func(obj Object) { f(obj.(T)) }
 }
 
-// changeFrom wraps a function that changes an object by what it was before; old is nil where the object is new.
-func changeFrom[T Object](f func(obj, old T)) func(Object, Object) {
+// mutatorWithOld adapts a function that modifies an object given its old state. old is nil for a
+// create.
+func mutatorWithOld[T Object](f func(obj, old T)) func(Object, Object) {
 	return func(obj, old Object) {
 		before, _ := old.(T)
 		f(obj.(T), before)
 	}
 }
 
-// answer wraps a function that tells something about an object.
-func answer[T Object, R any](f func(T) R) func(Object) R {
+// typed adapts a function that computes a result from an object.
+func typed[T Object, R any](f func(T) R) func(Object) R {
 	return func(obj Object) R { return f(obj.(T)) }
 }
 
-// answerFrom wraps a function that tells something about a change; old is nil where the object is new.
-func answerFrom[T Object, R any](f func(obj, old T) R) func(Object, Object) R {
+// typedWithOld adapts a function that computes a result from an object and its old state. old is
+// nil for a create.
+func typedWithOld[T Object, R any](f func(obj, old T) R) func(Object, Object) R {
 	return func(obj, old Object) R {
 		before, _ := old.(T)
 		return f(obj.(T), before)
 	}
 }
 
-// cells wraps a function that makes a table row.
+// cells adapts a function that returns the cells of a table row.
 func cells[T Object](f func(obj T, now time.Time) []any) func(Object, time.Time) []any {
 	return func(obj Object, now time.Time) []any { return f(obj.(T), now) }
 }
 
-// countChange raises an object's generation if what was wished for it has changed.
-func countChange(obj, old Object, now, before any) {
+// bumpGeneration increments an object's generation if its spec has changed.
+func bumpGeneration(obj, old Object, now, before any) {
 	if !semantic.Equal(now, before) {
 		obj.SetGeneration(old.GetGeneration() + 1)
 	}
 }
 
-// workloadWarnings is about a new workload, or the new template of an old one. old may be a nil pointer.
+// workloadWarnings returns the warnings for a new workload, or for the changed template of an
+// existing one. old may be a nil pointer.
 func workloadWarnings[T Object](w, old T, path *field.Path, template *corev1.PodTemplateSpec) []string {
 	var none T
 	switch {
@@ -62,5 +66,5 @@ func workloadWarnings[T Object](w, old T, path *field.Path, template *corev1.Pod
 	return nil
 }
 
-// anyName is for kinds whose names only have to fit into a path, which the machinery checks for all.
+// anyName accepts every name. Package write still checks that a name is a valid path segment.
 func anyName(string, bool) []string { return nil }

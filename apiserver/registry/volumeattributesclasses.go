@@ -18,7 +18,7 @@ func volumeAttributesClasses() *Resource {
 		NewList:       func() runtime.Object { return &storagev1.VolumeAttributesClassList{} },
 		ReturnDeleted: true,
 
-		Validate: answerFrom(validation.VolumeAttributesClass),
+		Validate: typedWithOld(validation.VolumeAttributesClass),
 
 		Columns: []metav1.TableColumnDefinition{nameColumn, column("DriverName", storagev1.VolumeAttributesClass{}.SwaggerDoc()["driverName"]), ageColumn},
 		Cells: cells(func(c *storagev1.VolumeAttributesClass, now time.Time) []any {

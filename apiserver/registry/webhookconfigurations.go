@@ -19,7 +19,7 @@ var webhookColumns = []metav1.TableColumnDefinition{
 	nameColumn, numberColumn("Webhooks", "Webhooks indicates the number of webhooks registered in this configuration"), ageColumn,
 }
 
-// The webhooks of both kinds are called by package admission.
+// Package admission calls the validating and the mutating webhooks.
 func validatingWebhookConfigurations() *Resource {
 	return &Resource{
 		Group: "admissionregistration.k8s.io", Version: "v1", Kind: "ValidatingWebhookConfiguration",
@@ -30,15 +30,15 @@ func validatingWebhookConfigurations() *Resource {
 		BareFinalizers: true,
 		RequireVersion: true,
 
-		Default:       change(defaults.ValidatingWebhookConfiguration),
-		PrepareCreate: change(func(c *admissionregistrationv1.ValidatingWebhookConfiguration) { c.Generation = 1 }),
-		PrepareUpdate: changeFrom(func(c, old *admissionregistrationv1.ValidatingWebhookConfiguration) {
-			countChange(c, old, c.Webhooks, old.Webhooks)
+		Default:       mutator(defaults.ValidatingWebhookConfiguration),
+		PrepareCreate: mutator(func(c *admissionregistrationv1.ValidatingWebhookConfiguration) { c.Generation = 1 }),
+		PrepareUpdate: mutatorWithOld(func(c, old *admissionregistrationv1.ValidatingWebhookConfiguration) {
+			bumpGeneration(c, old, c.Webhooks, old.Webhooks)
 		}),
-		Validate: answerFrom(func(c, old *admissionregistrationv1.ValidatingWebhookConfiguration) field.ErrorList {
+		Validate: typedWithOld(func(c, old *admissionregistrationv1.ValidatingWebhookConfiguration) field.ErrorList {
 			errs := validation.ValidatingWebhookConfiguration(c, old)
 			for i, w := range c.Webhooks {
-				errs = append(errs, conditions(field.NewPath("webhooks").Index(i), w.MatchConditions)...)
+				errs = append(errs, compileMatchConditions(field.NewPath("webhooks").Index(i), w.MatchConditions)...)
 			}
 			return errs
 		}),
@@ -60,15 +60,15 @@ func mutatingWebhookConfigurations() *Resource {
 		BareFinalizers: true,
 		RequireVersion: true,
 
-		Default:       change(defaults.MutatingWebhookConfiguration),
-		PrepareCreate: change(func(c *admissionregistrationv1.MutatingWebhookConfiguration) { c.Generation = 1 }),
-		PrepareUpdate: changeFrom(func(c, old *admissionregistrationv1.MutatingWebhookConfiguration) {
-			countChange(c, old, c.Webhooks, old.Webhooks)
+		Default:       mutator(defaults.MutatingWebhookConfiguration),
+		PrepareCreate: mutator(func(c *admissionregistrationv1.MutatingWebhookConfiguration) { c.Generation = 1 }),
+		PrepareUpdate: mutatorWithOld(func(c, old *admissionregistrationv1.MutatingWebhookConfiguration) {
+			bumpGeneration(c, old, c.Webhooks, old.Webhooks)
 		}),
-		Validate: answerFrom(func(c, old *admissionregistrationv1.MutatingWebhookConfiguration) field.ErrorList {
+		Validate: typedWithOld(func(c, old *admissionregistrationv1.MutatingWebhookConfiguration) field.ErrorList {
 			errs := validation.MutatingWebhookConfiguration(c, old)
 			for i, w := range c.Webhooks {
-				errs = append(errs, conditions(field.NewPath("webhooks").Index(i), w.MatchConditions)...)
+				errs = append(errs, compileMatchConditions(field.NewPath("webhooks").Index(i), w.MatchConditions)...)
 			}
 			return errs
 		}),
@@ -80,11 +80,11 @@ func mutatingWebhookConfigurations() *Resource {
 	}
 }
 
-// conditions checks that expressions can be evaluated.
-func conditions(path *field.Path, list []admissionregistrationv1.MatchCondition) field.ErrorList {
-	r := &reader{compiler: expression.New()}
+// compileMatchConditions checks that the match conditions of a webhook compile.
+func compileMatchConditions(path *field.Path, list []admissionregistrationv1.MatchCondition) field.ErrorList {
+	r := &policyChecker{compiler: expression.New()}
 	for i, c := range list {
-		r.read(path.Child("matchConditions").Index(i).Child("expression"), strings.TrimSpace(c.Expression), expression.Sees{Authorizer: true}, cel.BoolType)
+		r.compile(path.Child("matchConditions").Index(i).Child("expression"), strings.TrimSpace(c.Expression), expression.Variables{Authorizer: true}, cel.BoolType)
 	}
 	return r.errs
 }

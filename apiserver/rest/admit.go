@@ -11,14 +11,16 @@ import (
 	"github.com/xebec-io/xebec/apiserver/write"
 )
 
-// admit shows admission what was sent to an action. It may change it.
+// admit runs admission on the body of a subresource request, and may mutate it.
 func (c *call) admit(operation admission.Operation, kind schema.GroupVersionKind, sent registry.Object, dryRun []string) error {
 	return c.api.Writer.AdmitSent(c.context(), c.target(dryRun, ""), write.Sent{Operation: operation, Kind: kind, Object: sent})
 }
 
-// admitConnection does that with the options of a connection, such as a *corev1.PodExecOptions.
+// admitConnection runs admission on the options of a connect request, such as a
+// *corev1.PodExecOptions.
 func (c *call) admitConnection(kind string, options runtime.Object) error {
-	fields, err := runtime.DefaultUnstructuredConverter.ToUnstructured(options) // as they are they have no metadata, and are no objects
+	// Options have no metadata, so they are not Objects.
+	fields, err := runtime.DefaultUnstructuredConverter.ToUnstructured(options)
 	if err != nil {
 		return err
 	}

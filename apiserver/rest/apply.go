@@ -15,8 +15,8 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// apply is server-side apply: the client sends all that it wants to be in the object, which is created if it is not there. Who wanted what stands in the object's
-// managedFields.
+// apply implements server-side apply. The client sends all fields that it manages, and the object
+// is created if it does not exist. managedFields records which manager owns which field.
 func (c *call) apply(p *patch, dryRun []string) error {
 	t := c.target(dryRun, "")
 	t.Upsert = true
@@ -28,32 +28,33 @@ func (c *call) apply(p *patch, dryRun []string) error {
 			}
 		}
 		obj, err := c.applied(part, old, p)
-		if err == nil && c.row.Default != nil {
-			c.row.Default(obj)
+		if err == nil && c.resource.Default != nil {
+			c.resource.Default(obj)
 		}
 		return obj, err
 	})
 }
 
-// applied is old with what a patch wants of it.
+// applied returns the result of applying a patch's configuration to old.
 func (c *call) applied(part ownership.Part, old registry.Object, p *patch) (registry.Object, error) {
 	data, err := bounds.YAML(p.data)
 	if err != nil {
 		return nil, apierrors.NewBadRequest("error decoding patch: error converting YAML to JSON: " + err.Error())
 	}
-	if err := bounds.JSON(data, c.row.New()); err != nil {
+	if err := bounds.JSON(data, c.resource.New()); err != nil {
 		return nil, err
 	}
-	wish := map[string]any{}
-	if err := kjson.UnmarshalCaseSensitivePreserveInts(data, &wish); err != nil {
+	desired := map[string]any{}
+	if err := kjson.UnmarshalCaseSensitivePreserveInts(data, &desired); err != nil {
 		return nil, apierrors.NewBadRequest("error decoding patch: " + err.Error())
 	}
-	obj, err := c.api.Ledger.Apply(part, old, wish, p.manager, p.force)
+	obj, err := c.api.Ledger.Apply(part, old, desired, p.manager, p.force)
 	if err != nil {
 		if known := apierrors.APIStatus(nil); errors.As(err, &known) {
 			return nil, err
 		}
-		return nil, refusal(http.StatusInternalServerError, "", err.Error()) // a field that the kind does not have: Kubernetes has no better code for it
+		// This is an unknown field, for which Kubernetes also returns 500.
+		return nil, statusError(http.StatusInternalServerError, "", err.Error())
 	}
 	if p.validation == metav1.FieldValidationIgnore {
 		return obj, nil

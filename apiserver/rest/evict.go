@@ -20,10 +20,12 @@ import (
 
 var budgets = schema.GroupResource{Group: policyv1.GroupName, Resource: "poddisruptionbudgets"}
 
-// maxDisrupted bounds the evictions that a budget remembers until its controller has seen them.
+// maxDisrupted limits status.disruptedPods, the evictions that the disruption controller has not
+// yet observed.
 const maxDisrupted = 2000
 
-// evict deletes a pod as drain wants it: only if the pod's disruption budget allows it now.
+// evict implements the eviction subresource: it deletes a pod only if its PodDisruptionBudget
+// allows it.
 func (c *call) evict() error {
 	o := &metav1.CreateOptions{}
 	if err := decodeOptions(c.query, o, metav1validation.ValidateCreateOptions); err != nil {
@@ -54,15 +56,16 @@ func (c *call) evict() error {
 		return err
 	}
 	if budget != nil && !free {
-		if err := c.spend(budget, deletion.DryRun); err != nil {
+		if err := c.decrementBudget(budget, deletion.DryRun); err != nil {
 			return err
 		}
 	}
-	if deletion.Preconditions == nil || deletion.Preconditions.ResourceVersion == nil { // saying why would change the version
-		if err := c.sayEvicted(deletion.DryRun); err != nil {
+	// Adding the condition would change the resourceVersion.
+	if deletion.Preconditions == nil || deletion.Preconditions.ResourceVersion == nil {
+		if err := c.markEvicted(deletion.DryRun); err != nil {
 			return err
 		}
-		if free { // it must still be a pod that the budget does not count on
+		if free { // the pod must still be one that the budget does not count
 			pod, err := c.pod()
 			if err != nil {
 				return err
@@ -85,8 +88,8 @@ func (c *call) evict() error {
 	return c.value(http.StatusCreated, &metav1.Status{Status: metav1.StatusSuccess, Code: http.StatusCreated}, statusKind)
 }
 
-// sayEvicted writes into a pod why it ends.
-func (c *call) sayEvicted(dryRun []string) error {
+// markEvicted adds the DisruptionTarget condition to a pod.
+func (c *call) markEvicted(dryRun []string) error {
 	return c.changePod(dryRun, func(pod *corev1.Pod) error {
 		if pod.Status.Phase != corev1.PodFailed && pod.Status.Phase != corev1.PodSucceeded && pod.DeletionTimestamp == nil {
 			setCondition(&pod.Status, corev1.PodCondition{
@@ -107,11 +110,13 @@ func ready(pod *corev1.Pod) bool {
 	return false
 }
 
-// budget returns the budget that the pod belongs to, nil if there is none or the pod disturbs nobody. free: the eviction costs nothing, because the pod does not work anyway.
+// budget returns the pod's PodDisruptionBudget, or nil if it has none or its eviction causes no
+// disruption. free means that the pod is unhealthy and can be evicted without decrementing the
+// budget.
 func (c *call) budget() (_ *policyv1.PodDisruptionBudget, free bool, _ error) {
-	row := c.api.Table.View().Named(budgets)
+	resource := c.api.Table.View().Named(budgets)
 	pod, err := c.pod()
-	if err != nil || row == nil || pod.DeletionTimestamp != nil {
+	if err != nil || resource == nil || pod.DeletionTimestamp != nil {
 		return nil, false, err
 	}
 	switch pod.Status.Phase {
@@ -122,7 +127,7 @@ func (c *call) budget() (_ *policyv1.PodDisruptionBudget, free bool, _ error) {
 		return nil, false, err
 	}
 	var found []*policyv1.PodDisruptionBudget
-	kind := c.api.Cache.Kind(row)
+	kind := c.api.Cache.Kind(resource)
 	kind.State().Range(kind.Key(c.Namespace, ""), "", func(o *cache.Object) bool {
 		obj, decodeErr := o.Decoded()
 		if decodeErr != nil {
@@ -139,7 +144,7 @@ func (c *call) budget() (_ *policyv1.PodDisruptionBudget, free bool, _ error) {
 	case err != nil || len(found) == 0:
 		return nil, false, err
 	case len(found) > 1:
-		return nil, false, refusal(http.StatusInternalServerError, "", "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.")
+		return nil, false, statusError(http.StatusInternalServerError, "", "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.")
 	}
 	b := found[0]
 	if !ready(pod) {
@@ -149,8 +154,8 @@ func (c *call) budget() (_ *policyv1.PodDisruptionBudget, free bool, _ error) {
 	return b, free, nil
 }
 
-// spend takes one disruption from a budget, if it has one left.
-func (c *call) spend(b *policyv1.PodDisruptionBudget, dryRun []string) error {
+// decrementBudget takes one allowed disruption from a budget, or fails if none is left.
+func (c *call) decrementBudget(b *policyv1.PodDisruptionBudget, dryRun []string) error {
 	t := c.target(dryRun, "")
 	t.Resource, t.Subresource, t.Name = c.api.Table.View().Named(budgets), "", b.Name
 	err := c.api.Writer.Act(c.context(), t, func(obj registry.Object) error {
@@ -177,7 +182,7 @@ func (c *call) spend(b *policyv1.PodDisruptionBudget, dryRun []string) error {
 		return nil
 	})
 	if apierrors.IsNotFound(err) {
-		return nil // nobody asks for it any more
+		return nil // the budget was deleted
 	}
 	return err
 }

@@ -102,9 +102,10 @@ func (c *call) portForward() error {
 	return c.toKubelet(pod.Spec.NodeName, path.Join("/portForward", pod.Namespace, pod.Name), query)
 }
 
-// dropSubprotocols removes the WebSocket subprotocols with a prefix from the client's offer. Clients
-// offer one list for all streams, but a kubelet picks its translation by the offer alone, so it
-// must see only what exists for this stream: port forwarding has no v5, and exec has no tunnel.
+// dropSubprotocols removes the WebSocket subprotocols with a prefix from the client's offer.
+// Clients offer one list for all streams, but a kubelet picks its translation by the offer alone,
+// so it must see only what exists for this stream: port forwarding has no v5, and exec has no
+// tunnel.
 func dropSubprotocols(r *http.Request, prefix string) error {
 	offered := websocket.Subprotocols(r)
 	kept := slices.DeleteFunc(slices.Clone(offered), func(p string) bool { return strings.HasPrefix(p, prefix) })
@@ -182,7 +183,7 @@ func (c *call) toKubelet(node, target string, query url.Values) error {
 	}
 	proxy := &httputil.ReverseProxy{
 		Transport:     c.api.Kubelet,
-		FlushInterval: -1, // a log is followed line by line
+		FlushInterval: -1, // stream logs without buffering
 		Rewrite: func(r *httputil.ProxyRequest) {
 			r.Out.URL = &url.URL{Scheme: "https", Host: host, Path: target, RawQuery: query.Encode()}
 			r.Out.Host = host
@@ -191,7 +192,7 @@ func (c *call) toKubelet(node, target string, query url.Values) error {
 		ModifyResponse: RefuseRedirect,
 		ErrorHandler: func(w http.ResponseWriter, r *http.Request, err error) {
 			if r.Context().Err() == nil {
-				WriteError(w, r, apierrors.NewInternalError(fmt.Errorf("ask the kubelet for %s: %w", target, err)))
+				WriteError(w, r, apierrors.NewInternalError(fmt.Errorf("proxy %s to the kubelet: %w", target, err)))
 			}
 		},
 	}
@@ -204,7 +205,7 @@ func (c *call) toKubelet(node, target string, query url.Values) error {
 // with its credentials to wherever the backend points (CVE-2022-3172).
 func RefuseRedirect(r *http.Response) error {
 	if r.StatusCode/100 == 3 && r.Header.Get("Location") != "" {
-		return fmt.Errorf("it answered with a redirection (%d), which is not passed on", r.StatusCode)
+		return fmt.Errorf("the backend responded with a redirect (%d), which is not forwarded", r.StatusCode)
 	}
 	return nil
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/codec"
 )
 
-// page is the objects of one answer to a list.
+// page holds the objects of one list response.
 type page struct {
 	metav1.ListMeta
 	objects []*cache.Object
@@ -37,9 +37,11 @@ func (c *call) selectPage() (*page, error) {
 	if err != nil {
 		return nil, err
 	}
-	kind := c.api.Cache.Kind(c.row)
+	kind := c.api.Cache.Kind(c.resource)
 	exact := o.ResourceVersionMatch == metav1.ResourceVersionMatchExact ||
-		o.Limit > 0 && o.ResourceVersionMatch == "" && o.ResourceVersion != "" && o.ResourceVersion != "0" // from before there was a match
+		// A limit with a resourceVersion means an exact match, as it did before
+		// resourceVersionMatch existed.
+		o.Limit > 0 && o.ResourceVersionMatch == "" && o.ResourceVersion != "" && o.ResourceVersion != "0"
 	if o.Continue != "" || exact {
 		revision, from := kv.Revision(0), ""
 		if o.Continue != "" {
@@ -52,16 +54,16 @@ func (c *call) selectPage() (*page, error) {
 		}
 		return c.pageAt(kind, s, revision, from, o.Limit)
 	}
-	if err := c.reach(o.ResourceVersion); err != nil {
+	if err := c.waitForVersion(o.ResourceVersion); err != nil {
 		return nil, err
 	}
 	if o.ResourceVersion == "0" {
-		o.Limit = 0 // who takes any state takes it at once, as from Kubernetes
+		o.Limit = 0 // as in Kubernetes, resourceVersion=0 ignores the limit
 	}
 	return fill(kind.State(), kind, s, "", o.Limit)
 }
 
-// fill takes the selected objects out of a state, from a key on.
+// fill builds a page from the selected objects of a snapshot, starting at a key.
 func fill(state cache.State, kind *cache.Kind, s *selection, from string, limit int64) (p *page, err error) {
 	p = &page{}
 	p.ResourceVersion = strconv.FormatInt(int64(state.Revision), 10)
@@ -75,7 +77,7 @@ func fill(state cache.State, kind *cache.Kind, s *selection, from string, limit 
 		case !ok:
 		case limit > 0 && int64(len(p.objects)) == limit:
 			rest++
-			return s.all() // only then is the number of the others worth counting
+			return s.all() // remainingItemCount is only computed without selectors
 		default:
 			p.objects = append(p.objects, o)
 			last = o.Key
@@ -92,13 +94,13 @@ func fill(state cache.State, kind *cache.Kind, s *selection, from string, limit 
 	return p, err
 }
 
-// all reports whether nothing but the place decides.
+// all reports whether there is no label or field selector.
 func (s *selection) all() bool { return s.labels.Empty() && s.fields == nil }
 
-// pageAt lists at an exact revision, or at the newest if that is negative.
+// pageAt lists at an exact revision, or at the latest one if revision is negative.
 func (c *call) pageAt(kind *cache.Kind, s *selection, revision kv.Revision, from string, limit int64) (*page, error) {
 	if revision < 0 {
-		if err := c.reach(""); err != nil {
+		if err := c.waitForVersion(""); err != nil {
 			return nil, err
 		}
 		return fill(kind.State(), kind, s, from, limit)
@@ -121,11 +123,12 @@ func (c *call) pageAt(kind *cache.Kind, s *selection, revision kv.Revision, from
 	return fill(state, kind, s, from, limit)
 }
 
-// continueToken is Kubernetes' own form, so that a client may go on with another server. Version -1 continues with the newest state.
+// continueToken has Kubernetes' format, so that a client can continue a list on another server.
+// Version -1 continues at the latest revision.
 type continueToken struct {
 	APIVersion      string `json:"v"`
 	ResourceVersion int64  `json:"rv"`
-	StartKey        string `json:"start"` // below the prefix of the list
+	StartKey        string `json:"start"` // relative to the list's key prefix
 }
 
 func encodeContinue(revision kv.Revision, start string) string {
@@ -152,9 +155,9 @@ func decodeContinue(s, prefix string) (kv.Revision, string, error) {
 	return kv.Revision(t.ResourceVersion), prefix + t.StartKey, nil
 }
 
-// page answers with a list. The objects' encodings are only put together.
+// page responds with a list. It only concatenates the objects' cached encodings.
 func (c *call) page(p *page) error {
-	kind := c.row.GroupVersion().WithKind(c.row.List())
+	kind := c.resource.GroupVersion().WithKind(c.resource.List())
 	if c.media.as != "" {
 		return c.transformedPage(p)
 	}
@@ -194,8 +197,9 @@ func (c *call) jsonParts(p *page, apiVersion, kind string) ([][]byte, error) {
 	parts = append(parts, head)
 	comma := []byte(",")
 	var item []byte
-	if c.row.Unmarshal != nil { // Kubernetes repeats the kind in each custom object of a list, and only there
-		item = codec.JSONHead(apiVersion, c.row.Kind)
+	if c.resource.Unmarshal != nil {
+		// Kubernetes repeats the kind in list items of custom resources only.
+		item = codec.JSONHead(apiVersion, c.resource.Kind)
 	}
 	for i, o := range p.objects {
 		b, err := o.JSON()
@@ -213,7 +217,8 @@ func (c *call) jsonParts(p *page, apiVersion, kind string) ([][]byte, error) {
 	return append(parts, []byte("]}\n")), nil
 }
 
-// protoPage writes the message that every Kubernetes list is: 1 metadata, 2 items.
+// protoPage writes a list in protobuf. Every list message has the fields 1 (metadata) and 2
+// (items).
 func (c *call) protoPage(p *page, apiVersion, kind string) error {
 	meta, err := p.ListMeta.Marshal()
 	if err != nil {

@@ -22,7 +22,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// decodeOptions reads the options of a request from its query and checks them.
+// decodeOptions decodes and validates the options in a request's query.
 func decodeOptions[T runtime.Object](query url.Values, into T, validate func(T) field.ErrorList) error {
 	if err := metascheme.ParameterCodec.DecodeParameters(query, metav1.SchemeGroupVersion, into); err != nil {
 		return apierrors.NewBadRequest(err.Error())
@@ -48,7 +48,8 @@ func invalidOptions(options runtime.Object, errs field.ErrorList) error {
 	return apierrors.NewInvalid(schema.GroupKind{Group: metav1.GroupName, Kind: kind}, "", errs)
 }
 
-// manager is the name under which managedFields keep who makes a change: what he calls himself, or else the name of his program.
+// manager returns the field manager name for managedFields: the fieldManager option, or else the
+// program name from the User-Agent.
 func (c *call) manager(said string) string {
 	if said != "" {
 		return said
@@ -70,14 +71,14 @@ func (c *call) manager(said string) string {
 	return string(name)
 }
 
-// selection is which objects of a resource a list or watch is about.
+// selection describes the objects that a list or watch selects.
 type selection struct {
 	resource  *registry.Resource
 	namespace string // empty: all
-	within    string // what the keys in that namespace begin with
+	within    string // the key prefix of that namespace
 	labels    labels.Selector
-	fields    fields.Selector // nil: every
-	scope     cache.Scope     // the smallest part of the cache that has them all
+	fields    fields.Selector // nil: no field selector
+	scope     cache.Scope     // the narrowest watch cache scope that includes them all
 }
 
 func (c *call) listOptions() (*internalversion.ListOptions, *selection, error) {
@@ -90,24 +91,24 @@ func (c *call) listOptions() (*internalversion.ListOptions, *selection, error) {
 	if err := invalidOptions(nil, listvalidation.ValidateListOptions(o, true)); err != nil {
 		return nil, nil, err
 	}
-	s := &selection{resource: c.row, namespace: c.Namespace, labels: labels.Everything(), scope: cache.Scope{Namespace: c.Namespace}}
+	s := &selection{resource: c.resource, namespace: c.Namespace, labels: labels.Everything(), scope: cache.Scope{Namespace: c.Namespace}}
 	if c.Namespace != "" {
-		s.within = c.api.Cache.Kind(c.row).Key(c.Namespace, "")
+		s.within = c.api.Cache.Kind(c.resource).Key(c.Namespace, "")
 	}
 	if o.LabelSelector != nil {
 		s.labels = o.LabelSelector
 	}
 	if o.FieldSelector != nil && !o.FieldSelector.Empty() {
 		s.fields = o.FieldSelector
-		known := fieldsOf(c.row, c.row.New())
+		known := fieldsOf(c.resource, c.resource.New())
 		for _, r := range s.fields.Requirements() {
 			if !known.Has(r.Field) {
-				return nil, nil, apierrors.NewBadRequest(unknownField(c.row, r.Field))
+				return nil, nil, apierrors.NewBadRequest(unknownField(c.resource, r.Field))
 			}
 		}
 	}
 	if c.Name != "" { // a watch of one object
-		if s.fields == nil { // else all of it counts: a node may be allowed the watch only for its selector
+		if s.fields == nil { // keep an existing selector: a node's authorization may depend on it
 			s.fields = fields.OneTermEqualSelector("metadata.name", c.Name)
 		}
 		if name, ok := s.fields.RequiresExactMatch("metadata.name"); !ok || name != c.Name {
@@ -115,16 +116,17 @@ func (c *call) listOptions() (*internalversion.ListOptions, *selection, error) {
 		}
 	}
 	if s.fields != nil {
-		if name, ok := s.fields.RequiresExactMatch("metadata.name"); ok && (c.Namespace != "" || !c.row.Namespaced) {
+		if name, ok := s.fields.RequiresExactMatch("metadata.name"); ok && (c.Namespace != "" || !c.resource.Namespaced) {
 			s.scope.Name = name
-		} else if value, ok := s.fields.RequiresExactMatch(c.row.Index); ok && c.row.Index != "" && value != "" {
+		} else if value, ok := s.fields.RequiresExactMatch(c.resource.Index); ok && c.resource.Index != "" && value != "" {
 			s.scope = cache.Scope{Index: value}
 		}
 	}
 	return o, s, nil
 }
 
-// unknownField says that objects cannot be selected by a field. Kubernetes has other words for kinds that have no fields of their own to select by.
+// unknownField returns the message for an unsupported field in a selector. Kubernetes words it
+// differently for resources without selectable fields of their own.
 func unknownField(r *registry.Resource, name string) string {
 	if r.Fields == nil && r.Unmarshal == nil {
 		if _, _, err := runtime.DefaultMetaV1FieldSelectorConversion(name, ""); err != nil {
@@ -134,7 +136,7 @@ func unknownField(r *registry.Resource, name string) string {
 	return "field label not supported: " + name
 }
 
-// fieldsOf is what field selectors see of an object.
+// fieldsOf returns the selectable fields of an object.
 func fieldsOf(r *registry.Resource, obj registry.Object) fields.Set {
 	set := fields.Set{}
 	if r.Fields != nil {
@@ -147,7 +149,7 @@ func fieldsOf(r *registry.Resource, obj registry.Object) fields.Set {
 	return set
 }
 
-// has reports whether an object is selected. One that cannot be decoded is an error.
+// has reports whether an object is selected. It fails if the object cannot be decoded.
 func (s *selection) has(o *cache.Object) (bool, error) {
 	if inside := strings.HasPrefix(o.Key, s.within); !inside || s.all() {
 		return inside, nil

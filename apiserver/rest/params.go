@@ -14,9 +14,10 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// mayReadParams refuses an admission policy or binding whose author may not read the objects that it would read for him: what is in them can show in the messages of the policy.
+// mayReadParams rejects an admission policy or binding whose author may not read its param objects,
+// because their content can appear in the policy's messages.
 func (c *call) mayReadParams(obj, old registry.Object) error {
-	user, _ := authn.InProcess(c.r)
+	user := authn.UserFrom(c.context())
 	var path *field.Path
 	var text string
 	if kind, before := paramKind(obj), paramKind(old); kind != nil && (before == nil || *before != *kind) {
@@ -45,14 +46,15 @@ func (c *call) mayReadParams(obj, old registry.Object) error {
 	return apierrors.NewInvalid(c.kind().GroupKind(), obj.GetName(), field.ErrorList{field.Forbidden(path, text)})
 }
 
-// paramResource is what a kind of params is called where rights are given. If nobody knows the kind, one must have the right to everything.
+// paramResource returns the group and resource by which a paramKind is authorized. An unknown kind
+// requires permission on all resources.
 func (c *call) paramResource(kind *admissionregistrationv1.ParamKind) authz.Attributes {
 	if kind == nil {
 		return authz.Attributes{Group: "*", Resource: "*"}
 	}
 	wanted := schema.FromAPIVersionAndKind(kind.APIVersion, kind.Kind)
-	if row := c.api.Table.View().Kind(wanted); row != nil {
-		return authz.Attributes{Group: row.Group, Resource: row.Name}
+	if resource := c.api.Table.View().Kind(wanted); resource != nil {
+		return authz.Attributes{Group: resource.Group, Resource: resource.Name}
 	}
 	return authz.Attributes{Group: wanted.Group, Resource: "*"}
 }
@@ -77,17 +79,18 @@ func paramRef(obj registry.Object) (policy string, ref *admissionregistrationv1.
 	return "", nil
 }
 
-// paramKindOf returns what a policy wants as params, or nil if it is not known. The call is about one of its bindings.
+// paramKindOf returns a policy's paramKind, or nil if it is unknown. The request must be for a
+// binding of that policy.
 func (c *call) paramKindOf(policy string) *admissionregistrationv1.ParamKind {
 	name := "validatingadmissionpolicies"
-	if c.row.Name == "mutatingadmissionpolicybindings" {
+	if c.resource.Name == "mutatingadmissionpolicybindings" {
 		name = "mutatingadmissionpolicies"
 	}
-	row := c.api.Table.View().Named(schema.GroupResource{Group: admissionregistrationv1.GroupName, Resource: name})
-	if row == nil {
+	resource := c.api.Table.View().Named(schema.GroupResource{Group: admissionregistrationv1.GroupName, Resource: name})
+	if resource == nil {
 		return nil
 	}
-	kind := c.api.Cache.Kind(row)
+	kind := c.api.Cache.Kind(resource)
 	found := kind.Get(kind.Key("", policy))
 	if found == nil {
 		return nil

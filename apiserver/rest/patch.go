@@ -26,22 +26,22 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// patch is what a client sent to change a part of an object.
+// patch is a patch request.
 type patch struct {
 	kind       types.PatchType
 	data       []byte
 	validation string
-	manager    string // who patches
-	force      bool   // a server-side apply takes what belongs to others
+	manager    string // the field manager
+	force      bool   // server-side apply takes over conflicting fields
 	warn       func(string)
-	unmarshal  func([]byte, registry.Object) ([]error, error) // as registry.Resource has it
+	unmarshal  func([]byte, registry.Object) ([]error, error) // registry.Resource.Unmarshal
 }
 
-// maxOperations bounds a JSON patch.
+// maxOperations limits the operations in a JSON patch.
 const maxOperations = 10000
 
-// limitCopies bounds what a JSON patch copies: forty operations could double an object forty times. The library has
-// this setting only for the whole process.
+// limitCopies limits the bytes that a JSON patch may copy; forty operations could otherwise double
+// an object forty times. The library's setting is process-wide.
 var limitCopies = sync.OnceFunc(func() { jsonpatch.AccumulatedCopySizeLimit = maxBody })
 
 func (c *call) patch() error {
@@ -52,17 +52,17 @@ func (c *call) patch() error {
 	if p.kind == types.ApplyYAMLPatchType {
 		return c.apply(p, o.DryRun)
 	}
-	p.unmarshal = c.row.Unmarshal
+	p.unmarshal = c.resource.Unmarshal
 	return c.change(c.target(o.DryRun, p.manager), func(old registry.Object) (registry.Object, error) {
 		if old == nil {
 			return nil, apierrors.NewNotFound(c.groupResource(), c.Name)
 		}
-		obj, err := p.patched(old, c.row.New, c.kind())
+		obj, err := p.patched(old, c.resource.New, c.kind())
 		if err != nil {
 			return nil, err
 		}
-		if c.row.Default != nil {
-			c.row.Default(obj)
+		if c.resource.Default != nil {
+			c.resource.Default(obj)
 		}
 		return obj, nil
 	})
@@ -76,10 +76,11 @@ func (c *call) readPatch() (*patch, *metav1.PatchOptions, error) {
 	default:
 		p.kind = ""
 	}
-	switch custom := c.row.Unmarshal != nil; {
+	switch custom := c.resource.Unmarshal != nil; {
 	case !custom && p.kind == "":
 		return nil, nil, apierrors.NewGenericServerResponse(http.StatusUnsupportedMediaType, "", schema.GroupResource{}, "", "415: Unsupported Media Type", 0, false)
-	case custom && (p.kind == "" || p.kind == types.StrategicMergePatchType): // that needs a Go type
+	case custom && (p.kind == "" || p.kind == types.StrategicMergePatchType):
+		// Strategic merge needs a Go type.
 		return nil, nil, unsupportedMedia([]string{string(types.JSONPatchType), string(types.MergePatchType), string(types.ApplyYAMLPatchType)})
 	}
 	o := &metav1.PatchOptions{}
@@ -97,7 +98,7 @@ func (c *call) readPatch() (*patch, *metav1.PatchOptions, error) {
 	if p.kind == types.ApplyYAMLPatchType {
 		return p, o, nil
 	}
-	if err := bounds.JSON(p.data, c.row.New()); err != nil {
+	if err := bounds.JSON(p.data, c.resource.New()); err != nil {
 		return nil, nil, err
 	}
 	if !json.Valid(p.data) {
@@ -108,7 +109,8 @@ func (c *call) readPatch() (*patch, *metav1.PatchOptions, error) {
 
 // apply writes the patched form of old into obj, an empty object of the same type.
 func (p *patch) apply(old, obj runtime.Object, kind schema.GroupVersionKind) (err error) {
-	defer func() { // the libraries trust a patch's form: a merge key that is an object makes them panic
+	// The libraries panic on some malformed patches, such as an object as a merge key.
+	defer func() {
 		if fault := recover(); fault != nil {
 			err = apierrors.NewBadRequest(fmt.Sprint("the patch cannot be applied: ", fault))
 		}
@@ -131,7 +133,7 @@ func (p *patch) apply(old, obj runtime.Object, kind schema.GroupVersionKind) (er
 	if err != nil {
 		return invalidPatch(string(after), err)
 	}
-	return p.judge(append(strict, more...), string(after))
+	return p.handleStrictErrors(append(strict, more...), string(after))
 }
 
 func (p *patch) applyJSON(before []byte) (after []byte, strict []error, err error) {
@@ -203,11 +205,11 @@ func (p *patch) applyStrategic(old, obj runtime.Object) error {
 		}
 		strict = append(strict, unknown.Errors()...)
 	}
-	return p.judge(strict, shown)
+	return p.handleStrictErrors(strict, shown)
 }
 
-// judge decides about unknown and duplicate fields as the client wants.
-func (p *patch) judge(strict []error, shown string) error {
+// handleStrictErrors handles unknown and duplicate fields according to fieldValidation.
+func (p *patch) handleStrictErrors(strict []error, shown string) error {
 	if len(strict) == 0 || p.validation == metav1.FieldValidationIgnore {
 		return nil
 	}

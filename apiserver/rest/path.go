@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// Path is what a URL of the API names.
+// Path is the parsed URL path of a resource request.
 //
 //	/api/v1/namespaces/default/pods/web/log
 //	     |             |       |    |   |
@@ -21,13 +21,15 @@ import (
 // version.
 type Path struct {
 	Group, Version, Namespace, Resource, Name, Subresource string
-	Rest                                                   string // what follows a subresource
-	watch                                                  bool   // the old way to ask for a watch: /api/v1/watch/pods
+	Rest                                                   string // the path after the subresource
+	// watch is set for the deprecated watch path, /api/v1/watch/pods.
+	watch bool
 }
 
-// ParsePath reports whether a URL path names a resource, and which.
+// ParsePath parses a URL path and reports whether it names a resource.
 func ParsePath(path string) (Path, bool) {
-	parts := slices.AppendSeq(make([]string, 0, 8), strings.SplitSeq(strings.Trim(path, "/"), "/")) // usually on the stack
+	// The fixed capacity usually keeps parts on the stack.
+	parts := slices.AppendSeq(make([]string, 0, 8), strings.SplitSeq(strings.Trim(path, "/"), "/"))
 	var p Path
 	switch {
 	case len(parts) >= 3 && parts[0] == "api":
@@ -40,7 +42,8 @@ func ParsePath(path string) (Path, bool) {
 	if parts[0] == "watch" && len(parts) > 1 {
 		p.watch, parts = true, parts[1:]
 	}
-	// What follows a namespace's name is a resource in it, except for the namespace's own subresources.
+	// The segment after a namespace's name is a resource in that namespace, unless it is one of the
+	// namespace's own subresources.
 	if parts[0] == "namespaces" && len(parts) > 2 && parts[2] != "status" && parts[2] != "finalize" {
 		p.Namespace, parts = parts[1], parts[2:]
 	}
@@ -66,7 +69,7 @@ func WithPath(ctx context.Context, urlPath string) context.Context {
 }
 
 // PathOf returns the resource that a request names, or nil for a non-resource URL. The result is
-// shared and must not be modified. It is parsed anew if the request has not passed WithPath.
+// shared and must not be modified. The path is parsed here if the request has not passed WithPath.
 func PathOf(r *http.Request) *Path {
 	if p, ok := r.Context().Value(pathKey{}).(*Path); ok {
 		return p

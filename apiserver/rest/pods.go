@@ -13,7 +13,8 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// bind puts a pod on a node, once: what the scheduler does.
+// bind implements the binding subresource, with which the scheduler assigns a pod to a node. A pod
+// can be bound only once.
 func (c *call) bind() error {
 	o := &metav1.CreateOptions{}
 	if err := decodeOptions(c.query, o, metav1validation.ValidateCreateOptions); err != nil {
@@ -40,20 +41,20 @@ func (c *call) bind() error {
 		return apierrors.NewBadRequest("target.name: Required value")
 	}
 	err := c.changePod(o.DryRun, func(pod *corev1.Pod) error {
-		refuse := func(format string, args ...any) error {
+		reject := func(format string, args ...any) error {
 			return apierrors.NewConflict(corev1.Resource("pods/binding"), pod.Name, fmt.Errorf(format, args...))
 		}
 		switch {
 		case b.UID != "" && b.UID != pod.UID:
-			return refuse("Precondition failed: UID in precondition: %v, UID in object meta: %v", b.UID, pod.UID)
+			return reject("Precondition failed: UID in precondition: %v, UID in object meta: %v", b.UID, pod.UID)
 		case b.ResourceVersion != "" && b.ResourceVersion != pod.ResourceVersion:
-			return refuse("Precondition failed: resourceVersion in precondition: %v, resourceVersion in object meta: %v", b.ResourceVersion, pod.ResourceVersion)
+			return reject("Precondition failed: resourceVersion in precondition: %v, resourceVersion in object meta: %v", b.ResourceVersion, pod.ResourceVersion)
 		case pod.DeletionTimestamp != nil:
-			return refuse("pod %s is being deleted, cannot be assigned to a host", pod.Name)
+			return reject("pod %s is being deleted, cannot be assigned to a host", pod.Name)
 		case pod.Spec.NodeName != "":
-			return refuse("pod %v is already assigned to node %q", pod.Name, pod.Spec.NodeName)
+			return reject("pod %v is already assigned to node %q", pod.Name, pod.Spec.NodeName)
 		case len(pod.Spec.SchedulingGates) != 0:
-			return refuse("pod %v has non-empty .spec.schedulingGates", pod.Name)
+			return reject("pod %v has non-empty .spec.schedulingGates", pod.Name)
 		}
 		pod.Spec.NodeName = b.Target.Name
 		pod.Status.NominatedNodeName = ""
@@ -78,7 +79,8 @@ func merged(into, from map[string]string) map[string]string {
 	return into
 }
 
-// changePod changes a pod past the rules for clients, who could not do that by themselves.
+// changePod modifies a pod directly, bypassing the update rules that would forbid the change to a
+// client.
 func (c *call) changePod(dryRun []string, change func(*corev1.Pod) error) error {
 	t := c.target(dryRun, "")
 	t.Resource = c.api.core("pods")

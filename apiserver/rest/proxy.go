@@ -16,45 +16,46 @@ import (
 	"k8s.io/apimachinery/pkg/util/proxy"
 )
 
-// proxy passes a request on to a node, a pod or a service, whatever it is, and the answer back. The name of the object may say how it is spoken to: [http:|https:]NAME[:PORT].
+// proxy implements the proxy subresource of nodes, pods and services. The object's name may include
+// a scheme and a port: [http:|https:]NAME[:PORT].
 func (c *call) proxy() error {
 	scheme, name, port, ok := utilnet.SplitSchemeNamePort(c.Name)
 	if !ok {
-		return apierrors.NewBadRequest(fmt.Sprintf("invalid %s request %q", c.row.Singular, c.Name))
+		return apierrors.NewBadRequest(fmt.Sprintf("invalid %s request %q", c.resource.Singular, c.Name))
 	}
-	o := &corev1.PodProxyOptions{} // those of nodes and services are alike
+	o := &corev1.PodProxyOptions{} // the options of nodes and services have the same fields
 	if c.Rest != "" {
 		o.Path = "/" + c.Rest
 	}
-	if err := c.admitConnection(c.row.Kind+"ProxyOptions", o); err != nil {
+	if err := c.admitConnection(c.resource.Kind+"ProxyOptions", o); err != nil {
 		return err
 	}
-	find := map[string]func(name, port string) (host string, carrier http.RoundTripper, err error){"nodes": c.nodeHost, "pods": c.podHost, "services": c.serviceHost}[c.Resource]
-	host, carrier, err := find(name, port)
+	find := map[string]func(name, port string) (host string, roundTripper http.RoundTripper, err error){"nodes": c.nodeHost, "pods": c.podHost, "services": c.serviceHost}[c.Resource]
+	host, roundTripper, err := find(name, port)
 	if err != nil {
 		return err
 	}
-	if carrier == nil {
+	if roundTripper == nil {
 		return apierrors.NewServiceUnavailable("this server has no connection to " + c.Resource)
 	}
-	if carrier == c.api.Kubelet { // a kubelet speaks nothing else, whatever is asked for
+	if roundTripper == c.api.Kubelet { // a kubelet serves only HTTPS
 		scheme = "https"
 	}
 	location := &url.URL{Scheme: scheme, Host: host, Path: o.Path}
-	c.r.Header.Del("Authorization") // it was for this server
-	h := proxy.NewUpgradeAwareHandler(location, carrier, true, false, refuser{})
-	h.FlushInterval = -1 // what the other side sends is passed on at once
+	c.r.Header.Del("Authorization") // the credentials were meant for this server
+	h := proxy.NewUpgradeAwareHandler(location, roundTripper, true, false, errorResponder{})
+	h.FlushInterval = -1 // stream the response without buffering
 	h.ServeHTTP(hijacker{c.w}, c.r)
 	return nil
 }
 
-// refuser answers when the other side does not.
-type refuser struct{}
+// errorResponder writes the error response when the backend fails.
+type errorResponder struct{}
 
 // Error implements proxy.ErrorResponder.
-func (refuser) Error(w http.ResponseWriter, r *http.Request, err error) {
+func (errorResponder) Error(w http.ResponseWriter, r *http.Request, err error) {
 	if errors.Is(err, context.Canceled) {
-		return // nobody waits any more
+		return // the client has disconnected
 	}
 	var status apierrors.APIStatus
 	if !errors.As(err, &status) {
@@ -76,7 +77,7 @@ func (c *call) nodeHost(name, port string) (string, http.RoundTripper, error) {
 	if err != nil || port == own {
 		return host, c.api.Kubelet, err
 	}
-	if err := reachable(address); err != nil {
+	if err := checkBackendAddress(address); err != nil {
 		return "", nil, err
 	}
 	return net.JoinHostPort(address, port), c.api.Backends, nil
@@ -91,7 +92,7 @@ func (c *call) podHost(name, port string) (string, http.RoundTripper, error) {
 	if pod.Status.PodIP == "" {
 		return "", nil, apierrors.NewServiceUnavailable("pod " + name + " has no address yet")
 	}
-	if err := reachable(pod.Status.PodIP); err != nil {
+	if err := checkBackendAddress(pod.Status.PodIP); err != nil {
 		return "", nil, err
 	}
 	for i := 0; port == "" && i < len(pod.Spec.Containers); i++ {
@@ -119,14 +120,15 @@ func (c *call) serviceHost(name, port string) (string, http.RoundTripper, error)
 	}
 	address, _, err := net.SplitHostPort(host)
 	if err == nil {
-		err = reachable(address)
+		err = checkBackendAddress(address)
 	}
 	return host, c.api.Backends, err
 }
 
-// reachable refuses addresses that lead back to this machine or to its neighbours: who may write endpoints or the status of a pod could else talk to what listens only there. Names are refused too:
-// whoever answers for them decides where they lead.
-func reachable(address string) error {
+// checkBackendAddress rejects loopback, link-local and other addresses that are not global unicast.
+// Otherwise a user who can write endpoints or a pod's status could reach services that listen only
+// there. It also rejects host names, because whoever controls DNS decides where they lead.
+func checkBackendAddress(address string) error {
 	if ip, err := netip.ParseAddr(address); err != nil || !ip.Unmap().IsGlobalUnicast() {
 		return apierrors.NewBadRequest("address not allowed")
 	}

@@ -15,20 +15,21 @@ import (
 	"github.com/xebec-io/xebec/apiserver/cache"
 )
 
-// get answers with one object: from the store, unless the client says which resourceVersion is new enough.
+// get responds with one object. It reads from the store, or from the watch cache if the request has
+// a resourceVersion.
 func (c *call) get() error {
 	version := c.query.Get("resourceVersion")
 	if version == "" {
-		obj, err := c.api.Writer.Get(c.context(), c.row, c.Namespace, c.Name)
+		obj, err := c.api.Writer.Get(c.context(), c.resource, c.Namespace, c.Name)
 		if err != nil {
 			return err
 		}
 		return c.object(200, obj)
 	}
-	if err := c.reach(version); err != nil {
+	if err := c.waitForVersion(version); err != nil {
 		return err
 	}
-	kind := c.api.Cache.Kind(c.row)
+	kind := c.api.Cache.Kind(c.resource)
 	obj := kind.Get(kind.Key(c.Namespace, c.Name))
 	if obj == nil {
 		return apierrors.NewNotFound(c.groupResource(), c.Name)
@@ -44,15 +45,16 @@ func parseVersion(s string) (kv.Revision, error) {
 	return kv.Revision(v), nil
 }
 
-// awaitVersion bounds how long a client waits for a revision that this server has not seen yet.
-const awaitVersion = 3 * time.Second
+// versionWaitTimeout limits the wait for a revision that the watch cache has not reached yet.
+const versionWaitTimeout = 3 * time.Second
 
-// await waits until the cache is as new as a client asks. A revision far ahead is an error that the client understands.
+// await waits until the watch cache has reached a revision. On timeout it returns the "Too large
+// resource version" error, which clients recognize.
 func (c *call) await(revision kv.Revision) error {
 	if c.api.Cache.Revision() >= max(revision, 1) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(c.context(), awaitVersion)
+	ctx, cancel := context.WithTimeout(c.context(), versionWaitTimeout)
 	defer cancel()
 	err := c.api.Cache.Wait(ctx, max(revision, 1))
 	if !errors.Is(err, context.DeadlineExceeded) {
@@ -63,8 +65,9 @@ func (c *call) await(revision kv.Revision) error {
 	return tooLarge
 }
 
-// reach brings the cache to what a list or watch needs to see: everything acknowledged before (""), anything ("0"), or at least a revision.
-func (c *call) reach(version string) error {
+// waitForVersion waits until the watch cache is fresh enough for a list or watch: up to date for
+// "", filled for "0", and otherwise at least at the given resourceVersion.
+func (c *call) waitForVersion(version string) error {
 	if version == "" {
 		return c.api.Cache.Sync(c.context())
 	}
@@ -75,7 +78,7 @@ func (c *call) reach(version string) error {
 	return c.await(revision)
 }
 
-// prefix is where the selected objects are stored.
+// prefix returns the key prefix of the selected objects.
 func (s *selection) prefix(k *cache.Kind) string {
 	switch {
 	case s.scope.Name != "":

@@ -40,22 +40,24 @@ type Config struct {
 	Table   *registry.Table
 	Cache   *cache.Cache
 	Writer  *write.Writer
-	Ledger  *ownership.Ledger
+	Ledger  *ownership.FieldManager
 	Tokens  *token.Issuer     // for serviceaccounts/token; nil: not served
-	Kubelet http.RoundTripper // reaches kubelets, for what happens in containers
-	// Backends reaches pods and services, and Endpoint finds the address of a pod of a service: its port is a number or a name.
+	Kubelet http.RoundTripper // connects to kubelets, for logs, exec and port forwarding
+	// Backends connects to pods and services. Endpoint returns the address of one of a Service's
+	// pods; port is a number or a name.
 	Backends  http.RoundTripper
 	Endpoint  func(ctx context.Context, namespace, service, port string) (string, error)
-	MayCreate func(*http.Request) error // authorizes an update that creates
-	Policy    authz.Cluster             // what reviews, and writes of roles, are decided by
-	// Authenticate tells whose a token is, for token reviews.
+	MayCreate func(*http.Request) error // authorizes an update that creates the object
+	Policy    authz.Cluster             // for access reviews and the RBAC escalation check
+	// Authenticate authenticates the token of a TokenReview.
 	Authenticate authn.Authenticator
-	// Refresh brings the table to what the store has now. It is asked for before a name of a kind that users may have defined is called unknown: another master may know it already.
+	// Refresh updates the table from the store. It is called before a possible custom resource is
+	// reported as unknown, because another master may already have established its CRD.
 	Refresh func(context.Context) error
-	Serving context.Context // watches end with it
+	Serving context.Context // watches end when it is cancelled
 
-	ExtendTokens   bool          // those that every pod gets count for a year
-	RequestTimeout time.Duration // of a request for many objects
+	ExtendTokens   bool          // tokens injected into pods are valid for a year
+	RequestTimeout time.Duration // for list and deletecollection
 }
 
 // API serves the resources of its table.
@@ -67,12 +69,12 @@ func New(c Config) *API {
 	return &API{c}
 }
 
-// row returns the resource that a path names, or nil.
-func (a *API) row(r *http.Request, p *Path) *registry.Resource {
+// lookup returns the resource that a path names, or nil.
+func (a *API) lookup(r *http.Request, p *Path) *registry.Resource {
 	name := schema.GroupVersionResource{Group: p.Group, Version: p.Version, Resource: p.Resource}
-	row := a.Table.View().Resource(name)
-	if row != nil || !strings.Contains(p.Group, ".") || a.Refresh(r.Context()) != nil {
-		return row
+	resource := a.Table.View().Resource(name)
+	if resource != nil || !strings.Contains(p.Group, ".") || a.Refresh(r.Context()) != nil {
+		return resource
 	}
 	return a.Table.View().Resource(name)
 }
@@ -82,10 +84,11 @@ func (a *API) core(name string) *registry.Resource {
 	return a.Table.View().Resource(schema.GroupVersionResource{Version: "v1", Resource: name})
 }
 
-// handler answers one call. An error becomes a Status, unless the answer has begun.
+// handler serves one call. A returned error is sent as a Status, unless the response has begun.
 type handler func(*call) error
 
-// verbs are what a resource offers by itself and on its subresources that are parts of the object.
+// verbs are the generic handlers, for a resource and for those subresources that are part of the
+// object.
 var verbs = map[string]handler{
 	"get":              (*call).get,
 	"list":             (*call).list,
@@ -97,7 +100,8 @@ var verbs = map[string]handler{
 	"deletecollection": (*call).deleteCollection,
 }
 
-// actions are the resources and subresources that do something, by resource, group, subresource and verb; * is every method.
+// actions are the handlers of resources and subresources with their own behaviour, by resource,
+// group, subresource and verb. * matches every method.
 var actions = map[string]handler{
 	"pods/binding create":          (*call).bind,
 	"bindings create":              (*call).bind,
@@ -110,8 +114,8 @@ var actions = map[string]handler{
 	"pods/portforward get":         (*call).portForward,
 	"pods/portforward create":      (*call).portForward,
 	"serviceaccounts/token create": (*call).token,
-	"componentstatuses get":        (*call).components,
-	"componentstatuses list":       (*call).components,
+	"componentstatuses get":        (*call).componentStatuses,
+	"componentstatuses list":       (*call).componentStatuses,
 
 	"nodes/proxy *":    (*call).proxy,
 	"pods/proxy *":     (*call).proxy,
@@ -125,34 +129,34 @@ var actions = map[string]handler{
 	"selfsubjectrulesreviews.authorization.k8s.io create":   (*call).review,
 }
 
-// call is one request being answered.
+// call is the state of one request.
 type call struct {
 	Path
-	api   *API
-	w     http.ResponseWriter
-	r     *http.Request
-	query url.Values // of r; read only
-	verb  string
-	row   *registry.Resource
-	media media
+	api      *API
+	w        http.ResponseWriter
+	r        *http.Request
+	query    url.Values // of r; must not be modified
+	verb     string
+	resource *registry.Resource
+	media    media
 
-	warning sync.Mutex // guards warns and the answer's header: webhooks are asked at the same time
+	warning sync.Mutex // guards warns and the response header; webhooks run concurrently
 	warns   map[string]bool
-	warned  int // bytes of them
+	warned  int // total bytes of the warnings
 }
 
-// maxRequest bounds the time of a request for a single object.
-const maxRequest = 34 * time.Second
+// objectRequestTimeout limits a request for a single object.
+const objectRequestTimeout = 34 * time.Second
 
-// ServeHTTP answers a request for a resource.
+// ServeHTTP serves a resource request.
 func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	path := PathOf(r)
 	if path == nil {
 		http.NotFound(w, r)
 		return
 	}
-	row := a.row(r, path)
-	if row == nil || !row.Namespaced && path.Namespace != "" || row.Namespaced && path.Namespace == "" && path.Name != "" {
+	resource := a.lookup(r, path)
+	if resource == nil || !resource.Namespaced && path.Namespace != "" || resource.Namespaced && path.Namespace == "" && path.Name != "" {
 		if path.Group == "" || a.serves(path.Group, path.Version) {
 			WriteError(w, r, noRoute(http.StatusNotFound))
 		} else {
@@ -160,7 +164,7 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 		return
 	}
-	c := &call{Path: *path, api: a, w: w, r: r, query: r.URL.Query(), verb: path.Verb(r), row: row, warns: map[string]bool{}}
+	c := &call{Path: *path, api: a, w: w, r: r, query: r.URL.Query(), verb: path.Verb(r), resource: resource, warns: map[string]bool{}}
 	if err := c.serve(); err != nil {
 		WriteError(w, r, err)
 	}
@@ -169,16 +173,16 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (c *call) serve() (err error) {
 	h := c.handler(c.verb)
 	if h == nil {
-		return c.refuseVerb()
+		return c.rejectVerb()
 	}
-	if c.Subresource == "proxy" { // the other side knows what it can answer
+	if c.Subresource == "proxy" { // the backend negotiates the media type
 		return h(c)
 	}
-	if c.media, err = negotiate(c.r.Header.Get("Accept"), c.verb == "watch", c.row.Unmarshal != nil && c.Subresource != "scale"); err != nil {
+	if c.media, err = negotiate(c.r.Header.Get("Accept"), c.verb == "watch", c.resource.Unmarshal != nil && c.Subresource != "scale"); err != nil {
 		return err
 	}
-	if c.row.Deprecated != "" {
-		c.warn(c.row.Deprecated)
+	if c.resource.Deprecated != "" {
+		c.warn(c.resource.Deprecated)
 	}
 	if !c.Streams(c.r) {
 		limit, err := c.timeout()
@@ -192,13 +196,13 @@ func (c *call) serve() (err error) {
 	return h(c)
 }
 
-// timeout is how long a request may take: less if the client will not wait so long.
+// timeout returns the time limit of a request, which the client's timeout parameter can shorten.
 func (c *call) timeout() (time.Duration, error) {
 	asked, err := time.ParseDuration(cmp.Or(c.query.Get("timeout"), "0"))
 	if err != nil {
 		return 0, apierrors.NewBadRequest("invalid timeout specified in the request URL - " + err.Error())
 	}
-	limit := maxRequest
+	limit := objectRequestTimeout
 	if c.verb == "list" || c.verb == "deletecollection" {
 		limit = c.api.RequestTimeout
 	}
@@ -208,7 +212,7 @@ func (c *call) timeout() (time.Duration, error) {
 	return min(asked, limit), nil
 }
 
-// handler returns what answers a verb at the call's path, or nil.
+// handler returns the handler for a verb at the call's path, or nil.
 func (c *call) handler(verb string) handler {
 	if !c.fits(verb) || c.Rest != "" && c.Subresource != "proxy" {
 		return nil
@@ -235,7 +239,8 @@ func (c *call) handler(verb string) handler {
 	return verbs[verb]
 }
 
-// fits reports whether a verb is one for objects where the path names one, and else one for the whole collection.
+// fits reports whether a verb suits the path: an object verb needs a name, and a collection verb
+// must not have one.
 func (c *call) fits(verb string) bool {
 	switch verb {
 	case "get", "update", "patch", "delete":
@@ -248,10 +253,10 @@ func (c *call) fits(verb string) bool {
 	return true
 }
 
-// refuseVerb returns 405 if the path has other verbs, else 404. As in Kubernetes, the errors for
-// custom resources are worded differently.
-func (c *call) refuseVerb() error {
-	if c.row.Unmarshal != nil {
+// rejectVerb returns 405 if the path supports other verbs, and otherwise 404. As in Kubernetes, the
+// errors for custom resources are worded differently.
+func (c *call) rejectVerb() error {
+	if c.resource.Unmarshal != nil {
 		if c.Subresource != "" && c.handler("get") == nil {
 			return apierrors.NewNotFound(c.groupResource(), c.Name)
 		}
@@ -265,54 +270,57 @@ func (c *call) refuseVerb() error {
 	return noRoute(http.StatusNotFound)
 }
 
-// noRoute is the answer to requests that Kubernetes refuses before it looks for their resource.
+// noRoute returns the error for requests that Kubernetes rejects before it looks up their resource.
 func noRoute(code int) error {
 	return apierrors.NewGenericServerResponse(code, "", schema.GroupResource{}, "", "", 0, false)
 }
 
-// serves reports whether there are built-in kinds of a group and version.
+// serves reports whether a group version has built-in resources.
 func (a *API) serves(group, version string) bool {
 	return slices.ContainsFunc(a.Table.View().Rows, func(r *registry.Resource) bool {
 		return r.Group == group && r.Version == version && r.Unmarshal == nil && !r.Remote
 	})
 }
 
-// offers reports whether the row has a verb, and the subresource if one is named.
+// offers reports whether the resource, or its named subresource, supports a verb.
 func (c *call) offers(verb string) bool {
 	part := verb == "get" || verb == "update" || verb == "patch"
 	switch c.Subresource {
 	case "":
-		if c.row.Namespaced && c.Namespace == "" && verb != "list" && verb != "watch" {
-			return false // only these go over all namespaces
+		if c.resource.Namespaced && c.Namespace == "" && verb != "list" && verb != "watch" {
+			return false // only list and watch work across namespaces
 		}
-		return len(c.row.Verbs) == 0 || slices.Contains(c.row.Verbs, verb)
+		return len(c.resource.Verbs) == 0 || slices.Contains(c.resource.Verbs, verb)
 	case "status":
-		return c.row.Status != nil && part
+		return c.resource.Status != nil && part
 	case "scale":
-		return c.row.Scale != nil && part
+		return c.resource.Scale != nil && part
 	case "finalize":
-		return c.row.Finalize != nil && verb == "update"
+		return c.resource.Finalize != nil && verb == "update"
 	}
-	return c.row.Part(c.Subresource) != nil && part
+	return c.resource.Part(c.Subresource) != nil && part
 }
 
 func (c *call) groupResource() schema.GroupResource {
-	return schema.GroupResource{Group: c.row.Group, Resource: c.row.Name}
+	return schema.GroupResource{Group: c.resource.Group, Resource: c.resource.Name}
 }
 
-func (c *call) kind() schema.GroupVersionKind { return c.row.GroupVersion().WithKind(c.row.Kind) }
+func (c *call) kind() schema.GroupVersionKind {
+	return c.resource.GroupVersion().WithKind(c.resource.Kind)
+}
 
-// target is what the call changes, in the name of a field manager.
+// target returns the write target of the call, for a field manager.
 func (c *call) target(dryRun []string, manager string) write.Target {
-	t := write.Target{Resource: c.row, Subresource: c.Subresource, Namespace: c.Namespace, Name: c.Name, Manager: manager, DryRun: len(dryRun) > 0, Warn: c.warn, Annotate: audit.From(c.context()).Annotate}
-	t.User, _ = authn.InProcess(c.r)
+	t := write.Target{Resource: c.resource, Subresource: c.Subresource, Namespace: c.Namespace, Name: c.Name, Manager: manager, DryRun: len(dryRun) > 0, Warn: c.warn, Annotate: audit.From(c.context()).Annotate}
+	t.User = authn.UserFrom(c.context())
 	return t
 }
 
-// maxWarnings is how many bytes of warnings a client gets. Its HTTP library refuses headers without end.
+// maxWarnings limits the bytes of warnings in a response. HTTP clients reject oversized headers.
 const maxWarnings = 4 << 10
 
-// warn sends a text to the client, which kubectl prints. It must come before the answer begins. What is over maxWarnings is left out.
+// warn adds a Warning header, which kubectl prints. It must be called before the response begins.
+// Text beyond maxWarnings is dropped.
 func (c *call) warn(text string) {
 	c.warning.Lock()
 	defer c.warning.Unlock()
@@ -327,10 +335,10 @@ func (c *call) warn(text string) {
 	}
 }
 
-// maxBody is the size of the largest request.
+// maxBody limits the size of a request body.
 const maxBody = 3 << 20
 
-// body reads what the client sent.
+// body reads the request body.
 func (c *call) body() ([]byte, error) {
 	defer c.r.Body.Close()
 	b, err := io.ReadAll(http.MaxBytesReader(c.w, c.r.Body, maxBody))
@@ -356,7 +364,7 @@ func (c *call) decode(obj registry.Object, want schema.GroupVersionKind, validat
 	}
 	body := codec.Body{Format: format, Data: data, Validation: validation}
 	if want == c.kind() {
-		body.Unmarshal = c.row.Unmarshal
+		body.Unmarshal = c.resource.Unmarshal
 	}
 	warnings, err := body.Decode(obj, want)
 	if err != nil {
@@ -365,8 +373,8 @@ func (c *call) decode(obj registry.Object, want schema.GroupVersionKind, validat
 	for _, text := range warnings {
 		c.warn(text)
 	}
-	if want == c.kind() && c.row.Default != nil {
-		c.row.Default(obj)
+	if want == c.kind() && c.resource.Default != nil {
+		c.resource.Default(obj)
 	}
 	audit.From(c.context()).Sent(obj, want)
 	return nil

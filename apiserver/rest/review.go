@@ -15,9 +15,10 @@ import (
 	"github.com/xebec-io/xebec/apiserver/authz"
 )
 
-// review answers a question about a user and his rights in the status of what was sent.
+// review serves the token, access and rules reviews. It responds with the request object and the
+// result in its status.
 func (c *call) review() error {
-	if c.row.Namespaced && c.Namespace == "" {
+	if c.resource.Namespaced && c.Namespace == "" {
 		return noRoute(http.StatusNotFound)
 	}
 	if onlyTables(c.r.Header.Get("Accept")) { // a review has no columns
@@ -27,25 +28,25 @@ func (c *call) review() error {
 	if err := decodeOptions(c.query, o, metav1validation.ValidateCreateOptions); err != nil {
 		return err
 	}
-	obj, err := c.sent(o.FieldValidation)
+	obj, err := c.decodeObject(o.FieldValidation)
 	if err != nil {
 		return err
 	}
-	if c.row.Namespaced && obj.GetNamespace() == "" {
+	if c.resource.Namespaced && obj.GetNamespace() == "" {
 		obj.SetNamespace(c.Namespace)
 	}
 	if obj.GetNamespace() != c.Namespace {
 		return apierrors.NewBadRequest("the namespace of the provided object does not match the namespace sent on the request")
 	}
-	if c.row.Validate != nil {
-		if errs := c.row.Validate(obj, nil); len(errs) > 0 {
+	if c.resource.Validate != nil {
+		if errs := c.resource.Validate(obj, nil); len(errs) > 0 {
 			return apierrors.NewInvalid(c.kind().GroupKind(), "", errs)
 		}
 	}
-	if err := c.api.Cache.Wait(c.context(), 1); err != nil { // before that nobody has a role
+	if err := c.api.Cache.Wait(c.context(), 1); err != nil { // wait until the roles are loaded
 		return err
 	}
-	user, _ := authn.InProcess(c.r)
+	user := authn.UserFrom(c.context())
 	switch r := obj.(type) {
 	case *authenticationv1.SelfSubjectReview:
 		r.CreationTimestamp, r.Status.UserInfo = metav1.Now(), user.Info()
@@ -60,7 +61,7 @@ func (c *call) review() error {
 	case *authorizationv1.SelfSubjectRulesReview:
 		err = c.reviewRules(user, r)
 	default:
-		err = fmt.Errorf("nobody knows how to answer a %s", c.row.Kind)
+		err = fmt.Errorf("unsupported review kind %s", c.resource.Kind)
 	}
 	if err != nil {
 		return err
@@ -76,7 +77,7 @@ func subject(spec *authorizationv1.SubjectAccessReviewSpec) *authn.User {
 	return u
 }
 
-// access decides as if the user had sent the request that the attributes describe.
+// access authorizes the request that the attributes describe, on behalf of the user.
 func (c *call) access(u *authn.User, resource *authorizationv1.ResourceAttributes, path *authorizationv1.NonResourceAttributes) (status authorizationv1.SubjectAccessReviewStatus) {
 	a := authz.Attributes{User: u}
 	if path != nil {
@@ -90,7 +91,8 @@ func (c *call) access(u *authn.User, resource *authorizationv1.ResourceAttribute
 	return status
 }
 
-// exactFields are the fields that a selector wants to have one value. The others narrow nothing that a rule looks at.
+// exactFields returns the exact matches of a field selector. No authorization rule looks at other
+// requirements.
 func exactFields(s *authorizationv1.FieldSelectorAttributes) map[string]string {
 	exact := map[string]string{}
 	if s == nil {
@@ -126,13 +128,13 @@ func (c *call) reviewRules(u *authn.User, r *authorizationv1.SelfSubjectRulesRev
 		})
 	}
 	if authz.BuiltIn(u) {
-		status.Incomplete, status.EvaluationError = true, "the user is a part of the cluster and has rights that are no roles"
+		status.Incomplete, status.EvaluationError = true, "the user is a cluster component with built-in permissions that no role lists"
 	}
 	r.Spec, r.Status = authorizationv1.SelfSubjectRulesReviewSpec{}, status
 	return nil
 }
 
-// reviewToken authenticates a request that has nothing but the token.
+// reviewToken authenticates a synthetic request that carries only the token.
 func (c *call) reviewToken(r *authenticationv1.TokenReview) error {
 	if r.Spec.Token == "" {
 		return apierrors.NewBadRequest("token is required for TokenReview in authentication")

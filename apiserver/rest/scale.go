@@ -24,9 +24,9 @@ var (
 	scaleVerbs = map[string]handler{"get": (*call).getScale, "update": (*call).updateScale, "patch": (*call).patchScale}
 )
 
-// scaleOf is how autoscaling sees an object that has replicas.
+// scaleOf returns the Scale of an object.
 func (c *call) scaleOf(obj registry.Object) *autoscalingv1.Scale {
-	wanted, present, selector := c.row.Scale.Replicas(obj)
+	wanted, present, selector := c.resource.Scale.Replicas(obj)
 	return &autoscalingv1.Scale{
 		ObjectMeta: metav1.ObjectMeta{
 			Name: obj.GetName(), Namespace: obj.GetNamespace(), UID: obj.GetUID(),
@@ -38,7 +38,7 @@ func (c *call) scaleOf(obj registry.Object) *autoscalingv1.Scale {
 }
 
 func (c *call) getScale() error {
-	o, err := c.api.Writer.Get(c.context(), c.row, c.Namespace, c.Name)
+	o, err := c.api.Writer.Get(c.context(), c.resource, c.Namespace, c.Name)
 	if err != nil {
 		return err
 	}
@@ -46,8 +46,8 @@ func (c *call) getScale() error {
 	if err != nil {
 		return err
 	}
-	if c.row.Scale.Unset != nil && c.row.Scale.Unset(obj) {
-		return apierrors.NewInternalError(fmt.Errorf("the spec replicas field %q does not exist", "."+strings.Join(c.row.Scale.Path, ".")))
+	if c.resource.Scale.Unset != nil && c.resource.Scale.Unset(obj) {
+		return apierrors.NewInternalError(fmt.Errorf("the spec replicas field %q does not exist", "."+strings.Join(c.resource.Scale.Path, ".")))
 	}
 	return c.scale(o)
 }
@@ -70,7 +70,7 @@ func (c *call) updateScale() error {
 		return err
 	}
 	return c.changeScale(o.DryRun, func(old *autoscalingv1.Scale) (*autoscalingv1.Scale, error) {
-		wanted := wanted.DeepCopy() // there may be another try
+		wanted := wanted.DeepCopy() // the update may be retried
 		c.api.Ledger.Update(ownership.ScalePart, old, wanted, c.manager(o.FieldManager))
 		return wanted, nil
 	})
@@ -98,20 +98,21 @@ func (c *call) patchScale() error {
 	})
 }
 
-// changeScale writes the number of replicas, and whose it is, into the object itself, which is then changed as by an update.
-func (c *call) changeScale(dryRun []string, wish func(*autoscalingv1.Scale) (*autoscalingv1.Scale, error)) error {
+// changeScale writes the replica count and its field ownership to the parent object, as a regular
+// update.
+func (c *call) changeScale(dryRun []string, desired func(*autoscalingv1.Scale) (*autoscalingv1.Scale, error)) error {
 	t := c.target(dryRun, "")
 	t.Subresource, t.Admitted = "", true
 	o, _, err := c.api.Writer.Update(c.context(), t, func(old registry.Object) (registry.Object, error) {
 		if old == nil {
 			return nil, apierrors.NewNotFound(c.groupResource(), c.Name)
 		}
-		account, before := ownership.Replicas(old.GetManagedFields(), c.row), c.scaleOf(old)
+		account, before := ownership.Replicas(old.GetManagedFields(), c.resource), c.scaleOf(old)
 		var err error
 		if before.ManagedFields, err = account.ToSubresource(); err != nil {
 			return nil, err
 		}
-		wanted, err := wish(before)
+		wanted, err := desired(before)
 		if err != nil {
 			return nil, err
 		}
@@ -128,7 +129,7 @@ func (c *call) changeScale(dryRun []string, wish func(*autoscalingv1.Scale) (*au
 			})
 		}
 		obj := old.DeepCopyObject().(registry.Object)
-		c.row.Scale.Set(obj, wanted.Spec.Replicas)
+		c.resource.Scale.Set(obj, wanted.Spec.Replicas)
 		obj.SetResourceVersion(wanted.ResourceVersion)
 		entries, err := account.ToParent(wanted.ManagedFields)
 		if err != nil {

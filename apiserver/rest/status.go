@@ -16,9 +16,10 @@ import (
 	"github.com/xebec-io/xebec/apiserver/codec"
 )
 
-var statusKind = schema.GroupVersionKind{Version: "v1", Kind: "Status"} // it belongs to every group, and names none
+// statusKind has no group, because a Status is valid in every group.
+var statusKind = schema.GroupVersionKind{Version: "v1", Kind: "Status"}
 
-// StatusOf is the one place where errors become what Kubernetes' clients understand.
+// StatusOf converts an error to a Kubernetes Status. It is the only place that does.
 func StatusOf(err error) metav1.Status {
 	var (
 		known  apierrors.APIStatus
@@ -32,8 +33,9 @@ func StatusOf(err error) metav1.Status {
 		known = apierrors.NewResourceExpired("The resourceVersion for the provided list is too old.")
 	case errors.Is(err, kv.ErrTooManyRequests):
 		known = apierrors.NewTooManyRequests("the store has too many requests waiting, please try again later", 1)
-	case errors.Is(err, kv.ErrNoLeader), errors.Is(err, kv.ErrStopped): // nothing was done: the client may simply repeat it
-		unavailable := apierrors.NewServiceUnavailable("the store cannot answer now: " + err.Error())
+	case errors.Is(err, kv.ErrNoLeader), errors.Is(err, kv.ErrStopped):
+		// Nothing was done, so the client can safely retry.
+		unavailable := apierrors.NewServiceUnavailable("the store is unavailable: " + err.Error())
 		unavailable.ErrStatus.Details = &metav1.StatusDetails{RetryAfterSeconds: 1}
 		known = unavailable
 	case errors.Is(err, kv.ErrTimeout), errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
@@ -46,7 +48,7 @@ func StatusOf(err error) metav1.Status {
 	return s
 }
 
-// WriteError answers a request with an error.
+// WriteError responds with the Status of an error.
 func WriteError(w http.ResponseWriter, r *http.Request, err error) {
 	s := StatusOf(err)
 	if s.Details != nil && s.Details.RetryAfterSeconds > 0 {
@@ -70,6 +72,6 @@ func WriteError(w http.ResponseWriter, r *http.Request, err error) {
 	w.Write(b)
 }
 
-func refusal(code int32, reason metav1.StatusReason, message string) error {
+func statusError(code int32, reason metav1.StatusReason, message string) error {
 	return &apierrors.StatusError{ErrStatus: metav1.Status{Status: metav1.StatusFailure, Code: code, Reason: reason, Message: message}}
 }

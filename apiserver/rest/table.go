@@ -18,7 +18,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// transformed answers with one object as a table or as its metadata.
+// transformed responds with one object as a Table or as PartialObjectMetadata.
 func (c *call) transformed(code int, o *cache.Object) error {
 	switch c.media.as {
 	case "Table":
@@ -32,8 +32,8 @@ func (c *call) transformed(code int, o *cache.Object) error {
 		}
 		return c.value(code, meta.AsPartialObjectMetadata(obj), c.metaKind("PartialObjectMetadata"))
 	}
-	return refusal(http.StatusNotAcceptable, metav1.StatusReasonNotAcceptable,
-		fmt.Sprintf("you requested PartialObjectMetadataList, but the requested object is not a list (%s)", c.row.Kind))
+	return statusError(http.StatusNotAcceptable, metav1.StatusReasonNotAcceptable,
+		fmt.Sprintf("you requested PartialObjectMetadataList, but the requested object is not a list (%s)", c.resource.Kind))
 }
 
 func (c *call) transformedPage(p *page) error {
@@ -53,8 +53,8 @@ func (c *call) transformedPage(p *page) error {
 		}
 		return c.value(200, list, c.metaKind("PartialObjectMetadataList"))
 	}
-	return refusal(http.StatusNotAcceptable, metav1.StatusReasonNotAcceptable,
-		fmt.Sprintf("you requested PartialObjectMetadata, but the requested object is a list (%s)", c.row.List()))
+	return statusError(http.StatusNotAcceptable, metav1.StatusReasonNotAcceptable,
+		fmt.Sprintf("you requested PartialObjectMetadata, but the requested object is a list (%s)", c.resource.List()))
 }
 
 func (c *call) metaKind(kind string) schema.GroupVersionKind {
@@ -89,18 +89,19 @@ func (c *call) tableOptions() (*metav1.TableOptions, error) {
 	return o, nil
 }
 
-// defaultColumns are for kinds that define none.
+// defaultColumns are the columns of resources that define none.
 var defaultColumns = []metav1.TableColumnDefinition{
 	{Name: "Name", Type: "string", Format: "name", Description: metav1.ObjectMeta{}.SwaggerDoc()["name"]},
 	{Name: "Created At", Type: "date", Description: metav1.ObjectMeta{}.SwaggerDoc()["creationTimestamp"]},
 }
 
-// tableJSON is what kubectl get prints, in parts. Only the cells are encoded for it: the object beside each row is bytes that all share.
-// That is its metadata, unless the client asks for all of it or for nothing.
+// tableJSON encodes the Table that kubectl get prints, in parts. Only the cells are encoded per
+// request; the object in each row uses the cached bytes. That object is the metadata, unless
+// includeObject asks for the whole object or for none.
 func (c *call) tableJSON(p *page, o *metav1.TableOptions, now time.Time) ([][]byte, error) {
 	empty := &metav1.Table{ListMeta: p.ListMeta, Rows: []metav1.TableRow{}}
 	if !o.NoHeaders {
-		if empty.ColumnDefinitions = c.row.Columns; c.row.Cells == nil {
+		if empty.ColumnDefinitions = c.resource.Columns; c.resource.Cells == nil {
 			empty.ColumnDefinitions = defaultColumns
 		}
 	}
@@ -108,12 +109,12 @@ func (c *call) tableJSON(p *page, o *metav1.TableOptions, now time.Time) ([][]by
 	if err != nil {
 		return nil, err
 	}
-	rows := bytes.LastIndexByte(frame, ']') // they are its last field
+	rows := bytes.LastIndexByte(frame, ']') // rows is the last field
 	parts := append(make([][]byte, 0, 5*len(p.objects)+2), frame[:rows])
 	begin, next := []byte(`{"cells":`), []byte(`,{"cells":`)
 	before, encode, after := c.rowObject(o.IncludeObject)
 	for _, object := range p.objects {
-		cells, err := cellsJSON(c.row, object, now)
+		cells, err := cellsJSON(c.resource, object, now)
 		if err != nil {
 			return nil, err
 		}
@@ -137,7 +138,7 @@ func cellsJSON(r *registry.Resource, o *cache.Object, now time.Time) ([]byte, er
 	return json.Marshal(r.Cells(obj, now))
 }
 
-// rowObject returns how a row goes on after its cells, to its end.
+// rowObject returns the pieces of a row that follow its cells.
 func (c *call) rowObject(include metav1.IncludeObjectPolicy) (before []byte, encode func(*cache.Object) ([]byte, error), after []byte) {
 	switch include {
 	case metav1.IncludeNone:

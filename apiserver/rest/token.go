@@ -26,10 +26,11 @@ const (
 	minTokenLifetime = 10 * time.Minute
 )
 
-// token issues a token for a service account, which ends with the pod, secret or node that the client may name.
+// token implements TokenRequest: it issues a service account token, optionally bound to a pod,
+// secret or node.
 func (c *call) token() error {
 	if c.api.Tokens == nil {
-		return apierrors.NewServiceUnavailable("this server issues no tokens")
+		return apierrors.NewServiceUnavailable("this server has no service account token issuer")
 	}
 	o := &metav1.CreateOptions{}
 	if err := decodeOptions(c.query, o, metav1validation.ValidateCreateOptions); err != nil {
@@ -71,8 +72,9 @@ func (c *call) token() error {
 	return c.value(http.StatusCreated, req, tokenRequestKind)
 }
 
-// extended returns how long a token really counts. The one that every pod gets outlasts what its kubelet is told, as in Kubernetes,
-// because there are programs that read it only once. It still ends with its pod.
+// extended returns the actual lifetime of a token. As in Kubernetes, the token injected into pods
+// is valid for longer than the kubelet is told, because some programs read it only once. It is
+// still invalidated with its pod.
 func (c *call) extended(lifetime time.Duration, b *token.Binding, audiences []string) time.Duration {
 	foreign := func(audience string) bool { return audience != c.api.Tokens.URL() }
 	if !c.api.ExtendTokens || lifetime != admission.TokenSeconds*time.Second || b.Pod == nil || slices.ContainsFunc(audiences, foreign) {
@@ -108,7 +110,7 @@ func checkTokenRequest(req *authenticationv1.TokenRequest, name, namespace strin
 	return nil
 }
 
-// bindToken adds the object that a token shall end with.
+// bindToken adds the object that the token is bound to.
 func (c *call) bindToken(b *token.Binding, ref *authenticationv1.BoundObjectReference) error {
 	resource := map[string]string{"Pod": "pods", "Secret": "secrets", "Node": "nodes"}[ref.Kind]
 	if resource == "" || ref.APIVersion != "v1" {
@@ -138,7 +140,8 @@ func (c *call) bindToken(b *token.Binding, ref *authenticationv1.BoundObjectRefe
 	return err
 }
 
-// nodeOf is nil for a pod that has none yet, and without a UID if the node is not there.
+// nodeOf returns a reference to a pod's node. It is nil for an unscheduled pod, and has no UID if
+// the node does not exist.
 func (c *call) nodeOf(pod *corev1.Pod) (*token.Reference, error) {
 	name := pod.Spec.NodeName
 	if name == "" {

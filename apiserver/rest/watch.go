@@ -25,26 +25,28 @@ import (
 )
 
 const (
-	minWatch      = 30 * time.Minute // a watch without a limit of its own ends after one to two times this
+	minWatch      = 30 * time.Minute // a watch without a timeout ends after one to two times this
 	bookmarkEvery = time.Minute
-	// bookmarkBefore is how long before its end a watch gets its last bookmark, so that the client can go on from there.
+	// bookmarkBefore is how long before its end a watch gets a final bookmark, from which the
+	// client can resume.
 	bookmarkBefore = 2 * time.Second
-	// maxInitial is the time to read what is there at the beginning, during which a watch has a seat.
-	maxInitial = 2 * time.Minute
-	// lastWords is the time to read what was sent before the end.
-	lastWords = time.Minute
+	// initialEventsTimeout is the time that a client has to read the initial events, during which
+	// the watch holds a seat.
+	initialEventsTimeout = 2 * time.Minute
+	// drainTimeout is the time that a client has to read the remaining events after the watch ends.
+	drainTimeout = time.Minute
 )
 
-// stream is one watch being answered.
+// stream is the state of one watch request.
 type stream struct {
 	*call
 	selection *selection
 	watcher   *cache.Watcher
 	bookmarks bool
-	out       *bufio.Writer // what waits to be flushed; nil: nothing
+	out       *bufio.Writer // unflushed output; nil if there is none
 	table     *metav1.TableOptions
-	meta      runtime.TypeMeta // of the objects
-	head      []byte           // what stood before the last of them
+	meta      runtime.TypeMeta // the kind and apiVersion of the objects
+	head      []byte           // the encoded prefix of the last object
 }
 
 var envelopeTail = codec.AppendTail(nil)
@@ -54,7 +56,7 @@ func (c *call) watch() error {
 	if err != nil {
 		return err
 	}
-	if err := c.reach(o.ResourceVersion); err != nil {
+	if err := c.waitForVersion(o.ResourceVersion); err != nil {
 		return err
 	}
 	st := &stream{call: c, selection: s, bookmarks: o.AllowWatchBookmarks}
@@ -64,7 +66,7 @@ func (c *call) watch() error {
 			return err
 		}
 	}
-	kind := c.api.Cache.Kind(c.row)
+	kind := c.api.Cache.Kind(c.resource)
 	var initial cache.State
 	sendInitial := o.SendInitialEvents != nil && *o.SendInitialEvents
 	if sendInitial || o.ResourceVersion == "" || o.ResourceVersion == "0" {
@@ -76,7 +78,9 @@ func (c *call) watch() error {
 		}
 		if st.watcher, err = kind.Watch(s.scope, after); err != nil {
 			st.begin()
-			st.sendError(err) // as a status of HTTP, client-go's RetryWatcher would ask for the same version for ever
+			// As an HTTP status, it would make client-go's RetryWatcher retry the same version
+			// forever.
+			st.sendError(err)
 			return nil
 		}
 	}
@@ -91,25 +95,27 @@ func (c *call) watch() error {
 	defer context.AfterFunc(c.api.Serving, cancel)()
 
 	st.begin()
-	// A client that does not read blocks a write, which no context ends. Within the process there are no deadlines.
+	// A client that does not read blocks a write, which no context interrupts. In-process requests
+	// have no deadlines.
 	connection := http.NewResponseController(c.w)
 	if sendInitial {
-		_ = connection.SetWriteDeadline(time.Now().Add(min(maxInitial, length+lastWords)))
+		_ = connection.SetWriteDeadline(time.Now().Add(min(initialEventsTimeout, length+drainTimeout)))
 		err = st.sendState(kind, initial)
 	}
-	_ = connection.SetWriteDeadline(time.Now().Add(length + lastWords))
-	fairness.Settled(c.context())
-	defer st.flush() // what is left if the end came early
+	_ = connection.SetWriteDeadline(time.Now().Add(length + drainTimeout))
+	fairness.WatchInitialized(c.context())
+	defer st.flush() // in case the watch ended early
 	if err == nil {
 		err = st.run(ctx)
 	}
-	if err != nil && ctx.Err() == nil && !errors.Is(err, cache.ErrEnded) { // who watched a kind whose rules have changed goes on by himself
+	if err != nil && ctx.Err() == nil && !errors.Is(err, cache.ErrEnded) {
+		// After a CRD change the client simply reconnects.
 		st.sendError(err)
 	}
 	return nil
 }
 
-// begin sends the header. From here on errors are events.
+// begin sends the response header. Later errors are sent as watch events.
 func (s *stream) begin() {
 	media := string(s.media.format)
 	if s.media.format == codec.Protobuf {
@@ -120,7 +126,7 @@ func (s *stream) begin() {
 	s.w.WriteHeader(http.StatusOK)
 }
 
-// sendState tells the client everything that is there, and where it ends.
+// sendState sends the initial events, and the bookmark that marks their end.
 func (s *stream) sendState(kind *cache.Kind, state cache.State) (err error) {
 	state.Range(s.selection.prefix(kind), "", func(o *cache.Object) bool {
 		var ok bool
@@ -135,11 +141,11 @@ func (s *stream) sendState(kind *cache.Kind, state cache.State) (err error) {
 	return s.sendBookmark(state.Revision, map[string]string{metav1.InitialEventsAnnotationKey: "true"})
 }
 
-// run sends what happens until ctx ends.
+// run sends events until ctx ends.
 func (s *stream) run(ctx context.Context) error {
 	for bookmark := false; ctx.Err() == nil; bookmark = s.bookmarks {
 		period, cancel := context.WithTimeout(ctx, s.untilBookmark(ctx))
-		err := s.follow(period.Done(), bookmark)
+		err := s.sendEvents(period.Done(), bookmark)
 		cancel()
 		if err != nil {
 			return err
@@ -148,9 +154,10 @@ func (s *stream) run(ctx context.Context) error {
 	return nil
 }
 
-// follow sends events until the end, and flushes when nothing more is waiting; the first time perhaps with a bookmark.
-// It waits on two channels only, because each costs every watcher a lock for every flush.
-func (s *stream) follow(end <-chan struct{}, bookmark bool) error {
+// sendEvents sends events until end is closed, and flushes whenever it has caught up. If bookmark
+// is set, it sends one before the first flush. It selects on only two channels, because each costs
+// every watcher a lock per flush.
+func (s *stream) sendEvents(end <-chan struct{}, bookmark bool) error {
 	var buffer []cache.Event
 	for {
 		events, seen, more, err := s.watcher.Poll(buffer[:0])
@@ -182,7 +189,8 @@ func (s *stream) follow(end <-chan struct{}, bookmark bool) error {
 	}
 }
 
-// untilBookmark is a minute, or less so that one comes just before the end.
+// untilBookmark returns the time to the next bookmark: a minute, or less so that one is sent just
+// before the watch ends.
 func (s *stream) untilBookmark(ctx context.Context) time.Duration {
 	deadline, _ := ctx.Deadline()
 	if left := time.Until(deadline) - bookmarkBefore; left > 0 && left < bookmarkEvery {
@@ -191,7 +199,8 @@ func (s *stream) untilBookmark(ctx context.Context) time.Duration {
 	return bookmarkEvery
 }
 
-// event sends a change as the client sees it: to one who selects, an object that stops matching is deleted.
+// event sends an event as the selectors see it: an object that stops matching is reported as
+// deleted.
 func (s *stream) event(e *cache.Event) error {
 	is, err := s.selection.has(e.Object)
 	if err != nil {
@@ -218,7 +227,7 @@ func (s *stream) event(e *cache.Event) error {
 	return nil
 }
 
-// send writes one event around the object's shared bytes.
+// send writes one event, using the object's cached encoding.
 func (s *stream) send(t watch.EventType, o *cache.Object) error {
 	switch {
 	case s.media.as != "":
@@ -262,15 +271,16 @@ func (s *stream) transformedEvent(o *cache.Object) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.table.NoHeaders = true // the first event has them
+	s.table.NoHeaders = true // only the first event has the column definitions
 	return bytes.Join(t, nil), nil
 }
 
-// sendBookmark tells how far the client has seen everything: an object with nothing but a resourceVersion.
+// sendBookmark sends a bookmark event: an object with only the resourceVersion that the watch has
+// reached.
 func (s *stream) sendBookmark(revision kv.Revision, annotations map[string]string) error {
-	obj := s.row.New()
+	obj := s.resource.New()
 	obj.SetAnnotations(annotations)
-	return s.send(watch.Bookmark, cache.NewObject(s.row, "", revision, nil, obj))
+	return s.send(watch.Bookmark, cache.NewObject(s.resource, "", revision, nil, obj))
 }
 
 func (s *stream) sendError(err error) {
@@ -280,21 +290,22 @@ func (s *stream) sendError(err error) {
 		return
 	}
 	s.frame(watch.Error, b)
-	s.flush() // if the client is gone, there is nobody to tell
+	s.flush() // fails only if the client has disconnected
 }
 
-// buffer borrows one while the watch has something to send: most watches, most of the time, have not.
+// buffer returns the output buffer. It is pooled, because most watches have nothing to send most of
+// the time.
 func (s *stream) buffer() *bufio.Writer {
 	if s.out == nil {
-		s.out = borrow(s.w)
+		s.out = getWriter(s.w)
 	}
 	return s.out
 }
 
-// flush sends everything that waits, at once.
+// flush sends all buffered events.
 func (s *stream) flush() error {
 	if s.out != nil {
-		err := giveBack(s.out)
+		err := putWriter(s.out)
 		s.out = nil
 		if err != nil {
 			return err
@@ -303,14 +314,15 @@ func (s *stream) flush() error {
 	return http.NewResponseController(s.w).Flush()
 }
 
-// frame writes a WatchEvent whose object consists of parts. In JSON it is an object and a line end; in protobuf a message behind its length:
+// frame writes a WatchEvent whose object is the concatenation of parts. In JSON it is an object and
+// a newline; in protobuf it is a length-prefixed message:
 //
 //	length (4 bytes, big endian)  0a type  12 { 0a object }
 //
-// An error of the connection stays in s.out and shows when it is flushed.
+// A connection error is kept in s.out and returned by the next flush.
 func (s *stream) frame(t watch.EventType, parts ...[]byte) {
 	out := s.buffer()
-	_, alone := s.w.(*socket) // there an event is a message, which has a length of its own
+	_, alone := s.w.(*socket) // a WebSocket message has its own length prefix
 	if alone {
 		defer s.flush()
 	}

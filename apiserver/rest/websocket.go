@@ -19,10 +19,11 @@ const base64Protocol = "base64.binary.k8s.io"
 
 var upgrader = websocket.Upgrader{
 	Subprotocols: []string{"binary.k8s.io", base64Protocol},
-	CheckOrigin:  func(*http.Request) bool { return true }, // as in Kubernetes, whose clients name any
+	// Allow any origin, as Kubernetes does: its clients send arbitrary ones.
+	CheckOrigin: func(*http.Request) bool { return true },
 }
 
-// orWebSocket lets a handler that streams its answer do so over a WebSocket, if the client asks for one.
+// orWebSocket lets a streaming handler respond over a WebSocket if the client requests an upgrade.
 func orWebSocket(h handler) handler {
 	return func(c *call) error {
 		if !websocket.IsWebSocketUpgrade(c.r) {
@@ -33,19 +34,20 @@ func orWebSocket(h handler) handler {
 		s := &socket{ResponseWriter: c.w, request: c.r, gone: cancel, text: c.verb == "watch" && c.media.format == codec.JSON}
 		defer s.close()
 		c.w, c.r = s, c.r.Clone(ctx)
-		c.r.Header.Del("Upgrade") // a kubelet is asked as usual
+		c.r.Header.Del("Upgrade") // the request to a kubelet is plain HTTP
 		return h(c)
 	}
 }
 
-// socket is an answer that becomes a WebSocket if its status is 200. What is written between two flushes is one message.
+// socket is a ResponseWriter that upgrades to a WebSocket if the status is 200. The bytes written
+// between two flushes form one message.
 type socket struct {
 	http.ResponseWriter
 	request *http.Request
-	gone    func() // is called when the client is
+	gone    func() // called when the client disconnects
 	text    bool
 
-	conn    *websocket.Conn // nil: the answer is a usual one
+	conn    *websocket.Conn // nil for a plain HTTP response
 	message []byte
 	reader  sync.WaitGroup
 }
@@ -57,10 +59,10 @@ func (s *socket) WriteHeader(code int) {
 	}
 	var err error
 	if s.conn, err = upgrader.Upgrade(hijacker{s.ResponseWriter}, s.request, nil); err != nil {
-		s.gone() // the client has been told why
+		s.gone() // the upgrader has sent the error response
 		return
 	}
-	s.reader.Go(func() { // reading answers pings, and notices the end
+	s.reader.Go(func() { // reading answers pings and detects a close
 		defer s.gone()
 		for {
 			if _, _, err := s.conn.NextReader(); err != nil {
@@ -78,7 +80,7 @@ func (s *socket) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// FlushError is what http.ResponseController flushes with.
+// FlushError is called by http.ResponseController.
 func (s *socket) FlushError() error {
 	kind, message := websocket.BinaryMessage, s.message
 	s.message = nil
@@ -97,7 +99,7 @@ func (s *socket) FlushError() error {
 	return err
 }
 
-// SetWriteDeadline is what http.ResponseController sets one with.
+// SetWriteDeadline is called by http.ResponseController.
 func (s *socket) SetWriteDeadline(at time.Time) error {
 	if s.conn == nil {
 		return http.NewResponseController(s.ResponseWriter).SetWriteDeadline(at)
@@ -111,13 +113,14 @@ func (s *socket) close() {
 	}
 	if s.FlushError() == nil {
 		goodbye := websocket.FormatCloseMessage(websocket.CloseNormalClosure, "")
-		_ = s.conn.WriteControl(websocket.CloseMessage, goodbye, time.Now().Add(time.Second)) // the connection ends either way
+		// The connection is closed either way.
+		_ = s.conn.WriteControl(websocket.CloseMessage, goodbye, time.Now().Add(time.Second))
 	}
 	s.conn.Close()
 	s.reader.Wait()
 }
 
-// hijacker is for libraries that take over a connection without looking through what wraps its writer.
+// hijacker implements http.Hijacker for libraries that do not unwrap a ResponseWriter.
 type hijacker struct{ http.ResponseWriter }
 
 func (h hijacker) Hijack() (net.Conn, *bufio.ReadWriter, error) {

@@ -9,10 +9,11 @@ import (
 
 const managerRole = "system:kube-controller-manager"
 
-// componentRoles are for Kubernetes' own programs, where they run beside ours or in their place.
+// componentRoles are the roles for Kubernetes' own components, if they run beside ours or replace
+// them.
 func componentRoles() []*rbacv1.ClusterRole {
 	return append(controllerRoles(),
-		role(managerRole, reporting(),
+		role(managerRole, recordEvents(),
 			rule(get, core, "configmaps", "namespaces"),
 			rule(verbs("get create update delete"), core, "secrets"),
 			rule(verbs("get create update"), core, "serviceaccounts"),
@@ -22,7 +23,7 @@ func componentRoles() []*rbacv1.ClusterRole {
 			rule(create, []string{"authorization.k8s.io"}, "subjectaccessreviews"),
 			rule(create, coordination, "leases"),
 			only(rule(verbs("get update"), coordination, "leases"), "kube-controller-manager")),
-		role("system:node", reporting(),
+		role("system:node", recordEvents(),
 			rule(read, core, "configmaps", "secrets", "services"),
 			rule(get, core, "endpoints", "persistentvolumeclaims", "persistentvolumes", "serviceaccounts"),
 			rule(verbs("get list watch create update patch"), core, "nodes"),
@@ -48,7 +49,7 @@ func componentRoles() []*rbacv1.ClusterRole {
 			rule(read, core, "endpoints", "services")),
 		role("system:kube-dns",
 			rule(observe, core, "endpoints", "services")),
-		role("system:persistent-volume-provisioner", reporting(),
+		role("system:persistent-volume-provisioner", recordEvents(),
 			rule(verbs("watch"), core, "events"),
 			rule(verbs("get list watch update"), core, "persistentvolumeclaims"),
 			rule(verbs("get list watch create delete"), core, "persistentvolumes"),
@@ -59,7 +60,7 @@ func componentRoles() []*rbacv1.ClusterRole {
 func componentBindings() []*rbacv1.ClusterRoleBinding {
 	all := []*rbacv1.ClusterRoleBinding{
 		binding(managerRole, user(managerRole)),
-		binding("system:node"), // nobody: package authz gives a node only what its own pods need
+		binding("system:node"), // no subjects: the node authorizer (package authz) is narrower
 		binding("system:node-proxier", user("system:kube-proxy")),
 		binding("system:kube-dns", account("kube-dns")),
 	}
@@ -69,10 +70,10 @@ func componentBindings() []*rbacv1.ClusterRoleBinding {
 	return all
 }
 
-// localRole is a default role within a namespace, and who has it.
+// localRole is a default Role in a namespace, with the subjects of its binding.
 type localRole struct {
 	namespace, name string
-	binding         string // its name, if that is not the role's
+	binding         string // the binding's name, if it differs from the role's
 	subjects        []rbacv1.Subject
 	rules           []rbacv1.PolicyRule
 }
@@ -89,16 +90,16 @@ func localRoles() []localRole {
 		}
 	}
 	return []localRole{
-		ofController(public, "bootstrap-signer", reporting(), rule(read, core, "configmaps"), only(rule(update, core, "configmaps"), "cluster-info")),
+		ofController(public, "bootstrap-signer", recordEvents(), rule(read, core, "configmaps"), only(rule(update, core, "configmaps"), "cluster-info")),
 		ofController(system, "bootstrap-signer", rule(read, core, "secrets")),
 		ofController(system, "cloud-provider", rule(verbs("get list watch create"), core, "configmaps")),
-		ofController(system, "token-cleaner", reporting(), rule(verbs("get list watch delete"), core, "secrets")),
+		ofController(system, "token-cleaner", recordEvents(), rule(verbs("get list watch delete"), core, "secrets")),
 		electing("kube-controller-manager", account("leader-election-controller")),
 		electing("kube-scheduler"),
 		{
-			namespace: system, name: introduction + "-reader", binding: "system::" + introduction + "-reader",
+			namespace: system, name: authenticationConfigMap + "-reader", binding: "system::" + authenticationConfigMap + "-reader",
 			subjects: []rbacv1.Subject{user(managerRole), user(schedulerRole)},
-			rules:    []rbacv1.PolicyRule{only(rule(read, core, "configmaps"), introduction)},
+			rules:    []rbacv1.PolicyRule{only(rule(read, core, "configmaps"), authenticationConfigMap)},
 		},
 	}
 }

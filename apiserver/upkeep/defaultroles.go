@@ -10,8 +10,9 @@ import (
 	"github.com/xebec-io/xebec/apiserver/authn"
 )
 
-// What people, charts and operators expect to find in every cluster: the roles of Kubernetes. TestDefaultRoles of `make differential` compares
-// what they grant with a kube-apiserver's. The components of this cluster have their rights by themselves (package authz).
+// The default roles of Kubernetes (its bootstrap policy), which users, charts and operators expect
+// in every cluster. TestDefaultRoles in `make differential` compares them with a kube-apiserver's.
+// Xebec's own components have built-in permissions instead (package authz).
 
 var (
 	anything  = []string{"*"}
@@ -44,12 +45,12 @@ func defaultRoles() []*rbacv1.ClusterRole {
 	return append(componentRoles(),
 		role("cluster-admin", rule(anything, anything, "*"), urls(anything, "*")),
 
-		gathering("admin", ""),
-		gathering("edit", "admin"),
-		gathering("view", "edit"),
-		part("admin", adminRules()),
-		part("edit", editRules()),
-		part("view", viewRules()),
+		aggregatedRole("admin", ""),
+		aggregatedRole("edit", "admin"),
+		aggregatedRole("view", "edit"),
+		aggregateSource("admin", adminRules()),
+		aggregateSource("edit", editRules()),
+		aggregateSource("view", viewRules()),
 
 		role(schedulerRole, schedulerRules()...),
 		role(volumeSchedulerRole, volumeSchedulerRules()...),
@@ -74,9 +75,9 @@ func defaultRoles() []*rbacv1.ClusterRole {
 		role("system:cluster-trust-bundle-discovery", rule(read, certificates, "clustertrustbundles")),
 		role("system:node-proxier", rule(read, core, "nodes"), rule(observe, core, "endpoints", "services"),
 			rule(observe, []string{"discovery.k8s.io"}, "endpointslices"),
-			rule(observe, networking, "servicecidrs"), reporting()),
+			rule(observe, networking, "servicecidrs"), recordEvents()),
 		role("system:node-problem-detector", rule(get, core, "nodes"), rule([]string{"patch"}, core, "nodes/status"),
-			reporting()),
+			recordEvents()),
 		role("system:auth-delegator",
 			rule(create, []string{"authentication.k8s.io"}, "tokenreviews"),
 			rule(create, []string{"authorization.k8s.io"}, "subjectaccessreviews")),
@@ -97,14 +98,15 @@ func defaultBindings() []*rbacv1.ClusterRoleBinding {
 	)
 }
 
-// viewRules are for who looks at a namespace. Secrets are not among them: they hold the tokens of service accounts that may do more.
+// viewRules give read access to a namespace. They exclude Secrets, which hold the tokens of service
+// accounts that may have more permissions.
 func viewRules() []rbacv1.PolicyRule {
 	return []rbacv1.PolicyRule{
 		rule(read, core, "configmaps", "endpoints", "persistentvolumeclaims", "persistentvolumeclaims/status", "pods",
 			"replicationcontrollers", "replicationcontrollers/scale", "serviceaccounts", "services", "services/status"),
 		rule(read, core, "bindings", "limitranges", "namespaces/status", "pods/log", "pods/status",
 			"replicationcontrollers/status", "resourcequotas", "resourcequotas/status"),
-		rule(read, core, "namespaces"), // in a namespace: that one
+		rule(read, core, "namespaces"), // in a RoleBinding: only that namespace
 		rule(read, events, "events"),
 		rule(read, []string{"discovery.k8s.io"}, "endpointslices"),
 		rule(read, apps, "controllerrevisions", "daemonsets", "daemonsets/status", "deployments", "deployments/scale", "deployments/status",
@@ -119,7 +121,7 @@ func viewRules() []rbacv1.PolicyRule {
 	}
 }
 
-// editRules are for who runs programs in a namespace, which includes acting as its service accounts.
+// editRules allow running workloads in a namespace, which includes acting as its service accounts.
 func editRules() []rbacv1.PolicyRule {
 	return []rbacv1.PolicyRule{
 		rule(read, core, "pods/attach", "pods/exec", "pods/portforward", "pods/proxy", "secrets", "services/proxy"),
@@ -143,7 +145,7 @@ func editRules() []rbacv1.PolicyRule {
 	}
 }
 
-// adminRules are for who lets others into a namespace.
+// adminRules allow granting others access to a namespace.
 func adminRules() []rbacv1.PolicyRule {
 	return []rbacv1.PolicyRule{
 		rule(create, []string{"authorization.k8s.io"}, "localsubjectaccessreviews"),
@@ -155,7 +157,7 @@ func rule(verbs, groups []string, resources ...string) rbacv1.PolicyRule {
 	return rbacv1.PolicyRule{Verbs: verbs, APIGroups: groups, Resources: resources}
 }
 
-// verbs splits a list that has no name of its own.
+// verbs splits a space-separated list of verbs.
 func verbs(list string) []string { return strings.Fields(list) }
 
 // only narrows a rule to the objects with these names.
@@ -164,8 +166,8 @@ func only(r rbacv1.PolicyRule, names ...string) rbacv1.PolicyRule {
 	return r
 }
 
-// reporting is the right to record events.
-func reporting() rbacv1.PolicyRule { return rule(slices.Concat(create, modify), events, "events") }
+// recordEvents is the permission to record events.
+func recordEvents() rbacv1.PolicyRule { return rule(slices.Concat(create, modify), events, "events") }
 
 func urls(verbs []string, paths ...string) rbacv1.PolicyRule {
 	return rbacv1.PolicyRule{Verbs: verbs, NonResourceURLs: paths}
@@ -183,20 +185,21 @@ func role(name string, rules ...rbacv1.PolicyRule) *rbacv1.ClusterRole {
 	return &rbacv1.ClusterRole{ObjectMeta: defaultMeta(name), Rules: rules}
 }
 
-// approver is the role that may approve requests to one of the built-in signers.
+// approver returns the role that may approve CSRs for one of the built-in signers.
 func approver(signer string) *rbacv1.ClusterRole {
 	return role("system:certificates.k8s.io:"+signer+"-approver", only(rule(verbs("approve"), certificates, "signers"), "kubernetes.io/"+signer))
 }
 
-// part is a role whose rules belong to an aggregated one.
-func part(of string, rules []rbacv1.PolicyRule) *rbacv1.ClusterRole {
+// aggregateSource returns a role whose rules are aggregated into another.
+func aggregateSource(of string, rules []rbacv1.PolicyRule) *rbacv1.ClusterRole {
 	r := role("system:aggregate-to-"+of, rules...)
 	r.Labels[aggregateTo+of] = "true"
 	return r
 }
 
-// gathering is an aggregated role, which itself may be a part of another one. Operators add to it with roles of their own.
-func gathering(name, partOf string) *rbacv1.ClusterRole {
+// aggregatedRole returns an aggregated role, which may itself be aggregated into another. Operators
+// extend it with roles of their own.
+func aggregatedRole(name, partOf string) *rbacv1.ClusterRole {
 	r := role(name)
 	r.AggregationRule = &rbacv1.AggregationRule{ClusterRoleSelectors: []metav1.LabelSelector{{MatchLabels: map[string]string{aggregateTo + name: "true"}}}}
 	if partOf != "" {
@@ -205,7 +208,7 @@ func gathering(name, partOf string) *rbacv1.ClusterRole {
 	return r
 }
 
-// binding gives the role of the same name.
+// binding returns a binding to the ClusterRole of the same name.
 func binding(name string, to ...rbacv1.Subject) *rbacv1.ClusterRoleBinding {
 	return &rbacv1.ClusterRoleBinding{ObjectMeta: defaultMeta(name), RoleRef: rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: name}, Subjects: to}
 }

@@ -14,15 +14,16 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// makeFlowControl makes the priority levels and flow schemas that every cluster begins with. They follow this program's release until somebody sets their annotation
-// apf.kubernetes.io/autoupdate-spec to something else.
-func (u *Upkeep) makeFlowControl(ctx context.Context) error {
-	levels, schemas := u.row(flowcontrolv1.GroupName, "prioritylevelconfigurations"), u.row(flowcontrolv1.GroupName, "flowschemas")
+// ensureFlowControl creates the bootstrap priority levels and flow schemas. It keeps their specs up
+// to date with this release as long as their annotation apf.kubernetes.io/autoupdate-spec is
+// "true".
+func (c *Controller) ensureFlowControl(ctx context.Context) error {
+	levels, schemas := c.resource(flowcontrolv1.GroupName, "prioritylevelconfigurations"), c.resource(flowcontrolv1.GroupName, "flowschemas")
 	if levels == nil || schemas == nil {
 		return nil
 	}
 	for _, l := range slices.Concat(bootstrap.MandatoryPriorityLevelConfigurations, bootstrap.SuggestedPriorityLevelConfigurations) {
-		err := u.keep(ctx, levels, l.DeepCopy(), func(obj registry.Object) bool {
+		err := c.ensureSpec(ctx, levels, l.DeepCopy(), func(obj registry.Object) bool {
 			now := obj.(*flowcontrolv1.PriorityLevelConfiguration)
 			same := semantic.Equal(now.Spec, l.Spec)
 			now.Spec = *l.Spec.DeepCopy()
@@ -33,7 +34,7 @@ func (u *Upkeep) makeFlowControl(ctx context.Context) error {
 		}
 	}
 	for _, s := range slices.Concat(bootstrap.MandatoryFlowSchemas, bootstrap.SuggestedFlowSchemas) {
-		err := u.keep(ctx, schemas, s.DeepCopy(), func(obj registry.Object) bool {
+		err := c.ensureSpec(ctx, schemas, s.DeepCopy(), func(obj registry.Object) bool {
 			now := obj.(*flowcontrolv1.FlowSchema)
 			same := semantic.Equal(now.Spec, s.Spec)
 			now.Spec = *s.Spec.DeepCopy()
@@ -46,21 +47,22 @@ func (u *Upkeep) makeFlowControl(ctx context.Context) error {
 	return nil
 }
 
-// keep makes an object, or brings it to its release's form. set reports whether that changes anything.
-func (u *Upkeep) keep(ctx context.Context, row *registry.Resource, wanted registry.Object, set func(registry.Object) bool) error {
-	if err := u.ensure(ctx, row, wanted); err != nil {
+// ensureSpec creates an object or updates it to this release's spec. set applies the spec and
+// reports whether it changed anything.
+func (c *Controller) ensureSpec(ctx context.Context, resource *registry.Resource, wanted registry.Object, set func(registry.Object) bool) error {
+	if err := c.ensure(ctx, resource, wanted); err != nil {
 		return err
 	}
-	kind := u.Cache.Kind(row)
+	kind := c.Cache.Kind(resource)
 	o := kind.Get(kind.Key("", wanted.GetName()))
 	if o == nil {
-		return nil // just made
+		return nil // just created
 	}
 	obj, err := o.Decoded()
 	if err != nil || obj.GetAnnotations()[flowcontrolv1.AutoUpdateAnnotationKey] != "true" || !set(obj.DeepCopyObject().(registry.Object)) {
 		return err
 	}
-	return u.Writer.Act(ctx, u.target(row, "", wanted.GetName()), func(obj registry.Object) error {
+	return c.Writer.Act(ctx, c.target(resource, "", wanted.GetName()), func(obj registry.Object) error {
 		if set(obj) {
 			obj.SetGeneration(obj.GetGeneration() + 1)
 		}
@@ -68,14 +70,15 @@ func (u *Upkeep) keep(ctx context.Context, row *registry.Resource, wanted regist
 	})
 }
 
-// describeFlowSchemas says in the status of each flow schema whether its priority level exists.
-func (u *Upkeep) describeFlowSchemas(ctx context.Context) error {
-	levels, schemas := u.row(flowcontrolv1.GroupName, "prioritylevelconfigurations"), u.row(flowcontrolv1.GroupName, "flowschemas")
+// updateFlowSchemaStatus sets the Dangling condition of each flow schema, which tells whether its
+// priority level is missing.
+func (c *Controller) updateFlowSchemaStatus(ctx context.Context) error {
+	levels, schemas := c.resource(flowcontrolv1.GroupName, "prioritylevelconfigurations"), c.resource(flowcontrolv1.GroupName, "flowschemas")
 	if levels == nil || schemas == nil {
 		return nil
 	}
-	kind := u.Cache.Kind(levels)
-	for _, o := range objectsBelow(u.Cache.Kind(schemas), "") {
+	kind := c.Cache.Kind(levels)
+	for _, o := range objectsBelow(c.Cache.Kind(schemas), "") {
 		obj, err := o.Decoded()
 		if err != nil {
 			return err
@@ -90,12 +93,12 @@ func (u *Upkeep) describeFlowSchemas(ctx context.Context) error {
 			about.Status, about.Reason = flowcontrolv1.ConditionTrue, "NotFound"
 			about.Message = fmt.Sprintf("This FlowSchema references the PriorityLevelConfiguration object named %q but there is no such object", level)
 		}
-		if said(schema, about) {
+		if hasCondition(schema, about) {
 			continue
 		}
 		about.LastTransitionTime = metav1.Now()
-		err = u.Writer.Act(ctx, u.target(schemas, "", schema.Name), func(obj registry.Object) error {
-			if now := obj.(*flowcontrolv1.FlowSchema); !said(now, about) {
+		err = c.Writer.Act(ctx, c.target(schemas, "", schema.Name), func(obj registry.Object) error {
+			if now := obj.(*flowcontrolv1.FlowSchema); !hasCondition(now, about) {
 				now.Status.Conditions = []flowcontrolv1.FlowSchemaCondition{about}
 			}
 			return nil
@@ -107,8 +110,8 @@ func (u *Upkeep) describeFlowSchemas(ctx context.Context) error {
 	return nil
 }
 
-// said reports whether a condition stands in a status, whenever it came there.
-func said(s *flowcontrolv1.FlowSchema, about flowcontrolv1.FlowSchemaCondition) bool {
+// hasCondition reports whether a status has a condition, ignoring its timestamp.
+func hasCondition(s *flowcontrolv1.FlowSchema, about flowcontrolv1.FlowSchemaCondition) bool {
 	return slices.ContainsFunc(s.Status.Conditions, func(c flowcontrolv1.FlowSchemaCondition) bool {
 		c.LastTransitionTime = about.LastTransitionTime
 		return c == about

@@ -17,19 +17,20 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// checkPolicies tells the authors of validating policies, in their status, which expressions do not fit the kinds that they are for. Then it waits for the next change of a policy.
-func (u *Upkeep) checkPolicies(ctx context.Context) error {
-	row := u.row(admissionregistrationv1.GroupName, "validatingadmissionpolicies")
-	return follow(ctx, u, row, func(policies []*admissionregistrationv1.ValidatingAdmissionPolicy) error {
+// checkPolicies type-checks the expressions of validating admission policies and writes the
+// warnings to their status. It then waits for the next change of a policy.
+func (c *Controller) checkPolicies(ctx context.Context) error {
+	resource := c.resource(admissionregistrationv1.GroupName, "validatingadmissionpolicies")
+	return syncAndWait(ctx, c, resource, func(policies []*admissionregistrationv1.ValidatingAdmissionPolicy) error {
 		for _, p := range policies {
 			if p.Status.ObservedGeneration >= p.Generation {
 				continue
 			}
-			warnings, err := misfits(p, u.Table.View())
+			warnings, err := typeCheck(p, c.Table.View())
 			if err != nil {
 				return fmt.Errorf("validatingadmissionpolicy %s: %w", p.Name, err)
 			}
-			err = u.Writer.Act(ctx, u.target(row, "", p.Name), func(obj registry.Object) error {
+			err = c.Writer.Act(ctx, c.target(resource, "", p.Name), func(obj registry.Object) error {
 				if status := &obj.(*admissionregistrationv1.ValidatingAdmissionPolicy).Status; obj.GetGeneration() == p.Generation {
 					status.ObservedGeneration, status.TypeChecking = p.Generation, &admissionregistrationv1.TypeChecking{ExpressionWarnings: warnings}
 				}
@@ -43,13 +44,13 @@ func (u *Upkeep) checkPolicies(ctx context.Context) error {
 	})
 }
 
-// misfits compiles the validations of a policy for each kind that it names.
-func misfits(p *admissionregistrationv1.ValidatingAdmissionPolicy, view *registry.View) ([]admissionregistrationv1.ExpressionWarning, error) {
-	sees := expression.Sees{Params: p.Spec.ParamKind != nil, Authorizer: true}
+// typeCheck compiles a policy's validations against each kind that the policy names.
+func typeCheck(p *admissionregistrationv1.ValidatingAdmissionPolicy, view *registry.View) ([]admissionregistrationv1.ExpressionWarning, error) {
+	vars := expression.Variables{Params: p.Spec.ParamKind != nil, Authorizer: true}
 	var params *spec.Schema
 	if k := p.Spec.ParamKind; k != nil {
-		if row := view.Kind(schema.FromAPIVersionAndKind(k.APIVersion, k.Kind)); row != nil {
-			params = openapi.Resolved(row)
+		if resource := view.Kind(schema.FromAPIVersionAndKind(k.APIVersion, k.Kind)); resource != nil {
+			params = openapi.Resolved(resource)
 		}
 	}
 	type expected struct {
@@ -57,18 +58,19 @@ func misfits(p *admissionregistrationv1.ValidatingAdmissionPolicy, view *registr
 		compiler *expression.Compiler
 	}
 	var kinds []expected
-	for _, row := range named(p, view) {
-		c := expression.NewTyped(openapi.Resolved(row), params)
+	for _, resource := range matchedResources(p, view) {
+		c := expression.NewTyped(openapi.Resolved(resource), params)
 		for _, v := range p.Spec.Variables {
-			_ = c.Define(v.Name, v.Expression, sees) // who uses it will not fit either
+			// The expressions that use it will report the error.
+			_ = c.Define(v.Name, v.Expression, vars)
 		}
-		kinds = append(kinds, expected{row, c})
+		kinds = append(kinds, expected{resource, c})
 	}
 	var warnings []admissionregistrationv1.ExpressionWarning
 	check := func(path *field.Path, text string) error {
 		var found []string
 		for _, k := range kinds {
-			why, err := k.compiler.Misfit(text, sees)
+			why, err := k.compiler.Misfit(text, vars)
 			if err != nil {
 				return err
 			}
@@ -96,8 +98,9 @@ func misfits(p *admissionregistrationv1.ValidatingAdmissionPolicy, view *registr
 	return warnings, nil
 }
 
-// named returns the kinds that the rules of a policy name without a wildcard, but not more than a few: who names many does not look at their fields.
-func named(p *admissionregistrationv1.ValidatingAdmissionPolicy, view *registry.View) (rows []*registry.Resource) {
+// matchedResources returns up to ten resources that a policy's rules name without a wildcard. A
+// policy that names more is unlikely to access their specific fields.
+func matchedResources(p *admissionregistrationv1.ValidatingAdmissionPolicy, view *registry.View) (resources []*registry.Resource) {
 	const most = 10
 	if p.Spec.MatchConstraints == nil {
 		return nil
@@ -107,15 +110,15 @@ func named(p *admissionregistrationv1.ValidatingAdmissionPolicy, view *registry.
 			for _, version := range rule.APIVersions {
 				for _, resource := range rule.Resources {
 					row := view.Resource(schema.GroupVersionResource{Group: group, Version: version, Resource: resource})
-					if row != nil && row.New != nil && !slices.Contains(rows, row) && len(rows) < most {
-						rows = append(rows, row)
+					if row != nil && row.New != nil && !slices.Contains(resources, row) && len(resources) < most {
+						resources = append(resources, row)
 					}
 				}
 			}
 		}
 	}
-	slices.SortFunc(rows, func(a, b *registry.Resource) int {
+	slices.SortFunc(resources, func(a, b *registry.Resource) int {
 		return cmp.Or(cmp.Compare(a.Group, b.Group), cmp.Compare(a.Version, b.Version), cmp.Compare(a.Kind, b.Kind))
 	})
-	return rows
+	return resources
 }

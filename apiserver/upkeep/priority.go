@@ -11,10 +11,11 @@ import (
 	"github.com/xebec-io/xebec/api/validation"
 )
 
-// makePriorityClasses makes the classes of the pods without which a cluster or a node does not work.
-func (u *Upkeep) makePriorityClasses(ctx context.Context) error {
-	row := u.row(schedulingv1.GroupName, "priorityclasses")
-	if row == nil {
+// ensurePriorityClasses creates the system priority classes, for cluster-critical and node-critical
+// pods.
+func (c *Controller) ensurePriorityClasses(ctx context.Context) error {
+	resource := c.resource(schedulingv1.GroupName, "priorityclasses")
+	if resource == nil {
 		return nil
 	}
 	about := map[string]string{
@@ -23,7 +24,7 @@ func (u *Upkeep) makePriorityClasses(ctx context.Context) error {
 	}
 	for name, value := range validation.SystemPriorities {
 		class := &schedulingv1.PriorityClass{ObjectMeta: metav1.ObjectMeta{Name: name}, Value: value, Description: about[name], PreemptionPolicy: new(corev1.PreemptLowerPriority)}
-		if err := u.ensure(ctx, row, class); err != nil {
+		if err := c.ensure(ctx, resource, class); err != nil {
 			return fmt.Errorf("priority class %s: %w", name, err)
 		}
 	}

@@ -11,12 +11,12 @@ import (
 
 // countQuotas computes the first usage of new quotas and of those with new limits. From then on,
 // package write updates the usage with every change.
-func (u *Upkeep) countQuotas(ctx context.Context) error {
-	return follow(ctx, u, u.row("", "resourcequotas"), func(quotas []*corev1.ResourceQuota) error {
+func (c *Controller) countQuotas(ctx context.Context) error {
+	return syncAndWait(ctx, c, c.resource("", "resourcequotas"), func(quotas []*corev1.ResourceQuota) error {
 		var errs []error
 		for _, q := range quotas {
 			if !quota.Known(q) {
-				errs = append(errs, u.Writer.CountQuota(ctx, q.Namespace, q.Name))
+				errs = append(errs, c.Writer.CountQuota(ctx, q.Namespace, q.Name))
 			}
 		}
 		return errors.Join(errs...)

@@ -15,13 +15,15 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// makeRoles makes the default roles and bindings, and gives those that are there what they lack of it. What people added stays; who wants to take something
-// away sets the annotation rbac.authorization.kubernetes.io/autoupdate to "false".
-func (u *Upkeep) makeRoles(ctx context.Context) error {
-	g, ctx := errgroup.WithContext(ctx) // together they cost the store one write or two
+// ensureClusterRoles creates the default cluster roles and bindings, and adds missing rules and
+// subjects to existing ones. Additions by users are kept. To remove a default, a user sets the
+// annotation rbac.authorization.kubernetes.io/autoupdate to "false".
+func (c *Controller) ensureClusterRoles(ctx context.Context) error {
+	// Concurrent writes are batched into one or two in the store.
+	g, ctx := errgroup.WithContext(ctx)
 	for _, r := range defaultRoles() {
 		g.Go(func() error {
-			return u.complete(ctx, "clusterroles", r, func(obj registry.Object) bool {
+			return c.complete(ctx, "clusterroles", r, func(obj registry.Object) bool {
 				role := obj.(*rbacv1.ClusterRole)
 				return r.AggregationRule == nil && addMissing(&role.Rules, r.Rules)
 			})
@@ -29,7 +31,7 @@ func (u *Upkeep) makeRoles(ctx context.Context) error {
 	}
 	for _, b := range defaultBindings() {
 		g.Go(func() error {
-			return u.complete(ctx, "clusterrolebindings", b, func(obj registry.Object) bool {
+			return c.complete(ctx, "clusterrolebindings", b, func(obj registry.Object) bool {
 				return addMissing(&obj.(*rbacv1.ClusterRoleBinding).Subjects, b.Subjects)
 			})
 		})
@@ -37,8 +39,8 @@ func (u *Upkeep) makeRoles(ctx context.Context) error {
 	return g.Wait()
 }
 
-// makeLocalRoles is makeRoles for those in the system's namespaces.
-func (u *Upkeep) makeLocalRoles(ctx context.Context) error {
+// ensureNamespacedRoles is ensureClusterRoles for the roles in the system namespaces.
+func (c *Controller) ensureNamespacedRoles(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	for _, l := range localRoles() {
 		r := &rbacv1.Role{ObjectMeta: defaultMeta(l.name), Rules: l.rules}
@@ -47,31 +49,32 @@ func (u *Upkeep) makeLocalRoles(ctx context.Context) error {
 		}
 		r.Namespace, b.Namespace = l.namespace, l.namespace
 		g.Go(func() error {
-			return u.complete(ctx, "roles", r, func(obj registry.Object) bool { return addMissing(&obj.(*rbacv1.Role).Rules, l.rules) })
+			return c.complete(ctx, "roles", r, func(obj registry.Object) bool { return addMissing(&obj.(*rbacv1.Role).Rules, l.rules) })
 		})
 		g.Go(func() error {
-			return u.complete(ctx, "rolebindings", b, func(obj registry.Object) bool { return addMissing(&obj.(*rbacv1.RoleBinding).Subjects, l.subjects) })
+			return c.complete(ctx, "rolebindings", b, func(obj registry.Object) bool { return addMissing(&obj.(*rbacv1.RoleBinding).Subjects, l.subjects) })
 		})
 	}
 	return g.Wait()
 }
 
-// complete makes an object, or lets add change the one that is there. add reports whether it did.
-func (u *Upkeep) complete(ctx context.Context, resource string, wanted registry.Object, add func(registry.Object) bool) error {
-	row, name := u.row(rbacv1.GroupName, resource), wanted.GetName()
-	if err := u.ensure(ctx, row, wanted); err != nil {
+// complete creates an object, or lets add extend the existing one. add reports whether it changed
+// anything.
+func (c *Controller) complete(ctx context.Context, resource string, wanted registry.Object, add func(registry.Object) bool) error {
+	row, name := c.resource(rbacv1.GroupName, resource), wanted.GetName()
+	if err := c.ensure(ctx, row, wanted); err != nil {
 		return fmt.Errorf("%s %s: %w", resource, name, err)
 	}
-	kind := u.Cache.Kind(row)
+	kind := c.Cache.Kind(row)
 	stored := kind.Get(kind.Key(wanted.GetNamespace(), name))
 	if stored == nil {
-		return nil // just made
+		return nil // just created
 	}
 	obj, err := stored.Decoded()
 	if err != nil || obj.GetAnnotations()[rbacv1.AutoUpdateAnnotationKey] == "false" || !add(obj.DeepCopyObject().(registry.Object)) {
 		return err
 	}
-	return u.Writer.Act(ctx, u.target(row, wanted.GetNamespace(), name), func(obj registry.Object) error {
+	return c.Writer.Act(ctx, c.target(row, wanted.GetNamespace(), name), func(obj registry.Object) error {
 		add(obj)
 		return nil
 	})
@@ -90,12 +93,13 @@ func contains[T any](list []T, value T) bool {
 	return slices.ContainsFunc(list, func(v T) bool { return semantic.Equal(v, value) })
 }
 
-// gatherRules fills the aggregated cluster roles, then waits for the next change of a cluster role.
-func (u *Upkeep) gatherRules(ctx context.Context) error {
-	row := u.row(rbacv1.GroupName, "clusterroles")
-	return follow(ctx, u, row, func(roles []*rbacv1.ClusterRole) error {
+// aggregateRoles updates the rules of aggregated ClusterRoles, and then waits for the next change
+// of a ClusterRole.
+func (c *Controller) aggregateRoles(ctx context.Context) error {
+	resource := c.resource(rbacv1.GroupName, "clusterroles")
+	return syncAndWait(ctx, c, resource, func(roles []*rbacv1.ClusterRole) error {
 		for _, r := range aggregate(roles) {
-			err := u.Writer.Act(ctx, u.target(row, "", r.Name), func(obj registry.Object) error {
+			err := c.Writer.Act(ctx, c.target(resource, "", r.Name), func(obj registry.Object) error {
 				obj.(*rbacv1.ClusterRole).Rules = r.Rules
 				return nil
 			})
@@ -107,7 +111,8 @@ func (u *Upkeep) gatherRules(ctx context.Context) error {
 	})
 }
 
-// aggregate returns the aggregated roles that do not have the rules of their parts, as they should be. Parts and rules stay in their order.
+// aggregate returns the aggregated roles whose rules are out of date, with the correct rules. It
+// preserves the order of source roles and rules.
 func aggregate(roles []*rbacv1.ClusterRole) (changed []*rbacv1.ClusterRole) {
 	for _, r := range roles {
 		if r.AggregationRule == nil {
@@ -122,13 +127,13 @@ func aggregate(roles []*rbacv1.ClusterRole) (changed []*rbacv1.ClusterRole) {
 	return changed
 }
 
-// gather adds the rules of a role's parts. A part may be aggregated too: then its own parts count, not what is stored in it, so that roles which contain one another
-// have a definite result.
+// gather adds the rules of the roles that a role aggregates. If one of those is aggregated too, it
+// uses that role's sources and not its stored rules, so that cycles have a well-defined result.
 func gather(role *rbacv1.ClusterRole, roles []*rbacv1.ClusterRole, seen map[string]bool, rules *[]rbacv1.PolicyRule) {
 	for i := range role.AggregationRule.ClusterRoleSelectors {
 		selector, err := metav1.LabelSelectorAsSelector(&role.AggregationRule.ClusterRoleSelectors[i])
 		if err != nil {
-			continue // validation lets none of these in
+			continue // validation rejects invalid selectors
 		}
 		for _, r := range roles {
 			if seen[r.Name] || !selector.Matches(labels.Set(r.Labels)) {

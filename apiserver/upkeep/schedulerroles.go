@@ -6,7 +6,8 @@ import (
 	rbacv1 "k8s.io/api/rbac/v1"
 )
 
-// Kubernetes' own scheduler reads more kinds than ours, and whoever deploys a second scheduler binds it to these two roles by their names.
+// kube-scheduler reads more resources than Xebec's scheduler. Users who deploy a second scheduler
+// bind it to these two roles by name.
 const (
 	schedulerRole       = "system:kube-scheduler"
 	volumeSchedulerRole = "system:volume-scheduler"
@@ -27,7 +28,7 @@ func schedulerRules() []rbacv1.PolicyRule {
 		rule([]string{"delete"}, core, "pods"), // to preempt
 		rule([]string{"create", "delete"}, devices, "resourceclaims"),
 		rule(modify, devices, "resourceclaims", "resourceclaims/binding", "resourceclaims/status"),
-		reporting(),
+		recordEvents(),
 
 		rule(create, coordination, "leases"),
 		only(rule(verbs("get list watch update"), coordination, "leases"), "kube-scheduler"),

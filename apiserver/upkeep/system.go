@@ -14,31 +14,32 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// apiPort is where the service "kubernetes" listens.
+// apiPort is the port of the Service "kubernetes".
 const apiPort = 443
 
-// introduction is the name of the config map that introduce writes.
-const introduction = "extension-apiserver-authentication"
+// authenticationConfigMap is the name of the ConfigMap that publishAuthentication writes.
+const authenticationConfigMap = "extension-apiserver-authentication"
 
-// introduce lets other API servers know whom they may believe.
-func (u *Upkeep) introduce(ctx context.Context) error {
-	if len(u.Authentication) == 0 {
+// publishAuthentication publishes the CAs and header names by which extension API servers
+// authenticate requests.
+func (c *Controller) publishAuthentication(ctx context.Context) error {
+	if len(c.Authentication) == 0 {
 		return nil
 	}
-	about := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: introduction, Namespace: metav1.NamespaceSystem}, Data: u.Authentication}
-	row := u.row("", "configmaps")
-	if err := u.ensure(ctx, row, about); err != nil {
+	about := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: authenticationConfigMap, Namespace: metav1.NamespaceSystem}, Data: c.Authentication}
+	resource := c.resource("", "configmaps")
+	if err := c.ensure(ctx, resource, about); err != nil {
 		return err
 	}
-	kind := u.Cache.Kind(row)
+	kind := c.Cache.Kind(resource)
 	if o := kind.Get(kind.Key(about.Namespace, about.Name)); o != nil {
 		obj, err := o.Decoded()
 		if err != nil {
 			return err
 		}
-		if !maps.Equal(obj.(*corev1.ConfigMap).Data, u.Authentication) {
-			err := u.Writer.Act(ctx, u.target(row, about.Namespace, about.Name), func(obj registry.Object) error {
-				obj.(*corev1.ConfigMap).Data = u.Authentication
+		if !maps.Equal(obj.(*corev1.ConfigMap).Data, c.Authentication) {
+			err := c.Writer.Act(ctx, c.target(resource, about.Namespace, about.Name), func(obj registry.Object) error {
+				obj.(*corev1.ConfigMap).Data = c.Authentication
 				return nil
 			})
 			if err != nil {
@@ -49,29 +50,30 @@ func (u *Upkeep) introduce(ctx context.Context) error {
 	return nil
 }
 
-// makeSystemObjects makes the roles, the namespaces and the service that every cluster has.
-func (u *Upkeep) makeSystemObjects(ctx context.Context) error {
-	if err := u.makeRoles(ctx); err != nil {
+// ensureSystemObjects creates the default roles, priority classes, namespaces and Service.
+func (c *Controller) ensureSystemObjects(ctx context.Context) error {
+	if err := c.ensureClusterRoles(ctx); err != nil {
 		return err
 	}
-	if err := u.makePriorityClasses(ctx); err != nil {
+	if err := c.ensurePriorityClasses(ctx); err != nil {
 		return err
 	}
-	if err := u.publishServiceRange(ctx); err != nil {
+	if err := c.publishServiceRange(ctx); err != nil {
 		return fmt.Errorf("ServiceCIDR kubernetes: %w", err)
 	}
-	for _, name := range []string{metav1.NamespaceSystem, metav1.NamespacePublic, corev1.NamespaceNodeLease, metav1.NamespaceDefault} { // who waits for the last finds all
-		if err := u.ensure(ctx, u.row("", "namespaces"), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name}}); err != nil {
+	// The namespace default comes last, so a client that waits for it finds all the others.
+	for _, name := range []string{metav1.NamespaceSystem, metav1.NamespacePublic, corev1.NamespaceNodeLease, metav1.NamespaceDefault} {
+		if err := c.ensure(ctx, c.resource("", "namespaces"), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name}}); err != nil {
 			return fmt.Errorf("namespace %s: %w", name, err)
 		}
 	}
-	if err := u.makeLocalRoles(ctx); err != nil {
+	if err := c.ensureNamespacedRoles(ctx); err != nil {
 		return err
 	}
-	if err := u.introduce(ctx); err != nil {
-		return fmt.Errorf("authentication for other API servers: %w", err)
+	if err := c.publishAuthentication(ctx); err != nil {
+		return fmt.Errorf("publish the authentication ConfigMap for extension API servers: %w", err)
 	}
-	if !u.Address.IsValid() {
+	if !c.Address.IsValid() {
 		return nil
 	}
 	service := &corev1.Service{
@@ -81,27 +83,28 @@ func (u *Upkeep) makeSystemObjects(ctx context.Context) error {
 		},
 		Spec: corev1.ServiceSpec{
 			Type:      corev1.ServiceTypeClusterIP,
-			ClusterIP: u.ServiceRange.Addr().Next().String(),
-			Ports:     []corev1.ServicePort{{Name: "https", Protocol: corev1.ProtocolTCP, Port: apiPort, TargetPort: intstr.FromInt32(int32(u.Address.Port()))}},
+			ClusterIP: c.ServiceRange.Addr().Next().String(),
+			Ports:     []corev1.ServicePort{{Name: "https", Protocol: corev1.ProtocolTCP, Port: apiPort, TargetPort: intstr.FromInt32(int32(c.Address.Port()))}},
 		},
 	}
-	if err := u.ensure(ctx, u.row("", "services"), service); err != nil {
+	if err := c.ensure(ctx, c.resource("", "services"), service); err != nil {
 		return fmt.Errorf("service kubernetes: %w", err)
 	}
 	return nil
 }
 
-// publishServiceRange makes the ServiceCIDR by which network plugins learn the addresses of services.
-func (u *Upkeep) publishServiceRange(ctx context.Context) error {
-	row := u.row(networkingv1.GroupName, "servicecidrs")
+// publishServiceRange creates the default ServiceCIDR, from which network plugins learn the range
+// of cluster IPs.
+func (c *Controller) publishServiceRange(ctx context.Context) error {
+	resource := c.resource(networkingv1.GroupName, "servicecidrs")
 	cidr := &networkingv1.ServiceCIDR{
 		ObjectMeta: metav1.ObjectMeta{Name: "kubernetes"},
-		Spec:       networkingv1.ServiceCIDRSpec{CIDRs: []string{u.ServiceRange.String()}},
+		Spec:       networkingv1.ServiceCIDRSpec{CIDRs: []string{c.ServiceRange.String()}},
 	}
-	if err := u.ensure(ctx, row, cidr); err != nil {
+	if err := c.ensure(ctx, resource, cidr); err != nil {
 		return err
 	}
-	return u.Writer.Act(ctx, u.target(row, "", cidr.Name), func(obj registry.Object) error {
+	return c.Writer.Act(ctx, c.target(resource, "", cidr.Name), func(obj registry.Object) error {
 		status := &obj.(*networkingv1.ServiceCIDR).Status
 		if len(status.Conditions) == 0 {
 			meta.SetStatusCondition(&status.Conditions, metav1.Condition{

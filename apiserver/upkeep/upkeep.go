@@ -25,75 +25,77 @@ import (
 	"github.com/xebec-io/xebec/internal/loglimit"
 )
 
-// Config is what an Upkeep needs.
+// Config is what a Controller needs.
 type Config struct {
 	KV           storage.KV
 	Cache        *cache.Cache
 	Writer       *write.Writer
 	Resources    []*registry.Resource
-	Table        *registry.Table // with the kinds that users define
-	Address      netip.AddrPort  // of this master; zero: it is not announced
+	Table        *registry.Table // includes custom resources
+	Address      netip.AddrPort  // of this master; zero: endpoints are not reconciled
 	ServiceRange netip.Prefix
 	CompactEvery time.Duration // 0: five minutes
-	// Authentication is the content of the config map extension-apiserver-authentication. Empty: there is none.
+	// Authentication is the data of the ConfigMap extension-apiserver-authentication. If it is
+	// empty, the ConfigMap is not written.
 	Authentication map[string]string
 	Logger         *slog.Logger
 }
 
-// Upkeep is the standing work of one master.
-type Upkeep struct {
+// Controller runs the background tasks of one master.
+type Controller struct {
 	Config
 	masters map[string]seenLease
 	history history
 }
 
-// New returns an Upkeep.
-func New(c Config) *Upkeep {
-	return &Upkeep{Config: c, masters: map[string]seenLease{}}
+// New returns a Controller.
+func New(c Config) *Controller {
+	return &Controller{Config: c, masters: map[string]seenLease{}}
 }
 
-// task is done again and again; an error is logged and the next time tries again.
+// task is a periodic task. An error is logged, and the task is retried.
 type task struct {
 	name  string
 	every time.Duration
 	do    func(context.Context) error
 }
 
-// Run does every task until ctx ends.
-func (u *Upkeep) Run(ctx context.Context) error {
+// Run runs all tasks until ctx ends.
+func (c *Controller) Run(ctx context.Context) error {
 	tasks := []task{
-		{"make the system's objects", time.Minute, u.makeSystemObjects},
-		{"gather the rules of aggregated roles", 50 * time.Millisecond, u.gatherRules},
-		{"count what new quotas limit", 50 * time.Millisecond, u.countQuotas},
-		{"check the types in new policies", 50 * time.Millisecond, u.checkPolicies},
-		{"make the APIServices of built-in groups", time.Minute, u.makeAPIServices},
-		{"make the flow schemas", time.Minute, u.makeFlowControl},
-		{"describe the flow schemas", time.Second, u.describeFlowSchemas},
-		{"announce this master", renewEvery, u.announce},
-		{"compact the store and remove what has expired", cmp.Or(u.CompactEvery, compactEvery), u.tidy},
+		{"create the system objects", time.Minute, c.ensureSystemObjects},
+		{"aggregate ClusterRoles", 50 * time.Millisecond, c.aggregateRoles},
+		{"compute the usage of new quotas", 50 * time.Millisecond, c.countQuotas},
+		{"type-check admission policies", 50 * time.Millisecond, c.checkPolicies},
+		{"create the built-in APIServices", time.Minute, c.ensureAPIServices},
+		{"create the bootstrap flow control objects", time.Minute, c.ensureFlowControl},
+		{"update the status of flow schemas", time.Second, c.updateFlowSchemaStatus},
+		{"reconcile the API server endpoints", renewEvery, c.reconcileEndpoints},
+		{"compact the store and delete expired objects", cmp.Or(c.CompactEvery, compactEvery), c.compactAndExpire},
 	}
-	if u.Cache.Wait(ctx, 1) != nil {
+	if c.Cache.Wait(ctx, 1) != nil {
 		return nil
 	}
-	// The first namespaces come before what the other tasks keep in them. What fails here is tried again, and logged, by the task itself.
+	// Create the system namespaces first, because other tasks create objects in them. If this
+	// fails, the periodic task retries and logs the error.
 	first, cancel := context.WithTimeout(ctx, 10*time.Second)
-	_ = u.makeSystemObjects(first)
+	_ = c.ensureSystemObjects(first)
 	cancel()
 	var g errgroup.Group
 	for _, t := range tasks {
 		g.Go(func() error {
-			u.repeat(ctx, t)
+			c.repeat(ctx, t)
 			return nil
 		})
 	}
 	g.Wait()
-	u.withdraw()
+	c.withdraw()
 	return nil
 }
 
-func (u *Upkeep) repeat(ctx context.Context, t task) {
+func (c *Controller) repeat(ctx context.Context, t task) {
 	const afterError = time.Second
-	log := loglimit.New(u.Logger)
+	log := loglimit.New(c.Logger)
 	for {
 		next := t.every
 		attempt, cancel := context.WithTimeout(ctx, time.Minute)
@@ -114,9 +116,9 @@ func (u *Upkeep) repeat(ctx context.Context, t task) {
 	}
 }
 
-// row returns a resource of the table.
-func (u *Upkeep) row(group, name string) *registry.Resource {
-	for _, r := range u.Resources {
+// resource returns a built-in resource, or nil if it is not served.
+func (c *Controller) resource(group, name string) *registry.Resource {
+	for _, r := range c.Resources {
 		if r.Group == group && r.Name == name {
 			return r
 		}
@@ -124,17 +126,17 @@ func (u *Upkeep) row(group, name string) *registry.Resource {
 	return nil
 }
 
-func (u *Upkeep) target(row *registry.Resource, namespace, name string) write.Target {
-	return write.Target{Resource: row, Namespace: namespace, Name: name, Warn: func(string) {}}
+func (c *Controller) target(resource *registry.Resource, namespace, name string) write.Target {
+	return write.Target{Resource: resource, Namespace: namespace, Name: name, Warn: func(string) {}}
 }
 
-// follow gives do all objects of a kind, and then waits for the next change of one.
-func follow[T registry.Object](ctx context.Context, u *Upkeep, row *registry.Resource, do func([]T) error) error {
-	if row == nil { // it is not served
+// syncAndWait calls do with all objects of a resource, and then waits for the next change of one.
+func syncAndWait[T registry.Object](ctx context.Context, u *Controller, resource *registry.Resource, do func([]T) error) error {
+	if resource == nil { // the resource is not served
 		<-ctx.Done()
 		return nil
 	}
-	kind := u.Cache.Kind(row)
+	kind := u.Cache.Kind(resource)
 	state, watcher := kind.StateAndWatch(cache.Scope{})
 	defer watcher.Close()
 	var all []T
@@ -157,18 +159,18 @@ func follow[T registry.Object](ctx context.Context, u *Upkeep, row *registry.Res
 }
 
 // ensure creates an object unless one of its name exists.
-func (u *Upkeep) ensure(ctx context.Context, row *registry.Resource, obj registry.Object) error {
-	if row == nil {
-		return errors.New("a resource that every cluster needs is not served")
+func (c *Controller) ensure(ctx context.Context, resource *registry.Resource, obj registry.Object) error {
+	if resource == nil {
+		return errors.New("a required built-in resource is not served")
 	}
-	kind := u.Cache.Kind(row)
+	kind := c.Cache.Kind(resource)
 	if kind.Get(kind.Key(obj.GetNamespace(), obj.GetName())) != nil {
 		return nil
 	}
-	if row.Default != nil {
-		row.Default(obj)
+	if resource.Default != nil {
+		resource.Default(obj)
 	}
-	_, err := u.Writer.Create(ctx, u.target(row, obj.GetNamespace(), ""), obj)
+	_, err := c.Writer.Create(ctx, c.target(resource, obj.GetNamespace(), ""), obj)
 	if apierrors.IsAlreadyExists(err) {
 		return nil
 	}

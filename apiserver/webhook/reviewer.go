@@ -24,8 +24,8 @@ type Reviewer struct {
 	ignored *[]error // a pointer keeps Reviewer comparable, as it was released
 }
 
-// reviewTime is the timeout of one call.
-const reviewTime = 30 * time.Second
+// reviewTimeout is the timeout of one call.
+const reviewTimeout = 30 * time.Second
 
 // NewReviewer reads a kubeconfig.
 func NewReviewer(kubeconfig string) (*Reviewer, error) {
@@ -43,11 +43,11 @@ func NewReviewer(kubeconfig string) (*Reviewer, error) {
 // Ignored describes the parts of the kubeconfig that have no effect, such as misspelt keys.
 func (r *Reviewer) Ignored() []error { return *r.ignored }
 
-// review posts a review and reads the same object back, with its status.
-func (r *Reviewer) review(ctx context.Context, question, answer any) error {
-	ctx, cancel := context.WithTimeout(ctx, reviewTime)
+// review posts a review object and decodes the response, which has the result in its status.
+func (r *Reviewer) review(ctx context.Context, in, out any) error {
+	ctx, cancel := context.WithTimeout(ctx, reviewTimeout)
 	defer cancel()
-	body, err := json.Marshal(question)
+	body, err := json.Marshal(in)
 	if err != nil {
 		return err
 	}
@@ -62,50 +62,51 @@ func (r *Reviewer) review(ctx context.Context, question, answer any) error {
 		return err
 	}
 	defer response.Body.Close()
-	text, err := io.ReadAll(io.LimitReader(response.Body, maxAnswer+1))
+	text, err := io.ReadAll(io.LimitReader(response.Body, maxResponse+1))
 	switch {
 	case err != nil:
 		return err
-	case len(text) > maxAnswer:
+	case len(text) > maxResponse:
 		return errors.New("the response is too long")
 	case response.StatusCode != http.StatusOK && response.StatusCode != http.StatusCreated:
 		return fmt.Errorf("the server responded with status %d", response.StatusCode)
 	}
-	if err := json.Unmarshal(text, answer); err != nil {
+	if err := json.Unmarshal(text, out); err != nil {
 		return fmt.Errorf("read the response: %w", err)
 	}
 	return nil
 }
 
-// memory caches responses for a TTL. Failed calls are not cached.
-type memory[K comparable, V any] struct {
+// ttlCache caches responses for a TTL. Failed calls are not cached.
+type ttlCache[K comparable, V any] struct {
 	mu   sync.Mutex // guards kept
-	kept map[K]remembered[V]
+	kept map[K]cacheEntry[V]
 }
 
-type remembered[V any] struct {
+type cacheEntry[V any] struct {
 	value V
 	until time.Time
 }
 
-// maxRemembered bounds a memory. What is over is forgotten all at once: it costs a question each.
-const maxRemembered = 4096
+// maxCached limits the size of a ttlCache. A full cache is cleared entirely, which costs one call
+// per entry.
+const maxCached = 4096
 
-func (m *memory[K, V]) get(key K) (V, bool) {
+func (m *ttlCache[K, V]) get(key K) (V, bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	r, ok := m.kept[key]
 	return r.value, ok && time.Now().Before(r.until)
 }
 
-func (m *memory[K, V]) put(key K, value V, lifetime time.Duration) {
+func (m *ttlCache[K, V]) put(key K, value V, lifetime time.Duration) {
 	if lifetime <= 0 {
 		return
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.kept == nil || len(m.kept) >= maxRemembered {
-		m.kept = map[K]remembered[V]{}
+	if m.kept == nil || len(m.kept) >= maxCached {
+		m.kept = map[K]cacheEntry[V]{}
 	}
-	m.kept[key] = remembered[V]{value, time.Now().Add(lifetime)}
+	m.kept[key] = cacheEntry[V]{value, time.Now().Add(lifetime)}
 }

@@ -59,7 +59,7 @@ func TestUsers(t *testing.T) {
 			}
 			return map[string]any{"authenticated": true, "user": map[string]any{"username": "anna", "groups": []string{"dev"}, "extra": map[string]any{"a": []string{"b"}}}}
 		})
-		authenticate, err := r.Users(version, time.Hour)
+		authenticate, err := r.Authenticator(version, time.Hour)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -87,7 +87,7 @@ func TestUsers(t *testing.T) {
 			t.Errorf("%s: asked %d times, want once for each token, and again where that failed", version, n)
 		}
 	}
-	if _, err := (&Reviewer{}).Users("v2", 0); err == nil {
+	if _, err := (&Reviewer{}).Authenticator("v2", 0); err == nil {
 		t.Error("a version that does not exist was accepted")
 	}
 }
@@ -99,7 +99,7 @@ func TestRights(t *testing.T) {
 			of, _ := spec["resourceAttributes"].(map[string]any)
 			return map[string]any{"allowed": spec[groups] != nil && of["verb"] == "get" && of["resource"] == "pods", "reason": "I say so"}
 		})
-		rights, err := r.Rights(version, time.Hour, time.Hour)
+		rights, err := r.Authorizer(version, time.Hour, time.Hour)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -121,12 +121,12 @@ func TestRights(t *testing.T) {
 // A server that does not answer allows nothing, and the next question is asked again.
 func TestNobodyAnswers(t *testing.T) {
 	r, asked := reviewer(t, func(map[string]any) any { return "nonsense" })
-	rights, err := r.Rights("v1", time.Hour, time.Hour)
+	rights, err := r.Authorizer("v1", time.Hour, time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for range 2 {
-		if ok, reason := rights.Allowed(authz.Attributes{User: authn.Anonymous, Verb: "get", Path: "/x"}); ok || !strings.Contains(reason, "cannot be asked") {
+		if ok, reason := rights.Allowed(authz.Attributes{User: authn.Anonymous, Verb: "get", Path: "/x"}); ok || !strings.Contains(reason, "webhook call failed") {
 			t.Errorf("allowed: %v, %s", ok, reason)
 		}
 	}

@@ -23,24 +23,24 @@ import (
 	"time"
 )
 
-// Server is where a webhook listens: a URL or a service.
+// Server identifies a webhook by URL or by Service.
 type Server struct {
 	URL      *string
 	Service  *Service
-	CABundle []byte // PEM; empty: the certificate authorities of this machine
-	Insecure bool   // anybody's certificate will do
+	CABundle []byte // PEM; empty: the system's root CAs
+	Insecure bool   // skip certificate verification
 }
 
-// Service is a port of a service of the cluster, and a path there.
+// Service is a port of a Service, and a URL path.
 type Service struct {
 	Namespace, Name, Path string
 	Port                  int32
 }
 
-// Resolver finds an address at which a port of a service can be reached now.
+// Resolver returns the current address of an endpoint for a Service port.
 type Resolver func(ctx context.Context, s Service) (string, error)
 
-// Caller calls webhooks and keeps their connections. All methods may be called from any goroutine.
+// Caller calls webhooks and pools their connections. It is safe for concurrent use.
 type Caller struct {
 	resolve Resolver
 	own     []tls.Certificate
@@ -49,19 +49,20 @@ type Caller struct {
 	clients map[clientKey]*http.Client
 }
 
-// clientKey tells connections apart that trust different authorities, or expect different names.
+// clientKey separates clients that trust different CAs or expect different server names.
 type clientKey struct {
 	authorities [sha256.Size]byte
 	insecure    bool
 	service     Service
 }
 
-// NewCaller returns a Caller that finds services with resolve, and shows its own certificates, if it has any, to who asks for them.
+// NewCaller returns a Caller that resolves Services with resolve. It presents the client
+// certificates in own to servers that request one.
 func NewCaller(resolve Resolver, own ...tls.Certificate) *Caller {
 	return &Caller{resolve: resolve, own: own, clients: map[clientKey]*http.Client{}}
 }
 
-// Transport returns what carries requests to a server, and the address to send them to.
+// Transport returns the transport for a server and the URL to send requests to.
 func (c *Caller) Transport(s *Server) (http.RoundTripper, *url.URL, error) {
 	client, address, err := c.client(s)
 	if err != nil {
@@ -71,21 +72,21 @@ func (c *Caller) Transport(s *Server) (http.RoundTripper, *url.URL, error) {
 }
 
 const (
-	maxClients = 512     // webhooks whose connections are kept
-	maxAnswer  = 3 << 20 // bytes
+	maxClients  = 512     // webhooks whose connections are pooled
+	maxResponse = 3 << 20 // bytes
 )
 
-// Call posts a question as JSON and reads the answer.
-func (c *Caller) Call(ctx context.Context, s *Server, question, answer any) error {
+// Call posts a request as JSON and decodes the response.
+func (c *Caller) Call(ctx context.Context, s *Server, in, out any) error {
 	client, address, err := c.client(s)
 	if err != nil {
 		return err
 	}
-	body, err := json.Marshal(question)
+	body, err := json.Marshal(in)
 	if err != nil {
-		return fmt.Errorf("encode the question: %w", err)
+		return fmt.Errorf("encode the webhook request: %w", err)
 	}
-	if deadline, ok := ctx.Deadline(); ok { // as the library of Kubernetes does; some servers look at it
+	if deadline, ok := ctx.Deadline(); ok { // as client-go does; some servers use it
 		query := address.Query()
 		query.Set("timeout", time.Until(deadline).Round(time.Second).String())
 		address.RawQuery = query.Encode()
@@ -101,17 +102,17 @@ func (c *Caller) Call(ctx context.Context, s *Server, question, answer any) erro
 		return fmt.Errorf("failed to call webhook: %w", err)
 	}
 	defer response.Body.Close()
-	text, err := io.ReadAll(io.LimitReader(response.Body, maxAnswer+1))
+	text, err := io.ReadAll(io.LimitReader(response.Body, maxResponse+1))
 	switch {
 	case err != nil:
 		return fmt.Errorf("failed to call webhook: %w", err)
-	case len(text) > maxAnswer:
-		return fmt.Errorf("failed to call webhook: the answer has more than %d bytes", maxAnswer)
+	case len(text) > maxResponse:
+		return fmt.Errorf("failed to call webhook: the response has more than %d bytes", maxResponse)
 	case response.StatusCode != http.StatusOK:
 		return fmt.Errorf("failed to call webhook: the server responded with status %d: %.200s", response.StatusCode, text)
 	}
-	if err := json.Unmarshal(text, answer); err != nil {
-		return fmt.Errorf("failed to call webhook: read the answer: %w", err)
+	if err := json.Unmarshal(text, out); err != nil {
+		return fmt.Errorf("failed to call webhook: decode the response: %w", err)
 	}
 	return nil
 }
@@ -153,7 +154,7 @@ func (c *Caller) client(s *Server) (*http.Client, *url.URL, error) {
 	return client, address, nil
 }
 
-// transport connects to any server, or to one of a service's endpoints.
+// transport returns a transport that dials a URL's host, or one of a Service's endpoints.
 func (c *Caller) transport(s *Server, service Service) (*http.Transport, error) {
 	config := &tls.Config{MinVersion: tls.VersionTLS12, Certificates: c.own, InsecureSkipVerify: s.Insecure}
 	if len(s.CABundle) > 0 {
@@ -162,9 +163,11 @@ func (c *Caller) transport(s *Server, service Service) (*http.Transport, error) 
 			return nil, errors.New("unable to load root certificates: unable to parse bytes as PEM block")
 		}
 	}
-	// If the other end of an idle connection vanishes with its machine, the next call must not be the one to find that out.
+	// TCP keep-alives detect an idle connection whose peer's machine has died, before the next call
+	// uses it.
 	dialer := &net.Dialer{Timeout: 5 * time.Second, KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 5 * time.Second, Interval: 2 * time.Second, Count: 3}}
-	// It speaks HTTP/1.1. In HTTP/2 all calls would share one connection, and so one endpoint, and none could be upgraded to a stream.
+	// The transport uses HTTP/1.1. With HTTP/2 all calls would share one connection, and so one
+	// endpoint, and none could be upgraded to a stream.
 	return &http.Transport{
 		TLSClientConfig: config, TLSHandshakeTimeout: 5 * time.Second, MaxIdleConnsPerHost: 32, IdleConnTimeout: time.Minute,
 		DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {

@@ -164,8 +164,8 @@ func (w *Writer) commit(ctx context.Context, r *registry.Resource, m *mutation) 
 		return 0, current, nil
 	}
 	if m.quota != nil && len(m.quota.entries) > 0 {
-		// The next holder of the lock should start from the new usage. If the wait is cancelled, that
-		// writer conflicts and retries; this write is committed either way.
+		// The next holder of the lock should start from the new usage. If the wait is cancelled,
+		// that writer conflicts and retries; this write is committed either way.
 		_ = w.cache.Wait(ctx, resp.Revision)
 	}
 	return resp.Revision, nil, nil

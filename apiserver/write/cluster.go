@@ -103,9 +103,9 @@ func (c cluster) Versions(r *registry.Resource) (others []*registry.Resource) {
 func (c cluster) On(plugin string) bool { return c.plugins.On(plugin) }
 
 // Ask implements admission.Cluster.
-func (c cluster) Ask(ctx context.Context, server *webhook.Server, question, answer any) error {
+func (c cluster) Ask(ctx context.Context, server *webhook.Server, request, response any) error {
 	defer latency.Exclude(ctx)()
-	return c.hooks.Call(ctx, server, question, answer)
+	return c.hooks.Call(ctx, server, request, response)
 }
 
 // Made implements admission.Cluster.
@@ -139,7 +139,7 @@ func (c cluster) Kind(kind schema.GroupVersionKind) *registry.Resource {
 
 // Merge implements admission.Cluster.
 func (c cluster) Merge(kind schema.GroupVersionKind, obj registry.Object, patch map[string]any) (registry.Object, error) {
-	return c.ledger.Merge(kind, obj, patch)
+	return c.fieldManager.Merge(kind, obj, patch)
 }
 
 // Allowed implements admission.Cluster.

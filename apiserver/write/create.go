@@ -103,7 +103,7 @@ func (w *Writer) finishCreate(ctx context.Context, t *Target, obj registry.Objec
 	if err := w.allocate(ctx, t, obj, nil); err != nil {
 		return err
 	}
-	if err := admission.Check(ctx, t.attributes(admission.Create, obj, nil), cluster{w}); err != nil {
+	if err := admission.Validate(ctx, t.attributes(admission.Create, obj, nil), cluster{w}); err != nil {
 		return err
 	}
 	if r.Warnings != nil {

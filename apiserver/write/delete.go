@@ -35,7 +35,7 @@ func (w *Writer) Delete(ctx context.Context, t Target, o *metav1.DeleteOptions) 
 		if err := admission.Admit(ctx, a, cluster{w}); err != nil {
 			return verdict{}, err
 		}
-		if err := admission.Check(ctx, a, cluster{w}); err != nil {
+		if err := admission.Validate(ctx, a, cluster{w}); err != nil {
 			return verdict{}, err
 		}
 		after := before.DeepCopyObject().(registry.Object)

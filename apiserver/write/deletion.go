@@ -10,21 +10,21 @@ import (
 	"github.com/xebec-io/xebec/internal/seconds"
 )
 
-// fate is the effect of a delete request on an object.
+// deletionEffect is the effect of a delete request on an object.
 //
 //	present --mark--> terminating --last finalizer gone, grace period over--> removed
 //	   \_______________________remove_______________________________________/
-type fate uint8
+type deletionEffect uint8
 
 const (
-	remove fate = iota // no finalizer or grace period remains: delete it now
-	mark               // update it: start the deletion or shorten the grace period
-	wait               // it is already terminating: leave it unchanged
+	remove deletionEffect = iota // no finalizer or grace period remains: delete it now
+	mark                         // update it: start the deletion or shorten the grace period
+	wait                         // it is already terminating: leave it unchanged
 )
 
 // deletion decides the effect of a delete request, and updates obj's finalizers, generation and
 // deletion metadata to match.
-func deletion(r *registry.Resource, obj registry.Object, o *metav1.DeleteOptions, now time.Time) fate {
+func deletion(r *registry.Resource, obj registry.Object, o *metav1.DeleteOptions, now time.Time) deletionEffect {
 	grace := int64(0)
 	if r.GracePeriod != nil {
 		asked := o.GracePeriodSeconds
@@ -91,7 +91,7 @@ func finalizers(r *registry.Resource, present []string, o *metav1.DeleteOptions)
 			wanted = metav1.FinalizerOrphanDependents
 		}
 	case o.PropagationPolicy == nil:
-		if !r.LeavesDependents || slices.ContainsFunc(present, collectors) {
+		if !r.LeavesDependents || slices.ContainsFunc(present, isGCFinalizer) {
 			return present
 		}
 		wanted = metav1.FinalizerOrphanDependents
@@ -103,15 +103,15 @@ func finalizers(r *registry.Resource, present []string, o *metav1.DeleteOptions)
 	if wanted != "" && slices.Contains(present, wanted) {
 		return present
 	}
-	kept := slices.DeleteFunc(slices.Clone(present), collectors)
+	kept := slices.DeleteFunc(slices.Clone(present), isGCFinalizer)
 	if wanted != "" {
 		kept = append(kept, wanted)
 	}
 	return kept
 }
 
-// collectors reports whether a finalizer is one of the garbage collector's.
-func collectors(f string) bool {
+// isGCFinalizer reports whether a finalizer is one of the garbage collector's.
+func isGCFinalizer(f string) bool {
 	return f == metav1.FinalizerOrphanDependents || f == metav1.FinalizerDeleteDependents
 }
 

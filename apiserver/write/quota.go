@@ -46,12 +46,12 @@ import (
 // quotaDelta is the ResourceQuota updates to commit with one change, and the revisions that they
 // were computed from.
 type quotaDelta struct {
-	row     *registry.Resource // the ResourceQuota resource
-	span    kv.Span            // key range of the namespace's quotas
-	newest  kv.Revision        // highest mod revision read in span
-	own     string             // key of the object being changed
-	entries []entry
-	lock    *sync.Mutex // the quota lock, if charge took it
+	resource *registry.Resource // the ResourceQuota resource
+	span     kv.Span            // key range of the namespace's quotas
+	newest   kv.Revision        // highest mod revision read in span
+	own      string             // key of the object being changed
+	entries  []entry
+	lock     *sync.Mutex // the quota lock, if charge took it
 }
 
 // entry is the update of one ResourceQuota: its key, the mod revision that was read, and the
@@ -80,13 +80,13 @@ var quotas = schema.GroupResource{Resource: "resourcequotas"}
 //
 // The result may hold the quota lock. The caller must unlock it once, directly or through commit.
 func (w *Writer) charge(ctx context.Context, t *Target, key string, old *cache.Object, obj registry.Object) (*quotaDelta, error) {
-	row := w.table.View().Named(quotas)
+	resource := w.table.View().Named(quotas)
 	// Resources with a TTL (events) expire without passing through here and are not counted.
-	if row == nil || !t.Resource.Namespaced || t.Resource.Expire > 0 {
+	if resource == nil || !t.Resource.Namespaced || t.Resource.Expire > 0 {
 		return nil, nil
 	}
-	kind := w.cache.Kind(row)
-	d := &quotaDelta{row: row, span: kv.Prefix([]byte(kind.Key(t.Namespace, ""))), own: key}
+	kind := w.cache.Kind(resource)
+	d := &quotaDelta{resource: resource, span: kv.Prefix([]byte(kind.Key(t.Namespace, ""))), own: key}
 	limited := false
 	if kind.Len() > 0 {
 		kind.State().Range(string(d.span.Key), "", func(*cache.Object) bool {
@@ -126,7 +126,7 @@ func (w *Writer) charge(ctx context.Context, t *Target, key string, old *cache.O
 // have changed, its usage is first counted from scratch.
 func (w *Writer) fill(ctx context.Context, d *quotaDelta, t *Target, before, after registry.Object) (err error) {
 	d.entries, d.newest = nil, 0
-	kind := w.cache.Kind(d.row)
+	kind := w.cache.Kind(d.resource)
 	kind.State().Range(string(d.span.Key), "", func(o *cache.Object) bool {
 		d.newest = max(d.newest, o.Revision)
 		if o.Key == d.own {
@@ -152,7 +152,7 @@ func (w *Writer) fill(ctx context.Context, d *quotaDelta, t *Target, before, aft
 		}
 		q.Status.Used = used
 		var value []byte
-		if value, err = codec.Store(d.row, q); err == nil {
+		if value, err = codec.Store(d.resource, q); err == nil {
 			d.entries = append(d.entries, entry{o.Key, o.Revision, value})
 		}
 		return err == nil
@@ -200,8 +200,8 @@ func (w *Writer) count(ctx context.Context, q *corev1.ResourceQuota) (corev1.Res
 // CountQuota recomputes a quota's usage and stores it in the status. A missing quota is not an
 // error.
 func (w *Writer) CountQuota(ctx context.Context, namespace, name string) error {
-	row := w.table.View().Named(quotas)
-	err := w.Act(ctx, Target{Resource: row, Namespace: namespace, Name: name, Warn: func(string) {}}, func(obj registry.Object) (err error) {
+	resource := w.table.View().Named(quotas)
+	err := w.Act(ctx, Target{Resource: resource, Namespace: namespace, Name: name, Warn: func(string) {}}, func(obj registry.Object) (err error) {
 		q := obj.(*corev1.ResourceQuota)
 		q.Status, err = w.count(ctx, q)
 		return err

@@ -19,20 +19,20 @@ import (
 // Update updates an object, or creates it if the resource allows create-on-update or t.Upsert is
 // set.
 //
-// wish returns the desired object given the current one, which is nil if there is none. It may be
-// called more than once and must not modify old. Update takes ownership of its result.
-func (w *Writer) Update(ctx context.Context, t Target, wish func(old registry.Object) (registry.Object, error)) (o *cache.Object, created bool, err error) {
+// desired returns the desired object given the current one, which is nil if there is none. It may
+// be called more than once and must not modify old. Update takes ownership of its result.
+func (w *Writer) Update(ctx context.Context, t Target, desired func(old registry.Object) (registry.Object, error)) (o *cache.Object, created bool, err error) {
 	var emptied registry.Object // the final state, if this update completes a deletion
 	o, removed, err := w.change(ctx, &t, func(old *cache.Object) (verdict, error) {
 		created, emptied = old == nil, nil
 		if old == nil {
-			return w.createByUpdate(ctx, &t, wish)
+			return w.createByUpdate(ctx, &t, desired)
 		}
 		before, err := old.Decoded()
 		if err != nil {
 			return verdict{}, err
 		}
-		obj, err := wish(before)
+		obj, err := desired(before)
 		if err != nil {
 			return verdict{}, err
 		}
@@ -40,7 +40,7 @@ func (w *Writer) Update(ctx context.Context, t Target, wish func(old registry.Ob
 		if err := w.prepareUpdate(ctx, &t, obj, before); err != nil {
 			return verdict{}, err
 		}
-		ownership.Settle(obj, before)
+		ownership.IgnoreTimestampChanges(obj, before)
 		if deletionDone(t.Resource, obj, before) {
 			emptied = obj
 			return verdict{}, nil
@@ -56,11 +56,11 @@ func (w *Writer) Update(ctx context.Context, t Target, wish func(old registry.Ob
 	return o, created, nil
 }
 
-func (w *Writer) createByUpdate(ctx context.Context, t *Target, wish func(registry.Object) (registry.Object, error)) (verdict, error) {
+func (w *Writer) createByUpdate(ctx context.Context, t *Target, desired func(registry.Object) (registry.Object, error)) (verdict, error) {
 	if !t.Resource.CreateOnUpdate && !t.Upsert || t.Subresource != "" {
 		return verdict{}, apierrors.NewNotFound(t.groupResource(), t.Name)
 	}
-	obj, err := wish(nil)
+	obj, err := desired(nil)
 	if err != nil {
 		return verdict{}, err
 	}
@@ -138,7 +138,7 @@ func (w *Writer) prepareUpdate(ctx context.Context, t *Target, obj, old registry
 			return err
 		}
 	}
-	if err := admission.Check(ctx, t.attributes(admission.Update, obj, old), cluster{w}); err != nil {
+	if err := admission.Validate(ctx, t.attributes(admission.Update, obj, old), cluster{w}); err != nil {
 		return err
 	}
 	if t.Subresource == "" && r.Warnings != nil {

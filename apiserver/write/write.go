@@ -8,7 +8,7 @@
 // rejection or a no-op is returned only after the object has been read from the store.
 //
 // The transaction that writes an object also writes its allocations (cluster IPs and node ports,
-// see claims.go) and the ResourceQuota usage of its namespace (see quota.go). Either all are
+// see allocations.go) and the ResourceQuota usage of its namespace (see quota.go). Either all are
 // committed or none is.
 package write
 
@@ -40,7 +40,7 @@ type Config struct {
 	KV     storage.KV
 	Cache  *cache.Cache
 	Table  *registry.Table
-	Ledger *ownership.Ledger
+	Ledger *ownership.FieldManager
 	Now    func() time.Time // nil: time.Now
 	// Webhooks calls admission webhooks.
 	Webhooks *webhook.Caller
@@ -55,14 +55,14 @@ type Config struct {
 
 // Writer creates, updates and deletes objects. It is safe for concurrent use.
 type Writer struct {
-	store      storage.KV
-	cache      *cache.Cache
-	table      *registry.Table
-	ledger     *ownership.Ledger
-	now        func() time.Time
-	hooks      *webhook.Caller
-	policy     authz.Cluster
-	quotaLocks quotaLocks
+	store        storage.KV
+	cache        *cache.Cache
+	table        *registry.Table
+	fieldManager *ownership.FieldManager
+	now          func() time.Time
+	hooks        *webhook.Caller
+	policy       authz.Cluster
+	quotaLocks   quotaLocks
 
 	plugins  admission.Plugins
 	outdated func(context.Context, string) (bool, error)
@@ -77,7 +77,7 @@ func New(c Config) *Writer {
 		c.Outdated = func(context.Context, string) (bool, error) { return false, nil }
 	}
 	return &Writer{
-		store: c.KV, cache: c.Cache, table: c.Table, ledger: c.Ledger, now: c.Now,
+		store: c.KV, cache: c.Cache, table: c.Table, fieldManager: c.Ledger, now: c.Now,
 		hooks: c.Webhooks, policy: c.Policy, plugins: c.Plugins, outdated: c.Outdated,
 	}
 }
@@ -106,11 +106,11 @@ func (t *Target) groupKind() schema.GroupKind {
 	return schema.GroupKind{Group: t.Resource.Group, Kind: t.Resource.Kind}
 }
 
-// trackFields records in managedFields that t.Manager owns the fields in which obj differs from old.
-// For a create, old is nil.
+// trackFields records in managedFields that t.Manager owns the fields in which obj differs from
+// old. For a create, old is nil.
 func (w *Writer) trackFields(t *Target, old, obj registry.Object) {
 	if t.Manager != "" {
-		w.ledger.Update(ownership.Part{GroupVersionKind: t.Resource.GroupVersion().WithKind(t.Resource.Kind), Subresource: t.Subresource}, old, obj, t.Manager)
+		w.fieldManager.Update(ownership.Part{GroupVersionKind: t.Resource.GroupVersion().WithKind(t.Resource.Kind), Subresource: t.Subresource}, old, obj, t.Manager)
 	}
 }
 

@@ -21,24 +21,24 @@ func (c Config) authenticator(a *api, issuer *token.Issuer) (authn.Authenticator
 		authn.InProcess,
 		enroll.Authenticator(secret),
 		authn.ServiceAccount(issuer, func(ctx context.Context, b token.Binding) bool { return a.Alive(ctx, b) }),
-		authn.For(c.Issuer, func(r *http.Request) (*authn.User, error) { return a.AuthenticateLegacyToken(r) }),
+		authn.ForAudience(c.Issuer, func(r *http.Request) (*authn.User, error) { return a.AuthenticateLegacyToken(r) }),
 	}
 	if c.TokenFile != "" {
 		tokens, err := authn.TokenFile(c.TokenFile)
 		if err != nil {
 			return nil, err
 		}
-		chain = append(chain, authn.For(c.Issuer, tokens))
+		chain = append(chain, authn.ForAudience(c.Issuer, tokens))
 	}
 	providers, err := oidc.New(c.Access.OIDC, []string{c.Issuer}, nil)
 	if err != nil {
 		return nil, err
 	}
-	chain = append(chain, authn.For(c.Issuer, authn.Bootstrap(secret)), authn.For(c.Issuer, providers))
+	chain = append(chain, authn.ForAudience(c.Issuer, authn.Bootstrap(secret)), authn.ForAudience(c.Issuer, providers))
 	if c.Access.Users != nil {
-		chain = append(chain, authn.For(c.Issuer, c.Access.Users))
+		chain = append(chain, authn.ForAudience(c.Issuer, c.Access.Users))
 	}
-	return authn.First(chain...), nil
+	return authn.Union(chain...), nil
 }
 
 func (c Config) issuer() (*token.Issuer, error) {

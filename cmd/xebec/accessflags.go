@@ -59,7 +59,7 @@ func (a *accessFlags) open(log *slog.Logger) (access master.Access, err error) {
 	if a.users != "" {
 		server, err := openWebhook(a.users, log)
 		if err == nil {
-			access.Users, err = server.Users(a.usersVersion, a.usersTTL)
+			access.Users, err = server.Authenticator(a.usersVersion, a.usersTTL)
 		}
 		if err != nil {
 			return access, fmt.Errorf("--authentication-token-webhook-config-file: %w", err)
@@ -70,7 +70,7 @@ func (a *accessFlags) open(log *slog.Logger) (access master.Access, err error) {
 		if err != nil {
 			return access, fmt.Errorf("--authorization-webhook-config-file: %w", err)
 		}
-		rights, err := server.Rights(a.rightsVersion, a.allowedTTL, a.deniedTTL)
+		rights, err := server.Authorizer(a.rightsVersion, a.allowedTTL, a.deniedTTL)
 		if err != nil {
 			return access, fmt.Errorf("--authorization-webhook-version: %w", err)
 		}

@@ -151,7 +151,7 @@ func (f *apiFlags) apply(set *pflag.FlagSet, cfg *master.Config) (notes []string
 	if modes := strings.Join(f.modes, ","); modes != "Node,RBAC" {
 		return nil, fmt.Errorf("--authorization-mode %s is not supported: it is always Node,RBAC, and with --authorization-webhook-config-file then Webhook", modes)
 	}
-	if cfg.Plugins, err = admission.Choose(f.plugins, f.withoutThese); err != nil {
+	if cfg.Plugins, err = admission.NewPlugins(f.plugins, f.withoutThese); err != nil {
 		return nil, err
 	}
 	for _, pair := range []struct{ cert, key, flags string }{

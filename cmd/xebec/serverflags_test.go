@@ -58,8 +58,8 @@ func TestServerFlagsRefused(t *testing.T) {
 	for arg, want := range map[string]string{
 		"--etcd-cafile=ca.crt":                      "but no servers",
 		"--authorization-mode=AlwaysAllow":          "it is always Node,RBAC",
-		"--enable-admission-plugins=EventRateLimit": "there is no admission plugin EventRateLimit",
-		"--disable-admission-plugins=ServiceAcount": "there is no admission plugin ServiceAcount",
+		"--enable-admission-plugins=EventRateLimit": "unknown admission plugin EventRateLimit",
+		"--disable-admission-plugins=ServiceAcount": "unknown admission plugin ServiceAcount",
 		"--enable-priority-and-fairness=false":      "it is always on",
 		"--tls-cert-file=a.crt":                     "belong together",
 		"--service-node-port-range=many":            "is not a range of ports",

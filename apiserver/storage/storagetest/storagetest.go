@@ -14,10 +14,10 @@ import (
 	"github.com/xebec-io/xebec/store/command"
 )
 
-// Store is the real store in memory, without raft: every command is an entry of its own.
+// Store is the real store in memory, without raft: each command is applied as its own entry.
 type Store struct {
 	*store.Store
-	mu    sync.Mutex // around Apply, which one goroutine may call
+	mu    sync.Mutex // serializes Apply
 	index uint64
 }
 

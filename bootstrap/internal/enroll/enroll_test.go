@@ -51,12 +51,12 @@ func newCluster(t *testing.T) *cluster {
 	}
 	c.must(certs.CreateCAs(c.dir, time.Now().Add(-24*time.Hour)), s.Master.Ensure(c.dir, time.Now()))
 	c.Server = apitest.Start(t, func(config *apiserver.Config) { config.Routes = s.Routes() }, func(config *apiserver.Config) {
-		config.Authenticate = authn.First(authn.InProcess, func(r *http.Request) (*authn.User, error) {
+		config.Authenticate = authn.Union(authn.InProcess, func(r *http.Request) (*authn.User, error) {
 			c.must(c.Ready(r.Context())) // the cache has seen all writes
 			if authn.Bearer(r) != "" {
 				c.tokens.Add(1)
 			}
-			return authn.First(Authenticator(c.SystemSecret), authn.Bootstrap(c.SystemSecret))(r)
+			return authn.Union(Authenticator(c.SystemSecret), authn.Bootstrap(c.SystemSecret))(r)
 		})
 	})
 	own, err := pki.ReadTLS(c.dir, certs.APIServer)

@@ -78,7 +78,7 @@ type call struct {
 func (s *Server) handle(operation func(context.Context, call) (any, error), roles ...Role) http.Handler {
 	serve := func(w http.ResponseWriter, r *http.Request) (response any, err error) {
 		var c call
-		if user, _ := authn.InProcess(r); user != nil {
+		if user := authn.UserFrom(r.Context()); user != nil {
 			c.role = roleOf(user.Groups)
 		}
 		if len(roles) > 0 && !slices.Contains(roles, c.role) {

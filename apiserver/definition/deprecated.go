@@ -1,0 +1,6 @@
+package definition
+
+// Keeper is the former name of Controller.
+//
+// Deprecated: Use [Controller].
+type Keeper = Controller

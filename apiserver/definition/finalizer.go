@@ -1,0 +1,110 @@
+package definition
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+	"k8s.io/apiextensions-apiserver/pkg/apihelpers"
+	apiextensionsv1 "k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/xebec-io/xebec/apiserver/cache"
+	"github.com/xebec-io/xebec/apiserver/registry"
+	"github.com/xebec-io/xebec/apiserver/write"
+	"github.com/xebec-io/xebec/internal/wait"
+)
+
+// Back-off between checks of a terminating CRD. Most custom resources are deleted at once, but one
+// with a finalizer may take arbitrarily long.
+const (
+	minBackoff = 20 * time.Millisecond
+	maxBackoff = 5 * time.Second
+)
+
+// runFinalizer deletes the custom resources of terminating CRDs, and then removes the CRDs'
+// finalizers.
+func (c *Controller) runFinalizer(ctx context.Context, changed <-chan struct{}) {
+	look := minBackoff
+	for ctx.Err() == nil {
+		waiting := c.deleted()
+		for _, crd := range waiting {
+			if err := c.finalize(ctx, crd); err != nil && ctx.Err() == nil {
+				c.Logger.Warn("CRD finalizer failed to delete custom resources, retrying", "definition", crd.Name, "err", err)
+			}
+		}
+		if len(waiting) == 0 {
+			look = minBackoff
+			select {
+			case <-changed:
+			case <-ctx.Done():
+			}
+			continue
+		}
+		wait.For(ctx, look)
+		look = min(2*look, maxBackoff)
+	}
+}
+
+// finalize deletes the custom resources of a CRD. When none is left, it removes the cleanup
+// finalizer.
+func (c *Controller) finalize(ctx context.Context, crd *apiextensionsv1.CustomResourceDefinition) error {
+	resource := c.stored(crd.UID)
+	done := apiextensionsv1.CustomResourceDefinitionCondition{
+		Type: apiextensionsv1.Terminating, Status: apiextensionsv1.ConditionFalse, Reason: "InstanceDeletionCompleted", Message: "removed all instances",
+	}
+	if resource == nil {
+		done.Reason, done.Message = "NeverEstablished", "resource was never established"
+	} else {
+		left, err := c.deleteObjects(ctx, resource)
+		if err != nil || left > 0 {
+			return err
+		}
+	}
+	return c.update(ctx, crd.Name, func(now *apiextensionsv1.CustomResourceDefinition) {
+		if now.UID != crd.UID {
+			return
+		}
+		apihelpers.SetCRDCondition(now, done)
+		now.Finalizers = slices.DeleteFunc(now.Finalizers, func(f string) bool { return f == apiextensionsv1.CustomResourceCleanupFinalizer })
+	})
+}
+
+// deleteObjects deletes every object of a resource, and returns how many it found.
+func (c *Controller) deleteObjects(ctx context.Context, resource *registry.Resource) (left int, err error) {
+	// Include objects created just before the CRD began terminating.
+	if err := c.Cache.Sync(ctx); err != nil {
+		return 0, err
+	}
+	kind := c.Cache.Kind(resource)
+	if kind == nil {
+		return 0, fmt.Errorf("%s is not in the cache", resource.Name)
+	}
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(8)
+	kind.State().Range(kind.Prefix, "", func(o *cache.Object) bool {
+		left++
+		g.Go(func() error { return c.delete(ctx, resource, o) })
+		return ctx.Err() == nil
+	})
+	return left, g.Wait()
+}
+
+func (c *Controller) delete(ctx context.Context, resource *registry.Resource, o *cache.Object) error {
+	obj, err := o.Decoded()
+	if err != nil {
+		return err
+	}
+	if obj.GetDeletionTimestamp() != nil {
+		return nil
+	}
+	t := write.Target{Resource: resource, Namespace: obj.GetNamespace(), Name: obj.GetName(), Warn: func(string) {}}
+	_, _, err = c.Writer.Delete(ctx, t, &metav1.DeleteOptions{})
+	if apierrors.IsNotFound(err) {
+		return nil
+	}
+	return err
+}

@@ -1,0 +1,188 @@
+package upkeep
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/xebec-io/xebec/api/kv"
+	"github.com/xebec-io/xebec/apiserver/cache"
+	"github.com/xebec-io/xebec/apiserver/registry"
+)
+
+// compactEvery is the default interval between two rounds of compaction, and so the minimum age of
+// the history that the store keeps.
+const compactEvery = 5 * time.Minute
+
+// MinCompactEvery is the shortest interval at which maxMarks rounds cover the lifetime of an event.
+const MinCompactEvery = 15 * time.Second
+
+// compactKey is the key by which API servers elect the one that compacts. The protocol is
+// kube-apiserver's, so both can share a store. The key's version counts the rounds. The first
+// master to increment the version that it knows runs the round; the others learn the new version
+// and try again in the next round.
+var compactKey = []byte("compact_rev_key")
+
+// marksKey holds the marks of the last round's winner, so that a master that restarts knows which
+// revisions are old.
+var marksKey = []byte("compact_marks")
+
+// history is what a master knows about the rounds.
+type history struct {
+	round     int64     // the version of compactKey
+	lastRound time.Time // when this master last took part
+	won       bool      // whether it won then
+	marks     []mark
+}
+
+// mark records that the store had reached a revision at a time.
+type mark struct {
+	At       time.Time   `json:"at"`
+	Revision kv.Revision `json:"revision"`
+}
+
+// maxMarks covers the longest Resource.Expire with some to spare.
+const maxMarks = 300
+
+// compactAndExpire takes part in a round if one is due. The winner compacts the store and deletes
+// expired objects. A retry after an error repeats that work, but does not start another round.
+func (c *Controller) compactAndExpire(ctx context.Context) error {
+	interval := cmp.Or(c.CompactEvery, compactEvery)
+	if time.Since(c.history.lastRound) >= interval {
+		if err := c.joinRound(ctx, interval); err != nil {
+			return err
+		}
+	}
+	if !c.history.won {
+		return nil
+	}
+	if target := c.history.revisionAt(c.history.lastRound.Add(-interval)); target > 0 {
+		if err := c.KV.Compact(ctx, target); err != nil && !errors.Is(err, kv.ErrCompacted) {
+			return fmt.Errorf("compact the store to revision %d: %w", target, err)
+		}
+	}
+	return c.removeExpired(ctx, time.Now())
+}
+
+// joinRound competes for a round and adds a mark.
+func (c *Controller) joinRound(ctx context.Context, interval time.Duration) error {
+	h := &c.history
+	if len(h.marks) == 0 {
+		if err := c.loadMarks(ctx); err != nil {
+			return err
+		}
+	}
+	marks, err := json.Marshal(h.marks)
+	if err != nil {
+		return err
+	}
+	target := h.revisionAt(time.Now().Add(-interval))
+	span := kv.Span{Key: compactKey}
+	resp, err := c.KV.Txn(ctx, &kv.TxnRequest{
+		If: []kv.Compare{{Span: span, Target: kv.CompareVersion, Number: h.round}},
+		Then: []kv.Op{
+			{Put: &kv.PutRequest{Key: compactKey, Value: strconv.AppendInt(nil, int64(target), 10)}},
+			{Put: &kv.PutRequest{Key: marksKey, Value: marks}},
+		},
+		Else: []kv.Op{{Range: &kv.RangeRequest{Span: span}}},
+	})
+	if err != nil {
+		return fmt.Errorf("join the compaction round: %w", err)
+	}
+	h.lastRound, h.won = time.Now(), resp.Succeeded
+	h.marks = append(h.marks, mark{h.lastRound, resp.Revision})
+	h.marks = h.marks[max(0, len(h.marks)-maxMarks):]
+	if h.won {
+		h.round++
+		return nil
+	}
+	h.round = 0
+	if found := resp.Responses[0].Range.KVs; len(found) > 0 {
+		h.round = found[0].Version
+	}
+	return nil
+}
+
+// loadMarks reads the stored marks. Without usable ones, objects only expire later.
+func (c *Controller) loadMarks(ctx context.Context) error {
+	resp, err := c.KV.Range(ctx, &kv.RangeRequest{Span: kv.Span{Key: marksKey}})
+	if err != nil {
+		return fmt.Errorf("read %s: %w", marksKey, err)
+	}
+	if len(resp.KVs) == 0 {
+		return nil
+	}
+	var marks []mark
+	if err := json.Unmarshal(resp.KVs[0].Value, &marks); err != nil {
+		c.Logger.Warn("compactor ignores unreadable marks", "key", string(marksKey), "err", err)
+		return nil
+	}
+	// A mark at or after the key's own revision means that the key was copied from another store.
+	if !slices.ContainsFunc(marks, func(m mark) bool { return m.Revision >= resp.KVs[0].ModRevision }) {
+		c.history.marks = marks
+	}
+	return nil
+}
+
+// removeExpired deletes the objects whose last update is older than their resource's TTL.
+func (c *Controller) removeExpired(ctx context.Context, now time.Time) error {
+	for _, resource := range c.Resources {
+		old := c.history.revisionAt(now.Add(-resource.Expire))
+		if resource.Expire == 0 || resource.StoreAs != nil || old == 0 {
+			continue
+		}
+		kind := c.Cache.Kind(resource)
+		g, ctx := errgroup.WithContext(ctx)
+		g.SetLimit(8)
+		for _, o := range objectsBelow(kind, kind.Prefix) {
+			if o.Revision <= old {
+				g.Go(func() error { return c.remove(ctx, resource, o) })
+			}
+		}
+		if err := g.Wait(); err != nil {
+			return fmt.Errorf("remove expired %s: %w", resource.Name, err)
+		}
+	}
+	return nil
+}
+
+func (c *Controller) remove(ctx context.Context, resource *registry.Resource, o *cache.Object) error {
+	obj, err := o.Decoded()
+	if err != nil {
+		return err
+	}
+	version := obj.GetResourceVersion()
+	_, _, err = c.Writer.Delete(ctx, c.target(resource, obj.GetNamespace(), obj.GetName()), &metav1.DeleteOptions{Preconditions: &metav1.Preconditions{ResourceVersion: &version}})
+	if apierrors.IsNotFound(err) || apierrors.IsConflict(err) {
+		return nil // it is gone, or was updated and has not expired
+	}
+	return err
+}
+
+// revisionAt returns the newest revision that the store is known to have reached by t, or 0.
+func (h *history) revisionAt(t time.Time) (found kv.Revision) {
+	for _, m := range h.marks {
+		if !m.At.After(t) {
+			found = m.Revision
+		}
+	}
+	return found
+}
+
+// objectsBelow returns the objects whose keys begin with a prefix.
+func objectsBelow(kind *cache.Kind, prefix string) (found []*cache.Object) {
+	kind.State().Range(prefix, "", func(o *cache.Object) bool {
+		found = append(found, o)
+		return true
+	})
+	return found
+}

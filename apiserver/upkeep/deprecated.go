@@ -1,0 +1,6 @@
+package upkeep
+
+// Upkeep is the former name of Controller.
+//
+// Deprecated: Use [Controller].
+type Upkeep = Controller
