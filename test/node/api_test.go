@@ -56,7 +56,7 @@ func newCluster(t testing.TB) *cluster {
 	}
 	server := apitest.Start(t, func(c *apiserver.Config) {
 		c.Tokens = issuer
-		c.Authenticate = authn.First(authn.InProcess, authn.ServiceAccount(issuer, func(context.Context, token.Binding) bool { return true }))
+		c.Authenticate = authn.Union(authn.InProcess, authn.ServiceAccount(issuer, func(context.Context, token.Binding) bool { return true }))
 		c.Kubelet = &http.Transport{TLSClientConfig: &tls.Config{
 			Certificates: []tls.Certificate{certificate(pki.Subject{User: "apiserver", Groups: []string{authn.Masters}})}, RootCAs: ca.Pool(),
 		}}
