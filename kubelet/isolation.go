@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	nodev1 "k8s.io/api/node/v1"
@@ -51,6 +53,19 @@ func (r *runtime) features(ctx context.Context, handler string) (*cri.RuntimeHan
 		}
 	}
 	return nil, nil
+}
+
+// setRuntimeFeatures copies the runtime's handlers and features to the node's status.
+func setRuntimeFeatures(s *corev1.NodeStatus, runtime *cri.StatusResponse) {
+	s.Features = &corev1.NodeFeatures{SupplementalGroupsPolicy: new(runtime.Features.GetSupplementalGroupsPolicy())}
+	s.RuntimeHandlers = nil
+	for _, h := range runtime.RuntimeHandlers {
+		s.RuntimeHandlers = append(s.RuntimeHandlers, corev1.NodeRuntimeHandler{Name: h.Name, Features: &corev1.NodeRuntimeHandlerFeatures{
+			RecursiveReadOnlyMounts: new(h.Features.GetRecursiveReadOnlyMounts()), UserNamespaces: new(h.Features.GetUserNamespaces()),
+		}})
+	}
+	// The runtime's order is random, and a change would cause a status update.
+	slices.SortFunc(s.RuntimeHandlers, func(a, b corev1.NodeRuntimeHandler) int { return strings.Compare(a.Name, b.Name) })
 }
 
 // recursiveReadOnly reports whether a mount is to be made recursively read-only.

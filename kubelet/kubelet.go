@@ -75,6 +75,9 @@ type Config struct {
 	// HostStopping, if set, is called when Run ends. If it returns true, Run stops all pods first.
 	HostStopping func() bool
 
+	// StaticPodPath, if set, is a directory of pod manifests that run without the API server.
+	StaticPodPath string
+
 	MaxParallelImagePulls int // default: 5
 	// CredentialProviderConfig, if set, is the path of a CredentialProviderConfig file, whose plugins
 	// are in CredentialProviderBinDir.

@@ -136,6 +136,7 @@ func (n *node) askRuntime(ctx context.Context, s *corev1.NodeStatus) (problem st
 	if err != nil {
 		return fmt.Sprintf("container runtime is down: %v", err)
 	}
+	setRuntimeFeatures(s, status)
 	for _, c := range status.Status.GetConditions() {
 		if !c.Status && (c.Type == cri.RuntimeReady || c.Type == cri.NetworkReady) {
 			return fmt.Sprintf("container runtime: %s is false: %s: %s", c.Type, c.Reason, c.Message)

@@ -1,6 +1,7 @@
 package kubelet
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,6 +21,7 @@ import (
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/informer"
 	"github.com/xebec-io/xebec/internal/wait"
+	"github.com/xebec-io/xebec/kubelet/internal/staticpod"
 )
 
 // pods holds one worker for each pod on the node. An orphaned pod that left sandboxes or files
@@ -29,6 +31,8 @@ type pods struct {
 	// listed is closed once the ledger has the pods that were running at the start. New pods are
 	// admitted only then.
 	listed chan struct{}
+	// mirrorsChanged has capacity 1, and signals a change of the static pods or their mirror pods.
+	mirrorsChanged chan struct{}
 
 	mu      sync.Mutex // guards workers and start; acquired before worker.mu
 	workers map[types.UID]*worker
@@ -36,7 +40,7 @@ type pods struct {
 }
 
 func newPods(k *Kubelet) *pods {
-	return &pods{kubelet: k, listed: make(chan struct{}), workers: map[types.UID]*worker{}}
+	return &pods{kubelet: k, listed: make(chan struct{}), mirrorsChanged: make(chan struct{}, 1), workers: map[types.UID]*worker{}}
 }
 
 // run starts a worker for each pod bound to the node. It returns after all workers have exited.
@@ -45,8 +49,11 @@ func (p *pods) run(ctx context.Context, ready cache.InformerSynced) error {
 	factory := informers.NewSharedInformerFactoryWithOptions(k.Client, 0, informers.WithTweakListOptions(func(o *metav1.ListOptions) {
 		o.FieldSelector = fields.OneTermEqualSelector("spec.nodeName", k.NodeName).String()
 	}))
-	listed, err := informer.Watch(ctx, factory.Core().V1().Pods().Informer(), func(old, pod *corev1.Pod) {
-		if pod == nil {
+	source := factory.Core().V1().Pods().Informer()
+	listed, err := informer.Watch(ctx, source, func(old, pod *corev1.Pod) {
+		if _, mirror := staticpod.Mirrored(cmp.Or(pod, old)); mirror {
+			signal(p.mirrorsChanged)
+		} else if pod == nil {
 			p.gone(old)
 		} else {
 			p.update(pod)
@@ -60,21 +67,28 @@ func (p *pods) run(ctx context.Context, ready cache.InformerSynced) error {
 	defer workers.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // Runs before workers.Wait, so that a panic does not block on the workers.
-	// Starting a pod requires the pod network and, for environment variables, the Service cache.
-	if !cache.WaitForCacheSync(ctx.Done(), ready) || !k.node.waitForNetwork(ctx) {
-		return nil
-	}
 	p.mu.Lock()
 	p.start = func(w *worker) {
 		workers.Go(func() { component.Guard(ctx, func() { w.run(ctx) }) })
 	}
 	p.mu.Unlock()
+	static := staticpod.Dir{Path: k.StaticPodPath, Node: k.NodeName}
+	if static.Path != "" {
+		// The first read comes before adoptOrphans, which would take the static pods for orphans.
+		problem := p.readManifests(&static, "")
+		workers.Go(func() { component.Guard(ctx, func() { p.watchManifests(ctx, &static, problem) }) })
+	}
 
+	// Other pods wait for the pod network and, for environment variables, the Service cache.
+	if !cache.WaitForCacheSync(ctx.Done(), ready) || !k.node.waitForNetwork(ctx) {
+		return nil
+	}
 	defer informer.Start(ctx, factory)()
 	if !cache.WaitForCacheSync(ctx.Done(), listed) {
 		return nil
 	}
 	close(p.listed)
+	workers.Go(func() { component.Guard(ctx, func() { p.syncMirrors(ctx, source.GetStore()) }) })
 	for {
 		if err := p.adoptOrphans(ctx); err != nil && ctx.Err() == nil {
 			k.Logger.Warn("orphaned pod cleanup failed", "err", err)
@@ -231,13 +245,13 @@ func (p *pods) list() *corev1.PodList {
 	defer p.mu.Unlock()
 	for _, w := range p.workers {
 		if pod := w.current(); pod != nil {
-			list.Items = append(list.Items, *pod)
+			list.Items = append(list.Items, *w.publisher.withStatus(pod))
 		}
 	}
 	return list
 }
 
-// byName returns the newest pod with the given name, or nil if there is none.
+// byName returns the newest pod with the given name and its latest status, or nil if there is none.
 func (p *pods) byName(namespace, name string) *corev1.Pod {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -245,7 +259,7 @@ func (p *pods) byName(namespace, name string) *corev1.Pod {
 	for _, w := range p.workers {
 		pod := w.current()
 		if pod != nil && pod.Namespace == namespace && pod.Name == name && (found == nil || found.CreationTimestamp.Before(&pod.CreationTimestamp)) {
-			found = pod
+			found = w.publisher.withStatus(pod)
 		}
 	}
 	return found

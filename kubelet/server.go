@@ -78,17 +78,19 @@ func (k *Kubelet) serveLogs(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, fmt.Sprintf("container %q not found in pod %q", name, pod.Name), http.StatusNotFound)
 		return
 	}
-	c, err := k.instance(r.Context(), pod, name, options.Previous)
+	id, err := logInstance(pod, name, options.Previous)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	running := func(ctx context.Context) bool {
-		s, err := k.runtime.ContainerStatus(ctx, &cri.ContainerStatusRequest{ContainerId: c.Id})
-		return err == nil && s.Status.State == cri.ContainerState_CONTAINER_RUNNING
+	c, err := k.runtime.ContainerStatus(r.Context(), &cri.ContainerStatusRequest{ContainerId: id})
+	if err != nil {
+		http.Error(w, fmt.Sprintf("unable to retrieve container logs for %s: %v", id, err), http.StatusInternalServerError)
+		return
 	}
+	running := func(ctx context.Context) bool { return k.runtime.mayWriteLog(ctx, id) }
 	w.Header().Set("Content-Type", "text/plain")
-	err = podlog.Read(r.Context(), c.Annotations[annotationLog], options, flusher{w, http.NewResponseController(w)}, running)
+	err = podlog.Read(r.Context(), c.Status.Annotations[annotationLog], options, flusher{w, http.NewResponseController(w)}, running)
 	if err != nil && r.Context().Err() == nil {
 		if errors.Is(err, fs.ErrNotExist) {
 			err = errors.New("the log was removed")
@@ -97,28 +99,19 @@ func (k *Kubelet) serveLogs(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// instance returns the newest instance of the named container, or the previous one.
-func (k *Kubelet) instance(ctx context.Context, pod *corev1.Pod, name string, previous bool) (*cri.Container, error) {
+// instance returns the newest instance of the named container.
+func (k *Kubelet) instance(ctx context.Context, pod *corev1.Pod, name string) (*cri.Container, error) {
 	list, err := k.runtime.ListContainers(ctx, &cri.ListContainersRequest{Filter: &cri.ContainerFilter{
 		LabelSelector: map[string]string{labelPodUID: string(pod.UID), labelContainerName: name},
 	}})
 	if err != nil {
 		return nil, fmt.Errorf("list containers: %w", err)
 	}
-	var newest, before *cri.Container
+	var newest *cri.Container
 	for _, c := range list.Containers {
-		switch {
-		case newest == nil || c.Metadata.Attempt > newest.Metadata.Attempt:
-			newest, before = c, newest
-		case before == nil || c.Metadata.Attempt > before.Metadata.Attempt:
-			before = c
+		if newest == nil || c.Metadata.Attempt > newest.Metadata.Attempt {
+			newest = c
 		}
-	}
-	if previous {
-		if before == nil {
-			return nil, fmt.Errorf("previous terminated container %q in pod %q not found", name, pod.Name)
-		}
-		return before, nil
 	}
 	if newest == nil {
 		return nil, fmt.Errorf("container %q in pod %q is waiting to start", name, pod.Name)
@@ -255,7 +248,7 @@ func (k *Kubelet) running(w http.ResponseWriter, r *http.Request) *cri.Container
 	if pod == nil {
 		return nil
 	}
-	c, err := k.instance(r.Context(), pod, r.PathValue("container"), false)
+	c, err := k.instance(r.Context(), pod, r.PathValue("container"))
 	if err == nil && c.State != cri.ContainerState_CONTAINER_RUNNING {
 		err = fmt.Errorf("container %q in pod %q is not running", r.PathValue("container"), pod.Name)
 	}

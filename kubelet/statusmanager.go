@@ -1,6 +1,7 @@
 package kubelet
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -47,6 +48,12 @@ func (p *publisher) stored(pod *corev1.Pod) {
 	if revision(pod) >= revision(p.object) {
 		p.object = pod
 	}
+}
+
+// mirrored makes a static pod's status go to its mirror pod.
+func (p *publisher) mirrored(mirror *corev1.Pod) {
+	p.stored(mirror)
+	signal(p.changed)
 }
 
 func revision(pod *corev1.Pod) uint64 {
@@ -109,7 +116,7 @@ func (p *publisher) write(ctx context.Context) error {
 		p.mu.Lock()
 		pod, want := p.object.DeepCopy(), p.want
 		p.mu.Unlock()
-		if want == nil {
+		if want == nil || pod.ResourceVersion == "" { // A static pod may have no mirror pod yet.
 			return nil
 		}
 		status := merge(&pod.Status, want)
@@ -148,6 +155,7 @@ func merge(stored, want *corev1.PodStatus) corev1.PodStatus {
 	s.NominatedNodeName = stored.NominatedNodeName
 	s.ResourceClaimStatuses = stored.ResourceClaimStatuses
 	s.ExtendedResourceClaimStatus = stored.ExtendedResourceClaimStatus
+	s.QOSClass = cmp.Or(stored.QOSClass, s.QOSClass)
 	s.Resize = stored.Resize
 	owned := owned
 	if slices.ContainsFunc(s.Conditions, func(c corev1.PodCondition) bool { return c.Reason == corev1.PodReasonTerminationByKubelet }) {

@@ -117,7 +117,7 @@ func (n *node) runKubelet(ctx context.Context) error {
 		},
 		ClusterDNS: n.ClusterDNS, ClusterDomain: n.ClusterDomain,
 		CgroupParent: path.Join(n.CgroupParent, n.Name), CgroupSlice: n.slice, Policy: n.Policy,
-		MaxParallelImagePulls:    n.MaxParallelImagePulls,
+		StaticPodPath: n.StaticPodPath, MaxParallelImagePulls: n.MaxParallelImagePulls,
 		CredentialProviderConfig: n.CredentialProviderConfig, CredentialProviderBinDir: n.CredentialProviderBinDir,
 		Listener: listener, TLS: n.kubeletTLS(),
 		Routes: map[string]http.Handler{

@@ -65,6 +65,8 @@ type Config struct {
 	// configure the node's own containerd.
 	RegistryMirrors, RegistryCAs, InsecureRegistries []string
 
+	StaticPodPath string // absolute directory of static pod manifests; empty: none
+
 	MaxParallelImagePulls int // 0: 5
 	// CredentialProviderConfig configures the image credential plugins in CredentialProviderBinDir.
 	CredentialProviderConfig, CredentialProviderBinDir string
@@ -159,6 +161,8 @@ func (n *node) prepare() (err error) {
 	switch {
 	case n.MaxPods < 0:
 		return errors.New("--max-pods must not be negative")
+	case n.StaticPodPath != "" && !filepath.IsAbs(n.StaticPodPath):
+		return errors.New("--pod-manifest-path must be an absolute path")
 	case n.MaxParallelImagePulls < 0:
 		return errors.New("--max-parallel-image-pulls must not be negative")
 	case n.CredentialProviderConfig != "" && !filepath.IsAbs(n.CredentialProviderBinDir):

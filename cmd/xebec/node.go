@@ -69,6 +69,7 @@ func nodeCommand() *cobra.Command {
 	f.StringSliceVar(&cfg.RegistryMirrors, "registry-mirror", nil, "mirror to try before a registry, as REGISTRY=URL, such as docker.io=https://mirror.example")
 	f.StringSliceVar(&cfg.RegistryCAs, "registry-ca", nil, "CA certificate to trust for a registry or mirror, as HOST[:PORT]=FILE")
 	f.StringSliceVar(&cfg.InsecureRegistries, "insecure-registry", nil, "registry to reach over plain HTTP, as HOST[:PORT]")
+	f.StringVar(&cfg.StaticPodPath, "pod-manifest-path", "", "directory of pod manifests that this node runs as static pods, even without a master")
 	f.IntVar(&cfg.MaxParallelImagePulls, "max-parallel-image-pulls", 5, "maximum number of images that the node pulls at the same time")
 	f.StringVar(&cfg.CredentialProviderConfig, "image-credential-provider-config", "", "CredentialProviderConfig file that names the plugins that provide registry credentials")
 	f.StringVar(&cfg.CredentialProviderBinDir, "image-credential-provider-bin-dir", "", "directory with the programs of the image credential provider plugins")

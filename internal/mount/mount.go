@@ -1,4 +1,5 @@
-// Package mount creates bind and tmpfs mounts, and removes directories that may contain mounts.
+// Package mount creates bind, tmpfs and hugetlbfs mounts, and removes directories that may contain
+// mounts.
 package mount
 
 import (
@@ -98,8 +99,21 @@ func Memory(dir string, bytes int64) error {
 	if bytes > 0 {
 		options += fmt.Sprintf(",size=%d", bytes)
 	}
-	if err := unix.Mount("tmpfs", dir, "tmpfs", unix.MS_NOSUID|unix.MS_NODEV, options); err != nil {
-		return fmt.Errorf("mount memory at %s: %w", dir, err)
+	// Keep secrets out of swap. Linux has this option since 6.4, and not inside a user namespace.
+	err := unix.Mount("tmpfs", dir, "tmpfs", unix.MS_NOSUID|unix.MS_NODEV, options+",noswap")
+	if err == unix.EINVAL {
+		err = unix.Mount("tmpfs", dir, "tmpfs", unix.MS_NOSUID|unix.MS_NODEV, options)
+	}
+	if err != nil {
+		return fmt.Errorf("mount tmpfs at %s: %w", dir, err)
+	}
+	return nil
+}
+
+// HugePages mounts a hugetlbfs at dir with a page size in bytes.
+func HugePages(dir string, pageSize int64) error {
+	if err := unix.Mount("nodev", dir, "hugetlbfs", unix.MS_NOSUID|unix.MS_NODEV, fmt.Sprintf("pagesize=%d", pageSize)); err != nil {
+		return fmt.Errorf("mount hugetlbfs at %s: %w", dir, err)
 	}
 	return nil
 }

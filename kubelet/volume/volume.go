@@ -111,11 +111,11 @@ func (s *Set) make(pod *corev1.Pod, v *corev1.Volume, node corev1.ResourceList, 
 	case v.HostPath != nil:
 		return hostPath(v.HostPath)
 	case v.EmptyDir != nil:
-		var limit int64
-		if v.EmptyDir.SizeLimit != nil {
-			limit = v.EmptyDir.SizeLimit.Value()
+		mountAt, err := medium(pod, v.EmptyDir, node)
+		if err != nil {
+			return err
 		}
-		return makeDir(dir, v.EmptyDir.Medium == corev1.StorageMediumMemory, limit, 0o777, group(pod))
+		return makeDir(dir, mountAt, 0o777, group(pod))
 	}
 	want, projected, err := files(pod, &v.VolumeSource, node, from)
 	if err != nil {
@@ -124,8 +124,11 @@ func (s *Set) make(pod *corev1.Pod, v *corev1.Volume, node corev1.ResourceList, 
 	if !projected {
 		return errors.New("this kubelet does not mount volumes of this kind")
 	}
-	secret := v.Secret != nil || v.Projected != nil
-	if err := makeDir(dir, secret, 0, 0o755, group(pod)); err != nil {
+	var mountAt func(string) error
+	if v.Secret != nil || v.Projected != nil {
+		mountAt = func(dir string) error { return mount.Memory(dir, 0) }
+	}
+	if err := makeDir(dir, mountAt, 0o755, group(pod)); err != nil {
 		return err
 	}
 	_, err = publish(dir, want, group(pod))
@@ -139,18 +142,19 @@ func group(pod *corev1.Pod) *int64 {
 	return pod.Spec.SecurityContext.FSGroup
 }
 
-// makeDir creates a directory, on disk or as a tmpfs, that is owned by the pod's fsGroup if set.
-func makeDir(dir string, memory bool, limit int64, mode fs.FileMode, group *int64) error {
+// makeDir creates a directory that is owned by the pod's fsGroup if set. mountAt, unless it is nil,
+// mounts a file system there.
+func makeDir(dir string, mountAt func(string) error, mode fs.FileMode, group *int64) error {
 	if err := os.MkdirAll(dir, 0o750); err != nil {
 		return err
 	}
-	if memory {
+	if mountAt != nil {
 		points, err := mount.Points(dir)
 		if err != nil {
 			return err
 		}
 		if len(points) == 0 {
-			if err := mount.Memory(dir, limit); err != nil {
+			if err := mountAt(dir); err != nil {
 				return err
 			}
 		}

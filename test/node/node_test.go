@@ -101,6 +101,14 @@ func TestNode(t *testing.T) {
 	t.Run("containers restart without masters", func(t *testing.T) { restartsWithoutMasters(t, m) })
 	t.Run("a runtime outage kills no container", func(t *testing.T) { survivesRuntimeOutage(t, m) })
 
+	t.Run("a static pod", func(t *testing.T) {
+		staticPod(t, m, func(meanwhile func()) {
+			stop()
+			meanwhile()
+			stop = m.startKubelet(whole)
+		})
+	})
+
 	t.Run("a new kubelet goes on", func(t *testing.T) {
 		kept := m.create(t, `
 metadata: {name: kept}
@@ -326,7 +334,7 @@ func (m *machine) startKubelet(t testing.TB, options ...func(*kubelet.Config)) (
 		ConfigureNetwork: func(_ context.Context, pods []netip.Prefix) error {
 			return network.WriteCNI(m.runtime.CNIConfDir, filepath.Join(m.dir, "addresses"), pods)
 		},
-		HostStopping: m.hostStopping.Load, LogLinkDir: m.dir,
+		HostStopping: m.hostStopping.Load, LogLinkDir: m.dir, StaticPodPath: filepath.Join(m.dir, "manifests"),
 		CgroupParent: os.Getenv(insideVariable), Logger: m.log, Listener: listener, TLS: m.api.kubeletTLS,
 		// The machine's own disk may be nearly full.
 		Policy: kubelet.ResourcePolicy{EvictionHard: []string{"nodefs.available<1Mi", "imagefs.available<1Mi"}},

@@ -105,6 +105,13 @@ func runtimeClasses(t *testing.T, m *machine) {
 		}
 		m.create(t, "{metadata: {name: "+handler+"}, spec: {runtimeClassName: "+handler+", restartPolicy: Never, containers: [{name: a}]}}")
 	}
+	node, err := m.api.CoreV1().Nodes().Get(t.Context(), nodeName, metav1.GetOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if h := node.Status.RuntimeHandlers; len(h) != 2 || h[1].Name != "runc" || !*h[1].Features.UserNamespaces || !*node.Status.Features.SupplementalGroupsPolicy {
+		t.Errorf("runtime handlers %v, features %v", h, node.Status.Features)
+	}
 	m.waitForPod(t, "runc", phaseIs(corev1.PodSucceeded))
 	m.waitForEvent(t, "gvisor", `no runtime for "gvisor" is configured`)
 	m.remove(t, "gvisor", 1)

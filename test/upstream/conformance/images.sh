@@ -2,7 +2,7 @@
 # images.sh FOLDER makes FOLDER/images.tar: stand-ins for the images of Kubernetes' conformance tests, without a registry.
 # FOLDER has the programs that are built from the module in peer. Needs root and mmdebstrap.
 #
-# All images have the same files, Debian's and those programs. They differ in their names and in what they start.
+# All images have the same files, Debian's and those programs. They differ in their names, in what they start, and in busybox's shell.
 set -euo pipefail
 programs=$(realpath "$1")
 sources=$(cd "$(dirname "$0")/peer" && go list -m -f '{{.Dir}}' k8s.io/kubernetes)/test/images
@@ -34,14 +34,30 @@ mkdir archive
 tar -C root -cf archive/layer.tar .
 layer=$(sha256sum archive/layer.tar | cut -d' ' -f1)
 
+# Tests compare the messages of the busybox image's shell, so there it is busybox's. Unlike the real
+# image's, Debian's drops variables with names such as a-b, and bash takes over if there is one.
+mkdir -p shell/usr/bin
+cat >shell/usr/bin/sh <<'END'
+#!/bin/bash -p
+mapfile -d '' variables </proc/$$/environ
+for variable in "${variables[@]}"; do
+	[[ ${variable%%=*} =~ ^[A-Za-z_][A-Za-z0-9_]*$ ]] || exec -a "$0" /bin/bash "$@"
+done
+exec -a "$0" /bin/busybox "$@"
+END
+chmod -R 755 shell
+tar -C shell -cf archive/shell.tar usr
+shell=$(sha256sum archive/shell.tar | cut -d' ' -f1)
+
 # The archive is of the sort that `docker save` writes.
 entries=()
 for name in $("$programs"/e2e.test --list-images); do
+	layers='"layer.tar"' ids="\"sha256:$layer\""
 	case $name in
 	*/agnhost:*) start='"Entrypoint": ["/agnhost"], "Cmd": ["pause"]' ;;
 	*/pause:*) start='"Entrypoint": ["/agnhost", "pause"], "User": "65535:65535"' ;;
 	*/nautilus:*) start='"Entrypoint": ["/agnhost"], "Cmd": ["test-webserver"]' ;;
-	*/busybox:*) start='"Cmd": ["sh"]' ;;
+	*/busybox:*) start='"Cmd": ["sh"]' layers+=', "shell.tar"' ids+=", \"sha256:$shell\"" ;;
 	*/glibc-dns-testing:* | */etcd:* | */kitten:*) start='"Cmd": ["bash"]' ;;
 	*/nginx:*) start='"Cmd": ["nginx"]' ;;
 	*/nonewprivs:*) start='"Cmd": ["nonewprivs"]' ;;
@@ -50,10 +66,10 @@ for name in $("$programs"/e2e.test --list-images); do
 	esac
 	config=${#entries[@]}.json
 	cat >"archive/$config" <<-END
-		{"os": "linux", "architecture": "$(go env GOARCH)", "rootfs": {"type": "layers", "diff_ids": ["sha256:$layer"]},
+		{"os": "linux", "architecture": "$(go env GOARCH)", "rootfs": {"type": "layers", "diff_ids": [$ids]},
 		 "config": {$start, "Env": ["PATH=/usr/local/bin:/usr/bin:/usr/sbin"], "Labels": {"stands-for": "$name"}}}
 	END
-	entries+=("{\"Config\": \"$config\", \"RepoTags\": [\"$name\"], \"Layers\": [\"layer.tar\"]}")
+	entries+=("{\"Config\": \"$config\", \"RepoTags\": [\"$name\"], \"Layers\": [$layers]}")
 done
 (IFS=,; echo "[${entries[*]}]") >archive/manifest.json
 tar -C archive -cf "$programs/images.tar" .
