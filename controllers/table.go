@@ -16,6 +16,7 @@ import (
 	"github.com/xebec-io/xebec/controllers/endpointslice"
 	"github.com/xebec-io/xebec/controllers/garbagecollector"
 	"github.com/xebec-io/xebec/controllers/internal/migration"
+	"github.com/xebec-io/xebec/controllers/internal/resourceclaim"
 	"github.com/xebec-io/xebec/controllers/internal/servicecidr"
 	"github.com/xebec-io/xebec/controllers/internal/tokens"
 	"github.com/xebec-io/xebec/controllers/job"
@@ -59,6 +60,7 @@ func table(cfg Config) []entry {
 		{"nodeipam", func(c reconcile.Config) (runner, error) { return nodeipam.New(c, cfg.PodCIDR, cfg.NodeCIDRBits) }},
 		{"podgc", plain(podgc.New)},
 		{"storageprotection", plain(storageprotection.New)},
+		{"resourceclaim", plain(resourceclaim.New)},
 		{"namespace", func(c reconcile.Config) (runner, error) { return namespace.New(c, cfg.Metadata) }},
 		{"garbagecollector", func(c reconcile.Config) (runner, error) { return garbagecollector.New(c, cfg.Metadata) }},
 		{"serviceaccount", plain(serviceaccount.New)},

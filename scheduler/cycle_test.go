@@ -36,7 +36,7 @@ import (
 // that makes it part of a workload.
 func TestPlacement(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
-		s := &script{cluster: newState(nil, byOwnerLabel), cycle: newTestCycle()}
+		s := &script{cluster: newState(framework.Snapshot{WorkloadSelector: byOwnerLabel}), cycle: newTestCycle()}
 		datadriven.RunTest(t, path, s.run)
 	})
 }
@@ -216,7 +216,7 @@ func (s *script) preempt(pod *framework.Pod) string {
 }
 
 func largeCluster(nodes int) *state {
-	cluster := newState(nil, byOwnerLabel)
+	cluster := newState(framework.Snapshot{WorkloadSelector: byOwnerLabel})
 	for i := range nodes {
 		name := fmt.Sprintf("node-%04d", i)
 		cluster.setNode(&corev1.Node{

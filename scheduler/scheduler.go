@@ -23,7 +23,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/client-go/informers"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/kubernetes/scheme"
@@ -36,6 +35,7 @@ import (
 	"github.com/xebec-io/xebec/internal/election"
 	"github.com/xebec-io/xebec/internal/informer"
 	"github.com/xebec-io/xebec/scheduler/framework"
+	"github.com/xebec-io/xebec/scheduler/internal/devices"
 	"github.com/xebec-io/xebec/scheduler/internal/profile"
 )
 
@@ -60,7 +60,8 @@ const (
 	maxPreBinds = 1024
 	// requestTimeout limits each request. After a timeout, the pod is retried.
 	requestTimeout = 30 * time.Second
-	// housekeeping is the interval for expiring assumed pods and flushing unschedulable ones.
+	// housekeeping is the interval for expiring assumed pods and allocations, and for flushing
+	// unschedulable pods.
 	housekeeping = 10 * time.Second
 	// A scheduling cycle that takes longer, the wait for a request slot included, is stuck.
 	stuckAfter = 5 * time.Minute
@@ -89,6 +90,7 @@ type scheduler struct {
 	metrics   *metrics
 	state     *state
 	queue     *queue
+	devices   *devices.Inventory
 	budgets   policylisters.PodDisruptionBudgetLister
 	cycles    map[string]*cycle               // by schedulerName
 	recorders map[string]record.EventRecorder // by schedulerName
@@ -106,26 +108,28 @@ func lead(ctx context.Context, cfg Config, settings profile.Config, m *metrics) 
 
 	factory := informers.NewSharedInformerFactoryWithOptions(cfg.Client, 0, informers.WithTransform(trim))
 	core := factory.Core().V1()
-	namespaces := core.Namespaces().Lister()
+	q := newQueue(settings.InitialBackoff, settings.MaxBackoff)
+	inventory, err := devices.Open(ctx, cfg.Client, factory, func(event framework.Event) { q.wake(event, time.Now()) })
+	if err != nil {
+		return err
+	}
+	defer inventory.Close()
 	s := &scheduler{
 		Config:    cfg,
 		metrics:   m,
-		queue:     newQueue(settings.InitialBackoff, settings.MaxBackoff),
+		queue:     q,
+		state:     newState(framework.Snapshot{NamespaceLabels: namespaceLabels(factory), WorkloadSelector: workloadSelector(factory), DeviceBacked: inventory.Provides}),
+		devices:   inventory,
 		budgets:   factory.Policy().V1().PodDisruptionBudgets().Lister(),
 		cycles:    map[string]*cycle{},
 		recorders: map[string]record.EventRecorder{},
-		state: newState(func(name string) labels.Set {
-			if namespace, err := namespaces.Get(name); err == nil {
-				return namespace.Labels
-			}
-			return nil
-		}, workloadSelector(factory)),
 	}
 	s.requests.SetLimit(maxRequests)
 	s.preBinds.SetLimit(maxPreBinds)
 	for _, p := range settings.Profiles {
-		s.cycles[p.Name] = &cycle{Profile: p, random: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))}
 		s.recorders[p.Name] = events.NewRecorder(scheme.Scheme, corev1.EventSource{Component: p.Name})
+		p = p.With(inventory.Plugin(ctx, p.Devices, s.recorders[p.Name]))
+		s.cycles[p.Name] = &cycle{Profile: p, random: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))}
 	}
 
 	nodes, nodesErr := informer.Watch(ctx, core.Nodes().Informer(), s.nodeChanged)
@@ -139,7 +143,7 @@ func lead(ctx context.Context, cfg Config, settings profile.Config, m *metrics) 
 	defer stop() // before Shutdown, which waits for the informers
 	// Scheduling against a partial cache would overcommit nodes. Only the end of ctx breaks the wait.
 	factory.WaitForCacheSync(ctx.Done())
-	if cache.WaitForCacheSync(ctx.Done(), nodes, pods) {
+	if cache.WaitForCacheSync(ctx.Done(), nodes, pods, inventory.HasSynced) {
 		component.Guard(ctx, func() { s.run(ctx) })
 	}
 	return errors.Join(s.requests.Wait(), s.preBinds.Wait())
@@ -162,6 +166,7 @@ func (s *scheduler) run(ctx context.Context) {
 		case <-timer.C:
 		case now := <-tick.C:
 			s.queue.flush(now)
+			async(ctx, &s.requests, func() { s.devices.Verify(ctx) })
 			if expired := s.state.expire(now); expired > 0 {
 				s.Logger.Warn("scheduler expired assumed pods whose bindings never appeared", "pods", expired)
 				s.queue.wake(framework.PodGone, now)

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/sets"
 
@@ -52,12 +51,12 @@ type placedPod struct {
 // An assumed pod expires if its accepted binding has not appeared in the watch after this long.
 const assumedFor = 2 * time.Minute
 
-// newState returns an empty state. Its snapshots use the two functions, which may be nil.
-func newState(namespaceLabels func(string) labels.Set, workloadSelector func(*framework.Pod) labels.Selector) *state {
+// newState returns an empty state. Its snapshots get their lookup functions from lookups.
+func newState(lookups framework.Snapshot) *state {
 	return &state{
 		unknown: map[string]*framework.Node{}, pods: map[types.UID]*placedPod{}, nominations: newNominations(), images: map[string]int{},
 		owned: sets.New[*framework.Node](),
-		last:  snapshot{Snapshot: &framework.Snapshot{NamespaceLabels: namespaceLabels, WorkloadSelector: workloadSelector}},
+		last:  snapshot{Snapshot: &lookups},
 	}
 }
 

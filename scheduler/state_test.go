@@ -36,7 +36,7 @@ func aPod(t testing.TB, name, node string) *framework.Pod {
 func TestState(t *testing.T) {
 	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n"}, Status: corev1.NodeStatus{Allocatable: allocatable("8", "4Gi", "10")}}
-	s := newState(nil, nil)
+	s := newState(framework.Snapshot{})
 	taken := func() int64 {
 		if nodes := s.snapshot().Nodes; len(nodes) == 1 {
 			return nodes[0].Requested.MilliCPU

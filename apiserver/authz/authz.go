@@ -50,6 +50,8 @@ var groupsOf = map[string][]string{
 	"localsubjectaccessreviews":  {"authorization.k8s.io"},
 	"poddisruptionbudgets":       {"policy"},
 	"runtimeclasses":             {"node.k8s.io"},
+	"deviceclasses":              {"resource.k8s.io"},
+	"devicetaintrules":           {"resource.k8s.io"},
 	"resourceclaims":             {"resource.k8s.io"},
 	"resourceslices":             {"resource.k8s.io"},
 	"csidrivers":                 {"storage.k8s.io"},
@@ -115,6 +117,9 @@ var userRules = map[string][]rule{
 		{verbs: read, resources: []string{"nodes", "pods", "namespaces", "services", "leases", "poddisruptionbudgets"}},
 		{verbs: read, resources: []string{"replicasets", "replicationcontrollers", "statefulsets"}},
 		{verbs: []string{"delete"}, resources: []string{"pods"}}, // to preempt
+		{verbs: read, resources: []string{"deviceclasses", "devicetaintrules", "resourceclaims", "resourceslices"}},
+		{verbs: []string{"create", "update", "delete"}, resources: []string{"resourceclaims"}},
+		{verbs: []string{"update"}, resources: []string{"resourceclaims/status", "resourceclaims/binding"}},
 		{verbs: []string{"create"}, resources: []string{"pods/binding", "bindings"}},
 		{verbs: []string{"update", "patch"}, resources: []string{"pods/status"}},
 		{verbs: write, resources: []string{"events", "leases"}},

@@ -89,6 +89,9 @@ type Snapshot struct {
 	// WorkloadSelector selects the pods that belong to the same Services and controller as pod. It
 	// is optional, and returns an empty selector for a pod that belongs to none.
 	WorkloadSelector func(pod *Pod) labels.Selector
+	// DeviceBacked reports whether a DeviceClass provides an extended resource on the nodes that do
+	// not advertise it. It is optional.
+	DeviceBacked func(name corev1.ResourceName) bool
 	// ImageCounts is an optional index for [Snapshot.NodesWithImage].
 	ImageCounts map[string]int
 }

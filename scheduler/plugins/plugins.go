@@ -27,7 +27,6 @@ func All() []framework.Plugin {
 		topologySpread(configv1.PodTopologySpreadArgs{}),
 		podAffinity(configv1.InterPodAffinityArgs{}),
 		declaredFeatures,
-		resourceClaims,
 	}
 }
 

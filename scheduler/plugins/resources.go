@@ -27,7 +27,13 @@ func resourcesFit(args configv1.NodeResourcesFitArgs) framework.Plugin {
 		Name:   resourcesFitName,
 		Weight: 1,
 		Wakes:  framework.NodeAdded | framework.NodeResources | framework.PodGone,
-		Filter: func(pod *framework.Pod, _ *framework.Snapshot) func(*framework.Node) []string {
+		Filter: func(pod *framework.Pod, cluster *framework.Snapshot) func(*framework.Node) []string {
+			var deviceBacked []corev1.ResourceName
+			for name := range pod.Requests.Others {
+				if cluster.DeviceBacked != nil && cluster.DeviceBacked(name) {
+					deviceBacked = append(deviceBacked, name)
+				}
+			}
 			return func(node *framework.Node) (reasons []string) {
 				want, have, taken := &pod.Requests, &node.Allocatable, &node.Requested
 				if taken.Pods+1 > have.Pods {
@@ -44,6 +50,9 @@ func resourcesFit(args configv1.NodeResourcesFitArgs) framework.Plugin {
 					reasons = append(reasons, "Insufficient ephemeral-storage")
 				}
 				for name, amount := range want.Others {
+					if have.Others[name] == 0 && slices.Contains(deviceBacked, name) {
+						continue // the DynamicResources plugin decides
+					}
 					if amount > 0 && amount > have.Others[name]-taken.Others[name] && !ignored(name) {
 						reasons = append(reasons, fmt.Sprintf("Insufficient %v", name))
 					}

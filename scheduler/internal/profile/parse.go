@@ -15,6 +15,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/xebec-io/xebec/scheduler/framework"
+	"github.com/xebec-io/xebec/scheduler/internal/devices"
 	"github.com/xebec-io/xebec/scheduler/plugins"
 )
 
@@ -109,14 +110,14 @@ func build(spec configv1.KubeSchedulerProfile) (Profile, error) {
 			return p, fmt.Errorf("pluginConfig %s: %w", config.Name, err)
 		}
 	}
-	selected := newSelection(ptr.Deref(spec.Plugins, configv1.Plugins{}))
-	if err := selected.check(); err != nil {
+	p.selection = newSelection(ptr.Deref(spec.Plugins, configv1.Plugins{}))
+	if err := p.selection.check(); err != nil {
 		return p, fmt.Errorf("plugins.%w", err)
 	}
 	for i, plugin := range p.Plugins {
-		p.Plugins[i] = selected.apply(plugin)
+		p.Plugins[i] = p.selection.apply(plugin)
 	}
-	if !selected.enabled(preemptionName, postFilter) {
+	if !p.selection.enabled(preemptionName, postFilter) {
 		p.Preemption = nil
 	}
 	return p, nil
@@ -139,14 +140,34 @@ func (p *Profile) configure(config configv1.PluginConfig) error {
 		}
 		return nil
 	}
-	if config.Name == preemptionName {
+	switch config.Name {
+	case preemptionName:
 		return p.Preemption.configure(decode)
+	case devices.Name:
+		return p.configureDevices(decode)
 	}
 	plugin, err := plugins.Configure(config.Name, decode)
 	if err != nil {
 		return err
 	}
 	p.Plugins[slices.IndexFunc(p.Plugins, func(other framework.Plugin) bool { return other.Name == config.Name })] = plugin
+	return nil
+}
+
+func (p *Profile) configureDevices(decode func(any) error) error {
+	var args configv1.DynamicResourcesArgs
+	if err := decode(&args); err != nil {
+		return err
+	}
+	if args.FilterTimeout != nil {
+		p.Devices.FilterTimeout = args.FilterTimeout.Duration
+	}
+	if args.BindingTimeout != nil {
+		p.Devices.BindingTimeout = args.BindingTimeout.Duration
+	}
+	if p.Devices.FilterTimeout < 0 || p.Devices.BindingTimeout < time.Second {
+		return errors.New("filterTimeout must not be negative, and bindingTimeout must be at least 1s")
+	}
 	return nil
 }
 

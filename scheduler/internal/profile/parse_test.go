@@ -66,13 +66,15 @@ profiles:
 - schedulerName: a
   pluginConfig: [{name: DefaultPreemption, args: {kind: DefaultPreemptionArgs, minCandidateNodesAbsolute: 5}}]
 - schedulerName: b
-  percentageOfNodesToScore: 70`))
+  percentageOfNodesToScore: 70
+  pluginConfig: [{name: DynamicResources, args: {filterTimeout: 3s}}]`))
 	if err != nil {
 		t.Fatal(err)
 	}
 	a, b := c.Profiles[0], c.Profiles[1]
 	if c.InitialBackoff != 2*time.Second || c.MaxBackoff != time.Minute || a.NodesToScore != 30 || b.NodesToScore != 70 ||
-		*a.Preemption != (Preemption{10, 5}) || *b.Preemption != (Preemption{10, 100}) {
+		*a.Preemption != (Preemption{10, 5}) || *b.Preemption != (Preemption{10, 100}) ||
+		b.Devices.FilterTimeout != 3*time.Second || b.Devices.BindingTimeout != 10*time.Minute {
 		t.Errorf("parsed %+v", c)
 	}
 	if c, err = Parse([]byte(header)); err != nil || len(c.Profiles) != 1 || c.Profiles[0].Name != "default-scheduler" {
@@ -105,6 +107,8 @@ var refused = []struct{ file, want string }{
 	{withArgs("NodeAffinity", "kind: NodeResourcesFitArgs"), "must be NodeAffinityArgs"},
 	{withArgs("NodeAffinity", "addedAffinity: {requiredDuringSchedulingIgnoredDuringExecution: {nodeSelectorTerms: [{matchExpressions: [{key: a, operator: Is}]}]}}"), "addedAffinity"},
 	{withArgs("DefaultPreemption", "minCandidateNodesPercentage: 0, minCandidateNodesAbsolute: 0"), "more than 0"},
+	{withArgs("DynamicResources", "bindingTimeout: 0s"), "at least 1s"},
+	{withPlugins("preBind: {disabled: [{name: DynamicResources}]}"), "together with its filter step"},
 	{withArgs("InterPodAffinity", "hardPodAffinityWeight: 101"), "hardPodAffinityWeight 101"},
 	{withArgs("NodeResourcesFit", "strategy: x"), `pluginConfig NodeResourcesFit: unknown field "strategy"`},
 	{withArgs("NodeResourcesFit", "ignoredResources: [cpu]"), "not an extended resource"},

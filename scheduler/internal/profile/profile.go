@@ -3,9 +3,11 @@
 package profile
 
 import (
+	"slices"
 	"time"
 
 	"github.com/xebec-io/xebec/scheduler/framework"
+	"github.com/xebec-io/xebec/scheduler/internal/devices"
 	"github.com/xebec-io/xebec/scheduler/plugins"
 )
 
@@ -23,6 +25,16 @@ type Profile struct {
 	NodesToScore int
 	Plugins      []framework.Plugin
 	Preemption   *Preemption // nil if it is disabled
+	Devices      devices.Args
+
+	selection selection
+}
+
+// With returns the profile with a further plugin, as far as the profile enables it. It is for the
+// plugins that depend on the caches of a running scheduler.
+func (p Profile) With(plugin framework.Plugin) Profile {
+	p.Plugins = append(slices.Clip(p.Plugins), p.selection.apply(plugin))
+	return p
 }
 
 // Preemption limits the search for nodes with victims. It ends at the larger of the two numbers.
@@ -40,5 +52,10 @@ func Default(name string) Config {
 }
 
 func defaultProfile(name string) Profile {
-	return Profile{Name: name, Plugins: plugins.All(), Preemption: &Preemption{CandidatePercentage: 10, Candidates: 100}}
+	return Profile{
+		Name:       name,
+		Plugins:    plugins.All(),
+		Preemption: &Preemption{CandidatePercentage: 10, Candidates: 100},
+		Devices:    devices.Args{FilterTimeout: 10 * time.Second, BindingTimeout: 10 * time.Minute},
+	}
 }

@@ -10,6 +10,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/xebec-io/xebec/scheduler/framework"
+	"github.com/xebec-io/xebec/scheduler/internal/devices"
 	"github.com/xebec-io/xebec/scheduler/plugins"
 )
 
@@ -46,6 +47,7 @@ type points map[point]point
 func known() map[string]points {
 	all := map[string]points{
 		preemptionName: {postFilter: postFilter, preEnqueue: postFilter},
+		devices.Name:   {preEnqueue: filter, preFilter: filter, filter: filter, reserve: filter, preBind: filter, postFilter: postFilter, score: score},
 		"NodeName":     {filter: filter}, // never has an effect: a pod with spec.nodeName is bound
 	}
 	for name, at := range builtIn {
@@ -53,7 +55,7 @@ func known() map[string]points {
 	}
 	for _, p := range plugins.All() {
 		all[p.Name] = points{}
-		if p.Filter != nil || p.PreFilter != nil {
+		if p.Filter != nil {
 			all[p.Name][preFilter], all[p.Name][filter] = filter, filter
 		}
 		if p.Score != nil {

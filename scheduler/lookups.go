@@ -14,6 +14,17 @@ import (
 	"github.com/xebec-io/xebec/scheduler/framework"
 )
 
+// namespaceLabels returns the function for [framework.Snapshot.NamespaceLabels].
+func namespaceLabels(factory informers.SharedInformerFactory) func(string) labels.Set {
+	namespaces := factory.Core().V1().Namespaces().Lister()
+	return func(name string) labels.Set {
+		if namespace, err := namespaces.Get(name); err == nil {
+			return namespace.Labels
+		}
+		return nil
+	}
+}
+
 // workloadSelector returns the function for [framework.Snapshot.WorkloadSelector]. It combines the
 // selectors of a pod's Services with that of its ReplicaSet, StatefulSet or ReplicationController.
 func workloadSelector(factory informers.SharedInformerFactory) func(*framework.Pod) labels.Selector {
