@@ -22,7 +22,7 @@ export CGO_ENABLED = 0
 # What is built does not depend on the state of the repository, its owner or its path.
 export GOFLAGS := $(GOFLAGS) -buildvcs=false -trimpath
 
-.PHONY: help build install up down test test-guest test-hosts bench-idle check generate bench bench-api sim sim-membership soak fuzz mutants upstream differential kubectl-tests conformance dist runtime
+.PHONY: help build install up down test test-guest test-hosts bench-idle check generate bench bench-api sim sim-membership soak fuzz mutants upstream differential scheduler-tests kubectl-tests conformance dist runtime
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
@@ -128,6 +128,10 @@ differential: build
 	cd test/upstream/kube-apiserver && $(GO) build -o $(CURDIR)/bin/ k8s.io/kubernetes/cmd/kube-apiserver k8s.io/kubernetes/cmd/kube-controller-manager
 	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test -tags differential -count=1 -v -timeout 1h ./test/upstream/differential -reference $(CURDIR)/bin/kube-apiserver \
 		-controller-manager $(CURDIR)/bin/kube-controller-manager -report $(CURDIR)/bin/differences.txt
+
+scheduler-tests: ## random clusters and pods for a stock kube-scheduler and for ours; takes SCHEDULER_FLAGS='-seed=N -seeds=N'
+	cd test/upstream/conformance/peer && $(GO) build -ldflags '$(PEER_LDFLAGS)' -o $(CURDIR)/bin/ k8s.io/kubernetes/cmd/kube-scheduler
+	$(GO) test -tags scheduler -count=1 -v -timeout 2h ./test/upstream/scheduler -reference $(CURDIR)/bin/kube-scheduler $(SCHEDULER_FLAGS)
 
 kubectl-tests: ## Kubernetes' own kubectl tests, with a stock kubectl and with xebec kubectl; FOCUS=regexp runs some (root)
 kubectl-tests: build
