@@ -92,9 +92,9 @@ func (a *application) deletePods() {
 		}
 		return err
 	})
-	cgroups := a.run("find /sys/fs/cgroup -ignore_readdir_race -type d -name 'pod*' -prune || true")
+	cgroups := a.run("find /sys/fs/cgroup -ignore_readdir_race -type d -name '*pod*' -prune || true")
 	for _, p := range pods {
-		if strings.Contains(cgroups, string(p.UID)) {
+		if strings.Contains(strings.ReplaceAll(cgroups, "_", "-"), string(p.UID)) {
 			a.Errorf("the cgroup of %s is left:\n%s", p.Name, cgroups)
 		}
 	}

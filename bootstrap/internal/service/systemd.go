@@ -104,7 +104,8 @@ func systemctl(ctx context.Context, args ...string) error {
 
 // unit returns the text of the unit file.
 func unit(spec Spec, environmentFile string) string {
-	after := "network.target network-online.target firewalld.service containerd.service crio.service"
+	// Stopping pods at shutdown needs D-Bus, through which runc and the kubelet manage their cgroups.
+	after := "network.target network-online.target dbus.service firewalld.service containerd.service crio.service"
 	if spec.After != "" {
 		after += " " + spec.After + ".service"
 	}

@@ -18,9 +18,10 @@ var table = []struct {
 		{implemented, `volumes initContainers containers ephemeralContainers restartPolicy terminationGracePeriodSeconds
 			activeDeadlineSeconds dnsPolicy dnsConfig serviceAccountName nodeName hostNetwork hostPID hostIPC hostUsers
 			shareProcessNamespace securityContext imagePullSecrets hostname subdomain setHostnameAsFQDN hostnameOverride
-			hostAliases readinessGates runtimeClassName enableServiceLinks priority os resources overhead`, ""},
-		{irrelevant, "nodeSelector affinity tolerations schedulerName preemptionPolicy topologySpreadConstraints schedulingGates", "for the scheduler"},
-		{irrelevant, "serviceAccount automountServiceAccountToken priorityClassName", "for the API server"},
+			hostAliases readinessGates runtimeClassName enableServiceLinks priority priorityClassName os resources overhead`, ""},
+		{irrelevant, "nodeSelector affinity tolerations", "for the scheduler; the node only rejects a pod that is in the wrong place"},
+		{irrelevant, "schedulerName preemptionPolicy topologySpreadConstraints schedulingGates", "for the scheduler"},
+		{irrelevant, "serviceAccount automountServiceAccountToken", "for the API server"},
 		{refused, "resourceClaims", "the kubelet does not prepare dynamic resources"},
 		{refused, "schedulingGroup evictionResponders", alpha},
 	}},

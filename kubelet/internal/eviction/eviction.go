@@ -106,6 +106,11 @@ func (c Config) relieve(ctx context.Context) error {
 	if len(pods) == 0 {
 		return fmt.Errorf("%s is below its threshold, and no pod is left to evict", o.Signal)
 	}
+	// Measuring takes time, in which the pod that was at fault may have ended.
+	now, err := c.Observe(ctx)
+	if !slices.ContainsFunc(c.Thresholds.crossed(now.Observations), func(n Observation) bool { return n.Signal == o.Signal }) {
+		return err
+	}
 	used, requested := usage(o.Signal, &pods[0], node.SharedDisk)
 	c.Evict(ctx, Eviction{Pod: pods[0].Object, Signal: o.Signal, Message: fmt.Sprintf(
 		"The node was low on resource: %s. Threshold quantity: %s, available: %s. The pod was using %s, request is %s. ",

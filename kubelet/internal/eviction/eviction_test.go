@@ -27,7 +27,7 @@ func TestThresholds(t *testing.T) {
 		{"pid.available<1", NodeFS, 20 << 30, 1 << 30},
 		{"pid.available<1", NodeFS, 4 << 40, 2 << 30},
 		{"nodefs.available<25%", NodeFS, 4 << 40, 1 << 40},
-		{"memory.available<1Gi", Memory, 8 << 30, 1 << 30},
+		{"memory.available=1Gi", Memory, 8 << 30, 1 << 30},
 		{"memory.available<0%", Memory, 8 << 30, 0},
 	} {
 		thresholds, err := ParseThresholds([]string{tc.entry})
@@ -159,4 +159,22 @@ func TestDiskPressure(t *testing.T) {
 		after(transitionPeriod-time.Minute, "[DiskPressure] [large] 1")
 		after(2*time.Minute, "[] [large] 2")
 	})
+}
+
+func TestNoEvictionAfterThePressureHasEnded(t *testing.T) {
+	available := int64(0)
+	c := Config{
+		Pressure: &Pressure{}, Changed: func() {}, Logger: slog.New(slog.DiscardHandler), Pods: func() []*corev1.Pod { return nil },
+		Observe: func(context.Context) (Node, error) {
+			return Node{Observations: []Observation{{Memory, available, 1 << 30}}}, nil
+		},
+		Measure: func(context.Context, []*corev1.Pod, bool) ([]stats.Pod, error) {
+			available = 1 << 29 // The OOM killer has ended the hog.
+			return []stats.Pod{{Object: podtest.Sized(t, "innocent", "")}}, nil
+		},
+		Evict: func(_ context.Context, e Eviction) { t.Errorf("%s was evicted", e.Pod.Name) },
+	}
+	if err := c.relieve(t.Context()); err != nil || len(c.Pressure.Conditions()) != 1 {
+		t.Errorf("conditions %v, error %v", c.Pressure.Conditions(), err)
+	}
 }

@@ -57,7 +57,8 @@ type Thresholds struct{ changed map[Signal]threshold }
 func ParseThresholds(entries []string) (Thresholds, error) {
 	t := Thresholds{map[Signal]threshold{}}
 	for _, entry := range entries {
-		name, value, _ := strings.Cut(entry, "<")
+		// A map in the configuration file arrives as SIGNAL=AMOUNT.
+		name, value, _ := strings.Cut(strings.Replace(entry, "=", "<", 1), "<")
 		if _, ok := signals[Signal(name)]; !ok {
 			return t, fmt.Errorf("%q: want SIGNAL<AMOUNT with a signal among %v", entry, slices.Sorted(maps.Keys(signals)))
 		}

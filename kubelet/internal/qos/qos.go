@@ -38,8 +38,7 @@ func Priority(pod *corev1.Pod) int32 {
 // Static reports whether the pod comes from a file on the node.
 func Static(pod *corev1.Pod) bool {
 	// The API server gives every pod a resourceVersion, so its users cannot pose as a file.
-	_, mirror := pod.Annotations[corev1.MirrorPodAnnotationKey]
-	return mirror || pod.ResourceVersion == "" && pod.Annotations["kubernetes.io/config.source"] == "file"
+	return pod.ResourceVersion == "" && pod.Annotations["kubernetes.io/config.source"] == "file"
 }
 
 // Critical reports whether the node needs the pod. A critical pod is never evicted, and preempts
