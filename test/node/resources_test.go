@@ -124,7 +124,7 @@ spec:
 	}
 
 	t.Run("a restart rejects no running pod", func(t *testing.T) {
-		restart(func(c *kubelet.Config) { c.MaxPods, c.Reserved["cpu"] = 1, resource.MustParse("1000") })
+		restart(func(c *kubelet.Config) { c.MaxPods, c.Reserved["ephemeral-storage"] = 1, resource.MustParse("1Gi") })
 		m.expectFailure(t, m.create(t, `{metadata: {name: second}, spec: {containers: [{name: a}]}}`), "OutOfpods")
 		now := m.waitForPod(t, neighbour.Name, running).Status.ContainerStatuses[0]
 		if before := neighbour.Status.ContainerStatuses[0]; now.ContainerID != before.ContainerID {

@@ -196,6 +196,9 @@ func (n *Node) writeStatus(ctx context.Context, heartbeat bool) (wrote, ready bo
 	nodes := n.Client.CoreV1().Nodes()
 	for {
 		object, err := nodes.Get(ctx, n.Name, metav1.GetOptions{ResourceVersion: "0"})
+		if apierrors.IsNotFound(err) { // The API server's cache may not have a new node yet.
+			object, err = nodes.Get(ctx, n.Name, metav1.GetOptions{})
+		}
 		if err != nil {
 			return false, false, err
 		}
