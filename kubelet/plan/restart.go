@@ -15,11 +15,15 @@ func restarts(pod *corev1.Pod, spec *corev1.Container, init bool, c *Container) 
 	if ruleAction(spec, c) != "" {
 		return true
 	}
-	policy := pod.Spec.RestartPolicy
-	if spec.RestartPolicy != nil {
-		policy = corev1.RestartPolicy(*spec.RestartPolicy)
-	}
+	policy := restartPolicy(pod, spec)
 	return policy != corev1.RestartPolicyNever && (policy != corev1.RestartPolicyOnFailure || !c.succeeded())
+}
+
+func restartPolicy(pod *corev1.Pod, spec *corev1.Container) corev1.RestartPolicy {
+	if spec.RestartPolicy != nil {
+		return corev1.RestartPolicy(*spec.RestartPolicy)
+	}
+	return pod.Spec.RestartPolicy
 }
 
 // ruleAction returns the action of the first restart rule that matches c's exit code, or "".

@@ -95,3 +95,13 @@ func TestPodDeletedBeforeItStartedFails(t *testing.T) {
 		t.Errorf("status %+v", status)
 	}
 }
+
+func TestInitContainerInNewSandboxKeepsAValidStatus(t *testing.T) {
+	for policy, terminated := range map[corev1.RestartPolicy]bool{corev1.RestartPolicyOnFailure: true, corev1.RestartPolicyAlways: false} {
+		p := pod(policy, "i", "a")
+		p.Status = Status(p, seen("i:exit0 a:running"), t0)
+		if s := Status(p, seen("i:exit0 a:exit1 i:running"), t0).InitContainerStatuses[0]; (s.State.Terminated != nil) != terminated {
+			t.Errorf("%s: %v", policy, s.State)
+		}
+	}
+}

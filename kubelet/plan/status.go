@@ -42,6 +42,7 @@ func Status(pod *corev1.Pod, o *Observed, now time.Time) corev1.PodStatus {
 	s := &statuses{pod: pod, o: o, now: now}
 	s.initialized = initialized(pod, o)
 	status.InitContainerStatuses = s.of(pod.Spec.InitContainers, true)
+	keepCompleted(pod, status.InitContainerStatuses)
 	status.ContainerStatuses = s.of(pod.Spec.Containers, false)
 	status.EphemeralContainerStatuses = s.ephemeral()
 	status.Phase = phase(pod, o, s.initialized)
@@ -54,6 +55,20 @@ func Status(pod *corev1.Pod, o *Observed, now time.Time) corev1.PodStatus {
 	}
 	conditions(&status, pod, o, s.initialized, now)
 	return status
+}
+
+// keepCompleted keeps the status of a completed init container while it runs again in a new sandbox.
+// Unless its restart policy is Always, the API server would reject the whole status otherwise.
+func keepCompleted(pod *corev1.Pod, statuses []corev1.ContainerStatus) {
+	if canRestartAll(pod) {
+		return
+	}
+	for i, old := range pod.Status.InitContainerStatuses {
+		if t := old.State.Terminated; t != nil && t.ExitCode == 0 && i < len(statuses) && statuses[i].State.Terminated == nil &&
+			restartPolicy(pod, &pod.Spec.InitContainers[i]) != corev1.RestartPolicyAlways {
+			statuses[i] = old
+		}
+	}
 }
 
 func (o *Observed) anyRunning() bool {
