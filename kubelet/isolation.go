@@ -14,10 +14,21 @@ import (
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"github.com/xebec-io/xebec/kubelet/internal/objects"
+	"github.com/xebec-io/xebec/kubelet/plan"
 )
 
 func wantsUserNamespace(pod *corev1.Pod) bool {
 	return pod.Spec.HostUsers != nil && !*pod.Spec.HostUsers
+}
+
+// needsUserNamespace reports whether the plan starts a container in a sandbox from a kubelet that
+// ignored hostUsers. The runtime would refuse, so the sandbox must be replaced. That is not done
+// for an ephemeral container, because debugging a pod should not restart it.
+func needsUserNamespace(pod *corev1.Pod, o *plan.Observed, p *plan.Plan) bool {
+	return wantsUserNamespace(pod) && slices.ContainsFunc(p.Start, func(s plan.Start) bool {
+		ephemeral := slices.ContainsFunc(pod.Spec.EphemeralContainers, func(e corev1.EphemeralContainer) bool { return e.Name == s.Spec.Name })
+		return !ephemeral && !o.Sandbox.UserNamespace
+	})
 }
 
 // runtimeHandler returns the CRI handler of the pod's RuntimeClass, or "" for the default. It

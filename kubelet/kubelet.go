@@ -79,8 +79,8 @@ type Config struct {
 	StaticPodPath string
 
 	MaxParallelImagePulls int // default: 5
-	// CredentialProviderConfig, if set, is the path of a CredentialProviderConfig file, whose plugins
-	// are in CredentialProviderBinDir.
+	// CredentialProviderConfig, if set, is the path of a CredentialProviderConfig file, whose
+	// plugins are in CredentialProviderBinDir.
 	CredentialProviderConfig, CredentialProviderBinDir string
 
 	ClusterDNS    []netip.Addr
@@ -100,8 +100,8 @@ type Config struct {
 	Listener net.Listener
 	// TLS holds the serving certificate and the client CAs.
 	TLS *tls.Config
-	// Allow says which client certificates may use the whole kubelet API, such as logs and exec. The
-	// default allows members of system:masters. The API server authorizes all other clients.
+	// Allow says which client certificates may use the whole kubelet API, such as logs and exec.
+	// The default allows members of system:masters. The API server authorizes all other clients.
 	Allow func(client *x509.Certificate) bool
 	// Routes are additional HTTP handlers, keyed by http.ServeMux pattern. They are authorized
 	// like the others.

@@ -28,9 +28,10 @@ const (
 	labelPodUID        = "io.kubernetes.pod.uid"
 	labelContainerName = "io.kubernetes.container.name"
 
-	annotationGrace   = "xebec.io/grace-period" // on a sandbox: the termination grace period
-	annotationBackoff = "xebec.io/backoff"      // see plan.Container
-	annotationEpoch   = "xebec.io/epoch"        // see plan.Container
+	annotationGrace   = "xebec.io/grace-period"   // on a sandbox: the termination grace period
+	annotationBackoff = "xebec.io/backoff"        // see plan.Container
+	annotationUserns  = "xebec.io/user-namespace" // on a sandbox: "true" if it has one
+	annotationEpoch   = "xebec.io/epoch"          // see plan.Container
 	annotationImage   = "xebec.io/image"
 	annotationMessage = "xebec.io/termination-message" // host path of the termination message file
 	annotationTail    = "xebec.io/termination-log"     // set for the policy FallbackToLogsOnError
@@ -111,11 +112,12 @@ func (r *runtime) observe(ctx context.Context, uid types.UID) (*plan.Observed, e
 
 func sandbox(s *cri.PodSandboxStatus) *plan.Sandbox {
 	b := &plan.Sandbox{
-		ID:      s.Id,
-		Attempt: s.Metadata.Attempt,
-		Handler: s.RuntimeHandler,
-		Ready:   s.State == cri.PodSandboxState_SANDBOX_READY,
-		Created: time.Unix(0, s.CreatedAt),
+		ID:            s.Id,
+		Attempt:       s.Metadata.Attempt,
+		UserNamespace: s.Annotations[annotationUserns] == "true",
+		Handler:       s.RuntimeHandler,
+		Ready:         s.State == cri.PodSandboxState_SANDBOX_READY,
+		Created:       time.Unix(0, s.CreatedAt),
 	}
 	if s.Network != nil && s.Network.Ip != "" {
 		b.IPs = append(b.IPs, s.Network.Ip)

@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -72,7 +73,8 @@ func (w *worker) makeSandbox(ctx context.Context, pod *corev1.Pod, o *plan.Obser
 		if _, err := k.runtime.StopPodSandbox(ctx, &cri.StopPodSandboxRequest{PodSandboxId: s.Id}); err != nil {
 			return reasonSandbox, fmt.Errorf("stop the old sandbox: %w", err)
 		}
-		// Removing a sandbox removes its containers, which are the only record of what has completed.
+		// Removing a sandbox removes its containers, which are the only record of what has
+		// completed.
 		used := slices.ContainsFunc(o.Containers, func(c plan.Container) bool { return c.SandboxID == s.Id })
 		if !used && s.Metadata.Attempt+1 < attempt {
 			if _, err := k.runtime.RemovePodSandbox(ctx, &cri.RemovePodSandboxRequest{PodSandboxId: s.Id}); err != nil {
@@ -124,7 +126,9 @@ func (k *Kubelet) sandboxConfig(pod *corev1.Pod, attempt uint32) (*cri.PodSandbo
 		Labels: map[string]string{
 			labelPodName: pod.Name, labelPodNamespace: pod.Namespace, labelPodUID: string(pod.UID),
 		},
-		Annotations: map[string]string{annotationGrace: gracePeriod(pod).String()},
+		Annotations: map[string]string{
+			annotationGrace: gracePeriod(pod).String(), annotationUserns: strconv.FormatBool(wantsUserNamespace(pod)),
+		},
 		Linux: &cri.LinuxPodSandboxConfig{
 			SecurityContext: security,
 			Sysctls:         map[string]string{},

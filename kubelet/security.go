@@ -130,7 +130,8 @@ func appArmor(p *corev1.AppArmorProfile) *cri.SecurityProfile {
 	return &cri.SecurityProfile{ProfileType: cri.SecurityProfile_RuntimeDefault}
 }
 
-// annotatedAppArmor returns the profile that the deprecated annotation names for a container, or nil.
+// annotatedAppArmor returns the profile that the deprecated annotation names for a container, or
+// nil.
 func annotatedAppArmor(pod *corev1.Pod, container string) *corev1.AppArmorProfile {
 	value := pod.Annotations[corev1.DeprecatedAppArmorBetaContainerAnnotationKeyPrefix+container]
 	if name, ok := strings.CutPrefix(value, corev1.DeprecatedAppArmorBetaProfileNamePrefix); ok {

@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/xebec-io/xebec/kubelet/plan"
 	"github.com/xebec-io/xebec/kubelet/podenv"
 )
 
@@ -76,6 +77,19 @@ func TestSubPathExpr(t *testing.T) {
 		got, err := subPathOf(&corev1.VolumeMount{SubPathExpr: expr}, &env)
 		if (err != nil) != (want == "") || err == nil && got != want {
 			t.Errorf("%s: %q, %v", expr, got, err)
+		}
+	}
+}
+
+func TestSandboxWithoutUserNamespaceIsReplaced(t *testing.T) {
+	pod := parsePod(t, "spec: {hostUsers: false, containers: [{name: a}], ephemeralContainers: [{name: debug}]}")
+	for _, tc := range []struct {
+		start     string
+		has, want bool
+	}{{"a", false, true}, {"a", true, false}, {"debug", false, false}} {
+		p := &plan.Plan{Start: []plan.Start{{Spec: containerSpec(pod, tc.start)}}}
+		if got := needsUserNamespace(pod, &plan.Observed{Sandbox: &plan.Sandbox{UserNamespace: tc.has}}, p); got != tc.want {
+			t.Errorf("%+v: got %t", tc, got)
 		}
 	}
 }

@@ -74,8 +74,8 @@ func (p *pods) hasWorkerFor(pod *corev1.Pod) bool {
 	return false
 }
 
-// syncMirrors maintains the mirror pods, and hands each to its static pod's status manager. It needs
-// a synced store of the node's pods.
+// syncMirrors maintains the mirror pods, and hands each to its static pod's status manager. It
+// needs a synced store of the node's pods.
 func (p *pods) syncMirrors(ctx context.Context, store cache.Store) {
 	k := p.kubelet
 	for retry := firstAPIRetry; ; {

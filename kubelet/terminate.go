@@ -29,15 +29,15 @@ func (w *worker) terminate(ctx, parent context.Context, pod *corev1.Pod, o *plan
 	if w.terminated() {
 		return nil
 	}
-	if w.stopRefresh != nil {
-		w.stopRefresh()
-	}
 	o.Stopping = true
 	w.watchHealth(parent, pod, o)
 	if err := w.whileReporting(parent, true, func() error { return w.quiet(ctx, pod, o) }); err != nil {
 		return err
 	}
 	w.stopProbes()
+	if w.stopRefresh != nil {
+		w.stopRefresh()
+	}
 	w.objects.Close()
 	if err := errors.Join(mount.RemoveAll(filepath.Join(w.kubelet.podDir(w.uid), "subpaths")), w.volumes.Remove()); err != nil {
 		return fmt.Errorf("remove the pod's volumes: %w", err)

@@ -251,8 +251,7 @@ func (w *worker) sync(ctx, parent context.Context, pod *corev1.Pod, removed bool
 	}
 	w.watchHealth(parent, pod, o)
 	p := plan.Next(pod, o, time.Now())
-	if len(p.Start) > 0 && wantsUserNamespace(pod) && !w.kubelet.userns.Has(pod.UID) {
-		// A kubelet that ignored hostUsers created this sandbox. No new container can join it.
+	if needsUserNamespace(pod, o, &p) {
 		o.Sandbox.Ready = false
 		p = plan.Next(pod, o, time.Now())
 	}

@@ -29,8 +29,8 @@ func pod(policy corev1.RestartPolicy, init string, containers string) *corev1.Po
 	return p
 }
 
-// seen makes what the runtime reports: "a:running a:exit0 b:exit1@20s/10s" is three containers in the order of their
-// attempts; @ is how long ago one ended, / its back-off.
+// seen builds the observed state. "a:running a:exit0 b:exit1@20s/10s" is three containers in the
+// order of their attempts; @ is how long ago one exited, and / its back-off.
 func seen(containers string) *Observed {
 	o := &Observed{Sandbox: &Sandbox{ID: "s", Ready: true, IPs: []string{"10.0.0.1"}}, Health: map[string]Health{}, HostIPs: []string{"1.2.3.4"}}
 	attempts := map[string]int{}

@@ -47,6 +47,8 @@ type Sandbox struct {
 	IPs     []string
 	Handler string // the runtime handler; empty for the default
 	Created time.Time
+
+	UserNamespace bool // it was created with a user namespace
 }
 
 // Container is one instance of a container of the pod; each restart makes a new one.

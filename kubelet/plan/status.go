@@ -57,8 +57,9 @@ func Status(pod *corev1.Pod, o *Observed, now time.Time) corev1.PodStatus {
 	return status
 }
 
-// keepCompleted keeps the status of a completed init container while it runs again in a new sandbox.
-// Unless its restart policy is Always, the API server would reject the whole status otherwise.
+// keepCompleted keeps the status of a completed init container while it runs again in a new
+// sandbox. Unless its restart policy is Always, the API server would reject the whole status
+// otherwise.
 func keepCompleted(pod *corev1.Pod, statuses []corev1.ContainerStatus) {
 	if canRestartAll(pod) {
 		return

@@ -79,8 +79,8 @@ func TestTailAcrossBlocks(t *testing.T) {
 	}
 }
 
-// A reader that follows sees every line once: those written after it came to the end, in pieces, after a rotation, and just before
-// the container ended.
+// A following reader sees every line once, even if it is written in pieces, after a rotation, or
+// just before the container exits.
 func TestFollow(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "0.log")
 	write(t, path, "2026-01-01T00:00:00Z stdout F begin\n")

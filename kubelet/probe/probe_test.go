@@ -64,7 +64,7 @@ func TestCheck(t *testing.T) {
 	web1 := intstr.FromInt(port(web.Listener.Addr()))
 	for name, tc := range map[string]struct {
 		handler corev1.ProbeHandler
-		want    string // part of the error; empty: well
+		want    string // part of the error; empty means success
 	}{
 		"http":                   {get("/ok", web1), ""},
 		"http by port name":      {get("ok", intstr.FromString("web")), ""},
@@ -85,7 +85,7 @@ func TestCheck(t *testing.T) {
 	}
 }
 
-// A container that answers from one time on, and not after another.
+// In each case, the probe succeeds between the times from and to.
 func TestWatch(t *testing.T) {
 	command := func(name string) corev1.ProbeHandler {
 		return corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{name}}}

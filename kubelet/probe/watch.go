@@ -133,7 +133,8 @@ func (w *watch) loop(ctx context.Context, p *corev1.Probe, name string, eager bo
 		case quick < period:
 			delay, quick = quick, 2*quick
 		case notRun:
-			// As upstream, discard the result. A runtime that is down must not get containers killed.
+			// As upstream, discard the result. A runtime that is down must not get containers
+			// killed.
 			w.report.Failure(fmt.Sprintf("%s probe errored and resulted in unknown state: %v", name, err))
 		default:
 			successes, failures = 0, failures+1

@@ -12,7 +12,8 @@ import (
 	"github.com/xebec-io/xebec/internal/mount"
 )
 
-// medium returns the function that mounts an emptyDir's file system, or nil for a directory on disk.
+// medium returns the function that mounts an emptyDir's file system, or nil for a directory on
+// disk.
 func medium(pod *corev1.Pod, e *corev1.EmptyDirVolumeSource, node corev1.ResourceList) (func(dir string) error, error) {
 	switch {
 	case e.Medium == corev1.StorageMediumDefault:

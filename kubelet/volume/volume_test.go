@@ -137,7 +137,7 @@ func TestPublishReplacesAllAtOnce(t *testing.T) {
 	step(Files{"a": file("1", 0o644), "d/x": file("2", 0o644)}, true)
 	step(Files{"a": file("new", 0o644)}, true)
 
-	// What a crash between writing and renaming leaves behind is in nobody's way.
+	// Files left by a crash between writing and renaming do not block the next update.
 	if err := os.MkdirAll(filepath.Join(dir, "..5", "half"), 0o755); err != nil {
 		t.Fatal(err)
 	}

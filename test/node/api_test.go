@@ -23,7 +23,7 @@ import (
 // cluster is an API server and what a kubelet needs to be trusted by it.
 type cluster struct {
 	kubernetes.Interface
-	http       *rest.Config // for clients that take over connections
+	http       *rest.Config // for clients that upgrade connections
 	kubeletTLS *tls.Config
 	asKubelet  kubernetes.Interface // goes through cable
 	cable      cable
@@ -73,7 +73,7 @@ func newCluster(t testing.TB) *cluster {
 	if c.asKubelet, err = kubernetes.NewForConfigAndClient(server.Rest, &http.Client{Transport: &c.cable}); err != nil {
 		t.Fatal(err)
 	}
-	// A controller makes this in a whole cluster.
+	// In a real cluster, a controller creates this ConfigMap.
 	_, err = server.CoreV1().ConfigMaps("default").Create(t.Context(), &corev1.ConfigMap{
 		ObjectMeta: metav1.ObjectMeta{Name: "kube-root-ca.crt"}, Data: map[string]string{"ca.crt": "a certificate"},
 	}, metav1.CreateOptions{})

@@ -175,8 +175,8 @@ spec:
 	m.waitForEvent(t, pod.Name, `exit 1" ended with exit code 1`)
 }
 
-// While the main container's hook holds up the termination, the sidecar's hook runs and readiness is
-// still probed. The sidecar gets its signal last.
+// While the main container's hook holds up the termination, the sidecar's hook runs and readiness
+// is still probed. The sidecar gets its signal last.
 func terminationOrder(t *testing.T, m *machine) {
 	out := m.share(t)
 	out.write(t, "ready", "")

@@ -37,7 +37,7 @@ const (
 	nodeName = "node-1"
 	appImage = "xebec.test/app:latest"
 
-	// patience bounds every wait. A healthy machine needs a second; a busy one must not fail the test.
+	// patience bounds every wait. It is generous, so that a busy machine does not fail the test.
 	patience = 3 * time.Minute
 )
 
@@ -47,11 +47,11 @@ type machine struct {
 	dir     string
 	runtime *containerd.Runtime
 	log     *slog.Logger
-	end     func(testing.TB) // ends the runtime and removes everything; once
+	end     func(testing.TB) // stops the runtime and removes everything; idempotent
 
 	hostStopping atomic.Bool
 
-	stopRuntime func(testing.TB) // containers go on
+	stopRuntime func(testing.TB) // containers keep running
 }
 
 func TestNode(t *testing.T) {
@@ -84,12 +84,12 @@ func TestNode(t *testing.T) {
 			"everything a container sees":  seesItsWorld,
 			"read-only and nested volumes": readOnlyAndNestedVolumes,
 			"a private image":              pullsWithSecretThroughMirror,
-			"a crash is repeated":          restartsAfterCrash,
+			"a crashed container restarts": restartsAfterCrash,
 			"on the node's network":        hostNetwork,
 			"a port of the node":           hostPort,
 			"a job ends":                   endsForGood,
 			"a missing image is named":     missingImage,
-			"it ends when asked":           endsGracefully,
+			"graceful termination":         endsGracefully,
 			"a command in a container":     runsCommands,
 			"sidecar":                      sidecar,
 			"an image from docker save":    importsDockerArchive,
@@ -109,7 +109,7 @@ func TestNode(t *testing.T) {
 		})
 	})
 
-	t.Run("a new kubelet goes on", func(t *testing.T) {
+	t.Run("a new kubelet adopts pods", func(t *testing.T) {
 		kept := m.create(t, `
 metadata: {name: kept}
 spec: {terminationGracePeriodSeconds: 0, containers: [{name: a, args: [wait]}]}`)
@@ -203,7 +203,7 @@ spec:
 		}
 	})
 
-	t.Run("a runtime goes with all that runs in it", func(t *testing.T) {
+	t.Run("purging the runtime kills its containers", func(t *testing.T) {
 		pod := m.create(t, `
 metadata: {name: abandoned}
 spec: {containers: [{name: a, args: [wait]}]}`)
@@ -246,7 +246,7 @@ spec: {terminationGracePeriodSeconds: 0, containers: [{name: a, args: [wait]}]}`
 	}
 }
 
-// start makes a containerd with the images that the tests need.
+// start starts a containerd with the images that the tests need.
 func start(t testing.TB) *machine {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "xebec-node-") // shorter than t.TempDir: sockets need short paths
@@ -283,7 +283,7 @@ func start(t testing.TB) *machine {
 			if err := m.runtime.Purge(ctx); err != nil {
 				t.Error(err)
 			}
-			// What abandoned pods left.
+			// Remove the files of pods that were not deleted.
 			if err := errors.Join(mount.Detach(dir), os.RemoveAll(dir)); err != nil {
 				t.Error(err)
 			}
@@ -384,7 +384,7 @@ func (m *machine) startProxy(t *testing.T) {
 	})
 }
 
-// create makes a pod on the node. Containers without an image run the app.
+// create creates a pod on the node. Containers without an image run the app.
 func (m *machine) create(t testing.TB, text string) *corev1.Pod {
 	t.Helper()
 	pod := &corev1.Pod{}
@@ -432,7 +432,7 @@ func (m *machine) waitForPod(t testing.TB, name string, ok func(*corev1.Pod) boo
 	return pod
 }
 
-// remove removes a pod and waits until the kubelet has taken it away.
+// remove deletes a pod and waits until it is gone from the API.
 func (m *machine) remove(t testing.TB, name string, grace int64) {
 	t.Helper()
 	err := m.api.CoreV1().Pods("default").Delete(t.Context(), name, metav1.DeleteOptions{GracePeriodSeconds: &grace})
@@ -445,7 +445,7 @@ func (m *machine) remove(t testing.TB, name string, grace int64) {
 	})
 }
 
-// waitForLog waits until a container has written what is expected, as kubectl logs shows it: a container runs a moment before it writes.
+// waitForLog waits until a container's log, as kubectl logs shows it, is as expected.
 func (m *machine) waitForLog(t *testing.T, pod *corev1.Pod, options corev1.PodLogOptions, expected func(string) bool) {
 	t.Helper()
 	waitFor(t, "the log of pod "+pod.Name, func() (bool, error) {
@@ -456,7 +456,7 @@ func (m *machine) waitForLog(t *testing.T, pod *corev1.Pod, options corev1.PodLo
 
 func is(want string) func(string) bool { return func(got string) bool { return got == want } }
 
-// killContainers ends every container and shim of the node, as a power cut would.
+// killContainers kills every container and shim of the node, as a power cut would.
 func killContainers(t *testing.T) {
 	t.Helper()
 	if os.Getpid() != 1 {
@@ -473,7 +473,7 @@ func killContainers(t *testing.T) {
 	})
 }
 
-// containerProcesses finds containers and shims by their programs. What has ended and waits to be noticed does not count.
+// containerProcesses finds containers and shims by their programs. Zombies do not count.
 func containerProcesses(t *testing.T) map[int]string {
 	t.Helper()
 	files, err := filepath.Glob("/proc/[0-9]*/cmdline")
@@ -496,7 +496,7 @@ func containerProcesses(t *testing.T) map[int]string {
 	return found
 }
 
-var errNotYet = fmt.Errorf("it is not as wanted yet")
+var errNotYet = fmt.Errorf("the condition is not met yet")
 
 func errOr(err, otherwise error) error {
 	if err != nil {
@@ -512,7 +512,7 @@ func ignoreNotFound(err error) error {
 	return err
 }
 
-// waitFor asks until the answer is yes, and fails with the last error if it never is.
+// waitFor polls a condition. On timeout it fails the test with the last error.
 func waitFor(t testing.TB, what string, ask func() (bool, error)) {
 	t.Helper()
 	deadline := time.Now().Add(patience)

@@ -174,7 +174,7 @@ spec:
 	m.remove(t, pod.Name, 0)
 }
 
-// A pod's port on its node answers at every address of the node but the loopback. The test knows one: the pods' gateway.
+// A host port is served on the node's addresses. The test uses the pod network's gateway.
 func hostPort(t *testing.T, m *machine) {
 	pod := m.create(t, `
 metadata: {name: port}

@@ -50,7 +50,8 @@ type Request struct {
 	Image   string
 	Policy  corev1.PullPolicy
 	Sandbox *cri.PodSandboxConfig
-	// Secrets returns the pod's pull secrets. It is called at most once, and only if they are needed.
+	// Secrets returns the pod's pull secrets. It is called at most once, and only if they are
+	// needed.
 	Secrets func() *pullsecret.Keyring
 	// Event records an event for the pod.
 	Event func(kind, reason, message string)

@@ -1,7 +1,7 @@
 // Package podcert obtains the certificates of podCertificate volume projections.
 //
-// For each projection, [Set.Credential] generates a private key, creates a PodCertificateRequest and
-// waits for the signer. Keys are held in memory only, so a restarted kubelet requests new
+// For each projection, [Set.Credential] generates a private key, creates a PodCertificateRequest
+// and waits for the signer. Keys are held in memory only, so a restarted kubelet requests new
 // certificates. The set has no goroutine. Its caller must call it again whenever the view reports a
 // change, and about once a minute for renewals.
 package podcert

@@ -1,8 +1,8 @@
 // Package staticpod reads pods from files on the node and maintains their mirror pods.
 //
 // A static pod runs without the API server. [Dir.Read] returns the pods of a directory. A pod's UID
-// is a hash of its manifest, so a changed manifest is a new pod. [SyncMirrors] gives each static pod
-// a mirror pod in the API, which shows its status and has no effect on it.
+// is a hash of its manifest, so a changed manifest is a new pod. [SyncMirrors] gives each static
+// pod a mirror pod in the API, which shows its status and has no effect on it.
 package staticpod
 
 import (
@@ -109,7 +109,8 @@ func parse(text []byte, node string) (*corev1.Pod, error) {
 	if in.APIVersion != "v1" || in.Kind != "Pod" || in.Name == "" {
 		return nil, errors.New("a manifest must have `apiVersion: v1`, `kind: Pod` and a name")
 	}
-	// Hash the canonical form without defaults, so that neither a comment nor an upgrade restarts it.
+	// Hash the canonical form without defaults, so that neither a comment nor an upgrade restarts
+	// it.
 	canonical, err := yaml.YAMLToJSON(text)
 	if err != nil {
 		return nil, err

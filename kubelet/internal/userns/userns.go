@@ -1,7 +1,7 @@
 // Package userns gives each pod with hostUsers: false its own range of host user and group IDs.
 //
-// A pod's range is recorded in a file in its directory. It therefore survives a kubelet restart, and
-// becomes free when the directory is removed.
+// A pod's range is recorded in a file in its directory. It therefore survives a kubelet restart,
+// and becomes free when the directory is removed.
 package userns
 
 import (
@@ -36,12 +36,6 @@ type Allocator struct {
 func New(podsDir string) *Allocator { return &Allocator{podsDir: podsDir} }
 
 func (a *Allocator) file(pod string) string { return filepath.Join(a.podsDir, pod, "userns") }
-
-// Has reports whether a range may have been allocated for the pod.
-func (a *Allocator) Has(pod types.UID) bool {
-	_, err := os.Stat(a.file(string(pod)))
-	return !errors.Is(err, fs.ErrNotExist)
-}
 
 // Namespace returns the pod's user namespace, allocating its range on first use.
 func (a *Allocator) Namespace(pod types.UID) (*cri.UserNamespace, error) {

@@ -23,9 +23,6 @@ func TestRangesAreDistinctAndStable(t *testing.T) {
 	if err := os.RemoveAll(filepath.Join(dir, "a")); err != nil {
 		t.Fatal(err)
 	}
-	if a := New(dir); a.Has("a") || !a.Has("b") {
-		t.Error("only b should have a range")
-	}
 	expect("c", 65536)
 
 	if err := os.WriteFile(filepath.Join(dir, "b", "userns"), []byte("0"), 0o600); err != nil {

@@ -1,4 +1,4 @@
-// Command app is what the containers of these tests run: it does what its arguments say, one after the other.
+// Command app runs in the containers of these tests. It executes its arguments in order.
 //
 //	app [write PATH TEXT] [append PATH TEXT] [print TEXT] [echo] [cat PATH] [env NAME] [serve ADDRESS] [catch] [wait] [exit CODE]
 //	    [await PATH TEXT] [once PATH CODE] [ignore] [trap] [id]
@@ -53,7 +53,7 @@ func main() {
 			fmt.Printf("%s=%s\n", name, os.Getenv(name))
 		case "serve":
 			go func(address string) { fail(http.ListenAndServe(address, http.HandlerFunc(hello))) }(next())
-		case "catch": // and end well when asked to
+		case "catch": // exit with 0 on SIGTERM
 			signals := make(chan os.Signal, 1)
 			signal.Notify(signals, syscall.SIGTERM)
 			<-signals
@@ -77,7 +77,7 @@ func main() {
 			}
 		case "ignore": // SIGTERM
 			signal.Ignore(syscall.SIGTERM)
-		case "trap": // go on after SIGTERM
+		case "trap": // wait for SIGTERM, then continue
 			signals := make(chan os.Signal, 1)
 			signal.Notify(signals, syscall.SIGTERM)
 			fmt.Println("trapping")
