@@ -2,7 +2,7 @@
 # images.sh FOLDER makes FOLDER/images.tar: stand-ins for the images of Kubernetes' conformance tests, without a registry.
 # FOLDER has the programs that are built from the module in peer. Needs root and mmdebstrap.
 #
-# All images have the same files, Debian's and those programs. They differ in their names, in what they start, and in busybox's shell.
+# All images have the same files, Debian's and those programs. They differ in their names and in what they start, and two have an extra layer.
 set -euo pipefail
 programs=$(realpath "$1")
 sources=$(cd "$(dirname "$0")/peer" && go list -m -f '{{.Dir}}' k8s.io/kubernetes)/test/images
@@ -45,9 +45,18 @@ for variable in "${variables[@]}"; do
 done
 exec -a "$0" /bin/busybox "$@"
 END
-chmod -R 755 shell
-tar -C shell -cf archive/shell.tar usr
-shell=$(sha256sum archive/shell.tar | cut -d' ' -f1)
+
+# One test mounts the kitten image as a volume and reads these two files.
+mkdir -p kitten/etc
+cp "$sources"/kitten/html/data.json kitten/
+echo 'PRETTY_NAME="Debian, standing in for Alpine Linux"' >kitten/etc/os-release
+
+# add_layer DIR puts the directory's files on top of the current image.
+add_layer() {
+	chmod -R 755 "$1"
+	tar -C "$1" -cf "archive/$1.tar" .
+	layers+=", \"$1.tar\"" ids+=", \"sha256:$(sha256sum "archive/$1.tar" | cut -d' ' -f1)\""
+}
 
 # The archive is of the sort that `docker save` writes.
 entries=()
@@ -57,8 +66,9 @@ for name in $("$programs"/e2e.test --list-images); do
 	*/agnhost:*) start='"Entrypoint": ["/agnhost"], "Cmd": ["pause"]' ;;
 	*/pause:*) start='"Entrypoint": ["/agnhost", "pause"], "User": "65535:65535"' ;;
 	*/nautilus:*) start='"Entrypoint": ["/agnhost"], "Cmd": ["test-webserver"]' ;;
-	*/busybox:*) start='"Cmd": ["sh"]' layers+=', "shell.tar"' ids+=", \"sha256:$shell\"" ;;
-	*/glibc-dns-testing:* | */etcd:* | */kitten:*) start='"Cmd": ["bash"]' ;;
+	*/busybox:*) start='"Cmd": ["sh"]'; add_layer shell ;;
+	*/glibc-dns-testing:* | */etcd:*) start='"Cmd": ["bash"]' ;;
+	*/kitten:*) start='"Cmd": ["bash"]'; add_layer kitten ;;
 	*/nginx:*) start='"Cmd": ["nginx"]' ;;
 	*/nonewprivs:*) start='"Cmd": ["nonewprivs"]' ;;
 	*/sample-apiserver:*) start='"Entrypoint": ["/sample-apiserver"]' ;;
