@@ -59,6 +59,8 @@ func TestFiles(t *testing.T) {
 		{"trusted certificates, each once", `{projected: {sources: [{clusterTrustBundle: {path: x, signerName: s, labelSelector: {}}}]}}`,
 			map[string]string{"x": "-rw-r--r-- " + anchor}},
 		{"none without a selector", `{projected: {sources: [{clusterTrustBundle: {path: x, signerName: s}}]}}`, map[string]string{"error": "no cluster trust bundle"}},
+		{"a pod certificate", `{projected: {sources: [{podCertificate: {credentialBundlePath: b}}, {podCertificate: {keyPath: k, certificateChainPath: c}}]}}`,
+			map[string]string{"b": "-rw-r--r-- key,chain", "k": "-rw-r--r-- key,", "c": "-rw-r--r-- chain"}},
 		{"projected", `
 projected:
   sources:
@@ -233,4 +235,8 @@ func TestTokenIsClosedToOtherUsers(t *testing.T) {
 			t.Errorf("%s: %+v, %v", spec, f, err)
 		}
 	}
+}
+
+func (objects) PodCertificate(*corev1.Pod, *corev1.PodCertificateProjection) (key, chain []byte, err error) {
+	return []byte("key,"), []byte("chain"), nil
 }
