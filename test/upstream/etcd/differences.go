@@ -25,10 +25,6 @@ var differences = []difference{
 		regexp.MustCompile(`^TestCtlV3DefragOffline$|^TestRestoreCompactionRevBump$|^TestHTTPLivezReadyzHandler/corrupt$`),
 		"reads or writes etcd's own files in the data directory",
 	},
-	{
-		regexp.MustCompile(`^TestClusterVersion/`),
-		"members reach each other by TCP, not by unix sockets",
-	},
 }
 
 func differenceOf(test string) *difference {
