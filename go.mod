@@ -85,8 +85,9 @@ require (
 require (
 	github.com/godbus/dbus/v5 v5.2.2
 	go.etcd.io/etcd/pkg/v3 v3.7.3
-	k8s.io/kubelet v0.37.2
 )
+
+require tags.cncf.io/container-device-interface/specs-go v1.1.1 // indirect
 
 require (
 	cel.dev/expr v0.25.2 // indirect

@@ -190,7 +190,7 @@ func (w *worker) containerConfig(ctx context.Context, pod *corev1.Pod, sandbox *
 	for name, value := range env.All {
 		c.Envs = append(c.Envs, &cri.KeyValue{Key: name, Value: []byte(value)})
 	}
-	return c, nil
+	return c, k.addDevices(ctx, pod, spec, c)
 }
 
 func expandAll(list []string, env *podenv.Vars) []string {

@@ -41,6 +41,8 @@ import (
 	"github.com/xebec-io/xebec/kubelet/internal/admission"
 	"github.com/xebec-io/xebec/kubelet/internal/cgroups"
 	"github.com/xebec-io/xebec/kubelet/internal/credentialprovider"
+	"github.com/xebec-io/xebec/kubelet/internal/deviceplugin"
+	"github.com/xebec-io/xebec/kubelet/internal/dra"
 	"github.com/xebec-io/xebec/kubelet/internal/eviction"
 	"github.com/xebec-io/xebec/kubelet/internal/images"
 	"github.com/xebec-io/xebec/kubelet/internal/objects"
@@ -142,6 +144,9 @@ type Kubelet struct {
 	thresholds eviction.Thresholds
 	pressure   eviction.Pressure
 	stats      *stats.Collector
+
+	devices *deviceplugin.Manager
+	claims  *dra.Manager
 }
 
 // New checks the configuration. It starts nothing.
@@ -193,6 +198,9 @@ func (k *Kubelet) Run(ctx context.Context) error {
 	if err := k.makeDirs(); err != nil {
 		return fmt.Errorf("kubelet: %w", err)
 	}
+	if err := k.loadDevices(); err != nil {
+		return fmt.Errorf("kubelet: %w", err)
+	}
 	rt, err := dialRuntime(k.RuntimeEndpoint)
 	if err != nil {
 		return fmt.Errorf("kubelet: %w", err)
@@ -222,6 +230,7 @@ func (k *Kubelet) Run(ctx context.Context) error {
 	g.Go(func() error { return k.node.keepNetwork(ctx) })
 	g.Go(func() error { return k.protect(ctx) })
 	g.Go(func() error { return k.serve(ctx) })
+	g.Go(func() error { return k.servePlugins(ctx) })
 	g.Go(func() error { return k.pods.run(ctx, services.HasSynced) })
 	g.Go(func() error { return k.watchRuntime(ctx) })
 	g.Go(func() error { return k.rotateLogs(ctx) })

@@ -108,6 +108,7 @@ func (n *node) setResources(s *corev1.NodeStatus) error {
 		s.Capacity[cgroups.HugePageResource(size)] = *resource.NewQuantity(pool, resource.BinarySI)
 	}
 	s.Allocatable = nodestatus.Allocatable(s.Capacity, k.Reserved, k.thresholds.Reservation(s.Capacity))
+	k.devices.SetResources(s)
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.resources = s.Allocatable.DeepCopy()

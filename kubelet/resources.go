@@ -18,6 +18,7 @@ import (
 	"github.com/xebec-io/xebec/internal/cgroup"
 	"github.com/xebec-io/xebec/kubelet/internal/admission"
 	"github.com/xebec-io/xebec/kubelet/internal/cgroups"
+	"github.com/xebec-io/xebec/kubelet/internal/dra"
 	"github.com/xebec-io/xebec/kubelet/internal/eviction"
 	"github.com/xebec-io/xebec/kubelet/internal/nodestatus"
 	"github.com/xebec-io/xebec/kubelet/internal/qos"
@@ -108,7 +109,7 @@ func (w *worker) admit(ctx context.Context, pod *corev1.Pod) (admitted bool, err
 			return false, ctx.Err()
 		}
 	}
-	victims, rejection := k.ledger.Admit(pod, k.admissionView(k.node.Object()), w.wake)
+	victims, rejection := k.ledger.Admit(pod, k.admissionView(pod, k.node.Object()), w.wake)
 	if rejection != nil && !qos.Static(pod) {
 		// A rejection is final, and the scheduler may have seen a newer Node than the cache has.
 		ctx, cancel := context.WithTimeout(ctx, apiTimeout)
@@ -117,7 +118,7 @@ func (w *worker) admit(ctx context.Context, pod *corev1.Pod) (admitted bool, err
 		if err != nil {
 			return false, fmt.Errorf("read the node to admit the pod: %w", err)
 		}
-		victims, rejection = k.ledger.Admit(pod, k.admissionView(object), w.wake)
+		victims, rejection = k.ledger.Admit(pod, k.admissionView(pod, object), w.wake)
 	}
 	if rejection != nil {
 		k.metrics.rejections.WithLabelValues(metricReason(rejection.Reason)).Inc()
@@ -158,13 +159,16 @@ func awaitStopped(ctx context.Context, grace time.Duration, pods ...<-chan struc
 
 // admissionView returns what admission needs. Extended resources come from the Node object, because
 // others write them there.
-func (k *Kubelet) admissionView(object *corev1.Node) admission.Node {
+func (k *Kubelet) admissionView(pod *corev1.Pod, object *corev1.Node) admission.Node {
 	allocatable := corev1.ResourceList{}
 	maps.Copy(allocatable, k.node.allocatable())
 	for name, quantity := range object.Status.Allocatable {
 		if strings.Contains(string(name), "/") {
 			allocatable[name] = quantity
 		}
+	}
+	for _, name := range dra.ExtendedResources(pod) {
+		delete(allocatable, name)
 	}
 	return admission.Node{Object: object, Allocatable: allocatable, Pressure: k.pressure.Conditions(), UnsafeSysctls: k.Policy.AllowedUnsafeSysctls}
 }

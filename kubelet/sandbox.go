@@ -26,6 +26,7 @@ import (
 const (
 	reasonMount   = "FailedMount"
 	reasonSandbox = "FailedCreatePodSandBox"
+	reasonClaims  = "FailedPrepareDynamicResources"
 	mountFailed   = "MountVolume.SetUp failed for "
 
 	firstSetupRetry = 500 * time.Millisecond
@@ -57,6 +58,7 @@ func (w *worker) startSandbox(ctx context.Context, pod *corev1.Pod, o *plan.Obse
 	}
 	message := map[string]string{
 		reasonMount:   mountFailed,
+		reasonClaims:  "Failed to prepare dynamic resources: ",
 		reasonSandbox: "Failed to create pod sandbox: ",
 	}[reason] + err.Error()
 	w.setup = &plan.Failure{Reason: reason, Message: message, Delay: delay, Retry: time.Now().Add(delay)}
@@ -84,6 +86,9 @@ func (w *worker) makeSandbox(ctx context.Context, pod *corev1.Pod, o *plan.Obser
 	}
 	if err := w.volumes.Make(pod, k.node.allocatable(), w.sources(ctx)); err != nil {
 		return reasonMount, err
+	}
+	if err := k.claims.Prepare(ctx, pod); err != nil {
+		return reasonClaims, err
 	}
 	handler, err := w.runtimeHandler(ctx, pod)
 	if err != nil {

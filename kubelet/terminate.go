@@ -42,6 +42,9 @@ func (w *worker) terminate(ctx, parent context.Context, pod *corev1.Pod, o *plan
 	if err := errors.Join(mount.RemoveAll(filepath.Join(w.kubelet.podDir(w.uid), "subpaths")), w.volumes.Remove()); err != nil {
 		return fmt.Errorf("remove the pod's volumes: %w", err)
 	}
+	if err := w.releaseDevices(ctx); err != nil {
+		return err
+	}
 	w.releaseResources(ctx)
 	o, err := w.observe(ctx)
 	if err != nil {

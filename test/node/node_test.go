@@ -101,13 +101,14 @@ func TestNode(t *testing.T) {
 	t.Run("containers restart without masters", func(t *testing.T) { restartsWithoutMasters(t, m) })
 	t.Run("a runtime outage kills no container", func(t *testing.T) { survivesRuntimeOutage(t, m) })
 
-	t.Run("a static pod", func(t *testing.T) {
-		staticPod(t, m, func(meanwhile func()) {
-			stop()
-			meanwhile()
-			stop = m.startKubelet(whole)
-		})
-	})
+	restartKubelet := func(meanwhile func()) {
+		stop()
+		meanwhile()
+		stop = m.startKubelet(whole)
+	}
+	t.Run("a static pod", func(t *testing.T) { staticPod(t, m, restartKubelet) })
+	t.Run("a device plugin", func(t *testing.T) { devicePlugin(t, m, restartKubelet) })
+	t.Run("a DRA driver", func(t *testing.T) { draDriver(t, m, restartKubelet) })
 
 	t.Run("a new kubelet adopts pods", func(t *testing.T) {
 		kept := m.create(t, `

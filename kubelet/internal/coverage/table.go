@@ -18,11 +18,10 @@ var table = []struct {
 		{implemented, `volumes initContainers containers ephemeralContainers restartPolicy terminationGracePeriodSeconds
 			activeDeadlineSeconds dnsPolicy dnsConfig serviceAccountName nodeName hostNetwork hostPID hostIPC hostUsers
 			shareProcessNamespace securityContext imagePullSecrets hostname subdomain setHostnameAsFQDN hostnameOverride
-			hostAliases readinessGates runtimeClassName enableServiceLinks priority priorityClassName os resources overhead`, ""},
+			hostAliases readinessGates runtimeClassName enableServiceLinks priority priorityClassName os resources overhead resourceClaims`, ""},
 		{irrelevant, "nodeSelector affinity tolerations", "for the scheduler; the node only rejects a pod that is in the wrong place"},
 		{irrelevant, "schedulerName preemptionPolicy topologySpreadConstraints schedulingGates", "for the scheduler"},
 		{irrelevant, "serviceAccount automountServiceAccountToken", "for the API server"},
-		{refused, "resourceClaims", "the kubelet does not prepare dynamic resources"},
 		{refused, "schedulingGroup evictionResponders", alpha},
 	}},
 	{corev1.PodOS{}, all("name")},
@@ -44,10 +43,9 @@ var table = []struct {
 		{implemented, "name containerPort", ""},
 		{irrelevant, "hostPort hostIP protocol", "for the node's proxy"},
 	}},
-	{corev1.ResourceRequirements{}, []row{
-		{implemented, "limits requests", ""},
-		{refused, "claims", "the kubelet does not prepare dynamic resources"},
-	}},
+	{corev1.ResourceRequirements{}, all("limits requests claims")},
+	{corev1.ResourceClaim{}, all("name request")},
+	{corev1.PodResourceClaim{}, all("name resourceClaimName resourceClaimTemplateName")},
 	{corev1.ContainerResizePolicy{}, all("resourceName restartPolicy")},
 	{corev1.ContainerRestartRule{}, all("action exitCodes")},
 	{corev1.ContainerRestartRuleOnExitCodes{}, all("operator values")},

@@ -1,0 +1,224 @@
+package dra
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/dynamic-resource-allocation/resourceclaim"
+	api "k8s.io/kubelet/pkg/apis/dra/v1"
+)
+
+// Claim is one driver's part of a ResourceClaim that a pod uses.
+type Claim struct {
+	Namespace string    `json:"namespace"`
+	Name      string    `json:"name"`
+	UID       types.UID `json:"uid"`
+	Driver    string    `json:"driver"`
+	Devices   []Device  `json:"devices,omitempty"` // empty until the claim is prepared
+}
+
+// Device is a prepared device.
+type Device struct {
+	Requests []string `json:"requests,omitempty"` // empty: it belongs to all
+	Pool     string   `json:"pool"`
+	Name     string   `json:"name"`
+	Share    *string  `json:"share,omitempty"`
+	CDI      []string `json:"cdi,omitempty"`
+}
+
+func (c Claim) same(other Claim) bool { return c.UID == other.UID && c.Driver == other.Driver }
+
+func (c Claim) request() []*api.Claim {
+	return []*api.Claim{{Namespace: c.Namespace, Name: c.Name, Uid: string(c.UID)}}
+}
+
+// Prepare prepares all claims of a pod. It can be repeated. Calls for one pod must not overlap, with
+// each other or with Unprepare.
+func (m *Manager) Prepare(ctx context.Context, pod *corev1.Pod) error {
+	references := slices.Clone(pod.Spec.ResourceClaims)
+	if extended := pod.Status.ExtendedResourceClaimStatus; extended != nil {
+		references = append(references, corev1.PodResourceClaim{ResourceClaimName: &extended.ResourceClaimName})
+	}
+	for _, reference := range references {
+		name, generated, err := resourceclaim.Name(pod, &reference)
+		if err != nil {
+			return err
+		}
+		if name == nil { // the pod turned out not to need this claim
+			continue
+		}
+		if err := m.prepareClaim(ctx, pod, *name, generated); err != nil {
+			return fmt.Errorf("ResourceClaim %s: %w", *name, err)
+		}
+	}
+	return nil
+}
+
+func (m *Manager) prepareClaim(ctx context.Context, pod *corev1.Pod, name string, generated bool) error {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	object, err := m.cfg.Client.ResourceV1().ResourceClaims(pod.Namespace).Get(ctx, name, metav1.GetOptions{})
+	if err == nil && generated {
+		err = resourceclaim.IsForPod(pod, object, false)
+	}
+	if err != nil {
+		return err
+	}
+	if object.Status.Allocation == nil || !resourceclaim.IsReservedForPod(pod, object, false) {
+		return errors.New("it is not allocated and reserved for this pod")
+	}
+	var drivers []string
+	for _, result := range object.Status.Allocation.Devices.Results {
+		drivers = append(drivers, result.Driver)
+	}
+	slices.Sort(drivers)
+	for _, driver := range slices.Compact(drivers) {
+		if err := m.prepare(ctx, pod.UID, Claim{Namespace: pod.Namespace, Name: name, UID: object.UID, Driver: driver}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (m *Manager) prepare(ctx context.Context, pod types.UID, c Claim) error {
+	client, err := m.client(c.Driver)
+	if err != nil {
+		return err
+	}
+	if err := m.record(pod, c); err != nil {
+		return err
+	}
+	response, err := client.NodePrepareResources(ctx, &api.NodePrepareResourcesRequest{Claims: c.request()})
+	result := response.GetClaims()[string(c.UID)]
+	if err := failure(err, result != nil, result.GetError()); err != nil {
+		return fmt.Errorf("driver %s: NodePrepareResources: %w", c.Driver, err)
+	}
+	for _, d := range result.Devices {
+		c.Devices = append(c.Devices, Device{Requests: d.RequestNames, Pool: d.PoolName, Name: d.DeviceName, Share: d.ShareId, CDI: d.CdiDeviceIds})
+	}
+	return m.record(pod, c)
+}
+
+// failure returns the error of a call, or of its result for one claim.
+func failure(err error, hasResult bool, message string) error {
+	switch {
+	case err != nil:
+		return err
+	case !hasResult:
+		return errors.New("the response omits the claim")
+	case message != "":
+		return errors.New(message)
+	}
+	return nil
+}
+
+func (m *Manager) record(pod types.UID, c Claim) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.unpreparing[c.UID] {
+		return errors.New("it is still being unprepared for another pod")
+	}
+	return m.claims.Set(pod, append(m.without(pod, c), c))
+}
+
+// without returns a pod's claims other than c.
+func (m *Manager) without(pod types.UID, c Claim) []Claim {
+	return slices.DeleteFunc(slices.Clone(m.claims.Pods[pod]), c.same)
+}
+
+// Unprepare releases the claims of a pod whose containers have stopped. It must be repeated until
+// it succeeds, and only then may the pod be reported as terminated.
+func (m *Manager) Unprepare(ctx context.Context, pod types.UID) error {
+	m.mu.Lock()
+	claims := m.claims.Pods[pod]
+	m.mu.Unlock()
+	for _, c := range claims {
+		if err := m.release(ctx, pod, c); err != nil {
+			return fmt.Errorf("unprepare ResourceClaim %s: %w", c.Name, err)
+		}
+	}
+	return nil
+}
+
+func (m *Manager) release(ctx context.Context, pod types.UID, c Claim) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for other, claims := range m.claims.Pods {
+		if other != pod && slices.ContainsFunc(claims, c.same) {
+			return m.claims.Set(pod, m.without(pod, c))
+		}
+	}
+	m.unpreparing[c.UID] = true
+	m.mu.Unlock()
+	err := m.unprepare(ctx, c)
+	m.mu.Lock()
+	delete(m.unpreparing, c.UID)
+	if err != nil {
+		return err
+	}
+	return m.claims.Set(pod, m.without(pod, c))
+}
+
+func (m *Manager) unprepare(ctx context.Context, c Claim) error {
+	client, err := m.client(c.Driver)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	response, err := client.NodeUnprepareResources(ctx, &api.NodeUnprepareResourcesRequest{Claims: c.request()})
+	result := response.GetClaims()[string(c.UID)]
+	return failure(err, result != nil, result.GetError())
+}
+
+// Of returns the prepared claims that a container uses, each with only that container's devices.
+func (m *Manager) Of(pod *corev1.Pod, container *corev1.Container) []Claim {
+	requests := map[string][]string{} // by the claim's name; "" means all of its requests
+	for _, use := range container.Resources.Claims {
+		for _, reference := range pod.Spec.ResourceClaims {
+			// Prepare has reported any error.
+			if name, _, _ := resourceclaim.Name(pod, &reference); name != nil && reference.Name == use.Name {
+				requests[*name] = append(requests[*name], use.Request)
+			}
+		}
+	}
+	if extended := pod.Status.ExtendedResourceClaimStatus; extended != nil {
+		for _, mapping := range extended.RequestMappings {
+			if mapping.ContainerName == container.Name {
+				requests[extended.ResourceClaimName] = append(requests[extended.ResourceClaimName], mapping.RequestName)
+			}
+		}
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	var used []Claim
+	for _, c := range m.claims.Pods[pod.UID] {
+		if wanted := requests[c.Name]; wanted != nil {
+			c.Devices = slices.DeleteFunc(slices.Clone(c.Devices), func(d Device) bool { return !d.serves(wanted) })
+			used = append(used, c)
+		}
+	}
+	return used
+}
+
+func (d Device) serves(requests []string) bool {
+	return len(d.Requests) == 0 || slices.Contains(requests, "") ||
+		slices.ContainsFunc(d.Requests, func(r string) bool { return slices.Contains(requests, resourceclaim.BaseRequestRef(r)) })
+}
+
+// ExtendedResources returns the extended resources that a pod gets from a claim, and not from a
+// device plugin or the node's capacity.
+func ExtendedResources(pod *corev1.Pod) []corev1.ResourceName {
+	var names []corev1.ResourceName
+	if extended := pod.Status.ExtendedResourceClaimStatus; extended != nil {
+		for _, mapping := range extended.RequestMappings {
+			names = append(names, corev1.ResourceName(mapping.ResourceName))
+		}
+	}
+	return names
+}

@@ -1,0 +1,145 @@
+// Package dra is the kubelet's side of dynamic resource allocation. It has the drivers prepare a
+// pod's ResourceClaims before its containers start, and unprepare them after the last pod on the
+// node that uses them has stopped.
+//
+// A claim is on disk before its driver hears of it, so it is unprepared even after a crash. Drivers
+// must be idempotent, as the API requires.
+package dra
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	resourcev1 "k8s.io/api/resource/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/fields"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/kubernetes"
+	api "k8s.io/kubelet/pkg/apis/dra/v1"
+	registration "k8s.io/kubelet/pkg/apis/pluginregistration/v1"
+
+	"github.com/xebec-io/xebec/internal/wait"
+	"github.com/xebec-io/xebec/kubelet/internal/checkpoint"
+	"github.com/xebec-io/xebec/kubelet/internal/plugins"
+)
+
+// callTimeout bounds each call to a driver or to the API server.
+const callTimeout = 45 * time.Second
+
+// Config configures a Manager.
+type Config struct {
+	Client   kubernetes.Interface
+	NodeName string
+	PodsDir  string
+	// WipeDelay is how long a driver may be away before its ResourceSlices are deleted.
+	WipeDelay time.Duration
+	Logger    *slog.Logger
+}
+
+// Manager tracks the drivers and the prepared claims. It is safe for concurrent use.
+type Manager struct {
+	cfg  Config
+	left chan struct{} // capacity 1; signals that a driver was deregistered
+
+	mu          sync.Mutex // guards the rest; never held during a call
+	drivers     []*driver  // in the order of registration; a name occurs twice during an upgrade
+	claims      *checkpoint.Files[Claim]
+	unpreparing map[types.UID]bool
+}
+
+type driver struct {
+	name   string
+	client api.DRAPluginClient
+}
+
+// New loads the state of an earlier kubelet.
+func New(c Config) (*Manager, error) {
+	claims, err := checkpoint.Load[Claim](c.PodsDir, "claims.json")
+	return &Manager{cfg: c, left: make(chan struct{}, 1), claims: claims, unpreparing: map[types.UID]bool{}}, err
+}
+
+// Register is a plugins.Handler.
+func (m *Manager) Register(ctx context.Context, info *registration.PluginInfo) error {
+	if !slices.Contains(info.SupportedVersions, api.DRAPluginService) {
+		return fmt.Errorf("the driver supports %q, and the kubelet only %s: upgrade the driver", info.SupportedVersions, api.DRAPluginService)
+	}
+	conn, err := plugins.Dial(ctx, info.Endpoint)
+	if err != nil {
+		return err
+	}
+	d := &driver{info.Name, api.NewDRAPluginClient(conn)}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.drivers = append(m.drivers, d)
+	context.AfterFunc(ctx, func() {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.drivers = slices.DeleteFunc(m.drivers, func(other *driver) bool { return other == d })
+		select {
+		case m.left <- struct{}{}:
+		default:
+		}
+	})
+	return nil
+}
+
+// client returns the newest registration of a driver.
+func (m *Manager) client(name string) (api.DRAPluginClient, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, d := range slices.Backward(m.drivers) {
+		if d.name == name {
+			return d.client, nil
+		}
+	}
+	return nil, fmt.Errorf("DRA driver %s is not registered", name)
+}
+
+// Run deletes the node's ResourceSlices of drivers that are not registered, so that the scheduler
+// stops allocating their devices. It does so after the start and after each deregistration, until
+// ctx ends.
+func (m *Manager) Run(ctx context.Context) {
+	for wait.For(ctx, m.cfg.WipeDelay) {
+		select {
+		case <-m.left: // Another driver has just left, and gets its full delay too.
+			continue
+		default:
+		}
+		if err := m.wipe(ctx); err != nil {
+			m.cfg.Logger.Warn("kubelet: deleting the ResourceSlices of absent drivers failed, will retry", "err", err)
+			continue
+		}
+		select {
+		case <-m.left:
+		case <-ctx.Done():
+		}
+	}
+}
+
+func (m *Manager) wipe(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	client := m.cfg.Client.ResourceV1().ResourceSlices()
+	selector := fields.Set{resourcev1.ResourceSliceSelectorNodeName: m.cfg.NodeName}
+	list, err := client.List(ctx, metav1.ListOptions{FieldSelector: selector.String()})
+	if err != nil {
+		return err
+	}
+	wiped := map[string]bool{}
+	for _, slice := range list.Items {
+		name := slice.Spec.Driver
+		if _, absent := m.client(name); absent == nil || wiped[name] {
+			continue
+		}
+		wiped[name], selector[resourcev1.ResourceSliceSelectorDriver] = true, name
+		if err := client.DeleteCollection(ctx, metav1.DeleteOptions{}, metav1.ListOptions{FieldSelector: selector.String()}); err != nil {
+			return err
+		}
+		m.cfg.Logger.Info("kubelet: deleted the ResourceSlices of an absent driver", "driver", name)
+	}
+	return nil
+}
