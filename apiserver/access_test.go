@@ -60,7 +60,8 @@ func TestRolesOfTheScheduler(t *testing.T) {
 	}
 }
 
-// A node may list the pods that are bound to it. The selector with which it says so does not open anything else to it.
+// A node may list the pods that are bound to it. The field selector that it needs for that grants
+// nothing else.
 func TestSelectorWidensNothing(t *testing.T) {
 	s := apitest.Start(t)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)

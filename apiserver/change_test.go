@@ -202,7 +202,8 @@ func TestSubresources(t *testing.T) {
 	}
 }
 
-// A pod that runs is deleted by its kubelet; the client's deletion only asks for it. A second binding is refused.
+// A client's deletion only marks a running pod, and its kubelet removes it. A second binding is
+// rejected.
 func TestPodLife(t *testing.T) {
 	s := apitest.Start(t)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)

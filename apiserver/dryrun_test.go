@@ -11,7 +11,8 @@ import (
 	"github.com/xebec-io/xebec/apiserver/apitest"
 )
 
-// A request without effect has no transaction that would notice that the cache is behind. It must find what another master has just written all the same.
+// A dry run has no transaction that would detect a stale cache. It must still see what another
+// master has just written.
 func TestDryRunIsUpToDate(t *testing.T) {
 	one := apitest.Start(t)
 	other := apitest.Start(t, func(c *apiserver.Config) { c.KV = one.KV })

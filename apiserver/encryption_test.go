@@ -18,7 +18,8 @@ import (
 	"github.com/xebec-io/xebec/apiserver/encryption"
 )
 
-// Secrets are encrypted in the store and nowhere else. After a change of the key, an update that changes nothing stores an object under the new one.
+// Secrets are encrypted only in the store. After a key rotation, a no-op update rewrites an object
+// with the new key.
 func TestEncryptionAtRest(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()

@@ -11,7 +11,8 @@ import (
 	"github.com/xebec-io/xebec/apiserver/apitest"
 )
 
-// Every cluster has the schemas and levels of Kubernetes. Each schema says whether its level exists, and they come back as they were.
+// Every cluster has Kubernetes' FlowSchemas and priority levels. Each schema reports whether its
+// level exists, and changed or deleted defaults are restored.
 func TestFlowControlObjects(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()

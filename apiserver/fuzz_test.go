@@ -18,8 +18,8 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// The fuzzers send what they make up through the whole server, as dry runs. Whatever it is, the answer is JSON and
-// no handler panics.
+// The fuzzers send their input through the whole server as dry runs. The response must be JSON, and
+// no handler may panic.
 
 func answers(t *testing.T, s *apitest.Server, path, media, body string) {
 	w := ask(s, path, media, body)

@@ -62,8 +62,8 @@ func numbered(item string, n int) string {
 	return strings.Join(items, ",")
 }
 
-// Bodies that are made to cost much are answered for a bounded amount of allocation, which stands for time and memory
-// alike and does not depend on the machine.
+// Expensive bodies are handled with bounded allocation, which is a machine-independent proxy for
+// time and memory.
 func TestHostileBodies(t *testing.T) {
 	const budget = 128 << 20
 	s := apitest.Start(t)
@@ -179,7 +179,7 @@ func serveTLS(t *testing.T, http2 bool, handler http.HandlerFunc) (url string, c
 	return "https://" + l.Addr().String(), lender.Client()
 }
 
-// Ten thousand watches of a user that wait for nothing take no seat from him, and little memory. All still work.
+// Ten thousand idle watches of one user hold no seats and little memory, and all still work.
 func TestIdleWatches(t *testing.T) {
 	const watches, each = 10_000, 100 << 10
 	s := apitest.Start(t)

@@ -20,7 +20,8 @@ import (
 	"github.com/xebec-io/xebec/apiserver/apitest"
 )
 
-// An informer starts with a watch that sends what is there, or with a list in pages; it must see every object and every change, in JSON and protobuf.
+// An informer starts with a watch list or a paginated list. It must see every object and every
+// change, in JSON and protobuf.
 func TestInformer(t *testing.T) {
 	s := apitest.Start(t)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)

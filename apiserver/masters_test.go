@@ -12,7 +12,8 @@ import (
 	"github.com/xebec-io/xebec/etcd/etcdtest"
 )
 
-// Three masters on a store of three members, as in a cluster: what one acknowledges, the others list at once.
+// Three masters on a store of three members, as in a cluster: what one acknowledges, the others
+// list at once.
 func TestThreeMasters(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()

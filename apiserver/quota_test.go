@@ -111,7 +111,7 @@ func TestQuota(t *testing.T) {
 	}
 }
 
-// However many clients create at the same time by way of three masters: as many objects come into being as the quota allows.
+// Concurrent creations through three masters succeed exactly as often as the quota allows.
 func TestQuotaOnThreeMasters(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()

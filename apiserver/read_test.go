@@ -105,7 +105,8 @@ func TestConsistentReads(t *testing.T) {
 	}
 }
 
-// After a compaction, a master that has started anew cannot tell what happened before. It says so, and the client lists again.
+// After a compaction, a restarted master cannot serve older revisions. It returns 410, and the
+// client relists.
 func TestWatchTooOld(t *testing.T) {
 	one := apitest.Start(t)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -231,7 +232,8 @@ func TestForms(t *testing.T) {
 	}
 }
 
-// The next page is refused once the store is compacted, also by the master that still has it in memory. The refusal says how to go on.
+// A continue token expires with a compaction, even on the master that still has the page in memory.
+// The error says how to continue.
 func TestContinueAfterCompaction(t *testing.T) {
 	s, ctx := apitest.Start(t), t.Context()
 	maps := s.CoreV1().ConfigMaps("default")

@@ -67,7 +67,8 @@ func start(t *testing.T, d Delivery, r *recorder) (*backend, func()) {
 	}
 }
 
-// Events go together when there are enough, or when the first has waited long enough; at the end goes the rest.
+// A batch is sent when it is full or its first event has waited long enough. The rest is flushed at
+// shutdown.
 func TestBatches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &recorder{}
@@ -95,7 +96,7 @@ func TestBatches(t *testing.T) {
 	})
 }
 
-// Whoever takes the events slowly, or not at all, costs a bounded amount of memory, and no request waits for him.
+// A slow or stalled backend costs bounded memory and blocks no request.
 func TestQueueIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &recorder{slow: time.Hour}

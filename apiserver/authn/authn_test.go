@@ -76,7 +76,8 @@ func TestFirst(t *testing.T) {
 	}
 }
 
-// What the API server shows to kubelets does not count at an API server: a node may give the address of one as its own.
+// The API server rejects its own kubelet client certificate, because a node could report a master's
+// address as its own.
 func TestKubeletClientIsNobody(t *testing.T) {
 	holder := func(name string) *http.Request {
 		r := httptest.NewRequest(http.MethodGet, "/", nil)

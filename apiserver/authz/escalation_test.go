@@ -12,7 +12,8 @@ import (
 	"github.com/xebec-io/xebec/apiserver/authn"
 )
 
-// The user anna reads pods everywhere and deletes them in "shop"; she may let the role "grows" grow and hand out "lent".
+// The user anna reads pods everywhere and deletes them in "shop"; she may let the role "grows" grow
+// and hand out "lent".
 func TestGrants(t *testing.T) {
 	bound := func(role string) binding {
 		return binding{[]rbacv1.Subject{{Kind: "User", Name: "anna"}}, rbacv1.RoleRef{Kind: "ClusterRole", Name: role}}

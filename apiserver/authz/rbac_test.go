@@ -46,7 +46,8 @@ type testCluster struct {
 
 func (testCluster) Elsewhere(Attributes) (bool, string) { return false, "" }
 
-// parseRule reads "verbs groups/resources names", each a list with commas, or "verbs /paths". The core group is empty.
+// parseRule parses "verbs groups/resources names", each a comma-separated list, or "verbs /paths".
+// The core group is empty.
 func parseRule(text string) rbacv1.PolicyRule {
 	words := strings.Fields(text)
 	r := rbacv1.PolicyRule{Verbs: strings.Split(words[0], ",")}
@@ -201,7 +202,7 @@ func randomRequest(r *rand.Rand) Attributes {
 	return a
 }
 
-// model decides as the documentation of Kubernetes says it, one sentence after the other, over all rules there are.
+// model is a direct transcription of Kubernetes' RBAC documentation, which checks every rule.
 func model(a Attributes, o *objects) bool {
 	for scope, list := range o.bindings {
 		if scope != "" && scope != a.Namespace {

@@ -27,7 +27,8 @@ func randomSystemRequest(r *rand.Rand) Attributes {
 	return a
 }
 
-// systemRights lists, of those requests, all that need no role: "verb resource namespace/name", given the pods of the tests.
+// systemRights lists the requests that need no role, as "verb resource namespace/name", given the
+// pods of the tests.
 var systemRights = map[string]*regexp.Regexp{
 	"system:kube-proxy": regexp.MustCompile(`^(get|list|watch) nodes `),
 	"system:node:n1": regexp.MustCompile(`^(create (nodes|pods) .*|((get|list|watch) nodes|(update|patch) nodes(/status)?) .*/n1` +

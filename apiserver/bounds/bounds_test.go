@@ -18,7 +18,8 @@ import (
 	"sigs.k8s.io/randfill"
 )
 
-// In every type of the API, in JSON and in protobuf, ordinary objects pass and every single quantity is found.
+// In every type of the API, in JSON and in protobuf, ordinary objects pass and every single
+// quantity is found.
 func TestQuantitiesAreFound(t *testing.T) {
 	const usual, huge = "123456789", "1e-999999"
 	filler := randfill.NewWithSeed(1).NilChance(0).NumElements(1, 1).MaxDepth(20).Funcs(

@@ -96,7 +96,7 @@ func TestWatcherSeesItsScope(t *testing.T) {
 	}
 }
 
-// A watcher for which nothing happens never falls behind, however much happens to others. One that misses something is told.
+// A watcher without matching events never falls behind. One that misses an event gets an error.
 func TestWatcherFallsBehind(t *testing.T) {
 	k := podKind()
 	k.history.limit = 10

@@ -14,7 +14,8 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// However a pod was stored, it is sent and indexed as it is decoded. One that this server stored stays in memory once.
+// However a pod was stored, it is served and indexed in its decoded form. A pod that this server
+// stored is in memory only once.
 func TestShortCutsEqualTheDecodedObject(t *testing.T) {
 	all := registry.All(registry.Options{})
 	pods := all[slices.IndexFunc(all, func(r *registry.Resource) bool { return r.Name == "pods" })]

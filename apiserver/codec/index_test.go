@@ -11,7 +11,8 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// The numbers that a kind gives for its index lead to the field that it names. Else those who select by it would see nothing.
+// The protobuf field numbers of a resource's index lead to the named field. Otherwise a field
+// selector would match nothing.
 func TestIndexPaths(t *testing.T) {
 	for _, r := range registry.All(registry.Options{}) {
 		if r.Index == "" {

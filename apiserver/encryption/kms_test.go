@@ -126,7 +126,8 @@ func TestKeyManagementService(t *testing.T) {
 	}
 }
 
-// What kube-apiserver 1.37 stored is read. The file has values that its own packages encrypted, with keyA and under the key secret.
+// What kube-apiserver 1.37 stored is read. The file has values that its own packages encrypted,
+// with keyA and under the key secret.
 func TestValuesOfKubernetes(t *testing.T) {
 	dir, err := os.MkdirTemp("", "kms")
 	if err != nil {

@@ -77,7 +77,8 @@ func get(t *testing.T, store storage.KV, key string) string {
 
 const secret, pod = "/registry/secrets/default/s", "/registry/pods/default/p"
 
-// What is secret is encrypted in the store, and plain for who uses the vault, whichever way it comes. Everything else passes untouched.
+// Secrets are encrypted in the store, and plaintext for the Transformer's callers through every
+// method. Other values are unchanged.
 func TestVaultIsTransparent(t *testing.T) {
 	for _, provider := range []string{keyed("secretbox", "k", keyA), keyed("aesgcm", "k", keyA), keyed("aescbc", "k", keyA)} {
 		store := storagetest.New(t)
@@ -148,7 +149,8 @@ func TestValuesAreBoundToTheirPlace(t *testing.T) {
 	}
 }
 
-// A new key is first known, then used, then alone. Nothing is unreadable at any time, and what is written again is stored under the newest key.
+// A new key is added, then made primary, and then the old one is removed. Everything stays
+// readable, and rewritten values use the newest key.
 func TestRotation(t *testing.T) {
 	store := storagetest.New(t)
 	a, b := keyed("secretbox", "a", keyA), keyed("secretbox", "b", keyB)
@@ -184,7 +186,8 @@ func TestRotation(t *testing.T) {
 	}
 }
 
-// One value that nobody can read spoils no others, and is there again when its key comes: who follows the store begins anew then.
+// An undecryptable value affects no others. It is readable again when its key is added, and
+// watchers then relist.
 func TestMissingKey(t *testing.T) {
 	store := storagetest.New(t)
 	a, b := keyed("secretbox", "a", keyA), keyed("secretbox", "b", keyB)

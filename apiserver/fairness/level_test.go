@@ -154,7 +154,8 @@ func TestQueuesAreBounded(t *testing.T) {
 	}
 }
 
-// The seats of the levels that every cluster begins with are those that Kubernetes has for them, and idle ones help those that need more.
+// The default priority levels have Kubernetes' seat counts, and idle levels lend seats to busy
+// ones.
 func TestSeatsAreLent(t *testing.T) {
 	members := map[string]*priorityLevel{}
 	var list []*priorityLevel

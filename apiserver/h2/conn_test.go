@@ -24,7 +24,8 @@ import (
 
 const idleTime = time.Hour
 
-// peer is a client that writes frames itself, to a connection in memory without any buffer. It lives in a bubble of synctest.
+// peer is a client that writes raw frames to an unbuffered in-memory connection, inside a synctest
+// bubble.
 type peer struct {
 	*http2.Framer
 	t     *testing.T
@@ -384,7 +385,8 @@ func TestEnds(t *testing.T) {
 	})
 }
 
-// Whatever a client sends, the connection ends with all its goroutines, which the bubble checks, and has lost no credit.
+// Whatever a client sends, the connection ends without leaking goroutines, which synctest checks,
+// or flow control credit.
 func FuzzFrames(f *testing.F) {
 	var seed bytes.Buffer
 	p := &peer{Framer: http2.NewFramer(&seed, nil)}

@@ -17,7 +17,8 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// edits change a pod by a number below 3, so that the same changes come again with other values, and some change nothing.
+// edits change a pod by a number below 3, so that the same changes come again with other values,
+// and some change nothing.
 var edits = []func(p *corev1.Pod, n int){
 	func(p *corev1.Pod, n int) { p.Labels = map[string]string{"app": fmt.Sprint(n)} },
 	func(p *corev1.Pod, n int) { p.Labels = []map[string]string{nil, {}, {"other": "x"}}[n] },

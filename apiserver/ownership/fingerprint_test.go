@@ -14,7 +14,8 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// Objects of the same shape have the same account: a change of any one value changes the shape, or does not matter.
+// Objects with the same fingerprint have the same managedFields: changing any value either changes
+// the fingerprint or has no effect on them.
 func TestShape(t *testing.T) {
 	resources := registry.All(registry.Options{})
 	l := New(registry.NewTable(resources))

@@ -10,7 +10,8 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// The schema knows every kind that is served, and every field that is set in it: an object gets an account, and can be applied.
+// The schema covers every served kind and all its fields, so each object gets managedFields and can
+// be applied.
 func TestEveryKind(t *testing.T) {
 	resources := registry.All(registry.Options{})
 	l := New(registry.NewTable(resources))

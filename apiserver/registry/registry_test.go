@@ -200,7 +200,8 @@ func TestRowsAreComplete(t *testing.T) {
 	}
 }
 
-// Whatever a client sends, the functions of a row neither panic nor change what they may only read, and defaults are set in one go.
+// For any input, a resource's functions neither panic nor modify read-only arguments, and
+// defaulting is idempotent.
 func TestRowsTakeAnything(t *testing.T) {
 	seed := int64(1)
 	filler := randfill.NewWithSeed(seed).NilChance(0.4).NumElements(0, 2).MaxDepth(12).Funcs(

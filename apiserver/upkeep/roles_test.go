@@ -38,7 +38,8 @@ func TestDefaultRolesAggregate(t *testing.T) {
 }
 
 func TestAggregate(t *testing.T) {
-	// "a = x+y" is a role with the label a that gathers those labelled x or y; "a: get" one with the label a and a rule of its own.
+	// "a = x+y" is a role with the label a that aggregates those labelled x or y. "a: get" is a
+	// role with the label a and its own rule.
 	roles := func(lines ...string) (list []*rbacv1.ClusterRole) {
 		for _, line := range lines {
 			name, parts, aggregated := strings.Cut(line, " = ")

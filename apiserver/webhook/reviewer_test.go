@@ -19,7 +19,8 @@ import (
 	"github.com/xebec-io/xebec/apiserver/authz"
 )
 
-// reviewer returns one whose questions a function answers: it gets the object and returns its status. asked counts them.
+// reviewer returns a reviewer whose webhook is a function from the review object to its status.
+// asked counts the calls.
 func reviewer(t *testing.T, answer func(question map[string]any) any) (r *Reviewer, asked *atomic.Int32) {
 	t.Helper()
 	asked = &atomic.Int32{}
