@@ -189,6 +189,9 @@ func New(c Config) (*Kubelet, error) {
 	}
 	k.pods = newPods(k)
 	k.node = newNode(k)
+	if err := k.loadDevices(); err != nil {
+		return nil, fmt.Errorf("kubelet: %w", err)
+	}
 	return k, nil
 }
 
@@ -196,9 +199,6 @@ func New(c Config) (*Kubelet, error) {
 // HostStopping reports a host shutdown.
 func (k *Kubelet) Run(ctx context.Context) error {
 	if err := k.makeDirs(); err != nil {
-		return fmt.Errorf("kubelet: %w", err)
-	}
-	if err := k.loadDevices(); err != nil {
 		return fmt.Errorf("kubelet: %w", err)
 	}
 	rt, err := dialRuntime(k.RuntimeEndpoint)

@@ -25,6 +25,9 @@ func testKubelet(t *testing.T) *Kubelet {
 	}
 	k.metrics = newMetrics(k)
 	k.node = newNode(k)
+	if err := k.loadDevices(); err != nil {
+		t.Fatal(err)
+	}
 	return k
 }
 

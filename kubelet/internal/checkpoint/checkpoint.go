@@ -26,7 +26,7 @@ type Files[T any] struct {
 func Load[T any](podsDir, name string) (*Files[T], error) {
 	f := &Files[T]{podsDir: podsDir, name: name, Pods: map[types.UID][]T{}}
 	dirs, err := os.ReadDir(podsDir)
-	if err != nil {
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
 	for _, dir := range dirs {
