@@ -20,7 +20,7 @@ import (
 	"github.com/xebec-io/xebec/internal/release"
 )
 
-// benchFlags are those of `bench`.
+// benchFlags holds the flags of `bench`.
 type benchFlags struct {
 	store       storeClientFlags
 	rows, peer  string
@@ -39,11 +39,11 @@ func benchCommand() *cobra.Command {
 		Short: "Measure the store side by side with etcd",
 		Example: `  xebec bench --quick
   xebec bench --rows put --endpoints 127.0.0.1:2379`,
-		Long: `Measure the store side by side with etcd, on this machine: each row of the table is run against both in turn, several times, on new
-members with empty data directories. With --endpoints a store that runs already is measured instead, whatever it is; the benchmark
-writes below xebec-bench/ and removes those keys.
+		Long: `Measure the store side by side with etcd, on this machine. Each benchmark runs several times against
+each system in turn, on new members with empty data directories. With --endpoints it measures a
+running etcd or Xebec cluster instead; it writes keys under xebec-bench/ and deletes them afterwards.
 
-An interrupt ends it early, with the table of what was measured until then.`,
+Ctrl-C ends the benchmark early and prints the results so far.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
 	}
@@ -200,7 +200,7 @@ func (f *benchFlags) suite(running bool) (*bench.Suite, error) {
 	return s, nil
 }
 
-// commit is that of the checkout in which the benchmark runs, or else the release.
+// commit returns the commit of the checkout in which the benchmark runs, or else the release.
 func commit() string {
 	out, err := exec.Command("git", "describe", "--always", "--dirty").Output()
 	if err != nil {

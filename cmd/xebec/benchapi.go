@@ -13,7 +13,7 @@ import (
 	"github.com/xebec-io/xebec/bench/api"
 )
 
-// benchAPIFlags are those of `bench api`.
+// benchAPIFlags holds the flags of `bench api`.
 type benchAPIFlags struct {
 	suite           api.Suite
 	rows, results   string
@@ -26,9 +26,9 @@ func benchAPICommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "api",
 		Short: "Measure the API server side by side with kube-apiserver on etcd",
-		Long: `Measure the API server side by side with kube-apiserver on etcd, on this machine. Several rows share one start of the servers.
+		Long: `Measure the API server side by side with kube-apiserver on etcd, on this machine. The servers are not restarted for each row.
 
-An interrupt ends it early, with the table of what was measured until then.`,
+Ctrl-C ends the benchmark early and prints the results so far.`,
 		Example: "  xebec bench api --rows create --pairs 1",
 		Args:    cobra.NoArgs,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },

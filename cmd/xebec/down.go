@@ -15,7 +15,7 @@ func downCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "down",
 		Short: "Remove the cluster from this machine, with all its data",
-		Long: `Stop the cluster of "xebec up" and delete it for good: its store with all objects, its images, its volumes and its keys.
+		Long: `Stop the cluster of "xebec up" and delete it permanently: its store with all objects, its images, its volumes and its keys.
 Files in its directory that "xebec up" did not create, and file systems mounted there, are left and listed.`,
 		Example: "  sudo xebec down\n  sudo xebec down --dir /var/lib/second",
 		Args:    cobra.NoArgs,

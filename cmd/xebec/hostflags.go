@@ -51,7 +51,7 @@ func (h *hostFlags) add(f *pflag.FlagSet) {
 	f.StringVar(&h.services, "service-cluster-ip-range", "", "address range of Services, chosen at init (default "+bootstrap.ServiceRange.String()+")")
 	f.StringVar(&c.ClusterDomain, "cluster-domain", "", "DNS domain of Services, chosen at init (default cluster.local)")
 	f.StringSliceVar(&c.IgnorePreflight, "ignore-preflight", nil, "preflight checks whose failures are only warnings, or all")
-	f.StringSliceVar(&c.Unset, "unset", nil, "names of flags that an earlier run on this host has remembered, to forget")
+	f.StringSliceVar(&c.Unset, "unset", nil, "names of flags whose values, saved by an earlier run on this host, are discarded")
 	f.StringVar(&c.Dir, "dir", access.DefaultDir, "directory for all state of this host")
 	f.StringVar(&c.ConfigFile, "config", configfile.Default, "YAML file with settings; its keys are the names of these flags")
 

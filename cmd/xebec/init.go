@@ -16,9 +16,9 @@ func initCommand() *cobra.Command {
 	var flags hostFlags
 	c := &cobra.Command{
 		Use:   "init",
-		Short: "Make this host a new cluster",
-		Long: `Make this host a new cluster: check it, create the CAs, start a master and a node as services, install
-DNS, and print the lines that join further hosts.` + passedOnHelp,
+		Short: "Create a new cluster on this host",
+		Long: `Create a new cluster on this host: run preflight checks, create the CAs, start a master and a node as
+services, install DNS, and print the commands for joining further hosts.` + passedOnHelp,
 		Example: "  sudo xebec init\n  sudo xebec init --address 10.0.0.11 --tls-san cluster.example.com",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {

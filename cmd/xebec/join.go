@@ -18,7 +18,7 @@ func joinCommand() *cobra.Command {
 		Use:   "join MASTER[,MASTER...] --token TOKEN",
 		Short: "Add this host to a cluster",
 		Long: `Add this host to a cluster as a node, or with --master as a master and a node. "xebec init" and
-"xebec token create" print the whole line.` + passedOnHelp,
+"xebec token create" print the complete command.` + passedOnHelp,
 		Example: "  sudo xebec join 10.0.0.11:6443 --token TOKEN\n  sudo xebec join 10.0.0.11:6443 --token TOKEN --master",
 		RunE: func(c *cobra.Command, args []string) (err error) {
 			if config.HostConfig, err = flags.complete(c.Flags()); err != nil {

@@ -38,9 +38,9 @@ func kubectlCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "kubectl ...",
 		Short: "Kubernetes' own kubectl, connected to this machine's cluster",
-		Long: `Kubernetes' own kubectl. Without --kubeconfig it talks to the cluster of this master or of "xebec up";
-where there is none, to whatever kubectl would. With a kubeconfig from "xebec kubeconfig" it picks a
-master that is ready. Run through a link named kubectl, xebec is this command.`,
+		Long: `Run Kubernetes' own kubectl. Without --kubeconfig it connects to the cluster of this master or of
+"xebec up", and uses kubectl's defaults if there is none. With a kubeconfig from "xebec kubeconfig" it
+picks a master that is ready. Invoking xebec through a link named kubectl runs this command.`,
 		Example:            "  xebec kubectl get pods -A",
 		DisableFlagParsing: true, // all flags are kubectl's
 		RunE:               func(c *cobra.Command, args []string) error { return runKubectl(c.Context(), args) },

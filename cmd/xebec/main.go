@@ -1,4 +1,5 @@
-// Command xebec is the whole cluster in one program: each part, each tool and each add-on is a subcommand.
+// Command xebec is the whole cluster in one program: each component, tool and add-on is a
+// subcommand.
 package main
 
 import (

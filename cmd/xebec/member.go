@@ -15,7 +15,7 @@ func memberCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "member",
 		Short: "List and change the members of a store",
-		Long: `List and change the members of a store: that of the masters, of "xebec store", or of an etcd.
+		Long: `List and change the members of the masters' store, an "xebec store" cluster or an etcd cluster.
 
 On a master, or with --kubeconfig or --dir, these commands go through the masters' API. Otherwise they
 use the etcd API at --endpoints. Each change states the fault tolerance before and after it, and is
@@ -31,9 +31,9 @@ refused if the store would lose its quorum. A member is named by its name or its
 
 	add := withMembers(&cobra.Command{
 		Use:   "add NAME --peer-urls URL",
-		Short: "Announce a member that is started afterwards",
-		Long: `Announce a member that is started afterwards. It begins as a learner, without a vote, until
-"xebec member promote". With --voter it counts toward the quorum at once, although it does not run yet.`,
+		Short: "Add a member to the cluster before starting it",
+		Long: `Add a member to the cluster before starting it. It is a non-voting learner until "xebec member promote".
+With --voter it counts toward the quorum immediately, although it is not running yet.`,
 		Example: "  xebec member add d --peer-urls http://10.0.0.4:2380", Args: cobra.ExactArgs(1),
 	}, func(c *cobra.Command, s *membercli.Store, args []string) error {
 		return s.Add(c.Context(), c.OutOrStdout(), args[0], urls, voter, force)

@@ -16,7 +16,7 @@ func resetCommand() *cobra.Command {
 		Short: "Undo init or join on this host, deleting its containers and cluster data",
 		Long: `Undo init or join on this host: stop and remove its services, containers, mounts, links, routes,
 firewall rules, keys and its copy of the cluster's data. The program and /etc/xebec/config.yaml stay.
-If the cluster goes on without this host, first run "xebec remove" on a master.`,
+If the cluster keeps running without this host, first run "xebec remove" on a master.`,
 		Example: "  sudo xebec reset",
 		Args:    cobra.NoArgs,
 	}

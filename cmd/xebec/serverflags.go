@@ -19,7 +19,7 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/master"
 )
 
-// apiFlags are those of kube-apiserver under their names there, where they mean the same.
+// apiFlags holds the flags that have the same name and meaning as in kube-apiserver.
 type apiFlags struct {
 	bind, nodePorts, tlsMin      string
 	tlsCiphers                   []string

@@ -99,7 +99,7 @@ func TestAdmissionFlags(t *testing.T) {
 	}
 }
 
-// Half of what auditing needs does nothing, which is said.
+// An incomplete audit configuration records no events, and produces a warning.
 func TestHalfAnAudit(t *testing.T) {
 	for _, arg := range []string{"--audit-policy-file=/p.yaml", "--audit-log-path=/a.log", "--audit-webhook-config-file=/w"} {
 		if _, notes, err := parseServerFlags(arg); err != nil || len(notes) != 1 || !strings.Contains(notes[0], "no audit events") {
@@ -108,7 +108,7 @@ func TestHalfAnAudit(t *testing.T) {
 	}
 }
 
-// Every flag says something, and none is there twice.
+// Every flag has a help text, and none is defined twice.
 func TestServerFlags(t *testing.T) {
 	c := serverCommand()
 	c.Flags().VisitAll(func(f *pflag.Flag) {

@@ -102,7 +102,7 @@ with --join.`,
 	return c
 }
 
-// restoreFlags are those of "etcdutl snapshot restore".
+// restoreFlags holds the flags of "etcdutl snapshot restore".
 type restoreFlags struct{ snapshotcli.Restore }
 
 func (f *restoreFlags) add(set *pflag.FlagSet) {

@@ -10,7 +10,7 @@ import (
 	"github.com/xebec-io/xebec/etcd/tlsfiles"
 )
 
-// storeClientFlags are those of etcdctl.
+// storeClientFlags holds the connection flags of etcdctl.
 type storeClientFlags struct {
 	endpoints    []string
 	user         string

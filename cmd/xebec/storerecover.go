@@ -27,7 +27,7 @@ func storeRecoverCommand() *cobra.Command {
 		Short: "Turn a surviving member into a new cluster after a loss of quorum",
 		Long: `Turn a stopped member into the only member of a new cluster, with all the data that it has.
 
-Use this only when a majority of the members is lost for good. If a majority can come back, start
+Use this only when a majority of the members is lost permanently. If a majority can come back, start
 those members instead, and no data is lost. If several members survived, run this without --yes on
 each to find the one with the most data. Recover that one, and let the others join it with empty
 data directories.

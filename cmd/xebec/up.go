@@ -24,7 +24,7 @@ func upCommand() *cobra.Command {
 		Short: "Start a cluster on this machine, ready to use",
 		Long: `Start a cluster on this machine. Every master and node runs in network, mount and process namespaces of its own, joined by a
 bridge. They reach the outside through this machine, with its DNS and proxy settings. The cluster is added to your kubeconfig as a
-context of its name.
+context with the same name.
 
 If --dir holds a cluster already, for example after a reboot, it is started with its data and with the settings it was created with.`,
 		Example: "  sudo xebec up\n  sudo xebec up --masters 1 --nodes 1 --isolated\n  sudo xebec up --name second --dir /var/lib/second --subnet 10.213.1.0/24",

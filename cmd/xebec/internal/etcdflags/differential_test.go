@@ -126,7 +126,7 @@ func compareParsers(t *testing.T, etcd string, etcdFlags []etcdFlag, spellings [
 		for _, difference := range differences(parsed, defaults, meaningHere(cfg), cfg.Warnings, s) {
 			t.Errorf("%v: %s", s, difference)
 		}
-		// An empty token gives other IDs, because here it selects the default.
+		// Skip an empty token: Xebec replaces it with the default, so the IDs differ from etcd's.
 		if key := fmt.Sprint(parsed); !seen[key] && staysLocal(parsed) && parsed["initial-cluster-token"] != "" {
 			seen[key], distinct = true, append(distinct, template)
 		}
