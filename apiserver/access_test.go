@@ -20,7 +20,7 @@ import (
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
-// as returns a client of a user who has no rights by himself.
+// as returns a client for a user that has no permissions of its own.
 func as(s *apitest.Server, name string, groups ...string) *kubernetes.Clientset {
 	user := &authn.User{Name: name, Groups: append(groups, authn.Authenticated)}
 	return kubernetes.NewForConfigOrDie(client.InProcess(s.Handler(), user))
@@ -37,7 +37,7 @@ func bind(t *testing.T, ctx context.Context, by kubernetes.Interface, namespace,
 	return err
 }
 
-// eventually repeats what fails as long as the server has not heard of a new role or binding.
+// eventually retries an operation that fails until the server has seen a new role or binding.
 func eventually(t *testing.T, ctx context.Context, try func() error) {
 	t.Helper()
 	for err := try(); err != nil; err = try() {
@@ -47,7 +47,7 @@ func eventually(t *testing.T, ctx context.Context, try func() error) {
 	}
 }
 
-// Kubernetes' scheduler starts only when it has read kinds that ours does not look at.
+// kube-scheduler starts only after it has listed resources that Xebec's scheduler does not use.
 func TestRolesOfTheScheduler(t *testing.T) {
 	scheduler := as(apitest.Start(t), "system:kube-scheduler").CoreV1().RESTClient()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -88,7 +88,7 @@ func TestSelectorWidensNothing(t *testing.T) {
 	}
 }
 
-// Who is bound to the role "edit" in a namespace can work there, and nowhere else.
+// A user bound to the role "edit" in a namespace can work in that namespace only.
 func TestRoleInNamespace(t *testing.T) {
 	s := apitest.Start(t)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -145,7 +145,7 @@ func TestRightsEndWithTheirBinding(t *testing.T) {
 
 func second[T any](_ T, err error) error { return err }
 
-// A default role that somebody damaged is whole again after the next start, with what he added to it.
+// A modified default role is restored at the next start, and keeps the rules that were added to it.
 func TestDefaultRolesAreRestored(t *testing.T) {
 	s := apitest.Start(t)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)

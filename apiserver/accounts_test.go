@@ -65,7 +65,7 @@ func TestOnlyTheUsualTokenOfAPodIsExtended(t *testing.T) {
 	}
 }
 
-// Somebody who has only the documents of discovery can verify a token.
+// A client can verify a token using only the discovery documents.
 func TestIssuerDiscovery(t *testing.T) {
 	issuer := newIssuer(t, "https://example")
 	s := apitest.Start(t, func(c *apiserver.Config) { c.Tokens, c.KeysURL = issuer, "https://example/keys" })

@@ -228,7 +228,7 @@ func TestToken(t *testing.T) {
 	}
 }
 
-// The service "kubernetes" leads to the masters that live.
+// The endpoints of the Service "kubernetes" are the live masters.
 func TestMasters(t *testing.T) {
 	one := apitest.Start(t)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)

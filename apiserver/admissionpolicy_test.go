@@ -19,12 +19,12 @@ import (
 	"github.com/xebec-io/xebec/client"
 )
 
-// concerning are the constraints of a policy for config maps.
+// concerning returns a policy's match constraints for ConfigMaps.
 func concerning(operations ...admissionregistrationv1.OperationType) *admissionregistrationv1.MatchResources {
 	return &admissionregistrationv1.MatchResources{ResourceRules: []admissionregistrationv1.NamedRuleWithOperations{{RuleWithOperations: configMapRules(operations...)[0]}}}
 }
 
-// policies puts policies into effect in a cluster.
+// policies installs admission policies in a cluster.
 type policies struct {
 	*testing.T
 	*apitest.Server
@@ -119,7 +119,7 @@ func TestValidatingPolicies(t *testing.T) {
 	}
 }
 
-// Params are named by a binding, or chosen by their labels; then each must allow the change.
+// A binding selects params by name or by labels. With labels, each match must allow the change.
 func TestPolicyParams(t *testing.T) {
 	p := startPolicies(t)
 	for _, m := range []struct{ name, most string }{{"two", "2"}, {"three", "3"}} {
@@ -185,7 +185,7 @@ type warningList []string
 
 func (w *warningList) HandleWarningHeader(_ int, _, text string) { *w = append(*w, text) }
 
-// An object in which thousands of things are doubtful is told so in a few words.
+// An object that causes thousands of warnings gets a response of limited size.
 func TestManyWarnings(t *testing.T) {
 	s := apitest.Start(t)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -205,7 +205,7 @@ func TestManyWarnings(t *testing.T) {
 	}
 }
 
-// Who may not read an object does not get to know it by a policy that does.
+// A user who may not read an object cannot learn its content through a policy that reads it.
 func TestPolicyAuthorsMayReadParams(t *testing.T) {
 	p := startPolicies(t)
 	rules := []rbacv1.PolicyRule{{Verbs: []string{"*"}, APIGroups: []string{"admissionregistration.k8s.io"}, Resources: []string{"*"}}, {Verbs: []string{"get"}, APIGroups: []string{""}, Resources: []string{"configmaps"}}}
@@ -256,7 +256,8 @@ func TestMutatingPolicies(t *testing.T) {
 	}
 }
 
-// A policy that wants to know is asked again if a later one, or a webhook, changes the object; once.
+// A policy with reinvocation enabled is invoked once more if a later policy or a webhook changes
+// the object.
 func TestSecondRound(t *testing.T) {
 	p := startPolicies(t)
 	count := func(key string) admissionregistrationv1.Mutation {
@@ -290,7 +291,7 @@ func TestSecondRound(t *testing.T) {
 	}
 }
 
-// The author of a policy is told which expressions cannot fit.
+// A policy's author is warned about expressions that fail type checking.
 func TestPolicyTypes(t *testing.T) {
 	p := startPolicies(t)
 	p.validating("typed", admissionregistrationv1.ValidatingAdmissionPolicySpec{

@@ -35,7 +35,7 @@ import (
 	"github.com/xebec-io/xebec/internal/pki"
 )
 
-// sunshine is another API server. It has one resource, and tells in it who asks.
+// sunshine is an aggregated API server. Its single resource reports the requesting user.
 func sunshine(t *testing.T, identity *pki.Authority, serving tls.Certificate) netip.AddrPort {
 	t.Helper()
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -113,7 +113,7 @@ func TestOtherServersAnswerForTheirGroups(t *testing.T) {
 	row := rows[slices.IndexFunc(rows, func(r *registry.Resource) bool { return r.Name == "endpointslices" })]
 	value, err := codec.Store(row, endpoints)
 	must(err)
-	// Nobody may create an endpoint on the loopback through the API.
+	// The API does not allow creating an endpoint with a loopback address.
 	_, err = s.KV.Txn(ctx, &kv.TxnRequest{Then: []kv.Op{{Put: &kv.PutRequest{Key: []byte("/registry/endpointslices/default/sun"), Value: value}}}})
 	must(err)
 
@@ -182,7 +182,7 @@ func TestOtherServersAnswerForTheirGroups(t *testing.T) {
 	})
 }
 
-// seats are those that requests have now.
+// seats returns the seats that requests currently occupy.
 func seats(t *testing.T, metrics *prometheus.Registry) (sum float64) {
 	t.Helper()
 	families, err := metrics.Gather()

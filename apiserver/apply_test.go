@@ -19,7 +19,8 @@ import (
 	"github.com/xebec-io/xebec/apiserver/apitest"
 )
 
-// account is an object's managedFields, a line an entry: who, how, by which subresource, and what.
+// account formats an object's managedFields, one line per entry: manager, operation, subresource
+// and fields.
 func account(obj metav1.Object) string {
 	var lines []string
 	for _, e := range obj.GetManagedFields() {
@@ -82,7 +83,8 @@ func TestApply(t *testing.T) {
 	}
 }
 
-// Who creates, updates or patches owns what he changed, by the name that he gives or that his program has.
+// A create, update or patch makes its field manager the owner of the changed fields. The manager's
+// name is given explicitly, or is the client program's name.
 func TestManagers(t *testing.T) {
 	s := apitest.Start(t)
 	pods, ctx := s.CoreV1().Pods("default"), t.Context()
@@ -174,7 +176,7 @@ func TestApplySubresources(t *testing.T) {
 	}
 }
 
-// kubectl apply --server-side takes over what kubectl apply without it has made.
+// kubectl apply --server-side takes over the fields that a client-side apply has set.
 func TestApplyAfterClientSideApply(t *testing.T) {
 	s := apitest.Start(t)
 	maps, ctx := s.CoreV1().ConfigMaps("default"), t.Context()

@@ -156,7 +156,7 @@ func TestAuditLog(t *testing.T) {
 	}
 }
 
-// A refused credential leaves a trace, too.
+// A rejected credential is audited too.
 func TestAuditRefusal(t *testing.T) {
 	s, events := audited(t, nil)
 	r := httptest.NewRequest(http.MethodGet, "/api/v1/pods", nil)

@@ -18,7 +18,8 @@ func newPod(name string) *corev1.Pod {
 	}
 }
 
-// A pod from request to answer, by client-go in the same process and the real store in memory.
+// Measures a pod request end to end, with client-go in the same process and the real store in
+// memory.
 func BenchmarkCreatePod(b *testing.B) {
 	s := apitest.Start(b)
 	var n atomic.Int64

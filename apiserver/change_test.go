@@ -63,7 +63,7 @@ func TestPatch(t *testing.T) {
 	}
 }
 
-// Patches without a version never conflict: each is applied to what the others made.
+// Patches without a resourceVersion never conflict: each is applied to the result of the others.
 func TestConcurrentPatches(t *testing.T) {
 	s := apitest.Start(t)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -86,7 +86,7 @@ func TestConcurrentPatches(t *testing.T) {
 	}
 }
 
-// Two services never get one address, however many are made at once.
+// Two services never get the same address, however many are created concurrently.
 func TestServiceAddresses(t *testing.T) {
 	s := apitest.Start(t)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -134,7 +134,7 @@ func TestServiceAddresses(t *testing.T) {
 	}
 }
 
-// An owner that is named twice is one owner.
+// Duplicate owner references are merged.
 func TestDuplicateOwner(t *testing.T) {
 	s := apitest.Start(t)
 	owner := metav1.OwnerReference{APIVersion: "v1", Kind: "Pod", Name: "p", UID: "1"}
@@ -246,7 +246,8 @@ func TestPodLife(t *testing.T) {
 	}
 }
 
-// A namespace stays until the controller has emptied it and says so; nothing new comes in.
+// A deleted namespace remains until the controller has emptied and finalized it. New objects are
+// rejected in the meantime.
 func TestNamespaceEnd(t *testing.T) {
 	s := apitest.Start(t)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -307,7 +308,7 @@ func TestFinalizer(t *testing.T) {
 	}
 }
 
-// An update can make a lease, as kubelets expect, but nobody else's.
+// An update can create a lease, as kubelets expect, but not another node's lease.
 func TestCreateByUpdate(t *testing.T) {
 	s := apitest.Start(t)
 	lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: "n1", Namespace: "kube-node-lease"}}

@@ -17,7 +17,7 @@ import (
 	"github.com/xebec-io/xebec/client"
 )
 
-// The administrator of a namespace lets others in, but gives nobody more than he has.
+// A namespace's administrator can grant access to others, but not beyond their own permissions.
 func TestNobodyGivesMoreThanHeHas(t *testing.T) {
 	s := apitest.Start(t)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -48,7 +48,7 @@ func TestNobodyGivesMoreThanHeHas(t *testing.T) {
 	refused("a creation", second(roles.Create(ctx, role, metav1.CreateOptions{})))
 }
 
-// kubectl --as: who may act as another has that one's rights, and no others.
+// kubectl --as: an impersonating user has exactly the permissions of the impersonated user.
 func TestImpersonation(t *testing.T) {
 	s := apitest.Start(t)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)

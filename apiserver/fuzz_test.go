@@ -84,7 +84,7 @@ func FuzzPatches(f *testing.F) {
 	})
 }
 
-// FuzzLists tries selectors and continue tokens, none of which leads out of the namespace.
+// FuzzLists fuzzes selectors and continue tokens, none of which may expose another namespace.
 func FuzzLists(f *testing.F) {
 	f.Add("a in (b,c),!d,e>1", `metadata.name!=a\,b`, "")
 	f.Add("", "metadata.namespace=kube-system", "")

@@ -39,7 +39,7 @@ func asAdmin(r *http.Request) *http.Request {
 	return r.WithContext(authn.WithUser(r.Context(), &authn.User{Name: "admin", Groups: []string{authn.Masters}}))
 }
 
-// ask calls the handler. The media type tells the method; without one it is GET.
+// ask calls the handler. The media type determines the method; without one it is GET.
 func ask(s *apitest.Server, path, media, body string) *httptest.ResponseRecorder {
 	method := http.MethodPost
 	if media == "" {
@@ -124,7 +124,7 @@ func TestHostileBodies(t *testing.T) {
 	}
 }
 
-// A client that stops sending, or never reads, does not keep its handler.
+// A client that stops sending, or never reads, cannot block its handler indefinitely.
 func TestSlowClientsAreCut(t *testing.T) {
 	s := apitest.Start(t, func(c *apiserver.Config) { c.RequestTimeout = 200 * time.Millisecond })
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -163,7 +163,8 @@ func TestSlowClientsAreCut(t *testing.T) {
 	}
 }
 
-// serveTLS serves as a master does until the test ends, and returns a client that speaks HTTP/2 or HTTP/1.
+// serveTLS serves as a master does until the test ends, and returns a client that speaks HTTP/2 or
+// HTTP/1.
 func serveTLS(t *testing.T, http2 bool, handler http.HandlerFunc) (url string, client *http.Client) {
 	lender := httptest.NewUnstartedServer(nil) // of a certificate, and a client that trusts it
 	lender.EnableHTTP2 = http2

@@ -77,7 +77,7 @@ func makePod(t *testing.T, ctx context.Context, s *apitest.Server, name string) 
 	return pod
 }
 
-// The garbage collector watches only metadata, tools that know no types watch plain maps.
+// The garbage collector watches only metadata, and dynamic clients watch unstructured objects.
 func TestUntypedInformers(t *testing.T) {
 	s := apitest.Start(t)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)

@@ -22,7 +22,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/apitest"
 )
 
-// echo is a network in which one server answers at every address, and says what it was asked.
+// echo is a fake network in which one server listens at every address and echoes the request.
 func echo(t *testing.T) http.RoundTripper {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if websocket.IsWebSocketUpgrade(r) {
@@ -150,7 +150,7 @@ func TestProxy(t *testing.T) {
 		t.Errorf("an address that is not its pod's: %d %s", code, text)
 	}
 
-	// Who may read pods and services may not talk to them for that.
+	// Permission to read pods and services does not include permission to proxy to them.
 	viewer := as(s, "anna")
 	if err := bind(t, ctx, s, "default", "view", "anna"); err != nil {
 		t.Fatal(err)
@@ -201,7 +201,7 @@ func TestPodParts(t *testing.T) {
 	if err != nil || made.Spec.Containers[0].Resources.Requests.Cpu().String() != "200m" || made.Spec.Containers[0].Image != pod.Spec.Containers[0].Image {
 		t.Fatalf("the pod is %v, error %v", made, err)
 	}
-	// Neither is a way around the namespace's rules.
+	// Neither subresource bypasses the namespace's rules.
 	if _, err := s.CoreV1().LimitRanges("default").Create(ctx, &corev1.LimitRange{ObjectMeta: metav1.ObjectMeta{Name: "l"}, Spec: corev1.LimitRangeSpec{Limits: []corev1.LimitRangeItem{{Type: corev1.LimitTypePod, Max: cpu("1")}}}}, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}

@@ -89,7 +89,7 @@ func TestQuota(t *testing.T) {
 		t.Errorf("a pod that does not say what it needs: %v, want %s", err, want)
 	}
 
-	// What has ended or is gone costs nothing.
+	// Terminated and deleted objects consume no quota.
 	p, err := pods.Get(ctx, "new", metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)

@@ -39,7 +39,8 @@ func onStoreOf(s *apitest.Server, address string) func(*apiserver.Config) {
 	}
 }
 
-// A list in pages is one state, whatever happens meanwhile, and whichever master answers.
+// A paginated list shows one consistent state, regardless of concurrent writes and of which master
+// serves each page.
 func TestPages(t *testing.T) {
 	one := apitest.Start(t)
 	two := apitest.Start(t, onStoreOf(one, "192.0.2.2:6443"))
@@ -133,7 +134,7 @@ func TestWatchTooOld(t *testing.T) {
 	}
 }
 
-// Who selects sees objects come and go as they begin and cease to match.
+// A watch with a selector sees objects added and deleted as they start and stop matching.
 func TestWatchSelection(t *testing.T) {
 	s := apitest.Start(t)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -162,7 +163,7 @@ func TestWatchSelection(t *testing.T) {
 	}
 }
 
-// A watch that ends tells how far it was, so that the client goes on from there.
+// A watch that ends reports its last resourceVersion, so that the client can resume from there.
 func TestLastBookmark(t *testing.T) {
 	t.Parallel() // it takes seconds, of waiting
 	s := apitest.Start(t)
@@ -184,7 +185,7 @@ func TestLastBookmark(t *testing.T) {
 	}
 }
 
-// The forms in which kubectl and others ask for objects.
+// The response formats that kubectl and other clients request.
 func TestForms(t *testing.T) {
 	s := apitest.Start(t)
 	host := s.HTTP(t).Host
@@ -258,7 +259,7 @@ func TestContinueAfterCompaction(t *testing.T) {
 	}
 }
 
-// A table is put together of pieces. It has the bytes that its Go type has.
+// A table is encoded in pieces. The result equals the encoding of its Go type.
 func TestTableIsAsItsTypeEncodes(t *testing.T) {
 	s, ctx := apitest.Start(t), t.Context()
 	makeMap(t, ctx, s, "a")

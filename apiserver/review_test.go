@@ -18,7 +18,7 @@ import (
 	"github.com/xebec-io/xebec/internal/token"
 )
 
-// What kubectl auth can-i and kubectl auth whoami ask.
+// These are the requests of kubectl auth can-i and kubectl auth whoami.
 func TestWhatMayI(t *testing.T) {
 	s := apitest.Start(t)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -79,7 +79,7 @@ func TestWhatMayI(t *testing.T) {
 	}
 }
 
-// A webhook or an aggregated server asks whose token it was sent.
+// A webhook or an aggregated server looks up the user of a token that it received.
 func TestTokenReview(t *testing.T) {
 	issuer := newIssuer(t, "https://issuer")
 	alive := func(context.Context, token.Binding) bool { return true }

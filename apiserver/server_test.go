@@ -19,7 +19,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
-// patience is for what takes milliseconds, on a machine that does something else.
+// patience is the timeout for operations that take milliseconds, allowing for a busy machine.
 const patience = 2 * time.Minute
 
 func TestConfigMap(t *testing.T) {
@@ -84,7 +84,7 @@ func (l lines) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// A fault in one handler is one client's problem, and stands in the log.
+// A panic in one handler affects only that client, and is logged.
 func TestPanic(t *testing.T) {
 	log := make(lines, 1000)
 	s := apitest.Start(t, func(c *apiserver.Config) {
@@ -132,7 +132,7 @@ func TestRangeOfServicesIsPublished(t *testing.T) {
 	}
 }
 
-// Health, version and metrics are for anybody or anything that watches over the server.
+// Health, version and metrics are available to whatever monitors the server.
 func TestHealth(t *testing.T) {
 	s := apitest.Start(t)
 	for path, want := range map[string]string{

@@ -15,7 +15,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/storage"
 )
 
-// stuckKV never answers for objects with the name "stuck".
+// stuckKV never responds for objects named "stuck".
 type stuckKV struct{ storage.KV }
 
 func (s stuckKV) Range(ctx context.Context, r *kv.RangeRequest) (*kv.RangeResponse, error) {

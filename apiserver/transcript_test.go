@@ -22,12 +22,13 @@ import (
 
 // TestTranscripts sends the requests of each file in testdata to a server of its own. Commands:
 //
-//	start [on=(PLUGIN,...)] [off=(PLUGIN,...)]   starts the server anew on the same store
+//	start [on=(PLUGIN,...)] [off=(PLUGIN,...)]   restarts the server on the same store
 //	grant USER                                   gives a user the rules that follow, everywhere
-//	METHOD PATH [as=USER] [show=FIELD]           sends the YAML that follows, and prints the refusal or the field
+//	METHOD PATH [as=USER] [show=FIELD]           sends the YAML that follows, and prints the error or the field
 //
-// A path that does not begin with a slash is one in the namespace default. $PodUID is that of the pod that was answered last; so for every kind.
-// Run with -rewrite after a change and review the difference.
+// A path that does not begin with a slash is one in the namespace default. $PodUID is the UID of
+// the last pod in a response, and likewise for every kind. Run with -rewrite after a change and
+// review the difference.
 func TestTranscripts(t *testing.T) {
 	issuer := newIssuer(t, "https://example")
 	datadriven.Walk(t, "testdata/transcripts", func(t *testing.T, path string) {

@@ -52,7 +52,7 @@ func TestWebhooks(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	none, versions := new(admissionregistrationv1.SideEffectClassNone), []string{"v1"}
-	// Two webhooks warn at the same moment: each answers when the other was asked.
+	// Two webhooks return warnings concurrently: each responds once the other has been called.
 	met := make(chan struct{})
 	warn := func(name string, meet func()) admissionregistrationv1.ValidatingWebhook {
 		return admissionregistrationv1.ValidatingWebhook{
@@ -127,7 +127,8 @@ func TestWebhooks(t *testing.T) {
 	}
 }
 
-// A change that somebody overtakes is decided again. What was said of the first try is not true any more.
+// A write that conflicts with another is admitted again. The warnings of the first attempt no
+// longer apply.
 func TestOnlyTheLastTryWarns(t *testing.T) {
 	s := apitest.Start(t)
 	patch := func(key string) rest.Result {

@@ -209,7 +209,7 @@ func TestRestoreTime(t *testing.T) {
 	}
 }
 
-// While the target fails the cluster goes on, and the archive gets everything afterwards.
+// The cluster keeps running while the target fails, and the archive catches up afterwards.
 func TestTargetFails(t *testing.T) {
 	m := etcdtest.Start(t, 1, nil)[0]
 	to := newMemory()

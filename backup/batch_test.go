@@ -52,7 +52,7 @@ func TestBatch(t *testing.T) {
 	}
 }
 
-// Whatever happens to a byte is noticed, and an end that comes too early too.
+// A change to any byte is detected, and so is truncation.
 func TestDamagedBatch(t *testing.T) {
 	whole := (&Batch{Entries: entries(1, 3), Revision: 5, Time: time.Unix(1, 0)}).append(nil)
 	for i := range whole {

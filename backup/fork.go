@@ -51,7 +51,8 @@ func (s *session) leaveIfForked(ctx context.Context, a *Archive) error {
 }
 
 // findFork checks that the member has reached the end of the archive, and has the entries of the
-// newest segment that this session has not seen. What the member has discarded cannot be compared.
+// newest segment that this session has not seen. Entries that the member has discarded cannot be
+// compared.
 func (s *session) findFork(ctx context.Context, a *Archive) error {
 	last := a.lastIndex()
 	own, _, err := s.cfg.Source.EntriesAfter(ctx, last-1)

@@ -64,7 +64,7 @@ type History struct {
 	Entries iter.Seq2[[]*raftpb.Entry, error]
 	// Until is the time of the last entries that were returned, or else of the snapshot.
 	Until time.Time
-	// Skipped says why newer snapshots could not be used.
+	// Skipped explains why newer snapshots could not be used.
 	Skipped []error
 }
 
@@ -163,8 +163,8 @@ const (
 	maxSilence = checkpointInterval * 3 / 2
 )
 
-// checkTime returns an error unless the cluster was still in the state at when the time t came.
-// last is the batch that ends with at and next is the one after it. Either may be nil.
+// checkTime returns an error unless "at" was still the state of the cluster at time t. last is the
+// batch that ends with at and next is the one after it. Either may be nil.
 func (a *Archive) checkTime(t time.Time, at RestorePoint, last, next *Batch) error {
 	backlog := last != nil && last.Revision == 0 // the member had already applied more entries
 	if next != nil && !backlog {

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Status says what could be restored if all members were lost now. It is zero on a member that is
-// not the leader.
+// Status describes what could be restored if all members were lost now. It is zero on a member that
+// is not the leader.
 type Status struct {
 	Leading bool
 	// Verified means that the archive has an intact snapshot and a gapless log that cover every

@@ -114,7 +114,7 @@ func (a *Archive) Check(ctx context.Context) (_ RestorePoint, problems []error) 
 var errNoSnapshot = errors.New("the archive has no intact snapshot")
 
 // latest returns the newest intact snapshot and the newest state that the log reaches from it. The
-// error says why that state is not the end of the archive. It reads the objects that it needs,
+// error explains why that state is not the end of the archive. It reads the objects that it needs,
 // unless they are known to be intact.
 func (a *Archive) latest(ctx context.Context, intact *intactObjects) (base, end RestorePoint, err error) {
 	for _, s := range slices.Backward(a.Snapshots) {

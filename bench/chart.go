@@ -80,7 +80,7 @@ func (s scale) place(v float64) float64 {
 	return (v - s.from) / (s.to - s.from)
 }
 
-// marks are those of the axis, or round numbers.
+// marks returns the axis's tick marks, which default to round numbers.
 func (s scale) marks() []mark {
 	if s.Marks != nil {
 		return s.Marks

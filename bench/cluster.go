@@ -30,7 +30,8 @@ type System struct {
 	Command []string // program and first arguments
 }
 
-// Cluster is some members of one system, each a process with ports and a data directory of its own.
+// Cluster is a set of members of one system. Each is a process with its own ports and data
+// directory.
 type Cluster struct {
 	system System
 	folder string
@@ -58,7 +59,8 @@ type member struct {
 // startTimeout ends what would hang; the slowest start we know, of a million keys, takes seconds.
 const startTimeout = 2 * time.Minute
 
-// startCluster returns when every member answers. The data will be in a new folder below parent.
+// startCluster returns once every member responds. The data is kept in a new directory below
+// parent.
 func startCluster(ctx context.Context, s System, size int, parent string) (_ *Cluster, err error) {
 	folder, err := os.MkdirTemp(parent, "xebec-bench-")
 	if err != nil {
@@ -176,7 +178,7 @@ func (c *Cluster) launch(m *member) error {
 
 func (c *Cluster) logOf(m *member) string { return filepath.Join(c.folder, m.name+".log") }
 
-// await returns when the member answers a linearizable read.
+// await returns once the member serves a linearizable read.
 func (c *Cluster) await(ctx context.Context, m *member) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, startTimeout, fmt.Errorf("no answer within %v", startTimeout))
 	defer cancel()
@@ -244,7 +246,7 @@ func (c *Cluster) Pause(_ context.Context, member int) error {
 	return c.members[member].process.Process.Signal(syscall.SIGSTOP)
 }
 
-// Start starts a member that has ended or hangs, and returns when it answers.
+// Start starts a member that has exited or hangs, and returns once it responds.
 func (c *Cluster) Start(ctx context.Context, member int) error {
 	m := c.members[member]
 	var err error
@@ -260,7 +262,8 @@ func (c *Cluster) Start(ctx context.Context, member int) error {
 	return c.await(ctx, m)
 }
 
-// Add starts one more member, without data. It returns how long that took to answer with the newest state.
+// Add starts an additional member without data. It returns how long the member took to serve the
+// latest state.
 func (c *Cluster) Add(ctx context.Context) (time.Duration, error) {
 	addresses, err := freeAddresses(2)
 	if err != nil {

@@ -33,17 +33,19 @@ func above(row string, by time.Duration) bound {
 
 func ofOwn(row string, multiple float64) bound { return bound{limit: multiple, beside: row} }
 
-// putGoals are those of small writes, many at a time.
+// putGoals are the goals for small concurrent writes.
 func putGoals(row string, faster float64) []goal {
 	return []goal{{row, cpu, ofPeer(1. / 4)}, {row, throughput, ofPeer(faster)}, {row, p99, ofPeer(1. / 2)}}
 }
 
-// apiGoals are those of a row of package api: a part of the processor time, and thrice the operations.
+// apiGoals returns the goals for a row of package api: a fraction of the CPU time, and three times
+// the throughput.
 func apiGoals(row string, part float64) []goal {
 	return []goal{{row, cpu, ofPeer(part)}, {row, throughput, ofPeer(3)}}
 }
 
-// spreadGoal is that of three masters, each of which has the load that one alone has in another row.
+// spreadGoal is the goal for three masters, each under the load that a single master has in another
+// row.
 func spreadGoal(row, alone string) goal { return goal{row + ", 3 members", cpu, ofOwn(alone, 1/0.9)} }
 
 var goals = slices.Concat(

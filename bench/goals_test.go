@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// A goal whose row was renamed would silently never be judged. Package api has the same test for its rows.
+// A goal whose row was renamed would silently never be judged. Package api has the same test for
+// its rows.
 func TestGoalsHaveRows(t *testing.T) {
 	titles := map[string]int{"": 1}
 	suite := Suite{Rows: slices.Concat(Rows, LongRows), Systems: []System{{}}, Pairs: 1}
@@ -53,7 +54,7 @@ put  p50    2.00 ms  5.00 ms    0.4  ≤ 1.50 ms  missed
 	}
 }
 
-// A row that is selected comes after the one that writes its data, and without its siblings.
+// A selected row runs after the row that writes its data, and without its siblings.
 func TestSelect(t *testing.T) {
 	var got []string
 	for _, row := range Select(Rows, func(r Row) bool { return r.Name == "count 1M keys" }) {

@@ -19,7 +19,8 @@ func put(size, inFlight int) Load {
 	})
 }
 
-// putInOrder writes new keys, each worker its own one after the other: neighbours in the store, too.
+// putInOrder writes new keys. Each worker writes its own in sequence, so they are adjacent in the
+// store.
 func putInOrder(size, inFlight int) Load {
 	return closed(inFlight, func(ctx context.Context, w *worker) error {
 		_, err := w.Put(ctx, fmt.Sprintf(prefix+"events/%04d/%09d", w.id, w.done), w.value(size))

@@ -56,14 +56,14 @@ func (w *worker) newKey() string { return key(int(w.target.keys.Add(1))) }
 // pick returns a number below n.
 func (w *worker) pick(n int) int { return int(w.random.Uint64() % uint64(n)) }
 
-// gaps finds the longest time between two answers. It is safe for concurrent use.
+// gaps finds the longest time between two responses. It is safe for concurrent use.
 type gaps struct {
 	mu      sync.Mutex
 	last    time.Time
 	longest time.Duration
 }
 
-// answered notes an answer and returns its time.
+// answered records a response and returns its time.
 func (g *gaps) answered() time.Time {
 	g.mu.Lock()
 	defer g.mu.Unlock()

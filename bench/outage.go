@@ -26,7 +26,7 @@ func addMember(ctx context.Context, t *Target) (Outcome, error) {
 	return Outcome{Operations: 1, Latencies: []time.Duration{took}}, err
 }
 
-// trials is how often a run ends a leader: 20 times in five pairs.
+// trials is how many times a run stops a leader, which gives 20 trials in five pairs.
 const trials = 4
 
 // outage stops the leader under write load, waits for a new leader, and restarts the member. A
@@ -68,7 +68,7 @@ func outage(end func(c *Cluster, ctx context.Context, member int) error) Load {
 	}
 }
 
-// What is kept of an outage, for its picture.
+// The time window and resolution with which an outage is recorded for its plot.
 const (
 	outageBefore = 200 * time.Millisecond
 	outageAfter  = 2 * time.Second

@@ -12,7 +12,8 @@ import (
 // them instead of a [Cluster].
 type Servers struct{ cluster Cluster }
 
-// OpenServers makes a folder for the data and the logs of servers below parent, which must be on a disk.
+// OpenServers creates a directory for the servers' data and logs below parent, which must be on a
+// disk.
 func OpenServers(parent string) (*Servers, error) {
 	if err := onDisk(parent); err != nil {
 		return nil, err
@@ -24,10 +25,10 @@ func OpenServers(parent string) (*Servers, error) {
 	return &Servers{Cluster{folder: folder}}, nil
 }
 
-// Folder is where the servers shall keep their data.
+// Folder returns the directory for the servers' data.
 func (s *Servers) Folder() string { return s.cluster.folder }
 
-// Addresses finds n places on loopback where they can listen.
+// Addresses finds n free loopback addresses for the servers.
 func (s *Servers) Addresses(n int) ([]string, error) { return freeAddresses(n) }
 
 // Start adds a process. It does not wait for it to be ready.
@@ -42,7 +43,7 @@ func (s *Servers) Start(name string, command []string) error {
 	return nil
 }
 
-// Ended returns the last words of a process that has ended by itself, or nil if all run.
+// Ended returns the last output of a process that exited unexpectedly, or nil if all are running.
 func (s *Servers) Ended() error {
 	for _, m := range s.cluster.members {
 		select {

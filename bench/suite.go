@@ -26,7 +26,8 @@ type Suite struct {
 // and fewer become a bottleneck.
 const connections = 6
 
-// runTimeout ends a series that hangs, so that the others are measured. The slowest take a quarter as long.
+// runTimeout aborts a series that hangs, so that the others are still measured. The slowest series
+// take a quarter of this time.
 const runTimeout = 8 * time.Minute
 
 // run is one start of one system, with the series of rows that is measured on it.
@@ -104,7 +105,7 @@ func (s *Suite) plan() []run {
 	return runs
 }
 
-// onDisk refuses a folder in memory, where fsync costs nothing.
+// onDisk rejects a directory on an in-memory file system, where fsync costs nothing.
 func onDisk(folder string) error {
 	var fs unix.Statfs_t
 	if err := unix.Statfs(folder, &fs); err != nil {
@@ -142,7 +143,7 @@ func (s *Suite) measureRunning(ctx context.Context, r run) ([]Sample, error) {
 	}
 	defer client.Close()
 	remove := func() error {
-		// Also after an interrupt, but not for ever.
+		// This also runs after an interrupt, but with a timeout.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
 		defer cancel()
 		if _, err := client.Delete(ctx, prefix, clientv3.WithPrefix()); err != nil {

@@ -81,7 +81,7 @@ func Table(out io.Writer, samples []Sample) error {
 	return err
 }
 
-// title is how a row is called where its size matters.
+// title returns a row's name including its cluster size.
 func title(row string, members int) string {
 	if members == 1 {
 		return row
@@ -173,7 +173,8 @@ func size(bytes float64) string {
 	return significant(bytes) + " GB"
 }
 
-// significant writes three digits, or all that stand before the point.
+// significant formats a number with three significant digits, or with all digits before the decimal
+// point if there are more.
 func significant(n float64) string {
 	digits := 0
 	if n > 0 {

@@ -133,7 +133,7 @@ func machineBusy() (time.Duration, error) {
 	return parseBusy(stat)
 }
 
-// diskBytes is the space that the files of a folder occupy.
+// diskBytes is the space that the files of a directory occupy.
 func diskBytes(folder string) (int64, error) {
 	var sum int64
 	err := filepath.WalkDir(folder, func(_ string, entry fs.DirEntry, err error) error {

@@ -138,5 +138,5 @@ func prepareDir(_ context.Context, c Config) error {
 	return err
 }
 
-// runtime returns the folder with the container runtime that all nodes share.
+// runtime returns the directory with the container runtime that all nodes share.
 func (c Config) runtime() (string, error) { return bundle.Find(os.Getenv(runtimeVariable), c.Dir) }

@@ -25,7 +25,7 @@ import (
 	"github.com/xebec-io/xebec/internal/disk"
 )
 
-// Config is what the user chooses.
+// Config holds the user's settings.
 type Config struct {
 	Name    string       // of the bridge, the control groups and the context in kubeconfigs; unique on this machine
 	Dir     string       // everything the cluster keeps
@@ -54,13 +54,13 @@ func Defaults() Config {
 	return Config{Name: "xebec", Dir: "/var/lib/xebec", Masters: 3, Nodes: 2, Subnet: netip.MustParsePrefix("10.213.0.0/24"), Example: true}
 }
 
-// Ranges that the cluster uses among its machines. They never leave them.
+// The address ranges of pods and Services. They are used only between the cluster's machines.
 var (
 	PodRange     = netip.MustParsePrefix("10.244.0.0/16")
 	ServiceRange = netip.MustParsePrefix("10.96.0.0/16")
 )
 
-// ClusterToken tells the masters' store from others at the same addresses.
+// ClusterToken distinguishes the masters' store from other clusters at the same addresses.
 const ClusterToken = "xebec"
 
 const (
@@ -73,7 +73,7 @@ const (
 // validName leaves room for a digit in the name of a link.
 var validName = regexp.MustCompile(`^[a-z][a-z0-9-]{0,11}$`)
 
-// Validate says what is wrong with the choice, and what would be right.
+// Validate returns an error that describes an invalid setting and the valid values.
 func (c Config) Validate() error {
 	switch {
 	case !validName.MatchString(c.Name):
@@ -144,7 +144,7 @@ func (c Config) apiAddresses() []string {
 // record is the content of cluster.json.
 type record struct {
 	Config
-	// KeepDir says that the directory was there before the cluster, so that Down leaves it.
+	// KeepDir is true if the directory existed before the cluster, so that Down leaves it.
 	KeepDir bool `json:",omitempty"`
 }
 

@@ -55,7 +55,8 @@ func TestHosts(t *testing.T) {
 	}
 }
 
-// A master without data begins a cluster with the others or joins them, depending on what they have.
+// A master without data either bootstraps a cluster with the others or joins them, depending on
+// their data.
 func TestMembers(t *testing.T) {
 	first, err := membership.ParseInitialCluster(Defaults().initialCluster(), ClusterToken)
 	if err != nil {

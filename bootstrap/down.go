@@ -16,14 +16,14 @@ import (
 	"github.com/xebec-io/xebec/internal/machine"
 )
 
-// stopLimit is what a machine gets to end in order.
+// stopLimit is the timeout for a machine's graceful shutdown.
 const stopLimit = 20 * time.Second
 
 // Down removes the cluster in dir with all its data: processes, containers, mounts, links, routes,
 // firewall rules, control groups and files. It deletes only what Up creates, never crosses a mount
-// or follows a symbolic link below dir, and tells progress what it left. If dir is a copy of
+// or follows a symbolic link below dir, and reports what it left to progress. If dir is a copy of
 // another cluster's directory, that cluster is not touched. After a failure Down can be run again.
-// ErrNoCluster says that there was no cluster.
+// It returns ErrNoCluster if there was no cluster.
 func Down(ctx context.Context, dir string, progress io.Writer) error {
 	r, err := readRecord(dir)
 	if errors.Is(err, ErrNoCluster) && IsHost(dir) {
@@ -40,7 +40,8 @@ func Down(ctx context.Context, dir string, progress io.Writer) error {
 	isCopy := err == nil && original.Name == c.Name && !sameDir(r.Dir, c.Dir) && len(c.running()) == 0
 
 	fmt.Fprintln(progress, "stop the machines")
-	// Nodes first: they still can tell the masters. Then everything else at once.
+	// Stop the nodes first, while they can still report to the masters. Then stop the rest in
+	// parallel.
 	if err := errors.Join(stop(c.nodes()), stop(append(c.masters(), c.helpers()...))); err != nil {
 		return err // removing files under running processes would only hide them
 	}
@@ -84,7 +85,7 @@ func (c Config) helpers() []sandbox {
 	return []sandbox{{name: "balancer", dir: c.balancerDir()}, {name: "gateway", dir: c.gatewayDir()}}
 }
 
-// processes are all that have a directory with a pid file and a log.
+// processes returns the masters, nodes and helpers. Each has a directory with a PID file and a log.
 func (c Config) processes() []sandbox { return slices.Concat(c.masters(), c.nodes(), c.helpers()) }
 
 // running returns the processes that were started from this directory and have not ended.

@@ -45,7 +45,7 @@ func filesIn(t *testing.T, dir string) string {
 	return strings.Join(names, " ")
 }
 
-// smallCluster makes a cluster's directory and bridge, with a process that stands for its master.
+// smallCluster creates a cluster's directory and bridge, with a placeholder process as its master.
 func smallCluster(t *testing.T) (Config, machine.Machine) {
 	namespacetest.Enter(t)
 	c := Config{Name: "xt-down", Dir: filepath.Join(t.TempDir(), "live"), Masters: 1, Nodes: 1, Subnet: Defaults().Subnet}

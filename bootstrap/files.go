@@ -57,7 +57,8 @@ type sweep struct {
 	left     []string
 }
 
-// directory sweeps the open directory at the relative path. Owned says that all in it is ours.
+// directory sweeps the open directory at the relative path. If owned is true, everything in it
+// belongs to Xebec.
 func (s *sweep) directory(dir *os.File, relative string, owned bool) error {
 	entries, err := dir.ReadDir(-1)
 	errs := []error{err}

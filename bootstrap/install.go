@@ -77,7 +77,7 @@ func (s *setup) serviceEnvironment() []string {
 	return append(env, "NO_PROXY="+strings.Join(slices.DeleteFunc(direct, func(s string) bool { return s == "" }), ","))
 }
 
-// installProgram copies a program that is not installed, with the runtime that lies beside it.
+// installProgram copies a program that is not installed, with the runtime next to it.
 func (s *setup) installProgram(context.Context) error {
 	bin := filepath.Join(s.Dir, "bin")
 	if filepath.Dir(s.record.Program) != bin {

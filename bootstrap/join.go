@@ -22,7 +22,7 @@ import (
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
-// JoinConfig says which cluster a host joins, and as what.
+// JoinConfig specifies which cluster a host joins, and in which role.
 type JoinConfig struct {
 	HostConfig
 	Masters []string // some of them, as host or host:port
@@ -143,8 +143,8 @@ func (s *setup) enroll(ctx context.Context, client *enroll.Client) error {
 	return client.JoinNode(ctx, certs.Node{Name: r.Name, Address: r.Address}, s.host.CertDir(host.Node))
 }
 
-// printTolerance says what the new master has changed. A promotion that is due gets a moment to
-// happen, so that the third master reports three voters.
+// printTolerance prints how the new master has changed the fault tolerance. It waits briefly for a
+// pending promotion, so that the third master reports three voters.
 func (s *setup) printTolerance(ctx context.Context) error {
 	const promotionTimeout = 30 * time.Second
 	k, _, err := phase.Client(phase.APIAddress(s.record.Address), s.host.CertDir(host.Master), certs.Admin)

@@ -76,7 +76,8 @@ func removeKubeconfig(c Config) error {
 	})
 }
 
-// editKubeconfig changes a file in one step; a file that cannot be read as a kubeconfig is left as it is.
+// editKubeconfig updates a file atomically. A file that is not a valid kubeconfig is left
+// unchanged.
 func editKubeconfig(path string, edit func(*api.Config)) error {
 	k, err := clientcmd.LoadFromFile(path)
 	if os.IsNotExist(err) {

@@ -113,7 +113,8 @@ func HealthCheck(caFile string) (func(ctx context.Context, master string) error,
 	}, nil
 }
 
-// balancerDir keeps the process that leads this host to the masters; it needs no machine of its own.
+// balancerDir returns the directory of this host's API load balancer, which needs no separate
+// machine.
 func (c Config) balancerDir() string { return filepath.Join(c.Dir, "balancer") }
 
 // startBalancer gives this host an address of the API that outlives any single master.

@@ -39,7 +39,7 @@ func makeNetwork(ctx context.Context, c Config) error {
 	return nil
 }
 
-// proxyWarnings tells the user if kubectl would send its requests to a proxy.
+// proxyWarnings warns the user if kubectl would send its requests to a proxy.
 func (c Config) proxyWarnings() []string {
 	proxy, err := httpproxy.FromEnvironment().ProxyFunc()(&url.URL{Scheme: "https", Host: c.gateway().api()})
 	if proxy == nil || err != nil {

@@ -26,7 +26,7 @@ func quorumOf(masters []clusterapi.Master) quorum {
 	return q
 }
 
-// advice says how many failures the cluster tolerates, and what to add for more.
+// advice describes how many failures the cluster tolerates, and what to add for more.
 func (q quorum) advice() string {
 	text := q.String() + "."
 	if len(q.standbys) > 0 {

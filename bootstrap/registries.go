@@ -8,7 +8,7 @@ import (
 	"github.com/xebec-io/xebec/internal/machine"
 )
 
-// Registries says how nodes reach image registries. A registry is HOST or HOST:PORT.
+// Registries configures how nodes reach image registries. A registry is HOST or HOST:PORT.
 type Registries struct {
 	Mirrors  []string // REGISTRY=URL
 	CAs      []string // REGISTRY=FILE, with an absolute path

@@ -23,7 +23,7 @@ import (
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
-// RemoveConfig says which host leaves the cluster.
+// RemoveConfig specifies which host leaves the cluster.
 type RemoveConfig struct {
 	Kubeconfig *api.Config
 	Name       string

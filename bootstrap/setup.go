@@ -282,7 +282,7 @@ func (s *setup) nodePhase() phase.Phase {
 	}}
 }
 
-// ErrNoHost says that neither Init nor Join has run in a directory.
+// ErrNoHost means that neither Init nor Join has run in a directory.
 var ErrNoHost = errors.New("this host was not set up by `xebec init` or `xebec join`")
 
 // IsHost reports whether dir is the state directory of a host that Init or Join has set up.

@@ -201,7 +201,7 @@ func readiness(n *corev1.Node) string {
 	return "NotReady"
 }
 
-// Welcome says what one can do with a cluster that is up.
+// Welcome returns a text with the next steps for a running cluster.
 func Welcome(c Config) string {
 	text := fmt.Sprintf("\nThe cluster is ready: %s, %s.\n\n  xebec status\n  xebec kubectl get pods -A\n", count(c.Masters, "master"), count(c.Nodes, "node"))
 	if c.Kubeconfig != "" {

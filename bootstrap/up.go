@@ -12,7 +12,7 @@ import (
 	"github.com/xebec-io/xebec/internal/machine"
 )
 
-// Up starts the cluster and returns when it is ready. What goes on is written to progress, a line a phase.
+// Up starts the cluster and returns when it is ready. It writes one line per phase to progress.
 func Up(ctx context.Context, c Config, progress io.Writer) error {
 	if err := c.Validate(); err != nil {
 		return err

@@ -37,7 +37,8 @@ func TestRequestAndAnswer(t *testing.T) {
 	}
 }
 
-// A watch: the answer starts before the handler ends, and closing the body ends the handler.
+// As in a watch, the response starts before the handler returns, and closing the body cancels the
+// handler.
 func TestStream(t *testing.T) {
 	ended := make(chan error, 1)
 	c := serve(func(w http.ResponseWriter, r *http.Request) {

@@ -2,8 +2,9 @@
 // each, named in table.go.
 //
 // Run takes part in a leader election, and the winner runs all controllers on one set of informers.
-// Each is supervised by itself: one that fails restarts while the others go on. A controller has a
-// plan.go, which decides from values what to do, and a controller.go, which watches and acts.
+// Each is supervised separately: one that fails restarts while the others keep running. A
+// controller has a plan.go, which decides from values what to do, and a controller.go, which
+// watches and acts.
 package controllers
 
 import (
@@ -99,7 +100,8 @@ func lead(ctx context.Context, cfg Config, metrics *reconcile.Metrics) error {
 		if !selected(cfg.Selection, entry.name) || entry.name == tokenController && cfg.Tokens == nil {
 			continue
 		}
-		// A controller that fails is built again and sees every cached object as new. The others go on.
+		// A controller that fails is rebuilt and sees every cached object as new. The others keep
+		// running.
 		attempt := func(lifetime context.Context) error {
 			c, err := entry.build(reconcile.Config{
 				Client:    cfg.Client,

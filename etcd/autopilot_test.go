@@ -16,7 +16,7 @@ import (
 	"github.com/xebec-io/xebec/internal/porttest"
 )
 
-// join starts a member that asks another one to let it in. Listener nil: at an address of its own.
+// join starts a member that joins through another one. If l is nil, it listens on a new address.
 func join(t *testing.T, name string, other *etcdtest.Member, l net.Listener) *etcdtest.Member {
 	t.Helper()
 	if l == nil {
@@ -54,8 +54,8 @@ func awaitRoles(t *testing.T, m *etcdtest.Member, want string) {
 	eventually(t, "the members are "+want, func() bool { got = roles(m.Members()); return got == want })
 }
 
-// One member grows to three by starting others. The next one stands by until a voter is lost for
-// good, and a member that lost its disk comes back under its old address.
+// One member grows to three as others join. The next one remains a standby until a voter is lost
+// permanently, and a member that lost its disk rejoins at its old address.
 func TestAutopilot(t *testing.T) {
 	first := etcdtest.Start(t, 1, func(c *etcd.Config) { c.Autopilot, c.ReplaceAfter = true, 5*time.Second })[0]
 	put(t, first, "a", "1", 0)
@@ -74,7 +74,7 @@ func TestAutopilot(t *testing.T) {
 		t.Errorf("a = %q", got)
 	}
 
-	// m1 loses its disk. It comes back at once, with the same command.
+	// m1 loses its disk, and restarts immediately with the same command.
 	if err := m1.Stop(); err != nil {
 		t.Fatal(err)
 	}
@@ -86,8 +86,7 @@ func TestAutopilot(t *testing.T) {
 	put(t, again, "b", "1", 0)
 }
 
-// A newcomer's question that arrives again, when the newcomer is there or long gone, changes
-// nothing.
+// A repeated join request changes nothing, whether the member has joined or was removed long ago.
 func TestJoinTwice(t *testing.T) {
 	first := etcdtest.Start(t, 1, nil)[0]
 	put(t, first, "a", "1", 0)
@@ -110,7 +109,7 @@ func TestJoinTwice(t *testing.T) {
 	}
 }
 
-// A learner that an operator added by etcd's API stays one, whatever the autopilot could do with it.
+// The autopilot never promotes a learner that an operator added through etcd's API.
 func TestAutopilotLeavesLearnersAlone(t *testing.T) {
 	first := etcdtest.Start(t, 1, func(c *etcd.Config) { c.Autopilot = true })[0]
 	put(t, first, "a", "1", 0)
@@ -132,7 +131,7 @@ func TestAutopilotLeavesLearnersAlone(t *testing.T) {
 	}
 }
 
-// A voter may come back between the autopilot's decision and the change. Then it stays.
+// A voter that recovers between the autopilot's decision and the change is not removed.
 func TestVoterThatIsBackStays(t *testing.T) {
 	members := etcdtest.Start(t, 3, nil)
 	eventually(t, "the leader refuses", func() bool {

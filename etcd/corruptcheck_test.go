@@ -10,7 +10,7 @@ import (
 	"github.com/xebec-io/xebec/etcd/etcdtest"
 )
 
-// A member whose data differs from that of the two others stops; they go on.
+// A member whose data differs from that of the other two stops, and they keep running.
 func TestDivergedMemberStops(t *testing.T) {
 	members := etcdtest.Start(t, 3, func(c *etcd.Config) { c.CompareInterval = 20 * time.Millisecond })
 	put(t, members[0], "a", "1", 0)
@@ -18,8 +18,8 @@ func TestDivergedMemberStops(t *testing.T) {
 	ended := make(chan error, 1)
 	go func() { ended <- odd.Wait() }()
 	limit := within(t).Done()
-	// Each entry that is applied covers the false mark with a right one, so it may take more than
-	// one.
+	// Each applied entry replaces the falsified mark with a correct one, so several attempts may be
+	// needed.
 	for {
 		odd.Falsify()
 		select {
@@ -36,8 +36,8 @@ func TestDivergedMemberStops(t *testing.T) {
 	}
 }
 
-// Of two members that differ nobody knows who is right: both go on, and nothing is changed until
-// an operator decides.
+// If two members differ, neither is known to be correct. Both keep running, and nothing changes
+// until an operator decides.
 func TestDivergenceWithoutMajority(t *testing.T) {
 	members := etcdtest.Start(t, 2, func(c *etcd.Config) { c.CompareInterval = 20 * time.Millisecond })
 	put(t, members[0], "a", "1", 0)

@@ -104,7 +104,7 @@ func TestRestoreDatabase(t *testing.T) {
 	}
 }
 
-// An export that nobody waits for any more ends, and lets the member close.
+// A cancelled export stops, and lets the member close.
 func TestExportCancelled(t *testing.T) {
 	m := etcdtest.Start(t, 1, nil)[0]
 	put(t, m, "a", "1", 0)
@@ -124,7 +124,7 @@ func TestExportCancelled(t *testing.T) {
 	}
 }
 
-// Who starts a member where an etcd was is told how to take the data along.
+// Starting a member on an etcd data directory fails with instructions for importing the data.
 func TestOpenRefusesTheDirectoryOfAnEtcd(t *testing.T) {
 	dir := t.TempDir()
 	if err := errors.Join(os.MkdirAll(filepath.Join(dir, "member", "snap"), 0o700), os.WriteFile(filepath.Join(dir, "member", "snap", "db"), nil, 0o600)); err != nil {

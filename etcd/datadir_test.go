@@ -121,7 +121,7 @@ func TestDataDirLayouts(t *testing.T) {
 	}
 }
 
-// A directory that may hold data is never taken for an empty one.
+// A directory that may hold data is never mistaken for an empty one.
 func TestDataDirRejections(t *testing.T) {
 	for want, prepare := range map[string]func(dir string){
 		"is its disk mounted?": func(dir string) {

@@ -6,19 +6,19 @@ import (
 	"github.com/xebec-io/xebec/etcd/membership"
 )
 
-// Falsify makes it look as if the member had applied something else than it was told.
+// Falsify makes the member appear to have applied something other than the log's entries.
 func (m *Member) Falsify() {
 	newest := m.marks.newest()
 	m.marks.add(newest.index, newest.hash+1)
 }
 
-// Agrees reports whether both members have applied the same, up to an entry that both know.
+// Agrees reports whether both members have the same state at an entry that both know.
 func (m *Member) Agrees(ctx context.Context, peer uint64) bool {
 	v, _ := m.compareWith(ctx, peer)
 	return v == same
 }
 
-// ErrBack is why RemoveAsGone refuses.
+// ErrBack is the error with which RemoveAsGone rejects a removal.
 var ErrBack = errResponsive
 
 // RemoveAsGone carries out the autopilot's decision that a voter is gone.

@@ -68,7 +68,7 @@ func TestOldDirectories(t *testing.T) {
 	}
 }
 
-// A directory from the future is left alone.
+// A directory with a newer format is left unchanged.
 func TestNewerDirectory(t *testing.T) {
 	disk := unpack(t, archive(1))
 	name := "data/member/identity"
@@ -95,7 +95,7 @@ func TestNewerDirectory(t *testing.T) {
 	}
 }
 
-// keepDirectory fills a member with a little of everything, and takes its disk while it runs.
+// keepDirectory writes some data of every kind to a member, and copies its disk while it runs.
 func keepDirectory(t *testing.T) {
 	disk := vfs.NewCrashableMem()
 	m := run(t, disk)

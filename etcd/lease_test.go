@@ -12,7 +12,7 @@ import (
 	"github.com/xebec-io/xebec/store/command"
 )
 
-// flying is a clock on which every limit is over at once.
+// flying is a clock on which every timeout expires immediately.
 type flying struct {
 	systemClock
 	now time.Time
@@ -24,8 +24,8 @@ func (f *flying) WithTimeout(ctx context.Context, _ time.Duration) (context.Cont
 	return context.WithDeadline(ctx, time.Unix(0, 0))
 }
 
-// slowLog is the raft of a leader that applies everything, but so late that only those are still
-// there who wait without a limit.
+// slowLog is a leader's raft that applies every proposal, but so late that only callers without a
+// timeout are still waiting.
 type slowLog struct {
 	raft
 	machine  raftnode.StateMachine
@@ -45,7 +45,7 @@ func (s *slowLog) ProposeInTerm(ctx context.Context, _ uint64, commands [][]byte
 	return err
 }
 
-// A lease that has run out is proposed for revocation once, however long that takes.
+// An expired lease is proposed for revocation only once, however long the revocation takes.
 func TestExpiredLeasesAreRevokedOnce(t *testing.T) {
 	data, err := store.Open(store.Config{FS: vfs.NewMem(), Dir: "store"})
 	if err != nil {

@@ -19,7 +19,8 @@ import (
 	"github.com/xebec-io/xebec/raftnode"
 )
 
-// patience is how long a test waits for what must happen; on a busy machine it takes far longer than usual.
+// patience is the timeout for events that must happen. On a busy machine they take far longer than
+// usual.
 const patience = 2 * time.Minute
 
 func within(t *testing.T) context.Context {
@@ -85,7 +86,7 @@ func leader(t *testing.T, members []*etcdtest.Member) int {
 	return i
 }
 
-// What was written is there on every member, and after all of them stopped and started again.
+// Written data is present on every member, also after all of them have restarted.
 func TestRestart(t *testing.T) {
 	members := etcdtest.Start(t, 3, nil)
 	put(t, members[0], "a", "1", 0)
@@ -177,7 +178,7 @@ func TestMembershipChanges(t *testing.T) {
 		return !slices.ContainsFunc(list.Members, func(m membership.Member) bool { return len(m.ClientURLs) == 0 })
 	})
 
-	// The second member asks the first, which leads, to remove itself.
+	// The second member asks the first, which is the leader, to remove itself.
 	if _, err := second.RemoveMember(within(t), first.ID()); err != nil {
 		t.Fatalf("remove the first member: %v", err)
 	}
@@ -210,7 +211,8 @@ func TestChangeFromAnEarlierTerm(t *testing.T) {
 	}
 }
 
-// A lease ends with its keys when nobody renews it, and its time goes on under another leader.
+// A lease that is not renewed expires with its keys, and its remaining TTL carries over to a new
+// leader.
 func TestLeases(t *testing.T) {
 	members := etcdtest.Start(t, 3, nil)
 	ctx := within(t)

@@ -17,8 +17,8 @@ import (
 	"github.com/xebec-io/xebec/internal/hexid"
 )
 
-// The peer port serves HTTP beside the raft transport. GET /members and GET /version are the same
-// as in etcd. POST /members adds the member in the request, and then responds like GET.
+// The peer port serves HTTP in addition to the raft transport. GET /members and GET /version are
+// the same as in etcd. POST /members adds the member in the request, and then responds like GET.
 const (
 	membersPath      = "/members"
 	clusterHeader    = "X-Etcd-Cluster-ID"

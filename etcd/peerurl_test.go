@@ -114,8 +114,8 @@ func TestPeersOnUnixSockets(t *testing.T) {
 	}
 }
 
-// A member finds itself under another spelling of its URL when it founds a cluster, joins one and
-// replaces its former self. The name does not matter for joining.
+// A member recognizes another spelling of its own URL when it bootstraps a cluster, joins one or
+// replaces its previous ID. The name does not matter for joining.
 func TestPeerURLSpelling(t *testing.T) {
 	respell := strings.NewReplacer("127.0.0.1", "[::ffff:7f00:1]").Replace
 	first := etcdtest.Start(t, 1, func(c *etcd.Config) { c.InitialCluster = respell(c.InitialCluster) })[0]
@@ -181,7 +181,7 @@ func TestMaxLearners(t *testing.T) {
 	}
 }
 
-// MaxRequestBytes also counts above raft's own default limit of 8 MiB.
+// MaxRequestBytes also applies above raft's own default limit of 8 MiB.
 func TestLargeRequestLimit(t *testing.T) {
 	m := etcdtest.Start(t, 1, func(c *etcd.Config) { c.MaxRequestBytes = 10 << 20 })[0]
 	op := kv.Op{Put: &kv.PutRequest{Key: []byte("a"), Value: make([]byte, 9<<20)}}

@@ -17,8 +17,9 @@ import (
 	"github.com/xebec-io/xebec/etcd/etcdtest"
 )
 
-// Two of three members are gone for good. The third becomes a new cluster with everything that was
-// acknowledged, also what only its log has, and the old ones can not come back into it.
+// Two of three members are lost permanently. The third becomes a new cluster with every
+// acknowledged write, including those that are only in its log, and the old members cannot rejoin
+// it.
 func TestRecover(t *testing.T) {
 	members := etcdtest.Start(t, 3, func(c *etcd.Config) { c.FS = vfs.NewCrashableMem() })
 	survivor := members[(leader(t, members)+1)%3] // a follower, which hears last what is committed
@@ -37,7 +38,7 @@ func TestRecover(t *testing.T) {
 	if _, err := etcd.OpenRecovery(etcd.RecoveryConfig{FS: survivor.Config.FS, DataDir: "data"}); err == nil || !strings.Contains(err.Error(), "stop the member first") {
 		t.Fatalf("recover a running member: %v", err)
 	}
-	// The power fails: what the store had not flushed is in the log only.
+	// After a power failure, what the store had not flushed is only in the log.
 	disk := survivor.Config.FS.(*vfs.MemFS).CrashClone(vfs.CrashCloneCfg{})
 	for _, m := range members {
 		if err := m.Stop(); err != nil {
@@ -79,7 +80,7 @@ func TestRecover(t *testing.T) {
 		t.Errorf("the user is gone: %v", err)
 	}
 	put(t, alone, "new", "1", 0)
-	// Who watched the old cluster may have seen what this one never had.
+	// A watcher of the old cluster may have seen revisions that the new one never had.
 	w, err := alone.Watch(t.Context(), kv.WatchRequest{Span: kv.Span{Key: []byte("new")}, Start: revision + 1})
 	if err == nil {
 		_, err = w.Next(within(t))
@@ -89,7 +90,7 @@ func TestRecover(t *testing.T) {
 		t.Errorf("an old watcher goes on: %v", err)
 	}
 
-	// An old member comes to life again.
+	// An old member restarts.
 	for _, m := range members {
 		if m != survivor {
 			m.Restart(t)
@@ -112,7 +113,7 @@ func TestRecoverCrash(t *testing.T) {
 		t.Fatal(err)
 	}
 	fs := m.Config.FS
-	// As after the last step but one.
+	// This is the state after the second-to-last step.
 	r, err := etcd.OpenRecovery(etcd.RecoveryConfig{FS: fs, DataDir: "data"})
 	if err != nil {
 		t.Fatal(err)

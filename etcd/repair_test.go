@@ -21,13 +21,14 @@ import (
 	"github.com/xebec-io/xebec/wal"
 )
 
-// follower returns the place of a member that does not lead.
+// follower returns the index of a member that is not the leader.
 func follower(t *testing.T, members []*etcdtest.Member) int {
 	t.Helper()
 	return (leader(t, members) + 1) % len(members)
 }
 
-// flip changes a bit in the middle of each file below the member's directory whose name ends so.
+// flip changes a bit in the middle of each file below the member's directory whose name has the
+// given suffix.
 func flip(t *testing.T, m *etcdtest.Member, dir, suffix string) {
 	t.Helper()
 	fs := m.Config.FS
@@ -74,7 +75,7 @@ func voteAgain(t *testing.T, members []*etcdtest.Member, key, value string) {
 	}
 }
 
-// Tables can be had back from the snapshot and the log, also without other members.
+// Sstables can be rebuilt from the snapshot and the log, even without other members.
 func TestDamagedStore(t *testing.T) {
 	m := etcdtest.Start(t, 1, func(c *etcd.Config) { c.SnapshotEntries = 5 })[0]
 	for i := range 12 {
@@ -91,8 +92,8 @@ func TestDamagedStore(t *testing.T) {
 	}
 }
 
-// A damaged log may lack votes and acknowledged entries: the member comes back as another one, with
-// everything that the others have.
+// A damaged log may lack votes and acknowledged entries, so the member rejoins under a new ID and
+// gets all data from the others.
 func TestDamagedLog(t *testing.T) {
 	members := etcdtest.Start(t, 3, nil)
 	for i := range 5 {
@@ -111,8 +112,7 @@ func TestDamagedLog(t *testing.T) {
 	voteAgain(t, members, "a", "4")
 }
 
-// With neither a log nor a store a member does not know what it voted for, although it still knows
-// who it is.
+// Without a log and a store, a member no longer knows its votes, although it still knows its ID.
 func TestIdentityAlone(t *testing.T) {
 	members := etcdtest.Start(t, 3, nil)
 	put(t, members[0], "a", "1", 0)
@@ -133,8 +133,8 @@ func TestIdentityAlone(t *testing.T) {
 	voteAgain(t, members, "a", "1")
 }
 
-// A member that began alone knows the others from its store only. When it must not go on with its
-// data, it starts again with theirs.
+// A member that started as a single-member cluster knows the others only from its store. If its
+// data is unusable, it restarts with theirs.
 func TestFounderBeginsAnew(t *testing.T) {
 	first := etcdtest.Start(t, 1, func(c *etcd.Config) { c.Autopilot = true })[0]
 	put(t, first, "a", "1", 0)
@@ -166,8 +166,8 @@ func TestFounderBeginsAnew(t *testing.T) {
 	}
 }
 
-// A member that began alone and lost its disk begins alone again, until one of the others talks to
-// it. Then it ends, and joins them if it is told where.
+// A member that bootstrapped alone and lost its disk bootstraps alone again, until one of the
+// others contacts it. It then stops, and joins them if it is given their address.
 func TestSoleFounderWithEmptyDisk(t *testing.T) {
 	first := etcdtest.Start(t, 1, func(c *etcd.Config) { c.Autopilot = true })[0]
 	put(t, first, "a", "1", 0)
@@ -186,7 +186,7 @@ func TestSoleFounderWithEmptyDisk(t *testing.T) {
 	voteAgain(t, members, "a", "1")
 }
 
-// A first member that was removed does not come back by itself, whatever its disk has forgotten.
+// An initial member that was removed does not rejoin automatically, whatever data it has lost.
 func TestRemovedFounderWithEmptyDisk(t *testing.T) {
 	members := etcdtest.Start(t, 3, nil)
 	put(t, members[0], "a", "1", 0)
@@ -205,7 +205,7 @@ func TestRemovedFounderWithEmptyDisk(t *testing.T) {
 	}
 }
 
-// A member without others has nobody to get its log from, and says what to do.
+// The only member of a cluster has no peer to get its log from, and its error explains what to do.
 func TestDamagedLogOfTheOnlyMember(t *testing.T) {
 	m := etcdtest.Start(t, 1, nil)[0]
 	put(t, m, "a", "1", 0)
@@ -225,8 +225,8 @@ func TestDamagedLogOfTheOnlyMember(t *testing.T) {
 	}
 }
 
-// A member whose disk is an empty one is recognised by the others. It ends before it votes twice,
-// and rejoins when it starts again.
+// The others detect a member whose disk is empty. It stops before it can vote twice, and rejoins
+// when it restarts.
 func TestEmptyDisk(t *testing.T) {
 	members := etcdtest.Start(t, 3, nil)
 	put(t, members[0], "a", "1", 0)
@@ -252,9 +252,9 @@ func TestEmptyDisk(t *testing.T) {
 	voteAgain(t, members, "a", "1")
 }
 
-// A member whose disk is an older copy is recognised by the leader, to which it has told what it
-// had. Another leader does not know that. So if there is a new one before it comes to that, the
-// member becomes like the others, and everything begins again.
+// The leader detects a member whose disk is an older copy, because it knows what that member
+// acknowledged. Another leader does not. So if the leader changes first, the member catches up
+// normally and the test starts over.
 func TestOlderDisk(t *testing.T) {
 	members := etcdtest.Start(t, 3, func(c *etcd.Config) { c.FS = vfs.NewCrashableMem() })
 	for try := 1; ; try++ {
@@ -274,9 +274,9 @@ func TestOlderDisk(t *testing.T) {
 	}
 }
 
-// returnToOlderDisk has member i write and acknowledge something that its disk then does not have
-// any more. It reports whether the member ended for that reason; else there was another leader, and
-// it goes on.
+// returnToOlderDisk makes member i acknowledge a write, and then rolls its disk back to before that
+// write. It reports whether the member stopped for that reason. Otherwise the leader has changed,
+// and the member keeps running.
 func returnToOlderDisk(t *testing.T, members []*etcdtest.Member, i int, value string) bool {
 	t.Helper()
 	m := members[i]
@@ -324,7 +324,7 @@ func returnToOlderDisk(t *testing.T, members []*etcdtest.Member, i int, value st
 	return true
 }
 
-// lastEntry is the index up to which the log on a disk goes.
+// lastEntry returns the index of the last entry in a disk's log.
 func lastEntry(t *testing.T, disk *vfs.MemFS) uint64 {
 	t.Helper()
 	log, found, err := wal.Open(wal.Config{FS: disk.CrashClone(vfs.CrashCloneCfg{}), Dir: "data/member/wal"}) // opening it changes it

@@ -130,7 +130,7 @@ func NewCore(cfg CoreConfig) (*Core, error) {
 		MaxInflightMsgs:           maxInflight,
 		MaxInflightBytes:          maxInflightBytes,
 		CheckQuorum:               true,
-		PreVote:                   true,
+		PreVote:                   true, // pre-vote: a rejoining member cannot depose the leader
 		StepDownOnRemoval:         true,
 		DisableProposalForwarding: true, // see proposals
 		Logger:                    raftLogger{cfg.Logger},

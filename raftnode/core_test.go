@@ -11,18 +11,19 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// TestCore runs the transcripts in testdata: what some Cores say to each other and to their disks when messages, writes and ticks come in a
-// certain order. Run it with -rewrite to write down what they say now, and look at the difference.
+// TestCore runs the transcripts in testdata: the messages and disk writes of several Cores for a
+// given order of deliveries, writes and ticks. Run it with -rewrite to record the current output,
+// and review the diff.
 //
 //	members N [log-bytes=N]   a new cluster
 //	tick ID [count]
 //	propose ID command...     read ID number     transfer ID     change ID add-learner|add-voter|update|remove MEMBER [TERM]     disconnect ID PEER
 //	propose-in-term ID TERM command...     for no other term
-//	active ID                 who answers, in the eyes of the leader, and for how many ticks the others have not
-//	ready ID                  what the Core wants done; it is kept until one of the next commands does it
+//	active ID                 the members that the leader considers active, and the others' ticks of silence
+//	ready ID                  the Core's pending work; it is kept until a later command performs it
 //	append ID                 makes its log durable, and sends the responses
 //	apply ID                  applies
-//	deliver FROM TO           hands over all messages on that way; also: drop, double
+//	deliver FROM TO           delivers all messages on that link; also: drop, double
 //	settle [without=ID]       does everything until nothing is left, and shows what was applied
 func TestCore(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {

@@ -8,7 +8,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// A leader remembers what each member told it to have on disk. A member that has less must not go on.
+// A leader remembers what each member has acknowledged as durable. A member that has less must
+// stop.
 func TestLostEntriesAreNoticed(t *testing.T) {
 	entries := []*raftpb.Entry{{Index: proto.Uint64(2), Term: proto.Uint64(1)}, {Index: proto.Uint64(3), Term: proto.Uint64(1)}}
 	core, err := NewCore(CoreConfig{

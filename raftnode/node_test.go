@@ -266,7 +266,7 @@ func (c *cluster) start(id uint64, d *disk, l net.Listener) *member {
 	d.mu.Unlock()
 	cfg := Config{
 		ID: id, ClusterID: 7, Log: d, Recovered: recovered, StateMachine: d, Snapshots: snapshots{d}, Transport: tr,
-		// Nobody loses leadership because the machine is busy: two seconds.
+		// The election timeout is two seconds, so that a busy machine causes no leader change.
 		TickInterval: 5 * time.Millisecond, HeartbeatTicks: 4, ElectionTicks: 400,
 		Handler: func(from uint64, method string, payload []byte) ([]byte, error) {
 			if method != "greet" {
@@ -480,7 +480,7 @@ func TestMembership(t *testing.T) {
 	if got := c.converged(); !slices.Equal(got, []string{"old", "new"}) {
 		t.Errorf("applied %q", got)
 	}
-	// The removed member learns of it by the entry itself or by being refused.
+	// The removed member finds out either by applying the entry or when its peers reject it.
 	removed := c.leader()
 	for _, m := range c.members {
 		if m != removed {
@@ -527,7 +527,8 @@ func TestLaggingMemberGetsASnapshot(t *testing.T) {
 	if want[len(want)-1] != "goes on" {
 		t.Errorf("applied %q", want)
 	}
-	// Its log begins after the snapshot now. A state machine that lost everything is filled from the file.
+	// Its log now begins after the snapshot. A state machine that lost all data is restored from
+	// the file.
 	c.stop(id)
 	lagging.disk.state = state{}
 	c.restart(id, lagging.disk)
@@ -611,7 +612,8 @@ func TestWithoutQuorum(t *testing.T) {
 	if err := last.ReadIndex(over); !errors.Is(err, kv.ErrTimeout) {
 		t.Errorf("read index with an ended context: %v", err)
 	}
-	// A context may end before the member looks at the request, and then says nothing about leaders.
+	// A context may end before the member sees the request, and the error then does not mention
+	// leaders.
 	refused := func(what string, ask func(context.Context) error) {
 		t.Helper()
 		err := kv.ErrTimeout

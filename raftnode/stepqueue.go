@@ -8,8 +8,8 @@ import (
 // steps is the FIFO queue of inputs to the Core: the publication list of flat combining. Like
 // queue, it is bounded by its producers.
 //
-// A step is in one of three urgency classes, which decides who runs the next combining pass. A pass
-// always runs every queued step.
+// A step is in one of three urgency classes, which decides which goroutine runs the next combining
+// pass. A pass always runs every queued step.
 //
 //   - Urgent: the goroutine that queued the step should combine now.
 //   - Deferred: the Core could only add the step to a pending batch. This applies to a
@@ -29,7 +29,7 @@ type steps struct {
 	deferred
 }
 
-// deferred says which kinds of steps can be deferred.
+// deferred records which kinds of steps can be deferred.
 type deferred struct {
 	writes  bool // proposals are waiting for the log or for the leader
 	reads   bool // reads are waiting for the leader

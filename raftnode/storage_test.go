@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// What a crash or a loss leaves, and what a member makes of it.
+// Tests how a member recovers from the files that a crash or data loss leaves.
 func TestRecover(t *testing.T) {
 	for _, tc := range []struct {
 		name             string
@@ -84,7 +84,8 @@ func (c crashing) Restore(meta SnapshotMeta, r io.Reader) error {
 	return errors.Join(c.disk.Restore(meta, r), errCrash)
 }
 
-// A former leader's snapshot came too late for raft, and its file is newer than the one that raft accepted.
+// A former leader's snapshot arrived too late for raft, and its file is newer than the one that
+// raft accepted.
 func TestRestoreTakesTheAcceptedSnapshot(t *testing.T) {
 	d := &disk{}
 	d.save(t, 35, 5)

@@ -11,7 +11,7 @@ import (
 // maxLease is the longest TTL, in seconds. It is short, so that many leases expire during faults.
 const maxLease = 8
 
-// leaseBound is the time within which all leases must end once nobody renews them and nothing is
+// leaseBound is the time within which all leases must end once no client renews them and nothing is
 // broken: the longest TTL on the slowest clock, twice if the leader changes after the last fault,
 // plus the time for elections and for the expiry check. Slow links cause more split votes.
 func (w *World) leaseBound() time.Duration {

@@ -24,7 +24,7 @@ func mustOpenDir(t *testing.T, fs vfs.FS, keep int) *Dir {
 	return d
 }
 
-// create makes the snapshot at an index, with a content that tells it.
+// create creates the snapshot at an index, with content that identifies the index.
 func create(d *Dir, index uint64) (Info, error) {
 	return d.Create(Meta{Index: index, Term: 1}, func(w io.Writer) error {
 		_, err := fmt.Fprint(w, "state at ", index)
@@ -239,7 +239,7 @@ func TestCrashAtEveryOperation(t *testing.T) {
 			}
 			mustCreate(t, d, 4)
 		}
-		// Only the process dies: what the next one sees is there for good.
+		// After a process crash, the state that the next process sees must be durable.
 		seen := content(t, mustOpenDir(t, mem, 2))
 		if got := content(t, mustOpenDir(t, mem.CrashClone(vfs.CrashCloneCfg{}), 2)); got != seen && got != seen+" 1" {
 			t.Errorf("operation %d failed (%v), the process died, the next one saw %q and after a power cut %q", n, err, seen, got)

@@ -142,7 +142,7 @@ func TestWriterReportsFailure(t *testing.T) {
 	}
 }
 
-// What a reader accepts means the same when it is written again.
+// A stream that the reader accepts has the same meaning after it is written again.
 func FuzzReader(f *testing.F) {
 	stream := encode(f, meta, "some content")
 	f.Add(stream)

@@ -76,7 +76,7 @@ func (f *fixture) saveCheckpoint() {
 	f.sweeper = startSweeper(f.Store)
 }
 
-// Whatever happens to the file, the store opens with all its data.
+// However the file is damaged, the store opens with all its data.
 func TestDamagedCheckpoint(t *testing.T) {
 	disk := vfs.NewMem()
 	s := open(t, disk)

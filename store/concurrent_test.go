@@ -91,7 +91,8 @@ func TestReadersSeeWholeTransactions(t *testing.T) {
 		for i := range 10 {
 			ops = append(ops, kv.Op{Put: &kv.PutRequest{Key: name(i), Value: fmt.Append(nil, n)}})
 		}
-		// The last key comes and goes within the transaction: the tree's nodes change, the count does not.
+		// The last key is created and deleted within the transaction: the tree's nodes change, but
+		// the count does not.
 		last := name(keys - 1 - n%50)
 		ops = append(ops,
 			kv.Op{Delete: &kv.DeleteRequest{Span: kv.Span{Key: last}}},

@@ -86,7 +86,8 @@ func TestExportIsWholeWhileCompactionsOvertakeIt(t *testing.T) {
 	}
 }
 
-// An export without one of its leases would look whole, and keep that lease's keys for ever.
+// An export that lacks one of its leases would look complete, and that lease's keys would never
+// expire.
 func TestDamagedLeaseIsNotLeftOut(t *testing.T) {
 	s := open(t, vfs.NewMem())
 	if err := s.writer.db.Set(leaseKey(1), []byte("noise"), pebble.NoSync); err != nil {

@@ -261,7 +261,8 @@ func (m *member) restore(from *member) {
 	}
 }
 
-// difference describes how two answers differ; "" if they are equal. An empty slice equals none.
+// difference describes how two responses differ, or returns "" if they are equal. An empty slice
+// equals nil.
 func difference(want, got any) string {
 	if reflect.DeepEqual(want, got) { // much faster, and almost always enough
 		return ""

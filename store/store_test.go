@@ -83,7 +83,7 @@ func TestPutGetWatchRestart(t *testing.T) {
 	}
 }
 
-// Pebble's options have no checksum of their own; a change of them is damage like any other.
+// Pebble's options have no checksum, and a change to them is treated like any other corruption.
 func TestDamagedOptions(t *testing.T) {
 	fs := vfs.NewMem()
 	s := open(t, fs)

@@ -11,7 +11,7 @@ import (
 	"github.com/xebec-io/xebec/store/command"
 )
 
-// The room of what was compacted comes back though nothing more is written.
+// Compaction frees disk space even without further writes.
 func TestSpaceComesBack(t *testing.T) {
 	const keys, size = 100, 50_000
 	f := open(t, vfs.NewMem())

@@ -14,12 +14,13 @@ import (
 	"github.com/xebec-io/xebec/store/command"
 )
 
-// TestTranscripts plays the files of testdata, each on a new store. Rewrite them with -rewrite and read the difference.
+// TestTranscripts runs the files in testdata, each on a new store. Rewrite them with -rewrite and
+// review the diff.
 //
 //	apply                      one raft entry; each line is a command, see parseCommand
 //	get KEY [END] [rev=N] [limit=N] [count] [keys]
 //	watch NAME KEY [END] [start=N] [prev]     open a watcher
-//	poll NAME                  what it has until now
+//	poll NAME                  the watcher's events so far
 //	leases                     the table of leases
 //	disk                       the history on disk, after the sweeper is done
 //	restart                    close and open the store

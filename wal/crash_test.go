@@ -23,7 +23,7 @@ type model struct {
 
 func (m model) last() uint64 { return m.start + uint64(len(m.entries)) }
 
-// String says the same as describe does of a Recovered.
+// String formats the model as describe formats a Recovered.
 func (m model) String() string {
 	r := &Recovered{Start: m.start, StartTerm: m.startTerm, Entries: m.entries}
 	if m.startTerm > m.hs[0] {
@@ -125,7 +125,8 @@ func TestCrashAtEveryOperation(t *testing.T) {
 				t.Fatalf("operation %d failed (%v), %d%% of the unsynced data survived", n, err, survive)
 			}
 		}
-		// Only the process dies. All that it wrote is there, and durable once the next process has seen it.
+		// Only the process crashes. All its writes are present, and are durable once the next
+		// process has seen them.
 		if l != nil {
 			must(t, l.Close())
 		}
@@ -136,8 +137,8 @@ func TestCrashAtEveryOperation(t *testing.T) {
 	}
 }
 
-// checkCrashed opens the log after a crash and appends to it. What Open returned, and what is
-// synced later, survives the next power cut.
+// checkCrashed opens the log after a crash and appends to it. Both the state that Open returned and
+// later synced writes survive the next power cut.
 func checkCrashed(t *testing.T, mem *vfs.MemFS, segmentBytes int64, acked, pending model) {
 	t.Helper()
 	afterPowerCut := func() string {
@@ -235,7 +236,7 @@ func TestTornTail(t *testing.T) {
 				l, r, err := before.with(name, torn).open(t, segmentBytes)
 				must(t, err)
 				found := describe(r)
-				// What is written next is not confused by what the torn record left.
+				// The remains of the torn record do not affect the next write.
 				next := l.current.next
 				must(t, l.Append(nil, []*raftpb.Entry{entry(next, 9, "new")}))
 				must(t, l.Sync())

@@ -85,7 +85,7 @@ func TestReopen(t *testing.T) {
 	must(t, l.Sync())
 	l = reopen(t, l, "term 1 vote 2 commit 0 start 0/0: 1/1= 2/1=b 3/1=c(EntryConfChangeV2)")
 
-	// What was not synced is not there.
+	// Unsynced writes are lost.
 	must(t, l.Append(hardState(9, 9, 3), []*raftpb.Entry{entry(4, 9, "x")}))
 	l = reopen(t, l, "term 1 vote 2 commit 0 start 0/0: 1/1= 2/1=b 3/1=c(EntryConfChangeV2)")
 
@@ -243,7 +243,7 @@ func TestRecycle(t *testing.T) {
 	must(t, reopen(t, l, "term 1 vote 0 commit 501 start 501/1: 502/1=z").Close())
 }
 
-// Whatever entry is trimmed last, also the last but one of a segment, the rest stays.
+// Wherever the log is trimmed, even at a segment's second-to-last entry, the later entries remain.
 func TestTrimOneByOne(t *testing.T) {
 	const last = 12
 	l, _ := mustOpen(t, Config{FS: vfs.NewMem(), Dir: dir, SegmentBytes: 300})
@@ -281,7 +281,7 @@ func TestLeftoverSegment(t *testing.T) {
 	must(t, reopen(t, l, "term 1 vote 0 commit 30 start 30/1:").Close())
 }
 
-// Trim runs beside Append and Sync, here on a real disk.
+// Trim runs concurrently with Append and Sync, here on a real disk.
 func TestConcurrentTrim(t *testing.T) {
 	l, _ := mustOpen(t, Config{Dir: t.TempDir() + "/member/wal", SegmentBytes: 4 << 10, Registerer: prometheus.NewRegistry()})
 	synced := make(chan uint64, 1)

@@ -151,7 +151,7 @@ func TestLostEventsAreCounted(t *testing.T) {
 	})
 }
 
-// What the throttle holds back for too long at the end is lost, and counted.
+// Events that the throttle delays for too long at shutdown are dropped and counted.
 func TestEndBeforeItsTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &recorder{}

@@ -25,7 +25,7 @@ func policyFrom(t *testing.T, text string) (*policy, error) {
 
 const header = "apiVersion: audit.k8s.io/v1\nkind: Policy\n"
 
-// The first rule that fits decides.
+// The first matching rule decides.
 func TestPolicy(t *testing.T) {
 	p, err := policyFrom(t, header+`
 omitStages: [RequestReceived]

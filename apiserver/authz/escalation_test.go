@@ -73,7 +73,7 @@ func TestGrants(t *testing.T) {
 	}
 }
 
-// Whether rules cover others is decided as Kubernetes does.
+// Rule coverage is decided the same as in Kubernetes.
 func TestUncoveredEqualsKubernetes(t *testing.T) {
 	const seed = 1
 	r := rand.New(rand.NewSource(seed))
@@ -103,7 +103,7 @@ func TestUncoveredEqualsKubernetes(t *testing.T) {
 	}
 }
 
-// A role of a few kilobytes can stand for more rights than anybody can compare.
+// A role of a few kilobytes can expand to more permissions than it is feasible to compare.
 func TestHugeRuleIsRefused(t *testing.T) {
 	many := make([]string, 1000)
 	for i := range many {

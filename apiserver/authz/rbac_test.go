@@ -121,7 +121,7 @@ func TestSubjects(t *testing.T) {
 	}
 }
 
-// Words of random cases: few, so that rules and requests meet often.
+// The vocabulary of the random cases is small, so that rules often match requests.
 var (
 	verbs      = []string{"get", "list", "delete", "*"}
 	groups     = []string{"", "apps", "*"}

@@ -9,7 +9,8 @@ import (
 	"github.com/xebec-io/xebec/apiserver/authn"
 )
 
-// randomSystemRequest comes from a part of the cluster, or from somebody who has only half of its identity.
+// randomSystemRequest returns a request from a cluster component, or from a user that has only half
+// of a component's identity.
 func randomSystemRequest(r *rand.Rand) Attributes {
 	pick := func(words string) string { return one(r, strings.Split(words, ",")) }
 	a := Attributes{

@@ -28,7 +28,7 @@ func podKind() *Kind {
 	return k
 }
 
-// put is the event of a pod that is on a node; without one, of its deletion.
+// put delivers an event for a pod on a node, or for the pod's deletion if the node is empty.
 func put(t *testing.T, k *Kind, revision kv.Revision, name, node string) {
 	t.Helper()
 	e := kv.Event{KV: kv.KeyValue{Key: []byte(k.Key("default", name)), ModRevision: revision}}
@@ -117,7 +117,7 @@ func TestWatcherFallsBehind(t *testing.T) {
 	}
 }
 
-// A state stays as it was, and says from when to when it held.
+// A state is immutable, and reports the range of revisions in which it was current.
 func TestStateStays(t *testing.T) {
 	k := podKind()
 	put(t, k, 2, "a", "n")
@@ -141,7 +141,7 @@ func TestStateStays(t *testing.T) {
 	}
 }
 
-// What this server wrote is not decoded a second time when the store's watch brings it.
+// An object that this server wrote is not decoded again when it arrives on the store's watch.
 func TestWroteIsShared(t *testing.T) {
 	k := podKind()
 	mine := NewObject(k.Resource, k.Key("default", "a"), 2, nil, &corev1.Pod{})

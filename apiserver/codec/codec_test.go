@@ -10,7 +10,7 @@ import (
 	"k8s.io/client-go/kubernetes/scheme"
 )
 
-// What we store is, byte for byte, what Kubernetes stores.
+// The stored bytes are identical to those that Kubernetes stores.
 func TestSealLikeKubernetes(t *testing.T) {
 	kind := corev1.SchemeGroupVersion.WithKind("ConfigMap")
 	obj := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: "m", Labels: map[string]string{"a": "b", "c": "d"}}, Data: map[string]string{"k": "v"}}
@@ -28,7 +28,7 @@ func TestSealLikeKubernetes(t *testing.T) {
 	}
 }
 
-// Bodies come from anybody: whatever they are, there is an answer.
+// Request bodies are untrusted: decoding any input must return a result or an error.
 func FuzzDecode(f *testing.F) {
 	sealed, err := Encode(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "p"}}, corev1.SchemeGroupVersion.WithKind("Pod"), Protobuf)
 	if err != nil {

@@ -31,7 +31,7 @@ func TestSettle(t *testing.T) {
 			}
 		}
 	}
-	// Whoever is looked at first: the older one gets the name.
+	// The older CRD gets the name, whichever is reconciled first.
 	ReconcileStatus(second, all)
 	state(second, "False", "False")
 	if c := apihelpers.FindCRDCondition(second, apiextensionsv1.NamesAccepted); c.Reason != "ShortNamesConflict" || c.Message != `"w" is already in use` {
@@ -43,7 +43,7 @@ func TestSettle(t *testing.T) {
 		t.Errorf("accepted names %+v", first.Status.AcceptedNames)
 	}
 
-	// When it is gone, the other one gets it.
+	// When that CRD is deleted, the other one gets the name.
 	ReconcileStatus(second, all[1:])
 	state(second, "True", "True")
 

@@ -74,7 +74,7 @@ func TestWebhookConverts(t *testing.T) {
 		t.Errorf("the stored version is %v, error %v", old, err)
 	}
 
-	// What could not be converted is converted when the webhook is back.
+	// Objects that could not be converted are converted once the webhook is available again.
 	broken.Store(true)
 	w = &unstructured.Unstructured{Object: map[string]any{
 		"apiVersion": "example.com/v1", "kind": "Widget", "metadata": map[string]any{"name": "x"}, "colour": "green",

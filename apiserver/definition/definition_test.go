@@ -29,7 +29,7 @@ import (
 	"github.com/xebec-io/xebec/etcd/etcdtest"
 )
 
-// patience is for what takes milliseconds, on a machine that does something else.
+// patience is the timeout for operations that take milliseconds, allowing for a busy machine.
 const patience = 2 * time.Minute
 
 const widgets = `
@@ -124,7 +124,7 @@ func widget(name string, spec map[string]any) *unstructured.Unstructured {
 	}}
 }
 
-// warnings collects what the server warns of.
+// warnings collects the server's warnings.
 type warnings []string
 
 func (w *warnings) HandleWarningHeader(_ int, _ string, text string) { *w = append(*w, text) }
@@ -179,7 +179,7 @@ func TestSchema(t *testing.T) {
 		t.Errorf("an unknown field, strictly: %v", err)
 	}
 
-	// Rules about changes see the old object.
+	// Transition rules see the old object.
 	if w, err = api.Patch(ctx, "w", types.MergePatchType, []byte(`{"spec":{"serial":"1"}}`), metav1.PatchOptions{}); err != nil || w.GetGeneration() != 2 {
 		t.Fatalf("patch: generation %d, error %v", w.GetGeneration(), err)
 	}
@@ -195,7 +195,7 @@ func TestSchema(t *testing.T) {
 	}
 }
 
-// A custom kind may have the plural of a built-in one, whose rules do not concern it.
+// A custom resource may have the same plural as a built-in one, whose rules do not apply to it.
 func TestNamesake(t *testing.T) {
 	ctx, config, _, _ := start(t)
 	define(t, ctx, config, `
@@ -288,7 +288,7 @@ func TestReads(t *testing.T) {
 		t.Errorf("the table is %s, error %v", raw, err)
 	}
 
-	// The other version has what its schema has, and says that it is old.
+	// The other version has only the fields of its schema, and returns a deprecation warning.
 	old := dynamic.NewForConfigOrDie(config).Resource(schema.GroupVersionResource{Group: "example.com", Version: "v1beta1", Resource: "widgets"}).Namespace("default")
 	w, err := old.Get(ctx, "a", metav1.GetOptions{})
 	if err != nil || w.GetAPIVersion() != "example.com/v1beta1" || fmt.Sprint(field(t, w, "spec")) != "map[colour:red]" {
@@ -333,7 +333,7 @@ func TestApply(t *testing.T) {
 	}
 }
 
-// A new schema counts from the next request on, for the objects that are there, too.
+// A new schema applies from the next request on, including to existing objects.
 func TestChangeOfADefinition(t *testing.T) {
 	ctx, config, api, _ := start(t)
 	if _, err := api.Create(ctx, widget("w", map[string]any{"colour": "red"}), metav1.CreateOptions{}); err != nil {
@@ -408,7 +408,7 @@ func TestDeletion(t *testing.T) {
 	}
 }
 
-// As soon as one master calls a kind established, all of them serve it.
+// As soon as one master reports a CRD as established, all masters serve it.
 func TestThreeMasters(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
@@ -430,7 +430,7 @@ func TestThreeMasters(t *testing.T) {
 	}
 }
 
-// What a stricter schema no longer allows may stay as long as it is not changed.
+// A value that a stricter schema no longer allows is accepted while it is unchanged (ratcheting).
 func TestRatcheting(t *testing.T) {
 	ctx, config, api, _ := start(t)
 	if _, err := api.Create(ctx, widget("w", map[string]any{"colour": "green"}), metav1.CreateOptions{}); err != nil {

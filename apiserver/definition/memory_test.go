@@ -21,7 +21,8 @@ import (
 const sampleBytes = 32 << 10
 
 // liveHeap estimates the live heap from the memory profile, after the caches have had time to drop
-// what is idle. It leaves out the store, which has bounds of its own and here its files in memory.
+// idle entries. It excludes the store, which has its own limits and keeps its files in memory in
+// this test.
 func liveHeap() int {
 	time.Sleep(4 * time.Minute) // on synctest's clock
 	for range 3 {               // pools take two cycles to empty, and the profile lags behind

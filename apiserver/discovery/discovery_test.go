@@ -26,7 +26,8 @@ func newServer(t *testing.T) *httptest.Server {
 	return server
 }
 
-// client-go asks for the aggregated form and understands the plain one. Both must tell it the same.
+// client-go requests aggregated discovery and also supports the legacy format. Both must give it
+// the same result.
 func TestClientFindsResources(t *testing.T) {
 	server := newServer(t)
 	for name, legacy := range map[string]bool{"aggregated": false, "plain": true} {

@@ -19,7 +19,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/storage/storagetest"
 )
 
-// keeper is a key management service whose keys are letters.
+// keeper is a fake KMS whose keys are letters.
 type keeper struct {
 	kms.UnimplementedKeyManagementServiceServer
 	mu        sync.Mutex

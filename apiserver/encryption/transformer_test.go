@@ -138,7 +138,7 @@ func TestVaultIsTransparent(t *testing.T) {
 	}
 }
 
-// A value that somebody copied to another place in the store cannot be read there.
+// A value that was copied to another key in the store cannot be decrypted there.
 func TestValuesAreBoundToTheirPlace(t *testing.T) {
 	store := storagetest.New(t)
 	v := open(t, store, config("secrets", keyed("aesgcm", "k", keyA)))
@@ -216,7 +216,8 @@ func TestMissingKey(t *testing.T) {
 	}
 }
 
-// What others encrypted is read as soon as its kind has a rule here, too.
+// Values that other servers encrypted become readable once this server has a rule for their
+// resource.
 func TestMissingRule(t *testing.T) {
 	store := storagetest.New(t)
 	key := keyed("secretbox", "k", keyA)
@@ -244,7 +245,7 @@ func TestMissingRule(t *testing.T) {
 	}
 }
 
-// A file that comes late is used as soon as it is there. One that goes takes no keys away.
+// A configuration file that appears late is used immediately. Deleting the file removes no keys.
 func TestFileComesAndGoes(t *testing.T) {
 	store := storagetest.New(t)
 	v := follow(t, store, filepath.Join(t.TempDir(), "encryption.yaml"))
@@ -351,7 +352,7 @@ func FuzzEnvelope(f *testing.F) {
 	})
 }
 
-// A kind that is not encrypted costs one look at its name.
+// For a resource that is not encrypted, the only cost is one check of its name.
 func BenchmarkOtherKinds(b *testing.B) {
 	rules, err := newRules([]byte(config("secrets, configmaps", keyed("secretbox", "k", keyA), inTheClear)), registry.All(registry.Options{}), &kmsPlugins{})
 	if err != nil {

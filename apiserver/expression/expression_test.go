@@ -106,7 +106,7 @@ func TestConditions(t *testing.T) {
 	}
 }
 
-// What one expression may cost is bounded, and what all of them may cost together, variables included.
+// The cost of each expression is limited, and so is the total cost of all, including variables.
 func TestBudget(t *testing.T) {
 	c := NewComposed()
 	const long = "[1,2,3,4,5,6,7,8,9,10].all(a, [1,2,3,4,5,6,7,8,9,10].all(b, [1,2,3,4,5,6,7,8,9,10].all(c, a + b + c > 0)))"

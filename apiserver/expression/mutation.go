@@ -23,7 +23,7 @@ type Mutation struct {
 	jsonPatch bool
 }
 
-// CompileMutation compiles a policy's mutation. params tells whether the policy has a paramKind.
+// CompileMutation compiles a policy's mutation. params reports whether the policy has a paramKind.
 func (c *Compiler) CompileMutation(m *admissionregistrationv1.Mutation, params bool) (*Mutation, error) {
 	text, returns, steps := "", celtypes.NewObjectType(mutation.ObjectTypeName), false
 	switch {

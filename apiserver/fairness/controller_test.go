@@ -30,7 +30,7 @@ func newGate(t testing.TB, seats int, describe func(*http.Request) Request) *Con
 	return g
 }
 
-// The rules that every cluster begins with choose as they do in Kubernetes.
+// The default flow schemas classify requests as they do in Kubernetes.
 func TestChoice(t *testing.T) {
 	rules := newGate(t, 600, nil).rules.Load()
 	user := func(name string, groups ...string) *authn.User {
@@ -73,7 +73,7 @@ func request(user, verb string) *http.Request {
 	return r
 }
 
-// A client that floods the server is told to come back later. Another one does not even notice.
+// A client that floods the server is told to retry later. Other clients are unaffected.
 func TestFlood(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGate(t, 20, byUser)
@@ -121,7 +121,7 @@ func TestFlood(t *testing.T) {
 	})
 }
 
-// Watches hold no seat once they have begun, other streams never do.
+// A watch releases its seat once it has started, and other streams never hold one.
 func TestStreams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGate(t, 1, byUser)
@@ -145,7 +145,7 @@ func TestStreams(t *testing.T) {
 	})
 }
 
-// Whoever waits gives up when his client does, or after a while.
+// A queued request gives up when its client cancels, or after a timeout.
 func TestWaitingEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGate(t, 1, byUser)
@@ -174,7 +174,7 @@ func TestWaitingEnds(t *testing.T) {
 	})
 }
 
-// New objects take effect; those that every cluster begins with are there without being stored.
+// New objects take effect. The default objects apply without being stored.
 func TestConfigure(t *testing.T) {
 	g := newGate(t, 600, nil)
 	before := g.levels["global-default"].level

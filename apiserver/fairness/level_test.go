@@ -11,7 +11,8 @@ import (
 	"k8s.io/apiserver/pkg/apis/flowcontrol/bootstrap"
 )
 
-// shop is a level whose customers come back as soon as they have been served, in a time of its own.
+// shop simulates a priority level on a fake clock. Its clients send a new request as soon as the
+// previous one has been served.
 type shop struct {
 	level *level
 	now   time.Time
@@ -36,7 +37,7 @@ type serving struct {
 	by    *flowUser
 }
 
-// run lets everybody ask all the time until d has passed.
+// run makes all clients send requests continuously until d has passed.
 func (s *shop) run(d time.Duration) {
 	end := s.now.Add(d)
 	came := map[*ticket]time.Time{}
@@ -83,7 +84,8 @@ func newShop(t *testing.T, seats int, flows ...*flowUser) *shop {
 	return &shop{level: l, now: time.Unix(0, 0), flows: flows}
 }
 
-// However much one wants, another who wants little gets it at once, and others who want a lot get as much.
+// However heavy one flow is, a light flow is served immediately, and other heavy flows get an equal
+// share.
 func TestGreedyClientStarvesNobody(t *testing.T) {
 	greedy := &flowUser{hash: 0x1111111111, at: 200, seats: 1, takes: 10 * time.Millisecond}
 	modest := &flowUser{hash: 0x7654321fedc, at: 1, seats: 1, takes: 10 * time.Millisecond}
@@ -104,7 +106,7 @@ func TestGreedyClientStarvesNobody(t *testing.T) {
 	}
 }
 
-// Time counts, not requests: who asks for what takes longer is served less often.
+// Fairness is by service time, not request count: a flow with slower requests is served less often.
 func TestLongRequestsCountMore(t *testing.T) {
 	long := &flowUser{hash: 0x1111111111, at: 50, seats: 1, takes: 100 * time.Millisecond}
 	short := &flowUser{hash: 0x7654321fedc, at: 50, seats: 1, takes: 10 * time.Millisecond}
@@ -114,7 +116,7 @@ func TestLongRequestsCountMore(t *testing.T) {
 	}
 }
 
-// A request that needs many seats gets them, although smaller ones come all the time.
+// A request that needs many seats is not starved by a stream of smaller ones.
 func TestWideRequestsHaveTheirTurn(t *testing.T) {
 	wide := &flowUser{hash: 0x1111111111, at: 1, seats: 9, takes: 10 * time.Millisecond} // more than there are
 	small := &flowUser{hash: 0x7654321fedc, at: 100, seats: 1, takes: 10 * time.Millisecond}

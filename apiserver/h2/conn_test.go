@@ -54,7 +54,7 @@ func connect(t *testing.T, handler http.HandlerFunc) *peer {
 	return p
 }
 
-// greeted is a peer after the first frames of both sides.
+// greeted returns a peer that has exchanged the connection prefaces.
 func greeted(t *testing.T, handler http.HandlerFunc, settings ...http2.Setting) *peer {
 	p := connect(t, handler)
 	io.WriteString(p.net, http2.ClientPreface)
@@ -83,7 +83,7 @@ func (p *peer) ask(id uint32, last bool, more ...string) error {
 	return p.headers(id, last, slices.Concat(usual, more)...)
 }
 
-// frames reads until the server has nothing more to say at this moment.
+// frames reads the frames that the server has sent so far.
 func (p *peer) frames() (all []string) {
 	defer p.net.SetReadDeadline(time.Time{})
 	for {
@@ -232,7 +232,8 @@ func TestFlowControl(t *testing.T) {
 	})
 }
 
-// Bytes that no handler will read count for the connection no longer, however their stream ended.
+// Bytes that no handler will read are returned to the connection's window, however their stream
+// ended.
 func TestCreditComesBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := greeted(t, func(w http.ResponseWriter, r *http.Request) {

@@ -84,7 +84,7 @@ func noise(size int) []byte {
 	return b
 }
 
-// exchange sends a request, and returns all that a client can tell of the answer.
+// exchange sends a request, and returns everything that a client can observe of the response.
 func (s *site) exchange(t *testing.T, method string, header http.Header, body io.Reader) string {
 	var seen strings.Builder
 	ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{Got1xxResponse: func(code int, h textproto.MIMEHeader) error {
@@ -191,7 +191,8 @@ func TestAnswersEqualThoseOfNetHTTP(t *testing.T) {
 	}
 }
 
-// Streams of every size share a connection, in both directions at once, and some are left halfway.
+// Streams of every size share a connection, in both directions at once, and some are abandoned
+// halfway.
 func TestStreamsDoNotMix(t *testing.T) {
 	s := start(t, ServeTLS, func(w http.ResponseWriter, r *http.Request) { io.Copy(w, r.Body) })
 	var clients sync.WaitGroup

@@ -158,7 +158,8 @@ func TestFlags(t *testing.T) {
 		t.Errorf("the provider was asked for its keys %d times", n)
 	}
 
-	// New keys are found, but tokens with unknown ones cannot make the server ask all the time.
+	// New keys are discovered, but tokens with unknown keys cannot make the server fetch keys
+	// continuously.
 	i.keyID.Store("b")
 	fresh := i.token(jwt.SigningMethodRS256, "b", of)
 	if _, err := authenticate(request(fresh)); err == nil || i.asked.Load() != 1 {
@@ -169,7 +170,7 @@ func TestFlags(t *testing.T) {
 		t.Errorf("a new key after a pause: %v", err)
 	}
 
-	// Other tokens are for others.
+	// Other tokens are left to other authenticators.
 	for _, other := range []string{"x", "a.b.c"} {
 		if u, err := authenticate(request(other)); u != nil || err != nil {
 			t.Errorf("token %s: %v, %v", other, u, err)

@@ -65,7 +65,7 @@ func reuse(old *document, resources []*registry.Resource, create func([]*registr
 	return create(resources)
 }
 
-// writeIndex lists the v3 documents with their hashes, under which clients cache them for ever.
+// writeIndex lists the v3 documents with their hashes, under which clients cache them indefinitely.
 func (d *documents) writeIndex(w io.Writer) error {
 	index := handler3.OpenAPIV3Discovery{Paths: map[string]handler3.OpenAPIV3DiscoveryGroupVersion{}}
 	for path, document := range d.v3 {

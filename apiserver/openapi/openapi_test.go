@@ -66,7 +66,7 @@ func TestKubectlExplains(t *testing.T) {
 	}
 }
 
-// kubectl leaves the checking of fields to a server that has the query parameter for it.
+// kubectl leaves field validation to a server that has the query parameter for it.
 func TestKubectlFindsFieldValidation(t *testing.T) {
 	verifier := resource.NewQueryParamVerifierV3(nil, newClient(t).OpenAPIV3(), resource.QueryParamFieldValidation)
 	for _, r := range registry.All(registry.Options{}) {

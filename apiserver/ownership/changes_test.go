@@ -69,7 +69,7 @@ func TestRecallEqualsCompare(t *testing.T) {
 	})
 }
 
-// Changes that newValues does not tell apart must be the same change for the library.
+// Changes that newValues does not distinguish must also be equivalent for the library.
 func TestNewValuesTellsChangesApart(t *testing.T) {
 	l, random := New(registry.NewTable(nil)), rand.New(rand.NewSource(1))
 	part := Part{GroupVersionKind: coordinationv1.SchemeGroupVersion.WithKind("Lease")}

@@ -66,7 +66,7 @@ func TestShape(t *testing.T) {
 	}
 }
 
-// accountOf is what the long way books for a new object.
+// accountOf returns the managedFields that the slow path computes for a new object.
 func (l *FieldManager) accountOf(p Part, obj registry.Object) string {
 	obj = obj.DeepCopyObject().(registry.Object)
 	l.compare(p, nil, obj, "ann")
@@ -76,7 +76,7 @@ func (l *FieldManager) accountOf(p Part, obj registry.Object) string {
 	return obj.GetManagedFields()[0].FieldsV1.String()
 }
 
-// collect finds the values in a value that can be changed.
+// collect finds the settable values nested in a value.
 func collect(v reflect.Value, into *[]reflect.Value) {
 	if !v.CanSet() {
 		return

@@ -28,7 +28,7 @@ var noon = time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
 
 // TestTranscripts sends manifests through the rows as the machinery does. Commands:
 //
-//	create RESOURCE [show]   answers "ok", what is wrong, or with show the object as it would be stored
+//	create RESOURCE [show]   prints "ok", the errors, or with show the object as it would be stored
 //	update RESOURCE [show]   the same for an object that was created before
 //	status RESOURCE          replaces the status of an object
 //	get RESOURCE             the table of `kubectl get -o wide` at noon
@@ -70,7 +70,7 @@ func TestTranscripts(t *testing.T) {
 	})
 }
 
-// cluster is what the machinery keeps, in little.
+// cluster is a minimal stand-in for the objects that the API server stores.
 type cluster struct {
 	rows    []*Resource
 	objects map[string]Object

@@ -36,7 +36,7 @@ var compactKey = []byte("compact_rev_key")
 // revisions are old.
 var marksKey = []byte("compact_marks")
 
-// history is what a master knows about the rounds.
+// history is a master's record of the compaction rounds.
 type history struct {
 	round     int64     // the version of compactKey
 	lastRound time.Time // when this master last took part

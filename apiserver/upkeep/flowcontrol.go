@@ -70,7 +70,7 @@ func (c *Controller) ensureSpec(ctx context.Context, resource *registry.Resource
 	})
 }
 
-// updateFlowSchemaStatus sets the Dangling condition of each flow schema, which tells whether its
+// updateFlowSchemaStatus sets the Dangling condition of each flow schema, which reports whether its
 // priority level is missing.
 func (c *Controller) updateFlowSchemaStatus(ctx context.Context) error {
 	levels, schemas := c.resource(flowcontrolv1.GroupName, "prioritylevelconfigurations"), c.resource(flowcontrolv1.GroupName, "flowschemas")

@@ -25,7 +25,7 @@ func TestDefaultRolesAreValid(t *testing.T) {
 	}
 }
 
-// Admins have what editors have, editors what viewers have.
+// The admin role includes the edit role, which includes the view role.
 func TestDefaultRolesAggregate(t *testing.T) {
 	sizes := map[string]int{}
 	for _, r := range aggregate(defaultRoles()) {

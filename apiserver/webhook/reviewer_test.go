@@ -119,7 +119,7 @@ func TestRights(t *testing.T) {
 	}
 }
 
-// A server that does not answer allows nothing, and the next question is asked again.
+// A webhook without a valid response allows nothing, and the failure is not cached.
 func TestNobodyAnswers(t *testing.T) {
 	r, asked := reviewer(t, func(map[string]any) any { return "nonsense" })
 	rights, err := r.Authorizer("v1", time.Hour, time.Hour)

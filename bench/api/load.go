@@ -47,7 +47,8 @@ type worker struct {
 
 type operation func(context.Context, *worker) error
 
-// closed keeps inFlight operations going: each worker starts its next one when the last was answered.
+// closed is a closed-loop load with inFlight operations: each worker starts its next operation when
+// the previous one has completed.
 func closed(inFlight int, do operation) load {
 	return func(ctx context.Context, c *cluster) (bench.Sample, error) {
 		workers := c.workers(inFlight)

@@ -55,7 +55,7 @@ var stages = []Stage{
 	}},
 	{Masters: 3, Rows: []Row{
 		getRow, cachedRow, watchRow,
-		// Each of them as busy as the one alone.
+		// Each master gets the same load as the single master.
 		{"API get pod, 48 in flight", 500, closed(48, getPod(""))},
 		{"API get pod from the cache, 48 in flight", 500, closed(48, getPod("?resourceVersion=0"))},
 		{"API watch event, 3000 watchers", 500, fanOut(3000)},

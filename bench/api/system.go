@@ -13,7 +13,7 @@ import (
 // System is something that serves the API.
 type System struct {
 	name string
-	// These are the command lines of a master. store is nil where the API server has the store in it.
+	// store and api return the command lines of a master. store is nil if the store is embedded.
 	store, api func(*cluster, place) []string
 }
 

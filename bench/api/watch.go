@@ -89,7 +89,7 @@ func (a *audience) change(ctx context.Context, w *worker) error {
 	return nil
 }
 
-// read follows one watch, whose events each stand behind their length, and returns why it ended.
+// read consumes one watch of length-prefixed events, and returns why it ended.
 func (a *audience) read(events io.Reader) error {
 	in := bufio.NewReaderSize(events, maxEvent)
 	for {

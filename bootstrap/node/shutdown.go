@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// hostStopping tells a shutdown of the host from a restart of the service, by asking systemd.
+// hostStopping distinguishes a shutdown of the host from a restart of the service, by asking
+// systemd.
 func hostStopping() bool {
 	if _, err := os.Stat("/run/systemd/system"); err != nil {
 		return false

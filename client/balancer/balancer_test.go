@@ -19,7 +19,7 @@ import (
 // patience is for what takes seconds, on a machine that does something else.
 const patience = 2 * time.Minute
 
-// master answers each line of a connection with its own name, unless it hangs.
+// master responds to each line on a connection with its own name, unless it hangs.
 type master struct {
 	net.Listener
 	name  string
@@ -84,7 +84,7 @@ func start(t *testing.T, masters ...*master) (*Balancer, string) {
 	return b, l.Addr().String()
 }
 
-// ask sends a line and returns the answer.
+// ask sends a line and returns the response.
 func ask(c net.Conn) (string, error) {
 	if _, err := io.WriteString(c, "who\n"); err != nil {
 		return "", err
@@ -147,7 +147,7 @@ func TestDeadMasterIsPassedOver(t *testing.T) {
 	}
 }
 
-// A master that hangs keeps its sockets open; its clients must be freed all the same.
+// A hung master keeps its sockets open, but its clients must still be disconnected.
 func TestHangingMasterLosesItsConnections(t *testing.T) {
 	a, b := startMaster(t, "a"), startMaster(t, "b")
 	balancer, addr := start(t, a, b)

@@ -99,7 +99,7 @@ func TestRequestsAreAnswered(t *testing.T) {
 	self := kubernetes.NewForConfigOrDie(client.InProcess(s.Handler(), &authn.User{Name: "system:node:a", Groups: []string{authn.Nodes, authn.Authenticated}})).CertificatesV1().CertificateSigningRequests()
 	requests := s.CertificatesV1().CertificateSigningRequests()
 
-	// A node gets a new certificate for itself without anybody's help.
+	// A node's request for its own certificate is approved automatically.
 	if _, err := self.Create(ctx, request(t, "own", certificatesv1.KubeAPIServerClientKubeletSignerName, node("a")), metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
@@ -116,7 +116,7 @@ func TestRequestsAreAnswered(t *testing.T) {
 		t.Errorf("the request is said to come from %q", signed.Spec.Username)
 	}
 
-	// But none of another node, and nobody one of the group that may do everything.
+	// A node cannot get another node's certificate, and no user can get one for system:masters.
 	if _, err := self.Create(ctx, request(t, "other", certificatesv1.KubeAPIServerClientKubeletSignerName, node("b")), metav1.CreateOptions{}); !apierrors.IsForbidden(err) {
 		t.Errorf("a request for another node: %v", err)
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/xebec-io/xebec/internal/pki"
 )
 
-// How long a request is kept after it was answered or, if it never is, after its creation.
+// How long a request is kept after it was decided or, if it never is, after its creation.
 const (
 	keepAnswered = time.Hour
 	keepPending  = 24 * time.Hour

@@ -120,7 +120,7 @@ func (w *world) deploy(image string, number func(string, int32) int32, recreate 
 	w.deployment.Generation++
 }
 
-// step asks for a plan, carries it out, and tells what it was.
+// step computes a plan, executes it, and returns its description.
 func (w *world) step() string {
 	w.now = w.now.Add(time.Second)
 	p := decide(observed{deployment: w.deployment, sets: slices.Collect(maps.Values(w.sets)), pods: w.lingering, now: w.now})

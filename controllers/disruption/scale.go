@@ -22,7 +22,7 @@ import (
 	"github.com/xebec-io/xebec/controllers/reconcile"
 )
 
-// scaleRecheck is how often the scale of an owner is read that no informer watches.
+// scaleRecheck is the polling interval for the scale of an owner that no informer watches.
 const scaleRecheck = 30 * time.Second
 
 // scales finds out, for one reconciliation, how many replicas the owners of some pods want.

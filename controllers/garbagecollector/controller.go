@@ -30,7 +30,7 @@ const (
 	// startup limits the wait for a complete graph. An incomplete one is safe, but causes more
 	// requests for owners.
 	startup = 30 * time.Second
-	// recheck is how soon an object is processed again that depends on one missing from the graph.
+	// recheck is the requeue delay for an object whose owner is missing from the graph.
 	recheck = 30 * time.Second
 	// absentCacheSize is how many absent owners are remembered. UIDs are never reused.
 	absentCacheSize = 4096
@@ -47,7 +47,7 @@ type Controller struct {
 	absent *lru.Cache
 }
 
-// ownerLookup is where an owner was looked for. That it is not there says nothing about references
+// ownerLookup is where an owner was looked for. Its absence there implies nothing about references
 // with the same UID in other namespaces, or with other names. If a monitor saw the owner's
 // deletion, resource and name are empty: its resource may be gone too by now.
 type ownerLookup struct {
@@ -307,8 +307,8 @@ func (c *Controller) ownerState(ctx context.Context, o *object, ref metav1.Owner
 	return solid, nil
 }
 
-// objectNotFound tells a missing object from a resource or version that is no longer served, which
-// is a 404 too.
+// objectNotFound distinguishes a missing object from a resource or version that is no longer
+// served, which is a 404 too.
 func objectNotFound(err error) bool {
 	status, ok := errors.AsType[*apierrors.StatusError](err)
 	return ok && apierrors.IsNotFound(err) && !apierrors.IsUnexpectedServerError(err) &&

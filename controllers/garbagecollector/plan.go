@@ -20,7 +20,7 @@ const (
 type verdict struct {
 	// drop lists the references to remove from an object that has another owner left.
 	drop []types.UID
-	// remove says that the object is to be deleted, with this propagation policy.
+	// remove is true if the object is to be deleted, with this propagation policy.
 	remove bool
 	policy metav1.DeletionPropagation
 	// unblock clears blockOwnerDeletion first, to break a cycle of objects that wait for each other.

@@ -16,7 +16,7 @@ import (
 	"github.com/xebec-io/xebec/controllers/reconcile"
 )
 
-// orphanRecheck is how soon a pod is checked again whose Job exists but is not in the cache.
+// orphanRecheck is the requeue delay for a pod whose Job exists but is not in the cache.
 const orphanRecheck = 30 * time.Second
 
 // The orphan loop removes the tracking finalizer from pods that no Job will count: the Job is gone

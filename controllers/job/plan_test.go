@@ -101,7 +101,8 @@ func (w *world) String() string {
 	return text
 }
 
-// Wherever a reconciliation is cut short, each end of a pod counts once, and the job comes to its end.
+// Wherever a reconciliation is interrupted, each terminated pod is counted once, and the job
+// finishes.
 func TestEveryEndCountsOnce(t *testing.T) {
 	for seed := range int64(300) {
 		random := rand.New(rand.NewSource(seed))

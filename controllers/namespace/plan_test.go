@@ -32,7 +32,7 @@ func TestDescribe(t *testing.T) {
 		t.Errorf("%d conditions, want %d; empty is %v", len(conditions), len(want), empty(found, nil))
 	}
 
-	// What is still in the way keeps the time since when it is.
+	// A condition whose status is unchanged keeps its last transition time.
 	later := describe(conditions, found[:1], errors.New("no answer"), now.Add(time.Hour))
 	for _, c := range later {
 		moved := c.Type == corev1.NamespaceDeletionDiscoveryFailure || c.Type == corev1.NamespaceDeletionContentFailure

@@ -36,7 +36,8 @@ func TestRanges(t *testing.T) {
 	}
 }
 
-// No range is held by two nodes, whatever was held before; what was given back is used again last.
+// No range is allocated to two nodes, whatever the initial allocations. Released ranges are reused
+// last.
 func TestRangesAreExclusive(t *testing.T) {
 	r, err := newRanges(netip.MustParsePrefix("10.0.0.0/22"), 24)
 	if err != nil {

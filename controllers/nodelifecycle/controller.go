@@ -23,7 +23,7 @@ import (
 
 const workers = 4
 
-// taintRetry is how soon a node is processed again whose NoExecute taint was rate-limited.
+// taintRetry is the requeue delay for a node whose NoExecute taint was rate-limited.
 const taintRetry = 5 * time.Second
 
 // Controller monitors the heartbeats of all nodes and maintains their taints.

@@ -18,7 +18,7 @@ type garbage struct {
 	lost bool // it has not terminated, and its node will never report that: mark it as failed
 }
 
-// nodeState says whether a node can still confirm the termination of its pods.
+// nodeState indicates whether a node can still confirm the termination of its pods.
 type nodeState int
 
 const (

@@ -36,7 +36,7 @@ type Operation struct {
 	Name   string
 }
 
-// rule says what an operation requires.
+// rule describes what an operation requires.
 type rule struct {
 	who who
 	// needs checks the permissions that the operation also requires.

@@ -7,7 +7,7 @@ import (
 	"slices"
 )
 
-// Change is an administrative change of users and roles. Do says which other fields are used.
+// Change is an administrative change of users and roles. Do determines which other fields are used.
 type Change struct {
 	Do         Verb        `json:"do"`
 	User       string      `json:"user,omitempty"`

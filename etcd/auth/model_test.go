@@ -10,14 +10,14 @@ import (
 	"github.com/xebec-io/xebec/api/kv"
 )
 
-// letters are the keys of the model's world. Spans begin and end only there, so what holds for a
-// letter and for the key right behind it holds for all keys up to the next letter.
+// letters are the keys in the model. Spans begin and end only at letters, so a result for a letter
+// and for the key just after it holds for all keys up to the next letter.
 const letters = "abcdefgh"
 
-// set is a set of keys: two bits for each letter, one for itself and one for the key behind it.
+// set is a set of keys: two bits for each letter, one for itself and one for the key just after it.
 type set uint16
 
-// sets remembers what setOf found, by the first bytes of a span.
+// sets caches the results of setOf, by the first bytes of a span.
 var sets = map[[2]byte]set{}
 
 // setOf looks at each key. A span whose end is not above its key counts as that key.
@@ -158,7 +158,7 @@ func (m *model) permit(c Caller, o *Operation) error {
 	return ErrPermissionDenied
 }
 
-// chooser makes the cases.
+// chooser generates the test cases.
 type chooser struct{ *rand.Rand }
 
 func (r chooser) key() []byte { return []byte{letters[r.IntN(len(letters))]} }
@@ -224,7 +224,7 @@ var names = []string{"root", "a", "b", "c", "nobody", ""}
 
 func (r chooser) name() string { return names[r.IntN(len(names))] }
 
-// change does the same to the state and to the model.
+// change applies the same change to the state and to the model.
 func (r chooser) change(t *testing.T, s *State, m *model) *State {
 	c := &Change{User: r.name(), Role: r.name()}
 	switch r.IntN(10) {
@@ -301,7 +301,7 @@ func (m *model) change(c *Change) {
 	}
 }
 
-// A million operations, under thousands of states, are allowed and refused as the model says.
+// A million operations, under thousands of states, are allowed or denied exactly as in the model.
 func TestPermitAgreesWithTheModel(t *testing.T) {
 	const (
 		cases    = 1_000_000

@@ -21,7 +21,7 @@ func empty(t testing.TB) *State {
 	return s
 }
 
-// after makes changes that must succeed.
+// after applies changes that must succeed.
 func after(t testing.TB, s *State, changes ...Change) *State {
 	t.Helper()
 	for _, c := range changes {
@@ -93,7 +93,7 @@ func TestChangesThatAreRefused(t *testing.T) {
 	}
 }
 
-// What Change returns as records is all that is needed to have the same State again.
+// The records that Change returns are sufficient to rebuild the same State.
 func TestStateIsInItsRecords(t *testing.T) {
 	table := map[string][]byte{}
 	s := empty(t)
@@ -127,7 +127,7 @@ func TestStateIsInItsRecords(t *testing.T) {
 	}
 }
 
-// An etcd that is given the state, and gives it back, has changed nothing.
+// The state survives a round trip through etcd's format unchanged.
 func TestStateAsMessages(t *testing.T) {
 	s := after(t, enabled(t), Change{Do: AddUser, User: "cert", NoPassword: true},
 		Change{Do: GrantPermission, Role: "a", Permission: &Permission{Access: Write, Key: []byte("x"), End: []byte{0}}})
@@ -152,7 +152,7 @@ func TestStateAsMessages(t *testing.T) {
 	}
 }
 
-// normal leaves out the difference between nil and empty lists.
+// normal removes the difference between nil and empty lists.
 func normal(s *State) any {
 	type user struct {
 		User

@@ -34,7 +34,7 @@ type Member struct {
 	Ready bool
 }
 
-// Kind says what a Step does.
+// Kind is the type of a Step.
 type Kind int
 
 // The kinds of steps.

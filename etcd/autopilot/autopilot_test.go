@@ -35,7 +35,8 @@ func (s Step) text() string {
 	return [...]string{"", "promote", "remove"}[s.Kind] + strings.TrimSuffix(fmt.Sprintf(" %d", s.Member), " 0")
 }
 
-// Each case is what the leader sees, and what is to be done then. Who is silent for 3 minutes is gone.
+// Each case has the leader's view and the expected step. A member that is silent for 3 minutes
+// counts as failed.
 func TestNext(t *testing.T) {
 	for _, tc := range []struct{ name, members, want string }{
 		{"nothing to do", "1 2 3", ""},

@@ -45,7 +45,7 @@ func (c *KV) Txn(ctx context.Context, r *kv.TxnRequest) (*kv.TxnResponse, error)
 	return txnResponse(resp, kv.Revision(resp.GetHeader().GetRevision())), nil
 }
 
-// Compact gives up the states before a revision.
+// Compact discards the history before a revision.
 func (c *KV) Compact(ctx context.Context, revision kv.Revision) error {
 	_, err := c.kv.Compact(ctx, &pb.CompactionRequest{Revision: int64(revision)})
 	return translate(ctx, err)
@@ -151,7 +151,8 @@ func (w *watch) receive(ctx context.Context) (clientv3.WatchResponse, error) {
 
 var errIdle = errors.New("nothing happened")
 
-// Next waits for the next changes. On an idle span it returns a response without events every few seconds.
+// Next waits for the next changes. On an idle span it returns a response without events every few
+// seconds.
 func (w *watch) Next(ctx context.Context) (kv.WatchResponse, error) {
 	for {
 		waiting, cancel := context.WithTimeoutCause(ctx, idleProgress, errIdle)

@@ -30,7 +30,7 @@ func TestClient(t *testing.T) {
 	conformance.Run(t, func() conformance.KV { return client.New(member.Client(t)) })
 }
 
-// TestUpstream checks the checks: XEBEC_ETCD is the address of an etcd.
+// TestUpstream validates the suite itself against the etcd at the address in XEBEC_ETCD.
 func TestUpstream(t *testing.T) {
 	address := os.Getenv("XEBEC_ETCD")
 	if address == "" {

@@ -83,7 +83,7 @@ func (p *pages) metas(root, total uint64) error {
 	return err
 }
 
-// bucket is the value that stands for the tree with this root.
+// bucket returns the value that refers to the tree with this root.
 func bucket(root uint64) []byte { return native.AppendUint64(native.AppendUint64(nil, root), 0) }
 
 // node is a page that is being filled.

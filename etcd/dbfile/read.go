@@ -53,7 +53,8 @@ func OpenIgnoringHash(path string) (*File, error) {
 // Close ends the use of the file.
 func (f *File) Close() error { return f.db.Close() }
 
-// checkHash reads the whole file. A database is a number of whole pages, so 32 bytes more are its hash.
+// checkHash reads the whole file. A database consists of whole pages, so 32 extra bytes are its
+// hash.
 func checkHash(path string) error {
 	file, err := os.Open(path)
 	if err != nil {
@@ -159,7 +160,7 @@ func (a *Auth) read(tx *bbolt.Tx) error {
 	return nil
 }
 
-// Changes returns the history in the order of its revisions. Each change has memory of its own.
+// Changes returns the history in the order of its revisions. The changes do not share memory.
 func (f *File) Changes() iter.Seq2[Change, error] {
 	return func(yield func(Change, error) bool) {
 		stopped := errors.New("stopped")

@@ -67,7 +67,8 @@ func (d *Database) WriteTo(w io.Writer) (int64, error) {
 	return d.Bytes(), nil
 }
 
-// write writes the file as it is planned, and returns what came of it. Without a writer it only plans.
+// write writes the file according to the plan, and returns the result. Without a writer it only
+// plans.
 func (d *Database) write(w io.Writer) (layout, error) {
 	p := &pages{w: w, nodeBytes: d.nodeBytes}
 	if err := p.metas(rootPage, d.layout.pages); err != nil {
@@ -104,7 +105,7 @@ func (d *Database) write(w io.Writer) (layout, error) {
 // rootPage comes after the two meta pages and the freelist.
 const rootPage = 3
 
-// buckets are all that etcd expects to exist, in the order of their names.
+// buckets lists the buckets that etcd expects to exist, sorted by name.
 var buckets = []struct {
 	name []byte
 	fill func(*Database, *tree) error // nil: it is empty

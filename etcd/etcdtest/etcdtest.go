@@ -128,7 +128,7 @@ func (m *Member) Stop() error {
 	return err
 }
 
-// Wait returns when the member ends by itself.
+// Wait blocks until the member stops on its own.
 func (m *Member) Wait() error {
 	err := <-m.ended
 	m.ended <- nil

@@ -183,7 +183,7 @@ func (l *List) CheckRemove(id uint64, active func(uint64) bool) error {
 	return l.votersWithout(id, active).check()
 }
 
-// CheckPromote reports whether the learner may become a voter. behind says that it lags far behind
+// CheckPromote reports whether the learner may become a voter. behind is true if it lags far behind
 // the leader's log.
 func (l *List) CheckPromote(id uint64, behind bool, active func(uint64) bool) error {
 	m := l.Find(id)

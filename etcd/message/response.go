@@ -115,7 +115,7 @@ func AppendRange(dst []byte, h Header, r *kv.RangeResponse) []byte {
 // SizeRangeKey returns the length of what AppendRangeKey appends when the value has so many bytes.
 func SizeRangeKey(v *kv.KeyValue, value int) int { return sizeMessage(2, sizeWithValue(v, value)) }
 
-// AppendRangeKey adds one key to a RangeResponse. It may stand behind all other fields.
+// AppendRangeKey adds one key to a RangeResponse. It may follow all other fields.
 func AppendRangeKey(dst []byte, v *kv.KeyValue) []byte { return appendKeyValue(dst, 2, v) }
 
 // SizePut returns the length of what AppendPut appends.
@@ -164,7 +164,8 @@ func SizeTxn(h Header, r *kv.TxnResponse) int {
 	return size
 }
 
-// AppendTxn appends a TxnResponse. As in etcd the answers in it have headers with nothing but the revision.
+// AppendTxn appends a TxnResponse. As in etcd, the headers of its nested responses contain only the
+// revision.
 func AppendTxn(dst []byte, h Header, r *kv.TxnResponse) []byte {
 	dst = appendNumber(h.append(dst), 2, bit(r.Succeeded))
 	inner := Header{Revision: r.Revision}
@@ -186,7 +187,7 @@ func AppendTxn(dst []byte, h Header, r *kv.TxnResponse) []byte {
 	return dst
 }
 
-// sizeOp returns the length of an answer, and that of the ResponseOp around it.
+// sizeOp returns the length of a response, and that of the enclosing ResponseOp.
 func sizeOp(op *kv.OpResponse, revision kv.Revision) (size, content int) {
 	h := Header{Revision: revision}
 	switch {
@@ -207,7 +208,7 @@ func sizeOp(op *kv.OpResponse, revision kv.Revision) (size, content int) {
 // SizeEmpty returns the length of what AppendEmpty appends.
 func SizeEmpty(h Header) int { return sizeMessage(1, h.size()) }
 
-// AppendEmpty appends an answer that has nothing but its header, such as a LeaseRevokeResponse.
+// AppendEmpty appends a response that contains only its header, such as a LeaseRevokeResponse.
 func AppendEmpty(dst []byte, h Header) []byte { return h.append(dst) }
 
 // SizeLease returns the length of what AppendLease appends.

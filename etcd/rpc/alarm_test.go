@@ -17,7 +17,7 @@ import (
 	"github.com/xebec-io/xebec/etcd/etcdtest"
 )
 
-// eventually waits for a condition; the test's own limit ends what would hang.
+// eventually waits for a condition. Only the test's own timeout limits the wait.
 func eventually(t *testing.T, what string, holds func() bool) {
 	t.Helper()
 	for ctx := within(t); !holds(); {
@@ -42,7 +42,7 @@ func alarms(t *testing.T, c *clientv3.Client) []string {
 	return kinds
 }
 
-// fill puts the same key until there is no space, and returns how often that went well.
+// fill puts the same key until there is no space, and returns the number of successful puts.
 func fill(t *testing.T, c *clientv3.Client, value string) int {
 	t.Helper()
 	for n := 0; ; n++ {
@@ -56,7 +56,7 @@ func fill(t *testing.T, c *clientv3.Client, value string) int {
 	}
 }
 
-// What etcd's own test does, with its quota of 13 pages: fill up, compact, disarm, go on.
+// This follows etcd's own test, with its quota of 13 pages: fill up, compact, disarm, continue.
 func TestQuota(t *testing.T) {
 	members := etcdtest.Start(t, 3, func(c *etcd.Config) { c.QuotaBytes = 13 * 4096 })
 	c, other := members[0].Client(t), members[1].Client(t)
@@ -74,7 +74,7 @@ func TestQuota(t *testing.T) {
 		t.Errorf("status %v, %v", status, err)
 	}
 
-	// While the alarm stands nobody can add data through any member, however little.
+	// While the alarm is active, every member rejects writes that add data, however small.
 	for _, c := range []*clientv3.Client{c, other} {
 		if _, err := c.Put(within(t), "more", "1"); !errors.Is(err, rpctypes.ErrNoSpace) {
 			t.Errorf("put: %v", err)
@@ -86,7 +86,7 @@ func TestQuota(t *testing.T) {
 			t.Errorf("grant: %v", err)
 		}
 	}
-	// All that gives space back, and reading, goes on.
+	// Reads, and operations that free space, are still allowed.
 	if r, err := other.Get(within(t), "small"); err != nil || len(r.Kvs) != 1 {
 		t.Errorf("get: %v, %v", r, err)
 	}
@@ -111,7 +111,7 @@ func TestQuota(t *testing.T) {
 	}
 }
 
-// A member ends its own alarm when there is room again.
+// A member clears its own alarm when there is free space again.
 func TestAlarmEnds(t *testing.T) {
 	_, c := start(t, func(c *etcd.Config) { c.QuotaBytes = 1 << 20 })
 	fill(t, c, strings.Repeat("x", 100<<10))
@@ -128,7 +128,7 @@ func TestAlarmEnds(t *testing.T) {
 	})
 }
 
-// fullDisk has as much room as the test says.
+// fullDisk is a disk whose free space the test controls.
 type fullDisk struct {
 	vfs.FS
 	available atomic.Uint64
@@ -138,7 +138,7 @@ func (d *fullDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 	return vfs.DiskUsage{AvailBytes: d.available.Load(), TotalBytes: 10 << 30}, nil
 }
 
-// A disk that fills up on one member stops the writers of all.
+// A full disk on one member stops writes on all members.
 func TestDiskIsFull(t *testing.T) {
 	disk := &fullDisk{FS: vfs.NewMem()}
 	disk.available.Store(5 << 30)
@@ -166,7 +166,8 @@ func TestDiskIsFull(t *testing.T) {
 	})
 }
 
-// An alarm that a client raised stands until a client disarms it, whatever happens to the members.
+// An alarm that a client raised stays active until a client disarms it, whatever happens to the
+// members.
 func TestRaisedAlarm(t *testing.T) {
 	m, c := start(t, nil)
 	raise := func(kind pb.AlarmType, action pb.AlarmRequest_AlarmAction) []*pb.AlarmMember {

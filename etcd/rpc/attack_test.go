@@ -24,17 +24,17 @@ func memory() int64 {
 	return int64(m.HeapAlloc + m.StackInuse)
 }
 
-// What clients may cost that do nothing, or do not stop. The process here is the clients' too.
+// Memory limits for idle and flooding clients. The clients run in this process too.
 const (
 	idleBytes = 96 << 10 // for each connection
-	// floodBytes is for all requests together. A member takes 128 MiB of requests that wait for
-	// their result; each is there several times on its way from the client into the log and the
-	// database, whose caches are the rest.
+	// floodBytes is the limit for all requests together. A member accepts 128 MiB of pending
+	// requests. Each is copied several times between the client, the log and the database, and the
+	// database's caches account for the rest.
 	floodBytes = 1 << 30
 )
 
-// idleClients is a thousand, or as many as fit: each takes four files of this process, two for a
-// connection of either kind.
+// idleClients returns 1,000, or as many as the file limit allows. Each client uses four file
+// descriptors of this process, two for each kind of connection.
 func idleClients(t *testing.T) int64 {
 	t.Helper()
 	var files unix.Rlimit
@@ -44,8 +44,8 @@ func idleClients(t *testing.T) int64 {
 	return int64(min(1000, (files.Cur-200)/4))
 }
 
-// A thousand connections that say nothing and a thousand that only say hello cost a bounded amount
-// of memory, and others are served meanwhile.
+// A thousand silent connections and a thousand that send only the preface use a bounded amount of
+// memory, and other clients are still served.
 func TestIdleClients(t *testing.T) {
 	m, c := start(t, nil)
 	if _, err := c.Put(within(t), "k", "1"); err != nil {
@@ -87,7 +87,7 @@ func TestIdleClients(t *testing.T) {
 	}
 }
 
-// A flood is answered or refused, and all that was answered is there.
+// Each request of a flood is served or rejected, and every acknowledged write is stored.
 func TestFlood(t *testing.T) {
 	_, c := start(t, nil)
 	const clients = 500

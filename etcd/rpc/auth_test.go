@@ -43,8 +43,8 @@ func login(t *testing.T, m *etcdtest.Member, user string) *clientv3.Client {
 	return c
 }
 
-// secure makes the users root and alice, who has what is below a/ and may read c, and enables
-// authentication.
+// secure creates the users root and alice, and enables authentication. alice has full access to the
+// keys below a/ and may read c.
 func secure(t *testing.T, c *clientv3.Client) {
 	t.Helper()
 	ctx := within(t)
@@ -153,8 +153,8 @@ func TestPermissions(t *testing.T) {
 	}
 }
 
-// watchOnce returns why a watch did not begin. The client has no error of its own for that, only
-// the text.
+// watchOnce returns why a watch was not created. The client has no typed error for that, only the
+// text.
 func watchOnce(ctx context.Context, c *clientv3.Client, key string) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -167,8 +167,8 @@ func watchOnce(ctx context.Context, c *clientv3.Client, key string) error {
 	return r.Err()
 }
 
-// A login at one member counts at all, also at one that has not heard of it yet; what is revoked
-// anywhere is refused everywhere.
+// A login at one member is valid at all members, even one that has not applied it yet. A revocation
+// at any member takes effect at all.
 func TestTokensCountEverywhere(t *testing.T) {
 	members := etcdtest.Start(t, 3, cheap)
 	secure(t, members[0].Client(t))
@@ -226,7 +226,7 @@ func TestTokensCountEverywhere(t *testing.T) {
 	}
 }
 
-// Users are still there after a restart, and clients log in again by themselves.
+// Users survive a restart, and clients log in again automatically.
 func TestAuthSurvivesARestart(t *testing.T) {
 	m := etcdtest.Start(t, 1, cheap)[0]
 	secure(t, m.Client(t))
@@ -268,13 +268,13 @@ func TestWebTokens(t *testing.T) {
 	}
 }
 
-// serve runs a server on a port of its own until the test ends.
+// serve runs a server on its own port until the test ends.
 func serve(t *testing.T, cfg rpc.Config, secured *tls.Config) (address string) {
 	t.Helper()
 	return servePorts(t, cfg, rpc.Port{TLS: secured})[0]
 }
 
-// A client without a token is who its certificate says.
+// A client without a token is identified by its certificate.
 func TestCommonNames(t *testing.T) {
 	m := etcdtest.Start(t, 1, cheap)[0]
 	secure(t, m.Client(t))
@@ -285,7 +285,7 @@ func TestCommonNames(t *testing.T) {
 	}
 	pool := x509.NewCertPool()
 	certificate := func(name string) tls.Certificate {
-		// Each signs itself, which is enough for a pool that has them all.
+		// Each certificate is self-signed, which is enough for a pool that contains them all.
 		template := &x509.Certificate{
 			SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, NotAfter: time.Now().Add(time.Hour),
 			IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, IsCA: true, BasicConstraintsValid: true,

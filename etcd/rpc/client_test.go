@@ -12,8 +12,8 @@ import (
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
-// A client that was told of one member learns the others from it, and goes on there with its watch
-// and its lease when that one has stopped.
+// A client that is configured with one member discovers the others from it. When that member stops,
+// its watch and its lease continue on another.
 func TestClientFailsOver(t *testing.T) {
 	members := etcdtest.Start(t, 3, nil)
 	c, ctx := members[0].Client(t), within(t)
@@ -57,7 +57,7 @@ func TestClientFailsOver(t *testing.T) {
 	}
 }
 
-// An answer that is sent in many parts arrives as one.
+// A response that is sent in many chunks arrives as one message.
 func TestLargeRange(t *testing.T) {
 	const keys, limit = 60, 50
 	c := etcdtest.Start(t, 1, nil)[0].Client(t)

@@ -7,7 +7,7 @@ import (
 	"google.golang.org/grpc"
 )
 
-// A call that a newer API brings must not be open to everybody because nobody thought of it.
+// An RPC that a newer API version adds must not be open to everyone by default.
 func TestAdministrationIsComplete(t *testing.T) {
 	for _, service := range []grpc.ServiceDesc{pb.Cluster_ServiceDesc, pb.Maintenance_ServiceDesc} {
 		var names []string

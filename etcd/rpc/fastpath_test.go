@@ -16,7 +16,7 @@ import (
 	"github.com/xebec-io/xebec/store/lease"
 )
 
-// reading is a request that can be read in two ways. They must agree.
+// reading is a request that can be decoded in two ways. The results must be equal.
 type reading struct {
 	message proto.Message
 	prompt  func([]byte) (any, bool)
@@ -61,8 +61,8 @@ var readings = []reading{
 	},
 }
 
-// fill sets the fields of a message at random. What is in the lists and the oneofs is never
-// missing, and transactions have none within them.
+// fill sets the fields of a message at random. List elements and oneofs are never nil, and
+// transactions are not nested.
 func fill(r *rand.Rand, m protoreflect.Message) {
 	fields := m.Descriptor().Fields()
 	for i := range fields.Len() {
@@ -127,7 +127,7 @@ func TestReadRequests(t *testing.T) {
 	}
 }
 
-// What is read promptly means the same to the protobuf library.
+// The fast path decodes requests the same as the protobuf library.
 func FuzzRequests(f *testing.F) {
 	r := rand.New(rand.NewPCG(3, 4))
 	for _, way := range readings {
@@ -195,7 +195,7 @@ func randomTxnResponse(r *rand.Rand, depth int) *kv.TxnResponse {
 	return out
 }
 
-// The answers that are written promptly are those that the services would give.
+// The fast path's responses are the same as those of the regular services.
 func TestWriteAnswers(t *testing.T) {
 	r := rand.New(rand.NewPCG(5, 6))
 	for range 200 {

@@ -29,7 +29,7 @@ import (
 	"github.com/xebec-io/xebec/etcd/etcdtest"
 )
 
-// endpoint is a call under its names in gRPC and at the gateway.
+// endpoint is an RPC with its gRPC and gateway names.
 type endpoint struct {
 	method, path string
 	stream       bool
@@ -37,8 +37,8 @@ type endpoint struct {
 
 var fuzzed = slices.Concat(harmless, drastic)
 
-// drastic calls may rightly end a member's work, have it connect to any address, or wait for ever.
-// They go to a member with authentication, which has to read them and to refuse.
+// drastic calls may legitimately stop a member, make it connect to any address, or block forever.
+// They are sent to a member with authentication, which must decode and reject them.
 var drastic = []endpoint{
 	{"/etcdserverpb.Cluster/MemberAdd", "/v3/cluster/member/add", false},
 	{"/etcdserverpb.Cluster/MemberRemove", "/v3/cluster/member/remove", false},
@@ -53,7 +53,7 @@ var drastic = []endpoint{
 	{"/v3electionpb.Election/Observe", "/v3/election/observe", true},
 }
 
-// harmless calls may get any request and leave a member that goes on.
+// harmless calls leave the member running, whatever the request.
 var harmless = []endpoint{
 	{"/etcdserverpb.KV/Range", "/v3/kv/range", false},
 	{"/etcdserverpb.KV/Put", "/v3/kv/put", false},
@@ -95,8 +95,8 @@ var harmless = []endpoint{
 	{"/etcdserverpb.Auth/RoleList", "/v3/auth/role/list", false},
 }
 
-// A watch stream goes on when its client has said everything. So the fuzzers ask for one more
-// watcher, and leave when that is answered.
+// A watch stream stays open after the client half-closes it. The fuzzers therefore create one more
+// watcher, and disconnect when they get its response.
 const (
 	watchMethod = "/etcdserverpb.Watch/Watch"
 	watchPath   = "/v3/watch"
@@ -107,7 +107,8 @@ const (
 // one that hangs is reported.
 const fuzzLimit = 2 * time.Minute
 
-// fuzzMember forgets quickly, so that an hour of requests fits into memory.
+// fuzzMember starts a member that discards old data quickly, so that an hour of requests fits into
+// memory.
 func fuzzMember(f *testing.F) *etcdtest.Member {
 	before := log.Writer()
 	log.SetOutput(fatalPanics{before})
@@ -120,7 +121,8 @@ func fuzzMember(f *testing.F) *etcdtest.Member {
 	})[0]
 }
 
-// fatalPanics is a log that lets no panic pass: net/http recovers from them, and only says so.
+// fatalPanics is a log that treats a logged panic as fatal. net/http recovers from panics and only
+// logs them.
 type fatalPanics struct{ io.Writer }
 
 func (w fatalPanics) Write(line []byte) (int, error) {
@@ -136,7 +138,7 @@ type victim struct {
 	conn *grpc.ClientConn
 }
 
-// victims starts the members, and returns who gets a call.
+// victims starts the members, and returns a function that selects the member for an endpoint.
 func victims(f *testing.F) func(endpoint) victim {
 	open, guarded := fuzzMember(f), fuzzMember(f)
 	plain, c := open.Client(f), guarded.Client(f)
@@ -161,8 +163,8 @@ func (bytesCodec) Name() string                        { return "proto" }
 func (bytesCodec) Marshal(v any) ([]byte, error)       { return *v.(*[]byte), nil }
 func (bytesCodec) Unmarshal(b []byte, v any) (_ error) { *v.(*[]byte) = slices.Clone(b); return }
 
-// FuzzCalls sends any bytes as the request of each call. Each gets an answer or an error that says
-// what is wrong, and the member goes on.
+// FuzzCalls sends arbitrary bytes as the request of each RPC. Each gets a response or a descriptive
+// error, and the member keeps running.
 func FuzzCalls(f *testing.F) {
 	victimOf := victims(f)
 	lease := wire{1: int64(60), 2: int64(7)}.append(nil)
@@ -263,8 +265,8 @@ func FuzzGateway(f *testing.F) {
 	})
 }
 
-// FuzzHTTP sends any bytes to the port for clients, beginning with what monitors ask. The member
-// hangs up after the client, and goes on.
+// FuzzHTTP sends arbitrary bytes to the client port, seeded with monitoring requests. The member
+// closes the connection after the client does, and keeps running.
 func FuzzHTTP(f *testing.F) {
 	m := fuzzMember(f)
 	for _, request := range []string{
@@ -289,7 +291,7 @@ func FuzzHTTP(f *testing.F) {
 	})
 }
 
-// alive writes: reading would not need the loop that applies entries.
+// alive checks the member with a write, because a read would not exercise the apply loop.
 func alive(t *testing.T, m *etcdtest.Member) {
 	t.Helper()
 	if _, err := m.Txn(t.Context(), &kv.TxnRequest{Then: []kv.Op{{Put: &kv.PutRequest{Key: []byte("alive")}}}}); err != nil {

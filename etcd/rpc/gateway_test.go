@@ -16,7 +16,7 @@ import (
 	"github.com/xebec-io/xebec/internal/pki"
 )
 
-// post sends JSON as curl would and returns the code and the answer.
+// post sends JSON as curl would and returns the status code and the response.
 func post(t *testing.T, m *etcdtest.Member, path, body string, header ...string) (int, string) {
 	t.Helper()
 	r := request(t, m, path, body, header...)
@@ -44,8 +44,8 @@ func request(t *testing.T, m *etcdtest.Member, path, body string, header ...stri
 	return resp
 }
 
-// The requests and what is looked for in the answers are those of etcd's tests with curl, which
-// passed through grpc-gateway.
+// The requests and expected responses are those of etcd's curl tests, which go through
+// grpc-gateway.
 func TestGateway(t *testing.T) {
 	m, _ := start(t, nil)
 	for _, tc := range []struct {
@@ -91,7 +91,7 @@ func TestGateway(t *testing.T) {
 	}
 }
 
-// A watch is a line for each answer, and ends when the client goes.
+// A watch writes one line per response, and ends when the client disconnects.
 func TestGatewayWatch(t *testing.T) {
 	m, c := start(t, nil)
 	if _, err := c.Put(within(t), "foo", "bar"); err != nil {
@@ -125,7 +125,7 @@ func TestGatewayWatch(t *testing.T) {
 	}
 }
 
-// Who has a token shows it in a header.
+// A client sends its token in a header.
 func TestGatewayAuth(t *testing.T) {
 	m, _ := start(t, nil)
 	for _, step := range [][2]string{
@@ -150,8 +150,8 @@ func TestGatewayAuth(t *testing.T) {
 	}
 }
 
-// A browser that an attacker's DNS sent here names a host that is not on the list, and gets no
-// answer. With TLS the certificate speaks for itself.
+// In a DNS rebinding attack the browser names a host that is not on the list, and is rejected. With
+// TLS the certificate already prevents the attack.
 func TestAllowedHosts(t *testing.T) {
 	m, _ := start(t, nil)
 	authority, err := pki.NewAuthority("test", time.Now())

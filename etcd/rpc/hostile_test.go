@@ -21,7 +21,7 @@ import (
 	"github.com/xebec-io/xebec/etcd/etcdtest"
 )
 
-// everything is all that clients can change, in one line.
+// everything summarizes in one line all the state that clients can change.
 func everything(t *testing.T, m *etcdtest.Member, c *clientv3.Client) string {
 	t.Helper()
 	hash, err := m.HashKV(within(t), 0)
@@ -328,7 +328,7 @@ func TestHostileRequests(t *testing.T) {
 	}
 }
 
-// Streams that make no sense end, or answer with a refusal, and leave the others alone.
+// Malformed streams are closed or get an error response, and do not affect other streams.
 func TestHostileStreams(t *testing.T) {
 	_, c := start(t, nil)
 	healthy := openWatch(t, c)

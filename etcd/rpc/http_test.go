@@ -147,8 +147,8 @@ func TestHTTPPaths(t *testing.T) {
 	}
 }
 
-// A proxy offers HTTP/1.1 beside HTTP/2, and forwards gRPC calls. Its certificate still names the
-// user.
+// A proxy offers HTTP/1.1 as well as HTTP/2, and forwards gRPC calls. Its certificate still names
+// the user.
 func TestGRPCWithEitherALPN(t *testing.T) {
 	m := etcdtest.Start(t, 1, cheap)[0]
 	secure(t, m.Client(t))

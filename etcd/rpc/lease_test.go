@@ -11,8 +11,8 @@ import (
 	"github.com/xebec-io/xebec/etcd/etcdtest"
 )
 
-// Whichever member a client asks, each of its renewals is answered once, also those that it sent
-// last.
+// Each renewal gets exactly one response from any member, including the last ones that the client
+// sent.
 func TestKeepAlive(t *testing.T) {
 	const leases, unknown = 50, 77
 	members := etcdtest.Start(t, 3, func(c *etcd.Config) { c.ElectionTicks = 150 }) // a busy machine gets more time for each request, and hardly any elections in between
@@ -23,8 +23,8 @@ func TestKeepAlive(t *testing.T) {
 	for i, m := range members {
 		for n := range leases {
 			id := int64(m.ID()>>1) + int64(n)
-			// Granted by another member: the one that is asked, and the leader, may not know it
-			// yet.
+			// Another member granted the lease, so the member that gets the request, and the
+			// leader, may not know it yet.
 			if _, err := services[n%len(services)].LeaseGrant(within(t), &pb.LeaseGrantRequest{ID: id, TTL: 1000}); err != nil {
 				t.Fatal(err)
 			}

@@ -15,9 +15,9 @@ import (
 	"github.com/xebec-io/xebec/etcd/etcdtest"
 )
 
-// wire is a protobuf message as it travels: by field number a number, bytes, or a wire. The tests
-// speak to the services in it because etcd's generated code belongs to its server, and because it
-// shows that the numbers are right.
+// wire is a protobuf message in wire format: each field number maps to a number, bytes or a nested
+// wire. The tests use it because etcd's generated code is part of its server module, and because it
+// verifies the field numbers.
 type wire map[protowire.Number]any
 
 func (w wire) append(b []byte) []byte {
@@ -119,8 +119,7 @@ func grant(t *testing.T, c *clientv3.Client) clientv3.LeaseID {
 	return r.ID
 }
 
-// Those who lock through the service and those who do it with etcd's client library wait for each
-// other.
+// Locks taken through the lock service and through etcd's client library exclude each other.
 func TestLock(t *testing.T) {
 	members := etcdtest.Start(t, 3, nil)
 	c, other := members[0].Client(t), members[1].Client(t)
@@ -148,7 +147,7 @@ func TestLock(t *testing.T) {
 		r, err := c.Get(within(t), "door/", clientv3.WithPrefix())
 		return err == nil && r.Count == 2
 	})
-	// Who gives up leaves the queue.
+	// A waiter that cancels leaves the queue.
 	impatient, cancel := context.WithCancel(within(t))
 	failed := make(chan error, 1)
 	go func() {
@@ -177,7 +176,7 @@ func TestLock(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	// Who waits with a lease that ends does not get the lock.
+	// A waiter whose lease ends does not get the lock.
 	ending := grant(t, c)
 	go func() {
 		_, err := call(ctx, c, lock, wire{1: "door", 2: int64(ending)})

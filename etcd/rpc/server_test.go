@@ -128,7 +128,7 @@ func TestWatchProtocol(t *testing.T) {
 	}
 }
 
-// A revision that is larger than a message comes in parts to who asked for that.
+// A revision that is larger than a message is sent in fragments if the watcher requested that.
 func TestWatchFragments(t *testing.T) {
 	_, c := start(t, func(cfg *etcd.Config) { cfg.MaxRequestBytes = 1 << 20 })
 	s := openWatch(t, c)
@@ -223,7 +223,7 @@ func TestRangeStream(t *testing.T) {
 	}
 }
 
-// Without a quorum, calls that require a leader are refused, and streams that do are ended.
+// Without a quorum, calls that require a leader are rejected, and such streams are closed.
 func TestRequireLeader(t *testing.T) {
 	members := etcdtest.Start(t, 2, func(c *etcd.Config) { c.ElectionTicks, c.HeartbeatTicks = 25, 2 })
 	c := members[0].Client(t)
@@ -242,8 +242,8 @@ func TestRequireLeader(t *testing.T) {
 	if _, err := stream.Recv(); !errors.Is(rpctypes.Error(err), rpctypes.ErrNoLeader) {
 		t.Errorf("the stream ended with %v", err)
 	}
-	// The member that stopped may have handed leadership on, so the other one leads for a moment
-	// before it finds itself alone.
+	// The stopped member may have transferred leadership, so the other one leads briefly before it
+	// notices that it has no quorum.
 	for {
 		_, err := pb.NewKVClient(c.ActiveConnection()).Range(ctx, &pb.RangeRequest{Key: []byte("a"), Serializable: true})
 		if errors.Is(rpctypes.Error(err), rpctypes.ErrNoLeader) {
@@ -310,7 +310,7 @@ func TestHealth(t *testing.T) {
 	check("/readyz/data_corruption", 503, "CORRUPT")
 }
 
-// A member alone of two is alive, but not ready.
+// With one of two members down, the other is live but not ready.
 func TestHealthWithoutLeader(t *testing.T) {
 	members := etcdtest.Start(t, 2, func(c *etcd.Config) { c.ElectionTicks, c.HeartbeatTicks = 25, 2 })
 	if err := members[1].Stop(); err != nil {

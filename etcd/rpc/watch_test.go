@@ -11,7 +11,7 @@ import (
 	"github.com/xebec-io/xebec/etcd/rpc"
 )
 
-// audience is a client without a network. It keeps what it is sent.
+// audience is a client without a network. It records the responses that it is sent.
 type audience struct {
 	ctx   context.Context
 	heard []*pb.WatchResponse
@@ -24,7 +24,7 @@ func (a *audience) Send(r *pb.WatchResponse) error {
 	return nil
 }
 
-// progress returns the revisions of all responses that were about all watchers.
+// progress returns the revisions of all progress notifications for the whole stream.
 func (a *audience) progress() (revisions []int64) {
 	for _, r := range a.heard {
 		if r.WatchId == -1 {
@@ -34,8 +34,8 @@ func (a *audience) progress() (revisions []int64) {
 	return revisions
 }
 
-// What is said of all watchers must not take back what some of them were told before, when another
-// one begins in the past.
+// A progress notification for the whole stream must not report an earlier revision than its
+// watchers have already seen, even when another watcher starts at a past revision.
 func TestProgressDoesNotGoBackward(t *testing.T) {
 	m, c := start(t, nil)
 	for range 6 { // each so large that it is read alone
@@ -78,8 +78,8 @@ func TestProgressDoesNotGoBackward(t *testing.T) {
 	}
 }
 
-// A watcher of what comes next hears of progress without a write. One that names a revision of the
-// future hears nothing before it.
+// A watcher that starts at the next revision gets progress notifications without any write. One
+// that starts at a future revision gets none before that revision.
 func TestProgressOfAnIdleStore(t *testing.T) {
 	m, _ := start(t, nil)
 	now := int64(m.Revision())

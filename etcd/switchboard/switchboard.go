@@ -49,7 +49,7 @@ type Port struct {
 	Plain bool        // with TLS: also accept plaintext connections
 }
 
-// HTTP2Route says which server gets HTTP/2 connections. Those for the HTTP server arrive without
+// HTTP2Route selects which server gets HTTP/2 connections. Those for the HTTP server arrive without
 // TLS state, so it must enable http.Protocols.UnencryptedHTTP2.
 type HTTP2Route int
 

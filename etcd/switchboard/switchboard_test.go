@@ -12,7 +12,7 @@ import (
 	"github.com/xebec-io/xebec/internal/pki"
 )
 
-// start runs a board whose other server answers each connection with what it received first.
+// start runs a switchboard whose other server echoes the first bytes of each connection.
 func start(t *testing.T, config *tls.Config, mixed bool) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")

@@ -67,7 +67,7 @@ func newAuthority(t *testing.T) authority {
 	return authority{t, a, dir}
 }
 
-// files are those of a holder called name, who is also the host of that name.
+// files returns the TLS files of a certificate with name as both its user and its DNS name.
 func (a authority) files(name string) Files {
 	a.Helper()
 	pair, err := a.Issue(pki.Subject{User: name, DNSNames: []string{name}}, time.Now())
@@ -82,7 +82,7 @@ func (a authority) files(name string) Files {
 	}
 }
 
-// revoke writes a list with the certificate of a holder.
+// revoke writes a revocation list that contains a holder's certificate.
 func (a authority) revoke(file, holder string) {
 	a.Helper()
 	pair, err := a.TLS()
@@ -157,7 +157,7 @@ func TestWhoMayConnect(t *testing.T) {
 	}
 }
 
-// The list is read for every connection: a certificate that is revoked now is refused now.
+// The list is read for every connection, so a revocation takes effect immediately.
 func TestRevocation(t *testing.T) {
 	a := newAuthority(t)
 	server := a.files("server")

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// inParts echoes through one small buffer, and announces so many bytes more than it has.
+// inParts echoes through one small buffer, and overstates the length by the given number of bytes.
 func inParts(surplus int) Direct {
 	return func(c *Call, m []byte) bool {
 		m = bytes.Clone(m)
@@ -56,7 +56,8 @@ func TestPartsOfAnotherLength(t *testing.T) {
 	}
 }
 
-// Who makes an answer for a client that has no room is let go when the client leaves.
+// A handler that is blocked on a client's flow control window is released when the client
+// disconnects.
 func TestPartsForNobody(t *testing.T) {
 	server := newEcho(Config{})
 	rest, client := io.Pipe()

@@ -18,7 +18,7 @@ import (
 	"golang.org/x/net/http2/hpack"
 )
 
-// recording is a connection of which everything that the client sends is known before.
+// recording is a connection whose client input is fixed in advance.
 type recording struct {
 	in  io.Reader
 	out bytes.Buffer // only the writing goroutine uses it until the connection is closed
@@ -33,8 +33,8 @@ func (r *recording) SetDeadline(time.Time) error      { return nil }
 func (r *recording) SetReadDeadline(time.Time) error  { return nil }
 func (r *recording) SetWriteDeadline(time.Time) error { return nil }
 
-// play serves a client that sends so and hangs up. It returns why the connection ended, and what
-// the client got.
+// play serves a client that sends the given bytes and disconnects. It returns why the connection
+// ended, and what the client received.
 func play(t testing.TB, s *Server, input io.Reader) ([]byte, error) {
 	r := &recording{in: input}
 	c := newConn(context.Background(), s, r, nil, nil)
@@ -79,8 +79,7 @@ func (s *script) call(id uint32, path string, more ...string) {
 	s.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: s.fields(path, more...), EndHeaders: true})
 }
 
-// Everything that a client can do to keep a server busy ends its connection, and leaves nothing
-// behind.
+// Every way in which a client can keep a server busy closes its connection, and leaks nothing.
 func TestHostileClients(t *testing.T) {
 	for _, tc := range []struct {
 		name string
@@ -149,7 +148,7 @@ func TestHostileClients(t *testing.T) {
 	}
 }
 
-// farewellOf returns what the last frame tells a client.
+// farewellOf returns the reason that the last frame gives the client.
 func farewellOf(t testing.TB, output []byte) (http2.ErrCode, string) {
 	framer := http2.NewFramer(io.Discard, bytes.NewReader(output))
 	var last *http2.GoAwayFrame
@@ -169,7 +168,8 @@ func farewellOf(t testing.TB, output []byte) (http2.ErrCode, string) {
 	return last.ErrCode, string(last.DebugData())
 }
 
-// A client that begins calls only to reset them keeps no more services busy than the bound.
+// A client that starts calls only to reset them (rapid reset) cannot occupy more handlers than the
+// limit.
 func TestRapidReset(t *testing.T) {
 	s := newScript()
 	for i := range uint32(50_000) {
@@ -181,7 +181,8 @@ func TestRapidReset(t *testing.T) {
 	}
 }
 
-// A client without room for answers gets no more of them made: the service takes over, and waits.
+// When a client's flow control window is full, no more responses are generated inline. The service
+// takes over and blocks.
 func TestNoRoomForAnswers(t *testing.T) {
 	answered := 0
 	server := newEcho(Config{})
@@ -204,7 +205,7 @@ func TestNoRoomForAnswers(t *testing.T) {
 	}
 }
 
-// Whatever a client sends, the server does not panic, and nothing remains of it.
+// Whatever a client sends, the server neither panics nor leaks resources.
 func FuzzFrames(f *testing.F) {
 	seed := func(write func(*script)) {
 		s := newScript()
@@ -233,7 +234,7 @@ func FuzzFrames(f *testing.F) {
 		s.WriteRSTStream(1, http2.ErrCodeCancel)
 		s.WriteGoAway(1, http2.ErrCodeNo, nil)
 	})
-	// The same servers meet all clients, so that what each of those leaves behind adds up.
+	// All clients use the same servers, so that any leaks accumulate.
 	whole, parted := newEcho(Config{MaxMessageBytes: 1 << 10}), newEcho(Config{MaxMessageBytes: 1 << 10})
 	parted.Direct(oncePath, inParts(0), nil)
 	goroutines, heap := runtime.NumGoroutine(), liveHeap()

@@ -10,8 +10,7 @@ import (
 	testpb "google.golang.org/grpc/interop/grpc_testing"
 )
 
-// The tests by which the implementations of gRPC show that they understand each other. A failure
-// ends the process and says why.
+// These are gRPC's interoperability tests. A failure prints its reason and exits the process.
 func TestInteroperability(t *testing.T) {
 	for _, server := range []struct {
 		name string

@@ -25,7 +25,7 @@ import (
 	"github.com/xebec-io/xebec/internal/porttest"
 )
 
-// echoes is a service that says what it hears.
+// echoes is a service that returns the messages it receives.
 type echoes interface {
 	once(context.Context, *wrapperspb.BytesValue) (*wrapperspb.BytesValue, error)
 	always(grpc.ServerStream) error
@@ -55,7 +55,7 @@ func (echo) always(s grpc.ServerStream) error {
 const (
 	oncePath   = "/test.Echo/Once"
 	alwaysPath = "/test.Echo/Always"
-	// promptPath is answered by a Direct function.
+	// promptPath is handled by a Direct function.
 	promptPath = "/test.Echo/Prompt"
 )
 
@@ -93,7 +93,7 @@ func newEcho(cfg Config) *Server {
 	return s
 }
 
-// listen runs a server on a port of its own until the test ends.
+// listen runs a server on its own port until the test ends.
 func listen(t testing.TB, s *Server) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -126,7 +126,7 @@ func dial(t testing.TB, address string, options ...grpc.DialOption) *grpc.Client
 	return c
 }
 
-// limit ends what would hang.
+// limit is the timeout for operations that might hang.
 func limit(t testing.TB) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)
@@ -212,7 +212,7 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// A server that stops lets calls under way finish, and takes no others.
+// A stopping server lets calls in progress finish, and accepts no new ones.
 func TestOrderlyEnd(t *testing.T) {
 	l := porttest.Listen(t) // nobody else may answer afterwards
 	ctx, stop := context.WithCancel(t.Context())
@@ -241,7 +241,7 @@ func TestOrderlyEnd(t *testing.T) {
 	}
 }
 
-// A Direct function may answer the first messages of a stream and leave the rest to the service.
+// A Direct function may handle the first messages of a stream and leave the rest to the service.
 func TestDirectStream(t *testing.T) {
 	server := newEcho(Config{})
 	server.Direct(alwaysPath, func(c *Call, m []byte) bool {
@@ -266,8 +266,8 @@ func TestDirectStream(t *testing.T) {
 	}
 }
 
-// A Direct function may answer later. A client that has no more messages still gets all answers,
-// also if the service took over in between.
+// A Direct function may respond asynchronously. A client that has half-closed still gets all
+// responses, even if the service took over in between.
 func TestLateAnswers(t *testing.T) {
 	server := newEcho(Config{})
 	late := make(chan func(), 100)
@@ -337,7 +337,7 @@ func (c *countedConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// What is answered together is written at once.
+// The responses of one batch are coalesced into one write.
 func TestTogether(t *testing.T) {
 	const calls = 20
 	server := newEcho(Config{})

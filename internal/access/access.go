@@ -30,10 +30,10 @@ const DefaultDir = "/var/lib/xebec"
 // AdminConfig returns the path of the administrator's kubeconfig in a state directory.
 func AdminConfig(dir string) string { return filepath.Join(dir, "admin.conf") }
 
-// ErrNotFound says that there is no kubeconfig to use.
+// ErrNotFound means that there is no kubeconfig to use.
 var ErrNotFound = errors.New("no cluster found")
 
-// Target says which cluster a command means.
+// Target selects the cluster for a command.
 type Target struct {
 	Dir        string // state directory; empty: DefaultDir
 	Kubeconfig string // takes precedence over Dir

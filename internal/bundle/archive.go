@@ -142,7 +142,7 @@ func unpackFiles(t *tar.Reader, dir string) error {
 	}
 }
 
-// sums maps a program's name to the hash of its content, as the text of SHA256SUMS tells it.
+// sums maps a program's name to the hash of its content, as listed in SHA256SUMS.
 type sums struct {
 	text  string
 	files map[string]string

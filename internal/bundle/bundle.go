@@ -17,13 +17,13 @@ import (
 	"strings"
 )
 
-// Programs are the files of a runtime folder.
+// Programs are the files of a runtime directory.
 var Programs = []string{
 	"containerd", "containerd-shim-runc-v2", "runc", "pause",
 	"bridge", "host-local", "loopback", "portmap",
 }
 
-// ErrNotFound says that there is neither a packed runtime nor a folder with one.
+// ErrNotFound means that there is neither a packed runtime nor a directory with one.
 var ErrNotFound = errors.New("a node needs the container runtime, which this xebec binary lacks (`go install` cannot build it): " +
 	"replace the binary with one from a package, or run `make install` in a clone of the repository")
 
@@ -40,7 +40,7 @@ func Find(override, dataDir string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("find the container runtime: %w", err)
 	}
-	// bin/xebec and dist/xebec both stand beside or above dist/runtime in a checkout.
+	// In a checkout, the binary is bin/xebec or dist/xebec, and the runtime is in dist/runtime.
 	for _, near := range []string{"runtime", "../dist/runtime"} {
 		dir := filepath.Join(filepath.Dir(exe), near)
 		if complete(dir) == nil {

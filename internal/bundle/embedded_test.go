@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// What this binary carries runs on this machine.
+// The runtime that is embedded in this binary runs on this machine.
 func TestEmbeddedRuntimeRuns(t *testing.T) {
 	dir, err := Find("", t.TempDir())
 	if err != nil {

@@ -34,12 +34,12 @@ type Master struct {
 	Learner    bool     `json:"learner,omitempty"`
 	PeerURLs   []string `json:"peerURLs,omitempty"`
 	ClientURLs []string `json:"clientURLs,omitempty"`
-	// Report is nil if the master did not respond, and Error then says why.
+	// Report is nil if the master did not respond, and Error then has the reason.
 	Report *Report `json:"report,omitempty"`
 	Error  string  `json:"error,omitempty"`
 }
 
-// Report is what a master says about itself.
+// Report is the status that a master reports for itself.
 type Report struct {
 	ID         uint64             `json:"id,string"`
 	Leader     uint64             `json:"leader,string"` // 0: none known
@@ -65,7 +65,7 @@ type Change struct {
 	PeerURLs []string `json:"peerURLs,omitempty"`
 }
 
-// ErrUnsupported says that the master does not serve these routes.
+// ErrUnsupported means that the master does not serve these routes.
 var ErrUnsupported = errors.New("the API server is not a Xebec master of this release: restart masters that still run an older one")
 
 const timeout = 20 * time.Second

@@ -15,7 +15,7 @@ const recoveryTime = 5 * time.Second
 type Status struct {
 	Name     string `json:"name"`
 	Advisory bool   `json:"advisory,omitempty"`
-	// Problem says what is wrong now. It is empty for a healthy component.
+	// Problem describes the current fault. It is empty for a healthy component.
 	Problem string `json:"problem,omitempty"`
 	Stuck   bool   `json:"stuck,omitempty"`
 	// Failures counts errors and panics since the process started; the fields below it describe the last.

@@ -35,8 +35,8 @@ func attemptOf(ctx context.Context) (attempt, bool) {
 	return a, ok
 }
 
-// Supervise runs a part of the component of ctx as a supervised component of its own, until ctx
-// ends. Outside of any component it supervises all the same, and reports only to log.
+// Supervise runs a part of ctx's component as a separate supervised component, until ctx ends. If
+// ctx has no component, the part is still supervised, and reports only to log.
 func Supervise(ctx context.Context, log *slog.Logger, name string, run func(context.Context) error) error {
 	var st *state
 	if parent, ok := attemptOf(ctx); ok {
@@ -115,7 +115,7 @@ func Catch(f func() error) (err error) {
 
 // Guard calls f, which has no caller to return an error to: a callback, or the body of a goroutine.
 // A panic in f cancels the component of ctx, which then restarts. Outside of any component the
-// panic goes on.
+// panic propagates.
 func Guard(ctx context.Context, f func()) {
 	a, ok := attemptOf(ctx)
 	if !ok {
@@ -149,7 +149,8 @@ func (g *Group) inner() *errgroup.Group {
 // SetLimit bounds the number of goroutines that run at a time.
 func (g *Group) SetLimit(n int) { g.inner().SetLimit(n) }
 
-// Go runs f in a new goroutine. The first call on a zero Group must not run beside another.
+// Go runs f in a new goroutine. The first call on a zero Group must not run concurrently with
+// another.
 func (g *Group) Go(f func() error) { g.inner().Go(func() error { return Catch(f) }) }
 
 // Wait waits for all goroutines and returns the first error.

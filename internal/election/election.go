@@ -1,5 +1,6 @@
-// Package election runs a function in one process of several at a time. The leader holds a Lease
-// object and renews it; the others take over when they have seen no renewal for the lease duration.
+// Package election implements leader election: it runs a function in one of several processes at a
+// time. The leader holds a Lease object and renews it; the others take over when they have seen no
+// renewal for the lease duration.
 //
 // [Run] calls lead only after it has acquired the Lease. It cancels lead before the Lease can expire
 // for the others, and releases the Lease only after lead has returned.
@@ -40,8 +41,8 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// Timing says how fast an unresponsive leader is replaced. The defaults are those of Kubernetes:
-// 15 s, 10 s and 2 s.
+// Timing sets how fast an unresponsive leader is replaced. The defaults are those of Kubernetes: 15
+// s, 10 s and 2 s.
 type Timing struct {
 	Lease time.Duration // others wait this long after the last renewal before they take over
 	Renew time.Duration // a leader that cannot renew for this long steps down; shorter than Lease

@@ -65,7 +65,7 @@ type Ports struct {
 	Protocol    string // tcp, udp or sctp
 	First, Last uint16
 	From        netip.Prefix // the zero value admits every source
-	// Redirected says that connections to these ports go elsewhere by DNAT, as with node ports.
+	// Redirected is true if connections to these ports are redirected by DNAT, as with node ports.
 	Redirected bool
 }
 

@@ -17,7 +17,8 @@ import (
 
 const module = "github.com/xebec-io/xebec/"
 
-// everything may be imported by those who wire and those who judge; nobody imports them.
+// everything marks the layers that may import any package: those that wire components together and
+// those that test them. No package imports these layers.
 const everything = "*"
 
 // floors lists what each layer may import, lowest first. All higher layers may import internal/...
@@ -150,7 +151,7 @@ func otherModule(dir string) bool {
 	return len(found) > 0
 }
 
-// The table itself must refuse what it is there to refuse.
+// The table must reject the imports that it is meant to forbid.
 func TestTableRefuses(t *testing.T) {
 	for _, tc := range []struct {
 		from, imported string

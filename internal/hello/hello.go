@@ -24,7 +24,7 @@ func Handler(getenv func(string) string) http.Handler {
 	})
 }
 
-// Serve answers on l until ctx ends, then finishes what it began.
+// Serve handles requests on l until ctx ends, and then completes those in progress.
 func Serve(ctx context.Context, l net.Listener) error {
 	server := &http.Server{Handler: Handler(os.Getenv), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute}
 	stopped := make(chan error, 1)

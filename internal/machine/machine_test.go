@@ -17,7 +17,7 @@ import (
 	"github.com/xebec-io/xebec/internal/namespacetest"
 )
 
-// The test's own program is what runs in the machines: "init" is their first process, "serve" the service.
+// The machines run the test binary: "init" is their first process, and "serve" is the service.
 func TestMain(m *testing.M) {
 	if len(os.Args) > 1 {
 		switch os.Args[1] {
@@ -55,7 +55,7 @@ func serve() {
 // patience is for what takes a second, on a machine that does something else.
 const patience = 2 * time.Minute
 
-// ask connects until a service answers.
+// ask retries the connection until a service responds.
 func ask(t *testing.T, addr string) string {
 	t.Helper()
 	for end := time.Now().Add(patience); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {

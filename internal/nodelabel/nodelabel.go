@@ -1,4 +1,4 @@
-// Package nodelabel says which labels a node may not set on itself (NodeRestriction).
+// Package nodelabel defines the labels that a node may not set on itself (NodeRestriction).
 package nodelabel
 
 import (

@@ -60,9 +60,9 @@ func withDaemon(ctx context.Context, socket string, f func(context.Context, *dae
 // store returns the content store to write blobs to.
 func (d *daemon) store() content.Store { return freshWrites{d.ContentStore()} }
 
-// freshWrites gives each write a reference of its own. containerd resumes an unfinished write with
-// the same reference, which is only a file name such as layer.tar, and would so join the start of
-// an interrupted archive to the end of the next one.
+// freshWrites gives each write a unique reference. containerd resumes an unfinished write with the
+// same reference, which is only a file name such as layer.tar, and would so join the start of an
+// interrupted archive to the end of the next one.
 type freshWrites struct{ content.Store }
 
 func (s freshWrites) Writer(ctx context.Context, opts ...content.WriterOpt) (content.Writer, error) {

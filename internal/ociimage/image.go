@@ -38,8 +38,8 @@ type Image struct {
 	Logger *slog.Logger // receives the progress of Install; optional
 }
 
-// layout is an OCI image layout in the making: small blobs in memory, a program's layer as a recipe that is
-// read from the program's file each time it is needed.
+// layout is an OCI image layout under construction. Small blobs are kept in memory, and a program's
+// layer is generated from the program's file each time it is needed.
 type layout struct {
 	blobs     []blob
 	manifests []oci.Descriptor
@@ -219,8 +219,8 @@ func writeFile(t *tar.Writer, name string, mode int64, content []byte) error {
 	return err
 }
 
-// checkStatic refuses a program that needs a loader: the image has none, and the container would end with
-// "no such file or directory".
+// checkStatic rejects a dynamically linked program. The image has no loader, so the container would
+// fail with "no such file or directory".
 func checkStatic(program string) error {
 	f, err := elf.Open(program)
 	if err != nil {

@@ -28,7 +28,7 @@ func program(t *testing.T) string {
 	return path
 }
 
-// Every blob has the content that its name promises, and every descriptor leads to a blob of its size.
+// Every blob matches its digest, and every descriptor refers to a blob of the declared size.
 func TestArchiveIsWhole(t *testing.T) {
 	path := program(t)
 	var b bytes.Buffer

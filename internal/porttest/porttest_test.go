@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// Whoever has the address can listen there again and again, and nobody else gets the port meanwhile.
+// The holder of an address can listen on it repeatedly, and the port stays reserved in between.
 func TestReserve(t *testing.T) {
 	address := Reserve(t)
 	for range 3 {

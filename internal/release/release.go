@@ -1,7 +1,7 @@
-// Package release says which Xebec this is.
+// Package release reports the version of this Xebec binary.
 package release
 
-// Version of this binary, in the form that Kubernetes gives its own; releases set it with -ldflags.
+// Version of this binary, in Kubernetes' version format; releases set it with -ldflags.
 var Version = "v0.1.0"
 
 // Kubernetes is the version of the API that is served.

@@ -52,7 +52,7 @@ func enterNamespace(t *testing.T) {
 	}
 }
 
-// listen makes a pod that says its address to everyone who connects.
+// listen creates a pod that sends its address to every client that connects.
 func listen(t *testing.T, i int) netip.AddrPort {
 	t.Helper()
 	l, err := net.Listen("tcp", fmt.Sprintf("10.1.0.%d:8080", i))
@@ -73,7 +73,8 @@ func listen(t *testing.T, i int) netip.AddrPort {
 	return netip.MustParseAddrPort(l.Addr().String())
 }
 
-// reached connects n times and counts who answered; "refused" stands for nobody, told at once.
+// reached connects n times and counts the responses by pod. "refused" counts the connections that
+// were rejected immediately.
 func reached(t *testing.T, address string, n int) map[string]int {
 	t.Helper()
 	got := map[string]int{}
@@ -224,7 +225,8 @@ func TestManyServices(t *testing.T) {
 	}
 }
 
-// A restarted proxy may wait long for the API server. Meanwhile and afterwards, clients notice nothing.
+// A restarted proxy may wait a long time for the API server. Clients are unaffected during and
+// after the wait.
 func TestRestartKeepsServicesAndAffinity(t *testing.T) {
 	enterNamespace(t)
 	table := rules.Table{frontend("10.96.0.7:80"): {

@@ -255,8 +255,8 @@ func TestConnectsAhead(t *testing.T) {
 	}
 }
 
-// A member that was away may be called by one that joined meanwhile, or moved. It must be able to
-// answer.
+// A member that was offline may be called by one that joined or changed its address in the
+// meantime. It must be able to respond.
 func TestStrangersAreAnswered(t *testing.T) {
 	old, other := run(t, Config{ID: 1, ClusterID: 9}), run(t, Config{ID: 3, ClusterID: 9})
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -271,7 +271,7 @@ func TestStrangersAreAnswered(t *testing.T) {
 	if got := receive(t, "answer", newcomer.messages); got.GetCommit() != 2 {
 		t.Errorf("received %v", got)
 	}
-	// What the cluster says of where it is may be old as well: another member is there now.
+	// The registered address may be stale too, and now belong to another member.
 	old.SetPeer(2, []string{other.cfg.Listener.Addr().String()})
 	if answer, err := old.Call(t.Context(), 2, "echo", []byte("x")); err != nil || string(answer) != "x" {
 		t.Errorf("called where another one is now: %q, %v", answer, err)

@@ -7,9 +7,9 @@ type mutant struct {
 	name  string // what is broken then; unique
 	issue int    // of etcd, where a published bug had this shape; 0: none
 	file  string // below the module's root
-	old   string // stands there exactly once
+	old   string // must occur exactly once in file
 	new   string
-	by    check // who is expected to notice
+	by    check // the check that should detect the fault
 }
 
 // check is a test, or some seeds of the simulator.
@@ -559,7 +559,7 @@ var mutants = []mutant{
 		by:   test("etcd/auth", "TestEntry|TestPermitAgreesWithTheModel"),
 	},
 
-	// Large answers, and room on the disk.
+	// Large responses and disk space.
 	{
 		name: "a compaction takes values away from a range that is being sent",
 		file: "store/scan.go",

@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// Every mutant can still be made: what it replaces stands in its file exactly once, and the result is Go.
+// Every mutant still applies: the text that it replaces occurs exactly once in its file, and the
+// result is valid Go.
 func TestTable(t *testing.T) {
 	names := map[string]bool{}
 	for _, m := range mutants {

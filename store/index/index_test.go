@@ -24,7 +24,7 @@ func (s state) in(span kv.Span) (keys []string) {
 	return keys
 }
 
-// check compares everything that a View answers at a revision with the model.
+// check compares all results of a View at a revision with the model.
 func check(t *testing.T, v View, rev kv.Revision, want state, spans []kv.Span) {
 	t.Helper()
 	for _, span := range spans {
@@ -157,7 +157,7 @@ func TestVersionIsSmall(t *testing.T) {
 	}
 }
 
-// However a Version is packed, it tells what it was made of.
+// However a Version is packed, it returns the values that it was created from.
 func TestVersionKeepsEverything(t *testing.T) {
 	const most = math.MaxInt64
 	for _, c := range []Change{
@@ -215,7 +215,8 @@ func BenchmarkTree(b *testing.B) {
 	})
 }
 
-// A tree that was built at once answers like one that grew, and can be changed like it.
+// A bulk-loaded tree returns the same results as an incrementally built one, and supports the same
+// changes.
 func TestBuilder(t *testing.T) {
 	for _, n := range []int{0, 1, 15, filled, filled + 1, filled + fanout/4 - 1, filled + fanout/4, 3000, filled*filled + 1} {
 		var (

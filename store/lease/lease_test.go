@@ -48,7 +48,7 @@ func TestClockExpiresUnlessRenewed(t *testing.T) {
 	}
 }
 
-// The remaining time of a long lease is recorded, and the next leader goes on from there.
+// The remaining TTL of a long lease is checkpointed, and the next leader resumes from it.
 func TestClockCheckpoints(t *testing.T) {
 	c := NewClock()
 	c.Grant(Lease{ID: 1, TTL: 1000}, at(0))

@@ -91,7 +91,7 @@ func TestSlowCursorIsSentToTheHistory(t *testing.T) {
 	}
 }
 
-// A cursor with more to read than one Poll returns goes on where that ended.
+// A cursor with more to read than one Poll returns resumes where that Poll ended.
 func TestLongWindow(t *testing.T) {
 	l := NewLog(1<<20, 1)
 	c := l.Open(Interest{Span: kv.Prefix([]byte("a"))}, 0, func() {})

@@ -26,7 +26,8 @@ func TestCronJob(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// As if it had run last two years ago: the time since then has come, and nobody has to wait for it.
+	// Pretend that it last ran two years ago, so that a run is already due and the test need not
+	// wait.
 	c.await("the last time is written", func() (bool, any) {
 		cron.Status.LastScheduleTime = &metav1.Time{Time: time.Now().AddDate(-2, 0, 0)}
 		if _, err = crons.UpdateStatus(c.ctx, cron, metav1.UpdateOptions{}); err != nil {

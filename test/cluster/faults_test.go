@@ -59,7 +59,7 @@ type scenario struct {
 	leaders sync.Map          // lease name -> the *master that wrote it last
 }
 
-// A user works with some objects of its own.
+// user is a simulated user that works on its own set of objects.
 type user interface {
 	// step takes one random action. It does not wait for the controllers.
 	step()

@@ -44,7 +44,7 @@ func pool(name string, replicas int) string {
 	return fmt.Sprintf("apiVersion: example.com/v1\nkind: Pool\nmetadata: {name: %s}\nspec: {replicas: %d}", name, replicas)
 }
 
-// A copy of a dependent in another namespace has no owner there. That says nothing about the
+// A copy of a dependent in another namespace has no owner there. That implies nothing about the
 // original's owner, whether the graph has that owner or not.
 func TestOwnerReferenceAcrossNamespaces(t *testing.T) {
 	simulate(t, func(t *testing.T, c *cluster) {

@@ -14,7 +14,7 @@ import (
 	"k8s.io/utils/ptr"
 )
 
-// end says of a running pod of a job that it ended, as its kubelet would.
+// end marks a running pod of a job as terminated, as its kubelet would.
 func (c *cluster) end(job string, phase corev1.PodPhase) {
 	c.t.Helper()
 	c.await("a pod of "+job+" that runs", func() (bool, any) {
@@ -84,7 +84,7 @@ func TestJob(t *testing.T) {
 	if s := c.jobIs("fail", batchv1.JobFailed).Status; s.Succeeded != 0 || s.Failed != 2 || s.Active != 0 { // the other pod is ended with it
 		t.Errorf("the failed job has %+v", s)
 	}
-	// Without their job, pods go whatever holds them.
+	// Once their job is deleted, the pods are removed despite their finalizers.
 	if err := jobs.Delete(c.ctx, "fail", metav1.DeleteOptions{PropagationPolicy: ptr.To(metav1.DeletePropagationBackground)}); err != nil {
 		t.Fatal(err)
 	}
@@ -94,7 +94,7 @@ func TestJob(t *testing.T) {
 	})
 }
 
-// The pods of an indexed job know their indexes, and its policy ends it before all have run.
+// The pods of an indexed job get their indexes, and its policy ends the job before all have run.
 func TestIndexedJob(t *testing.T) {
 	c := start(t)
 	c.node("one", "4")

@@ -143,7 +143,8 @@ func TestNamespaceWaitsForLateObjects(t *testing.T) {
 	})
 }
 
-// An object that is created and deleted between two lists causes no event, and must still come back.
+// An object that is created and deleted between two lists causes no event, and must still be
+// recreated.
 func TestObjectsThatTheCacheNeverShows(t *testing.T) {
 	simulate(t, func(t *testing.T, c *cluster) {
 		const team = namespacesPath + "/team"

@@ -15,7 +15,7 @@ import (
 	"k8s.io/kubectl/pkg/polymorphichelpers"
 )
 
-// A stateful set's pods keep their names through an update and the way back.
+// A StatefulSet's pods keep their names through an update and a rollback.
 func TestStatefulSet(t *testing.T) {
 	c := start(t)
 	c.node("one", "4")
@@ -63,7 +63,8 @@ func TestStatefulSet(t *testing.T) {
 	expect("db:1", "db-0", "db-1")
 }
 
-// Each pod of a stateful set has claims of its own, which outlive it or not, as the set says.
+// Each pod of a StatefulSet has its own claims. The set's retention policy decides whether they
+// outlive the pod.
 func TestStatefulSetClaims(t *testing.T) {
 	const sets = "/apis/apps/v1/namespaces/default/statefulsets"
 	c := start(t)

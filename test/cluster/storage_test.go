@@ -4,7 +4,8 @@ import (
 	"testing"
 )
 
-// Of two deleted objects of each kind, the idle one goes and the other stays until its user lets go.
+// Of two deleted objects of each kind, the unused one is removed, and the other remains until it is
+// no longer in use.
 func TestStorageInUseStays(t *testing.T) {
 	const volumes, classes = "/api/v1/persistentvolumes", "/apis/storage.k8s.io/v1/volumeattributesclasses"
 	c := start(t)

@@ -19,7 +19,7 @@ import (
 	"github.com/xebec-io/xebec/internal/informer"
 )
 
-// onStableNodes keeps a pod off the node that may fail for good. Such a pod is never evicted.
+// onStableNodes keeps a pod off the node that may fail permanently. Such a pod is never evicted.
 const onStableNodes = "nodeSelector: {stable: \"true\"},"
 
 func (s *scenario) newUsers() []user {

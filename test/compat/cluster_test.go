@@ -61,7 +61,7 @@ type cluster struct {
 
 func newCluster(t *testing.T, xebec string) *cluster {
 	t.Helper()
-	// The released program has no runtime beside it, and uses the checkout's.
+	// The released program has no runtime next to it, and uses the checkout's.
 	runtime, err := filepath.Abs(filepath.Join(checkout, "dist", "runtime"))
 	if err == nil {
 		_, err = bundle.Find(runtime, "")
@@ -134,7 +134,7 @@ func (c *cluster) objects(t *testing.T) []string {
 	return lines
 }
 
-// waitForApplication waits until the Service answers with the value of the Secret.
+// waitForApplication waits until the Service responds with the value of the Secret.
 func (c *cluster) waitForApplication(t *testing.T) {
 	t.Helper()
 	eventually(t, "the application answers", func() error {

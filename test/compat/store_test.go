@@ -177,7 +177,7 @@ func (s *store) stop(signal syscall.Signal) {
 	<-s.exited
 }
 
-// connect returns a client once the store answers.
+// connect returns a client once the store responds.
 func (s *store) connect(t *testing.T, user string) (c *clientv3.Client) {
 	t.Helper()
 	eventually(t, "connect to the store", func() (err error) {

@@ -23,7 +23,7 @@ var (
 	seed    = flag.Uint64("corruption.seed", 1, "decides which, and how")
 )
 
-// What a member made of a change, by what it logged.
+// How a member handled a corruption, according to its log.
 const (
 	unnoticed = "no effect"
 	rebuilt   = "store built anew"

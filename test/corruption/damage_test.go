@@ -64,7 +64,7 @@ func damage(rnd *rand.Rand, disk vfs.FS, dir string) (change, error) {
 	}
 }
 
-// alter returns what the disk now says the sector is.
+// alter returns the sector's content after the damage.
 func alter(rnd *rand.Rand, old, file []byte) (sector []byte, how string) {
 	sector = bytes.Clone(old)
 	switch rnd.IntN(4) {

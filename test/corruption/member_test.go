@@ -27,7 +27,7 @@ import (
 // patience is how long a test waits for what must happen; a busy machine takes far longer than usual.
 const patience = 2 * time.Minute
 
-// member is a place in the cluster: an address and a disk. Who is there may change.
+// member is a slot in the cluster: an address and a disk. The member that occupies it may change.
 type member struct {
 	current atomic.Pointer[etcd.Member]
 	cfg     etcd.Config
@@ -41,7 +41,7 @@ type member struct {
 
 const dataDir = "data"
 
-// now is who is there at this moment.
+// now is the current occupant.
 func (m *member) now() *etcd.Member { return m.current.Load() }
 
 // newCluster describes members that have not begun yet.

@@ -1,4 +1,4 @@
-// Package disaster kills all members of a cluster at once and looks at what their backup has.
+// Package disaster kills all members of a cluster at once and checks what their backup contains.
 package disaster
 
 import (
@@ -70,7 +70,7 @@ func TestLoseEverything(t *testing.T) {
 			if len(found) == 0 {
 				t.Error("nothing was restored")
 			}
-			// A machine that stands still for a second says nothing about the store.
+			// A one-second stall of the test machine is not a fault of the store.
 			if *trials > 0 && oldest > promise {
 				t.Errorf("a write that was acknowledged %v before the end is lost", oldest)
 			}

@@ -110,7 +110,7 @@ func eventually(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// lines runs a command that does not end by itself until it has printed so many lines.
+// lines runs a long-running command until it has printed the given number of lines.
 func lines(ts *testscript.TestScript, neg bool, args []string) {
 	var n int
 	if neg || len(args) < 2 {

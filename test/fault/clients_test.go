@@ -65,7 +65,7 @@ func startLoad(t *testing.T, seed uint64, n *network, members []*member) *load {
 	l.watching, l.stopWatch = context.WithCancel(context.Background())
 	for id := range workers {
 		rnd := rand.New(rand.NewPCG(seed, uint64(100+id)))
-		// Some know one member only, others look for one that answers.
+		// Some clients use only one member, and the others fail over between all members.
 		c := l.client(members[id%len(members) : id%len(members)+1]...)
 		if id >= len(members) {
 			c = l.client(members...)
@@ -204,7 +204,7 @@ func (l *load) lease(rnd *rand.Rand, id int, c *clientv3.Client) {
 	}
 }
 
-// watch follows all keys, and goes on elsewhere when its connection breaks.
+// watch watches all keys, and resumes on another member when its connection breaks.
 func (l *load) watch(id int, w *watched, c *client.KV) {
 	next := kv.Revision(2) // the empty store has revision 1
 	for l.watching.Err() == nil {
@@ -260,7 +260,7 @@ func (l *load) early() (found []string) {
 	return found
 }
 
-// compact gives up now and then what all watchers have seen.
+// compact periodically compacts the revisions that all watchers have seen.
 func (l *load) compact(rnd *rand.Rand, c *client.KV) {
 	for l.ctx.Err() == nil {
 		time.Sleep(about(rnd, time.Second))

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// disk is a file system of its own, with little room. Its blocks are in memory.
+// disk is a small separate file system whose blocks are in memory.
 type disk struct {
 	path  string
 	hangs bool // it can be made to: ext4 can, tmpfs cannot
@@ -85,7 +85,7 @@ func (d *disk) hang(on bool) error {
 	return unix.IoctlSetInt(int(dir.Fd()), request, 0)
 }
 
-// fill leaves no room on the disk, until free.
+// fill fills the disk until free is called.
 func (d *disk) fill() error {
 	file, err := os.Create(d.ballast())
 	if err != nil {

@@ -61,7 +61,7 @@ func (h *history) begin(o *operation) {
 	h.operations = append(h.operations, o)
 }
 
-// end notes an answer, or why there was none.
+// end records an operation's response or error.
 func (h *history) end(o *operation, revision kv.Revision, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -74,7 +74,7 @@ func (h *history) end(o *operation, revision kv.Revision, err error) {
 	}
 }
 
-// changed reports whether the answer says that something was written.
+// changed reports whether the response indicates a write.
 func (o *operation) changed() bool {
 	if o.txn == nil {
 		return false
@@ -184,7 +184,7 @@ func (h *history) changes() (map[kv.Revision][]kv.Event, error) {
 	return happened, nil
 }
 
-// compare has the model do the same and looks whether it gives the same answer.
+// compare runs the same operation on the model and checks that the responses match.
 func (o *operation) compare(m *model.Model) error {
 	if o.read != nil {
 		want, err := m.Range(o.read)

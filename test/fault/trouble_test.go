@@ -82,7 +82,7 @@ var faults = []fault{
 			}
 		}
 	}},
-	// The process goes on, but can write nothing.
+	// The process keeps running, but cannot write.
 	{"disk hangs", 4 * time.Second, func(tr *trouble, rnd *rand.Rand, m *member) {
 		if !m.disk.hangs {
 			return

@@ -157,7 +157,7 @@ func TestOutsideEtcd(t *testing.T) {
 	}
 }
 
-// The token of a pod ends with it, and does not come back with another pod of its name.
+// A pod's token is invalid once the pod is deleted, even if another pod gets the same name.
 func TestTokenEndsWithItsPod(t *testing.T) {
 	s := newSite(t)
 	m := s.masters(1)[0]

@@ -317,7 +317,7 @@ func (c *cluster) testLeaderDies(t *testing.T) {
 	})
 }
 
-// status is what `xebec status` prints, also when a part of the cluster does not answer in time.
+// status returns the output of `xebec status`, even if a part of the cluster times out.
 func (c *cluster) status() string {
 	out, _ := exec.Command(c.xebec, "status", "--dir", c.dir).CombinedOutput()
 	return string(out)
@@ -339,7 +339,7 @@ func (c *cluster) leader() (name string) {
 	return name
 }
 
-// running returns the pods of the service that run and are to go on.
+// running returns the service's pods that are running and not terminating.
 func (c *cluster) running() ([]corev1.Pod, error) {
 	pods, err := c.api.CoreV1().Pods("default").List(c.Context(), metav1.ListOptions{LabelSelector: "app=web"})
 	if err != nil {

@@ -130,7 +130,7 @@ func (c *Client) certify(ctx context.Context, path string, n certs.Node, dir str
 	return n.Install(dir, response.Files, time.Now())
 }
 
-// call tries the masters until one serves the request or rejects it for good.
+// call tries the masters until one serves the request or rejects it permanently.
 func (c *Client) call(ctx context.Context, path string, request *hostRequest, response any) error {
 	var failed error
 	for _, master := range c.masters {

@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// Role says what a token admits.
+// Role is the role in which a token lets a host join.
 type Role string
 
 const (

@@ -43,9 +43,9 @@ type Record struct {
 	Environment []string       `json:"environment,omitempty"`
 	// RuntimeEndpoint is the socket of a container runtime that is not Xebec's.
 	RuntimeEndpoint string `json:"runtimeEndpoint,omitempty"`
-	// KeepDir says that the state directory existed before.
+	// KeepDir is true if the state directory existed before.
 	KeepDir bool `json:"keepDir,omitempty"`
-	// Completed says that a run of `xebec init` or `xebec join` has succeeded.
+	// Completed is true if a run of `xebec init` or `xebec join` has succeeded.
 	Completed bool `json:"completed,omitempty"`
 }
 

@@ -77,7 +77,7 @@ func (s *Store) archive(ctx context.Context) error {
 	return archiver.Run(ctx)
 }
 
-// BackupStatus says what could be restored now. It is empty unless this member is the one that
+// BackupStatus describes what could be restored now. It is empty unless this member is the one that
 // writes the backups.
 func (s *Store) BackupStatus() string {
 	if archiver := s.archiver.Load(); archiver != nil {

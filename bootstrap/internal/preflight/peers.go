@@ -113,7 +113,7 @@ func checkMTU(ctx context.Context, in *inspection) {
 	}
 }
 
-// ping reports whether an IP packet of this size, which must not be fragmented, is answered.
+// ping reports whether an IP packet of this size, which must not be fragmented, gets a reply.
 func (s system) ping(ctx context.Context, to netip.Addr, size int) bool {
 	const attempts, icmpHeader = 3, 8
 	conn, err := s.dial(ctx, "ip4:icmp", to.String())

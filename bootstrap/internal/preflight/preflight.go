@@ -3,8 +3,8 @@
 //
 // [Run] makes all checks and reports all failures at once, each with the check's name, the cause
 // and the remedy. It only reads the host; a joining host also opens connections to the cluster's
-// endpoints and pings its hosts. What an earlier run of Xebec left (links, routes, the CNI
-// configuration) is no failure, so an interrupted setup can be repeated.
+// endpoints and pings its hosts. Leftovers of an earlier run of Xebec (links, routes, the CNI
+// configuration) do not fail a check, so an interrupted setup can be repeated.
 package preflight
 
 import (
@@ -55,7 +55,8 @@ type Host struct {
 	Address netip.Addr
 }
 
-// Sandbox says that masters and nodes run in namespaces behind a bridge, not on the host itself.
+// Sandbox describes a cluster whose masters and nodes run in namespaces behind a bridge, not on the
+// host itself.
 type Sandbox struct {
 	Bridge string
 	Subnet netip.Prefix

@@ -23,8 +23,8 @@ import (
 	"github.com/xebec-io/xebec/internal/namespacetest"
 )
 
-// testHost is a healthy host about to join: network and mount namespaces of its own, a link to a
-// master in another namespace, and a fake tree for what describes the kernel.
+// testHost is a healthy host about to join. It has its own network and mount namespaces, a link to
+// a master in another namespace, and a fake file tree that describes the kernel.
 type testHost struct {
 	*testing.T
 	Config
@@ -254,7 +254,7 @@ func TestFaults(t *testing.T) {
 	}
 }
 
-// What looks like a fault and is none gives at most a warning.
+// Harmless conditions that look like faults produce at most a warning.
 func TestHealthyHosts(t *testing.T) {
 	for _, tc := range []struct {
 		name, warning string

@@ -12,7 +12,7 @@ import (
 // podRouteProtocol marks the routes to other nodes' pods; see package network.
 const podRouteProtocol netlink.RouteProtocol = 0x58
 
-// addressRange is a range that the cluster takes for itself.
+// addressRange is an IP range that the cluster reserves.
 type addressRange struct {
 	netip.Prefix
 	what, remedy string

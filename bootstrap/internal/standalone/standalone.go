@@ -62,7 +62,7 @@ func Run(ctx context.Context, c Config) (err error) {
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
 
-	// As with etcd, systemd hears that the member is ready once it has a quorum.
+	// As with etcd, systemd is notified that the member is ready once it has a quorum.
 	ready := func(ctx context.Context) error { return awaitQuorum(ctx, store, log, c.Server.Ports[0].Addr()) }
 	return component.NewSet(log, metrics).Run(ctx, append(store.Components(),
 		component.Component{Name: "memory", Advisory: true, Run: limitGarbage, Ready: ready},

@@ -143,7 +143,8 @@ func TestSystemdNotification(t *testing.T) {
 	}
 }
 
-// While a cluster changes to TLS, a member listens with and without, and says what that implies.
+// While a cluster migrates to TLS, a member listens both with and without TLS, and logs the
+// consequences.
 func TestMixedListeners(t *testing.T) {
 	c, files := newConfig(t, "http"), newIssuer(t)("server", "127.0.0.1")
 	c.TLS.Client, c.TLS.Peer = files, files

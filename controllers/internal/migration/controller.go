@@ -53,7 +53,7 @@ type progress struct {
 	checked  int
 }
 
-// refusal is an error that another attempt would meet again.
+// refusal is a permanent error, which a retry would not fix.
 type refusal struct{ error }
 
 // New returns the controller.

@@ -26,8 +26,8 @@ import (
 
 const (
 	workers = 4
-	// recheck is how often a consumer is looked up that the cache does not show. After a relist, it
-	// may never do so.
+	// recheck is the polling interval for a consumer that is not in the cache. After a relist, it
+	// may never appear there.
 	recheck = 30 * time.Second
 	// byReference indexes pods by the keys of their claims and templates.
 	byReference = "resourceclaim"

@@ -17,7 +17,7 @@ import (
 // defaultName is the ServiceCIDR that the API server keeps.
 const defaultName = "kubernetes"
 
-// Ranges tells the owner of each ServiceCIDR whether Services can have its addresses.
+// Ranges reports in the status of each ServiceCIDR whether Services can be allocated its addresses.
 type Ranges struct {
 	*reconcile.Loop[string]
 	cfg          reconcile.Config

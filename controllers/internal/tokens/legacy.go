@@ -21,7 +21,8 @@ const (
 	// unusedLimit is how long a token may go unused before it is marked invalid, and again before it
 	// is deleted.
 	unusedLimit = 365 * day
-	// trackingName is the ConfigMap in kube-system that says since when uses have been recorded.
+	// trackingName is the ConfigMap in kube-system that records since when token use has been
+	// tracked.
 	trackingName = "kube-apiserver-legacy-service-account-token-tracking"
 )
 

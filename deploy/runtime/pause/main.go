@@ -1,8 +1,8 @@
-// Command pause is the first process of every pod: it holds the pod's namespaces while containers come and
-// go, and as process 1 of a shared process namespace it takes in orphans.
+// Command pause is the first process of every pod: it holds the pod's namespaces while containers
+// come and go, and as process 1 of a shared process namespace it reaps orphaned processes.
 //
-// It is a program of its own, and not a command of the xebec binary, because every pod runs one: this costs
-// a megabyte of memory, the large binary would cost forty.
+// It is a separate program, not a subcommand of the xebec binary, because every pod runs one: this
+// costs a megabyte of memory, the large binary would cost forty.
 package main
 
 import (
@@ -18,7 +18,7 @@ func main() {
 		if s != syscall.SIGCHLD {
 			return
 		}
-		// One signal may stand for several children: take in all that have ended.
+		// One signal may cover several children, so reap all that have exited.
 		for {
 			if pid, err := syscall.Wait4(-1, nil, syscall.WNOHANG, nil); err != nil || pid <= 0 {
 				break

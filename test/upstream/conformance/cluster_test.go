@@ -31,7 +31,7 @@ import (
 	"github.com/xebec-io/xebec/test/program"
 )
 
-// crew says whose controllers and scheduler a cluster has.
+// crew selects whether a cluster runs Xebec's or Kubernetes' controllers and scheduler.
 type crew string
 
 const (
@@ -44,7 +44,7 @@ const (
 	patience = 5 * time.Minute
 )
 
-// lastPort counts the ports that are taken. Nobody else listens in this network.
+// lastPort counts the allocated ports. No other process listens in this network namespace.
 var lastPort atomic.Int32
 
 func newPort() string { return fmt.Sprint(6000 + lastPort.Add(1)) }
@@ -69,7 +69,8 @@ func newCluster(t *testing.T) *cluster {
 // start returns a cluster with one master and hollow nodes.
 func start(t *testing.T, crew crew) *cluster {
 	c := newCluster(t)
-	// A file system of its own takes the volumes that kubelets leave mounted away with it.
+	// Use a separate file system, so that unmounting it also removes the volumes that kubelets
+	// leave mounted.
 	c.must(syscall.Mount("tmpfs", c.dir, "tmpfs", 0, ""))
 	t.Cleanup(func() { c.must(syscall.Unmount(c.dir, syscall.MNT_DETACH)) })
 

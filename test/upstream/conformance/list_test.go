@@ -11,10 +11,10 @@ import (
 	"testing"
 )
 
-// testsFile lists every conformance test. Its head says how.
+// testsFile lists every conformance test. Its header describes the format.
 const testsFile = "testdata/tests.txt"
 
-// What a test needs.
+// The requirements that a test can have.
 const (
 	needsAPI        = "the API"
 	needsPods       = "pods that are said to run"

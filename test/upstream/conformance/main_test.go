@@ -26,7 +26,7 @@ var (
 
 func peer(name string) string { return filepath.Join(*peers, name) }
 
-// TestMain re-executes the tests, as the first process of a machine of their own.
+// TestMain re-executes the tests as the first process of a separate machine.
 func TestMain(m *testing.M) {
 	const inside = "XEBEC_CONFORMANCE_INSIDE"
 	var err error

@@ -161,7 +161,7 @@ func (v *values) learn(body any) (seen bool) {
 
 var (
 	uids = regexp.MustCompile(`[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}`)
-	// times are those of this run; the corpus itself uses those of 2020.
+	// times matches the timestamps of this run. The corpus itself uses timestamps from 2020.
 	times = regexp.MustCompile(`20[3-9]\d-\d\d-\d\dT[\d:.]+Z|202[1-9]-\d\d-\d\dT[\d:.]+Z`)
 	// addresses matches the addresses of Services, which are random unless the client chooses one.
 	addresses = regexp.MustCompile(`\b10\.96\.\d+\.\d+\b`)

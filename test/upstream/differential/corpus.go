@@ -1,5 +1,5 @@
 // Package differential sends the same requests to a stock kube-apiserver and to Xebec's API server
-// and compares the answers.
+// and compares the responses.
 //
 // The corpus is generated from testdata/objects, which has a minimal and some full objects of each
 // kind. Each object is created, read, changed in every way, written again unchanged, and deleted
@@ -220,7 +220,7 @@ func text(o any) string {
 
 // byHand reads testdata/cases. A file is a case; its requests begin with a line "[SOON] METHOD PATH
 // [TYPE]", have a body in YAML or JSON, and are separated by lines "---". Lines that begin with #
-// before a request say what it is about.
+// before a request describe it.
 func byHand() ([]Case, error) {
 	const dir = "testdata/cases"
 	files, err := fs.ReadDir(testdata, dir)

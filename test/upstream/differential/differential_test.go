@@ -28,7 +28,7 @@ var (
 	report    = flag.String("report", "differences.txt", "file for what differs in each answer")
 )
 
-// TestAnswers sends the corpus to both servers and compares their answers. The table goes to the
+// TestAnswers sends the corpus to both servers and compares their responses. The table goes to the
 // log, and every difference to the report. It fails for a difference without a reason, and for a
 // reason without a difference.
 func TestAnswers(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 )
 
 // unexplained returns the differences for which none of the reasons holds, and counts the others.
-// Unlike Explain it takes each line by itself, since one document differs for several reasons.
+// Unlike Explain it takes each line separately, since one document differs for several reasons.
 func unexplained(reasons []*Reason, counts map[*Reason]int, name string, lines []string) (rest []string) {
 	for _, line := range lines {
 		i := slices.IndexFunc(reasons, func(r *Reason) bool { return r.request.MatchString(name) && r.line.MatchString(line) })

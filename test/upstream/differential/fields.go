@@ -87,7 +87,7 @@ var once = map[reflect.Type]string{
 	reflect.TypeFor[metav1.LabelSelector]():             "Deployment",
 }
 
-// walk visits a value that stands at path in the object. parent is the struct type that has it.
+// walk visits a value at path in the object. parent is the struct type that contains it.
 func (f *fielder) walk(value any, t reflect.Type, path []any, parent reflect.Type) {
 	for t.Kind() == reflect.Pointer {
 		t = t.Elem()

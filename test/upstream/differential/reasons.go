@@ -22,7 +22,8 @@ func seldom(r *Reason) *Reason {
 	return r
 }
 
-// Reasons are all that are known. Each names requests, and the lines of Compare that it explains for them.
+// Reasons lists all known reasons for differences. Each names requests, and the lines of Compare
+// that it explains for them.
 var Reasons = []*Reason{
 	// By design.
 	because("The API server counts quotas itself; the reference runs without its controller manager.",
@@ -81,7 +82,7 @@ var Reasons = []*Reason{
 		`/metadata.selfLink added`, `^\.metadata\.selfLink lacks`),
 }
 
-// refusal matches what differs within a Status.
+// refusal matches a difference within a Status.
 const refusal = `^\.(message|details)`
 
 // Explain returns the reason that covers all differences in a response, or nil. A different status

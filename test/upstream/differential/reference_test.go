@@ -25,7 +25,8 @@ import (
 
 const token = "of-the-administrator"
 
-// referenceAnswers asks the reference, unless its answers to just this corpus were kept.
+// referenceAnswers queries the reference server, unless its responses to this exact corpus are
+// cached.
 func referenceAnswers(t *testing.T, cases []Case) (answers map[string]*Answer) {
 	t.Helper()
 	file := filepath.Join(cmp.Or(*keep, t.TempDir()), fmt.Sprintf("answers-%.8x.json", sha256.Sum256([]byte(text(cases)))))
@@ -81,7 +82,7 @@ func startReference(t *testing.T, reference string) *Server {
 	}
 }
 
-// bearer says who asks.
+// bearer authenticates requests with a bearer token.
 type bearer struct{ http.RoundTripper }
 
 func (b bearer) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -100,7 +101,7 @@ func freeAddress(t *testing.T) string {
 	return l.Addr().String()
 }
 
-// run starts a program that lives as long as the test. What it prints is shown if the test fails.
+// run starts a program that lives as long as the test. Its output is shown if the test fails.
 func run(t *testing.T, name string, args ...string) {
 	t.Helper()
 	log, err := os.Create(filepath.Join(t.TempDir(), "log"))

@@ -13,7 +13,8 @@ import (
 	"k8s.io/component-helpers/auth/rbac/validation"
 )
 
-// The roles and bindings of a new cluster grant what the reference's grant, however their rules are cut.
+// The roles and bindings of a new cluster grant the same permissions as the reference's, however
+// their rules are split.
 func TestDefaultRoles(t *testing.T) {
 	server := startOurs(t)
 	theirs, ours := grants(t, startReference(t, *reference)), grants(t, server)

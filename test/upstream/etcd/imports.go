@@ -2,7 +2,7 @@
 
 package main
 
-// What the tests that we run import, so that go.mod keeps it.
+// The packages that the upstream tests import, listed so that go.mod keeps their modules.
 import (
 	_ "github.com/golang-jwt/jwt/v5"
 	_ "github.com/google/go-cmp/cmp"

@@ -63,7 +63,7 @@ func TestKubeAPIServer(t *testing.T) {
 	outage(t, api, store)
 	lists(t, api, objects+counters+len(before.Items))
 
-	// The watch has told everything that the list says, and nothing else.
+	// The watch has delivered exactly what the list contains.
 	after, err := api.List(ctx, metav1.ListOptions{})
 	if err != nil {
 		t.Fatal(err)
@@ -208,7 +208,7 @@ func outage(t *testing.T, api typedcorev1.ConfigMapInterface, store *store) {
 		steps.Load(), failures.Load(), time.Duration(pause.Load()).Round(time.Millisecond))
 }
 
-// reread waits until the API answers again.
+// reread waits until the API responds again.
 func reread(ctx context.Context, api typedcorev1.ConfigMapInterface, name string) (*corev1.ConfigMap, error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()

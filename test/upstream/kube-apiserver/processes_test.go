@@ -22,7 +22,7 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// start runs a program until the test ends. What it prints is shown if the test fails.
+// start runs a program until the test ends. Its output is shown if the test fails.
 func start(t *testing.T, program string, args ...string) *exec.Cmd {
 	t.Helper()
 	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
@@ -46,7 +46,7 @@ func start(t *testing.T, program string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// freeAddresses finds addresses on the loopback device that nobody uses, all with the same port.
+// freeAddresses finds unused loopback addresses, all with the same port.
 func freeAddresses(t *testing.T, n int) []string {
 	t.Helper()
 	for range 100 {
