@@ -204,10 +204,12 @@ func TestReplicasSpreadOverZones(t *testing.T) {
 			c.patch(nodesPath+"/"+name, `{"metadata": {"labels": {"topology.kubernetes.io/zone": "`+name[:1]+`"}}}`)
 		}
 		time.Sleep(time.Second)
-		c.create(deploymentsPath, workload("web", "replicas: 2,", ""))
-		c.create(statefulSetsPath, workload("db", "replicas: 2,", ""))
+		c.create(deploymentsPath, workload("web", "replicas: 0,", ""))
+		c.create(statefulSetsPath, workload("db", "replicas: 0,", ""))
 		c.create(servicesPath, "metadata: {name: s}\nspec: {selector: {app: bare}, ports: [{port: 80}]}")
-		time.Sleep(time.Second)
+		time.Sleep(time.Second) // the scheduler must know the workloads before it sees their pods
+		c.patch(deploymentsPath+"/web", `{"spec": {"replicas": 2}}`)
+		c.patch(statefulSetsPath+"/db", `{"spec": {"replicas": 2}}`)
 		for _, name := range []string{"bare1", "bare2"} {
 			c.create(podsPath, "metadata: {name: "+name+", labels: {app: bare}}\nspec: {containers: [{name: c, image: i}]}")
 		}
