@@ -343,7 +343,7 @@ spec:
   - name: a
     args: [append, /out/runs, x, wait]
     volumeMounts: [`+sharedMount+`]
-    livenessProbe: {exec: {command: [/app, append, /out/probes, x]}, periodSeconds: 1, timeoutSeconds: 600, failureThreshold: 1}`)
+    livenessProbe: {exec: {command: [/app, append, /out/probes, x]}, periodSeconds: 1, timeoutSeconds: 600, failureThreshold: 2}`)
 	m.waitForPod(t, pod.Name, running)
 	m.stopRuntime(t)
 	m.waitForEvent(t, pod.Name, "Liveness probe errored")
