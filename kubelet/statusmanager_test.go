@@ -7,7 +7,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/equality"
 )
 
-// What others write to a pod's status stays, and a status that was written once is not written again.
+// Status fields that other components own are kept, and an unchanged status is not written again.
 func TestMergeKeepsWhatIsOthers(t *testing.T) {
 	condition := func(kind corev1.PodConditionType, status corev1.ConditionStatus) corev1.PodCondition {
 		return corev1.PodCondition{Type: kind, Status: status}

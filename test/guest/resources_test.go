@@ -36,6 +36,10 @@ func TestNodeResources(t *testing.T) {
 	n.create("small", spin, "requests: {cpu: 100m}")
 	neighbour, large, small := n.running("neighbour"), n.running("large"), n.running("small")
 	g.eventually("the pods spin", g.succeeds(`test "$(pgrep -c -f '^sh -c while')" = 2`))
+	got := g.run(`p=$(pgrep -o -x httpd); cat /proc/$p/oom_score_adj "/sys/fs/cgroup$(cut -d: -f3 /proc/$p/cgroup)/memory.oom.group" /proc/"$(pgrep -o -x containerd)"/oom_score_adj | xargs`)
+	if want := "-997 1 -999"; got != want {
+		t.Errorf("the neighbour's OOM score and memory.oom.group, and containerd's OOM score, are %s, want %s", got, want)
+	}
 	// systemd writes the slices' settings again at a reload, so this also shows that it has them.
 	g.run("systemctl daemon-reload")
 	out := g.run(fmt.Sprintf(`used() { awk '/usage_usec/ {print $2}' %s/cpu.stat %s/cpu.stat; }; used; sleep 10; used`, burstableSlice(large), burstableSlice(small)))
@@ -51,10 +55,6 @@ func TestNodeResources(t *testing.T) {
 	g.run(`xebec kubectl patch pod small --subresource resize -p '{"spec":{"containers":[{"name":"a","resources":{"limits":{"cpu":"200m"}}}]}}'`)
 	g.eventually("the pod and its container are resized", g.succeeds(fmt.Sprintf(`test "$(cat %s/cpu.max %[1]s/*/cpu.max | grep -c '^20000 ')" = 2`, burstableSlice(small))))
 	g.run("xebec kubectl delete pod large small --wait=false")
-	got := g.run(`p=$(pgrep -o -x httpd); cat /proc/$p/oom_score_adj "/sys/fs/cgroup$(cut -d: -f3 /proc/$p/cgroup)/memory.oom.group" /proc/"$(pgrep -o -x containerd)"/oom_score_adj | xargs`)
-	if want := "-997 1 -999"; got != want {
-		t.Errorf("the neighbour's OOM score and memory.oom.group, and containerd's OOM score, are %s, want %s", got, want)
-	}
 
 	// A node under pressure rejects new pods, so all hogs start first, and each waits for its turn.
 	hogs := []struct{ name, script, ends string }{

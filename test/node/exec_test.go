@@ -46,7 +46,7 @@ spec:
 		})
 	}
 
-	// What kubectl debug does.
+	// Add an ephemeral container, as kubectl debug does.
 	guest := fmt.Appendf(nil, `{"spec":{"ephemeralContainers":[{"name":"e","image":%q,"targetContainerName":"a","args":["cat","/proc/1/cmdline"]}]}}`,
 		pod.Spec.Containers[0].Image)
 	if _, err := m.api.CoreV1().Pods("default").Patch(t.Context(), pod.Name, types.MergePatchType, guest, metav1.PatchOptions{}, "ephemeralcontainers"); err != nil {

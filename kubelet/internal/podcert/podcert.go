@@ -112,7 +112,7 @@ func (c *state) update(r *certificatesv1.PodCertificateRequest) {
 		switch condition.Type {
 		case certificatesv1.PodCertificateRequestConditionTypeIssued:
 			*c = state{key: c.requestKey, refresh: r.Status.BeginRefreshAt.Time, notAfter: r.Status.NotAfter.Time}
-			// Encode the chain anew, which drops any text between the blocks.
+			// Re-encode the chain, which drops any text between the blocks.
 			for block, rest := pem.Decode([]byte(r.Status.CertificateChain)); block != nil; block, rest = pem.Decode(rest) {
 				c.chain = append(c.chain, pem.EncodeToMemory(&pem.Block{Type: block.Type, Bytes: block.Bytes})...)
 			}

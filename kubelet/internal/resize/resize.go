@@ -138,7 +138,7 @@ func (s *State) SetStatus(status *corev1.PodStatus, observed []plan.Container, s
 			list[i].AllocatedResources, list[i].Resources = allocated.Requests.DeepCopy(), applied.DeepCopy()
 		}
 	}
-	// Whoever adds up the status adds the overhead too.
+	// Callers that sum the status add the overhead themselves.
 	options := resourcehelper.PodResourcesOptions{ExcludeOverhead: true}
 	status.AllocatedResources = resourcehelper.PodRequests(s.allocated, options)
 	status.Resources = &corev1.ResourceRequirements{Requests: resourcehelper.PodRequests(s.cgroup, options), Limits: cgroups.EnforcedLimits(s.cgroup, options)}
