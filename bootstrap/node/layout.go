@@ -69,6 +69,11 @@ func (l layout) install(dataDir, programs string) error {
 	f.PodDirs, f.LogDirs, f.RuntimeEndpoint = appendNew(f.PodDirs, pods), appendNew(f.LogDirs, l.logs), cmp.Or(l.socket, f.RuntimeEndpoint)
 	f.willCreate(dirs...)
 	f.willCreate(filepath.Join(l.cniConf, "10-xebec.conflist"), cnicache.Dir, "/run/containerd/s")
+	for _, name := range []string{"device-plugins", "pod-resources", "image-pulls", "pod-cidrs.json"} {
+		if _, err := os.Lstat(filepath.Join(l.root, name)); errors.Is(err, fs.ErrNotExist) {
+			f.State = appendNew(f.State, filepath.Join(l.root, name))
+		}
+	}
 	for _, name := range plugins {
 		f.willCreate(filepath.Join(l.cniBin, name))
 	}

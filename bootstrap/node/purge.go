@@ -109,6 +109,9 @@ func (f *footprint) undo() error {
 			}
 		}
 	}
+	for _, path := range f.State {
+		errs = append(errs, mount.RemoveAll(path))
+	}
 	for _, path := range slices.Backward(f.Created) {
 		err := os.Remove(path)
 		if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTEMPTY) && !errors.Is(err, syscall.EBUSY) {
