@@ -167,7 +167,7 @@ func (l *lab) check(c check, replaced map[string]string) (passed bool, output []
 	}
 	args := []string{"-test.run", c.run, "-test.failfast", "-test.timeout", checkTime.String()}
 	if c.seeds > 0 {
-		args = append(args, fmt.Sprint("-sim.seeds=", c.seeds), fmt.Sprint("-sim.members=", c.members))
+		args = append(args, fmt.Sprint("-sim.seeds=", c.seeds))
 	}
 	test := exec.CommandContext(l.ctx, program, args...)
 	test.Dir = filepath.Join(l.root, c.pkg)

@@ -17,15 +17,10 @@ type check struct {
 	pkg   string
 	run   string // the pattern of go test
 	seeds int    // of sim.TestSeeds; 0: another test
-	// members: in these the members change all the time.
-	members bool
 }
 
 func (c check) String() string {
-	switch {
-	case c.members:
-		return fmt.Sprintf("%d seeds with changing members", c.seeds)
-	case c.seeds > 0:
+	if c.seeds > 0 {
 		return fmt.Sprintf("%d seeds", c.seeds)
 	}
 	return c.pkg + " " + c.run
@@ -34,8 +29,6 @@ func (c check) String() string {
 func test(pkg, run string) check { return check{pkg: pkg, run: "^(" + run + ")$"} }
 
 func seeds(n int) check { return check{pkg: "sim", run: "^TestSeeds$", seeds: n} }
-
-func changes(n int) check { return check{pkg: "sim", run: "^TestSeeds$", seeds: n, members: true} }
 
 // mutants lists the faults. Each replacement must compile, and must by itself cause the fault that
 // its name describes.
