@@ -25,11 +25,11 @@ type Set struct {
 
 	mu     sync.RWMutex // held for reading by Make and Refresh, and for writing by Remove
 	closed bool         // set by Remove, so that a late Refresh cannot recreate files
-	locks  sync.Map     // a *sync.Mutex by volume name; taken after mu
+	locks  *sync.Map    // a *sync.Mutex by volume name; taken after mu
 }
 
 // New returns the Set of volumes under dir. It does not access the file system.
-func New(dir string) *Set { return &Set{dir: dir} }
+func New(dir string) *Set { return &Set{dir: dir, locks: new(sync.Map)} }
 
 // Make sets up all volumes of the pod and updates those that already exist.
 func (s *Set) Make(pod *corev1.Pod, node corev1.ResourceList, from Sources) error {
