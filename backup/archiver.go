@@ -75,6 +75,7 @@ type Archiver struct {
 
 	// Owned by Run.
 	session      *session // nil unless this member is the leader
+	stopping     bool     // set for the final step
 	failingSince time.Time
 	loggedAt     time.Time // when the current failure was last logged
 }
@@ -108,6 +109,7 @@ func (a *Archiver) Run(ctx context.Context) error {
 	for wait.For(ctx, a.cfg.Interval) {
 		a.step(steps, ctx, stepTimeout)
 	}
+	a.stopping = true
 	a.step(context.WithoutCancel(ctx), ctx, shutdownTimeout)
 	return nil
 }

@@ -127,7 +127,7 @@ func (a *Archiver) putMarker(ctx context.Context, name string) error {
 
 // checkpoint records that the archive is complete, periodically and at shutdown.
 func (s *session) checkpoint(ctx context.Context) error {
-	if !s.verified() || s.polled.Sub(s.checkpointed) < checkpointInterval && s.background.Err() == nil {
+	if !s.verified() || s.polled.Sub(s.checkpointed) < checkpointInterval && !s.stopping {
 		return nil
 	}
 	if err := s.putMarker(ctx, fmt.Sprintf(checkpointName, s.archive, s.polled.UnixNano(), s.written.Index)); err != nil {
