@@ -24,6 +24,9 @@ const (
 
 const showPullFailure = 2 * time.Second
 
+// maxPodMessageBytes is upstream's limit for the termination messages of all containers of a pod.
+const maxPodMessageBytes = 12 << 10
+
 // Status computes the pod status. pod.Status must be the most recent status: transition times, the
 // start time and conditions set by other components are preserved from it.
 func Status(pod *corev1.Pod, o *Observed, now time.Time) corev1.PodStatus {
@@ -45,6 +48,7 @@ func Status(pod *corev1.Pod, o *Observed, now time.Time) corev1.PodStatus {
 	keepCompleted(pod, status.InitContainerStatuses)
 	status.ContainerStatuses = s.of(pod.Spec.Containers, false)
 	status.EphemeralContainerStatuses = s.ephemeral()
+	limitMessages(&status)
 	status.Phase = phase(pod, o, s.initialized)
 	status.Reason, status.Message = "", ""
 	if o.Verdict != nil {
@@ -67,7 +71,19 @@ func keepCompleted(pod *corev1.Pod, statuses []corev1.ContainerStatus) {
 	for i, old := range pod.Status.InitContainerStatuses {
 		if t := old.State.Terminated; t != nil && t.ExitCode == 0 && i < len(statuses) && statuses[i].State.Terminated == nil &&
 			restartPolicy(pod, &pod.Spec.InitContainers[i]) != corev1.RestartPolicyAlways {
-			statuses[i] = old
+			statuses[i] = *old.DeepCopy()
+		}
+	}
+}
+
+// limitMessages cuts each termination message to its container's equal share of maxPodMessageBytes.
+func limitMessages(status *corev1.PodStatus) {
+	all := slices.Concat(status.InitContainerStatuses, status.ContainerStatuses, status.EphemeralContainerStatuses)
+	for _, c := range all {
+		for _, t := range []*corev1.ContainerStateTerminated{c.State.Terminated, c.LastTerminationState.Terminated} {
+			if share := maxPodMessageBytes / len(all); t != nil && len(t.Message) > share {
+				t.Message = strings.ToValidUTF8(t.Message[:share], "") // The cut may split a character.
+			}
 		}
 	}
 }

@@ -151,3 +151,19 @@ func TestRunningInitContainerIsNotReady(t *testing.T) {
 		t.Errorf("not ready are %s", got)
 	}
 }
+
+func TestTerminationMessagesShareALimit(t *testing.T) {
+	o := seen("x:exit0 a:exit0 b:exit0 c:exit0 d:exit0 e:exit1 e:running")
+	for i := range o.Containers {
+		o.Containers[i].Message = strings.Repeat("m", 4096)
+	}
+	o.Containers[1].Message = "short"
+	o.Containers[2].Message = strings.Repeat("€", 1000)
+	s := Status(pod(corev1.RestartPolicyOnFailure, "x", "a b c d e"), o, t0)
+	got := fmt.Sprint(
+		len(s.InitContainerStatuses[0].State.Terminated.Message), len(s.ContainerStatuses[0].State.Terminated.Message),
+		len(s.ContainerStatuses[1].State.Terminated.Message), len(s.ContainerStatuses[4].LastTerminationState.Terminated.Message))
+	if want := "2048 5 2046 2048"; got != want {
+		t.Errorf("the messages have %s bytes, want %s", got, want)
+	}
+}
