@@ -18,6 +18,7 @@ import (
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 	"k8s.io/streaming/pkg/httpstream/wsstream"
 
+	"github.com/xebec-io/xebec/internal/seconds"
 	"github.com/xebec-io/xebec/kubelet/internal/server"
 	"github.com/xebec-io/xebec/kubelet/internal/stats"
 	"github.com/xebec-io/xebec/kubelet/podlog"
@@ -148,7 +149,7 @@ func logOptions(q url.Values, now time.Time) (podlog.Options, error) {
 		return o, err
 	}
 	if since != nil {
-		o.Since = now.Add(-time.Duration(*since) * time.Second)
+		o.Since = now.Add(-seconds.Duration(*since))
 	}
 	if text := q.Get("sinceTime"); text != "" {
 		if o.Since, err = time.Parse(time.RFC3339, text); err != nil {

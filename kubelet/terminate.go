@@ -15,6 +15,7 @@ import (
 
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/mount"
+	"github.com/xebec-io/xebec/internal/seconds"
 	"github.com/xebec-io/xebec/kubelet/plan"
 	"github.com/xebec-io/xebec/kubelet/probe"
 )
@@ -194,7 +195,7 @@ func stopRank(pod *corev1.Pod, name string) int {
 func (w *worker) stopContainer(ctx context.Context, pod *corev1.Pod, kill plan.Kill, after []chan struct{}) error {
 	grace := w.gracePeriod(pod)
 	if kill.GraceSeconds != nil {
-		grace = time.Duration(*kill.GraceSeconds) * time.Second
+		grace = seconds.Duration(*kill.GraceSeconds)
 	}
 	deadline := time.Now().Add(grace)
 	graceful, cancel := context.WithDeadline(ctx, deadline)
@@ -221,8 +222,8 @@ func (w *worker) stopContainer(ctx context.Context, pod *corev1.Pod, kill plan.K
 		grace = max(time.Until(deadline), minGracePeriod)
 	}
 	// The runtime takes whole seconds; zero means to kill at once.
-	seconds := int64((max(grace, 0) + time.Second - 1) / time.Second)
-	if _, err := w.kubelet.runtime.StopContainer(ctx, &cri.StopContainerRequest{ContainerId: kill.ID, Timeout: seconds}); err != nil {
+	timeout := int64((max(grace, 0) + time.Second - 1) / time.Second)
+	if _, err := w.kubelet.runtime.StopContainer(ctx, &cri.StopContainerRequest{ContainerId: kill.ID, Timeout: timeout}); err != nil {
 		return fmt.Errorf("stop container %s: %w", kill.Name, err)
 	}
 	return nil

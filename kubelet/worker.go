@@ -1,6 +1,7 @@
 package kubelet
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"maps"
@@ -13,6 +14,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/xebec-io/xebec/internal/seconds"
 	"github.com/xebec-io/xebec/kubelet/internal/coverage"
 	"github.com/xebec-io/xebec/kubelet/internal/objects"
 	"github.com/xebec-io/xebec/kubelet/internal/podcert"
@@ -152,14 +154,8 @@ func (w *worker) current() *corev1.Pod {
 
 // gracePeriod returns the pod's effective termination grace period.
 func gracePeriod(pod *corev1.Pod) time.Duration {
-	seconds := int64(corev1.DefaultTerminationGracePeriodSeconds)
-	if pod.Spec.TerminationGracePeriodSeconds != nil {
-		seconds = *pod.Spec.TerminationGracePeriodSeconds
-	}
-	if pod.DeletionGracePeriodSeconds != nil {
-		seconds = *pod.DeletionGracePeriodSeconds
-	}
-	return time.Duration(seconds) * time.Second
+	byDefault := new(int64(corev1.DefaultTerminationGracePeriodSeconds))
+	return seconds.Duration(*cmp.Or(pod.DeletionGracePeriodSeconds, pod.Spec.TerminationGracePeriodSeconds, byDefault))
 }
 
 // begin starts a sync. It returns a context that is canceled when the sync is interrupted, the

@@ -26,6 +26,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
+	"github.com/xebec-io/xebec/internal/seconds"
 	"github.com/xebec-io/xebec/internal/wait"
 	"github.com/xebec-io/xebec/kubelet/podenv"
 )
@@ -98,7 +99,7 @@ func Hook(ctx context.Context, h *corev1.LifecycleHandler, t Target) error {
 		}
 		return err
 	case h.Sleep != nil:
-		if !wait.For(ctx, time.Duration(h.Sleep.Seconds)*time.Second) {
+		if !wait.For(ctx, seconds.Duration(h.Sleep.Seconds)) {
 			return ctx.Err()
 		}
 		return nil

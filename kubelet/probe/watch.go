@@ -94,8 +94,8 @@ const firstRetry = 100 * time.Millisecond
 // attempts are retried quickly. Their failures are not counted, so failureThreshold keeps its
 // meaning.
 func (w *watch) loop(ctx context.Context, p *corev1.Probe, name string, eager bool, set func(h *plan.Health, ok bool)) {
-	period := seconds(p.PeriodSeconds, 10)
-	timeout := seconds(p.TimeoutSeconds, 1)
+	period := secondsOr(p.PeriodSeconds, 10)
+	timeout := secondsOr(p.TimeoutSeconds, 1)
 	need := func(n, otherwise int32) int32 {
 		if n <= 0 {
 			return otherwise
@@ -162,7 +162,7 @@ func (w *watch) count(probeType string, err error, notRun bool, took time.Durati
 	}
 }
 
-func seconds(n int32, otherwise time.Duration) time.Duration {
+func secondsOr(n int32, otherwise time.Duration) time.Duration {
 	if n <= 0 {
 		return otherwise * time.Second
 	}

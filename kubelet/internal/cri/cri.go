@@ -19,6 +19,8 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 	runtimev1 "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/xebec-io/xebec/internal/seconds"
 )
 
 const (
@@ -63,15 +65,14 @@ func intercept(ctx context.Context, method string, request, response any, conn *
 
 // timeout returns how long the runtime may take to answer a request.
 func timeout(request any) time.Duration {
-	const maxSeconds = 1 << 31 // A larger grace period could overflow a Duration.
 	switch r := request.(type) {
 	case *runtimev1.StopContainerRequest:
-		return requestTimeout + time.Duration(min(r.Timeout, maxSeconds))*time.Second
+		return requestTimeout + seconds.Duration(r.Timeout)
 	case *runtimev1.ExecSyncRequest:
 		if r.Timeout == 0 {
 			return longTimeout
 		}
-		return requestTimeout + time.Duration(r.Timeout)*time.Second
+		return requestTimeout + seconds.Duration(r.Timeout)
 	case *runtimev1.RunPodSandboxRequest:
 		return 2 * requestTimeout // It may pull the pause image.
 	case *runtimev1.PullImageRequest:
