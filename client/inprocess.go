@@ -5,12 +5,15 @@ package client
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
+	"runtime/debug"
 	"slices"
 	"sync"
 
 	"k8s.io/client-go/rest"
+	"k8s.io/klog/v2"
 
 	"github.com/xebec-io/xebec/apiserver/authn"
 	"github.com/xebec-io/xebec/internal/identity"
@@ -58,10 +61,16 @@ func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
 		defer cancel()
 		defer in.Body.Close()
 		defer func() {
-			// Like net/http, abort the response if the handler panics.
-			if p := recover(); p != nil {
-				w.fail(errors.New("in-process request: the handler gave up"))
+			// Like net/http, abort the response if the handler panics, and log all but ErrAbortHandler.
+			p := recover()
+			if p == nil {
+				return
 			}
+			if p != http.ErrAbortHandler {
+				klog.FromContext(ctx).Error(fmt.Errorf("panic: %v", p), "in-process request panicked",
+					"method", in.Method, "path", in.URL.Path, "stack", string(debug.Stack()))
+			}
+			w.fail(errors.New("in-process request: the handler aborted the response"))
 		}()
 		t.handler.ServeHTTP(w, in)
 		w.WriteHeader(http.StatusOK)

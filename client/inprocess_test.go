@@ -7,6 +7,9 @@ import (
 	"strings"
 	"testing"
 
+	"k8s.io/klog/v2"
+	"k8s.io/klog/v2/textlogger"
+
 	"github.com/xebec-io/xebec/apiserver/authn"
 )
 
@@ -59,10 +62,20 @@ func TestStream(t *testing.T) {
 	<-ended
 }
 
-func TestHandlerGivesUp(t *testing.T) {
-	c := serve(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
-	if resp, err := c.Get("http://x/"); err == nil {
-		resp.Body.Close()
-		t.Error("no error")
+func TestPanicFailsTheRequestAndIsLogged(t *testing.T) {
+	for value, logged := range map[any]bool{http.ErrAbortHandler: false, "a bug": true} {
+		var log strings.Builder
+		ctx := klog.NewContext(t.Context(), textlogger.NewLogger(textlogger.NewConfig(textlogger.Output(&log))))
+		request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://x/", nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if resp, err := serve(func(http.ResponseWriter, *http.Request) { panic(value) }).Do(request); err == nil {
+			resp.Body.Close()
+			t.Errorf("%v: no error", value)
+		}
+		if got := strings.Contains(log.String(), fmt.Sprint(value)) && strings.Contains(log.String(), "inprocess_test.go"); got != logged {
+			t.Errorf("%v: logged with its stack: %v, want %v\n%s", value, got, logged, &log)
+		}
 	}
 }
