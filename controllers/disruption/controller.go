@@ -20,6 +20,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/xebec-io/xebec/controllers/reconcile"
+	"github.com/xebec-io/xebec/internal/component"
 )
 
 const workers = 2
@@ -27,7 +28,8 @@ const workers = 2
 // Controller keeps the status of all budgets up to date.
 type Controller struct {
 	reconcile.Config
-	loop *reconcile.Loop[cache.ObjectName]
+	loop    *reconcile.Loop[cache.ObjectName] // of budgets
+	targets *reconcile.Loop[cache.ObjectName] // of pods with the condition DisruptionTarget
 
 	budgets     policylisters.PodDisruptionBudgetLister
 	pods        corelisters.PodLister
@@ -46,7 +48,9 @@ func New(cfg reconcile.Config) (*Controller, error) {
 		stateful: apps.StatefulSets().Lister(), replication: cfg.Informers.Core().V1().ReplicationControllers().Lister(),
 	}
 	c.loop = reconcile.NewLoop(cfg, "disruption", workers, c.reconcile)
+	c.targets = reconcile.NewLoop(cfg, "stale-pod-disruption", 1, c.resetStale)
 	return c, errors.Join(
+		reconcile.Watch(c.targets, pods.Informer(), c.enqueueTarget),
 		watchScale[appsv1.Deployment](c, apps.Deployments().Informer()),
 		watchScale[appsv1.ReplicaSet](c, apps.ReplicaSets().Informer()),
 		watchScale[appsv1.StatefulSet](c, apps.StatefulSets().Informer()),
@@ -67,7 +71,12 @@ func New(cfg reconcile.Config) (*Controller, error) {
 }
 
 // Run works until ctx ends.
-func (c *Controller) Run(ctx context.Context) error { return c.loop.Run(ctx) }
+func (c *Controller) Run(ctx context.Context) error {
+	g, ctx := component.WithContext(ctx)
+	g.Go(func() error { return c.loop.Run(ctx) })
+	g.Go(func() error { return c.targets.Run(ctx) })
+	return g.Wait()
+}
 
 func (c *Controller) enqueueBudgets(namespace string, affected func(*policyv1.PodDisruptionBudget) bool) {
 	all, _ := c.budgets.PodDisruptionBudgets(namespace).List(labels.Everything()) // a lister does not fail

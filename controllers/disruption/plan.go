@@ -1,6 +1,7 @@
 // Package disruption maintains the status of PodDisruptionBudgets: the current and desired numbers
 // of healthy pods, and from these the disruptions allowed. The API server decrements that number
-// for each eviction.
+// for each eviction. The package also resets the DisruptionTarget condition of a pod that was not
+// deleted after all.
 package disruption
 
 import (

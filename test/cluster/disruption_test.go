@@ -1,10 +1,14 @@
 package cluster
 
 import (
+	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 )
 
 const guardedBudget = "metadata: {name: guarded}\nspec: {maxUnavailable: 1, selector: {matchLabels: {app: guarded}}}"
@@ -80,5 +84,31 @@ func TestEvictedPodDoesNotCountWithStaleCache(t *testing.T) {
 		c.create(podsPath+"/"+victim+"/eviction", "metadata: {name: "+victim+"}")
 		time.Sleep(3 * time.Minute)
 		c.expect(budgetsPath+"/guarded", "status.disruptionsAllowed", "0")
+	})
+}
+
+func TestStaleDisruptionTargetIsReset(t *testing.T) {
+	simulate(t, func(t *testing.T, c *cluster) {
+		c.node("one", "4")
+		expect := func(name, want string) {
+			t.Helper()
+			conditions, _, _ := unstructured.NestedSlice(c.get(podsPath+"/"+name).Object, "status", "conditions")
+			i := slices.IndexFunc(conditions, func(c any) bool { return c.(map[string]any)["type"] == "DisruptionTarget" })
+			if i < 0 || conditions[i].(map[string]any)["status"] != want {
+				t.Errorf("pod %s: want DisruptionTarget=%s in %v", name, want, conditions)
+			}
+		}
+		for name, reason := range map[string]string{"spared": "PreemptionByScheduler", "stopping": "TerminationByKubelet"} {
+			c.create(podsPath, barePod(name, "one", ""))
+			time.Sleep(time.Second)
+			c.patch(podsPath+"/"+name+"/status", fmt.Sprintf(
+				`{"status":{"conditions":[{"type":"DisruptionTarget","status":"True","reason":%q,"lastTransitionTime":%q}]}}`,
+				reason, time.Now().Format(time.RFC3339)))
+		}
+		time.Sleep(110 * time.Second)
+		expect("spared", "True")
+		time.Sleep(20 * time.Second)
+		expect("spared", "False")
+		expect("stopping", "True")
 	})
 }
