@@ -3,15 +3,15 @@
 package conformance
 
 import (
-	"encoding/json"
 	"fmt"
-	"os"
-	"path/filepath"
+	"maps"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 )
+
+// procs is how many tests run at a time on one cluster. They mostly wait.
+const procs = 12
 
 // TestConformance runs the tests in testdata/tests.txt with each set of controllers, or on real
 // nodes. It fails if a result differs from that file.
@@ -39,25 +39,25 @@ func TestConformance(t *testing.T) {
 			for name, tests := range deal(hollow) {
 				t.Run(name, func(t *testing.T) {
 					t.Parallel()
-					judge(t, crew, tests, all, start(t, crew).e2e(tests))
+					judge(t, crew, tests, all, start(t, crew).e2e(exactly(names(tests), procs)))
 				})
 			}
 		})
 	}
 	if len(real) > 0 {
-		t.Run("containers", func(t *testing.T) { judge(t, ours, real, all, startReal(t).e2e(real)) })
+		t.Run("containers", func(t *testing.T) { judge(t, ours, real, all, startReal(t).e2e(exactly(names(real), procs))) })
 	}
 }
 
 // deal distributes the tests over concurrent clusters. Serial and slow tests mostly wait.
 func deal(tests []*test) map[string][]*test {
 	const serialClusters = 5
-	hands, serial := map[string][]*test{}, 0
+	hands, dealt := map[string][]*test{}, 0
 	for _, test := range tests {
 		name := "parallel"
-		if test.serial() {
-			name = fmt.Sprint("serial-", 1+serial%serialClusters)
-			serial++
+		if serial(test.name) {
+			name = fmt.Sprint("serial-", 1+dealt%serialClusters)
+			dealt++
 		} else if strings.Contains(test.name, "[Slow]") || test.results[ours].reason != "" { // to fail is to wait for a timeout
 			name = "slow"
 		}
@@ -66,48 +66,15 @@ func deal(tests []*test) map[string][]*test {
 	return hands
 }
 
-func (c *test) serial() bool { return strings.Contains(c.name, "[Serial]") }
-
-// spec is what ginkgo reports of a test, also of one that it left out.
-type spec struct {
-	ContainerHierarchyTexts []string
-	LeafNodeText            string
-	State                   string
-	Failure                 struct{ Message string }
-}
-
-// e2e runs tests of Kubernetes' suite. It returns all its conformance tests by their names.
-func (c *cluster) e2e(tests []*test) map[string]spec {
-	kubectl := filepath.Join(c.dir, "kubectl")
-	c.must(os.WriteFile(kubectl, fmt.Appendf(nil, "#!/bin/sh\nexec '%s' kubectl \"$@\"\n", c.program), 0o755))
-	args := []string{"--no-color", "--silence-skips", "-v", "--timeout=40m", "--output-dir=" + c.logs, "--json-report=report.json"}
-	if together := len(slices.DeleteFunc(slices.Clone(tests), (*test).serial)); together > 1 { // ginkgo runs the others after those
-		args = append(args, fmt.Sprint("--procs=", min(together, 12)))
-	}
+func names(tests []*test) (list []string) {
 	for _, test := range tests {
-		args = append(args, "--focus="+strings.ReplaceAll(regexp.QuoteMeta(test.name), " ", " +"))
+		list = append(list, test.name)
 	}
-	args = append(args, peer("e2e.test"), "--", "--provider=skeleton", "--kubectl-path="+kubectl, "--dump-logs-on-failure=false")
-	ginkgo, log := c.command(peer("ginkgo"), args...), c.log("e2e")
-	ginkgo.Stdout, ginkgo.Stderr = log, log
-	ended := ginkgo.Run() // an error also if a test fails that is known to
-	text, err := os.ReadFile(filepath.Join(c.logs, "report.json"))
-	if err != nil {
-		c.t.Fatalf("ginkgo left no report (%v), see %s", ended, log.Name())
-	}
-	var suites [1]struct{ SpecReports []spec }
-	c.must(json.Unmarshal(text, &suites))
-	specs := map[string]spec{}
-	for _, s := range suites[0].SpecReports {
-		words := strings.Fields(strings.Join(append(s.ContainerHierarchyTexts, s.LeafNodeText), " "))
-		if slices.Contains(words, "[Conformance]") {
-			specs[strings.Join(words, " ")] = s
-		}
-	}
-	return specs
+	return list
 }
 
 func judge(t *testing.T, crew crew, chosen, all []*test, specs map[string]spec) {
+	maps.DeleteFunc(specs, func(name string, _ spec) bool { return !strings.Contains(name, "[Conformance]") })
 	if len(specs) != len(all) {
 		t.Errorf("the suite has %d conformance tests, %s has %d", len(specs), testsFile, len(all))
 	}

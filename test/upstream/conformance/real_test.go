@@ -26,7 +26,8 @@ func startReal(t *testing.T) *cluster {
 	}
 	t.Cleanup(func() { xebec("down") })
 	t.Cleanup(func() { c.saveLogs(dir) })
-	xebec("up", "--isolated", "--name="+filepath.Base(dir), "--subnet=10.216.1.0/24", "--kubeconfig="+c.admin, "--example=false")
+	xebec("up", "--isolated", "--name="+filepath.Base(dir), "--subnet=10.216.1.0/24", "--kubeconfig="+c.admin, "--example=false",
+		"--registry-mirror="+registryName+"=http://10.216.1.1:"+c.serveRegistry())
 	xebec("image", "import", peer("images.tar"))
 	return c
 }
