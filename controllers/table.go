@@ -15,6 +15,8 @@ import (
 	"github.com/xebec-io/xebec/controllers/endpoints"
 	"github.com/xebec-io/xebec/controllers/endpointslice"
 	"github.com/xebec-io/xebec/controllers/garbagecollector"
+	"github.com/xebec-io/xebec/controllers/internal/binder"
+	"github.com/xebec-io/xebec/controllers/internal/ephemeral"
 	"github.com/xebec-io/xebec/controllers/internal/migration"
 	"github.com/xebec-io/xebec/controllers/internal/resourceclaim"
 	"github.com/xebec-io/xebec/controllers/internal/servicecidr"
@@ -60,6 +62,8 @@ func table(cfg Config) []entry {
 		{"nodeipam", func(c reconcile.Config) (runner, error) { return nodeipam.New(c, cfg.PodCIDR, cfg.NodeCIDRBits) }},
 		{"podgc", plain(podgc.New)},
 		{"storageprotection", plain(storageprotection.New)},
+		{"persistentvolume-binder", plain(binder.New)},
+		{"ephemeral-volume", plain(ephemeral.New)},
 		{"resourceclaim", plain(resourceclaim.New)},
 		{"namespace", func(c reconcile.Config) (runner, error) { return namespace.New(c, cfg.Metadata) }},
 		{"garbagecollector", func(c reconcile.Config) (runner, error) { return garbagecollector.New(c, cfg.Metadata) }},

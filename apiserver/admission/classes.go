@@ -13,6 +13,7 @@ import (
 
 	"github.com/xebec-io/xebec/api/semantic"
 	"github.com/xebec-io/xebec/apiserver/registry"
+	"github.com/xebec-io/xebec/internal/storageclass"
 )
 
 // newest returns the most recently created object. Ties go to the name that sorts first.
@@ -36,14 +37,12 @@ func setDefaultStorageClass(_ context.Context, a *Attributes, cluster Cluster) e
 	if err != nil {
 		return err
 	}
-	var defaults []*storagev1.StorageClass
+	var classes []*storagev1.StorageClass
 	for _, obj := range all {
-		if c := obj.(*storagev1.StorageClass); registry.IsDefaultStorageClass(c) {
-			defaults = append(defaults, c)
-		}
+		classes = append(classes, obj.(*storagev1.StorageClass))
 	}
-	if class, ok := newest(defaults); ok {
-		claim.Spec.StorageClassName = new(class.Name)
+	if name := storageclass.Default(classes); name != "" {
+		claim.Spec.StorageClassName = &name
 	}
 	return nil
 }

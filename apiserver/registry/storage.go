@@ -13,6 +13,7 @@ import (
 	"github.com/xebec-io/xebec/api/defaults"
 	"github.com/xebec-io/xebec/api/semantic"
 	"github.com/xebec-io/xebec/api/validation"
+	"github.com/xebec-io/xebec/internal/storageclass"
 )
 
 func storageClasses() *Resource {
@@ -49,9 +50,7 @@ func storageClasses() *Resource {
 }
 
 // IsDefaultStorageClass reports whether a StorageClass is annotated as the default.
-func IsDefaultStorageClass(c *storagev1.StorageClass) bool {
-	return c.Annotations["storageclass.kubernetes.io/is-default-class"] == "true" || c.Annotations["storageclass.beta.kubernetes.io/is-default-class"] == "true"
-}
+func IsDefaultStorageClass(c *storagev1.StorageClass) bool { return storageclass.IsDefault(c) }
 
 func csiDrivers() *Resource {
 	return &Resource{

@@ -22,6 +22,7 @@ import (
 	podclaims "k8s.io/dynamic-resource-allocation/resourceclaim"
 
 	"github.com/xebec-io/xebec/controllers/reconcile"
+	"github.com/xebec-io/xebec/internal/informer"
 )
 
 const (
@@ -65,10 +66,8 @@ func New(cfg reconcile.Config) (*Controller, error) {
 		Config: cfg, podIndex: pods.Informer().GetIndexer(),
 		pods: pods.Lister(), claims: api.ResourceClaims().Lister(), templates: api.ResourceClaimTemplates().Lister(),
 	}
-	if c.podIndex.GetIndexers()[byReference] == nil { // the informer outlives a controller that restarts
-		if err := pods.Informer().AddIndexers(cache.Indexers{byReference: references}); err != nil {
-			return nil, fmt.Errorf("index pods by claim: %w", err)
-		}
+	if err := informer.AddIndex(pods.Informer(), byReference, references); err != nil {
+		return nil, err
 	}
 	c.loop = reconcile.NewLoop(cfg, "resourceclaim", workers, c.reconcile)
 	return c, errors.Join(
@@ -89,8 +88,7 @@ func New(cfg reconcile.Config) (*Controller, error) {
 // Run works until ctx ends.
 func (c *Controller) Run(ctx context.Context) error { return c.loop.Run(ctx) }
 
-func references(obj any) (keys []string, _ error) {
-	pod := obj.(*corev1.Pod)
+func references(pod *corev1.Pod) (keys []string) {
 	for name := range podclaims.PodClaims(pod) {
 		keys = append(keys, key{claimKind, pod.Namespace, name}.String())
 	}
@@ -99,13 +97,12 @@ func references(obj any) (keys []string, _ error) {
 			keys = append(keys, key{templateKind, pod.Namespace, *entry.ResourceClaimTemplateName}.String())
 		}
 	}
-	return keys, nil
+	return keys
 }
 
 func (c *Controller) enqueuePods(referring key) {
-	pods, _ := c.podIndex.ByIndex(byReference, referring.String()) // fails only for an unknown index
-	for _, pod := range pods {
-		c.loop.Add(key{podKind, referring.namespace, pod.(*corev1.Pod).Name})
+	for _, pod := range informer.ByIndex[corev1.Pod](c.podIndex, byReference, referring.String()) {
+		c.loop.Add(key{podKind, referring.namespace, pod.Name})
 	}
 }
 
