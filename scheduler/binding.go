@@ -20,11 +20,7 @@ func (s *scheduler) assign(ctx context.Context, e *entry, c *cycle, node *framew
 		s.queue.wake(framework.PodGone, time.Now())
 	}
 	reservations, err := reserve(c.Plugins, pod, node)
-	group := &s.requests
-	if len(reservations) > 0 {
-		group = &s.preBinds
-	}
-	async(ctx, group, func() {
+	finish := func(err error) {
 		if err == nil {
 			err = s.preBind(ctx, pod, reservations)
 		}
@@ -41,7 +37,14 @@ func (s *scheduler) assign(ctx context.Context, e *entry, c *cycle, node *framew
 		s.state.accepted(pod.UID, time.Now())
 		s.queue.remove(pod.UID)
 		s.recorder(pod).Eventf(pod.Pod, corev1.EventTypeNormal, "Scheduled", "Successfully assigned %v/%v to %v", pod.Namespace, pod.Name, node.Name)
-	})
+	}
+	if err == nil && len(reservations) > 0 {
+		if s.preBinds.TryGo(guarded(ctx, func() { finish(nil) })) {
+			return
+		}
+		err = fmt.Errorf("%d other pods are waiting for their volumes or devices", maxPreBinds)
+	}
+	async(ctx, &s.requests, func() { finish(err) })
 }
 
 // reserve also returns the reservations that were made before an error.

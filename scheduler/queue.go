@@ -4,6 +4,7 @@ import (
 	"container/heap"
 	"maps"
 	"math/bits"
+	"slices"
 	"sync"
 	"time"
 
@@ -65,6 +66,7 @@ type entry struct {
 	status  status
 	delay   time.Duration   // its latest back-off
 	changed bool            // while in flight, so that the outcome of the attempt may be outdated
+	urgent  bool            // expedited while in flight
 	since   time.Time       // when it was added or became unschedulable
 	until   time.Time       // the end of its back-off
 	wakes   framework.Event // the events that may make it schedulable
@@ -128,6 +130,23 @@ func (q *queue) activate(uid types.UID, now time.Time) {
 	}
 }
 
+// expedite retries a pod at once, and restarts its back-off.
+func (q *queue) expedite(uid types.UID, now time.Time) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	switch e := q.pods[uid]; {
+	case e == nil || e.status == isActive:
+	case e.status == isInFlight:
+		e.changed, e.urgent = true, true
+	default:
+		if e.status == isBackingOff {
+			heap.Remove(&q.backoff, slices.Index(q.backoff.list, e))
+		}
+		e.delay, e.until = 0, now
+		q.move(e, now)
+	}
+}
+
 func (q *queue) reconsider(e *entry, now time.Time) {
 	switch e.status {
 	case isUnschedulable:
@@ -171,7 +190,7 @@ func (q *queue) take(now time.Time) (*entry, time.Duration) {
 	}
 	heap.Pop(&q.active)
 	q.setStatus(e, isInFlight)
-	e.trying, e.taken, e.changed = e.pod, q.changes, false
+	e.trying, e.taken, e.changed, e.urgent = e.pod, q.changes, false, false
 	return e, 0
 }
 
@@ -210,6 +229,9 @@ func (q *queue) startBackoff(e *entry, now time.Time) bool {
 		return false
 	}
 	e.delay = min(q.maxBackoff, max(q.initialBackoff, 2*e.delay))
+	if e.urgent {
+		e.delay = 0
+	}
 	e.until = now.Add(e.delay)
 	return true
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/informers"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/kubernetes/scheme"
@@ -37,6 +38,7 @@ import (
 	"github.com/xebec-io/xebec/scheduler/framework"
 	"github.com/xebec-io/xebec/scheduler/internal/devices"
 	"github.com/xebec-io/xebec/scheduler/internal/profile"
+	"github.com/xebec-io/xebec/scheduler/internal/volumes"
 )
 
 // Config is what the scheduler needs of the cluster.
@@ -56,7 +58,8 @@ type Config struct {
 const (
 	// maxRequests limits the pods with requests in flight: bindings, conditions and preemptions.
 	maxRequests = 32
-	// maxPreBinds limits the pods in their pre-bind steps, which mostly wait.
+	// maxPreBinds limits the pods in their pre-bind steps, which mostly wait. A further pod is
+	// retried later, so that pods without such steps are still scheduled.
 	maxPreBinds = 1024
 	// requestTimeout limits each request. After a timeout, the pod is retried.
 	requestTimeout = 30 * time.Second
@@ -109,16 +112,31 @@ func lead(ctx context.Context, cfg Config, settings profile.Config, m *metrics) 
 	factory := informers.NewSharedInformerFactoryWithOptions(cfg.Client, 0, informers.WithTransform(trim))
 	core := factory.Core().V1()
 	q := newQueue(settings.InitialBackoff, settings.MaxBackoff)
-	inventory, err := devices.Open(ctx, cfg.Client, factory, func(event framework.Event) { q.wake(event, time.Now()) })
+	wake := func(event framework.Event) { q.wake(event, time.Now()) }
+	inventory, err := devices.Open(ctx, cfg.Client, factory, wake)
 	if err != nil {
 		return err
 	}
 	defer inventory.Close()
+	cluster := newState(framework.Snapshot{NamespaceLabels: namespaceLabels(factory), WorkloadSelector: workloadSelector(factory), DeviceBacked: inventory.Provides})
+	storage, err := volumes.New(ctx, volumes.Config{
+		Client: cfg.Client, Informers: factory, Wake: wake, NominatedNode: cluster.nominatedNode,
+		Retry: func(pod types.UID, atOnce bool) {
+			if atOnce {
+				q.expedite(pod, time.Now())
+			} else {
+				q.activate(pod, time.Now())
+			}
+		},
+	})
+	if err != nil {
+		return err
+	}
 	s := &scheduler{
 		Config:    cfg,
 		metrics:   m,
 		queue:     q,
-		state:     newState(framework.Snapshot{NamespaceLabels: namespaceLabels(factory), WorkloadSelector: workloadSelector(factory), DeviceBacked: inventory.Provides}),
+		state:     cluster,
 		devices:   inventory,
 		budgets:   factory.Policy().V1().PodDisruptionBudgets().Lister(),
 		cycles:    map[string]*cycle{},
@@ -128,6 +146,7 @@ func lead(ctx context.Context, cfg Config, settings profile.Config, m *metrics) 
 	s.preBinds.SetLimit(maxPreBinds)
 	for _, p := range settings.Profiles {
 		s.recorders[p.Name] = events.NewRecorder(scheme.Scheme, corev1.EventSource{Component: p.Name})
+		p = p.With(storage.Plugins(p.Volumes, s.recorders[p.Name])...)
 		p = p.With(inventory.Plugin(ctx, p.Devices, s.recorders[p.Name]))
 		s.cycles[p.Name] = &cycle{Profile: p, random: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))}
 	}
@@ -197,9 +216,12 @@ func (s *scheduler) recorder(pod *framework.Pod) record.EventRecorder {
 }
 
 // async runs f in group, after waiting for a free slot.
-func async(ctx context.Context, group *errgroup.Group, f func()) {
-	group.Go(func() error {
+func async(ctx context.Context, group *errgroup.Group, f func()) { group.Go(guarded(ctx, f)) }
+
+// guarded adapts f to an errgroup. A panic in it fails the scheduler and not the process.
+func guarded(ctx context.Context, f func()) func() error {
+	return func() error {
 		component.Guard(ctx, f)
 		return nil
-	})
+	}
 }

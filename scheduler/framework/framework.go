@@ -74,6 +74,7 @@ const (
 	Everything Event = 1<<iota - 1 // all changes of nodes and pods
 
 	Devices = Everything + 1 // a ResourceClaim, ResourceSlice or DeviceClass changed
+	Volumes = Devices << 1   // a volume or a StorageClass changed, or what a CSI driver publishes
 )
 
 // Snapshot is the cluster at one moment.

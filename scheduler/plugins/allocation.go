@@ -7,8 +7,10 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	configv1 "k8s.io/kube-scheduler/config/v1"
+	"k8s.io/utils/ptr"
 
 	"github.com/xebec-io/xebec/scheduler/framework"
+	"github.com/xebec-io/xebec/scheduler/internal/shape"
 )
 
 // usage is the state of one resource on a node, before and after a pod is added.
@@ -55,7 +57,7 @@ func allocationScore(strategy *configv1.ScoringStrategy, usages []usage) int64 {
 		case configv1.MostAllocated:
 			score = u.after * framework.MaxScore / u.allocatable
 		case configv1.RequestedToCapacityRatio:
-			if score = interpolate(strategy.RequestedToCapacityRatio.Shape, u.after*100/u.allocatable); score == 0 {
+			if score = shape.Score(strategy.RequestedToCapacityRatio.Shape, u.after*100/u.allocatable); score == 0 {
 				continue // Kubernetes leaves it out of the mean
 			}
 		default:
@@ -70,28 +72,6 @@ func allocationScore(strategy *configv1.ScoringStrategy, usages []usage) int64 {
 	return sum / max(1, weights)
 }
 
-// maxShapeScore is the score in a shape that corresponds to MaxScore.
-const maxShapeScore = 10
-
-// interpolate evaluates the piecewise linear function through the points of shape, which is constant
-// before the first and after the last.
-func interpolate(shape []configv1.UtilizationShapePoint, percent int64) int64 {
-	score := func(p configv1.UtilizationShapePoint) int64 {
-		return int64(p.Score) * framework.MaxScore / maxShapeScore
-	}
-	left := shape[0]
-	for _, right := range shape[1:] {
-		if percent <= int64(left.Utilization) {
-			break
-		}
-		if percent < int64(right.Utilization) {
-			return score(left) + (score(right)-score(left))*(percent-int64(left.Utilization))/int64(right.Utilization-left.Utilization)
-		}
-		left = right
-	}
-	return score(left)
-}
-
 func checkStrategy(strategy configv1.ScoringStrategy) error {
 	ratio := strategy.RequestedToCapacityRatio
 	switch strategy.Type {
@@ -100,16 +80,8 @@ func checkStrategy(strategy configv1.ScoringStrategy) error {
 			return errors.New("requestedToCapacityRatio needs type RequestedToCapacityRatio")
 		}
 	case configv1.RequestedToCapacityRatio:
-		if ratio == nil || len(ratio.Shape) == 0 {
-			return errors.New("requestedToCapacityRatio.shape needs at least one point")
-		}
-		for i, p := range ratio.Shape {
-			if p.Utilization < 0 || p.Utilization > 100 || i > 0 && p.Utilization <= ratio.Shape[i-1].Utilization {
-				return fmt.Errorf("requestedToCapacityRatio.shape[%d]: utilization must be from 0 to 100, in increasing order", i)
-			}
-			if p.Score < 0 || p.Score > maxShapeScore {
-				return fmt.Errorf("requestedToCapacityRatio.shape[%d]: score must be from 0 to %d", i, maxShapeScore)
-			}
+		if err := shape.Check(ptr.Deref(ratio, configv1.RequestedToCapacityRatioParam{}).Shape); err != nil {
+			return fmt.Errorf("requestedToCapacityRatio.%w", err)
 		}
 	default:
 		return fmt.Errorf("type %q must be LeastAllocated, MostAllocated or RequestedToCapacityRatio", strategy.Type)

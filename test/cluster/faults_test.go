@@ -72,6 +72,7 @@ func newScenario(t *testing.T, seed uint64) *scenario {
 	// Events are sent without a context. One that the link delays outlives its master, and synctest
 	// requires all goroutines to end.
 	t.Cleanup(func() { time.Sleep(time.Minute) })
+	s.provisioner()
 	for _, name := range []string{"a", "b"} {
 		m := s.newMaster(name, election.Timing{}, t.Output())
 		m.observe = func(r *http.Request, status int) { s.checkLeader(m, r, status) }

@@ -69,6 +69,7 @@ func TestStatefulSetClaims(t *testing.T) {
 	const sets = "/apis/apps/v1/namespaces/default/statefulsets"
 	c := start(t)
 	c.node("one", "4")
+	c.provisioner()
 	c.create(sets, `
 metadata: {name: db}
 spec:
@@ -122,6 +123,7 @@ const deleteClaimsWhenScaled = `persistentVolumeClaimRetentionPolicy: {whenScale
 func TestClaimSurvivesBlockedScaleDown(t *testing.T) {
 	simulate(t, func(t *testing.T, c *cluster) {
 		c.node("one", "4")
+		c.provisioner()
 		c.create(statefulSetsPath, workload("db", "replicas: 2, "+deleteClaimsWhenScaled, ""))
 		time.Sleep(time.Second)
 		c.patch(nodesPath+"/one", `{"spec":{"unschedulable":true}}`)
@@ -140,6 +142,7 @@ func TestClaimSurvivesBlockedScaleDown(t *testing.T) {
 func TestClaimSurvivesStaleScaleDown(t *testing.T) {
 	simulate(t, func(t *testing.T, c *cluster) {
 		c.node("one", "4")
+		c.provisioner()
 		c.create(statefulSetsPath, workload("db", "replicas: 2, "+deleteClaimsWhenScaled, ""))
 		time.Sleep(time.Second)
 		claim := c.uid(claimsPath + "/data-db-1")

@@ -7,29 +7,30 @@ import (
 // Of two deleted objects of each kind, the unused one is removed, and the other remains until it is
 // no longer in use.
 func TestStorageInUseStays(t *testing.T) {
-	const volumes, classes = "/api/v1/persistentvolumes", "/apis/storage.k8s.io/v1/volumeattributesclasses"
+	const classes = storagePath + "/volumeattributesclasses"
 	c := start(t)
 	c.node("one", "4")
 	for _, name := range []string{"used", "idle"} {
 		meta := "metadata: {name: " + name + "}\n"
 		c.create(classes, meta+"driverName: example.com\nparameters: {speed: high}")
-		c.create(volumes, meta+"spec: {accessModes: [ReadWriteOnce], capacity: {storage: 1Gi}, hostPath: {path: /data}}")
-		c.create(claimsPath, meta+"spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}, volumeAttributesClassName: used}")
+		c.create(volumesPath, volumeManifest(name, "", "1Gi", ""))
+		c.create(claimsPath, claimManifest(name, "", "1Gi", map[string]string{"used": "volumeName: used,", "idle": "volumeName: none,"}[name]))
 	}
-	c.patch(volumes+"/used/status", `{"status":{"phase":"Bound"}}`)
+	c.create(claimsPath, claimManifest("fast", "", "1Gi", "volumeAttributesClassName: used,"))
+	c.await("the claim is bound", func() (bool, any) { return c.field(claimsPath+"/used", "status.phase") == "Bound", nil })
 	c.create(podsPath, `
 metadata: {name: user}
 spec: {nodeName: one, containers: [{name: c, image: i}], volumes: [{name: v, persistentVolumeClaim: {claimName: used}}]}`)
-	all := []string{claimsPath, volumes, classes}
+	all := []string{claimsPath, volumesPath, classes}
 	for _, path := range all {
 		c.delete(path + "/used")
 		c.delete(path + "/idle")
 	}
-	for _, path := range all {
-		c.holds(path, "used")
-	}
+	c.holds(claimsPath, "fast", "used")
+	c.holds(volumesPath, "used")
+	c.holds(classes, "used")
 	c.delete(podsPath + "/user")
-	c.patch(volumes+"/used/status", `{"status":{"phase":"Released"}}`)
+	c.delete(claimsPath + "/fast")
 	for _, path := range all {
 		c.holds(path)
 	}

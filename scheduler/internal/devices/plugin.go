@@ -260,8 +260,8 @@ func rank(claim *resourcev1.ResourceClaim, allocation *resourcev1.AllocationResu
 	return sum
 }
 
-// postFilter gives up an allocation that keeps the pod off a node, so that the claim can be
-// allocated anew. A claim that only other pods use stays as it is.
+// postFilter gives up an allocation that keeps the pod off a node, so that the next attempt can
+// allocate other devices. It leaves a claim alone that is reserved only for other pods.
 func (p *plugin) postFilter(pod *framework.Pod, rejected []*framework.Node) func(context.Context) error {
 	s, _ := p.newSearch(pod) // an error is not about an allocation
 	if s == nil {

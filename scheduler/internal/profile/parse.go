@@ -16,6 +16,8 @@ import (
 
 	"github.com/xebec-io/xebec/scheduler/framework"
 	"github.com/xebec-io/xebec/scheduler/internal/devices"
+	"github.com/xebec-io/xebec/scheduler/internal/shape"
+	"github.com/xebec-io/xebec/scheduler/internal/volumes"
 	"github.com/xebec-io/xebec/scheduler/plugins"
 )
 
@@ -32,8 +34,8 @@ var unsupportedFields = []struct{ name, reason string }{
 	{"enableContentionProfiling", "the flag --profiling covers the whole process"},
 }
 
-// maxBackoffSeconds keeps the doubling of a back-off far from overflow.
-const maxBackoffSeconds = 24 * 60 * 60
+// maxSeconds keeps timeouts, and the doubling of a back-off, far from overflow.
+const maxSeconds = 24 * 60 * 60
 
 // Parse reads a KubeSchedulerConfiguration in YAML or JSON.
 func Parse(data []byte) (Config, error) {
@@ -44,8 +46,8 @@ func Parse(data []byte) (Config, error) {
 	c := Default(corev1.DefaultSchedulerName)
 	initial := ptr.Deref(file.PodInitialBackoffSeconds, int64(c.InitialBackoff/time.Second))
 	limit := ptr.Deref(file.PodMaxBackoffSeconds, int64(c.MaxBackoff/time.Second))
-	if initial < 1 || limit < initial || limit > maxBackoffSeconds {
-		return Config{}, fmt.Errorf("podInitialBackoffSeconds (%d) and podMaxBackoffSeconds (%d) must be from 1 to %d, in this order", initial, limit, maxBackoffSeconds)
+	if initial < 1 || limit < initial || limit > maxSeconds {
+		return Config{}, fmt.Errorf("podInitialBackoffSeconds (%d) and podMaxBackoffSeconds (%d) must be from 1 to %d, in this order", initial, limit, maxSeconds)
 	}
 	c.InitialBackoff, c.MaxBackoff, c.Profiles = time.Duration(initial)*time.Second, time.Duration(limit)*time.Second, nil
 
@@ -145,6 +147,8 @@ func (p *Profile) configure(config configv1.PluginConfig) error {
 		return p.Preemption.configure(decode)
 	case devices.Name:
 		return p.configureDevices(decode)
+	case volumes.BindingName:
+		return p.configureVolumes(decode)
 	}
 	plugin, err := plugins.Configure(config.Name, decode)
 	if err != nil {
@@ -169,6 +173,22 @@ func (p *Profile) configureDevices(decode func(any) error) error {
 		return errors.New("filterTimeout must not be negative, and bindingTimeout must be at least 1s")
 	}
 	return nil
+}
+
+func (p *Profile) configureVolumes(decode func(any) error) error {
+	var args configv1.VolumeBindingArgs
+	if err := decode(&args); err != nil {
+		return err
+	}
+	seconds := ptr.Deref(args.BindTimeoutSeconds, int64(p.Volumes.BindTimeout/time.Second))
+	if seconds < 0 || seconds > maxSeconds {
+		return fmt.Errorf("bindTimeoutSeconds %d must be from 0 to %d", seconds, maxSeconds)
+	}
+	p.Volumes.BindTimeout = time.Duration(seconds) * time.Second
+	if len(args.Shape) > 0 {
+		p.Volumes.Shape = args.Shape
+	}
+	return shape.Check(p.Volumes.Shape)
 }
 
 func (p *Preemption) configure(decode func(any) error) error {

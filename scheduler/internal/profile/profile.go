@@ -6,8 +6,12 @@ import (
 	"slices"
 	"time"
 
+	configv1 "k8s.io/kube-scheduler/config/v1"
+
 	"github.com/xebec-io/xebec/scheduler/framework"
 	"github.com/xebec-io/xebec/scheduler/internal/devices"
+	"github.com/xebec-io/xebec/scheduler/internal/shape"
+	"github.com/xebec-io/xebec/scheduler/internal/volumes"
 	"github.com/xebec-io/xebec/scheduler/plugins"
 )
 
@@ -26,14 +30,18 @@ type Profile struct {
 	Plugins      []framework.Plugin
 	Preemption   *Preemption // nil if it is disabled
 	Devices      devices.Args
+	Volumes      volumes.Args
 
 	selection selection
 }
 
-// With returns the profile with a further plugin, as far as the profile enables it. It is for the
+// With returns the profile with further plugins, as far as the profile enables them. It is for the
 // plugins that depend on the caches of a running scheduler.
-func (p Profile) With(plugin framework.Plugin) Profile {
-	p.Plugins = append(slices.Clip(p.Plugins), p.selection.apply(plugin))
+func (p Profile) With(plugins ...framework.Plugin) Profile {
+	p.Plugins = slices.Clip(p.Plugins)
+	for _, plugin := range plugins {
+		p.Plugins = append(p.Plugins, p.selection.apply(plugin))
+	}
 	return p
 }
 
@@ -57,5 +65,9 @@ func defaultProfile(name string) Profile {
 		Plugins:    plugins.All(),
 		Preemption: &Preemption{CandidatePercentage: 10, Candidates: 100},
 		Devices:    devices.Args{FilterTimeout: 10 * time.Second, BindingTimeout: 10 * time.Minute},
+		Volumes: volumes.Args{
+			BindTimeout: 10 * time.Minute,
+			Shape:       []configv1.UtilizationShapePoint{{Utilization: 0, Score: shape.MaxScore}, {Utilization: 100, Score: 0}},
+		},
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/xebec-io/xebec/scheduler/framework"
 	"github.com/xebec-io/xebec/scheduler/internal/devices"
+	"github.com/xebec-io/xebec/scheduler/internal/volumes"
 	"github.com/xebec-io/xebec/scheduler/plugins"
 )
 
@@ -36,9 +37,6 @@ const preemptionName = "DefaultPreemption"
 // builtIn are the plugins of Kubernetes that are a fixed part of the scheduler here.
 var builtIn = map[string]point{"SchedulingGates": preEnqueue, "PrioritySort": queueSort, "DefaultBinder": bind}
 
-// missing are the default plugins of Kubernetes that do not exist here. A file may disable them.
-var missing = []string{"VolumeBinding", "VolumeRestrictions", "VolumeZone", "NodeVolumeLimits"}
-
 // points maps each extension point of a plugin to the one that switches it. A plugin's preFilter,
 // for example, is part of its filter and cannot be switched by itself.
 type points map[point]point
@@ -49,6 +47,11 @@ func known() map[string]points {
 		preemptionName: {postFilter: postFilter, preEnqueue: postFilter},
 		devices.Name:   {preEnqueue: filter, preFilter: filter, filter: filter, reserve: filter, preBind: filter, postFilter: postFilter, score: score},
 		"NodeName":     {filter: filter}, // never has an effect: a pod with spec.nodeName is bound
+
+		volumes.BindingName: {preFilter: filter, filter: filter, reserve: filter, preBind: filter, preScore: score, score: score},
+	}
+	for _, name := range []string{volumes.RestrictionsName, volumes.LimitsName, volumes.ZoneName} {
+		all[name] = points{preFilter: filter, filter: filter}
 	}
 	for name, at := range builtIn {
 		all[name] = points{at: at}
@@ -168,7 +171,7 @@ func (s selection) checkLists(at point) error {
 		}
 	}
 	for _, p := range s[at].Disabled {
-		if _, err := pointsOf(p.Name); err != nil && p.Name != "*" && !slices.Contains(missing, p.Name) {
+		if _, err := pointsOf(p.Name); err != nil && p.Name != "*" {
 			return err
 		}
 	}
