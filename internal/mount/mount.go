@@ -4,6 +4,7 @@ package mount
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -16,37 +17,59 @@ import (
 
 // Points lists the mount points at or below dir, the outermost first. Like the kernel, it names
 // them by paths without symbolic links.
-func Points(dir string) ([]string, error) {
-	dir, err := filepath.Abs(dir)
-	if err == nil {
-		dir, err = filepath.EvalSymlinks(dir)
-	}
+func Points(dir string) (points []string, _ error) {
+	dir, err := resolve(dir)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
 	}
 	if err != nil {
 		return nil, err
 	}
+	mounts, err := table()
+	for _, m := range mounts {
+		if within(m.point, dir) {
+			points = append(points, m.point)
+		}
+	}
+	return points, err
+}
+
+func resolve(path string) (string, error) {
+	path, err := filepath.Abs(path)
+	if err != nil {
+		return "", err
+	}
+	return filepath.EvalSymlinks(path)
+}
+
+func within(path, dir string) bool {
+	return path == dir || strings.HasPrefix(path, strings.TrimSuffix(dir, "/")+"/")
+}
+
+// entry is a line of the kernel's mount table.
+type entry struct {
+	id, parent, point string
+	shared            bool
+}
+
+func table() ([]entry, error) {
 	f, err := os.Open("/proc/self/mountinfo")
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
-	var points []string
+	var mounts []entry
 	lines := bufio.NewScanner(f)
 	lines.Buffer(nil, 1<<20) // an overlay with many layers has a long line
 	for lines.Scan() {
 		// The fifth field is the mount point, with octal escapes for white space and backslashes.
 		fields := strings.Fields(lines.Text())
-		if len(fields) < 5 {
+		if len(fields) < 7 {
 			continue
 		}
-		point := unescape(fields[4])
-		if point == dir || strings.HasPrefix(point, dir+"/") {
-			points = append(points, point)
-		}
+		mounts = append(mounts, entry{fields[0], fields[1], unescape(fields[4]), strings.HasPrefix(fields[6], "shared:")})
 	}
-	return points, lines.Err()
+	return mounts, lines.Err()
 }
 
 // Detach lazily unmounts everything at or below dir, innermost first. A busy mount remains usable
@@ -88,7 +111,48 @@ func RemoveAll(dir string) error {
 	if len(left) > 0 {
 		return fmt.Errorf("remove %s: %s is still mounted", dir, left[0])
 	}
-	return os.RemoveAll(dir)
+	parent, err := unix.Open(filepath.Dir(filepath.Clean(dir)), unix.O_PATH|unix.O_CLOEXEC, 0)
+	if err == nil {
+		defer unix.Close(parent)
+		err = removeTree(parent, filepath.Base(dir))
+	}
+	if err != nil && err != unix.ENOENT {
+		return fmt.Errorf("remove %s: %w", dir, err)
+	}
+	return nil
+}
+
+// removeTree is like os.RemoveAll, but fails at a mount point. A mount call that was given up long
+// ago can still succeed at any moment.
+func removeTree(parent int, name string) error {
+	err := unix.Unlinkat(parent, name, 0)
+	if err == unix.EISDIR {
+		if err = removeContent(parent, name); err == nil {
+			err = unix.Unlinkat(parent, name, unix.AT_REMOVEDIR)
+		}
+	}
+	if err != nil && err != unix.ENOENT {
+		return fmt.Errorf("%s: %w", name, err)
+	}
+	return nil
+}
+
+func removeContent(parent int, name string) error {
+	fd, err := unix.Openat2(parent, name, &unix.OpenHow{
+		Flags: unix.O_RDONLY | unix.O_DIRECTORY | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_XDEV | unix.RESOLVE_NO_SYMLINKS,
+	})
+	if err == unix.EXDEV {
+		return errors.New("is still mounted")
+	} else if err != nil {
+		return err
+	}
+	dir := os.NewFile(uintptr(fd), name)
+	defer dir.Close()
+	names, err := dir.Readdirnames(0)
+	for _, name := range names {
+		err = cmp.Or(err, removeTree(fd, name))
+	}
+	return err
 }
 
 var unescape = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`).Replace

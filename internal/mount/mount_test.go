@@ -3,6 +3,7 @@ package mount
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -70,4 +71,48 @@ func TestRemoveAllKeepsMountsBelowTheSource(t *testing.T) {
 			t.Errorf("the host lost the mount made %s the bind mount: %v", name, err)
 		}
 	}
+}
+
+// A mount can appear after RemoveAll has unmounted everything.
+func TestRemovalStopsAtMountPoint(t *testing.T) {
+	if !namespacetest.Isolate(t) {
+		return
+	}
+	scratch(t)
+	must(t, os.MkdirAll("volume/sub", 0o755))
+	must(t, os.WriteFile("volume/sub/precious", nil, 0o644))
+	must(t, Beneath("volume", "sub", "pod/late"))
+	if err := removeTree(unix.AT_FDCWD, "pod"); err == nil {
+		t.Error("the removal succeeded")
+	}
+	if _, err := os.Stat("volume/sub/precious"); err != nil {
+		t.Errorf("the volume lost its file: %v", err)
+	}
+}
+
+func TestShareKeepsMountsRemovable(t *testing.T) {
+	if !namespacetest.Isolate(t) {
+		return
+	}
+	scratch(t)
+	must(t, unix.Mount("", ".", "", unix.MS_PRIVATE, ""))
+	must(t, os.MkdirAll("root/pods/secret", 0o755))
+	must(t, Memory("root/pods/secret", 0))
+	must(t, os.WriteFile("root/pods/secret/key", nil, 0o644))
+	binds := 0
+	for range 2 {
+		must(t, Share("root", func() error { binds++; return nil }))
+	}
+	id, err := mountID("root")
+	must(t, err)
+	mounts, err := table()
+	must(t, err)
+	if binds != 1 || !slices.ContainsFunc(mounts, func(m entry) bool { return m.id == id && m.shared }) {
+		t.Errorf("after %d bind mounts, mount %s is not shared: %v", binds, id, mounts)
+	}
+	_, err = os.Stat("root/pods/secret/key")
+	must(t, err)
+	must(t, RemoveAll("root/pods"))
+	must(t, Unshare("root"))
+	must(t, os.Remove("root"))
 }
