@@ -147,6 +147,10 @@ func (w *worker) containerConfig(ctx context.Context, pod *corev1.Pod, sandbox *
 	if n := security.NamespaceOptions; s.Target != "" && n.Pid == cri.NamespaceMode_CONTAINER {
 		n.Pid, n.TargetId = cri.NamespaceMode_TARGET, s.Target
 	}
+	if err := k.persistent.Ensure(ctx, pod, w.mountFailed(pod)); err != nil {
+		return nil, err
+	}
+	security.SupplementalGroups = append(security.SupplementalGroups, k.persistent.Groups(pod.UID)...)
 	mounts, message, err := w.mounts(ctx, pod, sandbox, s, env, images)
 	if err != nil {
 		return nil, err
@@ -189,6 +193,9 @@ func (w *worker) containerConfig(ctx context.Context, pod *corev1.Pod, sandbox *
 	}
 	for name, value := range env.All {
 		c.Envs = append(c.Envs, &cri.KeyValue{Key: name, Value: []byte(value)})
+	}
+	if err := k.addVolumeDevices(pod, spec, c); err != nil {
+		return nil, err
 	}
 	return c, k.addDevices(ctx, pod, spec, c)
 }

@@ -14,6 +14,7 @@ import (
 	podresources "k8s.io/kubelet/pkg/apis/podresources/v1"
 
 	"github.com/xebec-io/xebec/internal/component"
+	"github.com/xebec-io/xebec/internal/kubeletdir"
 	"github.com/xebec-io/xebec/kubelet/internal/deviceplugin"
 	"github.com/xebec-io/xebec/kubelet/internal/dra"
 	"github.com/xebec-io/xebec/kubelet/internal/plugins"
@@ -22,7 +23,7 @@ import (
 // loadDevices restores what device plugins and DRA drivers have given to the pods.
 func (k *Kubelet) loadDevices() (err error) {
 	k.devices, err = deviceplugin.New(deviceplugin.Config{
-		Dir: filepath.Join(k.RootDir, "device-plugins"), PodsDir: k.podsDir(), Changed: k.node.Refresh, Logger: k.Logger,
+		Dir: filepath.Join(k.RootDir, kubeletdir.DevicePlugins), PodsDir: k.podsDir(), Changed: k.node.Refresh, Logger: k.Logger,
 	})
 	if err != nil {
 		return err
@@ -43,12 +44,14 @@ func (k *Kubelet) servePlugins(ctx context.Context) error {
 			return nil
 		})
 	}
-	serve("device-plugins", func(string) error { return k.devices.Run(ctx) })
-	serve("plugins_registry", func(dir string) error {
-		handlers := map[string]plugins.Handler{registration.DevicePlugin: k.devices.Register, registration.DRAPlugin: k.claims.Register}
+	serve(kubeletdir.DevicePlugins, func(string) error { return k.devices.Run(ctx) })
+	serve(kubeletdir.PluginRegistry, func(dir string) error {
+		handlers := map[string]plugins.Handler{
+			registration.DevicePlugin: k.devices.Register, registration.DRAPlugin: k.claims.Register, registration.CSIPlugin: k.drivers.Register,
+		}
 		return plugins.Watch(ctx, dir, handlers, k.Logger)
 	})
-	serve("pod-resources", func(dir string) error {
+	serve(kubeletdir.PodResources, func(dir string) error {
 		return plugins.Serve(ctx, filepath.Join(dir, "kubelet.sock"), func(s *grpc.Server) {
 			podresources.RegisterPodResourcesListerServer(s, podResources{kubelet: k})
 		})

@@ -38,14 +38,17 @@ import (
 	"github.com/xebec-io/xebec/internal/cgroup"
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/informer"
+	"github.com/xebec-io/xebec/internal/kubeletdir"
 	"github.com/xebec-io/xebec/kubelet/internal/admission"
 	"github.com/xebec-io/xebec/kubelet/internal/cgroups"
 	"github.com/xebec-io/xebec/kubelet/internal/credentialprovider"
+	"github.com/xebec-io/xebec/kubelet/internal/csi"
 	"github.com/xebec-io/xebec/kubelet/internal/deviceplugin"
 	"github.com/xebec-io/xebec/kubelet/internal/dra"
 	"github.com/xebec-io/xebec/kubelet/internal/eviction"
 	"github.com/xebec-io/xebec/kubelet/internal/images"
 	"github.com/xebec-io/xebec/kubelet/internal/objects"
+	"github.com/xebec-io/xebec/kubelet/internal/persistent"
 	"github.com/xebec-io/xebec/kubelet/internal/stats"
 	"github.com/xebec-io/xebec/kubelet/internal/userns"
 )
@@ -55,7 +58,7 @@ type Config struct {
 	Client          kubernetes.Interface
 	NodeName        string
 	RuntimeEndpoint string // path of the CRI socket
-	RootDir         string // absolute path; holds pod volumes and files
+	RootDir         string // absolute path; holds pod volumes and files; CSI drivers need it on a shared mount
 	LogDir          string // container log directory; default: RootDir/logs
 
 	// Addresses of the node, the primary one first.
@@ -147,6 +150,9 @@ type Kubelet struct {
 
 	devices *deviceplugin.Manager
 	claims  *dra.Manager
+
+	drivers    *csi.Drivers
+	persistent *persistent.Manager
 }
 
 // New checks the configuration. It starts nothing.
@@ -189,7 +195,7 @@ func New(c Config) (*Kubelet, error) {
 	}
 	k.pods = newPods(k)
 	k.node = newNode(k)
-	if err := k.loadDevices(); err != nil {
+	if err := errors.Join(k.loadDevices(), k.loadVolumes()); err != nil {
 		return nil, fmt.Errorf("kubelet: %w", err)
 	}
 	return k, nil
@@ -208,10 +214,12 @@ func (k *Kubelet) Run(ctx context.Context) error {
 	defer rt.Close()
 	k.runtime = rt
 	k.images = images.New(images.Config{
-		Runtime: rt.images, Dir: filepath.Join(k.RootDir, "image-pulls"), MaxParallel: cmp.Or(k.MaxParallelImagePulls, 5),
+		Runtime: rt.images, Dir: filepath.Join(k.RootDir, kubeletdir.ImagePulls), MaxParallel: cmp.Or(k.MaxParallelImagePulls, 5),
 		DockerConfig: filepath.Join(k.RootDir, "config.json"), Providers: k.providers,
 	})
-	k.stats = &stats.Collector{Config: stats.Config{Cgroups: k.cgroups, Runtime: rt, Images: rt.images, RootDir: k.RootDir, Dirs: k.podDirs}}
+	k.stats = &stats.Collector{Config: stats.Config{
+		Cgroups: k.cgroups, Runtime: rt, Images: rt.images, RootDir: k.RootDir, Dirs: k.podDirs, Persistent: k.persistent.Usage,
+	}}
 	// Admission needs the allocatable resources, even before the API server has answered.
 	if err := k.node.setResources(&corev1.NodeStatus{}); err != nil {
 		return fmt.Errorf("kubelet: %w", err)
@@ -231,6 +239,7 @@ func (k *Kubelet) Run(ctx context.Context) error {
 	g.Go(func() error { return k.protect(ctx) })
 	g.Go(func() error { return k.serve(ctx) })
 	g.Go(func() error { return k.servePlugins(ctx) })
+	g.Go(func() error { return k.drivers.Run(ctx) })
 	g.Go(func() error { return k.pods.run(ctx, services.HasSynced) })
 	g.Go(func() error { return k.watchRuntime(ctx) })
 	g.Go(func() error { return k.rotateLogs(ctx) })

@@ -19,6 +19,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/xebec-io/xebec/internal/mount"
+	"github.com/xebec-io/xebec/kubelet/internal/persistent"
 	"github.com/xebec-io/xebec/kubelet/plan"
 	"github.com/xebec-io/xebec/kubelet/podenv"
 )
@@ -39,11 +40,10 @@ func (w *worker) mounts(ctx context.Context, pod *corev1.Pod, sandbox *plan.Sand
 	}
 	for i := range spec.VolumeMounts {
 		m := &spec.VolumeMounts[i]
-		j := slices.IndexFunc(pod.Spec.Volumes, func(v corev1.Volume) bool { return v.Name == m.Name })
-		if j < 0 {
-			return nil, "", fmt.Errorf("the pod has no volume %q", m.Name)
+		v, err := podVolume(pod, m.Name)
+		if err != nil {
+			return nil, "", err
 		}
-		v := &pod.Spec.Volumes[j]
 		sub, err := subPathOf(m, env)
 		if err != nil {
 			return nil, "", fmt.Errorf("subPath of volume %q: %w", m.Name, err)
@@ -58,9 +58,17 @@ func (w *worker) mounts(ctx context.Context, pod *corev1.Pod, sandbox *plan.Sand
 			continue
 		}
 		added.HostPath, added.SelinuxRelabel = w.volumes.Path(v), relabel && v.HostPath == nil
+		if persistent.Handles(v) {
+			p, err := k.persistent.Mount(pod.UID, v)
+			if err != nil {
+				return nil, "", err
+			}
+			added.HostPath, added.Readonly, added.SelinuxRelabel = p.Path, m.ReadOnly || p.ReadOnly, relabel && p.Relabel
+		}
 		if sub != "" {
-			target := filepath.Join(subPaths, strconv.Itoa(i))
-			if err := subPath(added.HostPath, sub, target); err != nil {
+			source, target := added.HostPath, filepath.Join(subPaths, strconv.Itoa(i))
+			// Any volume may be on a server that hangs, even a hostPath.
+			if err := k.persistent.Access(ctx, pod.UID, v.Name, func() error { return subPath(source, sub, target) }); err != nil {
 				return nil, "", fmt.Errorf("subPath of volume %q: %w", m.Name, err)
 			}
 			added.HostPath = target

@@ -15,6 +15,7 @@ import (
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"github.com/xebec-io/xebec/internal/disk"
+	"github.com/xebec-io/xebec/internal/kubeletdir"
 	"github.com/xebec-io/xebec/internal/wait"
 	"github.com/xebec-io/xebec/kubelet/plan"
 )
@@ -32,7 +33,7 @@ type podCIDRs struct {
 
 // recordCIDRs notes that new pods get their addresses from cidrs.
 func (n *node) recordCIDRs(ctx context.Context, cidrs []netip.Prefix) error {
-	path := filepath.Join(n.kubelet.RootDir, "pod-cidrs.json")
+	path := filepath.Join(n.kubelet.RootDir, kubeletdir.PodCIDRs)
 	var record podCIDRs
 	if text, err := os.ReadFile(path); err == nil && json.Unmarshal(text, &record) != nil {
 		record = podCIDRs{} // A damaged record counts as none, which restarts no pod.

@@ -51,7 +51,11 @@ func newNode(k *Kubelet) *node {
 	n := &node{kubelet: k, changed: make(chan struct{}, 1), network: make(chan struct{})}
 	n.Node = nodestatus.New(nodestatus.Config{
 		Client: k.Client, Name: k.NodeName, Labels: k.Labels, Taints: k.Taints, PodCIDR: k.PodCIDR,
-		Status: n.status, Changed: func() { signal(n.changed) }, Logger: k.Logger,
+		Status: n.status, Logger: k.Logger,
+		Changed: func(old, object *corev1.Node) {
+			signal(n.changed)
+			k.nodeChanged(old, object)
+		},
 	})
 	return n
 }
@@ -78,6 +82,7 @@ func (n *node) status(ctx context.Context, s *corev1.NodeStatus) (err error) {
 	}
 	s.NodeInfo.KubeletVersion = k.Version
 	s.DeclaredFeatures = declaredFeatures
+	s.VolumesInUse = k.persistent.InUse()
 
 	k.pressure.SetConditions(s)
 	if reason := cmp.Or(n.shutdownReason(), n.askRuntime(ctx, s), n.checkComponents(s)); reason != "" {

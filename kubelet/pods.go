@@ -20,6 +20,7 @@ import (
 
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/informer"
+	"github.com/xebec-io/xebec/internal/kubeletdir"
 	"github.com/xebec-io/xebec/internal/wait"
 	"github.com/xebec-io/xebec/kubelet/internal/staticpod"
 )
@@ -158,6 +159,16 @@ func (p *pods) wake(uid types.UID) {
 	}
 }
 
+// retry makes a pod's worker retry what has failed, without waiting for the back-off.
+func (p *pods) retry(uid types.UID) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if w := p.workers[uid]; w != nil {
+		w.retryEarly.Store(true)
+		w.wake()
+	}
+}
+
 func (p *pods) wakeAll() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -223,7 +234,7 @@ func (k *Kubelet) makeDirs() error {
 	return os.Chmod(k.podsDir(), 0o750)
 }
 
-func (k *Kubelet) podsDir() string { return filepath.Join(k.RootDir, "pods") }
+func (k *Kubelet) podsDir() string { return filepath.Join(k.RootDir, kubeletdir.Pods) }
 
 // podDir returns the directory for a pod's volumes, hosts file and termination messages.
 func (k *Kubelet) podDir(uid types.UID) string { return filepath.Join(k.podsDir(), string(uid)) }

@@ -62,7 +62,9 @@ func (w *worker) startSandbox(ctx context.Context, pod *corev1.Pod, o *plan.Obse
 		reasonSandbox: "Failed to create pod sandbox: ",
 	}[reason] + err.Error()
 	w.setup = &plan.Failure{Reason: reason, Message: message, Delay: delay, Retry: time.Now().Add(delay)}
-	w.event(pod, nil, corev1.EventTypeWarning, reason, message)
+	if reason != reasonMount { // makeVolumes has reported each volume.
+		w.event(pod, nil, corev1.EventTypeWarning, reason, message)
+	}
 }
 
 func (w *worker) makeSandbox(ctx context.Context, pod *corev1.Pod, o *plan.Observed, attempt uint32) (reason string, err error) {
@@ -84,7 +86,7 @@ func (w *worker) makeSandbox(ctx context.Context, pod *corev1.Pod, o *plan.Obser
 			}
 		}
 	}
-	if err := w.volumes.Make(pod, k.node.allocatable(), w.sources(ctx)); err != nil {
+	if err := w.makeVolumes(ctx, pod); err != nil {
 		return reasonMount, err
 	}
 	if err := k.claims.Prepare(ctx, pod); err != nil {

@@ -1,6 +1,7 @@
 package kubelet
 
 import (
+	"errors"
 	"fmt"
 	"net/netip"
 	"os"
@@ -25,7 +26,7 @@ func testKubelet(t *testing.T) *Kubelet {
 	}
 	k.metrics = newMetrics(k)
 	k.node = newNode(k)
-	if err := k.loadDevices(); err != nil {
+	if err := errors.Join(k.loadDevices(), k.loadVolumes()); err != nil {
 		t.Fatal(err)
 	}
 	return k

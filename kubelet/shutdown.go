@@ -15,7 +15,7 @@ import (
 )
 
 // When the host shuts down, ordinary pods stop first and critical ones, such as DNS, afterwards.
-// With the margins this takes at most 50 s, within the 60 s that the service manager allows.
+// With the margins this takes at most 55 s, within the 60 s that the service manager allows.
 const (
 	shutdownGrace         = 30 * time.Second
 	criticalShutdownGrace = 10 * time.Second
@@ -59,6 +59,8 @@ func (k *Kubelet) stopPods(ctx context.Context) {
 			}
 		}
 		group.Wait()
+		// The controller detaches the volumes that are no longer in use.
+		announcement.Go(func() { component.Guard(ctx, func() { k.node.announceShutdown(ctx) }) })
 	}
 }
 
@@ -95,6 +97,12 @@ func (w *worker) shutDown(ctx context.Context, pod *corev1.Pod, limit time.Durat
 		short := pod.DeepCopy()
 		short.DeletionGracePeriodSeconds = new(int64(min(gracePeriod(pod), limit) / time.Second))
 		err = w.quiet(ctx, short, o)
+	}
+	if err == nil {
+		err = w.unmountSubPaths()
+	}
+	if err == nil { // CSI drivers are critical pods, so they still run.
+		err = w.kubelet.persistent.TearDown(ctx, w.uid)
 	}
 	if err != nil {
 		w.log.Warn("stopping the pod failed", "err", err)

@@ -2,8 +2,6 @@ package kubelet
 
 import (
 	"context"
-	"fmt"
-	"slices"
 	"time"
 
 	certificatesv1 "k8s.io/api/certificates/v1"
@@ -12,6 +10,7 @@ import (
 
 	"github.com/xebec-io/xebec/api/references"
 	"github.com/xebec-io/xebec/kubelet/internal/objects"
+	"github.com/xebec-io/xebec/kubelet/internal/persistent"
 )
 
 // sources gives environment variables and volumes access to what a pod refers to. API objects come
@@ -54,11 +53,11 @@ func (s sources) PodCertificate(pod *corev1.Pod, p *corev1.PodCertificateProject
 }
 
 func (s sources) VolumeFile(pod *corev1.Pod, volume, path string) ([]byte, error) {
-	i := slices.IndexFunc(pod.Spec.Volumes, func(v corev1.Volume) bool { return v.Name == volume })
-	if i < 0 {
-		return nil, fmt.Errorf("the pod has no volume %q", volume)
+	v, err := podVolume(pod, volume)
+	if err != nil {
+		return nil, err
 	}
-	return readVolumeFile(s.worker.volumes.Path(&pod.Spec.Volumes[i]), path)
+	return readVolumeFile(s.worker.volumes.Path(v), path)
 }
 
 // watchSources starts watching the objects that the pod names. For an adopted pod, this fills the
@@ -84,8 +83,8 @@ func (w *worker) sourcesChanged() {
 // certificates.
 const refreshInterval = time.Minute
 
-// refreshVolumes starts one goroutine per projected volume, so that a slow or failing source delays
-// no other volume and no container operation. They run until the pod terminates.
+// refreshVolumes starts one goroutine per projected or persistent volume, so that a slow or failing
+// source delays no other volume and no container operation. They run until the pod terminates.
 func (w *worker) refreshVolumes(ctx context.Context) {
 	if w.stopRefresh != nil {
 		return
@@ -94,20 +93,29 @@ func (w *worker) refreshVolumes(ctx context.Context) {
 	for i, changed := range w.volumeChanges {
 		w.spawn(ctx, func() {
 			for latest := w.current(); latest != nil; latest = w.current() {
-				pod := *latest
-				pod.Spec.Volumes = pod.Spec.Volumes[i : i+1]
-				if err := w.volumes.Refresh(&pod, w.kubelet.node.allocatable(), w.sources(ctx)); err != nil && ctx.Err() == nil {
-					w.event(latest, nil, corev1.EventTypeWarning, reasonMount, mountFailed+err.Error())
-				}
+				next := w.refreshVolume(ctx, latest, i)
 				select {
 				case <-ctx.Done():
 					return
 				case <-changed:
-				case <-time.After(refreshInterval):
+				case <-time.After(next):
 				}
 			}
 		})
 	}
+}
+
+// refreshVolume refreshes the pod's i-th volume, and returns when to do so again.
+func (w *worker) refreshVolume(ctx context.Context, pod *corev1.Pod, i int) time.Duration {
+	if v := &pod.Spec.Volumes[i]; persistent.Handles(v) {
+		return w.kubelet.persistent.Refresh(ctx, pod, v.Name)
+	}
+	one := *pod
+	one.Spec.Volumes = pod.Spec.Volumes[i : i+1]
+	if err := w.volumes.Refresh(&one, w.kubelet.node.allocatable(), w.sources(ctx)); err != nil && ctx.Err() == nil {
+		w.mountFailed(pod)(err)
+	}
+	return refreshInterval
 }
 
 // isProjected reports whether the kubelet writes a volume's files from API objects.

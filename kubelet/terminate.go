@@ -27,9 +27,6 @@ const minGracePeriod = 2 * time.Second
 // terminate stops a pod that has finished, failed or was deleted, and reports its final status. It
 // is safe to retry after an error or an interruption. parent is the worker's context.
 func (w *worker) terminate(ctx, parent context.Context, pod *corev1.Pod, o *plan.Observed) error {
-	if w.terminated() {
-		return nil
-	}
 	o.Stopping = true
 	w.watchHealth(parent, pod, o)
 	if err := w.whileReporting(parent, true, func() error { return w.quiet(ctx, pod, o) }); err != nil {
@@ -40,7 +37,7 @@ func (w *worker) terminate(ctx, parent context.Context, pod *corev1.Pod, o *plan
 		w.stopRefresh()
 	}
 	w.objects.Close()
-	if err := errors.Join(mount.RemoveAll(filepath.Join(w.kubelet.podDir(w.uid), "subpaths")), w.volumes.Remove()); err != nil {
+	if err := errors.Join(w.unmountSubPaths(), w.volumes.Remove()); err != nil {
 		return fmt.Errorf("remove the pod's volumes: %w", err)
 	}
 	if err := w.releaseDevices(ctx); err != nil {
@@ -57,7 +54,7 @@ func (w *worker) terminate(ctx, parent context.Context, pod *corev1.Pod, o *plan
 		w.publisher.publish(w.status(w.publisher.withStatus(pod), o))
 	}
 	close(w.stopped)
-	w.wake() // whileReporting may have consumed the wake-up for a deletion.
+	w.wake() // The next sync releases the persistent volumes, and cleans up a deleted pod.
 	return nil
 }
 
@@ -71,7 +68,7 @@ func (w *worker) terminated() bool {
 	}
 }
 
-// cleanUp removes what a terminated and deleted pod left: its containers, logs and files, and
+// cleanUp removes what a deleted pod left after releaseVolumes: its containers, logs and files, and
 // finally the API object. It is safe to retry.
 func (w *worker) cleanUp(ctx context.Context, pod *corev1.Pod, removed bool) error {
 	k := w.kubelet

@@ -17,6 +17,7 @@ import (
 	"github.com/xebec-io/xebec/internal/seconds"
 	"github.com/xebec-io/xebec/kubelet/internal/coverage"
 	"github.com/xebec-io/xebec/kubelet/internal/objects"
+	"github.com/xebec-io/xebec/kubelet/internal/persistent"
 	"github.com/xebec-io/xebec/kubelet/internal/podcert"
 	"github.com/xebec-io/xebec/kubelet/internal/resize"
 	"github.com/xebec-io/xebec/kubelet/internal/tokens"
@@ -41,7 +42,7 @@ type worker struct {
 	objects       *objects.View
 	tokens        tokens.Cache
 	certificates  *podcert.Set
-	volumeChanges map[int]chan struct{} // like news, for each projected volume by index
+	volumeChanges map[int]chan struct{} // like news, for each projected or persistent volume by index
 	retryEarly    atomic.Bool           // an object that the pod refers to has changed
 
 	mu        sync.Mutex // guards the fields below; held only briefly
@@ -63,6 +64,8 @@ type worker struct {
 	probes        map[string]context.CancelFunc // by container ID
 	readinessOnly bool                          // the pod is stopping, so only readiness is probed
 	stopRefresh   context.CancelFunc            // nil until the volumes are being refreshed
+	released      bool                          // the persistent volumes are unmounted
+	release       plan.Failure                  // the back-off for that
 	publisher     publisher
 	helpers       sync.WaitGroup // probes, the publisher and volume refreshes
 }
@@ -85,7 +88,7 @@ func newWorker(k *Kubelet, pod *corev1.Pod) *worker {
 	}
 	w.volumeChanges = map[int]chan struct{}{}
 	for i := range pod.Spec.Volumes {
-		if isProjected(&pod.Spec.Volumes[i]) {
+		if v := &pod.Spec.Volumes[i]; isProjected(v) || persistent.Handles(v) {
 			w.volumeChanges[i] = make(chan struct{}, 1)
 		}
 	}
@@ -215,21 +218,22 @@ func (w *worker) pass(parent context.Context) (again time.Time, done bool) {
 // sync is the body of pass. ctx ends when the sync is interrupted, and parent when the worker ends.
 func (w *worker) sync(ctx, parent context.Context, pod *corev1.Pod, removed bool) (again time.Time, done bool, err error) {
 	deleted := removed || pod.DeletionTimestamp != nil
-	if w.terminated() && !deleted {
-		return time.Now().Add(resync), false, nil
+	if w.terminated() {
+		if again, released := w.releaseVolumes(ctx, pod); !released {
+			return again, false, nil
+		}
+		if !deleted {
+			return time.Now().Add(resync), false, nil
+		}
+		err = w.cleanUp(ctx, pod, removed)
+		return again, err == nil, err
 	}
 	w.endBackoffIfChanged()
 	o, err := w.observe(ctx)
 	if err != nil {
 		return again, false, err
 	}
-	if deleted {
-		if err = w.terminate(ctx, parent, pod, o); err == nil {
-			err = w.cleanUp(ctx, pod, removed)
-		}
-		return again, err == nil, err
-	}
-	if ended(pod.Status.Phase) || o.Verdict != nil {
+	if deleted || ended(pod.Status.Phase) || o.Verdict != nil {
 		return time.Now().Add(resync), false, w.terminate(ctx, parent, pod, o)
 	}
 

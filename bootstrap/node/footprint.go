@@ -18,6 +18,7 @@ type footprint struct {
 	PodDirs, LogDirs []string          // everything in these is the node's
 	Created          []string          // files and directories that did not exist, parents first
 	State            []string          // files and directories of the kubelet that did not exist; deleted with their content
+	Shared           []string          // directories that are bound onto themselves
 	Sysctls          map[string]string // earlier values, by path
 	RuntimeEndpoint  string            // of an external runtime
 

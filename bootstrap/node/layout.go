@@ -11,6 +11,8 @@ import (
 
 	"github.com/xebec-io/xebec/internal/cnicache"
 	"github.com/xebec-io/xebec/internal/disk"
+	"github.com/xebec-io/xebec/internal/kubeletdir"
+	"github.com/xebec-io/xebec/internal/mount"
 )
 
 // The standard paths, where third-party software looks for a Kubernetes node.
@@ -36,7 +38,7 @@ func (c Config) layout() layout {
 	}
 	// Running containers have their volumes and logs by path, so a node that has used the data
 	// directory stays there.
-	_, err := os.Stat(filepath.Join(l.root, "pods"))
+	_, err := os.Stat(filepath.Join(l.root, kubeletdir.Pods))
 	if c.Sandboxed || c.StandardPaths && err != nil {
 		l.root, l.logs = standardRoot, standardLogs
 	}
@@ -57,8 +59,8 @@ func (l layout) install(dataDir, programs string) error {
 	if err != nil {
 		return err
 	}
-	pods := filepath.Join(l.root, "pods")
-	dirs := []string{pods, filepath.Join(l.root, "plugins"), filepath.Join(l.root, "plugins_registry"), l.logs, l.logLinks, l.cniConf, l.cniBin}
+	pods := filepath.Join(l.root, kubeletdir.Pods)
+	dirs := []string{pods, filepath.Join(l.root, kubeletdir.Plugins), filepath.Join(l.root, kubeletdir.PluginRegistry), l.logs, l.logLinks, l.cniConf, l.cniBin}
 	var plugins []string
 	if l.cniBin != "" {
 		plugins = []string{"bridge", "host-local", "loopback"}
@@ -69,7 +71,7 @@ func (l layout) install(dataDir, programs string) error {
 	f.PodDirs, f.LogDirs, f.RuntimeEndpoint = appendNew(f.PodDirs, pods), appendNew(f.LogDirs, l.logs), cmp.Or(l.socket, f.RuntimeEndpoint)
 	f.willCreate(dirs...)
 	f.willCreate(filepath.Join(l.cniConf, "10-xebec.conflist"), cnicache.Dir, "/run/containerd/s")
-	for _, name := range []string{"device-plugins", "pod-resources", "image-pulls", "pod-cidrs.json"} {
+	for _, name := range kubeletdir.State() {
 		if _, err := os.Lstat(filepath.Join(l.root, name)); errors.Is(err, fs.ErrNotExist) {
 			f.State = appendNew(f.State, filepath.Join(l.root, name))
 		}
@@ -102,6 +104,19 @@ func (l layout) install(dataDir, programs string) error {
 		return fmt.Errorf("create the node's directories: %w", err)
 	}
 	return nil
+}
+
+// shareRoot puts the kubelet's root on a shared mount. CSI drivers mount volumes below it from
+// within their containers. On hosts with systemd, all mounts are shared already.
+func (l layout) shareRoot(dataDir string) error {
+	return mount.Share(l.root, func() error {
+		f, err := readFootprint(dataDir)
+		if err != nil {
+			return err
+		}
+		f.Shared = appendNew(f.Shared, l.root)
+		return f.save()
+	})
 }
 
 func copyMissing(from, to string) error {

@@ -202,5 +202,8 @@ func (n *node) prepare() (err error) {
 			return err
 		}
 	}
-	return n.paths.install(n.DataDir, n.programs)
+	if err := n.paths.install(n.DataDir, n.programs); err != nil {
+		return err
+	}
+	return n.paths.shareRoot(n.DataDir)
 }

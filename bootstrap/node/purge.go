@@ -16,6 +16,7 @@ import (
 	"github.com/xebec-io/xebec/internal/cgroup"
 	"github.com/xebec-io/xebec/internal/cnicache"
 	"github.com/xebec-io/xebec/internal/containerd"
+	"github.com/xebec-io/xebec/internal/kubeletdir"
 	"github.com/xebec-io/xebec/internal/mount"
 	"github.com/xebec-io/xebec/network"
 	"github.com/xebec-io/xebec/proxy/nft"
@@ -25,7 +26,8 @@ const logLinkDir = "/var/log/containers"
 
 // Purge removes everything that a stopped node has made: containers, mounts, control groups, links,
 // routes, rules and files, including the data in emptyDir volumes. It restores the sysctls that the
-// node changed. The certificates and the data directory itself stay. Purge is idempotent.
+// node changed. The certificates, the data of persistent volumes and the data directory itself
+// stay. Purge is idempotent.
 func Purge(ctx context.Context, c Config) error {
 	if !filepath.IsAbs(c.DataDir) {
 		return fmt.Errorf("purge node: data directory %q must be absolute", c.DataDir)
@@ -112,6 +114,9 @@ func (f *footprint) undo() error {
 	for _, path := range f.State {
 		errs = append(errs, mount.RemoveAll(path))
 	}
+	for _, dir := range f.Shared {
+		errs = append(errs, mount.Unshare(dir))
+	}
 	for _, path := range slices.Backward(f.Created) {
 		err := os.Remove(path)
 		if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTEMPTY) && !errors.Is(err, syscall.EBUSY) {
@@ -127,10 +132,29 @@ func (f *footprint) undo() error {
 }
 
 func (c Config) purgeDataDir() error {
-	for _, name := range []string{"kubelet", "addresses", "runtime", "masters", "footprint.json"} {
+	root := filepath.Join(c.DataDir, "kubelet")
+	if err := removeExcept(root, filepath.Join(root, kubeletdir.BuiltInVolumes)); err != nil {
+		return err
+	}
+	for _, name := range []string{"addresses", "runtime", "masters", "footprint.json"} {
 		if err := mount.RemoveAll(filepath.Join(c.DataDir, name)); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// removeExcept removes dir, but not the path keep below it and the directories that lead there.
+func removeExcept(dir, keep string) error {
+	if dir == keep {
+		return nil
+	}
+	if _, err := os.Lstat(keep); errors.Is(err, fs.ErrNotExist) || !strings.HasPrefix(keep, dir+"/") {
+		return mount.RemoveAll(dir)
+	}
+	entries, err := os.ReadDir(dir)
+	for _, e := range entries {
+		err = errors.Join(err, removeExcept(filepath.Join(dir, e.Name()), keep))
+	}
+	return err
 }

@@ -12,11 +12,13 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/xebec-io/xebec/internal/mount"
+	"github.com/xebec-io/xebec/kubelet/internal/hostpath"
 )
 
 // Set is the volumes of one pod.
@@ -87,11 +89,29 @@ func (s *Set) lock(name string) (unlock func()) {
 }
 
 // Remove unmounts and deletes all volumes. The pod's containers must have exited.
+//
+// It leaves alone the directories of other volume plugins, such as kubernetes.io~csi, whose data is
+// not the pod's. No volume has a "~" in its name.
 func (s *Set) Remove() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.closed = true
-	return mount.RemoveAll(s.dir)
+	entries, err := os.ReadDir(s.dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	others := false
+	for _, e := range entries {
+		if strings.Contains(e.Name(), "~") {
+			others = true
+		} else {
+			err = errors.Join(err, mount.RemoveAll(filepath.Join(s.dir, e.Name())))
+		}
+	}
+	if err != nil || others {
+		return err
+	}
+	return os.Remove(s.dir)
 }
 
 // Path returns where a volume is on the host.
@@ -109,7 +129,7 @@ func (s *Set) make(pod *corev1.Pod, v *corev1.Volume, node corev1.ResourceList, 
 	case v.Image != nil:
 		return nil // The runtime mounts it.
 	case v.HostPath != nil:
-		return hostPath(v.HostPath)
+		return hostpath.Prepare(v.HostPath)
 	case v.EmptyDir != nil:
 		mountAt, err := medium(pod, v.EmptyDir, node)
 		if err != nil {
@@ -166,43 +186,4 @@ func makeDir(dir string, mountAt func(string) error, mode fs.FileMode, group *in
 		mode |= fs.ModeSetgid
 	}
 	return os.Chmod(dir, mode)
-}
-
-func hostPath(h *corev1.HostPathVolumeSource) error {
-	kind := corev1.HostPathUnset
-	if h.Type != nil {
-		kind = *h.Type
-	}
-	switch kind {
-	case corev1.HostPathUnset:
-		return nil
-	case corev1.HostPathDirectoryOrCreate:
-		if err := os.MkdirAll(h.Path, 0o755); err != nil {
-			return err
-		}
-	case corev1.HostPathFileOrCreate:
-		f, err := os.OpenFile(h.Path, os.O_CREATE|os.O_RDWR, 0o644)
-		if err != nil {
-			return err
-		}
-		f.Close()
-	}
-	info, err := os.Stat(h.Path)
-	if err != nil {
-		return fmt.Errorf("hostPath: %w", err)
-	}
-	mode := info.Mode()
-	fits := map[corev1.HostPathType]bool{
-		corev1.HostPathDirectory:         mode.IsDir(),
-		corev1.HostPathDirectoryOrCreate: mode.IsDir(),
-		corev1.HostPathFile:              mode.IsRegular(),
-		corev1.HostPathFileOrCreate:      mode.IsRegular(),
-		corev1.HostPathSocket:            mode&fs.ModeSocket != 0,
-		corev1.HostPathCharDev:           mode&fs.ModeCharDevice != 0,
-		corev1.HostPathBlockDev:          mode&fs.ModeDevice != 0 && mode&fs.ModeCharDevice == 0,
-	}
-	if !fits[kind] {
-		return fmt.Errorf("hostPath type check failed: %s is not a %s", h.Path, kind)
-	}
-	return nil
 }

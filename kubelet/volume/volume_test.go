@@ -12,6 +12,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
 	"sigs.k8s.io/yaml"
+
+	"github.com/xebec-io/xebec/kubelet/internal/hostpath"
 )
 
 // objects answers every name with the same data, except "missing".
@@ -171,7 +173,7 @@ func TestHostPathTypes(t *testing.T) {
 		{filepath.Join(dir, "no"), corev1.HostPathUnset, true},
 		{"/dev/null", corev1.HostPathCharDev, true},
 	} {
-		if err := hostPath(&corev1.HostPathVolumeSource{Path: tc.path, Type: &tc.kind}); (err == nil) != tc.ok {
+		if err := hostpath.Prepare(&corev1.HostPathVolumeSource{Path: tc.path, Type: &tc.kind}); (err == nil) != tc.ok {
 			t.Errorf("%s as %q: %v", tc.path, tc.kind, err)
 		}
 	}

@@ -109,6 +109,7 @@ func TestNode(t *testing.T) {
 	t.Run("a static pod", func(t *testing.T) { staticPod(t, m, restartKubelet) })
 	t.Run("a device plugin", func(t *testing.T) { devicePlugin(t, m, restartKubelet) })
 	t.Run("a DRA driver", func(t *testing.T) { draDriver(t, m, restartKubelet) })
+	t.Run("persistent volumes", func(t *testing.T) { persistentVolumes(t, m, restartKubelet) })
 
 	t.Run("a new kubelet adopts pods", func(t *testing.T) {
 		kept := m.create(t, `

@@ -1,4 +1,5 @@
-// Package coverage records what the kubelet does with each field of a pod's spec.
+// Package coverage records what the kubelet does with each field of the spec of a pod, a
+// PersistentVolume and a PersistentVolumeClaim.
 //
 // The table in table.go lists every field. A test walks the Go types, so a field that a new
 // Kubernetes version adds cannot be ignored unnoticed. [Check] finds the refused fields in a pod.
@@ -21,10 +22,9 @@ const Reason = "UnsupportedField"
 type support int
 
 const (
-	refused     support = iota // the pod fails; also the default for a field without a row
+	refused     support = iota // the pod fails or, for a PersistentVolume, stays Pending; also the default for a field without a row
 	implemented                // the kubelet carries it out; a struct needs rows of its own
 	irrelevant                 // another component acts on it, or it has no meaning on Linux
-	pending                    // the pod stays Pending, and a FailedMount event names the volume
 )
 
 // row covers some fields of one type.
@@ -52,6 +52,9 @@ var rows = func() map[reflect.Type]map[string]row {
 
 // Check returns an error that names the first field of the pod that the kubelet refuses.
 func Check(pod *corev1.Pod) error { return check(reflect.ValueOf(pod.Spec), "spec") }
+
+// CheckVolume is Check for a PersistentVolume.
+func CheckVolume(pv *corev1.PersistentVolume) error { return check(reflect.ValueOf(pv.Spec), "spec") }
 
 func check(v reflect.Value, path string) error {
 	switch v = reflect.Indirect(v); {

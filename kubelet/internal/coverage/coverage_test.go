@@ -45,6 +45,8 @@ func TestEveryFieldHasARow(t *testing.T) {
 		}
 	}
 	walk(reflect.TypeFor[corev1.PodSpec]())
+	walk(reflect.TypeFor[corev1.PersistentVolumeSpec]())
+	walk(reflect.TypeFor[corev1.PersistentVolumeClaimSpec]())
 	for typ := range rows {
 		if !seen[typ] {
 			t.Errorf("no implemented field has the type %s", typ.Name())
@@ -56,7 +58,7 @@ func TestCheck(t *testing.T) {
 	for spec, want := range map[string]string{
 		`{containers: [{name: a, ports: [{hostPort: 1}], resources: {limits: {cpu: 1}}}], affinity: {nodeAffinity: {}}}`: "",
 		`{volumes: [{name: a, persistentVolumeClaim: {claimName: c}}], evictionResponders: []}`:                          "",
-		`{volumes: [{name: a, emptyDir: {}}, {name: b, nfs: {}}]}`:                                                       "spec.volumes[1].nfs",
+		`{volumes: [{name: a, emptyDir: {}}, {name: b, rbd: {}}]}`:                                                       "spec.volumes[1].rbd",
 		`{containers: [{livenessProbe: {grpc: {mode: TLS}}}]}`:                                                           "spec.containers[0].livenessProbe.grpc.mode",
 		`{ephemeralContainers: [{lifecycle: {stopSignal: SIGINT}}]}`:                                                     "spec.ephemeralContainers[0].lifecycle.stopSignal",
 	} {
@@ -88,7 +90,10 @@ func TestDocs(t *testing.T) {
 					alphas = append(alphas, "`"+name+"."+f+"`")
 				}
 			} else if r.support != implemented {
-				effect := map[support]string{refused: "the pod fails", irrelevant: "nothing to do", pending: "the pod stays Pending"}[r.support]
+				effect := map[support]string{refused: "the pod fails", irrelevant: "nothing to do"}[r.support]
+				if name == "PersistentVolumeSource" {
+					effect = "the pod stays Pending"
+				}
 				fmt.Fprintf(&b, "| %s | `%s` | %s | %s |\n", name, strings.Join(fields, "` `"), effect, r.note)
 			}
 		}

@@ -4,6 +4,7 @@ import corev1 "k8s.io/api/core/v1"
 
 const (
 	alpha   = "an alpha field, which the API server drops"
+	useCSI  = "use the storage system's CSI driver instead"
 	windows = "for Windows only"
 )
 
@@ -34,9 +35,8 @@ var table = []struct {
 	// Containers. The rows of Container also hold for ephemeral containers.
 	{corev1.Container{}, []row{
 		{implemented, `name image imagePullPolicy command args workingDir ports envFrom env resources resizePolicy restartPolicy
-			restartPolicyRules volumeMounts livenessProbe readinessProbe startupProbe lifecycle terminationMessagePath
+			restartPolicyRules volumeMounts volumeDevices livenessProbe readinessProbe startupProbe lifecycle terminationMessagePath
 			terminationMessagePolicy securityContext stdin stdinOnce tty`, ""},
-		{pending, "volumeDevices", "needs a claim"},
 	}},
 	{corev1.EphemeralContainer{}, all("targetContainerName")},
 	{corev1.ContainerPort{}, []row{
@@ -53,6 +53,7 @@ var table = []struct {
 		{implemented, "name mountPath readOnly recursiveReadOnly subPath subPathExpr mountPropagation", ""},
 		{refused, "bindMountOptions", alpha},
 	}},
+	{corev1.VolumeDevice{}, all("name devicePath")},
 
 	// Environment variables.
 	{corev1.EnvFromSource{}, all("prefix configMapRef secretRef")},
@@ -81,8 +82,8 @@ var table = []struct {
 	// Security.
 	{corev1.PodSecurityContext{}, []row{
 		{implemented, `runAsUser runAsGroup runAsNonRoot supplementalGroups supplementalGroupsPolicy fsGroup sysctls seLinuxOptions
-			seccompProfile appArmorProfile`, ""},
-		{irrelevant, "fsGroupChangePolicy seLinuxChangePolicy", "for persistent volumes only"},
+			seccompProfile appArmorProfile fsGroupChangePolicy`, ""},
+		{irrelevant, "seLinuxChangePolicy", "the runtime always relabels a volume's files; no SELinux mount option is used"},
 		{irrelevant, "windowsOptions", windows},
 	}},
 	{corev1.SecurityContext{}, []row{
@@ -99,11 +100,10 @@ var table = []struct {
 	// Volumes.
 	{corev1.Volume{}, all("name")},
 	{corev1.VolumeSource{}, []row{
-		{implemented, "emptyDir hostPath configMap secret downwardAPI projected image", ""},
-		{pending, "persistentVolumeClaim ephemeral csi", "nodes do not mount claims or CSI volumes"},
+		{implemented, "emptyDir hostPath configMap secret downwardAPI projected image persistentVolumeClaim ephemeral csi nfs", ""},
 		{refused, "gitRepo", "clone into an emptyDir with an init container instead"},
-		{refused, `nfs iscsi fc flexVolume awsElasticBlockStore azureDisk azureFile cephfs cinder flocker gcePersistentDisk glusterfs
-			photonPersistentDisk portworxVolume quobyte rbd scaleIO storageos vsphereVolume`, "mount the storage on the host and use a hostPath volume instead"},
+		{refused, `iscsi fc flexVolume awsElasticBlockStore azureDisk azureFile cephfs cinder flocker gcePersistentDisk glusterfs
+			photonPersistentDisk portworxVolume quobyte rbd scaleIO storageos vsphereVolume`, useCSI},
 	}},
 	{corev1.EmptyDirVolumeSource{}, []row{{implemented, "medium sizeLimit", ""}, {refused, "mode", alpha}}},
 	{corev1.HostPathVolumeSource{}, all("path type")},
@@ -124,4 +124,40 @@ var table = []struct {
 		{implemented, "signerName keyType maxExpirationSeconds credentialBundlePath keyPath certificateChainPath userAnnotations", ""},
 		{refused, "user", alpha},
 	}},
+	{corev1.PersistentVolumeClaimVolumeSource{}, all("claimName readOnly")},
+	{corev1.EphemeralVolumeSource{}, []row{{irrelevant, "volumeClaimTemplate", "for the controller that creates the claim"}}},
+	{corev1.CSIVolumeSource{}, all("driver readOnly fsType volumeAttributes nodePublishSecretRef")},
+	{corev1.NFSVolumeSource{}, all("server path readOnly")},
+
+	// Persistent volumes and claims.
+	{corev1.PersistentVolumeClaimSpec{}, []row{
+		{implemented, "volumeName accessModes resources", ""},
+		{irrelevant, "selector storageClassName volumeMode", "for the binder"},
+		{irrelevant, "dataSource dataSourceRef volumeAttributesClassName", "for the driver's controller"},
+	}},
+	{corev1.VolumeResourceRequirements{}, []row{{implemented, "requests", ""}, {irrelevant, "limits", "for the driver's controller"}}},
+	{corev1.PersistentVolumeSpec{}, []row{
+		{implemented, "capacity accessModes claimRef mountOptions volumeMode nodeAffinity", ""},
+		{irrelevant, "persistentVolumeReclaimPolicy storageClassName", "for the binder"},
+		{irrelevant, "volumeAttributesClassName", "for the driver's controller"},
+	}},
+	{corev1.ObjectReference{}, []row{
+		{implemented, "uid", ""},
+		{irrelevant, "apiVersion kind namespace name resourceVersion fieldPath", "the node compares only the UID of a volume's claim"},
+	}},
+	{corev1.VolumeNodeAffinity{}, all("required")},
+	{corev1.NodeSelector{}, all("nodeSelectorTerms")},
+	{corev1.NodeSelectorTerm{}, []row{{implemented, "matchExpressions", ""}, {irrelevant, "matchFields", "a volume's node affinity is checked against labels only, as in Kubernetes"}}},
+	{corev1.NodeSelectorRequirement{}, all("key operator values")},
+	{corev1.PersistentVolumeSource{}, []row{
+		{implemented, "csi local hostPath nfs", ""},
+		{refused, `iscsi fc flexVolume awsElasticBlockStore azureDisk azureFile cephfs cinder flocker gcePersistentDisk glusterfs
+			photonPersistentDisk portworxVolume quobyte rbd scaleIO storageos vsphereVolume`, useCSI},
+	}},
+	{corev1.LocalVolumeSource{}, all("path fsType")},
+	{corev1.CSIPersistentVolumeSource{}, []row{
+		{implemented, "driver volumeHandle fsType volumeAttributes nodeStageSecretRef nodePublishSecretRef nodeExpandSecretRef", ""},
+		{irrelevant, "readOnly controllerPublishSecretRef controllerExpandSecretRef", "for the driver's controller"},
+	}},
+	{corev1.SecretReference{}, all("name namespace")},
 }

@@ -39,6 +39,9 @@ const (
 	maxRetry   = 10 * time.Second
 )
 
+// annotationControllerAttach tells the attach/detach controller to attach the node's volumes.
+const annotationControllerAttach = "volumes.kubernetes.io/controller-managed-attach-detach"
+
 // Config describes a node.
 type Config struct {
 	Client  kubernetes.Interface
@@ -50,7 +53,7 @@ type Config struct {
 	// Status updates the stored status in place. It leaves alone what other components have set.
 	Status func(context.Context, *corev1.NodeStatus) error
 	// Changed is called when Object has changed. It must not block.
-	Changed func()
+	Changed func(old, object *corev1.Node)
 
 	Logger *slog.Logger
 }
@@ -91,8 +94,7 @@ func (n *Node) Run(ctx context.Context) error {
 	}))
 	_, err := informer.Watch(ctx, factory.Core().V1().Nodes().Informer(), func(_, object *corev1.Node) {
 		if object != nil {
-			n.object.Store(object)
-			n.Changed()
+			n.Changed(n.object.Swap(object), object)
 		}
 	})
 	if err != nil {
@@ -131,7 +133,7 @@ func (n *Node) register(ctx context.Context) error {
 	old, err := nodes.Get(ctx, n.Name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		object := &corev1.Node{
-			ObjectMeta: metav1.ObjectMeta{Name: n.Name, Labels: n.Labels},
+			ObjectMeta: metav1.ObjectMeta{Name: n.Name, Labels: n.Labels, Annotations: map[string]string{annotationControllerAttach: "true"}},
 			Spec:       corev1.NodeSpec{Taints: n.Taints},
 		}
 		if n.PodCIDR != "" {
@@ -151,6 +153,7 @@ func (n *Node) register(ctx context.Context) error {
 		object.Labels = map[string]string{}
 	}
 	maps.Copy(object.Labels, n.Labels)
+	metav1.SetMetaDataAnnotation(&object.ObjectMeta, annotationControllerAttach, "true")
 	if object.Spec.PodCIDR == "" && n.PodCIDR != "" {
 		object.Spec.PodCIDR, object.Spec.PodCIDRs = n.PodCIDR, []string{n.PodCIDR}
 	}

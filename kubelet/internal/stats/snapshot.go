@@ -7,7 +7,9 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
+	summary "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 
 	"github.com/xebec-io/xebec/internal/cgroup"
 )
@@ -25,6 +27,7 @@ type Snapshot struct {
 
 	NodeFS, ImageFS FileSystem
 	Images          Disk
+	Persistent      map[types.UID][]summary.VolumeStats
 
 	// cores has the recent CPU usage of each cgroup, in cores; "/" is the host.
 	cores map[string]float64
@@ -79,6 +82,9 @@ func (c *Collector) snapshot(ctx context.Context, pods []*corev1.Pod, disk bool)
 	s.AllPods, _ = c.Cgroups.Tree.Usage(s.PodsCgroup) // The cgroup is created for the first pod.
 	s.Pods, errs[2] = c.Pods(ctx, pods, disk)
 	if disk {
+		if c.Persistent != nil {
+			s.Persistent = c.Persistent(ctx)
+		}
 		s.NodeFS, errs[3] = ReadFileSystem(c.RootDir)
 		s.ImageFS, errs[4] = c.ImageFileSystem(ctx)
 		var info *cri.ImageFsInfoResponse

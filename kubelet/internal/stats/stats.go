@@ -11,11 +11,14 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
+	summary "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 
 	"github.com/xebec-io/xebec/internal/cgroup"
 	"github.com/xebec-io/xebec/kubelet/internal/cgroups"
@@ -88,6 +91,8 @@ type Config struct {
 	RootDir string
 	// Dirs returns the directory with a pod's volumes, and the one with its logs.
 	Dirs func(*corev1.Pod) (volumes, logs string)
+	// Persistent, if set, returns the usage of the volumes that the kubelet does not store, by pod.
+	Persistent func(context.Context) map[types.UID][]summary.VolumeStats
 }
 
 // Collector measures. It is safe for concurrent use.
@@ -217,6 +222,9 @@ func (c *Collector) addDirs(ctx context.Context, p *Pod) {
 	entries, _ := os.ReadDir(volumes) // A pod without volumes has no such directory.
 	parent, _ := ReadFileSystem(volumes)
 	for _, e := range entries {
+		if strings.Contains(e.Name(), "~") {
+			continue // It holds persistent volumes, which are no ephemeral storage and may hang.
+		}
 		dir := filepath.Join(volumes, e.Name())
 		fs, err := ReadFileSystem(dir)
 		if err != nil {

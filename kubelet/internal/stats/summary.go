@@ -44,6 +44,7 @@ func (s *Snapshot) Summary(nodeName string) *summary.Summary {
 				pod.VolumeStats = append(pod.VolumeStats, summary.VolumeStats{Name: v.Name, FsStats: *fs})
 			}
 		}
+		pod.VolumeStats = append(pod.VolumeStats, s.Persistent[p.Object.UID]...)
 		out.Pods = append(out.Pods, pod)
 	}
 	return out

@@ -35,13 +35,19 @@ type key struct {
 }
 
 type token struct {
-	value            string
-	refresh, expires time.Time
+	value   authv1.TokenRequestStatus
+	refresh time.Time
 }
 
-// Token returns a token that is bound to the pod. It requests a new one after four fifths of the
-// cached token's lifetime. If that fails, it returns the cached token until it expires.
+// Token is Issue for a caller that needs no expiration time.
 func (c *Cache) Token(ctx context.Context, issuer Issuer, pod *corev1.Pod, p *corev1.ServiceAccountTokenProjection) (string, error) {
+	issued, err := c.Issue(ctx, issuer, pod, p)
+	return issued.Token, err
+}
+
+// Issue returns a token that is bound to the pod. It requests a new one after four fifths of the
+// cached token's lifetime. If that fails, it returns the cached token until it expires.
+func (c *Cache) Issue(ctx context.Context, issuer Issuer, pod *corev1.Pod, p *corev1.ServiceAccountTokenProjection) (none authv1.TokenRequestStatus, _ error) {
 	k := key{p.Audience, ptr.Deref(p.ExpirationSeconds, 0)}
 	c.mu.Lock()
 	cached, ok := c.tokens[k]
@@ -59,12 +65,12 @@ func (c *Cache) Token(ctx context.Context, issuer Issuer, pod *corev1.Pod, p *co
 	}
 	issued, err := issuer.CreateToken(ctx, cmp.Or(pod.Spec.ServiceAccountName, "default"), r, metav1.CreateOptions{})
 	switch {
-	case err != nil && time.Now().Before(cached.expires):
+	case err != nil && time.Now().Before(cached.value.ExpirationTimestamp.Time):
 		return cached.value, nil
 	case err != nil && ok:
-		return "", fmt.Errorf("the token has expired and its refresh failed: %w", err)
+		return none, fmt.Errorf("the token has expired and its refresh failed: %w", err)
 	case err != nil:
-		return "", err
+		return none, err
 	}
 	expires := issued.Status.ExpirationTimestamp.Time
 	c.mu.Lock()
@@ -72,6 +78,6 @@ func (c *Cache) Token(ctx context.Context, issuer Issuer, pod *corev1.Pod, p *co
 	if c.tokens == nil {
 		c.tokens = map[key]token{}
 	}
-	c.tokens[k] = token{issued.Status.Token, now.Add(min(expires.Sub(now)/5*4, maxAge)), expires}
-	return issued.Status.Token, nil
+	c.tokens[k] = token{issued.Status, now.Add(min(expires.Sub(now)/5*4, maxAge))}
+	return issued.Status, nil
 }
