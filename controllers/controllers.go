@@ -22,6 +22,7 @@ import (
 	"k8s.io/client-go/kubernetes/scheme"
 	typedcorev1 "k8s.io/client-go/kubernetes/typed/core/v1"
 	"k8s.io/client-go/metadata"
+	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/record"
 
 	"github.com/xebec-io/xebec/controllers/pod"
@@ -37,6 +38,7 @@ import (
 type Config struct {
 	Client   kubernetes.Interface
 	Metadata metadata.Interface // reaches every kind, for those that delete
+	REST     *rest.Config       // reaches custom resources; nil: the snapshot controller does not run
 	Identity string             // of this master in the election
 
 	PodCIDR      netip.Prefix   // each node gets a part of it; default 10.244.0.0/16
@@ -97,7 +99,7 @@ func lead(ctx context.Context, cfg Config, metrics *reconcile.Metrics) error {
 	defer stop() // before Shutdown, which waits for the informers
 	var running errgroup.Group
 	for _, entry := range table(cfg) {
-		if !selected(cfg.Selection, entry.name) || entry.name == tokenController && cfg.Tokens == nil {
+		if !selected(cfg.Selection, entry.name) || entry.name == tokenController && cfg.Tokens == nil || entry.name == snapshotController && cfg.REST == nil {
 			continue
 		}
 		// A controller that fails is rebuilt and sees every cached object as new. The others keep

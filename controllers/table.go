@@ -15,11 +15,14 @@ import (
 	"github.com/xebec-io/xebec/controllers/endpoints"
 	"github.com/xebec-io/xebec/controllers/endpointslice"
 	"github.com/xebec-io/xebec/controllers/garbagecollector"
+	"github.com/xebec-io/xebec/controllers/internal/attach"
 	"github.com/xebec-io/xebec/controllers/internal/binder"
 	"github.com/xebec-io/xebec/controllers/internal/ephemeral"
+	"github.com/xebec-io/xebec/controllers/internal/expand"
 	"github.com/xebec-io/xebec/controllers/internal/migration"
 	"github.com/xebec-io/xebec/controllers/internal/resourceclaim"
 	"github.com/xebec-io/xebec/controllers/internal/servicecidr"
+	"github.com/xebec-io/xebec/controllers/internal/snapshot"
 	"github.com/xebec-io/xebec/controllers/internal/tokens"
 	"github.com/xebec-io/xebec/controllers/job"
 	"github.com/xebec-io/xebec/controllers/mirror"
@@ -65,6 +68,9 @@ func table(cfg Config) []entry {
 		{"persistentvolume-binder", plain(binder.New)},
 		{"ephemeral-volume", plain(ephemeral.New)},
 		{"resourceclaim", plain(resourceclaim.New)},
+		{"attachdetach", plain(attach.New)},
+		{"persistentvolume-expander", plain(expand.New)},
+		{snapshotController, func(c reconcile.Config) (runner, error) { return snapshot.New(c, cfg.REST) }},
 		{"namespace", func(c reconcile.Config) (runner, error) { return namespace.New(c, cfg.Metadata) }},
 		{"garbagecollector", func(c reconcile.Config) (runner, error) { return garbagecollector.New(c, cfg.Metadata) }},
 		{"serviceaccount", plain(serviceaccount.New)},
@@ -79,7 +85,11 @@ func table(cfg Config) []entry {
 	}
 }
 
-const tokenController = "serviceaccount-token"
+// These controllers run only if Config has what they need.
+const (
+	tokenController    = "serviceaccount-token"
+	snapshotController = "snapshot"
+)
 
 // Names returns the names of all controllers, sorted.
 func Names() []string {
@@ -132,6 +142,7 @@ var upstreamNames = map[string]string{
 	"endpoint":                         "endpoints",
 	"endpointslicemirroring":           "mirror",
 	"legacyserviceaccounttokencleaner": "legacy-token-cleaner",
+	"persistentvolumeattachdetach":     "attachdetach",
 	"podgarbagecollector":              "podgc",
 	"replicationcontroller":            "replication",
 	"rootcacertificatepublisher":       "rootca",

@@ -93,7 +93,7 @@ func (m *master) runControllers(ctx context.Context) error {
 	metrics := component.NewRegisterer(m.metrics)
 	defer metrics.Release()
 	return controllers.Run(ctx, controllers.Config{
-		Client: k, Metadata: objects, Identity: m.Name, Selection: m.Controllers,
+		Client: k, Metadata: objects, REST: config, Identity: m.Name, Selection: m.Controllers,
 		PodCIDR: m.PodRange, ServiceCIDR: m.ServiceRange, NodeGrace: m.NodeGrace,
 		CA: ca, Authority: authority, Tokens: m.api.tokens,
 		Logger: m.Logger, Registerer: metrics,

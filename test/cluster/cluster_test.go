@@ -127,6 +127,7 @@ func (c *cluster) newMaster(name string, timing election.Timing, log io.Writer, 
 	cfg := controllers.Config{
 		Client:   kubernetes.NewForConfigOrDie(as("kube-controller-manager")),
 		Metadata: metadata.NewForConfigOrDie(as("kube-controller-manager")),
+		REST:     as("kube-controller-manager"),
 		Identity: name, Election: timing, CA: []byte("the authority"), Logger: logger,
 	}
 	for _, f := range configure {
