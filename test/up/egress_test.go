@@ -22,6 +22,7 @@ import (
 	"github.com/xebec-io/xebec/internal/namespacetest"
 	"github.com/xebec-io/xebec/internal/ociimage"
 	"github.com/xebec-io/xebec/internal/registrytest"
+	"github.com/xebec-io/xebec/test/internal/uptest"
 	"github.com/xebec-io/xebec/test/program"
 )
 
@@ -33,7 +34,9 @@ const serverAddress, laptopAddress = "192.0.2.2", "192.0.2.1"
 func TestEgress(t *testing.T) {
 	namespacetest.Need(t)
 	dir, err := os.MkdirTemp("", "xebec") // short, for the sockets below it
-	c := &cluster{T: t, xebec: program.Xebec(t), name: fmt.Sprint("xe", os.Getpid()), dir: filepath.Join(dir, "c"), kubeconfig: filepath.Join(dir, "kubeconfig")}
+	c := &cluster{&uptest.Cluster{
+		TB: t, Xebec: program.Xebec(t), Name: fmt.Sprint("xe", os.Getpid()), Dir: filepath.Join(dir, "c"), Kubeconfig: filepath.Join(dir, "kubeconfig"),
+	}}
 	c.must(err)
 	defer os.RemoveAll(dir)
 	fetch := filepath.Join(dir, "fetch")
@@ -82,25 +85,25 @@ func TestEgress(t *testing.T) {
 	before, mountsBefore := c.shell(snapshot), c.shell(mounts)
 	defer func() {
 		if t.Failed() {
-			c.showLogs()
+			c.ShowLogs()
 		}
-		t.Log(c.run("down", "--dir", c.dir))
+		t.Log(c.Run("down", "--dir", c.Dir))
 		if after := c.shell(snapshot); after != before {
 			t.Errorf("the laptop after down:\n%s\nbefore up:\n%s", after, before)
 		}
-		if _, err := os.Stat(c.dir); !os.IsNotExist(err) {
+		if _, err := os.Stat(c.Dir); !os.IsNotExist(err) {
 			t.Errorf("files are left: %v", err)
 		}
 	}()
-	t.Log(c.run("up", "--name", c.name, "--dir", c.dir, "--kubeconfig", c.kubeconfig, "--masters=1", "--nodes=1", "--example=false",
+	t.Log(c.Run("up", "--name", c.Name, "--dir", c.Dir, "--kubeconfig", c.Kubeconfig, "--masters=1", "--nodes=1", "--example=false",
 		"--registry-ca=direct.example.com="+ca, "--registry-ca=proxied.example.com="+ca))
-	c.run("up", "--dir", c.dir) // finds all other settings in the directory
-	if out, err := exec.Command(c.xebec, "up", "--dir", c.dir, "--insecure-registry=a.test").CombinedOutput(); err == nil || !strings.Contains(string(out), "other registry settings") {
+	c.Run("up", "--dir", c.Dir) // finds all other settings in the directory
+	if out, err := exec.Command(c.Xebec, "up", "--dir", c.Dir, "--insecure-registry=a.test").CombinedOutput(); err == nil || !strings.Contains(string(out), "other registry settings") {
 		t.Errorf("new settings for a running node: %v\n%s", err, out)
 	}
 
-	c.kubectl("apply", "-f", "testdata/fetch.yaml")
-	c.kubectl("rollout", "status", "deployment/fetch", "--timeout", limit.String())
+	c.Kubectl("apply", "-f", "testdata/fetch.yaml")
+	c.Kubectl("rollout", "status", "deployment/fetch", "--timeout", uptest.Limit.String())
 	c.logs("deployment/fetch", "hello, "+laptopAddress+":")
 	if got := c.shell(mounts); got != mountsBefore {
 		t.Errorf("the laptop's mounts changed:\n%s", got)
@@ -108,10 +111,10 @@ func TestEgress(t *testing.T) {
 
 	// The laptop replaces its resolv.conf with one that names only a stub resolver.
 	c.shell("echo nameserver 127.0.0.53 >/etc/resolv.conf.new; mv /etc/resolv.conf.new /etc/resolv.conf")
-	c.eventually("the node has its own resolv.conf", func() error {
-		return exec.Command("sh", "-c", `grep -q 10.213.0.1 /proc/$(cut -d' ' -f1 "$0"/node-1/pid)/root/etc/resolv.conf`, c.dir).Run()
+	c.Eventually("the node has its own resolv.conf", func() error {
+		return exec.Command("sh", "-c", `grep -q 10.213.0.1 /proc/$(cut -d' ' -f1 "$0"/node-1/pid)/root/etc/resolv.conf`, c.Dir).Run()
 	})
-	c.kubectl("run", "stub", "--image=direct.example.com/fetch:v1", "--image-pull-policy=Always", "http://stub.example.com/")
+	c.Kubectl("run", "stub", "--image=direct.example.com/fetch:v1", "--image-pull-policy=Always", "http://stub.example.com/")
 	c.logs("stub", "hello, "+laptopAddress+":")
 }
 
@@ -134,8 +137,8 @@ func (c *cluster) shell(script string) string {
 
 func (c *cluster) logs(of, want string) {
 	c.Helper()
-	c.eventually("the log of "+of, func() error {
-		out, _ := exec.Command(c.xebec, "kubectl", "--kubeconfig", c.kubeconfig, "logs", of).CombinedOutput()
+	c.Eventually("the log of "+of, func() error {
+		out, _ := exec.Command(c.Xebec, "kubectl", "--kubeconfig", c.Kubeconfig, "logs", of).CombinedOutput()
 		if !strings.Contains(string(out), want) {
 			return fmt.Errorf("want %q, got %s", want, out)
 		}

@@ -21,7 +21,7 @@ func (c *cluster) testImportWithNodeDown(t *testing.T) {
 		archive.String()[:archive.Len()/2]:   "node-1: read the archive",
 		strings.Repeat("no archive ", 1<<20): "node-1: read the archive",
 	} {
-		command := exec.Command(c.xebec, "image", "import", "--kubeconfig", c.kubeconfig, "-")
+		command := exec.Command(c.Xebec, "image", "import", "--kubeconfig", c.Kubeconfig, "-")
 		command.Stdin = strings.NewReader(input)
 		out, err := command.CombinedOutput()
 		if err == nil || !strings.Contains(string(out), want) || !strings.Contains(string(out), "node-2: ") {
