@@ -54,18 +54,26 @@ func Bind(source, target string, flags uintptr) error {
 	if err := unix.Mount(source, target, "", unix.MS_BIND, ""); err != nil {
 		return fmt.Errorf("bind %s to %s: %w", source, target, err)
 	}
+	if err := Restrict(target, flags); err != nil {
+		return errors.Join(err, unix.Unmount(target, 0))
+	}
+	return nil
+}
+
+// Restrict adds flags from [ParseOptions] to a mount point.
+func Restrict(point string, flags uintptr) error {
 	if flags == 0 {
 		return nil
 	}
 	var s unix.Statfs_t
-	err := unix.Statfs(target, &s)
+	err := unix.Statfs(point, &s)
 	if err == nil {
 		// These four have the same values in statfs(2) and mount(2).
 		flags |= uintptr(s.Flags) & (unix.MS_RDONLY | unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC)
-		err = unix.Mount("", target, "", unix.MS_REMOUNT|unix.MS_BIND|flags, "")
+		err = unix.Mount("", point, "", unix.MS_REMOUNT|unix.MS_BIND|flags, "")
 	}
 	if err != nil {
-		return errors.Join(fmt.Errorf("set the options of %s: %w", target, err), unix.Unmount(target, 0))
+		return fmt.Errorf("set the options of %s: %w", point, err)
 	}
 	return nil
 }
