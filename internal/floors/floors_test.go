@@ -44,6 +44,7 @@ var floors = map[string][]string{
 	"kubelet":     {"api", "internal", "client"},
 	"proxy":       {"api", "internal", "client"},
 	"network":     {"api", "internal", "client"},
+	"addons":      {"api", "internal", "controllers/reconcile"},
 	"bootstrap":   {everything},
 
 	// beside

@@ -1,0 +1,114 @@
+package pool
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"golang.org/x/sys/unix"
+)
+
+// file is a directory entry that walk has found.
+type file struct {
+	parent int    // descriptor of its directory
+	name   string // in that directory
+	path   string // relative to the root of the walk, which is "."
+	stat   unix.Stat_t
+}
+
+func (f *file) kind() uint32        { return f.stat.Mode & unix.S_IFMT }
+func (f *file) hasOtherNames() bool { return f.kind() != unix.S_IFDIR && f.stat.Nlink > 1 }
+
+// reference returns a path that resolves no directory by name. It is safe for the calls that do not
+// follow a link in the last element.
+func (f *file) reference() string { return fmt.Sprintf("/proc/self/fd/%d/%s", f.parent, f.name) }
+
+// open opens the file for reading. It returns errVanished if the name refers to another file now.
+// The check comes first, because merely opening a device or a pipe has effects.
+func (f *file) open() (*os.File, error) {
+	handle, err := unix.Openat(f.parent, f.name, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer unix.Close(handle)
+	var now unix.Stat_t
+	if err := unix.Fstat(handle, &now); err != nil {
+		return nil, err
+	}
+	if now.Ino != f.stat.Ino || now.Mode&unix.S_IFMT != f.kind() {
+		return nil, errVanished
+	}
+	fd, err := unix.Open(fmt.Sprint("/proc/self/fd/", handle), unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return nil, err
+	}
+	return os.NewFile(uintptr(fd), f.path), nil
+}
+
+// errVanished means that a file was removed or replaced during a walk. The walk skips it.
+const errVanished = unix.ENOENT
+
+// walk calls enter for root and everything below it, and leave, if it is not nil, after the content
+// of each file or directory. Containers may change the tree meanwhile, so walk works on descriptors
+// and follows no symbolic link.
+func walk(ctx context.Context, root string, enter, leave func(*file) error) error {
+	parent, err := os.Open(filepath.Dir(root))
+	if err != nil {
+		return err
+	}
+	defer parent.Close()
+	if _, err := os.Lstat(root); err != nil {
+		return err
+	}
+	return visit(ctx, &file{parent: int(parent.Fd()), name: filepath.Base(root), path: "."}, enter, leave)
+}
+
+func visit(ctx context.Context, f *file, enter, leave func(*file) error) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	if len(f.path) > unix.PathMax { // This also bounds the recursion and its open directories.
+		return &fs.PathError{Op: "read", Path: f.path[:100] + "...", Err: unix.ENAMETOOLONG}
+	}
+	err := unix.Fstatat(f.parent, f.name, &f.stat, unix.AT_SYMLINK_NOFOLLOW)
+	if err == nil {
+		err = enter(f)
+	}
+	if err == nil && f.kind() == unix.S_IFDIR {
+		err = visitChildren(ctx, f, enter, leave)
+	}
+	if err == nil && leave != nil {
+		err = leave(f)
+	}
+	if err == errVanished {
+		return nil
+	}
+	if errno, bare := err.(unix.Errno); bare {
+		return &fs.PathError{Op: "process", Path: f.path, Err: errno}
+	}
+	return err
+}
+
+func visitChildren(ctx context.Context, f *file, enter, leave func(*file) error) error {
+	dir, err := f.open()
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	for {
+		names, err := dir.Readdirnames(1024)
+		if err == io.EOF || os.IsNotExist(err) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		for _, name := range names {
+			if err := visit(ctx, &file{parent: int(dir.Fd()), name: name, path: filepath.Join(f.path, name)}, enter, leave); err != nil {
+				return err
+			}
+		}
+	}
+}

@@ -1,0 +1,102 @@
+package sidecar
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/container-storage-interface/spec/lib/go/csi"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/tools/cache"
+
+	"github.com/xebec-io/xebec/addons/volumes/internal/driver"
+	"github.com/xebec-io/xebec/internal/wait"
+)
+
+const reviewInterval = 10 * time.Second
+
+// intents is a directory that records the claims whose volume may exist without a PersistentVolume.
+// Each is a symbolic link from the claim's UID to its NAMESPACE/NAME.
+//
+// If the process dies between the two creations and the claim is then deleted, the intent is all that
+// leads to the volume. A volume without an intent is never deleted just because it has no
+// PersistentVolume: it may be retained, or the cluster may have been restored from an older backup.
+type intents string
+
+func (i intents) prepare() error { return os.MkdirAll(string(i), 0o700) }
+
+func (i intents) add(claim *corev1.PersistentVolumeClaim) error {
+	err := os.Symlink(cache.MetaObjectToName(claim).String(), filepath.Join(string(i), string(claim.UID)))
+	if errors.Is(err, fs.ErrExist) {
+		return nil
+	}
+	return err
+}
+
+func (i intents) remove(claim types.UID) error {
+	return os.RemoveAll(filepath.Join(string(i), string(claim)))
+}
+
+func (i intents) list() (map[types.UID]cache.ObjectName, error) {
+	entries, err := os.ReadDir(string(i))
+	claims := map[types.UID]cache.ObjectName{}
+	for _, e := range entries {
+		link, _ := os.Readlink(filepath.Join(string(i), e.Name())) // Another worker may have removed it.
+		if key, err := cache.ParseObjectName(link); err == nil && key.Name != "" {
+			claims[types.UID(e.Name())] = key
+		}
+	}
+	return claims, err
+}
+
+// reviewIntents queues the claims of old intents until ctx ends, because no watch reports deletions.
+func (s *sidecar) reviewIntents(ctx context.Context) error {
+	for more := true; more; more = wait.For(ctx, reviewInterval) {
+		claims, err := s.intents.list()
+		if err != nil {
+			return err
+		}
+		for _, key := range claims {
+			s.claims.Add(key)
+		}
+	}
+	return nil
+}
+
+// settleIntents resolves the intents for claims of one name. current is the claim that has this name
+// now, or nil. A volume is deleted once its claim can no longer get a PersistentVolume for it.
+func (s *sidecar) settleIntents(ctx context.Context, key cache.ObjectName, current *corev1.PersistentVolumeClaim) error {
+	claims, err := s.intents.list()
+	if err != nil {
+		return err
+	}
+	for uid, name := range claims {
+		if name != key {
+			continue
+		}
+		local := driver.ID{Name: volumeName(uid), Node: s.Node}
+		pv, err := s.k.CoreV1().PersistentVolumes().Get(ctx, local.Name, metav1.GetOptions{})
+		missing := apierrors.IsNotFound(err)
+		if err != nil && !missing {
+			return err
+		}
+		if missing && current != nil && current.UID == uid && (current.Spec.VolumeName == "" || current.Spec.VolumeName == local.Name) {
+			continue
+		}
+		if id, _ := idOf(pv); missing || id != local {
+			if _, err := s.Driver.DeleteVolume(ctx, &csi.DeleteVolumeRequest{VolumeId: local.String()}); err != nil {
+				return err
+			}
+		}
+		if err := s.intents.remove(uid); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,106 @@
+package sidecar
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/container-storage-interface/spec/lib/go/csi"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	storagehelpers "k8s.io/component-helpers/storage/volume"
+
+	"github.com/xebec-io/xebec/addons/volumes/internal/driver"
+)
+
+// idOf reports false for a volume of another driver, and for a handle that is not valid.
+func idOf(pv *corev1.PersistentVolume) (driver.ID, bool) {
+	if pv == nil || pv.Spec.CSI == nil || pv.Spec.CSI.Driver != driver.Name {
+		return driver.ID{}, false
+	}
+	return driver.ParseID(pv.Spec.CSI.VolumeHandle)
+}
+
+func (s *sidecar) reaches(id driver.ID) bool { return id.Node == s.Node || id.OnNFS() }
+
+// deletesData reports whether the data is to be deleted when the volume is released.
+func deletesData(pv *corev1.PersistentVolume) bool {
+	return pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete &&
+		pv.Annotations[storagehelpers.AnnDynamicallyProvisioned] == driver.Name
+}
+
+type reclaimStep int
+
+const (
+	keep reclaimStep = iota
+	addFinalizer
+	removeFinalizer
+	deleteObject
+	deleteData
+)
+
+// nextReclaimStep keeps a finalizer on the volumes whose data is to be deleted. Without it, deleting a
+// PersistentVolume before its claim would leak the data.
+//
+// The object is marked as deleted before the data goes. That write fails if somebody has just changed
+// the policy or the claim, and after it no claim can bind to the volume.
+func nextReclaimStep(pv *corev1.PersistentVolume) reclaimStep {
+	protected := slices.Contains(pv.Finalizers, storagehelpers.PVDeletionProtectionFinalizer)
+	terminating := pv.DeletionTimestamp != nil
+	released := pv.Status.Phase == corev1.VolumeReleased && pv.Spec.ClaimRef != nil && pv.Spec.ClaimRef.UID != ""
+	switch {
+	case !protected && deletesData(pv) && !terminating:
+		return addFinalizer
+	case !protected:
+		return keep
+	case !deletesData(pv), terminating && pv.Spec.ClaimRef == nil:
+		return removeFinalizer
+	case released && !terminating:
+		return deleteObject
+	case released:
+		return deleteData
+	}
+	return keep
+}
+
+func (s *sidecar) volumeChanged(pv *corev1.PersistentVolume) {
+	switch id, ours := idOf(pv); {
+	case !ours || !s.reaches(id) || nextReclaimStep(pv) == keep:
+	case id.OnNFS() && pv.Annotations[creatorAnnotation] != s.Node:
+		s.volumes.AddAfter(pv.Name, standbyDelay())
+	default:
+		s.volumes.Add(pv.Name)
+	}
+}
+
+func (s *sidecar) syncVolume(ctx context.Context, name string) error {
+	volumes := s.k.CoreV1().PersistentVolumes()
+	pv, err := volumes.Get(ctx, name, metav1.GetOptions{})
+	if id, ours := idOf(pv); err != nil || !ours || !s.reaches(id) {
+		return ignoreNotFound(err)
+	}
+	switch nextReclaimStep(pv) {
+	case keep:
+		return nil
+	case addFinalizer:
+		pv.Finalizers = append(pv.Finalizers, storagehelpers.PVDeletionProtectionFinalizer)
+	case deleteObject:
+		return ignoreNotFound(volumes.Delete(ctx, name, metav1.DeleteOptions{
+			Preconditions: &metav1.Preconditions{UID: &pv.UID, ResourceVersion: &pv.ResourceVersion},
+		}))
+	case deleteData:
+		_, err := s.Driver.DeleteVolume(ctx, &csi.DeleteVolumeRequest{
+			VolumeId: pv.Spec.CSI.VolumeHandle, Secrets: map[string]string{driver.MountOptionsSecret: strings.Join(pv.Spec.MountOptions, ",")},
+		})
+		if err != nil {
+			return s.warn(pv, "VolumeFailedDelete", err)
+		}
+		s.Logger.Info("volume deleted", "volume", name, "claim", pv.Spec.ClaimRef.Namespace+"/"+pv.Spec.ClaimRef.Name)
+		s.capacity.refresh()
+		fallthrough
+	case removeFinalizer:
+		pv.Finalizers = slices.DeleteFunc(pv.Finalizers, func(f string) bool { return f == storagehelpers.PVDeletionProtectionFinalizer })
+	}
+	_, err = volumes.Update(ctx, pv, metav1.UpdateOptions{})
+	return ignoreNotFound(err)
+}
