@@ -20,6 +20,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/xebec-io/xebec/bootstrap/internal/addon"
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
 	"github.com/xebec-io/xebec/internal/disk"
@@ -44,6 +45,9 @@ type Config struct {
 	Kubeconfig string // a context "xebec" is added to this file; empty: none is
 
 	Registries *Registries `json:",omitempty"` // nil: HTTPS with the host's CAs, and no mirrors
+
+	// Disable names the add-ons that are not installed, separated by commas.
+	Disable string `json:",omitempty"`
 
 	// IgnorePreflight names the preflight checks whose failures are only warnings, separated by commas.
 	IgnorePreflight string `json:"-"`
@@ -92,7 +96,7 @@ func (c Config) Validate() error {
 	case c.Subnet.Overlaps(PodRange) || c.Subnet.Overlaps(ServiceRange):
 		return fmt.Errorf("the subnet %s overlaps the ranges of pods (%s) and services (%s)", c.Subnet, PodRange, ServiceRange)
 	}
-	return certs.ValidateLifetime(c.CertificateLifetime)
+	return errors.Join(addon.CheckNames(c.disabled()), certs.ValidateLifetime(c.CertificateLifetime))
 }
 
 // sandbox is one machine of the cluster.

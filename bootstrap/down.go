@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/xebec-io/xebec/addons/volumes"
+	"github.com/xebec-io/xebec/bootstrap/node"
 	"github.com/xebec-io/xebec/internal/cgroup"
 	"github.com/xebec-io/xebec/internal/cnicache"
 	"github.com/xebec-io/xebec/internal/machine"
@@ -58,11 +60,29 @@ func Down(ctx context.Context, dir string, progress io.Writer) error {
 			return err
 		}
 	}
+	if err := c.releaseVolumes(progress); err != nil {
+		return err
+	}
 	left, err := c.removeFiles(r.KeepDir)
 	if len(left) > 0 {
 		fmt.Fprintf(progress, "left in %s, because `xebec up` did not create them: %s\n", c.Dir, abridge(left))
 	}
 	return err
+}
+
+// releaseVolumes lists the persistent volumes that go with the files, and frees their loop devices.
+func (c Config) releaseVolumes(progress io.Writer) error {
+	for _, n := range c.nodes() {
+		root := node.SandboxRoot(n.dataDir())
+		lines, err := volumes.List(root)
+		if err := errors.Join(err, volumes.Detach(root)); err != nil {
+			return fmt.Errorf("%s: %w", n.name, err)
+		}
+		for _, line := range lines {
+			fmt.Fprintf(progress, "  %s: deleting %s\n", n.name, line)
+		}
+	}
+	return nil
 }
 
 // removeCNICache deletes what the nodes have written outside the cluster's directory.

@@ -9,6 +9,8 @@ import (
 	"os"
 	"time"
 
+	"k8s.io/client-go/rest"
+
 	"github.com/xebec-io/xebec/bootstrap/internal/addon"
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
 	"github.com/xebec-io/xebec/bootstrap/internal/enroll"
@@ -31,7 +33,12 @@ func Init(ctx context.Context, c HostConfig, progress io.Writer) error {
 	if s.record.Node {
 		phases = append(phases, s.nodePhase())
 	}
-	if err := s.run(ctx, nil, append(phases, phase.Phase{Name: "start DNS", Run: s.installDNS})); err != nil {
+	nodes := 0
+	if s.record.Node && !s.has(host.Node, "node-taints") { // with taints, DNS may have to wait for another node
+		nodes = 1
+	}
+	phases = append(phases, addonPhases(s.record.Disabled, s.connect, s.cluster(), nodes)...)
+	if err := s.run(ctx, nil, phases); err != nil {
 		return err
 	}
 	return s.printJoinLines(ctx)
@@ -50,6 +57,12 @@ func (s *setup) chooseCluster() error {
 		return fmt.Errorf("--cluster-cidr %s: use an IPv4 range of /24 or wider; each node takes a /24 of it", r.PodRange)
 	case !r.ServiceRange.Addr().Is4() || r.ServiceRange.Bits() > 27:
 		return fmt.Errorf("--service-cluster-ip-range %s: use an IPv4 range of /27 or wider", r.ServiceRange)
+	}
+	if s.Disable != nil {
+		r.Disabled = s.Disable
+	}
+	if err := addon.CheckNames(r.Disabled); err != nil {
+		return err
 	}
 	// A random token keeps the members of an earlier cluster at the same addresses out of this one.
 	r.StoreToken = cmp.Or(r.StoreToken, rand.Text())
@@ -82,16 +95,9 @@ func (s *setup) certifyMaster() error {
 	return s.writeAdminConfig()
 }
 
-func (s *setup) installDNS(ctx context.Context) error {
+func (s *setup) connect() (*rest.Config, error) {
 	_, config, err := phase.Client(phase.APIAddress(s.record.Address), s.host.CertDir(host.Master), certs.Admin)
-	if err != nil {
-		return err
-	}
-	nodes := 0
-	if s.record.Node && !s.has(host.Node, "node-taints") { // with taints, DNS may have to wait for another node
-		nodes = 1
-	}
-	return addon.DNS.Install(ctx, config, s.cluster(), nodes)
+	return config, err
 }
 
 func (s *setup) printJoinLines(ctx context.Context) error {

@@ -23,11 +23,20 @@ import (
 	"github.com/xebec-io/xebec/network"
 )
 
+// ResetConfig says what Reset may delete.
+type ResetConfig struct {
+	Dir string
+	// Volumes allows the deletion of persistent volumes. Without it, a host that has any is not reset.
+	Volumes bool
+	// Confirm is called after the losses are listed. An error stops Reset before it changes anything.
+	Confirm func() error
+}
+
 // Reset undoes Init or Join on this host, and deletes only what they and the services created. It
-// first writes what will be lost to progress, and goes on if confirm returns nil. It can be
-// interrupted and run again. The other hosts are not told: that is Remove.
-func Reset(ctx context.Context, dir string, confirm func() error, progress io.Writer) error {
-	dir, err := filepath.Abs(dir)
+// first writes what will be lost to progress. It can be interrupted and run again. The other hosts
+// are not told: that is Remove.
+func Reset(ctx context.Context, c ResetConfig, progress io.Writer) error {
+	dir, err := filepath.Abs(c.Dir)
 	if err != nil {
 		return err
 	}
@@ -44,25 +53,44 @@ func Reset(ctx context.Context, dir string, confirm func() error, progress io.Wr
 	if r.Node {
 		fmt.Fprintln(progress, "  all containers and images of this host, with their logs and emptyDir volumes")
 	}
+	h := host.NewLocal(dir, r)
+	if err := c.checkVolumes(h, progress); err != nil {
+		return err
+	}
 	if r.Master {
 		fmt.Fprintln(progress, "  its copy of the cluster's data and keys; on the last master, that is the whole cluster")
 		fmt.Fprintf(progress, "  %s: without a copy of it, the Secrets in backups cannot be read\n", filepath.Join(dir, string(host.Master), "pki", certs.EncryptionFile))
 	}
 	fmt.Fprintf(progress, "If the cluster is to go on without this host, first run `xebec remove %s` on a master.\n", r.Name)
-	if err := confirm(); err != nil {
+	if err := c.Confirm(); err != nil {
 		return err
 	}
-	h := host.NewLocal(dir, r)
 	return phase.Run(ctx, progress, []phase.Phase{
 		{Name: "stop the services", Run: func(ctx context.Context) error {
 			return errors.Join(h.Services.Remove(ctx, host.Node.Service()), h.Services.Remove(ctx, host.Master.Service()))
 		}},
-		{Name: "remove containers and network", Run: func(ctx context.Context) error { return purgeHost(ctx, h) }},
+		{Name: "remove containers and network", Run: func(ctx context.Context) error {
+			if err := c.checkVolumes(h, io.Discard); err != nil { // One may have been created since.
+				return err
+			}
+			return purgeHost(ctx, h, c.Volumes)
+		}},
 		{Name: "remove files", Run: func(context.Context) error { return removeHostFiles(h) }},
 	})
 }
 
-func purgeHost(ctx context.Context, h *host.Local) error {
+func (c ResetConfig) checkVolumes(h *host.Local, progress io.Writer) error {
+	lines, err := node.Volumes(h.DataDir(host.Node))
+	for _, line := range lines {
+		fmt.Fprintln(progress, " ", line)
+	}
+	if len(lines) > 0 && !c.Volumes {
+		return errors.New("this host has the only copy of persistent volumes or snapshots: save what you need, then add --volumes to delete them")
+	}
+	return err
+}
+
+func purgeHost(ctx context.Context, h *host.Local, deleteVolumes bool) error {
 	r := h.Record
 	if err := firewall.Remove(ctx, firewall.Master, firewall.Node); err != nil {
 		return err
@@ -72,7 +100,7 @@ func purgeHost(ctx context.Context, h *host.Local) error {
 	}
 	return node.Purge(ctx, node.Config{
 		Name: r.Name, DataDir: h.DataDir(host.Node), PodRange: r.PodRange, ServiceRange: r.ServiceRange,
-		CgroupParent: "/xebec",
+		CgroupParent: "/xebec", DeleteVolumes: deleteVolumes,
 	})
 }
 

@@ -35,6 +35,9 @@ type HostConfig struct {
 	PodRange, ServiceRange netip.Prefix
 	ClusterDomain          string
 
+	// Disable names the add-ons that Init does not install. Join installs none.
+	Disable []string
+
 	// ConfigFile is read by the services whenever they start. Default: /etc/xebec/config.yaml.
 	ConfigFile string
 	// ServerFlags and NodeFlags are further flags of `xebec server` and `xebec node`, by name.

@@ -4,6 +4,9 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"strings"
+
+	"k8s.io/client-go/rest"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/addon"
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
@@ -39,22 +42,21 @@ func (c Config) phases() []phase.Phase {
 		step("start the masters", startMasters),
 		step("start the API load balancer", startBalancer),
 		step("start the nodes", startNodes),
-		step("start DNS", installAddon(addon.DNS)),
 	}
+	phases = append(phases, addonPhases(c.disabled(), c.connect, c.cluster(), c.Nodes)...)
 	if c.Example {
-		phases = append(phases, step("start the example", installAddon(addon.Example)))
+		phases = append(phases, installPhase("start the example", []addon.Addon{addon.Example}, c.connect, c.cluster(), c.Nodes))
 	}
 	return append(phases, step("write the kubeconfig", writeKubeconfig))
 }
 
-func installAddon(a addon.Addon) func(context.Context, Config) error {
-	return func(ctx context.Context, c Config) error {
-		_, config, err := phase.Client(c.gateway().api(), c.pkiDir(), certs.Admin)
-		if err != nil {
-			return err
-		}
-		return a.Install(ctx, config, c.cluster(), c.Nodes)
-	}
+func (c Config) connect() (*rest.Config, error) {
+	_, config, err := phase.Client(c.gateway().api(), c.pkiDir(), certs.Admin)
+	return config, err
+}
+
+func (c Config) disabled() []string {
+	return strings.FieldsFunc(c.Disable, func(r rune) bool { return r == ',' || r == ' ' })
 }
 
 func (c Config) cluster() phase.Cluster {

@@ -84,6 +84,9 @@ type Config struct {
 	MaxPods        int      // 0: 110
 	Policy         kubelet.ResourcePolicy
 
+	// DeleteVolumes makes Purge delete the persistent volumes on the node's disk too.
+	DeleteVolumes bool
+
 	Logger *slog.Logger
 }
 

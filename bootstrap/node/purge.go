@@ -26,8 +26,8 @@ const logLinkDir = "/var/log/containers"
 
 // Purge removes everything that a stopped node has made: containers, mounts, control groups, links,
 // routes, rules and files, including the data in emptyDir volumes. It restores the sysctls that the
-// node changed. The certificates, the data of persistent volumes and the data directory itself
-// stay. Purge is idempotent.
+// node changed. The certificates and the data directory itself stay, and so do persistent volumes
+// without DeleteVolumes. Purge is idempotent.
 func Purge(ctx context.Context, c Config) error {
 	if !filepath.IsAbs(c.DataDir) {
 		return fmt.Errorf("purge node: data directory %q must be absolute", c.DataDir)
@@ -42,6 +42,7 @@ func Purge(ctx context.Context, c Config) error {
 		func() error { return c.purgeContainerd(ctx) },
 		c.purgeCgroups,
 		c.purgeNetwork,
+		func() error { return f.purgeVolumes(c.DeleteVolumes) },
 		f.undo,
 		c.purgeDataDir,
 	} {

@@ -10,6 +10,9 @@ import (
 	"github.com/xebec-io/xebec/internal/mount"
 )
 
+// SandboxRoot returns where the host finds the kubelet's directory of a node in a sandbox.
+func SandboxRoot(dataDir string) string { return filepath.Join(dataDir, "kubelet") }
+
 // mountStandardPaths makes the data directory appear at the standard paths in a sandbox of `xebec up`,
 // which shares the host's file system but has its own mounts. Nothing changes on the host.
 func mountStandardPaths(dataDir string) error {
@@ -17,7 +20,7 @@ func mountStandardPaths(dataDir string) error {
 	if self, err := os.Executable(); err != nil || os.Getppid() != 1 || strings.TrimSuffix(first, " (deleted)") != self {
 		return errors.New("--sandboxed is only for the nodes that `xebec up` starts")
 	}
-	root := filepath.Join(dataDir, "kubelet")
+	root := SandboxRoot(dataDir)
 	for at, source := range map[string]string{standardRoot: root, standardLogs: filepath.Join(root, "logs")} {
 		if err := os.MkdirAll(source, 0o755); err != nil {
 			return err

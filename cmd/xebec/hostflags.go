@@ -50,6 +50,7 @@ func (h *hostFlags) add(f *pflag.FlagSet) {
 	f.StringVar(&h.pods, "cluster-cidr", "", "address range of pods, chosen at init; each node takes a /24 (default "+bootstrap.PodRange.String()+")")
 	f.StringVar(&h.services, "service-cluster-ip-range", "", "address range of Services, chosen at init (default "+bootstrap.ServiceRange.String()+")")
 	f.StringVar(&c.ClusterDomain, "cluster-domain", "", "DNS domain of Services, chosen at init (default cluster.local)")
+	f.StringSliceVar(&c.Disable, "disable", nil, "add-ons that init does not install: "+strings.Join(bootstrap.AddonNames(), ", "))
 	f.StringSliceVar(&c.IgnorePreflight, "ignore-preflight", nil, "preflight checks whose failures are only warnings, or all")
 	f.StringSliceVar(&c.Unset, "unset", nil, "names of flags whose values, saved by an earlier run on this host, are discarded")
 	f.StringVar(&c.Dir, "dir", access.DefaultDir, "directory for all state of this host")

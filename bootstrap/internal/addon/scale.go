@@ -33,8 +33,8 @@ func ScaleDNS(ctx context.Context, k kubernetes.Interface) error {
 func scaleDNS(ctx context.Context, k kubernetes.Interface) (done bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	deployments := k.AppsV1().Deployments(DNS.namespace)
-	d, err := deployments.Get(ctx, DNS.deployment, metav1.GetOptions{ResourceVersion: "0"})
+	deployments := k.AppsV1().Deployments(metav1.NamespaceSystem)
+	d, err := deployments.Get(ctx, "coredns", metav1.GetOptions{ResourceVersion: "0"})
 	if err != nil || d.Annotations[scaleAnnotation] == "" {
 		return err == nil, err
 	}

@@ -43,6 +43,8 @@ type Record struct {
 	Environment []string       `json:"environment,omitempty"`
 	// RuntimeEndpoint is the socket of a container runtime that is not Xebec's.
 	RuntimeEndpoint string `json:"runtimeEndpoint,omitempty"`
+	// Disabled names the add-ons that `xebec init` does not install.
+	Disabled []string `json:"disabled,omitempty"`
 	// KeepDir is true if the state directory existed before.
 	KeepDir bool `json:"keepDir,omitempty"`
 	// Completed is true if a run of `xebec init` or `xebec join` has succeeded.

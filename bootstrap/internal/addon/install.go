@@ -1,0 +1,119 @@
+package addon
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/client-go/dynamic"
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/rest"
+
+	"github.com/xebec-io/xebec/bootstrap/internal/phase"
+	"github.com/xebec-io/xebec/internal/wait"
+)
+
+const defaultClassAnnotation = "storageclass.kubernetes.io/is-default-class"
+
+// Install creates the objects of add-ons that are missing. Existing ones stay as they are, since the
+// user may have changed them. If the cluster has nodes, it waits until the pods are available.
+func Install(ctx context.Context, config *rest.Config, c phase.Cluster, nodes int, addons ...Addon) error {
+	config = rest.CopyConfig(config)
+	config.QPS = -1
+	client, err := dynamic.NewForConfig(config)
+	if err != nil {
+		return err
+	}
+	k, err := kubernetes.NewForConfig(config)
+	if err != nil {
+		return err
+	}
+	var all []*unstructured.Unstructured
+	for _, a := range addons {
+		objects, err := a.Objects(c, nodes)
+		if err != nil {
+			return err
+		}
+		all = append(all, objects...)
+	}
+	// Without the snapshots add-on, the snapshot API is the user's to install and to configure.
+	if !slices.Contains(addons, Snapshots) {
+		all = slices.DeleteFunc(all, func(o *unstructured.Unstructured) bool { return o.GetKind() == "VolumeSnapshotClass" })
+	}
+	for _, o := range all {
+		if err := wait.Until(ctx, phase.ReadyTimeout, func(ctx context.Context) error { return create(ctx, client, o) }); err != nil {
+			return fmt.Errorf("create %s %s: %w", o.GetKind(), o.GetName(), err)
+		}
+	}
+	if nodes == 0 {
+		return nil
+	}
+	for _, o := range all {
+		if err := wait.Until(ctx, phase.ReadyTimeout, func(ctx context.Context) error { return ready(ctx, k, o) }); err != nil {
+			return fmt.Errorf("%s: %w (see: xebec kubectl -n %s describe pods)", o.GetName(), err, o.GetNamespace())
+		}
+	}
+	return nil
+}
+
+func create(ctx context.Context, client dynamic.Interface, o *unstructured.Unstructured) error {
+	resource, _ := meta.UnsafeGuessKindToResource(o.GroupVersionKind()) // all have regular plurals
+	kind := client.Resource(resource).Namespace(o.GetNamespace())
+	// Creating a Service again would fail for its address, not with AlreadyExists.
+	if _, err := kind.Get(ctx, o.GetName(), metav1.GetOptions{}); !apierrors.IsNotFound(err) {
+		return err
+	}
+	if isDefaultClass(*o) {
+		// The newest default class wins, so ours would displace one that the user has chosen.
+		classes, err := kind.List(ctx, metav1.ListOptions{})
+		if err != nil {
+			return err
+		}
+		if slices.ContainsFunc(classes.Items, isDefaultClass) {
+			o.SetAnnotations(nil)
+		}
+	}
+	_, err := kind.Create(ctx, o, metav1.CreateOptions{})
+	return err
+}
+
+func isDefaultClass(o unstructured.Unstructured) bool {
+	return o.GetAnnotations()[defaultClassAnnotation] == "true"
+}
+
+func ready(ctx context.Context, k kubernetes.Interface, o *unstructured.Unstructured) error {
+	switch o.GetKind() {
+	case "Deployment":
+		d, err := k.AppsV1().Deployments(o.GetNamespace()).Get(ctx, o.GetName(), metav1.GetOptions{})
+		if err != nil {
+			return err
+		}
+		return available(d)
+	case "DaemonSet":
+		// One pod shows that the add-on works. The others may be on nodes that are down.
+		d, err := k.AppsV1().DaemonSets(o.GetNamespace()).Get(ctx, o.GetName(), metav1.GetOptions{})
+		if err == nil && (d.Status.ObservedGeneration == 0 || d.Status.NumberAvailable == 0 && d.Status.DesiredNumberScheduled > 0) {
+			return fmt.Errorf("none of %d pods is available", d.Status.DesiredNumberScheduled)
+		}
+		return err
+	}
+	return nil
+}
+
+func available(d *appsv1.Deployment) error {
+	if d.Status.ObservedGeneration == d.Generation && d.Status.AvailableReplicas == *d.Spec.Replicas {
+		return nil
+	}
+	for _, condition := range d.Status.Conditions {
+		if condition.Type == appsv1.DeploymentAvailable && condition.Status != corev1.ConditionTrue {
+			return fmt.Errorf("%d of %d pods are available: %s", d.Status.AvailableReplicas, *d.Spec.Replicas, condition.Message)
+		}
+	}
+	return fmt.Errorf("%d of %d pods are available", d.Status.AvailableReplicas, *d.Spec.Replicas)
+}
