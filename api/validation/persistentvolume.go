@@ -242,9 +242,15 @@ func PersistentVolumeClaim(c, old *corev1.PersistentVolumeClaim) field.ErrorList
 	if before.VolumeName == "" {
 		before.VolumeName = now.VolumeName // set when the claim is bound
 	}
-	if before.StorageClassName == nil {
-		// A default class may be assigned retroactively.
+	// A default class may be assigned retroactively, and the class may move from the deprecated
+	// annotation into the spec.
+	annotation, annotated := old.Annotations[corev1.BetaStorageClassAnnotation]
+	assigned := before.StorageClassName == nil && now.StorageClassName != nil && (!annotated || *now.StorageClassName == annotation)
+	if assigned {
 		before.StorageClassName = now.StorageClassName
+	}
+	if is, kept := c.Annotations[corev1.BetaStorageClassAnnotation]; kept || !assigned {
+		errs = append(errs, immutable(field.NewPath("metadata", "annotations", corev1.BetaStorageClassAnnotation), is, annotation)...)
 	}
 	was, is := before.Resources.Requests[corev1.ResourceStorage], now.Resources.Requests[corev1.ResourceStorage]
 	if c.Status.Phase == corev1.ClaimBound {

@@ -8,8 +8,10 @@ import (
 	authenticationv1 "k8s.io/api/authentication/v1"
 	certificatesv1 "k8s.io/api/certificates/v1"
 	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+	volumes "k8s.io/component-helpers/storage/volume"
 	"k8s.io/utils/ptr"
 
 	"github.com/xebec-io/xebec/api/references"
@@ -52,8 +54,8 @@ func restrictPod(a *Attributes, node string, pod *corev1.Pod) error {
 	return nil
 }
 
-// restrictToken allows a node to request only the tokens that its pods mount, so that each token is
-// invalidated with its pod.
+// restrictToken allows a node to request only the tokens that its pods mount or that their CSI
+// drivers ask for, so that each token is invalidated with its pod.
 func restrictToken(ctx context.Context, a *Attributes, cluster Cluster, node string, spec *authenticationv1.TokenRequestSpec) error {
 	ref := spec.BoundObjectRef
 	if ref == nil || ref.Kind != "Pod" || ref.Name == "" {
@@ -78,11 +80,61 @@ func restrictToken(ctx context.Context, a *Attributes, cluster Cluster, node str
 		names := func(p corev1.VolumeProjection) bool {
 			return p.ServiceAccountToken != nil && p.ServiceAccountToken.Audience == audience
 		}
-		if !projects(pod, names) {
+		if projects(pod, names) {
+			continue
+		}
+		switch requested, err := driverRequests(ctx, cluster, pod, audience); {
+		case err != nil:
+			return err
+		case !requested:
 			return forbidden(a, "audience %q not found in pod spec volume", audience)
 		}
 	}
 	return nil
+}
+
+// driverRequests reports whether the CSI driver of one of a pod's volumes lists an audience in its
+// tokenRequests.
+func driverRequests(ctx context.Context, cluster Cluster, pod *corev1.Pod, audience string) (bool, error) {
+	for _, ref := range references.OfPod(pod) {
+		var name string
+		var err error
+		switch ref.Resource {
+		case "csidrivers":
+			name = ref.Name
+		case "persistentvolumeclaims":
+			if name, err = driverOf(ctx, cluster, pod.Namespace, ref.Name); err != nil {
+				return false, err
+			}
+		}
+		if name == "" {
+			continue
+		}
+		found, err := cluster.Get(ctx, storagev1.Resource("csidrivers"), "", name)
+		if err != nil {
+			return false, err
+		}
+		if driver, ok := found.(*storagev1.CSIDriver); ok &&
+			slices.ContainsFunc(driver.Spec.TokenRequests, func(r storagev1.TokenRequest) bool { return r.Audience == audience }) {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
+// driverOf returns the CSI driver of the volume that a claim is bound to, or "". Any user can put a
+// volume's name into a claim, so the volume must point back to it.
+func driverOf(ctx context.Context, cluster Cluster, namespace, name string) (string, error) {
+	found, err := cluster.Get(ctx, corev1.Resource("persistentvolumeclaims"), namespace, name)
+	claim, ok := found.(*corev1.PersistentVolumeClaim)
+	if !ok || claim.Spec.VolumeName == "" {
+		return "", err
+	}
+	found, err = cluster.Get(ctx, corev1.Resource("persistentvolumes"), "", claim.Spec.VolumeName)
+	if volume, ok := found.(*corev1.PersistentVolume); ok && volume.Spec.CSI != nil && volumes.IsVolumeBoundToClaim(volume, claim) {
+		return volume.Spec.CSI.Driver, nil
+	}
+	return "", err
 }
 
 // restrictPodCertificate allows a node to request only the certificates that its pods mount.

@@ -56,6 +56,8 @@ var groupsOf = map[string][]string{
 	"resourceslices":             {"resource.k8s.io"},
 	"csidrivers":                 {"storage.k8s.io"},
 	"csinodes":                   {"storage.k8s.io"},
+	"csistoragecapacities":       {"storage.k8s.io"},
+	"storageclasses":             {"storage.k8s.io"},
 	"volumeattachments":          {"storage.k8s.io"},
 }
 
@@ -120,6 +122,9 @@ var userRules = map[string][]rule{
 		{verbs: read, resources: []string{"deviceclasses", "devicetaintrules", "resourceclaims", "resourceslices"}},
 		{verbs: []string{"create", "update", "delete"}, resources: []string{"resourceclaims"}},
 		{verbs: []string{"update"}, resources: []string{"resourceclaims/status", "resourceclaims/binding"}},
+		{verbs: read, resources: []string{"persistentvolumeclaims", "persistentvolumes", "storageclasses"}},
+		{verbs: read, resources: []string{"csidrivers", "csinodes", "csistoragecapacities", "volumeattachments"}},
+		{verbs: []string{"update"}, resources: []string{"persistentvolumeclaims", "persistentvolumes"}},
 		{verbs: []string{"create"}, resources: []string{"pods/binding", "bindings"}},
 		{verbs: []string{"update", "patch"}, resources: []string{"pods/status"}},
 		{verbs: write, resources: []string{"events", "leases"}},

@@ -16,8 +16,10 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	resourcehelper "k8s.io/component-helpers/resource"
+	volumes "k8s.io/component-helpers/storage/volume"
 
 	"github.com/xebec-io/xebec/apiserver/registry"
+	"github.com/xebec-io/xebec/internal/storageclass"
 )
 
 // Usage returns an object's usage under every resource name that a quota can limit. obj may be nil.
@@ -65,10 +67,7 @@ func addPod(used corev1.ResourceList, pod *corev1.Pod) {
 func addClaim(used corev1.ResourceList, claim *corev1.PersistentVolumeClaim) {
 	one := resource.MustParse("1")
 	used[corev1.ResourcePersistentVolumeClaims] = one
-	class := ""
-	if claim.Spec.StorageClassName != nil {
-		class = *claim.Spec.StorageClassName
-	}
+	class := volumes.GetPersistentVolumeClaimClass(claim)
 	ofClass := func(name corev1.ResourceName) corev1.ResourceName {
 		return corev1.ResourceName(class + ".storageclass.storage.k8s.io/" + string(name))
 	}
@@ -76,6 +75,12 @@ func addClaim(used corev1.ResourceList, claim *corev1.PersistentVolumeClaim) {
 		used[ofClass(corev1.ResourcePersistentVolumeClaims)] = one
 	}
 	if size, ok := claim.Spec.Resources.Requests[corev1.ResourceStorage]; ok {
+		// A request that was lowered after a failed expansion does not free what may be in use.
+		if allocated := claim.Status.AllocatedResources.Storage(); allocated.Cmp(size) > 0 {
+			size = *allocated
+		}
+		size = size.DeepCopy()
+		size.RoundUp(0) // to whole bytes
 		used[corev1.ResourceRequestsStorage] = size
 		if class != "" {
 			used[ofClass(corev1.ResourceRequestsStorage)] = size
@@ -123,7 +128,8 @@ func addService(used corev1.ResourceList, svc *corev1.Service) {
 	}
 }
 
-// covers reports whether a quota's scopes match an object. A quota with scopes matches only pods.
+// covers reports whether a quota's scopes match an object. A quota with scopes matches only pods
+// and claims.
 func covers(q *corev1.ResourceQuota, obj registry.Object) bool {
 	var wanted []corev1.ScopedResourceSelectorRequirement
 	for _, scope := range q.Spec.Scopes {
@@ -132,11 +138,41 @@ func covers(q *corev1.ResourceQuota, obj registry.Object) bool {
 	if q.Spec.ScopeSelector != nil {
 		wanted = append(wanted, q.Spec.ScopeSelector.MatchExpressions...)
 	}
-	if len(wanted) == 0 {
+	return !slices.ContainsFunc(wanted, func(r corev1.ScopedResourceSelectorRequirement) bool {
+		switch o := obj.(type) {
+		case *corev1.Pod:
+			return !inScope(o, &r)
+		case *corev1.PersistentVolumeClaim:
+			return !claimInScope(o, &r)
+		}
 		return true
+	})
+}
+
+// claimInScope matches a claim by any of its VolumeAttributesClasses. It has several while it changes
+// from one to another.
+func claimInScope(claim *corev1.PersistentVolumeClaim, r *corev1.ScopedResourceSelectorRequirement) bool {
+	if r.ScopeName != corev1.ResourceQuotaScopeVolumeAttributesClass {
+		return false
 	}
-	pod, ok := obj.(*corev1.Pod)
-	return ok && !slices.ContainsFunc(wanted, func(r corev1.ScopedResourceSelectorRequirement) bool { return !inScope(pod, &r) })
+	classes := storageclass.AttributesClassesOf(claim)
+	if len(classes) == 0 {
+		return selects(r, "")
+	}
+	return slices.ContainsFunc(classes, func(class string) bool { return selects(r, class) })
+}
+
+// selects reports whether a requirement matches the name of a class, which is empty for none.
+func selects(r *corev1.ScopedResourceSelectorRequirement, class string) bool {
+	switch r.Operator {
+	case corev1.ScopeSelectorOpIn:
+		return slices.Contains(r.Values, class)
+	case corev1.ScopeSelectorOpNotIn:
+		return !slices.Contains(r.Values, class)
+	case corev1.ScopeSelectorOpDoesNotExist:
+		return class == ""
+	}
+	return class != ""
 }
 
 func inScope(pod *corev1.Pod, r *corev1.ScopedResourceSelectorRequirement) bool {
@@ -151,15 +187,7 @@ func inScope(pod *corev1.Pod, r *corev1.ScopedResourceSelectorRequirement) bool 
 	case corev1.ResourceQuotaScopeNotBestEffort:
 		return !bestEffort(pod)
 	case corev1.ResourceQuotaScopePriorityClass:
-		switch r.Operator {
-		case corev1.ScopeSelectorOpIn:
-			return slices.Contains(r.Values, spec.PriorityClassName)
-		case corev1.ScopeSelectorOpNotIn:
-			return !slices.Contains(r.Values, spec.PriorityClassName)
-		case corev1.ScopeSelectorOpDoesNotExist:
-			return spec.PriorityClassName == ""
-		}
-		return spec.PriorityClassName != ""
+		return selects(r, spec.PriorityClassName)
 	case corev1.ResourceQuotaScopeCrossNamespacePodAffinity:
 		return crossesNamespaces(spec.Affinity)
 	}

@@ -1,12 +1,14 @@
-// Package storageclass finds the default StorageClass. Admission assigns it to new claims, and the
-// binder to claims that were created while there was none.
+// Package storageclass finds the classes of PersistentVolumeClaims, for the API server and the
+// controllers: the default StorageClass, and the VolumeAttributesClasses that a claim uses.
 package storageclass
 
 import (
 	"cmp"
 	"slices"
 
+	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
+	"k8s.io/utils/ptr"
 )
 
 // IsDefault reports whether a class is annotated as the default.
@@ -25,4 +27,13 @@ func Default(classes []*storagev1.StorageClass) string {
 	return slices.MinFunc(defaults, func(a, b *storagev1.StorageClass) int {
 		return cmp.Or(b.CreationTimestamp.Compare(a.CreationTimestamp.Time), cmp.Compare(a.Name, b.Name))
 	}).Name
+}
+
+// AttributesClassesOf returns the desired, current and target VolumeAttributesClasses of a claim.
+func AttributesClassesOf(claim *corev1.PersistentVolumeClaim) []string {
+	names := []string{ptr.Deref(claim.Spec.VolumeAttributesClassName, ""), ptr.Deref(claim.Status.CurrentVolumeAttributesClassName, "")}
+	if change := claim.Status.ModifyVolumeStatus; change != nil {
+		names = append(names, change.TargetVolumeAttributesClassName)
+	}
+	return slices.DeleteFunc(names, func(name string) bool { return name == "" })
 }
