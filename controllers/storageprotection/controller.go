@@ -18,25 +18,33 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/xebec-io/xebec/api/protection"
+	"github.com/xebec-io/xebec/controllers/pod"
 	"github.com/xebec-io/xebec/controllers/reconcile"
+	"github.com/xebec-io/xebec/internal/consumers"
+	"github.com/xebec-io/xebec/internal/storageclass"
 )
 
-const workers = 2
+const workers = 4
 
 // key names an object; the finalizer implies its kind.
 type key struct{ finalizer, namespace, name string }
 
-// Controller removes the protection finalizers.
+// Controller adds and removes the protection finalizers.
 type Controller struct {
 	reconcile.Config
-	loop   *reconcile.Loop[key]
-	caches map[string]cache.SharedIndexInformer // by finalizer
+	loop      *reconcile.Loop[key]
+	caches    map[string]cache.SharedIndexInformer // by finalizer
+	consumers consumers.Index
 }
 
 // New registers the controller with the informers.
 func New(cfg reconcile.Config) (*Controller, error) {
 	core := cfg.Informers.Core().V1()
-	c := &Controller{Config: cfg, caches: map[string]cache.SharedIndexInformer{
+	index, err := consumers.NewIndex(core.Pods().Informer())
+	if err != nil {
+		return nil, err
+	}
+	c := &Controller{Config: cfg, consumers: index, caches: map[string]cache.SharedIndexInformer{
 		protection.Claim:  core.PersistentVolumeClaims().Informer(),
 		protection.Volume: core.PersistentVolumes().Informer(),
 		protection.Class:  cfg.Informers.Storage().V1().VolumeAttributesClasses().Informer(),
@@ -44,14 +52,14 @@ func New(cfg reconcile.Config) (*Controller, error) {
 	c.loop = reconcile.NewLoop(cfg, "storageprotection", workers, c.reconcile)
 	return c, errors.Join(
 		reconcile.Watch(c.loop, core.Pods().Informer(), func(old, new *corev1.Pod) {
-			if old != nil && (new == nil || new.DeletionTimestamp != nil) {
-				c.enqueue(protection.Claim, old.Namespace, claimsOf(old)...)
+			if p := cmp.Or(new, old); old == nil || new == nil || new.DeletionTimestamp != nil || pod.Terminal(new) {
+				c.enqueue(protection.Claim, p.Namespace, consumers.Claims(p)...)
 			}
 		}),
 		reconcile.Watch(c.loop, c.caches[protection.Claim], func(old, new *corev1.PersistentVolumeClaim) {
 			claim := cmp.Or(old, new)
 			c.enqueue(protection.Claim, claim.Namespace, claim.Name)
-			c.enqueue(protection.Class, "", classesOf(claim)...)
+			c.enqueue(protection.Class, "", storageclass.AttributesClassesOf(claim)...)
 		}),
 		reconcile.Watch(c.loop, c.caches[protection.Volume], func(old, new *corev1.PersistentVolume) {
 			volume := cmp.Or(old, new)
@@ -85,7 +93,15 @@ func (c *Controller) reconcile(ctx context.Context, k key) error {
 		return err
 	}
 	obj := found.(metav1.Object)
-	if !waits(obj, k.finalizer) {
+	switch deleted, protected := obj.GetDeletionTimestamp() != nil, slices.Contains(obj.GetFinalizers(), k.finalizer); {
+	case !deleted && !protected: // an update has dropped it, or admission is switched off
+		return c.setFinalizers(ctx, k, obj, append(slices.Clip(obj.GetFinalizers()), k.finalizer))
+	case !deleted:
+		if claim, ok := obj.(*corev1.PersistentVolumeClaim); ok && claim.Status.Phase == corev1.ClaimBound {
+			return c.reportUsage(ctx, claim)
+		}
+		return nil
+	case !protected:
 		return nil
 	}
 	used, err := c.used(ctx, obj)
@@ -96,7 +112,15 @@ func (c *Controller) reconcile(ctx context.Context, k key) error {
 		c.loop.AddAfter(k, recheck)
 		return nil
 	}
-	return c.release(ctx, k, obj)
+	return c.setFinalizers(ctx, k, obj, slices.DeleteFunc(slices.Clone(obj.GetFinalizers()), func(f string) bool { return f == k.finalizer }))
+}
+
+// reportUsage updates the condition Unused. It trusts the cache, since a pod that is missing there
+// queues the claim again when it appears.
+func (c *Controller) reportUsage(ctx context.Context, claim *corev1.PersistentVolumeClaim) error {
+	used := slices.ContainsFunc(c.consumers.Of(claim.Namespace, claim.Name), func(p *corev1.Pod) bool { return uses(p, claim) })
+	of := func(c *corev1.PersistentVolumeClaim) *corev1.PersistentVolumeClaimStatus { return &c.Status }
+	return reconcile.Report(ctx, claim, withUsage(claim, used, metav1.Now()), of, c.Client.CoreV1().PersistentVolumeClaims(claim.Namespace).UpdateStatus)
 }
 
 // used lists from the server, because the cache may not show a user that appeared just before the
@@ -108,7 +132,7 @@ func (c *Controller) used(ctx context.Context, obj metav1.Object) (bool, error) 
 		return o.Status.Phase == corev1.VolumeBound, nil
 	case *corev1.PersistentVolumeClaim:
 		pods, err := core.Pods(o.Namespace).List(ctx, metav1.ListOptions{})
-		return err == nil && slices.ContainsFunc(pods.Items, func(p corev1.Pod) bool { return slices.Contains(claimsOf(&p), name) }), err
+		return err == nil && slices.ContainsFunc(pods.Items, func(p corev1.Pod) bool { return protects(&p, o) }), err
 	}
 	claims, err := core.PersistentVolumeClaims("").List(ctx, metav1.ListOptions{})
 	if err != nil {
@@ -118,14 +142,15 @@ func (c *Controller) used(ctx context.Context, obj metav1.Object) (bool, error) 
 	if err != nil {
 		return false, err
 	}
-	byClaim := func(c corev1.PersistentVolumeClaim) bool { return slices.Contains(classesOf(&c), name) }
+	byClaim := func(c corev1.PersistentVolumeClaim) bool {
+		return slices.Contains(storageclass.AttributesClassesOf(&c), name)
+	}
 	byVolume := func(v corev1.PersistentVolume) bool { return ptr.Equal(v.Spec.VolumeAttributesClassName, &name) }
 	return slices.ContainsFunc(claims.Items, byClaim) || slices.ContainsFunc(volumes.Items, byVolume), nil
 }
 
-func (c *Controller) release(ctx context.Context, k key, obj metav1.Object) error {
-	kept := slices.DeleteFunc(slices.Clone(obj.GetFinalizers()), func(f string) bool { return f == k.finalizer })
-	patch, err := json.Marshal(map[string]any{"metadata": map[string]any{"resourceVersion": obj.GetResourceVersion(), "finalizers": kept}})
+func (c *Controller) setFinalizers(ctx context.Context, k key, obj metav1.Object, finalizers []string) error {
+	patch, err := json.Marshal(map[string]any{"metadata": map[string]any{"resourceVersion": obj.GetResourceVersion(), "finalizers": finalizers}})
 	if err != nil {
 		return err
 	}
@@ -138,7 +163,7 @@ func (c *Controller) release(ctx context.Context, k key, obj metav1.Object) erro
 		_, err = c.Client.StorageV1().VolumeAttributesClasses().Patch(ctx, k.name, types.MergePatchType, patch, metav1.PatchOptions{})
 	}
 	if err != nil && !apierrors.IsNotFound(err) {
-		return fmt.Errorf("remove its finalizer: %w", err)
+		return fmt.Errorf("update its finalizers: %w", err)
 	}
 	return nil
 }

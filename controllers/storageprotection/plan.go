@@ -1,7 +1,7 @@
-// Package storageprotection removes the protection finalizer from a deleted storage object once it
-// is no longer in use: from a PersistentVolumeClaim when no scheduled pod uses it, from a
-// PersistentVolume when it is not bound, and from a VolumeAttributesClass when no claim or volume
-// refers to it.
+// Package storageprotection keeps the protection finalizer on storage objects, and removes it from
+// a deleted one once that is no longer in use: from a PersistentVolumeClaim when no scheduled pod
+// uses it, from a PersistentVolume when it is not bound, and from a VolumeAttributesClass when no
+// claim or volume refers to it. It also maintains the condition Unused of bound claims.
 package storageprotection
 
 import (
@@ -9,37 +9,54 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/component-helpers/storage/ephemeral"
 	"k8s.io/utils/ptr"
+
+	"github.com/xebec-io/xebec/controllers/pod"
 )
 
-// claimsOf returns the names of the claims that a pod protects from deletion.
-func claimsOf(p *corev1.Pod) (names []string) {
-	if p.Spec.NodeName == "" {
-		return nil
-	}
+// names reports whether a pod has a claim as an ordinary volume.
+func names(p *corev1.Pod, claim *corev1.PersistentVolumeClaim) bool {
+	return slices.ContainsFunc(p.Spec.Volumes, func(v corev1.Volume) bool {
+		return v.PersistentVolumeClaim != nil && v.PersistentVolumeClaim.ClaimName == claim.Name
+	})
+}
+
+// owns reports whether a claim was made for one of a pod's ephemeral volumes.
+func owns(p *corev1.Pod, claim *corev1.PersistentVolumeClaim) bool {
+	return metav1.IsControlledBy(claim, p) && slices.ContainsFunc(p.Spec.Volumes, func(v corev1.Volume) bool {
+		return v.Ephemeral != nil && ephemeral.VolumeClaimName(p, &v) == claim.Name
+	})
+}
+
+// protects reports whether a pod keeps a claim from being deleted.
+func protects(p *corev1.Pod, claim *corev1.PersistentVolumeClaim) bool {
 	// A pod that is deleted in the foreground waits for its own claims, so they cannot wait for it.
 	stopped := p.DeletionTimestamp != nil && ptr.Deref(p.DeletionGracePeriodSeconds, 0) == 0
-	for _, v := range p.Spec.Volumes {
-		switch {
-		case v.PersistentVolumeClaim != nil:
-			names = append(names, v.PersistentVolumeClaim.ClaimName)
-		case v.Ephemeral != nil && !stopped:
-			names = append(names, p.Name+"-"+v.Name)
-		}
-	}
-	return names
+	return p.Spec.NodeName != "" && (names(p, claim) || !stopped && owns(p, claim))
 }
 
-// classesOf returns the desired, current and target VolumeAttributesClasses of a claim.
-func classesOf(c *corev1.PersistentVolumeClaim) []string {
-	names := []string{ptr.Deref(c.Spec.VolumeAttributesClassName, ""), ptr.Deref(c.Status.CurrentVolumeAttributesClassName, "")}
-	if change := c.Status.ModifyVolumeStatus; change != nil {
-		names = append(names, change.TargetVolumeAttributesClassName)
-	}
-	return slices.DeleteFunc(names, func(name string) bool { return name == "" })
+// uses reports whether a pod, scheduled or not, counts against the condition Unused of a claim.
+func uses(p *corev1.Pod, claim *corev1.PersistentVolumeClaim) bool {
+	return !pod.Terminal(p) && (names(p, claim) || owns(p, claim))
 }
 
-// waits reports whether an object is being deleted and has the finalizer.
-func waits(o metav1.Object, finalizer string) bool {
-	return o.GetDeletionTimestamp() != nil && slices.Contains(o.GetFinalizers(), finalizer)
+// withUsage returns the status of a claim with the condition Unused.
+func withUsage(claim *corev1.PersistentVolumeClaim, used bool, now metav1.Time) corev1.PersistentVolumeClaimStatus {
+	want := corev1.PersistentVolumeClaimCondition{
+		Type: corev1.PersistentVolumeClaimUnused, Status: corev1.ConditionTrue, LastTransitionTime: now,
+		Reason: "NoPodsUsingPVC", Message: "no pod uses the claim",
+	}
+	if used {
+		want.Status, want.Reason, want.Message = corev1.ConditionFalse, "PodUsingPVC", "a pod uses the claim"
+	}
+	status := claim.Status
+	if slices.ContainsFunc(status.Conditions, func(c corev1.PersistentVolumeClaimCondition) bool {
+		return c.Type == want.Type && c.Status == want.Status
+	}) {
+		return status
+	}
+	others := slices.DeleteFunc(slices.Clone(status.Conditions), func(c corev1.PersistentVolumeClaimCondition) bool { return c.Type == want.Type })
+	status.Conditions = append(others, want)
+	return status
 }

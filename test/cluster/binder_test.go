@@ -77,8 +77,8 @@ func TestStaticBinding(t *testing.T) {
 		moment()
 		c.expectBinding("data", "large")
 
-		c.patch(volumesPath+"/large", `{"metadata": {"finalizers": null}}`)
 		c.delete(volumesPath + "/large")
+		c.patch(volumesPath+"/large", `{"metadata": {"finalizers": null}}`)
 		moment()
 		c.expect(claimsPath+"/data", "status.phase", "Lost")
 		c.expectEvent("data", "ClaimLost", "create it again")

@@ -35,3 +35,34 @@ spec: {nodeName: one, containers: [{name: c, image: i}], volumes: [{name: v, per
 		c.holds(path)
 	}
 }
+
+func TestDroppedProtectionIsRestored(t *testing.T) {
+	simulate(t, func(t *testing.T, c *cluster) {
+		c.addClaim("data", "", "1Gi", "")
+		c.patch(claimsPath+"/data", `{"metadata": {"finalizers": null}}`)
+		moment()
+		c.expect(claimsPath+"/data", "metadata.finalizers", "[kubernetes.io/pvc-protection]")
+	})
+}
+
+func TestEphemeralVolumeProtectsOnlyItsOwnClaim(t *testing.T) {
+	simulate(t, func(t *testing.T, c *cluster) {
+		c.node("a", "4")
+		c.addClaim("job-v", "", "1Gi", "")
+		c.create(podsPath, barePod("job", "a", ephemeralVolume))
+		c.delete(claimsPath + "/job-v")
+		moment()
+		c.expectContains(claimsPath+"/job-v", "metadata.ownerReferences", c.uid(podsPath+"/job"))
+	})
+}
+
+func TestUnusedCondition(t *testing.T) {
+	withVolumes(t, func(c *cluster) {
+		c.addClaim("data", "instant", "1Gi", "")
+		c.expectContains(claimsPath+"/data", "status.conditions", "status:True type:Unused")
+		c.createPods(using("data"), "job")
+		c.expectContains(claimsPath+"/data", "status.conditions", "status:False type:Unused")
+		c.finish("job")
+		c.expectContains(claimsPath+"/data", "status.conditions", "status:True type:Unused")
+	})
+}
