@@ -105,7 +105,7 @@ soak: build
 	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test ./test/fault -count=1 -timeout 0 -fault.seeds=200 -fault.seed=$$(date +%s) -fault.time=15s
 	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test ./test/fault -count=1 -timeout 0 -run TestStalls -v -fault.stalls=$(SOAK)
 	$(GO) test ./backup -count=1 -timeout 0 -run TestFaultyTarget -backup.seeds=2000 -backup.seed=$$(date +%s)
-	$(GO) test ./test/cluster -count=1 -timeout 0 -run TestFaults -cluster.seeds=1000 -cluster.seed=$$(date +%s)
+	$(GO) test ./test/cluster -count=1 -timeout 0 -run 'Test(Volume)?Faults' -cluster.seeds=1000 -cluster.seed=$$(date +%s)
 	$(GO) test ./apiserver/authz -count=1 -run TestDecisionsEqualModel -authz.decisions=1000000
 	$(GO) test ./test/corruption -count=1 -timeout 0 -corruption.changes=10000 -corruption.seed=$$(date +%s)
 

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net/http"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -33,6 +34,8 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/xebec-io/xebec/apiserver/apitest"
+	"github.com/xebec-io/xebec/apiserver/authn"
+	"github.com/xebec-io/xebec/client"
 	"github.com/xebec-io/xebec/controllers"
 	"github.com/xebec-io/xebec/internal/election"
 	"github.com/xebec-io/xebec/scheduler"
@@ -117,7 +120,7 @@ func startAPI(t *testing.T) *cluster {
 }
 
 func (c *cluster) newMaster(name string, timing election.Timing, log io.Writer, configure ...func(*controllers.Config)) *master {
-	m := &master{link: newLink(c.Rest.Transport)}
+	m := &master{link: newLink(asComponent{c.Handler()})}
 	as := func(userAgent string) *rest.Config {
 		config := rest.CopyConfig(c.Rest)
 		config.Transport, config.UserAgent = m.link, userAgent
@@ -143,6 +146,15 @@ func (c *cluster) newMaster(name string, timing election.Timing, log io.Writer, 
 		})
 	}
 	return m
+}
+
+// asComponent sends each request as the user that its user agent stands for, so that the controllers
+// and the scheduler have the permissions that they have on a master.
+type asComponent struct{ api http.Handler }
+
+func (a asComponent) RoundTrip(r *http.Request) (*http.Response, error) {
+	user := &authn.User{Name: "system:" + r.UserAgent(), Groups: []string{authn.Authenticated}}
+	return client.InProcess(a.api, user).Transport.RoundTrip(r)
 }
 
 // run runs a part of the cluster until stop is called or the test ends.

@@ -23,8 +23,8 @@ import (
 )
 
 var (
-	firstSeed = flag.Uint64("cluster.seed", 1, "first seed of TestFaults")
-	seedCount = flag.Uint64("cluster.seeds", 2, "number of seeds that TestFaults runs")
+	firstSeed = flag.Uint64("cluster.seed", 1, "first seed of the fault tests")
+	seedCount = flag.Uint64("cluster.seeds", 2, "number of seeds that each fault test runs")
 )
 
 const (
@@ -39,18 +39,20 @@ const (
 // converge.
 //
 // A seed fixes the random choices, but not the order in which goroutines run.
-func TestFaults(t *testing.T) {
+func TestFaults(t *testing.T) { forEachSeed(t, (*scenario).play) }
+
+func forEachSeed(t *testing.T, play func(*scenario)) {
 	for seed := *firstSeed; seed < *firstSeed+*seedCount; seed++ {
 		passed := t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { newScenario(t, seed).play() })
+			synctest.Test(t, func(t *testing.T) { play(newScenario(t, seed)) })
 		})
 		if !passed {
-			t.Errorf("seed %d failed; replay: go test ./test/cluster -run TestFaults -count=10 -cluster.seeds=1 -cluster.seed=%[1]d", seed)
+			t.Errorf("seed %d failed; replay: go test ./test/cluster -run %s -count=10 -cluster.seeds=1 -cluster.seed=%[1]d", seed, t.Name())
 		}
 	}
 }
 
-// scenario is one run of TestFaults. Users and faults take turns in the test's goroutine.
+// scenario is one run of a fault test. Users and faults take turns in the test's goroutine.
 type scenario struct {
 	*cluster
 	rand    *rand.Rand
@@ -86,7 +88,7 @@ func newScenario(t *testing.T, seed uint64) *scenario {
 func (s *scenario) play() {
 	nodes, namespaces := s.newNodeUser(), &namespaceUser{s}
 	users := append(s.newUsers(), nodes, namespaces)
-	faults := s.newFaults()
+	faults := s.newFaults(watchedResources...)
 	for end := time.Now().Add(faultTime); time.Now().Before(end) && !s.t.Failed(); {
 		faults.step()
 		nodes.step()        // its script has fixed times
@@ -94,6 +96,11 @@ func (s *scenario) play() {
 		pick(s, users...).step()
 		time.Sleep(s.duration(3 * time.Second))
 	}
+	s.converge(faults, users)
+}
+
+// converge stops the faults, and waits until all users have what they want.
+func (s *scenario) converge(faults *faults, users []user) {
 	// Later actions and leaders cover up a controller that is stuck, so end with a burst of faults.
 	faults.stop()
 	faults.failOneIn(2)
@@ -204,15 +211,16 @@ func pick[T any](s *scenario, choices ...T) T { return choices[s.rand.IntN(len(c
 // faults runs one episode of trouble after the other. Between them, a few requests still fail.
 type faults struct {
 	*scenario
-	episodes []func() (end func())
-	end      func() // of the current episode; nil between two
-	next     time.Time
+	resources []string // whose watches stall and break
+	episodes  []func() (end func())
+	end       func() // of the current episode; nil between two
+	next      time.Time
 }
 
 // newFaults picks a subset of the episodes. Some bugs need a leader that lasts, others one that
 // changes often.
-func (s *scenario) newFaults() *faults {
-	f := &faults{scenario: s}
+func (s *scenario) newFaults(resources ...string) *faults {
+	f := &faults{scenario: s, resources: resources}
 	f.episodes = append(f.episodes, f.staleCache, f.laggingCache)
 	for _, episode := range []func() func(){f.brokenWatches, f.partitionedLeader, f.restartedLeader} {
 		if s.oneIn(2) {
@@ -277,7 +285,7 @@ func (f *faults) laggingCache() (end func()) {
 
 var watchedResources = []string{
 	"pods", "pods", "pods", "nodes", "leases", "namespaces", "configmaps", "secrets", "services", "endpoints", "endpointslices",
-	"serviceaccounts", "persistentvolumeclaims", "deployments", "replicasets", "statefulsets", "daemonsets", "controllerrevisions",
+	"serviceaccounts", "persistentvolumeclaims", "persistentvolumes", "deployments", "replicasets", "statefulsets", "daemonsets", "controllerrevisions",
 	"jobs", "cronjobs", "poddisruptionbudgets",
 }
 
@@ -290,7 +298,7 @@ func (f *faults) leader() *master {
 func (f *faults) staleCache() (end func()) {
 	m, relist := f.leader(), f.oneIn(2)
 	stalled := map[string]func(){}
-	for _, resource := range watchedResources {
+	for _, resource := range f.resources {
 		if f.oneIn(3) && stalled[resource] == nil {
 			stalled[resource] = m.stall(resource)
 		}
@@ -308,7 +316,7 @@ func (f *faults) staleCache() (end func()) {
 
 func (f *faults) brokenWatches() (end func()) {
 	f.logf("watches break")
-	for _, resource := range watchedResources {
+	for _, resource := range f.resources {
 		f.leader().breakWatches(resource, f.oneIn(4))
 	}
 	return func() {}
