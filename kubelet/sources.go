@@ -108,7 +108,8 @@ func (w *worker) refreshVolumes(ctx context.Context) {
 // refreshVolume refreshes the pod's i-th volume, and returns when to do so again.
 func (w *worker) refreshVolume(ctx context.Context, pod *corev1.Pod, i int) time.Duration {
 	if v := &pod.Spec.Volumes[i]; persistent.Handles(v) {
-		return w.kubelet.persistent.Refresh(ctx, pod, v.Name)
+		w.kubelet.persistent.Refresh(ctx, pod, v.Name)
+		return persistent.RefreshInterval
 	}
 	one := *pod
 	one.Spec.Volumes = pod.Spec.Volumes[i : i+1]

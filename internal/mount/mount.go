@@ -83,7 +83,8 @@ func Detach(dir string) error {
 	// it below the original too. A slave mount propagates nothing back.
 	for _, point := range points {
 		err := unix.Mount("", point, "", unix.MS_SLAVE|unix.MS_REC, "")
-		if err != nil && err != unix.EINVAL && err != unix.ENOENT {
+		// The root of an NFS mount is stale once it has been deleted. It can still be unmounted.
+		if err != nil && err != unix.EINVAL && err != unix.ENOENT && err != unix.ESTALE {
 			return fmt.Errorf("stop mount propagation from %s: %w", point, err)
 		}
 	}

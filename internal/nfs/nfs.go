@@ -34,13 +34,13 @@ func Mount(ctx context.Context, server, path, target string, options []string) e
 	if strings.Contains(server, ":") {
 		source = "[" + server + "]:" + path
 	}
-	if err := mount(ctx, server, source, target, split(options)); err != nil {
+	if err := attach(ctx, server, source, target, split(options)); err != nil {
 		return fmt.Errorf("mount NFS export %s: %w", source, err)
 	}
 	return nil
 }
 
-func mount(ctx context.Context, server, source, target string, options []string) error {
+func attach(ctx context.Context, server, source, target string, options []string) error {
 	if server == "" || strings.HasPrefix(server, "-") {
 		return fmt.Errorf("%q is not a host name or an address", server)
 	}

@@ -68,7 +68,7 @@ func (localBackend) unstage(_ context.Context, v *volume) error {
 	return removeEmpty(v.Staging)
 }
 
-func (localBackend) publish(_ context.Context, _ *corev1.Pod, v *volume) error {
+func (b localBackend) publish(_ context.Context, pod *corev1.Pod, v *volume) error {
 	if v.block() {
 		return link(v.Spec.Local.Path, v.Target)
 	}
@@ -79,7 +79,12 @@ func (localBackend) publish(_ context.Context, _ *corev1.Pod, v *volume) error {
 	if err := os.MkdirAll(v.Target, 0o750); err != nil {
 		return err
 	}
-	return mountutils.NewWithoutSystemd("").Mount(cmp.Or(v.Staging, v.Spec.Local.Path), v.Target, "", append(v.mountOptions(), "bind"))
+	flags, others := mount.ParseOptions(v.mountOptions())
+	if len(others) > 0 && v.Staging == "" {
+		b.m.cfg.Event(pod, corev1.EventTypeWarning, "MountOptionsIgnored",
+			fmt.Sprintf("PersistentVolume %s is a directory, so the options %q have no effect: set them where its disk is mounted", v.Name, others))
+	}
+	return mount.Bind(cmp.Or(v.Staging, v.Spec.Local.Path), v.Target, flags)
 }
 
 func (localBackend) unpublish(_ context.Context, v *volume) error {

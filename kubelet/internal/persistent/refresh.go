@@ -14,30 +14,30 @@ import (
 )
 
 const (
-	// claimInterval is how often the claim of an expandable volume is read. A node may not watch it.
-	claimInterval = 10 * time.Second
+	// RefreshInterval is how often Refresh should be called. A node may not watch claims.
+	RefreshInterval = 10 * time.Second
 	// republishInterval matches upstream's period for syncing a pod.
 	republishInterval = time.Minute
 )
 
 // Refresh expands a mounted volume if its claim asks for that, and publishes it again if its driver
-// does. It returns when it should be called next. Errors are reported as events.
-func (m *Manager) Refresh(ctx context.Context, pod *corev1.Pod, name string) time.Duration {
+// does. Errors are reported as events.
+func (m *Manager) Refresh(ctx context.Context, pod *corev1.Pod, name string) {
 	v, ok := m.lookUp(pod.UID, name)
 	if !ok || !v.Ready || v.Names[0] != name {
-		return claimInterval
+		return
 	}
 	if err := m.republish(ctx, pod, &v); err != nil && ctx.Err() == nil {
 		m.cfg.Event(pod, corev1.EventTypeWarning, "FailedMount", fmt.Sprintf("MountVolume.SetUp failed for volume %q: %v", name, err))
 	}
 	if !v.Expandable || v.ReadOnly {
-		return claimInterval
+		return
 	}
 	call, cancel := context.WithTimeout(ctx, apiTimeout)
 	defer cancel()
-	claim, err := m.cfg.Client.CoreV1().PersistentVolumeClaims(v.Namespace).Get(call, v.Claim, metav1.GetOptions{ResourceVersion: "0"})
+	claim, err := m.cfg.Client.CoreV1().PersistentVolumeClaims(v.Namespace).Get(call, v.Claim, metav1.GetOptions{})
 	if err != nil || claim.Spec.VolumeName != v.Name {
-		return claimInterval // The volume works without its claim.
+		return // The volume works without its claim.
 	}
 	if size, ok := m.pendingSize(ctx, &v, claim); ok {
 		err := m.whileMounted(ctx, &v, func(t *turn) error { return m.expand(ctx, t, pod, &v, claim, size) })
@@ -45,7 +45,6 @@ func (m *Manager) Refresh(ctx context.Context, pod *corev1.Pod, name string) tim
 			m.cfg.Event(pod, corev1.EventTypeWarning, "VolumeResizeFailed", fmt.Sprintf("volume %q: %v", name, err))
 		}
 	}
-	return claimInterval
 }
 
 // republish lets a driver renew a volume's content, with new tokens if the old ones expire soon.

@@ -106,6 +106,9 @@ func (m *Manager) setUp(ctx context.Context, pod *corev1.Pod, r *request) error 
 		if err := m.expand(ctx, t, pod, v, claim, size); err != nil {
 			return err
 		}
+	} else if claim != nil && nodesTurn(&claim.Status) && (v.ReadOnly || !v.Expandable) {
+		m.cfg.Event(claim, corev1.EventTypeWarning, "FileSystemResizeFailed",
+			fmt.Sprintf("Pod %s cannot finish the expansion: it mounts the volume read-only, or the driver cannot expand on a node", pod.Name))
 	}
 	mountPoint := v.Spec.HostPath == nil && mounted(v.Target)
 	m.update(v, func(p *progress) { p.Ready, p.MountPoint, p.fresh, p.published = true, mountPoint, true, time.Now() })
