@@ -22,7 +22,7 @@ export CGO_ENABLED = 0
 # What is built does not depend on the state of the repository, its owner or its path.
 export GOFLAGS := $(GOFLAGS) -buildvcs=false -trimpath
 
-.PHONY: help build install up down test test-guest test-hosts bench-idle check generate bench bench-api sim sim-membership soak fuzz mutants upstream differential scheduler-tests kubectl-tests conformance dist runtime
+.PHONY: help build install up down test test-guest test-hosts test-volumes bench-idle bench-volumes check generate bench bench-api sim sim-membership soak fuzz mutants upstream differential scheduler-tests kubectl-tests conformance dist runtime
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
@@ -55,6 +55,14 @@ test-hosts: ## five hosts with three masters, seven with five, and 60 runs of in
 test-hosts: build
 	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test ./test/hosts -count=1 -v -timeout 1h -hosts.nodes=2 -hosts.outage=50s -hosts.rounds=20
 	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test ./test/hosts -count=1 -v -timeout 1h -hosts.nodes=2 -hosts.outage=50s -hosts.masters=5 -run TestCluster
+
+test-volumes: ## PostgreSQL five times through each fault, and 200 kills during provisioning and deletion; takes SEED (root, postgresql)
+test-volumes: build
+	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test ./test/volumes -count=1 -v -timeout 3h -volumes.rounds=5 -volumes.kills=200 -volumes.seed=$(or $(SEED),1)
+
+bench-volumes: ## time from a claim to a running pod, time to bind 100 claims, memory of the volume driver (root)
+bench-volumes: build
+	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test ./test/volumes -run '^$$' -bench Volumes -benchtime 100x -timeout 1h
 
 bench-idle: ## memory and CPU of an idle host after xebec init; two minutes (root)
 bench-idle: build
