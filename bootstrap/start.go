@@ -18,8 +18,12 @@ func Start(ctx context.Context, dir string, progress io.Writer) error {
 	if err != nil {
 		return err
 	}
+	// The master listens on all addresses, unless its configuration file sets bind-address.
+	api := []string{phase.APIAddress(netip.AddrFrom4([4]byte{127, 0, 0, 1}))}
 	if err := checkAddressKept(r); err != nil {
 		fmt.Fprintln(progress, "warning:", err) // DHCP may still be at work
+	} else {
+		api = append(api, phase.APIAddress(r.Address))
 	}
 	s := &setup{HostConfig: HostConfig{Dir: dir}, record: r, host: host.NewLocal(dir, r)}
 	var phases []phase.Phase
@@ -28,7 +32,7 @@ func Start(ctx context.Context, dir string, progress io.Writer) error {
 			if err := s.startMaster(ctx); err != nil {
 				return err
 			}
-			return phase.AwaitListener(ctx, s.host, host.Master, phase.APIAddress(netip.AddrFrom4([4]byte{127, 0, 0, 1})))
+			return phase.AwaitListener(ctx, s.host, host.Master, api...)
 		}})
 	}
 	if r.Node {

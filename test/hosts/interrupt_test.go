@@ -66,6 +66,7 @@ func TestWrongSettingIsReported(t *testing.T) {
 	h.powerOff()
 	h.powerOn()
 	h.fails("echo 'request-timeout: 0s' > /etc/xebec/config.yaml; xebec start", "keeps exiting", "--request-timeout 0s")
+	h.run("xebec stop && echo 'bind-address: " + h.address.String() + "' > /etc/xebec/config.yaml && xebec start")
 	h.run("xebec stop && rm /etc/xebec/config.yaml && xebec start")
 	h.shows("xebec kubectl get configmaps", "kept")
 	h.run("xebec stop && xebec stop")

@@ -68,15 +68,19 @@ func AwaitMaster(ctx context.Context, h host.Host) error {
 	})
 }
 
-// AwaitListener waits until a service accepts connections at host:port, which it does once it has
-// accepted its settings.
-func AwaitListener(ctx context.Context, h host.Host, r host.Role, address string) error {
+// AwaitListener waits until a service accepts connections at one of the addresses (host:port),
+// which it does once it has accepted its settings.
+func AwaitListener(ctx context.Context, h host.Host, r host.Role, addresses ...string) error {
 	return await(ctx, h, r, func(ctx context.Context) error {
-		conn, err := (&net.Dialer{Timeout: 5 * time.Second}).DialContext(ctx, "tcp", address)
-		if err != nil {
-			return err
+		var errs []error
+		for _, address := range addresses {
+			conn, err := (&net.Dialer{Timeout: 5 * time.Second}).DialContext(ctx, "tcp", address)
+			if err == nil {
+				return conn.Close()
+			}
+			errs = append(errs, err)
 		}
-		return conn.Close()
+		return errors.Join(errs...)
 	})
 }
 
