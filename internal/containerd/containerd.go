@@ -20,6 +20,7 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -125,6 +126,12 @@ func (r *Runtime) Run(ctx context.Context) error {
 func (r *Runtime) serve(ctx context.Context, config string, output *boundedLog) error {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
+
+	var reaper sync.WaitGroup
+	defer reaper.Wait()
+	reaping, stop := context.WithCancel(ctx)
+	defer stop()
+	reaper.Go(func() { r.reapShims(reaping) })
 
 	cmd := exec.CommandContext(ctx, filepath.Join(r.Programs, programDaemon), "--config", config)
 	// containerd and its shims find each other and runc through PATH.

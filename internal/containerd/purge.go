@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -74,25 +75,25 @@ func (r *Runtime) killProcesses(ctx context.Context) error {
 		if err != nil || len(pids) == 0 {
 			return err
 		}
-		for _, pid := range pids {
+		for pid := range pids {
 			if err := unix.Kill(pid, unix.SIGKILL); err != nil && err != unix.ESRCH {
 				return fmt.Errorf("kill process %d: %w", pid, err)
 			}
 		}
 		if !wait.For(ctx, 10*time.Millisecond) {
-			return fmt.Errorf("processes %v do not end: %w", pids, ctx.Err())
+			return fmt.Errorf("processes %v do not end: %w", slices.Sorted(maps.Keys(pids)), ctx.Err())
 		}
 	}
 }
 
-// processes returns the PIDs of this runtime's processes, identified by the socket or configuration
-// path on their command lines.
-func (r *Runtime) processes() ([]int, error) {
+// processes returns the command lines of this runtime's processes by PID. They are identified by
+// the socket or configuration path in them.
+func (r *Runtime) processes() (map[int][]string, error) {
 	entries, err := os.ReadDir("/proc")
 	if err != nil {
 		return nil, err
 	}
-	var pids []int
+	found := map[int][]string{}
 	for _, e := range entries {
 		pid, err := strconv.Atoi(e.Name())
 		if err != nil {
@@ -107,21 +108,21 @@ func (r *Runtime) processes() ([]int, error) {
 		switch filepath.Base(args[0]) {
 		case programShim:
 			if slices.Contains(args, r.Socket()) {
-				pids = append(pids, pid)
+				found[pid] = args
 			}
 		case programDaemon:
 			if slices.Contains(args, filepath.Join(r.Dir, "config.toml")) {
-				pids = append(pids, pid)
+				found[pid] = args
 			}
 		}
 	}
-	return pids, nil
+	return found, nil
 }
 
 // shimSockets lists the sockets of this runtime's shims, which are outside its data directory.
 func (r *Runtime) shimSockets() []string {
 	var sockets []string
-	files, _ := filepath.Glob(filepath.Join(r.Dir, "state", "io.containerd.runtime.v2.task", "*", "*", "bootstrap.json"))
+	files, _ := filepath.Glob(filepath.Join(r.bundles(), "*", "*", "bootstrap.json"))
 	for _, file := range files {
 		text, err := os.ReadFile(file)
 		if err != nil {
