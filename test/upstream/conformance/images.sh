@@ -58,6 +58,7 @@ mmdebstrap --quiet --variant=extract --include=base-files,bash,busybox,curl,netc
 	echo 'daemon off; events {} http { server { listen 80; root /usr/share/nginx/html; } }' >etc/nginx/nginx.conf
 	install "$programs"/{agnhost,sample-apiserver} "$here"/../../../dist/runtime/pause .
 	ln -s agnhost agnhost-2
+	CGO_ENABLED=0 go build -C "$here/peer" -ldflags '-s -w' -o "$PWD" ./hostpathplugin
 	install "$programs"/etcd usr/local/bin/
 	install -m 4755 "$programs"/nonewprivs usr/local/bin/
 	install -m 644 "$sources"/agnhost/porter/localhost.{crt,key} "$sources"/nautilus/html/* .
@@ -95,7 +96,7 @@ chmod -R 755 shell kitten
 
 base=$(layer root)
 entries=()
-for name in $(KUBE_TEST_REPO_LIST=$here/testdata/registries.yaml "$programs"/e2e.test --list-images); do
+for name in $(KUBE_TEST_REPO_LIST=$here/testdata/registries.yaml "$programs"/e2e.test --list-images | sort -u); do
 	layers=("$base")
 	case $name in
 	*/private/*) continue ;;
@@ -103,7 +104,7 @@ for name in $(KUBE_TEST_REPO_LIST=$here/testdata/registries.yaml "$programs"/e2e
 	*/pause:*) start='"Entrypoint": ["/pause"], "User": "65535:65535"' ;;
 	*/nautilus:*) start='"Entrypoint": ["/agnhost"], "Cmd": ["test-webserver"]' ;;
 	*/busybox:*) start='"Cmd": ["sh"]' layers+=("$(layer shell)") ;;
-	*/glibc-dns-testing:* | */etcd:*) start='"Cmd": ["bash"]' ;;
+	*/glibc-dns-testing:* | */etcd:* | */hostpathplugin:*) start='"Cmd": ["bash"]' ;;
 	*/kitten:*) start='"Cmd": ["bash"]' layers+=("$(layer kitten)") ;;
 	*/nginx:*) start='"Cmd": ["nginx"]' ;;
 	*/nonewprivs:*) start='"Cmd": ["nonewprivs"]' ;;

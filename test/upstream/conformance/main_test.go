@@ -20,7 +20,7 @@ import (
 
 var (
 	peers  = flag.String("peers", "", "folder with the programs that are built from the module in peer; logs are left below it")
-	focus  = flag.String("focus", "", "only conformance tests whose name matches this regular expression")
+	focus  = flag.String("focus", "", "only tests whose name matches this regular expression")
 	report = flag.String("report", "", "page whose results are replaced by those of this run, if it is a whole one")
 )
 

@@ -3,17 +3,22 @@
 package conformance
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"sync/atomic"
 	"testing"
 
 	"github.com/xebec-io/xebec/internal/machine"
 )
 
+// lastSubnet counts the clusters of startReal, which may run at the same time.
+var lastSubnet atomic.Int32
+
 // startReal returns the cluster of `xebec up`: three masters, and two nodes that run containers
-// from the images of images.sh.
-func startReal(t *testing.T) *cluster {
+// from the images of images.sh. The flags are passed to `xebec up`.
+func startReal(t *testing.T, flags ...string) *cluster {
 	c := newCluster(t)
 	dir, err := os.MkdirTemp("", "xc") // the names of sockets and links have to be short
 	c.must(err)
@@ -26,8 +31,11 @@ func startReal(t *testing.T) *cluster {
 	}
 	t.Cleanup(func() { xebec("down") })
 	t.Cleanup(func() { c.saveLogs(dir) })
-	xebec("up", "--isolated", "--name="+filepath.Base(dir), "--subnet=10.216.1.0/24", "--kubeconfig="+c.admin, "--example=false",
-		"--registry-mirror="+registryName+"=http://10.216.1.1:"+c.serveRegistry())
+	network := fmt.Sprint("10.216.", lastSubnet.Add(1))
+	xebec(append([]string{
+		"up", "--isolated", "--name=" + filepath.Base(dir), "--subnet=" + network + ".0/24", "--kubeconfig=" + c.admin, "--example=false",
+		"--registry-mirror=" + registryName + "=http://" + network + ".1:" + c.serveRegistry(),
+	}, flags...)...)
 	xebec("image", "import", peer("images.tar"))
 	return c
 }

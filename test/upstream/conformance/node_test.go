@@ -1,0 +1,167 @@
+//go:build conformance
+
+package conformance
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// nodeFailuresFile lists the tests of TestNode that are known to fail. Its header describes the format.
+const nodeFailuresFile = "testdata/node-failures.txt"
+
+// exclusion leaves out the tests whose name or labels match, because of what they need.
+type exclusion struct{ need, pattern string }
+
+var exclusions = []exclusion{
+	{"an alpha feature, or a feature gate that is off by default", `\[Feature:OffByDefault\]`},
+	{"SSH to the nodes, or a cloud provider", `\[Provider:|\[Feature:(NodeProblemDetector|KubeletCredentialProviders)\]|kubelet host cleanup|Multi-AZ`},
+	{"a GPU, or huge pages", `\[Feature:(GPUDevicePlugin|DownwardAPIHugePages)\]`},
+	{"a host with AppArmor or SELinux", `AppArmor load|SELinux relabeling`},
+	{
+		"components with other than their default settings: a rootless kubelet, log queries, a second runtime handler, a low threshold for pod garbage collection",
+		`\[Feature:(KubeletInUserNamespace|NodeLogQuery|RuntimeHandler|PodGarbageCollector)\]`,
+	},
+	{"a dedicated machine: they measure the kubelet's resource usage for 20 minutes", `ResourceUsageTracking\]`},
+}
+
+// nodeTest is a test of sig-node or sig-scheduling, or one marked [NodeConformance], that is not a
+// conformance test.
+type nodeTest struct {
+	name     string
+	excluded string // the need of the first exclusion that matches
+	known    string // why it is known to fail
+	got      spec
+}
+
+// skipped reports whether the test ran and skipped itself, as those for cgroup v2 do on v1.
+func (n *nodeTest) skipped() bool { return n.got.State == "skipped" && n.got.Failure.Message != "" }
+
+// TestNode runs the node tests on real nodes. It fails if a result differs from nodeFailuresFile.
+func TestNode(t *testing.T) {
+	all := listNodeTests(t)
+	pattern, err := regexp.Compile(*focus)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if *report != "" {
+		t.Cleanup(func() { writeNodeReport(t, all) })
+	}
+	hands := map[string][]*nodeTest{}
+	for _, test := range all {
+		if test.excluded == "" && pattern.MatchString(test.name) {
+			hands[test.cluster()] = append(hands[test.cluster()], test)
+		}
+	}
+	for name, tests := range hands {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			var names []string
+			for _, test := range tests {
+				names = append(names, test.name)
+			}
+			specs := startReal(t, "--masters=1").e2e(exactly(names, procs))
+			for _, test := range tests {
+				test.got = specs[test.name]
+				switch passed := test.got.State == "passed"; {
+				case passed && test.known != "":
+					t.Errorf("%s\npasses, but %s says: %s", test.name, nodeFailuresFile, test.known)
+				case !passed && !test.skipped() && test.known == "":
+					t.Errorf("%s\n%s: %.1000s", test.name, test.got.State, test.got.Failure.Message)
+				}
+			}
+		})
+	}
+}
+
+// cluster names the cluster that runs the test. One would take hours, most of them spent waiting.
+func (n *nodeTest) cluster() string {
+	switch {
+	case serial(n.name):
+		return "serial"
+	case strings.Contains(n.name, "InPlace Resize"):
+		return "resize"
+	}
+	return "parallel"
+}
+
+// listNodeTests asks the suite for its tests, and returns the node tests in the order of their names.
+func listNodeTests(t *testing.T) (all []*nodeTest) {
+	specs, known := newCluster(t).e2e(selection{ginkgo: []string{"--dry-run"}}), readNodeFailures(t)
+	for _, name := range slices.Sorted(maps.Keys(specs)) {
+		labels := append(slices.Concat(specs[name].ContainerHierarchyLabels...), specs[name].LeafNodeLabels...)
+		has := func(label string) bool { return slices.Contains(labels, label) }
+		if has("Conformance") || !has("NodeConformance") && !has("sig-node") && !has("sig-scheduling") {
+			continue
+		}
+		test, text := &nodeTest{name: name, known: known[name]}, name+" ["+strings.Join(labels, "] [")+"]"
+		if i := slices.IndexFunc(exclusions, func(e exclusion) bool { return regexp.MustCompile(e.pattern).MatchString(text) }); i >= 0 {
+			test.excluded = exclusions[i].need
+		} else {
+			delete(known, name)
+		}
+		all = append(all, test)
+	}
+	for name := range known {
+		t.Errorf("%s has a test that is not selected: %s", nodeFailuresFile, name)
+	}
+	return all
+}
+
+// readNodeFailures returns the causes of the known failures by the tests' names.
+func readNodeFailures(t *testing.T) map[string]string {
+	known, cause := map[string]string{}, ""
+	for n, line := range strings.Split(readFile(t, nodeFailuresFile), "\n") {
+		switch text, heading := strings.CutPrefix(line, "cause: "); {
+		case line == "" || line[0] == '#':
+		case heading:
+			cause = text
+		case line[0] == '[' && cause != "":
+			known[line] = cause
+		default:
+			t.Fatalf("%s:%d: neither a cause nor a test", nodeFailuresFile, n+1)
+		}
+	}
+	return known
+}
+
+func writeNodeReport(t *testing.T, all []*nodeTest) {
+	var selected, passed int
+	excluded, skipped, failed := map[string]int{}, map[string]int{}, map[string]int{}
+	for _, test := range all {
+		switch {
+		case test.excluded != "":
+			excluded[test.excluded]++
+			continue
+		case test.got.State == "":
+			t.Logf("%s stays as it is: not all tests ran", *report)
+			return
+		case test.got.State == "passed":
+			passed++
+		case test.skipped():
+			skipped[test.got.Failure.Message]++
+		default:
+			failed[cmp.Or(test.known, "the cause is not known")]++
+		}
+		selected++
+	}
+	var text strings.Builder
+	fmt.Fprintf(&text, "Of %d tests, %d are selected, and %d of those pass (%.1f %%).\n\n", len(all), selected, passed, 100*float64(passed)/float64(selected))
+	text.WriteString("| not selected | they need |\n| ---: | --- |\n")
+	for _, e := range exclusions {
+		fmt.Fprintf(&text, "| %d | %s |\n", excluded[e.need], e.need)
+	}
+	text.WriteString("\n| selected, but do not pass | cause |\n| ---: | --- |\n")
+	for _, message := range slices.Sorted(maps.Keys(skipped)) {
+		fmt.Fprintf(&text, "| %d | the test skips itself: \"%s\" |\n", skipped[message], message)
+	}
+	for _, cause := range slices.Sorted(maps.Keys(failed)) {
+		fmt.Fprintf(&text, "| %d | %s |\n", failed[cause], cause)
+	}
+	replaceSection(t, "Results of the node tests", text.String())
+}
