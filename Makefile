@@ -22,7 +22,7 @@ export CGO_ENABLED = 0
 # What is built does not depend on the state of the repository, its owner or its path.
 export GOFLAGS := $(GOFLAGS) -buildvcs=false -trimpath
 
-.PHONY: help build install up down test test-guest test-hosts test-volumes bench-idle bench-volumes check generate bench bench-api sim sim-membership soak fuzz mutants upstream differential scheduler-tests kubectl-tests conformance dist runtime
+.PHONY: help build install up down test test-churn test-guest test-hosts test-volumes bench-idle bench-volumes check generate bench bench-api sim sim-membership soak fuzz mutants upstream differential scheduler-tests kubectl-tests conformance dist runtime
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
@@ -63,6 +63,10 @@ test-volumes: build
 bench-volumes: ## time from a claim to a running pod, time to bind 100 claims, memory of the volume driver (root)
 bench-volumes: build
 	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test ./test/volumes -run '^$$' -bench Volumes -benchtime 100x -timeout 1h
+
+test-churn: ## 30 minutes of pod churn on a node whose processes are killed at random; nothing may leak (root)
+test-churn: build
+	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test ./test/churn -count=1 -v -timeout 1h -churn.time=30m -churn.kills=10s -churn.rounds=15 -churn.seed=$$(date +%s)
 
 bench-idle: ## memory and CPU of an idle host after xebec init; two minutes (root)
 bench-idle: build

@@ -31,12 +31,14 @@ type Cluster struct {
 	Xebec, Name, Dir, Kubeconfig string
 	Subnet                       netip.Prefix
 	API                          *kubernetes.Clientset
+
+	flags []string
 }
 
 // Start runs an isolated cluster of three masters and two nodes until the test ends, and then checks
 // that nothing is left of it. Only names and addresses differ from the defaults, so that it can run
-// next to another cluster.
-func Start(t testing.TB) *Cluster {
+// next to another cluster. The flags are passed to `xebec up`.
+func Start(t testing.TB, flags ...string) *Cluster {
 	t.Helper()
 	namespacetest.Need(t)
 	// Sockets have short names, so the directory must be near the root.
@@ -47,7 +49,7 @@ func Start(t testing.TB) *Cluster {
 	t.Setenv("NO_PROXY", "*") // whatever leads this machine to the internet does not lead to the cluster
 	c := &Cluster{
 		TB: t, Xebec: program.Xebec(t), Name: fmt.Sprint("xt", os.Getpid()), Dir: filepath.Join(dir, "c"), Kubeconfig: filepath.Join(dir, "kubeconfig"),
-		Subnet: netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 215, byte(os.Getpid()), 0}), 24),
+		Subnet: netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 215, byte(os.Getpid()), 0}), 24), flags: flags,
 	}
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -82,7 +84,9 @@ func (c Cluster) In(t testing.TB) *Cluster {
 // Up starts the machines that are not running, and waits until the cluster is ready.
 func (c *Cluster) Up() string {
 	c.Helper()
-	return c.Run("up", "--isolated", "--name", c.Name, "--dir", c.Dir, "--subnet", c.Subnet.String(), "--kubeconfig", c.Kubeconfig, "--example=false")
+	return c.Run(append([]string{
+		"up", "--isolated", "--name", c.Name, "--dir", c.Dir, "--subnet", c.Subnet.String(), "--kubeconfig", c.Kubeconfig, "--example=false",
+	}, c.flags...)...)
 }
 
 // checkGone looks for what `xebec down` should have removed.
