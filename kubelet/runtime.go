@@ -48,6 +48,7 @@ type runtime struct {
 	cri.RuntimeServiceClient
 	images cri.ImageServiceClient
 	conn   *grpc.ClientConn
+	dialed time.Time // when this kubelet started
 }
 
 func dialRuntime(endpoint string) (*runtime, error) {
@@ -55,7 +56,7 @@ func dialRuntime(endpoint string) (*runtime, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &runtime{cri.NewRuntimeServiceClient(conn), cri.NewImageServiceClient(conn), conn}, nil
+	return &runtime{cri.NewRuntimeServiceClient(conn), cri.NewImageServiceClient(conn), conn, time.Now()}, nil
 }
 
 func (r *runtime) Close() error { return r.conn.Close() }
@@ -107,7 +108,19 @@ func (r *runtime) observe(ctx context.Context, uid types.UID) (*plan.Observed, e
 		}
 		o.Containers = append(o.Containers, container(c.PodSandboxId, status.Status))
 	}
+	endBackoffAfterReboot(o, r.dialed)
 	return o, nil
+}
+
+// endBackoffAfterReboot lets containers restart at once if both their sandbox and the kubelet that
+// created them are gone. Otherwise each reboot would count as a crash, and double the next delay.
+func endBackoffAfterReboot(o *plan.Observed, kubeletStart time.Time) {
+	for i := range o.Containers {
+		c := &o.Containers[i]
+		if c.Created.Before(kubeletStart) && (o.Sandbox == nil || !o.Sandbox.Ready || o.Sandbox.ID != c.SandboxID) {
+			c.Backoff = 0
+		}
+	}
 }
 
 func sandbox(s *cri.PodSandboxStatus) *plan.Sandbox {
