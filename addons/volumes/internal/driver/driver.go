@@ -13,6 +13,7 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"sync"
 	"syscall"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
@@ -46,6 +47,9 @@ type Driver struct {
 	pool  *pool.Pool
 	log   *slog.Logger
 	locks locks
+	// writers maps the ID of a single-writer volume to its target path. It does not survive a restart;
+	// the scheduler and the kubelet enforce that mode too.
+	writers sync.Map
 }
 
 // New returns the driver of a node, and undoes what an earlier process was killed in the middle of.

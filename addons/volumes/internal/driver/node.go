@@ -148,6 +148,13 @@ func (d *Driver) NodePublishVolume(ctx context.Context, r *csi.NodePublishVolume
 	switch r.VolumeCapability.GetAccessMode().GetMode() {
 	case csi.VolumeCapability_AccessMode_SINGLE_NODE_READER_ONLY, csi.VolumeCapability_AccessMode_MULTI_NODE_READER_ONLY:
 		flags = unix.MS_RDONLY
+	case csi.VolumeCapability_AccessMode_SINGLE_NODE_SINGLE_WRITER:
+		if other, ok := d.writers.Load(r.VolumeId); ok && other != r.TargetPath {
+			if mounted, _ := mountinfo.Mounted(other.(string)); mounted {
+				return nil, failf(codes.FailedPrecondition, "volume %s is for one pod, and is mounted at %s", t.Name, other)
+			}
+		}
+		d.writers.Store(r.VolumeId, r.TargetPath)
 	}
 	if r.Readonly {
 		flags = unix.MS_RDONLY
@@ -208,6 +215,7 @@ func (d *Driver) NodeUnpublishVolume(_ context.Context, r *csi.NodeUnpublishVolu
 	if err := unmount(r.TargetPath); err != nil {
 		return nil, err
 	}
+	d.writers.CompareAndDelete(r.VolumeId, r.TargetPath)
 	if err := os.Remove(r.TargetPath); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
