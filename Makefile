@@ -22,7 +22,7 @@ export CGO_ENABLED = 0
 # What is built does not depend on the state of the repository, its owner or its path.
 export GOFLAGS := $(GOFLAGS) -buildvcs=false -trimpath
 
-.PHONY: help build install up down test test-churn test-guest test-hosts test-volumes bench-idle bench-volumes check generate bench bench-api sim sim-membership soak fuzz mutants upstream differential scheduler-tests kubectl-tests conformance dist runtime
+.PHONY: help build install up down test test-churn test-guest test-hosts test-volumes bench-idle bench-volumes check generate bench bench-api sim sim-membership soak fuzz mutants upstream differential scheduler-tests kubectl-tests conformance conformance-peers storage-tests dist runtime
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
@@ -152,13 +152,22 @@ kubectl-tests: build
 		-kubernetes "$$(cd test/upstream/kube-apiserver && $(GO) list -m -f '{{.Dir}}' k8s.io/kubernetes)" -peers $(CURDIR)/bin/kubernetes -logs $(CURDIR)/bin/kubectl-tests
 
 conformance: ## Kubernetes' conformance tests and helm; rewrites docs/conformance.md; FOCUS=regexp runs some (root, mmdebstrap)
-conformance: build
+conformance: conformance-peers
+	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test -tags conformance -count=1 -v -parallel 7 -timeout 2h -skip TestStorage ./test/upstream/conformance \
+		-peers $(CURDIR)/bin/conformance -focus '$(FOCUS)' -report $(CURDIR)/docs/conformance.md
+
+storage-tests: ## csi-sanity, and Kubernetes' storage tests for the local classes; FOCUS=regexp runs some of the latter (root, mmdebstrap)
+storage-tests: conformance-peers
+	cd test/upstream/csi/peer && $(GO) build -o $(CURDIR)/bin/ tool
+	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test -tags csi -count=1 -v ./test/upstream/csi -sanity $(CURDIR)/bin/csi-sanity
+	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test -tags conformance -count=1 -v -timeout 4h -run TestStorage ./test/upstream/conformance \
+		-peers $(CURDIR)/bin/conformance -focus '$(FOCUS)'
+
+conformance-peers: build
 	cd test/upstream/conformance/peer && $(GO) build -ldflags '-s -w' -o $(CURDIR)/bin/conformance/ tool
 	cd test/upstream/conformance/peer && $(GO) test -c -vet=off -ldflags '$(PEER_LDFLAGS)' -o $(CURDIR)/bin/conformance/ k8s.io/kubernetes/test/e2e
 	cd bench/peer/etcd && $(GO) build -ldflags '-s -w' -o $(CURDIR)/bin/conformance/etcd go.etcd.io/etcd/server/v3
 	test/upstream/conformance/images.sh bin/conformance
-	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test -tags conformance -count=1 -v -parallel 7 -timeout 2h ./test/upstream/conformance \
-		-peers $(CURDIR)/bin/conformance -focus '$(FOCUS)' -report $(CURDIR)/docs/conformance.md
 
 dist: ## a .deb, an .rpm and a tar archive for each of ARCHS, with SHA256SUMS, in dist/
 dist: $(ARCHS:%=bundled-%)

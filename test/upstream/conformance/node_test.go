@@ -92,7 +92,7 @@ func (n *nodeTest) cluster() string {
 
 // listNodeTests asks the suite for its tests, and returns the node tests in the order of their names.
 func listNodeTests(t *testing.T) (all []*nodeTest) {
-	specs, known := newCluster(t).e2e(selection{ginkgo: []string{"--dry-run"}}), readNodeFailures(t)
+	specs, known := newCluster(t).e2e(selection{ginkgo: []string{"--dry-run"}}), readFailures(t, nodeFailuresFile)
 	for _, name := range slices.Sorted(maps.Keys(specs)) {
 		labels := append(slices.Concat(specs[name].ContainerHierarchyLabels...), specs[name].LeafNodeLabels...)
 		has := func(label string) bool { return slices.Contains(labels, label) }
@@ -113,18 +113,18 @@ func listNodeTests(t *testing.T) (all []*nodeTest) {
 	return all
 }
 
-// readNodeFailures returns the causes of the known failures by the tests' names.
-func readNodeFailures(t *testing.T) map[string]string {
+// readFailures returns the causes of the known failures by the tests' names.
+func readFailures(t *testing.T, file string) map[string]string {
 	known, cause := map[string]string{}, ""
-	for n, line := range strings.Split(readFile(t, nodeFailuresFile), "\n") {
+	for n, line := range strings.Split(readFile(t, file), "\n") {
 		switch text, heading := strings.CutPrefix(line, "cause: "); {
 		case line == "" || line[0] == '#':
 		case heading:
 			cause = text
-		case line[0] == '[' && cause != "":
+		case cause != "":
 			known[line] = cause
 		default:
-			t.Fatalf("%s:%d: neither a cause nor a test", nodeFailuresFile, n+1)
+			t.Fatalf("%s:%d: neither a cause nor a test", file, n+1)
 		}
 	}
 	return known
