@@ -146,8 +146,7 @@ func lead(ctx context.Context, cfg Config, settings profile.Config, m *metrics) 
 	s.preBinds.SetLimit(maxPreBinds)
 	for _, p := range settings.Profiles {
 		s.recorders[p.Name] = events.NewRecorder(scheme.Scheme, corev1.EventSource{Component: p.Name})
-		p = p.With(storage.Plugins(p.Volumes, s.recorders[p.Name])...)
-		p = p.With(inventory.Plugin(ctx, p.Devices, s.recorders[p.Name]))
+		p = p.With(storage.Plugins(p.Volumes, s.recorders[p.Name]), inventory.Plugin(ctx, p.Devices, s.recorders[p.Name]))
 		s.cycles[p.Name] = &cycle{Profile: p, random: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))}
 	}
 

@@ -35,13 +35,15 @@ type Profile struct {
 	selection selection
 }
 
-// With returns the profile with further plugins, as far as the profile enables them. It is for the
-// plugins that depend on the caches of a running scheduler.
-func (p Profile) With(plugins ...framework.Plugin) Profile {
-	p.Plugins = slices.Clip(p.Plugins)
-	for _, plugin := range plugins {
-		p.Plugins = append(p.Plugins, p.selection.apply(plugin))
+// With returns the profile with the plugins that depend on the caches of a running scheduler, as far
+// as the profile enables them. They filter in the order of kube-scheduler.
+func (p Profile) With(volumes []framework.Plugin, devices framework.Plugin) Profile {
+	at := slices.IndexFunc(p.Plugins, func(other framework.Plugin) bool { return other.Name == "PodTopologySpread" })
+	volumes = slices.Clone(volumes)
+	for i, plugin := range volumes {
+		volumes[i] = p.selection.apply(plugin)
 	}
+	p.Plugins = slices.Concat(p.Plugins[:at], volumes, p.Plugins[at:], []framework.Plugin{p.selection.apply(devices)})
 	return p
 }
 

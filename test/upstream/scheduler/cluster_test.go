@@ -20,6 +20,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/xebec-io/xebec/apiserver/apitest"
+	"github.com/xebec-io/xebec/controllers"
 	"github.com/xebec-io/xebec/internal/election"
 	xebec "github.com/xebec-io/xebec/scheduler"
 )
@@ -32,9 +33,13 @@ const (
 
 const runtimeClass = "with-overhead"
 
+const noFinalizers = `{"metadata": {"finalizers": null}}`
+
+var patient = election.Timing{Lease: 10 * time.Minute, Renew: 5 * time.Minute, Retry: time.Second}
+
 var create, update = metav1.CreateOptions{}, metav1.UpdateOptions{}
 
-// cluster is an API server with both schedulers, and without controllers or kubelets.
+// cluster is an API server with both schedulers, and the volume binder, but no other controller and no kubelet.
 type cluster struct {
 	*apitest.Server
 	t     *testing.T
@@ -53,12 +58,17 @@ func (c *cluster) must(_ any, err error) {
 func newCluster(t *testing.T, g generator) *cluster {
 	c := &cluster{Server: apitest.Start(t), t: t, ctx: t.Context(), bound: map[string]*corev1.Pod{}}
 	c.addPolicies(g)
+	c.addStorageClasses(g)
+	c.start(func() error {
+		return controllers.Run(c.ctx, controllers.Config{Client: c, Identity: ours, Selection: []string{"persistentvolume-binder"}, Election: patient})
+	})
 	for i := range 3 + g.IntN(7) {
 		node := g.node(fmt.Sprint("node-", i))
 		c.nodes = append(c.nodes, node.Name)
 		c.must(c.CoreV1().Nodes().Create(c.ctx, node, create))
 		c.must(c.CoreV1().Nodes().Update(c.ctx, node, update)) // removes the taint of a new node
 		c.must(c.ResourceV1().ResourceSlices().Create(c.ctx, g.slice(node.Name), create))
+		c.addDriver(g, node.Name)
 	}
 	for i := range len(c.nodes) * (1 + g.IntN(3)) {
 		pod := g.pod(fmt.Sprint("bound-", i))
@@ -68,10 +78,15 @@ func newCluster(t *testing.T, g generator) *cluster {
 		if g.oneIn(6) && pod.Spec.InitContainers == nil {
 			pod.Status.ContainerStatuses = []corev1.ContainerStatus{g.resizeStatus(pod.Spec.Containers[0])}
 		}
+		if g.oneIn(2) {
+			c.addOwnClaim(g, pod)
+		}
 		c.bound[pod.Name] = pod
 		c.addBound(pod)
 	}
-	c.startOurs()
+	c.start(func() error {
+		return xebec.Run(c.ctx, xebec.Config{Client: c, Identity: ours, Name: ours, Election: patient})
+	})
 	c.startStock()
 	return c
 }
@@ -108,12 +123,10 @@ func (c *cluster) addBound(pod *corev1.Pod) {
 	c.must(c.CoreV1().Pods(pod.Namespace).UpdateStatus(c.ctx, created, update))
 }
 
-func (c *cluster) startOurs() {
+// start runs a component until the test ends.
+func (c *cluster) start(run func() error) {
 	ended := make(chan error)
-	go func() {
-		patient := election.Timing{Lease: 10 * time.Minute, Renew: 5 * time.Minute, Retry: time.Second}
-		ended <- xebec.Run(c.ctx, xebec.Config{Client: c, Identity: ours, Name: ours, Election: patient})
-	}()
+	go func() { ended <- run() }()
 	c.t.Cleanup(func() { c.must(nil, <-ended) })
 }
 

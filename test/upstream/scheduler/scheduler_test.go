@@ -46,6 +46,12 @@ func TestAgreesWithKubeScheduler(t *testing.T) {
 				if g.oneIn(6) {
 					p.claim = new(g.claim())
 				}
+				if g.oneIn(3) {
+					p.storage = g.storage(c.nodes)
+				}
+				if g.oneIn(3) {
+					c.share(g, p.pod)
+				}
 				// A scheduler's cache may not show the restored cluster yet. A real difference stays.
 				outcome, err := c.compare(p)
 				for range 3 {
@@ -56,21 +62,25 @@ func TestAgreesWithKubeScheduler(t *testing.T) {
 					}
 				}
 				if err != nil {
-					manifest, _ := yaml.Marshal(p.pod)
+					manifest, _ := yaml.Marshal([]any{p.pod, p.storage})
 					t.Fatalf("%v\n%s\nreplay: make scheduler-tests SCHEDULER_FLAGS='-seed=%d -seeds=1'", err, manifest, seed)
 				}
 				mu.Lock()
 				outcomes[outcome]++
+				if len(p.storage.Claims)+len(p.pod.Spec.Volumes) > 0 {
+					outcomes[outcome+" with volumes"]++
+				}
 				mu.Unlock()
 			}
 		})
 	}
 }
 
-// probe is a pod to schedule, and the spec of its claim if it has one.
+// probe is a pod to schedule, with the spec of its ResourceClaim and with its storage if it has any.
 type probe struct {
-	pod   *corev1.Pod
-	claim *resourcev1.ResourceClaimSpec
+	pod     *corev1.Pod
+	claim   *resourcev1.ResourceClaimSpec
+	storage storage
 }
 
 // verdict is what a scheduler did with a pod.
@@ -115,16 +125,21 @@ func (c *cluster) schedule(p probe, scheduler, nominated string) (v verdict) {
 		c.must(claim, err)
 		pod.Spec.ResourceClaims = []corev1.PodResourceClaim{{Name: "c", ResourceClaimName: &claim.Name}}
 		defer func() {
-			c.must(claims.Patch(c.ctx, claim.Name, types.MergePatchType, []byte(`{"metadata": {"finalizers": null}}`), metav1.PatchOptions{}))
+			c.must(claims.Patch(c.ctx, claim.Name, types.MergePatchType, []byte(noFinalizers), metav1.PatchOptions{}))
 			c.must(nil, claims.Delete(c.ctx, claim.Name, metav1.DeleteOptions{}))
 		}()
 	}
+	made := c.provide(pod, p.storage)
+	defer c.discard(&made)
 	pod, err := pods.Create(c.ctx, pod, create)
 	c.must(pod, err)
 	c.must(pods.Patch(c.ctx, pod.Name, types.MergePatchType, fmt.Appendf(nil, `{"status": {"nominatedNodeName": %q}}`, nominated), metav1.PatchOptions{}, "status"))
 	c.must(pods.Patch(c.ctx, pod.Name, types.MergePatchType, []byte(`{"spec": {"schedulingGates": null}}`), metav1.PatchOptions{}))
 
-	pod = c.await(pod, func(pod *corev1.Pod) bool { return pod.Spec.NodeName != "" || failure(pod) != "" })
+	pod = c.await(pod, func(pod *corev1.Pod) bool {
+		c.provision(&made)
+		return pod.Spec.NodeName != "" || failure(pod) != ""
+	})
 	var victims []string
 	switch {
 	case pod.Spec.NodeName != "":
@@ -132,6 +147,7 @@ func (c *cluster) schedule(p probe, scheduler, nominated string) (v verdict) {
 	case pod.Status.NominatedNodeName != "" && !strings.Contains(failure(pod), "preemptionPolicy=Never"):
 		v.node = pod.Status.NominatedNodeName
 		c.await(pod, func(pod *corev1.Pod) bool {
+			c.provision(&made)
 			victims = append(victims, c.endVictims()...)
 			return pod.Spec.NodeName != ""
 		})
@@ -150,8 +166,9 @@ func (c *cluster) schedule(p probe, scheduler, nominated string) (v verdict) {
 // failure returns why a scheduler rejected the pod, or "".
 func failure(pod *corev1.Pod) string {
 	for _, c := range pod.Status.Conditions {
-		// The claim exists, so a scheduler that misses it will try again.
-		if c.Type == corev1.PodScheduled && c.Reason == corev1.PodReasonUnschedulable && !strings.Contains(c.Message, "could not find ResourceClaim") {
+		// The claims exist, so a scheduler that misses one will try again.
+		missed := strings.Contains(c.Message, "could not find ResourceClaim") || strings.Contains(c.Message, `" not found`)
+		if c.Type == corev1.PodScheduled && c.Reason == corev1.PodReasonUnschedulable && !missed {
 			return c.Message
 		}
 	}
