@@ -80,3 +80,24 @@ func TestQueue(t *testing.T) {
 		t.Errorf("%d active, %d in back-off, %d unschedulable; want only the one in flight", active, backoff, unschedulable)
 	}
 }
+
+func TestExpediteSkipsTheBackoff(t *testing.T) {
+	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+	for state, steps := range map[string]func(*queue, *entry){
+		"unschedulable": func(q *queue, e *entry) { q.markUnschedulable(e, framework.Volumes, now); q.expedite("pod", now) },
+		"in back-off":   func(q *queue, e *entry) { q.retry(e, now); q.expedite("pod", now) },
+		"in flight":     func(q *queue, e *entry) { q.expedite("pod", now); q.markUnschedulable(e, framework.Volumes, now) },
+	} {
+		q := newQueue(time.Second, 10*time.Second)
+		q.set(aPod(t, "pod", ""), now)
+		e, _ := q.take(now)
+		steps(q, e)
+		if again, _ := q.take(now); again != e {
+			t.Fatalf("%s: the pod is not retried at once", state)
+		}
+		q.retry(e, now)
+		if again, wait := q.take(now); again != nil || wait != time.Second || q.backoff.Len() != 1 {
+			t.Errorf("%s: after the next failure, the wait is %v with %d pods in back-off", state, wait, q.backoff.Len())
+		}
+	}
+}
