@@ -17,6 +17,7 @@ import (
 	"github.com/xebec-io/xebec/controllers/garbagecollector"
 	"github.com/xebec-io/xebec/controllers/internal/attach"
 	"github.com/xebec-io/xebec/controllers/internal/binder"
+	"github.com/xebec-io/xebec/controllers/internal/devicetaint"
 	"github.com/xebec-io/xebec/controllers/internal/ephemeral"
 	"github.com/xebec-io/xebec/controllers/internal/expand"
 	"github.com/xebec-io/xebec/controllers/internal/migration"
@@ -71,6 +72,7 @@ func table(cfg Config) []entry {
 		{"attachdetach", plain(attach.New)},
 		{"persistentvolume-expander", plain(expand.New)},
 		{snapshotController, func(c reconcile.Config) (runner, error) { return snapshot.New(c, cfg.REST) }},
+		{"device-taint-eviction", plain(devicetaint.New)},
 		{"namespace", func(c reconcile.Config) (runner, error) { return namespace.New(c, cfg.Metadata) }},
 		{"garbagecollector", func(c reconcile.Config) (runner, error) { return garbagecollector.New(c, cfg.Metadata) }},
 		{"serviceaccount", plain(serviceaccount.New)},

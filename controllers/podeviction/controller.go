@@ -2,7 +2,6 @@ package podeviction
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
@@ -11,10 +10,10 @@ import (
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 	corelisters "k8s.io/client-go/listers/core/v1"
 	"k8s.io/client-go/tools/cache"
 
+	"github.com/xebec-io/xebec/controllers/internal/evict"
 	"github.com/xebec-io/xebec/controllers/pod"
 	"github.com/xebec-io/xebec/controllers/reconcile"
 )
@@ -83,7 +82,12 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 	if !c.mustLeave(p, live) {
 		return reconcile.ErrStale
 	}
-	return c.evict(ctx, p)
+	// This fails if the cached pod is stale, because its tolerations may have changed.
+	if err := evict.Pod(ctx, c.Client, p, "DeletionByTaintManager", "Taint manager: deleting due to NoExecute taint"); err != nil {
+		return err
+	}
+	c.Recorder.Eventf(p, corev1.EventTypeNormal, "TaintManagerEviction", "Marking for deletion Pod %s/%s", p.Namespace, p.Name)
+	return nil
 }
 
 // mustLeave reports whether p has to leave node now. If it has to later, it is queued for then.
@@ -94,29 +98,4 @@ func (c *Controller) mustLeave(p *corev1.Pod, node *corev1.Node) bool {
 		c.loop.AddAfter(cache.MetaObjectToName(p), wait)
 	}
 	return !stays && wait <= 0
-}
-
-// evict adds the DisruptionTarget condition to p and deletes it. It fails with a conflict if the
-// cached pod is stale, because its tolerations may have changed.
-func (c *Controller) evict(ctx context.Context, p *corev1.Pod) error {
-	api := c.Client.CoreV1().Pods(p.Namespace)
-	patch, err := json.Marshal(map[string]any{
-		"metadata": map[string]any{"uid": p.UID, "resourceVersion": p.ResourceVersion},
-		"status": map[string]any{"conditions": []corev1.PodCondition{{
-			Type: corev1.DisruptionTarget, Status: corev1.ConditionTrue, Reason: "DeletionByTaintManager",
-			Message: "Taint manager: deleting due to NoExecute taint", ObservedGeneration: p.Generation, LastTransitionTime: metav1.Now(),
-		}}},
-	})
-	if err != nil {
-		return err
-	}
-	if _, err := api.Patch(ctx, p.Name, types.StrategicMergePatchType, patch, metav1.PatchOptions{}, "status"); err != nil && !apierrors.IsNotFound(err) {
-		return fmt.Errorf("mark pod for eviction: %w", err)
-	}
-	err = api.Delete(ctx, p.Name, metav1.DeleteOptions{Preconditions: &metav1.Preconditions{UID: &p.UID}})
-	if err != nil && !apierrors.IsNotFound(err) {
-		return fmt.Errorf("evict pod: %w", err)
-	}
-	c.Recorder.Eventf(p, corev1.EventTypeNormal, "TaintManagerEviction", "Marking for deletion Pod %s/%s", p.Namespace, p.Name)
-	return nil
 }
