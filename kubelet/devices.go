@@ -23,12 +23,19 @@ import (
 // loadDevices restores what device plugins and DRA drivers have given to the pods.
 func (k *Kubelet) loadDevices() (err error) {
 	k.devices, err = deviceplugin.New(deviceplugin.Config{
-		Dir: filepath.Join(k.RootDir, kubeletdir.DevicePlugins), PodsDir: k.podsDir(), Changed: k.node.Refresh, Logger: k.Logger,
+		Dir: filepath.Join(k.RootDir, kubeletdir.DevicePlugins), PodsDir: k.podsDir(), Logger: k.Logger,
+		Changed: func() {
+			k.node.Refresh()
+			k.pods.wakeAll() // their statuses show the health of their devices
+		},
 	})
 	if err != nil {
 		return err
 	}
-	k.claims, err = dra.New(dra.Config{Client: k.Client, NodeName: k.NodeName, PodsDir: k.podsDir(), WipeDelay: 30 * time.Second, Logger: k.Logger})
+	k.claims, err = dra.New(dra.Config{
+		Client: k.Client, NodeName: k.NodeName, PodsDir: k.podsDir(), WipeDelay: 30 * time.Second,
+		HealthChanged: k.pods.wakeAll, Logger: k.Logger,
+	})
 	return err
 }
 
@@ -65,6 +72,9 @@ func (k *Kubelet) servePlugins(ctx context.Context) error {
 func (k *Kubelet) addDevices(ctx context.Context, pod *corev1.Pod, spec *corev1.Container, c *cri.ContainerConfig) error {
 	responses, err := k.devices.Assign(ctx, pod, spec, dra.ExtendedResources(pod))
 	if err != nil {
+		return err
+	}
+	if err := k.claims.Resume(ctx, pod); err != nil {
 		return err
 	}
 	var cdi []string
@@ -104,7 +114,32 @@ func (k *Kubelet) addDevices(ctx context.Context, pod *corev1.Pod, spec *corev1.
 	return nil
 }
 
+// resumeClaims restores a damaged checkpoint early, since it holds up the release of other pods'
+// claims. A failure does not stop the sync: addDevices tries again before a container starts.
+func (w *worker) resumeClaims(ctx context.Context, pod *corev1.Pod) {
+	if err := w.kubelet.claims.Resume(ctx, pod); err != nil && ctx.Err() == nil {
+		w.log.Warn("restoring the pod's resource claims failed, will retry", "err", err)
+	}
+}
+
+// setDeviceHealth fills in allocatedResourcesStatus. A pod whose devices have been released keeps
+// their last health, which may explain why it failed.
+func (k *Kubelet) setDeviceHealth(pod *corev1.Pod, status *corev1.PodStatus) {
+	for i := range status.ContainerStatuses {
+		s := &status.ContainerStatuses[i]
+		s.AllocatedResourcesStatus = slices.Concat(k.devices.Health(pod.UID, s.Name), k.claims.Health(pod, containerSpec(pod, s.Name)))
+		last := slices.IndexFunc(pod.Status.ContainerStatuses, func(old corev1.ContainerStatus) bool { return old.Name == s.Name })
+		if len(s.AllocatedResourcesStatus) == 0 && last >= 0 {
+			s.AllocatedResourcesStatus = pod.Status.ContainerStatuses[last].AllocatedResourcesStatus
+		}
+	}
+}
+
 // releaseDevices is called when the pod's containers have stopped.
-func (w *worker) releaseDevices(ctx context.Context) error {
-	return errors.Join(w.kubelet.devices.Release(w.uid), w.kubelet.claims.Unprepare(ctx, w.uid))
+func (w *worker) releaseDevices(ctx context.Context, pod *corev1.Pod) error {
+	err := w.kubelet.claims.Unprepare(ctx, pod)
+	if err != nil && ctx.Err() == nil {
+		w.event(pod, nil, corev1.EventTypeWarning, "FailedUnprepareDynamicResources", err.Error())
+	}
+	return errors.Join(err, w.kubelet.devices.Release(w.uid))
 }

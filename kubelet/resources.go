@@ -238,6 +238,7 @@ func (w *worker) status(pod *corev1.Pod, o *plan.Observed) corev1.PodStatus {
 	now := time.Now()
 	status := plan.Status(pod, o, now)
 	w.size.SetStatus(&status, o.Containers, o.Stopping, now)
+	w.kubelet.setDeviceHealth(pod, &status)
 	return status
 }
 

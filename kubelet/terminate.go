@@ -40,7 +40,7 @@ func (w *worker) terminate(ctx, parent context.Context, pod *corev1.Pod, o *plan
 	if err := errors.Join(w.unmountSubPaths(), w.volumes.Remove()); err != nil {
 		return fmt.Errorf("remove the pod's volumes: %w", err)
 	}
-	if err := w.releaseDevices(ctx); err != nil {
+	if err := w.releaseDevices(ctx, pod); err != nil {
 		return err
 	}
 	w.releaseResources(ctx)

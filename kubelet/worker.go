@@ -249,6 +249,7 @@ func (w *worker) sync(ctx, parent context.Context, pod *corev1.Pod, removed bool
 	if pod, err = w.allocate(ctx, pod, o); pod == nil {
 		return time.Now(), false, err
 	}
+	w.resumeClaims(ctx, pod)
 	w.watchHealth(parent, pod, o)
 	p := plan.Next(pod, o, time.Now())
 	if needsUserNamespace(pod, o, &p) {

@@ -74,6 +74,22 @@ func (m *machine) registerDongles(t *testing.T, name string) (stop func(), _ err
 	return stop, err
 }
 
+// waitForDeviceHealth waits until the status of a pod shows this health.
+func (m *machine) waitForDeviceHealth(t *testing.T, pod *corev1.Pod, want string) {
+	t.Helper()
+	m.waitForPod(t, pod.Name, func(pod *corev1.Pod) bool {
+		var got []string
+		for _, c := range pod.Status.ContainerStatuses {
+			for _, s := range c.AllocatedResourcesStatus {
+				for _, r := range s.Resources {
+					got = append(got, fmt.Sprint(s.Name, " ", r.ResourceID, " ", r.Health))
+				}
+			}
+		}
+		return strings.Join(got, ", ") == want
+	})
+}
+
 func devicePlugin(t *testing.T, m *machine, restartKubelet func(meanwhile func())) {
 	register := func() (stop func()) {
 		stop, err := m.registerDongles(t, dongle)
@@ -130,8 +146,10 @@ func devicePlugin(t *testing.T, m *machine, restartKubelet func(meanwhile func()
 	m.remove(t, first.Name, 1)
 	third := m.create(t, "metadata: {name: dongle-3}\nspec: {containers: ["+container("a", 2, ", wait")+"]}")
 	gets(third, "a", "b+c")
+	m.waitForDeviceHealth(t, third, dongle+" b Healthy, "+dongle+" c Healthy")
 	stop()
 	advertises("0 of 4")
+	m.waitForDeviceHealth(t, third, dongle+" b Unknown, "+dongle+" c Unknown")
 	m.remove(t, second.Name, 1)
 	m.remove(t, third.Name, 1)
 }

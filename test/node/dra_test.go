@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	resourcev1 "k8s.io/api/resource/v1"
@@ -48,6 +49,18 @@ func (d *gpuDriver) UnprepareResourceClaims(_ context.Context, claims []kubeletp
 		results[claim.UID] = nil
 	}
 	return results, nil
+}
+
+func (*gpuDriver) WatchHealthStatus(ctx context.Context, reports chan<- kubeletplugin.DeviceHealthReport) error {
+	report := kubeletplugin.DeviceHealthReport{Devices: []kubeletplugin.DeviceHealth{
+		{PoolName: nodeName, DeviceName: "g1", Health: kubeletplugin.HealthStatusUnhealthy, HealthCheckTimeout: time.Hour},
+	}}
+	select {
+	case reports <- report:
+		<-ctx.Done()
+	case <-ctx.Done():
+	}
+	return nil
 }
 
 func (*gpuDriver) HandleError(context.Context, error, string) {}
@@ -93,7 +106,7 @@ spec:
 
 	driver := &gpuDriver{}
 	helper, err := kubeletplugin.Start(t.Context(), driver,
-		kubeletplugin.DriverName(driverName), kubeletplugin.NodeName(nodeName), kubeletplugin.KubeClient(m.api), kubeletplugin.HealthService(false),
+		kubeletplugin.DriverName(driverName), kubeletplugin.NodeName(nodeName), kubeletplugin.KubeClient(m.api),
 		kubeletplugin.RegistrarDirectoryPath(filepath.Join(m.dir, "kubelet", "plugins_registry")), kubeletplugin.PluginDataDirectoryPath(m.dir))
 	if err != nil {
 		t.Fatal(err)
@@ -101,6 +114,8 @@ spec:
 	defer helper.Stop()
 	m.waitForLog(t, pods[0], corev1.PodLogOptions{}, func(log string) bool { return strings.Contains(log, "g0") && strings.Contains(log, "g1") })
 	m.waitForLog(t, pods[1], corev1.PodLogOptions{}, func(log string) bool { return !strings.Contains(log, "g0") && strings.Contains(log, "g1") })
+	m.waitForDeviceHealth(t, pods[0], "claim:c example.com/gpu=g0 Unknown, claim:c example.com/gpu=g1 Unhealthy")
+	m.waitForDeviceHealth(t, pods[1], "claim:c/second example.com/gpu=g1 Unhealthy")
 
 	// A shared claim is unprepared after its last pod, also by another kubelet.
 	restartKubelet(func() {})

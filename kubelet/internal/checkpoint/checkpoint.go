@@ -15,20 +15,27 @@ import (
 	"github.com/xebec-io/xebec/internal/disk"
 )
 
+// ErrDamaged is the cause of an error about a file that cannot be read.
+var ErrDamaged = errors.New("damaged checkpoint")
+
 // Files holds a list for each pod. It is not safe for concurrent use.
 type Files[T any] struct {
 	podsDir, name string
 	// Pods has the content of the files. Only Set may change it.
 	Pods map[types.UID][]T
+	// Damaged has the pods whose files could not be read. Set removes a pod from it.
+	Damaged map[types.UID]bool
 }
 
-// Load reads the file with this name in each pod's directory.
+// Load reads the file with this name in each pod's directory. After ErrDamaged the result has all
+// other pods, for a caller that can go on without knowing what the damaged ones were given.
 func Load[T any](podsDir, name string) (*Files[T], error) {
-	f := &Files[T]{podsDir: podsDir, name: name, Pods: map[types.UID][]T{}}
+	f := &Files[T]{podsDir: podsDir, name: name, Pods: map[types.UID][]T{}, Damaged: map[types.UID]bool{}}
 	dirs, err := os.ReadDir(podsDir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
+	var damage error
 	for _, dir := range dirs {
 		uid := types.UID(dir.Name())
 		text, err := os.ReadFile(f.path(uid))
@@ -40,11 +47,13 @@ func Load[T any](podsDir, name string) (*Files[T], error) {
 			err = json.Unmarshal(text, &list)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("read %s: %w; stop that pod's containers and remove the file", f.path(uid), err)
+			damage = errors.Join(damage, fmt.Errorf("%w %s: %w; stop that pod's containers and remove the file", ErrDamaged, f.path(uid), err))
+			f.Damaged[uid] = true
+			continue
 		}
 		f.Pods[uid] = list
 	}
-	return f, nil
+	return f, damage
 }
 
 func (f *Files[T]) path(uid types.UID) string { return filepath.Join(f.podsDir, string(uid), f.name) }
@@ -56,6 +65,7 @@ func (f *Files[T]) Set(uid types.UID, list []T) error {
 			return err
 		}
 		delete(f.Pods, uid)
+		delete(f.Damaged, uid)
 		return nil
 	}
 	text, err := json.Marshal(list)
@@ -69,5 +79,6 @@ func (f *Files[T]) Set(uid types.UID, list []T) error {
 		return err
 	}
 	f.Pods[uid] = list
+	delete(f.Damaged, uid)
 	return nil
 }

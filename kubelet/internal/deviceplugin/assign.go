@@ -138,6 +138,9 @@ func (m *Manager) reserve(p *plugin, pod types.UID, a Assignment, count int, pre
 	if slices.ContainsFunc(list, func(old Assignment) bool { return old.Container == a.Container && old.Resource == a.Resource }) {
 		return a.IDs, nil
 	}
+	if len(m.assigned.Damaged) > 0 { // any device that looks free may be in use
+		return nil, fmt.Errorf("the node does not know which devices the pods with the UIDs %v have, because their checkpoints are damaged: delete these pods", slices.Sorted(maps.Keys(m.assigned.Damaged)))
+	}
 	return a.IDs, m.assigned.Set(pod, append(slices.Clone(list), a))
 }
 

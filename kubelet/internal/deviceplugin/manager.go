@@ -25,6 +25,7 @@ import (
 	"google.golang.org/grpc"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/validation"
 	api "k8s.io/kubelet/pkg/apis/deviceplugin/v1beta1"
 	registration "k8s.io/kubelet/pkg/apis/pluginregistration/v1"
@@ -82,6 +83,10 @@ func New(c Config) (*Manager, error) {
 		m.plugins[corev1.ResourceName(name)] = &plugin{}
 	}
 	m.assigned, err = checkpoint.Load[Assignment](c.PodsDir, "devices.json")
+	if errors.Is(err, checkpoint.ErrDamaged) {
+		c.Logger.Error("kubelet: no further devices are assigned until the pods with damaged checkpoints are deleted", "pods", slices.Sorted(maps.Keys(m.assigned.Damaged)))
+		err = nil
+	}
 	return m, err
 }
 
@@ -218,6 +223,31 @@ func (m *Manager) Healthy() map[corev1.ResourceName][]string {
 		all[name] = p.healthyIDs()
 	}
 	return all
+}
+
+// Health returns the health of a container's devices. That of a device which its plugin does not
+// list now is unknown.
+func (m *Manager) Health(pod types.UID, container string) (statuses []corev1.ResourceStatus) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, a := range m.assigned.Pods[pod] {
+		if a.Container != container {
+			continue
+		}
+		s := corev1.ResourceStatus{Name: a.Resource}
+		for _, id := range slices.Sorted(slices.Values(a.IDs)) {
+			health := corev1.ResourceHealthStatusUnhealthy
+			switch p := m.plugins[a.Resource]; {
+			case p == nil || p.client == nil || p.devices[id] == nil:
+				health = corev1.ResourceHealthStatusUnknown
+			case p.healthy(id):
+				health = corev1.ResourceHealthStatusHealthy
+			}
+			s.Resources = append(s.Resources, corev1.ResourceHealth{ResourceID: corev1.ResourceID(id), Health: health})
+		}
+		statuses = append(statuses, s)
+	}
+	return statuses
 }
 
 // Topology returns the NUMA nodes of a device, or nil if they are unknown.

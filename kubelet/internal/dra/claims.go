@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/dynamic-resource-allocation/resourceclaim"
@@ -20,6 +21,9 @@ type Claim struct {
 	UID       types.UID `json:"uid"`
 	Driver    string    `json:"driver"`
 	Devices   []Device  `json:"devices,omitempty"` // empty until the claim is prepared
+	// Restored says that the claim comes from the API, after its checkpoint was damaged. Its driver has
+	// to be asked for the devices again.
+	Restored bool `json:"restored,omitempty"`
 }
 
 // Device is a prepared device.
@@ -38,48 +42,104 @@ func (c Claim) request() []*api.Claim {
 }
 
 // Prepare prepares all claims of a pod. It can be repeated. Calls for one pod must not overlap, with
-// each other or with Unprepare.
+// each other or with Resume and Unprepare.
 func (m *Manager) Prepare(ctx context.Context, pod *corev1.Pod) error {
+	if err := m.restore(ctx, pod); err != nil {
+		return err
+	}
+	claims, err := m.lookUp(ctx, pod, false)
+	if err != nil {
+		return err
+	}
+	return m.prepareAll(ctx, pod.UID, claims)
+}
+
+// Resume makes sure that the devices of a pod with a sandbox are known, before a container starts.
+// It calls the API server and the drivers only after a checkpoint was damaged.
+func (m *Manager) Resume(ctx context.Context, pod *corev1.Pod) error {
+	if err := m.restore(ctx, pod); err != nil {
+		return err
+	}
+	m.mu.Lock()
+	claims := slices.DeleteFunc(slices.Clone(m.claims.Pods[pod.UID]), func(c Claim) bool { return !c.Restored })
+	m.mu.Unlock()
+	return m.prepareAll(ctx, pod.UID, claims)
+}
+
+// restore replaces a damaged checkpoint by the claims that the API server has reserved for the pod.
+func (m *Manager) restore(ctx context.Context, pod *corev1.Pod) error {
+	m.mu.Lock()
+	damaged := m.claims.Damaged[pod.UID]
+	m.mu.Unlock()
+	if !damaged {
+		return nil
+	}
+	claims, err := m.lookUp(ctx, pod, true)
+	if err != nil {
+		return fmt.Errorf("restore a damaged checkpoint: %w", err)
+	}
+	for i := range claims {
+		claims[i].Restored = true
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.claims.Set(pod.UID, claims)
+}
+
+var errNotReserved = errors.New("it is not allocated and reserved for this pod")
+
+// lookUp reads a pod's claims from the API server. With lenient, it skips those that are gone or not
+// reserved for the pod.
+func (m *Manager) lookUp(ctx context.Context, pod *corev1.Pod, lenient bool) (claims []Claim, _ error) {
 	references := slices.Clone(pod.Spec.ResourceClaims)
 	if extended := pod.Status.ExtendedResourceClaimStatus; extended != nil {
 		references = append(references, corev1.PodResourceClaim{ResourceClaimName: &extended.ResourceClaimName})
 	}
 	for _, reference := range references {
 		name, generated, err := resourceclaim.Name(pod, &reference)
-		if err != nil {
-			return err
+		if err != nil && !lenient {
+			return nil, err
 		}
 		if name == nil { // the pod turned out not to need this claim
 			continue
 		}
-		if err := m.prepareClaim(ctx, pod, *name, generated); err != nil {
-			return fmt.Errorf("ResourceClaim %s: %w", *name, err)
+		parts, err := m.partsOf(ctx, pod, *name, generated)
+		if err != nil && !(lenient && (apierrors.IsNotFound(err) || errors.Is(err, errNotReserved))) {
+			return nil, fmt.Errorf("ResourceClaim %s: %w", *name, err)
 		}
+		claims = append(claims, parts...)
 	}
-	return nil
+	return claims, nil
 }
 
-func (m *Manager) prepareClaim(ctx context.Context, pod *corev1.Pod, name string, generated bool) error {
+// partsOf returns one Claim for each driver of a ResourceClaim.
+func (m *Manager) partsOf(ctx context.Context, pod *corev1.Pod, name string, generated bool) (parts []Claim, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	object, err := m.cfg.Client.ResourceV1().ResourceClaims(pod.Namespace).Get(ctx, name, metav1.GetOptions{})
-	if err == nil && generated {
-		err = resourceclaim.IsForPod(pod, object, false)
-	}
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if object.Status.Allocation == nil || !resourceclaim.IsReservedForPod(pod, object, false) {
-		return errors.New("it is not allocated and reserved for this pod")
+		return nil, errNotReserved
 	}
-	var drivers []string
+	if generated {
+		if err := resourceclaim.IsForPod(pod, object, false); err != nil {
+			return nil, err
+		}
+	}
 	for _, result := range object.Status.Allocation.Devices.Results {
-		drivers = append(drivers, result.Driver)
+		if part := (Claim{Namespace: pod.Namespace, Name: name, UID: object.UID, Driver: result.Driver}); !slices.ContainsFunc(parts, part.same) {
+			parts = append(parts, part)
+		}
 	}
-	slices.Sort(drivers)
-	for _, driver := range slices.Compact(drivers) {
-		if err := m.prepare(ctx, pod.UID, Claim{Namespace: pod.Namespace, Name: name, UID: object.UID, Driver: driver}); err != nil {
-			return err
+	return parts, nil
+}
+
+func (m *Manager) prepareAll(ctx context.Context, pod types.UID, claims []Claim) error {
+	for _, c := range claims {
+		if err := m.prepare(ctx, pod, c); err != nil {
+			return fmt.Errorf("ResourceClaim %s: %w", c.Name, err)
 		}
 	}
 	return nil
@@ -93,11 +153,14 @@ func (m *Manager) prepare(ctx context.Context, pod types.UID, c Claim) error {
 	if err := m.record(pod, c); err != nil {
 		return err
 	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
 	response, err := client.NodePrepareResources(ctx, &api.NodePrepareResourcesRequest{Claims: c.request()})
 	result := response.GetClaims()[string(c.UID)]
 	if err := failure(err, result != nil, result.GetError()); err != nil {
 		return fmt.Errorf("driver %s: NodePrepareResources: %w", c.Driver, err)
 	}
+	c.Restored = false
 	for _, d := range result.Devices {
 		c.Devices = append(c.Devices, Device{Requests: d.RequestNames, Pool: d.PoolName, Name: d.DeviceName, Share: d.ShareId, CDI: d.CdiDeviceIds})
 	}
@@ -133,16 +196,19 @@ func (m *Manager) without(pod types.UID, c Claim) []Claim {
 
 // Unprepare releases the claims of a pod whose containers have stopped. It must be repeated until
 // it succeeds, and only then may the pod be reported as terminated.
-func (m *Manager) Unprepare(ctx context.Context, pod types.UID) error {
+func (m *Manager) Unprepare(ctx context.Context, pod *corev1.Pod) (failures error) {
+	if err := m.restore(ctx, pod); err != nil {
+		return err
+	}
 	m.mu.Lock()
-	claims := m.claims.Pods[pod]
+	claims := m.claims.Pods[pod.UID]
 	m.mu.Unlock()
-	for _, c := range claims {
-		if err := m.release(ctx, pod, c); err != nil {
-			return fmt.Errorf("unprepare ResourceClaim %s: %w", c.Name, err)
+	for _, c := range claims { // a driver that fails does not keep the devices of the others
+		if err := m.release(ctx, pod.UID, c); err != nil {
+			failures = errors.Join(failures, fmt.Errorf("unprepare ResourceClaim %s: driver %s: %w", c.Name, c.Driver, err))
 		}
 	}
-	return nil
+	return failures
 }
 
 func (m *Manager) release(ctx context.Context, pod types.UID, c Claim) error {
@@ -152,6 +218,9 @@ func (m *Manager) release(ctx context.Context, pod types.UID, c Claim) error {
 		if other != pod && slices.ContainsFunc(claims, c.same) {
 			return m.claims.Set(pod, m.without(pod, c))
 		}
+	}
+	if len(m.claims.Damaged) > 0 {
+		return errors.New("a pod whose checkpoint is damaged and not restored yet may use it too")
 	}
 	m.unpreparing[c.UID] = true
 	m.mu.Unlock()

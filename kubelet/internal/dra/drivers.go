@@ -8,8 +8,10 @@ package dra
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -37,7 +39,9 @@ type Config struct {
 	PodsDir  string
 	// WipeDelay is how long a driver may be away before its ResourceSlices are deleted.
 	WipeDelay time.Duration
-	Logger    *slog.Logger
+	// HealthChanged is called when the health of a device has changed. It must not block.
+	HealthChanged func()
+	Logger        *slog.Logger
 }
 
 // Manager tracks the drivers and the prepared claims. It is safe for concurrent use.
@@ -52,13 +56,18 @@ type Manager struct {
 }
 
 type driver struct {
-	name   string
-	client api.DRAPluginClient
+	name    string
+	client  api.DRAPluginClient
+	reports map[deviceID]*report // guarded by Manager.mu
 }
 
 // New loads the state of an earlier kubelet.
 func New(c Config) (*Manager, error) {
 	claims, err := checkpoint.Load[Claim](c.PodsDir, "claims.json")
+	if errors.Is(err, checkpoint.ErrDamaged) {
+		c.Logger.Warn("kubelet: the claims of pods with damaged checkpoints will be restored from the API", "pods", slices.Sorted(maps.Keys(claims.Damaged)))
+		err = nil
+	}
 	return &Manager{cfg: c, left: make(chan struct{}, 1), claims: claims, unpreparing: map[types.UID]bool{}}, err
 }
 
@@ -71,7 +80,10 @@ func (m *Manager) Register(ctx context.Context, info *registration.PluginInfo) e
 	if err != nil {
 		return err
 	}
-	d := &driver{info.Name, api.NewDRAPluginClient(conn)}
+	d := &driver{info.Name, api.NewDRAPluginClient(conn), map[deviceID]*report{}}
+	if health := healthClient(conn, info.SupportedVersions); health != nil {
+		go m.watchHealth(ctx, d, health)
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.drivers = append(m.drivers, d)
