@@ -4,7 +4,8 @@
 // the cluster state, and the binding is sent asynchronously while the next pod is scheduled. The
 // queue, cycle, preemption and state are pure: they receive the time and the cluster as values.
 // events.go feeds them from informers, and binding.go and unschedulable.go write the results to the
-// API. Package plugins filters and scores the nodes.
+// API. Package plugins filters and scores the nodes, and so do internal/volumes and internal/devices
+// for pods with claims.
 //
 // An unschedulable pod gets a PodScheduled condition and an event that say how many nodes failed
 // for each reason. If it would fit without some pods of lower priority, these are deleted and the

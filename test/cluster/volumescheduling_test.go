@@ -154,6 +154,20 @@ func TestWaitForAProvisionerIsBoundedAndBlocksNobody(t *testing.T) {
 	})
 }
 
+func TestClaimLeavesADeletedNode(t *testing.T) {
+	simulate(t, func(t *testing.T, c *cluster) {
+		stop := c.node("a", "4")
+		c.class("absent", "absent.example.com", "")
+		c.addClaim("data", "absent", "1Gi", "")
+		c.createPods(using("data"), "db")
+		c.node("b", "4")
+		stop()
+		c.delete(nodesPath + "/a")
+		time.Sleep(settled)
+		c.expectContains(claimsPath+"/data", "metadata.annotations", "selected-node:b")
+	})
+}
+
 func TestVolumeChoiceSurvivesFailedWrites(t *testing.T) {
 	for name, f := range map[string]fault{
 		"rejected": {reject: http.StatusInternalServerError},

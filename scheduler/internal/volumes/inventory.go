@@ -179,7 +179,11 @@ func (inv *Inventory) selectedNode(claim *corev1.PersistentVolumeClaim) string {
 			return r.node
 		}
 	}
-	return claim.Annotations[helpers.AnnSelectedNode]
+	node, err := inv.nodes.Get(claim.Annotations[helpers.AnnSelectedNode])
+	if err != nil {
+		return "" // a provisioner that ran on a deleted node cannot ask for another
+	}
+	return node.Name
 }
 
 // candidates returns the volumes that an unbound claim may get: those of its class that are free,
