@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/xebec-io/xebec/internal/kubeletdir"
 	"github.com/xebec-io/xebec/internal/mount"
 	"github.com/xebec-io/xebec/internal/namespacetest"
 )
@@ -84,10 +85,13 @@ func TestPurgeUndoesInstall(t *testing.T) {
 
 	for range 2 {
 		must(t, c.layout().install(c.DataDir, programs))
+		must(t, c.layout().shareRoot(c.DataDir))
 		must(t, os.WriteFile(forward, []byte("1"), 0))
 	}
 	must(t, os.MkdirAll(standardRoot+"/pods/u/volumes/secret", 0o750))
 	must(t, mount.Memory(standardRoot+"/pods/u/volumes/secret", 0))
+	must(t, os.MkdirAll(standardRoot+"/plugins/kubernetes.io/csi/d/h/globalmount", 0o750))
+	must(t, mount.Memory(standardRoot+"/plugins/kubernetes.io/csi/d/h/globalmount", 0))
 	must(t, os.Mkdir(standardLogs+"/ns_p_1-2-3-4-5", 0o755))
 	must(t, os.Symlink(standardLogs+"/ns_p_1-2-3-4-5/c/0.log", logLinkDir+"/p_ns_c-1.log"))
 	for range 2 {
@@ -95,5 +99,19 @@ func TestPurgeUndoesInstall(t *testing.T) {
 		if after := state(); after != before {
 			t.Errorf("before: %s\nafter:  %s", before, after)
 		}
+	}
+}
+
+func TestPurgeKeepsTheDataOfVolumes(t *testing.T) {
+	c := Config{DataDir: t.TempDir()}
+	root := filepath.Join(c.DataDir, "kubelet")
+	data := filepath.Join(root, kubeletdir.BuiltInVolumes, "volumes", "pv")
+	for _, dir := range []string{data, root + "/pods/u", root + "/plugins/other"} {
+		must(t, os.MkdirAll(dir, 0o755))
+	}
+	must(t, c.purgeDataDir())
+	left, _ := filepath.Glob(root + "/*/*")
+	if _, err := os.Stat(data); err != nil || len(left) != 1 {
+		t.Errorf("left are %q: %v", left, err)
 	}
 }

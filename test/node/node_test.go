@@ -157,10 +157,11 @@ spec:
 	})
 
 	t.Run("pods stop with the host and return", func(t *testing.T) {
+		m.bind(t, "out", `local: {path: `+m.dir+`}, nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/os, operator: Exists}]}]}}`)
 		pod := m.create(t, `
 metadata: {name: rebooted}
 spec:
-  volumes: [{name: out, hostPath: {path: `+m.dir+`}}]
+  volumes: [{name: out, persistentVolumeClaim: {claimName: out}}]
   containers:
   - name: a
     args: [catch]
@@ -175,6 +176,9 @@ spec:
 		m.hostStopping.Store(false)
 		if text, err := os.ReadFile(filepath.Join(m.dir, "rebooted")); string(text) != "hook" {
 			t.Errorf("the hook wrote %q, %v", text, err)
+		}
+		if points, err := mount.Points(filepath.Join(m.dir, "kubelet/pods", string(pod.UID), "volumes/kubernetes.io~local-volume")); err != nil || len(points) > 0 {
+			t.Errorf("the claim is still mounted: %v, %v", points, err)
 		}
 		m.stopRuntime(t)
 		killContainers(t)
