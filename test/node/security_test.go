@@ -120,9 +120,9 @@ func runtimeClasses(t *testing.T, m *machine) {
 func unsupportedField(t *testing.T, m *machine) {
 	pod := m.create(t, `
 metadata: {name: unsupported}
-spec: {containers: [{name: a}], volumes: [{name: v, nfs: {server: nfs.invalid, path: /}}]}`)
+spec: {containers: [{name: a}], volumes: [{name: v, gitRepo: {repository: r}}]}`)
 	pod = m.waitForPod(t, pod.Name, phaseIs(corev1.PodFailed))
-	if pod.Status.Reason != "UnsupportedField" || !strings.Contains(pod.Status.Message, "spec.volumes[0].nfs") {
+	if pod.Status.Reason != "UnsupportedField" || !strings.Contains(pod.Status.Message, "spec.volumes[0].gitRepo") {
 		t.Errorf("reason %q, message %q", pod.Status.Reason, pod.Status.Message)
 	}
 }
