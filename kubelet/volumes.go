@@ -30,7 +30,7 @@ func (k *Kubelet) loadVolumes() (err error) {
 		Event: func(object apiruntime.Object, kind, reason, message string) {
 			k.events.Event(object, kind, reason, message)
 		},
-		CallTimeout: 2 * time.Minute, Patience: 3 * time.Second,
+		CallTimeout: 2 * time.Minute, Patience: 3 * time.Second, Logger: k.Logger,
 	})
 	if err == nil && k.Registerer != nil {
 		k.Registerer.MustRegister(k.persistent.Collector())

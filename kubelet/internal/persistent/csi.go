@@ -23,8 +23,8 @@ import (
 	"github.com/xebec-io/xebec/internal/kubeletdir"
 )
 
-// volumeData is the name of a file beside each mount point. Upstream reconstructs volumes from it.
-// Here it is written only because some drivers read it.
+// volumeData is the name of a file beside each mount point. Some drivers read it, and so does
+// recoverCSI.
 const volumeData = "vol_data.json"
 
 // csiBackend calls the node service of a CSI driver.
@@ -44,22 +44,26 @@ func (b csiBackend) inspect(ctx context.Context, pod *corev1.Pod, v *volume) err
 	if err != nil {
 		return err
 	}
-	v.ID = "kubernetes.io/csi/" + source.Driver + "^" + source.VolumeHandle
 	v.Attachable = v.Claim != "" && ptr.Deref(driver.AttachRequired, true)
 	v.Expandable = v.Claim != "" && client.Can(spec.NodeServiceCapability_RPC_EXPAND_VOLUME)
 	v.Chown = fsGroup(pod) != nil && !v.ReadOnly && !v.block() && !client.Can(spec.NodeServiceCapability_RPC_VOLUME_MOUNT_GROUP) && wantsChown(driver, v)
 
-	plugin := filepath.Join(b.m.cfg.RootDir, kubeletdir.Staging, "csi")
-	v.Target = filepath.Join(b.m.podPath(v, csiDir), "mount")
-	staging := filepath.Join(plugin, source.Driver, fmt.Sprintf("%x", sha256.Sum256([]byte(source.VolumeHandle))), "globalmount")
-	if v.block() {
-		v.Target = filepath.Join(plugin, "volumeDevices", "publish", v.Name, string(v.Pod))
-		staging = filepath.Join(plugin, "volumeDevices", "staging", v.Name)
-	}
-	if v.Claim != "" && client.Can(spec.NodeServiceCapability_RPC_STAGE_UNSTAGE_VOLUME) {
+	if staging := b.locate(v); v.Claim != "" && client.Can(spec.NodeServiceCapability_RPC_STAGE_UNSTAGE_VOLUME) {
 		v.Staging = staging
 	}
 	return nil
+}
+
+// locate sets the volume's ID and target, and returns where a driver would stage it.
+func (b csiBackend) locate(v *volume) (staging string) {
+	source, plugin := v.Spec.CSI, filepath.Join(b.m.cfg.RootDir, kubeletdir.Staging, "csi")
+	v.ID = "kubernetes.io/csi/" + source.Driver + "^" + source.VolumeHandle
+	if v.block() {
+		v.Target = filepath.Join(plugin, "volumeDevices", "publish", v.Name, string(v.Pod))
+		return filepath.Join(plugin, "volumeDevices", "staging", v.Name)
+	}
+	v.Target = filepath.Join(b.m.podPath(v, csiDir), "mount")
+	return filepath.Join(plugin, source.Driver, fmt.Sprintf("%x", sha256.Sum256([]byte(source.VolumeHandle))), "globalmount")
 }
 
 func lifecycle(v *volume) storagev1.VolumeLifecycleMode {

@@ -96,7 +96,7 @@ func (f *fixture) restart() {
 			defer f.mu.Unlock()
 			f.events = append(f.events, reason)
 		},
-		CallTimeout: time.Minute,
+		CallTimeout: time.Minute, Logger: slog.Default(),
 	})
 	f.must(err)
 }

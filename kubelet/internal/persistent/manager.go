@@ -17,6 +17,9 @@ package persistent
 
 import (
 	"context"
+	"errors"
+	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -51,6 +54,8 @@ type Config struct {
 	CallTimeout time.Duration
 	// Patience is how long SetUp waits for a claim or a driver before it returns an error.
 	Patience time.Duration
+
+	Logger *slog.Logger
 }
 
 // Manager holds the volumes of all pods on a node. It is safe for concurrent use, but SetUp, Ensure
@@ -78,12 +83,17 @@ type podState struct {
 // New loads the volumes of an earlier kubelet.
 func New(c Config) (*Manager, error) {
 	files, err := checkpoint.Load[volume](c.PodsDir, "persistent-volumes.json")
-	if err != nil {
+	if errors.Is(err, checkpoint.ErrDamaged) {
+		c.Logger.Error("kubelet: the volumes of pods with damaged checkpoints are recovered from their directories", "pods", slices.Sorted(maps.Keys(files.Damaged)))
+	} else if err != nil {
 		return nil, err
 	}
 	m := &Manager{cfg: c, files: files, pods: map[types.UID]*podState{}, changed: make(chan struct{})}
 	for uid, volumes := range files.Pods {
 		m.pods[uid] = &podState{volumes: slices.Clone(volumes)}
+	}
+	for uid := range files.Damaged {
+		m.pods[uid] = &podState{volumes: m.recoverCSI(uid)}
 	}
 	return m, nil
 }

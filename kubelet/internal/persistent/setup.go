@@ -126,7 +126,7 @@ func (m *Manager) reserve(v *volume) error {
 	p := m.pods[v.Pod]
 	for i := range p.volumes {
 		old := &p.volumes[i]
-		switch same := slices.Contains(v.Names, old.Names[0]); {
+		switch same := slices.Contains(v.Names, old.Names[0]) || old.Recovered && old.Target == v.Target; {
 		case same && (old.Target != v.Target || old.ID != v.ID):
 			return fmt.Errorf("claim %s was bound to another volume when the pod started: delete the pod", v.Claim)
 		case same:

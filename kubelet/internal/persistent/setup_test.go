@@ -79,6 +79,29 @@ func TestRestartAndReboot(t *testing.T) {
 	f.clean()
 }
 
+func TestDamagedRecord(t *testing.T) {
+	f := start(t, noAttach, stages)
+	if f == nil {
+		return
+	}
+	f.bind("pv", csiSource)
+	pod := f.newPod("a", "pv")
+	damage := func() {
+		f.must(os.WriteFile(filepath.Join(f.dir, "pods/a/persistent-volumes.json"), []byte("[{"), 0o600))
+		f.restart()
+		f.register()
+	}
+	f.must(f.up(pod))
+	damage()
+	f.must(f.Ensure(t.Context(), pod, func(error) {}))
+	f.called("Stage Publish Stage Publish")
+	f.ok(os.Stat(f.path(pod)))
+	damage()
+	f.must(f.down(pod))
+	f.called("Unpublish Unstage")
+	f.clean()
+}
+
 func TestFailedCallsAreUndoneIfPossiblyDone(t *testing.T) {
 	f := start(t, noAttach, stages)
 	if f == nil {

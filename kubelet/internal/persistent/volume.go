@@ -39,6 +39,8 @@ type volume struct {
 	Chown      bool   // the kubelet applies the fsGroup
 	Expandable bool
 
+	Recovered bool // it comes from recoverCSI, and is good only for unmounting
+
 	progress
 }
 
