@@ -127,11 +127,12 @@ func (r *Runtime) serve(ctx context.Context, config string, output *boundedLog) 
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 
-	var reaper sync.WaitGroup
-	defer reaper.Wait()
-	reaping, stop := context.WithCancel(ctx)
+	var sweeper sync.WaitGroup
+	defer sweeper.Wait()
+	sweeping, stop := context.WithCancel(ctx)
 	defer stop()
-	reaper.Go(func() { r.reapShims(reaping) })
+	last := r.lastProcess()
+	sweeper.Go(func() { r.sweep(sweeping, last) })
 
 	cmd := exec.CommandContext(ctx, filepath.Join(r.Programs, programDaemon), "--config", config)
 	// containerd and its shims find each other and runc through PATH.

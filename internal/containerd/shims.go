@@ -1,45 +1,24 @@
 package containerd
 
 import (
-	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
-	"time"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/xebec-io/xebec/internal/wait"
 )
 
-const (
-	reapInterval = time.Minute
-	// shimSocketDir is shared by all containerd instances on a host.
-	shimSocketDir = "/run/containerd/s"
-)
+// shimSocketDir is shared by all containerd instances on a host.
+const shimSocketDir = "/run/containerd/s"
 
-// reapShims kills orphaned shims, once containerd has loaded the others and then periodically.
+// killOrphanedShims kills the shims that no bundle refers to. If containerd dies before it has
+// recorded a new shim's address, its successor deletes the bundle and leaves the shim running.
 //
-// If containerd dies after it has started a shim but before it has recorded the shim's address, the
-// next containerd deletes the bundle and leaves the shim running. Each holds megabytes of memory.
-func (r *Runtime) reapShims(ctx context.Context) {
-	for {
-		if r.Wait(ctx) == nil {
-			if err := r.killOrphanedShims(); err != nil {
-				r.Logger.Warn("killing orphaned containerd shims failed", "err", err)
-			}
-		}
-		if !wait.For(ctx, reapInterval) {
-			return
-		}
-	}
-}
-
-// killOrphanedShims kills the shims that no bundle refers to. A shim's own bundle is created before
-// it starts. The containers of a pod use the shim of its sandbox, and may outlive that bundle.
+// A shim's own bundle is created before it starts. The containers of a pod use the shim of its
+// sandbox, and may outlive that bundle.
 func (r *Runtime) killOrphanedShims() error {
 	processes, err := r.processes()
 	errs := []error{err}

@@ -121,7 +121,7 @@ func (n *node) runPod(life context.Context, k kind, force bool) {
 	err := wait.Until(life, uptest.Limit, func(ctx context.Context) error {
 		now, err := pods.Get(ctx, pod.Name, metav1.GetOptions{})
 		if err == nil && !k.reached(now) {
-			err = fmt.Errorf("its status is %v", &now.Status)
+			err = statusError{now}
 		}
 		return err
 	})
@@ -138,7 +138,7 @@ func (n *node) runPod(life context.Context, k kind, force bool) {
 	}
 	err = wait.Until(n.Context(), uptest.Limit, func(ctx context.Context) error {
 		if now, err := pods.Get(ctx, pod.Name, metav1.GetOptions{}); err == nil {
-			return fmt.Errorf("its status is %v", &now.Status)
+			return statusError{now}
 		} else if !apierrors.IsNotFound(err) {
 			return err
 		}
@@ -148,3 +148,8 @@ func (n *node) runPod(life context.Context, k kind, force bool) {
 		n.Errorf("pod %s does not terminate: %v", pod.Name, err)
 	}
 }
+
+// statusError formats a pod's status only when it is printed, and not at every poll.
+type statusError struct{ pod *corev1.Pod }
+
+func (e statusError) Error() string { return "its status is " + e.pod.Status.String() }

@@ -32,22 +32,23 @@ func (p process) role() string {
 
 // processes returns the descendants of the machine's init, which adopts all orphans in the machine.
 func (n *node) processes() (found []process) {
-	children := map[int][]int{}
-	files, _ := filepath.Glob("/proc/[0-9]*/stat")
-	for _, file := range files {
-		text, _ := os.ReadFile(file) // The process may have exited.
-		stat := string(text)
-		if fields := strings.Fields(stat[strings.LastIndexByte(stat, ')')+1:]); len(fields) > 1 {
-			pid, _ := strconv.Atoi(filepath.Base(filepath.Dir(file)))
-			parent, _ := strconv.Atoi(fields[1])
-			children[parent] = append(children[parent], pid)
-		}
-	}
-	for queue := children[n.machine.PID]; len(queue) > 0; queue = append(queue[1:], children[queue[0]]...) {
-		line, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", queue[0]))
+	for queue := children(n.machine.PID); len(queue) > 0; queue = append(queue[1:], children(queue[0])...) {
+		line, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", queue[0])) // The process may have exited.
 		found = append(found, process{queue[0], strings.Split(string(line), "\x00")})
 	}
 	return found
+}
+
+func children(pid int) (pids []int) {
+	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", pid))
+	for _, file := range threads {
+		text, _ := os.ReadFile(file)
+		for field := range strings.FieldsSeq(string(text)) {
+			child, _ := strconv.Atoi(field)
+			pids = append(pids, child)
+		}
+	}
+	return pids
 }
 
 // kill sends SIGKILL to the node's process with that role.
