@@ -181,6 +181,11 @@ func (s *statuses) container(spec *corev1.Container, init bool) corev1.Container
 	status.ContainerID, status.ImageID = "containerd://"+c.ID, c.ImageID
 	if old := s.o.before(c); old != nil {
 		status.LastTerminationState.Terminated = terminated(old)
+		// A restart counts once it has happened. Until then, clients would take the last state for
+		// that of the new instance.
+		if c.State == Created && c.Finished.IsZero() {
+			status.RestartCount = int32(old.Attempt)
+		}
 	}
 	switch c.State {
 	case Created:

@@ -52,6 +52,7 @@ func TestStatus(t *testing.T) {
 		{"new", always, "", "a", "", "Pending Initialized | a: ContainerCreating"},
 		{"running", always, "", "a b", "a:running b:running", "Running Initialized Ready | a: running | b: running"},
 		{"one is not ready", always, "", "a b", "a:running b:starting", "Running Initialized | a: running | b: running"},
+		{"a restart is under way", always, "", "a", "a:exit1 a:exit1 a:created", "Running Initialized | a: ContainerCreating after exit 1 x1"},
 		{"initializing", always, "x", "a", "x:running", "Pending | x: running | a: PodInitializing"},
 		{"initialized", always, "x", "a", "x:exit0", "Pending Initialized | x: Completed(0) | a: ContainerCreating"},
 		{"init failed for good", never, "x", "a", "x:exit3", "Failed | x: Error(3) | a: PodInitializing"},
