@@ -146,7 +146,7 @@ func (p *publisher) write(ctx context.Context) error {
 // owned lists the pod conditions that the kubelet owns.
 var owned = []corev1.PodConditionType{
 	corev1.PodReadyToStartContainers, corev1.PodInitialized, corev1.ContainersReady, corev1.PodReady,
-	corev1.AllContainersRestarting, corev1.PodResizePending, corev1.PodResizeInProgress,
+	corev1.AllContainersRestarting, corev1.PodResizePending, corev1.PodResizeInProgress, corev1.PodScheduled,
 }
 
 // merge returns the stored status with the kubelet-owned fields replaced by those of want.
@@ -168,8 +168,7 @@ func merge(stored, want *corev1.PodStatus) corev1.PodStatus {
 		}
 	}
 	for _, c := range s.Conditions {
-		known := slices.ContainsFunc(others, func(o corev1.PodCondition) bool { return o.Type == c.Type })
-		if slices.Contains(owned, c.Type) || c.Type == corev1.PodScheduled && !known {
+		if slices.Contains(owned, c.Type) {
 			others = append(others, c)
 		}
 	}

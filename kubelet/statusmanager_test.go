@@ -17,11 +17,15 @@ func TestMergeKeepsWhatIsOthers(t *testing.T) {
 	}}
 	want := &corev1.PodStatus{Phase: corev1.PodRunning, Conditions: []corev1.PodCondition{
 		condition(corev1.PodReady, corev1.ConditionTrue), condition("example.com/gate", corev1.ConditionFalse), condition(corev1.ContainersReady, corev1.ConditionTrue),
+		{Type: corev1.PodScheduled, Status: corev1.ConditionTrue, ObservedGeneration: 2},
 	}}
 	merged := merge(stored, want)
 	got := map[corev1.PodConditionType]corev1.ConditionStatus{}
 	for _, c := range merged.Conditions {
 		got[c.Type] = c.Status
+		if c.Type == corev1.PodScheduled && c.ObservedGeneration != 2 {
+			t.Errorf("the binding's condition was not updated: %+v", c)
+		}
 	}
 	if len(merged.Conditions) != 4 || got["example.com/gate"] != corev1.ConditionTrue || got[corev1.PodReady] != corev1.ConditionTrue || got[corev1.PodScheduled] != corev1.ConditionTrue {
 		t.Errorf("conditions %v", merged.Conditions)
