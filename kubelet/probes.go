@@ -66,6 +66,7 @@ func (w *worker) watchHealth(ctx context.Context, pod *corev1.Pod, o *plan.Obser
 					w.wake()
 				},
 				Failure: func(message string) { w.event(pod, spec, corev1.EventTypeWarning, "Unhealthy", message) },
+				Warning: func(message string) { w.event(pod, spec, corev1.EventTypeWarning, "ProbeWarning", message) },
 			})
 		})
 	}

@@ -53,6 +53,11 @@ type notRunError struct{ error }
 // Check runs a probe once. It returns nil if the probe succeeds within the timeout, and otherwise
 // an error that describes the failure.
 func Check(ctx context.Context, h *corev1.ProbeHandler, t Target, timeout time.Duration) error {
+	return check(ctx, h, t, timeout, func(string) {})
+}
+
+// check is Check with a callback for a success that the user should know more about.
+func check(ctx context.Context, h *corev1.ProbeHandler, t Target, timeout time.Duration, warn func(string)) error {
 	if h.Exec != nil {
 		// The runtime enforces the timeout, so that a stalled runtime does not fail the probe.
 		return t.exec(ctx, t.expand(h.Exec.Command), timeout)
@@ -61,10 +66,13 @@ func Check(ctx context.Context, h *corev1.ProbeHandler, t Target, timeout time.D
 	defer cancel()
 	switch {
 	case h.HTTPGet != nil:
-		status, err := t.httpGet(ctx, h.HTTPGet, userAgent)
+		status, body, err := t.httpGet(ctx, h.HTTPGet, userAgent)
 		if err == nil && (status < http.StatusOK || status >= http.StatusBadRequest) {
 			// The body is left out, because events can be read more widely than the endpoint.
 			return fmt.Errorf("HTTP probe failed with statuscode: %d", status)
+		}
+		if err == nil && status >= http.StatusMultipleChoices {
+			warn("Probe terminated redirects, Response body: " + string(body))
 		}
 		return err
 	case h.TCPSocket != nil:
@@ -90,12 +98,12 @@ func Hook(ctx context.Context, h *corev1.LifecycleHandler, t Target) error {
 	case h.Exec != nil:
 		return t.exec(ctx, h.Exec.Command, 0)
 	case h.HTTPGet != nil:
-		_, err := t.httpGet(ctx, h.HTTPGet, hookAgent)
+		_, _, err := t.httpGet(ctx, h.HTTPGet, hookAgent)
 		if errors.Is(err, http.ErrSchemeMismatch) {
 			plain := h.HTTPGet.DeepCopy()
 			plain.Scheme = corev1.URISchemeHTTP
 			plain.HTTPHeaders = slices.DeleteFunc(plain.HTTPHeaders, func(h corev1.HTTPHeader) bool { return strings.EqualFold(h.Name, "Authorization") })
-			_, err = t.httpGet(ctx, plain, hookAgent)
+			_, _, err = t.httpGet(ctx, plain, hookAgent)
 		}
 		return err
 	case h.Sleep != nil:
@@ -155,11 +163,11 @@ var client = &http.Client{
 	},
 }
 
-// httpGet sends the request and returns the response's status code.
-func (t Target) httpGet(ctx context.Context, get *corev1.HTTPGetAction, agent string) (int, error) {
+// httpGet sends the request and returns the response's status code and the start of its body.
+func (t Target) httpGet(ctx context.Context, get *corev1.HTTPGetAction, agent string) (int, []byte, error) {
 	address, err := t.address(get.Host, get.Port)
 	if err != nil {
-		return 0, err
+		return 0, nil, err
 	}
 	target, err := url.Parse(get.Path) // The path may have a query.
 	if err != nil {
@@ -168,7 +176,7 @@ func (t Target) httpGet(ctx context.Context, get *corev1.HTTPGetAction, agent st
 	target.Scheme, target.Host = cmp.Or(strings.ToLower(string(get.Scheme)), "http"), address
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, target.String(), nil)
 	if err != nil {
-		return 0, notRunError{err}
+		return 0, nil, notRunError{err}
 	}
 	for _, h := range get.HTTPHeaders {
 		r.Header.Add(h.Name, h.Value)
@@ -185,11 +193,11 @@ func (t Target) httpGet(ctx context.Context, get *corev1.HTTPGetAction, agent st
 	r.Host = r.Header.Get("Host")
 	response, err := client.Do(r)
 	if err != nil {
-		return 0, err
+		return 0, nil, err
 	}
 	defer response.Body.Close()
-	_, err = io.Copy(io.Discard, io.LimitReader(response.Body, maxOutput))
-	return response.StatusCode, err
+	body, err := io.ReadAll(io.LimitReader(response.Body, maxOutput))
+	return response.StatusCode, body, err
 }
 
 func (t Target) grpc(ctx context.Context, action *corev1.GRPCAction) error {

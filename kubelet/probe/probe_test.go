@@ -83,6 +83,18 @@ func TestCheck(t *testing.T) {
 			t.Errorf("%s: %v, want %q", name, err, tc.want)
 		}
 	}
+
+	target.Container.LivenessProbe = &corev1.Probe{ProbeHandler: get("/away", web1), TimeoutSeconds: 20}
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	var warning string
+	Watch(ctx, target, time.Now(), plan.Health{}, Report{
+		Health: func(plan.Health) {}, Failure: func(message string) { t.Error(message) },
+		Warning: func(message string) { warning = message; cancel() },
+	})
+	if want := "Liveness probe warning: Probe terminated redirects, Response body: <a"; !strings.HasPrefix(warning, want) {
+		t.Errorf("the warning is %q, want %q", warning, want)
+	}
 }
 
 // In each case, the probe succeeds between the times from and to.

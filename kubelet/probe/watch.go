@@ -19,6 +19,8 @@ import (
 type Report struct {
 	Health  func(plan.Health)    // called with the new state after each change
 	Failure func(message string) // called for a failed probe, to record an event
+	// Warning, if set, is called for an HTTP probe that succeeded with a redirect it did not follow.
+	Warning func(message string)
 	// Result, if set, is called for every probe. The result is successful, failed or unknown.
 	Result func(probeType, result string, took time.Duration)
 }
@@ -113,7 +115,11 @@ func (w *watch) loop(ctx context.Context, p *corev1.Probe, name string, eager bo
 			return
 		}
 		start := time.Now()
-		err := Check(ctx, &p.ProbeHandler, w.target, timeout)
+		err := check(ctx, &p.ProbeHandler, w.target, timeout, func(message string) {
+			if w.report.Warning != nil {
+				w.report.Warning(name + " probe warning: " + message)
+			}
+		})
 		if ctx.Err() != nil {
 			return
 		}
