@@ -14,6 +14,8 @@ type metrics struct {
 	containerStart prometheus.Histogram
 	evictions      *prometheus.CounterVec
 	rejections     *prometheus.CounterVec
+	userns         prometheus.Counter
+	usernsErrors   prometheus.Counter
 
 	// These have series for each container, so they are served apart, at /metrics/probes.
 	probeRegistry *prometheus.Registry
@@ -36,6 +38,12 @@ func newMetrics(k *Kubelet) *metrics {
 		rejections: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "kubelet_admission_rejections_total", Help: "Pods that the node has rejected, by reason.",
 		}, []string{"reason"}),
+		userns: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "kubelet_started_user_namespaced_pods_total", Help: "Attempts to create a sandbox with a user namespace.",
+		}),
+		usernsErrors: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "kubelet_started_user_namespaced_pods_errors_total", Help: "Failed attempts to create a sandbox with a user namespace.",
+		}),
 
 		probeRegistry: prometheus.NewRegistry(),
 		probes: prometheus.NewCounterVec(prometheus.CounterOpts{
@@ -47,7 +55,7 @@ func newMetrics(k *Kubelet) *metrics {
 	}
 	m.probeRegistry.MustRegister(m.probes, m.probeDuration)
 	if k.Registerer != nil {
-		k.Registerer.MustRegister(m.sandboxStart, m.containerStart, m.evictions, m.rejections,
+		k.Registerer.MustRegister(m.sandboxStart, m.containerStart, m.evictions, m.rejections, m.userns, m.usernsErrors,
 			prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 				Name: "kubelet_node_name", Help: "Always 1, with the name of the node as a label.", ConstLabels: prometheus.Labels{"node": k.NodeName},
 			}, func() float64 { return 1 }),

@@ -46,6 +46,12 @@ func (w *worker) startSandbox(ctx context.Context, pod *corev1.Pod, o *plan.Obse
 	if ctx.Err() != nil {
 		return
 	}
+	if wantsUserNamespace(pod) {
+		w.kubelet.metrics.userns.Inc()
+		if err != nil {
+			w.kubelet.metrics.usernsErrors.Inc()
+		}
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if err == nil {
