@@ -22,6 +22,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 	api "k8s.io/kubelet/pkg/apis/dra/v1"
+	"k8s.io/kubelet/pkg/apis/dra/v1beta1"
 	registration "k8s.io/kubelet/pkg/apis/pluginregistration/v1"
 
 	"github.com/xebec-io/xebec/internal/wait"
@@ -49,8 +50,9 @@ type Manager struct {
 	cfg  Config
 	left chan struct{} // capacity 1; signals that a driver was deregistered
 
-	mu          sync.Mutex // guards the rest; never held during a call
-	drivers     []*driver  // in the order of registration; a name occurs twice during an upgrade
+	mu          sync.Mutex           // guards the rest; never held during a call
+	drivers     []*driver            // in the order of registration; a name occurs twice during an upgrade
+	leftAt      map[string]time.Time // when a driver was last deregistered, until its delay is over
 	claims      *checkpoint.Files[Claim]
 	unpreparing map[types.UID]bool
 }
@@ -68,19 +70,23 @@ func New(c Config) (*Manager, error) {
 		c.Logger.Warn("kubelet: the claims of pods with damaged checkpoints will be restored from the API", "pods", slices.Sorted(maps.Keys(claims.Damaged)))
 		err = nil
 	}
-	return &Manager{cfg: c, left: make(chan struct{}, 1), claims: claims, unpreparing: map[types.UID]bool{}}, err
+	return &Manager{cfg: c, left: make(chan struct{}, 1), leftAt: map[string]time.Time{}, claims: claims, unpreparing: map[types.UID]bool{}}, err
 }
 
 // Register is a plugins.Handler.
 func (m *Manager) Register(ctx context.Context, info *registration.PluginInfo) error {
-	if !slices.Contains(info.SupportedVersions, api.DRAPluginService) {
-		return fmt.Errorf("the driver supports %q, and the kubelet only %s: upgrade the driver", info.SupportedVersions, api.DRAPluginService)
+	stable := slices.Contains(info.SupportedVersions, api.DRAPluginService)
+	if !stable && !slices.Contains(info.SupportedVersions, v1beta1.DRAPluginService) {
+		return fmt.Errorf("the driver supports %q, and the kubelet only %s and %s: upgrade the driver", info.SupportedVersions, api.DRAPluginService, v1beta1.DRAPluginService)
 	}
 	conn, err := plugins.Dial(ctx, info.Endpoint)
 	if err != nil {
 		return err
 	}
 	d := &driver{info.Name, api.NewDRAPluginClient(conn), map[deviceID]*report{}}
+	if !stable {
+		d.client = v1beta1.V1Beta1ClientWrapper{DRAPluginClient: v1beta1.NewDRAPluginClient(conn)}
+	}
 	if health := healthClient(conn, info.SupportedVersions); health != nil {
 		go m.watchHealth(ctx, d, health)
 	}
@@ -91,6 +97,7 @@ func (m *Manager) Register(ctx context.Context, info *registration.PluginInfo) e
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		m.drivers = slices.DeleteFunc(m.drivers, func(other *driver) bool { return other == d })
+		m.leftAt[d.name] = time.Now()
 		select {
 		case m.left <- struct{}{}:
 		default:
@@ -116,11 +123,6 @@ func (m *Manager) client(name string) (api.DRAPluginClient, error) {
 // ctx ends.
 func (m *Manager) Run(ctx context.Context) {
 	for wait.For(ctx, m.cfg.WipeDelay) {
-		select {
-		case <-m.left: // Another driver has just left, and gets its full delay too.
-			continue
-		default:
-		}
 		if err := m.wipe(ctx); err != nil {
 			m.cfg.Logger.Warn("kubelet: deleting the ResourceSlices of absent drivers failed, will retry", "err", err)
 			continue
@@ -144,7 +146,7 @@ func (m *Manager) wipe(ctx context.Context) error {
 	wiped := map[string]bool{}
 	for _, slice := range list.Items {
 		name := slice.Spec.Driver
-		if _, absent := m.client(name); absent == nil || wiped[name] {
+		if _, absent := m.client(name); absent == nil || wiped[name] || m.leftRecently(name) {
 			continue
 		}
 		wiped[name], selector[resourcev1.ResourceSliceSelectorDriver] = true, name
@@ -154,4 +156,13 @@ func (m *Manager) wipe(ctx context.Context) error {
 		m.cfg.Logger.Info("kubelet: deleted the ResourceSlices of an absent driver", "driver", name)
 	}
 	return nil
+}
+
+// leftRecently reports whether a driver has time left to return. Its signal is then still pending.
+func (m *Manager) leftRecently(name string) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	maps.DeleteFunc(m.leftAt, func(_ string, at time.Time) bool { return time.Since(at) >= m.cfg.WipeDelay })
+	_, recently := m.leftAt[name]
+	return recently
 }

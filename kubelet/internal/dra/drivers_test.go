@@ -49,14 +49,14 @@ func TestSlicesOfAbsentDriversAreDeleted(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	m, err := New(Config{Client: k, NodeName: "here", PodsDir: t.TempDir(), WipeDelay: time.Millisecond, Logger: slog.New(slog.DiscardHandler)})
+	m, err := New(Config{Client: k, NodeName: "here", PodsDir: t.TempDir(), WipeDelay: 200 * time.Millisecond, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
 	registered, deregister := context.WithCancel(t.Context())
 	defer deregister()
-	if err := m.Register(registered, &registration.PluginInfo{Name: "absent", SupportedVersions: []string{"v1beta1.DRAPlugin"}}); err == nil {
-		t.Error("a driver without the v1 service was accepted")
+	if err := m.Register(registered, &registration.PluginInfo{Name: "absent", SupportedVersions: []string{"v1alpha4.DRAPlugin"}}); err == nil {
+		t.Error("a driver with an unknown service was accepted")
 	}
 	if err := m.Register(registered, &registration.PluginInfo{Name: "present", SupportedVersions: []string{api.DRAPluginService}}); err != nil {
 		t.Fatal(err)
@@ -64,6 +64,16 @@ func TestSlicesOfAbsentDriversAreDeleted(t *testing.T) {
 	var running sync.WaitGroup
 	t.Cleanup(running.Wait)
 	running.Go(func() { m.Run(t.Context()) })
+	// A driver that keeps restarting must not postpone the others' deadlines.
+	running.Go(func() {
+		for wait.For(t.Context(), 10*time.Millisecond) {
+			briefly, leave := context.WithCancel(t.Context())
+			if err := m.Register(briefly, &registration.PluginInfo{Name: "flapping", SupportedVersions: []string{"v1beta1.DRAPlugin"}}); err != nil {
+				t.Error(err)
+			}
+			leave()
+		}
+	})
 	remain("here-present there-absent ")
 	deregister()
 	remain("there-absent ")
