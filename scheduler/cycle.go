@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -121,6 +122,10 @@ func (c *cycle) filter(pod *framework.Pod, cluster snapshot) ([]*framework.Node,
 	for ; tried < len(nodes) && len(feasible) < wanted; tried++ {
 		if verdict := problem.filters.check(nodes[(c.start+tried)%len(nodes)]); verdict.by == nil {
 			feasible = append(feasible, verdict.node)
+		} else if fault, ok := strings.CutPrefix(verdict.reasons[0], framework.FilterError); ok {
+			problem.preFilter, problem.rejections = errors.New(fault), nil
+			problem.wakes |= verdict.by.plugin.Wakes
+			return nil, problem
 		} else if len(feasible) == 0 {
 			problem.rejections = append(problem.rejections, verdict)
 		}

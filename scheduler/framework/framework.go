@@ -30,6 +30,8 @@ type Plugin struct {
 	// it can. Filter returns nil if all nodes pass. Reasons are counted over all nodes and shown to
 	// the user: "0/3 nodes are available: 3 Insufficient cpu."
 	//
+	// A reason that begins with [FilterError] rejects the pod on all nodes.
+	//
 	// The function is also called with trial nodes (see [Node.Trial]). It must then answer for a
 	// cluster in which the trial replaces its base.
 	Filter func(pod *Pod, cluster *Snapshot) func(node *Node) (reasons []string)
@@ -210,3 +212,7 @@ func (n *Node) Repels() bool { return n.repelling > 0 }
 // Wishes reports whether the node has a pod whose affinity terms affect the scores of other pods:
 // any term but required anti-affinity.
 func (n *Node) Wishes() bool { return n.wishing > 0 }
+
+// FilterError begins a reason that is a fault of the pod and not of the node. The pod stays pending
+// even if other nodes pass, so that the fault is noticed.
+const FilterError = "error: "

@@ -175,9 +175,10 @@ func TestDeviceSelection(t *testing.T) {
 			c.expect(podsPath+"/p", "spec.nodeName", "b")
 		})
 	})
-	t.Run("a faulty selector is reported", func(t *testing.T) {
+	t.Run("a faulty selector is reported, even if it works on one node", func(t *testing.T) {
 		withDevices(t, func(c *cluster) {
-			c.publish("a", "{name: d0}")
+			c.publish("a", "{name: d0, attributes: {model: {string: large}}}")
+			c.publish("b", "{name: d0}")
 			c.template("model", fmt.Sprintf("devices: {requests: [{name: r, exactly: {"+gpuOfModel+"}}]}", "large"))
 			c.createPods("resourceClaims: [{name: x, resourceClaimTemplateName: model}],", "p")
 			c.expectContains(podsPath+"/p", "status.conditions", "no such key: model")

@@ -74,9 +74,9 @@ func isExtendedClaimOf(claim *resourcev1.ResourceClaim, pod *framework.Pod) bool
 // if there are none. The mappings say which container uses which request.
 func newExtendedClaim(pod *framework.Pod, node *framework.Node, classes map[corev1.ResourceName]string) (*resourcev1.ResourceClaim, []corev1.ContainerExtendedResourceRequest) {
 	var all extendedRequests
-	for i, name := range slices.Sorted(maps.Keys(classes)) {
+	for _, name := range slices.Sorted(maps.Keys(classes)) {
 		if node.Allocatable.Others[name] == 0 {
-			all.add(pod.Pod, i, name, classes[name])
+			all.add(pod.Pod, name, classes[name])
 		}
 	}
 	if len(all.requests) == 0 {
@@ -97,18 +97,21 @@ type extendedRequests struct {
 	mappings []corev1.ContainerExtendedResourceRequest
 }
 
-// add adds the requests for the nth extended resource of a pod. Each container and sidecar gets its
+// add adds the requests for an extended resource of a pod. Each container and sidecar gets its
 // own. Another init container borrows the devices of those that start after it has ended, and one
 // further request covers the largest shortfall.
-func (e *extendedRequests) add(pod *corev1.Pod, nth int, resource corev1.ResourceName, class string) {
+func (e *extendedRequests) add(pod *corev1.Pod, resource corev1.ResourceName, class string) {
+	containers := slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers)
 	request := func(container int, count int64) resourcev1.DeviceRequest {
+		// As upstream, the name has the resource's position among the container's own requests.
+		nth := slices.Index(slices.Sorted(maps.Keys(containers[container].Resources.Requests)), resource)
 		return resourcev1.DeviceRequest{
 			Name:    fmt.Sprintf("container-%d-request-%d", container, nth),
 			Exactly: &resourcev1.ExactDeviceRequest{DeviceClassName: class, AllocationMode: resourcev1.DeviceAllocationModeExactCount, Count: count},
 		}
 	}
 	var later, shortfall []resourcev1.DeviceRequest // shortfall has at most one
-	for i, c := range slices.Backward(slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers)) {
+	for i, c := range slices.Backward(containers) {
 		use := func(r resourcev1.DeviceRequest) {
 			e.mappings = append(e.mappings, corev1.ContainerExtendedResourceRequest{ContainerName: c.Name, ResourceName: string(resource), RequestName: r.Name})
 		}

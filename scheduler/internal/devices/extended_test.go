@@ -30,7 +30,7 @@ func TestExtendedRequests(t *testing.T) {
 		{[]corev1.Container{sidecar, container("init", 3)}, 4, "app=2 init=1 init=2 sidecar=0"},
 	} {
 		var all extendedRequests
-		all.add(&corev1.Pod{Spec: corev1.PodSpec{InitContainers: test.init, Containers: []corev1.Container{container("app", 2), container("none", 0)}}}, 0, gpu, "class")
+		all.add(&corev1.Pod{Spec: corev1.PodSpec{InitContainers: test.init, Containers: []corev1.Container{container("app", 2), container("none", 0)}}}, gpu, "class")
 		var devices int64
 		for _, r := range all.requests {
 			devices += r.Exactly.Count
@@ -43,5 +43,18 @@ func TestExtendedRequests(t *testing.T) {
 		if got := strings.Join(uses, " "); devices != test.devices || got != test.uses {
 			t.Errorf("got %d devices and %q, want %d and %q", devices, got, test.devices, test.uses)
 		}
+	}
+}
+
+func TestRequestsAreNumberedPerContainer(t *testing.T) {
+	one := resource.MustParse("1")
+	pod := &corev1.Pod{Spec: corev1.PodSpec{Containers: []corev1.Container{
+		{Resources: corev1.ResourceRequirements{Requests: corev1.ResourceList{"example.com/a": one, "example.com/b": one}}},
+		{Resources: corev1.ResourceRequirements{Requests: corev1.ResourceList{"example.com/b": one}}},
+	}}}
+	var all extendedRequests
+	all.add(pod, "example.com/b", "class")
+	if got, want := all.requests[0].Name+" "+all.requests[1].Name, "container-0-request-1 container-1-request-0"; got != want {
+		t.Errorf("got %s, want %s", got, want)
 	}
 }

@@ -195,6 +195,8 @@ func (s *search) runAllocator(node *framework.Node, claims []*resourcev1.Resourc
 	results, err := s.allocator.Allocate(ctx, node.Node, claims)
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = errors.New("timed out trying to allocate devices")
+	} else if err != nil && !errors.Is(err, structured.ErrFailedAllocationOnNode) {
+		err = fmt.Errorf("%s%w", framework.FilterError, err)
 	}
 	if !errors.Is(err, structured.ErrFailedAllocationOnNode) {
 		s.failure = err // a slow search or a faulty selector would repeat on every node
