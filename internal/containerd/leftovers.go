@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/containerd/containerd/v2/client"
@@ -36,7 +37,7 @@ func (r *Runtime) lastProcess() predecessor {
 }
 
 // sweep removes what a containerd that died has left behind, once its successor has loaded the
-// rest. It goes on looking for orphaned shims until ctx ends, because one may still be starting.
+// rest. It goes on looking for orphaned processes until ctx ends, because one may still be starting.
 func (r *Runtime) sweep(ctx context.Context, last predecessor) {
 	for swept, more := false, true; more; more = wait.For(ctx, sweepInterval) {
 		if r.Wait(ctx) != nil {
@@ -47,7 +48,7 @@ func (r *Runtime) sweep(ctx context.Context, last predecessor) {
 			err = errors.Join(r.removeDeletedBundles(), r.removeUnowned(ctx, last))
 			swept = err == nil
 		}
-		if err = errors.Join(err, r.killOrphanedShims()); err != nil && ctx.Err() == nil {
+		if err = errors.Join(err, r.killOrphanedShims(), r.deleteAbandonedContainers(ctx)); err != nil && ctx.Err() == nil {
 			r.Logger.Warn("cleaning up after the previous containerd failed, will retry", "err", err)
 		}
 	}
@@ -58,6 +59,22 @@ func (r *Runtime) removeDeletedBundles() error {
 	hidden, err := filepath.Glob(filepath.Join(r.bundles(), "*", ".*"))
 	for _, bundle := range hidden {
 		err = errors.Join(err, mount.RemoveAll(bundle))
+	}
+	return err
+}
+
+// deleteAbandonedContainers deletes the runc containers that were never started and have lost their
+// bundle. A shim does not know a container whose creation was cut off, but runc completes it. Its
+// init process then waits forever, and keeps the pod's cgroup from being removed.
+func (r *Runtime) deleteAbandonedContainers(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, sweepInterval)
+	defer cancel()
+	waiting, err := filepath.Glob(filepath.Join(r.shimState(), "*", "*", "exec.fifo"))
+	for _, fifo := range waiting {
+		dir := filepath.Dir(fifo)
+		if _, e := os.Stat(filepath.Join(r.bundles(), strings.TrimPrefix(dir, r.shimState()))); errors.Is(e, os.ErrNotExist) {
+			err = errors.Join(err, r.deleteContainer(ctx, dir))
+		}
 	}
 	return err
 }

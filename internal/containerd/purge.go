@@ -59,10 +59,18 @@ func (r *Runtime) deleteContainers(ctx context.Context) error {
 		return err
 	}
 	for _, dir := range containers {
-		cmd := exec.CommandContext(ctx, filepath.Join(r.Programs, "runc"), "--root", filepath.Dir(dir), "delete", "--force", filepath.Base(dir))
-		if out, err := cmd.CombinedOutput(); err != nil {
-			return fmt.Errorf("delete container %s: %w: %s", filepath.Base(dir), err, strings.TrimSpace(string(out)))
+		if err := r.deleteContainer(ctx, dir); err != nil {
+			return err
 		}
+	}
+	return nil
+}
+
+// deleteContainer deletes the container whose runc state is in dir.
+func (r *Runtime) deleteContainer(ctx context.Context, dir string) error {
+	cmd := exec.CommandContext(ctx, filepath.Join(r.Programs, "runc"), "--root", filepath.Dir(dir), "delete", "--force", filepath.Base(dir))
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("delete container %s: %w: %s", filepath.Base(dir), err, strings.TrimSpace(string(out)))
 	}
 	return nil
 }

@@ -82,10 +82,11 @@ func restarted(pod *corev1.Pod) bool {
 // starting, and one in three by force.
 func (n *node) churn(ctx context.Context, random *rand.Rand) {
 	for ctx.Err() == nil && !n.Failed() {
-		life, cancel := ctx, func() {}
+		limit := time.Minute // On a slow machine, every attempt to start a pod may be hit by a kill.
 		if random.IntN(4) == 0 {
-			life, cancel = context.WithTimeout(ctx, time.Duration(random.Int64N(int64(time.Second))))
+			limit = time.Duration(random.Int64N(int64(time.Second)))
 		}
+		life, cancel := context.WithTimeout(ctx, limit)
 		n.runPod(life, kinds[random.IntN(len(kinds))], random.IntN(3) == 0)
 		cancel()
 		wait.For(ctx, time.Duration(random.Int64N(int64(*kills/2))))
