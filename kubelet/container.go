@@ -43,6 +43,9 @@ func (w *worker) startContainer(ctx context.Context, pod *corev1.Pod, sandbox *p
 		delete(w.failures, s.Spec.Name)
 		return
 	}
+	if wantsUserNamespace(pod) {
+		w.kubelet.metrics.usernsErrors.Inc()
+	}
 	var f *failure
 	if !errors.As(err, &f) {
 		f = &failure{"CreateContainerError", err}

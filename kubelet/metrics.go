@@ -42,7 +42,7 @@ func newMetrics(k *Kubelet) *metrics {
 			Name: "kubelet_started_user_namespaced_pods_total", Help: "Attempts to create a sandbox with a user namespace.",
 		}),
 		usernsErrors: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "kubelet_started_user_namespaced_pods_errors_total", Help: "Failed attempts to create a sandbox with a user namespace.",
+			Name: "kubelet_started_user_namespaced_pods_errors_total", Help: "Failed attempts to start a sandbox or container with a user namespace.",
 		}),
 
 		probeRegistry: prometheus.NewRegistry(),

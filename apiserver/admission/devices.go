@@ -2,6 +2,7 @@ package admission
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
@@ -91,7 +92,8 @@ func guardClaimStatus(a *Attributes, cluster Cluster, is, was *resourcev1.Resour
 		case runsAt(a.User, is.Allocation) && may(resourcev1.VerbPrefixAssociatedNode, resourcev1.SubresourceDriver, a.Namespace, d.Driver):
 		default:
 			return invalid(a, field.NewPath("status", "devices"),
-				`changing status.devices requires resource="resourceclaims/driver", verb="[arbitrary-node:update]" permission`)
+				`changing status.devices requires resource="resourceclaims/driver", verb="[arbitrary-node:update]" permission: `+
+					fmt.Sprintf("driver %q is forbidden: User %q cannot arbitrary-node:update it", d.Driver, a.User.Name))
 		}
 	}
 	return nil

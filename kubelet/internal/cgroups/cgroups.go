@@ -155,7 +155,7 @@ func (m *Manager) CheckMemory(path string, from, to int64) error {
 	}
 	// A cgroup that cannot be read has no processes to protect.
 	if u, err := m.Tree.Usage(path); err == nil && u.WorkingSet >= to {
-		return fmt.Errorf("cannot decrease memory limits: the limit (%d) is below current usage (%d)", to, u.WorkingSet)
+		return fmt.Errorf("cannot decrease memory limits: attempting to set memory limit (%d) below current usage (%d)", to, u.WorkingSet)
 	}
 	return nil
 }
