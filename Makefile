@@ -5,7 +5,8 @@ VERSION ?= $(shell sed -n 's/^var Version = "\(.*\)"/\1/p' internal/release/rele
 LDFLAGS  = -s -w -X github.com/xebec-io/xebec/internal/release.Version=$(VERSION)
 # The version that programs built from k8s.io/kubernetes report. They compare it with the server's.
 CLIENT  ?= $(shell sed -n 's/^const Kubernetes = "\(.*\)"/\1/p' internal/release/release.go)
-PEER_LDFLAGS = -s -w -X k8s.io/component-base/version.gitVersion=$(CLIENT)
+PEER_LDFLAGS = -s -w -X k8s.io/component-base/version.gitVersion=$(CLIENT) \
+	-X k8s.io/component-base/version.gitMajor=1 -X k8s.io/component-base/version.gitMinor=$(word 2,$(subst ., ,$(CLIENT)))
 
 # `make install` puts the program into $(DESTDIR)$(PREFIX)/bin.
 PREFIX  ?= /usr/local
@@ -151,9 +152,9 @@ kubectl-tests: build
 	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test -tags kubectl -count=1 -v -timeout 3h ./test/upstream/kubectl -focus '$(FOCUS)' \
 		-kubernetes "$$(cd test/upstream/kube-apiserver && $(GO) list -m -f '{{.Dir}}' k8s.io/kubernetes)" -peers $(CURDIR)/bin/kubernetes -logs $(CURDIR)/bin/kubectl-tests
 
-conformance: ## Kubernetes' conformance tests and helm; rewrites docs/conformance.md; FOCUS=regexp runs some (root, mmdebstrap)
+conformance: ## Kubernetes' conformance, node and scheduling tests, and helm; rewrites docs/conformance.md; FOCUS=regexp runs some (root, mmdebstrap)
 conformance: conformance-peers
-	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test -tags conformance -count=1 -v -parallel 7 -timeout 2h -skip TestStorage ./test/upstream/conformance \
+	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test -tags conformance -count=1 -v -parallel 7 -timeout 4h -skip TestStorage ./test/upstream/conformance \
 		-peers $(CURDIR)/bin/conformance -focus '$(FOCUS)' -report $(CURDIR)/docs/conformance.md
 
 storage-tests: ## csi-sanity, and Kubernetes' storage tests for the local classes; FOCUS=regexp runs some of the latter (root, mmdebstrap)

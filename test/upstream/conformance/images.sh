@@ -56,7 +56,7 @@ mmdebstrap --quiet --variant=extract --include=base-files,bash,busybox,curl,netc
 	printf 'root:x:0:0::/root:/bin/sh\nnobody:x:65534:65534::/:/bin/false\nuser-defined-in-image:x:1000:1000::/:/bin/sh\n' >etc/passwd
 	printf 'root:x:0:\nnogroup:x:65534:\nuser-defined-in-image:x:1000:\ngroup-defined-in-image:x:50000:user-defined-in-image\n' >etc/group
 	echo 'daemon off; events {} http { server { listen 80; root /usr/share/nginx/html; } }' >etc/nginx/nginx.conf
-	install "$programs"/{agnhost,sample-apiserver} "$here"/../../../dist/runtime/pause .
+	install "$programs"/{agnhost,sample-apiserver,sample-device-plugin} "$here"/../../../dist/runtime/pause .
 	ln -s agnhost agnhost-2
 	CGO_ENABLED=0 go build -C "$here/peer" -ldflags '-s -w' -o "$PWD" ./hostpathplugin
 	install "$programs"/etcd usr/local/bin/
@@ -88,6 +88,12 @@ done
 exec -a "$0" /bin/busybox "$@"
 END
 
+# Tests expect numbers where `ls -l` shows the owners that only agnhost has names for.
+mkdir shell/etc
+for file in passwd group; do
+	grep -v defined-in-image root/etc/$file >shell/etc/$file
+done
+
 # One test mounts the kitten image as a volume and reads these two files.
 mkdir -p kitten/etc
 cp "$sources"/kitten/html/data.json kitten/
@@ -96,7 +102,12 @@ chmod -R 755 shell kitten
 
 base=$(layer root)
 entries=()
-for name in $(KUBE_TEST_REPO_LIST=$here/testdata/registries.yaml "$programs"/e2e.test --list-images | sort -u); do
+names=$(
+	KUBE_TEST_REPO_LIST=$here/testdata/registries.yaml "$programs"/e2e.test --list-images | sort -u
+	sed -n 's/.*- image: //p' "$sources"/../e2e/testing-manifests/sample-device-plugin/sample-device-plugin.yaml
+)
+for name in $names; do
+	name=${name/#registry.k8s.io/registry.xebec.test} # the suite renames images in manifests only when it uses them
 	layers=("$base")
 	case $name in
 	*/private/*) continue ;;
@@ -110,6 +121,7 @@ for name in $(KUBE_TEST_REPO_LIST=$here/testdata/registries.yaml "$programs"/e2e
 	*/nonewprivs:*) start='"Cmd": ["nonewprivs"]' ;;
 	*/nonroot:*) start='"Cmd": ["bash"], "User": "1234"' ;;
 	*/sample-apiserver:*) start='"Entrypoint": ["/sample-apiserver"]' ;;
+	*/sample-device-plugin:*) start='"Entrypoint": ["/sample-device-plugin", "-alsologtostderr"]' ;;
 	*) continue ;;
 	esac
 	manifest=$(image "$start, \"Labels\": {\"stands-for\": \"$name\"}" "${layers[@]}")

@@ -22,6 +22,7 @@ func startReal(t *testing.T, flags ...string) *cluster {
 	c := newCluster(t)
 	dir, err := os.MkdirTemp("", "xc") // the names of sockets and links have to be short
 	c.must(err)
+	c.must(os.Chmod(dir, 0o711)) // The root of a user namespace must reach its rootfs.
 	c.admin = filepath.Join(c.dir, "admin.conf")
 	xebec := func(args ...string) {
 		t.Helper()
