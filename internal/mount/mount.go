@@ -160,7 +160,7 @@ var unescape = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\13
 
 // Memory mounts a tmpfs at dir with a size limit in bytes. Zero means half of the host's memory.
 func Memory(dir string, bytes int64) error {
-	options := "mode=1777" // as upstream, which takes the default of tmpfs
+	options := "mode=0777"
 	if bytes > 0 {
 		options += fmt.Sprintf(",size=%d", bytes)
 	}

@@ -135,7 +135,11 @@ func (s *Set) make(pod *corev1.Pod, v *corev1.Volume, node corev1.ResourceList, 
 		if err != nil {
 			return err
 		}
-		return makeDir(dir, mountAt, 0o777, group(pod))
+		mode := fs.FileMode(0o777)
+		if v.EmptyDir.Medium == corev1.StorageMediumMemory {
+			mode |= fs.ModeSticky // as upstream, which keeps the default mode of a tmpfs
+		}
+		return makeDir(dir, mountAt, mode, group(pod))
 	}
 	want, projected, err := files(pod, &v.VolumeSource, node, from)
 	if err != nil {
