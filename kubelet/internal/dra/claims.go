@@ -186,6 +186,14 @@ func (m *Manager) record(pod types.UID, c Claim) error {
 	if m.unpreparing[c.UID] {
 		return errors.New("it is still being unprepared for another pod")
 	}
+	// A driver may identify a claim by its name, and a pod that was deleted by force may still run.
+	for _, claims := range m.claims.Pods {
+		for _, old := range claims {
+			if old.Namespace == c.Namespace && old.Name == c.Name && old.UID != c.UID {
+				return fmt.Errorf("old ResourceClaim with same name %s and different UID %s still exists", old.Name, old.UID)
+			}
+		}
+	}
 	return m.claims.Set(pod, append(m.without(pod, c), c))
 }
 

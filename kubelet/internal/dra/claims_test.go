@@ -219,3 +219,14 @@ func TestHealthExpires(t *testing.T) {
 		n.expectHealth("claim:c gpu/p/d Unknown, claim:c nic/p/d Unknown")
 	})
 }
+
+func TestClaimWaitsForItsPredecessorOfTheSameName(t *testing.T) {
+	simulate(t, func(n *node) {
+		if err := n.claims.Set(n.first.UID, []Claim{{Namespace: "default", Name: "shared", UID: "old", Driver: "gpu"}}); err != nil {
+			t.Fatal(err)
+		}
+		n.does(n.Prepare, n.second, "different UID old still exists")
+		n.does(n.Unprepare, n.first, "")
+		n.does(n.Prepare, n.second, "")
+	})
+}
