@@ -78,6 +78,11 @@ func PodResize(pod, old *corev1.Pod) field.ErrorList {
 		}
 		for i := range list.is {
 			is, was, at := &list.is[i], &list.was[i], path.Child(list.name).Index(i)
+			if is.Name != was.Name {
+				errs = append(errs, field.Forbidden(at.Child("name"), list.name+" may not be renamed or reordered on resize"))
+				*is = *was
+				continue
+			}
 			refusal := field.Forbidden(path, "only cpu and memory resources are mutable")
 			if list.name == "initContainers" {
 				refusal = field.Forbidden(at, "only cpu and memory resources for init or sidecar containers are mutable")
