@@ -23,6 +23,7 @@ type configuration struct {
 type plugin struct {
 	Type      string `json:"type"`
 	Bridge    string `json:"bridge,omitempty"`
+	MTU       int    `json:"mtu,omitempty"`
 	IsGateway bool   `json:"isGateway,omitempty"`
 	// ForceAddress replaces the bridge's address when the node's pod CIDR has changed.
 	ForceAddress bool `json:"forceAddress,omitempty"`
@@ -45,7 +46,7 @@ type subnet struct {
 // podNetwork returns the CNI configuration for the given pod CIDRs. state is the directory for IPAM
 // allocations. Host ports are left to the proxy, because the portmap plugin runs iptables or nft,
 // which may not be installed.
-func podNetwork(pods []netip.Prefix, state string) configuration {
+func podNetwork(pods []netip.Prefix, state string, mtu int) configuration {
 	ranges := make([][]subnet, len(pods))
 	for i, p := range pods {
 		ranges[i] = []subnet{{p}}
@@ -54,20 +55,29 @@ func podNetwork(pods []netip.Prefix, state string) configuration {
 		CNIVersion: "1.0.0", Name: "xebec",
 		Plugins: []plugin{
 			{
-				Type: "bridge", Bridge: podLink, IsGateway: true, ForceAddress: true, HairpinMode: true,
+				Type: "bridge", Bridge: podLink, MTU: mtu, IsGateway: true, ForceAddress: true, HairpinMode: true,
 				IPAM: &addresses{Type: "host-local", DataDir: state, Ranges: ranges, Routes: []map[string]string{{"dst": "0.0.0.0/0"}}},
 			},
 		},
 	}
 }
 
-// WriteCNI writes the CNI configuration for the container runtime to confDir. Running pods are not
-// affected.
+// WriteCNI is [Config.WriteCNI] for a network with an MTU of 1500.
 func WriteCNI(confDir, stateDir string, pods []netip.Prefix) error {
+	return Config{}.WriteCNI(confDir, stateDir, pods)
+}
+
+// WriteCNI writes the CNI configuration for the container runtime to confDir. Running pods are not
+// affected. In the mode None it removes the configuration, so that the user's is the first.
+func (c Config) WriteCNI(confDir, stateDir string, pods []netip.Prefix) error {
+	path := filepath.Join(confDir, "10-xebec.conflist")
+	if c.Mode == None {
+		return os.RemoveAll(path)
+	}
 	if len(pods) == 0 {
 		return errors.New("the node has no range of pod addresses")
 	}
-	content, err := json.MarshalIndent(podNetwork(pods, stateDir), "", "  ")
+	content, err := json.MarshalIndent(podNetwork(pods, stateDir, c.mtu()), "", "  ")
 	if err != nil {
 		return err
 	}
@@ -75,7 +85,6 @@ func WriteCNI(confDir, stateDir string, pods []netip.Prefix) error {
 		return err
 	}
 	// The runtime reloads the directory on every change, so the file must be written atomically.
-	path := filepath.Join(confDir, "10-xebec.conflist")
 	if err := os.WriteFile(path+".tmp", content, 0o644); err != nil {
 		return fmt.Errorf("write CNI configuration: %w", err)
 	}

@@ -4,13 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net"
 	"net/netip"
 	"os"
 	"slices"
 
-	"github.com/google/nftables"
-	"github.com/google/nftables/expr"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
@@ -20,7 +17,8 @@ import (
 // routeProtocol tags the routes that this package creates, so that it never modifies other routes.
 const routeProtocol netlink.RouteProtocol = 0x58
 
-const tableName = "xebec-network"
+// masterRulePriority puts the rule that selects masterTable just before that of the main table.
+const masterRulePriority = 32000
 
 // setKernelOptions makes the node forward packets, and pass bridged packets through netfilter.
 // Without the latter, a pod that reaches its neighbour through a Service gets responses from the
@@ -53,84 +51,90 @@ func routeServices(c Config) error {
 	if have, err := netlink.RouteListFiltered(netlink.FAMILY_V4, filter, netlink.RT_FILTER_DST|netlink.RT_FILTER_SRC); err == nil && len(have) > 0 {
 		return nil
 	}
-	links, err := netlink.LinkList()
+	link, err := uplink(c.Address)
 	if err != nil {
 		return err
 	}
-	for _, link := range links {
-		list, err := netlink.AddrList(link, netlink.FAMILY_V4)
-		if err != nil {
-			return err
-		}
-		for _, a := range list {
-			if ip, ok := netip.AddrFromSlice(a.IP.To4()); ok && ip == c.Address {
-				return netlink.RouteReplace(&netlink.Route{
-					LinkIndex: link.Attrs().Index, Dst: ipNet(c.ServiceRange), Src: a.IP, Scope: netlink.SCOPE_LINK, Protocol: unix.RTPROT_STATIC,
-				})
-			}
-		}
-	}
-	return fmt.Errorf("no link has the node's address %s", c.Address)
+	return netlink.RouteReplace(&netlink.Route{
+		LinkIndex: link.Attrs().Index, Dst: ipNet(c.ServiceRange), Src: c.Address.AsSlice(), Scope: netlink.SCOPE_LINK, Protocol: unix.RTPROT_STATIC,
+	})
 }
 
-// writeRoutes reconciles the kernel's routes to other nodes' pod CIDRs with list.
-func writeRoutes(list []route) error {
-	old, err := netlink.RouteListFiltered(netlink.FAMILY_V4, &netlink.Route{Protocol: routeProtocol}, netlink.RT_FILTER_PROTOCOL)
+// writeRoutes makes list the only routes that this package has in the kernel. pods is the source of
+// the packets that use masterTable.
+func writeRoutes(list []route, pods netip.Prefix) error {
+	old, err := netlink.RouteListFiltered(netlink.FAMILY_V4, &netlink.Route{Protocol: routeProtocol}, netlink.RT_FILTER_PROTOCOL|netlink.RT_FILTER_TABLE)
 	if err != nil {
 		return fmt.Errorf("read routes: %w", err)
 	}
-	var errs []error
-	wanted := map[string]bool{}
-	for _, r := range list {
-		dst := ipNet(r.pods)
-		wanted[dst.String()] = true
-		if slices.ContainsFunc(old, func(o netlink.Route) bool { return o.Gw.Equal(r.via.AsSlice()) && o.Dst.String() == dst.String() }) {
-			continue
-		}
-		if err := netlink.RouteReplace(&netlink.Route{Dst: dst, Gw: r.via.AsSlice(), Protocol: routeProtocol}); err != nil {
-			errs = append(errs, fmt.Errorf("route to %s by %s: %w", r.pods, r.via, err))
-		}
+	tunnels := tunnelIndexes()
+	// A slot holds one route, so a replacement leaves no moment without one.
+	type slot struct {
+		to            netip.Prefix
+		table, metric int
 	}
+	stale := map[slot]netlink.Route{}
 	for _, r := range old {
-		if r.Dst != nil && !wanted[r.Dst.String()] {
-			if err := netlink.RouteDel(&r); err != nil && !errors.Is(err, unix.ESRCH) {
-				errs = append(errs, fmt.Errorf("remove route to %s: %w", r.Dst, err))
+		stale[slot{prefixOf(r.Dst), r.Table, r.Priority}] = r
+	}
+	var errs []error
+	for _, r := range list {
+		have, exists := stale[slot{r.to, r.table, r.metric}]
+		device := ""
+		for name, index := range tunnels {
+			if index == have.LinkIndex {
+				device = name
 			}
 		}
-	}
-	return errors.Join(errs...)
-}
-
-func ipNet(p netip.Prefix) *net.IPNet {
-	return &net.IPNet{IP: p.Masked().Addr().AsSlice(), Mask: net.CIDRMask(p.Bits(), 32)}
-}
-
-// hidePods masquerades traffic from pods to destinations outside the cluster's pod CIDR.
-func hidePods(pods netip.Prefix) error {
-	conn, err := nftables.New()
-	if err != nil {
-		return fmt.Errorf("nftables: %w", err)
-	}
-	table := &nftables.Table{Name: tableName, Family: nftables.TableFamilyIPv4}
-	conn.AddTable(table) // Deleting a missing table would fail the transaction.
-	conn.DelTable(table)
-	conn.AddTable(table)
-	chain := conn.AddChain(&nftables.Chain{
-		Name: "postrouting", Table: table, Type: nftables.ChainTypeNAT, Hooknum: nftables.ChainHookPostrouting, Priority: nftables.ChainPriorityNATSource,
-	})
-	network := pods.Masked().Addr().As4()
-	const source, destination = 12, 16 // offsets in the IP header
-	within := func(offset uint32, op expr.CmpOp) []expr.Any {
-		return []expr.Any{
-			&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: offset, Len: 4},
-			&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 4, Mask: net.CIDRMask(pods.Bits(), 32), Xor: make([]byte, 4)},
-			&expr.Cmp{Op: op, Register: 1, Data: network[:]},
+		if r.device != "" && tunnels[r.device] == 0 {
+			continue // The tunnel has failed, and its error is reported.
+		}
+		delete(stale, slot{r.to, r.table, r.metric})
+		if exists && addrOf(have.Gw) == r.via && device == r.device {
+			continue
+		}
+		if err := netlink.RouteReplace(r.forKernel(tunnels[r.device])); err != nil {
+			errs = append(errs, fmt.Errorf("route to %s by %s: %w", r.to, r.via, err))
 		}
 	}
-	conn.AddRule(&nftables.Rule{Table: table, Chain: chain, Exprs: append(append(
-		within(source, expr.CmpOpEq), within(destination, expr.CmpOpNeq)...), &expr.Masq{})})
-	if err := conn.Flush(); err != nil {
-		return fmt.Errorf("nftables: make table %s: %w", table.Name, err)
+	for _, r := range stale {
+		r.Flags &= unix.RTNH_F_ONLINK // The kernel rejects the flags that describe a state.
+		if err := netlink.RouteDel(&r); err != nil && !errors.Is(err, unix.ESRCH) {
+			errs = append(errs, fmt.Errorf("remove route to %s: %w", r.Dst, err))
+		}
+	}
+	needed := slices.ContainsFunc(list, func(r route) bool { return r.table == masterTable })
+	return errors.Join(append(errs, writeMasterRule(needed, pods))...)
+}
+
+func (r route) forKernel(device int) *netlink.Route {
+	k := &netlink.Route{Dst: ipNet(r.to), Gw: r.via.AsSlice(), LinkIndex: device, Table: r.table, Priority: r.metric, Protocol: routeProtocol}
+	switch {
+	case r.device == "" && !r.via.IsValid():
+		k.Type = unix.RTN_BLACKHOLE
+	case !r.via.IsValid():
+		k.Scope = netlink.SCOPE_LINK
+	case r.device != "":
+		k.Flags = unix.RTNH_F_ONLINK
+	}
+	return k
+}
+
+func writeMasterRule(needed bool, pods netip.Prefix) error {
+	rules, err := netlink.RuleListFiltered(netlink.FAMILY_V4, &netlink.Rule{Table: masterTable}, netlink.RT_FILTER_TABLE)
+	i := slices.IndexFunc(rules, func(r netlink.Rule) bool { return r.Protocol == uint8(routeProtocol) })
+	switch {
+	case !needed && i >= 0:
+		err = netlink.RuleDel(&rules[i])
+	case !needed:
+		return nil // also on a kernel without policy routing
+	case err == nil && i < 0:
+		rule := netlink.NewRule()
+		rule.Src, rule.Table, rule.Priority, rule.Protocol = ipNet(pods), masterTable, masterRulePriority, uint8(routeProtocol)
+		err = netlink.RuleAdd(rule)
+	}
+	if err != nil {
+		return fmt.Errorf("routing rule for the replies to masters: %w", err)
 	}
 	return nil
 }

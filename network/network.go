@@ -1,9 +1,9 @@
 // Package network connects the pods of a node to the pods of other nodes.
 //
-// Each node has a pod CIDR, and its pods are attached to a local bridge (see [WriteCNI]). [Run]
-// makes the node a router. It maintains a route to each other node's pod CIDR via that node's IP.
-// It also masquerades pod traffic to destinations other than pods, which have no route back to pod
-// IPs. All nodes must be on the same layer 2 network.
+// Each node has a pod CIDR, and its pods are attached to a local bridge (see [Config.WriteCNI]). [Run]
+// makes the node a router with a route to each other node's pod CIDR: directly, through VXLAN or
+// through WireGuard, as [Mode] describes. It also masquerades pod traffic to destinations other than
+// pods, which have no route back to pod IPs. [Policies] enforces NetworkPolicy.
 //
 // Everything is set up in the caller's network namespace. Setup is idempotent across restarts.
 package network
@@ -16,14 +16,9 @@ import (
 	"net/netip"
 	"time"
 
-	"k8s.io/apimachinery/pkg/labels"
-	"k8s.io/client-go/informers"
 	"k8s.io/client-go/kubernetes"
-	"k8s.io/client-go/tools/cache"
 
 	"github.com/xebec-io/xebec/internal/component"
-	"github.com/xebec-io/xebec/internal/informer"
-	"github.com/xebec-io/xebec/internal/nftwatch"
 )
 
 // checkInterval is how often routes and rules that another program removed are restored.
@@ -31,12 +26,19 @@ const checkInterval = 2 * time.Second
 
 // Config is what a node's network needs.
 type Config struct {
-	Client   kubernetes.Interface
+	Client kubernetes.Interface
+	// Self may write this host's own objects: the Node, or the Lease of a host that is no node. With
+	// nil the host announces nothing, so other hosts reach it only by direct routes.
+	Self     kubernetes.Interface
 	NodeName string
 	Address  netip.Addr // the node's IP
 
 	PodRange     netip.Prefix // the cluster CIDR, which contains every node's pod CIDR
 	ServiceRange netip.Prefix
+
+	Mode     Mode
+	MTU      int    // of the network between the hosts; 0: that of the interface with Address
+	StateDir string // for the WireGuard key
 
 	Logger *slog.Logger
 }
@@ -44,67 +46,67 @@ type Config struct {
 // Run keeps the node's routes in sync with the Node objects until ctx is done. The routes stay in
 // place afterwards, so that pod traffic continues while this process restarts.
 func Run(ctx context.Context, c Config) error {
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
 	if !c.Address.Is4() || !c.PodRange.Addr().Is4() || !c.ServiceRange.Addr().Is4() {
 		return errors.New("network: the node's address, pods and services must be IPv4")
 	}
-	table, err := nftwatch.Open(tableName)
+	return run(ctx, c, true)
+}
+
+// Route is like Run for a host that runs no pods but must reach them, such as a master that calls
+// webhooks. It requires Client and PodRange. For tunnels it also needs Self, NodeName, Address and
+// StateDir. It uses the mode of each node.
+func Route(ctx context.Context, c Config) error { return run(ctx, c, false) }
+
+func run(ctx context.Context, c Config, isNode bool) (err error) {
+	if c.Logger == nil {
+		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	if err := c.Validate(); err != nil {
+		return err
+	}
+	r, err := newRouter(c, isNode)
 	if err != nil {
 		return fmt.Errorf("network: %w", err)
 	}
-	defer table.Close()
-	return reconcile(ctx, c, func() error { return prepare(c, table) })
-}
+	defer func() { err = errors.Join(err, r.close()) }()
 
-// Route is like Run but only maintains the routes. It is for a host that runs no pods but must
-// reach them, such as a master that calls webhooks. It requires Client, PodRange and Logger.
-func Route(ctx context.Context, c Config) error {
-	return reconcile(ctx, c, func() error { return nil })
-}
-
-// reconcile calls local and syncs the routes, on every Node change and periodically. It returns if
-// local fails, because the node cannot run pods in that case.
-func reconcile(ctx context.Context, c Config, local func() error) error {
-	factory := informers.NewSharedInformerFactory(c.Client, 0)
-	nodes := factory.Core().V1().Nodes()
-	changed := make(chan struct{}, 1)
-	notify := func() {
-		select {
-		case changed <- struct{}{}:
-		default: // A sync is already pending and will include this change.
+	group, ctx := component.WithContext(ctx)
+	hosts, err := watchHosts(ctx, c, group)
+	if err != nil {
+		return fmt.Errorf("network: %w", err)
+	}
+	if c.Self != nil {
+		group.Go(func() error { return r.announce(ctx, hosts) })
+		if isNode {
+			group.Go(func() error { return r.probe(ctx, hosts) })
 		}
 	}
-	_, err := nodes.Informer().AddEventHandler(cache.ResourceEventHandlerFuncs{
-		AddFunc: func(any) { notify() }, UpdateFunc: func(any, any) { notify() }, DeleteFunc: func(any) { notify() },
-	})
-	if err != nil {
-		return fmt.Errorf("network: %w", err)
-	}
-	defer informer.Start(ctx, factory)()
+	group.Go(func() error { return r.reconcile(ctx, hosts) })
+	return group.Wait()
+}
+
+// reconcile syncs the kernel's state on every change of a host and periodically. It returns if the
+// node-local part fails, because the node cannot run pods in that case.
+func (r *router) reconcile(ctx context.Context, hosts *hostWatch) error {
 	check := time.NewTicker(checkInterval)
 	defer check.Stop()
 	reported := ""
 	for {
-		if err := watched(ctx, local); err != nil {
+		if err := watched(ctx, r.prepare); err != nil {
 			return fmt.Errorf("network: %w", err)
 		}
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-changed:
+		case <-hosts.changed:
 		case <-check.C:
 		}
-		if !nodes.Informer().HasSynced() {
+		if !hosts.synced() {
 			continue // A partial list would remove routes that are in use.
 		}
-		list, err := nodes.Lister().List(labels.Everything())
-		if err == nil {
-			err = watched(ctx, func() error { return writeRoutes(routes(c.NodeName, c.PodRange, list)) })
-		}
+		err := watched(ctx, func() error { return r.sync(hosts.list(time.Now())) })
 		if err != nil && err.Error() != reported {
-			c.Logger.Error("routes to other nodes' pods failed; retrying", "err", err)
+			r.Logger.Error("routes to other nodes' pods failed; retrying", "err", err)
 		}
 		reported = fmt.Sprint(err)
 	}
@@ -114,15 +116,4 @@ func reconcile(ctx context.Context, c Config, local func() error) error {
 func watched(ctx context.Context, f func() error) error {
 	defer component.Busy(ctx, 5*time.Minute)()
 	return f()
-}
-
-// prepare sets up or repairs the node-local state: masquerading, sysctls and the Service route.
-func prepare(c Config, table *nftwatch.Table) error {
-	if !table.Intact() {
-		if err := hidePods(c.PodRange); err != nil {
-			return err
-		}
-		table.Written(1)
-	}
-	return errors.Join(setKernelOptions(), routeServices(c))
 }

@@ -17,7 +17,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/xebec-io/xebec/internal/namespacetest"
-	"github.com/xebec-io/xebec/internal/nftwatch"
 )
 
 func node(name, address string, pods ...string) *corev1.Node {
@@ -29,20 +28,45 @@ func node(name, address string, pods ...string) *corev1.Node {
 }
 
 func TestRoutes(t *testing.T) {
-	got := routes("n1", netip.MustParsePrefix("10.244.0.0/16"), []*corev1.Node{
-		node("n3", "10.1.0.3", "10.244.2.0/24"),
-		node("n1", "10.1.0.1", "10.244.0.0/24"),
-		node("n2", "10.1.0.2", "10.244.1.0/24", "fd00::/64"),
-		node("greedy", "10.1.0.5", "10.1.0.0/25", "10.244.0.0/8"),
-		node("new", "10.1.0.4"),
-		node("lost", "", "10.244.4.0/24"),
-	})
-	want := []route{
-		{netip.MustParsePrefix("10.244.1.0/24"), netip.MustParseAddr("10.1.0.2")},
-		{netip.MustParsePrefix("10.244.2.0/24"), netip.MustParseAddr("10.1.0.3")},
+	announcing := func(n *corev1.Node, mode Mode, key string) *corev1.Node {
+		n.Annotations = map[string]string{modeAnnotation: string(mode), keyAnnotation: key}
+		return n
+	}
+	w := &hostWatch{podRange: netip.MustParsePrefix("10.244.0.0/16")}
+	var hosts []host
+	for _, n := range []*corev1.Node{
+		announcing(node("self", "10.1.0.1", "10.244.0.0/24"), Auto, ""),
+		announcing(node("near", "10.1.0.2", "10.244.1.0/24", "fd00::/64"), Auto, ""),
+		announcing(node("far", "10.2.0.2", "10.244.2.0/24"), Auto, ""),
+		announcing(node("cloud", "10.1.0.3", "10.244.3.0/24"), VXLAN, ""),
+		announcing(node("secret", "10.1.0.4", "10.244.4.0/24"), WireGuard, "key"),
+		announcing(node("keyless", "10.1.0.5", "10.244.5.0/24"), WireGuard, ""),
+		announcing(node("foreign", "10.1.0.6", "10.244.6.0/24"), None, ""),
+		node("old", "10.1.0.7", "10.244.7.0/24"),
+		node("greedy", "10.1.0.8", "10.1.0.0/25", "10.244.0.0/8"),
+		node("new", "10.1.0.9"),
+	} {
+		hosts = append(hosts, w.nodeHost(n))
+	}
+	for _, address := range []string{"10.1.0.20", "10.2.0.20", "10.2.0.2"} { // masters: near, far, and at a node's address
+		hosts = append(hosts, host{address: netip.MustParseAddr(address), mode: Auto})
+	}
+	var got []string
+	for _, r := range routes(paths(hosts[0], hosts, []netip.Prefix{netip.MustParsePrefix("10.1.0.0/24")})) {
+		got = append(got, fmt.Sprintf("%s via %s dev %q table %d", r.to, r.via, r.device, r.table))
+	}
+	want := []string{
+		`10.244.1.0/24 via 10.1.0.2 dev "" table 254`,
+		`10.244.2.0/24 via 10.2.0.2 dev "xebec-vxlan" table 254`,
+		`10.244.3.0/24 via 10.1.0.3 dev "xebec-vxlan" table 254`,
+		`10.244.4.0/24 via invalid IP dev "" table 254`,
+		`10.244.4.0/24 via invalid IP dev "xebec-wg" table 254`,
+		`10.244.5.0/24 via invalid IP dev "" table 254`,
+		`10.244.7.0/24 via 10.1.0.7 dev "" table 254`,
+		`10.2.0.20/32 via 10.2.0.20 dev "xebec-vxlan" table 88`,
 	}
 	if !slices.Equal(got, want) {
-		t.Errorf("got %v, want %v", got, want)
+		t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
 }
 
@@ -69,7 +93,7 @@ func TestWriteCNI(t *testing.T) {
 	}
 }
 
-// prepare and writeRoutes are idempotent, and remove only Xebec's routes.
+// prepare and sync are idempotent, and remove only Xebec's routes.
 func TestKernel(t *testing.T) {
 	namespacetest.Enter(t)
 	if err := netlink.LinkAdd(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "eth0"}}); err != nil {
@@ -89,25 +113,27 @@ func TestKernel(t *testing.T) {
 		Address: netip.MustParseAddr("10.1.0.1"), PodRange: netip.MustParsePrefix("10.244.0.0/16"),
 		ServiceRange: netip.MustParsePrefix("10.96.0.0/16"), Logger: slog.New(slog.DiscardHandler),
 	}
-	a := route{netip.MustParsePrefix("10.244.1.0/24"), netip.MustParseAddr("10.1.0.2")}
-	b := route{netip.MustParsePrefix("10.244.2.0/24"), netip.MustParseAddr("10.1.0.3")}
-	moved := route{a.pods, netip.MustParseAddr("10.1.0.7")}
-	table, err := nftwatch.Open(tableName)
+	a := host{name: "a", isNode: true, pods: netip.MustParsePrefix("10.244.1.0/24"), address: netip.MustParseAddr("10.1.0.2")}
+	b := host{name: "b", isNode: true, pods: netip.MustParsePrefix("10.244.2.0/24"), address: netip.MustParseAddr("10.1.0.3")}
+	moved := a
+	moved.address = netip.MustParseAddr("10.1.0.7")
+	r, err := newRouter(c, true)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer table.Close()
-	for _, list := range [][]route{{a}, {a, b}, {moved}} {
+	defer r.close()
+	table := r.rules.watch
+	for _, list := range [][]host{{a}, {a, b}, {moved}} {
 		if err := Remove(c.ServiceRange); err != nil || table.Intact() {
 			t.Fatalf("after Remove: error %v, table intact %v", err, table.Intact())
 		}
 		if left, err := netlink.RouteList(nil, netlink.FAMILY_V4); err != nil || len(left) != 2 {
 			t.Fatalf("only the host's two routes must remain: %v, %v", left, err)
 		}
-		if err := errors.Join(prepare(c, table), prepare(c, table), writeRoutes([]route{a, b})); err != nil || !table.Intact() {
+		if err := errors.Join(r.prepare(), r.prepare(), r.sync([]host{a, b})); err != nil || !table.Intact() {
 			t.Fatalf("after the repair: error %v, table intact %v", err, table.Intact())
 		}
-		if err := writeRoutes(list); err != nil {
+		if err := r.sync(list); err != nil {
 			t.Fatal(err)
 		}
 	}

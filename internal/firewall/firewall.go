@@ -70,10 +70,15 @@ type Ports struct {
 }
 
 // TCP returns single TCP ports that are open to every source.
-func TCP(ports ...uint16) []Ports {
+func TCP(ports ...uint16) []Ports { return single("tcp", ports) }
+
+// UDP returns single UDP ports that are open to every source.
+func UDP(ports ...uint16) []Ports { return single("udp", ports) }
+
+func single(protocol string, ports []uint16) []Ports {
 	list := make([]Ports, len(ports))
 	for i, p := range ports {
-		list[i] = Ports{Protocol: "tcp", First: p, Last: p}
+		list[i] = Ports{Protocol: protocol, First: p, Last: p}
 	}
 	return list
 }

@@ -8,27 +8,29 @@ import (
 	"encoding/binary"
 	"fmt"
 
+	"github.com/google/nftables"
 	"github.com/mdlayher/netlink"
 	"golang.org/x/sys/unix"
 )
 
 const tableHandle = 4 // NFTA_TABLE_HANDLE
 
-// Table watches one table of the IPv4 family.
+// Table watches one table.
 type Table struct {
 	conn   *netlink.Conn
+	family nftables.TableFamily
 	name   string
 	handle uint64 // the kernel never reuses one
 	rules  int
 }
 
 // Open watches the named table in the current network namespace.
-func Open(name string) (*Table, error) {
+func Open(family nftables.TableFamily, name string) (*Table, error) {
 	conn, err := netlink.Dial(unix.NETLINK_NETFILTER, nil)
 	if err != nil {
 		return nil, fmt.Errorf("nftables: %w", err)
 	}
-	return &Table{conn: conn, name: name}, nil
+	return &Table{conn: conn, family: family, name: name}, nil
 }
 
 // Close releases the connection to the kernel.
@@ -36,6 +38,9 @@ func (t *Table) Close() error { return t.conn.Close() }
 
 // Written records that the caller has just written the table, which now has this many rules.
 func (t *Table) Written(rules int) { t.handle, t.rules = t.readHandle(), rules }
+
+// Exists reports whether the kernel has the table, whoever has written it.
+func (t *Table) Exists() bool { return t.readHandle() != 0 }
 
 // Intact reports whether the table is as last written. A table that cannot be read is not.
 func (t *Table) Intact() bool {
@@ -69,6 +74,6 @@ func (t *Table) get(kind netlink.HeaderType, flags netlink.HeaderFlags) ([]netli
 	}
 	return t.conn.Execute(netlink.Message{
 		Header: netlink.Header{Type: unix.NFNL_SUBSYS_NFTABLES<<8 | kind, Flags: netlink.Request | flags},
-		Data:   append([]byte{unix.NFPROTO_IPV4, unix.NFNETLINK_V0, 0, 0}, name...),
+		Data:   append([]byte{byte(t.family), unix.NFNETLINK_V0, 0, 0}, name...),
 	})
 }

@@ -66,7 +66,7 @@ func Open(serviceRange netip.Prefix) (*Kernel, error) {
 	if err != nil {
 		return nil, fmt.Errorf("nftables: %w", err)
 	}
-	watch, err := nftwatch.Open(tableName)
+	watch, err := nftwatch.Open(nftables.TableFamilyIPv4, tableName)
 	if err != nil {
 		return nil, errors.Join(err, conn.CloseLasting())
 	}

@@ -1,0 +1,152 @@
+package network
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/netip"
+	"slices"
+	"time"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	coordinationinformers "k8s.io/client-go/informers/coordination/v1"
+	coreinformers "k8s.io/client-go/informers/core/v1"
+	"k8s.io/client-go/tools/cache"
+
+	"github.com/xebec-io/xebec/internal/component"
+	"github.com/xebec-io/xebec/internal/informer"
+)
+
+// A host announces itself by these annotations: a node on its Node, and a master that is no node on a
+// Lease in kube-system that has routerLabel.
+const (
+	modeAnnotation    = "network.xebec.io/mode"
+	keyAnnotation     = "network.xebec.io/wireguard-key"
+	addressAnnotation = "network.xebec.io/address"
+	routerLabel       = "network.xebec.io/router"
+
+	// routerLifetime is how long a Lease counts after its last renewal.
+	routerLifetime = 30 * time.Minute
+)
+
+// ModeOf returns the mode that a node has announced, or "".
+func ModeOf(n *corev1.Node) Mode { return Mode(n.Annotations[modeAnnotation]) }
+
+// hostWatch follows the hosts of the cluster.
+type hostWatch struct {
+	podRange       netip.Prefix
+	nodes, routers cache.SharedIndexInformer
+	changed        chan struct{}
+	started        time.Time
+}
+
+func watchHosts(ctx context.Context, c Config, group *component.Group) (*hostWatch, error) {
+	w := &hostWatch{
+		podRange: c.PodRange, changed: make(chan struct{}, 1), started: time.Now(),
+		nodes: coreinformers.NewNodeInformer(c.Client, 0, nil),
+		routers: coordinationinformers.NewFilteredLeaseInformer(c.Client, metav1.NamespaceSystem, 0, nil, func(o *metav1.ListOptions) {
+			o.LabelSelector = routerLabel
+		}),
+	}
+	transformErr := w.nodes.SetTransform(trimNode)
+	_, nodesErr := informer.Watch(ctx, w.nodes, func(old, now *corev1.Node) {
+		if old == nil || now == nil || w.nodeHost(old) != w.nodeHost(now) {
+			notify(w.changed)
+		}
+	})
+	_, routersErr := informer.Watch(ctx, w.routers, func(_, _ *coordinationv1.Lease) { notify(w.changed) })
+	if err := errors.Join(transformErr, nodesErr, routersErr); err != nil {
+		return nil, err
+	}
+	for _, i := range []cache.SharedIndexInformer{w.nodes, w.routers} {
+		group.Go(func() error { i.RunWithContext(ctx); return nil })
+	}
+	return w, nil
+}
+
+// notify signals a channel with a buffer of one, unless a signal is pending.
+func notify(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// routersWait bounds the wait for the Leases, which a master of an older release does not let nodes read.
+const routersWait = 5 * time.Second
+
+func (w *hostWatch) synced() bool {
+	return w.nodes.HasSynced() && (w.routers.HasSynced() || time.Since(w.started) > routersWait)
+}
+
+// trimNode keeps only what this package reads, because every node holds all nodes.
+func trimNode(object any) (any, error) {
+	n, ok := object.(*corev1.Node)
+	if !ok {
+		return object, nil
+	}
+	return &corev1.Node{
+		ObjectMeta: metav1.ObjectMeta{
+			Name: n.Name, UID: n.UID, ResourceVersion: n.ResourceVersion,
+			Annotations: map[string]string{modeAnnotation: n.Annotations[modeAnnotation], keyAnnotation: n.Annotations[keyAnnotation]},
+		},
+		Spec: corev1.NodeSpec{PodCIDRs: n.Spec.PodCIDRs},
+		Status: corev1.NodeStatus{
+			Addresses: n.Status.Addresses,
+			Conditions: slices.DeleteFunc(slices.Clone(n.Status.Conditions), func(c corev1.NodeCondition) bool {
+				return c.Type != corev1.NodeReady && c.Type != degradedCondition
+			}),
+		},
+	}, nil
+}
+
+// list returns the hosts that have an address, ordered by name.
+func (w *hostWatch) list(now time.Time) []host {
+	var hosts []host
+	for _, n := range w.nodes.GetStore().List() {
+		hosts = append(hosts, w.nodeHost(n.(*corev1.Node)))
+	}
+	for _, object := range w.routers.GetStore().List() {
+		if l := object.(*coordinationv1.Lease); l.Spec.RenewTime != nil && now.Sub(l.Spec.RenewTime.Time) < routerLifetime {
+			address, _ := netip.ParseAddr(l.Annotations[addressAnnotation])
+			hosts = append(hosts, host{name: l.Name, address: address, mode: Auto, key: l.Annotations[keyAnnotation]})
+		}
+	}
+	slices.SortFunc(hosts, func(a, b host) int { return cmp.Compare(a.name, b.name) })
+	return slices.DeleteFunc(hosts, func(h host) bool { return !h.address.Is4() })
+}
+
+func (w *hostWatch) node(name string) *corev1.Node {
+	object, _, _ := w.nodes.GetStore().GetByKey(name)
+	n, _ := object.(*corev1.Node)
+	return n
+}
+
+// nodeHost ignores a pod CIDR outside the cluster's range, because a node can register with any CIDR
+// and could otherwise hijack that traffic.
+func (w *hostWatch) nodeHost(n *corev1.Node) host {
+	h := host{name: n.Name, isNode: true, mode: ModeOf(n), key: n.Annotations[keyAnnotation]}
+	for _, a := range slices.Backward(n.Status.Addresses) {
+		if ip, err := netip.ParseAddr(a.Address); a.Type == corev1.NodeInternalIP && err == nil && ip.Is4() {
+			h.address = ip
+		}
+	}
+	for _, text := range n.Spec.PodCIDRs {
+		if p, err := netip.ParsePrefix(text); err == nil && w.podRange.Contains(p.Addr()) && p.Bits() >= w.podRange.Bits() {
+			h.pods = p.Masked()
+		}
+	}
+	h.ready = conditionOf(n, corev1.NodeReady).Status == corev1.ConditionTrue
+	return h
+}
+
+func conditionOf(n *corev1.Node, t corev1.NodeConditionType) corev1.NodeCondition {
+	for _, c := range n.Status.Conditions {
+		if c.Type == t {
+			return c
+		}
+	}
+	return corev1.NodeCondition{}
+}

@@ -1,0 +1,204 @@
+package policy
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"net/netip"
+	"reflect"
+	"slices"
+
+	"github.com/google/nftables"
+	"github.com/google/nftables/expr"
+	"golang.org/x/sys/unix"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/xebec-io/xebec/internal/nftexpr"
+	"github.com/xebec-io/xebec/internal/nftwatch"
+)
+
+const (
+	tableName = "xebec-policy"
+	family    = nftables.TableFamilyINet
+
+	neighbourSolicitation, neighbourAdvertisement = 135, 136
+)
+
+var protocols = map[corev1.Protocol]byte{corev1.ProtocolTCP: unix.IPPROTO_TCP, corev1.ProtocolUDP: unix.IPPROTO_UDP, corev1.ProtocolSCTP: unix.IPPROTO_SCTP}
+
+// Kernel keeps [Rules] in nftables. They stay when the process ends. It is not safe for concurrent use.
+//
+//	chain forward  established: accept; from the bridge: jump egress; to the bridge: jump ingress
+//	chain input    established: accept; from the bridge: jump egress
+//	chain egress   source in @open: return; source in @pods and destination in @peers [port]: return; drop
+//	chain ingress  the same, with source and destination swapped
+//
+// The forward hook comes after DNAT, so the rules see the pod behind a Service. What the node itself
+// sends to its pods passes neither hook, so probes always work.
+type Kernel struct {
+	bridge  string
+	watch   *nftwatch.Table
+	applied *Rules // nil if the table's content is not known
+}
+
+// Open changes nothing. bridge is the interface that all pods are attached to.
+func Open(bridge string) (*Kernel, error) {
+	watch, err := nftwatch.Open(family, tableName)
+	return &Kernel{bridge: bridge, watch: watch}, err
+}
+
+// Close leaves the rules in place.
+func (k *Kernel) Close() error { return k.watch.Close() }
+
+// Remove deletes the rules, if there are any.
+func Remove() error { return nftexpr.Remove(family, tableName) }
+
+// Clear deletes the rules, which allows everything.
+func (k *Kernel) Clear() error {
+	if k.applied = nil; !k.watch.Exists() {
+		return nil
+	}
+	return Remove()
+}
+
+// Intact reports whether the kernel has what the last Apply or Clear has left.
+func (k *Kernel) Intact() bool { return k.applied == nil || k.watch.Intact() }
+
+// Apply replaces the rules in one transaction. The table and its base chains are kept: while hooks
+// are exchanged, a packet could pass the new one before the commit and the old one after it.
+func (k *Kernel) Apply(rules Rules) error {
+	intact := k.applied != nil && k.watch.Intact()
+	if intact && reflect.DeepEqual(*k.applied, rules) {
+		return nil
+	}
+	k.applied = nil
+	t, err := nftexpr.Begin(family, tableName)
+	if err != nil {
+		return err
+	}
+	w := writer{Transaction: t, sets: map[string]*nftables.Set{}, unused: map[string]*nftables.Set{}}
+	if k.watch.Exists() {
+		old, err := t.GetSets(t.Table)
+		if err != nil {
+			return fmt.Errorf("nftables: read the sets of %s: %w", tableName, err)
+		}
+		t.FlushTable(t.Table)
+		for _, s := range old {
+			if s.Table = t.Table; intact {
+				w.unused[s.Name] = s
+			} else if !s.Anonymous {
+				t.DelSet(s)
+			}
+		}
+	}
+	w.write(k.bridge, rules)
+	for _, s := range w.unused {
+		t.DelSet(s)
+	}
+	if err := t.Commit(); err != nil {
+		return err
+	}
+	k.applied = &rules
+	k.watch.Written(t.Rules)
+	return nil
+}
+
+type writer struct {
+	*nftexpr.Transaction
+	sets   map[string]*nftables.Set // used by the new rules
+	unused map[string]*nftables.Set // in the kernel, and not used by them so far
+}
+
+func (w writer) write(bridge string, rules Rules) {
+	egress := w.AddChain(&nftables.Chain{Table: w.Table, Name: "egress"})
+	ingress := w.AddChain(&nftables.Chain{Table: w.Table, Name: "ingress"})
+	forward := w.Hook("forward", nftables.ChainTypeFilter, nftables.ChainHookForward, nftables.ChainPriorityFilter)
+	input := w.Hook("input", nftables.ChainTypeFilter, nftables.ChainHookInput, nftables.ChainPriorityFilter)
+	accept := nftexpr.Verdict(expr.VerdictAccept)
+	for _, hook := range []*nftables.Chain{forward, input} {
+		w.Rule(hook, nftexpr.Established(), accept)
+		w.Rule(hook, nftexpr.Protocol(unix.IPPROTO_ICMPV6), nftexpr.ICMPTypes(neighbourSolicitation, neighbourAdvertisement), accept)
+	}
+	families := []nftexpr.Family{nftexpr.IPv4, nftexpr.IPv6}
+	for _, f := range families {
+		// No policy keeps a pod from reaching itself, which it may do through a Service.
+		if own := filter(rules.Local, f.Has); len(own) > 0 {
+			s := w.pairs(f, own)
+			w.Rule(forward, nftexpr.From(bridge), f.Match(), []expr.Any{
+				f.Source().Load(unix.NFT_REG32_00), f.Destination().Load(unix.NFT_REG32_00 + f.Address.Bytes/4),
+				&expr.Lookup{SourceRegister: unix.NFT_REG32_00, SetName: s.Name, SetID: s.ID},
+			}, accept)
+		}
+		w.direction(egress, f, f.Source(), f.Destination(), rules.Egress)
+		w.direction(ingress, f, f.Destination(), f.Source(), rules.Ingress)
+	}
+	w.Rule(egress, nftexpr.Verdict(expr.VerdictDrop))
+	w.Rule(ingress, nftexpr.Verdict(expr.VerdictDrop))
+	w.Rule(input, nftexpr.From(bridge), nftexpr.Jump(egress))
+	w.Rule(forward, nftexpr.From(bridge), nftexpr.Jump(egress))
+	w.Rule(forward, nftexpr.To(bridge), nftexpr.Jump(ingress))
+}
+
+func (w writer) direction(chain *nftables.Chain, f nftexpr.Family, pod, peer nftexpr.Field, d Direction) {
+	allow := nftexpr.Verdict(expr.VerdictReturn)
+	if open := filter(d.Open, f.Has); len(open) > 0 {
+		w.Rule(chain, f.Match(), pod.In(w.addresses(f, open)), allow)
+	}
+	for _, p := range d.Permits {
+		pods, peers := filter(p.Pods, f.Has), filter(p.Peers, func(r Range) bool { return f.Has(r.First) })
+		if len(pods) == 0 || len(peers) == 0 {
+			continue
+		}
+		match := slices.Concat(f.Match(), pod.In(w.addresses(f, pods)), peer.In(w.ranges(f, peers)))
+		if p.Ports == nil {
+			w.Rule(chain, match, allow)
+		}
+		for _, ports := range p.Ports {
+			w.Rule(chain, match, nftexpr.Protocol(protocols[ports.Protocol]), nftexpr.Ports(ports.First, ports.Last), allow)
+		}
+	}
+}
+
+func (w writer) addresses(f nftexpr.Family, list []netip.Addr) *nftables.Set {
+	var elements []nftables.SetElement
+	for _, a := range list {
+		elements = append(elements, nftables.SetElement{Key: a.AsSlice()})
+	}
+	return w.set("pods", &nftables.Set{KeyType: f.Address}, elements)
+}
+
+func (w writer) pairs(f nftexpr.Family, list []netip.Addr) *nftables.Set {
+	var elements []nftables.SetElement
+	for _, a := range list {
+		elements = append(elements, nftables.SetElement{Key: append(a.AsSlice(), a.AsSlice()...)})
+	}
+	return w.set("self", &nftables.Set{KeyType: nftables.MustConcatSetType(f.Address, f.Address)}, elements)
+}
+
+func (w writer) ranges(f nftexpr.Family, list []Range) *nftables.Set {
+	var elements []nftables.SetElement
+	for _, r := range list {
+		elements = append(elements, nftables.SetElement{Key: r.First.AsSlice()})
+		if end := r.Last.Next(); end.IsValid() { // A range that reaches the last address has no end.
+			elements = append(elements, nftables.SetElement{Key: end.AsSlice(), IntervalEnd: true})
+		}
+	}
+	return w.set("peers", &nftables.Set{KeyType: f.Address, Interval: true}, elements)
+}
+
+// set names a set by its content. Rules with equal sets share one, and a set that has not changed is
+// not written again.
+func (w writer) set(kind string, s *nftables.Set, elements []nftables.SetElement) *nftables.Set {
+	hash := sha256.New()
+	for _, e := range elements {
+		hash.Write(e.Key)
+	}
+	s.Name = fmt.Sprintf("%s%d-%.12x", kind, s.KeyType.Bytes, hash.Sum(nil))
+	if w.sets[s.Name] == nil {
+		if w.unused[s.Name] == nil {
+			w.Set(s, elements)
+		}
+		w.sets[s.Name] = s
+		delete(w.unused, s.Name)
+	}
+	return w.sets[s.Name]
+}

@@ -1,0 +1,297 @@
+package network
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/httputil"
+	"net/netip"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/vishvananda/netns"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/rest"
+
+	"github.com/xebec-io/xebec/apiserver/apitest"
+	"github.com/xebec-io/xebec/internal/namespacetest"
+	"github.com/xebec-io/xebec/internal/wait"
+)
+
+// agentVariable makes the test binary run the network of one host. It holds an agent in JSON.
+const agentVariable = "XEBEC_TEST_NETWORK_AGENT"
+
+// agent is a process of its own, because all goroutines of Run must be in the host's namespace.
+type agent struct {
+	Name, APISocket, Dir string
+	Address              netip.Addr
+	Mode                 Mode
+	IsNode               bool
+}
+
+func TestMain(m *testing.M) {
+	if text := os.Getenv(agentVariable); text != "" {
+		var a agent
+		fmt.Fprintln(os.Stderr, errors.Join(json.Unmarshal([]byte(text), &a), a.run()))
+		os.Exit(1)
+	}
+	os.Exit(m.Run())
+}
+
+func (a *agent) run() error {
+	dial := func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", a.APISocket) }
+	client := kubernetes.NewForConfigOrDie(&rest.Config{Host: "http://api", Dial: dial, Proxy: http.ProxyURL(nil), QPS: -1})
+	c := Config{
+		Client: client, Self: client, NodeName: a.Name, Address: a.Address, Mode: a.Mode, StateDir: a.Dir, Logger: slog.Default().With("host", a.Name),
+		PodRange: netip.MustParsePrefix("10.244.0.0/16"), ServiceRange: netip.MustParsePrefix("10.96.0.0/16"),
+	}
+	if !a.IsNode {
+		return Route(context.Background(), c)
+	}
+	// A pod that is posted to this socket is admitted, as a kubelet does it.
+	policies, failed := NewPolicies(c), make(chan error)
+	socket := filepath.Join(a.Dir, "admit")
+	os.Remove(socket)
+	listener, err := net.Listen("unix", socket)
+	if err != nil {
+		return err
+	}
+	go func() { failed <- Run(context.Background(), c) }()
+	go func() { failed <- policies.Run(context.Background()) }()
+	go http.Serve(listener, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		var pod corev1.Pod
+		if err := errors.Join(json.NewDecoder(r.Body).Decode(&pod), policies.Admit(r.Context(), &pod, []netip.Addr{netip.MustParseAddr(r.URL.RawQuery)})); err != nil {
+			http.Error(w, err.Error(), http.StatusInternalServerError)
+		}
+	}))
+	return <-failed
+}
+
+// lab is an API server, and two subnets 10.N.0.0/24 with a router that drops foreign source addresses.
+type lab struct {
+	*testing.T
+	api    *apitest.Server
+	socket string
+	router *space
+	links  int
+}
+
+func newLab(t *testing.T) *lab {
+	namespacetest.Need(t)
+	t.Parallel()
+	l := &lab{T: t, api: apitest.Start(t)}
+	l.socket = filepath.Join(l.shortDir(), "api")
+	target, err := url.Parse(l.api.HTTP(t).Host)
+	l.must(err)
+	listener, err := net.Listen("unix", l.socket)
+	l.must(err)
+	proxy := httputil.NewSingleHostReverseProxy(target)
+	proxy.FlushInterval, proxy.ErrorLog = -1, slog.NewLogLogger(slog.DiscardHandler, 0)
+	server := &http.Server{Handler: proxy}
+	go server.Serve(listener)
+	t.Cleanup(func() { server.Close() })
+
+	l.router = l.newSpace()
+	for _, n := range []string{"1", "2"} {
+		l.router.sh("ip link add net" + n + " up type bridge; ip address add 10." + n + ".0.254/24 dev net" + n)
+	}
+	l.router.sh("echo 1 >/proc/sys/net/ipv4/ip_forward")
+	return l
+}
+
+func (l *lab) must(err error) {
+	l.Helper()
+	if err != nil {
+		l.Fatal(err)
+	}
+}
+
+func (l *lab) await(check func(context.Context) error) {
+	l.Helper()
+	l.must(wait.Until(l.Context(), 3*time.Minute, check))
+}
+
+// shortDir is for sockets, whose paths are limited.
+func (l *lab) shortDir() string {
+	dir, err := os.MkdirTemp("", "net")
+	l.must(err)
+	l.Cleanup(func() { os.RemoveAll(dir) })
+	return dir
+}
+
+// space is a network namespace.
+type space struct {
+	*lab
+	handle  netns.NsHandle
+	address netip.Addr
+}
+
+func (l *lab) newSpace() *space {
+	s := &space{lab: l}
+	onOwnThread(func() {
+		var err error
+		if s.handle, err = netns.New(); err != nil {
+			l.Error(err)
+		}
+	})
+	l.Cleanup(func() { s.handle.Close() })
+	s.sh("ip link set lo up; echo 1 >/proc/sys/net/ipv4/conf/all/rp_filter")
+	return s
+}
+
+// onOwnThread runs f on a thread that ends with it.
+func onOwnThread(f func()) {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		runtime.LockOSThread()
+		f()
+	}()
+	<-done
+}
+
+func (s *space) do(f func() error) (err error) {
+	onOwnThread(func() {
+		if err = netns.Set(s.handle); err == nil {
+			err = f()
+		}
+	})
+	return err
+}
+
+func (s *space) path() string { return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), s.handle) }
+
+func (s *space) try(script string) (string, error) {
+	out, err := exec.Command("nsenter", "--net="+s.path(), "sh", "-ec", script).CombinedOutput()
+	if err != nil {
+		err = fmt.Errorf("%s: %w: %s", script, err, out)
+	}
+	return string(out), err
+}
+
+func (s *space) sh(script string) string {
+	s.Helper()
+	out, err := s.try(script)
+	s.must(err)
+	return out
+}
+
+// attach creates a namespace with an address on a bridge of s, and serves it on the ports 80 and 81.
+// Each connection gets the client's address, and then 100 KB, which needs packets of full size.
+func (s *space) attach(bridge, address, gateway string) *space {
+	other := s.newSpace()
+	other.address = netip.MustParseAddr(address)
+	s.links++
+	s.sh(fmt.Sprintf("ip link add veth%d master %s up type veth peer eth0 netns %s", s.links, bridge, other.path()))
+	other.sh(fmt.Sprintf("ip link set eth0 up; ip address add %s/24 dev eth0; ip route add default via %s", address, gateway))
+	for _, port := range []string{":80", ":81"} {
+		var listener net.Listener
+		s.must(other.do(func() (err error) { listener, err = net.Listen("tcp4", port); return err }))
+		s.Cleanup(func() { listener.Close() })
+		go func() {
+			for conn, err := listener.Accept(); err == nil; conn, err = listener.Accept() {
+				go func() {
+					defer conn.Close()
+					fmt.Fprintf(conn, "%-100000s", conn.RemoteAddr().(*net.TCPAddr).IP)
+				}()
+			}
+		}()
+	}
+	return other
+}
+
+// fetch returns the source address that the other side sees.
+func (s *space) fetch(to *space, port uint16) (string, error) {
+	var conn net.Conn
+	err := s.do(func() (err error) {
+		conn, err = net.DialTimeout("tcp4", netip.AddrPortFrom(to.address, port).String(), 500*time.Millisecond)
+		return err
+	})
+	if err != nil {
+		return "", err
+	}
+	defer conn.Close()
+	conn.SetDeadline(time.Now().Add(10 * time.Second))
+	text, err := io.ReadAll(conn)
+	return strings.TrimSpace(string(text)), err
+}
+
+func (s *space) awaitReach(to *space, port uint16) (source string) {
+	s.Helper()
+	s.await(func(context.Context) (err error) { source, err = s.fetch(to, port); return err })
+	return source
+}
+
+// machine is a host with an agent.
+type machine struct {
+	*space
+	agent agent
+	pods  string // the first three numbers of its pod addresses
+	stop  func()
+}
+
+// addMachine adds a node, or with number 0 a master that is no node.
+func (l *lab) addMachine(name string, subnet, number int, mode Mode) *machine {
+	network := fmt.Sprintf("10.%d.0.", subnet)
+	m := &machine{space: l.router.attach(fmt.Sprint("net", subnet), fmt.Sprint(network, 100+number), network+"254"), pods: fmt.Sprint("10.244.", number)}
+	m.agent = agent{Name: name, APISocket: l.socket, Dir: l.shortDir(), Address: m.address, Mode: mode, IsNode: number > 0}
+	if number > 0 {
+		n := node(name, m.address.String(), m.pods+".0/24")
+		n.Status.Conditions = []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}}
+		_, err := l.api.CoreV1().Nodes().Create(l.Context(), n, metav1.CreateOptions{})
+		l.must(err)
+	}
+	m.start()
+	return m
+}
+
+func (m *machine) start() {
+	text, err := json.Marshal(m.agent)
+	m.must(err)
+	cmd := exec.Command("nsenter", "--net="+m.path(), fmt.Sprintf("/proc/%d/exe", os.Getpid()))
+	cmd.Env, cmd.Stderr = append(os.Environ(), agentVariable+"="+string(text)), m.Output()
+	// The kernel sends that signal when the starting thread ends, so this one is kept until the end.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	started, ended := make(chan error), make(chan struct{})
+	go func() {
+		defer close(ended)
+		runtime.LockOSThread()
+		err := cmd.Start()
+		if started <- err; err == nil {
+			cmd.Wait()
+		}
+	}()
+	m.must(<-started)
+	m.stop = func() { cmd.Process.Kill(); <-ended }
+	m.Cleanup(m.stop)
+}
+
+func (m *machine) addPod(number int) *space {
+	m.await(func(context.Context) error { _, err := m.try("ip link show " + podLink); return err })
+	return m.attach(podLink, fmt.Sprint(m.pods, ".", number), m.pods+".1")
+}
+
+func (m *machine) awaitCondition(text string) {
+	m.Helper()
+	m.await(func(ctx context.Context) error {
+		n, err := m.api.CoreV1().Nodes().Get(ctx, m.agent.Name, metav1.GetOptions{})
+		if c := conditionOf(n, degradedCondition); err == nil && !strings.Contains(c.Message, text) {
+			return fmt.Errorf("the condition is %+v, want %q", c, text)
+		}
+		return err
+	})
+}

@@ -1,0 +1,161 @@
+package network
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+)
+
+const defaultMTU = 1500
+
+// uplink returns the interface that has the node's address.
+func uplink(address netip.Addr) (netlink.Link, error) {
+	addresses, err := netlink.AddrList(nil, netlink.FAMILY_V4)
+	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
+		return nil, err
+	}
+	for _, a := range addresses {
+		if addrOf(a.IP) == address {
+			return netlink.LinkByIndex(a.LinkIndex)
+		}
+	}
+	return nil, cmp.Or(err, fmt.Errorf("no link has the node's address %s", address))
+}
+
+// mtu returns the MTU between the hosts. An address on loopback says nothing about the network.
+func (c Config) mtu() int {
+	if c.MTU != 0 {
+		return c.MTU
+	}
+	if link, err := uplink(c.Address); err == nil && link.Attrs().Flags&net.FlagLoopback == 0 {
+		return link.Attrs().MTU
+	}
+	return defaultMTU
+}
+
+// localSubnets returns the subnets that this host reaches without a router.
+func localSubnets() ([]netip.Prefix, error) {
+	list, err := netlink.RouteListFiltered(netlink.FAMILY_V4, &netlink.Route{Scope: netlink.SCOPE_LINK}, netlink.RT_FILTER_SCOPE)
+	var subnets []netip.Prefix
+	for _, r := range list {
+		// A default route to a point-to-point link leads to a router.
+		if to := prefixOf(r.Dst); r.Protocol != routeProtocol && to.Bits() > 1 {
+			subnets = append(subnets, to)
+		}
+	}
+	return subnets, err
+}
+
+// hardwareAddress derives a locally administered address, so that hosts need not exchange theirs.
+func hardwareAddress(a netip.Addr) net.HardwareAddr {
+	return append(net.HardwareAddr{0x02, byte(routeProtocol)}, a.AsSlice()...)
+}
+
+// syncBridge creates the pods' bridge with the gateway address before the first pod does, because
+// probes are sent to that address.
+func syncBridge(s *state) error {
+	if !s.self.pods.IsValid() {
+		return nil
+	}
+	link, err := netlink.LinkByName(podLink)
+	if _, missing := errors.AsType[netlink.LinkNotFoundError](err); missing {
+		attrs := netlink.NewLinkAttrs()
+		// A bridge without a hardware address of its own takes that of a port, which changes with pods.
+		attrs.Name, attrs.MTU, attrs.HardwareAddr = podLink, s.mtu, hardwareAddress(s.self.gateway())
+		if err := netlink.LinkAdd(&netlink.Bridge{LinkAttrs: attrs}); err != nil && !errors.Is(err, unix.EEXIST) {
+			return fmt.Errorf("create %s: %w", podLink, err)
+		}
+		link, err = netlink.LinkByName(podLink)
+	}
+	if err != nil {
+		return err
+	}
+	return errors.Join(setAddress(link, netip.PrefixFrom(s.self.gateway(), s.self.pods.Bits())), setUp(link))
+}
+
+// configureTunnel gives a node's tunnel the gateway address. What the node itself sends or
+// masquerades into the tunnel then has a source whose replies come back through the tunnel.
+func configureTunnel(link netlink.Link, s *state, overhead int) error {
+	var errs []error
+	if mtu := s.mtu - overhead; link.Attrs().MTU != mtu {
+		errs = append(errs, netlink.LinkSetMTU(link, mtu))
+	}
+	if s.self.pods.IsValid() {
+		errs = append(errs, setAddress(link, netip.PrefixFrom(s.self.gateway(), 32)))
+	} else if !s.self.isNode {
+		errs = append(errs, setAddress(link, netip.PrefixFrom(s.self.address, 32)))
+	}
+	if err := errors.Join(append(errs, setUp(link))...); err != nil {
+		return fmt.Errorf("configure %s: %w", link.Attrs().Name, err)
+	}
+	return nil
+}
+
+func setUp(link netlink.Link) error {
+	if link.Attrs().Flags&net.FlagUp != 0 {
+		return nil
+	}
+	return netlink.LinkSetUp(link)
+}
+
+// setAddress makes want the only IPv4 address of a link.
+func setAddress(link netlink.Link, want netip.Prefix) error {
+	have, err := netlink.AddrList(link, netlink.FAMILY_V4)
+	if err != nil {
+		return err
+	}
+	var errs []error
+	for _, a := range have {
+		if prefixOf(a.IPNet) != want {
+			errs = append(errs, netlink.AddrDel(link, &a))
+		}
+	}
+	if !slices.ContainsFunc(have, func(a netlink.Addr) bool { return prefixOf(a.IPNet) == want }) {
+		errs = append(errs, netlink.AddrReplace(link, &netlink.Addr{IPNet: &net.IPNet{IP: want.Addr().AsSlice(), Mask: ipNet(want).Mask}}))
+	}
+	return errors.Join(errs...)
+}
+
+func removeLinks(names ...string) error {
+	var errs []error
+	for _, name := range names {
+		if link, err := netlink.LinkByName(name); err == nil {
+			errs = append(errs, netlink.LinkDel(link))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// tunnelIndexes returns the indexes of the tunnels that exist, by name.
+func tunnelIndexes() map[string]int {
+	indexes := map[string]int{}
+	for _, name := range []string{vxlanLink, wireGuardLink} {
+		if link, err := netlink.LinkByName(name); err == nil {
+			indexes[name] = link.Attrs().Index
+		}
+	}
+	return indexes
+}
+
+func addrOf(ip net.IP) netip.Addr {
+	a, _ := netip.AddrFromSlice(ip)
+	return a.Unmap()
+}
+
+func prefixOf(n *net.IPNet) netip.Prefix {
+	if n == nil {
+		return netip.Prefix{}
+	}
+	bits, _ := n.Mask.Size()
+	return netip.PrefixFrom(addrOf(n.IP), bits)
+}
+
+func ipNet(p netip.Prefix) *net.IPNet {
+	return &net.IPNet{IP: p.Masked().Addr().AsSlice(), Mask: net.CIDRMask(p.Bits(), p.Addr().BitLen())}
+}

@@ -1,0 +1,144 @@
+package network
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/xebec-io/xebec/internal/wait"
+)
+
+const (
+	// degradedCondition is true on a node whose pods do not reach those of some other Ready node.
+	degradedCondition corev1.NodeConditionType = "PodNetworkDegraded"
+
+	probeInterval = 5 * time.Second
+	probeTimeout  = time.Second
+	// maxProbed bounds the nodes that are probed in one round. Half of it is kept for new ones.
+	maxProbed = 16
+	// A path is broken after this many failed rounds in a row.
+	failureThreshold = 3
+	smallPacket      = 64
+	maxNamed         = 3
+)
+
+// failure is a path that has failed its last probes.
+type failure struct {
+	rounds int
+	reason string
+}
+
+// probe sends full-size packets along the paths to other nodes' pods, and keeps the node's condition
+// up to date, until ctx ends.
+func (r *router) probe(ctx context.Context, hosts *hostWatch) error {
+	failures := map[string]failure{}
+	for wait.For(ctx, probeInterval) {
+		s, node := r.state.Load(), hosts.node(r.NodeName)
+		if s == nil || node == nil || !s.self.pods.IsValid() {
+			continue
+		}
+		var err error
+		if failures, err = probeRound(s, failures); err != nil {
+			r.Logger.Warn("probing other nodes failed", "err", err)
+		}
+		if err := r.report(ctx, node, describe(failures, s.err)); err != nil && ctx.Err() == nil {
+			r.Logger.Warn("reporting the state of the pod network failed; retrying", "err", err)
+		}
+	}
+	return nil
+}
+
+func probeRound(s *state, before map[string]failure) (map[string]failure, error) {
+	var failing, others []path
+	for _, p := range s.paths {
+		switch {
+		case !p.isNode || !p.ready || p.mode == "": // An older node has its gateway address only with pods.
+		case before[p.name].rounds > 0 && len(failing) < maxProbed/2:
+			failing = append(failing, p)
+		default:
+			others = append(others, p)
+		}
+	}
+	rand.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
+	chosen := append(failing, others[:min(len(others), maxProbed-len(failing))]...)
+	if len(chosen) == 0 {
+		return nil, nil
+	}
+	sizes := map[netip.Addr]int{}
+	for _, p := range chosen {
+		sizes[p.gateway()] = s.mtu - map[transport]int{overVXLAN: vxlanOverhead, overWireGuard: wireGuardOverhead}[p.transport]
+	}
+	largest, err := ping(s.self.gateway(), sizes)
+	if err != nil {
+		return before, err
+	}
+	after := map[string]failure{}
+	for _, p := range chosen {
+		switch size, got := sizes[p.gateway()], largest[p.gateway()]; got {
+		case size:
+		case 0:
+			after[p.name] = failure{before[p.name].rounds + 1, fmt.Sprintf("%s does not answer over %s: %s", p.name, p.transport, remedies[p.transport])}
+		default:
+			after[p.name] = failure{before[p.name].rounds + 1, fmt.Sprintf(
+				"packets of %d bytes do not reach %s over %s, but small ones do: set --network-mtu to the MTU between the hosts", size, p.name, p.transport)}
+		}
+	}
+	return after, nil
+}
+
+var remedies = map[transport]string{
+	direct:        "if the network drops packets with pod addresses, use --network vxlan",
+	overVXLAN:     fmt.Sprintf("open UDP port %d between the hosts", VXLANPort),
+	overWireGuard: fmt.Sprintf("open UDP port %d between the hosts", WireGuardPort),
+}
+
+// describe returns what is wrong with the pod network, or "".
+func describe(failures map[string]failure, syncErr error) string {
+	var problems []string
+	if syncErr != nil {
+		problems = append(problems, fmt.Sprintf("%.300s", syncErr))
+	}
+	for _, name := range slices.Sorted(maps.Keys(failures)) {
+		if f := failures[name]; f.rounds >= failureThreshold {
+			problems = append(problems, f.reason)
+		}
+	}
+	if len(problems) > maxNamed {
+		problems = append(problems[:maxNamed], "and more")
+	}
+	return strings.Join(problems, "; ")
+}
+
+func (r *router) report(ctx context.Context, node *corev1.Node, problem string) error {
+	now, old := metav1.Now(), conditionOf(node, degradedCondition)
+	c := corev1.NodeCondition{
+		Type: degradedCondition, Status: corev1.ConditionFalse, Reason: "PathsWork", Message: cmp.Or(problem, "probes reach the pods of other nodes"),
+		LastHeartbeatTime: now, LastTransitionTime: now,
+	}
+	if problem != "" {
+		c.Status, c.Reason = corev1.ConditionTrue, "PathBroken"
+	}
+	if old.Status == c.Status {
+		if c.LastTransitionTime = old.LastTransitionTime; old.Message == c.Message {
+			return nil
+		}
+	}
+	patch, err := json.Marshal(map[string]any{"status": map[string]any{"conditions": []corev1.NodeCondition{c}}})
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	_, err = r.Self.CoreV1().Nodes().PatchStatus(ctx, node.Name, patch)
+	return err
+}
