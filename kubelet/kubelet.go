@@ -71,6 +71,9 @@ type Config struct {
 	// ConfigureNetwork writes the CNI configuration. It is called with the node's pod CIDRs before
 	// any pod starts, and again when they change. If it is nil, CNI is configured externally.
 	ConfigureNetwork func(ctx context.Context, podCIDRs []netip.Prefix) error
+	// AdmitToNetwork, if set, is called with the addresses of a pod that has its own network, and must
+	// succeed before the first container of a sandbox is created.
+	AdmitToNetwork func(ctx context.Context, pod *corev1.Pod, addresses []netip.Addr) error
 
 	// ResolvConf is the resolv.conf file that pods inherit. The default is the file that lists the
 	// host's upstream name servers.

@@ -74,6 +74,25 @@ func (n *node) stranded(s *plan.Sandbox) bool {
 	return err == nil && !slices.ContainsFunc(n.cidrs.CIDRs, func(p netip.Prefix) bool { return p.Contains(ip) })
 }
 
+// admitToNetwork puts the network policies in force for a sandbox that has had no container yet.
+func (w *worker) admitToNetwork(ctx context.Context, pod *corev1.Pod, o *plan.Observed) error {
+	used := slices.ContainsFunc(o.Containers, func(c plan.Container) bool { return c.SandboxID == o.Sandbox.ID })
+	if w.kubelet.AdmitToNetwork == nil || pod.Spec.HostNetwork || used {
+		return nil
+	}
+	var addresses []netip.Addr
+	for _, text := range o.Sandbox.IPs {
+		if a, err := netip.ParseAddr(text); err == nil {
+			addresses = append(addresses, a)
+		}
+	}
+	err := w.kubelet.AdmitToNetwork(ctx, pod, addresses)
+	if err != nil && ctx.Err() == nil {
+		w.event(pod, nil, corev1.EventTypeWarning, "NetworkNotReady", "Network policies are not in force for the pod: "+err.Error())
+	}
+	return err
+}
+
 // waitForNetwork blocks until the pod network is configured. It returns false if ctx is done first.
 func (n *node) waitForNetwork(ctx context.Context) bool {
 	select {

@@ -327,6 +327,11 @@ func (w *worker) carryOut(ctx context.Context, pod *corev1.Pod, o *plan.Observed
 	if p.NewSandbox {
 		w.startSandbox(ctx, pod, o, p.Attempt)
 	}
+	if len(p.Start) > 0 {
+		if err := w.admitToNetwork(ctx, pod, o); err != nil {
+			return err
+		}
+	}
 	for i := range p.Start {
 		if ctx.Err() != nil {
 			return ctx.Err()

@@ -57,6 +57,7 @@ var groupsOf = map[string][]string{
 	"csidrivers":                 {"storage.k8s.io"},
 	"csinodes":                   {"storage.k8s.io"},
 	"csistoragecapacities":       {"storage.k8s.io"},
+	"networkpolicies":            {"networking.k8s.io"},
 	"storageclasses":             {"storage.k8s.io"},
 	"volumeattachments":          {"storage.k8s.io"},
 }
@@ -84,7 +85,9 @@ var (
 
 // proxyRules are for a node's service proxy and network agent, which share a user.
 var proxyRules = []rule{
-	{verbs: read, resources: []string{"services", "endpoints", "endpointslices", "nodes"}},
+	{verbs: read, resources: []string{"services", "endpoints", "endpointslices", "nodes", "leases"}},
+	// A policy selects its peers among all pods, by their labels and those of their namespaces.
+	{verbs: []string{"list", "watch"}, resources: []string{"networkpolicies", "pods", "namespaces"}},
 	{verbs: []string{"create", "update", "patch"}, resources: []string{"events"}},
 }
 
