@@ -24,6 +24,7 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
 	"github.com/xebec-io/xebec/internal/disk"
+	"github.com/xebec-io/xebec/network"
 )
 
 // Config holds the user's settings.
@@ -45,6 +46,8 @@ type Config struct {
 	Kubeconfig string // a context "xebec" is added to this file; empty: none is
 
 	Registries *Registries `json:",omitempty"` // nil: HTTPS with the host's CAs, and no mirrors
+
+	Network network.Mode `json:",omitempty"`
 
 	// Disable names the add-ons that are not installed, separated by commas.
 	Disable string `json:",omitempty"`
@@ -93,10 +96,12 @@ func (c Config) Validate() error {
 		return fmt.Errorf("%d nodes: choose 1 to %d", c.Nodes, maxNodes)
 	case !c.Subnet.IsValid() || !c.Subnet.Addr().Is4() || c.Subnet.Bits() > 24:
 		return fmt.Errorf("the subnet %s must be an IPv4 range of at least 256 addresses (/24)", c.Subnet)
+	case c.Network == network.None:
+		return errors.New("--network none needs hosts of their own, for the CNI plugin's files: use `xebec init`")
 	case c.Subnet.Overlaps(PodRange) || c.Subnet.Overlaps(ServiceRange):
 		return fmt.Errorf("the subnet %s overlaps the ranges of pods (%s) and services (%s)", c.Subnet, PodRange, ServiceRange)
 	}
-	return errors.Join(addon.CheckNames(c.disabled()), certs.ValidateLifetime(c.CertificateLifetime))
+	return errors.Join(addon.CheckNames(c.disabled()), network.Config{Mode: c.Network}.Validate(), certs.ValidateLifetime(c.CertificateLifetime))
 }
 
 // sandbox is one machine of the cluster.

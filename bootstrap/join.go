@@ -20,6 +20,7 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/preflight"
 	"github.com/xebec-io/xebec/internal/clusterapi"
 	"github.com/xebec-io/xebec/internal/wait"
+	"github.com/xebec-io/xebec/network"
 )
 
 // JoinConfig specifies which cluster a host joins, and in which role.
@@ -86,6 +87,11 @@ func (s *setup) findCluster(ctx context.Context, c JoinConfig) (*enroll.Client, 
 	for _, flag := range info.SharedFlags {
 		if r.Master && !s.has(host.Master, flag) {
 			return nil, nil, fmt.Errorf("the cluster's masters use --%s: copy that file to this host and give the flag here too", flag)
+		}
+	}
+	if info.Network != "" && info.Network != string(network.Auto) {
+		for _, flags := range r.Flags {
+			flags["default"] = []string{"network=" + info.Network} // A flag or the file may override it.
 		}
 	}
 	if err := s.useCluster(info.PodRange, info.ServiceRange, info.ClusterDomain); err != nil {

@@ -165,6 +165,9 @@ func startNodes(ctx context.Context, c Config) error {
 		return err
 	}
 	flags := append(c.Registries.nodeFlags(), "--runtime-dir", runtime, "--sandboxed", "--cgroup-parent", c.cgroup())
+	if c.Network != "" {
+		flags = append(flags, "--network", string(c.Network))
+	}
 	var started []host.Host
 	since := time.Now()
 	for _, n := range c.nodes() {

@@ -115,7 +115,13 @@ func (m *master) routePods(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return network.Route(ctx, network.Config{Client: k, PodRange: m.PodRange, Logger: m.Logger})
+	self, err := m.api.own()
+	if err != nil {
+		return err
+	}
+	return network.Route(ctx, network.Config{
+		Client: k, Self: self, NodeName: m.Name, Address: m.Address, PodRange: m.PodRange, MTU: m.NetworkMTU, StateDir: m.CertDir, Logger: m.Logger,
+	})
 }
 
 func (m *master) scaleDNS(ctx context.Context) error {

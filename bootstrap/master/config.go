@@ -16,6 +16,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 	"github.com/xebec-io/xebec/backup"
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
+	"github.com/xebec-io/xebec/network"
 	"github.com/xebec-io/xebec/scheduler"
 )
 
@@ -82,6 +83,10 @@ type Config struct {
 	// RoutePods maintains routes from this host to all pod CIDRs, so that the API server can reach
 	// webhooks, aggregated API servers and targets of the proxy subresource.
 	RoutePods bool
+	// Network is the mode of the pod network that hosts take over when they join.
+	Network network.Mode
+	// NetworkMTU is that between the hosts, for the tunnels of RoutePods. 0: that of the interface.
+	NetworkMTU int
 	// ManageFirewall keeps this master's ports open in the host's firewall.
 	ManageFirewall bool
 	// WithoutControllers and WithoutScheduler disable the built-in controllers and scheduler.

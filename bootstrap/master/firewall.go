@@ -4,12 +4,16 @@ import (
 	"context"
 
 	"github.com/xebec-io/xebec/internal/firewall"
+	"github.com/xebec-io/xebec/network"
 )
 
 func (c Config) firewallRules() firewall.Config {
 	ports := firewall.TCP(c.APIPort)
 	if c.Etcd == nil {
 		ports = firewall.TCP(c.APIPort, c.ClientPort, c.PeerPort)
+	}
+	if c.RoutePods {
+		ports = append(ports, firewall.UDP(network.VXLANPort, network.WireGuardPort)...)
 	}
 	return firewall.Config{Name: firewall.Master, Ports: ports}
 }

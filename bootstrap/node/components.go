@@ -17,7 +17,6 @@ import (
 	"github.com/xebec-io/xebec/internal/ociimage"
 	"github.com/xebec-io/xebec/internal/release"
 	"github.com/xebec-io/xebec/kubelet"
-	"github.com/xebec-io/xebec/network"
 	"github.com/xebec-io/xebec/proxy"
 	"github.com/xebec-io/xebec/proxy/nft"
 )
@@ -33,16 +32,11 @@ func (n *node) components() []component.Component {
 		{Name: "certificates", Advisory: true, Run: n.keeper.Run},
 		{Name: "master-discovery", Advisory: true, Run: n.followMasters},
 		{Name: "network", Run: n.runNetwork},
+		{Name: "network-policy", Run: n.policies.Run},
 		{Name: "proxy", Run: n.runProxy},
 		{Name: "runtime", Run: n.runRuntime, Ready: n.prepareRuntime},
 		{Name: "kubelet", Run: n.runKubelet},
 	}...)
-}
-
-func (n *node) runNetwork(ctx context.Context) error {
-	return network.Run(ctx, network.Config{
-		Client: n.asProxy, NodeName: n.Name, Address: n.Address, PodRange: n.PodRange, ServiceRange: n.ServiceRange, Logger: n.Logger,
-	})
 }
 
 func (n *node) runProxy(ctx context.Context) (err error) {
@@ -110,11 +104,9 @@ func (n *node) runKubelet(ctx context.Context) error {
 		Client: n.asNode, NodeName: n.Name, RuntimeEndpoint: n.runtimeSocket(),
 		RootDir: n.paths.root, LogDir: n.paths.logs, LogLinkDir: n.paths.logLinks, ResolvConf: n.ResolvConf,
 		Labels: n.object.labels, Taints: n.object.taints, Reserved: n.object.reserved, MaxPods: n.MaxPods,
-		HostStopping: hostStopping,
-		Addresses:    []netip.Addr{n.Address},
-		ConfigureNetwork: func(_ context.Context, pods []netip.Prefix) error {
-			return network.WriteCNI(n.paths.cniConf, filepath.Join(n.DataDir, "addresses"), pods)
-		},
+		HostStopping:     hostStopping,
+		Addresses:        []netip.Addr{n.Address},
+		ConfigureNetwork: n.configureNetwork, AdmitToNetwork: n.policies.Admit,
 		ClusterDNS: n.ClusterDNS, ClusterDomain: n.ClusterDomain,
 		CgroupParent: path.Join(n.CgroupParent, n.Name), CgroupSlice: n.slice, Policy: n.Policy,
 		StaticPodPath: n.StaticPodPath, MaxParallelImagePulls: n.MaxParallelImagePulls,

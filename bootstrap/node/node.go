@@ -31,6 +31,7 @@ import (
 	"github.com/xebec-io/xebec/internal/release"
 	"github.com/xebec-io/xebec/internal/resolvconf"
 	"github.com/xebec-io/xebec/kubelet"
+	"github.com/xebec-io/xebec/network"
 )
 
 // Config configures a node.
@@ -49,6 +50,8 @@ type Config struct {
 	PodRange, ServiceRange netip.Prefix
 	ClusterDNS             []netip.Addr
 	ClusterDomain          string
+	Network                network.Mode
+	NetworkMTU             int // between the hosts; 0: that of the interface with Address
 
 	// CgroupParent has the pods' cgroups, in CgroupParent/Name. If it is /xebec and the host runs
 	// systemd, or if an external runtime uses the systemd driver, they are in xebec.slice instead.
@@ -109,6 +112,7 @@ type node struct {
 	object          registration
 	slice           string // of all pods; empty with the cgroupfs driver
 	asNode, asProxy *kubernetes.Clientset
+	policies        *network.Policies
 
 	ca           *x509.CertPool
 	certificates map[string]*pki.Reloader // by name
@@ -139,6 +143,7 @@ func Run(ctx context.Context, c Config) error {
 	if n.asNode, err = n.client(certs.Kubelet); err != nil {
 		return err
 	}
+	n.policies = network.NewPolicies(n.networkConfig())
 	listener, err := net.Listen("tcp", c.BalancerAddress)
 	if err != nil {
 		return fmt.Errorf("API load balancer: %w (on a master's host, choose another port with --balancer-address)", err)
@@ -152,7 +157,7 @@ func (n *node) prepare() (err error) {
 	if n.object, err = n.registration(); err != nil {
 		return err
 	}
-	if err := n.Policy.Validate(); err != nil {
+	if err := errors.Join(n.Policy.Validate(), network.Config{Mode: n.Network, MTU: n.NetworkMTU}.Validate()); err != nil {
 		return err
 	}
 	if n.Sandboxed {

@@ -29,7 +29,7 @@ var managedFlags = []string{
 // commonFlags are the flags of `server` and `node` that the help of `init` and `join` shows.
 var commonFlags = []string{
 	"tls-san", "certificate-lifetime", "backup", "backup-keep", "node-labels", "node-taints", "system-reserved", "max-pods", "eviction-hard",
-	"registry-mirror", "registry-ca", "insecure-registry", "resolv-conf", "container-runtime-endpoint",
+	"registry-mirror", "registry-ca", "insecure-registry", "resolv-conf", "network", "network-mtu", "container-runtime-endpoint",
 }
 
 // hostFlags are the flags that `init` and `join` share. Beside their own, they accept those of

@@ -9,6 +9,12 @@ import (
 
 	"github.com/xebec-io/xebec/bootstrap"
 	"github.com/xebec-io/xebec/bootstrap/node"
+	"github.com/xebec-io/xebec/network"
+)
+
+const (
+	networkUsage    = "how pods reach those of other hosts: auto (direct routes on one link, else VXLAN), vxlan, wireguard, or none for your own CNI plugin"
+	networkMTUUsage = "MTU of the network between the hosts (default: that of this host's interface)"
 )
 
 func nodeCommand() *cobra.Command {
@@ -62,6 +68,8 @@ func nodeCommand() *cobra.Command {
 	f.StringVar(&services, "service-cluster-ip-range", "10.96.0.0/16", "address range of Services")
 	f.StringVar(&dns, "cluster-dns", "10.96.0.10", "IP address of the cluster's DNS Service")
 	f.StringVar(&cfg.ClusterDomain, "cluster-domain", "cluster.local", "DNS domain of Services")
+	f.StringVar((*string)(&cfg.Network), "network", string(network.Auto), networkUsage)
+	f.IntVar(&cfg.NetworkMTU, "network-mtu", 0, networkMTUUsage)
 	f.StringVar(&cfg.CgroupParent, "cgroup-parent", "/xebec", "parent cgroup of the pods' cgroups; on a host with systemd, the default stands for xebec.slice")
 	f.StringVar(&cfg.Runtime, "runtime-dir", "", "directory with containerd, runc and the CNI plugins (default: those built into this program)")
 	f.BoolVar(&cfg.ManageFirewall, "manage-firewall", false, "keep pod traffic, the kubelet's port and node ports accepted in iptables, ufw and firewalld")

@@ -15,6 +15,7 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/master"
 	"github.com/xebec-io/xebec/cmd/xebec/internal/flaggroup"
 	"github.com/xebec-io/xebec/controllers"
+	"github.com/xebec-io/xebec/network"
 	"github.com/xebec-io/xebec/scheduler"
 )
 
@@ -83,6 +84,8 @@ func serverCommand() *cobra.Command {
 			f.StringVar(&address, "advertise-address", "", "IP address at which other hosts reach this master")
 			f.Uint16Var(&cfg.APIPort, "secure-port", 6443, "port of the Kubernetes API")
 			f.BoolVar(&cfg.RoutePods, "route-pods", false, "add routes to the pods on a master that is not a node, to reach webhooks and aggregated APIs (needs root)")
+			f.StringVar((*string)(&cfg.Network), "network", string(network.Auto), networkUsage)
+			f.IntVar(&cfg.NetworkMTU, "network-mtu", 0, networkMTUUsage)
 			f.BoolVar(&cfg.ManageFirewall, "manage-firewall", false, "keep the ports of the API and the store open in iptables, ufw and firewalld (needs root)")
 		}},
 		flaggroup.Group{Title: "Store", Define: func(f *pflag.FlagSet) {

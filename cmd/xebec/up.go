@@ -56,6 +56,7 @@ If --dir holds a cluster already, for example after a reboot, it is started with
 	f.IntVar(&cfg.Masters, "masters", cfg.Masters, "number of masters: 1, 3, 5 or 7")
 	f.IntVar(&cfg.Nodes, "nodes", cfg.Nodes, "number of nodes")
 	f.BoolVar(&cfg.Example, "example", cfg.Example, "start the example application")
+	f.StringVar((*string)(&cfg.Network), "network", "", networkUsage+" (default auto)")
 	f.StringVar(&cfg.Disable, "disable", "", "comma-separated `names` of add-ons not to install: "+strings.Join(bootstrap.AddonNames(), ", "))
 	f.BoolVar(&isolated, "isolated", false, "give the cluster no route beyond this host; images then come from \"xebec image import\"")
 	f.StringVar(&subnet, "subnet", subnet, "addresses of the masters and nodes, a /24 or wider that this machine does not use")
@@ -83,6 +84,7 @@ func withStoredSettings(cfg bootstrap.Config, given func(flag string) bool) boot
 		"isolated":             func() { cfg.Egress = stored.Egress },
 		"example":              func() { cfg.Example = stored.Example },
 		"disable":              func() { cfg.Disable = stored.Disable },
+		"network":              func() { cfg.Network = stored.Network },
 		"kubeconfig":           func() { cfg.Kubeconfig = stored.Kubeconfig },
 		"certificate-lifetime": func() { cfg.CertificateLifetime = stored.CertificateLifetime },
 	} {

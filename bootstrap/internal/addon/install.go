@@ -17,6 +17,7 @@ import (
 
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
 	"github.com/xebec-io/xebec/internal/wait"
+	"github.com/xebec-io/xebec/network"
 )
 
 const defaultClassAnnotation = "storageclass.kubernetes.io/is-default-class"
@@ -51,7 +52,9 @@ func Install(ctx context.Context, config *rest.Config, c phase.Cluster, nodes in
 			return fmt.Errorf("create %s %s: %w", o.GetKind(), o.GetName(), err)
 		}
 	}
-	if nodes == 0 {
+	// Pods cannot start before the user has installed a CNI plugin. An error shows in the waits below.
+	some, err := k.CoreV1().Nodes().List(ctx, metav1.ListOptions{Limit: 1})
+	if nodes == 0 || err == nil && len(some.Items) > 0 && network.ModeOf(&some.Items[0]) == network.None {
 		return nil
 	}
 	for _, o := range all {

@@ -21,7 +21,7 @@ import (
 // the host records. Each of them knows hosts that the others may not.
 func (s *Server) describe(ctx context.Context, k kubernetes.Interface) (Info, error) {
 	info := Info{
-		PodRange: s.PodRange, ServiceRange: s.Master.ServiceRange, ClusterDomain: s.Master.Domain(),
+		PodRange: s.PodRange, ServiceRange: s.Master.ServiceRange, ClusterDomain: s.Master.Domain(), Network: s.Network,
 		SANs: s.Master.SANs, Lifetime: s.Master.Lifetime, SharedFlags: s.SharedFlags,
 	}
 	var err error

@@ -24,18 +24,20 @@ const (
 
 // Info is what a joining host needs to know about the cluster.
 type Info struct {
-	Role          Role          `json:"role"` // of the token
-	Now           time.Time     `json:"now"`  // the master's clock
-	PodRange      netip.Prefix  `json:"podRange"`
-	ServiceRange  netip.Prefix  `json:"serviceRange"`
-	ClusterDomain string        `json:"clusterDomain"`
-	SANs          []string      `json:"sans"`        // the values of --tls-san
-	Lifetime      time.Duration `json:"lifetime"`    // of certificates; 0: the default
-	Masters       []string      `json:"masters"`     // API addresses, host:port
-	LiveMasters   []string      `json:"liveMasters"` // those of Masters that serve now
-	SharedFlags   []string      `json:"sharedFlags"` // see Server.SharedFlags
-	PeerURLs      []string      `json:"peerURLs"`    // of the store's members
-	Hosts         []Host        `json:"hosts"`       // includes those that have only begun to join
+	Role          Role         `json:"role"` // of the token
+	Now           time.Time    `json:"now"`  // the master's clock
+	PodRange      netip.Prefix `json:"podRange"`
+	ServiceRange  netip.Prefix `json:"serviceRange"`
+	ClusterDomain string       `json:"clusterDomain"`
+	// Network is the mode that a new host uses unless it is given another.
+	Network     string        `json:"network,omitempty"`
+	SANs        []string      `json:"sans"`        // the values of --tls-san
+	Lifetime    time.Duration `json:"lifetime"`    // of certificates; 0: the default
+	Masters     []string      `json:"masters"`     // API addresses, host:port
+	LiveMasters []string      `json:"liveMasters"` // those of Masters that serve now
+	SharedFlags []string      `json:"sharedFlags"` // see Server.SharedFlags
+	PeerURLs    []string      `json:"peerURLs"`    // of the store's members
+	Hosts       []Host        `json:"hosts"`       // includes those that have only begun to join
 }
 
 // Host is a name and an address that are taken.

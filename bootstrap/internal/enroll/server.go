@@ -36,6 +36,7 @@ type Server struct {
 	Master      certs.Master
 	CertDir     string
 	APIPort     uint16
+	Network     string // the mode of the pod network
 	PodRange    netip.Prefix
 	Members     func() membership.List               // of the store; empty with an external store
 	Client      func() (kubernetes.Interface, error) // with all permissions

@@ -19,6 +19,7 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
 	"github.com/xebec-io/xebec/internal/identity"
 	"github.com/xebec-io/xebec/internal/wait"
+	"github.com/xebec-io/xebec/network"
 )
 
 // StartMaster starts a master. The flags say at least how its store member finds the others.
@@ -105,6 +106,9 @@ func nodeReady(ctx context.Context, k kubernetes.Interface, name string, since t
 	node, err := k.CoreV1().Nodes().Get(ctx, name, metav1.GetOptions{})
 	if err != nil {
 		return err
+	}
+	if network.ModeOf(node) == network.None {
+		return nil // It becomes Ready when the user has installed a CNI plugin.
 	}
 	for _, c := range node.Status.Conditions {
 		if c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue {
