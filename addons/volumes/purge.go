@@ -57,7 +57,8 @@ func Purge(kubeletDir string) error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	errs := []error{os.RemoveAll(socketPath(kubeletDir))}
+	inside, outside := pool.IDFiles(dir)
+	errs := []error{os.RemoveAll(socketPath(kubeletDir)), os.RemoveAll(outside), os.RemoveAll(inside)}
 	for _, e := range entries {
 		switch name := e.Name(); name {
 		case string(pool.Volumes), string(pool.Snapshots), "tmp", "shares", "provisioning":

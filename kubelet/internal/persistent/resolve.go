@@ -8,12 +8,14 @@ import (
 	"strconv"
 	"strings"
 
+	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/component-helpers/storage/ephemeral"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 	"k8s.io/utils/ptr"
 
+	"github.com/xebec-io/xebec/internal/mount"
 	"github.com/xebec-io/xebec/kubelet/internal/coverage"
 )
 
@@ -109,6 +111,9 @@ func (m *Manager) resolve(ctx context.Context, pod *corev1.Pod, r *request) (*vo
 	if options, ok := pv.Annotations[corev1.MountOptionAnnotation]; ok && pv.Spec.CSI == nil {
 		v.Spec.MountOptions = strings.Split(options, ",")
 	}
+	// The runtime sets the flags of a container's mount anew, so the option alone would have no effect.
+	flags, _ := mount.ParseOptions(v.Spec.MountOptions)
+	v.ReadOnly = v.ReadOnly || flags&unix.MS_RDONLY != 0
 	if group, err := strconv.ParseUint(pv.Annotations[annotationGroup], 10, 31); err == nil {
 		v.Group = new(int64(group))
 	}

@@ -347,3 +347,17 @@ func TestRefusals(t *testing.T) {
 	f.must(errors.Join(f.down(first), f.up(second), f.down(second)))
 	f.clean()
 }
+
+func TestMountOptionMakesVolumeReadOnly(t *testing.T) {
+	f := start(t, noAttach, stages)
+	if f == nil {
+		return
+	}
+	f.bind("pv", csiSource+", mountOptions: [noatime, ro]")
+	pod := f.newPod("a", "pv")
+	f.must(f.up(pod))
+	if m, err := f.Mount(pod.UID, &pod.Spec.Volumes[0]); err != nil || !m.ReadOnly {
+		t.Errorf("the container gets %+v (%v)", m, err)
+	}
+	f.must(f.down(pod))
+}

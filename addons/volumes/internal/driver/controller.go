@@ -109,6 +109,12 @@ func (d *Driver) createEntry(ctx context.Context, name string, want pool.Record,
 		if t.kind() != want.Kind {
 			return nil, failf(codes.InvalidArgument, "the source has type %s and the class has type %s: use the class of the source", t.kind(), want.Kind)
 		}
+		if want.Filesystem != "" && t.entry.Filesystem != "" {
+			if asked := r.VolumeCapabilities[0].GetMount().FsType; asked != "" && asked != t.entry.Filesystem {
+				return nil, failf(codes.InvalidArgument, "the source has %s and the class asks for %s: use the class of the source", t.entry.Filesystem, asked)
+			}
+			want.Filesystem = t.entry.Filesystem
+		}
 		if source = t.entry; r.CapacityRange == nil {
 			want.Bytes = source.Bytes
 		} else if want.Bytes < source.Bytes {

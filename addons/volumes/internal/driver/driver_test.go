@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 	"google.golang.org/grpc/codes"
 
+	"github.com/xebec-io/xebec/addons/volumes/internal/loop"
 	"github.com/xebec-io/xebec/addons/volumes/internal/pool"
 	"github.com/xebec-io/xebec/internal/namespacetest"
 	"github.com/xebec-io/xebec/internal/wait"
@@ -222,7 +223,7 @@ func TestDirectory(t *testing.T) {
 	if must(t, unix.Statfs(readOnly, &s)); s.Flags&unix.ST_RDONLY == 0 || s.Flags&unix.ST_NOEXEC == 0 {
 		t.Errorf("the read-only mount has flags %#x", s.Flags)
 	}
-	must(t, unmount(readOnly))
+	must(t, unmount(u.id, readOnly))
 	u.release()
 	if err := u.publish(u.path, false); Code(err) != codes.FailedPrecondition {
 		t.Errorf("publishing a volume that is not staged: %v", err)
@@ -309,4 +310,44 @@ func TestBlockVolumeIsNeverFormatted(t *testing.T) {
 		}
 		return nil
 	}))
+}
+
+func TestBlockVolumeOutlivesAnotherReaderOfItsDevice(t *testing.T) {
+	if !isolate(t) {
+		return
+	}
+	u := use(t, start(t), request("v", "fixed", 1, block()))
+	e, err := u.d.pool.Get(pool.Volumes, "v")
+	must(t, err)
+	reader, err := loop.Find(e.Data()) // as udev does
+	must(t, err)
+	u.release()
+	u.mount()
+	must(t, reader.Close())
+	if err := os.WriteFile(u.path, []byte("data"), 0); err != nil {
+		t.Errorf("the device was detached under its pod: %v", err)
+	}
+}
+
+func TestRawCloneIsNotTreatedAsFilesystem(t *testing.T) {
+	if !isolate(t) {
+		return
+	}
+	d := start(t)
+	source, err := d.CreateVolume(t.Context(), request("source", "fixed", 1, capability("")))
+	must(t, err)
+	r := request("xfs", "fixed", 1, capability("xfs"))
+	r.VolumeContentSource = cloneOf(source.Volume.VolumeId)
+	if _, err := d.CreateVolume(t.Context(), r); Code(err) != codes.InvalidArgument {
+		t.Errorf("a clone with another file system: %v", err)
+	}
+	r.Name, r.VolumeCapabilities[0], r.CapacityRange.RequiredBytes = "raw", block(), 16<<20
+	u := use(t, d, r)
+	before, err := os.ReadFile(u.path)
+	must(t, err)
+	_, err = d.NodeExpandVolume(t.Context(), &csi.NodeExpandVolumeRequest{VolumeId: u.id, VolumePath: u.path, CapacityRange: &csi.CapacityRange{RequiredBytes: 32 << 20}})
+	must(t, err)
+	if after, err := os.ReadFile(u.path); len(after) != 32<<20 || !bytes.HasPrefix(after, before) {
+		t.Errorf("the expansion has changed the data, or left %d bytes (%v)", len(after), err)
+	}
 }

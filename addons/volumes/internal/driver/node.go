@@ -99,7 +99,7 @@ func (d *Driver) stage(ctx context.Context, t *target, at string, m *csi.VolumeC
 	// Some file systems grow only before they are mounted, and some only after. A failure must not
 	// keep a pod from its data. NodeExpandVolume reports it to the claim.
 	grow := func() {
-		if err := t.entry.Grow(ctx); err != nil {
+		if err := t.entry.Grow(ctx, false); err != nil {
 			d.log.Warn("growing the file system failed", "volume", t.Name, "err", err)
 		}
 	}
@@ -125,10 +125,10 @@ func (d *Driver) NodeUnstageVolume(ctx context.Context, r *csi.NodeUnstageVolume
 	if Code(err) == codes.Aborted {
 		return nil, err
 	} else if err != nil {
-		return &csi.NodeUnstageVolumeResponse{}, unmount(r.StagingTargetPath)
+		return &csi.NodeUnstageVolumeResponse{}, unmount(r.VolumeId, r.StagingTargetPath)
 	}
 	defer t.release()
-	if err = unmount(r.StagingTargetPath); err == nil && t.kind() == pool.Image {
+	if err = unmount(r.VolumeId, r.StagingTargetPath); err == nil && t.kind() == pool.Image {
 		err = loop.Detach(t.entry.Data())
 	}
 	return &csi.NodeUnstageVolumeResponse{}, err
@@ -169,7 +169,7 @@ func (d *Driver) NodePublishVolume(ctx context.Context, r *csi.NodePublishVolume
 		// An earlier process may have died between the mount and its restriction.
 		return &csi.NodePublishVolumeResponse{}, mount.Restrict(r.TargetPath, flags)
 	}
-	if err := unmount(r.TargetPath); err != nil { // The volume was staged again since.
+	if err := unmount(r.VolumeId, r.TargetPath); err != nil { // The volume was staged again since.
 		return nil, err
 	}
 	return &csi.NodePublishVolumeResponse{}, mount.Bind(source, r.TargetPath, flags)
@@ -212,7 +212,7 @@ func (d *Driver) NodeUnpublishVolume(_ context.Context, r *csi.NodeUnpublishVolu
 	if r.VolumeId == "" || r.TargetPath == "" {
 		return nil, failf(codes.InvalidArgument, "the request needs a volume ID and a target path")
 	}
-	if err := unmount(r.TargetPath); err != nil {
+	if err := unmount(r.VolumeId, r.TargetPath); err != nil {
 		return nil, err
 	}
 	d.writers.CompareAndDelete(r.VolumeId, r.TargetPath)
@@ -222,11 +222,16 @@ func (d *Driver) NodeUnpublishVolume(_ context.Context, r *csi.NodeUnpublishVolu
 	return &csi.NodeUnpublishVolumeResponse{}, nil
 }
 
-// unmount removes all mounts at a path. It does not look at the path first, because that would hang
-// if an NFS server is down.
-func unmount(point string) error {
+// unmount removes all mounts of a volume at a path. It does not look at the path first, because that
+// would hang if an NFS server is down. A call that hangs for that reason keeps the mount busy, so an
+// NFS volume is unmounted lazily.
+func unmount(handle, point string) error {
+	flags := unix.UMOUNT_NOFOLLOW
+	if id, _ := ParseID(handle); id.OnNFS() {
+		flags |= unix.MNT_DETACH
+	}
 	for {
-		switch err := unix.Unmount(point, unix.UMOUNT_NOFOLLOW); err {
+		switch err := unix.Unmount(point, flags); err {
 		case nil:
 		case unix.EINVAL, unix.ENOENT:
 			return nil
@@ -254,7 +259,7 @@ func (d *Driver) NodeExpandVolume(ctx context.Context, r *csi.NodeExpandVolumeRe
 		err = d.pool.Expand(t.entry, size)
 	}
 	if err == nil {
-		err = t.entry.Grow(ctx)
+		err = t.entry.Grow(ctx, r.VolumeCapability.GetBlock() != nil)
 	}
 	return &csi.NodeExpandVolumeResponse{CapacityBytes: size}, err
 }

@@ -49,7 +49,7 @@ func (d *Driver) takeSnapshot(ctx context.Context, name, volume string) (*pool.E
 	if t.OnNFS() {
 		return nil, failf(codes.InvalidArgument, "an NFS volume has no snapshots: use those of the server %s", t.Server)
 	}
-	r := pool.Record{Kind: t.entry.Kind, Bytes: t.entry.Bytes, Source: volume, Claim: t.entry.Claim}
+	r := pool.Record{Kind: t.entry.Kind, Bytes: t.entry.Bytes, Filesystem: t.entry.Filesystem, Source: volume, Claim: t.entry.Claim}
 	return d.pool.Create(ctx, pool.Snapshots, name, r, t.entry)
 }
 

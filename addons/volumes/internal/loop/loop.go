@@ -24,8 +24,10 @@ type Device struct{ *os.File }
 // Attach returns the device of a file, and attaches one if there is none. With autoDetach, the
 // kernel detaches a new device once it is neither open nor mounted.
 func Attach(path string, autoDetach bool) (*Device, error) {
-	if d, err := Find(path); d != nil || err != nil {
-		return d, err
+	if d, err := Find(path); err != nil {
+		return nil, err
+	} else if d != nil {
+		return d.keep(autoDetach)
 	}
 	file, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
@@ -64,6 +66,20 @@ func Attach(path string, autoDetach bool) (*Device, error) {
 		}
 	}
 	return nil, errors.New("other processes took every free loop device first")
+}
+
+// keep cancels a Detach that is waiting for another process to close the device. Otherwise the device
+// would be detached under its new user, who would then see the next file that is attached to it.
+func (d *Device) keep(autoDetach bool) (*Device, error) {
+	info, err := unix.IoctlLoopGetStatus64(int(d.Fd()))
+	if err == nil && !autoDetach && info.Flags&unix.LO_FLAGS_AUTOCLEAR != 0 {
+		info.Flags &^= unix.LO_FLAGS_AUTOCLEAR
+		err = unix.IoctlLoopSetStatus64(int(d.Fd()), info)
+	}
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("keep %s attached: %w", d.Name(), err), d.Close())
+	}
+	return d, nil
 }
 
 // Find returns the device that a file is attached to, or nil.

@@ -27,8 +27,22 @@ const (
 var ErrChanged = errors.New("the source was written to while it was copied, so the copy would not be consistent: " +
 	"stop its writers, or use a file system volume of class local-fixed, which is frozen for the copy")
 
+// holdOff keeps a source from being copied again for holdOffFactor times as long as a failed copy of it
+// took. Retries would otherwise keep it frozen, or the disk busy, nearly all the time.
+type holdOff struct {
+	until time.Time
+	cause error
+}
+
+const holdOffFactor = 10
+
 // copy durably copies the data of source to the new path target, as it was at one point in time.
 func (p *Pool) copy(ctx context.Context, source *Entry, target string) error {
+	if h, ok := p.holdOffs.Load(source.dir); ok && time.Now().Before(h.(holdOff).until) {
+		return h.(holdOff).cause
+	}
+	p.holdOffs.Delete(source.dir)
+	start := time.Now()
 	usage, err := source.Usage(ctx)
 	if err != nil {
 		return err
@@ -37,6 +51,9 @@ func (p *Pool) copy(ctx context.Context, source *Entry, target string) error {
 		return err
 	}
 	if err := source.whileQuiet(func() error { return copyUnchanged(ctx, source.Data(), target) }); err != nil {
+		if !errors.Is(err, context.Canceled) {
+			p.holdOffs.Store(source.dir, holdOff{time.Now().Add(holdOffFactor * time.Since(start)), err})
+		}
 		return err
 	}
 	copied, err := os.Open(target)

@@ -43,17 +43,17 @@ func format(ctx context.Context, filesystem, image string) error {
 }
 
 // ErrNeedsRestart means that a file system can grow only while it is not mounted.
-var ErrNeedsRestart = errors.New("this node cannot grow a mounted ext4 file system, because it lacks CAP_SYS_RESOURCE: restart the pod")
+var ErrNeedsRestart = errors.New("this node cannot grow a mounted ext4 file system, because it lacks CAP_SYS_RESOURCE: stop all pods that use the volume, and start them again")
 
-// Grow extends the loop device of an expanded image, and the file system on it. A file system that
-// is not mounted is grown only if that cannot be done later, because growing a mounted one is
-// journaled and survives a crash.
-func (e *Entry) Grow(ctx context.Context) error {
+// Grow extends the loop device of an expanded image and, unless it is used raw, the file system on it.
+// A file system that is not mounted is grown only if that cannot be done later, because growing a
+// mounted one is journaled and survives a crash.
+func (e *Entry) Grow(ctx context.Context, raw bool) error {
 	return e.withDevice(func(device *loop.Device, root *os.File) error {
 		if device == nil {
 			return nil
 		}
-		if err := device.Resize(); err != nil || e.Filesystem == "" || e.FilesystemBytes >= e.Bytes {
+		if err := device.Resize(); err != nil || raw || e.Filesystem == "" || e.FilesystemBytes >= e.Bytes {
 			return err
 		}
 		var err error

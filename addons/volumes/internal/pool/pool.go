@@ -3,6 +3,7 @@
 //	volumes/NAME/record.json     a [Record]
 //	volumes/NAME/data            a directory, or the image file of a loop device
 //	snapshots/NAME/...           the same
+//	id                           a random text; see [IDFiles]
 //	tmp/                         entries that are being created or deleted
 //
 // An entry appears and disappears by one rename, so a crash leaves only files in tmp, which
@@ -10,6 +11,7 @@
 package pool
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -89,21 +91,14 @@ type Pool struct {
 	unlock     func()
 	leftovers  []string   // in tmp when the pool was opened
 	allocation sync.Mutex // held from a check of the free space until that space is taken
+	identity   sync.Mutex // held while the ID files are written
+	holdOffs   sync.Map   // by the directory of a source, a holdOff
 }
 
 // Open creates the pool in dir if necessary, and locks it against other processes.
 func Open(dir string) (*Pool, error) {
-	// Volumes are writable for everyone, so users of the host must not reach them.
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := makeDirs(dir); err != nil {
 		return nil, err
-	}
-	if err := errors.Join(os.Chmod(dir, 0o700), disk.SyncDir(vfs.Default, filepath.Dir(dir))); err != nil {
-		return nil, err
-	}
-	for _, name := range []string{string(Volumes), string(Snapshots), "tmp"} {
-		if err := disk.MkdirAll(vfs.Default, filepath.Join(dir, name)); err != nil {
-			return nil, err
-		}
 	}
 	unlock, err := disk.LockDir(dir)
 	if err != nil {
@@ -119,6 +114,15 @@ func Open(dir string) (*Pool, error) {
 		p.leftovers = append(p.leftovers, filepath.Join(dir, "tmp", name.Name()))
 	}
 	return p, nil
+}
+
+func makeDirs(dir string) error {
+	for _, name := range []string{string(Volumes), string(Snapshots), "tmp"} {
+		if err := disk.MkdirAll(vfs.Default, filepath.Join(dir, name)); err != nil {
+			return err
+		}
+	}
+	return os.Chmod(dir, 0o700) // Volumes are writable for everyone, so users of the host must not reach them.
 }
 
 // Close unlocks the pool.
@@ -137,7 +141,13 @@ func (p *Pool) Sweep() error {
 }
 
 // Get returns an entry, or an error that wraps [ErrNotFound].
-func (p *Pool) Get(area Area, name string) (*Entry, error) { return read(p.dir, area, name) }
+func (p *Pool) Get(area Area, name string) (*Entry, error) {
+	e, err := read(p.dir, area, name)
+	if errors.Is(err, ErrNotFound) {
+		return nil, cmp.Or(p.checkDisk(), err)
+	}
+	return e, err
+}
 
 // ErrNotFound means that a pool has no entry of a name.
 var ErrNotFound = errors.New("not found")
@@ -180,6 +190,9 @@ func List(dir string, area Area) ([]*Entry, error) {
 // Create durably makes an entry. It is empty if source is nil, and otherwise a copy of source at one
 // point in time.
 func (p *Pool) Create(ctx context.Context, area Area, name string, r Record, source *Entry) (*Entry, error) {
+	if err := p.bindToDisk(); err != nil {
+		return nil, err
+	}
 	r.Version, r.Created, r.FilesystemBytes = recordVersion, time.Now().UTC(), r.Bytes
 	e := &Entry{Record: r, Name: name, dir: p.temporaryName()}
 	if err := os.Mkdir(e.dir, 0o700); err != nil {
@@ -190,7 +203,7 @@ func (p *Pool) Create(ctx context.Context, area Area, name string, r Record, sou
 	var err error
 	switch {
 	case source != nil:
-		e.Filesystem, e.FilesystemBytes = source.Filesystem, source.FilesystemBytes
+		e.FilesystemBytes = source.FilesystemBytes
 		if err = p.copy(ctx, source, e.Data()); err == nil && area == Volumes && e.Kind == Image {
 			err = p.allocate(e.Data(), e.Bytes)
 		}
@@ -235,6 +248,7 @@ func (p *Pool) Delete(e *Entry) error {
 	if err := e.checkUnused(); err != nil {
 		return err
 	}
+	p.holdOffs.Delete(e.dir)
 	doomed := p.temporaryName()
 	if err := os.Rename(e.dir, doomed); err != nil {
 		return err

@@ -130,6 +130,20 @@ func TestFailedCreationLeavesNothing(t *testing.T) {
 	checkOnly(t, p, "volumes/source")
 }
 
+func TestMissingDiskIsNotAnEmptyPool(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "pool")
+	create(t, open(t, dir), "v", Record{Kind: Directory})
+	must(t, os.Rename(dir, dir+"-unmounted"))
+	p := open(t, dir)
+	_, getErr := p.Get(Volumes, "v")
+	_, createErr := p.Create(t.Context(), Volumes, "w", Record{Kind: Directory}, nil)
+	for _, err := range []error{getErr, createErr} {
+		if err == nil || errors.Is(err, ErrNotFound) || !strings.Contains(err.Error(), "mount that disk") {
+			t.Errorf("got %v", err)
+		}
+	}
+}
+
 func TestSweepRemovesOnlyLeftovers(t *testing.T) {
 	dir := t.TempDir()
 	must(t, os.MkdirAll(dir+"/tmp/old/data", 0o700))

@@ -29,9 +29,10 @@ const reviewInterval = 10 * time.Second
 // PersistentVolume: it may be retained, or the cluster may have been restored from an older backup.
 type intents string
 
-func (i intents) prepare() error { return os.MkdirAll(string(i), 0o700) }
-
 func (i intents) add(claim *corev1.PersistentVolumeClaim) error {
+	if err := os.MkdirAll(string(i), 0o700); err != nil {
+		return err
+	}
 	err := os.Symlink(cache.MetaObjectToName(claim).String(), filepath.Join(string(i), string(claim.UID)))
 	if errors.Is(err, fs.ErrExist) {
 		return nil
@@ -52,6 +53,9 @@ func (i intents) list() (map[types.UID]cache.ObjectName, error) {
 			claims[types.UID(e.Name())] = key
 		}
 	}
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
 	return claims, err
 }
 
@@ -62,8 +66,12 @@ func (s *sidecar) reviewIntents(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		for _, key := range claims {
-			s.claims.Add(key)
+		for uid, key := range claims {
+			// A claim that is still being provisioned keeps its back-off.
+			claim, err := s.k.CoreV1().PersistentVolumeClaims(key.Namespace).Get(ctx, key.Name, metav1.GetOptions{})
+			if apierrors.IsNotFound(err) || err == nil && (claim.UID != uid || !awaitsVolume(claim)) {
+				s.claims.Add(key)
+			}
 		}
 	}
 	return nil

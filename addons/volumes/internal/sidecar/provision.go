@@ -66,6 +66,12 @@ func (s *sidecar) provision(ctx context.Context, claim *corev1.PersistentVolumeC
 		return err
 	}
 	if sourceNode != "" && sourceNode != s.Node {
+		node, err := s.k.CoreV1().Nodes().Get(ctx, sourceNode, metav1.GetOptions{})
+		if err != nil {
+			return fmt.Errorf("the data source is on node %s: %w", sourceNode, err)
+		} else if !allows(class.AllowedTopologies, node.Labels) {
+			return fmt.Errorf("the data source is on node %s, which the allowedTopologies of class %s exclude: use another class", sourceNode, class.Name)
+		}
 		// The scheduler does not know where a source is, but it follows this annotation.
 		s.events.Eventf(claim, corev1.EventTypeNormal, "Provisioning", "The data source is on node %s, so the volume is created there", sourceNode)
 		return s.selectNode(ctx, claim, sourceNode)
@@ -108,6 +114,10 @@ func (s *sidecar) volunteer(ctx context.Context, claim *corev1.PersistentVolumeC
 		return err
 	}
 	if node.Spec.Unschedulable || !allows(class.AllowedTopologies, node.Labels) {
+		if time.Since(claim.CreationTimestamp.Time) > time.Minute {
+			s.events.Eventf(claim, corev1.EventTypeWarning, "ProvisioningFailed",
+				"No node has taken the claim. Node %s is cordoned, or outside the allowedTopologies of class %s", s.Node, class.Name)
+		}
 		s.claims.AddAfter(cache.MetaObjectToName(claim), standbyDelay())
 		return nil
 	}

@@ -90,7 +90,7 @@ func Run(ctx context.Context, cfg Config) error {
 	var err, watchErr error
 	s.clients, err = newClients(cfg.API, requestTimeout)
 	s.watches, watchErr = newClients(cfg.API, 0)
-	if err := errors.Join(err, watchErr, s.intents.prepare()); err != nil {
+	if err := errors.Join(err, watchErr); err != nil {
 		return err
 	}
 	group, ctx := errgroup.WithContext(ctx)

@@ -54,11 +54,6 @@ func (s *sidecar) resolveSource(ctx context.Context, claim *corev1.PersistentVol
 		return nil, "", fmt.Errorf("data source %s %s: %w", ref.Kind, ref.Name, err)
 	}
 	id, _ := driver.ParseID(handle) // The driver rejects a bad handle.
-	if id.Node != "" && id.Node != s.Node {
-		if _, err := s.k.CoreV1().Nodes().Get(ctx, id.Node, metav1.GetOptions{}); err != nil {
-			return nil, "", fmt.Errorf("data source %s %s is on node %s: %w", ref.Kind, ref.Name, id.Node, err)
-		}
-	}
 	return source, id.Node, nil
 }
 
