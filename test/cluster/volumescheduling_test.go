@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 // withVolumes simulates a cluster with the nodes a and b, the hollow provisioner, and the class
@@ -239,5 +241,23 @@ func TestReadWriteOncePod(t *testing.T) {
 		c.finish("urgent")
 		time.Sleep(10 * time.Second)
 		c.expect(podsPath+"/second", "status.phase", "Running")
+	})
+}
+
+// The copy may be possible only on another node, and a new volume would tie the pod to this one.
+func TestClaimWithDataSourceIsProvisionedFirst(t *testing.T) {
+	simulate(t, func(t *testing.T, c *cluster) {
+		c.node("a", "4")
+		c.class("absent", "absent.example.com", "")
+		c.addClaim("new", "absent", "1Gi", "")
+		c.addClaim("copy", "absent", "1Gi", "dataSource: {kind: PersistentVolumeClaim, name: source},")
+		c.createPods(using("new", "copy"), "db")
+		time.Sleep(settled)
+		for name, want := range map[string]string{"new": "", "copy": "a"} {
+			claim, err := c.CoreV1().PersistentVolumeClaims("default").Get(t.Context(), name, metav1.GetOptions{})
+			if got := claim.Annotations["volume.kubernetes.io/selected-node"]; err != nil || got != want {
+				t.Errorf("claim %s has the node %q, want %q (%v)", name, got, want, err)
+			}
+		}
 	})
 }

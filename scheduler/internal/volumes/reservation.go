@@ -66,19 +66,34 @@ func (r *reservation) objects() (uids []types.UID) {
 	return uids
 }
 
-// PreBind writes the choices and waits until all claims are bound.
+// PreBind writes the choices and waits until all claims are bound. Claims with a data source come
+// first. Their volumes may be possible only on the node of that source, and a new volume on this node
+// would then leave the pod without any node.
 func (r *reservation) PreBind(ctx context.Context) error {
 	written := make([]string, len(r.choices))
-	for i, c := range r.choices {
-		var err error
-		if written[i], err = r.write(ctx, c); err != nil {
-			return fmt.Errorf("binding volumes: claim %q: %w", c.claim.Name, err)
+	for _, first := range []bool{true, false} {
+		for i, c := range r.choices {
+			if r.comesFirst(c.claim) != first {
+				continue
+			}
+			var err error
+			if written[i], err = r.write(ctx, c); err != nil {
+				return fmt.Errorf("binding volumes: claim %q: %w", c.claim.Name, err)
+			}
+		}
+		if err := r.await(ctx, written); err != nil {
+			return fmt.Errorf("binding volumes: %w", err)
 		}
 	}
-	if err := r.await(ctx, written); err != nil {
-		return fmt.Errorf("binding volumes: %w", err)
-	}
 	return nil
+}
+
+// comesFirst reports whether a claim has a data source, or is that of another of the pod's claims.
+func (r *reservation) comesFirst(claim *corev1.PersistentVolumeClaim) bool {
+	return slices.ContainsFunc(r.choices, func(c choice) bool {
+		source := c.claim.Spec.DataSourceRef
+		return source != nil && (c.claim == claim || source.Name == claim.Name)
+	})
 }
 
 // Release makes the caches the only source again. If they do not show a write yet, a choice that
@@ -164,6 +179,9 @@ func (r *reservation) firstUnbound(written []string) (name string, _ error) {
 		return "", err
 	}
 	for i, c := range r.choices {
+		if written[i] == "" {
+			continue // Its turn has not come.
+		}
 		bound, err := r.check(c, written[i], node)
 		if err != nil {
 			return "", err
