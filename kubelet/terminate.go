@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -151,7 +152,7 @@ func (w *worker) quiet(ctx context.Context, pod *corev1.Pod, o *plan.Observed) e
 }
 
 // stopContainers stops containers in parallel, within one grace period. All preStop hooks start at
-// once. A sidecar gets its signal only after the other containers and all later sidecars have
+// once. A sidecar gets its signal only after the regular containers and all later sidecars have
 // exited, or when the grace period is over.
 func (w *worker) stopContainers(ctx context.Context, pod *corev1.Pod, kills []plan.Kill) error {
 	exited := make([]chan struct{}, len(kills))
@@ -162,7 +163,8 @@ func (w *worker) stopContainers(ctx context.Context, pod *corev1.Pod, kills []pl
 	for i, kill := range kills {
 		var after []chan struct{}
 		for j, other := range kills {
-			if stopRank(pod, other.Name) < stopRank(pod, kill.Name) {
+			debugging := slices.ContainsFunc(pod.Spec.EphemeralContainers, func(e corev1.EphemeralContainer) bool { return e.Name == other.Name })
+			if stopRank(pod, other.Name) < stopRank(pod, kill.Name) && !debugging {
 				after = append(after, exited[j])
 			}
 		}
@@ -204,7 +206,9 @@ func (w *worker) stopContainer(ctx context.Context, pod *corev1.Pod, kill plan.K
 		}
 		w.event(pod, spec, corev1.EventTypeNormal, "Killing", message)
 		if grace > 0 && spec.Lifecycle != nil && spec.Lifecycle.PreStop != nil {
-			if err := probe.Hook(graceful, spec.Lifecycle.PreStop, w.target(pod, spec, kill.ID)); err != nil && ctx.Err() == nil {
+			if err := probe.Hook(graceful, spec.Lifecycle.PreStop, w.target(pod, spec, kill.ID)); err != nil && ctx.Err() != nil {
+				w.forgetStop(kill.ID)
+			} else if err != nil {
 				w.event(pod, spec, corev1.EventTypeWarning, "FailedPreStopHook", "PreStopHook failed: "+err.Error())
 			}
 		}
@@ -234,6 +238,14 @@ func (w *worker) firstStop(id string) bool {
 	first := !w.hooked[id]
 	w.hooked[id] = true
 	return first
+}
+
+// forgetStop makes the next attempt run a preStop hook again that was interrupted, as by the deletion
+// of a pod whose container is being restarted.
+func (w *worker) forgetStop(id string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	delete(w.hooked, id)
 }
 
 func containerSpec(pod *corev1.Pod, name string) *corev1.Container {

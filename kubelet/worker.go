@@ -54,6 +54,7 @@ type worker struct {
 	maxGrace  time.Duration          // set by fail
 	health    map[string]plan.Health // by container ID
 	hooked    map[string]bool        // containers whose preStop hook has run, by ID
+	unhealthy map[string]string      // by name, the ID of the last instance that was stopped for a failed probe
 	starting  string                 // see setStarting
 	replaced  []string               // see setReplaced
 	setup     *plan.Failure
@@ -85,6 +86,7 @@ func newWorker(k *Kubelet, pod *corev1.Pod) *worker {
 		failures:  map[string]plan.Failure{},
 		probes:    map[string]context.CancelFunc{},
 		hooked:    map[string]bool{},
+		unhealthy: map[string]string{},
 	}
 	w.volumeChanges = map[int]chan struct{}{}
 	for i := range pod.Spec.Volumes {
@@ -237,6 +239,10 @@ func (w *worker) sync(ctx, parent context.Context, pod *corev1.Pod, removed bool
 		return time.Now().Add(resync), false, w.terminate(ctx, parent, pod, o)
 	}
 
+	if verdict, lost := plan.Lost(pod, o); lost {
+		w.fail(verdict, ownGracePeriod)
+		return time.Now(), false, nil
+	}
 	// Only a pod that never ran is checked, so that an upgrade stops no pod.
 	if o.Sandbox == nil && pod.Status.Phase != corev1.PodRunning {
 		if err := coverage.Check(pod); err != nil {
@@ -309,7 +315,12 @@ func (w *worker) observe(ctx context.Context) (*plan.Observed, error) {
 	defer w.mu.Unlock()
 	o.Health, o.Failures, o.Setup, o.Verdict = maps.Clone(w.health), maps.Clone(w.failures), w.setup, w.verdict
 	for i := range o.Containers {
-		if c := &o.Containers[i]; c.ID == w.starting || c.State == plan.Exited && slices.Contains(w.replaced, c.ID) {
+		c := &o.Containers[i]
+		if w.health[c.ID].Failed != "" && c.State == plan.Running {
+			w.unhealthy[c.Name] = c.ID
+		}
+		c.Unhealthy = w.unhealthy[c.Name] == c.ID
+		if c.ID == w.starting || c.State == plan.Exited && slices.Contains(w.replaced, c.ID) {
 			c.State = plan.Created
 		}
 	}
@@ -321,6 +332,9 @@ func (w *worker) observe(ctx context.Context) (*plan.Observed, error) {
 func (w *worker) carryOut(ctx context.Context, pod *corev1.Pod, o *plan.Observed, p *plan.Plan) error {
 	w.setReplaced(p)
 	defer w.setReplaced(&plan.Plan{})
+	if deadline, ok := plan.ActiveDeadline(pod); ok { // A pull or a hook may last longer.
+		defer time.AfterFunc(time.Until(deadline), func() { w.fail(plan.DeadlineExceeded, ownGracePeriod) }).Stop()
+	}
 	if err := w.stopContainers(ctx, pod, p.Kill); err != nil {
 		return err
 	}

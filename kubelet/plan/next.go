@@ -46,7 +46,7 @@ type Start struct {
 func Next(pod *corev1.Pod, o *Observed, now time.Time) Plan {
 	o = o.inEpoch(pod)
 	n := &next{pod: pod, o: o, now: now}
-	if deadline, ok := deadline(pod); ok {
+	if deadline, ok := ActiveDeadline(pod); ok {
 		if !now.Before(deadline) {
 			n.plan.Deadline = true
 			return n.plan
@@ -272,6 +272,9 @@ func (n *next) maintain(spec *corev1.Container, init bool, c *Container) {
 			n.plan.Start = append(n.plan.Start, Start{Spec: spec, Attempt: c.Attempt + 1, Epoch: n.o.epoch})
 		} else if health.Failed != "" {
 			message, grace := probeFailure(spec, health)
+			if restartPolicy(n.pod, spec) != corev1.RestartPolicyNever {
+				message += ", will be restarted"
+			}
 			n.kill(c, message, grace)
 		}
 		return
@@ -321,11 +324,11 @@ func probeFailure(spec *corev1.Container, h Health) (message string, graceSecond
 	if probe != nil {
 		graceSeconds = probe.TerminationGracePeriodSeconds
 	}
-	return message + ", will be restarted", graceSeconds
+	return message, graceSeconds
 }
 
-// deadline returns when the pod's activeDeadlineSeconds expires, if it has a deadline.
-func deadline(pod *corev1.Pod) (time.Time, bool) {
+// ActiveDeadline returns when the pod's activeDeadlineSeconds expires, if it has a deadline.
+func ActiveDeadline(pod *corev1.Pod) (time.Time, bool) {
 	if pod.Spec.ActiveDeadlineSeconds == nil || pod.Status.StartTime == nil {
 		return time.Time{}, false
 	}

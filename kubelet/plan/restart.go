@@ -16,7 +16,19 @@ func restarts(pod *corev1.Pod, spec *corev1.Container, init bool, c *Container) 
 		return true
 	}
 	policy := restartPolicy(pod, spec)
-	return policy != corev1.RestartPolicyNever && (policy != corev1.RestartPolicyOnFailure || !c.succeeded())
+	return policy != corev1.RestartPolicyNever && (policy != corev1.RestartPolicyOnFailure || !c.succeeded() || c.Unhealthy)
+}
+
+// Lost returns a verdict if the runtime has no record of a container that was running and must not
+// run twice, as after its state was wiped.
+func Lost(pod *corev1.Pod, o *Observed) (Verdict, bool) {
+	for _, status := range pod.Status.ContainerStatuses {
+		i := slices.IndexFunc(pod.Spec.Containers, func(c corev1.Container) bool { return c.Name == status.Name })
+		if i >= 0 && status.State.Running != nil && o.latest(status.Name, "") == nil && restartPolicy(pod, &pod.Spec.Containers[i]) == corev1.RestartPolicyNever {
+			return Verdict{Reason: "ContainerStatusUnknown", Message: "The container runtime has lost container " + status.Name + ", which may not be restarted"}, true
+		}
+	}
+	return Verdict{}, false
 }
 
 func restartPolicy(pod *corev1.Pod, spec *corev1.Container) corev1.RestartPolicy {

@@ -63,6 +63,8 @@ type Container struct {
 
 	ExitCode        int32
 	Reason, Message string
+	// Unhealthy says that it was stopped because it failed a probe. An exit code of 0 is then no success.
+	Unhealthy bool
 
 	// Backoff is the delay between this instance's exit and the start of the next one.
 	Backoff time.Duration

@@ -2,12 +2,15 @@ package plan
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/xebec-io/xebec/api/defaults"
 )
 
 // Reasons for a container's waiting state, with upstream's names.
@@ -53,6 +56,10 @@ func Status(pod *corev1.Pod, o *Observed, now time.Time) corev1.PodStatus {
 	status.Reason, status.Message = "", ""
 	if o.Verdict != nil {
 		status.Phase, status.Reason, status.Message = corev1.PodFailed, o.Verdict.Reason, o.Verdict.Message
+		// A rejected pod has no container statuses, or kubectl would show theirs instead of the reason.
+		if o.Sandbox == nil && len(o.Containers) == 0 && len(pod.Status.ContainerStatuses) == 0 {
+			status.InitContainerStatuses, status.ContainerStatuses = nil, nil
+		}
 	}
 	if o.Stopping && status.Phase == corev1.PodPending && !o.anyRunning() {
 		status.Phase = corev1.PodFailed // It was deleted before all of its containers had started.
@@ -428,30 +435,17 @@ func names(list []corev1.ContainerStatus) string {
 	return "[" + strings.Join(unready, " ") + "]"
 }
 
-// QOSClass returns the pod's QoS class: Guaranteed if every container has CPU and memory limits
-// equal to its requests, BestEffort if none has such requests or limits, and Burstable otherwise.
+// QOSClass returns the pod's QoS class. Unlike the API server's function, it also accepts a pod whose
+// requests have not been defaulted to its limits.
 func QOSClass(pod *corev1.Pod) corev1.PodQOSClass {
-	guaranteed, bestEffort := true, true
+	pod = pod.DeepCopy()
 	for _, list := range [][]corev1.Container{pod.Spec.InitContainers, pod.Spec.Containers} {
 		for i := range list {
-			r := &list[i].Resources
-			for _, name := range []corev1.ResourceName{corev1.ResourceCPU, corev1.ResourceMemory} {
-				request, limit := r.Requests[name], r.Limits[name]
-				if !request.IsZero() || !limit.IsZero() {
-					bestEffort = false
-				}
-				if limit.IsZero() || !request.IsZero() && request.Cmp(limit) != 0 {
-					guaranteed = false
-				}
-			}
+			requests := corev1.ResourceList{}
+			maps.Copy(requests, list[i].Resources.Limits)
+			maps.Copy(requests, list[i].Resources.Requests)
+			list[i].Resources.Requests = requests
 		}
 	}
-	switch {
-	case bestEffort:
-		return corev1.PodQOSBestEffort
-	case guaranteed:
-		return corev1.PodQOSGuaranteed
-	default:
-		return corev1.PodQOSBurstable
-	}
+	return defaults.QOSClass(pod)
 }

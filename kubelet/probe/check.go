@@ -147,6 +147,7 @@ func (t Target) exec(ctx context.Context, command []string, timeout time.Duratio
 var client = &http.Client{
 	Transport: &http.Transport{
 		TLSClientConfig:    &tls.Config{InsecureSkipVerify: true},
+		ForceAttemptHTTP2:  true,
 		DisableKeepAlives:  true,
 		DisableCompression: true,
 		Proxy:              nil,

@@ -118,6 +118,9 @@ func TestWatch(t *testing.T) {
 		{"liveness",
 			corev1.Container{LivenessProbe: &corev1.Probe{ProbeHandler: command("x"), PeriodSeconds: 5, FailureThreshold: 2, InitialDelaySeconds: 7}},
 			0, 10 * time.Second, "0s started ready; 17s started ready: it failed its liveness probe"},
+		{"the first liveness probe comes after one period",
+			corev1.Container{LivenessProbe: &corev1.Probe{ProbeHandler: command("x"), PeriodSeconds: 60, FailureThreshold: 1}},
+			8 * time.Second, 70 * time.Second, "0s started ready; 2m0s started ready: it failed its liveness probe"},
 		{"startup holds the others back",
 			corev1.Container{
 				StartupProbe:   &corev1.Probe{ProbeHandler: command("x"), PeriodSeconds: 1, FailureThreshold: 30},

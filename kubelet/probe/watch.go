@@ -108,7 +108,11 @@ func (w *watch) loop(ctx context.Context, p *corev1.Probe, name string, eager bo
 	if !eager {
 		quick = period
 	}
-	delay := time.Until(w.started.Add(time.Duration(p.InitialDelaySeconds) * time.Second))
+	initial := time.Duration(p.InitialDelaySeconds) * time.Second
+	if !eager {
+		initial = max(initial, period) // Manifests rely on upstream's first tick, about a period after the start.
+	}
+	delay := time.Until(w.started.Add(initial))
 	var successes, failures int32
 	for {
 		if !wait.For(ctx, delay) {

@@ -170,7 +170,7 @@ spec:
     args: [ignore, write, /out/up, "yes", wait]
     env: [{name: CODE, value: "1"}]
     volumeMounts: [`+sharedMount+`]
-    livenessProbe: {exec: {command: [/app, await, /out/up, "yes", exit, $(CODE)]}, timeoutSeconds: 600, failureThreshold: 1, terminationGracePeriodSeconds: 1}`)
+    livenessProbe: {exec: {command: [/app, await, /out/up, "yes", exit, $(CODE)]}, periodSeconds: 1, timeoutSeconds: 600, failureThreshold: 1, terminationGracePeriodSeconds: 1}`)
 	m.waitForPod(t, pod.Name, phaseIs(corev1.PodFailed))
 	m.waitForEvent(t, pod.Name, `exit 1" ended with exit code 1`)
 }
