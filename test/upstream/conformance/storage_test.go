@@ -12,9 +12,9 @@ import (
 
 const storageFailuresFile = "testdata/storage/failures.txt"
 
-// storageSkips leaves out the tests that need SSH to the nodes, a cloud, Windows, SELinux, an NFS
-// server's image, or a feature that is off by default.
-const storageSkips = `\[Disruptive\]|\[Provider:|\[Feature:(Windows|SELinux|OffByDefault)|PersistentVolumes NFS`
+// storageSkips leaves out the tests that need SSH to the nodes, a cloud, Windows, SELinux, the image
+// of an NFS server or a volume populator, or a feature that is off by default.
+const storageSkips = `\[Disruptive\]|\[Provider:|\[Feature:(Windows|SELinux|OffByDefault)|PersistentVolumes NFS|with any volume data source`
 
 // TestStorage runs Kubernetes' External Storage tests for each local class, and its tests of
 // persistent volumes. It fails if a result differs from storageFailuresFile.
