@@ -1,13 +1,13 @@
 #!/bin/bash
 # Builds the guest that the tests in this directory boot, and prints the directory that holds it:
-# Debian with systemd, cgroup v2, networkd and resolved. ufw and firewalld are installed but
-# disabled. The result is cached until this script changes.
+# Debian with systemd, cgroup v2, networkd and resolved. ufw, firewalld and an NFS server are
+# installed but disabled. The result is cached until this script changes.
 #
 # Needs root, and a Debian host with mmdebstrap, e2fsprogs and openssh-client.
 set -euo pipefail
 
 packages=linux-image-amd64,systemd-sysv,systemd-resolved,udev,dbus,kmod,procps,iproute2
-packages+=,nftables,iptables,ufw,firewalld,curl,busybox-static,openssh-server,sudo
+packages+=,nftables,iptables,ufw,firewalld,curl,busybox-static,openssh-server,sudo,nfs-kernel-server,e2fsprogs
 
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/xebec/guest
 dir=$cache/$(sha256sum <"$0" | cut -c1-16)
@@ -50,7 +50,7 @@ configure() {
 	cp "$root/etc/ssh/ssh_host_ed25519_key.pub" "$dir/host.pub"
 
 	systemctl --quiet --root "$root" enable systemd-networkd systemd-resolved
-	systemctl --quiet --root "$root" disable ufw firewalld apt-daily.timer apt-daily-upgrade.timer \
+	systemctl --quiet --root "$root" disable ufw firewalld nfs-server nfs-blkmap rpcbind rpcbind.socket nfs-client.target apt-daily.timer apt-daily-upgrade.timer \
 		dpkg-db-backup.timer e2scrub_all.timer e2scrub_reap fstrim.timer
 }
 

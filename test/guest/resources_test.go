@@ -12,7 +12,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
-	"sigs.k8s.io/yaml"
 )
 
 // Pods share the CPU by their requests, and a pod that fills memory, the process table or the disk
@@ -23,11 +22,13 @@ func TestNodeResources(t *testing.T) {
 	g.install()
 	g.run(`memory=$(awk '/MemTotal/ {print $2 - 400*1024}' /proc/meminfo)
 		pids=$(($(cat /proc/sys/kernel/pid_max /proc/sys/kernel/threads-max | sort -n | head -1) - 400))
-		mkdir -p /var/lib/small; mount -t tmpfs -o size=150m tmpfs /var/lib/small
-		xebec init --root-dir /var/lib/small --system-reserved "memory=${memory}Ki,pid=$pids" \
+		mkfs.ext4 -q -m0 -O ^has_journal /var/small.img 160m; mkdir /var/lib/small; mount /var/small.img /var/lib/small
+		xebec init --disable volumes,snapshots --root-dir /var/lib/small --system-reserved "memory=${memory}Ki,pid=$pids" \
 			--eviction-hard 'memory.available<30Mi,pid.available<200,nodefs.available<100Mi'`)
 	g.run("sh " + g.share("testdata/busybox-image.sh") + " | gzip -1 | xebec image import -")
 	n := &resourceNode{g, g.client("/var/lib/xebec/admin.conf")}
+
+	n.checkUserNamespace()
 
 	// Both busy pods are pinned to one CPU, so that they compete.
 	const spin = "exec busybox taskset 1 sh -c 'while :; do :; done'"
@@ -83,6 +84,24 @@ func TestNodeResources(t *testing.T) {
 	g.eventually("the hogs' slices are removed", g.succeeds(`test -z "$(ls -d /sys/fs/cgroup/xebec.slice/xebec-besteffort.slice/*/ 2>/dev/null)"`))
 }
 
+// checkUserNamespace checks that root in a pod with hostUsers: false is not root on the host.
+func (n *resourceNode) checkUserNamespace() {
+	n.createPod(parse[corev1.Pod](n.guest, `
+metadata: {name: mapped}
+spec:
+  hostUsers: false
+  terminationGracePeriodSeconds: 1
+  automountServiceAccountToken: false
+  containers: [{name: a, image: "busybox:test", command: [busybox, sleep, "7777"]}]`))
+	n.running("mapped")
+	inside := n.run("xebec kubectl exec mapped -- busybox id -u")
+	outside := n.run(`awk '/^Uid/ {print $2}' "/proc/$(pgrep -f '^busybox sleep 7777')/status"`)
+	if uid, err := strconv.Atoi(outside); inside != "0" || err != nil || uid < 65536 {
+		n.Errorf("the container's user is %s in the pod and %s on the host", inside, outside)
+	}
+	n.run("xebec kubectl delete pod mapped")
+}
+
 type resourceNode struct {
 	*guest
 	api *kubernetes.Clientset
@@ -91,8 +110,7 @@ type resourceNode struct {
 // create starts a pod that runs a shell script and has an emptyDir at /v.
 func (n *resourceNode) create(name, script, resources string) {
 	n.Helper()
-	var pod corev1.Pod
-	n.check(yaml.UnmarshalStrict(fmt.Appendf(nil, `
+	n.createPod(parse[corev1.Pod](n.guest, `
 metadata: {name: %s}
 spec:
   restartPolicy: Never
@@ -100,10 +118,14 @@ spec:
   automountServiceAccountToken: false
   volumes: [{name: v, emptyDir: {}}]
   containers: [{name: a, image: "busybox:test", command: [sh, -c, %q], resources: {%s}, volumeMounts: [{name: v, mountPath: /v}]}]`,
-		name, script, resources), &pod))
+		name, script, resources))
+}
+
+func (n *resourceNode) createPod(pod *corev1.Pod) {
+	n.Helper()
 	// The default service account may not exist yet.
-	n.eventually("create pod "+name, func() error {
-		_, err := n.api.CoreV1().Pods("default").Create(n.Context(), &pod, metav1.CreateOptions{})
+	n.eventually("create pod "+pod.Name, func() error {
+		_, err := n.api.CoreV1().Pods("default").Create(n.Context(), pod, metav1.CreateOptions{})
 		return err
 	})
 }
