@@ -14,6 +14,8 @@ description: |-
   Kubernetes-compatible cluster in one program
   Xebec contains a replicated store, the control plane, the node agent and a
   container runtime. Run "xebec init" on the first host of a cluster.
+# The storage class local-fixed formats its volumes with the host's programs.
+recommends: [e2fsprogs]
 contents:
   - src: ${PROGRAM}
     dst: /usr/bin/xebec
