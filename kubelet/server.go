@@ -39,6 +39,8 @@ func (k *Kubelet) handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "ok") })
 	mux.HandleFunc("GET /pods", func(w http.ResponseWriter, _ *http.Request) { server.WriteJSON(w, k.pods.list()) })
+	mux.HandleFunc("GET /runningpods", k.serveRunningPods)
+	mux.HandleFunc("GET /runningpods/", k.serveRunningPods)
 	mux.HandleFunc("GET /configz", k.serveConfig)
 	mux.Handle("GET /metrics/probes", promhttp.HandlerFor(k.metrics.probeRegistry, promhttp.HandlerOpts{}))
 	server.HandleStats(mux, k.NodeName, &stats.Cache{Collector: k.stats, Pods: k.ledger.Pods})
