@@ -42,7 +42,8 @@ type nodeTest struct {
 // skipped reports whether the test ran and skipped itself, as those for cgroup v2 do on v1.
 func (n *nodeTest) skipped() bool { return n.got.State == "skipped" && n.got.Failure.Message != "" }
 
-// TestNode runs the node tests on real nodes. It fails if a result differs from nodeFailuresFile.
+// TestNode runs the node tests on real nodes. It fails if one fails that is not in nodeFailuresFile.
+// A known failure may pass, because many are due to the host.
 func TestNode(t *testing.T) {
 	all := listNodeTests(t)
 	pattern, err := regexp.Compile(*focus)
@@ -70,7 +71,7 @@ func TestNode(t *testing.T) {
 				test.got = specs[test.name]
 				switch passed := test.got.State == "passed"; {
 				case passed && test.known != "":
-					t.Errorf("%s\npasses, but %s says: %s", test.name, nodeFailuresFile, test.known)
+					t.Logf("%s\npasses, but %s says: %s", test.name, nodeFailuresFile, test.known)
 				case !passed && !test.skipped() && test.known == "":
 					t.Errorf("%s\n%s: %.1000s", test.name, test.got.State, test.got.Failure.Message)
 				}
