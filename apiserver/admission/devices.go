@@ -2,7 +2,6 @@ package admission
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
@@ -93,7 +92,7 @@ func guardClaimStatus(a *Attributes, cluster Cluster, is, was *resourcev1.Resour
 		default:
 			return invalid(a, field.NewPath("status", "devices"),
 				`changing status.devices requires resource="resourceclaims/driver", verb="[arbitrary-node:update]" permission: `+
-					fmt.Sprintf("driver %q is forbidden: User %q cannot arbitrary-node:update it", d.Driver, a.User.Name))
+					"driver %q is forbidden: User %q cannot arbitrary-node:update it", d.Driver, a.User.Name)
 		}
 	}
 	return nil
