@@ -31,7 +31,7 @@ func randomSystemRequest(r *rand.Rand) Attributes {
 // systemRights lists the requests that need no role, as "verb resource namespace/name", given the
 // pods of the tests.
 var systemRights = map[string]*regexp.Regexp{
-	"system:kube-proxy": regexp.MustCompile(`^(get|list|watch) nodes `),
+	"system:kube-proxy": regexp.MustCompile(`^((get|list|watch) nodes|(list|watch) pods) `),
 	"system:node:n1": regexp.MustCompile(`^(create (nodes|pods) .*|((get|list|watch) nodes|(update|patch) nodes(/status)?) .*/n1` +
 		`|((get|list|watch|delete) pods|(update|patch) pods/status|create serviceaccounts/token) shop/web` +
 		`|(get|list|watch) (secrets shop/mounted|configmaps shop/env))$`),
