@@ -45,6 +45,12 @@ type Config struct {
 	// Backup, if set, configures continuous backup of the store. The master fills in the source.
 	Backup *backup.Config
 
+	// The secondary ranges are those of the other IP family in a dual-stack cluster, and zero
+	// otherwise. SecondaryAddress is the host's address in the family that Address does not have, or
+	// zero.
+	SecondaryPodRange, SecondaryServiceRange netip.Prefix
+	SecondaryAddress                         netip.Addr
+
 	PodRange, ServiceRange netip.Prefix
 	Issuer                 string // issuer of service account tokens
 	KeysURL                string // advertised JWKS URI; default: on this master

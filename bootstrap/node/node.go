@@ -27,6 +27,7 @@ import (
 	"github.com/xebec-io/xebec/internal/cgroup"
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/containerd"
+	"github.com/xebec-io/xebec/internal/dualstack"
 	"github.com/xebec-io/xebec/internal/pki"
 	"github.com/xebec-io/xebec/internal/release"
 	"github.com/xebec-io/xebec/internal/resolvconf"
@@ -52,6 +53,12 @@ type Config struct {
 	ClusterDomain          string
 	Network                network.Mode
 	NetworkMTU             int // between the hosts; 0: that of the interface with Address
+
+	// The secondary ranges are those of the other IP family in a dual-stack cluster, and zero
+	// otherwise. SecondaryAddress is the host's address in the family that Address does not have, or
+	// zero. A host need not have an address in each family of its pods.
+	SecondaryPodRange, SecondaryServiceRange netip.Prefix
+	SecondaryAddress                         netip.Addr
 
 	// CgroupParent has the pods' cgroups, in CgroupParent/Name. If it is /xebec and the host runs
 	// systemd, or if an external runtime uses the systemd driver, they are in xebec.slice instead.
@@ -214,4 +221,15 @@ func (n *node) prepare() (err error) {
 		return err
 	}
 	return n.paths.shareRoot(n.DataDir)
+}
+
+func (c Config) addresses() dualstack.Addresses {
+	return dualstack.Addresses{c.Address, c.SecondaryAddress}
+}
+func (c Config) podRanges() dualstack.Ranges {
+	return dualstack.Ranges{c.PodRange, c.SecondaryPodRange}
+}
+
+func (c Config) serviceRanges() dualstack.Ranges {
+	return dualstack.Ranges{c.ServiceRange, c.SecondaryServiceRange}
 }
