@@ -6,18 +6,18 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/xebec-io/xebec/addons/volumes/internal/loop"
 	"github.com/xebec-io/xebec/addons/volumes/internal/pool"
-	"github.com/xebec-io/xebec/internal/mount"
 )
 
 // List describes the local volumes and snapshots below a kubelet's directory, one line for each.
+// A pool whose disk is not mounted gets one line too, since nobody can tell what it holds.
 func List(kubeletDir string) ([]string, error) {
 	var lines []string
+	if err := pool.CheckDisk(poolDir(kubeletDir)); err != nil {
+		lines = append(lines, fmt.Sprintf("volumes that cannot be listed (%v)", err))
+	}
 	for _, area := range []struct {
 		pool.Area
 		format string
@@ -52,19 +52,5 @@ func Purge(kubeletDir string) error {
 	if err := Detach(kubeletDir); err != nil {
 		return err
 	}
-	dir := poolDir(kubeletDir)
-	entries, err := os.ReadDir(dir)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	inside, outside := pool.IDFiles(dir)
-	errs := []error{os.RemoveAll(socketPath(kubeletDir)), os.RemoveAll(outside), os.RemoveAll(inside)}
-	for _, e := range entries {
-		switch name := e.Name(); name {
-		case string(pool.Volumes), string(pool.Snapshots), "tmp", "shares", "provisioning":
-			errs = append(errs, mount.RemoveAll(filepath.Join(dir, name)))
-		}
-	}
-	_ = unix.Rmdir(dir) // It stays if it is a mount point or has other files.
-	return errors.Join(errs...)
+	return errors.Join(os.RemoveAll(socketPath(kubeletDir)), pool.Remove(poolDir(kubeletDir)))
 }

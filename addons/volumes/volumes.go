@@ -63,7 +63,7 @@ func Run(ctx context.Context, cfg Config) error {
 	if cfg.API != nil {
 		group.Go(func() error {
 			return sidecar.Run(ctx, sidecar.Config{
-				API: cfg.API, Driver: d, Node: cfg.Node, Namespace: cfg.Namespace, Dir: filepath.Join(p.Dir(), "provisioning"), Logger: cfg.Logger,
+				API: cfg.API, Driver: d, Node: cfg.Node, Namespace: cfg.Namespace, Dir: p.ProvisioningDir(), Logger: cfg.Logger,
 			})
 		})
 	}

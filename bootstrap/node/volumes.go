@@ -26,11 +26,15 @@ func Volumes(dataDir string) ([]string, error) {
 // purgeVolumes removes the volume pools that are empty, and with force also the others.
 func (f *footprint) purgeVolumes(force bool) error {
 	for _, pods := range f.PodDirs {
-		lines, err := volumes.List(filepath.Dir(pods))
-		if err == nil && (force || len(lines) == 0) {
-			err = volumes.Purge(filepath.Dir(pods))
+		kubeletDir := filepath.Dir(pods)
+		if !force {
+			if lines, err := volumes.List(kubeletDir); err != nil {
+				return err
+			} else if len(lines) > 0 {
+				continue
+			}
 		}
-		if err != nil {
+		if err := volumes.Purge(kubeletDir); err != nil {
 			return err
 		}
 	}

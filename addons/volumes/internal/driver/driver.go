@@ -58,7 +58,7 @@ func New(node string, p *pool.Pool, log *slog.Logger) (*Driver, error) {
 	if err := p.Thaw(); err != nil {
 		log.Warn("thawing volumes failed", "err", err)
 	}
-	return d, mount.RemoveAll(d.sharesDir())
+	return d, mount.RemoveAll(d.pool.SharesDir())
 }
 
 // Serve listens on a socket until ctx ends. A kubelet registers the driver if the socket is in its

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
@@ -45,14 +44,13 @@ func (d *Driver) deleteOnNFS(ctx context.Context, id ID, options string) error {
 }
 
 // sharesDir has the mount points of withShare.
-func (d *Driver) sharesDir() string { return filepath.Join(d.pool.Dir(), "shares") }
 
 // withShare calls f with the share of a volume mounted.
 func (d *Driver) withShare(ctx context.Context, id ID, options []string, f func(*os.Root) error) error {
-	if err := os.MkdirAll(d.sharesDir(), 0o700); err != nil {
+	if err := os.MkdirAll(d.pool.SharesDir(), 0o700); err != nil {
 		return err
 	}
-	point, err := os.MkdirTemp(d.sharesDir(), "")
+	point, err := os.MkdirTemp(d.pool.SharesDir(), "")
 	if err != nil {
 		return err
 	}

@@ -12,13 +12,13 @@ import (
 	"github.com/xebec-io/xebec/internal/disk"
 )
 
-// IDFiles returns the two files that have the ID of the pool in dir, from its first volume on. They
-// differ if the pool is a disk of its own and that is not mounted. Without this check, every volume
-// would count as deleted, and new ones would be hidden by the mount.
-func IDFiles(dir string) (inside, outside string) { return filepath.Join(dir, "id"), dir + ".id" }
+// idFiles returns the two files that have the ID of the pool in dir, from its first volume on.
+func idFiles(dir string) (inside, outside string) { return filepath.Join(dir, "id"), dir + ".id" }
 
-func (p *Pool) checkDisk() error {
-	inside, outside := IDFiles(p.dir)
+// CheckDisk returns an error if the pool in dir is a disk of its own and that is not mounted.
+// Without this check, every volume would count as deleted, and new ones would be hidden by the mount.
+func CheckDisk(dir string) error {
+	inside, outside := idFiles(dir)
 	want, err := os.ReadFile(outside)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -26,7 +26,7 @@ func (p *Pool) checkDisk() error {
 		return err
 	}
 	if have, _ := os.ReadFile(inside); !bytes.Equal(have, want) {
-		return fmt.Errorf("%s is not the disk that has this node's volumes: mount that disk there, or delete %s if it is lost", p.dir, outside)
+		return fmt.Errorf("%s is not the disk that has this node's volumes: mount that disk there, or delete %s if it is lost", dir, outside)
 	}
 	return nil
 }
@@ -35,9 +35,9 @@ func (p *Pool) checkDisk() error {
 func (p *Pool) bindToDisk() error {
 	p.identity.Lock()
 	defer p.identity.Unlock()
-	inside, outside := IDFiles(p.dir)
+	inside, outside := idFiles(p.dir)
 	if _, err := os.Stat(outside); err == nil {
-		return p.checkDisk()
+		return CheckDisk(p.dir)
 	}
 	id := []byte(rand.Text() + "\n")
 	if err := errors.Join(makeDirs(p.dir), disk.ReplaceFile(inside, id, 0o600)); err != nil {

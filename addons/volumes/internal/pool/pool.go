@@ -3,8 +3,10 @@
 //	volumes/NAME/record.json     a [Record]
 //	volumes/NAME/data            a directory, or the image file of a loop device
 //	snapshots/NAME/...           the same
-//	id                           a random text; see [IDFiles]
+//	id                           a random text; see [CheckDisk]
 //	tmp/                         entries that are being created or deleted
+//	shares/                      mount points of NFS exports
+//	provisioning/                claims whose volume may have no PersistentVolume yet
 //
 // An entry appears and disappears by one rename, so a crash leaves only files in tmp, which
 // [Pool.Sweep] removes. Callers serialize the operations on one entry.
@@ -49,6 +51,10 @@ const (
 const (
 	recordFile    = "record.json"
 	recordVersion = 1
+
+	temporaryDir    = "tmp"
+	sharesDir       = "shares"
+	provisioningDir = "provisioning"
 )
 
 // Record describes a volume or a snapshot. docs/format/volumes.md has its format.
@@ -105,19 +111,19 @@ func Open(dir string) (*Pool, error) {
 		return nil, err
 	}
 	p := &Pool{dir: dir, unlock: unlock}
-	names, err := os.ReadDir(filepath.Join(dir, "tmp"))
+	names, err := os.ReadDir(filepath.Join(dir, temporaryDir))
 	if err != nil {
 		unlock()
 		return nil, err
 	}
 	for _, name := range names {
-		p.leftovers = append(p.leftovers, filepath.Join(dir, "tmp", name.Name()))
+		p.leftovers = append(p.leftovers, filepath.Join(dir, temporaryDir, name.Name()))
 	}
 	return p, nil
 }
 
 func makeDirs(dir string) error {
-	for _, name := range []string{string(Volumes), string(Snapshots), "tmp"} {
+	for _, name := range []string{string(Volumes), string(Snapshots), temporaryDir} {
 		if err := disk.MkdirAll(vfs.Default, filepath.Join(dir, name)); err != nil {
 			return err
 		}
@@ -130,6 +136,12 @@ func (p *Pool) Close() { p.unlock() }
 
 // Dir returns the pool's directory.
 func (p *Pool) Dir() string { return p.dir }
+
+// SharesDir returns the directory for the mount points of NFS exports.
+func (p *Pool) SharesDir() string { return filepath.Join(p.dir, sharesDir) }
+
+// ProvisioningDir returns the directory that records the claims that are being provisioned.
+func (p *Pool) ProvisioningDir() string { return filepath.Join(p.dir, provisioningDir) }
 
 // Sweep removes what an earlier process left half created or half deleted.
 func (p *Pool) Sweep() error {
@@ -144,7 +156,7 @@ func (p *Pool) Sweep() error {
 func (p *Pool) Get(area Area, name string) (*Entry, error) {
 	e, err := read(p.dir, area, name)
 	if errors.Is(err, ErrNotFound) {
-		return nil, cmp.Or(p.checkDisk(), err)
+		return nil, cmp.Or(CheckDisk(p.dir), err)
 	}
 	return e, err
 }
@@ -259,4 +271,4 @@ func (p *Pool) Delete(e *Entry) error {
 	return os.RemoveAll(doomed)
 }
 
-func (p *Pool) temporaryName() string { return filepath.Join(p.dir, "tmp", rand.Text()) }
+func (p *Pool) temporaryName() string { return filepath.Join(p.dir, temporaryDir, rand.Text()) }
