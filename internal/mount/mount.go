@@ -3,7 +3,6 @@
 package mount
 
 import (
-	"bufio"
 	"cmp"
 	"errors"
 	"fmt"
@@ -12,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 )
 
@@ -25,10 +25,10 @@ func Points(dir string) (points []string, _ error) {
 	if err != nil {
 		return nil, err
 	}
-	mounts, err := table()
+	mounts, err := mountinfo.GetMounts(nil)
 	for _, m := range mounts {
-		if within(m.point, dir) {
-			points = append(points, m.point)
+		if within(m.Mountpoint, dir) {
+			points = append(points, m.Mountpoint)
 		}
 	}
 	return points, err
@@ -44,32 +44,6 @@ func resolve(path string) (string, error) {
 
 func within(path, dir string) bool {
 	return path == dir || strings.HasPrefix(path, strings.TrimSuffix(dir, "/")+"/")
-}
-
-// entry is a line of the kernel's mount table.
-type entry struct {
-	id, parent, point string
-	shared            bool
-}
-
-func table() ([]entry, error) {
-	f, err := os.Open("/proc/self/mountinfo")
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	var mounts []entry
-	lines := bufio.NewScanner(f)
-	lines.Buffer(nil, 1<<20) // an overlay with many layers has a long line
-	for lines.Scan() {
-		// The fifth field is the mount point, with octal escapes for white space and backslashes.
-		fields := strings.Fields(lines.Text())
-		if len(fields) < 7 {
-			continue
-		}
-		mounts = append(mounts, entry{fields[0], fields[1], unescape(fields[4]), strings.HasPrefix(fields[6], "shared:")})
-	}
-	return mounts, lines.Err()
 }
 
 // Detach lazily unmounts everything at or below dir, innermost first. A busy mount remains usable
@@ -155,8 +129,6 @@ func removeContent(parent int, name string) error {
 	}
 	return err
 }
-
-var unescape = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`).Replace
 
 // Memory mounts a tmpfs at dir with a size limit in bytes. Zero means half of the host's memory.
 func Memory(dir string, bytes int64) error {

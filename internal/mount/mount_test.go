@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 
 	"github.com/xebec-io/xebec/internal/namespacetest"
@@ -105,10 +106,10 @@ func TestShareKeepsMountsRemovable(t *testing.T) {
 	}
 	id, err := mountID("root")
 	must(t, err)
-	mounts, err := table()
+	mounts, err := mountinfo.GetMounts(nil)
 	must(t, err)
-	if binds != 1 || !slices.ContainsFunc(mounts, func(m entry) bool { return m.id == id && m.shared }) {
-		t.Errorf("after %d bind mounts, mount %s is not shared: %v", binds, id, mounts)
+	if binds != 1 || !slices.ContainsFunc(mounts, func(m *mountinfo.Info) bool { return m.ID == id && isShared(m) }) {
+		t.Errorf("after %d bind mounts, mount %d is not shared", binds, id)
 	}
 	_, err = os.Stat("root/pods/secret/key")
 	must(t, err)

@@ -3,8 +3,10 @@ package mount
 import (
 	"fmt"
 	"os"
+	"strconv"
 	"strings"
 
+	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 )
 
@@ -19,23 +21,23 @@ func Share(dir string, willBind func() error) error {
 	if err != nil {
 		return fmt.Errorf("find the mount of %s: %w", dir, err)
 	}
-	mounts, err := table()
+	mounts, err := mountinfo.GetMounts(nil)
 	if err != nil {
 		return err
 	}
-	var on entry
+	on := &mountinfo.Info{}
 	var below []string
 	for _, m := range mounts {
-		if m.id == id {
+		if m.ID == id {
 			on = m
-		} else if m.parent == id && within(m.point, dir) {
-			below = append(below, m.point)
+		} else if m.Parent == id && within(m.Mountpoint, dir) {
+			below = append(below, m.Mountpoint)
 		}
 	}
-	if on.shared {
+	if isShared(on) {
 		return nil
 	}
-	if on.point != dir {
+	if on.Mountpoint != dir {
 		if err := willBind(); err != nil {
 			return err
 		}
@@ -49,17 +51,22 @@ func Share(dir string, willBind func() error) error {
 	return nil
 }
 
+func isShared(m *mountinfo.Info) bool { return strings.Contains(m.Optional, "shared:") }
+
 // mountID returns the ID of the mount that path is on. statx knows it only since Linux 5.8.
-func mountID(path string) (string, error) {
+func mountID(path string) (int, error) {
 	fd, err := unix.Open(path, unix.O_PATH|unix.O_CLOEXEC, 0)
 	if err != nil {
-		return "", err
+		return 0, err
 	}
 	defer unix.Close(fd)
 	info, err := os.ReadFile(fmt.Sprintf("/proc/self/fdinfo/%d", fd))
+	if err != nil {
+		return 0, err
+	}
 	_, id, _ := strings.Cut(string(info), "mnt_id:\t")
 	id, _, _ = strings.Cut(id, "\n")
-	return id, err
+	return strconv.Atoi(id)
 }
 
 // bindSelf makes dir a mount point, and moves the mounts below it onto the new mount. A recursive

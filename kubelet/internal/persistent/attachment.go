@@ -80,7 +80,7 @@ func (m *Manager) attachmentName(v *volume) string {
 	return fmt.Sprintf("csi-%x", sha256.Sum256([]byte(v.Spec.CSI.VolumeHandle+v.Spec.CSI.Driver+m.cfg.Node().Name)))
 }
 
-// limitChanged reports whether a driver's limit is one that changes, and if so publishes it anew.
+// limitChanged reports whether a driver's limit is one that changes, and if so republishes it.
 func (m *Manager) limitChanged(ctx context.Context, driver string) bool {
 	spec, err := m.cfg.Drivers.Spec(ctx, driver)
 	if err != nil || spec.NodeAllocatableUpdatePeriodSeconds == nil {

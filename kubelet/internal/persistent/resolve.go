@@ -111,7 +111,7 @@ func (m *Manager) resolve(ctx context.Context, pod *corev1.Pod, r *request) (*vo
 	if options, ok := pv.Annotations[corev1.MountOptionAnnotation]; ok && pv.Spec.CSI == nil {
 		v.Spec.MountOptions = strings.Split(options, ",")
 	}
-	// The runtime sets the flags of a container's mount anew, so the option alone would have no effect.
+	// The runtime overrides the flags of a container's mount, so the option alone has no effect.
 	flags, _ := mount.ParseOptions(v.Spec.MountOptions)
 	v.ReadOnly = v.ReadOnly || flags&unix.MS_RDONLY != 0
 	if group, err := strconv.ParseUint(pv.Annotations[annotationGroup], 10, 31); err == nil {
