@@ -34,6 +34,9 @@ const (
 	reportAfter = 5 * time.Second
 	// byPool indexes slices, and allocated claims, by driver and pool.
 	byPool = "devicetaint"
+	// conditionMessage is the text that clients expect in the DisruptionTarget condition. The pod's
+	// event names the device and the taint.
+	conditionMessage = "Device Taint manager: deleting due to NoExecute taint"
 )
 
 // key names a claim, or a rule if it has no namespace.
@@ -159,13 +162,12 @@ func (c *Controller) reconcile(ctx context.Context, k key) (failures error) {
 	if err := c.confirm(ctx, claim, why.source); err != nil {
 		return err
 	}
-	message := fmt.Sprintf("device %s has the NoExecute taint %s", why.device, why.taint.Key)
 	for _, p := range pods {
-		if err := evict.Pod(ctx, c.Client, p, "DeletionByDeviceTaintManager", message); err != nil {
+		if err := evict.Pod(ctx, c.Client, p, "DeletionByDeviceTaintManager", conditionMessage); err != nil {
 			failures = errors.Join(failures, fmt.Errorf("pod %s: %w", p.Name, err))
 			continue
 		}
-		c.Recorder.Eventf(p, corev1.EventTypeNormal, "DeviceTaintManagerEviction", "Marking for deletion: %s", message)
+		c.Recorder.Eventf(p, corev1.EventTypeNormal, "DeviceTaintManagerEviction", "Marking for deletion: device %s has the NoExecute taint %s", why.device, why.taint.Key)
 		if rule, ok := why.source.(*resourcev1.DeviceTaintRule); ok {
 			c.mu.Lock()
 			if c.evicted[rule.UID] == nil {
