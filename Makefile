@@ -23,7 +23,7 @@ export CGO_ENABLED = 0
 # What is built does not depend on the state of the repository, its owner or its path.
 export GOFLAGS := $(GOFLAGS) -buildvcs=false -trimpath
 
-.PHONY: help build install up down test test-churn test-guest test-hosts test-volumes bench-idle bench-volumes check generate bench bench-api sim sim-membership soak fuzz mutants upstream differential scheduler-tests kubectl-tests conformance conformance-peers storage-tests dist runtime
+.PHONY: help build install up down test test-churn test-guest guest-node-tests test-hosts test-volumes bench-idle bench-volumes check generate bench bench-api sim sim-membership soak fuzz mutants upstream differential scheduler-tests kubectl-tests conformance conformance-peers storage-tests dist runtime
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
@@ -78,6 +78,10 @@ test-guest: bundled-amd64
 	deploy/package/build.sh $(VERSION) amd64 deb
 	$(GO) test -tags guest -count=1 -v -timeout 4h -run '$(RUN)' ./test/guest \
 		-deb $(CURDIR)/dist/xebec_$(VERSION:v%=%)_linux_amd64.deb -logs $(CURDIR)/bin/guest $(GUEST_FLAGS)
+
+guest-node-tests: ## those of Kubernetes' node tests that need cgroup v2 or kernel modules, on the emulated host (root, QEMU, mmdebstrap)
+guest-node-tests: conformance-peers
+	$(MAKE) test-guest RUN=TestKubernetesNodeTests GUEST_FLAGS='-peers $(CURDIR)/bin/conformance'
 
 check: ## format, vet, staticcheck, import floors, compatibility with the last release, and that generated files are fresh
 	@unformatted=$$(gofmt -l $$(find . -name '*.go')); test -z "$$unformatted" || { echo "gofmt wants to change:"; echo "$$unformatted"; exit 1; }

@@ -26,6 +26,7 @@ var lifecycleTests = map[string]func(*testing.T, *machine){
 	"a probe's grace period":           probeGracePeriod,
 	"termination order and readiness":  terminationOrder,
 	"status during a postStart hook":   statusDuringHook,
+	"a deadline ends a hook":           deadlineDuringHook,
 	"a corrected image starts at once": correctedImage,
 	"a completed container stays so":   completedContainerSurvivesSandboxes,
 }
@@ -229,6 +230,18 @@ spec:
 	}
 	out.write(t, "go", "on")
 	m.waitForPod(t, pod.Name, running)
+}
+
+func deadlineDuringHook(t *testing.T, m *machine) {
+	pod := m.create(t, `
+metadata: {name: overdue}
+spec:
+  activeDeadlineSeconds: 5
+  terminationGracePeriodSeconds: 0
+  containers: [{name: a, args: [wait], lifecycle: {postStart: {exec: {command: [/app, await, /never, written]}}}}]`)
+	if pod = m.waitForPod(t, pod.Name, phaseIs(corev1.PodFailed)); pod.Status.Reason != "DeadlineExceeded" {
+		t.Errorf("the pod failed with %s: %s", pod.Status.Reason, pod.Status.Message)
+	}
 }
 
 func correctedImage(t *testing.T, m *machine) {
