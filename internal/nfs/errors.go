@@ -15,7 +15,8 @@ var causes = []struct {
 }{
 	{[]string{"mount point"}, "the mount point is not usable", "check the node's file system"},
 	{[]string{"no such device"}, "the node's kernel has no NFS client", "install the kernel's modules and run `modprobe nfs` on the node"},
-	{[]string{"no such file or directory"}, "the server has no such export", "check the path with `showmount -e`"},
+	// Version 4 hides the exports that a client may not mount.
+	{[]string{"no such file or directory"}, "the server has no such export for this node", "check the path and the allowed clients with `showmount -e`"},
 	{[]string{"permission denied", "access denied"}, "access is denied", "export the path to the node's address in the server's /etc/exports"},
 	{[]string{"operation not permitted"}, "access is denied", "mount as root, and if the node is behind NAT, export with the option `insecure`"},
 	{[]string{"rpc.statd"}, "locking is not available", "start rpc.statd on the node, or use version 4 or the mount option nolock"},
