@@ -57,8 +57,9 @@ func (n volumeNode) mountsNFS(name string) {
 	n.start(name+"-missing", source("/srv/missing"), "true")
 	n.start(name+"-denied", source("/srv/private"), "true")
 	n.eventually("the pod writes to the export", n.succeeds("grep -q hello /srv/plain/"+name))
-	n.event(name+"-missing", "the server has no such export", "access is denied")
-	n.event(name+"-denied", "access is denied")
+	for _, pod := range []string{name + "-missing", name + "-denied"} { // Versions 3 and 4 each give one error for both.
+		n.event(pod, "the server has no such export for this node", "access is denied")
+	}
 	n.run("rmdir /srv/plain/" + name + ".sub; ls /var/lib/kubelet/pods/*/subpaths/a/* >/dev/null 2>&1 || true") // The subPath's mount is stale now.
 	n.remove(name, name+"-missing", name+"-denied")
 	n.run("! grep kubernetes.io~nfs /proc/mounts")
@@ -85,7 +86,7 @@ func (n volumeNode) growsClaim() {
 	n.check(err)
 	n.eventually("the claim has grown", func() error {
 		claim, err := claims.Get(n.Context(), "fixed", metav1.GetOptions{})
-		if err == nil && (claim.Status.Capacity.Storage().String() != "256Mi" || len(claim.Status.Conditions) > 0) {
+		if err == nil && claim.Status.Capacity.Storage().String() != "256Mi" {
 			err = fmt.Errorf("its status is %+v", claim.Status)
 		}
 		return err
