@@ -50,6 +50,8 @@ type Driver struct {
 	// writers maps the ID of a single-writer volume to its target path. It does not survive a restart;
 	// the scheduler and the kubelet enforce that mode too.
 	writers sync.Map
+	// growFailures maps the ID of a staged volume to the error of growing it while it was staged.
+	growFailures sync.Map
 }
 
 // New returns the driver of a node, and undoes what an earlier process was killed in the middle of.

@@ -99,7 +99,8 @@ func (d *Driver) stage(ctx context.Context, t *target, at string, m *csi.VolumeC
 	// Some file systems grow only before they are mounted, and some only after. A failure must not
 	// keep a pod from its data. NodeExpandVolume reports it to the claim.
 	grow := func() {
-		if err := t.entry.Grow(ctx, false); err != nil {
+		if err := t.entry.Grow(ctx, false); err != nil && !errors.Is(err, pool.ErrNeedsRestart) {
+			d.growFailures.Store(t.String(), err)
 			d.log.Warn("growing the file system failed", "volume", t.Name, "err", err)
 		}
 	}
@@ -127,6 +128,7 @@ func (d *Driver) NodeUnstageVolume(ctx context.Context, r *csi.NodeUnstageVolume
 	} else if err != nil {
 		return &csi.NodeUnstageVolumeResponse{}, unmount(r.VolumeId, r.StagingTargetPath)
 	}
+	d.growFailures.Delete(t.String())
 	defer t.release()
 	if err = unmount(r.VolumeId, r.StagingTargetPath); err == nil && t.kind() == pool.Image {
 		err = loop.Detach(t.entry.Data())
@@ -260,6 +262,9 @@ func (d *Driver) NodeExpandVolume(ctx context.Context, r *csi.NodeExpandVolumeRe
 	}
 	if err == nil {
 		err = t.entry.Grow(ctx, r.VolumeCapability.GetBlock() != nil)
+	}
+	if failure, ok := d.growFailures.Load(t.String()); ok && errors.Is(err, pool.ErrNeedsRestart) {
+		err = failure.(error) // Another restart would fail in the same way.
 	}
 	return &csi.NodeExpandVolumeResponse{CapacityBytes: size}, err
 }
