@@ -1,0 +1,161 @@
+package loadbalancer
+
+import (
+	"hash/crc32"
+	"net/netip"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+)
+
+// maxNodes bounds the nodes that a status lists per family, and those that may announce an address
+// with policy Local. Every node receives each change of these lists.
+const maxNodes = 32
+
+// node is what a plan needs to know about a Node.
+type node struct {
+	name   string
+	all    []netip.Addr // the external ones first
+	usable bool
+}
+
+func summarize(n *corev1.Node) node {
+	if n == nil {
+		return node{}
+	}
+	var addresses []netip.Addr
+	for _, kind := range []corev1.NodeAddressType{corev1.NodeExternalIP, corev1.NodeInternalIP} {
+		for _, entry := range n.Status.Addresses {
+			if a, err := netip.ParseAddr(entry.Address); err == nil && entry.Type == kind && a.IsGlobalUnicast() {
+				addresses = append(addresses, a)
+			}
+		}
+	}
+	_, excluded := n.Labels[corev1.LabelNodeExcludeBalancers]
+	ready := slices.ContainsFunc(n.Status.Conditions, func(c corev1.NodeCondition) bool {
+		return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
+	})
+	return node{name: n.Name, all: addresses, usable: ready && !excluded}
+}
+
+func (n node) address(ipv4 bool) netip.Addr { return ofFamily(n.all, ipv4) }
+
+func isLocal(service *corev1.Service) bool {
+	return service.Spec.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal
+}
+
+// eligible returns the nodes that can take a Service's traffic of one family.
+func (s state) eligible(service *corev1.Service, ipv4 bool) (nodes []node) {
+	var endpoints map[string]bool
+	if isLocal(service) {
+		endpoints = s.endpoints(service, ipv4)
+	}
+	for _, n := range s.nodes {
+		if n.usable && (!isLocal(service) || endpoints[n.name]) {
+			nodes = append(nodes, n)
+		}
+	}
+	return nodes
+}
+
+// bounded returns at most maxNodes nodes. It keeps those that are in use, and fills up from a place
+// that depends on the Service, so that Services spread over the cluster.
+func bounded(service *corev1.Service, nodes []node, inUse func(node) bool) (chosen []node) {
+	if len(nodes) <= maxNodes {
+		return nodes
+	}
+	start := int(crc32.ChecksumIEEE([]byte(nameOf(service).String())) % uint32(len(nodes)))
+	for _, used := range []bool{true, false} {
+		for i := 0; i < len(nodes) && len(chosen) < maxNodes; i++ {
+			if n := nodes[(start+i)%len(nodes)]; inUse(n) == used {
+				chosen = append(chosen, n)
+			}
+		}
+	}
+	return chosen
+}
+
+// portHolders maps the ports on the nodes' addresses to the Services that have them.
+type portHolders map[port]*corev1.Service
+
+// heldPorts reads the holders from the statuses. A port that is only in a Service's spec is not its
+// own yet, so an edit cannot take one from another Service.
+func heldPorts(services []*corev1.Service) portHolders {
+	holders := portHolders{}
+	for _, service := range services {
+		if len(ownAddresses(service)) == 0 {
+			continue
+		}
+		for _, p := range portsOf(service) {
+			granted := slices.ContainsFunc(service.Status.LoadBalancer.Ingress[0].Ports, func(status corev1.PortStatus) bool {
+				return p == port{status.Port, status.Protocol}
+			})
+			if granted && holders[p] == nil {
+				holders[p] = service
+			}
+		}
+	}
+	return holders
+}
+
+func portsOf(service *corev1.Service) (ports []port) {
+	for _, p := range service.Spec.Ports {
+		ports = append(ports, port{p.Port, p.Protocol})
+	}
+	return ports
+}
+
+// assignNodes gives a Service the nodes' addresses if it can have all its ports there. hasNodes says
+// that its status lists nodes already.
+func (s state) assignNodes(service *corev1.Service, holders portHolders, hasNodes bool) outcome {
+	const remedy = "choose another port, or an address from the pool"
+	for _, p := range portsOf(service) {
+		// While the settings are unknown, so is whether they allowed a port that the Service has.
+		if user := s.cluster.userOf(p, s.settings); user != "" && (s.settings.known() || holders[p] != service) {
+			return outcome{problem: problemf("PortReserved", "Port %s of the nodes is reserved for %s: %s", p, user, remedy)}
+		}
+		if holder := holders[p]; holder != nil && holder != service {
+			return outcome{problem: problemf("PortInUse", "Port %s of the nodes is used by Service %s: %s", p, nameOf(holder), remedy)}
+		}
+	}
+	listed := map[netip.Addr]bool{}
+	for _, a := range statusAddresses(service) {
+		listed[a] = hasNodes
+	}
+	o := outcome{source: fromNodes}
+	for _, ipv4 := range families(service) {
+		nodes := slices.DeleteFunc(s.eligible(service, ipv4), func(n node) bool { return !n.address(ipv4).IsValid() })
+		inUse := func(n node) bool { return listed[n.address(ipv4)] }
+		if len(nodes) == 0 {
+			o.problem = noNodes(service, ipv4)
+			// An empty status would serve no client better, and would give the ports away.
+			nodes = slices.DeleteFunc(slices.Clone(s.nodes), func(n node) bool { return !inUse(n) })
+		}
+		var addresses []netip.Addr
+		for _, n := range bounded(service, nodes, inUse) {
+			addresses = append(addresses, n.address(ipv4))
+		}
+		slices.SortFunc(addresses, netip.Addr.Compare)
+		o.addresses = append(o.addresses, slices.Compact(addresses)...)
+	}
+	if len(o.addresses) > 0 {
+		for _, p := range portsOf(service) {
+			holders[p] = service
+		}
+	}
+	return o
+}
+
+func noNodes(service *corev1.Service, ipv4 bool) *problem {
+	if isLocal(service) {
+		return problemf("NoNodes", "No node can take %s traffic: with externalTrafficPolicy Local, it needs a ready endpoint of the Service", familyOf(ipv4))
+	}
+	return problemf("NoNodes", "No Ready node has an %s address and lacks the label %s", familyOf(ipv4), corev1.LabelNodeExcludeBalancers)
+}
+
+func familyOf(ipv4 bool) corev1.IPFamily {
+	if ipv4 {
+		return corev1.IPv4Protocol
+	}
+	return corev1.IPv6Protocol
+}

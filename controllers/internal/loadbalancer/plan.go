@@ -1,0 +1,233 @@
+package loadbalancer
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/tools/cache"
+)
+
+// The names by which users address this controller.
+const (
+	class               = "xebec.io/load-balancer"
+	sourceAnnotation    = "xebec.io/load-balancer-source"
+	addressesAnnotation = "xebec.io/load-balancer-ips"
+	readyCondition      = "xebec.io/LoadBalancerReady"
+)
+
+// state is the input of a plan.
+type state struct {
+	cluster  Cluster
+	settings settings
+	services []*corev1.Service // at least those that are relevant
+	nodes    []node            // by name
+	// endpoints returns the nodes with a ready endpoint of a Service in one family.
+	endpoints func(service *corev1.Service, ipv4 bool) map[string]bool
+	addresses []*networkingv1.IPAddress // of all managers
+	now       metav1.Time
+}
+
+// changes is the output of a plan.
+type changes struct {
+	services []update
+	release  []*networkingv1.IPAddress // no Service uses or wants them
+}
+
+// update is what one Service needs. The addresses must be written before the status.
+type update struct {
+	service   *corev1.Service
+	addresses []*networkingv1.IPAddress // to create, or to update if they have a resourceVersion
+	status    *corev1.ServiceStatus     // nil: unchanged
+	event     *metav1.Condition         // the condition, if it has changed
+}
+
+// outcome is what a Service gets. It may have addresses in spite of a problem.
+type outcome struct {
+	addresses []netip.Addr
+	source    source
+	problem   *problem
+}
+
+// problem is the reason and the message of a false condition.
+type problem struct{ reason, message string }
+
+func problemf(reason, format string, args ...any) *problem {
+	return &problem{reason, fmt.Sprintf(format, args...)}
+}
+
+// plan decides about all Services at once, because they compete for ports and addresses. Older
+// Services choose first, but none takes what another has.
+func plan(s state) (c changes) {
+	services := slices.SortedFunc(slices.Values(s.services), func(a, b *corev1.Service) int {
+		return cmp.Or(a.CreationTimestamp.Compare(b.CreationTimestamp.Time), cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Name, b.Name))
+	})
+	var served []*corev1.Service
+	for _, service := range services {
+		if s.serves(service) {
+			served = append(served, service)
+		} else if hasCondition(service) {
+			c.services = append(c.services, update{service: service, status: withdrawn(service)})
+		}
+	}
+	pool := newAllocator(s, served)
+	ports := heldPorts(slices.DeleteFunc(slices.Clone(served), pool.inUseBy))
+	for _, service := range served {
+		o := s.assign(service, pool, ports)
+		u := update{service: service}
+		if o.source == fromPool {
+			u.addresses = pool.record(service, o.addresses)
+		}
+		u.status, u.event = s.status(service, o)
+		if u.status != nil || len(u.addresses) > 0 {
+			c.services = append(c.services, u)
+		}
+	}
+	c.release = pool.unused()
+	return c
+}
+
+// relevant reports whether a Service can matter to a plan.
+func relevant(service *corev1.Service) bool {
+	return service != nil && (service.Spec.Type == corev1.ServiceTypeLoadBalancer || hasCondition(service))
+}
+
+func hasCondition(service *corev1.Service) bool {
+	return meta.FindStatusCondition(service.Status.Conditions, readyCondition) != nil
+}
+
+// foreignStatus reports whether another controller wrote the Service's addresses. This one always
+// writes its condition and the ports with them. The condition alone proves nothing, because another
+// controller that replaces the addresses keeps it.
+func foreignStatus(service *corev1.Service) bool {
+	return slices.ContainsFunc(service.Status.LoadBalancer.Ingress, func(in corev1.LoadBalancerIngress) bool {
+		return !hasCondition(service) || len(in.Ports) == 0 || in.IP == ""
+	})
+}
+
+// serves reports whether the Service is this controller's.
+func (s state) serves(service *corev1.Service) bool {
+	switch {
+	case service.Spec.Type != corev1.ServiceTypeLoadBalancer:
+		return false
+	case service.Spec.LoadBalancerClass != nil:
+		return *service.Spec.LoadBalancerClass == class
+	case s.settings.source == noSource:
+		return false
+	case foreignStatus(service):
+		return s.settings.known() && service.Annotations[sourceAnnotation] != ""
+	}
+	return !s.settings.missing || hasCondition(service)
+}
+
+// withdrawn returns the status without what this controller wrote.
+func withdrawn(service *corev1.Service) *corev1.ServiceStatus {
+	status := service.Status.DeepCopy()
+	if !foreignStatus(service) {
+		status.LoadBalancer.Ingress = nil
+	}
+	meta.RemoveStatusCondition(&status.Conditions, readyCondition)
+	return status
+}
+
+func (s state) assign(service *corev1.Service, pool *allocator, ports portHolders) outcome {
+	hasPool := pool.inUseBy(service)
+	hasNodes := !hasPool && len(ownAddresses(service)) > 0
+	want, invalid := parseRequest(service)
+	if s.settings.invalid != nil || s.settings.missing && (hasPool || hasNodes) {
+		if invalid == nil && s.settings.invalid != nil {
+			invalid = problemf("InvalidSettings", "%v", s.settings.invalid)
+		}
+	} else if invalid == nil {
+		chosen := cmp.Or(want.source, s.settings.source)
+		if chosen == automatic || chosen == noSource {
+			chosen = fromNodes
+			if !hasNodes && slices.ContainsFunc(families(service), s.settings.pool.Has) {
+				chosen = fromPool
+			}
+		}
+		if chosen == fromNodes {
+			return s.assignNodes(service, ports, hasNodes)
+		}
+		o := pool.assign(service, want.addresses)
+		if len(o.addresses) > 0 || !hasNodes {
+			return o
+		}
+		invalid = o.problem
+	}
+
+	// The Service cannot have what it asks for, so it keeps what it has.
+	var o outcome
+	if hasPool {
+		o = pool.keep(service)
+	} else if hasNodes {
+		o = s.assignNodes(service, ports, true)
+	}
+	o.problem = cmp.Or(o.problem, invalid)
+	return o
+}
+
+// status returns the new status and the new condition. Each is nil if it has not changed.
+func (s state) status(service *corev1.Service, o outcome) (*corev1.ServiceStatus, *metav1.Condition) {
+	status := service.Status.DeepCopy()
+	var ports []corev1.PortStatus
+	for _, p := range service.Spec.Ports {
+		ports = append(ports, corev1.PortStatus{Port: p.Port, Protocol: p.Protocol})
+	}
+	status.LoadBalancer.Ingress = nil
+	for _, a := range o.addresses {
+		in := corev1.LoadBalancerIngress{IP: a.String(), IPMode: new(corev1.LoadBalancerIPModeVIP), Ports: ports}
+		status.LoadBalancer.Ingress = append(status.LoadBalancer.Ingress, in)
+	}
+
+	condition := &metav1.Condition{Type: readyCondition, Status: metav1.ConditionTrue, LastTransitionTime: s.now}
+	switch {
+	case o.problem != nil:
+		condition.Status, condition.Reason, condition.Message = metav1.ConditionFalse, o.problem.reason, o.problem.message
+	case o.source == fromPool:
+		condition.Reason, condition.Message = "PoolAddresses", fmt.Sprintf("The Service has the addresses %v from the pool", o.addresses)
+	default:
+		condition.Reason, condition.Message = "NodeAddresses", "The Service has the addresses of nodes"
+	}
+	if !meta.SetStatusCondition(&status.Conditions, *condition) {
+		condition = nil
+	}
+	if equality.Semantic.DeepEqual(*status, service.Status) {
+		status = nil
+	}
+	return status, condition
+}
+
+// statusAddresses returns the addresses in a Service's status.
+func statusAddresses(service *corev1.Service) (list []netip.Addr) {
+	for _, in := range service.Status.LoadBalancer.Ingress {
+		if a, err := netip.ParseAddr(in.IP); err == nil {
+			list = append(list, a)
+		}
+	}
+	return list
+}
+
+// ownAddresses returns the addresses in a Service's status, unless another controller wrote them.
+func ownAddresses(service *corev1.Service) []netip.Addr {
+	if foreignStatus(service) {
+		return nil
+	}
+	return statusAddresses(service)
+}
+
+// families returns, for each IP family of a Service, whether it is IPv4.
+func families(service *corev1.Service) (ipv4 []bool) {
+	for _, f := range service.Spec.IPFamilies {
+		ipv4 = append(ipv4, f == corev1.IPv4Protocol)
+	}
+	return ipv4
+}
+
+func nameOf(service *corev1.Service) cache.ObjectName { return cache.MetaObjectToName(service) }

@@ -1,0 +1,278 @@
+package loadbalancer
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/xebec-io/xebec/internal/addresspool"
+)
+
+// world is a cluster in which plans take effect at once. It starts with two nodes and empty settings.
+type world struct {
+	state
+	data  map[string]string // nil: no ConfigMap
+	ready map[string]bool   // nodes with an endpoint
+}
+
+func newNode(name string, addresses ...string) node {
+	n := node{name: name, usable: true}
+	for _, a := range addresses {
+		n.all = append(n.all, netip.MustParseAddr(a))
+	}
+	return n
+}
+
+func newWorld() *world {
+	w := &world{data: map[string]string{}}
+	w.cluster = Cluster{MasterPorts: []uint16{7443}, APIAddress: netip.MustParseAddr("10.0.0.9")}
+	w.nodes = []node{newNode("n1", "10.0.0.1", "fd00::1"), newNode("n2", "10.0.0.2")}
+	w.endpoints = func(*corev1.Service, bool) map[string]bool { return w.ready }
+	return w
+}
+
+func newService(name string, port int32) *corev1.Service {
+	return &corev1.Service{
+		ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name, Annotations: map[string]string{}},
+		Spec: corev1.ServiceSpec{
+			Type: corev1.ServiceTypeLoadBalancer, IPFamilies: []corev1.IPFamily{corev1.IPv4Protocol},
+			Ports: []corev1.ServicePort{{Port: port, Protocol: corev1.ProtocolTCP}},
+		},
+	}
+}
+
+// get returns a Service, and adds it with port 80 if it is missing. "a" is older than "b".
+func (w *world) get(name string) *corev1.Service {
+	for _, s := range w.services {
+		if s.Name == name {
+			return s
+		}
+	}
+	w.services = append(w.services, newService(name, 80))
+	return w.get(name)
+}
+
+func (w *world) remove(name string) {
+	w.services = slices.DeleteFunc(w.services, func(s *corev1.Service) bool { return s.Name == name })
+}
+
+func (w *world) settle(t *testing.T) {
+	t.Helper()
+	w.settings = parseSettings(nil, w.cluster)
+	if w.data != nil {
+		w.settings = parseSettings(&corev1.ConfigMap{Data: w.data}, w.cluster)
+	}
+	drop := func(name string) {
+		w.addresses = slices.DeleteFunc(w.addresses, func(o *networkingv1.IPAddress) bool { return o.Name == name })
+	}
+	for range 5 {
+		c := plan(w.state)
+		if len(c.services)+len(c.release) == 0 {
+			return
+		}
+		for _, u := range c.services {
+			for _, object := range u.addresses {
+				drop(object.Name)
+				w.addresses = append(w.addresses, object)
+			}
+			if u.status != nil {
+				u.service.Status = *u.status
+			}
+		}
+		for _, object := range c.release {
+			drop(object.Name)
+		}
+	}
+	t.Fatalf("the plan does not settle: %s", w)
+}
+
+func describe(s *corev1.Service) string {
+	text := fmt.Sprint(s.Name, statusAddresses(s))
+	if c := meta.FindStatusCondition(s.Status.Conditions, readyCondition); c != nil && c.Status == metav1.ConditionFalse {
+		text += c.Reason
+	}
+	return text
+}
+
+// String lists the Services, and after a slash the IPAddress objects.
+func (w *world) String() string {
+	var services, objects []string
+	for _, s := range w.services {
+		services = append(services, describe(s))
+	}
+	for _, o := range w.addresses {
+		text := "/" + o.Name
+		if nodes, ok := o.Annotations[addresspool.AnnouncersAnnotation]; ok {
+			text += "@" + nodes
+		}
+		objects = append(objects, text)
+	}
+	slices.Sort(services)
+	slices.Sort(objects)
+	return strings.Join(append(services, objects...), " ")
+}
+
+func TestPlan(t *testing.T) {
+	type step struct {
+		change func(*world)
+		want   string
+	}
+	const nodes = "[10.0.0.1 10.0.0.2]"
+	add := func(names ...string) func(*world) {
+		return func(w *world) {
+			for _, name := range names {
+				w.get(name)
+			}
+		}
+	}
+	set := func(key, value string) func(*world) { return func(w *world) { w.data[key] = value } }
+	port := func(name string, n int32) func(*world) { return func(w *world) { w.get(name).Spec.Ports[0].Port = n } }
+	ask := func(name, ip string) func(*world) { return func(w *world) { w.get(name).Spec.LoadBalancerIP = ip } }
+	annotate := func(key, value string) func(*world) { return func(w *world) { w.get("a").Annotations[key] = value } }
+	local := func(w *world) { w.get("a").Spec.ExternalTrafficPolicy = corev1.ServiceExternalTrafficPolicyLocal }
+	dual := func(w *world) {
+		w.get("a").Spec.IPFamilies = []corev1.IPFamily{corev1.IPv6Protocol, corev1.IPv4Protocol}
+	}
+	foreign := func(ip string) func(*world) {
+		return func(w *world) { w.get("a").Status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{IP: ip}} }
+	}
+	pool := step{set("addresses", "10.0.0.10-10.0.0.11"), ""}
+
+	for name, steps := range map[string][]step{
+		"follows the nodes": {
+			{add("a"), "a" + nodes},
+			{dual, "a[fd00::1 10.0.0.1 10.0.0.2]"},
+			{func(w *world) { w.nodes[1].usable = false }, "a[fd00::1 10.0.0.1]"},
+			{func(w *world) { w.nodes = nil }, "a[]NoNodes"},
+		},
+		"policy Local keeps its port without endpoints": {
+			{local, "a[]NoNodes"},
+			{func(w *world) { w.ready = map[string]bool{"n2": true} }, "a[10.0.0.2]"},
+			{func(w *world) { w.ready = nil; w.get("b") }, "a[10.0.0.2]NoNodes b[]PortInUse"},
+		},
+		"the holder keeps a port": {
+			{add("b"), "b" + nodes},
+			{add("a"), "a[]PortInUse b" + nodes},
+			{port("a", 81), "a" + nodes + " b" + nodes},
+			{port("a", 80), "a[]PortInUse b" + nodes},
+			{func(w *world) { w.remove("b") }, "a" + nodes},
+			{func(w *world) { w.get("c").Spec.Ports[0].Protocol = corev1.ProtocolUDP }, "a" + nodes + " c" + nodes},
+		},
+		"the older of two new Services wins": {{add("b", "a"), "a" + nodes + " b[]PortInUse"}},
+		"reserved ports": {
+			{port("a", 6443), "a[]PortReserved"}, {port("a", 7443), "a[]PortReserved"}, {port("a", 30000), "a[]PortReserved"},
+			{port("a", 22), "a[]PortReserved"},
+			{set("reservedPorts", "2222"), "a" + nodes},
+			{set("reservedPorts", "ssh"), "a" + nodes + "InvalidSettings"},
+			{set("reservedPorts", "22"), "a[]PortReserved"},
+			{pool.change, "a[10.0.0.10] /10.0.0.10"},
+		},
+		"classes": {
+			{func(w *world) { w.get("a").Spec.LoadBalancerClass = new("example.com/other") }, "a[]"},
+			{func(w *world) { w.data = nil; w.get("b"); w.get("c").Spec.LoadBalancerClass = new(class) }, "a[] b[] c" + nodes},
+		},
+		"another controller": {
+			{foreign("10.0.0.10"), "a[10.0.0.10]"},
+			{func(w *world) { pool.change(w); w.get("b") }, "a[10.0.0.10] b[10.0.0.11] /10.0.0.11"},
+			{annotate(sourceAnnotation, "pool"), "a[10.0.0.10] b[10.0.0.11] /10.0.0.10 /10.0.0.11"},
+			{set("default", "none"), "a[] b[]"},
+		},
+		"yields when overwritten": {pool, {add("a"), "a[10.0.0.10] /10.0.0.10"}, {foreign("192.0.2.1"), "a[192.0.2.1]"}},
+		"exhaustion and release": {
+			pool,
+			{add("b", "c"), "b[10.0.0.10] c[10.0.0.11] /10.0.0.10 /10.0.0.11"},
+			{add("a"), "a[]PoolExhausted b[10.0.0.10] c[10.0.0.11] /10.0.0.10 /10.0.0.11"},
+			{func(w *world) { w.remove("c") }, "a[10.0.0.11] b[10.0.0.10] /10.0.0.10 /10.0.0.11"},
+			{func(w *world) { w.addresses = nil }, "a[10.0.0.11] b[10.0.0.10] /10.0.0.10 /10.0.0.11"},
+			{func(w *world) { w.get("b").Spec.Type = corev1.ServiceTypeClusterIP }, "a[10.0.0.11] b[] /10.0.0.11"},
+			{set("addresses", "10.0.0.20"), "a[10.0.0.20] b[] /10.0.0.20"},
+			{set("addresses", ""), "a" + nodes + " b[]"},
+		},
+		"skips the addresses of nodes and the API": {
+			{set("addresses", "10.0.0.1-10.0.0.2 10.0.0.9-10.0.0.10"), ""}, {add("a"), "a[10.0.0.10] /10.0.0.10"},
+			{ask("a", "10.0.0.1"), "a[10.0.0.10]AddressInUse /10.0.0.10"},
+		},
+		"bad settings take nothing away": {
+			pool,
+			{add("a"), "a[10.0.0.10] /10.0.0.10"},
+			{func(w *world) { w.data = map[string]string{"adresses": "10.0.0.10"}; w.get("b") }, "a[10.0.0.10]InvalidSettings b[]InvalidSettings /10.0.0.10"},
+			{func(w *world) { w.data = nil; w.remove("b") }, "a[10.0.0.10] /10.0.0.10"},
+		},
+		"requests": {
+			pool,
+			{func(w *world) { w.get("a"); ask("b", "10.0.0.10")(w) }, "a[10.0.0.11] b[10.0.0.10] /10.0.0.10 /10.0.0.11"},
+			{ask("a", "10.0.0.10"), "a[10.0.0.11]AddressInUse b[10.0.0.10] /10.0.0.10 /10.0.0.11"},
+			{func(w *world) { w.remove("b") }, "a[10.0.0.10] /10.0.0.10"},
+			{ask("a", "10.0.0.254"), "a[10.0.0.10]AddressNotInPool /10.0.0.10"},
+			{ask("a", "fd00::10"), "a[10.0.0.10]InvalidRequest /10.0.0.10"},
+			{ask("a", "many"), "a[10.0.0.10]InvalidRequest /10.0.0.10"},
+		},
+		"an address outside the pool is never recorded": {
+			pool,
+			{ask("a", "10.0.0.254"), "a[]AddressNotInPool"},
+			{func(w *world) {
+				ask("a", "")(w)
+				w.get("a").Status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{IP: "10.0.0.254", Ports: []corev1.PortStatus{{Port: 80}}}}
+			}, "a" + nodes},
+		},
+		"dual stack": {
+			pool,
+			{dual, "a[10.0.0.10] /10.0.0.10"},
+			{set("addresses", "10.0.0.10/31,fd00::100/120"), "a[fd00::100 10.0.0.10] /10.0.0.10 /fd00::100"},
+			{annotate(addressesAnnotation, "10.0.0.11, fd00::1ff"), "a[fd00::1ff 10.0.0.11] /10.0.0.11 /fd00::1ff"},
+			{annotate(addressesAnnotation, "10.0.0.10,10.0.0.11"), "a[fd00::1ff 10.0.0.11]InvalidRequest /10.0.0.11 /fd00::1ff"},
+		},
+		"choice of the source": {
+			{add("a"), "a" + nodes},
+			{annotate(sourceAnnotation, "pool"), "a" + nodes + "NoPool"},
+			{func(w *world) { annotate(sourceAnnotation, "")(w); pool.change(w) }, "a" + nodes},
+			{set("default", "pool"), "a[10.0.0.10] /10.0.0.10"},
+			{annotate(sourceAnnotation, "node"), "a[10.0.0.10]InvalidRequest /10.0.0.10"},
+			{annotate(sourceAnnotation, "nodes"), "a" + nodes},
+		},
+		"announcers": {
+			pool,
+			{local, "a[10.0.0.10] /10.0.0.10@"},
+			{func(w *world) { w.ready = map[string]bool{"n1": true, "n2": true} }, "a[10.0.0.10] /10.0.0.10@n1,n2"},
+			{func(w *world) { w.nodes[0].usable = false }, "a[10.0.0.10] /10.0.0.10@n2"},
+			{func(w *world) { w.get("a").Spec.ExternalTrafficPolicy = "" }, "a[10.0.0.10] /10.0.0.10"},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld()
+			for i, step := range steps {
+				step.change(w)
+				if w.settle(t); w.String() != step.want {
+					t.Fatalf("step %d: got %s, want %s", i+1, w, step.want)
+				}
+			}
+		})
+	}
+}
+
+func TestBigClusterHasBoundedStableList(t *testing.T) {
+	w := newWorld()
+	w.nodes = nil
+	for i := range 1000 {
+		w.nodes = append(w.nodes, newNode(fmt.Sprintf("n%04d", i), fmt.Sprintf("10.1.%d.%d", i/250, 1+i%250)))
+	}
+	a := w.get("a")
+	w.settle(t)
+	before := statusAddresses(a)
+	w.nodes = slices.DeleteFunc(w.nodes, func(n node) bool {
+		return n.all[0] == before[0] || n.name < "n0100" && !slices.Contains(before, n.all[0])
+	})
+	w.settle(t)
+	after := statusAddresses(a)
+	added := slices.DeleteFunc(slices.Clone(after), func(a netip.Addr) bool { return slices.Contains(before, a) })
+	if len(before) != maxNodes || len(after) != maxNodes || len(added) != 1 {
+		t.Errorf("before the loss of one listed node: %v\nafter: %v", before, after)
+	}
+}
