@@ -52,6 +52,9 @@ type Config struct {
 	// Disable names the add-ons that are not installed, separated by commas.
 	Disable string `json:",omitempty"`
 
+	// LoadBalancerAddresses, unless empty, replaces the address pool that is stored in the cluster.
+	LoadBalancerAddresses string `json:"-"`
+
 	// IgnorePreflight names the preflight checks whose failures are only warnings, separated by commas.
 	IgnorePreflight string `json:"-"`
 }
@@ -100,6 +103,9 @@ func (c Config) Validate() error {
 		return errors.New("--network none needs hosts of their own, for the CNI plugin's files: use `xebec init`")
 	case c.Subnet.Overlaps(PodRange) || c.Subnet.Overlaps(ServiceRange):
 		return fmt.Errorf("the subnet %s overlaps the ranges of pods (%s) and services (%s)", c.Subnet, PodRange, ServiceRange)
+	}
+	if err := addon.CheckPool(c.LoadBalancerAddresses, c.disabled(), PodRange, ServiceRange); err != nil {
+		return err
 	}
 	return errors.Join(addon.CheckNames(c.disabled()), network.Config{Mode: c.Network}.Validate(), certs.ValidateLifetime(c.CertificateLifetime))
 }

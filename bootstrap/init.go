@@ -64,6 +64,9 @@ func (s *setup) chooseCluster() error {
 	if err := addon.CheckNames(r.Disabled); err != nil {
 		return err
 	}
+	if err := addon.CheckPool(s.LoadBalancerAddresses, r.Disabled, r.PodRange, r.ServiceRange); err != nil {
+		return err
+	}
 	// A random token keeps the members of an earlier cluster at the same addresses out of this one.
 	r.StoreToken = cmp.Or(r.StoreToken, rand.Text())
 	r.Masters = []string{phase.APIAddress(r.Address)}

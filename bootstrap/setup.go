@@ -37,6 +37,8 @@ type HostConfig struct {
 
 	// Disable names the add-ons that Init does not install. Join installs none.
 	Disable []string
+	// LoadBalancerAddresses, unless empty, is the address pool that Init stores in the cluster.
+	LoadBalancerAddresses string
 
 	// ConfigFile is read by the services whenever they start. Default: /etc/xebec/config.yaml.
 	ConfigFile string
@@ -207,6 +209,7 @@ func (s *setup) cluster() phase.Cluster {
 	return phase.Cluster{
 		PodRange: r.PodRange, ServiceRange: r.ServiceRange, Domain: r.ClusterDomain, Masters: r.Masters,
 		SANs: s.TLSSANs, CertificateLifetime: s.CertificateLifetime,
+		LoadBalancerAddresses: s.LoadBalancerAddresses,
 	}
 }
 

@@ -63,6 +63,7 @@ func (c Config) cluster() phase.Cluster {
 	return phase.Cluster{
 		PodRange: PodRange, ServiceRange: ServiceRange, Domain: clusterDomain, Masters: c.apiAddresses(),
 		SANs: []string{c.gateway().address.String()}, CertificateLifetime: c.CertificateLifetime,
+		LoadBalancerAddresses: c.LoadBalancerAddresses,
 	}
 }
 

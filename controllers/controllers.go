@@ -49,6 +49,7 @@ type Config struct {
 
 	ServiceCIDR netip.Prefix  // the addresses of Services; default 10.96.0.0/16
 	Tokens      *token.Issuer // signs the tokens in service accounts' Secrets; nil: they stay empty
+	Reserved    Reserved
 	// Selection switches controllers on and off by their Names: "*" for all, "NAME" and "-NAME".
 	// Empty: all.
 	Selection []string
@@ -56,6 +57,15 @@ type Config struct {
 	Election   election.Timing
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
+}
+
+// Reserved holds the ports and addresses that the cluster itself uses, and that a Service of type
+// LoadBalancer therefore cannot have.
+type Reserved struct {
+	MasterPorts                 []uint16       // of the API and the store, besides the usual ones
+	FirstNodePort, LastNodePort uint16         // default 30000 to 32767
+	Ranges                      []netip.Prefix // of pods and Services
+	APIAddress                  netip.Addr     // the floating address, if there is one
 }
 
 // Run runs the controllers whenever this master leads, until ctx ends.

@@ -20,6 +20,7 @@ import (
 	"github.com/xebec-io/xebec/controllers/internal/devicetaint"
 	"github.com/xebec-io/xebec/controllers/internal/ephemeral"
 	"github.com/xebec-io/xebec/controllers/internal/expand"
+	"github.com/xebec-io/xebec/controllers/internal/loadbalancer"
 	"github.com/xebec-io/xebec/controllers/internal/migration"
 	"github.com/xebec-io/xebec/controllers/internal/resourceclaim"
 	"github.com/xebec-io/xebec/controllers/internal/servicecidr"
@@ -64,6 +65,9 @@ func table(cfg Config) []entry {
 		{"podeviction", plain(podeviction.New)},
 		{"disruption", plain(disruption.New)},
 		{"nodeipam", func(c reconcile.Config) (runner, error) { return nodeipam.New(c, cfg.PodCIDR, cfg.NodeCIDRBits) }},
+		{"loadbalancer", func(c reconcile.Config) (runner, error) {
+			return loadbalancer.New(c, loadbalancer.Cluster(cfg.Reserved))
+		}},
 		{"podgc", plain(podgc.New)},
 		{"storageprotection", plain(storageprotection.New)},
 		{"persistentvolume-binder", plain(binder.New)},
@@ -149,6 +153,7 @@ var upstreamNames = map[string]string{
 	"replicationcontroller":            "replication",
 	"rootcacertificatepublisher":       "rootca",
 	"rootcacertpublisher":              "rootca",
+	"servicelb":                        "loadbalancer",
 	"tainteviction":                    "podeviction",
 }
 

@@ -88,6 +88,7 @@ var proxyRules = []rule{
 	{verbs: read, resources: []string{"services", "endpoints", "endpointslices", "nodes", "leases"}},
 	// A policy selects its peers among all pods, by their labels and those of their namespaces.
 	{verbs: []string{"list", "watch"}, resources: []string{"networkpolicies", "pods", "namespaces"}},
+	{verbs: []string{"list", "watch"}, resources: []string{"ipaddresses"}}, // to announce them
 	{verbs: []string{"create", "update", "patch"}, resources: []string{"events"}},
 }
 

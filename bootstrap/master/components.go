@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"time"
@@ -95,6 +96,10 @@ func (m *master) runControllers(ctx context.Context) error {
 	return controllers.Run(ctx, controllers.Config{
 		Client: k, Metadata: objects, REST: config, Identity: m.Name, Selection: m.Controllers,
 		PodCIDR: m.PodRange, ServiceCIDR: m.ServiceRange, NodeGrace: m.NodeGrace,
+		Reserved: controllers.Reserved{
+			MasterPorts: []uint16{m.APIPort, m.ClientPort, m.PeerPort}, FirstNodePort: m.NodePorts.First, LastNodePort: m.NodePorts.Last,
+			Ranges: []netip.Prefix{m.PodRange, m.SecondaryPodRange, m.ServiceRange, m.SecondaryServiceRange},
+		},
 		CA: ca, Authority: authority, Tokens: m.api.tokens,
 		Logger: m.Logger, Registerer: metrics,
 	})

@@ -32,6 +32,8 @@ var commonFlags = []string{
 	"registry-mirror", "registry-ca", "insecure-registry", "resolv-conf", "network", "network-mtu", "container-runtime-endpoint",
 }
 
+const poolUsage = "address `pool` for LoadBalancer Services: free addresses of the nodes' subnet, as comma-separated CIDRs and ranges FIRST-LAST"
+
 // hostFlags are the flags that `init` and `join` share. Beside their own, they accept those of
 // `server` and `node`, and pass them on to the services.
 type hostFlags struct {
@@ -50,6 +52,7 @@ func (h *hostFlags) add(f *pflag.FlagSet) {
 	f.StringVar(&h.pods, "cluster-cidr", "", "address range of pods, chosen at init; each node takes a /24 (default "+bootstrap.PodRange.String()+")")
 	f.StringVar(&h.services, "service-cluster-ip-range", "", "address range of Services, chosen at init (default "+bootstrap.ServiceRange.String()+")")
 	f.StringVar(&c.ClusterDomain, "cluster-domain", "", "DNS domain of Services, chosen at init (default cluster.local)")
+	f.StringVar(&c.LoadBalancerAddresses, "load-balancer-addresses", "", poolUsage+"; only init sets it")
 	f.StringSliceVar(&c.Disable, "disable", nil, "add-ons that init does not install: "+strings.Join(bootstrap.AddonNames(), ", "))
 	f.StringSliceVar(&c.IgnorePreflight, "ignore-preflight", nil, "preflight checks whose failures are only warnings, or all")
 	f.StringSliceVar(&c.Unset, "unset", nil, "names of flags whose values, saved by an earlier run on this host, are discarded")

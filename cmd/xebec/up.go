@@ -57,6 +57,7 @@ If --dir holds a cluster already, for example after a reboot, it is started with
 	f.IntVar(&cfg.Nodes, "nodes", cfg.Nodes, "number of nodes")
 	f.BoolVar(&cfg.Example, "example", cfg.Example, "start the example application")
 	f.StringVar((*string)(&cfg.Network), "network", "", networkUsage+" (default auto)")
+	f.StringVar(&cfg.LoadBalancerAddresses, "load-balancer-addresses", "", poolUsage)
 	f.StringVar(&cfg.Disable, "disable", "", "comma-separated `names` of add-ons not to install: "+strings.Join(bootstrap.AddonNames(), ", "))
 	f.BoolVar(&isolated, "isolated", false, "give the cluster no route beyond this host; images then come from \"xebec image import\"")
 	f.StringVar(&subnet, "subnet", subnet, "addresses of the masters and nodes, a /24 or wider that this machine does not use")

@@ -33,11 +33,13 @@ var (
 	DNS       = Addon{Name: "dns"}
 	Snapshots = Addon{Name: "snapshots"}
 	Volumes   = Addon{Name: "volumes"}
-	Example   = Addon{Name: "hello", namespace: metav1.NamespaceDefault}
+	// LoadBalancer has no manifest: see configureLoadBalancer.
+	LoadBalancer = Addon{Name: "load-balancer"}
+	Example      = Addon{Name: "hello", namespace: metav1.NamespaceDefault}
 )
 
 // Standard returns the add-ons of every cluster, in the order of their installation.
-func Standard() []Addon { return []Addon{DNS, Snapshots, Volumes} }
+func Standard() []Addon { return []Addon{LoadBalancer, DNS, Snapshots, Volumes} }
 
 // Names returns the names of the standard add-ons.
 func Names() []string {

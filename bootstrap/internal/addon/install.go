@@ -37,6 +37,13 @@ func Install(ctx context.Context, config *rest.Config, c phase.Cluster, nodes in
 	}
 	var all []*unstructured.Unstructured
 	for _, a := range addons {
+		if a == LoadBalancer {
+			configure := func(ctx context.Context) error { return configureLoadBalancer(ctx, k, c.LoadBalancerAddresses) }
+			if err := wait.Until(ctx, phase.ReadyTimeout, configure); err != nil {
+				return fmt.Errorf("configure the load balancer: %w", err)
+			}
+			continue
+		}
 		objects, err := a.Objects(c, nodes)
 		if err != nil {
 			return err

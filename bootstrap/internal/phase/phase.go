@@ -48,6 +48,7 @@ type Cluster struct {
 	Masters                []string // API addresses, host:port
 	SANs                   []string // further names of the API server
 	CertificateLifetime    time.Duration
+	LoadBalancerAddresses  string // the address pool; empty: the stored one stays
 }
 
 // DNSAddress returns the address of the DNS Service: the tenth of the range, as with kubeadm.

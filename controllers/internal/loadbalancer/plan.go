@@ -12,6 +12,8 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/tools/cache"
+
+	"github.com/xebec-io/xebec/internal/addresspool"
 )
 
 // The names by which users address this controller.
@@ -19,7 +21,6 @@ const (
 	class               = "xebec.io/load-balancer"
 	sourceAnnotation    = "xebec.io/load-balancer-source"
 	addressesAnnotation = "xebec.io/load-balancer-ips"
-	readyCondition      = "xebec.io/LoadBalancerReady"
 )
 
 // state is the input of a plan.
@@ -72,7 +73,7 @@ func plan(s state) (c changes) {
 	for _, service := range services {
 		if s.serves(service) {
 			served = append(served, service)
-		} else if hasCondition(service) {
+		} else if addresspool.HasCondition(service) {
 			c.services = append(c.services, update{service: service, status: withdrawn(service)})
 		}
 	}
@@ -95,20 +96,7 @@ func plan(s state) (c changes) {
 
 // relevant reports whether a Service can matter to a plan.
 func relevant(service *corev1.Service) bool {
-	return service != nil && (service.Spec.Type == corev1.ServiceTypeLoadBalancer || hasCondition(service))
-}
-
-func hasCondition(service *corev1.Service) bool {
-	return meta.FindStatusCondition(service.Status.Conditions, readyCondition) != nil
-}
-
-// foreignStatus reports whether another controller wrote the Service's addresses. This one always
-// writes its condition and the ports with them. The condition alone proves nothing, because another
-// controller that replaces the addresses keeps it.
-func foreignStatus(service *corev1.Service) bool {
-	return slices.ContainsFunc(service.Status.LoadBalancer.Ingress, func(in corev1.LoadBalancerIngress) bool {
-		return !hasCondition(service) || len(in.Ports) == 0 || in.IP == ""
-	})
+	return service != nil && (service.Spec.Type == corev1.ServiceTypeLoadBalancer || addresspool.HasCondition(service))
 }
 
 // serves reports whether the Service is this controller's.
@@ -120,19 +108,19 @@ func (s state) serves(service *corev1.Service) bool {
 		return *service.Spec.LoadBalancerClass == class
 	case s.settings.source == noSource:
 		return false
-	case foreignStatus(service):
+	case addresspool.ForeignStatus(service):
 		return s.settings.known() && service.Annotations[sourceAnnotation] != ""
 	}
-	return !s.settings.missing || hasCondition(service)
+	return !s.settings.missing || addresspool.HasCondition(service)
 }
 
 // withdrawn returns the status without what this controller wrote.
 func withdrawn(service *corev1.Service) *corev1.ServiceStatus {
 	status := service.Status.DeepCopy()
-	if !foreignStatus(service) {
+	if !addresspool.ForeignStatus(service) {
 		status.LoadBalancer.Ingress = nil
 	}
-	meta.RemoveStatusCondition(&status.Conditions, readyCondition)
+	meta.RemoveStatusCondition(&status.Conditions, addresspool.ReadyCondition)
 	return status
 }
 
@@ -186,7 +174,7 @@ func (s state) status(service *corev1.Service, o outcome) (*corev1.ServiceStatus
 		status.LoadBalancer.Ingress = append(status.LoadBalancer.Ingress, in)
 	}
 
-	condition := &metav1.Condition{Type: readyCondition, Status: metav1.ConditionTrue, LastTransitionTime: s.now}
+	condition := &metav1.Condition{Type: addresspool.ReadyCondition, Status: metav1.ConditionTrue, LastTransitionTime: s.now}
 	switch {
 	case o.problem != nil:
 		condition.Status, condition.Reason, condition.Message = metav1.ConditionFalse, o.problem.reason, o.problem.message
@@ -216,7 +204,7 @@ func statusAddresses(service *corev1.Service) (list []netip.Addr) {
 
 // ownAddresses returns the addresses in a Service's status, unless another controller wrote them.
 func ownAddresses(service *corev1.Service) []netip.Addr {
-	if foreignStatus(service) {
+	if addresspool.ForeignStatus(service) {
 		return nil
 	}
 	return statusAddresses(service)

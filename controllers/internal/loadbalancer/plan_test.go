@@ -95,7 +95,7 @@ func (w *world) settle(t *testing.T) {
 
 func describe(s *corev1.Service) string {
 	text := fmt.Sprint(s.Name, statusAddresses(s))
-	if c := meta.FindStatusCondition(s.Status.Conditions, readyCondition); c != nil && c.Status == metav1.ConditionFalse {
+	if c := meta.FindStatusCondition(s.Status.Conditions, addresspool.ReadyCondition); c != nil && c.Status == metav1.ConditionFalse {
 		text += c.Reason
 	}
 	return text
