@@ -81,6 +81,8 @@ type Config struct {
 	// ServiceRange is the range of cluster IPs. The service "kubernetes" has the first. Zero means
 	// 10.96.0.0/16.
 	ServiceRange netip.Prefix
+	// SecondaryServiceRange is that of the other IP family in a dual-stack cluster.
+	SecondaryServiceRange netip.Prefix
 
 	// Routes serves further paths, by their http.ServeMux patterns. Requests for them are
 	// authenticated, audited, and authorized as non-resource URLs.
@@ -170,7 +172,8 @@ func New(c Config) (*Server, error) {
 	})
 	work := upkeep.Config{
 		KV: c.KV, Cache: s.cache, Writer: writer, Resources: c.Resources, Table: table,
-		Address: c.Address, ServiceRange: c.ServiceRange, CompactEvery: c.CompactEvery, Logger: c.Logger,
+		Address: c.Address, ServiceRange: c.ServiceRange, SecondaryServiceRange: c.SecondaryServiceRange,
+		CompactEvery: c.CompactEvery, Logger: c.Logger,
 	}
 	if c.Identity != nil {
 		work.Authentication = c.Identity.Authentication()

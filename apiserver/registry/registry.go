@@ -8,6 +8,8 @@ import (
 type Options struct {
 	// ServiceRange is the range from which cluster IPs are allocated. Zero means 10.96.0.0/16.
 	ServiceRange netip.Prefix
+	// SecondaryServiceRange is that of the other IP family in a dual-stack cluster.
+	SecondaryServiceRange netip.Prefix
 	// NodePorts is the range from which node ports are allocated. Zero means 30000-32767.
 	NodePorts PortRange
 }

@@ -12,6 +12,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/validation/field"
+
+	"github.com/xebec-io/xebec/internal/dualstack"
 )
 
 // PortRange is a range of ports, both ends included.
@@ -27,7 +29,7 @@ func (r PortRange) String() string { return fmt.Sprintf("%d-%d", r.First, r.Last
 // The result depends only on the Service's identity and on what is taken, so concurrently created
 // Services start their search at different offsets.
 type serviceAllocator struct {
-	addresses netip.Prefix
+	addresses dualstack.Ranges
 	ports     PortRange
 }
 
@@ -63,15 +65,16 @@ func portClaimOf(port int32) string { return portClaim + strconv.Itoa(int(port))
 func (p serviceAllocator) allocate(obj, old Object, taken func(claim string) bool) *field.Error {
 	svc := obj.(*corev1.Service)
 	a := allocation{allocator: p, taken: taken, own: map[string]bool{}, start: startOffset(svc)}
-	if before, ok := old.(*corev1.Service); ok && before != nil {
+	before, _ := old.(*corev1.Service)
+	if before != nil {
 		for _, claim := range serviceClaims(before) {
 			a.own[claim] = true
 		}
 	}
-	if err := p.checkFamilies(svc); err != nil {
+	if err := p.checkFamilies(svc, before); err != nil {
 		return err
 	}
-	if err := a.clusterIP(&svc.Spec); err != nil {
+	if err := a.clusterIPs(&svc.Spec); err != nil {
 		return err
 	}
 	return a.nodePorts(&svc.Spec)
@@ -87,31 +90,25 @@ type allocation struct {
 
 func (a *allocation) free(claim string) bool { return a.own[claim] || !a.taken(claim) }
 
-func (a *allocation) clusterIP(spec *corev1.ServiceSpec) *field.Error {
+// clusterIPs checks the addresses that the Service specifies, and allocates one for each further
+// family.
+func (a *allocation) clusterIPs(spec *corev1.ServiceSpec) *field.Error {
 	if !hasClusterIP(spec) || spec.ClusterIP == corev1.ClusterIPNone {
 		return nil
 	}
 	path := field.NewPath("spec", "clusterIPs")
-	if len(spec.ClusterIPs) == 0 {
-		ip, ok := a.freeAddress()
-		if !ok {
-			return field.InternalError(path, errors.New("failed to allocate a serviceIP: range is full"))
-		}
-		spec.ClusterIP, spec.ClusterIPs = ip.String(), []string{ip.String()}
-		return nil
-	}
 	for _, text := range spec.ClusterIPs {
 		ip, err := netip.ParseAddr(text)
 		if err != nil {
 			return field.Invalid(path, spec.ClusterIPs, err.Error())
 		}
-		claim, reason := addressClaim+text, ""
+		pool, claim, reason := a.allocator.pool(familyOf(ip)), addressClaim+text, ""
 		switch {
 		case a.own[claim]:
-		case !a.allocator.addresses.Contains(ip):
+		case !pool.Contains(ip):
 			reason = "the provided network does not match the current range"
-		case ip == a.allocator.addresses.Masked().Addr() || ip == a.allocator.broadcast():
-			reason = fmt.Sprintf("the provided IP (%v) is not in the valid range. The range of valid IPs is %v", ip, a.allocator.addresses)
+		case ip == pool.Masked().Addr() || ip == pool.broadcast():
+			reason = fmt.Sprintf("the provided IP (%v) is not in the valid range. The range of valid IPs is %v", ip, pool)
 		case a.taken(claim):
 			reason = "provided IP is already allocated"
 		}
@@ -119,20 +116,29 @@ func (a *allocation) clusterIP(spec *corev1.ServiceSpec) *field.Error {
 			return field.Invalid(path, spec.ClusterIPs, fmt.Sprintf("failed to allocate IP %v: %s", text, reason))
 		}
 	}
+	for i := len(spec.ClusterIPs); i < len(spec.IPFamilies); i++ {
+		ip, ok := a.freeAddress(a.allocator.pool(spec.IPFamilies[i]))
+		if !ok {
+			return field.InternalError(path, errors.New("failed to allocate a serviceIP: range is full"))
+		}
+		// The slice may be shared with the stored Service.
+		spec.ClusterIPs = append(slices.Clip(spec.ClusterIPs), ip.String())
+		spec.ClusterIP = spec.ClusterIPs[0]
+	}
 	return nil
 }
 
-func (a *allocation) freeAddress() (netip.Addr, bool) {
-	size := a.allocator.size()
+func (a *allocation) freeAddress(pool addressPool) (netip.Addr, bool) {
+	size := pool.size()
 	// Skip the network address and, for IPv4, the broadcast address.
 	first, count := uint64(1), size-1
-	if a.allocator.addresses.Addr().Is4() {
+	if pool.Addr().Is4() {
 		count = max(size, 2) - 2
 	}
 	place, ok := search(count, staticBand(count, 16, 256), a.start, func(place uint64) bool {
-		return a.free(addressClaim + a.allocator.address(first+place).String())
+		return a.free(addressClaim + pool.address(first+place).String())
 	})
-	return a.allocator.address(first + place), ok
+	return pool.address(first + place), ok
 }
 
 func (a *allocation) nodePorts(spec *corev1.ServiceSpec) *field.Error {
@@ -238,15 +244,22 @@ func startOffset(svc *corev1.Service) uint64 {
 	return h.Sum64()
 }
 
+// addressPool is the range of one IP family. It is not valid if the cluster lacks the family.
+type addressPool struct{ netip.Prefix }
+
+func (p serviceAllocator) pool(f corev1.IPFamily) addressPool {
+	return addressPool{p.addresses.Of(dualstack.Family(f))}
+}
+
 // size is the number of addresses in the range, of which at most 2^32 are used.
-func (p serviceAllocator) size() uint64 {
-	bits := p.addresses.Addr().BitLen() - p.addresses.Bits()
+func (p addressPool) size() uint64 {
+	bits := p.Addr().BitLen() - p.Bits()
 	return min(uint64(1)<<min(bits, 32), math.MaxUint32)
 }
 
 // address returns the address at an offset in the range.
-func (p serviceAllocator) address(place uint64) netip.Addr {
-	base := p.addresses.Masked().Addr()
+func (p addressPool) address(place uint64) netip.Addr {
+	base := p.Masked().Addr()
 	if base.Is4() {
 		bytes := base.As4()
 		binary.BigEndian.PutUint32(bytes[:], binary.BigEndian.Uint32(bytes[:])+uint32(place))
@@ -258,75 +271,9 @@ func (p serviceAllocator) address(place uint64) netip.Addr {
 }
 
 // broadcast returns the last address of an IPv4 range, and the zero Addr for IPv6.
-func (p serviceAllocator) broadcast() netip.Addr {
-	if !p.addresses.Addr().Is4() {
+func (p addressPool) broadcast() netip.Addr {
+	if !p.Addr().Is4() {
 		return netip.Addr{}
 	}
 	return p.address(p.size() - 1)
-}
-
-func (p serviceAllocator) family() corev1.IPFamily { return familyOf(p.addresses.Addr()) }
-
-func familyOf(ip netip.Addr) corev1.IPFamily {
-	if ip.Is4() {
-		return corev1.IPv4Protocol
-	}
-	return corev1.IPv6Protocol
-}
-
-// fillFamilies infers the IP families of a Service that does not specify them. A headless Service
-// without a selector may have endpoints of both families, whatever the cluster's range is. Other
-// Services have the families of their cluster IPs.
-func (p serviceAllocator) fillFamilies(svc, old *corev1.Service) {
-	spec := &svc.Spec
-	if !hasClusterIP(spec) {
-		return
-	}
-	anyEndpoints := spec.ClusterIP == corev1.ClusterIPNone && len(spec.Selector) == 0
-	if spec.IPFamilyPolicy == nil {
-		switch {
-		case old != nil && old.Spec.IPFamilyPolicy != nil:
-			spec.IPFamilyPolicy = old.Spec.IPFamilyPolicy
-		case anyEndpoints:
-			spec.IPFamilyPolicy = new(corev1.IPFamilyPolicyRequireDualStack)
-		default:
-			spec.IPFamilyPolicy = new(corev1.IPFamilyPolicySingleStack)
-		}
-	}
-	single := *spec.IPFamilyPolicy == corev1.IPFamilyPolicySingleStack
-	if single && old != nil && len(spec.IPFamilies) > 1 && slices.Equal(spec.IPFamilies, old.Spec.IPFamilies) {
-		spec.IPFamilies = spec.IPFamilies[:1]
-	}
-	for i, text := range spec.ClusterIPs {
-		if ip, err := netip.ParseAddr(text); err == nil && i >= len(spec.IPFamilies) {
-			spec.IPFamilies = append(spec.IPFamilies, familyOf(ip))
-		}
-	}
-	if len(spec.IPFamilies) == 0 {
-		spec.IPFamilies = []corev1.IPFamily{p.family()}
-	}
-	if anyEndpoints && !single && len(spec.IPFamilies) == 1 {
-		other := corev1.IPv6Protocol
-		if spec.IPFamilies[0] == corev1.IPv6Protocol {
-			other = corev1.IPv4Protocol
-		}
-		spec.IPFamilies = append(spec.IPFamilies, other)
-	}
-}
-
-// checkFamilies rejects IP families for which the cluster has no range.
-func (p serviceAllocator) checkFamilies(svc *corev1.Service) *field.Error {
-	spec := &svc.Spec
-	if !hasClusterIP(spec) || spec.ClusterIP == corev1.ClusterIPNone && len(spec.Selector) == 0 {
-		return nil
-	}
-	if policy := spec.IPFamilyPolicy; policy != nil && *policy == corev1.IPFamilyPolicyRequireDualStack {
-		return field.Invalid(field.NewPath("spec", "ipFamilyPolicy"), *policy, "this cluster is not configured for dual-stack services")
-	}
-	for i, family := range spec.IPFamilies {
-		if family != p.family() {
-			return field.Invalid(field.NewPath("spec", "ipFamilies").Index(i), family, "not configured on this cluster")
-		}
-	}
-	return nil
 }

@@ -15,10 +15,11 @@ import (
 
 	"github.com/xebec-io/xebec/api/defaults"
 	"github.com/xebec-io/xebec/api/validation"
+	"github.com/xebec-io/xebec/internal/dualstack"
 )
 
 func services(o Options) *Resource {
-	pool := serviceAllocator{addresses: o.ServiceRange, ports: o.NodePorts}
+	pool := serviceAllocator{addresses: dualstack.Ranges{o.ServiceRange, o.SecondaryServiceRange}, ports: o.NodePorts}
 	return &Resource{
 		Version: "v1", Kind: "Service", Name: "services", Singular: "service", ShortNames: []string{"svc"}, Categories: []string{"all"}, Namespaced: true,
 		Prefix:         "services/specs",

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
@@ -12,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"github.com/xebec-io/xebec/apiserver/registry"
+	"github.com/xebec-io/xebec/internal/dualstack"
 )
 
 // apiPort is the port of the Service "kubernetes".
@@ -94,18 +96,21 @@ func (c *Controller) ensureSystemObjects(ctx context.Context) error {
 }
 
 // publishServiceRange creates the default ServiceCIDR, from which network plugins learn the range
-// of cluster IPs.
+// of cluster IPs. It adds the second range of a cluster that has become dual-stack.
 func (c *Controller) publishServiceRange(ctx context.Context) error {
 	resource := c.resource(networkingv1.GroupName, "servicecidrs")
 	cidr := &networkingv1.ServiceCIDR{
 		ObjectMeta: metav1.ObjectMeta{Name: "kubernetes"},
-		Spec:       networkingv1.ServiceCIDRSpec{CIDRs: []string{c.ServiceRange.String()}},
+		Spec:       networkingv1.ServiceCIDRSpec{CIDRs: dualstack.Ranges{c.ServiceRange, c.SecondaryServiceRange}.Strings()},
 	}
 	if err := c.ensure(ctx, resource, cidr); err != nil {
 		return err
 	}
 	return c.Writer.Act(ctx, c.target(resource, "", cidr.Name), func(obj registry.Object) error {
-		status := &obj.(*networkingv1.ServiceCIDR).Status
+		spec, status := &obj.(*networkingv1.ServiceCIDR).Spec, &obj.(*networkingv1.ServiceCIDR).Status
+		if slices.Equal(spec.CIDRs, cidr.Spec.CIDRs[:1]) {
+			spec.CIDRs = cidr.Spec.CIDRs
+		}
 		if len(status.Conditions) == 0 {
 			meta.SetStatusCondition(&status.Conditions, metav1.Condition{
 				Type: networkingv1.ServiceCIDRConditionReady, Status: metav1.ConditionTrue, Message: "Kubernetes default Service CIDR is ready",

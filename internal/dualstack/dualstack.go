@@ -32,6 +32,17 @@ func FamilyOf(a netip.Addr) Family {
 	return ""
 }
 
+// ParseFamilies parses "ipv4", "ipv6", or both separated by a comma, in any case. "" gives none.
+func ParseFamilies(text string) ([]Family, error) {
+	families, ok := map[string][]Family{
+		"": nil, "ipv4": {IPv4}, "ipv6": {IPv6}, "ipv4,ipv6": {IPv4, IPv6}, "ipv6,ipv4": {IPv6, IPv4},
+	}[strings.ToLower(text)]
+	if !ok {
+		return nil, errors.New("use ipv4, ipv6, or both separated by a comma, the primary one first")
+	}
+	return families, nil
+}
+
 // Ranges is a primary and an optional secondary CIDR.
 type Ranges [2]netip.Prefix
 
@@ -48,6 +59,11 @@ func (r Ranges) Of(f Family) netip.Prefix { return of(r, f, netip.Prefix.Addr) }
 
 // Contains reports whether one of the ranges has the address.
 func (r Ranges) Contains(a netip.Addr) bool { return r[0].Contains(a) || r[1].Contains(a) }
+
+// Covers reports whether one of the ranges has all addresses of p.
+func (r Ranges) Covers(p netip.Prefix) bool {
+	return r.Contains(p.Addr()) && p.Bits() >= r.Of(FamilyOf(p.Addr())).Bits()
+}
 
 // Families returns the families of the ranges, in their order.
 func (r Ranges) Families() []Family {
