@@ -42,7 +42,7 @@ type Config struct {
 	Identity string             // of this master in the election
 
 	PodCIDR      netip.Prefix   // each node gets a part of it; default 10.244.0.0/16
-	NodeCIDRBits int            // the length of a node's part; default 24
+	NodeCIDRBits int            // the length of a node's part; default 24, or 64 for IPv6
 	CA           []byte         // PEM bundle that pods verify the API server with
 	Authority    *pki.Authority // signs certificates that are asked for by the API; nil: nobody does
 	NodeGrace    time.Duration  // a node silent for longer is not ready; default 40 s
@@ -53,6 +53,10 @@ type Config struct {
 	// Selection switches controllers on and off by their Names: "*" for all, "NAME" and "-NAME".
 	// Empty: all.
 	Selection []string
+
+	// These are the same for the other IP family of a dual-stack cluster.
+	SecondaryPodCIDR, SecondaryServiceCIDR netip.Prefix
+	SecondaryNodeCIDRBits                  int
 
 	Election   election.Timing
 	Logger     *slog.Logger
@@ -81,9 +85,6 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 	if !cfg.PodCIDR.IsValid() {
 		cfg.PodCIDR = netip.MustParsePrefix("10.244.0.0/16")
-	}
-	if cfg.NodeCIDRBits == 0 {
-		cfg.NodeCIDRBits = 24
 	}
 	if cfg.NodeGrace == 0 {
 		cfg.NodeGrace = 40 * time.Second

@@ -39,6 +39,7 @@ import (
 	"github.com/xebec-io/xebec/controllers/serviceaccount"
 	"github.com/xebec-io/xebec/controllers/statefulset"
 	"github.com/xebec-io/xebec/controllers/storageprotection"
+	"github.com/xebec-io/xebec/internal/dualstack"
 )
 
 type runner interface{ Run(context.Context) error }
@@ -64,9 +65,11 @@ func table(cfg Config) []entry {
 		{"nodelifecycle", func(c reconcile.Config) (runner, error) { return nodelifecycle.New(c, cfg.NodeGrace) }},
 		{"podeviction", plain(podeviction.New)},
 		{"disruption", plain(disruption.New)},
-		{"nodeipam", func(c reconcile.Config) (runner, error) { return nodeipam.New(c, cfg.PodCIDR, cfg.NodeCIDRBits) }},
 		{"loadbalancer", func(c reconcile.Config) (runner, error) {
 			return loadbalancer.New(c, loadbalancer.Cluster(cfg.Reserved))
+		}},
+		{"nodeipam", func(c reconcile.Config) (runner, error) {
+			return nodeipam.NewDualStack(c, nodeipam.Pool{Range: cfg.PodCIDR, Bits: cfg.NodeCIDRBits}, nodeipam.Pool{Range: cfg.SecondaryPodCIDR, Bits: cfg.SecondaryNodeCIDRBits})
 		}},
 		{"podgc", plain(podgc.New)},
 		{"storageprotection", plain(storageprotection.New)},
@@ -86,7 +89,9 @@ func table(cfg Config) []entry {
 		{"legacy-token-cleaner", plain(tokens.NewLegacyCleaner)},
 		{"tokencleaner", plain(tokens.NewBootstrapCleaner)},
 		{"ipaddress", plain(servicecidr.NewAddresses)},
-		{"servicecidr", func(c reconcile.Config) (runner, error) { return servicecidr.NewRanges(c, cfg.ServiceCIDR) }},
+		{"servicecidr", func(c reconcile.Config) (runner, error) {
+			return servicecidr.NewRanges(c, dualstack.Ranges{cfg.ServiceCIDR, cfg.SecondaryServiceCIDR})
+		}},
 		{"storageversionmigrator", func(c reconcile.Config) (runner, error) { return migration.New(c, cfg.Metadata) }},
 	}
 }

@@ -15,6 +15,7 @@ import (
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"github.com/xebec-io/xebec/internal/disk"
+	"github.com/xebec-io/xebec/internal/dualstack"
 	"github.com/xebec-io/xebec/internal/kubeletdir"
 	"github.com/xebec-io/xebec/internal/wait"
 	"github.com/xebec-io/xebec/kubelet/plan"
@@ -62,16 +63,38 @@ func (n *node) recordCIDRs(ctx context.Context, cidrs []netip.Prefix) error {
 }
 
 // stranded reports whether a sandbox has its address from a pod CIDR that the node no longer has.
-// Nothing routes to it, so it needs to be replaced. A sandbox from after the change is never
-// stranded, because a third party's CNI plugin may ignore the CIDRs.
+// Nothing routes to it, so it needs to be replaced. So does one that lacks an IP family which the
+// node has gained. A sandbox from after the change is never stranded, because a third party's CNI
+// plugin may ignore the CIDRs.
 func (n *node) stranded(s *plan.Sandbox) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if len(s.IPs) == 0 || !s.Created.Before(n.cidrs.Changed) {
 		return false
 	}
-	ip, err := netip.ParseAddr(s.IPs[0])
-	return err == nil && !slices.ContainsFunc(n.cidrs.CIDRs, func(p netip.Prefix) bool { return p.Contains(ip) })
+	return len(s.IPs) < len(n.cidrs.CIDRs) || slices.ContainsFunc(s.IPs, func(text string) bool {
+		ip, err := netip.ParseAddr(text)
+		return err == nil && !slices.ContainsFunc(n.cidrs.CIDRs, func(p netip.Prefix) bool { return p.Contains(ip) })
+	})
+}
+
+// primaryFirst returns at most one of a sandbox's IPs for each family, beginning with the family of
+// the node's first address. A runtime may report any number of them, in any order.
+func primaryFirst(ips []string, node []netip.Addr) []string {
+	order := []dualstack.Family{dualstack.IPv4, dualstack.IPv6}
+	if len(node) > 0 && node[0].Is6() {
+		slices.Reverse(order)
+	}
+	var sorted []string
+	for _, family := range order {
+		for _, text := range ips {
+			if ip, _ := netip.ParseAddr(text); dualstack.FamilyOf(ip) == family {
+				sorted = append(sorted, ip.String())
+				break
+			}
+		}
+	}
+	return sorted
 }
 
 // admitToNetwork puts the network policies in force for a sandbox that has had no container yet.

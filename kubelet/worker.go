@@ -308,6 +308,9 @@ func (w *worker) observe(ctx context.Context) (*plan.Observed, error) {
 		return nil, err
 	}
 	o.HostIPs = w.kubelet.hostIPs()
+	if o.Sandbox != nil {
+		o.Sandbox.IPs = primaryFirst(o.Sandbox.IPs, w.kubelet.Addresses)
+	}
 	if o.Sandbox != nil && w.kubelet.node.stranded(o.Sandbox) {
 		o.Sandbox.Ready = false
 	}

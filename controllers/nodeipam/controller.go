@@ -23,19 +23,32 @@ type Controller struct {
 	loop  *reconcile.Loop[cache.ObjectName]
 	nodes corelisters.NodeLister
 
-	mu     sync.Mutex // guards ranges: the event handler releases while the worker allocates
-	ranges *ranges
+	mu    sync.Mutex // guards pools: the event handler releases while the worker allocates
+	pools []*ranges  // one for each IP family, the primary first
 }
 
-// New registers the controller with the informers. Each node gets a subnet of all with a prefix
-// length of bits.
+// New is [NewDualStack] for one IP family. Each node gets a subnet of all with a prefix length of
+// bits.
 func New(cfg reconcile.Config, all netip.Prefix, bits int) (*Controller, error) {
-	ranges, err := newRanges(all, bits)
-	if err != nil {
-		return nil, err
-	}
+	return NewDualStack(cfg, Pool{all, bits}, Pool{})
+}
+
+// NewDualStack registers the controller with the informers. A secondary pool without a range is
+// ignored.
+func NewDualStack(cfg reconcile.Config, primary, secondary Pool) (*Controller, error) {
 	nodes := cfg.Informers.Core().V1().Nodes()
-	c := &Controller{Config: cfg, nodes: nodes.Lister(), ranges: ranges}
+	c := &Controller{Config: cfg, nodes: nodes.Lister()}
+	pools := []Pool{primary}
+	if secondary.Range.IsValid() {
+		pools = append(pools, secondary)
+	}
+	for _, p := range pools {
+		r, err := newRanges(p.Range, p.Bits)
+		if err != nil {
+			return nil, err
+		}
+		c.pools = append(c.pools, r)
+	}
 	c.loop = reconcile.NewLoop(cfg, "nodeipam", 1, c.reconcile)
 	return c, reconcile.Watch(c.loop, nodes.Informer(), c.nodeChanged)
 }
@@ -57,48 +70,94 @@ func (c *Controller) nodeChanged(old, new *corev1.Node) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if new == nil {
-		c.ranges.release(old.Name)
+		for _, r := range c.pools {
+			r.release(old.Name)
+		}
 		return
+	}
+	if old == nil || new.Spec.PodCIDR == "" || old.Spec.PodCIDR == "" || maxPods(old) != maxPods(new) {
+		c.loop.Add(cache.MetaObjectToName(new))
 	}
 	if new.Spec.PodCIDR == "" {
-		c.loop.Add(cache.MetaObjectToName(new))
 		return
 	}
-	part, err := netip.ParsePrefix(new.Spec.PodCIDR)
-	if err == nil {
-		err = c.ranges.hold(new.Name, part)
+	for _, r := range c.pools {
+		if part := r.subnetOf(new); part.IsValid() {
+			if err := r.hold(new.Name, part); err != nil && old == nil {
+				c.Logger.Error("node IPAM found a duplicate pod CIDR: delete the node and register it again", "node", new.Name, "err", err)
+			}
+		}
 	}
-	if err != nil && old == nil {
-		c.Logger.Error("node IPAM found an invalid or duplicate pod CIDR: delete the node and register it again", "node", new.Name, "range", new.Spec.PodCIDR, "err", err)
+}
+
+func maxPods(node *corev1.Node) int { return int(node.Status.Capacity.Pods().Value()) }
+
+// subnetOf returns the node's pod CIDR in the family of r, or the zero Prefix.
+func (r *ranges) subnetOf(node *corev1.Node) netip.Prefix {
+	for _, text := range append([]string{node.Spec.PodCIDR}, node.Spec.PodCIDRs...) {
+		if p, err := netip.ParsePrefix(text); err == nil && p.Addr().Is4() == r.all.Addr().Is4() {
+			return p
+		}
 	}
+	return netip.Prefix{}
 }
 
 func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error {
 	node, err := c.nodes.Get(key.Name)
-	if apierrors.IsNotFound(err) || err == nil && node.Spec.PodCIDR != "" {
+	if apierrors.IsNotFound(err) {
 		return nil
-	}
-	if err != nil {
+	} else if err != nil {
 		return err
 	}
-	c.mu.Lock()
-	part, ok := c.ranges.give(node.Name)
-	c.mu.Unlock()
-	if !ok {
-		c.Recorder.Event(node, corev1.EventTypeWarning, "CIDRNotAvailable", "Node has no pod range: all are taken")
-		return fmt.Errorf("no pod range is left")
+	if node.Spec.PodCIDR != "" {
+		c.warn(node)
+		return nil
 	}
-	// The preconditions keep the subnet from going to a new node of the same name.
+	parts, err := c.give(node.Name)
+	if err != nil {
+		c.Recorder.Event(node, corev1.EventTypeWarning, "CIDRNotAvailable", err.Error())
+		return err
+	}
+	// The preconditions keep the subnets from going to a new node of the same name.
 	patch, err := json.Marshal(map[string]any{
 		"metadata": map[string]any{"uid": node.UID, "resourceVersion": node.ResourceVersion},
-		"spec":     map[string]any{"podCIDR": part.String(), "podCIDRs": []string{part.String()}},
+		"spec":     map[string]any{"podCIDR": parts[0], "podCIDRs": parts},
 	})
 	if err != nil {
 		return err
 	}
 	if _, err := c.Client.CoreV1().Nodes().Patch(ctx, node.Name, types.MergePatchType, patch, metav1.PatchOptions{}); err != nil {
-		return fmt.Errorf("write pod range %v: %w", part, err)
+		return fmt.Errorf("write pod CIDRs %v: %w", parts, err)
 	}
-	c.Logger.Info("node IPAM allocated a pod CIDR", "node", node.Name, "range", part)
+	c.Logger.Info("node IPAM allocated pod CIDRs", "node", node.Name, "ranges", parts)
 	return nil
+}
+
+// give returns a subnet of each family. If one family has none left, the node keeps what it has got
+// of the other for the next attempt.
+func (c *Controller) give(node string) ([]string, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	var parts []string
+	for _, r := range c.pools {
+		part, ok := r.give(node)
+		if !ok {
+			return nil, fmt.Errorf("the pod range %s has no free /%d left, so the node cannot run pods: delete nodes that are gone", r.all, r.bits)
+		}
+		parts = append(parts, part.String())
+	}
+	return parts, nil
+}
+
+// warn reports pod CIDRs that do not suit the node. They are immutable, so the user has to act.
+func (c *Controller) warn(node *corev1.Node) {
+	for _, r := range c.pools {
+		part := r.subnetOf(node)
+		if !part.IsValid() {
+			c.Recorder.Eventf(node, corev1.EventTypeWarning, "CIDRFamilyMissing",
+				"The node has no part of the pod range %s: drain it and delete the Node object, so that it registers again", r.all)
+		} else if err := (Pool{part, part.Bits()}).CheckRoom(maxPods(node)); err != nil {
+			c.Recorder.Event(node, corev1.EventTypeWarning, "CIDRTooSmall", err.Error())
+		}
+	}
 }

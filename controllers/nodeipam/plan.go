@@ -1,5 +1,5 @@
-// Package nodeipam allocates each node a subnet of the cluster's pod range, in spec.podCIDR. No two
-// nodes get the same subnet.
+// Package nodeipam allocates each node a subnet of the cluster's pod range, one for each IP family,
+// in spec.podCIDRs. No two nodes get the same subnet.
 package nodeipam
 
 import (
@@ -17,10 +17,11 @@ type ranges struct {
 }
 
 func newRanges(all netip.Prefix, bits int) (*ranges, error) {
-	if all = all.Masked(); !all.IsValid() || bits < all.Bits() || bits > all.Addr().BitLen() || bits-all.Bits() > 20 {
-		return nil, fmt.Errorf("cannot cut the pod range %v into parts of /%d", all, bits)
+	p := Pool{all, bits}
+	if err := p.Validate(); err != nil {
+		return nil, err
 	}
-	return &ranges{all: all, bits: bits, taken: map[netip.Prefix]string{}}, nil
+	return &ranges{all: all.Masked(), bits: p.bits(), taken: map[netip.Prefix]string{}}, nil
 }
 
 // hold records that node has the subnet part. It fails if another node has it.

@@ -12,6 +12,7 @@ import (
 	networkinglisters "k8s.io/client-go/listers/networking/v1"
 
 	"github.com/xebec-io/xebec/controllers/reconcile"
+	"github.com/xebec-io/xebec/internal/dualstack"
 )
 
 // defaultName is the ServiceCIDR that the API server keeps.
@@ -20,15 +21,15 @@ const defaultName = "kubernetes"
 // Ranges reports in the status of each ServiceCIDR whether Services can be allocated its addresses.
 type Ranges struct {
 	*reconcile.Loop[string]
-	cfg          reconcile.Config
-	serviceRange netip.Prefix
-	cidrs        networkinglisters.ServiceCIDRLister
+	cfg           reconcile.Config
+	serviceRanges dualstack.Ranges
+	cidrs         networkinglisters.ServiceCIDRLister
 }
 
-// NewRanges returns the controller for a cluster whose Services get addresses from serviceRange.
-func NewRanges(cfg reconcile.Config, serviceRange netip.Prefix) (*Ranges, error) {
+// NewRanges returns the controller for a cluster whose Services get addresses from serviceRanges.
+func NewRanges(cfg reconcile.Config, serviceRanges dualstack.Ranges) (*Ranges, error) {
 	cidrs := cfg.Informers.Networking().V1().ServiceCIDRs()
-	c := &Ranges{cfg: cfg, serviceRange: serviceRange, cidrs: cidrs.Lister()}
+	c := &Ranges{cfg: cfg, serviceRanges: serviceRanges, cidrs: cidrs.Lister()}
 	c.Loop = reconcile.NewLoop(cfg, "servicecidr", 1, c.sync)
 	return c, reconcile.Watch(c.Loop, cidrs.Informer(), func(_, new *networkingv1.ServiceCIDR) {
 		if new != nil && new.Name != defaultName {
@@ -55,10 +56,10 @@ func (c *Ranges) sync(ctx context.Context, name string) error {
 
 func (c *Ranges) readiness(cidr *networkingv1.ServiceCIDR) metav1.Condition {
 	for _, text := range cidr.Spec.CIDRs {
-		if p, err := netip.ParsePrefix(text); err != nil || !c.serviceRange.Contains(p.Addr()) || p.Bits() < c.serviceRange.Bits() {
+		if p, err := netip.ParsePrefix(text); err != nil || !c.serviceRanges.Covers(p) {
 			return metav1.Condition{
 				Type: networkingv1.ServiceCIDRConditionReady, Status: metav1.ConditionFalse, Reason: "OutsideServiceRange",
-				Message: fmt.Sprintf("%s adds no addresses: Services get theirs only from --service-cluster-ip-range, %s", text, c.serviceRange),
+				Message: fmt.Sprintf("%s adds no addresses: Services get theirs only from --service-cluster-ip-range, %s", text, c.serviceRanges),
 			}
 		}
 	}
