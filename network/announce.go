@@ -59,7 +59,7 @@ func (r *router) announceRouter(ctx context.Context, hosts *hostWatch, self host
 	lease := &coordinationv1.Lease{
 		ObjectMeta: metav1.ObjectMeta{
 			Name: "xebec-router-" + r.NodeName, Labels: map[string]string{routerLabel: ""},
-			Annotations: map[string]string{addressAnnotation: self.address.String(), keyAnnotation: self.key},
+			Annotations: map[string]string{addressAnnotation: self.addresses.String(), keyAnnotation: self.key},
 		},
 		Spec: coordinationv1.LeaseSpec{RenewTime: new(metav1.NowMicro())},
 	}
@@ -76,7 +76,7 @@ func (r *router) announceRouter(ctx context.Context, hosts *hostWatch, self host
 	}
 	old := object.(*coordinationv1.Lease)
 	fresh := old.Spec.RenewTime != nil && time.Since(old.Spec.RenewTime.Time) < routerLifetime/6
-	if fresh && old.Annotations[addressAnnotation] == self.address.String() && old.Annotations[keyAnnotation] == self.key {
+	if fresh && old.Annotations[addressAnnotation] == self.addresses.String() && old.Annotations[keyAnnotation] == self.key {
 		return nil
 	}
 	lease.ResourceVersion = old.ResourceVersion

@@ -48,15 +48,16 @@ type subnet struct {
 // which may not be installed.
 func podNetwork(pods []netip.Prefix, state string, mtu int) configuration {
 	ranges := make([][]subnet, len(pods))
+	routes := make([]map[string]string, len(pods))
 	for i, p := range pods {
-		ranges[i] = []subnet{{p}}
+		ranges[i], routes[i] = []subnet{{p}}, map[string]string{"dst": netip.PrefixFrom(p.Addr(), 0).Masked().String()}
 	}
 	return configuration{
 		CNIVersion: "1.0.0", Name: "xebec",
 		Plugins: []plugin{
 			{
 				Type: "bridge", Bridge: podLink, MTU: mtu, IsGateway: true, ForceAddress: true, HairpinMode: true,
-				IPAM: &addresses{Type: "host-local", DataDir: state, Ranges: ranges, Routes: []map[string]string{{"dst": "0.0.0.0/0"}}},
+				IPAM: &addresses{Type: "host-local", DataDir: state, Ranges: ranges, Routes: routes},
 			},
 		},
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -16,6 +17,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/xebec-io/xebec/internal/component"
+	"github.com/xebec-io/xebec/internal/dualstack"
 	"github.com/xebec-io/xebec/internal/informer"
 )
 
@@ -36,7 +38,7 @@ func ModeOf(n *corev1.Node) Mode { return Mode(n.Annotations[modeAnnotation]) }
 
 // hostWatch follows the hosts of the cluster.
 type hostWatch struct {
-	podRange       netip.Prefix
+	podRanges      dualstack.Ranges
 	nodes, routers cache.SharedIndexInformer
 	changed        chan struct{}
 	started        time.Time
@@ -44,7 +46,7 @@ type hostWatch struct {
 
 func watchHosts(ctx context.Context, c Config, group *component.Group) (*hostWatch, error) {
 	w := &hostWatch{
-		podRange: c.PodRange, changed: make(chan struct{}, 1), started: time.Now(),
+		podRanges: c.podRanges(), changed: make(chan struct{}, 1), started: time.Now(),
 		nodes: coreinformers.NewNodeInformer(c.Client, 0, nil),
 		routers: coordinationinformers.NewFilteredLeaseInformer(c.Client, metav1.NamespaceSystem, 0, nil, func(o *metav1.ListOptions) {
 			o.LabelSelector = routerLabel
@@ -102,7 +104,7 @@ func trimNode(object any) (any, error) {
 	}, nil
 }
 
-// list returns the hosts that have an address, ordered by name.
+// list returns the hosts that have an address of the primary family, ordered by name.
 func (w *hostWatch) list(now time.Time) []host {
 	var hosts []host
 	for _, n := range w.nodes.GetStore().List() {
@@ -110,12 +112,12 @@ func (w *hostWatch) list(now time.Time) []host {
 	}
 	for _, object := range w.routers.GetStore().List() {
 		if l := object.(*coordinationv1.Lease); l.Spec.RenewTime != nil && now.Sub(l.Spec.RenewTime.Time) < routerLifetime {
-			address, _ := netip.ParseAddr(l.Annotations[addressAnnotation])
-			hosts = append(hosts, host{name: l.Name, address: address, mode: Auto, key: l.Annotations[keyAnnotation]})
+			addresses := w.byFamily(strings.Split(l.Annotations[addressAnnotation], ","))
+			hosts = append(hosts, host{name: l.Name, addresses: addresses, mode: Auto, key: l.Annotations[keyAnnotation]})
 		}
 	}
 	slices.SortFunc(hosts, func(a, b host) int { return cmp.Compare(a.name, b.name) })
-	return slices.DeleteFunc(hosts, func(h host) bool { return !h.address.Is4() })
+	return slices.DeleteFunc(hosts, func(h host) bool { return !h.address().IsValid() })
 }
 
 func (w *hostWatch) node(name string) *corev1.Node {
@@ -128,18 +130,31 @@ func (w *hostWatch) node(name string) *corev1.Node {
 // and could otherwise hijack that traffic.
 func (w *hostWatch) nodeHost(n *corev1.Node) host {
 	h := host{name: n.Name, isNode: true, mode: ModeOf(n), key: n.Annotations[keyAnnotation]}
-	for _, a := range slices.Backward(n.Status.Addresses) {
-		if ip, err := netip.ParseAddr(a.Address); a.Type == corev1.NodeInternalIP && err == nil && ip.Is4() {
-			h.address = ip
+	var internal []string
+	for _, a := range n.Status.Addresses {
+		if a.Type == corev1.NodeInternalIP {
+			internal = append(internal, a.Address)
 		}
 	}
+	h.addresses = w.byFamily(internal)
 	for _, text := range n.Spec.PodCIDRs {
-		if p, err := netip.ParsePrefix(text); err == nil && w.podRange.Contains(p.Addr()) && p.Bits() >= w.podRange.Bits() {
-			h.pods = p.Masked()
+		if p, err := netip.ParsePrefix(text); err == nil && w.podRanges.Covers(p) {
+			h.pods[slices.Index(w.podRanges.Families(), dualstack.FamilyOf(p.Addr()))] = p.Masked()
 		}
 	}
 	h.ready = conditionOf(n, corev1.NodeReady).Status == corev1.ConditionTrue
 	return h
+}
+
+// byFamily returns the first address of each of the cluster's families.
+func (w *hostWatch) byFamily(texts []string) (addresses dualstack.Addresses) {
+	for _, text := range slices.Backward(texts) {
+		ip, _ := netip.ParseAddr(text)
+		if i := slices.Index(w.podRanges.Families(), dualstack.FamilyOf(ip)); i >= 0 {
+			addresses[i] = ip
+		}
+	}
+	return addresses
 }
 
 func conditionOf(n *corev1.Node, t corev1.NodeConditionType) corev1.NodeCondition {

@@ -1,17 +1,16 @@
 package network
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
-	"io/fs"
 	"net/netip"
-	"os"
 	"slices"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/xebec-io/xebec/internal/kmod"
+	"github.com/xebec-io/xebec/internal/dualstack"
 )
 
 // routeProtocol tags the routes that this package creates, so that it never modifies other routes.
@@ -20,50 +19,40 @@ const routeProtocol netlink.RouteProtocol = 0x58
 // masterRulePriority puts the rule that selects masterTable just before that of the main table.
 const masterRulePriority = 32000
 
-// setKernelOptions makes the node forward packets, and pass bridged packets through netfilter.
-// Without the latter, a pod that reaches its neighbour through a Service gets responses from the
-// neighbour's address and drops them.
-func setKernelOptions() error {
-	if err := enable("/proc/sys/net/ipv4/ip_forward"); err != nil {
-		return fmt.Errorf("enable IP forwarding: %w", err)
-	}
-	const bridgeFilter = "/proc/sys/net/bridge/bridge-nf-call-iptables"
-	if _, err := os.Stat(bridgeFilter); errors.Is(err, fs.ErrNotExist) {
-		if err := kmod.Load("br_netfilter"); err != nil {
-			return fmt.Errorf("pods cannot use Services or DNS: %w", err)
+// routeServices adds a route for each Service CIDR through the node's interface of that family.
+// Packets never take this route, because the proxy's rules redirect or reject them. Without any
+// route, however, the kernel would fail the node's own connections before they reach those rules.
+// A node that lacks an address of the family uses the one on its bridge, once it has that.
+func routeServices(c Config, self host) error {
+	var errs []error
+	for _, f := range c.serviceRanges().Families() {
+		if source := cmp.Or(c.addresses().Of(f), self.gateway(f)); source.IsValid() {
+			errs = append(errs, routeFrom(source, c.serviceRanges().Of(f)))
 		}
 	}
-	return enable(bridgeFilter)
+	return errors.Join(errs...)
 }
 
-func enable(sysctl string) error {
-	if value, err := os.ReadFile(sysctl); err == nil && string(value) == "1\n" {
+func routeFrom(source netip.Addr, to netip.Prefix) error {
+	r := &netlink.Route{Dst: ipNet(to), Src: source.AsSlice(), Scope: netlink.SCOPE_LINK, Protocol: unix.RTPROT_STATIC}
+	if have, err := netlink.RouteListFiltered(netlink.FAMILY_ALL, r, netlink.RT_FILTER_DST|netlink.RT_FILTER_SRC); err == nil && len(have) > 0 {
 		return nil
 	}
-	return os.WriteFile(sysctl, []byte("1"), 0)
-}
-
-// routeServices adds a route for the Service CIDR through the node's primary interface. Packets
-// never take this route, because the proxy's rules redirect or reject them. Without any route,
-// however, the kernel would fail the node's own connections before they reach those rules.
-func routeServices(c Config) error {
-	filter := &netlink.Route{Dst: ipNet(c.ServiceRange), Src: c.Address.AsSlice()}
-	if have, err := netlink.RouteListFiltered(netlink.FAMILY_V4, filter, netlink.RT_FILTER_DST|netlink.RT_FILTER_SRC); err == nil && len(have) > 0 {
-		return nil
-	}
-	link, err := uplink(c.Address)
+	link, err := uplink(source)
 	if err != nil {
 		return err
 	}
-	return netlink.RouteReplace(&netlink.Route{
-		LinkIndex: link.Attrs().Index, Dst: ipNet(c.ServiceRange), Src: c.Address.AsSlice(), Scope: netlink.SCOPE_LINK, Protocol: unix.RTPROT_STATIC,
-	})
+	r.LinkIndex = link.Attrs().Index
+	if err := netlink.RouteReplace(r); err != nil {
+		return fmt.Errorf("route to %s from %s: %w", to, source, err)
+	}
+	return nil
 }
 
-// writeRoutes makes list the only routes that this package has in the kernel. pods is the source of
+// writeRoutes makes list the only routes that this package has in the kernel. pods are the sources of
 // the packets that use masterTable.
-func writeRoutes(list []route, pods netip.Prefix) error {
-	old, err := netlink.RouteListFiltered(netlink.FAMILY_V4, &netlink.Route{Protocol: routeProtocol}, netlink.RT_FILTER_PROTOCOL|netlink.RT_FILTER_TABLE)
+func writeRoutes(list []route, pods dualstack.Ranges) error {
+	old, err := netlink.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{Protocol: routeProtocol}, netlink.RT_FILTER_PROTOCOL|netlink.RT_FILTER_TABLE)
 	if err != nil {
 		return fmt.Errorf("read routes: %w", err)
 	}
@@ -103,8 +92,11 @@ func writeRoutes(list []route, pods netip.Prefix) error {
 			errs = append(errs, fmt.Errorf("remove route to %s: %w", r.Dst, err))
 		}
 	}
-	needed := slices.ContainsFunc(list, func(r route) bool { return r.table == masterTable })
-	return errors.Join(append(errs, writeMasterRule(needed, pods))...)
+	for f, number := range map[dualstack.Family]int{dualstack.IPv4: netlink.FAMILY_V4, dualstack.IPv6: netlink.FAMILY_V6} {
+		needed := slices.ContainsFunc(list, func(r route) bool { return r.table == masterTable && dualstack.FamilyOf(r.to.Addr()) == f })
+		errs = append(errs, writeMasterRule(number, needed, pods.Of(f)))
+	}
+	return errors.Join(errs...)
 }
 
 func (r route) forKernel(device int) *netlink.Route {
@@ -114,15 +106,16 @@ func (r route) forKernel(device int) *netlink.Route {
 		k.Type = unix.RTN_BLACKHOLE
 	case !r.via.IsValid():
 		k.Scope = netlink.SCOPE_LINK
-	case r.device != "":
+	case r.device != "" && r.via.Is4():
 		k.Flags = unix.RTNH_F_ONLINK
 	}
 	return k
 }
 
-func writeMasterRule(needed bool, pods netip.Prefix) error {
-	rules, err := netlink.RuleListFiltered(netlink.FAMILY_V4, &netlink.Rule{Table: masterTable}, netlink.RT_FILTER_TABLE)
-	i := slices.IndexFunc(rules, func(r netlink.Rule) bool { return r.Protocol == uint8(routeProtocol) })
+func writeMasterRule(family int, needed bool, pods netip.Prefix) error {
+	rules, err := netlink.RuleListFiltered(family, &netlink.Rule{Table: masterTable}, netlink.RT_FILTER_TABLE)
+	// A kernel without IPv6 returns the rules of all families.
+	i := slices.IndexFunc(rules, func(r netlink.Rule) bool { return r.Protocol == uint8(routeProtocol) && r.Family == family })
 	switch {
 	case !needed && i >= 0:
 		err = netlink.RuleDel(&rules[i])

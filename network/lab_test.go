@@ -16,6 +16,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -28,6 +29,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/xebec-io/xebec/apiserver/apitest"
+	"github.com/xebec-io/xebec/internal/dualstack"
 	"github.com/xebec-io/xebec/internal/namespacetest"
 	"github.com/xebec-io/xebec/internal/wait"
 )
@@ -38,7 +40,8 @@ const agentVariable = "XEBEC_TEST_NETWORK_AGENT"
 // agent is a process of its own, because all goroutines of Run must be in the host's namespace.
 type agent struct {
 	Name, APISocket, Dir string
-	Address              netip.Addr
+	Addresses            dualstack.Addresses
+	Pods, Services       dualstack.Ranges
 	Mode                 Mode
 	IsNode               bool
 }
@@ -56,8 +59,9 @@ func (a *agent) run() error {
 	dial := func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", a.APISocket) }
 	client := kubernetes.NewForConfigOrDie(&rest.Config{Host: "http://api", Dial: dial, Proxy: http.ProxyURL(nil), QPS: -1})
 	c := Config{
-		Client: client, Self: client, NodeName: a.Name, Address: a.Address, Mode: a.Mode, StateDir: a.Dir, Logger: slog.Default().With("host", a.Name),
-		PodRange: netip.MustParsePrefix("10.244.0.0/16"), ServiceRange: netip.MustParsePrefix("10.96.0.0/16"),
+		Client: client, Self: client, NodeName: a.Name, Mode: a.Mode, StateDir: a.Dir, Logger: slog.Default().With("host", a.Name),
+		Address: a.Addresses[0], PodRange: a.Pods[0], ServiceRange: a.Services[0],
+		SecondaryAddress: a.Addresses[1], SecondaryPodRange: a.Pods[1], SecondaryServiceRange: a.Services[1],
 	}
 	if !a.IsNode {
 		return Route(context.Background(), c)
@@ -74,26 +78,54 @@ func (a *agent) run() error {
 	go func() { failed <- policies.Run(context.Background()) }()
 	go http.Serve(listener, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var pod corev1.Pod
-		if err := errors.Join(json.NewDecoder(r.Body).Decode(&pod), policies.Admit(r.Context(), &pod, []netip.Addr{netip.MustParseAddr(r.URL.RawQuery)})); err != nil {
+		addresses, err := dualstack.ParseAddresses(r.URL.RawQuery)
+		if err := errors.Join(err, json.NewDecoder(r.Body).Decode(&pod), policies.Admit(r.Context(), &pod, addresses.All())); err != nil {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
 		}
 	}))
 	return <-failed
 }
 
+// stack is the IP families of a lab's hosts and pods, the primary one first.
+type stack struct{ hosts, pods []dualstack.Family }
+
+func families(hosts, pods string) (s stack) {
+	s.hosts, _ = dualstack.ParseFamilies(hosts)
+	s.pods, _ = dualstack.ParseFamilies(pods)
+	return s
+}
+
+// twins returns an IPv4 CIDR in the given families. The twin of 10.1.0.7/24 is fd00:10:1:0::7/64.
+func twins(cidr string, families []dualstack.Family) (r dualstack.Ranges) {
+	p := netip.MustParsePrefix(cidr)
+	a := p.Addr().As4()
+	both := dualstack.Ranges{p, netip.MustParsePrefix(fmt.Sprintf("fd00:%d:%d:%d::%d/%d", a[0], a[1], a[2], a[3], 16+2*p.Bits()))}
+	for i, f := range families {
+		r[i] = both.Of(f)
+	}
+	return r
+}
+
 // lab is an API server, and two subnets 10.N.0.0/24 with a router that drops foreign source addresses.
 type lab struct {
 	*testing.T
+	stack
 	api    *apitest.Server
 	socket string
 	router *space
 	links  int
 }
 
-func newLab(t *testing.T) *lab {
+// newLab returns a lab in which IPv6 is disabled.
+func newLab(t *testing.T) *lab { return newLabOf(t, families("ipv4", "ipv4")) }
+
+func newLabOf(t *testing.T, s stack) *lab {
 	namespacetest.Need(t)
+	if slices.Contains(s.pods, dualstack.IPv6) {
+		namespacetest.NeedIPv6(t)
+	}
 	t.Parallel()
-	l := &lab{T: t, api: apitest.Start(t)}
+	l := &lab{T: t, stack: s, api: apitest.Start(t)}
 	l.socket = filepath.Join(l.shortDir(), "api")
 	target, err := url.Parse(l.api.HTTP(t).Host)
 	l.must(err)
@@ -107,9 +139,12 @@ func newLab(t *testing.T) *lab {
 
 	l.router = l.newSpace()
 	for _, n := range []string{"1", "2"} {
-		l.router.sh("ip link add net" + n + " up type bridge; ip address add 10." + n + ".0.254/24 dev net" + n)
+		l.router.sh("ip link add net" + n + " up type bridge")
+		for _, p := range twins("10."+n+".0.254/24", s.hosts).Strings() {
+			l.router.sh("ip address add " + p + " dev net" + n)
+		}
 	}
-	l.router.sh("echo 1 >/proc/sys/net/ipv4/ip_forward")
+	l.router.sh("for f in /proc/sys/net/ipv*/conf/all/forwarding; do echo 1 >$f; done")
 	return l
 }
 
@@ -136,8 +171,15 @@ func (l *lab) shortDir() string {
 // space is a network namespace.
 type space struct {
 	*lab
-	handle  netns.NsHandle
-	address netip.Addr
+	handle    netns.NsHandle
+	address   netip.Addr // the one that fetch connects to
+	addresses dualstack.Addresses
+}
+
+// in returns the namespace as a destination in one family.
+func (s space) in(f dualstack.Family) *space {
+	s.address = s.addresses.Of(f)
+	return &s
 }
 
 func (l *lab) newSpace() *space {
@@ -150,6 +192,11 @@ func (l *lab) newSpace() *space {
 	})
 	l.Cleanup(func() { s.handle.Close() })
 	s.sh("ip link set lo up; echo 1 >/proc/sys/net/ipv4/conf/all/rp_filter")
+	if slices.Contains(l.pods, dualstack.IPv6) {
+		s.sh("echo 0 >" + ipv6Conf + "default/accept_dad")
+	} else {
+		s.sh("test ! -d " + ipv6Conf + " || echo 1 >" + ipv6Conf + "all/disable_ipv6")
+	}
 	return s
 }
 
@@ -190,17 +237,24 @@ func (s *space) sh(script string) string {
 	return out
 }
 
-// attach creates a namespace with an address on a bridge of s, and serves it on the ports 80 and 81.
+// attach creates a namespace with the twins of an address on a bridge of s, and serves it on the ports 80 and 81.
 // Each connection gets the client's address, and then 100 KB, which needs packets of full size.
 func (s *space) attach(bridge, address, gateway string) *space {
 	other := s.newSpace()
-	other.address = netip.MustParseAddr(address)
+	families := s.hosts
+	if bridge == podLink {
+		families = s.pods
+	}
 	s.links++
 	s.sh(fmt.Sprintf("ip link add veth%d master %s up type veth peer eth0 netns %s", s.links, bridge, other.path()))
-	other.sh(fmt.Sprintf("ip link set eth0 up; ip address add %s/24 dev eth0; ip route add default via %s", address, gateway))
+	for i, p := range twins(address+"/24", families).All() {
+		other.sh(fmt.Sprintf("ip link set eth0 up; ip address add %s dev eth0; ip route add default via %s", p, twins(gateway+"/24", families)[i].Addr()))
+		other.addresses[i] = p.Addr()
+	}
+	other.address = other.addresses[0]
 	for _, port := range []string{":80", ":81"} {
 		var listener net.Listener
-		s.must(other.do(func() (err error) { listener, err = net.Listen("tcp4", port); return err }))
+		s.must(other.do(func() (err error) { listener, err = net.Listen("tcp", port); return err }))
 		s.Cleanup(func() { listener.Close() })
 		go func() {
 			for conn, err := listener.Accept(); err == nil; conn, err = listener.Accept() {
@@ -218,7 +272,7 @@ func (s *space) attach(bridge, address, gateway string) *space {
 func (s *space) fetch(to *space, port uint16) (string, error) {
 	var conn net.Conn
 	err := s.do(func() (err error) {
-		conn, err = net.DialTimeout("tcp4", netip.AddrPortFrom(to.address, port).String(), 500*time.Millisecond)
+		conn, err = net.DialTimeout("tcp", netip.AddrPortFrom(to.address, port).String(), 500*time.Millisecond)
 		return err
 	})
 	if err != nil {
@@ -239,18 +293,21 @@ func (s *space) awaitReach(to *space, port uint16) (source string) {
 // machine is a host with an agent.
 type machine struct {
 	*space
-	agent agent
-	pods  string // the first three numbers of its pod addresses
-	stop  func()
+	agent  agent
+	prefix string // the first three numbers of its pod addresses
+	stop   func()
 }
 
 // addMachine adds a node, or with number 0 a master that is no node.
 func (l *lab) addMachine(name string, subnet, number int, mode Mode) *machine {
 	network := fmt.Sprintf("10.%d.0.", subnet)
-	m := &machine{space: l.router.attach(fmt.Sprint("net", subnet), fmt.Sprint(network, 100+number), network+"254"), pods: fmt.Sprint("10.244.", number)}
-	m.agent = agent{Name: name, APISocket: l.socket, Dir: l.shortDir(), Address: m.address, Mode: mode, IsNode: number > 0}
+	m := &machine{space: l.router.attach(fmt.Sprint("net", subnet), fmt.Sprint(network, 100+number), network+"254"), prefix: fmt.Sprint("10.244.", number)}
+	m.agent = agent{
+		Name: name, APISocket: l.socket, Dir: l.shortDir(), Mode: mode, IsNode: number > 0,
+		Addresses: m.addresses, Pods: twins("10.244.0.0/16", l.pods), Services: twins("10.96.0.0/16", l.pods),
+	}
 	if number > 0 {
-		n := node(name, m.address.String(), m.pods+".0/24")
+		n := node(name, m.addresses.String(), twins(m.prefix+".0/24", l.pods).Strings()...)
 		n.Status.Conditions = []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}}
 		_, err := l.api.CoreV1().Nodes().Create(l.Context(), n, metav1.CreateOptions{})
 		l.must(err)
@@ -282,7 +339,7 @@ func (m *machine) start() {
 
 func (m *machine) addPod(number int) *space {
 	m.await(func(context.Context) error { _, err := m.try("ip link show " + podLink); return err })
-	return m.attach(podLink, fmt.Sprint(m.pods, ".", number), m.pods+".1")
+	return m.attach(podLink, fmt.Sprint(m.prefix, ".", number), m.prefix+".1")
 }
 
 func (m *machine) awaitCondition(text string) {
@@ -291,6 +348,17 @@ func (m *machine) awaitCondition(text string) {
 		n, err := m.api.CoreV1().Nodes().Get(ctx, m.agent.Name, metav1.GetOptions{})
 		if c := conditionOf(n, degradedCondition); err == nil && !strings.Contains(c.Message, text) {
 			return fmt.Errorf("the condition is %+v, want %q", c, text)
+		}
+		return err
+	})
+}
+
+func (s *space) awaitOutput(script, want string) {
+	s.Helper()
+	s.await(func(context.Context) error {
+		out, err := s.try(script)
+		if err == nil && !strings.Contains(out, want) {
+			err = fmt.Errorf("%s: no %q in:\n%s", script, want, out)
 		}
 		return err
 	})

@@ -5,6 +5,8 @@
 // through WireGuard, as [Mode] describes. It also masquerades pod traffic to destinations other than
 // pods, which have no route back to pod IPs. [Policies] enforces NetworkPolicy.
 //
+// Each IP family has its own paths. Tunnels run between the hosts' primary addresses and carry both.
+//
 // Everything is set up in the caller's network namespace. Setup is idempotent across restarts.
 package network
 
@@ -19,6 +21,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/xebec-io/xebec/internal/component"
+	"github.com/xebec-io/xebec/internal/dualstack"
 )
 
 // checkInterval is how often routes and rules that another program removed are restored.
@@ -36,18 +39,37 @@ type Config struct {
 	PodRange     netip.Prefix // the cluster CIDR, which contains every node's pod CIDR
 	ServiceRange netip.Prefix
 
+	// These are of the other IP family, in a dual-stack cluster. Without SecondaryAddress, the pod
+	// traffic of that family takes a tunnel.
+	SecondaryAddress                         netip.Addr
+	SecondaryPodRange, SecondaryServiceRange netip.Prefix
+
 	Mode     Mode
 	MTU      int    // of the network between the hosts; 0: that of the interface with Address
-	StateDir string // for the WireGuard key
+	StateDir string // for KeyFile
 
 	Logger *slog.Logger
+}
+
+// KeyFile is the name of the private WireGuard key in Config.StateDir.
+const KeyFile = "wireguard.key"
+
+func (c Config) addresses() dualstack.Addresses {
+	return dualstack.Addresses{c.Address, c.SecondaryAddress}
+}
+func (c Config) podRanges() dualstack.Ranges {
+	return dualstack.Ranges{c.PodRange, c.SecondaryPodRange}
+}
+
+func (c Config) serviceRanges() dualstack.Ranges {
+	return dualstack.Ranges{c.ServiceRange, c.SecondaryServiceRange}
 }
 
 // Run keeps the node's routes in sync with the Node objects until ctx is done. The routes stay in
 // place afterwards, so that pod traffic continues while this process restarts.
 func Run(ctx context.Context, c Config) error {
-	if !c.Address.Is4() || !c.PodRange.Addr().Is4() || !c.ServiceRange.Addr().Is4() {
-		return errors.New("network: the node's address, pods and services must be IPv4")
+	if !c.Address.IsValid() || !c.PodRange.IsValid() || !c.ServiceRange.IsValid() {
+		return errors.New("network: a node needs an address, a pod range and a Service range")
 	}
 	return run(ctx, c, true)
 }

@@ -16,15 +16,21 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/xebec-io/xebec/internal/dualstack"
 	"github.com/xebec-io/xebec/internal/namespacetest"
 )
 
-func node(name, address string, pods ...string) *corev1.Node {
-	return &corev1.Node{
+// node takes its addresses separated by commas.
+func node(name, addresses string, pods ...string) *corev1.Node {
+	n := &corev1.Node{
 		ObjectMeta: metav1.ObjectMeta{Name: name},
 		Spec:       corev1.NodeSpec{PodCIDRs: pods},
-		Status:     corev1.NodeStatus{Addresses: []corev1.NodeAddress{{Type: corev1.NodeHostName, Address: name}, {Type: corev1.NodeInternalIP, Address: address}}},
+		Status:     corev1.NodeStatus{Addresses: []corev1.NodeAddress{{Type: corev1.NodeHostName, Address: name}}},
 	}
+	for address := range strings.SplitSeq(addresses, ",") {
+		n.Status.Addresses = append(n.Status.Addresses, corev1.NodeAddress{Type: corev1.NodeInternalIP, Address: address})
+	}
+	return n
 }
 
 func TestRoutes(t *testing.T) {
@@ -32,7 +38,7 @@ func TestRoutes(t *testing.T) {
 		n.Annotations = map[string]string{modeAnnotation: string(mode), keyAnnotation: key}
 		return n
 	}
-	w := &hostWatch{podRange: netip.MustParsePrefix("10.244.0.0/16")}
+	w := &hostWatch{podRanges: dualstack.Ranges{netip.MustParsePrefix("10.244.0.0/16")}}
 	var hosts []host
 	for _, n := range []*corev1.Node{
 		announcing(node("self", "10.1.0.1", "10.244.0.0/24"), Auto, ""),
@@ -49,10 +55,10 @@ func TestRoutes(t *testing.T) {
 		hosts = append(hosts, w.nodeHost(n))
 	}
 	for _, address := range []string{"10.1.0.20", "10.2.0.20", "10.2.0.2"} { // masters: near, far, and at a node's address
-		hosts = append(hosts, host{address: netip.MustParseAddr(address), mode: Auto})
+		hosts = append(hosts, host{addresses: dualstack.Addresses{netip.MustParseAddr(address)}, mode: Auto})
 	}
 	var got []string
-	for _, r := range routes(paths(hosts[0], hosts, []netip.Prefix{netip.MustParsePrefix("10.1.0.0/24")})) {
+	for _, r := range routes(paths(hosts[0], hosts, dualstack.IPv4, []netip.Prefix{netip.MustParsePrefix("10.1.0.0/24")})) {
 		got = append(got, fmt.Sprintf("%s via %s dev %q table %d", r.to, r.via, r.device, r.table))
 	}
 	want := []string{
@@ -75,7 +81,7 @@ func TestWriteCNI(t *testing.T) {
 	if err := WriteCNI(dir, "/state", nil); err == nil {
 		t.Error("no range: no error")
 	}
-	if err := WriteCNI(dir, "/state", []netip.Prefix{netip.MustParsePrefix("10.244.3.0/24")}); err != nil {
+	if err := WriteCNI(dir, "/state", twins("10.244.3.0/24", families("", "ipv4,ipv6").pods).All()); err != nil {
 		t.Fatal(err)
 	}
 	files, err := os.ReadDir(dir)
@@ -86,7 +92,10 @@ func TestWriteCNI(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, part := range []string{`"cniVersion": "1.0.0"`, `"type": "bridge"`, `"subnet": "10.244.3.0/24"`, `"dataDir": "/state"`} {
+	for _, part := range []string{
+		`"cniVersion": "1.0.0"`, `"type": "bridge"`, `"subnet": "10.244.3.0/24"`, `"dataDir": "/state"`,
+		`"subnet": "fd00:10:244:3::/64"`, `"dst": "0.0.0.0/0"`, `"dst": "::/0"`,
+	} {
 		if !strings.Contains(string(got), part) {
 			t.Errorf("%s is missing in:\n%s", part, got)
 		}
@@ -113,16 +122,16 @@ func TestKernel(t *testing.T) {
 		Address: netip.MustParseAddr("10.1.0.1"), PodRange: netip.MustParsePrefix("10.244.0.0/16"),
 		ServiceRange: netip.MustParsePrefix("10.96.0.0/16"), Logger: slog.New(slog.DiscardHandler),
 	}
-	a := host{name: "a", isNode: true, pods: netip.MustParsePrefix("10.244.1.0/24"), address: netip.MustParseAddr("10.1.0.2")}
-	b := host{name: "b", isNode: true, pods: netip.MustParsePrefix("10.244.2.0/24"), address: netip.MustParseAddr("10.1.0.3")}
+	a := host{name: "a", isNode: true, pods: dualstack.Ranges{netip.MustParsePrefix("10.244.1.0/24")}, addresses: dualstack.Addresses{netip.MustParseAddr("10.1.0.2")}}
+	b := host{name: "b", isNode: true, pods: dualstack.Ranges{netip.MustParsePrefix("10.244.2.0/24")}, addresses: dualstack.Addresses{netip.MustParseAddr("10.1.0.3")}}
 	moved := a
-	moved.address = netip.MustParseAddr("10.1.0.7")
+	moved.addresses[0] = netip.MustParseAddr("10.1.0.7")
 	r, err := newRouter(c, true)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer r.close()
-	table := r.rules.watch
+	table := r.rules[0].watch
 	for _, list := range [][]host{{a}, {a, b}, {moved}} {
 		if err := Remove(c.ServiceRange); err != nil || table.Intact() {
 			t.Fatalf("after Remove: error %v, table intact %v", err, table.Intact())
@@ -149,5 +158,31 @@ func TestKernel(t *testing.T) {
 	want := []string{"10.1.0.0/24 via <nil>", "10.244.1.0/24 via 10.1.0.7", "10.96.0.0/16 via <nil>", "192.0.2.0/24 via 10.1.0.9"}
 	if !slices.Equal(text, want) {
 		t.Errorf("got  %v\nwant %v", text, want)
+	}
+}
+
+func TestMismatchedSettingsAreRejected(t *testing.T) {
+	for _, test := range []struct {
+		addresses, pods, services string
+		mtu                       int
+		want                      string
+	}{
+		{"10.1.0.1", "ipv4,ipv6", "ipv4,ipv6", 1340, "<nil>"},
+		{"10.1.0.1", "ipv4,ipv6", "ipv4,ipv6", 1339, "use 1340 to"},
+		{"fd00::1", "ipv6", "ipv6", 1359, "use 1360 to"},
+		{"10.1.0.1", "ipv4,ipv6", "ipv6,ipv4", 0, "same order"},
+		{"10.1.0.1", "ipv4,ipv6", "ipv4", 0, "same IP families"},
+		{"10.1.0.1,fd00::1", "ipv6,ipv4", "ipv6,ipv4", 0, "put an IPv6 address first"},
+		{"10.1.0.1,fd00::1", "ipv4", "ipv4", 0, "leave the second out"},
+	} {
+		a, _ := dualstack.ParseAddresses(test.addresses)
+		pods, services := twins("10.244.0.0/16", families("", test.pods).pods), twins("10.96.0.0/16", families("", test.services).pods)
+		err := Config{
+			Address: a[0], PodRange: pods[0], ServiceRange: services[0], MTU: test.mtu,
+			SecondaryAddress: a[1], SecondaryPodRange: pods[1], SecondaryServiceRange: services[1],
+		}.Validate()
+		if !strings.Contains(fmt.Sprint(err), test.want) {
+			t.Errorf("%+v: got %v", test, err)
+		}
 	}
 }

@@ -8,40 +8,25 @@ import (
 	"os"
 	"time"
 
-	"golang.org/x/net/icmp"
-	"golang.org/x/net/ipv4"
-	"golang.org/x/sys/unix"
+	"github.com/xebec-io/xebec/internal/echo"
 )
-
-const echoHeaders = ipv4.HeaderLen + 8
 
 // ping sends each address a small echo request and one of the given size, which may not be fragmented.
 // It returns the size of the largest reply from each within probeTimeout.
 func ping(source netip.Addr, sizes map[netip.Addr]int) (map[netip.Addr]int, error) {
-	conn, err := net.ListenIP("ip4:icmp", &net.IPAddr{IP: source.AsSlice()})
+	family := echo.For(source)
+	conn, err := net.ListenIP(family.Network, &net.IPAddr{IP: source.AsSlice()})
 	if err != nil {
 		return nil, err
 	}
 	defer conn.Close()
-	raw, err := conn.SyscallConn()
-	if err != nil {
+	if err := errors.Join(family.ForbidFragments(conn), conn.SetReadBuffer(1<<20), conn.SetDeadline(time.Now().Add(probeTimeout))); err != nil {
 		return nil, err
 	}
-	// This mode also ignores a path MTU that the kernel has learned.
-	controlErr := raw.Control(func(fd uintptr) {
-		err = unix.SetsockoptInt(int(fd), unix.IPPROTO_IP, unix.IP_MTU_DISCOVER, unix.IP_PMTUDISC_PROBE)
-	})
-	if err := errors.Join(controlErr, err, conn.SetReadBuffer(1<<20), conn.SetDeadline(time.Now().Add(probeTimeout))); err != nil {
-		return nil, err
-	}
-	id := rand.N(1 << 16)
+	id := uint16(rand.Uint32())
 	for address, full := range sizes {
 		for _, size := range []int{smallPacket, full} {
-			request, err := (&icmp.Message{Type: ipv4.ICMPTypeEcho, Body: &icmp.Echo{ID: id, Data: make([]byte, size-echoHeaders)}}).Marshal(nil)
-			if err != nil {
-				return nil, err
-			}
-			_, _ = conn.WriteToIP(request, &net.IPAddr{IP: address.AsSlice()}) // What cannot be sent gets no reply.
+			_, _ = conn.WriteToIP(family.Request(id, size), &net.IPAddr{IP: address.AsSlice()}) // What cannot be sent gets no reply.
 		}
 	}
 
@@ -53,11 +38,7 @@ func ping(source netip.Addr, sizes map[netip.Addr]int) (map[netip.Addr]int, erro
 		} else if err != nil {
 			return nil, err
 		}
-		m, err := icmp.ParseMessage(unix.IPPROTO_ICMP, buffer[:n])
-		if err != nil || m.Type != ipv4.ICMPTypeEchoReply || m.Body.(*icmp.Echo).ID != id {
-			continue
-		}
-		if a, size := addrOf(from.IP), n+ipv4.HeaderLen; size > largest[a] && size <= sizes[a] {
+		if a, size := addrOf(from.IP), family.ReplySize(buffer[:n], id); size > largest[a] && size <= sizes[a] {
 			if largest[a] = size; size == sizes[a] {
 				complete++
 			}

@@ -106,7 +106,7 @@ func (p *Policies) Run(ctx context.Context) (err error) {
 		case <-p.urgent:
 			due = true
 		case <-check.C:
-			due = due || !kernel.Intact()
+			due = !kernel.Intact()
 		case <-view.changed:
 			due = true
 			select {

@@ -4,21 +4,26 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"net/netip"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
+
+	"github.com/xebec-io/xebec/internal/dualstack"
 )
 
-var podStarts = flag.Int("policy.starts", 3, "pods that TestPolicyPrecedesThePod starts")
+var podStarts = flag.Int("policy.starts", 3, "pods that the tests of a pod's start deny")
 
 func (l *lab) addPolicy(name, spec string) {
 	p := &networkingv1.NetworkPolicy{ObjectMeta: metav1.ObjectMeta{Name: name}}
@@ -42,7 +47,7 @@ func (m *machine) startPod(name string, at *space) *corev1.Pod {
 		return net.Dial("unix", filepath.Join(m.agent.Dir, "admit"))
 	}}}
 	m.await(func(context.Context) error {
-		response, err := client.Post("http://agent/?"+at.address.String(), "", bytes.NewReader(body))
+		response, err := client.Post("http://agent/?"+at.addresses.String(), "", bytes.NewReader(body))
 		if err != nil {
 			return err
 		}
@@ -58,7 +63,9 @@ func (m *machine) startPod(name string, at *space) *corev1.Pod {
 func (m *machine) runPod(name string, number int) *space {
 	s := m.addPod(number)
 	pod := m.startPod(name, s)
-	pod.Status.PodIPs = []corev1.PodIP{{IP: s.address.String()}}
+	for _, ip := range s.addresses.Strings() {
+		pod.Status.PodIPs = append(pod.Status.PodIPs, corev1.PodIP{IP: ip})
+	}
 	_, err := m.api.CoreV1().Pods("default").UpdateStatus(m.Context(), pod, metav1.UpdateOptions{})
 	m.must(err)
 	return s
@@ -125,6 +132,75 @@ func TestPolicies(t *testing.T) {
 
 	l.must(l.api.NetworkingV1().NetworkPolicies("default").Delete(t.Context(), "server", metav1.DeleteOptions{}))
 	neighbour.awaitReach(server, 81)
+}
+
+func TestPoliciesCoverBothFamilies(t *testing.T) {
+	l := newLabOf(t, families("ipv6,ipv4", "ipv6,ipv4"))
+	a, b := l.addMachine("a", 1, 1, Auto), l.addMachine("b", 2, 2, Auto)
+	l.addPolicy("server", `{podSelector: {matchLabels: {app: server}},
+  ingress: [{from: [{podSelector: {matchLabels: {app: client}}}], ports: [{port: web}]}],
+  egress: [{to: [{ipBlock: {cidr: "fd00:10:2::/64"}}]}]}`)
+	server, neighbour, client := a.runPod("server", 2), a.runPod("neighbour", 3), b.runPod("client", 2)
+	outside := l.router.attach("net2", "10.2.0.7", "10.2.0.254")
+	for _, f := range l.pods {
+		client.awaitReach(server.in(f), 80)
+		neighbour.awaitReach(outside.in(f), 80)
+		client.checkBlocked(server.in(f), 81)
+		neighbour.checkBlocked(server.in(f), 80)
+	}
+	server.awaitReach(outside.in(dualstack.IPv6), 80)
+	server.checkBlocked(outside.in(dualstack.IPv4), 80)
+}
+
+// Under a default-deny policy, each new pod takes over the address of one that was exempt, and then
+// at once sends and is sent datagrams. The receivers' kernels count what arrives.
+func TestDefaultDenyHoldsFromTheStart(t *testing.T) {
+	l := newLabOf(t, families("ipv4,ipv6", "ipv4,ipv6"))
+	a := l.addMachine("a", 1, 1, Auto)
+	l.addPolicy("deny", "{podSelector: {}, policyTypes: [Ingress, Egress]}")
+	l.addPolicy("exempt", "{podSelector: {matchExpressions: [{key: app, operator: In, values: [other, exempt]}]}, ingress: [{}], egress: [{}]}")
+	other, reused := a.runPod("other", 2), a.addPod(3)
+	const allowedPort, forbiddenPort = 7, 9
+	for _, s := range []*space{other, reused} {
+		s.sh(fmt.Sprintf(`nft 'add table inet t; add chain inet t c { type filter hook input priority 0; }
+			add rule inet t c udp dport %d counter drop; add rule inet t c udp dport %d counter drop'`, allowedPort, forbiddenPort))
+	}
+	start := func(name string, port uint16) {
+		a.startPod(name, reused)
+		for _, f := range l.pods {
+			reused.send(other.in(f), port)
+			other.send(reused.in(f), port)
+		}
+		// This connection follows the datagrams, so that none is left waiting for neighbour discovery.
+		for _, f := range l.pods {
+			if name == "exempt" {
+				reused.awaitReach(other.in(f), 80)
+			}
+		}
+		l.must(l.api.CoreV1().Pods("default").Delete(t.Context(), name, metav1.DeleteOptions{GracePeriodSeconds: new(int64(0))}))
+	}
+	for range *podStarts {
+		start("exempt", allowedPort)
+		start("denied", forbiddenPort)
+	}
+	for _, s := range []*space{other, reused} {
+		s.awaitOutput("nft list ruleset", fmt.Sprintf("dport %d counter packets %d ", allowedPort, len(l.pods)**podStarts))
+		if rules := s.sh("nft list ruleset"); !strings.Contains(rules, fmt.Sprintf("dport %d counter packets 0 ", forbiddenPort)) {
+			t.Errorf("forbidden packets have reached %s:\n%s", s.address, rules)
+		}
+	}
+}
+
+func (s *space) send(to *space, port uint16) {
+	s.Helper()
+	s.must(s.do(func() error {
+		conn, err := net.Dial("udp", netip.AddrPortFrom(to.address, port).String())
+		if err != nil {
+			return err
+		}
+		_, err = conn.Write([]byte("hello"))
+		return errors.Join(err, conn.Close())
+	}))
 }
 
 // Each pod gets the address of one that was open, and a policy that is created right before it.

@@ -15,6 +15,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/xebec-io/xebec/internal/dualstack"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
@@ -24,7 +25,7 @@ const (
 
 	probeInterval = 5 * time.Second
 	probeTimeout  = time.Second
-	// maxProbed bounds the nodes that are probed in one round. Half of it is kept for new ones.
+	// maxProbed bounds the paths that are probed in one round. Half of it is kept for new ones.
 	maxProbed = 16
 	// A path is broken after this many failed rounds in a row.
 	failureThreshold = 3
@@ -44,7 +45,7 @@ func (r *router) probe(ctx context.Context, hosts *hostWatch) error {
 	failures := map[string]failure{}
 	for wait.For(ctx, probeInterval) {
 		s, node := r.state.Load(), hosts.node(r.NodeName)
-		if s == nil || node == nil || !s.self.pods.IsValid() {
+		if s == nil || node == nil || s.self.pods == (dualstack.Ranges{}) {
 			continue
 		}
 		var err error
@@ -63,7 +64,8 @@ func probeRound(s *state, before map[string]failure) (map[string]failure, error)
 	for _, p := range s.paths {
 		switch {
 		case !p.isNode || !p.ready || p.mode == "": // An older node has its gateway address only with pods.
-		case before[p.name].rounds > 0 && len(failing) < maxProbed/2:
+		case !s.self.gateway(p.family).IsValid():
+		case before[p.label()].rounds > 0 && len(failing) < maxProbed/2:
 			failing = append(failing, p)
 		default:
 			others = append(others, p)
@@ -71,29 +73,44 @@ func probeRound(s *state, before map[string]failure) (map[string]failure, error)
 	}
 	rand.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
 	chosen := append(failing, others[:min(len(others), maxProbed-len(failing))]...)
-	if len(chosen) == 0 {
-		return nil, nil
-	}
-	sizes := map[netip.Addr]int{}
-	for _, p := range chosen {
-		sizes[p.gateway()] = s.mtu - map[transport]int{overVXLAN: vxlanOverhead, overWireGuard: wireGuardOverhead}[p.transport]
-	}
-	largest, err := ping(s.self.gateway(), sizes)
-	if err != nil {
-		return before, err
-	}
 	after := map[string]failure{}
-	for _, p := range chosen {
-		switch size, got := sizes[p.gateway()], largest[p.gateway()]; got {
-		case size:
-		case 0:
-			after[p.name] = failure{before[p.name].rounds + 1, fmt.Sprintf("%s does not answer over %s: %s", p.name, p.transport, remedies[p.transport])}
-		default:
-			after[p.name] = failure{before[p.name].rounds + 1, fmt.Sprintf(
-				"packets of %d bytes do not reach %s over %s, but small ones do: set --network-mtu to the MTU between the hosts", size, p.name, p.transport)}
+	for _, f := range s.self.pods.Families() {
+		ofFamily := slices.DeleteFunc(slices.Clone(chosen), func(p path) bool { return p.family != f })
+		if len(ofFamily) == 0 {
+			continue
+		}
+		sizes := map[netip.Addr]int{}
+		for _, p := range ofFamily {
+			sizes[p.gateway(f)] = s.mtu - p.transport.overhead(s.self.address())
+		}
+		largest, err := ping(s.self.gateway(f), sizes)
+		if err != nil {
+			return before, err
+		}
+		for _, p := range ofFamily {
+			if size, got := sizes[p.gateway(f)], largest[p.gateway(f)]; got != size {
+				after[p.label()] = failure{before[p.label()].rounds + 1, p.explain(size, got)}
+			}
 		}
 	}
 	return after, nil
+}
+
+// label names the node, and the family unless it is the primary one.
+func (p path) label() string {
+	if p.family == dualstack.FamilyOf(p.address()) {
+		return p.name
+	}
+	return fmt.Sprintf("%s (%s)", p.name, p.family)
+}
+
+// explain describes a path whose largest reply had got bytes instead of size.
+func (p path) explain(size, got int) string {
+	if got == 0 {
+		return fmt.Sprintf("%s does not answer over %s: %s", p.label(), p.transport, remedies[p.transport])
+	}
+	return fmt.Sprintf("packets of %d bytes do not reach %s over %s, but small ones do: set --network-mtu to the MTU between the hosts",
+		size, p.label(), p.transport)
 }
 
 var remedies = map[transport]string{

@@ -11,22 +11,21 @@ import (
 
 	"github.com/vishvananda/netlink"
 
+	"github.com/xebec-io/xebec/internal/dualstack"
 	"github.com/xebec-io/xebec/network/internal/wireguard"
 )
 
-// The tunnels' devices, and the bytes that they add to a packet.
+// The tunnels' devices.
 const (
-	vxlanLink         = "xebec-vxlan"
-	vxlanOverhead     = 50
-	wireGuardLink     = "xebec-wg"
-	wireGuardOverhead = 60
+	vxlanLink     = "xebec-vxlan"
+	wireGuardLink = "xebec-wg"
 )
 
 // router owns the kernel's state. Only the goroutine of reconcile calls prepare and sync.
 type router struct {
 	Config
 	isNode    bool
-	rules     *ruleSet
+	rules     []*ruleSet        // one for each of the cluster's families
 	wireGuard *wireguard.Device // nil unless a path needs it
 
 	state  atomic.Pointer[state] // of the last sync, for the announcements and probes
@@ -41,15 +40,26 @@ type state struct {
 }
 
 func newRouter(c Config, isNode bool) (*router, error) {
-	rules, err := openRuleSet()
-	return &router{Config: c, isNode: isNode, rules: rules, synced: make(chan struct{}, 1)}, err
+	r := &router{Config: c, isNode: isNode, synced: make(chan struct{}, 1)}
+	for _, f := range c.podRanges().Families() {
+		rules, err := openRuleSet(f)
+		if err != nil {
+			return nil, errors.Join(err, r.close())
+		}
+		r.rules = append(r.rules, rules)
+	}
+	return r, nil
 }
 
 func (r *router) close() error {
 	if r.wireGuard != nil {
 		r.wireGuard.Close()
 	}
-	return r.rules.close()
+	var errs []error
+	for _, rules := range r.rules {
+		errs = append(errs, rules.close())
+	}
+	return errors.Join(errs...)
 }
 
 // prepare sets up or repairs the node-local state: masquerading, sysctls and the Service route.
@@ -57,22 +67,23 @@ func (r *router) prepare() error {
 	if !r.isNode {
 		return nil
 	}
-	if r.Mode == None {
-		return errors.Join(setKernelOptions(), routeServices(r.Config))
+	errs := []error{r.setSysctls(), routeServices(r.Config, host{})}
+	for _, rules := range r.rules {
+		switch {
+		case r.Mode == None:
+		case r.state.Load() != nil:
+			errs = append(errs, rules.repair())
+		// Rules from before a restart are better than any that can be written without the list of hosts.
+		case !rules.exists():
+			errs = append(errs, rules.write(ruleConfig{pods: r.podRanges().Of(rules.family)}))
+		}
 	}
-	// Rules from before a restart are better than any that can be written without the list of hosts.
-	var err error
-	if r.state.Load() == nil && !r.rules.exists() {
-		err = r.rules.write(ruleConfig{pods: r.PodRange})
-	} else if r.state.Load() != nil {
-		err = r.rules.repair()
-	}
-	return errors.Join(err, setKernelOptions(), routeServices(r.Config))
+	return errors.Join(errs...)
 }
 
 // sync makes links, routes and rules match the hosts. A failure of one part does not stop the others.
 func (r *router) sync(hosts []host) error {
-	s := &state{self: host{name: r.NodeName, address: r.Address, isNode: r.isNode}}
+	s := &state{self: host{name: r.NodeName, addresses: r.addresses(), isNode: r.isNode}}
 	if r.Self != nil {
 		s.self.mode = cmp.Or(r.Mode, Auto)
 	}
@@ -82,24 +93,40 @@ func (r *router) sync(hosts []host) error {
 	defer notify(r.synced)
 	defer r.state.Store(s)
 	if r.Mode == None {
-		s.err = errors.Join(writeRoutes(nil, netip.Prefix{}), removeLinks(vxlanLink, wireGuardLink), r.rules.write(ruleConfig{}))
+		s.err = errors.Join(writeRoutes(nil, dualstack.Ranges{}), removeLinks(vxlanLink, wireGuardLink), r.writeRules(s))
 		return s.err
 	}
 	links, err := localSubnets()
 	if s.err = err; err != nil {
 		return err
 	}
-	s.paths, s.mtu = paths(s.self, hosts, links), r.mtu()
-	rules := ruleConfig{tunnels: slices.ContainsFunc(s.paths, func(p path) bool { return p.transport != direct })}
-	if r.isNode {
-		rules.pods = r.PodRange
+	for _, f := range r.podRanges().Families() {
+		s.paths = append(s.paths, paths(s.self, hosts, f, links)...)
 	}
-	for _, p := range using(s.paths, overVXLAN) {
-		rules.vxlanPeers = append(rules.vxlanPeers, p.address)
-	}
+	s.mtu = r.mtu()
 	// The rules come first, so that VXLAN never listens without its filter.
-	s.err = errors.Join(r.rules.write(rules), syncBridge(s), syncVXLAN(s), r.syncWireGuard(s), writeRoutes(routes(s.paths), r.PodRange))
+	s.err = errors.Join(r.writeRules(s), syncBridge(s), syncVXLAN(s), r.syncWireGuard(s),
+		writeRoutes(routes(s.paths), r.podRanges()), routeServices(r.Config, s.self))
 	return s.err
+}
+
+func (r *router) writeRules(s *state) error {
+	var errs []error
+	for _, rules := range r.rules {
+		c := ruleConfig{tunnels: slices.ContainsFunc(s.paths, func(p path) bool { return p.transport != direct })}
+		if r.isNode && r.Mode != None {
+			c.pods = r.podRanges().Of(rules.family)
+		}
+		for _, p := range using(s.paths, overVXLAN) {
+			if rules.header.Has(p.address()) {
+				c.vxlanPeers = append(c.vxlanPeers, p.address())
+			}
+		}
+		slices.SortFunc(c.vxlanPeers, netip.Addr.Compare)
+		c.vxlanPeers = slices.Compact(c.vxlanPeers)
+		errs = append(errs, rules.write(c))
+	}
+	return errors.Join(errs...)
 }
 
 func using(paths []path, t transport) []path {
@@ -121,7 +148,7 @@ func (r *router) syncWireGuard(s *state) (err error) {
 		r.wireGuard = nil
 	}
 	if r.wireGuard == nil {
-		if r.wireGuard, err = wireguard.Open(wireGuardLink, WireGuardPort, filepath.Join(r.StateDir, "wireguard.key"), r.Logger); err != nil {
+		if r.wireGuard, err = wireguard.Open(wireGuardLink, WireGuardPort, filepath.Join(r.StateDir, KeyFile), r.Logger); err != nil {
 			return fmt.Errorf("WireGuard: %w", err)
 		}
 		if link, err = netlink.LinkByName(wireGuardLink); err != nil {
@@ -132,8 +159,11 @@ func (r *router) syncWireGuard(s *state) (err error) {
 	peers := map[string]wireguard.Peer{}
 	for _, p := range paths {
 		if p.key != "" {
-			peers[p.key] = wireguard.Peer{Endpoint: netip.AddrPortFrom(p.address, WireGuardPort), Allowed: p.destination()}
+			peer := peers[p.key]
+			peer.Endpoint = netip.AddrPortFrom(p.address(), WireGuardPort)
+			peer.Allowed[slices.Index(r.podRanges().Families(), p.family)] = p.destination()
+			peers[p.key] = peer
 		}
 	}
-	return errors.Join(configureTunnel(link, s, wireGuardOverhead), r.wireGuard.SetPeers(peers))
+	return errors.Join(configureTunnel(link, s, overWireGuard), r.wireGuard.SetPeers(peers))
 }

@@ -3,22 +3,38 @@ package network
 import (
 	"net/netip"
 	"slices"
+
+	"golang.org/x/net/ipv4"
+	"golang.org/x/net/ipv6"
+
+	"github.com/xebec-io/xebec/internal/dualstack"
 )
 
 // host is a node, or a master that routes to pods without being a node.
 type host struct {
-	name    string
-	address netip.Addr
-	pods    netip.Prefix // not valid for a master, and for a node that has no pod CIDR yet
-	isNode  bool
-	ready   bool
+	name      string
+	addresses dualstack.Addresses
+	pods      dualstack.Ranges // zero for a master, and for a node that has no pod CIDR yet
+	isNode    bool
+	ready     bool
 	// mode is empty for a host that has announced none. It is starting, or too old for tunnels.
 	mode Mode
 	key  string // the public WireGuard key, if it has announced one
 }
 
-// gateway is the node's own address among its pods.
-func (h host) gateway() netip.Addr { return h.pods.Masked().Addr().Next() }
+// address is where the host's tunnels end.
+func (h host) address() netip.Addr { return h.addresses[0] }
+
+// gateway is the node's own address among its pods of a family, or the zero Addr.
+func (h host) gateway(f dualstack.Family) netip.Addr { return h.pods.Of(f).Masked().Addr().Next() }
+
+// source is the address from which the host itself sends into a tunnel, or the zero Addr.
+func (h host) source(f dualstack.Family) netip.Addr {
+	if h.isNode {
+		return h.gateway(f)
+	}
+	return h.addresses.Of(f)
+}
 
 // transport is the way from one host to another.
 type transport string
@@ -29,32 +45,50 @@ const (
 	overWireGuard transport = "WireGuard"
 )
 
-// path is a host and the way to it.
+// overhead returns the bytes that the transport adds to a packet from a host with that address.
+func (t transport) overhead(address netip.Addr) int {
+	header := ipv4.HeaderLen
+	if address.Is6() {
+		header = ipv6.HeaderLen
+	}
+	return map[transport]int{overVXLAN: header + 30, overWireGuard: header + 40}[t]
+}
+
+// path is a host and the way that the packets of one IP family take to it.
 type path struct {
 	host
+	family    dualstack.Family
 	transport transport
 }
 
-// paths decides how self reaches the other hosts. Both ends come to the same result, provided that
-// they agree on whether they share a link. links are the subnets that self reaches without a router.
-func paths(self host, others []host, links []netip.Prefix) []path {
+// paths decides how self reaches the other hosts in one family. Both ends come to the same result,
+// provided that they agree on whether they share a link. links are the subnets that self reaches
+// without a router.
+func paths(self host, others []host, f dualstack.Family, links []netip.Prefix) []path {
+	// A master that has an address, but none of this family, cannot use the family.
+	if !self.isNode && self.address().IsValid() && !self.addresses.Of(f).IsValid() {
+		return nil
+	}
 	nodeAddresses := map[netip.Addr]bool{}
 	for _, h := range others {
-		nodeAddresses[h.address] = nodeAddresses[h.address] || h.isNode
+		nodeAddresses[h.address()] = nodeAddresses[h.address()] || h.isNode
 	}
 	var list []path
 	for _, h := range others {
 		switch {
-		case h.address == self.address, h.isNode && (!h.pods.IsValid() || self.isNode && h.name == self.name), h.mode == None:
+		case h.address() == self.address(), !h.source(f).IsValid(), h.isNode && self.isNode && h.name == self.name, h.mode == None:
 			continue
-		case !h.isNode && (!self.isNode || nodeAddresses[h.address]):
+		case !h.isNode && (!self.isNode || nodeAddresses[h.address()]):
 			continue // Masters exchange no pod traffic, and the address of a former master may be reused.
 		}
-		p := path{h, direct}
-		switch onLink := slices.ContainsFunc(links, func(l netip.Prefix) bool { return l.Contains(h.address) }); {
+		p, next := path{h, f, direct}, h.addresses.Of(f)
+		switch onLink := self.addresses.Of(f).IsValid() && slices.ContainsFunc(links, func(l netip.Prefix) bool { return l.Contains(next) }); {
 		case self.mode == WireGuard || h.mode == WireGuard:
 			p.transport = overWireGuard
 		case self.mode == "" || h.mode == "":
+			if !onLink && next != h.address() {
+				continue // The secondary family has to wait for a tunnel.
+			}
 		case self.mode == VXLAN || h.mode == VXLAN || !onLink:
 			p.transport = overVXLAN
 		}
@@ -66,9 +100,10 @@ func paths(self host, others []host, links []netip.Prefix) []path {
 // destination is what a path carries: a node's pods, or the replies of pods to a master.
 func (p path) destination() netip.Prefix {
 	if p.isNode {
-		return p.pods
+		return p.pods.Of(p.family)
 	}
-	return netip.PrefixFrom(p.address, p.address.BitLen())
+	a := p.addresses.Of(p.family)
+	return netip.PrefixFrom(a, a.BitLen())
 }
 
 // route is a kernel route. It is a black hole if it has neither a gateway nor a device.
@@ -87,6 +122,8 @@ const (
 	masterTable = 0x58
 	// blackHoleMetric ranks a black hole below the route through the tunnel.
 	blackHoleMetric = 4096
+	// ipv6Metric is what the kernel gives an IPv6 route that has none.
+	ipv6Metric = 1024
 )
 
 func routes(paths []path) []route {
@@ -96,13 +133,16 @@ func routes(paths []path) []route {
 		if !p.isNode {
 			r.table = masterTable
 		}
+		if p.family == dualstack.IPv6 {
+			r.metric = ipv6Metric
+		}
 		switch p.transport {
 		case direct:
-			if r.via = p.address; p.isNode {
+			if r.via = p.addresses.Of(p.family); p.isNode {
 				list = append(list, r)
 			}
 		case overVXLAN:
-			r.via, r.device = p.address, vxlanLink
+			r.via, r.device = p.vxlanHop(), vxlanLink
 			list = append(list, r)
 		case overWireGuard:
 			// While the tunnel is missing, packets must not follow the default route in plain text.

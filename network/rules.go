@@ -8,30 +8,43 @@ import (
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 
+	"github.com/xebec-io/xebec/internal/dualstack"
 	"github.com/xebec-io/xebec/internal/nftexpr"
 	"github.com/xebec-io/xebec/internal/nftwatch"
 )
 
-const tableName = "xebec-network"
+const (
+	tableName = "xebec-network"
+	peerSet   = "peers"
+)
 
 // ruleConfig is all that the rules depend on. With the zero value there is no table.
 type ruleConfig struct {
 	pods       netip.Prefix // the cluster's range; not valid on a host without pods
 	tunnels    bool
-	vxlanPeers []netip.Addr
+	vxlanPeers []netip.Addr // without duplicates
 }
 
-// ruleSet is the nftables table of the network.
+// ruleSet is the network's nftables table for one IP family.
 type ruleSet struct {
+	family  dualstack.Family
+	header  nftexpr.Family
+	peers   *nftwatch.Sets
 	watch   *nftwatch.Table
 	wanted  ruleConfig
 	written bool
 }
 
-func openRuleSet() (*ruleSet, error) {
-	watch, err := nftwatch.Open(nftables.TableFamilyIPv4, tableName)
-	return &ruleSet{watch: watch}, err
+func openRuleSet(f dualstack.Family) (s *ruleSet, err error) {
+	s = &ruleSet{family: f, header: nftexpr.IPv4}
+	if f == dualstack.IPv6 {
+		s.header = nftexpr.IPv6
+	}
+	s.watch, err = nftwatch.Open(s.tableFamily(), tableName)
+	return s, err
 }
+
+func (s *ruleSet) tableFamily() nftables.TableFamily { return nftables.TableFamily(s.header.Protocol) }
 
 func (s *ruleSet) close() error { return s.watch.Close() }
 
@@ -45,34 +58,37 @@ func (s *ruleSet) write(c ruleConfig) error {
 		if s.wanted, s.written = c, false; !s.exists() {
 			return nil
 		}
-		return nftexpr.Remove(nftables.TableFamilyIPv4, tableName)
+		return nftexpr.Remove(s.tableFamily(), tableName)
 	}
-	if s.written && c.pods == s.wanted.pods && c.tunnels == s.wanted.tunnels && slices.Equal(c.vxlanPeers, s.wanted.vxlanPeers) && s.watch.Intact() {
+	same := c.pods == s.wanted.pods && c.tunnels == s.wanted.tunnels && slices.Equal(c.vxlanPeers, s.wanted.vxlanPeers)
+	if s.written && same && s.watch.Intact() && s.peers.Intact() {
 		return nil
 	}
 	s.wanted, s.written = c, false
-	t, err := nftexpr.Begin(nftables.TableFamilyIPv4, tableName)
+	t, err := nftexpr.Begin(s.tableFamily(), tableName)
 	if err != nil {
 		return err
 	}
 	t.DelTable(t.Table)
 	t.AddTable(t.Table)
 	if c.pods.IsValid() {
-		addPodRules(t, c)
+		addPodRules(t, s.header, c)
 	}
+	sets := map[string]int{}
 	if len(c.vxlanPeers) > 0 {
-		addVXLANFilter(t, c)
+		addVXLANFilter(t, s.header, c)
+		sets[peerSet] = len(c.vxlanPeers)
 	}
 	if err := t.Commit(); err != nil {
 		return err
 	}
-	s.written = true
+	s.written, s.peers = true, s.watch.Sets(sets)
 	s.watch.Written(t.Rules)
 	return nil
 }
 
-func addPodRules(t *nftexpr.Transaction, c ruleConfig) {
-	source, destination, masquerade := nftexpr.IPv4.Source(), nftexpr.IPv4.Destination(), []expr.Any{&expr.Masq{}}
+func addPodRules(t *nftexpr.Transaction, f nftexpr.Family, c ruleConfig) {
+	source, destination, masquerade := f.Source(), f.Destination(), []expr.Any{&expr.Masq{}}
 	postrouting := t.Hook("postrouting", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, nftables.ChainPriorityNATSource)
 	t.Rule(postrouting, source.Within(c.pods), destination.Outside(c.pods), masquerade)
 	if !c.tunnels {
@@ -90,19 +106,19 @@ func addPodRules(t *nftexpr.Transaction, c ruleConfig) {
 
 // addVXLANFilter admits tunnel packets only from the cluster's hosts. VXLAN has no authentication, so
 // anybody else could send packets in the name of any pod.
-func addVXLANFilter(t *nftexpr.Transaction, c ruleConfig) {
+func addVXLANFilter(t *nftexpr.Transaction, f nftexpr.Family, c ruleConfig) {
 	var elements []nftables.SetElement
 	for _, a := range c.vxlanPeers {
 		elements = append(elements, nftables.SetElement{Key: a.AsSlice()})
 	}
-	set := t.Set(&nftables.Set{Name: "peers", KeyType: nftables.TypeIPAddr}, elements)
+	set := t.Set(&nftables.Set{Name: peerSet, KeyType: f.Address}, elements)
 	input := t.Hook("input", nftables.ChainTypeFilter, nftables.ChainHookInput, nftables.ChainPriorityFilter)
 	tunnel := slices.Concat(nftexpr.Protocol(unix.IPPROTO_UDP), nftexpr.Ports(VXLANPort, VXLANPort))
-	t.Rule(input, tunnel, nftexpr.IPv4.Source().In(set), nftexpr.Verdict(expr.VerdictAccept))
+	t.Rule(input, tunnel, f.Source().In(set), nftexpr.Verdict(expr.VerdictAccept))
 	t.Rule(input, tunnel, nftexpr.Verdict(expr.VerdictDrop))
 	if c.pods.IsValid() {
 		// A pod's own packets to another host's tunnel port would be masqueraded, and pass that filter.
 		forward := t.Hook("forward", nftables.ChainTypeFilter, nftables.ChainHookForward, nftables.ChainPriorityMangle)
-		t.Rule(forward, tunnel, nftexpr.IPv4.Destination().In(set), nftexpr.Verdict(expr.VerdictDrop))
+		t.Rule(forward, tunnel, f.Destination().In(set), nftexpr.Verdict(expr.VerdictDrop))
 	}
 }

@@ -1,7 +1,7 @@
 // Package nftwatch notices when another program flushes, deletes or replaces an nftables table.
 //
 // A check costs two small netlink requests, so callers can poll. It compares the table's handle and
-// its number of rules; it does not notice changes to set elements.
+// its number of rules; [Sets] notices changes to set elements.
 package nftwatch
 
 import (

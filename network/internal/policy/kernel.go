@@ -37,7 +37,8 @@ var protocols = map[corev1.Protocol]byte{corev1.ProtocolTCP: unix.IPPROTO_TCP, c
 type Kernel struct {
 	bridge  string
 	watch   *nftwatch.Table
-	applied *Rules // nil if the table's content is not known
+	applied *Rules         // nil if the table's content is not known
+	sets    *nftwatch.Sets // those of applied
 }
 
 // Open changes nothing. bridge is the interface that all pods are attached to.
@@ -60,8 +61,15 @@ func (k *Kernel) Clear() error {
 	return Remove()
 }
 
-// Intact reports whether the kernel has what the last Apply or Clear has left.
-func (k *Kernel) Intact() bool { return k.applied == nil || k.watch.Intact() }
+// Intact reports whether the kernel has what the last Apply or Clear has left. If not, the next
+// Apply writes everything again.
+func (k *Kernel) Intact() bool {
+	if k.applied == nil || k.watch.Intact() && k.sets.Intact() {
+		return true
+	}
+	k.applied = nil
+	return false
+}
 
 // Apply replaces the rules in one transaction. The table and its base chains are kept: while hooks
 // are exchanged, a packet could pass the new one before the commit and the old one after it.
@@ -75,7 +83,7 @@ func (k *Kernel) Apply(rules Rules) error {
 	if err != nil {
 		return err
 	}
-	w := writer{Transaction: t, sets: map[string]*nftables.Set{}, unused: map[string]*nftables.Set{}}
+	w := writer{Transaction: t, sets: map[string]*nftables.Set{}, unused: map[string]*nftables.Set{}, sizes: map[string]int{}}
 	if k.watch.Exists() {
 		old, err := t.GetSets(t.Table)
 		if err != nil {
@@ -97,7 +105,7 @@ func (k *Kernel) Apply(rules Rules) error {
 	if err := t.Commit(); err != nil {
 		return err
 	}
-	k.applied = &rules
+	k.applied, k.sets = &rules, k.watch.Sets(w.sizes)
 	k.watch.Written(t.Rules)
 	return nil
 }
@@ -106,6 +114,7 @@ type writer struct {
 	*nftexpr.Transaction
 	sets   map[string]*nftables.Set // used by the new rules
 	unused map[string]*nftables.Set // in the kernel, and not used by them so far
+	sizes  map[string]int           // of sets
 }
 
 func (w writer) write(bridge string, rules Rules) {
@@ -197,7 +206,7 @@ func (w writer) set(kind string, s *nftables.Set, elements []nftables.SetElement
 		if w.unused[s.Name] == nil {
 			w.Set(s, elements)
 		}
-		w.sets[s.Name] = s
+		w.sets[s.Name], w.sizes[s.Name] = s, len(elements)
 		delete(w.unused, s.Name)
 	}
 	return w.sets[s.Name]

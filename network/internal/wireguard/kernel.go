@@ -48,9 +48,12 @@ func (k kernel) update(set map[wgtypes.Key]Peer, remove []wgtypes.Key) error {
 		config.Peers = append(config.Peers, wgtypes.PeerConfig{PublicKey: key, Remove: true})
 	}
 	for key, p := range set {
-		allowed := net.IPNet{IP: p.Allowed.Addr().AsSlice(), Mask: net.CIDRMask(p.Allowed.Bits(), p.Allowed.Addr().BitLen())}
+		var allowed []net.IPNet
+		for _, a := range p.Allowed.All() {
+			allowed = append(allowed, net.IPNet{IP: a.Addr().AsSlice(), Mask: net.CIDRMask(a.Bits(), a.Addr().BitLen())})
+		}
 		config.Peers = append(config.Peers, wgtypes.PeerConfig{
-			PublicKey: key, Endpoint: net.UDPAddrFromAddrPort(p.Endpoint), ReplaceAllowedIPs: true, AllowedIPs: []net.IPNet{allowed},
+			PublicKey: key, Endpoint: net.UDPAddrFromAddrPort(p.Endpoint), ReplaceAllowedIPs: true, AllowedIPs: allowed,
 		})
 	}
 	return k.client.ConfigureDevice(k.name, config)

@@ -38,7 +38,10 @@ func (u userspace) update(set map[wgtypes.Key]Peer, remove []wgtypes.Key) error 
 		fmt.Fprintf(&text, "public_key=%x\nremove=true\n", key[:])
 	}
 	for key, p := range set {
-		fmt.Fprintf(&text, "public_key=%x\nendpoint=%s\nreplace_allowed_ips=true\nallowed_ip=%s\n", key[:], p.Endpoint, p.Allowed)
+		fmt.Fprintf(&text, "public_key=%x\nendpoint=%s\nreplace_allowed_ips=true\n", key[:], p.Endpoint)
+		for _, allowed := range p.Allowed.All() {
+			fmt.Fprintf(&text, "allowed_ip=%s\n", allowed)
+		}
 	}
 	return u.device.IpcSet(text.String())
 }

@@ -15,12 +15,13 @@ import (
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 
 	"github.com/xebec-io/xebec/internal/disk"
+	"github.com/xebec-io/xebec/internal/dualstack"
 )
 
 // Peer is the other end of a tunnel.
 type Peer struct {
 	Endpoint netip.AddrPort
-	Allowed  netip.Prefix // the addresses behind it
+	Allowed  dualstack.Ranges // the addresses behind it
 }
 
 // backend is one of the two implementations.
