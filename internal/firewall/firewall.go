@@ -3,8 +3,8 @@
 // A packet must pass every netfilter table, so an accept rule in a table of Xebec's cannot overrule
 // a drop in another. The rules therefore go where the drop is:
 //
-//   - iptables, legacy and nf_tables, which Docker and ufw use: chains of our own, and a jump to
-//     them at the top of INPUT and FORWARD.
+//   - iptables and ip6tables, legacy and nf_tables, which Docker and ufw use: chains of our own, and
+//     a jump to them at the top of INPUT and FORWARD.
 //   - firewalld: two policies in its permanent configuration.
 //
 // [Ensure] adds the rules of a [Config] once, and [Run] puts them back when another program flushes the
@@ -12,7 +12,7 @@
 // and [Node]. A host without a firewall is not changed at all.
 //
 // Hand-written nftables tables are left to their author: [Check] reports those that drop the
-// cluster's traffic. Outgoing traffic and IPv6 are not handled. Everything happens in the network
+// cluster's traffic. Outgoing traffic is not handled. Everything happens in the network
 // namespace of the calling thread.
 package firewall
 
@@ -25,11 +25,13 @@ import (
 	"net/netip"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/xebec-io/xebec/internal/component"
+	"github.com/xebec-io/xebec/internal/dualstack"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
@@ -49,7 +51,7 @@ const (
 	commandTimeout = 2 * time.Minute
 )
 
-// Config describes the IPv4 traffic that must be accepted.
+// Config describes the traffic that must be accepted.
 type Config struct {
 	// Name identifies the rule set on this host: at most 15 lower-case letters, digits and dashes.
 	Name string
@@ -58,7 +60,28 @@ type Config struct {
 	// Trusted are the networks that may reach every port of this host.
 	Trusted []netip.Prefix
 	Ports   []Ports
+	// Families are those in which Ports without From are open. Empty: IPv4.
+	Families []dualstack.Family
 }
+
+// only returns the part of c that concerns one family.
+func (c Config) only(f dualstack.Family) Config {
+	other := func(p netip.Prefix) bool { return dualstack.FamilyOf(p.Addr()) != f }
+	open := slices.Contains(c.Families, f) || len(c.Families) == 0 && f == dualstack.IPv4
+	return Config{
+		Name: c.Name, Families: []dualstack.Family{f},
+		Routed: slices.DeleteFunc(slices.Clone(c.Routed), other), Trusted: slices.DeleteFunc(slices.Clone(c.Trusted), other),
+		Ports: slices.DeleteFunc(slices.Clone(c.Ports), func(p Ports) bool { return p.From.IsValid() && other(p.From) || !p.From.IsValid() && !open }),
+	}
+}
+
+// needs reports whether c accepts any traffic of a family.
+func (c Config) needs(f dualstack.Family) bool {
+	part := c.only(f)
+	return len(part.Routed)+len(part.Trusted)+len(part.Ports) > 0
+}
+
+var families = []dualstack.Family{dualstack.IPv4, dualstack.IPv6}
 
 // Ports is a range of this host's ports.
 type Ports struct {
@@ -127,8 +150,10 @@ func Ensure(ctx context.Context, c Config) (changed []string, err error) {
 		}
 	}
 	for _, t := range iptablesInUse(chains) {
-		did, err := t.ensure(ctx, c)
-		note(t.name, did, err)
+		if c.needs(t.family) {
+			did, err := t.ensure(ctx, c.only(t.family))
+			note(t.name, did, err)
+		}
 	}
 	if firewalldRuns(chains) {
 		did, err := hostFirewalld.ensure(ctx, c, chains)
@@ -164,6 +189,9 @@ func Check(ctx context.Context, c Config) []error {
 	}
 	errs := checkHandWritten(c, chains)
 	for _, t := range iptablesInUse(chains) {
+		if !c.needs(t.family) {
+			continue
+		}
 		if _, err := t.list(ctx); err != nil {
 			errs = append(errs, fmt.Errorf("this host has %s rules that cannot be read (%w): "+
 				"install or upgrade the iptables package", t.name, err))

@@ -149,3 +149,34 @@ func TestFirewalldPolicyFiles(t *testing.T) {
 		t.Errorf("left: %v, %v", left, err)
 	}
 }
+
+func TestIPv6(t *testing.T) {
+	namespacetest.NeedIPv6(t)
+	namespacetest.Enter(t)
+	ip6tables := tool(t, "ip6tables-nft")
+	ip6tables("-w -P FORWARD DROP")
+	ip6tables("-w -A INPUT -j REJECT")
+	before := ip6tables("-w -S")
+	ensure(t, node, "") // A cluster without IPv6 opens nothing in it.
+
+	dual := node
+	dual.Families, dual.Routed = families, []netip.Prefix{pods, netip.MustParsePrefix("fd00:10:244::/48")}
+	ensure(t, dual, "ip6tables-nft")
+	ensure(t, dual, "")
+	for _, want := range []string{"FORWARD -d fd00:10:244::/48 -j ACCEPT", "--dport 10250 -j ACCEPT"} {
+		if got := ip6tables("-w -S"); !strings.Contains(got, want) || strings.Contains(got, "--dport 53") {
+			t.Errorf("want %q, and nothing that is for IPv4 only, in\n%s", want, got)
+		}
+	}
+	if err := Remove(t.Context(), Node); err != nil || ip6tables("-w -S") != before {
+		t.Errorf("after Remove: %v\n%s", err, ip6tables("-w -S"))
+	}
+
+	tool(t, "nft")("add table ip6 own ; add chain ip6 own c { type filter hook forward priority 0 ; policy drop ; }")
+	if errs := Check(t.Context(), dual); len(errs) != 1 || !strings.Contains(errs[0].Error(), "`ip6 saddr fd00:10:244::/48 accept; ip6 daddr") {
+		t.Errorf("a hand-written table: got %v", errs)
+	}
+	if text := policies(dual)["xebec-node-fw"]; !strings.Contains(text, `<rule family="ipv6"><source address="fd00:10:244::/48"/>`) {
+		t.Errorf("firewalld's policy:\n%s", text)
+	}
+}

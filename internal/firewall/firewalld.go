@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"github.com/google/nftables"
+
+	"github.com/xebec-io/xebec/internal/dualstack"
 )
 
 // firewalld is configured through policy files (firewalld.policy(5), version 0.9 or later). It
@@ -88,10 +90,20 @@ func (f firewalld) remove(ctx context.Context, names []string, chains []*nftable
 	return err
 }
 
-// policies returns the text of each policy by its name. Redirected ports need no rule for
-// forwarding, because firewalld accepts all connections that went through DNAT.
+// policies returns the text of each policy by its name.
 func policies(c Config) map[string]string {
-	var input, forward []string
+	var input, forward string
+	for _, f := range families {
+		in, through := matches(c.only(f))
+		input, forward = input+richRules(f, in), forward+richRules(f, through)
+	}
+	inputName, forwardName := policyNames(c.Name)
+	return map[string]string{inputName: policy("HOST", input), forwardName: policy("ANY", forward)}
+}
+
+// matches returns what each policy accepts. Redirected ports need no rule for forwarding, because
+// firewalld accepts all connections that went through DNAT.
+func matches(c Config) (input, forward []string) {
 	for _, network := range c.Trusted {
 		input = append(input, fmt.Sprintf(`<source address="%s"/>`, network.Masked()))
 	}
@@ -107,24 +119,26 @@ func policies(c Config) map[string]string {
 			fmt.Sprintf(`<source address="%s"/>`, network.Masked()),
 			fmt.Sprintf(`<destination address="%s"/>`, network.Masked()))
 	}
-	inputName, forwardName := policyNames(c.Name)
-	return map[string]string{inputName: policy("HOST", input), forwardName: policy("ANY", forward)}
+	return input, forward
+}
+
+func richRules(f dualstack.Family, matches []string) string {
+	var b strings.Builder
+	for _, match := range matches {
+		fmt.Fprintf(&b, "  <rule family=%q>%s<accept/></rule>\n", strings.ToLower(string(f)), match)
+	}
+	return b.String()
 }
 
 // policy accepts what matches and leaves the rest to the zones, which its priority puts after it.
-func policy(egress string, matches []string) string {
-	var b strings.Builder
-	fmt.Fprintf(&b, `<?xml version="1.0" encoding="utf-8"?>
+func policy(egress, rules string) string {
+	return fmt.Sprintf(`<?xml version="1.0" encoding="utf-8"?>
 <policy target="CONTINUE" priority="-100">
   <description>Traffic of the Xebec cluster. Xebec overwrites changes to this file.</description>
   <ingress-zone name="ANY"/>
   <egress-zone name="%s"/>
-`, egress)
-	for _, match := range matches {
-		fmt.Fprintf(&b, "  <rule family=\"ipv4\">%s<accept/></rule>\n", match)
-	}
-	b.WriteString("</policy>\n")
-	return b.String()
+%s</policy>
+`, egress, rules)
 }
 
 // writeAtomically never leaves a partial file, with which firewalld would fail to start.

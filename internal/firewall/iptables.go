@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"github.com/google/nftables"
+
+	"github.com/xebec-io/xebec/internal/dualstack"
 )
 
 // iptables is one of the two kernel back ends of the iptables program. A host can use both at once.
@@ -19,6 +21,7 @@ import (
 type iptables struct {
 	name    string // of the program that uses this back end
 	version string // what `iptables --version` contains if it is that program
+	family  dualstack.Family
 }
 
 // hooks are the built-in chains that get a jump to ours.
@@ -28,19 +31,23 @@ var hooks = []string{"INPUT", "FORWARD"}
 // would create one.
 func iptablesInUse(chains []*nftables.Chain) []iptables {
 	var list []iptables
-	if slices.ContainsFunc(chains, ownedByIPTables) {
-		list = append(list, iptables{"iptables-nft", "nf_tables"})
-	}
-	// The file is missing if the legacy back end is not loaded.
-	names, _ := os.ReadFile("/proc/thread-self/net/ip_tables_names")
-	if slices.Contains(strings.Fields(string(names)), "filter") {
-		list = append(list, iptables{"iptables-legacy", "legacy"})
+	for _, family := range families {
+		prefix := nftFamilies[family].name
+		inFamily := func(c *nftables.Chain) bool { return ownedByIPTables(c) && c.Table.Family == nftFamilies[family].table }
+		if slices.ContainsFunc(chains, inFamily) {
+			list = append(list, iptables{prefix + "tables-nft", "nf_tables", family})
+		}
+		// The file is missing if the legacy back end is not loaded.
+		names, _ := os.ReadFile("/proc/thread-self/net/" + prefix + "_tables_names")
+		if slices.Contains(strings.Fields(string(names)), "filter") {
+			list = append(list, iptables{prefix + "tables-legacy", "legacy", family})
+		}
 	}
 	return list
 }
 
 func ownedByIPTables(c *nftables.Chain) bool {
-	return c.Table.Family == nftables.TableFamilyIPv4 && c.Table.Name == "filter" && slices.Contains(hooks, c.Name)
+	return c.Table.Family != nftables.TableFamilyINet && c.Table.Name == "filter" && slices.Contains(hooks, c.Name)
 }
 
 // program returns the command for this back end. Some distributions only ship plain "iptables".
@@ -49,8 +56,9 @@ func (t iptables) program(ctx context.Context) (string, error) {
 	if err == nil {
 		return t.name, nil
 	}
-	if version, err := run(ctx, "", "iptables", "--version"); err == nil && strings.Contains(version, t.version) {
-		return "iptables", nil
+	plain, _, _ := strings.Cut(t.name, "-")
+	if version, err := run(ctx, "", plain, "--version"); err == nil && strings.Contains(version, t.version) {
+		return plain, nil
 	}
 	return "", err
 }

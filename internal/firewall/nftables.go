@@ -10,15 +10,23 @@ import (
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
+
+	"github.com/xebec-io/xebec/internal/dualstack"
 )
 
-// listChains returns the nftables chains that see IPv4 packets.
+// nftFamilies has nft's name of each family, and the tables that see only its packets.
+var nftFamilies = map[dualstack.Family]struct {
+	name  string
+	table nftables.TableFamily
+}{dualstack.IPv4: {"ip", nftables.TableFamilyIPv4}, dualstack.IPv6: {"ip6", nftables.TableFamilyIPv6}}
+
+// listChains returns the nftables chains that see IP packets.
 func listChains() ([]*nftables.Chain, error) {
 	var (
 		conn nftables.Conn
 		all  []*nftables.Chain
 	)
-	for _, family := range []nftables.TableFamily{nftables.TableFamilyIPv4, nftables.TableFamilyINet} {
+	for _, family := range []nftables.TableFamily{nftables.TableFamilyIPv4, nftables.TableFamilyIPv6, nftables.TableFamilyINet} {
 		chains, err := conn.ListChainsOfTableFamily(family)
 		if err != nil {
 			return nil, fmt.Errorf("list nftables chains (this needs root and the kernel module nf_tables): %w", err)
@@ -43,13 +51,15 @@ func checkHandWritten(c Config, chains []*nftables.Chain) []error {
 			errs = append(errs, fmt.Errorf("read nftables table %s: %w", chain.Table.Name, err))
 			continue
 		}
-		missing := missingRules(c, *chain.Hooknum, values)
+		family, seen := "inet", c
+		for f, only := range nftFamilies {
+			if chain.Table.Family == only.table {
+				family, seen = only.name, c.only(f)
+			}
+		}
+		missing := missingRules(seen, *chain.Hooknum, values)
 		if len(missing) == 0 {
 			continue
-		}
-		family := "inet"
-		if chain.Table.Family == nftables.TableFamilyIPv4 {
-			family = "ip"
 		}
 		errs = append(errs, fmt.Errorf("the nftables chain \"%s %s %s\" drops the cluster's traffic, and Xebec does not edit "+
 			"hand-written tables: add the rules `%s` to it, also in the file that it is loaded from",
@@ -68,6 +78,7 @@ func missingRules(c Config, hook nftables.ChainHook, values [][]byte) []string {
 		address := p.Masked().Addr().AsSlice()
 		return mentions(address) || mentions(address[:p.Bits()/8])
 	}
+	header := func(p netip.Prefix) string { return nftFamilies[dualstack.FamilyOf(p.Addr())].name }
 	var missing []string
 	switch hook {
 	case *nftables.ChainHookInput:
@@ -77,14 +88,14 @@ func missingRules(c Config, hook nftables.ChainHook, values [][]byte) []string {
 			}
 			rule := fmt.Sprintf("%s dport %s accept", p.Protocol, p.span("-"))
 			if p.From.IsValid() {
-				rule = fmt.Sprintf("ip saddr %s %s", p.From.Masked(), rule)
+				rule = fmt.Sprintf("%s saddr %s %s", header(p.From), p.From.Masked(), rule)
 			}
 			missing = append(missing, rule)
 		}
 	case *nftables.ChainHookForward:
 		for _, network := range c.Routed {
 			if !mentionsNetwork(network) {
-				missing = append(missing, fmt.Sprintf("ip saddr %s accept; ip daddr %[1]s accept", network.Masked()))
+				missing = append(missing, fmt.Sprintf("%s saddr %s accept; %[1]s daddr %[2]s accept", header(network), network.Masked()))
 			}
 		}
 	}

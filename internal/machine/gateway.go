@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -27,7 +26,7 @@ import (
 // With Egress, outbound connections are masqueraded to the host's address. The daemon also relays
 // DNS queries to the host's resolvers, and connections to an HTTP proxy on the host's loopback
 // interface. Without Egress, nothing is forwarded to or from the bridge, even if the host has IP
-// forwarding enabled.
+// forwarding enabled. IPv6 never leaves the bridge, because machines have no route for it.
 type Gateway struct {
 	Name   string // names the nftables table and firewall rules; at most 15 characters
 	Dir    string // directory for the configuration, log and PID file
@@ -199,7 +198,7 @@ func (g Gateway) Ports() []uint16 {
 // drop the traffic that must not cross the bridge.
 func (g Gateway) firewall() firewall.Config {
 	subnet := g.Bridge.Address.Masked()
-	c := firewall.Config{Name: g.Name, Routed: slices.Concat([]netip.Prefix{subnet}, g.Bridge.Contained), Ports: firewall.TCP(g.Ports()...)}
+	c := firewall.Config{Name: g.Name, Routed: slices.Concat(g.Bridge.addresses(), g.Bridge.Contained), Ports: firewall.TCP(g.Ports()...)}
 	if g.Egress {
 		c.Ports = append(c.Ports, firewall.Ports{Protocol: "udp", First: dnsPort, Last: dnsPort})
 	}

@@ -31,6 +31,8 @@ type Config struct {
 	Dir     string       // directory for the log and PID file
 	Bridge  string       // name of a bridge created by NewBridge
 	Address netip.Prefix // the machine's address on the bridge
+	// IPv6 is its optional second address there. It has no IPv6 default route.
+	IPv6 netip.Prefix
 	// Router is the next hop of the default route. Without one, the machine has no default route.
 	Router netip.Addr
 	// ResolvConf replaces the host's /etc/resolv.conf in the machine, unless it is empty.

@@ -11,16 +11,21 @@ import (
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
+
+	"github.com/xebec-io/xebec/internal/dualstack"
 )
 
 // Bridge is the Linux bridge that connects machines to each other and to this host.
 type Bridge struct {
 	Name    string       // interface name; at most 15 characters
 	Address netip.Prefix // the host's address on the bridge
+	IPv6    netip.Prefix // its optional second address there
 	// Contained lists the CIDRs that machines use among themselves. The host has blackhole routes
 	// for them, so that such traffic never leaves by the default route.
 	Contained []netip.Prefix
 }
+
+func (b Bridge) addresses() []netip.Prefix { return dualstack.Ranges{b.Address, b.IPv6}.All() }
 
 // bridgeGroup is the interface group of every Bridge, which lets rules match these bridges.
 const bridgeGroup = 0x58
@@ -96,8 +101,10 @@ func NewBridge(b Bridge) error {
 	if err != nil {
 		return fmt.Errorf("bridge %s: %w", b.Name, err)
 	}
-	if err := netlink.AddrReplace(link, address(b.Address)); err != nil {
-		return fmt.Errorf("bridge %s: set address %s: %w", b.Name, b.Address, err)
+	for _, p := range b.addresses() {
+		if err := netlink.AddrReplace(link, address(p)); err != nil {
+			return fmt.Errorf("bridge %s: set address %s: %w", b.Name, p, err)
+		}
 	}
 	if err := netlink.LinkSetUp(link); err != nil {
 		return fmt.Errorf("bridge %s: %w", b.Name, err)
@@ -193,8 +200,10 @@ func connect(pid int, cfg Config) error {
 	if err != nil {
 		return err
 	}
-	if err := inside.AddrAdd(eth0, address(cfg.Address)); err != nil {
-		return fmt.Errorf("set address %s: %w", cfg.Address, err)
+	for _, p := range (dualstack.Ranges{cfg.Address, cfg.IPv6}).All() {
+		if err := inside.AddrAdd(eth0, address(p)); err != nil {
+			return fmt.Errorf("set address %s: %w", p, err)
+		}
 	}
 	for _, name := range []string{"lo", "eth0"} {
 		link, err := inside.LinkByName(name)
@@ -214,7 +223,11 @@ func connect(pid int, cfg Config) error {
 }
 
 func address(p netip.Prefix) *netlink.Addr {
-	return &netlink.Addr{IPNet: &net.IPNet{IP: p.Addr().AsSlice(), Mask: net.CIDRMask(p.Bits(), p.Addr().BitLen())}}
+	a := &netlink.Addr{IPNet: &net.IPNet{IP: p.Addr().AsSlice(), Mask: net.CIDRMask(p.Bits(), p.Addr().BitLen())}}
+	if p.Addr().Is6() {
+		a.Flags = unix.IFA_F_NODAD // The address is usable at once.
+	}
+	return a
 }
 
 func ipNet(p netip.Prefix) *net.IPNet { return address(p).IPNet }

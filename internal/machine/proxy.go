@@ -16,6 +16,7 @@ import (
 	"golang.org/x/net/netutil"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/xebec-io/xebec/internal/dualstack"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
@@ -86,7 +87,7 @@ func (g Gateway) machineEnviron() []string {
 	for _, p := range g.loopbackProxies() {
 		values[p.variable] = p.relayed
 	}
-	direct := slices.Concat([]string{g.getenv(noProxy), g.Bridge.Address.Masked().String()}, g.NoProxy)
+	direct := slices.Concat([]string{g.getenv(noProxy)}, dualstack.Ranges{g.Bridge.Address.Masked(), g.Bridge.IPv6.Masked()}.Strings(), g.NoProxy)
 	for _, p := range g.Bridge.Contained {
 		direct = append(direct, p.String())
 	}

@@ -32,7 +32,9 @@ func (g Gateway) forwardRules(uplinks []string) []rule {
 		slices.Concat(from, addressIn(source, expr.CmpOpNeq, g.Bridge.Address), drop),
 		slices.Concat(to, unsolicited(), drop))
 	for _, p := range g.Bridge.Contained {
-		rules = append(rules, slices.Concat(from, addressIn(destination, expr.CmpOpEq, p), drop))
+		if p.Addr().Is4() {
+			rules = append(rules, slices.Concat(from, addressIn(destination, expr.CmpOpEq, p), drop))
+		}
 	}
 	for _, link := range uplinks {
 		rules = append(rules, slices.Concat(
