@@ -3,7 +3,6 @@ package bootstrap
 import (
 	"context"
 	"fmt"
-	"net"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -41,7 +40,7 @@ func (s *setup) writeAdminConfig() error {
 		addContext(k, "balancer", host.BalancerAddress)
 	}
 	for _, m := range s.record.Masters {
-		addContext(k, strings.Split(m, ":")[0], m)
+		addContext(k, hostOf(m), m)
 	}
 	text, err := clientcmd.Write(*k)
 	if err != nil {
@@ -75,8 +74,8 @@ func WorkstationKubeconfig(ctx context.Context, from *api.Config, server string)
 		return nil, err
 	}
 	server = strings.TrimSuffix(strings.TrimPrefix(server, "https://"), "/")
-	if _, _, err := net.SplitHostPort(server); err != nil && server != "" {
-		server = net.JoinHostPort(server, strconv.Itoa(phase.APIPort))
+	if server != "" {
+		server = phase.WithAPIPort(server)
 	}
 	for _, m := range masters {
 		if m.Name != "" {

@@ -25,10 +25,11 @@ func checkHost(ctx context.Context, c Config) (warnings []string, err error) {
 	if err := checkRegistries(c); err != nil {
 		return nil, err
 	}
+	pods, services := c.ranges()
 	warnings, err = preflight.Run(ctx, preflight.Config{
-		Dir: c.Dir, Master: true, Node: true, PodRange: PodRange, ServiceRange: ServiceRange,
+		Dir: c.Dir, Master: true, Node: true, PodRanges: pods, ServiceRanges: services,
 		RuntimeDir: os.Getenv(runtimeVariable),
-		Sandbox:    &preflight.Sandbox{Bridge: c.bridgeName(), Subnet: c.Subnet, Ports: c.hostGateway().Ports()},
+		Sandbox:    &preflight.Sandbox{Bridge: c.bridgeName(), Subnet: c.Subnet, IPv6: c.bridge().IPv6.Masked(), Ports: c.hostGateway().Ports()},
 		Ignore:     strings.FieldsFunc(c.IgnorePreflight, func(r rune) bool { return r == ',' }),
 	})
 	if err != nil {
@@ -65,6 +66,7 @@ func checkDir(c Config) error {
 		{"masters", old.Masters, c.Masters},
 		{"nodes", old.Nodes, c.Nodes},
 		{"subnet", old.Subnet.Masked(), c.Subnet.Masked()},
+		{"ip-families", familyList(old.families()), familyList(c.families())},
 		{"isolated", !old.Egress, !c.Egress},
 	} {
 		if setting.old != setting.given {

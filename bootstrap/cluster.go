@@ -24,6 +24,7 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
 	"github.com/xebec-io/xebec/internal/disk"
+	"github.com/xebec-io/xebec/internal/dualstack"
 	"github.com/xebec-io/xebec/network"
 )
 
@@ -49,6 +50,9 @@ type Config struct {
 
 	Network network.Mode `json:",omitempty"`
 
+	// IPFamilies is ipv4, ipv6, or both separated by a comma, the primary one first. Empty: ipv4.
+	IPFamilies string `json:",omitempty"`
+
 	// Disable names the add-ons that are not installed, separated by commas.
 	Disable string `json:",omitempty"`
 
@@ -64,7 +68,7 @@ func Defaults() Config {
 	return Config{Name: "xebec", Dir: "/var/lib/xebec", Masters: 3, Nodes: 2, Subnet: netip.MustParsePrefix("10.213.0.0/24"), Example: true}
 }
 
-// The address ranges of pods and Services. They are used only between the cluster's machines.
+// The IPv4 ranges of pods and Services of [Up]. They are used only between the cluster's machines.
 var (
 	PodRange     = netip.MustParsePrefix("10.244.0.0/16")
 	ServiceRange = netip.MustParsePrefix("10.96.0.0/16")
@@ -104,8 +108,12 @@ func (c Config) Validate() error {
 	case c.Subnet.Overlaps(PodRange) || c.Subnet.Overlaps(ServiceRange):
 		return fmt.Errorf("the subnet %s overlaps the ranges of pods (%s) and services (%s)", c.Subnet, PodRange, ServiceRange)
 	}
-	if err := addon.CheckPool(c.LoadBalancerAddresses, c.disabled(), PodRange, ServiceRange); err != nil {
+	pods, services := c.ranges()
+	if err := addon.CheckPool(c.LoadBalancerAddresses, c.disabled(), append(pods.All(), services.All()...)...); err != nil {
 		return err
+	}
+	if _, err := dualstack.ParseFamilies(c.IPFamilies); err != nil {
+		return fmt.Errorf("--ip-families %q: %w", c.IPFamilies, err)
 	}
 	return errors.Join(addon.CheckNames(c.disabled()), network.Config{Mode: c.Network}.Validate(), certs.ValidateLifetime(c.CertificateLifetime))
 }
@@ -113,7 +121,8 @@ func (c Config) Validate() error {
 // sandbox is one machine of the cluster.
 type sandbox struct {
 	name    string
-	address netip.Addr
+	address netip.Addr // in the cluster's primary family
+	ipv4    netip.Addr // on the bridge; every machine has one
 	dir     string
 }
 
@@ -124,20 +133,27 @@ func (c Config) hosts(kind string, count, first int) []sandbox {
 		a := base
 		a[3] += byte(first + i) // a /24 or wider: no carry below 256
 		name := fmt.Sprintf("%s-%d", kind, i+1)
-		list[i] = sandbox{name: name, address: netip.AddrFrom4(a), dir: filepath.Join(c.Dir, name)}
+		list[i] = sandbox{name: name, ipv4: netip.AddrFrom4(a), dir: filepath.Join(c.Dir, name)}
+		list[i].address = c.advertised(list[i])[0]
 	}
 	return list
 }
 
 func (c Config) masters() []sandbox              { return c.hosts("master", c.Masters, 11) }
 func (c Config) nodes() []sandbox                { return c.hosts("node", c.Nodes, 101) }
-func (c Config) gateway() sandbox                { return c.hosts("host", 1, 1)[0] }
 func (c Config) pkiDir() string                  { return filepath.Join(c.Dir, "pki") }
 func (c Config) program() string                 { return filepath.Join(c.Dir, "bin", "xebec") }
 func (h sandbox) certDir() string                { return filepath.Join(h.dir, "pki") }
 func (h sandbox) dataDir() string                { return filepath.Join(h.dir, "data") }
 func (h sandbox) api() string                    { return phase.APIAddress(h.address) }
-func (h sandbox) onBridge(c Config) netip.Prefix { return netip.PrefixFrom(h.address, c.Subnet.Bits()) }
+func (h sandbox) onBridge(c Config) netip.Prefix { return netip.PrefixFrom(h.ipv4, c.Subnet.Bits()) }
+
+// gateway is this host. Users reach the API at its IPv4 address, whatever the cluster's families are.
+func (c Config) gateway() sandbox {
+	h := c.hosts("host", 1, 1)[0]
+	h.address = h.ipv4
+	return h
+}
 
 // initialCluster is the masters' store members in the form of etcd's flag.
 func (c Config) initialCluster() string {

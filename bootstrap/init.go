@@ -49,14 +49,8 @@ func (s *setup) chooseCluster() error {
 	if r.CAHash != "" {
 		return fmt.Errorf("this host has joined a cluster as %s. %s", describeHost(r), resetAdvice)
 	}
-	err := s.useCluster(cmp.Or(r.PodRange, s.PodRange, PodRange), cmp.Or(r.ServiceRange, s.ServiceRange, ServiceRange), cmp.Or(r.ClusterDomain, s.ClusterDomain, clusterDomain))
-	switch {
-	case err != nil:
+	if err := s.useCluster(r.PodRanges, r.ServiceRanges, cmp.Or(r.ClusterDomain, s.ClusterDomain, clusterDomain)); err != nil {
 		return err
-	case !r.PodRange.Addr().Is4() || r.PodRange.Bits() > 24:
-		return fmt.Errorf("--cluster-cidr %s: use an IPv4 range of /24 or wider; each node takes a /24 of it", r.PodRange)
-	case !r.ServiceRange.Addr().Is4() || r.ServiceRange.Bits() > 27:
-		return fmt.Errorf("--service-cluster-ip-range %s: use an IPv4 range of /27 or wider", r.ServiceRange)
 	}
 	if s.Disable != nil {
 		r.Disabled = s.Disable
@@ -64,7 +58,7 @@ func (s *setup) chooseCluster() error {
 	if err := addon.CheckNames(r.Disabled); err != nil {
 		return err
 	}
-	if err := addon.CheckPool(s.LoadBalancerAddresses, r.Disabled, r.PodRange, r.ServiceRange); err != nil {
+	if err := addon.CheckPool(s.LoadBalancerAddresses, r.Disabled, append(r.PodRanges.All(), r.ServiceRanges.All()...)...); err != nil {
 		return err
 	}
 	// A random token keeps the members of an earlier cluster at the same addresses out of this one.

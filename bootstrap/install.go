@@ -73,7 +73,7 @@ func (s *setup) serviceEnvironment() []string {
 	} else if env == nil {
 		return nil
 	}
-	direct := []string{lookup("NO_PROXY"), "localhost", r.Address.String(), r.PodRange.String(), r.ServiceRange.String(), ".svc", "." + r.ClusterDomain}
+	direct := []string{lookup("NO_PROXY"), "localhost", r.Addresses().String(), r.PodRanges.String(), r.ServiceRanges.String(), ".svc", "." + r.ClusterDomain}
 	return append(env, "NO_PROXY="+strings.Join(slices.DeleteFunc(direct, func(s string) bool { return s == "" }), ","))
 }
 

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/url"
 	"slices"
 	"strconv"
@@ -59,10 +58,7 @@ func Join(ctx context.Context, c JoinConfig, progress io.Writer) error {
 func (s *setup) findCluster(ctx context.Context, c JoinConfig) (*enroll.Client, *preflight.Cluster, error) {
 	masters := slices.Clone(c.Masters)
 	for i, m := range masters {
-		if _, _, err := net.SplitHostPort(strings.TrimPrefix(m, "https://")); err != nil {
-			m += ":" + strconv.Itoa(phase.APIPort)
-		}
-		masters[i] = strings.TrimPrefix(m, "https://")
+		masters[i] = phase.WithAPIPort(strings.TrimPrefix(m, "https://"))
 	}
 	token := strings.TrimSpace(c.Token)
 	client, err := enroll.Dial(ctx, masters, token)
@@ -91,10 +87,15 @@ func (s *setup) findCluster(ctx context.Context, c JoinConfig) (*enroll.Client, 
 	}
 	if info.Network != "" && info.Network != string(network.Auto) {
 		for _, flags := range r.Flags {
-			flags["default"] = []string{"network=" + info.Network} // A flag or the file may override it.
+			flags.SetDefault("network", info.Network)
 		}
 	}
-	if err := s.useCluster(info.PodRange, info.ServiceRange, info.ClusterDomain); err != nil {
+	for _, f := range info.PodRanges.Families() {
+		if bits := info.NodeCIDRBits[f]; bits != 0 && r.Master {
+			r.Flags[host.Master].SetDefault("node-cidr-mask-size-"+strings.ToLower(string(f)), strconv.Itoa(bits))
+		}
+	}
+	if err := s.useCluster(info.PodRanges, info.ServiceRanges, info.ClusterDomain); err != nil {
 		return nil, nil, err
 	}
 	for _, h := range info.Hosts {
@@ -106,11 +107,11 @@ func (s *setup) findCluster(ctx context.Context, c JoinConfig) (*enroll.Client, 
 	// Only the peer ports of live masters are checked: a host may be joining to replace a dead one.
 	for _, peer := range info.PeerURLs {
 		u, err := url.Parse(peer)
-		if err == nil && r.Master && slices.ContainsFunc(info.LiveMasters, func(m string) bool { return strings.HasPrefix(m, u.Hostname()+":") }) {
+		if err == nil && r.Master && slices.ContainsFunc(info.LiveMasters, func(m string) bool { return hostOf(m) == u.Hostname() }) {
 			joining.Endpoints = append(joining.Endpoints, u.Host)
 		}
 	}
-	joining.Endpoints = slices.DeleteFunc(joining.Endpoints, func(e string) bool { return strings.HasPrefix(e, r.Address.String()+":") })
+	joining.Endpoints = slices.DeleteFunc(joining.Endpoints, func(e string) bool { return hostOf(e) == r.Address.String() })
 	if !s.again { // the services learn of later changes themselves, and new flags would restart them
 		r.CAHash, r.Masters = hash, info.Masters
 		r.PeerURLs = slices.DeleteFunc(info.PeerURLs, func(u string) bool { return u == phase.PeerURL(r.Address) })
@@ -122,14 +123,17 @@ func (s *setup) findCluster(ctx context.Context, c JoinConfig) (*enroll.Client, 
 	return client, joining, nil
 }
 
+// hostOf returns the host of host:port, without brackets.
+func hostOf(address string) string { return (&url.URL{Host: address}).Hostname() }
+
 // inheritCertificateSettings gives a new master those of the cluster, as defaults that its own flags
 // and configuration file override.
 func (s *setup) inheritCertificateSettings(info enroll.Info) {
-	defaults := []string{"certificate-lifetime=" + info.Lifetime.String()}
+	flags := s.record.Flags[host.Master]
+	flags.SetDefault("certificate-lifetime", info.Lifetime.String())
 	if len(info.SANs) > 0 {
-		defaults = append(defaults, "tls-san="+strings.Join(info.SANs, ","))
+		flags.SetDefault("tls-san", strings.Join(info.SANs, ","))
 	}
-	s.record.Flags[host.Master]["default"] = defaults
 	s.CertificateLifetime = cmp.Or(s.CertificateLifetime, info.Lifetime)
 	if len(s.TLSSANs) == 0 {
 		s.TLSSANs = info.SANs

@@ -7,9 +7,11 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"golang.org/x/net/http/httpproxy"
 
+	"github.com/xebec-io/xebec/internal/dualstack"
 	"github.com/xebec-io/xebec/internal/machine"
 )
 
@@ -18,7 +20,43 @@ func (c Config) bridgeName() string { return c.Name + "0" }
 func (c Config) gatewayDir() string { return filepath.Join(c.Dir, "gateway") }
 
 func (c Config) bridge() machine.Bridge {
-	return machine.Bridge{Name: c.bridgeName(), Address: c.gateway().onBridge(c), Contained: []netip.Prefix{PodRange, ServiceRange}}
+	pods, services := c.ranges()
+	return machine.Bridge{
+		Name: c.bridgeName(), Address: c.gateway().onBridge(c), IPv6: c.ipv6(c.gateway()), Contained: append(pods.All(), services.All()...),
+	}
+}
+
+// families returns the cluster's IP families, the primary one first.
+func (c Config) families() []dualstack.Family {
+	if families, _ := dualstack.ParseFamilies(c.IPFamilies); len(families) > 0 { // Validate reports an error.
+		return families
+	}
+	return []dualstack.Family{dualstack.IPv4}
+}
+
+func (c Config) ranges() (pods, services dualstack.Ranges) {
+	for i, f := range c.families() {
+		pods[i], services[i] = dualstack.Ranges{PodRange, ipv6PodRange}.Of(f), defaultServiceRanges().Of(f)
+	}
+	return pods, services
+}
+
+// ipv6 returns a machine's IPv6 address on the bridge, or zero in a cluster without IPv6. It spells
+// the IPv4 address: 10.213.0.101 has fd00:10:213:0::101.
+func (c Config) ipv6(h sandbox) netip.Prefix {
+	if !slices.Contains(c.families(), dualstack.IPv6) {
+		return netip.Prefix{}
+	}
+	a := h.ipv4.As4()
+	return netip.MustParsePrefix(fmt.Sprintf("fd00:%d:%d:%d::%d/64", a[0], a[1], a[2], a[3]))
+}
+
+// advertised returns a machine's addresses in the cluster's families.
+func (c Config) advertised(h sandbox) (addresses dualstack.Addresses) {
+	for i, f := range c.families() {
+		addresses[i] = dualstack.Addresses{h.ipv4, c.ipv6(h).Addr()}.Of(f)
+	}
+	return addresses
 }
 
 // hostGateway is this host's side of the cluster's network.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
@@ -96,10 +95,11 @@ func purgeHost(ctx context.Context, h *host.Local, deleteVolumes bool) error {
 		return err
 	}
 	if !r.Node {
-		return network.Remove(netip.Prefix{}) // the routes to the nodes' pods
+		return network.Remove() // the routes to the nodes' pods
 	}
 	return node.Purge(ctx, node.Config{
-		Name: r.Name, DataDir: h.DataDir(host.Node), PodRange: r.PodRange, ServiceRange: r.ServiceRange,
+		Name: r.Name, DataDir: h.DataDir(host.Node), PodRange: r.PodRanges[0], ServiceRange: r.ServiceRanges[0],
+		SecondaryPodRange: r.PodRanges[1], SecondaryServiceRange: r.ServiceRanges[1],
 		CgroupParent: "/xebec", DeleteVolumes: deleteVolumes,
 	})
 }

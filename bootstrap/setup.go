@@ -29,11 +29,17 @@ type HostConfig struct {
 	Dir     string     // for all state; default /var/lib/xebec
 	Name    string     // default: the host name
 	Address netip.Addr // default: the source address of the default route
-	NoNode  bool       // a dedicated master
+	// SecondaryAddress is that of the other IP family in a dual-stack cluster. It has the same
+	// default, but a host may be without one.
+	SecondaryAddress netip.Addr
+	NoNode           bool // a dedicated master
 
-	// These are chosen by Init. Join accepts only the cluster's values.
-	PodRange, ServiceRange netip.Prefix
-	ClusterDomain          string
+	// These are chosen by Init. Join accepts only the cluster's values. A later run of either on a
+	// master may add a second family.
+	IPFamilies                               string // as in Config; the families that have no range get the default one
+	PodRange, ServiceRange                   netip.Prefix
+	SecondaryPodRange, SecondaryServiceRange netip.Prefix
+	ClusterDomain                            string
 
 	// Disable names the add-ons that Init does not install. Join installs none.
 	Disable []string
@@ -47,9 +53,10 @@ type HostConfig struct {
 	// Unset names flags of the services that an earlier run has remembered and this one forgets.
 	Unset []string
 	// These repeat what the flags or the file tell the services, for the steps that precede them.
-	TLSSANs             []string
-	CertificateLifetime time.Duration
-	RuntimeEndpoint     string
+	TLSSANs                                     []string
+	CertificateLifetime                         time.Duration
+	RuntimeEndpoint                             string
+	NodeCIDRBitsIPv4, NodeCIDRBitsIPv6, MaxPods int
 	// Given names the flags of the services that are set, on the command line or in the file.
 	Given []string
 
@@ -146,11 +153,6 @@ func newRecord(c HostConfig, master bool) (*host.Record, error) {
 		}
 		r.Name = strings.ToLower(r.Name)
 	}
-	if !r.Address.IsValid() {
-		if r.Address, err = preflight.DefaultAddress(); err != nil {
-			return nil, err
-		}
-	}
 	return r, nil
 }
 
@@ -187,16 +189,7 @@ func describeHost(r *host.Record) string {
 	} else if !r.Master {
 		role = "node"
 	}
-	return fmt.Sprintf("%s %s (%s)", role, r.Name, r.Address)
-}
-
-// useCluster records the cluster's settings, and rejects choices that contradict them.
-func (s *setup) useCluster(pods, services netip.Prefix, domain string) error {
-	if cmp.Or(s.PodRange, pods) != pods || cmp.Or(s.ServiceRange, services) != services || cmp.Or(s.ClusterDomain, domain) != domain {
-		return fmt.Errorf("the cluster has --cluster-cidr %s, --service-cluster-ip-range %s and --cluster-domain %s, which cannot be changed: leave these settings out", pods, services, domain)
-	}
-	s.record.PodRange, s.record.ServiceRange, s.record.ClusterDomain = pods, services, domain
-	return nil
+	return fmt.Sprintf("%s %s (%s)", role, r.Name, r.Addresses())
 }
 
 // has reports whether a service gets a flag, from this run, an earlier one, or the file.
@@ -207,7 +200,7 @@ func (s *setup) has(r host.Role, flag string) bool {
 func (s *setup) cluster() phase.Cluster {
 	r := s.record
 	return phase.Cluster{
-		PodRange: r.PodRange, ServiceRange: r.ServiceRange, Domain: r.ClusterDomain, Masters: r.Masters,
+		PodRanges: r.PodRanges, ServiceRanges: r.ServiceRanges, Domain: r.ClusterDomain, Masters: r.Masters,
 		SANs: s.TLSSANs, CertificateLifetime: s.CertificateLifetime,
 		LoadBalancerAddresses: s.LoadBalancerAddresses,
 	}
@@ -217,7 +210,8 @@ func (s *setup) cluster() phase.Cluster {
 func (s *setup) run(ctx context.Context, joining *preflight.Cluster, phases []phase.Phase) error {
 	r := s.record
 	check := preflight.Config{
-		Name: r.Name, Address: r.Address, Dir: s.Dir, Master: r.Master, Node: r.Node, PodRange: r.PodRange, ServiceRange: r.ServiceRange,
+		Name: r.Name, Address: r.Address, SecondaryAddress: r.SecondaryAddress, Dir: s.Dir, Master: r.Master, Node: r.Node,
+		PodRanges: r.PodRanges, ServiceRanges: r.ServiceRanges,
 		ExternalRuntime: r.RuntimeEndpoint != "", Cluster: joining, Ignore: s.IgnorePreflight,
 	}
 	if r.Master && !s.again { // on a later run, the ports may be held by this host's own services

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -208,7 +209,7 @@ func Welcome(c Config) string {
 		text += fmt.Sprintf("  kubectl get nodes                 # the context %q in %s\n", c.Name, c.Kubeconfig)
 	}
 	if c.Example {
-		text += fmt.Sprintf("  curl http://%s:30080         # the example, through any node\n", c.nodes()[0].address)
+		text += fmt.Sprintf("  curl http://%s         # the example, through any node\n", netip.AddrPortFrom(c.nodes()[0].address, 30080))
 	}
 	down := "xebec down"
 	if c.Dir != Defaults().Dir { // without the flag it would delete another cluster

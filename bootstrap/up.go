@@ -60,8 +60,9 @@ func (c Config) disabled() []string {
 }
 
 func (c Config) cluster() phase.Cluster {
+	pods, services := c.ranges()
 	return phase.Cluster{
-		PodRange: PodRange, ServiceRange: ServiceRange, Domain: clusterDomain, Masters: c.apiAddresses(),
+		PodRanges: pods, ServiceRanges: services, Domain: clusterDomain, Masters: c.apiAddresses(),
 		SANs: []string{c.gateway().address.String()}, CertificateLifetime: c.CertificateLifetime,
 		LoadBalancerAddresses: c.LoadBalancerAddresses,
 	}
@@ -72,5 +73,8 @@ func (c Config) cgroup() string { return "/" + c.Name }
 
 // host returns the sandbox as the phases know it.
 func (c Config) host(s sandbox) host.Host {
-	return &host.Sandbox{Program: c.program(), Machine: c.hostGateway().Connect(machine.Config{Name: s.name, Dir: s.dir, Address: s.onBridge(c)})}
+	return &host.Sandbox{
+		Program: c.program(), Advertised: c.advertised(s),
+		Machine: c.hostGateway().Connect(machine.Config{Name: s.name, Dir: s.dir, Address: s.onBridge(c), IPv6: c.ipv6(s)}),
+	}
 }

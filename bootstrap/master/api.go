@@ -47,7 +47,7 @@ func (m *master) openAPI(kv storage.KV) error {
 	})
 	cfg := apiserver.Config{
 		KV:        kv,
-		Resources: registry.All(registry.Options{ServiceRange: c.ServiceRange, NodePorts: c.NodePorts}),
+		Resources: registry.All(registry.Options{ServiceRange: c.ServiceRange, SecondaryServiceRange: c.SecondaryServiceRange, NodePorts: c.NodePorts}),
 
 		EncryptionFile: c.file(c.EncryptionFile, EncryptionFile),
 		Audit:          c.Audit,
@@ -64,6 +64,8 @@ func (m *master) openAPI(kv storage.KV) error {
 		ServiceRange: c.ServiceRange,
 		Routes:       m.routes(),
 		Logger:       c.Logger, Metrics: m.metrics,
+
+		SecondaryServiceRange: c.SecondaryServiceRange,
 	}
 	var err error
 	if c.EncryptionFile != "" { // only the default file may appear later

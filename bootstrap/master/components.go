@@ -100,6 +100,8 @@ func (m *master) runControllers(ctx context.Context) error {
 			MasterPorts: []uint16{m.APIPort, m.ClientPort, m.PeerPort}, FirstNodePort: m.NodePorts.First, LastNodePort: m.NodePorts.Last,
 			Ranges: []netip.Prefix{m.PodRange, m.SecondaryPodRange, m.ServiceRange, m.SecondaryServiceRange},
 		},
+		SecondaryPodCIDR: m.SecondaryPodRange, SecondaryServiceCIDR: m.SecondaryServiceRange,
+		NodeCIDRBits: m.nodePool(m.PodRange).Bits, SecondaryNodeCIDRBits: m.nodePool(m.SecondaryPodRange).Bits,
 		CA: ca, Authority: authority, Tokens: m.api.tokens,
 		Logger: m.Logger, Registerer: metrics,
 	})
@@ -124,9 +126,9 @@ func (m *master) routePods(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return network.Route(ctx, network.Config{
-		Client: k, Self: self, NodeName: m.Name, Address: m.Address, PodRange: m.PodRange, MTU: m.NetworkMTU, StateDir: m.CertDir, Logger: m.Logger,
-	})
+	config := m.networkConfig()
+	config.Client, config.Self, config.Mode = k, self, "" // It follows the mode of each node.
+	return network.Route(ctx, config)
 }
 
 func (m *master) scaleDNS(ctx context.Context) error {

@@ -50,6 +50,8 @@ type Config struct {
 	// zero.
 	SecondaryPodRange, SecondaryServiceRange netip.Prefix
 	SecondaryAddress                         netip.Addr
+	// These are the prefix lengths of each node's pod CIDRs. The defaults are 24 and 64.
+	NodeCIDRBitsIPv4, NodeCIDRBitsIPv6 int
 
 	PodRange, ServiceRange netip.Prefix
 	Issuer                 string // issuer of service account tokens

@@ -15,7 +15,7 @@ func (c Config) firewallRules() firewall.Config {
 	if c.RoutePods {
 		ports = append(ports, firewall.UDP(network.VXLANPort, network.WireGuardPort)...)
 	}
-	return firewall.Config{Name: firewall.Master, Ports: ports}
+	return firewall.Config{Name: firewall.Master, Ports: ports, Families: c.serviceRanges().Families()}
 }
 
 // openFirewall comes before the store is opened, because a joining member must be reachable. A

@@ -21,7 +21,6 @@ import (
 	etcdclient "github.com/xebec-io/xebec/etcd/client"
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/pki"
-	"github.com/xebec-io/xebec/network"
 	"github.com/xebec-io/xebec/raftnode"
 )
 
@@ -39,7 +38,7 @@ type master struct {
 
 // Run runs a master until ctx ends.
 func Run(ctx context.Context, c Config) (err error) {
-	if err := errors.Join(c.checkControllers(), network.Config{Mode: c.Network, MTU: c.NetworkMTU}.Validate()); err != nil {
+	if err := errors.Join(c.checkControllers(), c.checkNetwork()); err != nil {
 		return err
 	}
 	defer func() {

@@ -21,7 +21,8 @@ func (m *master) routes() map[string]http.Handler {
 
 func (m *master) enrollment() *enroll.Server {
 	s := &enroll.Server{
-		Master: m.certificateSpec(), CertDir: m.CertDir, APIPort: m.APIPort, PodRange: m.PodRange, Network: string(m.Network), Logger: m.Logger,
+		Master: m.certificateSpec(), CertDir: m.CertDir, APIPort: m.APIPort, Logger: m.Logger,
+		PodRanges: m.podRanges(), ServiceRanges: m.serviceRanges(), NodeCIDRBits: m.nodeCIDRBits(), Network: string(m.Network),
 		Members: func() membership.List { return membership.List{} },
 		Client:  func() (kubernetes.Interface, error) { return m.api.own() },
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"net"
 	"net/http"
-	"net/netip"
 	"os"
 	"path"
 	"path/filepath"
@@ -105,7 +104,7 @@ func (n *node) runKubelet(ctx context.Context) error {
 		RootDir: n.paths.root, LogDir: n.paths.logs, LogLinkDir: n.paths.logLinks, ResolvConf: n.ResolvConf,
 		Labels: n.object.labels, Taints: n.object.taints, Reserved: n.object.reserved, MaxPods: n.MaxPods,
 		HostStopping:     hostStopping,
-		Addresses:        []netip.Addr{n.Address},
+		Addresses:        n.addresses().All(),
 		ConfigureNetwork: n.configureNetwork, AdmitToNetwork: n.policies.Admit,
 		ClusterDNS: n.ClusterDNS, ClusterDomain: n.ClusterDomain,
 		CgroupParent: path.Join(n.CgroupParent, n.Name), CgroupSlice: n.slice, Policy: n.Policy,

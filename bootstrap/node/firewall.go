@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"net/netip"
 
 	"github.com/xebec-io/xebec/internal/firewall"
 	"github.com/xebec-io/xebec/network"
@@ -13,10 +12,10 @@ import (
 const firstNodePort, lastNodePort = 30000, 32767
 
 func (n *node) manageFirewall(ctx context.Context) error {
-	pods := []netip.Prefix{n.PodRange}
+	pods := n.podRanges().All()
 	ports := append(firewall.TCP(kubeletPort), firewall.UDP(network.VXLANPort, network.WireGuardPort)...)
 	for _, protocol := range []string{"tcp", "udp"} {
 		ports = append(ports, firewall.Ports{Protocol: protocol, First: firstNodePort, Last: lastNodePort, Redirected: true})
 	}
-	return firewall.Run(ctx, firewall.Config{Name: firewall.Node, Routed: pods, Trusted: pods, Ports: ports}, n.Logger)
+	return firewall.Run(ctx, firewall.Config{Name: firewall.Node, Routed: pods, Trusted: pods, Ports: ports, Families: n.podRanges().Families()}, n.Logger)
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/xebec-io/xebec/internal/disk"
+	"github.com/xebec-io/xebec/network"
 )
 
 // footprint records what a node has changed outside its data directory, for Purge. Each change is
@@ -55,13 +56,18 @@ func (f *footprint) willCreate(paths ...string) {
 	}
 }
 
-// willEnable records the values of the sysctls that are off.
-func (f *footprint) willEnable(paths ...string) {
-	for _, path := range paths {
-		if value, err := os.ReadFile(path); err == nil && string(value) != "1\n" {
-			f.Sysctls[path] = string(value)
+// recordSysctls records the present values of the sysctls that are about to change.
+func recordSysctls(dataDir string, wanted []network.Sysctl) error {
+	f, err := readFootprint(dataDir)
+	if err != nil {
+		return err
+	}
+	for _, s := range wanted {
+		if value, err := os.ReadFile(s.Path); err == nil && string(value) != s.Value+"\n" {
+			f.Sysctls[s.Path] = string(value)
 		}
 	}
+	return f.save()
 }
 
 func appendNew(list []string, s string) []string {

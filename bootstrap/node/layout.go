@@ -82,7 +82,6 @@ func (l layout) install(dataDir, programs string) error {
 	for alias := range l.aliases {
 		f.willCreate(alias)
 	}
-	f.willEnable("/proc/sys/net/ipv4/ip_forward", "/proc/sys/net/bridge/bridge-nf-call-iptables")
 	if err := f.save(); err != nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 func (n *node) networkConfig() network.Config {
 	return network.Config{
 		Client: n.asProxy, Self: n.asNode, NodeName: n.Name, Address: n.Address, PodRange: n.PodRange, ServiceRange: n.ServiceRange,
+		SecondaryAddress: n.SecondaryAddress, SecondaryPodRange: n.SecondaryPodRange, SecondaryServiceRange: n.SecondaryServiceRange,
 		Mode: n.Network, MTU: n.NetworkMTU, StateDir: n.DataDir, Logger: n.Logger,
 	}
 }

@@ -56,7 +56,7 @@ type Config struct {
 
 	// The secondary ranges are those of the other IP family in a dual-stack cluster, and zero
 	// otherwise. SecondaryAddress is the host's address in the family that Address does not have, or
-	// zero. A host need not have an address in each family of its pods.
+	// zero. A host needs an address only in the primary family.
 	SecondaryPodRange, SecondaryServiceRange netip.Prefix
 	SecondaryAddress                         netip.Addr
 
@@ -164,7 +164,7 @@ func (n *node) prepare() (err error) {
 	if n.object, err = n.registration(); err != nil {
 		return err
 	}
-	if err := errors.Join(n.Policy.Validate(), network.Config{Mode: n.Network, MTU: n.NetworkMTU}.Validate()); err != nil {
+	if err := errors.Join(n.Policy.Validate(), n.networkConfig().Validate()); err != nil {
 		return err
 	}
 	if n.Sandboxed {
@@ -217,7 +217,7 @@ func (n *node) prepare() (err error) {
 			return err
 		}
 	}
-	if err := n.paths.install(n.DataDir, n.programs); err != nil {
+	if err := errors.Join(n.paths.install(n.DataDir, n.programs), recordSysctls(n.DataDir, n.networkConfig().Sysctls())); err != nil {
 		return err
 	}
 	return n.paths.shareRoot(n.DataDir)

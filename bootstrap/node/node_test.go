@@ -11,6 +11,7 @@ import (
 	"github.com/xebec-io/xebec/internal/kubeletdir"
 	"github.com/xebec-io/xebec/internal/mount"
 	"github.com/xebec-io/xebec/internal/namespacetest"
+	"github.com/xebec-io/xebec/network"
 )
 
 func must(t *testing.T, err error) {
@@ -86,6 +87,7 @@ func TestPurgeUndoesInstall(t *testing.T) {
 	for range 2 {
 		must(t, c.layout().install(c.DataDir, programs))
 		must(t, c.layout().shareRoot(c.DataDir))
+		must(t, recordSysctls(c.DataDir, []network.Sysctl{{Path: forward, Value: "1"}}))
 		must(t, os.WriteFile(forward, []byte("1"), 0))
 	}
 	must(t, os.MkdirAll(standardRoot+"/pods/u/volumes/secret", 0o750))

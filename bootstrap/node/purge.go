@@ -90,7 +90,7 @@ func (c Config) purgeNetwork() error {
 		return err
 	}
 	_, err = cnicache.Remove(cnicache.Dir, c.DataDir)
-	return errors.Join(err, kernel.Remove(), kernel.Close(), network.Remove(c.ServiceRange))
+	return errors.Join(err, kernel.Remove(), kernel.Close(), network.Remove(c.serviceRanges().All()...))
 }
 
 // undo reverts what the footprint records. A directory stays if others have put files in it.
@@ -137,7 +137,7 @@ func (c Config) purgeDataDir() error {
 	if err := removeExcept(root, filepath.Join(root, kubeletdir.BuiltInVolumes)); err != nil {
 		return err
 	}
-	for _, name := range []string{"addresses", "wireguard.key", "runtime", "masters", "footprint.json"} {
+	for _, name := range []string{"addresses", network.KeyFile, "runtime", "masters", "footprint.json"} {
 		if err := mount.RemoveAll(filepath.Join(c.DataDir, name)); err != nil {
 			return err
 		}

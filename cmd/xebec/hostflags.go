@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/netip"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -30,6 +29,7 @@ var managedFlags = []string{
 var commonFlags = []string{
 	"tls-san", "certificate-lifetime", "backup", "backup-keep", "node-labels", "node-taints", "system-reserved", "max-pods", "eviction-hard",
 	"registry-mirror", "registry-ca", "insecure-registry", "resolv-conf", "network", "network-mtu", "container-runtime-endpoint",
+	"node-cidr-mask-size-ipv4", "node-cidr-mask-size-ipv6",
 }
 
 const poolUsage = "address `pool` for LoadBalancer Services: free addresses of the nodes' subnet, as comma-separated CIDRs and ranges FIRST-LAST"
@@ -47,10 +47,12 @@ func (h *hostFlags) add(f *pflag.FlagSet) {
 	c := &h.config
 	f.SortFlags = false
 	f.StringVar(&c.Name, "name", "", "name of this host in the cluster (default: the host name)")
-	f.StringVar(&h.address, "address", "", "IP address at which the other hosts reach this one (default: that of the default route)")
+	f.StringVar(&h.address, "address", "", "IP address at which the other hosts reach this one"+pairUsage+" (default: that of the default route)")
 	f.BoolVar(&c.NoNode, "no-node", false, "make a dedicated master that runs no pods")
-	f.StringVar(&h.pods, "cluster-cidr", "", "address range of pods, chosen at init; each node takes a /24 (default "+bootstrap.PodRange.String()+")")
-	f.StringVar(&h.services, "service-cluster-ip-range", "", "address range of Services, chosen at init (default "+bootstrap.ServiceRange.String()+")")
+	pods, services := bootstrap.DefaultRanges()
+	f.StringVar(&c.IPFamilies, "ip-families", "", familiesUsage+" (default: those of the ranges or addresses, else ipv4 if this host has it)")
+	f.StringVar(&h.pods, "cluster-cidr", "", "address range of pods"+pairUsage+"; chosen at init (default: from "+pods+")")
+	f.StringVar(&h.services, "service-cluster-ip-range", "", "address range of Services"+pairUsage+"; chosen at init (default: from "+services+")")
 	f.StringVar(&c.ClusterDomain, "cluster-domain", "", "DNS domain of Services, chosen at init (default cluster.local)")
 	f.StringVar(&c.LoadBalancerAddresses, "load-balancer-addresses", "", poolUsage+"; only init sets it")
 	f.StringSliceVar(&c.Disable, "disable", nil, "add-ons that init does not install: "+strings.Join(bootstrap.AddonNames(), ", "))
@@ -130,20 +132,21 @@ func (h *hostFlags) complete(f *pflag.FlagSet) (bootstrap.HostConfig, error) {
 		return *c, err
 	}
 	if h.address != "" {
-		if c.Address, err = netip.ParseAddr(h.address); err != nil {
-			return *c, fmt.Errorf("--address %q: use an IP address of this host", h.address)
-		}
+		err = parseAddresses("--address", h.address, &c.Address, &c.SecondaryAddress)
 	}
-	if h.pods != "" {
-		err = parsePrefix("--cluster-cidr", h.pods, &c.PodRange)
+	if h.pods != "" && err == nil {
+		err = parseRanges("--cluster-cidr", h.pods, &c.PodRange, &c.SecondaryPodRange)
 	}
 	if h.services != "" && err == nil {
-		err = parsePrefix("--service-cluster-ip-range", h.services, &c.ServiceRange)
+		err = parseRanges("--service-cluster-ip-range", h.services, &c.ServiceRange, &c.SecondaryServiceRange)
 	}
 	// These fail only for a flag that does not exist.
 	c.TLSSANs, _ = h.server.GetStringSlice("tls-san")
 	c.CertificateLifetime, _ = h.server.GetDuration("certificate-lifetime")
 	c.RuntimeEndpoint, _ = h.node.GetString("container-runtime-endpoint")
+	c.NodeCIDRBitsIPv4, _ = h.server.GetInt("node-cidr-mask-size-ipv4")
+	c.NodeCIDRBitsIPv6, _ = h.server.GetInt("node-cidr-mask-size-ipv6")
+	c.MaxPods, _ = h.node.GetInt("max-pods")
 	c.Given = slices.Collect(maps.Keys(h.given))
 	return *c, err
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"net/netip"
 	"path/filepath"
@@ -28,14 +29,11 @@ func nodeCommand() *cobra.Command {
 		Example: "  xebec node --name node-1 --node-ip 192.0.2.21 --masters 192.0.2.11:6443 --standard-paths",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var err error
-			if cfg.Address, err = netip.ParseAddr(address); err != nil {
-				return fmt.Errorf("--node-ip: %w", err)
-			}
-			if err := parsePrefix("--cluster-cidr", pods, &cfg.PodRange); err != nil {
-				return err
-			}
-			if err := parsePrefix("--service-cluster-ip-range", services, &cfg.ServiceRange); err != nil {
+			if err := errors.Join(
+				parseAddresses("--node-ip", address, &cfg.Address, &cfg.SecondaryAddress),
+				parseRanges("--cluster-cidr", pods, &cfg.PodRange, &cfg.SecondaryPodRange),
+				parseRanges("--service-cluster-ip-range", services, &cfg.ServiceRange, &cfg.SecondaryServiceRange),
+			); err != nil {
 				return err
 			}
 			resolver, err := netip.ParseAddr(dns)
@@ -61,11 +59,11 @@ func nodeCommand() *cobra.Command {
 	f.StringVar(&cfg.Name, "name", "", "name of this node, unique in the cluster")
 	f.StringVar(&cfg.DataDir, "data-dir", "/var/lib/xebec/node", "directory for this node's images, keys and state")
 	f.StringVar(&cfg.CertDir, "cert-dir", "", "directory with the certificates and keys (default DATA-DIR/pki)")
-	f.StringVar(&address, "node-ip", "", "IP address at which other hosts reach this node")
+	f.StringVar(&address, "node-ip", "", "IP address at which other hosts reach this node"+pairUsage)
 	f.StringSliceVar(&cfg.Masters, "masters", nil, "API addresses of one or more masters, as HOST:PORT; the node discovers the others")
 	f.StringVar(&cfg.BalancerAddress, "balancer-address", "127.0.0.1:6443", "address on which the node's API load balancer listens")
-	f.StringVar(&pods, "cluster-cidr", "10.244.0.0/16", "address range of the whole cluster's pods")
-	f.StringVar(&services, "service-cluster-ip-range", "10.96.0.0/16", "address range of Services")
+	f.StringVar(&pods, "cluster-cidr", "10.244.0.0/16", "address range of the whole cluster's pods"+pairUsage)
+	f.StringVar(&services, "service-cluster-ip-range", "10.96.0.0/16", "address range of Services"+pairUsage)
 	f.StringVar(&dns, "cluster-dns", "10.96.0.10", "IP address of the cluster's DNS Service")
 	f.StringVar(&cfg.ClusterDomain, "cluster-domain", "cluster.local", "DNS domain of Services")
 	f.StringVar((*string)(&cfg.Network), "network", string(network.Auto), networkUsage)

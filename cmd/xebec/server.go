@@ -3,7 +3,6 @@ package main
 import (
 	"errors"
 	"fmt"
-	"net/netip"
 	"path/filepath"
 	"strings"
 	"time"
@@ -39,13 +38,11 @@ func serverCommand() *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var err error
-			if cfg.Address, err = netip.ParseAddr(address); err != nil {
-				return fmt.Errorf("--advertise-address: %w", err)
-			}
-			if err := parsePrefix("--cluster-cidr", pods, &cfg.PodRange); err != nil {
-				return err
-			}
-			if err := parsePrefix("--service-cluster-ip-range", services, &cfg.ServiceRange); err != nil {
+			if err := errors.Join(
+				parseAddresses("--advertise-address", address, &cfg.Address, &cfg.SecondaryAddress),
+				parseRanges("--cluster-cidr", pods, &cfg.PodRange, &cfg.SecondaryPodRange),
+				parseRanges("--service-cluster-ip-range", services, &cfg.ServiceRange, &cfg.SecondaryServiceRange),
+			); err != nil {
 				return err
 			}
 			if cfg.CertDir == "" {
@@ -81,7 +78,7 @@ func serverCommand() *cobra.Command {
 		flaggroup.Group{Title: "Master", Define: func(f *pflag.FlagSet) {
 			f.StringVar(&cfg.Name, "name", "", "name of this master, unique in the cluster")
 			f.StringVar(&cfg.DataDir, "data-dir", "/var/lib/xebec/server", "directory for this master's store and keys")
-			f.StringVar(&address, "advertise-address", "", "IP address at which other hosts reach this master")
+			f.StringVar(&address, "advertise-address", "", "IP address at which other hosts reach this master"+pairUsage)
 			f.Uint16Var(&cfg.APIPort, "secure-port", 6443, "port of the Kubernetes API")
 			f.BoolVar(&cfg.RoutePods, "route-pods", false, "add routes to the pods on a master that is not a node, to reach webhooks and aggregated APIs (needs root)")
 			f.StringVar((*string)(&cfg.Network), "network", string(network.Auto), networkUsage)
@@ -98,8 +95,10 @@ func serverCommand() *cobra.Command {
 		}},
 		flaggroup.Group{Title: "Backup", Define: backup.add},
 		flaggroup.Group{Title: "Cluster", Define: func(f *pflag.FlagSet) {
-			f.StringVar(&pods, "cluster-cidr", "10.244.0.0/16", "address range of pods; each node takes a /24")
-			f.StringVar(&services, "service-cluster-ip-range", "10.96.0.0/16", "address range of Services")
+			f.StringVar(&pods, "cluster-cidr", "10.244.0.0/16", "address range of pods"+pairUsage)
+			f.IntVar(&cfg.NodeCIDRBitsIPv4, "node-cidr-mask-size-ipv4", 0, "prefix length of each new node's part of the IPv4 pod range (default 24)")
+			f.IntVar(&cfg.NodeCIDRBitsIPv6, "node-cidr-mask-size-ipv6", 0, "prefix length of each new node's part of the IPv6 pod range (default 64)")
+			f.StringVar(&services, "service-cluster-ip-range", "10.96.0.0/16", "address range of Services"+pairUsage)
 			f.StringVar(&cfg.ClusterDomain, "cluster-domain", "cluster.local", "DNS domain of the cluster's services")
 			f.StringVar(&cfg.Issuer, "service-account-issuer", "https://kubernetes.default.svc.cluster.local", "issuer (iss claim) of service account tokens")
 		}},
@@ -137,13 +136,4 @@ func required(c *cobra.Command, names ...string) {
 			panic(err) // no such flag: our mistake
 		}
 	}
-}
-
-func parsePrefix(flag, text string, to *netip.Prefix) error {
-	p, err := netip.ParsePrefix(text)
-	if err != nil {
-		return fmt.Errorf("%s: %w", flag, err)
-	}
-	*to = p.Masked()
-	return nil
 }

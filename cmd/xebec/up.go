@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
@@ -31,10 +32,11 @@ If --dir holds a cluster already, for example after a reboot, it is started with
 		Example: "  sudo xebec up\n  sudo xebec up --masters 1 --nodes 1 --isolated\n  sudo xebec up --name second --dir /var/lib/second --subnet 10.213.1.0/24",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var err error
-			if err = parsePrefix("--subnet", subnet, &cfg.Subnet); err != nil {
-				return err
+			prefix, err := netip.ParsePrefix(subnet)
+			if err != nil {
+				return fmt.Errorf("--subnet: %w", err)
 			}
+			cfg.Subnet = prefix.Masked()
 			if cfg.Dir, err = filepath.Abs(cfg.Dir); err != nil {
 				return err
 			}
@@ -58,6 +60,7 @@ If --dir holds a cluster already, for example after a reboot, it is started with
 	f.BoolVar(&cfg.Example, "example", cfg.Example, "start the example application")
 	f.StringVar((*string)(&cfg.Network), "network", "", networkUsage+" (default auto)")
 	f.StringVar(&cfg.LoadBalancerAddresses, "load-balancer-addresses", "", poolUsage)
+	f.StringVar(&cfg.IPFamilies, "ip-families", "", familiesUsage+" (default ipv4)")
 	f.StringVar(&cfg.Disable, "disable", "", "comma-separated `names` of add-ons not to install: "+strings.Join(bootstrap.AddonNames(), ", "))
 	f.BoolVar(&isolated, "isolated", false, "give the cluster no route beyond this host; images then come from \"xebec image import\"")
 	f.StringVar(&subnet, "subnet", subnet, "addresses of the masters and nodes, a /24 or wider that this machine does not use")
@@ -86,6 +89,7 @@ func withStoredSettings(cfg bootstrap.Config, given func(flag string) bool) boot
 		"example":              func() { cfg.Example = stored.Example },
 		"disable":              func() { cfg.Disable = stored.Disable },
 		"network":              func() { cfg.Network = stored.Network },
+		"ip-families":          func() { cfg.IPFamilies = stored.IPFamilies },
 		"kubeconfig":           func() { cfg.Kubeconfig = stored.Kubeconfig },
 		"certificate-lifetime": func() { cfg.CertificateLifetime = stored.CertificateLifetime },
 	} {

@@ -61,12 +61,13 @@ type leaf struct {
 
 // Master describes the certificates of a master.
 type Master struct {
-	Name          string
-	Address       netip.Addr
-	SANs          []string // further DNS names and IP addresses of the API server
-	ServiceRange  netip.Prefix
-	ClusterDomain string        // empty: cluster.local
-	Lifetime      time.Duration // 0: pki.DefaultLifetime
+	Name             string
+	Address          netip.Addr
+	SecondaryAddress netip.Addr // optional
+	SANs             []string   // further DNS names and IP addresses of the API server
+	ServiceRange     netip.Prefix
+	ClusterDomain    string        // empty: cluster.local
+	Lifetime         time.Duration // 0: pki.DefaultLifetime
 }
 
 // Domain returns ClusterDomain or its default.
@@ -74,6 +75,9 @@ func (m Master) Domain() string { return cmp.Or(m.ClusterDomain, "cluster.local"
 
 func (m Master) leaves() []leaf {
 	own := []string{m.Name, m.Address.String(), "localhost", "127.0.0.1"}
+	if m.SecondaryAddress.IsValid() {
+		own = append(own, m.SecondaryAddress.String())
+	}
 	service := []string{
 		identity.APIServerName, "kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc." + m.Domain(),
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/authn"
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
 	"github.com/xebec-io/xebec/etcd/membership"
+	"github.com/xebec-io/xebec/internal/dualstack"
 	"github.com/xebec-io/xebec/internal/identity"
 	"github.com/xebec-io/xebec/internal/pki"
 )
@@ -43,7 +44,8 @@ func newCluster(t *testing.T) *cluster {
 			Name: "m1", Address: netip.MustParseAddr("192.0.2.1"), SANs: []string{"192.0.2.100"},
 			ServiceRange: netip.MustParsePrefix("10.96.0.0/16"), Lifetime: time.Hour,
 		},
-		CertDir: c.dir, APIPort: 6443, PodRange: netip.MustParsePrefix("10.244.0.0/16"), Logger: slog.New(slog.DiscardHandler),
+		CertDir: c.dir, APIPort: 6443, Logger: slog.New(slog.DiscardHandler),
+		PodRanges: dualstack.Ranges{netip.MustParsePrefix("10.244.0.0/16")}, ServiceRanges: dualstack.Ranges{netip.MustParsePrefix("10.96.0.0/16")},
 		Members: func() membership.List {
 			return membership.List{Members: []membership.Member{{Attributes: membership.Attributes{Name: "down"}, PeerURLs: []string{"https://192.0.2.2:2380"}}}}
 		},

@@ -21,7 +21,8 @@ import (
 // the host records. Each of them knows hosts that the others may not.
 func (s *Server) describe(ctx context.Context, k kubernetes.Interface) (Info, error) {
 	info := Info{
-		PodRange: s.PodRange, ServiceRange: s.Master.ServiceRange, ClusterDomain: s.Master.Domain(), Network: s.Network,
+		PodRanges: s.PodRanges, ServiceRanges: s.ServiceRanges, NodeCIDRBits: s.NodeCIDRBits,
+		ClusterDomain: s.Master.Domain(), Network: s.Network,
 		SANs: s.Master.SANs, Lifetime: s.Master.Lifetime, SharedFlags: s.SharedFlags,
 	}
 	var err error
@@ -123,9 +124,9 @@ func (s *Server) checkFree(ctx context.Context, k kubernetes.Interface, r hostRe
 				"or, if that host is gone for good, remove it with `xebec remove` on a master", r.Address, h.Name)
 		}
 	}
-	if info.PodRange.Contains(r.Address) || info.ServiceRange.Contains(r.Address) {
+	if info.PodRanges.Contains(r.Address) || info.ServiceRanges.Contains(r.Address) {
 		return rejectf(http.StatusConflict, "the address %s is in the range of pods (%s) or services (%s): choose another with --address",
-			r.Address, info.PodRange, info.ServiceRange)
+			r.Address, info.PodRanges, info.ServiceRanges)
 	}
 	if known || len(r.Requests) == 0 {
 		return nil // a master may have the API server's names

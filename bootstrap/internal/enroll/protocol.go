@@ -12,6 +12,8 @@ package enroll
 import (
 	"net/netip"
 	"time"
+
+	"github.com/xebec-io/xebec/internal/dualstack"
 )
 
 // Role is the role in which a token lets a host join.
@@ -24,11 +26,13 @@ const (
 
 // Info is what a joining host needs to know about the cluster.
 type Info struct {
-	Role          Role         `json:"role"` // of the token
-	Now           time.Time    `json:"now"`  // the master's clock
-	PodRange      netip.Prefix `json:"podRange"`
-	ServiceRange  netip.Prefix `json:"serviceRange"`
-	ClusterDomain string       `json:"clusterDomain"`
+	Role          Role             `json:"role"` // of the token
+	Now           time.Time        `json:"now"`  // the master's clock
+	PodRanges     dualstack.Ranges `json:"podRange"`
+	ServiceRanges dualstack.Ranges `json:"serviceRange"`
+	ClusterDomain string           `json:"clusterDomain"`
+	// NodeCIDRBits are the prefix lengths of a node's pod CIDRs, where they are not the default.
+	NodeCIDRBits map[dualstack.Family]int `json:"nodeCIDRBits,omitempty"`
 	// Network is the mode that a new host uses unless it is given another.
 	Network     string        `json:"network,omitempty"`
 	SANs        []string      `json:"sans"`        // the values of --tls-san

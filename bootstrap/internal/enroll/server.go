@@ -9,7 +9,6 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
-	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -20,6 +19,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/authn"
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
 	"github.com/xebec-io/xebec/etcd/membership"
+	"github.com/xebec-io/xebec/internal/dualstack"
 	"github.com/xebec-io/xebec/internal/identity"
 	"github.com/xebec-io/xebec/internal/pki"
 )
@@ -32,15 +32,16 @@ const (
 // Server is a master's side of the protocol. It keeps no state of its own.
 type Server struct {
 	// SharedFlags names the flags of this master that every other master needs too.
-	SharedFlags []string
-	Master      certs.Master
-	CertDir     string
-	APIPort     uint16
-	Network     string // the mode of the pod network
-	PodRange    netip.Prefix
-	Members     func() membership.List               // of the store; empty with an external store
-	Client      func() (kubernetes.Interface, error) // with all permissions
-	Logger      *slog.Logger
+	SharedFlags              []string
+	Master                   certs.Master
+	CertDir                  string
+	APIPort                  uint16
+	Network                  string // the mode of the pod network
+	PodRanges, ServiceRanges dualstack.Ranges
+	NodeCIDRBits             map[dualstack.Family]int             // see Info
+	Members                  func() membership.List               // of the store; empty with an external store
+	Client                   func() (kubernetes.Interface, error) // with all permissions
+	Logger                   *slog.Logger
 }
 
 // Routes returns the handlers for apiserver.Config.Routes, which authenticates the requests.

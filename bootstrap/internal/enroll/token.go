@@ -123,7 +123,11 @@ func RevokeToken(ctx context.Context, k kubernetes.Interface, token string) erro
 
 // JoinLine returns the command that joins a host with a token from CreateToken.
 func JoinLine(masters []string, t Token) string {
-	line := "xebec join " + strings.Join(masters, ",") + " --token " + t.Text
+	list := strings.Join(masters, ",")
+	if strings.Contains(list, "[") { // A shell takes the brackets of an IPv6 address for a pattern.
+		list = "'" + list + "'"
+	}
+	line := "xebec join " + list + " --token " + t.Text
 	if t.Role == MasterRole {
 		line += " --master"
 	}

@@ -4,7 +4,8 @@ package host
 
 import (
 	"context"
-	"net/netip"
+
+	"github.com/xebec-io/xebec/internal/dualstack"
 )
 
 // Role is one of the two services of a host. Its value is the xebec command that the service runs.
@@ -19,7 +20,7 @@ const (
 // Host runs a master, a node, or both.
 type Host interface {
 	Name() string
-	Address() netip.Addr
+	Addresses() dualstack.Addresses
 	DataDir(Role) string
 	CertDir(Role) string
 	// Start makes sure that the role's service runs. The host adds the flags that depend on its kind.

@@ -2,11 +2,11 @@ package host
 
 import (
 	"context"
-	"net/netip"
 	"path/filepath"
 	"slices"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/service"
+	"github.com/xebec-io/xebec/internal/dualstack"
 	"github.com/xebec-io/xebec/internal/release"
 )
 
@@ -37,8 +37,8 @@ func (r Role) Service() string {
 // Name implements Host.
 func (l *Local) Name() string { return l.Record.Name }
 
-// Address implements Host.
-func (l *Local) Address() netip.Addr { return l.Record.Address }
+// Addresses implements Host.
+func (l *Local) Addresses() dualstack.Addresses { return l.Record.Addresses() }
 
 // DataDir implements Host.
 func (l *Local) DataDir(r Role) string { return filepath.Join(l.Dir, string(r)) }

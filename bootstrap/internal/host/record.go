@@ -8,8 +8,10 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/xebec-io/xebec/internal/disk"
+	"github.com/xebec-io/xebec/internal/dualstack"
 )
 
 // RecordFile is the name of the record in a real host's state directory.
@@ -24,18 +26,20 @@ type Record struct {
 	Version int        `json:"version"`
 	Name    string     `json:"name"`
 	Address netip.Addr `json:"address"`
-	Master  bool       `json:"master"`
-	Node    bool       `json:"node"`
+	// SecondaryAddress is the optional address in the other IP family of a dual-stack cluster.
+	SecondaryAddress netip.Addr `json:"secondaryAddress,omitzero"`
+	Master           bool       `json:"master"`
+	Node             bool       `json:"node"`
 
 	// StoreToken is set on the host that created the cluster, and CAHash on those that joined it.
 	StoreToken string `json:"storeToken,omitempty"`
 	CAHash     string `json:"caHash,omitempty"`
 
-	PodRange      netip.Prefix `json:"podRange"`
-	ServiceRange  netip.Prefix `json:"serviceRange"`
-	ClusterDomain string       `json:"clusterDomain"`
-	Masters       []string     `json:"masters"` // API addresses when the host was set up
-	PeerURLs      []string     `json:"peerURLs,omitempty"`
+	PodRanges     dualstack.Ranges `json:"podRange"`
+	ServiceRanges dualstack.Ranges `json:"serviceRange"`
+	ClusterDomain string           `json:"clusterDomain"`
+	Masters       []string         `json:"masters"` // API addresses when the host was set up
+	PeerURLs      []string         `json:"peerURLs,omitempty"`
 
 	Program     string         `json:"program"`
 	ConfigFile  string         `json:"configFile"`
@@ -51,8 +55,23 @@ type Record struct {
 	Completed bool `json:"completed,omitempty"`
 }
 
+// Addresses returns both of the host's addresses.
+func (r *Record) Addresses() dualstack.Addresses {
+	return dualstack.Addresses{r.Address, r.SecondaryAddress}
+}
+
 // Flags are the values that the user gave to flags of a service, by name.
 type Flags map[string][]string
+
+// SetDefault gives a flag a value that the command line and the configuration file override.
+func (f Flags) SetDefault(name, value string) {
+	const flag = "default"
+	if i := slices.IndexFunc(f[flag], func(old string) bool { return strings.HasPrefix(old, name+"=") }); i >= 0 {
+		f[flag][i] = name + "=" + value
+	} else {
+		f[flag] = append(f[flag], name+"="+value)
+	}
+}
 
 // Args returns the flags as command-line arguments, ordered by name.
 func (f Flags) Args() []string {

@@ -2,18 +2,19 @@ package host
 
 import (
 	"context"
-	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
 
+	"github.com/xebec-io/xebec/internal/dualstack"
 	"github.com/xebec-io/xebec/internal/machine"
 )
 
 // Sandbox is a host made of namespaces. It runs one role, and a running sandbox is left as it is.
 type Sandbox struct {
-	Machine machine.Config // without Init
-	Program string
+	Machine    machine.Config // without Init
+	Program    string
+	Advertised dualstack.Addresses // those of the machine's addresses that the cluster uses
 
 	logOffset int64
 }
@@ -21,8 +22,8 @@ type Sandbox struct {
 // Name implements Host.
 func (s *Sandbox) Name() string { return s.Machine.Name }
 
-// Address implements Host.
-func (s *Sandbox) Address() netip.Addr { return s.Machine.Address.Addr() }
+// Addresses implements Host.
+func (s *Sandbox) Addresses() dualstack.Addresses { return s.Advertised }
 
 // DataDir implements Host.
 func (s *Sandbox) DataDir(Role) string { return filepath.Join(s.Machine.Dir, "data") }

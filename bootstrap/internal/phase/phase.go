@@ -7,8 +7,13 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net"
 	"net/netip"
+	"strconv"
+	"strings"
 	"time"
+
+	"github.com/xebec-io/xebec/internal/dualstack"
 )
 
 // The ports of a master.
@@ -43,17 +48,17 @@ func Run(ctx context.Context, progress io.Writer, phases []Phase) error {
 
 // Cluster holds the settings that all hosts share.
 type Cluster struct {
-	PodRange, ServiceRange netip.Prefix
-	Domain                 string
-	Masters                []string // API addresses, host:port
-	SANs                   []string // further names of the API server
-	CertificateLifetime    time.Duration
-	LoadBalancerAddresses  string // the address pool; empty: the stored one stays
+	PodRanges, ServiceRanges dualstack.Ranges
+	Domain                   string
+	Masters                  []string // API addresses, host:port
+	SANs                     []string // further names of the API server
+	CertificateLifetime      time.Duration
+	LoadBalancerAddresses    string // the address pool; empty: the stored one stays
 }
 
-// DNSAddress returns the address of the DNS Service: the tenth of the range, as with kubeadm.
+// DNSAddress returns the address of the DNS Service: the tenth of the primary range, as with kubeadm.
 func (c Cluster) DNSAddress() netip.Addr {
-	a := c.ServiceRange.Masked().Addr()
+	a := c.ServiceRanges[0].Masked().Addr()
 	for range 10 {
 		a = a.Next()
 	}
@@ -65,3 +70,11 @@ func APIAddress(a netip.Addr) string { return netip.AddrPortFrom(a, APIPort).Str
 
 // PeerURL returns the URL of the store member at an address.
 func PeerURL(a netip.Addr) string { return "https://" + netip.AddrPortFrom(a, PeerPort).String() }
+
+// WithAPIPort returns host:port for a name or an IP address, which may have brackets or a port.
+func WithAPIPort(address string) string {
+	if _, _, err := net.SplitHostPort(address); err == nil {
+		return address
+	}
+	return net.JoinHostPort(strings.Trim(address, "[]"), strconv.Itoa(APIPort))
+}

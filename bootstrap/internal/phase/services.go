@@ -24,21 +24,21 @@ import (
 
 // StartMaster starts a master. The flags say at least how its store member finds the others.
 func (c Cluster) StartMaster(ctx context.Context, h host.Host, flags ...string) error {
-	own := append(c.flags(h, host.Master), "--advertise-address", h.Address().String())
+	own := append(c.flags(h, host.Master), "--advertise-address", h.Addresses().String())
 	return h.Start(ctx, host.Master, append(own, flags...))
 }
 
 // StartNode starts a node.
 func (c Cluster) StartNode(ctx context.Context, h host.Host, flags ...string) error {
 	own := append(c.flags(h, host.Node),
-		"--node-ip", h.Address().String(), "--masters", strings.Join(c.Masters, ","), "--cluster-dns", c.DNSAddress().String())
+		"--node-ip", h.Addresses().String(), "--masters", strings.Join(c.Masters, ","), "--cluster-dns", c.DNSAddress().String())
 	return h.Start(ctx, host.Node, append(own, flags...))
 }
 
 func (c Cluster) flags(h host.Host, r host.Role) []string {
 	return []string{
 		"--name", h.Name(), "--data-dir", h.DataDir(r), "--cert-dir", h.CertDir(r),
-		"--cluster-cidr", c.PodRange.String(), "--service-cluster-ip-range", c.ServiceRange.String(), "--cluster-domain", c.Domain,
+		"--cluster-cidr", c.PodRanges.String(), "--service-cluster-ip-range", c.ServiceRanges.String(), "--cluster-domain", c.Domain,
 	}
 }
 
@@ -60,7 +60,7 @@ func Client(master, dir, certificate string) (*kubernetes.Clientset, *rest.Confi
 
 // AwaitMaster waits until the master serves the API.
 func AwaitMaster(ctx context.Context, h host.Host) error {
-	k, _, err := Client(APIAddress(h.Address()), h.CertDir(host.Master), "")
+	k, _, err := Client(APIAddress(h.Addresses()[0]), h.CertDir(host.Master), "")
 	if err != nil {
 		return err
 	}

@@ -12,6 +12,8 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/xebec-io/xebec/internal/dualstack"
 )
 
 func checkName(_ context.Context, in *inspection) {
@@ -36,26 +38,31 @@ func checkAddress(_ context.Context, in *inspection) {
 	if in.Sandbox != nil {
 		return
 	}
-	if !in.Address.Is4() || !in.Address.IsGlobalUnicast() {
-		in.fail("%s is not an IPv4 address that other hosts and pods can reach: choose one with --address", in.Address)
-		return
-	}
 	addresses, err := hostAddresses()
 	if err != nil {
 		in.fail("%v", err)
 		return
 	}
-	switch i := slices.IndexFunc(addresses, func(a hostAddress) bool { return a.Addr() == in.Address }); {
-	case i < 0:
-		in.fail("no interface of this host has the address %s: choose one with --address (%s)", in.Address, describe(candidates(addresses)))
-	case addresses[i].link.Flags&net.FlagUp == 0:
-		in.fail("the interface %s with the address %s is down: run `ip link set %[1]s up`", addresses[i].link.Name, in.Address)
+	in.checkAssigned(in.Address, addresses)
+	if in.SecondaryAddress.IsValid() {
+		in.checkAssigned(in.SecondaryAddress, addresses)
 	}
 	for _, h := range in.otherHosts() {
 		if h.Address == in.Address {
 			in.fail("the cluster's host %q already has the address %s: choose another with --address, "+
 				"or pass --name %[1]s if this is that host", h.Name, h.Address)
 		}
+	}
+}
+
+func (in *inspection) checkAssigned(own netip.Addr, addresses []hostAddress) {
+	switch i := slices.IndexFunc(addresses, func(a hostAddress) bool { return a.Addr() == own }); {
+	case !own.IsGlobalUnicast():
+		in.fail("%s is not an address that other hosts and pods can reach: choose one with --address", own)
+	case i < 0:
+		in.fail("no interface of this host has the address %s: choose one with --address (%s)", own, describe(candidates(addresses, dualstack.FamilyOf(own))))
+	case addresses[i].link.Flags&net.FlagUp == 0:
+		in.fail("the interface %s with the address %s is down: run `ip link set %[1]s up`", addresses[i].link.Name, own)
 	}
 }
 
@@ -87,9 +94,12 @@ func checkClock(_ context.Context, in *inspection) {
 	}
 }
 
-// DefaultAddress returns the address that other hosts most likely reach this one at: the source
-// address of the default route, or else the only address there is.
-func DefaultAddress() (netip.Addr, error) {
+// ErrNoAddress means that the host has no address of an IP family that other hosts could reach.
+var ErrNoAddress = errors.New("configure one, or name it with --address")
+
+// DefaultAddress returns the address of a family that other hosts most likely reach this one at: the
+// source address of the default route, or else the only address there is.
+func DefaultAddress(f dualstack.Family) (netip.Addr, error) {
 	addresses, err := hostAddresses()
 	if err != nil {
 		return netip.Addr{}, err
@@ -98,9 +108,9 @@ func DefaultAddress() (netip.Addr, error) {
 	if err != nil {
 		return netip.Addr{}, err
 	}
-	choices := candidates(addresses)
+	choices := candidates(addresses, f)
 	for _, r := range routes { // the kernel lists the lowest metric first
-		if prefixOf(r.Dst).Bits() > 0 {
+		if prefixOf(r.Dst).Bits() > 0 || (r.Family == netlink.FAMILY_V6) != (f == dualstack.IPv6) {
 			continue
 		}
 		if source, ok := sourceOf(r, choices); ok {
@@ -109,7 +119,7 @@ func DefaultAddress() (netip.Addr, error) {
 	}
 	switch len(choices) {
 	case 0:
-		return netip.Addr{}, errors.New("this host has no IPv4 address besides loopback: configure one, or name it with --address")
+		return netip.Addr{}, fmt.Errorf("this host has no %s address besides loopback: %w", f, ErrNoAddress)
 	case 1:
 		return choices[0].Addr(), nil
 	}
@@ -134,9 +144,9 @@ func sourceOf(r netlink.Route, choices []hostAddress) (netip.Addr, bool) {
 }
 
 // candidates are the addresses that can be a host's address in a cluster.
-func candidates(addresses []hostAddress) []hostAddress {
+func candidates(addresses []hostAddress, f dualstack.Family) []hostAddress {
 	return slices.DeleteFunc(slices.Clone(addresses), func(a hostAddress) bool {
-		return !a.Addr().IsGlobalUnicast() || a.link.Flags&net.FlagUp == 0 || ownLink(a.link.Name)
+		return dualstack.FamilyOf(a.Addr()) != f || a.transient || !a.Addr().IsGlobalUnicast() || a.link.Flags&net.FlagUp == 0 || ownLink(a.link.Name)
 	})
 }
 

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/xebec-io/xebec/internal/dualstack"
 )
 
 func checkRoot(_ context.Context, in *inspection) {
@@ -56,5 +58,20 @@ func checkCgroups(_ context.Context, in *inspection) {
 			in.fail("the cgroup controller %s is not available: add cgroup_enable=%[1]s to the kernel command line and reboot, "+
 				"or delegate it if this host is a container", controller)
 		}
+	}
+}
+
+func checkIPv6(_ context.Context, in *inspection) {
+	pods := in.PodRanges.Of(dualstack.IPv6)
+	if !pods.IsValid() || !in.Node {
+		return
+	}
+	switch in.read("proc/sys/net/ipv6/conf/default/disable_ipv6") {
+	case "0":
+	case "":
+		in.fail("the pod range %s needs IPv6, which this kernel lacks: remove ipv6.disable=1 from its command line and reboot", pods)
+	default:
+		in.fail("the pod range %s needs IPv6, which is disabled: set the sysctls net.ipv6.conf.all.disable_ipv6 and "+
+			"net.ipv6.conf.default.disable_ipv6 to 0, also in /etc/sysctl.d", pods)
 	}
 }

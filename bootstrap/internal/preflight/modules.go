@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/xebec-io/xebec/internal/dualstack"
 )
 
 // module is a kernel feature that may be built in or loadable.
@@ -39,6 +41,9 @@ func checkModules(_ context.Context, in *inspection) {
 		return
 	}
 	need := slices.Clone(nodeModules)
+	if in.PodRanges.Of(dualstack.IPv6).IsValid() {
+		need = append(need, module{"nft_fib_ipv6", "NFT_FIB_IPV6"})
+	}
 	if !in.ExternalRuntime {
 		need = append(need, overlayModule)
 	}

@@ -8,12 +8,14 @@ import (
 	"strings"
 
 	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
 )
 
-// hostAddress is an IPv4 address of this host, with the length of its subnet.
+// hostAddress is an address of this host, with the length of its subnet.
 type hostAddress struct {
 	netip.Prefix
-	link *netlink.LinkAttrs
+	link      *netlink.LinkAttrs
+	transient bool // an IPv6 privacy address, or one that is about to expire
 }
 
 func hostAddresses() ([]hostAddress, error) {
@@ -21,7 +23,7 @@ func hostAddresses() ([]hostAddress, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list network interfaces: %w", err)
 	}
-	all, err := dump(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_V4) })
+	all, err := dump(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_ALL) })
 	if err != nil {
 		return nil, fmt.Errorf("list addresses: %w", err)
 	}
@@ -29,16 +31,17 @@ func hostAddresses() ([]hostAddress, error) {
 	for _, link := range links {
 		for _, a := range all {
 			if a.LinkIndex == link.Attrs().Index {
-				addresses = append(addresses, hostAddress{prefixOf(a.IPNet), link.Attrs()})
+				transient := a.IP.To4() == nil && a.Flags&(unix.IFA_F_TEMPORARY|unix.IFA_F_DEPRECATED) != 0
+				addresses = append(addresses, hostAddress{prefixOf(a.IPNet), link.Attrs(), transient})
 			}
 		}
 	}
 	return addresses, nil
 }
 
-// hostRoutes returns the IPv4 routes of the main table.
+// hostRoutes returns the routes of the main table.
 func hostRoutes() ([]netlink.Route, error) {
-	routes, err := dump(func() ([]netlink.Route, error) { return netlink.RouteList(nil, netlink.FAMILY_V4) })
+	routes, err := dump(func() ([]netlink.Route, error) { return netlink.RouteList(nil, netlink.FAMILY_ALL) })
 	if err != nil {
 		return nil, fmt.Errorf("list routes: %w", err)
 	}

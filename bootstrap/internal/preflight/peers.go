@@ -2,7 +2,6 @@ package preflight
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"math/rand/v2"
 	"net"
@@ -12,10 +11,9 @@ import (
 	"time"
 
 	"github.com/vishvananda/netlink"
-	"golang.org/x/net/icmp"
-	"golang.org/x/net/ipv4"
 	"golang.org/x/sync/errgroup"
-	"golang.org/x/sys/unix"
+
+	"github.com/xebec-io/xebec/internal/echo"
 )
 
 // maxProbes bounds the endpoints that are dialed at once, and the hosts that are pinged at all.
@@ -57,23 +55,18 @@ func checkReachability(ctx context.Context, in *inspection) {
 	}
 }
 
-// checkLink exists because a route to another node's pods has that node as its next hop.
+// checkLink accepts a host behind a router, because pod traffic takes a tunnel to it.
 func checkLink(_ context.Context, in *inspection) {
 	for _, h := range in.peers() {
-		routes, err := netlink.RouteGet(h.Address.AsSlice())
-		switch {
-		case err != nil || len(routes) == 0:
-			in.fail("there is no route to the host %s (%s): connect this host to the same network segment", h.Name, h.Address)
-		case routes[0].Gw != nil:
-			in.fail("the host %s (%s) is behind the router %s, and pod traffic cannot cross routers: "+
-				"connect all hosts to one network segment", h.Name, h.Address, routes[0].Gw)
+		if routes, err := netlink.RouteGet(h.Address.AsSlice()); err != nil || len(routes) == 0 {
+			in.fail("there is no route to the host %s (%s): add one, or connect this host to its network", h.Name, h.Address)
 		}
 	}
 }
 
 // peers are the other hosts whose address is known.
 func (c Config) peers() []Host {
-	return slices.DeleteFunc(c.otherHosts(), func(h Host) bool { return !h.Address.Is4() || h.Address == c.Address })
+	return slices.DeleteFunc(c.otherHosts(), func(h Host) bool { return !h.Address.IsValid() || h.Address == c.Address })
 }
 
 // checkMTU finds paths that lose packets of the interface's full size. Such a path passes every
@@ -115,48 +108,32 @@ func checkMTU(ctx context.Context, in *inspection) {
 
 // ping reports whether an IP packet of this size, which must not be fragmented, gets a reply.
 func (s system) ping(ctx context.Context, to netip.Addr, size int) bool {
-	const attempts, icmpHeader = 3, 8
-	conn, err := s.dial(ctx, "ip4:icmp", to.String())
+	const attempts = 3
+	family := echo.For(to)
+	conn, err := s.dial(ctx, family.Network, to.String())
 	if err != nil {
 		return false
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	ip := conn.(*net.IPConn)
-	if forbidFragments(ip) != nil {
+	if family.ForbidFragments(ip) != nil {
 		return false
 	}
 	id := uint16(rand.Uint32())
-	echo := &icmp.Echo{ID: int(id), Data: make([]byte, max(0, size-ipv4.HeaderLen-icmpHeader))}
-	request, err := (&icmp.Message{Type: ipv4.ICMPTypeEcho, Body: echo}).Marshal(nil)
-	if err != nil {
-		return false
-	}
 	reply := make([]byte, size)
 	for range attempts {
 		if ip.SetDeadline(time.Now().Add(s.timeout/attempts)) != nil {
 			return false
 		}
 		// A send error counts as a lost packet.
-		for _, err := ip.Write(request); err == nil; {
+		for _, err := ip.Write(family.Request(id, size)); err == nil; {
 			var n int
 			n, _, err = ip.ReadFrom(reply)
-			if n >= icmpHeader && reply[0] == byte(ipv4.ICMPTypeEchoReply) && binary.BigEndian.Uint16(reply[4:]) == id {
+			if family.ReplySize(reply[:n], id) > 0 {
 				return true
 			}
 		}
 	}
 	return false
-}
-
-func forbidFragments(conn *net.IPConn) error {
-	raw, err := conn.SyscallConn()
-	if err != nil {
-		return err
-	}
-	var setErr error
-	err = raw.Control(func(fd uintptr) {
-		setErr = unix.SetsockoptInt(int(fd), unix.IPPROTO_IP, unix.IP_MTU_DISCOVER, unix.IP_PMTUDISC_PROBE)
-	})
-	return errors.Join(err, setErr)
 }

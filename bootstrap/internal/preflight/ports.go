@@ -10,12 +10,13 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/xebec-io/xebec/internal/dualstack"
 	"github.com/xebec-io/xebec/internal/firewall"
 )
 
 func checkPorts(_ context.Context, in *inspection) {
 	for _, port := range in.Ports {
-		l, err := net.Listen("tcp4", fmt.Sprintf(":%d", port))
+		l, err := net.Listen("tcp", fmt.Sprintf(":%d", port))
 		switch {
 		case err == nil:
 			l.Close()
@@ -57,11 +58,14 @@ func checkFirewall(ctx context.Context, in *inspection) {
 		return // only root can read the rules
 	}
 	var need firewall.Config
-	if in.PodRange.IsValid() && in.Node {
-		need.Routed = append(need.Routed, in.PodRange)
+	if in.Address.IsValid() {
+		need.Families = []dualstack.Family{dualstack.FamilyOf(in.Address)}
+	}
+	if in.Node {
+		need.Routed = in.PodRanges.All()
 	}
 	if in.Sandbox != nil {
-		need.Routed = append(need.Routed, in.Sandbox.Subnet)
+		need.Routed = append(need.Routed, dualstack.Ranges{in.Sandbox.Subnet, in.Sandbox.IPv6}.All()...)
 		for _, p := range firewall.TCP(in.Sandbox.Ports...) {
 			p.From = in.Sandbox.Subnet
 			need.Ports = append(need.Ports, p)

@@ -18,20 +18,24 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/xebec-io/xebec/internal/dualstack"
 )
 
 // Config describes what the host is about to run. Checks of fields that are not set are skipped.
 type Config struct {
 	Name    string     // of the host in the cluster
 	Address netip.Addr // at which the other hosts reach it
-	Dir     string     // for all state; it need not exist yet
+	// SecondaryAddress is its optional address in the other IP family.
+	SecondaryAddress netip.Addr
+	Dir              string // for all state; it need not exist yet
 
 	Master, Node bool
 
 	// Ports are TCP ports that must be free. The caller leaves out those of its own running services.
 	Ports []int
 
-	PodRange, ServiceRange netip.Prefix
+	PodRanges, ServiceRanges dualstack.Ranges
 
 	ExternalRuntime bool   // the node uses a container runtime that is already there
 	RuntimeDir      string // holds the runtime's programs instead of the bundle
@@ -60,7 +64,8 @@ type Host struct {
 type Sandbox struct {
 	Bridge string
 	Subnet netip.Prefix
-	Ports  []uint16 // TCP ports of the host that the sandboxes connect to
+	IPv6   netip.Prefix // the optional second subnet
+	Ports  []uint16     // TCP ports of the host that the sandboxes connect to
 }
 
 // checks run in this order. Their names are what users pass to --ignore-preflight.
@@ -72,6 +77,7 @@ var checks = []struct {
 	{"kernel", checkKernel},
 	{"cgroups", checkCgroups},
 	{"modules", checkModules},
+	{"ipv6", checkIPv6},
 	{"name", checkName},
 	{"address", checkAddress},
 	{"ports", checkPorts},

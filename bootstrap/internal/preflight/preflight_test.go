@@ -2,6 +2,7 @@ package preflight
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -20,6 +21,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/xebec-io/xebec/internal/bundle"
+	"github.com/xebec-io/xebec/internal/dualstack"
 	"github.com/xebec-io/xebec/internal/namespacetest"
 )
 
@@ -40,7 +42,7 @@ func newHost(t *testing.T) *testHost {
 	h.Config = Config{
 		Name: "host-2", Address: netip.MustParseAddr("192.0.2.2"), Dir: t.TempDir(), RuntimeDir: h.path("runtime"),
 		Node: true, Ports: []int{6443, 10250},
-		PodRange: netip.MustParsePrefix("10.244.0.0/16"), ServiceRange: netip.MustParsePrefix("10.96.0.0/16"),
+		PodRanges: dualstack.Ranges{netip.MustParsePrefix("10.244.0.0/16")}, ServiceRanges: dualstack.Ranges{netip.MustParsePrefix("10.96.0.0/16")},
 		Cluster: &Cluster{Hosts: []Host{{"host-1", netip.MustParseAddr("192.0.2.1")}}, Endpoints: []string{"192.0.2.1:6443"}},
 	}
 
@@ -195,6 +197,13 @@ func TestFaults(t *testing.T) {
 		}},
 		{"loading forbidden", "modules", "modules-load.d", func(h *testHost) { h.write("proc/sys/kernel/modules_disabled", "1\n") }},
 		{"no modprobe", "modules", "kmod", func(h *testHost) { h.remove("sbin") }},
+		{"IPv6 disabled", "ipv6", "disable_ipv6 to 0", func(h *testHost) { h.dualStack(); h.write(disableIPv6, "1\n") }},
+		{"kernel without IPv6", "ipv6", "ipv6.disable=1", func(h *testHost) { h.dualStack(); h.remove(disableIPv6) }},
+		{"foreign second address", "address", "2001:db8::2 on eth0", func(h *testHost) {
+			h.dualStack()
+			h.SecondaryAddress = netip.MustParseAddr("2001:db8::9")
+		}},
+		{"IPv6 range routed", "ranges", "route to fd00:10:244:5::/64", func(h *testHost) { h.dualStack(); h.ip("route add fd00:10:244:5::/64 dev eth0") }},
 		{"invalid name", "name", "--name", func(h *testHost) { h.Config.Name = "My_Host" }},
 		{"localhost", "name", "--name", func(h *testHost) { h.Config.Name = "localhost.localdomain" }},
 		{"duplicate name", "name", "at 192.0.2.1", func(h *testHost) { h.Config.Name = "host-1" }},
@@ -205,7 +214,7 @@ func TestFaults(t *testing.T) {
 		{"port in use", "ports", fmt.Sprintf("10250 is in use by preflight.test (pid %d)", os.Getpid()), func(h *testHost) { h.listen(":10250") }},
 		{"port in use on loopback", "ports", "6443 is in use", func(h *testHost) { h.listen("127.0.0.1:6443") }},
 		{"ranges overlap", "ranges", "--service-cluster-ip-range", func(h *testHost) {
-			h.Cluster, h.ServiceRange = nil, netip.MustParsePrefix("10.244.128.0/20")
+			h.Cluster, h.ServiceRanges[0] = nil, netip.MustParsePrefix("10.244.128.0/20")
 		}},
 		{"pod range on an interface", "ranges", "10.244.3.1/24 of the interface cni0", func(h *testHost) {
 			h.ip("link add cni0 type bridge", "addr add 10.244.3.1/24 dev cni0")
@@ -218,10 +227,6 @@ func TestFaults(t *testing.T) {
 		{"port closed", "reachability", "192.0.2.1:2380 refuses", func(h *testHost) { h.Cluster.Endpoints = []string{"192.0.2.1:2380"} }},
 		{"master silent", "reachability", "192.0.2.7:6443 is not reachable", func(h *testHost) {
 			h.timeout, h.Cluster = short, &Cluster{Endpoints: []string{"192.0.2.7:6443"}}
-		}},
-		{"host behind a router", "link", "router 192.0.2.1", func(h *testHost) {
-			h.ip("route add default via 192.0.2.1")
-			h.timeout, h.Cluster = short, &Cluster{Hosts: []Host{{"far", netip.MustParseAddr("198.51.100.1")}}}
 		}},
 		{"no route to a host", "link", "no route", func(h *testHost) { h.addHost("far", "198.51.100.1") }},
 		{"jumbo frames on one side", "mtu", "9000 bytes", func(h *testHost) { h.timeout = 3 * time.Second; h.ip("link set eth0 mtu 9000") }},
@@ -322,9 +327,43 @@ func TestDefaultAddress(t *testing.T) {
 		{"link del eth0", "no IPv4 address"},
 	} {
 		h.ip(step.command)
-		got, err := DefaultAddress()
+		got, err := DefaultAddress(dualstack.IPv4)
 		if got.String() != step.want && (err == nil || !strings.Contains(err.Error(), step.want) || !strings.Contains(step.want, " ")) {
 			t.Errorf("after ip %s: got %v, %v; want %s", step.command, got, err, step.want)
 		}
+	}
+}
+
+const disableIPv6 = "proc/sys/net/ipv6/conf/default/disable_ipv6"
+
+func (h *testHost) dualStack() {
+	namespacetest.NeedIPv6(h.T)
+	h.PodRanges[1], h.ServiceRanges[1] = netip.MustParsePrefix("fd00:10:244::/48"), netip.MustParsePrefix("fd00:10:96::/112")
+	h.SecondaryAddress = netip.MustParseAddr("2001:db8::2")
+	h.ip("addr add 2001:db8::2/64 dev eth0 nodad")
+	h.write(disableIPv6, "0\n")
+	h.write("sys/module/nft_fib_ipv6/refcnt", "")
+}
+
+// Pod traffic takes a tunnel to such a host.
+func TestHostBehindRouterIsAccepted(t *testing.T) {
+	h := newHost(t)
+	h.ip("route add default via 192.0.2.1")
+	h.timeout, h.Cluster = 100*time.Millisecond, &Cluster{Hosts: []Host{{"far", netip.MustParseAddr("198.51.100.1")}}}
+	if _, err := h.run(); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestDefaultIPv6AddressIsStable(t *testing.T) {
+	namespacetest.NeedIPv6(t)
+	h := newHost(t)
+	if _, err := DefaultAddress(dualstack.IPv6); !errors.Is(err, ErrNoAddress) {
+		t.Errorf("with only a link-local address: %v", err)
+	}
+	h.ip("addr add 2001:db8::2/64 dev eth0 nodad", "addr add 2001:db8::3/64 dev eth0 nodad preferred_lft 0",
+		"route add default via 192.0.2.1", "route add default via fe80::1 dev eth0")
+	if got, err := DefaultAddress(dualstack.IPv6); got.String() != "2001:db8::2" {
+		t.Errorf("got %s, %v", got, err)
 	}
 }

@@ -20,9 +20,11 @@ type addressRange struct {
 }
 
 func (in *inspection) ranges() []addressRange {
-	list := []addressRange{
-		{in.PodRange, "pod range", "choose another with --cluster-cidr", in.fail},
-		{in.ServiceRange, "service range", "choose another with --service-cluster-ip-range", in.fail},
+	var list []addressRange
+	for i := range in.PodRanges {
+		list = append(list,
+			addressRange{in.PodRanges[i], "pod range", "choose another with --cluster-cidr", in.fail},
+			addressRange{in.ServiceRanges[i], "service range", "choose another with --service-cluster-ip-range", in.fail})
 	}
 	for i := range list {
 		switch {
@@ -33,7 +35,9 @@ func (in *inspection) ranges() []addressRange {
 		}
 	}
 	if in.Sandbox != nil {
-		list = append(list, addressRange{in.Sandbox.Subnet, "subnet", "choose another with --subnet", in.fail})
+		for _, subnet := range []netip.Prefix{in.Sandbox.Subnet, in.Sandbox.IPv6} {
+			list = append(list, addressRange{subnet, "subnet", "choose another with --subnet", in.fail})
+		}
 	}
 	return slices.DeleteFunc(list, func(r addressRange) bool { return !r.IsValid() })
 }
@@ -99,6 +103,6 @@ func (in *inspection) checkRange(r addressRange, addresses []hostAddress, routes
 // including the two halves that VPN clients install.
 func (in *inspection) harmlessRoute(r netlink.Route) bool {
 	to := prefixOf(r.Dst)
-	toServices := to == in.ServiceRange.Masked() && r.Gw == nil && r.Protocol == unix.RTPROT_STATIC
+	toServices := slices.Contains(in.ServiceRanges.All(), to) && r.Gw == nil && r.Protocol == unix.RTPROT_STATIC
 	return toServices || r.Protocol == podRouteProtocol || r.Type != unix.RTN_UNICAST || to.Bits() <= 1
 }
