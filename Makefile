@@ -23,7 +23,7 @@ export CGO_ENABLED = 0
 # What is built does not depend on the state of the repository, its owner or its path.
 export GOFLAGS := $(GOFLAGS) -buildvcs=false -trimpath
 
-.PHONY: help build install up down test test-churn test-guest guest-node-tests test-hosts test-volumes bench-idle bench-volumes check generate bench bench-api sim sim-membership soak fuzz mutants upstream differential scheduler-tests kubectl-tests conformance conformance-peers storage-tests dist runtime
+.PHONY: help build install up down test test-churn test-guest guest-node-tests test-hosts test-volumes bench-idle bench-takeover bench-volumes check generate bench bench-api sim sim-membership soak fuzz mutants upstream differential scheduler-tests kubectl-tests conformance conformance-peers storage-tests dist runtime
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
@@ -68,6 +68,9 @@ bench-volumes: build
 test-churn: ## 30 minutes of pod churn on a node whose processes are killed at random; nothing may leak (root)
 test-churn: build
 	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test ./test/churn -count=1 -v -timeout 1h -churn.time=30m -churn.kills=10s -churn.rounds=15 -churn.seed=$$(date +%s)
+
+bench-takeover: ## time from the death of a floating address's holder until a client uses the next one (root)
+	$(GO) test ./internal/announce -run '^$$' -bench Takeover -benchtime 20x
 
 bench-idle: ## memory and CPU of an idle host after xebec init; two minutes (root)
 bench-idle: build

@@ -1,6 +1,7 @@
 package bootstrap
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -59,7 +60,7 @@ func addContext(k *api.Config, suffix, address string) {
 
 // WorkstationKubeconfig turns a kubeconfig of a cluster into one for use on any machine, with a
 // context for each master. The current context leads to server (a host or host:port) or, if that is
-// empty, to a master that is ready.
+// empty, to the API's floating address or else to a master that is ready.
 func WorkstationKubeconfig(ctx context.Context, from *api.Config, server string) (*api.Config, error) {
 	cluster, err := access.Connect(ctx, from)
 	if err != nil {
@@ -77,6 +78,7 @@ func WorkstationKubeconfig(ctx context.Context, from *api.Config, server string)
 	if server != "" {
 		server = phase.WithAPIPort(server)
 	}
+	server = cmp.Or(server, floatingAPI(masters))
 	for _, m := range masters {
 		if m.Name != "" {
 			addContext(k, m.Name, m.Address)

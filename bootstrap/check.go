@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net/netip"
 	"os"
 	"slices"
 	"strings"
@@ -67,10 +68,15 @@ func checkDir(c Config) error {
 		{"nodes", old.Nodes, c.Nodes},
 		{"subnet", old.Subnet.Masked(), c.Subnet.Masked()},
 		{"ip-families", familyList(old.families()), familyList(c.families())},
+		{"api-address", old.APIAddress, c.APIAddress},
 		{"isolated", !old.Egress, !c.Egress},
 	} {
 		if setting.old != setting.given {
-			conflicts = append(conflicts, fmt.Sprintf("--%s=%v (not %v)", setting.flag, setting.old, setting.given))
+			conflict := fmt.Sprintf("--%s=%v (not %v)", setting.flag, setting.old, setting.given)
+			if setting.old == (netip.Addr{}) {
+				conflict = "no --" + setting.flag
+			}
+			conflicts = append(conflicts, conflict)
 		}
 	}
 	if len(conflicts) > 0 {

@@ -56,6 +56,9 @@ type Config struct {
 	// Disable names the add-ons that are not installed, separated by commas.
 	Disable string `json:",omitempty"`
 
+	// APIAddress, if set, is a floating address of the API in Subnet, which the kubeconfig then uses.
+	APIAddress netip.Addr `json:",omitzero"`
+
 	// LoadBalancerAddresses, unless empty, replaces the address pool that is stored in the cluster.
 	LoadBalancerAddresses string `json:"-"`
 
@@ -115,7 +118,7 @@ func (c Config) Validate() error {
 	if _, err := dualstack.ParseFamilies(c.IPFamilies); err != nil {
 		return fmt.Errorf("--ip-families %q: %w", c.IPFamilies, err)
 	}
-	return errors.Join(addon.CheckNames(c.disabled()), network.Config{Mode: c.Network}.Validate(), certs.ValidateLifetime(c.CertificateLifetime))
+	return errors.Join(c.checkAPIAddress(), addon.CheckNames(c.disabled()), network.Config{Mode: c.Network}.Validate(), certs.ValidateLifetime(c.CertificateLifetime))
 }
 
 // sandbox is one machine of the cluster.

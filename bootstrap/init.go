@@ -30,6 +30,7 @@ func Init(ctx context.Context, c HostConfig, progress io.Writer) error {
 		return err
 	}
 	phases := []phase.Phase{{Name: "make certificates", Run: s.createCertificates}, s.masterPhase()}
+	phases = append(phases, apiAddressPhases(s.record.APIAddress, s.host.CertDir(host.Master))...)
 	if s.record.Node {
 		phases = append(phases, s.nodePhase())
 	}
@@ -102,6 +103,7 @@ func (s *setup) printJoinLines(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	masters := joinAddresses(ctx, k, s.record.Masters)
 	for _, line := range []struct {
 		role  enroll.Role
 		title string
@@ -113,7 +115,7 @@ func (s *setup) printJoinLines(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(s.progress, "\n%s (valid for %.0f hours):\n  %s\n", line.title, line.role.DefaultTTL().Hours(), enroll.JoinLine(s.record.Masters, token))
+		fmt.Fprintf(s.progress, "\n%s (valid for %.0f hours):\n  %s\n", line.title, line.role.DefaultTTL().Hours(), enroll.JoinLine(masters, token))
 	}
 	fmt.Fprint(s.progress, "\nNext:\n  xebec status\n  xebec kubectl get pods -A\n  xebec kubeconfig        # for your workstation\n  xebec token create      # a new join line\n")
 	return nil

@@ -95,6 +95,10 @@ func (s *setup) findCluster(ctx context.Context, c JoinConfig) (*enroll.Client, 
 			r.Flags[host.Master].SetDefault("node-cidr-mask-size-"+strings.ToLower(string(f)), strconv.Itoa(bits))
 		}
 	}
+	if r.Master && info.APIAddress.IsValid() {
+		r.Flags[host.Master].SetDefault("api-address", info.APIAddress.String())
+		r.APIAddress, s.knownAPIAddress = cmp.Or(r.APIAddress, info.APIAddress), info.APIAddress
+	}
 	if err := s.useCluster(info.PodRanges, info.ServiceRanges, info.ClusterDomain); err != nil {
 		return nil, nil, err
 	}

@@ -1,6 +1,7 @@
 package bootstrap
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -9,6 +10,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 	api "k8s.io/client-go/tools/clientcmd/api"
 
+	"github.com/xebec-io/xebec/bootstrap/internal/phase"
 	"github.com/xebec-io/xebec/internal/access"
 	"github.com/xebec-io/xebec/internal/pki"
 	"github.com/xebec-io/xebec/internal/sudo"
@@ -24,7 +26,7 @@ func Kubeconfig(c Config) (*api.Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	return newKubeconfig(c.Name, "https://"+c.gateway().api(), ca, admin), nil
+	return newKubeconfig(c.Name, "https://"+phase.APIAddress(cmp.Or(c.APIAddress, c.gateway().address)), ca, admin), nil
 }
 
 // newKubeconfig has one cluster, one user and one context, all of the same name.

@@ -37,6 +37,9 @@ func startMasters(ctx context.Context, c Config) error {
 		if len(members) > 0 && !slices.Contains(members, m) {
 			flags = []string{"--join", strings.Join(peerURLs(members), ",")}
 		}
+		if c.APIAddress.IsValid() {
+			flags = append(flags, "--api-address", c.APIAddress.String())
+		}
 		h := c.host(m)
 		if err := c.cluster().StartMaster(ctx, h, slices.Concat(flags, c.certificateFlags(), []string{"--route-pods"})...); err != nil {
 			return err

@@ -53,6 +53,7 @@ type HostConfig struct {
 	// Unset names flags of the services that an earlier run has remembered and this one forgets.
 	Unset []string
 	// These repeat what the flags or the file tell the services, for the steps that precede them.
+	APIAddress                                  netip.Addr
 	TLSSANs                                     []string
 	CertificateLifetime                         time.Duration
 	RuntimeEndpoint                             string
@@ -70,6 +71,8 @@ type setup struct {
 	host     *host.Local
 	again    bool // an earlier run has left a record
 	progress io.Writer
+
+	knownAPIAddress netip.Addr // the floating address that the cluster had before this run
 }
 
 // newSetup merges the choices with those of an earlier run. It changes nothing.
@@ -109,6 +112,10 @@ func newSetup(c HostConfig, master bool, progress io.Writer) (*setup, error) {
 	r := s.record
 	r.ConfigFile = cmp.Or(c.ConfigFile, r.ConfigFile, configfile.Default)
 	s.unsetFlags()
+	// Only a flag that the host remembers outlasts a run. A key in the file may have been removed.
+	if s.knownAPIAddress = r.APIAddress; c.APIAddress.IsValid() || r.Flags[host.Master]["api-address"] == nil {
+		r.APIAddress = c.APIAddress
+	}
 	r.RuntimeEndpoint = cmp.Or(c.RuntimeEndpoint, r.RuntimeEndpoint)
 	maps.Copy(r.Flags[host.Master], c.ServerFlags)
 	maps.Copy(r.Flags[host.Node], c.NodeFlags)
@@ -201,7 +208,7 @@ func (s *setup) cluster() phase.Cluster {
 	r := s.record
 	return phase.Cluster{
 		PodRanges: r.PodRanges, ServiceRanges: r.ServiceRanges, Domain: r.ClusterDomain, Masters: r.Masters,
-		SANs: s.TLSSANs, CertificateLifetime: s.CertificateLifetime,
+		SANs: s.TLSSANs, APIAddress: r.APIAddress, CertificateLifetime: s.CertificateLifetime,
 		LoadBalancerAddresses: s.LoadBalancerAddresses,
 	}
 }
@@ -213,6 +220,7 @@ func (s *setup) run(ctx context.Context, joining *preflight.Cluster, phases []ph
 		Name: r.Name, Address: r.Address, SecondaryAddress: r.SecondaryAddress, Dir: s.Dir, Master: r.Master, Node: r.Node,
 		PodRanges: r.PodRanges, ServiceRanges: r.ServiceRanges,
 		ExternalRuntime: r.RuntimeEndpoint != "", Cluster: joining, Ignore: s.IgnorePreflight,
+		APIAddress: r.APIAddress, APIAddressKnown: r.APIAddress == s.knownAPIAddress,
 	}
 	if r.Master && !s.again { // on a later run, the ports may be held by this host's own services
 		check.Ports = append(check.Ports, phase.APIPort, phase.ClientPort, phase.PeerPort)

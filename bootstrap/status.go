@@ -104,6 +104,7 @@ func writeMasters(w io.Writer, masters []clusterapi.Master) {
 		}
 	}
 	writeBackupGaps(w, masters)
+	writeAPIAddress(w, masters)
 }
 
 // writeBackupGaps warns if only some masters have a backup target, because only the leader writes.

@@ -31,7 +31,7 @@ func CreateToken(ctx context.Context, target access.Target, master bool, ttl tim
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprintln(w, enroll.JoinLine(masters, token))
+	_, err = fmt.Fprintln(w, enroll.JoinLine(joinAddresses(ctx, cluster.Client, masters), token))
 	return err
 }
 

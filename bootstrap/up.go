@@ -43,6 +43,7 @@ func (c Config) phases() []phase.Phase {
 		step("start the API load balancer", startBalancer),
 		step("start the nodes", startNodes),
 	}
+	phases = append(phases, apiAddressPhases(c.APIAddress, c.pkiDir())...)
 	phases = append(phases, addonPhases(c.disabled(), c.connect, c.cluster(), c.Nodes)...)
 	if c.Example {
 		phases = append(phases, installPhase("start the example", []addon.Addon{addon.Example}, c.connect, c.cluster(), c.Nodes))
@@ -64,7 +65,7 @@ func (c Config) cluster() phase.Cluster {
 	return phase.Cluster{
 		PodRanges: pods, ServiceRanges: services, Domain: clusterDomain, Masters: c.apiAddresses(),
 		SANs: []string{c.gateway().address.String()}, CertificateLifetime: c.CertificateLifetime,
-		LoadBalancerAddresses: c.LoadBalancerAddresses,
+		APIAddress: c.APIAddress, LoadBalancerAddresses: c.LoadBalancerAddresses,
 	}
 }
 

@@ -57,6 +57,7 @@ var groupsOf = map[string][]string{
 	"csidrivers":                 {"storage.k8s.io"},
 	"csinodes":                   {"storage.k8s.io"},
 	"csistoragecapacities":       {"storage.k8s.io"},
+	"ipaddresses":                {"networking.k8s.io"},
 	"networkpolicies":            {"networking.k8s.io"},
 	"storageclasses":             {"storage.k8s.io"},
 	"volumeattachments":          {"storage.k8s.io"},

@@ -19,7 +19,7 @@ const fallbackCertificate = "apiserver-fallback"
 
 func (c Config) certificateSpec() certs.Master {
 	return certs.Master{
-		Name: c.Name, Address: c.Address, SecondaryAddress: c.SecondaryAddress, SANs: c.TLSSANs,
+		Name: c.Name, Address: c.Address, SecondaryAddress: c.SecondaryAddress, SANs: c.TLSSANs, APIAddress: c.APIAddress,
 		ServiceRange: c.ServiceRange, ClusterDomain: c.ClusterDomain, Lifetime: c.CertificateLifetime,
 	}
 }

@@ -38,6 +38,9 @@ func (m *master) components() []component.Component {
 		component.Component{Name: "certificates", Advisory: true, Run: m.keeper.Run},
 		component.Component{Name: "memory", Advisory: true, Run: m.api.limitMemory},
 	)
+	if m.APIAddress.IsValid() {
+		table = append(table, component.Component{Name: "api-address", Advisory: true, Run: m.floatAPIAddress})
+	}
 	if m.RoutePods {
 		table = append(table, component.Component{Name: "pod-routes", Run: m.routePods})
 	}
@@ -98,7 +101,7 @@ func (m *master) runControllers(ctx context.Context) error {
 		PodCIDR: m.PodRange, ServiceCIDR: m.ServiceRange, NodeGrace: m.NodeGrace,
 		Reserved: controllers.Reserved{
 			MasterPorts: []uint16{m.APIPort, m.ClientPort, m.PeerPort}, FirstNodePort: m.NodePorts.First, LastNodePort: m.NodePorts.Last,
-			Ranges: []netip.Prefix{m.PodRange, m.SecondaryPodRange, m.ServiceRange, m.SecondaryServiceRange},
+			Ranges: []netip.Prefix{m.PodRange, m.SecondaryPodRange, m.ServiceRange, m.SecondaryServiceRange}, APIAddress: m.APIAddress,
 		},
 		SecondaryPodCIDR: m.SecondaryPodRange, SecondaryServiceCIDR: m.SecondaryServiceRange,
 		NodeCIDRBits: m.nodePool(m.PodRange).Bits, SecondaryNodeCIDRBits: m.nodePool(m.SecondaryPodRange).Bits,

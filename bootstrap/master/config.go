@@ -28,6 +28,9 @@ type Config struct {
 	CertDir string
 	Address netip.Addr // the address advertised to other hosts
 
+	// APIAddress, if set, is a floating address of the API, which one of the masters holds.
+	APIAddress netip.Addr
+
 	APIPort, PeerPort, ClientPort uint16
 
 	InitialCluster string // initial store members, as in etcd's --initial-cluster

@@ -19,6 +19,7 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
 	"github.com/xebec-io/xebec/bootstrap/internal/member"
 	etcdclient "github.com/xebec-io/xebec/etcd/client"
+	"github.com/xebec-io/xebec/internal/announce"
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/pki"
 	"github.com/xebec-io/xebec/raftnode"
@@ -32,13 +33,15 @@ type master struct {
 	store   *member.Store // nil with Config.Etcd
 	api     *api
 
+	announcer *announce.Announcer // of Config.APIAddress
+
 	certificates map[string]*pki.Reloader // by name
 	keeper       *certs.Keeper
 }
 
 // Run runs a master until ctx ends.
 func Run(ctx context.Context, c Config) (err error) {
-	if err := errors.Join(c.checkControllers(), c.checkNetwork()); err != nil {
+	if err := errors.Join(c.checkControllers(), c.checkAPIAddress(), c.checkNetwork()); err != nil {
 		return err
 	}
 	defer func() {
@@ -49,6 +52,7 @@ func Run(ctx context.Context, c Config) (err error) {
 	m := &master{Config: c, metrics: prometheus.NewRegistry()}
 	m.metrics.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	m.set = component.NewSet(c.Logger, m.metrics)
+	m.announcer = announce.New(announce.Config{Name: c.Name, Assign: true, PreemptAfter: preemptAfter, Logger: c.Logger})
 	if err := m.openCertificates(ctx); err != nil {
 		return fmt.Errorf("certificates: %w", err)
 	}

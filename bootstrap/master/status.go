@@ -29,7 +29,7 @@ const peerTimeout = 4 * time.Second
 func (m *master) serveSelf(w http.ResponseWriter, r *http.Request) { respond(w, m.report(r.Context())) }
 
 func (m *master) report(ctx context.Context) *clusterapi.Report {
-	report := &clusterapi.Report{Components: m.set.Statuses()}
+	report := &clusterapi.Report{Components: m.set.Statuses(), APIAddress: m.APIAddress, HoldsAPIAddress: m.announcer.Holds(m.APIAddress)}
 	if err := m.api.Ready(ctx); err != nil {
 		report.NotReady = err.Error()
 	}

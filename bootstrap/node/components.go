@@ -33,6 +33,7 @@ func (n *node) components() []component.Component {
 		{Name: "network", Run: n.runNetwork},
 		{Name: "network-policy", Run: n.policies.Run},
 		{Name: "proxy", Run: n.runProxy},
+		{Name: "announcer", Advisory: true, Run: n.runAnnouncer},
 		{Name: "runtime", Run: n.runRuntime, Ready: n.prepareRuntime},
 		{Name: "kubelet", Run: n.runKubelet},
 	}...)

@@ -137,7 +137,7 @@ func (c Config) purgeDataDir() error {
 	if err := removeExcept(root, filepath.Join(root, kubeletdir.BuiltInVolumes)); err != nil {
 		return err
 	}
-	for _, name := range []string{"addresses", network.KeyFile, "runtime", "masters", "footprint.json"} {
+	for _, name := range []string{"addresses", network.KeyFile, "runtime", "masters", announcedFile, "footprint.json"} {
 		if err := mount.RemoveAll(filepath.Join(c.DataDir, name)); err != nil {
 			return err
 		}

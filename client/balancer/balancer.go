@@ -96,6 +96,18 @@ func (b *Balancer) Set(backends []string) {
 	}
 }
 
+// Healthy reports whether any master passes its health checks.
+func (b *Balancer) Healthy() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, to := range b.backends {
+		if to.failed < failures {
+			return true
+		}
+	}
+	return false
+}
+
 func (b *backend) closeAll() {
 	for p := range b.conns {
 		p.close()

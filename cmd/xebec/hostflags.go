@@ -27,7 +27,7 @@ var managedFlags = []string{
 
 // commonFlags are the flags of `server` and `node` that the help of `init` and `join` shows.
 var commonFlags = []string{
-	"tls-san", "certificate-lifetime", "backup", "backup-keep", "node-labels", "node-taints", "system-reserved", "max-pods", "eviction-hard",
+	"api-address", "tls-san", "certificate-lifetime", "backup", "backup-keep", "node-labels", "node-taints", "system-reserved", "max-pods", "eviction-hard",
 	"registry-mirror", "registry-ca", "insecure-registry", "resolv-conf", "network", "network-mtu", "container-runtime-endpoint",
 	"node-cidr-mask-size-ipv4", "node-cidr-mask-size-ipv6",
 }
@@ -140,6 +140,7 @@ func (h *hostFlags) complete(f *pflag.FlagSet) (bootstrap.HostConfig, error) {
 	if h.services != "" && err == nil {
 		err = parseRanges("--service-cluster-ip-range", h.services, &c.ServiceRange, &c.SecondaryServiceRange)
 	}
+	c.APIAddress = *h.server.Lookup("api-address").Value.(addressValue).Addr
 	// These fail only for a flag that does not exist.
 	c.TLSSANs, _ = h.server.GetStringSlice("tls-san")
 	c.CertificateLifetime, _ = h.server.GetDuration("certificate-lifetime")

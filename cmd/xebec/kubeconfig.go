@@ -45,6 +45,6 @@ func kubeconfigCommand() *cobra.Command {
 		},
 	}
 	target.AddFlags(c.Flags())
-	c.Flags().StringVar(&server, "server", "", "address of the API in the current context, such as a name given to --tls-san (default: a ready master)")
+	c.Flags().StringVar(&server, "server", "", "address of the API in the current context, such as a name given to --tls-san (default: the --api-address of the cluster, or a ready master)")
 	return c
 }

@@ -79,6 +79,7 @@ func serverCommand() *cobra.Command {
 			f.StringVar(&cfg.Name, "name", "", "name of this master, unique in the cluster")
 			f.StringVar(&cfg.DataDir, "data-dir", "/var/lib/xebec/server", "directory for this master's store and keys")
 			f.StringVar(&address, "advertise-address", "", "IP address at which other hosts reach this master"+pairUsage)
+			f.Var(addressValue{&cfg.APIAddress}, "api-address", apiAddressUsage)
 			f.Uint16Var(&cfg.APIPort, "secure-port", 6443, "port of the Kubernetes API")
 			f.BoolVar(&cfg.RoutePods, "route-pods", false, "add routes to the pods on a master that is not a node, to reach webhooks and aggregated APIs (needs root)")
 			f.StringVar((*string)(&cfg.Network), "network", string(network.Auto), networkUsage)

@@ -59,6 +59,7 @@ If --dir holds a cluster already, for example after a reboot, it is started with
 	f.IntVar(&cfg.Nodes, "nodes", cfg.Nodes, "number of nodes")
 	f.BoolVar(&cfg.Example, "example", cfg.Example, "start the example application")
 	f.StringVar((*string)(&cfg.Network), "network", "", networkUsage+" (default auto)")
+	f.Var(addressValue{&cfg.APIAddress}, "api-address", apiAddressUsage)
 	f.StringVar(&cfg.LoadBalancerAddresses, "load-balancer-addresses", "", poolUsage)
 	f.StringVar(&cfg.IPFamilies, "ip-families", "", familiesUsage+" (default ipv4)")
 	f.StringVar(&cfg.Disable, "disable", "", "comma-separated `names` of add-ons not to install: "+strings.Join(bootstrap.AddonNames(), ", "))
@@ -86,6 +87,7 @@ func withStoredSettings(cfg bootstrap.Config, given func(flag string) bool) boot
 		"nodes":                func() { cfg.Nodes = stored.Nodes },
 		"subnet":               func() { cfg.Subnet = stored.Subnet },
 		"isolated":             func() { cfg.Egress = stored.Egress },
+		"api-address":          func() { cfg.APIAddress = stored.APIAddress },
 		"example":              func() { cfg.Example = stored.Example },
 		"disable":              func() { cfg.Disable = stored.Disable },
 		"network":              func() { cfg.Network = stored.Network },

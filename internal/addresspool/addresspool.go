@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strings"
 	"unicode"
+
+	corev1 "k8s.io/api/core/v1"
 )
 
 // The ConfigMap in kube-system with the settings, and its keys.
@@ -91,14 +93,16 @@ func (p Pool) Contains(a netip.Addr) bool {
 	return slices.ContainsFunc(p, func(r Range) bool { return r.contains(a) })
 }
 
-// Has reports whether the pool has IPv4 addresses or, if ipv4 is false, IPv6 addresses.
-func (p Pool) Has(ipv4 bool) bool {
+// Has reports whether the pool has addresses of a family.
+func (p Pool) Has(family corev1.IPFamily) bool {
+	ipv4 := family == corev1.IPv4Protocol
 	return slices.ContainsFunc(p, func(r Range) bool { return r.First.Is4() == ipv4 })
 }
 
 // All yields the addresses of one family in order. It skips those that usually stand for a subnet
 // or its broadcast: IPv4 addresses that end in .0 or .255, and the first of an IPv6 /64.
-func (p Pool) All(ipv4 bool) iter.Seq[netip.Addr] {
+func (p Pool) All(family corev1.IPFamily) iter.Seq[netip.Addr] {
+	ipv4 := family == corev1.IPv4Protocol
 	return func(yield func(netip.Addr) bool) {
 		for _, r := range p {
 			for a := r.First; a.Is4() == ipv4 && r.contains(a); a = a.Next() {

@@ -28,7 +28,7 @@ func TestParse(t *testing.T) {
 		"192.0.2.1, 10.95.255.250-10.97.0.10": "overlaps 10.96.0.0/16",
 	} {
 		pool, err := Parse(text, netip.MustParsePrefix("10.96.0.0/16"), netip.Prefix{})
-		got := fmt.Sprint(slices.Collect(pool.All(true)), slices.Collect(pool.All(false)))
+		got := fmt.Sprint(slices.Collect(pool.All("IPv4")), slices.Collect(pool.All("IPv6")))
 		if err != nil {
 			got = err.Error()
 		}

@@ -61,6 +61,7 @@ type labHost struct {
 }
 
 func newLab(t testing.TB, assign bool) *lab {
+	namespacetest.NeedIPv6(t)
 	namespacetest.Enter(t)
 	l := &lab{TB: t, assign: assign, bridge: &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "br0", HardwareAddr: net.HardwareAddr{2, 0, 0, 0, 0, 1}}}}
 	l.must(netlink.LinkAdd(l.bridge))

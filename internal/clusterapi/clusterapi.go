@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/netip"
 	"strings"
 	"time"
 
@@ -48,6 +49,9 @@ type Report struct {
 	BacksUp    bool               `json:"backsUp,omitempty"`  // it writes backups whenever it leads
 	Backup     string             `json:"backup,omitempty"`   // what can be restored; only the leader reports it
 	Components []component.Status `json:"components"`
+
+	APIAddress      netip.Addr `json:"apiAddress,omitzero"` // the floating address that it is a candidate for
+	HoldsAPIAddress bool       `json:"holdsAPIAddress,omitempty"`
 }
 
 // The actions of a Change.

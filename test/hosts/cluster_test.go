@@ -40,7 +40,8 @@ func TestCluster(t *testing.T) {
 	pristine := map[*host]string{first: first.state(), last: last.state()}
 
 	start := time.Now()
-	out := first.run("xebec init --tls-san cluster.example.com", "There is no systemd")
+	out := first.run(fmt.Sprintf("xebec init --tls-san cluster.example.com --api-address %s --load-balancer-addresses %s-%s", s.apiAddress(), s.spare(1), s.spare(9)),
+		"There is no systemd", "xebec join "+s.apiAddress().String())
 	t.Log(out)
 	asMaster, asNode := s.joinLines(out)
 	t.Log(s.hosts[1].run(asMaster, "Standby: "+s.hosts[1].name, "tolerates no failure", "Add 1 master to tolerate 1 failure"))
@@ -64,6 +65,7 @@ func TestCluster(t *testing.T) {
 	healthy := fmt.Sprintf("%d voters, quorum %d, %[1]d healthy", *masters, *masters/2+1)
 	first.shows("xebec status", healthy)
 	t.Log(s.hosts[1].run("xebec status"))
+	first.shows("xebec status", "API address "+s.apiAddress().String()+": held by "+s.bridge.Name)
 	s.hosts[1].run("xebec member list", healthy)
 	if n := strings.Count(first.run("xebec kubectl get nodes -l site=test"), " Ready "); n != len(s.hosts) {
 		t.Errorf("%d nodes are Ready with the label from config.yaml", n)
@@ -75,22 +77,28 @@ func TestCluster(t *testing.T) {
 	stranger := s.addHost()
 	stranger.fails(asNode+" --master", "admits only nodes")
 	stranger.fails(asNode+" --name "+last.name, last.name)
+	stranger.fails("xebec init --api-address "+last.address.String(), "is in use by the host with the MAC address")
+	stranger.fails("xebec init --api-address 192.0.2.1", "no Ethernet interface")
+	stranger.fails("xebec init --load-balancer-addresses 10.96.0.0/24", "overlaps")
 	stranger.run("test ! -e /var/lib/xebec")
 	last.fails("xebec init", "already set up as node")
 
 	first.run(fmt.Sprintf(`xebec kubectl create secret docker-registry pull --docker-server %[1]s --docker-username user --docker-password secret
 		until xebec kubectl run web --image %[1]s/web:v1 --overrides '{"spec":{"nodeName":"%[2]s","imagePullSecrets":[{"name":"pull"}]}}' -- hello; do sleep 1; done
 		xebec kubectl create service nodeport web --tcp 80:8080 --node-port 30080 && xebec kubectl label pod web app=web`, registry, last.name))
-	s.eventually("reach the application through another host", func() error {
-		response, err := (&http.Client{Timeout: 5 * time.Second}).Get("http://" + first.address.String() + ":30080")
-		if err == nil {
-			response.Body.Close()
-		}
-		return err
-	})
+	first.run("xebec kubectl expose pod web --name balanced --type LoadBalancer --port 8080 --load-balancer-ip " + s.spare(9).String())
+	for _, address := range []string{first.address.String() + ":30080", s.spare(9).String() + ":8080"} {
+		s.eventually("reach the application at "+address, func() error {
+			response, err := (&http.Client{Timeout: 5 * time.Second}).Get("http://" + address)
+			if err == nil {
+				response.Body.Close()
+			}
+			return err
+		})
+	}
 
 	workstation := access.Target{Kubeconfig: filepath.Join(s.dir, "cluster.conf")}
-	s.must(os.WriteFile(workstation.Kubeconfig, []byte(first.run("xebec kubeconfig")), 0o600))
+	s.must(os.WriteFile(workstation.Kubeconfig, []byte(first.run("xebec kubeconfig", "https://"+s.apiAddress().String())), 0o600))
 	s.killMasters(workstation, healthy)
 
 	first.run("xebec kubectl cordon "+last.name+" && xebec status", "Ready,SchedulingDisabled")
@@ -140,6 +148,7 @@ func (s *site) killMasters(workstation access.Target, healthy string) {
 			}
 			return nil
 		})
+		s.awaitAPIAddress(workstation)
 		down[0].run("xebec status", "unreachable")
 		if out, err := exec.Command(s.xebec, "kubectl", "--kubeconfig", workstation.Kubeconfig, "get", "nodes").CombinedOutput(); err != nil {
 			s.Errorf("kubectl on the workstation without %s: %v\n%s", down[0].name, err, out)

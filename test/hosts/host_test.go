@@ -197,6 +197,6 @@ func (s *site) joinLines(out string) (master, node string) {
 func (h *host) state() string {
 	h.Helper()
 	return h.run(`find /opt /root /run /var/lib /var/log /usr/local/bin /etc/cni /etc/xebec 2>/dev/null | grep -v /root/.kube | sort
-		cut -d' ' -f2 /proc/self/mounts | sort; sed -n 's/:.*//p' /proc/net/dev; cat /proc/net/route /proc/sys/net/ipv4/ip_forward
+		cut -d' ' -f2 /proc/self/mounts | sort; sed -n 's/:.*//p' /proc/net/dev; cat /proc/net/route /proc/net/fib_trie /proc/sys/net/ipv4/ip_forward
 		cat /proc/[0-9]*/comm 2>/dev/null | grep -E 'xebec|containerd|pause' | sort; ls -d /sys/fs/cgroup/*/xebec/` + h.name + ` 2>/dev/null || true`)
 }

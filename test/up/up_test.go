@@ -34,6 +34,7 @@ func TestCluster(t *testing.T) {
 	if !t.Run("service", c.testService) || !t.Run("rollout", c.testRollout) || !t.Run("leader dies", c.testLeaderDies) {
 		return
 	}
+	t.Run("load balancer", c.testLoadBalancer)
 	t.Run("container dies", c.testContainerDies)
 	t.Run("node goes", c.testNodeGoes)
 	t.Run("image import", c.testImportWithNodeDown)
@@ -63,11 +64,18 @@ func (c *cluster) testService(t *testing.T) {
 }
 
 // get asks the service at the first node.
-func (c *cluster) get() (string, error) {
+func (c *cluster) get() (string, error) { return fetch(netip.AddrPortFrom(c.address(101), 30090)) }
+
+// address returns the address of the cluster's subnet with that last byte.
+func (c *cluster) address(host byte) netip.Addr {
+	a := c.Subnet.Addr().As4()
+	a[3] = host
+	return netip.AddrFrom4(a)
+}
+
+func fetch(from netip.AddrPort) (string, error) {
 	client := http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
-	node := c.Subnet.Addr().As4()
-	node[3] = 101
-	resp, err := client.Get(fmt.Sprintf("http://%s:30090", netip.AddrFrom4(node)))
+	resp, err := client.Get("http://" + from.String())
 	if err != nil {
 		return "", err
 	}

@@ -65,6 +65,7 @@ type Master struct {
 	Address          netip.Addr
 	SecondaryAddress netip.Addr // optional
 	SANs             []string   // further DNS names and IP addresses of the API server
+	APIAddress       netip.Addr // the API's floating address, if it has one
 	ServiceRange     netip.Prefix
 	ClusterDomain    string        // empty: cluster.local
 	Lifetime         time.Duration // 0: pki.DefaultLifetime
@@ -83,6 +84,9 @@ func (m Master) leaves() []leaf {
 	}
 	if m.ServiceRange.IsValid() {
 		service = append(service, m.ServiceRange.Masked().Addr().Next().String())
+	}
+	if m.APIAddress.IsValid() {
+		service = append(service, m.APIAddress.String())
 	}
 	return []leaf{
 		{APIServer, ClusterCA, withNames(pki.Subject{User: "kube-apiserver"}, own, service, m.SANs)},

@@ -35,13 +35,14 @@ type Info struct {
 	NodeCIDRBits map[dualstack.Family]int `json:"nodeCIDRBits,omitempty"`
 	// Network is the mode that a new host uses unless it is given another.
 	Network     string        `json:"network,omitempty"`
-	SANs        []string      `json:"sans"`        // the values of --tls-san
-	Lifetime    time.Duration `json:"lifetime"`    // of certificates; 0: the default
-	Masters     []string      `json:"masters"`     // API addresses, host:port
-	LiveMasters []string      `json:"liveMasters"` // those of Masters that serve now
-	SharedFlags []string      `json:"sharedFlags"` // see Server.SharedFlags
-	PeerURLs    []string      `json:"peerURLs"`    // of the store's members
-	Hosts       []Host        `json:"hosts"`       // includes those that have only begun to join
+	APIAddress  netip.Addr    `json:"apiAddress,omitzero"` // the value of --api-address
+	SANs        []string      `json:"sans"`                // the values of --tls-san
+	Lifetime    time.Duration `json:"lifetime"`            // of certificates; 0: the default
+	Masters     []string      `json:"masters"`             // API addresses, host:port
+	LiveMasters []string      `json:"liveMasters"`         // those of Masters that serve now
+	SharedFlags []string      `json:"sharedFlags"`         // see Server.SharedFlags
+	PeerURLs    []string      `json:"peerURLs"`            // of the store's members
+	Hosts       []Host        `json:"hosts"`               // includes those that have only begun to join
 }
 
 // Host is a name and an address that are taken.

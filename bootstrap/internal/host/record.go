@@ -41,6 +41,9 @@ type Record struct {
 	Masters       []string         `json:"masters"` // API addresses when the host was set up
 	PeerURLs      []string         `json:"peerURLs,omitempty"`
 
+	// APIAddress is the floating address of the API that `xebec init` or `xebec join` has last seen.
+	APIAddress netip.Addr `json:"apiAddress,omitzero"`
+
 	Program     string         `json:"program"`
 	ConfigFile  string         `json:"configFile"`
 	Flags       map[Role]Flags `json:"flags"`

@@ -11,7 +11,7 @@ import (
 // CertifyMaster issues a master's certificates from the CAs in its own directory.
 func (c Cluster) CertifyMaster(h host.Host) error {
 	m := certs.Master{
-		Name: h.Name(), Address: h.Addresses()[0], SecondaryAddress: h.Addresses()[1], SANs: c.SANs,
+		Name: h.Name(), Address: h.Addresses()[0], SecondaryAddress: h.Addresses()[1], SANs: c.SANs, APIAddress: c.APIAddress,
 		ServiceRange: c.ServiceRanges[0], ClusterDomain: c.Domain, Lifetime: c.CertificateLifetime,
 	}
 	if err := m.Ensure(h.CertDir(host.Master), time.Now()); err != nil {

@@ -50,8 +50,9 @@ func Run(ctx context.Context, progress io.Writer, phases []Phase) error {
 type Cluster struct {
 	PodRanges, ServiceRanges dualstack.Ranges
 	Domain                   string
-	Masters                  []string // API addresses, host:port
-	SANs                     []string // further names of the API server
+	Masters                  []string   // API addresses, host:port
+	SANs                     []string   // further names of the API server
+	APIAddress               netip.Addr // floats among the masters; zero: none
 	CertificateLifetime      time.Duration
 	LoadBalancerAddresses    string // the address pool; empty: the stored one stays
 }

@@ -37,6 +37,10 @@ type Config struct {
 
 	PodRanges, ServiceRanges dualstack.Ranges
 
+	APIAddress netip.Addr // the floating address of the API
+	// APIAddressKnown means that the cluster may hold the address already.
+	APIAddressKnown bool
+
 	ExternalRuntime bool   // the node uses a container runtime that is already there
 	RuntimeDir      string // holds the runtime's programs instead of the bundle
 
@@ -80,6 +84,7 @@ var checks = []struct {
 	{"ipv6", checkIPv6},
 	{"name", checkName},
 	{"address", checkAddress},
+	{"api-address", checkAPIAddress},
 	{"ports", checkPorts},
 	{"ranges", checkRanges},
 	{"firewall", checkFirewall},

@@ -34,7 +34,9 @@ const (
 	all = "all"
 	// roundTimeout bounds the requests of one plan. The next one continues the work.
 	roundTimeout = 2 * time.Minute
-	byService    = "loadBalancerService"
+	// maxRetryDelay caps the back-off, which all Services share with one whose writes keep failing.
+	maxRetryDelay = 5 * time.Second
+	byService     = "loadBalancerService"
 )
 
 // Controller keeps the statuses of Services and the IPAddress objects of the pool.
@@ -97,14 +99,22 @@ func (c *Controller) sync(ctx context.Context, _ string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()
-	if err := c.refresh(ctx, &s); err != nil {
-		return err
+	err := c.refresh(ctx, &s)
+	if err == nil {
+		err = c.carryOut(ctx, plan(s))
 	}
-	todo := plan(s)
+	if err != nil {
+		c.AddAfter(all, maxRetryDelay)
+	}
+	return err
+}
+
+// carryOut goes on after a failure, which thus affects only its own Service.
+func (c *Controller) carryOut(ctx context.Context, todo changes) error {
 	var errs []error
 	for _, u := range todo.services {
 		if err := c.apply(ctx, u); err != nil {
-			errs = append(errs, fmt.Errorf("Service %s: %w", nameOf(u.service), err))
+			errs = append(errs, fmt.Errorf("update Service %s: %w", nameOf(u.service), err))
 		}
 	}
 	for _, object := range todo.release {
@@ -168,11 +178,11 @@ func (c *Controller) refresh(ctx context.Context, s *state) error {
 	return nil
 }
 
-func (c *Controller) endpointNodes(service *corev1.Service, ipv4 bool) map[string]bool {
+func (c *Controller) endpointNodes(service *corev1.Service, family corev1.IPFamily) map[string]bool {
 	nodes := map[string]bool{}
 	for _, slice := range informer.ByIndex[discoveryv1.EndpointSlice](c.slices, byService, nameOf(service).String()) {
 		for _, e := range slice.Endpoints {
-			if string(slice.AddressType) == string(familyOf(ipv4)) && e.NodeName != nil && (e.Conditions.Ready == nil || *e.Conditions.Ready) {
+			if string(slice.AddressType) == string(family) && e.NodeName != nil && (e.Conditions.Ready == nil || *e.Conditions.Ready) {
 				nodes[*e.NodeName] = true
 			}
 		}

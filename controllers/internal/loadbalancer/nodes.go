@@ -38,17 +38,17 @@ func summarize(n *corev1.Node) node {
 	return node{name: n.Name, all: addresses, usable: ready && !excluded}
 }
 
-func (n node) address(ipv4 bool) netip.Addr { return ofFamily(n.all, ipv4) }
+func (n node) address(family corev1.IPFamily) netip.Addr { return ofFamily(n.all, family) }
 
 func isLocal(service *corev1.Service) bool {
 	return service.Spec.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal
 }
 
 // eligible returns the nodes that can take a Service's traffic of one family.
-func (s state) eligible(service *corev1.Service, ipv4 bool) (nodes []node) {
+func (s state) eligible(service *corev1.Service, family corev1.IPFamily) (nodes []node) {
 	var endpoints map[string]bool
 	if isLocal(service) {
-		endpoints = s.endpoints(service, ipv4)
+		endpoints = s.endpoints(service, family)
 	}
 	for _, n := range s.nodes {
 		if n.usable && (!isLocal(service) || endpoints[n.name]) {
@@ -123,17 +123,17 @@ func (s state) assignNodes(service *corev1.Service, holders portHolders, hasNode
 		listed[a] = hasNodes
 	}
 	o := outcome{source: fromNodes}
-	for _, ipv4 := range families(service) {
-		nodes := slices.DeleteFunc(s.eligible(service, ipv4), func(n node) bool { return !n.address(ipv4).IsValid() })
-		inUse := func(n node) bool { return listed[n.address(ipv4)] }
+	for _, family := range service.Spec.IPFamilies {
+		nodes := slices.DeleteFunc(s.eligible(service, family), func(n node) bool { return !n.address(family).IsValid() })
+		inUse := func(n node) bool { return listed[n.address(family)] }
 		if len(nodes) == 0 {
-			o.problem = noNodes(service, ipv4)
+			o.problem = noNodes(service, family)
 			// An empty status would serve no client better, and would give the ports away.
 			nodes = slices.DeleteFunc(slices.Clone(s.nodes), func(n node) bool { return !inUse(n) })
 		}
 		var addresses []netip.Addr
 		for _, n := range bounded(service, nodes, inUse) {
-			addresses = append(addresses, n.address(ipv4))
+			addresses = append(addresses, n.address(family))
 		}
 		slices.SortFunc(addresses, netip.Addr.Compare)
 		o.addresses = append(o.addresses, slices.Compact(addresses)...)
@@ -146,16 +146,9 @@ func (s state) assignNodes(service *corev1.Service, holders portHolders, hasNode
 	return o
 }
 
-func noNodes(service *corev1.Service, ipv4 bool) *problem {
+func noNodes(service *corev1.Service, family corev1.IPFamily) *problem {
 	if isLocal(service) {
-		return problemf("NoNodes", "No node can take %s traffic: with externalTrafficPolicy Local, it needs a ready endpoint of the Service", familyOf(ipv4))
+		return problemf("NoNodes", "No node can take %s traffic: with externalTrafficPolicy Local, it needs a ready endpoint of the Service", family)
 	}
-	return problemf("NoNodes", "No Ready node has an %s address and lacks the label %s", familyOf(ipv4), corev1.LabelNodeExcludeBalancers)
-}
-
-func familyOf(ipv4 bool) corev1.IPFamily {
-	if ipv4 {
-		return corev1.IPv4Protocol
-	}
-	return corev1.IPv6Protocol
+	return problemf("NoNodes", "No Ready node has an %s address and lacks the label %s", family, corev1.LabelNodeExcludeBalancers)
 }

@@ -30,7 +30,7 @@ type state struct {
 	services []*corev1.Service // at least those that are relevant
 	nodes    []node            // by name
 	// endpoints returns the nodes with a ready endpoint of a Service in one family.
-	endpoints func(service *corev1.Service, ipv4 bool) map[string]bool
+	endpoints func(service *corev1.Service, family corev1.IPFamily) map[string]bool
 	addresses []*networkingv1.IPAddress // of all managers
 	now       metav1.Time
 }
@@ -124,41 +124,52 @@ func withdrawn(service *corev1.Service) *corev1.ServiceStatus {
 	return status
 }
 
-func (s state) assign(service *corev1.Service, pool *allocator, ports portHolders) outcome {
-	hasPool := pool.inUseBy(service)
-	hasNodes := !hasPool && len(ownAddresses(service)) > 0
-	want, invalid := parseRequest(service)
-	if s.settings.invalid != nil || s.settings.missing && (hasPool || hasNodes) {
-		if invalid == nil && s.settings.invalid != nil {
-			invalid = problemf("InvalidSettings", "%v", s.settings.invalid)
+// assign gives a Service what it asks for. If that fails, the Service keeps what it has.
+func (s state) assign(service *corev1.Service, pool *allocator, ports portHolders) (o outcome) {
+	var current source
+	if pool.inUseBy(service) {
+		current = fromPool
+	} else if len(ownAddresses(service)) > 0 {
+		current = fromNodes
+	}
+	want, refusal := parseRequest(service)
+	switch {
+	case refusal != nil:
+	case s.settings.invalid != nil:
+		refusal = problemf("InvalidSettings", "%v", s.settings.invalid)
+	case s.settings.missing && (current == fromPool || service.Spec.LoadBalancerClass == nil):
+		refusal = problemf("NoSettings", "ConfigMap kube-system/%s is missing: create it again", addresspool.ConfigMap)
+	default:
+		chosen := s.choose(service, want.source, current)
+		if chosen == fromPool {
+			o = pool.assign(service, want.addresses)
+		} else {
+			o = s.assignNodes(service, ports, current == fromNodes)
 		}
-	} else if invalid == nil {
-		chosen := cmp.Or(want.source, s.settings.source)
-		if chosen == automatic || chosen == noSource {
-			chosen = fromNodes
-			if !hasNodes && slices.ContainsFunc(families(service), s.settings.pool.Has) {
-				chosen = fromPool
-			}
-		}
-		if chosen == fromNodes {
-			return s.assignNodes(service, ports, hasNodes)
-		}
-		o := pool.assign(service, want.addresses)
-		if len(o.addresses) > 0 || !hasNodes {
+		if len(o.addresses) > 0 || chosen == current {
 			return o
 		}
-		invalid = o.problem
+		refusal = o.problem
 	}
-
-	// The Service cannot have what it asks for, so it keeps what it has.
-	var o outcome
-	if hasPool {
+	switch current {
+	case fromPool:
 		o = pool.keep(service)
-	} else if hasNodes {
+	case fromNodes:
 		o = s.assignNodes(service, ports, true)
 	}
-	o.problem = cmp.Or(o.problem, invalid)
+	o.problem = cmp.Or(o.problem, refusal)
 	return o
+}
+
+// choose returns fromPool or fromNodes.
+func (s state) choose(service *corev1.Service, requested, current source) source {
+	if chosen := cmp.Or(requested, s.settings.source); chosen == fromPool || chosen == fromNodes {
+		return chosen
+	}
+	if current != fromNodes && slices.ContainsFunc(service.Spec.IPFamilies, s.settings.pool.Has) {
+		return fromPool
+	}
+	return fromNodes
 }
 
 // status returns the new status and the new condition. Each is nil if it has not changed.
@@ -208,14 +219,6 @@ func ownAddresses(service *corev1.Service) []netip.Addr {
 		return nil
 	}
 	return statusAddresses(service)
-}
-
-// families returns, for each IP family of a Service, whether it is IPv4.
-func families(service *corev1.Service) (ipv4 []bool) {
-	for _, f := range service.Spec.IPFamilies {
-		ipv4 = append(ipv4, f == corev1.IPv4Protocol)
-	}
-	return ipv4
 }
 
 func nameOf(service *corev1.Service) cache.ObjectName { return cache.MetaObjectToName(service) }

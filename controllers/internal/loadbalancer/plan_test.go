@@ -34,7 +34,7 @@ func newWorld() *world {
 	w := &world{data: map[string]string{}}
 	w.cluster = Cluster{MasterPorts: []uint16{7443}, APIAddress: netip.MustParseAddr("10.0.0.9")}
 	w.nodes = []node{newNode("n1", "10.0.0.1", "fd00::1"), newNode("n2", "10.0.0.2")}
-	w.endpoints = func(*corev1.Service, bool) map[string]bool { return w.ready }
+	w.endpoints = func(*corev1.Service, corev1.IPFamily) map[string]bool { return w.ready }
 	return w
 }
 
@@ -203,7 +203,7 @@ func TestPlan(t *testing.T) {
 			pool,
 			{add("a"), "a[10.0.0.10] /10.0.0.10"},
 			{func(w *world) { w.data = map[string]string{"adresses": "10.0.0.10"}; w.get("b") }, "a[10.0.0.10]InvalidSettings b[]InvalidSettings /10.0.0.10"},
-			{func(w *world) { w.data = nil; w.remove("b") }, "a[10.0.0.10] /10.0.0.10"},
+			{func(w *world) { w.data = nil; w.remove("b") }, "a[10.0.0.10]NoSettings /10.0.0.10"},
 		},
 		"requests": {
 			pool,
@@ -235,7 +235,8 @@ func TestPlan(t *testing.T) {
 			{func(w *world) { annotate(sourceAnnotation, "")(w); pool.change(w) }, "a" + nodes},
 			{set("default", "pool"), "a[10.0.0.10] /10.0.0.10"},
 			{annotate(sourceAnnotation, "node"), "a[10.0.0.10]InvalidRequest /10.0.0.10"},
-			{annotate(sourceAnnotation, "nodes"), "a" + nodes},
+			{func(w *world) { annotate(sourceAnnotation, "nodes")(w); port("a", 22)(w) }, "a[10.0.0.10]PortReserved /10.0.0.10"},
+			{port("a", 80), "a" + nodes},
 		},
 		"announcers": {
 			pool,

@@ -106,8 +106,8 @@ func (p *allocator) inUseBy(service *corev1.Service) bool {
 // keep returns the addresses that a Service has, and adds none.
 func (p *allocator) keep(service *corev1.Service) outcome {
 	o := outcome{source: fromPool}
-	for _, ipv4 := range families(service) {
-		if a := ofFamily(p.current(service), ipv4); a.IsValid() {
+	for _, family := range service.Spec.IPFamilies {
+		if a := ofFamily(p.current(service), family); a.IsValid() {
 			o.addresses = append(o.addresses, a)
 		}
 	}
@@ -118,16 +118,16 @@ func (p *allocator) keep(service *corev1.Service) outcome {
 func (p *allocator) assign(service *corev1.Service, requested []netip.Addr) outcome {
 	const where = "ConfigMap kube-system/" + addresspool.ConfigMap
 	o, name := outcome{source: fromPool}, nameOf(service)
-	for _, ipv4 := range families(service) {
-		a := ofFamily(p.current(service), ipv4)
-		want := ofFamily(requested, ipv4)
+	for _, family := range service.Spec.IPFamilies {
+		a := ofFamily(p.current(service), family)
+		want := ofFamily(requested, family)
 		switch holder, taken := p.users[want]; {
 		case !want.IsValid():
-			if a.IsValid() || !p.settings.pool.Has(ipv4) {
+			if a.IsValid() || !p.settings.pool.Has(family) {
 				break
 			}
-			if a = p.free(ipv4); !a.IsValid() {
-				o.problem = problemf("PoolExhausted", "The pool has no free %s address: add some to %s", familyOf(ipv4), where)
+			if a = p.free(family); !a.IsValid() {
+				o.problem = problemf("PoolExhausted", "The pool has no free %s address: add some to %s", family, where)
 			}
 		case !p.settings.pool.Contains(want):
 			o.problem = problemf("AddressNotInPool", "The requested address %s is not in the pool: choose another, or add it to %s", want, where)
@@ -146,8 +146,8 @@ func (p *allocator) assign(service *corev1.Service, requested []netip.Addr) outc
 	return o
 }
 
-func (p *allocator) free(ipv4 bool) netip.Addr {
-	for a := range p.settings.pool.All(ipv4) {
+func (p *allocator) free(family corev1.IPFamily) netip.Addr {
+	for a := range p.settings.pool.All(family) {
 		if _, taken := p.users[a]; !taken && !p.requested[a] {
 			return a
 		}
@@ -183,7 +183,7 @@ func (p *allocator) record(service *corev1.Service, addresses []netip.Addr) (wri
 
 func (p *allocator) announcers(service *corev1.Service, a netip.Addr, old []string) string {
 	var names []string
-	for _, n := range bounded(service, p.eligible(service, a.Is4()), func(n node) bool { return slices.Contains(old, n.name) }) {
+	for _, n := range bounded(service, p.eligible(service, familyOf(a)), func(n node) bool { return slices.Contains(old, n.name) }) {
 		names = append(names, n.name)
 	}
 	slices.Sort(names)
@@ -193,7 +193,7 @@ func (p *allocator) announcers(service *corev1.Service, a netip.Addr, old []stri
 func newObject(service *corev1.Service, a netip.Addr) *networkingv1.IPAddress {
 	return &networkingv1.IPAddress{
 		ObjectMeta: metav1.ObjectMeta{Name: a.String(), Labels: map[string]string{
-			networkingv1.LabelManagedBy: addresspool.Manager, networkingv1.LabelIPAddressFamily: string(familyOf(a.Is4())),
+			networkingv1.LabelManagedBy: addresspool.Manager, networkingv1.LabelIPAddressFamily: string(familyOf(a)),
 		}},
 		Spec: networkingv1.IPAddressSpec{
 			ParentRef: &networkingv1.ParentReference{Resource: "services", Namespace: service.Namespace, Name: service.Name},

@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/xebec-io/xebec/internal/addresspool"
+	"github.com/xebec-io/xebec/internal/dualstack"
 )
 
 // request is what a Service asks for.
@@ -33,9 +34,9 @@ func parseRequest(service *corev1.Service) (request, *problem) {
 		switch {
 		case err != nil || a.Zone() != "" || a.Is4In6():
 			return invalid("The requested address %.100q is not an IP address", text)
-		case !slices.Contains(families(service), a.Is4()):
+		case !slices.Contains(service.Spec.IPFamilies, familyOf(a)):
 			return invalid("The requested address %s is of none of the Service's IP families: set spec.ipFamilyPolicy", a)
-		case ofFamily(r.addresses, a.Is4()).IsValid():
+		case ofFamily(r.addresses, familyOf(a)).IsValid():
 			return invalid("Two addresses of one family are requested: name at most one IPv4 and one IPv6 address")
 		case r.source == fromNodes:
 			return invalid("Only an address from the pool can be requested: remove it, or the annotation %s", sourceAnnotation)
@@ -45,10 +46,12 @@ func parseRequest(service *corev1.Service) (request, *problem) {
 	return r, nil
 }
 
+func familyOf(a netip.Addr) corev1.IPFamily { return corev1.IPFamily(dualstack.FamilyOf(a)) }
+
 // ofFamily returns the first address of a family, or the zero address.
-func ofFamily(list []netip.Addr, ipv4 bool) netip.Addr {
+func ofFamily(list []netip.Addr, family corev1.IPFamily) netip.Addr {
 	for _, a := range list {
-		if a.Is4() == ipv4 {
+		if familyOf(a) == family {
 			return a
 		}
 	}

@@ -1,0 +1,46 @@
+package up
+
+import (
+	"fmt"
+	"net/netip"
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// A LoadBalancer Service is reached at the nodes' addresses, then at one from a pool that is added
+// later, and that address moves to another node.
+func (c *cluster) testLoadBalancer(t *testing.T) {
+	// reach returns the node of the pod that responds, once the Service has exactly these addresses.
+	reach := func(not string, hosts ...byte) (node string) {
+		t.Helper()
+		c.Eventually("reach the load balancer", func() error {
+			service, err := c.API.CoreV1().Services("default").Get(t.Context(), "balanced", metav1.GetOptions{})
+			if err != nil {
+				return err
+			}
+			for i, host := range hosts {
+				if list := service.Status.LoadBalancer.Ingress; len(list) != len(hosts) || list[i].IP != c.address(host).String() {
+					return fmt.Errorf("its status is %+v", service.Status)
+				}
+				answer, err := fetch(netip.AddrPortFrom(c.address(host), 8088))
+				if node = answer[strings.LastIndex(answer, " ")+1:]; err != nil || node == not {
+					return fmt.Errorf("got %q, %v", answer, err)
+				}
+			}
+			return nil
+		})
+		return node
+	}
+	c.Kubectl("expose", "deployment", "web", "--name", "balanced", "--type", "LoadBalancer", "--port", "8088", "--target-port", "8080")
+	reach("", 101, 102)
+
+	c.Kubectl("-n", "kube-system", "patch", "configmap", "xebec-load-balancer", "-p", fmt.Sprintf(`{"data":{"addresses":"%s/29"}}`, c.address(224)))
+	c.Kubectl("patch", "service", "balanced", "-p", fmt.Sprintf(`{"spec":{"externalTrafficPolicy":"Local","loadBalancerIP":"%s"}}`, c.address(230)))
+	holder := reach("", 230)
+	c.Kubectl("label", "node", holder, corev1.LabelNodeExcludeBalancers+"=")
+	reach(holder, 230)
+	c.Kubectl("label", "node", holder, corev1.LabelNodeExcludeBalancers+"-")
+}
