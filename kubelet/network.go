@@ -206,3 +206,19 @@ func podRanges(object *corev1.Node) ([]netip.Prefix, error) {
 	}
 	return ranges, nil
 }
+
+// portMappings returns the pod's host ports, for a CNI plugin such as portmap. Xebec's own pod network
+// leaves them to the proxy.
+func portMappings(pod *corev1.Pod) []*cri.PortMapping {
+	var list []*cri.PortMapping
+	for _, c := range pod.Spec.Containers {
+		for _, p := range c.Ports {
+			if p.HostPort != 0 {
+				list = append(list, &cri.PortMapping{
+					Protocol: cri.Protocol(cri.Protocol_value[string(p.Protocol)]), ContainerPort: p.ContainerPort, HostPort: p.HostPort, HostIp: p.HostIP,
+				})
+			}
+		}
+	}
+	return list
+}

@@ -39,10 +39,7 @@ var table = []struct {
 			terminationMessagePolicy securityContext stdin stdinOnce tty`, ""},
 	}},
 	{corev1.EphemeralContainer{}, all("targetContainerName")},
-	{corev1.ContainerPort{}, []row{
-		{implemented, "name containerPort", ""},
-		{irrelevant, "hostPort hostIP protocol", "for the node's proxy"},
-	}},
+	{corev1.ContainerPort{}, all("name containerPort hostPort hostIP protocol")},
 	{corev1.ResourceRequirements{}, all("limits requests claims")},
 	{corev1.ResourceClaim{}, all("name request")},
 	{corev1.PodResourceClaim{}, all("name resourceClaimName resourceClaimTemplateName")},
