@@ -14,7 +14,7 @@ var stateScripts = map[string]string{
 	"unit":    "systemctl list-units --all --no-legend --plain 'xebec*'",
 	"mount":   "findmnt --raw --noheadings --output TARGET,FSTYPE",
 	"link":    "ls /sys/class/net; ip -brief -4 address",
-	"route":   "ip -4 route show table all; ip rule",
+	"route":   "ip -4 route show table all; ip -6 route show root fd00::/8; ip rule",
 	"rule":    "nft --stateless list ruleset",
 	"cgroup":  "find /sys/fs/cgroup -mindepth 1 -maxdepth 1 -type d ! -name '*.mount'",
 	"process": "pgrep -a 'xebec|containerd|pause|httpd' || true",
