@@ -29,7 +29,6 @@ type ruleConfig struct {
 type ruleSet struct {
 	family  dualstack.Family
 	header  nftexpr.Family
-	peers   *nftwatch.Sets
 	watch   *nftwatch.Table
 	wanted  ruleConfig
 	written bool
@@ -61,7 +60,7 @@ func (s *ruleSet) write(c ruleConfig) error {
 		return nftexpr.Remove(s.tableFamily(), tableName)
 	}
 	same := c.pods == s.wanted.pods && c.tunnels == s.wanted.tunnels && slices.Equal(c.vxlanPeers, s.wanted.vxlanPeers)
-	if s.written && same && s.watch.Intact() && s.peers.Intact() {
+	if s.written && same && s.watch.Intact() {
 		return nil
 	}
 	s.wanted, s.written = c, false
@@ -74,16 +73,14 @@ func (s *ruleSet) write(c ruleConfig) error {
 	if c.pods.IsValid() {
 		addPodRules(t, s.header, c)
 	}
-	sets := map[string]int{}
 	if len(c.vxlanPeers) > 0 {
 		addVXLANFilter(t, s.header, c)
-		sets[peerSet] = len(c.vxlanPeers)
 	}
 	if err := t.Commit(); err != nil {
 		return err
 	}
-	s.written, s.peers = true, s.watch.Sets(sets)
-	s.watch.Written(t.Rules)
+	s.written = true
+	s.watch.Written(t.Rules, t.Elements)
 	return nil
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/google/nftables/binaryutil"
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
+	corev1 "k8s.io/api/core/v1"
 )
 
 const register = unix.NFT_REG_1
@@ -79,6 +80,9 @@ func interfaceName(key expr.MetaKey, name string) []expr.Any {
 	return []expr.Any{&expr.Meta{Key: key, Register: register}, equals(padded)}
 }
 
+// Protocols has the numbers of the API's transport protocols.
+var Protocols = map[corev1.Protocol]byte{corev1.ProtocolTCP: unix.IPPROTO_TCP, corev1.ProtocolUDP: unix.IPPROTO_UDP, corev1.ProtocolSCTP: unix.IPPROTO_SCTP}
+
 // Protocol matches a transport protocol.
 func Protocol(number byte) []expr.Any {
 	return []expr.Any{&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: register}, equals([]byte{number})}
@@ -101,11 +105,7 @@ func transportRange(offset uint32, first, last []byte) []expr.Any {
 
 // Established matches the packets of connections that have seen a reply, and those related to one.
 func Established() []expr.Any {
-	return []expr.Any{
-		&expr.Ct{Key: expr.CtKeySTATE, Register: register},
-		mask(binaryutil.NativeEndian.PutUint32(expr.CtStateBitESTABLISHED | expr.CtStateBitRELATED)),
-		&expr.Cmp{Op: expr.CmpOpNeq, Register: register, Data: make([]byte, 4)},
-	}
+	return anyBit(&expr.Ct{Key: expr.CtKeySTATE, Register: register}, expr.CtStateBitESTABLISHED|expr.CtStateBitRELATED, expr.CmpOpNeq)
 }
 
 // ClampMSS lowers the segment size in TCP handshakes to what the routes in both directions carry.

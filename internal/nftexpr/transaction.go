@@ -21,19 +21,29 @@ const (
 // Transaction collects changes to one table, which take effect together or not at all.
 type Transaction struct {
 	*nftables.Conn
-	Table *nftables.Table
-	Rules int // added so far
-	err   error
+	Table    *nftables.Table
+	Rules    int // added so far
+	Elements int // added so far, less those deleted
+	err      error
+}
+
+// Connect returns a connection that can carry large transactions.
+func Connect(options ...nftables.ConnOption) (*nftables.Conn, error) {
+	conn, err := nftables.New(append(options, nftables.WithSockOptions(func(c *netlink.Conn) error {
+		// Without this option, each acknowledgement of an error repeats its request.
+		return errors.Join(c.SetWriteBuffer(bufferSize), c.SetReadBuffer(bufferSize), c.SetOption(netlink.CapAcknowledge, true))
+	}))...)
+	if err != nil {
+		return nil, fmt.Errorf("nftables: %w", err)
+	}
+	return conn, nil
 }
 
 // Begin starts a transaction that creates the table if it is missing.
 func Begin(family nftables.TableFamily, name string) (*Transaction, error) {
-	conn, err := nftables.New(nftables.WithSockOptions(func(c *netlink.Conn) error {
-		// Without this option, each acknowledgement of an error repeats its request.
-		return errors.Join(c.SetWriteBuffer(bufferSize), c.SetReadBuffer(bufferSize), c.SetOption(netlink.CapAcknowledge, true))
-	}))
+	conn, err := Connect()
 	if err != nil {
-		return nil, fmt.Errorf("nftables: %w", err)
+		return nil, err
 	}
 	return &Transaction{Conn: conn, Table: conn.AddTable(&nftables.Table{Family: family, Name: name})}, nil
 }
@@ -53,10 +63,28 @@ func (t *Transaction) Rule(c *nftables.Chain, parts ...[]expr.Any) {
 func (t *Transaction) Set(s *nftables.Set, elements []nftables.SetElement) *nftables.Set {
 	s.Table = t.Table
 	t.err = errors.Join(t.err, t.AddSet(s, nil))
+	t.Add(s, elements)
+	return s
+}
+
+// Add adds elements to a set.
+func (t *Transaction) Add(s *nftables.Set, elements []nftables.SetElement) {
 	for chunk := range slices.Chunk(elements, maxElements) {
 		t.err = errors.Join(t.err, t.SetAddElements(s, chunk))
 	}
-	return s
+	if !s.Dynamic {
+		t.Elements += len(elements)
+	}
+}
+
+// Delete deletes elements from a set. The transaction fails if one of them is missing.
+func (t *Transaction) Delete(s *nftables.Set, elements []nftables.SetElement) {
+	for chunk := range slices.Chunk(elements, maxElements) {
+		t.err = errors.Join(t.err, t.SetDeleteElements(s, chunk))
+	}
+	if !s.Dynamic {
+		t.Elements -= len(elements)
+	}
 }
 
 // Commit sends the transaction to the kernel.

@@ -10,7 +10,6 @@ import (
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
-	corev1 "k8s.io/api/core/v1"
 
 	"github.com/xebec-io/xebec/internal/nftexpr"
 	"github.com/xebec-io/xebec/internal/nftwatch"
@@ -22,8 +21,6 @@ const (
 
 	neighbourSolicitation, neighbourAdvertisement = 135, 136
 )
-
-var protocols = map[corev1.Protocol]byte{corev1.ProtocolTCP: unix.IPPROTO_TCP, corev1.ProtocolUDP: unix.IPPROTO_UDP, corev1.ProtocolSCTP: unix.IPPROTO_SCTP}
 
 // Kernel keeps [Rules] in nftables. They stay when the process ends. It is not safe for concurrent use.
 //
@@ -37,8 +34,7 @@ var protocols = map[corev1.Protocol]byte{corev1.ProtocolTCP: unix.IPPROTO_TCP, c
 type Kernel struct {
 	bridge  string
 	watch   *nftwatch.Table
-	applied *Rules         // nil if the table's content is not known
-	sets    *nftwatch.Sets // those of applied
+	applied *Rules // nil if the table's content is not known
 }
 
 // Open changes nothing. bridge is the interface that all pods are attached to.
@@ -64,7 +60,7 @@ func (k *Kernel) Clear() error {
 // Intact reports whether the kernel has what the last Apply or Clear has left. If not, the next
 // Apply writes everything again.
 func (k *Kernel) Intact() bool {
-	if k.applied == nil || k.watch.Intact() && k.sets.Intact() {
+	if k.applied == nil || k.watch.Intact() {
 		return true
 	}
 	k.applied = nil
@@ -83,7 +79,7 @@ func (k *Kernel) Apply(rules Rules) error {
 	if err != nil {
 		return err
 	}
-	w := writer{Transaction: t, sets: map[string]*nftables.Set{}, unused: map[string]*nftables.Set{}, sizes: map[string]int{}}
+	w := writer{Transaction: t, sets: map[string]*nftables.Set{}, unused: map[string]*nftables.Set{}}
 	if k.watch.Exists() {
 		old, err := t.GetSets(t.Table)
 		if err != nil {
@@ -105,8 +101,8 @@ func (k *Kernel) Apply(rules Rules) error {
 	if err := t.Commit(); err != nil {
 		return err
 	}
-	k.applied, k.sets = &rules, k.watch.Sets(w.sizes)
-	k.watch.Written(t.Rules)
+	k.applied = &rules
+	k.watch.Written(t.Rules, t.Elements)
 	return nil
 }
 
@@ -114,7 +110,6 @@ type writer struct {
 	*nftexpr.Transaction
 	sets   map[string]*nftables.Set // used by the new rules
 	unused map[string]*nftables.Set // in the kernel, and not used by them so far
-	sizes  map[string]int           // of sets
 }
 
 func (w writer) write(bridge string, rules Rules) {
@@ -162,7 +157,7 @@ func (w writer) direction(chain *nftables.Chain, f nftexpr.Family, pod, peer nft
 			w.Rule(chain, match, allow)
 		}
 		for _, ports := range p.Ports {
-			w.Rule(chain, match, nftexpr.Protocol(protocols[ports.Protocol]), nftexpr.Ports(ports.First, ports.Last), allow)
+			w.Rule(chain, match, nftexpr.Protocol(nftexpr.Protocols[ports.Protocol]), nftexpr.Ports(ports.First, ports.Last), allow)
 		}
 	}
 }
@@ -205,8 +200,10 @@ func (w writer) set(kind string, s *nftables.Set, elements []nftables.SetElement
 	if w.sets[s.Name] == nil {
 		if w.unused[s.Name] == nil {
 			w.Set(s, elements)
+		} else {
+			w.Elements += len(elements)
 		}
-		w.sets[s.Name], w.sizes[s.Name] = s, len(elements)
+		w.sets[s.Name] = s
 		delete(w.unused, s.Name)
 	}
 	return w.sets[s.Name]

@@ -1,0 +1,66 @@
+package nftwatch
+
+import (
+	"testing"
+
+	"github.com/google/nftables"
+	"github.com/google/nftables/expr"
+
+	"github.com/xebec-io/xebec/internal/namespacetest"
+	"github.com/xebec-io/xebec/internal/nftexpr"
+)
+
+func TestIntact(t *testing.T) {
+	const family = nftables.TableFamilyIPv4
+	var elements []nftables.SetElement
+	for i := range 3000 { // several messages
+		elements = append(elements, nftables.SetElement{Key: []byte{10, 0, byte(i >> 8), byte(i)}})
+	}
+	for name, c := range map[string]struct {
+		change func(tx *nftexpr.Transaction, s *nftables.Set)
+		intact bool
+	}{
+		"other table": {func(tx *nftexpr.Transaction, _ *nftables.Set) {
+			tx.AddTable(&nftables.Table{Family: family, Name: "b"})
+		}, true},
+		"flush ruleset": {func(tx *nftexpr.Transaction, _ *nftables.Set) { tx.FlushRuleset() }, false},
+		"flush table":   {func(tx *nftexpr.Transaction, _ *nftables.Set) { tx.FlushTable(tx.Table) }, false},
+		"flush set":     {func(tx *nftexpr.Transaction, s *nftables.Set) { tx.FlushSet(s) }, false},
+		"one element":   {func(tx *nftexpr.Transaction, s *nftables.Set) { tx.Delete(s, elements[7:8]) }, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			namespacetest.Enter(t)
+			commit := func(stage func(*nftexpr.Transaction)) {
+				t.Helper()
+				tx, err := nftexpr.Begin(family, "a")
+				if err != nil {
+					t.Fatal(err)
+				}
+				stage(tx)
+				if err := tx.Commit(); err != nil {
+					t.Fatal(err)
+				}
+			}
+			watch, err := Open(family, "a")
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer watch.Close()
+			set := &nftables.Set{Name: "s", KeyType: nftables.TypeIPAddr}
+			commit(func(tx *nftexpr.Transaction) {
+				tx.Set(set, elements)
+				tx.Rule(tx.AddChain(&nftables.Chain{Table: tx.Table, Name: "c"}), nftexpr.Verdict(expr.VerdictAccept))
+			})
+			if watch.Written(1, len(elements)); !watch.Intact() {
+				t.Fatal("not intact after the write")
+			}
+
+			// A write of the owner's must not hide the change before it.
+			commit(func(tx *nftexpr.Transaction) { c.change(tx, set) })
+			commit(func(tx *nftexpr.Transaction) { tx.AddChain(&nftables.Chain{Table: tx.Table, Name: "d"}) })
+			if watch.Written(1, len(elements)); watch.Intact() != c.intact {
+				t.Errorf("intact is not %v", c.intact)
+			}
+		})
+	}
+}
