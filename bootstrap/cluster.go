@@ -26,6 +26,7 @@ import (
 	"github.com/xebec-io/xebec/internal/disk"
 	"github.com/xebec-io/xebec/internal/dualstack"
 	"github.com/xebec-io/xebec/network"
+	"github.com/xebec-io/xebec/proxy"
 )
 
 // Config holds the user's settings.
@@ -49,6 +50,9 @@ type Config struct {
 	Registries *Registries `json:",omitempty"` // nil: HTTPS with the host's CAs, and no mirrors
 
 	Network network.Mode `json:",omitempty"`
+
+	ProxyMode     proxy.Mode `json:",omitempty"`
+	IPVSScheduler string     `json:",omitempty"`
 
 	// IPFamilies is ipv4, ipv6, or both separated by a comma, the primary one first. Empty: ipv4.
 	IPFamilies string `json:",omitempty"`
@@ -111,6 +115,9 @@ func (c Config) Validate() error {
 	case c.Subnet.Overlaps(PodRange) || c.Subnet.Overlaps(ServiceRange):
 		return fmt.Errorf("the subnet %s overlaps the ranges of pods (%s) and services (%s)", c.Subnet, PodRange, ServiceRange)
 	}
+	if err := c.proxy().Validate(); err != nil {
+		return err
+	}
 	pods, services := c.ranges()
 	if err := addon.CheckPool(c.LoadBalancerAddresses, c.disabled(), append(pods.All(), services.All()...)...); err != nil {
 		return err
@@ -119,6 +126,10 @@ func (c Config) Validate() error {
 		return fmt.Errorf("--ip-families %q: %w", c.IPFamilies, err)
 	}
 	return errors.Join(c.checkAPIAddress(), addon.CheckNames(c.disabled()), network.Config{Mode: c.Network}.Validate(), certs.ValidateLifetime(c.CertificateLifetime))
+}
+
+func (c Config) proxy() proxy.Config {
+	return proxy.Config{Mode: c.ProxyMode, Scheduler: c.IPVSScheduler}
 }
 
 // sandbox is one machine of the cluster.

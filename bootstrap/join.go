@@ -85,9 +85,15 @@ func (s *setup) findCluster(ctx context.Context, c JoinConfig) (*enroll.Client, 
 			return nil, nil, fmt.Errorf("the cluster's masters use --%s: copy that file to this host and give the flag here too", flag)
 		}
 	}
-	if info.Network != "" && info.Network != string(network.Auto) {
-		for _, flags := range r.Flags {
+	for _, flags := range r.Flags {
+		if info.Network != "" && info.Network != string(network.Auto) {
 			flags.SetDefault("network", info.Network)
+		}
+		if info.ProxyMode != "" {
+			flags.SetDefault("proxy-mode", info.ProxyMode)
+		}
+		if info.IPVSScheduler != "" {
+			flags.SetDefault("ipvs-scheduler", info.IPVSScheduler)
 		}
 	}
 	for _, f := range info.PodRanges.Families() {

@@ -171,6 +171,12 @@ func startNodes(ctx context.Context, c Config) error {
 	if c.Network != "" {
 		flags = append(flags, "--network", string(c.Network))
 	}
+	if c.ProxyMode != "" {
+		flags = append(flags, "--proxy-mode", string(c.ProxyMode))
+	}
+	if c.IPVSScheduler != "" {
+		flags = append(flags, "--ipvs-scheduler", c.IPVSScheduler)
+	}
 	var started []host.Host
 	since := time.Now()
 	for _, n := range c.nodes() {

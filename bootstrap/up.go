@@ -20,6 +20,9 @@ func Up(ctx context.Context, c Config, progress io.Writer) error {
 	if err := c.Validate(); err != nil {
 		return err
 	}
+	if err := c.proxy().Check(); err != nil { // The nodes have this host's kernel.
+		return err
+	}
 	warnings, err := checkHost(ctx, c)
 	for _, w := range warnings {
 		fmt.Fprintln(progress, "warning:", w)

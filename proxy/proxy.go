@@ -1,6 +1,7 @@
 // Package proxy implements Services and pod host ports on a node, like kube-proxy. It watches the
-// API, computes the forwarding table with package rules, and has a [Backend] program it into the
-// kernel. No traffic passes through this process, so traffic keeps flowing when it stops.
+// API, computes the frontends of each Service or pod that changes with package rules, and programs
+// the difference into the kernel. No traffic passes through this process, so traffic keeps flowing
+// when it stops.
 package proxy
 
 import (
@@ -8,33 +9,36 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/fields"
-	"k8s.io/apimachinery/pkg/labels"
-	"k8s.io/client-go/informers"
 	"k8s.io/client-go/kubernetes"
-	"k8s.io/client-go/tools/cache"
+	"k8s.io/client-go/kubernetes/scheme"
+	typedcorev1 "k8s.io/client-go/kubernetes/typed/core/v1"
+	"k8s.io/client-go/tools/record"
 
 	"github.com/xebec-io/xebec/internal/component"
-	"github.com/xebec-io/xebec/internal/informer"
+	"github.com/xebec-io/xebec/internal/loglimit"
 	"github.com/xebec-io/xebec/internal/wait"
+	"github.com/xebec-io/xebec/proxy/internal/claims"
+	"github.com/xebec-io/xebec/proxy/internal/health"
 	"github.com/xebec-io/xebec/proxy/rules"
 )
 
+// HealthPort is where load balancers expect a node's /healthz.
+const HealthPort = 10256
+
 const (
-	// gather is the delay for batching changes, since a rollout updates many EndpointSlices at
-	// once.
-	gather = 50 * time.Millisecond
 	// firstRetry and lastRetry bound the back-off after a failed sync.
 	firstRetry = time.Second
 	lastRetry  = time.Minute
-	// checkInterval is how often the proxy checks whether its rules were flushed.
+	// reportAfter is the back-off from which the proxy counts as failing.
+	reportAfter = 8 * time.Second
+	// checkInterval is how often the proxy checks whether its rules were removed.
 	checkInterval = 2 * time.Second
-	// stuckAfter is how long Apply may take before the proxy is reported as stuck.
+	// stuckAfter is how long a write may take before the proxy is reported as stuck.
 	stuckAfter = 5 * time.Minute
 )
 
@@ -44,11 +48,6 @@ type Backend interface {
 	Apply(rules.Table) error
 }
 
-// checker is a Backend that can tell whether its rules are still in place.
-type checker interface {
-	Intact() bool
-}
-
 // Config is what a Proxy needs.
 type Config struct {
 	Client kubernetes.Interface
@@ -56,125 +55,131 @@ type Config struct {
 	// nodes do not need permission to read all pods.
 	AsNode   kubernetes.Interface
 	NodeName string
-	Backend  Backend
+	// Backend, if set, is used instead of the kernel that Mode selects.
+	Backend Backend
+
+	Mode Mode
+	// Scheduler is that of the mode IPVS. Empty: rr.
+	Scheduler string
+	// ServiceRanges, PodRanges and the node's Addresses have a second value in a dual-stack cluster.
+	// The families of ServiceRanges and PodRanges are served, or IPv4 if there are none.
+	ServiceRanges, PodRanges [2]netip.Prefix
+	Addresses                [2]netip.Addr
+	// HealthAddress is where /healthz and /livez are served. The health check node ports of Services
+	// use the same host. Empty: none of them is served.
+	HealthAddress string
 
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
 }
 
-// Run keeps the backend in sync with the API until ctx is done.
-func Run(ctx context.Context, c Config) error {
-	if c.Client == nil || c.AsNode == nil || c.NodeName == "" || c.Backend == nil {
-		return errors.New("proxy: Client, AsNode, NodeName and Backend are required")
+// Run keeps the kernel in sync with the API until ctx is done.
+func Run(ctx context.Context, c Config) (err error) {
+	if c.Client == nil || c.AsNode == nil || c.NodeName == "" || c.Backend == nil && !c.ServiceRanges[0].IsValid() {
+		return errors.New("proxy: Client, AsNode, NodeName and either Backend or ServiceRanges are required")
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
-	metrics := newMetrics(c.Registerer)
-
-	factory := informers.NewSharedInformerFactory(c.Client, 0)
-	services, slices := factory.Core().V1().Services(), factory.Discovery().V1().EndpointSlices()
-	onNode := informers.NewSharedInformerFactoryWithOptions(c.AsNode, 0, informers.WithTweakListOptions(func(o *metav1.ListOptions) {
-		o.FieldSelector = fields.OneTermEqualSelector("spec.nodeName", c.NodeName).String()
-	}))
-	pods := onNode.Core().V1().Pods()
-	changed := make(chan struct{}, 1)
-	notify := func() {
-		select {
-		case changed <- struct{}{}:
-		default: // A sync is already pending and will include this change.
-		}
+	if c.Mode == None {
+		c.HealthAddress = "" // The other proxy needs the ports.
 	}
-	handler := cache.ResourceEventHandlerFuncs{
-		AddFunc: func(any) { notify() }, UpdateFunc: func(any, any) { notify() }, DeleteFunc: func(any) { notify() },
-	}
-	for _, source := range []cache.SharedIndexInformer{services.Informer(), slices.Informer()} {
-		if _, err := source.AddEventHandler(handler); err != nil {
-			return fmt.Errorf("proxy: %w", err)
-		}
-	}
-	// Most pods have no host port, so their frequent updates need not trigger a sync.
-	_, err := pods.Informer().AddEventHandler(cache.FilteringResourceEventHandler{FilterFunc: usesHostPort, Handler: handler})
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	kernel, closeKernel, err := c.openKernel()
 	if err != nil {
 		return fmt.Errorf("proxy: %w", err)
 	}
-	defer informer.Start(ctx, factory)()
-	defer informer.Start(ctx, onNode)()
-	// Wait for the caches to sync. Rules built from partial data would break existing connections.
-	if !cache.WaitForCacheSync(ctx.Done(), services.Informer().HasSynced, slices.Informer().HasSynced, pods.Informer().HasSynced) {
-		return nil
-	}
-	notify()
+	defer func() { err = errors.Join(err, closeKernel()) }()
 
+	events := record.NewBroadcaster(record.WithContext(ctx))
+	defer events.Shutdown()
+	events.StartRecordingToSink(&typedcorev1.EventSinkImpl{Interface: c.Client.CoreV1().Events("")})
+	p := &proxy{Config: c, kernel: kernel, health: health.New(c.HealthAddress), metrics: newMetrics(c.Registerer), warn: loglimit.New(c.Logger)}
+	defer p.health.Close()
+	p.state = newState(c, p.health, events.NewRecorder(scheme.Scheme, corev1.EventSource{Component: "proxy", Host: c.NodeName}))
+	stop, err := p.state.watch(ctx)
+	if err != nil {
+		return fmt.Errorf("proxy: %w", err)
+	}
+	defer stop()
+	// Rules built from partial data would break existing connections.
+	if p.state.awaitSync(ctx) {
+		p.run(ctx)
+	}
+	return nil
+}
+
+type proxy struct {
+	Config
+	state   *state
+	kernel  kernel
+	health  *health.Server
+	metrics *metrics
+	warn    *loglimit.Logger
+}
+
+// run writes each change at once. Those that arrive during a write form the next batch.
+func (p *proxy) run(ctx context.Context) {
 	check := time.NewTicker(checkInterval)
 	defer check.Stop()
-	retry := firstRetry
-	for {
+	for changed := true; ; {
+		if changed && !p.syncUntilDone(ctx) {
+			return
+		}
+		if err := p.kernel.Tidy(); err != nil {
+			p.warn.Warn("", "proxy cleanup failed, will retry", "err", err)
+		}
 		select {
 		case <-ctx.Done():
-			return nil
-		case <-changed:
+			return
+		case <-p.state.changed:
+			changed = true
 		case <-check.C:
-			if b, ok := c.Backend.(checker); !ok || b.Intact() {
-				continue
+			if changed = !p.kernel.Intact(); changed {
+				p.warn.Warn("", "another program changed the Service rules; restoring them")
 			}
-			c.Logger.Warn("another program changed the Service rules; restoring them")
+			p.listen()
 		}
-		if !wait.For(ctx, gather) {
-			return nil
-		}
-		drain(changed)
+	}
+}
+
+// syncUntilDone returns false if ctx ends first.
+func (p *proxy) syncUntilDone(ctx context.Context) bool {
+	for retry := firstRetry; ; retry = min(2*retry, lastRetry) {
 		start := time.Now()
-		services, err1 := services.Lister().List(labels.Everything())
-		slices, err2 := slices.Lister().List(labels.Everything())
-		pods, err3 := pods.Lister().List(labels.Everything())
-		err := errors.Join(err1, err2, err3)
-		if err == nil {
-			table := rules.Build(c.NodeName, ours(services), slices)
-			table.AddHostPorts(c.NodeName, pods)
-			err = apply(ctx, c.Backend, table)
+		err := p.sync(ctx)
+		p.metrics.observe(time.Since(start), err)
+		if err == nil || retry >= reportAfter {
+			component.Report(ctx, err)
 		}
-		metrics.observe(time.Since(start), err)
 		if err == nil {
-			retry = firstRetry
-			continue
+			return true
 		}
-		c.Logger.Error("proxy rule sync failed, will retry", "err", err, "in", retry)
+		p.Logger.Error("proxy rule sync failed, will retry", "err", err, "in", retry)
 		if !wait.For(ctx, retry) {
-			return nil
-		}
-		retry = min(2*retry, lastRetry)
-		notify()
-	}
-}
-
-// ours filters out the Services that the service-proxy-name label assigns to another proxy.
-func ours(list []*corev1.Service) []*corev1.Service {
-	var kept []*corev1.Service
-	for _, s := range list {
-		if _, other := s.Labels["service.kubernetes.io/service-proxy-name"]; !other {
-			kept = append(kept, s)
+			return false
 		}
 	}
-	return kept
 }
 
-func usesHostPort(obj any) bool {
-	if last, ok := obj.(cache.DeletedFinalStateUnknown); ok {
-		obj = last.Obj
-	}
-	pod, ok := obj.(*corev1.Pod)
-	return ok && rules.UsesHostPort(pod)
-}
-
-func drain(c <-chan struct{}) {
-	select {
-	case <-c:
-	default:
-	}
-}
-
-func apply(ctx context.Context, b Backend, table rules.Table) error {
+func (p *proxy) sync(ctx context.Context) error {
 	defer component.Busy(ctx, stuckAfter)()
-	return b.Apply(table)
+	p.health.SyncStarted()
+	if err := p.kernel.Update(p.state.recompute()); err != nil {
+		return err
+	}
+	if p.health.SyncDone() {
+		p.listen()
+	}
+	return nil
+}
+
+// listen opens the health ports that are not open yet.
+func (p *proxy) listen() {
+	for service, err := range p.health.Listen() {
+		p.warn.Warn(service.String(), "cannot serve a health check port, will retry", "service", service, "err", err)
+		p.state.report(claims.Owner{ObjectName: service}, "FailedToStartServiceHealthcheck",
+			fmt.Sprintf("Node %s cannot serve the health check port: %v. Stop the program that uses it.", p.NodeName, err))
+	}
 }

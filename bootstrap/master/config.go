@@ -17,6 +17,7 @@ import (
 	"github.com/xebec-io/xebec/backup"
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
 	"github.com/xebec-io/xebec/network"
+	"github.com/xebec-io/xebec/proxy"
 	"github.com/xebec-io/xebec/scheduler"
 )
 
@@ -96,6 +97,9 @@ type Config struct {
 	RoutePods bool
 	// Network is the mode of the pod network that hosts take over when they join.
 	Network network.Mode
+	// ProxyMode and IPVSScheduler are taken over likewise.
+	ProxyMode     proxy.Mode
+	IPVSScheduler string
 	// NetworkMTU is that between the hosts, for the tunnels of RoutePods. 0: that of the interface.
 	NetworkMTU int
 	// ManageFirewall keeps this master's ports open in the host's firewall.

@@ -22,6 +22,7 @@ import (
 	"github.com/xebec-io/xebec/internal/announce"
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/pki"
+	"github.com/xebec-io/xebec/proxy"
 	"github.com/xebec-io/xebec/raftnode"
 )
 
@@ -41,7 +42,8 @@ type master struct {
 
 // Run runs a master until ctx ends.
 func Run(ctx context.Context, c Config) (err error) {
-	if err := errors.Join(c.checkControllers(), c.checkAPIAddress(), c.checkNetwork()); err != nil {
+	proxyErr := proxy.Config{Mode: c.ProxyMode, Scheduler: c.IPVSScheduler}.Validate()
+	if err := errors.Join(c.checkControllers(), c.checkAPIAddress(), c.checkNetwork(), proxyErr); err != nil {
 		return err
 	}
 	defer func() {

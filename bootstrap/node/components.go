@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"errors"
 	"net"
 	"net/http"
 	"os"
@@ -17,7 +16,6 @@ import (
 	"github.com/xebec-io/xebec/internal/release"
 	"github.com/xebec-io/xebec/kubelet"
 	"github.com/xebec-io/xebec/proxy"
-	"github.com/xebec-io/xebec/proxy/nft"
 )
 
 // components lists the node's components in start order.
@@ -39,15 +37,14 @@ func (n *node) components() []component.Component {
 	}...)
 }
 
-func (n *node) runProxy(ctx context.Context) (err error) {
-	kernel, err := nft.Open(n.ServiceRange)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, kernel.Close()) }()
+func (n *node) runProxy(ctx context.Context) error {
 	metrics := component.NewRegisterer(n.metrics)
 	defer metrics.Release()
-	return proxy.Run(ctx, proxy.Config{Client: n.asProxy, AsNode: n.asNode, NodeName: n.Name, Backend: kernel, Logger: n.Logger, Registerer: metrics})
+	return proxy.Run(ctx, proxy.Config{
+		Client: n.asProxy, AsNode: n.asNode, NodeName: n.Name, Mode: n.ProxyMode, Scheduler: n.IPVSScheduler,
+		ServiceRanges: n.serviceRanges(), PodRanges: n.podRanges(), Addresses: n.addresses(),
+		HealthAddress: ":" + strconv.Itoa(proxy.HealthPort), Logger: n.Logger, Registerer: metrics,
+	})
 }
 
 func (n *node) runRuntime(ctx context.Context) error {

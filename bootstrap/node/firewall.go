@@ -5,6 +5,7 @@ import (
 
 	"github.com/xebec-io/xebec/internal/firewall"
 	"github.com/xebec-io/xebec/network"
+	"github.com/xebec-io/xebec/proxy"
 )
 
 // Kubernetes' default range. Node ports outside it work too as long as they lead to a pod's own
@@ -13,7 +14,7 @@ const firstNodePort, lastNodePort = 30000, 32767
 
 func (n *node) manageFirewall(ctx context.Context) error {
 	pods := n.podRanges().All()
-	ports := append(firewall.TCP(kubeletPort), firewall.UDP(network.VXLANPort, network.WireGuardPort)...)
+	ports := append(firewall.TCP(kubeletPort, proxy.HealthPort), firewall.UDP(network.VXLANPort, network.WireGuardPort)...)
 	for _, protocol := range []string{"tcp", "udp"} {
 		ports = append(ports, firewall.Ports{Protocol: protocol, First: firstNodePort, Last: lastNodePort, Redirected: true})
 	}

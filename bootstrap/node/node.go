@@ -33,6 +33,7 @@ import (
 	"github.com/xebec-io/xebec/internal/resolvconf"
 	"github.com/xebec-io/xebec/kubelet"
 	"github.com/xebec-io/xebec/network"
+	"github.com/xebec-io/xebec/proxy"
 )
 
 // Config configures a node.
@@ -59,6 +60,9 @@ type Config struct {
 	// zero. A host needs an address only in the primary family.
 	SecondaryPodRange, SecondaryServiceRange netip.Prefix
 	SecondaryAddress                         netip.Addr
+
+	ProxyMode     proxy.Mode
+	IPVSScheduler string // empty: rr
 
 	// CgroupParent has the pods' cgroups, in CgroupParent/Name. If it is /xebec and the host runs
 	// systemd, or if an external runtime uses the systemd driver, they are in xebec.slice instead.
@@ -165,6 +169,9 @@ func (n *node) prepare() (err error) {
 		return err
 	}
 	if err := errors.Join(n.Policy.Validate(), n.networkConfig().Validate()); err != nil {
+		return err
+	}
+	if err := (proxy.Config{Mode: n.ProxyMode, Scheduler: n.IPVSScheduler}).Check(); err != nil {
 		return err
 	}
 	if n.Sandboxed {

@@ -19,7 +19,7 @@ import (
 	"github.com/xebec-io/xebec/internal/kubeletdir"
 	"github.com/xebec-io/xebec/internal/mount"
 	"github.com/xebec-io/xebec/network"
-	"github.com/xebec-io/xebec/proxy/nft"
+	"github.com/xebec-io/xebec/proxy"
 )
 
 const logLinkDir = "/var/log/containers"
@@ -85,12 +85,8 @@ func (c Config) purgeCgroups() error {
 }
 
 func (c Config) purgeNetwork() error {
-	kernel, err := nft.Open(c.ServiceRange)
-	if err != nil {
-		return err
-	}
-	_, err = cnicache.Remove(cnicache.Dir, c.DataDir)
-	return errors.Join(err, kernel.Remove(), kernel.Close(), network.Remove(c.serviceRanges().All()...))
+	_, err := cnicache.Remove(cnicache.Dir, c.DataDir)
+	return errors.Join(err, proxy.Remove(), network.Remove(c.serviceRanges().All()...))
 }
 
 // undo reverts what the footprint records. A directory stays if others have put files in it.

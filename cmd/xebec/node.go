@@ -7,16 +7,24 @@ import (
 	"path/filepath"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/xebec-io/xebec/bootstrap"
 	"github.com/xebec-io/xebec/bootstrap/node"
 	"github.com/xebec-io/xebec/network"
+	"github.com/xebec-io/xebec/proxy"
 )
 
 const (
 	networkUsage    = "how pods reach those of other hosts: auto (direct routes on one link, else VXLAN), vxlan, wireguard, or none for your own CNI plugin"
 	networkMTUUsage = "MTU of the network between the hosts (default: that of this host's interface)"
 )
+
+// addProxyFlags defines the flags of the Service proxy. A master only hands them to hosts that join.
+func addProxyFlags(f *pflag.FlagSet, mode *proxy.Mode, scheduler *string) {
+	f.StringVar((*string)(mode), "proxy-mode", "", "what forwards the traffic of Services: nftables, ipvs, or none for your own proxy (default nftables)")
+	f.StringVar(scheduler, "ipvs-scheduler", "", "how --proxy-mode ipvs chooses an endpoint, such as rr, lc, sh or mh (default rr)")
+}
 
 func nodeCommand() *cobra.Command {
 	var (
@@ -68,6 +76,7 @@ func nodeCommand() *cobra.Command {
 	f.StringVar(&cfg.ClusterDomain, "cluster-domain", "cluster.local", "DNS domain of Services")
 	f.StringVar((*string)(&cfg.Network), "network", string(network.Auto), networkUsage)
 	f.IntVar(&cfg.NetworkMTU, "network-mtu", 0, networkMTUUsage)
+	addProxyFlags(f, &cfg.ProxyMode, &cfg.IPVSScheduler)
 	f.StringVar(&cfg.CgroupParent, "cgroup-parent", "/xebec", "parent cgroup of the pods' cgroups; on a host with systemd, the default stands for xebec.slice")
 	f.StringVar(&cfg.Runtime, "runtime-dir", "", "directory with containerd, runc and the CNI plugins (default: those built into this program)")
 	f.BoolVar(&cfg.ManageFirewall, "manage-firewall", false, "keep pod traffic, the kubelet's port and node ports accepted in iptables, ufw and firewalld")

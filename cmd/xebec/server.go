@@ -84,6 +84,7 @@ func serverCommand() *cobra.Command {
 			f.BoolVar(&cfg.RoutePods, "route-pods", false, "add routes to the pods on a master that is not a node, to reach webhooks and aggregated APIs (needs root)")
 			f.StringVar((*string)(&cfg.Network), "network", string(network.Auto), networkUsage)
 			f.IntVar(&cfg.NetworkMTU, "network-mtu", 0, networkMTUUsage)
+			addProxyFlags(f, &cfg.ProxyMode, &cfg.IPVSScheduler)
 			f.BoolVar(&cfg.ManageFirewall, "manage-firewall", false, "keep the ports of the API and the store open in iptables, ufw and firewalld (needs root)")
 		}},
 		flaggroup.Group{Title: "Store", Define: func(f *pflag.FlagSet) {

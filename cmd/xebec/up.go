@@ -59,6 +59,7 @@ If --dir holds a cluster already, for example after a reboot, it is started with
 	f.IntVar(&cfg.Nodes, "nodes", cfg.Nodes, "number of nodes")
 	f.BoolVar(&cfg.Example, "example", cfg.Example, "start the example application")
 	f.StringVar((*string)(&cfg.Network), "network", "", networkUsage+" (default auto)")
+	addProxyFlags(f, &cfg.ProxyMode, &cfg.IPVSScheduler)
 	f.Var(addressValue{&cfg.APIAddress}, "api-address", apiAddressUsage)
 	f.StringVar(&cfg.LoadBalancerAddresses, "load-balancer-addresses", "", poolUsage)
 	f.StringVar(&cfg.IPFamilies, "ip-families", "", familiesUsage+" (default ipv4)")
@@ -92,6 +93,8 @@ func withStoredSettings(cfg bootstrap.Config, given func(flag string) bool) boot
 		"disable":              func() { cfg.Disable = stored.Disable },
 		"network":              func() { cfg.Network = stored.Network },
 		"ip-families":          func() { cfg.IPFamilies = stored.IPFamilies },
+		"proxy-mode":           func() { cfg.ProxyMode = stored.ProxyMode },
+		"ipvs-scheduler":       func() { cfg.IPVSScheduler = stored.IPVSScheduler },
 		"kubeconfig":           func() { cfg.Kubeconfig = stored.Kubeconfig },
 		"certificate-lifetime": func() { cfg.CertificateLifetime = stored.CertificateLifetime },
 	} {

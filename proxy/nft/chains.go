@@ -1,205 +1,111 @@
 package nft
 
 import (
-	"fmt"
-	"time"
+	"net"
+	"net/netip"
+	"slices"
 
 	"github.com/google/nftables"
-	"github.com/google/nftables/binaryutil"
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
+
+	"github.com/xebec-io/xebec/internal/nftexpr"
 )
 
-// Each nftables register holds 4 bytes. A concatenated key occupies consecutive registers.
-const (
-	keyRegister  = unix.NFT_REG32_00 // 4 registers: the lookup key
-	dataRegister = unix.NFT_REG32_04 // 2 registers: an endpoint's address and port
-	workRegister = unix.NFT_REG32_08
-)
-
-// maxClients limits the size of the session affinity map, which grows with traffic.
-const maxClients = 1 << 18
-
-// choice identifies a load-balancing chain. All frontends with the same choice share one chain.
-type choice struct {
-	count    int // number of endpoints
-	nodePort bool
-	affinity time.Duration
+func (t *table) chain(name string) *nftables.Chain {
+	return t.tx.AddChain(&nftables.Chain{Table: t.tx.Table, Name: name})
 }
 
-func (c choice) chain() string {
-	name := "pick"
-	if c.nodePort {
-		name += "-node"
-	}
-	if c.affinity > 0 {
-		name += fmt.Sprintf("-sticky-%d", int64(c.affinity/time.Second))
-	}
-	return fmt.Sprintf("%s-%d", name, c.count)
-}
+// addDispatch adds the chains that send the first packet of a connection to its frontend's choice.
+func (t *table) addDispatch() {
+	tx, dispatch := t.tx, t.chain("dispatch")
+	tx.Rule(tx.Hook("prerouting", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, nftables.ChainPriorityNATDest), nftexpr.Jump(dispatch))
+	tx.Rule(tx.Hook("output", nftables.ChainTypeNAT, nftables.ChainHookOutput, nftables.ChainPriorityNATDest), nftexpr.Jump(dispatch))
 
-// addSets adds the sets and maps to the transaction. Their keys are padded to whole registers.
-func (k *Kernel) addSets() {
-	concat := func(types ...nftables.SetDatatype) nftables.SetDatatype {
-		t, err := nftables.ConcatSetType(types...)
-		if err != nil {
-			panic(err) // Too many types in one key is a programming error.
+	t.admit = t.chain("admit")
+	tx.Rule(t.admit, nftexpr.Verdict(expr.VerdictDrop))
+	tx.Rule(dispatch, t.frontendIn(t.restricted, false), nftexpr.Jump(t.admit))
+
+	for _, anyAddress := range []bool{false, true} {
+		if anyAddress {
+			tx.Rule(dispatch, nftexpr.DestinationIsLocal(false), nftexpr.Verdict(expr.VerdictReturn))
 		}
-		return t
-	}
-	address, protocol, port := nftables.TypeIPAddr, nftables.TypeInetProto, nftables.TypeInetService
-	frontend, endpoint := concat(address, protocol, port), concat(address, port)
-
-	k.services = &nftables.Set{Table: k.table, Name: "services", IsMap: true, KeyType: frontend, DataType: nftables.TypeVerdict}
-	k.endpoints = &nftables.Set{Table: k.table, Name: "endpoints", IsMap: true, KeyType: concat(address, protocol, port, nftables.TypeMark), DataType: endpoint}
-	k.affinity = &nftables.Set{
-		Table: k.table, Name: affinityMap, IsMap: true, Dynamic: true, HasTimeout: true, Size: maxClients,
-		KeyType: concat(address, address, protocol, port), DataType: endpoint,
-	}
-	k.masquerade = &nftables.Set{Table: k.table, Name: "masquerade", KeyType: frontend}
-	k.hairpin = &nftables.Set{Table: k.table, Name: "hairpin", KeyType: concat(address, address)}
-	for _, s := range []*nftables.Set{k.services, k.endpoints, k.affinity, k.masquerade, k.hairpin} {
-		if err := k.conn.AddSet(s, nil); err != nil {
-			panic(err) // An inconsistent set definition is a programming error.
+		choose := func(from *nftables.Set) []expr.Any {
+			return append(t.loadFrontend(keyRegister, anyAddress), lookUp(from, unix.NFT_REG_VERDICT)...)
 		}
+		if t.podRange.IsValid() {
+			tx.Rule(dispatch, t.Source().Within(t.podRange), choose(t.internal))
+		}
+		tx.Rule(dispatch, nftexpr.SourceIsLocal(true), choose(t.internal))
+		tx.Rule(dispatch, choose(t.services))
 	}
 }
 
-// addBaseChains adds the static chains and rules to the transaction.
-func (k *Kernel) addBaseChains() {
-	dispatch := k.conn.AddChain(&nftables.Chain{Table: k.table, Name: "dispatch"})
-	for _, h := range []struct {
-		name string
-		at   *nftables.ChainHook
-	}{{"prerouting", nftables.ChainHookPrerouting}, {"output", nftables.ChainHookOutput}} {
-		c := k.conn.AddChain(&nftables.Chain{Table: k.table, Name: h.name, Type: nftables.ChainTypeNAT, Hooknum: h.at, Priority: nftables.ChainPriorityNATDest})
-		k.rule(c, []expr.Any{&expr.Verdict{Kind: expr.VerdictJump, Chain: dispatch.Name}})
-	}
-
-	// Match on the destination address first. Then, if the address is local, match node ports by
-	// port alone. Loopback is excluded, because packets from 127.0.0.1 cannot leave the host.
-	local := []expr.Any{
-		&expr.Fib{Register: workRegister, FlagDADDR: true, ResultADDRTYPE: true},
-		&expr.Cmp{Op: expr.CmpOpEq, Register: workRegister, Data: binaryutil.NativeEndian.PutUint32(unix.RTN_LOCAL)},
-		destination(workRegister),
-		&expr.Bitwise{SourceRegister: workRegister, DestRegister: workRegister, Len: 4, Mask: []byte{255, 0, 0, 0}, Xor: make([]byte, 4)},
-		&expr.Cmp{Op: expr.CmpOpNeq, Register: workRegister, Data: []byte{127, 0, 0, 0}},
-	}
-	for _, way := range []struct {
-		guard []expr.Any
-		key   []expr.Any
-	}{{nil, frontendExpr(false)}, {local, frontendExpr(true)}} {
-		k.rule(dispatch, way.guard, way.key, []expr.Any{
-			lookup(k.masquerade, 0),
-			&expr.Meta{Key: expr.MetaKeyMARK, Register: workRegister},
-			&expr.Bitwise{
-				SourceRegister: workRegister, DestRegister: workRegister, Len: 4,
-				Mask: binaryutil.NativeEndian.PutUint32(^uint32(masqueradeMark)), Xor: binaryutil.NativeEndian.PutUint32(masqueradeMark),
-			},
-			&expr.Meta{Key: expr.MetaKeyMARK, SourceRegister: true, Register: workRegister},
-		})
-		k.rule(dispatch, way.guard, way.key, []expr.Any{
-			&expr.Lookup{SourceRegister: keyRegister, SetName: k.services.Name, SetID: k.services.ID, DestRegister: unix.NFT_REG_VERDICT, IsDestRegSet: true},
-		})
-	}
-
-	post := k.conn.AddChain(&nftables.Chain{
-		Table: k.table, Name: "postrouting", Type: nftables.ChainTypeNAT, Hooknum: nftables.ChainHookPostrouting, Priority: nftables.ChainPriorityNATSource,
-	})
-	k.rule(post, []expr.Any{
-		&expr.Meta{Key: expr.MetaKeyMARK, Register: workRegister},
-		&expr.Bitwise{
-			SourceRegister: workRegister, DestRegister: workRegister, Len: 4,
-			Mask: binaryutil.NativeEndian.PutUint32(masqueradeMark), Xor: make([]byte, 4),
-		},
-		&expr.Cmp{Op: expr.CmpOpNeq, Register: workRegister, Data: make([]byte, 4)},
-		&expr.Masq{},
-	})
-	// Masquerade hairpin traffic. When a pod reaches itself through a Service, the reply must pass
-	// through the node's NAT so that it appears to come from the Service.
-	k.rule(post, []expr.Any{source(keyRegister), destination(keyRegister + 1), lookup(k.hairpin, 0), &expr.Masq{}})
-
-	// Reject packets that are still addressed to the Service CIDR after DNAT: they have no
-	// endpoint.
-	network := k.serviceRange.Addr().As4()
-	for _, h := range []struct {
-		name string
-		at   *nftables.ChainHook
-	}{{"forward", nftables.ChainHookForward}, {"local-out", nftables.ChainHookOutput}} {
-		c := k.conn.AddChain(&nftables.Chain{Table: k.table, Name: h.name, Type: nftables.ChainTypeFilter, Hooknum: h.at, Priority: nftables.ChainPriorityFilter})
-		k.rule(c, []expr.Any{
-			destination(workRegister),
-			&expr.Bitwise{
-				SourceRegister: workRegister, DestRegister: workRegister, Len: 4,
-				Mask: binaryutil.BigEndian.PutUint32(^uint32(0) << (32 - k.serviceRange.Bits())), Xor: make([]byte, 4),
-			},
-			&expr.Cmp{Op: expr.CmpOpEq, Register: workRegister, Data: network[:]},
-			&expr.Reject{Type: unix.NFT_REJECT_ICMP_UNREACH, Code: icmpPortUnreachable},
-		})
-	}
-}
-
-const icmpPortUnreachable = 3
-
-// addChain adds the load-balancing chain for a choice to the transaction.
-func (k *Kernel) addChain(c choice) {
-	chain := k.conn.AddChain(&nftables.Chain{Table: k.table, Name: c.chain()})
-	k.chains[c] = true
-
-	choose := append(frontendExpr(c.nodePort),
-		&expr.Numgen{Register: keyRegister + 3, Modulus: uint32(c.count), Type: unix.NFT_NG_RANDOM},
-		lookup(k.endpoints, dataRegister))
-	forward := []expr.Any{&expr.NAT{Type: expr.NATTypeDestNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: dataRegister, RegProtoMin: dataRegister + 1, Specified: true}}
-	if c.affinity == 0 {
-		k.rule(chain, choose, forward)
+// admitLength makes the chain "admit" let those pass whose network of this prefix length is among
+// their frontend's sources. A set of intervals would need one rule only, but the kernel copies all
+// of it for each change.
+func (t *table) admitLength(bits int) {
+	if t.lengths[bits] {
 		return
 	}
-	// Session affinity: a known client goes to its previous endpoint, and a new one gets a random
-	// endpoint. Both rules restart the client's affinity timeout.
-	client := append([]expr.Any{source(keyRegister)}, frontendAt(keyRegister+1, c.nodePort)...)
-	remember := []expr.Any{&expr.Dynset{
-		SrcRegKey: keyRegister, SrcRegData: dataRegister, SetName: k.affinity.Name, SetID: k.affinity.ID,
-		Operation: uint32(unix.NFT_DYNSET_OP_UPDATE), Timeout: c.affinity,
-	}}
-	k.rule(chain, client, []expr.Any{lookup(k.affinity, dataRegister)}, remember, forward)
-	k.rule(chain, choose, client, remember, forward)
+	t.lengths[bits] = true
+	network, size := keyRegister+t.words()+2, t.Address.Bytes
+	t.tx.InsertRule(&nftables.Rule{Table: t.tx.Table, Chain: t.admit, Exprs: slices.Concat(t.loadFrontend(keyRegister, false), []expr.Any{
+		t.Source().Load(network),
+		&expr.Bitwise{SourceRegister: network, DestRegister: network, Len: size, Mask: net.CIDRMask(bits, 8*int(size)), Xor: make([]byte, size)},
+		&expr.Immediate{Register: network + t.words(), Data: []byte(numberKey(uint32(bits)))},
+	}, contains(t.sources), nftexpr.Verdict(expr.VerdictReturn))})
+	t.tx.Rules++
 }
 
-func (k *Kernel) rule(c *nftables.Chain, parts ...[]expr.Any) {
-	r := &nftables.Rule{Table: k.table, Chain: c}
-	for _, p := range parts {
-		r.Exprs = append(r.Exprs, p...)
+// addMasquerade adds source NAT. The mark must be cleared, because the outer packet of a tunnel
+// inherits it and would be masqueraded too. Only the first chain that masquerades is run, so this
+// one goes before those of the pod network.
+func (t *table) addMasquerade() {
+	post := t.tx.Hook("postrouting", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, new(*nftables.ChainPriorityNATSource-1))
+	masquerade := []expr.Any{&expr.Masq{FullyRandom: true}}
+	t.tx.Rule(post, nftexpr.MasqueradeMark.Match(), nftexpr.MasqueradeMark.Clear(), masquerade)
+	// When a pod reaches itself through a Service, the reply must pass through the node's NAT so that
+	// it appears to come from the Service.
+	t.tx.Rule(post, []expr.Any{t.Source().Load(keyRegister), t.Destination().Load(keyRegister + t.words())}, contains(t.hairpin), masquerade)
+}
+
+// addRefusal rejects the connections that DNAT has left addressed to a frontend without endpoints,
+// or to the Service range. Kernels before 5.10 cannot reject in the prerouting hook.
+func (t *table) addRefusal() {
+	tx, refuse := t.tx, t.chain("refuse")
+	// The kernel limits the rate of ICMP errors, but not that of resets.
+	tx.Rule(refuse, nftexpr.Protocol(unix.IPPROTO_TCP), nftexpr.New(), []expr.Any{&expr.Reject{Type: unix.NFT_REJECT_TCP_RST}})
+	tx.Rule(refuse, []expr.Any{&expr.Reject{Type: unix.NFT_REJECT_ICMP_UNREACH, Code: t.portUnreachable}})
+
+	untranslated := slices.Concat(nftexpr.New(), nftexpr.NoDNAT())
+	input := tx.Hook("input", nftables.ChainTypeFilter, nftables.ChainHookInput, nftables.ChainPriorityFilter)
+	tx.Rule(input, untranslated, t.frontendIn(t.refused, false), nftexpr.Jump(refuse))
+	tx.Rule(input, untranslated, t.Destination().Outside(t.loopback), t.frontendIn(t.refused, true), nftexpr.Jump(refuse))
+	for _, c := range []*nftables.Chain{
+		tx.Hook("forward", nftables.ChainTypeFilter, nftables.ChainHookForward, nftables.ChainPriorityFilter),
+		tx.Hook("local-out", nftables.ChainTypeFilter, nftables.ChainHookOutput, nftables.ChainPriorityFilter),
+	} {
+		tx.Rule(c, untranslated, t.frontendIn(t.refused, false), nftexpr.Jump(refuse))
+		if t.serviceRange.IsValid() {
+			tx.Rule(c, t.Destination().Within(t.serviceRange), nftexpr.Jump(refuse))
+		}
 	}
-	k.conn.AddRule(r)
-	k.ruleCount++
 }
 
-func source(register uint32) expr.Any {
-	return &expr.Payload{DestRegister: register, Base: expr.PayloadBaseNetworkHeader, Offset: 12, Len: 4}
-}
-
-func destination(register uint32) expr.Any {
-	return &expr.Payload{DestRegister: register, Base: expr.PayloadBaseNetworkHeader, Offset: 16, Len: 4}
-}
-
-// frontendExpr loads the packet's destination address, protocol and port into the key registers.
-// For a node port, the address is 0.0.0.0.
-func frontendExpr(nodePort bool) []expr.Any { return frontendAt(keyRegister, nodePort) }
-
-func frontendAt(register uint32, nodePort bool) []expr.Any {
-	address := destination(register)
-	if nodePort {
-		address = &expr.Immediate{Register: register, Data: make([]byte, 4)}
+// addIPVSMark marks all packets for IPVS, so that a routing rule delivers them locally, where IPVS
+// takes them. The mark is cleared before a tunnel's outer packet could inherit it.
+func (t *table) addIPVSMark() {
+	tx := t.tx
+	mark := tx.Hook("mark-ipvs", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, new(*nftables.ChainPriorityNATDest+10))
+	tx.Rule(mark, t.frontendIn(t.virtual, false), nftexpr.NoDNAT(), nftexpr.IPVSMark.Set())
+	if t.ipvsAddress.IsValid() {
+		tx.Rule(mark, t.toIPVSAddress(), t.frontendIn(t.virtual, true), nftexpr.NoDNAT(), nftexpr.IPVSMark.Set())
 	}
-	return []expr.Any{
-		address,
-		&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: register + 1},
-		&expr.Payload{DestRegister: register + 2, Base: expr.PayloadBaseTransportHeader, Offset: 2, Len: 2},
-	}
+	unmark := tx.Hook("unmark-ipvs", nftables.ChainTypeFilter, nftables.ChainHookPostrouting, nftables.ChainPriorityFilter)
+	tx.Rule(unmark, nftexpr.IPVSMark.Match(), nftexpr.IPVSMark.Clear())
 }
 
-// lookup matches if the set contains the key. For a map, it also loads the value into the register
-// data, unless data is 0.
-func lookup(s *nftables.Set, data uint32) expr.Any {
-	return &expr.Lookup{SourceRegister: keyRegister, SetName: s.Name, SetID: s.ID, DestRegister: data, IsDestRegSet: data != 0}
+func (t *table) toIPVSAddress() []expr.Any {
+	return t.Destination().Within(netip.PrefixFrom(t.ipvsAddress, t.ipvsAddress.BitLen()))
 }

@@ -3,86 +3,81 @@ package nft
 import (
 	"encoding/binary"
 	"net/netip"
-	"slices"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
-	corev1 "k8s.io/api/core/v1"
 
+	"github.com/xebec-io/xebec/internal/nftexpr"
 	"github.com/xebec-io/xebec/proxy/rules"
 )
 
-// protocols maps Service protocols to IP protocol numbers.
-var protocols = map[corev1.Protocol]byte{corev1.ProtocolTCP: unix.IPPROTO_TCP, corev1.ProtocolUDP: unix.IPPROTO_UDP, corev1.ProtocolSCTP: unix.IPPROTO_SCTP}
-
-// frontendKey encodes the concatenation "address . protocol . port", with 4 bytes for each part.
-func frontendKey(f rules.Frontend) []byte {
-	address := f.Address.As4()
-	key := append(address[:], protocols[f.Protocol], 0, 0, 0)
-	return append(binary.BigEndian.AppendUint16(key, f.Port), 0, 0)
+// element is an element of a set or map in the kernel's encoding, in which each part of a
+// concatenation is padded to 4 bytes.
+type element struct {
+	set        *nftables.Set
+	key, value string // The value of a verdict map is the name of a chain.
 }
 
-// endpointValue encodes the concatenation "address . port".
-func endpointValue(a netip.AddrPort) []byte {
-	address := a.Addr().As4()
-	return append(binary.BigEndian.AppendUint16(address[:], a.Port()), 0, 0)
-}
-
-// endpointElements returns a frontend's entries in the endpoints map, keyed by frontend and index.
-func endpointElements(f rules.Frontend, list []netip.AddrPort) []nftables.SetElement {
-	elements := make([]nftables.SetElement, len(list))
-	for i, a := range list {
-		elements[i] = nftables.SetElement{Key: binary.NativeEndian.AppendUint32(frontendKey(f), uint32(i)), Val: endpointValue(a)}
+func (e element) encode() nftables.SetElement {
+	if e.set.DataType == nftables.TypeVerdict {
+		return nftables.SetElement{Key: []byte(e.key), VerdictData: &expr.Verdict{Kind: expr.VerdictJump, Chain: e.value}}
 	}
-	return elements
+	return nftables.SetElement{Key: []byte(e.key), Val: []byte(e.value)}
 }
 
-func serviceElement(f rules.Frontend, c choice) nftables.SetElement {
-	return nftables.SetElement{Key: frontendKey(f), VerdictData: &expr.Verdict{Kind: expr.VerdictGoto, Chain: c.chain()}}
+func addressKey(a netip.Addr) string { return string(a.AsSlice()) }
+
+func portKey(port uint16) string { return string([]byte{byte(port >> 8), byte(port), 0, 0}) }
+
+func numberKey(n uint32) string { return string(binary.NativeEndian.AppendUint32(nil, n)) }
+
+// frontendKey encodes "address . protocol . port".
+func frontendKey(f rules.Frontend) string {
+	return addressKey(f.Address) + string([]byte{nftexpr.Protocols[f.Protocol], 0, 0, 0}) + portKey(f.Port)
 }
 
-func hairpinElement(a netip.Addr) nftables.SetElement {
-	b := a.As4()
-	return nftables.SetElement{Key: append(b[:], b[:]...)}
-}
+// endpointValue encodes "address . port".
+func endpointValue(a netip.AddrPort) string { return addressKey(a.Addr()) + portKey(a.Port()) }
 
-// parseAffinity decodes the frontend and the assigned endpoint from a session affinity entry.
-func parseAffinity(e nftables.SetElement) (rules.Frontend, netip.AddrPort, bool) {
-	if len(e.Key) < 16 || len(e.Val) < 6 {
-		return rules.Frontend{}, netip.AddrPort{}, false
+// keyRegister is the first register of a lookup's key. Each register holds 4 bytes.
+const keyRegister = unix.NFT_REG32_00
+
+// words is how many registers an address takes.
+func (f family) words() uint32 { return f.Address.Bytes / 4 }
+
+// dataRegister is where an endpoint goes. It comes after the key of an affinity and its padding.
+func (f family) dataRegister() uint32 { return keyRegister + 2*f.words() + 3 }
+
+// loadFrontend loads the packet's destination address, protocol and port into the registers from at
+// on, and with anyAddress the unspecified address instead.
+func (f family) loadFrontend(at uint32, anyAddress bool) []expr.Any {
+	address := f.Destination().Load(at)
+	if anyAddress {
+		address = zero(at, f.words())
 	}
-	f := rules.Frontend{Address: netip.AddrFrom4([4]byte(e.Key[4:8])), Port: binary.BigEndian.Uint16(e.Key[12:])}
-	for name, number := range protocols {
-		if number == e.Key[8] {
-			f.Protocol = name
-		}
+	return []expr.Any{
+		address,
+		&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: at + f.words()},
+		&expr.Payload{DestRegister: at + f.words() + 1, Base: expr.PayloadBaseTransportHeader, Offset: 2, Len: 2},
 	}
-	return f, netip.AddrPortFrom(netip.AddrFrom4([4]byte(e.Val[:4])), binary.BigEndian.Uint16(e.Val[4:])), f.Protocol != ""
 }
 
-func equal(a, b rules.Target) bool {
-	return a.Affinity == b.Affinity && a.Masquerade == b.Masquerade && slices.Equal(a.Endpoints, b.Endpoints)
+// frontendIn matches if the packet's frontend is in a set.
+func (f family) frontendIn(s *nftables.Set, anyAddress bool) []expr.Any {
+	return append(f.loadFrontend(keyRegister, anyAddress), contains(s)...)
 }
 
-// addresses returns the IP addresses of all endpoints in the table.
-func addresses(t rules.Table) map[netip.Addr]bool {
-	all := map[netip.Addr]bool{}
-	for _, target := range t {
-		for _, e := range target.Endpoints {
-			all[e.Addr()] = true
-		}
-	}
-	return all
+// contains matches if the set has the key.
+func contains(s *nftables.Set) []expr.Any {
+	return []expr.Any{&expr.Lookup{SourceRegister: keyRegister, SetName: s.Name, SetID: s.ID}}
 }
 
-// missing returns the elements of a that are not in b.
-func missing(a, b []netip.AddrPort) []netip.AddrPort {
-	var list []netip.AddrPort
-	for _, e := range a {
-		if !slices.Contains(b, e) {
-			list = append(list, e)
-		}
-	}
-	return list
+// lookUp matches if the map has the key, and loads its value into the registers from to on.
+func lookUp(s *nftables.Set, to uint32) []expr.Any {
+	return []expr.Any{&expr.Lookup{SourceRegister: keyRegister, SetName: s.Name, SetID: s.ID, DestRegister: to, IsDestRegSet: true}}
+}
+
+func zero(at, words uint32) expr.Any {
+	return &expr.Immediate{Register: at, Data: make([]byte, 4*words)}
 }

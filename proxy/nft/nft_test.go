@@ -264,7 +264,7 @@ func TestFlushIsNoticedAndRepaired(t *testing.T) {
 	defer k.Close()
 	a := listen(t, 1)
 	other := &nftables.Conn{}
-	for _, flush := range []func(){other.FlushRuleset, func() { other.FlushTable(k.table) }, other.FlushRuleset} {
+	for _, flush := range []func(){other.FlushRuleset, func() { other.FlushTable(k.tables[0].tx.Table) }, other.FlushRuleset} {
 		if err := k.Apply(rules.Table{frontend("10.96.0.7:80"): {Endpoints: []netip.AddrPort{a}}}); err != nil {
 			t.Fatal(err)
 		}

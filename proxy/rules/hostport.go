@@ -2,7 +2,10 @@ package rules
 
 import (
 	"cmp"
+	"errors"
+	"fmt"
 	"net/netip"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 )
@@ -11,27 +14,54 @@ import (
 // because it listens on the node's ports directly.
 func UsesHostPort(pod *corev1.Pod) bool { return !pod.Spec.HostNetwork && len(hostPorts(pod)) > 0 }
 
-// AddHostPorts adds a frontend for each host port of the pods on the node.
+// AddHostPorts is [Node.AddHostPorts] for an IPv4 node.
 func (t Table) AddHostPorts(node string, pods []*corev1.Pod) {
+	Node{Name: node, IPv4: true}.AddHostPorts(t, pods)
+}
+
+// AddHostPorts adds the frontends for the host ports of the pods on the node to t. A port without
+// hostIP gets one in each family of its pod. It returns the ports that cannot work.
+func (n Node) AddHostPorts(t Table, pods []*corev1.Pod) (refused []error) {
 	for _, pod := range pods {
-		address, err := netip.ParseAddr(pod.Status.PodIP)
 		ended := pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed
-		if err != nil || !address.Is4() || ended || pod.Spec.NodeName != node || pod.Spec.HostNetwork {
+		texts := []string{pod.Status.PodIP}
+		for _, ip := range pod.Status.PodIPs {
+			texts = append(texts, ip.IP)
+		}
+		addresses := n.parse(texts...)
+		if len(addresses) == 0 || ended || pod.Spec.NodeName != n.Name || pod.Spec.HostNetwork {
 			continue
 		}
 		for _, p := range hostPorts(pod) {
-			on, err := netip.ParseAddr(p.HostIP)
-			if err != nil {
-				on = netip.IPv4Unspecified()
-			}
-			if on = on.Unmap(); !on.Is4() {
-				continue // An IPv6 host port needs an IPv6 pod address, and pods have none.
-			}
-			t[Frontend{on, uint16(p.HostPort), cmp.Or(p.Protocol, corev1.ProtocolTCP)}] = Target{
-				Endpoints: []netip.AddrPort{netip.AddrPortFrom(address, uint16(p.ContainerPort))},
+			if err := t.addHostPort(p, addresses); err != nil {
+				refused = append(refused, fmt.Errorf("host port %d on %q does not work: %w", p.HostPort, p.HostIP, err))
 			}
 		}
 	}
+	return refused
+}
+
+func (t Table) addHostPort(p corev1.ContainerPort, pod []netip.Addr) error {
+	on, err := netip.ParseAddr(p.HostIP)
+	switch on = on.Unmap().WithZone(""); {
+	case p.HostIP == "":
+	case err != nil:
+		return errors.New("hostIP must be an IP address")
+	case on == netip.IPv6Loopback():
+		return errors.New("the kernel cannot forward from IPv6's loopback address; use 127.0.0.1")
+	case !slices.ContainsFunc(pod, func(a netip.Addr) bool { return a.Is4() == on.Is4() }):
+		return errors.New("the pod has no address of that family; remove hostIP")
+	}
+	for _, a := range pod {
+		f := Frontend{a, uint16(p.HostPort), cmp.Or(p.Protocol, corev1.ProtocolTCP)}.AnyAddress()
+		if on.IsValid() {
+			f.Address = on
+		}
+		if f.Address.Is4() == a.Is4() {
+			t.put(f, Target{Kind: HostPort, Endpoints: []netip.AddrPort{netip.AddrPortFrom(a, uint16(p.ContainerPort))}})
+		}
+	}
+	return nil
 }
 
 func hostPorts(pod *corev1.Pod) []corev1.ContainerPort {

@@ -1,165 +1,151 @@
-// Package rules computes where Service traffic goes. [Build] turns Services and EndpointSlices into
-// a [Table], which maps each address that clients connect to ([Frontend]) to its endpoints. The
-// package applies traffic policies, readiness and the handling of terminating endpoints, so a
-// kernel backend only has to program the table. It is pure: it uses no clock and does no I/O.
+// Package rules computes where Service traffic goes. [Node.Build] turns Services and EndpointSlices
+// into a [Table], which maps each address that clients connect to ([Frontend]) to its endpoints.
+// The package applies traffic policies, topology hints, readiness and the handling of terminating
+// endpoints, so a kernel backend only has to program the table. It is pure: it uses no clock and
+// does no I/O.
 package rules
 
 import (
 	"cmp"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 )
 
-// Frontend is an address, port and protocol that clients connect to. A node port has the address
-// 0.0.0.0, which stands for any address of the node.
-type Frontend struct {
-	Address  netip.Addr
-	Port     uint16
-	Protocol corev1.Protocol
+// Node is what the rules depend on besides Services and pods.
+type Node struct {
+	Name, Zone string
+	Addresses  []netip.Addr
+	// IPv4 and IPv6 select the families that get frontends.
+	IPv4, IPv6 bool
 }
 
-// Target is where a Frontend's connections go.
-type Target struct {
-	// Endpoints is sorted and has no duplicates. Each connection goes to a random endpoint. A
-	// frontend without endpoints rejects connections.
-	Endpoints []netip.AddrPort
-	// Affinity is the ClientIP session affinity timeout: a client keeps its endpoint until it has
-	// made no new connection for this long. Zero disables affinity.
-	Affinity time.Duration
-	// Masquerade enables source NAT, so that replies return through this node. External traffic
-	// needs it if it may be forwarded to a pod on another node.
-	Masquerade bool
-}
-
-// Table is the complete forwarding table of a node. All addresses in it are IPv4.
-type Table map[Frontend]Target
-
-// Build computes the table for a node. slices must include all EndpointSlices of the given
-// Services. Any other slices are ignored.
+// Build is [Node.Build] for an IPv4 node without a zone.
 func Build(node string, services []*corev1.Service, slices []*discoveryv1.EndpointSlice) Table {
+	return Node{Name: node, IPv4: true}.Build(services, slices)
+}
+
+// Build computes the node's table. list must include all EndpointSlices of the given Services. Any
+// other slices are ignored. If two Services have the same frontend, its [Kind] decides, and then
+// the order of services.
+func (n Node) Build(services []*corev1.Service, list []*discoveryv1.EndpointSlice) Table {
+	type key struct{ namespace, name string }
 	byService := map[key][]*discoveryv1.EndpointSlice{}
-	for _, s := range slices {
-		if name := s.Labels[discoveryv1.LabelServiceName]; name != "" && s.AddressType == discoveryv1.AddressTypeIPv4 {
-			byService[key{s.Namespace, name}] = append(byService[key{s.Namespace, name}], s)
-		}
+	for _, s := range list {
+		k := key{s.Namespace, s.Labels[discoveryv1.LabelServiceName]}
+		byService[k] = append(byService[k], s)
 	}
 	t := Table{}
 	for _, s := range services {
-		if s.Spec.ClusterIP == corev1.ClusterIPNone || s.Spec.ClusterIP == "" || s.Spec.Type == corev1.ServiceTypeExternalName {
+		if s.Spec.Type == corev1.ServiceTypeExternalName {
 			continue
 		}
-		for i := range s.Spec.Ports {
-			t.add(s, &s.Spec.Ports[i], endpoints(node, s.Spec.Ports[i].Name, byService[key{s.Namespace, s.Name}]))
+		texts := s.Spec.ClusterIPs
+		if len(texts) == 0 {
+			texts = []string{s.Spec.ClusterIP}
+		}
+		// A Service is served in the families of its cluster IPs, so a headless one is not.
+		for _, clusterIP := range n.parse(texts...) {
+			for i := range s.Spec.Ports {
+				port := &s.Spec.Ports[i]
+				n.addPort(t, s, port, clusterIP, n.endpoints(port, clusterIP.Is4(), byService[key{s.Namespace, s.Name}]))
+			}
 		}
 	}
 	return t
 }
 
-type key struct{ namespace, name string }
-
-// add adds the frontends for one port of a Service.
-func (t Table) add(s *corev1.Service, port *corev1.ServicePort, list []endpoint) {
+// addPort adds the frontends of one port of a Service, in the family of clusterIP.
+func (n Node) addPort(t Table, s *corev1.Service, port *corev1.ServicePort, clusterIP netip.Addr, all endpoints) {
 	protocol := cmp.Or(port.Protocol, corev1.ProtocolTCP)
-	var affinity time.Duration
-	if s.Spec.SessionAffinity == corev1.ServiceAffinityClientIP {
-		affinity = 3 * time.Hour
-		if c := s.Spec.SessionAffinityConfig; c != nil && c.ClientIP != nil && c.ClientIP.TimeoutSeconds != nil {
-			affinity = time.Duration(*c.ClientIP.TimeoutSeconds) * time.Second
+	cluster, local := all.forCluster(), all.forLocal()
+	target := func(kind Kind, localOnly bool) Target {
+		target := Target{Kind: kind, Endpoints: cluster, Affinity: affinity(s)}
+		if protocol == corev1.ProtocolUDP {
+			target.Serving = all.where(func(e endpoint) bool { return e.serving || e.ready })
 		}
+		if localOnly {
+			target.Endpoints, target.Drop = local, len(local) == 0 && len(cluster) > 0
+		}
+		return target
+	}
+	external := func(kind Kind) Target {
+		localOnly := s.Spec.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal
+		target := target(kind, localOnly)
+		if target.Masquerade = !localOnly; localOnly {
+			target.Internal = cluster
+		}
+		return target
 	}
 
-	inside := s.Spec.InternalTrafficPolicy != nil && *s.Spec.InternalTrafficPolicy == corev1.ServiceInternalTrafficPolicyLocal
-	t.put(s.Spec.ClusterIPs, s.Spec.ClusterIP, uint16(port.Port), protocol, Target{Endpoints: choose(list, inside), Affinity: affinity})
-
-	outside := s.Spec.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal
-	external := Target{Endpoints: choose(list, outside), Affinity: affinity, Masquerade: !outside}
+	policy := s.Spec.InternalTrafficPolicy
+	t.put(Frontend{clusterIP, uint16(port.Port), protocol}, target(ClusterIP, policy != nil && *policy == corev1.ServiceInternalTrafficPolicyLocal))
 	if port.NodePort != 0 {
-		t[Frontend{netip.IPv4Unspecified(), uint16(port.NodePort), protocol}] = external
+		t.put(Frontend{clusterIP, uint16(port.NodePort), protocol}.AnyAddress(), external(NodePort))
 	}
-	t.put(s.Spec.ExternalIPs, "", uint16(port.Port), protocol, external)
+	for _, a := range n.parse(s.Spec.ExternalIPs...) {
+		if a.Is4() == clusterIP.Is4() {
+			t.put(Frontend{a, uint16(port.Port), protocol}, external(ExternalIP))
+		}
+	}
 	for _, in := range s.Status.LoadBalancer.Ingress {
-		if in.IPMode == nil || *in.IPMode == corev1.LoadBalancerIPModeVIP {
-			t.put(nil, in.IP, uint16(port.Port), protocol, external)
+		for _, a := range n.parse(in.IP) {
+			if a.Is4() == clusterIP.Is4() && (in.IPMode == nil || *in.IPMode == corev1.LoadBalancerIPModeVIP) {
+				target := external(LoadBalancer)
+				target.Sources, target.Restricted = n.sources(s, a)
+				t.put(Frontend{a, uint16(port.Port), protocol}, target)
+			}
 		}
 	}
 }
 
-// put adds a frontend for each IPv4 address in list, and for one if it is an IPv4 address.
-func (t Table) put(list []string, one string, port uint16, protocol corev1.Protocol, target Target) {
-	for _, text := range append(slices.Clone(list), one) {
-		if a, err := netip.ParseAddr(text); err == nil && a.Is4() {
-			t[Frontend{a, port, protocol}] = target
-		}
+func affinity(s *corev1.Service) time.Duration {
+	if s.Spec.SessionAffinity != corev1.ServiceAffinityClientIP {
+		return 0
 	}
+	if c := s.Spec.SessionAffinityConfig; c != nil && c.ClientIP != nil && c.ClientIP.TimeoutSeconds != nil {
+		return time.Duration(*c.ClientIP.TimeoutSeconds) * time.Second
+	}
+	return time.Duration(corev1.DefaultClientIPServiceAffinitySeconds) * time.Second
 }
 
-// endpoint is a pod's address and port, with the properties that endpoint selection depends on.
-type endpoint struct {
-	address  netip.AddrPort
-	local    bool
-	ready    bool
-	draining bool // terminating but still serving
-}
-
-func endpoints(node, port string, list []*discoveryv1.EndpointSlice) []endpoint {
-	seen := map[netip.AddrPort]int{}
-	var found []endpoint
-	for _, slice := range list {
-		i := slices.IndexFunc(slice.Ports, func(p discoveryv1.EndpointPort) bool {
-			return p.Port != nil && (p.Name == nil && port == "" || p.Name != nil && *p.Name == port)
-		})
-		if i < 0 {
+// sources returns who may connect to an address of a Service's load balancer. If the Service has
+// ranges but none of the address's family, nobody may. kube-proxy admits everybody in that case.
+func (n Node) sources(s *corev1.Service, balancer netip.Addr) (ranges []netip.Prefix, restricted bool) {
+	texts := s.Spec.LoadBalancerSourceRanges
+	if annotation := strings.TrimSpace(s.Annotations[corev1.AnnotationLoadBalancerSourceRangesKey]); len(texts) == 0 && annotation != "" {
+		texts = strings.Split(annotation, ",")
+	}
+	for _, text := range texts {
+		p, err := netip.ParsePrefix(strings.TrimSpace(text))
+		if err != nil || p.Addr().Is4() != balancer.Is4() {
 			continue
 		}
-		for _, e := range slice.Endpoints {
-			if len(e.Addresses) == 0 {
-				continue
-			}
-			a, err := netip.ParseAddr(e.Addresses[0])
-			if err != nil || !a.Is4() {
-				continue
-			}
-			c := e.Conditions
-			next := endpoint{
-				address:  netip.AddrPortFrom(a, uint16(*slice.Ports[i].Port)),
-				local:    e.NodeName != nil && *e.NodeName == node,
-				ready:    c.Ready == nil || *c.Ready,
-				draining: c.Terminating != nil && *c.Terminating && (c.Serving == nil || *c.Serving),
-			}
-			// An endpoint that is moving between slices may appear in both. Treat it as ready if
-			// either copy is ready.
-			if at, twice := seen[next.address]; twice {
-				found[at].ready = found[at].ready || next.ready
-				continue
-			}
-			seen[next.address] = len(found)
-			found = append(found, next)
+		if p.Bits() == 0 {
+			return nil, false
+		}
+		ranges = append(ranges, p.Masked())
+		// If the node has the balancer's address, its own connections come from that address.
+		if slices.ContainsFunc(n.Addresses, p.Contains) {
+			ranges = append(ranges, netip.PrefixFrom(balancer, balancer.BitLen()))
 		}
 	}
-	slices.SortFunc(found, func(a, b endpoint) int { return a.address.Compare(b.address) })
-	return found
+	slices.SortFunc(ranges, netip.Prefix.Compare)
+	return slices.Compact(ranges), len(texts) > 0
 }
 
-// choose returns the ready endpoints, or the terminating but serving ones if none is ready. This
-// avoids dropping connections during a rollout that replaces all pods at once.
-func choose(list []endpoint, localOnly bool) []netip.AddrPort {
-	for _, usable := range []func(endpoint) bool{
-		func(e endpoint) bool { return e.ready },
-		func(e endpoint) bool { return e.draining },
-	} {
-		var chosen []netip.AddrPort
-		for _, e := range list {
-			if usable(e) && (e.local || !localOnly) {
-				chosen = append(chosen, e.address)
-			}
-		}
-		if len(chosen) > 0 {
-			return chosen
+// parse returns the texts that are addresses of the node's families.
+func (n Node) parse(texts ...string) []netip.Addr {
+	var list []netip.Addr
+	for _, text := range texts {
+		a, err := netip.ParseAddr(text)
+		if a = a.Unmap(); err == nil && a.Zone() == "" && (a.Is4() && n.IPv4 || a.Is6() && n.IPv6) {
+			list = append(list, a)
 		}
 	}
-	return nil
+	return list
 }

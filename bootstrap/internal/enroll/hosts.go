@@ -24,6 +24,7 @@ func (s *Server) describe(ctx context.Context, k kubernetes.Interface) (Info, er
 		PodRanges: s.PodRanges, ServiceRanges: s.ServiceRanges, NodeCIDRBits: s.NodeCIDRBits,
 		ClusterDomain: s.Master.Domain(), Network: s.Network,
 		SANs: s.Master.SANs, APIAddress: s.Master.APIAddress, Lifetime: s.Master.Lifetime, SharedFlags: s.SharedFlags,
+		ProxyMode: s.ProxyMode, IPVSScheduler: s.IPVSScheduler,
 	}
 	var err error
 	if info.Masters, err = Masters(ctx, k); err != nil {

@@ -43,6 +43,10 @@ type Info struct {
 	SharedFlags []string      `json:"sharedFlags"`         // see Server.SharedFlags
 	PeerURLs    []string      `json:"peerURLs"`            // of the store's members
 	Hosts       []Host        `json:"hosts"`               // includes those that have only begun to join
+
+	// A new host takes these over as it does Network.
+	ProxyMode     string `json:"proxyMode,omitempty"`
+	IPVSScheduler string `json:"ipvsScheduler,omitempty"`
 }
 
 // Host is a name and an address that are taken.

@@ -37,6 +37,7 @@ type Server struct {
 	CertDir                  string
 	APIPort                  uint16
 	Network                  string // the mode of the pod network
+	ProxyMode, IPVSScheduler string
 	PodRanges, ServiceRanges dualstack.Ranges
 	NodeCIDRBits             map[dualstack.Family]int             // see Info
 	Members                  func() membership.List               // of the store; empty with an external store
