@@ -35,10 +35,7 @@ type fixture struct {
 
 func newFixture(t *testing.T, settings map[string]string) *fixture {
 	f := &fixture{t, apitest.Start(t), record.NewFakeRecorder(10000)}
-	f.eventually(func(ctx context.Context) error { // kube-system may not exist yet
-		_, err := f.CoreV1().ConfigMaps(metav1.NamespaceSystem).Create(ctx, configMap(settings), metav1.CreateOptions{})
-		return err
-	})
+	f.must(f.CoreV1().ConfigMaps(metav1.NamespaceSystem).Create(t.Context(), configMap(settings), metav1.CreateOptions{}))
 	return f
 }
 
