@@ -1,6 +1,7 @@
 package enroll
 
 import (
+	"context"
 	"crypto/tls"
 	"errors"
 	"log/slog"
@@ -25,6 +26,7 @@ import (
 	"github.com/xebec-io/xebec/internal/dualstack"
 	"github.com/xebec-io/xebec/internal/identity"
 	"github.com/xebec-io/xebec/internal/pki"
+	"github.com/xebec-io/xebec/internal/wait"
 )
 
 // cluster is a real API server with the protocol's routes, on a loopback port. It is master m1.
@@ -61,6 +63,10 @@ func newCluster(t *testing.T) *cluster {
 			return authn.Union(Authenticator(c.SystemSecret), authn.Bootstrap(c.SystemSecret))(r)
 		})
 	})
+	c.must(wait.Until(t.Context(), 2*time.Minute, func(ctx context.Context) error { // The server registers itself after its start.
+		_, err := Masters(ctx, c.Interface)
+		return err
+	}))
 	own, err := pki.ReadTLS(c.dir, certs.APIServer)
 	pool, poolErr := pki.ReadPool(filepath.Join(c.dir, "ca.crt"))
 	c.must(err, poolErr)
