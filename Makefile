@@ -23,7 +23,7 @@ export CGO_ENABLED = 0
 # What is built does not depend on the state of the repository, its owner or its path.
 export GOFLAGS := $(GOFLAGS) -buildvcs=false -trimpath
 
-.PHONY: help build install up down test test-churn test-guest guest-node-tests test-hosts test-volumes bench-idle bench-takeover bench-volumes check generate bench bench-api sim sim-membership soak fuzz mutants upstream differential scheduler-tests kubectl-tests conformance conformance-peers storage-tests dist runtime
+.PHONY: help build install up down test test-churn test-guest guest-node-tests test-hosts test-network test-volumes bench-idle bench-takeover bench-volumes check generate bench bench-api sim sim-membership soak fuzz mutants upstream differential scheduler-tests kubectl-tests conformance conformance-peers storage-tests dist runtime
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
@@ -56,6 +56,13 @@ test-hosts: ## five hosts with three masters, seven with five, and 60 runs of in
 test-hosts: build
 	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test ./test/hosts -count=1 -v -timeout 1h -hosts.nodes=2 -hosts.outage=50s -hosts.rounds=20
 	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test ./test/hosts -count=1 -v -timeout 1h -hosts.nodes=2 -hosts.outage=50s -hosts.masters=5 -run TestCluster
+
+test-network: ## 1,000 pod starts under a default-deny policy, and clusters whose primary or only IP family is IPv6 (root)
+test-network: build
+	$(GO) test ./network -count=1 -v -timeout 1h -run TestDefaultDeny -policy.starts=1000
+	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test ./test/hosts -count=1 -v -timeout 1h -run TestIPv6Only -hosts.ipv6
+	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test ./test/up -count=1 -v -timeout 1h -run TestCluster -skip /load_balancer -up.families=ipv6
+	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test ./test/up -count=1 -v -timeout 1h -run TestCluster -skip /load_balancer -up.families=ipv6,ipv4
 
 test-volumes: ## PostgreSQL five times through each fault, and 200 kills during provisioning and deletion; takes SEED (root, postgresql)
 test-volumes: build

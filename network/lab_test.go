@@ -237,8 +237,9 @@ func (s *space) sh(script string) string {
 	return out
 }
 
-// attach creates a namespace with the twins of an address on a bridge of s, and serves it on the ports 80 and 81.
-// Each connection gets the client's address, and then 100 KB, which needs packets of full size.
+// attach creates a namespace with the twins of an address on a bridge of s, and serves it on the
+// ports 80 and 81. Each connection gets the client's address, and then 100 KB, which needs packets of
+// full size.
 func (s *space) attach(bridge, address, gateway string) *space {
 	other := s.newSpace()
 	families := s.hosts

@@ -73,7 +73,7 @@ func (r *router) prepare() error {
 		case r.Mode == None:
 		case r.state.Load() != nil:
 			errs = append(errs, rules.repair())
-		// Rules from before a restart are better than any that can be written without the list of hosts.
+		// Rules from before a restart are better than any that can be written without the hosts.
 		case !rules.exists():
 			errs = append(errs, rules.write(ruleConfig{pods: r.podRanges().Of(rules.family)}))
 		}

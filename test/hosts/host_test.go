@@ -42,7 +42,10 @@ type host struct {
 	machine machine.Machine
 }
 
-func newSite(t testing.TB) *site {
+func newSite(t testing.TB) *site { return newSiteWith(t, false) }
+
+// newSiteWith gives each host an IPv6 address too, if ipv6 is true.
+func newSiteWith(t testing.TB, ipv6 bool) *site {
 	t.Helper()
 	namespacetest.Need(t)
 	t.Setenv("NO_PROXY", "*")
@@ -50,6 +53,10 @@ func newSite(t testing.TB) *site {
 	s.bridge = machine.Bridge{
 		Name:    fmt.Sprint("xh", os.Getpid()),
 		Address: netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 217, byte(os.Getpid()), 1}), 24),
+	}
+	if ipv6 {
+		namespacetest.NeedIPv6(t)
+		s.bridge.IPv6 = twin(s.bridge.Address.Addr())
 	}
 	s.must(machine.NewBridge(s.bridge))
 	t.Cleanup(func() {
@@ -69,6 +76,12 @@ func newSite(t testing.TB) *site {
 		s.must(s.bridge.Remove())
 	})
 	return s
+}
+
+// twin returns the IPv6 address that goes with an IPv4 one.
+func twin(ipv4 netip.Addr) netip.Prefix {
+	a := ipv4.As4()
+	return netip.MustParsePrefix(fmt.Sprintf("fd00:%d:%d:%d::%d/64", a[0], a[1], a[2], a[3]))
 }
 
 func (s *site) must(err error) {
@@ -108,9 +121,15 @@ cd /; exec /usr/local/bin/xebec machine "$name" -- /bin/sh -c 'touch /run/booted
 
 func (h *host) powerOn() {
 	h.Helper()
-	var err error
+	var (
+		err  error
+		ipv6 netip.Prefix
+	)
+	if h.bridge.IPv6.IsValid() {
+		ipv6 = twin(h.address)
+	}
 	h.machine, err = machine.Start(machine.Config{
-		Name: h.name, Dir: h.dir, Bridge: h.bridge.Name, Address: netip.PrefixFrom(h.address, 24),
+		Name: h.name, Dir: h.dir, Bridge: h.bridge.Name, Address: netip.PrefixFrom(h.address, 24), IPv6: ipv6,
 		Init: []string{"/bin/sh", "-c", boot, "boot", h.xebec, h.name, h.dir},
 	})
 	h.must(err)
@@ -198,5 +217,6 @@ func (h *host) state() string {
 	h.Helper()
 	return h.run(`find /opt /root /run /var/lib /var/log /usr/local/bin /etc/cni /etc/xebec 2>/dev/null | grep -v /root/.kube | sort
 		cut -d' ' -f2 /proc/self/mounts | sort; sed -n 's/:.*//p' /proc/net/dev; cat /proc/net/route /proc/net/fib_trie /proc/sys/net/ipv4/ip_forward
+		grep . /proc/sys/net/ipv6/conf/*/forwarding /proc/sys/net/ipv6/conf/*/accept_ra 2>/dev/null; ip -6 route show root fd00::/8 2>/dev/null
 		cat /proc/[0-9]*/comm 2>/dev/null | grep -E 'xebec|containerd|pause' | sort; ls -d /sys/fs/cgroup/*/xebec/` + h.name + ` 2>/dev/null || true`)
 }

@@ -101,7 +101,7 @@ func (c *Cluster) checkGone() {
 			c.Errorf("link %s is left", a.Name)
 		}
 	}
-	routes, err := netlink.RouteList(nil, netlink.FAMILY_V4)
+	routes, err := netlink.RouteList(nil, netlink.FAMILY_ALL)
 	if err != nil {
 		c.Error(err)
 	}
