@@ -27,10 +27,12 @@ import (
 type cluster struct{ *uptest.Cluster }
 
 func TestCluster(t *testing.T) {
-	c := &cluster{uptest.Start(t)}
+	c := &cluster{uptest.Start(t, "--ip-families", clusterFamilies())}
 	c.Kubectl("apply", "-f", "testdata/web.yaml")
 	c.Kubectl("rollout", "status", "deployment/web", "--timeout", uptest.Limit.String())
 
+	t.Run("families", func(t *testing.T) { (&cluster{c.In(t)}).testFamilies() })
+	t.Run("network policy", func(t *testing.T) { (&cluster{c.In(t)}).testPolicy() })
 	if !t.Run("service", c.testService) || !t.Run("rollout", c.testRollout) || !t.Run("leader dies", c.testLeaderDies) {
 		return
 	}
@@ -64,7 +66,7 @@ func (c *cluster) testService(t *testing.T) {
 }
 
 // get asks the service at the first node.
-func (c *cluster) get() (string, error) { return fetch(netip.AddrPortFrom(c.address(101), 30090)) }
+func (c *cluster) get() (string, error) { return fetch(netip.AddrPortFrom(c.firstNode(), 30090)) }
 
 // address returns the address of the cluster's subnet with that last byte.
 func (c *cluster) address(host byte) netip.Addr {
