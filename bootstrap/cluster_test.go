@@ -33,6 +33,7 @@ func TestValidate(t *testing.T) {
 		{"relative", func(c *Config) { c.Dir = "x" }, "absolute"},
 		{"root", func(c *Config) { c.Dir = "/" }, "below /"},
 		{"small subnet", func(c *Config) { c.Subnet = netip.MustParsePrefix("10.1.1.0/28") }, "/24"},
+		{"unknown IP family", func(c *Config) { c.IPFamilies = "ipv4,ipv4" }, "--ip-families"},
 		{"subnet of pods", func(c *Config) { c.Subnet = netip.MustParsePrefix("10.244.9.0/24") }, "overlaps"},
 		{"IPv6", func(c *Config) { c.Subnet = netip.MustParsePrefix("fd00::/64") }, "IPv4"},
 	} {

@@ -59,3 +59,17 @@ func TestUseCluster(t *testing.T) {
 		})
 	}
 }
+
+func TestUpKeepsItsFamilies(t *testing.T) {
+	c := Defaults()
+	c.Dir = t.TempDir()
+	if err := (record{Config: c}).save(); err != nil { // as a release without the setting wrote it
+		t.Fatal(err)
+	}
+	for families, want := range map[string]string{"ipv4": "<nil>", "ipv4,ipv6": "--ip-families=ipv4 (not ipv4,ipv6), which cannot be changed"} {
+		c.IPFamilies = families
+		if err := checkDir(c); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: got %v, want %s", families, err, want)
+		}
+	}
+}
