@@ -43,10 +43,10 @@ func apiAddressPhases(a netip.Addr, certDir string) []phase.Phase {
 	}}}
 }
 
-// floatingAPI returns the host:port of the API's floating address, or "" if no master holds one.
+// floatingAPI returns the host:port of the API's floating address, or "" if it has none.
 func floatingAPI(masters []clusterapi.Master) string {
 	for _, m := range masters {
-		if _, port, err := net.SplitHostPort(m.Address); err == nil && m.Report != nil && m.Report.HoldsAPIAddress {
+		if _, port, err := net.SplitHostPort(m.Address); err == nil && m.Report != nil && m.Report.APIAddress.IsValid() {
 			return net.JoinHostPort(m.Report.APIAddress.String(), port)
 		}
 	}

@@ -29,9 +29,9 @@ func checkHost(ctx context.Context, c Config) (warnings []string, err error) {
 	pods, services := c.ranges()
 	warnings, err = preflight.Run(ctx, preflight.Config{
 		Dir: c.Dir, Master: true, Node: true, PodRanges: pods, ServiceRanges: services,
-		RuntimeDir: os.Getenv(runtimeVariable),
-		Sandbox:    &preflight.Sandbox{Bridge: c.bridgeName(), Subnet: c.Subnet, IPv6: c.bridge().IPv6.Masked(), Ports: c.hostGateway().Ports()},
-		Ignore:     strings.FieldsFunc(c.IgnorePreflight, func(r rune) bool { return r == ',' }),
+		RuntimeDir: os.Getenv(runtimeVariable), Pool: c.LoadBalancerAddresses,
+		Sandbox: &preflight.Sandbox{Bridge: c.bridgeName(), Subnet: c.Subnet, IPv6: c.bridge().IPv6.Masked(), Ports: c.hostGateway().Ports()},
+		Ignore:  strings.FieldsFunc(c.IgnorePreflight, func(r rune) bool { return r == ',' }),
 	})
 	if err != nil {
 		return warnings, err

@@ -220,7 +220,7 @@ func (s *setup) run(ctx context.Context, joining *preflight.Cluster, phases []ph
 		Name: r.Name, Address: r.Address, SecondaryAddress: r.SecondaryAddress, Dir: s.Dir, Master: r.Master, Node: r.Node,
 		PodRanges: r.PodRanges, ServiceRanges: r.ServiceRanges,
 		ExternalRuntime: r.RuntimeEndpoint != "", Cluster: joining, Ignore: s.IgnorePreflight,
-		APIAddress: r.APIAddress, APIAddressKnown: r.APIAddress == s.knownAPIAddress,
+		APIAddress: r.APIAddress, APIAddressKnown: r.APIAddress == s.knownAPIAddress, Pool: s.LoadBalancerAddresses,
 	}
 	if r.Master && !s.again { // on a later run, the ports may be held by this host's own services
 		check.Ports = append(check.Ports, phase.APIPort, phase.ClientPort, phase.PeerPort)

@@ -179,8 +179,7 @@ func (l *lab) resolve(a netip.Addr) (h *labHost) {
 
 // answering returns the hosts that answer one probe, or announce the address meanwhile.
 func (l *lab) answering(a netip.Addr) map[*labHost]bool {
-	device, err := findDevice(a)
-	l.must(err)
+	device := net.Interface{Index: l.bridge.Index, Name: l.bridge.Name, HardwareAddr: l.bridge.HardwareAddr}
 	question, err := probe(a, device.HardwareAddr)
 	l.must(err)
 	conn, err := listen(&device, question.etherType)
@@ -201,11 +200,14 @@ func (l *lab) answering(a netip.Addr) map[*labHost]bool {
 }
 
 // settled waits until exactly one host answers, which is not gone and which the client's cache has.
-// The client sends nothing to the address, so only announcements change its cache.
+// The client sends nothing to an address that it has cached, so only announcements change its cache.
 func (l *lab) settled(a netip.Addr, gone *labHost) (h *labHost) {
 	l.Helper()
 	l.eventually(func() error {
-		if h = l.cached(a); h == gone {
+		if h = l.cached(a); h == nil { // The kernel has expired the entry, as it may on a slow machine.
+			h = l.resolve(a)
+		}
+		if h == gone {
 			return fmt.Errorf("the client's entry for %s has not changed", a)
 		}
 		if hosts := l.answering(a); len(hosts) != 1 || !hosts[h] {

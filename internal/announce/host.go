@@ -28,6 +28,9 @@ type subnet struct {
 // subnets lists those that an address can float on. Xebec's own bridge and tunnels have none.
 func subnets() ([]subnet, error) {
 	addresses, err := netlink.AddrList(nil, netlink.FAMILY_ALL)
+	for i := 0; i < 10 && errors.Is(err, netlink.ErrDumpInterrupted); i++ {
+		addresses, err = netlink.AddrList(nil, netlink.FAMILY_ALL)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("list addresses: %w", err)
 	}

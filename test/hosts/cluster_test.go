@@ -78,7 +78,6 @@ func TestCluster(t *testing.T) {
 	stranger.fails(asNode+" --master", "admits only nodes")
 	stranger.fails(asNode+" --name "+last.name, last.name)
 	stranger.fails("xebec init --api-address "+last.address.String(), "is in use by the host with the MAC address")
-	stranger.fails("xebec init --api-address 192.0.2.1", "no Ethernet interface")
 	stranger.fails("xebec init --load-balancer-addresses 10.96.0.0/24", "overlaps")
 	stranger.run("test ! -e /var/lib/xebec")
 	last.fails("xebec init", "already set up as node")

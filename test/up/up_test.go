@@ -33,10 +33,13 @@ func TestCluster(t *testing.T) {
 
 	t.Run("families", func(t *testing.T) { (&cluster{c.In(t)}).testFamilies() })
 	t.Run("network policy", func(t *testing.T) { (&cluster{c.In(t)}).testPolicy() })
-	if !t.Run("service", c.testService) || !t.Run("rollout", c.testRollout) || !t.Run("leader dies", c.testLeaderDies) {
+	if !t.Run("service", c.testService) {
 		return
 	}
-	t.Run("load balancer", c.testLoadBalancer)
+	t.Run("load balancer", c.testLoadBalancer) // while both nodes are known to have a pod
+	if !t.Run("rollout", c.testRollout) || !t.Run("leader dies", c.testLeaderDies) {
+		return
+	}
 	t.Run("container dies", c.testContainerDies)
 	t.Run("node goes", c.testNodeGoes)
 	t.Run("image import", c.testImportWithNodeDown)

@@ -40,6 +40,7 @@ type Config struct {
 	APIAddress netip.Addr // the floating address of the API
 	// APIAddressKnown means that the cluster may hold the address already.
 	APIAddressKnown bool
+	Pool            string // the addresses for LoadBalancer Services
 
 	ExternalRuntime bool   // the node uses a container runtime that is already there
 	RuntimeDir      string // holds the runtime's programs instead of the bundle
@@ -85,6 +86,7 @@ var checks = []struct {
 	{"name", checkName},
 	{"address", checkAddress},
 	{"api-address", checkAPIAddress},
+	{"pool", checkPool},
 	{"ports", checkPorts},
 	{"ranges", checkRanges},
 	{"firewall", checkFirewall},

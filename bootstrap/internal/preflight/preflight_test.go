@@ -20,9 +20,11 @@ import (
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
 
+	"github.com/xebec-io/xebec/internal/announce"
 	"github.com/xebec-io/xebec/internal/bundle"
 	"github.com/xebec-io/xebec/internal/dualstack"
 	"github.com/xebec-io/xebec/internal/namespacetest"
+	"github.com/xebec-io/xebec/internal/wait"
 )
 
 // testHost is a healthy host about to join. It has its own network and mount namespaces, a link to
@@ -155,6 +157,12 @@ func (h *testHost) sandboxed() {
 	h.Sandbox = &Sandbox{Bridge: "xebec0", Subnet: netip.MustParsePrefix("10.213.0.0/24")}
 }
 
+// floatAPI makes the host a master, and waits until the kernel reports its link as running.
+func (h *testHost) floatAPI(address string) {
+	h.Master, h.APIAddress = true, netip.MustParseAddr(address)
+	h.must(wait.Until(h.Context(), time.Minute, func(context.Context) error { return announce.Check(netip.MustParseAddr("192.0.2.9")) }))
+}
+
 func (h *testHost) addHost(name, address string) {
 	h.Cluster.Hosts = append(h.Cluster.Hosts, Host{name, netip.MustParseAddr(address)})
 }
@@ -163,7 +171,7 @@ func (h *testHost) run() ([]string, error) { return run(h.Context(), h.Config, h
 
 func checksNamed(text string) []string {
 	var names []string
-	for _, m := range regexp.MustCompile(`(?m)^ *\[(\w+)\]`).FindAllStringSubmatch(text, -1) {
+	for _, m := range regexp.MustCompile(`(?m)^ *\[([\w-]+)\]`).FindAllStringSubmatch(text, -1) {
 		names = append(names, m[1])
 	}
 	return slices.Compact(names)
@@ -238,6 +246,14 @@ func TestFaults(t *testing.T) {
 			}
 			h.mount("overlay", 0, fmt.Sprintf("lowerdir=%s/lower,upperdir=%[1]s/upper,workdir=%[1]s/work", h.Dir))
 		}},
+		{"API address in use", "api-address", "in use by the host with the MAC", func(h *testHost) { h.floatAPI("192.0.2.1") }},
+		{"API address on this host", "api-address", "in use by this host", func(h *testHost) {
+			h.floatAPI("192.0.2.9")
+			h.ip("addr add 192.0.2.9/32 dev lo")
+		}},
+		{"API address elsewhere", "api-address", "no Ethernet interface", func(h *testHost) { h.floatAPI("198.51.100.1"); h.Cluster = nil }},
+		{"router in the pool", "pool", "router 192.0.2.1", func(h *testHost) { h.Pool = "192.0.2.0/24"; h.ip("route add default via 192.0.2.1") }},
+		{"bridge in the pool", "pool", "router 10.213.0.1", func(h *testHost) { h.sandboxed(); h.Pool = "10.213.0.0/25" }},
 		{"directory is a file", "filesystem", "not a directory", func(h *testHost) { h.Dir = h.path("sbin/modprobe") }},
 		{"disk full", "space", "only 64 MiB", func(h *testHost) { h.mount("tmpfs", 0, "size=64m"); h.Dir += "/not/yet" }},
 		{"no inodes", "space", "inodes", func(h *testHost) { h.mount("tmpfs", 0, "size=4g,nr_inodes=100") }},
@@ -282,6 +298,7 @@ func TestHealthyHosts(t *testing.T) {
 		{"module built in", "", func(h *testHost) { h.writeModules("veth"); h.write("boot/config-6.1.0-13-amd64", "#\nCONFIG_VETH=y\n") }},
 		{"external runtime", "", func(h *testHost) { h.ExternalRuntime = true; h.remove("runtime") }},
 		{"dedicated master on tmpfs", "filesystem", func(h *testHost) { h.Master, h.Node = true, false; h.remove("") }},
+		{"pool elsewhere", "pool", func(h *testHost) { h.Pool = "198.51.100.0/28" }},
 		{"modules unknown", "modules", func(h *testHost) { h.remove("lib") }},
 		{"VPN", "ranges", func(h *testHost) { h.ip("route add 10.0.0.0/8 via 192.0.2.1", "route add 0.0.0.0/1 via 192.0.2.1") }},
 		{"slight skew", "clock", func(h *testHost) { h.Cluster.ClockOffset = 3 * time.Second }},

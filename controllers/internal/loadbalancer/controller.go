@@ -10,6 +10,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"reflect"
 	"slices"
 	"time"
@@ -138,6 +139,12 @@ func (c *Controller) cached() state {
 	services, _ := c.services.List(labels.Everything())
 	s.services = slices.DeleteFunc(services, func(service *corev1.Service) bool { return !relevant(service) })
 	s.addresses, _ = c.addresses.List(labels.Everything())
+	for _, slice := range informer.ByIndex[discoveryv1.EndpointSlice](c.slices, byService, "default/kubernetes") {
+		for _, e := range slice.Endpoints {
+			a, _ := netip.ParseAddr(e.Addresses[0]) // the API requires one
+			s.masters = append(s.masters, a)
+		}
+	}
 	nodes, _ := c.nodes.List(labels.Everything())
 	for _, n := range nodes {
 		s.nodes = append(s.nodes, summarize(n))

@@ -31,6 +31,7 @@ type state struct {
 	nodes    []node            // by name
 	// endpoints returns the nodes with a ready endpoint of a Service in one family.
 	endpoints func(service *corev1.Service, family corev1.IPFamily) map[string]bool
+	masters   []netip.Addr
 	addresses []*networkingv1.IPAddress // of all managers
 	now       metav1.Time
 }

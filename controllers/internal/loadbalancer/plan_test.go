@@ -34,6 +34,7 @@ func newWorld() *world {
 	w := &world{data: map[string]string{}}
 	w.cluster = Cluster{MasterPorts: []uint16{7443}, APIAddress: netip.MustParseAddr("10.0.0.9")}
 	w.nodes = []node{newNode("n1", "10.0.0.1", "fd00::1"), newNode("n2", "10.0.0.2")}
+	w.masters = []netip.Addr{netip.MustParseAddr("10.0.0.3")}
 	w.endpoints = func(*corev1.Service, corev1.IPFamily) map[string]bool { return w.ready }
 	return w
 }
@@ -195,8 +196,8 @@ func TestPlan(t *testing.T) {
 			{set("addresses", "10.0.0.20"), "a[10.0.0.20] b[] /10.0.0.20"},
 			{set("addresses", ""), "a" + nodes + " b[]"},
 		},
-		"skips the addresses of nodes and the API": {
-			{set("addresses", "10.0.0.1-10.0.0.2 10.0.0.9-10.0.0.10"), ""}, {add("a"), "a[10.0.0.10] /10.0.0.10"},
+		"skips the addresses of nodes, masters and the API": {
+			{set("addresses", "10.0.0.1-10.0.0.3 10.0.0.9-10.0.0.10"), ""}, {add("a"), "a[10.0.0.10] /10.0.0.10"},
 			{ask("a", "10.0.0.1"), "a[10.0.0.10]AddressInUse /10.0.0.10"},
 		},
 		"bad settings take nothing away": {

@@ -60,6 +60,9 @@ func newAllocator(s state, served []*corev1.Service) *allocator {
 		owner := cache.NewObjectName(object.Spec.ParentRef.Namespace, object.Spec.ParentRef.Name)
 		p.objects[a], p.owned[owner], p.users[a] = object, append(p.owned[owner], a), serviceUser(owner)
 	}
+	for _, a := range s.masters {
+		p.users[a] = user{description: "a master"}
+	}
 	for _, n := range s.nodes {
 		for _, a := range n.all {
 			p.users[a] = user{description: "node " + n.name}
