@@ -23,7 +23,7 @@ export CGO_ENABLED = 0
 # What is built does not depend on the state of the repository, its owner or its path.
 export GOFLAGS := $(GOFLAGS) -buildvcs=false -trimpath
 
-.PHONY: help build install up down test test-churn test-guest guest-node-tests test-hosts test-network test-volumes bench-idle bench-takeover bench-volumes check generate bench bench-api sim sim-membership soak fuzz mutants upstream differential scheduler-tests kubectl-tests conformance conformance-peers storage-tests dist runtime
+.PHONY: help build install up down test test-churn test-guest guest-node-tests test-hosts test-network test-volumes bench-idle bench-takeover bench-volumes check generate bench bench-api sim sim-membership soak fuzz mutants upstream differential scheduler-tests kubectl-tests conformance conformance-peers storage-tests network-tests dist runtime
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
@@ -177,6 +177,11 @@ storage-tests: conformance-peers
 	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test -tags csi -count=1 -v ./test/upstream/csi -sanity $(CURDIR)/bin/csi-sanity
 	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test -tags conformance -count=1 -v -timeout 4h -run TestStorage ./test/upstream/conformance \
 		-peers $(CURDIR)/bin/conformance -focus '$(FOCUS)'
+
+network-tests: ## Kubernetes' network tests on hosts in two subnets; FOCUS=regexp runs some, KUBE_PROXY=FILE also tests --proxy-mode none (root, mmdebstrap)
+network-tests: conformance-peers
+	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test -tags conformance -count=1 -v -timeout 4h -run 'TestNetwork|TestKubeProxy' ./test/upstream/conformance \
+		-peers $(CURDIR)/bin/conformance -focus '$(FOCUS)' -kube-proxy '$(KUBE_PROXY)'
 
 conformance-peers: build
 	cd test/upstream/conformance/peer && $(GO) build -ldflags '-s -w' -o $(CURDIR)/bin/conformance/ tool

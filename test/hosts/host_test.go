@@ -11,7 +11,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -20,6 +19,7 @@ import (
 	"github.com/xebec-io/xebec/internal/machine"
 	"github.com/xebec-io/xebec/internal/namespacetest"
 	"github.com/xebec-io/xebec/internal/wait"
+	"github.com/xebec-io/xebec/test/internal/hosttest"
 	"github.com/xebec-io/xebec/test/program"
 )
 
@@ -109,16 +109,6 @@ func (s *site) addHost() *host {
 	return h
 }
 
-// boot gives a machine its own directories, with the program installed as `make install` would.
-const boot = `set -e; xebec=$1 name=$2; cd "$3"
-mount --make-rprivate /
-mkdir -p etc work bin/runtime; touch bin/xebec
-mount --bind "$xebec" bin/xebec; mount --bind "${xebec%/*}/../dist/runtime" bin/runtime
-mount -t overlay overlay -o lowerdir=/etc,upperdir=etc,workdir=work /etc
-mount --rbind bin /usr/local/bin
-for d in opt root var/lib var/log; do mkdir -p $d; mount --bind $d /$d; done
-cd /; exec /usr/local/bin/xebec machine "$name" -- /bin/sh -c 'touch /run/booted; exec sleep infinity'`
-
 func (h *host) powerOn() {
 	h.Helper()
 	var (
@@ -130,13 +120,10 @@ func (h *host) powerOn() {
 	}
 	h.machine, err = machine.Start(machine.Config{
 		Name: h.name, Dir: h.dir, Bridge: h.bridge.Name, Address: netip.PrefixFrom(h.address, 24), IPv6: ipv6,
-		Init: []string{"/bin/sh", "-c", boot, "boot", h.xebec, h.name, h.dir},
+		Init: hosttest.Init(h.xebec, h.name, h.dir),
 	})
 	h.must(err)
-	h.eventually("boot", func() error {
-		_, err := os.Stat(fmt.Sprintf("/proc/%d/root/run/booted", h.machine.PID))
-		return err
-	})
+	h.eventually("boot", func() error { return hosttest.Booted(h.machine) })
 }
 
 // powerOff kills everything on the host at once.
@@ -146,13 +133,7 @@ func (h *host) powerOff() {
 	h.must(h.machine.Stop(limit))
 }
 
-// command runs a shell script on the host, as root in a fresh login.
-func (h *host) command(script string) *exec.Cmd {
-	cmd := exec.Command("nsenter", "--target", strconv.Itoa(h.machine.PID), "--net", "--mount", "--pid", "--uts", "--ipc",
-		"timeout", "-s", "KILL", fmt.Sprint(limit.Seconds()), "sh", "-c", script)
-	cmd.Env = []string{"PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root"}
-	return cmd
-}
+func (h *host) command(script string) *exec.Cmd { return hosttest.Command(h.machine, limit, script) }
 
 func (h *host) try(script string) (string, error) {
 	out, err := h.command(script).CombinedOutput()

@@ -5,11 +5,13 @@ package conformance
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 )
 
 // selection is one run of Kubernetes' e2e.test.
@@ -51,7 +53,7 @@ func (c *cluster) e2e(s selection) map[string]spec {
 	c.must(os.WriteFile(kubectl, fmt.Appendf(nil, "#!/bin/sh\nexec '%s' kubectl \"$@\"\n", c.program), 0o755))
 	registries, err := filepath.Abs("testdata/registries.yaml")
 	c.must(err)
-	args := []string{"--no-color", "--silence-skips", "-v", "--timeout=2h", "--output-dir=" + c.logs, "--json-report=report.json"}
+	args := []string{"--no-color", "--silence-skips", "-v", "--timeout=" + c.timeLeft().String(), "--output-dir=" + c.logs, "--json-report=report.json"}
 	if s.procs > 1 {
 		args = append(args, fmt.Sprint("--procs=", s.procs))
 	}
@@ -76,4 +78,51 @@ func (c *cluster) e2e(s selection) map[string]spec {
 		}
 	}
 	return specs
+}
+
+// timeLeft ends the suite before the test times out, so that it can report and clean up.
+func (c *cluster) timeLeft() time.Duration {
+	if deadline, ok := c.t.Deadline(); ok {
+		return max(time.Second, min(2*time.Hour, time.Until(deadline)-time.Minute))
+	}
+	return 2 * time.Hour
+}
+
+// runSuite runs the tests that match tests and -focus, but not skips. It fails if one of them fails
+// that failuresFile does not list. The flags are for e2e.test.
+func (c *cluster) runSuite(tests, skips, failuresFile string, flags ...string) {
+	t := c.t
+	pattern, err := regexp.Compile(*focus)
+	c.must(err)
+	known, wanted, unwanted := readFailures(t, failuresFile), regexp.MustCompile(tests), regexp.MustCompile(skips)
+	var names []string
+	for name := range c.e2e(selection{ginkgo: []string{"--dry-run"}, flags: flags}) {
+		if wanted.MatchString(name) && !unwanted.MatchString(name) && pattern.MatchString(name) {
+			names = append(names, name)
+		}
+	}
+	if len(names) == 0 {
+		t.Skip("the focus matches no test")
+	}
+	run := exactly(names, procs)
+	run.flags = flags
+	specs, counts := c.e2e(run), map[string]int{}
+	for _, name := range slices.Sorted(slices.Values(names)) {
+		got, cause := specs[name], known[name]
+		if got.State == "" || got.State == "skipped" && got.Failure.Message == "" {
+			got.State = "not run" // for lack of time
+		}
+		counts[got.State]++
+		switch {
+		case got.State == "skipped":
+			t.Logf("%s\nskipped: %.200s", name, got.Failure.Message)
+		case got.State == "passed" && cause != "":
+			t.Logf("%s\npasses here, but %s says: %s", name, failuresFile, cause)
+		case got.State != "passed" && cause == "":
+			t.Errorf("%s\n%s: %.1000s", name, got.State, got.Failure.Message)
+		}
+	}
+	for _, state := range slices.Sorted(maps.Keys(counts)) {
+		t.Logf("%s: %d", state, counts[state])
+	}
 }
