@@ -47,10 +47,12 @@ type Controller struct {
 	loop       *reconcile.Loop[cache.ObjectName]
 	services   corelisters.ServiceLister
 	pods       corelisters.PodLister
+	nodes      corelisters.NodeLister
 	slices     discoverylisters.EndpointSliceLister
 	seen       *util.EndpointSliceTracker // our own writes, to detect a stale cache
 	staleSince *sync.Map                  // Service name -> time.Time at which the tracker first found the cache stale
 	triggers   *util.TriggerTimeTracker
+	topology   *topologycache.TopologyCache // the CPU of each zone, for topology-mode: Auto
 	reconciler *endpointslice.Reconciler
 	log        logr.Logger
 }
@@ -63,16 +65,17 @@ func New(cfg reconcile.Config) (*Controller, error) {
 		Config:     cfg,
 		services:   core.Services().Lister(),
 		pods:       core.Pods().Lister(),
+		nodes:      core.Nodes().Lister(),
 		slices:     slices.Lister(),
 		seen:       util.NewEndpointSliceTracker(),
 		triggers:   util.NewTriggerTimeTracker(),
+		topology:   topologycache.NewTopologyCache(),
 		log:        logr.FromSlogHandler(cfg.Logger.Handler()).WithValues("controller", "endpointslice"),
 	}
 	client := boundClient{cfg.Client, cmp.Or(cfg.Lifetime, context.Background())}
-	c.reconciler = endpointslice.NewReconciler(client, core.Nodes().Lister(), perSlice, c.seen, topologycache.NewTopologyCache(), cfg.Recorder,
+	c.reconciler = endpointslice.NewReconciler(client, core.Nodes().Lister(), perSlice, c.seen, c.topology, cfg.Recorder,
 		managedBy, endpointslice.WithPreferSameTrafficDistributionEnabled(true))
 	c.loop = reconcile.NewLoop(cfg, "endpointslice", workers, c.reconcile)
-	c.loop.Await(core.Nodes().Informer().HasSynced)
 	return c, errors.Join(
 		reconcile.Watch(c.loop, core.Services().Informer(), func(old, new *corev1.Service) {
 			if new == nil {
@@ -86,6 +89,7 @@ func New(cfg reconcile.Config) (*Controller, error) {
 			}
 		}),
 		reconcile.Watch(c.loop, slices.Informer(), c.sliceChanged),
+		reconcile.Watch(c.loop, core.Nodes().Informer(), c.nodeChanged),
 	)
 }
 
@@ -118,6 +122,9 @@ func (c *Controller) enqueueService(slice *discoveryv1.EndpointSlice) {
 }
 
 func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error {
+	if key == zonesKey {
+		return c.reconcileZones()
+	}
 	svc, err := c.services.Services(key.Namespace).Get(key.Name)
 	if apierrors.IsNotFound(err) {
 		// The garbage collector deletes the slices.

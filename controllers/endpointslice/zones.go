@@ -1,0 +1,42 @@
+package endpointslice
+
+import (
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/client-go/tools/cache"
+)
+
+// zonesKey queues reconcileZones. No Service has this name.
+var zonesKey = cache.ObjectName{Name: "zones"}
+
+// nodeChanged queues the zones if their shares of the cluster's CPU may have changed.
+func (c *Controller) nodeChanged(old, new *corev1.Node) {
+	if old == nil || new == nil || isReady(old) != isReady(new) || old.Labels[corev1.LabelTopologyZone] != new.Labels[corev1.LabelTopologyZone] {
+		c.loop.Add(zonesKey)
+	}
+}
+
+func isReady(node *corev1.Node) bool {
+	return slices.ContainsFunc(node.Status.Conditions, func(c corev1.NodeCondition) bool {
+		return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
+	})
+}
+
+// reconcileZones recomputes the zones' shares, and queues the Services whose hints depend on them.
+// Kubernetes queues only those that are overloaded, so one without hints waits for its next change.
+func (c *Controller) reconcileZones() error {
+	nodes, err := c.nodes.List(labels.Everything())
+	if err != nil {
+		return err
+	}
+	c.topology.SetNodes(c.log, nodes)
+	services, err := c.services.List(labels.Everything())
+	for _, s := range services {
+		if s.Annotations[corev1.AnnotationTopologyMode] != "" || s.Annotations[corev1.DeprecatedAnnotationTopologyAwareHints] != "" {
+			c.loop.Add(cache.MetaObjectToName(s))
+		}
+	}
+	return err
+}
