@@ -31,6 +31,10 @@ const (
 //
 // The forward hook comes after DNAT, so the rules see the pod behind a Service. What the node itself
 // sends to its pods passes neither hook, so probes always work.
+//
+// IPVS takes a packet from the input hook, picks the pod, and sends it through the output hook, or on
+// through the input hook if the endpoint is on the node. The proxy marks these packets, and they are
+// judged in the chains ipvs-output and ipvs-input.
 type Kernel struct {
 	bridge  string
 	watch   *nftwatch.Table
@@ -117,7 +121,12 @@ func (w writer) write(bridge string, rules Rules) {
 	ingress := w.AddChain(&nftables.Chain{Table: w.Table, Name: "ingress"})
 	forward := w.Hook("forward", nftables.ChainTypeFilter, nftables.ChainHookForward, nftables.ChainPriorityFilter)
 	input := w.Hook("input", nftables.ChainTypeFilter, nftables.ChainHookInput, nftables.ChainPriorityFilter)
-	accept := nftexpr.Verdict(expr.VerdictAccept)
+	ipvsInput := w.Hook("ipvs-input", nftables.ChainTypeFilter, nftables.ChainHookInput, new(*nftables.ChainPriorityNATSource+10))
+	ipvsOutput := w.Hook("ipvs-output", nftables.ChainTypeFilter, nftables.ChainHookOutput, nftables.ChainPriorityFilter)
+	accept, viaIPVS := nftexpr.Verdict(expr.VerdictAccept), nftexpr.IPVSMark.Match()
+	for _, hook := range []*nftables.Chain{ipvsInput, ipvsOutput} {
+		w.Rule(hook, viaIPVS, nftexpr.Established(), accept)
+	}
 	for _, hook := range []*nftables.Chain{forward, input} {
 		w.Rule(hook, nftexpr.Established(), accept)
 		w.Rule(hook, nftexpr.Protocol(unix.IPPROTO_ICMPV6), nftexpr.ICMPTypes(neighbourSolicitation, neighbourAdvertisement), accept)
@@ -127,10 +136,17 @@ func (w writer) write(bridge string, rules Rules) {
 		// No policy keeps a pod from reaching itself, which it may do through a Service.
 		if own := filter(rules.Local, f.Has); len(own) > 0 {
 			s := w.pairs(f, own)
-			w.Rule(forward, nftexpr.From(bridge), f.Match(), []expr.Any{
-				f.Source().Load(unix.NFT_REG32_00), f.Destination().Load(unix.NFT_REG32_00 + f.Address.Bytes/4),
+			toItself := append(f.Match(),
+				f.Source().Load(unix.NFT_REG32_00), f.Destination().Load(unix.NFT_REG32_00+f.Address.Bytes/4),
 				&expr.Lookup{SourceRegister: unix.NFT_REG32_00, SetName: s.Name, SetID: s.ID},
-			}, accept)
+			)
+			w.Rule(forward, nftexpr.From(bridge), toItself, accept)
+			w.Rule(ipvsOutput, viaIPVS, toItself, accept)
+
+			// The output hook does not know where a packet came in, so it goes by the source.
+			fromPod := slices.Concat(viaIPVS, f.Match(), f.Source().In(w.addresses(f, own)))
+			w.Rule(input, fromPod, accept)
+			w.Rule(ipvsOutput, fromPod, nftexpr.Jump(egress))
 		}
 		w.direction(egress, f, f.Source(), f.Destination(), rules.Egress)
 		w.direction(ingress, f, f.Destination(), f.Source(), rules.Ingress)
@@ -140,6 +156,8 @@ func (w writer) write(bridge string, rules Rules) {
 	w.Rule(input, nftexpr.From(bridge), nftexpr.Jump(egress))
 	w.Rule(forward, nftexpr.From(bridge), nftexpr.Jump(egress))
 	w.Rule(forward, nftexpr.To(bridge), nftexpr.Jump(ingress))
+	w.Rule(ipvsInput, viaIPVS, nftexpr.From(bridge), nftexpr.Jump(egress))
+	w.Rule(ipvsOutput, viaIPVS, nftexpr.To(bridge), nftexpr.Jump(ingress))
 }
 
 func (w writer) direction(chain *nftables.Chain, f nftexpr.Family, pod, peer nftexpr.Field, d Direction) {
