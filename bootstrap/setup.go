@@ -21,6 +21,7 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/preflight"
 	"github.com/xebec-io/xebec/internal/access"
 	"github.com/xebec-io/xebec/internal/configfile"
+	"github.com/xebec-io/xebec/proxy"
 )
 
 // HostConfig holds the choices that Init and Join share. Zero values keep what an earlier run chose
@@ -57,6 +58,7 @@ type HostConfig struct {
 	TLSSANs                                     []string
 	CertificateLifetime                         time.Duration
 	RuntimeEndpoint                             string
+	ProxyMode                                   proxy.Mode
 	NodeCIDRBitsIPv4, NodeCIDRBitsIPv6, MaxPods int
 	// Given names the flags of the services that are set, on the command line or in the file.
 	Given []string
@@ -210,6 +212,7 @@ func (s *setup) cluster() phase.Cluster {
 		PodRanges: r.PodRanges, ServiceRanges: r.ServiceRanges, Domain: r.ClusterDomain, Masters: r.Masters,
 		SANs: s.TLSSANs, APIAddress: r.APIAddress, CertificateLifetime: s.CertificateLifetime,
 		LoadBalancerAddresses: s.LoadBalancerAddresses,
+		WithoutProxy:          s.ProxyMode == proxy.None || slices.Contains(r.Flags[host.Node]["proxy-mode"], string(proxy.None)),
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
 	"github.com/xebec-io/xebec/internal/machine"
+	"github.com/xebec-io/xebec/proxy"
 )
 
 // Up starts the cluster and returns when it is ready. It writes one line per phase to progress.
@@ -68,7 +69,7 @@ func (c Config) cluster() phase.Cluster {
 	return phase.Cluster{
 		PodRanges: pods, ServiceRanges: services, Domain: clusterDomain, Masters: c.apiAddresses(),
 		SANs: []string{c.gateway().address.String()}, CertificateLifetime: c.CertificateLifetime,
-		APIAddress: c.APIAddress, LoadBalancerAddresses: c.LoadBalancerAddresses,
+		APIAddress: c.APIAddress, LoadBalancerAddresses: c.LoadBalancerAddresses, WithoutProxy: c.ProxyMode == proxy.None,
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/xebec-io/xebec/bootstrap"
 	"github.com/xebec-io/xebec/internal/access"
 	"github.com/xebec-io/xebec/internal/configfile"
+	"github.com/xebec-io/xebec/proxy"
 )
 
 // managedFlags are the flags of `server` and `node` that `init` and `join` choose themselves.
@@ -149,6 +150,7 @@ func (h *hostFlags) complete(f *pflag.FlagSet) (bootstrap.HostConfig, error) {
 	c.NodeCIDRBitsIPv4, _ = h.server.GetInt("node-cidr-mask-size-ipv4")
 	c.NodeCIDRBitsIPv6, _ = h.server.GetInt("node-cidr-mask-size-ipv6")
 	c.MaxPods, _ = h.node.GetInt("max-pods")
+	c.ProxyMode = proxy.Mode(h.node.Lookup("proxy-mode").Value.String())
 	c.Given = slices.Collect(maps.Keys(h.given))
 	return *c, err
 }

@@ -59,6 +59,9 @@ func Install(ctx context.Context, config *rest.Config, c phase.Cluster, nodes in
 			return fmt.Errorf("create %s %s: %w", o.GetKind(), o.GetName(), err)
 		}
 	}
+	if c.WithoutProxy {
+		return nil // The pods cannot reach the API yet.
+	}
 	// Pods cannot start before the user has installed a CNI plugin. An error shows in the waits below.
 	some, err := k.CoreV1().Nodes().List(ctx, metav1.ListOptions{Limit: 1})
 	if nodes == 0 || err == nil && len(some.Items) > 0 && network.ModeOf(&some.Items[0]) == network.None {

@@ -55,6 +55,7 @@ type Cluster struct {
 	APIAddress               netip.Addr // floats among the masters; zero: none
 	CertificateLifetime      time.Duration
 	LoadBalancerAddresses    string // the address pool; empty: the stored one stays
+	WithoutProxy             bool   // Services do not work until the user has installed a proxy
 }
 
 // DNSAddress returns the address of the DNS Service: the tenth of the primary range, as with kubeadm.
