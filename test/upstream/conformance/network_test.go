@@ -39,7 +39,7 @@ func TestNetwork(t *testing.T) {
 	} {
 		t.Run(suite.name, func(t *testing.T) {
 			c, _ := startRouted(t, suite.subnets, suite.flags)
-			c.runSuite(`^\[sig-network\] (`+suite.tests+`) `, networkSkips, networkFailuresFile)
+			c.runSuite(`^\[sig-network\] (`+suite.tests+`) `, networkSkips, networkFailuresFile, "--num-nodes=2")
 		})
 	}
 }
@@ -71,5 +71,5 @@ func TestKubeProxy(t *testing.T) {
 	}
 	const tests = `Services should (be able to create a functioning NodePort|allow pods to hairpin|support externalTrafficPolicy=Local|be rejected when no)|` +
 		`DNS should provide DNS for services|HostPort|Networking Granular Checks: Services should function for pod-Service: (http|udp)`
-	c.runSuite(`^\[sig-network\] (`+tests+`)`, networkSkips, networkFailuresFile)
+	c.runSuite(`^\[sig-network\] (`+tests+`)`, networkSkips, networkFailuresFile, "--num-nodes=2")
 }
