@@ -3,6 +3,7 @@ package proxy
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"log/slog"
 	"net"
@@ -25,6 +26,12 @@ import (
 
 	"github.com/xebec-io/xebec/internal/namespacetest"
 	"github.com/xebec-io/xebec/internal/wait"
+)
+
+// The guest's tests set these, because it has IPVS and is slow.
+var (
+	mode     = flag.String("mode", string(NFTables), "proxy mode to test")
+	patience = flag.Duration("patience", 300*time.Millisecond, "how long a client waits until it takes its packet as dropped")
 )
 
 // addresses has the lab's addresses in IPv4 and IPv6. Tests write $NAME for them.
@@ -54,7 +61,7 @@ func inBothFamilies(t *testing.T, test func(*lab)) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			l := newLab(t, family)
-			l.start(NFTables)
+			l.start(Mode(*mode))
 			test(l)
 		})
 	}
@@ -97,7 +104,8 @@ func (l *lab) start(mode Mode) {
 	go func() {
 		ended <- l.node.Do(func() error {
 			return Run(ctx, Config{
-				Client: l.api, AsNode: l.api, NodeName: "n1", Mode: mode, HealthAddress: ":10256", Logger: slog.New(slog.NewTextHandler(l.Output(), nil)),
+				Client: l.api, AsNode: l.api, NodeName: "n1", Mode: mode, HealthAddress: ":10256", StatusAddress: ":10249",
+				Logger:        slog.New(slog.NewTextHandler(l.Output(), nil)),
 				ServiceRanges: [2]netip.Prefix{netip.MustParsePrefix("10.96.0.0/16"), netip.MustParsePrefix("fd00:96::/112")},
 				PodRanges:     [2]netip.Prefix{netip.MustParsePrefix("10.244.0.0/16"), netip.MustParsePrefix("fd00:244::/32")},
 				Addresses:     [2]netip.Addr{netip.MustParseAddr(addresses["NODE"][0]), netip.MustParseAddr(addresses["NODE"][1])},
@@ -204,11 +212,8 @@ func (l *lab) serve(n *namespacetest.Network, name, address string) {
 	}()
 }
 
-// patience is how long a client waits until it takes its packet as dropped.
-const patience = 300 * time.Millisecond
-
 func (l *lab) dial(from *namespacetest.Network, network, to string) (conn net.Conn, err error) {
-	err = from.Do(func() error { conn, err = net.DialTimeout(network, l.endpoint(to), patience); return err })
+	err = from.Do(func() error { conn, err = net.DialTimeout(network, l.endpoint(to), *patience); return err })
 	return conn, err
 }
 
@@ -216,7 +221,7 @@ func (l *lab) dial(from *namespacetest.Network, network, to string) (conn net.Co
 func ask(conn net.Conn, err error) string {
 	buffer, n := make([]byte, 100), 0
 	if err == nil {
-		conn.SetDeadline(time.Now().Add(patience))
+		conn.SetDeadline(time.Now().Add(*patience))
 		if _, udp := conn.(*net.UDPConn); udp {
 			_, err = conn.Write([]byte{0})
 		}
@@ -246,7 +251,7 @@ func (l *lab) fetch(from *namespacetest.Network, to string) string {
 // await waits until get returns want so many times in a row.
 func (l *lab) await(what, want string, times int, get func() string) {
 	l.Helper()
-	l.must(wait.Until(l.Context(), time.Minute, func(context.Context) error {
+	l.must(wait.Until(l.Context(), 3*time.Minute, func(context.Context) error {
 		for range times {
 			if got := get(); got != l.expand(want) {
 				return fmt.Errorf("%s: got %q, want %q", what, got, l.expand(want))

@@ -1,9 +1,12 @@
 package proxy
 
 import (
+	"io"
+	"net/http"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
 // metrics uses kube-proxy's metric names, so that existing dashboards work.
@@ -35,4 +38,15 @@ func (m *metrics) observe(took time.Duration, err error) {
 		return
 	}
 	m.last.SetToCurrentTime()
+}
+
+// handler serves the status port. It has only the proxy's metrics, because anybody on the node can
+// read them.
+func (m *metrics) handler(mode Mode) http.Handler {
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(m.sync, m.last, m.failed)
+	mux := http.NewServeMux()
+	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
+	mux.HandleFunc("GET /proxyMode", func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, string(mode)) })
+	return mux
 }

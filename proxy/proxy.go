@@ -5,6 +5,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,8 +28,13 @@ import (
 	"github.com/xebec-io/xebec/proxy/rules"
 )
 
-// HealthPort is where load balancers expect a node's /healthz.
-const HealthPort = 10256
+// The ports of kube-proxy.
+const (
+	// HealthPort is where load balancers expect a node's /healthz.
+	HealthPort = 10256
+	// StatusPort is where programs on the node expect /metrics and /proxyMode.
+	StatusPort = 10249
+)
 
 const (
 	// firstRetry and lastRetry bound the back-off after a failed sync.
@@ -68,6 +74,8 @@ type Config struct {
 	// HealthAddress is where /healthz and /livez are served. The health check node ports of Services
 	// use the same host. Empty: none of them is served.
 	HealthAddress string
+	// StatusAddress is where /metrics and /proxyMode are served, without authentication. Empty: nowhere.
+	StatusAddress string
 
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
@@ -82,7 +90,7 @@ func Run(ctx context.Context, c Config) (err error) {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
 	if c.Mode == None {
-		c.HealthAddress = "" // The other proxy needs the ports.
+		c.HealthAddress, c.StatusAddress = "", "" // The other proxy needs the ports.
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -97,6 +105,9 @@ func Run(ctx context.Context, c Config) (err error) {
 	events.StartRecordingToSink(&typedcorev1.EventSinkImpl{Interface: c.Client.CoreV1().Events("")})
 	p := &proxy{Config: c, kernel: kernel, health: health.New(c.HealthAddress), metrics: newMetrics(c.Registerer), warn: loglimit.New(c.Logger)}
 	defer p.health.Close()
+	if c.StatusAddress != "" {
+		p.health.ServeStatus(c.StatusAddress, p.metrics.handler(cmp.Or(c.Mode, NFTables)))
+	}
 	p.state = newState(c, p.health, events.NewRecorder(scheme.Scheme, corev1.EventSource{Component: "proxy", Host: c.NodeName}))
 	stop, err := p.state.watch(ctx)
 	if err != nil {
@@ -178,7 +189,7 @@ func (p *proxy) sync(ctx context.Context) error {
 // listen opens the health ports that are not open yet.
 func (p *proxy) listen() {
 	for service, err := range p.health.Listen() {
-		p.warn.Warn(service.String(), "cannot serve a health check port, will retry", "service", service, "err", err)
+		p.warn.Warn(service.String(), "cannot open a port of the proxy, will retry", "err", err)
 		p.state.report(claims.Owner{ObjectName: service}, "FailedToStartServiceHealthcheck",
 			fmt.Sprintf("Node %s cannot serve the health check port: %v. Stop the program that uses it.", p.NodeName, err))
 	}

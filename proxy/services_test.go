@@ -132,7 +132,7 @@ func TestUDPFlows(t *testing.T) {
 
 		l.stop()
 		l.endpoints(podFar)
-		l.start(NFTables)
+		l.start(Mode(*mode))
 		expect("far from $TUNNEL")
 	})
 }
@@ -176,6 +176,8 @@ func TestConflictingExternalIP(t *testing.T) {
 func TestHealthPorts(t *testing.T) {
 	inBothFamilies(t, func(l *lab) {
 		l.awaitStatus("$NODE:10256/healthz", http.StatusOK)
+		l.awaitStatus("$NODE:10249/metrics", http.StatusOK)
+		l.awaitStatus("$NODE:10249/proxyMode", http.StatusOK)
 		l.put(&corev1.Node{}, "{metadata: {name: n1}, spec: {taints: [{key: ToBeDeletedByClusterAutoscaler, effect: NoSchedule}]}}")
 		l.awaitStatus("$NODE:10256/healthz", http.StatusServiceUnavailable)
 		l.awaitStatus("$NODE:10256/livez", http.StatusOK)
@@ -245,5 +247,25 @@ func TestModeNoneKeepsOnlyHostPorts(t *testing.T) {
 		l.stop()
 		l.must(l.node.Do(Remove))
 		l.expect(l.outside, "$NODE:1", "refused")
+	})
+}
+
+func TestChangeOfMode(t *testing.T) {
+	if Mode(*mode) != IPVS {
+		t.Skip("needs -mode ipvs")
+	}
+	inBothFamilies(t, func(l *lab) {
+		l.service("")
+		l.endpoints(podA)
+		l.expect(l.b, "$CLUSTER:80", "a from $B")
+		for _, next := range []Mode{NFTables, IPVS, NFTables} {
+			traces := map[Mode]string{NFTables: "0", IPVS: "1"}[next]
+			l.stop()
+			l.start(next)
+			l.expect(l.b, "$CLUSTER:80", "a from $B")
+			for _, script := range []string{"grep Masq /proc/net/ip_vs", "ip rule | grep fwmark", "ip -6 rule | grep fwmark"} {
+				l.await(script, traces, 1, func() string { return strings.TrimSpace(l.node.Run(script + " | head -1 | wc -l")) })
+			}
+		}
 	})
 }

@@ -163,8 +163,14 @@ func (c Config) describe(object *corev1.Node) rules.Node {
 		Name: c.NodeName, Addresses: dualstack.Addresses(c.Addresses).All(),
 		IPv4: len(families) == 0 || slices.Contains(families, dualstack.IPv4), IPv6: slices.Contains(families, dualstack.IPv6),
 	}
-	if object != nil {
-		n.Zone = object.Labels[corev1.LabelTopologyZone]
+	if object == nil {
+		return n
+	}
+	n.Zone = object.Labels[corev1.LabelTopologyZone]
+	for _, address := range object.Status.Addresses {
+		if a, err := netip.ParseAddr(address.Address); err == nil && address.Type == corev1.NodeExternalIP {
+			n.External = append(n.External, a)
+		}
 	}
 	return n
 }

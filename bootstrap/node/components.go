@@ -43,7 +43,8 @@ func (n *node) runProxy(ctx context.Context) error {
 	return proxy.Run(ctx, proxy.Config{
 		Client: n.asProxy, AsNode: n.asNode, NodeName: n.Name, Mode: n.ProxyMode, Scheduler: n.IPVSScheduler,
 		ServiceRanges: n.serviceRanges(), PodRanges: n.podRanges(), Addresses: n.addresses(),
-		HealthAddress: ":" + strconv.Itoa(proxy.HealthPort), Logger: n.Logger, Registerer: metrics,
+		HealthAddress: ":" + strconv.Itoa(proxy.HealthPort), StatusAddress: "127.0.0.1:" + strconv.Itoa(proxy.StatusPort),
+		Logger: n.Logger, Registerer: metrics,
 	})
 }
 

@@ -46,7 +46,7 @@ func (n Node) endpoints(port *corev1.ServicePort, ipv4 bool, list []*discoveryv1
 		i := slices.IndexFunc(slice.Ports, func(p discoveryv1.EndpointPort) bool {
 			return p.Port != nil && valueOr(p.Name, "") == port.Name && (port.Protocol == "" || valueOr(p.Protocol, port.Protocol) == port.Protocol)
 		})
-		if i < 0 || slice.AddressType == discoveryv1.AddressTypeFQDN {
+		if _, headless := slice.Labels[corev1.IsHeadlessService]; i < 0 || headless || slice.AddressType == discoveryv1.AddressTypeFQDN {
 			continue
 		}
 		for _, e := range slice.Endpoints {

@@ -14,12 +14,17 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+
+	"github.com/xebec-io/xebec/internal/addresspool"
 )
 
 // Node is what the rules depend on besides Services and pods.
 type Node struct {
 	Name, Zone string
 	Addresses  []netip.Addr
+	// External are the addresses that a cloud translates to Addresses before packets arrive.
+	External []netip.Addr
 	// IPv4 and IPv6 select the families that get frontends.
 	IPv4, IPv6 bool
 }
@@ -94,13 +99,30 @@ func (n Node) addPort(t Table, s *corev1.Service, port *corev1.ServicePort, clus
 	}
 	for _, in := range s.Status.LoadBalancer.Ingress {
 		for _, a := range n.parse(in.IP) {
-			if a.Is4() == clusterIP.Is4() && (in.IPMode == nil || *in.IPMode == corev1.LoadBalancerIPModeVIP) {
-				target := external(LoadBalancer)
-				target.Sources, target.Restricted = n.sources(s, a)
-				t.put(Frontend{a, uint16(port.Port), protocol}, target)
+			if a.Is4() != clusterIP.Is4() || !forwards(s, &in, port.Port, protocol) {
+				continue
+			}
+			target := external(LoadBalancer)
+			target.Sources, target.Restricted = n.sources(s, a)
+			t.put(Frontend{a, uint16(port.Port), protocol}, target)
+			for _, own := range n.Addresses {
+				if own.Is4() == a.Is4() && slices.Contains(n.External, a) {
+					target.Sources, _ = n.sources(s, own)
+					t.put(Frontend{own, uint16(port.Port), protocol}, target)
+				}
 			}
 		}
 	}
+}
+
+// forwards reports whether nodes serve a port on an address of a load balancer. Xebec's controller
+// lists the ports that it has granted, so that an edit of a Service cannot take one such as 22.
+func forwards(s *corev1.Service, in *corev1.LoadBalancerIngress, port int32, protocol corev1.Protocol) bool {
+	if valueOr(in.IPMode, corev1.LoadBalancerIPModeVIP) != corev1.LoadBalancerIPModeVIP {
+		return false
+	}
+	return meta.FindStatusCondition(s.Status.Conditions, addresspool.ReadyCondition) == nil ||
+		slices.ContainsFunc(in.Ports, func(p corev1.PortStatus) bool { return p.Port == port && p.Protocol == protocol })
 }
 
 func affinity(s *corev1.Service) time.Duration {

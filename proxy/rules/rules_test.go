@@ -14,7 +14,7 @@ import (
 
 // TestBuild runs the transcripts in testdata: "service", "endpoints" and "pod" take an object as
 // YAML, "table" prints what a node does with all of them so far. Run with -rewrite to accept new
-// output.
+// output. "node" takes a Node, and prints all details of its table.
 func TestBuild(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		var (
@@ -49,7 +49,15 @@ func TestBuild(t *testing.T) {
 				d.MaybeScanArgs(t, "node", &node)
 				table := Build(node, services, list)
 				table.AddHostPorts(node, pods)
-				return print(table)
+				return print(table, func(Target) string { return "" })
+			case "node":
+				var node Node
+				if err := yaml.UnmarshalStrict([]byte(d.Input), &node); err != nil {
+					d.Fatalf(t, "%v", err)
+				}
+				table := node.Build(services, list)
+				refused := node.AddHostPorts(table, pods)
+				return print(table, details) + fmt.Sprintf("local endpoints: %d, refused: %q\n", node.LocalEndpoints(list), refused)
 			default:
 				d.Fatalf(t, "unknown command %s", d.Cmd)
 			}
@@ -58,7 +66,23 @@ func TestBuild(t *testing.T) {
 	})
 }
 
-func print(t Table) string {
+func details(t Target) (text string) {
+	if t.Drop {
+		text += " drop"
+	}
+	if t.Internal != nil {
+		text += fmt.Sprint(" internal=", t.Internal)
+	}
+	if t.Restricted {
+		text += fmt.Sprint(" sources=", t.Sources)
+	}
+	if t.Serving != nil {
+		text += fmt.Sprint(" serving=", t.Serving)
+	}
+	return text
+}
+
+func print(t Table, more func(Target) string) string {
 	var lines []string
 	for f, target := range t {
 		line := fmt.Sprintf("%s:%d/%s ->", f.Address, f.Port, f.Protocol)
@@ -74,7 +98,7 @@ func print(t Table) string {
 		if target.Masquerade {
 			line += " masquerade"
 		}
-		lines = append(lines, line+"\n")
+		lines = append(lines, line+more(target)+"\n")
 	}
 	slices.Sort(lines)
 	return strings.Join(lines, "")

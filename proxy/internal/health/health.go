@@ -31,6 +31,7 @@ type Server struct {
 	staged  map[cache.ObjectName]Check
 	servers map[cache.ObjectName]*http.Server // the zero name is the node's own
 	unbound map[cache.ObjectName]string       // addresses that are not open yet
+	status  http.Handler
 	serving sync.WaitGroup
 
 	mu                    sync.Mutex // guards the rest against the handlers
@@ -49,6 +50,14 @@ func New(address string) *Server {
 		s.unbound[cache.ObjectName{}] = address
 	}
 	return s
+}
+
+// statusName stands for the port of ServeStatus. No Service has this name.
+var statusName = cache.ObjectName{Namespace: "status"}
+
+// ServeStatus adds a further port of the node's own, which Listen opens like the others.
+func (s *Server) ServeStatus(address string, handler http.Handler) {
+	s.unbound[statusName], s.status = address, handler
 }
 
 // Close closes all ports.
@@ -104,8 +113,8 @@ func (s *Server) SyncDone() (newPorts bool) {
 	return newPorts
 }
 
-// Listen opens the ports that are not open. It returns the errors by Service, and that of the node's
-// own port under the zero name. The next call tries those again.
+// Listen opens the ports that are not open. It returns the errors by Service, and those of the node's
+// own ports under names of no Service. The next call tries those again.
 func (s *Server) Listen() map[cache.ObjectName]error {
 	failed := map[cache.ObjectName]error{}
 	for name, address := range s.unbound {
@@ -131,6 +140,9 @@ func (s *Server) stop(name cache.ObjectName) {
 }
 
 func (s *Server) handler(service cache.ObjectName) http.Handler {
+	if service == statusName {
+		return s.status
+	}
 	if service.Name != "" {
 		return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			s.mu.Lock()
