@@ -83,7 +83,7 @@ func (c *cluster) e2e(s selection) map[string]spec {
 // timeLeft ends the suite before the test times out, so that it can report and clean up.
 func (c *cluster) timeLeft() time.Duration {
 	if deadline, ok := c.t.Deadline(); ok {
-		return max(time.Second, min(2*time.Hour, time.Until(deadline)-time.Minute))
+		return max(time.Second, min(2*time.Hour, time.Until(deadline)-2*time.Minute))
 	}
 	return 2 * time.Hour
 }

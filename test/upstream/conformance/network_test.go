@@ -49,7 +49,6 @@ func TestKubeProxy(t *testing.T) {
 	if *kubeProxy == "" {
 		t.Skip("needs -kube-proxy")
 	}
-	// The DNS add-on cannot become ready before kube-proxy runs.
 	c, hosts := startRouted(t, []int{1, 2}, "--proxy-mode none")
 	for i, h := range hosts {
 		kubeconfig := fmt.Sprintf("/proc/%d/root/root/kubeconfig", h.machine.PID)

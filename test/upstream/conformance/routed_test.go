@@ -48,6 +48,9 @@ func startRouted(t *testing.T, subnets []int, flags string) (*cluster, []routedH
 
 	mirror := " --registry-mirror " + registryName + "=http://10.218.1.1:" + c.serveRegistry()
 	common := func(h routedHost) string {
+		if h == hosts[0] && strings.Contains(flags, "--no-node") {
+			return " --address " + h.addresses
+		}
 		return " --address " + h.addresses + " --node-labels topology.kubernetes.io/zone=zone-" + h.name + mirror
 	}
 	out, err := hosts[0].run("xebec init --ip-families ipv4,ipv6 --disable volumes,snapshots " + flags + common(hosts[0]))
