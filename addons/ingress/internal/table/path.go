@@ -1,0 +1,89 @@
+package table
+
+import (
+	"fmt"
+	"path"
+	"strconv"
+	"strings"
+)
+
+const (
+	unreserved = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-._~"
+	delimiters = "/!$&'()*+,;=:@[]"
+)
+
+// Normalize returns the form of an escaped path that is both matched and forwarded (RFC 3986,
+// section 6.2.2). Unreserved characters are decoded, other escapes are in upper case, and there are
+// no empty or dot segments.
+func Normalize(escaped string) string { return clean(recode(escaped, unreserved)) }
+
+// Loose returns how a lenient backend reads a normalized path: with delimiters decoded, and
+// backslashes as slashes. ok is false if that reading has dot segments, as /a/..%2Fb and /a/..;/b do.
+func Loose(normalized string) (loose string, ok bool) {
+	if !strings.ContainsAny(normalized, "%;") {
+		return normalized, true
+	}
+	loose = strings.ReplaceAll(recode(normalized, delimiters), "%5C", "/")
+	for segment := range strings.SplitSeq(loose, "/") {
+		if name, _, _ := strings.Cut(segment, ";"); name == "." || name == ".." {
+			return "", false
+		}
+	}
+	return clean(loose), !strings.Contains(loose, "%00")
+}
+
+func clean(p string) string {
+	if !strings.HasPrefix(p, "/") {
+		p = "/" + p
+	}
+	if !strings.Contains(p, "//") && !strings.Contains(p, "/.") {
+		return p
+	}
+	cleaned := path.Clean(p)
+	if last := p[strings.LastIndexByte(p, '/')+1:]; cleaned != "/" && (last == "" || last == "." || last == "..") {
+		cleaned += "/"
+	}
+	return cleaned
+}
+
+// recode decodes the escapes of the given characters, and escapes bytes that a path may not contain.
+func recode(p, decoded string) string {
+	if !strings.ContainsFunc(p, func(r rune) bool { return !plain(r) }) {
+		return p
+	}
+	var b strings.Builder
+	for i := 0; i < len(p); i++ {
+		c, literal := p[i], plain(rune(p[i]))
+		if c == '%' && i+2 < len(p) {
+			if n, err := strconv.ParseUint(p[i+1:i+3], 16, 8); err == nil {
+				c, literal = byte(n), strings.IndexByte(decoded, byte(n)) >= 0
+				i += 2
+			}
+		}
+		if literal {
+			b.WriteByte(c)
+		} else {
+			fmt.Fprintf(&b, "%%%02X", c)
+		}
+	}
+	return b.String()
+}
+
+func plain(r rune) bool {
+	return 'a' <= r && r <= 'z' || r == '/' || strings.ContainsRune(unreserved+delimiters, r)
+}
+
+// Apply returns the changed form of a path that m has matched.
+func (c *PathChange) Apply(m *Match, path string) string {
+	changed := c.Value
+	switch {
+	case c.Kind == Prefix:
+		changed = strings.TrimSuffix(c.Value, "/") + strings.TrimPrefix(path, m.Path)
+	case c.Kind == Template && m.Pattern != nil:
+		changed = string(m.Pattern.ExpandString(nil, c.Value, path, m.Pattern.FindStringSubmatchIndex(path)))
+	}
+	if !strings.HasPrefix(changed, "/") {
+		changed = "/" + changed
+	}
+	return recode(changed, unreserved)
+}
