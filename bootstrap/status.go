@@ -19,6 +19,9 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/clientcmd/api"
 
+	"github.com/xebec-io/xebec/bootstrap/internal/addon"
+	"github.com/xebec-io/xebec/bootstrap/internal/certs"
+	"github.com/xebec-io/xebec/bootstrap/internal/phase"
 	"github.com/xebec-io/xebec/internal/access"
 	"github.com/xebec-io/xebec/internal/clusterapi"
 	"github.com/xebec-io/xebec/kubelet"
@@ -209,6 +212,10 @@ func Welcome(c Config) string {
 	if c.Kubeconfig != "" {
 		text += fmt.Sprintf("  kubectl get nodes                 # the context %q in %s\n", c.Name, c.Kubeconfig)
 	}
+	if c.Example && slices.Contains(c.example(), addon.ExampleIngress) {
+		host := strings.TrimSuffix(netip.AddrPortFrom(c.ingressAddress(), 80).String(), ":80")
+		text += fmt.Sprintf("  %-33s # the example, through its Ingress\n", "curl http://"+host+"/hello")
+	}
 	if c.Example {
 		text += fmt.Sprintf("  curl http://%s         # the example, through any node\n", netip.AddrPortFrom(c.nodes()[0].address, 30080))
 	}
@@ -217,4 +224,22 @@ func Welcome(c Config) string {
 		down += " --dir '" + strings.ReplaceAll(c.Dir, "'", `'\''`) + "'"
 	}
 	return text + fmt.Sprintf("  %-33s # deletes the cluster and all its data\n", down)
+}
+
+// ingressAddress returns the address of the example's Ingress: a node's, unless there is a pool.
+func (c Config) ingressAddress() netip.Addr {
+	address := c.nodes()[0].address
+	if c.LoadBalancerAddresses == "" {
+		return address
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	defer cancel()
+	k, _, err := phase.Client(c.gateway().api(), c.pkiDir(), certs.Admin)
+	if err != nil {
+		return address
+	}
+	if i, err := k.NetworkingV1().Ingresses("default").Get(ctx, "hello", metav1.GetOptions{}); err == nil && len(i.Status.LoadBalancer.Ingress) > 0 {
+		address, _ = netip.ParseAddr(i.Status.LoadBalancer.Ingress[0].IP)
+	}
+	return address
 }

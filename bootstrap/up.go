@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"k8s.io/client-go/rest"
@@ -50,9 +51,17 @@ func (c Config) phases() []phase.Phase {
 	phases = append(phases, apiAddressPhases(c.APIAddress, c.pkiDir())...)
 	phases = append(phases, addonPhases(c.disabled(), c.connect, c.cluster(), c.Nodes)...)
 	if c.Example {
-		phases = append(phases, installPhase("start the example", []addon.Addon{addon.Example}, c.connect, c.cluster(), c.Nodes))
+		phases = append(phases, installPhase("start the example", c.example(), c.connect, c.cluster(), c.Nodes))
 	}
 	return append(phases, step("write the kubeconfig", writeKubeconfig))
+}
+
+// example returns the example application, with its Ingress if that can get an address.
+func (c Config) example() []addon.Addon {
+	if slices.Contains(c.disabled(), addon.Ingress.Name) || slices.Contains(c.disabled(), addon.LoadBalancer.Name) {
+		return []addon.Addon{addon.Example}
+	}
+	return []addon.Addon{addon.Example, addon.ExampleIngress}
 }
 
 func (c Config) connect() (*rest.Config, error) {

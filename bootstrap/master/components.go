@@ -46,6 +46,7 @@ func (m *master) components() []component.Component {
 	}
 	if !m.WithoutControllers {
 		table = append(table, component.Component{Name: "dns-scaler", Advisory: true, Run: m.scaleDNS})
+		table = append(table, component.Component{Name: "ingress-starter", Advisory: true, Run: m.startIngress})
 		table = append(table, component.Component{Name: "controllers", Run: m.runControllers, StopTimeout: leaseReleaseTimeout})
 	}
 	if !m.WithoutScheduler {
@@ -132,6 +133,14 @@ func (m *master) routePods(ctx context.Context) error {
 	config := m.networkConfig()
 	config.Client, config.Self, config.Mode = k, self, "" // It follows the mode of each node.
 	return network.Route(ctx, config)
+}
+
+func (m *master) startIngress(ctx context.Context) error {
+	k, err := m.api.own()
+	if err != nil {
+		return err
+	}
+	return addon.StartIngress(ctx, k)
 }
 
 func (m *master) scaleDNS(ctx context.Context) error {

@@ -52,7 +52,7 @@ func commands() map[string][]*cobra.Command {
 		"tools":   {memberCommand(), snapshotCommand(), imageCommand(), trimmed(balancerCommand()), benchCommand()},
 		"": {
 			trimmed(machineCommand()), trimmed(gatewayCommand()), trimmed(superviseCommand()),
-			trimmed(dnsCommand()), trimmed(volumesCommand()), trimmed(helloCommand()),
+			trimmed(dnsCommand()), trimmed(volumesCommand()), trimmed(ingressCommand()), trimmed(helloCommand()),
 		},
 	}
 }

@@ -37,6 +37,7 @@ func TestCluster(t *testing.T) {
 		return
 	}
 	t.Run("load balancer", c.testLoadBalancer) // while both nodes are known to have a pod
+	t.Run("ingress", c.testIngress)
 	if !t.Run("rollout", c.testRollout) || !t.Run("leader dies", c.testLeaderDies) {
 		return
 	}

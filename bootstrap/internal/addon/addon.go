@@ -33,13 +33,17 @@ var (
 	DNS       = Addon{Name: "dns"}
 	Snapshots = Addon{Name: "snapshots"}
 	Volumes   = Addon{Name: "volumes"}
+	Ingress   = Addon{Name: "ingress"}
+	// GatewayAPI has no manifest: see gatewayCRDs.
+	GatewayAPI = Addon{Name: "gateway-api"}
 	// LoadBalancer has no manifest: see configureLoadBalancer.
-	LoadBalancer = Addon{Name: "load-balancer"}
-	Example      = Addon{Name: "hello", namespace: metav1.NamespaceDefault}
+	LoadBalancer   = Addon{Name: "load-balancer"}
+	Example        = Addon{Name: "hello", namespace: metav1.NamespaceDefault}
+	ExampleIngress = Addon{Name: "hello-ingress", namespace: metav1.NamespaceDefault}
 )
 
 // Standard returns the add-ons of every cluster, in the order of their installation.
-func Standard() []Addon { return []Addon{LoadBalancer, DNS, Snapshots, Volumes} }
+func Standard() []Addon { return []Addon{LoadBalancer, DNS, Snapshots, Volumes, GatewayAPI, Ingress} }
 
 // Names returns the names of the standard add-ons.
 func Names() []string {
@@ -62,6 +66,9 @@ func CheckNames(names []string) error {
 
 // Objects returns the manifest's objects with the cluster's values in them.
 func (a Addon) Objects(c phase.Cluster, nodes int) ([]*unstructured.Unstructured, error) {
+	if a == GatewayAPI {
+		return gatewayCRDs()
+	}
 	raw, err := manifests.ReadFile(a.Name + ".yaml")
 	if err != nil {
 		return nil, err

@@ -2,8 +2,10 @@ package addon
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -20,7 +22,7 @@ import (
 	"github.com/xebec-io/xebec/network"
 )
 
-const defaultClassAnnotation = "storageclass.kubernetes.io/is-default-class"
+const fieldManager = "xebec-addons"
 
 // Install creates the objects of add-ons that are missing. Existing ones stay as they are, since the
 // user may have changed them. If the cluster has nodes, it waits until the pods are available.
@@ -54,6 +56,9 @@ func Install(ctx context.Context, config *rest.Config, c phase.Cluster, nodes in
 	if !slices.Contains(addons, Snapshots) {
 		all = slices.DeleteFunc(all, func(o *unstructured.Unstructured) bool { return o.GetKind() == "VolumeSnapshotClass" })
 	}
+	if !slices.Contains(addons, GatewayAPI) {
+		all = slices.DeleteFunc(all, func(o *unstructured.Unstructured) bool { return o.GetKind() == "GatewayClass" })
+	}
 	for _, o := range all {
 		if err := wait.Until(ctx, phase.ReadyTimeout, func(ctx context.Context) error { return create(ctx, client, o) }); err != nil {
 			return fmt.Errorf("create %s %s: %w", o.GetKind(), o.GetName(), err)
@@ -79,7 +84,9 @@ func create(ctx context.Context, client dynamic.Interface, o *unstructured.Unstr
 	resource, _ := meta.UnsafeGuessKindToResource(o.GroupVersionKind()) // all have regular plurals
 	kind := client.Resource(resource).Namespace(o.GetNamespace())
 	// Creating a Service again would fail for its address, not with AlreadyExists.
-	if _, err := kind.Get(ctx, o.GetName(), metav1.GetOptions{}); !apierrors.IsNotFound(err) {
+	if old, err := kind.Get(ctx, o.GetName(), metav1.GetOptions{}); err == nil {
+		return disown(ctx, kind, old)
+	} else if !apierrors.IsNotFound(err) {
 		return err
 	}
 	if isDefaultClass(*o) {
@@ -92,12 +99,15 @@ func create(ctx context.Context, client dynamic.Interface, o *unstructured.Unstr
 			o.SetAnnotations(nil)
 		}
 	}
-	_, err := kind.Create(ctx, o, metav1.CreateOptions{})
-	return err
+	created, err := kind.Create(ctx, o, metav1.CreateOptions{FieldManager: fieldManager})
+	if err != nil {
+		return err
+	}
+	return disown(ctx, kind, created)
 }
 
 func isDefaultClass(o unstructured.Unstructured) bool {
-	return o.GetAnnotations()[defaultClassAnnotation] == "true"
+	return o.GetAnnotations()[strings.ToLower(o.GetKind())+".kubernetes.io/is-default-class"] == "true"
 }
 
 func ready(ctx context.Context, k kubernetes.Interface, o *unstructured.Unstructured) error {
@@ -108,6 +118,12 @@ func ready(ctx context.Context, k kubernetes.Interface, o *unstructured.Unstruct
 			return err
 		}
 		return available(d)
+	case "Ingress":
+		i, err := k.NetworkingV1().Ingresses(o.GetNamespace()).Get(ctx, o.GetName(), metav1.GetOptions{})
+		if err == nil && len(i.Status.LoadBalancer.Ingress) == 0 {
+			return errors.New("the Ingress has no address: another LoadBalancer may have port 80 or 443")
+		}
+		return err
 	case "DaemonSet":
 		// One pod shows that the add-on works. The others may be on nodes that are down.
 		d, err := k.AppsV1().DaemonSets(o.GetNamespace()).Get(ctx, o.GetName(), metav1.GetOptions{})

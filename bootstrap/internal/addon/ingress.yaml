@@ -1,0 +1,154 @@
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: xebec-ingress
+  namespace: kube-system
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: xebec:ingress
+rules:
+- {apiGroups: [""], resources: [namespaces, services], verbs: [list, watch]}
+- {apiGroups: [""], resources: [configmaps], verbs: [get, list, watch]}
+- {apiGroups: [""], resources: [secrets], verbs: [get, list, watch, create, update]}
+- {apiGroups: [""], resources: [events], verbs: [create, patch]}
+- {apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [list, watch]}
+- {apiGroups: [networking.k8s.io], resources: [ingresses, ingressclasses], verbs: [list, watch]}
+- {apiGroups: [networking.k8s.io], resources: [ingresses/status], verbs: [patch]}
+- apiGroups: [gateway.networking.k8s.io]
+  resources: [gatewayclasses, gateways, listenersets, httproutes, grpcroutes, tlsroutes, tcproutes, udproutes, referencegrants, backendtlspolicies]
+  verbs: [list, watch]
+- {apiGroups: [gateway.networking.k8s.io], resources: ["*/status"], verbs: [patch]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: xebec:ingress
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: "xebec:ingress"}
+subjects:
+- {kind: ServiceAccount, name: xebec-ingress, namespace: kube-system}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: xebec:ingress
+  namespace: kube-system
+rules:
+- {apiGroups: [""], resources: [services], verbs: [create, update, delete]}
+- {apiGroups: [""], resources: [configmaps], verbs: [create]}
+- {apiGroups: [""], resources: [configmaps], resourceNames: [xebec-ingress-owners], verbs: [update]}
+- {apiGroups: [coordination.k8s.io], resources: [leases], verbs: [create]}
+- {apiGroups: [coordination.k8s.io], resources: [leases], resourceNames: [xebec-ingress], verbs: [get, update]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: xebec:ingress
+  namespace: kube-system
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: "xebec:ingress"}
+subjects:
+- {kind: ServiceAccount, name: xebec-ingress, namespace: kube-system}
+---
+# Whoever may create any Secret can get the token of any service account. This confines the proxy to
+# its own Secrets, Services and ConfigMap, which RBAC cannot express.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: xebec-ingress
+spec:
+  matchConstraints:
+    resourceRules:
+    - {apiGroups: [""], apiVersions: [v1], resources: [secrets, services, configmaps], operations: [CREATE, UPDATE, DELETE]}
+  matchConditions:
+  - name: proxy
+    expression: request.userInfo.username == "system:serviceaccount:kube-system:xebec-ingress"
+  validations:
+  - expression: >-
+      [object, oldObject].all(o, o == null || (request.resource.resource == "secrets"
+      ? o.type in ["kubernetes.io/tls", "Opaque"] && "xebec.io/acme" in o.metadata.labels
+      : o.metadata.name.matches("^xebec-(ingress$|ingress-|gateway-)")))
+    message: the ingress proxy may change only its own objects
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: xebec-ingress
+spec:
+  policyName: xebec-ingress
+  validationActions: [Deny]
+---
+apiVersion: networking.k8s.io/v1
+kind: IngressClass
+metadata:
+  name: xebec
+  annotations:
+    ingressclass.kubernetes.io/is-default-class: "true"
+spec:
+  controller: xebec.io/ingress
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: GatewayClass
+metadata:
+  name: xebec
+spec:
+  controllerName: xebec.io/ingress
+---
+apiVersion: apps/v1
+kind: DaemonSet
+metadata:
+  name: xebec-ingress
+  namespace: kube-system
+spec:
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: xebec-ingress
+  updateStrategy:
+    # A node's clients have no other pod to go to, so the new one starts first.
+    rollingUpdate: {maxSurge: 25%, maxUnavailable: 0}
+  minReadySeconds: 2
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: xebec-ingress
+    spec:
+      nodeSelector:
+        # No node has this label. The masters remove the line when the first Ingress or Gateway exists.
+        xebec.io/ingress-unused: "true"
+      serviceAccountName: xebec-ingress
+      priorityClassName: system-cluster-critical
+      terminationGracePeriodSeconds: 60
+      tolerations:
+      - {key: CriticalAddonsOnly, operator: Exists}
+      - {key: node-role.kubernetes.io/control-plane, operator: Exists}
+      containers:
+      - name: ingress
+        image: $IMAGE
+        args: [ingress]
+        env:
+        - {name: GOMEMLIMIT, value: 900MiB}
+        ports:
+        - {name: metrics, containerPort: 10254}
+        resources:
+          requests: {cpu: 50m, memory: 50Mi}
+          limits: {memory: 1Gi}
+        startupProbe:
+          httpGet: {path: /readyz, port: metrics}
+          periodSeconds: 1
+          failureThreshold: 600
+        readinessProbe:
+          httpGet: {path: /readyz, port: metrics}
+          periodSeconds: 5
+          timeoutSeconds: 5
+        livenessProbe:
+          httpGet: {path: /healthz, port: metrics}
+          timeoutSeconds: 10
+          failureThreshold: 6
+        securityContext:
+          runAsNonRoot: true
+          runAsUser: 65532
+          runAsGroup: 65532
+          allowPrivilegeEscalation: false
+          readOnlyRootFilesystem: true
+          capabilities: {drop: [ALL]}
+          seccompProfile: {type: RuntimeDefault}

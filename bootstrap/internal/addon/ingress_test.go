@@ -1,0 +1,116 @@
+package addon
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/kubernetes"
+	gw "sigs.k8s.io/gateway-api/apis/v1"
+
+	"github.com/xebec-io/xebec/apiserver/apitest"
+	"github.com/xebec-io/xebec/apiserver/authn"
+	"github.com/xebec-io/xebec/bootstrap/internal/phase"
+	"github.com/xebec-io/xebec/client"
+	"github.com/xebec-io/xebec/internal/wait"
+)
+
+func TestIngressAddon(t *testing.T) {
+	k, ctx := apitest.Start(t), t.Context()
+	api := k.NetworkingV1().RESTClient()
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	eventually := func(ok func(context.Context) error) {
+		t.Helper()
+		must(wait.Until(ctx, 2*time.Minute, ok))
+	}
+	unused := func() bool {
+		d, err := k.AppsV1().DaemonSets("kube-system").Get(ctx, "xebec-ingress", metav1.GetOptions{})
+		must(err)
+		return len(d.Spec.Template.Spec.NodeSelector) > 0
+	}
+	_, err := k.NetworkingV1().IngressClasses().Create(ctx, &networkingv1.IngressClass{
+		ObjectMeta: metav1.ObjectMeta{Name: "theirs", Annotations: map[string]string{networkingv1.AnnotationIsDefaultIngressClass: "true"}},
+		Spec:       networkingv1.IngressClassSpec{Controller: "example.com/ingress"},
+	}, metav1.CreateOptions{})
+	must(err)
+	must(Install(ctx, k.Rest, phase.Cluster{}, 0, GatewayAPI, Ingress))
+	if class, err := k.NetworkingV1().IngressClasses().Get(ctx, "xebec", metav1.GetOptions{}); err != nil || len(class.Annotations) > 0 {
+		t.Errorf("our class displaces the user's default: %v, %v", class, err)
+	}
+
+	// The class is accepted while no pod runs, and the first Gateway starts the pods.
+	starting, cancel := context.WithCancel(ctx)
+	ended := make(chan error)
+	go func() { ended <- StartIngress(starting, k) }()
+	defer func() { cancel(); <-ended }()
+	eventually(func(ctx context.Context) error {
+		raw, err := api.Get().AbsPath("/apis/gateway.networking.k8s.io/v1/gatewayclasses/xebec").SetHeader("Accept", "application/json").DoRaw(ctx)
+		var class gw.GatewayClass
+		if err = errors.Join(err, json.Unmarshal(raw, &class)); err == nil && class.Status.Conditions[0].Status != metav1.ConditionTrue {
+			err = errors.New("the class is not accepted")
+		}
+		return err
+	})
+	if !unused() {
+		t.Error("the proxy runs without an Ingress or Gateway")
+	}
+	apply := func(ctx context.Context, path string, manifest []byte) error {
+		return api.Patch(types.ApplyPatchType).AbsPath(path).Param("fieldManager", "kubectl").Body(manifest).Do(ctx).Error()
+	}
+	eventually(func(ctx context.Context) error {
+		return apply(ctx, "/apis/gateway.networking.k8s.io/v1/namespaces/default/gateways/web", []byte(`{apiVersion: gateway.networking.k8s.io/v1, kind: Gateway,
+  metadata: {name: web}, spec: {gatewayClassName: xebec, listeners: [{name: http, port: 80, protocol: HTTP}]}}`))
+	})
+	eventually(func(context.Context) error {
+		if unused() {
+			return errors.New("the proxy is not started")
+		}
+		return nil
+	})
+
+	// Upstream's CRDs replace ours without a conflict, and a second installation leaves them.
+	dir, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}", "sigs.k8s.io/gateway-api").Output()
+	must(err)
+	const crds = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/"
+	for plural, channel := range map[string]string{"gateways": "standard", "referencegrants": "standard", "tcproutes": "experimental"} {
+		manifest, err := os.ReadFile(filepath.Join(strings.TrimSpace(string(dir)), "config/crd", channel, gw.GroupName+"_"+plural+".yaml"))
+		must(err)
+		must(apply(ctx, crds+plural+"."+gw.GroupName, manifest))
+	}
+	must(Install(ctx, k.Rest, phase.Cluster{}, 0, GatewayAPI, Ingress))
+	raw, err := api.Get().AbsPath(crds+"gateways."+gw.GroupName).SetHeader("Accept", "application/json").DoRaw(ctx)
+	if must(err); !strings.Contains(string(raw), "x-kubernetes-validations") {
+		t.Error("upstream's CRD was replaced")
+	}
+
+	// The proxy cannot use its right to write Secrets to get a token.
+	secrets := kubernetes.NewForConfigOrDie(client.InProcess(k.Handler(), &authn.User{Name: "system:serviceaccount:kube-system:xebec-ingress"})).CoreV1().Secrets("default")
+	create := func(kind corev1.SecretType, labels map[string]string) error {
+		_, err := secrets.Create(ctx, &corev1.Secret{
+			ObjectMeta: metav1.ObjectMeta{Name: "new", Labels: labels, Annotations: map[string]string{corev1.ServiceAccountNameKey: "default"}}, Type: kind,
+		}, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
+		return err
+	}
+	own := map[string]string{"xebec.io/acme": "true"}
+	eventually(func(context.Context) error {
+		if create(corev1.SecretTypeServiceAccountToken, own) == nil || create(corev1.SecretTypeOpaque, nil) == nil {
+			return errors.New("the proxy can create any Secret")
+		}
+		return create(corev1.SecretTypeOpaque, own)
+	})
+}
