@@ -23,7 +23,7 @@ export CGO_ENABLED = 0
 # What is built does not depend on the state of the repository, its owner or its path.
 export GOFLAGS := $(GOFLAGS) -buildvcs=false -trimpath
 
-.PHONY: help build install up down test test-churn test-guest guest-node-tests test-hosts test-network test-volumes bench-idle bench-takeover bench-volumes check generate bench bench-api sim sim-membership soak fuzz mutants upstream differential scheduler-tests kubectl-tests conformance conformance-peers storage-tests network-tests dist runtime
+.PHONY: help build install up down test test-churn test-guest guest-node-tests test-hosts test-network test-volumes bench-idle bench-takeover bench-volumes check generate bench bench-api sim sim-membership soak fuzz mutants upstream differential scheduler-tests kubectl-tests conformance conformance-peers storage-tests gateway-conformance bench-ingress network-tests dist runtime
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
@@ -71,6 +71,11 @@ test-volumes: build
 bench-volumes: ## time from a claim to a running pod, time to bind 100 claims, memory of the volume driver (root)
 bench-volumes: build
 	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test ./test/volumes -run '^$$' -bench Volumes -benchtime 100x -timeout 1h
+
+TRAEFIK ?= traefik
+bench-ingress: ## the ingress proxy side by side with Traefik, under four minutes; takes TRAEFIK=path and QUICK=1 (root)
+bench-ingress: build
+	XEBEC_PROGRAM=$(CURDIR)/bin/xebec XEBEC_TRAEFIK='$(TRAEFIK)' XEBEC_QUICK='$(QUICK)' $(GO) test ./addons/ingress -count=1 -v -run TestBesideTraefik
 
 test-churn: ## 30 minutes of pod churn on a node whose processes are killed at random; nothing may leak (root)
 test-churn: build
@@ -182,6 +187,13 @@ network-tests: ## Kubernetes' network tests on hosts in two subnets; FOCUS=regex
 network-tests: conformance-peers
 	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test -tags conformance -count=1 -v -timeout 4h -run 'TestNetwork|TestKubeProxy' ./test/upstream/conformance \
 		-peers $(CURDIR)/bin/conformance -focus '$(FOCUS)' -kube-proxy '$(KUBE_PROXY)'
+
+gateway-conformance: ## the Gateway API's conformance suite, and ACME against Pebble; RUN=regexp picks tests; writes bin/gateway/report.yaml (root)
+gateway-conformance: build
+	cd test/upstream/gateway && $(GO) build -ldflags '-s -w' -o $(CURDIR)/bin/gateway/ tool ./dns
+	XEBEC_PEBBLE=$(CURDIR)/bin/gateway/pebble $(GO) test -count=1 -run TestACME ./addons/ingress
+	cd test/upstream/gateway && XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test -count=1 -v -timeout 1h -run 'TestConformance/$(RUN)' . \
+		-peers $(CURDIR)/bin/gateway -report-output $(CURDIR)/bin/gateway/report.yaml
 
 conformance-peers: build
 	cd test/upstream/conformance/peer && $(GO) build -ldflags '-s -w' -o $(CURDIR)/bin/conformance/ tool
