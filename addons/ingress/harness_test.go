@@ -226,6 +226,10 @@ func (c *cluster) backend(ip string) *http.Server {
 		if r.URL.Path == "/hang" {
 			<-r.Context().Done()
 		}
+		if control := http.NewResponseController(w); strings.HasPrefix(r.URL.Path, "/early") {
+			control.EnableFullDuplex()
+			control.Flush()
+		}
 		for name, values := range r.Header {
 			w.Header()["Got-"+name] = values
 		}

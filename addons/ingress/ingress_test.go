@@ -83,6 +83,19 @@ func testForwarding(c *cluster) {
 	c.expect(get("http://WEB.test.:80/"), "200")
 	c.expect(get("http://unknown.test/"), "404")
 
+	// An upload goes on after the response has started.
+	conn, err := net.Dial("tcp", plain)
+	c.must(err)
+	defer conn.Close()
+	c.must(conn.SetDeadline(time.Now().Add(patience)))
+	fmt.Fprint(conn, "POST /early/a|b%2Fc HTTP/1.1\r\nHost: web.test\r\nContent-Length: 4\r\n\r\nab")
+	response, err := http.ReadResponse(bufio.NewReader(conn), nil)
+	c.must(err)
+	fmt.Fprint(conn, "cd")
+	if body, err := io.ReadAll(response.Body); err != nil || string(body) != "192.0.2.10 /early/a%7Cb%2Fc HTTP/1.1 abcd" {
+		c.Errorf("got %q, %v", body, err)
+	}
+
 	// An endpoint that refuses connections costs no request, not even one with a body.
 	c.service("default", "half", "192.0.2.11", "192.0.2.99")
 	c.ingress("default", "half", "half.test", "/", "half", "", "")
@@ -124,6 +137,9 @@ func testAnnotations(c *cluster) {
 	}{
 		{annotations: "nginx/rewrite-target: /$2", path: "/app(/|$)(.*)", send: "/App/x/y", want: "200 192.0.2.10 /x/y "},
 		{annotations: "nginx/rewrite-target: /public/$1", path: "/app(.*)", send: "/app../private", want: "400"},
+		{annotations: "nginx/use-regex: 'true'", path: strings.Repeat("[a-z]{1000}", 3), want: "503", event: "InvalidPath"},
+		{annotations: "ingress.kubernetes.io/ssl-redirect: 'true'", want: "200"},
+		{annotations: "nginx/enable-cors: 'true', nginx/cors-allow-origin: $origin", want: "503"},
 		{annotations: "nginx/app-root: /start", want: "302 /start"},
 		{annotations: "nginx/permanent-redirect: 'https://new.test/'", want: "301 https://new.test/"},
 		{annotations: "nginx/force-ssl-redirect: 'true'", want: "308 https://"},
@@ -207,6 +223,7 @@ func testMalformed(c *cluster) {
 
 		path("/x/../admin"): 403, path("/x/%2e%2E/admin"): 403, path("//admin"): 403, path("/%61dmin/x"): 403, path("http://web.test/admin"): 403,
 		path("/admin%2fx"): 400, path("/x/..%2fadmin"): 400, path("/x/..;/admin"): 400, path("/admin%5cx"): 400,
+		path("/admin;a/x"):      400,
 		path("/projects/a%2Fb"): 200, path("/administration"): 200,
 	} {
 		for name, dial := range map[string]func() (net.Conn, error){

@@ -19,12 +19,14 @@ func (c *cluster) testIngress(t *testing.T) {
 	if err != nil || len(pods.Items) > 0 {
 		t.Fatalf("the proxy runs before the first Ingress: %v, %v", pods, err)
 	}
+	subnet := c.Subnet.Addr().As4()
+	host := fmt.Sprintf("10.%d.%d.1,fd00:10:%[1]d:%d::1", subnet[1], subnet[2])
 	c.Kubectl("create", "ingress", "web", "--rule", "web.test/*=web:80",
-		"--annotation", "nginx.ingress.kubernetes.io/allowlist-source-range="+c.Subnet.Addr().Next().String())
+		"--annotation", "nginx.ingress.kubernetes.io/allowlist-source-range="+host)
 	client := http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
 	c.Eventually("reach the Ingress at both nodes", func() error {
 		ingress, err := c.API.NetworkingV1().Ingresses("default").Get(t.Context(), "web", metav1.GetOptions{})
-		if err != nil || len(ingress.Status.LoadBalancer.Ingress) != 2 {
+		if err != nil || len(ingress.Status.LoadBalancer.Ingress) < 2 {
 			return fmt.Errorf("status %v, %v", ingress.Status, err)
 		}
 		for _, entry := range ingress.Status.LoadBalancer.Ingress {

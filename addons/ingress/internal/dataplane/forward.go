@@ -60,6 +60,11 @@ func (x *exchange) forward() {
 	if rule := x.route.Rule; rule.Timeout > 0 || rule.BackendTimeout > 0 || rule.Options != nil {
 		defer x.limit(rule)()
 	}
+	if x.body != nil && !x.http2 {
+		// net/http would otherwise discard the rest of the body when the response starts.
+		x.control((*http.ResponseController).EnableFullDuplex)
+		x.upload = x.body
+	}
 	mirrored := x.prepareMirrors()
 	proxy := httputil.ReverseProxy{
 		Rewrite: x.rewrite, Transport: x, ModifyResponse: x.modify, ErrorHandler: x.fail, BufferPool: buffers, ErrorLog: x.server.quiet,

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/url"
 	"strconv"
 	"strings"
 	"time"
@@ -38,7 +39,7 @@ func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	x := &exchange{
 		response: response{ResponseWriter: w, http2: r.ProtoMajor == 2}, server: s, client: c, port: c.port(), request: r,
 		accessEntry: accessEntry{
-			start: time.Now(), remote: c.ip, protocol: r.Proto, method: r.Method, host: hostOf(r.Host), path: table.Normalize(r.URL.EscapedPath()),
+			start: time.Now(), remote: c.ip, protocol: r.Proto, method: r.Method, host: hostOf(r.Host), path: pathOf(r.URL),
 		},
 	}
 	// After a chunked body the framing check has stopped; see framingConn.
@@ -57,6 +58,15 @@ func (x *exchange) finish() {
 	x.code, x.bytes = x.status, x.written
 	x.server.metrics.countRequest(x.origin, x.code, time.Since(x.start))
 	x.server.access.write(&x.accessEntry)
+}
+
+// pathOf returns the normalized path. EscapedPath alone would decode %2F in a path that also has a
+// character such as | unescaped.
+func pathOf(u *url.URL) string {
+	if u.RawPath != "" {
+		return table.Normalize(u.RawPath)
+	}
+	return table.Normalize(u.EscapedPath())
 }
 
 // hostOf returns the host of an authority in lower case, without a port and a trailing dot.

@@ -15,7 +15,8 @@ var errBodyTooLarge = errors.New("the request's body is too large")
 type response struct {
 	http.ResponseWriter
 	http2    bool
-	closing  bool // the connection is to be closed after the response
+	closing  bool         // the connection is to be closed after the response
+	upload   *requestBody // of HTTP/1 in full duplex; if it has not ended, the connection is not reused
 	status   int
 	written  int64
 	progress func() // called when a body moves; may be nil
@@ -33,7 +34,7 @@ func (r *response) WriteHeader(status int) {
 	if status >= http.StatusOK {
 		r.status = status
 		h := r.Header()
-		if r.closing {
+		if r.closing || r.upload != nil && !r.upload.complete() {
 			h["Connection"] = []string{"close"}
 		}
 		if _, ok := h["Content-Type"]; !ok {
@@ -77,7 +78,7 @@ func (r *response) watch() (stop func() bool) {
 	return r.watchdog.Stop
 }
 
-// control sets a deadline, unless the handler has returned. That fails only on a closed connection.
+// control changes a setting, unless the handler has returned. That fails only on a closed connection.
 func (r *response) control(set func(*http.ResponseController) error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -161,6 +162,12 @@ func (b *requestBody) touched() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.size > 0 || b.err != nil
+}
+
+func (b *requestBody) complete() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.err == io.EOF
 }
 
 // failure returns why reading has failed, or nil.

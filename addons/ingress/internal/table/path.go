@@ -2,6 +2,7 @@ package table
 
 import (
 	"fmt"
+	"os"
 	"path"
 	"strconv"
 	"strings"
@@ -17,19 +18,21 @@ const (
 // no empty or dot segments.
 func Normalize(escaped string) string { return clean(recode(escaped, unreserved)) }
 
-// Loose returns how a lenient backend reads a normalized path: with delimiters decoded, and
-// backslashes as slashes. ok is false if that reading has dot segments, as /a/..%2Fb and /a/..;/b do.
+// Loose returns how a lenient backend reads a normalized path: with delimiters decoded, backslashes
+// as slashes, and no parameters after semicolons. ok is false if that reading has dot segments,
+// as /a/..%2Fb and /a/..;/b do.
 func Loose(normalized string) (loose string, ok bool) {
 	if !strings.ContainsAny(normalized, "%;") {
 		return normalized, true
 	}
 	loose = strings.ReplaceAll(recode(normalized, delimiters), "%5C", "/")
-	for segment := range strings.SplitSeq(loose, "/") {
-		if name, _, _ := strings.Cut(segment, ";"); name == "." || name == ".." {
+	segments := strings.Split(loose, "/")
+	for i, segment := range segments {
+		if segments[i], _, _ = strings.Cut(segment, ";"); segments[i] == "." || segments[i] == ".." {
 			return "", false
 		}
 	}
-	return clean(loose), !strings.Contains(loose, "%00")
+	return clean(strings.Join(segments, "/")), !strings.Contains(loose, "%00")
 }
 
 func clean(p string) string {
@@ -81,6 +84,8 @@ func (c *PathChange) Apply(m *Match, path string) string {
 		changed = strings.TrimSuffix(c.Value, "/") + strings.TrimPrefix(path, m.Path)
 	case c.Kind == Template && m.Pattern != nil:
 		changed = string(m.Pattern.ExpandString(nil, c.Value, path, m.Pattern.FindStringSubmatchIndex(path)))
+	case c.Kind == Template: // all groups are empty
+		changed = os.Expand(c.Value, func(string) string { return "" })
 	}
 	if !strings.HasPrefix(changed, "/") {
 		changed = "/" + changed

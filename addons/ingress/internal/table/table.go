@@ -178,7 +178,7 @@ func (p *Port) Termination(serverName string) *Termination {
 		if first == nil {
 			first = h
 		}
-		if t := h.Termination; t != nil && (h == first || h.Owner == first.Owner && t.Mode == HTTPS) {
+		if t := h.Termination; t != nil && (h == first || t.Namespace == first.Owner && t.Mode == HTTPS) {
 			return t
 		}
 	}

@@ -27,7 +27,7 @@ const nginxPrefix = "nginx.ingress.kubernetes.io/"
 // annotation is invalid or not implemented, the Ingress answers 503 instead of being open.
 var restricting = []string{
 	"auth", "source-range", "snippet", "modsecurity", "owasp", "limit-", "rate-limit", "proxy-ssl-", "ssl-ciphers", "ssl-redirect",
-	"middlewares", "tls.options", "whitelist", "allowlist", "denylist", "allow-http",
+	"middlewares", "tls.options", "whitelist", "allowlist", "denylist", "allow-http", "cors-allow-",
 }
 
 // annotations are the settings that ingress-nginx's annotations give.
@@ -50,6 +50,13 @@ type annotationReader struct {
 func (c *compiler) annotations(all map[string]string) *annotations {
 	a := &annotations{filters: &table.Filters{}, options: &table.Options{}}
 	r := annotationReader{a, c, maps.Clone(all)}
+	// Charts still set these with the prefix that all controllers once shared.
+	for _, name := range []string{"ssl-redirect", "force-ssl-redirect", "proxy-body-size"} {
+		if value, ok := r.unread["ingress.kubernetes.io/"+name]; ok {
+			r.unread[nginxPrefix+name] = cmp.Or(r.unread[nginxPrefix+name], value)
+			delete(r.unread, "ingress.kubernetes.io/"+name)
+		}
+	}
 	r.readRouting()
 	r.readBackend()
 	r.readAccess()

@@ -81,7 +81,9 @@ func (r *run) placeRoute(p *placement) {
 		v.conflict.note(lost)
 		return
 	}
-	v.served = true
+	if v.served = true; l.outranked(p.claim.name) {
+		return
+	}
 	stream := p.unit.route.stream
 	if l.protocol == table.TCP || l.protocol == table.UDP {
 		setStream(&l.port.Stream, stream, &v.conflict)

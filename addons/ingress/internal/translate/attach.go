@@ -86,7 +86,7 @@ func (r *run) attachToListener(u *unit, l *listener) (attached bool) {
 			continue
 		}
 		attached = true
-		if l.port != nil && !l.outranked(c.name) {
+		if l.port != nil {
 			r.placements = append(r.placements, placement{unit: u, claim: c, listener: l, verdict: len(u.draft.verdicts)})
 		}
 	}
@@ -99,6 +99,6 @@ func (r *run) attachToListener(u *unit, l *listener) (attached bool) {
 // outranked reports whether a narrower listener of the Gateway gets the requests for a name.
 func (l *listener) outranked(name string) bool {
 	return slices.ContainsFunc(l.parent.gateway.all, func(other *listener) bool {
-		return other.port == l.port && len(other.claim.name) > len(l.claim.name) && table.Covers(other.claim.name, name)
+		return other.port == l.port && !other.claim.lost.exists() && len(other.claim.name) > len(l.claim.name) && table.Covers(other.claim.name, name)
 	})
 }

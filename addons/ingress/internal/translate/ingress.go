@@ -3,7 +3,6 @@ package translate
 import (
 	"cmp"
 	"net/http"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -128,14 +127,11 @@ func (c *compiler) ingressMatch(a *annotations, p networkingv1.HTTPIngressPath) 
 	if !a.patterns || exact {
 		return pathMatch(path, exact)
 	}
-	if _, err := regexp.Compile(path); err != nil {
-		c.warn("InvalidPath", "path %q is not an RE2 pattern, so the Ingress answers 503: %v", path, err)
+	pattern, err := c.pattern("(?i)^", path, "")
+	if err != nil {
+		c.warn("InvalidPath", "path %.100q is not a usable RE2 pattern, so it and the later paths answer 503: %v", path, err)
 		a.closed = true
 		return pathMatch(path[:strings.IndexAny(path+"(", `\.+*?()|[]{}^$`)], false)
-	}
-	pattern, err := regexp.Compile("(?i)^(?:" + path + ")")
-	if err != nil { // \Q without \E, or at the size limit
-		pattern = regexp.MustCompile("^" + regexp.QuoteMeta(path))
 	}
 	return &table.Match{Path: path, Rank: len(strings.TrimSuffix(path, "/")), Pattern: pattern}
 }

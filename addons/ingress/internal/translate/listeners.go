@@ -55,7 +55,7 @@ func (c *compiler) addListener(p *parent, spec gw.Listener) {
 		spec:     spec, parent: p, protocol: protocols[spec.Protocol].port,
 		claim: claim{
 			place: place{g.frontend.scope, table.Name(text(spec.Hostname, ""))},
-			by:    g.object, created: p.object.GetCreationTimestamp().Unix(), gateway: g, delegated: true,
+			by:    p.object, created: p.object.GetCreationTimestamp().Unix(), parent: p, delegated: true,
 		},
 	}
 	switch secure := l.protocol == table.TLS; {
@@ -70,11 +70,15 @@ func (c *compiler) addListener(p *parent, spec gw.Listener) {
 	}
 	c.readAllowedRoutes(l)
 	for _, other := range g.all {
-		// Of two listeners of the Gateway itself neither wins. Otherwise the earlier one does.
-		if conflict := conflictOf(l, other); conflict.exists() && p == g.parent {
+		switch conflict := conflictOf(l, other); {
+		case !conflict.exists():
+		case p == g.parent: // of two listeners of the Gateway itself, neither wins
 			l.conflicted(conflict)
 			other.conflicted(conflictOf(other, l))
-		} else if conflict.exists() && !other.conflict.exists() {
+		case other.conflict.exists():
+		case other.parent != g.parent && other.parent.key.Namespace != p.key.Namespace && l.claim.name == other.claim.name && c.isRecorded(&l.claim):
+			other.conflicted(conflictOf(other, l)) // an older ListenerSet was edited
+		default:
 			l.conflicted(conflict)
 		}
 	}
@@ -112,7 +116,7 @@ func (c *compiler) readAllowedRoutes(l *listener) {
 
 func (c *compiler) readTLS(l *listener) {
 	spec := l.spec.TLS
-	t := &table.Termination{Namespace: l.Namespace, Listener: l.parent.key.String() + "/" + string(l.spec.Name)}
+	t := &table.Termination{Namespace: c.from.Namespace, Listener: l.parent.key.String() + "/" + string(l.spec.Name)}
 	l.Termination = t
 	passthrough := text(spec.Mode, "Terminate") == string(gw.TLSModePassthrough)
 	switch {

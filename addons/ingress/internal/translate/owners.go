@@ -90,7 +90,7 @@ type claim struct {
 	place
 	by      metav1.Object // its namespace is the claimant
 	created int64
-	gateway *gateway // nil for an Ingress
+	parent  *parent // nil for an Ingress
 	// delegated marks a name that a listener gives. All routes that the listener allows may use it.
 	delegated bool
 
@@ -105,23 +105,41 @@ func (h *claim) permits(c *claim) bool {
 		return slices.Contains(list, "*") || slices.Contains(list, c.by.GetNamespace())
 	}
 	for ; h != nil; h = h.next {
-		sameGateway := h.gateway != nil && h.gateway == c.gateway
-		if h.by.GetNamespace() == c.by.GetNamespace() || shares(h.by) || sameGateway && (h.delegated != c.delegated || shares(h.gateway.object)) {
+		if h.by.GetNamespace() == c.by.GetNamespace() || shares(h.by) {
+			return true
+		}
+		if h.parent != nil && c.parent != nil && h.parent.gateway == c.parent.gateway && (h.delegatesTo(c) || c.delegatesTo(h) || shares(h.parent.gateway.object)) {
 			return true
 		}
 	}
 	return false
 }
 
+// delegatesTo reports whether a listener's name is meant for another claim on the same Gateway: that
+// of one of its routes or, for a Gateway's listener, that of a ListenerSet.
+func (h *claim) delegatesTo(c *claim) bool {
+	return h.delegated && (h.parent == c.parent || h.parent == h.parent.gateway.parent && table.Covers(h.name, c.name))
+}
+
+// guestSuffix marks, in the record, the owner of a name under another namespace's wildcard. It keeps
+// the name against others, but only while the wildcard's holder permits it.
+const guestSuffix = "(guest)"
+
+func (r *run) isRecorded(c *claim) bool {
+	return strings.TrimSuffix(r.record[c.place], guestSuffix) == c.by.GetNamespace()
+}
+
 // settleNames admits or refuses every claim: first those that the record confirms, then the others
 // by age. A claim is refused if it overlaps a name of another namespace, as a wildcard and a host
 // under it do. The empty name overlaps only itself.
 func (r *run) settleNames() {
-	var waiting []*claim
+	var guests, waiting []*claim
 	r.holders = make(map[place]*claim, len(r.placements))
 	submit := func(c *claim) {
 		if r.record[c.place] == c.by.GetNamespace() {
-			r.admit(c)
+			r.admit(c, r.record[c.place])
+		} else if r.isRecorded(c) {
+			guests = append(guests, c)
 		} else {
 			waiting = append(waiting, c)
 		}
@@ -139,9 +157,10 @@ func (r *run) settleNames() {
 		}
 	}
 	slices.SortStableFunc(waiting, func(a, b *claim) int { return cmp.Compare(a.created, b.created) })
-	for _, c := range waiting {
+	slices.SortStableFunc(guests, func(a, b *claim) int { return cmp.Compare(len(a.name), len(b.name)) })
+	for _, c := range append(guests, waiting...) {
 		if h := r.opponent(c); h == nil {
-			r.admit(c)
+			r.admit(c, r.ownerOf(c))
 		} else {
 			c.lost = problemf("HostnameConflict", "host %s is not served, because namespace %s holds %s: use another name, or ask for the annotation %s there",
 				hostname(c.name), h.by.GetNamespace(), hostname(h.name), shareAnnotation)
@@ -149,10 +168,20 @@ func (r *run) settleNames() {
 	}
 }
 
-func (r *run) admit(c *claim) {
+// ownerOf returns how an admitted claim is recorded.
+func (r *run) ownerOf(c *claim) string {
+	for name := table.Wider(c.name); name != ""; name = table.Wider(name) {
+		if h := r.holders[place{c.scope, name}]; h != nil && h.by.GetNamespace() != c.by.GetNamespace() {
+			return c.by.GetNamespace() + guestSuffix
+		}
+	}
+	return c.by.GetNamespace()
+}
+
+func (r *run) admit(c *claim, owner string) {
 	switch h := r.holders[c.place]; {
 	case h == nil:
-		r.holders[c.place], r.result.Owners[c.place] = c, c.by.GetNamespace()
+		r.holders[c.place], r.result.Owners[c.place] = c, owner
 	case h.by.GetNamespace() == c.by.GetNamespace():
 		c.next, h.next = h.next, c
 	}

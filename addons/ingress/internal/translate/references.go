@@ -23,8 +23,9 @@ type compiler struct {
 	needs    []need
 	warnings []warning
 
-	unresolved problem // the first reference that failed
-	policyKeys []Key   // the BackendTLSPolicies that target its backends
+	patternsSize int
+	unresolved   problem // the first reference that failed
+	policyKeys   []Key   // the BackendTLSPolicies that target its backends
 }
 
 // problem is the reason and message of a condition. The zero value means that all is well.

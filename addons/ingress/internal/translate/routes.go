@@ -65,7 +65,7 @@ func (c *compiler) httpRoute(o *gw.HTTPRoute) *route {
 			spec.Matches = []gw.HTTPRouteMatch{{}}
 		}
 		for _, m := range spec.Matches {
-			match, matchErr := httpMatch(m)
+			match, matchErr := c.httpMatch(m)
 			if matchErr != nil {
 				err = cmp.Or(err, matchErr)
 				continue
@@ -106,7 +106,7 @@ func (c *compiler) httpRule(spec gw.HTTPRouteRule) (rule *table.Rule, err error)
 	return rule, err
 }
 
-func httpMatch(spec gw.HTTPRouteMatch) (m *table.Match, err error) {
+func (c *compiler) httpMatch(spec gw.HTTPRouteMatch) (m *table.Match, err error) {
 	kind, path := gw.PathMatchPathPrefix, "/"
 	if spec.Path != nil {
 		kind, path = gw.PathMatchType(text(spec.Path.Type, string(kind))), text(spec.Path.Value, path)
@@ -114,7 +114,7 @@ func httpMatch(spec gw.HTTPRouteMatch) (m *table.Match, err error) {
 	switch {
 	case kind == gw.PathMatchRegularExpression:
 		m = &table.Match{Path: path, Rank: len(path)}
-		m.Pattern, err = wholePattern(path)
+		m.Pattern, err = c.pattern("^", path, "$")
 	case kind != gw.PathMatchExact && kind != gw.PathMatchPathPrefix:
 		err = fmt.Errorf("path match type %q is not supported", kind)
 	case !strings.HasPrefix(path, "/"):
@@ -127,12 +127,12 @@ func httpMatch(spec gw.HTTPRouteMatch) (m *table.Match, err error) {
 	}
 	m.Method = text(spec.Method, "")
 	for _, h := range spec.Headers {
-		if m.Headers, err = addValue(m.Headers, http.CanonicalHeaderKey(string(h.Name)), text(h.Type, "Exact"), h.Value); err != nil {
+		if m.Headers, err = c.addValue(m.Headers, http.CanonicalHeaderKey(string(h.Name)), text(h.Type, "Exact"), h.Value); err != nil {
 			return nil, err
 		}
 	}
 	for _, q := range spec.QueryParams {
-		if m.Query, err = addValue(m.Query, string(q.Name), text(q.Type, "Exact"), q.Value); err != nil {
+		if m.Query, err = c.addValue(m.Query, string(q.Name), text(q.Type, "Exact"), q.Value); err != nil {
 			return nil, err
 		}
 	}
@@ -148,16 +148,8 @@ func pathMatch(path string, exact bool) *table.Match {
 	return &table.Match{Path: path, Rank: len(path)}
 }
 
-func wholePattern(source string) (*regexp.Regexp, error) {
-	// Unbalanced parentheses could otherwise close the group and escape the anchors.
-	if _, err := regexp.Compile(source); err != nil {
-		return nil, err
-	}
-	return regexp.Compile("^(?:" + source + ")$")
-}
-
 // addValue adds a condition. Of several for one name, only the first counts.
-func addValue(list []table.Value, name, kind, value string) (_ []table.Value, err error) {
+func (c *compiler) addValue(list []table.Value, name, kind, value string) (_ []table.Value, err error) {
 	if slices.ContainsFunc(list, func(v table.Value) bool { return v.Name == name }) {
 		return list, nil
 	}
@@ -165,7 +157,7 @@ func addValue(list []table.Value, name, kind, value string) (_ []table.Value, er
 	switch kind {
 	case "Exact":
 	case "RegularExpression":
-		v.Pattern, err = wholePattern(value)
+		v.Pattern, err = c.pattern("^", value, "$")
 	default:
 		err = fmt.Errorf("match type %q is not supported", kind)
 	}
@@ -184,7 +176,7 @@ func (c *compiler) grpcRoute(o *gw.GRPCRoute) *route {
 			spec.Matches = []gw.GRPCRouteMatch{{}}
 		}
 		for _, m := range spec.Matches {
-			match, matchErr := grpcMatch(m)
+			match, matchErr := c.grpcMatch(m)
 			if err = cmp.Or(err, matchErr); matchErr == nil {
 				match.Rule = rule
 				r.matches = append(r.matches, match)
@@ -206,13 +198,13 @@ func httpFilters(filters []gw.GRPCRouteFilter) (list []gw.HTTPRouteFilter) {
 }
 
 // grpcMatch expresses a match by the path of a gRPC call, /service/method.
-func grpcMatch(spec gw.GRPCRouteMatch) (*table.Match, error) {
+func (c *compiler) grpcMatch(spec gw.GRPCRouteMatch) (*table.Match, error) {
 	var asHTTP gw.HTTPRouteMatch
 	for _, h := range spec.Headers {
 		asHTTP.Headers = append(asHTTP.Headers, gw.HTTPHeaderMatch{Type: (*gw.HeaderMatchType)(h.Type), Name: gw.HTTPHeaderName(h.Name), Value: h.Value})
 	}
 	if spec.Method == nil {
-		return httpMatch(asHTTP)
+		return c.httpMatch(asHTTP)
 	}
 	const anyName = "[^/]+"
 	service, method := text(spec.Method.Service, ""), text(spec.Method.Method, "")
@@ -226,7 +218,7 @@ func grpcMatch(spec gw.GRPCRouteMatch) (*table.Match, error) {
 		kind, path = gw.PathMatchExact, "/"+service+"/"+method
 	}
 	asHTTP.Path = &gw.HTTPPathMatch{Type: &kind, Value: &path}
-	m, err := httpMatch(asHTTP)
+	m, err := c.httpMatch(asHTTP)
 	if err == nil && service == "" {
 		m.Rank = min(len(method), 1) // a match by service comes first
 	}

@@ -56,8 +56,8 @@ func (w *world) put(kind Kind, name, fields string) {
 	w.objects.Set(keyOf(kind, o), o)
 }
 
-// add takes a short form: "Ingress a/x host/path [share]", "HTTPRoute a/x host/path gateway [share]"
-// or "Gateway a/x host [share]". The host "-" is none.
+// add takes a short form: "Ingress a/x host/path [share]", "HTTPRoute a/x host/path gateway [share]",
+// "ListenerSet a/x host gateway" or "Gateway a/x host [share]". The host "-" is none.
 func (w *world) add(line string) {
 	f := append(strings.Fields(line), "", "")
 	host, path, _ := strings.Cut(strings.TrimPrefix(f[2], "-"), "/")
@@ -69,8 +69,11 @@ func (w *world) add(line string) {
 		w.put(kind, f[1], share(f[3])+fmt.Sprintf(`spec: {ingressClassName: xebec,
   rules: [{host: %q, http: {paths: [{path: /%s, backend: {service: {name: web, port: {number: 80}}}}]}}]}`, host, path))
 	case Gateway:
-		w.put(kind, f[1], share(f[3])+fmt.Sprintf(`spec: {gatewayClassName: xebec,
+		w.put(kind, f[1], share(f[3])+fmt.Sprintf(`spec: {gatewayClassName: xebec, allowedListeners: {namespaces: {from: All}},
   listeners: [{name: http, port: 80, protocol: HTTP, hostname: %q, allowedRoutes: {namespaces: {from: All}}}]}`, host))
+	case ListenerSet:
+		namespace, name, _ := strings.Cut(f[3], "/")
+		w.put(kind, f[1], fmt.Sprintf(`spec: {parentRef: {namespace: %q, name: %q}, listeners: [{name: http, port: 80, protocol: HTTP, hostname: %q}]}`, namespace, name, host))
 	default:
 		namespace, name, _ := strings.Cut(f[3], "/")
 		w.put(kind, f[1], share(f[4])+fmt.Sprintf(`spec: {parentRefs: [{namespace: %q, name: %q}], hostnames: [%q],
@@ -115,22 +118,27 @@ func TestOwnership(t *testing.T) {
 		requests map[string]string
 		conflict bool
 	}{
-		"the same host":             {"Ingress a/x h.test/; Ingress b/y h.test/login", map[string]string{"h.test/login": "a/x"}, true},
-		"an older object is edited": {"Ingress b/y b.test/; Ingress a/x h.test/; Ingress b/y h.test/", map[string]string{"h.test/": "a/x"}, true},
-		"the owner leaves":          {"Ingress a/x h.test/; Ingress b/y h.test/; Ingress a/x a.test/", map[string]string{"h.test/": "b/y"}, false},
-		"under a wildcard":          {"Ingress a/x *.h.test/; Ingress b/y w.h.test/", map[string]string{"w.h.test/": "a/x", "v.w.h.test/": "none"}, true},
-		"over a host":               {"Ingress a/x w.h.test/app; Ingress b/y *.h.test/", map[string]string{"w.h.test/": "none", "v.h.test/": "none"}, true},
-		"no host":                   {"Ingress b/y -/; Ingress a/x h.test/app", map[string]string{"h.test/": "none", "other.test/": "b/y"}, false},
-		"shared":                    {"Ingress a/x h.test/ b; Ingress b/y h.test/b; Ingress c/z h.test/c", map[string]string{"h.test/b": "b/y", "h.test/c": "a/x"}, true},
-		"a guest cannot share":      {"Ingress a/x h.test/ b; Ingress b/y h.test/b *; Ingress c/z h.test/c", map[string]string{"h.test/c": "a/x"}, true},
-		"a shared wildcard":         {"Ingress a/x *.h.test/ *; Ingress b/y w.h.test/app", map[string]string{"w.h.test/app": "b/y", "w.h.test/": "none"}, false},
-		"one namespace":             {"Ingress a/x h.test/; Ingress a/y h.test/app", map[string]string{"h.test/app/": "a/y", "h.test/apple": "a/x"}, false},
-		"a duplicate":               {"Ingress a/x h.test/; Ingress a/y h.test/", map[string]string{"h.test/": "a/x"}, true},
-		"a listener":                {"Gateway a/g h.test; Ingress b/y h.test/", map[string]string{"h.test/": "none"}, true},
-		"a later listener":          {"Ingress a/x h.test/; Gateway b/g h.test; HTTPRoute b/y -/b b/g", map[string]string{"h.test/b": "a/x"}, true},
-		"routes of one Gateway":     {"Gateway i/g *.test; HTTPRoute a/x h.test/ i/g; HTTPRoute b/y h.test/b i/g", map[string]string{"h.test/b": "a/x"}, true},
-		"a Gateway that shares":     {"Gateway i/g - *; HTTPRoute a/x h.test/ i/g; HTTPRoute b/y h.test/b i/g", map[string]string{"h.test/b": "b/y"}, false},
-		"a delegated host":          {"Gateway i/g h.test; HTTPRoute a/x h.test/ i/g; HTTPRoute b/y -/b i/g", map[string]string{"h.test/b": "b/y", "h.test/": "a/x"}, false},
+		"the same host":                  {"Ingress a/x h.test/; Ingress b/y h.test/login", map[string]string{"h.test/login": "a/x"}, true},
+		"an older object is edited":      {"Ingress b/y b.test/; Ingress a/x h.test/; Ingress b/y h.test/", map[string]string{"h.test/": "a/x"}, true},
+		"the owner leaves":               {"Ingress a/x h.test/; Ingress b/y h.test/; Ingress a/x a.test/", map[string]string{"h.test/": "b/y"}, false},
+		"under a wildcard":               {"Ingress a/x *.h.test/; Ingress b/y w.h.test/", map[string]string{"w.h.test/": "a/x", "v.w.h.test/": "none"}, true},
+		"over a host":                    {"Ingress a/x w.h.test/app; Ingress b/y *.h.test/", map[string]string{"w.h.test/": "none", "v.h.test/": "none"}, true},
+		"no host":                        {"Ingress b/y -/; Ingress a/x h.test/app", map[string]string{"h.test/": "none", "other.test/": "b/y"}, false},
+		"shared":                         {"Ingress a/x h.test/ b; Ingress b/y h.test/b; Ingress c/z h.test/c", map[string]string{"h.test/b": "b/y", "h.test/c": "a/x"}, true},
+		"a guest cannot share":           {"Ingress a/x h.test/ b; Ingress b/y h.test/b *; Ingress c/z h.test/c", map[string]string{"h.test/c": "a/x"}, true},
+		"a shared wildcard":              {"Ingress a/x *.h.test/ *; Ingress b/y w.h.test/app", map[string]string{"w.h.test/app": "b/y", "w.h.test/": "none"}, false},
+		"sharing ends":                   {"Ingress a/x *.h.test/ *; Ingress b/y w.h.test/; Ingress a/x *.h.test/", map[string]string{"w.h.test/": "a/x"}, true},
+		"two guests":                     {"Ingress a/x *.test/ *; Ingress c/z c.test/; Ingress b/y h.test/; Ingress c/z h.test/", map[string]string{"h.test/": "b/y"}, true},
+		"a ListenerSet":                  {"Gateway i/g -; HTTPRoute a/x h.test/ i/g; ListenerSet b/s h.test i/g", map[string]string{"h.test/": "a/x"}, true},
+		"a ListenerSet and an Ingress":   {"Gateway i/g -; Ingress i/x h.test/; ListenerSet b/s h.test i/g", map[string]string{"h.test/": "i/x"}, true},
+		"a ListenerSet under a listener": {"Gateway i/g *.test; ListenerSet b/s h.test i/g", nil, false},
+		"one namespace":                  {"Ingress a/x h.test/; Ingress a/y h.test/app", map[string]string{"h.test/app/": "a/y", "h.test/apple": "a/x"}, false},
+		"a duplicate":                    {"Ingress a/x h.test/; Ingress a/y h.test/", map[string]string{"h.test/": "a/x"}, true},
+		"a listener":                     {"Gateway a/g h.test; Ingress b/y h.test/", map[string]string{"h.test/": "none"}, true},
+		"a later listener":               {"Ingress a/x h.test/; Gateway b/g h.test; HTTPRoute b/y -/b b/g", map[string]string{"h.test/b": "a/x"}, true},
+		"routes of one Gateway":          {"Gateway i/g *.test; HTTPRoute a/x h.test/ i/g; HTTPRoute b/y h.test/b i/g", map[string]string{"h.test/b": "a/x"}, true},
+		"a Gateway that shares":          {"Gateway i/g - *; HTTPRoute a/x h.test/ i/g; HTTPRoute b/y h.test/b i/g", map[string]string{"h.test/b": "b/y"}, false},
+		"a delegated host":               {"Gateway i/g h.test; HTTPRoute a/x h.test/ i/g; HTTPRoute b/y -/b i/g", map[string]string{"h.test/b": "b/y", "h.test/": "a/x"}, false},
 		"falling through": {
 			"Gateway i/g -; HTTPRoute a/x h.test/app i/g; HTTPRoute b/y -/b i/g; HTTPRoute i/z -/ i/g",
 			map[string]string{"h.test/b": "i/z", "other.test/b": "b/y"}, false,
@@ -157,6 +165,7 @@ func TestTLSSettingsStayWithTheOwner(t *testing.T) {
 	w := newWorld(t)
 	const backend = "defaultBackend: {service: {name: web, port: {number: 80}}}"
 	w.add("Ingress a/x h.test/app")
+	w.add("Ingress a/any -/hello *")
 	w.put(Ingress, "b/y", "spec: {ingressClassName: xebec, "+backend+", tls: [{hosts: [h.test, '*.test'], secretName: s}]}")
 	w.put(Ingress, "b/z", "spec: {ingressClassName: xebec, "+backend+", tls: [{secretName: s}]}")
 	result := w.settle(New("kube-system"))

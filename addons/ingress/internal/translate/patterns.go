@@ -1,0 +1,47 @@
+package translate
+
+import (
+	"errors"
+	"regexp"
+	"regexp/syntax"
+)
+
+// A pattern as short as [a-z]{1000} compiles to a thousand instructions, so the size of an object
+// does not bound the memory and time that it costs every replica.
+const (
+	maxPatternSource = 4096
+	maxPatternSize   = 2000  // instructions
+	maxPatternsSize  = 20000 // of one object
+)
+
+// pattern compiles a user's pattern between a prefix and a suffix.
+func (c *compiler) pattern(prefix, source, suffix string) (*regexp.Regexp, error) {
+	if len(source) > maxPatternSource {
+		return nil, errors.New("the pattern is too long")
+	}
+	// It is parsed alone, since unbalanced parentheses could otherwise escape the anchors.
+	tree, err := syntax.Parse(source, syntax.Perl)
+	if err != nil {
+		return nil, err
+	}
+	size := patternSize(tree)
+	if c.patternsSize += size; size > maxPatternSize || c.patternsSize > maxPatternsSize {
+		return nil, errors.New("the object's patterns are too large: use fewer or smaller repetitions")
+	}
+	return regexp.Compile(prefix + "(?:" + source + ")" + suffix)
+}
+
+// patternSize estimates the instructions. The parser limits nested repetitions to 1,000 in all.
+func patternSize(tree *syntax.Regexp) int {
+	size := 1 + len(tree.Rune)/8
+	if tree.Op == syntax.OpLiteral {
+		size = len(tree.Rune)
+	}
+	for _, sub := range tree.Sub {
+		size += patternSize(sub)
+	}
+	if tree.Op == syntax.OpRepeat {
+		size *= max(tree.Min, tree.Max, 1)
+	}
+	return size
+}
