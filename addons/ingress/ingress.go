@@ -15,6 +15,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/netip"
 	"sync/atomic"
 	"time"
 
@@ -50,6 +51,8 @@ type Config struct {
 	StatusAddress  string        // host:port of /readyz, /healthz and /metrics
 	MaxConnections int           // default 10,000
 	HeaderTimeout  time.Duration // for a TLS handshake and for a request's header; default 10 s
+	// TrustedProxies are believed about the client's address and scheme.
+	TrustedProxies []netip.Prefix
 	// At shutdown, new connections are accepted for DrainDelay. Open ones then have DrainTimeout.
 	DrainDelay, DrainTimeout time.Duration
 
@@ -117,7 +120,7 @@ func newProxy(cfg Config) (p *proxy, err error) {
 	p.server, err = dataplane.New(dataplane.Config{
 		Address: cfg.Address, Endpoints: p.source.Endpoints, MaxConnections: cmp.Or(cfg.MaxConnections, 10000),
 		HeaderTimeout: cmp.Or(cfg.HeaderTimeout, 10*time.Second), DrainDelay: cfg.DrainDelay, DrainTimeout: cfg.DrainTimeout,
-		AccessLog: cfg.AccessLog, Logger: cfg.Logger, Registerer: p.registry,
+		TrustedProxies: cfg.TrustedProxies, AccessLog: cfg.AccessLog, Logger: cfg.Logger, Registerer: p.registry,
 	})
 	return p, err
 }

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/netip"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -46,6 +47,15 @@ func TestIngress(t *testing.T) {
 	c.run("takeover", testTakeover)
 	c.run("malformed requests", testMalformed)
 	c.run("slow client", testSlowClient)
+	c.run("trusted proxy", func(c *cluster) {
+		c.replica("127.0.0.5", func(cfg *ingress.Config) { cfg.TrustedProxies = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")} })
+		r := request{address: "127.0.0.5:20080", url: "http://tls.test/", header: http.Header{
+			"X-Forwarded-For": {"10.0.0.1, 203.0.113.9, 127.0.0.9"}, "X-Forwarded-Proto": {"https"},
+		}}
+		if got := c.await(r, "200").Get("Got-X-Real-Ip"); got != "203.0.113.9" {
+			c.Errorf("the client is %s", got)
+		}
+	})
 	c.run("drain", testDrain)
 	c.run("access log and metrics", func(c *cluster) {
 		c.expect(get("http://web.test/logged?secret=1"), "200")
@@ -75,9 +85,9 @@ func TestIngress(t *testing.T) {
 
 func testForwarding(c *cluster) {
 	r := get("http://web.test/a//b/../c%7e?x=1;y")
-	r.header = http.Header{"X-Forwarded-For": {"203.0.113.9"}, "X_real_ip": {"203.0.113.9"}, "Upgrade": {"h2c"}, "Connection": {"Upgrade"}}
+	r.header = http.Header{"X-Forwarded-For": {"203.0.113.9"}, "X_real_ip": {"203.0.113.9"}, "X-Forwarded-Ssl": {"on"}, "Upgrade": {"h2c"}, "Connection": {"Upgrade"}}
 	h := c.await(r, "200 192.0.2.10 /a/c~?x=1;y ")
-	if got := fmt.Sprint(h["Got-X-Forwarded-For"], h["Got-X_real_ip"], h["Got-Upgrade"], h["Got-X-Forwarded-Port"]); got != "[127.0.0.1] [] [] [80]" {
+	if got := fmt.Sprint(h["Got-X-Forwarded-For"], h["Got-X_real_ip"], h["Got-X-Forwarded-Ssl"], h["Got-Upgrade"], h["Got-X-Forwarded-Port"]); got != "[127.0.0.1] [] [] [] [80]" {
 		c.Errorf("the backend got %s", got)
 	}
 	c.expect(get("http://WEB.test.:80/"), "200")
@@ -140,6 +150,9 @@ func testAnnotations(c *cluster) {
 		{annotations: "nginx/use-regex: 'true'", path: strings.Repeat("[a-z]{1000}", 3), want: "503", event: "InvalidPath"},
 		{annotations: "ingress.kubernetes.io/ssl-redirect: 'true'", want: "200"},
 		{annotations: "nginx/enable-cors: 'true', nginx/cors-allow-origin: $origin", want: "503"},
+		{annotations: "nginx/permanent-redirect: 'https://new.test$request_uri'", send: "/a?b", want: "301 https://new.test/a?b"},
+		{annotations: "haproxy.org/allow-list: 10.0.0.0/8", want: "503"},
+		{header: http.Header{"Cdn-Loop": {strings.Repeat("xebec, ", 10)}}, want: "508"},
 		{annotations: "nginx/app-root: /start", want: "302 /start"},
 		{annotations: "nginx/permanent-redirect: 'https://new.test/'", want: "301 https://new.test/"},
 		{annotations: "nginx/force-ssl-redirect: 'true'", want: "308 https://"},

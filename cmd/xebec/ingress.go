@@ -2,6 +2,7 @@ package main
 
 import (
 	"crypto/x509"
+	"net/netip"
 	"os"
 	"time"
 
@@ -29,8 +30,15 @@ func ingressCommand() *cobra.Command {
 	f.DurationVar(&cfg.HeaderTimeout, "header-timeout", 10*time.Second, "time that a client has for the TLS handshake, and for a request's header")
 	f.DurationVar(&cfg.DrainDelay, "drain-delay", 5*time.Second, "how long new connections are still accepted at shutdown")
 	f.DurationVar(&cfg.DrainTimeout, "drain-timeout", 50*time.Second, "how long open connections may then last")
+	trusted := f.StringSlice("trusted-proxies", nil, "CIDRs of proxies in front whose X-Forwarded-For and X-Forwarded-Proto are believed")
 	accessLog := f.Bool("access-log", true, "write a JSON line for each request to standard output")
 	c.RunE = func(c *cobra.Command, _ []string) (err error) {
+		cfg.TrustedProxies = make([]netip.Prefix, len(*trusted))
+		for i, cidr := range *trusted {
+			if err := parsePrefix("--trusted-proxies", cidr, &cfg.TrustedProxies[i]); err != nil {
+				return err
+			}
+		}
 		if *kubeconfig == "" {
 			cfg.API, err = rest.InClusterConfig()
 		} else {

@@ -50,6 +50,36 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: "xebec:ingress"
 subjects:
 - {kind: ServiceAccount, name: xebec-ingress, namespace: kube-system}
 ---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: xebec:gateway-api:view
+  labels: {rbac.authorization.k8s.io/aggregate-to-view: "true"}
+rules:
+- apiGroups: [gateway.networking.k8s.io]
+  resources: [gateways, listenersets, referencegrants, httproutes, grpcroutes, tlsroutes, tcproutes, udproutes, backendtlspolicies]
+  verbs: [get, list, watch]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: xebec:gateway-api:edit
+  labels: {rbac.authorization.k8s.io/aggregate-to-edit: "true"}
+rules:
+- apiGroups: [gateway.networking.k8s.io]
+  resources: [httproutes, grpcroutes, tlsroutes, tcproutes, udproutes, backendtlspolicies]
+  verbs: [create, update, patch, delete, deletecollection]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: xebec:gateway-api:admin
+  labels: {rbac.authorization.k8s.io/aggregate-to-admin: "true"}
+rules:
+- apiGroups: [gateway.networking.k8s.io]
+  resources: [gateways, listenersets, referencegrants]
+  verbs: [create, update, patch, delete, deletecollection]
+---
 # Whoever may create any Secret can get the token of any service account. This confines the proxy to
 # its own Secrets, Services and ConfigMap, which RBAC cannot express.
 apiVersion: admissionregistration.k8s.io/v1

@@ -44,13 +44,13 @@ func TestIngressAddon(t *testing.T) {
 		return len(d.Spec.Template.Spec.NodeSelector) > 0
 	}
 	_, err := k.NetworkingV1().IngressClasses().Create(ctx, &networkingv1.IngressClass{
-		ObjectMeta: metav1.ObjectMeta{Name: "theirs", Annotations: map[string]string{networkingv1.AnnotationIsDefaultIngressClass: "true"}},
+		ObjectMeta: metav1.ObjectMeta{Name: "theirs"},
 		Spec:       networkingv1.IngressClassSpec{Controller: "example.com/ingress"},
 	}, metav1.CreateOptions{})
 	must(err)
 	must(Install(ctx, k.Rest, phase.Cluster{}, 0, GatewayAPI, Ingress))
 	if class, err := k.NetworkingV1().IngressClasses().Get(ctx, "xebec", metav1.GetOptions{}); err != nil || len(class.Annotations) > 0 {
-		t.Errorf("our class displaces the user's default: %v, %v", class, err)
+		t.Errorf("our class is the default beside another controller's: %v, %v", class, err)
 	}
 
 	// The class is accepted while no pod runs, and the first Gateway starts the pods.

@@ -95,7 +95,13 @@ func create(ctx context.Context, client dynamic.Interface, o *unstructured.Unstr
 		if err != nil {
 			return err
 		}
-		if slices.ContainsFunc(classes.Items, isDefaultClass) {
+		// As the default, our IngressClass would also take another controller's classless Ingresses.
+		if o.GetKind() == "IngressClass" && len(classes.Items) == 0 {
+			if classes, err = client.Resource(resource.GroupVersion().WithResource("ingresses")).List(ctx, metav1.ListOptions{Limit: 1}); err != nil {
+				return err
+			}
+		}
+		if slices.ContainsFunc(classes.Items, isDefaultClass) || o.GetKind() == "IngressClass" && len(classes.Items) > 0 {
 			o.SetAnnotations(nil)
 		}
 	}

@@ -123,16 +123,7 @@ func (x *exchange) rewrite(p *httputil.ProxyRequest) {
 		delete(h, "Upgrade")
 		delete(h, "Connection")
 	}
-	for name := range h {
-		// Backends that map - and _ to the same variable must not take these from the client either.
-		if len(name) > 8 && name[0] == 'X' && strings.Contains(name, "_") && slices.Contains(forwardedHeaders[:], http.CanonicalHeaderKey(strings.ReplaceAll(name, "_", "-"))) {
-			delete(h, name)
-		}
-	}
-	values := []string{x.client.ip, x.client.ip, p.In.Host, x.scheme(), strconv.Itoa(int(x.port.Number))}
-	for i, name := range forwardedHeaders {
-		h[name] = values[i : i+1 : i+1]
-	}
+	x.setForwarded(h)
 	for _, f := range x.filters {
 		if f == nil {
 			continue
@@ -145,9 +136,8 @@ func (x *exchange) rewrite(p *httputil.ProxyRequest) {
 			out.Host = f.Host
 		}
 	}
+	h[loopHeader] = append(slices.Clip(p.In.Header[loopHeader]), loopToken) // last, so that no filter removes it
 }
-
-var forwardedHeaders = [...]string{"X-Forwarded-For", "X-Real-Ip", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Forwarded-Port"}
 
 func changeHeader(h http.Header, change *table.HeaderChange) {
 	if change == nil {

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/netip"
 	"net/url"
 	"strconv"
 	"strings"
@@ -24,13 +25,15 @@ type exchange struct {
 	response
 	accessEntry // its host and path are normalized
 
-	server  *Server
-	client  *client
-	port    *table.Port
-	request *http.Request
-	body    *requestBody // nil if there is none
-	route   table.Route
-	filters [2]*table.Filters // of the rule and of the backend; either may be nil
+	server    *Server
+	client    *client
+	port      *table.Port
+	request   *http.Request
+	body      *requestBody // nil if there is none
+	route     table.Route
+	filters   [2]*table.Filters // of the rule and of the backend; either may be nil
+	from      netip.Addr        // the client, which may be behind trusted proxies
+	offloaded bool              // such a proxy has terminated TLS
 	forwarding
 }
 
@@ -42,6 +45,7 @@ func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 			start: time.Now(), remote: c.ip, protocol: r.Proto, method: r.Method, host: hostOf(r.Host), path: pathOf(r.URL),
 		},
 	}
+	x.identify()
 	// After a chunked body the framing check has stopped; see framingConn.
 	x.closing = s.draining.Load() || len(r.TransferEncoding) > 0 || x.port == nil
 	if r.ContentLength != 0 {
@@ -78,7 +82,7 @@ func hostOf(authority string) string {
 }
 
 func (x *exchange) scheme() string {
-	if x.client.protocol == table.TLS {
+	if x.client.protocol == table.TLS || x.offloaded {
 		return "https"
 	}
 	return "http"
@@ -103,6 +107,8 @@ func (x *exchange) findRoute() bool {
 		return x.refuse(http.StatusMethodNotAllowed, nil)
 	case !ok || r.URL.Opaque != "" || len(x.host) > 253 || strings.HasPrefix(x.host, "."):
 		return x.refuse(http.StatusBadRequest, errAmbiguousPath)
+	case hops(r.Header) >= maxHops:
+		return x.refuse(http.StatusLoopDetected, nil)
 	case x.answerChallenge():
 		return false
 	}
@@ -158,7 +164,7 @@ func (x *exchange) admit() bool {
 	switch {
 	case rule.Status != 0:
 		return x.refuse(rule.Status, errors.New("the rule is invalid: see the status and events of its object"))
-	case !allowed(rule.Options, x.client.address):
+	case !allowed(rule.Options, x.from):
 		return x.refuse(http.StatusForbidden, nil)
 	case rule.HTTPSOnly && x.scheme() == "http":
 		return x.redirect(&table.Redirect{Scheme: "https", Status: http.StatusPermanentRedirect})
@@ -167,11 +173,14 @@ func (x *exchange) admit() bool {
 	if x.answerPreflight(rule.Filters) { // browsers send no credentials with one
 		return false
 	}
+	if o := rule.Options; o != nil && o.Users != nil {
+		if status := x.server.verified.check(o.Users, x.request); status != 0 {
+			x.Header().Set("WWW-Authenticate", "Basic realm="+strconv.Quote(o.Realm))
+			return x.refuse(status, nil)
+		}
+	}
 	switch o := rule.Options; {
 	case o == nil:
-	case o.Users != nil && !x.server.verified.check(o.Users, x.request):
-		x.Header().Set("WWW-Authenticate", "Basic realm="+strconv.Quote(o.Realm))
-		return x.refuse(http.StatusUnauthorized, nil)
 	case o.MaxBody > 0 && x.request.ContentLength > o.MaxBody:
 		return x.refuse(http.StatusRequestEntityTooLarge, nil)
 	case o.AppRoot != "" && x.path == "/":
@@ -207,7 +216,7 @@ func isGRPC(r *http.Request) bool {
 
 // redirect answers with a location, and returns false.
 func (x *exchange) redirect(to *table.Redirect) bool {
-	x.Header().Set("Location", cmp.Or(to.URL, x.location(to)))
+	x.Header().Set("Location", x.location(to))
 	x.changeResponse(x.Header())
 	x.WriteHeader(to.Status)
 	return false
@@ -217,7 +226,7 @@ var defaultPorts = map[string]int32{"http": 80, "https": 443}
 
 func (x *exchange) location(to *table.Redirect) string {
 	scheme, host, path := cmp.Or(to.Scheme, x.scheme()), cmp.Or(to.Host, x.host), x.path
-	if port := cmp.Or(to.Port, defaultPorts[to.Scheme], x.port.Number); port != defaultPorts[scheme] {
+	if port := cmp.Or(to.Port, defaultPorts[to.Scheme], x.publicPort()); port != defaultPorts[scheme] {
 		host = net.JoinHostPort(strings.Trim(host, "[]"), strconv.Itoa(int(port)))
 	}
 	if to.Path != nil {
@@ -225,6 +234,12 @@ func (x *exchange) location(to *table.Redirect) string {
 	}
 	if query := x.request.URL.RawQuery; query != "" {
 		path += "?" + query
+	}
+	switch {
+	case to.KeepURI:
+		return to.URL + path
+	case to.URL != "":
+		return to.URL
 	}
 	return scheme + "://" + host + path
 }

@@ -14,6 +14,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/netip"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -39,6 +40,7 @@ type Config struct {
 	Address        string // to listen on; empty for all
 	Endpoints      *endpoints.Index
 	MaxConnections int
+	TrustedProxies []netip.Prefix
 	HeaderTimeout  time.Duration // for the TLS handshake, and for a request's header
 	// DrainDelay is how long new connections are still accepted at shutdown, while nodes learn that
 	// the pod is leaving. DrainTimeout is how long open ones then have to finish.

@@ -19,7 +19,7 @@ func (s *Server) serveStream(c *client, conn net.Conn, rule *table.Rule, first [
 	}
 	entry := accessEntry{start: time.Now(), remote: c.ip, protocol: string(c.protocol), host: c.serverName, origin: rule.Origin}
 	defer s.finishStream(&entry)
-	backend, err := s.dialStream(rule, c.termination != nil && c.termination.Mode == table.Terminate, &entry.backend)
+	backend, err := s.dialStream(rule, c.termination, &entry.backend)
 	if entry.err = err; err != nil {
 		return
 	}
@@ -58,7 +58,7 @@ func relay(to, from net.Conn) int64 {
 
 // dialStream connects to an endpoint, and notes its address. A BackendTLSPolicy applies only where
 // the proxy has terminated TLS.
-func (s *Server) dialStream(rule *table.Rule, terminated bool, address *string) (conn net.Conn, err error) {
+func (s *Server) dialStream(rule *table.Rule, t *table.Termination, address *string) (conn net.Conn, err error) {
 	b := pick(rule.Backends)
 	if b == nil || b.Invalid {
 		return nil, errInvalidBackend
@@ -74,12 +74,12 @@ func (s *Server) dialStream(rule *table.Rule, terminated bool, address *string) 
 			break
 		}
 	}
-	if err != nil || b.TLS == nil || !terminated {
+	if err != nil || b.TLS == nil || t == nil || t.Mode != table.Terminate {
 		return conn, err
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), connectTimeout)
 	defer cancel()
-	secure := tls.Client(conn, backendTLSConfig(b.TLS, nil))
+	secure := tls.Client(conn, backendTLSConfig(b.TLS, t.ToBackend))
 	if err := secure.HandshakeContext(ctx); err != nil {
 		conn.Close()
 		return nil, err

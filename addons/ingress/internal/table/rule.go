@@ -78,6 +78,7 @@ const (
 type Redirect struct {
 	Status       int
 	URL          string // the whole location, instead of the parts
+	KeepURI      bool   // the request's path and query follow URL
 	Scheme, Host string
 	Port         int32
 	Path         *PathChange

@@ -93,6 +93,7 @@ type Termination struct {
 	// that was made to the same listener.
 	Listener       string
 	Certificates   []*Certificate
+	ToBackend      *Certificate // presented to the backends of a terminated stream
 	ClientCA       *CA
 	ClientOptional bool // a client without a valid certificate is admitted too
 }

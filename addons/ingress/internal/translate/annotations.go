@@ -28,6 +28,7 @@ const nginxPrefix = "nginx.ingress.kubernetes.io/"
 var restricting = []string{
 	"auth", "source-range", "snippet", "modsecurity", "owasp", "limit-", "rate-limit", "proxy-ssl-", "ssl-ciphers", "ssl-redirect",
 	"middlewares", "tls.options", "whitelist", "allowlist", "denylist", "allow-http", "cors-allow-",
+	"allow-list", "deny-list", "blacklist", "jwt", "policies", "plugins", "permanent-redirect", "temporal-redirect",
 }
 
 // annotations are the settings that ingress-nginx's annotations give.
@@ -62,7 +63,7 @@ func (c *compiler) annotations(all map[string]string) *annotations {
 	r.readAccess()
 	r.readCORS()
 	for _, name := range slices.Sorted(maps.Keys(r.unread)) {
-		if strings.Contains(name, "ingress.kubernetes.io/") || name == "kubernetes.io/ingress.allow-http" && r.unread[name] != "true" {
+		if isForController(name) || name == "kubernetes.io/ingress.allow-http" && r.unread[name] != "true" {
 			r.reject(name, "UnknownAnnotation", errors.New("it is not supported"))
 		}
 	}
@@ -77,6 +78,12 @@ func (c *compiler) annotations(all map[string]string) *annotations {
 		a.options = nil
 	}
 	return a
+}
+
+func isForController(annotation string) bool {
+	domain, _, _ := strings.Cut(annotation, "/")
+	return strings.HasSuffix(domain, "ingress.kubernetes.io") ||
+		slices.Contains([]string{"nginx.org", "nginx.com", "haproxy.org", "haproxy.com", "haproxy-ingress.github.io", "konghq.com", "projectcontour.io"}, domain)
 }
 
 func (r annotationReader) reject(name, reason string, err error) {
@@ -120,8 +127,9 @@ func (r annotationReader) readRouting() {
 	r.options.AppRoot = read(r, "app-root", "", location)
 	for _, kind := range []table.Redirect{{URL: "permanent-redirect", Status: 301}, {URL: "temporal-redirect", Status: 302}} {
 		status := read(r, kind.URL+"-code", kind.Status, between(300, 308))
-		if to := read(r, kind.URL, "", location); to != "" {
-			r.filters.Redirect = &table.Redirect{URL: to, Status: status}
+		if to := read(r, kind.URL, "", redirectTarget); to != "" {
+			base, keep := strings.CutSuffix(to, "$request_uri")
+			r.filters.Redirect = &table.Redirect{URL: base, KeepURI: keep, Status: status}
 		}
 	}
 }
@@ -209,6 +217,15 @@ func location(s string) (string, error) {
 	_, parseErr := url.ParseRequestURI(s)
 	_, err := literal(s)
 	return s, cmp.Or(err, parseErr)
+}
+
+func redirectTarget(s string) (string, error) {
+	base, keep := strings.CutSuffix(s, "$request_uri")
+	if keep && base == "/" { // //host would leave the site
+		return "", errors.New("$request_uri starts with a slash already")
+	}
+	_, err := location(base)
+	return s, err
 }
 
 func rewriteTarget(s string) (string, error) {

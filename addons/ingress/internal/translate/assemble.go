@@ -23,10 +23,7 @@ func (r *run) assemble() {
 	}
 	for i := range r.placements {
 		if p := &r.placements[i]; p.site != nil && p.site.certificateOnly {
-			h := r.shared.open(table.TLS, 443).Hosts[p.site.name]
-			if h != nil && h.Owner == p.unit.key.Namespace && h.Termination == nil {
-				h.Termination = p.site.termination
-			}
+			r.placeCertificate(p)
 		}
 	}
 	if len(r.ingresses) > 0 { // an unknown host gets 404, as on port 80
@@ -123,6 +120,7 @@ func (r *run) placeSite(p *placement) {
 		p.unit.draft.warn(p.claim.lost)
 		return
 	}
+	p.unit.draft.served = true
 	l := r.ingresses[p.unit.key.Namespace]
 	addRoutes(r.host(r.shared.open(table.HTTP, 80), &p.claim, l, nil), p.site.matches, l)
 	secure := r.host(r.shared.open(table.TLS, 443), &p.claim, l, p.site.termination)
@@ -135,6 +133,20 @@ func (r *run) placeSite(p *placement) {
 		addRoutes(secure, p.site.matches, l)
 	}
 	r.orderForSite(p)
+}
+
+// placeCertificate serves a certificate for a name that the namespace holds through another rule,
+// which may be a wildcard.
+func (r *run) placeCertificate(p *placement) {
+	hosts, name, namespace := r.shared.open(table.TLS, 443).Hosts, p.site.name, p.unit.key.Namespace
+	if wider := table.Wider(name); hosts[name] == nil && wider != "" && !isWildcard(name) {
+		if w := hosts[wider]; w != nil && w.Owner == namespace && w.Listener == r.ingresses[namespace] && w.Stream == nil {
+			hosts[name] = &table.Host{Owner: namespace, Listener: w.Listener}
+		}
+	}
+	if h := hosts[name]; h != nil && h.Owner == namespace && h.Termination == nil {
+		h.Termination = p.site.termination
+	}
 }
 
 // order sorts the routes of a host, and tells the owner of one that an older one hides.

@@ -158,13 +158,10 @@ func (r *run) newService(f *frontend, name string) *corev1.Service {
 		},
 	}
 	if g := f.gateway; g != nil {
-		if infrastructure := g.spec.Infrastructure; infrastructure != nil {
-			for k, v := range infrastructure.Labels {
-				s.Labels[string(k)] = string(v)
-			}
-			for k, v := range infrastructure.Annotations {
-				s.Annotations[string(k)] = string(v)
-			}
+		maps.Copy(s.Labels, g.labels)
+		maps.Copy(s.Annotations, g.annotations)
+		if g.fromPool {
+			s.Annotations["xebec.io/load-balancer-source"] = "pool"
 		}
 		s.Annotations["xebec.io/gateway"] = f.scope
 		if len(g.requested) > 0 {

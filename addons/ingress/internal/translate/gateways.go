@@ -2,7 +2,9 @@ package translate
 
 import (
 	"cmp"
+	"maps"
 	"net/netip"
+	"slices"
 	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -13,8 +15,9 @@ import (
 	"github.com/xebec-io/xebec/internal/addresspool"
 )
 
-// ownAddressAnnotation on a Gateway or its class, with the value "true", gives the Gateway a
-// LoadBalancer of its own even without Xebec's address pool.
+// ownAddressAnnotation with the value "true", on a class, gives each Gateway a LoadBalancer of its
+// own even without Xebec's address pool. On a Gateway it needs the pool: the Service would otherwise
+// compete with the shared one for the nodes' ports.
 const ownAddressAnnotation = "xebec.io/own-address"
 
 // parent is what routes attach to: a Gateway or a ListenerSet.
@@ -34,11 +37,13 @@ type gateway struct {
 	sets     []*parent
 	all      []*listener // its own, and then those of its ListenerSets
 
-	requested         []string // addresses
-	unusable          problem  // with those
-	clientCertificate *table.Certificate
-	unresolved        problem // with that
-	warnings          []warning
+	fromPool            bool              // its own Service must not get the nodes' addresses
+	requested           []string          // addresses
+	unusable            problem           // with those
+	labels, annotations map[string]string // for its own Service
+	clientCertificate   *table.Certificate
+	unresolved          problem // with that
+	warnings            []warning
 }
 
 func (r *run) readGateways() {
@@ -83,6 +88,9 @@ func (r *run) readGateway(o *gw.Gateway, class *gw.GatewayClass) *gateway {
 	g.readAddresses()
 	if g.frontend = r.shared; r.hasOwnAddress(g, class) {
 		g.frontend = r.newFrontend(g)
+		if infrastructure != nil {
+			g.labels, g.annotations = tenantKeys(c, infrastructure.Labels), tenantKeys(c, infrastructure.Annotations)
+		}
 	} else if infrastructure != nil && len(infrastructure.Labels)+len(infrastructure.Annotations) > 0 {
 		c.warn("UnsupportedValue", "spec.infrastructure is ignored, because the Gateway uses the shared address")
 	}
@@ -97,6 +105,22 @@ func (r *run) readGateway(o *gw.Gateway, class *gw.GatewayClass) *gateway {
 	}
 	g.warnings = c.warnings
 	return g
+}
+
+// tenantKeys returns the labels or annotations that a Gateway may put on a Service in the proxy's
+// namespace: not those that Kubernetes or Xebec act on.
+func tenantKeys[K, V ~string](c *compiler, all map[K]V) map[string]string {
+	allowed := map[string]string{}
+	for _, key := range slices.Sorted(maps.Keys(all)) {
+		domain, _, _ := strings.Cut(string(key), "/")
+		reserved := key == "k8s-app" || slices.ContainsFunc([]string{".kubernetes.io", ".k8s.io", ".xebec.io"}, func(d string) bool { return strings.HasSuffix("."+domain, d) })
+		if reserved && domain != "service.beta.kubernetes.io" { // which cloud load balancers read
+			c.warn("UnsupportedValue", "the key %s of spec.infrastructure is ignored, because it is reserved", key)
+		} else {
+			allowed[string(key)] = string(all[key])
+		}
+	}
+	return allowed
 }
 
 func (g *gateway) readAddresses() {
@@ -118,13 +142,14 @@ func (g *gateway) readAddresses() {
 // hasOwnAddress decides between a LoadBalancer for the Gateway and the shared one. A Gateway that
 // is on the shared address stays there when a pool is added, since DNS records point to it.
 func (r *run) hasOwnAddress(g *gateway, class *gw.GatewayClass) bool {
-	if len(g.requested) > 0 || g.object.GetAnnotations()[ownAddressAnnotation] == "true" || class.Annotations[ownAddressAnnotation] == "true" {
+	if class.Annotations[ownAddressAnnotation] == "true" {
 		return true
 	}
 	settings := r.ownConfigMap(addresspool.ConfigMap)
 	pool := strings.TrimSpace(settings[addresspool.AddressesKey]) != "" && cmp.Or(settings[addresspool.DefaultKey], "pool") == "pool"
 	p, uid := place{gatewayScope, g.key.Namespace + "/" + g.key.Name}, "uid:"+string(g.object.GetUID())
-	if pool && r.record[p] != uid {
+	if len(g.requested) > 0 || pool && (r.record[p] != uid || g.object.GetAnnotations()[ownAddressAnnotation] == "true") {
+		g.fromPool = true
 		return true
 	}
 	r.result.Owners[p] = uid

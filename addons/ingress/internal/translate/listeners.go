@@ -128,7 +128,7 @@ func (c *compiler) readTLS(l *listener) {
 		t.Mode = table.Passthrough
 		return
 	case l.spec.Protocol == gw.TLSProtocolType:
-		t.Mode = table.Terminate
+		t.Mode, t.ToBackend = table.Terminate, l.ClientCertificate
 	}
 	for _, ref := range spec.CertificateRefs {
 		certificate, failure := c.certificateRef(ref, string(gw.ListenerReasonInvalidCertificateRef))

@@ -115,6 +115,16 @@ func (h *claim) permits(c *claim) bool {
 	return false
 }
 
+// covers reports whether a wildcard serves a narrower name. That of an Ingress stands for one label.
+func (h *claim) covers(name string) bool {
+	for ; h != nil; h = h.next {
+		if table.Covers(h.name, name) && (h.parent != nil || !isWildcard(name) && table.Wider(name) == h.name) {
+			return true
+		}
+	}
+	return false
+}
+
 // delegatesTo reports whether a listener's name is meant for another claim on the same Gateway: that
 // of one of its routes or, for a Gateway's listener, that of a ListenerSet.
 func (h *claim) delegatesTo(c *claim) bool {
@@ -171,7 +181,7 @@ func (r *run) settleNames() {
 // ownerOf returns how an admitted claim is recorded.
 func (r *run) ownerOf(c *claim) string {
 	for name := table.Wider(c.name); name != ""; name = table.Wider(name) {
-		if h := r.holders[place{c.scope, name}]; h != nil && h.by.GetNamespace() != c.by.GetNamespace() {
+		if h := r.holders[place{c.scope, name}]; h != nil && h.covers(c.name) && h.by.GetNamespace() != c.by.GetNamespace() {
 			return c.by.GetNamespace() + guestSuffix
 		}
 	}
@@ -196,7 +206,7 @@ func (r *run) opponent(c *claim) (found *claim) {
 		return h
 	}
 	for name := table.Wider(c.name); name != ""; name = table.Wider(name) {
-		if h := r.holders[place{c.scope, name}]; h != nil && !h.permits(c) {
+		if h := r.holders[place{c.scope, name}]; h != nil && h.covers(c.name) && !h.permits(c) {
 			return h
 		}
 	}
@@ -204,7 +214,7 @@ func (r *run) opponent(c *claim) (found *claim) {
 		return nil
 	}
 	for p, h := range r.holders {
-		if p.scope == c.scope && table.Covers(c.name, p.name) && !h.permits(c) && (found == nil || p.name < found.name) {
+		if p.scope == c.scope && c.covers(p.name) && !h.permits(c) && (found == nil || p.name < found.name) {
 			found = h
 		}
 	}

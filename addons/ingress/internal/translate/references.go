@@ -119,6 +119,10 @@ func (c *compiler) backend(ref gw.BackendRef) table.Backend {
 	if c.from.Kind != UDPRoute {
 		b.TLS, b.Invalid = c.backendTLS(key, port.Name)
 	}
+	if b.TLS == nil && !b.Invalid && c.from.Kind == HTTPRoute && text(port.AppProtocol, "") == "kubernetes.io/wss" {
+		c.unresolved.note(problemf(gw.RouteReasonUnsupportedProtocol, "%s has the appProtocol kubernetes.io/wss, which needs a BackendTLSPolicy", key))
+		b.Invalid = true
+	}
 	return b
 }
 

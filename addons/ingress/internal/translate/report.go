@@ -5,11 +5,14 @@ import (
 	"slices"
 	"strings"
 
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	gw "sigs.k8s.io/gateway-api/apis/v1"
 	"sigs.k8s.io/gateway-api/pkg/features"
 
 	"github.com/xebec-io/xebec/addons/ingress/internal/table"
+	"github.com/xebec-io/xebec/internal/addresspool"
 )
 
 // warning is the reason and message of an event.
@@ -25,6 +28,7 @@ type Report struct {
 	status    any      // of a class, Gateway, ListenerSet or policy
 	addresses []string // of an Ingress
 	foreign   bool     // the Ingress is another controller's
+	served    bool     // the Ingress has at least one of its names
 	route     *route
 	verdicts  []verdict
 }
@@ -103,12 +107,18 @@ func (r *run) report() {
 		r.reportGateway(g)
 	}
 	r.reportPolicies()
-	addresses, _ := r.addresses(r.shared, &table.Port{Protocol: table.HTTP, Number: 80})
+	addresses, pending := r.addresses(r.shared, &table.Port{Protocol: table.HTTP, Number: 80})
+	refused := r.sharedRefused()
 	r.result.Reports = slices.Grow(r.result.Reports, len(r.sorted))
 	for _, u := range r.sorted {
 		d := &u.draft
 		if u.route == nil {
-			d.addresses, d.foreign = addresses, u.sites == nil
+			if d.foreign = u.sites == nil; d.foreign || d.served {
+				d.addresses = addresses
+			}
+			if d.served && refused && pending != "" {
+				d.warn(problemf(gw.GatewayReasonAddressNotAssigned, "%s", pending))
+			}
 		}
 		if old := u.report; old == nil || !slices.Equal(old.warnings, d.warnings) || !slices.Equal(old.verdicts, d.verdicts) || !slices.Equal(old.addresses, d.addresses) {
 			d.Key, d.Object, d.route = u.key, u.object, u.route
@@ -116,6 +126,17 @@ func (r *run) report() {
 		}
 		r.result.Reports = append(r.result.Reports, u.report)
 	}
+}
+
+// sharedRefused reports whether the load balancer has refused the shared Service for more than a lack
+// of ready pods, which is normal at the start.
+func (r *run) sharedRefused() bool {
+	s, ok := r.objects.Get(Key{Service, r.namespace, App}).(*corev1.Service)
+	if !ok {
+		return false
+	}
+	c := meta.FindStatusCondition(s.Status.Conditions, addresspool.ReadyCondition)
+	return c != nil && c.Status == metav1.ConditionFalse && c.Reason != "NoNodes"
 }
 
 func (r *run) reportGateway(g *gateway) {
@@ -173,7 +194,7 @@ func invalidListeners(list []*listener, of func(*listener) problem) (summary pro
 
 // gatewayAddresses returns the addresses that all reachable ports of a Gateway have.
 func (r *run) gatewayAddresses(g *gateway) (common []string, pending problem) {
-	why, first := "the ports have no address in common: set the annotation "+ownAddressAnnotation, true
+	why, first := "the ports have no address in common: give the class the annotation "+ownAddressAnnotation, true
 	for _, l := range g.all {
 		if l.port == nil {
 			continue

@@ -96,6 +96,9 @@ func (c *compiler) httpRule(spec gw.HTTPRouteRule) (rule *table.Rule, err error)
 		rule.Timeout, requestErr = time.ParseDuration(text(t.Request, "0"))
 		rule.BackendTimeout, backendErr = time.ParseDuration(text(t.BackendRequest, "0"))
 		err = cmp.Or(err, requestErr, backendErr)
+		if rule.Timeout > 0 && rule.BackendTimeout > rule.Timeout {
+			err = cmp.Or(err, errors.New("timeouts.backendRequest is longer than timeouts.request"))
+		}
 	}
 	switch {
 	case spec.Retry != nil:
@@ -119,6 +122,8 @@ func (c *compiler) httpMatch(spec gw.HTTPRouteMatch) (m *table.Match, err error)
 		err = fmt.Errorf("path match type %q is not supported", kind)
 	case !strings.HasPrefix(path, "/"):
 		err = fmt.Errorf("path %q does not start with a slash", path)
+	case slices.ContainsFunc([]string{"//", "/./", "/../"}, func(s string) bool { return strings.Contains(strings.TrimSuffix(path, "/")+"/", s) }):
+		err = fmt.Errorf("path %q has an empty or dot segment", path)
 	default:
 		m = pathMatch(path, kind == gw.PathMatchExact)
 	}

@@ -132,6 +132,7 @@ func TestOwnership(t *testing.T) {
 		"a ListenerSet":                  {"Gateway i/g -; HTTPRoute a/x h.test/ i/g; ListenerSet b/s h.test i/g", map[string]string{"h.test/": "a/x"}, true},
 		"a ListenerSet and an Ingress":   {"Gateway i/g -; Ingress i/x h.test/; ListenerSet b/s h.test i/g", map[string]string{"h.test/": "i/x"}, true},
 		"a ListenerSet under a listener": {"Gateway i/g *.test; ListenerSet b/s h.test i/g", nil, false},
+		"below an Ingress's wildcard":    {"Ingress a/x *.test/; Ingress b/y w.h.test/", map[string]string{"w.h.test/": "b/y"}, false},
 		"one namespace":                  {"Ingress a/x h.test/; Ingress a/y h.test/app", map[string]string{"h.test/app/": "a/y", "h.test/apple": "a/x"}, false},
 		"a duplicate":                    {"Ingress a/x h.test/; Ingress a/y h.test/", map[string]string{"h.test/": "a/x"}, true},
 		"a listener":                     {"Gateway a/g h.test; Ingress b/y h.test/", map[string]string{"h.test/": "none"}, true},
@@ -171,6 +172,76 @@ func TestTLSSettingsStayWithTheOwner(t *testing.T) {
 	result := w.settle(New("kube-system"))
 	if got := result.Table.Ports[table.Socket{Port: 20443}].Termination("h.test"); got != table.SelfSigned || servedBy(result, "h.test/") != "none" {
 		t.Errorf("h.test has the TLS settings %+v, and / goes to %s", got, servedBy(result, "h.test/"))
+	}
+}
+
+func TestGuestKeepsItsTLSSettings(t *testing.T) {
+	w := newWorld(t)
+	w.add("Ingress a/any -/hello *")
+	w.add("Ingress a/x h.test/")
+	w.put(Gateway, "b/g", "spec: {gatewayClassName: xebec, listeners: [{name: tls, port: 443, protocol: HTTPS, tls: {}}]}")
+	w.add("HTTPRoute b/y -/ b/g")
+	result := w.settle(New("kube-system"))
+	hosts := result.Table.Ports[table.Socket{Port: 20443}]
+	hosts.Hosts[""].Termination.Mode = table.HTTPS // as if it had a certificate
+	if got := hosts.Termination("h.test"); got != table.SelfSigned {
+		t.Errorf("h.test has the TLS settings %+v", got)
+	}
+}
+
+func TestCertificateUnderAWildcardRule(t *testing.T) {
+	w := newWorld(t)
+	w.put(Ingress, "a/x", `spec: {ingressClassName: xebec, rules: [{host: "*.test"}], tls: [{hosts: [h.test]}], defaultBackend: {service: {name: web}}}`)
+	port := w.settle(New("kube-system")).Table.Ports[table.Socket{Port: 20443}]
+	if port.Termination("h.test").Namespace != "a" || port.Route("h.test", "/", &http.Request{}).Match == nil {
+		t.Error("h.test lacks its certificate or its route")
+	}
+}
+
+func TestIngressAddress(t *testing.T) {
+	w, translator := newWorld(t), New("kube-system")
+	w.add("Ingress a/x h.test/")
+	w.add("Ingress b/y h.test/")
+	w.settle(translator)
+	status := &w.objects.Get(Key{Service, "kube-system", App}).(*corev1.Service).Status
+	status.Conditions = []metav1.Condition{{Type: "xebec.io/LoadBalancerReady", Status: metav1.ConditionFalse, Message: "the port is taken"}}
+	if got := told(translator.Translate(w.objects)); !strings.Contains(got, "the port is taken") {
+		t.Errorf("the Ingress is not told why it has no address:\n%s", got)
+	}
+	status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{IP: "192.0.2.1"}}
+	if got := told(translator.Translate(w.objects)); strings.Count(got, "192.0.2.1") != 1 {
+		t.Errorf("only the owner should have an address:\n%s", got)
+	}
+}
+
+func TestGatewayCannotTakeTheNodesPorts(t *testing.T) {
+	w := newWorld(t)
+	w.put(Gateway, "a/g", `metadata: {annotations: {xebec.io/own-address: "true"}}, spec: {gatewayClassName: xebec, listeners: [{port: 443, protocol: TCP}],
+  infrastructure: {labels: {k8s-app: kube-dns, team: a}, annotations: {xebec.io/load-balancer-source: nodes}}}`)
+	if services := w.settle(New("kube-system")).Services; len(services) > 0 {
+		t.Errorf("without a pool it gets %v", services)
+	}
+	w.put(ConfigMap, "kube-system/xebec-load-balancer", "data: {addresses: 192.0.2.0/28}")
+	s := w.settle(New("kube-system")).Services[0]
+	if s.Annotations["xebec.io/load-balancer-source"] != "pool" || s.Labels["k8s-app"] != "" || s.Labels["team"] != "a" {
+		t.Errorf("its Service has %v and %v", s.Labels, s.Annotations)
+	}
+}
+
+func TestInvalidRules(t *testing.T) {
+	for rule, want := range map[string]string{
+		"matches: [{path: {value: /a/../b}}]":                          "dot segment",
+		"timeouts: {request: 1s, backendRequest: 2s}":                  "is longer",
+		"backendRefs: [{name: web, port: 80}]":                         "UnsupportedProtocol",
+		"matches: [{path: {type: RegularExpression, value: 'a)|(b'}}]": "Dropped Rule",
+	} {
+		w := newWorld(t)
+		w.add("Gateway a/g -")
+		w.put(Service, "a/web", "spec: {ports: [{protocol: TCP, port: 80, appProtocol: kubernetes.io/wss}]}")
+		w.put(HTTPRoute, "a/r", "spec: {parentRefs: [{name: g}], rules: [{"+rule+"}]}")
+		if got := told(w.settle(New("kube-system"))); !strings.Contains(got, want) {
+			t.Errorf("%s: no message has %q:\n%s", rule, want, got)
+		}
 	}
 }
 
