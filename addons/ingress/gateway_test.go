@@ -173,7 +173,11 @@ func testStreams(c *cluster) {
 }
 
 func testOwnAddresses(c *cluster) {
+	c.awaitRecord("a/main gateway")
+	c.apply(`{apiVersion: gateway.networking.k8s.io/v1, kind: Gateway, metadata: {namespace: a, name: moved, annotations: {xebec.io/own-address: "true"}},
+  spec: {gatewayClassName: xebec, listeners: [%s]}}`, httpListener)
 	c.apply(`{apiVersion: v1, kind: ConfigMap, metadata: {namespace: kube-system, name: xebec-load-balancer}, data: {addresses: 192.0.2.208/28}}`)
+	c.socket("a/moved") // the proxy has seen the pool
 	for _, namespace := range []string{"a", "b"} {
 		c.gateway(namespace, "own", httpListener)
 		c.route("HTTPRoute", namespace, "own", "own", "hostnames: [same.test], "+toWeb)
@@ -183,5 +187,5 @@ func testOwnAddresses(c *cluster) {
 	c.await(request{address: b, url: "http://same.test/"}, "200 192.0.2.11")
 	c.expect(request{address: a, url: "http://a.test/"}, "404")
 	c.await(get("http://same.test/"), "404")
-	c.expect(get("http://a.test/"), "200") // the older Gateways stay on the shared address
+	c.await(get("http://a.test/"), "200") // the older Gateways stay on the shared address
 }

@@ -65,6 +65,7 @@ func newCluster(t *testing.T) *cluster {
 	c.must(netlink.AddrAdd(lo, address))
 	c.api = apitest.Start(t)
 	c.config = c.api.HTTP(t)
+	c.config.WarningHandler = rest.NoWarnings{}
 	c.dynamic = dynamic.NewForConfigOrDie(c.config)
 	c.apply(`{apiVersion: networking.k8s.io/v1, kind: IngressClass, metadata: {name: xebec, annotations: {ingressclass.kubernetes.io/is-default-class: "true"}}, spec: {controller: xebec.io/ingress}}`)
 	return c
@@ -157,6 +158,16 @@ func (c *cluster) awaitEvent(o *unstructured.Unstructured, reason string) {
 			}
 		}
 		return fmt.Errorf("there are %q", seen)
+	})
+}
+
+func (c *cluster) awaitRecord(line string) {
+	c.eventually("the record of owners has "+line, func() error {
+		record, err := c.api.CoreV1().ConfigMaps("kube-system").Get(c.Context(), "xebec-ingress-owners", metav1.GetOptions{})
+		if err == nil && !strings.Contains(record.Data["owners"], line) {
+			err = fmt.Errorf("it is %q", record.Data)
+		}
+		return err
 	})
 }
 

@@ -201,13 +201,7 @@ func testTakeover(c *cluster) {
 	c.must(err)
 	time.Sleep(time.Until(current.GetCreationTimestamp().Add(time.Second))) // the timestamps have whole seconds
 	c.ingress("default", "victim", "victim.test", "/app", "web", "", "")
-	c.eventually("the owner is recorded", func() error {
-		record, err := c.api.CoreV1().ConfigMaps("kube-system").Get(c.Context(), "xebec-ingress-owners", metav1.GetOptions{})
-		if err == nil && !strings.Contains(record.Data["owners"], "default victim.test\n") {
-			err = fmt.Errorf("the record is %q", record.Data)
-		}
-		return err
-	})
+	c.awaitRecord("default victim.test\n")
 	c.replica("127.0.0.2", nil) // it has only the record to go by
 	c.ingress("intruder", "old", "victim.test", "/app/login", "web", "", "")
 	c.awaitEvent(old, "HostnameConflict")
