@@ -2,6 +2,7 @@ package main
 
 import (
 	"crypto/x509"
+	"fmt"
 	"net/netip"
 	"os"
 	"time"
@@ -35,8 +36,8 @@ func ingressCommand() *cobra.Command {
 	c.RunE = func(c *cobra.Command, _ []string) (err error) {
 		cfg.TrustedProxies = make([]netip.Prefix, len(*trusted))
 		for i, cidr := range *trusted {
-			if err := parsePrefix("--trusted-proxies", cidr, &cfg.TrustedProxies[i]); err != nil {
-				return err
+			if cfg.TrustedProxies[i], err = netip.ParsePrefix(cidr); err != nil {
+				return fmt.Errorf("--trusted-proxies: %w", err)
 			}
 		}
 		if *kubeconfig == "" {
