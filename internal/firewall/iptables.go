@@ -122,7 +122,7 @@ func additions(c Config, have []string) []string {
 		}
 		// A jump that exists stays where it is: rules that an operator put above it are meant to win.
 		if !slices.Contains(have, "-A "+hook+" -j "+chain) {
-			commands = append(commands, "-I "+hook+" -j "+chain)
+			commands = append(commands, "-I "+hook+afterKubeProxy(have, hook)+" -j "+chain)
 		}
 	}
 	return commands
@@ -184,4 +184,22 @@ func acceptRules(c Config, hook string) []string {
 		accept("%s-p %s -m %[2]s --dport %s", source, p.Protocol, p.span(":"))
 	}
 	return rules
+}
+
+// afterKubeProxy returns the position argument that inserts a rule behind kube-proxy's at the head of
+// a chain, if it has any. They reject and drop some pod traffic, which ours would accept.
+func afterKubeProxy(have []string, hook string) string {
+	count := 0
+	for _, line := range have {
+		if strings.HasPrefix(line, "-A "+hook+" ") {
+			if !strings.Contains(line, " -j KUBE-") {
+				break
+			}
+			count++
+		}
+	}
+	if count == 0 {
+		return ""
+	}
+	return fmt.Sprint(" ", count+1)
 }
