@@ -41,6 +41,11 @@ func startRouted(t *testing.T, subnets []int, flags string) (*cluster, []routedH
 		c.must(machine.NewBridge(bridge))
 		t.Cleanup(func() { c.must(bridge.Remove()) })
 	}
+	// Tests take a client in the nodes' /16 for a node, so they reach subnet 2 from another address.
+	const outside = "ip address replace 192.0.2.1/32 dev lo; ip route replace 10.218.2.0/24 dev subnet2 src 192.0.2.1"
+	if out, err := exec.Command("sh", "-ec", outside).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
 	var hosts []routedHost
 	for i, subnet := range subnets {
 		hosts = append(hosts, c.bootHost(subnet, 11+i))
