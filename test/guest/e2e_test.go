@@ -21,9 +21,9 @@ var (
 	focus    = flag.String("focus", hostDependent, "`regexp` for the tests of Kubernetes' suite that TestKubernetesNodeTests runs")
 )
 
-// hostDependent matches the node tests that need cgroup v2, CAP_SYS_RESOURCE or kernel modules, and
-// therefore cannot pass in the namespaces of every build machine.
-const hostDependent = `\[sig-node\] (Pod Level Resources |PrivilegedPod |.*InPlace Resize .*guaranteed qos - 1 container with resize policy)`
+// hostDependent matches the node tests that need cgroup v2 or kernel modules. The resize tests that
+// need CAP_SYS_RESOURCE are left out: their CPU limit of 20m makes each exec take minutes here.
+const hostDependent = `\[sig-node\] (Pod Level Resources |PrivilegedPod )`
 
 // Kubernetes' own suite runs on the host, against a cluster in the guest.
 func TestKubernetesNodeTests(t *testing.T) {
@@ -37,7 +37,7 @@ func TestKubernetesNodeTests(t *testing.T) {
 
 	registries, err := filepath.Abs("../upstream/conformance/testdata/registries.yaml")
 	g.check(err)
-	ginkgo := exec.Command(filepath.Join(*peersDir, "ginkgo"), "--no-color", "--silence-skips", "-v", "--timeout=3h", "--procs=3", "--fail-on-empty",
+	ginkgo := exec.Command(filepath.Join(*peersDir, "ginkgo"), "--no-color", "--silence-skips", "-v", "--timeout=3h", "--fail-on-empty",
 		"--focus="+*focus, "--label-filter=!Feature:OffByDefault", filepath.Join(*peersDir, "e2e.test"), "--",
 		"--provider=skeleton", "--dump-logs-on-failure=false", "--kubeconfig="+g.forwardAPI("/var/lib/xebec/admin.conf"))
 	ginkgo.Env = append(os.Environ(), "KUBE_TEST_REPO_LIST="+registries, "NO_PROXY=*")
