@@ -28,7 +28,7 @@ func namespaceLabels(factory informers.SharedInformerFactory) func(string) label
 // workloadSelector returns the function for [framework.Snapshot.WorkloadSelector]. It combines the
 // selectors of a pod's Services with that of its ReplicaSet, StatefulSet or ReplicationController.
 func workloadSelector(factory informers.SharedInformerFactory) func(*framework.Pod) labels.Selector {
-	services := factory.Core().V1().Services().Lister()
+	services := informer.IndexServices(factory)
 	replicationControllers := factory.Core().V1().ReplicationControllers().Lister()
 	replicaSets := factory.Apps().V1().ReplicaSets().Lister()
 	statefulSets := factory.Apps().V1().StatefulSets().Lister()
@@ -56,11 +56,8 @@ func workloadSelector(factory informers.SharedInformerFactory) func(*framework.P
 	}
 	return func(pod *framework.Pod) labels.Selector {
 		served := labels.Set{}
-		all, _ := services.Services(pod.Namespace).List(labels.Everything()) // a cache does not fail
-		for _, service := range all {
-			if labels.ValidatedSetSelector(service.Spec.Selector).Matches(labels.Set(pod.Labels)) {
-				maps.Copy(served, service.Spec.Selector)
-			}
+		for _, service := range services.Selecting(pod.Namespace, pod.Labels) {
+			maps.Copy(served, service.Spec.Selector)
 		}
 		selector := labels.SelectorFromValidatedSet(served)
 		if owned, err := metav1.LabelSelectorAsSelector(ownerSelector(pod)); err == nil {

@@ -10,13 +10,13 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/labels"
 	batchlisters "k8s.io/client-go/listers/batch/v1"
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/utils/ptr"
 
 	"github.com/xebec-io/xebec/api/schedule"
 	"github.com/xebec-io/xebec/controllers/reconcile"
+	"github.com/xebec-io/xebec/internal/informer"
 )
 
 const workers = 2
@@ -26,13 +26,13 @@ type Controller struct {
 	reconcile.Config
 	loop  *reconcile.Loop[cache.ObjectName]
 	crons batchlisters.CronJobLister
-	jobs  batchlisters.JobLister
+	jobs  informer.ByOwner[*batchv1.Job]
 }
 
 // New registers the controller with the informers.
 func New(cfg reconcile.Config) (*Controller, error) {
 	batch := cfg.Informers.Batch().V1()
-	c := &Controller{Config: cfg, crons: batch.CronJobs().Lister(), jobs: batch.Jobs().Lister()}
+	c := &Controller{Config: cfg, crons: batch.CronJobs().Lister(), jobs: informer.IndexOwners[*batchv1.Job](batch.Jobs().Informer())}
 	c.loop = reconcile.NewLoop(cfg, "cronjob", workers, c.reconcile)
 	return c, errors.Join(
 		reconcile.Watch(c.loop, batch.CronJobs().Informer(), func(old, new *batchv1.CronJob) {
@@ -110,17 +110,10 @@ func (c *Controller) delete(ctx context.Context, jobs []*batchv1.Job) error {
 
 // owned returns the Jobs that cron controls, including active ones that the cache does not show yet.
 func (c *Controller) owned(ctx context.Context, cron *batchv1.CronJob) ([]*batchv1.Job, error) {
-	all, err := c.jobs.Jobs(cron.Namespace).List(labels.Everything())
-	if err != nil {
-		return nil, err
-	}
-	var owned []*batchv1.Job
+	owned := c.jobs.Owned(cron.Namespace, cron.UID)
 	known := map[string]bool{}
-	for _, job := range all {
-		if metav1.IsControlledBy(job, cron) {
-			owned = append(owned, job)
-			known[job.Name] = true
-		}
+	for _, job := range owned {
+		known[job.Name] = true
 	}
 	for _, ref := range cron.Status.Active {
 		if known[ref.Name] {

@@ -20,6 +20,7 @@ import (
 	"github.com/xebec-io/xebec/controllers/owner"
 	"github.com/xebec-io/xebec/controllers/pod"
 	"github.com/xebec-io/xebec/controllers/reconcile"
+	"github.com/xebec-io/xebec/internal/informer"
 )
 
 const workers = 5
@@ -30,6 +31,7 @@ type Controller struct {
 	loop        *reconcile.Loop[cache.ObjectName]
 	deployments appslisters.DeploymentLister
 	sets        appslisters.ReplicaSetLister
+	setsByOwner informer.ByOwner[*appsv1.ReplicaSet]
 	pods        cache.Indexer
 }
 
@@ -37,6 +39,7 @@ type Controller struct {
 func New(cfg reconcile.Config) (*Controller, error) {
 	apps, pods := cfg.Informers.Apps().V1(), cfg.Informers.Core().V1().Pods().Informer()
 	c := &Controller{Config: cfg, deployments: apps.Deployments().Lister(), sets: apps.ReplicaSets().Lister(), pods: pods.GetIndexer()}
+	c.setsByOwner = informer.IndexOwners[*appsv1.ReplicaSet](apps.ReplicaSets().Informer())
 	c.loop = reconcile.NewLoop(cfg, "deployment", workers, c.reconcile)
 	return c, errors.Join(
 		reconcile.Watch(c.loop, apps.Deployments().Informer(), func(old, new *appsv1.Deployment) {
@@ -129,10 +132,6 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 
 // claim adopts and releases ReplicaSets, and returns those that d controls.
 func (c *Controller) claim(ctx context.Context, d *appsv1.Deployment) ([]*appsv1.ReplicaSet, error) {
-	all, err := c.sets.ReplicaSets(d.Namespace).List(labels.Everything())
-	if err != nil {
-		return nil, err
-	}
 	return owner.Claims[*appsv1.ReplicaSet]{
 		Controller: d,
 		Kind:       kind,
@@ -143,7 +142,7 @@ func (c *Controller) claim(ctx context.Context, d *appsv1.Deployment) ([]*appsv1
 		Patch: func(ctx context.Context, name string, patch []byte) (*appsv1.ReplicaSet, error) {
 			return c.Client.AppsV1().ReplicaSets(d.Namespace).Patch(ctx, name, types.MergePatchType, patch, metav1.PatchOptions{})
 		},
-	}.Settle(ctx, all)
+	}.Settle(ctx, c.setsByOwner.Claimable(d))
 }
 
 func (c *Controller) running(sets []*appsv1.ReplicaSet) map[types.UID]int {

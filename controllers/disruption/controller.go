@@ -21,6 +21,7 @@ import (
 
 	"github.com/xebec-io/xebec/controllers/reconcile"
 	"github.com/xebec-io/xebec/internal/component"
+	"github.com/xebec-io/xebec/internal/informer"
 )
 
 const workers = 2
@@ -33,6 +34,7 @@ type Controller struct {
 
 	budgets     policylisters.PodDisruptionBudgetLister
 	pods        corelisters.PodLister
+	selected    informer.ByLabels[*corev1.Pod]
 	sets        appslisters.ReplicaSetLister
 	deployments appslisters.DeploymentLister
 	stateful    appslisters.StatefulSetLister
@@ -47,6 +49,8 @@ func New(cfg reconcile.Config) (*Controller, error) {
 		Config: cfg, budgets: budgets.Lister(), pods: pods.Lister(), sets: apps.ReplicaSets().Lister(), deployments: apps.Deployments().Lister(),
 		stateful: apps.StatefulSets().Lister(), replication: cfg.Informers.Core().V1().ReplicationControllers().Lister(),
 	}
+	c.selected = informer.IndexLabels[*corev1.Pod](pods.Informer())
+	covering := informer.IndexSelectors(budgets.Informer(), selectorOf)
 	c.loop = reconcile.NewLoop(cfg, "disruption", workers, c.reconcile)
 	c.targets = reconcile.NewLoop(cfg, "stale-pod-disruption", 1, c.resetStale)
 	return c, errors.Join(
@@ -62,8 +66,11 @@ func New(cfg reconcile.Config) (*Controller, error) {
 		}),
 		reconcile.Watch(c.loop, pods.Informer(), func(old, new *corev1.Pod) {
 			for _, p := range []*corev1.Pod{old, new} {
-				if p != nil {
-					c.enqueueBudgets(p.Namespace, func(b *policyv1.PodDisruptionBudget) bool { return selects(b, p) })
+				if p == nil {
+					continue
+				}
+				for _, b := range covering.Selecting(p.Namespace, p.Labels) {
+					c.loop.Add(cache.MetaObjectToName(b))
 				}
 			}
 		}),
@@ -78,18 +85,23 @@ func (c *Controller) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-func (c *Controller) enqueueBudgets(namespace string, affected func(*policyv1.PodDisruptionBudget) bool) {
+// enqueueScaled queues the budgets of a namespace that depend on the scale of workloads.
+func (c *Controller) enqueueScaled(namespace string) {
 	all, _ := c.budgets.PodDisruptionBudgets(namespace).List(labels.Everything()) // a lister does not fail
 	for _, b := range all {
-		if affected(b) {
+		if usesScale(b) {
 			c.loop.Add(cache.MetaObjectToName(b))
 		}
 	}
 }
 
-func selects(b *policyv1.PodDisruptionBudget, p *corev1.Pod) bool {
+// selectorOf selects nothing for an invalid selector, which observe reports.
+func selectorOf(b *policyv1.PodDisruptionBudget) labels.Selector {
 	selector, err := metav1.LabelSelectorAsSelector(b.Spec.Selector)
-	return err == nil && selector.Matches(labels.Set(p.Labels))
+	if err != nil {
+		return labels.Nothing()
+	}
+	return selector
 }
 
 func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error {
@@ -123,9 +135,7 @@ func (c *Controller) observe(ctx context.Context, b *policyv1.PodDisruptionBudge
 	if err != nil {
 		return o, fmt.Errorf("parse the selector: %w", err)
 	}
-	if o.pods, err = c.pods.Pods(b.Namespace).List(selector); err != nil {
-		return o, err
-	}
+	o.pods = c.selected.Select(b.Namespace, selector)
 	// An error goes into the status, so it must name the same pod each time.
 	slices.SortFunc(o.pods, func(a, b *corev1.Pod) int { return cmp.Compare(a.Name, b.Name) })
 	for _, p := range o.pods {

@@ -144,7 +144,7 @@ func watchScale[T any, P interface {
 	return reconcile.Watch(c.loop, source, func(old, new *T) {
 		if old == nil || new == nil || replicasOf(old) != replicasOf(new) ||
 			!equality.Semantic.DeepEqual(P(old).GetOwnerReferences(), P(new).GetOwnerReferences()) {
-			c.enqueueBudgets(P(cmp.Or(new, old)).GetNamespace(), usesScale)
+			c.enqueueScaled(P(cmp.Or(new, old)).GetNamespace())
 		}
 	})
 }

@@ -15,8 +15,10 @@ import (
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/endpointslice/util"
 
+	"github.com/xebec-io/xebec/controllers/internal/podservices"
 	"github.com/xebec-io/xebec/controllers/reconcile"
 	"github.com/xebec-io/xebec/controllers/service"
+	"github.com/xebec-io/xebec/internal/informer"
 )
 
 const workers = 5
@@ -26,7 +28,7 @@ type Controller struct {
 	reconcile.Config
 	loop      *reconcile.Loop[cache.ObjectName]
 	services  corelisters.ServiceLister
-	pods      corelisters.PodLister
+	pods      informer.ByLabels[*corev1.Pod]
 	endpoints corelisters.EndpointsLister
 	triggers  *util.TriggerTimeTracker
 }
@@ -37,11 +39,12 @@ func New(cfg reconcile.Config) (*Controller, error) {
 	c := &Controller{
 		Config:    cfg,
 		services:  core.Services().Lister(),
-		pods:      core.Pods().Lister(),
+		pods:      informer.IndexLabels[*corev1.Pod](core.Pods().Informer()),
 		endpoints: core.Endpoints().Lister(),
 		triggers:  util.NewTriggerTimeTracker(),
 	}
 	c.loop = reconcile.NewLoop(cfg, "endpoints", workers, c.reconcile)
+	selecting := informer.IndexServices(cfg.Informers)
 	return c, errors.Join(
 		reconcile.Watch(c.loop, core.Services().Informer(), func(old, new *corev1.Service) {
 			if new == nil {
@@ -50,7 +53,7 @@ func New(cfg reconcile.Config) (*Controller, error) {
 			c.loop.Add(cache.MetaObjectToName(new))
 		}),
 		reconcile.Watch(c.loop, core.Pods().Informer(), func(old, new *corev1.Pod) {
-			for _, name := range service.Touched(c.services, old, new) {
+			for _, name := range podservices.Affected(selecting, old, new) {
 				c.loop.Add(name)
 			}
 		}),
@@ -91,10 +94,7 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 	if err != nil || !service.Published(svc) {
 		return err
 	}
-	pods, err := c.pods.Pods(key.Namespace).List(labels.SelectorFromSet(svc.Spec.Selector))
-	if err != nil {
-		return err
-	}
+	pods := c.pods.Select(key.Namespace, labels.SelectorFromSet(svc.Spec.Selector))
 	wanted := decide(svc, pods, current, c.triggers.ComputeEndpointLastChangeTriggerTime(key.Namespace, svc, pods))
 	switch {
 	case wanted == nil:

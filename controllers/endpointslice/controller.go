@@ -21,14 +21,15 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	corelisters "k8s.io/client-go/listers/core/v1"
-	discoverylisters "k8s.io/client-go/listers/discovery/v1"
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/endpointslice"
 	"k8s.io/endpointslice/topologycache"
 	"k8s.io/endpointslice/util"
 
+	"github.com/xebec-io/xebec/controllers/internal/podservices"
 	"github.com/xebec-io/xebec/controllers/reconcile"
 	"github.com/xebec-io/xebec/controllers/service"
+	"github.com/xebec-io/xebec/internal/informer"
 )
 
 const (
@@ -46,9 +47,9 @@ type Controller struct {
 	reconcile.Config
 	loop       *reconcile.Loop[cache.ObjectName]
 	services   corelisters.ServiceLister
-	pods       corelisters.PodLister
+	pods       informer.ByLabels[*corev1.Pod]
 	nodes      corelisters.NodeLister
-	slices     discoverylisters.EndpointSliceLister
+	slices     informer.ByLabels[*discoveryv1.EndpointSlice]
 	seen       *util.EndpointSliceTracker // our own writes, to detect a stale cache
 	staleSince *sync.Map                  // Service name -> time.Time at which the tracker first found the cache stale
 	triggers   *util.TriggerTimeTracker
@@ -64,9 +65,9 @@ func New(cfg reconcile.Config) (*Controller, error) {
 		staleSince: new(sync.Map),
 		Config:     cfg,
 		services:   core.Services().Lister(),
-		pods:       core.Pods().Lister(),
+		pods:       informer.IndexLabels[*corev1.Pod](core.Pods().Informer()),
 		nodes:      core.Nodes().Lister(),
-		slices:     slices.Lister(),
+		slices:     informer.IndexLabels[*discoveryv1.EndpointSlice](slices.Informer()),
 		seen:       util.NewEndpointSliceTracker(),
 		triggers:   util.NewTriggerTimeTracker(),
 		topology:   topologycache.NewTopologyCache(),
@@ -76,6 +77,7 @@ func New(cfg reconcile.Config) (*Controller, error) {
 	c.reconciler = endpointslice.NewReconciler(client, core.Nodes().Lister(), perSlice, c.seen, c.topology, cfg.Recorder,
 		managedBy, endpointslice.WithPreferSameTrafficDistributionEnabled(true))
 	c.loop = reconcile.NewLoop(cfg, "endpointslice", workers, c.reconcile)
+	selecting := informer.IndexServices(cfg.Informers)
 	return c, errors.Join(
 		reconcile.Watch(c.loop, core.Services().Informer(), func(old, new *corev1.Service) {
 			if new == nil {
@@ -84,7 +86,7 @@ func New(cfg reconcile.Config) (*Controller, error) {
 			c.loop.Add(cache.MetaObjectToName(new))
 		}),
 		reconcile.Watch(c.loop, core.Pods().Informer(), func(old, new *corev1.Pod) {
-			for _, name := range service.Touched(c.services, old, new) {
+			for _, name := range podservices.Affected(selecting, old, new) {
 				c.loop.Add(name)
 			}
 		}),
@@ -137,15 +139,9 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 	if err != nil || !service.Published(svc) {
 		return err
 	}
-	pods, err := c.pods.Pods(key.Namespace).List(labels.SelectorFromSet(svc.Spec.Selector))
-	if err != nil {
-		return err
-	}
+	pods := c.pods.Select(key.Namespace, labels.SelectorFromSet(svc.Spec.Selector))
 	ours := labels.SelectorFromSet(labels.Set{discoveryv1.LabelServiceName: key.Name, discoveryv1.LabelManagedBy: managedBy})
-	all, err := c.slices.EndpointSlices(key.Namespace).List(ours)
-	if err != nil {
-		return err
-	}
+	all := c.slices.Select(key.Namespace, ours)
 	var existing []*discoveryv1.EndpointSlice
 	for _, slice := range all {
 		if slice.DeletionTimestamp == nil {

@@ -18,6 +18,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/xebec-io/xebec/controllers/reconcile"
+	"github.com/xebec-io/xebec/internal/informer"
 )
 
 const workers = 2
@@ -29,12 +30,14 @@ type Controller struct {
 	services  corelisters.ServiceLister
 	endpoints corelisters.EndpointsLister
 	slices    discoverylisters.EndpointSliceLister
+	labelled  informer.ByLabels[*discoveryv1.EndpointSlice]
 }
 
 // New registers the controller with the informers.
 func New(cfg reconcile.Config) (*Controller, error) {
 	core, slices := cfg.Informers.Core().V1(), cfg.Informers.Discovery().V1().EndpointSlices()
 	c := &Controller{Config: cfg, services: core.Services().Lister(), endpoints: core.Endpoints().Lister(), slices: slices.Lister()}
+	c.labelled = informer.IndexLabels[*discoveryv1.EndpointSlice](slices.Informer())
 	c.loop = reconcile.NewLoop(cfg, "mirror", workers, c.reconcile)
 	changed := func(obj metav1.Object) { c.loop.Add(cache.MetaObjectToName(obj)) }
 	return c, errors.Join(
@@ -62,11 +65,7 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 			return fmt.Errorf("write slice %s: %w", name, err)
 		}
 	}
-	present, err := c.slices.EndpointSlices(key.Namespace).List(marks(key.Name).AsSelector())
-	if err != nil {
-		return err
-	}
-	for _, slice := range present {
+	for _, slice := range c.labelled.Select(key.Namespace, marks(key.Name).AsSelector()) {
 		if wanted[slice.Name] != nil {
 			continue
 		}

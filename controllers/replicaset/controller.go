@@ -9,13 +9,13 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/labels"
 	appslisters "k8s.io/client-go/listers/apps/v1"
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/xebec-io/xebec/controllers/pod"
 	"github.com/xebec-io/xebec/controllers/podowner"
 	"github.com/xebec-io/xebec/controllers/reconcile"
+	"github.com/xebec-io/xebec/internal/informer"
 )
 
 const workers = 5
@@ -25,15 +25,16 @@ var kind = appsv1.SchemeGroupVersion.WithKind("ReplicaSet")
 // Controller manages the pods of all ReplicaSets.
 type Controller struct {
 	reconcile.Config
-	loop *reconcile.Loop[cache.ObjectName]
-	sets appslisters.ReplicaSetLister
-	pods *podowner.Pods
+	loop     *reconcile.Loop[cache.ObjectName]
+	sets     appslisters.ReplicaSetLister
+	siblings informer.ByOwner[*appsv1.ReplicaSet]
+	pods     *podowner.Pods
 }
 
 // New registers the controller with the informers.
 func New(cfg reconcile.Config) (*Controller, error) {
 	sets := cfg.Informers.Apps().V1().ReplicaSets()
-	c := &Controller{Config: cfg, sets: sets.Lister(), pods: podowner.New(cfg, kind)}
+	c := &Controller{Config: cfg, sets: sets.Lister(), siblings: informer.IndexOwners[*appsv1.ReplicaSet](sets.Informer()), pods: podowner.New(cfg, kind)}
 	c.loop = reconcile.NewLoop(cfg, "replicaset", workers, c.reconcile)
 	return c, errors.Join(
 		podowner.WatchOwners[appsv1.ReplicaSet](c.pods, c.loop, sets.Informer()),
@@ -78,12 +79,9 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 func (c *Controller) crowd(set *appsv1.ReplicaSet) map[string]int {
 	related := []*appsv1.ReplicaSet{set}
 	if ref := metav1.GetControllerOfNoCopy(set); ref != nil {
-		all, err := c.sets.ReplicaSets(set.Namespace).List(labels.Everything())
-		if err == nil {
-			for _, other := range all {
-				if other.UID != set.UID && metav1.IsControlledBy(other, &metav1.ObjectMeta{UID: ref.UID}) {
-					related = append(related, other)
-				}
+		for _, other := range c.siblings.Owned(set.Namespace, ref.UID) {
+			if other.UID != set.UID {
+				related = append(related, other)
 			}
 		}
 	}

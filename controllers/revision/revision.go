@@ -17,23 +17,22 @@ import (
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
-	appslisters "k8s.io/client-go/listers/apps/v1"
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/xebec-io/xebec/controllers/owner"
 	"github.com/xebec-io/xebec/controllers/pod"
 	"github.com/xebec-io/xebec/controllers/reconcile"
+	"github.com/xebec-io/xebec/internal/informer"
 )
 
 // History manages the ControllerRevisions of all workloads of one kind.
 type History struct {
 	client    kubernetes.Interface
-	revisions appslisters.ControllerRevisionLister
+	revisions informer.ByOwner[*appsv1.ControllerRevision]
 	kind      schema.GroupVersionKind
 
 	Synced cache.InformerSynced
@@ -41,8 +40,8 @@ type History struct {
 
 // New returns the history of the workloads of a kind. It can be used once it is Synced.
 func New(cfg reconcile.Config, kind schema.GroupVersionKind) *History {
-	revisions := cfg.Informers.Apps().V1().ControllerRevisions()
-	return &History{client: cfg.Client, revisions: revisions.Lister(), kind: kind, Synced: revisions.Informer().HasSynced}
+	revisions := cfg.Informers.Apps().V1().ControllerRevisions().Informer()
+	return &History{client: cfg.Client, revisions: informer.IndexOwners[*appsv1.ControllerRevision](revisions), kind: kind, Synced: revisions.HasSynced}
 }
 
 // Workload is what History needs to know about a DaemonSet or StatefulSet.
@@ -56,17 +55,13 @@ type Workload struct {
 // Current returns the revision for w's template, creating or renumbering it so that it is the
 // latest. It also returns the other revisions, oldest first.
 func (h *History) Current(ctx context.Context, w Workload) (current *appsv1.ControllerRevision, others []*appsv1.ControllerRevision, err error) {
-	all, err := h.revisions.ControllerRevisions(w.GetNamespace()).List(labels.Everything())
-	if err != nil {
-		return nil, nil, err
-	}
 	api := h.client.AppsV1().ControllerRevisions(w.GetNamespace())
 	others, err = owner.Claims[*appsv1.ControllerRevision]{
 		Controller: w.Object, Kind: h.kind, Selector: w.Selector, Live: w.Live,
 		Patch: func(ctx context.Context, name string, patch []byte) (*appsv1.ControllerRevision, error) {
 			return api.Patch(ctx, name, types.MergePatchType, patch, metav1.PatchOptions{})
 		},
-	}.Settle(ctx, all)
+	}.Settle(ctx, h.revisions.Claimable(w))
 	if err != nil {
 		return nil, nil, err
 	}

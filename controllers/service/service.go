@@ -10,6 +10,8 @@ import (
 
 // Touched returns the Services that a change of a pod may affect: those that select it now and, if
 // its labels changed, those that did before. old is nil for an added pod, new for a deleted one.
+//
+// Deprecated: It scans the namespace. The controllers use an index instead.
 func Touched(services corelisters.ServiceLister, old, new *corev1.Pod) []cache.ObjectName {
 	// The library expects a nil interface, which a nil pointer is not.
 	var before, after any
