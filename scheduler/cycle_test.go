@@ -254,32 +254,3 @@ func TestOnlyTheNamedNodeIsFiltered(t *testing.T) {
 		t.Errorf("filtered %d nodes, want 1; problem: %v", filtered, problem)
 	}
 }
-
-// BenchmarkPlace places pods of one workload on a cluster with 1000 nodes and 20 other pods on each.
-func BenchmarkPlace(b *testing.B) {
-	cluster := largeCluster(1000)
-	pod := func(i int, owner string) *framework.Pod {
-		p, err := framework.NewPod(&corev1.Pod{
-			ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint(i), UID: types.UID(fmt.Sprint(i)), Labels: map[string]string{"owner": owner}},
-			Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: "app", Image: "app"}}},
-		})
-		if err != nil {
-			b.Fatal(err)
-		}
-		return p
-	}
-	for i, node := range cluster.snapshot().Nodes {
-		for j := range 20 {
-			cluster.assume(pod(-i*20-j-1, fmt.Sprint(j)), node.Name)
-		}
-	}
-	search := newTestCycle()
-	for i := 0; b.Loop(); i++ {
-		p := pod(i, "web")
-		node, problem := search.place(p, cluster.snapshot())
-		if problem != nil {
-			b.Fatal(problem)
-		}
-		cluster.assume(p, node.Name)
-	}
-}

@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 
 	"github.com/xebec-io/xebec/scheduler/framework"
+	"github.com/xebec-io/xebec/scheduler/internal/memo"
 )
 
 // state is the scheduler's cache of the cluster: what the informers show, plus assumed pods, whose
@@ -31,6 +32,7 @@ type state struct {
 	last       snapshot
 	stale      bool                      // nodes have changed since last was taken
 	owned      sets.Set[*framework.Node] // created since then; the others are shared with it
+	reshaped   bool                      // since then, nodes have come or gone, or changed their labels or taints
 	ownsImages bool                      // images is not shared with it
 }
 
@@ -53,6 +55,7 @@ const assumedFor = 2 * time.Minute
 
 // newState returns an empty state. Its snapshots get their lookup functions from lookups.
 func newState(lookups framework.Snapshot) *state {
+	lookups.Memo = memo.New()
 	return &state{
 		unknown: map[string]*framework.Node{}, pods: map[types.UID]*placedPod{}, nominations: newNominations(), images: map[string]int{},
 		owned: sets.New[*framework.Node](),
@@ -111,6 +114,9 @@ func (s *state) removeNode(name string) {
 
 // describe replaces the Node object of entry, and updates the image counts.
 func (s *state) describe(entry *framework.Node, node *corev1.Node) {
+	if node == nil || entry.Node == nil || nodeEvent(entry.Node, node)&(framework.NodeLabels|framework.NodeTaints) != 0 {
+		s.reshaped = true
+	}
 	before := entry.Images
 	entry.Describe(node)
 	if maps.Equal(before, entry.Images) {
@@ -259,6 +265,7 @@ func (s *state) setNomination(uid types.UID, to nomination) (from string) {
 	return from
 }
 
+// snapshot must be called only by the goroutine that schedules, because it advances the memo.
 func (s *state) snapshot() snapshot {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -278,7 +285,15 @@ func (s *state) snapshot() snapshot {
 			next.Wishing = append(next.Wishing, node)
 		}
 	}
-	s.last.Snapshot, s.stale, s.ownsImages = &next, false, false
+	if s.reshaped {
+		next.Memo.Reset()
+	} else {
+		for node := range s.owned {
+			i, _ := slices.BinarySearchFunc(s.nodes, node.Name, byName)
+			next.Memo.PodsChanged(i, len(s.nodes))
+		}
+	}
+	s.last.Snapshot, s.stale, s.reshaped, s.ownsImages = &next, false, false, false
 	clear(s.owned)
 	return s.last
 }

@@ -13,6 +13,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/xebec-io/xebec/scheduler/internal/memo"
 )
 
 // MaxScore is the highest score that a plugin can give a node. The lowest is 0.
@@ -97,6 +99,9 @@ type Snapshot struct {
 	DeviceBacked func(name corev1.ResourceName) bool
 	// ImageCounts is an optional index for [Snapshot.NodesWithImage].
 	ImageCounts map[string]int
+	// Memo lets the built-in plugins reuse results for earlier snapshots. It is optional, and
+	// unlike the other fields it may be used only by one goroutine and until the next snapshot.
+	Memo *memo.Cache
 }
 
 // Node returns the node with this name, or nil.

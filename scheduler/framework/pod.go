@@ -61,6 +61,16 @@ func (t Term) Matches(pod *Pod, cluster *Snapshot) bool {
 		t.namespaceSelector != nil && t.namespaceSelector.Matches(cluster.labelsOf(pod.Namespace))
 }
 
+// Key is equal for terms that select the same pods and count them alike. It is empty if that
+// depends on the labels of namespaces.
+func (t Term) Key() string {
+	if t.namespaceSelector != nil && !t.namespaceSelector.Empty() {
+		return ""
+	}
+	_, matchesAnything := t.selector.labels.Requirements()
+	return fmt.Sprint(t.TopologyKey, " ", t.Weight, matchesAnything, t.namespaceSelector != nil, t.namespaces, t.selector.labels)
+}
+
 func (s *Snapshot) labelsOf(namespace string) labels.Set {
 	if s.NamespaceLabels == nil {
 		return nil

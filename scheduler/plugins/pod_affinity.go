@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"k8s.io/apimachinery/pkg/util/sets"
+	"k8s.io/apimachinery/pkg/labels"
 	configv1 "k8s.io/kube-scheduler/config/v1"
 	"k8s.io/utils/ptr"
 
@@ -33,70 +33,35 @@ func checkPodAffinity(args configv1.InterPodAffinityArgs) error {
 	return nil
 }
 
-// domain is a topology domain: the nodes that have one value of a label.
-type domain struct{ key, value string }
-
-// tally holds a number for each domain. The zero value is empty.
-type tally struct {
-	byDomain map[domain]int64
-	keys     sets.Set[string]
-	total    int64
-}
-
-// add adds n to the domain that node has for key, if it has one.
-func (t *tally) add(node *framework.Node, key string, n int64) {
-	value, ok := node.Labels[key]
-	if !ok {
-		return
+// ownTerms returns the measure for terms of the new pod. of is not used if there are none.
+func ownTerms(kind string, terms []framework.Term, of func(*framework.Pod, func(string, int64))) measure {
+	if len(terms) == 0 {
+		return measure{}
 	}
-	if t.byDomain == nil {
-		t.byDomain, t.keys = map[domain]int64{}, sets.New[string]()
-	}
-	t.byDomain[domain{key, value}] += n
-	t.keys.Insert(key)
-	t.total += n
-}
-
-// at returns the number of the domain that node has for key, or 0 if it has none.
-func (t *tally) at(node *framework.Node, key string) int64 {
-	if value, ok := node.Labels[key]; ok {
-		return t.byDomain[domain{key, value}]
-	}
-	return 0
-}
-
-// sum returns the sum over all domains of node.
-func (t *tally) sum(node *framework.Node) (sum int64) {
-	for key := range t.keys {
-		sum += t.at(node, key)
-	}
-	return sum
-}
-
-// affinityMatches counts the existing pods that decide where a pod may run.
-type affinityMatches struct {
-	affinity     tally // pods that match all of its required affinity terms
-	antiAffinity tally // pods that match one of its required anti-affinity terms
-	repelling    tally // pods whose required anti-affinity matches it
-}
-
-// count adds the pods of node, sign times.
-func (m *affinityMatches) count(pod *framework.Pod, cluster *framework.Snapshot, node *framework.Node, sign int64) {
-	for _, other := range node.Pods {
-		if matchesAll(pod.Affinity.Required, other, cluster) {
-			for _, term := range pod.Affinity.Required {
-				m.affinity.add(node, term.TopologyKey, sign)
-			}
+	key := kind
+	for _, term := range terms {
+		if term.Key() == "" {
+			return measure{of: of}
 		}
-		for _, term := range pod.Affinity.RequiredAnti {
-			if term.Matches(other, cluster) {
-				m.antiAffinity.add(node, term.TopologyKey, sign)
-			}
-		}
-		for _, term := range other.Affinity.RequiredAnti {
-			if term.Matches(pod, cluster) {
-				m.repelling.add(node, term.TopologyKey, sign)
-			}
+		key += "\n" + term.Key()
+	}
+	return measure{memoKey: key, of: of}
+}
+
+// identityKey is equal for pods that the terms of other pods cannot tell apart.
+func identityKey(kind string, pod *framework.Pod, cluster *framework.Snapshot) string {
+	var namespace labels.Set
+	if cluster.NamespaceLabels != nil {
+		namespace = cluster.NamespaceLabels(pod.Namespace)
+	}
+	return fmt.Sprint(kind, "\n", pod.Namespace, "\n", namespace, "\n", labels.Set(pod.Labels))
+}
+
+// weigh calls add for each term that selects target. A required term has the weight 1.
+func weigh(terms []framework.Term, target *framework.Pod, cluster *framework.Snapshot, factor int64, add func(string, int64)) {
+	for i := range terms {
+		if term := &terms[i]; term.Matches(target, cluster) {
+			add(term.TopologyKey, factor*max(1, term.Weight))
 		}
 	}
 }
@@ -106,35 +71,43 @@ func matchesAll(terms []framework.Term, pod *framework.Pod, cluster *framework.S
 }
 
 func filterPodAffinity(pod *framework.Pod, cluster *framework.Snapshot) func(*framework.Node) []string {
-	relevant := cluster.Repelling
-	if len(pod.Affinity.Required)+len(pod.Affinity.RequiredAnti) > 0 {
-		relevant = cluster.Nodes
-	}
-	var found affinityMatches
-	for _, node := range relevant {
-		found.count(pod, cluster, node, 1)
+	// Pods that match all required affinity terms, pods that match an anti-affinity term, and pods
+	// whose anti-affinity matches the new one.
+	wanted := ownTerms("affinity", pod.Affinity.Required, func(other *framework.Pod, add func(string, int64)) {
+		if matchesAll(pod.Affinity.Required, other, cluster) {
+			weigh(pod.Affinity.Required, other, cluster, 1, add)
+		}
+	})
+	avoided := ownTerms("anti-affinity", pod.Affinity.RequiredAnti, func(other *framework.Pod, add func(string, int64)) {
+		weigh(pod.Affinity.RequiredAnti, other, cluster, 1, add)
+	})
+	repelling := measure{only: (*framework.Node).Repels, of: func(other *framework.Pod, add func(string, int64)) {
+		weigh(other.Affinity.RequiredAnti, pod, cluster, 1, add)
+	}}
+	var near, avoid, repelled tally
+	wanted.addTo(&near, cluster)
+	avoided.addTo(&avoid, cluster)
+	if len(cluster.Repelling) > 0 {
+		repelling.memoKey = identityKey("repelling", pod, cluster)
+		repelling.addTo(&repelled, cluster)
 	}
 	matchesItself := matchesAll(pod.Affinity.Required, pod, cluster)
 	// Even if nothing was found, a trial node may hold a nominated pod that repels this one.
 	return func(node *framework.Node) []string {
-		var change affinityMatches
-		if node.Base != nil {
-			change.count(pod, cluster, node, 1)
-			change.count(pod, cluster, node.Base, -1)
-		}
+		change := wanted.change(node)
 		// The first pod of a group with affinity to itself may go anywhere, or the group could
 		// never start.
-		first := matchesItself && found.affinity.total+change.affinity.total == 0
+		first := matchesItself && near.total+change.total == 0
 		for _, term := range pod.Affinity.Required {
 			key := term.TopologyKey
-			if _, ok := node.Labels[key]; !ok || !first && found.affinity.at(node, key)+change.affinity.at(node, key) == 0 {
+			if _, ok := node.Labels[key]; !ok || !first && near.at(node, key)+change.at(node, key) == 0 {
 				return []string{"node(s) didn't match pod affinity rules"}
 			}
 		}
-		if found.antiAffinity.sum(node)+change.antiAffinity.sum(node) > 0 {
+		if avoid.sum(node)+avoided.change(node).sum(node) > 0 {
 			return []string{"node(s) didn't match pod anti-affinity rules"}
 		}
-		if found.repelling.sum(node)+change.repelling.sum(node) > 0 {
+		if repelled.sum(node)+repelling.change(node).sum(node) > 0 {
 			return []string{"node(s) didn't satisfy existing pods anti-affinity rules"}
 		}
 		return nil
@@ -142,29 +115,26 @@ func filterPodAffinity(pod *framework.Pod, cluster *framework.Snapshot) func(*fr
 }
 
 func scorePodAffinity(pod *framework.Pod, cluster *framework.Snapshot, nodes []*framework.Node, args configv1.InterPodAffinityArgs) []int64 {
-	relevant := cluster.Wishing
-	if len(pod.Affinity.Preferred)+len(pod.Affinity.PreferredAnti) > 0 {
-		relevant = cluster.Nodes
-	} else if args.IgnorePreferredTermsOfExistingPods {
+	own := &pod.Affinity
+	if len(own.Preferred)+len(own.PreferredAnti) == 0 && args.IgnorePreferredTermsOfExistingPods {
 		return nil
 	}
-	requiredWeight := int64(ptr.Deref(args.HardPodAffinityWeight, 1))
 	var weights tally
-	for _, node := range relevant {
-		weigh := func(terms []framework.Term, target *framework.Pod, factor int64) {
-			for _, term := range terms {
-				if term.Matches(target, cluster) {
-					weights.add(node, term.TopologyKey, factor*max(1, term.Weight)) // required terms have no weight
-				}
-			}
-		}
-		for _, other := range node.Pods {
-			weigh(pod.Affinity.Preferred, other, 1)
-			weigh(pod.Affinity.PreferredAnti, other, -1)
-			weigh(other.Affinity.Preferred, pod, 1)
-			weigh(other.Affinity.PreferredAnti, pod, -1)
-			weigh(other.Affinity.Required, pod, requiredWeight)
-		}
+	ownTerms(fmt.Sprint("preferences ", len(own.Preferred)), slices.Concat(own.Preferred, own.PreferredAnti), func(other *framework.Pod, add func(string, int64)) {
+		weigh(own.Preferred, other, cluster, 1, add)
+		weigh(own.PreferredAnti, other, cluster, -1, add)
+	}).addTo(&weights, cluster)
+	if len(cluster.Wishing) > 0 {
+		requiredWeight := int64(ptr.Deref(args.HardPodAffinityWeight, 1))
+		measure{
+			memoKey: identityKey(fmt.Sprint("wishes ", requiredWeight), pod, cluster),
+			only:    (*framework.Node).Wishes,
+			of: func(other *framework.Pod, add func(string, int64)) {
+				weigh(other.Affinity.Preferred, pod, cluster, 1, add)
+				weigh(other.Affinity.PreferredAnti, pod, cluster, -1, add)
+				weigh(other.Affinity.Required, pod, cluster, requiredWeight, add)
+			},
+		}.addTo(&weights, cluster)
 	}
 	if len(weights.keys) == 0 || len(nodes) == 0 {
 		return nil

@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
 	configv1 "k8s.io/kube-scheduler/config/v1"
@@ -86,8 +87,9 @@ type spread struct {
 
 type constraint struct {
 	corev1.TopologySpreadConstraint
-	selector   framework.Selector
-	countsNone bool // as in Kubernetes, an empty selector matches the new pod but no existing one
+	selector     framework.Selector
+	selectorText string // empty both for a selector that matches everything and one that matches nothing
+	countsNone   bool   // as in Kubernetes, an empty selector matches the new pod but no existing one
 }
 
 func newSpread(pod *framework.Pod, cluster *framework.Snapshot, args configv1.PodTopologySpreadArgs, when corev1.UnsatisfiableConstraintAction) *spread {
@@ -113,7 +115,7 @@ func newSpread(pod *framework.Pod, cluster *framework.Snapshot, args configv1.Po
 		} else if workload == nil || workload.Empty() {
 			break
 		}
-		s.constraints = append(s.constraints, constraint{c, framework.NewSelector(selector), selector.Empty()})
+		s.constraints = append(s.constraints, constraint{c, framework.NewSelector(selector), selector.String(), selector.Empty()})
 	}
 	if len(s.constraints) > 0 {
 		s.affinity = nodeaffinity.GetRequiredNodeAffinity(pod.Pod)
@@ -160,7 +162,7 @@ func (s *spread) eligible(c *constraint, node *framework.Node) bool {
 }
 
 // matching returns how many pods on node count for c.
-func (s *spread) matching(c *constraint, node *framework.Node) (count int) {
+func (s *spread) matching(c *constraint, node *framework.Node) (count int32) {
 	if c.countsNone {
 		return 0
 	}
@@ -172,28 +174,9 @@ func (s *spread) matching(c *constraint, node *framework.Node) (count int) {
 	return count
 }
 
-// domainCounts holds the matching pods of each eligible domain.
-type domainCounts struct {
-	pods           map[string]int
-	lowest, second int // the two smallest counts
-}
-
-func (s *spread) countDomains(c *constraint, cluster *framework.Snapshot) domainCounts {
-	d := domainCounts{pods: map[string]int{}, lowest: math.MaxInt32, second: math.MaxInt32}
-	for _, node := range cluster.Nodes {
-		if s.eligible(c, node) {
-			d.pods[node.Labels[c.TopologyKey]] += s.matching(c, node)
-		}
-	}
-	for _, n := range d.pods {
-		d.lowest, d.second = min(d.lowest, n), min(d.second, max(d.lowest, n))
-	}
-	return d
-}
-
 // skew returns by how much the domain of node exceeds the emptiest one, before the pod is added.
-func (s *spread) skew(c *constraint, d domainCounts, node *framework.Node) int {
-	here, lowest := d.pods[node.Labels[c.TopologyKey]], d.lowest
+func (s *spread) skew(c *constraint, d *domainCounts, node *framework.Node) int32 {
+	here, lowest := d.in(node.Labels[c.TopologyKey]), d.lowest
 	if node.Base != nil && s.eligible(c, node) {
 		if here == d.lowest {
 			lowest = d.second // the lowest of the other domains
@@ -211,10 +194,10 @@ func (s *spread) filter(cluster *framework.Snapshot) func(*framework.Node) []str
 	if len(s.constraints) == 0 {
 		return nil
 	}
-	counts, allowed := make([]domainCounts, len(s.constraints)), make([]int, len(s.constraints))
+	counts, allowed := make([]domainCounts, len(s.constraints)), make([]int32, len(s.constraints))
 	for i := range s.constraints {
 		c := &s.constraints[i]
-		counts[i], allowed[i] = s.countDomains(c, cluster), int(c.MaxSkew)
+		counts[i], allowed[i] = s.countDomains(c, cluster), c.MaxSkew
 		if c.selector.Matches(s.pod) {
 			allowed[i]--
 		}
@@ -225,7 +208,7 @@ func (s *spread) filter(cluster *framework.Snapshot) func(*framework.Node) []str
 			if _, ok := node.Labels[c.TopologyKey]; !ok {
 				return []string{"node(s) didn't match pod topology spread constraints (missing required label)"}
 			}
-			if s.skew(c, counts[i], node) > allowed[i] {
+			if s.skew(c, &counts[i], node) > allowed[i] {
 				return []string{"node(s) didn't match pod topology spread constraints"}
 			}
 		}
@@ -265,19 +248,14 @@ func (s *spread) score(cluster *framework.Snapshot, nodes []*framework.Node) []i
 // addPenalties adds to the penalty of each node the matching pods of its domain. A pod weighs more
 // the more domains there are. maxSkew is added to all, which shrinks the relative differences.
 func (s *spread) addPenalties(penalties []float64, c *constraint, cluster *framework.Snapshot, nodes []*framework.Node) {
-	domains, podsNear := len(nodes), func(node *framework.Node) int { return s.matching(c, node) }
+	domains, podsNear := len(nodes), func(node *framework.Node) int32 { return s.matching(c, node) }
 	if c.TopologyKey != corev1.LabelHostname {
-		pods := map[string]int{}
+		values := sets.New[string]()
 		for _, node := range nodes {
-			pods[node.Labels[c.TopologyKey]] = 0
+			values.Insert(node.Labels[c.TopologyKey])
 		}
-		for _, node := range cluster.Nodes {
-			value, labelled := node.Labels[c.TopologyKey]
-			if _, candidate := pods[value]; labelled && candidate && s.eligible(c, node) {
-				pods[value] += s.matching(c, node)
-			}
-		}
-		domains, podsNear = len(pods), func(node *framework.Node) int { return pods[node.Labels[c.TopologyKey]] }
+		counts := s.countDomains(c, cluster)
+		domains, podsNear = len(values), func(node *framework.Node) int32 { return counts.in(node.Labels[c.TopologyKey]) }
 	}
 	weight := math.Log(float64(domains + 2))
 	for i, node := range nodes {
