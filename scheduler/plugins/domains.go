@@ -68,8 +68,7 @@ func (s *spread) countDomains(c *constraint, cluster *framework.Snapshot) domain
 	if len(d.pods) == 0 {
 		return d
 	}
-	key := "matching " + s.pod.Namespace + " " + c.selectorText
-	for i, n := range memo.PerNode(cluster.Memo, key, len(cluster.Nodes), func(i int) int32 { return s.matching(c, cluster.Nodes[i]) }) {
+	for i, n := range s.matchingByNode(c, cluster) {
 		if domain := d.ofNode[i]; domain >= 0 {
 			d.pods[domain] += n
 		}
@@ -78,6 +77,27 @@ func (s *spread) countDomains(c *constraint, cluster *framework.Snapshot) domain
 		d.lowest, d.second = min(d.lowest, n), min(d.second, max(d.lowest, n))
 	}
 	return d
+}
+
+// matchingByNode returns the result of matching for each node of the snapshot.
+func (s *spread) matchingByNode(c *constraint, cluster *framework.Snapshot) []int32 {
+	key := "matching " + s.pod.Namespace + " " + c.selectorText
+	return memo.PerNode(cluster.Memo, key, len(cluster.Nodes), func(i int) int32 { return s.matching(c, cluster.Nodes[i]) })
+}
+
+// matchingOn returns a function that equals matching for the nodes of the snapshot.
+func (s *spread) matchingOn(c *constraint, cluster *framework.Snapshot) func(*framework.Node) int32 {
+	if cluster.Memo == nil {
+		return func(node *framework.Node) int32 { return s.matching(c, node) }
+	}
+	counts, positions := s.matchingByNode(c, cluster), memo.OfNodes(cluster.Memo, "positions", func() map[string]int {
+		positions := make(map[string]int, len(cluster.Nodes))
+		for i, node := range cluster.Nodes {
+			positions[node.Name] = i
+		}
+		return positions
+	})
+	return func(node *framework.Node) int32 { return counts[positions[node.Name]] }
 }
 
 // in returns the count of the domain with this value of the topology key.

@@ -3,6 +3,8 @@ package plugins
 import (
 	"slices"
 
+	corev1 "k8s.io/api/core/v1"
+
 	"github.com/xebec-io/xebec/scheduler/framework"
 	"github.com/xebec-io/xebec/scheduler/internal/memo"
 )
@@ -50,7 +52,17 @@ func (m measure) addTo(t *tally, cluster *framework.Snapshot) {
 	if m.of == nil {
 		return
 	}
-	for _, shares := range memo.PerNode(cluster.Memo, m.memoKey, len(cluster.Nodes), func(i int) []share { return m.shares(cluster.Nodes[i]) }) {
+	byNode := memo.PerNode(cluster.Memo, m.memoKey, len(cluster.Nodes), func(i int) []share { return m.shares(cluster.Nodes[i]) })
+	if t.byDomain == nil { // Growing the map would cost more than filling it.
+		hosts := 0
+		for _, shares := range byNode {
+			if len(shares) > 0 && shares[0].key == corev1.LabelHostname {
+				hosts++
+			}
+		}
+		t.byDomain = make(map[domain]int64, hosts)
+	}
+	for _, shares := range byNode {
 		t.add(shares, 1)
 	}
 }

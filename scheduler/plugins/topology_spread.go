@@ -248,7 +248,7 @@ func (s *spread) score(cluster *framework.Snapshot, nodes []*framework.Node) []i
 // addPenalties adds to the penalty of each node the matching pods of its domain. A pod weighs more
 // the more domains there are. maxSkew is added to all, which shrinks the relative differences.
 func (s *spread) addPenalties(penalties []float64, c *constraint, cluster *framework.Snapshot, nodes []*framework.Node) {
-	domains, podsNear := len(nodes), func(node *framework.Node) int32 { return s.matching(c, node) }
+	domains, podsNear := len(nodes), s.matchingOn(c, cluster)
 	if c.TopologyKey != corev1.LabelHostname {
 		values := sets.New[string]()
 		for _, node := range nodes {
