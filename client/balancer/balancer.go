@@ -17,6 +17,7 @@ import (
 	"slices"
 	"sync"
 	"time"
+	"math/rand/v2"
 
 	"golang.org/x/sync/errgroup"
 
@@ -55,6 +56,9 @@ type backend struct {
 	listed bool // included in the last call to Set
 	failed int  // consecutive failed health checks or dials
 	conns  map[*pair]struct{}
+	// order breaks ties. It is random, because a node has few connections: with one order for all
+	// nodes, the last masters would get none.
+	order uint64
 }
 
 // pair is a client connection and its backend connection.
@@ -91,7 +95,7 @@ func (b *Balancer) Set(backends []string) {
 	}
 	for _, addr := range backends {
 		if b.backends[addr] == nil {
-			b.backends[addr] = &backend{listed: true, conns: map[*pair]struct{}{}}
+			b.backends[addr] = &backend{listed: true, conns: map[*pair]struct{}{}, order: rand.Uint64()}
 		}
 	}
 }
@@ -228,7 +232,7 @@ func (b *Balancer) candidates() []string {
 			cmp.Compare(min(bx.failed, failures), min(by.failed, failures)),
 			rank(by.listed)-rank(bx.listed),
 			cmp.Compare(len(bx.conns), len(by.conns)),
-			cmp.Compare(x, y))
+			cmp.Compare(bx.order, by.order))
 	})
 	return list
 }

@@ -136,6 +136,16 @@ func TestSpreadsConnections(t *testing.T) {
 	}
 }
 
+func TestNodesPreferDifferentMasters(t *testing.T) {
+	first := map[string]int{}
+	for range 300 {
+		first[New(Config{Backends: []string{"a", "b", "c"}}).candidates()[0]]++
+	}
+	if len(first) != 3 {
+		t.Errorf("the first connections of 300 nodes go to %v", first)
+	}
+}
+
 func TestDeadMasterIsPassedOver(t *testing.T) {
 	a, b := startMaster(t, "a"), startMaster(t, "b")
 	a.Listener.Close()
