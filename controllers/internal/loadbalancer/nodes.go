@@ -4,6 +4,7 @@ import (
 	"hash/crc32"
 	"net/netip"
 	"slices"
+	"cmp"
 
 	corev1 "k8s.io/api/core/v1"
 )
@@ -105,24 +106,39 @@ func portsOf(service *corev1.Service) (ports []port) {
 	return ports
 }
 
-// assignNodes gives a Service the nodes' addresses if it can have all its ports there. hasNodes says
-// that its status lists nodes already.
-func (s state) assignNodes(service *corev1.Service, holders portHolders, hasNodes bool) outcome {
+// refusal returns why a Service cannot have a port of the nodes, or nil.
+func (s state) refusal(service *corev1.Service, p port, holders portHolders) *problem {
 	const remedy = "choose another port, or an address from the pool"
+	// While the settings are unknown, so is whether they allowed a port that the Service has.
+	if user := s.cluster.userOf(p, s.settings); user != "" && (s.settings.known() || holders[p] != service) {
+		return problemf("PortReserved", "Port %s of the nodes is reserved for %s: %s", p, user, remedy)
+	}
+	if holder := holders[p]; holder != nil && holder != service {
+		return problemf("PortInUse", "Port %s of the nodes is used by Service %s: %s", p, nameOf(holder), remedy)
+	}
+	return nil
+}
+
+// assignNodes gives a Service the nodes' addresses if it can have all its ports there. One that
+// works already goes on without the ports that it cannot have. hasNodes says that its status lists
+// nodes already.
+func (s state) assignNodes(service *corev1.Service, holders portHolders, hasNodes bool) outcome {
+	o := outcome{source: fromNodes}
+	var granted []port
 	for _, p := range portsOf(service) {
-		// While the settings are unknown, so is whether they allowed a port that the Service has.
-		if user := s.cluster.userOf(p, s.settings); user != "" && (s.settings.known() || holders[p] != service) {
-			return outcome{problem: problemf("PortReserved", "Port %s of the nodes is reserved for %s: %s", p, user, remedy)}
+		if refusal := s.refusal(service, p, holders); refusal != nil {
+			o.refused, o.problem = append(o.refused, p), cmp.Or(o.problem, refusal)
+		} else {
+			granted = append(granted, p)
 		}
-		if holder := holders[p]; holder != nil && holder != service {
-			return outcome{problem: problemf("PortInUse", "Port %s of the nodes is used by Service %s: %s", p, nameOf(holder), remedy)}
-		}
+	}
+	if o.problem != nil && !slices.ContainsFunc(granted, func(p port) bool { return holders[p] == service }) {
+		return outcome{problem: o.problem}
 	}
 	listed := map[netip.Addr]bool{}
 	for _, a := range statusAddresses(service) {
 		listed[a] = hasNodes
 	}
-	o := outcome{source: fromNodes}
 	for _, family := range service.Spec.IPFamilies {
 		nodes := slices.DeleteFunc(s.eligible(service, family), func(n node) bool { return !n.address(family).IsValid() })
 		inUse := func(n node) bool { return listed[n.address(family)] }
@@ -139,7 +155,7 @@ func (s state) assignNodes(service *corev1.Service, holders portHolders, hasNode
 		o.addresses = append(o.addresses, slices.Compact(addresses)...)
 	}
 	if len(o.addresses) > 0 {
-		for _, p := range portsOf(service) {
+		for _, p := range granted {
 			holders[p] = service
 		}
 	}

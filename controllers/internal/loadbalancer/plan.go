@@ -54,6 +54,7 @@ type update struct {
 type outcome struct {
 	addresses []netip.Addr
 	source    source
+	refused   []port // those that it does not get at the addresses
 	problem   *problem
 }
 
@@ -178,7 +179,9 @@ func (s state) status(service *corev1.Service, o outcome) (*corev1.ServiceStatus
 	status := service.Status.DeepCopy()
 	var ports []corev1.PortStatus
 	for _, p := range service.Spec.Ports {
-		ports = append(ports, corev1.PortStatus{Port: p.Port, Protocol: p.Protocol})
+		if !slices.Contains(o.refused, port{p.Port, p.Protocol}) {
+			ports = append(ports, corev1.PortStatus{Port: p.Port, Protocol: p.Protocol})
+		}
 	}
 	status.LoadBalancer.Ingress = nil
 	for _, a := range o.addresses {

@@ -120,6 +120,20 @@ func (w *world) String() string {
 	return strings.Join(append(services, objects...), " ")
 }
 
+func TestRefusedPortLeavesTheOthersWorking(t *testing.T) {
+	w := newWorld()
+	a, _ := w.get("a"), w.get("b")
+	w.settle(t)
+	a.Spec.Ports = append(a.Spec.Ports, corev1.ServicePort{Port: 22, Protocol: corev1.ProtocolTCP})
+	w.settle(t)
+	if got, want := w.String(), "a[10.0.0.1 10.0.0.2]PortReserved b[]PortInUse"; got != want {
+		t.Fatalf("got %s, want %s", got, want)
+	}
+	if ports := a.Status.LoadBalancer.Ingress[0].Ports; len(ports) != 1 || ports[0].Port != 80 {
+		t.Errorf("the status lists the ports %v, want only 80", ports)
+	}
+}
+
 func TestPlan(t *testing.T) {
 	type step struct {
 		change func(*world)
