@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -38,6 +39,20 @@ func TestClusterPolicy(t *testing.T) {
 
 		l.must(l.api.CoreV1().Services("default").Delete(l.Context(), "web", metav1.DeleteOptions{}))
 		l.expect(l.outside, "$NODE:30080", "node from $OUTSIDE")
+	})
+}
+
+func TestExternalIPCannotHideAMaster(t *testing.T) {
+	inBothFamilies(t, func(l *lab) {
+		l.serve(l.node, "master", ":80")
+		l.service(`externalIPs: ["$NODE"]`)
+		l.endpoints(podFar)
+		l.expect(l.outside, "$NODE:80", "far from $TUNNEL")
+		l.put(&discoveryv1.EndpointSlice{}, `{metadata: {name: kubernetes, namespace: default, labels: {kubernetes.io/service-name: kubernetes}},
+  ports: [{port: 80}], endpoints: [{addresses: ["$NODE"]}]}`)
+		l.expect(l.outside, "$NODE:80", "master from $OUTSIDE")
+		l.expect(l.outside, "$VIP:80", "far from $TUNNEL")
+		l.awaitEvent("web", "AddressConflict")
 	})
 }
 

@@ -45,8 +45,9 @@ type state struct {
 	mu    sync.Mutex // guards dirty, which the informers add to
 	dirty map[claims.Owner]bool
 
-	node   rules.Node
-	claims claims.Table
+	node    rules.Node
+	masters masterPorts
+	claims  claims.Table
 }
 
 func newState(c Config, h *health.Server, events record.EventRecorder) *state {
@@ -125,7 +126,7 @@ func (s *state) notify() {
 }
 
 // recompute returns the change of the table since the last call. It looks only at the objects that
-// have changed, unless the node itself has.
+// have changed, unless the node itself or the masters have.
 func (s *state) recompute() rules.Change {
 	s.mu.Lock()
 	dirty := s.dirty
@@ -135,7 +136,8 @@ func (s *state) recompute() rules.Change {
 	object := get[corev1.Node](s.nodes, cache.ObjectName{Name: s.NodeName})
 	s.health.SetEligible(object != nil && object.DeletionTimestamp == nil &&
 		!slices.ContainsFunc(object.Spec.Taints, func(t corev1.Taint) bool { return t.Key == scaleDownTaint }))
-	if node := s.describe(object); !reflect.DeepEqual(node, s.node) {
+	mastersChanged := dirty[claims.Owner{ObjectName: apiService}] && s.updateMasters()
+	if node := s.describe(object); mastersChanged || !reflect.DeepEqual(node, s.node) {
 		s.node = node
 		for _, service := range s.services.List() {
 			dirty[claims.Owner{ObjectName: cache.MetaObjectToName(service.(*corev1.Service))}] = true
@@ -183,7 +185,9 @@ func (s *state) recomputeService(owner claims.Owner) {
 		return
 	}
 	list := informer.ByIndex[discoveryv1.EndpointSlice](s.slices, byService, owner.ObjectName.String())
-	s.claims.Set(owner, service.CreationTimestamp.Time, s.node.Build([]*corev1.Service{service}, list))
+	table := s.node.Build([]*corev1.Service{service}, list)
+	s.spareMasters(owner, table)
+	s.claims.Set(owner, service.CreationTimestamp.Time, table)
 	check := health.Check{Port: int(service.Spec.HealthCheckNodePort)}
 	if check.Port != 0 {
 		check.LocalEndpoints = s.node.LocalEndpoints(list)

@@ -46,6 +46,8 @@ type Kernel struct {
 
 	wanted  rules.Table
 	written bool // the kernel has wanted; otherwise the next write replaces the tables
+	// chainLimit is the number of chains at which the tables are replaced, to drop the unused ones.
+	chainLimit int
 
 	// What Tidy has to do.
 	staleFlows   map[rules.Frontend]bool
@@ -139,7 +141,7 @@ func (k *Kernel) Update(change rules.Change) error {
 	}
 	k.wanted.Update(change)
 	// The difference cannot be written if another program has removed what it refers to.
-	if k.written && k.commit() == nil {
+	if k.written && k.chains() < k.chainLimit && k.commit() == nil {
 		return nil
 	}
 	return k.rewrite()
@@ -166,8 +168,18 @@ func (k *Kernel) rewrite() error {
 			k.noteForTidy(f, nil, &target)
 		}
 	}
-	k.orphanFlows = true
+	k.orphanFlows, k.chainLimit = true, 2*k.chains()+spareChains
 	return k.commit()
+}
+
+// spareChains keeps a table with few chains from being replaced often.
+const spareChains = 256
+
+func (k *Kernel) chains() (n int) {
+	for _, t := range k.tables {
+		n += len(t.chains)
+	}
+	return n
 }
 
 func (k *Kernel) commit() error {

@@ -277,3 +277,22 @@ func TestFlushIsNoticedAndRepaired(t *testing.T) {
 		}
 	}
 }
+
+func TestUnusedChainsAreDropped(t *testing.T) {
+	enterNamespace(t)
+	k, err := Open(serviceRange)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer k.Close()
+	web := rules.Frontend{Address: netip.MustParseAddr("10.96.0.10"), Port: 80, Protocol: corev1.ProtocolTCP}
+	for i := range spareChains + 10 {
+		target := &rules.Target{Endpoints: []netip.AddrPort{netip.MustParseAddrPort("10.1.0.1:8080")}, Affinity: time.Duration(1+i) * time.Second}
+		if err := k.Update(rules.Change{web: target}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if chains, err := k.conn.ListChainsOfTableFamily(nftables.TableFamilyIPv4); err != nil || len(chains) >= spareChains {
+		t.Errorf("one Service has left %d chains (%v)", len(chains), err)
+	}
+}
