@@ -20,9 +20,12 @@ import (
 // Controller allocates the pod CIDRs of all nodes.
 type Controller struct {
 	reconcile.Config
-	loop  *reconcile.Loop[cache.ObjectName]
-	nodes corelisters.NodeLister
+	loop        *reconcile.Loop[cache.ObjectName]
+	nodes       corelisters.NodeLister
+	*allocation // a pointer, because Controller is released as a comparable type
+}
 
+type allocation struct {
 	mu    sync.Mutex // guards pools: the event handler releases while the worker allocates
 	pools []*ranges  // one for each IP family, the primary first
 }
@@ -37,7 +40,7 @@ func New(cfg reconcile.Config, all netip.Prefix, bits int) (*Controller, error) 
 // ignored.
 func NewDualStack(cfg reconcile.Config, primary, secondary Pool) (*Controller, error) {
 	nodes := cfg.Informers.Core().V1().Nodes()
-	c := &Controller{Config: cfg, nodes: nodes.Lister()}
+	c := &Controller{Config: cfg, nodes: nodes.Lister(), allocation: &allocation{}}
 	pools := []Pool{primary}
 	if secondary.Range.IsValid() {
 		pools = append(pools, secondary)
