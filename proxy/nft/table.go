@@ -6,6 +6,7 @@ import (
 
 	"github.com/google/nftables"
 	"golang.org/x/sys/unix"
+	corev1 "k8s.io/api/core/v1"
 
 	"github.com/xebec-io/xebec/internal/nftexpr"
 	"github.com/xebec-io/xebec/internal/nftwatch"
@@ -155,7 +156,10 @@ func (t *table) count(f rules.Frontend, target rules.Target, sign int) {
 	if len(target.Endpoints) == 0 && !target.Drop {
 		add(t.refused, key, "")
 	}
-	if t.ipvs && target.Kind != rules.HostPort {
+	// The kernel cannot send an ICMP error for a packet that was routed to IPVS, because it would
+	// come from an address that the node does not have.
+	refusedByICMP := len(target.Endpoints) == 0 && f.Protocol == corev1.ProtocolUDP
+	if t.ipvs && target.Kind != rules.HostPort && !refusedByICMP {
 		add(t.virtual, key, "")
 	}
 	if target.Restricted {

@@ -21,9 +21,11 @@ func TestIPVSServices(t *testing.T) {
 		"ClusterPolicy", "LocalPolicies", "SourceRanges", "Topology", "UDPFlows", "HostPorts", "RulesReturn", "MarkIsCleared",
 		"ModeNoneKeepsOnlyHostPorts", "ChangeOfMode",
 	} {
-		if out, err := g.try("/root/proxy.test -mode ipvs -patience 3s -test.run '^Test" + name + "$'"); err != nil {
-			t.Errorf("%s: %v\n%s", name, err, out)
-		}
+		t.Run(name, func(t *testing.T) {
+			if out, err := g.try("/root/proxy.test -mode ipvs -patience 3s -test.run '^Test" + name + "$'"); err != nil {
+				t.Errorf("%v\n%s", err, out)
+			}
+		})
 	}
 }
 
