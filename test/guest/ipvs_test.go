@@ -41,10 +41,10 @@ func TestIPVSCluster(t *testing.T) {
 	g.run(servers + " | grep -E ':1F90 +Masq +1 +[0-9]+ +[1-9]'") // an endpoint has had a connection
 
 	// Packets that IPVS forwards are subject to policies. The client is on no Service's list.
-	g.run("xebec kubectl run client --image busybox:test -- sleep 9999")
-	g.eventually("the client runs", g.succeeds("pgrep -fx 'sleep 9999'"))
+	g.run("xebec kubectl run client --image busybox:test -- busybox sleep 9999")
+	g.eventually("the client runs", g.succeeds("pgrep -fx 'busybox sleep 9999'"))
 	address := g.run("xebec kubectl get service web -o jsonpath={.spec.clusterIP}")
-	fetch := g.succeeds(`nsenter --target "$(pgrep -fx 'sleep 9999')" --net curl -sf --noproxy '*' -m 10 http://` + address)
+	fetch := g.succeeds(`nsenter --target "$(pgrep -fx 'busybox sleep 9999')" --net curl -sf --noproxy '*' -m 10 http://` + address)
 	blocked := func() error {
 		if fetch() == nil {
 			return errors.New("the Service answers")
