@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"sync"
 	"time"
+	"regexp"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -181,12 +182,12 @@ func (p *pods) wakeAll() {
 // sandboxes or files on the node.
 func (p *pods) adoptOrphans(ctx context.Context) error {
 	left := map[types.UID]*corev1.Pod{}
-	dirs, err := os.ReadDir(p.kubelet.podsDir())
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
+	uids, err := p.kubelet.podsWithFiles()
+	if err != nil {
 		return err
 	}
-	for _, d := range dirs {
-		left[types.UID(d.Name())] = &corev1.Pod{ObjectMeta: metav1.ObjectMeta{UID: types.UID(d.Name())}}
+	for _, uid := range uids {
+		left[uid] = &corev1.Pod{ObjectMeta: metav1.ObjectMeta{UID: uid}}
 	}
 	sandboxes, err := p.kubelet.runtime.sandboxes(ctx, "")
 	if err != nil {
@@ -212,6 +213,32 @@ func (p *pods) adoptOrphans(ctx context.Context) error {
 		p.start(w)
 	}
 	return nil
+}
+
+// logDirName matches the names that podLogDir gives, and captures the UID.
+var logDirName = regexp.MustCompile(`^[^_]+_[^_]+_([0-9a-f-]{32,36})$`)
+
+// podsWithFiles lists the pods that have a directory or logs. Logs can be all that is left: the
+// kubelet may die between the two removals, and the runtime recreates the directory of a log that
+// it opens.
+func (k *Kubelet) podsWithFiles() (uids []types.UID, _ error) {
+	dirs, err := os.ReadDir(k.podsDir())
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return nil, err
+	}
+	for _, d := range dirs {
+		uids = append(uids, types.UID(d.Name()))
+	}
+	logs, err := os.ReadDir(k.LogDir)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return nil, err
+	}
+	for _, d := range logs {
+		if match := logDirName.FindStringSubmatch(d.Name()); match != nil {
+			uids = append(uids, types.UID(match[1]))
+		}
+	}
+	return uids, nil
 }
 
 // sandboxPod reconstructs enough of a pod from its sandbox to stop it.
