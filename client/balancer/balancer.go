@@ -13,11 +13,11 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"math/rand/v2"
 	"net"
 	"slices"
 	"sync"
 	"time"
-	"math/rand/v2"
 
 	"golang.org/x/sync/errgroup"
 

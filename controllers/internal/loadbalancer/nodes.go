@@ -1,10 +1,10 @@
 package loadbalancer
 
 import (
+	"cmp"
 	"hash/crc32"
 	"net/netip"
 	"slices"
-	"cmp"
 
 	corev1 "k8s.io/api/core/v1"
 )
