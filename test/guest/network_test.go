@@ -51,5 +51,7 @@ func TestKernelWireGuard(t *testing.T) {
 	}
 
 	g.run("xebec down; rm -rf /root/.kube")
+	// The kernel destroys a namespace's devices in the background. Each has a thread of this name.
+	g.eventually("the WireGuard devices are gone", g.succeeds("! pgrep '^wg-crypt'"))
 	g.checkState(before)
 }

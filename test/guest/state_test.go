@@ -17,7 +17,7 @@ var stateScripts = map[string]string{
 	"route":   "ip -4 route show table all; ip -6 route show root fd00::/8; ip rule",
 	"rule":    "nft --stateless list ruleset",
 	"cgroup":  "find /sys/fs/cgroup -mindepth 1 -maxdepth 1 -type d ! -name '*.mount'",
-	"process": "pgrep -a 'xebec|containerd|pause|httpd' || true",
+	"process": "pgrep -a 'xebec|containerd|pause|httpd' 2>/dev/null | grep -v kworker/ || true",
 }
 
 // state describes the host, for checkState.
