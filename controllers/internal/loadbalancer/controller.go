@@ -23,7 +23,6 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 	corelisters "k8s.io/client-go/listers/core/v1"
 	networkinglisters "k8s.io/client-go/listers/networking/v1"
-	"k8s.io/client-go/tools/cache"
 
 	"github.com/xebec-io/xebec/controllers/reconcile"
 	"github.com/xebec-io/xebec/internal/addresspool"
@@ -37,7 +36,6 @@ const (
 	roundTimeout = 2 * time.Minute
 	// maxRetryDelay caps the back-off, which all Services share with one whose writes keep failing.
 	maxRetryDelay = 5 * time.Second
-	byService     = "loadBalancerService"
 )
 
 // Controller keeps the statuses of Services and the IPAddress objects of the pool.
@@ -49,7 +47,7 @@ type Controller struct {
 	nodes      corelisters.NodeLister
 	configMaps corelisters.ConfigMapLister
 	addresses  networkinglisters.IPAddressLister
-	slices     cache.Indexer
+	slices     informer.ByLabels[*discoveryv1.EndpointSlice]
 
 	rejected string // the resourceVersion of the invalid ConfigMap that was last reported
 }
@@ -60,7 +58,7 @@ func New(cfg reconcile.Config, cluster Cluster) (*Controller, error) {
 	endpoints := cfg.Informers.Discovery().V1().EndpointSlices().Informer()
 	c := &Controller{
 		cfg: cfg, cluster: cluster, services: core.Services().Lister(), nodes: core.Nodes().Lister(),
-		configMaps: core.ConfigMaps().Lister(), addresses: addresses.Lister(), slices: endpoints.GetIndexer(),
+		configMaps: core.ConfigMaps().Lister(), addresses: addresses.Lister(), slices: informer.IndexLabels[*discoveryv1.EndpointSlice](endpoints),
 	}
 	c.Loop = reconcile.NewLoop(cfg, "loadbalancer", 1, c.sync)
 	addIf := func(matters bool) {
@@ -69,9 +67,6 @@ func New(cfg reconcile.Config, cluster Cluster) (*Controller, error) {
 		}
 	}
 	return c, errors.Join(
-		informer.AddIndex(endpoints, byService, func(s *discoveryv1.EndpointSlice) []string {
-			return []string{cache.NewObjectName(s.Namespace, s.Labels[discoveryv1.LabelServiceName]).String()}
-		}),
 		reconcile.Watch(c.Loop, core.Services().Informer(), func(old, new *corev1.Service) { addIf(relevant(old) || relevant(new)) }),
 		reconcile.Watch(c.Loop, core.Nodes().Informer(), func(old, new *corev1.Node) { addIf(!reflect.DeepEqual(summarize(old), summarize(new))) }),
 		reconcile.Watch(c.Loop, addresses.Informer(), func(old, new *networkingv1.IPAddress) { addIf(managed(old) || managed(new)) }),
@@ -139,7 +134,7 @@ func (c *Controller) cached() state {
 	services, _ := c.services.List(labels.Everything())
 	s.services = slices.DeleteFunc(services, func(service *corev1.Service) bool { return !relevant(service) })
 	s.addresses, _ = c.addresses.List(labels.Everything())
-	for _, slice := range informer.ByIndex[discoveryv1.EndpointSlice](c.slices, byService, "default/kubernetes") {
+	for _, slice := range c.slicesOf(metav1.NamespaceDefault, "kubernetes") {
 		for _, e := range slice.Endpoints {
 			a, _ := netip.ParseAddr(e.Addresses[0]) // the API requires one
 			s.masters = append(s.masters, a)
@@ -185,9 +180,13 @@ func (c *Controller) refresh(ctx context.Context, s *state) error {
 	return nil
 }
 
+func (c *Controller) slicesOf(namespace, service string) []*discoveryv1.EndpointSlice {
+	return c.slices.Select(namespace, labels.SelectorFromValidatedSet(labels.Set{discoveryv1.LabelServiceName: service}))
+}
+
 func (c *Controller) endpointNodes(service *corev1.Service, family corev1.IPFamily) map[string]bool {
 	nodes := map[string]bool{}
-	for _, slice := range informer.ByIndex[discoveryv1.EndpointSlice](c.slices, byService, nameOf(service).String()) {
+	for _, slice := range c.slicesOf(service.Namespace, service.Name) {
 		for _, e := range slice.Endpoints {
 			if string(slice.AddressType) == string(family) && e.NodeName != nil && (e.Conditions.Ready == nil || *e.Conditions.Ready) {
 				nodes[*e.NodeName] = true
