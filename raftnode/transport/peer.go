@@ -32,7 +32,8 @@ type peer struct {
 	addresses  []string   // from the cluster's member list
 	advertised []string   // as advertised in the member's own handshake
 	// Messages without entries are urgent and are sent first. A heartbeat queued behind megabytes
-	// of entries would arrive too late.
+	// of entries would arrive too late. An empty MsgApp stays in line, because it refers to the
+	// entries before it: the follower would reject it, and the leader would send those again.
 	urgent, entries []*raftpb.Message
 	bytes           int
 	wake            chan struct{} // holds a token if a message was queued
@@ -75,7 +76,7 @@ func (p *peer) put(m *raftpb.Message) {
 		p.mu.Unlock()
 		return
 	}
-	if len(m.GetEntries()) == 0 {
+	if len(m.GetEntries()) == 0 && m.GetType() != raftpb.MsgApp {
 		p.urgent = append(p.urgent, m)
 	} else {
 		p.entries = append(p.entries, m)
