@@ -78,8 +78,12 @@ func (s *scheduler) podChanged(old, new *corev1.Pod) {
 
 func (s *scheduler) podEnded(uid types.UID) {
 	s.dequeue(uid)
+	preemptors := s.state.preemptorsOf(uid)
 	if s.state.removePod(uid) {
 		s.queue.wake(framework.PodGone, time.Now())
+	}
+	for _, preemptor := range preemptors { // their attempts did not fail, so they need no back-off
+		s.queue.expedite(preemptor, time.Now())
 	}
 }
 

@@ -202,6 +202,20 @@ func (s *state) removePod(uid types.UID) bool {
 	return s.take(uid)
 }
 
+// preemptorsOf returns the pods that have preempted a pod and wait for it to end.
+func (s *state) preemptorsOf(victim types.UID) (preemptors []types.UID) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if p := s.pods[victim]; p != nil {
+		for _, nominee := range s.nominations.on(p.node) {
+			if slices.Contains(s.nominations.of(nominee.UID).victims, victim) {
+				preemptors = append(preemptors, nominee.UID)
+			}
+		}
+	}
+	return preemptors
+}
+
 // forget drops an assumed pod whose binding failed. A pod that the API shows as bound stays.
 func (s *state) forget(uid types.UID) {
 	s.mu.Lock()

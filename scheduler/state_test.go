@@ -76,3 +76,28 @@ func TestState(t *testing.T) {
 		}
 	}
 }
+
+func TestPreemptorSkipsBackoff(t *testing.T) {
+	s, now := &scheduler{state: newState(framework.Snapshot{}), queue: newQueue(time.Hour, time.Hour)}, time.Now()
+	pod := func(uid types.UID, node string) *framework.Pod {
+		return &framework.Pod{Pod: &corev1.Pod{ObjectMeta: metav1.ObjectMeta{UID: uid}, Spec: corev1.PodSpec{NodeName: node}}}
+	}
+	s.state.setPod(pod("victim", "n"))
+	s.state.setPod(pod("bystander", "n"))
+	for _, uid := range []types.UID{"preemptor", "other"} {
+		s.queue.set(pod(uid, ""), now)
+		e, _ := s.queue.take(now)
+		s.queue.markUnschedulable(e, framework.PodGone, now)
+	}
+	s.nominate("preemptor", nomination{pod: pod("preemptor", ""), node: "n", victims: []types.UID{"victim"}})
+	for _, step := range []struct{ ends, active types.UID }{{"bystander", ""}, {"victim", "preemptor"}, {"unknown", ""}} {
+		s.podEnded(step.ends)
+		var active types.UID
+		if e, _ := s.queue.take(time.Now()); e != nil {
+			active = e.pod.UID
+		}
+		if active != step.active {
+			t.Errorf("after the end of %s, %q is active, want %q", step.ends, active, step.active)
+		}
+	}
+}
