@@ -22,8 +22,6 @@ const (
 	// admissionDelay precedes the first pass. Another master may admit an object until it learns that
 	// the namespace is terminating, and that object must not outlive the namespace.
 	admissionDelay = 5 * time.Second
-	// pollInterval is the time between two passes over a namespace that is not empty yet.
-	pollInterval = time.Second
 	// pageSize limits the objects in one list response.
 	pageSize = 500
 )
@@ -86,7 +84,7 @@ func (c *Controller) reconcile(ctx context.Context, k key) error {
 		return err
 	}
 	if !empty(found, discoveryErr) {
-		c.loop.AddAfter(k, pollInterval)
+		c.loop.AddAfter(k, pollInterval(time.Since(ns.DeletionTimestamp.Time)))
 		return nil
 	}
 	ns.Spec.Finalizers = slices.DeleteFunc(ns.Spec.Finalizers, func(f corev1.FinalizerName) bool { return f == corev1.FinalizerKubernetes })

@@ -79,3 +79,9 @@ func describe(old []corev1.NamespaceCondition, found []content, discovery error,
 		"ContentHasNoFinalizers", "All content-preserving finalizers finished")
 	return conditions
 }
+
+// pollInterval returns the time until the next pass over a namespace that has been terminating for so
+// long. A pass makes a request for every resource, so it backs off for a namespace that is stuck.
+func pollInterval(terminating time.Duration) time.Duration {
+	return min(max(time.Second, terminating/30), 30*time.Second)
+}

@@ -41,3 +41,13 @@ func TestDescribe(t *testing.T) {
 		}
 	}
 }
+
+func TestStuckNamespaceBacksOff(t *testing.T) {
+	for terminating, want := range map[time.Duration]time.Duration{
+		-time.Hour: time.Second, 30 * time.Second: time.Second, 5 * time.Minute: 10 * time.Second, 24 * time.Hour: 30 * time.Second,
+	} {
+		if got := pollInterval(terminating); got != want {
+			t.Errorf("after %s: got %s, want %s", terminating, got, want)
+		}
+	}
+}
