@@ -56,7 +56,8 @@ type ownerLookup struct {
 	uid             types.UID
 }
 
-// New builds the controller. It accesses all resources through objects.
+// New builds the controller. It accesses all resources through objects, except that it watches pods
+// through cfg.Informers if that is set.
 func New(cfg reconcile.Config, objects metadata.Interface) (*Controller, error) {
 	c := &Controller{Config: cfg, objects: objects, graph: newGraph(), absent: lru.New(absentCacheSize)}
 	c.loop = reconcile.NewLoop(cfg, "garbagecollector", workers, c.reconcile)
@@ -80,6 +81,9 @@ func New(cfg reconcile.Config, objects metadata.Interface) (*Controller, error) 
 				c.enqueue(c.graph.remove(uid))
 			}
 		},
+	}
+	if cfg.Informers != nil {
+		c.monitors.pods = cfg.Informers.Core().V1().Pods().Informer()
 	}
 	return c, nil
 }

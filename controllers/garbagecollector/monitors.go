@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/client-go/discovery"
@@ -21,6 +22,7 @@ import (
 type monitors struct {
 	server  discovery.DiscoveryInterface
 	objects metadata.Interface
+	pods    cache.SharedInformer // of the other controllers, which saves a copy of each pod; may be nil
 	changed func(resource schema.GroupVersionResource, old, new *metav1.PartialObjectMetadata)
 	dropped func(resource schema.GroupVersionResource) // the resource is no longer served
 
@@ -89,19 +91,36 @@ func (m *monitors) refresh(ctx context.Context) error {
 }
 
 func (m *monitors) start(ctx context.Context, r schema.GroupVersionResource) error {
-	source := metadatainformer.NewFilteredMetadataInformer(m.objects, r, metav1.NamespaceAll, 0, cache.Indexers{}, nil).Informer()
-	if err := source.SetTransform(trim); err != nil {
-		return fmt.Errorf("watch %s: %w", r.GroupResource(), err)
-	}
 	ctx, stop := context.WithCancel(ctx)
-	synced, err := informer.Watch(ctx, source, func(old, new *metav1.PartialObjectMetadata) { m.changed(r, old, new) })
+	synced, err := m.watch(ctx, r)
 	if err != nil {
 		stop()
-		return err
+		return fmt.Errorf("watch %s: %w", r.GroupResource(), err)
 	}
 	m.running[r] = &monitor{stop: stop, synced: synced}
-	m.all.Go(func() { source.RunWithContext(ctx) })
 	return nil
+}
+
+func (m *monitors) watch(ctx context.Context, r schema.GroupVersionResource) (cache.InformerSynced, error) {
+	if m.pods != nil && r == corev1.SchemeGroupVersion.WithResource("pods") {
+		return informer.Watch(ctx, m.pods, func(old, new *corev1.Pod) { m.changed(r, metadataOf(old), metadataOf(new)) })
+	}
+	source := metadatainformer.NewFilteredMetadataInformer(m.objects, r, metav1.NamespaceAll, 0, cache.Indexers{}, nil).Informer()
+	if err := source.SetTransform(trim); err != nil {
+		return nil, err
+	}
+	synced, err := informer.Watch(ctx, source, func(old, new *metav1.PartialObjectMetadata) { m.changed(r, old, new) })
+	if err == nil {
+		m.all.Go(func() { source.RunWithContext(ctx) })
+	}
+	return synced, err
+}
+
+func metadataOf(pod *corev1.Pod) *metav1.PartialObjectMetadata {
+	if pod == nil {
+		return nil
+	}
+	return &metav1.PartialObjectMetadata{ObjectMeta: pod.ObjectMeta}
 }
 
 // trim drops the metadata that the graph does not need.
