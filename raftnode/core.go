@@ -65,6 +65,7 @@ type Core struct {
 
 	proposals       proposals
 	reads           reads
+	acks            acks
 	failureDetector failureDetector
 	ready           Ready // accumulates work between calls to Ready
 }
@@ -496,6 +497,7 @@ func (c *Core) collect(rd raft.Ready) {
 				c.appending++
 				c.last = m.GetEntries()[n-1].GetIndex()
 			}
+			c.acks.filter(c, m)
 			c.ready.Appends = append(c.ready.Appends, m)
 		case m.GetTo() == raft.LocalApplyThread:
 			c.ready.Applies = append(c.ready.Applies, m)

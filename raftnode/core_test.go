@@ -22,6 +22,7 @@ import (
 //	active ID                 the members that the leader considers active, and the others' ticks of silence
 //	ready ID                  the Core's pending work; it is kept until a later command performs it
 //	append ID                 makes its log durable, and sends the responses
+//	sent ID                   its messages that have not been delivered
 //	apply ID                  applies
 //	deliver FROM TO           delivers all messages on that link; also: drop, double
 //	settle [without=ID]       does everything until nothing is left, and shows what was applied
@@ -116,6 +117,12 @@ func (l *lab) run(t *testing.T, d *datadriven.TestData) error {
 				fmt.Fprintf(&l.out, "%d\n", peer.id)
 			} else {
 				fmt.Fprintf(&l.out, "not %d for %d ticks\n", peer.id, p.Silence)
+			}
+		}
+	case "sent":
+		for _, message := range l.network {
+			if message.GetFrom() == id {
+				fmt.Fprintf(&l.out, "%s %d to %d\n", message.GetType(), message.GetIndex(), message.GetTo())
 			}
 		}
 	case "disconnect":
