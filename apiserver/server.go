@@ -95,6 +95,8 @@ type Config struct {
 
 // Server is the API server of one master.
 type Server struct {
+	podModels podModels // for SharedPods
+
 	config       Config
 	table        *registry.Table
 	cache        *cache.Cache

@@ -6,16 +6,20 @@ import (
 	"strconv"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/apis/meta/internalversion"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/watch"
 	clientcache "k8s.io/client-go/tools/cache"
 
 	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/apiserver/cache"
+	"github.com/xebec-io/xebec/apiserver/internal/intern"
+	"github.com/xebec-io/xebec/apiserver/registry"
 	"github.com/xebec-io/xebec/apiserver/rest"
 )
 
@@ -28,6 +32,25 @@ const sharedListTimeout = time.Minute
 func (s *Server) SharedPods() clientcache.ListerWatcher { return sharedPods{s} }
 
 type sharedPods struct{ *Server }
+
+type podModels = intern.Models[podFamily, corev1.Pod]
+
+// podFamily identifies pods that are likely to be nearly equal.
+type podFamily struct {
+	namespace string
+	owner     types.UID
+	phase     corev1.PodPhase
+}
+
+// compact makes a pod share memory with another of its family.
+func (s sharedPods) compact(obj registry.Object) registry.Object {
+	pod := obj.(*corev1.Pod)
+	family := podFamily{namespace: pod.Namespace, phase: pod.Status.Phase}
+	if owner := metav1.GetControllerOfNoCopy(pod); owner != nil {
+		family.owner = owner.UID
+	}
+	return s.podModels.Share(family, pod)
+}
 
 func (s sharedPods) kind() *cache.Kind {
 	return s.cache.Kind(s.table.View().Named(schema.GroupResource{Resource: "pods"}))
@@ -56,7 +79,7 @@ func (s sharedPods) ListWithContext(ctx context.Context, _ metav1.ListOptions) (
 	list.ResourceVersion = strconv.FormatInt(int64(state.Revision), 10)
 	state.Range(kind.Prefix, "", func(o *cache.Object) bool {
 		var obj runtime.Object
-		obj, err = o.Shared()
+		obj, err = o.Shared(s.compact)
 		list.Items = append(list.Items, obj)
 		return err == nil
 	})
@@ -86,7 +109,7 @@ func (s sharedPods) WatchWithContext(ctx context.Context, o metav1.ListOptions) 
 			case <-ctx.Done():
 			}
 		}()
-		if err := forwardEvents(ctx, watcher, out); err != nil {
+		if err := s.forwardEvents(ctx, watcher, out); err != nil {
 			sendEvent(ctx, out, watch.Event{Type: watch.Error, Object: new(rest.StatusOf(err))})
 		}
 	}()
@@ -95,7 +118,7 @@ func (s sharedPods) WatchWithContext(ctx context.Context, o metav1.ListOptions) 
 
 var eventTypes = [...]watch.EventType{cache.Added: watch.Added, cache.Modified: watch.Modified, cache.Deleted: watch.Deleted}
 
-func forwardEvents(ctx context.Context, watcher *cache.Watcher, out chan<- watch.Event) error {
+func (s sharedPods) forwardEvents(ctx context.Context, watcher *cache.Watcher, out chan<- watch.Event) error {
 	var buffer []cache.Event
 	for ctx.Err() == nil {
 		events, _, more, err := watcher.Poll(buffer[:0])
@@ -103,7 +126,7 @@ func forwardEvents(ctx context.Context, watcher *cache.Watcher, out chan<- watch
 			return err
 		}
 		for _, e := range events {
-			obj, err := e.Object.Shared()
+			obj, err := e.Object.Shared(s.compact)
 			if err != nil {
 				return err
 			}

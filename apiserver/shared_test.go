@@ -6,9 +6,11 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/internalversion"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/informers"
+	"k8s.io/client-go/tools/cache"
 
 	"github.com/xebec-io/xebec/apiserver/apitest"
 	"github.com/xebec-io/xebec/internal/informer"
@@ -58,5 +60,27 @@ func TestInformersShareDecodedPods(t *testing.T) {
 	}
 	must(nil, pods.Delete(ctx, "a", metav1.DeleteOptions{}))
 	for next() != nil { // a deletion may first set the timestamp
+	}
+}
+
+func TestSharedPodsShareMemory(t *testing.T) {
+	s := apitest.Start(t)
+	for range 2 {
+		pod := &corev1.Pod{
+			ObjectMeta: metav1.ObjectMeta{GenerateName: "web-"},
+			Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: "c", Image: "i", Args: []string{"serve"}}}},
+		}
+		if _, err := s.CoreV1().Pods("default").Create(t.Context(), pod, metav1.CreateOptions{}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	list, err := cache.ToListerWithContext(s.SharedPods()).ListWithContext(t.Context(), metav1.ListOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	pods := list.(*internalversion.List).Items
+	a, b := pods[0].(*corev1.Pod), pods[1].(*corev1.Pod)
+	if a.Name == b.Name || &a.Spec.Containers[0].Args[0] != &b.Spec.Containers[0].Args[0] {
+		t.Errorf("%s and %s have separate copies of equal fields", a.Name, b.Name)
 	}
 }

@@ -62,11 +62,12 @@ func (l *lazy[T]) get(keep bool, compute func() (T, error)) (T, error) {
 	defer l.making.Unlock()
 	if o = cmp.Or(l.Load(), l.transient.Value()); o == nil {
 		o = &outcome[T]{}
-		if o.value, o.err = compute(); keep {
-			l.Store(o)
-		} else {
+		if o.value, o.err = compute(); !keep {
 			l.transient = weak.Make(o)
 		}
+	}
+	if keep {
+		l.Store(o)
 	}
 	return o.value, o.err
 }
@@ -98,10 +99,23 @@ func version(r kv.Revision) string {
 // is shared and must not be modified.
 func (o *Object) Decoded() (registry.Object, error) { return o.decoded.get(!o.resource.Large, o.load) }
 
-// Shared is Decoded for a caller that keeps the result for as long as this revision is current.
-func (o *Object) Shared() (registry.Object, error) {
-	o.shared.Store(true)
-	return o.Decoded()
+// Shared is Decoded for a caller that keeps the result for as long as this revision is current. The
+// first call replaces the decoded form with the result of compact, an equal object that needs less
+// memory. compact must not modify its argument.
+func (o *Object) Shared(compact func(registry.Object) registry.Object) (registry.Object, error) {
+	obj, err := o.Decoded()
+	if err != nil {
+		return nil, err
+	}
+	o.decoded.making.Lock()
+	defer o.decoded.making.Unlock()
+	if !o.shared.Swap(true) {
+		obj = compact(obj)
+		o.decoded.Store(&outcome[registry.Object]{value: obj})
+	} else if current := o.decoded.Load(); current != nil {
+		obj = current.value // another caller may have compacted it meanwhile
+	}
+	return obj, nil
 }
 
 func (o *Object) load() (registry.Object, error) {
@@ -117,10 +131,10 @@ func (o *Object) load() (registry.Object, error) {
 func (o *Object) cheap() bool { return o.resource.Unmarshal == nil }
 
 // decodeOnce is Decoded for callers that only encode the result. It does not keep the decoded form,
-// which is several times as large and full of pointers.
+// which is several times as large and full of pointers. A reader that follows at once still finds it.
 func (o *Object) decodeOnce() (registry.Object, error) {
-	if o.cheap() && o.decoded.Load() == nil {
-		return o.load()
+	if o.cheap() {
+		return o.decoded.get(false, o.load)
 	}
 	return o.Decoded()
 }
