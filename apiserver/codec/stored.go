@@ -62,16 +62,30 @@ func Wrap(m runtime.ProtobufReverseMarshaller, meta runtime.TypeMeta) ([]byte, e
 	return AppendTail(b), nil
 }
 
+// objectField is the number of the object in its envelope.
+const objectField = 2
+
 // Unwrap decodes an envelope. The object's bytes share memory with b.
 func Unwrap(b []byte) (runtime.TypeMeta, []byte, error) {
 	if !bytes.HasPrefix(b, magic) {
 		return runtime.TypeMeta{}, nil, fmt.Errorf("provided data does not appear to be a protobuf message, expected prefix %v", magic)
 	}
+	// Unknown.Unmarshal would copy the object, so it gets only the other fields.
 	var u runtime.Unknown
-	if err := u.Unmarshal(b[len(magic):]); err != nil {
-		return runtime.TypeMeta{}, nil, err
+	var raw []byte
+	for b = b[len(magic):]; len(b) > 0; {
+		number, kind, size := protowire.ConsumeField(b)
+		if size < 0 {
+			size = len(b) // Unmarshal words the error as Kubernetes does
+		}
+		if number == objectField && kind == protowire.BytesType {
+			raw = content(b[:size], objectField)
+		} else if err := u.Unmarshal(b[:size]); err != nil {
+			return runtime.TypeMeta{}, nil, err
+		}
+		b = b[size:]
 	}
-	return u.TypeMeta, u.Raw, nil
+	return u.TypeMeta, raw, nil
 }
 
 // Encrypted is the prefix of every encrypted value. Package encryption defines the rest.

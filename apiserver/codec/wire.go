@@ -39,11 +39,10 @@ func Splice(m runtime.ProtobufReverseMarshaller, value []byte) (Spliced, error) 
 // Text extracts one string field from a stored object without decoding it. path holds the protobuf
 // field numbers. ok is false if the value is not protobuf or lacks the field.
 func Text(value []byte, path []protowire.Number) (text string, ok bool) {
-	const object = 2 // the object's field number in the envelope
 	if value, ok = bytes.CutPrefix(value, magic); !ok {
 		return "", false
 	}
-	value = content(value, object)
+	value = content(value, objectField)
 	for _, number := range path {
 		value = content(value, number)
 	}
