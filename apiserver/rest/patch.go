@@ -197,8 +197,11 @@ func (p *patch) applyStrategic(old, obj runtime.Object) error {
 	default:
 		return err
 	}
+	if err = runtime.DefaultUnstructuredConverter.FromUnstructuredWithValidation(after, obj, true); err == nil && len(strict) == 0 {
+		return nil
+	}
 	shown := fmt.Sprintf("%+v", changes)
-	if err := runtime.DefaultUnstructuredConverter.FromUnstructuredWithValidation(after, obj, true); err != nil {
+	if err != nil {
 		unknown, ok := runtime.AsStrictDecodingError(err)
 		if !ok {
 			return invalidPatch(shown, err)

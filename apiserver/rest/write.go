@@ -1,8 +1,11 @@
 package rest
 
 import (
+	"context"
 	"errors"
 	"net/http"
+	"slices"
+	"sync/atomic"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -12,9 +15,11 @@ import (
 	"github.com/xebec-io/xebec/apiserver/audit"
 	"github.com/xebec-io/xebec/apiserver/authn"
 	"github.com/xebec-io/xebec/apiserver/authz"
+	"github.com/xebec-io/xebec/apiserver/cache"
 	"github.com/xebec-io/xebec/apiserver/codec"
 	"github.com/xebec-io/xebec/apiserver/registry"
 	"github.com/xebec-io/xebec/apiserver/write"
+	"github.com/xebec-io/xebec/internal/component"
 )
 
 func (c *call) create() error {
@@ -145,7 +150,12 @@ func (c *call) deleteOptions() (*metav1.DeleteOptions, error) {
 	return o, invalidOptions(o, metav1validation.ValidateDeleteOptions(o))
 }
 
-// deleteCollection deletes, one by one, the objects that a list with the same options returns.
+// deleteWorkers is the number of a collection's objects that are deleted at once. Their writes share
+// an fsync.
+const deleteWorkers = 16
+
+// deleteCollection deletes the objects that a list with the same options returns. It starts no
+// further deletion after one has failed.
 func (c *call) deleteCollection() error {
 	o, err := c.deleteOptions()
 	if err != nil {
@@ -156,24 +166,38 @@ func (c *call) deleteCollection() error {
 	if err != nil {
 		return err
 	}
-	deleted := &page{ListMeta: p.ListMeta}
-	for _, object := range p.objects {
-		obj, err := object.Decoded()
-		if err != nil {
+	deleted := make([]*cache.Object, len(p.objects))
+	var next atomic.Int64
+	workers, failed := component.WithContext(c.context())
+	for range min(deleteWorkers, len(deleted)) {
+		workers.Go(func() (err error) {
+			for i := int(next.Add(1)) - 1; i < len(deleted) && err == nil; i = int(next.Add(1)) - 1 {
+				if err = context.Cause(failed); err == nil {
+					deleted[i], err = c.deleteListed(p.objects[i], o)
+				}
+			}
 			return err
-		}
-		t := c.target(o.DryRun, "")
-		t.Namespace, t.Name = obj.GetNamespace(), obj.GetName()
-		last, _, err := c.api.Writer.Delete(c.context(), t, o.DeepCopy())
-		if apierrors.IsNotFound(err) {
-			continue
-		}
-		if err != nil {
-			return err
-		}
-		deleted.objects = append(deleted.objects, last)
+		})
 	}
-	return c.page(deleted)
+	if err := workers.Wait(); err != nil {
+		return err
+	}
+	return c.page(&page{ListMeta: p.ListMeta, objects: slices.DeleteFunc(deleted, func(o *cache.Object) bool { return o == nil })})
+}
+
+// deleteListed returns nil if the object is gone already.
+func (c *call) deleteListed(listed *cache.Object, o *metav1.DeleteOptions) (*cache.Object, error) {
+	obj, err := listed.Decoded()
+	if err != nil {
+		return nil, err
+	}
+	t := c.target(o.DryRun, "")
+	t.Namespace, t.Name = obj.GetNamespace(), obj.GetName()
+	last, _, err := c.api.Writer.Delete(c.context(), t, o.DeepCopy())
+	if apierrors.IsNotFound(err) {
+		return nil, nil
+	}
+	return last, err
 }
 
 // stored reads an object of the core group from the store.
