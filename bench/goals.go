@@ -136,15 +136,20 @@ var goals = slices.Concat(
 	},
 )
 
-// verdicts has a line for each goal whose figures were measured, or none at all.
+// verdicts has a line for each goal whose figures were measured, or none at all. The first system
+// is ours. There may be several peers, each with rows of its own.
 func verdicts(goals []goal, samples []Sample) []string {
 	systems := grouped(samples, func(s Sample) string { return s.System })
-	if len(systems) != 2 {
+	if len(systems) < 2 {
 		return nil
 	}
-	lines, reached := [][]string{{"", "", systems[0][0].System, systems[1][0].System, "ratio", "goal"}}, 0
+	peers, peerName := slices.Concat(systems[1:]...), systems[1][0].System
+	if len(systems) > 2 {
+		peerName = "peer"
+	}
+	lines, reached := [][]string{{"", "", systems[0][0].System, peerName, "ratio", "goal"}}, 0
 	for _, g := range goals {
-		ours, theirs := figure(systems[0], g.row, g.column), figure(systems[1], g.row, g.column)
+		ours, theirs := figure(systems[0], g.row, g.column), figure(peers, g.row, g.column)
 		base := figure(systems[0], g.beside, g.column)
 		if ours == 0 || theirs == 0 || g.beside != "" && base == 0 {
 			continue

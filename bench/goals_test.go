@@ -66,3 +66,14 @@ func TestSelect(t *testing.T) {
 		t.Errorf("selected %q, want %q", got, want)
 	}
 }
+
+func TestVerdictsOfSeveralBenchmarks(t *testing.T) {
+	samples := []Sample{
+		{System: "xebec", Row: "put", Members: 1, P50: 1}, {System: "etcd", Row: "put", Members: 1, P50: 4},
+		{System: "xebec", Row: "bind", Members: 1, P50: 3}, {System: "kubernetes", Row: "bind", Members: 1, P50: 4},
+	}
+	got := strings.Join(verdicts([]goal{{"put", p50, ofPeer(0.5)}, {"bind", p50, ofPeer(0.5)}}, samples), "\n")
+	if !strings.Contains(got, "1 of 2 goals are met") {
+		t.Errorf("each goal must be judged against the peer of its row:\n%s", got)
+	}
+}
