@@ -50,7 +50,7 @@ type request struct {
 	method, path string
 	object       runtime.Object // the body
 	patch        string         // or a strategic merge patch
-	json         any            // or a body to send as JSON
+	json         any            // or a body to send as JSON; in a PATCH, it is applied
 	accept       string
 	gzip         bool
 	into         runtime.Object // takes the response; nil: it is read and dropped
@@ -58,6 +58,11 @@ type request struct {
 
 func post(path string, object runtime.Object) request {
 	return request{method: http.MethodPost, path: path, object: object}
+}
+
+// apply is a server-side apply.
+func apply(path string, object any) request {
+	return request{method: http.MethodPatch, path: path + "?fieldManager=" + user, json: object}
 }
 
 // do sends a request and reads all of the response.
@@ -106,6 +111,9 @@ func (c *client) open(ctx context.Context, r request) (io.ReadCloser, error) {
 	}
 	if r.json != nil {
 		header.Set("Content-Type", jsonMedia)
+		if r.method == http.MethodPatch {
+			header.Set("Content-Type", string(types.ApplyYAMLPatchType))
+		}
 		if err := json.NewEncoder(body).Encode(r.json); err != nil {
 			return nil, err
 		}

@@ -27,7 +27,7 @@ func furniture(controllers bool) []request {
 	all := []request{
 		post("/api/v1/namespaces", &corev1.Namespace{ObjectMeta: named(namespace)}),
 		post(rbacPath+"/roles", &rbacv1.Role{ObjectMeta: named(user), Rules: []rbacv1.PolicyRule{{
-			Verbs: []string{"*"}, APIGroups: []string{"", "coordination.k8s.io"}, Resources: []string{"pods", "pods/status", "configmaps", "leases"},
+			Verbs: []string{"*"}, APIGroups: []string{"", "coordination.k8s.io", "apps"}, Resources: []string{"pods", "pods/status", "configmaps", "leases", "deployments"},
 		}}}),
 		post(rbacPath+"/rolebindings", &rbacv1.RoleBinding{
 			ObjectMeta: named(user),
