@@ -141,7 +141,7 @@ func (r *run) surveyLeavers(ctx context.Context) {
 		if !slices.ContainsFunc(r.hosts, func(t *target) bool { return t.name == name }) {
 			t := &target{name: name}
 			t.Name, t.unreachable = name, json.Unmarshal([]byte(login), &t.SSH)
-			t.SSH.Unverified = t.SSH.HostKey != "" // A user who can write the ConfigMap chooses host and key.
+			t.SSH.Untrusted = true // A user who can write the ConfigMap chooses host and key.
 			r.leavers[name] = t
 		}
 	}

@@ -70,13 +70,12 @@ func NewDialer(c Config) *Dialer {
 
 // Dial logs in to a host and makes sure that commands can run as root there.
 func (d *Dialer) Dial(ctx context.Context, t Target) (*Host, error) {
-	client, err := d.connect(ctx, t, 0)
+	h, err := d.connect(ctx, t, 0)
 	if err != nil {
 		return nil, err
 	}
-	h := &Host{client: client}
 	if err := d.becomeRoot(ctx, h, t); err != nil {
-		client.Close()
+		h.client.Close()
 		return nil, err
 	}
 	return h, nil
@@ -98,16 +97,16 @@ func (d *Dialer) closeLater(c io.Closer) {
 	d.closers = append(d.closers, c)
 }
 
-func (d *Dialer) connect(ctx context.Context, t Target, depth int) (*ssh.Client, error) {
+func (d *Dialer) connect(ctx context.Context, t Target, depth int) (*Host, error) {
 	o, err := resolve(ctx, d.config.SSHConfig, t)
 	if err != nil {
 		return nil, err
 	}
-	keys, err := newHostKeys(o, t.HostKey)
+	keys, err := newHostKeys(o, t)
 	if err != nil {
 		return nil, err
 	}
-	conn, err := d.transport(ctx, o, depth)
+	conn, err := d.transport(ctx, o, depth, t.Untrusted)
 	if err != nil {
 		return nil, err
 	}
@@ -143,14 +142,14 @@ func (d *Dialer) connect(ctx context.Context, t Target, depth int) (*ssh.Client,
 	client := ssh.NewClient(c, channels, requests)
 	d.closeLater(client)
 	go keepAlive(client)
-	return client, nil
+	return &Host{client: client, unverified: keys.unverified}, nil
 }
 
 // transport opens the byte stream to the server: directly, through jump hosts or through a command.
-func (d *Dialer) transport(ctx context.Context, o options, depth int) (net.Conn, error) {
+func (d *Dialer) transport(ctx context.Context, o options, depth int, untrusted bool) (net.Conn, error) {
 	dial := (&net.Dialer{}).DialContext
 	if chain := o.get("proxyjump"); chain != "" {
-		jump, err := d.jumpHost(ctx, chain, depth)
+		jump, err := d.jumpHost(ctx, chain, depth, untrusted)
 		if err != nil {
 			return nil, err
 		}
@@ -168,11 +167,11 @@ func (d *Dialer) transport(ctx context.Context, o options, depth int) (net.Conn,
 }
 
 // jumpHost returns the connection to the last host of a ProxyJump value.
-func (d *Dialer) jumpHost(ctx context.Context, chain string, depth int) (*ssh.Client, error) {
+func (d *Dialer) jumpHost(ctx context.Context, chain string, depth int, untrusted bool) (*ssh.Client, error) {
 	if depth >= maxJumps {
 		return nil, fmt.Errorf("more than %d jump hosts: check ProxyJump for a loop", maxJumps)
 	}
-	key := fmt.Sprint(depth, " ", chain) // with the depth, a loop cannot wait for itself
+	key := fmt.Sprint(depth, untrusted, " ", chain) // with the depth, a loop cannot wait for itself
 	d.mu.Lock()
 	if d.jumps[key] == nil {
 		d.jumps[key] = sync.OnceValues(func() (*ssh.Client, error) {
@@ -181,12 +180,12 @@ func (d *Dialer) jumpHost(ctx context.Context, chain string, depth int) (*ssh.Cl
 			if err != nil {
 				return nil, fmt.Errorf("ProxyJump: %w", err)
 			}
-			t.ProxyJump = chain[:max(i, 0)]
-			client, err := d.connect(ctx, t, depth+1)
+			t.ProxyJump, t.Untrusted = chain[:max(i, 0)], untrusted
+			h, err := d.connect(ctx, t, depth+1)
 			if err != nil {
 				return nil, fmt.Errorf("jump host %s: %w", t, err)
 			}
-			return client, nil
+			return h.client, nil
 		})
 	}
 	connect := d.jumps[key]

@@ -24,6 +24,9 @@ type hostKeys struct {
 	known   []knownKey
 	// accepted is the key of the first key exchange. Later ones on the connection repeat it.
 	accepted ssh.PublicKey
+	// untrusted is Target.Untrusted. unverified is set if such a host's key was accepted without the
+	// user's knowledge.
+	untrusted, unverified bool
 }
 
 type knownKey struct {
@@ -32,8 +35,9 @@ type knownKey struct {
 	isCA   bool
 }
 
-func newHostKeys(o options, pinned string) (*hostKeys, error) {
-	k := &hostKeys{options: o}
+func newHostKeys(o options, t Target) (*hostKeys, error) {
+	pinned := t.HostKey
+	k := &hostKeys{options: o, untrusted: t.Untrusted, unverified: t.Untrusted && pinned != ""}
 	var lines, sources []string
 	if pinned != "" {
 		lines, sources = []string{knownhosts.Normalize(o.keyAddress()) + " " + pinned}, []string{"host-key in the cluster file"}
@@ -133,6 +137,11 @@ func (d *Dialer) trust(ctx context.Context, k *hostKeys, key ssh.PublicKey) erro
 	unknown := fmt.Errorf("the host key of %s is not known: %s. Verify it, then log in once with ssh, or give it as host-key in the cluster file", name, fingerprint)
 	switch k.options.get("stricthostkeychecking") {
 	case "accept-new", "false":
+		if k.untrusted {
+			k.unverified = true
+			fmt.Fprintf(d.config.Notices, "Accepting the unknown host key of %s for this run: %s\n", name, fingerprint)
+			return nil
+		}
 	case "ask":
 		answer, err := d.ask(ctx, k.options, fmt.Sprintf("The host key of %s is not known: %s\nTrust it? [yes/no] ", name, fingerprint), false)
 		if err != nil || !strings.EqualFold(strings.TrimSpace(answer), "yes") {

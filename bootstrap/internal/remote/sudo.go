@@ -36,7 +36,7 @@ func (d *Dialer) becomeRoot(ctx context.Context, h *Host, t Target) error {
 	defer d.asking.Unlock()
 	password := d.sudoPassword
 	err = errors.New("a password is required: run this in a terminal, or give --sudo-password-file")
-	if t.Unverified {
+	if h.unverified {
 		err = errors.New("a password is required, and the saved one is sent only to hosts whose key is in known_hosts or the cluster file")
 	} else if password != "" {
 		err = try(password)

@@ -18,9 +18,10 @@ type Target struct {
 	ProxyJump    string `json:"proxyJump,omitempty"`
 	// HostKey, as in a .pub file, is the only key that the host may have. It replaces known_hosts.
 	HostKey string `json:"hostKey,omitempty"`
-	// Unverified means that HostKey does not come from the user, so the host may be anybody's. It is
-	// given no sudo password that the user has not typed for it.
-	Unverified bool `json:"-"`
+	// Untrusted means that the target does not come from the user, so the host may be anybody's. Unless
+	// its key is in known_hosts or the user confirms it, it gets no saved sudo password, and neither
+	// its key nor a jump host's is added to known_hosts.
+	Untrusted bool `json:"-"`
 }
 
 // These exclude all that a shell interprets, because ProxyCommand and `Match exec` pass both names
