@@ -77,6 +77,16 @@ settings:
 	s.lacks("the second run", s.apply("", "Nothing to do"), "RECOVERY")
 	s.write(nodeEntry, masterEntry, rest("nvme"))
 	s.apply("--dry-run", "restart the node, with changes to node-labels")
+
+	// An upgrade through the API and a run over SSH exclude each other.
+	master.Run(`xebec kubectl -n kube-system create -f - <<END
+{"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": {"name": "xebec-upgrade"},
+ "spec": {"holderIdentity": "process 7", "renewTime": "$(date -u -d '1 hour' +%FT%T.000000Z)"}}
+END`)
+	s.refuses("--yes", "`xebec upgrade` is running: process 7")
+	master.Run("xebec kubectl -n kube-system delete lease xebec-upgrade")
+	master.Run("! flock /run/xebec-remote.lock xebec upgrade --finalize --yes 2>&1", "another run is changing this host")
+	master.Run("! xebec kubectl -n kube-system get lease xebec-upgrade")
 	if process(node, "node") != nodeBefore {
 		t.Error("a run without changes or a dry run has restarted the node")
 	}
@@ -261,8 +271,14 @@ END
 	s.write(entry(master, "dedicated-master"), noAddons)
 	s.apply("")
 	key := strings.TrimSpace(other.Run("cut -d ' ' -f 1,2 /etc/test-ssh/ed25519.pub"))
-	login := fmt.Sprintf(`{"host": "%s", "user": "ops", "hostKey": %q}`, other.Address, key)
-	master.Run(fmt.Sprintf(`xebec kubectl -n kube-system patch configmap xebec-cluster-file -p '{"data": {"other": %q}}'`, login))
-	s.apply("--dry-run --sudo-password-file password", "a password is required")
-	s.lacks("what the host has received", other.Run("cat /var/log/passwords"), "hunter2")
+	// The host is unknown, and the user accepts new keys.
+	config, err := os.ReadFile(s.SSHConfig())
+	s.Must(err)
+	s.Must(os.WriteFile(s.SSHConfig(), fmt.Appendf(nil, "StrictHostKeyChecking accept-new\nUserKnownHostsFile %s\n%s", filepath.Join(s.Dir, "new_hosts"), config), 0o600))
+	for _, pinned := range []string{key, "", ""} { // the last run must not trust what the one before has seen
+		login := fmt.Sprintf(`{"host": "%s", "user": "ops", "hostKey": %q}`, other.Address, pinned)
+		master.Run(fmt.Sprintf(`xebec kubectl -n kube-system patch configmap xebec-cluster-file -p '{"data": {"other": %q}}'`, login))
+		s.apply("--dry-run --sudo-password-file password", "a password is required")
+		s.lacks("what the host has received", other.Run("cat /var/log/passwords"), "hunter2")
+	}
 }

@@ -121,6 +121,9 @@ func (r *run) round(ctx context.Context) (*plan, error) {
 	if r.DryRun {
 		return p, nil
 	}
+	if r.cluster != nil && r.cluster.Upgrade != "" && !p.empty() {
+		return nil, fmt.Errorf("`xebec upgrade` is running: %s. Wait until it has ended; its lock lasts up to 30 s longer if it was killed", remote.Printable(r.cluster.Upgrade))
+	}
 	r.changed = r.changed || !p.empty()
 	if p.upgrade != nil {
 		hosts := upgrade.SSH{File: r.File, Dialer: r.dialer, Locked: true}

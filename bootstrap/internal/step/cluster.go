@@ -16,6 +16,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/enroll"
+	upgradestep "github.com/xebec-io/xebec/bootstrap/internal/upgrade/step"
 	"github.com/xebec-io/xebec/internal/access"
 	"github.com/xebec-io/xebec/internal/clusterapi"
 	"github.com/xebec-io/xebec/internal/wait"
@@ -51,6 +52,11 @@ func (s *server) describe(ctx context.Context) (c Cluster, err error) {
 			c.Logins = logins.Data
 		} else if !apierrors.IsNotFound(err) {
 			return err
+		}
+		if running, err := upgradestep.LockHolder(ctx, cluster.Client); err != nil {
+			return err
+		} else if running != nil {
+			c.Upgrade = running.Holder
 		}
 		if s.WithAddons {
 			return s.describeAddons(ctx, cluster, &c)

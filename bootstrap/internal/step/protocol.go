@@ -121,6 +121,8 @@ type Cluster struct {
 	// Obstacle says why an unwanted add-on cannot be removed.
 	Obstacle string
 	Pool     string
+	// Upgrade is the `xebec upgrade` that is running, if any.
+	Upgrade string
 }
 
 // Member is a host that the cluster knows in any way, even from an unfinished join.

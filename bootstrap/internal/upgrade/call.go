@@ -142,9 +142,11 @@ func (r *run) lock(ctx context.Context) (_ context.Context, unlock func(), err e
 	request := step.Request{Action: step.Lock, Holder: fmt.Sprintf("process %d on %s (%.6s)", os.Getpid(), workstation, rand.Text())}
 	masters := r.masters()
 	var seen *step.Rival
+	var remoteRun string
 	err = r.retry(ctx, 3*step.LockDuration, func() (bool, error) {
 		response, err := r.callAny(ctx, masters, firstPatience, request)
 		rival := response.Rival
+		remoteRun = response.RemoteRun
 		if err != nil || rival == nil {
 			return true, err
 		}
@@ -168,11 +170,18 @@ func (r *run) lock(ctx context.Context) (_ context.Context, unlock func(), err e
 			}
 		}
 	}()
-	return locked, func() {
+	unlock = func() {
 		cancel(nil)
 		<-ended
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), firstPatience)
 		defer cancel()
 		_, _ = r.callAny(ctx, masters, 0, step.Request{Action: step.Unlock, Holder: request.Holder}) // It also expires.
-	}, nil
+	}
+	// A run over SSH locks the hosts and then reads the Lease, and this one does the reverse. So of two
+	// simultaneous runs at least one sees the other.
+	if remoteRun != "" && masters[0].ThroughService {
+		unlock()
+		return nil, nil, fmt.Errorf("%w: %s. Wait until it has ended", remote.ErrLocked, remote.Printable(remoteRun))
+	}
+	return locked, unlock, nil
 }

@@ -18,6 +18,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/addon"
+	"github.com/xebec-io/xebec/bootstrap/internal/remote"
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/format"
 	"github.com/xebec-io/xebec/internal/clusterapi"
 	"github.com/xebec-io/xebec/internal/release"
@@ -47,7 +48,9 @@ func (a *Agent) callCluster(ctx context.Context, r Request) (response Response, 
 	case Survey:
 		response.Cluster, err = SurveyCluster(ctx, k)
 	case Lock:
-		response.Rival, err = lock(ctx, k, r.Holder, time.Now())
+		if response.Rival, err = lock(ctx, k, r.Holder, time.Now()); err == nil {
+			response.RemoteRun, err = remote.LockHolder()
+		}
 	case Unlock:
 		err = unlock(ctx, k, r.Holder)
 	case UpdateAddons:
@@ -128,13 +131,32 @@ func lock(ctx context.Context, k kubernetes.Interface, holder string, now time.T
 	} else if err != nil {
 		return nil, err
 	}
-	rival := &Rival{Holder: ptr.Deref(lease.Spec.HolderIdentity, ""), Renewed: ptr.Deref(lease.Spec.RenewTime, metav1.MicroTime{}).Time}
-	if rival.Holder != holder && now.Sub(rival.Renewed) < LockDuration {
+	if rival := holderOf(lease, now); rival != nil && rival.Holder != holder {
 		return rival, nil
 	}
 	lease.Spec = spec
 	_, err = leases.Update(ctx, lease, metav1.UpdateOptions{})
 	return nil, err
+}
+
+// holderOf returns nil if the lease has expired.
+func holderOf(lease *coordinationv1.Lease, now time.Time) *Rival {
+	renewed := ptr.Deref(lease.Spec.RenewTime, metav1.MicroTime{}).Time
+	if now.Sub(renewed) >= LockDuration {
+		return nil
+	}
+	return &Rival{Holder: ptr.Deref(lease.Spec.HolderIdentity, ""), Renewed: renewed}
+}
+
+// LockHolder returns the upgrade that has the lock, or nil.
+func LockHolder(ctx context.Context, k kubernetes.Interface) (*Rival, error) {
+	lease, err := k.CoordinationV1().Leases(metav1.NamespaceSystem).Get(ctx, leaseName, metav1.GetOptions{})
+	if apierrors.IsNotFound(err) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	return holderOf(lease, time.Now()), nil
 }
 
 func unlock(ctx context.Context, k kubernetes.Interface, holder string) error {

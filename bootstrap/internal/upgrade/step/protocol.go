@@ -71,7 +71,9 @@ type Response struct {
 	Attempt *Attempt       `json:"attempt,omitempty"`
 	Cluster *Cluster       `json:"cluster,omitempty"`
 	Rival   *Rival         `json:"rival,omitempty"`
-	Pending string         `json:"pending,omitempty"` // the add-ons that are still rolling out
+	// RemoteRun, in the response to Lock, is the run over SSH that has locked this host.
+	RemoteRun string `json:"remoteRun,omitempty"`
+	Pending   string `json:"pending,omitempty"` // the add-ons that are still rolling out
 }
 
 // File identifies a program's file.
