@@ -145,6 +145,7 @@ func (o *Object) shrink() {
 		o.decoded.Store(nil)
 		o.json.Store(nil)
 		o.metadata.Store(nil)
+		o.proto.Store(nil)
 	}
 }
 
