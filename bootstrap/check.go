@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/preflight"
+	"github.com/xebec-io/xebec/internal/abridge"
 	"github.com/xebec-io/xebec/internal/bundle"
 	"github.com/xebec-io/xebec/internal/machine"
 )
@@ -101,7 +102,7 @@ func checkEmpty(dir string) error {
 	// The second is what an Up leaves that is interrupted while it writes its first file.
 	names = slices.DeleteFunc(names, func(name string) bool { return name == "lost+found" || name == configFile+".new" })
 	if len(names) > 0 {
-		return fmt.Errorf("%s holds files that `xebec up` did not create (%s): choose a new or empty directory with --dir", dir, abridge(names))
+		return fmt.Errorf("%s holds files that `xebec up` did not create (%s): choose a new or empty directory with --dir", dir, abridge.Names(names))
 	}
 	return nil
 }
@@ -119,15 +120,6 @@ func namesIn(dir string) ([]string, error) {
 		names[i] = e.Name()
 	}
 	return names, err
-}
-
-// abridge lists the first few names.
-func abridge(names []string) string {
-	const most = 10
-	if len(names) > most {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
-	}
-	return strings.Join(names, ", ")
 }
 
 // prepareDir claims the directory, and copies this program to where the machines start it from, so

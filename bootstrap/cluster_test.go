@@ -15,6 +15,7 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/addon"
 	"github.com/xebec-io/xebec/bootstrap/master"
 	"github.com/xebec-io/xebec/etcd/membership"
+	"github.com/xebec-io/xebec/internal/access"
 	"github.com/xebec-io/xebec/internal/pki"
 )
 
@@ -144,7 +145,7 @@ func TestKubeconfigComesAndGoes(t *testing.T) {
 	// The user has another cluster too.
 	other := api.NewConfig()
 	other.Clusters["prod"] = &api.Cluster{Server: "https://prod"}
-	if err := editKubeconfig(c.Kubeconfig, func(k *api.Config) { k.Clusters["prod"] = other.Clusters["prod"] }); err != nil {
+	if err := access.EditKubeconfig(c.Kubeconfig, func(k *api.Config) { k.Clusters["prod"] = other.Clusters["prod"] }); err != nil {
 		t.Fatal(err)
 	}
 	k, err := clientcmd.LoadFromFile(c.Kubeconfig)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/xebec-io/xebec/addons/volumes"
 	"github.com/xebec-io/xebec/bootstrap/node"
+	"github.com/xebec-io/xebec/internal/abridge"
 	"github.com/xebec-io/xebec/internal/cgroup"
 	"github.com/xebec-io/xebec/internal/cnicache"
 	"github.com/xebec-io/xebec/internal/machine"
@@ -65,7 +66,7 @@ func Down(ctx context.Context, dir string, progress io.Writer) error {
 	}
 	left, err := c.removeFiles(r.KeepDir)
 	if len(left) > 0 {
-		fmt.Fprintf(progress, "left in %s, because `xebec up` did not create them: %s\n", c.Dir, abridge(left))
+		fmt.Fprintf(progress, "left in %s, because `xebec up` did not create them: %s\n", c.Dir, abridge.Names(left))
 	}
 	return err
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/bootstrap/internal/addon"
 	"github.com/xebec-io/xebec/bootstrap/internal/takeover"
+	"github.com/xebec-io/xebec/internal/abridge"
 	"github.com/xebec-io/xebec/store"
 )
 
@@ -56,7 +57,7 @@ func OpenImport(ctx context.Context, c HostConfig, from Import) (*Origin, error)
 	o.check = func(s *setup) error {
 		if s.record.Node && len(found.HostAgents) > 0 && !slices.Contains(s.Given, "network") {
 			return fmt.Errorf("the DaemonSets %s would also run on this host, and may conflict with Xebec's own network and proxy. "+
-				"Use --no-node, or keep them with --network none --proxy-mode none, or go on regardless with --network auto", abridge(found.HostAgents))
+				"Use --no-node, or keep them with --network none --proxy-mode none, or go on regardless with --network auto", abridge.Names(found.HostAgents))
 		}
 		return found.Check(s.record.PodRanges, s.record.ServiceRanges)
 	}

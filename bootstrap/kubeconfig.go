@@ -3,7 +3,6 @@ package bootstrap
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"os"
 	"path/filepath"
 
@@ -13,7 +12,6 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
 	"github.com/xebec-io/xebec/internal/access"
 	"github.com/xebec-io/xebec/internal/pki"
-	"github.com/xebec-io/xebec/internal/sudo"
 )
 
 // Kubeconfig returns the kubeconfig of the cluster's administrator.
@@ -68,7 +66,7 @@ func writeKubeconfig(_ context.Context, c Config) error {
 	if c.Kubeconfig == "" {
 		return nil
 	}
-	return editKubeconfig(c.Kubeconfig, func(k *api.Config) {
+	return access.EditKubeconfig(c.Kubeconfig, func(k *api.Config) {
 		k.Clusters[c.Name] = ours.Clusters[c.Name]
 		k.AuthInfos[c.Name] = ours.AuthInfos[c.Name]
 		k.Contexts[c.Name] = ours.Contexts[c.Name]
@@ -81,7 +79,7 @@ func removeKubeconfig(c Config) error {
 	if _, err := os.Stat(c.Kubeconfig); c.Kubeconfig == "" || os.IsNotExist(err) {
 		return nil
 	}
-	return editKubeconfig(c.Kubeconfig, func(k *api.Config) {
+	return access.EditKubeconfig(c.Kubeconfig, func(k *api.Config) {
 		delete(k.Clusters, c.Name)
 		delete(k.AuthInfos, c.Name)
 		delete(k.Contexts, c.Name)
@@ -89,25 +87,4 @@ func removeKubeconfig(c Config) error {
 			k.CurrentContext = ""
 		}
 	})
-}
-
-// editKubeconfig updates a file atomically. A file that is not a valid kubeconfig is left
-// unchanged.
-func editKubeconfig(path string, edit func(*api.Config)) error {
-	k, err := clientcmd.LoadFromFile(path)
-	if os.IsNotExist(err) {
-		k, err = api.NewConfig(), nil
-	}
-	if err != nil {
-		return fmt.Errorf("kubeconfig %s: %w", path, err)
-	}
-	edit(k)
-	if len(k.Clusters)+len(k.AuthInfos)+len(k.Contexts) == 0 {
-		return os.Remove(path) // says no more than no file
-	}
-	content, err := clientcmd.Write(*k)
-	if err != nil {
-		return err
-	}
-	return sudo.WriteFile(path, content)
 }

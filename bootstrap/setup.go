@@ -19,6 +19,7 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
 	"github.com/xebec-io/xebec/bootstrap/internal/preflight"
+	"github.com/xebec-io/xebec/internal/abridge"
 	"github.com/xebec-io/xebec/internal/access"
 	"github.com/xebec-io/xebec/internal/configfile"
 	"github.com/xebec-io/xebec/internal/hostport"
@@ -164,7 +165,7 @@ func newRecord(c HostConfig, master bool) (*host.Record, error) {
 	if slices.Contains(names, configFile) {
 		return nil, fmt.Errorf("%s holds a cluster made by `xebec up`: use another host, or `xebec down`, which deletes that cluster with all its data", c.Dir)
 	} else if len(names) > 0 {
-		return nil, fmt.Errorf("%s holds other files (%s): move them away, or choose another directory with --dir", c.Dir, abridge(names))
+		return nil, fmt.Errorf("%s holds other files (%s): move them away, or choose another directory with --dir", c.Dir, abridge.Names(names))
 	}
 	if r.Name == "" {
 		if r.Name, err = os.Hostname(); err != nil {

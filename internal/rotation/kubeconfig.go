@@ -7,11 +7,10 @@ import (
 	"fmt"
 	"os"
 
-	"k8s.io/client-go/tools/clientcmd"
 	"k8s.io/client-go/tools/clientcmd/api"
 
+	"github.com/xebec-io/xebec/internal/access"
 	"github.com/xebec-io/xebec/internal/pki"
-	"github.com/xebec-io/xebec/internal/sudo"
 )
 
 // updateKubeconfig keeps the operator from being locked out: it gives the kubeconfig of this run
@@ -33,7 +32,7 @@ func (r *run) updateKubeconfig(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			err = editKubeconfig(user.LocationOfOrigin, func(file *api.Config) {
+			err = access.EditKubeconfig(user.LocationOfOrigin, func(file *api.Config) {
 				if user := file.AuthInfos[name]; user != nil {
 					user.ClientCertificateData, user.ClientKeyData = pair.Cert, pair.Key
 					user.ClientCertificate, user.ClientKey = "", ""
@@ -48,7 +47,7 @@ func (r *run) updateKubeconfig(ctx context.Context) error {
 	for name, cluster := range config.Clusters {
 		old := content(cluster.CertificateAuthorityData, cluster.CertificateAuthority)
 		if cas := trust.Succeed(old, r.status.Chain); !bytes.Equal(cas, old) {
-			err := editKubeconfig(cluster.LocationOfOrigin, func(file *api.Config) {
+			err := access.EditKubeconfig(cluster.LocationOfOrigin, func(file *api.Config) {
 				if cluster := file.Clusters[name]; cluster != nil {
 					cluster.CertificateAuthorityData, cluster.CertificateAuthority = cas, ""
 				}
@@ -84,20 +83,4 @@ func (r *run) newCertificate(ctx context.Context) (pair pki.Pair, err error) {
 		return pair, fmt.Errorf("get a certificate of the new CA: %w", err)
 	}
 	return pair, nil
-}
-
-func editKubeconfig(file string, change func(*api.Config)) error {
-	config, err := clientcmd.LoadFromFile(file)
-	if err != nil {
-		return err
-	}
-	change(config)
-	text, err := clientcmd.Write(*config)
-	if err == nil {
-		err = sudo.WriteFile(file, text)
-	}
-	if err != nil {
-		return fmt.Errorf("update the kubeconfig %s: %w", file, err)
-	}
-	return nil
 }

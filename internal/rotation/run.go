@@ -7,11 +7,11 @@ import (
 	"io"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"k8s.io/client-go/tools/clientcmd/api"
 
+	"github.com/xebec-io/xebec/internal/abridge"
 	"github.com/xebec-io/xebec/internal/access"
 	"github.com/xebec-io/xebec/internal/pki"
 	"github.com/xebec-io/xebec/internal/wait"
@@ -214,7 +214,7 @@ func (r *run) awaitQuiet(ctx context.Context) error {
 			return err
 		}
 		maps.DeleteFunc(r.status.OldUse, func(_ string, age time.Duration) bool { return age >= r.QuietPeriod })
-		users, waited := abridge(slices.Sorted(maps.Keys(r.status.OldUse))), time.Since(start)
+		users, waited := abridge.Names(slices.Sorted(maps.Keys(r.status.OldUse))), time.Since(start)
 		switch {
 		case waited < r.QuietPeriod:
 		case users == "":
@@ -242,12 +242,4 @@ func (r *run) cleanUp(ctx context.Context) error {
 		return r.refillTokenSecrets(ctx)
 	}
 	return nil
-}
-
-func abridge(names []string) string {
-	const shown = 10
-	if len(names) > shown {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:shown], ", "), len(names)-shown)
-	}
-	return strings.Join(names, ", ")
 }

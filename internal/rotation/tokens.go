@@ -7,6 +7,8 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/xebec-io/xebec/internal/abridge"
 )
 
 // oldTokenSecrets returns the Secrets with a token that never expires and has another key than the
@@ -28,7 +30,7 @@ func (r *run) oldTokenSecrets(ctx context.Context) (old []corev1.Secret, names [
 func (r *run) checkTokenSecrets(ctx context.Context) error {
 	_, names, err := r.oldTokenSecrets(ctx)
 	if len(names) > 0 {
-		return fmt.Errorf("these Secrets hold tokens of the old key: %s. Create new ones, hand out their tokens, and delete these", abridge(names))
+		return fmt.Errorf("these Secrets hold tokens of the old key: %s. Create new ones, hand out their tokens, and delete these", abridge.Names(names))
 	}
 	return err
 }
@@ -39,11 +41,11 @@ func (r *run) refillTokenSecrets(ctx context.Context) error {
 	for _, s := range old {
 		delete(s.Data, corev1.ServiceAccountTokenKey)
 		if _, err := r.cluster.Client.CoreV1().Secrets(s.Namespace).Update(ctx, &s, metav1.UpdateOptions{}); err != nil {
-			return fmt.Errorf("the tokens in %s no longer work, and the Secrets have to be created again: %w", abridge(names), err)
+			return fmt.Errorf("the tokens in %s no longer work, and the Secrets have to be created again: %w", abridge.Names(names), err)
 		}
 	}
 	if len(old) > 0 {
-		fmt.Fprintf(r.progress, "These Secrets get new tokens: %s.\n", abridge(names))
+		fmt.Fprintf(r.progress, "These Secrets get new tokens: %s.\n", abridge.Names(names))
 	}
 	return err
 }
