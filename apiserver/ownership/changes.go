@@ -29,11 +29,11 @@ func (f *FieldManager) updateFromMemo(p Part, old, obj registry.Object, manager 
 	}
 	entries := old.GetManagedFields()
 	before, after := differing(p, old, obj)
-	key, err := f.changeKey(p, before, after, entries, manager)
+	memo, key, err := f.changeKey(p, before, after, entries, manager)
 	if err != nil {
 		return false
 	}
-	next, known := f.changes.get(key)
+	next, known := memo.get(key)
 	if !known {
 		// Clear the timestamps, so that the result shows which entry gets a new one.
 		timeless := slices.Clone(entries)
@@ -43,7 +43,7 @@ func (f *FieldManager) updateFromMemo(p Part, old, obj registry.Object, manager 
 		before.SetManagedFields(timeless)
 		f.compare(p, before, after, manager)
 		next = after.GetManagedFields()
-		f.changes.put(key, next)
+		memo.put(key, next)
 	}
 	obj.SetManagedFields(withTimestamps(next, entries))
 	return true
@@ -75,14 +75,16 @@ func differing(p Part, old, obj registry.Object) (before, after registry.Object)
 	return before, after
 }
 
-// changeKey hashes everything that the new managedFields depend on.
-func (f *FieldManager) changeKey(p Part, before, after registry.Object, entries []metav1.ManagedFieldsEntry, manager string) (memoKey, error) {
+// changeKey hashes everything that the new managedFields depend on, and chooses the memo.
+func (f *FieldManager) changeKey(p Part, before, after registry.Object, entries []metav1.ManagedFieldsEntry, manager string) (*memo, memoKey, error) {
 	var h maphash.Hash
-	h.SetSeed(f.changes.seed)
+	m := f.values
+	h.SetSeed(m.seed)
 	if !newValues(&h, reflect.ValueOf(before).Elem(), reflect.ValueOf(after).Elem()) {
-		h.Reset()
+		m = f.changes
+		h.SetSeed(m.seed)
 		if err := f.hashDifference(&h, p, before, after); err != nil {
-			return memoKey{}, err
+			return nil, memoKey{}, err
 		}
 	}
 	writeString(&h, manager)
@@ -91,7 +93,7 @@ func (f *FieldManager) changeKey(p Part, before, after registry.Object, entries 
 			writeString(&h, text)
 		}
 	}
-	return memoKey{p, h.Sum64()}, nil
+	return m, memoKey{p, h.Sum64()}, nil
 }
 
 // hashDifference hashes the sets of added, changed and removed fields, as the library computes

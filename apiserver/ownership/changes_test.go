@@ -63,7 +63,7 @@ func TestRecallEqualsCompare(t *testing.T) {
 				old = pod
 			}
 		}
-		if known := len(l.changes.seen); known == 0 || short-known < 50 {
+		if known := len(l.changes.seen) + len(l.values.seen); known == 0 || short-known < 50 {
 			t.Errorf("%d changes went the short way and %d of them were new: too few were recalled", short, known)
 		}
 	})

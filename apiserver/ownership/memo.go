@@ -10,7 +10,8 @@ import (
 // memo caches results of the managedfields library. The entries are shared and must not be
 // modified.
 type memo struct {
-	seed maphash.Seed
+	seed     maphash.Seed
+	maxBytes int // the memo is cleared when it reaches this size
 
 	mu    sync.Mutex // guards the fields below
 	seen  map[memoKey][]metav1.ManagedFieldsEntry
@@ -23,13 +24,10 @@ type memoKey struct {
 	hash uint64
 }
 
-const (
-	maxMemoSize       = 4 << 20 // bytes; the memo is cleared when it reaches this size
-	memoEntryOverhead = 256     // approximate bytes per entry, besides its managedFields
-)
+const memoEntryOverhead = 256 // approximate bytes per entry, besides its managedFields
 
-func newMemo() *memo {
-	return &memo{seed: maphash.MakeSeed(), seen: map[memoKey][]metav1.ManagedFieldsEntry{}}
+func newMemo(maxBytes int) *memo {
+	return &memo{seed: maphash.MakeSeed(), maxBytes: maxBytes, seen: map[memoKey][]metav1.ManagedFieldsEntry{}}
 }
 
 func (m *memo) get(key memoKey) ([]metav1.ManagedFieldsEntry, bool) {
@@ -42,7 +40,7 @@ func (m *memo) get(key memoKey) ([]metav1.ManagedFieldsEntry, bool) {
 func (m *memo) put(key memoKey, entries []metav1.ManagedFieldsEntry) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.bytes >= maxMemoSize {
+	if m.bytes >= m.maxBytes {
 		clear(m.seen)
 		m.bytes = 0
 	}

@@ -69,6 +69,10 @@ type Ledger struct {
 	managers map[managerKey]*kindManager
 
 	creations, changes *memo
+	// values has the changes that only set new values. Each node's Lease needs an entry of its own,
+	// because its owner's UID is in its managedFields. Those must not be evicted by changes that occur
+	// once, such as a pod's new IP address.
+	values *memo
 }
 
 // New returns a FieldManager for the resources in the table.
@@ -77,8 +81,9 @@ func New(table *registry.Table) *FieldManager {
 		versions:  versions{Scheme: scheme.Scheme, table: table},
 		types:     sync.OnceValue(func() managedfields.TypeConverter { return applyconfigurations.NewTypeConverter(scheme.Scheme) }),
 		managers:  map[managerKey]*kindManager{},
-		creations: newMemo(),
-		changes:   newMemo(),
+		creations: newMemo(4 << 20),
+		changes:   newMemo(4 << 20),
+		values:    newMemo(8 << 20), // the Leases of 10,000 nodes
 	}
 	table.Subscribe(func(view *registry.View) {
 		l.mu.Lock()
