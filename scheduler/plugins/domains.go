@@ -3,6 +3,7 @@ package plugins
 import (
 	"fmt"
 	"math"
+	"unique"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/utils/ptr"
@@ -85,19 +86,38 @@ func (s *spread) matchingByNode(c *constraint, cluster *framework.Snapshot) []in
 	return memo.PerNode(cluster.Memo, key, len(cluster.Nodes), func(i int) int32 { return s.matching(c, cluster.Nodes[i]) })
 }
 
-// matchingOn returns a function that equals matching for the nodes of the snapshot.
-func (s *spread) matchingOn(c *constraint, cluster *framework.Snapshot) func(*framework.Node) int32 {
-	if cluster.Memo == nil {
-		return func(node *framework.Node) int32 { return s.matching(c, node) }
-	}
-	counts, positions := s.matchingByNode(c, cluster), memo.OfNodes(cluster.Memo, "positions", func() map[string]int {
-		positions := make(map[string]int, len(cluster.Nodes))
+// positionsOf returns the positions of nodes in the snapshot.
+func positionsOf(nodes []*framework.Node, cluster *framework.Snapshot) []int {
+	byName := memo.OfNodes(cluster.Memo, "positions", func() map[string]int {
+		byName := make(map[string]int, len(cluster.Nodes))
 		for i, node := range cluster.Nodes {
-			positions[node.Name] = i
+			byName[node.Name] = i
 		}
-		return positions
+		return byName
 	})
-	return func(node *framework.Node) int32 { return counts[positions[node.Name]] }
+	positions := make([]int, len(nodes))
+	for i, node := range nodes {
+		positions[i] = byName[node.Name]
+	}
+	return positions
+}
+
+type labelValue struct {
+	text    string
+	present bool
+}
+
+// valuesOf returns a label of each node of the snapshot. In a large cluster, every lookup in a node's
+// own labels misses the CPU's cache.
+func valuesOf(key string, cluster *framework.Snapshot) []labelValue {
+	return memo.OfNodes(cluster.Memo, "values "+key, func() []labelValue {
+		values := make([]labelValue, len(cluster.Nodes))
+		for i, node := range cluster.Nodes {
+			text, present := node.Labels[key]
+			values[i] = labelValue{unique.Make(text).Value(), present}
+		}
+		return values
+	})
 }
 
 // in returns the count of the domain with this value of the topology key.

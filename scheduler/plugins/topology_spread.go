@@ -139,9 +139,9 @@ func constraintSelector(pod *framework.Pod, c corev1.TopologySpreadConstraint) l
 
 // hasKeys reports whether node has the labels that it needs to be in any domain.
 func (s *spread) hasKeys(node *framework.Node) bool {
-	for i := range s.constraints {
+	for i := 0; i < len(s.constraints) && !s.optionalKeys; i++ {
 		if _, ok := node.Labels[s.constraints[i].TopologyKey]; !ok {
-			return s.optionalKeys
+			return false
 		}
 	}
 	return true
@@ -226,9 +226,9 @@ func (s *spread) score(cluster *framework.Snapshot, nodes []*framework.Node) []i
 	if len(labelled) == 0 {
 		return nil
 	}
-	penalties := make([]float64, len(labelled))
+	penalties, positions := make([]float64, len(labelled)), positionsOf(labelled, cluster)
 	for i := range s.constraints {
-		s.addPenalties(penalties, &s.constraints[i], cluster, labelled)
+		s.addPenalties(penalties, &s.constraints[i], cluster, positions)
 	}
 	lowest, highest := int64(math.Round(slices.Min(penalties))), int64(math.Round(slices.Max(penalties)))
 	scores := make([]int64, len(nodes))
@@ -247,20 +247,21 @@ func (s *spread) score(cluster *framework.Snapshot, nodes []*framework.Node) []i
 
 // addPenalties adds to the penalty of each node the matching pods of its domain. A pod weighs more
 // the more domains there are. maxSkew is added to all, which shrinks the relative differences.
-func (s *spread) addPenalties(penalties []float64, c *constraint, cluster *framework.Snapshot, nodes []*framework.Node) {
-	domains, podsNear := len(nodes), s.matchingOn(c, cluster)
+func (s *spread) addPenalties(penalties []float64, c *constraint, cluster *framework.Snapshot, positions []int) {
+	values, matching := valuesOf(c.TopologyKey, cluster), s.matchingByNode(c, cluster)
+	domains, podsNear := len(positions), func(position int) int32 { return matching[position] }
 	if c.TopologyKey != corev1.LabelHostname {
-		values := sets.New[string]()
-		for _, node := range nodes {
-			values.Insert(node.Labels[c.TopologyKey])
+		distinct := sets.New[string]()
+		for _, position := range positions {
+			distinct.Insert(values[position].text)
 		}
 		counts := s.countDomains(c, cluster)
-		domains, podsNear = len(values), func(node *framework.Node) int32 { return counts.in(node.Labels[c.TopologyKey]) }
+		domains, podsNear = len(distinct), func(position int) int32 { return counts.in(values[position].text) }
 	}
 	weight := math.Log(float64(domains + 2))
-	for i, node := range nodes {
-		if _, ok := node.Labels[c.TopologyKey]; ok {
-			penalties[i] += float64(podsNear(node))*weight + float64(c.MaxSkew-1)
+	for i, position := range positions {
+		if values[position].present {
+			penalties[i] += float64(podsNear(position))*weight + float64(c.MaxSkew-1)
 		}
 	}
 }
