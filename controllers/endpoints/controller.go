@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -31,6 +32,9 @@ type Controller struct {
 	pods      informer.ByLabels[*corev1.Pod]
 	endpoints corelisters.EndpointsLister
 	triggers  *util.TriggerTimeTracker
+	// replaced has, by name, the resourceVersion that the last update replaced. While the cache shows
+	// that one, another update could only conflict.
+	replaced *sync.Map
 }
 
 // New registers the controller with the informers.
@@ -42,6 +46,7 @@ func New(cfg reconcile.Config) (*Controller, error) {
 		pods:      informer.IndexLabels[*corev1.Pod](core.Pods().Informer()),
 		endpoints: core.Endpoints().Lister(),
 		triggers:  util.NewTriggerTimeTracker(),
+		replaced:  new(sync.Map),
 	}
 	c.loop = reconcile.NewLoop(cfg, "endpoints", workers, c.reconcile)
 	selecting := informer.IndexServices(cfg.Informers)
@@ -79,6 +84,10 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 	if apierrors.IsNotFound(err) {
 		current = nil
 	}
+	if version, _ := c.replaced.Load(key); current != nil && version == current.ResourceVersion {
+		return nil // the update's event queues the key again
+	}
+	c.replaced.Delete(key)
 	svc, err := c.services.Services(key.Namespace).Get(key.Name)
 	if apierrors.IsNotFound(err) {
 		c.triggers.DeleteService(key.Parts())
@@ -103,7 +112,10 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 		c.loop.ConfirmCreation(key)
 		_, err = api.Create(ctx, wanted, metav1.CreateOptions{})
 	default:
-		_, err = api.Update(ctx, wanted, metav1.UpdateOptions{})
+		var updated *corev1.Endpoints
+		if updated, err = api.Update(ctx, wanted, metav1.UpdateOptions{}); err == nil && updated.ResourceVersion != current.ResourceVersion {
+			c.replaced.Store(key, current.ResourceVersion)
+		}
 	}
 	switch {
 	case err == nil, apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause):

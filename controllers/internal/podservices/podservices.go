@@ -16,7 +16,7 @@ func Affected(services informer.BySelector[*corev1.Service], old, new *corev1.Po
 		return nil // Endpoints show nothing of what has changed.
 	}
 	for _, pod := range []*corev1.Pod{old, new} {
-		if pod == nil {
+		if pod == nil || pod.Status.PodIP == "" && len(pod.Status.PodIPs) == 0 { // it has no endpoint
 			continue
 		}
 		for _, service := range services.Selecting(pod.Namespace, pod.Labels) {
