@@ -265,7 +265,7 @@ func (c *Core) Step(m *raftpb.Message) error {
 	}
 	if m.GetType() == raftpb.MsgReadIndex {
 		if c.leadership().Leading && c.knowsCommit() { // otherwise the sender retries soon
-			c.reads.take(m)
+			c.reads.take(c, m)
 		}
 		return nil
 	}

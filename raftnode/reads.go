@@ -14,6 +14,10 @@ import (
 // The leader must confirm its leadership with a quorum before it responds. One confirmation covers
 // its own reads and the queued requests of all other members.
 //
+// With up to three voters, a follower's request needs no confirmation if it carries the leader's
+// term. The two are a quorum, and both were in that term after the reads began, so no later leader
+// can have committed anything before them. Such a read takes one round trip instead of two.
+//
 // A read joins a batch before the request is sent, never after. A response therefore confirms its
 // own batch and all earlier ones.
 //
@@ -53,11 +57,26 @@ func (b *readBatch) overdue(c *Core) bool { return c.now-b.tick > 2*c.cfg.Heartb
 // maxForwardedReads bounds the queued requests from other members. Each member has few in flight.
 const maxForwardedReads = 1024
 
-// take queues another member's ReadIndex request for the next batch.
-func (r *reads) take(request *raftpb.Message) {
-	if len(r.forwarded) < maxForwardedReads {
+// requestBytes is the size of a request's context: session, number and the sender's term. Older
+// versions send no term.
+const requestBytes = 3 * 8
+
+// take responds to another member's ReadIndex request, or queues it for the next batch.
+func (r *reads) take(c *Core, request *raftpb.Message) {
+	status, voters, context := c.raft.BasicStatus(), c.applied.ConfState.GetVoters(), request.GetEntries()[0].GetData()
+	sameTerm := len(context) == requestBytes && binary.LittleEndian.Uint64(context[16:]) == status.GetTerm()
+	quorum := len(voters) <= 3 && slices.Contains(voters, request.GetFrom()) && slices.Contains(voters, c.cfg.ID)
+	if sameTerm && quorum {
+		r.respond(c, request, status.GetTerm(), status.GetCommit())
+	} else if len(r.forwarded) < maxForwardedReads {
 		r.forwarded = append(r.forwarded, request)
 	}
+}
+
+func (r *reads) respond(c *Core, request *raftpb.Message, term, index uint64) {
+	c.ready.Messages = append(c.ready.Messages, &raftpb.Message{
+		Type: raftpb.MsgReadIndexResp.Enum(), From: &c.cfg.ID, To: request.From, Term: &term, Index: &index, Entries: request.GetEntries(),
+	})
 }
 
 // deferred reports whether a new read would have to wait before its request can be sent.
@@ -78,7 +97,8 @@ func (r *reads) flush(c *Core) {
 	r.inFlight = append(r.inFlight, readBatch{number: r.number, ids: r.waiting, forwarded: r.forwarded, term: c.leader.Term, tick: c.now})
 	r.waiting, r.forwarded = nil, nil
 	id := binary.LittleEndian.AppendUint64(nil, r.session)
-	c.raft.ReadIndex(binary.LittleEndian.AppendUint64(id, r.number))
+	id = binary.LittleEndian.AppendUint64(id, r.number)
+	c.raft.ReadIndex(binary.LittleEndian.AppendUint64(id, c.leader.Term))
 }
 
 // knowsCommit returns false if this member is a leader that may not yet know everything that
@@ -99,7 +119,7 @@ func (r *reads) tick(c *Core) {
 }
 
 func (r *reads) confirmed(c *Core, response raft.ReadState) {
-	if len(response.RequestCtx) != 16 || binary.LittleEndian.Uint64(response.RequestCtx) != r.session {
+	if len(response.RequestCtx) != requestBytes || binary.LittleEndian.Uint64(response.RequestCtx) != r.session {
 		return
 	}
 	number := binary.LittleEndian.Uint64(response.RequestCtx[8:])
@@ -110,9 +130,7 @@ func (r *reads) confirmed(c *Core, response raft.ReadState) {
 	for _, b := range r.inFlight[:i+1] {
 		b.index = response.Index
 		for _, request := range b.forwarded {
-			c.ready.Messages = append(c.ready.Messages, &raftpb.Message{
-				Type: raftpb.MsgReadIndexResp.Enum(), From: &c.cfg.ID, To: request.From, Term: &b.term, Index: &b.index, Entries: request.GetEntries(),
-			})
+			r.respond(c, request, b.term, b.index)
 		}
 		r.applying = append(r.applying, b)
 	}

@@ -416,6 +416,13 @@ var mutants = []mutant{
 		by:   seeds(50),
 	},
 	{
+		name: "a leader takes one follower of any term for a quorum",
+		file: "raftnode/reads.go",
+		old:  "if sameTerm && quorum {",
+		new:  "if sameTerm || quorum {",
+		by:   test("raftnode", "TestFollowerConfirmsItsOwnRead"),
+	},
+	{
 		name: "a single member answers reads after its start before it knows what was committed",
 		file: "raftnode/reads.go",
 		old:  "return !l.Leading || c.applied.Term == l.Term",
