@@ -29,6 +29,12 @@ var clusterStages = []Stage{
 		{"cluster start 10k pods of 200 Deployments", 0, deploy(200)},
 		{"cluster update 10k pods", 0, updateDeployments},
 	}},
+	{Masters: 3, parts: everything(50), Rows: []Row{
+		{"cluster API: list 50 of 1000 pods by label, 4 in flight", 0, selectPods(20)},
+		{"cluster API: apply a Deployment, 16 in flight", 0, closed(16, applyDeployment)},
+		{"cluster API: apply a custom resource, 16 in flight", 0, applyCustom},
+		{"cluster API: create and delete pods of 1000 templates, 16 in flight", 0, closed(16, createVariedPod)},
+	}},
 	{Masters: 3, parts: everything(100), Rows: []Row{
 		{"cluster controller failover", 0, failover},
 	}},

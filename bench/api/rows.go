@@ -62,12 +62,6 @@ var stages = []Stage{
 		{"API get pod from the cache, 48 in flight", 500, closed(48, getPod("?resourceVersion=0"))},
 		{"API watch event, 3000 watchers", 500, fanOut(3000)},
 	}},
-	{Masters: 3, parts: everything(50), Rows: []Row{
-		{"API with controllers: list 50 of 1000 pods by label, 4 in flight", 0, selectPods(20)},
-		{"API with controllers: apply a Deployment, 16 in flight", 0, closed(16, applyDeployment)},
-		{"API with controllers: apply a custom resource, 16 in flight", 0, applyCustom},
-		{"API with controllers: create and delete pods of 1000 templates, 16 in flight", 0, closed(16, createVariedPod)},
-	}},
 	{Masters: 1, Rows: []Row{
 		{"API list 10k pods, protobuf", 10_000, closed(1, listPods(request{}))},
 		{"API list 10k pods, protobuf, gzip", 10_000, closed(1, listPods(request{gzip: true}))},

@@ -6,9 +6,9 @@
 // against each [System] in turn. Each row yields a sample for the table and the report of package
 // bench.
 //
-// Both systems have the same certificates, encrypt the same resources, and sync their logs. The
-// client authenticates with a certificate and is authorized by a role. Most of [Stages] run neither
-// controllers nor a scheduler. [ClusterStages] measure those components.
+// Both systems have the same certificates, encrypt the same resources, and sync their logs. In
+// [Stages] they run neither controllers nor a scheduler, and the client authenticates with a
+// certificate and is authorized by a role. [ClusterStages] add those components, and nodes.
 package api
 
 import (
@@ -26,7 +26,7 @@ type Suite struct {
 	Stages   []Stage
 	Pairs    int           // how often each stage meets each system
 	Duration time.Duration // of one load
-	Shrink   int           // if above 1, the divisor of the numbers of nodes and workloads, to try them out
+	Shrink   int           // if above 1, the divisor of the sizes in ClusterStages, to try them out
 	Folder   string        // for the data, on a disk
 	Commit   string        // for the samples
 	Done     func(bench.Sample) error

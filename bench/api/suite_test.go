@@ -14,7 +14,7 @@ import (
 func TestEveryRowLeavesASample(t *testing.T) {
 	suite := Suite{
 		Systems: []System{Xebec(program.Xebec(t))}, Stages: Stages(regexp.MustCompile("")),
-		Pairs: 1, Duration: time.Millisecond, Shrink: 20, Folder: "/var/tmp",
+		Pairs: 1, Duration: time.Millisecond, Folder: "/var/tmp",
 	}
 	for i, stage := range suite.Stages {
 		suite.Stages[i].crds, suite.Stages[i].settle = min(stage.crds, 2), 0
