@@ -4,7 +4,9 @@
 //
 // It balances connections, not requests. TLS is passed through, so clients see the master's own
 // certificate. When a master fails its health checks, its connections are closed immediately, so
-// that clients reconnect to another master instead of waiting on a hung host.
+// that clients reconnect to another master instead of waiting on a hung host. If all masters fail
+// them, as under overload or without a quorum, those that still accept connections keep their
+// clients: reconnecting would only add handshakes and lists to their load.
 package balancer
 
 import (
@@ -25,11 +27,7 @@ import (
 )
 
 const (
-	dialTimeout   = 2 * time.Second
-	checkInterval = time.Second
-	checkTimeout  = 2 * time.Second
-	// failures is the number of consecutive failures after which a master is unhealthy.
-	failures = 2
+	dialTimeout = 2 * time.Second
 	// maxConnections limits concurrent connections. Further ones are closed immediately.
 	maxConnections = 10_000
 )
@@ -98,18 +96,6 @@ func (b *Balancer) Set(backends []string) {
 			b.backends[addr] = &backend{listed: true, conns: map[*pair]struct{}{}, order: rand.Uint64()}
 		}
 	}
-}
-
-// Healthy reports whether any master passes its health checks.
-func (b *Balancer) Healthy() bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for _, to := range b.backends {
-		if to.failed < failures {
-			return true
-		}
-	}
-	return false
 }
 
 func (b *backend) closeAll() {
@@ -181,7 +167,7 @@ func (b *Balancer) forward(ctx context.Context, client net.Conn) {
 		dialer := net.Dialer{Timeout: dialTimeout}
 		server, err := dialer.DialContext(ctx, "tcp", addr)
 		if err != nil {
-			b.report(addr, err)
+			b.report(addr, err, false)
 			continue
 		}
 		p := &pair{client: client, server: server}
@@ -262,50 +248,4 @@ func (b *Balancer) unregister(addr string, p *pair) {
 	if to := b.backends[addr]; to != nil {
 		delete(to.conns, p)
 	}
-}
-
-// report records the result of a dial or a health check.
-func (b *Balancer) report(addr string, err error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	to := b.backends[addr]
-	if to == nil {
-		return
-	}
-	if err == nil {
-		if to.failed >= failures {
-			b.cfg.Logger.Info("load balancer: master is healthy again", "master", addr)
-		}
-		to.failed = 0
-		return
-	}
-	to.failed++
-	if to.failed == failures {
-		b.cfg.Logger.Warn("load balancer: master failed its health check, closing its connections", "master", addr, "err", err, "connections", len(to.conns))
-	}
-	if to.failed >= failures {
-		to.closeAll()
-		if !to.listed {
-			delete(b.backends, addr)
-		}
-	}
-}
-
-func (b *Balancer) watchHealth(ctx context.Context) error {
-	for wait.For(ctx, checkInterval) {
-		var checks errgroup.Group
-		for _, addr := range b.candidates() {
-			checks.Go(func() error {
-				limited, cancel := context.WithTimeout(ctx, checkTimeout)
-				defer cancel()
-				err := b.cfg.Check(limited, addr)
-				if ctx.Err() == nil {
-					b.report(addr, err)
-				}
-				return nil
-			})
-		}
-		_ = checks.Wait()
-	}
-	return nil
 }
