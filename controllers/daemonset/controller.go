@@ -61,7 +61,7 @@ func New(cfg reconcile.Config) (*Controller, error) {
 // Run works until ctx ends.
 func (c *Controller) Run(ctx context.Context) error { return c.loop.Run(ctx) }
 
-// nodeChanged queues all sets when a node's labels or taints change. It ignores heartbeats.
+// nodeChanged queues the sets that a node's change concerns. It ignores heartbeats.
 func (c *Controller) nodeChanged(old, new *corev1.Node) {
 	if old != nil && new != nil && equality.Semantic.DeepEqual(old.Labels, new.Labels) && equality.Semantic.DeepEqual(old.Spec.Taints, new.Spec.Taints) {
 		return
@@ -71,7 +71,9 @@ func (c *Controller) nodeChanged(old, new *corev1.Node) {
 		return // a lister does not fail
 	}
 	for _, set := range sets {
-		c.loop.Add(cache.MetaObjectToName(set))
+		if concerns(&set.Spec.Template.Spec, old, new) {
+			c.loop.Add(cache.MetaObjectToName(set))
+		}
 	}
 }
 

@@ -238,6 +238,18 @@ func filter(spec *corev1.PodSpec) func(*corev1.Node) (run, stay bool) {
 	}
 }
 
+// concerns reports whether a node's change can alter the plan for a template. old is nil for a new
+// node, and new for a deleted one.
+func concerns(spec *corev1.PodSpec, old, new *corev1.Node) bool {
+	if old == nil || new == nil {
+		return true
+	}
+	fits := filter(spec)
+	ran, stayed := fits(old)
+	run, stay := fits(new)
+	return ran != run || stayed != stay
+}
+
 // tolerations returns those of the template plus the defaults of every daemon pod, which stays on
 // an unhealthy node because it may be needed to repair it.
 func tolerations(spec *corev1.PodSpec) []corev1.Toleration {

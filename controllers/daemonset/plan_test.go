@@ -120,3 +120,32 @@ func TestStatus(t *testing.T) {
 		t.Errorf("got  %v\nwant %v", p.status, want)
 	}
 }
+
+func TestConcerns(t *testing.T) {
+	spec := &corev1.PodSpec{NodeSelector: map[string]string{"role": "edge"}}
+	edge := func(change func(*corev1.Node)) *corev1.Node {
+		n := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n", Labels: map[string]string{"role": "edge"}}}
+		change(n)
+		return n
+	}
+	tainted := func(key string, effect corev1.TaintEffect) *corev1.Node {
+		return edge(func(n *corev1.Node) { n.Spec.Taints = []corev1.Taint{{Key: key, Effect: effect}} })
+	}
+	plain := edge(func(*corev1.Node) {})
+	for name, test := range map[string]struct {
+		old, new *corev1.Node
+		want     bool
+	}{
+		"added":              {nil, plain, true},
+		"deleted":            {plain, nil, true},
+		"another label":      {plain, edge(func(n *corev1.Node) { n.Labels["rack"] = "7" }), false},
+		"the selected label": {plain, edge(func(n *corev1.Node) { n.Labels["role"] = "core" }), true},
+		"cordoned":           {plain, tainted(corev1.TaintNodeUnschedulable, corev1.TaintEffectNoSchedule), false},
+		"tainted":            {plain, tainted("gpu", corev1.TaintEffectNoSchedule), true},
+		"the taint evicts":   {tainted("gpu", corev1.TaintEffectNoSchedule), tainted("gpu", corev1.TaintEffectNoExecute), true},
+	} {
+		if got := concerns(spec, test.old, test.new); got != test.want {
+			t.Errorf("%s: got %v", name, got)
+		}
+	}
+}
