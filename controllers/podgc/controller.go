@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/xebec-io/xebec/controllers/reconcile"
+	"github.com/xebec-io/xebec/internal/component"
 )
 
 const (
@@ -25,6 +27,8 @@ const (
 	quarantine = 40 * time.Second
 	// keep is how many terminated pods are kept.
 	keep = 12500
+	// workers is how many pods are removed at a time.
+	workers = 16
 )
 
 // Controller has no queue: it checks all pods at a fixed interval.
@@ -74,15 +78,15 @@ func (c *Controller) collect(ctx context.Context) error {
 		return err
 	}
 	nodes, err := c.nodeStates(ctx, pods, time.Now())
+	var removing component.Group
+	removing.SetLimit(workers)
 	for _, g := range choose(pods, nodes, keep) {
 		if ctx.Err() != nil {
 			break
 		}
-		if failed := c.remove(ctx, g, nodes[g.pod.Spec.NodeName]); failed != nil {
-			err = failed
-		}
+		removing.Go(func() error { return c.remove(ctx, g, nodes[g.pod.Spec.NodeName]) })
 	}
-	return err
+	return errors.Join(err, removing.Wait())
 }
 
 // nodeStates returns the states of the pods' nodes. Any state but inService leads to forced
