@@ -42,9 +42,6 @@ type Config struct {
 	Lifetime context.Context
 }
 
-// maxRetry is the longest back-off for a key that keeps failing.
-const maxRetry = time.Minute
-
 // confirmAfter is the delay of ConfirmCreation.
 const confirmAfter = 30 * time.Second
 
@@ -58,7 +55,8 @@ type Loop[K comparable] struct {
 	workers   int
 	reconcile func(context.Context, K) error
 	logger    *slog.Logger
-	queue     workqueue.TypedRateLimitingInterface[K]
+	queue     workqueue.TypedDelayingInterface[K]
+	retries   *retries[K]
 	synced    []cache.InformerSynced
 }
 
@@ -70,10 +68,8 @@ func NewLoop[K comparable](cfg Config, name string, workers int, reconcile func(
 		workers:   workers,
 		reconcile: reconcile,
 		logger:    cfg.Logger.With("controller", name),
-		queue: workqueue.NewTypedRateLimitingQueueWithConfig(
-			workqueue.NewTypedItemExponentialFailureRateLimiter[K](5*time.Millisecond, maxRetry),
-			workqueue.TypedRateLimitingQueueConfig[K]{Name: name, MetricsProvider: cfg.Queues},
-		),
+		queue:     workqueue.NewTypedDelayingQueueWithConfig(workqueue.TypedDelayingQueueConfig[K]{Name: name, MetricsProvider: cfg.Queues}),
+		retries:   newRetries[K](),
 	}
 	context.AfterFunc(l.lifetime, l.queue.ShutDown) // its goroutines must end even if Run is never called
 	return l
@@ -132,16 +128,16 @@ func (l *Loop[K]) next(ctx context.Context) bool {
 	err := l.guard(ctx, key)
 	switch {
 	case err == nil:
-		l.queue.Forget(key)
+		l.retries.Forget(key)
 	case ctx.Err() != nil:
 	default:
-		l.queue.AddRateLimited(key)
 		// A conflict only means that the cache was stale. The retry will see the newer object.
-		level := slog.LevelWarn
-		if apierrors.IsConflict(err) || errors.Is(err, ErrStale) {
-			level = slog.LevelDebug
+		level, delay := slog.LevelDebug, l.retries.When(key)
+		if !apierrors.IsConflict(err) && !errors.Is(err, ErrStale) {
+			level, delay = slog.LevelWarn, max(delay, l.retries.turn(time.Now()))
 		}
-		l.logger.Log(ctx, level, "reconciliation failed, will retry", "key", key, "tries", l.queue.NumRequeues(key), "err", err)
+		l.queue.AddAfter(key, delay)
+		l.logger.Log(ctx, level, "reconciliation failed, will retry", "key", key, "tries", l.retries.NumRequeues(key), "err", err)
 	}
 	return true
 }
