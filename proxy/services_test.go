@@ -42,6 +42,30 @@ func TestClusterPolicy(t *testing.T) {
 	})
 }
 
+// A master's address is an endpoint of the Service "kubernetes". Source NAT would reset the
+// connections that it had to itself before the proxy started.
+func TestNodeReachesItselfWithoutNAT(t *testing.T) {
+	inBothFamilies(t, func(l *lab) {
+		l.serve(l.node, "node", ":8080")
+		l.service("")
+		l.endpoints(`{addresses: ["$NODE"]`)
+		l.expect(l.node, "$CLUSTER:80", "node from $NODE")
+
+		var listener net.Listener
+		l.must(l.node.Do(func() (err error) { listener, err = net.Listen("tcp", ":6443"); return err }))
+		defer listener.Close()
+		client, err := l.dial(l.node, "tcp", "$NODE:6443")
+		l.must(err)
+		defer client.Close()
+		server, err := listener.Accept()
+		l.must(err)
+		defer server.Close()
+		if got, want := server.RemoteAddr().String(), client.LocalAddr().String(); got != want {
+			l.Errorf("the connection from %s came from %s", want, got)
+		}
+	})
+}
+
 func TestExternalIPCannotHideAMaster(t *testing.T) {
 	inBothFamilies(t, func(l *lab) {
 		l.serve(l.node, "master", ":80")

@@ -65,6 +65,8 @@ func (t *table) addMasquerade() {
 	post := t.tx.Hook("postrouting", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, new(*nftables.ChainPriorityNATSource-1))
 	masquerade := []expr.Any{&expr.Masq{FullyRandom: true}}
 	t.tx.Rule(post, nftexpr.MasqueradeMark.Match(), nftexpr.MasqueradeMark.Clear(), masquerade)
+	// The node's own address can be an endpoint too. Its connections to itself need no NAT.
+	t.tx.Rule(post, nftexpr.To("lo"), nftexpr.Verdict(expr.VerdictReturn))
 	// When a pod reaches itself through a Service, the reply must pass through the node's NAT so that
 	// it appears to come from the Service.
 	t.tx.Rule(post, []expr.Any{t.Source().Load(keyRegister), t.Destination().Load(keyRegister + t.words())}, contains(t.hairpin), masquerade)
