@@ -23,7 +23,7 @@ export CGO_ENABLED = 0
 # What is built does not depend on the state of the repository, its owner or its path.
 export GOFLAGS := $(GOFLAGS) -buildvcs=false -trimpath
 
-.PHONY: help build install up down test test-churn test-guest guest-node-tests test-hosts test-apply test-upgrade test-federation bench-federation test-network test-volumes test-why bench-autoscaling bench-idle bench-takeover bench-volumes test-logs bench-logs test-metrics bench-metrics check generate bench bench-api sim sim-membership soak fuzz mutants upstream differential scheduler-tests kubectl-tests conformance conformance-peers storage-tests gateway-conformance bench-ingress network-tests autoscaling-tests dist runtime bench-cluster
+.PHONY: help build install up down test test-churn test-guest guest-node-tests test-hosts test-apply test-upgrade test-federation bench-federation test-network test-volumes test-why bench-autoscaling bench-idle bench-takeover bench-volumes test-logs bench-logs test-metrics bench-metrics check generate bench bench-api sim sim-membership soak fuzz mutants upstream differential scheduler-tests kubectl-tests conformance conformance-peers storage-tests gateway-conformance bench-ingress network-tests autoscaling-tests dist runtime bench-cluster bench-node
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
@@ -201,6 +201,12 @@ bench-cluster: build
 	cd test/upstream/kube-apiserver && $(GO) build -ldflags '$(PEER_LDFLAGS)' -o $(CURDIR)/bin/ k8s.io/kubernetes/cmd/kube-apiserver
 	cd test/upstream/conformance/peer && $(GO) build -ldflags '$(PEER_LDFLAGS)' -o $(CURDIR)/bin/ k8s.io/kubernetes/cmd/kube-controller-manager k8s.io/kubernetes/cmd/kube-scheduler
 	bin/xebec bench cluster --json $(BENCH_FLAGS)
+
+bench-node: ## pod starts and new Services, side by side with a stock kubelet and kube-proxy; takes PAIRS (root, nft)
+bench-node: build
+	cd test/upstream/conformance/peer && $(GO) build -ldflags '$(PEER_LDFLAGS)' -o $(CURDIR)/bin/ k8s.io/kubernetes/cmd/kubelet k8s.io/kubernetes/cmd/kube-proxy
+	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test ./test/node -run '^$$' -bench Node -benchtime 1x -timeout 2h \
+		-node.peers=$(CURDIR)/bin -node.pairs=$(or $(PAIRS),5) -node.results=$(CURDIR)/bench/results
 
 sim: ## 200 seeds of the simulated store
 	cd sim && $(GO) test -run TestSeeds -count=1 -timeout 2h -sim.seeds=200

@@ -234,26 +234,16 @@ func (m *machine) runAll(t *testing.T, tests map[string]func(*testing.T, *machin
 	}
 }
 
-// BenchmarkPod measures the time from a pod's creation to Ready, one pod at a time.
-func BenchmarkPod(b *testing.B) {
-	if skip != "" {
-		b.Skip(skip)
-	}
-	m := start(b)
-	m.startKubelet(b)
-	for b.Loop() {
-		pod := m.create(b, `
-metadata: {generateName: pod-}
-spec: {terminationGracePeriodSeconds: 0, containers: [{name: a, args: [wait]}]}`)
-		m.waitForPod(b, pod.Name, running)
-		b.StopTimer()
-		m.remove(b, pod.Name, 0)
-		b.StartTimer()
-	}
+// start starts an API server and a node's runtime.
+func start(t testing.TB) *machine {
+	api := newCluster(t) // ends after the runtime
+	m := newMachine(t, "")
+	m.api = api
+	return m
 }
 
-// start starts a containerd with the images that the tests need.
-func start(t testing.TB) *machine {
+// newMachine starts a containerd with the images that the tests need. cniConfDir may be empty.
+func newMachine(t testing.TB, cniConfDir string) *machine {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "xebec-node-") // shorter than t.TempDir: sockets need short paths
 	if err != nil {
@@ -262,7 +252,7 @@ func start(t testing.TB) *machine {
 	if err := os.Chmod(dir, 0o711); err != nil { // The root of a user namespace must reach its rootfs.
 		t.Fatal(err)
 	}
-	m := &machine{dir: dir, api: newCluster(t), log: slog.New(slog.NewTextHandler(logWriter{t}, nil))}
+	m := &machine{dir: dir, log: slog.New(slog.NewTextHandler(logWriter{t}, nil))}
 	app := filepath.Join(dir, "app")
 	// With the flags of the runtime's build, the standard library is compiled already.
 	build := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-o", app, "./app")
@@ -274,7 +264,7 @@ func start(t testing.TB) *machine {
 	const pause = "xebec.test/pause:1"
 	m.runtime, err = containerd.New(containerd.Config{
 		Programs: runtimeDir(), Dir: filepath.Join(dir, "c"), SandboxImage: pause, Logger: m.log, Cgroup: os.Getenv(insideVariable),
-		Registries: containerd.Registries{Mirrors: []string{"private.invalid=http://" + mirrorAddress}},
+		CNIConfDir: cniConfDir, Registries: containerd.Registries{Mirrors: []string{"private.invalid=http://" + mirrorAddress}},
 	})
 	if err != nil {
 		t.Fatal(err)
