@@ -35,6 +35,7 @@ type Controller struct {
 	loop      *reconcile.Loop[key]
 	caches    map[string]cache.SharedIndexInformer // by finalizer
 	consumers consumers.Index
+	live      livePods
 }
 
 // New registers the controller with the informers.
@@ -131,8 +132,11 @@ func (c *Controller) used(ctx context.Context, obj metav1.Object) (bool, error) 
 	case *corev1.PersistentVolume:
 		return o.Status.Phase == corev1.VolumeBound, nil
 	case *corev1.PersistentVolumeClaim:
-		pods, err := core.Pods(o.Namespace).List(ctx, metav1.ListOptions{})
-		return err == nil && slices.ContainsFunc(pods.Items, func(p corev1.Pod) bool { return protects(&p, o) }), err
+		// A change of the cached pod queues the claim again.
+		if slices.ContainsFunc(c.consumers.Of(o.Namespace, name), func(p *corev1.Pod) bool { return protects(p, o) }) {
+			return true, nil
+		}
+		return c.live.protect(ctx, c.Client, o)
 	}
 	claims, err := core.PersistentVolumeClaims("").List(ctx, metav1.ListOptions{})
 	if err != nil {
