@@ -2,6 +2,7 @@ package addon
 
 import (
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 
@@ -38,7 +39,7 @@ func TestUpdateAndRestore(t *testing.T) {
 	// An older release has installed DNS, with another image and a variable that is gone since.
 	objects, err := DNS.Objects(c, 1)
 	must(objects, err)
-	old := &workload{Unstructured: objects[len(objects)-1]}
+	old := &workload{Unstructured: objects[slices.IndexFunc(objects, isWorkload)]}
 	old.ownContainers()[0]["env"] = []any{map[string]any{"name": "GONE"}}
 	old.ownContainers()[0]["image"] = "xebec.io/xebec:v0.0.1"
 	unstructured.RemoveNestedField(old.Object, "spec", "template", "metadata", "annotations")
