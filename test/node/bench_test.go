@@ -9,6 +9,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -26,6 +28,7 @@ import (
 var (
 	peers   = flag.String("node.peers", "", "directory with a stock kubelet and kube-proxy; without it, only Xebec is measured")
 	pairs   = flag.Int("node.pairs", 5, "how often each row of BenchmarkNode meets each system")
+	rows    = flag.String("node.rows", "", "regular expression for the rows of BenchmarkNode to measure")
 	results = flag.String("node.results", "", "directory in which BenchmarkNode saves its samples")
 )
 
@@ -52,8 +55,13 @@ func BenchmarkNode(b *testing.B) {
 	}
 	var samples []bench.Sample
 	commit, _ := exec.Command("git", "describe", "--always", "--dirty").Output() // empty outside a checkout
+	wanted, err := regexp.Compile(*rows)
+	s.must(err)
 	// Each run of a node first does the work once without measuring it, and so is known to be ready.
 	measure := func(warmUp load, rows ...row) {
+		if rows = slices.DeleteFunc(rows, func(r row) bool { return !wanted.MatchString(r.name) }); len(rows) == 0 {
+			return
+		}
 		for pair := range *pairs {
 			for _, system := range systems {
 				s.run(system, func(ctx context.Context, node *bench.Servers) {
