@@ -38,6 +38,7 @@ func (s *Server) chain(api *rest.API) (http.Handler, error) {
 		s.withTimeout,
 		s.authenticate,
 		s.audit,
+		rest.UnwindWatches, // the filters above record the end of a watch
 		s.impersonate,
 		s.flowControl.Limit,
 		s.authorize,

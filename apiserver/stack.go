@@ -5,7 +5,7 @@ import "net/http"
 // growStack grows a request goroutine's stack up front, while there is little on it to copy.
 // Otherwise the stack doubles several times deep inside a decoder, which took a fifth of the
 // handler's time in the "create" and "get" rows of `make bench-api`. A GET gets a smaller stack,
-// because it may be a watch and keep it for a long time.
+// because it may be a watch and keep half of it for a long time.
 func growStack(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodGet {

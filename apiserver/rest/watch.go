@@ -84,15 +84,16 @@ func (c *call) watch() error {
 			return nil
 		}
 	}
-	defer st.watcher.Close()
-
 	length := time.Duration(float64(minWatch) * (1 + rand.Float64()))
 	if o.TimeoutSeconds != nil && *o.TimeoutSeconds > 0 {
 		length = seconds.Duration(*o.TimeoutSeconds)
 	}
-	ctx, cancel := context.WithTimeout(c.context(), length)
-	defer cancel()
-	defer context.AfterFunc(c.api.Serving, cancel)()
+	end, following := time.Now().Add(length), false
+	defer func() {
+		if !following {
+			st.watcher.Close()
+		}
+	}()
 
 	st.begin()
 	// A client that does not read blocks a write, which no context interrupts. In-process requests
@@ -104,15 +105,25 @@ func (c *call) watch() error {
 	}
 	_ = connection.SetWriteDeadline(time.Now().Add(length + drainTimeout))
 	fairness.WatchInitialized(c.context())
-	defer st.flush() // in case the watch ended early
-	if err == nil {
-		err = st.run(ctx)
-	}
-	if err != nil && ctx.Err() == nil && !errors.Is(err, cache.ErrEnded) {
-		// After a CRD change the client simply reconnects.
+	if following = err == nil; following {
+		c.continueWith(func() { st.follow(end) })
+	} else {
 		st.sendError(err)
 	}
 	return nil
+}
+
+// follow sends the events after the initial ones, and closes the watcher.
+func (s *stream) follow(end time.Time) {
+	defer s.watcher.Close()
+	ctx, cancel := context.WithDeadline(s.context(), end)
+	defer cancel()
+	defer context.AfterFunc(s.api.Serving, cancel)()
+	defer s.flush() // in case the watch ended early
+	// After a CRD change the client simply reconnects.
+	if err := s.run(ctx); err != nil && ctx.Err() == nil && !errors.Is(err, cache.ErrEnded) {
+		s.sendError(err)
+	}
 }
 
 // begin sends the response header. Later errors are sent as watch events.

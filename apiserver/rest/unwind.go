@@ -1,0 +1,36 @@
+package rest
+
+import (
+	"context"
+	"net/http"
+)
+
+type continuationKey struct{}
+
+// UnwindWatches is a filter that waits for a watch's events after the filters below it have
+// returned. The garbage collector halves a stack only while three quarters of it are unused, and
+// their frames would keep that of each idle watch at 16 KiB.
+func UnwindWatches(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if path := PathOf(r); path == nil || path.Verb(r) != "watch" {
+			next.ServeHTTP(w, r)
+			return
+		}
+		var continuation func()
+		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), continuationKey{}, &continuation)))
+		if continuation != nil {
+			continuation()
+		}
+	})
+}
+
+// continueWith leaves the rest of a watch to [UnwindWatches]. Without that filter it runs at once,
+// and so it does for a WebSocket, which closes when the handler returns.
+func (c *call) continueWith(rest func()) {
+	continuation, filtered := c.context().Value(continuationKey{}).(*func())
+	if _, upgraded := c.w.(*socket); upgraded || !filtered {
+		rest()
+		return
+	}
+	*continuation = rest
+}
