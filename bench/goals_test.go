@@ -1,6 +1,8 @@
 package bench
 
 import (
+	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -16,6 +18,13 @@ func TestGoalsHaveRows(t *testing.T) {
 		for _, row := range r.rows {
 			titles[title(row.Name, r.members)]++
 		}
+	}
+	nodeBenchmark, err := os.ReadFile("../test/node/bench_test.go") // a test file cannot be imported
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range regexp.MustCompile(`row\{"(.*?)"`).FindAllSubmatch(nodeBenchmark, -1) {
+		titles[string(name[1])]++
 	}
 	for _, g := range goals {
 		for _, row := range []string{g.row, g.beside} {
