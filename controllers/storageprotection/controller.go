@@ -124,8 +124,8 @@ func (c *Controller) reportUsage(ctx context.Context, claim *corev1.PersistentVo
 	return reconcile.Report(ctx, claim, withUsage(claim, used, metav1.Now()), of, c.Client.CoreV1().PersistentVolumeClaims(claim.Namespace).UpdateStatus)
 }
 
-// used lists from the server, because the cache may not show a user that appeared just before the
-// deletion.
+// used asks the server before it reports that nothing uses obj, because the cache may not show a user
+// that appeared just before the deletion.
 func (c *Controller) used(ctx context.Context, obj metav1.Object) (bool, error) {
 	core, name := c.Client.CoreV1(), obj.GetName()
 	switch o := obj.(type) {

@@ -5,12 +5,12 @@
 // endpoints, and N elements in the map "endpoints". Changing a Service therefore writes only that
 // Service's elements, regardless of how many Services exist. Each write is one atomic transaction.
 //
-// The kernel still validates all of "services" when a jump is added, which takes 5 ms for 10,000. A
-// second lookup, from a number to the chain, would avoid that, but makes `nft list` 1.0 abort.
-//
 //	map services  { 10.96.0.1 . tcp . 443 : jump pick-cluster-3 ; 0.0.0.0 . tcp . 30080 : jump pick-any-masquerade-3 }
 //	map endpoints { 10.96.0.1 . tcp . 443 . 0 : 10.213.0.11 . 6443 ; ... . 1 : ... ; ... . 2 : ... }
 //	chain pick-cluster-3 { dnat to the element of endpoints for (daddr . protocol . dport . random mod 3) }
+//
+// The kernel still validates all of "services" when a jump is added, which takes 5 ms for 10,000. A
+// second lookup, from a number to the chain, would avoid that, but makes `nft list` 1.0 abort.
 package nft
 
 import (

@@ -161,7 +161,7 @@ func (s *site) listen() {
 // writes until the cluster IP accepts a connection.
 func (s *site) addServices(n int) load {
 	return func(ctx context.Context) (bench.Outcome, error) {
-		ctx, cancel := context.WithTimeout(ctx, 5*patience) // kube-proxy's first sync takes minutes
+		ctx, cancel := context.WithTimeout(ctx, 5*patience) // includes the proxy's first sync of all Services
 		defer cancel()
 		outcome := bench.Outcome{Operations: n}
 		for range n {
