@@ -2,12 +2,10 @@ package ownership
 
 import (
 	"cmp"
-	"hash/maphash"
 	"reflect"
 	"slices"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"sigs.k8s.io/structured-merge-diff/v6/fieldpath"
 
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
@@ -28,22 +26,31 @@ func (f *FieldManager) updateFromMemo(p Part, old, obj registry.Object, manager 
 		return false
 	}
 	entries := old.GetManagedFields()
-	before, after := differing(p, old, obj)
-	memo, key, err := f.changeKey(p, before, after, entries, manager)
-	if err != nil {
+	before, after := registry.Named(old, p.GroupVersionKind), registry.Named(obj, p.GroupVersionKind)
+	before.SetManagedFields(nil)
+	after.SetManagedFields(nil)
+	key, vars, ok := f.changeKey(p, before, after, entries, manager)
+	if !ok {
 		return false
 	}
-	next, known := memo.get(key)
-	if !known {
+	next, known := f.changes.get(key)
+	if known {
+		next, _ = renameEntries(next, vars.value) // stand-ins are plain
+	} else {
 		// Clear the timestamps, so that the result shows which entry gets a new one.
 		timeless := slices.Clone(entries)
 		for i := range timeless {
 			timeless[i].Time = nil
 		}
 		before.SetManagedFields(timeless)
-		f.compare(p, before, after, manager)
+		if dropEqualParts(before, after); !f.compare(p, before, after, manager) {
+			return false
+		}
 		next = after.GetManagedFields()
-		memo.put(key, next)
+		count := len(vars)
+		if general, ok := renameEntries(next, vars.name); ok && len(vars) == count {
+			f.changes.put(key, general)
+		}
 	}
 	obj.SetManagedFields(withTimestamps(next, entries))
 	return true
@@ -59,74 +66,45 @@ func memoizable(p Part, old, obj registry.Object) bool {
 		(sent == nil || p.Subresource != "" || reflect.DeepEqual(sent, entries))
 }
 
-// differing returns shallow copies of two objects without managedFields, and without the spec or
-// status if it is equal in both.
-func differing(p Part, old, obj registry.Object) (before, after registry.Object) {
-	before, after = registry.Named(old, p.GroupVersionKind), registry.Named(obj, p.GroupVersionKind)
-	before.SetManagedFields(nil)
-	after.SetManagedFields(nil)
+// dropEqualParts clears the spec or status of two shallow copies if it is the same in both.
+func dropEqualParts(before, after registry.Object) {
 	for _, name := range []string{"Spec", "Status"} {
 		a, b := reflect.ValueOf(before).Elem().FieldByName(name), reflect.ValueOf(after).Elem().FieldByName(name)
-		if a.IsValid() && reflect.DeepEqual(a.Addr().Interface(), b.Addr().Interface()) {
+		if a.IsValid() && compareValues(a, b) == same {
 			a.SetZero()
 			b.SetZero()
 		}
 	}
-	return before, after
 }
 
-// changeKey hashes everything that the new managedFields depend on, and chooses the memo.
-func (f *FieldManager) changeKey(p Part, before, after registry.Object, entries []metav1.ManagedFieldsEntry, manager string) (*memo, memoKey, error) {
-	var h maphash.Hash
-	m := f.values
-	h.SetSeed(m.seed)
-	if !newValues(&h, reflect.ValueOf(before).Elem(), reflect.ValueOf(after).Elem()) {
-		m = f.changes
-		h.SetSeed(m.seed)
-		if err := f.hashDifference(&h, p, before, after); err != nil {
-			return nil, memoKey{}, err
-		}
-	}
-	writeString(&h, manager)
-	for _, e := range entries {
-		for _, text := range []string{e.Manager, string(e.Operation), e.Subresource, e.FieldsType, e.FieldsV1.GetRawString()} {
-			writeString(&h, text)
-		}
-	}
-	return m, memoKey{p, h.Sum64()}, nil
-}
-
-// hashDifference hashes the sets of added, changed and removed fields, as the library computes
-// them.
-func (f *FieldManager) hashDifference(h *maphash.Hash, p Part, before, after registry.Object) error {
+// changeKey hashes everything that the new managedFields depend on, except for the variables.
+func (f *FieldManager) changeKey(p Part, before, after registry.Object, entries []metav1.ManagedFieldsEntry, manager string) (memoKey, variables, bool) {
 	m, err := f.manager(p)
 	if err != nil {
-		return err
+		return memoKey{}, nil, false
 	}
-	a, err := m.types.ObjectToTyped(before)
-	if err != nil {
-		return err
+	types, ok := m.types.(structured)
+	if !ok {
+		return memoKey{}, nil, false
 	}
-	b, err := m.types.ObjectToTyped(after)
-	if err != nil {
-		return err
-	}
-	difference, err := a.Compare(b)
-	if err != nil {
-		return err
-	}
-	for _, fields := range []*fieldpath.Set{difference.Added, difference.Modified, difference.Removed} {
-		if err := fields.ToJSONStream(h); err != nil {
-			return err
+	d := &difference{schema: types.empty.Schema()}
+	d.SetSeed(f.changes.seed)
+	writeString(&d.Hash, manager)
+	writeNumber(&d.Hash, uint64(len(entries)))
+	for _, e := range entries {
+		fields, plain := rename(e.FieldsV1.GetRawString(), d.variables.name)
+		ok = ok && plain
+		for _, text := range []string{e.Manager, string(e.Operation), e.Subresource, e.FieldsType, fields} {
+			writeString(&d.Hash, text)
 		}
 	}
-	return nil
+	ok = ok && d.values(reflect.ValueOf(before), reflect.ValueOf(after), types.empty.TypeRef()) && d.variables.hashOrder(&d.Hash)
+	return memoKey{p, d.Sum64()}, d.variables, ok
 }
 
-// withTimestamps returns memoized entries in the library's order. An entry that has a timestamp
-// gets the current time, and the others keep their time from the old entries.
-func withTimestamps(memoized, old []metav1.ManagedFieldsEntry) []metav1.ManagedFieldsEntry {
-	entries := slices.Clone(memoized)
+// withTimestamps puts entries in the library's order. An entry that has a timestamp gets the current
+// time, and the others keep their time from the old entries.
+func withTimestamps(entries, old []metav1.ManagedFieldsEntry) []metav1.ManagedFieldsEntry {
 	for i, e := range entries {
 		if e.Time != nil {
 			entries[i].Time = new(metav1.Now())

@@ -2,17 +2,16 @@ package ownership
 
 import (
 	"fmt"
-	"hash/maphash"
 	"math/rand"
-	"reflect"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
-	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/xebec-io/xebec/apiserver/registry"
 )
@@ -27,6 +26,14 @@ var edits = []func(p *corev1.Pod, n int){
 	func(p *corev1.Pod, n int) { p.Spec.Containers[0].Env = []corev1.EnvVar{{Name: "A"}, {Name: "A"}}[:n] },
 	func(p *corev1.Pod, n int) { p.Status.Message, p.Spec.NodeName = fmt.Sprint(n), fmt.Sprint(n) },
 	func(p *corev1.Pod, n int) { p.Status.Conditions = []corev1.PodCondition{{Type: "A"}, {Type: "B"}}[n:] },
+	func(p *corev1.Pod, n int) {
+		p.Status.PodIPs = []corev1.PodIP{{IP: fmt.Sprint("10.0.0.", n)}, {IP: "10.0.0.15"}}
+	},
+	func(p *corev1.Pod, n int) { p.Status.PodIPs = []corev1.PodIP{{IP: []string{"0", `a"b`, "::1"}[n]}} },
+	func(p *corev1.Pod, n int) { p.Spec.HostAliases = []corev1.HostAlias{{IP: fmt.Sprint("10.0.0.", n)}} },
+	func(p *corev1.Pod, n int) {
+		p.OwnerReferences = []metav1.OwnerReference{{UID: types.UID(fmt.Sprint(n))}}
+	},
 	func(p *corev1.Pod, n int) { p.ManagedFields = [][]metav1.ManagedFieldsEntry{nil, {}, {{}}}[n] },
 }
 
@@ -35,14 +42,14 @@ func TestRecallEqualsCompare(t *testing.T) {
 		l, random := New(registry.NewTable(nil)), rand.New(rand.NewSource(1))
 		kind := corev1.SchemeGroupVersion.WithKind("Pod")
 		short := 0
-		for life := range 150 {
+		for life := range 500 {
 			old := examplePod()
 			l.Update(Part{GroupVersionKind: kind}, nil, old, "m1")
 			old.UID = "1"
 			if life%2 == 0 {
 				old.ManagedFields[0].Operation = metav1.ManagedFieldsOperationApply
 			}
-			for step := range 3 + life/145*20 {
+			for step := range 3 + life/495*20 {
 				time.Sleep(time.Duration(random.Intn(2)) * time.Second)
 				pod, part, manager := old.DeepCopy(), Part{kind, []string{"", "status"}[random.Intn(2)]}, fmt.Sprint("m", random.Intn(2))
 				if step < 3 {
@@ -63,44 +70,28 @@ func TestRecallEqualsCompare(t *testing.T) {
 				old = pod
 			}
 		}
-		if known := len(l.changes.seen) + len(l.values.seen); known == 0 || short-known < 50 {
+		if known := len(l.changes.seen); known == 0 || short-known < 50 {
 			t.Errorf("%d changes went the short way and %d of them were new: too few were recalled", short, known)
 		}
 	})
 }
 
-// Changes that newValues does not distinguish must also be equivalent for the library.
-func TestNewValuesTellsChangesApart(t *testing.T) {
-	l, random := New(registry.NewTable(nil)), rand.New(rand.NewSource(1))
-	part := Part{GroupVersionKind: coordinationv1.SchemeGroupVersion.WithKind("Lease")}
-	text := func() string { return []string{"", "a", "a", "a", "b", "b"}[random.Intn(6)] }
-	moment := func() time.Time { return time.Unix(1, []int64{0, 1, 1e3, 1e9}[random.Intn(4)]) }
-	lease := func() registry.Object {
-		return registry.Named(&coordinationv1.Lease{
-			ObjectMeta: metav1.ObjectMeta{GenerateName: text(), Labels: map[string]string{"a": text(), text(): "b"}, DeletionTimestamp: &metav1.Time{Time: moment()}},
-			Spec:       coordinationv1.LeaseSpec{HolderIdentity: new(text()), RenewTime: &metav1.MicroTime{Time: moment()}},
-		}, part.GroupVersionKind)
+func TestObjectsThatDifferInVariablesShareAResult(t *testing.T) {
+	f := New(registry.NewTable(nil))
+	kind := corev1.SchemeGroupVersion.WithKind("Pod")
+	for n := range 100 {
+		pod := examplePod()
+		pod.OwnerReferences = []metav1.OwnerReference{{APIVersion: "v1", Kind: "Node", Name: "n", UID: types.UID(fmt.Sprint("a", n))}}
+		f.Update(Part{GroupVersionKind: kind}, nil, pod, "controller")
+		pod.UID = "1"
+		running, address := pod.DeepCopy(), fmt.Sprint("10.0.0.", n)
+		running.Status.PodIPs = []corev1.PodIP{{IP: address}}
+		f.Update(Part{kind, "status"}, pod, running, "kubelet")
+		if fields := running.ManagedFields[1].FieldsV1.GetRawString(); !strings.Contains(fields, address+`\"`) {
+			t.Fatalf("the kubelet does not own %s: %s", address, fields)
+		}
 	}
-	var h maphash.Hash
-	library, repeated := map[uint64]uint64{}, 0
-	for range 3000 {
-		a, b := lease(), lease()
-		if h.Reset(); !newValues(&h, reflect.ValueOf(a).Elem(), reflect.ValueOf(b).Elem()) {
-			continue
-		}
-		short := h.Sum64()
-		h.Reset()
-		if err := l.hashDifference(&h, part, a, b); err != nil {
-			t.Fatal(err)
-		}
-		if long, seen := library[short]; seen && long != h.Sum64() {
-			t.Fatalf("taken for another change:\n%s", cmp.Diff(a, b))
-		} else if seen {
-			repeated++
-		}
-		library[short] = h.Sum64()
-	}
-	if repeated < 100 {
-		t.Errorf("only %d changes came again", repeated)
+	if got := len(f.changes.seen); got != 1 {
+		t.Errorf("%d results are memoized, want 1", got)
 	}
 }

@@ -117,7 +117,7 @@ func BenchmarkCreate(b *testing.B) {
 	pod := examplePod()
 	pod.SetGroupVersionKind(part.GroupVersionKind)
 	l.Prepare()
-	for name, book := range map[string]func(Part, registry.Object, registry.Object, string){"known shape": l.Update, "new shape": l.compare} {
+	for name, book := range map[string]func(Part, registry.Object, registry.Object, string){"known shape": l.Update, "new shape": func(p Part, old, obj registry.Object, manager string) { l.compare(p, old, obj, manager) }} {
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {

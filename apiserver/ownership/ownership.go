@@ -69,10 +69,6 @@ type Ledger struct {
 	managers map[managerKey]*kindManager
 
 	creations, changes *memo
-	// values has the changes that only set new values. Each node's Lease needs an entry of its own,
-	// because its owner's UID is in its managedFields. Those must not be evicted by changes that occur
-	// once, such as a pod's new IP address.
-	values *memo
 }
 
 // New returns a FieldManager for the resources in the table.
@@ -83,7 +79,6 @@ func New(table *registry.Table) *FieldManager {
 		managers:  map[managerKey]*kindManager{},
 		creations: newMemo(4 << 20),
 		changes:   newMemo(4 << 20),
-		values:    newMemo(8 << 20), // the Leases of 10,000 nodes
 	}
 	table.Subscribe(func(view *registry.View) {
 		l.mu.Lock()
@@ -161,19 +156,21 @@ func (f *FieldManager) Update(p Part, old, obj registry.Object, manager string) 
 	obj.SetManagedFields(entries)
 }
 
-// compare is the slow path of Update. obj must have its kind set.
-func (f *FieldManager) compare(p Part, old, obj registry.Object, manager string) {
+// compare is the slow path of Update, and reports whether the library took the objects. obj must
+// have its kind set.
+func (f *FieldManager) compare(p Part, old, obj registry.Object, manager string) bool {
 	before, err := f.named(p, old)
 	if err != nil {
-		return
+		return false
 	}
 	m, err := f.manager(p)
 	if err != nil {
-		return
+		return false
 	}
-	if _, err := m.Update(before, obj, manager); err != nil {
+	if _, err = m.Update(before, obj, manager); err != nil {
 		obj.SetManagedFields(before.GetManagedFields())
 	}
+	return err == nil
 }
 
 // Apply is server-side apply: it merges a manager's configuration into old, which may be nil.
