@@ -7,6 +7,7 @@
 package intern
 
 import (
+	"bytes"
 	"reflect"
 	"sync"
 	"weak"
@@ -38,12 +39,53 @@ func share(v, model reflect.Value) {
 	case reflect.Pointer, reflect.Slice, reflect.Map:
 		switch {
 		case v.IsNil() || model.IsNil():
-		case reflect.DeepEqual(v.Addr().Interface(), model.Addr().Interface()):
+		case identical(v, model):
 			v.Set(model)
 		case v.Kind() != reflect.Map && v.Type().Elem().Kind() == reflect.Struct:
 			shareElements(v, model)
 		}
 	}
+}
+
+// identical is reflect.DeepEqual for values without cycles. Guarding against those took half of the
+// time of Like.
+func identical(a, b reflect.Value) bool {
+	switch a.Kind() {
+	case reflect.String:
+		return a.String() == b.String()
+	case reflect.Pointer:
+		return a.UnsafePointer() == b.UnsafePointer() || !a.IsNil() && !b.IsNil() && identical(a.Elem(), b.Elem())
+	case reflect.Struct:
+		for i := range a.NumField() {
+			if !identical(a.Field(i), b.Field(i)) {
+				return false
+			}
+		}
+		return true
+	case reflect.Slice, reflect.Map:
+		return a.IsNil() == b.IsNil() && a.Len() == b.Len() && (a.Len() == 0 || identicalElements(a, b))
+	}
+	return a.Kind() != reflect.Interface && a.Equal(b)
+}
+
+func identicalElements(a, b reflect.Value) bool {
+	switch {
+	case a.Kind() == reflect.Map:
+		for entries := a.MapRange(); entries.Next(); {
+			if other := b.MapIndex(entries.Key()); !other.IsValid() || !identical(entries.Value(), other) {
+				return false
+			}
+		}
+	case a.Type().Elem().Kind() == reflect.Uint8:
+		return bytes.Equal(a.Bytes(), b.Bytes())
+	default:
+		for i := range a.Len() {
+			if !identical(a.Index(i), b.Index(i)) {
+				return false
+			}
+		}
+	}
+	return true
 }
 
 func shareElements(v, model reflect.Value) {
