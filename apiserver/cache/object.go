@@ -29,14 +29,28 @@ type Object struct {
 
 	resource *registry.Resource
 
-	decoded        lazy[registry.Object]
-	json, metadata lazy[[]byte]
-	proto          lazy[codec.Spliced]
-
-	fields lazy[fields.Set]
+	derived atomic.Pointer[forms] // nil until one is needed, and after shrink
 
 	memo   atomic.Pointer[any]
 	shared atomic.Bool // an informer holds the decoded form, so releasing it would free nothing
+}
+
+// forms holds what is computed from an object's stored bytes. Most cached objects need none of it,
+// such as events and superseded revisions.
+type forms struct {
+	decoded        lazy[registry.Object]
+	json, metadata lazy[[]byte]
+	proto          lazy[codec.Spliced]
+	fields         lazy[fields.Set]
+}
+
+func (o *Object) forms() *forms {
+	for {
+		if f := o.derived.Load(); f != nil {
+			return f
+		}
+		o.derived.CompareAndSwap(nil, new(forms))
+	}
 }
 
 // lazy is a value that is computed by its first user and shared with the others.
@@ -76,7 +90,7 @@ func (l *lazy[T]) get(keep bool, compute func() (T, error)) (T, error) {
 func NewObject(r *registry.Resource, key string, revision kv.Revision, value []byte, decoded registry.Object) *Object {
 	o := &Object{Key: key, Revision: revision, Value: value, resource: r}
 	if decoded != nil {
-		o.decoded.Store(&outcome[registry.Object]{value: o.stamp(decoded)})
+		o.forms().decoded.Store(&outcome[registry.Object]{value: o.stamp(decoded)})
 	}
 	return o
 }
@@ -97,7 +111,9 @@ func version(r kv.Revision) string {
 
 // Decoded returns the decoded object, with its resourceVersion but without kind and apiVersion. It
 // is shared and must not be modified.
-func (o *Object) Decoded() (registry.Object, error) { return o.decoded.get(!o.resource.Large, o.load) }
+func (o *Object) Decoded() (registry.Object, error) {
+	return o.forms().decoded.get(!o.resource.Large, o.load)
+}
 
 // Shared is Decoded for a caller that keeps the result for as long as this revision is current. The
 // first call replaces the decoded form with the result of compact, an equal object that needs less
@@ -107,12 +123,13 @@ func (o *Object) Shared(compact func(registry.Object) registry.Object) (registry
 	if err != nil {
 		return nil, err
 	}
-	o.decoded.making.Lock()
-	defer o.decoded.making.Unlock()
+	decoded := &o.forms().decoded
+	decoded.making.Lock()
+	defer decoded.making.Unlock()
 	if !o.shared.Swap(true) {
 		obj = compact(obj)
-		o.decoded.Store(&outcome[registry.Object]{value: obj})
-	} else if current := o.decoded.Load(); current != nil {
+		decoded.Store(&outcome[registry.Object]{value: obj})
+	} else if current := decoded.Load(); current != nil {
 		obj = current.value // another caller may have compacted it meanwhile
 	}
 	return obj, nil
@@ -134,7 +151,7 @@ func (o *Object) cheap() bool { return o.resource.Unmarshal == nil }
 // which is several times as large and full of pointers. A reader that follows at once still finds it.
 func (o *Object) decodeOnce() (registry.Object, error) {
 	if o.cheap() {
-		return o.decoded.get(false, o.load)
+		return o.forms().decoded.get(false, o.load)
 	}
 	return o.Decoded()
 }
@@ -142,10 +159,7 @@ func (o *Object) decodeOnce() (registry.Object, error) {
 // shrink releases the large forms of an old revision. They are recomputed if needed.
 func (o *Object) shrink() {
 	if o.cheap() {
-		o.decoded.Store(nil)
-		o.json.Store(nil)
-		o.metadata.Store(nil)
-		o.proto.Store(nil)
+		o.derived.Store(nil)
 	}
 }
 
@@ -167,7 +181,7 @@ func (o *Object) Made(make func(registry.Object) any) (any, error) {
 // JSON returns the object encoded as a list item: without kind and apiVersion, beginning with
 // {"metadata".
 func (o *Object) JSON() ([]byte, error) {
-	return o.json.get(!o.resource.Large, func() ([]byte, error) {
+	return o.forms().json.get(!o.resource.Large, func() ([]byte, error) {
 		obj, err := o.decodeOnce()
 		if err != nil {
 			return nil, err
@@ -178,7 +192,7 @@ func (o *Object) JSON() ([]byte, error) {
 
 // MetadataJSON returns the encoded metadata, which accompanies each row of a Table.
 func (o *Object) MetadataJSON() ([]byte, error) {
-	return o.metadata.get(true, func() ([]byte, error) {
+	return o.forms().metadata.get(true, func() ([]byte, error) {
 		obj, err := o.decodeOnce()
 		if err != nil {
 			return nil, err
@@ -189,7 +203,7 @@ func (o *Object) MetadataJSON() ([]byte, error) {
 
 // Proto returns the object's protobuf message as a list item, without an envelope.
 func (o *Object) Proto() (codec.Spliced, error) {
-	return o.proto.get(true, func() (codec.Spliced, error) {
+	return o.forms().proto.get(true, func() (codec.Spliced, error) {
 		obj, err := o.decodeOnce()
 		if err != nil {
 			return codec.Spliced{}, err

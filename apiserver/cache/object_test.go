@@ -42,8 +42,8 @@ func TestShortCutsEqualTheDecodedObject(t *testing.T) {
 		if node := newKind(pods, nil, nil).indexValue(o); node != "n1" {
 			t.Errorf("stored %s: indexed under %q", how, node)
 		}
-		if how == "here" && (len(message.Own) > 64 || o.decoded.Load() != nil) {
-			t.Errorf("%d bytes are kept twice, and the decoded form is %v", len(message.Own), o.decoded.Load())
+		if how == "here" && (len(message.Own) > 64 || o.forms().decoded.Load() != nil) {
+			t.Errorf("%d bytes are kept twice, and the decoded form is %v", len(message.Own), o.forms().decoded.Load())
 		}
 	}
 }
@@ -56,7 +56,7 @@ func TestOldStatesDoNotStayDecoded(t *testing.T) {
 	for i := range kv.Revision(freshEvents + 1) {
 		put(t, k, 3+i, "a", "n2")
 	}
-	if old.decoded.Load() != nil {
+	if old.forms().decoded.Load() != nil {
 		t.Error("it is still decoded")
 	}
 	if obj, err := old.Decoded(); err != nil || obj.(*corev1.Pod).Spec.NodeName != "n1" {

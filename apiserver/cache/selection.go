@@ -33,7 +33,7 @@ func (o *Object) Field(name string) (string, error) {
 			return value, nil
 		}
 	}
-	set, err := o.fields.get(false, func() (fields.Set, error) {
+	set, err := o.forms().fields.get(false, func() (fields.Set, error) {
 		obj, err := o.Decoded()
 		if err != nil {
 			return nil, err
