@@ -77,6 +77,8 @@ func sizeHint(r *kv.TxnRequest) int {
 			size += 32
 			if put := list[i].Put; put != nil {
 				size += len(put.Key) + len(put.Value)
+			} else if read := list[i].Range; read != nil {
+				size += len(read.Key) + len(read.End)
 			}
 		}
 	}

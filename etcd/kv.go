@@ -100,11 +100,14 @@ func (m *Member) propose(ctx context.Context, c command.Command) (*store.Result,
 	if err != nil {
 		return nil, err
 	}
-	var client []byte
-	if caller != auth.Internal {
-		client = (&auth.Proposal{Caller: caller}).Append(nil)
+	var encoded []byte
+	if c.Txn != nil {
+		encoded = make([]byte, 0, sizeHint(c.Txn))
 	}
-	return m.submit(ctx, c.Append(client))
+	if caller != auth.Internal {
+		encoded = (&auth.Proposal{Caller: caller}).Append(encoded)
+	}
+	return m.submit(ctx, c.Append(encoded))
 }
 
 func (m *Member) submit(ctx context.Context, encoded []byte) (*store.Result, error) {

@@ -8,10 +8,10 @@
 package rest
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
-	"io"
 	"net/http"
 	"net/url"
 	"slices"
@@ -341,7 +341,10 @@ const maxBody = 3 << 20
 // body reads the request body.
 func (c *call) body() ([]byte, error) {
 	defer c.r.Body.Close()
-	b, err := io.ReadAll(http.MaxBytesReader(c.w, c.r.Body, maxBody))
+	// A client cannot make the server allocate much by only announcing a large body.
+	const maxAnnounced = 64 << 10
+	b := bytes.NewBuffer(make([]byte, 0, min(max(c.r.ContentLength, 0), maxAnnounced)+bytes.MinRead))
+	_, err := b.ReadFrom(http.MaxBytesReader(c.w, c.r.Body, maxBody))
 	var tooLarge *http.MaxBytesError
 	if errors.As(err, &tooLarge) {
 		return nil, apierrors.NewRequestEntityTooLargeError("limit is 3145728")
@@ -349,7 +352,7 @@ func (c *call) body() ([]byte, error) {
 	if err != nil {
 		return nil, apierrors.NewBadRequest("read the body: " + err.Error())
 	}
-	return b, nil
+	return b.Bytes(), nil
 }
 
 // decode reads the request's object in any format into obj and fills in defaults.
