@@ -117,7 +117,7 @@ func (c *cycle) filter(pod *framework.Pod, cluster snapshot) ([]*framework.Node,
 	}
 
 	wanted := nodesToScore(len(nodes), c.NodesToScore)
-	var feasible []*framework.Node
+	feasible := make([]*framework.Node, 0, min(wanted, len(nodes)))
 	tried := 0
 	for ; tried < len(nodes) && len(feasible) < wanted; tried++ {
 		if verdict := problem.filters.check(nodes[(c.start+tried)%len(nodes)]); verdict.by == nil {

@@ -39,19 +39,25 @@ func newFilters(plugins []framework.Plugin, pod *framework.Pod, cluster snapshot
 // not take the space that was freed for them. It must also fit without them, because they may never
 // arrive and so cannot satisfy its affinity.
 func (f filters) check(node *framework.Node) rejection {
-	var nominated []*framework.Pod
-	for _, other := range f.nominations.on(node.Name) {
-		if other.UID != f.pod.UID && priority(other) >= priority(f.pod) {
-			nominated = append(nominated, other)
-		}
-	}
-	if len(nominated) > 0 {
+	if nominated := f.nominatedTo(node); len(nominated) > 0 {
 		if by, reasons := f.run(node.Trial(slices.Concat(node.Pods, nominated))); by != nil {
 			return rejection{node, by, reasons}
 		}
 	}
 	by, reasons := f.run(node)
 	return rejection{node, by, reasons}
+}
+
+func (f filters) nominatedTo(node *framework.Node) (nominated []*framework.Pod) {
+	if len(f.nominations.byNode) == 0 { // reading each node's name would miss the CPU's cache
+		return nil
+	}
+	for _, other := range f.nominations.on(node.Name) {
+		if other.UID != f.pod.UID && priority(other) >= priority(f.pod) {
+			nominated = append(nominated, other)
+		}
+	}
+	return nominated
 }
 
 func (f filters) run(node *framework.Node) (*filter, []string) {

@@ -2,6 +2,7 @@ package framework
 
 import (
 	"maps"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
@@ -65,8 +66,13 @@ var defaultRequests = corev1.ResourceList{
 // largest of the desired, the allocated and the actual value counts, unless the desired value is
 // infeasible.
 func requests(pod *corev1.Pod) (exact, defaulted Resources) {
-	options := resourcehelper.PodResourcesOptions{UseStatusResources: true, InPlacePodLevelResourcesVerticalScalingEnabled: true}
+	options := resourcehelper.PodResourcesOptions{UseStatusResources: reportsResources(pod), InPlacePodLevelResourcesVerticalScalingEnabled: true}
 	list := resourcehelper.PodRequests(pod, options)
+	exact = ResourcesOf(list)
+	exact.Pods = 1
+	if !options.UseStatusResources && !lacksRequests(pod.Spec.Containers) && !lacksRequests(pod.Spec.InitContainers) {
+		return exact, exact
+	}
 	options.NonMissingContainerRequests = defaultRequests
 	if resourcehelper.IsPodLevelRequestsSet(pod) {
 		// The containers share the pod's requests, so one without its own needs no default.
@@ -75,7 +81,27 @@ func requests(pod *corev1.Pod) (exact, defaulted Resources) {
 			delete(options.NonMissingContainerRequests, name)
 		}
 	}
-	exact, defaulted = ResourcesOf(list), ResourcesOf(resourcehelper.PodRequests(pod, options))
-	exact.Pods, defaulted.Pods = 1, 1
+	defaulted = ResourcesOf(resourcehelper.PodRequests(pod, options))
+	defaulted.Pods = 1
 	return exact, defaulted
+}
+
+// reportsResources reports whether the status can affect the requests. Looking at it triples the
+// cost of adding them up.
+func reportsResources(pod *corev1.Pod) bool {
+	status := &pod.Status
+	reports := func(c corev1.ContainerStatus) bool { return c.Resources != nil || c.AllocatedResources != nil }
+	return status.Resources != nil || resourcehelper.IsPodResizeInfeasible(pod) ||
+		slices.ContainsFunc(status.ContainerStatuses, reports) || slices.ContainsFunc(status.InitContainerStatuses, reports)
+}
+
+func lacksRequests(containers []corev1.Container) bool {
+	for i := range containers {
+		for name := range defaultRequests {
+			if _, ok := containers[i].Resources.Requests[name]; !ok {
+				return true
+			}
+		}
+	}
+	return false
 }

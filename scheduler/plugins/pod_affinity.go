@@ -92,8 +92,11 @@ func filterPodAffinity(pod *framework.Pod, cluster *framework.Snapshot) func(*fr
 		repelling.addTo(&repelled, cluster)
 	}
 	matchesItself := matchesAll(pod.Affinity.Required, pod, cluster)
-	// Even if nothing was found, a trial node may hold a nominated pod that repels this one.
+	unconstrained := len(pod.Affinity.Required)+len(pod.Affinity.RequiredAnti)+len(cluster.Repelling) == 0
 	return func(node *framework.Node) []string {
+		if unconstrained && node.Base == nil { // a trial node may hold a nominated pod that repels this one
+			return nil
+		}
 		change := wanted.change(node)
 		// The first pod of a group with affinity to itself may go anywhere, or the group could
 		// never start.
