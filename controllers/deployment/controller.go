@@ -8,7 +8,6 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
@@ -17,6 +16,8 @@ import (
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/utils/ptr"
 
+	"github.com/xebec-io/xebec/api/semantic"
+	"github.com/xebec-io/xebec/controllers/internal/superseded"
 	"github.com/xebec-io/xebec/controllers/owner"
 	"github.com/xebec-io/xebec/controllers/pod"
 	"github.com/xebec-io/xebec/controllers/reconcile"
@@ -34,14 +35,17 @@ type Controller struct {
 	sets        appslisters.ReplicaSetLister
 	setsByOwner informer.ByOwner[*appsv1.ReplicaSet]
 	pods        cache.Indexer
+	written     *superseded.Versions
 }
 
 // New registers the controller with the informers.
 func New(cfg reconcile.Config) (*Controller, error) {
 	apps, pods := cfg.Informers.Apps().V1(), cfg.Informers.Core().V1().Pods().Informer()
 	c := &Controller{Config: cfg, deployments: apps.Deployments().Lister(), sets: apps.ReplicaSets().Lister(), pods: pods.GetIndexer()}
+	c.written = new(superseded.Versions)
 	c.setsByOwner = informer.IndexOwners[*appsv1.ReplicaSet](apps.ReplicaSets().Informer())
 	c.loop = reconcile.NewLoop(cfg, "deployment", workers, c.reconcile)
+	c.loop.PreferChanges()
 	return c, errors.Join(
 		reconcile.Watch(c.loop, apps.Deployments().Informer(), func(old, new *appsv1.Deployment) {
 			if new == nil {
@@ -105,12 +109,13 @@ func (c *Controller) podChanged(old, new *corev1.Pod) {
 func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error {
 	d, err := c.deployments.Deployments(key.Namespace).Get(key.Name)
 	if apierrors.IsNotFound(err) {
+		c.written.Forget(key)
 		return nil
 	}
-	if err != nil || federationapi.IsTemplate(d) {
+	if err != nil || federationapi.IsTemplate(d) || c.written.Has(d) {
 		return err
 	}
-	if equality.Semantic.DeepEqual(d.Spec.Selector, &metav1.LabelSelector{}) {
+	if semantic.Equal(d.Spec.Selector, &metav1.LabelSelector{}) {
 		c.Recorder.Event(d, corev1.EventTypeWarning, "SelectingAll", "This deployment is selecting all pods. A non-empty selector is required.")
 		return nil
 	}
@@ -228,7 +233,7 @@ func (c *Controller) create(ctx context.Context, d *appsv1.Deployment, set *apps
 // report writes the status and, unless it is empty, the revision annotation. The annotation goes
 // through the status subresource too, where it does not count as a new generation.
 func (c *Controller) report(ctx context.Context, d *appsv1.Deployment, status appsv1.DeploymentStatus, revision string) error {
-	if revision == "" && equality.Semantic.DeepEqual(d.Status, status) {
+	if revision == "" && semantic.Equal(d.Status, status) {
 		return nil
 	}
 	d = d.DeepCopy()
@@ -236,7 +241,8 @@ func (c *Controller) report(ctx context.Context, d *appsv1.Deployment, status ap
 	if revision != "" {
 		metav1.SetMetaDataAnnotation(&d.ObjectMeta, revisionAnnotation, revision)
 	}
-	if _, err := c.Client.AppsV1().Deployments(d.Namespace).UpdateStatus(ctx, d, metav1.UpdateOptions{}); err != nil && !apierrors.IsNotFound(err) {
+	update := superseded.Track(c.written, c.Client.AppsV1().Deployments(d.Namespace).UpdateStatus)
+	if _, err := update(ctx, d, metav1.UpdateOptions{}); err != nil && !apierrors.IsNotFound(err) {
 		return fmt.Errorf("update status: %w", err)
 	}
 	return nil

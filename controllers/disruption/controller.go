@@ -64,7 +64,7 @@ func New(cfg reconcile.Config) (*Controller, error) {
 				c.loop.Add(cache.MetaObjectToName(new))
 			}
 		}),
-		reconcile.Watch(c.loop, pods.Informer(), func(old, new *corev1.Pod) {
+		reconcile.WatchChanges(c.loop, pods.Informer(), func(old, new *corev1.Pod) {
 			for _, p := range []*corev1.Pod{old, new} {
 				if p == nil {
 					continue

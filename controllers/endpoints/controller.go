@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -17,6 +16,7 @@ import (
 	"k8s.io/endpointslice/util"
 
 	"github.com/xebec-io/xebec/controllers/internal/podservices"
+	"github.com/xebec-io/xebec/controllers/internal/superseded"
 	"github.com/xebec-io/xebec/controllers/reconcile"
 	"github.com/xebec-io/xebec/controllers/service"
 	"github.com/xebec-io/xebec/internal/informer"
@@ -32,9 +32,7 @@ type Controller struct {
 	pods      informer.ByLabels[*corev1.Pod]
 	endpoints corelisters.EndpointsLister
 	triggers  *util.TriggerTimeTracker
-	// replaced has, by name, the resourceVersion that the last update replaced. While the cache shows
-	// that one, another update could only conflict.
-	replaced *sync.Map
+	written   *superseded.Versions
 }
 
 // New registers the controller with the informers.
@@ -46,9 +44,10 @@ func New(cfg reconcile.Config) (*Controller, error) {
 		pods:      informer.IndexLabels[*corev1.Pod](core.Pods().Informer()),
 		endpoints: core.Endpoints().Lister(),
 		triggers:  util.NewTriggerTimeTracker(),
-		replaced:  new(sync.Map),
+		written:   new(superseded.Versions),
 	}
 	c.loop = reconcile.NewLoop(cfg, "endpoints", workers, c.reconcile)
+	c.loop.PreferChanges()
 	selecting := informer.IndexServices(cfg.Informers)
 	return c, errors.Join(
 		reconcile.Watch(c.loop, core.Services().Informer(), func(old, new *corev1.Service) {
@@ -57,7 +56,7 @@ func New(cfg reconcile.Config) (*Controller, error) {
 			}
 			c.loop.Add(cache.MetaObjectToName(new))
 		}),
-		reconcile.Watch(c.loop, core.Pods().Informer(), func(old, new *corev1.Pod) {
+		reconcile.WatchChanges(c.loop, core.Pods().Informer(), func(old, new *corev1.Pod) {
 			for _, name := range podservices.Affected(selecting, old, new) {
 				c.loop.Add(name)
 			}
@@ -84,10 +83,11 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 	if apierrors.IsNotFound(err) {
 		current = nil
 	}
-	if version, _ := c.replaced.Load(key); current != nil && version == current.ResourceVersion {
-		return nil // the update's event queues the key again
+	if current == nil {
+		c.written.Forget(key)
+	} else if c.written.Has(current) {
+		return nil
 	}
-	c.replaced.Delete(key)
 	svc, err := c.services.Services(key.Namespace).Get(key.Name)
 	if apierrors.IsNotFound(err) {
 		c.triggers.DeleteService(key.Parts())
@@ -112,10 +112,7 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 		c.loop.ConfirmCreation(key)
 		_, err = api.Create(ctx, wanted, metav1.CreateOptions{})
 	default:
-		var updated *corev1.Endpoints
-		if updated, err = api.Update(ctx, wanted, metav1.UpdateOptions{}); err == nil && updated.ResourceVersion != current.ResourceVersion {
-			c.replaced.Store(key, current.ResourceVersion)
-		}
+		_, err = superseded.Track(c.written, api.Update)(ctx, wanted, metav1.UpdateOptions{})
 	}
 	switch {
 	case err == nil, apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause):

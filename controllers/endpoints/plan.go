@@ -12,10 +12,11 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/endpointslice"
 	"k8s.io/endpointslice/util"
+
+	"github.com/xebec-io/xebec/api/semantic"
 )
 
 const (
@@ -29,7 +30,7 @@ const (
 func decide(service *corev1.Service, pods []*corev1.Pod, current *corev1.Endpoints, trigger time.Time) *corev1.Endpoints {
 	wanted := &corev1.Endpoints{ObjectMeta: metav1.ObjectMeta{Namespace: service.Namespace, Name: service.Name}}
 	if current != nil {
-		wanted = current.DeepCopy()
+		wanted.ObjectMeta = *current.ObjectMeta.DeepCopy()
 	}
 	var over bool
 	wanted.Subsets, over = cut(subsets(service, pods))
@@ -49,7 +50,7 @@ func decide(service *corev1.Service, pods []*corev1.Pod, current *corev1.Endpoin
 	} else {
 		delete(wanted.Annotations, corev1.EndpointsOverCapacity)
 	}
-	if current != nil && equality.Semantic.DeepEqual(current.Subsets, wanted.Subsets) && maps.Equal(current.Labels, wanted.Labels) &&
+	if current != nil && semantic.Equal(current.Subsets, wanted.Subsets) && maps.Equal(current.Labels, wanted.Labels) &&
 		current.Annotations[corev1.EndpointsOverCapacity] == wanted.Annotations[corev1.EndpointsOverCapacity] {
 		return nil
 	}
@@ -76,7 +77,7 @@ func subsets(service *corev1.Service, pods []*corev1.Pod) []corev1.EndpointSubse
 		if len(ports) == 0 && len(service.Spec.Ports) > 0 {
 			continue
 		}
-		i := slices.IndexFunc(sets, func(s corev1.EndpointSubset) bool { return equality.Semantic.DeepEqual(s.Ports, ports) })
+		i := slices.IndexFunc(sets, func(s corev1.EndpointSubset) bool { return semantic.Equal(s.Ports, ports) })
 		if i < 0 {
 			i = len(sets)
 			sets = append(sets, corev1.EndpointSubset{Ports: ports})

@@ -77,6 +77,7 @@ func New(cfg reconcile.Config) (*Controller, error) {
 	c.reconciler = endpointslice.NewReconciler(client, core.Nodes().Lister(), perSlice, c.seen, c.topology, cfg.Recorder,
 		managedBy, endpointslice.WithPreferSameTrafficDistributionEnabled(true))
 	c.loop = reconcile.NewLoop(cfg, "endpointslice", workers, c.reconcile)
+	c.loop.PreferChanges()
 	selecting := informer.IndexServices(cfg.Informers)
 	return c, errors.Join(
 		reconcile.Watch(c.loop, core.Services().Informer(), func(old, new *corev1.Service) {
@@ -85,7 +86,7 @@ func New(cfg reconcile.Config) (*Controller, error) {
 			}
 			c.loop.Add(cache.MetaObjectToName(new))
 		}),
-		reconcile.Watch(c.loop, core.Pods().Informer(), func(old, new *corev1.Pod) {
+		reconcile.WatchChanges(c.loop, core.Pods().Informer(), func(old, new *corev1.Pod) {
 			for _, name := range podservices.Affected(selecting, old, new) {
 				c.loop.Add(name)
 			}

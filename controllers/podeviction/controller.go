@@ -39,12 +39,12 @@ func New(cfg reconcile.Config) (*Controller, error) {
 	c.loop = reconcile.NewLoop(cfg, "podeviction", workers, c.reconcile)
 	return c, errors.Join(
 		reconcile.Watch(c.loop, pods.Informer(), func(old, new *corev1.Pod) {
-			if new != nil && new.Spec.NodeName != "" && (old == nil || old.Spec.NodeName == "" || !equality.Semantic.DeepEqual(old.Spec.Tolerations, new.Spec.Tolerations)) {
+			if new != nil && c.tainted(new.Spec.NodeName) && (old == nil || old.Spec.NodeName == "" || !equality.Semantic.DeepEqual(old.Spec.Tolerations, new.Spec.Tolerations)) {
 				c.loop.Add(cache.MetaObjectToName(new))
 			}
 		}),
 		reconcile.Watch(c.loop, nodes.Informer(), func(old, new *corev1.Node) {
-			if new == nil || old != nil && equality.Semantic.DeepEqual(old.Spec.Taints, new.Spec.Taints) {
+			if new == nil || len(new.Spec.Taints) == 0 || old != nil && equality.Semantic.DeepEqual(old.Spec.Taints, new.Spec.Taints) {
 				return
 			}
 			for _, p := range pod.OnNode(c.podsByNode, new.Name) {
@@ -52,6 +52,12 @@ func New(cfg reconcile.Config) (*Controller, error) {
 			}
 		}),
 	)
+}
+
+// tainted reports whether the cache shows a taint on a node. One that it shows later queues the pods.
+func (c *Controller) tainted(name string) bool {
+	node, err := c.nodes.Get(name)
+	return err == nil && len(node.Spec.Taints) > 0
 }
 
 // Run works until ctx ends.

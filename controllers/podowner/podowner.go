@@ -62,9 +62,10 @@ func New(cfg reconcile.Config, kind schema.GroupVersionKind) *Pods {
 }
 
 // Watch queues the current and the previous owner of each pod that changes. For an orphan, it
-// queues the workloads that adopters returns.
+// queues the workloads that adopters returns. The controller must queue all workloads at its start.
 func (p *Pods) Watch(loop *reconcile.Loop[cache.ObjectName], adopters func(*corev1.Pod) []cache.ObjectName) error {
 	p.loop = loop
+	loop.PreferChanges()
 	enqueue := func(pod *corev1.Pod) {
 		ref := metav1.GetControllerOfNoCopy(pod)
 		switch {
@@ -76,7 +77,7 @@ func (p *Pods) Watch(loop *reconcile.Loop[cache.ObjectName], adopters func(*core
 			loop.Add(cache.NewObjectName(pod.Namespace, ref.Name))
 		}
 	}
-	return reconcile.Watch(loop, p.informer, func(old, new *corev1.Pod) {
+	return reconcile.WatchChanges(loop, p.informer, func(old, new *corev1.Pod) {
 		current := new
 		if current == nil {
 			current = old

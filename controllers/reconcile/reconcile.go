@@ -56,19 +56,25 @@ type Loop[K comparable] struct {
 	reconcile func(context.Context, K) error
 	logger    *slog.Logger
 	queue     workqueue.TypedDelayingInterface[K]
+	order     *order[K]
 	retries   *retries[K]
 	synced    []cache.InformerSynced
+
+	prefersChanges bool
 }
 
 // NewLoop returns a loop that runs at most workers reconciliations at a time.
 func NewLoop[K comparable](cfg Config, name string, workers int, reconcile func(context.Context, K) error) *Loop[K] {
+	order := &order[K]{}
+	queue := workqueue.NewTypedWithConfig(workqueue.TypedQueueConfig[K]{Name: name, MetricsProvider: cfg.Queues, Queue: order})
 	l := &Loop[K]{
 		name:      name,
 		lifetime:  cmp.Or(cfg.Lifetime, context.Background()),
 		workers:   workers,
 		reconcile: reconcile,
 		logger:    cfg.Logger.With("controller", name),
-		queue:     workqueue.NewTypedDelayingQueueWithConfig(workqueue.TypedDelayingQueueConfig[K]{Name: name, MetricsProvider: cfg.Queues}),
+		queue:     workqueue.NewTypedDelayingQueueWithConfig(workqueue.TypedDelayingQueueConfig[K]{Name: name, MetricsProvider: cfg.Queues, Queue: queue}),
+		order:     order,
 		retries:   newRetries[K](),
 	}
 	context.AfterFunc(l.lifetime, l.queue.ShutDown) // its goroutines must end even if Run is never called
@@ -79,16 +85,30 @@ func NewLoop[K comparable](cfg Config, name string, workers int, reconcile func(
 // added object, and new is nil for a deleted one. The loop's workers start only after changed has
 // been called for all initial objects.
 func Watch[K comparable, T any](l *Loop[K], source cache.SharedInformer, changed func(old, new *T)) error {
-	synced, err := informer.Watch(l.lifetime, source, changed)
+	return l.awaitHandler(informer.Watch(l.lifetime, source, changed))
+}
+
+// WatchChanges is Watch without the calls for the initial objects. Use it if these would only queue
+// keys that another Watch queues too, as pods do for their owners.
+func WatchChanges[K comparable, T any](l *Loop[K], source cache.SharedInformer, changed func(old, new *T)) error {
+	return l.awaitHandler(informer.WatchChanges(l.lifetime, source, changed))
+}
+
+func (l *Loop[K]) awaitHandler(synced cache.InformerSynced, err error) error {
 	if err != nil {
 		return fmt.Errorf("controller %s: %w", l.name, err)
 	}
-	l.synced = append(l.synced, synced)
+	l.Await(synced)
 	return nil
 }
 
 // Await makes the workers wait until a cache has synced that is read but has no event handler.
 func (l *Loop[K]) Await(synced cache.InformerSynced) { l.synced = append(l.synced, synced) }
+
+// PreferChanges makes the keys that are queued while the workers run overtake those from before. A
+// new leader then reacts to changes while it is still checking all other objects. Call it before
+// Run, and only if no key depends on the initial ones having been reconciled.
+func (l *Loop[K]) PreferChanges() { l.prefersChanges = true }
 
 // Add queues key.
 func (l *Loop[K]) Add(key K) { l.queue.Add(key) }
@@ -108,6 +128,7 @@ func (l *Loop[K]) Run(ctx context.Context) error {
 		return nil // only the end of ctx breaks the wait
 	}
 	l.logger.Debug("controller caches synced")
+	l.order.overtaking.Store(l.prefersChanges)
 	var workers errgroup.Group
 	for range l.workers {
 		workers.Go(func() error {

@@ -12,6 +12,7 @@ import (
 	appslisters "k8s.io/client-go/listers/apps/v1"
 	"k8s.io/client-go/tools/cache"
 
+	"github.com/xebec-io/xebec/controllers/internal/superseded"
 	"github.com/xebec-io/xebec/controllers/pod"
 	"github.com/xebec-io/xebec/controllers/podowner"
 	"github.com/xebec-io/xebec/controllers/reconcile"
@@ -30,12 +31,14 @@ type Controller struct {
 	sets     appslisters.ReplicaSetLister
 	siblings informer.ByOwner[*appsv1.ReplicaSet]
 	pods     *podowner.Pods
+	written  *superseded.Versions
 }
 
 // New registers the controller with the informers.
 func New(cfg reconcile.Config) (*Controller, error) {
 	sets := cfg.Informers.Apps().V1().ReplicaSets()
 	c := &Controller{Config: cfg, sets: sets.Lister(), siblings: informer.IndexOwners[*appsv1.ReplicaSet](sets.Informer()), pods: podowner.New(cfg, kind)}
+	c.written = new(superseded.Versions)
 	c.loop = reconcile.NewLoop(cfg, "replicaset", workers, c.reconcile)
 	return c, errors.Join(
 		podowner.WatchOwners[appsv1.ReplicaSet](c.pods, c.loop, sets.Informer()),
@@ -49,9 +52,10 @@ func (c *Controller) Run(ctx context.Context) error { return c.loop.Run(ctx) }
 func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error {
 	set, err := c.sets.ReplicaSets(key.Namespace).Get(key.Name)
 	if apierrors.IsNotFound(err) {
+		c.written.Forget(key)
 		return nil
 	}
-	if err != nil || federationapi.IsTemplate(set) {
+	if err != nil || federationapi.IsTemplate(set) || c.written.Has(set) {
 		return err
 	}
 	settled := c.pods.Satisfied(ctx, set)
@@ -107,5 +111,6 @@ func (c *Controller) change(ctx context.Context, set *appsv1.ReplicaSet, p plan)
 
 // report writes the status when it changed.
 func (c *Controller) report(ctx context.Context, set *appsv1.ReplicaSet, status appsv1.ReplicaSetStatus) error {
-	return reconcile.Report(ctx, set, status, func(o *appsv1.ReplicaSet) *appsv1.ReplicaSetStatus { return &o.Status }, c.Client.AppsV1().ReplicaSets(set.Namespace).UpdateStatus)
+	update := superseded.Track(c.written, c.Client.AppsV1().ReplicaSets(set.Namespace).UpdateStatus)
+	return reconcile.Report(ctx, set, status, func(o *appsv1.ReplicaSet) *appsv1.ReplicaSetStatus { return &o.Status }, update)
 }

@@ -20,9 +20,22 @@ import (
 // After a relist, an informer reports an object that was deleted and recreated as one update. Watch
 // passes that on as a deletion and an addition, so old and new always have the same UID.
 func Watch[T any](ctx context.Context, i cache.SharedInformer, handler func(old, new *T)) (synced cache.InformerSynced, err error) {
+	return watch(ctx, i, true, handler)
+}
+
+// WatchChanges is Watch without the calls for the objects that exist at the start.
+func WatchChanges[T any](ctx context.Context, i cache.SharedInformer, handler func(old, new *T)) (synced cache.InformerSynced, err error) {
+	return watch(ctx, i, false, handler)
+}
+
+func watch[T any](ctx context.Context, i cache.SharedInformer, wantsInitial bool, handler func(old, new *T)) (cache.InformerSynced, error) {
 	changed := func(old, new *T) { component.Guard(ctx, func() { handler(old, new) }) }
-	registration, err := i.AddEventHandler(cache.ResourceEventHandlerFuncs{
-		AddFunc: func(obj any) { changed(nil, obj.(*T)) },
+	registration, err := i.AddEventHandler(cache.ResourceEventHandlerDetailedFuncs{
+		AddFunc: func(obj any, initial bool) {
+			if wantsInitial || !initial {
+				changed(nil, obj.(*T))
+			}
+		},
 		UpdateFunc: func(old, new any) {
 			if old.(metav1.Object).GetUID() == new.(metav1.Object).GetUID() {
 				changed(old.(*T), new.(*T))
