@@ -21,6 +21,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/internal/intern"
 	"github.com/xebec-io/xebec/apiserver/registry"
 	"github.com/xebec-io/xebec/apiserver/rest"
+	"github.com/xebec-io/xebec/internal/wait"
 )
 
 const sharedListTimeout = time.Minute
@@ -30,6 +31,26 @@ const sharedListTimeout = time.Minute
 // per component. Nothing may modify them, not even an informer's transform. There is no
 // authorization, and selectors are not supported.
 func (s *Server) SharedPods() clientcache.ListerWatcher { return sharedPods{s} }
+
+// predecodeEvery is long enough for most pods to have reached their final state.
+const predecodeEvery = 10 * time.Second
+
+// PredecodePods keeps the objects of [Server.SharedPods] ready until ctx ends. Decoding them would be
+// half of the time that a new leader needs to start its controllers in a large cluster.
+func (s *Server) PredecodePods(ctx context.Context) error {
+	pods := sharedPods{s}
+	for done := kv.Revision(0); wait.For(ctx, predecodeEvery); {
+		if kind := pods.kind(); kind.Since() != done {
+			state := kind.State()
+			state.Range(kind.Prefix, "", func(o *cache.Object) bool {
+				_, _ = o.Shared(pods.compact) // readers of the pod get the error
+				return ctx.Err() == nil
+			})
+			done = state.Since
+		}
+	}
+	return nil
+}
 
 type sharedPods struct{ *Server }
 

@@ -3,7 +3,10 @@ package apiserver_test
 import (
 	"context"
 	"fmt"
+	"runtime"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/internalversion"
@@ -83,4 +86,28 @@ func TestSharedPodsShareMemory(t *testing.T) {
 	if a.Name == b.Name || &a.Spec.Containers[0].Args[0] != &b.Spec.Containers[0].Args[0] {
 		t.Errorf("%s and %s have separate copies of equal fields", a.Name, b.Name)
 	}
+}
+
+func TestPredecodedPodsAreListedWithoutDecoding(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const pods = 100
+		s := apitest.Start(t)
+		go s.PredecodePods(t.Context())
+		for range pods {
+			pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{GenerateName: "web-"}, Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "c", Image: "i"}}}}
+			if _, err := s.CoreV1().Pods("default").Create(t.Context(), pod, metav1.CreateOptions{}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		time.Sleep(11 * time.Second) // on the simulated clock
+		synctest.Wait()
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		if _, err := cache.ToListerWithContext(s.SharedPods()).ListWithContext(t.Context(), metav1.ListOptions{}); err != nil {
+			t.Fatal(err)
+		}
+		if runtime.ReadMemStats(&after); after.Mallocs-before.Mallocs > 5*pods {
+			t.Errorf("listing %d pods took %d allocations", pods, after.Mallocs-before.Mallocs)
+		}
+	})
 }

@@ -50,6 +50,7 @@ func (m *master) components() []component.Component {
 	if !m.WithoutControllers {
 		table = append(table, component.Component{Name: "addon-scaler", Advisory: true, Run: m.scalePairs})
 		table = append(table, component.Component{Name: "ingress-starter", Advisory: true, Run: m.startIngress})
+		table = append(table, component.Component{Name: "pod-cache", Advisory: true, Run: m.api.PredecodePods})
 		table = append(table, component.Component{Name: "controllers", Run: m.runControllers, StopTimeout: leaseReleaseTimeout})
 	}
 	if !m.WithoutScheduler {
