@@ -136,14 +136,12 @@ func (s *Store) commit() error {
 		return fmt.Errorf("write to the database: %w", err)
 	}
 	s.metrics.commitSeconds.Observe(time.Since(began).Seconds())
-	err := w.batch.Close()
+	err := errors.Join(w.batch.Close(), w.db.flushEarly())
 	w.batch = nil
 	if err != nil {
 		return err
 	}
-	for i := range w.changes {
-		s.cache.Add(w.changes[i].Version, w.changes[i].value)
-	}
+	s.cacheChanges()
 	if records := w.records; records != nil {
 		s.records.Store(&records)
 	}
@@ -155,6 +153,19 @@ func (s *Store) commit() error {
 	err = s.notify()
 	w.changes = reuse(w.changes)
 	return err
+}
+
+// cacheChanges caches the new values that are likely to be read: those that replace a cached one, and
+// all while watchers ask for previous values, which Apply would otherwise have to wait for. Others
+// are cached by their first read (no-write-allocate), so that writes alone neither fill the cache
+// nor evict the working set.
+func (s *Store) cacheChanges() {
+	all := s.events.WantsPrevious()
+	for _, c := range s.writer.changes {
+		if all || c.replaced != nil && c.replaced.Cached() {
+			s.cache.Add(c.Version, c.value)
+		}
+	}
 }
 
 // reuse empties a slice for the next entry. It drops an unusually large one, to free its memory.

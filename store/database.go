@@ -40,6 +40,9 @@ type database struct {
 	written atomic.Int64 // bytes of all batches since the database was opened
 	flushed atomic.Int64 // approximately how many of those are in sstables
 
+	// flushEarly acts when written has grown by flushAfter since it was rotated. The writer owns both.
+	rotated, flushAfter int64
+
 	closed   chan struct{} // closed once the database is closed
 	closeErr error         // valid after that
 	obsolete atomic.Bool   // remove the directory after closing
@@ -62,10 +65,11 @@ func splitHistory(start []byte) (pebble.SpanPolicy, []byte, error) {
 const (
 	memTableBytes   = 8 << 20
 	blockCacheBytes = 2*memTableBytes + 4<<20
+	minFlushBytes   = 700 << 10 // with Pebble's overhead, less than half of a memtable of 2 MiB
 )
 
 func openDatabase(fs vfs.FS, path string, log *slog.Logger, failed func(error)) (*database, error) {
-	d := &database{fs: fs, path: path, log: log, closed: make(chan struct{})}
+	d := &database{fs: fs, path: path, log: log, flushAfter: minFlushBytes, closed: make(chan struct{})}
 	blocks := pebble.NewCache(blockCacheBytes)
 	defer blocks.Unref()
 	var flushing int64 // Pebble runs one flush at a time
@@ -129,6 +133,24 @@ func checkOptions(path string, options *pebble.Options) error {
 		return fmt.Errorf("%w: %s: %w", ErrDamaged, found.OptionsFilename, err)
 	}
 	return nil
+}
+
+// flushEarly keeps the memtables of a small database small, by flushing them when they hold an eighth
+// as much as the sstables. Pebble doubles their size up to memTableBytes, except after a flush of one
+// that is less than half full.
+func (d *database) flushEarly() error {
+	written := d.written.Load()
+	if written-d.rotated < d.flushAfter {
+		return nil
+	}
+	d.rotated = written
+	m := d.Metrics()
+	d.flushAfter = max(m.Total().TablesSize/8, minFlushBytes)
+	if d.flushAfter >= memTableBytes/2 || m.Flush.NumInProgress > 0 { // flushes that queue up stall writes
+		return nil
+	}
+	_, err := d.AsyncFlush()
+	return err
 }
 
 // unflushed returns the bytes that are only in memtables. Pebble's own figure is the reserved

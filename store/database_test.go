@@ -36,3 +36,16 @@ func TestFlushDuringAnotherStopsNoWrite(t *testing.T) {
 		}
 	})
 }
+
+func TestSmallDatabaseHasSmallMemtables(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, value := open(t, vfs.NewMem()), strings.Repeat("x", 16<<10)
+		for range memTableBytes / len(value) {
+			s.apply(put("a", value))
+			synctest.Wait()
+		}
+		if m := s.writer.db.Metrics().MemTable; m.Size+m.ZombieSize > memTableBytes/2 {
+			t.Errorf("the memtables take %d and %d bytes", m.Size, m.ZombieSize)
+		}
+	})
+}

@@ -133,3 +133,27 @@ func TestSnapshotBytesAreNotCompressed(t *testing.T) {
 		t.Errorf("%d bytes for a value of %d", got, size)
 	}
 }
+
+func TestOnlyWantedValuesAreCached(t *testing.T) {
+	s := open(t, vfs.NewMem())
+	expect := func(key string, want bool, why string) {
+		t.Helper()
+		s.apply(put(key, "1"))
+		if got := s.writer.tree.Get([]byte(key)).Cached(); got != want {
+			t.Errorf("%s: cached is %v", why, got)
+		}
+	}
+	expect("a", false, "a new key")
+	expect("a", false, "a key that was never read")
+	if _, err := s.Range(&kv.RangeRequest{Span: kv.Span{Key: []byte("a")}}); err != nil {
+		t.Fatal(err)
+	}
+	expect("a", true, "a key that was read")
+	w, err := s.Watch(kv.WatchRequest{Span: kv.Prefix(nil), PrevKV: true}, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	expect("b", true, "beside a watcher of previous values")
+	w.Close()
+	expect("c", false, "after that watcher")
+}

@@ -191,6 +191,9 @@ func (v *Version) Value() ([]byte, bool) {
 	return unsafe.Slice(p, v.size), true
 }
 
+// Cached reports whether the cache holds the value. Unlike Value, it does not count as a use.
+func (v *Version) Cached() bool { return v.value.Load() != nil }
+
 // Prefetch loads the keys of versions and the start of their values into the CPU cache, so that the
 // misses overlap. The data is scattered, and waiting for each miss in turn took half of the time in
 // the "list 500" benchmarks.

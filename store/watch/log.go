@@ -71,6 +71,7 @@ type Log struct {
 	singles  map[string][]*group // groups of a single key
 	ranges   intervals           // all others
 	watchers int
+	previous int // groups that want previous values
 	closed   error
 }
 
@@ -283,6 +284,13 @@ func (l *Log) Watchers() int {
 	return l.watchers
 }
 
+// WantsPrevious reports whether any open cursor has asked for previous values.
+func (l *Log) WantsPrevious() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.previous > 0
+}
+
 // after returns the position in the window of the first batch at next or later.
 func (g *group) after(next kv.Revision) int {
 	low, high := 0, g.window.Len()
@@ -303,6 +311,9 @@ func (l *Log) join(i Interest) *group {
 	if g == nil {
 		g = &group{Interest: i, key: key, members: map[*Cursor]struct{}{}, from: l.revision + 1}
 		l.groups[key] = g
+		if i.PrevKV {
+			l.previous++
+		}
 		if i.Single() {
 			l.singles[key.key] = append(l.singles[key.key], g)
 		} else {
@@ -315,6 +326,9 @@ func (l *Log) join(i Interest) *group {
 // leave removes a group that has no members.
 func (l *Log) leave(g *group) {
 	delete(l.groups, g.key)
+	if g.PrevKV {
+		l.previous--
+	}
 	if g.Single() {
 		rest := slices.DeleteFunc(l.singles[g.key.key], func(other *group) bool { return other == g })
 		if len(rest) == 0 {
