@@ -105,6 +105,9 @@ type Config struct {
 	MaxRequestBytes int   // 0: 1.5 MiB; at most 32 MiB are replicated
 	QuotaBytes      int64 // 0: limited only by the disk
 	CacheBytes      int64 // size of the value cache; 0: the store's default
+	// CatchUpCommands is the number of applied commands that stay in memory for a follower that is
+	// behind after an election. 0: as many as fit in 16 MiB, which is also the limit.
+	CatchUpCommands uint64
 
 	AuthToken    string        // the token type, as in etcd's --auth-token; "": simple tokens
 	AuthTokenTTL time.Duration // lifetime of a simple token after its last use; 0: 5 minutes

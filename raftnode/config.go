@@ -88,6 +88,9 @@ type Config struct {
 	MaxPending      int   // this member's proposals awaiting a result; default 10 000
 	MaxPendingBytes int   // their total size; default 128 MiB
 	MaxLogBytes     int64 // applied entries cached for absent followers (see trimLog); default 64 MiB
+	// SpareCommands limits the applied commands that stay in memory although no follower is known to
+	// need them. Zero: as many as fit in 16 MiB.
+	SpareCommands uint64
 
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer

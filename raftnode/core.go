@@ -1,9 +1,11 @@
 package raftnode
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
@@ -28,6 +30,7 @@ type CoreConfig struct {
 	HeartbeatTicks, ElectionTicks int
 	MaxBatchBytes                 int
 	MaxLogBytes                   int64
+	SpareCommands                 uint64
 	Logger                        *slog.Logger
 }
 
@@ -300,7 +303,7 @@ func fromMember(m *raftpb.Message) bool {
 // memory. It is true only while committed entries remain to be applied. Uncommitted entries may
 // need newer ones in order to commit, so rejecting those would stall the member forever.
 func (c *Core) full() bool {
-	return c.log.bytes > 2*c.cfg.MaxLogBytes && c.raft.BasicStatus().GetCommit() > c.applied.Index
+	return c.log.held.bytes > 2*c.cfg.MaxLogBytes && c.raft.BasicStatus().GetCommit() > c.applied.Index
 }
 
 var errMalformed = errors.New("malformed message")
@@ -401,16 +404,16 @@ func (c *Core) progressed() {
 	c.trimLog()
 }
 
-// trimLog drops the applied entries that no follower needs from memory, except for spareLogBytes.
+// trimLog drops the applied entries that no follower needs from memory, except for the spare ones.
 // It keeps up to MaxLogBytes for a backup that tails the log and for unreachable followers. For a
 // follower that is catching up it keeps slowFollowerFactor times as much, because one that has just
 // received a snapshot would otherwise need another at once.
 func (c *Core) trimLog() {
-	spare := min(spareLogBytes, c.cfg.MaxLogBytes)
+	spare := logSize{min(spareLogBytes, c.cfg.MaxLogBytes), cmp.Or(c.cfg.SpareCommands, math.MaxUint64)}
 	if c.read > 0 {
-		spare = c.cfg.MaxLogBytes
+		spare = atMost(c.cfg.MaxLogBytes)
 	}
-	if c.log.bytes <= spare {
+	if !c.log.held.exceeds(spare) {
 		return
 	}
 	droppable := c.applied.Index
@@ -419,19 +422,19 @@ func (c *Core) trimLog() {
 			if p.RecentActive || p.State != tracker.StateProbe {
 				droppable = min(droppable, max(p.Match, p.PendingSnapshot))
 			} else {
-				spare = c.cfg.MaxLogBytes // it may only be restarting
+				spare = atMost(c.cfg.MaxLogBytes) // it may only be restarting
 			}
 		})
 	}
 	c.log.trim(droppable, spare)
-	c.log.trim(c.applied.Index, slowFollowerFactor*c.cfg.MaxLogBytes)
+	c.log.trim(c.applied.Index, atMost(slowFollowerFactor*c.cfg.MaxLogBytes))
 }
 
 // releaseLog drops the spare entries up to an index if this member is alone and no backup reads
 // the log, because nothing will ask for them.
 func (c *Core) releaseLog(upTo uint64) {
 	if c.alone && c.read == 0 {
-		c.log.trim(upTo, 0)
+		c.log.trim(upTo, logSize{})
 	}
 }
 

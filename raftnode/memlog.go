@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"math"
 	"slices"
 
 	"go.etcd.io/raft/v3"
@@ -19,7 +20,7 @@ type memlog struct {
 	start     uint64            // index before the first entry
 	startTerm uint64
 	entries   []*raftpb.Entry // entries[i] has index start+1+i; shared, so never overwritten
-	bytes     int64
+	held      logSize
 	// snapshot returns the metadata of a snapshot taken now.
 	snapshot func() SnapshotMeta
 }
@@ -28,6 +29,34 @@ type memlog struct {
 const entryOverhead = 96
 
 func entryBytes(e *raftpb.Entry) int64 { return int64(len(e.GetData())) + entryOverhead }
+
+// logSize is the size of some entries, or a limit on it.
+type logSize struct {
+	bytes    int64
+	commands uint64
+}
+
+func atMost(bytes int64) logSize { return logSize{bytes, math.MaxUint64} }
+
+func (s logSize) exceeds(limit logSize) bool {
+	return s.bytes > limit.bytes || s.commands > limit.commands
+}
+
+func (s *logSize) add(e *raftpb.Entry) {
+	s.bytes, s.commands = s.bytes+entryBytes(e), s.commands+commandsIn(e)
+}
+
+func (s *logSize) remove(e *raftpb.Entry) {
+	s.bytes, s.commands = s.bytes-entryBytes(e), s.commands-commandsIn(e)
+}
+
+func commandsIn(e *raftpb.Entry) uint64 {
+	if e.GetType() != raftpb.EntryNormal {
+		return 0
+	}
+	_, commands, _, _ := decodeHeader(e.GetData()) // an empty entry has none
+	return commands
+}
 
 func (l *memlog) last() uint64 { return l.start + uint64(len(l.entries)) }
 
@@ -45,22 +74,22 @@ func (l *memlog) append(entries []*raftpb.Entry) {
 	}
 	keep := entries[0].GetIndex() - l.start - 1
 	for _, e := range l.entries[keep:] {
-		l.bytes -= entryBytes(e)
+		l.held.remove(e)
 	}
 	if keep < uint64(len(l.entries)) {
 		l.entries = l.entries[:keep:keep] // the next append copies
 	}
 	for _, e := range entries {
-		l.bytes += entryBytes(e)
+		l.held.add(e)
 	}
 	l.entries = append(l.entries, entries...)
 }
 
-// trim drops entries up to the index applied, while the log is larger than limit bytes.
-func (l *memlog) trim(applied uint64, limit int64) {
+// trim drops entries up to the index applied, while the log exceeds limit.
+func (l *memlog) trim(applied uint64, limit logSize) {
 	n := 0
-	for l.bytes > limit && l.start+uint64(n) < applied && n < len(l.entries) {
-		l.bytes -= entryBytes(l.entries[n])
+	for l.held.exceeds(limit) && l.start+uint64(n) < applied && n < len(l.entries) {
+		l.held.remove(l.entries[n])
 		n++
 	}
 	if n == 0 {
@@ -77,7 +106,7 @@ func (l *memlog) trim(applied uint64, limit int64) {
 }
 
 func (l *memlog) reset(index, term uint64) {
-	l.start, l.startTerm, l.entries, l.bytes = index, term, nil, 0
+	l.start, l.startTerm, l.entries, l.held = index, term, nil, logSize{}
 }
 
 func (l *memlog) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {

@@ -93,7 +93,7 @@ func newNode(cfg Config, network network) (*Node, error) {
 	}
 	core.ID, core.Session, core.Logger = cfg.ID, n.session, cfg.Logger
 	core.HeartbeatTicks, core.ElectionTicks = cfg.HeartbeatTicks, cfg.ElectionTicks
-	core.MaxBatchBytes, core.MaxLogBytes = cfg.MaxBatchBytes, cfg.MaxLogBytes
+	core.MaxBatchBytes, core.MaxLogBytes, core.SpareCommands = cfg.MaxBatchBytes, cfg.MaxLogBytes, cfg.SpareCommands
 	if n.core, err = NewCore(core); err != nil {
 		return nil, fmt.Errorf("start raft: %w", err)
 	}

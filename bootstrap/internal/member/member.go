@@ -45,6 +45,9 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 		return err
 	}
 	c.Member.Logger, c.Member.Registerer = c.Logger, c.Metrics
+	if c.Backup != nil {
+		c.Member.CatchUpCommands = 0 // a new leader continues the backup from its own log
+	}
 	member, err := etcd.Open(ctx, c.Member)
 	if err != nil {
 		return nil, closePorts(err)

@@ -54,7 +54,6 @@ var ignored = []absent{
 	{"pre-vote", true, "pre-vote is always on"},
 	{"raft-read-timeout", false, peerTimeouts},
 	{"raft-write-timeout", false, peerTimeouts},
-	{"snapshot-catchup-entries", false, "the log keeps the entries that a slow member needs"},
 	{"socket-reuse-address", true, "SO_REUSEADDR is always set"},
 	{"unsafe-no-fsync", true, "acknowledged writes are always synced to disk"},
 	{"v2-deprecation", false, "there is no v2 store"},

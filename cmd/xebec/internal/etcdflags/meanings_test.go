@@ -34,7 +34,7 @@ func meaningHere(c bootstrap.StoreConfig) map[string]string {
 		"heartbeat-interval": (m.TickInterval * time.Duration(m.HeartbeatTicks)).Round(time.Millisecond).Milliseconds(),
 		"election-timeout":   m.ElectionTicks / m.HeartbeatTicks, // in heartbeats, to which etcd rounds it down
 
-		"quota-backend-bytes": m.QuotaBytes, "snapshot-count": m.SnapshotEntries, "max-snapshots": m.SnapshotKeep,
+		"quota-backend-bytes": m.QuotaBytes, "snapshot-count": m.SnapshotEntries, "snapshot-catchup-entries": m.CatchUpCommands, "max-snapshots": m.SnapshotKeep,
 		"auto-compaction-retention": int64(m.CompactAfter) + int64(m.CompactBehind),
 		"auto-compaction-mode":      either(m.CompactBehind > 0, "revision", "periodic"),
 
