@@ -112,3 +112,22 @@ func TestTable(t *testing.T) {
 		t.Errorf("got:\n%s\nwant:\n%s", got.String(), want)
 	}
 }
+
+func TestUnsharedMemoryLeavesOutTheProgram(t *testing.T) {
+	const mappings = `00400000-042df000 r-xp 00000000 fe:00 1    /bin/my store
+Rss:                3000 kB
+Anonymous:             0 kB
+09004000-09181000 rw-p 08c04000 fe:00 1    /bin/my store
+Rss:                 200 kB
+Anonymous:           100 kB
+74904c00000-74906000000 rw-p 00000000 00:00 0
+Rss:                  20 kB
+Anonymous:            20 kB
+7f5460d20000-7f5461100000 r--s 00000000 fe:00 2    /data/db
+Rss:                   3 kB
+Anonymous:             0 kB
+`
+	if got := parseUnshared([]byte(mappings), "/bin/my store"); got != 123<<10 {
+		t.Errorf("got %d KiB, want 123", got>>10)
+	}
+}

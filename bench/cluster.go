@@ -40,7 +40,7 @@ type Cluster struct {
 	peerFlags  []string
 	stopRelays []func()
 
-	// mu guards the member list and each member's process against resident, which runs concurrently
+	// mu guards the member list and each member's process against memory, which runs concurrently
 	// with a load. The load itself reads them without the lock.
 	mu      sync.Mutex
 	members []*member
@@ -333,8 +333,8 @@ func (c *Cluster) cpu() (time.Duration, error) {
 	return total, nil
 }
 
-// resident is the memory of all members.
-func (c *Cluster) resident() (int64, error) {
+// memory adds up a measure of memory over all members.
+func (c *Cluster) memory(of func(pid int) (int64, error)) (int64, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var total int64
@@ -342,7 +342,7 @@ func (c *Cluster) resident() (int64, error) {
 		if m.process == nil {
 			continue // about to start
 		}
-		n, err := residentBytes(m.process.Process.Pid)
+		n, err := of(m.process.Process.Pid)
 		if err != nil {
 			return total, c.explain(m, err)
 		}

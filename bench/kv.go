@@ -19,6 +19,14 @@ func put(size, inFlight int) Load {
 	})
 }
 
+// putKeys is put(256, 64) for a number of keys, so that both systems end up with the same data.
+func putKeys(keys int) Load {
+	return counted(keys, 64, func(ctx context.Context, w *worker, _ int) error {
+		_, err := w.Put(ctx, w.newKey(), w.value(256))
+		return err
+	})
+}
+
 // putInOrder writes new keys. Each worker writes its own in sequence, so they are adjacent in the
 // store.
 func putInOrder(size, inFlight int) Load {
@@ -63,6 +71,19 @@ func update(inFlight int) Load {
 		clear(revisions) // none of them exists yet
 		return load(ctx, t)
 	}
+}
+
+// fillAndRead writes keys and reads them once through each connection, so that every member's caches
+// are warm.
+func fillAndRead(keys int) Load {
+	return inOrder(fill(keys, 100), func(ctx context.Context, t *Target) (Outcome, error) {
+		for _, c := range t.Clients {
+			if _, err := c.Get(ctx, prefix, clientv3.WithPrefix()); err != nil {
+				return Outcome{}, err
+			}
+		}
+		return Outcome{}, nil
+	})
 }
 
 // get reads one of 50,000 keys.

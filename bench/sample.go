@@ -32,9 +32,10 @@ type Sample struct {
 
 	// Of all servers together; 0 where the benchmark did not start them.
 	CPU      time.Duration `json:"cpu_ns"`
-	Written  int64         `json:"written_bytes"`  // by the disk, whoever asked for it
-	Resident int64         `json:"resident_bytes"` // at the end
-	Disk     int64         `json:"disk_bytes"`     // at the end
+	Written  int64         `json:"written_bytes"`            // by the disk, whoever asked for it
+	Resident int64         `json:"resident_bytes"`           // at the end
+	Unshared int64         `json:"unshared_bytes,omitempty"` // Resident without the pages of the program files
+	Disk     int64         `json:"disk_bytes"`               // at the end
 
 	Others float64 `json:"others"` // the part of the machine, 0 to 1, that neither servers nor benchmark used
 }

@@ -217,7 +217,10 @@ func (s *Sample) take(cluster *Cluster, load func() (Outcome, error)) error {
 	if cluster == nil {
 		return nil
 	}
-	if s.Resident, err = cluster.resident(); err != nil {
+	if s.Unshared, err = cluster.memory(unsharedBytes); err != nil {
+		return err
+	}
+	if s.Resident, err = cluster.memory(residentBytes); err != nil {
 		return err
 	}
 	s.Disk, err = cluster.disk()

@@ -26,10 +26,11 @@ var (
 	cpu        = column{"CPU/op", func(s Sample) float64 { return perOperation(s, float64(s.CPU)) }, duration}
 	written    = column{"written/op", func(s Sample) float64 { return perOperation(s, float64(s.Written)) }, size}
 	memory     = column{"memory", func(s Sample) float64 { return float64(s.Resident) }, size}
+	unshared   = column{"unshared", func(s Sample) float64 { return float64(s.Unshared) }, size}
 	peak       = column{"peak", func(s Sample) float64 { return float64(s.peak()) }, size}
 	disk       = column{"disk", func(s Sample) float64 { return float64(s.Disk) }, size}
 
-	columns = []column{throughput, p50, p99, p999, gap, cpu, written, memory, peak, disk}
+	columns = []column{throughput, p50, p99, p999, gap, cpu, written, memory, unshared, peak, disk}
 )
 
 func perOperation(s Sample, whole float64) float64 {
@@ -76,7 +77,7 @@ func Table(out io.Writer, samples []Sample) error {
 		}
 		lines = append(lines, nil)
 	}
-	text := append(aligned(lines), "Medians. CPU, memory and disk are those of all servers, peak the most memory that was seen, written what the disk was given; others is the most that the rest of the machine took in one run.")
+	text := append(aligned(lines), "Medians. CPU, memory and disk are those of all servers, unshared the memory without their program files, peak the most memory that was seen, written what the disk was given; others is the most that the rest of the machine took in one run.")
 	_, err := fmt.Fprintln(out, strings.Join(slices.Concat(text, failures, verdicts(goals, samples)), "\n"))
 	return err
 }

@@ -63,7 +63,7 @@ func follow(cluster *Cluster) (end func() []Moment) {
 		var course []Moment
 		interval, begin := firstInterval, time.Now()
 		for {
-			resident, err := cluster.resident()
+			resident, err := cluster.memory(residentBytes)
 			disk, diskErr := cluster.disk()
 			if err == nil && diskErr == nil { // a member may be down just now
 				course = append(course, Moment{After: time.Since(begin), Resident: resident, Disk: disk})
@@ -122,6 +122,20 @@ func residentBytes(pid int) (int64, error) {
 	}
 	kilobytes, err := parseField(status, "VmRSS")
 	return kilobytes * 1024, err
+}
+
+// unsharedBytes is residentBytes without the pages of the program file. How many of those the kernel
+// maps depends less on the process than on how the file came into the page cache.
+func unsharedBytes(pid int) (int64, error) {
+	program, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid))
+	if err != nil {
+		return 0, err
+	}
+	mappings, err := os.ReadFile(fmt.Sprintf("/proc/%d/smaps", pid))
+	if err != nil {
+		return 0, err
+	}
+	return parseUnshared(mappings, program), nil
 }
 
 // machineBusy returns the busy time of all cores, including time stolen by a hypervisor.
@@ -214,6 +228,22 @@ func parseDisk(text []byte, major, minor uint32) (int64, error) {
 		}
 	}
 	return 0, nil
+}
+
+// parseUnshared adds up the resident bytes in /proc/PID/smaps. Of the program's mappings it counts only
+// the pages that the process has written to.
+func parseUnshared(text []byte, program string) (total int64) {
+	counted := "Rss"
+	for line := range strings.Lines(string(text)) {
+		if first, _, _ := strings.Cut(line, " "); !strings.HasSuffix(first, ":") { // a mapping begins
+			if counted = "Rss"; strings.HasSuffix(line, " "+program+"\n") {
+				counted = "Anonymous"
+			}
+		} else if kilobytes, err := parseField([]byte(line), counted); err == nil {
+			total += kilobytes * 1024
+		}
+	}
+	return total
 }
 
 // parseField returns the number in a line "name: number ...".
