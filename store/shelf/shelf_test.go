@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -67,7 +68,9 @@ func TestFindsWhatTablesHave(t *testing.T) {
 	}
 }
 
-func TestLetsGoOfDeletedTables(t *testing.T) {
+func TestLetsGoOfDeletedTables(t *testing.T) { synctest.Test(t, letsGoOfDeletedTables) }
+
+func letsGoOfDeletedTables(t *testing.T) {
 	s, db := filled(t)
 	count(t, s, db, 1)
 	reading := s.Cursor(db)
@@ -75,7 +78,7 @@ func TestLetsGoOfDeletedTables(t *testing.T) {
 	reading.Get(key(2), false)
 	must(t, db.DeleteRange(key(0), key(keys+1), pebble.NoSync))
 	must(t, db.Compact(t.Context(), key(0), key(keys+1), false))
-	db.TestOnlyWaitForCleaning()
+	synctest.Wait() // Pebble deletes the files in the background
 	if found := count(t, s, db, 1); found > 0 || len(s.open) > 0 {
 		t.Errorf("%d keys are found, %d files open", found, len(s.open))
 	}

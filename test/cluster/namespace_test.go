@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -112,6 +113,7 @@ func TestRecreatedNamespaceIsNotEmptied(t *testing.T) {
 		c.create(team+"/secrets", "metadata: {name: held, finalizers: [example.com/hold]}")
 		c.delete(team)
 		time.Sleep(10 * time.Second)
+		synctest.Wait() // for a pass of the controller that began at this very moment
 		// The namespace goes and is recreated, while the controller's cache shows it as terminating.
 		c.master.stall("namespaces")
 		c.patch(team+"/secrets/held", `{"metadata":{"finalizers":null}}`)
