@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"strings"
 	"sync"
@@ -40,6 +41,14 @@ func newOutages() *outages {
 		return nil
 	}))
 	return o
+}
+
+// Lock excludes CrashClone. MemFS.Lock takes a read lock twice, and deadlocks if a clone begins in
+// between.
+func (o *outages) Lock(name string) (io.Closer, error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.mem.Lock(name)
 }
 
 // record starts or ends the remembering.
