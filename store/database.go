@@ -40,8 +40,7 @@ type database struct {
 	written atomic.Int64 // bytes of all batches since the database was opened
 	flushed atomic.Int64 // approximately how many of those are in sstables
 
-	// flushEarly acts when written has grown by flushAfter since it was rotated. The writer owns both.
-	rotated, flushAfter int64
+	early earlyFlush
 
 	closed   chan struct{} // closed once the database is closed
 	closeErr error         // valid after that
@@ -65,11 +64,10 @@ func splitHistory(start []byte) (pebble.SpanPolicy, []byte, error) {
 const (
 	memTableBytes   = 8 << 20
 	blockCacheBytes = 2*memTableBytes + 4<<20
-	minFlushBytes   = 700 << 10 // with Pebble's overhead, less than half of a memtable of 2 MiB
 )
 
 func openDatabase(fs vfs.FS, path string, log *slog.Logger, failed func(error)) (*database, error) {
-	d := &database{fs: fs, path: path, log: log, flushAfter: minFlushBytes, closed: make(chan struct{})}
+	d := &database{fs: fs, path: path, log: log, closed: make(chan struct{})}
 	blocks := pebble.NewCache(blockCacheBytes)
 	defer blocks.Unref()
 	var flushing int64 // Pebble runs one flush at a time
@@ -83,7 +81,11 @@ func openDatabase(fs vfs.FS, path string, log *slog.Logger, failed func(error)) 
 		EventListener: &pebble.EventListener{
 			BackgroundError: failed,
 			FlushBegin:      func(pebble.FlushInfo) { flushing = d.written.Load() },
-			FlushEnd:        func(pebble.FlushInfo) { d.flushed.Store(flushing) }, // irrelevant after a failed flush
+			FlushEnd: func(info pebble.FlushInfo) { // irrelevant after a failed flush
+				d.flushed.Store(flushing)
+				d.early.count(info.Output, 1)
+			},
+			CompactionEnd: d.early.compacted,
 			DataCorruption: func(info pebble.DataCorruptionInfo) {
 				failed(fmt.Errorf("%w: %s: %w", ErrDamaged, info.Path, info.Details))
 			},
@@ -109,6 +111,7 @@ func openDatabase(fs vfs.FS, path string, log *slog.Logger, failed func(error)) 
 		}
 		return nil, fmt.Errorf("open database %s: %w", path, err)
 	}
+	d.early.tables.Store(d.Metrics().Total().TablesSize)
 	d.refs.Store(1)
 	return d, nil
 }
@@ -133,24 +136,6 @@ func checkOptions(path string, options *pebble.Options) error {
 		return fmt.Errorf("%w: %s: %w", ErrDamaged, found.OptionsFilename, err)
 	}
 	return nil
-}
-
-// flushEarly keeps the memtables of a small database small, by flushing them when they hold an eighth
-// as much as the sstables. Pebble doubles their size up to memTableBytes, except after a flush of one
-// that is less than half full.
-func (d *database) flushEarly() error {
-	written := d.written.Load()
-	if written-d.rotated < d.flushAfter {
-		return nil
-	}
-	d.rotated = written
-	m := d.Metrics()
-	d.flushAfter = max(m.Total().TablesSize/8, minFlushBytes)
-	if d.flushAfter >= memTableBytes/2 || m.Flush.NumInProgress > 0 { // flushes that queue up stall writes
-		return nil
-	}
-	_, err := d.AsyncFlush()
-	return err
 }
 
 // unflushed returns the bytes that are only in memtables. Pebble's own figure is the reserved

@@ -40,14 +40,14 @@ func (s *Store) Scan(request *kv.RangeRequest) (*Scan, error) {
 		scan.Close()
 		return nil, err
 	}
-	if len(scan.versions) > longScan && s.cache.Full() {
+	if len(scan.versions) > longScan && !s.cache.Fits(scan.versions) {
 		scan.reader.passing = *passingBuffers.Get().(*[]byte)
 	}
 	return scan, nil
 }
 
-// longScan is the number of keys above which a scan bypasses a full cache. One read of everything
-// would otherwise evict the working set.
+// longScan is the number of keys above which a scan bypasses a cache that it does not fit in. One read
+// of everything would otherwise evict the working set.
 const longScan = 1000
 
 var passingBuffers = sync.Pool{New: func() any { return &[]byte{} }}

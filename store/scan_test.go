@@ -72,7 +72,7 @@ func TestScanOutlivesCompaction(t *testing.T) {
 	}
 }
 
-func TestLongScanLeavesFullCacheAlone(t *testing.T) {
+func TestLongScanEvictsNothing(t *testing.T) {
 	s, err := Open(Config{FS: vfs.NewMem(), Dir: "store", CacheBytes: 10_000})
 	if err != nil {
 		t.Fatal(err)
@@ -81,6 +81,9 @@ func TestLongScanLeavesFullCacheAlone(t *testing.T) {
 	f := &fixture{s, t}
 	for i := 2 * longScan; i > 0; i-- {
 		f.apply(put(fmt.Sprint(i), fmt.Sprint("value ", i)))
+	}
+	if _, err := s.Range(&kv.RangeRequest{Span: kv.Span{Key: []byte("1")}}); err != nil {
+		t.Fatal(err)
 	}
 	scan, err := s.Scan(&kv.RangeRequest{Span: everything})
 	if err != nil {
@@ -96,7 +99,7 @@ func TestLongScanLeavesFullCacheAlone(t *testing.T) {
 			t.Fatalf("%s has %q", pair.Key, pair.Value)
 		}
 	}
-	if _, ok := s.view.Load().keys.Get([]byte("1"), s.Revision()).Value(); !ok {
-		t.Error("the newest value has left the cache")
+	if _, ok := s.view.Load().keys.Get([]byte("1"), s.Revision()).Value(); !ok || s.cache.Bytes() > 200 {
+		t.Errorf("the cache has %d bytes; the value that was read before is among them: %v", s.cache.Bytes(), ok)
 	}
 }

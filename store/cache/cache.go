@@ -67,4 +67,15 @@ func (c *Cache) Bytes() int64 {
 // Full reports whether new values are about to evict old ones.
 func (c *Cache) Full() bool { return c.Bytes() >= c.max-c.max/16 }
 
+// Fits reports whether the values of all versions can be added without evicting any.
+func (c *Cache) Fits(versions []*index.Version) bool {
+	room := c.max - c.Bytes()
+	for i := 0; i < len(versions) && room >= 0; i++ {
+		if !versions[i].Cached() {
+			room -= cost(versions[i])
+		}
+	}
+	return room >= 0 && !c.Full()
+}
+
 func cost(v *index.Version) int64 { return int64(v.Size()) + overhead }
