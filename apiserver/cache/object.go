@@ -32,7 +32,7 @@ type Object struct {
 	derived atomic.Pointer[forms] // nil until one is needed, and after shrink
 
 	memo   atomic.Pointer[any]
-	shared atomic.Bool // an informer holds the decoded form, so releasing it would free nothing
+	shared atomic.Bool // the decoded form is kept for informers while this revision is current
 }
 
 // forms holds what is computed from an object's stored bytes. Most cached objects need none of it,

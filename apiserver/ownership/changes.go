@@ -35,7 +35,7 @@ func (f *FieldManager) updateFromMemo(p Part, old, obj registry.Object, manager 
 	}
 	next, known := f.changes.get(key)
 	if known {
-		next, _ = renameEntries(next, vars.value) // stand-ins are plain
+		next, _ = renameEntries(next, vars.value) // placeholders are plain
 	} else {
 		// Clear the timestamps, so that the result shows which entry gets a new one.
 		timeless := slices.Clone(entries)

@@ -95,3 +95,11 @@ func TestObjectsThatDifferInVariablesShareAResult(t *testing.T) {
 		t.Errorf("%d results are memoized, want 1", got)
 	}
 }
+
+func TestMapKeysAreNotRenamed(t *testing.T) {
+	const fields = `{"f:x\"k:{\"ip\":\"a\"}":{},"k:{\"ip\":\"a\"}":{}}`
+	got, _ := rename(fields, func(string) string { return "b" })
+	if want := `{"f:x\"k:{\"ip\":\"a\"}":{},"k:{\"ip\":\"b\"}":{}}`; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}

@@ -43,6 +43,7 @@ func (d *difference) values(a, b reflect.Value, t smd.TypeRef) bool {
 		return d.values(elemOrZero(a), elemOrZero(b), t)
 	case reflect.Struct:
 		if t := a.Type(); t == timeType || t == microTimeType || t == quantityType {
+			d.flags(isZero(a), isZero(b))
 			return true
 		} else if l := layoutOf(t); !l.opaque && isGranular(atom.Map) {
 			return d.fields(a, b, l, atom.Map)
@@ -58,6 +59,13 @@ func (d *difference) values(a, b reflect.Value, t smd.TypeRef) bool {
 		}
 	}
 	return result == different
+}
+
+// isZero calls the IsZero method of a time or quantity, which decides whether JSON omits it.
+func isZero(v reflect.Value) bool {
+	addressable := reflect.New(v.Type())
+	addressable.Elem().Set(v)
+	return addressable.Interface().(interface{ IsZero() bool }).IsZero()
 }
 
 func isGranular(m *smd.Map) bool { return m != nil && m.ElementRelationship != smd.Atomic }

@@ -29,7 +29,7 @@ func scramble(v reflect.Value, where, what *rand.Rand) {
 	at := func(nanoseconds int64) time.Time { return time.Unix(1, nanoseconds) }
 	switch v.Interface().(type) {
 	case metav1.Time:
-		pick(metav1.Time{}, metav1.NewTime(at(0)), metav1.NewTime(at(1e3)), metav1.NewTime(at(1e9)))
+		pick(metav1.Time{}, metav1.NewTime(time.Time{}.Local()), metav1.NewTime(at(0)), metav1.NewTime(at(1e3)), metav1.NewTime(at(1e9)))
 		return
 	case metav1.MicroTime:
 		pick(metav1.MicroTime{}, metav1.NewMicroTime(at(0)), metav1.NewMicroTime(at(1)), metav1.NewMicroTime(at(1e3)))

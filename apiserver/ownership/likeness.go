@@ -14,12 +14,12 @@ import (
 )
 
 // likeness tells how two Go values compare. The managedfields library mostly compares JSON forms, but
-// inside an atomic field it compares structs with reflect.DeepEqual.
+// inside an atomic list it compares structs with reflect.DeepEqual.
 type likeness byte
 
 const (
 	same      likeness = iota // deeply equal
-	similar                   // neither of the others, or not known
+	similar                   // not deeply equal, but the JSON forms may be
 	different                 // in their JSON form
 )
 

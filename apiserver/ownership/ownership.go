@@ -156,7 +156,7 @@ func (f *FieldManager) Update(p Part, old, obj registry.Object, manager string) 
 	obj.SetManagedFields(entries)
 }
 
-// compare is the slow path of Update, and reports whether the library took the objects. obj must
+// compare is the slow path of Update, and reports whether it succeeded. obj must
 // have its kind set.
 func (f *FieldManager) compare(p Part, old, obj registry.Object, manager string) bool {
 	before, err := f.named(p, old)

@@ -17,11 +17,11 @@ var variableKeys = []string{"ip", "uid"}
 // maxVariables bounds the values that are renamed in one change.
 const maxVariables = 16
 
-// variables holds the values of such keys. In memoized managedFields, their positions here stand in
-// for them: k:{"ip":"10.1.2.3"} becomes k:{"ip":"0"}.
+// variables holds the values of such keys. In memoized managedFields, their positions here are the
+// placeholders: k:{"ip":"10.1.2.3"} becomes k:{"ip":"0"}.
 type variables []string
 
-// name returns the stand-in for a value, which it adds if it is new. Beyond maxVariables the result
+// name returns the placeholder for a value, which it adds if it is new. Beyond maxVariables the result
 // is meaningless, and hashOrder fails.
 func (v *variables) name(value string) string {
 	i := slices.Index(*v, value)
@@ -76,9 +76,10 @@ func rename(fields string, replace func(string) string) (_ string, ok bool) {
 		if i < 0 {
 			break
 		}
+		inName := strings.HasSuffix(fields[:at+i], `\`) // the quote is part of a map key
 		at += i + len(beforeKey)
 		i = slices.IndexFunc(variableKeys, func(key string) bool { return strings.HasPrefix(fields[at:], key+beforeValue) })
-		if i < 0 {
+		if i < 0 || inName {
 			continue
 		}
 		at += len(variableKeys[i]) + len(beforeValue)
