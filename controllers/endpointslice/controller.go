@@ -78,6 +78,7 @@ func New(cfg reconcile.Config) (*Controller, error) {
 		managedBy, endpointslice.WithPreferSameTrafficDistributionEnabled(true))
 	c.loop = reconcile.NewLoop(cfg, "endpointslice", workers, c.reconcile)
 	c.loop.PreferChanges()
+	c.loop.Add(zonesKey) // ahead of the Services whose hints depend on it
 	selecting := informer.IndexServices(cfg.Informers)
 	return c, errors.Join(
 		reconcile.Watch(c.loop, core.Services().Informer(), func(old, new *corev1.Service) {
@@ -91,7 +92,7 @@ func New(cfg reconcile.Config) (*Controller, error) {
 				c.loop.Add(name)
 			}
 		}),
-		reconcile.Watch(c.loop, slices.Informer(), c.sliceChanged),
+		reconcile.WatchChanges(c.loop, slices.Informer(), c.sliceChanged),
 		reconcile.Watch(c.loop, core.Nodes().Informer(), c.nodeChanged),
 	)
 }

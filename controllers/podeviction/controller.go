@@ -54,7 +54,8 @@ func New(cfg reconcile.Config) (*Controller, error) {
 	)
 }
 
-// tainted reports whether the cache shows a taint on a node. One that it shows later queues the pods.
+// tainted reports whether the cache shows a taint on a node. If one appears later, the node's event
+// queues its pods.
 func (c *Controller) tainted(name string) bool {
 	node, err := c.nodes.Get(name)
 	return err == nil && len(node.Spec.Taints) > 0

@@ -14,7 +14,7 @@ type order[K comparable] struct {
 	pops            int
 }
 
-// backlogShare is how many turns there are for each one of the backlog, which must not starve.
+// One in backlogShare keys is taken from the backlog, so that it does not starve.
 const backlogShare = 4
 
 // Push implements workqueue.Queue.
