@@ -102,9 +102,9 @@ const (
 	// Further proposals wait.
 	maxUncommittedBytes = 256 << 20
 	slowFollowerFactor  = 8
-	// spareLogBytes of applied entries stay in memory even if nothing is known to need them. After
-	// an election the new leader may have followers that do, and a backup starts with a snapshot
-	// and then requests the entries after it.
+	// Up to spareLogBytes of applied entries stay in memory even if nothing is known to need them.
+	// After an election the new leader may have followers that do, and a backup starts with a
+	// snapshot and then requests the entries after it.
 	spareLogBytes = 16 << 20
 )
 

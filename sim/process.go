@@ -73,7 +73,8 @@ func (p *process) open() error {
 		Handler:      p.sim.Answer,
 		OnLeader:     func(leading bool, term uint64) { p.w.note("%v leads in term %d: %v", p, term, leading) },
 		TickInterval: tick, SnapshotEntries: p.w.profile.snapshotEntries, MaxBatchBytes: 1000, MaxLogBytes: p.w.profile.logBytes,
-		Logger: slog.New(logChecker{slog.DiscardHandler, p}),
+		SpareCommands: p.w.profile.spareCommands,
+		Logger:        slog.New(logChecker{slog.DiscardHandler, p}),
 	}, environment{p, p.clock})
 	if err != nil {
 		return err

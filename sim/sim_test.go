@@ -68,7 +68,7 @@ func TestDistance(t *testing.T) {
 			w := newWorld(cfg)
 			p := &w.profile
 			p.latency, p.faultless, p.holders = latency, true, 10
-			p.logBytes = 64 << 20 // the default; with less, followers need snapshots on slow links
+			p.logBytes, p.spareCommands = 64<<20, 0 // the defaults; with less, followers need snapshots on slow links
 			p.operate, p.autopilot, p.bitRot, p.users = false, false, false, false
 			if r, err := w.run(); err != nil || r.Operations < 20 || r.Events == 0 {
 				t.Errorf("%+v, %v\nreplay it with: go test ./sim -run %s -count=1 -sim.seed=%d -sim.trace", r, err, t.Name(), *first)

@@ -57,6 +57,7 @@ type profile struct {
 	clients, holders int
 	snapshotEntries  uint64
 	logBytes         int64
+	spareCommands    uint64
 	cacheBytes       int64
 	eventBytes       int64
 	compactionWeight int
@@ -192,6 +193,7 @@ func (w *World) drawProfile() profile {
 		holders:          w.rnd.IntN(4),
 		snapshotEntries:  uint64(pick(10, 50, 200)),
 		logBytes:         int64(pick(1, 10_000, 1<<20)),
+		spareCommands:    uint64(pick(0, 0, 20)),
 		cacheBytes:       int64(pick(-1, 1000, 1<<20)),
 		eventBytes:       int64(pick(-1, 2000, 1<<20)),
 		compactionWeight: w.rnd.IntN(3),
