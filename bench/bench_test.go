@@ -113,7 +113,7 @@ func TestTable(t *testing.T) {
 	}
 }
 
-func TestUnsharedMemoryLeavesOutTheProgram(t *testing.T) {
+func TestProgramPagesAreCounted(t *testing.T) {
 	const mappings = `00400000-042df000 r-xp 00000000 fe:00 1    /bin/my store
 Rss:                3000 kB
 Anonymous:             0 kB
@@ -127,7 +127,7 @@ Anonymous:            20 kB
 Rss:                   3 kB
 Anonymous:             0 kB
 `
-	if got := parseUnshared([]byte(mappings), "/bin/my store"); got != 123<<10 {
-		t.Errorf("got %d KiB, want 123", got>>10)
+	if got := parseProgram([]byte(mappings), "/bin/my store"); got != 3100<<10 {
+		t.Errorf("got %d KiB, want 3100", got>>10)
 	}
 }

@@ -73,17 +73,14 @@ func update(inFlight int) Load {
 	}
 }
 
-// fillAndRead writes keys and reads them once through each connection, so that every member's caches
-// are warm.
-func fillAndRead(keys int) Load {
-	return inOrder(fill(keys, 100), func(ctx context.Context, t *Target) (Outcome, error) {
-		for _, c := range t.Clients {
-			if _, err := c.Get(ctx, prefix, clientv3.WithPrefix()); err != nil {
-				return Outcome{}, err
-			}
+// readAll reads all keys once through each connection, so that every member's caches are warm.
+func readAll(ctx context.Context, t *Target) (Outcome, error) {
+	for _, c := range t.Clients {
+		if _, err := c.Get(ctx, prefix, clientv3.WithPrefix()); err != nil {
+			return Outcome{}, err
 		}
-		return Outcome{}, nil
-	})
+	}
+	return Outcome{}, nil
 }
 
 // get reads one of 50,000 keys.

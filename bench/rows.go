@@ -68,7 +68,7 @@ var Rows = []Row{
 		{Name: "TLS: put 256 B, 1 in flight", Load: put(256, 1), Own: true},
 		{Name: "TLS: write to event on another member", Load: acrossMembers, Own: true},
 		{Name: "TLS: watch, 100 on one prefix", Load: fanOut(100, 8), Own: true},
-		{Name: "TLS: get, linearizable, 64 in flight", Prepare: fillAndRead(50_000), Load: get(64), Own: true},
+		{Name: "TLS: get, linearizable, 64 in flight", Prepare: inOrder(fill(50_000, 100), readAll), Load: get(64), Own: true},
 	}},
 	{Name: "TLS: put 10k keys", Members: three, Links: Links{TLS: true}, Load: putKeys(10_000), Own: true, Then: []Row{
 		{Name: "TLS: put 20k more keys", Load: putKeys(20_000), Own: true},
@@ -97,13 +97,13 @@ var Rows = []Row{
 		{Name: "lease revoke, 64 in flight", Prepare: inOrder(grant(5000), attach(5000)), Load: revoke(5000)},
 		{Name: "watch, 100 on one prefix", Load: fanOut(100, 8)},
 	}},
-	{Name: "get, linearizable, 64 in flight", Members: one, Prepare: fillAndRead(50_000), Load: get(64), Then: []Row{
+	{Name: "get, linearizable, 64 in flight", Members: one, Prepare: inOrder(fill(50_000, 100), readAll), Load: get(64), Then: []Row{
 		{Name: "get, serializable, 64 in flight", Load: get(64, clientv3.WithSerializable())},
 		{Name: "get, linearizable, 256 in flight, light client", Load: lightGet(256), Own: true},
 		{Name: "list 500 of 50k keys", Load: list(4, 50_000, clientv3.WithLimit(500))},
-		{Name: "list 500 of 100k keys with 7 revisions", Prepare: times(7, fill(100_000, 100)), Load: list(4, 100_000, clientv3.WithLimit(500))},
+		{Name: "list 500 of 100k keys with 7 revisions", Prepare: inOrder(times(7, fill(100_000, 100)), readAll), Load: list(4, 100_000, clientv3.WithLimit(500))},
 	}},
-	{Name: "get, linearizable, 64 in flight, from the leader", Members: three, Prepare: fillAndRead(50_000), Load: from(leader, get(64)), Then: []Row{
+	{Name: "get, linearizable, 64 in flight, from the leader", Members: three, Prepare: inOrder(fill(50_000, 100), readAll), Load: from(leader, get(64)), Then: []Row{
 		{Name: "get, linearizable, 64 in flight, from followers", Load: from(followers, get(64))},
 		{Name: "get, serializable, 64 in flight", Load: get(64, clientv3.WithSerializable())},
 		{Name: "list 500 of 50k keys", Load: list(4, 50_000, clientv3.WithLimit(500))},

@@ -217,12 +217,14 @@ func (s *Sample) take(cluster *Cluster, load func() (Outcome, error)) error {
 	if cluster == nil {
 		return nil
 	}
-	if s.Unshared, err = cluster.memory(unsharedBytes); err != nil {
+	programs, err := cluster.memory(programBytes)
+	if err != nil {
 		return err
 	}
 	if s.Resident, err = cluster.memory(residentBytes); err != nil {
 		return err
 	}
+	s.Unshared = s.Resident - programs
 	s.Disk, err = cluster.disk()
 	return err
 }

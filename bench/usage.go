@@ -124,9 +124,9 @@ func residentBytes(pid int) (int64, error) {
 	return kilobytes * 1024, err
 }
 
-// unsharedBytes is residentBytes without the pages of the program file. How many of those the kernel
-// maps depends less on the process than on how the file came into the page cache.
-func unsharedBytes(pid int) (int64, error) {
+// programBytes is the part of residentBytes that is pages of the program file. How many of those the
+// kernel maps depends less on the process than on how the file came into the page cache.
+func programBytes(pid int) (int64, error) {
 	program, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid))
 	if err != nil {
 		return 0, err
@@ -135,7 +135,7 @@ func unsharedBytes(pid int) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	return parseUnshared(mappings, program), nil
+	return parseProgram(mappings, program), nil
 }
 
 // machineBusy returns the busy time of all cores, including time stolen by a hypervisor.
@@ -230,17 +230,17 @@ func parseDisk(text []byte, major, minor uint32) (int64, error) {
 	return 0, nil
 }
 
-// parseUnshared adds up the resident bytes in /proc/PID/smaps. Of the program's mappings it counts only
-// the pages that the process has written to.
-func parseUnshared(text []byte, program string) (total int64) {
-	counted := "Rss"
+// parseProgram adds up the program's resident bytes in /proc/PID/smaps, except for the pages that the
+// process has written to.
+func parseProgram(text []byte, program string) (total int64) {
+	ofProgram := false
 	for line := range strings.Lines(string(text)) {
 		if first, _, _ := strings.Cut(line, " "); !strings.HasSuffix(first, ":") { // a mapping begins
-			if counted = "Rss"; strings.HasSuffix(line, " "+program+"\n") {
-				counted = "Anonymous"
-			}
-		} else if kilobytes, err := parseField([]byte(line), counted); err == nil {
-			total += kilobytes * 1024
+			ofProgram = strings.HasSuffix(line, " "+program+"\n")
+		} else if ofProgram {
+			resident, _ := parseField([]byte(line), "Rss") // 0 for another line
+			written, _ := parseField([]byte(line), "Anonymous")
+			total += (resident - written) * 1024
 		}
 	}
 	return total
