@@ -136,7 +136,7 @@ func (s *Store) commit() error {
 		return fmt.Errorf("write to the database: %w", err)
 	}
 	s.metrics.commitSeconds.Observe(time.Since(began).Seconds())
-	err := errors.Join(w.batch.Close(), w.db.early.check(w.db.DB, w.db.written.Load()))
+	err := w.batch.Close()
 	w.batch = nil
 	if err != nil {
 		return err

@@ -66,6 +66,9 @@ func (s *settings) completeCluster() error {
 		return fmt.Errorf("--max-learners: %w", err)
 	}
 	m.MaxLearners = cmp.Or(int(learners), -1)
+	if m.CatchUpCommands, err = strconv.ParseUint(s.catchUpEntries, 0, 64); err != nil {
+		return fmt.Errorf("--snapshot-catchup-entries: %w", err)
+	}
 	m.Join, m.AllowQuorumLoss = s.clusterState == "existing", !s.strictReconfig
 	m.StableTime = 5 * time.Second // as in etcd
 
