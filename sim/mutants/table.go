@@ -413,7 +413,7 @@ var mutants = []mutant{
 		file: "raftnode/core.go",
 		old:  "		CheckQuorum:               true,",
 		new:  "		CheckQuorum:               true,\n\t\tReadOnlyOption:            raft.ReadOnlyLeaseBased,",
-		by:   seeds(50),
+		by:   seeds(200),
 	},
 	{
 		name: "a leader takes one follower of any term for a quorum",
