@@ -20,6 +20,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/xebec-io/xebec/controllers/reconcile"
+	"github.com/xebec-io/xebec/internal/informer"
 )
 
 const (
@@ -39,11 +40,8 @@ type Addresses struct {
 // NewAddresses returns the controller.
 func NewAddresses(cfg reconcile.Config) (*Addresses, error) {
 	services, addresses := cfg.Informers.Core().V1().Services().Informer(), cfg.Informers.Networking().V1().IPAddresses()
-	if services.GetIndexer().GetIndexers()[byIP] == nil { // a restarted controller finds its index
-		err := services.AddIndexers(cache.Indexers{byIP: func(obj any) ([]string, error) { return clusterIPs(obj.(*corev1.Service)), nil }})
-		if err != nil {
-			return nil, err
-		}
+	if err := informer.AddIndex(services, byIP, clusterIPs); err != nil {
+		return nil, err
 	}
 	c := &Addresses{cfg: cfg, services: services.GetIndexer(), addresses: addresses.Lister()}
 	c.Loop = reconcile.NewLoop(cfg, "ipaddress", 2, c.sync)
