@@ -19,8 +19,8 @@ func (v View) Newest() iter.Seq[*Version] {
 }
 
 func (n *node) each(yield func(*Version) bool) bool {
-	for i := range n.keys {
-		if !yield(n.keys[i].Load()) {
+	for i := range n.keys.len() {
+		if !yield(n.keys.at(i).Load()) {
 			return false
 		}
 	}
@@ -77,15 +77,15 @@ func (b *Builder) Add(key []byte, changes []Change) {
 
 // leaf builds a leaf from the keys added since the last one.
 func (b *Builder) leaf() {
-	n := &node{keys: make([]place, len(b.newest), fanout+1)}
+	n := &node{}
 	names := bytes.Clone(b.names)
 	for i, newest := range b.newest {
 		for v := newest; v != nil; v = v.older.Load() {
 			v.key = &names[b.starts[i]]
 		}
-		n.keys[i].Store(newest)
 		n.changed = max(n.changed, newest.cameOrWent())
 	}
+	n.keys = newSlots(b.newest)
 	n.count()
 	b.leaves = append(b.leaves, n)
 	b.newest, b.names, b.starts = b.newest[:0], b.names[:0], b.starts[:0]
@@ -109,9 +109,9 @@ func (b *Builder) Tree() Tree {
 		return Tree{}
 	}
 	level := b.leaves
-	if last := len(level) - 1; last > 0 && len(level[last].keys) < fanout/4 {
+	if last := len(level) - 1; last > 0 && level[last].size() < fanout/4 {
 		n, rest := level[last-1], level[last]
-		n.keys = append(n.keys, rest.keys...)
+		n.keys = newSlots(append(n.keys.sorted(), rest.keys.sorted()...))
 		n.changed = max(n.changed, rest.changed)
 		n.count()
 		level = level[:last]

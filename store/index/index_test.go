@@ -46,14 +46,14 @@ func check(t *testing.T, v View, rev kv.Revision, want state, spans []kv.Span) {
 // valid checks the tree's shape and its counts.
 func valid(t *testing.T, n *node, root bool, from, to []byte) {
 	t.Helper()
-	size := max(len(n.keys), len(n.children))
+	size := n.size()
 	if size > fanout || !root && size < fanout/4 {
 		t.Fatalf("a node of %d", size)
 	}
 	if n.leaf() {
-		for i := range n.keys {
-			key := n.keys[i].Load().Key()
-			if i > 0 && bytes.Compare(n.keys[i-1].Load().Key(), key) >= 0 || bytes.Compare(key, from) < 0 || to != nil && bytes.Compare(key, to) >= 0 {
+		for i := range n.keys.len() {
+			key := n.keys.at(i).Load().Key()
+			if i > 0 && bytes.Compare(n.keys.at(i-1).Load().Key(), key) >= 0 || bytes.Compare(key, from) < 0 || to != nil && bytes.Compare(key, to) >= 0 {
 				t.Fatalf("%q out of order", key)
 			}
 		}

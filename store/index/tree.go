@@ -5,7 +5,7 @@
 // while the writer continues. This rests on two mechanisms:
 //
 //   - A node is copied before it is modified, at most once per View that was handed out. Nodes
-//     change only when a key is created or deleted.
+//     change only when a key is created or deleted. The copies of a leaf share its slots.
 //   - Overwriting a key prepends to a linked list of versions in the key's slot in its leaf. A
 //     reader skips the versions that are newer than its revision, so such a write copies no nodes.
 //
@@ -22,17 +22,12 @@ import (
 	"bytes"
 	"slices"
 	"sort"
-	"sync/atomic"
 
 	"github.com/xebec-io/xebec/api/kv"
 )
 
 // fanout is the maximum number of keys in a leaf and of children in an inner node.
 const fanout = 63
-
-// place is a key's slot in a leaf, and points to its newest version. The writer updates it even in
-// nodes that are shared with readers.
-type place = atomic.Pointer[Version]
 
 // node is a leaf (keys) or an inner node (children and lows).
 type node struct {
@@ -42,8 +37,7 @@ type node struct {
 	// changed is at or after the last revision that changed alive, so alive is correct for every
 	// revision from changed on.
 
-	keys     []place
-	guide    guide
+	keys     slots
 	children []*node
 	// lows[i] is <= every key below children[i] and > every key below children[i-1]. lows[0] is
 	// unused. These separators are three quarters of an inner node's size and rarely change, so
@@ -53,33 +47,19 @@ type node struct {
 
 func (n *node) leaf() bool { return n.children == nil }
 
-// find returns the position of the first key that is >= key, and whether it is equal.
-func (n *node) find(key []byte) (int, bool) {
-	low, high := n.guide.narrow(key)
-	for low < high {
-		mid := (low + high) / 2
-		switch order := bytes.Compare(n.keys[mid].Load().Key(), key); {
-		case order == 0:
-			return mid, true
-		case order < 0:
-			low = mid + 1
-		default:
-			high = mid
-		}
-	}
-	return low, false
-}
+// size returns the number of keys or children.
+func (n *node) size() int { return max(n.keys.len(), len(n.children)) }
 
 // child returns the position of the child that key belongs to.
 func (n *node) child(key []byte) int {
 	return sort.Search(len(n.children)-1, func(i int) bool { return bytes.Compare(n.lows[i+1], key) > 0 })
 }
 
-// count recomputes alive, changed and guide from the node's contents.
+// count recomputes alive and changed from the node's contents.
 func (n *node) count() {
-	n.alive, n.guide = 0, newGuide(n.keys)
-	for i := range n.keys {
-		if !n.keys[i].Load().Deleted() {
+	n.alive = 0
+	for i := range n.keys.len() {
+		if !n.keys.at(i).Load().Deleted() {
 			n.alive++
 		}
 	}
@@ -112,12 +92,7 @@ func (t *Tree) own(n *node) *node {
 	}
 	c := *n
 	c.generation = t.generation
-	if n.leaf() {
-		c.keys = append(make([]place, 0, len(n.keys)+1), n.keys...)
-		c.guide.heads = append(make([]uint32, 0, len(n.keys)+1), n.guide.heads...)
-	} else {
-		c.children = slices.Clone(n.children)
-	}
+	c.keys.shared, c.children = true, slices.Clone(n.children)
 	return &c
 }
 
@@ -132,14 +107,14 @@ func (t *Tree) Put(key []byte, c Change) *Version {
 		n = n.children[n.child(key)]
 	}
 	if n != nil {
-		if i, found := n.find(key); found {
-			old := n.keys[i].Load()
+		if i, found := n.keys.find(key); found {
+			old := n.keys.at(i).Load()
 			v := newVersion(old.key, c)
 			v.older.Store(old)
 			if old.Deleted() != v.Deleted() {
 				n = t.recount(v)
 			}
-			n.keys[i].Store(v)
+			n.keys.at(i).Store(v)
 			return v
 		}
 	}
@@ -188,10 +163,8 @@ func (t *Tree) insertBelow(n *node, v *Version) *node {
 		n.alive++
 	}
 	if n.leaf() {
-		i, _ := n.find(v.Key())
-		n.keys = slices.Insert(n.keys, i, place{})
-		n.keys[i].Store(v)
-		n.guide.inserted(n.keys, i)
+		i, _ := n.keys.find(v.Key())
+		n.keys.insert(i, v)
 		return t.split(n)
 	}
 	i := n.child(v.Key())
@@ -210,20 +183,21 @@ func (n *node) low() []byte {
 	for !n.leaf() {
 		n = n.children[0]
 	}
-	return n.keys[0].Load().Key()
+	return n.keys.at(0).Load().Key()
 }
 
 // split splits a node that exceeds the fanout and returns its right half. Otherwise it returns nil.
 func (t *Tree) split(n *node) *node {
-	if max(len(n.keys), len(n.children)) <= fanout {
+	if n.size() <= fanout {
 		return nil
 	}
 	right := &node{generation: t.generation, changed: n.changed}
 	if n.leaf() {
-		right.keys = cut(&n.keys, len(n.keys)/2)
+		n.keys, right.keys = halves(n.keys.sorted())
 	} else {
 		at := len(n.children) / 2
-		right.children = cut(&n.children, at)
+		right.children = slices.Clone(n.children[at:])
+		n.children = slices.Delete(n.children, at, len(n.children))
 		n.lows, right.lows = n.lows[:at], n.lows[at:]
 	}
 	n.count()
@@ -231,12 +205,8 @@ func (t *Tree) split(n *node) *node {
 	return right
 }
 
-// cut moves the elements from position at onward into a new slice.
-func cut[T any](s *[]T, at int) []T {
-	tail := slices.Clone((*s)[at:])
-	clear((*s)[at:])
-	*s = (*s)[:at]
-	return tail
+func halves(sorted []*Version) (left, right slots) {
+	return newSlots(sorted[:len(sorted)/2]), newSlots(sorted[len(sorted)/2:])
 }
 
 // Trim drops the versions of a key that no read at floor or later can see. It also removes the key
@@ -257,14 +227,14 @@ func (t *Tree) Trim(key []byte, floor kv.Revision) {
 // was not live.
 func (t *Tree) remove(n *node, key []byte) {
 	if n.leaf() {
-		i, _ := n.find(key)
-		n.keys, n.guide.heads = slices.Delete(n.keys, i, i+1), slices.Delete(n.guide.heads, i, i+1)
+		i, _ := n.keys.find(key)
+		n.keys.remove(i)
 		return
 	}
 	i := n.child(key)
 	n.children[i] = t.own(n.children[i])
 	t.remove(n.children[i], key)
-	if size := max(len(n.children[i].keys), len(n.children[i].children)); size >= fanout/4 || len(n.children) == 1 {
+	if n.children[i].size() >= fanout/4 || len(n.children) == 1 {
 		return
 	}
 	t.join(n, min(i, len(n.children)-2))
@@ -274,15 +244,22 @@ func (t *Tree) remove(n *node, key []byte) {
 // keeps every node except the root at least a quarter full.
 func (t *Tree) join(n *node, i int) {
 	left, right := t.own(n.children[i]), n.children[i+1]
-	left.keys = append(left.keys, right.keys...)
-	left.children = append(left.children, right.children...)
-	if !left.leaf() {
-		left.lows = slices.Concat(left.lows, n.lows[i+1:i+2], right.lows[1:]) // use the parent's separator; right.lows[0] is not maintained
-	}
 	left.changed = max(left.changed, right.changed)
+	var rest *node
+	if !left.leaf() {
+		left.children = append(left.children, right.children...)
+		left.lows = slices.Concat(left.lows, n.lows[i+1:i+2], right.lows[1:]) // use the parent's separator; right.lows[0] is not maintained
+		rest = t.split(left)
+	} else if keys := append(left.keys.sorted(), right.keys.sorted()...); len(keys) <= fanout {
+		left.keys = newSlots(keys)
+	} else {
+		rest = &node{generation: t.generation, changed: left.changed}
+		left.keys, rest.keys = halves(keys)
+		rest.count()
+	}
 	left.count()
 	n.children[i] = left
-	if rest := t.split(left); rest != nil {
+	if rest != nil {
 		n.children[i+1] = rest
 		n.lows = slices.Concat(n.lows[:i+1], [][]byte{rest.low()}, n.lows[i+2:])
 		return

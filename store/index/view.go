@@ -22,8 +22,8 @@ func (v View) get(key []byte) *Version {
 	for !n.leaf() {
 		n = n.children[n.child(key)]
 	}
-	if i, found := n.find(key); found {
-		return n.keys[i].Load()
+	if i, found := n.keys.find(key); found {
+		return n.keys.at(i).Load()
 	}
 	return nil
 }
@@ -60,7 +60,7 @@ func (n *node) countSpan(from, to []byte, rev kv.Revision) int {
 	if n.leaf() {
 		first, end := n.keysIn(from, to)
 		for i := first; i < end; i++ {
-			if n.keys[i].Load().At(rev) != nil {
+			if n.keys.at(i).Load().At(rev) != nil {
 				total++
 			}
 		}
@@ -84,12 +84,12 @@ func only(bound []byte, cuts bool) []byte {
 
 // keysIn returns the positions of a leaf's keys between the bounds.
 func (n *node) keysIn(from, to []byte) (first, end int) {
-	end = len(n.keys)
+	end = n.keys.len()
 	if from != nil {
-		first, _ = n.find(from)
+		first, _ = n.keys.find(from)
 	}
 	if to != nil {
-		end, _ = n.find(to)
+		end, _ = n.keys.find(to)
 	}
 	return first, end
 }
@@ -143,7 +143,7 @@ func (n *node) ascend(from, to []byte, rev kv.Revision, yield yield) bool {
 	if n.leaf() {
 		first, end := n.keysIn(from, to)
 		for i := first; i < end; i++ {
-			if v := n.keys[i].Load().At(rev); v != nil && !yield(v) {
+			if v := n.keys.at(i).Load().At(rev); v != nil && !yield(v) {
 				return false
 			}
 		}
@@ -165,7 +165,7 @@ func (n *node) descend(from, to []byte, rev kv.Revision, yield yield) bool {
 	if n.leaf() {
 		first, end := n.keysIn(from, to)
 		for i := end - 1; i >= first; i-- {
-			if v := n.keys[i].Load().At(rev); v != nil && !yield(v) {
+			if v := n.keys.at(i).Load().At(rev); v != nil && !yield(v) {
 				return false
 			}
 		}

@@ -4,10 +4,41 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strconv"
+	"sync"
 	"testing"
 
 	"github.com/xebec-io/xebec/api/kv"
 )
+
+// Run with -race: the writer inserts into arrays that the reader's leaves share.
+func TestViewIsStableWhileKeysComeAndGo(t *testing.T) {
+	var tree Tree
+	var readers sync.WaitGroup
+	random := rand.New(rand.NewPCG(1, 2))
+	have := map[string]bool{}
+	for rev := kv.Revision(1); rev < 3000; rev++ {
+		key := strconv.Itoa(random.IntN(500))
+		if have[key] {
+			tree.Put([]byte(key), Change{Revision: Revision{Main: rev}})
+			delete(have, key)
+		} else {
+			tree.Put([]byte(key), Change{Revision: Revision{Main: rev}, Create: rev})
+			have[key] = true
+		}
+		view, want := tree.View(), slices.Sorted(maps.Keys(have))
+		readers.Go(func() {
+			var got []string
+			for v := range view.All(kv.Prefix(nil), rev) {
+				got = append(got, string(v.Key()))
+			}
+			if !slices.Equal(got, want) {
+				t.Errorf("revision %d: %q, want %q", rev, got, want)
+			}
+		})
+	}
+	readers.Wait()
+}
 
 // These keys are hard for the prefix hint: they end in zeros, are prefixes of each other, and have
 // equal leading bytes.
