@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -42,8 +43,17 @@ type writer struct {
 // change is one key's new version.
 type change struct {
 	*index.Version
-	value    []byte
+	borrowed []byte         // the value in the command, which is valid only during Apply
+	copied   []byte         // set by the first call of value
 	replaced *index.Version // nil if the key did not exist
+}
+
+// value returns the new value in memory that may be kept.
+func (c *change) value() []byte {
+	if c.copied == nil {
+		c.copied = bytes.Clone(c.borrowed)
+	}
+	return c.copied
 }
 
 // Apply applies the commands of one raft entry, in order and atomically. Entry indexes must
@@ -136,7 +146,7 @@ func (s *Store) commit() error {
 		return fmt.Errorf("write to the database: %w", err)
 	}
 	s.metrics.commitSeconds.Observe(time.Since(began).Seconds())
-	err := w.batch.Close()
+	err := errors.Join(w.batch.Close(), w.db.early.check(w.db.DB, w.db.written.Load()))
 	w.batch = nil
 	if err != nil {
 		return err
@@ -161,9 +171,9 @@ func (s *Store) commit() error {
 // nor evict the working set.
 func (s *Store) cacheChanges() {
 	all := s.events.WantsPrevious()
-	for _, c := range s.writer.changes {
-		if all || c.replaced != nil && c.replaced.Cached() {
-			s.cache.Add(c.Version, c.value)
+	for i := range s.writer.changes {
+		if c := &s.writer.changes[i]; all || c.replaced != nil && c.replaced.Cached() {
+			s.cache.Add(c.Version, c.value())
 		}
 	}
 }
@@ -186,6 +196,9 @@ func (s *Store) publish() {
 // notify passes the entry's changes to the watchers, one revision at a time.
 func (s *Store) notify() error {
 	w := &s.writer
+	if s.events.Skip(w.revision) {
+		return nil
+	}
 	for first := 0; first < len(w.changes); {
 		end := first + 1
 		for end < len(w.changes) && w.changes[end].Main() == w.changes[first].Main() {
@@ -209,7 +222,7 @@ func (c *change) event() kv.Event {
 	if c.Deleted() {
 		return kv.Event{Type: kv.EventDelete, KV: kv.KeyValue{Key: c.Key(), ModRevision: c.Main()}}
 	}
-	return kv.Event{KV: keyValue(c.Version, c.value)}
+	return kv.Event{KV: keyValue(c.Version, c.value())}
 }
 
 // previous returns the key-value that a change replaced. It is almost always cached, because
@@ -244,7 +257,7 @@ func (s *Store) reader() reader {
 func pendingValue(changes []change, v *index.Version) ([]byte, bool) {
 	i := sort.Search(len(changes), func(i int) bool { return changes[i].Revision().Compare(v.Revision()) >= 0 })
 	if i < len(changes) && changes[i].Version == v {
-		return changes[i].value, true
+		return changes[i].value(), true
 	}
 	return nil, false
 }

@@ -40,6 +40,8 @@ type database struct {
 	written atomic.Int64 // bytes of all batches since the database was opened
 	flushed atomic.Int64 // approximately how many of those are in sstables
 
+	early earlyFlush
+
 	closed   chan struct{} // closed once the database is closed
 	closeErr error         // valid after that
 	obsolete atomic.Bool   // remove the directory after closing
@@ -79,7 +81,11 @@ func openDatabase(fs vfs.FS, path string, log *slog.Logger, failed func(error)) 
 		EventListener: &pebble.EventListener{
 			BackgroundError: failed,
 			FlushBegin:      func(pebble.FlushInfo) { flushing = d.written.Load() },
-			FlushEnd:        func(pebble.FlushInfo) { d.flushed.Store(flushing) }, // irrelevant after a failed flush
+			FlushEnd: func(info pebble.FlushInfo) { // irrelevant after a failed flush
+				d.flushed.Store(flushing)
+				d.early.count(info.Output, 1)
+			},
+			CompactionEnd: d.early.compacted,
 			DataCorruption: func(info pebble.DataCorruptionInfo) {
 				failed(fmt.Errorf("%w: %s: %w", ErrDamaged, info.Path, info.Details))
 			},
@@ -105,6 +111,7 @@ func openDatabase(fs vfs.FS, path string, log *slog.Logger, failed func(error)) 
 		}
 		return nil, fmt.Errorf("open database %s: %w", path, err)
 	}
+	d.early.tables.Store(d.Metrics().Total().TablesSize)
 	d.refs.Store(1)
 	return d, nil
 }

@@ -45,6 +45,9 @@ func (f *fixture) apply(commands ...command.Command) []Result {
 	if err != nil {
 		f.t.Fatal(err)
 	}
+	for _, b := range entry {
+		clear(b) // the store must have copied what it keeps
+	}
 	return results
 }
 

@@ -278,7 +278,7 @@ func (t *transaction) write(n *record, old *index.Version) error {
 		return err
 	}
 	v := w.tree.Put(n.key, n.change())
-	w.changes = append(w.changes, change{Version: v, value: bytes.Clone(n.value), replaced: old})
+	w.changes = append(w.changes, change{Version: v, borrowed: n.value, replaced: old})
 
 	leases := t.s.leases.Load()
 	var oldLease kv.LeaseID

@@ -4,17 +4,18 @@ import (
 	"context"
 	"os"
 	"runtime/debug"
-	"runtime/metrics"
 	"time"
 )
 
-// By default, Go lets garbage grow as large as the live heap. An empty store would then collect
-// constantly, and one with a million keys would waste much memory. Here the allowance is
-// garbageBytes plus a fraction of the live heap.
+// By default, Go lets garbage grow as large as the live heap. A store with a million keys would then
+// waste much memory, and a small busy one would collect constantly. Here the allowance is a fraction
+// of the live heap. If that would fill in less than fillTime, it grows by up to maxExtraBytes.
 const (
-	garbageBytes = 24 << 20
-	garbagePart  = 0.4
-	maxPercent   = 400
+	garbagePart   = 0.4
+	fillTime      = 300 * time.Millisecond
+	maxExtraBytes = 24 << 20
+	maxPercent    = 400
+	tuneEvery     = time.Second
 )
 
 // LimitGarbage tunes the garbage collector's target until ctx ends. It does nothing if GOGC is set.
@@ -22,28 +23,31 @@ func LimitGarbage(ctx context.Context) {
 	if os.Getenv("GOGC") != "" {
 		return
 	}
-	inUse := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
-	percent := 100
+	percent := garbagePercent(0, 0)
 	before := debug.SetGCPercent(percent)
 	defer func() { debug.SetGCPercent(before) }()
-	tick := time.NewTicker(time.Second)
+	tick := time.NewTicker(tuneEvery)
 	defer tick.Stop()
-	for {
-		metrics.Read(inUse)
-		// Each change stops the world for a moment.
-		if next := garbagePercent(inUse[0].Value.Uint64()); next < percent*9/10 || next > percent*11/10 {
-			percent = next
-			debug.SetGCPercent(percent)
-		}
+	for previous := readUsage(); ; {
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
 		}
+		now := readUsage()
+		// Each change stops the world for a moment.
+		if next := garbagePercent(now.live, now.allocated-previous.allocated); next < percent*9/10 || next > percent*11/10 {
+			percent = next
+			debug.SetGCPercent(percent)
+		}
+		previous = now
 	}
 }
 
-// garbagePercent returns the GOGC value for a live heap of inUse bytes.
-func garbagePercent(inUse uint64) int {
-	return int(100 * min(garbagePart+garbageBytes/float64(max(inUse, 1)), maxPercent/100))
+// garbagePercent returns the GOGC value for a live heap, given the bytes that were allocated in the
+// last tuneEvery.
+func garbagePercent(live, allocated int64) int {
+	perLiveByte := func(bytes float64) float64 { return bytes / float64(max(live, 1)) }
+	needed := perLiveByte(float64(allocated) * float64(fillTime) / float64(tuneEvery))
+	return int(min(100*max(garbagePart, min(needed, garbagePart+perLiveByte(maxExtraBytes))), maxPercent))
 }

@@ -37,9 +37,16 @@ func fromFiles(t *testing.T) int {
 }
 
 func TestGarbageIsInProportion(t *testing.T) {
-	for inUse, want := range map[uint64]int{0: 400, 1 << 20: 400, 32 << 20: 114, 256 << 20: 49, 4 << 30: 40} {
-		if got := garbagePercent(inUse); got != want {
-			t.Errorf("%d bytes in use: %d %%, want %d", inUse, got, want)
+	const mb = 1 << 20
+	for _, c := range []struct {
+		live, allocated int64
+		want            int
+	}{
+		{0, 0, 40}, {8 * mb, 0, 40}, {8 * mb, 20 * mb, 75}, {mb, 100 * mb, 400},
+		{32 * mb, 1000 * mb, 114}, {256 * mb, 20 * mb, 40}, {256 * mb, 1000 * mb, 49}, {4096 * mb, 100 * mb, 40},
+	} {
+		if got := garbagePercent(c.live, c.allocated); got != c.want {
+			t.Errorf("%d bytes live and %d allocated: %d %%, want %d", c.live, c.allocated, got, c.want)
 		}
 	}
 }

@@ -117,6 +117,18 @@ func (l *Log) Append(revision kv.Revision, events []kv.Event, previous func(i in
 	return err
 }
 
+// Skip advances the log to a revision if there are no watchers, and reports whether it did. The
+// caller then need not build the events up to that revision.
+func (l *Log) Skip(revision kv.Revision) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.groups) > 0 {
+		return false
+	}
+	l.revision = revision
+	return true
+}
+
 func (l *Log) append(revision kv.Revision, events []kv.Event, previous func(i int) (*kv.KeyValue, error)) ([]func(), error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -54,6 +54,20 @@ func TestCursorSeesItsSpanInOrder(t *testing.T) {
 	}
 }
 
+func TestSkipOnlyWithoutWatchers(t *testing.T) {
+	l := NewLog(1<<20, 1)
+	if !l.Skip(5) {
+		t.Fatal("a log without watchers did not skip")
+	}
+	c := l.Open(Interest{Span: kv.Prefix(nil)}, 3, func() {})
+	if _, revision, found := keys(t, c); found != Gone || revision != 5 {
+		t.Errorf("a cursor before the skipped revisions found %v up to %d, want the history up to 5", found, revision)
+	}
+	if l.Skip(6) {
+		t.Error("a log with a watcher skipped")
+	}
+}
+
 func TestExpire(t *testing.T) {
 	l := NewLog(1<<20, 1)
 	current := l.Open(Interest{Span: kv.Prefix([]byte("k"))}, 0, func() {})
