@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/xebec-io/xebec/api/kv"
@@ -41,6 +42,8 @@ type database struct {
 	flushed atomic.Int64 // approximately how many of those are in sstables
 
 	early earlyFlush
+
+	tableOptions sstable.WriterOptions // for sstables that the database can ingest
 
 	closed   chan struct{} // closed once the database is closed
 	closeErr error         // valid after that
@@ -86,6 +89,7 @@ func openDatabase(fs vfs.FS, path string, log *slog.Logger, failed func(error)) 
 				d.early.count(info.Output, 1)
 			},
 			CompactionEnd: d.early.compacted,
+			TableIngested: d.early.ingested,
 			DataCorruption: func(info pebble.DataCorruptionInfo) {
 				failed(fmt.Errorf("%w: %s: %w", ErrDamaged, info.Path, info.Details))
 			},
@@ -112,6 +116,7 @@ func openDatabase(fs vfs.FS, path string, log *slog.Logger, failed func(error)) 
 		return nil, fmt.Errorf("open database %s: %w", path, err)
 	}
 	d.early.tables.Store(d.Metrics().Total().TablesSize)
+	d.tableOptions = options.MakeWriterOptions(len(options.Levels)-1, d.TableFormat())
 	d.refs.Store(1)
 	return d, nil
 }

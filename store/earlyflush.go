@@ -39,6 +39,12 @@ func (e *earlyFlush) compacted(info pebble.CompactionInfo) {
 	e.count(info.Output.Tables, 1)
 }
 
+func (e *earlyFlush) ingested(info pebble.TableIngestInfo) {
+	for _, t := range info.Tables {
+		e.tables.Add(int64(t.Size))
+	}
+}
+
 // check starts a flush if one is due. written counts the bytes of all batches so far.
 func (e *earlyFlush) check(db *pebble.DB, written int64) (err error) {
 	e.interval = max(e.interval, e.tables.Load()/8, minFlushBytes)

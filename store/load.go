@@ -34,8 +34,9 @@ func (s *Store) install(l *loaded) {
 var everything = kv.Span{End: []byte{0}}
 
 // load reads the state from a database. It rebuilds the in-memory index from the checkpoint and the
-// history after it, or from the whole history.
-func load(db *database) (*loaded, error) {
+// history after it, or from the whole history. If the caller has already replayed all of the history,
+// it passes that instead of the zero value.
+func load(db *database, history replayed) (*loaded, error) {
 	w := writer{db: db, state: state{revision: 1}}
 	stored, closer, err := db.Get(keyState)
 	switch {
@@ -65,81 +66,54 @@ func load(db *database) (*loaded, error) {
 		}
 		records[string(key[1:])] = append([]byte{}, payload...)
 	}
-	upTo, swept, indexErr := w.readIndex()
-	if indexErr != nil {
-		return nil, indexErr
-	}
 	if err != nil {
 		return nil, fmt.Errorf("read database: %w", err)
 	}
-	changes, err := w.replay(upTo)
-	if err != nil {
-		return nil, fmt.Errorf("read history: %w", err)
+	if history.changes == 0 {
+		if history, err = readHistory(db, w.revision); err != nil {
+			return nil, err
+		}
 	}
-	if upTo > 0 {
-		w.tree.Sweep(swept)
+	if history.last > w.revision {
+		return nil, fmt.Errorf("read history: %w: revision %d is newer than the state, which is at %d", errDamaged, history.last, w.revision)
 	}
+	w.tree = history.tree
 	for v := range w.tree.Peek().All(everything, w.revision) {
 		if v.Lease() != 0 {
 			leases.Attach(v.Lease(), v.Key())
 		}
 	}
-	return &loaded{writer: w, leases: leases, records: records, changes: changes}, nil
+	return &loaded{writer: w, leases: leases, records: records, changes: history.changes}, nil
 }
 
-// stretch is a batch of changes from the history, without their values.
-type stretch struct {
-	changes []index.Change
-	keys    []byte // concatenated
-	ends    []int  // the end offset of each key
-}
-
-// replay adds the history after a revision to the index and returns the number of changes. Reading
-// them takes as long as inserting them, so a second goroutine reads ahead.
-func (w *writer) replay(after kv.Revision) (changes int, err error) {
-	const stretches = 4
-	read, free := make(chan *stretch, stretches), make(chan *stretch, stretches)
-	for range stretches {
-		free <- new(stretch)
+// readHistory builds the index of a database whose state is at the given revision.
+func readHistory(db *database, revision kv.Revision) (history replayed, err error) {
+	// The database has no garbage below this floor, but the checkpoint may.
+	swept, err := readSwept(db)
+	if err != nil {
+		return history, fmt.Errorf("read swept floor: %w", err)
 	}
-	go func() {
-		defer close(read)
-		err = w.readStretches(after, free, read)
-	}()
-	for s := range read {
-		begin := 0
-		for i, end := range s.ends {
-			w.tree.Put(s.keys[begin:end], s.changes[i])
-			begin = end
-		}
-		changes += len(s.changes)
-		*s = stretch{s.changes[:0], s.keys[:0], s.ends[:0]}
-		free <- s
+	if history.tree, err = checkpointedIndex(db, revision); err != nil {
+		return history, err
 	}
-	return changes, err
-}
-
-func (w *writer) readStretches(after kv.Revision, free <-chan *stretch, read chan<- *stretch) error {
-	const keyBytes = 128 << 10
-	var err error
-	s := <-free
-	for key, value := range scanFrom(w.db, historyKey(after+1), &err) {
-		r, err := parseRecord(key, value)
-		if err != nil {
-			return err
+	err = history.add(func(yield func(*record)) (err error) {
+		var r record
+		for key, value := range scanFrom(db, historyKey(db.indexed+1), &err) {
+			var damage error
+			if r, damage = parseRecord(key, value); damage != nil {
+				return damage
+			}
+			yield(&r)
 		}
-		if r.Main > w.revision {
-			return fmt.Errorf("%w: revision %d is newer than the state, which is at %d", errDamaged, r.Main, w.revision)
-		}
-		s.keys = append(s.keys, r.key...)
-		s.changes, s.ends = append(s.changes, r.change()), append(s.ends, len(s.keys))
-		if len(s.keys) >= keyBytes {
-			read <- s
-			s = <-free
-		}
+		return err
+	})
+	if err != nil {
+		return history, fmt.Errorf("read history: %w", err)
 	}
-	read <- s
-	return err
+	if db.indexed > 0 {
+		history.tree.Sweep(swept)
+	}
+	return history, nil
 }
 
 func readLeases(db pebble.Reader) (all []lease.Lease, _ error) {
@@ -157,26 +131,22 @@ func readLeases(db pebble.Reader) (all []lease.Lease, _ error) {
 	return all, nil
 }
 
-// readIndex loads the index from the checkpoint, if there is a valid one. It returns the
-// checkpoint's revision and the swept floor. The database has no garbage below that floor, but the
-// checkpoint may.
-func (w *writer) readIndex() (upTo, swept kv.Revision, err error) {
-	if swept, err = readSwept(w.db); err != nil {
-		return 0, 0, fmt.Errorf("read swept floor: %w", err)
-	}
-	tree, upTo, err := readCheckpoint(w.db)
-	if err == nil && upTo > w.revision {
-		err = fmt.Errorf("%w: it is at revision %d, the state at %d", errDamaged, upTo, w.revision)
+// checkpointedIndex returns the index of the checkpoint and sets db.indexed. Without a valid checkpoint the
+// index is empty.
+func checkpointedIndex(db *database, revision kv.Revision) (index.Tree, error) {
+	tree, upTo, err := readCheckpoint(db)
+	if err == nil && upTo > revision {
+		err = fmt.Errorf("%w: it is at revision %d, the state at %d", errDamaged, upTo, revision)
 	}
 	if err != nil {
-		if err := w.db.dropIndex(); err != nil {
-			return 0, 0, err
+		if err := db.dropIndex(); err != nil {
+			return index.Tree{}, err
 		}
-		w.db.log.Warn("the index's checkpoint cannot be used; reading the whole history instead", "directory", w.db.path, "err", err)
-		return 0, swept, nil
+		db.log.Warn("the index's checkpoint cannot be used; reading the whole history instead", "directory", db.path, "err", err)
+		return index.Tree{}, nil
 	}
-	w.tree, w.db.indexed = tree, upTo
-	return upTo, swept, nil
+	db.indexed = upTo
+	return tree, nil
 }
 
 func (r *record) change() index.Change {

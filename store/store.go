@@ -156,7 +156,7 @@ func (s *Store) open() error {
 	if err != nil {
 		return errors.Join(err, marker.Close())
 	}
-	l, err := load(db)
+	l, err := load(db, replayed{})
 	if err == nil {
 		err = s.Err() // corruption that Pebble found in the background
 	}

@@ -303,7 +303,7 @@ func (t *Transport) SendSnapshot(ctx context.Context, offer *raftpb.Message, wri
 	if err != nil {
 		return err
 	}
-	w := bufio.NewWriterSize(chunks{conn}, maxChunk)
+	w := bufio.NewWriterSize(&chunks{conn: conn}, maxChunk)
 	if err := writeFrame(conn, first); err != nil {
 		return err
 	}
@@ -325,13 +325,17 @@ func (t *Transport) SendSnapshot(ctx context.Context, offer *raftpb.Message, wri
 
 // chunks is a writer that splits its input into frames. It never writes an empty frame, which would
 // end the stream.
-type chunks struct{ conn net.Conn }
+type chunks struct {
+	conn  net.Conn
+	frame []byte // reused, because garbage makes the collector mark the store's whole index
+}
 
-func (c chunks) Write(b []byte) (int, error) {
+func (c *chunks) Write(b []byte) (int, error) {
 	for rest := b; len(rest) > 0; {
 		n := min(len(rest), maxChunk)
 		c.conn.SetWriteDeadline(time.Now().Add(snapshotPause))
-		if err := writeFrame(c.conn, rest[:n]); err != nil {
+		c.frame = append(beginFrame(c.frame), rest[:n]...)
+		if _, err := c.conn.Write(endFrame(c.frame)); err != nil {
 			return 0, err
 		}
 		rest = rest[n:]

@@ -125,13 +125,13 @@ var mutants = []mutant{
 	{
 		name: "after a restart the revision is that of the newest living key", issue: 17780,
 		file: "store/load.go",
-		old:  "	return &loaded{writer: w, leases: leases, records: records, changes: changes}, nil",
+		old:  "	return &loaded{writer: w, leases: leases, records: records, changes: history.changes}, nil",
 		new: `	newest := kv.Revision(1)
 	for v := range w.tree.Peek().All(everything, w.revision) {
 		newest = max(newest, v.Main())
 	}
 	w.revision = newest
-	return &loaded{writer: w, leases: leases, records: records, changes: changes}, nil`,
+	return &loaded{writer: w, leases: leases, records: records, changes: history.changes}, nil`,
 		by: test("store", "TestRandom"),
 	},
 	{
@@ -178,7 +178,7 @@ var mutants = []mutant{
 	},
 	{
 		name: "a restored snapshot counts before it is on disk",
-		file: "store/snapshot.go",
+		file: "store/restore.go",
 		old:  "errors.Join(db.flush(s.failed), syncDir(s.fs, s.dir))",
 		new:  "syncDir(s.fs, s.dir)",
 		by:   test("store", "TestPowerCutWhileRestoring"),
@@ -259,7 +259,7 @@ var mutants = []mutant{
 	},
 	{
 		name: "watchers do not hear of what a snapshot brought",
-		file: "store/snapshot.go",
+		file: "store/restore.go",
 		old:  "s.events.Reset(s.writer.revision)",
 		new:  "",
 		by:   seeds(20),
