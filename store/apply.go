@@ -205,7 +205,6 @@ func (s *Store) notify() error {
 			end++
 		}
 		changes := w.changes[first:end]
-		w.events = reuse(w.events)
 		for i := range changes {
 			w.events = append(w.events, changes[i].event())
 		}
@@ -213,7 +212,7 @@ func (s *Store) notify() error {
 		if err := s.events.Append(changes[0].Main(), w.events, previous); err != nil && !errors.Is(err, kv.ErrStopped) {
 			return err
 		}
-		first = end
+		w.events, first = reuse(w.events), end
 	}
 	return nil
 }

@@ -95,8 +95,8 @@ func openDatabase(fs vfs.FS, path string, log *slog.Logger, failed func(error)) 
 			},
 		},
 	}
-	// Pebble stalls writes while this many memtables wait to be flushed, however small they are.
-	// With its default of two, a flush requested during another flush causes a stall.
+	// Pebble stalls writes while the memtables have this multiple of MemTableSize. With its default
+	// of two, a flush requested during another flush causes a stall.
 	options.MemTableStopWritesThreshold = 4
 	options.Experimental.SpanPolicyFunc = splitHistory
 	// Pebble moves an sstable to the next level without rewriting it only if it is the compaction's

@@ -6,12 +6,13 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// minFlushBytes is, with Pebble's overhead, less than half of a memtable of 2 MiB.
+// minFlushBytes is, with Pebble's overhead, less than half of a memtable of 2 MiB. Puts of less
+// than 75 bytes have more overhead, and get memtables of 4 MiB.
 const minFlushBytes = 700 << 10
 
-// earlyFlush keeps the memtables of a small database small, by flushing them when they hold an eighth
-// as much as the sstables. Pebble doubles the size of each new memtable up to memTableBytes, except
-// after a manual flush of one that was less than half full. It never reduces the size.
+// earlyFlush keeps the memtables of a small database small, by flushing them when they hold an
+// eighth as much as the sstables. Pebble doubles the size of each new memtable up to memTableBytes,
+// except after a manual flush of one that was less than half full. It never reduces the size.
 type earlyFlush struct {
 	// tables is the size of the sstables. Pebble's Metrics would wait for the fsync of a flush.
 	tables atomic.Int64
@@ -52,7 +53,7 @@ func (e *earlyFlush) check(db *pebble.DB, written int64) (err error) {
 		return nil
 	}
 	if e.last = written; e.flushing() {
-		e.interval *= 2 // flushes that queue up would stall writes
+		e.interval *= 2 // the disk does not keep up
 		return nil
 	}
 	e.flushed, err = db.AsyncFlush()

@@ -34,8 +34,8 @@ func (s *Store) install(l *loaded) {
 var everything = kv.Span{End: []byte{0}}
 
 // load reads the state from a database. It rebuilds the in-memory index from the checkpoint and the
-// history after it, or from the whole history. If the caller has already replayed all of the history,
-// it passes that instead of the zero value.
+// history after it, or from the whole history. If the caller has already replayed all of the
+// history, it passes that instead of the zero value.
 func load(db *database, history replayed) (*loaded, error) {
 	w := writer{db: db, state: state{revision: 1}}
 	stored, closer, err := db.Get(keyState)
@@ -131,8 +131,8 @@ func readLeases(db pebble.Reader) (all []lease.Lease, _ error) {
 	return all, nil
 }
 
-// checkpointedIndex returns the index of the checkpoint and sets db.indexed. Without a valid checkpoint the
-// index is empty.
+// checkpointedIndex returns the index of the checkpoint and sets db.indexed. Without a valid
+// checkpoint the index is empty.
 func checkpointedIndex(db *database, revision kv.Revision) (index.Tree, error) {
 	tree, upTo, err := readCheckpoint(db)
 	if err == nil && upTo > revision {

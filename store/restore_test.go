@@ -98,3 +98,18 @@ func TestRestoreOnAFullDiskKeepsTheOldState(t *testing.T) {
 		}
 	}
 }
+
+func TestRestoreWithoutHardLinks(t *testing.T) {
+	s := open(t, errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if op.Kind == errorfs.OpLink {
+			return syscall.EPERM
+		}
+		return nil
+	})))
+	if err := s.Restore(imported(t, created("a", []byte("1"), 2, 0))); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := s.Range(&kv.RangeRequest{Span: everything}); err != nil || len(got.KVs) != 1 || string(got.KVs[0].Value) != "1" {
+		t.Errorf("found %+v, %v", got, err)
+	}
+}

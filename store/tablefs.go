@@ -23,6 +23,15 @@ func (fs tableFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File,
 	return &tableFile{File: file, buffer: bufio.NewWriterSize(file, tablePiece)}, nil
 }
 
+// Link hides the cause of a failure. Pebble copies an ingested sstable that it cannot link, but not
+// after EPERM, which is what file systems without hard links return.
+func (fs tableFS) Link(oldname, newname string) error {
+	if err := fs.FS.Link(oldname, newname); err != nil {
+		return errors.New(err.Error())
+	}
+	return nil
+}
+
 func (fs tableFS) Unwrap() vfs.FS { return fs.FS }
 
 type tableFile struct {

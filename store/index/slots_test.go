@@ -17,10 +17,14 @@ func TestViewIsStableWhileKeysComeAndGo(t *testing.T) {
 	var readers sync.WaitGroup
 	random := rand.New(rand.NewPCG(1, 2))
 	have := map[string]bool{}
+	odd := func(key string) bool { return key[len(key)-1]%2 == 1 }
 	for rev := kv.Revision(1); rev < 3000; rev++ {
 		key := strconv.Itoa(random.IntN(500))
 		if have[key] {
 			tree.Put([]byte(key), Change{Revision: Revision{Main: rev}})
+			if odd(key) {
+				tree.Trim([]byte(key), rev)
+			}
 			delete(have, key)
 		} else {
 			tree.Put([]byte(key), Change{Revision: Revision{Main: rev}, Create: rev})
@@ -32,7 +36,8 @@ func TestViewIsStableWhileKeysComeAndGo(t *testing.T) {
 			for v := range view.All(kv.Prefix(nil), rev) {
 				got = append(got, string(v.Key()))
 			}
-			if !slices.Equal(got, want) {
+			// Trimming may hide the keys that were deleted later, but never those of even numbers.
+			if !slices.IsSorted(got) || !slices.Equal(slices.DeleteFunc(got, odd), slices.DeleteFunc(want, odd)) {
 				t.Errorf("revision %d: %q, want %q", rev, got, want)
 			}
 		})

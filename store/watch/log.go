@@ -56,7 +56,7 @@ type Batch struct {
 }
 
 // Log matches events to watchers. All methods are safe for concurrent use, but only one goroutine
-// may call Append.
+// may call Append and Skip.
 type Log struct {
 	max int64
 

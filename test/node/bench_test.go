@@ -82,8 +82,10 @@ func BenchmarkNode(b *testing.B) {
 	}
 	measure(s.startPods(1, 1), row{"node: start a pod", s.startPods(9, 1)}, row{"node: start 100 pods", s.startPods(1, 100)})
 	measure(s.addServices(1), row{"node: a new Service among few", s.addServices(9)})
-	s.fillServices(10_000)
-	measure(s.addServices(1), row{"node: a new Service among 10k", s.addServices(9)})
+	if many := (row{"node: a new Service among 10k", s.addServices(9)}); wanted.MatchString(many.name) {
+		s.fillServices(10_000)
+		measure(s.addServices(1), many)
+	}
 
 	s.must(bench.Table(os.Stdout, samples))
 	if *results != "" {
