@@ -53,7 +53,7 @@ func New(cfg reconcile.Config) (*Controller, error) {
 	c.loop.Await(c.history.Synced)
 	return c, errors.Join(
 		podowner.WatchOwners[appsv1.DaemonSet](c.pods, c.loop, sets.Informer()),
-		c.pods.Watch(c.loop, func(p *corev1.Pod) []cache.ObjectName { return podowner.Names(c.sets.GetPodDaemonSets(p)) }),
+		c.pods.WatchChanges(c.loop, func(p *corev1.Pod) []cache.ObjectName { return podowner.Names(c.sets.GetPodDaemonSets(p)) }),
 		reconcile.Watch(c.loop, nodes.Informer(), c.nodeChanged),
 	)
 }

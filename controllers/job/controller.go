@@ -67,7 +67,7 @@ func New(cfg reconcile.Config) (*Controller, error) {
 	return c, errors.Join(
 		c.watchOrphans(jobs.Informer(), cfg.Informers.Core().V1().Pods().Informer()),
 		podowner.WatchOwners[batchv1.Job](c.pods, c.loop, jobs.Informer()),
-		c.pods.Watch(c.loop, c.adopters),
+		c.pods.WatchChanges(c.loop, c.adopters),
 	)
 }
 

@@ -56,28 +56,39 @@ type Pods struct {
 	MayAdopt func(o Owner, orphan *corev1.Pod) bool
 }
 
-// New returns the pod control for workloads of a kind. Call Watch before any other method.
+// New returns the pod control for workloads of a kind. Call Watch or WatchChanges first.
 func New(cfg reconcile.Config, kind schema.GroupVersionKind) *Pods {
 	return &Pods{Config: cfg, kind: kind, informer: cfg.Informers.Core().V1().Pods().Informer(), expected: newExpectations()}
 }
 
 // Watch queues the current and the previous owner of each pod that changes. For an orphan, it
-// queues the workloads that adopters returns. The controller must queue all workloads at its start.
+// queues the workloads that adopters returns. The initial pods count as changed.
 func (p *Pods) Watch(loop *reconcile.Loop[cache.ObjectName], adopters func(*corev1.Pod) []cache.ObjectName) error {
 	p.loop = loop
+	return reconcile.Watch(loop, p.informer, p.handler(adopters))
+}
+
+// WatchChanges is Watch for a controller that queues all workloads at its start. It skips the initial
+// pods, and lets workloads that change overtake the initial ones.
+func (p *Pods) WatchChanges(loop *reconcile.Loop[cache.ObjectName], adopters func(*corev1.Pod) []cache.ObjectName) error {
+	p.loop = loop
 	loop.PreferChanges()
+	return reconcile.WatchChanges(loop, p.informer, p.handler(adopters))
+}
+
+func (p *Pods) handler(adopters func(*corev1.Pod) []cache.ObjectName) func(old, new *corev1.Pod) {
 	enqueue := func(pod *corev1.Pod) {
 		ref := metav1.GetControllerOfNoCopy(pod)
 		switch {
 		case ref == nil:
 			for _, name := range adopters(pod) {
-				loop.Add(name)
+				p.loop.Add(name)
 			}
 		case ref.Kind == p.kind.Kind:
-			loop.Add(cache.NewObjectName(pod.Namespace, ref.Name))
+			p.loop.Add(cache.NewObjectName(pod.Namespace, ref.Name))
 		}
 	}
-	return reconcile.WatchChanges(loop, p.informer, func(old, new *corev1.Pod) {
+	return func(old, new *corev1.Pod) {
 		current := new
 		if current == nil {
 			current = old
@@ -97,7 +108,7 @@ func (p *Pods) Watch(loop *reconcile.Loop[cache.ObjectName], adopters func(*core
 			}
 		}
 		enqueue(current)
-	})
+	}
 }
 
 // WatchOwners queues each workload of type T that changes.

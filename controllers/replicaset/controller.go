@@ -42,7 +42,7 @@ func New(cfg reconcile.Config) (*Controller, error) {
 	c.loop = reconcile.NewLoop(cfg, "replicaset", workers, c.reconcile)
 	return c, errors.Join(
 		podowner.WatchOwners[appsv1.ReplicaSet](c.pods, c.loop, sets.Informer()),
-		c.pods.Watch(c.loop, func(p *corev1.Pod) []cache.ObjectName { return podowner.Names(c.sets.GetPodReplicaSets(p)) }),
+		c.pods.WatchChanges(c.loop, func(p *corev1.Pod) []cache.ObjectName { return podowner.Names(c.sets.GetPodReplicaSets(p)) }),
 	)
 }
 

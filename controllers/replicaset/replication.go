@@ -33,7 +33,7 @@ func NewReplication(cfg reconcile.Config) (*Replication, error) {
 	c.loop = reconcile.NewLoop(cfg, "replication", workers, c.reconcile)
 	return c, errors.Join(
 		podowner.WatchOwners[corev1.ReplicationController](c.pods, c.loop, controllers.Informer()),
-		c.pods.Watch(c.loop, func(p *corev1.Pod) []cache.ObjectName { return podowner.Names(c.controllers.GetPodControllers(p)) }),
+		c.pods.WatchChanges(c.loop, func(p *corev1.Pod) []cache.ObjectName { return podowner.Names(c.controllers.GetPodControllers(p)) }),
 	)
 }
 

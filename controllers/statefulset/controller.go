@@ -47,7 +47,7 @@ func New(cfg reconcile.Config) (*Controller, error) {
 	return c, errors.Join(
 		podowner.WatchOwners[appsv1.StatefulSet](c.pods, c.loop, sets.Informer()),
 		reconcile.Watch(c.loop, claims.Informer(), c.claimChanged),
-		c.pods.Watch(c.loop, func(p *corev1.Pod) []cache.ObjectName { return podowner.Names(c.sets.GetPodStatefulSets(p)) }),
+		c.pods.WatchChanges(c.loop, func(p *corev1.Pod) []cache.ObjectName { return podowner.Names(c.sets.GetPodStatefulSets(p)) }),
 	)
 }
 

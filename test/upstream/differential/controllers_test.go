@@ -42,7 +42,7 @@ var controllerReasons = []*Reason{
 		``, `^\.event of PersistentVolumeClaim .* FailedBinding: no persistent volumes available for this claim and no storage class is set`),
 	seldom(because("Timing decides in how many steps an EndpointSlice changes.",
 		``, `^\.endpointslices .*metadata\.generation:`)),
-	seldom(because("Timing decides whether the last write of an Endpoints object had a trigger time.",
+	seldom(because("Both use upstream's tracker, which gives each trigger time once. A retried write of Endpoints has none.",
 		``, `^\.endpoints .*endpoints\.kubernetes\.io/last-change-trigger-time`)),
 	seldom(because("Timing decides in how many steps an old ReplicaSet is scaled down.",
 		`^(update|roll back|delete)$`, `^\.replicasets .*[gG]eneration:|^\.event of Deployment .* Scaled down`)),
