@@ -1,12 +1,21 @@
 package podowner
 
 import (
+	"context"
 	"fmt"
+	"log/slog"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/informers"
+	"k8s.io/client-go/kubernetes/fake"
+	"k8s.io/client-go/tools/cache"
+
+	"github.com/xebec-io/xebec/controllers/reconcile"
 )
 
 func TestExpectations(t *testing.T) {
@@ -44,5 +53,33 @@ func TestFromTemplate(t *testing.T) {
 	a, b := pods.FromTemplate(set, &set.Spec.Template), pods.FromTemplate(set, &set.Spec.Template)
 	if len(a.Name) != 63 || a.Name == b.Name || !metav1.IsControlledBy(a, set) {
 		t.Errorf("pods %s and %s of %s", a.Name, b.Name, long)
+	}
+}
+
+func TestOnlyWatchQueuesTheOwnersOfInitialPods(t *testing.T) {
+	kind := appsv1.SchemeGroupVersion.WithKind("ReplicaSet")
+	owner := metav1.NewControllerRef(&metav1.ObjectMeta{Name: "set", UID: "set"}, kind)
+	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "a", OwnerReferences: []metav1.OwnerReference{*owner}}}
+	for _, initial := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			client := fake.NewClientset(pod)
+			cfg := reconcile.Config{Client: client, Informers: informers.NewSharedInformerFactory(client, 0), Logger: slog.New(slog.DiscardHandler), Lifetime: t.Context()}
+			queued := make(chan cache.ObjectName, 1)
+			loop := reconcile.NewLoop(cfg, "test", 1, func(_ context.Context, key cache.ObjectName) error { queued <- key; return nil })
+			pods := New(cfg, kind)
+			watch := pods.WatchChanges
+			if initial {
+				watch = pods.Watch
+			}
+			if err := watch(loop, nil); err != nil {
+				t.Fatal(err)
+			}
+			cfg.Informers.Start(t.Context().Done())
+			go func() { _ = loop.Run(t.Context()) }()
+			time.Sleep(time.Second) // of the fake clock
+			if got := len(queued) == 1; got != initial {
+				t.Errorf("the owner was queued: %t, want %t", got, initial)
+			}
+		})
 	}
 }

@@ -8,11 +8,12 @@ import (
 )
 
 // By default, Go lets garbage grow as large as the live heap. A store with a million keys would then
-// waste much memory, and a small busy one would collect constantly. Here the allowance is a fraction
-// of the live heap. If that would fill in less than fillTime, it grows by up to maxExtraBytes.
+// waste much memory, and a small one under heavy load would collect constantly. Here the allowance is
+// a fraction of the live heap. A process that allocates more than fastBytes per tuneEvery gets half of
+// the excess on top, up to maxExtraBytes.
 const (
 	garbagePart   = 0.4
-	fillTime      = 300 * time.Millisecond
+	fastBytes     = 24 << 20
 	maxExtraBytes = 24 << 20
 	maxPercent    = 400
 	tuneEvery     = time.Second
@@ -47,7 +48,6 @@ func LimitGarbage(ctx context.Context) {
 // garbagePercent returns the GOGC value for a live heap, given the bytes that were allocated in the
 // last tuneEvery.
 func garbagePercent(live, allocated int64) int {
-	perLiveByte := func(bytes float64) float64 { return bytes / float64(max(live, 1)) }
-	needed := perLiveByte(float64(allocated) * float64(fillTime) / float64(tuneEvery))
-	return int(min(100*max(garbagePart, min(needed, garbagePart+perLiveByte(maxExtraBytes))), maxPercent))
+	extra := min(max(allocated-fastBytes, 0)/2, maxExtraBytes)
+	return int(min(100*(garbagePart+float64(extra)/float64(max(live, 1))), maxPercent))
 }

@@ -42,7 +42,7 @@ func TestGarbageIsInProportion(t *testing.T) {
 		live, allocated int64
 		want            int
 	}{
-		{0, 0, 40}, {8 * mb, 0, 40}, {8 * mb, 20 * mb, 75}, {mb, 100 * mb, 400},
+		{0, 0, 40}, {8 * mb, 0, 40}, {8 * mb, 20 * mb, 40}, {8 * mb, 32 * mb, 90}, {mb, 100 * mb, 400},
 		{32 * mb, 1000 * mb, 114}, {256 * mb, 20 * mb, 40}, {256 * mb, 1000 * mb, 49}, {4096 * mb, 100 * mb, 40},
 	} {
 		if got := garbagePercent(c.live, c.allocated); got != c.want {

@@ -47,8 +47,7 @@ func share(v, model reflect.Value) {
 	}
 }
 
-// identical is reflect.DeepEqual for values without cycles. Guarding against those took half of the
-// time of Like.
+// identical is reflect.DeepEqual for values without cycles. It does not pay for detecting them.
 func identical(a, b reflect.Value) bool {
 	switch a.Kind() {
 	case reflect.String:
