@@ -43,6 +43,9 @@ func openDataDir(ctx context.Context, cfg *Config) (datadir.Dir, datadir.Identit
 	if dir.HasData() {
 		return dir, id, fmt.Errorf("%w: %s is missing", datadir.ErrNoIdentity, dir.IdentityFile())
 	}
+	if marker := dir.RestoreMarker(); datadir.Exists(cfg.FS, marker) {
+		return dir, id, fmt.Errorf("a restore into %s was interrupted: repeat it, or delete %s to start without its data", cfg.DataDir, marker)
+	}
 	var fill func(datadir.Dir) error
 	if cfg.Join || len(cfg.JoinURLs) > 0 {
 		id, err = findCluster(ctx, cfg)

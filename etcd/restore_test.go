@@ -4,9 +4,11 @@ import (
 	"crypto/sha256"
 	"errors"
 	"io/fs"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -14,6 +16,7 @@ import (
 	"github.com/xebec-io/xebec/etcd/dbfile"
 	"github.com/xebec-io/xebec/etcd/etcdtest"
 	"github.com/xebec-io/xebec/internal/porttest"
+	"github.com/xebec-io/xebec/store"
 )
 
 // tree returns the paths below dir, relative to it.
@@ -83,6 +86,32 @@ func TestRestoreDirectories(t *testing.T) {
 		}
 		if after := tree(t, parent); !slices.Equal(before, after) {
 			t.Errorf("the directories changed from %v to %v", before, after)
+		}
+	})
+
+	t.Run("no empty cluster starts after an interrupted restore", func(t *testing.T) {
+		dir, crashed := t.TempDir(), filepath.Join(t.TempDir(), "data")
+		r := restoreTo(dir, url)
+		r.Inspect = func(*store.Store) error { // keep the names that a kill -9 would leave now
+			entries, err := os.ReadDir(dir)
+			for _, e := range entries {
+				if e.Name() != "lock" {
+					err = errors.Join(err, os.MkdirAll(filepath.Join(crashed, e.Name()), 0o700))
+				}
+			}
+			return err
+		}
+		if _, err := r.Run(); err != nil {
+			t.Fatal(err)
+		}
+		if slices.Contains(tree(t, dir), "member.restoring") {
+			t.Error("the marker outlives the restore")
+		}
+		_, err := etcd.Open(t.Context(), etcd.Config{
+			Name: r.Name, DataDir: crashed, InitialCluster: r.InitialCluster, PeerURLs: r.PeerURLs, PeerListeners: []net.Listener{porttest.Listen(t)},
+		})
+		if err == nil || !strings.Contains(err.Error(), "was interrupted") {
+			t.Errorf("the member's start: %v", err)
 		}
 	})
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"math"
 	"slices"
 
 	"github.com/xebec-io/xebec/api/kv"
@@ -117,6 +118,9 @@ func (i *Import) WriteTo(w io.Writer) (int64, error) {
 }
 
 func (i *Import) write(out *stream) error {
+	if most := kv.Revision(math.MaxInt64 / 2); i.Skip > most {
+		return fmt.Errorf("cannot advance the revision by %d, because it would overflow: choose at most %d", i.Skip, most)
+	}
 	s := state{revision: 1, floor: i.CompactRevision}
 	present := map[string]index.Revision{}
 	for c, err := range i.Changes {

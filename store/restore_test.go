@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
+	"math"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -111,5 +113,12 @@ func TestRestoreWithoutHardLinks(t *testing.T) {
 	}
 	if got, err := s.Range(&kv.RangeRequest{Span: everything}); err != nil || len(got.KVs) != 1 || string(got.KVs[0].Value) != "1" {
 		t.Errorf("found %+v, %v", got, err)
+	}
+}
+
+func TestImportRejectsAnOverflow(t *testing.T) {
+	source := Import{Changes: func(func(Change, error) bool) {}, Skip: math.MaxInt64}
+	if _, err := source.WriteTo(io.Discard); err == nil || !strings.Contains(err.Error(), "overflow") {
+		t.Errorf("got %v", err)
 	}
 }

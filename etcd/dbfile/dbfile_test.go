@@ -7,6 +7,7 @@ import (
 	"iter"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -102,9 +103,10 @@ func TestOpenChecksTheHash(t *testing.T) {
 	for _, tc := range []struct {
 		name   string
 		damage int // offset; -1: none
+		cut    int // bytes from the end
 		want   error
-	}{{"intact", -1, nil}, {"damaged", len(content) / 2, ErrHash}} {
-		data := append([]byte(nil), sent...)
+	}{{"intact", -1, 0, nil}, {"damaged", len(content) / 2, 0, ErrHash}, {"part of the hash", -1, 1, ErrHash}, {"no hash", -1, sha256.Size, nil}} {
+		data := append([]byte(nil), sent[:len(sent)-tc.cut]...)
 		if tc.damage >= 0 {
 			data[tc.damage] ^= 1
 		}
@@ -130,6 +132,8 @@ func TestOpenRefusesOtherFiles(t *testing.T) {
 		if f, err := Open(path); err == nil {
 			f.Close()
 			t.Errorf("a file of %d bytes was opened", len(content))
+		} else if content == "" && !strings.Contains(err.Error(), "is empty") {
+			t.Errorf("an empty file: %v", err)
 		}
 	}
 }

@@ -39,6 +39,9 @@ func Open(path string) (*File, error) {
 
 // OpenIgnoringHash is like Open, but checks only the structure of the database.
 func OpenIgnoringHash(path string) (*File, error) {
+	if info, err := os.Stat(path); err == nil && info.Size() == 0 { // bbolt would try to initialize it
+		return nil, fmt.Errorf("open database file: %s is empty: copy it again", path)
+	}
 	db, err := bbolt.Open(path, 0o400, &bbolt.Options{ReadOnly: true, Timeout: time.Second})
 	if err != nil {
 		return nil, fmt.Errorf("open database file: %w", err)
@@ -53,8 +56,14 @@ func OpenIgnoringHash(path string) (*File, error) {
 // Close ends the use of the file.
 func (f *File) Close() error { return f.db.Close() }
 
-// checkHash reads the whole file. A database consists of whole pages, so 32 extra bytes are its
-// hash.
+// HasHash reports whether a file of this size ends with a hash. A database consists of whole pages,
+// so 32 extra bytes are its hash.
+func HasHash(size int64) bool { return size%sector == sha256.Size }
+
+// sector divides every page size.
+const sector = 512
+
+// checkHash reads the whole file.
 func checkHash(path string) error {
 	file, err := os.Open(path)
 	if err != nil {
@@ -65,8 +74,11 @@ func checkHash(path string) error {
 	if err != nil {
 		return err
 	}
-	if info.Size()%512 != sha256.Size {
+	if info.Size()%sector == 0 {
 		return nil
+	}
+	if !HasHash(info.Size()) {
+		return fmt.Errorf("%w: with %d bytes it is cut off, or no etcd database: copy it again", ErrHash, info.Size())
 	}
 	hash := sha256.New()
 	if _, err := io.CopyN(hash, file, info.Size()-sha256.Size); err != nil {

@@ -20,6 +20,10 @@ const (
 	replicaSuffix   = ".replica"   // a temporary store
 )
 
+// RestoreMarker returns the file that exists from the start of a restore until its end. It keeps a
+// member from starting an empty cluster in place of the restored one.
+func (d Dir) RestoreMarker() string { return d.Path + ".restoring" }
+
 // Replica returns the directory for a temporary store.
 func (d Dir) Replica() string { return d.Path + replicaSuffix }
 
@@ -118,10 +122,18 @@ func WithVacant(path string, create func(Dir) error) (err error) {
 	if dir.HasData() || Exists(dir.FS, dir.Path+recoveredSuffix) {
 		return fmt.Errorf("the data directory %s already has a member's data: move it away or choose another directory", path)
 	}
-	if err := create(dir); err != nil {
+	marker := dir.RestoreMarker()
+	interrupted := Exists(dir.FS, marker)
+	if err = errors.Join(os.WriteFile(marker, nil, 0o600), disk.SyncDir(dir.FS, filepath.Dir(marker))); err == nil {
+		err = create(dir)
+	}
+	if err != nil {
+		if !interrupted {
+			err = errors.Join(err, os.RemoveAll(marker))
+		}
 		return errors.Join(err, os.RemoveAll(dir.Path+unfinished))
 	}
-	return errors.Join(chownToParent(lockFile), chownToParent(dir.Path))
+	return errors.Join(os.Remove(marker), chownToParent(lockFile), chownToParent(dir.Path))
 }
 
 // chownToParent gives a file or a tree to the owner of the directory that contains it, if the

@@ -5,12 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"strings"
 	"time"
 
 	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/backup"
 	"github.com/xebec-io/xebec/etcd"
+	"github.com/xebec-io/xebec/etcd/dbfile"
 )
 
 // Restore creates a member's data directory from a snapshot file or from an archive.
@@ -36,6 +38,9 @@ func (r Restore) Run(ctx context.Context, w io.Writer) error {
 		return err
 	}
 	fmt.Fprintf(w, "restored %s, which has revision %d, to %s\n", r.Member.Path, revision, r.Member.DataDir)
+	if info, err := os.Stat(r.Member.Path); err == nil && !r.Member.SkipHashCheck && !dbfile.HasHash(info.Size()) {
+		fmt.Fprintln(w, "warning: the file ends without a SHA-256, so its values were not verified; that is normal only for a copy from etcd's data directory")
+	}
 	return nil
 }
 

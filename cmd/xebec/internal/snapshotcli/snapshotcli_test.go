@@ -2,6 +2,7 @@ package snapshotcli
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -115,6 +116,14 @@ func TestSnapshotFile(t *testing.T) {
 	r := Restore{Member: newMember(t), MarkCompacted: true}
 	r.Member.Path, r.Member.Skip, r.Member.SkipHashCheck = path, 1000, true
 	expect(t, r.Run, true, fmt.Sprint("has revision ", revision+1000))
+
+	info, err := os.Stat(path)
+	if err != nil || os.Truncate(path, info.Size()-sha256.Size) != nil {
+		t.Fatal("cannot remove the hash:", err)
+	}
+	r = Restore{Member: newMember(t)}
+	r.Member.Path = path
+	expect(t, r.Run, true, "ends without a SHA-256")
 }
 
 func TestDamagedArchive(t *testing.T) {
