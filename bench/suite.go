@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sys/unix"
 )
@@ -50,12 +52,12 @@ func (s *Suite) Runs() int {
 // system before any is repeated, so an interrupted suite still has a complete table. A failed row,
 // and each row that was to follow it, yields a sample with an error.
 func (s *Suite) Run(ctx context.Context) error {
-	measure := s.measureRunning
+	measure, check := s.measureRunning, s.reachable
 	if s.Running == nil {
-		measure = s.measureNew
-		if err := onDisk(s.Folder); err != nil {
-			return err
-		}
+		measure, check = s.measureNew, func(context.Context) error { return onDisk(s.Folder) }
+	}
+	if err := check(ctx); err != nil {
+		return err
 	}
 	machine := machine()
 	for _, r := range s.plan() {
@@ -65,6 +67,9 @@ func (s *Suite) Run(ctx context.Context) error {
 		cancel()
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
+		}
+		if s.Running != nil && errors.Is(err, rpctypes.ErrNoSpace) {
+			return fmt.Errorf("%w; the store now rejects all writes: compact it, defragment it and disarm its alarm with etcdctl", err)
 		}
 		if err != nil && len(samples) == len(r.rows) {
 			return err // what was left behind would disturb the next run
@@ -103,6 +108,22 @@ func (s *Suite) plan() []run {
 		}
 	}
 	return runs
+}
+
+// reachable checks that the running store responds.
+func (s *Suite) reachable(ctx context.Context) error {
+	const patience = 5 * time.Second
+	client, err := connect(*s.Running)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	if _, err := client.Get(ctx, prefix); err != nil {
+		return fmt.Errorf("read from %s; check the endpoints and credentials: %w", strings.Join(s.Running.Endpoints, ","), err)
+	}
+	return nil
 }
 
 // onDisk rejects a directory on an in-memory file system, where fsync costs nothing.

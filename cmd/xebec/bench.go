@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"time"
 
@@ -42,6 +43,8 @@ func benchCommand() *cobra.Command {
 		Long: `Measure the store side by side with etcd, on this machine. Each benchmark runs several times against
 each system in turn, on new members with empty data directories. With --endpoints it measures a
 running etcd or Xebec cluster instead; it writes keys under xebec-bench/ and deletes them afterwards.
+Their history stays until the next compaction. The rows with a million keys or 400 MB need about 600 MB
+of the store's quota each, so select smaller --rows for a cluster that is in use.
 
 Ctrl-C ends the benchmark early and prints the results so far.`,
 		Args: cobra.NoArgs,
@@ -57,7 +60,7 @@ Ctrl-C ends the benchmark early and prints the results so far.`,
 	set.BoolVar(&f.long, "long", false, "run the long benchmarks instead: large data sets on three members, and those that take an hour per system")
 	set.StringVar(&f.peer, "etcd", "bin/etcd", "path of the etcd binary")
 	set.StringVar(&f.folder, "data-dir", "/var/tmp", "directory for the members' data; it must be on a disk")
-	set.StringVar(&f.results, "json", "", "directory in which to save the results, one line of JSON per run")
+	set.StringVar(&f.results, "json", "", "save the results in bench/results, or with --json=DIR in DIR, one line of JSON per run")
 	set.Lookup("json").NoOptDefVal = "bench/results"
 	f.store.add(set)
 	c.AddCommand(benchAPICommand(), benchClusterCommand(), benchTableCommand(), benchReportCommand())
@@ -104,15 +107,20 @@ func readSamples(files []string) ([]bench.Sample, error) {
 		if err != nil {
 			return nil, err
 		}
-		for lines := json.NewDecoder(bytes.NewReader(text)); ; {
+		for lines, before := json.NewDecoder(bytes.NewReader(text)), len(samples); ; {
 			var s bench.Sample
 			if err := lines.Decode(&s); err == io.EOF {
 				break
 			} else if err != nil {
-				return nil, fmt.Errorf("%s: result %d: %w", name, len(samples)+1, err)
+				return nil, fmt.Errorf("%s: result %d: %w", name, len(samples)-before+1, err)
+			} else if s.Row == "" {
+				return nil, fmt.Errorf("%s: result %d has no row: name a file that --json wrote", name, len(samples)-before+1)
 			}
 			samples = append(samples, s)
 		}
+	}
+	if len(samples) == 0 {
+		return nil, errors.New("the files have no results: name a file that --json wrote")
 	}
 	return samples, nil
 }
@@ -165,13 +173,39 @@ func collectSamples(cmd *cobra.Command, results string, all int, run func(done f
 		return record(s)
 	})
 	fmt.Fprintln(cmd.ErrOrStderr())
-	return errors.Join(err, bench.Table(cmd.OutOrStdout(), samples))
+	if len(samples) == 0 {
+		return err
+	}
+	return errors.Join(err, bench.Table(cmd.OutOrStdout(), samples), unmeasured(samples))
+}
+
+// unmeasured returns an error if every run of some row failed for a system.
+func unmeasured(samples []bench.Sample) error {
+	for _, s := range samples {
+		succeeded := func(o bench.Sample) bool {
+			return o.Error == "" && o.Row == s.Row && o.Members == s.Members && o.System == s.System
+		}
+		if !slices.ContainsFunc(samples, succeeded) {
+			return fmt.Errorf("every run of %q failed for %s", s.Row, s.System)
+		}
+	}
+	return nil
+}
+
+func checkRuns(pairs int, duration time.Duration) error {
+	if pairs < 1 || duration <= 0 {
+		return errors.New("--pairs and --duration must be greater than 0")
+	}
+	return nil
 }
 
 func (f *benchFlags) suite(running bool) (*bench.Suite, error) {
 	pattern, err := regexp.Compile(f.rows)
 	if err != nil {
 		return nil, fmt.Errorf("--rows: %w", err)
+	}
+	if err := checkRuns(f.pairs, f.duration); err != nil {
+		return nil, err
 	}
 	s := &bench.Suite{Rows: bench.Rows, Pairs: f.pairs, Duration: f.duration, Folder: f.folder, Commit: commit()}
 	if f.long {

@@ -82,7 +82,7 @@ func (f *benchAPIFlags) add(set *pflag.FlagSet) {
 	set.StringVar(&f.apiserver, "kube-apiserver", "bin/kube-apiserver", "path of the kube-apiserver binary")
 	set.StringVar(&f.etcd, "etcd", "bin/etcd", "path of the etcd binary")
 	set.StringVar(&f.suite.Folder, "data-dir", "/var/tmp", "directory for the masters' data; it must be on a disk")
-	set.StringVar(&f.results, "json", "", "directory in which to save the results, one line of JSON per run")
+	set.StringVar(&f.results, "json", "", "save the results in bench/results, or with --json=DIR in DIR, one line of JSON per run")
 	set.Lookup("json").NoOptDefVal = "bench/results"
 }
 
@@ -92,6 +92,9 @@ func (f *benchAPIFlags) run(cmd *cobra.Command) error {
 		return fmt.Errorf("--rows: %w", err)
 	}
 	suite := f.suite
+	if err := checkRuns(suite.Pairs, suite.Duration); err != nil {
+		return err
+	}
 	if suite.Stages = f.stages(pattern); len(suite.Stages) == 0 {
 		return fmt.Errorf("no row matches %q; --list shows them", f.rows)
 	}
@@ -107,7 +110,12 @@ func (f *benchAPIFlags) run(cmd *cobra.Command) error {
 		return err
 	}
 	return collectSamples(cmd, f.results, suite.Runs(), func(done func(bench.Sample) error) error {
-		suite.Commit, suite.Done = commit(), done
+		suite.Commit, suite.Done = commit(), func(s bench.Sample) error {
+			if suite.Shrink > 1 { // so that it is not taken for a full-size result
+				s.Row += fmt.Sprintf(" (1/%d)", suite.Shrink)
+			}
+			return done(s)
+		}
 		return suite.Run(cmd.Context())
 	})
 }
