@@ -108,7 +108,8 @@ func TestRestoreDirectories(t *testing.T) {
 			t.Error("the marker outlives the restore")
 		}
 		_, err := etcd.Open(t.Context(), etcd.Config{
-			Name: r.Name, DataDir: crashed, InitialCluster: r.InitialCluster, PeerURLs: r.PeerURLs, PeerListeners: []net.Listener{porttest.Listen(t)},
+			Name: r.Name, DataDir: crashed, InitialCluster: r.InitialCluster, PeerURLs: r.PeerURLs, ClientURLs: []string{url},
+			PeerListeners: []net.Listener{porttest.Listen(t)},
 		})
 		if err == nil || !strings.Contains(err.Error(), "was interrupted") {
 			t.Errorf("the member's start: %v", err)
