@@ -131,9 +131,13 @@ func (f *benchFlags) run(cmd *cobra.Command) error {
 		return err
 	}
 	if f.list {
+		listed := map[string]bool{} // a row can be in several series
 		for _, r := range suite.Rows {
 			for _, r := range r.Series() {
-				fmt.Fprintln(cmd.OutOrStdout(), r.Name)
+				if !listed[r.Name] {
+					fmt.Fprintln(cmd.OutOrStdout(), r.Name)
+				}
+				listed[r.Name] = true
 			}
 		}
 		return nil

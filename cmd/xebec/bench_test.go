@@ -31,6 +31,17 @@ func TestBenchReportsFailures(t *testing.T) {
 	}
 }
 
+func TestBenchListsEachRowOnce(t *testing.T) {
+	var out strings.Builder
+	c := benchCommand()
+	c.SetArgs([]string{"--list"})
+	c.SetOut(&out)
+	must(t, c.ExecuteContext(t.Context()))
+	if n := strings.Count(out.String(), "\nlist 500 of 50k keys\n"); n != 1 {
+		t.Errorf("a row of two series is listed %d times:\n%s", n, &out)
+	}
+}
+
 func TestBenchFailsIfARowHasNoResult(t *testing.T) {
 	good, failed := bench.Sample{Row: "put", System: "etcd"}, bench.Sample{Row: "put", System: "etcd", Error: "exit status 1"}
 	if err := unmeasured([]bench.Sample{failed, good}); err != nil {
