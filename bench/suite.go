@@ -10,6 +10,8 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sys/unix"
+
+	"github.com/xebec-io/xebec/internal/storeclient"
 )
 
 // Suite measures rows.
@@ -113,7 +115,7 @@ func (s *Suite) plan() []run {
 // reachable checks that the running store responds.
 func (s *Suite) reachable(ctx context.Context) error {
 	const patience = 5 * time.Second
-	client, err := connect(*s.Running)
+	client, err := storeclient.Connect(ctx, *s.Running)
 	if err != nil {
 		return err
 	}
@@ -121,7 +123,7 @@ func (s *Suite) reachable(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	if _, err := client.Get(ctx, prefix); err != nil {
-		return fmt.Errorf("read from %s; check the endpoints and credentials: %w", strings.Join(s.Running.Endpoints, ","), err)
+		return fmt.Errorf("read from %s; check the credentials and that the cluster has a leader: %w", strings.Join(s.Running.Endpoints, ","), err)
 	}
 	return nil
 }
@@ -156,7 +158,7 @@ func (s *Suite) measureNew(ctx context.Context, r run) (_ []Sample, err error) {
 	return s.measureSeries(ctx, r.rows, clientv3.Config{Endpoints: endpoints}, cluster)
 }
 
-// measureRunning leaves nothing behind but history.
+// measureRunning leaves behind only history, and leases that expire within leaseSeconds.
 func (s *Suite) measureRunning(ctx context.Context, r run) ([]Sample, error) {
 	client, err := connect(*s.Running)
 	if err != nil {

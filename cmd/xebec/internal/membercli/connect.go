@@ -11,10 +11,15 @@ import (
 
 	"github.com/xebec-io/xebec/internal/access"
 	"github.com/xebec-io/xebec/internal/clusterapi"
+	"github.com/xebec-io/xebec/internal/storeclient"
 )
 
-// requestTimeout bounds each request to a member that may be gone.
-const requestTimeout = 5 * time.Second
+const (
+	// requestTimeout bounds each request to a member that may be gone.
+	requestTimeout = 5 * time.Second
+	// changeTimeout bounds a membership change. It is longer than a member's own timeout.
+	changeTimeout = time.Minute
+)
 
 // ThroughMaster reaches the masters' store through their API port.
 func ThroughMaster(ctx context.Context, target access.Target) (*Store, error) {
@@ -34,7 +39,7 @@ func ThroughMaster(ctx context.Context, target access.Target) (*Store, error) {
 
 // ThroughEtcdAPI reaches any store that speaks the etcd API. It works without a quorum.
 func ThroughEtcdAPI(ctx context.Context, config clientv3.Config) (*Store, error) {
-	client, err := clientv3.New(config)
+	client, err := storeclient.Connect(ctx, config)
 	if err != nil {
 		return nil, err
 	}
@@ -68,6 +73,8 @@ func (c etcdAPI) report(ctx context.Context, id uint64, urls []string) *clustera
 }
 
 func (c etcdAPI) apply(ctx context.Context, change clusterapi.Change) (id uint64, err error) {
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+	defer cancel()
 	add := c.MemberAddAsLearner
 	switch change.Action {
 	case clusterapi.Promote:

@@ -17,6 +17,7 @@ import (
 
 	"github.com/xebec-io/xebec/etcd"
 	"github.com/xebec-io/xebec/internal/disk"
+	"github.com/xebec-io/xebec/internal/storeclient"
 )
 
 // Save downloads a member's snapshot. The file gets its name only once it is complete, verified and
@@ -48,7 +49,7 @@ func Save(ctx context.Context, w io.Writer, cfg clientv3.Config, path string) er
 }
 
 func download(ctx context.Context, cfg clientv3.Config, to io.Writer) (int64, error) {
-	client, err := clientv3.New(cfg)
+	client, err := storeclient.Connect(ctx, cfg)
 	if err != nil {
 		return 0, err
 	}

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
 
 	"github.com/xebec-io/xebec/backup"
 	"github.com/xebec-io/xebec/backup/target"
@@ -109,7 +108,7 @@ func expect(t *testing.T, command func(context.Context, io.Writer) error, succee
 func TestSnapshotFile(t *testing.T) {
 	s, path := startStore(t, t.TempDir(), time.Hour), filepath.Join(t.TempDir(), "saved.db")
 	revision := s.write(t)
-	cfg := clientv3.Config{Endpoints: []string{s.Address}, Logger: zap.NewNop()}
+	cfg := clientv3.Config{Endpoints: []string{s.Address}}
 	expect(t, func(ctx context.Context, w io.Writer) error { return Save(ctx, w, cfg, path) }, true, "saved "+path)
 	expect(t, func(_ context.Context, w io.Writer) error { return Status(w, path) }, true, fmt.Sprint("revision  ", revision))
 
@@ -124,6 +123,19 @@ func TestSnapshotFile(t *testing.T) {
 	r = Restore{Member: newMember(t)}
 	r.Member.Path = path
 	expect(t, r.Run, true, "ends without a SHA-256")
+}
+
+func TestSaveFailsIfTheMemberIsDown(t *testing.T) {
+	dir := t.TempDir()
+	cfg := clientv3.Config{Endpoints: []string{"unix://" + filepath.Join(dir, "missing")}, DialTimeout: time.Second}
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	if err := Save(ctx, io.Discard, cfg, filepath.Join(dir, "saved.db")); err == nil || !strings.Contains(err.Error(), "check the endpoints") {
+		t.Errorf("got %v, want advice to check the endpoints", err)
+	}
+	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
+		t.Errorf("left behind: %v, %v", left, err)
+	}
 }
 
 func TestDamagedArchive(t *testing.T) {
