@@ -490,6 +490,8 @@ func TestMembership(t *testing.T) {
 	if err := removed.ChangeMembers(testContext(t), ConfChange{Kind: RemoveMember, Member: removed.cfg.ID}); err != nil {
 		t.Fatal(err)
 	}
+	// ChangeMembers returns just before the member stops, so a cancellation could come first.
+	c.eventually("the end of the removed member", func() bool { return len(removed.result) > 0 })
 	if err := c.stop(removed.cfg.ID); !errors.Is(err, ErrRemoved) {
 		t.Errorf("the removed member ended with %v", err)
 	}
