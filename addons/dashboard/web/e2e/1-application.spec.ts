@@ -15,7 +15,8 @@ test("a link signs in once", async ({ page, browser, dashboard }) => {
   await audit(other, "link-used");
   await other.close();
 
-  await button(page, "Sign out").click();
+  // The heading changes before the page loads again, and closing a page that is navigating can hang.
+  await Promise.all([page.waitForEvent("load"), button(page, "Sign out").click()]);
   await expect(heading(page)).toHaveText("Sign in to Xebec");
 });
 

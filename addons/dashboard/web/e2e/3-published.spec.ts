@@ -4,12 +4,14 @@ import { audit, button, card, heading, kubectl, tab, test } from "./harness";
 const origin = "https://dashboard.test";
 
 test("through an Ingress, a user who may view one namespace sees nothing else", async ({ page, context }) => {
-  // The pod and the ingress proxy may still be starting.
+  // The pod and the ingress proxy may still be starting. After a failure the probe navigates to an
+  // error page, and closing it then could hang.
+  const probe = await context.newPage();
   await expect(async () => {
-    const probe = await context.newPage();
-    const response = await probe.goto(`${origin}/healthz`).finally(() => probe.close());
+    const response = await probe.goto(`${origin}/healthz`);
     expect(response?.status()).toBe(200);
   }).toPass();
+  await probe.close();
   await page.goto(origin);
   await page.getByLabel("Token").fill("wrong");
   await button(page, "Sign in").click();

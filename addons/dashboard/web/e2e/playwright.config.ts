@@ -15,9 +15,10 @@ export default defineConfig({
   maxFailures: 3,
   reporter: "list",
   timeout: 5 * step,
-  expect: { timeout: step },
+  expect: { timeout: step, toPass: { timeout: 2 * step } },
   use: {
     actionTimeout: step,
+    navigationTimeout: step,
     viewport: { width: 1360, height: 850 },
     ignoreHTTPSErrors: true, // The Ingress has a self-signed certificate.
     launchOptions: {
