@@ -2,12 +2,12 @@ package main
 
 import (
 	"strings"
-	"time"
 
 	"github.com/spf13/pflag"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/xebec-io/xebec/etcd/tlsfiles"
+	"github.com/xebec-io/xebec/internal/storeclient"
 )
 
 // storeClientFlags holds the connection flags of etcdctl.
@@ -26,7 +26,7 @@ func (f *storeClientFlags) add(set *pflag.FlagSet) {
 }
 
 func (f *storeClientFlags) config() (clientv3.Config, error) {
-	cfg := clientv3.Config{Endpoints: f.endpoints, DialTimeout: 5 * time.Second}
+	cfg := clientv3.Config{Endpoints: f.endpoints, DialTimeout: storeclient.DefaultDialTimeout}
 	cfg.Username, cfg.Password, _ = strings.Cut(f.user, ":")
 	if f.certificates.Authority == "" && f.certificates.Cert == "" {
 		return cfg, nil

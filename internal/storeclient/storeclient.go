@@ -19,20 +19,22 @@ import (
 	"google.golang.org/grpc/status"
 )
 
+// DefaultDialTimeout is how long a command waits for the first response from a member.
+const DefaultDialTimeout = 5 * time.Second
+
+// A call fails if its member is silent for keepAliveTime and then ignores a ping.
 const (
-	defaultDialTimeout = 5 * time.Second
-	// A call fails if its member is silent for keepAliveTime and then ignores a ping.
 	keepAliveTime    = 30 * time.Second
 	keepAliveTimeout = 10 * time.Second
 )
 
 // Connect returns a client that does not log. It fails unless one of the endpoints responds within
-// cfg.DialTimeout, which defaults to 5 seconds. The cluster does not need a leader.
+// cfg.DialTimeout, or DefaultDialTimeout if that is zero. The cluster does not need a leader.
 func Connect(ctx context.Context, cfg clientv3.Config) (*clientv3.Client, error) {
 	cfg.Logger = zap.NewNop()
 	cfg.DialKeepAliveTime, cfg.DialKeepAliveTimeout = keepAliveTime, keepAliveTimeout
 	if cfg.DialTimeout == 0 {
-		cfg.DialTimeout = defaultDialTimeout
+		cfg.DialTimeout = DefaultDialTimeout
 	}
 	endpoints := strings.Join(cfg.Endpoints, ",")
 	if err := probe(ctx, cfg); err != nil {
