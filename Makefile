@@ -23,7 +23,7 @@ export CGO_ENABLED = 0
 # What is built does not depend on the state of the repository, its owner or its path.
 export GOFLAGS := $(GOFLAGS) -buildvcs=false -trimpath
 
-.PHONY: help build install up down test test-churn test-guest guest-node-tests test-hosts test-apply test-upgrade test-federation bench-federation test-network test-volumes test-why bench-autoscaling bench-idle bench-takeover bench-volumes test-logs bench-logs test-metrics bench-metrics check generate bench bench-api sim sim-membership soak fuzz mutants upstream differential scheduler-tests kubectl-tests conformance conformance-peers storage-tests gateway-conformance bench-ingress network-tests autoscaling-tests dist runtime bench-cluster bench-node
+.PHONY: help build install up down test test-churn test-guest guest-node-tests test-hosts test-apply test-upgrade test-federation bench-federation test-network test-volumes test-why bench-autoscaling bench-pod-start bench-idle bench-takeover bench-volumes test-logs bench-logs test-metrics bench-metrics check generate bench bench-api sim sim-membership soak fuzz mutants upstream differential scheduler-tests kubectl-tests conformance conformance-peers storage-tests gateway-conformance bench-ingress network-tests autoscaling-tests dist runtime bench-cluster bench-node
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
@@ -99,6 +99,10 @@ test-why: build
 bench-volumes: ## time from a claim to a running pod, time to bind 100 claims, memory of the volume driver (root)
 bench-volumes: build
 	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test ./test/volumes -run '^$$' -bench Volumes -benchtime 100x -timeout 1h
+
+bench-pod-start: ## time until a Deployment's 100 pods are ready on two nodes (root)
+bench-pod-start: build
+	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test ./test/up -run '^$$' -bench PodStart -benchtime 5x -timeout 30m
 
 bench-autoscaling: ## time until a new pod has metrics, and from a step in load to the new replica count (root)
 bench-autoscaling: build
