@@ -344,6 +344,10 @@ func (m *Member) Status() Status {
 // Leadership returns the raft status, including the leader and the term. It is cheap.
 func (m *Member) Leadership() raftnode.Status { return m.node.Status() }
 
+// CheckDisk returns an error while this member's disk is stalled or much slower than its peers'.
+// It is cheap and does not touch the disk.
+func (m *Member) CheckDisk() error { return m.node.Status().Disk.Err() }
+
 // Learner reports whether this member is a learner, that is, a non-voting member.
 func (m *Member) Learner() bool {
 	for _, id := range m.node.Status().Learners {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/internal/hexid"
+	"github.com/xebec-io/xebec/internal/loglimit"
 )
 
 // runStep runs f as a step and waits until it has run. After an error, f may still run.
@@ -131,6 +132,9 @@ func (n *Node) changeLeader(l Leadership) {
 		if l.Leader != 0 {
 			n.metrics.leaderChanges.Inc()
 		}
+		if n.cfg.OnLeaderChange != nil {
+			n.cfg.OnLeaderChange()
+		}
 	}
 	if n.cfg.OnLeader != nil && (l.Leading != before.Leading || l.Leading && l.Term != before.Term) {
 		n.cfg.OnLeader(l.Leading, l.Term)
@@ -140,4 +144,17 @@ func (n *Node) changeLeader(l Leadership) {
 func (n *Node) publishStatus() {
 	s := n.core.Status()
 	n.status.Store(&s)
+	n.logDisk(s.Disk)
+}
+
+// logDisk logs a fault of the disk when it begins, at intervals while it lasts, and when it ends.
+func (n *Node) logDisk(disk DiskStatus) {
+	switch {
+	case disk.Fault != DiskOK && n.now().Sub(n.diskLogged) >= loglimit.Interval:
+		n.diskLogged, n.diskWarned = n.now(), true
+		n.cfg.Logger.Warn("raft: slow disk", "member", hexid.ID(n.cfg.ID), "reason", disk.Err().Error())
+	case disk.Fault == DiskOK && n.diskWarned:
+		n.diskWarned = false
+		n.cfg.Logger.Info("raft: the disk has recovered", "member", hexid.ID(n.cfg.ID))
+	}
 }

@@ -63,6 +63,9 @@ type Config struct {
 	Confirm func(context.Context) error
 	// OnLeader is called when this member gains or loses leadership. It must not block.
 	OnLeader func(leading bool, term uint64)
+	// OnLeaderChange is called when Status has begun to name another leader, or none. It must not
+	// block.
+	OnLeaderChange func()
 
 	// Together is an optional wrapper around each batch of completion callbacks. Its argument
 	// invokes the done functions of one or more Submit or ReadIndexAsync calls, and Together must
@@ -194,32 +197,6 @@ type ConfChange struct {
 	// term. A change that was validated against one membership must not take effect after the
 	// changes of a later leader.
 	Term uint64
-}
-
-// Status is a member's view of the cluster.
-type Status struct {
-	ID      uint64
-	Leader  uint64 // 0: none known
-	Term    uint64
-	Commit  uint64
-	Applied uint64
-	// Voters and Learners as this member has applied them.
-	Voters, Learners []uint64
-	// Peers is the replication progress of each member, including this one. It is set only on the
-	// leader.
-	Peers map[uint64]PeerStatus
-}
-
-// PeerStatus is what the leader knows of a member.
-type PeerStatus struct {
-	Match    uint64 // the highest index that the member has on disk
-	Active   bool   // it responded within the last election timeout
-	Snapshot bool   // it is being sent a snapshot
-	Learner  bool
-	// Silence is the number of ticks since the member last responded. It restarts with each new
-	// leader, which cannot know the earlier history, and with each conf change for that member. It
-	// does not grow while the leader itself is stalled.
-	Silence int
 }
 
 const (

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
+	"time"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
@@ -32,6 +33,7 @@ type CoreConfig struct {
 	MaxLogBytes                   int64
 	SpareCommands                 uint64
 	Logger                        *slog.Logger
+	TickInterval                  time.Duration // the time that a tick stands for; default 20ms
 }
 
 // Core is the pure, deterministic part of a raft member. Its inputs are messages, ticks, proposals
@@ -59,6 +61,7 @@ type Core struct {
 	now         int            // ticks since the start
 	appending   int            // appends with entries that are not durable yet
 	last        uint64         // index of the newest entry passed to the log
+	applying    uint64         // index of the newest entry passed to the state machine
 	respondedAt map[uint64]int // tick of each member's last response to this member as leader
 	expected    map[uint64]int // tick of each member's last conf change; silence counts from then
 	led         int            // tick at which this member became the leader
@@ -66,10 +69,13 @@ type Core struct {
 	alwaysAlone bool           // this has been the only member ever since it started
 	changing    uint64         // term of this leader's unapplied conf change, or 0
 
+	transferAfter int // tick before which transferIfStalled does not try again
+
 	proposals       proposals
 	reads           reads
 	acks            acks
 	failureDetector failureDetector
+	disk            diskMonitor
 	ready           Ready // accumulates work between calls to Ready
 }
 
@@ -113,6 +119,7 @@ func NewCore(cfg CoreConfig) (*Core, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
+	setDefault(&cfg.TickInterval, defaultTickInterval)
 	c := &Core{cfg: cfg, applied: cfg.Applied, respondedAt: map[uint64]int{}, expected: map[uint64]int{}}
 	c.log = &memlog{
 		hardState: cfg.HardState, confState: cfg.Applied.ConfState, start: cfg.Start, startTerm: cfg.StartTerm,
@@ -121,6 +128,7 @@ func NewCore(cfg CoreConfig) (*Core, error) {
 	c.log.append(cfg.Entries)
 	c.proposals = proposals{session: cfg.Session, stream: cfg.Session, maxBatch: cfg.MaxBatchBytes}
 	c.reads.session = cfg.Session
+	c.disk = diskMonitor{peers: map[uint64]time.Duration{}, quorum: noQuorum}
 	node, err := raft.NewRawNode(&raft.Config{
 		ID:                        cfg.ID,
 		ElectionTick:              cfg.ElectionTicks,
@@ -159,6 +167,16 @@ func (c *Core) Tick() {
 	c.failureDetector.tick(c)
 	c.proposals.tick(c)
 	c.reads.tick(c)
+	c.disk.tick(c)
+	c.transferIfStalled()
+}
+
+func (c *Core) heartbeatInterval() time.Duration {
+	return time.Duration(c.cfg.HeartbeatTicks) * c.cfg.TickInterval
+}
+
+func (c *Core) electionTimeout() time.Duration {
+	return time.Duration(c.cfg.ElectionTicks) * c.cfg.TickInterval
 }
 
 // Propose proposes a command. Sequence numbers must increase from one proposal to the next.
@@ -210,30 +228,6 @@ func (c *Core) deferrals() deferred {
 	return deferred{writes: c.proposals.deferred(c), reads: c.reads.deferred(c), leading: c.leader.Leading}
 }
 
-// Transfer starts a leadership transfer to a voter. If to is 0, it picks the active voter with the
-// longest log, preferring connected ones. It returns false if this member is not the leader or
-// there is no candidate.
-func (c *Core) Transfer(to uint64) bool {
-	if !c.leadership().Leading {
-		return false
-	}
-	best := uint64(0)
-	var match uint64
-	connected := false // best is connected; a member that just stopped still counts as active
-	c.raft.WithProgress(func(id uint64, kind raft.ProgressType, p tracker.Progress) {
-		candidate := id != c.cfg.ID && kind == raft.ProgressTypePeer && (to == id || to == 0 && c.active(id))
-		follows := p.State == tracker.StateReplicate
-		if candidate && (best == 0 || follows && !connected || follows == connected && p.Match > match) {
-			best, match, connected = id, p.Match, follows
-		}
-	})
-	if best == 0 {
-		return false
-	}
-	c.raft.TransferLeader(best)
-	return true
-}
-
 // ReportSnapshot reports the outcome of sending a snapshot that Ready requested.
 func (c *Core) ReportSnapshot(to uint64, ok bool) {
 	status := raft.SnapshotFinish
@@ -273,6 +267,15 @@ func (c *Core) Step(m *raftpb.Message) error {
 		return nil
 	}
 	c.failureDetector.heard(m)
+	c.disk.heard(c, m)
+	if m.GetType() == raftpb.MsgHeartbeatResp && c.disk.stalled(c, m.GetFrom()) {
+		// Raft would react to each response by sending the same entries again, or a snapshot.
+		c.respondedAt[m.GetFrom()] = c.now
+		return nil
+	}
+	if m.GetType() == raftpb.MsgApp && c.disk.writing >= longStall*c.electionTimeout() {
+		return nil // the response would only lengthen the queue of appends
+	}
 	if m.GetType() == raftpb.MsgApp && len(m.GetEntries()) > 0 && c.full() {
 		return nil // the leader resends the entries after a heartbeat
 	}
@@ -365,6 +368,7 @@ func (c *Core) Appended(m *raftpb.Message) {
 	if len(m.GetEntries()) > 0 {
 		c.log.append(m.GetEntries())
 		c.appending--
+		c.disk.wrote = true
 	}
 	c.respond(m)
 }
@@ -503,10 +507,12 @@ func (c *Core) collect(rd raft.Ready) {
 			c.acks.filter(c, m)
 			c.ready.Appends = append(c.ready.Appends, m)
 		case m.GetTo() == raft.LocalApplyThread:
+			c.applying = m.GetEntries()[len(m.GetEntries())-1].GetIndex()
 			c.ready.Applies = append(c.ready.Applies, m)
 		case m.GetType() == raftpb.MsgSnap:
 			c.ready.Snapshots = append(c.ready.Snapshots, m)
 		default:
+			c.disk.annotate(c, m)
 			c.ready.Messages = append(c.ready.Messages, m)
 		}
 	}
@@ -518,40 +524,6 @@ func (c *Core) collect(rd raft.Ready) {
 func (c *Core) leadership() Leadership {
 	status := c.raft.BasicStatus()
 	return Leadership{Leader: status.Lead, Term: status.GetTerm(), Leading: status.RaftState == raft.StateLeader}
-}
-
-// active reports whether a member has responded within the last election timeout. Raft's
-// RecentActive is not used because it is reset at every election timeout, and then briefly reports
-// all members as inactive.
-func (c *Core) active(id uint64) bool {
-	at, ever := c.respondedAt[id]
-	return id == c.cfg.ID || ever && c.now-at <= c.cfg.ElectionTicks
-}
-
-// silence returns the number of ticks for which a member has not responded to this leader.
-func (c *Core) silence(id uint64) int {
-	if id == c.cfg.ID {
-		return 0
-	}
-	return c.now - max(c.respondedAt[id], c.expected[id], c.led)
-}
-
-// Status returns the member's current status.
-func (c *Core) Status() Status {
-	basic := c.raft.BasicStatus()
-	s := Status{
-		ID: c.cfg.ID, Leader: basic.Lead, Term: basic.GetTerm(), Commit: basic.GetCommit(), Applied: c.applied.Index,
-		Voters: c.applied.ConfState.GetVoters(), Learners: c.applied.ConfState.GetLearners(),
-	}
-	if basic.RaftState == raft.StateLeader {
-		s.Peers = make(map[uint64]PeerStatus)
-		c.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
-			s.Peers[id] = PeerStatus{
-				Match: p.Match, Active: c.active(id), Silence: c.silence(id), Learner: p.IsLearner, Snapshot: p.State == tracker.StateSnapshot,
-			}
-		})
-	}
-	return s
 }
 
 // ResponsesToPeers returns the messages to send to other members once an append is durable.

@@ -16,6 +16,8 @@
 //   - All members apply the same commands in the same order.
 //   - If a member's disk fails, its log has lost entries or it is removed, it stops with an error
 //     that names the cause and acknowledges nothing further.
+//   - A member whose disk hangs or crawls does not hold up a quorum of others. As the leader it
+//     transfers leadership after one election timeout, and Status.Disk reports the fault.
 //   - Every queue is bounded. Beyond Config.MaxPending the caller gets kv.ErrTooManyRequests.
 //     Messages to a slow member are dropped, and raft resends them.
 //

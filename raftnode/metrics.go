@@ -32,6 +32,7 @@ func newMetrics(registerer prometheus.Registerer, n *Node) *metrics {
 			gauge("etcd_server_is_leader", "Whether this member is the leader: 1 if it is, 0 otherwise.", func(s Status) float64 { return truth(s.Leader == s.ID) }),
 			gauge("etcd_server_proposals_committed_total", "Number of Raft entries committed (the commit index).", func(s Status) float64 { return float64(s.Commit) }),
 			gauge("etcd_server_proposals_applied_total", "Number of Raft entries applied (the applied index).", func(s Status) float64 { return float64(s.Applied) }),
+			gauge("xebec_store_disk_stalled", "Whether this member's disk is stalled or much slower than its peers': 1 if it is, 0 otherwise.", func(s Status) float64 { return truth(s.Disk.Fault != DiskOK) }),
 			gauge("etcd_server_proposals_pending", "Number of Raft proposals from this member that are still pending.", func(Status) float64 { return float64(n.writes.count()) }),
 		)
 	}

@@ -51,6 +51,10 @@ type Node struct {
 	live     bool       // the clock loop is running; steps run only while this is set
 	failed   chan error // passes a step's fatal error to the clock loop
 
+	// Guarded by combiner.
+	diskLogged time.Time // when a fault of the disk was last logged
+	diskWarned bool      // its end has not been logged yet
+
 	status   atomic.Pointer[Status]
 	alone    atomic.Bool   // see Core.Alone
 	writes   waiters       // pending writes and membership changes
@@ -92,7 +96,7 @@ func newNode(cfg Config, network network) (*Node, error) {
 		return nil, err
 	}
 	core.ID, core.Session, core.Logger = cfg.ID, n.session, cfg.Logger
-	core.HeartbeatTicks, core.ElectionTicks = cfg.HeartbeatTicks, cfg.ElectionTicks
+	core.TickInterval, core.HeartbeatTicks, core.ElectionTicks = cfg.TickInterval, cfg.HeartbeatTicks, cfg.ElectionTicks
 	core.MaxBatchBytes, core.MaxLogBytes, core.SpareCommands = cfg.MaxBatchBytes, cfg.MaxLogBytes, cfg.SpareCommands
 	if n.core, err = NewCore(core); err != nil {
 		return nil, fmt.Errorf("start raft: %w", err)

@@ -100,10 +100,11 @@ func (p *proposals) dropStale(c *Core) {
 }
 
 // deferred reports whether a new proposal would have to wait. The leader waits while an entry is
-// being written, so that the next fsync covers all proposals that arrive in the meantime.
+// being written, so that the next fsync covers all proposals that arrive in the meantime. If its
+// disk is much slower than the quorum's, it waits only until they have committed the entry.
 func (p *proposals) deferred(c *Core) bool {
 	if c.leader.Leading {
-		return c.appending > 0
+		return c.appending > 0 && (c.disk.slowFor == 0 || c.raft.BasicStatus().GetCommit() < c.last)
 	}
 	return c.leader.Leader == 0 || len(p.inFlight) >= maxInFlightBatches
 }
