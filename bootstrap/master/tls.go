@@ -2,12 +2,12 @@ package master
 
 import (
 	"crypto/tls"
-	"net"
 	"net/http"
 	"time"
 
 	"github.com/xebec-io/xebec/apiserver/aggregation"
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
+	"github.com/xebec-io/xebec/internal/deadconn"
 	"github.com/xebec-io/xebec/internal/identity"
 	"github.com/xebec-io/xebec/internal/pki"
 )
@@ -53,7 +53,7 @@ func (m *master) kubeletTransport() (_ http.RoundTripper, err error) {
 	return m.kubeletCAs.Transport(m.certificates[certs.KubeletClient], func(config *tls.Config) *http.Transport {
 		return &http.Transport{
 			TLSClientConfig:     config,
-			DialContext:         (&net.Dialer{Timeout: 5 * time.Second}).DialContext,
+			DialContext:         deadconn.Dialer{Timeout: 5 * time.Second}.DialContext,
 			TLSHandshakeTimeout: 5 * time.Second, MaxIdleConnsPerHost: 4, IdleConnTimeout: time.Minute,
 		}
 	}), nil

@@ -7,6 +7,8 @@
 // that clients reconnect to another master instead of waiting on a hung host. If all masters fail
 // them, as under overload or without a quorum, those that still accept connections keep their
 // clients: reconnecting would only add handshakes and lists to their load.
+//
+// A connection that the network silently drops is closed even if its master is healthy.
 package balancer
 
 import (
@@ -23,6 +25,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/xebec-io/xebec/internal/deadconn"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
@@ -164,7 +167,7 @@ func (b *Balancer) leave() {
 func (b *Balancer) forward(ctx context.Context, client net.Conn) {
 	defer client.Close()
 	for _, addr := range b.candidates() {
-		dialer := net.Dialer{Timeout: dialTimeout}
+		dialer := deadconn.Dialer{Timeout: dialTimeout}
 		server, err := dialer.DialContext(ctx, "tcp", addr)
 		if err != nil {
 			b.report(addr, err, false)

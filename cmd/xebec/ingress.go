@@ -13,6 +13,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/xebec-io/xebec/addons/ingress"
+	"github.com/xebec-io/xebec/internal/deadconn"
 )
 
 func ingressCommand() *cobra.Command {
@@ -48,6 +49,7 @@ func ingressCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		cfg.API.Dial = deadconn.Dialer{Timeout: 10 * time.Second}.DialContext
 		if cfg.Identity, err = os.Hostname(); err != nil {
 			return err
 		}
