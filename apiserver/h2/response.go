@@ -44,6 +44,12 @@ func (w *response) WriteHeader(status int) {
 		w.inform(status, fields)
 		return
 	}
+	if w.header.Get("Connection") == "close" {
+		c := w.stream.conn
+		c.mu.Lock()
+		c.goAway()
+		c.mu.Unlock()
+	}
 	if _, ok := w.header["Date"]; !ok {
 		fields = append(fields, hpack.HeaderField{Name: "date", Value: time.Now().UTC().Format(http.TimeFormat)})
 	}

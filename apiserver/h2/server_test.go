@@ -262,3 +262,16 @@ func TestHTTP1IsStillServed(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestConnectionCloseMakesTheClientReconnect(t *testing.T) {
+	for name, serve := range map[string]func(*http.Server, net.Listener) error{"net/http": netHTTP, "h2": ServeTLS} {
+		s := start(t, serve, func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Connection", "close")
+			w.Header().Set("Client", r.RemoteAddr)
+		})
+		first := s.exchange(t, http.MethodGet, http.Header{}, nil)
+		if second := s.exchange(t, http.MethodGet, http.Header{}, nil); first == second || first == "broken" || second == "broken" {
+			t.Errorf("%s: got %s and then %s", name, first, second)
+		}
+	}
+}
