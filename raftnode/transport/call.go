@@ -6,16 +6,14 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"net"
 	"sync"
-	"time"
 )
 
 // caller is an open RPC connection. Several requests may be outstanding on it.
 type caller struct {
-	conn net.Conn
+	link *link
 
-	mu      sync.Mutex // guards the rest, and writing to conn
+	mu      sync.Mutex // guards the rest
 	last    uint64
 	waiting map[uint64]chan<- []byte // by request ID; gets the response, or is closed if the connection breaks
 	broken  bool
@@ -38,7 +36,7 @@ func (t *Transport) Call(ctx context.Context, to uint64, method string, payload 
 	select {
 	case b, ok := <-answer:
 		if !ok {
-			return nil, fmt.Errorf("call %s of member %x: the connection broke", method, to)
+			return nil, fmt.Errorf("call %s of member %x: %w", method, to, ErrBroken)
 		}
 		if err := verdictError(b); err != nil {
 			return nil, err
@@ -60,16 +58,16 @@ func (p *peer) caller(ctx context.Context) (*caller, error) {
 	if c != nil {
 		return c, nil
 	}
-	conn, err := p.dial(ctx, kindCalls)
+	l, err := p.dial(ctx, kindCalls)
 	if err != nil {
 		return nil, err
 	}
-	c = &caller{conn: conn, waiting: make(map[uint64]chan<- []byte)}
+	c = &caller{link: l, waiting: make(map[uint64]chan<- []byte)}
 	p.mu.Lock()
 	if p.calls != nil { // a concurrent call connected first
 		c = p.calls
 		p.mu.Unlock()
-		p.t.release(conn)
+		l.close()
 		return c, nil
 	}
 	p.calls = c
@@ -78,35 +76,33 @@ func (p *peer) caller(ctx context.Context) (*caller, error) {
 		p.mu.Lock()
 		p.calls = nil
 		p.mu.Unlock()
-		p.t.release(conn)
+		l.close()
 	}
 	if !p.t.start(func() { c.receive(); forget() }) {
 		forget()
-		return nil, fmt.Errorf("%w: the transport has stopped", ErrUnreachable)
+		return nil, errStopped
 	}
 	return c, nil
 }
 
 func (c *caller) ask(method string, payload []byte) (<-chan []byte, uint64, error) {
 	c.mu.Lock()
-	defer c.mu.Unlock()
 	if c.broken {
+		c.mu.Unlock()
 		return nil, 0, fmt.Errorf("%w: the connection broke", ErrUnreachable)
 	}
 	c.last++
-	answer := make(chan []byte, 1)
-	c.waiting[c.last] = answer
-	c.conn.SetWriteDeadline(time.Now().Add(writeTimeout))
-	if err := writeFrame(c.conn, request{ID: c.last, Method: method, Payload: payload}.append(nil)); err != nil {
-		delete(c.waiting, c.last)
-		c.conn.Close()
-		return nil, 0, err
+	id, answer := c.last, make(chan []byte, 1)
+	c.waiting[id] = answer
+	c.mu.Unlock() // receive must go on reading while the write blocks
+	if writeFrame(c.link, request{ID: id, Method: method, Payload: payload}.append(nil)) != nil {
+		c.link.close() // receive then fails all calls
 	}
-	return answer, c.last, nil
+	return answer, id, nil
 }
 
 func (c *caller) receive() {
-	r := bufio.NewReader(c.conn)
+	r := bufio.NewReader(c.link)
 	for {
 		b, err := readFrame(r, nil)
 		if err != nil || len(b) < 8 {
@@ -131,9 +127,7 @@ func (c *caller) receive() {
 }
 
 // answerCalls serves an incoming RPC connection.
-func (t *Transport) answerCalls(conn net.Conn, from uint64) error {
-	r := bufio.NewReader(conn)
-	var mu sync.Mutex // guards writing
+func (t *Transport) answerCalls(l *link, r *bufio.Reader, from uint64) error {
 	var open sync.WaitGroup
 	defer open.Wait()
 	slots := make(chan struct{}, maxCalls)
@@ -157,11 +151,8 @@ func (t *Transport) answerCalls(conn net.Conn, from uint64) error {
 			if err != nil {
 				v, answer = refused, []byte(err.Error())
 			}
-			mu.Lock()
-			defer mu.Unlock()
-			conn.SetWriteDeadline(time.Now().Add(writeTimeout))
-			if writeFrame(conn, binary.LittleEndian.AppendUint64(nil, q.ID), []byte{byte(v)}, answer) != nil {
-				conn.Close()
+			if writeFrame(l, binary.LittleEndian.AppendUint64(nil, q.ID), []byte{byte(v)}, answer) != nil {
+				l.close()
 			}
 		})
 	}

@@ -8,6 +8,8 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+
+	"github.com/xebec-io/xebec/internal/deadconn"
 )
 
 // endpoint is a parsed address.
@@ -46,7 +48,7 @@ func Dial(ctx context.Context, peerURL string, config *tls.Config) (net.Conn, er
 	if strings.HasPrefix(e.scheme, "unix") {
 		network = "unix"
 	}
-	conn, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, network, e.target)
+	conn, err := deadconn.Dialer{Timeout: dialTimeout}.DialContext(ctx, network, e.target)
 	if err != nil || e.scheme != "https" && e.scheme != "unixs" {
 		return conn, err
 	}

@@ -1,7 +1,6 @@
 package transport
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -139,7 +138,7 @@ func (p *peer) run(ctx context.Context) {
 		case <-p.wake:
 		case <-time.After(minRetry):
 		}
-		conn, err := p.dial(ctx, kindMessages)
+		l, err := p.dial(ctx, kindMessages)
 		if err != nil {
 			if ctx.Err() == nil {
 				p.t.log.Warn(hexid.ID(p.id).String(), "transport: connecting to a peer failed", "peer", hexid.ID(p.id), "err", err)
@@ -156,7 +155,7 @@ func (p *peer) run(ctx context.Context) {
 		retry = minRetry
 		signal(p.wake) // send what was queued while connecting
 		p.setConnected(time.Now())
-		p.send(ctx, conn)
+		p.send(ctx, l)
 		p.setConnected(time.Time{})
 		if ctx.Err() == nil {
 			p.t.handler.Disconnected(p.id)
@@ -165,12 +164,12 @@ func (p *peer) run(ctx context.Context) {
 }
 
 // send writes what is queued until the connection breaks.
-func (p *peer) send(ctx context.Context, conn net.Conn) {
-	defer p.t.release(conn)
-	// The peer never writes after the handshake, so this read detects a closed connection even when
+func (p *peer) send(ctx context.Context, l *link) {
+	defer l.close()
+	// The peer writes only keepalives. Reading them detects a closed or silent connection even when
 	// there is nothing to send.
 	broken := make(chan struct{})
-	p.t.start(func() { defer close(broken); io.Copy(io.Discard, conn) })
+	p.t.start(func() { defer close(broken); io.Copy(io.Discard, l) })
 	sent := of(p.t.metrics.sent, p.id)
 	var frame []byte
 	for {
@@ -191,8 +190,7 @@ func (p *peer) send(ctx context.Context, conn net.Conn) {
 		if len(frame) == frameHeader {
 			continue
 		}
-		conn.SetWriteDeadline(time.Now().Add(writeTimeout))
-		if _, err := conn.Write(endFrame(frame)); err != nil {
+		if _, err := l.Write(endFrame(frame)); err != nil {
 			return
 		}
 		sent.Add(float64(len(frame)))
@@ -204,7 +202,7 @@ func (p *peer) send(ctx context.Context, conn net.Conn) {
 
 // dial tries the member's addresses in turn and returns the first connection whose handshake is
 // accepted.
-func (p *peer) dial(ctx context.Context, k kind) (net.Conn, error) {
+func (p *peer) dial(ctx context.Context, k kind) (*link, error) {
 	p.mu.Lock()
 	addresses := slices.Clone(p.addresses)
 	for _, address := range p.advertised {
@@ -218,9 +216,9 @@ func (p *peer) dial(ctx context.Context, k kind) (net.Conn, error) {
 	}
 	var errs []error
 	for _, address := range addresses {
-		conn, err := p.connect(ctx, address, k)
+		l, err := p.connect(ctx, address, k)
 		if err == nil {
-			return conn, nil
+			return l, nil
 		}
 		errs = append(errs, fmt.Errorf("%s: %w", address, err))
 	}
@@ -231,7 +229,7 @@ func (p *peer) dial(ctx context.Context, k kind) (net.Conn, error) {
 	return nil, fmt.Errorf("%w: member %x: %w", ErrUnreachable, p.id, err)
 }
 
-func (p *peer) connect(ctx context.Context, address string, k kind) (net.Conn, error) {
+func (p *peer) connect(ctx context.Context, address string, k kind) (*link, error) {
 	config := p.t.cfg.ClientTLS
 	if config != nil && p.t.cfg.RootCAs != nil {
 		config = config.Clone()
@@ -243,36 +241,42 @@ func (p *peer) connect(ctx context.Context, address string, k kind) (net.Conn, e
 	}
 	if !p.t.track(conn, p.id) {
 		conn.Close()
-		return nil, errors.New("the transport has stopped")
+		return nil, errStopped
 	}
-	if err := p.handshake(conn, k); err != nil {
+	stop := context.AfterFunc(ctx, func() { plain(conn).Close() })
+	keepalives, err := p.handshake(conn, k)
+	if !stop() {
+		err = ctx.Err()
+	}
+	if err != nil {
 		p.t.release(conn)
 		return nil, err
 	}
-	return conn, nil
+	return p.t.newLink(conn, p.id, k, keepalives), nil
 }
 
-func (p *peer) handshake(conn net.Conn, k kind) error {
+// handshake sends the hello, and reports whether the member supports keepalives.
+func (p *peer) handshake(conn net.Conn, k kind) (keepalives bool, _ error) {
 	conn.SetDeadline(time.Now().Add(helloTimeout))
-	h := hello{Version: version, Kind: k, Cluster: p.t.cfg.ClusterID, Sender: p.t.cfg.ID, Local: p.id, Addresses: p.t.cfg.Addresses}
-	if err := writeFrame(conn, h.append(nil)); err != nil {
-		return err
+	h := hello{
+		Version: version, Kind: k, Cluster: p.t.cfg.ClusterID, Sender: p.t.cfg.ID, Local: p.id,
+		Addresses: p.t.cfg.Addresses, Features: featureKeepalive,
 	}
-	// The peer sends nothing after its response until we write again, so this buffer cannot consume
-	// later data.
-	answer, err := readFrame(bufio.NewReaderSize(conn, 64), nil)
+	if err := writeFrame(conn, h.append(nil)); err != nil {
+		return false, err
+	}
+	answer, err := readFrame(conn, nil)
 	if err != nil {
-		return unexpected(err)
+		return false, unexpected(err)
 	}
 	conn.SetDeadline(time.Time{})
-	err = verdictError(answer)
 	if len(answer) > 0 && verdict(answer[0]) == refusedRemoved {
 		p.t.handler.Removed()
 	}
-	if err != nil {
-		return fmt.Errorf("%w: %w", ErrRefused, err)
+	if err := verdictError(answer); err != nil {
+		return false, fmt.Errorf("%w: %w", ErrRefused, err)
 	}
-	return nil
+	return len(answer) > 1 && answer[1]&featureKeepalive != 0, nil
 }
 
 // verdictError converts a verdict and the text after it to an error, or nil.
@@ -284,63 +288,6 @@ func verdictError(b []byte) error {
 		return nil
 	}
 	return errors.New(string(b[1:]))
-}
-
-// SendSnapshot offers a snapshot to a member and streams it. It returns nil once the member has
-// stored it.
-func (t *Transport) SendSnapshot(ctx context.Context, offer *raftpb.Message, write func(io.Writer) error) error {
-	p, err := t.peer(offer.GetTo())
-	if err != nil {
-		return err
-	}
-	conn, err := p.dial(ctx, kindSnapshot)
-	if err != nil {
-		return err
-	}
-	defer t.release(conn)
-	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	first, err := appendMessage(nil, offer)
-	if err != nil {
-		return err
-	}
-	w := bufio.NewWriterSize(&chunks{conn: conn}, maxChunk)
-	if err := writeFrame(conn, first); err != nil {
-		return err
-	}
-	if err := write(w); err != nil {
-		return err
-	}
-	if err := w.Flush(); err != nil {
-		return err
-	}
-	if err := writeFrame(conn); err != nil { // an empty frame ends the stream
-		return err
-	}
-	answer, err := readFrame(bufio.NewReader(conn), nil)
-	if err != nil {
-		return unexpected(err)
-	}
-	return verdictError(answer)
-}
-
-// chunks is a writer that splits its input into frames. It never writes an empty frame, which would
-// end the stream.
-type chunks struct {
-	conn  net.Conn
-	frame []byte // reused, because garbage makes the collector mark the store's whole index
-}
-
-func (c *chunks) Write(b []byte) (int, error) {
-	for rest := b; len(rest) > 0; {
-		n := min(len(rest), maxChunk)
-		c.conn.SetWriteDeadline(time.Now().Add(snapshotPause))
-		c.frame = append(beginFrame(c.frame), rest[:n]...)
-		if _, err := c.conn.Write(endFrame(c.frame)); err != nil {
-			return 0, err
-		}
-		rest = rest[n:]
-	}
-	return len(b), nil
 }
 
 func (t *Transport) peer(id uint64) (*peer, error) {

@@ -21,8 +21,7 @@ func (t *Transport) serve(ctx context.Context, raw net.Conn) {
 		conn = tls.Server(raw, t.cfg.ServerTLS)
 	}
 	conn.SetDeadline(time.Now().Add(helloTimeout))
-	r := bufio.NewReaderSize(conn, 64<<10)
-	h, err := readHello(r)
+	h, err := readHello(conn)
 	if err != nil {
 		if ctx.Err() == nil && !errors.Is(err, io.EOF) { // health checks connect and leave
 			host, _, _ := net.SplitHostPort(raw.RemoteAddr().String())
@@ -38,10 +37,13 @@ func (t *Transport) serve(ctx context.Context, raw net.Conn) {
 	if !t.adopt(raw, h) {
 		return
 	}
-	if writeFrame(conn, []byte{byte(accepted)}) != nil {
+	if writeFrame(conn, []byte{byte(accepted), featureKeepalive}) != nil {
 		return
 	}
 	conn.SetDeadline(time.Time{})
+	l := t.newLink(conn, h.Sender, h.Kind, h.Features&featureKeepalive != 0)
+	defer l.close()
+	r := bufio.NewReaderSize(l, 64<<10)
 	switch h.Kind {
 	case kindMessages:
 		err = t.receiveMessages(r, h.Sender)
@@ -49,16 +51,16 @@ func (t *Transport) serve(ctx context.Context, raw net.Conn) {
 			t.handler.Disconnected(h.Sender)
 		}
 	case kindSnapshot:
-		err = t.receiveSnapshot(ctx, conn, r, h.Sender)
+		err = t.receiveSnapshot(ctx, l, r, h.Sender)
 	case kindCalls:
-		err = t.answerCalls(conn, h.Sender)
+		err = t.answerCalls(l, r, h.Sender)
 	}
 	if err != nil && ctx.Err() == nil && !errors.Is(err, io.EOF) && !errors.Is(err, net.ErrClosed) {
 		t.cfg.Logger.Debug("transport: peer connection ended", "peer", hexid.ID(h.Sender), "err", err)
 	}
 }
 
-func readHello(r *bufio.Reader) (hello, error) {
+func readHello(r io.Reader) (hello, error) {
 	b, err := readFrame(r, nil)
 	if err != nil {
 		return hello{}, err
@@ -152,52 +154,3 @@ func (t *Transport) receiveMessages(r *bufio.Reader, from uint64) error {
 		}
 	}
 }
-
-func (t *Transport) receiveSnapshot(ctx context.Context, conn net.Conn, r *bufio.Reader, from uint64) error {
-	b, err := readFrame(r, nil)
-	if err != nil {
-		return err
-	}
-	offers, err := decodeMessages(b)
-	if err != nil {
-		return err
-	}
-	if len(offers) != 1 || offers[0].GetFrom() != from {
-		return errFrame
-	}
-	err = t.handler.ReceiveSnapshot(ctx, offers[0], &chunkReader{frames: r, conn: conn})
-	v, reason := accepted, ""
-	if err != nil {
-		v, reason = refused, err.Error()
-	}
-	conn.SetWriteDeadline(time.Now().Add(writeTimeout))
-	return errors.Join(err, writeFrame(conn, []byte{byte(v)}, []byte(reason)))
-}
-
-// chunkReader reads what chunks wrote, up to the empty frame.
-type chunkReader struct {
-	frames    *bufio.Reader
-	conn      net.Conn
-	buf, rest []byte
-	ended     bool
-}
-
-func (c *chunkReader) Read(b []byte) (int, error) {
-	for len(c.rest) == 0 {
-		if c.ended {
-			return 0, io.EOF
-		}
-		c.conn.SetReadDeadline(time.Now().Add(snapshotPause))
-		var err error
-		if c.buf, err = readFrame(c.frames, c.buf); err != nil {
-			return 0, unexpected(err)
-		}
-		c.rest, c.ended = c.buf, len(c.buf) == 0
-	}
-	n := copy(b, c.rest)
-	c.rest = c.rest[n:]
-	return n, nil
-}
-
-// snapshotPause is the timeout for each chunk of a snapshot.
-const snapshotPause = time.Minute

@@ -34,6 +34,9 @@ type Config struct {
 	ServerTLS, ClientTLS *tls.Config
 	// RootCAs, if set, returns the CAs for each outgoing connection, in place of ClientTLS's.
 	RootCAs func() *x509.CertPool
+	// KeepaliveTimeout is how long a connection may be silent before it is replaced. It must exceed
+	// the round-trip time. A value below DefaultKeepaliveTimeout must be the same on all members.
+	KeepaliveTimeout time.Duration
 
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
@@ -60,7 +63,11 @@ var (
 	ErrUnreachable = errors.New("member is not reachable")
 	// ErrRefused means that the member rejected the handshake. The error text includes its reason.
 	ErrRefused = errors.New("member refused the connection")
+	// ErrBroken means that the connection broke during a call. The member may have served it.
+	ErrBroken = errors.New("the connection broke")
 )
+
+var errStopped = fmt.Errorf("%w: the transport has stopped", ErrUnreachable)
 
 const (
 	dialTimeout  = 3 * time.Second
@@ -100,6 +107,9 @@ func New(cfg Config) (*Transport, error) {
 	}
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
+	}
+	if cfg.KeepaliveTimeout <= 0 {
+		cfg.KeepaliveTimeout = DefaultKeepaliveTimeout
 	}
 	return &Transport{
 		cfg: cfg, peers: map[uint64]*peer{}, removed: map[uint64]bool{}, conns: map[net.Conn]uint64{}, inbound: map[uint64]net.Conn{},

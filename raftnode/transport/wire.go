@@ -1,7 +1,6 @@
 package transport
 
 import (
-	"bufio"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -30,6 +29,8 @@ var (
 	magic      = [4]byte{'x', 'b', 'p', 'r'}
 	castagnoli = crc32.MakeTable(crc32.Castagnoli)
 	errFrame   = errors.New("malformed frame")
+	// keepalive stands between frames. It is the header of an empty frame with an impossible checksum.
+	keepalive = [frameHeader]byte{4: 'k', 'e', 'e', 'p'}
 )
 
 // kind is the purpose of a connection.
@@ -49,7 +50,11 @@ type hello struct {
 	Sender, Local uint64 // the connecting member, and the member that it expects to reach
 	// Addresses are the sender's own. The receiver may not know that it has joined or moved.
 	Addresses []string
+	Features  byte // what the sender supports; older versions send none
 }
+
+// featureKeepalive is the bit by which a hello and its response announce support for keepalives.
+const featureKeepalive = 1
 
 const maxAddresses = 16 // per member; further addresses are ignored
 
@@ -64,7 +69,7 @@ func (h hello) append(dst []byte) []byte {
 	for _, address := range h.Addresses {
 		hosts = append(hosts, parseAddress(address).target)
 	}
-	return appendList(appendList(dst, hosts), h.Addresses)
+	return append(appendList(appendList(dst, hosts), h.Addresses), h.Features)
 }
 
 func appendList(dst []byte, list []string) []byte {
@@ -90,6 +95,9 @@ func decodeHello(b []byte) (hello, error) {
 		h.Addresses = strings.Fields(string(b[n : n+int(size)]))
 		h.Addresses = h.Addresses[:min(len(h.Addresses), maxAddresses)]
 		b = b[n+int(size):]
+	}
+	if len(b) > 0 {
+		h.Features = b[0]
 	}
 	return h, nil
 }
@@ -125,10 +133,12 @@ func writeFrame(w io.Writer, payload ...[]byte) error {
 
 // readFrame returns the next payload, reusing buf if it is large enough. It returns io.EOF at the
 // end of the stream.
-func readFrame(r *bufio.Reader, buf []byte) ([]byte, error) {
-	var header [frameHeader]byte
-	if _, err := io.ReadFull(r, header[:]); err != nil {
-		return nil, err
+func readFrame(r io.Reader, buf []byte) ([]byte, error) {
+	header := keepalive
+	for header == keepalive {
+		if _, err := io.ReadFull(r, header[:]); err != nil {
+			return nil, err
+		}
 	}
 	size := int(binary.LittleEndian.Uint32(header[:]))
 	if size > maxFrame {
