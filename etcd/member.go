@@ -55,8 +55,9 @@ type Member struct {
 	marks     *marks
 	metrics   *metrics
 
-	batcher    atomic.Pointer[func(func())] // see SetResponseBatcher
-	registered registrations                // the metrics of everything that openState opens
+	leaderCalls leaderCalls
+	batcher     atomic.Pointer[func(func())] // see SetResponseBatcher
+	registered  registrations                // the metrics of everything that openState opens
 
 	changing sync.Mutex      // held while this member, as leader, changes the membership
 	raising  chan struct{}   // semaphore, held while this member raises an alarm
@@ -177,7 +178,8 @@ func (m *Member) openState() error {
 	transport, err := transport.New(transport.Config{
 		ID: m.id.Member, ClusterID: m.id.Cluster, Addresses: cfg.PeerURLs,
 		Listener: m.ports.Other(), ClientTLS: cfg.PeerClientTLS, RootCAs: cfg.PeerRootCAs,
-		Logger: cfg.Logger, Registerer: cfg.Registerer,
+		KeepaliveTimeout: max(transport.DefaultKeepaliveTimeout, 2*cfg.electionTimeout()),
+		Logger:           cfg.Logger, Registerer: cfg.Registerer,
 	})
 	if err != nil {
 		return err
@@ -193,15 +195,16 @@ func (m *Member) openState() error {
 		Recovered: raftnode.Recovered{
 			HardState: recovered.HardState, Entries: recovered.Entries, Start: recovered.Start, StartTerm: recovered.StartTerm,
 		},
-		StateMachine:  machine,
-		Snapshots:     &Snapshots{Dir: m.snapshots, Cluster: m.id.Cluster, Clock: cfg.Clock},
-		Transport:     transport,
-		Handler:       m.answer,
-		Confirm:       m.confirmNew,
-		Together:      m.batchResponses,
-		StateBytes:    m.store.SnapshotBytes,
-		SpareCommands: cfg.CatchUpCommands,
-		TickInterval:  cfg.TickInterval, HeartbeatTicks: cfg.HeartbeatTicks, ElectionTicks: cfg.ElectionTicks,
+		StateMachine:   machine,
+		Snapshots:      &Snapshots{Dir: m.snapshots, Cluster: m.id.Cluster, Clock: cfg.Clock},
+		Transport:      transport,
+		Handler:        m.answer,
+		OnLeaderChange: m.leaderCalls.interrupt,
+		Confirm:        m.confirmNew,
+		Together:       m.batchResponses,
+		StateBytes:     m.store.SnapshotBytes,
+		SpareCommands:  cfg.CatchUpCommands,
+		TickInterval:   cfg.TickInterval, HeartbeatTicks: cfg.HeartbeatTicks, ElectionTicks: cfg.ElectionTicks,
 		SnapshotEntries: cfg.SnapshotEntries, SnapshotInterval: cfg.SnapshotInterval, MaxCommandBytes: cfg.maxCommandBytes(),
 		Logger: cfg.Logger, Registerer: cfg.Registerer,
 	})

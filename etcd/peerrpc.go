@@ -6,9 +6,7 @@ import (
 	"fmt"
 
 	"github.com/xebec-io/xebec/api/kv"
-	"github.com/xebec-io/xebec/etcd/auth"
 	"github.com/xebec-io/xebec/etcd/membership"
-	"github.com/xebec-io/xebec/raftnode/transport"
 )
 
 // The RPC methods between members. docs/format/member.md describes the encodings.
@@ -31,9 +29,9 @@ var errMalformedCall = errors.New("malformed call")
 
 // answer serves an RPC from another member.
 func (m *Member) answer(from uint64, method string, payload []byte) ([]byte, error) {
-	ctx, cancel := m.withTimeout(m.running)
-	defer cancel()
-	out, err := m.serveLocally(ctx, from, method, payload)
+	out, err := m.attempt(m.running, method, func(ctx context.Context) ([]byte, error) {
+		return m.serveLocally(ctx, from, method, payload)
+	})
 	if err == nil {
 		return append([]byte{0}, out...), nil
 	}
@@ -71,33 +69,4 @@ func (m *Member) ask(ctx context.Context, peer uint64, method string, payload []
 		return nil, refusals[answer[0]-1]
 	}
 	return answer[1:], nil
-}
-
-// callLeader sends an RPC to the current leader, which may be this member. The request is made as
-// this member, without the client's credentials. It retries through an election, up to the request
-// timeout.
-func (m *Member) callLeader(ctx context.Context, method string, payload []byte) ([]byte, error) {
-	ctx, cancel := m.withTimeout(ctx)
-	defer cancel()
-	for {
-		err := kv.ErrNoLeader
-		var answer []byte
-		switch leader := m.node.Status().Leader; leader {
-		case 0:
-		case m.id.Member:
-			answer, err = m.serveLocally(auth.WithoutCredentials(ctx), m.id.Member, method, payload)
-		default:
-			answer, err = m.ask(ctx, leader, method, payload)
-		}
-		// These errors mean that the request went to the wrong member or did not arrive, so a retry
-		// is safe.
-		if !errors.Is(err, kv.ErrNoLeader) && !errors.Is(err, ErrNotLeader) && !errors.Is(err, transport.ErrUnreachable) {
-			return answer, err
-		}
-		if err := m.cfg.Clock.Sleep(ctx, m.cfg.TickInterval); errors.Is(err, context.DeadlineExceeded) {
-			return nil, kv.ErrTimeout
-		} else if err != nil {
-			return nil, err
-		}
-	}
 }

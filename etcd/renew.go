@@ -5,8 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"sync"
-	"sync/atomic"
-	"time"
 
 	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/etcd/auth"
@@ -50,9 +48,7 @@ func (m *Member) renew(ctx context.Context, ids []kv.LeaseID) ([]int64, error) {
 	for _, id := range ids {
 		question = binary.BigEndian.AppendUint64(question, uint64(id))
 	}
-	ctx, cancel := m.withTimeout(ctx)
-	defer cancel()
-	answer, err := m.askWithRetries(ctx, question)
+	answer, err := m.callLeader(ctx, callRenew, question)
 	if err != nil {
 		return nil, err
 	}
@@ -64,26 +60,6 @@ func (m *Member) renew(ctx context.Context, ids []kv.LeaseID) ([]int64, error) {
 		ttls[i] = int64(binary.BigEndian.Uint64(answer[8*i:]))
 	}
 	return ttls, nil
-}
-
-// askWithRetries sends a renewal RPC and retries it on timeout, because the leader may have failed
-// silently and the leases would expire under its successor. The timeout starts at one election
-// timeout, or on slow links at twice the duration of the last renewal, and doubles.
-func (m *Member) askWithRetries(ctx context.Context, question []byte) ([]byte, error) {
-	clock := m.cfg.Clock
-	for limit := max(m.cfg.electionTimeout(), 2*time.Duration(m.renewals.lastTook.Load())); ; limit *= 2 {
-		began := clock.Now()
-		try, cancel := clock.WithTimeout(ctx, limit)
-		answer, err := m.callLeader(try, callRenew, question)
-		late := try.Err() != nil
-		cancel()
-		if err == nil {
-			m.renewals.lastTook.Store(int64(clock.Now().Sub(began)))
-		}
-		if err == nil || !late || ctx.Err() != nil {
-			return answer, err
-		}
-	}
 }
 
 // answerRenew serves callRenew on the leader.
@@ -139,9 +115,8 @@ func (m *Member) answerRenew(ctx context.Context, question []byte) ([]byte, erro
 
 // renewals is the queue of asynchronous renewals; see Member.Renew.
 type renewals struct {
-	wake     chan struct{} // holds a token if the queue may be non-empty
-	queued   chan struct{} // the same, for the goroutine that starts overtaking batches
-	lastTook atomic.Int64  // the duration of the last successful renewal RPC
+	wake   chan struct{} // holds a token if the queue may be non-empty
+	queued chan struct{} // the same, for the goroutine that starts overtaking batches
 
 	mu      sync.Mutex // guards the next three
 	waiting []queuedRenewal

@@ -62,6 +62,9 @@ func (s *Simulation) Stop() {
 	s.renewals.stop()
 }
 
+// LeaderChanged is the member's raftnode.Config.OnLeaderChange.
+func (s *Simulation) LeaderChanged() { s.leaderCalls.interrupt() }
+
 // RenewalsPending reports whether Renew has queued renewals.
 func (s *Simulation) RenewalsPending() bool { return s.renewals.pending() }
 

@@ -81,10 +81,12 @@ func patience(c *wire.Call) time.Duration {
 }
 
 // plain reports whether a call can skip the interceptors: authentication is off, the call has no
-// token, there is a leader if the call requires one, and this member is not a learner.
+// token, there is a leader if the call requires one, and this member is neither a learner nor
+// left behind.
 func (s *Server) plain(c *wire.Call) bool {
 	return !s.cfg.Member.AuthEnabled() && c.Metadata(rpctypes.TokenFieldNameGRPC) == "" && c.Metadata(rpctypes.TokenFieldNameSwagger) == "" &&
-		(c.Metadata(rpctypes.MetadataRequireLeaderKey) == "" || s.cfg.Member.Leadership().Leader != 0) && !s.cfg.Member.Learner()
+		(c.Metadata(rpctypes.MetadataRequireLeaderKey) == "" || s.cfg.Member.Leadership().Leader != 0) && !s.cfg.Member.Learner() &&
+		!leftBehind(s.cfg.Member)
 }
 
 // fastHeader returns the response header in the form that package message encodes.

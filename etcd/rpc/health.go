@@ -25,11 +25,12 @@ type healthCheck struct {
 }
 
 // The checks of /livez, whose failure means that a restart may help, and of /readyz, whose failure
-// means that clients should use another member. The names are etcd's.
+// means that clients should use another member. The names are etcd's, except for disk.
 var (
 	live  = []healthCheck{{"serializable_read", readLocal}}
 	ready = []healthCheck{
 		{"data_corruption", notCorrupt}, {"serializable_read", readLocal}, {"linearizable_read", readLinear}, {"non_learner", notLearner},
+		{"disk", func(_ context.Context, m *etcd.Member) error { return m.CheckDisk() }},
 	}
 )
 
@@ -44,6 +45,9 @@ func readLinear(ctx context.Context, m *etcd.Member) error {
 
 // read performs a Range, as a client would.
 func read(ctx context.Context, m *etcd.Member, serializable bool) error {
+	if !serializable && leftBehind(m) {
+		return errDiskStalled
+	}
 	_, err := m.Range(ctx, &kv.RangeRequest{Span: kv.Span{Key: []byte("health")}, CountOnly: true, Serializable: serializable})
 	return err
 }

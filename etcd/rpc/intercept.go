@@ -51,6 +51,9 @@ func (s *Server) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo,
 	if s.cfg.Member.Learner() && !learnerServes(req) {
 		return nil, rpctypes.ErrGRPCNotSupportedForLearner
 	}
+	if leftBehind(s.cfg.Member) && !servedWithoutLog(req) {
+		return nil, errDiskStalled
+	}
 	if _, err := s.checkMetadata(ctx); err != nil {
 		return nil, err
 	}
@@ -78,6 +81,10 @@ func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerIn
 	if s.cfg.Member.Learner() && info.FullMethod != snapshotMethod {
 		return rpctypes.ErrGRPCNotSupportedForLearner
 	}
+	needsLog := followsLog[info.FullMethod]
+	if needsLog && leftBehind(s.cfg.Member) {
+		return errDiskStalled
+	}
 	needsLeader, err := s.checkMetadata(ss.Context())
 	if err != nil {
 		return err
@@ -88,7 +95,7 @@ func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerIn
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	this := &stream{ServerStream: ss, ctx: ctx, cancel: cancel, needsLeader: needsLeader}
+	this := &stream{ServerStream: ss, ctx: ctx, cancel: cancel, needsLeader: needsLeader, needsLog: needsLog}
 	if !s.streams.add(this) {
 		return rpctypes.ErrGRPCStopped
 	}
@@ -115,7 +122,7 @@ func (s *Server) checkMetadata(ctx context.Context) (needsLeader bool, err error
 const leaderlessRounds = 3
 
 // watchLeader cancels the streams that require a leader once there has been none for
-// leaderlessRounds.
+// leaderlessRounds, and those that follow the log while the member is left behind.
 func (s *Server) watchLeader(ctx context.Context) error {
 	tick := time.NewTicker(s.cfg.Member.ElectionTimeout())
 	defer tick.Stop()
@@ -125,6 +132,9 @@ func (s *Server) watchLeader(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-tick.C:
+		}
+		if leftBehind(s.cfg.Member) {
+			s.streams.end(errDiskStalled, func(st *stream) bool { return st.needsLog })
 		}
 		if s.cfg.Member.Leadership().Leader != 0 {
 			rounds = 0
@@ -142,6 +152,7 @@ type stream struct {
 	ctx         context.Context
 	cancel      context.CancelCauseFunc
 	needsLeader bool
+	needsLog    bool // see followsLog
 }
 
 func (s *stream) Context() context.Context { return s.ctx }

@@ -53,6 +53,9 @@ func (s *maintenanceService) Status(context.Context, *pb.StatusRequest) (*pb.Sta
 	if st.Leader == 0 {
 		out.Errors = append(out.Errors, rpctypes.ErrNoLeader.Error())
 	}
+	if err := st.Disk.Err(); err != nil {
+		out.Errors = append(out.Errors, err.Error())
+	}
 	for _, a := range s.member.Alarms() {
 		out.Errors = append(out.Errors, alarm(a).String())
 	}
