@@ -17,6 +17,7 @@ import (
 	"k8s.io/klog/v2"
 
 	_ "github.com/xebec-io/xebec/cmd/xebec/internal/quickstart" // see its comment
+	"github.com/xebec-io/xebec/internal/logwriter"
 	"github.com/xebec-io/xebec/internal/machine"
 	"github.com/xebec-io/xebec/internal/release"
 	"github.com/xebec-io/xebec/internal/resident"
@@ -100,7 +101,7 @@ func rootCommand() *cobra.Command {
 func newLogger() *slog.Logger { return newLoggerTo(os.Stderr) }
 
 func newLoggerTo(w io.Writer) *slog.Logger {
-	log := slog.New(slog.NewTextHandler(w, nil))
+	log := logwriter.New(w, func(w io.Writer) slog.Handler { return slog.NewTextHandler(w, nil) })
 	klog.SetSlogLogger(log)
 	return log
 }

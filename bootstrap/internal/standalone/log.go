@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"gopkg.in/natefinch/lumberjack.v2"
+
+	"github.com/xebec-io/xebec/internal/logwriter"
 )
 
 // Log configures the process's log.
@@ -38,11 +40,15 @@ func (l *Log) open() (*slog.Logger, io.Closer, error) {
 			writers, opened = append(writers, file), append(opened, file)
 		}
 	}
-	out, options := io.MultiWriter(writers...), &slog.HandlerOptions{Level: l.Level, ReplaceAttr: likeEtcd}
+	return logwriter.New(io.MultiWriter(writers...), l.handler), opened, nil
+}
+
+func (l *Log) handler(out io.Writer) slog.Handler {
+	options := &slog.HandlerOptions{Level: l.Level, ReplaceAttr: likeEtcd}
 	if l.Console {
-		return slog.New(slog.NewTextHandler(out, options)), opened, nil
+		return slog.NewTextHandler(out, options)
 	}
-	return slog.New(slog.NewJSONHandler(out, options)), opened, nil
+	return slog.NewJSONHandler(out, options)
 }
 
 func (l *Log) openFile(path string) (io.WriteCloser, error) {
