@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -39,6 +40,7 @@ type Cluster struct {
 	links      Links
 	peerFlags  []string
 	stopRelays []func()
+	generation atomic.Int64 // of the relays' connections
 
 	// mu guards the member list and each member's process against memory, which runs concurrently
 	// with a load. The load itself reads them without the lock.
@@ -114,7 +116,7 @@ func (c *Cluster) enlist(client, peer string) (*member, error) {
 	m := &member{name: fmt.Sprintf("member-%d", len(c.members)+1), client: client, listen: c.links.scheme() + peer, connected: connected}
 	if c.links.Delay > 0 {
 		var stop func()
-		if peer, stop, err = relay(peer, c.links.Delay); err != nil {
+		if peer, stop, err = relay(peer, c.links.Delay, &c.generation); err != nil {
 			return nil, errors.Join(err, connected.Close())
 		}
 		c.stopRelays = append(c.stopRelays, stop)

@@ -5,6 +5,7 @@ import (
 	"net"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/xebec-io/xebec/internal/pki"
@@ -41,7 +42,9 @@ func peerTLSFlags(dir string) ([]string, error) {
 
 // relay forwards the connections at a new address to target, and delays their bytes. It runs in
 // the benchmark's process, so its CPU time does not count for the servers.
-func relay(target string, delay time.Duration) (address string, stop func(), err error) {
+//
+// When generation changes, the open connections pass on nothing more, not even their end.
+func relay(target string, delay time.Duration, generation *atomic.Int64) (address string, stop func(), err error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return "", nil, err
@@ -50,7 +53,8 @@ func relay(target string, delay time.Duration) (address string, stop func(), err
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		for in, err := l.Accept(); err == nil; in, err = l.Accept() {
-			wg.Go(func() { relayConnection(ctx, in, target, delay) })
+			born := generation.Load()
+			wg.Go(func() { relayConnection(ctx, in, target, delay, func() bool { return generation.Load() != born }) })
 		}
 	})
 	return l.Addr().String(), func() {
@@ -60,7 +64,7 @@ func relay(target string, delay time.Duration) (address string, stop func(), err
 	}, nil
 }
 
-func relayConnection(ctx context.Context, in net.Conn, target string, delay time.Duration) {
+func relayConnection(ctx context.Context, in net.Conn, target string, delay time.Duration, dead func() bool) {
 	defer in.Close()
 	out, err := new(net.Dialer).DialContext(ctx, "tcp", target)
 	if err != nil {
@@ -70,16 +74,17 @@ func relayConnection(ctx context.Context, in net.Conn, target string, delay time
 		in.Close()
 		out.Close()
 	}
+	defer closeBoth()
 	defer context.AfterFunc(ctx, closeBoth)()
 	var wg sync.WaitGroup
 	for _, ends := range [][2]net.Conn{{in, out}, {out, in}} {
-		wg.Go(func() { copyLate(ends[0], ends[1], delay, closeBoth) })
+		wg.Go(func() { copyLate(ends[0], ends[1], delay, dead, closeBoth) })
 	}
 	wg.Wait()
 }
 
 // copyLate adds latency and keeps the throughput: later reads go on while earlier ones wait.
-func copyLate(to, from net.Conn, delay time.Duration, closeBoth func()) {
+func copyLate(to, from net.Conn, delay time.Duration, dead func() bool, closeBoth func()) {
 	type chunk struct {
 		due  time.Time
 		data []byte
@@ -96,10 +101,15 @@ func copyLate(to, from net.Conn, delay time.Duration, closeBoth func()) {
 		}
 	}()
 	for c := range inFlight {
+		if dead() {
+			continue
+		}
 		time.Sleep(time.Until(c.due))
 		if _, err := to.Write(c.data); err != nil {
 			closeBoth() // The reader then ends the loop.
 		}
 	}
-	closeBoth()
+	if !dead() {
+		closeBoth()
+	}
 }

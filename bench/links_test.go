@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"io"
 	"net"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -21,7 +22,7 @@ func TestRelayDelaysBothDirections(t *testing.T) {
 		}
 	}()
 	const delay = 20 * time.Millisecond
-	address, stop, err := relay(echo.Addr().String(), delay)
+	address, stop, err := relay(echo.Addr().String(), delay, new(atomic.Int64))
 	if err != nil {
 		t.Fatal(err)
 	}

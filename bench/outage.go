@@ -78,9 +78,10 @@ const (
 // openWrites is an open-loop load of one write every 2 ms. A request that was lost with the leader
 // therefore does not hide that a new leader is serving.
 type openWrites struct {
-	gaps gaps
-	mu   sync.Mutex
-	all  []time.Time // when each write was acknowledged
+	gaps      gaps
+	mu        sync.Mutex
+	all       []time.Time     // when each write was acknowledged
+	latencies []time.Duration // and how long it took
 }
 
 func (o *openWrites) run(ctx context.Context, t *Target) {
@@ -99,17 +100,19 @@ func (o *openWrites) run(ctx context.Context, t *Target) {
 		pending.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, 5*time.Second) // so there are never more than 2,500
 			defer cancel()
+			sent := time.Now()
 			if _, err := client.Put(ctx, key(n), value); err == nil { // while there is no leader, errors are what we expect
-				o.acknowledged()
+				o.acknowledged(sent)
 			}
 		})
 	}
 }
 
-func (o *openWrites) acknowledged() {
+func (o *openWrites) acknowledged(sent time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.all = append(o.all, o.gaps.answered())
+	o.latencies = append(o.latencies, time.Since(sent))
 }
 
 // around counts the acknowledged writes in each outageStep around a moment.

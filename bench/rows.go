@@ -117,6 +117,9 @@ var Rows = []Row{
 		{Name: "clean stop of the leader", Load: outage((*Cluster).Stop), Own: true},
 		{Name: "SIGSTOP of the leader", Load: outage((*Cluster).Pause), Own: true},
 	}},
+	{Name: "hang: the leader's disk stalls", Members: three, Load: during(slowLeader(hangTime)), Own: true},
+	{Name: "hang: the leader's syncs take 300 ms", Members: three, Load: during(slowLeader(300 * time.Millisecond)), Own: true},
+	{Name: "hang: the peers' connections are dead", Members: three, Links: Links{Delay: time.Millisecond}, Load: during(deadConnections), Own: true},
 	{Name: "watch, catch up with 200k events", Members: one, Prepare: fill(200_000, 1), Load: catchUp(200_000)},
 	{Name: "load 1M keys", Members: one, Load: fill(1_000_000, 100), Then: []Row{
 		{Name: "list 500 of 1M keys", Load: list(4, 1_000_000, clientv3.WithLimit(500))},
