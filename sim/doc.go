@@ -11,6 +11,9 @@
 // leases and attempt what they are not permitted to do. After a while the faults stop, and the
 // cluster must recover and converge.
 //
+// Disks also hang or crawl, and connections swallow data (hangs.go). A healthy quorum must make
+// progress while the faults last (progress.go).
+//
 // checker.go lists the invariants, and package model is the reference that responses must equal.
 //
 // # Determinism

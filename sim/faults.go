@@ -13,10 +13,13 @@ import (
 	"github.com/xebec-io/xebec/raftnode"
 )
 
-// faulty reports whether faults are being injected.
-func (w *World) faulty() bool { return !w.recovering && !w.profile.faultless }
+// faulty reports whether faults of all kinds are being injected.
+func (w *World) faulty() bool { return !w.recovering && !w.profile.faultless && !w.cfg.Hangs }
 
 func (w *World) startFaults() {
+	if w.cfg.Hangs {
+		w.after(firstElection, w.nextHang)
+	}
 	if !w.faulty() {
 		return
 	}
@@ -47,6 +50,7 @@ func (w *World) startFaults() {
 		w.after(w.exponential(time.Second), func() { m.disk.repair() })
 	})
 	w.repeatedly(w.profile.cutEvery, w.partition)
+	w.repeatedly(10*time.Second, func() { w.injectHang(w.randomHang(), w.randomMember(), w.exponential(2*time.Second)) })
 	w.repeatedly(w.profile.pauseEvery, func() {
 		if p := w.randomProcess(); p != nil && p.paused <= w.now {
 			pause := w.exponential(time.Second)
@@ -178,25 +182,13 @@ func (w *World) probe(m *member) {
 		again()
 		return
 	}
-	w.requests++
-	r := &request{number: w.requests, user: root, txn: &kv.TxnRequest{Then: []kv.Op{
-		{Put: &kv.PutRequest{Key: fmt.Append(nil, "last/", m.name), Value: fmt.Append(nil, w.now)}},
-	}}}
-	tag(r.txn, r.number)
-	w.do(m.run, r, func(err error) {
-		if err != nil || m.run == nil {
+	w.writeAndRead(m, func(err error) {
+		if err != nil {
 			again()
 			return
 		}
-		w.requests++
-		w.do(m.run, &request{number: w.requests, user: root, get: &kv.RangeRequest{Span: w.span()}}, func(err error) {
-			if err != nil {
-				again()
-				return
-			}
-			m.probing = false
-			w.report.Recovery = max(w.report.Recovery, w.now-faultTime)
-		})
+		m.probing = false
+		w.report.Recovery = max(w.report.Recovery, w.now-faultTime)
 	})
 }
 

@@ -26,6 +26,10 @@ type member struct {
 	off     bool     // an operator turned it off
 	probing bool     // it has yet to serve a write and a read since the faults ended
 	damaged bool     // its log was corrupted
+
+	slowLog, slowApply drag
+	unwell             time.Duration // when it was last unable to write
+	served             time.Duration // when it last served its canary
 }
 
 func (m *member) String() string { return m.name }

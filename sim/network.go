@@ -56,7 +56,7 @@ func (p *process) ConnectedFor(id uint64) time.Duration {
 	if to == nil || !p.w.reaches(p.member, to) {
 		return 0
 	}
-	return p.w.now - max(p.started, to.run.started, p.w.healed[link{p.member, to}])
+	return p.w.now - max(p.started, to.run.started, p.w.healed[link{p.member, to}], min(p.w.dead[link{p.member, to}], p.w.now))
 }
 
 // reaches reports whether a message can arrive now.
@@ -90,7 +90,7 @@ func (p *process) send(m *raftpb.Message) {
 			continue
 		}
 		w.after(w.transit(), func() {
-			if !w.reaches(from, to) {
+			if !w.reaches(from, to) || w.dead[link{from, to}] > w.now {
 				return
 			}
 			if !p.handshake(to.run) {
@@ -136,8 +136,6 @@ func (e environment) Call(ctx context.Context, peer uint64, method string, paylo
 	})
 }
 
-var errBroken = errors.New("the connection broke")
-
 // call runs serve as a task of another member and returns its result. The request or the response
 // may be lost, and the connection then breaks.
 func (p *process) call(ctx context.Context, peer uint64, serve func(*process) ([]byte, error)) ([]byte, error) {
@@ -146,15 +144,25 @@ func (p *process) call(ctx context.Context, peer uint64, serve func(*process) ([
 		return nil, fmt.Errorf("%w: member %x", transport.ErrUnreachable, peer)
 	}
 	c := callback[[]byte]{p: p}
+	swallowed := func() bool {
+		left := w.dead[link{p.member, to}] - w.now
+		if left > 0 {
+			w.after(left, func() { c.done(nil, transport.ErrBroken) })
+		}
+		return left > 0
+	}
 	w.after(w.transit(), func() {
+		if swallowed() {
+			return
+		}
 		if !w.reaches(p.member, to) || !p.handshake(to.run) {
-			c.done(nil, errBroken)
+			c.done(nil, transport.ErrBroken)
 			return
 		}
 		server := to.run
 		server.spawn(func() {
 			var response []byte
-			err := errBroken
+			err := transport.ErrBroken
 			if server.run == server {
 				response, err = serve(server)
 			}
@@ -162,8 +170,11 @@ func (p *process) call(ctx context.Context, peer uint64, serve func(*process) ([
 				err = errors.New(err.Error()) // only the text is transmitted
 			}
 			w.after(w.transit(), func() {
+				if swallowed() {
+					return
+				}
 				if !w.reaches(to, p.member) {
-					response, err = nil, errBroken
+					response, err = nil, transport.ErrBroken
 				}
 				c.done(response, err)
 			})
@@ -200,27 +211,30 @@ func (w *World) partition() {
 			}
 		}
 	}
-	w.cutLinks(links)
+	w.cutLinks(links, w.exponential(2*time.Second))
 }
 
 // isolate cuts all links of a member for a while.
-func (w *World) isolate(victim *member) {
+func (w *World) isolate(victim *member) { w.cutLinks(w.linksOf(victim), w.exponential(2*time.Second)) }
+
+// linksOf returns both directions of each of a member's links, one after the other.
+func (w *World) linksOf(victim *member) []link {
 	var links []link
 	for _, m := range w.present() {
 		if m != victim {
 			links = append(links, link{m, victim}, link{victim, m})
 		}
 	}
-	w.cutLinks(links)
+	return links
 }
 
-func (w *World) cutLinks(links []link) {
+func (w *World) cutLinks(links []link, length time.Duration) {
 	w.note("cut %v", links)
 	for _, link := range links {
 		w.cut[link] = true
 		w.disconnect(link.from, link.to.id)
 	}
-	w.after(w.exponential(2*time.Second), func() {
+	w.after(length, func() {
 		w.note("heal %v", links)
 		for _, link := range links {
 			delete(w.cut, link)

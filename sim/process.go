@@ -68,11 +68,12 @@ func (p *process) open() error {
 	p.node, err = raftnode.Simulate(raftnode.Config{
 		ID: p.id, ClusterID: p.cluster,
 		Log: slowLog{p.log, p}, Recovered: raftnode.Recovered(*recovered),
-		StateMachine: p.machine,
-		Snapshots:    slowSnapshots{&etcd.Snapshots{Dir: dir, Cluster: p.cluster, Clock: p.clock}, p},
-		Handler:      p.sim.Answer,
-		OnLeader:     func(leading bool, term uint64) { p.w.note("%v leads in term %d: %v", p, term, leading) },
-		TickInterval: tick, SnapshotEntries: p.w.profile.snapshotEntries, MaxBatchBytes: 1000, MaxLogBytes: p.w.profile.logBytes,
+		StateMachine:   p.machine,
+		Snapshots:      slowSnapshots{&etcd.Snapshots{Dir: dir, Cluster: p.cluster, Clock: p.clock}, p},
+		Handler:        p.sim.Answer,
+		OnLeaderChange: p.sim.LeaderChanged,
+		OnLeader:       func(leading bool, term uint64) { p.w.note("%v leads in term %d: %v", p, term, leading) },
+		TickInterval:   tick, SnapshotEntries: p.w.profile.snapshotEntries, MaxBatchBytes: 1000, MaxLogBytes: p.w.profile.logBytes,
 		SpareCommands: p.w.profile.spareCommands,
 		Logger:        slog.New(logChecker{slog.DiscardHandler, p}),
 	}, environment{p, p.clock})

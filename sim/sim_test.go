@@ -10,12 +10,13 @@ import (
 )
 
 var (
-	seeds   = flag.Int("sim.seeds", 20, "how many seeds to try; 0: no limit")
-	first   = flag.Uint64("sim.seed", 1, "the first of them")
-	limit   = flag.Duration("sim.time", 0, "start no seed after that time; 0: no limit")
-	members = flag.Bool("sim.members", false, "change the members all the time")
-	changes = flag.Int("sim.sequences", 0, "start no seed after that many sequences of such changes; 0: no limit")
-	trace   = flag.Bool("sim.trace", false, "print everything that happens")
+	seeds     = flag.Int("sim.seeds", 20, "how many seeds to try; 0: no limit")
+	first     = flag.Uint64("sim.seed", 1, "the first of them")
+	limit     = flag.Duration("sim.time", 0, "start no seed after that time; 0: no limit")
+	members   = flag.Bool("sim.members", false, "change the members all the time")
+	changes   = flag.Int("sim.sequences", 0, "start no seed after that many sequences of such changes; 0: no limit")
+	hangSeeds = flag.Int("sim.hangs", len(hangs), "how many seeds TestHangs tries")
+	trace     = flag.Bool("sim.trace", false, "print everything that happens")
 )
 
 // TestSeeds simulates a range of seeds. A failure prints the command that replays it.
@@ -41,7 +42,10 @@ func TestSeeds(t *testing.T) {
 func run(t *testing.T, cfg Config) Report {
 	t.Helper()
 	cryptotest.SetGlobalRandom(t, cfg.Seed) // raft draws its election timeouts from there
-	again := ""
+	test, again := "TestSeeds -sim.seeds=1", ""
+	if cfg.Hangs {
+		test = "TestHangs -sim.hangs=1"
+	}
 	if cfg.Members {
 		again = " -sim.members"
 	}
@@ -50,7 +54,7 @@ func run(t *testing.T, cfg Config) Report {
 	}
 	r, err := Run(cfg)
 	if err != nil {
-		t.Errorf("seed %d: %v\nreplay it with: go test ./sim -run TestSeeds -count=1 -sim.seeds=1 -sim.seed=%d%s -sim.trace", cfg.Seed, err, cfg.Seed, again)
+		t.Errorf("seed %d: %v\nreplay it with: go test ./sim -run %s -count=1 -sim.seed=%d%s -sim.trace", cfg.Seed, err, test, cfg.Seed, again)
 	}
 	return r
 }
@@ -68,10 +72,38 @@ func TestDistance(t *testing.T) {
 			w := newWorld(cfg)
 			p := &w.profile
 			p.latency, p.faultless, p.holders = latency, true, 10
-			p.logBytes, p.spareCommands = 64<<20, 0 // the defaults; with less, followers need snapshots on slow links
-			p.operate, p.autopilot, p.bitRot, p.users = false, false, false, false
+			p.calm()
 			if r, err := w.run(); err != nil || r.Operations < 20 || r.Events == 0 {
 				t.Errorf("%+v, %v\nreplay it with: go test ./sim -run %s -count=1 -sim.seed=%d -sim.trace", r, err, t.Name(), *first)
+			}
+		})
+	}
+}
+
+// A healthy quorum serves within seconds, whatever hangs.
+func TestHangs(t *testing.T) {
+	for seed := *first; seed < *first+uint64(*hangSeeds); seed++ {
+		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
+			if r := run(t, Config{Seed: seed, Hangs: true}); !t.Failed() && (r.Hangs == 0 || r.ProgressChecks == 0) {
+				t.Errorf("too little happened: %+v", r)
+			}
+		})
+	}
+}
+
+// Disks that are equally slow on average cause no election, although single syncs differ widely.
+func TestEqualDisksKeepLeader(t *testing.T) {
+	for _, sync := range []time.Duration{10 * time.Millisecond, 100 * time.Millisecond} {
+		t.Run(sync.String(), func(t *testing.T) {
+			cryptotest.SetGlobalRandom(t, *first)
+			w := newWorld(Config{Seed: *first})
+			w.profile.calm()
+			w.profile.disk, w.profile.latency, w.profile.faultless = sync, 0, true
+			var early, late uint64
+			w.after(2*firstElection, func() { early = w.newest().node.Status().Term })
+			w.after(faultTime, func() { late = w.newest().node.Status().Term })
+			if _, err := w.run(); err != nil || early != late {
+				t.Errorf("term %d and then %d: %v", early, late, err)
 			}
 		})
 	}

@@ -47,6 +47,9 @@ func (m *machine) flush() error {
 func (m *machine) Durable() uint64 { return m.durable }
 
 func (m *machine) Apply(index uint64, proposals [][]byte) ([]any, error) {
+	if err := m.run.endure(&m.slowApply); err != nil {
+		return nil, err
+	}
 	if err := m.run.delay(m.w.profile.apply); err != nil {
 		return nil, err
 	}
@@ -76,7 +79,7 @@ func (m *machine) compare() {
 		m.w.fail("%v applied entry %d but has the hash of entry %d", m.member, m.Applied(), index)
 	}
 	if first, ok := m.w.hashes[index]; !ok {
-		m.w.hashes[index] = hash
+		m.w.hashes[index], m.w.progressed = hash, m.w.now
 	} else if first != hash {
 		m.w.fail("%v has the hash %x at entry %d, another one has %x", m.member, hash, index, first)
 	}

@@ -18,6 +18,9 @@ type slowLog struct {
 }
 
 func (l slowLog) Sync() error {
+	if err := l.p.endure(&l.p.slowLog); err != nil {
+		return err
+	}
 	if err := l.p.delay(l.p.w.profile.disk); err != nil {
 		return err
 	}

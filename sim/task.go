@@ -75,7 +75,7 @@ func (t *task) park(ctx context.Context) error {
 // wait blocks until ready returns true, or ctx or the process ends.
 func (t *task) wait(ctx context.Context, ready func() bool) error {
 	for !ready() {
-		t.ready = ready
+		t.ready = func() bool { return ready() || errors.Is(ctx.Err(), context.Canceled) }
 		err := t.park(ctx)
 		t.ready = nil
 		if err != nil && (errors.Is(err, kv.ErrStopped) || !ready()) {

@@ -27,6 +27,7 @@ type World struct {
 	members      []*member // every machine so far, in order of creation
 	cut          map[link]bool
 	healed       map[link]time.Duration // when each link was last restored
+	dead         map[link]time.Duration // until when its connections swallow data
 	checker      *checker
 	watchClients []*watchClient
 	hashes       map[uint64]uint64 // the store's hash at each index, from the first member to reach it
@@ -39,6 +40,9 @@ type World struct {
 	recovering bool       // the faults have stopped
 	failure    error      // the first violated invariant
 	report     Report
+
+	progressed time.Duration // when the newest entry was first applied
+	maxPause   time.Duration // the longest that a healthy quorum may fail to serve
 }
 
 // profile holds the parameters that the seed chooses for a run.
@@ -68,6 +72,13 @@ type profile struct {
 	bitRot           bool // a log is damaged
 }
 
+// calm leaves the members and users alone, and keeps the default amount of log in memory. With
+// less, followers need snapshots on slow links.
+func (p *profile) calm() {
+	p.logBytes, p.spareCommands = 64<<20, 0
+	p.operate, p.autopilot, p.bitRot, p.users = false, false, false, false
+}
+
 // Report summarizes a run. It shows whether the faults that a test relies on took place.
 type Report struct {
 	Trace      uint64        // hash of the trace
@@ -82,6 +93,9 @@ type Report struct {
 	Events     int           // seen by watchers
 	Recovery   time.Duration // from the last fault until every member had served a write and a read
 	Sequences  Tally         // membership operations
+
+	Hangs          int // disks that hung or crawled, and connections that swallowed data
+	ProgressChecks int // moments during the faults at which a healthy quorum had to have served
 }
 
 // add adds another report to r.
@@ -96,6 +110,8 @@ func (r *Report) add(other Report) {
 	r.Changes += other.Changes
 	r.Sequences.add(other.Sequences)
 	r.Replaced += other.Replaced
+	r.Hangs += other.Hangs
+	r.ProgressChecks += other.ProgressChecks
 	r.Events += other.Events
 	r.Recovery = max(r.Recovery, other.Recovery)
 }
@@ -111,11 +127,13 @@ type Config struct {
 	Members   bool      // change the membership constantly, and in every world
 	TrueDates bool      // the wall clocks do not jump; see clock.Date
 	Trace     io.Writer // receives the trace; may be nil
+	Hangs     bool      // the only faults are hangs, and the cluster has seconds to cope with each
 }
 
 func newWorld(cfg Config) *World {
 	w := &World{
 		cfg: cfg, rnd: rand.New(rand.NewPCG(cfg.Seed, 0x5eed)), cut: map[link]bool{}, healed: map[link]time.Duration{}, hashes: map[uint64]uint64{},
+		dead: map[link]time.Duration{},
 	}
 	w.profile = w.drawProfile()
 	if cfg.Members {
@@ -125,6 +143,11 @@ func newWorld(cfg Config) *World {
 		// dead members.
 		p.transferEvery, p.crashEvery = 5*time.Second, max(p.crashEvery, 2*time.Second)
 		p.diskEvery, p.cutEvery = max(p.diskEvery, 10*time.Second), max(p.cutEvery, 3*time.Second)
+	}
+	if cfg.Hangs {
+		p := &w.profile
+		p.calm()
+		p.clients, p.latency, p.disk = 1, min(p.latency, 10*time.Millisecond), min(p.disk, 2*time.Millisecond)
 	}
 	w.profile.autopilot = w.profile.autopilot && w.profile.operate
 	w.profile.bitRot = w.profile.bitRot && !w.profile.operate // removals plus a lost disk could cost the quorum
@@ -156,6 +179,7 @@ func (w *World) run() (report Report, err error) {
 	w.startClients()
 	w.startLeases()
 	w.startWatchers()
+	w.startProgressCheck()
 	w.startFaults()
 	w.startOperator()
 	w.startBitRot()

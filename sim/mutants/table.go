@@ -1,6 +1,9 @@
 package main
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
 // mutant is one way to break the store tower: a piece of a file that is replaced by another.
 type mutant struct {
@@ -32,7 +35,9 @@ func seeds(n int) check { return check{pkg: "sim", run: "^TestSeeds$", seeds: n}
 
 // mutants lists the faults. Each replacement must compile, and must by itself cause the fault that
 // its name describes.
-var mutants = []mutant{
+var mutants = slices.Concat(safetyMutants, hangMutants)
+
+var safetyMutants = []mutant{
 	// wal
 	{
 		name: "a record is acknowledged before it is synced", issue: 14370,
@@ -462,7 +467,7 @@ var mutants = []mutant{
 	},
 	{
 		name: "the autopilot removes who was silent once since this member leads",
-		file: "raftnode/core.go",
+		file: "raftnode/status.go",
 		old:  "return c.now - max(c.respondedAt[id], c.expected[id], c.led)",
 		new:  "return c.now - max(c.expected[id], c.led)",
 		by:   test("raftnode", "TestCore"),
@@ -476,7 +481,7 @@ var mutants = []mutant{
 	},
 	{
 		name: "leadership is handed to a member that has just stopped",
-		file: "raftnode/core.go",
+		file: "raftnode/transfer.go",
 		old:  "follows := p.State == tracker.StateReplicate",
 		new:  "follows := true",
 		by:   test("raftnode", "TestCore"),
