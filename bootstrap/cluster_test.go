@@ -90,6 +90,10 @@ func TestMembers(t *testing.T) {
 		if got := strings.Join(peerURLs(members), " "); got != tc.want || err != nil {
 			t.Errorf("%s: joins %q, %v, want %q", tc.name, got, err, tc.want)
 		}
+		touch(t, c.Dir, "admin.conf")
+		if _, err := c.members(); (err != nil) != (tc.want == "") {
+			t.Errorf("%s: a cluster that has been up must be joined or refused, and the error is %v", tc.name, err)
+		}
 	}
 }
 

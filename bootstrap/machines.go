@@ -83,6 +83,10 @@ func (c Config) members() ([]sandbox, error) {
 	case len(original) > c.Masters/2:
 		return original, nil
 	}
+	if _, err := os.Stat(AdminConfig(c.Dir)); err == nil { // Up writes it last
+		return nil, fmt.Errorf("%d of %d masters in %s have the cluster's data, which is no quorum: put the data back, "+
+			"run `xebec store recover` on a master that has it, or delete the cluster with `xebec down`", len(original), c.Masters, c.Dir)
+	}
 	return nil, nil // it has never been up: who has data waits for the others
 }
 

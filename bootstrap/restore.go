@@ -122,6 +122,11 @@ func (o *Origin) WriteFiles(progress io.Writer) error {
 func (s *setup) checkOrigin(ctx context.Context) error {
 	o := s.Origin
 	if o == nil {
+		// The keys may be missing too, and Init would create new ones.
+		if s.record.Completed && !hasStore(s.host) {
+			return fmt.Errorf("the cluster's data is missing from %s. If its disk is not mounted, mount it. If other masters run, `xebec start` rejoins them. "+
+				"Otherwise restore a backup (`xebec reset`, then `xebec init --restore`)", storeDir(s.host))
+		}
 		// An empty cluster with the restored keys would make the nodes delete their pods.
 		if s.record.Restored && !hasStore(s.host) {
 			return errors.New("a restore or an import on this host was interrupted: run that command again")

@@ -33,6 +33,7 @@ func (m *master) components() []component.Component {
 	}
 	if m.store != nil {
 		table = append(table, m.store.Components()...)
+		table = append(table, component.Component{Name: "peers-file", Advisory: true, Run: m.keepPeers})
 	}
 	table = append(table,
 		component.Component{Name: "format", Critical: true, Run: m.format.Run},

@@ -6,7 +6,6 @@ import (
 	"math"
 	"net"
 	"net/netip"
-	"path/filepath"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -20,6 +19,10 @@ import (
 
 // openStore opens this master's member, with the etcd API on it for operators.
 func (m *master) openStore(ctx context.Context) (*member.Store, error) {
+	join, err := m.joinURLs()
+	if err != nil {
+		return nil, err
+	}
 	server, client, err := m.storeTLS()
 	if err != nil {
 		return nil, err
@@ -34,8 +37,8 @@ func (m *master) openStore(ctx context.Context) (*member.Store, error) {
 	}
 	return member.Open(ctx, member.Config{
 		Member: etcd.Config{
-			Name: m.Name, DataDir: filepath.Join(m.DataDir, "store"),
-			InitialCluster: m.InitialCluster, ClusterToken: m.ClusterToken, JoinURLs: m.Join,
+			Name: m.Name, DataDir: m.storeDir(),
+			InitialCluster: m.InitialCluster, ClusterToken: m.ClusterToken, JoinURLs: join,
 			Autopilot: true, ReplaceAfter: m.ReplaceAfter,
 			CacheBytes: 8 << 20, // the API server's watch cache already holds every object
 			PeerURLs:   []string{m.url(m.PeerPort)}, ClientURLs: []string{m.url(m.ClientPort)},

@@ -74,6 +74,10 @@ func TestWrongSettingIsReported(t *testing.T) {
 	h.Run("xebec stop && xebec stop")
 	h.Fails("xebec kubectl get configmaps")
 
+	h.Fails("rm -r /var/lib/xebec/server/store; xebec init", "data is missing")
+	h.Fails("xebec start", "data is missing", "no other master is known")
+	h.Run("xebec stop")
+
 	h.Run("mv /var/lib/xebec/server /opt/disk && ln -s /opt/disk /var/lib/xebec/server")
 	h.Run(`xebec reset --yes && test -z "$(ls /opt/disk)"`, "Secrets in backups cannot be read")
 }
