@@ -65,13 +65,9 @@ func (s *sweep) directory(dir *os.File, relative string, owned bool) error {
 	errs := []error{err}
 	for _, e := range entries {
 		name := path.Join(relative, e.Name())
-		matches := slices.ContainsFunc(s.patterns, func(pattern string) bool {
-			ok, _ := path.Match(pattern, name) // the patterns are well-formed
-			return ok
-		})
 		leadsToMatch := slices.ContainsFunc(s.patterns, func(pattern string) bool { return path.Dir(pattern) == name })
 		// Up makes no symbolic links outside the machines' own directories.
-		ours := owned || matches && e.Type() != fs.ModeSymlink
+		ours := owned || matchesAny(s.patterns, name) && e.Type() != fs.ModeSymlink
 		var err error
 		switch {
 		case e.IsDir() && (ours || leadsToMatch):
@@ -90,6 +86,13 @@ func (s *sweep) directory(dir *os.File, relative string, owned bool) error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+func matchesAny(patterns []string, name string) bool {
+	return slices.ContainsFunc(patterns, func(pattern string) bool {
+		ok, _ := path.Match(pattern, name) // the patterns are well-formed
+		return ok
+	})
 }
 
 // subdirectory sweeps a directory in parent, and removes it if that leaves it empty.

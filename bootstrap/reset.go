@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -17,7 +16,6 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/step"
 	"github.com/xebec-io/xebec/bootstrap/node"
-	"github.com/xebec-io/xebec/internal/access"
 	"github.com/xebec-io/xebec/internal/firewall"
 	"github.com/xebec-io/xebec/internal/mount"
 	"github.com/xebec-io/xebec/network"
@@ -61,6 +59,9 @@ func Reset(ctx context.Context, c ResetConfig, progress io.Writer) error {
 		fmt.Fprintln(progress, "  its copy of the cluster's data and keys; on the last master, that is the whole cluster")
 		fmt.Fprintf(progress, "  %s: without a copy of it, the Secrets in backups cannot be read\n", filepath.Join(dir, string(host.Master), "pki", certs.EncryptionFile))
 	}
+	if err := checkBackups(dir, progress); err != nil {
+		return err
+	}
 	fmt.Fprintf(progress, "If the cluster is to go on without this host, first run `xebec remove %s` on a master.\n", r.Name)
 	if err := c.Confirm(); err != nil {
 		return err
@@ -90,6 +91,21 @@ func (c ResetConfig) checkVolumes(h *host.Local, progress io.Writer) error {
 	return err
 }
 
+// checkBackups lists what Reset keeps, and returns an error if it would delete a backup archive.
+func checkBackups(dir string, progress io.Writer) error {
+	own, other, err := hostFiles(dir)
+	for _, name := range own {
+		path := filepath.Join(dir, name)
+		if archive := findArchive(path); archive != "" {
+			return fmt.Errorf("the backups in %s would be deleted: run `xebec stop`, and move them out of %s first", filepath.Dir(archive), path)
+		}
+	}
+	for _, name := range other {
+		fmt.Fprintf(progress, "It keeps %s.\n", filepath.Join(dir, name))
+	}
+	return err
+}
+
 func purgeHost(ctx context.Context, h *host.Local, deleteVolumes bool) error {
 	r := h.Record
 	if err := firewall.Remove(ctx, firewall.Master, firewall.Node); err != nil {
@@ -107,21 +123,21 @@ func purgeHost(ctx context.Context, h *host.Local, deleteVolumes bool) error {
 
 // removeHostFiles deletes the record last, so that Reset can be repeated.
 func removeHostFiles(h *host.Local) error {
-	names, err := namesIn(h.Dir)
+	own, _, err := hostFiles(h.Dir)
 	if err != nil {
 		return err
 	}
-	for _, name := range names {
-		path := filepath.Join(h.Dir, name)
-		switch {
-		case name == string(host.Master), name == string(host.Node):
-			err = removeDataDir(path)
-		case name == "services", name == "bin", name == step.StateDir, strings.HasPrefix(path, access.AdminConfig(h.Dir)), strings.HasPrefix(name, host.RecordFile+"."):
-			err = mount.RemoveAll(path)
+	for _, name := range own {
+		remove := mount.RemoveAll
+		if name == string(host.Node) {
+			remove = removeDataDir
 		}
-		if err != nil {
+		if err := remove(filepath.Join(h.Dir, name)); err != nil {
 			return err
 		}
+	}
+	if err := removeIfEmpty(h.DataDir(host.Master)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
 	}
 	if err := step.RemoveKept(h.Record.Program); err != nil {
 		return err

@@ -151,7 +151,7 @@ func (s *setup) unsetFlags() {
 }
 
 func newRecord(c HostConfig, master bool) (*host.Record, error) {
-	names, err := namesIn(c.Dir)
+	own, other, err := hostFiles(c.Dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
@@ -159,10 +159,14 @@ func newRecord(c HostConfig, master bool) (*host.Record, error) {
 		Name: c.Name, Address: c.Address, Master: master, Node: !c.NoNode, KeepDir: err == nil && c.Dir != access.DefaultDir,
 		Flags: map[host.Role]host.Flags{host.Master: {}, host.Node: {}},
 	}
-	names = slices.DeleteFunc(names, func(name string) bool {
-		return name == "lost+found" || name == scratchDir || strings.Contains(name, host.RecordFile)
+	names := slices.DeleteFunc(slices.Concat(own, other), func(name string) bool {
+		if slices.Contains(own, name) {
+			return name == scratchDir || strings.Contains(name, host.RecordFile)
+		}
+		// Backups that Reset has kept are not in the way, and a restore may be reading any file.
+		return c.Origin != nil || strings.HasPrefix(name, masterDir) || findArchive(filepath.Join(c.Dir, name)) != ""
 	})
-	if slices.Contains(names, configFile) {
+	if slices.Contains(other, configFile) {
 		return nil, fmt.Errorf("%s holds a cluster made by `xebec up`: use another host, or `xebec down`, which deletes that cluster with all its data", c.Dir)
 	} else if len(names) > 0 {
 		return nil, fmt.Errorf("%s holds other files (%s): move them away, or choose another directory with --dir", c.Dir, abridge.Names(names))
