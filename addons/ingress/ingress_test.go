@@ -141,6 +141,7 @@ func testTLS(c *cluster) {
 func testAnnotations(c *cluster) {
 	c.apply(`{apiVersion: v1, kind: Secret, metadata: {namespace: default, name: users}, stringData: {auth: "ann:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ="}}`)
 	const basic = "nginx/auth-type: basic, nginx/auth-secret: users"
+	const router = "traefik.ingress.kubernetes.io/router."
 	for i, test := range []struct {
 		annotations, path, send, want, event string
 		header                               http.Header
@@ -171,7 +172,19 @@ func testAnnotations(c *cluster) {
 		{annotations: "nginx/whitelist-source-range: nonsense", want: "503"},
 		{annotations: "nginx/auth-type: basic, nginx/auth-secret: missing", want: "503"},
 		{annotations: "nginx/auth-type: basic", want: "503"},
-		{annotations: "traefik.ingress.kubernetes.io/router.middlewares: login", want: "503"},
+		{annotations: router + "middlewares: login", want: "503"},
+		{annotations: router + "entrypoints: 'web, websecure'", want: "200"},
+		{annotations: router + "entrypoints: 'internal,websecure'", want: "308 https://"},
+		{annotations: router + "entryPoints: internal", want: "503", event: "AccessNotEnforced"},
+		{annotations: router + "tls: 'true'", want: "308 https://"},
+		{annotations: router + "tls: 'false'", want: "200"},
+		{annotations: router + "tls.certresolver: acme", want: "308 https://"},
+		{annotations: router + "tls.options: mutual", want: "503"},
+		{annotations: router + "pathmatcher: Path", want: "503"},
+		{annotations: router + "pathmatcher: PathPrefix", want: "200"},
+		{annotations: "traefik.ingress.kubernetes.io/frontend-entry-points: https", want: "503"},
+		{annotations: "traefik.frontend.entryPoints: https", want: "503"},
+		{annotations: "hub.traefik.io/access-control-policy: login", want: "503"},
 	} {
 		host := fmt.Sprint("annotated-", i)
 		o := c.ingress("default", host, host, "/"+strings.TrimPrefix(test.path, "/"), "web", test.annotations, "")
@@ -180,6 +193,13 @@ func testAnnotations(c *cluster) {
 			c.awaitEvent(o, test.event)
 		}
 	}
+
+	c.service("default", "guarded", "192.0.2.10")
+	c.ingress("default", "guarded", "guarded.test", "/", "guarded", router+"entrypoints: websecure", "")
+	c.await(get("https://guarded.test/"), "200")
+	c.apply(`{apiVersion: v1, kind: Service, metadata: {namespace: default, name: guarded,
+  annotations: {traefik.ingress.kubernetes.io/service.middlewares: login}}, spec: {clusterIP: None, ports: [{name: web, port: 80}]}}`)
+	c.await(get("https://guarded.test/"), "503")
 
 	c.service("default", "pair", "192.0.2.10", "192.0.2.11")
 	c.ingress("default", "sticky", "sticky.test", "/", "pair", "nginx/affinity: cookie", "")

@@ -147,7 +147,7 @@ func (s *Source) trim(o metav1.Object) {
 	case *corev1.Service:
 		if o.Namespace != s.namespace {
 			*o = corev1.Service{
-				ObjectMeta: metav1.ObjectMeta{Namespace: o.Namespace, Name: o.Name, ResourceVersion: o.ResourceVersion},
+				ObjectMeta: metav1.ObjectMeta{Namespace: o.Namespace, Name: o.Name, ResourceVersion: o.ResourceVersion, Annotations: translate.ServiceRestrictions(o.Annotations)},
 				Spec:       corev1.ServiceSpec{Type: o.Spec.Type, Ports: o.Spec.Ports},
 			}
 		}

@@ -29,9 +29,12 @@ var restricting = []string{
 	"auth", "source-range", "snippet", "modsecurity", "owasp", "limit-", "rate-limit", "proxy-ssl-", "ssl-ciphers", "ssl-redirect",
 	"middlewares", "tls.options", "whitelist", "allowlist", "denylist", "allow-http", "cors-allow-",
 	"allow-list", "deny-list", "blacklist", "jwt", "policies", "plugins", "permanent-redirect", "temporal-redirect",
+	"entrypoint", "pathmatcher", "access-control-policy",
+	// Traefik 1
+	"entry-point", "allowed-hosts", "ssl-temporary-redirect", "redirect-regex", "redirect.regex", "rule-type", "rule.type",
 }
 
-// annotations are the settings that ingress-nginx's annotations give.
+// annotations are the settings that the annotations of ingress-nginx and Traefik give.
 type annotations struct {
 	closed, canary, patterns, passthrough, http2 bool
 	redirectToHTTPS, forceHTTPS                  bool
@@ -62,6 +65,7 @@ func (c *compiler) annotations(all map[string]string) *annotations {
 	r.readBackend()
 	r.readAccess()
 	r.readCORS()
+	r.readTraefik()
 	for _, name := range slices.Sorted(maps.Keys(r.unread)) {
 		if isForController(name) || name == "kubernetes.io/ingress.allow-http" && r.unread[name] != "true" {
 			r.reject(name, "UnknownAnnotation", errors.New("it is not supported"))
@@ -82,12 +86,12 @@ func (c *compiler) annotations(all map[string]string) *annotations {
 
 func isForController(annotation string) bool {
 	domain, _, _ := strings.Cut(annotation, "/")
-	return strings.HasSuffix(domain, "ingress.kubernetes.io") ||
+	return strings.HasSuffix(domain, "ingress.kubernetes.io") || strings.HasPrefix(domain, "traefik.frontend.") || domain == "hub.traefik.io" ||
 		slices.Contains([]string{"nginx.org", "nginx.com", "haproxy.org", "haproxy.com", "haproxy-ingress.github.io", "konghq.com", "projectcontour.io"}, domain)
 }
 
 func (r annotationReader) reject(name, reason string, err error) {
-	if slices.ContainsFunc(restricting, func(part string) bool { return strings.Contains(name, part) }) {
+	if slices.ContainsFunc(restricting, func(part string) bool { return strings.Contains(strings.ToLower(name), part) }) {
 		r.closed = true
 		r.c.warn("AccessNotEnforced", "annotation %s may restrict access, so the Ingress answers 503 until it is corrected or removed: %v", name, err)
 		return

@@ -149,6 +149,8 @@ func (c *compiler) ingressRule(a *annotations, backend networkingv1.IngressBacke
 		c.warn("UnsupportedValue", "a backend of the form resource is not supported: use a Service")
 	} else if port, failure := c.servicePort(Key{Service, c.from.Namespace, ref.Name}, ref.Port.Name, ref.Port.Number, corev1.ProtocolTCP); failure.exists() {
 		c.warn(failure.reason, "%s", failure.message)
+	} else if service := c.get(Key{Service, c.from.Namespace, ref.Name}); ServiceRestrictions(service.GetAnnotations()) != nil {
+		c.warn("AccessNotEnforced", "Traefik's middlewares on Service %s may restrict access, so its paths answer 503 until that annotation is removed", ref.Name)
 	} else {
 		b.Service = table.Service{Namespace: c.from.Namespace, Name: ref.Name, Port: port.Name}
 		b.HTTP2 = a.http2 || speaksHTTP2(port)
