@@ -18,7 +18,7 @@ func quorumOf(masters []clusterapi.Master) quorum {
 	var q quorum
 	for _, m := range masters {
 		if !m.Learner {
-			q.Votes = q.With(m.Report != nil)
+			q.Votes = q.With(m.Report != nil && !m.Report.Withdrawn)
 		} else if m.Report != nil {
 			q.standbys = append(q.standbys, m.Name)
 		}

@@ -108,6 +108,9 @@ func writeMasters(w io.Writer, masters []clusterapi.Master) {
 			fmt.Fprintf(w, "%s: %s\n", cmp.Or(m.Name, m.Address), m.Error)
 			continue
 		}
+		if m.Report.DiskStalled != "" {
+			fmt.Fprintf(w, "%s: %s\n", m.Name, m.Report.DiskStalled)
+		}
 		if m.Report.Backup != "" {
 			fmt.Fprintf(w, "Backup: %s\n", m.Report.Backup)
 		}

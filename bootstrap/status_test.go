@@ -29,3 +29,14 @@ func TestStatusReportsBackups(t *testing.T) {
 		})
 	}
 }
+
+func TestStatusNamesAStalledDisk(t *testing.T) {
+	healthy, stalled := &clusterapi.Report{}, &clusterapi.Report{DiskStalled: "the disk is stalled", Withdrawn: true}
+	var out strings.Builder
+	writeMasters(&out, []clusterapi.Master{{ID: 1, Name: "a", Report: healthy}, {ID: 2, Name: "b", Report: stalled}, {ID: 3, Name: "c", Report: healthy}})
+	for _, want := range []string{"\nb: the disk is stalled\n", "Bring the missing masters back"} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("%q is missing in:\n%s", want, &out)
+		}
+	}
+}

@@ -35,12 +35,14 @@ type api struct {
 	tokens   *token.Issuer
 	log      *slog.Logger
 	own      func() (*kubernetes.Clientset, error) // an in-process client with all permissions
+
+	withdrawal *withdrawal
 }
 
 // openAPI builds the API server on a store and opens its port.
 func (m *master) openAPI(kv storage.KV) error {
 	c := m.Config
-	a := &api{log: c.Logger, netHTTP: c.NetHTTP}
+	a := &api{log: c.Logger, netHTTP: c.NetHTTP, withdrawal: newWithdrawal(m.stalledAlone, c.Logger)}
 	m.api = a
 	a.own = sync.OnceValues(func() (*kubernetes.Clientset, error) {
 		return kubernetes.NewForConfig(a.as("system:apiserver", authn.Masters))
@@ -115,6 +117,7 @@ func (a *api) run(ctx context.Context) error {
 		ReadHeaderTimeout: 30 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 1 << 20,
 		ErrorLog: slog.NewLogLogger(a.log.Handler(), slog.LevelDebug),
 	}
+	a.withdrawal.guard(server)
 	auditing, stopAuditing := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopAuditing()
 	audited := make(chan error, 1)

@@ -14,6 +14,10 @@ import (
 // outlasts an election in the store, which all masters notice at slightly different times.
 const preemptAfter = 3 * time.Second
 
+// handOverAfter is how long a withdrawn master keeps the API's address. It needs the address to close
+// its connections, and to tell the clients that reconnect at once to retry in a second.
+const handOverAfter = 500 * time.Millisecond
+
 func (c Config) checkAPIAddress() error {
 	switch a := c.APIAddress; {
 	case !a.IsValid():

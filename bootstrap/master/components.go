@@ -42,8 +42,12 @@ func (m *master) components() []component.Component {
 		component.Component{Name: "recovery-kit", Advisory: true, Run: m.keepRecoveryKit},
 		component.Component{Name: "memory", Advisory: true, Run: m.api.limitMemory},
 	)
+	if m.store != nil {
+		table = append(table, component.Component{Name: "withdrawal", Advisory: true, Run: m.api.withdrawal.run})
+	}
+	whileInService := m.api.withdrawal.whileInService
 	if m.APIAddress.IsValid() {
-		table = append(table, component.Component{Name: "api-address", Advisory: true, Run: m.floatAPIAddress})
+		table = append(table, component.Component{Name: "api-address", Advisory: true, Run: whileInService(m.floatAPIAddress, handOverAfter)})
 	}
 	if m.RoutePods {
 		table = append(table, component.Component{Name: "pod-routes", Run: m.routePods})
@@ -52,10 +56,10 @@ func (m *master) components() []component.Component {
 		table = append(table, component.Component{Name: "addon-scaler", Advisory: true, Run: m.scalePairs})
 		table = append(table, component.Component{Name: "ingress-starter", Advisory: true, Run: m.startIngress})
 		table = append(table, component.Component{Name: "pod-cache", Advisory: true, Run: m.api.PredecodePods})
-		table = append(table, component.Component{Name: "controllers", Run: m.runControllers, StopTimeout: leaseReleaseTimeout})
+		table = append(table, component.Component{Name: "controllers", Run: whileInService(m.runControllers, 0), StopTimeout: leaseReleaseTimeout})
 	}
 	if !m.WithoutScheduler {
-		table = append(table, component.Component{Name: "scheduler", Run: m.runScheduler, StopTimeout: leaseReleaseTimeout})
+		table = append(table, component.Component{Name: "scheduler", Run: whileInService(m.runScheduler, 0), StopTimeout: leaseReleaseTimeout})
 	}
 	return table
 }

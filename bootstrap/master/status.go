@@ -34,12 +34,17 @@ func (m *master) report(ctx context.Context) *clusterapi.Report {
 	report := &clusterapi.Report{Components: m.set.Statuses(), APIAddress: m.APIAddress, HoldsAPIAddress: m.announcer.Holds(m.APIAddress)}
 	report.Build, report.Format = m.format.Build, m.activeFormat(ctx)
 	report.PodRanges = [2]netip.Prefix{m.PodRange, m.SecondaryPodRange}
-	if err := m.api.Ready(ctx); err != nil {
+	if err := m.api.withdrawal.reason(); err != nil {
+		report.NotReady, report.Withdrawn = err.Error(), true
+	} else if err := m.api.Ready(ctx); err != nil {
 		report.NotReady = err.Error()
 	}
 	if m.store != nil {
-		s := m.store.Status()
-		report.ID, report.Leader, report.Revision = s.ID, s.Leader, int64(s.Revision)
+		s := m.store.Leadership() // Status can wait for the disk.
+		report.ID, report.Leader, report.Revision = s.ID, s.Leader, int64(m.store.Revision())
+		if err := m.store.CheckDisk(); err != nil {
+			report.DiskStalled = err.Error()
+		}
 		report.BacksUp, report.Backup = m.Backup != nil, m.store.BackupStatus()
 	}
 	return report

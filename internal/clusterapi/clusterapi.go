@@ -53,6 +53,11 @@ type Report struct {
 	Backup     string             `json:"backup,omitempty"`   // what can be restored; only the leader reports it
 	Components []component.Status `json:"components"`
 
+	DiskStalled string `json:"diskStalled,omitempty"` // what the member waits for
+	// Withdrawn tells that the master leaves clients, controllers and scheduling to the others,
+	// because of its disk.
+	Withdrawn bool `json:"withdrawn,omitempty"`
+
 	// Build and Format are zero for masters that predate `xebec upgrade`.
 	Build  release.Build `json:"build,omitzero"`
 	Format int           `json:"format,omitempty"` // the active one

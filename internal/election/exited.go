@@ -9,8 +9,9 @@ import (
 
 // Candidates knows about the other processes in an election.
 type Candidates interface {
-	// Exited reports whether the process with this identity is known not to run. It must return false
-	// for one that is merely slow or unreachable, which may still be acting as the leader.
+	// Exited reports whether the process with this identity is known not to run, or to have
+	// cancelled its call of [Run]. It must return false for one that is merely slow or unreachable,
+	// which may still be acting as the leader.
 	Exited(ctx context.Context, identity string) bool
 }
 
