@@ -40,6 +40,12 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: The disk of {{ $labels.master }} takes {{ $value | humanizeDuration }} for one sync in a hundred.
+  - alert: StoreDiskStalled
+    expr: max by (master) (xebec_store_disk_stalled{namespace=""}) == 1
+    for: 15s
+    labels: {severity: critical}
+    annotations:
+      summary: The disk of {{ $labels.master }} is stalled, or much slower than those of the other masters.
   - alert: BackupLagging
     expr: max(xebec_backup_lag_seconds{namespace=""}) > 300
     for: 1m

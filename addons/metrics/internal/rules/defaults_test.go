@@ -46,6 +46,7 @@ var faults = map[string][]string{
 	"StoreAlarm":                {`etcd_debugging_server_alarms{alarm_type="NOSPACE"} 1`},
 	"StoreNearQuota":            {`etcd_mvcc_db_total_size_in_bytes 9`, `etcd_server_quota_backend_bytes 10`},
 	"StoreDiskSlow":             {`etcd_disk_wal_fsync_duration_seconds_bucket{le="1"} 0`, `etcd_disk_wal_fsync_duration_seconds_bucket{le="+Inf"} N`},
+	"StoreDiskStalled":          {`xebec_store_disk_stalled{master="a"} 1`},
 	"BackupLagging":             {`xebec_backup_lag_seconds 400`},
 	"CertificateExpiresSoon":    {`xebec_certificate_expiration_timestamp_seconds{certificate="a"} 1000`},
 	"CertificateRenewalFailing": {`xebec_certificate_renewal_failures_total N`},
