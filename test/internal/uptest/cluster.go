@@ -40,13 +40,22 @@ type Cluster struct {
 // next to another cluster. The flags are passed to `xebec up`.
 func Start(t testing.TB, flags ...string) *Cluster {
 	t.Helper()
-	return start(t, "xt", 215, flags)
+	return start(t, "xt", firstNetwork, flags)
 }
 
 // StartSecond is Start for a test that has a cluster already.
 func StartSecond(t testing.TB, flags ...string) *Cluster {
 	t.Helper()
-	return start(t, "xu", 214, flags)
+	return start(t, "xu", secondNetwork, flags)
+}
+
+const firstNetwork, secondNetwork = 215, 214
+
+// Address returns an address of the subnet that Start will use, for its flags.
+func Address(host byte) netip.Addr { return address(firstNetwork, host) }
+
+func address(network, host byte) netip.Addr {
+	return netip.AddrFrom4([4]byte{10, network, byte(os.Getpid()), host})
 }
 
 func start(t testing.TB, prefix string, network byte, flags []string) *Cluster {
@@ -60,7 +69,7 @@ func start(t testing.TB, prefix string, network byte, flags []string) *Cluster {
 	t.Setenv("NO_PROXY", "*") // whatever leads this machine to the internet does not lead to the cluster
 	c := &Cluster{
 		TB: t, Xebec: program.Xebec(t), Name: fmt.Sprint(prefix, os.Getpid()), Dir: filepath.Join(dir, "c"), Kubeconfig: filepath.Join(dir, "kubeconfig"),
-		Subnet: netip.PrefixFrom(netip.AddrFrom4([4]byte{10, network, byte(os.Getpid()), 0}), 24), flags: flags,
+		Subnet: netip.PrefixFrom(address(network, 0), 24), flags: flags,
 	}
 	t.Cleanup(func() {
 		if t.Failed() {
