@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -13,10 +14,11 @@ import (
 type DiskFault uint8
 
 const (
-	DiskOK       DiskFault = iota
-	LogStalled             // a log write has been pending for an election timeout
-	ApplyStalled           // a committed entry has waited as long for the state machine
-	LogSlow                // log writes have been much slower than the quorum's for as long
+	DiskOK          DiskFault = iota
+	LogStalled                // a log write has been pending for an election timeout
+	ApplyStalled              // a committed entry has waited as long for the state machine
+	LogSlow                   // log writes have been much slower than the quorum's for as long
+	SnapshotStalled           // a write of an incoming snapshot has been pending for five election timeouts
 )
 
 // DiskStatus is a member's view of its own disk.
@@ -36,6 +38,8 @@ func (s DiskStatus) Err() error {
 		return fmt.Errorf("the disk is stalled or the member is overloaded: an entry has waited %v to be applied", s.Latency)
 	case LogSlow:
 		return fmt.Errorf("the disk is much slower than those of the other members: a sync of the log takes %v", s.Latency)
+	case SnapshotStalled:
+		return fmt.Errorf("the disk is stalled: a write of the leader's snapshot has been pending for %v", s.Latency)
 	}
 	return nil
 }
@@ -57,7 +61,12 @@ type diskMonitor struct {
 	slowFor   time.Duration // the time spent in consecutive writes much slower than the quorum's
 
 	awaited  uint64        // a sampled entry that is committed and durable
-	applying time.Duration // how long it has waited to be applied
+	waited   time.Duration // how long it has waited to be applied
+	applying time.Duration // the longer of that and the previous sample's wait
+
+	snapshotSteps atomic.Uint64 // counted by a snapshotReader; odd while the receiver uses the disk
+	sampledSteps  uint64        // its value at the last tick
+	receiving     time.Duration // how long it has had that odd value
 
 	peers    map[uint64]time.Duration // on the leader: the latency that each follower reported
 	quorum   time.Duration            // the quorum's latency, or noQuorum
@@ -81,6 +90,7 @@ func (d *diskMonitor) tick(c *Core) {
 	}
 	d.measureLog(c, elapsed)
 	d.measureApply(c, elapsed)
+	d.measureSnapshot(elapsed)
 	d.updateQuorum(c)
 
 	// The lower limit keeps scheduling noise between fast disks from counting.
@@ -97,6 +107,8 @@ func (d *diskMonitor) tick(c *Core) {
 		d.status = DiskStatus{Fault: LogStalled, Latency: d.writing}
 	case d.applying >= limit && !c.Restoring():
 		d.status = DiskStatus{Fault: ApplyStalled, Latency: d.applying}
+	case d.receiving >= longStall*limit: // one sync covers much data
+		d.status = DiskStatus{Fault: SnapshotStalled, Latency: d.receiving}
 	case d.slowFor >= limit:
 		d.status = DiskStatus{Fault: LogSlow, Latency: write}
 	default:
@@ -108,6 +120,9 @@ func (d *diskMonitor) tick(c *Core) {
 func (d *diskMonitor) measureLog(c *Core, elapsed time.Duration) {
 	if d.wrote {
 		d.wrote, d.lastWrite, d.writing, d.idle = false, d.writing, 0, 0
+		if d.lastWrite >= longStall*c.electionTimeout() {
+			d.slowFor = 0 // a stall has ended
+		}
 	}
 	if c.appending > 0 {
 		d.writing, d.idle = d.writing+elapsed, 0
@@ -119,10 +134,19 @@ func (d *diskMonitor) measureLog(c *Core, elapsed time.Duration) {
 // measureApply follows one entry at a time, so that a growing backlog of short applies counts too.
 func (d *diskMonitor) measureApply(c *Core, elapsed time.Duration) {
 	if c.applied.Index < d.awaited {
-		d.applying += elapsed
+		d.waited += elapsed
+		d.applying = max(d.applying, d.waited)
 		return
 	}
-	d.awaited, d.applying = c.applying, 0
+	d.awaited, d.waited, d.applying = c.applying, 0, d.waited
+}
+
+func (d *diskMonitor) measureSnapshot(elapsed time.Duration) {
+	if steps := d.snapshotSteps.Load(); steps == d.sampledSteps && steps%2 == 1 {
+		d.receiving += elapsed
+	} else {
+		d.sampledSteps, d.receiving = steps, 0
+	}
 }
 
 func (d *diskMonitor) updateQuorum(c *Core) {
@@ -151,10 +175,11 @@ func (d *diskMonitor) updateQuorum(c *Core) {
 // latency is what this member reports. A completed write counts only briefly: after a stall of all
 // disks, the members that have recovered must be seen as healthy even if nothing is written.
 func (d *diskMonitor) latency(c *Core) time.Duration {
+	pending := max(d.writing, d.applying, d.receiving)
 	if d.idle > c.electionTimeout() {
-		return d.applying
+		return pending
 	}
-	return max(d.writing, d.lastWrite, d.applying)
+	return max(pending, d.lastWrite)
 }
 
 // outpaces reports whether the quorum is clearly faster than a member with the given latency, and

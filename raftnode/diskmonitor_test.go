@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"io"
 	"testing"
 
 	"github.com/cockroachdb/datadriven"
@@ -144,5 +145,55 @@ func TestStalledQueueIsBounded(t *testing.T) {
 	l.pass(300, 0, never, never)
 	if now := len(l.members[2].appends); now != before {
 		t.Errorf("the queue of appends grew from %d to %d", before, now)
+	}
+}
+
+func TestStalledSnapshot(t *testing.T) {
+	l := newTimedLab(t)
+	n := &Node{core: l.members[2].Core, incoming: make(chan struct{}, 1)}
+	n.status.Store(new(Status))
+	n.cfg.Snapshots = receiver{receive: func(r io.Reader) {
+		r.Read(nil)
+		l.pass(300, 0, 0, 0)
+		l.want(1, DiskOK, DiskOK, SnapshotStalled)
+		if !l.members[0].Status().Peers[3].Stalled {
+			t.Error("the leader does not know of the stall")
+		}
+	}}
+	slowLink := readerFunc(func() {
+		l.pass(300, 0, 0, 0)
+		l.want(1, DiskOK, DiskOK, DiskOK)
+	})
+	if err := (handler{n}).ReceiveSnapshot(t.Context(), nil, slowLink); err != io.ErrUnexpectedEOF {
+		t.Fatal(err)
+	}
+	l.pass(1, 0, 0, 0)
+	l.want(1, DiskOK, DiskOK, DiskOK)
+}
+
+type receiver struct {
+	Snapshots
+	receive func(io.Reader)
+}
+
+func (r receiver) Receive(stream io.Reader) (SnapshotMeta, error) {
+	r.receive(stream)
+	return SnapshotMeta{}, io.ErrUnexpectedEOF
+}
+
+type readerFunc func()
+
+func (f readerFunc) Read([]byte) (int, error) { f(); return 0, io.EOF }
+
+// A state machine that is always 2 s behind never seems to have recovered.
+func TestSteadyApplyLag(t *testing.T) {
+	c := newTimedLab(t).members[2].Core
+	for tick := range 500 {
+		c.applied.Index++
+		c.applying = c.applied.Index + 100
+		c.disk.tick(c)
+		if tick > 50 && c.disk.status.Fault != ApplyStalled {
+			t.Fatalf("tick %d: %+v", tick, c.disk.status)
+		}
 	}
 }

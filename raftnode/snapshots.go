@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync/atomic"
 
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
@@ -90,7 +91,10 @@ func (h handler) ReceiveSnapshot(ctx context.Context, offer *raftpb.Message, r i
 	default:
 		return errors.New("another snapshot is being received")
 	}
-	meta, err := h.cfg.Snapshots.Receive(r)
+	steps := &h.core.disk.snapshotSteps // atomic, so this needs no step
+	steps.Add(1)
+	meta, err := h.cfg.Snapshots.Receive(snapshotReader{r, steps})
+	steps.Add(1)
 	if err == nil && meta.Index != offer.GetSnapshot().GetMetadata().GetIndex() {
 		err = fmt.Errorf("the snapshot of entry %d was offered as %d", meta.Index, offer.GetSnapshot().GetMetadata().GetIndex())
 	}
@@ -110,6 +114,19 @@ func (h handler) ReceiveSnapshot(ctx context.Context, offer *raftpb.Message, r i
 		return nil
 	})
 	return nil
+}
+
+// snapshotReader counts a step before and after each read. That tells the diskMonitor a wait for the
+// network from a wait for the disk.
+type snapshotReader struct {
+	stream io.Reader
+	steps  *atomic.Uint64
+}
+
+func (r snapshotReader) Read(b []byte) (int, error) {
+	r.steps.Add(1)
+	defer r.steps.Add(1)
+	return r.stream.Read(b)
 }
 
 // restore restores the state machine from a snapshot that raft has accepted and the log has already

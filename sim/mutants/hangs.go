@@ -21,7 +21,7 @@ var hangMutants = []mutant{
 	{
 		name: "a state machine that hangs is not noticed",
 		file: "raftnode/diskmonitor.go",
-		old:  "d.applying += elapsed",
+		old:  "d.waited += elapsed",
 		new:  "",
 		by:   hangSeeds,
 	},
@@ -82,6 +82,13 @@ var hangMutants = []mutant{
 		by:   test("raftnode", "TestStalledQueueIsBounded"),
 	},
 	{
+		name: "a stall during the receipt of a snapshot is not noticed",
+		file: "raftnode/diskmonitor.go",
+		old:  "d.receiving += elapsed",
+		new:  "",
+		by:   test("raftnode", "TestStalledSnapshot"),
+	},
+	{
 		name: "a stalled disk is not logged",
 		file: "raftnode/combiner.go",
 		old:  "n.logDisk(s.Disk)",
@@ -91,7 +98,7 @@ var hangMutants = []mutant{
 	{
 		name: "a stalled member counts toward the quorum after a removal",
 		file: "etcd/members.go",
-		old:  "!status.Peers[id].Stalled",
+		old:  "!peer.Stalled",
 		new:  "true",
 		by:   test("etcd/rpc", "TestStalledLeader"),
 	},
