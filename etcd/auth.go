@@ -166,6 +166,9 @@ func (m *Member) caller(ctx context.Context) (auth.Caller, *auth.State, error) {
 	signer := m.access.signer
 	token, index, _ := auth.Issued(c.Token)
 	if signer == nil && index > m.store.Applied() { // issued by another member and not applied here yet
+		if m.LeftBehind() {
+			return auth.Caller{}, nil, kv.ErrTimeout // as Sync would, much later
+		}
 		if err := m.Sync(ctx); err != nil {
 			return auth.Caller{}, nil, err
 		}

@@ -311,7 +311,7 @@ func (m *Member) MoveLeader(ctx context.Context, to uint64) error {
 		return ErrNotLeader
 	}
 	members := m.Members()
-	if target := members.Find(to); target == nil || target.Learner {
+	if target := members.Find(to); target == nil || target.Learner || m.node.Status().Peers[to].Stalled {
 		return ErrBadTransferee
 	}
 	if to == m.id.Member {
@@ -350,6 +350,18 @@ func (m *Member) Leadership() raftnode.Status { return m.node.Status() }
 // CheckDisk returns an error while this member's disk is stalled or much slower than its peers'.
 // It is cheap and does not touch the disk.
 func (m *Member) CheckDisk() error { return m.node.Status().Disk.Err() }
+
+// catchUpRounds is the number of election timeouts for which clients wait for a state machine that
+// lags, as it does after a restart.
+const catchUpRounds = 5
+
+// LeftBehind reports whether this member cannot apply entries while a quorum of others can, so that
+// its clients should move. A member whose disk is only slow still serves them.
+func (m *Member) LeftBehind() bool {
+	disk := m.node.Status().Disk
+	return disk.Outpaced && disk.Fault != raftnode.LogSlow &&
+		(disk.Fault != raftnode.ApplyStalled || disk.Latency >= catchUpRounds*m.cfg.electionTimeout())
+}
 
 // Learner reports whether this member is a learner, that is, a non-voting member.
 func (m *Member) Learner() bool {

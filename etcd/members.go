@@ -193,7 +193,8 @@ func (m *Member) checkChange(c membershipChange) (raftnode.ConfChange, error) {
 		return raftnode.ConfChange{}, ErrNotLeader
 	}
 	active := func(id uint64) bool {
-		return id == m.id.Member || m.answers(status, id) && !status.Peers[id].Stalled && m.peers.ConnectedFor(id) >= m.cfg.StableTime
+		peer := status.Peers[id]
+		return id == m.id.Member || m.answers(status, id) && !peer.Stalled && !peer.Snapshot && m.peers.ConnectedFor(id) >= m.cfg.StableTime
 	}
 	allowed := func(err error) error {
 		if c.Force && (errors.Is(err, membership.ErrNotEnoughStarted) || errors.Is(err, membership.ErrUnhealthy)) {

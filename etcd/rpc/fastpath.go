@@ -86,7 +86,7 @@ func patience(c *wire.Call) time.Duration {
 func (s *Server) plain(c *wire.Call) bool {
 	return !s.cfg.Member.AuthEnabled() && c.Metadata(rpctypes.TokenFieldNameGRPC) == "" && c.Metadata(rpctypes.TokenFieldNameSwagger) == "" &&
 		(c.Metadata(rpctypes.MetadataRequireLeaderKey) == "" || s.cfg.Member.Leadership().Leader != 0) && !s.cfg.Member.Learner() &&
-		!leftBehind(s.cfg.Member)
+		!s.cfg.Member.LeftBehind()
 }
 
 // fastHeader returns the response header in the form that package message encodes.

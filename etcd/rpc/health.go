@@ -45,7 +45,7 @@ func readLinear(ctx context.Context, m *etcd.Member) error {
 
 // read performs a Range, as a client would.
 func read(ctx context.Context, m *etcd.Member, serializable bool) error {
-	if !serializable && leftBehind(m) {
+	if !serializable && m.LeftBehind() {
 		return errDiskStalled
 	}
 	_, err := m.Range(ctx, &kv.RangeRequest{Span: kv.Span{Key: []byte("health")}, CountOnly: true, Serializable: serializable})

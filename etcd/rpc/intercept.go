@@ -51,7 +51,7 @@ func (s *Server) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo,
 	if s.cfg.Member.Learner() && !learnerServes(req) {
 		return nil, rpctypes.ErrGRPCNotSupportedForLearner
 	}
-	if leftBehind(s.cfg.Member) && !servedWithoutLog(req) {
+	if s.cfg.Member.LeftBehind() && !servedWithoutLog(req) {
 		return nil, errDiskStalled
 	}
 	if _, err := s.checkMetadata(ctx); err != nil {
@@ -60,6 +60,9 @@ func (s *Server) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo,
 	ctx = auth.WithCredentials(ctx, s.credentials(ctx))
 	if err := s.permit(ctx, info.FullMethod, req); err != nil {
 		return nil, err
+	}
+	if waits[info.FullMethod] {
+		return s.waitUnlessStalled(ctx, req, handler)
 	}
 	return handler(ctx, req)
 }
@@ -82,7 +85,7 @@ func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerIn
 		return rpctypes.ErrGRPCNotSupportedForLearner
 	}
 	needsLog := followsLog[info.FullMethod]
-	if needsLog && leftBehind(s.cfg.Member) {
+	if needsLog && s.cfg.Member.LeftBehind() {
 		return errDiskStalled
 	}
 	needsLeader, err := s.checkMetadata(ss.Context())
@@ -133,8 +136,10 @@ func (s *Server) watchLeader(ctx context.Context) error {
 			return nil
 		case <-tick.C:
 		}
-		if leftBehind(s.cfg.Member) {
-			s.streams.end(errDiskStalled, func(st *stream) bool { return st.needsLog })
+		if s.cfg.Member.LeftBehind() {
+			needsLog := func(st *stream) bool { return st.needsLog }
+			s.streams.end(errDiskStalled, needsLog)
+			s.waiters.end(errDiskStalled, needsLog)
 		}
 		if s.cfg.Member.Leadership().Leader != 0 {
 			rounds = 0

@@ -93,6 +93,7 @@ const (
 type Server struct {
 	cfg     Config
 	streams streams
+	waiters streams // the calls that wait for a lock or an election
 	metrics *metrics
 	slow    chan slowCall // to be logged
 

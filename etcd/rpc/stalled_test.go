@@ -58,6 +58,15 @@ func TestStalledLeader(t *testing.T) {
 	ok(err)
 	watch, err := pb.NewWatchClient(stalled.ActiveConnection()).Watch(ctx)
 	ok(err)
+	_, err = healthy.Put(ctx, "lock/holder", "")
+	ok(err)
+	queue := healthy.Watch(ctx, "lock/", clientv3.WithPrefix(), clientv3.WithCreatedNotify())
+	<-queue
+	lock, err := http.NewRequestWithContext(ctx, "POST", "http://"+members[i].Address+"/v3/lock/lock", strings.NewReader(`{"name": "bG9jaw=="}`))
+	ok(err)
+	go http.DefaultClient.Do(lock)
+	<-queue
+	ok(members[i].Sync(ctx))
 
 	disks[i].Lock()
 	defer disks[i].Unlock()
@@ -74,6 +83,9 @@ func TestStalledLeader(t *testing.T) {
 		if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "disk of this member is stalled") {
 			t.Fatalf("got %v, want a refusal", err)
 		}
+	}
+	if left := <-queue; len(left.Events) != 1 || left.Events[0].Type != clientv3.EventTypeDelete {
+		t.Fatalf("the waiter did not leave the lock's queue: %+v", left)
 	}
 	_, err = stalled.KeepAliveOnce(ctx, lease.ID)
 	ok(err)
