@@ -57,6 +57,11 @@ test-hosts: build
 	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test ./test/hosts -count=1 -v -timeout 1h -hosts.nodes=2 -hosts.outage=50s -hosts.rounds=20
 	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test ./test/hosts -count=1 -v -timeout 1h -hosts.nodes=2 -hosts.outage=50s -hosts.masters=5 -run TestCluster
 
+.PHONY: test-hangs
+test-hangs: ## each master's disk frozen, then all connections dropped, under writes and rollouts; takes HANG=60s (root, nft, ss, mkfs.ext4)
+test-hangs: build
+	XEBEC_PROGRAM=$(CURDIR)/bin/xebec $(GO) test ./test/up -count=1 -v -timeout 1h -run TestHangs -up.hang=$(or $(HANG),60s)
+
 .PHONY: test-keys
 test-keys: ## all rotations under load, restores from a directory and from S3, and imports from a stock kube-apiserver (root)
 test-keys: build
@@ -213,7 +218,7 @@ bench-node: build
 		-node.peers=$(CURDIR)/bin -node.pairs=$(or $(PAIRS),5) -node.results=$(CURDIR)/bench/results
 
 sim: ## 200 seeds of the simulated store
-	cd sim && $(GO) test -run TestSeeds -count=1 -timeout 2h -sim.seeds=200
+	cd sim && $(GO) test -run 'TestSeeds|TestHangs' -count=1 -timeout 2h -sim.seeds=200 -sim.hangs=200
 
 sim-membership: ## 1,000 random changes of its members, by people and by the autopilot, under faults
 	cd sim && $(GO) test -run TestSeeds -count=1 -timeout 2h -sim.members -sim.seeds=0 -sim.sequences=1000
@@ -234,7 +239,7 @@ fuzz: ## every fuzzer, one after the other, for an hour each, or FUZZ=1m
 	@grep -r '^func Fuzz' --include='*_test.go' . | sed 's,^\(.*\)/[^/]*:func \(Fuzz[A-Za-z]*\).*,\1 \2,' | sort | while read -r package target; do \
 		echo "== $$package $$target"; $(GO) test $$package -run '^$$' -fuzz "^$$target$$" -fuzztime $(FUZZ) || exit 1; done
 
-mutants: ## break the store in some 70 places, one after the other, and list what no test notices; some 20 minutes
+mutants: ## break the store in some 90 places, one after the other, and list what no test notices; some 20 minutes
 	$(GO) run ./sim/mutants
 
 upstream: ## a stock kube-apiserver on the store, etcd's own end-to-end tests, and etcd's configurations: half an hour
