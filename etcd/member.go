@@ -356,11 +356,13 @@ func (m *Member) CheckDisk() error { return m.node.Status().Disk.Err() }
 const catchUpRounds = 5
 
 // LeftBehind reports whether this member cannot apply entries while a quorum of others can, so that
-// its clients should move. A member whose disk is only slow still serves them.
+// its clients should move. A member whose syncs take less than an election timeout still serves them.
 func (m *Member) LeftBehind() bool {
-	disk := m.node.Status().Disk
-	return disk.Outpaced && disk.Fault != raftnode.LogSlow &&
-		(disk.Fault != raftnode.ApplyStalled || disk.Latency >= catchUpRounds*m.cfg.electionTimeout())
+	disk, limit := m.node.Status().Disk, m.cfg.electionTimeout()
+	if disk.Fault == raftnode.ApplyStalled {
+		limit *= catchUpRounds
+	}
+	return disk.Outpaced && disk.Latency >= limit
 }
 
 // Learner reports whether this member is a learner, that is, a non-voting member.

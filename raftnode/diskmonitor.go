@@ -120,7 +120,7 @@ func (d *diskMonitor) tick(c *Core) {
 func (d *diskMonitor) measureLog(c *Core, elapsed time.Duration) {
 	if d.wrote {
 		d.wrote, d.lastWrite, d.writing, d.idle = false, d.writing, 0, 0
-		if d.lastWrite >= longStall*c.electionTimeout() {
+		if d.lastWrite >= c.electionTimeout() && c.appending == 0 {
 			d.slowFor = 0 // a stall has ended
 		}
 	}

@@ -131,8 +131,8 @@ func (w *withdrawal) whileInService(run func(context.Context) error, delay time.
 
 // stalledAlone returns the error of this master's disk if the other masters can work without it.
 func (m *master) stalledAlone() error {
-	if disk := m.store.Leadership().Disk; disk.Outpaced {
-		return disk.Err()
+	if m.store.LeftBehind() {
+		return m.store.CheckDisk()
 	}
 	return nil
 }
