@@ -6,7 +6,8 @@
 // one still gets no acknowledgement. On a LAN that takes 3 to 5 seconds.
 //
 // A TCP_USER_TIMEOUT or an HTTP/2 ping of that length would also end connections over a slow link,
-// during an outage, or to a peer that is too busy to read. This package leaves those open.
+// during an outage, or to a peer that is too busy to read. This package leaves those open. When a
+// long outage ends, it may close a connection whose next retransmission is still far off.
 package deadconn
 
 import (
