@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
 	"net/http"
 	"strings"
@@ -69,7 +70,8 @@ func (w *withdrawal) run(ctx context.Context) error {
 			continue
 		}
 		w.endService(fmt.Errorf("this master has withdrawn from service: %w", err))
-		for conn := range w.conns.Range {
+		// The list is copied first, because clients reconnect at once and must get their response.
+		for conn := range maps.Collect(w.conns.Range) {
 			conn.(*tls.Conn).NetConn().Close() // Closing the TLS connection can block.
 		}
 		w.log.Warn("master withdrew from service until its disk recovers", "err", err)
