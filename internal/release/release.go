@@ -2,7 +2,7 @@
 package release
 
 // Version of this binary, in Kubernetes' version format; releases set it with -ldflags.
-var Version = "v0.1.0"
+var Version = "v0.2.0"
 
 // Kubernetes is the version of the API that is served.
 const Kubernetes = "v1.37.2"

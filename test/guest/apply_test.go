@@ -64,7 +64,7 @@ func TestApplyAndUpgrade(t *testing.T) {
 	g.check(workstation("", "support-bundle", "--output", filepath.Join(g.dir, "bundle.tar.gz")))
 }
 
-const nextVersion = "v0.2.0"
+const nextVersion = "v0.3.0"
 
 func (g *guest) writeClusterFile() string {
 	host, port, err := net.SplitHostPort(g.sshAddress)

@@ -106,7 +106,7 @@ func TestAddon(t *testing.T) {
 	t.Log(must(c.client.Query(t.Context(), "", `count by (job) ({job!=""})`, time.Time{})), "MB:", c.megabytes())
 	c.awaitText(c.Status, "No alert is firing.")
 
-	c.Kubectl("apply", "-f", "testdata/shop.yaml")
+	c.Apply("testdata/shop.yaml")
 	c.await(`queue_length{namespace="shop"} == 30`)
 	c.awaitText(c.Status, "The queue has 30 jobs.")
 	for _, name := range []string{"by-pods", "by-object", "by-external"} {

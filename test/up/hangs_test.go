@@ -44,7 +44,7 @@ func TestHangs(t *testing.T) {
 	for _, name := range masters {
 		c.moveToOwnDisk(name)
 	}
-	c.Kubectl("apply", "-f", "testdata/web.yaml")
+	c.Apply("testdata/web.yaml")
 	c.Kubectl("rollout", "status", "deployment/web", "--timeout", uptest.Limit.String())
 	// The clients have no timeouts and no pings, so the cluster must end a request that hangs.
 	t.Setenv("HTTP2_READ_IDLE_TIMEOUT_SECONDS", "0")

@@ -28,7 +28,7 @@ type cluster struct{ *uptest.Cluster }
 
 func TestCluster(t *testing.T) {
 	c := &cluster{uptest.Start(t, "--ip-families", clusterFamilies())}
-	c.Kubectl("apply", "-f", "testdata/web.yaml")
+	c.Apply("testdata/web.yaml")
 	c.Kubectl("rollout", "status", "deployment/web", "--timeout", uptest.Limit.String())
 
 	t.Run("families", func(t *testing.T) { (&cluster{c.In(t)}).testFamilies() })

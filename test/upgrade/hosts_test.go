@@ -131,7 +131,7 @@ func (c *cluster) working(s *hosttest.Site) string {
 // This cluster has a single master and all add-ons, and the new program has the next minor version.
 func TestOverAPI(t *testing.T) {
 	c := newCluster(t)
-	next := c.build("../../cmd/xebec", "-X github.com/xebec-io/xebec/internal/release.Version=v0.2.0")
+	next := c.build("../../cmd/xebec", "-X github.com/xebec-io/xebec/internal/release.Version=v0.3.0")
 	s, _ := c.setUpHosts(c.xebec, 1, 2)
 	upgrade := []string{"upgrade", "--kubeconfig", c.kubeconfig, "--yes", patient}
 

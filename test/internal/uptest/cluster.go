@@ -19,6 +19,7 @@ import (
 
 	"github.com/xebec-io/xebec/internal/machine"
 	"github.com/xebec-io/xebec/internal/namespacetest"
+	"github.com/xebec-io/xebec/internal/release"
 	"github.com/xebec-io/xebec/test/program"
 )
 
@@ -232,4 +233,18 @@ func (c *Cluster) PowerOff(name string) {
 		}
 		return nil
 	})
+}
+
+// Apply applies a file of manifests, in which XEBEC_IMAGE stands for the program's own image.
+func (c *Cluster) Apply(file string) {
+	c.Helper()
+	text, err := os.ReadFile(file)
+	if err != nil {
+		c.Fatal(err)
+	}
+	cmd := exec.Command(c.Xebec, "kubectl", "--kubeconfig", c.Kubeconfig, "apply", "-f", "-")
+	cmd.Stdin = strings.NewReader(strings.ReplaceAll(string(text), "XEBEC_IMAGE", release.Image()))
+	if out, err := cmd.CombinedOutput(); err != nil {
+		c.Fatalf("apply %s: %v\n%s", file, err, out)
+	}
 }

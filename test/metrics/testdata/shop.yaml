@@ -42,7 +42,7 @@ spec:
     spec:
       containers:
       - name: hello
-        image: xebec.io/xebec:v0.1.0
+        image: XEBEC_IMAGE
         args: [hello]
         env:
         - {name: GREETING, value: "queue_length{service=\"queue\"} 30\n#"} # the rest of the response is a comment
@@ -68,7 +68,7 @@ spec:
     spec:
       containers:
       - name: hello
-        image: xebec.io/xebec:v0.1.0
+        image: XEBEC_IMAGE
         args: [hello]
 ---
 apiVersion: autoscaling/v2
@@ -96,7 +96,7 @@ spec:
     spec:
       containers:
       - name: hello
-        image: xebec.io/xebec:v0.1.0
+        image: XEBEC_IMAGE
         args: [hello]
 ---
 apiVersion: autoscaling/v2

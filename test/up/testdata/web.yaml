@@ -25,7 +25,7 @@ spec:
       - {key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 0}
       containers:
       - name: web
-        image: xebec.io/xebec:v0.1.0
+        image: XEBEC_IMAGE
         args: [hello]
         envFrom:
         - configMapRef: {name: web}
