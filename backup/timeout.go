@@ -19,6 +19,9 @@ const (
 	transferTimeout = 24 * time.Hour
 	// maxCalls bounds the calls in progress, including abandoned ones that have not returned.
 	maxCalls = 64
+	// slotTimeout bounds the wait for one of those to return. A closed download returns in the
+	// background, so a quick reader can reach maxCalls on a healthy target.
+	slotTimeout = 30 * time.Second
 )
 
 var (
@@ -75,7 +78,10 @@ func (t *timeoutTarget) start(c *call, f func() error, done func(error)) {
 	}
 	select {
 	case t.calls <- struct{}{}:
-	default:
+	case <-c.ctx.Done():
+		done(context.Cause(c.ctx))
+		return
+	case <-time.After(slotTimeout):
 		done(errTooMany)
 		return
 	}
