@@ -14,7 +14,8 @@ import (
 	"github.com/xebec-io/xebec/internal/sudo"
 )
 
-// releasedCommandsFile lists the commands and flags of the release that test/compat names.
+// releasedCommandsFile lists the commands and flags of the latest release, which has those of all
+// earlier ones.
 const releasedCommandsFile = "testdata/released-commands.txt"
 
 var recordRelease = flag.Bool("record-release", false, "rewrite "+releasedCommandsFile+"; only for a new release")

@@ -1,6 +1,4 @@
-// Package certificates tests renewal on a running cluster. The long form is:
-//
-//	go test ./test/certificates -v -timeout 30m -args -lifetime 2m -duration 15m -masters 3
+// Package certificates tests renewal on a running cluster. The long form is `make test-certificates`.
 package certificates
 
 import (
@@ -11,7 +9,6 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -24,9 +21,8 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/xebec-io/xebec/internal/machine"
-	"github.com/xebec-io/xebec/internal/namespacetest"
 	"github.com/xebec-io/xebec/internal/pki"
-	"github.com/xebec-io/xebec/test/program"
+	"github.com/xebec-io/xebec/test/internal/uptest"
 )
 
 var (
@@ -36,25 +32,9 @@ var (
 )
 
 type cluster struct {
-	*testing.T
-	xebec, dir, network string
-	admin               []byte // admin.conf as it was when api was made
-	api                 *kubernetes.Clientset
-}
-
-func up(t *testing.T) *cluster {
-	namespacetest.Need(t)
-	t.Setenv("NO_PROXY", "*")
-	dir, err := os.MkdirTemp("", "xebec") // short, for the paths of sockets
-	c := &cluster{T: t, xebec: program.Xebec(t), dir: filepath.Join(dir, "c"), network: fmt.Sprintf("10.219.%d.", byte(os.Getpid()))}
-	c.must(err)
-	t.Cleanup(func() {
-		c.run("down")
-		c.must(os.RemoveAll(dir))
-	})
-	c.run("up", "--isolated", "--name", fmt.Sprint("xc", os.Getpid()), "--subnet", c.network+"0/24", "--kubeconfig", filepath.Join(dir, "kubeconfig"),
-		"--masters", fmt.Sprint(*masters), "--nodes", "1", "--example=false", "--certificate-lifetime", lifetime.String())
-	return c
+	*uptest.Cluster
+	admin []byte // admin.conf as it was when api was made
+	api   *kubernetes.Clientset
 }
 
 func (c *cluster) must(err error) {
@@ -66,18 +46,12 @@ func (c *cluster) must(err error) {
 
 func (c *cluster) run(args ...string) string {
 	c.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
-	defer cancel()
-	out, err := exec.CommandContext(ctx, c.xebec, append(args, "--dir", c.dir)...).CombinedOutput()
-	if err != nil {
-		c.Fatalf("xebec %v: %v\n%s", args, err, out)
-	}
-	return string(out)
+	return c.Run(append(args, "--dir", c.Dir)...)
 }
 
 // client follows admin.conf, as a series of kubectl commands does.
 func (c *cluster) client() *kubernetes.Clientset {
-	text, err := os.ReadFile(filepath.Join(c.dir, "admin.conf"))
+	text, err := os.ReadFile(filepath.Join(c.Dir, "admin.conf"))
 	c.must(err)
 	if !bytes.Equal(text, c.admin) {
 		config, err := clientcmd.RESTConfigFromKubeConfig(text)
@@ -105,15 +79,15 @@ func (c *cluster) round(n int) error {
 }
 
 func (c *cluster) dialStore(host int) error {
-	own, err := pki.ReadTLS(filepath.Join(c.dir, "pki"), "store-client")
+	own, err := pki.ReadTLS(filepath.Join(c.Dir, "pki"), "store-client")
 	c.must(err)
-	pool, err := pki.ReadPool(filepath.Join(c.dir, "pki", "store-ca.crt"))
+	pool, err := pki.ReadPool(filepath.Join(c.Dir, "pki", "store-ca.crt"))
 	c.must(err)
 	ctx, cancel := context.WithTimeout(c.Context(), time.Minute)
 	defer cancel()
 	// In TLS 1.2 the handshake also fails if the server rejects the client's certificate.
 	dialer := tls.Dialer{Config: &tls.Config{Certificates: []tls.Certificate{own}, RootCAs: pool, MaxVersion: tls.VersionTLS12}}
-	conn, err := dialer.DialContext(ctx, "tcp", fmt.Sprint(c.network, host, ":2379"))
+	conn, err := dialer.DialContext(ctx, "tcp", fmt.Sprint(c.Subnet.Host(byte(host)), ":2379"))
 	if err != nil {
 		return err
 	}
@@ -122,7 +96,7 @@ func (c *cluster) dialStore(host int) error {
 
 // logs returns the log of each host.
 func (c *cluster) logs() map[string]string {
-	files, err := filepath.Glob(filepath.Join(c.dir, "*-[0-9]", machine.LogFile))
+	files, err := filepath.Glob(filepath.Join(c.Dir, "*-[0-9]", machine.LogFile))
 	c.must(err)
 	logs := map[string]string{}
 	for _, file := range files {
@@ -141,7 +115,7 @@ func (c *cluster) startTimes() (times []string) {
 		c.must(err)
 		path := "/api/v1/nodes/node-1/proxy/metrics"
 		if i > 0 {
-			config.Host, path = fmt.Sprint("https://", c.network, 10+i, ":6443"), "/metrics"
+			config.Host, path = fmt.Sprint("https://", c.Subnet.Host(byte(10+i)), ":6443"), "/metrics"
 		}
 		text, err := kubernetes.NewForConfigOrDie(config).RESTClient().Get().AbsPath(path).DoRaw(c.Context())
 		c.must(err)
@@ -155,7 +129,7 @@ func (c *cluster) startTimes() (times []string) {
 }
 
 func TestRenewalUnderLoad(t *testing.T) {
-	c := up(t)
+	c := &cluster{Cluster: uptest.Start(t, "--masters", fmt.Sprint(*masters), "--nodes", "1", "--certificate-lifetime", lifetime.String())}
 	_, err := c.client().CoreV1().ConfigMaps("default").Create(t.Context(), &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: "load"}}, metav1.CreateOptions{})
 	c.must(err)
 	started, before := c.startTimes(), c.logs()

@@ -1,6 +1,6 @@
-// Package compat checks that what the last release offered still works.
+// Package compat checks that what the releases offered still works.
 //
-// The release is taken from the repository's history, so nothing here has to be regenerated and no
+// They are taken from the repository's history, so nothing here has to be regenerated and no
 // certificate in a fixture can expire. `make check` runs the tests with the build tag compat, which
 // compare the exported Go API and the metric names. `make test` runs the others, which have the
 // released program write data and the current one read it. Commands and flags are compared in
@@ -8,7 +8,7 @@
 package compat
 
 import (
-	"os"
+	"flag"
 	"os/exec"
 	"strings"
 	"testing"
@@ -19,11 +19,15 @@ import (
 // checkout is the top of the current source tree.
 const checkout = "../.."
 
-func releasedProgram(t *testing.T) string { return releasetest.Program(t, releasetest.Released) }
+var all = flag.Bool("compat.all", false, "open the data of every release, not only that of the latest")
 
-func exists(path string) bool {
-	_, err := os.Stat(path)
-	return err == nil
+// releases returns those whose data is tested. An old one has other versions of its dependencies, so
+// that its first build takes as long as that of the current program.
+func releases() []string {
+	if *all {
+		return releasetest.All
+	}
+	return []string{releasetest.Latest}
 }
 
 // run runs a program and returns its output.

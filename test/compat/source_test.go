@@ -15,8 +15,14 @@ import (
 )
 
 func TestSource(t *testing.T) {
-	released, current := load(t, releasetest.Source(t, releasetest.Released)), load(t, checkout)
+	current := load(t, checkout)
+	releasetest.Each(t, releasetest.All, func(t *testing.T, commit string) {
+		compareSource(t, load(t, releasetest.Source(t, commit)), current)
+	})
+	t.Run("reference", func(t *testing.T) { checkMetricsReference(t, current) })
+}
 
+func compareSource(t *testing.T, released, current []*packages.Package) {
 	t.Run("Go API", func(t *testing.T) {
 		for _, change := range incompatibleChanges(released, current) {
 			t.Error(change)
@@ -39,8 +45,6 @@ func TestSource(t *testing.T) {
 		}
 		t.Logf("%d released metrics, %d now", len(before), len(after))
 	})
-
-	t.Run("reference", func(t *testing.T) { checkMetricsReference(t, current) })
 }
 
 // load parses and type-checks all packages of the module in dir.

@@ -18,6 +18,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/xebec-io/xebec/internal/porttest"
+	"github.com/xebec-io/xebec/test/internal/releasetest"
 	"github.com/xebec-io/xebec/test/program"
 )
 
@@ -25,8 +26,10 @@ const password = "secret"
 
 // The released program writes a store directory, a snapshot and a backup archive. The current one
 // must find the same keys, history, leases and permissions in each.
-func TestStoreData(t *testing.T) {
-	current, released := program.Xebec(t), releasedProgram(t)
+func TestStoreData(t *testing.T) { releasetest.Each(t, releases(), testStoreData) }
+
+func testStoreData(t *testing.T, commit string) {
+	current, released := program.Xebec(t), releasetest.Program(t, commit)
 	dir := t.TempDir()
 	data, snapshot, archive := filepath.Join(dir, "data"), filepath.Join(dir, "snapshot.db"), filepath.Join(dir, "archive")
 	peerURL := "http://" + porttest.Reserve(t)

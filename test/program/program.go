@@ -15,6 +15,11 @@ const Variable = "XEBEC_PROGRAM"
 func Xebec(t testing.TB) string {
 	t.Helper()
 	if path := os.Getenv(Variable); path != "" {
+		// `go test` notes the files that a test looks at, so this also voids its cached result when
+		// the program changes.
+		if _, err := os.Stat(path); err != nil {
+			t.Fatalf("%s: %v; run `make build`", Variable, err)
+		}
 		return path
 	}
 	path := filepath.Join(t.TempDir(), "xebec")

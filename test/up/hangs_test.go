@@ -36,10 +36,11 @@ var hangTime = flag.Duration("up.hang", 0, "least duration of each fault in Test
 // and rollouts go on during each fault, no node turns NotReady and no container restarts.
 func TestHangs(t *testing.T) {
 	if *hangTime == 0 {
-		t.Skip("it takes minutes: make test-hangs")
+		t.Skip("run `make test-hangs`")
 	}
-	floating := uptest.Address(200)
-	c := &cluster{uptest.Start(t, "--api-address", floating.String())}
+	c := &cluster{uptest.New(t)}
+	floating := c.Subnet.Host(200)
+	c.Start("--api-address", floating.String())
 	masters := []string{"master-1", "master-2", "master-3"}
 	for _, name := range masters {
 		c.moveToOwnDisk(name)
@@ -48,7 +49,7 @@ func TestHangs(t *testing.T) {
 	c.Kubectl("rollout", "status", "deployment/web", "--timeout", uptest.Limit.String())
 	// The clients have no timeouts and no pings, so the cluster must end a request that hangs.
 	t.Setenv("HTTP2_READ_IDLE_TIMEOUT_SECONDS", "0")
-	c.API = c.clientOnNode(c.address(1).String() + ":6443")
+	c.API = c.clientOnNode(c.Subnet.Host(1).String() + ":6443")
 	l := c.startLoad()
 	l.write("balancer", c.API)
 	direct := []func(){l.write("Service", c.clientOnNode("10.96.0.1")), l.write("API address", c.clientOnNode(floating.String()+":6443"))}

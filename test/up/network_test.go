@@ -33,7 +33,7 @@ func (c *cluster) firstNode() netip.Addr {
 	if strings.HasPrefix(clusterFamilies(), "ipv6") {
 		return netip.MustParseAddr(fmt.Sprintf("fd00:%d:%d:%d::101", a[0], a[1], a[2]))
 	}
-	return c.address(101)
+	return c.Subnet.Host(101)
 }
 
 // Nodes and pods have an address of each family, and a Service of each is reached by its name.

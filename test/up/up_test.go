@@ -73,13 +73,6 @@ func (c *cluster) testService(t *testing.T) {
 // get asks the service at the first node.
 func (c *cluster) get() (string, error) { return fetch(netip.AddrPortFrom(c.firstNode(), 30090)) }
 
-// address returns the address of the cluster's subnet with that last byte.
-func (c *cluster) address(host byte) netip.Addr {
-	a := c.Subnet.Addr().As4()
-	a[3] = host
-	return netip.AddrFrom4(a)
-}
-
 func fetch(from netip.AddrPort) (string, error) {
 	client := http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
 	resp, err := client.Get("http://" + from.String())

@@ -81,6 +81,24 @@ func (c *cluster) interrupt(text string, meanwhile func(), args ...string) {
 	c.Fatalf("it ended without printing %q", text)
 }
 
+// The latest release is upgraded through its own agents, with all its add-ons.
+func TestReleaseOverAPI(t *testing.T) {
+	c := newCluster(t)
+	released := releasetest.Program(t, releasetest.Latest)
+	c.setUpHosts(released, 3, 1)
+	check := c.startLoad()
+	upgrade := []string{"upgrade", "--kubeconfig", c.kubeconfig, "--yes", patient}
+
+	c.run(upgrade...)
+	c.runs(c.buildID(c.xebec), 6)
+	c.run(append(upgrade, "--rollback")...)
+	c.runs(c.buildID(released), 6)
+	c.run(upgrade...)
+	c.run(append(upgrade, "--finalize")...)
+	c.runs(c.buildID(c.xebec), 6)
+	check()
+}
+
 func TestOverSSH(t *testing.T) {
 	c := newCluster(t)
 	s, file := c.setUpHosts(releasetest.Program(t, firstWithHosts), 3, 1)

@@ -28,6 +28,7 @@ import (
 	"github.com/xebec-io/xebec/internal/namespacetest"
 	"github.com/xebec-io/xebec/internal/release"
 	"github.com/xebec-io/xebec/internal/wait"
+	"github.com/xebec-io/xebec/test/internal/uptest"
 	"github.com/xebec-io/xebec/test/program"
 )
 
@@ -166,7 +167,9 @@ func (c *cluster) containers() string {
 // every master. The function that it returns ends the load and checks that it came to no harm.
 func (c *cluster) startLoad() (check func()) {
 	c.Helper()
-	c.kubectl("apply", "-f", "testdata/web.yaml")
+	// The nodes have the image of the version that they run, as DNS does.
+	image := c.kubectl("get", "pods", "-n", "kube-system", "-l", "k8s-app=kube-dns", "-o", "jsonpath={.items[0].spec.containers[0].image}")
+	c.kubectl("apply", "-f", uptest.WithImage(c, "testdata/web.yaml", image))
 	c.kubectl("rollout", "status", "deployment/web", "--timeout=4m")
 	for _, node := range c.nodes {
 		c.eventually("the Service responds", func(context.Context) error { return request(node) })

@@ -41,9 +41,11 @@ type Host struct {
 	Dir     string
 	Machine machine.Machine
 	program string // empty: none is installed
+
+	cancelRemoval func()
 }
 
-// NewSite returns a site that is removed when the test ends. A process can have one at a time.
+// NewSite returns a site that is removed when the test ends.
 func NewSite(t testing.TB) *Site { return NewSiteWith(t, false) }
 
 // NewSiteWith gives each host an IPv6 address too, if ipv6 is true.
@@ -52,15 +54,14 @@ func NewSiteWith(t testing.TB, ipv6 bool) *Site {
 	namespacetest.Need(t)
 	t.Setenv("NO_PROXY", "*")
 	s := &Site{TB: t, Xebec: program.Xebec(t), Dir: t.TempDir()}
-	s.Bridge = machine.Bridge{
-		Name:    fmt.Sprint("xh", os.Getpid()),
-		Address: netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 217, byte(os.Getpid()), 1}), 24),
-	}
+	subnet := namespacetest.ReserveSubnet(t)
+	s.Bridge = machine.Bridge{Name: subnet.Name, Address: netip.PrefixFrom(subnet.Host(1), 24)}
 	if ipv6 {
 		namespacetest.NeedIPv6(t)
 		s.Bridge.IPv6 = Twin(s.Bridge.Address.Addr())
 	}
 	s.Must(machine.NewBridge(s.Bridge))
+	namespacetest.IfKilled(t, `ip link delete "$1"`, s.Bridge.Name)
 	t.Cleanup(func() {
 		for _, h := range s.Hosts {
 			if t.Failed() {
@@ -140,12 +141,16 @@ func (h *Host) PowerOn() {
 	var err error
 	h.Machine, err = machine.Start(c)
 	h.Must(err)
+	const remove = `kill -9 "$1"; timeout 60 tail --pid="$1" -f /dev/null; rm -rf --one-file-system "$2"
+		find /sys/fs/cgroup/*/xebec/"$3" /sys/fs/cgroup/xebec/"$3" -type d -delete`
+	h.cancelRemoval = namespacetest.IfKilled(h.TB, remove, fmt.Sprint(h.Machine.PID), h.Dir, h.Name)
 	h.Eventually("boot", func() error { return Booted(h.Machine) })
 }
 
 // PowerOff kills everything on the host at once.
 func (h *Host) PowerOff() {
 	h.Helper()
+	h.cancelRemoval()
 	h.Must(h.Machine.Kill())
 	h.Must(h.Machine.Stop(Limit))
 }

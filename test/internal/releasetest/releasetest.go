@@ -10,8 +10,21 @@ import (
 	"testing"
 )
 
-// Released is the release to stay compatible with.
-const Released = "f63dab12d973dc370e9f7a8878fce3d61c13636a"
+// The releases to stay compatible with. Both report v0.1.0.
+const (
+	First  = "f63dab12d973dc370e9f7a8878fce3d61c13636a"
+	Latest = "5a4a3ce9551c2e40c7ffe7d1cf4cc71214233fa7"
+)
+
+// All lists the releases, the oldest first.
+var All = []string{First, Latest}
+
+// Each runs a subtest for each of the commits.
+func Each(t *testing.T, commits []string, test func(t *testing.T, commit string)) {
+	for _, commit := range commits {
+		t.Run(commit[:7], func(t *testing.T) { test(t, commit) })
+	}
+}
 
 // Source returns a directory with the source of a commit.
 func Source(t testing.TB, commit string) string {

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -20,17 +21,18 @@ import (
 	"github.com/xebec-io/xebec/internal/machine"
 	"github.com/xebec-io/xebec/internal/namespacetest"
 	"github.com/xebec-io/xebec/internal/release"
+	"github.com/xebec-io/xebec/test/internal/releasetest"
 	"github.com/xebec-io/xebec/test/program"
 )
 
 // Limit is what a step may take on a machine that is busy with something else.
 const Limit = 4 * time.Minute
 
-// Cluster is one that `xebec up` started. Its methods fail the test on errors.
+// Cluster is one of `xebec up`. Its methods fail the test on errors.
 type Cluster struct {
 	testing.TB
 	Xebec, Name, Dir, Kubeconfig string
-	Subnet                       netip.Prefix
+	Subnet                       namespacetest.Subnet
 	API                          *kubernetes.Clientset
 
 	flags []string
@@ -38,28 +40,14 @@ type Cluster struct {
 
 // Start runs an isolated cluster of three masters and two nodes until the test ends, and then checks
 // that nothing is left of it. Only names and addresses differ from the defaults, so that it can run
-// next to another cluster. The flags are passed to `xebec up`.
+// next to other clusters. The flags are passed to `xebec up`.
 func Start(t testing.TB, flags ...string) *Cluster {
 	t.Helper()
-	return start(t, "xt", firstNetwork, flags)
+	return New(t).Start(flags...)
 }
 
-// StartSecond is Start for a test that has a cluster already.
-func StartSecond(t testing.TB, flags ...string) *Cluster {
-	t.Helper()
-	return start(t, "xu", secondNetwork, flags)
-}
-
-const firstNetwork, secondNetwork = 215, 214
-
-// Address returns an address of the subnet that Start will use, for its flags.
-func Address(host byte) netip.Addr { return address(firstNetwork, host) }
-
-func address(network, host byte) netip.Addr {
-	return netip.AddrFrom4([4]byte{10, network, byte(os.Getpid()), host})
-}
-
-func start(t testing.TB, prefix string, network byte, flags []string) *Cluster {
+// New returns a cluster that has its name and addresses, but is not started yet.
+func New(t testing.TB) *Cluster {
 	t.Helper()
 	namespacetest.Need(t)
 	// Sockets have short names, so the directory must be near the root.
@@ -68,10 +56,9 @@ func start(t testing.TB, prefix string, network byte, flags []string) *Cluster {
 		t.Fatal(err)
 	}
 	t.Setenv("NO_PROXY", "*") // whatever leads this machine to the internet does not lead to the cluster
-	c := &Cluster{
-		TB: t, Xebec: program.Xebec(t), Name: fmt.Sprint(prefix, os.Getpid()), Dir: filepath.Join(dir, "c"), Kubeconfig: filepath.Join(dir, "kubeconfig"),
-		Subnet: netip.PrefixFrom(address(network, 0), 24), flags: flags,
-	}
+	t.Setenv("KUBECACHEDIR", filepath.Join(dir, "cache"))
+	subnet := namespacetest.ReserveSubnet(t)
+	c := &Cluster{TB: t, Xebec: program.Xebec(t), Name: subnet.Name, Subnet: subnet, Dir: filepath.Join(dir, "c"), Kubeconfig: filepath.Join(dir, "kubeconfig")}
 	t.Cleanup(func() {
 		if t.Failed() {
 			c.ShowLogs()
@@ -84,14 +71,42 @@ func start(t testing.TB, prefix string, network byte, flags []string) *Cluster {
 			t.Error(err)
 		}
 	})
-	t.Log(c.Up())
+	namespacetest.IfKilled(t, `"$1" down --dir "$2" && rm -r "$3"`, c.Xebec, c.Dir, dir)
+	return c
+}
+
+// Start starts a cluster that New returned.
+func (c *Cluster) Start(flags ...string) *Cluster {
+	c.Helper()
+	c.flags = flags
+	c.Log(c.Up())
+	return c.connect()
+}
+
+// StartRelease is Start with the program of a release. All other methods use the current program.
+func (c *Cluster) StartRelease(commit string, flags ...string) *Cluster {
+	c.Helper()
+	c.flags = flags
+	c.Setenv("XEBEC_RUNTIME_DIR", filepath.Join(filepath.Dir(c.Xebec), "../dist/runtime"))
+	released := *c
+	released.Xebec = releasetest.Program(c.TB, commit)
+	if commit == releasetest.First {
+		c.Log(released.up()) // Its clusters are always isolated.
+	} else {
+		c.Log(released.Up())
+	}
+	return c.connect()
+}
+
+func (c *Cluster) connect() *Cluster {
+	c.Helper()
 	config, err := clientcmd.BuildConfigFromFlags("", c.Kubeconfig)
 	if err != nil {
-		t.Fatal(err)
+		c.Fatal(err)
 	}
 	config.QPS = -1
 	if c.API, err = kubernetes.NewForConfig(config); err != nil {
-		t.Fatal(err)
+		c.Fatal(err)
 	}
 	return c
 }
@@ -105,9 +120,14 @@ func (c Cluster) In(t testing.TB) *Cluster {
 // Up starts the machines that are not running, and waits until the cluster is ready.
 func (c *Cluster) Up() string {
 	c.Helper()
-	return c.Run(append([]string{
-		"up", "--isolated", "--name", c.Name, "--dir", c.Dir, "--subnet", c.Subnet.String(), "--kubeconfig", c.Kubeconfig, "--example=false",
-	}, c.flags...)...)
+	return c.up("--isolated")
+}
+
+func (c *Cluster) up(flags ...string) string {
+	c.Helper()
+	return c.Run(slices.Concat([]string{
+		"up", "--name", c.Name, "--dir", c.Dir, "--subnet", c.Subnet.String(), "--kubeconfig", c.Kubeconfig, "--example=false",
+	}, flags, c.flags)...)
 }
 
 // checkGone looks for what `xebec down` should have removed.
@@ -238,13 +258,19 @@ func (c *Cluster) PowerOff(name string) {
 // Apply applies a file of manifests, in which XEBEC_IMAGE stands for the program's own image.
 func (c *Cluster) Apply(file string) {
 	c.Helper()
+	c.Kubectl("apply", "-f", WithImage(c.TB, file, release.Image()))
+}
+
+// WithImage returns the path of a copy of file, which has image in place of XEBEC_IMAGE.
+func WithImage(t testing.TB, file, image string) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), filepath.Base(file))
 	text, err := os.ReadFile(file)
+	if err == nil {
+		err = os.WriteFile(path, bytes.ReplaceAll(text, []byte("XEBEC_IMAGE"), []byte(image)), 0o600)
+	}
 	if err != nil {
-		c.Fatal(err)
+		t.Fatal(err)
 	}
-	cmd := exec.Command(c.Xebec, "kubectl", "--kubeconfig", c.Kubeconfig, "apply", "-f", "-")
-	cmd.Stdin = strings.NewReader(strings.ReplaceAll(string(text), "XEBEC_IMAGE", release.Image()))
-	if out, err := cmd.CombinedOutput(); err != nil {
-		c.Fatalf("apply %s: %v\n%s", file, err, out)
-	}
+	return path
 }

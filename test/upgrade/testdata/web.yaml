@@ -16,7 +16,7 @@ spec:
       - {name: secret, secret: {secretName: web}}
       containers:
       - name: web
-        image: xebec.io/xebec:v0.1.0
+        image: XEBEC_IMAGE
         args: [hello]
         envFrom: [{secretRef: {name: web}}]
         volumeMounts: [{name: secret, mountPath: /secret}]

@@ -23,7 +23,7 @@ type cluster struct{ *uptest.Cluster }
 func federate(t *testing.T) (east, west cluster) {
 	links, err := net.Interfaces()
 	if err != nil || len(links) != 1 {
-		t.Skip("run `make mcs-conformance`")
+		t.Skip("run `make upstream-mcs`")
 	}
 	if out, err := exec.Command("ip", "link", "set", "lo", "up").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
@@ -40,7 +40,7 @@ func federate(t *testing.T) (east, west cluster) {
 		return append(more, "--isolated=false", "--masters=1", "--disable=volumes,snapshots,resource-metrics,metrics,logs,ingress,gateway-api,dashboard")
 	}
 	east = cluster{uptest.Start(t, flags("--nodes=1")...)}
-	west = cluster{uptest.StartSecond(t, flags("--nodes=2", "--cluster-cidr=10.245.0.0/16", "--service-cluster-ip-range=10.97.0.0/16")...)}
+	west = cluster{uptest.Start(t, flags("--nodes=2", "--cluster-cidr=10.245.0.0/16", "--service-cluster-ip-range=10.97.0.0/16")...)}
 	t.Cleanup(func() {
 		if t.Failed() {
 			east.showPods()
