@@ -99,9 +99,9 @@ func TestFloors(t *testing.T) {
 	}
 }
 
-// forTests reports whether a package is a test helper, by a name like apitest. Such a package may
-// import anything, and no product code may import it.
-func forTests(pkg string) bool { return strings.HasSuffix(pkg, "test") }
+// forTests reports whether a package is a test helper, by a name like apitest or by its place. Such a
+// package may import anything, and no product code may import it.
+func forTests(pkg string) bool { return strings.HasSuffix(pkg, "test") || within(pkg, "test") }
 
 // check reports each forbidden import. Tests may import every layer, but no foreign peer.
 func check(t *testing.T, pkg string, imports []string, test bool) {

@@ -1,0 +1,108 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"gotest.tools/gotestsum/testjson"
+
+	"github.com/xebec-io/xebec/test/internal/suitetest"
+)
+
+// counts are numbers of tests. A test that has subtests counts only if it fails and they do not.
+type counts struct{ Passed, Failed, Known, Skipped int }
+
+// countsFormat begins the last line of a summary. A suite that is no Go test prints it itself.
+const countsFormat = "%d passed, %d failed, %d known failures, %d skipped"
+
+func (c counts) String() string {
+	return fmt.Sprintf(countsFormat, c.Passed, c.Failed, c.Known, c.Skipped)
+}
+
+// sumCounts adds up the summaries in a log.
+func sumCounts(log string) (sum counts) {
+	for line := range strings.Lines(log) {
+		var c counts
+		if line[0] == ' ' { // a test's own output
+			continue
+		}
+		if _, err := fmt.Sscanf(line, countsFormat, &c.Passed, &c.Failed, &c.Known, &c.Skipped); err == nil {
+			sum = counts{sum.Passed + c.Passed, sum.Failed + c.Failed, sum.Known + c.Known, sum.Skipped + c.Skipped}
+		}
+	}
+	return sum
+}
+
+type summary struct {
+	counts
+	failed  []string
+	skipped map[string][]string // tests by reason
+}
+
+func summarize(run *testjson.Execution) summary {
+	s := summary{skipped: map[string][]string{}}
+	for _, name := range run.Packages() {
+		pkg, parents := run.Package(name), map[string]bool{}
+		for _, tc := range pkg.TestCases() {
+			for p := tc.Test.Parent(); p != ""; p = testjson.TestName(p).Parent() {
+				parents[p] = true
+			}
+		}
+		for _, tc := range pkg.Passed {
+			if !parents[tc.Test.Name()] {
+				s.Passed++
+			}
+		}
+	}
+	for _, tc := range testjson.FilterFailedUnique(run.Failed()) {
+		s.Failed++
+		s.failed = append(s.failed, fullName(tc))
+	}
+	for _, tc := range run.Skipped() {
+		reason := skipReason(run.OutputLines(tc))
+		if strings.HasPrefix(reason, suitetest.KnownFailure) {
+			s.Known++
+		} else {
+			s.Skipped++
+		}
+		s.skipped[reason] = append(s.skipped[reason], fullName(tc))
+	}
+	return s
+}
+
+func fullName(tc testjson.TestCase) string {
+	return strings.TrimSpace(testjson.RelativePackagePath(tc.Package) + " " + tc.Test.Name())
+}
+
+var logLine = regexp.MustCompile(`^\s+\S+\.go:\d+: (.+)`)
+
+// skipReason returns the last message that a skipped test logged.
+func skipReason(output []string) string {
+	for _, line := range slices.Backward(output) {
+		if match := logLine.FindStringSubmatch(line); match != nil {
+			return match[1]
+		}
+	}
+	return "no reason given"
+}
+
+func (s summary) print(out io.Writer, took time.Duration) {
+	fmt.Fprintln(out, "\n== summary")
+	for _, reason := range slices.Sorted(maps.Keys(s.skipped)) {
+		tests := s.skipped[reason]
+		which := tests[0]
+		if len(tests) > 1 {
+			which += fmt.Sprintf(" and %d more", len(tests)-1)
+		}
+		fmt.Fprintf(out, "skipped  %s: %s\n", which, reason)
+	}
+	for _, name := range s.failed {
+		fmt.Fprintln(out, "FAILED  ", name)
+	}
+	fmt.Fprintf(out, "%v in %v\n", s.counts, took.Round(time.Second))
+}
