@@ -8,6 +8,8 @@ set -euo pipefail
 label=$1
 shift
 go=${GO:-go}
+# The compiler and the linker are faster with fewer garbage collections.
+export GOGC=${GOGC:-400}
 
 # `go build -v` prints the import path of each package it compiles. All other lines pass through.
 report() {

@@ -291,7 +291,7 @@ func TestModeNoneKeepsOnlyHostPorts(t *testing.T) {
 
 func TestChangeOfMode(t *testing.T) {
 	if Mode(*mode) != IPVS {
-		t.Skip("needs -mode ipvs")
+		t.Skip("run `make test-guest`")
 	}
 	inBothFamilies(t, func(l *lab) {
 		l.service("")

@@ -59,7 +59,7 @@ func (c *cluster) startPebble(program, address string) (api []byte, roots *x509.
 func TestACME(t *testing.T) {
 	program := os.Getenv("XEBEC_PEBBLE")
 	if program == "" {
-		t.Skip("`make gateway-conformance` runs this with Pebble")
+		t.Skip("run `make upstream-gateway`")
 	}
 	c := newCluster(t)
 	if c == nil {

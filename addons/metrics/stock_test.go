@@ -74,7 +74,7 @@ func stockQueries() (queries []string) {
 func stockProgram(t *testing.T, name string) string {
 	prometheus := os.Getenv("XEBEC_PROMETHEUS")
 	if prometheus == "" {
-		t.Skip("see make test-metrics")
+		t.Skip("run `make test-metrics`")
 	}
 	return filepath.Join(filepath.Dir(must(exec.LookPath(prometheus))), name)
 }

@@ -34,7 +34,7 @@ func TestClient(t *testing.T) {
 func TestUpstream(t *testing.T) {
 	address := os.Getenv("XEBEC_ETCD")
 	if address == "" {
-		t.Skip("XEBEC_ETCD names no etcd")
+		t.Skip("run `make upstream-etcd-flags`")
 	}
 	c, err := clientv3.New(clientv3.Config{Endpoints: []string{address}})
 	if err != nil {

@@ -1,4 +1,4 @@
-// Mutants runs mutation tests on the store: it injects one bug at a time and checks that a test fails.
+// Mutants runs mutation tests: it injects one bug at a time and checks that a test fails.
 //
 // table.go lists the mutants, each with the test or the number of simulator seeds that must catch
 // it. Some reproduce correctness bugs that etcd has had. A mutated file exists only for the
@@ -26,7 +26,7 @@ import (
 
 func main() {
 	only := flag.String("run", "", "only mutants whose name, file or check matches this pattern")
-	trust := flag.Bool("trust", false, "do not try the checks on the unbroken store first")
+	trust := flag.Bool("trust", false, "do not try the checks on the unbroken code first")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
@@ -72,10 +72,11 @@ func run(ctx context.Context, only string, trust bool) (survivors int, err error
 		}
 		fmt.Printf("%-8s %4.0fs  %s: %s (%v)\n", verdict, time.Since(began).Seconds(), m.file, m.name, m.by)
 	}
-	fmt.Printf("caught %d of %d\n", len(chosen)-len(alive), len(chosen))
 	for _, m := range alive {
 		fmt.Printf("survived: %s: %s (%v)\n", m.file, m.name, m.by)
 	}
+	// `make qualify` reads this line. A mutant that was caught has passed.
+	fmt.Printf("%d passed, %d failed, 0 known failures, 0 skipped\n", len(chosen)-len(alive), len(alive))
 	return len(alive), nil
 }
 
@@ -99,7 +100,7 @@ func newLab(ctx context.Context) (*lab, error) {
 	return &lab{ctx: ctx, root: strings.TrimSpace(string(out)), dir: dir}, err
 }
 
-// checkSound runs the checks that the mutants need on the unbroken store, the simulator once with
+// checkSound runs the checks that the mutants need on the unbroken code, the simulator once with
 // as many seeds as any of them wants.
 func (l *lab) checkSound(mutants []mutant) error {
 	longest := map[check]int{}
@@ -115,7 +116,7 @@ func (l *lab) checkSound(mutants []mutant) error {
 			return fmt.Errorf("%v: %w", c, err)
 		}
 		if !passed {
-			return fmt.Errorf("%v fails on the unbroken store:\n%s", c, output)
+			return fmt.Errorf("%v fails on the unbroken code:\n%s", c, output)
 		}
 	}
 	return nil

@@ -43,7 +43,7 @@ func (s *site) healthy(master *hosttest.Host, voters, nodes int) {
 // The rounds take turns to create the cluster from blank hosts, change a setting, and remove hosts.
 func TestKilledRunsConverge(t *testing.T) {
 	if *kills == 0 {
-		t.Skip("needs -apply.kills")
+		t.Skip("run `make test-apply`")
 	}
 	s := newSite(t, 5)
 	h := s.Hosts

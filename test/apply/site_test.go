@@ -41,7 +41,7 @@ func newSite(t *testing.T, hosts int) *site {
 
 func needLong(t *testing.T) {
 	if !*long {
-		t.Skip("needs -apply.long")
+		t.Skip("run `make test-apply`")
 	}
 }
 

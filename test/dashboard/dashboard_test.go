@@ -27,7 +27,7 @@ var (
 
 func TestBrowser(t *testing.T) {
 	if !*browser {
-		t.Skip("needs Node.js and Chromium: run make test-dashboard")
+		t.Skip("run `make test-dashboard`")
 	}
 	c := uptest.Start(t, "--nodes", "1", "--disable", "volumes,snapshots,gateway-api")
 	c.ImportImage("dashboard.test/shell:1", []string{"/bin/sh", "/bin/sleep", "/bin/stty"}, nil)

@@ -23,7 +23,7 @@ var (
 // all members repeatedly take half a second per write, on a machine without an idle core.
 func TestStallsElectNobody(t *testing.T) {
 	if *stalling == 0 {
-		t.Skip("it depends on timing, and so is a part of make soak: -fault.stalls=1h")
+		t.Skip("run `make test-stalls`")
 	}
 	const stall = 500 * time.Millisecond
 	namespacetest.Need(t)

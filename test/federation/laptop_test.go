@@ -25,7 +25,7 @@ var laptop = flag.Bool("federation.laptop", false, "run the manual's walk-throug
 // their own, no route out, and no add-ons.
 func TestWalkThrough(t *testing.T) {
 	if !*laptop {
-		t.Skip("needs -federation.laptop")
+		t.Skip("run `make test-federation`")
 	}
 	namespacetest.Need(t)
 	manual, err := os.ReadFile("../../docs/federation.md")

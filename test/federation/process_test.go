@@ -107,7 +107,7 @@ func (w *world) joinProcess(name, kubeconfig string, hubAddresses ...string) (pi
 
 func TestStockAPIServerAsMember(t *testing.T) {
 	if *kubeAPIServer == "" {
-		t.Skip("needs -federation.kube-apiserver")
+		t.Skip("run `make test-federation`")
 	}
 	t.Setenv("NO_PROXY", "*")
 	w := newWorld(t)
@@ -161,7 +161,7 @@ func TestStockAPIServerAsMember(t *testing.T) {
 
 func TestHelmWaitsForTheMembers(t *testing.T) {
 	if *helm == "" {
-		t.Skip("needs -federation.helm")
+		t.Skip("run `make test-federation`")
 	}
 	w := newWorld(t, "a", "b")
 	_, kubeconfig := w.hub.serve()

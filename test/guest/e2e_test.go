@@ -17,7 +17,7 @@ import (
 )
 
 var (
-	peersDir = flag.String("peers", "", "`directory` with e2e.test, ginkgo and images.tar; make guest-node-tests builds them")
+	peersDir = flag.String("peers", "", "`directory` with e2e.test, ginkgo and images.tar; make upstream-guest-node builds them")
 	focus    = flag.String("focus", hostDependent, "`regexp` for the tests of Kubernetes' suite that TestKubernetesNodeTests runs")
 )
 
@@ -28,7 +28,7 @@ const hostDependent = `\[sig-node\] (Pod Level Resources |PrivilegedPod )`
 // Kubernetes' own suite runs on the host, against a cluster in the guest.
 func TestKubernetesNodeTests(t *testing.T) {
 	if *peersDir == "" {
-		t.Skip("-peers is not set: use make guest-node-tests")
+		t.Skip("-peers is not set: use make upstream-guest-node")
 	}
 	g := boot(t)
 	g.install()

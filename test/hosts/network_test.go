@@ -96,7 +96,7 @@ func TestAddingIPv6(t *testing.T) {
 // Hosts without IPv4 need no flag.
 func TestIPv6Only(t *testing.T) {
 	if !*ipv6Only {
-		t.Skip("run it with -hosts.ipv6")
+		t.Skip("run `make test-network`")
 	}
 	s := hosttest.NewSiteWith(t, true)
 	first, second, third := s.AddHost(), s.AddHost(), s.AddHost()

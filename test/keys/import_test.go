@@ -57,7 +57,7 @@ type distribution struct {
 // A stock kube-apiserver on etcd writes the data.
 func TestImport(t *testing.T) {
 	if *peers == "" {
-		t.Skip("needs -keys.peers")
+		t.Skip("run `make test-keys`")
 	}
 	t.Run("kubeadm", distribution{ca: "ca", proxyCA: "front-proxy-ca", accountKey: "sa.key", encryption: "../enc.yaml",
 		domain: "cluster.local", flags: " --cluster-cidr 10.42.0.0/16", pathLengthZero: true}.test)

@@ -38,7 +38,7 @@ func TestRotateAndRestore(t *testing.T) {
 
 func TestRestoreFromBucket(t *testing.T) {
 	if !*long {
-		t.Skip("needs -keys.long")
+		t.Skip("run `make test-keys`")
 	}
 	s := hosttest.NewSite(t)
 	target := bucketForHosts(t, s)

@@ -49,7 +49,7 @@ func start(t testing.TB, flags ...string) *cluster {
 func stockProgram(t *testing.T, name string) string {
 	program := os.Getenv("XEBEC_PROMETHEUS")
 	if program == "" {
-		t.Skip("see make test-metrics")
+		t.Skip("run `make test-metrics`")
 	}
 	return filepath.Join(filepath.Dir(must(exec.LookPath(program))), name)
 }

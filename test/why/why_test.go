@@ -43,7 +43,7 @@ type result struct {
 
 func TestFaults(t *testing.T) {
 	if !*enabled {
-		t.Skip("make test-why runs it")
+		t.Skip("run `make test-why`")
 	}
 	c := &cluster{Cluster: uptest.Start(t, "--disable", *disable, "--insecure-registry", whytest.Registry+","+whytest.PrivateRegistry)}
 	c.connect("")

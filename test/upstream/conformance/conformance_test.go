@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/xebec-io/xebec/test/internal/suitetest"
 )
 
 // TestConformance runs the tests in testdata/tests.txt with each set of controllers, or on real
@@ -17,9 +19,6 @@ func TestConformance(t *testing.T) {
 	pattern, err := regexp.Compile(*focus)
 	if err != nil {
 		t.Fatal(err)
-	}
-	if *report != "" {
-		t.Cleanup(func() { writeReport(t, all) })
 	}
 	var hollow, real []*test
 	for _, test := range all {
@@ -55,7 +54,7 @@ func deal(tests []*test) map[string][]*test {
 		if serial(test.name) {
 			name = fmt.Sprint("serial-", 1+dealt%serialClusters)
 			dealt++
-		} else if strings.Contains(test.name, "[Slow]") || test.results[ours].reason != "" { // to fail is to wait for a timeout
+		} else if strings.Contains(test.name, "[Slow]") || test.known[ours] != "" { // to fail is to wait for a timeout
 			name = "slow"
 		}
 		hands[name] = append(hands[name], test)
@@ -70,19 +69,19 @@ func names(tests []*test) (list []string) {
 	return list
 }
 
-func judge(t *testing.T, crew crew, chosen, all []*test, specs map[string]spec) {
-	maps.DeleteFunc(specs, func(name string, _ spec) bool { return !strings.Contains(name, "[Conformance]") })
+func judge(t *testing.T, crew crew, chosen, all []*test, specs map[string]suitetest.Spec) {
+	maps.DeleteFunc(specs, func(name string, _ suitetest.Spec) bool { return !strings.Contains(name, "[Conformance]") })
 	if len(specs) != len(all) {
 		t.Errorf("the suite has %d conformance tests, %s has %d", len(specs), testsFile, len(all))
 	}
 	for _, test := range chosen {
-		got, result := specs[test.name], test.results[crew]
-		result.ran, result.passed = true, got.State == "passed"
+		got, known := specs[test.name], test.known[crew]
+		got.Report(t, test.name, known)
 		switch {
-		case result.passed && result.reason != "":
-			t.Errorf("%s\npasses, but %s says: %s", test.name, testsFile, result.reason)
-		case !result.passed && result.reason == "":
-			t.Errorf("%s\n%s: %.1000s", test.name, got.State, got.Failure.Message)
+		case got.State == "passed" && known != "":
+			t.Errorf("%s\npasses, but %s says: %s", test.name, testsFile, known)
+		case got.State == "skipped" && known == "":
+			t.Errorf("%s\nwas skipped, which conformance does not allow", test.name)
 		}
 	}
 }

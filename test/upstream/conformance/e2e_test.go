@@ -3,15 +3,15 @@
 package conformance
 
 import (
-	"encoding/json"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/xebec-io/xebec/test/internal/suitetest"
 )
 
 // selection is one run of Kubernetes' e2e.test.
@@ -36,19 +36,8 @@ func exactly(names []string, procs int) selection {
 
 func serial(name string) bool { return strings.Contains(name, "[Serial]") }
 
-// spec is what ginkgo reports of a test. One outside the selection is skipped without a message.
-type spec struct {
-	ContainerHierarchyTexts  []string
-	ContainerHierarchyLabels [][]string
-	LeafNodeType             string
-	LeafNodeText             string
-	LeafNodeLabels           []string
-	State                    string
-	Failure                  struct{ Message string }
-}
-
 // e2e runs tests of Kubernetes' suite. It returns all tests of the suite by their names.
-func (c *cluster) e2e(s selection) map[string]spec {
+func (c *cluster) e2e(s selection) map[string]suitetest.Spec {
 	kubectl := filepath.Join(c.dir, "kubectl")
 	c.must(os.WriteFile(kubectl, fmt.Appendf(nil, "#!/bin/sh\nexec '%s' kubectl \"$@\"\n", c.program), 0o755))
 	registries, err := filepath.Abs("testdata/registries.yaml")
@@ -65,17 +54,9 @@ func (c *cluster) e2e(s selection) map[string]spec {
 	ginkgo.Env = append(ginkgo.Env, "KUBE_TEST_REPO_LIST="+registries)
 	ginkgo.Stdout, ginkgo.Stderr = log, log
 	ended := ginkgo.Run() // an error also if a test fails that is known to
-	text, err := os.ReadFile(filepath.Join(c.logs, "report.json"))
+	specs, err := suitetest.ReadGinkgo(filepath.Join(c.logs, "report.json"))
 	if err != nil {
-		c.t.Fatalf("ginkgo left no report (%v), see %s", ended, log.Name())
-	}
-	var suites [1]struct{ SpecReports []spec }
-	c.must(json.Unmarshal(text, &suites))
-	specs := map[string]spec{}
-	for _, s := range suites[0].SpecReports {
-		if s.LeafNodeType == "It" {
-			specs[strings.Join(strings.Fields(strings.Join(append(s.ContainerHierarchyTexts, s.LeafNodeText), " ")), " ")] = s
-		}
+		c.t.Fatalf("ginkgo ended (%v) without a report: %v; see %s", ended, err, log.Name())
 	}
 	return specs
 }
@@ -106,23 +87,8 @@ func (c *cluster) runSuite(tests, skips, failuresFile string, flags ...string) {
 	}
 	run := exactly(names, *procs)
 	run.flags = flags
-	specs, counts := c.e2e(run), map[string]int{}
+	specs := c.e2e(run)
 	for _, name := range slices.Sorted(slices.Values(names)) {
-		got, cause := specs[name], known[name]
-		if got.State == "" || got.State == "skipped" && got.Failure.Message == "" {
-			got.State = "not run" // for lack of time
-		}
-		counts[got.State]++
-		switch {
-		case got.State == "skipped":
-			t.Logf("%s\nskipped: %.200s", name, got.Failure.Message)
-		case got.State == "passed" && cause != "":
-			t.Logf("%s\npasses here, but %s says: %s", name, failuresFile, cause)
-		case got.State != "passed" && cause == "":
-			t.Errorf("%s\n%s: %.1000s", name, got.State, got.Failure.Message)
-		}
-	}
-	for _, state := range slices.Sorted(maps.Keys(counts)) {
-		t.Logf("%s: %d", state, counts[state])
+		specs[name].Report(t, name, known[name])
 	}
 }

@@ -19,10 +19,9 @@ import (
 )
 
 var (
-	peers  = flag.String("peers", "", "folder with the programs that are built from the module in peer; logs are left below it")
-	focus  = flag.String("focus", "", "only tests whose name matches this regular expression")
-	procs  = flag.Int("procs", 12, "how many tests run at a time on one cluster; most of them mostly wait")
-	report = flag.String("report", "", "page whose results are replaced by those of this run, if it is a whole one")
+	peers = flag.String("peers", "", "folder with the programs that are built from the module in peer; logs are left below it")
+	focus = flag.String("focus", "", "only tests whose name matches this regular expression")
+	procs = flag.Int("procs", 12, "how many tests run at a time on one cluster; most of them mostly wait")
 )
 
 func peer(name string) string { return filepath.Join(*peers, name) }

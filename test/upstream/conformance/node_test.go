@@ -3,8 +3,6 @@
 package conformance
 
 import (
-	"cmp"
-	"fmt"
 	"maps"
 	"regexp"
 	"slices"
@@ -36,11 +34,7 @@ type nodeTest struct {
 	name     string
 	excluded string // the need of the first exclusion that matches
 	known    string // why it is known to fail
-	got      spec
 }
-
-// skipped reports whether the test ran and skipped itself, as those for cgroup v2 do on v1.
-func (n *nodeTest) skipped() bool { return n.got.State == "skipped" && n.got.Failure.Message != "" }
 
 // TestNode runs the node tests on real nodes. It fails if one fails that is not in nodeFailuresFile.
 // A known failure may pass, because many are due to the host.
@@ -50,12 +44,13 @@ func TestNode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if *report != "" {
-		t.Cleanup(func() { writeNodeReport(t, all) })
-	}
 	hands := map[string][]*nodeTest{}
 	for _, test := range all {
-		if test.excluded == "" && pattern.MatchString(test.name) {
+		switch {
+		case !pattern.MatchString(test.name):
+		case test.excluded != "":
+			t.Run(test.name, func(t *testing.T) { t.Skip("needs " + test.excluded) })
+		default:
 			hands[test.cluster()] = append(hands[test.cluster()], test)
 		}
 	}
@@ -68,13 +63,7 @@ func TestNode(t *testing.T) {
 			}
 			specs := startReal(t, "--masters=1").e2e(exactly(names, *procs))
 			for _, test := range tests {
-				test.got = specs[test.name]
-				switch passed := test.got.State == "passed"; {
-				case passed && test.known != "":
-					t.Logf("%s\npasses, but %s says: %s", test.name, nodeFailuresFile, test.known)
-				case !passed && !test.skipped() && test.known == "":
-					t.Errorf("%s\n%s: %.1000s", test.name, test.got.State, test.got.Failure.Message)
-				}
+				specs[test.name].Report(t, test.name, test.known)
 			}
 		})
 	}
@@ -129,40 +118,4 @@ func readFailures(t *testing.T, file string) map[string]string {
 		}
 	}
 	return known
-}
-
-func writeNodeReport(t *testing.T, all []*nodeTest) {
-	var selected, passed int
-	excluded, skipped, failed := map[string]int{}, map[string]int{}, map[string]int{}
-	for _, test := range all {
-		switch {
-		case test.excluded != "":
-			excluded[test.excluded]++
-			continue
-		case test.got.State == "":
-			t.Logf("%s stays as it is: not all tests ran", *report)
-			return
-		case test.got.State == "passed":
-			passed++
-		case test.skipped():
-			skipped[test.got.Failure.Message]++
-		default:
-			failed[cmp.Or(test.known, "the cause is not known")]++
-		}
-		selected++
-	}
-	var text strings.Builder
-	fmt.Fprintf(&text, "Of %d tests, %d are selected, and %d of those pass (%.1f %%).\n\n", len(all), selected, passed, 100*float64(passed)/float64(selected))
-	text.WriteString("| not selected | they need |\n| ---: | --- |\n")
-	for _, e := range exclusions {
-		fmt.Fprintf(&text, "| %d | %s |\n", excluded[e.need], e.need)
-	}
-	text.WriteString("\n| selected, but do not pass | cause |\n| ---: | --- |\n")
-	for _, message := range slices.Sorted(maps.Keys(skipped)) {
-		fmt.Fprintf(&text, "| %d | the test skips itself: \"%s\" |\n", skipped[message], message)
-	}
-	for _, cause := range slices.Sorted(maps.Keys(failed)) {
-		fmt.Fprintf(&text, "| %d | %s |\n", failed[cause], cause)
-	}
-	replaceSection(t, "Results of the node tests", text.String())
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/xebec-io/xebec/internal/mount"
 	"github.com/xebec-io/xebec/internal/namespacetest"
 	"github.com/xebec-io/xebec/internal/wait"
+	"github.com/xebec-io/xebec/test/internal/suitetest"
 	"github.com/xebec-io/xebec/test/program"
 )
 
@@ -42,12 +43,20 @@ func TestSanity(t *testing.T) {
 				return err
 			}))
 
-			suite := exec.CommandContext(t.Context(), *sanity, "--ginkgo.no-color", "--csi.endpoint=unix://"+socket,
+			report := filepath.Join(t.TempDir(), "report.json")
+			suite := exec.CommandContext(t.Context(), *sanity, "--ginkgo.no-color", "--ginkgo.json-report="+report, "--csi.endpoint=unix://"+socket,
 				"--csi.mountdir="+filepath.Join(dir, "mount"), "--csi.stagingdir="+filepath.Join(dir, "staging"),
 				"--csi.testvolumeparameters="+parameters, "--csi.testvolumeaccesstype="+tc.access,
 				"--csi.testvolumesize=33554432", "--csi.testvolumeexpandsize=67108864")
 			suite.Stdout, suite.Stderr = t.Output(), t.Output()
-			must(t, suite.Run())
+			if err := suite.Run(); err != nil {
+				t.Error(err)
+			}
+			specs, err := suitetest.ReadGinkgo(report)
+			must(t, err)
+			for name, spec := range specs {
+				spec.Report(t, name, "")
+			}
 			if left, err := volumes.List(dir); len(left) > 0 || err != nil {
 				t.Errorf("left in the pool: %v, %v", left, err)
 			}

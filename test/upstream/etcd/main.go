@@ -4,9 +4,7 @@
 // etcdctl and etcdutl. The first is Xebec, and the other two are etcd's. differences.go lists the
 // expected failures and their reasons.
 //
-// Some tests have a ten-second limit, which a busy machine can exceed. So a failed test is retried
-// alone, and then with a stock etcd. If etcd fails too, the test is inconclusive. Any other failure
-// is a bug in Xebec.
+// Some tests have a ten-second limit, so they need a quiet machine. None is retried.
 package main
 
 import (
@@ -94,18 +92,14 @@ func run(ctx context.Context) error {
 		group.SetLimit(max(*parallel, 1))
 		for i, test := range tests {
 			group.Go(func() (err error) {
-				got[i], err = b.test(running, b.bin, s.name, exactly(test))
+				got[i], err = b.test(running, s.name, "^"+test+"$")
 				return err
 			})
 		}
 		if err := group.Wait(); err != nil {
 			return err
 		}
-		suite := slices.Concat(got...)
-		if err := b.retry(ctx, s.name, suite); err != nil {
-			return err
-		}
-		failures = errors.Join(failures, suite.report(os.Stdout))
+		failures = errors.Join(failures, slices.Concat(got...).report(os.Stdout))
 	}
 	return failures
 }
@@ -114,13 +108,12 @@ func run(ctx context.Context) error {
 type bench struct {
 	dir     string // the suites' programs
 	bin     string // etcd, which is Xebec, etcdctl, etcdutl
-	stock   string // the same with an etcd of etcd's own
 	wrapper string // starts a test binary
 	log     io.Writer
 }
 
 func newBench(ctx context.Context, dir, xebec string) (*bench, error) {
-	b := &bench{dir: dir, bin: filepath.Join(dir, "xebec"), stock: filepath.Join(dir, "stock"), wrapper: filepath.Join(dir, "run")}
+	b := &bench{dir: dir, bin: filepath.Join(dir, "xebec"), wrapper: filepath.Join(dir, "run")}
 	if _, err := output(ctx, "go", "mod", "download", module); err != nil { // before that it has no directory
 		return nil, err
 	}
@@ -131,21 +124,14 @@ func newBench(ctx context.Context, dir, xebec string) (*bench, error) {
 	// The tests look for certificates next to their directory and leave sockets in it, so each gets
 	// a new one.
 	work := filepath.Join(dir, "tests")
-	if err := errors.Join(os.MkdirAll(b.bin, 0o700), os.MkdirAll(b.stock, 0o700), os.MkdirAll(work, 0o700)); err != nil {
+	if err := errors.Join(os.MkdirAll(b.bin, 0o700), os.MkdirAll(work, 0o700)); err != nil {
 		return nil, err
 	}
 	if err := os.Symlink(filepath.Join(source, "fixtures"), filepath.Join(work, "fixtures")); err != nil {
 		return nil, err
 	}
-	for tool, source := range map[string]string{"etcd": "server", "etcdctl": "etcdctl", "etcdutl": "etcdutl"} {
-		built := filepath.Join(b.stock, tool)
-		if _, err := output(ctx, "go", "build", "-o", built, "go.etcd.io/etcd/"+source+"/v3"); err != nil {
-			return nil, err
-		}
-		if tool == "etcd" {
-			continue
-		}
-		if err := os.Symlink(built, filepath.Join(b.bin, tool)); err != nil {
+	for _, tool := range []string{"etcdctl", "etcdutl"} {
+		if _, err := output(ctx, "go", "build", "-o", filepath.Join(b.bin, tool), "go.etcd.io/etcd/"+tool+"/v3"); err != nil {
 			return nil, err
 		}
 	}
@@ -211,40 +197,13 @@ func (b *bench) list(ctx context.Context, suite string, patterns ...string) ([]s
 	return tests, nil
 }
 
-// retry runs again, alone, what has failed without a known reason, and notes what came of that.
-func (b *bench) retry(ctx context.Context, suite string, got outcomes) error {
-	for i, o := range got {
-		if o.action != "fail" || differenceOf(o.test) != nil {
-			continue
-		}
-		if passes, err := b.passes(ctx, b.bin, suite, o.test); err != nil {
-			return err
-		} else if passes {
-			fmt.Printf("passed at the second try: %s\n", o.test)
-			got[i].action = "pass"
-			continue
-		}
-		if passes, err := b.passes(ctx, b.stock, suite, o.test); err != nil {
-			return err
-		} else if !passes {
-			got[i].action = "undecided"
-		}
-	}
-	return nil
-}
-
-func (b *bench) passes(ctx context.Context, bin, suite, test string) (bool, error) {
-	got, err := b.test(ctx, bin, suite, exactly(test))
-	return slices.ContainsFunc(got, func(o outcome) bool { return o.test == test && o.action == "pass" }), err
-}
-
 // event is a line of test2json.
 type event struct{ Action, Test, Output string }
 
 // test runs tests of one suite and returns how each ended. Tests that consist of others are left out.
-func (b *bench) test(ctx context.Context, bin, suite, pattern string) (outcomes, error) {
+func (b *bench) test(ctx context.Context, suite, pattern string) (outcomes, error) {
 	cmd := exec.CommandContext(ctx, "go", "tool", "test2json", "-t", b.wrapper, filepath.Join(b.dir, suite+".test"),
-		"-test.v=test2json", "-test.timeout=30m", "-test.run="+pattern, "-bin-dir="+bin)
+		"-test.v=test2json", "-test.timeout=30m", "-test.run="+pattern, "-bin-dir="+b.bin)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	cmd.Stderr = os.Stderr
@@ -275,16 +234,7 @@ func (b *bench) test(ctx context.Context, bin, suite, pattern string) (outcomes,
 	return all.leaves(), lines.Err()
 }
 
-// exactly is the pattern of one test.
-func exactly(test string) string {
-	parts := strings.Split(test, "/")
-	for i := range parts {
-		parts[i] = "^" + regexp.QuoteMeta(parts[i]) + "$"
-	}
-	return strings.Join(parts, "/")
-}
-
-// outcome is how a test ended: pass, fail, skip, or undecided.
+// outcome is how a test ended: pass, fail or skip.
 type outcome struct{ test, action string }
 
 type outcomes []outcome
@@ -313,15 +263,13 @@ func (all outcomes) report(w io.Writer) error {
 			o.action = "differs"
 		case o.action == "fail":
 			fmt.Fprintf(w, "FAILED: %s\n", o.test)
-		case o.action == "undecided":
-			fmt.Fprintf(w, "undecided, since etcd fails here as well: %s\n", o.test)
 		case o.action == "pass" && d != nil:
 			fmt.Fprintf(w, "passes, though it is listed as a difference: %s\n", o.test)
 		}
 		count[o.action]++
 	}
-	fmt.Fprintf(w, "etcd's own tests: %d of %d passed; %d differ on purpose, %d undecided, %d failed; %d more skip themselves\n",
-		count["pass"], len(all)-count["skip"], count["differs"], count["undecided"], count["fail"], count["skip"])
+	// `make qualify` reads this line.
+	fmt.Fprintf(w, "%d passed, %d failed, %d known failures, %d skipped\n", count["pass"], count["fail"], count["differs"], count["skip"])
 	if count["fail"] > 0 {
 		return fmt.Errorf("%d tests failed", count["fail"])
 	}

@@ -30,7 +30,7 @@ const imagePrefix = "xebec.test/gateway/"
 
 func TestConformance(t *testing.T) {
 	if *peers == "" {
-		t.Skip("run `make gateway-conformance`")
+		t.Skip("run `make upstream-gateway`")
 	}
 	c := uptest.Start(t, "--masters=1", "--nodes=1", "--disable=volumes,snapshots,resource-metrics,metrics,logs")
 	importImages(c)

@@ -6,6 +6,7 @@ import (
 	"crypto/rsa"
 	"crypto/x509"
 	"encoding/pem"
+	"flag"
 	"fmt"
 	mathrand "math/rand/v2"
 	"net"
@@ -14,7 +15,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -117,17 +117,12 @@ func (s *store) killLeader(t *testing.T) {
 	t.Fatal("the store has no leader")
 }
 
-// startAPIServer builds and runs a kube-apiserver and returns a client that may do everything.
+var kubeAPIServer = flag.String("kube-apiserver", "kube-apiserver", "path of that program")
+
+// startAPIServer runs a kube-apiserver and returns a client that may do everything.
 func startAPIServer(t *testing.T, endpoints string) *kubernetes.Clientset {
 	t.Helper()
 	dir := t.TempDir()
-	program := filepath.Join(dir, "kube-apiserver")
-	begin := time.Now()
-	if out, err := exec.Command("go", "build", "-o", program, "k8s.io/kubernetes/cmd/kube-apiserver").CombinedOutput(); err != nil {
-		t.Fatalf("build kube-apiserver: %v\n%s", err, out)
-	}
-	t.Logf("built kube-apiserver in %v", time.Since(begin).Round(time.Second))
-
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
 	if err != nil {
 		t.Fatal(err)
@@ -143,7 +138,7 @@ func startAPIServer(t *testing.T, endpoints string) *kubernetes.Clientset {
 	}
 	address := freeAddresses(t, 1)[0]
 	host, port, _ := net.SplitHostPort(address)
-	start(t, program,
+	start(t, *kubeAPIServer,
 		"--etcd-servers="+endpoints, "--bind-address="+host, "--secure-port="+port, "--cert-dir="+dir, "--endpoint-reconciler-type=none", // nobody reaches it by a service
 		"--service-account-issuer=https://kubernetes.default.svc", "--service-account-key-file="+accounts, "--service-account-signing-key-file="+accounts,
 		"--token-auth-file="+tokens, "--authorization-mode=RBAC", "--service-cluster-ip-range=10.96.0.0/16")

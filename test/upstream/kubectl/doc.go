@@ -2,5 +2,5 @@
 // against a Xebec master, once with a stock kubectl and once with `xebec kubectl`.
 //
 // A test function that fails is an error unless it also fails against kube-apiserver and
-// kube-controller-manager in the same environment. `make kubectl-tests` runs it.
+// kube-controller-manager in the same environment. `make upstream-kubectl` runs it.
 package kubectl

@@ -18,6 +18,7 @@ import (
 	"testing"
 
 	"github.com/xebec-io/xebec/bootstrap"
+	"github.com/xebec-io/xebec/test/internal/suitetest"
 	"github.com/xebec-io/xebec/test/program"
 )
 
@@ -40,17 +41,19 @@ func TestKubectl(t *testing.T) {
 	for _, client := range []string{"stock", "xebec"} {
 		t.Run(client, func(t *testing.T) {
 			passed := run(t, "xebec", client)
-			failed := slices.DeleteFunc(slices.Sorted(maps.Keys(passed)), func(name string) bool { return passed[name] })
-			t.Logf("%d of %d functions pass", len(passed)-len(failed), len(passed))
-			for _, name := range failed {
-				if reference == nil {
+			for _, name := range slices.Sorted(maps.Keys(passed)) {
+				if !passed[name] && reference == nil {
 					reference = run(t, "kubernetes", "stock")
 				}
-				if reference[name] {
-					t.Errorf("%s fails, and passes against Kubernetes; see %s", name, *logs)
-				} else {
-					t.Logf("%s also fails against Kubernetes", name)
-				}
+				t.Run(name, func(t *testing.T) {
+					switch {
+					case passed[name]:
+					case reference[name]:
+						t.Errorf("it fails, and passes against Kubernetes; see %s", *logs)
+					default:
+						t.Skip(suitetest.KnownFailure + "it also fails against Kubernetes")
+					}
+				})
 			}
 		})
 	}

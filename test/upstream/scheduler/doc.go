@@ -1,4 +1,4 @@
-// Package scheduler compares Xebec's scheduler with a stock kube-scheduler: `make scheduler-tests`.
+// Package scheduler compares Xebec's scheduler with a stock kube-scheduler: `make upstream-scheduler`.
 //
 // Each seed gives a random cluster, which both schedulers watch on one API server. Random pods are
 // then submitted to one and to the other, and the cluster is restored in between. The two must

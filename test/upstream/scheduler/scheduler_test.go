@@ -31,7 +31,7 @@ const podsPerCluster = 25
 
 func TestAgreesWithKubeScheduler(t *testing.T) {
 	if *reference == "" {
-		t.Fatal("-reference is missing: run make scheduler-tests")
+		t.Fatal("-reference is missing: run make upstream-scheduler")
 	}
 	var mu sync.Mutex
 	outcomes := map[string]int{}
@@ -63,7 +63,7 @@ func TestAgreesWithKubeScheduler(t *testing.T) {
 				}
 				if err != nil {
 					manifest, _ := yaml.Marshal([]any{p.pod, p.storage})
-					t.Fatalf("%v\n%s\nreplay: make scheduler-tests SCHEDULER_FLAGS='-seed=%d -seeds=1'", err, manifest, seed)
+					t.Fatalf("%v\n%s\nreplay: make upstream-scheduler SCHEDULER_FLAGS='-seed=%d -seeds=1'", err, manifest, seed)
 				}
 				mu.Lock()
 				outcomes[outcome]++

@@ -1,0 +1,48 @@
+#!/usr/bin/env bash
+# Installs the missing ones of the Debian packages that tests need. Needs root.
+#
+#   test/install.sh ci       for `make test` without skips, the browser tests and `make check`
+#   test/install.sh qualify  for all suites
+set -euo pipefail
+
+# Each entry is a program or a pattern of paths, and the packages that provide it.
+needs=(
+	"ip iproute2" "nft nftables" "iptables iptables" "pgrep procps" "strace strace" "mkfs.ext4 e2fsprogs"
+	"/usr/sbin/sshd openssh-server" "ssh openssh-client" "sudo sudo"
+	"/usr/lib/postgresql/*/bin/pgbench postgresql"
+	"/usr/include/seccomp.h libseccomp-dev" "pkg-config pkg-config"
+	"${CHROMIUM:-chromium} chromium fonts-dejavu-core" "npm nodejs npm"
+)
+case ${1:-} in
+ci) ;;
+qualify)
+	needs+=(
+		"mmdebstrap mmdebstrap" "qemu-system-x86_64 qemu-system-x86" "qemu-img qemu-utils"
+		"${PROMETHEUS:-prometheus} prometheus" "prometheus-alertmanager prometheus-alertmanager"
+		"socat socat" "nc netcat-openbsd" "nslookup bind9-dnsutils" "curl curl" "jq jq" "openssl openssl"
+	)
+	;;
+*) echo "usage: $0 ci|qualify" >&2 && exit 2 ;;
+esac
+
+if [[ $EUID != 0 ]]; then
+	echo "these tests need root: run them with sudo, or run \`make test\`" >&2
+	exit 1
+fi
+
+missing=()
+for need in "${needs[@]}"; do
+	read -ra words <<<"$need"
+	command -v "${words[0]}" >/dev/null || { [[ $need == /* ]] && compgen -G "${words[0]}" >/dev/null; } || missing+=("${words[@]:1}")
+done
+((${#missing[@]} > 0)) || exit 0
+
+if ! command -v apt-get >/dev/null; then
+	echo "there is no apt-get: install your system's equivalents of ${missing[*]}" >&2
+	exit 1
+fi
+echo "installing ${missing[*]}" >&2
+# The tests start the servers in their own namespaces. RUNLEVEL asks the packages not to start them here.
+export RUNLEVEL=1 DEBIAN_FRONTEND=noninteractive
+apt-get -qq -o Acquire::Retries=5 update
+apt-get -qq -o Acquire::Retries=5 install -y --no-install-recommends "${missing[@]}"

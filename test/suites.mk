@@ -1,0 +1,114 @@
+# Xebec's own long suites. `make qualify` runs each target that has a description, in this order.
+
+SUITE = $(BIN)/testrun test -vet=off -count=1 -v -timeout 1h
+# The variables that change what a suite runs.
+SUITE_OPTIONS = RUN FOCUS SOAK FUZZ HANG KILLS GUEST_FLAGS SCHEDULER_FLAGS TEST_FLAGS PACKAGES
+NEW_SEED = $(or $(SEED),$(shell date +%s))
+
+test-quick: ## make test with the race detector, and without cached results (root)
+	$(MAKE) test RACE=1 TEST_FLAGS=-count=1
+
+test-compat: ## the data of every release opens in this program (root)
+	$(SUITE) ./test/compat -compat.all
+
+test-dashboard: ## Chromium drives the dashboard of a real cluster; takes RUN=regexp and SCREENSHOTS=dir (root, Node.js, chromium)
+test-dashboard: $(WEB)/node_modules
+	XEBEC_SCREENSHOTS='$(abspath $(SCREENSHOTS))' $(SUITE) ./test/dashboard -timeout 30m -run TestBrowser -dashboard.browser -dashboard.run '$(RUN)'
+
+test-sim: ## 200 seeds of the simulated store, and 200 with only hangs
+	$(SUITE) ./sim -run 'TestSeeds|TestHangs' -sim.seeds=200 -sim.hangs=200
+
+test-sim-membership: ## 1,000 random changes of its members, by people and by the autopilot, under faults
+	$(SUITE) ./sim -run TestSeeds -timeout 2h -sim.members -sim.seeds=0 -sim.sequences=1000
+
+test-mutants: ## break the code in one place after the other, and list what no test notices; takes RUN=regexp
+	$(GO) run ./sim/mutants -run '$(RUN)'
+
+test-certificates: ## 15 minutes of load on three masters whose certificates last two (root)
+	$(SUITE) ./test/certificates -lifetime=2m -duration=15m -masters=3
+
+test-disaster: ## 20 losses of all members under load; a backup may lack at most the last second
+	$(SUITE) ./test/disaster -trials=20
+
+test-hosts: ## five hosts with three masters, seven with five, and 60 runs of init and join that are killed at random (root)
+	$(SUITE) ./test/hosts -hosts.nodes=2 -hosts.outage=50s -hosts.rounds=20
+	$(SUITE) ./test/hosts -hosts.nodes=2 -hosts.outage=50s -hosts.masters=5 -run TestCluster
+
+test-hangs: ## each master's disk frozen, then all connections dropped, under writes and rollouts; takes HANG=60s (root, nft, ss, mkfs.ext4)
+	$(SUITE) ./test/up -run TestHangs -up.hang=$(or $(HANG),60s)
+
+test-keys: ## all rotations under load, restores from a directory and from S3, and imports from a stock kube-apiserver (root)
+test-keys: bin/etcd bin/kube-apiserver
+	$(SUITE) ./test/keys -keys.long -keys.peers=$(BIN)
+
+test-upgrade: ## upgrades and rollbacks under load, from each release and to broken programs (root, openssh-server)
+	$(SUITE) ./test/upgrade -timeout 2h -upgrade.long
+
+test-apply: ## cluster apply against sshd on five hosts: failing hosts, and 50 runs that are killed at random; takes KILLS and SEED (root, openssh-server, sudo)
+	$(SUITE) ./test/apply -timeout 3h -apply.long -apply.kills=$(or $(KILLS),50) -apply.seed=$(or $(SEED),1)
+
+test-federation: ## 100 random partitions, restarts and restores; timed failovers between real clusters; the manual's walk-through; takes SEED, KUBE_APISERVER and HELM (root)
+test-federation: $(if $(KUBE_APISERVER),,bin/kube-apiserver) $(if $(HELM),,bin/helm)
+	$(SUITE) ./test/federation -federation.rounds=100 -federation.seed=$(or $(SEED),1) \
+		-federation.cutoffs=4 -federation.limit=30s -federation.laptop -federation.kube-apiserver='$(abspath $(or $(KUBE_APISERVER),bin/kube-apiserver))' -federation.helm='$(or $(HELM),$(BIN)/helm)'
+
+test-network: ## 1,000 pod starts under a default-deny policy, and clusters whose primary or only IP family is IPv6 (root)
+	$(SUITE) ./network -run TestDefaultDeny -policy.starts=1000
+	$(SUITE) ./test/hosts -run TestIPv6Only -hosts.ipv6
+	$(SUITE) ./test/up -run TestCluster -skip /load_balancer -up.families=ipv6
+	$(SUITE) ./test/up -run TestCluster -skip /load_balancer -up.families=ipv6,ipv4
+
+test-volumes: ## PostgreSQL five times through each fault, and 200 kills during provisioning and deletion; takes SEED (root, postgresql)
+	$(SUITE) ./test/volumes -timeout 3h -volumes.rounds=5 -volumes.kills=200 -volumes.seed=$(or $(SEED),1)
+
+test-why: ## seed over 100 faults on a real cluster and score the answers of xebec why; some six minutes (root)
+	$(SUITE) ./test/why -why.faults
+
+test-logs: ## log search against grep: 90 s at 20,000 lines a second, with rotation, kills and the pod's deletion (root)
+	$(SUITE) ./test/logs -logs.seconds=90 -logs.kills=3 -logs.expensive
+
+PROMETHEUS ?= prometheus
+test-metrics: ## history and alerts in a real cluster and beside a stock Prometheus; takes PROMETHEUS=path (root, prometheus, promtool, prometheus-alertmanager)
+	XEBEC_PROMETHEUS='$(PROMETHEUS)' $(SUITE) ./addons/metrics ./test/metrics -p 1 -timeout 30m -run 'Stock|Addon'
+
+test-churn: ## 30 minutes of pod churn on a node whose processes are killed at random; nothing may leak (root)
+	$(SUITE) ./test/churn -churn.time=30m -churn.kills=10s -churn.rounds=15 -churn.seed=$(NEW_SEED)
+
+test-guest: ## the .deb on an emulated Debian host with systemd and cgroup v2; RUN=regexp picks tests (root, QEMU, mmdebstrap)
+test-guest: bundled-amd64
+	deploy/package/build.sh $(VERSION) amd64 deb
+	$(SUITE) -tags guest -timeout 4h -run '$(RUN)' ./test/guest \
+		-deb $(CURDIR)/dist/xebec_$(VERSION:v%=%)_linux_amd64.deb -logs $(BIN)/guest $(GUEST_FLAGS)
+
+test-backup: ## 2,000 new seeds of backups to a faulty target
+	$(SUITE) ./backup -timeout 6h -run TestFaultyTarget -backup.seeds=2000 -backup.seed=$(NEW_SEED)
+
+test-authz: ## a million authorization decisions against a model
+	$(SUITE) ./apiserver/authz -run TestDecisionsEqualModel -authz.decisions=1000000
+
+test-controllers: ## 1,000 new seeds of the controllers under faults
+	$(SUITE) ./test/cluster -timeout 6h -run 'Test(Volume)?Faults' -cluster.seeds=1000 -cluster.seed=$(NEW_SEED)
+
+test-corruption: ## 10,000 damaged sectors
+	$(SUITE) ./test/corruption -timeout 6h -corruption.changes=10000 -corruption.seed=$(NEW_SEED)
+
+test-faults: ## 200 new seeds of real store processes under faults (root)
+	$(SUITE) ./test/fault -timeout 6h -fault.seeds=200 -fault.seed=$(NEW_SEED) -fault.time=15s
+
+test-stalls: ## an hour of stalling disks, without an election; takes SOAK=8h (root)
+	$(SUITE) ./test/fault -timeout 0 -run TestStalls -fault.stalls=$(or $(SOAK),1h)
+
+test-sim-soak: ## the simulator with new seeds for an hour; takes SOAK=8h
+	$(SUITE) ./sim -timeout 0 -run TestSeeds -sim.seeds=0 -sim.time=$(or $(SOAK),1h) -sim.seed=$(NEW_SEED)
+
+test-fuzz: ## every fuzzer for a minute; takes FUZZ=10m, and RUN=regexp for "package target"
+	@grep -r '^func Fuzz' --include='*_test.go' . | sed 's,^\(.*\)/[^/]*:func \(Fuzz[A-Za-z0-9]*\).*,\1 \2,' | sort | grep -E '$(RUN)' | { \
+		status=; while read -r package target; do \
+			$(SUITE) $$package -timeout 0 -run '^$$' -fuzz "^$$target$$" -fuzztime $(or $(FUZZ),1m) && status=$${status:-0} || status=1; \
+		done; exit $${status:?no fuzzer matches RUN}; }
+
+# Other names for the above.
+.PHONY: sim sim-membership mutants fuzz soak
+sim sim-membership mutants fuzz: %: test-%
+fuzz: FUZZ ?= 1h
+soak: test-sim-soak test-faults test-stalls test-backup test-controllers test-authz test-corruption
