@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"maps"
 	"net/url"
 	"slices"
 	"strconv"
@@ -62,14 +63,14 @@ func ParseInitialCluster(text, token string) ([]Member, error) {
 	}
 	var members []Member
 	owner := map[string]string{}
-	for name, list := range urls {
-		peerURLs, err := ParseURLs(list)
+	for _, name := range slices.Sorted(maps.Keys(urls)) {
+		peerURLs, err := ParseURLs(urls[name])
 		if err != nil {
 			return nil, fmt.Errorf("initial cluster: member %s: %w", name, err)
 		}
 		for _, u := range peerURLs {
 			if other, taken := owner[u]; taken {
-				return nil, fmt.Errorf("initial cluster: members %s and %s have the same URL %s", name, other, u)
+				return nil, fmt.Errorf("initial cluster: members %s and %s have the same URL %s", other, name, u)
 			}
 			owner[u] = name
 		}

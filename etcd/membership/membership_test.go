@@ -3,6 +3,7 @@ package membership
 import (
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 )
@@ -30,12 +31,21 @@ func TestIDsAreThoseOfEtcd(t *testing.T) {
 }
 
 func TestParseInitialClusterRefuses(t *testing.T) {
-	for _, text := range []string{
-		"", "a", "=http://127.0.0.1:1", "a=", "a=ftp://127.0.0.1:1", "a=http://127.0.0.1", "a=http://127.0.0.1:1/path",
-		"a=http://127.0.0.1:1,b=http://127.0.0.1:1",
+	for text, want := range map[string]string{
+		"":                          "no members",
+		",":                         "no members",
+		"a":                         `"a" does not have the form name=url`,
+		"=http://x:1":               `"=http://x:1" does not have the form name=url`,
+		"a=":                        "member a: URL scheme must be",
+		"a=http://x:1,b=ftp://x:2":  "member b: URL scheme must be",
+		"a=http://x":                `member a: URL address does not have the form "host:port"`,
+		"a=http://x:1/path":         "member a: URL must not contain a path",
+		"a=unix://":                 `member a: URL "unix:" names no socket`,
+		"b=http://x:1,a=http://x:1": "members a and b have the same URL http://x:1",
 	} {
-		if members, err := ParseInitialCluster(text, ""); err == nil {
-			t.Errorf("%q was read as %v", text, members)
+		members, err := ParseInitialCluster(text, "")
+		if members != nil || err == nil || !strings.HasPrefix(err.Error(), "initial cluster: "+want) {
+			t.Errorf("%q: got %v, %v; want the error %q", text, members, err, want)
 		}
 	}
 }
@@ -45,9 +55,9 @@ func TestParseClientURLs(t *testing.T) {
 	if want := []string{"http://a:1", "https://x:1", "unix://b", "unixs:///run/a"}; err != nil || !slices.Equal(got, want) {
 		t.Errorf("%v, %v; want %v", got, err, want)
 	}
-	for _, list := range [][]string{nil, {"unix://"}, {"unix://a", "ftp://a:1"}} {
-		if got, err := ParseClientURLs(list); err == nil {
-			t.Errorf("%q was read as %v", list, got)
+	for want, list := range map[string][]string{"no valid URLs": nil, "names no socket": {"unix://"}, "URL scheme must be": {"unix://a", "ftp://a:1"}} {
+		if got, err := ParseClientURLs(list); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: got %v, %v; want the error %q", list, got, err, want)
 		}
 	}
 }
