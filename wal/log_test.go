@@ -164,23 +164,28 @@ func TestAppendRefuses(t *testing.T) {
 	l, _ := mustOpen(t, Config{FS: vfs.NewMem(), Dir: dir})
 	must(t, l.Append(hardState(1, 1, 0), []*raftpb.Entry{entry(1, 1, "a"), entry(2, 1, "b"), entry(3, 1, "c")}))
 	must(t, l.Trim(2, 1))
-	for name, entries := range map[string][]*raftpb.Entry{
-		"a gap before the entries": {entry(5, 1, "")},
-		"a gap between them":       {entry(4, 1, ""), entry(6, 1, "")},
-		"a trimmed index":          {entry(2, 1, "")},
-	} {
-		if err := l.Append(nil, entries); err == nil {
-			t.Errorf("%s: no error", name)
+	refused := func(err error, want string) {
+		t.Helper()
+		if err == nil || err.Error() != want {
+			t.Errorf("error %v, want %q", err, want)
 		}
 	}
-	if err := l.Trim(4, 1); err == nil {
-		t.Error("trimmed beyond the end")
+	for want, entries := range map[string][]*raftpb.Entry{
+		"entry 5 leaves a gap after entry 3":           {entry(5, 1, "")},
+		"entry 6 follows entry 4":                      {entry(4, 1, ""), entry(6, 1, "")},
+		"entry 4 follows entry 4":                      {entry(4, 1, ""), entry(4, 1, "")},
+		"entry 2 is not after the start of the log, 2": {entry(2, 1, "")},
+	} {
+		refused(l.Append(hardState(9, 9, 0), entries), "append to write-ahead log: "+want)
 	}
+	refused(l.Trim(4, 1), "trim write-ahead log: entry 4 is not in the log, which holds 3 to 3")
+	// Neither the hard state nor the first entry of a refused call is stored.
+	must(t, l.Sync())
+	l = reopen(t, l, "term 1 vote 1 commit 2 start 2/1: 3/1=c")
+
 	must(t, l.Trim(1, 1)) // an older snapshot: nothing to do
 	must(t, l.Append(hardState(1, 1, 3), nil))
-	if err := l.Reset(2, 1); err == nil {
-		t.Error("reset to before a committed entry")
-	}
+	refused(l.Reset(2, 1), "reset write-ahead log to entry 2: entries up to 3 are committed")
 	must(t, l.Sync())
 	l = reopen(t, l, "term 1 vote 1 commit 3 start 2/1: 3/1=c")
 	must(t, l.Close())
