@@ -116,13 +116,22 @@ func TestLongRequestsCountMore(t *testing.T) {
 	}
 }
 
-// A request that needs many seats is not starved by a stream of smaller ones.
+// A request that needs many seats is not starved by a stream of smaller ones, nor starves them.
 func TestWideRequestsHaveTheirTurn(t *testing.T) {
 	wide := &flowUser{hash: 0x1111111111, at: 1, seats: 9, takes: 10 * time.Millisecond} // more than there are
 	small := &flowUser{hash: 0x7654321fedc, at: 100, seats: 1, takes: 10 * time.Millisecond}
 	newShop(t, 8, wide, small).run(10 * time.Second)
-	if wide.served < 100 {
-		t.Errorf("the wide one was served %d times", wide.served)
+	// Each queue gets about the same seat time. The wide flow is in one queue, the other in six.
+	if ratio := float64(small.served) / float64(wide.served*wide.seats); wide.served < 100 || ratio < 5 || ratio > 8 {
+		t.Errorf("wide requests were served %d times, small ones %d", wide.served, small.served)
+	}
+	if used := wide.served*8 + small.served; used < 7500 || used > 8000 {
+		t.Errorf("8 seats were used %d times in 1000 turns", used)
+	}
+	for _, f := range []*flowUser{wide, small} {
+		if f.refused > 0 || f.longest > 200*time.Millisecond {
+			t.Errorf("requests of %d seats waited up to %s, and %d were refused", f.seats, f.longest, f.refused)
+		}
 	}
 }
 
