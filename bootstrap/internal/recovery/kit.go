@@ -79,7 +79,7 @@ func Open(stored []kv.KeyValue, key Key, name string) (*Kit, error) {
 	for _, pair := range slices.SortedStableFunc(slices.Values(stored), byAge) {
 		var s sealed
 		switch err := json.Unmarshal(pair.Value, &s); {
-		case err != nil: // Another master's kit will do.
+		case err != nil || s.Version < 1: // It is damaged. Another master's kit will do.
 		case s.Version != version:
 			return nil, fmt.Errorf("the keys in the backup have format %d, and this program reads format %d: use the release that wrote them", s.Version, version)
 		case latest == nil || s.Generation > latest[0].Generation:
