@@ -2,7 +2,6 @@ package dbfile
 
 import (
 	"bytes"
-	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
@@ -90,26 +89,6 @@ func checkHash(path string) error {
 	}
 	if !bytes.Equal(hash.Sum(nil), want) {
 		return ErrHash
-	}
-	return nil
-}
-
-func checkStructure(tx *bbolt.Tx) error {
-	// bbolt crashes on a page beyond the end of the file, and a file that is cut off has no hash.
-	if info, err := os.Stat(tx.DB().Path()); err != nil {
-		return err
-	} else if info.Size() < tx.Size() {
-		return fmt.Errorf("it is cut off after %d of %d bytes: copy it again", info.Size(), tx.Size())
-	}
-	var first error
-	for err := range tx.Check() { // to its end, or the check would hang with the transaction in its hands
-		first = cmp.Or(first, err)
-	}
-	if first != nil {
-		return first
-	}
-	if tx.Bucket(bucketKey) == nil {
-		return errors.New("it has no keys: this is not an etcd database")
 	}
 	return nil
 }
