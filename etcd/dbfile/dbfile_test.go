@@ -33,7 +33,7 @@ func sequence(list []Change) iter.Seq2[Change, error] {
 	}
 }
 
-func write(t *testing.T, path string, m Meta, changes iter.Seq2[Change, error], nodeBytes int) {
+func write(t testing.TB, path string, m Meta, changes iter.Seq2[Change, error], nodeBytes int) {
 	t.Helper()
 	d, err := plan(m, changes, nodeBytes)
 	if err != nil {
