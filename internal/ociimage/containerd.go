@@ -10,11 +10,13 @@ import (
 
 	"github.com/containerd/containerd/v2/client"
 	"github.com/containerd/containerd/v2/core/content"
+	"github.com/containerd/containerd/v2/core/content/proxy"
 	"github.com/containerd/containerd/v2/core/diff"
 	"github.com/containerd/containerd/v2/core/images"
 	"github.com/containerd/containerd/v2/pkg/namespaces"
 	"github.com/containerd/errdefs"
 	"github.com/containerd/platforms"
+	oci "github.com/opencontainers/image-spec/specs-go/v1"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
@@ -40,7 +42,7 @@ func withDaemon(ctx context.Context, socket string, f func(context.Context, *dae
 	if err != nil {
 		return fmt.Errorf("connect to containerd at %s: %w", socket, err)
 	}
-	c, err := client.NewWithConn(conn)
+	c, err := client.NewWithConn(conn, client.WithServices(client.WithContentStore(boundedReads{proxy.NewContentStore(conn)})))
 	if err != nil {
 		return errors.Join(fmt.Errorf("connect to containerd at %s: %w", socket, err), conn.Close())
 	}
@@ -67,6 +69,36 @@ type freshWrites struct{ content.Store }
 
 func (s freshWrites) Writer(ctx context.Context, opts ...content.WriterOpt) (content.Writer, error) {
 	return s.Store.Writer(ctx, append(opts, content.WithRef(rand.Text()))...)
+}
+
+// maxDocumentBytes bounds an index, a manifest or an image's configuration.
+const maxDocumentBytes = 4 << 20
+
+var errLargeDocument = fmt.Errorf("an index, manifest or configuration is larger than %d MiB", maxDocumentBytes>>20)
+
+// boundedReads keeps a small compressed archive from exhausting this process's memory. containerd's
+// client reads each JSON document into a buffer of the blob's size. Of a layer it reads only the
+// start, because the daemon unpacks it.
+type boundedReads struct{ content.Store }
+
+func (s boundedReads) ReaderAt(ctx context.Context, d oci.Descriptor) (content.ReaderAt, error) {
+	r, err := s.Store.ReaderAt(ctx, d)
+	if err != nil || r.Size() <= maxDocumentBytes {
+		return r, err
+	}
+	return largeBlob{r}, nil
+}
+
+// largeBlob claims to end one byte after the limit, and fails a read of that byte.
+type largeBlob struct{ content.ReaderAt }
+
+func (largeBlob) Size() int64 { return maxDocumentBytes + 1 }
+
+func (b largeBlob) ReadAt(p []byte, offset int64) (int, error) {
+	if offset+int64(len(p)) > maxDocumentBytes {
+		return 0, errLargeDocument
+	}
+	return b.ReaderAt.ReadAt(p, offset)
 }
 
 // publish unpacks images whose blobs are stored, then names them and waits until pods can use them.
