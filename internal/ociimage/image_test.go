@@ -16,7 +16,7 @@ import (
 )
 
 // program writes the smallest file that counts as a static program.
-func program(t *testing.T) string {
+func program(t testing.TB) string {
 	t.Helper()
 	header := make([]byte, 64)
 	copy(header, "\x7fELF\x02\x01\x01")

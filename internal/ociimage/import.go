@@ -24,7 +24,7 @@ import (
 // use the images when it returns.
 func Import(ctx context.Context, socket string, r io.Reader) (names []string, err error) {
 	err = withDaemon(ctx, socket, func(ctx context.Context, d *daemon) error {
-		index, err := d.readArchive(ctx, r)
+		index, err := readArchive(ctx, d.store(), r)
 		if err != nil {
 			return fmt.Errorf("read the archive (it must come from docker save or an OCI tool): %w", err)
 		}
@@ -44,17 +44,17 @@ func Import(ctx context.Context, socket string, r io.Reader) (names []string, er
 }
 
 // readArchive stores the blobs of an archive and returns its index.
-func (d *daemon) readArchive(ctx context.Context, r io.Reader) (index oci.Index, err error) {
+func readArchive(ctx context.Context, store content.Store, r io.Reader) (index oci.Index, err error) {
 	plain, err := compression.DecompressStream(r)
 	if err != nil {
 		return index, err
 	}
 	defer plain.Close()
-	descriptor, err := archive.ImportIndex(ctx, d.store(), plain)
+	descriptor, err := archive.ImportIndex(ctx, store, plain)
 	if err != nil {
 		return index, err
 	}
-	text, err := content.ReadBlob(ctx, d.store(), descriptor)
+	text, err := content.ReadBlob(ctx, store, descriptor)
 	if err != nil {
 		return index, err
 	}
