@@ -41,6 +41,9 @@ func (s *Server) Ask(ctx context.Context, cases []Case) (map[string]*Answer, err
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(4)
 	for i, c := range cases {
+		if len(c.Requests) == 0 {
+			continue
+		}
 		g.Go(func() error {
 			v := &values{namespace: fmt.Sprintf("case-%03d", i), number: fmt.Sprint(i + 1)}
 			if err := s.prepare(ctx, v); err != nil {
@@ -128,6 +131,7 @@ func (s *Server) ask(ctx context.Context, r Request, v *values) (*Answer, error)
 type values struct {
 	namespace, number, version, uid string
 	versions                        map[string]string // the last seen resourceVersion, by UID
+	plains                          map[string]string // memoizes plain, since responses repeat most of their strings
 }
 
 func (v *values) fill(s string) string {
@@ -180,6 +184,16 @@ var (
 
 // plain takes out of a text what differs from one time to the next.
 func (v *values) plain(s string) string {
+	if v.plains == nil {
+		v.plains = map[string]string{}
+	}
+	if _, ok := v.plains[s]; !ok {
+		v.plains[s] = withPlaceholders(s)
+	}
+	return v.plains[s]
+}
+
+func withPlaceholders(s string) string {
 	s = uids.ReplaceAllString(s, "UID")
 	s = times.ReplaceAllString(s, "TIME")
 	s = addresses.ReplaceAllString(s, "ADDRESS")

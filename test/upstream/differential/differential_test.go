@@ -3,22 +3,15 @@
 package differential
 
 import (
+	"errors"
 	"flag"
 	"fmt"
-	"net/http"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"text/tabwriter"
-	"time"
-
-	"github.com/xebec-io/xebec/apiserver"
-	"github.com/xebec-io/xebec/apiserver/apitest"
-	"github.com/xebec-io/xebec/apiserver/authn"
-	"github.com/xebec-io/xebec/client"
-	"github.com/xebec-io/xebec/internal/pki"
-	accounttoken "github.com/xebec-io/xebec/internal/token"
 )
 
 var (
@@ -26,6 +19,7 @@ var (
 	manager   = flag.String("controller-manager", "", "the kube-controller-manager to compare with")
 	keep      = flag.String("keep", "", "folder that keeps the reference's answers for the next run")
 	report    = flag.String("report", "differences.txt", "file for what differs in each answer")
+	record    = flag.Bool("record", false, "rewrite "+recordingDir+" if TestAnswers passes")
 )
 
 // TestAnswers sends the corpus to both servers and compares their responses. The table goes to the
@@ -65,26 +59,24 @@ func TestAnswers(t *testing.T) {
 	}
 	logReasons(t, Reasons, explained)
 	t.Log("\n" + table(cases, equal, total))
+	if *record && !t.Failed() {
+		writeRecording(t, recording(replayable(cases), ours))
+	}
 }
 
-func startOurs(t *testing.T) *Server {
-	s, _ := startOurAPI(t)
-	return s
-}
-
-func startOurAPI(t *testing.T) (*Server, *apitest.Server) {
-	authority, err := pki.NewAuthority("accounts", time.Now())
-	if err != nil {
+func writeRecording(t *testing.T, files map[string][]recorded) {
+	if err := errors.Join(os.RemoveAll(recordingDir), os.Mkdir(recordingDir, 0o755)); err != nil {
 		t.Fatal(err)
 	}
-	issuer, err := accounttoken.NewIssuer("https://kubernetes.default.svc", authority.Key)
-	if err != nil {
-		t.Fatal(err)
+	for name, responses := range files {
+		var content strings.Builder
+		for _, r := range responses {
+			content.WriteString(r.line)
+		}
+		if err := os.WriteFile(filepath.Join(recordingDir, name), []byte(content.String()), 0o644); err != nil {
+			t.Fatal(err)
+		}
 	}
-	server := apitest.Start(t, func(c *apiserver.Config) { c.Tokens = issuer })
-	admin := &authn.User{Name: "admin", UID: "admin", Groups: []string{authn.Masters, authn.Authenticated}}
-	transport := client.InProcess(server.Handler(), admin).Transport
-	return &Server{Client: &http.Client{Transport: transport}, URL: server.Rest.Host}, server
 }
 
 func table(cases []Case, equal, total map[string]int) string {
