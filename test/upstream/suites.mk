@@ -18,7 +18,7 @@ upstream-kube-apiserver: bin/kube-apiserver
 upstream-differential: ## the same requests to a stock kube-apiserver and to ours; bin/differences.txt tells where the answers differ
 upstream-differential: bin/kube-apiserver bin/kube-controller-manager
 	$(SUITE) -tags differential ./test/upstream/differential -reference $(BIN)/kube-apiserver \
-		-controller-manager $(BIN)/kube-controller-manager -report $(BIN)/differences.txt
+		-controller-manager $(BIN)/kube-controller-manager -report $(BIN)/differences.txt -record
 
 upstream-scheduler: ## random clusters and pods for a stock kube-scheduler and for ours; takes SCHEDULER_FLAGS='-seed=N -seeds=N'
 upstream-scheduler: bin/kube-scheduler

@@ -56,7 +56,7 @@ func TestReplay(t *testing.T) {
 		}
 	}
 	if t.Failed() {
-		t.Log("If the change is intended, `make differential` compares it with kube-apiserver and records it.")
+		t.Log("If the change is intended, `make upstream-differential` compares it with kube-apiserver and records it.")
 	}
 }
 
