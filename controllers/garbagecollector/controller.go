@@ -243,15 +243,15 @@ func (c *Controller) collect(ctx context.Context, o *object) error {
 		for i := range refs {
 			refs[i].BlockOwnerDeletion = ptr.To(false)
 		}
-		if err := c.patch(ctx, o, owner.Patch(live, refs)); err != nil {
-			return err
+		live, err = c.objects.Resource(o.resource).Namespace(o.namespace).Patch(ctx, o.name, types.MergePatchType, owner.Patch(live, refs), metav1.PatchOptions{})
+		if apierrors.IsNotFound(err) {
+			return nil
+		} else if err != nil {
+			return fmt.Errorf("unblock the owners of %s: %w", o, err)
 		}
-		live.ResourceVersion = "" // the patch changed it
 	}
-	preconditions := &metav1.Preconditions{UID: &live.UID}
-	if live.ResourceVersion != "" {
-		preconditions.ResourceVersion = &live.ResourceVersion // it may get a new owner meanwhile
-	}
+	// The object may be replaced, released or adopted meanwhile.
+	preconditions := &metav1.Preconditions{UID: &live.UID, ResourceVersion: &live.ResourceVersion}
 	err = c.objects.Resource(o.resource).Namespace(o.namespace).Delete(ctx, o.name, metav1.DeleteOptions{Preconditions: preconditions, PropagationPolicy: &v.policy})
 	if err != nil && !apierrors.IsNotFound(err) {
 		return fmt.Errorf("delete %s: %w", o, err)
