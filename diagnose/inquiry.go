@@ -131,7 +131,7 @@ func (q *inquiry) rule(o object) []*cause {
 	case *gw.GatewayClass:
 		return q.objections(o, o.Status.Conditions)
 	case *gw.ListenerSet:
-		return q.objections(o, o.Status.Conditions)
+		return q.listenerSet(o)
 	case *gw.HTTPRoute, *gw.GRPCRoute, *gw.TLSRoute, *gw.TCPRoute, *gw.UDPRoute:
 		return q.route(o)
 	case *corev1.Node:

@@ -77,7 +77,9 @@ func (q *inquiry) objections(o object, published []metav1.Condition) (causes []*
 	table := q.routeTable(o)
 	objections, ours := table.verdicts[identify(o)]
 	for _, c := range published {
-		if !ours && c.Status == metav1.ConditionFalse && c.ObservedGeneration == o.GetGeneration() && slices.Contains([]string{"Accepted", "ResolvedRefs", "Programmed"}, c.Type) {
+		failed := c.Status == metav1.ConditionFalse && slices.Contains([]string{"Accepted", "ResolvedRefs", "Programmed"}, c.Type) ||
+			c.Status == metav1.ConditionTrue && c.Type == "Conflicted"
+		if !ours && failed && c.ObservedGeneration == o.GetGeneration() {
 			objections = append(objections, ingress.Objection{Reason: c.Reason, Message: c.Message})
 		}
 	}
@@ -223,11 +225,35 @@ func (q *inquiry) gateway(g *gw.Gateway) []*cause {
 			Cause: fmt.Sprintf("GatewayClass %s does not exist, so no controller serves Gateway %s.", g.Spec.GatewayClassName, g.Name),
 		})
 	}
-	causes := q.objections(g, g.Status.Conditions)
+	var published []metav1.Condition
+	for _, l := range g.Status.Listeners {
+		published = append(published, listenerConditions(l.Name, l.Conditions)...)
+	}
+	causes := q.objections(g, append(published, g.Status.Conditions...))
 	if found == present {
 		causes = append(q.explain(class), causes...)
 	}
 	return causes
+}
+
+func (q *inquiry) listenerSet(s *gw.ListenerSet) []*cause {
+	var published []metav1.Condition
+	for _, l := range s.Status.Listeners {
+		published = append(published, listenerConditions(l.Name, l.Conditions)...)
+	}
+	return q.objections(s, append(published, s.Status.Conditions...))
+}
+
+// listenerConditions names a listener in the messages of its conditions. It leaves out Programmed,
+// which follows from the others or from the state of the Gateway.
+func listenerConditions(name gw.SectionName, conditions []metav1.Condition) (named []metav1.Condition) {
+	for _, c := range conditions {
+		if c.Type != string(gw.ListenerConditionProgrammed) {
+			c.Message = fmt.Sprintf("listener %s: %s", name, c.Message)
+			named = append(named, c)
+		}
+	}
+	return named
 }
 
 // route checks a route's parents, then the route, then its Services.
