@@ -34,7 +34,7 @@ func (q *inquiry) autoscaler(h *autoscalingv2.HorizontalPodAutoscaler) []*cause 
 		}
 	}
 	for _, c := range h.Status.Conditions {
-		f := Finding{Object: identify(h), Evidence: []string{about(h, c.Reason+": "+c.Message)}, Next: kubectl("describe", identify(h))}
+		f := Finding{Object: identify(h), Evidence: []string{about(h, c.Reason, c.Message)}, Next: kubectl("describe", identify(h))}
 		switch {
 		case c.Type == autoscalingv2.ScalingLimited:
 			if c.Reason == "TooManyReplicas" && c.Status == corev1.ConditionTrue && q.asked(h) {

@@ -16,7 +16,7 @@ func (q *inquiry) apiService(s *aggregatorv1.APIService) []*cause {
 		}
 		f := Finding{
 			Code: "APIUnavailable", Object: identify(s), Cause: fmt.Sprintf("The aggregated API %s is not available.", s.Name),
-			Evidence: []string{about(s, c.Reason+": "+c.Message)}, Next: kubectl("describe", identify(s)),
+			Evidence: []string{about(s, c.Reason, c.Message)}, Next: kubectl("describe", identify(s)),
 		}
 		service, found := get[*corev1.Service](q, s.Spec.Service.Namespace, s.Spec.Service.Name)
 		if found == present {
@@ -45,11 +45,11 @@ func (q *inquiry) otherKind(o *unstructured.Unstructured) []*cause {
 		reason, _ := c["reason"].(string)
 		message, _ := c["message"].(string)
 		if f, ok := multiClusterFindings[identify(o).Group+"/"+o.GetKind()+" "+kind+"="+fmt.Sprint(c["status"])]; ok {
-			f.Object, f.Evidence, f.Next = identify(o), []string{about(o, reason+": "+message)}, kubectl("describe", identify(o))
+			f.Object, f.Evidence, f.Next = identify(o), []string{about(o, reason, message)}, kubectl("describe", identify(o))
 			return q.certain(f)
 		}
 		if (kind == "Ready" || kind == "Available") && c["status"] == "False" {
-			return q.unknownCause(o, fmt.Sprintf("The condition %s of %s is false", kind, identify(o)), about(o, reason+": "+message))
+			return q.unknownCause(o, fmt.Sprintf("The condition %s of %s is false", kind, identify(o)), about(o, reason, message))
 		}
 	}
 	q.progress = fmt.Sprintf("There is no rule for the kind %s: only its conditions, its deletion and the workloads that it owns were checked.", o.GetKind())

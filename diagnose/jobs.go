@@ -40,7 +40,7 @@ func (q *inquiry) job(job *batchv1.Job) []*cause {
 	case failure != nil:
 		return q.likely(Finding{
 			Code: "JobFailed", Object: q.workloadOf(job), Cause: "The Job has failed, and no pod is left that could show why.",
-			Evidence: []string{about(job, failure.Reason+": "+failure.Message)}, Next: kubectl("describe", identify(job)),
+			Evidence: []string{about(job, failure.Reason, failure.Message)}, Next: kubectl("describe", identify(job)),
 		})
 	case job.Status.Active < ptr.Deref(job.Spec.Parallelism, 1):
 		return q.failedCreate(job)

@@ -42,7 +42,7 @@ func (q *inquiry) node(node *corev1.Node) []*cause {
 // nodeDown returns the cause if a node is not ready.
 func (q *inquiry) nodeDown(node *corev1.Node) []*cause {
 	c := nodeCondition(node, corev1.NodeReady)
-	f := Finding{Object: identify(node), Evidence: []string{about(node, c.Reason+": "+c.Message)}, Next: kubectl("describe", identify(node))}
+	f := Finding{Object: identify(node), Evidence: []string{about(node, c.Reason, c.Message)}, Next: kubectl("describe", identify(node))}
 	switch {
 	case c.Status == corev1.ConditionTrue:
 		return nil

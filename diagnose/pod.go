@@ -3,6 +3,7 @@ package diagnose
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 )
@@ -47,7 +48,7 @@ func (q *inquiry) pod(pod *corev1.Pod) []*cause {
 		since = ready.LastTransitionTime
 	}
 	if q.lasted(since, patience) && !inStartupProbe(pod) {
-		return q.unknownCause(pod, "A pod does not become ready", about(pod, fmt.Sprintf("phase %s; %s", pod.Status.Phase, ready.Message)))
+		return q.unknownCause(pod, "A pod does not become ready", about(pod, "phase "+string(pod.Status.Phase), ready.Message))
 	}
 	return q.underWay("%s is starting.", identify(pod))
 }
@@ -96,7 +97,7 @@ func (q *inquiry) podSetup(pod *corev1.Pod) []*cause {
 }
 
 func (q *inquiry) failedPod(pod *corev1.Pod) []*cause {
-	f := Finding{Object: q.workloadOf(pod), Evidence: []string{about(pod, pod.Status.Reason+": "+pod.Status.Message)}, Next: kubectl("describe", identify(pod))}
+	f := Finding{Object: q.workloadOf(pod), Evidence: []string{about(pod, pod.Status.Reason, pod.Status.Message)}, Next: kubectl("describe", identify(pod))}
 	disruption := podCondition(pod, corev1.DisruptionTarget)
 	switch {
 	case pod.Status.Reason == "Evicted" && disruption.Status != corev1.ConditionTrue:
@@ -119,8 +120,14 @@ func (q *inquiry) failedPod(pod *corev1.Pod) []*cause {
 	return q.certain(f)
 }
 
-// about returns a line of evidence.
-func about(o object, text string) string { return identify(o).String() + ": " + text }
+// about returns a line of evidence from those parts that are not empty, such as a reason and a
+// message. Without any it returns an empty line, which a report leaves out.
+func about(o object, parts ...string) string {
+	if parts = filter(parts, func(part string) bool { return part != "" }); len(parts) == 0 {
+		return ""
+	}
+	return identify(o).String() + ": " + strings.Join(parts, ": ")
+}
 
 func podCondition(pod *corev1.Pod, kind corev1.PodConditionType) corev1.PodCondition {
 	for _, c := range pod.Status.Conditions {

@@ -31,7 +31,7 @@ func (q *inquiry) service(s *corev1.Service) []*cause {
 		return append(causes, q.likely(f)...)
 	case c == nil || c.Status == metav1.ConditionTrue:
 	case c.Reason != "NoNodes" || len(causes) == 0 && q.lasted(c.LastTransitionTime, patience): // NoNodes follows from pods that are not ready
-		f.Evidence = []string{about(s, c.Reason+": "+c.Message)}
+		f.Evidence = []string{about(s, c.Reason, c.Message)}
 		return append(causes, q.certain(f)...)
 	}
 	return causes

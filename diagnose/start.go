@@ -33,7 +33,7 @@ func (q *inquiry) startFailure(c container, reason, message string) []*cause {
 	if reason != "CreateContainerConfigError" {
 		message = q.redact(c.pod, message)
 	}
-	f.Evidence = []string{about(c.pod, reason+": "+message)}
+	f.Evidence = []string{about(c.pod, reason, message)}
 	return q.certain(f)
 }
 
