@@ -35,7 +35,7 @@ func seeds(n int) check { return check{pkg: "sim", run: "^TestSeeds$", seeds: n}
 
 // mutants lists the faults. Each replacement must compile, and must by itself cause the fault that
 // its name describes.
-var mutants = slices.Concat(safetyMutants, hangMutants)
+var mutants = slices.Concat(safetyMutants, hangMutants, binderMutants, collectorMutants, hubMutants, agentMutants)
 
 var safetyMutants = []mutant{
 	// wal
