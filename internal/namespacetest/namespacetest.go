@@ -2,6 +2,7 @@
 package namespacetest
 
 import (
+	"flag"
 	"os"
 	"os/exec"
 	"runtime"
@@ -64,6 +65,9 @@ func Isolate(t *testing.T) bool {
 	}
 	Need(t)
 	cmd := exec.CommandContext(t.Context(), "/proc/self/exe", "-test.run=^"+t.Name()+"$", "-test.timeout=10m")
+	if dir := flag.Lookup("test.gocoverdir").Value.String(); dir != "" { // The parent's profile then includes the child.
+		cmd.Args = append(cmd.Args, "-test.gocoverdir="+dir)
+	}
 	cmd.Env = append(os.Environ(), variable+"="+t.Name())
 	// Go also makes all mounts private when it unshares the mount namespace.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: unix.CLONE_NEWNS | unix.CLONE_NEWNET}
