@@ -67,16 +67,8 @@ func Run(ctx context.Context, c Config, progress io.Writer) error {
 
 func (r *run) stages(ctx context.Context) error {
 	noun := map[Subject]string{CAs: "CAs", ServiceAccountKey: "key", EncryptionKey: "key"}[r.Subject]
-	started := r.status.Stage == Idle
-	if started {
-		if err := r.advance(ctx, "All masters accept the new "+noun); err != nil {
-			return err
-		}
-	}
-	if r.status.Is(CAs, Trusting) {
-		if err := r.announceCA(ctx, started); err != nil {
-			return err
-		}
+	if err := r.spreadTrust(ctx, noun); err != nil {
+		return err
 	}
 	if r.status.Stage == Trusting {
 		if err := r.advance(ctx, "All masters use the new "+noun); err != nil {
@@ -145,26 +137,40 @@ func (r *run) advance(ctx context.Context, result string) error {
 	return nil
 }
 
-// announceCA hands out the new CA before it is used, if clients cannot verify its cross-certificate.
-// That is so for an imported CA with a path length of zero, as most intermediate CAs have. With
-// pause, it then stops the rotation, so that other clients can be given the new CA.
-func (r *run) announceCA(ctx context.Context, pause bool) error {
-	old, err := pki.ParseCertificate(r.status.CAs)
-	if err != nil || !old.MaxPathLenZero {
+// spreadTrust has the new key accepted before it is used. That concerns only the masters, unless
+// clients cannot verify the new CA's cross-certificate: an imported CA may have a path length of
+// zero, as most intermediate CAs have. The run that starts such a rotation stops here, so that
+// other clients can be given the new CA.
+func (r *run) spreadTrust(ctx context.Context, noun string) error {
+	signer, err := pki.ParseCertificate(r.status.CAs)
+	if err != nil || r.status.Stage == Issuing {
 		return err
 	}
+	starts, announces := r.status.Stage == Idle, r.Subject == CAs && signer.MaxPathLenZero
+	if starts {
+		err = r.advance(ctx, "All masters accept the new "+noun)
+	}
+	if announces && err == nil {
+		err = r.announceCA(ctx)
+	}
+	if starts && announces && !r.Force { // also after a failure, because the next run may not stop
+		return errors.Join(err, errors.New("the old CA may not certify another one, so clients that know only the old CA will not be able to verify the API. "+
+			"Restart the pods that use the API, and give other clients the CAs in the ConfigMap kube-root-ca.crt"))
+	}
+	return err
+}
+
+// announceCA gives the new CA to the kubeconfig and the nodes.
+func (r *run) announceCA(ctx context.Context) error {
 	if err := r.updateKubeconfig(ctx); err != nil {
 		return err
 	}
-	err = r.callNodes(ctx, NodeCertificatesPath, "%d of %d nodes accept the new CA.")
+	err := r.callNodes(ctx, NodeCertificatesPath, "%d of %d nodes accept the new CA.")
 	switch {
 	case r.Force:
 		return r.unlessForced(err, "")
 	case err != nil:
 		return fmt.Errorf("%w\nUse --force to go on without them: they then have to join again", err)
-	case pause:
-		return errors.New("the old CA may not certify another one, so clients that know only the old CA will not be able to verify the API. " +
-			"Restart the pods that use the API, and give other clients the CAs in the ConfigMap kube-root-ca.crt")
 	}
 	return nil
 }
