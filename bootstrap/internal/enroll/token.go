@@ -65,7 +65,8 @@ func roleOf(groups []string) Role {
 	return ""
 }
 
-// CreateToken creates a token that any number of hosts can use until it expires.
+// CreateToken creates a token that any number of hosts can use until it expires. If a failed
+// request may have stored the token, its ID is returned with the error.
 func CreateToken(ctx context.Context, k kubernetes.Interface, role Role, ttl time.Duration) (Token, error) {
 	if ttl < time.Second {
 		return Token{}, fmt.Errorf("--ttl %s: a token must be valid for at least 1s", ttl)
@@ -86,7 +87,7 @@ func CreateToken(ctx context.Context, k kubernetes.Interface, role Role, ttl tim
 		},
 	}, metav1.CreateOptions{})
 	if err != nil {
-		return Token{}, fmt.Errorf("store the token: %w", err)
+		return Token{ID: id}, fmt.Errorf("store the token: %w", err)
 	}
 	return t, nil
 }
@@ -108,6 +109,9 @@ func ListTokens(ctx context.Context, k kubernetes.Interface) ([]Token, error) {
 	return tokens, nil
 }
 
+// ErrNoToken means that the token to revoke does not exist.
+var ErrNoToken = errors.New("there is no token")
+
 // RevokeToken deletes a token, given by its ID or in full. Hosts that joined with it stay.
 func RevokeToken(ctx context.Context, k kubernetes.Interface, token string) error {
 	id, _, _ := strings.Cut(token, ".")
@@ -116,7 +120,7 @@ func RevokeToken(ctx context.Context, k kubernetes.Interface, token string) erro
 	}
 	err := secrets(k).Delete(ctx, tokenSecretPrefix+id, metav1.DeleteOptions{})
 	if apierrors.IsNotFound(err) {
-		return fmt.Errorf("there is no token %s: `xebec token list` shows the IDs", id)
+		return fmt.Errorf("%w %s: `xebec token list` shows the IDs", ErrNoToken, id)
 	}
 	return err
 }

@@ -128,6 +128,7 @@ func (s *server) admit(ctx context.Context) error {
 	// Once created, the token is revoked even if the run is killed meanwhile.
 	uncancelled := context.WithoutCancel(ctx)
 	var token Token
+	var ids []string // of all attempts, since one that failed may have taken effect
 	err := withCluster(uncancelled, func(ctx context.Context, cluster *access.Cluster) (err error) {
 		if token.Masters, err = enroll.Masters(ctx, cluster.Client); err != nil {
 			return err
@@ -135,17 +136,30 @@ func (s *server) admit(ctx context.Context) error {
 			return errors.New("no master has published its address")
 		}
 		created, err := enroll.CreateToken(ctx, cluster.Client, role, tokenTTL)
-		token.Text = created.Text
+		if token.Text = created.Text; created.ID != "" {
+			ids = append(ids, created.ID)
+		}
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("create a join token: %w", err)
-	}
-	if s.progress.out.Encode(Message{Result: &Result{Token: token}}) == nil {
+		err = fmt.Errorf("create a join token: %w", err)
+	} else if s.progress.out.Encode(Message{Result: &Result{Token: token}}) == nil {
 		<-ctx.Done()
 	}
-	return withCluster(uncancelled, func(ctx context.Context, cluster *access.Cluster) error {
-		return enroll.RevokeToken(ctx, cluster.Client, token.Text)
+	return errors.Join(err, revoke(uncancelled, ids))
+}
+
+func revoke(ctx context.Context, ids []string) error {
+	if len(ids) == 0 {
+		return nil
+	}
+	return withCluster(ctx, func(ctx context.Context, cluster *access.Cluster) error {
+		for _, id := range slices.Backward(ids) { // The last one was handed out.
+			if err := enroll.RevokeToken(ctx, cluster.Client, id); err != nil && !errors.Is(err, enroll.ErrNoToken) {
+				return err
+			}
+		}
+		return nil
 	})
 }
 
