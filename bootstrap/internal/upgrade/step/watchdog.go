@@ -40,7 +40,8 @@ func (a *Agent) Watch(ctx context.Context, log *slog.Logger) error {
 		return err
 	}
 	t := s.Attempt
-	if t.Phase == Switching {
+	resumesUndo := t.Phase == Undoing
+	if !resumesUndo {
 		log.Info("upgrade: switching", "from", t.From.ID, "to", t.Build)
 		err := a.try(ctx, s)
 		switch {
@@ -53,7 +54,7 @@ func (a *Agent) Watch(ctx context.Context, log *slog.Logger) error {
 		t.Phase, t.Error = Undoing, err.Error()
 		_ = a.writeState(s) // A full disk must not keep the old program from coming back.
 	}
-	err = a.undo(ctx, t)
+	err = a.undo(ctx, t, resumesUndo)
 	switch {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
@@ -161,15 +162,18 @@ func check(ctx context.Context, s Service, build string, since time.Time) (int, 
 	return 0, errors.New("it is not running")
 }
 
-// undo installs the old program and restarts the services that have left it.
-func (a *Agent) undo(ctx context.Context, t *Attempt) error {
+// undo installs the old program and restarts the services that have left it. A resumed undo also
+// waits for those that run it, because the interrupted one may have restarted them just before.
+func (a *Agent) undo(ctx context.Context, t *Attempt, resumed bool) error {
 	if err := a.install(t.From.ID); err != nil {
 		return fmt.Errorf("replace the program: %w", err)
 	}
-	var failed, verified []Service
+	var failed, unchecked, verified []Service
 	for _, s := range a.machine.Services(ctx) {
 		pid, build := running(ctx, s)
 		switch {
+		case build == t.From.ID && resumed:
+			unchecked = append(unchecked, s)
 		case build == t.From.ID:
 		case slices.Contains(t.Verified, nameOf(s)):
 			verified = append(verified, s)
@@ -184,9 +188,12 @@ func (a *Agent) undo(ctx context.Context, t *Attempt) error {
 	// The failed ones come first: restarting a healthy master beside a failed one would lose the quorum.
 	slices.SortStableFunc(verified, func(x, y Service) int { return rank(x.Master()) - rank(y.Master()) })
 	var since time.Time
-	for _, s := range append(failed, verified...) {
+	for _, s := range slices.Concat(failed, unchecked, verified) {
 		before := s.PID(ctx)
-		err := s.Restart(ctx, UndoTimeout)
+		var err error
+		if !slices.Contains(unchecked, s) {
+			err = s.Restart(ctx, UndoTimeout)
+		}
 		if since.IsZero() || s.PID(ctx) != before {
 			since = time.Now()
 		}
