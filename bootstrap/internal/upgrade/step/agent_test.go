@@ -49,16 +49,26 @@ type process struct {
 	cmd  *exec.Cmd
 }
 
+const marker = "a-build-id-to-replace"
+
+var buildProgram = sync.OnceValues(func() ([]byte, error) {
+	dir, err := os.MkdirTemp("", "program-")
+	if err != nil {
+		return nil, err
+	}
+	defer os.RemoveAll(dir)
+	cmd := exec.Command("go", "build", "-buildvcs=false", "-ldflags=-s -w -buildid="+marker, "-o", dir, "./testdata/program")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return nil, fmt.Errorf("%w: %s", err, out)
+	}
+	return os.ReadFile(filepath.Join(dir, "program"))
+})
+
 func newRig(t *testing.T) *rig {
 	r := &rig{T: t, dir: t.TempDir(), health: func(string) error { return nil }}
 	r.agent = &Agent{dir: r.dir, machine: r}
-	const marker = "a-build-id-to-replace"
-	cmd := exec.Command("go", "build", "-buildvcs=false", "-ldflags=-s -w -buildid="+marker, "-o", r.Program(), "./testdata/program")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
-	content, err := os.ReadFile(r.Program())
-	r.must(err)
+	content, err := buildProgram()
+	r.must(errors.Join(err, os.Mkdir(filepath.Dir(r.Program()), 0o755), os.WriteFile(r.Program(), content, 0o755)))
 	r.old, r.new = r.variant(content), r.variant(bytes.ReplaceAll(content, []byte(marker), bytes.ToUpper([]byte(marker))))
 	for _, name := range []string{"m1", "m2", "n1"} {
 		p := &process{rig: r, name: name}
