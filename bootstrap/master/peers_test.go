@@ -1,11 +1,13 @@
 package master
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
@@ -47,4 +49,35 @@ func TestAMasterFoundsAClusterOnlyOnce(t *testing.T) {
 			t.Errorf("%s: joins %q with error %v, want %q, refused: %v", name, urls, err, tc.want, tc.refused)
 		}
 	}
+}
+
+// A directory in a file's place makes the read fail even for root.
+func TestAnUnreadableFileFoundsNoCluster(t *testing.T) {
+	for _, name := range []string{host.PeersFile, filepath.Join("..", host.RecordFile)} {
+		c := Config{DataDir: filepath.Join(t.TempDir(), "server")}
+		if err := os.MkdirAll(filepath.Join(c.DataDir, name), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		if urls, err := c.joinURLs(); !errors.Is(err, syscall.EISDIR) {
+			t.Errorf("%s: joins %q with error %v", name, urls, err)
+		}
+	}
+}
+
+func TestAFailedWriteKeepsTheKnownPeers(t *testing.T) {
+	c := newCluster(t)
+	m, obstacle := c.m2, c.m2.peersFile()+".new"
+	once, cancel := context.WithCancel(t.Context())
+	cancel()
+	keep := func(wantErr error, want string) {
+		t.Helper()
+		err := m.keepPeers(once)
+		if text, _ := os.ReadFile(m.peersFile()); !errors.Is(err, wantErr) || string(text) != want {
+			t.Errorf("got %q and %v, want %q and %v", text, err, want, wantErr)
+		}
+	}
+	c.must(os.WriteFile(m.peersFile(), []byte("earlier\n"), 0o600), os.MkdirAll(filepath.Join(obstacle, "entry"), 0o700))
+	keep(syscall.ENOTEMPTY, "earlier\n")
+	c.must(os.RemoveAll(obstacle))
+	keep(nil, c.m1.url(m.PeerPort)+"\n")
 }
