@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// mutant is one way to break the store tower: a piece of a file that is replaced by another.
+// mutant is one way to break the code: a piece of a file that is replaced by another.
 type mutant struct {
 	name  string // what is broken then; unique
 	issue int    // of etcd, where a published bug had this shape; 0: none
@@ -35,7 +35,7 @@ func seeds(n int) check { return check{pkg: "sim", run: "^TestSeeds$", seeds: n}
 
 // mutants lists the faults. Each replacement must compile, and must by itself cause the fault that
 // its name describes.
-var mutants = slices.Concat(safetyMutants, hangMutants, binderMutants, collectorMutants, hubMutants, agentMutants)
+var mutants = slices.Concat(safetyMutants, hangMutants, binderMutants, collectorMutants, hubMutants, agentMutants, rotationMutants)
 
 var safetyMutants = []mutant{
 	// wal
