@@ -85,8 +85,12 @@ func Records(ctx context.Context, k kubernetes.Interface) ([]Host, error) {
 	return hosts, nil
 }
 
-// add merges h into the entry with the same name and address, or appends it.
+// add merges h into the entry with the same name and address, or appends it. A master's record
+// replaces the entry of its store member, which has no name until it has started.
 func (info *Info) add(h Host) {
+	if h.Master && h.Address.IsValid() {
+		info.Hosts = slices.DeleteFunc(info.Hosts, func(known Host) bool { return known.Name == "" && known.Address == h.Address })
+	}
 	for i := range info.Hosts {
 		if known := &info.Hosts[i]; known.Name == h.Name && known.Address == h.Address {
 			known.Master, known.Node = known.Master || h.Master, known.Node || h.Node
