@@ -67,8 +67,7 @@ check: $(WEB)/node_modules
 	$(GO) test -run TestReleasedCommands ./cmd/xebec
 	@before=$$(git diff | sha256sum); $(GO) generate ./... && test "$$before" = "$$(git diff | sha256sum)" || { echo "make generate changed files: commit them"; exit 1; }
 
-# Coverage is that of the packages of this module that are in the program.
-COVER = -covermode=atomic -coverpkg=$(shell $(GO) list -deps ./cmd/xebec | grep ^github.com/xebec-io/ | paste -sd,)
+COVER = -covermode=atomic -coverpkg=./...
 
 cover: ## statement coverage of make test by package, including what the built program executes
 cover: runtime bin/testrun

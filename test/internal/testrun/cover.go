@@ -23,7 +23,7 @@ import (
 )
 
 // cover runs the tests, merges their counters with those of the built program into dir/profile.txt,
-// and prints the coverage of each package.
+// and prints the coverage of each package that is in the program.
 func cover(ctx context.Context, out io.Writer, dir string, args []string) error {
 	counters, err := filepath.Abs(filepath.Join(dir, "counters"))
 	if err != nil {
@@ -51,8 +51,13 @@ func cover(ctx context.Context, out io.Writer, dir string, args []string) error 
 		return fmt.Errorf("collect the program's counters: %w", err)
 	}
 
+	inProgram, err := goCommand(ctx, "list", "-deps", "-f", "{{if and .Module .Module.Main}}{{.ImportPath}}{{end}}", "./cmd/xebec").Output()
+	if err != nil {
+		return fmt.Errorf("list the program's packages: %w", err)
+	}
+	packages := strings.Join(strings.Fields(string(inProgram)), ",")
 	profile := filepath.Join(dir, "profile.txt")
-	if text, err := goCommand(ctx, "tool", "covdata", "textfmt", "-i", counters, "-o", profile).CombinedOutput(); err != nil {
+	if text, err := goCommand(ctx, "tool", "covdata", "textfmt", "-i", counters, "-pkg", packages, "-o", profile).CombinedOutput(); err != nil {
 		return fmt.Errorf("merge the counters: %w\n%s", err, text)
 	}
 	files, err := profiles.ParseProfiles(profile)
