@@ -30,6 +30,11 @@ func Missing() string {
 	if err := probe.Run(); err != nil {
 		return "namespaces cannot be made: " + err.Error()
 	}
+	for _, program := range []string{"ip", "nft", "nsenter", "pgrep"} {
+		if _, err := exec.LookPath(program); err != nil {
+			return "needs the program " + program + ": run `test/install.sh ci`"
+		}
+	}
 	return ""
 }
 

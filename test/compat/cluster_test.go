@@ -17,7 +17,7 @@ import (
 
 // The released program starts a cluster, which then loses power. The current program brings it
 // back with its objects, its encrypted Secret, its application and the credentials it gave out.
-func TestClusterDirectory(t *testing.T) { releasetest.Each(t, releases(), testClusterDirectory) }
+func TestClusterDirectory(t *testing.T) { releasetest.Each(t, releases(t), testClusterDirectory) }
 
 func testClusterDirectory(t *testing.T, commit string) {
 	c := &cluster{uptest.New(t).StartRelease(commit, "--masters=1", "--nodes=1")}

@@ -23,9 +23,12 @@ var all = flag.Bool("compat.all", false, "open the data of every release, not on
 
 // releases returns those whose data is tested. An old one has other versions of its dependencies, so
 // that its first build takes as long as that of the current program.
-func releases() []string {
+func releases(t *testing.T) []string {
 	if *all {
 		return releasetest.All
+	}
+	if exec.Command("git", "cat-file", "-e", releasetest.Latest).Run() != nil {
+		t.Skip("needs git and a clone with history")
 	}
 	return []string{releasetest.Latest}
 }

@@ -26,7 +26,7 @@ const password = "secret"
 
 // The released program writes a store directory, a snapshot and a backup archive. The current one
 // must find the same keys, history, leases and permissions in each.
-func TestStoreData(t *testing.T) { releasetest.Each(t, releases(), testStoreData) }
+func TestStoreData(t *testing.T) { releasetest.Each(t, releases(t), testStoreData) }
 
 func testStoreData(t *testing.T, commit string) {
 	current, released := program.Xebec(t), releasetest.Program(t, commit)
