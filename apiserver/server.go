@@ -247,5 +247,8 @@ func (s *Server) Ready(ctx context.Context) error {
 	if err := s.cache.Sync(ctx); err != nil {
 		return fmt.Errorf("the store is not responding: %w", err)
 	}
+	if !s.upkeep.Initialized() {
+		return errors.New("the system namespaces and default roles are not created yet")
+	}
 	return nil
 }

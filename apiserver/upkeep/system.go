@@ -83,10 +83,9 @@ func (c *Controller) ensureSystemObjects(ctx context.Context) error {
 	if err := c.publishServiceRange(ctx); err != nil {
 		return fmt.Errorf("ServiceCIDR kubernetes: %w", err)
 	}
-	// The namespace default comes last, so a client that waits for it finds all the others.
-	for _, name := range []string{metav1.NamespaceSystem, metav1.NamespacePublic, corev1.NamespaceNodeLease, metav1.NamespaceDefault} {
-		if err := c.ensure(ctx, c.resource("", "namespaces"), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name}}); err != nil {
-			return fmt.Errorf("namespace %s: %w", name, err)
+	for _, name := range []string{metav1.NamespaceSystem, metav1.NamespacePublic, corev1.NamespaceNodeLease} {
+		if err := c.ensureNamespace(ctx, name); err != nil {
+			return err
 		}
 	}
 	if err := c.ensureNamespacedRoles(ctx); err != nil {
@@ -94,6 +93,9 @@ func (c *Controller) ensureSystemObjects(ctx context.Context) error {
 	}
 	if err := c.publishAuthentication(ctx); err != nil {
 		return fmt.Errorf("publish the authentication ConfigMap for extension API servers: %w", err)
+	}
+	if err := c.ensureNamespace(ctx, metav1.NamespaceDefault); err != nil {
+		return err
 	}
 	if !c.Address.IsValid() {
 		return nil
@@ -113,6 +115,25 @@ func (c *Controller) ensureSystemObjects(ctx context.Context) error {
 		return fmt.Errorf("service kubernetes: %w", err)
 	}
 	return nil
+}
+
+func (c *Controller) ensureNamespace(ctx context.Context, name string) error {
+	if err := c.ensure(ctx, c.resource("", "namespaces"), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name}}); err != nil {
+		return fmt.Errorf("namespace %s: %w", name, err)
+	}
+	return nil
+}
+
+// Initialized reports whether the cluster has its system namespaces and default roles. It looks for
+// the namespace default, which is created after them and cannot be deleted. So a restarted master
+// needs no write, which a full store would refuse.
+func (c *Controller) Initialized() bool {
+	namespaces := c.resource("", "namespaces")
+	if namespaces == nil {
+		return true // Nothing will be created.
+	}
+	kind := c.Cache.Kind(namespaces)
+	return kind.Get(kind.Key("", metav1.NamespaceDefault)) != nil
 }
 
 // publishServiceRange creates the default ServiceCIDR, from which network plugins learn the range

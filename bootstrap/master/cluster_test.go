@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/xebec-io/xebec/api/kv"
@@ -104,13 +103,7 @@ func (c *cluster) start(config Config, cas string) *testMaster {
 		if m.masterAddress(m.Name) == "" || c.m1 != nil && c.m1.masterAddress(m.Name) == "" {
 			return errors.New("the member has not published its name")
 		}
-		err := m.api.Ready(ctx)
-		for _, name := range []string{metav1.NamespaceDefault, metav1.NamespaceSystem} {
-			if err == nil {
-				_, err = m.client.CoreV1().Namespaces().Get(ctx, name, metav1.GetOptions{})
-			}
-		}
-		return err
+		return m.api.Ready(ctx)
 	})
 	return m
 }
