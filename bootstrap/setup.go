@@ -8,7 +8,6 @@ import (
 	"io"
 	"io/fs"
 	"maps"
-	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -23,6 +22,7 @@ import (
 	"github.com/xebec-io/xebec/internal/access"
 	"github.com/xebec-io/xebec/internal/configfile"
 	"github.com/xebec-io/xebec/internal/hostport"
+	"github.com/xebec-io/xebec/internal/uplink"
 	"github.com/xebec-io/xebec/proxy"
 )
 
@@ -195,12 +195,8 @@ func (s *setup) checkSameHost(master bool) error {
 
 // checkAddressKept returns an error if the host no longer has the address that it was set up with.
 func checkAddressKept(r *host.Record) error {
-	addresses, err := net.InterfaceAddrs()
-	if err != nil {
+	if _, err := uplink.Find(r.Address); !errors.Is(err, uplink.ErrNotFound) {
 		return err
-	}
-	if slices.ContainsFunc(addresses, func(a net.Addr) bool { return strings.HasPrefix(a.String(), r.Address.String()+"/") }) {
-		return nil
 	}
 	return fmt.Errorf("this host was set up with the address %s and no longer has it. Give it that address again, if need be as a second one. "+
 		"Or, if the cluster has other masters, run `xebec remove %s` on one, `xebec reset` here, which deletes this host's data, and join again", r.Address, r.Name)

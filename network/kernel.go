@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/xebec-io/xebec/internal/dualstack"
+	"github.com/xebec-io/xebec/internal/uplink"
 )
 
 // routeProtocol tags the routes that this package creates, so that it never modifies other routes.
@@ -38,7 +39,7 @@ func routeFrom(source netip.Addr, to netip.Prefix) error {
 	if have, err := netlink.RouteListFiltered(netlink.FAMILY_ALL, r, netlink.RT_FILTER_DST|netlink.RT_FILTER_SRC); err == nil && len(have) > 0 {
 		return nil
 	}
-	link, err := uplink(source)
+	link, err := uplink.Find(source)
 	if err != nil {
 		return err
 	}

@@ -1,7 +1,6 @@
 package network
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -13,30 +12,17 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/xebec-io/xebec/internal/dualstack"
+	"github.com/xebec-io/xebec/internal/uplink"
 )
 
 const defaultMTU = 1500
-
-// uplink returns the interface that has the node's address.
-func uplink(address netip.Addr) (netlink.Link, error) {
-	addresses, err := netlink.AddrList(nil, netlink.FAMILY_ALL)
-	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
-		return nil, err
-	}
-	for _, a := range addresses {
-		if addrOf(a.IP) == address {
-			return netlink.LinkByIndex(a.LinkIndex)
-		}
-	}
-	return nil, cmp.Or(err, fmt.Errorf("no link has the node's address %s", address))
-}
 
 // mtu returns the MTU between the hosts. An address on loopback says nothing about the network.
 func (c Config) mtu() int {
 	if c.MTU != 0 {
 		return c.MTU
 	}
-	if link, err := uplink(c.Address); err == nil && link.Attrs().Flags&net.FlagLoopback == 0 {
+	if link, err := uplink.Find(c.Address); err == nil && link.Attrs().Flags&net.FlagLoopback == 0 {
 		return link.Attrs().MTU
 	}
 	return defaultMTU

@@ -12,13 +12,14 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/xebec-io/xebec/internal/dualstack"
+	"github.com/xebec-io/xebec/internal/uplink"
 	"github.com/xebec-io/xebec/internal/wireguard"
 )
 
 // The tunnels' devices.
 const (
-	vxlanLink     = "xebec-vxlan"
-	wireGuardLink = "xebec-wg"
+	vxlanLink     = uplink.VXLANTunnel
+	wireGuardLink = uplink.WireGuardTunnel
 )
 
 // router owns the kernel's state. Only the goroutine of reconcile calls prepare and sync.

@@ -11,7 +11,7 @@ import (
 func TestHostThatLeavesWithoutNotice(t *testing.T) {
 	s := hosttest.NewSite(t)
 	first, second := s.AddHost(), s.AddHost()
-	asMaster, join := s.JoinLines(first.Run("xebec init --no-node --node-monitor-grace-period 20s"))
+	asMaster, join := s.JoinLines(first.Run("xebec init --no-node --node-monitor-grace-period 20s --network vxlan"))
 	second.Run(join)
 	first.Shows("xebec kubectl -n kube-system get pods", "Running")
 	second.Run("xebec reset --yes")
@@ -29,6 +29,7 @@ func TestHostThatLeavesWithoutNotice(t *testing.T) {
 	second.Run(fmt.Sprintf("ip address del %s/24 dev eth0", second.Address))
 	second.Fails(join, "no longer has it")
 	second.Run("xebec start", "no longer has it")
+	first.Shows("ip address show xebec-vxlan", first.Address.String()) // This copy must not count.
 	first.Run(fmt.Sprintf("ip address del %s/24 dev eth0", first.Address))
 	out, _ := first.Try("xebec status")
 	s.Contains("xebec status", out, []string{"no longer has it"})
