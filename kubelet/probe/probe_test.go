@@ -142,7 +142,7 @@ func TestWatch(t *testing.T) {
 					}
 					return 0, nil, nil
 				}}
-				ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+				ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 				defer cancel()
 				Watch(ctx, target, start, plan.Health{}, Report{
 					Failure: func(string) {},

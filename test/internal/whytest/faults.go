@@ -220,9 +220,9 @@ func NodeFaults() []Fault {
 		fault("drain", "Node/node-2", "EvictionBlocked", "never allows", deployment(serving, onNode), rolledOut(1, 1),
 			Create("PodDisruptionBudget", "web", "spec: {minAvailable: 1, selector: {matchLabels: {app: web}}}"), Await("PodDisruptionBudget", "web", "currentHealthy: 1"),
 			Patch("Node", "node-2", "spec: {unschedulable: true}")),
-		fault("cordon", web, "NodeCordoned", "node-2", deployment(serving, onNode)),
+		fault("cordon", web, "NodeCordoned", "node-2", settle, deployment(serving, onNode)),
 		fault("taint", web, "TaintNotTolerated", "dedicated=db", Patch("Node", "node-2", "spec: {unschedulable: false, taints: [{key: dedicated, value: db, effect: NoSchedule}]}"),
-			deployment(serving, onNode)),
+			settle, deployment(serving, onNode)),
 	}, real(
 		fault("api-service", "APIService/v1.why.test", "APIUnavailable", "v1.why.test",
 			Create("APIService", "v1.why.test", "spec: {group: why.test, version: v1, groupPriorityMinimum: 1, versionPriority: 1, insecureSkipTLSVerify: true, service: {namespace: $NS, name: api}}")),

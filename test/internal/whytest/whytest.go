@@ -77,6 +77,13 @@ func pause(ctx context.Context) bool {
 	}
 }
 
+// settle lets the scheduler see a changed node before it sees a new pod. Its two watches are not
+// ordered, and the API does not tell how far they are. On a fake clock the pause ends only after that.
+func settle(ctx context.Context, _ *Cluster, _ string) error {
+	pause(ctx)
+	return nil
+}
+
 // FirstAnswer asks about a fault until there is a finding. So it also judges what is said while the
 // fault develops.
 func (c *Cluster) FirstAnswer(ctx context.Context, f Fault) (*diagnose.Report, error) {
