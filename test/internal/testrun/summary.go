@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"maps"
@@ -61,10 +62,10 @@ func summarize(run *testjson.Execution) summary {
 	}
 	for _, tc := range testjson.FilterFailedUnique(run.Failed()) {
 		s.Failed++
-		s.failed = append(s.failed, fullName(tc))
+		s.failed = append(s.failed, fmt.Sprintf("%s: %.300s", fullName(tc), cmp.Or(lastMatch(testLine, run.OutputLines(tc)), "see above")))
 	}
 	for _, tc := range run.Skipped() {
-		reason := skipReason(run.OutputLines(tc))
+		reason := cmp.Or(lastMatch(logLine, run.OutputLines(tc)), "no reason given")
 		if strings.HasPrefix(reason, suitetest.KnownFailure) {
 			s.Known++
 		} else {
@@ -79,16 +80,18 @@ func fullName(tc testjson.TestCase) string {
 	return strings.TrimSpace(testjson.RelativePackagePath(tc.Package) + " " + tc.Test.Name())
 }
 
-var logLine = regexp.MustCompile(`^\s+\S+\.go:\d+: (.+)`)
+var (
+	logLine  = regexp.MustCompile(`^\s+\S+\.go:\d+: (.+)`)
+	testLine = regexp.MustCompile(`^\s+(\S+_test\.go:\d+: .+)`) // not the logs that a shared cleanup prints
+)
 
-// skipReason returns the last message that a skipped test logged.
-func skipReason(output []string) string {
+func lastMatch(pattern *regexp.Regexp, output []string) string {
 	for _, line := range slices.Backward(output) {
-		if match := logLine.FindStringSubmatch(line); match != nil {
+		if match := pattern.FindStringSubmatch(line); match != nil {
 			return match[1]
 		}
 	}
-	return "no reason given"
+	return ""
 }
 
 func (s summary) print(out io.Writer, took time.Duration) {
