@@ -21,6 +21,9 @@ import (
 	"github.com/xebec-io/xebec/internal/rotation"
 )
 
+// syncCalls start every step, whatever its subject, so only one test makes them fail.
+const syncCalls = 4
+
 func (m *testMaster) state() rotation.State { return certs.ReadRotation(m.CertDir) }
 
 func (c *cluster) secrets(m *testMaster) certs.Secrets {
@@ -71,6 +74,7 @@ func TestValuesStayReadableAfterAnyFailedCall(t *testing.T) {
 // The repeated step shows that masters of neighboring stages accept each other's certificates.
 func TestCAsAreReplacedAfterAnyFailedCall(t *testing.T) {
 	c := newCluster(t)
+	c.faults.Skip = syncCalls
 	for range c.faults.Each(t) {
 		old := c.m1.clientCAs.Current().CAs[0]
 		_, err := enroll.CreateToken(t.Context(), c.m1.client, enroll.MasterRole, time.Hour)
@@ -92,6 +96,7 @@ func TestCAsAreReplacedAfterAnyFailedCall(t *testing.T) {
 
 func TestRecoveryKitsFollowAfterAnyFailedCall(t *testing.T) {
 	c := newCluster(t)
+	c.faults.Skip = syncCalls
 	for range c.faults.Each(t) {
 		key := recovery.NewKey()
 		c.advance(rotation.Request{Subject: rotation.RecoveryKey, RecoveryKey: key.PublicFile()}, func() {})

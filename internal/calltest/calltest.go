@@ -21,6 +21,8 @@ var ErrInjected = errors.New("injected failure")
 
 // Injector counts the calls that go through Do or Handler. The zero value fails none.
 type Injector struct {
+	Skip int // the number of calls at the start that never fail
+
 	mu      sync.Mutex // guards the fields below
 	round   int        // call round/2 fails; in odd rounds it takes effect first
 	armed   bool
@@ -39,11 +41,11 @@ func (in *Injector) Each(t testing.TB) iter.Seq[int] {
 		defer in.locked(func() {
 			if t.Failed() {
 				t.Logf("the fault was in call %d (%s), after its effect: %v", in.round/2, in.reached, in.round%2 == 1)
-			} else if in.round == 0 {
+			} else if in.round == 2*in.Skip {
 				t.Error("no call went through the injector")
 			}
 		})
-		for round, more := 0, true; more && !t.Failed(); round++ {
+		for round, more := 2*in.Skip, true; more && !t.Failed(); round++ {
 			in.locked(func() { in.round, in.reached = round, "" })
 			more = yield(round)
 			in.locked(func() { more = more && in.reached != "" })
