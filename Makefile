@@ -55,13 +55,15 @@ test: ## all but the long tests; those with containers need root; takes RACE=1, 
 test: build bin/testrun
 	@$(if $(RACE),CGO_ENABLED=1 GORACE=atexit_sleep_ms=0) bin/testrun test $(if $(RACE),-race) $(TEST_ARGS)
 
+# The build tags of tests.
+TAGS = compat,conformance,csi,differential,guest,kubectl,scheduler
+
 check: ## format, vet, staticcheck, import floors, compatibility with the releases, and that generated files are fresh (Node.js)
 check: $(WEB)/node_modules
 	cd $(WEB) && npm run --silent check
 	@unformatted=$$(gofmt -l $$(find . -name '*.go')); test -z "$$unformatted" || { echo "gofmt wants to change:"; echo "$$unformatted"; exit 1; }
-	$(GO) vet ./...
-	$(GO) vet -tags guest ./test/guest
-	$(GO) tool staticcheck ./...
+	$(GO) vet -tags $(TAGS) ./...
+	$(GO) tool staticcheck -tags $(TAGS) ./...
 	$(GO) test ./internal/floors
 	$(GO) test -tags compat -count=1 -timeout 1h -run TestSource ./test/compat
 	$(GO) test -run TestReleasedCommands ./cmd/xebec

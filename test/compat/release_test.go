@@ -16,9 +16,6 @@ import (
 	"github.com/xebec-io/xebec/test/internal/releasetest"
 )
 
-// checkout is the top of the current source tree.
-const checkout = "../.."
-
 var all = flag.Bool("compat.all", false, "open the data of every release, not only that of the latest")
 
 // releases returns those whose data is tested. An old one has other versions of its dependencies, so

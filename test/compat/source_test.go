@@ -15,7 +15,7 @@ import (
 )
 
 func TestSource(t *testing.T) {
-	current := load(t, checkout)
+	current := load(t, "../..")
 	releasetest.Each(t, releasetest.All, func(t *testing.T, commit string) {
 		compareSource(t, load(t, releasetest.Source(t, commit)), current)
 	})
