@@ -20,16 +20,15 @@ import (
 	"k8s.io/client-go/informers"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/kubernetes/scheme"
-	typedcorev1 "k8s.io/client-go/kubernetes/typed/core/v1"
 	"k8s.io/client-go/metadata"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/cache"
-	"k8s.io/client-go/tools/record"
 
 	"github.com/xebec-io/xebec/controllers/pod"
 	"github.com/xebec-io/xebec/controllers/reconcile"
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/election"
+	"github.com/xebec-io/xebec/internal/eventsink"
 	"github.com/xebec-io/xebec/internal/informer"
 	"github.com/xebec-io/xebec/internal/pki"
 	"github.com/xebec-io/xebec/internal/token"
@@ -101,9 +100,8 @@ func Run(ctx context.Context, cfg Config) error {
 // lead runs all controllers on their own informer caches, which it drops when it returns. A master
 // that is not the leader therefore holds no such copy of the cluster.
 func lead(ctx context.Context, cfg Config, metrics *reconcile.Metrics) error {
-	events := record.NewBroadcaster(record.WithContext(ctx))
+	events := eventsink.Start(ctx, cfg.Client)
 	defer events.Shutdown()
-	events.StartRecordingToSink(&typedcorev1.EventSinkImpl{Interface: cfg.Client.CoreV1().Events("")})
 
 	factory := informers.NewSharedInformerFactoryWithOptions(cfg.Client, 0, informers.WithTransform(informer.Trim))
 	if err := informer.SharePods(factory, cfg.SharedPods); err != nil {

@@ -1,19 +1,21 @@
 package kubelet
 
 import (
+	"context"
+
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/kubernetes/scheme"
-	typedcorev1 "k8s.io/client-go/kubernetes/typed/core/v1"
-	"k8s.io/client-go/tools/record"
 	"k8s.io/client-go/tools/reference"
+
+	"github.com/xebec-io/xebec/internal/eventsink"
 )
 
 // startEvents starts the rate-limited recorder that sends pod and node events to the API server.
 func (k *Kubelet) startEvents() (stop func()) {
-	broadcaster := record.NewBroadcaster()
-	broadcaster.StartRecordingToSink(&typedcorev1.EventSinkImpl{Interface: k.Client.CoreV1().Events("")})
+	ctx, stop := context.WithCancel(context.Background())
+	broadcaster := eventsink.Start(ctx, k.Client)
 	k.events = broadcaster.NewRecorder(scheme.Scheme, corev1.EventSource{Component: "kubelet", Host: k.NodeName})
-	return broadcaster.Shutdown
+	return stop
 }
 
 // event records an Event for the pod or, if spec is not nil, for that container.

@@ -17,10 +17,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/kubernetes/scheme"
-	typedcorev1 "k8s.io/client-go/kubernetes/typed/core/v1"
-	"k8s.io/client-go/tools/record"
 
 	"github.com/xebec-io/xebec/internal/component"
+	"github.com/xebec-io/xebec/internal/eventsink"
 	"github.com/xebec-io/xebec/internal/loglimit"
 	"github.com/xebec-io/xebec/internal/wait"
 	"github.com/xebec-io/xebec/proxy/internal/claims"
@@ -100,9 +99,8 @@ func Run(ctx context.Context, c Config) (err error) {
 	}
 	defer func() { err = errors.Join(err, closeKernel()) }()
 
-	events := record.NewBroadcaster(record.WithContext(ctx))
+	events := eventsink.Start(ctx, c.Client)
 	defer events.Shutdown()
-	events.StartRecordingToSink(&typedcorev1.EventSinkImpl{Interface: c.Client.CoreV1().Events("")})
 	p := &proxy{Config: c, kernel: kernel, health: health.New(c.HealthAddress), metrics: newMetrics(c.Registerer), warn: loglimit.New(c.Logger)}
 	defer p.health.Close()
 	if c.StatusAddress != "" {

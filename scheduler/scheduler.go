@@ -28,13 +28,13 @@ import (
 	"k8s.io/client-go/informers"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/kubernetes/scheme"
-	typedcorev1 "k8s.io/client-go/kubernetes/typed/core/v1"
 	policylisters "k8s.io/client-go/listers/policy/v1"
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/client-go/tools/record"
 
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/election"
+	"github.com/xebec-io/xebec/internal/eventsink"
 	"github.com/xebec-io/xebec/internal/informer"
 	"github.com/xebec-io/xebec/scheduler/framework"
 	"github.com/xebec-io/xebec/scheduler/internal/devices"
@@ -109,9 +109,8 @@ type scheduler struct {
 func lead(ctx context.Context, cfg Config, settings profile.Config, m *metrics) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	events := record.NewBroadcaster(record.WithContext(ctx))
+	events := eventsink.Start(ctx, cfg.Client)
 	defer events.Shutdown()
-	events.StartRecordingToSink(&typedcorev1.EventSinkImpl{Interface: cfg.Client.CoreV1().Events("")})
 
 	factory := informers.NewSharedInformerFactoryWithOptions(cfg.Client, 0, informers.WithTransform(trim))
 	if err := informer.SharePods(factory, cfg.SharedPods); err != nil {

@@ -28,9 +28,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/kubernetes/scheme"
-	typedcorev1 "k8s.io/client-go/kubernetes/typed/core/v1"
 	"k8s.io/client-go/rest"
-	"k8s.io/client-go/tools/record"
 
 	"github.com/xebec-io/xebec/addons/ingress/internal/dataplane"
 	"github.com/xebec-io/xebec/addons/ingress/internal/issuer"
@@ -38,6 +36,7 @@ import (
 	"github.com/xebec-io/xebec/addons/ingress/internal/source"
 	"github.com/xebec-io/xebec/addons/ingress/internal/translate"
 	"github.com/xebec-io/xebec/internal/election"
+	"github.com/xebec-io/xebec/internal/eventsink"
 	"github.com/xebec-io/xebec/internal/loglimit"
 )
 
@@ -163,9 +162,8 @@ func (p *proxy) configure(ctx context.Context) error {
 }
 
 func (p *proxy) lead(ctx context.Context) error {
-	events := record.NewBroadcaster(record.WithContext(ctx))
+	events := eventsink.Start(ctx, p.client)
 	defer events.Shutdown()
-	events.StartRecordingToSink(&typedcorev1.EventSinkImpl{Interface: p.client.CoreV1().Events("")})
 	recorder := events.NewRecorder(scheme.Scheme, corev1.EventSource{Component: translate.App})
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error {

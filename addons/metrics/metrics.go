@@ -25,7 +25,6 @@ import (
 	"k8s.io/client-go/informers"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/kubernetes/scheme"
-	typedcorev1 "k8s.io/client-go/kubernetes/typed/core/v1"
 	corelisters "k8s.io/client-go/listers/core/v1"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/record"
@@ -39,6 +38,7 @@ import (
 	"github.com/xebec-io/xebec/addons/metrics/internal/scrape"
 	"github.com/xebec-io/xebec/addons/metrics/internal/settings"
 	"github.com/xebec-io/xebec/addons/metrics/internal/targets"
+	"github.com/xebec-io/xebec/internal/eventsink"
 	"github.com/xebec-io/xebec/internal/informer"
 	"github.com/xebec-io/xebec/internal/metricsapi"
 	"github.com/xebec-io/xebec/internal/wait"
@@ -85,9 +85,8 @@ func Run(ctx context.Context, c Config) error {
 	if err != nil {
 		return err
 	}
-	broadcaster := record.NewBroadcaster(record.WithContext(ctx))
+	broadcaster := eventsink.Start(ctx, client)
 	defer broadcaster.Shutdown()
-	broadcaster.StartRecordingToSink(&typedcorev1.EventSinkImpl{Interface: client.CoreV1().Events("")})
 	factory := informers.NewSharedInformerFactoryWithOptions(client, 0, informers.WithTransform(informer.Trim))
 	a := &addon{
 		Config: c, client: client, pods: factory.Core().V1().Pods().Lister(), namespaces: factory.Core().V1().Namespaces().Lister(),

@@ -23,7 +23,6 @@ import (
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/kubernetes/scheme"
-	typedcorev1 "k8s.io/client-go/kubernetes/typed/core/v1"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/client-go/tools/record"
@@ -31,6 +30,7 @@ import (
 	"github.com/xebec-io/xebec/addons/federation/internal/heartbeat"
 	"github.com/xebec-io/xebec/controllers/reconcile"
 	"github.com/xebec-io/xebec/internal/component"
+	"github.com/xebec-io/xebec/internal/eventsink"
 	api "github.com/xebec-io/xebec/internal/federationapi"
 	"github.com/xebec-io/xebec/internal/wait"
 )
@@ -98,9 +98,8 @@ func (h *hub) session(ctx context.Context) error {
 	defer stop()
 	group, ctx := component.WithContext(ctx)
 
-	events := record.NewBroadcaster(record.WithContext(ctx))
+	events := eventsink.Start(ctx, h.core)
 	defer events.Shutdown()
-	events.StartRecordingToSink(&typedcorev1.EventSinkImpl{Interface: h.core.CoreV1().Events("")})
 	h.recorder = events.NewRecorder(scheme.Scheme, corev1.EventSource{Component: "federation"})
 
 	cfg := reconcile.Config{Logger: h.log, Lifetime: ctx}
