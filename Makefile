@@ -46,8 +46,8 @@ up: build
 down: ## delete that cluster and all its data; takes DOWN_FLAGS
 	$(SUDO) bin/xebec down $(DOWN_FLAGS)
 
-# Tests of real clusters mostly wait. So they start first, and more packages run than there are cores.
-ALL_PACKAGES = ./test/... ./...
+# Tests of real clusters and networks mostly wait. So they start first, and more packages run than there are cores.
+ALL_PACKAGES = ./test/... ./network ./etcd ./etcd/rpc ./addons/metrics/... ./...
 JOBS     ?= $(shell expr $$(nproc) + 2)
 TEST_ARGS = -toolexec 'env GOGC=400' -vet=off -ldflags='-s -w' -timeout 30m -p $(JOBS) $(TEST_FLAGS) $(or $(PACKAGES),$(ALL_PACKAGES))
 
