@@ -3,7 +3,6 @@ package proxy
 import (
 	"net"
 	"net/http"
-	"os/exec"
 	"strings"
 	"testing"
 
@@ -231,14 +230,7 @@ func TestHealthPorts(t *testing.T) {
 	})
 }
 
-func needNFT(t *testing.T) {
-	if _, err := exec.LookPath("nft"); err != nil {
-		t.Skip("the program nft is not installed")
-	}
-}
-
 func TestRulesReturn(t *testing.T) {
-	needNFT(t)
 	inBothFamilies(t, func(l *lab) {
 		l.service(`externalTrafficPolicy: Local, sessionAffinity: ClientIP, loadBalancerSourceRanges: ["$OUTSIDE/$SUBNET"]`)
 		l.endpoints(podA)
@@ -257,7 +249,6 @@ func TestRulesReturn(t *testing.T) {
 // The outer packet of a tunnel would inherit the mark. Another table's masquerading comes first if
 // it has the usual priority and is younger.
 func TestMarkIsCleared(t *testing.T) {
-	needNFT(t)
 	inBothFamilies(t, func(l *lab) {
 		l.node.Run(`nft 'add table inet other
 			add chain inet other source { type nat hook postrouting priority 100; }; add rule inet other source oifname to-far masquerade

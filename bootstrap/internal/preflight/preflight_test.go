@@ -36,9 +36,6 @@ type testHost struct {
 }
 
 func newHost(t *testing.T) *testHost {
-	if _, err := exec.LookPath("ip"); err != nil {
-		t.Skip("needs the ip program")
-	}
 	h := &testHost{T: t}
 	h.system = system{root: t.TempDir(), timeout: time.Minute}
 	h.Config = Config{

@@ -181,9 +181,6 @@ func source(from *namespacetest.Network, local, to string, timeout time.Duration
 func TestLinkThroughNAT(t *testing.T) {
 	namespacetest.Need(t)
 	namespacetest.NeedIPv6(t)
-	if _, err := exec.LookPath("nft"); err != nil {
-		t.Skip("nft is not installed")
-	}
 	router := namespacetest.NewNetwork(t)
 	public, hidden := newSite(t, 1, router, "192.0.2"), newSite(t, 2, router, "192.168.7")
 	router.Run(`echo 1 > /proc/sys/net/ipv4/ip_forward; nft '
