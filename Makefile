@@ -27,6 +27,8 @@ export XEBEC_PROGRAM = $(BIN)/xebec
 targets  = $(shell sed -n 's/^\([a-z0-9-]*\): [^a-z ]\{2\} .*/\1/p' $(1))
 describe = sed -n 's/^\([a-z0-9-]*\): [^a-z ]\{2\} /\1\t/p' $(1) | expand -t $(2)
 
+# Suites and benchmarks need the machine to themselves, and Go uses all cores anyway.
+.NOTPARALLEL:
 .PHONY: help runtime dashboard $(call targets,Makefile)
 
 help:
@@ -74,13 +76,13 @@ COVER = -covermode=atomic -coverpkg=./...
 cover: ## statement coverage of make test by package, including what the built program executes
 cover: runtime bin/testrun
 	@deploy/go-build.sh xebec-cover $(COVER) -tags cover -ldflags '$(LDFLAGS)' -o bin/xebec-cover ./cmd/xebec
-	@XEBEC_PROGRAM=$(BIN)/xebec-cover bin/testrun cover bin/cover $(COVER) $(TEST_ARGS)
+	@XEBEC_PROGRAM='$(BIN)/xebec-cover' bin/testrun cover bin/cover $(COVER) $(TEST_ARGS)
 
 qualify: ## every long and outside suite on one build, into docs/qualification.md; takes SUITES and AGAIN=1 (root)
 qualify: build bin/testrun
 	$(foreach v,$(SUITE_OPTIONS),$(if $($(v)),$(error $(v) is set, but make qualify runs only whole suites: unset it)))
 	test/install.sh qualify
-	@exec bin/testrun qualify -build 'bin/xebec dist/runtime/.inputs' -dir bin/qualify -page docs/qualification.md \
+	@DASHBOARD=1 exec bin/testrun qualify -build 'bin/xebec dist/runtime/.inputs' -dir bin/qualify -page docs/qualification.md \
 		-only '$(SUITES)' $(if $(AGAIN),-again) $(ALL_SUITES)
 
 bench: ## the store side by side with etcd, about an hour; BENCH_FLAGS=--quick tries it out, --help lists more

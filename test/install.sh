@@ -17,7 +17,7 @@ case ${1:-} in
 ci) ;;
 qualify)
 	needs+=(
-		"mmdebstrap mmdebstrap" "qemu-system-x86_64 qemu-system-x86" "qemu-img qemu-utils"
+		"mmdebstrap mmdebstrap" "systemctl systemd" "qemu-system-x86_64 qemu-system-x86" "qemu-img qemu-utils"
 		"${PROMETHEUS:-prometheus} prometheus" "prometheus-alertmanager prometheus-alertmanager"
 		"socat socat" "nc netcat-openbsd" "nslookup bind9-dnsutils" "curl curl" "jq jq" "openssl openssl"
 	)
@@ -27,6 +27,11 @@ esac
 
 if [[ $EUID != 0 ]]; then
 	echo "these tests need root: run them with sudo, or run \`make test\`" >&2
+	exit 1
+fi
+
+if [[ $1 == qualify ]] && ! unshare --mount --net true; then
+	echo "most suites would skip their tests, because root cannot make namespaces here: use a virtual machine or a privileged container" >&2
 	exit 1
 fi
 
@@ -42,7 +47,7 @@ if ! command -v apt-get >/dev/null; then
 	exit 1
 fi
 echo "installing ${missing[*]}" >&2
-# The tests start the servers in their own namespaces. RUNLEVEL asks the packages not to start them here.
-export RUNLEVEL=1 DEBIAN_FRONTEND=noninteractive
+echo "Debian starts the servers that it installs. The tests run their own, so you can disable those." >&2
+export DEBIAN_FRONTEND=noninteractive
 apt-get -qq -o Acquire::Retries=5 update
 apt-get -qq -o Acquire::Retries=5 install -y --no-install-recommends "${missing[@]}"

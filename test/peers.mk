@@ -6,7 +6,7 @@ CLIENT  ?= $(shell sed -n 's/^const Kubernetes = "\(.*\)"/\1/p' internal/release
 PEER_LDFLAGS = -s -w -X k8s.io/component-base/version.gitVersion=$(CLIENT) \
 	-X k8s.io/component-base/version.gitMajor=1 -X k8s.io/component-base/version.gitMinor=$(word 2,$(subst ., ,$(CLIENT)))
 
-peer = cd $(1) && $(CURDIR)/deploy/go-build.sh $@ -ldflags '$(PEER_LDFLAGS)' -o $(CURDIR)/$@ $(2)
+peer = cd $(1) && '$(CURDIR)/deploy/go-build.sh' $@ -ldflags '$(PEER_LDFLAGS)' -o '$(CURDIR)/$@' $(2)
 
 .PHONY: FORCE conformance-peers
 
@@ -33,7 +33,7 @@ bin/gateway/: FORCE
 
 # Kubernetes' end-to-end suite, ginkgo, and the substitute images with the programs in them.
 bin/conformance/: FORCE
-	@$(call peer,test/upstream/conformance/peer,$$($(GO) list -C test/upstream/conformance/peer tool | grep -v -e kubernetes/cmd -e helm))
+	@$(call peer,test/upstream/conformance/peer,$$($(GO) list tool | grep -v -e kubernetes/cmd -e helm))
 
 conformance-peers: build bin/conformance/ bin/etcd bin/helm bin/kube-controller-manager bin/kube-scheduler
 	ln -f bin/etcd bin/helm bin/kube-controller-manager bin/kube-scheduler bin/conformance/

@@ -53,7 +53,7 @@ test-federation: $(if $(KUBE_APISERVER),,bin/kube-apiserver) $(if $(HELM),,bin/h
 		-federation.cutoffs=4 -federation.limit=30s -federation.laptop -federation.kube-apiserver='$(abspath $(or $(KUBE_APISERVER),bin/kube-apiserver))' -federation.helm='$(or $(HELM),$(BIN)/helm)'
 
 test-network: ## 1,000 pod starts under a default-deny policy, and clusters whose primary or only IP family is IPv6 (root)
-	$(SUITE) ./network -run TestDefaultDeny -policy.starts=1000
+	$(SUITE) ./network -run 'TestDefaultDeny|TestPolicyPrecedesThePod' -policy.starts=1000
 	$(SUITE) ./test/hosts -run TestIPv6Only -hosts.ipv6
 	$(SUITE) ./test/up -run TestCluster -skip /load_balancer -up.families=ipv6
 	$(SUITE) ./test/up -run TestCluster -skip /load_balancer -up.families=ipv6,ipv4
@@ -87,7 +87,10 @@ test-authz: ## a million authorization decisions against a model
 	$(SUITE) ./apiserver/authz -run TestDecisionsEqualModel -authz.decisions=1000000
 
 test-controllers: ## 1,000 new seeds of the controllers under faults
-	$(SUITE) ./test/cluster -timeout 6h -run 'Test(Volume)?Faults' -cluster.seeds=1000 -cluster.seed=$(NEW_SEED)
+	$(SUITE) ./test/cluster -timeout 6h -run 'Faults$$' -cluster.seeds=1000 -cluster.seed=$(NEW_SEED)
+
+test-store: ## 200 random histories of the store against a model
+	$(SUITE) ./store -run TestRandom -seeds=200
 
 test-corruption: ## 10,000 damaged sectors
 	$(SUITE) ./test/corruption -timeout 6h -corruption.changes=10000 -corruption.seed=$(NEW_SEED)

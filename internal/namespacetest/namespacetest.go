@@ -2,6 +2,7 @@
 package namespacetest
 
 import (
+	"bytes"
 	"flag"
 	"os"
 	"os/exec"
@@ -69,7 +70,7 @@ func Isolate(t *testing.T) bool {
 		return true
 	}
 	Need(t)
-	cmd := exec.CommandContext(t.Context(), "/proc/self/exe", "-test.run=^"+t.Name()+"$", "-test.timeout=10m")
+	cmd := exec.CommandContext(t.Context(), "/proc/self/exe", "-test.run=^"+t.Name()+"$", "-test.timeout=10m", "-test.v")
 	if dir := flag.Lookup("test.gocoverdir").Value.String(); dir != "" { // The parent's profile then includes the child.
 		cmd.Args = append(cmd.Args, "-test.gocoverdir="+dir)
 	}
@@ -78,6 +79,8 @@ func Isolate(t *testing.T) bool {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: unix.CLONE_NEWNS | unix.CLONE_NEWNET}
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
+	} else if bytes.Contains(out, []byte("--- SKIP: "+t.Name()+" ")) {
+		t.Skipf("%s", out)
 	}
 	return false
 }

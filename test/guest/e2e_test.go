@@ -9,11 +9,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
 	"k8s.io/client-go/tools/clientcmd"
+
+	"github.com/xebec-io/xebec/test/internal/suitetest"
 )
 
 var (
@@ -38,7 +39,7 @@ func TestKubernetesNodeTests(t *testing.T) {
 	registries, err := filepath.Abs("../upstream/conformance/testdata/registries.yaml")
 	g.check(err)
 	ginkgo := exec.Command(filepath.Join(*peersDir, "ginkgo"), "--no-color", "--silence-skips", "-v", "--timeout=3h", "--fail-on-empty",
-		"--focus="+*focus, "--label-filter=!Feature:OffByDefault", filepath.Join(*peersDir, "e2e.test"), "--",
+		"--output-dir="+g.dir, "--json-report=report.json", "--focus="+*focus, "--label-filter=!Feature:OffByDefault", filepath.Join(*peersDir, "e2e.test"), "--",
 		"--provider=skeleton", "--dump-logs-on-failure=false", "--kubeconfig="+g.forwardAPI("/var/lib/xebec/admin.conf"))
 	ginkgo.Env = append(os.Environ(), "KUBE_TEST_REPO_LIST="+registries, "NO_PROXY=*")
 	log, err := os.Create(g.logFile("e2e"))
@@ -50,7 +51,7 @@ func TestKubernetesNodeTests(t *testing.T) {
 	}
 	text, err := os.ReadFile(log.Name())
 	g.check(err)
-	t.Log(strings.Join(regexp.MustCompile(`(?m)^(Ran \d+ of |SUCCESS!|FAIL!|  \[FAIL\] ).*`).FindAllString(string(text), -1), "\n"))
+	suitetest.ReportGinkgo(t, filepath.Join(g.dir, "report.json"))
 	if skipped := strings.Count(string(text), "S [SKIPPED]"); skipped > 0 {
 		t.Errorf("%d tests skipped themselves; see %s", skipped, log.Name())
 	}

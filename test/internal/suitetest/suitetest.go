@@ -4,7 +4,9 @@ package suitetest
 import (
 	"cmp"
 	"encoding/json"
+	"maps"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -42,6 +44,21 @@ func ReadGinkgo(file string) (map[string]Spec, error) {
 	return specs, nil
 }
 
+// ReportGinkgo adds a subtest for each test in ginkgo's JSON report that no filter left out.
+func ReportGinkgo(t *testing.T, file string) {
+	specs, err := ReadGinkgo(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range slices.Sorted(maps.Keys(specs)) {
+		if s := specs[name]; !s.notRun() {
+			s.Report(t, name, "")
+		}
+	}
+}
+
+func (s Spec) notRun() bool { return s.State == "" || s.State == "skipped" && s.Failure.Message == "" }
+
 // Report adds a subtest with the result of a test that was selected. known is the cause if the test is
 // known to fail. Such a test may pass, because many causes are in the host.
 func (s Spec) Report(t *testing.T, name, known string) {
@@ -51,7 +68,7 @@ func (s Spec) Report(t *testing.T, name, known string) {
 			if known != "" {
 				t.Log("passes, although it is listed as failing:", known)
 			}
-		case s.State == "" || s.State == "skipped" && s.Failure.Message == "":
+		case s.notRun():
 			t.Error("not run: the suite ended early, or has no such test")
 		case s.State == "skipped" || s.State == "pending":
 			t.Skipf("%.200s", cmp.Or(s.Failure.Message, "disabled in the suite"))

@@ -25,8 +25,9 @@ type qualification struct {
 	files   []string // that make up the build
 	suites  []string // all of them, in the order of the page
 	page    string
-	build   string // the hash of the files
-	dir     string // with the build's results and logs
+	limit   time.Duration // for one attempt
+	build   string        // the hash of the files
+	dir     string        // with the build's results and logs
 	results results
 }
 
@@ -36,11 +37,12 @@ func qualify(ctx context.Context, out io.Writer, args []string) error {
 	dir := flags.String("dir", "", "directory for the results and logs of all builds")
 	page := flags.String("page", "", "Markdown file to write")
 	only := flags.String("only", "", "the suites to run, separated by spaces or commas; default: all")
+	limit := flags.Duration("limit", 8*time.Hour, "the time after which a suite is stopped and has failed")
 	again := flags.Bool("again", false, "also run suites that have a result")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
-	q := &qualification{out: out, files: strings.Fields(*files), suites: flags.Args(), page: *page}
+	q := &qualification{out: out, files: strings.Fields(*files), suites: flags.Args(), page: *page, limit: *limit}
 	chosen, err := choose(q.suites, *only)
 	if err != nil {
 		return err
@@ -124,12 +126,15 @@ func (q *qualification) attempt(ctx context.Context, suite string) error {
 	}
 	fmt.Fprintf(q.out, "%-28s running: %s\n", suite, log.Name())
 
-	suiteErr := runMake(ctx, log, suite)
+	limited, cancel := context.WithTimeout(ctx, q.limit)
+	defer cancel()
+	suiteErr := runMake(limited, log, suite)
 	text, err := os.ReadFile(log.Name())
 	if err != nil {
 		return err
 	}
-	a.Duration = time.Since(a.Started).Round(time.Second)
+	sum, eachPassed := sumCounts(string(text))
+	a.Counts, a.Duration = sum, time.Since(a.Started).Round(time.Second)
 	switch build, err := q.rebuild(ctx); {
 	case ctx.Err() != nil:
 		return errors.Join(errors.New("interrupted; `make qualify` continues with this suite"), q.save())
@@ -138,9 +143,9 @@ func (q *qualification) attempt(ctx context.Context, suite string) error {
 	case build != q.build:
 		return errors.New("the program changed meanwhile, so this attempt does not count; undo the change, or start again")
 	}
-	a.Counts, a.Outcome = sumCounts(string(text)), failed
-	// A suite that only skipped has shown nothing.
-	if suiteErr == nil && a.Counts.Passed > 0 && a.Counts.Failed == 0 {
+	a.Outcome = failed
+	// A command that only skipped has shown nothing.
+	if suiteErr == nil && eachPassed && sum.Failed == 0 {
 		a.Outcome = passed
 	}
 	return q.save()
@@ -172,7 +177,10 @@ func (q *qualification) save() error {
 
 func runMake(ctx context.Context, log io.Writer, target string) error {
 	cmd := command(ctx, "make", "--no-print-directory", target)
-	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = log, log, 5*time.Minute
+	cmd.Stdout, cmd.Stderr = log, log
+	// The user's variables are passed on, but no option such as --ignore-errors.
+	_, variables, _ := strings.Cut(os.Getenv("MAKEFLAGS"), "-- ")
+	cmd.Env = append(os.Environ(), "MAKEFLAGS=-- "+variables)
 	return cmd.Run()
 }
 

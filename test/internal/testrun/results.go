@@ -46,6 +46,9 @@ func loadResults(dir string) (results, error) {
 	if err := json.Unmarshal(text, &r); err != nil {
 		return nil, fmt.Errorf("read %s: %w; repair it, or delete it to start again", file, err)
 	}
+	if r == nil { // The file holds null.
+		return results{}, nil
+	}
 	return r, nil
 }
 
@@ -88,9 +91,9 @@ func (r results) page(build string, suites []string) []byte {
 		switch a, done := r.latest(suite); {
 		case !done:
 			open++
-		case a.Outcome == failed:
+		case a.Outcome != passed:
 			bad++
-		case slices.ContainsFunc(r[suite], func(a attempt) bool { return a.Outcome == failed }):
+		case slices.ContainsFunc(r[suite], func(a attempt) bool { return a.Outcome == failed || a.Counts.Failed > 0 }):
 			repeated++
 		default:
 			good++
@@ -99,11 +102,9 @@ func (r results) page(build string, suites []string) []byte {
 			fmt.Fprintf(&rows, "| %s | not run | | | | | | | |\n", suite)
 		}
 		for _, a := range r[suite] {
-			numbers := "| | |"
-			if c := a.Counts; a.Outcome != interrupted {
-				numbers = fmt.Sprintf("%d | %d | %d | %d", c.Passed, c.Failed, c.Known, c.Skipped)
-			}
-			fmt.Fprintf(&rows, "| %s | %s | %s | %v | %s | %s |\n", suite, a.Outcome, numbers, a.Duration, a.Started.Format(time.DateOnly), a.Commit)
+			c := a.Counts
+			fmt.Fprintf(&rows, "| %s | %s | %d | %d | %d | %d | %v | %s | %s |\n",
+				suite, a.Outcome, c.Passed, c.Failed, c.Known, c.Skipped, a.Duration, a.Started.Format(time.DateOnly), a.Commit)
 			machines = append(machines, a.Machine)
 		}
 	}

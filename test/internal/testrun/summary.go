@@ -25,8 +25,9 @@ func (c counts) String() string {
 	return fmt.Sprintf(countsFormat, c.Passed, c.Failed, c.Known, c.Skipped)
 }
 
-// sumCounts adds up the summaries in a log.
-func sumCounts(log string) (sum counts) {
+// sumCounts adds up the summaries in a log, and reports whether each has a test that passed.
+func sumCounts(log string) (sum counts, eachPassed bool) {
+	eachPassed = true
 	for line := range strings.Lines(log) {
 		var c counts
 		if line[0] == ' ' { // a test's own output
@@ -34,9 +35,10 @@ func sumCounts(log string) (sum counts) {
 		}
 		if _, err := fmt.Sscanf(line, countsFormat, &c.Passed, &c.Failed, &c.Known, &c.Skipped); err == nil {
 			sum = counts{sum.Passed + c.Passed, sum.Failed + c.Failed, sum.Known + c.Known, sum.Skipped + c.Skipped}
+			eachPassed = eachPassed && c.Passed > 0
 		}
 	}
-	return sum
+	return sum, eachPassed && sum.Passed > 0
 }
 
 type summary struct {
@@ -45,10 +47,13 @@ type summary struct {
 	skipped map[string][]string // tests by reason
 }
 
-func summarize(run *testjson.Execution) summary {
+func summarize(run *testjson.Execution, interrupted bool) summary {
 	s := summary{skipped: map[string][]string{}}
 	for _, name := range run.Packages() {
 		pkg, parents := run.Package(name), map[string]bool{}
+		if slices.Contains(pkg.OutputLines(testjson.TestCase{}), "testing: warning: no tests to run\n") {
+			continue // Parents pass even if -run matches none of their subtests.
+		}
 		for _, tc := range pkg.TestCases() {
 			for p := tc.Test.Parent(); p != ""; p = testjson.TestName(p).Parent() {
 				parents[p] = true
@@ -60,9 +65,13 @@ func summarize(run *testjson.Execution) summary {
 			}
 		}
 	}
-	for _, tc := range testjson.FilterFailedUnique(run.Failed()) {
+	failures := slices.DeleteFunc(run.Failed(), func(tc testjson.TestCase) bool {
+		return interrupted && (tc.Test == "" || tc.Elapsed < 0) // It did not finish.
+	})
+	for _, tc := range testjson.FilterFailedUnique(failures) {
 		s.Failed++
-		s.failed = append(s.failed, fmt.Sprintf("%s: %.300s", fullName(tc), cmp.Or(lastMatch(testLine, run.OutputLines(tc)), "see above")))
+		output := run.OutputLines(tc)
+		s.failed = append(s.failed, fmt.Sprintf("%s: %.300s", fullName(tc), cmp.Or(lastMatch(panicLine, output), lastMatch(testLine, output), "see above")))
 	}
 	for _, tc := range run.Skipped() {
 		reason := cmp.Or(lastMatch(logLine, run.OutputLines(tc)), "no reason given")
@@ -81,8 +90,9 @@ func fullName(tc testjson.TestCase) string {
 }
 
 var (
-	logLine  = regexp.MustCompile(`^\s+\S+\.go:\d+: (.+)`)
-	testLine = regexp.MustCompile(`^\s+(\S+_test\.go:\d+: .+)`) // not the logs that a shared cleanup prints
+	panicLine = regexp.MustCompile(`^(panic: .+)`)
+	logLine   = regexp.MustCompile(`^\s+\S+\.go:\d+: (.+)`)
+	testLine  = regexp.MustCompile(`^\s+(\S+_test\.go:\d+: .+)`) // not the logs that a shared cleanup prints
 )
 
 func lastMatch(pattern *regexp.Regexp, output []string) string {

@@ -32,11 +32,13 @@ func test(ctx context.Context, out io.Writer, args []string) error {
 		Stop: func() { events.Close() },
 	})
 	err = errors.Join(scanErr, cmd.Wait())
-	s := summarize(run)
+	s := summarize(run, ctx.Err() != nil)
 	s.print(out, time.Since(began))
 	switch {
 	case err != nil:
 		return fmt.Errorf("go test: %w", cmp.Or(context.Cause(ctx), err))
+	case s.Failed > 0:
+		return errors.New("tests failed, but their TestMain exited with 0")
 	case s.counts == counts{}:
 		return errors.New("no test matches")
 	}

@@ -53,8 +53,10 @@ func (c *cluster) e2e(s selection) map[string]suitetest.Spec {
 	ginkgo, log := c.command(peer("ginkgo"), slices.Concat(args, s.ginkgo, suite, s.flags)...), c.log("e2e")
 	ginkgo.Env = append(ginkgo.Env, "KUBE_TEST_REPO_LIST="+registries)
 	ginkgo.Stdout, ginkgo.Stderr = log, log
-	ended := ginkgo.Run() // an error also if a test fails that is known to
-	specs, err := suitetest.ReadGinkgo(filepath.Join(c.logs, "report.json"))
+	report := filepath.Join(c.logs, "report.json")
+	c.must(os.RemoveAll(report)) // In the report of a dry run, all tests have passed.
+	ended := ginkgo.Run()        // an error also if a test fails that is known to
+	specs, err := suitetest.ReadGinkgo(report)
 	if err != nil {
 		c.t.Fatalf("ginkgo ended (%v) without a report: %v; see %s", ended, err, log.Name())
 	}

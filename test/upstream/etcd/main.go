@@ -92,7 +92,7 @@ func run(ctx context.Context) error {
 		group.SetLimit(max(*parallel, 1))
 		for i, test := range tests {
 			group.Go(func() (err error) {
-				got[i], err = b.test(running, s.name, "^"+test+"$")
+				got[i], err = b.test(running, s.name, test)
 				return err
 			})
 		}
@@ -200,10 +200,10 @@ func (b *bench) list(ctx context.Context, suite string, patterns ...string) ([]s
 // event is a line of test2json.
 type event struct{ Action, Test, Output string }
 
-// test runs tests of one suite and returns how each ended. Tests that consist of others are left out.
-func (b *bench) test(ctx context.Context, suite, pattern string) (outcomes, error) {
+// test runs one test of a suite, and returns how it or its subtests ended.
+func (b *bench) test(ctx context.Context, suite, name string) (outcomes, error) {
 	cmd := exec.CommandContext(ctx, "go", "tool", "test2json", "-t", b.wrapper, filepath.Join(b.dir, suite+".test"),
-		"-test.v=test2json", "-test.timeout=30m", "-test.run="+pattern, "-bin-dir="+b.bin)
+		"-test.v=test2json", "-test.timeout=30m", "-test.run=^"+name+"$", "-bin-dir="+b.bin)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	cmd.Stderr = os.Stderr
@@ -227,29 +227,33 @@ func (b *bench) test(ctx context.Context, suite, pattern string) (outcomes, erro
 			all = append(all, outcome{e.Test, e.Action})
 		}
 	}
-	// The tests' own failures are in the list; others leave it empty.
-	if err := cmd.Wait(); err != nil && (len(all) == 0 || ctx.Err() != nil) {
-		return nil, fmt.Errorf("%s: %w", cmd, err)
+	if err := cmd.Wait(); err != nil { // also after a crash or a timeout, which no event reports
+		all = append(slices.DeleteFunc(all, func(o outcome) bool { return o.test == name }), outcome{name, "fail"})
 	}
-	return all.leaves(), lines.Err()
+	return all.leaves(), errors.Join(ctx.Err(), lines.Err())
 }
 
 // outcome is how a test ended: pass, fail or skip.
 type outcome struct{ test, action string }
 
+func (o outcome) failed() bool { return o.action == "fail" }
+
 type outcomes []outcome
 
-// leaves are the tests that do not consist of others.
+// leaves are the tests without subtests, and those that failed although none of their subtests did.
 func (all outcomes) leaves() outcomes {
-	parents := map[string]bool{}
+	childFailed := map[string]bool{}
 	for _, o := range all {
 		for i, c := range o.test {
 			if c == '/' {
-				parents[o.test[:i]] = true
+				childFailed[o.test[:i]] = childFailed[o.test[:i]] || o.failed()
 			}
 		}
 	}
-	return slices.DeleteFunc(all, func(o outcome) bool { return parents[o.test] })
+	return slices.DeleteFunc(all, func(o outcome) bool {
+		explained, isParent := childFailed[o.test]
+		return isParent && (explained || !o.failed())
+	})
 }
 
 // report prints the result and returns an error if something failed that is no known difference.

@@ -11,6 +11,7 @@ import (
 	"sigs.k8s.io/mcs-api/conformance"
 
 	"github.com/xebec-io/xebec/internal/release"
+	"github.com/xebec-io/xebec/test/internal/suitetest"
 )
 
 // localImages replaces the images of the suite's pods, whose names are in its code.
@@ -52,13 +53,14 @@ func TestConformance(t *testing.T) {
 		both.Clusters[name], both.AuthInfos[name] = own.Clusters[current.Cluster], own.AuthInfos[current.AuthInfo]
 		both.Contexts[name] = &api.Context{Cluster: name, AuthInfo: name}
 	}
-	kubeconfig := filepath.Join(t.TempDir(), "kubeconfig")
+	kubeconfig, report := filepath.Join(t.TempDir(), "kubeconfig"), filepath.Join(t.TempDir(), "report.json")
 	if err := errors.Join(clientcmd.WriteToFile(*both, kubeconfig),
 		flag.Set("kubeconfig", kubeconfig), flag.Set("contexts", "west,east"),
 		flag.Set("organization", "xebec-io"), flag.Set("project", "xebec"), flag.Set("version", release.Version),
-		flag.Set("url", "https://github.com/xebec-io/xebec"),
+		flag.Set("url", "https://github.com/xebec-io/xebec"), flag.Set("ginkgo.json-report", report),
 	); err != nil {
 		t.Fatal(err)
 	}
 	conformance.TestConformance(t)
+	suitetest.ReportGinkgo(t, report)
 }
