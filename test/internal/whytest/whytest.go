@@ -64,6 +64,9 @@ func (c *Cluster) Run(ctx context.Context, namespace string, steps ...Step) erro
 				return fmt.Errorf("%s: %w", namespace, err)
 			}
 		}
+		// On a fake clock, this lets all caches catch up. A controller with a stale one would record two
+		// Events in one nanosecond, and client-go would give them one name.
+		time.Sleep(time.Nanosecond)
 	}
 	return nil
 }
