@@ -9,6 +9,7 @@ package calltest
 
 import (
 	"errors"
+	"io"
 	"iter"
 	"net/http"
 	"net/http/httptest"
@@ -84,6 +85,7 @@ func (in *Injector) Handler(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		response := httptest.NewRecorder()
 		if err := in.Do(r.Method+" "+r.URL.Path, func() error { next.ServeHTTP(response, r); return nil }); err != nil {
+			_, _ = io.Copy(io.Discard, r.Body) // A client that still writes would get a reset.
 			http.Error(w, err.Error(), http.StatusInternalServerError)
 			return
 		}
