@@ -124,6 +124,20 @@ func TestDivisionByCapacityMovesNothingThatRuns(t *testing.T) {
 	})
 }
 
+// A new node is ready before it loses its taint. Replicas that are divided by a stale capacity stay
+// where they are.
+func TestCapacityFollowsTaintsAtOnce(t *testing.T) {
+	simulate(t, "a", func(w *world) {
+		const free = `{.status.properties[?(@.name=="free-cpu.federation.xebec.io")].value}`
+		w.hub.await("ClusterProfile/a", free, "4")
+		w.members[0].patch("Node/node-1", "spec: {taints: [{key: new, effect: NoSchedule}]}")
+		w.hub.await("ClusterProfile/a", free, "0")
+		w.members[0].patch("Node/node-1", "spec: {taints: null}")
+		time.Sleep(5 * time.Second)
+		w.hub.expect("ClusterProfile/a", free, "4")
+	})
+}
+
 func TestRolloutStopsAtTheFirstUnhealthyMember(t *testing.T) {
 	simulate(t, "a b c", func(w *world) {
 		hub, a, b, c := w.hub, w.members[0], w.members[1], w.members[2]

@@ -61,7 +61,7 @@ func (u user) resource(object string) (dynamic.ResourceInterface, string) {
 	kind, name, _ := strings.Cut(object, "/")
 	plural, _ := meta.UnsafeGuessKindToResource(kindOf(kind))
 	switch kind {
-	case "Namespace", "CustomResourceDefinition", "ClusterRole", "ClusterRoleBinding", "PersistentVolume":
+	case "Namespace", "Node", "CustomResourceDefinition", "ClusterRole", "ClusterRoleBinding", "PersistentVolume":
 		return u.dynamic.Resource(plural), name
 	case "ClusterProfile":
 		return u.dynamic.Resource(plural).Namespace("xebec-federation"), name

@@ -21,7 +21,8 @@ import (
 	api "github.com/xebec-io/xebec/internal/federationapi"
 )
 
-// capacityInterval is how often the capacity is summed, unless the number of ready nodes changes.
+// capacityInterval is how often the capacity is summed, unless the number of ready or open
+// nodes changes.
 const capacityInterval = 10 * time.Second
 
 // amounts are millicores, bytes and pods.
@@ -89,13 +90,16 @@ func (c *capacity) run(ctx context.Context) error {
 	return nil
 }
 
-func (c *capacity) count() (nodes, ready int) {
+func (c *capacity) count() (nodes, ready, open int) {
 	for _, item := range c.nodes.GetStore().List() {
 		if nodes++; item.(*load).ready {
 			ready++
 		}
+		if item.(*load).open {
+			open++
+		}
 	}
-	return nodes, ready
+	return nodes, ready, open
 }
 
 // sum counts the nodes that are ready and open. Pods that wait for a node count as if they had one.
@@ -124,12 +128,13 @@ func (c *capacity) sum() (allocatable, free amounts) {
 func (a *agent) reporter(c *capacity) func(context.Context) error {
 	var sent api.ReportSpec
 	var summed time.Time
+	var wasOpen int
 	return func(ctx context.Context) error {
 		if !cache.WaitForCacheSync(ctx.Done(), c.nodes.HasSynced, c.pods.HasSynced) {
 			return errors.New("the member's nodes and pods cannot be listed")
 		}
-		nodes, ready := c.count()
-		if nodes == sent.Nodes && ready == sent.ReadyNodes && time.Since(summed) < capacityInterval {
+		nodes, ready, open := c.count()
+		if nodes == sent.Nodes && ready == sent.ReadyNodes && open == wasOpen && time.Since(summed) < capacityInterval {
 			return nil
 		}
 		version, err := a.version(ctx)
@@ -151,7 +156,7 @@ func (a *agent) reporter(c *capacity) func(context.Context) error {
 				return err
 			}
 		}
-		sent, summed = next, time.Now()
+		sent, summed, wasOpen = next, time.Now(), open
 		return nil
 	}
 }
