@@ -49,11 +49,8 @@ func TestKubernetesNodeTests(t *testing.T) {
 	if err := ginkgo.Run(); err != nil {
 		t.Errorf("ginkgo: %v; see %s", err, log.Name())
 	}
-	text, err := os.ReadFile(log.Name())
-	g.check(err)
-	suitetest.ReportGinkgo(t, filepath.Join(g.dir, "report.json"))
-	if skipped := strings.Count(string(text), "S [SKIPPED]"); skipped > 0 {
-		t.Errorf("%d tests skipped themselves; see %s", skipped, log.Name())
+	if skipped := suitetest.ReportGinkgo(t, filepath.Join(g.dir, "report.json")); skipped != nil {
+		t.Errorf("these tests skipped themselves: %q; see %s", skipped, log.Name())
 	}
 }
 

@@ -44,8 +44,9 @@ func ReadGinkgo(file string) (map[string]Spec, error) {
 	return specs, nil
 }
 
-// ReportGinkgo adds a subtest for each test in ginkgo's JSON report that no filter left out.
-func ReportGinkgo(t *testing.T, file string) {
+// ReportGinkgo adds a subtest for each test in ginkgo's JSON report that no filter left out. It
+// returns the names of those that skipped themselves.
+func ReportGinkgo(t *testing.T, file string) (skipped []string) {
 	specs, err := ReadGinkgo(file)
 	if err != nil {
 		t.Fatal(err)
@@ -53,8 +54,12 @@ func ReportGinkgo(t *testing.T, file string) {
 	for _, name := range slices.Sorted(maps.Keys(specs)) {
 		if s := specs[name]; !s.notRun() {
 			s.Report(t, name, "")
+			if s.State == "skipped" {
+				skipped = append(skipped, name)
+			}
 		}
 	}
+	return skipped
 }
 
 func (s Spec) notRun() bool { return s.State == "" || s.State == "skipped" && s.Failure.Message == "" }

@@ -71,7 +71,7 @@ func summarize(run *testjson.Execution, interrupted bool) summary {
 	for _, tc := range testjson.FilterFailedUnique(failures) {
 		s.Failed++
 		output := run.OutputLines(tc)
-		s.failed = append(s.failed, fmt.Sprintf("%s: %.300s", fullName(tc), cmp.Or(lastMatch(panicLine, output), lastMatch(testLine, output), "see above")))
+		s.failed = append(s.failed, fmt.Sprintf("%s: %.300s", fullName(tc), cmp.Or(lastMatch(panicLine, output), lastMatch(testLine, output), lastMatch(logLine, output), "see above")))
 	}
 	for _, tc := range run.Skipped() {
 		reason := cmp.Or(lastMatch(logLine, run.OutputLines(tc)), "no reason given")
