@@ -24,5 +24,5 @@
 // entries and are not part of the replicated state.
 //
 // Package etcd replays the entries (etcd.Restore), package target implements the targets, and
-// docs/format/backup.md describes the object names and formats.
+// docs/reference/format/backup.md describes the object names and formats.
 package backup

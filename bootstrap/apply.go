@@ -11,7 +11,7 @@ import (
 
 // ApplyConfig describes a run of Apply.
 type ApplyConfig struct {
-	File string // see docs/cluster-file.md
+	File string // see docs/install/cluster-file.md
 	// SettingNames are the flags of `xebec init`. CheckSetting returns an error for invalid values of
 	// one, and which services have it.
 	SettingNames []string

@@ -44,7 +44,7 @@ func hostFiles(dir string) (own, other []string, err error) {
 	return own, other, err
 }
 
-// findArchive returns the path of a backup archive (docs/format/backup.md) at or below path, or "".
+// findArchive returns the path of a backup archive (docs/reference/format/backup.md) at or below path, or "".
 // It looks only three levels down, which keeps it out of images and the volumes of pods.
 func findArchive(path string) string {
 	for depth := range 4 {

@@ -45,7 +45,7 @@ func OpenImport(ctx context.Context, c HostConfig, from Import) (*Origin, error)
 	// The cluster has its own DNS and the like, and its nodes do not have Xebec's image.
 	o := &Origin{snapshot: from.Snapshot, revision: revision, secrets: keys.Secrets, masters: found.Masters, foreign: true,
 		Flags: map[string][]string{"disable": {strings.Join(addon.Names(), ",")}}}
-	o.report = "\nNo add-on was installed. When the nodes run Xebec, `xebec init --disable ''` installs them all; see docs/moving-in.md.\n"
+	o.report = "\nNo add-on was installed. When the nodes run Xebec, `xebec init --disable ''` installs them all; see docs/install/moving-in.md.\n"
 	for flag, value := range map[string]string{"cluster-cidr": found.PodRanges, "service-cluster-ip-range": found.ServiceRanges, "cluster-domain": found.Domain} {
 		if value != "" {
 			o.Flags[flag] = []string{value}

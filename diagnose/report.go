@@ -27,7 +27,7 @@ type Report struct {
 
 // Finding is one cause, with all the objects that it affects.
 type Finding struct {
-	// Code names the kind of cause for programs, such as "ConfigMapMissing". docs/why.md lists
+	// Code names the kind of cause for programs, such as "ConfigMapMissing". docs/operate/why.md lists
 	// them.
 	Code     string   `json:"code"`
 	Severity Severity `json:"severity"`

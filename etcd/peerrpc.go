@@ -9,7 +9,7 @@ import (
 	"github.com/xebec-io/xebec/etcd/membership"
 )
 
-// The RPC methods between members. docs/format/member.md describes the encodings.
+// The RPC methods between members. docs/reference/format/member.md describes the encodings.
 const (
 	callRenew  = "lease/renew"    // to the leader: lease IDs -> their TTLs
 	callLease  = "lease/describe" // to the leader: a lease ID -> a Lease

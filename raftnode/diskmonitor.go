@@ -50,7 +50,7 @@ func (s DiskStatus) Err() error {
 // Each member measures its latency in ticks, so a request pays nothing for it, and reports it in
 // its heartbeat responses. The leader derives the quorum's latency, which is that of the slowest
 // member of the fastest quorum, and announces it in its heartbeats. A disk is slow only relative to
-// that, so equally slow disks are no fault. docs/decisions/0012-disk-stalls.md has the reasons.
+// that, so equally slow disks are no fault. docs/develop/decisions/0012-disk-stalls.md has the reasons.
 type diskMonitor struct {
 	status DiskStatus
 

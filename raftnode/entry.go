@@ -10,7 +10,7 @@ import (
 )
 
 // An envelope is the payload of a raft entry: one batch of commands from one member.
-// docs/format/peer.md describes the encoding.
+// docs/reference/format/peer.md describes the encoding.
 type envelope struct {
 	Origin   uint64 // the proposer's session, chosen at random each time it starts
 	First    uint64 // sequence number of the first command; the others follow without gaps

@@ -14,5 +14,5 @@
 //  3. A crash at any point leaves the existing snapshots and possibly the new one, but never a
 //     partial snapshot.
 //
-// docs/format/snapshot.md describes the format.
+// docs/reference/format/snapshot.md describes the format.
 package snapshot

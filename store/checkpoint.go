@@ -23,7 +23,7 @@ import (
 //
 // It is only an optimization: a missing or damaged checkpoint costs startup time and nothing else.
 // It is stored in its database's directory, so that the two are created and removed together.
-// docs/format/store.md describes the format.
+// docs/reference/format/store.md describes the format.
 //
 // A tombstone that is newer than the checkpoint must stay in the history, or the deleted key would
 // reappear at the next start. So the sweeper deletes nothing until the checkpoint is at or after

@@ -10,7 +10,7 @@ import (
 	"github.com/xebec-io/xebec/store/index"
 )
 
-// The database's key layout; docs/format/store.md describes the format.
+// The database's key layout; docs/reference/format/store.md describes the format.
 //
 // The first byte of a key gives its type. The history sorts before everything else; see
 // splitHistory.

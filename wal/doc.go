@@ -11,7 +11,7 @@
 //  2. The changes of one Sync are atomic: all are recovered or none. After a crash, the last Sync,
 //     if it had not returned, may or may not be recovered.
 //  3. Corrupt bytes are never returned as data. A record that was torn by a crash is truncated, and
-//     corruption before it is reported as a [CorruptError]. docs/format/wal.md explains how the two
+//     corruption before it is reported as a [CorruptError]. docs/reference/format/wal.md explains how the two
 //     are distinguished.
 //  4. The first disk error is permanent: every later call returns it, so that nothing is
 //     acknowledged that may not be on disk. Reopening the log determines what was written.

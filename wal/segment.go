@@ -38,7 +38,7 @@ func segmentNumber(name string) (uint64, bool) {
 	return number, err == nil
 }
 
-// segmentHeader is at the start of every segment, followed by the first record. docs/format/wal.md
+// segmentHeader is at the start of every segment, followed by the first record. docs/reference/format/wal.md
 // has the layout.
 type segmentHeader struct {
 	number uint64

@@ -6,7 +6,7 @@
 // response path. In net/http every write passes through three goroutines and becomes its own TLS
 // record. Here a handler appends its frames to the connection's queue, and the frames of all
 // streams are written with one system call. Flush does not wait for that write. The measurements
-// are in docs/decisions/0007-http2-server.md.
+// are in docs/develop/decisions/0007-http2-server.md.
 //
 // Handlers see net/http's behaviour, with these exceptions:
 //   - Server push and CONNECT are not supported.

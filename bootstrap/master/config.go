@@ -25,7 +25,7 @@ import (
 type Config struct {
 	Name    string
 	DataDir string
-	// CertDir holds the CAs, certificates and keys that docs/certificates.md lists for a master.
+	// CertDir holds the CAs, certificates and keys that docs/operate/certificates.md lists for a master.
 	CertDir string
 	Address netip.Addr // the address advertised to other hosts
 

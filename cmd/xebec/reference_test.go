@@ -11,11 +11,11 @@ import (
 	"github.com/spf13/cobra"
 )
 
-const referenceFile = "../../docs/commands.md"
+const referenceFile = "../../docs/reference/commands.md"
 
 var rewriteReference = flag.Bool("rewrite-reference", false, "rewrite "+referenceFile)
 
-// TestCommandReference checks that each command has an example, and that docs/commands.md is the
+// TestCommandReference checks that each command has an example, and that docs/reference/commands.md is the
 // help of all commands.
 func TestCommandReference(t *testing.T) {
 	var index, sections strings.Builder

@@ -33,7 +33,7 @@ func serverCommand() *cobra.Command {
 		Short: "Run a master: store, API server, controllers and scheduler",
 		Long: "Run a master: store, API server, controllers and scheduler.\n\n" +
 			"`xebec init` and `xebec join` create the certificates in --cert-dir and run this command as a service.\n" +
-			"To run it yourself, provide the files that docs/certificates.md lists.",
+			"To run it yourself, provide the files that docs/operate/certificates.md lists.",
 		Example: `  xebec server --name m1 --advertise-address 192.0.2.11 --initial-cluster m1=https://192.0.2.11:2380
   xebec server --name m2 --advertise-address 192.0.2.12 --join https://192.0.2.11:2380`,
 		Args: cobra.NoArgs,

@@ -11,6 +11,6 @@
 // revoked while a write is in flight therefore rejects the write on every member alike.
 //
 // A client authenticates once with a password and then with a token (Tokens, Signer), or with a
-// client certificate. docs/format/auth.md describes the formats. The only I/O in this package is
+// client certificate. docs/reference/format/auth.md describes the formats. The only I/O in this package is
 // NewSigner's reading of key files.
 package auth

@@ -6,7 +6,7 @@
 // New creates a Server and Run serves its ports. convert.go converts messages to api/kv values,
 // errors.go converts errors to gRPC statuses, and validate.go rejects the requests that etcd
 // rejects before they reach its store. Package etcd implements the semantics of each call.
-// docs/etcd-compatibility.md lists the differences from etcd.
+// docs/reference/etcd.md lists the differences from etcd.
 //
 // # The asynchronous fast path
 //

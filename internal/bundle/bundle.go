@@ -6,7 +6,7 @@
 //
 // A directory that [Find] returns holds every program of [Programs]. Unpacked files are verified by
 // their hashes on each call, so a damaged one is replaced and never run. Several processes may call
-// [Find] for one data directory concurrently. docs/format/bundle.md describes the archive.
+// [Find] for one data directory concurrently. docs/reference/format/bundle.md describes the archive.
 package bundle
 
 import (

@@ -1,7 +1,7 @@
 // Package floors holds the import rules, as a table and one test.
 //
 // A package belongs to the longest matching prefix. Within this module it may import only its own
-// prefix and those in its row. Change the design (docs/ARCHITECTURE.md) before the table, and never
+// prefix and those in its row. Change the design (docs/develop/architecture.md) before the table, and never
 // change the table just to make a build pass.
 package floors
 

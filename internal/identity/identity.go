@@ -25,7 +25,7 @@ const (
 // HostRecordPrefix, followed by a host's name, names the Secret in kube-system that records the host.
 const HostRecordPrefix = "xebec-host-"
 
-// The paths of the join protocol on the API port; see docs/format/join.md.
+// The paths of the join protocol on the API port; see docs/reference/format/join.md.
 const (
 	CAPath         = "/xebec/v1/ca"
 	InfoPath       = "/xebec/v1/join/info"

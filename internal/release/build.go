@@ -12,7 +12,7 @@ import (
 
 // The cluster formats that this binary can run. A format covers everything that one master writes
 // and another must understand: the store's files, raft entries and the peer protocol. Code that
-// writes a new format must first check that it is active; see docs/format/upgrade.md.
+// writes a new format must first check that it is active; see docs/reference/format/upgrade.md.
 const (
 	MinFormat = 1
 	MaxFormat = 1

@@ -3,7 +3,7 @@
 //
 // The keys never reach the client. The master that gets a [Request] derives the next generation of
 // the files and gives it to all masters, which load it before they respond. Any step can be
-// repeated, through any master. docs/format/keys.md describes the files and the routes.
+// repeated, through any master. docs/reference/format/keys.md describes the files and the routes.
 package rotation
 
 import (

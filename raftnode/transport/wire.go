@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// docs/format/peer.md describes this protocol.
+// docs/reference/format/peer.md describes this protocol.
 
 const (
 	version = 1

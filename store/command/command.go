@@ -1,7 +1,7 @@
 // Package command defines the commands that the raft log carries to the store. A Command is one
 // change to the replicated state, and its encoding is the same on every member.
 //
-// Append encodes a command and Decode decodes one. docs/format/command.md describes the format. It
+// Append encodes a command and Decode decodes one. docs/reference/format/command.md describes the format. It
 // has no framing or checksum, which the log provides. Decode never panics: malformed input returns
 // an error that wraps ErrMalformed.
 package command

@@ -3,7 +3,7 @@
 //
 // Built without cgo, Pebble allocates memory for every block that it reads. With a large index on
 // the heap, garbage-collecting those blocks cost more than all the rest of a read
-// (docs/decisions/0003). A write-once key needs no merging of levels, because any sstable that
+// (docs/develop/decisions/0003). A write-once key needs no merging of levels, because any sstable that
 // contains it has the right value. So a [Cursor] reads the sstable directly, into a few reused
 // buffers.
 //

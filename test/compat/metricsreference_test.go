@@ -14,7 +14,7 @@ import (
 	"golang.org/x/tools/go/packages"
 )
 
-const metricsFile = "../../docs/metrics.md"
+const metricsFile = "../../docs/reference/metrics.md"
 
 var rewriteReference = flag.Bool("rewrite-reference", false, "rewrite "+metricsFile)
 
@@ -25,7 +25,7 @@ const metricsIntroduction = `<!-- Generated from the source by "make generate". 
 Each process serves Prometheus metrics at /metrics: a master on its API port and on its store's client port,
 a node on port 10250, and "xebec store" on its client and metrics URLs. Metrics that exist in etcd or Kubernetes have
 the same names here. One with labels appears after the first event that it counts. The metrics of the Go runtime
-and the process are not listed. Those of containers, pods, machines and probes are at [other paths](node-resources.md#statistics).
+and the process are not listed. Those of containers, pods, machines and probes are at [other paths](../operate/nodes.md#statistics).
 `
 
 // metricSections are the headings, with the top-level packages of each. The last takes the rest.
@@ -40,7 +40,7 @@ var metricSections = []struct {
 	{"Masters and nodes", nil},
 }
 
-// checkMetricsReference compares docs/metrics.md with the metrics that the packages define.
+// checkMetricsReference compares docs/reference/metrics.md with the metrics that the packages define.
 func checkMetricsReference(t *testing.T, all []*packages.Package) {
 	metrics, _ := metricNames(all)
 	text := strings.ReplaceAll(metricsIntroduction, `"`, "`")

@@ -35,7 +35,7 @@ func TestBrowser(t *testing.T) {
 	c.Kubectl("wait", "--for", "condition=Established", "--timeout", uptest.Limit.String(), "-f", "testdata/widgets.yaml")
 	c.Kubectl("apply", "-f", "testdata/objects.yaml")
 
-	// These are the commands of docs/dashboard.md.
+	// These are the commands of docs/operate/dashboard.md.
 	c.Kubectl("-n", "kube-system", "scale", "deployment", "xebec-dashboard", "--replicas", "1")
 	c.Kubectl("-n", "kube-system", "expose", "deployment", "xebec-dashboard", "--port", "80", "--target-port", "http")
 	c.Kubectl("-n", "kube-system", "create", "ingress", "xebec-dashboard", "--rule", "dashboard.test/*=xebec-dashboard:80,tls")

@@ -28,7 +28,7 @@ func TestWalkThrough(t *testing.T) {
 		t.Skip("run `make test-federation`")
 	}
 	namespacetest.Need(t)
-	manual, err := os.ReadFile("../../docs/federation.md")
+	manual, err := os.ReadFile("../../docs/use/federation.md")
 	if err != nil {
 		t.Fatal(err)
 	}

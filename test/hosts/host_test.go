@@ -1,4 +1,4 @@
-// Package hosts tests `xebec init` and `xebec join` as docs/install.md describes them, on hosts made of
+// Package hosts tests `xebec init` and `xebec join` as docs/install/hosts.md describes them, on hosts made of
 // namespaces. Each host has its own /etc, /opt, /root, /run, /usr/local, /var/lib and /var/log, and
 // no route out.
 package hosts

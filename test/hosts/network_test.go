@@ -62,7 +62,7 @@ END`)
 	}
 }
 
-// The steps of docs/networking.md turn an IPv4 cluster into a dual-stack one. The second host has no
+// The steps of docs/use/networking.md turn an IPv4 cluster into a dual-stack one. The second host has no
 // IPv6 address.
 func TestAddingIPv6(t *testing.T) {
 	s := hosttest.NewSiteWith(t, true)

@@ -27,7 +27,7 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: "xebec:m
 subjects:
 - {kind: ServiceAccount, name: xebec-metrics-scraper, namespace: kube-system}
 ---
-# The settings: see docs/observability.md.
+# The settings: see docs/operate/observability.md.
 apiVersion: v1
 kind: ConfigMap
 metadata:

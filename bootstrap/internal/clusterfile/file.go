@@ -1,5 +1,5 @@
 // Package clusterfile reads the file that describes a cluster's hosts, settings and add-ons.
-// docs/cluster-file.md is its reference.
+// docs/install/cluster-file.md is its reference.
 //
 // [Read] reports all errors at once, each with its line. It checks all that needs neither the hosts
 // nor the flags of the services: the keys and values of settings are left to the caller.

@@ -1,6 +1,6 @@
 // Package enroll lets hosts join a cluster and lets nodes renew their certificates. A [Server] runs
 // on every master; [Dial] returns the [Client] of a joining host; [Renew] is called by a running
-// node. docs/format/join.md describes the protocol.
+// node. docs/reference/format/join.md describes the protocol.
 //
 // A join is authorized by a token ([CreateToken]), which is sent only after the master has been
 // verified against the CA that the token pins. A renewal is authorized by the key that the node's

@@ -25,7 +25,7 @@ const recordVersion = 1
 
 // Record is what `xebec init` or `xebec join` chose for this host. It is written before anything else
 // is changed, so that a second run continues with the same choices and `xebec reset` finds all there
-// is. docs/format/host.md describes it.
+// is. docs/reference/format/host.md describes it.
 type Record struct {
 	Version int        `json:"version"`
 	Name    string     `json:"name"`

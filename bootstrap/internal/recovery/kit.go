@@ -1,7 +1,7 @@
 // Package recovery keeps what a cluster needs besides its store, so that a backup and a recovery
 // [Key] are enough to bring it back. Each master seals a [Kit] to the public half of the key and
 // puts it into the store. Every snapshot, and every moment of an archive, therefore holds the keys
-// that fit its data. docs/format/keys.md describes the format.
+// that fit its data. docs/reference/format/keys.md describes the format.
 package recovery
 
 import (

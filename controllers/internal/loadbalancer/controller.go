@@ -1,5 +1,5 @@
 // Package loadbalancer gives Services of type LoadBalancer their addresses: those of the nodes, or
-// one per IP family from an administrator's pool. docs/load-balancers.md describes the rules.
+// one per IP family from an administrator's pool. docs/use/load-balancers.md describes the rules.
 //
 // The controller only writes statuses and IPAddress objects. The proxies forward what a status
 // lists, and the nodes announce the IPAddress objects.

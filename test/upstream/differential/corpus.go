@@ -9,7 +9,7 @@
 // Other tests compare custom resources, the discovery and OpenAPI documents, the default roles, the
 // permissions of nodes, and what the controllers create.
 //
-// `make upstream-differential` runs it. docs/kubernetes-compatibility.md has the result. A run that passes
+// `make upstream-differential` runs it. docs/reference/kubernetes.md has the result. A run that passes
 // also records our responses to the requests of fields.go, and plain `go test` replays those without
 // a kube-apiserver (replay_test.go).
 package differential

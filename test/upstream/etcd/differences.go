@@ -9,7 +9,7 @@ var suites = []struct{ name, run string }{
 	{"e2e", "^Test(CtlV3|CurlV3|HTTP|Auth|Watch|StartWatcher|LeaseRevoke_C|Member|RemoveNon|Runtime.*Size|ClusterVersion|RestoreCompaction|TxnRange|Graceful)"},
 }
 
-// difference is a test that Xebec does not pass, on purpose or not yet. docs/etcd-compatibility.md
+// difference is a test that Xebec does not pass, on purpose or not yet. docs/reference/etcd.md
 // has the same list.
 type difference struct {
 	test   *regexp.Regexp

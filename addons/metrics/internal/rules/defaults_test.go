@@ -13,7 +13,7 @@ import (
 )
 
 func TestDefaultsUseMetricsThatExist(t *testing.T) {
-	reference, err := os.ReadFile("../../../../docs/metrics.md")
+	reference, err := os.ReadFile("../../../../docs/reference/metrics.md")
 	Check(t, err)
 	p := parser.NewParser(parser.Options{})
 	groups, errs := Parse(File{Text: Defaults}, p)
@@ -30,7 +30,7 @@ func TestDefaultsUseMetricsThatExist(t *testing.T) {
 				// The package objects has the same test for the metrics kube_*.
 				if s, ok := n.(*parser.VectorSelector); ok && s.Name != "up" && !strings.HasPrefix(s.Name, "kube_") &&
 					!strings.Contains(string(reference), "`"+strings.TrimSuffix(s.Name, "_bucket")+"`") {
-					t.Errorf("%s uses %s, which is not in docs/metrics.md", r.Alert, s.Name)
+					t.Errorf("%s uses %s, which is not in docs/reference/metrics.md", r.Alert, s.Name)
 				}
 				return nil
 			})

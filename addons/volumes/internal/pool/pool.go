@@ -57,7 +57,7 @@ const (
 	provisioningDir = "provisioning"
 )
 
-// Record describes a volume or a snapshot. docs/format/volumes.md has its format.
+// Record describes a volume or a snapshot. docs/reference/format/volumes.md has its format.
 type Record struct {
 	Version int       `json:"version"`
 	Kind    Kind      `json:"kind"`

@@ -4,7 +4,7 @@
 //
 // An [Agent] carries out one [Request] at a time on a [Machine]. Requests reach it as JSON: on the
 // standard input of `xebec upgrade-step`, or over HTTP ([Handler]). The two ends are usually
-// different builds, so fields and actions may be added but never changed. docs/format/upgrade.md
+// different builds, so fields and actions may be added but never changed. docs/reference/format/upgrade.md
 // describes the files.
 //
 // Every request can be repeated. The order of hosts and all policy are left to package upgrade.

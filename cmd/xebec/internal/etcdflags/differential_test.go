@@ -30,7 +30,7 @@ var startAll = flag.Bool("start-all", false, "start both programs with every dis
 // peerModule pins the version of etcd.
 const peerModule = "../../../../test/etcdctl/peer"
 
-// otherDefaults are the settings whose defaults differ on purpose; see docs/etcd-compatibility.md.
+// otherDefaults are the settings whose defaults differ on purpose; see docs/reference/etcd.md.
 var otherDefaults = []string{"snapshot-count", "max-snapshots", "peer-skip-client-san-verification", "watch-progress-notify-interval"}
 
 // TestLikeEtcd compares Xebec with etcd's own parser on generated spellings of every setting, and

@@ -86,7 +86,7 @@ func either(condition bool, yes, no string) string {
 func quoted(list []string) string { return fmt.Sprintf("%q", slices.Sorted(slices.Values(list))) }
 
 // effective applies to etcd's parsed values what its server does with them later, and the limits
-// that docs/etcd-compatibility.md lists.
+// that docs/reference/etcd.md lists.
 func effective(parsed map[string]string) map[string]string {
 	v := maps.Clone(parsed)
 	number := func(name string) int64 { n, _ := strconv.ParseInt(v[name], 10, 64); return n }
