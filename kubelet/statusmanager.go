@@ -93,13 +93,14 @@ func (p *publisher) run(ctx context.Context) {
 			return
 		case <-p.changed:
 		}
-		for delay := firstAPIRetry; ; delay = min(2*delay, maxAPIRetry) {
+		backoff := wait.Backoff{First: firstAPIRetry, Max: maxAPIRetry}
+		for {
 			err := p.write(ctx)
 			if err == nil || ctx.Err() != nil {
 				break
 			}
 			p.kubelet.Logger.Warn("pod status update failed", "err", err)
-			if !wait.For(ctx, delay) {
+			if !backoff.Wait(ctx) {
 				return
 			}
 		}

@@ -181,13 +181,14 @@ func (p *Policies) Admit(ctx context.Context, pod *corev1.Pod, addresses []netip
 func (p *Policies) awaitPolicies(ctx context.Context, namespace string) {
 	ctx, cancel := context.WithTimeout(ctx, freshTimeout)
 	defer cancel()
-	for delay := time.Millisecond; ; delay *= 2 {
+	backoff := wait.Backoff{First: time.Millisecond, Max: freshTimeout}
+	for {
 		live, err := p.client.NetworkingV1().NetworkPolicies(namespace).List(ctx, metav1.ListOptions{})
 		if err != nil {
 			p.log.Warn("pod starts with cached network policies", "namespace", namespace, "err", err)
 			return
 		}
-		if p.hasCached(live.Items) || !wait.For(ctx, delay) {
+		if p.hasCached(live.Items) || !backoff.Wait(ctx) {
 			return
 		}
 	}

@@ -80,7 +80,7 @@ func (o *outputs) run(ctx context.Context) error {
 func (o *outputs) serve(ctx context.Context, key string, do step) {
 	failing := o.metrics.failing.WithLabelValues(key)
 	defer o.metrics.failing.DeleteLabelValues(key)
-	var backoff time.Duration
+	backoff := wait.Backoff{First: outputInterval, Max: maxBackoff}
 	for pause := time.Duration(0); wait.For(ctx, pause); {
 		s, source := o.settings.Load(), o.source.Load()
 		all := slices.Concat(s.Alertmanagers, s.Webhooks, s.RemoteWrites)
@@ -97,17 +97,16 @@ func (o *outputs) serve(ctx context.Context, key string, do step) {
 		case ctx.Err() != nil:
 		case err == nil:
 			failing.Set(0)
-			if backoff = 0; more {
+			if backoff.Reset(); more {
 				pause = 0
 			}
 		case errors.As(err, new(remotewrite.LostError)):
 			o.warn(source, "SamplesLost", fmt.Errorf("%s: %w", key, err))
 		default:
-			if failing.Set(1); backoff == 0 {
+			if failing.Set(1); backoff.Failures() == 0 {
 				o.warn(source, "DeliveryFailed", fmt.Errorf("%s: %w (will retry)", key, err))
 			}
-			backoff = min(max(2*backoff, outputInterval), maxBackoff)
-			pause = backoff
+			pause = backoff.Next()
 		}
 	}
 }

@@ -95,7 +95,7 @@ func (c *Cache) Run(ctx context.Context) error {
 			c.sweep()
 		}
 	})
-	loaded, pause := false, minBackoff
+	loaded, backoff := false, wait.Backoff{First: minBackoff, Max: maxBackoff}
 	for {
 		began := time.Now()
 		var err error
@@ -113,13 +113,13 @@ func (c *Cache) Run(ctx context.Context) error {
 			loaded = false
 		}
 		if time.Since(began) > maxBackoff {
-			pause = minBackoff
+			backoff.Reset()
 		}
+		pause := backoff.Next()
 		c.logger.Warn("watch cache lost its watch on the store, retrying", "err", err, "revision", c.Revision(), "in", pause)
 		if !wait.For(ctx, pause) {
 			return nil
 		}
-		pause = min(2*pause, maxBackoff)
 	}
 }
 

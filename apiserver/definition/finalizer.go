@@ -28,7 +28,7 @@ const (
 // runFinalizer deletes the custom resources of terminating CRDs, and then removes the CRDs'
 // finalizers.
 func (c *Controller) runFinalizer(ctx context.Context, changed <-chan struct{}) {
-	look := minBackoff
+	backoff := wait.Backoff{First: minBackoff, Max: maxBackoff}
 	for ctx.Err() == nil {
 		waiting := c.deleted()
 		for _, crd := range waiting {
@@ -37,15 +37,14 @@ func (c *Controller) runFinalizer(ctx context.Context, changed <-chan struct{}) 
 			}
 		}
 		if len(waiting) == 0 {
-			look = minBackoff
+			backoff.Reset()
 			select {
 			case <-changed:
 			case <-ctx.Done():
 			}
 			continue
 		}
-		wait.For(ctx, look)
-		look = min(2*look, maxBackoff)
+		backoff.Wait(ctx)
 	}
 }
 

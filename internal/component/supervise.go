@@ -50,18 +50,20 @@ func Supervise(ctx context.Context, log *slog.Logger, name string, run func(cont
 
 // supervise repeats run until ctx ends, and returns the error of the attempt that was stopped.
 func (st *state) supervise(ctx context.Context, run func(context.Context) error) error {
-	for backoff := firstBackoff; ; backoff = min(2*backoff, maxBackoff) {
+	backoff := wait.Backoff{First: firstBackoff, Max: maxBackoff}
+	for {
 		start := time.Now()
 		err := st.attempt(ctx, run)
 		if ctx.Err() != nil {
 			return err
 		}
 		if time.Since(start) >= resetAfter {
-			backoff = firstBackoff
+			backoff.Reset()
 		}
 		st.failed(err)
-		st.set.log.Error("component failed, restarting", append(logError(st.name, err), "backoff", backoff)...)
-		if !wait.For(ctx, backoff) {
+		delay := backoff.Next()
+		st.set.log.Error("component failed, restarting", append(logError(st.name, err), "backoff", delay)...)
+		if !wait.For(ctx, delay) {
 			return nil
 		}
 	}

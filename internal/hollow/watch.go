@@ -45,7 +45,8 @@ type handler func(watch.EventType, runtime.Object) error
 func (n *node) follow(ctx context.Context, path, fields string, handle handler) {
 	n.watches.Go(func() {
 		var last []byte // the object of the last event after the initial ones
-		for backOff := time.Second; ctx.Err() == nil; wait.For(ctx, rand.N(backOff)) {
+		backoff := wait.Backoff{First: time.Second, Max: 30 * time.Second}
+		for ; ctx.Err() == nil; backoff.Wait(ctx) {
 			body, err := n.open(ctx, path, fields, last)
 			if err == nil {
 				last, err = read(body, last, handle)
@@ -54,10 +55,9 @@ func (n *node) follow(ctx context.Context, path, fields string, handle handler) 
 				last = nil
 			}
 			if err == nil || ctx.Err() != nil {
-				backOff = time.Second
+				backoff.Reset()
 			} else {
 				n.log.warn(n.name, fmt.Errorf("watch %s: %w", path, err))
-				backOff = min(2*backOff, 30*time.Second)
 			}
 		}
 	})

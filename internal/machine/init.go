@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/xebec-io/xebec/internal/wait"
 )
 
 const (
@@ -79,7 +81,7 @@ func supervise(service []string, log *slog.Logger) error {
 	var (
 		pid      int
 		started  time.Time
-		delay    = firstRestart
+		backoff  = wait.Backoff{First: firstRestart, Max: lastRestart}
 		stopping bool
 		restart  = time.NewTimer(0)
 		rotate   = time.Tick(logInterval)
@@ -115,11 +117,11 @@ func supervise(service []string, log *slog.Logger) error {
 				return nil
 			}
 			if time.Since(started) > steady {
-				delay = firstRestart
+				backoff.Reset()
 			}
+			delay := backoff.Next()
 			log.Warn("service exited, restarting", "status", describe(status), "after", time.Since(started).Round(time.Millisecond), "in", delay)
 			restart.Reset(delay)
-			delay = min(2*delay, lastRestart)
 		}
 	}
 }

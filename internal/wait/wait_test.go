@@ -23,3 +23,19 @@ func TestFor(t *testing.T) {
 		}
 	})
 }
+
+func TestBackoff(t *testing.T) {
+	b, seen := Backoff{First: time.Second, Max: 5 * time.Second}, map[time.Duration]bool{}
+	for range 10 {
+		for i, seconds := range []int{1, 2, 4, 5, 5} {
+			got, most := b.Next(), time.Duration(seconds)*time.Second
+			if seen[got] = true; got > most || got < most*3/4 || b.Failures() != i+1 {
+				t.Fatalf("failure %d waits %v, want up to a quarter less than %v", b.Failures(), got, most)
+			}
+		}
+		b.Reset()
+	}
+	if len(seen) < 10 {
+		t.Errorf("there is no jitter: %v", seen)
+	}
+}

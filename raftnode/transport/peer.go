@@ -13,6 +13,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/xebec-io/xebec/internal/hexid"
+	"github.com/xebec-io/xebec/internal/wait"
 )
 
 const (
@@ -128,7 +129,7 @@ func (p *peer) batch(frame []byte) ([]byte, error) {
 // Followers also stay connected to each other, although they exchange no messages. An election
 // therefore needs no handshake, and its winner knows how long the others have been connected.
 func (p *peer) run(ctx context.Context) {
-	retry := minRetry
+	backoff := wait.Backoff{First: minRetry, Max: maxRetry}
 	for {
 		select {
 		case <-ctx.Done():
@@ -147,12 +148,11 @@ func (p *peer) run(ctx context.Context) {
 			select {
 			case <-ctx.Done():
 			case <-p.back:
-			case <-time.After(retry):
+			case <-time.After(backoff.Next()):
 			}
-			retry = min(2*retry, maxRetry)
 			continue
 		}
-		retry = minRetry
+		backoff.Reset()
 		signal(p.wake) // send what was queued while connecting
 		p.setConnected(time.Now())
 		p.send(ctx, l)

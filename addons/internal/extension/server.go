@@ -116,15 +116,16 @@ func (s *Server) keepSynced(ctx context.Context) {
 
 // syncWithRetries returns false if ctx ended first.
 func (s *Server) syncWithRetries(ctx context.Context) bool {
-	for pause := 100 * time.Millisecond; ctx.Err() == nil; pause = min(2*pause, 10*time.Second) {
+	backoff := wait.Backoff{First: 100 * time.Millisecond, Max: 10 * time.Second}
+	for ctx.Err() == nil {
 		err := s.sync(ctx)
 		if err == nil {
 			return true
 		}
-		if pause > time.Second && ctx.Err() == nil {
+		if backoff.Failures() > 3 && ctx.Err() == nil {
 			s.Logger.Warn("loading the add-on's certificates failed, will retry", "err", err)
 		}
-		wait.For(ctx, pause)
+		backoff.Wait(ctx)
 	}
 	return false
 }

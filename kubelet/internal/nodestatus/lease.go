@@ -20,17 +20,17 @@ const (
 // keepLease renews the node's Lease, the heartbeat that the node lifecycle controller watches.
 func (n *Node) keepLease(ctx context.Context) error {
 	var lease *coordinationv1.Lease
-	for failures := 0; ; {
+	backoff := wait.Backoff{First: firstRetry, Max: leaseRenewal / 2}
+	for {
 		var err error
 		lease, err = n.renewLease(ctx, lease)
 		delay := leaseRenewal
 		if err != nil && ctx.Err() == nil {
 			lease = nil // Fetch it again. On error, client-go returns an empty object, not nil.
-			delay = min(firstRetry<<min(failures, 10), leaseRenewal/2)
-			failures++
+			delay = backoff.Next()
 			n.Logger.Warn("node lease renewal failed", "err", err)
 		} else {
-			failures = 0
+			backoff.Reset()
 		}
 		if !wait.For(ctx, delay) {
 			return nil

@@ -77,13 +77,14 @@ func New(c Config) *Node {
 
 // Run registers the node and keeps its object up to date until ctx is done.
 func (n *Node) Run(ctx context.Context) error {
-	for delay := firstRetry; ; delay = min(2*delay, maxRetry) {
+	backoff := wait.Backoff{First: firstRetry, Max: maxRetry}
+	for {
 		err := n.register(ctx)
 		if err == nil {
 			break
 		}
 		n.Logger.Warn("node registration failed, will retry", "err", err)
-		if !wait.For(ctx, delay) {
+		if !backoff.Wait(ctx) {
 			return nil
 		}
 	}

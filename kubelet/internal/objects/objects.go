@@ -182,7 +182,8 @@ type entry struct {
 func (e *entry) run(ctx context.Context, q Query) {
 	defer close(e.stopped)
 	source, example := e.cache.source(q)
-	for delay := firstRetry; ; delay = min(2*delay, maxRetry) {
+	backoff := wait.Backoff{First: firstRetry, Max: maxRetry}
+	for {
 		start := time.Now()
 		if err := cache.NewReflector(source, example, e, 0).ListAndWatchWithContext(ctx); err != nil {
 			e.cache.mu.Lock()
@@ -191,9 +192,9 @@ func (e *entry) run(ctx context.Context, q Query) {
 			e.cache.mu.Unlock()
 		}
 		if time.Since(start) > maxRetry {
-			delay = firstRetry
+			backoff.Reset()
 		}
-		if !wait.For(ctx, delay) {
+		if !backoff.Wait(ctx) {
 			return
 		}
 	}

@@ -76,7 +76,8 @@ func sockets(dir string) map[string]fs.FileInfo {
 
 // keepRegistered retries the registration of one plugin, and then holds it until ctx ends.
 func keepRegistered(ctx context.Context, socket string, handlers map[string]Handler, log *slog.Logger) {
-	for delay := time.Second; ; delay = min(2*delay, maxRetryDelay) {
+	backoff := wait.Backoff{First: time.Second, Max: maxRetryDelay}
+	for {
 		attempt, deregister := context.WithCancel(ctx)
 		info, err := register(attempt, socket, handlers)
 		if err == nil {
@@ -86,7 +87,7 @@ func keepRegistered(ctx context.Context, socket string, handlers map[string]Hand
 			log.Warn("kubelet: plugin registration failed, will retry", "socket", socket, "err", err)
 		}
 		deregister()
-		if !wait.For(ctx, delay) {
+		if !backoff.Wait(ctx) {
 			return
 		}
 	}

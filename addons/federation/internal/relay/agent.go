@@ -44,14 +44,16 @@ func RunAgent(ctx context.Context, name string, member, hub *rest.Config, log *s
 	}
 	target := address.JoinPath(tunnelPath(federationapi.MemberNamespace(name))).String()
 	connected, reported := time.Now(), false
-	for pause := firstRetry; ctx.Err() == nil; pause = min(2*pause, maxRetry) {
+	backoff := wait.Backoff{First: firstRetry, Max: maxRetry}
+	for ctx.Err() == nil {
 		if err := serveTunnel(ctx, &http.Client{Transport: transport}, target, handler); err == nil {
-			connected, reported, pause = time.Now(), false, firstRetry
+			connected, reported = time.Now(), false
+			backoff.Reset()
 		} else if !reported && time.Since(connected) > reportAfter && ctx.Err() == nil {
 			log.Warn("connecting to the hub's relay failed, will retry", "err", err)
 			reported = true
 		}
-		wait.For(ctx, pause)
+		backoff.Wait(ctx)
 	}
 	return nil
 }

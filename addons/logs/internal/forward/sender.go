@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net/http"
 	"net/url"
 	"slices"
@@ -132,10 +131,11 @@ func (r receiver) wants(s *store.Stream) bool {
 
 // deliver returns when the receiver has accepted or rejected every line, or when ctx ends.
 func (s *sender) deliver(ctx context.Context, lines []store.Line) error {
-	for backOff := firstBackOff; len(lines) > 0; backOff = min(2*backOff, maxBackOff) {
+	backoff := wait.Backoff{First: firstBackOff, Max: maxBackOff}
+	for len(lines) > 0 {
 		response, body, err := s.post(ctx, lines)
 		var o outcome
-		pause := backOff/2 + rand.N(backOff/2)
+		pause := backoff.Next()
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()

@@ -28,11 +28,12 @@ const (
 
 // watchContents follows the VolumeSnapshotContents, once the cluster has that resource.
 func (s *sidecar) watchContents(ctx context.Context) error {
-	for delay := time.Second; ; delay = min(2*delay, apiCheckInterval) {
+	backoff := wait.Backoff{First: time.Second, Max: apiCheckInterval}
+	for {
 		if _, err := s.snapshots.VolumeSnapshotContents().List(ctx, metav1.ListOptions{Limit: 1}); err == nil {
 			break
 		}
-		if !wait.For(ctx, delay) {
+		if !backoff.Wait(ctx) {
 			return nil
 		}
 	}
