@@ -91,7 +91,12 @@ func (p *pods) run(ctx context.Context, ready cache.InformerSynced) error {
 		return nil
 	}
 	close(p.listed)
-	workers.Go(func() { component.Guard(ctx, func() { p.syncMirrors(ctx, source.GetStore()) }) })
+	mirrors := component.Loop{
+		Name: "mirror pods", Logger: k.Logger, Advisory: true, Changed: p.mirrorsChanged, Resync: resync,
+		Backoff: wait.Backoff{First: firstAPIRetry, Max: resync},
+		Sync:    func(ctx context.Context) error { return p.syncMirrors(ctx, source.GetStore()) },
+	}
+	workers.Go(func() { component.Guard(ctx, func() { mirrors.Run(ctx) }) })
 	for {
 		if err := p.adoptOrphans(ctx); err != nil && ctx.Err() == nil {
 			k.Logger.Warn("orphaned pod cleanup failed", "err", err)

@@ -76,37 +76,21 @@ func (p *pods) hasWorkerFor(pod *corev1.Pod) bool {
 
 // syncMirrors maintains the mirror pods, and hands each to its static pod's status manager. It
 // needs a synced store of the node's pods.
-func (p *pods) syncMirrors(ctx context.Context, store cache.Store) {
-	k := p.kubelet
-	for retry := firstAPIRetry; ; {
-		var mirrors []*corev1.Pod
-		p.mu.Lock()
-		for _, object := range store.List() {
-			mirror := object.(*corev1.Pod)
-			if uid, ok := staticpod.Mirrored(mirror); ok {
-				mirrors = append(mirrors, mirror)
-				if w := p.workers[uid]; w != nil {
-					w.publisher.mirrored(mirror)
-				}
+func (p *pods) syncMirrors(ctx context.Context, store cache.Store) error {
+	var mirrors []*corev1.Pod
+	p.mu.Lock()
+	for _, object := range store.List() {
+		mirror := object.(*corev1.Pod)
+		if uid, ok := staticpod.Mirrored(mirror); ok {
+			mirrors = append(mirrors, mirror)
+			if w := p.workers[uid]; w != nil {
+				w.publisher.mirrored(mirror)
 			}
 		}
-		p.mu.Unlock()
-
-		attempt, cancel := context.WithTimeout(ctx, apiTimeout)
-		err := staticpod.SyncMirrors(attempt, k.Client, p.static(), mirrors)
-		cancel()
-		next := resync
-		if err != nil && ctx.Err() == nil {
-			k.Logger.Warn("mirror pod sync failed, will retry", "err", err)
-			next, retry = retry, min(2*retry, resync)
-		} else {
-			retry = firstAPIRetry
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-p.mirrorsChanged:
-		case <-time.After(next):
-		}
 	}
+	p.mu.Unlock()
+
+	ctx, cancel := context.WithTimeout(ctx, apiTimeout)
+	defer cancel()
+	return staticpod.SyncMirrors(ctx, p.kubelet.Client, p.static(), mirrors)
 }

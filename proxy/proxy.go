@@ -39,8 +39,6 @@ const (
 	// firstRetry and lastRetry bound the back-off after a failed sync.
 	firstRetry = time.Second
 	lastRetry  = time.Minute
-	// reportAfter is the back-off from which the proxy counts as failing.
-	reportAfter = 8 * time.Second
 	// checkInterval is how often the proxy checks whether its rules were removed.
 	checkInterval = 2 * time.Second
 	// stuckAfter is how long a write may take before the proxy is reported as stuck.
@@ -130,10 +128,19 @@ type proxy struct {
 
 // run writes each change at once. Those that arrive during a write form the next batch.
 func (p *proxy) run(ctx context.Context) {
+	write := component.Loop{
+		Name: "proxy rules", Logger: p.Logger, Backoff: wait.Backoff{First: firstRetry, Max: lastRetry},
+		Sync: func(ctx context.Context) error {
+			start := time.Now()
+			err := p.sync(ctx)
+			p.metrics.observe(time.Since(start), err)
+			return err
+		},
+	}
 	check := time.NewTicker(checkInterval)
 	defer check.Stop()
 	for changed := true; ; {
-		if changed && !p.syncUntilDone(ctx) {
+		if changed && !write.Retry(ctx) {
 			return
 		}
 		if err := p.kernel.Tidy(); err != nil {
@@ -149,25 +156,6 @@ func (p *proxy) run(ctx context.Context) {
 				p.warn.Warn("", "another program changed the Service rules; restoring them")
 			}
 			p.listen()
-		}
-	}
-}
-
-// syncUntilDone returns false if ctx ends first.
-func (p *proxy) syncUntilDone(ctx context.Context) bool {
-	for retry := firstRetry; ; retry = min(2*retry, lastRetry) {
-		start := time.Now()
-		err := p.sync(ctx)
-		p.metrics.observe(time.Since(start), err)
-		if err == nil || retry >= reportAfter {
-			component.Report(ctx, err)
-		}
-		if err == nil {
-			return true
-		}
-		p.Logger.Error("proxy rule sync failed, will retry", "err", err, "in", retry)
-		if !wait.For(ctx, retry) {
-			return false
 		}
 	}
 }

@@ -66,9 +66,9 @@ type proxy struct {
 	server   *dataplane.Server
 	registry *prometheus.Registry
 
-	latest             atomic.Pointer[translate.Result]
-	configured         chan struct{} // closed when the first table is served
-	toPublish, toIssue chan struct{} // have a value when latest has changed
+	latest     atomic.Pointer[translate.Result]
+	configured chan struct{} // closed when the first table is served
+	toIssue    chan struct{} // has a value when latest has changed
 }
 
 // Run serves until ctx ends, and then drains the connections.
@@ -105,7 +105,7 @@ func Run(ctx context.Context, cfg Config) error {
 func newProxy(cfg Config) (p *proxy, err error) {
 	p = &proxy{
 		Config: cfg, registry: prometheus.NewRegistry(),
-		configured: make(chan struct{}), toPublish: make(chan struct{}, 1), toIssue: make(chan struct{}, 1),
+		configured: make(chan struct{}), toIssue: make(chan struct{}, 1),
 	}
 	p.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	api := rest.CopyConfig(cfg.API)
@@ -143,7 +143,7 @@ func (p *proxy) configure(ctx context.Context) error {
 				p.Logger.Info("ingress is configured")
 				close(p.configured)
 			}
-			source.Signal(p.toPublish)
+			source.Signal(p.source.StatusChanged)
 			source.Signal(p.toIssue)
 			took.Observe(time.Since(start).Seconds())
 		}
@@ -168,7 +168,7 @@ func (p *proxy) lead(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error {
 		return publish.Run(ctx, publish.Config{
-			Client: p.client, Namespace: p.Namespace, Source: p.source, Latest: p.latest.Load, Updated: p.toPublish, Recorder: recorder, Logger: p.Logger,
+			Client: p.client, Namespace: p.Namespace, Source: p.source, Latest: p.latest.Load, Recorder: recorder, Logger: p.Logger,
 		})
 	})
 	group.Go(func() error {

@@ -39,21 +39,11 @@ func (m *master) keepRecoveryKit(ctx context.Context) error {
 	if m.Backup != nil && !m.hasRecoveryKey() {
 		m.Logger.Warn("the backups do not hold the cluster's keys: make a recovery key with `xebec rotate recovery-key`")
 	}
-	// The first attempts fail while the store elects a leader.
-	for failures := 0; ; {
-		next, err := kitInterval, m.saveRecoveryKit(ctx)
-		if failures++; err == nil {
-			failures = 0
-		} else {
-			next = min(time.Duration(failures)*time.Second, kitInterval)
-		}
-		if err == nil || failures > 3 {
-			component.Report(ctx, err)
-		}
-		if !wait.For(ctx, next) {
-			return nil
-		}
-	}
+	component.Loop{
+		Name: "recovery kit", Logger: m.Logger, Sync: m.saveRecoveryKit, Resync: kitInterval,
+		Backoff: wait.Backoff{First: time.Second, Max: kitInterval},
+	}.Run(ctx)
+	return nil
 }
 
 func (c Config) hasRecoveryKey() bool {

@@ -7,8 +7,8 @@
 //
 // The context that Run passes to a component identifies it. Code anywhere below uses that context
 // to start goroutines whose panics are caught ([Group], [Guard]), to supervise parts of its own
-// ([Supervise]), and to report on its health ([Report], [Fault], [Busy]). With any other context
-// the reporting functions do nothing.
+// ([Supervise]), to keep something in sync ([Loop]), and to report on its health ([Report], [Fault],
+// [Busy]). With any other context the reporting functions do nothing.
 //
 // The package cannot catch a panic in a goroutine that was started without it, nor a fatal error of
 // the Go runtime. Those end the process, and the service manager restarts it.

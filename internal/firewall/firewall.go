@@ -117,22 +117,17 @@ func (p Ports) span(separator string) string {
 // Run keeps the rules in place until ctx ends. They stay afterwards, so that traffic continues
 // while the service restarts.
 func Run(ctx context.Context, c Config, log *slog.Logger) error {
-	for pause := interval; ; {
-		changed, err := Ensure(ctx, c)
-		component.Report(ctx, err)
-		if len(changed) > 0 {
-			log.Info("firewall rules added", "name", c.Name, "firewalls", changed)
-		}
-		if err != nil && ctx.Err() == nil {
-			pause = min(2*pause, maxBackoff)
-			log.Error("firewall sync failed", "name", c.Name, "err", err, "retry", pause)
-		} else {
-			pause = interval
-		}
-		if !wait.For(ctx, pause) {
-			return nil
-		}
-	}
+	component.Loop{
+		Name: "firewall rules", Logger: log.With("name", c.Name), Resync: interval, Backoff: wait.Backoff{First: 2 * interval, Max: maxBackoff},
+		Sync: func(ctx context.Context) error {
+			changed, err := Ensure(ctx, c)
+			if len(changed) > 0 {
+				log.Info("firewall rules added", "name", c.Name, "firewalls", changed)
+			}
+			return err
+		},
+	}.Run(ctx)
+	return nil
 }
 
 // Ensure adds the rules that are missing, and returns the firewalls that it changed.

@@ -2,6 +2,7 @@ package dns
 
 import (
 	"context"
+	"log/slog"
 	"sync"
 	"time"
 
@@ -10,6 +11,9 @@ import (
 	"k8s.io/client-go/metadata"
 	"k8s.io/client-go/metadata/metadatainformer"
 	"k8s.io/client-go/tools/cache"
+
+	"github.com/xebec-io/xebec/internal/component"
+	"github.com/xebec-io/xebec/internal/wait"
 )
 
 const (
@@ -55,21 +59,26 @@ func followImports(ctx context.Context, client metadata.Interface, on bool, set 
 	defer running.Wait()
 	running.Go(func() { definition.RunWithContext(ctx) })
 
-	var retry <-chan time.Time
-	for pause := firstRetry; ; pause = min(2*pause, maxRetry) {
-		select {
-		case <-ctx.Done():
-			return
-		case <-changed:
-			pause = firstRetry
-		case <-retry:
-		}
-		_, want, _ := definition.GetStore().GetByKey(name)
-		if want != on && (!want || importsReadable(ctx, client) == nil) && set(want) == nil {
-			on = want
-		}
-		if retry = nil; want != on {
-			retry = time.After(pause)
-		}
+	if !cache.WaitForCacheSync(ctx.Done(), definition.HasSynced) {
+		return
 	}
+	component.Loop{
+		Name: clusterSetDomain, Logger: slog.Default(), Changed: changed, Backoff: wait.Backoff{First: firstRetry, Max: maxRetry},
+		Sync: func(ctx context.Context) error {
+			_, want, _ := definition.GetStore().GetByKey(name)
+			if want == on {
+				return nil
+			}
+			if want {
+				if err := importsReadable(ctx, client); err != nil {
+					return err
+				}
+			}
+			if err := set(want); err != nil {
+				return err
+			}
+			on = want
+			return nil
+		},
+	}.Run(ctx)
 }

@@ -20,6 +20,7 @@ import (
 
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/informer"
+	"github.com/xebec-io/xebec/internal/wait"
 )
 
 const (
@@ -48,9 +49,10 @@ func (d *Drivers) Run(ctx context.Context) error {
 	defer informer.Start(ctx, d.factory)()
 	var limits component.Group
 	known := map[*driver]bool{}
-	graceEnds, retry := time.Now().Add(d.cfg.StartupGrace), firstRetry
+	graceEnds := time.Now().Add(d.cfg.StartupGrace)
+	defer time.AfterFunc(d.cfg.StartupGrace, d.Sync).Stop()
 	registered := map[string]bool{} // at any time since the start
-	for {
+	sync := func(ctx context.Context) error {
 		d.mu.Lock()
 		d.list = slices.DeleteFunc(d.list, func(x *driver) bool { return x.registration.Err() != nil && ctx.Err() == nil })
 		want := wanted{infos: map[string]*spec.NodeGetInfoResponse{}}
@@ -64,24 +66,15 @@ func (d *Drivers) Run(ctx context.Context) error {
 		maps.DeleteFunc(known, func(x *driver, _ bool) bool { return !slices.Contains(d.list, x) })
 		d.mu.Unlock()
 
-		next, grace := resync, time.Until(graceEnds)
-		if grace > 0 {
-			next = grace
-		}
-		want.expected = func(name string) bool { return grace > 0 && !registered[name] }
-		if err := d.publish(ctx, want); err == nil {
-			retry = firstRetry
-		} else if ctx.Err() == nil {
-			d.cfg.Logger.Warn("kubelet: publishing the CSI drivers failed, will retry", "err", err)
-			next, retry = retry, min(2*retry, maxRetry)
-		}
-		select {
-		case <-ctx.Done():
-			return limits.Wait()
-		case <-d.changed:
-		case <-time.After(next):
-		}
+		starting := time.Now().Before(graceEnds)
+		want.expected = func(name string) bool { return starting && !registered[name] }
+		return d.publish(ctx, want)
 	}
+	component.Loop{
+		Name: "CSI drivers", Logger: d.cfg.Logger, Advisory: true, Sync: sync, Changed: d.changed, Resync: resync,
+		Backoff: wait.Backoff{First: firstRetry, Max: maxRetry},
+	}.Run(ctx)
+	return limits.Wait()
 }
 
 // wanted is what the API objects should say.

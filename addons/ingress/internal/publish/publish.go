@@ -22,7 +22,7 @@ import (
 
 	"github.com/xebec-io/xebec/addons/ingress/internal/source"
 	"github.com/xebec-io/xebec/addons/ingress/internal/translate"
-	"github.com/xebec-io/xebec/internal/loglimit"
+	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
@@ -39,8 +39,7 @@ type Config struct {
 	Client    kubernetes.Interface
 	Namespace string
 	Source    *source.Source
-	Latest    func() *translate.Result
-	Updated   chan struct{} // has a value when Latest has changed
+	Latest    func() *translate.Result // Source.StatusChanged has a value when it has changed
 	Recorder  record.EventRecorder
 	Logger    *slog.Logger
 }
@@ -67,33 +66,24 @@ type warning struct {
 // Run publishes until ctx ends.
 func Run(ctx context.Context, cfg Config) error {
 	p := &publisher{Config: cfg, settled: map[translate.Key]settled{}}
-	log := loglimit.New(cfg.Logger)
-	for backoff := pause; ; {
-		result := cfg.Latest()
-		p.warn(result)
-		postponed, ownersErr := p.writeOwners(ctx, result)
-		err := errors.Join(ownersErr, p.writeServices(ctx, result), p.writeStatuses(ctx, result))
-		var again <-chan time.Time
-		if err != nil && ctx.Err() == nil {
-			log.Warn("", "ingress failed to write to the API", "err", err)
-			backoff = min(2*backoff, maxBackoff)
-			again = time.After(backoff)
-		} else {
-			backoff = pause
-		}
-		if postponed {
-			again = time.After(ownersInterval)
-		}
-		select {
-		case <-cfg.Updated:
-		case <-cfg.Source.StatusChanged:
-		case <-again:
-		case <-ctx.Done():
-		}
-		if !wait.For(ctx, pause) {
-			return nil
-		}
-	}
+	owners := time.AfterFunc(ownersInterval, func() { source.Signal(cfg.Source.StatusChanged) })
+	defer owners.Stop()
+	component.Loop{
+		Name: "ingress statuses", Logger: cfg.Logger, Changed: cfg.Source.StatusChanged, Backoff: wait.Backoff{First: pause, Max: maxBackoff},
+		Sync: func(ctx context.Context) error {
+			if !wait.For(ctx, pause) {
+				return nil
+			}
+			result := cfg.Latest()
+			p.warn(result)
+			postponed, err := p.writeOwners(ctx, result)
+			if postponed {
+				owners.Reset(ownersInterval)
+			}
+			return errors.Join(err, p.writeServices(ctx, result), p.writeStatuses(ctx, result))
+		},
+	}.Run(ctx)
+	return nil
 }
 
 // write bounds a call. A failed precondition is no error: the watch is about to bring the change,

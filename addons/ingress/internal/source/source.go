@@ -33,7 +33,7 @@ const (
 // Source holds the objects.
 type Source struct {
 	Endpoints *endpoints.Index
-	// Changed has a value when a translation is due, and StatusChanged when only a status has changed.
+	// Changed has a value when a translation is due, and StatusChanged when only publishing is.
 	Changed, StatusChanged chan struct{}
 
 	client     kubernetes.Interface
