@@ -7,6 +7,8 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+
+	"github.com/xebec-io/xebec/internal/disk"
 )
 
 // podLink is the name of the bridge that a node's pods are attached to.
@@ -86,8 +88,8 @@ func (c Config) WriteCNI(confDir, stateDir string, pods []netip.Prefix) error {
 		return err
 	}
 	// The runtime reloads the directory on every change, so the file must be written atomically.
-	if err := os.WriteFile(path+".tmp", content, 0o644); err != nil {
+	if err := disk.ReplaceFile(path, content, 0o644); err != nil {
 		return fmt.Errorf("write CNI configuration: %w", err)
 	}
-	return os.Rename(path+".tmp", path)
+	return nil
 }

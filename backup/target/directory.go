@@ -55,21 +55,10 @@ func (d *directory) Put(_ context.Context, name string, content io.Reader, _ int
 		}
 	}
 	d.sweep(dir)
-	partial, err := os.CreateTemp(dir, partialPrefix+"*")
-	if err != nil {
+	return disk.Replace(final, filepath.Join(dir, partialPrefix+"*"), 0o600, func(f *os.File) error {
+		_, err := io.Copy(f, content)
 		return err
-	}
-	_, err = io.Copy(partial, content)
-	if err == nil {
-		err = partial.Sync()
-	}
-	if err = errors.Join(err, partial.Close()); err == nil {
-		err = os.Rename(partial.Name(), final)
-	}
-	if err != nil {
-		return errors.Join(err, ignoreMissing(os.Remove(partial.Name())))
-	}
-	return disk.SyncDir(vfs.Default, dir)
+	})
 }
 
 // sweep deletes stale partial files from a directory that this process writes to, once per

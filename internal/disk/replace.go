@@ -2,27 +2,41 @@ package disk
 
 import (
 	"bytes"
+	"crypto/rand"
 	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// ReplaceFile atomically and durably replaces the content of a file. A reader sees either the old
-// or the new content, even after a power failure. A file that already has the content is not
-// touched. A new file gets the given mode. An existing file keeps its owner and loses any
-// permissions that are not in mode.
+// ReplaceFile is [Replace] for content in memory. A file that already has the content is not touched.
+// An existing file keeps its owner and loses any permissions that are not in mode.
 //
-// The temporary file has a fixed name, so that interrupted calls leave at most one behind.
-// Concurrent writers of one file must therefore hold a lock, such as that of [LockDir].
+// The temporary file is name+".new", so concurrent writers must hold a lock, as of [LockFile].
 func ReplaceFile(name string, content []byte, mode fs.FileMode) error {
 	if old, err := os.ReadFile(name); err == nil && bytes.Equal(old, content) {
 		return nil
 	}
-	temporary := name + ".new"
+	return Replace(name, name+".new", mode, func(f *os.File) error {
+		_, err := f.Write(content)
+		return errors.Join(err, inherit(f, name, mode))
+	})
+}
+
+// Replace atomically and durably replaces a file with the one that write has filled. A reader sees
+// either the old or the new content, even after a power failure.
+//
+// temporary is the new file's path until then, in the same directory. With a fixed path, crashes leave
+// at most one file behind. A final "*" stands for random text: use that if writers hold no lock, or
+// if a user's file could have the path.
+func Replace(name, temporary string, mode fs.FileMode, write func(*os.File) error) error {
+	if prefix, ok := strings.CutSuffix(temporary, "*"); ok {
+		temporary = prefix + rand.Text()
+	}
 	if err := os.Remove(temporary); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -30,8 +44,10 @@ func ReplaceFile(name string, content []byte, mode fs.FileMode) error {
 	if err != nil {
 		return err
 	}
-	_, err = f.Write(content)
-	if err = errors.Join(err, inherit(f, name, mode), f.Sync(), f.Close()); err == nil {
+	if err = write(f); err == nil {
+		err = f.Sync()
+	}
+	if err = errors.Join(err, f.Close()); err == nil {
 		err = os.Rename(temporary, name)
 	}
 	if err != nil {
@@ -52,6 +68,16 @@ func inherit(f *os.File, name string, mode fs.FileMode) error {
 		}
 	}
 	return f.Chmod(old.Mode().Perm() & mode)
+}
+
+// LockFile locks the directory of a file, which need not exist. If the file is a symbolic link, that is
+// the directory of its target. It returns the path to write to.
+func LockFile(name string) (target string, unlock func(), err error) {
+	if target, err = filepath.EvalSymlinks(name); err != nil {
+		target = name
+	}
+	unlock, err = LockDir(filepath.Dir(target))
+	return target, unlock, err
 }
 
 // LockDir waits for an advisory lock on a directory, which excludes other processes and other

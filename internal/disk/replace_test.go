@@ -1,6 +1,7 @@
 package disk
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -53,5 +54,20 @@ func TestLockDirSerializesWriters(t *testing.T) {
 	group.Wait()
 	if got, err := os.ReadFile(name); err != nil || string(got) != strconv.Itoa(writers) {
 		t.Errorf("counter is %q, %v, want %d", got, err, writers)
+	}
+}
+
+func TestFailedReplaceChangesNothing(t *testing.T) {
+	name, full := filepath.Join(t.TempDir(), "file"), errors.New("disk full")
+	if err := os.WriteFile(name, []byte("old"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	err := Replace(name, name+"*", 0o600, func(f *os.File) error {
+		_, err := f.WriteString("half")
+		return errors.Join(err, full)
+	})
+	content, _ := os.ReadFile(name)
+	if files, _ := filepath.Glob(name + "*"); !errors.Is(err, full) || string(content) != "old" || len(files) != 1 {
+		t.Errorf("got %v, the content %q and the files %v", err, content, files)
 	}
 }

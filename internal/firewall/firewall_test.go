@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/xebec-io/xebec/internal/disk"
 	"github.com/xebec-io/xebec/internal/namespacetest"
 )
 
@@ -138,7 +139,7 @@ func TestFirewalldPolicyFiles(t *testing.T) {
 		if err := xml.Unmarshal([]byte(text), &parsed); err != nil || len(parsed.Rules) != want {
 			t.Errorf("%s: want %d rules, got %v in\n%s", name, want, err, text)
 		}
-		if err := writeAtomically(f.file(name), text); err != nil {
+		if err := disk.ReplaceFile(f.file(name), []byte(text), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}

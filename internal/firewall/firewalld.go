@@ -12,6 +12,7 @@ import (
 
 	"github.com/google/nftables"
 
+	"github.com/xebec-io/xebec/internal/disk"
 	"github.com/xebec-io/xebec/internal/dualstack"
 )
 
@@ -60,7 +61,7 @@ func (f firewalld) ensure(ctx context.Context, c Config, chains []*nftables.Chai
 			changed = changed || !policyLoaded(policy, chains)
 			continue
 		}
-		if err := writeAtomically(f.file(policy), text); err != nil {
+		if err := disk.ReplaceFile(f.file(policy), []byte(text), 0o644); err != nil {
 			return false, err
 		}
 		changed = true
@@ -139,18 +140,4 @@ func policy(egress, rules string) string {
   <egress-zone name="%s"/>
 %s</policy>
 `, egress, rules)
-}
-
-// writeAtomically never leaves a partial file, with which firewalld would fail to start.
-func writeAtomically(name, text string) error {
-	f, err := os.OpenFile(name+".new", os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o644)
-	if err != nil {
-		return err
-	}
-	defer os.Remove(f.Name())
-	_, err = f.WriteString(text)
-	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	return os.Rename(f.Name(), name)
 }

@@ -11,6 +11,8 @@ import (
 	"syscall"
 
 	"k8s.io/client-go/tools/clientcmd"
+
+	"github.com/xebec-io/xebec/internal/disk"
 )
 
 // Kubeconfig returns the kubeconfig file that the invoking user's kubectl reads. sudo sets HOME to
@@ -42,16 +44,10 @@ func WriteFile(path string, content []byte) error {
 	if err := mkdirAll(filepath.Dir(path), to); err != nil {
 		return err
 	}
-	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path))
-	if err != nil {
-		return err
-	}
-	defer os.Remove(f.Name())
-	_, err = f.Write(content)
-	if err := errors.Join(err, f.Chown(to.uid, to.gid), f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	return os.Rename(f.Name(), path)
+	return disk.Replace(path, filepath.Join(filepath.Dir(path), "."+filepath.Base(path)+"*"), 0o600, func(f *os.File) error {
+		_, err := f.Write(content)
+		return errors.Join(err, f.Chown(to.uid, to.gid))
+	})
 }
 
 // Give hands a file that root has just created to the invoking user, as WriteFile would.

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/xebec-io/xebec/internal/disk"
 )
 
 // CopyProgram copies by way of a temporary file, because the old program may be running.
@@ -19,17 +21,11 @@ func CopyProgram(from, to string) error {
 		return err
 	}
 	defer in.Close()
-	out, err := os.CreateTemp(filepath.Dir(to), ".xebec-*")
-	if err != nil {
-		return err
-	}
-	defer os.Remove(out.Name())
-	labelAsProgram(out)
-	_, err = io.Copy(out, in)
-	if err = errors.Join(err, out.Chmod(0o755), out.Sync(), out.Close()); err != nil {
-		return err
-	}
-	return os.Rename(out.Name(), to)
+	return disk.Replace(to, filepath.Join(filepath.Dir(to), ".xebec-*"), 0o600, func(out *os.File) error {
+		labelAsProgram(out)
+		_, err := io.Copy(out, in)
+		return errors.Join(err, out.Chmod(0o755))
+	})
 }
 
 // labelAsProgram gives f the SELinux label of the system's programs. With the label of /var/lib,

@@ -10,6 +10,7 @@ import (
 	"os"
 
 	"github.com/xebec-io/xebec/internal/bundle"
+	"github.com/xebec-io/xebec/internal/disk"
 )
 
 func main() {
@@ -23,14 +24,5 @@ func run(args []string) error {
 	if len(args) != 2 {
 		return errors.New("usage: pack RUNTIME-FOLDER ARCHIVE")
 	}
-	temp := args[1] + ".new"
-	f, err := os.Create(temp)
-	if err != nil {
-		return err
-	}
-	defer os.Remove(temp)
-	if err := errors.Join(bundle.Pack(f, args[0]), f.Close()); err != nil {
-		return err
-	}
-	return os.Rename(temp, args[1])
+	return disk.Replace(args[1], args[1]+".new", 0o644, func(f *os.File) error { return bundle.Pack(f, args[0]) })
 }

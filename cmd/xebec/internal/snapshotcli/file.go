@@ -9,10 +9,8 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/xebec-io/xebec/etcd"
@@ -26,22 +24,14 @@ func Save(ctx context.Context, w io.Writer, cfg clientv3.Config, path string) er
 	if len(cfg.Endpoints) != 1 {
 		return errors.New("a snapshot comes from one member: give --endpoints a single address")
 	}
-	begin, partial := time.Now(), path+".part"
-	file, err := os.OpenFile(partial, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	begin, size := time.Now(), int64(0)
+	err := disk.Replace(path, path+".part", 0o600, func(file *os.File) (err error) {
+		if size, err = download(ctx, cfg, file); err == nil {
+			_, err = etcd.SnapshotStatus(file.Name())
+		}
+		return err
+	})
 	if err != nil {
-		return fmt.Errorf("save snapshot: %w", err)
-	}
-	size, err := download(ctx, cfg, file)
-	if err = errors.Join(err, file.Sync(), file.Close()); err == nil {
-		_, err = etcd.SnapshotStatus(partial)
-	}
-	if err == nil {
-		err = os.Rename(partial, path)
-	}
-	if err != nil {
-		return fmt.Errorf("save snapshot: %w", errors.Join(err, os.Remove(partial)))
-	}
-	if err := disk.SyncDir(vfs.Default, filepath.Dir(path)); err != nil {
 		return fmt.Errorf("save snapshot: %w", err)
 	}
 	fmt.Fprintf(w, "saved %s: %d bytes in %v\n", path, size, time.Since(begin).Round(time.Millisecond))
