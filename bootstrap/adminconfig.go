@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"strings"
 
-	"k8s.io/client-go/tools/clientcmd"
 	"k8s.io/client-go/tools/clientcmd/api"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
@@ -17,7 +16,6 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
 	"github.com/xebec-io/xebec/internal/access"
 	"github.com/xebec-io/xebec/internal/clusterapi"
-	"github.com/xebec-io/xebec/internal/disk"
 	"github.com/xebec-io/xebec/internal/hostport"
 	"github.com/xebec-io/xebec/internal/pki"
 )
@@ -44,11 +42,7 @@ func (s *setup) writeAdminConfig() error {
 	for _, m := range s.record.Masters {
 		addContext(k, hostOf(m), m)
 	}
-	text, err := clientcmd.Write(*k)
-	if err != nil {
-		return err
-	}
-	return disk.ReplaceFile(access.AdminConfig(s.Dir), text, 0o600)
+	return access.WriteAdminConfig(s.Dir, k)
 }
 
 // addContext adds a copy of the current context that leads to another address.

@@ -17,7 +17,7 @@ import (
 // names are listed file by file, because older versions of Up accepted any directory.
 func (c Config) createdPaths() []string {
 	patterns := []string{
-		configFile + ".new", filepath.Base(AdminConfig(c.Dir)),
+		configFile + ".new", "admin.conf", "admin.conf.new",
 		"bin/xebec", "bin/.xebec-*",
 		"upgrade/state.json*", "upgrade/upload", "upgrade/watchdog", "upgrade/log",
 		"pki/*.crt", "pki/*.key", "pki/*.new", "pki/encryption.yaml", "pki/recovery.pub", "pki/rotation.json", "pki/pending.json",

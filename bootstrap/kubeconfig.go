@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 
-	"k8s.io/client-go/tools/clientcmd"
 	api "k8s.io/client-go/tools/clientcmd/api"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
@@ -60,7 +59,7 @@ func writeKubeconfig(_ context.Context, c Config) error {
 	if err != nil {
 		return err
 	}
-	if err := clientcmd.WriteToFile(*ours, AdminConfig(c.Dir)); err != nil {
+	if err := access.WriteAdminConfig(c.Dir, ours); err != nil {
 		return err
 	}
 	if c.Kubeconfig == "" {

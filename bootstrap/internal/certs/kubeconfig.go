@@ -22,21 +22,17 @@ import (
 // everything else in the file stays byte for byte. A file that does not exist, or has no such
 // certificate, is left alone.
 func RenewKubeconfig(file, caDir string, lifetime time.Duration, now time.Time) error {
-	target, err := filepath.EvalSymlinks(file)
-	if errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	if err == nil {
-		err = renewKubeconfig(target, caDir, lifetime, now)
-	}
-	if err != nil {
+	if err := renewKubeconfig(file, caDir, lifetime, now); err != nil {
 		return fmt.Errorf("renew the certificate in %s: %w", file, err)
 	}
 	return nil
 }
 
 func renewKubeconfig(file, caDir string, lifetime time.Duration, now time.Time) error {
-	unlock, err := disk.LockDir(filepath.Dir(file))
+	file, unlock, err := disk.LockFile(file)
 	if err != nil {
 		return err
 	}
