@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"strings"
-	"sync"
 	"time"
 
 	"sigs.k8s.io/yaml"
@@ -17,6 +16,7 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/recovery"
 	"github.com/xebec-io/xebec/internal/configfile"
 	"github.com/xebec-io/xebec/internal/identity"
+	"github.com/xebec-io/xebec/internal/wait"
 	"github.com/xebec-io/xebec/store"
 )
 
@@ -99,17 +99,12 @@ func firstServing(ctx context.Context, addresses []string, cas []byte) string {
 	defer cancel()
 	dialer := tls.Dialer{Config: &tls.Config{RootCAs: x509.NewCertPool(), ServerName: identity.APIServerName}}
 	dialer.Config.RootCAs.AppendCertsFromPEM(cas)
-	serving := make(chan string, len(addresses))
-	var wg sync.WaitGroup
-	for _, address := range addresses {
-		wg.Go(func() {
-			if conn, err := dialer.DialContext(ctx, "tcp", address); err == nil {
-				serving <- address
-				conn.Close()
-			}
-		})
-	}
-	wg.Wait()
-	close(serving)
-	return <-serving
+	serving, _ := wait.First(ctx, 0, addresses, func(ctx context.Context, address string) (string, error) {
+		conn, err := dialer.DialContext(ctx, "tcp", address)
+		if err == nil {
+			conn.Close()
+		}
+		return address, err
+	})
+	return serving
 }

@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
-	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
 	"k8s.io/client-go/tools/clientcmd/api"
@@ -192,28 +191,11 @@ func (c SupportConfig) collectOverSSH(ctx context.Context, b *support.Bundle, fi
 // connectThrough returns the way to a master that is ready or else to one that responds. The
 // workstation need not reach the API's port.
 func connectThrough(ctx context.Context, masters []*remote.Host) (*rest.Config, error) {
-	errs := []error{errors.New("no master responds")}
-	var responding *rest.Config
-	for _, m := range masters {
-		code := 0
-		config, err := tunnelConfig(ctx, m)
-		if err == nil {
-			var k *kubernetes.Clientset
-			if k, err = kubernetes.NewForConfig(config); err == nil {
-				err = k.RESTClient().Get().AbsPath("/readyz").MaxRetries(0).Timeout(10 * time.Second).Do(ctx).StatusCode(&code).Error()
-			}
-		}
-		if err == nil {
-			return config, nil
-		} else if code != 0 {
-			responding = config
-		}
-		errs = append(errs, err)
+	cluster, err := access.First(ctx, masters, tunnelConfig)
+	if err != nil {
+		return nil, err
 	}
-	if responding == nil {
-		return nil, errors.Join(errs...)
-	}
-	return responding, nil
+	return cluster.REST, nil
 }
 
 // tunnelConfig takes only the certificates from a master's admin.conf, since a kubeconfig can also

@@ -7,6 +7,7 @@ package access
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -22,6 +24,8 @@ import (
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
 	"k8s.io/client-go/tools/clientcmd/api"
+
+	"github.com/xebec-io/xebec/internal/wait"
 )
 
 // DefaultDir is where `xebec up`, `init` and `join` keep their state.
@@ -104,15 +108,7 @@ func Connect(ctx context.Context, config *api.Config) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	var clusters []*Cluster
-	for _, server := range configs {
-		c := &Cluster{REST: server}
-		if c.Client, err = kubernetes.NewForConfig(c.REST); err != nil {
-			return nil, err
-		}
-		clusters = append(clusters, c)
-	}
-	return firstReady(ctx, clusters)
+	return First(ctx, configs, func(_ context.Context, c *rest.Config) (*rest.Config, error) { return c, nil })
 }
 
 // Configs returns a client configuration for each of Servers.
@@ -153,43 +149,29 @@ const (
 	headStart = 300 * time.Millisecond
 )
 
-// firstReady probes the servers in a staggered race, so that a host that drops packets costs no more
-// than headStart.
-func firstReady(ctx context.Context, clusters []*Cluster) (*Cluster, error) {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-	defer cancel()
-	type result struct {
-		cluster *Cluster
-		code    int // 0: no response
-		err     error
-	}
-	results := make(chan result, len(clusters))
-	var responding *Cluster
-	var errs []error
-	for started := 0; len(errs) < len(clusters); {
-		var next <-chan time.Time
-		if started < len(clusters) {
-			go func(r result) {
-				r.err = r.cluster.Client.Discovery().RESTClient().Get().AbsPath("/readyz").MaxRetries(0).Do(ctx).StatusCode(&r.code).Error()
-				results <- r
-			}(result{cluster: clusters[started]})
-			started++
-			next = time.After(headStart)
+// First connects to the first of the masters that is ready or, if none is, to one that responds.
+// configure says how to reach one.
+func First[M any](ctx context.Context, masters []M, configure func(context.Context, M) (*rest.Config, error)) (*Cluster, error) {
+	var responding atomic.Pointer[Cluster]
+	ready, err := wait.First(ctx, headStart, masters, func(ctx context.Context, m M) (*Cluster, error) {
+		config, err := configure(ctx, m)
+		if err != nil {
+			return nil, err
 		}
-		select {
-		case <-next:
-		case r := <-results:
-			if r.err == nil {
-				return r.cluster, nil
-			}
-			if r.code != 0 && responding == nil {
-				responding = r.cluster
-			}
-			errs = append(errs, r.err)
+		client, err := kubernetes.NewForConfig(config)
+		if err != nil {
+			return nil, err
 		}
+		ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+		defer cancel()
+		c, code := &Cluster{REST: config, Client: client}, 0
+		if err = client.RESTClient().Get().AbsPath("/readyz").MaxRetries(0).Do(ctx).StatusCode(&code).Error(); code != 0 {
+			responding.CompareAndSwap(nil, c)
+		}
+		return c, err
+	})
+	if c := cmp.Or(ready, responding.Load()); c != nil {
+		return c, nil
 	}
-	if responding != nil {
-		return responding, nil
-	}
-	return nil, fmt.Errorf("no master responds: %w", errors.Join(errs...))
+	return nil, fmt.Errorf("no master responds: %w", err)
 }

@@ -2,6 +2,9 @@ package wait
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -37,5 +40,29 @@ func TestBackoff(t *testing.T) {
 	}
 	if len(seen) < 10 {
 		t.Errorf("there is no jitter: %v", seen)
+	}
+}
+
+func TestFirst(t *testing.T) {
+	for candidates, want := range map[string]string{
+		"a b":             "a after 0s: <nil>",
+		"hangs refuses b": "b after 1s: <nil>",
+		"refuses hangs":   " after 1m0s: refuses\nhangs",
+		"":                " after 0s: no address is known",
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			start := time.Now()
+			winner, err := First(t.Context(), time.Second, strings.Fields(candidates), func(ctx context.Context, c string) (string, error) {
+				if c == "hangs" {
+					For(ctx, time.Minute)
+				} else if c != "refuses" {
+					return c, nil
+				}
+				return c, errors.New(c)
+			})
+			if got := fmt.Sprintf("%s after %v: %v", winner, time.Since(start), err); got != want {
+				t.Errorf("%s: got %q, want %q", candidates, got, want)
+			}
+		})
 	}
 }

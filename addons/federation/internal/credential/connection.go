@@ -22,6 +22,7 @@ import (
 
 	api "github.com/xebec-io/xebec/internal/federationapi"
 	"github.com/xebec-io/xebec/internal/identity"
+	"github.com/xebec-io/xebec/internal/wait"
 )
 
 const (
@@ -110,31 +111,19 @@ func (c *Connection) Reconnect(ctx context.Context) error {
 	c.Close()
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	addresses := c.Credential().Addresses
-	errs := make([]error, len(addresses))
-	var probes sync.WaitGroup
-	var first sync.Once
-	for i, address := range addresses {
-		probes.Go(func() {
-			// Only the second path needs a valid token.
-			if errs[i] = c.probe(ctx, address, "/readyz"); errs[i] == nil {
-				errs[i] = c.probe(ctx, address, "/api")
-			}
-			if errs[i] == nil {
-				first.Do(func() {
-					c.mu.Lock()
-					defer c.mu.Unlock()
-					c.address = address
-					cancel()
-				})
-			}
-		})
+	address, err := wait.First(ctx, 0, c.Credential().Addresses, func(ctx context.Context, address string) (string, error) {
+		if err := c.probe(ctx, address, "/readyz"); err != nil {
+			return "", err
+		}
+		return address, c.probe(ctx, address, "/api") // Only this path needs a valid token.
+	})
+	if err != nil {
+		return err
 	}
-	probes.Wait()
-	if slices.Contains(errs, nil) {
-		return nil
-	}
-	return errors.Join(errs...)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.address = address
+	return nil
 }
 
 func (c *Connection) probe(ctx context.Context, address, path string) error {
