@@ -3,13 +3,15 @@
 package pod
 
 import (
-	"fmt"
+	"errors"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/tools/cache"
+
+	"github.com/xebec-io/xebec/internal/informer"
 )
 
 // Terminal reports whether pod's phase is Succeeded or Failed.
@@ -59,32 +61,17 @@ const (
 	byNode       = "node"
 )
 
-// AddIndexes makes Owned, Orphans and OnNode work on informer's cache. Call it once, before
-// the informer starts.
-func AddIndexes(informer cache.SharedIndexInformer) error {
-	err := informer.AddIndexers(cache.Indexers{
-		byController: func(obj any) ([]string, error) {
-			pod, ok := obj.(*corev1.Pod)
-			if !ok {
-				return nil, fmt.Errorf("index pods: got a %T", obj)
-			}
+// AddIndexes makes Owned, Orphans and OnNode work on an informer's cache.
+func AddIndexes(pods cache.SharedIndexInformer) error {
+	return errors.Join(
+		informer.AddIndex(pods, byController, func(pod *corev1.Pod) []string {
 			if owner := metav1.GetControllerOfNoCopy(pod); owner != nil {
-				return []string{string(owner.UID)}, nil
+				return []string{string(owner.UID)}
 			}
-			return []string{orphans(pod.Namespace)}, nil
-		},
-		byNode: func(obj any) ([]string, error) {
-			pod, ok := obj.(*corev1.Pod)
-			if !ok {
-				return nil, fmt.Errorf("index pods: got a %T", obj)
-			}
-			return []string{pod.Spec.NodeName}, nil
-		},
-	})
-	if err != nil {
-		return fmt.Errorf("index pods: %w", err)
-	}
-	return nil
+			return []string{orphans(pod.Namespace)}
+		}),
+		informer.AddIndex(pods, byNode, func(pod *corev1.Pod) []string { return []string{pod.Spec.NodeName} }),
+	)
 }
 
 // No UID has a slash.
@@ -92,25 +79,15 @@ func orphans(namespace string) string { return "orphans/" + namespace }
 
 // Owned returns the pods whose controller has the given UID. They are shared: copy before changing.
 func Owned(pods cache.Indexer, owner types.UID) []*corev1.Pod {
-	return lookup(pods, byController, string(owner))
+	return informer.ByIndex[corev1.Pod](pods, byController, string(owner))
 }
 
 // Orphans returns the pods in namespace that no controller owns.
 func Orphans(pods cache.Indexer, namespace string) []*corev1.Pod {
-	return lookup(pods, byController, orphans(namespace))
+	return informer.ByIndex[corev1.Pod](pods, byController, orphans(namespace))
 }
 
 // OnNode returns the pods bound to the named node; or the unscheduled ones for an empty name.
-func OnNode(pods cache.Indexer, node string) []*corev1.Pod { return lookup(pods, byNode, node) }
-
-func lookup(pods cache.Indexer, index, value string) []*corev1.Pod {
-	found, err := pods.ByIndex(index, value)
-	if err != nil {
-		panic(err) // the index does not exist: AddIndexes was not called
-	}
-	result := make([]*corev1.Pod, len(found))
-	for i := range found {
-		result[i] = found[i].(*corev1.Pod)
-	}
-	return result
+func OnNode(pods cache.Indexer, node string) []*corev1.Pod {
+	return informer.ByIndex[corev1.Pod](pods, byNode, node)
 }

@@ -13,38 +13,6 @@ import (
 // The lookups in this file replace scans of a namespace, which make a controller's work quadratic.
 // Each adds its index to the informer once. Results are shared with the cache and have no order.
 
-// index is an informer's index over objects of the pointer type T.
-type index[T metav1.Object] struct {
-	indexer cache.Indexer
-	name    string
-}
-
-// anyOf asks an index for the objects that have one of several keys, in one atomic read.
-type anyOf []string
-
-func newIndex[T metav1.Object](i cache.SharedIndexInformer, name string, keys func(T) []string) index[T] {
-	// This fails if the index exists, or if the informer has stopped, which find reports.
-	_ = i.AddIndexers(cache.Indexers{name: func(obj any) ([]string, error) {
-		if keys, ok := obj.(anyOf); ok {
-			return keys, nil
-		}
-		return keys(obj.(T)), nil
-	}})
-	return index[T]{i.GetIndexer(), name}
-}
-
-func (x index[T]) find(keys ...string) []T {
-	found, err := x.indexer.Index(x.name, anyOf(keys))
-	if err != nil {
-		panic(err) // An empty result would make a controller delete things.
-	}
-	list := make([]T, len(found))
-	for i, obj := range found {
-		list[i] = obj.(T)
-	}
-	return list
-}
-
 // ByOwner finds objects by their controller.
 type ByOwner[T metav1.Object] struct{ index[T] }
 

@@ -94,3 +94,8 @@ func TestLookupsEqualScans(t *testing.T) {
 		}))
 	}
 }
+
+func TestMissingIndexIsNoEmptyResult(t *testing.T) {
+	defer func() { _ = recover() }()
+	t.Errorf("got %v, want a panic", ByIndex[metav1.ObjectMeta](idle().GetIndexer(), "missing", "key"))
+}

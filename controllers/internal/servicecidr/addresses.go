@@ -68,14 +68,11 @@ func clusterIPs(service *corev1.Service) (ips []string) {
 	return ips
 }
 
-func (c *Addresses) sync(ctx context.Context, ip string) error {
-	holders, err := c.services.ByIndex(byIP, ip)
-	if err != nil {
-		return err
-	}
+func (c *Addresses) sync(ctx context.Context, ip string) (err error) {
+	holders := informer.ByIndex[corev1.Service](c.services, byIP, ip)
 	var want networkingv1.ParentReference
 	if len(holders) > 0 {
-		service := holders[0].(*corev1.Service)
+		service := holders[0]
 		want = networkingv1.ParentReference{Resource: "services", Namespace: service.Namespace, Name: service.Name}
 	}
 	api := c.cfg.Client.NetworkingV1().IPAddresses()

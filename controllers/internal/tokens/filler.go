@@ -14,6 +14,7 @@ import (
 
 	"github.com/xebec-io/xebec/controllers/reconcile"
 	"github.com/xebec-io/xebec/internal/component"
+	"github.com/xebec-io/xebec/internal/informer"
 	"github.com/xebec-io/xebec/internal/token"
 )
 
@@ -52,9 +53,8 @@ func NewFiller(cfg reconcile.Config, issuer *token.Issuer, ca []byte) (c *Filler
 		if old == nil || new != nil && new.UID == old.UID {
 			return
 		}
-		secrets, _ := c.secrets.GetIndexer().ByIndex(cache.NamespaceIndex, old.Namespace) // the index exists
-		for _, obj := range secrets {
-			if s := obj.(*corev1.Secret); s.Annotations[corev1.ServiceAccountNameKey] == old.Name {
+		for _, s := range informer.ByIndex[corev1.Secret](c.secrets.GetIndexer(), cache.NamespaceIndex, old.Namespace) {
+			if s.Annotations[corev1.ServiceAccountNameKey] == old.Name {
 				c.Add(cache.MetaObjectToName(s))
 			}
 		}
