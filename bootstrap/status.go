@@ -26,6 +26,7 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/step"
 	"github.com/xebec-io/xebec/internal/access"
 	"github.com/xebec-io/xebec/internal/clusterapi"
+	"github.com/xebec-io/xebec/internal/condition"
 	"github.com/xebec-io/xebec/internal/release"
 	"github.com/xebec-io/xebec/kubelet"
 )
@@ -213,10 +214,8 @@ func internalIP(n *corev1.Node) string {
 }
 
 func readiness(n *corev1.Node) string {
-	for _, c := range n.Status.Conditions {
-		if c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue {
-			return "Ready"
-		}
+	if condition.NodeReady(n) {
+		return "Ready"
 	}
 	return "NotReady"
 }

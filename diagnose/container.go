@@ -8,6 +8,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/utils/ptr"
+
+	"github.com/xebec-io/xebec/internal/condition"
 )
 
 // container is a container with its pod and its status.
@@ -192,7 +194,7 @@ func (q *inquiry) readiness(c container) []*cause {
 	probe, started := c.ReadinessProbe, c.status.State.Running.StartedAt
 	delay := time.Duration(probe.InitialDelaySeconds) * time.Second
 	allowed := delay + max(slow, time.Duration(probe.PeriodSeconds)*time.Duration(probe.FailureThreshold)*time.Second)
-	changed := podCondition(c.pod, corev1.ContainersReady).LastTransitionTime
+	changed := condition.OfPod(c.pod, corev1.ContainersReady).LastTransitionTime
 	wasReady := changed.Sub(started.Time) > brief && q.lasted(changed, brief)
 	if !wasReady && !q.lasted(started, allowed) {
 		if q.progress == "" && !q.surveying() {

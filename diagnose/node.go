@@ -9,6 +9,8 @@ import (
 	policyv1 "k8s.io/api/policy/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/xebec-io/xebec/internal/condition"
 )
 
 // componentsHealthy is kubelet.ComponentsHealthy.
@@ -19,7 +21,7 @@ func (q *inquiry) node(node *corev1.Node) []*cause {
 		return causes
 	}
 	causes := q.nodePressure(node)
-	if c := nodeCondition(node, componentsHealthy); c.Status == corev1.ConditionFalse && q.lasted(c.LastTransitionTime, brief) {
+	if c := condition.OfNode(node, componentsHealthy); c.Status == corev1.ConditionFalse && q.lasted(c.LastTransitionTime, brief) {
 		f := Finding{
 			Code: componentFailing, Severity: Warning, Object: identify(node), Cause: fmt.Sprintf("A component of node %s is failing.", node.Name),
 			Evidence: []string{about(node, c.Message)}, Next: "xebec status",
@@ -41,7 +43,7 @@ func (q *inquiry) node(node *corev1.Node) []*cause {
 
 // nodeDown returns the cause if a node is not ready.
 func (q *inquiry) nodeDown(node *corev1.Node) []*cause {
-	c := nodeCondition(node, corev1.NodeReady)
+	c := condition.OfNode(node, corev1.NodeReady)
 	f := Finding{Object: identify(node), Evidence: []string{about(node, c.Reason, c.Message)}, Next: kubectl("describe", identify(node))}
 	switch {
 	case c.Status == corev1.ConditionTrue:
@@ -75,15 +77,6 @@ func (q *inquiry) cordoned(node *corev1.Node, severity Severity) []*cause {
 		Code: "NodeCordoned", Severity: severity, Object: identify(node), Cause: fmt.Sprintf("Node %s is cordoned, so it gets no new pods.", node.Name),
 		Next: kubectl("uncordon", identify(node)),
 	})
-}
-
-func nodeCondition(node *corev1.Node, kind corev1.NodeConditionType) corev1.NodeCondition {
-	for _, c := range node.Status.Conditions {
-		if c.Type == kind {
-			return c
-		}
-	}
-	return corev1.NodeCondition{}
 }
 
 func (q *inquiry) podsOn(node *corev1.Node) []*corev1.Pod {

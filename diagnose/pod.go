@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/xebec-io/xebec/internal/condition"
 )
 
 // pod follows a pod's life in order: scheduling, its node, volumes and sandbox, containers,
@@ -36,8 +38,8 @@ func (q *inquiry) pod(pod *corev1.Pod) []*cause {
 	if causes := q.podSetup(pod); causes != nil {
 		return causes
 	}
-	ready := podCondition(pod, corev1.PodReady)
-	if ready.Reason == "ReadinessGatesNotReady" && q.lasted(podCondition(pod, corev1.ContainersReady).LastTransitionTime, slow) {
+	ready := condition.OfPod(pod, corev1.PodReady)
+	if ready.Reason == "ReadinessGatesNotReady" && q.lasted(condition.OfPod(pod, corev1.ContainersReady).LastTransitionTime, slow) {
 		return q.certain(Finding{
 			Code: "ReadinessGateUnmet", Object: q.workloadOf(pod), Cause: "The containers are ready, but the controller of a readiness gate has not admitted the pod.",
 			Evidence: []string{about(pod, ready.Message)}, Next: kubectl("describe", identify(pod)),
@@ -72,7 +74,7 @@ func (q *inquiry) nodeOf(pod *corev1.Pod) []*cause {
 // events.
 func (q *inquiry) podSetup(pod *corev1.Pod) []*cause {
 	running := slices.ContainsFunc(containerStatuses(pod), func(s corev1.ContainerStatus) bool { return s.State.Running != nil })
-	if running || podCondition(pod, corev1.PodReadyToStartContainers).Status == corev1.ConditionTrue || !q.lasted(pod.CreationTimestamp, brief) {
+	if running || condition.OfPod(pod, corev1.PodReadyToStartContainers).Status == corev1.ConditionTrue || !q.lasted(pod.CreationTimestamp, brief) {
 		return nil
 	}
 	if causes := append(q.missingSources(pod, volumeSources(pod)), q.claimsOf(pod)...); len(causes) > 0 {
@@ -98,7 +100,7 @@ func (q *inquiry) podSetup(pod *corev1.Pod) []*cause {
 
 func (q *inquiry) failedPod(pod *corev1.Pod) []*cause {
 	f := Finding{Object: q.workloadOf(pod), Evidence: []string{about(pod, pod.Status.Reason, pod.Status.Message)}, Next: kubectl("describe", identify(pod))}
-	disruption := podCondition(pod, corev1.DisruptionTarget)
+	disruption := condition.OfPod(pod, corev1.DisruptionTarget)
 	switch {
 	case pod.Status.Reason == "Evicted" && disruption.Status != corev1.ConditionTrue:
 		f.Code, f.Cause = "Evicted", "The pod was evicted, because it used more local storage than its limit."
@@ -129,17 +131,8 @@ func about(o object, parts ...string) string {
 	return identify(o).String() + ": " + strings.Join(parts, ": ")
 }
 
-func podCondition(pod *corev1.Pod, kind corev1.PodConditionType) corev1.PodCondition {
-	for _, c := range pod.Status.Conditions {
-		if c.Type == kind {
-			return c
-		}
-	}
-	return corev1.PodCondition{}
-}
-
 func isReady(pod *corev1.Pod) bool {
-	return pod.DeletionTimestamp == nil && podCondition(pod, corev1.PodReady).Status == corev1.ConditionTrue
+	return pod.DeletionTimestamp == nil && condition.PodReady(pod)
 }
 
 func hasEnded(pod *corev1.Pod) bool {

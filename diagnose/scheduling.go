@@ -14,6 +14,7 @@ import (
 	resourcehelper "k8s.io/component-helpers/resource"
 	volumehelper "k8s.io/component-helpers/storage/volume"
 
+	"github.com/xebec-io/xebec/internal/condition"
 	"github.com/xebec-io/xebec/scheduler"
 )
 
@@ -56,7 +57,7 @@ var filterRules = []filterRule{
 }
 
 func (q *inquiry) unscheduled(pod *corev1.Pod) []*cause {
-	c := podCondition(pod, corev1.PodScheduled)
+	c := condition.OfPod(pod, corev1.PodScheduled)
 	switch {
 	case !q.lasted(pod.CreationTimestamp, brief):
 		return q.underWay("%s is waiting for a node. %s", identify(pod), c.Message)

@@ -10,6 +10,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/utils/ptr"
+
+	"github.com/xebec-io/xebec/internal/condition"
 )
 
 func (q *inquiry) deployment(d *appsv1.Deployment) []*cause {
@@ -58,7 +60,7 @@ func (q *inquiry) rolloutMoves(o object) bool {
 			case s.UID != current.UID:
 				oldPods, moving = true, moving || p.DeletionTimestamp != nil && !q.lasted(*p.DeletionTimestamp, brief)
 			case isReady(p):
-				moving = moving || !q.lasted(podCondition(p, corev1.PodReady).LastTransitionTime, brief+time.Duration(d.Spec.MinReadySeconds)*time.Second)
+				moving = moving || !q.lasted(condition.OfPod(p, corev1.PodReady).LastTransitionTime, brief+time.Duration(d.Spec.MinReadySeconds)*time.Second)
 			default:
 				moving = moving || !q.lasted(p.CreationTimestamp, patience)
 			}

@@ -2,7 +2,6 @@ package kubelet
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -10,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/xebec-io/xebec/internal/condition"
 	"github.com/xebec-io/xebec/kubelet/plan"
 	"github.com/xebec-io/xebec/kubelet/probe"
 )
@@ -83,9 +83,7 @@ func (w *worker) watchHealth(ctx context.Context, pod *corev1.Pod, o *plan.Obser
 // marked not ready meanwhile, because its container statuses may then be long out of date.
 func firstHealth(pod *corev1.Pod, spec *corev1.Container, c *plan.Container) plan.Health {
 	h := plan.Health{Started: spec.StartupProbe == nil}
-	podReady := slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
-		return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue
-	})
+	podReady := condition.PodReady(pod)
 	for _, list := range [][]corev1.ContainerStatus{pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses} {
 		for i := range list {
 			if s := &list[i]; s.ContainerID == "containerd://"+c.ID {

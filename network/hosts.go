@@ -17,6 +17,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/xebec-io/xebec/internal/component"
+	"github.com/xebec-io/xebec/internal/condition"
 	"github.com/xebec-io/xebec/internal/dualstack"
 	"github.com/xebec-io/xebec/internal/informer"
 )
@@ -142,7 +143,7 @@ func (w *hostWatch) nodeHost(n *corev1.Node) host {
 			h.pods[slices.Index(w.podRanges.Families(), dualstack.FamilyOf(p.Addr()))] = p.Masked()
 		}
 	}
-	h.ready = conditionOf(n, corev1.NodeReady).Status == corev1.ConditionTrue
+	h.ready = condition.OfNode(n, corev1.NodeReady).Status == corev1.ConditionTrue
 	return h
 }
 
@@ -155,13 +156,4 @@ func (w *hostWatch) byFamily(texts []string) (addresses dualstack.Addresses) {
 		}
 	}
 	return addresses
-}
-
-func conditionOf(n *corev1.Node, t corev1.NodeConditionType) corev1.NodeCondition {
-	for _, c := range n.Status.Conditions {
-		if c.Type == t {
-			return c
-		}
-	}
-	return corev1.NodeCondition{}
 }

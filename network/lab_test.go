@@ -29,6 +29,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/xebec-io/xebec/apiserver/apitest"
+	"github.com/xebec-io/xebec/internal/condition"
 	"github.com/xebec-io/xebec/internal/dualstack"
 	"github.com/xebec-io/xebec/internal/namespacetest"
 	"github.com/xebec-io/xebec/internal/wait"
@@ -347,7 +348,7 @@ func (m *machine) awaitCondition(text string) {
 	m.Helper()
 	m.await(func(ctx context.Context) error {
 		n, err := m.api.CoreV1().Nodes().Get(ctx, m.agent.Name, metav1.GetOptions{})
-		if c := conditionOf(n, degradedCondition); err == nil && !strings.Contains(c.Message, text) {
+		if c := condition.OfNode(n, degradedCondition); err == nil && !strings.Contains(c.Message, text) {
 			return fmt.Errorf("the condition is %+v, want %q", c, text)
 		}
 		return err

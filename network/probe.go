@@ -15,6 +15,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/xebec-io/xebec/internal/condition"
 	"github.com/xebec-io/xebec/internal/dualstack"
 	"github.com/xebec-io/xebec/internal/echo"
 	"github.com/xebec-io/xebec/internal/wait"
@@ -137,7 +138,7 @@ func describe(failures map[string]failure, syncErr error) string {
 }
 
 func (r *router) report(ctx context.Context, node *corev1.Node, problem string) error {
-	now, old := metav1.Now(), conditionOf(node, degradedCondition)
+	now, old := metav1.Now(), condition.OfNode(node, degradedCondition)
 	c := corev1.NodeCondition{
 		Type: degradedCondition, Status: corev1.ConditionFalse, Reason: "PathsWork", Message: cmp.Or(problem, "probes reach the pods of other nodes"),
 		LastHeartbeatTime: now, LastTransitionTime: now,

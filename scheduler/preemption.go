@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/utils/ptr"
 
+	"github.com/xebec-io/xebec/internal/condition"
 	"github.com/xebec-io/xebec/scheduler/framework"
 )
 
@@ -74,7 +75,7 @@ func awaitsVictims(pod *framework.Pod, n nomination, node *framework.Node) bool 
 		if other.DeletionTimestamp == nil || priority(other) >= priority(pod) {
 			return false
 		}
-		c := condition(other.Pod, corev1.DisruptionTarget)
+		c := condition.OfPod(other.Pod, corev1.DisruptionTarget)
 		return c.Status == corev1.ConditionTrue && c.Reason == corev1.PodReasonPreemptionByScheduler
 	})
 }

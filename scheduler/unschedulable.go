@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/tools/cache"
 
+	"github.com/xebec-io/xebec/internal/condition"
 	"github.com/xebec-io/xebec/scheduler/framework"
 )
 
@@ -119,7 +120,7 @@ func (s *scheduler) evict(ctx context.Context, victim, preemptor *framework.Pod,
 func (s *scheduler) explain(ctx context.Context, pod *framework.Pod, reason string, problem error, nominated string) error {
 	message := problem.Error()
 	s.recorder(pod).Event(pod.Pod, corev1.EventTypeWarning, "FailedScheduling", message)
-	c := condition(pod.Pod, corev1.PodScheduled)
+	c := condition.OfPod(pod.Pod, corev1.PodScheduled)
 	if c.Status == corev1.ConditionFalse && c.Reason == reason && c.Message == message &&
 		c.ObservedGeneration == pod.Generation && pod.Status.NominatedNodeName == nominated {
 		return nil
@@ -131,7 +132,7 @@ func (s *scheduler) explain(ctx context.Context, pod *framework.Pod, reason stri
 // patchStatus sets a condition and further fields of the status, unless the pod has been replaced.
 func (s *scheduler) patchStatus(ctx context.Context, pod *framework.Pod, status map[string]any, c corev1.PodCondition) error {
 	c.ObservedGeneration, c.LastTransitionTime = pod.Generation, metav1.Now()
-	if old := condition(pod.Pod, c.Type); old.Status == c.Status {
+	if old := condition.OfPod(pod.Pod, c.Type); old.Status == c.Status {
 		c.LastTransitionTime = old.LastTransitionTime
 	}
 	status["conditions"] = []corev1.PodCondition{c}
@@ -150,13 +151,3 @@ func (s *scheduler) patchStatus(ctx context.Context, pod *framework.Pod, status 
 // gone reports whether a request with a pod's UID failed because that pod no longer exists. A
 // conflict means that another pod has its name.
 func gone(err error) bool { return apierrors.IsNotFound(err) || apierrors.IsConflict(err) }
-
-// condition returns the pod's condition of a type, or the zero value.
-func condition(pod *corev1.Pod, kind corev1.PodConditionType) corev1.PodCondition {
-	for _, c := range pod.Status.Conditions {
-		if c.Type == kind {
-			return c
-		}
-	}
-	return corev1.PodCondition{}
-}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/xebec-io/xebec/api/defaults"
 	"github.com/xebec-io/xebec/api/validation"
+	"github.com/xebec-io/xebec/internal/condition"
 )
 
 // A kubelet registers its node together with the status, so a create keeps the status.
@@ -72,13 +73,10 @@ func nodeCells(node *corev1.Node, now time.Time) []any {
 
 func nodeState(node *corev1.Node) string {
 	state := "Unknown"
-	for _, c := range node.Status.Conditions {
-		if c.Type == corev1.NodeReady {
-			state = "NotReady"
-			if c.Status == corev1.ConditionTrue {
-				state = "Ready"
-			}
-		}
+	if c := condition.OfNode(node, corev1.NodeReady); c.Status == corev1.ConditionTrue {
+		state = "Ready"
+	} else if c.Type != "" {
+		state = "NotReady"
 	}
 	if node.Spec.Unschedulable {
 		state += ",SchedulingDisabled"

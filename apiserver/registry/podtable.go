@@ -7,6 +7,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/xebec-io/xebec/internal/condition"
 )
 
 var podColumns = []metav1.TableColumnDefinition{
@@ -153,12 +155,7 @@ func endReason(ended *corev1.ContainerStateTerminated) string {
 }
 
 func conditionTrue(pod *corev1.Pod, kind corev1.PodConditionType) bool {
-	for _, c := range pod.Status.Conditions {
-		if c.Type == kind {
-			return c.Status == corev1.ConditionTrue
-		}
-	}
-	return false
+	return condition.OfPod(pod, kind).Status == corev1.ConditionTrue
 }
 
 func readinessGates(pod *corev1.Pod) string {

@@ -16,6 +16,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/admission"
 	"github.com/xebec-io/xebec/apiserver/cache"
 	"github.com/xebec-io/xebec/apiserver/registry"
+	"github.com/xebec-io/xebec/internal/condition"
 )
 
 var budgets = schema.GroupResource{Group: policyv1.GroupName, Resource: "poddisruptionbudgets"}
@@ -70,7 +71,7 @@ func (c *call) evict() error {
 			if err != nil {
 				return err
 			}
-			if ready(pod) {
+			if condition.PodReady(pod) {
 				return stillProcessed(budget)
 			}
 			deletion = deletion.DeepCopy()
@@ -99,15 +100,6 @@ func (c *call) markEvicted(dryRun []string) error {
 		}
 		return nil
 	})
-}
-
-func ready(pod *corev1.Pod) bool {
-	for _, c := range pod.Status.Conditions {
-		if c.Type == corev1.PodReady {
-			return c.Status == corev1.ConditionTrue
-		}
-	}
-	return false
 }
 
 // budget returns the pod's PodDisruptionBudget, or nil if it has none or its eviction causes no
@@ -147,7 +139,7 @@ func (c *call) budget() (_ *policyv1.PodDisruptionBudget, free bool, _ error) {
 		return nil, false, statusError(http.StatusInternalServerError, "", "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.")
 	}
 	b := found[0]
-	if !ready(pod) {
+	if !condition.PodReady(pod) {
 		policy := b.Spec.UnhealthyPodEvictionPolicy
 		free = policy != nil && *policy == policyv1.AlwaysAllow || b.Status.CurrentHealthy >= b.Status.DesiredHealthy && b.Status.DesiredHealthy > 0
 	}

@@ -1,11 +1,11 @@
 package endpointslice
 
 import (
-	"slices"
-
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/client-go/tools/cache"
+
+	"github.com/xebec-io/xebec/internal/condition"
 )
 
 // zonesKey queues reconcileZones. No Service has this name.
@@ -13,15 +13,9 @@ var zonesKey = cache.ObjectName{Name: "zones"}
 
 // nodeChanged queues the zones if their shares of the cluster's CPU may have changed.
 func (c *Controller) nodeChanged(old, new *corev1.Node) {
-	if old == nil || new == nil || isReady(old) != isReady(new) || old.Labels[corev1.LabelTopologyZone] != new.Labels[corev1.LabelTopologyZone] {
+	if old == nil || new == nil || condition.NodeReady(old) != condition.NodeReady(new) || old.Labels[corev1.LabelTopologyZone] != new.Labels[corev1.LabelTopologyZone] {
 		c.loop.Add(zonesKey)
 	}
-}
-
-func isReady(node *corev1.Node) bool {
-	return slices.ContainsFunc(node.Status.Conditions, func(c corev1.NodeCondition) bool {
-		return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
-	})
 }
 
 // reconcileZones recomputes the zones' shares, and queues the Services whose hints depend on them.

@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/tools/cache"
 
+	"github.com/xebec-io/xebec/internal/condition"
 	"github.com/xebec-io/xebec/internal/informer"
 )
 
@@ -34,10 +35,7 @@ func Condition(pod *corev1.Pod, kind corev1.PodConditionType) *corev1.PodConditi
 }
 
 // Ready reports whether pod's condition Ready is true.
-func Ready(pod *corev1.Pod) bool {
-	c := Condition(pod, corev1.PodReady)
-	return c != nil && c.Status == corev1.ConditionTrue
-}
+func Ready(pod *corev1.Pod) bool { return condition.PodReady(pod) }
 
 // AvailableIn returns the time until pod has been ready for minReady, or 0 if it is available now.
 // ok is false if it is not ready.

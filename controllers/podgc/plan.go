@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/xebec-io/xebec/controllers/pod"
+	"github.com/xebec-io/xebec/internal/condition"
 )
 
 // garbage is a pod to be removed.
@@ -28,9 +29,7 @@ const (
 )
 
 func stateOf(node *corev1.Node) nodeState {
-	ready := slices.ContainsFunc(node.Status.Conditions, func(c corev1.NodeCondition) bool {
-		return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
-	})
+	ready := condition.NodeReady(node)
 	if !ready && slices.ContainsFunc(node.Spec.Taints, func(t corev1.Taint) bool { return t.Key == corev1.TaintNodeOutOfService }) {
 		return outOfService
 	}

@@ -20,6 +20,7 @@ import (
 	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/client-go/rest"
 
+	"github.com/xebec-io/xebec/internal/condition"
 	"github.com/xebec-io/xebec/internal/release"
 	"github.com/xebec-io/xebec/internal/wait"
 )
@@ -144,10 +145,8 @@ func (n *node) run(ctx context.Context) {
 	})
 	n.follow(ctx, "/api/v1/nodes", "metadata.name="+n.name, func(_ watch.EventType, obj runtime.Object) error {
 		if object, ok := obj.(*corev1.Node); ok {
-			for _, c := range object.Status.Conditions {
-				if c.Type == corev1.NodeReady {
-					n.unready.Store(c.Status != corev1.ConditionTrue)
-				}
+			if c := condition.OfNode(object, corev1.NodeReady); c.Type != "" {
+				n.unready.Store(c.Status != corev1.ConditionTrue)
 			}
 		}
 		return nil

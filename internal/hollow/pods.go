@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"slices"
 	"sync"
 	"time"
 
@@ -16,6 +15,8 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/watch"
+
+	"github.com/xebec-io/xebec/internal/condition"
 )
 
 // tokenInterval is 80 % of the lifetime of a pod's usual token.
@@ -86,7 +87,7 @@ func (p *pods) start(ctx context.Context, object *corev1.Pod) error {
 		return nil // the echo of the first status
 	}
 	running.listed = true
-	if slices.ContainsFunc(object.Status.Conditions, func(c corev1.PodCondition) bool { return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue }) {
+	if condition.PodReady(object) {
 		return nil
 	}
 	if object.Status.Phase == corev1.PodPending {

@@ -14,6 +14,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
+
+	"github.com/xebec-io/xebec/internal/condition"
 )
 
 const (
@@ -49,10 +51,8 @@ func Nodes(ctx context.Context, config *rest.Config, client kubernetes.Interface
 	var list []Destination
 	for _, node := range nodes.Items {
 		list = append(list, Destination{node.Name, func(ctx context.Context, r io.Reader) ([]string, error) {
-			for _, c := range node.Status.Conditions {
-				if c.Type == corev1.NodeReady && c.Status == corev1.ConditionUnknown {
-					return nil, errors.New("the node is down: repeat the import when it is back")
-				}
+			if condition.OfNode(&node, corev1.NodeReady).Status == corev1.ConditionUnknown {
+				return nil, errors.New("the node is down: repeat the import when it is back")
 			}
 			return upload(ctx, config, node.Name, r)
 		}})

@@ -5,10 +5,10 @@ import (
 	"slices"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/xebec-io/xebec/internal/condition"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
@@ -47,10 +47,8 @@ func scalePair(ctx context.Context, k kubernetes.Interface, name string) (done b
 	}
 	usable := 0
 	for _, n := range nodes.Items {
-		for _, c := range n.Status.Conditions {
-			if c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue && len(n.Spec.Taints) == 0 {
-				usable++
-			}
+		if condition.NodeReady(&n) && len(n.Spec.Taints) == 0 {
+			usable++
 		}
 	}
 	if usable < pairReplicas {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
+	"github.com/xebec-io/xebec/internal/condition"
 	"github.com/xebec-io/xebec/internal/identity"
 	"github.com/xebec-io/xebec/internal/wait"
 	"github.com/xebec-io/xebec/network"
@@ -138,12 +139,10 @@ func nodeReady(ctx context.Context, k kubernetes.Interface, name string, since t
 	if network.ModeOf(node) == network.None {
 		return nil // It becomes Ready when the user has installed a CNI plugin.
 	}
-	for _, c := range node.Status.Conditions {
-		if c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue {
-			return nil
-		} else if c.Type == corev1.NodeReady {
-			return fmt.Errorf("%s: %s", c.Reason, c.Message)
-		}
+	if c := condition.OfNode(node, corev1.NodeReady); c.Status == corev1.ConditionTrue {
+		return nil
+	} else if c.Type != "" {
+		return fmt.Errorf("%s: %s", c.Reason, c.Message)
 	}
 	return errors.New("the node has not reported its status yet")
 }

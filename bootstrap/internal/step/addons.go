@@ -13,6 +13,7 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
 	"github.com/xebec-io/xebec/internal/access"
 	"github.com/xebec-io/xebec/internal/addresspool"
+	"github.com/xebec-io/xebec/internal/condition"
 )
 
 // clusterSettings returns the values that the add-ons' manifests need.
@@ -103,9 +104,7 @@ func (s *server) addons(ctx context.Context) error {
 // joined may outlast its Ready condition for a moment.
 func usableNodes(nodes []corev1.Node) (count int) {
 	for _, n := range nodes {
-		ready := slices.ContainsFunc(n.Status.Conditions, func(c corev1.NodeCondition) bool {
-			return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
-		})
+		ready := condition.NodeReady(&n)
 		if ready && !slices.ContainsFunc(n.Spec.Taints, func(t corev1.Taint) bool { return t.Key != corev1.TaintNodeNotReady }) {
 			count++
 		}

@@ -19,6 +19,7 @@ import (
 	upgradestep "github.com/xebec-io/xebec/bootstrap/internal/upgrade/step"
 	"github.com/xebec-io/xebec/internal/access"
 	"github.com/xebec-io/xebec/internal/clusterapi"
+	"github.com/xebec-io/xebec/internal/condition"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
@@ -108,12 +109,10 @@ func members(ctx context.Context, k kubernetes.Interface) ([]Member, error) {
 			continue
 		}
 		m.Name, m.NodeProblem = n.Name, "it has not reported yet"
-		for _, c := range n.Status.Conditions {
-			if c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue {
-				m.NodeProblem = ""
-			} else if c.Type == corev1.NodeReady {
-				m.NodeProblem = cmp.Or(c.Message, "NotReady")
-			}
+		if c := condition.OfNode(&n, corev1.NodeReady); c.Status == corev1.ConditionTrue {
+			m.NodeProblem = ""
+		} else if c.Type != "" {
+			m.NodeProblem = cmp.Or(c.Message, "NotReady")
 		}
 		byName[n.Name] = m
 	}

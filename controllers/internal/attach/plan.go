@@ -21,6 +21,7 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 
 	"github.com/xebec-io/xebec/controllers/pod"
+	"github.com/xebec-io/xebec/internal/condition"
 )
 
 // unmountTimeout is how long a node that is not ready may keep a volume that no pod on it needs.
@@ -124,9 +125,7 @@ func outOfService(node *corev1.Node) bool {
 }
 
 func ready(node *corev1.Node) bool {
-	return node != nil && slices.ContainsFunc(node.Status.Conditions, func(c corev1.NodeCondition) bool {
-		return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
-	})
+	return node != nil && condition.NodeReady(node)
 }
 
 // needsVolumes reports whether a pod is on a node and has containers that run or will run.

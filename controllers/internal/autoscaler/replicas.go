@@ -13,6 +13,7 @@ import (
 	resourcehelpers "k8s.io/component-helpers/resource"
 
 	"github.com/xebec-io/xebec/controllers/pod"
+	"github.com/xebec-io/xebec/internal/condition"
 )
 
 // These are kube-controller-manager's defaults.
@@ -163,11 +164,11 @@ func (w workload) forPods(m perPod) (replicas int32, status autoscalingv2.Metric
 
 // starting reports whether a CPU sample may include the burst of the pod's start.
 func (w workload) starting(p *corev1.Pod, s sample) bool {
-	i := slices.IndexFunc(p.Status.Conditions, func(c corev1.PodCondition) bool { return c.Type == corev1.PodReady })
-	if i < 0 || p.Status.StartTime == nil {
+	ready := condition.OfPod(p, corev1.PodReady)
+	if ready.Type == "" || p.Status.StartTime == nil {
 		return true
 	}
-	unready, since := p.Status.Conditions[i].Status == corev1.ConditionFalse, p.Status.Conditions[i].LastTransitionTime.Time
+	unready, since := ready.Status == corev1.ConditionFalse, ready.LastTransitionTime.Time
 	if w.now.Sub(p.Status.StartTime.Time) < cpuInitialization {
 		return unready || s.at.Add(-s.window).Before(since.Add(warmUp))
 	}

@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/xebec-io/xebec/internal/condition"
 )
 
 // maxNodes bounds the nodes that a status lists per family, and those that may announce an address
@@ -33,9 +35,7 @@ func summarize(n *corev1.Node) node {
 		}
 	}
 	_, excluded := n.Labels[corev1.LabelNodeExcludeBalancers]
-	ready := slices.ContainsFunc(n.Status.Conditions, func(c corev1.NodeCondition) bool {
-		return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
-	})
+	ready := condition.NodeReady(n)
 	return node{name: n.Name, all: addresses, usable: ready && !excluded}
 }
 

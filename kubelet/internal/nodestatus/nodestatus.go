@@ -11,7 +11,6 @@ import (
 	"log/slog"
 	"maps"
 	"runtime"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -24,6 +23,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/xebec-io/xebec/internal/component"
+	"github.com/xebec-io/xebec/internal/condition"
 	"github.com/xebec-io/xebec/internal/informer"
 	"github.com/xebec-io/xebec/internal/wait"
 )
@@ -210,9 +210,7 @@ func (n *Node) writeStatus(ctx context.Context, heartbeat bool) (wrote, ready bo
 		if err := n.Status(ctx, &object.Status); err != nil {
 			return false, false, err
 		}
-		ready := slices.ContainsFunc(object.Status.Conditions, func(c corev1.NodeCondition) bool {
-			return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
-		})
+		ready := condition.NodeReady(object)
 		if !heartbeat && sameStatus(old, &object.Status) {
 			return false, ready, nil
 		}

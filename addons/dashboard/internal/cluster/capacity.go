@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"encoding/json"
-	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -13,6 +12,7 @@ import (
 	resourcehelper "k8s.io/component-helpers/resource"
 
 	"github.com/xebec-io/xebec/internal/clusterapi"
+	"github.com/xebec-io/xebec/internal/condition"
 )
 
 // Capacity compares what the nodes have with what pods request and use.
@@ -66,7 +66,7 @@ func (c *Client) Capacity(ctx context.Context, namespace string) (*Capacity, err
 
 func (sum *Capacity) addPod(pod *corev1.Pod) {
 	sum.Pods++
-	if slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool { return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue }) {
+	if condition.PodReady(pod) {
 		sum.ReadyPods++
 	}
 	if pod.Spec.NodeName != "" {
@@ -76,9 +76,7 @@ func (sum *Capacity) addPod(pod *corev1.Pod) {
 
 func (sum *Capacity) addNode(node *corev1.Node) {
 	sum.Nodes++
-	if slices.ContainsFunc(node.Status.Conditions, func(c corev1.NodeCondition) bool {
-		return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
-	}) {
+	if condition.NodeReady(node) {
 		sum.ReadyNodes++
 	}
 	sum.Total.add(node.Status.Allocatable)

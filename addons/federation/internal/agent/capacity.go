@@ -18,6 +18,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 	resourcehelper "k8s.io/component-helpers/resource"
 
+	"github.com/xebec-io/xebec/internal/condition"
 	api "github.com/xebec-io/xebec/internal/federationapi"
 )
 
@@ -60,10 +61,8 @@ func reduceToLoad(item any) (any, error) {
 	case *corev1.Node:
 		return &load{
 			ObjectMeta: identity(o.ObjectMeta), amounts: amountsOf(o.Status.Allocatable),
-			ready: slices.ContainsFunc(o.Status.Conditions, func(c corev1.NodeCondition) bool {
-				return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
-			}),
-			open: !o.Spec.Unschedulable && !slices.ContainsFunc(o.Spec.Taints, func(t corev1.Taint) bool { return t.Effect != corev1.TaintEffectPreferNoSchedule }),
+			ready: condition.NodeReady(o),
+			open:  !o.Spec.Unschedulable && !slices.ContainsFunc(o.Spec.Taints, func(t corev1.Taint) bool { return t.Effect != corev1.TaintEffectPreferNoSchedule }),
 		}, nil
 	}
 	return item, nil

@@ -39,6 +39,7 @@ import (
 	"github.com/xebec-io/xebec/addons/federation/internal/mcs/record"
 	"github.com/xebec-io/xebec/controllers/reconcile"
 	"github.com/xebec-io/xebec/internal/component"
+	"github.com/xebec-io/xebec/internal/condition"
 	"github.com/xebec-io/xebec/internal/federationapi"
 	"github.com/xebec-io/xebec/internal/informer"
 )
@@ -230,7 +231,7 @@ func (a *agent) watchLinks() error {
 	return errors.Join(
 		reconcile.Watch(a.judging, a.reports, func(_, _ *coordinationv1.Lease) { changed() }),
 		reconcile.Watch(a.judging, a.nodes, func(old, now *corev1.Node) {
-			if old == nil || now == nil || isReady(old) != isReady(now) || endOf(old, "") != endOf(now, "") {
+			if old == nil || now == nil || condition.NodeReady(old) != condition.NodeReady(now) || endOf(old, "") != endOf(now, "") {
 				changed()
 			}
 		}),

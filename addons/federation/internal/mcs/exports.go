@@ -29,7 +29,7 @@ const (
 // export returns the member's own export of a Service, or nil, with its condition Valid.
 func (a *agent) export(namespace, name string) (*record.Service, metav1.Condition) {
 	valid := func(reason mcs.ServiceExportConditionReason, message string) metav1.Condition {
-		return condition(mcs.ServiceExportConditionValid, reason == mcs.ServiceExportReasonValid, reason, message)
+		return newCondition(mcs.ServiceExportConditionValid, reason == mcs.ServiceExportReasonValid, reason, message)
 	}
 	e, s := get[mcs.ServiceExport](a.exports, namespace, name), get[corev1.Service](a.services, namespace, name)
 	switch {
@@ -88,7 +88,7 @@ func (a *agent) reportExport(ctx context.Context, id record.ID, own *record.Serv
 	}
 	set(valid)
 	ready := func(reason mcs.ServiceExportConditionReason, message string) {
-		set(condition(mcs.ServiceExportConditionReady, reason == mcs.ServiceExportReasonExported, reason, message))
+		set(newCondition(mcs.ServiceExportConditionReady, reason == mcs.ServiceExportReasonExported, reason, message))
 	}
 	onHub, _ := read(a.onHub, federationapi.MemberNamespace(a.Name), id)
 	switch {
@@ -133,16 +133,16 @@ func (a *agent) leftOut(own *record.Service) string {
 
 func conflictCondition(conflicts []conflict) metav1.Condition {
 	if len(conflicts) == 0 {
-		return condition(mcs.ServiceExportConditionConflict, false, mcs.ServiceExportReasonNoConflicts, "")
+		return newCondition(mcs.ServiceExportConditionConflict, false, mcs.ServiceExportReasonNoConflicts, "")
 	}
 	var reasons, messages []string
 	for _, c := range conflicts {
 		reasons, messages = append(reasons, string(c.reason)), append(messages, c.message)
 	}
-	return condition(mcs.ServiceExportConditionConflict, true, strings.Join(reasons, ","), strings.Join(messages, "; "))
+	return newCondition(mcs.ServiceExportConditionConflict, true, strings.Join(reasons, ","), strings.Join(messages, "; "))
 }
 
-func condition[T, R ~string](kind T, holds bool, reason R, message string) metav1.Condition {
+func newCondition[T, R ~string](kind T, holds bool, reason R, message string) metav1.Condition {
 	const maxMessage = 4096
 	c := metav1.Condition{Type: string(kind), Status: metav1.ConditionFalse, Reason: string(reason)}
 	if c.Message = strings.ToValidUTF8(message[:min(len(message), maxMessage)], ""); holds {

@@ -111,11 +111,11 @@ func (m *merged) status(i *mcs.ServiceImport, failure error, linked metav1.Condi
 	for _, e := range m.exports {
 		status.Clusters = append(status.Clusters, mcs.ClusterStatus{Cluster: e.cluster})
 	}
-	ready := condition(mcs.ServiceImportConditionReady, true, mcs.ServiceImportReasonReady, "")
+	ready := newCondition(mcs.ServiceImportConditionReady, true, mcs.ServiceImportReasonReady, "")
 	if len(m.spec.IPFamilies) == 0 {
-		ready = condition(mcs.ServiceImportConditionReady, false, mcs.ServiceImportReasonIPFamilyNotSupported, "this cluster has none of the Service's IP families")
+		ready = newCondition(mcs.ServiceImportConditionReady, false, mcs.ServiceImportReasonIPFamilyNotSupported, "this cluster has none of the Service's IP families")
 	} else if failure != nil {
-		ready = condition(mcs.ServiceImportConditionReady, false, mcs.ServiceImportReasonPending, failure.Error())
+		ready = newCondition(mcs.ServiceImportConditionReady, false, mcs.ServiceImportReasonPending, failure.Error())
 	}
 	for _, c := range []metav1.Condition{ready, linked} {
 		c.ObservedGeneration = i.Generation
@@ -126,13 +126,13 @@ func (m *merged) status(i *mcs.ServiceImport, failure error, linked metav1.Condi
 
 func linked(cutOff []string, reach *reach) metav1.Condition {
 	if len(cutOff) == 0 {
-		return condition(conditionLinked, true, "Reachable", reach.problem)
+		return newCondition(conditionLinked, true, "Reachable", reach.problem)
 	}
 	message := "endpoints in " + strings.Join(cutOff, ", ") + " get no traffic, because their nodes do not respond over the links"
 	if reach.problem != "" {
 		message += "; " + reach.problem
 	}
-	return condition(conditionLinked, false, "Unreachable", message)
+	return newCondition(conditionLinked, false, "Unreachable", message)
 }
 
 // applyService makes the derived Service as wanted, and returns its addresses, also after an error.

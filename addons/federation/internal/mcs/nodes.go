@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/xebec-io/xebec/addons/federation/internal/mcs/record"
+	"github.com/xebec-io/xebec/internal/condition"
 	"github.com/xebec-io/xebec/internal/dualstack"
 	"github.com/xebec-io/xebec/internal/linkdevice"
 )
@@ -27,16 +28,10 @@ func trimNode(n *corev1.Node) *corev1.Node {
 	if text, ok := n.Annotations[EndpointAnnotation]; ok {
 		trimmed.Annotations = map[string]string{EndpointAnnotation: text}
 	}
-	if isReady(n) {
+	if condition.NodeReady(n) {
 		trimmed.Status.Conditions = []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}}
 	}
 	return trimmed
-}
-
-func isReady(n *corev1.Node) bool {
-	return slices.ContainsFunc(n.Status.Conditions, func(c corev1.NodeCondition) bool {
-		return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
-	})
 }
 
 // endOf returns a node as the end of links. Its endpoint is the annotation, else its external
@@ -98,7 +93,7 @@ func (a *agent) judgeLinks(context.Context, struct{}) error {
 	for _, object := range a.reports.GetStore().List() {
 		lease := object.(*coordinationv1.Lease)
 		node, report := get[corev1.Node](a.nodes, "", lease.Name), record.ReportIn(lease)
-		if node == nil || !isReady(node) {
+		if node == nil || !condition.NodeReady(node) {
 			continue
 		}
 		if text, ok := node.Annotations[EndpointAnnotation]; ok && !parseEndpoint(text).IsValid() {

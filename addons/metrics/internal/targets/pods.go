@@ -15,6 +15,7 @@ import (
 
 	"github.com/xebec-io/xebec/addons/metrics/internal/history"
 	"github.com/xebec-io/xebec/addons/metrics/internal/scrape"
+	"github.com/xebec-io/xebec/internal/condition"
 	"github.com/xebec-io/xebec/internal/hollow"
 )
 
@@ -65,8 +66,7 @@ func (f *Finder) podTargets() (list []scrape.Target) {
 // reportFailure is silent about a pod that is starting or stopping.
 func (f *Finder) reportFailure(ref *corev1.ObjectReference, err error) {
 	p, gone := f.Pods.Pods(ref.Namespace).Get(ref.Name)
-	ready := func(c corev1.PodCondition) bool { return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue }
-	if gone == nil && p.DeletionTimestamp == nil && slices.ContainsFunc(p.Status.Conditions, ready) {
+	if gone == nil && p.DeletionTimestamp == nil && condition.PodReady(p) {
 		f.Events.Event(ref, corev1.EventTypeWarning, "ScrapeFailed", err.Error())
 	}
 }

@@ -5,11 +5,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
-	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	utilnet "k8s.io/apimachinery/pkg/util/net"
@@ -21,6 +19,7 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/remote"
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/format"
 	"github.com/xebec-io/xebec/internal/clusterapi"
+	"github.com/xebec-io/xebec/internal/condition"
 	"github.com/xebec-io/xebec/internal/release"
 )
 
@@ -92,9 +91,7 @@ func SurveyCluster(ctx context.Context, k kubernetes.Interface) (*Cluster, error
 		return nil, fmt.Errorf("list the nodes: %w", err)
 	}
 	for _, n := range nodes.Items {
-		ready := slices.ContainsFunc(n.Status.Conditions, func(c corev1.NodeCondition) bool {
-			return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
-		})
+		ready := condition.NodeReady(&n)
 		c.Nodes = append(c.Nodes, Member{Name: n.Name, Build: release.OfKubelet(n.Status.NodeInfo.KubeletVersion), Ready: ready})
 	}
 	return c, nil
