@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/xebec-io/xebec/internal/dualstack"
-	"github.com/xebec-io/xebec/internal/nftexpr"
+	"github.com/xebec-io/xebec/internal/nft"
 	"github.com/xebec-io/xebec/network/internal/policy"
 )
 
@@ -26,7 +26,7 @@ func Remove(serviceRanges ...netip.Prefix) error {
 		}
 	}
 	errs = append(errs, removePodPorts(), removeLinks(podLink, vxlanLink, wireGuardLink), policy.Remove(),
-		nftexpr.Remove(nftables.TableFamilyIPv4, tableName), nftexpr.Remove(nftables.TableFamilyIPv6, tableName))
+		nft.Remove(nftables.TableFamilyIPv4, tableName), nft.Remove(nftables.TableFamilyIPv6, tableName))
 	return errors.Join(errs...)
 }
 

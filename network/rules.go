@@ -9,8 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/xebec-io/xebec/internal/dualstack"
-	"github.com/xebec-io/xebec/internal/nftexpr"
-	"github.com/xebec-io/xebec/internal/nftwatch"
+	"github.com/xebec-io/xebec/internal/nft"
 )
 
 const (
@@ -28,18 +27,18 @@ type ruleConfig struct {
 // ruleSet is the network's nftables table for one IP family.
 type ruleSet struct {
 	family  dualstack.Family
-	header  nftexpr.Family
-	watch   *nftwatch.Table
+	header  nft.Family
+	watch   *nft.Table
 	wanted  ruleConfig
 	written bool
 }
 
 func openRuleSet(f dualstack.Family) (s *ruleSet, err error) {
-	s = &ruleSet{family: f, header: nftexpr.IPv4}
+	s = &ruleSet{family: f, header: nft.IPv4}
 	if f == dualstack.IPv6 {
-		s.header = nftexpr.IPv6
+		s.header = nft.IPv6
 	}
-	s.watch, err = nftwatch.Open(s.tableFamily(), tableName)
+	s.watch, err = nft.Open(s.tableFamily(), tableName)
 	return s, err
 }
 
@@ -57,34 +56,26 @@ func (s *ruleSet) write(c ruleConfig) error {
 		if s.wanted, s.written = c, false; !s.exists() {
 			return nil
 		}
-		return nftexpr.Remove(s.tableFamily(), tableName)
+		return nft.Remove(s.tableFamily(), tableName)
 	}
 	same := c.pods == s.wanted.pods && c.tunnels == s.wanted.tunnels && slices.Equal(c.vxlanPeers, s.wanted.vxlanPeers)
 	if s.written && same && s.watch.Intact() {
 		return nil
 	}
 	s.wanted, s.written = c, false
-	t, err := nftexpr.Begin(s.tableFamily(), tableName)
-	if err != nil {
-		return err
-	}
-	t.DelTable(t.Table)
-	t.AddTable(t.Table)
-	if c.pods.IsValid() {
-		addPodRules(t, s.header, c)
-	}
-	if len(c.vxlanPeers) > 0 {
-		addVXLANFilter(t, s.header, c)
-	}
-	if err := t.Commit(); err != nil {
-		return err
-	}
-	s.written = true
-	s.watch.Written(t.Rules, t.Elements)
-	return nil
+	err := s.watch.Replace(func(t *nft.Transaction) {
+		if c.pods.IsValid() {
+			addPodRules(t, s.header, c)
+		}
+		if len(c.vxlanPeers) > 0 {
+			addVXLANFilter(t, s.header, c)
+		}
+	})
+	s.written = err == nil
+	return err
 }
 
-func addPodRules(t *nftexpr.Transaction, f nftexpr.Family, c ruleConfig) {
+func addPodRules(t *nft.Transaction, f nft.Family, c ruleConfig) {
 	source, destination, masquerade := f.Source(), f.Destination(), []expr.Any{&expr.Masq{}}
 	postrouting := t.Hook("postrouting", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, nftables.ChainPriorityNATSource)
 	t.Rule(postrouting, source.Within(c.pods), destination.Outside(c.pods), masquerade)
@@ -94,28 +85,28 @@ func addPodRules(t *nftexpr.Transaction, f nftexpr.Family, c ruleConfig) {
 	forward := t.Hook("forward", nftables.ChainTypeFilter, nftables.ChainHookForward, nftables.ChainPriorityMangle)
 	for _, tunnel := range []string{vxlanLink, wireGuardLink} {
 		// The other node has no route through the tunnel to any other source.
-		t.Rule(postrouting, nftexpr.To(tunnel), source.Outside(c.pods), masquerade)
+		t.Rule(postrouting, nft.To(tunnel), source.Outside(c.pods), masquerade)
 		// Pods have the full MTU, for direct routes. This spares TCP the discovery of the tunnel's.
-		t.Rule(forward, nftexpr.To(tunnel), nftexpr.ClampMSS())
-		t.Rule(forward, nftexpr.From(tunnel), nftexpr.ClampMSS())
+		t.Rule(forward, nft.To(tunnel), nft.ClampMSS())
+		t.Rule(forward, nft.From(tunnel), nft.ClampMSS())
 	}
 }
 
 // addVXLANFilter admits tunnel packets only from the cluster's hosts. VXLAN has no authentication, so
 // anybody else could send packets in the name of any pod.
-func addVXLANFilter(t *nftexpr.Transaction, f nftexpr.Family, c ruleConfig) {
+func addVXLANFilter(t *nft.Transaction, f nft.Family, c ruleConfig) {
 	var elements []nftables.SetElement
 	for _, a := range c.vxlanPeers {
 		elements = append(elements, nftables.SetElement{Key: a.AsSlice()})
 	}
 	set := t.Set(&nftables.Set{Name: peerSet, KeyType: f.Address}, elements)
 	input := t.Hook("input", nftables.ChainTypeFilter, nftables.ChainHookInput, nftables.ChainPriorityFilter)
-	tunnel := slices.Concat(nftexpr.Protocol(unix.IPPROTO_UDP), nftexpr.Ports(VXLANPort, VXLANPort))
-	t.Rule(input, tunnel, f.Source().In(set), nftexpr.Verdict(expr.VerdictAccept))
-	t.Rule(input, tunnel, nftexpr.Verdict(expr.VerdictDrop))
+	tunnel := slices.Concat(nft.Protocol(unix.IPPROTO_UDP), nft.Ports(VXLANPort, VXLANPort))
+	t.Rule(input, tunnel, f.Source().In(set), nft.Verdict(expr.VerdictAccept))
+	t.Rule(input, tunnel, nft.Verdict(expr.VerdictDrop))
 	if c.pods.IsValid() {
 		// A pod's own packets to another host's tunnel port would be masqueraded, and pass that filter.
 		forward := t.Hook("forward", nftables.ChainTypeFilter, nftables.ChainHookForward, nftables.ChainPriorityMangle)
-		t.Rule(forward, tunnel, f.Destination().In(set), nftexpr.Verdict(expr.VerdictDrop))
+		t.Rule(forward, tunnel, f.Destination().In(set), nft.Verdict(expr.VerdictDrop))
 	}
 }

@@ -25,8 +25,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/xebec-io/xebec/internal/dualstack"
-	"github.com/xebec-io/xebec/internal/nftexpr"
-	"github.com/xebec-io/xebec/internal/nftwatch"
+	"github.com/xebec-io/xebec/internal/nft"
 	"github.com/xebec-io/xebec/internal/wireguard"
 )
 
@@ -58,13 +57,13 @@ type Device struct {
 	keyFile string
 	log     *slog.Logger
 	tunnel  *wireguard.Device // nil if it could not be opened
-	table   *nftwatch.Table
+	table   *nft.Table
 	ruled   *dualstack.Ranges // the pod CIDRs in the rules; nil if the rules are not known
 }
 
 // Open changes nothing. The first Sync creates keyFile if that is missing.
 func Open(keyFile string, log *slog.Logger) (*Device, error) {
-	table, err := nftwatch.Open(nftables.TableFamilyINet, Name)
+	table, err := nft.Open(nftables.TableFamilyINet, Name)
 	return &Device{keyFile: keyFile, log: log, table: table}, err
 }
 
@@ -204,7 +203,7 @@ func Remove() error {
 			errs = append(errs, fmt.Errorf("delete %s: %w", Name, err))
 		}
 	}
-	return errors.Join(append(errs, writeRoutes(nil, 0), nftexpr.Remove(nftables.TableFamilyINet, Name))...)
+	return errors.Join(append(errs, writeRoutes(nil, 0), nft.Remove(nftables.TableFamilyINet, Name))...)
 }
 
 func prefixOf(n *net.IPNet) netip.Prefix {

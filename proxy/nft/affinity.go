@@ -11,7 +11,7 @@ import (
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 
-	"github.com/xebec-io/xebec/internal/nftexpr"
+	"github.com/xebec-io/xebec/internal/nft"
 	"github.com/xebec-io/xebec/proxy/rules"
 )
 
@@ -68,7 +68,7 @@ func (f family) parseAffinity(e nftables.SetElement) (client netip.Addr, to rule
 		return client, to, endpoint
 	}
 	e.Val = e.Val[len(e.Val)-size-4:] // Earlier releases have no padding.
-	for name, number := range nftexpr.Protocols {
+	for name, number := range nft.Protocols {
 		if number == e.Key[2*size] {
 			to.Protocol = name
 		}
@@ -99,7 +99,7 @@ func (k *Kernel) forgetClientsOf(t *table) error {
 	if err != nil || len(stale) == 0 {
 		return err
 	}
-	tx := &nftexpr.Transaction{Conn: k.conn, Table: t.tx.Table} // A failure must not spoil t.tx.
+	tx := &nft.Transaction{Conn: k.conn, Table: t.tx.Table} // A failure must not spoil t.tx.
 	tx.Delete(t.affinity, stale)
 	if err := tx.Commit(); err != nil {
 		return err

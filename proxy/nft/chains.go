@@ -9,7 +9,7 @@ import (
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 
-	"github.com/xebec-io/xebec/internal/nftexpr"
+	"github.com/xebec-io/xebec/internal/nft"
 )
 
 func (t *table) chain(name string) *nftables.Chain {
@@ -19,16 +19,16 @@ func (t *table) chain(name string) *nftables.Chain {
 // addDispatch adds the chains that send the first packet of a connection to its frontend's choice.
 func (t *table) addDispatch() {
 	tx, dispatch := t.tx, t.chain("dispatch")
-	tx.Rule(tx.Hook("prerouting", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, nftables.ChainPriorityNATDest), nftexpr.Jump(dispatch))
-	tx.Rule(tx.Hook("output", nftables.ChainTypeNAT, nftables.ChainHookOutput, nftables.ChainPriorityNATDest), nftexpr.Jump(dispatch))
+	tx.Rule(tx.Hook("prerouting", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, nftables.ChainPriorityNATDest), nft.Jump(dispatch))
+	tx.Rule(tx.Hook("output", nftables.ChainTypeNAT, nftables.ChainHookOutput, nftables.ChainPriorityNATDest), nft.Jump(dispatch))
 
 	t.admit = t.chain("admit")
-	tx.Rule(t.admit, nftexpr.Verdict(expr.VerdictDrop))
-	tx.Rule(dispatch, t.frontendIn(t.restricted, false), nftexpr.Jump(t.admit))
+	tx.Rule(t.admit, nft.Verdict(expr.VerdictDrop))
+	tx.Rule(dispatch, t.frontendIn(t.restricted, false), nft.Jump(t.admit))
 
 	for _, anyAddress := range []bool{false, true} {
 		if anyAddress {
-			tx.Rule(dispatch, nftexpr.DestinationIsLocal(false), nftexpr.Verdict(expr.VerdictReturn))
+			tx.Rule(dispatch, nft.DestinationIsLocal(false), nft.Verdict(expr.VerdictReturn))
 		}
 		choose := func(from *nftables.Set) []expr.Any {
 			return append(t.loadFrontend(keyRegister, anyAddress), lookUp(from, unix.NFT_REG_VERDICT)...)
@@ -36,7 +36,7 @@ func (t *table) addDispatch() {
 		if t.podRange.IsValid() {
 			tx.Rule(dispatch, t.Source().Within(t.podRange), choose(t.internal))
 		}
-		tx.Rule(dispatch, nftexpr.SourceIsLocal(true), choose(t.internal))
+		tx.Rule(dispatch, nft.SourceIsLocal(true), choose(t.internal))
 		tx.Rule(dispatch, choose(t.services))
 	}
 }
@@ -54,7 +54,7 @@ func (t *table) admitLength(bits int) {
 		t.Source().Load(network),
 		&expr.Bitwise{SourceRegister: network, DestRegister: network, Len: size, Mask: net.CIDRMask(bits, 8*int(size)), Xor: make([]byte, size)},
 		&expr.Immediate{Register: network + t.words(), Data: []byte(numberKey(uint32(bits)))},
-	}, contains(t.sources), nftexpr.Verdict(expr.VerdictReturn))})
+	}, contains(t.sources), nft.Verdict(expr.VerdictReturn))})
 	t.tx.Rules++
 }
 
@@ -64,9 +64,9 @@ func (t *table) admitLength(bits int) {
 func (t *table) addMasquerade() {
 	post := t.tx.Hook("postrouting", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, new(*nftables.ChainPriorityNATSource-1))
 	masquerade := []expr.Any{&expr.Masq{FullyRandom: true}}
-	t.tx.Rule(post, nftexpr.MasqueradeMark.Match(), nftexpr.MasqueradeMark.Clear(), masquerade)
+	t.tx.Rule(post, nft.MasqueradeMark.Match(), nft.MasqueradeMark.Clear(), masquerade)
 	// The node's own address can be an endpoint too. Its connections to itself need no NAT.
-	t.tx.Rule(post, nftexpr.To("lo"), nftexpr.Verdict(expr.VerdictReturn))
+	t.tx.Rule(post, nft.To("lo"), nft.Verdict(expr.VerdictReturn))
 	// When a pod reaches itself through a Service, the reply must pass through the node's NAT so that
 	// it appears to come from the Service.
 	t.tx.Rule(post, []expr.Any{t.Source().Load(keyRegister), t.Destination().Load(keyRegister + t.words())}, contains(t.hairpin), masquerade)
@@ -77,20 +77,20 @@ func (t *table) addMasquerade() {
 func (t *table) addRefusal() {
 	tx, refuse := t.tx, t.chain("refuse")
 	// The kernel limits the rate of ICMP errors, but not that of resets.
-	tx.Rule(refuse, nftexpr.Protocol(unix.IPPROTO_TCP), nftexpr.New(), []expr.Any{&expr.Reject{Type: unix.NFT_REJECT_TCP_RST}})
+	tx.Rule(refuse, nft.Protocol(unix.IPPROTO_TCP), nft.New(), []expr.Any{&expr.Reject{Type: unix.NFT_REJECT_TCP_RST}})
 	tx.Rule(refuse, []expr.Any{&expr.Reject{Type: unix.NFT_REJECT_ICMP_UNREACH, Code: t.portUnreachable}})
 
-	untranslated := slices.Concat(nftexpr.New(), nftexpr.NoDNAT())
+	untranslated := slices.Concat(nft.New(), nft.NoDNAT())
 	input := tx.Hook("input", nftables.ChainTypeFilter, nftables.ChainHookInput, nftables.ChainPriorityFilter)
-	tx.Rule(input, untranslated, t.frontendIn(t.refused, false), nftexpr.Jump(refuse))
-	tx.Rule(input, untranslated, t.Destination().Outside(t.loopback), t.frontendIn(t.refused, true), nftexpr.Jump(refuse))
+	tx.Rule(input, untranslated, t.frontendIn(t.refused, false), nft.Jump(refuse))
+	tx.Rule(input, untranslated, t.Destination().Outside(t.loopback), t.frontendIn(t.refused, true), nft.Jump(refuse))
 	for _, c := range []*nftables.Chain{
 		tx.Hook("forward", nftables.ChainTypeFilter, nftables.ChainHookForward, nftables.ChainPriorityFilter),
 		tx.Hook("local-out", nftables.ChainTypeFilter, nftables.ChainHookOutput, nftables.ChainPriorityFilter),
 	} {
-		tx.Rule(c, untranslated, t.frontendIn(t.refused, false), nftexpr.Jump(refuse))
+		tx.Rule(c, untranslated, t.frontendIn(t.refused, false), nft.Jump(refuse))
 		if t.serviceRange.IsValid() {
-			tx.Rule(c, t.Destination().Within(t.serviceRange), nftexpr.Jump(refuse))
+			tx.Rule(c, t.Destination().Within(t.serviceRange), nft.Jump(refuse))
 		}
 	}
 }
@@ -100,12 +100,12 @@ func (t *table) addRefusal() {
 func (t *table) addIPVSMark() {
 	tx := t.tx
 	mark := tx.Hook("mark-ipvs", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, new(*nftables.ChainPriorityNATDest+10))
-	tx.Rule(mark, t.frontendIn(t.virtual, false), nftexpr.NoDNAT(), nftexpr.IPVSMark.Set())
+	tx.Rule(mark, t.frontendIn(t.virtual, false), nft.NoDNAT(), nft.IPVSMark.Set())
 	if t.ipvsAddress.IsValid() {
-		tx.Rule(mark, t.toIPVSAddress(), t.frontendIn(t.virtual, true), nftexpr.NoDNAT(), nftexpr.IPVSMark.Set())
+		tx.Rule(mark, t.toIPVSAddress(), t.frontendIn(t.virtual, true), nft.NoDNAT(), nft.IPVSMark.Set())
 	}
 	unmark := tx.Hook("unmark-ipvs", nftables.ChainTypeFilter, nftables.ChainHookPostrouting, nftables.ChainPriorityFilter)
-	tx.Rule(unmark, nftexpr.IPVSMark.Match(), nftexpr.IPVSMark.Clear())
+	tx.Rule(unmark, nft.IPVSMark.Match(), nft.IPVSMark.Clear())
 }
 
 func (t *table) toIPVSAddress() []expr.Any {

@@ -8,7 +8,7 @@ import (
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 
-	"github.com/xebec-io/xebec/internal/nftexpr"
+	"github.com/xebec-io/xebec/internal/nft"
 	"github.com/xebec-io/xebec/proxy/rules"
 )
 
@@ -74,11 +74,11 @@ func (t *table) chainFor(c choice) string {
 
 func (t *table) addChoice(chain *nftables.Chain, c choice) {
 	rule := func(parts ...[]expr.Any) { t.tx.Rule(chain, parts...) }
-	skip, accept, drop := nftexpr.Verdict(expr.VerdictReturn), nftexpr.Verdict(expr.VerdictAccept), nftexpr.Verdict(expr.VerdictDrop)
+	skip, accept, drop := nft.Verdict(expr.VerdictReturn), nft.Verdict(expr.VerdictAccept), nft.Verdict(expr.VerdictDrop)
 
-	onLoopback := c.hostPort && t.Family == nftexpr.IPv4
+	onLoopback := c.hostPort && t.Family == nft.IPv4
 	if c.hostPort && !c.anyAddress {
-		rule(nftexpr.DestinationIsLocal(false), skip)
+		rule(nft.DestinationIsLocal(false), skip)
 	}
 	if c.anyAddress && !onLoopback {
 		rule(t.Destination().Within(t.loopback), skip) // Packets from there cannot leave the host.
@@ -93,16 +93,16 @@ func (t *table) addChoice(chain *nftables.Chain, c choice) {
 	}
 
 	// Replies must return through this node, and to an address that the endpoint can reach.
-	masquerade := nftexpr.MasqueradeMark.Set()
+	masquerade := nft.MasqueradeMark.Set()
 	switch {
 	case c.masquerade:
 		rule(masquerade)
 	case c.internal:
-		rule(nftexpr.SourceIsLocal(true), masquerade)
+		rule(nft.SourceIsLocal(true), masquerade)
 	case onLoopback:
 		rule(t.Source().Within(t.loopback), masquerade)
 	case c.clusterIP && t.podRange.IsValid():
-		rule(t.Source().Outside(t.podRange), nftexpr.SourceIsLocal(false), masquerade)
+		rule(t.Source().Outside(t.podRange), nft.SourceIsLocal(false), masquerade)
 	}
 
 	if t.ipvs && !c.internal && !c.hostPort {

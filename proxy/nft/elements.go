@@ -8,7 +8,7 @@ import (
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 
-	"github.com/xebec-io/xebec/internal/nftexpr"
+	"github.com/xebec-io/xebec/internal/nft"
 	"github.com/xebec-io/xebec/proxy/rules"
 )
 
@@ -34,7 +34,7 @@ func numberKey(n uint32) string { return string(binary.NativeEndian.AppendUint32
 
 // frontendKey encodes "address . protocol . port".
 func frontendKey(f rules.Frontend) string {
-	return addressKey(f.Address) + string([]byte{nftexpr.Protocols[f.Protocol], 0, 0, 0}) + portKey(f.Port)
+	return addressKey(f.Address) + string([]byte{nft.Protocols[f.Protocol], 0, 0, 0}) + portKey(f.Port)
 }
 
 // endpointValue encodes "address . port".

@@ -9,7 +9,7 @@ import (
 	"github.com/google/nftables/expr"
 	"github.com/vishvananda/netlink"
 
-	"github.com/xebec-io/xebec/internal/nftexpr"
+	"github.com/xebec-io/xebec/internal/nft"
 	"github.com/xebec-io/xebec/proxy/rules"
 )
 
@@ -44,8 +44,8 @@ func routeLoopback(pod netip.Addr) error {
 // before NAT, so the replies from host ports pass.
 func (t *table) addLoopbackGuard() {
 	guard := t.tx.Hook("guard-loopback", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, nftables.ChainPriorityRaw)
-	drop := nftexpr.Verdict(expr.VerdictDrop)
-	t.tx.Rule(guard, nftexpr.From("lo"), nftexpr.Verdict(expr.VerdictAccept))
+	drop := nft.Verdict(expr.VerdictDrop)
+	t.tx.Rule(guard, nft.From("lo"), nft.Verdict(expr.VerdictAccept))
 	t.tx.Rule(guard, t.Destination().Within(t.loopback), drop)
 	t.tx.Rule(guard, t.Source().Within(t.loopback), drop)
 }

@@ -23,7 +23,7 @@ import (
 	"github.com/google/nftables"
 	"github.com/vishvananda/netlink"
 
-	"github.com/xebec-io/xebec/internal/nftexpr"
+	"github.com/xebec-io/xebec/internal/nft"
 	"github.com/xebec-io/xebec/proxy/rules"
 )
 
@@ -68,7 +68,7 @@ func Open(serviceRange netip.Prefix) (*Kernel, error) {
 // Open connects to the kernel in the current network namespace and changes nothing. The rules of an
 // earlier process keep serving until the first write replaces them in one transaction.
 func (c Config) Open() (*Kernel, error) {
-	conn, err := nftexpr.Connect(nftables.AsLasting())
+	conn, err := nft.Connect(nftables.AsLasting())
 	if err != nil {
 		return nil, err
 	}
@@ -78,7 +78,7 @@ func (c Config) Open() (*Kernel, error) {
 	}
 	ranges := slices.Concat(c.ServiceRanges, c.PodRanges)
 	for _, f := range families {
-		if f.rangeIn(ranges).IsValid() || f.Family == nftexpr.IPv4 && !slices.ContainsFunc(ranges, netip.Prefix.IsValid) {
+		if f.rangeIn(ranges).IsValid() || f.Family == nft.IPv4 && !slices.ContainsFunc(ranges, netip.Prefix.IsValid) {
 			t, err := openTable(f, c)
 			if err != nil {
 				return nil, errors.Join(err, k.Close())
@@ -112,7 +112,7 @@ func (k *Kernel) Intact() bool {
 func (k *Kernel) Remove() (err error) {
 	k.written = false
 	for _, f := range families {
-		err = errors.Join(err, nftexpr.Remove(f.tables(), tableName))
+		err = errors.Join(err, nft.Remove(f.tables(), tableName))
 	}
 	return err
 }
@@ -153,7 +153,7 @@ func (k *Kernel) Update(change rules.Change) error {
 // rewrite replaces the tables in one transaction, and carries the session affinities over.
 func (k *Kernel) rewrite() error {
 	// After a failed transaction, the connection may hold responses that nobody has read.
-	conn, err := nftexpr.Connect(nftables.AsLasting())
+	conn, err := nft.Connect(nftables.AsLasting())
 	if err != nil {
 		return err
 	}

@@ -8,8 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/xebec-io/xebec/internal/nftexpr"
-	"github.com/xebec-io/xebec/internal/nftwatch"
+	"github.com/xebec-io/xebec/internal/nft"
 	"github.com/xebec-io/xebec/proxy/rules"
 )
 
@@ -22,15 +21,15 @@ const (
 
 // family has what differs between IPv4 and IPv6.
 type family struct {
-	nftexpr.Family
+	nft.Family
 	socket          uint8 // AF_*
 	loopback        netip.Prefix
 	portUnreachable uint8 // the ICMP code
 }
 
 var families = []family{
-	{nftexpr.IPv4, unix.AF_INET, netip.MustParsePrefix("127.0.0.0/8"), 3},
-	{nftexpr.IPv6, unix.AF_INET6, netip.MustParsePrefix("::1/128"), 4},
+	{nft.IPv4, unix.AF_INET, netip.MustParsePrefix("127.0.0.0/8"), 3},
+	{nft.IPv6, unix.AF_INET6, netip.MustParsePrefix("::1/128"), 4},
 }
 
 func (f family) tables() nftables.TableFamily { return nftables.TableFamily(f.Protocol) }
@@ -49,13 +48,13 @@ type table struct {
 	serviceRange, podRange netip.Prefix // either may be zero
 	ipvs                   bool
 	ipvsAddress            netip.Addr // may be zero
-	watch                  *nftwatch.Table
+	watch                  *nft.Table
 
 	content // since the last reset
 }
 
 type content struct {
-	tx *nftexpr.Transaction // is committed many times, and so counts all rules and elements
+	tx *nft.Transaction // is committed many times, and so counts all rules and elements
 
 	services   *nftables.Set // frontend -> chain
 	internal   *nftables.Set // the same for pods and the node, where it differs
@@ -80,16 +79,14 @@ func openTable(f family, c Config) (t *table, err error) {
 	if i := slices.IndexFunc(c.IPVSAddresses, f.Has); i >= 0 && c.IPVS {
 		t.ipvsAddress = c.IPVSAddresses[i]
 	}
-	t.watch, err = nftwatch.Open(f.tables(), tableName)
+	t.watch, err = nft.Open(f.tables(), tableName)
 	return t, err
 }
 
 // reset begins a transaction that replaces any existing table with one that has no frontends.
 func (t *table) reset(conn *nftables.Conn) {
-	tx := &nftexpr.Transaction{Conn: conn, Table: &nftables.Table{Family: t.tables(), Name: tableName}}
-	tx.AddTable(tx.Table) // Deleting a missing table would fail the transaction.
-	tx.DelTable(tx.Table)
-	tx.AddTable(tx.Table)
+	tx := &nft.Transaction{Conn: conn, Table: &nftables.Table{Family: t.tables(), Name: tableName}}
+	tx.Reset()
 	t.content = content{
 		tx: tx, isNew: true,
 		chains: map[choice]string{}, lengths: map[int]bool{}, uses: map[netip.Addr]int{}, pending: map[element]int{},
@@ -112,7 +109,7 @@ func (t *table) reset(conn *nftables.Conn) {
 	t.addDispatch()
 	t.addMasquerade()
 	t.addRefusal()
-	if t.Family == nftexpr.IPv4 {
+	if t.Family == nft.IPv4 {
 		t.addLoopbackGuard()
 	}
 	if t.ipvs {

@@ -11,8 +11,7 @@ import (
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 
-	"github.com/xebec-io/xebec/internal/nftexpr"
-	"github.com/xebec-io/xebec/internal/nftwatch"
+	"github.com/xebec-io/xebec/internal/nft"
 )
 
 const (
@@ -37,13 +36,13 @@ const (
 // judged in the chains ipvs-output and ipvs-input.
 type Kernel struct {
 	bridge  string
-	watch   *nftwatch.Table
+	watch   *nft.Table
 	applied *Rules // nil if the table's content is not known
 }
 
 // Open changes nothing. bridge is the interface that all pods are attached to.
 func Open(bridge string) (*Kernel, error) {
-	watch, err := nftwatch.Open(family, tableName)
+	watch, err := nft.Open(family, tableName)
 	return &Kernel{bridge: bridge, watch: watch}, err
 }
 
@@ -51,7 +50,7 @@ func Open(bridge string) (*Kernel, error) {
 func (k *Kernel) Close() error { return k.watch.Close() }
 
 // Remove deletes the rules, if there are any.
-func Remove() error { return nftexpr.Remove(family, tableName) }
+func Remove() error { return nft.Remove(family, tableName) }
 
 // Clear deletes the rules, which allows everything.
 func (k *Kernel) Clear() error {
@@ -79,7 +78,7 @@ func (k *Kernel) Apply(rules Rules) error {
 		return nil
 	}
 	k.applied = nil
-	t, err := nftexpr.Begin(family, tableName)
+	t, err := nft.Begin(family, tableName)
 	if err != nil {
 		return err
 	}
@@ -111,7 +110,7 @@ func (k *Kernel) Apply(rules Rules) error {
 }
 
 type writer struct {
-	*nftexpr.Transaction
+	*nft.Transaction
 	sets   map[string]*nftables.Set // used by the new rules
 	unused map[string]*nftables.Set // in the kernel, and not used by them so far
 }
@@ -123,15 +122,15 @@ func (w writer) write(bridge string, rules Rules) {
 	input := w.Hook("input", nftables.ChainTypeFilter, nftables.ChainHookInput, nftables.ChainPriorityFilter)
 	ipvsInput := w.Hook("ipvs-input", nftables.ChainTypeFilter, nftables.ChainHookInput, new(*nftables.ChainPriorityNATSource+10))
 	ipvsOutput := w.Hook("ipvs-output", nftables.ChainTypeFilter, nftables.ChainHookOutput, nftables.ChainPriorityFilter)
-	accept, viaIPVS := nftexpr.Verdict(expr.VerdictAccept), nftexpr.IPVSMark.Match()
+	accept, viaIPVS := nft.Verdict(expr.VerdictAccept), nft.IPVSMark.Match()
 	for _, hook := range []*nftables.Chain{ipvsInput, ipvsOutput} {
-		w.Rule(hook, viaIPVS, nftexpr.Established(), accept)
+		w.Rule(hook, viaIPVS, nft.Established(), accept)
 	}
 	for _, hook := range []*nftables.Chain{forward, input} {
-		w.Rule(hook, nftexpr.Established(), accept)
-		w.Rule(hook, nftexpr.Protocol(unix.IPPROTO_ICMPV6), nftexpr.ICMPTypes(neighbourSolicitation, neighbourAdvertisement), accept)
+		w.Rule(hook, nft.Established(), accept)
+		w.Rule(hook, nft.Protocol(unix.IPPROTO_ICMPV6), nft.ICMPTypes(neighbourSolicitation, neighbourAdvertisement), accept)
 	}
-	families := []nftexpr.Family{nftexpr.IPv4, nftexpr.IPv6}
+	families := []nft.Family{nft.IPv4, nft.IPv6}
 	for _, f := range families {
 		// No policy keeps a pod from reaching itself, which it may do through a Service.
 		if own := filter(rules.Local, f.Has); len(own) > 0 {
@@ -140,28 +139,28 @@ func (w writer) write(bridge string, rules Rules) {
 				f.Source().Load(unix.NFT_REG32_00), f.Destination().Load(unix.NFT_REG32_00+f.Address.Bytes/4),
 				&expr.Lookup{SourceRegister: unix.NFT_REG32_00, SetName: s.Name, SetID: s.ID},
 			)
-			w.Rule(forward, nftexpr.From(bridge), toItself, accept)
+			w.Rule(forward, nft.From(bridge), toItself, accept)
 			w.Rule(ipvsOutput, viaIPVS, toItself, accept)
 
 			// The output hook does not know where a packet came in, so it goes by the source.
 			fromPod := slices.Concat(viaIPVS, f.Match(), f.Source().In(w.addresses(f, own)))
 			w.Rule(input, fromPod, accept)
-			w.Rule(ipvsOutput, fromPod, nftexpr.Jump(egress))
+			w.Rule(ipvsOutput, fromPod, nft.Jump(egress))
 		}
 		w.direction(egress, f, f.Source(), f.Destination(), rules.Egress)
 		w.direction(ingress, f, f.Destination(), f.Source(), rules.Ingress)
 	}
-	w.Rule(egress, nftexpr.Verdict(expr.VerdictDrop))
-	w.Rule(ingress, nftexpr.Verdict(expr.VerdictDrop))
-	w.Rule(input, nftexpr.From(bridge), nftexpr.Jump(egress))
-	w.Rule(forward, nftexpr.From(bridge), nftexpr.Jump(egress))
-	w.Rule(forward, nftexpr.To(bridge), nftexpr.Jump(ingress))
-	w.Rule(ipvsInput, viaIPVS, nftexpr.From(bridge), nftexpr.Jump(egress))
-	w.Rule(ipvsOutput, viaIPVS, nftexpr.To(bridge), nftexpr.Jump(ingress))
+	w.Rule(egress, nft.Verdict(expr.VerdictDrop))
+	w.Rule(ingress, nft.Verdict(expr.VerdictDrop))
+	w.Rule(input, nft.From(bridge), nft.Jump(egress))
+	w.Rule(forward, nft.From(bridge), nft.Jump(egress))
+	w.Rule(forward, nft.To(bridge), nft.Jump(ingress))
+	w.Rule(ipvsInput, viaIPVS, nft.From(bridge), nft.Jump(egress))
+	w.Rule(ipvsOutput, viaIPVS, nft.To(bridge), nft.Jump(ingress))
 }
 
-func (w writer) direction(chain *nftables.Chain, f nftexpr.Family, pod, peer nftexpr.Field, d Direction) {
-	allow := nftexpr.Verdict(expr.VerdictReturn)
+func (w writer) direction(chain *nftables.Chain, f nft.Family, pod, peer nft.Field, d Direction) {
+	allow := nft.Verdict(expr.VerdictReturn)
 	if open := filter(d.Open, f.Has); len(open) > 0 {
 		w.Rule(chain, f.Match(), pod.In(w.addresses(f, open)), allow)
 	}
@@ -175,12 +174,12 @@ func (w writer) direction(chain *nftables.Chain, f nftexpr.Family, pod, peer nft
 			w.Rule(chain, match, allow)
 		}
 		for _, ports := range p.Ports {
-			w.Rule(chain, match, nftexpr.Protocol(nftexpr.Protocols[ports.Protocol]), nftexpr.Ports(ports.First, ports.Last), allow)
+			w.Rule(chain, match, nft.Protocol(nft.Protocols[ports.Protocol]), nft.Ports(ports.First, ports.Last), allow)
 		}
 	}
 }
 
-func (w writer) addresses(f nftexpr.Family, list []netip.Addr) *nftables.Set {
+func (w writer) addresses(f nft.Family, list []netip.Addr) *nftables.Set {
 	var elements []nftables.SetElement
 	for _, a := range list {
 		elements = append(elements, nftables.SetElement{Key: a.AsSlice()})
@@ -188,7 +187,7 @@ func (w writer) addresses(f nftexpr.Family, list []netip.Addr) *nftables.Set {
 	return w.set("pods", &nftables.Set{KeyType: f.Address}, elements)
 }
 
-func (w writer) pairs(f nftexpr.Family, list []netip.Addr) *nftables.Set {
+func (w writer) pairs(f nft.Family, list []netip.Addr) *nftables.Set {
 	var elements []nftables.SetElement
 	for _, a := range list {
 		elements = append(elements, nftables.SetElement{Key: append(a.AsSlice(), a.AsSlice()...)})
@@ -196,7 +195,7 @@ func (w writer) pairs(f nftexpr.Family, list []netip.Addr) *nftables.Set {
 	return w.set("self", &nftables.Set{KeyType: nftables.MustConcatSetType(f.Address, f.Address)}, elements)
 }
 
-func (w writer) ranges(f nftexpr.Family, list []Range) *nftables.Set {
+func (w writer) ranges(f nft.Family, list []Range) *nftables.Set {
 	var elements []nftables.SetElement
 	for _, r := range list {
 		elements = append(elements, nftables.SetElement{Key: r.First.AsSlice()})

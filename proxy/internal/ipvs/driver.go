@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/xebec-io/xebec/internal/kmod"
-	"github.com/xebec-io/xebec/internal/nftexpr"
+	"github.com/xebec-io/xebec/internal/nft"
 	"github.com/xebec-io/xebec/proxy/rules"
 )
 
@@ -100,7 +100,7 @@ func explain(err error, s step) error {
 
 func serviceFor(at rules.Frontend, s settings) *ipvs.Service {
 	service := &ipvs.Service{
-		Address: at.Address.AsSlice(), Port: at.Port, Protocol: uint16(nftexpr.Protocols[at.Protocol]),
+		Address: at.Address.AsSlice(), Port: at.Port, Protocol: uint16(nft.Protocols[at.Protocol]),
 		SchedName: s.scheduler, Flags: s.flags, Timeout: uint32(s.timeout / time.Second),
 		AddressFamily: unix.AF_INET, Netmask: 0xffffffff, // Persistence is for each client address.
 	}
@@ -113,7 +113,7 @@ func serviceFor(at rules.Frontend, s settings) *ipvs.Service {
 // frontendOf returns false for a virtual server that has no address, but matches a mark.
 func frontendOf(s *ipvs.Service) (rules.Frontend, bool) {
 	a, ok := netip.AddrFromSlice(s.Address)
-	for name, number := range nftexpr.Protocols {
+	for name, number := range nft.Protocols {
 		if ok && s.FWMark == 0 && uint16(number) == s.Protocol {
 			return rules.Frontend{Address: a.Unmap(), Port: s.Port, Protocol: name}, true
 		}

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/xebec-io/xebec/internal/dualstack"
-	"github.com/xebec-io/xebec/internal/nftexpr"
+	"github.com/xebec-io/xebec/internal/nft"
 )
 
 const (
@@ -90,7 +90,7 @@ func rulesFor(f dualstack.Family) []*netlink.Rule {
 	rule := func(priority, table int, from string) *netlink.Rule {
 		r := netlink.NewRule()
 		r.Family, r.Priority, r.Table, r.IifName = socketFamily(f), priority, table, from
-		r.Mark, r.Mask = uint32(nftexpr.IPVSMark), new(uint32(nftexpr.IPVSMark))
+		r.Mark, r.Mask = uint32(nft.IPVSMark), new(uint32(nft.IPVSMark))
 		return r
 	}
 	return []*netlink.Rule{rule(rulePriority, unix.RT_TABLE_MAIN, "lo"), rule(rulePriority+1, localTable, "")}

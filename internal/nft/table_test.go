@@ -1,4 +1,4 @@
-package nftwatch
+package nft
 
 import (
 	"testing"
@@ -7,7 +7,6 @@ import (
 	"github.com/google/nftables/expr"
 
 	"github.com/xebec-io/xebec/internal/namespacetest"
-	"github.com/xebec-io/xebec/internal/nftexpr"
 )
 
 func TestIntact(t *testing.T) {
@@ -17,22 +16,22 @@ func TestIntact(t *testing.T) {
 		elements = append(elements, nftables.SetElement{Key: []byte{10, 0, byte(i >> 8), byte(i)}})
 	}
 	for name, c := range map[string]struct {
-		change func(tx *nftexpr.Transaction, s *nftables.Set)
+		change func(tx *Transaction, s *nftables.Set)
 		intact bool
 	}{
-		"other table": {func(tx *nftexpr.Transaction, _ *nftables.Set) {
+		"other table": {func(tx *Transaction, _ *nftables.Set) {
 			tx.AddTable(&nftables.Table{Family: family, Name: "b"})
 		}, true},
-		"flush ruleset": {func(tx *nftexpr.Transaction, _ *nftables.Set) { tx.FlushRuleset() }, false},
-		"flush table":   {func(tx *nftexpr.Transaction, _ *nftables.Set) { tx.FlushTable(tx.Table) }, false},
-		"flush set":     {func(tx *nftexpr.Transaction, s *nftables.Set) { tx.FlushSet(s) }, false},
-		"one element":   {func(tx *nftexpr.Transaction, s *nftables.Set) { tx.Delete(s, elements[7:8]) }, false},
+		"flush ruleset": {func(tx *Transaction, _ *nftables.Set) { tx.FlushRuleset() }, false},
+		"flush table":   {func(tx *Transaction, _ *nftables.Set) { tx.FlushTable(tx.Table) }, false},
+		"flush set":     {func(tx *Transaction, s *nftables.Set) { tx.FlushSet(s) }, false},
+		"one element":   {func(tx *Transaction, s *nftables.Set) { tx.Delete(s, elements[7:8]) }, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			namespacetest.Enter(t)
-			commit := func(stage func(*nftexpr.Transaction)) {
+			commit := func(stage func(*Transaction)) {
 				t.Helper()
-				tx, err := nftexpr.Begin(family, "a")
+				tx, err := Begin(family, "a")
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -47,17 +46,17 @@ func TestIntact(t *testing.T) {
 			}
 			defer watch.Close()
 			set := &nftables.Set{Name: "s", KeyType: nftables.TypeIPAddr}
-			commit(func(tx *nftexpr.Transaction) {
+			commit(func(tx *Transaction) {
 				tx.Set(set, elements)
-				tx.Rule(tx.AddChain(&nftables.Chain{Table: tx.Table, Name: "c"}), nftexpr.Verdict(expr.VerdictAccept))
+				tx.Rule(tx.AddChain(&nftables.Chain{Table: tx.Table, Name: "c"}), Verdict(expr.VerdictAccept))
 			})
 			if watch.Written(1, len(elements)); !watch.Intact() {
 				t.Fatal("not intact after the write")
 			}
 
 			// A write of the owner's must not hide the change before it.
-			commit(func(tx *nftexpr.Transaction) { c.change(tx, set) })
-			commit(func(tx *nftexpr.Transaction) { tx.AddChain(&nftables.Chain{Table: tx.Table, Name: "d"}) })
+			commit(func(tx *Transaction) { c.change(tx, set) })
+			commit(func(tx *Transaction) { tx.AddChain(&nftables.Chain{Table: tx.Table, Name: "d"}) })
 			if watch.Written(1, len(elements)); watch.Intact() != c.intact {
 				t.Errorf("intact is not %v", c.intact)
 			}

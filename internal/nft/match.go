@@ -1,6 +1,6 @@
-// Package nftexpr builds the matches that nftables rules are made of. Each function returns the
-// expressions of one match, and a rule is their concatenation.
-package nftexpr
+// Package nft writes nftables tables in a [Transaction], and watches them as a [Table]. Most of its
+// functions return the expressions of one match, and a rule is their concatenation.
+package nft
 
 import (
 	"net"
@@ -78,6 +78,19 @@ func interfaceName(key expr.MetaKey, name string) []expr.Any {
 	padded := make([]byte, unix.IFNAMSIZ)
 	copy(padded, name)
 	return []expr.Any{&expr.Meta{Key: key, Register: register}, equals(padded)}
+}
+
+// Not inverts a match that is a single comparison, such as [To] or [Established].
+func Not(match []expr.Any) []expr.Any {
+	last := len(match) - 1
+	c := *match[last].(*expr.Cmp)
+	c.Op = map[expr.CmpOp]expr.CmpOp{expr.CmpOpEq: expr.CmpOpNeq, expr.CmpOpNeq: expr.CmpOpEq}[c.Op]
+	return append(match[:last:last], &c)
+}
+
+// Group matches the group of an interface. The key says which of the two.
+func Group(key expr.MetaKey, group uint32) []expr.Any {
+	return []expr.Any{&expr.Meta{Key: key, Register: register}, equals(binaryutil.NativeEndian.PutUint32(group))}
 }
 
 // Protocols has the numbers of the API's transport protocols.

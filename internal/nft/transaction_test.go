@@ -1,4 +1,4 @@
-package nftexpr
+package nft
 
 import (
 	"sync"

@@ -1,14 +1,4 @@
-// Package nftwatch notices when another program deletes or replaces an nftables table, or removes
-// any of its rules or set elements.
-//
-// The kernel counts the transactions of a network namespace. While that generation shows no
-// transaction but the caller's own, a check is one small request, so callers can poll. Otherwise it
-// compares the table's handle and its numbers of rules and elements. It does not notice a rule or
-// element that was replaced by another.
-//
-// Subscribing to the kernel's notifications would be exact, but the kernel then allocates a page for
-// each element of every transaction until it is committed.
-package nftwatch
+package nft
 
 import (
 	"encoding/binary"
@@ -21,7 +11,16 @@ import (
 
 const tableHandle = 4 // NFTA_TABLE_HANDLE
 
-// Table watches one table.
+// Table notices when another program deletes or replaces an nftables table, or removes
+// any of its rules or set elements.
+//
+// The kernel counts the transactions of a network namespace. While that generation shows no
+// transaction but the caller's own, a check is one small request, so callers can poll. Otherwise it
+// compares the table's handle and its numbers of rules and elements. It does not notice a rule or
+// element that was replaced by another.
+//
+// Subscribing to the kernel's notifications would be exact, but the kernel then allocates a page for
+// each element of every transaction until it is committed.
 type Table struct {
 	conn   *netlink.Conn
 	family nftables.TableFamily
@@ -43,6 +42,21 @@ func Open(family nftables.TableFamily, name string) (*Table, error) {
 
 // Close releases the connection to the kernel.
 func (t *Table) Close() error { return t.conn.Close() }
+
+// Replace replaces the table, in one transaction, with what write adds.
+func (t *Table) Replace(write func(*Transaction)) error {
+	tx, err := Begin(t.family, t.name)
+	if err != nil {
+		return err
+	}
+	tx.Reset()
+	write(tx)
+	if err := tx.Commit(); err != nil {
+		return err
+	}
+	t.Written(tx.Rules, tx.Elements)
+	return nil
+}
 
 // Written records that the caller has just committed one transaction, after which the table has
 // this many rules and set elements. The elements of dynamic sets, which packets add, do not count.

@@ -1,4 +1,4 @@
-package nftexpr
+package nft
 
 import (
 	"errors"
@@ -52,6 +52,13 @@ func Begin(family nftables.TableFamily, name string) (*Transaction, error) {
 		return nil, err
 	}
 	return &Transaction{Conn: conn, Table: conn.AddTable(&nftables.Table{Family: family, Name: name})}, nil
+}
+
+// Reset replaces the table with an empty one.
+func (t *Transaction) Reset() {
+	t.AddTable(t.Table) // Deleting a missing table would fail the transaction.
+	t.DelTable(t.Table)
+	t.AddTable(t.Table)
 }
 
 // Hook adds a base chain.
