@@ -15,19 +15,11 @@ import (
 	"github.com/xebec-io/xebec/backup"
 	"github.com/xebec-io/xebec/etcd"
 	"github.com/xebec-io/xebec/etcd/etcdtest"
+	"github.com/xebec-io/xebec/internal/waittest"
 )
 
 // waitTimeout is how long a test waits for something that must happen.
 const waitTimeout = 2 * time.Minute
-
-func eventually(t *testing.T, what string, f func() bool) {
-	t.Helper()
-	for end := time.Now().Add(waitTimeout); !f(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("still not true: %s", what)
-		}
-	}
-}
 
 // archive runs an archiver for each member until stop is called.
 func archive(t *testing.T, members []*etcdtest.Member, to backup.Target, configure func(*backup.Config)) (stop func()) {
@@ -109,7 +101,7 @@ func TestRestoreRevisions(t *testing.T) {
 	to := newMemory()
 	stop := archive(t, members, to, func(c *backup.Config) { c.SnapshotInterval = 100 * time.Millisecond })
 	// A leader change during the upload of the first snapshot would leave a gap.
-	eventually(t, "the archive begins", func() bool {
+	waittest.UntilTrue(t, "the archive begins", func() bool {
 		archives, err := backup.Archives(t.Context(), to)
 		return err == nil && len(archives) == 1 && len(archives[0].Snapshots) > 0
 	})
@@ -131,7 +123,7 @@ func TestRestoreRevisions(t *testing.T) {
 		}
 	}
 	last := put(t, members[0], "last", "1")
-	eventually(t, "the last revision is archived", func() bool {
+	waittest.UntilTrue(t, "the last revision is archived", func() bool {
 		archives, err := backup.Archives(t.Context(), to)
 		if err != nil || len(archives) != 1 {
 			return false
@@ -193,10 +185,10 @@ func TestRestoreTime(t *testing.T) {
 		return e
 	}
 	before := put(t, m, "a", "before")
-	eventually(t, "it is archived", func() bool { return extent().Last >= int64(before) })
+	waittest.UntilTrue(t, "it is archived", func() bool { return extent().Last >= int64(before) })
 	between := time.Now()
 	after := put(t, m, "a", "after")
-	eventually(t, "it is archived", func() bool { return extent().Last >= int64(after) })
+	waittest.UntilTrue(t, "it is archived", func() bool { return extent().Last >= int64(after) })
 	stop()
 	for at, want := range map[time.Time]string{between: "before", time.Now(): "after"} {
 		again, err := restore(t, to, backup.Moment{Time: at})
@@ -224,14 +216,14 @@ func TestTargetFails(t *testing.T) {
 			return err == nil && e.Last >= int64(revision)
 		}
 	}
-	eventually(t, "the first write is archived", archived(put(t, m, "a", "1")))
+	waittest.UntilTrue(t, "the first write is archived", archived(put(t, m, "a", "1")))
 	to.intercept(refuse("put", ""))
 	for i := range 20 {
 		put(t, m, "b", fmt.Sprint(i))
 	}
 	to.intercept(nil)
 	last := put(t, m, "c", "1")
-	eventually(t, "the last write is archived", archived(last))
+	waittest.UntilTrue(t, "the last write is archived", archived(last))
 	stop()
 	again, err := restore(t, to, backup.Moment{Revision: int64(last) - 5})
 	if err != nil {
@@ -254,11 +246,11 @@ func TestPrune(t *testing.T) {
 		}
 		return len(archives[0].Snapshots)
 	}
-	eventually(t, "there are some snapshots", func() bool { put(t, m, "a", "1"); return snapshots() >= 4 })
+	waittest.UntilTrue(t, "there are some snapshots", func() bool { put(t, m, "a", "1"); return snapshots() >= 4 })
 	since := time.Now()
 	before := m.Revision()
 	last := put(t, m, "a", "2")
-	eventually(t, "there are more", func() bool { last = put(t, m, "a", "3"); return snapshots() >= 7 })
+	waittest.UntilTrue(t, "there are more", func() bool { last = put(t, m, "a", "3"); return snapshots() >= 7 })
 	stop()
 	count, size, err := backup.Prune(t.Context(), to, since)
 	if err != nil || count < 3 || size == 0 {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/xebec-io/xebec/backup"
 	"github.com/xebec-io/xebec/etcd/etcdtest"
+	"github.com/xebec-io/xebec/internal/waittest"
 )
 
 // A real member is started from a copy of its disk that is older than the archive.
@@ -22,7 +23,7 @@ func TestRolledBackMember(t *testing.T) {
 				stop := archive(t, members, to, nil)
 				defer stop()
 				revision := int64(put(t, members[0], key, "1"))
-				eventually(t, "the write is archived", func() bool {
+				waittest.UntilTrue(t, "the write is archived", func() bool {
 					name, _ := members[0].ArchiveName(t.Context())
 					a, _ := backup.OpenArchive(t.Context(), to, name)
 					end, _ := a.Check(t.Context())

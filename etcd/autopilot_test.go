@@ -14,6 +14,7 @@ import (
 	"github.com/xebec-io/xebec/etcd/etcdtest"
 	"github.com/xebec-io/xebec/etcd/membership"
 	"github.com/xebec-io/xebec/internal/porttest"
+	"github.com/xebec-io/xebec/internal/waittest"
 )
 
 // join starts a member that joins through another one. If l is nil, it listens on a new address.
@@ -51,7 +52,7 @@ func awaitRoles(t *testing.T, m *etcdtest.Member, want string) {
 			t.Errorf("the members are %s", got)
 		}
 	}()
-	eventually(t, "the members are "+want, func() bool { got = roles(m.Members()); return got == want })
+	waittest.UntilTrue(t, "the members are "+want, func() bool { got = roles(m.Members()); return got == want })
 }
 
 // One member grows to three as others join. The next one remains a standby until a voter is lost
@@ -134,7 +135,7 @@ func TestAutopilotLeavesLearnersAlone(t *testing.T) {
 // A voter that recovers between the autopilot's decision and the change is not removed.
 func TestVoterThatIsBackStays(t *testing.T) {
 	members := etcdtest.Start(t, 3, nil)
-	eventually(t, "the leader refuses", func() bool {
+	waittest.UntilTrue(t, "the leader refuses", func() bool {
 		i := leader(t, members)
 		err := members[i].RemoveAsGone(within(t), members[(i+1)%len(members)].ID())
 		if err == nil {

@@ -8,6 +8,7 @@ import (
 	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/etcd"
 	"github.com/xebec-io/xebec/etcd/etcdtest"
+	"github.com/xebec-io/xebec/internal/waittest"
 )
 
 // A member whose data differs from that of the other two stops, and they keep running.
@@ -43,7 +44,7 @@ func TestDivergenceWithoutMajority(t *testing.T) {
 	put(t, members[0], "a", "1", 0)
 	i := leader(t, members)
 	var alarm etcd.Alarm // whoever leads by then tells it of the other one
-	eventually(t, "there is an alarm", func() bool {
+	waittest.UntilTrue(t, "there is an alarm", func() bool {
 		members[1-i].Falsify()
 		all := members[i].Alarms()
 		if len(all) > 0 {

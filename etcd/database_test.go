@@ -15,6 +15,7 @@ import (
 	"github.com/xebec-io/xebec/etcd/auth"
 	"github.com/xebec-io/xebec/etcd/etcdtest"
 	"github.com/xebec-io/xebec/internal/porttest"
+	"github.com/xebec-io/xebec/internal/waittest"
 )
 
 func export(t *testing.T, m *etcdtest.Member) string {
@@ -100,7 +101,7 @@ func TestRestoreDatabase(t *testing.T) {
 	}
 	put(t, m, "a", "3", 0)
 	for _, other := range members[1:] {
-		eventually(t, "the members agree", func() bool { return m.Agrees(within(t), other.ID()) })
+		waittest.UntilTrue(t, "the members agree", func() bool { return m.Agrees(within(t), other.ID()) })
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/xebec-io/xebec/etcd/etcdtest"
 	"github.com/xebec-io/xebec/etcd/membership"
 	"github.com/xebec-io/xebec/internal/porttest"
+	"github.com/xebec-io/xebec/internal/waittest"
 	"github.com/xebec-io/xebec/raftnode"
 )
 
@@ -30,18 +31,6 @@ func within(t *testing.T) context.Context {
 	return ctx
 }
 
-// eventually repeats f until it returns true.
-func eventually(t *testing.T, what string, f func() bool) {
-	t.Helper()
-	for ctx := within(t); !f(); {
-		select {
-		case <-ctx.Done():
-			t.Fatalf("still not true: %s", what)
-		case <-time.After(10 * time.Millisecond):
-		}
-	}
-}
-
 // transient reports whether a request may succeed on retry, as after an election or on a very slow
 // machine.
 func transient(err error) bool {
@@ -51,7 +40,7 @@ func transient(err error) bool {
 func put(t *testing.T, m *etcdtest.Member, key, value string, lease kv.LeaseID) {
 	t.Helper()
 	op := kv.Op{Put: &kv.PutRequest{Key: []byte(key), Value: []byte(value), Lease: lease}}
-	eventually(t, "put "+key, func() bool {
+	waittest.UntilTrue(t, "put "+key, func() bool {
 		_, err := m.Txn(within(t), &kv.TxnRequest{Then: []kv.Op{op}})
 		if err != nil && !transient(err) {
 			t.Fatalf("put %s: %v", key, err)
@@ -63,7 +52,7 @@ func put(t *testing.T, m *etcdtest.Member, key, value string, lease kv.LeaseID) 
 func get(t *testing.T, m *etcdtest.Member, key string) string {
 	t.Helper()
 	value := ""
-	eventually(t, "get "+key, func() bool {
+	waittest.UntilTrue(t, "get "+key, func() bool {
 		r, err := m.Range(within(t), &kv.RangeRequest{Span: kv.Span{Key: []byte(key)}})
 		if err != nil && !transient(err) {
 			t.Fatalf("get %s: %v", key, err)
@@ -79,7 +68,7 @@ func get(t *testing.T, m *etcdtest.Member, key string) string {
 func leader(t *testing.T, members []*etcdtest.Member) int {
 	t.Helper()
 	i := -1
-	eventually(t, "there is a leader", func() bool {
+	waittest.UntilTrue(t, "there is a leader", func() bool {
 		i = slices.IndexFunc(members, func(m *etcdtest.Member) bool { return m.Status().Leader == m.ID() })
 		return i >= 0
 	})
@@ -163,7 +152,7 @@ func TestMembershipChanges(t *testing.T) {
 	if second.ID() != added.ID || second.ClusterID() != first.ClusterID() {
 		t.Errorf("joined as %x of %x, want %x of %x", second.ID(), second.ClusterID(), added.ID, first.ClusterID())
 	}
-	eventually(t, "the learner can be promoted", func() bool {
+	waittest.UntilTrue(t, "the learner can be promoted", func() bool {
 		_, err := first.PromoteMember(within(t), added.ID)
 		if err != nil && !errors.Is(err, membership.ErrLearnerBehind) && !errors.Is(err, membership.ErrUnhealthy) && !transient(err) {
 			t.Fatalf("promote: %v", err)
@@ -173,7 +162,7 @@ func TestMembershipChanges(t *testing.T) {
 	if got := get(t, second, "a"); got != "1" {
 		t.Errorf("the new member has a = %q", got)
 	}
-	eventually(t, "both members have told their names", func() bool {
+	waittest.UntilTrue(t, "both members have told their names", func() bool {
 		list := second.Members()
 		return !slices.ContainsFunc(list.Members, func(m membership.Member) bool { return len(m.ClientURLs) == 0 })
 	})
@@ -194,14 +183,14 @@ func TestChangeFromAnEarlierTerm(t *testing.T) {
 	members := etcdtest.Start(t, 3, nil)
 	var old, next *etcdtest.Member
 	var propose func(context.Context) error
-	eventually(t, "the leader has validated a removal", func() bool {
+	waittest.UntilTrue(t, "the leader has validated a removal", func() bool {
 		i := leader(t, members)
 		old, next = members[i], members[(i+1)%3]
 		var err error
 		propose, err = old.ValidateRemoval(members[(i+2)%3].ID())
 		return err == nil
 	})
-	eventually(t, "another member leads", func() bool {
+	waittest.UntilTrue(t, "another member leads", func() bool {
 		_ = old.MoveLeader(within(t), next.ID()) // the condition decides
 		now := old.Status().Leader
 		return now != 0 && now != old.ID()
@@ -246,7 +235,7 @@ func TestLeases(t *testing.T) {
 			t.Errorf("member %d renews to %d, %v", i, ttl, err)
 		}
 	}
-	eventually(t, "the short lease has ended", func() bool { return get(t, members[0], "short") == "" })
+	waittest.UntilTrue(t, "the short lease has ended", func() bool { return get(t, members[0], "short") == "" })
 	if _, err := members[1].RenewLease(ctx, short); !errors.Is(err, kv.ErrLeaseNotFound) {
 		t.Errorf("renew the ended lease: %v", err)
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/xebec-io/xebec/etcd/membership"
 	"github.com/xebec-io/xebec/internal/pki"
 	"github.com/xebec-io/xebec/internal/porttest"
+	"github.com/xebec-io/xebec/internal/waittest"
 )
 
 func peerTLS(t *testing.T) (server, client *tls.Config) {
@@ -44,7 +45,7 @@ func memberConfig(name, url string) etcd.Config {
 // addLearner repeats the call during elections.
 func addLearner(t *testing.T, m *etcdtest.Member, url string) (err error) {
 	t.Helper()
-	eventually(t, "add "+url, func() bool {
+	waittest.UntilTrue(t, "add "+url, func() bool {
 		_, _, err = m.AddMember(within(t), []string{url}, true)
 		return !transient(err)
 	})
@@ -61,7 +62,7 @@ func TestRollingChangeToTLS(t *testing.T) {
 	for i, m := range members {
 		urls := []string{strings.Replace(m.Config.PeerURLs[0], "http:", "https:", 1)}
 		if i < 2 { // the last member's URL stays http in the member list
-			eventually(t, "update the member", func() bool {
+			waittest.UntilTrue(t, "update the member", func() bool {
 				_, err := m.UpdateMember(within(t), m.ID(), urls)
 				return err == nil
 			})
@@ -127,7 +128,7 @@ func TestPeerURLSpelling(t *testing.T) {
 	cfg := memberConfig(first.Config.Name, url)
 	cfg.Join, cfg.InitialCluster = true, first.Config.InitialCluster+","+cfg.Name+"="+respell(url)
 	second := etcdtest.Run(t, cfg, l)
-	eventually(t, "the second member has the data", func() bool { return second.Revision() == first.Revision() })
+	waittest.UntilTrue(t, "the second member has the data", func() bool { return second.Revision() == first.Revision() })
 
 	noError(t, second.Stop())
 	second.Config.FS, second.Config.JoinURLs = vfs.NewMem(), first.Config.PeerURLs
@@ -165,7 +166,7 @@ func TestWaitsAreLogged(t *testing.T) {
 	cfg.Logger, cfg.TickInterval = slog.New(slog.NewTextHandler(log, nil)), 2*time.Millisecond
 	etcdtest.Run(t, cfg, l)
 	for _, want := range []string{"waiting for the other founding members", "connection refused", "waiting for a leader", "unreachable=[" + absent} {
-		eventually(t, "the log has "+want, func() bool { return strings.Contains(log.String(), want) })
+		waittest.UntilTrue(t, "the log has "+want, func() bool { return strings.Contains(log.String(), want) })
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/xebec-io/xebec/etcd"
 	"github.com/xebec-io/xebec/etcd/auth"
 	"github.com/xebec-io/xebec/etcd/etcdtest"
+	"github.com/xebec-io/xebec/internal/waittest"
 )
 
 // Two of three members are lost permanently. The third becomes a new cluster with every
@@ -97,7 +98,7 @@ func TestRecover(t *testing.T) {
 			break
 		}
 	}
-	eventually(t, "the old member was refused", func() bool {
+	waittest.UntilTrue(t, "the old member was refused", func() bool {
 		return strings.Contains(log.String(), "refused a member") && strings.Contains(log.String(), "let it rejoin")
 	})
 	if got := get(t, alone, "new"); got != "1" {

@@ -17,6 +17,7 @@ import (
 	"github.com/xebec-io/xebec/etcd/etcdtest"
 	"github.com/xebec-io/xebec/etcd/membership"
 	"github.com/xebec-io/xebec/internal/porttest"
+	"github.com/xebec-io/xebec/internal/waittest"
 	"github.com/xebec-io/xebec/raftnode"
 	"github.com/xebec-io/xebec/wal"
 )
@@ -68,7 +69,7 @@ func flip(t *testing.T, m *etcdtest.Member, dir, suffix string) {
 func voteAgain(t *testing.T, members []*etcdtest.Member, key, value string) {
 	t.Helper()
 	for i, m := range members {
-		eventually(t, fmt.Sprintf("member %d votes", i), func() bool { return len(m.Status().Voters) == len(members) && !m.Learner() })
+		waittest.UntilTrue(t, fmt.Sprintf("member %d votes", i), func() bool { return len(m.Status().Voters) == len(members) && !m.Learner() })
 		if got := get(t, m, key); got != value {
 			t.Errorf("member %d has %s = %q, want %q", i, key, got, value)
 		}
@@ -191,7 +192,7 @@ func TestRemovedFounderWithEmptyDisk(t *testing.T) {
 	members := etcdtest.Start(t, 3, nil)
 	put(t, members[0], "a", "1", 0)
 	i := follower(t, members)
-	eventually(t, "the member is removed", func() bool {
+	waittest.UntilTrue(t, "the member is removed", func() bool {
 		_, err := members[(i+1)%3].RemoveMember(within(t), members[i].ID())
 		return err == nil // else the others are not all there yet
 	})
@@ -231,7 +232,7 @@ func TestEmptyDisk(t *testing.T) {
 	members := etcdtest.Start(t, 3, nil)
 	put(t, members[0], "a", "1", 0)
 	for _, m := range members { // any of them may be the one that is asked
-		eventually(t, "all members have told their addresses", func() bool {
+		waittest.UntilTrue(t, "all members have told their addresses", func() bool {
 			return !slices.ContainsFunc(m.Members().Members, func(m membership.Member) bool { return len(m.ClientURLs) == 0 })
 		})
 	}
@@ -284,7 +285,7 @@ func returnToOlderDisk(t *testing.T, members []*etcdtest.Member, i int, value st
 	has := lastEntry(t, disk)
 	put(t, m, "a", value, 0)
 	var knows raftnode.Status // the leader that knows more of the member than its disk does
-	eventually(t, "the leader knows what the member has", func() bool {
+	waittest.UntilTrue(t, "the leader knows what the member has", func() bool {
 		knows = members[leader(t, members)].Status().Status
 		return knows.Leader == m.ID() || knows.Leader == knows.ID && min(knows.Peers[m.ID()].Match, knows.Commit) > has
 	})
@@ -301,7 +302,7 @@ func returnToOlderDisk(t *testing.T, members []*etcdtest.Member, i int, value st
 	go func() { ended <- m.Wait() }()
 	var reason error
 	recognised := false
-	eventually(t, "the member ends, or there is another leader", func() bool {
+	waittest.UntilTrue(t, "the member ends, or there is another leader", func() bool {
 		select {
 		case reason = <-ended:
 			recognised = true

@@ -9,6 +9,7 @@ import (
 	"github.com/xebec-io/xebec/etcd"
 	"github.com/xebec-io/xebec/etcd/etcdtest"
 	"github.com/xebec-io/xebec/internal/porttest"
+	"github.com/xebec-io/xebec/internal/waittest"
 )
 
 // Members use mutual TLS for raft, for RPCs and for a joining member's request.
@@ -38,5 +39,5 @@ func TestMutualTLS(t *testing.T) {
 	}
 	secure(&cfg)
 	joined := etcdtest.Run(t, cfg, l)
-	eventually(t, "the new member has the data", func() bool { return joined.Revision() == members[0].Revision() })
+	waittest.UntilTrue(t, "the new member has the data", func() bool { return joined.Revision() == members[0].Revision() })
 }

@@ -32,7 +32,7 @@ import (
 	"github.com/xebec-io/xebec/internal/condition"
 	"github.com/xebec-io/xebec/internal/dualstack"
 	"github.com/xebec-io/xebec/internal/namespacetest"
-	"github.com/xebec-io/xebec/internal/wait"
+	"github.com/xebec-io/xebec/internal/waittest"
 )
 
 // agentVariable makes the test binary run the network of one host. It holds an agent in JSON.
@@ -154,11 +154,6 @@ func (l *lab) must(err error) {
 	if err != nil {
 		l.Fatal(err)
 	}
-}
-
-func (l *lab) await(check func(context.Context) error) {
-	l.Helper()
-	l.must(wait.Until(l.Context(), 3*time.Minute, check))
 }
 
 // shortDir is for sockets, whose paths are limited.
@@ -288,7 +283,7 @@ func (s *space) fetch(to *space, port uint16) (string, error) {
 
 func (s *space) awaitReach(to *space, port uint16) (source string) {
 	s.Helper()
-	s.await(func(context.Context) (err error) { source, err = s.fetch(to, port); return err })
+	waittest.Retry(s, func(context.Context) (err error) { source, err = s.fetch(to, port); return err })
 	return source
 }
 
@@ -340,13 +335,13 @@ func (m *machine) start() {
 }
 
 func (m *machine) addPod(number int) *space {
-	m.await(func(context.Context) error { _, err := m.try("ip link show " + podLink); return err })
+	waittest.Retry(m, func(context.Context) error { _, err := m.try("ip link show " + podLink); return err })
 	return m.attach(podLink, fmt.Sprint(m.prefix, ".", number), m.prefix+".1")
 }
 
 func (m *machine) awaitCondition(text string) {
 	m.Helper()
-	m.await(func(ctx context.Context) error {
+	waittest.Retry(m, func(ctx context.Context) error {
 		n, err := m.api.CoreV1().Nodes().Get(ctx, m.agent.Name, metav1.GetOptions{})
 		if c := condition.OfNode(n, degradedCondition); err == nil && !strings.Contains(c.Message, text) {
 			return fmt.Errorf("the condition is %+v, want %q", c, text)
@@ -357,7 +352,7 @@ func (m *machine) awaitCondition(text string) {
 
 func (s *space) awaitOutput(script, want string) {
 	s.Helper()
-	s.await(func(context.Context) error {
+	waittest.Retry(s, func(context.Context) error {
 		out, err := s.try(script)
 		if err == nil && !strings.Contains(out, want) {
 			err = fmt.Errorf("%s: no %q in:\n%s", script, want, out)

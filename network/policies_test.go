@@ -21,6 +21,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/xebec-io/xebec/internal/dualstack"
+	"github.com/xebec-io/xebec/internal/waittest"
 )
 
 var podStarts = flag.Int("policy.starts", 3, "pods that the tests of a pod's start deny")
@@ -46,7 +47,7 @@ func (m *machine) startPod(name string, at *space) *corev1.Pod {
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(context.Context, string, string) (net.Conn, error) {
 		return net.Dial("unix", filepath.Join(m.agent.Dir, "admit"))
 	}}}
-	m.await(func(context.Context) error {
+	waittest.Retry(m, func(context.Context) error {
 		response, err := client.Post("http://agent/?"+at.addresses.String(), "", bytes.NewReader(body))
 		if err != nil {
 			return err
@@ -80,7 +81,7 @@ func (s *space) checkBlocked(to *space, port uint16) {
 
 func (s *space) awaitBlocked(to *space, port uint16) {
 	s.Helper()
-	s.await(func(context.Context) error {
+	waittest.Retry(s, func(context.Context) error {
 		if _, err := s.fetch(to, port); err == nil {
 			return fmt.Errorf("%s reaches %s:%d", s.address, to.address, port)
 		}
@@ -120,7 +121,7 @@ func TestPolicies(t *testing.T) {
 
 	a.runPod("after-restart", 5)
 	a.sh("nft flush ruleset")
-	a.await(func(context.Context) error { _, err := a.try("nft list table inet xebec-policy"); return err })
+	waittest.Retry(a, func(context.Context) error { _, err := a.try("nft list table inet xebec-policy"); return err })
 	neighbour.checkBlocked(server, 80)
 
 	pod, err := l.api.CoreV1().Pods("default").Get(t.Context(), "client", metav1.GetOptions{})

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/mdlayher/ndp"
+
+	"github.com/xebec-io/xebec/internal/waittest"
 )
 
 func TestModes(t *testing.T) {
@@ -149,7 +151,7 @@ func TestAdvertisedDefaultRouteStays(t *testing.T) {
 	a.addPod(2)
 	a.stop()
 	a.sh("ip -6 route delete default; cd " + ipv6Conf + "; echo 0 >all/forwarding; echo 1 >eth0/accept_ra")
-	l.await(func(context.Context) error {
+	waittest.Retry(l, func(context.Context) error {
 		l.must(l.router.do(func() error {
 			link, err := net.InterfaceByName("net1")
 			if err != nil {

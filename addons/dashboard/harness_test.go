@@ -88,15 +88,6 @@ func (f *fixture) must(err error) {
 	}
 }
 
-func (f *fixture) eventually(what string, ok func() bool) {
-	f.Helper()
-	for end := time.Now().Add(limit); !ok(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(end) {
-			f.Fatalf("timeout: %s", what)
-		}
-	}
-}
-
 // create creates an object, by default in the namespace "default", and returns its UID.
 func (f *fixture) create(manifest string) string {
 	f.Helper()

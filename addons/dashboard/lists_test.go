@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/xebec-io/xebec/addons/dashboard/internal/table"
+	"github.com/xebec-io/xebec/internal/waittest"
 )
 
 const configMaps = "kind=configmaps&namespace=default"
@@ -111,7 +112,7 @@ func TestPermissions(t *testing.T) {
 	f.create(`{apiVersion: rbac.authorization.k8s.io/v1, kind: RoleBinding, metadata: {name: r}, roleRef: {kind: Role, name: r}, subjects: [{kind: User, name: alice}]}`)
 	p := f.as("alice")
 	var access struct{ Cluster, Namespace object }
-	f.eventually("the role is in effect", func() bool {
+	waittest.UntilTrue(f, "the role is in effect", func() bool {
 		p.decode(p.want(200, "/api/access?namespace=default", nil, `"namespaces":[]`, `"id":"deployments.apps"`), &access)
 		return strings.Contains(fmt.Sprint(access.Namespace), "configmaps")
 	})

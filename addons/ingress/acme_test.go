@@ -13,6 +13,8 @@ import (
 
 	"github.com/miekg/dns"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/xebec-io/xebec/internal/waittest"
 )
 
 // startPebble runs Let's Encrypt's test CA, with a resolver that gives every name one address. Its
@@ -97,7 +99,7 @@ func TestACME(t *testing.T) {
 	// The next leader renews, with the stored account.
 	stopLeader()
 	serials := map[string]bool{}
-	c.eventually("the certificate is renewed", func() error {
+	waittest.Until(c, "the certificate is renewed", func() error {
 		conn, err := tls.Dial("tcp", "127.0.0.2:20443", &tls.Config{ServerName: "web.test", RootCAs: roots})
 		if err != nil {
 			return err

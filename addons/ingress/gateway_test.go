@@ -11,6 +11,8 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+
+	"github.com/xebec-io/xebec/internal/waittest"
 )
 
 func (c *cluster) gateway(namespace, name, listeners string) *unstructured.Unstructured {
@@ -25,7 +27,7 @@ func (c *cluster) route(kind, namespace, name, gateway, spec string) *unstructur
 
 // socket returns where the first replica serves a Gateway that has its own address.
 func (c *cluster) socket(gateway string) (address string) {
-	c.eventually("a Service for "+gateway, func() error {
+	waittest.Until(c, "a Service for "+gateway, func() error {
 		list, err := c.api.CoreV1().Services("kube-system").List(c.Context(), metav1.ListOptions{})
 		if err != nil {
 			return err
@@ -111,7 +113,7 @@ func testFilters(c *cluster) {
 	c.expect(get("http://filters.test/guarded"), "500")
 	c.expect(get("http://filters.test/foreign"), "500")
 	c.expect(get("http://filters.test/"), "200")
-	c.eventually("a request is mirrored", func() error {
+	waittest.Until(c, "a request is mirrored", func() error {
 		c.expect(request{address: plain, url: "http://filters.test/old/x", body: "12345"}, "200 192.0.2.10 /new/x")
 		select {
 		case got := <-mirrored:
@@ -160,7 +162,7 @@ func testStreams(c *cluster) {
 	conn, err := net.Dial("udp", "127.0.0.1:20053")
 	c.must(err)
 	defer conn.Close()
-	c.eventually("a datagram comes back", func() error {
+	waittest.Until(c, "a datagram comes back", func() error {
 		_, writeErr := conn.Write([]byte("hello"))
 		c.must(conn.SetReadDeadline(time.Now().Add(100 * time.Millisecond)))
 		buffer := make([]byte, 100)

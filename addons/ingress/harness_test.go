@@ -34,6 +34,7 @@ import (
 	"github.com/xebec-io/xebec/internal/gatewaycrd"
 	"github.com/xebec-io/xebec/internal/namespacetest"
 	"github.com/xebec-io/xebec/internal/pki"
+	"github.com/xebec-io/xebec/internal/waittest"
 )
 
 const (
@@ -85,19 +86,6 @@ func (c *cluster) must(err error) {
 	}
 }
 
-func (c *cluster) eventually(what string, ok func() error) {
-	c.Helper()
-	for end := time.Now().Add(patience); ; time.Sleep(10 * time.Millisecond) {
-		err := ok()
-		if err == nil {
-			return
-		}
-		if time.Now().After(end) {
-			c.Fatalf("%s: %v", what, err)
-		}
-	}
-}
-
 func (c *cluster) installGatewayAPI() {
 	for _, r := range gatewaycrd.Resources() {
 		raw, err := json.Marshal(r.Definition())
@@ -118,7 +106,7 @@ func (c *cluster) apply(format string, args ...any) *unstructured.Unstructured {
 	c.Helper()
 	o := &unstructured.Unstructured{}
 	c.must(yaml.Unmarshal(fmt.Appendf(nil, format, args...), o))
-	c.eventually("apply "+o.GetName(), func() error {
+	waittest.Until(c, "apply "+o.GetName(), func() error {
 		_, err := c.resource(o).Apply(c.Context(), o.GetName(), o, metav1.ApplyOptions{FieldManager: "test", Force: true})
 		return err
 	})
@@ -132,7 +120,7 @@ func (c *cluster) delete(o *unstructured.Unstructured) {
 // awaitStatus waits until the JSON of an object's status has some text.
 func (c *cluster) awaitStatus(o *unstructured.Unstructured, want string) {
 	c.Helper()
-	c.eventually("the status of "+o.GetName()+" has "+want, func() error {
+	waittest.Until(c, "the status of "+o.GetName()+" has "+want, func() error {
 		current, err := c.resource(o).Get(c.Context(), o.GetName(), metav1.GetOptions{})
 		if err != nil {
 			return err
@@ -146,7 +134,7 @@ func (c *cluster) awaitStatus(o *unstructured.Unstructured, want string) {
 
 func (c *cluster) awaitEvent(o *unstructured.Unstructured, reason string) {
 	c.Helper()
-	c.eventually("an event "+reason+" for "+o.GetName(), func() error {
+	waittest.Until(c, "an event "+reason+" for "+o.GetName(), func() error {
 		list, err := c.api.CoreV1().Events(o.GetNamespace()).List(c.Context(), metav1.ListOptions{FieldSelector: "involvedObject.name=" + o.GetName()})
 		if err != nil {
 			return err
@@ -162,7 +150,7 @@ func (c *cluster) awaitEvent(o *unstructured.Unstructured, reason string) {
 }
 
 func (c *cluster) awaitRecord(line string) {
-	c.eventually("the record of owners has "+line, func() error {
+	waittest.Until(c, "the record of owners has "+line, func() error {
 		record, err := c.api.CoreV1().ConfigMaps("kube-system").Get(c.Context(), "xebec-ingress-owners", metav1.GetOptions{})
 		if err == nil && !strings.Contains(record.Data["owners"], line) {
 			err = fmt.Errorf("it is %q", record.Data)
@@ -173,7 +161,7 @@ func (c *cluster) awaitRecord(line string) {
 
 // assignAddress does what a LoadBalancer controller would.
 func (c *cluster) assignAddress(service, ip string) {
-	c.eventually("assign an address to "+service, func() error {
+	waittest.Until(c, "assign an address to "+service, func() error {
 		_, err := c.api.CoreV1().Services("kube-system").Patch(c.Context(), service, types.MergePatchType,
 			fmt.Appendf(nil, `{"status":{"loadBalancer":{"ingress":[{"ip":%q}]}}}`, ip), metav1.PatchOptions{}, "status")
 		return err
@@ -345,7 +333,7 @@ func (r request) send() (string, http.Header) {
 // await waits until the response starts with some text.
 func (c *cluster) await(r request, want string) (header http.Header) {
 	c.Helper()
-	c.eventually(r.url+" answers "+want, func() error {
+	waittest.Until(c, r.url+" answers "+want, func() error {
 		var got string
 		if got, header = r.send(); !strings.HasPrefix(got, want) {
 			return fmt.Errorf("got %q", got)

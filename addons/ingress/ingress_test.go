@@ -18,6 +18,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/xebec-io/xebec/addons/ingress"
+	"github.com/xebec-io/xebec/internal/waittest"
 )
 
 // The proxy starts without the Gateway API's CRDs here.
@@ -59,7 +60,7 @@ func TestIngress(t *testing.T) {
 	c.run("drain", testDrain)
 	c.run("access log and metrics", func(c *cluster) {
 		c.expect(get("http://web.test/logged?secret=1"), "200")
-		c.eventually("the request is logged", func() error {
+		waittest.Until(c, "the request is logged", func() error {
 			if !strings.Contains(accessLog.String(), `"client":"127.0.0.1","protocol":"HTTP/1.1","host":"web.test","method":"GET","path":"/logged","status":200`) {
 				return errors.New(accessLog.String())
 			}
@@ -73,7 +74,7 @@ func TestIngress(t *testing.T) {
 		for _, namespace := range []string{"default", "intruder"} {
 			c.must(c.api.NetworkingV1().Ingresses(namespace).DeleteCollection(c.Context(), metav1.DeleteOptions{}, metav1.ListOptions{}))
 		}
-		c.eventually("the Service is deleted", func() error {
+		waittest.Until(c, "the Service is deleted", func() error {
 			list, err := c.api.CoreV1().Services("kube-system").List(c.Context(), metav1.ListOptions{})
 			if err == nil && len(list.Items) > 0 {
 				err = errors.New("it exists")
@@ -344,7 +345,7 @@ func TestAPIFaults(t *testing.T) {
 	})
 	awaitRefusal := func() {
 		before := refused.Load()
-		c.eventually("a read fails", func() error {
+		waittest.Until(c, "a read fails", func() error {
 			if refused.Load() == before {
 				return errors.New("none has")
 			}

@@ -28,7 +28,7 @@ import (
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/porttest"
 	"github.com/xebec-io/xebec/internal/release"
-	"github.com/xebec-io/xebec/internal/wait"
+	"github.com/xebec-io/xebec/internal/waittest"
 )
 
 // cluster is the store members and API servers of two masters on loopback addresses. The second is
@@ -99,7 +99,7 @@ func (c *cluster) start(config Config, cas string) *testMaster {
 		c.must(server.Close(), <-ended, m.store.Close())
 	})
 	c.Cleanup(m.stop)
-	c.eventually(func(ctx context.Context) error {
+	waittest.Retry(c, func(ctx context.Context) error {
 		if m.masterAddress(m.Name) == "" || c.m1 != nil && c.m1.masterAddress(m.Name) == "" {
 			return errors.New("the member has not published its name")
 		}
@@ -127,11 +127,6 @@ func (c *cluster) fails(err error, want string) {
 	if !strings.Contains(fmt.Sprint(err), want) {
 		c.Fatalf("got the error %v, want %q", err, want)
 	}
-}
-
-func (c *cluster) eventually(check func(context.Context) error) {
-	c.Helper()
-	c.must(wait.Until(c.Context(), 2*time.Minute, check))
 }
 
 type faultyStore struct {

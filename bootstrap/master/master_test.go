@@ -15,6 +15,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/authn"
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/step"
 	"github.com/xebec-io/xebec/internal/clusterapi"
+	"github.com/xebec-io/xebec/internal/waittest"
 )
 
 // A wrong "yes" would let two masters run the controllers at once.
@@ -40,12 +41,12 @@ func TestOnlyAWithdrawnOrStoppedMasterHasExited(t *testing.T) {
 		})
 	}
 	c.m2.api.withdrawal.endService(errStalled)
-	c.eventually(exits)
+	waittest.Retry(c, exits)
 	if c.m1.Exited(t.Context(), "m3") {
 		t.Error("an unknown master counts as exited")
 	}
 	c.m2.stop()
-	c.eventually(exits)
+	waittest.Retry(c, exits)
 }
 
 func TestUpgradeRoutes(t *testing.T) {

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -15,19 +14,8 @@ import (
 
 	"github.com/xebec-io/xebec/etcd"
 	"github.com/xebec-io/xebec/etcd/etcdtest"
+	"github.com/xebec-io/xebec/internal/waittest"
 )
-
-// eventually waits for a condition. Only the test's own timeout limits the wait.
-func eventually(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	for ctx := within(t); !holds(); {
-		select {
-		case <-ctx.Done():
-			t.Fatalf("%s: never", what)
-		case <-time.After(10 * time.Millisecond):
-		}
-	}
-}
 
 func alarms(t *testing.T, c *clientv3.Client) []string {
 	t.Helper()
@@ -122,7 +110,7 @@ func TestAlarmEnds(t *testing.T) {
 	if _, err := c.Compact(within(t), deleted.Header.Revision, clientv3.WithCompactPhysical()); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "put", func() bool {
+	waittest.UntilTrue(t, "put", func() bool {
 		_, err := c.Put(within(t), "again", "1")
 		return err == nil
 	})
@@ -152,7 +140,7 @@ func TestDiskIsFull(t *testing.T) {
 		t.Fatal(err)
 	}
 	disk.available.Store(1 << 20)
-	eventually(t, "no space", func() bool {
+	waittest.UntilTrue(t, "no space", func() bool {
 		_, err := c.Put(within(t), "a", "2")
 		return errors.Is(err, rpctypes.ErrNoSpace)
 	})
@@ -160,7 +148,7 @@ func TestDiskIsFull(t *testing.T) {
 		t.Errorf("delete: %v", err)
 	}
 	disk.available.Store(5 << 30)
-	eventually(t, "space", func() bool {
+	waittest.UntilTrue(t, "space", func() bool {
 		_, err := c.Put(within(t), "a", "3")
 		return err == nil
 	})

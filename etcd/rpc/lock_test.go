@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/xebec-io/xebec/etcd/etcdtest"
+	"github.com/xebec-io/xebec/internal/waittest"
 )
 
 // wire is a protobuf message in wire format: each field number maps to a number, bytes or a nested
@@ -143,7 +144,7 @@ func TestLock(t *testing.T) {
 	locked := make(chan error, 1)
 	ctx := within(t)
 	go func() { locked <- library.Lock(ctx) }()
-	eventually(t, "two in the queue", func() bool {
+	waittest.UntilTrue(t, "two in the queue", func() bool {
 		r, err := c.Get(within(t), "door/", clientv3.WithPrefix())
 		return err == nil && r.Count == 2
 	})
@@ -154,7 +155,7 @@ func TestLock(t *testing.T) {
 		_, err := call(impatient, c, lock, wire{1: "door"})
 		failed <- err
 	}()
-	eventually(t, "three in the queue", func() bool {
+	waittest.UntilTrue(t, "three in the queue", func() bool {
 		r, err := c.Get(within(t), "door/", clientv3.WithPrefix())
 		return err == nil && r.Count == 3
 	})
@@ -162,7 +163,7 @@ func TestLock(t *testing.T) {
 	if err := <-failed; err == nil {
 		t.Error("an impatient client got the lock")
 	}
-	eventually(t, "two in the queue again", func() bool {
+	waittest.UntilTrue(t, "two in the queue again", func() bool {
 		r, err := c.Get(within(t), "door/", clientv3.WithPrefix())
 		return err == nil && r.Count == 2
 	})
@@ -182,7 +183,7 @@ func TestLock(t *testing.T) {
 		_, err := call(ctx, c, lock, wire{1: "door", 2: int64(ending)})
 		failed <- err
 	}()
-	eventually(t, "one more in the queue", func() bool {
+	waittest.UntilTrue(t, "one more in the queue", func() bool {
 		r, err := c.Get(within(t), "door/", clientv3.WithPrefix())
 		return err == nil && r.Count == 2
 	})
@@ -251,7 +252,7 @@ func TestElection(t *testing.T) {
 	if got := mustCall(t, c, leader, wire{1: "ship"}).sub(2)[5]; got != "ann's ship" {
 		t.Errorf("leader %v", got)
 	}
-	eventually(t, "two in the queue", func() bool {
+	waittest.UntilTrue(t, "two in the queue", func() bool {
 		r, err := c.Get(within(t), "ship/", clientv3.WithPrefix())
 		return err == nil && r.Count == 2
 	})

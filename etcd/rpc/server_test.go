@@ -17,6 +17,7 @@ import (
 
 	"github.com/xebec-io/xebec/etcd"
 	"github.com/xebec-io/xebec/etcd/etcdtest"
+	"github.com/xebec-io/xebec/internal/waittest"
 )
 
 func TestMain(m *testing.M) { os.Exit(etcdtest.RunOnBoth(m)) }
@@ -228,7 +229,7 @@ func TestRequireLeader(t *testing.T) {
 	members := etcdtest.Start(t, 2, func(c *etcd.Config) { c.ElectionTicks, c.HeartbeatTicks = 25, 2 })
 	c := members[0].Client(t)
 	ctx := clientv3.WithRequireLeader(within(t))
-	eventually(t, "a write that requires a leader", func() bool { // who is soon missed here may be missed by mistake
+	waittest.UntilTrue(t, "a write that requires a leader", func() bool { // who is soon missed here may be missed by mistake
 		_, err := c.Put(ctx, "a", "1")
 		return err == nil
 	})
@@ -316,7 +317,7 @@ func TestHealthWithoutLeader(t *testing.T) {
 	if err := members[1].Stop(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "no leader", func() bool { return members[0].Leadership().Leader == 0 })
+	waittest.UntilTrue(t, "no leader", func() bool { return members[0].Leadership().Leader == 0 })
 	for path, want := range map[string]int{
 		"/health": 503, "/health?serializable=true": 200, "/livez": 200, "/readyz": 503, "/readyz/serializable_read": 200, "/readyz/linearizable_read": 503,
 	} {

@@ -21,7 +21,7 @@ import (
 	"github.com/vishvananda/netns"
 
 	"github.com/xebec-io/xebec/internal/namespacetest"
-	"github.com/xebec-io/xebec/internal/wait"
+	"github.com/xebec-io/xebec/internal/waittest"
 )
 
 var addresses = []netip.Addr{netip.MustParseAddr("192.0.2.100"), netip.MustParseAddr("2001:db8::100")}
@@ -136,11 +136,6 @@ func (l *lab) stop(h *labHost, signal syscall.Signal) {
 	}
 }
 
-func (l *lab) eventually(check func() error) {
-	l.Helper()
-	l.must(wait.Until(l.Context(), 2*time.Minute, func(context.Context) error { return check() }))
-}
-
 func (l *lab) hostAt(mac net.HardwareAddr) *labHost {
 	if i := slices.IndexFunc(l.hosts, func(h *labHost) bool { return bytes.Equal(h.mac, mac) }); i >= 0 {
 		return l.hosts[i]
@@ -163,7 +158,7 @@ func (l *lab) cached(a netip.Addr) *labHost {
 func (l *lab) resolve(a netip.Addr) (h *labHost) {
 	l.Helper()
 	_ = netlink.NeighDel(&netlink.Neigh{LinkIndex: l.bridge.Index, IP: a.AsSlice()}) // there may be none
-	l.eventually(func() error {
+	waittest.Retry(l, func(context.Context) error {
 		if h = l.cached(a); h != nil {
 			return nil
 		}
@@ -203,7 +198,7 @@ func (l *lab) answering(a netip.Addr) map[*labHost]bool {
 // The client sends nothing to an address that it has cached, so only announcements change its cache.
 func (l *lab) settled(a netip.Addr, gone *labHost) (h *labHost) {
 	l.Helper()
-	l.eventually(func() error {
+	waittest.Retry(l, func(context.Context) error {
 		if h = l.cached(a); h == nil { // The kernel has expired the entry, as it may on a slow machine.
 			h = l.resolve(a)
 		}
@@ -267,7 +262,7 @@ func TestAssignedAddress(t *testing.T) {
 	eachFamily(t, true, func(l *lab, a netip.Addr) {
 		onlyAt := func(holder *labHost) {
 			l.Helper()
-			l.eventually(func() error {
+			waittest.Retry(l, func(context.Context) error {
 				for _, h := range l.hosts {
 					if l.assigned(h, a) != (h == holder) {
 						return fmt.Errorf("%s has %s: %t", h.name, a, h != holder)
@@ -296,7 +291,7 @@ func TestAssignedAddress(t *testing.T) {
 func TestCheckAndProbe(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, false)
-	l.eventually(func() error { return Check(addresses[0]) })
+	waittest.Retry(l, func(context.Context) error { return Check(addresses[0]) })
 	for text, want := range map[string]string{
 		"192.0.2.1": "own address", "192.0.2.0": "network or broadcast", "192.0.2.255": "network or broadcast",
 		"198.51.100.1": "no Ethernet interface", "127.0.0.2": "no Ethernet interface", "2001:db8::99": "<nil>",
@@ -306,7 +301,7 @@ func TestCheckAndProbe(t *testing.T) {
 		}
 	}
 	for text, want := range map[string]*labHost{"192.0.2.11": l.hosts[1], "2001:db8::12": l.hosts[2], "192.0.2.99": nil} {
-		l.eventually(func() error {
+		waittest.Retry(l, func(context.Context) error {
 			owner, err := Probe(t.Context(), netip.MustParseAddr(text))
 			if err == nil && l.hostAt(owner) != want {
 				err = fmt.Errorf("%s is at %q", text, owner)

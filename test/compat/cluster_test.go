@@ -11,6 +11,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/xebec-io/xebec/internal/waittest"
 	"github.com/xebec-io/xebec/test/internal/releasetest"
 	"github.com/xebec-io/xebec/test/internal/uptest"
 )
@@ -67,7 +68,7 @@ func (c *cluster) objects(t *testing.T) []string {
 // waitForApplication waits until the Service responds with the value of the Secret.
 func (c *cluster) waitForApplication(t *testing.T) {
 	t.Helper()
-	eventually(t, "the application answers", func() error {
+	waittest.Until(t, "the application answers", func() error {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()
 		answer, err := httpGet(ctx, "http://"+c.Subnet.Host(101).String()+":30091")

@@ -59,15 +59,3 @@ func httpGet(ctx context.Context, url string) (string, error) {
 	}
 	return string(body), err
 }
-
-// eventually waits until condition returns nil.
-func eventually(t *testing.T, what string, condition func() error) {
-	t.Helper()
-	var err error
-	for end := time.Now().Add(limit); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
-		if err = condition(); err == nil {
-			return
-		}
-	}
-	t.Fatalf("%s: not after %s: %v", what, limit, err)
-}

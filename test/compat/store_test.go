@@ -18,6 +18,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/xebec-io/xebec/internal/porttest"
+	"github.com/xebec-io/xebec/internal/waittest"
 	"github.com/xebec-io/xebec/test/internal/releasetest"
 	"github.com/xebec-io/xebec/test/program"
 )
@@ -40,7 +41,7 @@ func testStoreData(t *testing.T, commit string) {
 	want := contents(t, old)
 	metrics := plainMetrics(t, old.metrics(t))
 	run(t, released, "snapshot", "save", "--endpoints", old.clientURL, "--user", "root:"+password, snapshot)
-	eventually(t, "the archive has the last write", func() error {
+	waittest.Until(t, "the archive has the last write", func() error {
 		return exec.Command(released, "snapshot", "restore", "--from", archive, "--revision", strconv.FormatInt(revision, 10), "--data-dir", filepath.Join(t.TempDir(), "d")).Run()
 	})
 	old.stop(syscall.SIGKILL)
@@ -183,7 +184,7 @@ func (s *store) stop(signal syscall.Signal) {
 // connect returns a client once the store responds.
 func (s *store) connect(t *testing.T, user string) (c *clientv3.Client) {
 	t.Helper()
-	eventually(t, "connect to the store", func() (err error) {
+	waittest.Until(t, "connect to the store", func() (err error) {
 		select {
 		case <-s.exited:
 			t.Fatalf("the store has exited: %v", s.cmd.ProcessState)

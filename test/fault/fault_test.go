@@ -14,6 +14,7 @@ import (
 	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/etcd/client"
 	"github.com/xebec-io/xebec/internal/namespacetest"
+	"github.com/xebec-io/xebec/internal/waittest"
 	"github.com/xebec-io/xebec/test/program"
 )
 
@@ -50,7 +51,7 @@ func run(t *testing.T, xebec string, seed uint64) {
 	}
 	l := startLoad(t, seed, n, members)
 	defer l.stopWatch()
-	eventually(t, "the first write succeeds", func() bool { return l.newest() > 1 })
+	waittest.UntilTrue(t, "the first write succeeds", func() bool { return l.newest() > 1 })
 	tr := startTrouble(t, seed, members)
 	defer func() {
 		if t.Failed() {
@@ -63,7 +64,7 @@ func run(t *testing.T, xebec string, seed uint64) {
 	// Now every member must be able to write.
 	for i, m := range members {
 		c := client.New(l.client(m))
-		eventually(t, fmt.Sprintf("member %d writes", i), func() bool {
+		waittest.UntilTrue(t, fmt.Sprintf("member %d writes", i), func() bool {
 			key := fmt.Appendf(nil, "%slast%d", plain, i)
 			put := &kv.PutRequest{Key: key, Value: fmt.Append(nil, time.Since(tr.began))}
 			return l.do(&operation{client: -1 - i, write: &kv.TxnRequest{Then: []kv.Op{{Put: put}}}}, c) == nil
@@ -72,11 +73,11 @@ func run(t *testing.T, xebec string, seed uint64) {
 	l.stopWork()
 	l.working.Wait()
 	c := client.New(l.client(members...))
-	eventually(t, "all leases have ended", func() bool {
+	waittest.UntilTrue(t, "all leases have ended", func() bool {
 		o := &operation{client: -9, read: &kv.RangeRequest{Span: kv.Prefix([]byte(leased))}}
 		return l.do(o, c) == nil && len(o.range_.KVs) == 0
 	})
-	eventually(t, "the watchers have seen everything", func() bool { return l.reached(l.newest()) })
+	waittest.UntilTrue(t, "the watchers have seen everything", func() bool { return l.reached(l.newest()) })
 	l.stopWatch()
 	l.watches.Wait()
 
@@ -102,7 +103,7 @@ func equal(t *testing.T, l *load, members []*member) {
 	var hashes []string
 	for _, m := range members {
 		c := l.client(m)
-		eventually(t, "a member tells its hash", func() bool {
+		waittest.UntilTrue(t, "a member tells its hash", func() bool {
 			ctx, cancel := context.WithTimeout(t.Context(), operationTime)
 			defer cancel()
 			r, err := c.HashKV(ctx, m.host.url(clientPort), revision)
@@ -152,15 +153,5 @@ func report(t *testing.T, tr *trouble, members []*member, seed uint64) {
 	for i, m := range members {
 		log, _ := os.ReadFile(m.log)
 		t.Logf("the last words of member %d:\n%s", i, log[max(0, len(log)-4000):])
-	}
-}
-
-// eventually repeats f until it returns true.
-func eventually(t *testing.T, what string, f func() bool) {
-	t.Helper()
-	for end := time.Now().Add(patience); !f(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("still not true: %s", what)
-		}
 	}
 }

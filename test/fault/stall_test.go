@@ -11,6 +11,7 @@ import (
 
 	"github.com/xebec-io/xebec/internal/namespacetest"
 	"github.com/xebec-io/xebec/internal/wait"
+	"github.com/xebec-io/xebec/internal/waittest"
 	"github.com/xebec-io/xebec/test/program"
 )
 
@@ -45,7 +46,7 @@ func TestStallsElectNobody(t *testing.T) {
 		}
 		return r.Header.RaftTerm, nil
 	}
-	eventually(t, "the first write succeeds", func() bool { _, err := write(); return err == nil })
+	waittest.UntilTrue(t, "the first write succeeds", func() bool { _, err := write(); return err == nil })
 	first, err := write()
 	check(t, err)
 

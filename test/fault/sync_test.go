@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/xebec-io/xebec/internal/namespacetest"
+	"github.com/xebec-io/xebec/internal/waittest"
 	"github.com/xebec-io/xebec/test/program"
 )
 
@@ -36,7 +37,7 @@ func TestSyncedBeforeAcknowledged(t *testing.T) {
 	c := (&load{t: t, network: n}).client(m)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	eventually(t, "the member answers", func() bool { _, err := c.Get(ctx, "key"); return err == nil })
+	waittest.UntilTrue(t, "the member answers", func() bool { _, err := c.Get(ctx, "key"); return err == nil })
 	var group errgroup.Group
 	for w := range writers {
 		group.Go(func() error {
@@ -51,7 +52,7 @@ func TestSyncedBeforeAcknowledged(t *testing.T) {
 	}
 	check(t, group.Wait())
 	m.end(unix.SIGTERM)
-	eventually(t, "the trace has every answer", func() bool {
+	waittest.UntilTrue(t, "the trace has every answer", func() bool {
 		text, err := os.ReadFile(trace)
 		check(t, err)
 		answered, early := judgeTrace(string(text))

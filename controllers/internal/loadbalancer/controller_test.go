@@ -10,7 +10,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -24,7 +23,7 @@ import (
 	"github.com/xebec-io/xebec/controllers/reconcile"
 	"github.com/xebec-io/xebec/internal/addresspool"
 	"github.com/xebec-io/xebec/internal/informer"
-	"github.com/xebec-io/xebec/internal/wait"
+	"github.com/xebec-io/xebec/internal/waittest"
 )
 
 type fixture struct {
@@ -48,11 +47,6 @@ func (f *fixture) must(_ any, err error) {
 	if err != nil {
 		f.Fatal(err)
 	}
-}
-
-func (f *fixture) eventually(check func(context.Context) error) {
-	f.Helper()
-	f.must(nil, wait.Until(f.Context(), 2*time.Minute, check))
 }
 
 // build returns a controller whose caches follow the API until stop is called.
@@ -96,7 +90,7 @@ func (f *fixture) balancers() []corev1.Service {
 
 func (f *fixture) shows(want ...string) {
 	f.Helper()
-	f.eventually(func(context.Context) error {
+	waittest.Retry(f, func(context.Context) error {
 		var got []string
 		for _, s := range f.balancers() {
 			got = append(got, describe(&s))
@@ -110,7 +104,7 @@ func (f *fixture) shows(want ...string) {
 
 func (f *fixture) reports(want string) {
 	f.Helper()
-	f.eventually(func(context.Context) error {
+	waittest.Retry(f, func(context.Context) error {
 		for len(f.events.Events) > 0 {
 			if strings.Contains(<-f.events.Events, want) {
 				return nil
@@ -208,7 +202,7 @@ func TestNoAddressIsGivenTwice(t *testing.T) {
 		f.add(newService(fmt.Sprint("s", i), 80))
 	}
 	holders := map[string]string{}
-	f.eventually(func(context.Context) error {
+	waittest.Retry(f, func(context.Context) error {
 		for _, s := range f.balancers() {
 			for _, in := range s.Status.LoadBalancer.Ingress {
 				if earlier := holders[in.IP]; earlier != "" && earlier != s.Name {
@@ -225,7 +219,7 @@ func TestNoAddressIsGivenTwice(t *testing.T) {
 	for _, s := range f.balancers() {
 		f.must(nil, f.CoreV1().Services("default").Delete(t.Context(), s.Name, metav1.DeleteOptions{}))
 	}
-	f.eventually(func(ctx context.Context) error {
+	waittest.Retry(f, func(ctx context.Context) error {
 		list, err := f.NetworkingV1().IPAddresses().List(ctx, metav1.ListOptions{})
 		if err == nil && len(list.Items) > 0 {
 			err = fmt.Errorf("%d addresses are not released", len(list.Items))

@@ -1,6 +1,7 @@
 package persistent
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -11,6 +12,8 @@ import (
 	"google.golang.org/grpc/codes"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/xebec-io/xebec/internal/waittest"
 )
 
 const pendingCondition = `capacity: {storage: 1Gi}, conditions: [{type: FileSystemResizePending, status: "True"}]`
@@ -112,7 +115,7 @@ func TestMetricsHaveOneSeriesPerClaim(t *testing.T) {
 	f.must(errors.Join(f.up(f.newPod("a", "pv")), f.up(f.newPod("b", "pv"))))
 	registry := prometheus.NewPedanticRegistry()
 	registry.MustRegister(f.Collector())
-	f.eventually(func() error {
+	waittest.Retry(f, func(context.Context) error {
 		families, err := registry.Gather()
 		f.must(err)
 		for _, family := range families {

@@ -29,7 +29,6 @@ import (
 	"github.com/xebec-io/xebec/internal/namespacetest"
 	"github.com/xebec-io/xebec/internal/pki"
 	"github.com/xebec-io/xebec/internal/token"
-	"github.com/xebec-io/xebec/internal/wait"
 	"github.com/xebec-io/xebec/kubelet/internal/csi"
 )
 
@@ -127,11 +126,6 @@ func (f *fixture) called(want string) {
 	if got := f.driver.Calls(); got != want {
 		f.Fatalf("the driver got the calls %q, want %q", got, want)
 	}
-}
-
-func (f *fixture) eventually(check func() error) {
-	f.Helper()
-	f.must(wait.Until(f.Context(), time.Minute, func(context.Context) error { return check() }))
 }
 
 func parse[T any](f *fixture, format string, args ...any) *T {

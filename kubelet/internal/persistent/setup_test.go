@@ -21,6 +21,7 @@ import (
 
 	"github.com/xebec-io/xebec/internal/csitest"
 	"github.com/xebec-io/xebec/internal/mount"
+	"github.com/xebec-io/xebec/internal/waittest"
 )
 
 func TestStagedOncePublishedPerPod(t *testing.T) {
@@ -203,7 +204,7 @@ func TestHungVolumeDelaysNoOther(t *testing.T) {
 	go func() { removed <- f.down(late) }()
 
 	f.must(f.up(good))
-	f.eventually(func() error {
+	waittest.Retry(f, func(context.Context) error {
 		if u := f.Usage(t.Context()); len(u) != 1 || *u["good"][0].UsedBytes != 400 || u["good"][0].PVCRef.Name != "good" {
 			return fmt.Errorf("usage: %v", u)
 		}
@@ -258,7 +259,7 @@ func TestAttachment(t *testing.T) {
 	}
 	// waits checks why the setup has not gone on when it is interrupted.
 	waits := func(reason string) {
-		f.eventually(func() error {
+		waittest.Retry(f, func(context.Context) error {
 			ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 			defer cancel()
 			if err := f.SetUp(ctx, pod, func(error) {}); err == nil || !strings.Contains(err.Error(), reason) {

@@ -1,7 +1,6 @@
 package hosttest
 
 import (
-	"context"
 	"fmt"
 	"net/netip"
 	"os"
@@ -10,17 +9,16 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/xebec-io/xebec/internal/cgroup"
 	"github.com/xebec-io/xebec/internal/machine"
 	"github.com/xebec-io/xebec/internal/namespacetest"
-	"github.com/xebec-io/xebec/internal/wait"
+	"github.com/xebec-io/xebec/internal/waittest"
 	"github.com/xebec-io/xebec/test/program"
 )
 
 // Limit is what a step may take on a busy machine.
-const Limit = 4 * time.Minute
+const Limit = waittest.Limit
 
 // Site is a network with hosts on it and no route out. The test's own process can reach them.
 type Site struct {
@@ -97,9 +95,7 @@ func (s *Site) Must(err error) {
 // Eventually waits until check succeeds.
 func (s *Site) Eventually(what string, check func() error) {
 	s.Helper()
-	if err := wait.Until(context.Background(), Limit, func(context.Context) error { return check() }); err != nil {
-		s.Fatalf("%s: %v", what, err)
-	}
+	waittest.Until(s, what, check)
 }
 
 // AddHost boots a host with s.Xebec mounted at /usr/local/bin/xebec, where it cannot be replaced.

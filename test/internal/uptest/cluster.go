@@ -12,7 +12,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/vishvananda/netlink"
 	"k8s.io/client-go/kubernetes"
@@ -21,12 +20,13 @@ import (
 	"github.com/xebec-io/xebec/internal/machine"
 	"github.com/xebec-io/xebec/internal/namespacetest"
 	"github.com/xebec-io/xebec/internal/release"
+	"github.com/xebec-io/xebec/internal/waittest"
 	"github.com/xebec-io/xebec/test/internal/releasetest"
 	"github.com/xebec-io/xebec/test/program"
 )
 
 // Limit is what a step may take on a machine that is busy with something else.
-const Limit = 4 * time.Minute
+const Limit = waittest.Limit
 
 // Cluster is one of `xebec up`. Its methods fail the test on errors.
 type Cluster struct {
@@ -190,13 +190,7 @@ func (c *Cluster) Kubectl(args ...string) string {
 // Eventually waits until ok returns nil.
 func (c *Cluster) Eventually(what string, ok func() error) {
 	c.Helper()
-	var err error
-	for end := time.Now().Add(Limit); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
-		if err = ok(); err == nil {
-			return
-		}
-	}
-	c.Fatalf("%s: %v", what, err)
+	waittest.Until(c.TB, what, ok)
 }
 
 // ShowLogs logs the end of each machine's log.

@@ -29,7 +29,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/apitest"
 	"github.com/xebec-io/xebec/internal/dualstack"
 	"github.com/xebec-io/xebec/internal/namespacetest"
-	"github.com/xebec-io/xebec/internal/wait"
+	"github.com/xebec-io/xebec/internal/waittest"
 )
 
 // dirVariable makes the test binary run the links of a node, because all goroutines of Run must be in
@@ -113,14 +113,9 @@ func newSite(t *testing.T, n int, router *namespacetest.Network, subnet string) 
 	return s
 }
 
-func (s *site) eventually(ok func(context.Context) error) {
-	s.t.Helper()
-	s.must(wait.Until(s.t.Context(), 2*time.Minute, ok))
-}
-
 func (s *site) awaitReport(ok func(record.Report) bool) (r record.Report) {
 	s.t.Helper()
-	s.eventually(func(ctx context.Context) error {
+	waittest.Retry(s.t, func(ctx context.Context) error {
 		lease, err := s.CoordinationV1().Leases(record.Namespace).Get(ctx, "node-1", metav1.GetOptions{})
 		if err != nil {
 			return err
@@ -195,7 +190,7 @@ func TestLinkThroughNAT(t *testing.T) {
 	}
 	arrives := func(from *namespacetest.Network, to, want string) {
 		t.Helper()
-		public.eventually(func(context.Context) error {
+		waittest.Retry(public.t, func(context.Context) error {
 			if got, err := source(from, "", to, 5*time.Second); err != nil || got != want {
 				return fmt.Errorf("a connection to %s arrives from %q, want %s: %v", to, got, want, err)
 			}

@@ -10,7 +10,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -25,7 +24,7 @@ import (
 	"github.com/xebec-io/xebec/addons/federation/internal/mcs/record"
 	"github.com/xebec-io/xebec/apiserver/apitest"
 	"github.com/xebec-io/xebec/internal/federationapi"
-	"github.com/xebec-io/xebec/internal/wait"
+	"github.com/xebec-io/xebec/internal/waittest"
 )
 
 const (
@@ -54,14 +53,9 @@ func startCluster(t *testing.T, namespace string, crds ...string) cluster {
 // post waits until the path is served.
 func (c cluster) post(path, yaml string) {
 	c.t.Helper()
-	c.eventually(func(ctx context.Context) error {
+	waittest.Retry(c.t, func(ctx context.Context) error {
 		return c.Discovery().RESTClient().Post().AbsPath(path).SetHeader("Content-Type", "application/yaml").Body([]byte(yaml)).Do(ctx).Error()
 	})
-}
-
-func (c cluster) eventually(ok func(context.Context) error) {
-	c.t.Helper()
-	c.must(wait.Until(c.t.Context(), 2*time.Minute, ok))
 }
 
 func (c cluster) must(err error) {
@@ -113,7 +107,7 @@ func (hub cluster) join(name string, n int) *member {
 		name:    name, key: key.PublicKey().String(), n: n, hub: hub,
 	}
 	m.mcs = mcsclient.NewForConfigOrDie(unlimited(m.Rest))
-	m.eventually(func(ctx context.Context) error {
+	waittest.Retry(m.t, func(ctx context.Context) error {
 		_, err := m.mcs.ServiceImports("").List(ctx, metav1.ListOptions{})
 		return err
 	})
@@ -183,7 +177,7 @@ func (m *member) setReady(ready bool) {
 // sends waits until the import of web has an address, and the proxy's routes for it are as wanted.
 func (m *member) sends(want string) {
 	m.t.Helper()
-	m.eventually(func(ctx context.Context) error {
+	waittest.Retry(m.t, func(ctx context.Context) error {
 		i, err := m.mcs.ServiceImports("default").Get(ctx, "web", metav1.GetOptions{})
 		if err != nil {
 			return err
@@ -210,7 +204,7 @@ func (m *member) importedSlices() (list []*discoveryv1.EndpointSlice) {
 
 func (m *member) importsNothing() {
 	m.t.Helper()
-	m.eventually(func(ctx context.Context) error {
+	waittest.Retry(m.t, func(ctx context.Context) error {
 		_, noImport := m.mcs.ServiceImports("default").Get(ctx, "web", metav1.GetOptions{})
 		_, noService := m.CoreV1().Services("default").Get(ctx, derivedName("web"), metav1.GetOptions{})
 		if left := m.importedSlices(); !apierrors.IsNotFound(noImport) || !apierrors.IsNotFound(noService) || len(left) > 0 {
@@ -223,7 +217,7 @@ func (m *member) importsNothing() {
 // shows waits until the export or the import of web has a condition with a reason.
 func (m *member) shows(kind, reason string) {
 	m.t.Helper()
-	m.eventually(func(ctx context.Context) error {
+	waittest.Retry(m.t, func(ctx context.Context) error {
 		var all []metav1.Condition
 		if e, err := m.mcs.ServiceExports("default").Get(ctx, "web", metav1.GetOptions{}); err == nil {
 			all = e.Status.Conditions
@@ -241,7 +235,7 @@ func (m *member) shows(kind, reason string) {
 // knows waits until the member's copy of a record exists and passes a check.
 func (m *member) knows(id record.ID, ok func(*record.Record) bool) {
 	m.t.Helper()
-	m.eventually(func(ctx context.Context) error {
+	waittest.Retry(m.t, func(ctx context.Context) error {
 		c, err := m.CoreV1().ConfigMaps(record.Namespace).Get(ctx, id.String(), metav1.GetOptions{})
 		if err != nil {
 			return err

@@ -16,6 +16,7 @@ import (
 	"github.com/xebec-io/xebec/addons/federation/internal/mcs/record"
 	"github.com/xebec-io/xebec/internal/dualstack"
 	"github.com/xebec-io/xebec/internal/federationapi"
+	"github.com/xebec-io/xebec/internal/waittest"
 )
 
 const toA, toB = "http>10.1.0.5:8080", "http>10.2.0.5:8080"
@@ -82,7 +83,7 @@ func TestWithoutTheHub(t *testing.T) {
 	empty := startCluster(t, federationapi.MemberNamespace("a"))
 	a.stop()
 	a.start(empty.Rest)
-	empty.eventually(func(ctx context.Context) error {
+	waittest.Retry(empty.t, func(ctx context.Context) error {
 		_, err := empty.CoreV1().ConfigMaps(federationapi.MemberNamespace("a")).Get(ctx, "export.a.default.web", metav1.GetOptions{})
 		return err
 	})
@@ -94,7 +95,7 @@ func TestWithoutTheHub(t *testing.T) {
 	a.start(hub.Rest)
 	hub.must(hub.Discovery().RESTClient().Delete().AbsPath(profiles, "b").Do(t.Context()).Error())
 	a.sends("")
-	a.eventually(func(ctx context.Context) error {
+	waittest.Retry(a.t, func(ctx context.Context) error {
 		if _, err := a.CoreV1().ConfigMaps(record.Namespace).Get(ctx, "export.b", metav1.GetOptions{}); !apierrors.IsNotFound(err) {
 			return errors.Join(errors.New("b is still known"), err)
 		}
@@ -114,7 +115,7 @@ func TestAMemberAnnouncesOnlyWhatIsItsOwn(t *testing.T) {
 	forge := func(id record.ID, r *record.Record) {
 		r.Revision = future
 		api := hub.CoreV1().ConfigMaps(federationapi.MemberNamespace("c"))
-		hub.eventually(func(ctx context.Context) error {
+		waittest.Retry(hub.t, func(ctx context.Context) error {
 			_ = api.Delete(ctx, id.String(), metav1.DeleteOptions{}) // It may not exist.
 			_, err := api.Create(ctx, r.Encode(federationapi.MemberNamespace("c"), id), metav1.CreateOptions{})
 			return err
@@ -152,7 +153,7 @@ func TestAnImportWaitsForItsNamespaceAndFollowsTheType(t *testing.T) {
 	a.post("/api/v1/namespaces", "metadata: {name: shop}")
 	has := func(kind mcs.ServiceImportType, addresses, ports int) {
 		t.Helper()
-		a.eventually(func(ctx context.Context) error {
+		waittest.Retry(a.t, func(ctx context.Context) error {
 			i, err := a.mcs.ServiceImports("shop").Get(ctx, "db", metav1.GetOptions{})
 			if err == nil && (i.Spec.Type != kind || len(i.Spec.IPs) != addresses || len(i.Spec.Ports) != ports) {
 				return errors.New(i.Name + " has not changed")

@@ -25,7 +25,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/apitest"
 	"github.com/xebec-io/xebec/internal/pki"
 	"github.com/xebec-io/xebec/internal/relayapi"
-	"github.com/xebec-io/xebec/internal/wait"
+	"github.com/xebec-io/xebec/internal/waittest"
 )
 
 func must[T any](v T, err error) T {
@@ -81,18 +81,11 @@ func TestAMemberCannotSpeakForTheHub(t *testing.T) {
 	}
 }
 
-func eventually(t *testing.T, ok func(context.Context) error) {
-	t.Helper()
-	if err := wait.Until(t.Context(), 2*time.Minute, ok); err != nil {
-		t.Fatal(err)
-	}
-}
-
 // post takes pairs of a path and an object.
 func post(t *testing.T, api *apitest.Server, pairs ...string) {
 	t.Helper()
 	for i := 0; i < len(pairs); i += 2 {
-		eventually(t, func(ctx context.Context) error {
+		waittest.Retry(t, func(ctx context.Context) error {
 			return api.Discovery().RESTClient().Post().AbsPath(pairs[i]).SetHeader("Content-Type", "application/yaml").Body([]byte(pairs[i+1])).Do(ctx).Error()
 		})
 	}
@@ -157,7 +150,7 @@ func TestReadAMember(t *testing.T) {
 		return err
 	}
 	stopAgent := startAgent()
-	eventually(t, readable)
+	waittest.Retry(t, readable)
 	members := must(relayapi.Members(t.Context(), kubernetes.NewForConfigOrDie(as("ann")).Discovery().RESTClient()))
 	if len(members) != 1 || members[0].Name != "east" || !members[0].Readable {
 		t.Errorf("members: %+v", members)
@@ -184,17 +177,17 @@ func TestReadAMember(t *testing.T) {
 	}
 
 	stopAgent()
-	eventually(t, func(ctx context.Context) error {
+	waittest.Retry(t, func(ctx context.Context) error {
 		if err := readable(ctx); err == nil || !strings.Contains(err.Error(), "east is not connected") {
 			return fmt.Errorf("without the agent: %v", err)
 		}
 		return nil
 	})
 	startAgent()
-	eventually(t, readable)
+	waittest.Retry(t, readable)
 
 	must(0, hub.CoreV1().Namespaces().Delete(t.Context(), "xebec-member-east", metav1.DeleteOptions{}))
-	eventually(t, func(ctx context.Context) error {
+	waittest.Retry(t, func(ctx context.Context) error {
 		if err := readable(ctx); !apierrors.IsServiceUnavailable(err) {
 			return fmt.Errorf("a member that was removed: %v", err)
 		}

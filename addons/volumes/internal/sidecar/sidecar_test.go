@@ -12,7 +12,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
@@ -26,7 +25,7 @@ import (
 	"github.com/xebec-io/xebec/addons/volumes/internal/driver"
 	"github.com/xebec-io/xebec/addons/volumes/internal/pool"
 	"github.com/xebec-io/xebec/apiserver/apitest"
-	"github.com/xebec-io/xebec/internal/wait"
+	"github.com/xebec-io/xebec/internal/waittest"
 )
 
 // cluster is an API server without controllers. The tests play the binder and the scheduler.
@@ -52,11 +51,6 @@ func (c *cluster) must(err error) {
 	if err != nil {
 		c.Fatal(err)
 	}
-}
-
-func (c *cluster) await(check func(context.Context) error) {
-	c.Helper()
-	c.must(wait.Until(c.Context(), time.Minute, check))
 }
 
 // node is a driver with a sidecar that can be restarted.
@@ -126,7 +120,7 @@ func (n *node) failVolumeCreation(effective bool) {
 
 func (n *node) awaitPool(volumes, intents int) {
 	n.Helper()
-	n.await(func(context.Context) error {
+	waittest.Retry(n, func(context.Context) error {
 		v, err := pool.List(n.pool.Dir(), pool.Volumes)
 		i, _ := os.ReadDir(n.config.Dir)
 		if len(v) != volumes || len(i) != intents {
@@ -157,7 +151,7 @@ func (c *cluster) claim(name, class, node, size string, change ...func(*corev1.P
 
 func (c *cluster) awaitClaim(name string, want func(*corev1.PersistentVolumeClaim) bool) {
 	c.Helper()
-	c.await(func(ctx context.Context) error {
+	waittest.Retry(c, func(ctx context.Context) error {
 		claim, err := c.api.CoreV1().PersistentVolumeClaims("default").Get(ctx, name, metav1.GetOptions{})
 		if err == nil && !want(claim) {
 			return fmt.Errorf("the claim is %+v", claim)
@@ -185,7 +179,7 @@ func (c *cluster) deleteClaim(name string) {
 
 func (c *cluster) awaitVolume(claim *corev1.PersistentVolumeClaim) (pv *corev1.PersistentVolume) {
 	c.Helper()
-	c.await(func(ctx context.Context) (err error) {
+	waittest.Retry(c, func(ctx context.Context) (err error) {
 		pv, err = c.api.CoreV1().PersistentVolumes().Get(ctx, volumeName(claim.UID), metav1.GetOptions{})
 		return err
 	})
@@ -202,7 +196,7 @@ func (c *cluster) bind(claim *corev1.PersistentVolumeClaim) {
 
 func (c *cluster) awaitWarning(text string) {
 	c.Helper()
-	c.await(func(ctx context.Context) error {
+	waittest.Retry(c, func(ctx context.Context) error {
 		events, err := c.api.CoreV1().Events("").List(ctx, metav1.ListOptions{})
 		if err == nil && !slices.ContainsFunc(events.Items, func(e corev1.Event) bool { return e.Type == "Warning" && strings.Contains(e.Message, text) }) {
 			return fmt.Errorf("no warning with %q among %v", text, events.Items)
@@ -240,7 +234,7 @@ func TestProvisionExpandAndDelete(t *testing.T) {
 	pv.Status.Phase = corev1.VolumeReleased
 	_, err = volumes.UpdateStatus(t.Context(), pv, metav1.UpdateOptions{})
 	c.must(err)
-	c.await(func(ctx context.Context) error {
+	waittest.Retry(c, func(ctx context.Context) error {
 		if _, err := volumes.Get(ctx, pv.Name, metav1.GetOptions{}); !apierrors.IsNotFound(err) {
 			return fmt.Errorf("the volume is still there: %v", err)
 		}
@@ -317,7 +311,7 @@ func TestCapacityFollowsClasses(t *testing.T) {
 	c.addNode("a")
 	awaitClasses := func(want ...string) {
 		t.Helper()
-		c.await(func(ctx context.Context) error {
+		waittest.Retry(c, func(ctx context.Context) error {
 			list, err := c.api.StorageV1().CSIStorageCapacities("kube-system").List(ctx, metav1.ListOptions{})
 			if err != nil {
 				return err
