@@ -60,15 +60,15 @@ test: build bin/testrun
 # The build tags of tests.
 TAGS = compat,conformance,csi,differential,guest,kubectl,scheduler
 
-check: ## format, vet, staticcheck, import floors, compatibility with the releases, and that generated files are fresh (Node.js)
+check: ## format, vet, staticcheck, import floors, the manual, compatibility with the releases, and that generated files are fresh (Node.js)
 check: $(WEB)/node_modules
 	cd $(WEB) && npm run --silent check
 	@unformatted=$$(gofmt -l $$(find . -name '*.go')); test -z "$$unformatted" || { echo "gofmt wants to change:"; echo "$$unformatted"; exit 1; }
 	$(GO) vet -tags $(TAGS) ./...
 	$(GO) tool staticcheck -tags $(TAGS) ./...
-	$(GO) test ./internal/floors
+	$(GO) test ./internal/floors ./test/manual
 	$(GO) test -tags compat -count=1 -timeout 1h -run TestSource ./test/compat
-	$(GO) test -run TestReleasedCommands ./cmd/xebec
+	$(GO) test -run 'TestReleasedCommands|TestCommandsOfManual' ./cmd/xebec
 	@before=$$(git diff | sha256sum); $(GO) generate ./... && test "$$before" = "$$(git diff | sha256sum)" || { echo "make generate changed files: commit them"; exit 1; }
 
 COVER = -covermode=atomic -coverpkg=./...
@@ -95,8 +95,8 @@ suites: ## list the other targets: test-NAME, upstream-NAME and bench-NAME
 generate: ## files that are made from others: the dashboard's bundle, the references in docs (Node.js)
 generate: dashboard
 	$(GO) generate ./...
-	$(GO) test ./cmd/xebec -run TestCommandReference -rewrite-reference
-	$(GO) test ./test/compat -tags compat -timeout 1h -run TestSource/reference -rewrite-reference
+	$(GO) test ./cmd/xebec -run TestCommandReference -rewrite-docs
+	$(GO) test ./test/compat -tags compat -timeout 1h -run TestSource/reference -rewrite-docs
 
 # The dashboard's bundle is committed, so building needs no Node.js.
 dashboard: $(WEB)/node_modules

@@ -91,6 +91,7 @@ require (
 	github.com/godbus/dbus/v5 v5.2.2
 	github.com/kubernetes-csi/external-snapshotter/client/v8 v8.7.0
 	github.com/prometheus/prometheus v0.314.0
+	github.com/yuin/goldmark v1.8.8
 	go.etcd.io/etcd/pkg/v3 v3.7.3
 	golang.zx2c4.com/wireguard v0.0.0-20261024220952-b3bc704ef0ee
 	golang.zx2c4.com/wireguard/wgctrl v0.0.0-20241231184526-a9ab2273dd10

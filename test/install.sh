@@ -8,7 +8,7 @@ set -euo pipefail
 # Each entry is a program or a pattern of paths, and the packages that provide it.
 needs=(
 	"ip iproute2" "nft nftables" "iptables iptables" "pgrep procps" "strace strace" "mkfs.ext4 e2fsprogs"
-	"/usr/sbin/sshd openssh-server" "ssh openssh-client" "sudo sudo"
+	"/usr/sbin/sshd openssh-server" "ssh openssh-client" "sudo sudo" "curl curl"
 	"/usr/lib/postgresql/*/bin/pgbench postgresql"
 	"/usr/include/seccomp.h libseccomp-dev" "pkg-config pkg-config"
 	"${CHROMIUM:-chromium} chromium fonts-dejavu-core" "npm nodejs npm"
@@ -19,7 +19,7 @@ qualify)
 	needs+=(
 		"mmdebstrap mmdebstrap" "systemctl systemd" "qemu-system-x86_64 qemu-system-x86" "qemu-img qemu-utils"
 		"${PROMETHEUS:-prometheus} prometheus" "prometheus-alertmanager prometheus-alertmanager"
-		"socat socat" "nc netcat-openbsd" "nslookup bind9-dnsutils" "curl curl" "jq jq" "openssl openssl"
+		"socat socat" "nc netcat-openbsd" "nslookup bind9-dnsutils" "jq jq" "openssl openssl"
 	)
 	;;
 *) echo "usage: $0 ci|qualify" >&2 && exit 2 ;;

@@ -2,18 +2,15 @@ package main
 
 import (
 	"cmp"
-	"flag"
 	"fmt"
-	"os"
+	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/spf13/cobra"
+
+	"github.com/xebec-io/xebec/internal/manualtest"
 )
-
-const referenceFile = "../../docs/reference/commands.md"
-
-var rewriteReference = flag.Bool("rewrite-reference", false, "rewrite "+referenceFile)
 
 // TestCommandReference checks that each command has an example, and that docs/reference/commands.md is the
 // help of all commands.
@@ -40,14 +37,27 @@ func TestCommandReference(t *testing.T) {
 		}
 	}
 	walk(rootCommand())
-	want := "<!-- Generated from the commands' help by `make generate`. DO NOT EDIT. -->\n\n# Commands\n\n" +
-		"| command | purpose |\n| --- | --- |\n" + index.String() + sections.String()
-	if *rewriteReference {
-		if err := os.WriteFile(referenceFile, []byte(want), 0o644); err != nil {
-			t.Fatal(err)
+	manualtest.Generated(t, "docs/reference/commands.md", "commands", "| command | purpose |\n| --- | --- |\n"+index.String()+sections.String())
+}
+
+// The commands that the manual shows exist, and have the flags that it gives them.
+func TestCommandsOfManual(t *testing.T) {
+	root, subcommand, flag := rootCommand(), regexp.MustCompile(`^[a-z][a-z-]*$`), regexp.MustCompile(`^--([a-z0-9-]+)`)
+	for _, page := range manualtest.Pages(t) {
+		for _, call := range page.Calls("xebec") {
+			c, rest, _ := root.Find(call) // The first of the rest shows an unknown command.
+			if c.Name() == "kubectl" {
+				continue
+			}
+			if len(rest) > 0 && c.HasSubCommands() && subcommand.MatchString(rest[0]) {
+				t.Errorf("%s: there is no command %s %s", page.Path, c.CommandPath(), rest[0])
+			}
+			c.InitDefaultHelpFlag()
+			for _, argument := range rest {
+				if name := flag.FindStringSubmatch(argument); name != nil && c.Flag(name[1]) == nil {
+					t.Errorf("%s: %s has no flag %s", page.Path, c.CommandPath(), name[0])
+				}
+			}
 		}
-	}
-	if got, err := os.ReadFile(referenceFile); string(got) != want {
-		t.Errorf("%s is out of date (%v): run make generate", referenceFile, err)
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"net"
 	"os"
 	"os/exec"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -15,6 +14,7 @@ import (
 
 	"github.com/xebec-io/xebec/bootstrap"
 	"github.com/xebec-io/xebec/internal/machine"
+	"github.com/xebec-io/xebec/internal/manualtest"
 	"github.com/xebec-io/xebec/internal/namespacetest"
 	"github.com/xebec-io/xebec/test/program"
 )
@@ -28,10 +28,6 @@ func TestWalkThrough(t *testing.T) {
 		t.Skip("run `make test-federation`")
 	}
 	namespacetest.Need(t)
-	manual, err := os.ReadFile("../../docs/use/federation.md")
-	if err != nil {
-		t.Fatal(err)
-	}
 	dir, err := os.MkdirTemp("", "xebec") // sockets have short names
 	if err != nil {
 		t.Fatal(err)
@@ -48,11 +44,7 @@ func TestWalkThrough(t *testing.T) {
 		}
 		os.RemoveAll(dir)
 	})
-	var script string
-	for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllSubmatch(manual, -1) {
-		script += string(block[1])
-	}
-	functions := fmt.Sprintf(`set -e
+	functions := fmt.Sprintf(`
 xebec() {
 	verb=$1; shift
 	case $verb in
@@ -62,26 +54,24 @@ xebec() {
 }
 kubectl() { timeout 240 %[1]q kubectl --kubeconfig $KUBECONFIG "$@"; }
 `, xebec, dir, id, byte(id), strings.Join(bootstrap.AddonNames(), ","))
-	script = strings.NewReplacer(
+	steps := manualtest.Steps(t, "docs/use/federation.md",
 		"/var/lib/edge", dir+"/edge", "10.213.1.0/24", fmt.Sprintf("10.219.%d.0/24", byte(id)),
 		"--name edge", fmt.Sprint("--name xg", id), "--context edge", fmt.Sprint("--context xg", id), "use-context xebec", fmt.Sprint("use-context xf", id),
-	).Replace(script)
-	run := func(commands string) string {
-		cmd := exec.Command("sh", "-c", functions+commands)
-		cmd.Env = append(os.Environ(), "KUBECONFIG="+dir+"/kubeconfig", "NO_PROXY=*")
-		out, err := cmd.CombinedOutput()
+	)
+	shell := manualtest.Shell{Env: []string{"KUBECONFIG=" + dir + "/kubeconfig", "NO_PROXY=*"}, Prelude: functions}
+	run := func(steps ...manualtest.Step) string {
+		out, err := shell.Run(t.Context(), steps...)
 		if t.Logf("%s", out); err != nil {
 			t.Fatal(err)
 		}
-		return string(out)
+		return out
 	}
-	federate := strings.Index(script, "xebec federation init")
-	run(script[:federate])
+	run(steps[0])
 	// An isolated cluster has no default route, so its node gets one to the hub's address alone.
 	if err := addRoute(dir+"/edge/node-1", net.IPv4(10, 218, byte(id), 1), net.IPv4(10, 219, byte(id), 1)); err != nil {
 		t.Fatal(err)
 	}
-	out := run(script[federate:])
+	out := run(steps[1:]...)
 	if err := matches(out, `(?s)web +4/4.*web-hub +1/1.*web +3/3.*edge +Disconnected`); err != nil {
 		t.Error("the output is not what the manual says")
 	}

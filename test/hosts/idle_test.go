@@ -9,15 +9,15 @@ import (
 )
 
 // BenchmarkIdleHost measures everything that `xebec init` leaves running. The host is the master,
-// the node, containerd and the two supervisors that stand in for systemd. The DNS pod, with its
-// shim and its pause container, is reported beside it.
+// the node, containerd and the two supervisors that stand in for systemd. The pods of the default
+// add-ons, with their shims and pause containers, are reported beside it.
 func BenchmarkIdleHost(b *testing.B) {
 	const settle, window, ticksPerSecond = 30 * time.Second, time.Minute, 100
 	h := hosttest.NewSite(b).AddHost()
 	h.Run("xebec init")
 	parts := map[string]string{ // command lines
 		"host": `^[^ ]*/(xebec (supervise|server|node)|containerd) `,
-		"dns":  `^[^ ]*/(xebec dns|containerd-shim|pause)`,
+		"pods": `^(/?xebec |[^ ]*/(containerd-shim|pause))`,
 	}
 	sum := func(part, script string) (total float64) {
 		out := h.Run(`for p in $(pgrep -f '` + parts[part] + `'); do ` + script + `; done | awk '{s += $1} END {print s}'`)
@@ -28,7 +28,7 @@ func BenchmarkIdleHost(b *testing.B) {
 	ticks := func(part string) float64 { return sum(part, `awk '{print $14 + $15 + $16 + $17}' /proc/$p/stat`) }
 	time.Sleep(settle)
 	for b.Loop() {
-		before := map[string]float64{"host": ticks("host"), "dns": ticks("dns")}
+		before := map[string]float64{"host": ticks("host"), "pods": ticks("pods")}
 		time.Sleep(window)
 		for part := range parts {
 			b.ReportMetric(100*(ticks(part)-before[part])/ticksPerSecond/window.Seconds(), part+"-%core")

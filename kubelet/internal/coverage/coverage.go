@@ -3,7 +3,7 @@
 //
 // The table in table.go lists every field. A test walks the Go types, so a field that a new
 // Kubernetes version adds cannot be ignored unnoticed. [Check] finds the refused fields in a pod.
-// The table in docs/use/pods.md is generated from the same rows.
+// The table in docs/reference/fields.md is generated from the same rows.
 package coverage
 
 //go:generate go test -run TestDocs -rewrite-docs

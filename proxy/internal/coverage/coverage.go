@@ -1,7 +1,8 @@
 // Package coverage records what acts on each field of a Service and of its EndpointSlices.
 //
 // A test walks the Go types, so a field that a new Kubernetes version adds cannot be ignored
-// unnoticed. The table in docs/use/services.md is generated from the same rows. No field is refused.
+// unnoticed. The table in docs/reference/fields.md is generated from the same rows.
+// No field is refused.
 package coverage
 
 //go:generate go test -run TestDocs -rewrite-docs
