@@ -23,6 +23,7 @@ func addonPhases(disabled []string, connect func() (*rest.Config, error), c phas
 	return []phase.Phase{installPhase("start the add-ons", enabled, connect, c, nodes)}
 }
 
+// installPhase installs the given add-ons.
 func installPhase(name string, addons []addon.Addon, connect func() (*rest.Config, error), c phase.Cluster, nodes int) phase.Phase {
 	return phase.Phase{Name: name, Run: func(ctx context.Context) error {
 		config, err := connect()

@@ -20,6 +20,7 @@ import (
 	"github.com/xebec-io/xebec/internal/pki"
 )
 
+// contextName is the current context in the admin.conf of a real master.
 const contextName = "xebec"
 
 // writeAdminConfig writes the admin.conf of a real master. Its further contexts lead to the other

@@ -1,11 +1,3 @@
-// Package bootstrap makes clusters and takes them away again.
-//
-// [Init] and [Join] set up the host that they run on, [Remove] takes a host out of its cluster, and
-// [Reset] cleans it. [Up] and [Down] do the same for a whole cluster on this machine, whose hosts are
-// namespaces on a bridge. All of them are lists of the same phases (internal/phase), which can be
-// interrupted anywhere and run again.
-//
-// What a master and a node consist of is in the packages bootstrap/master and bootstrap/node.
 package bootstrap
 
 import (
@@ -79,21 +71,23 @@ func Defaults() Config {
 	return Config{Name: "xebec", Dir: "/var/lib/xebec", Masters: 3, Nodes: 2, Subnet: netip.MustParsePrefix("10.213.0.0/24"), Example: true}
 }
 
-// The default IPv4 ranges of pods and Services of [Up]. They are used only between machines.
-var (
-	PodRange     = netip.MustParsePrefix("10.244.0.0/16")
-	ServiceRange = netip.MustParsePrefix("10.96.0.0/16")
-)
+// upPodRange and ipv4ServiceRange are default ranges. They are pointers because programs may assign to
+// the variables that package bootstrap exports for them.
+var upPodRange, ipv4ServiceRange = new(netip.MustParsePrefix("10.244.0.0/16")), new(netip.MustParsePrefix("10.96.0.0/16"))
 
 // ClusterToken distinguishes the masters' store from other clusters at the same addresses.
 const ClusterToken = "xebec"
 
-const (
-	maxMasters    = 7
-	maxNodes      = 100
-	configFile    = "cluster.json"
-	clusterDomain = "cluster.local"
-)
+// maxMasters is the largest number of voters.
+const maxMasters = 7
+
+const maxNodes = 100
+
+// configFile holds the Config, in the cluster's directory.
+const configFile = "cluster.json"
+
+// clusterDomain is the cluster's DNS domain unless the user chooses another.
+const clusterDomain = "cluster.local"
 
 // validName leaves room for a digit in the name of a link.
 var validName = regexp.MustCompile(`^[a-z][a-z0-9-]{0,11}$`)

@@ -137,3 +137,6 @@ func stop(hosts []sandbox) error {
 	wg.Wait()
 	return errors.Join(errs...)
 }
+
+// stopped reports whether none of the cluster's machines runs.
+func stopped(c Config) bool { return len(c.running()) == 0 }

@@ -88,6 +88,7 @@ func (s *sweep) directory(dir *os.File, relative string, owned bool) error {
 	return errors.Join(errs...)
 }
 
+// matchesAny reports whether a path matches one of the glob patterns.
 func matchesAny(patterns []string, name string) bool {
 	return slices.ContainsFunc(patterns, func(pattern string) bool {
 		ok, _ := path.Match(pattern, name) // the patterns are well-formed

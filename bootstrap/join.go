@@ -192,7 +192,7 @@ func (s *setup) printTolerance(ctx context.Context) error {
 			return err
 		}
 		masters = list
-		if q := quorumOf(masters); q.Alive == q.Voters && q.Voters < maxMasters && (len(q.standbys) > 1 || len(q.standbys) == 1 && q.Voters%2 == 0) {
+		if quorumOf(masters).PromotionDue() {
 			return errors.New("a promotion is due")
 		}
 		return nil

@@ -41,7 +41,7 @@ func (c Config) families() []dualstack.Family {
 
 func (c Config) ranges() (pods, services dualstack.Ranges) {
 	for i, f := range c.families() {
-		pods[i] = cmp.Or(c.PodRanges.Of(f), dualstack.Ranges{PodRange, ipv6PodRange}.Of(f))
+		pods[i] = cmp.Or(c.PodRanges.Of(f), dualstack.Ranges{*upPodRange, ipv6PodRange}.Of(f))
 		services[i] = cmp.Or(c.ServiceRanges.Of(f), defaultServiceRanges().Of(f))
 	}
 	return pods, services

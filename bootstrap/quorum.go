@@ -14,6 +14,7 @@ type quorum struct {
 	standbys []string // learners that respond
 }
 
+// quorumOf counts the votes in the masters' reports.
 func quorumOf(masters []clusterapi.Master) quorum {
 	var q quorum
 	for _, m := range masters {
@@ -24,6 +25,11 @@ func quorumOf(masters []clusterapi.Master) quorum {
 		}
 	}
 	return q
+}
+
+// PromotionDue reports whether the autopilot is going to give a standby its vote.
+func (q quorum) PromotionDue() bool {
+	return q.Alive == q.Voters && q.Voters < maxMasters && (len(q.standbys) > 1 || len(q.standbys) == 1 && q.Voters%2 == 0)
 }
 
 // advice describes how many failures the cluster tolerates, and what to add for more.
@@ -46,6 +52,7 @@ func (q quorum) advice() string {
 	return text
 }
 
+// count returns a number with a noun that has a regular plural.
 func count(n int, noun string) string {
 	if n == 1 {
 		return "1 " + noun

@@ -14,23 +14,25 @@ import (
 	"github.com/xebec-io/xebec/network"
 )
 
-var (
-	ipv6PodRange     = netip.MustParsePrefix("fd00:10:244::/48")
-	ipv6ServiceRange = netip.MustParsePrefix("fd00:10:96::/112")
-)
+// ipv6PodRange is the default for IPv6.
+var ipv6PodRange = netip.MustParsePrefix("fd00:10:244::/48")
 
 // defaultPodRanges are those of Init. They have room for 1,024 and 65,536 nodes.
 func defaultPodRanges() dualstack.Ranges {
 	return dualstack.Ranges{netip.MustParsePrefix("10.244.0.0/14"), ipv6PodRange}
 }
 
-func defaultServiceRanges() dualstack.Ranges { return dualstack.Ranges{ServiceRange, ipv6ServiceRange} }
+// defaultServiceRanges returns one range of each family.
+func defaultServiceRanges() dualstack.Ranges {
+	return dualstack.Ranges{*ipv4ServiceRange, netip.MustParsePrefix("fd00:10:96::/112")}
+}
 
 // DefaultRanges returns the ranges that Init takes for both families, in the form of the flags.
 func DefaultRanges() (pods, services string) {
 	return defaultPodRanges().String(), defaultServiceRanges().String()
 }
 
+// familyList formats families as the value of --ip-families.
 func familyList(families []dualstack.Family) string {
 	var list []string
 	for _, f := range families {
@@ -149,6 +151,7 @@ func (s *setup) checkSizes(pods, services []netip.Prefix) error {
 	return errors.Join(errs...)
 }
 
+// checkServiceRange rejects a range that is too small.
 func checkServiceRange(p netip.Prefix) error {
 	const leastServiceBits = 5
 	if most := p.Addr().BitLen() - leastServiceBits; p.Bits() > most {

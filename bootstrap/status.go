@@ -42,7 +42,7 @@ func Status(ctx context.Context, dir string, w io.Writer) error {
 		return err
 	}
 	err = ClusterStatus(ctx, k, w)
-	if err != nil && len(c.running()) == 0 {
+	if err != nil && stopped(c) {
 		return fmt.Errorf("the cluster in %s is stopped: `xebec up --dir %[1]s` starts it with its data", dir)
 	}
 	return err

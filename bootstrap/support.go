@@ -21,6 +21,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd/api"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/clusterfile"
+	"github.com/xebec-io/xebec/bootstrap/internal/host"
 	"github.com/xebec-io/xebec/bootstrap/internal/remote"
 	"github.com/xebec-io/xebec/bootstrap/internal/support"
 	"github.com/xebec-io/xebec/internal/access"
@@ -120,24 +121,16 @@ func localSupportHosts(dir string) []support.Host {
 	dir, _ = filepath.Abs(dir) // fails without a working directory, and nothing is found then
 	if IsHost(dir) {
 		name, _ := os.Hostname()
-		if r, err := readHost(dir); err == nil {
+		if r, err := host.ReadRecord(dir); err == nil {
 			name = r.Name
 		}
 		return []support.Host{{Name: name, Dir: dir, Kind: support.Real, Run: support.RunLocally}}
 	}
-	up, err := Load(dir)
+	c, err := Load(dir)
 	if err != nil {
 		return nil
 	}
-	hosts := []support.Host{{Name: "machine", Dir: dir, Kind: support.Up, Run: support.RunLocally}}
-	for _, s := range up.processes() {
-		h := support.Host{Name: s.name, Dir: s.dir, Kind: support.Sandbox, Run: support.RunLocally}
-		if m, alive, _ := machine.Find(s.dir); alive { // else it counts as stopped
-			h.PID = m.PID
-		}
-		hosts = append(hosts, h)
-	}
-	return hosts
+	return supportHosts(c, dir)
 }
 
 func addSupportHosts(ctx context.Context, b *support.Bundle, hosts []support.Host, progress io.Writer) {
@@ -217,4 +210,17 @@ func tunnelConfig(ctx context.Context, m *remote.Host) (*rest.Config, error) {
 			CertData: user.ClientCertificateData, KeyData: user.ClientKeyData,
 		},
 	}, nil
+}
+
+// supportHosts returns the sources of a support bundle for the cluster in dir.
+func supportHosts(c Config, dir string) []support.Host {
+	hosts := []support.Host{{Name: "machine", Dir: dir, Kind: support.Up, Run: support.RunLocally}}
+	for _, s := range c.processes() {
+		h := support.Host{Name: s.name, Dir: s.dir, Kind: support.Sandbox, Run: support.RunLocally}
+		if m, alive, _ := machine.Find(s.dir); alive { // else it counts as stopped
+			h.PID = m.PID
+		}
+		hosts = append(hosts, h)
+	}
+	return hosts
 }

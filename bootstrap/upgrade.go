@@ -66,8 +66,8 @@ func Upgrade(ctx context.Context, c UpgradeConfig, progress io.Writer) error {
 		defer dialer.Close()
 		return upgrade.OverSSH(ctx, upgrade.SSH{File: file, Dialer: dialer}, run)
 	}
-	if up, err := Load(c.Dir); err == nil && c.Kubeconfig == "" {
-		return up.upgrade(ctx, run)
+	if local, err := Load(c.Dir); err == nil && c.Kubeconfig == "" {
+		return upgradeUp(ctx, local, run)
 	}
 	kubeconfig, err := access.Target{Dir: c.Dir, Kubeconfig: c.Kubeconfig}.Load()
 	if err != nil {
@@ -76,15 +76,16 @@ func Upgrade(ctx context.Context, c UpgradeConfig, progress io.Writer) error {
 	return upgrade.OverAPI(ctx, kubeconfig, run)
 }
 
-func (c Config) upgrade(ctx context.Context, run upgrade.Config) error {
+// upgradeUp rolls a program through the running cluster.
+func upgradeUp(ctx context.Context, c Config, run upgrade.Config) error {
 	if os.Geteuid() != 0 {
 		return errors.New("upgrading a cluster of `xebec up` needs root: use sudo")
 	}
-	if len(c.running()) == 0 {
+	if stopped(c) {
 		return fmt.Errorf("the cluster in %s is stopped: `xebec up --dir %[1]s` starts it with the program that you run", c.Dir)
 	}
-	agent := step.NewAgent(c.Dir, sandboxes{c})
-	call := func(ctx context.Context, r step.Request) (step.Response, error) { return agent.Call(ctx, r), nil }
+	a := upgradeAgent(c)
+	call := func(ctx context.Context, r step.Request) (step.Response, error) { return a.Call(ctx, r), nil }
 	return upgrade.Run(ctx, []upgrade.Host{{Name: c.Name, Call: call}}, run)
 }
 
@@ -93,12 +94,12 @@ func UpgradeStep(ctx context.Context, verb, dir string, in io.Reader, out io.Wri
 	if verb == step.VerbDescribe {
 		return json.NewEncoder(out).Encode(step.DescribeSelf())
 	}
-	var agent *step.Agent
-	up, err := Load(dir)
+	var a *step.Agent
+	local, err := Load(dir)
 	isUp := err == nil
 	if isUp {
-		agent = step.NewAgent(up.Dir, sandboxes{up})
-	} else if agent, err = step.OpenHost(dir); err != nil {
+		a = upgradeAgent(local)
+	} else if a, err = step.OpenHost(dir); err != nil {
 		return err
 	}
 	switch {
@@ -107,9 +108,9 @@ func UpgradeStep(ctx context.Context, verb, dir string, in io.Reader, out io.Wri
 		if err := json.NewDecoder(io.LimitReader(in, step.MaxMessage)).Decode(&request); err != nil {
 			return fmt.Errorf("read the request: %w", err)
 		}
-		return json.NewEncoder(out).Encode(agent.Call(ctx, request))
+		return json.NewEncoder(out).Encode(a.Call(ctx, request))
 	case verb == step.VerbPrepare && isUp:
-		return up.adaptToProgram(ctx)
+		return adaptToProgram(ctx, local)
 	case verb != step.VerbWatch:
 		return fmt.Errorf("unknown step %q", verb)
 	case !isUp:
@@ -119,5 +120,5 @@ func UpgradeStep(ctx context.Context, verb, dir string, in io.Reader, out io.Wri
 		}
 		defer unlock()
 	}
-	return agent.Watch(ctx, log)
+	return a.Watch(ctx, log)
 }

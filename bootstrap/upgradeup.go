@@ -65,7 +65,7 @@ func (s sandboxes) Cluster() (*rest.Config, phase.Cluster, error) {
 
 // adaptToProgram gives running machines what Up of this program would have given them, as far as that
 // is possible while their containers run.
-func (c Config) adaptToProgram(ctx context.Context) error {
+func adaptToProgram(ctx context.Context, c Config) error {
 	if err := makeCertificates(ctx, c); err != nil {
 		return err
 	}
@@ -158,3 +158,6 @@ func (s *sandboxService) Healthy(ctx context.Context, since time.Time) error {
 }
 
 func (s *sandboxService) Log(context.Context) string { return machine.LogTail(s.dir, s.logOffset) }
+
+// upgradeAgent returns the agent that switches all machines of the cluster.
+func upgradeAgent(c Config) *step.Agent { return step.NewAgent(c.Dir, sandboxes{c}) }

@@ -1,0 +1,18 @@
+// Package bootstrap makes clusters and takes them away again.
+//
+// [Init] and [Join] set up the host that they run on, [Remove] takes a host out of its cluster, and
+// [Reset] cleans it. [Up] and [Down] do the same for a whole cluster on this machine, whose hosts are
+// namespaces on a bridge. All of them are lists of the same phases (internal/phase), which can be
+// interrupted anywhere and run again.
+//
+// What a master and a node consist of is in the packages bootstrap/master and bootstrap/node.
+package bootstrap
+
+// The default IPv4 ranges of pods and Services of [Up]. They are used only between machines.
+var (
+	PodRange     = *upPodRange
+	ServiceRange = *ipv4ServiceRange
+)
+
+// Go has no aliases for variables. This keeps the effect of assigning to them.
+func init() { upPodRange, ipv4ServiceRange = &PodRange, &ServiceRange }
