@@ -5,14 +5,23 @@
 // namespaces on a bridge. All of them are lists of the same phases (internal/phase), which can be
 // interrupted anywhere and run again.
 //
+// This package only exports them: the code is in internal/up, internal/setup and internal/admin.
 // What a master and a node consist of is in the packages bootstrap/master and bootstrap/node.
 package bootstrap
 
+import (
+	"github.com/xebec-io/xebec/bootstrap/internal/addon"
+	"github.com/xebec-io/xebec/bootstrap/internal/phase"
+)
+
 // The default IPv4 ranges of pods and Services of [Up]. They are used only between machines.
 var (
-	PodRange     = *upPodRange
-	ServiceRange = *ipv4ServiceRange
+	PodRange     = *phase.UpPodRange
+	ServiceRange = *phase.IPv4ServiceRange
 )
 
 // Go has no aliases for variables. This keeps the effect of assigning to them.
-func init() { upPodRange, ipv4ServiceRange = &PodRange, &ServiceRange }
+func init() { phase.UpPodRange, phase.IPv4ServiceRange = &PodRange, &ServiceRange }
+
+// AddonNames returns the names of the add-ons that a new cluster gets unless they are disabled.
+func AddonNames() []string { return addon.Names() }

@@ -1,330 +1,93 @@
 package bootstrap
 
 import (
-	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"io"
-	"io/fs"
-	"maps"
-	"net/netip"
-	"os"
-	"path/filepath"
-	"slices"
-	"strings"
-	"time"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
-	"github.com/xebec-io/xebec/bootstrap/internal/phase"
-	"github.com/xebec-io/xebec/bootstrap/internal/preflight"
-	"github.com/xebec-io/xebec/internal/abridge"
-	"github.com/xebec-io/xebec/internal/access"
-	"github.com/xebec-io/xebec/internal/configfile"
-	"github.com/xebec-io/xebec/internal/hostport"
-	"github.com/xebec-io/xebec/internal/uplink"
-	"github.com/xebec-io/xebec/proxy"
+	"github.com/xebec-io/xebec/bootstrap/internal/setup"
 )
+
+// OpenBackup reads the keys and settings from a backup of a Xebec cluster. Of c it uses the state
+// directory and the name, which selects whose settings are taken if the masters' differ.
+func OpenBackup(ctx context.Context, c HostConfig, snapshot Snapshot, recoveryKey string) (*Origin, error) {
+	return setup.OpenBackup(ctx, c, snapshot, recoveryKey)
+}
+
+// Start starts the services of a host that Init or Join has set up, as systemd does at boot. It waits
+// until they listen, but not for a quorum, which may need other hosts to be started too.
+func Start(ctx context.Context, dir string, progress io.Writer) error {
+	return setup.Start(ctx, dir, progress)
+}
+
+// Stop stops the services of a host that Init or Join has set up. Containers keep running.
+func Stop(ctx context.Context, dir string, progress io.Writer) error {
+	return setup.Stop(ctx, dir, progress)
+}
+
+// CheckHost returns an error if dir belongs to a host that has lost the address it was set up with.
+// Its services still look healthy from the host itself, but no other host reaches them.
+func CheckHost(dir string) error { return setup.CheckHost(dir) }
+
+// Snapshot creates the data directory of a store member from saved data. It is called twice, and
+// must yield the same data both times.
+type Snapshot = setup.Snapshot
+
+// Origin is an earlier cluster that [Init] continues. [OpenBackup] and [OpenImport] return one.
+type Origin = setup.Origin
+
+// ResumeOrigin returns the Origin for a host whose store an earlier run has restored or imported,
+// and otherwise nil. That run has saved the settings, so the backup is not read again.
+func ResumeOrigin(dir string, imported bool) *Origin { return setup.ResumeOrigin(dir, imported) }
+
+// DefaultRanges returns the ranges that Init takes for both families, in the form of the flags.
+func DefaultRanges() (pods, services string) { return setup.DefaultRanges() }
+
+// Init makes this host a new cluster, and writes to progress the lines that join further hosts. It
+// can be interrupted anywhere and run again.
+func Init(ctx context.Context, c HostConfig, progress io.Writer) error {
+	return setup.Init(ctx, c, progress)
+}
+
+// ServeApplyStep carries out one request of Apply on this host. parse reads flags of `xebec init`
+// and the configuration file that they name.
+func ServeApplyStep(ctx context.Context, parse func(args []string) (HostConfig, error), in io.Reader, out io.Writer) error {
+	return setup.ServeApplyStep(ctx, parse, in, out)
+}
+
+// Import names what a cluster of kubeadm or k3s has left.
+type Import = setup.Import
+
+// OpenImport reads the keys and settings of a cluster that Xebec takes over. Of c it uses the state
+// directory and the cluster domain.
+func OpenImport(ctx context.Context, c HostConfig, from Import) (*Origin, error) {
+	return setup.OpenImport(ctx, c, from)
+}
 
 // HostConfig holds the choices that Init and Join share. Zero values keep what an earlier run chose
 // on this host, or else take the default.
-type HostConfig struct {
-	Dir     string     // for all state; default /var/lib/xebec
-	Name    string     // default: the host name
-	Address netip.Addr // default: the source address of the default route
-	// SecondaryAddress is that of the other IP family in a dual-stack cluster. It has the same
-	// default, but a host may be without one.
-	SecondaryAddress netip.Addr
-	NoNode           bool // a dedicated master
-
-	// These are chosen by Init. Join accepts only the cluster's values. A later run of either on a
-	// master may add a second family.
-	IPFamilies                               string // as in Config; the families that have no range get the default one
-	PodRange, ServiceRange                   netip.Prefix
-	SecondaryPodRange, SecondaryServiceRange netip.Prefix
-	ClusterDomain                            string
-
-	// Disable names the add-ons that Init does not install. Join installs none.
-	Disable []string
-	// LoadBalancerAddresses, unless empty, is the address pool that Init stores in the cluster.
-	LoadBalancerAddresses string
-
-	// Origin, if set, is the cluster that Init continues in place of a new one.
-	Origin *Origin
-
-	// ConfigFile is read by the services whenever they start. Default: /etc/xebec/config.yaml.
-	ConfigFile string
-	// ServerFlags and NodeFlags are further flags of `xebec server` and `xebec node`, by name.
-	ServerFlags, NodeFlags map[string][]string
-	// Unset names flags of the services that an earlier run has remembered and this one forgets.
-	Unset []string
-	// These repeat what the flags or the file tell the services, for the steps that precede them.
-	APIAddress                                  netip.Addr
-	TLSSANs                                     []string
-	CertificateLifetime                         time.Duration
-	RuntimeEndpoint                             string
-	ProxyMode                                   proxy.Mode
-	NodeCIDRBitsIPv4, NodeCIDRBitsIPv6, MaxPods int
-	// Given names the flags of the services that are set, on the command line or in the file.
-	Given []string
-
-	IgnorePreflight []string // names of checks, or "all"
-	// Unattended keeps Init from creating tokens, and leaves it to the caller to show the recovery key.
-	Unattended bool
-}
-
-// setup is one run of Init or Join.
-type setup struct {
-	HostConfig
-	record   *host.Record
-	host     *host.Local
-	again    bool // an earlier run has left a record
-	progress io.Writer
-
-	knownAPIAddress netip.Addr // the floating address that the cluster had before this run
-}
-
-var errNeedsRoot = errors.New("setting up a host needs root: use sudo")
-
-// newSetup merges the choices with those of an earlier run. It changes nothing.
-func newSetup(c HostConfig, master bool, progress io.Writer) (*setup, error) {
-	if os.Geteuid() != 0 {
-		return nil, errNeedsRoot
-	}
-	var err error
-	if c.Dir, err = filepath.Abs(cmp.Or(c.Dir, access.DefaultDir)); err != nil {
-		return nil, err
-	}
-	if c.NoNode && !master {
-		return nil, errors.New("--no-node leaves nothing to run on a host that is not a master")
-	}
-	for name := range c.ServerFlags {
-		if !master && c.NodeFlags[name] == nil {
-			return nil, fmt.Errorf("--%s is a setting of masters: leave it out on a node", name)
-		}
-	}
-	for name := range c.NodeFlags {
-		if c.NoNode && c.ServerFlags[name] == nil {
-			return nil, fmt.Errorf("--%s is a setting of nodes: leave it out with --no-node", name)
-		}
-	}
-	s := &setup{HostConfig: c, progress: progress}
-	s.record, err = host.ReadRecord(c.Dir)
-	switch {
-	case err == nil:
-		s.again = true
-		err = s.checkSameHost(master)
-	case errors.Is(err, fs.ErrNotExist):
-		s.record, err = newRecord(c, master)
-	}
-	if err != nil {
-		return nil, err
-	}
-	r := s.record
-	r.ConfigFile = cmp.Or(c.ConfigFile, r.ConfigFile, configfile.Default)
-	s.unsetFlags()
-	// Only a flag that the host remembers outlasts a run. A key in the file may have been removed.
-	if s.knownAPIAddress = r.APIAddress; c.APIAddress.IsValid() || r.Flags[host.Master]["api-address"] == nil {
-		r.APIAddress = c.APIAddress
-	}
-	r.RuntimeEndpoint = cmp.Or(c.RuntimeEndpoint, r.RuntimeEndpoint)
-	maps.Copy(r.Flags[host.Master], c.ServerFlags)
-	maps.Copy(r.Flags[host.Node], c.NodeFlags)
-	s.host = host.NewLocal(c.Dir, r)
-	return s, nil
-}
-
-func (s *setup) unsetFlags() {
-	flags := s.record.Flags
-	for _, name := range s.Unset {
-		name = strings.TrimLeft(name, "-")
-		if flags[host.Master][name] == nil && flags[host.Node][name] == nil {
-			// Not an error, so that an interrupted run can be repeated.
-			fmt.Fprintf(s.progress, "warning: --unset %s: this host remembers no such flag\n", name)
-		}
-		delete(flags[host.Master], name)
-		delete(flags[host.Node], name)
-		if name == "container-runtime-endpoint" {
-			s.record.RuntimeEndpoint = ""
-		}
-	}
-}
-
-func newRecord(c HostConfig, master bool) (*host.Record, error) {
-	own, other, err := hostFiles(c.Dir)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, err
-	}
-	r := &host.Record{
-		Name: c.Name, Address: c.Address, Master: master, Node: !c.NoNode, KeepDir: err == nil && c.Dir != access.DefaultDir,
-		Flags: map[host.Role]host.Flags{host.Master: {}, host.Node: {}},
-	}
-	names := slices.DeleteFunc(slices.Concat(own, other), func(name string) bool {
-		if slices.Contains(own, name) {
-			return name == scratchDir || strings.Contains(name, host.RecordFile)
-		}
-		// Backups that Reset has kept are not in the way, and a restore may be reading any file.
-		return c.Origin != nil || strings.HasPrefix(name, masterDir) || findArchive(filepath.Join(c.Dir, name)) != ""
-	})
-	if slices.Contains(other, configFile) {
-		return nil, fmt.Errorf("%s holds a cluster made by `xebec up`: use another host, or `xebec down`, which deletes that cluster with all its data", c.Dir)
-	} else if len(names) > 0 {
-		return nil, fmt.Errorf("%s holds other files (%s): move them away, or choose another directory with --dir", c.Dir, abridge.Names(names))
-	}
-	if r.Name == "" {
-		if r.Name, err = os.Hostname(); err != nil {
-			return nil, err
-		}
-		r.Name = strings.ToLower(r.Name)
-	}
-	return r, nil
-}
-
-const resetAdvice = "To start over, run `xebec reset`, which deletes this host's containers and all its cluster data"
-
-func (s *setup) checkSameHost(master bool) error {
-	r := s.record
-	if err := checkAddressKept(r); err != nil {
-		return err
-	}
-	if r.Master != master || s.NoNode && r.Node || cmp.Or(s.Name, r.Name) != r.Name || cmp.Or(s.Address, r.Address) != r.Address {
-		return fmt.Errorf("this host is already set up as %s, and that cannot be changed. %s", describeHost(r), resetAdvice)
-	}
-	return nil
-}
-
-// checkAddressKept returns an error if the host no longer has the address that it was set up with.
-func checkAddressKept(r *host.Record) error {
-	if _, err := uplink.Find(r.Address); !errors.Is(err, uplink.ErrNotFound) {
-		return err
-	}
-	return fmt.Errorf("this host was set up with the address %s and no longer has it. Give it that address again, if need be as a second one. "+
-		"Or, if the cluster has other masters, run `xebec remove %s` on one, `xebec reset` here, which deletes this host's data, and join again", r.Address, r.Name)
-}
-
-func describeHost(r *host.Record) string {
-	role := "master and node"
-	if !r.Node {
-		role = "master"
-	} else if !r.Master {
-		role = "node"
-	}
-	return fmt.Sprintf("%s %s (%s)", role, r.Name, r.Addresses())
-}
-
-// has reports whether a service gets a flag, from this run, an earlier one, or the file.
-func (s *setup) has(r host.Role, flag string) bool {
-	return slices.Contains(s.Given, flag) || len(s.record.Flags[r][flag]) > 0
-}
-
-func (s *setup) cluster() phase.Cluster {
-	r := s.record
-	return phase.Cluster{
-		PodRanges: r.PodRanges, ServiceRanges: r.ServiceRanges, Domain: r.ClusterDomain, Masters: r.Masters,
-		SANs: s.TLSSANs, APIAddress: r.APIAddress, CertificateLifetime: s.CertificateLifetime,
-		LoadBalancerAddresses: s.LoadBalancerAddresses,
-		WithoutProxy:          s.ProxyMode == proxy.None || slices.Contains(r.Flags[host.Node]["proxy-mode"], string(proxy.None)),
-	}
-}
-
-// preflight checks the host, and changes nothing.
-func (s *setup) preflight(ctx context.Context, joining *preflight.Cluster) error {
-	r := s.record
-	check := preflight.Config{
-		Name: r.Name, Address: r.Address, SecondaryAddress: r.SecondaryAddress, Dir: s.Dir, Master: r.Master, Node: r.Node,
-		PodRanges: r.PodRanges, ServiceRanges: r.ServiceRanges,
-		ExternalRuntime: r.RuntimeEndpoint != "", Cluster: joining, Ignore: s.IgnorePreflight,
-		APIAddress: r.APIAddress, APIAddressKnown: r.APIAddress == s.knownAPIAddress, Pool: s.LoadBalancerAddresses,
-	}
-	if r.Master && !s.again { // on a later run, the ports may be held by this host's own services
-		check.Ports = append(check.Ports, hostport.API, hostport.StoreClient, hostport.StorePeer)
-	}
-	if r.Node && !s.again {
-		check.Ports = append(check.Ports, kubeletPort, int(netip.MustParseAddrPort(host.BalancerAddress).Port()))
-	}
-	warnings, err := preflight.Run(ctx, check)
-	for _, w := range warnings {
-		fmt.Fprintln(s.progress, "warning:", w)
-	}
-	return err
-}
-
-// run checks the host, installs the program, and runs the phases.
-func (s *setup) run(ctx context.Context, joining *preflight.Cluster, phases []phase.Phase) error {
-	r := s.record
-	if err := s.preflight(ctx, joining); err != nil {
-		return err
-	}
-	unlock, err := s.claimDir()
-	if err != nil {
-		return err
-	}
-	defer unlock()
-	if err := phase.Run(ctx, s.progress, append([]phase.Phase{{Name: "install the program", Run: s.installProgram}}, phases...)); err != nil {
-		return fmt.Errorf("%w\nFix the cause and run the same command again: it continues where it stopped", err)
-	}
-	r.Completed = true
-	if err := r.Write(s.Dir); err != nil {
-		return err
-	}
-	fmt.Fprintf(s.progress, "\nThis host is ready: %s.\n", describeHost(r))
-	if !s.host.Services.StartsAtBoot() {
-		fmt.Fprintf(s.progress, "There is no systemd, so Xebec's own supervisor runs the services in the background.\n"+
-			"They do not start at boot: run `xebec start` after a reboot. Logs are in %s.\n", filepath.Join(s.Dir, "services"))
-	}
-	return nil
-}
-
-const kubeletPort = 10250
-
-func (s *setup) masterPhase() phase.Phase {
-	return phase.Phase{Name: "start the master", Run: func(ctx context.Context) error {
-		if err := s.startMaster(ctx); err != nil {
-			return err
-		}
-		return phase.AwaitMaster(ctx, s.host)
-	}}
-}
-
-func (s *setup) startMaster(ctx context.Context) error {
-	r := s.record
-	flags := []string{"--admin-kubeconfig", access.AdminConfig(s.Dir)}
-	if r.StoreToken != "" {
-		flags = append(flags, "--initial-cluster", r.Name+"="+phase.PeerURL(r.Address), "--initial-cluster-token", r.StoreToken)
-	} else {
-		flags = append(flags, "--join", strings.Join(r.PeerURLs, ","))
-	}
-	if !r.Node { // a node keeps these routes itself
-		flags = append(flags, "--route-pods")
-	}
-	return s.cluster().StartMaster(ctx, s.host, flags...)
-}
-
-func (s *setup) nodePhase() phase.Phase {
-	return phase.Phase{Name: "start the node", Run: func(ctx context.Context) error {
-		since := time.Now()
-		if err := s.cluster().StartNode(ctx, s.host); err != nil {
-			return err
-		}
-		return phase.AwaitNode(ctx, s.host, host.BalancerAddress, since)
-	}}
-}
+type HostConfig = setup.HostConfig
 
 // ErrNoHost means that neither Init nor Join has run in a directory.
-var ErrNoHost = errors.New("this host was not set up by `xebec init` or `xebec join`")
+var ErrNoHost = setup.ErrNoHost
 
 // IsHost reports whether dir is the state directory of a host that Init or Join has set up.
-func IsHost(dir string) bool {
-	_, err := os.Lstat(filepath.Join(dir, host.RecordFile))
-	return err == nil
+func IsHost(dir string) bool { return host.Exists(dir) }
+
+// JoinConfig specifies which cluster a host joins, and in which role.
+type JoinConfig = setup.JoinConfig
+
+// Join adds this host to a cluster. It can be interrupted anywhere and run again.
+func Join(ctx context.Context, c JoinConfig, progress io.Writer) error {
+	return setup.Join(ctx, c, progress)
 }
 
-func readHost(dir string) (*host.Record, error) {
-	r, err := host.ReadRecord(dir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("%s: %w", dir, ErrNoHost)
-	} else if errors.Is(err, fs.ErrPermission) {
-		return nil, fmt.Errorf("%w: use sudo", err)
-	}
-	return r, err
+// ResetConfig says what Reset may delete.
+type ResetConfig = setup.ResetConfig
+
+// Reset undoes Init or Join on this host, and deletes only what they and the services created. It
+// first writes what will be lost to progress. It can be interrupted and run again. The other hosts
+// are not told: that is Remove.
+func Reset(ctx context.Context, c ResetConfig, progress io.Writer) error {
+	return setup.Reset(ctx, c, progress)
 }

@@ -2,93 +2,72 @@ package bootstrap
 
 import (
 	"context"
-	"fmt"
 	"io"
-	"slices"
-	"strings"
 
-	"k8s.io/client-go/rest"
+	"k8s.io/client-go/tools/clientcmd/api"
 
-	"github.com/xebec-io/xebec/bootstrap/internal/addon"
-	"github.com/xebec-io/xebec/bootstrap/internal/certs"
-	"github.com/xebec-io/xebec/bootstrap/internal/host"
-	"github.com/xebec-io/xebec/bootstrap/internal/phase"
-	"github.com/xebec-io/xebec/internal/machine"
-	"github.com/xebec-io/xebec/proxy"
+	"github.com/xebec-io/xebec/bootstrap/internal/up"
 )
 
+// Welcome returns a text with the next steps for a running cluster.
+func Welcome(c Config) string { return up.Welcome(c) }
+
+// Kubeconfig returns the kubeconfig of the cluster's administrator.
+func Kubeconfig(c Config) (*api.Config, error) { return up.Kubeconfig(c) }
+
+// KubeconfigWithMasters is Kubeconfig with a further context for each master. It also works without a
+// quorum, when the load balancer drops all masters.
+func KubeconfigWithMasters(c Config) (*api.Config, error) { return up.KubeconfigWithMasters(c) }
+
+// AdminConfig is the cluster's own kubeconfig file.
+func AdminConfig(dir string) string { return up.AdminConfig(dir) }
+
+// Config holds the user's settings.
+type Config = up.Config
+
+// Defaults returns the configuration of `xebec up --isolated`.
+func Defaults() Config { return up.Defaults() }
+
+// ClusterToken distinguishes the masters' store from other clusters at the same addresses.
+const ClusterToken = up.ClusterToken
+
+// ErrNoCluster is returned where a command needs a cluster and there is none.
+var ErrNoCluster = up.ErrNoCluster
+
+// Load returns the configuration of the cluster in dir, or an error that wraps ErrNoCluster. Its
+// Dir is dir, also if the cluster was created somewhere else and then moved or copied.
+func Load(dir string) (Config, error) { return up.Load(dir) }
+
+// Registries configures how nodes reach image registries. A registry is HOST or HOST:PORT.
+type Registries = up.Registries
+
+// HealthCheck returns a function that checks the readiness of a master (host:port). The file holds
+// the cluster's CA certificate.
+func HealthCheck(caFile string) (func(ctx context.Context, master string) error, error) {
+	return up.HealthCheck(caFile)
+}
+
+// Runtime is the container runtime of a node, and where it serves.
+type Runtime = up.Runtime
+
+// Runtimes returns those of all nodes.
+func Runtimes(c Config) []Runtime { return up.Runtimes(c) }
+
 // Up starts the cluster and returns when it is ready. It writes one line per phase to progress.
-func Up(ctx context.Context, c Config, progress io.Writer) error {
-	if err := c.Validate(); err != nil {
-		return err
-	}
-	if err := c.proxy().Check(); err != nil { // The nodes have this host's kernel.
-		return err
-	}
-	warnings, err := checkHost(ctx, c)
-	for _, w := range warnings {
-		fmt.Fprintln(progress, "warning:", w)
-	}
-	if err != nil {
-		return err
-	}
-	return phase.Run(ctx, progress, c.phases())
+func Up(ctx context.Context, c Config, progress io.Writer) error { return up.Up(ctx, c, progress) }
+
+// Down removes the cluster in dir with all its data: processes, containers, mounts, links, routes,
+// firewall rules, control groups and files. It deletes only what Up creates, never crosses a mount
+// or follows a symbolic link below dir, and reports what it left to progress. If dir is a copy of
+// another cluster's directory, that cluster is not touched. After a failure Down can be run again.
+// It returns ErrNoCluster if there was no cluster.
+func Down(ctx context.Context, dir string, progress io.Writer) error {
+	return up.Down(ctx, dir, progress)
 }
 
-// phases bring the cluster up, in this order.
-func (c Config) phases() []phase.Phase {
-	step := func(name string, run func(context.Context, Config) error) phase.Phase {
-		return phase.Phase{Name: name, Run: func(ctx context.Context) error { return run(ctx, c) }}
-	}
-	phases := []phase.Phase{
-		step("prepare the directory", prepareDir),
-		step("make certificates", makeCertificates),
-		step("make the network", makeNetwork),
-		step("start the masters", startMasters),
-		step("start the API load balancer", startBalancer),
-		step("start the nodes", startNodes),
-	}
-	phases = append(phases, apiAddressPhases(c.APIAddress, c.pkiDir())...)
-	phases = append(phases, addonPhases(c.disabled(), c.connect, c.cluster(), c.Nodes)...)
-	if c.Example {
-		phases = append(phases, installPhase("start the example", c.example(), c.connect, c.cluster(), c.Nodes))
-	}
-	return append(phases, step("write the kubeconfig", writeKubeconfig))
-}
+// Local holds the certificates for masters that run as plain processes on this machine, without
+// [Up], as in benchmarks and tests.
+type Local = up.Local
 
-// example returns the example application, with its Ingress if that can get an address.
-func (c Config) example() []addon.Addon {
-	if slices.Contains(c.disabled(), addon.Ingress.Name) || slices.Contains(c.disabled(), addon.LoadBalancer.Name) {
-		return []addon.Addon{addon.Example}
-	}
-	return []addon.Addon{addon.Example, addon.ExampleIngress}
-}
-
-func (c Config) connect() (*rest.Config, error) {
-	_, config, err := phase.Client(c.gateway().api(), c.pkiDir(), certs.Admin)
-	return config, err
-}
-
-func (c Config) disabled() []string {
-	return strings.FieldsFunc(c.Disable, func(r rune) bool { return r == ',' || r == ' ' })
-}
-
-func (c Config) cluster() phase.Cluster {
-	pods, services := c.ranges()
-	return phase.Cluster{
-		PodRanges: pods, ServiceRanges: services, Domain: clusterDomain, Masters: c.apiAddresses(),
-		SANs: []string{c.gateway().address.String()}, CertificateLifetime: c.CertificateLifetime,
-		APIAddress: c.APIAddress, LoadBalancerAddresses: c.LoadBalancerAddresses, WithoutProxy: c.ProxyMode == proxy.None,
-	}
-}
-
-// cgroup is above the control groups of every node's pods.
-func (c Config) cgroup() string { return "/" + c.Name }
-
-// host returns the sandbox as the phases know it.
-func (c Config) host(s sandbox) host.Host {
-	return &host.Sandbox{
-		Program: c.program(), Advertised: c.advertised(s),
-		Machine: c.hostGateway().Connect(machine.Config{Name: s.name, Dir: s.dir, Address: s.onBridge(c), IPv6: c.ipv6(s)}),
-	}
-}
+// NewLocal creates the certificates and keys of a cluster in dir.
+func NewLocal(ctx context.Context, dir string) (*Local, error) { return up.NewLocal(ctx, dir) }

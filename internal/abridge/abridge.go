@@ -1,4 +1,4 @@
-// Package abridge shortens lists for messages.
+// Package abridge formats lists and counts for messages.
 package abridge
 
 import (
@@ -13,4 +13,12 @@ func Names(names []string) string {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:shown], ", "), len(names)-shown)
 	}
 	return strings.Join(names, ", ")
+}
+
+// Count returns a number with a noun that has a regular plural.
+func Count(n int, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
 }

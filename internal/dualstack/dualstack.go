@@ -173,3 +173,12 @@ func texts[T value](pair [2]T) []string {
 	}
 	return list
 }
+
+// FormatFamilies formats families as the value of --ip-families.
+func FormatFamilies(families []Family) string {
+	var list []string
+	for _, f := range families {
+		list = append(list, strings.ToLower(string(f)))
+	}
+	return strings.Join(list, ",")
+}

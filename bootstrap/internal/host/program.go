@@ -37,3 +37,12 @@ func labelAsProgram(f *os.File) {
 		_ = unix.Fsetxattr(int(f.Fd()), attribute, label[:n], 0) // if it matters, the start says so
 	}
 }
+
+// InstallSelf copies the running program to path.
+func InstallSelf(path string) error {
+	self, err := os.Executable()
+	if err != nil || self == path {
+		return err
+	}
+	return CopyProgram(self, path)
+}

@@ -138,3 +138,9 @@ func (r *Record) Write(dir string) error {
 	}
 	return disk.ReplaceFile(filepath.Join(dir, RecordFile), append(text, '\n'), 0o600)
 }
+
+// Exists reports whether dir is the state directory of a host that Init or Join has set up.
+func Exists(dir string) bool {
+	_, err := os.Lstat(filepath.Join(dir, RecordFile))
+	return err == nil
+}

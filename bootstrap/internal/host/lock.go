@@ -1,0 +1,17 @@
+package host
+
+import (
+	"fmt"
+	"net"
+)
+
+// Lock excludes other runs of Init, Join and Reset, and an upgrade's watchdog. The lock is an
+// abstract socket, which leaves no file; the directory's own lock is taken by the master when it
+// renews admin.conf.
+func Lock() (unlock func(), err error) {
+	l, err := net.Listen("unix", "@xebec-setup")
+	if err != nil {
+		return nil, fmt.Errorf("another `xebec init`, `join`, `upgrade` or `reset` is running on this host: wait for it to end (%w)", err)
+	}
+	return func() { l.Close() }, nil
+}

@@ -1,0 +1,66 @@
+package setup
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/xebec-io/xebec/api/kv"
+	"github.com/xebec-io/xebec/bootstrap/internal/addon"
+	"github.com/xebec-io/xebec/bootstrap/internal/phase"
+	"github.com/xebec-io/xebec/bootstrap/internal/takeover"
+	"github.com/xebec-io/xebec/internal/abridge"
+	"github.com/xebec-io/xebec/store"
+)
+
+// issuerPrefix, followed by the cluster domain, is the issuer of tokens in kubeadm and k3s.
+const issuerPrefix = "https://kubernetes.default.svc."
+
+// Import names what a cluster of kubeadm or k3s has left.
+type Import struct {
+	Snapshot       Snapshot
+	PKIDir         string
+	EncryptionFile string // optional
+}
+
+// OpenImport reads the keys and settings of a cluster that Xebec takes over. Of c it uses the state
+// directory and the cluster domain.
+func OpenImport(ctx context.Context, c HostConfig, from Import) (*Origin, error) {
+	keys, err := takeover.ReadKeys(from.PKIDir, from.EncryptionFile, time.Now())
+	if err != nil {
+		return nil, err
+	}
+	var found *takeover.Findings
+	var revision kv.Revision
+	err = from.Snapshot.inspect(ctx, c.Dir, func(s *store.Store) (err error) {
+		revision = s.Revision()
+		found, err = takeover.Survey(s, keys)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	// The cluster has its own DNS and the like, and its nodes do not have Xebec's image.
+	o := &Origin{snapshot: from.Snapshot, revision: revision, secrets: keys.Secrets, masters: found.Masters, foreign: true,
+		Flags: map[string][]string{"disable": {strings.Join(addon.Names(), ",")}}}
+	o.report = "\nNo add-on was installed. When the nodes run Xebec, `xebec init --disable ''` installs them all; see docs/install/moving-in.md.\n"
+	for flag, value := range map[string]string{"cluster-cidr": found.PodRanges, "service-cluster-ip-range": found.ServiceRanges, "cluster-domain": found.Domain} {
+		if value != "" {
+			o.Flags[flag] = []string{value}
+		}
+	}
+	if domain := cmp.Or(c.ClusterDomain, found.Domain, phase.DefaultDomain); domain != phase.DefaultDomain {
+		o.Flags["service-account-issuer"] = []string{issuerPrefix + domain}
+	}
+	o.check = func(s *setup) error {
+		if s.record.Node && len(found.HostAgents) > 0 && !slices.Contains(s.Given, "network") {
+			return fmt.Errorf("the DaemonSets %s would also run on this host, and may conflict with Xebec's own network and proxy. "+
+				"Use --no-node, or keep them with --network none --proxy-mode none, or go on regardless with --network auto", abridge.Names(found.HostAgents))
+		}
+		return found.Check(s.record.PodRanges, s.record.ServiceRanges)
+	}
+	return o, nil
+}
