@@ -13,50 +13,34 @@ import (
 	"context"
 	"crypto/rand"
 	"log/slog"
-	"net/http"
 	"os"
 
 	"k8s.io/client-go/kubernetes"
-	"k8s.io/client-go/rest"
 
+	"github.com/xebec-io/xebec/addons/federation/internal/command"
 	"github.com/xebec-io/xebec/addons/federation/internal/credential"
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/election"
 	api "github.com/xebec-io/xebec/internal/federationapi"
 )
 
-// Cluster is how a command, the hub's controller or an agent reaches its own cluster.
-type Cluster struct {
-	API *rest.Config
-	// HubTransport, if set, carries a member's requests to the hub in place of TLS connections to
-	// the addresses in its credential.
-	HubTransport http.RoundTripper
-}
-
-// config returns the configuration for clients. The API server limits them, not they themselves.
-func (c Cluster) config() *rest.Config {
-	config := rest.CopyConfig(c.API)
-	config.QPS = -1
-	return config
-}
-
 // RunHub runs the hub's controller whenever this process leads, until ctx ends.
-func RunHub(ctx context.Context, c Cluster, log *slog.Logger) error {
-	client, err := kubernetes.NewForConfig(c.config())
+func RunHub(ctx context.Context, c command.Cluster, log *slog.Logger) error {
+	client, err := kubernetes.NewForConfig(command.ClientConfig(c))
 	if err != nil {
 		return err
 	}
 	host, _ := os.Hostname() // only for people who read the Lease
 	seat := election.Config{Client: client, Namespace: api.Namespace, Name: "hub", Identity: host + "_" + rand.Text(), Logger: log}
 	return election.Run(ctx, seat, func(ctx context.Context) error {
-		return runParts(ctx, log, hubParts(hubSite{api: c.config(), log: log}))
+		return runParts(ctx, log, hubParts(hubSite{api: command.ClientConfig(c), log: log}))
 	})
 }
 
 // RunAgent runs the agent of a cluster that has joined, until ctx ends. It starts whether or not the
 // hub can be reached.
-func RunAgent(ctx context.Context, c Cluster, log *slog.Logger) error {
-	client, err := kubernetes.NewForConfig(c.config())
+func RunAgent(ctx context.Context, c command.Cluster, log *slog.Logger) error {
+	client, err := kubernetes.NewForConfig(command.ClientConfig(c))
 	if err != nil {
 		return err
 	}
@@ -69,7 +53,7 @@ func RunAgent(ctx context.Context, c Cluster, log *slog.Logger) error {
 		defer connection.Close()
 		return runParts(ctx, log, agentParts(agentSite{
 			name: own.Member, namespace: api.MemberNamespace(own.Member), ranges: own.Ranges,
-			member: c.config(), hub: connection.Config(), connection: connection, log: log,
+			member: command.ClientConfig(c), hub: connection.Config(), connection: connection, log: log,
 		}))
 	})
 }

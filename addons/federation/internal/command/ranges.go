@@ -1,4 +1,4 @@
-package federation
+package command
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package federation
+package command
 
 import (
 	"context"
@@ -39,9 +39,9 @@ type clients struct {
 func (c Cluster) connect() (*clients, error) {
 	k := &clients{Cluster: c}
 	var errs [3]error
-	k.core, errs[0] = kubernetes.NewForConfig(c.config())
-	k.dynamic, errs[1] = dynamic.NewForConfig(c.config())
-	k.federation, errs[2] = api.NewClient(c.config())
+	k.core, errs[0] = kubernetes.NewForConfig(ClientConfig(c))
+	k.dynamic, errs[1] = dynamic.NewForConfig(ClientConfig(c))
+	k.federation, errs[2] = api.NewClient(ClientConfig(c))
 	return k, errors.Join(errs[:]...)
 }
 

@@ -1,4 +1,4 @@
-package federation
+package command
 
 import (
 	"context"
@@ -42,7 +42,7 @@ func Leave(ctx context.Context, c Cluster, progress io.Writer) error {
 	if err := k.uninstall(ctx, objects); err != nil {
 		return err
 	}
-	if err := mcs.RemoveImports(ctx, k.config()); err != nil {
+	if err := mcs.RemoveImports(ctx, ClientConfig(k.Cluster)); err != nil {
 		return err
 	}
 	if err := announceLeaving(ctx, credential.Connect(own, k.HubTransport)); err != nil && !errors.Is(err, credential.ErrRejected) {
@@ -92,7 +92,7 @@ func (k *clients) dissolve(ctx context.Context, agent []*unstructured.Unstructur
 		err = k.uninstall(ctx, append(objects, agent[1:]...)) // both begin with the namespace
 	}
 	if err == nil {
-		err = mcs.RemoveImports(ctx, k.config())
+		err = mcs.RemoveImports(ctx, ClientConfig(k.Cluster))
 	}
 	if err == nil {
 		fmt.Fprintln(progress, "This cluster is no longer a hub. Its CRDs, Placements and templates stay.")
