@@ -13,7 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/xebec-io/xebec/apiserver/authn"
-	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/step"
+	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
 	"github.com/xebec-io/xebec/internal/clusterapi"
 	"github.com/xebec-io/xebec/internal/waittest"
 )
@@ -55,7 +55,7 @@ func TestUpgradeRoutes(t *testing.T) {
 	c.must(err)
 	inspect := func(host string) error {
 		client := &http.Client{Transport: c.m1.api.as("admin", authn.Masters).Transport}
-		response, err := step.Post(t.Context(), client, &url.URL{Scheme: "http", Host: "m1"}, host, step.Request{Action: step.Inspect})
+		response, err := agent.Post(t.Context(), client, &url.URL{Scheme: "http", Host: "m1"}, host, agent.Request{Action: agent.Inspect})
 		return errors.Join(err, errors.New(response.Error))
 	}
 	for _, m := range []*testMaster{c.m1, c.m2} { // Each agent names its own directory.

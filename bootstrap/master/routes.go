@@ -6,7 +6,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/enroll"
-	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/step"
+	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
 	"github.com/xebec-io/xebec/etcd/membership"
 	"github.com/xebec-io/xebec/internal/clusterapi"
 	"github.com/xebec-io/xebec/internal/rotation"
@@ -21,8 +21,8 @@ func (m *master) routes() map[string]http.Handler {
 	m.addUpgradeRoutes(routes)
 	routes["POST "+rotation.Path] = serveJSON(m.serveRotation)
 	routes["POST "+rotation.CertificatePath] = serveJSON(m.serveCertificate)
-	routes["GET "+keysPath] = step.OnlyMasters(serveJSON(m.reportKeys))
-	routes["PUT "+keysPath] = step.OnlyMasters(serveJSON(m.receiveKeys))
+	routes["GET "+keysPath] = agent.OnlyMasters(serveJSON(m.reportKeys))
+	routes["PUT "+keysPath] = agent.OnlyMasters(serveJSON(m.receiveKeys))
 	return routes
 }
 

@@ -17,7 +17,7 @@ import (
 
 	"github.com/xebec-io/xebec/apiserver/authn"
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
-	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/step"
+	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
 	"github.com/xebec-io/xebec/etcd/membership"
 	"github.com/xebec-io/xebec/internal/clusterapi"
 	"github.com/xebec-io/xebec/internal/identity"
@@ -145,7 +145,7 @@ func (c Config) peerAPITLS() (*tls.Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	pair, err := ca.Issue(pki.Subject{User: step.MasterPrefix + c.Name, Groups: []string{authn.Masters}, Lifetime: 10 * time.Minute}, time.Now())
+	pair, err := ca.Issue(pki.Subject{User: agent.MasterPrefix + c.Name, Groups: []string{authn.Masters}, Lifetime: 10 * time.Minute}, time.Now())
 	if err != nil {
 		return nil, err
 	}

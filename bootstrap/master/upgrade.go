@@ -13,13 +13,13 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/step"
+	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
 	"github.com/xebec-io/xebec/internal/clusterapi"
 )
 
 func (m *master) addUpgradeRoutes(routes map[string]http.Handler) {
-	routes[step.Route] = step.OnlyAdministrators(http.HandlerFunc(m.serveUpgrade))
-	routes["POST "+clusterapi.FormatPath] = step.OnlyAdministrators(http.HandlerFunc(m.serveFinalize))
+	routes[agent.Route] = agent.OnlyAdministrators(http.HandlerFunc(m.serveUpgrade))
+	routes["POST "+clusterapi.FormatPath] = agent.OnlyAdministrators(http.HandlerFunc(m.serveFinalize))
 }
 
 // activeFormat returns 0 if the store does not respond.
@@ -45,7 +45,7 @@ func (m *master) serveFinalize(w http.ResponseWriter, r *http.Request) {
 func (m *master) serveUpgrade(w http.ResponseWriter, r *http.Request) {
 	name := r.PathValue("host")
 	if name == m.Name {
-		step.Handler(m.Name, m.DataDir).ServeHTTP(w, r)
+		agent.Handler(m.Name, m.DataDir).ServeHTTP(w, r)
 		return
 	}
 	config, err := m.peerAPITLS()

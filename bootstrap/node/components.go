@@ -10,7 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/step"
+	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/identity"
 	"github.com/xebec-io/xebec/internal/ociimage"
@@ -114,7 +114,7 @@ func (n *node) runKubelet(ctx context.Context) error {
 			"POST " + rotation.NodeCertificatesPath: http.HandlerFunc(n.serveRenewal),
 			"POST " + identity.NodeMastersPath:      http.HandlerFunc(n.serveMasters),
 			"GET /metrics":                          promhttp.HandlerFor(n.metrics, promhttp.HandlerOpts{}),
-			step.Route:                              step.OnlyMasters(step.Handler(n.Name, n.DataDir)),
+			agent.Route:                             agent.OnlyMasters(agent.Handler(n.Name, n.DataDir)),
 		},
 		Health:  func() kubelet.Health { return health(n.set.Statuses()) },
 		Version: release.Running().KubeletVersion(), Logger: n.Logger, Registerer: metrics,

@@ -21,7 +21,7 @@ import (
 
 	"github.com/xebec-io/xebec/bootstrap/internal/up"
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade"
-	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/step"
+	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
 	"github.com/xebec-io/xebec/internal/abridge"
 	"github.com/xebec-io/xebec/internal/access"
 	"github.com/xebec-io/xebec/internal/clusterapi"
@@ -64,7 +64,7 @@ func ClusterStatus(ctx context.Context, kubeconfig *api.Config, w io.Writer) err
 		writeMasters(w, masters)
 	}
 	fmt.Fprintln(w)
-	versions := step.ClusterOf(masters)
+	versions := agent.ClusterOf(masters)
 	if err := writeNodes(ctx, cluster.Client, versions, w); err != nil {
 		return err
 	}
@@ -156,7 +156,7 @@ func storeRole(m clusterapi.Master) string {
 	return "follower"
 }
 
-func writeNodes(ctx context.Context, k kubernetes.Interface, versions *step.Cluster, w io.Writer) error {
+func writeNodes(ctx context.Context, k kubernetes.Interface, versions *agent.Cluster, w io.Writer) error {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	cached := metav1.ListOptions{ResourceVersion: "0"} // works without a quorum
@@ -183,7 +183,7 @@ func writeNodes(ctx context.Context, k kubernetes.Interface, versions *step.Clus
 	for i := range nodes.Items {
 		n := &nodes.Items[i]
 		status, build := readiness(n), release.OfKubelet(n.Status.NodeInfo.KubeletVersion)
-		versions.Nodes = append(versions.Nodes, step.Member{Name: n.Name, Build: build})
+		versions.Nodes = append(versions.Nodes, agent.Member{Name: n.Name, Build: build})
 		if n.Spec.Unschedulable {
 			status += ",SchedulingDisabled"
 		}

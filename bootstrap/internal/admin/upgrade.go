@@ -14,7 +14,7 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/remote"
 	"github.com/xebec-io/xebec/bootstrap/internal/up"
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade"
-	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/step"
+	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
 	"github.com/xebec-io/xebec/internal/access"
 )
 
@@ -79,27 +79,27 @@ func Upgrade(ctx context.Context, c UpgradeConfig, progress io.Writer) error {
 
 // UpgradeStep is the command that Upgrade runs on the hosts.
 func UpgradeStep(ctx context.Context, verb, dir string, in io.Reader, out io.Writer, log *slog.Logger) error {
-	if verb == step.VerbDescribe {
-		return json.NewEncoder(out).Encode(step.DescribeSelf())
+	if verb == agent.VerbDescribe {
+		return json.NewEncoder(out).Encode(agent.DescribeSelf())
 	}
-	var a *step.Agent
+	var a *agent.Agent
 	local, err := up.Load(dir)
 	isUp := err == nil
 	if isUp {
 		a = up.UpgradeAgent(local)
-	} else if a, err = step.OpenHost(dir); err != nil {
+	} else if a, err = agent.OpenHost(dir); err != nil {
 		return err
 	}
 	switch {
-	case verb == step.VerbCall:
-		var request step.Request
-		if err := json.NewDecoder(io.LimitReader(in, step.MaxMessage)).Decode(&request); err != nil {
+	case verb == agent.VerbCall:
+		var request agent.Request
+		if err := json.NewDecoder(io.LimitReader(in, agent.MaxMessage)).Decode(&request); err != nil {
 			return fmt.Errorf("read the request: %w", err)
 		}
 		return json.NewEncoder(out).Encode(a.Call(ctx, request))
-	case verb == step.VerbPrepare && isUp:
+	case verb == agent.VerbPrepare && isUp:
 		return up.AdaptToProgram(ctx, local)
-	case verb != step.VerbWatch:
+	case verb != agent.VerbWatch:
 		return fmt.Errorf("unknown step %q", verb)
 	case !isUp:
 		unlock, err := host.Lock()

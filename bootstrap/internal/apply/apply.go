@@ -1,6 +1,6 @@
 // Package apply makes hosts match a cluster file, over SSH.
 //
-// [Run] surveys the hosts, makes a plan from what it finds, and has package step carry it out on
+// [Run] surveys the hosts, makes a plan from what it finds, and has package agent carry it out on
 // each host. It keeps no state of its own: the hosts' records and the cluster say what is left to
 // do, so a run can be killed anywhere and repeated from any workstation.
 //
@@ -21,11 +21,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/xebec-io/xebec/bootstrap/internal/apply/agent"
 	"github.com/xebec-io/xebec/bootstrap/internal/clusterfile"
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
 	"github.com/xebec-io/xebec/bootstrap/internal/recovery"
 	"github.com/xebec-io/xebec/bootstrap/internal/remote"
-	"github.com/xebec-io/xebec/bootstrap/internal/step"
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade"
 	"github.com/xebec-io/xebec/internal/access"
 	"github.com/xebec-io/xebec/internal/sudo"
@@ -58,7 +58,7 @@ type run struct {
 	// leavers are the hosts that earlier runs have set up and the file no longer lists, by name.
 	leavers map[string]*target
 	// cluster is nil until a master with a quorum has described it. via is that master.
-	cluster *step.Cluster
+	cluster *agent.Cluster
 	via     *target
 	// describeErr says why cluster is nil although there are masters.
 	describeErr error

@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/xebec-io/xebec/bootstrap/internal/apply/agent"
 	"github.com/xebec-io/xebec/bootstrap/internal/remote"
-	"github.com/xebec-io/xebec/bootstrap/internal/step"
 )
 
 const (
@@ -40,7 +40,7 @@ func (r *run) each(hosts []*target, f func(*target) error) error {
 }
 
 // call runs a step on a host, and shows its progress.
-func (r *run) call(ctx context.Context, t *target, request step.Request) (step.Result, error) {
+func (r *run) call(ctx context.Context, t *target, request agent.Request) (agent.Result, error) {
 	result, end, err := r.begin(ctx, t, request)
 	if err != nil {
 		return result, err
@@ -49,10 +49,10 @@ func (r *run) call(ctx context.Context, t *target, request step.Request) (step.R
 }
 
 // begin runs a step up to its result. end closes its input and waits for it to exit.
-func (r *run) begin(ctx context.Context, t *target, request step.Request) (_ step.Result, end func() error, _ error) {
+func (r *run) begin(ctx context.Context, t *target, request agent.Request) (_ agent.Result, end func() error, _ error) {
 	line, err := json.Marshal(request)
 	if err != nil {
-		return step.Result{}, nil, err
+		return agent.Result{}, nil, err
 	}
 	open, closeInput := io.Pipe()
 	messages, output := io.Pipe()
@@ -60,7 +60,7 @@ func (r *run) begin(ctx context.Context, t *target, request step.Request) (_ ste
 	go func() {
 		defer output.Close()
 		exited <- t.conn.Run(ctx, remote.Command{
-			Args: append([]string{t.program}, step.Command...), Timeout: stepTimeout,
+			Args: append([]string{t.program}, agent.Command...), Timeout: stepTimeout,
 			Stdin: io.MultiReader(bytes.NewReader(append(line, '\n')), open), Stdout: output,
 		})
 	}()
@@ -70,22 +70,22 @@ func (r *run) begin(ctx context.Context, t *target, request step.Request) (_ ste
 		return <-exited
 	})
 	label := t.String()
-	if request.Action == step.Remove {
+	if request.Action == agent.Remove {
 		label = request.Name
-	} else if request.Action == step.Addons {
+	} else if request.Action == agent.Addons {
 		label = "add-ons"
 	}
 	lines := bufio.NewScanner(messages)
 	lines.Buffer(nil, maxMessageBytes)
 	for lines.Scan() {
-		var m step.Message
+		var m agent.Message
 		if json.Unmarshal(lines.Bytes(), &m) == nil && m.Result != nil {
 			return *m.Result, end, nil
 		}
 		r.out.progress(label, m.Line)
 	}
 	if err := end(); err != nil {
-		return step.Result{}, nil, err
+		return agent.Result{}, nil, err
 	}
-	return step.Result{}, nil, errors.Join(errors.New("the step ended without a result"), lines.Err())
+	return agent.Result{}, nil, errors.Join(errors.New("the step ended without a result"), lines.Err())
 }

@@ -12,8 +12,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/xebec-io/xebec/bootstrap/internal/apply/agent"
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
-	"github.com/xebec-io/xebec/bootstrap/internal/step"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
@@ -58,7 +58,7 @@ func (r *run) check(ctx context.Context, p *plan) error {
 			if err := r.programs.install(ctx, t, r.out); err != nil {
 				return err
 			}
-			if result, err := r.call(ctx, t, step.Request{Action: step.Inspect}); err != nil {
+			if result, err := r.call(ctx, t, agent.Request{Action: agent.Inspect}); err != nil {
 				return fmt.Errorf("run %s: %w", t.program, err)
 			} else if err := checkVersion(result.Host); err != nil {
 				return err
@@ -73,7 +73,7 @@ func (r *run) check(ctx context.Context, p *plan) error {
 			setup.Args = append(setup.Args, "--"+poolKey+"="+p.pool)
 		}
 		start := time.Now()
-		result, err := r.call(ctx, t, step.Request{Action: step.Check, Setup: setup})
+		result, err := r.call(ctx, t, agent.Request{Action: agent.Check, Setup: setup})
 		if err != nil {
 			return err
 		}
@@ -106,7 +106,7 @@ func (r *run) create(ctx context.Context, p *plan) error {
 	if t == nil {
 		return nil
 	}
-	if _, err := r.call(ctx, t, step.Request{Action: step.Init, Setup: t.setup()}); err != nil {
+	if _, err := r.call(ctx, t, agent.Request{Action: agent.Init, Setup: t.setup()}); err != nil {
 		return t.errorf("%w", err)
 	}
 	r.via = t
@@ -116,9 +116,9 @@ func (r *run) create(ctx context.Context, p *plan) error {
 // start starts all stopped hosts at once, since masters need one another to become ready.
 func (r *run) start(ctx context.Context, p *plan) error {
 	return r.each(p.start, func(t *target) error {
-		request := step.Request{Action: step.Start}
+		request := agent.Request{Action: agent.Start}
 		if len(t.stale()) > 0 {
-			request = step.Request{Action: step.Restart, Setup: t.setup()}
+			request = agent.Request{Action: agent.Restart, Setup: t.setup()}
 		}
 		_, err := r.call(ctx, t, request)
 		return err
@@ -129,7 +129,7 @@ func (r *run) start(ctx context.Context, p *plan) error {
 // that may still have to be reset.
 func (r *run) rememberLogins(ctx context.Context, p *plan) error {
 	if r.cluster == nil {
-		r.cluster = &step.Cluster{}
+		r.cluster = &agent.Cluster{}
 	}
 	logins := map[string]string{}
 	maps.Copy(logins, r.cluster.Logins)
@@ -149,7 +149,7 @@ func (r *run) storeLogins(ctx context.Context, logins map[string]string) error {
 	if maps.Equal(logins, r.cluster.Logins) {
 		return nil
 	}
-	if _, err := r.call(ctx, r.via, step.Request{Action: step.Remember, Logins: logins}); err != nil {
+	if _, err := r.call(ctx, r.via, agent.Request{Action: agent.Remember, Logins: logins}); err != nil {
 		return r.via.errorf("store the hosts' logins: %w", err)
 	}
 	r.cluster.Logins = logins
@@ -163,12 +163,12 @@ func (r *run) clearNames(ctx context.Context, p *plan) error {
 		// the name belongs to another machine that still runs.
 		m := memberOf(r.cluster, t.name)
 		gone := m.NodeProblem != "" || m.MasterProblem != ""
-		if _, err := r.call(ctx, r.via, step.Request{Action: step.Remove, Name: t.name, Force: r.Force || gone}); err != nil {
+		if _, err := r.call(ctx, r.via, agent.Request{Action: agent.Remove, Name: t.name, Force: r.Force || gone}); err != nil {
 			return t.errorf("%w", err)
 		}
 	}
 	return r.each(p.rejoin, func(t *target) error {
-		if _, err := r.call(ctx, t, step.Request{Action: step.Reset}); err != nil {
+		if _, err := r.call(ctx, t, agent.Request{Action: agent.Reset}); err != nil {
 			return err
 		}
 		t.state = state{}
@@ -183,7 +183,7 @@ func (r *run) restart(ctx context.Context, p *plan) error {
 		setup := t.setup()
 		if slices.Contains(setup.Services, host.Master) {
 			err := wait.Until(ctx, quorumTimeout, func(context.Context) error {
-				result, err := r.call(ctx, r.via, step.Request{Action: step.Describe})
+				result, err := r.call(ctx, r.via, agent.Request{Action: agent.Describe})
 				if err != nil {
 					return err
 				}
@@ -193,7 +193,7 @@ func (r *run) restart(ctx context.Context, p *plan) error {
 				return err
 			}
 		}
-		_, err := r.call(ctx, t, step.Request{Action: step.Restart, Setup: setup})
+		_, err := r.call(ctx, t, agent.Request{Action: agent.Restart, Setup: setup})
 		return err
 	}
 	masters := len(slices.DeleteFunc(slices.Clone(p.restart), func(t *target) bool { return !t.Role.IsMaster() }))
@@ -223,7 +223,7 @@ func (r *run) join(ctx context.Context, p *plan) error {
 
 // joinRole gives masters and nodes tokens of their own, because a master's yields the CA keys.
 func (r *run) joinRole(ctx context.Context, hosts []*target, master bool) (err error) {
-	admitted, revoke, err := r.begin(ctx, r.via, step.Request{Action: step.Admit, Master: master})
+	admitted, revoke, err := r.begin(ctx, r.via, agent.Request{Action: agent.Admit, Master: master})
 	if err != nil {
 		return r.via.errorf("%w", err)
 	}
@@ -238,7 +238,7 @@ func (r *run) joinRole(ctx context.Context, hosts []*target, master bool) (err e
 	}
 	for batch := range slices.Chunk(hosts, size) {
 		err := r.each(batch, func(t *target) error {
-			_, err := r.call(ctx, t, step.Request{Action: step.Join, Setup: t.setup(), Token: admitted.Token})
+			_, err := r.call(ctx, t, agent.Request{Action: agent.Join, Setup: t.setup(), Token: admitted.Token})
 			return err
 		})
 		if err != nil {
@@ -248,8 +248,8 @@ func (r *run) joinRole(ctx context.Context, hosts []*target, master bool) (err e
 	return nil
 }
 
-func (r *run) addonRequest(action step.Action) step.Request {
-	return step.Request{
+func (r *run) addonRequest(action agent.Action) agent.Request {
+	return agent.Request{
 		Action: action, Disabled: r.File.Disabled, Pool: fileSetting(r.File, poolKey), WithoutProxy: fileSetting(r.File, "proxy-mode") == "none",
 	}
 }
@@ -258,7 +258,7 @@ func (r *run) addons(ctx context.Context, p *plan) error {
 	if len(p.install)+len(p.uninstall) == 0 && p.pool == "" {
 		return nil
 	}
-	if _, err := r.call(ctx, r.via, r.addonRequest(step.Addons)); err != nil {
+	if _, err := r.call(ctx, r.via, r.addonRequest(agent.Addons)); err != nil {
 		return fmt.Errorf("add-ons: %w", err)
 	}
 	return nil
@@ -269,13 +269,13 @@ func (r *run) addons(ctx context.Context, p *plan) error {
 func (r *run) remove(ctx context.Context, p *plan) error {
 	for _, h := range p.remove {
 		if h.member != nil {
-			if _, err := r.call(ctx, r.via, step.Request{Action: step.Remove, Name: h.name, Force: r.Force}); err != nil {
+			if _, err := r.call(ctx, r.via, agent.Request{Action: agent.Remove, Name: h.name, Force: r.Force}); err != nil {
 				return fmt.Errorf("%s: %w", h.name, err)
 			}
 		}
 		if h.reset == nil {
 			r.out.progress(h.name, "warning: it was not reset, and keeps its data and keys until you run `xebec reset` on it")
-		} else if _, err := r.call(ctx, h.reset, step.Request{Action: step.Reset}); err != nil {
+		} else if _, err := r.call(ctx, h.reset, agent.Request{Action: agent.Reset}); err != nil {
 			return h.reset.errorf("%w", err)
 		}
 		logins := maps.Clone(r.cluster.Logins)

@@ -13,8 +13,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/addon"
+	"github.com/xebec-io/xebec/bootstrap/internal/apply/agent"
 	"github.com/xebec-io/xebec/bootstrap/internal/clusterfile"
-	"github.com/xebec-io/xebec/bootstrap/internal/step"
 	"github.com/xebec-io/xebec/internal/configfile"
 )
 
@@ -44,9 +44,9 @@ type plan struct {
 // removal is a host that the file no longer lists.
 type removal struct {
 	name   string
-	member *step.Member // nil if it has left the cluster already
-	reset  *target      // nil if the host cannot be reset
-	reason string       // for that
+	member *agent.Member // nil if it has left the cluster already
+	reset  *target       // nil if the host cannot be reset
+	reason string        // for that
 }
 
 func (p *plan) partial() bool { return p.blind || p.upgrade != nil }
@@ -68,11 +68,11 @@ func (p *plan) newcomers() []*target {
 
 // overwritesConfig reports whether a configuration file that was written by hand will be replaced.
 func (t *target) overwritesConfig() bool {
-	return len(t.state.config) > 0 && !bytes.HasPrefix(t.state.config, []byte(step.Header)) && (!t.state.complete() || len(t.stale()) > 0)
+	return len(t.state.config) > 0 && !bytes.HasPrefix(t.state.config, []byte(agent.Header)) && (!t.state.complete() || len(t.stale()) > 0)
 }
 
 // newPlan compares the file with the survey. cluster is nil if no master could describe it.
-func newPlan(f *clusterfile.File, hosts []*target, cluster *step.Cluster, leavers map[string]*target) (*plan, error) {
+func newPlan(f *clusterfile.File, hosts []*target, cluster *agent.Cluster, leavers map[string]*target) (*plan, error) {
 	up := slices.DeleteFunc(slices.Clone(hosts), func(t *target) bool { return t.unreachable != nil })
 	if err := checkHosts(up); err != nil {
 		return nil, err
@@ -199,14 +199,14 @@ func (p *plan) withoutCluster(f *clusterfile.File, hosts, up []*target) error {
 	return nil
 }
 
-func memberOf(c *step.Cluster, name string) *step.Member {
-	if i := slices.IndexFunc(c.Members, func(m step.Member) bool { return m.Name == name }); i >= 0 {
+func memberOf(c *agent.Cluster, name string) *agent.Member {
+	if i := slices.IndexFunc(c.Members, func(m agent.Member) bool { return m.Name == name }); i >= 0 {
 		return &c.Members[i]
 	}
 	return nil
 }
 
-func (p *plan) addHosts(hosts []*target, c *step.Cluster) error {
+func (p *plan) addHosts(hosts []*target, c *agent.Cluster) error {
 	var errs []error
 	for _, t := range hosts {
 		member := memberOf(c, t.name)
@@ -256,7 +256,7 @@ func (p *plan) addHosts(hosts []*target, c *step.Cluster) error {
 	return errors.Join(errs...)
 }
 
-func (p *plan) addRemovals(hosts []*target, c *step.Cluster, leavers map[string]*target) {
+func (p *plan) addRemovals(hosts []*target, c *agent.Cluster, leavers map[string]*target) {
 	names := slices.Collect(maps.Keys(leavers))
 	for _, m := range c.Members {
 		if !slices.ContainsFunc(hosts, func(t *target) bool { return t.name == m.Name }) && leavers[m.Name] == nil {
@@ -304,7 +304,7 @@ func (p *plan) addRemovals(hosts []*target, c *step.Cluster, leavers map[string]
 
 // mayRestart returns an error if stopping a master would cost a quorum that all masters together
 // would not: a cluster with one voter can only be restarted with an outage.
-func mayRestart(members []step.Member, name string) error {
+func mayRestart(members []agent.Member, name string) error {
 	var voters, others int
 	var down []string
 	for _, m := range members {

@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/xebec-io/xebec/bootstrap/internal/apply/agent"
 	"github.com/xebec-io/xebec/bootstrap/internal/clusterfile"
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
-	"github.com/xebec-io/xebec/bootstrap/internal/step"
 	"github.com/xebec-io/xebec/internal/configfile"
 )
 
@@ -46,7 +46,7 @@ func load(t *testing.T, text string) (*clusterfile.File, []*target, error) {
 // world is a survey. It starts as a healthy cluster of the file's hosts without any settings.
 type world struct {
 	hosts   []*target
-	cluster *step.Cluster
+	cluster *agent.Cluster
 	leavers map[string]*target
 }
 
@@ -71,7 +71,7 @@ func (w *world) down(i int) {
 func (w *world) leaver(name string) *target {
 	t := &target{Host: clusterfile.Host{Role: clusterfile.Node}}
 	t.SSH.Host = name
-	w.leavers[name], w.cluster.Members = setUp(t), append(w.cluster.Members, step.Member{Name: name})
+	w.leavers[name], w.cluster.Members = setUp(t), append(w.cluster.Members, agent.Member{Name: name})
 	return t
 }
 
@@ -108,7 +108,7 @@ func TestPlan(t *testing.T) {
 		{name: "a stopped node beside a master is only started", change: func(w *world) { w.hosts[1].state.Stopped, w.hosts[1].state.MasterRuns = true, true },
 			want: []string{"m2 start"}},
 		{name: "a master from before a restore is not started", change: func(w *world) {
-			w.cluster.Members[2], w.hosts[2].state.Stopped = step.Member{Name: "m3"}, true
+			w.cluster.Members[2], w.hosts[2].state.Stopped = agent.Member{Name: "m3"}, true
 		}, want: []string{"m3 (line 4)", "not a member of the cluster's store", "xebec reset"}},
 		{name: "the first host is reinstalled", change: func(w *world) { w.blank(0) }, want: []string{"m1 REPLACE"}, asks: true},
 		{name: "a removed host with volumes is not reset", change: func(w *world) {
@@ -127,7 +127,7 @@ func TestPlan(t *testing.T) {
 			w.leaver("a")
 			w.leaver("b").state.Volumes = 1
 			w.leaver("c").state.identity = []string{"other"}
-			w.cluster.Members = append(w.cluster.Members, step.Member{Name: "dead", NodeProblem: "x"})
+			w.cluster.Members = append(w.cluster.Members, agent.Member{Name: "dead", NodeProblem: "x"})
 		}, asks: true, want: []string{
 			"dead drain and REMOVE from the cluster; leave", "a drain and REMOVE from the cluster; RESET",
 			"b drain and REMOVE from the cluster; leave", "c drain and REMOVE from the cluster; leave",
@@ -141,10 +141,10 @@ func TestPlan(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			w := &world{hosts: hosts, cluster: &step.Cluster{}, leavers: map[string]*target{}}
+			w := &world{hosts: hosts, cluster: &agent.Cluster{}, leavers: map[string]*target{}}
 			for i, h := range hosts {
 				master := setUp(h).Role.IsMaster()
-				w.cluster.Members = append(w.cluster.Members, step.Member{Name: h.name, Address: netip.IPv6Loopback(), Master: master, Voter: master, Leader: i == 0})
+				w.cluster.Members = append(w.cluster.Members, agent.Member{Name: h.name, Address: netip.IPv6Loopback(), Master: master, Voter: master, Leader: i == 0})
 			}
 			if tc.change(w); w.cluster != nil {
 				nameUnreachable(hosts, w.cluster)
@@ -170,9 +170,9 @@ func TestPlan(t *testing.T) {
 func TestMayRestart(t *testing.T) {
 	// The first master is to be restarted: v is a voter, x a voter that is down, and s a standby.
 	for masters, want := range map[string]bool{"v": true, "vs": true, "vvv": true, "vvx": false, "xvv": true, "svvx": true, "vvvvx": true, "vvvxx": false, "vvxs": false} {
-		var members []step.Member
+		var members []agent.Member
 		for i, kind := range masters {
-			members = append(members, step.Member{Name: fmt.Sprint(i), Master: true, Voter: kind != 's', MasterProblem: map[rune]string{'x': "down"}[kind]})
+			members = append(members, agent.Member{Name: fmt.Sprint(i), Master: true, Voter: kind != 's', MasterProblem: map[rune]string{'x': "down"}[kind]})
 		}
 		if err := mayRestart(members, "0"); (err == nil) != want {
 			t.Errorf("%s: got %v", masters, err)

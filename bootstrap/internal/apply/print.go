@@ -10,9 +10,9 @@ import (
 	"sync"
 	"text/tabwriter"
 
+	"github.com/xebec-io/xebec/bootstrap/internal/apply/agent"
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
 	"github.com/xebec-io/xebec/bootstrap/internal/remote"
-	"github.com/xebec-io/xebec/bootstrap/internal/step"
 	"github.com/xebec-io/xebec/internal/release"
 )
 
@@ -21,7 +21,7 @@ func (p *plan) rows() [][2]string {
 	var rows [][2]string
 	add := func(t *target, action string) {
 		if t.overwritesConfig() && p.upgrade == nil {
-			action += "; its own configuration file is moved to " + step.SavedConfig
+			action += "; its own configuration file is moved to " + agent.SavedConfig
 		}
 		rows = append(rows, [2]string{t.String(), action})
 	}

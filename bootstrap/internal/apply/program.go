@@ -14,8 +14,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/xebec-io/xebec/bootstrap/internal/apply/agent"
 	"github.com/xebec-io/xebec/bootstrap/internal/remote"
-	"github.com/xebec-io/xebec/bootstrap/internal/step"
 	"github.com/xebec-io/xebec/internal/bundle"
 	"github.com/xebec-io/xebec/internal/release"
 )
@@ -102,14 +102,14 @@ func (p *programs) of(machine string) (*build, error) {
 
 // isCurrent reports whether a host runs the build that it would get. If there is no build for its
 // architecture, the version decides.
-func (p *programs) isCurrent(machine string, h step.Host) bool {
+func (p *programs) isCurrent(machine string, h agent.Host) bool {
 	if b, err := p.of(machine); err == nil {
 		return h.BuildID == b.id
 	}
 	return h.Version == release.Version
 }
 
-func checkVersion(h step.Host) error {
+func checkVersion(h agent.Host) error {
 	if h.Version != release.Version {
 		return fmt.Errorf("the file's program for this host is %s, and this one is %s: use one release", h.Version, release.Version)
 	}

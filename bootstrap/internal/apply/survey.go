@@ -16,10 +16,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/xebec-io/xebec/bootstrap/internal/apply/agent"
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
 	"github.com/xebec-io/xebec/bootstrap/internal/remote"
-	"github.com/xebec-io/xebec/bootstrap/internal/step"
 	"github.com/xebec-io/xebec/internal/access"
 	"github.com/xebec-io/xebec/internal/configfile"
 )
@@ -39,7 +39,7 @@ type state struct {
 	config   []byte
 	sums     map[string]string // of the files that the cluster file names
 	// Host is zero unless the record is complete and its program can respond.
-	step.Host
+	agent.Host
 	outdated bool // it runs another build
 }
 
@@ -112,7 +112,7 @@ func (r *run) survey(ctx context.Context) error {
 		if !t.state.MasterRuns {
 			continue
 		}
-		request := r.addonRequest(step.Describe)
+		request := r.addonRequest(agent.Describe)
 		request.WithAddons = true
 		result, err := r.call(ctx, t, request)
 		if err == nil && memberOf(&result.Cluster, t.state.record.Name) == nil {
@@ -196,7 +196,7 @@ func (r *run) read(ctx context.Context, t *target) error {
 		}
 	}
 	if s.complete() {
-		result, err := r.call(ctx, t, step.Request{Action: step.Inspect})
+		result, err := r.call(ctx, t, agent.Request{Action: agent.Inspect})
 		// A release from before cluster files has no such command.
 		if exit, ok := errors.AsType[*remote.ExitError](err); err != nil && (!ok || !strings.Contains(exit.Stderr, "unknown command")) {
 			return fmt.Errorf("run %s: %w", t.program, err)
@@ -223,7 +223,7 @@ func identity(files ...[]byte) []string {
 }
 
 // nameUnreachable finds out which of the cluster's hosts the unreachable entries without a name are.
-func nameUnreachable(hosts []*target, c *step.Cluster) {
+func nameUnreachable(hosts []*target, c *agent.Cluster) {
 	for _, t := range hosts {
 		if t.unreachable == nil || t.name != "" {
 			continue

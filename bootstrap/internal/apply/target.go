@@ -14,10 +14,10 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/addon"
+	"github.com/xebec-io/xebec/bootstrap/internal/apply/agent"
 	"github.com/xebec-io/xebec/bootstrap/internal/clusterfile"
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
 	"github.com/xebec-io/xebec/bootstrap/internal/remote"
-	"github.com/xebec-io/xebec/bootstrap/internal/step"
 	"github.com/xebec-io/xebec/internal/configfile"
 )
 
@@ -49,7 +49,7 @@ type target struct {
 	clusterfile.Host
 	// settings are those of its configuration file.
 	settings map[string][]string
-	want     step.Setup
+	want     agent.Setup
 
 	// name is the file's, or else the host's own. It is empty for an unreachable host of unknown name.
 	name        string
@@ -152,7 +152,7 @@ func (t *target) prepare(f *clusterfile.File, scopes map[string]scope, contents 
 	for _, s := range slices.Concat(f.Settings, t.Settings) {
 		t.settings[s.Key] = s.Values
 	}
-	t.want = step.Setup{Master: t.Role.IsMaster(), Files: map[string][]byte{}, Environment: f.Environment, Digests: map[host.Role]string{}}
+	t.want = agent.Setup{Master: t.Role.IsMaster(), Files: map[string][]byte{}, Environment: f.Environment, Digests: map[host.Role]string{}}
 	for _, check := range t.settings[preflightKey] {
 		t.want.Args = append(t.want.Args, "--"+preflightKey+"="+check)
 	}
@@ -201,7 +201,7 @@ func configText(settings map[string][]string) []byte {
 		root.Content = append(root.Content, &yaml.Node{Kind: yaml.ScalarNode, Value: key}, value)
 	}
 	text, _ := yaml.Marshal(root) // the nodes are well-formed
-	return append([]byte(step.Header), text...)
+	return append([]byte(agent.Header), text...)
 }
 
 // parseConfig returns the settings of a host's present configuration file, as far as it is valid.
@@ -217,7 +217,7 @@ func parseConfig(text []byte) map[string][]string {
 }
 
 // setup returns want with what depends on the state of the host.
-func (t *target) setup() step.Setup {
+func (t *target) setup() agent.Setup {
 	s := t.want
 	s.Args = append(slices.Clone(s.Args), "--name="+t.name)
 	if t.Address != "" {

@@ -11,19 +11,19 @@ import (
 
 	"github.com/xebec-io/xebec/bootstrap/internal/addon"
 	"github.com/xebec-io/xebec/bootstrap/internal/admin"
+	"github.com/xebec-io/xebec/bootstrap/internal/apply/agent"
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
-	"github.com/xebec-io/xebec/bootstrap/internal/step"
 	"github.com/xebec-io/xebec/internal/access"
 )
 
 // ServeApplyStep carries out one request of Apply on this host. parse reads flags of `xebec init`
 // and the configuration file that they name.
 func ServeApplyStep(ctx context.Context, parse func(args []string) (HostConfig, error), in io.Reader, out io.Writer) error {
-	return step.Serve(ctx, stepCommands{parse}, in, out)
+	return agent.Serve(ctx, stepCommands{parse}, in, out)
 }
 
-// stepCommands implements step.Commands.
+// stepCommands implements agent.Commands.
 type stepCommands struct {
 	parse func(args []string) (HostConfig, error)
 }
@@ -39,7 +39,7 @@ func (c stepCommands) Init(ctx context.Context, args []string, progress io.Write
 	return Init(ctx, config, progress)
 }
 
-func (c stepCommands) Join(ctx context.Context, args []string, master bool, t step.Token, progress io.Writer) error {
+func (c stepCommands) Join(ctx context.Context, args []string, master bool, t agent.Token, progress io.Writer) error {
 	config, err := c.parse(args)
 	if err != nil {
 		return err
@@ -68,7 +68,7 @@ func (stepCommands) Remove(ctx context.Context, name string, force bool, progres
 
 // setup prepares a run for a host of a cluster with the given ranges, which are zero for a new one.
 // Any host may add an IP family, because Apply gives it to the masters first.
-func (c stepCommands) setup(want step.Setup, args []string, progress io.Writer) (*setup, error) {
+func (c stepCommands) setup(want agent.Setup, args []string, progress io.Writer) (*setup, error) {
 	config, err := c.parse(args)
 	if err != nil {
 		return nil, err
@@ -87,7 +87,7 @@ func (c stepCommands) setup(want step.Setup, args []string, progress io.Writer) 
 	return s, s.useCluster(pods, services, cmp.Or(r.ClusterDomain, want.Domain, s.ClusterDomain, phase.DefaultDomain))
 }
 
-func (c stepCommands) Check(ctx context.Context, want step.Setup, args []string, progress io.Writer) (netip.Addr, error) {
+func (c stepCommands) Check(ctx context.Context, want agent.Setup, args []string, progress io.Writer) (netip.Addr, error) {
 	s, err := c.setup(want, args, progress)
 	if err != nil {
 		return netip.Addr{}, err
@@ -102,7 +102,7 @@ func (c stepCommands) Check(ctx context.Context, want step.Setup, args []string,
 
 // Restart is a further run of Init or Join that needs no token, and restarts services even though
 // their command lines are the same.
-func (c stepCommands) Restart(ctx context.Context, want step.Setup, progress io.Writer) error {
+func (c stepCommands) Restart(ctx context.Context, want agent.Setup, progress io.Writer) error {
 	s, err := c.setup(want, want.Args, progress)
 	if err != nil {
 		return err

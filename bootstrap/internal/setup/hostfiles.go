@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
-	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/step"
+	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
 	"github.com/xebec-io/xebec/internal/access"
 )
 
@@ -18,7 +18,7 @@ const masterDir = string(host.Master) + "/"
 // except the record. A directory that matches is ours with its whole content.
 var ownPaths = []string{
 	masterDir + "store", masterDir + "pki", masterDir + host.PeersFile + "*", string(host.Node),
-	"services", "bin", step.StateDir, scratchDir, access.AdminConfig(".") + "*", host.RecordFile + ".*",
+	"services", "bin", agent.StateDir, scratchDir, access.AdminConfig(".") + "*", host.RecordFile + ".*",
 }
 
 // hostFiles sorts the entries of a state directory and of the master's directory in it into Xebec's

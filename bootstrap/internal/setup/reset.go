@@ -12,7 +12,7 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
-	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/step"
+	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
 	"github.com/xebec-io/xebec/bootstrap/node"
 	"github.com/xebec-io/xebec/internal/firewall"
 	"github.com/xebec-io/xebec/internal/mount"
@@ -66,7 +66,7 @@ func Reset(ctx context.Context, c ResetConfig, progress io.Writer) error {
 	}
 	return phase.Run(ctx, progress, []phase.Phase{
 		{Name: "stop the services", Run: func(ctx context.Context) error {
-			return errors.Join(h.Services.Remove(ctx, step.WatchdogService), h.Services.Remove(ctx, host.Node.Service()), h.Services.Remove(ctx, host.Master.Service()))
+			return errors.Join(h.Services.Remove(ctx, agent.WatchdogService), h.Services.Remove(ctx, host.Node.Service()), h.Services.Remove(ctx, host.Master.Service()))
 		}},
 		{Name: "remove containers and network", Run: func(ctx context.Context) error {
 			if err := c.checkVolumes(h, io.Discard); err != nil { // One may have been created since.
@@ -137,7 +137,7 @@ func removeHostFiles(h *host.Local) error {
 	if err := host.RemoveIfEmpty(h.DataDir(host.Master)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if err := step.RemoveKept(h.Record.Program); err != nil {
+	if err := agent.RemoveKept(h.Record.Program); err != nil {
 		return err
 	}
 	if err := os.Remove(filepath.Join(h.Dir, host.RecordFile)); err != nil || h.Record.KeepDir {

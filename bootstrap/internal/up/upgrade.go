@@ -16,14 +16,14 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
 	"github.com/xebec-io/xebec/bootstrap/internal/service"
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade"
-	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/step"
+	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
 	"github.com/xebec-io/xebec/internal/bundle"
 	"github.com/xebec-io/xebec/internal/machine"
 	"github.com/xebec-io/xebec/internal/release"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
-// sandboxes is a cluster of Up as a step.Machine. All its masters and nodes run the same file. A
+// sandboxes is a cluster of Up as a agent.Machine. All its masters and nodes run the same file. A
 // service is restarted by its machine's init, which keeps running the old program, because the
 // machine's containers would die with it.
 type sandboxes struct{ c Config }
@@ -31,8 +31,8 @@ type sandboxes struct{ c Config }
 func (s sandboxes) Program() string { return s.c.program() }
 
 // Services leaves out the nodes that are stopped. Up starts them with the installed program.
-func (s sandboxes) Services(ctx context.Context) []step.Service {
-	var followers, leaders, nodes []step.Service
+func (s sandboxes) Services(ctx context.Context) []agent.Service {
+	var followers, leaders, nodes []agent.Service
 	for _, m := range s.c.masters() {
 		if master := (&sandboxService{c: s.c, sandbox: m, master: true}); master.leads(ctx) {
 			leaders = append(leaders, master)
@@ -51,12 +51,12 @@ func (s sandboxes) Services(ctx context.Context) []step.Service {
 func (s sandboxes) Prepare(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, phase.ReadyTimeout)
 	defer cancel()
-	_, err := step.Run(ctx, nil, s.Program(), step.Command, step.VerbPrepare, s.c.Dir)
+	_, err := agent.Run(ctx, nil, s.Program(), agent.Command, agent.VerbPrepare, s.c.Dir)
 	return err
 }
 
 func (s sandboxes) Launch(_ context.Context, command []string) error {
-	return service.Detach(command, filepath.Join(s.c.Dir, step.StateDir, machine.LogFile))
+	return service.Detach(command, filepath.Join(s.c.Dir, agent.StateDir, machine.LogFile))
 }
 
 func (s sandboxes) Cluster() (*rest.Config, phase.Cluster, error) {
@@ -152,7 +152,7 @@ func (s *sandboxService) Healthy(ctx context.Context, since time.Time) error {
 	h := s.c.host(s.sandbox)
 	switch {
 	case s.exited() && s.process().PID == 0:
-		return step.ErrExited
+		return agent.ErrExited
 	case s.master:
 		return phase.MasterReady(ctx, h)
 	}
@@ -162,7 +162,7 @@ func (s *sandboxService) Healthy(ctx context.Context, since time.Time) error {
 func (s *sandboxService) Log(context.Context) string { return machine.LogTail(s.dir, s.logOffset) }
 
 // UpgradeAgent returns the agent that switches all machines of the cluster.
-func UpgradeAgent(c Config) *step.Agent { return step.NewAgent(c.Dir, sandboxes{c}) }
+func UpgradeAgent(c Config) *agent.Agent { return agent.NewAgent(c.Dir, sandboxes{c}) }
 
 // Upgrade rolls a program through the running cluster.
 func Upgrade(ctx context.Context, c Config, run upgrade.Config) error {
@@ -173,6 +173,6 @@ func Upgrade(ctx context.Context, c Config, run upgrade.Config) error {
 		return fmt.Errorf("the cluster in %s is stopped: `xebec up --dir %[1]s` starts it with the program that you run", c.Dir)
 	}
 	a := UpgradeAgent(c)
-	call := func(ctx context.Context, r step.Request) (step.Response, error) { return a.Call(ctx, r), nil }
+	call := func(ctx context.Context, r agent.Request) (agent.Response, error) { return a.Call(ctx, r), nil }
 	return upgrade.Run(ctx, []upgrade.Host{{Name: c.Name, Call: call}}, run)
 }

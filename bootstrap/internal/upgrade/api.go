@@ -10,7 +10,7 @@ import (
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd/api"
 
-	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/step"
+	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
 	"github.com/xebec-io/xebec/internal/access"
 )
 
@@ -20,7 +20,7 @@ func OverAPI(ctx context.Context, kubeconfig *api.Config, c Config) error {
 	if err != nil {
 		return err
 	}
-	cluster, err := step.SurveyCluster(ctx, live.Client)
+	cluster, err := agent.SurveyCluster(ctx, live.Client)
 	if err != nil {
 		return err
 	}
@@ -46,7 +46,7 @@ func OverAPI(ctx context.Context, kubeconfig *api.Config, c Config) error {
 		if m.Name == "" || slices.ContainsFunc(hosts, func(h Host) bool { return h.Name == m.Name }) {
 			continue
 		}
-		hosts = append(hosts, Host{Name: m.Name, ThroughService: true, Call: func(ctx context.Context, r step.Request) (step.Response, error) {
+		hosts = append(hosts, Host{Name: m.Name, ThroughService: true, Call: func(ctx context.Context, r agent.Request) (agent.Response, error) {
 			return way.post(ctx, m.Name, r)
 		}})
 	}
@@ -61,11 +61,11 @@ type apiServers struct {
 }
 
 // post tries the servers in turn, because the upgrade restarts each of them.
-func (a *apiServers) post(ctx context.Context, host string, r step.Request) (response step.Response, err error) {
+func (a *apiServers) post(ctx context.Context, host string, r agent.Request) (response agent.Response, err error) {
 	first := int(a.preferred.Load())
 	for n := range a.servers {
 		i := (first + n) % len(a.servers)
-		if response, err = step.Post(ctx, a.client, a.servers[i], host, r); err == nil {
+		if response, err = agent.Post(ctx, a.client, a.servers[i], host, r); err == nil {
 			a.preferred.Store(int32(i))
 			break
 		}

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/remote"
-	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/step"
+	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
@@ -29,10 +29,10 @@ type refusal string
 
 func (r refusal) Error() string { return remote.Printable(string(r)) }
 
-func (h *host) callOnce(ctx context.Context, request step.Request) (step.Response, error) {
+func (h *host) callOnce(ctx context.Context, request agent.Request) (agent.Response, error) {
 	timeout := callTimeout
-	if request.Action == step.Lock {
-		timeout = step.LockDuration / 3 // A master that hangs must not let the lock expire.
+	if request.Action == agent.Lock {
+		timeout = agent.LockDuration / 3 // A master that hangs must not let the lock expire.
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -42,8 +42,8 @@ func (h *host) callOnce(ctx context.Context, request step.Request) (step.Respons
 		return response, err
 	case response.Error != "":
 		return response, refusal(response.Error)
-	case request.Action == step.Inspect && response.Status == nil, request.Action == step.Switch && response.Attempt == nil,
-		(request.Action == step.Survey || request.Action == step.FinalizeCluster) && response.Cluster == nil:
+	case request.Action == agent.Inspect && response.Status == nil, request.Action == agent.Switch && response.Attempt == nil,
+		(request.Action == agent.Survey || request.Action == agent.FinalizeCluster) && response.Cluster == nil:
 		return response, fmt.Errorf("the response to %s is empty", request.Action)
 	}
 	return response, nil
@@ -63,7 +63,7 @@ func (r *run) retry(ctx context.Context, limit time.Duration, try func() (final 
 }
 
 // call repeats a request until the host responds.
-func (r *run) call(ctx context.Context, h *host, request step.Request) (response step.Response, err error) {
+func (r *run) call(ctx context.Context, h *host, request agent.Request) (response agent.Response, err error) {
 	err = r.retry(ctx, patience, func() (refused bool, err error) {
 		response, err = h.callOnce(ctx, request)
 		_, refused = errors.AsType[refusal](err)
@@ -76,11 +76,11 @@ func (r *run) call(ctx context.Context, h *host, request step.Request) (response
 }
 
 // callCluster repeats a request until any master has carried it out.
-func (r *run) callCluster(ctx context.Context, limit time.Duration, request step.Request) (step.Response, error) {
+func (r *run) callCluster(ctx context.Context, limit time.Duration, request agent.Request) (agent.Response, error) {
 	return r.callAny(ctx, r.masters(), limit, request)
 }
 
-func (r *run) callAny(ctx context.Context, masters []*host, limit time.Duration, request step.Request) (response step.Response, err error) {
+func (r *run) callAny(ctx context.Context, masters []*host, limit time.Duration, request agent.Request) (response agent.Response, err error) {
 	err = r.retry(ctx, limit, func() (_ bool, err error) {
 		for _, h := range masters {
 			if response, err = h.callOnce(ctx, request); err == nil {
@@ -111,7 +111,7 @@ func each[T any](list []T, parallel int, do func(T) error) error {
 // inspect refreshes the status of all hosts.
 func (r *run) inspect(ctx context.Context) {
 	_ = each(r.hosts, inspectParallel, func(h *host) error {
-		response, err := h.callOnce(ctx, step.Request{Action: step.Inspect})
+		response, err := h.callOnce(ctx, agent.Request{Action: agent.Inspect})
 		if h.status, h.err = response.Status, err; err != nil {
 			h.status = nil
 		}
@@ -129,7 +129,7 @@ func (r *run) survey(ctx context.Context) error {
 		}
 		return errors.Join(errs...)
 	}
-	response, err := r.callCluster(ctx, firstPatience, step.Request{Action: step.Survey})
+	response, err := r.callCluster(ctx, firstPatience, agent.Request{Action: agent.Survey})
 	r.cluster = response.Cluster
 	return err
 }
@@ -137,13 +137,13 @@ func (r *run) survey(ctx context.Context) error {
 // lock takes the cluster's lock, and returns a context that ends if another run takes it over. It
 // waits for a lock whose holder has died, and fails once it has seen the holder renew it.
 func (r *run) lock(ctx context.Context) (_ context.Context, unlock func(), err error) {
-	const renewInterval = step.LockDuration / 6
+	const renewInterval = agent.LockDuration / 6
 	workstation, _ := os.Hostname() // only for the message
-	request := step.Request{Action: step.Lock, Holder: fmt.Sprintf("process %d on %s (%.6s)", os.Getpid(), workstation, rand.Text())}
+	request := agent.Request{Action: agent.Lock, Holder: fmt.Sprintf("process %d on %s (%.6s)", os.Getpid(), workstation, rand.Text())}
 	masters := r.masters()
-	var seen *step.Rival
+	var seen *agent.Rival
 	var remoteRun string
-	err = r.retry(ctx, 3*step.LockDuration, func() (bool, error) {
+	err = r.retry(ctx, 3*agent.LockDuration, func() (bool, error) {
 		response, err := r.callAny(ctx, masters, firstPatience, request)
 		rival := response.Rival
 		remoteRun = response.RemoteRun
@@ -151,7 +151,7 @@ func (r *run) lock(ctx context.Context) (_ context.Context, unlock func(), err e
 			return true, err
 		}
 		if seen == nil {
-			r.printf("Waiting for the lock of %s, which is free %s after that run has ended.", rival.Holder, step.LockDuration)
+			r.printf("Waiting for the lock of %s, which is free %s after that run has ended.", rival.Holder, agent.LockDuration)
 			seen = rival
 		}
 		return !rival.Renewed.Equal(seen.Renewed), fmt.Errorf("another `xebec upgrade` is running: %s", rival.Holder)
@@ -175,7 +175,7 @@ func (r *run) lock(ctx context.Context) (_ context.Context, unlock func(), err e
 		<-ended
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), firstPatience)
 		defer cancel()
-		_, _ = r.callAny(ctx, masters, 0, step.Request{Action: step.Unlock, Holder: request.Holder}) // It also expires.
+		_, _ = r.callAny(ctx, masters, 0, agent.Request{Action: agent.Unlock, Holder: request.Holder}) // It also expires.
 	}
 	// A run over SSH locks the hosts and then reads the Lease, and this one does the reverse. So of two
 	// simultaneous runs at least one sees the other.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/step"
+	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
 	"github.com/xebec-io/xebec/internal/release"
 )
 
@@ -25,24 +25,24 @@ var (
 )
 
 // model is a cluster whose hosts take ten seconds to switch. It fails the test if two masters are ever
-// down together. Package step tests the real hosts.
+// down together. Package agent tests the real hosts.
 type model struct {
 	*testing.T
 	mu     sync.Mutex
 	hosts  map[string]*modelHost
 	leader string
 	format int
-	holder step.Rival
+	holder agent.Rival
 	addons string   // the build that they run
 	events []string // the switches
 	builds map[string]release.Build
 	// fault can fail a request before it arrives, or after it has taken effect.
-	fault       func(host string, r step.Request, arrived bool) error
+	fault       func(host string, r agent.Request, arrived bool) error
 	addonsStall bool
 }
 
 type modelHost struct {
-	step.State
+	agent.State
 	build                release.Build
 	arch                 string
 	down, sick, fullDisk bool
@@ -52,7 +52,7 @@ type modelHost struct {
 
 func newModel(t *testing.T, names ...string) *model {
 	m := &model{T: t, hosts: map[string]*modelHost{}, leader: "m1", format: 1, addons: "old", builds: map[string]release.Build{"old": oldBuild}}
-	m.fault = func(string, step.Request, bool) error { return nil }
+	m.fault = func(string, agent.Request, bool) error { return nil }
 	for _, name := range names {
 		m.hosts[name] = &modelHost{build: oldBuild, arch: "amd64"}
 	}
@@ -65,21 +65,21 @@ func (m *model) run(ctx context.Context, c Config, builds ...release.Build) (out
 	r, all := &run{Config: c, poll: time.Second}, programs{}
 	m.mu.Lock()
 	for _, b := range builds {
-		m.builds[b.ID], all[b.Arch] = b, &program{file: step.File{Build: b.ID}, build: b}
+		m.builds[b.ID], all[b.Arch] = b, &program{file: agent.File{Build: b.ID}, build: b}
 		if b.Arch != "amd64" {
 			all[b.Arch].build = release.Build{ID: b.ID, Arch: b.Arch}
 		}
 	}
 	m.mu.Unlock()
 	for _, name := range slices.Sorted(maps.Keys(m.hosts)) {
-		r.hosts = append(r.hosts, &host{Host: Host{Name: name, Call: func(ctx context.Context, request step.Request) (step.Response, error) {
+		r.hosts = append(r.hosts, &host{Host: Host{Name: name, Call: func(ctx context.Context, request agent.Request) (agent.Response, error) {
 			m.mu.Lock()
 			defer m.mu.Unlock()
 			if m.hosts[name].down {
-				return step.Response{}, errors.New("no route to host")
+				return agent.Response{}, errors.New("no route to host")
 			}
 			if err := errors.Join(ctx.Err(), m.fault(name, request, false)); err != nil {
-				return step.Response{}, err
+				return agent.Response{}, err
 			}
 			return m.call(name, request), m.fault(name, request, true)
 		}}})
@@ -105,10 +105,10 @@ func (m *model) advance() {
 			continue
 		}
 		if a.Build == h.rejects {
-			a.Phase, a.Error = step.Undone, "it exited"
+			a.Phase, a.Error = agent.Undone, "it exited"
 			continue
 		}
-		a.Phase, h.build, h.sick, h.Previous = step.Done, m.builds[a.Build], false, nil
+		a.Phase, h.build, h.sick, h.Previous = agent.Done, m.builds[a.Build], false, nil
 		if !a.Rollback {
 			h.Generation, h.Previous, h.Finalized = a.Generation, &a.From, false
 		}
@@ -117,51 +117,51 @@ func (m *model) advance() {
 
 func (h *modelHost) ready() bool { return !h.down && !h.sick && !h.Attempt.Running() }
 
-func (m *model) call(name string, r step.Request) (response step.Response) {
+func (m *model) call(name string, r agent.Request) (response agent.Response) {
 	m.advance()
 	h := m.hosts[name]
 	switch r.Action {
-	case step.Inspect:
-		service := step.ServiceStatus{Host: name, Master: name[0] == 'm', Build: h.build}
+	case agent.Inspect:
+		service := agent.ServiceStatus{Host: name, Master: name[0] == 'm', Build: h.build}
 		if !h.ready() {
 			service.Problem = service.Name() + " is not healthy"
 		}
-		response.Status = &step.Status{State: h.State, Arch: h.arch, Installed: h.build.ID, Services: []step.ServiceStatus{service}}
+		response.Status = &agent.Status{State: h.State, Arch: h.arch, Installed: h.build.ID, Services: []agent.ServiceStatus{service}}
 		if h.Attempt != nil {
 			response.Status.Attempt = new(*h.Attempt)
 		}
-	case step.Stage:
+	case agent.Stage:
 		if response.Staged = new(m.builds[r.File.Build]); h.fullDisk {
 			response.Error = "free some space"
 		}
-	case step.Switch:
+	case agent.Switch:
 		if h.Attempt == nil || h.Attempt.ID != r.Order.ID {
 			m.begin(name, r.Order)
 		}
 		response.Attempt = new(*h.Attempt)
-	case step.Finalize:
+	case agent.Finalize:
 		h.Previous, h.Finalized = nil, true
-	case step.Lock:
-		if m.holder.Holder != r.Holder && time.Since(m.holder.Renewed) < step.LockDuration {
-			return step.Response{Rival: new(m.holder)}
+	case agent.Lock:
+		if m.holder.Holder != r.Holder && time.Since(m.holder.Renewed) < agent.LockDuration {
+			return agent.Response{Rival: new(m.holder)}
 		}
-		m.holder = step.Rival{Holder: r.Holder, Renewed: time.Now()}
-	case step.Unlock:
-		m.holder = step.Rival{}
-	case step.UpdateAddons, step.RestoreAddons:
+		m.holder = agent.Rival{Holder: r.Holder, Renewed: time.Now()}
+	case agent.Unlock:
+		m.holder = agent.Rival{}
+	case agent.UpdateAddons, agent.RestoreAddons:
 		if !slices.Contains(r.Builds, m.addons) {
 			m.addons, m.events = r.Builds[0], append(m.events, "addons:"+r.Builds[0])
 		}
-		if m.addonsStall && r.Action == step.UpdateAddons {
+		if m.addonsStall && r.Action == agent.UpdateAddons {
 			response.Pending = fmt.Sprint("coredns: ", time.Now().Second()%3, " of 3 pods are available")
 		}
-	case step.FinalizeCluster:
+	case agent.FinalizeCluster:
 		m.format = h.build.MaxFormat
 		fallthrough
-	case step.Survey:
-		response.Cluster = &step.Cluster{Format: m.format}
+	case agent.Survey:
+		response.Cluster = &agent.Cluster{Format: m.format}
 		for _, name := range slices.Sorted(maps.Keys(m.hosts)) {
-			member := step.Member{Name: name, Build: m.hosts[name].build, Ready: m.hosts[name].ready(), Leader: name == m.leader}
+			member := agent.Member{Name: name, Build: m.hosts[name].build, Ready: m.hosts[name].ready(), Leader: name == m.leader}
 			if name[0] == 'm' {
 				response.Cluster.Masters = append(response.Cluster.Masters, member)
 			} else {
@@ -172,7 +172,7 @@ func (m *model) call(name string, r step.Request) (response step.Response) {
 	return response
 }
 
-func (m *model) begin(name string, o step.Order) {
+func (m *model) begin(name string, o agent.Order) {
 	h := m.hosts[name]
 	event := name + ":" + o.Build
 	for other, g := range m.hosts {
@@ -184,5 +184,5 @@ func (m *model) begin(name string, o step.Order) {
 		}
 	}
 	m.events = append(m.events, event)
-	h.Attempt, h.switchEnds = &step.Attempt{Order: o, From: h.build, Phase: step.Switching}, time.Now().Add(10*time.Second)
+	h.Attempt, h.switchEnds = &agent.Attempt{Order: o, From: h.build, Phase: agent.Switching}, time.Now().Add(10*time.Second)
 }

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"text/tabwriter"
 
-	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/step"
+	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
 	"github.com/xebec-io/xebec/internal/release"
 )
 
@@ -80,7 +80,7 @@ func (v view) sort(moves []move, mastersFirst bool) {
 			return -1
 		case !m.host.isMaster():
 			return 0
-		case v.cluster != nil && slices.ContainsFunc(v.cluster.Masters, func(l step.Member) bool { return l.Leader && m.host.serves(l.Name) }):
+		case v.cluster != nil && slices.ContainsFunc(v.cluster.Masters, func(l agent.Member) bool { return l.Leader && m.host.serves(l.Name) }):
 			return 2
 		}
 		return 1
@@ -108,7 +108,7 @@ func (v view) checkVersions(programs programs) error {
 	for _, h := range v.hosts {
 		if h.status != nil {
 			for _, s := range h.status.Services {
-				members = append(members, step.Member{Name: s.Host, Build: s.Build})
+				members = append(members, agent.Member{Name: s.Host, Build: s.Build})
 			}
 		}
 	}
@@ -173,7 +173,7 @@ func (v view) checkFinalize() error {
 	if masters, _ := v.missing(); len(masters) > 0 {
 		return fmt.Errorf("%s.\nAll masters must respond: bring it back, or take it out with `xebec remove`", strings.Join(masters, "; "))
 	}
-	byArch := map[string]step.ServiceStatus{}
+	byArch := map[string]agent.ServiceStatus{}
 	version := ""
 	for _, h := range v.hosts {
 		if h.status == nil {

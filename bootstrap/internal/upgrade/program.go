@@ -8,14 +8,14 @@ import (
 	"path/filepath"
 	"runtime"
 
-	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/step"
+	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
 	"github.com/xebec-io/xebec/internal/release"
 )
 
 // program is a new program on this machine.
 type program struct {
 	path string
-	file step.File
+	file agent.File
 	// build has only ID and Arch for a program that cannot run here, until a host has staged it.
 	build release.Build
 }
@@ -69,14 +69,14 @@ func openPrograms(ctx context.Context, paths []string) (programs, error) {
 	all := programs{}
 	for arch, path := range byArch {
 		p := &program{path: path}
-		if p.file, err = step.Identify(path); err != nil {
+		if p.file, err = agent.Identify(path); err != nil {
 			return nil, err
 		}
 		p.build = release.Build{ID: p.file.Build, Arch: arch}
 		if path == self() {
 			p.build = release.Running()
 		} else if info, err := os.Stat(path); err == nil && info.Mode()&0o111 != 0 && arch == runtime.GOARCH {
-			d, err := step.Describe(ctx, path)
+			d, err := agent.Describe(ctx, path)
 			if err != nil {
 				return nil, fmt.Errorf("%s: %w\nNo host was changed", path, err)
 			}

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/step"
+	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
@@ -41,7 +41,7 @@ func (r *run) stage(ctx context.Context, p plan) error {
 	var mu sync.Mutex // guards the programs' builds
 	start := time.Now()
 	err := each(p.moves, uploadParallel, func(m move) error {
-		request := step.Request{Action: step.Stage, File: m.program.file}
+		request := agent.Request{Action: agent.Stage, File: m.program.file}
 		response, err := r.call(ctx, m.host, request)
 		if err == nil && response.Staged == nil {
 			if err = r.upload(ctx, m); err == nil {
@@ -71,10 +71,10 @@ func (r *run) upload(ctx context.Context, m move) error {
 		return err
 	}
 	defer f.Close()
-	for offset := int64(0); offset < m.program.file.Size; offset += step.ChunkSize {
-		data, err := io.ReadAll(io.NewSectionReader(f, offset, step.ChunkSize))
+	for offset := int64(0); offset < m.program.file.Size; offset += agent.ChunkSize {
+		data, err := io.ReadAll(io.NewSectionReader(f, offset, agent.ChunkSize))
 		if err == nil {
-			_, err = r.call(ctx, m.host, step.Request{Action: step.Upload, Offset: offset, Data: data})
+			_, err = r.call(ctx, m.host, agent.Request{Action: agent.Upload, Offset: offset, Data: data})
 		}
 		if err != nil {
 			return err
@@ -85,7 +85,7 @@ func (r *run) upload(ctx context.Context, m move) error {
 
 func (r *run) unstage(ctx context.Context, p plan) {
 	_ = each(p.moves, inspectParallel, func(m move) error { // The next upgrade deletes what is left.
-		_, err := m.host.callOnce(ctx, step.Request{Action: step.Unstage})
+		_, err := m.host.callOnce(ctx, agent.Request{Action: agent.Unstage})
 		return err
 	})
 }
@@ -123,17 +123,17 @@ func (r *run) awaitOtherMasters(ctx context.Context, moves []move, p plan) error
 		limit = firstPatience
 	}
 	err := r.retry(ctx, limit, func() (bool, error) {
-		response, err := r.callCluster(ctx, 0, step.Request{Action: step.Survey})
+		response, err := r.callCluster(ctx, 0, agent.Request{Action: agent.Survey})
 		if err != nil {
 			return false, err
 		}
 		r.cluster = response.Cluster
 		r.sort(moves, !p.rollback)
 		next := moves[0].host
-		if slices.ContainsFunc(r.cluster.Masters, func(m step.Member) bool { return !m.Ready && next.serves(m.Name) }) {
+		if slices.ContainsFunc(r.cluster.Masters, func(m agent.Member) bool { return !m.Ready && next.serves(m.Name) }) {
 			return true, nil // It does not count for the quorum anyway.
 		}
-		if i := slices.IndexFunc(r.cluster.Masters, func(m step.Member) bool { return !m.Ready }); i >= 0 {
+		if i := slices.IndexFunc(r.cluster.Masters, func(m agent.Member) bool { return !m.Ready }); i >= 0 {
 			return false, fmt.Errorf("the master %s is not ready, so %s is not restarted", r.cluster.Masters[i].Name, next.Name)
 		}
 		return true, nil
@@ -146,7 +146,7 @@ func (r *run) awaitOtherMasters(ctx context.Context, moves []move, p plan) error
 
 func (r *run) switchHost(ctx context.Context, m move, p plan) error {
 	h, start := m.host, time.Now()
-	order := step.Order{ID: rand.Text(), Build: m.to.ID, Generation: p.generation, Rollback: p.rollback, Timeout: r.Timeout}
+	order := agent.Order{ID: rand.Text(), Build: m.to.ID, Generation: p.generation, Rollback: p.rollback, Timeout: r.Timeout}
 	order.Unhealthy, _ = h.unhealthy()
 	attempt, err := r.follow(ctx, h, order)
 	if _, refused := errors.AsType[refusal](err); refused && attempt == nil {
@@ -155,14 +155,14 @@ func (r *run) switchHost(ctx context.Context, m move, p plan) error {
 	switch {
 	case err != nil:
 		return err
-	case attempt.Phase == step.Stuck:
+	case attempt.Phase == agent.Stuck:
 		return fmt.Errorf("%s: %w", h.Name, refusal(attempt.Error))
-	case attempt.Phase != step.Done:
+	case attempt.Phase != agent.Done:
 		r.report(h.Name+": returned to "+attempt.From.String(), start)
 		return failure{refusal(attempt.Error)}
 	}
 	r.report(h.Name+": runs "+m.to.String(), start)
-	response, err := r.call(ctx, h, step.Request{Action: step.Inspect})
+	response, err := r.call(ctx, h, agent.Request{Action: agent.Inspect})
 	if err == nil {
 		h.status = response.Status
 	}
@@ -171,13 +171,13 @@ func (r *run) switchHost(ctx context.Context, m move, p plan) error {
 
 // follow gives a host an order, and repeats it until the attempt has ended. It returns the last state
 // that it has seen. A host that is reached through its own services is silent while they are down.
-func (r *run) follow(ctx context.Context, h *host, order step.Order) (last *step.Attempt, err error) {
+func (r *run) follow(ctx context.Context, h *host, order agent.Order) (last *agent.Attempt, err error) {
 	services := len(h.status.Services)
-	limit := time.Duration(services) * (3*order.Timeout + 2*step.UndoTimeout)
-	silence := 2*order.Timeout + step.UndoTimeout
+	limit := time.Duration(services) * (3*order.Timeout + 2*agent.UndoTimeout)
+	silence := 2*order.Timeout + agent.UndoTimeout
 	heard, printed := time.Now(), 0
 	err = r.retry(ctx, limit, func() (bool, error) {
-		response, err := h.callOnce(ctx, step.Request{Action: step.Switch, Order: order})
+		response, err := h.callOnce(ctx, agent.Request{Action: agent.Switch, Order: order})
 		if err != nil {
 			_, refused := errors.AsType[refusal](err)
 			return refused && last == nil || time.Since(heard) > silence, err
@@ -198,8 +198,8 @@ func (r *run) follow(ctx context.Context, h *host, order step.Order) (last *step
 }
 
 // rollAddons updates or restores the add-ons, and waits for as long as their rollouts make progress.
-func (r *run) rollAddons(ctx context.Context, action step.Action) error {
-	request := step.Request{Action: action}
+func (r *run) rollAddons(ctx context.Context, action agent.Action) error {
+	request := agent.Request{Action: action}
 	for _, h := range r.masters() {
 		request.Builds = append(request.Builds, h.status.Installed)
 	}

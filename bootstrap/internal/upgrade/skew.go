@@ -4,13 +4,13 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/step"
+	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
 	"github.com/xebec-io/xebec/internal/release"
 )
 
 // Notes returns what `xebec status` says about the versions in a cluster.
-func Notes(c *step.Cluster) (lines []string) {
-	masters := slices.DeleteFunc(slices.Clone(c.Masters), func(m step.Member) bool { return m.Build.ID == "" })
+func Notes(c *agent.Cluster) (lines []string) {
+	masters := slices.DeleteFunc(slices.Clone(c.Masters), func(m agent.Member) bool { return m.Build.ID == "" })
 	if len(masters) == 0 {
 		return nil
 	}

@@ -15,7 +15,7 @@ import (
 
 	"github.com/xebec-io/xebec/bootstrap/internal/clusterfile"
 	"github.com/xebec-io/xebec/bootstrap/internal/remote"
-	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/step"
+	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
 	"github.com/xebec-io/xebec/internal/access"
 )
 
@@ -29,7 +29,7 @@ type SSH struct {
 
 // OverSSH is Run for the hosts of a file. Those that have not been set up yet are left out.
 //
-// The hosts may be older than package step, so each gets a copy of the running program, which carries
+// The hosts may be older than package agent, so each gets a copy of the running program, which carries
 // out the requests.
 func OverSSH(ctx context.Context, s SSH, c Config) error {
 	if len(c.Programs) == 0 {
@@ -105,7 +105,7 @@ type sshHost struct {
 	conn *remote.Host // nil after a failure
 }
 
-var runnerPath = step.RunnerPath(access.DefaultDir)
+var runnerPath = agent.RunnerPath(access.DefaultDir)
 
 // probe prints the architecture, the free KiB, and whether there is a runner. It prints nothing on a
 // host that has not been set up.
@@ -140,14 +140,14 @@ func (h *sshHost) prepare(ctx context.Context, runners map[string]remote.File) e
 	return err
 }
 
-func (h *sshHost) call(ctx context.Context, r step.Request) (response step.Response, err error) {
+func (h *sshHost) call(ctx context.Context, r agent.Request) (response agent.Response, err error) {
 	request, err := json.Marshal(r)
 	if err != nil {
 		return response, err
 	}
 	out := &limitedBuffer{}
 	err = h.run(ctx, remote.Command{
-		Args:  []string{runnerPath, step.Command, step.VerbCall, access.DefaultDir},
+		Args:  []string{runnerPath, agent.Command, agent.VerbCall, access.DefaultDir},
 		Stdin: bytes.NewReader(request), Stdout: out, Timeout: callTimeout,
 	})
 	if err != nil {
@@ -189,7 +189,7 @@ func (h *sshHost) run(ctx context.Context, c remote.Command) (err error) {
 type limitedBuffer struct{ text []byte }
 
 func (b *limitedBuffer) Write(p []byte) (int, error) {
-	if b.text = append(b.text, p...); len(b.text) > step.MaxMessage {
+	if b.text = append(b.text, p...); len(b.text) > agent.MaxMessage {
 		return 0, errors.New("the response is too long")
 	}
 	return len(p), nil

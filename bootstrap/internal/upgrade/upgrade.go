@@ -1,7 +1,7 @@
 // Package upgrade rolls a program through the hosts of a cluster, and back.
 //
 // [Run] decides and waits; each [Host] does its own switch, and undoes it by itself if it fails
-// (package step). Hosts are reached over SSH ([OverSSH]), through the API ([OverAPI]), or in this
+// (package agent). Hosts are reached over SSH ([OverSSH]), through the API ([OverAPI]), or in this
 // process. Run keeps no state: it starts from what the hosts report, so an interrupted run continues
 // when it is repeated.
 //
@@ -22,7 +22,7 @@ import (
 	"time"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/remote"
-	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/step"
+	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
 )
 
 // DefaultTimeout lets a failed switch be undone within a minute.
@@ -45,11 +45,11 @@ type Config struct {
 	Progress io.Writer
 }
 
-// Host is a way to a host's step.Agent.
+// Host is a way to a host's agent.Agent.
 type Host struct {
 	Name string
 	// Call returns an error if the request may not have arrived. It is safe for concurrent use.
-	Call func(context.Context, step.Request) (step.Response, error)
+	Call func(context.Context, agent.Request) (agent.Response, error)
 	// ThroughService is true if the host's own services answer Call.
 	ThroughService bool
 }
@@ -84,7 +84,7 @@ func (r *run) start(ctx context.Context, programs programs) error {
 	r.inspect(ctx)
 	for _, h := range r.hosts { // A cluster file may know a host only by its address.
 		if h.status != nil && len(h.status.Services) > 0 {
-			if name := h.status.Services[0].Host; !h.has(func(s step.ServiceStatus) bool { return s.Host != name }) {
+			if name := h.status.Services[0].Host; !h.has(func(s agent.ServiceStatus) bool { return s.Host != name }) {
 				h.Name = remote.Printable(name)
 			}
 		}
@@ -136,7 +136,7 @@ func (r *run) upgrade(ctx context.Context, programs programs) error {
 	}
 	err = r.roll(ctx, p)
 	if err == nil && len(p.skipped) == 0 {
-		err = r.rollAddons(ctx, step.UpdateAddons)
+		err = r.rollAddons(ctx, agent.UpdateAddons)
 	}
 	if _, failed := errors.AsType[failure](err); failed && ctx.Err() == nil {
 		return r.undo(ctx, p, err)
@@ -198,7 +198,7 @@ func (r *run) rollback(ctx context.Context) error {
 func (r *run) rollBack(ctx context.Context, p plan) error {
 	err := r.roll(ctx, p)
 	if err == nil {
-		err = r.rollAddons(ctx, step.RestoreAddons)
+		err = r.rollAddons(ctx, agent.RestoreAddons)
 	}
 	if err == nil && len(p.skipped) > 0 {
 		err = fmt.Errorf("the rollback is not complete: %s", strings.Join(p.skipped, "; "))
@@ -220,11 +220,11 @@ func (r *run) finalize(ctx context.Context) error {
 		return err
 	}
 	for _, h := range r.masters() {
-		if _, err := r.call(ctx, h, step.Request{Action: step.Finalize}); err != nil {
+		if _, err := r.call(ctx, h, agent.Request{Action: agent.Finalize}); err != nil {
 			return err
 		}
 	}
-	response, err := r.callCluster(ctx, patience, step.Request{Action: step.FinalizeCluster})
+	response, err := r.callCluster(ctx, patience, agent.Request{Action: agent.FinalizeCluster})
 	if err != nil {
 		return err
 	}
@@ -233,7 +233,7 @@ func (r *run) finalize(ctx context.Context) error {
 			r.printf("warning: %s keeps its old program until the next upgrade: %v", h.Name, h.err)
 			return nil
 		}
-		_, err := r.call(ctx, h, step.Request{Action: step.Finalize})
+		_, err := r.call(ctx, h, agent.Request{Action: agent.Finalize})
 		return err
 	})
 	if err == nil {

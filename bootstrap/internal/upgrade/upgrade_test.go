@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/step"
+	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
 	"github.com/xebec-io/xebec/internal/release"
 )
 
@@ -48,8 +48,8 @@ func TestRun(t *testing.T) {
 		m.expect(Config{}, []release.Build{build("x", "v0.2.1", 1, 1)}, "the cluster has format 2", "")
 	})
 	scenario(t, "the leader changes", func(m *model) {
-		m.fault = func(host string, r step.Request, _ bool) error {
-			if host == "m2" && r.Action == step.Switch {
+		m.fault = func(host string, r agent.Request, _ bool) error {
+			if host == "m2" && r.Action == agent.Switch {
 				m.leader = "m3"
 			}
 			return nil
@@ -113,7 +113,7 @@ func TestRun(t *testing.T) {
 		m.expect(rollback, nil, ok, "m1:old n1:old n2:old m2:old m3:old addons:old")
 	})
 	scenario(t, "a master fails during the upgrade", func(m *model) {
-		m.fault = func(host string, r step.Request, arrived bool) error {
+		m.fault = func(host string, r agent.Request, arrived bool) error {
 			m.hosts["m1"].down = m.hosts["m2"].build.ID == "new"
 			return nil
 		}
@@ -121,8 +121,8 @@ func TestRun(t *testing.T) {
 	})
 	scenario(t, "a rollback without the API", func(m *model) {
 		m.expect(Config{}, toNew, ok, forward)
-		m.fault = func(_ string, r step.Request, _ bool) error {
-			return map[step.Action]error{step.Survey: errors.New("no quorum"), step.Lock: errors.New("no quorum")}[r.Action]
+		m.fault = func(_ string, r agent.Request, _ bool) error {
+			return map[agent.Action]error{agent.Survey: errors.New("no quorum"), agent.Lock: errors.New("no quorum")}[r.Action]
 		}
 		m.expect(rollback, nil, "--force rolls back without it", "")
 		m.expect(Config{Rollback: true, Force: true}, nil, ok, "m1:old m2:old m3:old n1:old n2:old addons:old")
@@ -144,8 +144,8 @@ func TestRun(t *testing.T) {
 	})
 	scenario(t, "every second response is lost", func(m *model) {
 		lost := map[string]bool{}
-		m.fault = func(host string, r step.Request, arrived bool) error {
-			if key := host + string(r.Action); arrived && r.Action != step.Inspect {
+		m.fault = func(host string, r agent.Request, arrived bool) error {
+			if key := host + string(r.Action); arrived && r.Action != agent.Inspect {
 				if lost[key] = !lost[key]; lost[key] {
 					return errors.New("connection reset")
 				}
@@ -176,8 +176,8 @@ func TestInterruptedRunContinues(t *testing.T) {
 		scenario(t, after.String(), func(m *model) {
 			ctx, cancel := context.WithTimeout(m.Context(), after)
 			defer cancel()
-			m.fault = func(_ string, r step.Request, _ bool) error {
-				return map[step.Action]error{step.Unlock: errors.New("killed")}[r.Action]
+			m.fault = func(_ string, r agent.Request, _ bool) error {
+				return map[agent.Action]error{agent.Unlock: errors.New("killed")}[r.Action]
 			}
 			_, _ = m.run(ctx, Config{}, newBuild)
 			if out, err := m.run(m.Context(), Config{}, newBuild); err != nil || strings.Join(m.events, " ") != forward {
@@ -189,16 +189,16 @@ func TestInterruptedRunContinues(t *testing.T) {
 }
 
 func TestNotes(t *testing.T) {
-	node := func(version string) []step.Member {
-		return []step.Member{{Name: "n", Build: release.Build{ID: "id", Version: version}}}
+	node := func(version string) []agent.Member {
+		return []agent.Member{{Name: "n", Build: release.Build{ID: "id", Version: version}}}
 	}
-	masters := func(builds ...release.Build) (list []step.Member) {
+	masters := func(builds ...release.Build) (list []agent.Member) {
 		for _, b := range builds {
-			list = append(list, step.Member{Name: b.ID, Build: b})
+			list = append(list, agent.Member{Name: b.ID, Build: b})
 		}
 		return list
 	}
-	for want, c := range map[string]step.Cluster{
+	for want, c := range map[string]agent.Cluster{
 		"[]":                              {Format: 1, Masters: masters(oldBuild), Nodes: node("v0.1.0")},
 		"[The hosts run different":        {Format: 1, Masters: masters(oldBuild, newBuild), Nodes: node("v0.1.0")},
 		"[n: unsupported version skew":    {Format: 1, Masters: masters(oldBuild), Nodes: node("v0.2.0")},

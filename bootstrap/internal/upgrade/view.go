@@ -6,33 +6,33 @@ import (
 	"strings"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/remote"
-	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/step"
+	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
 )
 
 // view is what a run has seen of the cluster. Its methods do no I/O.
 type view struct {
 	hosts   []*host
-	cluster *step.Cluster // nil if the API is down
+	cluster *agent.Cluster // nil if the API is down
 }
 
 type host struct {
 	Host
-	status *step.Status // nil if the host did not respond, and err says why
+	status *agent.Status // nil if the host did not respond, and err says why
 	err    error
 }
 
-func (h *host) has(match func(step.ServiceStatus) bool) bool {
+func (h *host) has(match func(agent.ServiceStatus) bool) bool {
 	return h.status != nil && slices.ContainsFunc(h.status.Services, match)
 }
 
-func (h *host) isMaster() bool { return h.has(func(s step.ServiceStatus) bool { return s.Master }) }
+func (h *host) isMaster() bool { return h.has(func(s agent.ServiceStatus) bool { return s.Master }) }
 
 func (h *host) serves(name string) bool {
-	return h.has(func(s step.ServiceStatus) bool { return s.Host == name })
+	return h.has(func(s agent.ServiceStatus) bool { return s.Host == name })
 }
 
 func (h *host) runs(build string) bool {
-	return h.status.Installed == build && !h.has(func(s step.ServiceStatus) bool { return s.Build.ID != build })
+	return h.status.Installed == build && !h.has(func(s agent.ServiceStatus) bool { return s.Build.ID != build })
 }
 
 // unhealthy returns the names of the services that are not healthy, and their problems.
@@ -81,7 +81,7 @@ func (v view) missing() (masters, nodes []string) {
 			silent = append(silent, fmt.Sprintf("%s does not respond: %v", h.Name, h.err))
 		}
 	}
-	absent := func(kind string, members []step.Member) (list []string) {
+	absent := func(kind string, members []agent.Member) (list []string) {
 		for _, m := range members {
 			if !slices.ContainsFunc(v.hosts, func(h *host) bool { return h.serves(m.Name) }) {
 				list = append(list, fmt.Sprintf("the %s %s was not reached", kind, m.Name))
@@ -104,7 +104,7 @@ func (v view) checkOneCluster() error {
 		return nil
 	}
 	for _, h := range v.hosts {
-		if h.status != nil && !slices.ContainsFunc(slices.Concat(v.cluster.Masters, v.cluster.Nodes), func(m step.Member) bool { return h.serves(m.Name) }) {
+		if h.status != nil && !slices.ContainsFunc(slices.Concat(v.cluster.Masters, v.cluster.Nodes), func(m agent.Member) bool { return h.serves(m.Name) }) {
 			return fmt.Errorf("%s is not a member of the cluster: take it out of the file, or join it", h.Name)
 		}
 	}

@@ -1,4 +1,4 @@
-// Package step is the part of an upgrade that runs on each host: it stages a program, keeps the old
+// Package agent is the part of an upgrade that runs on each host: it stages a program, keeps the old
 // one, and starts a watchdog that switches to the new one and returns to the old one if the host does
 // not become healthy.
 //
@@ -8,7 +8,7 @@
 // describes the files.
 //
 // Every request can be repeated. The order of hosts and all policy are left to package upgrade.
-package step
+package agent
 
 import (
 	"time"

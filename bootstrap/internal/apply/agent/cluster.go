@@ -1,4 +1,4 @@
-package step
+package agent
 
 import (
 	"cmp"
@@ -16,7 +16,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/enroll"
-	upgradestep "github.com/xebec-io/xebec/bootstrap/internal/upgrade/step"
+	upgradeagent "github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
 	"github.com/xebec-io/xebec/internal/access"
 	"github.com/xebec-io/xebec/internal/clusterapi"
 	"github.com/xebec-io/xebec/internal/condition"
@@ -54,7 +54,7 @@ func (s *server) describe(ctx context.Context) (c Cluster, err error) {
 		} else if !apierrors.IsNotFound(err) {
 			return err
 		}
-		if running, err := upgradestep.LockHolder(ctx, cluster.Client); err != nil {
+		if running, err := upgradeagent.LockHolder(ctx, cluster.Client); err != nil {
 			return err
 		} else if running != nil {
 			c.Upgrade = running.Holder

@@ -1,4 +1,4 @@
-// Package step is the part of `xebec cluster apply` that runs on the hosts.
+// Package agent is the part of `xebec cluster apply` that runs on the hosts.
 //
 // The workstation starts `xebec cluster step` over SSH and sends one [Request] as a line of JSON, so
 // settings and tokens never appear in a command line. [Serve] responds with [Message] lines. Both
@@ -6,7 +6,7 @@
 //
 // The workstation keeps the input open. Its end means that the run was killed, and cancels the
 // step. Steps that change a host exclude one another, so the next run waits for that.
-package step
+package agent
 
 import (
 	"net/netip"
