@@ -120,10 +120,10 @@ dist: $(ARCHS:%=bundled-%)
 
 # bundled-ARCH builds dist/ARCH/xebec, which carries the container runtime.
 bundled-%: RUNTIME = $(if $(filter $(HOST),$*),dist/runtime,dist/$*/runtime)
-bundled-%: ARCHIVE = internal/bundle/runtime-$*.tar.zst
+bundled-%: ARCHIVE = internal/oci/bundle/runtime-$*.tar.zst
 bundled-%:
 	GOARCH=$* deploy/runtime/build.sh $(RUNTIME)
-	test $(ARCHIVE) -nt $(RUNTIME)/.inputs || $(GO) run ./internal/bundle/pack $(RUNTIME) $(ARCHIVE)
+	test $(ARCHIVE) -nt $(RUNTIME)/.inputs || $(GO) run ./internal/oci/bundle/pack $(RUNTIME) $(ARCHIVE)
 	GOARCH=$* deploy/go-build.sh xebec -tags bundle -ldflags '$(LDFLAGS)' -o dist/$*/xebec ./cmd/xebec
 
 include test/peers.mk test/suites.mk test/upstream/suites.mk bench/bench.mk

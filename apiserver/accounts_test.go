@@ -12,7 +12,7 @@ import (
 
 	"github.com/xebec-io/xebec/apiserver"
 	"github.com/xebec-io/xebec/apiserver/apitest"
-	"github.com/xebec-io/xebec/internal/token"
+	"github.com/xebec-io/xebec/internal/kube/token"
 )
 
 func TestTokenEndsWithWhatItIsBoundTo(t *testing.T) {

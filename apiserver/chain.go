@@ -18,7 +18,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/internal/latency"
 	"github.com/xebec-io/xebec/apiserver/openapi"
 	"github.com/xebec-io/xebec/apiserver/rest"
-	"github.com/xebec-io/xebec/internal/identity"
+	"github.com/xebec-io/xebec/internal/wellknown/identity"
 )
 
 // filter wraps the rest of the handler chain.

@@ -14,7 +14,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/authn"
 	"github.com/xebec-io/xebec/apiserver/registry"
 	"github.com/xebec-io/xebec/apiserver/write"
-	"github.com/xebec-io/xebec/internal/token"
+	"github.com/xebec-io/xebec/internal/kube/token"
 )
 
 // AuthenticateLegacyToken is the authn.Authenticator for the tokens in Secrets of the type

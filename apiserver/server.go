@@ -38,8 +38,8 @@ import (
 	"github.com/xebec-io/xebec/apiserver/upkeep"
 	"github.com/xebec-io/xebec/apiserver/webhook"
 	"github.com/xebec-io/xebec/apiserver/write"
+	"github.com/xebec-io/xebec/internal/kube/token"
 	"github.com/xebec-io/xebec/internal/release"
-	"github.com/xebec-io/xebec/internal/token"
 )
 
 // Config is what a Server needs.

@@ -11,7 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/xebec-io/xebec/apiserver/registry"
-	"github.com/xebec-io/xebec/internal/token"
+	"github.com/xebec-io/xebec/internal/kube/token"
 )
 
 // Alive reports whether the objects that a service account token is bound to still exist.

@@ -15,7 +15,7 @@ import (
 	"github.com/xebec-io/xebec/backup"
 	"github.com/xebec-io/xebec/etcd"
 	"github.com/xebec-io/xebec/etcd/etcdtest"
-	"github.com/xebec-io/xebec/internal/waittest"
+	"github.com/xebec-io/xebec/internal/testing/waittest"
 )
 
 // waitTimeout is how long a test waits for something that must happen.

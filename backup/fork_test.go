@@ -11,7 +11,7 @@ import (
 
 	"github.com/xebec-io/xebec/backup"
 	"github.com/xebec-io/xebec/etcd/etcdtest"
-	"github.com/xebec-io/xebec/internal/waittest"
+	"github.com/xebec-io/xebec/internal/testing/waittest"
 )
 
 // A real member is started from a copy of its disk that is older than the archive.

@@ -36,7 +36,7 @@ bench-federation: ## time until a change reaches 10 members that have 1,000 obje
 	$(GO) test ./test/federation -run '^$$' -bench Propagation -benchtime 500x -timeout 1h
 
 bench-takeover: ## time from the death of a floating address's holder until a client uses the next one (root)
-	$(GO) test ./internal/announce -run '^$$' -bench Takeover -benchtime 20x
+	$(GO) test ./bootstrap/internal/announce -run '^$$' -bench Takeover -benchtime 20x
 
 bench-idle: ## memory and CPU of an idle host after xebec init; two minutes (root)
 	$(GO) test ./test/hosts -run '^$$' -bench IdleHost -benchtime 1x

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/xebec-io/xebec/internal/manualtest"
+	"github.com/xebec-io/xebec/internal/testing/manualtest"
 )
 
 // published are the files in results that the manual shows, oldest first. All samples of a row come

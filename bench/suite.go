@@ -11,7 +11,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sys/unix"
 
-	"github.com/xebec-io/xebec/internal/storeclient"
+	"github.com/xebec-io/xebec/internal/apis/storeclient"
 )
 
 // Suite measures rows.

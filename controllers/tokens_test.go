@@ -13,7 +13,7 @@ import (
 
 	"github.com/xebec-io/xebec/apiserver"
 	"github.com/xebec-io/xebec/apiserver/apitest"
-	"github.com/xebec-io/xebec/internal/token"
+	"github.com/xebec-io/xebec/internal/kube/token"
 )
 
 // filledSecrets describes a namespace's Secrets by name, with the number of their entries.

@@ -23,7 +23,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/apitest"
 	"github.com/xebec-io/xebec/apiserver/authn"
 	"github.com/xebec-io/xebec/client"
-	"github.com/xebec-io/xebec/internal/gatewaycrd"
+	"github.com/xebec-io/xebec/internal/apis/gatewaycrd"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 

@@ -13,7 +13,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/xebec-io/xebec/apiserver/apitest"
-	"github.com/xebec-io/xebec/internal/relayapi"
+	"github.com/xebec-io/xebec/internal/apis/relayapi"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 

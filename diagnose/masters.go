@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/xebec-io/xebec/etcd/membership"
-	"github.com/xebec-io/xebec/internal/clusterapi"
+	"github.com/xebec-io/xebec/internal/apis/clusterapi"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/xebec-io/xebec/apiserver/apitest"
-	"github.com/xebec-io/xebec/internal/gatewaycrd"
+	"github.com/xebec-io/xebec/internal/apis/gatewaycrd"
 )
 
 // TestCommonMistakes covers faults whose symptom points away from the cause.

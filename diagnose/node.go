@@ -10,7 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 
-	"github.com/xebec-io/xebec/internal/condition"
+	"github.com/xebec-io/xebec/internal/kube/condition"
 )
 
 // componentsHealthy is kubelet.ComponentsHealthy.

@@ -20,7 +20,7 @@ import (
 	aggregatorv1 "k8s.io/kube-aggregator/pkg/apis/apiregistration/v1"
 	gw "sigs.k8s.io/gateway-api/apis/v1"
 
-	"github.com/xebec-io/xebec/internal/gatewaycrd"
+	"github.com/xebec-io/xebec/internal/apis/gatewaycrd"
 )
 
 // object is an API object of any kind.

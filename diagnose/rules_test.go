@@ -6,9 +6,9 @@ import (
 	"testing"
 
 	"github.com/xebec-io/xebec/apiserver/apitest"
-	"github.com/xebec-io/xebec/internal/clusterapi"
+	"github.com/xebec-io/xebec/internal/apis/clusterapi"
+	"github.com/xebec-io/xebec/internal/apis/gatewaycrd"
 	"github.com/xebec-io/xebec/internal/component"
-	"github.com/xebec-io/xebec/internal/gatewaycrd"
 )
 
 func TestContainers(t *testing.T) {

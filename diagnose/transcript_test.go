@@ -15,7 +15,7 @@ import (
 	"k8s.io/client-go/dynamic"
 
 	"github.com/xebec-io/xebec/apiserver/apitest"
-	"github.com/xebec-io/xebec/internal/gatewaycrd"
+	"github.com/xebec-io/xebec/internal/apis/gatewaycrd"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 

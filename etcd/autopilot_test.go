@@ -13,8 +13,8 @@ import (
 	"github.com/xebec-io/xebec/etcd"
 	"github.com/xebec-io/xebec/etcd/etcdtest"
 	"github.com/xebec-io/xebec/etcd/membership"
-	"github.com/xebec-io/xebec/internal/porttest"
-	"github.com/xebec-io/xebec/internal/waittest"
+	"github.com/xebec-io/xebec/internal/testing/porttest"
+	"github.com/xebec-io/xebec/internal/testing/waittest"
 )
 
 // join starts a member that joins through another one. If l is nil, it listens on a new address.

@@ -14,8 +14,8 @@ import (
 	"github.com/xebec-io/xebec/etcd"
 	"github.com/xebec-io/xebec/etcd/auth"
 	"github.com/xebec-io/xebec/etcd/etcdtest"
-	"github.com/xebec-io/xebec/internal/porttest"
-	"github.com/xebec-io/xebec/internal/waittest"
+	"github.com/xebec-io/xebec/internal/testing/porttest"
+	"github.com/xebec-io/xebec/internal/testing/waittest"
 )
 
 func export(t *testing.T, m *etcdtest.Member) string {

@@ -20,7 +20,7 @@ import (
 
 	"github.com/xebec-io/xebec/etcd"
 	"github.com/xebec-io/xebec/etcd/etcdtest"
-	"github.com/xebec-io/xebec/internal/porttest"
+	"github.com/xebec-io/xebec/internal/testing/porttest"
 )
 
 var keep = flag.Bool("keep-directory", false, "write testdata/directory-1.tar.gz anew, with the formats of this program")

@@ -16,8 +16,8 @@ import (
 	"github.com/xebec-io/xebec/etcd"
 	"github.com/xebec-io/xebec/etcd/etcdtest"
 	"github.com/xebec-io/xebec/etcd/membership"
-	"github.com/xebec-io/xebec/internal/porttest"
-	"github.com/xebec-io/xebec/internal/waittest"
+	"github.com/xebec-io/xebec/internal/testing/porttest"
+	"github.com/xebec-io/xebec/internal/testing/waittest"
 	"github.com/xebec-io/xebec/raftnode"
 	"github.com/xebec-io/xebec/wal"
 )

@@ -15,7 +15,7 @@ import (
 	"github.com/xebec-io/xebec/etcd"
 	"github.com/xebec-io/xebec/etcd/dbfile"
 	"github.com/xebec-io/xebec/etcd/etcdtest"
-	"github.com/xebec-io/xebec/internal/porttest"
+	"github.com/xebec-io/xebec/internal/testing/porttest"
 	"github.com/xebec-io/xebec/store"
 )
 

@@ -14,7 +14,7 @@ import (
 	podresources "k8s.io/kubelet/pkg/apis/podresources/v1"
 
 	"github.com/xebec-io/xebec/internal/component"
-	"github.com/xebec-io/xebec/internal/kubeletdir"
+	"github.com/xebec-io/xebec/internal/wellknown/kubeletdir"
 	"github.com/xebec-io/xebec/kubelet/internal/deviceplugin"
 	"github.com/xebec-io/xebec/kubelet/internal/dra"
 	"github.com/xebec-io/xebec/kubelet/internal/plugins"

@@ -7,7 +7,7 @@ import (
 	"k8s.io/client-go/kubernetes/scheme"
 	"k8s.io/client-go/tools/reference"
 
-	"github.com/xebec-io/xebec/internal/eventsink"
+	"github.com/xebec-io/xebec/internal/kube/eventsink"
 )
 
 // startEvents starts the rate-limited recorder that sends pod and node events to the API server.

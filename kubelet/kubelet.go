@@ -9,7 +9,7 @@
 // deletes a pod from the API only after its containers, network and volumes are gone. It acts only
 // on pods and on its own node.
 //
-// The kubelet talks to the container runtime through its CRI socket. Package internal/containerd
+// The kubelet talks to the container runtime through its CRI socket. Package internal/oci/containerd
 // starts such a runtime.
 package kubelet
 
@@ -35,10 +35,10 @@ import (
 	corelisters "k8s.io/client-go/listers/core/v1"
 	"k8s.io/client-go/tools/record"
 
-	"github.com/xebec-io/xebec/internal/cgroup"
 	"github.com/xebec-io/xebec/internal/component"
-	"github.com/xebec-io/xebec/internal/informer"
-	"github.com/xebec-io/xebec/internal/kubeletdir"
+	"github.com/xebec-io/xebec/internal/kube/informer"
+	"github.com/xebec-io/xebec/internal/linux/cgroup"
+	"github.com/xebec-io/xebec/internal/wellknown/kubeletdir"
 	"github.com/xebec-io/xebec/kubelet/internal/admission"
 	"github.com/xebec-io/xebec/kubelet/internal/cgroups"
 	"github.com/xebec-io/xebec/kubelet/internal/credentialprovider"

@@ -19,7 +19,7 @@ import (
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 	"k8s.io/utils/ptr"
 
-	"github.com/xebec-io/xebec/internal/resolvconf"
+	"github.com/xebec-io/xebec/internal/linux/resolvconf"
 	"github.com/xebec-io/xebec/kubelet/plan"
 )
 

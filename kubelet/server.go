@@ -18,8 +18,8 @@ import (
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 	"k8s.io/streaming/pkg/httpstream/wsstream"
 
-	"github.com/xebec-io/xebec/internal/rotation"
-	"github.com/xebec-io/xebec/internal/seconds"
+	"github.com/xebec-io/xebec/internal/apis/rotation"
+	"github.com/xebec-io/xebec/internal/kube/seconds"
 	"github.com/xebec-io/xebec/kubelet/internal/server"
 	"github.com/xebec-io/xebec/kubelet/internal/stats"
 	"github.com/xebec-io/xebec/kubelet/podlog"

@@ -13,7 +13,7 @@ import (
 	apiruntime "k8s.io/apimachinery/pkg/runtime"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 
-	"github.com/xebec-io/xebec/internal/mount"
+	"github.com/xebec-io/xebec/internal/linux/mount"
 	"github.com/xebec-io/xebec/kubelet/internal/csi"
 	"github.com/xebec-io/xebec/kubelet/internal/persistent"
 	"github.com/xebec-io/xebec/kubelet/plan"

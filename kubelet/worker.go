@@ -14,7 +14,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/xebec-io/xebec/internal/seconds"
+	"github.com/xebec-io/xebec/internal/kube/seconds"
 	"github.com/xebec-io/xebec/kubelet/internal/coverage"
 	"github.com/xebec-io/xebec/kubelet/internal/objects"
 	"github.com/xebec-io/xebec/kubelet/internal/persistent"

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/xebec-io/xebec/internal/dualstack"
-	"github.com/xebec-io/xebec/internal/uplink"
+	"github.com/xebec-io/xebec/internal/linux/uplink"
 )
 
 // routeProtocol tags the routes that this package creates, so that it never modifies other routes.

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/xebec-io/xebec/internal/dualstack"
-	"github.com/xebec-io/xebec/internal/uplink"
+	"github.com/xebec-io/xebec/internal/linux/uplink"
 )
 
 const defaultMTU = 1500

@@ -21,7 +21,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/xebec-io/xebec/internal/dualstack"
-	"github.com/xebec-io/xebec/internal/waittest"
+	"github.com/xebec-io/xebec/internal/testing/waittest"
 )
 
 var podStarts = flag.Int("policy.starts", 3, "pods that the tests of a pod's start deny")

@@ -12,8 +12,8 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/xebec-io/xebec/internal/dualstack"
-	"github.com/xebec-io/xebec/internal/uplink"
-	"github.com/xebec-io/xebec/internal/wireguard"
+	"github.com/xebec-io/xebec/internal/linux/uplink"
+	"github.com/xebec-io/xebec/internal/linux/wireguard"
 )
 
 // The tunnels' devices.

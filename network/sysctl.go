@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/xebec-io/xebec/internal/dualstack"
-	"github.com/xebec-io/xebec/internal/kmod"
+	"github.com/xebec-io/xebec/internal/linux/kmod"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 
 	"github.com/mdlayher/ndp"
 
-	"github.com/xebec-io/xebec/internal/waittest"
+	"github.com/xebec-io/xebec/internal/testing/waittest"
 )
 
 func TestModes(t *testing.T) {

@@ -11,8 +11,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/xebec-io/xebec/internal/hostport"
-	"github.com/xebec-io/xebec/internal/informer"
+	"github.com/xebec-io/xebec/internal/kube/informer"
+	"github.com/xebec-io/xebec/internal/wellknown/hostport"
 	"github.com/xebec-io/xebec/proxy/internal/claims"
 	"github.com/xebec-io/xebec/proxy/rules"
 )

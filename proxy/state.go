@@ -18,7 +18,7 @@ import (
 	"k8s.io/client-go/tools/record"
 
 	"github.com/xebec-io/xebec/internal/dualstack"
-	"github.com/xebec-io/xebec/internal/informer"
+	"github.com/xebec-io/xebec/internal/kube/informer"
 	"github.com/xebec-io/xebec/proxy/internal/claims"
 	"github.com/xebec-io/xebec/proxy/internal/health"
 	"github.com/xebec-io/xebec/proxy/rules"

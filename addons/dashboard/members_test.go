@@ -10,7 +10,7 @@ import (
 
 	"github.com/xebec-io/xebec/addons/dashboard/internal/table"
 	"github.com/xebec-io/xebec/apiserver/apitest"
-	"github.com/xebec-io/xebec/internal/relayapi"
+	"github.com/xebec-io/xebec/internal/apis/relayapi"
 )
 
 func TestMembersOfAFederation(t *testing.T) {

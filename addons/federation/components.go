@@ -11,7 +11,7 @@ import (
 	"github.com/xebec-io/xebec/addons/federation/internal/hub"
 	"github.com/xebec-io/xebec/addons/federation/internal/mcs"
 	"github.com/xebec-io/xebec/addons/federation/internal/relay"
-	"github.com/xebec-io/xebec/internal/federationapi"
+	"github.com/xebec-io/xebec/internal/apis/federationapi"
 )
 
 // part is a component of the hub's controller or of an agent. It runs until its context ends, and

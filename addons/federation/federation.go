@@ -2,7 +2,7 @@
 //
 // Any cluster becomes the hub with [Init], and others [Join] it with a [Token]. Users write ordinary
 // objects and Placements on the hub. [RunHub] turns them into one Work per object and member, and
-// [RunAgent] in each member pulls its Works and applies them. internal/federationapi has the types.
+// [RunAgent] in each member pulls its Works and applies them. internal/apis/federationapi has the types.
 //
 // Members never depend on the hub. An agent deletes an object only for a tombstone that descends
 // from the revision that the object has, so a hub that is unreachable, empty or restored from a
@@ -19,9 +19,9 @@ import (
 
 	"github.com/xebec-io/xebec/addons/federation/internal/command"
 	"github.com/xebec-io/xebec/addons/federation/internal/credential"
+	api "github.com/xebec-io/xebec/internal/apis/federationapi"
 	"github.com/xebec-io/xebec/internal/component"
-	"github.com/xebec-io/xebec/internal/election"
-	api "github.com/xebec-io/xebec/internal/federationapi"
+	"github.com/xebec-io/xebec/internal/kube/election"
 )
 
 // RunHub runs the hub's controller whenever this process leads, until ctx ends.

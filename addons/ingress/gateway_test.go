@@ -12,7 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
-	"github.com/xebec-io/xebec/internal/waittest"
+	"github.com/xebec-io/xebec/internal/testing/waittest"
 )
 
 func (c *cluster) gateway(namespace, name, listeners string) *unstructured.Unstructured {

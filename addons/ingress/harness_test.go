@@ -31,10 +31,10 @@ import (
 
 	"github.com/xebec-io/xebec/addons/ingress"
 	"github.com/xebec-io/xebec/apiserver/apitest"
-	"github.com/xebec-io/xebec/internal/gatewaycrd"
-	"github.com/xebec-io/xebec/internal/namespacetest"
+	"github.com/xebec-io/xebec/internal/apis/gatewaycrd"
 	"github.com/xebec-io/xebec/internal/pki"
-	"github.com/xebec-io/xebec/internal/waittest"
+	"github.com/xebec-io/xebec/internal/testing/namespacetest"
+	"github.com/xebec-io/xebec/internal/testing/waittest"
 )
 
 const (

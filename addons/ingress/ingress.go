@@ -35,8 +35,8 @@ import (
 	"github.com/xebec-io/xebec/addons/ingress/internal/publish"
 	"github.com/xebec-io/xebec/addons/ingress/internal/source"
 	"github.com/xebec-io/xebec/addons/ingress/internal/translate"
-	"github.com/xebec-io/xebec/internal/election"
-	"github.com/xebec-io/xebec/internal/eventsink"
+	"github.com/xebec-io/xebec/internal/kube/election"
+	"github.com/xebec-io/xebec/internal/kube/eventsink"
 	"github.com/xebec-io/xebec/internal/loglimit"
 )
 

@@ -24,7 +24,7 @@ import (
 	"github.com/xebec-io/xebec/addons/logs/internal/forward"
 	"github.com/xebec-io/xebec/addons/logs/internal/search"
 	"github.com/xebec-io/xebec/addons/logs/internal/store"
-	"github.com/xebec-io/xebec/internal/election"
+	"github.com/xebec-io/xebec/internal/kube/election"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 

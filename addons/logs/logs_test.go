@@ -22,10 +22,10 @@ import (
 	"github.com/xebec-io/xebec/apiserver"
 	"github.com/xebec-io/xebec/apiserver/apitest"
 	"github.com/xebec-io/xebec/apiserver/authn"
-	"github.com/xebec-io/xebec/internal/hollow"
+	"github.com/xebec-io/xebec/internal/apis/logsapi"
+	"github.com/xebec-io/xebec/internal/kube/hollow"
 	"github.com/xebec-io/xebec/internal/logdir"
-	"github.com/xebec-io/xebec/internal/logsapi"
-	"github.com/xebec-io/xebec/internal/porttest"
+	"github.com/xebec-io/xebec/internal/testing/porttest"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 

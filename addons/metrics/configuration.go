@@ -20,7 +20,7 @@ import (
 
 	"github.com/xebec-io/xebec/addons/metrics/internal/rules"
 	"github.com/xebec-io/xebec/addons/metrics/internal/settings"
-	"github.com/xebec-io/xebec/internal/informer"
+	"github.com/xebec-io/xebec/internal/kube/informer"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 

@@ -38,9 +38,9 @@ import (
 	"github.com/xebec-io/xebec/addons/metrics/internal/scrape"
 	"github.com/xebec-io/xebec/addons/metrics/internal/settings"
 	"github.com/xebec-io/xebec/addons/metrics/internal/targets"
-	"github.com/xebec-io/xebec/internal/eventsink"
-	"github.com/xebec-io/xebec/internal/informer"
-	"github.com/xebec-io/xebec/internal/metricsapi"
+	"github.com/xebec-io/xebec/internal/apis/metricsapi"
+	"github.com/xebec-io/xebec/internal/kube/eventsink"
+	"github.com/xebec-io/xebec/internal/kube/informer"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 

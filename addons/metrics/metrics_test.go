@@ -16,7 +16,7 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 
 	. "github.com/xebec-io/xebec/addons/metrics/internal/historytest"
-	"github.com/xebec-io/xebec/internal/metricsapi"
+	"github.com/xebec-io/xebec/internal/apis/metricsapi"
 )
 
 func instant(expr string) string { return "query?query=" + url.QueryEscape(expr) }

@@ -24,7 +24,7 @@ import (
 	"github.com/xebec-io/xebec/addons/metrics/internal/promapi"
 	"github.com/xebec-io/xebec/addons/metrics/internal/query"
 	"github.com/xebec-io/xebec/addons/metrics/internal/replica"
-	"github.com/xebec-io/xebec/internal/metricsapi"
+	"github.com/xebec-io/xebec/internal/apis/metricsapi"
 )
 
 const (

@@ -20,7 +20,7 @@ import (
 	metricsv1 "k8s.io/metrics/pkg/apis/metrics/v1"
 
 	"github.com/xebec-io/xebec/addons/internal/extension"
-	"github.com/xebec-io/xebec/internal/informer"
+	"github.com/xebec-io/xebec/internal/kube/informer"
 )
 
 const group = "metrics.k8s.io"

@@ -18,7 +18,7 @@ import (
 	"github.com/xebec-io/xebec/addons/volumes/internal/driver"
 	"github.com/xebec-io/xebec/addons/volumes/internal/pool"
 	"github.com/xebec-io/xebec/addons/volumes/internal/sidecar"
-	"github.com/xebec-io/xebec/internal/kubeletdir"
+	"github.com/xebec-io/xebec/internal/wellknown/kubeletdir"
 )
 
 // Config holds the add-on's settings.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/xebec-io/xebec/api/semantic"
 	"github.com/xebec-io/xebec/apiserver/registry"
-	"github.com/xebec-io/xebec/internal/storageclass"
+	"github.com/xebec-io/xebec/internal/kube/storageclass"
 )
 
 // newest returns the most recently created object. Ties go to the name that sorts first.

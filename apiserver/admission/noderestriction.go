@@ -18,7 +18,7 @@ import (
 
 	"github.com/xebec-io/xebec/api/certificate"
 	"github.com/xebec-io/xebec/api/semantic"
-	"github.com/xebec-io/xebec/internal/nodelabel"
+	"github.com/xebec-io/xebec/internal/wellknown/nodelabel"
 )
 
 // restrictNode implements NodeRestriction. It limits the content of a kubelet's writes, whereas the

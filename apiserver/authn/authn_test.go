@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/xebec-io/xebec/internal/kube/token"
 	"github.com/xebec-io/xebec/internal/pki"
-	"github.com/xebec-io/xebec/internal/token"
 )
 
 func TestFirst(t *testing.T) {

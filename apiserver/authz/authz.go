@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"github.com/xebec-io/xebec/apiserver/authn"
-	"github.com/xebec-io/xebec/internal/identity"
+	"github.com/xebec-io/xebec/internal/wellknown/identity"
 )
 
 // Attributes describe a request for authorization. For a non-resource URL such as /healthz, only

@@ -10,7 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/xebec-io/xebec/apiserver/authn"
-	"github.com/xebec-io/xebec/internal/identity"
+	"github.com/xebec-io/xebec/internal/wellknown/identity"
 )
 
 type podList []*corev1.Pod

@@ -8,7 +8,7 @@ import (
 	rbacv1 "k8s.io/api/rbac/v1"
 
 	"github.com/xebec-io/xebec/apiserver/authn"
-	"github.com/xebec-io/xebec/internal/token"
+	"github.com/xebec-io/xebec/internal/kube/token"
 )
 
 // Bindings indexes the role bindings of one namespace, or the cluster role bindings, by subject, so

@@ -15,7 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/xebec-io/xebec/apiserver/apitest"
-	"github.com/xebec-io/xebec/internal/samplecrd"
+	"github.com/xebec-io/xebec/internal/kube/samplecrd"
 )
 
 const sampleBytes = 32 << 10

@@ -19,7 +19,7 @@ import (
 	volumes "k8s.io/component-helpers/storage/volume"
 
 	"github.com/xebec-io/xebec/apiserver/registry"
-	"github.com/xebec-io/xebec/internal/storageclass"
+	"github.com/xebec-io/xebec/internal/kube/storageclass"
 )
 
 // Usage returns an object's usage under every resource name that a quota can limit. obj may be nil.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/xebec-io/xebec/api/defaults"
 	"github.com/xebec-io/xebec/api/validation"
-	"github.com/xebec-io/xebec/internal/condition"
+	"github.com/xebec-io/xebec/internal/kube/condition"
 )
 
 // A kubelet registers its node together with the status, so a create keeps the status.

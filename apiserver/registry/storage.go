@@ -13,7 +13,7 @@ import (
 	"github.com/xebec-io/xebec/api/defaults"
 	"github.com/xebec-io/xebec/api/semantic"
 	"github.com/xebec-io/xebec/api/validation"
-	"github.com/xebec-io/xebec/internal/storageclass"
+	"github.com/xebec-io/xebec/internal/kube/storageclass"
 )
 
 func storageClasses() *Resource {

@@ -32,7 +32,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/ownership"
 	"github.com/xebec-io/xebec/apiserver/registry"
 	"github.com/xebec-io/xebec/apiserver/write"
-	"github.com/xebec-io/xebec/internal/token"
+	"github.com/xebec-io/xebec/internal/kube/token"
 )
 
 // Config is what an API needs.

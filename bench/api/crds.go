@@ -9,7 +9,7 @@ import (
 	apiextensionsv1 "k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/v1"
 
 	"github.com/xebec-io/xebec/bench"
-	"github.com/xebec-io/xebec/internal/samplecrd"
+	"github.com/xebec-io/xebec/internal/kube/samplecrd"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 

@@ -15,7 +15,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/xebec-io/xebec/apiserver/authn"
-	"github.com/xebec-io/xebec/internal/hollow"
+	"github.com/xebec-io/xebec/internal/kube/hollow"
 	"github.com/xebec-io/xebec/internal/pki"
 )
 

@@ -10,7 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/xebec-io/xebec/bench"
-	"github.com/xebec-io/xebec/internal/samplecrd"
+	"github.com/xebec-io/xebec/internal/kube/samplecrd"
 )
 
 // This file has the requests of operators and deployment tools, for masters that also run

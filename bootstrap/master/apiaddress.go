@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/xebec-io/xebec/internal/announce"
+	"github.com/xebec-io/xebec/bootstrap/internal/announce"
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/wait"
 )

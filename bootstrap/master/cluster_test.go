@@ -20,15 +20,15 @@ import (
 
 	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/apiserver/storage"
+	"github.com/xebec-io/xebec/bootstrap/internal/announce"
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
 	"github.com/xebec-io/xebec/bootstrap/internal/recovery"
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/format"
-	"github.com/xebec-io/xebec/internal/announce"
-	"github.com/xebec-io/xebec/internal/calltest"
 	"github.com/xebec-io/xebec/internal/component"
-	"github.com/xebec-io/xebec/internal/porttest"
 	"github.com/xebec-io/xebec/internal/release"
-	"github.com/xebec-io/xebec/internal/waittest"
+	"github.com/xebec-io/xebec/internal/testing/calltest"
+	"github.com/xebec-io/xebec/internal/testing/porttest"
+	"github.com/xebec-io/xebec/internal/testing/waittest"
 )
 
 // cluster is the store members and API servers of two masters on loopback addresses. The second is

@@ -3,7 +3,7 @@ package master
 import (
 	"context"
 
-	"github.com/xebec-io/xebec/internal/firewall"
+	"github.com/xebec-io/xebec/internal/linux/firewall"
 	"github.com/xebec-io/xebec/network"
 )
 

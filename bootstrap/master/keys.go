@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
+	"github.com/xebec-io/xebec/internal/apis/rotation"
 	"github.com/xebec-io/xebec/internal/pki"
-	"github.com/xebec-io/xebec/internal/rotation"
 )
 
 // keysPath is where masters read and replace one another's secrets.

@@ -16,11 +16,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/xebec-io/xebec/apiserver/storage"
+	"github.com/xebec-io/xebec/bootstrap/internal/announce"
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
 	"github.com/xebec-io/xebec/bootstrap/internal/member"
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/format"
 	etcdclient "github.com/xebec-io/xebec/etcd/client"
-	"github.com/xebec-io/xebec/internal/announce"
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/pki"
 	"github.com/xebec-io/xebec/internal/release"

@@ -14,8 +14,8 @@ import (
 
 	"github.com/xebec-io/xebec/apiserver/authn"
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
-	"github.com/xebec-io/xebec/internal/clusterapi"
-	"github.com/xebec-io/xebec/internal/waittest"
+	"github.com/xebec-io/xebec/internal/apis/clusterapi"
+	"github.com/xebec-io/xebec/internal/testing/waittest"
 )
 
 // A wrong "yes" would let two masters run the controllers at once.

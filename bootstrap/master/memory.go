@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/xebec-io/xebec/internal/resident"
+	"github.com/xebec-io/xebec/internal/linux/resident"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 

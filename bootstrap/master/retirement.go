@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
+	"github.com/xebec-io/xebec/internal/apis/rotation"
 	"github.com/xebec-io/xebec/internal/pki"
-	"github.com/xebec-io/xebec/internal/rotation"
 )
 
 // watchOldCredentials starts or ends the record of who still uses the old CA or key.

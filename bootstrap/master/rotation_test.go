@@ -17,8 +17,8 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
 	"github.com/xebec-io/xebec/bootstrap/internal/enroll"
 	"github.com/xebec-io/xebec/bootstrap/internal/recovery"
-	"github.com/xebec-io/xebec/internal/calltest"
-	"github.com/xebec-io/xebec/internal/rotation"
+	"github.com/xebec-io/xebec/internal/apis/rotation"
+	"github.com/xebec-io/xebec/internal/testing/calltest"
 )
 
 // syncCalls start every step, whatever its subject, so only one test makes them fail.

@@ -19,9 +19,9 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
 	"github.com/xebec-io/xebec/etcd/membership"
-	"github.com/xebec-io/xebec/internal/clusterapi"
-	"github.com/xebec-io/xebec/internal/identity"
+	"github.com/xebec-io/xebec/internal/apis/clusterapi"
 	"github.com/xebec-io/xebec/internal/pki"
+	"github.com/xebec-io/xebec/internal/wellknown/identity"
 )
 
 // peerTimeout bounds a request to another master. It exceeds the two seconds that a master without a

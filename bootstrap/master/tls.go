@@ -7,9 +7,9 @@ import (
 
 	"github.com/xebec-io/xebec/apiserver/aggregation"
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
-	"github.com/xebec-io/xebec/internal/deadconn"
-	"github.com/xebec-io/xebec/internal/identity"
+	"github.com/xebec-io/xebec/internal/linux/deadconn"
 	"github.com/xebec-io/xebec/internal/pki"
+	"github.com/xebec-io/xebec/internal/wellknown/identity"
 )
 
 // storeTLS returns the TLS configurations of the store: for its peer and client ports, and for its

@@ -14,7 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
-	"github.com/xebec-io/xebec/internal/clusterapi"
+	"github.com/xebec-io/xebec/internal/apis/clusterapi"
 )
 
 func (m *master) addUpgradeRoutes(routes map[string]http.Handler) {

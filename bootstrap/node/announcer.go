@@ -16,11 +16,11 @@ import (
 	networkinginformers "k8s.io/client-go/informers/networking/v1"
 	"k8s.io/client-go/kubernetes"
 
-	"github.com/xebec-io/xebec/internal/addresspool"
-	"github.com/xebec-io/xebec/internal/announce"
+	"github.com/xebec-io/xebec/bootstrap/internal/announce"
+	"github.com/xebec-io/xebec/internal/apis/addresspool"
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/disk"
-	"github.com/xebec-io/xebec/internal/informer"
+	"github.com/xebec-io/xebec/internal/kube/informer"
 )
 
 const (

@@ -17,11 +17,11 @@ import (
 
 	"github.com/xebec-io/xebec/apiserver/apitest"
 	"github.com/xebec-io/xebec/apiserver/authn"
+	"github.com/xebec-io/xebec/bootstrap/internal/announce"
 	"github.com/xebec-io/xebec/client"
-	"github.com/xebec-io/xebec/internal/addresspool"
-	"github.com/xebec-io/xebec/internal/announce"
-	"github.com/xebec-io/xebec/internal/identity"
+	"github.com/xebec-io/xebec/internal/apis/addresspool"
 	"github.com/xebec-io/xebec/internal/wait"
+	"github.com/xebec-io/xebec/internal/wellknown/identity"
 )
 
 func TestFollowPool(t *testing.T) {

@@ -11,11 +11,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
+	"github.com/xebec-io/xebec/internal/apis/rotation"
 	"github.com/xebec-io/xebec/internal/component"
-	"github.com/xebec-io/xebec/internal/identity"
-	"github.com/xebec-io/xebec/internal/ociimage"
+	"github.com/xebec-io/xebec/internal/oci/ociimage"
 	"github.com/xebec-io/xebec/internal/release"
-	"github.com/xebec-io/xebec/internal/rotation"
+	"github.com/xebec-io/xebec/internal/wellknown/identity"
 	"github.com/xebec-io/xebec/kubelet"
 	"github.com/xebec-io/xebec/proxy"
 )

@@ -3,8 +3,8 @@ package node
 import (
 	"context"
 
-	"github.com/xebec-io/xebec/internal/firewall"
-	"github.com/xebec-io/xebec/internal/linkdevice"
+	"github.com/xebec-io/xebec/internal/linux/firewall"
+	"github.com/xebec-io/xebec/internal/linux/linkdevice"
 	"github.com/xebec-io/xebec/network"
 	"github.com/xebec-io/xebec/proxy"
 )

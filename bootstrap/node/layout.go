@@ -9,10 +9,10 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/xebec-io/xebec/internal/cnicache"
 	"github.com/xebec-io/xebec/internal/disk"
-	"github.com/xebec-io/xebec/internal/kubeletdir"
-	"github.com/xebec-io/xebec/internal/mount"
+	"github.com/xebec-io/xebec/internal/linux/mount"
+	"github.com/xebec-io/xebec/internal/oci/cnicache"
+	"github.com/xebec-io/xebec/internal/wellknown/kubeletdir"
 )
 
 // The standard paths, where third-party software looks for a Kubernetes node.

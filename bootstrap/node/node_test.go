@@ -8,9 +8,9 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/xebec-io/xebec/internal/kubeletdir"
-	"github.com/xebec-io/xebec/internal/mount"
-	"github.com/xebec-io/xebec/internal/namespacetest"
+	"github.com/xebec-io/xebec/internal/linux/mount"
+	"github.com/xebec-io/xebec/internal/testing/namespacetest"
+	"github.com/xebec-io/xebec/internal/wellknown/kubeletdir"
 	"github.com/xebec-io/xebec/network"
 )
 

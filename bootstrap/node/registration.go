@@ -9,7 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	"k8s.io/apimachinery/pkg/util/validation"
 
-	"github.com/xebec-io/xebec/internal/nodelabel"
+	"github.com/xebec-io/xebec/internal/wellknown/nodelabel"
 )
 
 // registration is what the settings add to the Node object.

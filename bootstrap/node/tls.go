@@ -11,7 +11,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
-	"github.com/xebec-io/xebec/internal/identity"
+	"github.com/xebec-io/xebec/internal/wellknown/identity"
 )
 
 // kubeletTLS returns the TLS configuration of the kubelet's port.

@@ -25,7 +25,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/xebec-io/xebec/internal/deadconn"
+	"github.com/xebec-io/xebec/internal/linux/deadconn"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 

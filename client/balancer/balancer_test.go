@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/xebec-io/xebec/internal/porttest"
+	"github.com/xebec-io/xebec/internal/testing/porttest"
 )
 
 // patience is for what takes seconds, on a machine that does something else.

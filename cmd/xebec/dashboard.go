@@ -15,7 +15,7 @@ import (
 
 	"github.com/xebec-io/xebec/addons/dashboard"
 	"github.com/xebec-io/xebec/cmd/xebec/internal/browser"
-	"github.com/xebec-io/xebec/internal/access"
+	"github.com/xebec-io/xebec/internal/apis/access"
 )
 
 func dashboardCommand() *cobra.Command {

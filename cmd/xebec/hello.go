@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/xebec-io/xebec/internal/hello"
+	"github.com/xebec-io/xebec/cmd/xebec/internal/hello"
 )
 
 func helloCommand() *cobra.Command {

@@ -3,8 +3,8 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/xebec-io/xebec/internal/access"
-	"github.com/xebec-io/xebec/internal/hollow"
+	"github.com/xebec-io/xebec/internal/apis/access"
+	"github.com/xebec-io/xebec/internal/kube/hollow"
 )
 
 func hollowCommand() *cobra.Command {

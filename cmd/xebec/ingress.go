@@ -13,7 +13,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/xebec-io/xebec/addons/ingress"
-	"github.com/xebec-io/xebec/internal/deadconn"
+	"github.com/xebec-io/xebec/internal/linux/deadconn"
 )
 
 func ingressCommand() *cobra.Command {

@@ -30,7 +30,7 @@ import (
 	"k8s.io/kubectl/pkg/cmd/util"
 
 	"github.com/xebec-io/xebec/bootstrap"
-	"github.com/xebec-io/xebec/internal/access"
+	"github.com/xebec-io/xebec/internal/apis/access"
 	"github.com/xebec-io/xebec/internal/release"
 )
 

@@ -10,7 +10,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/xebec-io/xebec/addons/logs"
-	"github.com/xebec-io/xebec/internal/resident"
+	"github.com/xebec-io/xebec/internal/linux/resident"
 )
 
 func logStoreCommand() *cobra.Command {

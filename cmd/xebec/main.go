@@ -17,10 +17,10 @@ import (
 	"k8s.io/klog/v2"
 
 	_ "github.com/xebec-io/xebec/cmd/xebec/internal/quickstart" // see its comment
+	"github.com/xebec-io/xebec/internal/linux/machine"
+	"github.com/xebec-io/xebec/internal/linux/resident"
 	"github.com/xebec-io/xebec/internal/logwriter"
-	"github.com/xebec-io/xebec/internal/machine"
 	"github.com/xebec-io/xebec/internal/release"
-	"github.com/xebec-io/xebec/internal/resident"
 )
 
 func main() {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/xebec-io/xebec/bootstrap"
 	"github.com/xebec-io/xebec/cmd/xebec/internal/membercli"
-	"github.com/xebec-io/xebec/internal/access"
+	"github.com/xebec-io/xebec/internal/apis/access"
 )
 
 func memberCommand() *cobra.Command {

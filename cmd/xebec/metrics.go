@@ -8,7 +8,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/xebec-io/xebec/addons/metrics"
-	"github.com/xebec-io/xebec/internal/resident"
+	"github.com/xebec-io/xebec/internal/linux/resident"
 )
 
 func metricsCommand() *cobra.Command {

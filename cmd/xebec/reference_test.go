@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/xebec-io/xebec/internal/manualtest"
+	"github.com/xebec-io/xebec/internal/testing/manualtest"
 )
 
 // TestCommandReference checks that each command has an example, and that docs/reference/commands.md is the

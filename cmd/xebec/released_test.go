@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/xebec-io/xebec/internal/sudo"
+	"github.com/xebec-io/xebec/internal/linux/sudo"
 )
 
 // releasedCommandsFile lists the commands and flags of the latest release, which has those of all

@@ -7,7 +7,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/xebec-io/xebec/etcd/tlsfiles"
-	"github.com/xebec-io/xebec/internal/storeclient"
+	"github.com/xebec-io/xebec/internal/apis/storeclient"
 )
 
 // storeClientFlags holds the connection flags of etcdctl.

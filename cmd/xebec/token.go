@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/xebec-io/xebec/bootstrap"
-	"github.com/xebec-io/xebec/internal/access"
+	"github.com/xebec-io/xebec/internal/apis/access"
 )
 
 func tokenCommand() *cobra.Command {

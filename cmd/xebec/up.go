@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/xebec-io/xebec/bootstrap"
-	"github.com/xebec-io/xebec/internal/sudo"
+	"github.com/xebec-io/xebec/internal/linux/sudo"
 )
 
 func upCommand() *cobra.Command {

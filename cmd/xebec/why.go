@@ -5,7 +5,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd/api"
 
 	"github.com/xebec-io/xebec/cmd/xebec/internal/whycli"
-	"github.com/xebec-io/xebec/internal/access"
+	"github.com/xebec-io/xebec/internal/apis/access"
 )
 
 func whyCommand() *cobra.Command {

@@ -14,8 +14,8 @@ import (
 
 	"github.com/xebec-io/xebec/apiserver/apitest"
 	"github.com/xebec-io/xebec/controllers/reconcile"
-	"github.com/xebec-io/xebec/internal/identity"
 	"github.com/xebec-io/xebec/internal/pki"
+	"github.com/xebec-io/xebec/internal/wellknown/identity"
 )
 
 func kubeletRequest(t *testing.T, name string, template x509.CertificateRequest) *certificatesv1.CertificateSigningRequest {

@@ -20,7 +20,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/xebec-io/xebec/api/schedule"
-	"github.com/xebec-io/xebec/internal/seconds"
+	"github.com/xebec-io/xebec/internal/kube/seconds"
 )
 
 var kind = batchv1.SchemeGroupVersion.WithKind("CronJob")

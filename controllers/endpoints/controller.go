@@ -19,7 +19,7 @@ import (
 	"github.com/xebec-io/xebec/controllers/internal/superseded"
 	"github.com/xebec-io/xebec/controllers/reconcile"
 	"github.com/xebec-io/xebec/controllers/service"
-	"github.com/xebec-io/xebec/internal/informer"
+	"github.com/xebec-io/xebec/internal/kube/informer"
 )
 
 const workers = 5

@@ -29,7 +29,7 @@ import (
 	"github.com/xebec-io/xebec/controllers/internal/podservices"
 	"github.com/xebec-io/xebec/controllers/reconcile"
 	"github.com/xebec-io/xebec/controllers/service"
-	"github.com/xebec-io/xebec/internal/informer"
+	"github.com/xebec-io/xebec/internal/kube/informer"
 )
 
 const (

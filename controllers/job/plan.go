@@ -26,7 +26,7 @@ import (
 
 	"github.com/xebec-io/xebec/controllers/pod"
 	"github.com/xebec-io/xebec/controllers/podowner"
-	"github.com/xebec-io/xebec/internal/seconds"
+	"github.com/xebec-io/xebec/internal/kube/seconds"
 )
 
 type observed struct {

@@ -27,7 +27,7 @@ import (
 	"k8s.io/client-go/util/workqueue"
 
 	"github.com/xebec-io/xebec/internal/component"
-	"github.com/xebec-io/xebec/internal/informer"
+	"github.com/xebec-io/xebec/internal/kube/informer"
 )
 
 // Config is what every controller needs. The informers are started after the controller is built.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/xebec-io/xebec/controllers/podowner"
 	"github.com/xebec-io/xebec/controllers/reconcile"
-	"github.com/xebec-io/xebec/internal/federationapi"
+	"github.com/xebec-io/xebec/internal/apis/federationapi"
 )
 
 // Replication manages the pods of ReplicationControllers, the predecessor of ReplicaSets, with the

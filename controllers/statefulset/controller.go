@@ -17,7 +17,7 @@ import (
 	"github.com/xebec-io/xebec/controllers/podowner"
 	"github.com/xebec-io/xebec/controllers/reconcile"
 	"github.com/xebec-io/xebec/controllers/revision"
-	"github.com/xebec-io/xebec/internal/federationapi"
+	"github.com/xebec-io/xebec/internal/apis/federationapi"
 )
 
 const workers = 2

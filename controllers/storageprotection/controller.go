@@ -20,8 +20,8 @@ import (
 	"github.com/xebec-io/xebec/api/protection"
 	"github.com/xebec-io/xebec/controllers/pod"
 	"github.com/xebec-io/xebec/controllers/reconcile"
-	"github.com/xebec-io/xebec/internal/consumers"
-	"github.com/xebec-io/xebec/internal/storageclass"
+	"github.com/xebec-io/xebec/internal/kube/consumers"
+	"github.com/xebec-io/xebec/internal/kube/storageclass"
 )
 
 const workers = 4

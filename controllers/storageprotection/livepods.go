@@ -11,7 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/client-go/kubernetes"
 
-	"github.com/xebec-io/xebec/internal/consumers"
+	"github.com/xebec-io/xebec/internal/kube/consumers"
 )
 
 // livePods asks the server whether a pod protects a deleted claim. It remembers its last list, so

@@ -17,7 +17,7 @@ import (
 
 	"github.com/xebec-io/xebec/etcd"
 	"github.com/xebec-io/xebec/etcd/etcdtest"
-	"github.com/xebec-io/xebec/internal/waittest"
+	"github.com/xebec-io/xebec/internal/testing/waittest"
 )
 
 func TestMain(m *testing.M) { os.Exit(etcdtest.RunOnBoth(m)) }

@@ -24,7 +24,7 @@ import (
 	_ "github.com/coredns/coredns/plugin/metrics"
 	_ "github.com/coredns/coredns/plugin/ready"
 
-	"github.com/xebec-io/xebec/internal/resolvconf"
+	"github.com/xebec-io/xebec/internal/linux/resolvconf"
 )
 
 // Config configures the server. API access uses the pod's in-cluster configuration.

@@ -9,7 +9,7 @@ import (
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 
-	"github.com/xebec-io/xebec/internal/nft"
+	"github.com/xebec-io/xebec/internal/linux/nft"
 )
 
 func (t *table) chain(name string) *nftables.Chain {

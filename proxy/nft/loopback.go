@@ -9,7 +9,7 @@ import (
 	"github.com/google/nftables/expr"
 	"github.com/vishvananda/netlink"
 
-	"github.com/xebec-io/xebec/internal/nft"
+	"github.com/xebec-io/xebec/internal/linux/nft"
 	"github.com/xebec-io/xebec/proxy/rules"
 )
 

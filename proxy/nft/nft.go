@@ -23,7 +23,7 @@ import (
 	"github.com/google/nftables"
 	"github.com/vishvananda/netlink"
 
-	"github.com/xebec-io/xebec/internal/nft"
+	"github.com/xebec-io/xebec/internal/linux/nft"
 	"github.com/xebec-io/xebec/proxy/rules"
 )
 

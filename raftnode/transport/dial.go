@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/xebec-io/xebec/internal/deadconn"
+	"github.com/xebec-io/xebec/internal/linux/deadconn"
 )
 
 // endpoint is a parsed address.

@@ -15,8 +15,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/xebec-io/xebec/internal/namespacetest"
-	"github.com/xebec-io/xebec/internal/porttest"
+	"github.com/xebec-io/xebec/internal/testing/namespacetest"
+	"github.com/xebec-io/xebec/internal/testing/porttest"
 )
 
 // linkOver returns a link with keepalives, in a synctest bubble.

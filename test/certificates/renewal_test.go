@@ -20,7 +20,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/clientcmd"
 
-	"github.com/xebec-io/xebec/internal/machine"
+	"github.com/xebec-io/xebec/internal/linux/machine"
 	"github.com/xebec-io/xebec/internal/pki"
 	"github.com/xebec-io/xebec/test/internal/uptest"
 )

@@ -8,8 +8,8 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/xebec-io/xebec/internal/machine"
-	"github.com/xebec-io/xebec/internal/ociimage"
+	"github.com/xebec-io/xebec/internal/linux/machine"
+	"github.com/xebec-io/xebec/internal/oci/ociimage"
 	"github.com/xebec-io/xebec/test/internal/uptest"
 )
 

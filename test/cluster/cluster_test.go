@@ -37,7 +37,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/authn"
 	"github.com/xebec-io/xebec/client"
 	"github.com/xebec-io/xebec/controllers"
-	"github.com/xebec-io/xebec/internal/election"
+	"github.com/xebec-io/xebec/internal/kube/election"
 	"github.com/xebec-io/xebec/scheduler"
 )
 

@@ -11,7 +11,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
-	"github.com/xebec-io/xebec/internal/election"
+	"github.com/xebec-io/xebec/internal/kube/election"
 )
 
 // A leader stops before another candidate can take over, and leaves the successor's lease alone.

@@ -19,7 +19,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/xebec-io/xebec/internal/election"
+	"github.com/xebec-io/xebec/internal/kube/election"
 )
 
 var (

@@ -9,7 +9,7 @@ import (
 
 	"k8s.io/client-go/rest"
 
-	"github.com/xebec-io/xebec/internal/hollow"
+	"github.com/xebec-io/xebec/internal/kube/hollow"
 )
 
 func TestHollowCommand(t *testing.T) {

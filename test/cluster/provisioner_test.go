@@ -11,7 +11,7 @@ import (
 	"k8s.io/client-go/informers"
 	volumes "k8s.io/component-helpers/storage/volume"
 
-	"github.com/xebec-io/xebec/internal/informer"
+	"github.com/xebec-io/xebec/internal/kube/informer"
 )
 
 const (

@@ -16,7 +16,7 @@ import (
 	"k8s.io/client-go/informers"
 
 	"github.com/xebec-io/xebec/controllers/pod"
-	"github.com/xebec-io/xebec/internal/informer"
+	"github.com/xebec-io/xebec/internal/kube/informer"
 )
 
 // onStableNodes keeps a pod off the node that may fail permanently. Such a pod is never evicted.

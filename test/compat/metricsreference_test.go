@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/tools/go/packages"
 
-	"github.com/xebec-io/xebec/internal/manualtest"
+	"github.com/xebec-io/xebec/internal/testing/manualtest"
 )
 
 // metricSections are the headings, with the top-level packages of each. The last takes the rest.

@@ -24,7 +24,7 @@ import (
 	"github.com/xebec-io/xebec/backup/target/targettest"
 	"github.com/xebec-io/xebec/etcd"
 	"github.com/xebec-io/xebec/etcd/etcdtest"
-	"github.com/xebec-io/xebec/internal/porttest"
+	"github.com/xebec-io/xebec/internal/testing/porttest"
 	"github.com/xebec-io/xebec/internal/wait"
 	"github.com/xebec-io/xebec/test/program"
 )

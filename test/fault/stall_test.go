@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/xebec-io/xebec/internal/namespacetest"
+	"github.com/xebec-io/xebec/internal/testing/namespacetest"
+	"github.com/xebec-io/xebec/internal/testing/waittest"
 	"github.com/xebec-io/xebec/internal/wait"
-	"github.com/xebec-io/xebec/internal/waittest"
 	"github.com/xebec-io/xebec/test/program"
 )
 

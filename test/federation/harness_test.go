@@ -36,9 +36,9 @@ import (
 	"github.com/xebec-io/xebec/apiserver/storage/storagetest"
 	"github.com/xebec-io/xebec/client"
 	"github.com/xebec-io/xebec/controllers"
-	"github.com/xebec-io/xebec/internal/election"
+	"github.com/xebec-io/xebec/internal/kube/election"
+	"github.com/xebec-io/xebec/internal/kube/token"
 	"github.com/xebec-io/xebec/internal/pki"
-	"github.com/xebec-io/xebec/internal/token"
 	"github.com/xebec-io/xebec/internal/wait"
 	"github.com/xebec-io/xebec/scheduler"
 )

@@ -13,9 +13,9 @@ import (
 	"github.com/vishvananda/netns"
 
 	"github.com/xebec-io/xebec/bootstrap"
-	"github.com/xebec-io/xebec/internal/machine"
-	"github.com/xebec-io/xebec/internal/manualtest"
-	"github.com/xebec-io/xebec/internal/namespacetest"
+	"github.com/xebec-io/xebec/internal/linux/machine"
+	"github.com/xebec-io/xebec/internal/testing/manualtest"
+	"github.com/xebec-io/xebec/internal/testing/namespacetest"
 	"github.com/xebec-io/xebec/test/program"
 )
 

@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/crypto/ssh"
 
-	"github.com/xebec-io/xebec/internal/porttest"
+	"github.com/xebec-io/xebec/internal/testing/porttest"
 )
 
 // guestAddress is the address of the guest's only network interface, eth0.

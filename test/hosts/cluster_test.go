@@ -17,9 +17,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/xebec-io/xebec/internal/access"
-	"github.com/xebec-io/xebec/internal/ociimage"
-	"github.com/xebec-io/xebec/internal/registrytest"
+	"github.com/xebec-io/xebec/internal/apis/access"
+	"github.com/xebec-io/xebec/internal/oci/ociimage"
+	"github.com/xebec-io/xebec/internal/testing/registrytest"
 	"github.com/xebec-io/xebec/internal/wait"
 	"github.com/xebec-io/xebec/test/internal/hosttest"
 )

@@ -6,7 +6,7 @@ import (
 	"os/exec"
 	"strings"
 
-	"github.com/xebec-io/xebec/internal/access"
+	"github.com/xebec-io/xebec/internal/apis/access"
 	"github.com/xebec-io/xebec/test/internal/hosttest"
 )
 

@@ -9,14 +9,14 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/xebec-io/xebec/internal/manualtest"
+	"github.com/xebec-io/xebec/internal/testing/manualtest"
 )
 
 // foreign are names that the pages use and the source does not: those of other programs, and examples.
 var foreign = strings.Fields(`
 	CertificateFile IdentitiesOnly GlobalKnownHostsFile HostKeyAlias HashKnownHosts BatchMode ControlMaster
 	--cluster-init --kubelet-insecure-tls test/cmd StorageMigrating UnexpectedAdmissionError
-	HTTPRouteRetry InvalidServiceType IPFamilyNotSupported internal/bundle/runtime-ARCH.tar.zst
+	HTTPRouteRetry InvalidServiceType IPFamilyNotSupported internal/oci/bundle/runtime-ARCH.tar.zst
 `)
 
 // tree is an index of the repository.

@@ -15,7 +15,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/xebec-io/xebec/internal/ociimage"
+	"github.com/xebec-io/xebec/internal/oci/ociimage"
 )
 
 // What docker save wrote, compressed by hand, runs under the short name that its user gave it.

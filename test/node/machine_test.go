@@ -24,9 +24,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
 
-	"github.com/xebec-io/xebec/internal/containerd"
-	"github.com/xebec-io/xebec/internal/mount"
-	"github.com/xebec-io/xebec/internal/ociimage"
+	"github.com/xebec-io/xebec/internal/linux/mount"
+	"github.com/xebec-io/xebec/internal/oci/containerd"
+	"github.com/xebec-io/xebec/internal/oci/ociimage"
 	"github.com/xebec-io/xebec/kubelet"
 	"github.com/xebec-io/xebec/network"
 	"github.com/xebec-io/xebec/proxy"

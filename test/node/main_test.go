@@ -17,9 +17,9 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/xebec-io/xebec/internal/bundle"
-	"github.com/xebec-io/xebec/internal/cgroup"
-	"github.com/xebec-io/xebec/internal/namespacetest"
+	"github.com/xebec-io/xebec/internal/linux/cgroup"
+	"github.com/xebec-io/xebec/internal/oci/bundle"
+	"github.com/xebec-io/xebec/internal/testing/namespacetest"
 )
 
 // insideVariable is set in the process that has namespaces of its own; it names the cgroup of its pods.

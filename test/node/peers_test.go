@@ -24,9 +24,9 @@ import (
 	"github.com/xebec-io/xebec/apiserver/authn"
 	"github.com/xebec-io/xebec/bench"
 	"github.com/xebec-io/xebec/bootstrap"
-	"github.com/xebec-io/xebec/internal/identity"
 	"github.com/xebec-io/xebec/internal/pki"
 	"github.com/xebec-io/xebec/internal/wait"
+	"github.com/xebec-io/xebec/internal/wellknown/identity"
 	"github.com/xebec-io/xebec/test/program"
 )
 

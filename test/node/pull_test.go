@@ -9,8 +9,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/xebec-io/xebec/internal/ociimage"
-	"github.com/xebec-io/xebec/internal/registrytest"
+	"github.com/xebec-io/xebec/internal/oci/ociimage"
+	"github.com/xebec-io/xebec/internal/testing/registrytest"
 )
 
 // mirrorAddress is free, since the tests have a network namespace of their own.

@@ -11,7 +11,7 @@ import (
 	nodev1 "k8s.io/api/node/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/xebec-io/xebec/internal/mount"
+	"github.com/xebec-io/xebec/internal/linux/mount"
 )
 
 func readOnlyAndNestedVolumes(t *testing.T, m *machine) {

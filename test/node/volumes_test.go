@@ -18,7 +18,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
 
-	"github.com/xebec-io/xebec/internal/csitest"
+	"github.com/xebec-io/xebec/internal/testing/csitest"
 )
 
 // bind creates a claim and a PersistentVolume of the same name, bound to each other.

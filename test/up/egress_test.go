@@ -19,9 +19,9 @@ import (
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
 
-	"github.com/xebec-io/xebec/internal/namespacetest"
-	"github.com/xebec-io/xebec/internal/ociimage"
-	"github.com/xebec-io/xebec/internal/registrytest"
+	"github.com/xebec-io/xebec/internal/oci/ociimage"
+	"github.com/xebec-io/xebec/internal/testing/namespacetest"
+	"github.com/xebec-io/xebec/internal/testing/registrytest"
 	"github.com/xebec-io/xebec/test/internal/uptest"
 	"github.com/xebec-io/xebec/test/program"
 )

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/xebec-io/xebec/internal/ociimage"
+	"github.com/xebec-io/xebec/internal/oci/ociimage"
 )
 
 // An import from a workstation goes through the API server. With node-2 down, it serves node-1 and

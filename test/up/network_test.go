@@ -14,8 +14,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/xebec-io/xebec/internal/dualstack"
-	"github.com/xebec-io/xebec/internal/namespacetest"
 	"github.com/xebec-io/xebec/internal/release"
+	"github.com/xebec-io/xebec/internal/testing/namespacetest"
 )
 
 var familiesFlag = flag.String("up.families", "", "--ip-families of TestCluster; default: ipv4,ipv6 if this host has IPv6")

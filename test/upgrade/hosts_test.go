@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/xebec-io/xebec/internal/bundle"
+	"github.com/xebec-io/xebec/internal/oci/bundle"
 	"github.com/xebec-io/xebec/test/internal/hosttest"
 	"github.com/xebec-io/xebec/test/internal/releasetest"
 )

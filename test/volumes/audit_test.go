@@ -14,7 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/informers"
 
-	"github.com/xebec-io/xebec/internal/informer"
+	"github.com/xebec-io/xebec/internal/kube/informer"
 )
 
 // watchBindings fails the test if a volume ever refers to a second claim, or a claim to a second

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/xebec-io/xebec/internal/machine"
+	"github.com/xebec-io/xebec/internal/linux/machine"
 	"github.com/xebec-io/xebec/test/internal/whytest"
 )
 

@@ -16,8 +16,8 @@ import (
 	admissionv1 "k8s.io/api/admission/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/xebec-io/xebec/internal/ociimage"
-	"github.com/xebec-io/xebec/internal/registrytest"
+	"github.com/xebec-io/xebec/internal/oci/ociimage"
+	"github.com/xebec-io/xebec/internal/testing/registrytest"
 	"github.com/xebec-io/xebec/test/internal/whytest"
 )
 

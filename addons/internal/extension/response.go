@@ -9,7 +9,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/xebec-io/xebec/internal/review"
+	"github.com/xebec-io/xebec/internal/kube/review"
 )
 
 // WriteJSON sends v as the response.

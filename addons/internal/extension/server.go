@@ -32,7 +32,7 @@ import (
 	authorizationv1 "k8s.io/api/authorization/v1"
 	"k8s.io/client-go/kubernetes"
 
-	"github.com/xebec-io/xebec/internal/review"
+	"github.com/xebec-io/xebec/internal/kube/review"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 

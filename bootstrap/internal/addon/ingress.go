@@ -19,7 +19,7 @@ import (
 	"k8s.io/client-go/rest"
 	gw "sigs.k8s.io/gateway-api/apis/v1"
 
-	"github.com/xebec-io/xebec/internal/gatewaycrd"
+	"github.com/xebec-io/xebec/internal/apis/gatewaycrd"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/xebec-io/xebec/apiserver/apitest"
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
-	"github.com/xebec-io/xebec/internal/addresspool"
+	"github.com/xebec-io/xebec/internal/apis/addresspool"
 )
 
 func TestLoadBalancerSettings(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/xebec-io/xebec/internal/metricsapi"
+	"github.com/xebec-io/xebec/internal/apis/metricsapi"
 )
 
 func TestAlertRows(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/xebec-io/xebec/internal/clusterapi"
+	"github.com/xebec-io/xebec/internal/apis/clusterapi"
 )
 
 func TestStatusReportsBackups(t *testing.T) {

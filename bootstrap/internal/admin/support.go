@@ -26,10 +26,10 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/support"
 	"github.com/xebec-io/xebec/bootstrap/internal/up"
 	"github.com/xebec-io/xebec/internal/abridge"
-	"github.com/xebec-io/xebec/internal/access"
-	"github.com/xebec-io/xebec/internal/hostport"
+	"github.com/xebec-io/xebec/internal/apis/access"
+	"github.com/xebec-io/xebec/internal/linux/sudo"
 	"github.com/xebec-io/xebec/internal/release"
-	"github.com/xebec-io/xebec/internal/sudo"
+	"github.com/xebec-io/xebec/internal/wellknown/hostport"
 )
 
 // SupportConfig says where a support bundle comes from and goes to.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/enroll"
-	"github.com/xebec-io/xebec/internal/access"
+	"github.com/xebec-io/xebec/internal/apis/access"
 )
 
 // CreateToken creates a join token and writes the `xebec join` line for it. A ttl of zero is the

@@ -15,7 +15,7 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/up"
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade"
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
-	"github.com/xebec-io/xebec/internal/access"
+	"github.com/xebec-io/xebec/internal/apis/access"
 )
 
 // DefaultUpgradeTimeout is the default of UpgradeConfig.Timeout.

@@ -16,7 +16,7 @@ import (
 
 	"github.com/xebec-io/xebec/bootstrap/internal/apply/agent"
 	"github.com/xebec-io/xebec/bootstrap/internal/remote"
-	"github.com/xebec-io/xebec/internal/bundle"
+	"github.com/xebec-io/xebec/internal/oci/bundle"
 	"github.com/xebec-io/xebec/internal/release"
 )
 

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/xebec-io/xebec/internal/identity"
 	"github.com/xebec-io/xebec/internal/pki"
+	"github.com/xebec-io/xebec/internal/wellknown/identity"
 )
 
 var (

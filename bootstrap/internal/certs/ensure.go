@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/xebec-io/xebec/internal/disk"
-	"github.com/xebec-io/xebec/internal/identity"
 	"github.com/xebec-io/xebec/internal/pki"
+	"github.com/xebec-io/xebec/internal/wellknown/identity"
 )
 
 // Ensure issues each of the master's certificates that is missing, due for renewal, signed by

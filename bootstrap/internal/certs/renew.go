@@ -11,9 +11,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/xebec-io/xebec/internal/apis/rotation"
 	"github.com/xebec-io/xebec/internal/disk"
 	"github.com/xebec-io/xebec/internal/pki"
-	"github.com/xebec-io/xebec/internal/rotation"
 )
 
 // Renew is Ensure for a running master, whose directory may have been filled by an older release or

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/xebec-io/xebec/apiserver/encryption"
+	"github.com/xebec-io/xebec/internal/apis/rotation"
 	"github.com/xebec-io/xebec/internal/pki"
-	"github.com/xebec-io/xebec/internal/rotation"
 )
 
 const rotationFile = "rotation.json"

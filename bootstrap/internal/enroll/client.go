@@ -18,8 +18,8 @@ import (
 	"time"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
-	"github.com/xebec-io/xebec/internal/identity"
 	"github.com/xebec-io/xebec/internal/pki"
+	"github.com/xebec-io/xebec/internal/wellknown/identity"
 )
 
 const (

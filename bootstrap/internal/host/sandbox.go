@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/xebec-io/xebec/internal/dualstack"
-	"github.com/xebec-io/xebec/internal/machine"
+	"github.com/xebec-io/xebec/internal/linux/machine"
 )
 
 // Sandbox is a host made of namespaces. It runs one role, and a running sandbox is left as it is.

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/xebec-io/xebec/internal/dualstack"
-	"github.com/xebec-io/xebec/internal/hostport"
+	"github.com/xebec-io/xebec/internal/wellknown/hostport"
 )
 
 // ReadyTimeout is how long a part of the cluster may take to start on a slow machine.

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/xebec-io/xebec/internal/addresspool"
-	"github.com/xebec-io/xebec/internal/announce"
+	"github.com/xebec-io/xebec/bootstrap/internal/announce"
+	"github.com/xebec-io/xebec/internal/apis/addresspool"
 )
 
 func checkAPIAddress(ctx context.Context, in *inspection) {

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/xebec-io/xebec/internal/bundle"
+	"github.com/xebec-io/xebec/internal/oci/bundle"
 )
 
 // kubelets are the programs that run a kubelet, by their name in /proc/PID/comm.

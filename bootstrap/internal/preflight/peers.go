@@ -13,7 +13,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/xebec-io/xebec/internal/echo"
+	"github.com/xebec-io/xebec/internal/linux/echo"
 )
 
 // maxProbes bounds the endpoints that are dialed at once, and the hosts that are pinged at all.

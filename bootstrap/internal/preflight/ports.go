@@ -11,8 +11,8 @@ import (
 	"syscall"
 
 	"github.com/xebec-io/xebec/internal/dualstack"
-	"github.com/xebec-io/xebec/internal/firewall"
-	"github.com/xebec-io/xebec/internal/hostport"
+	"github.com/xebec-io/xebec/internal/linux/firewall"
+	"github.com/xebec-io/xebec/internal/wellknown/hostport"
 )
 
 func checkPorts(_ context.Context, in *inspection) {

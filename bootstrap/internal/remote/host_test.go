@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/crypto/ssh"
 
-	"github.com/xebec-io/xebec/internal/porttest"
+	"github.com/xebec-io/xebec/internal/testing/porttest"
 )
 
 // outcome is how a scripted command ends. A negative status drops the connection instead.

@@ -7,9 +7,9 @@ import (
 
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
-	"github.com/xebec-io/xebec/internal/access"
-	"github.com/xebec-io/xebec/internal/hostport"
+	"github.com/xebec-io/xebec/internal/apis/access"
 	"github.com/xebec-io/xebec/internal/pki"
+	"github.com/xebec-io/xebec/internal/wellknown/hostport"
 )
 
 // writeAdminConfig writes the admin.conf of a real master. Its further contexts lead to the other

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
-	"github.com/xebec-io/xebec/internal/bundle"
+	"github.com/xebec-io/xebec/internal/oci/bundle"
 )
 
 // claimDir locks the state directory against a second run and writes the record.

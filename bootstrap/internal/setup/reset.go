@@ -14,8 +14,8 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
 	"github.com/xebec-io/xebec/bootstrap/node"
-	"github.com/xebec-io/xebec/internal/firewall"
-	"github.com/xebec-io/xebec/internal/mount"
+	"github.com/xebec-io/xebec/internal/linux/firewall"
+	"github.com/xebec-io/xebec/internal/linux/mount"
 	"github.com/xebec-io/xebec/network"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
-	"github.com/xebec-io/xebec/internal/filetest"
+	"github.com/xebec-io/xebec/internal/testing/filetest"
 )
 
 const archivedSnapshot = "20260101T000000Z-1f2e3d4c/snapshot/0000000000000001-0000000000000001"

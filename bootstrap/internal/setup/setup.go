@@ -22,10 +22,10 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/preflight"
 	"github.com/xebec-io/xebec/bootstrap/internal/up"
 	"github.com/xebec-io/xebec/internal/abridge"
-	"github.com/xebec-io/xebec/internal/access"
+	"github.com/xebec-io/xebec/internal/apis/access"
 	"github.com/xebec-io/xebec/internal/configfile"
-	"github.com/xebec-io/xebec/internal/hostport"
-	"github.com/xebec-io/xebec/internal/uplink"
+	"github.com/xebec-io/xebec/internal/linux/uplink"
+	"github.com/xebec-io/xebec/internal/wellknown/hostport"
 	"github.com/xebec-io/xebec/proxy"
 )
 

@@ -18,7 +18,7 @@ import (
 	"github.com/xebec-io/xebec/etcd"
 	"github.com/xebec-io/xebec/etcd/rpc"
 	"github.com/xebec-io/xebec/internal/component"
-	"github.com/xebec-io/xebec/internal/resident"
+	"github.com/xebec-io/xebec/internal/linux/resident"
 )
 
 // Config describes the process. Run sets the listeners, TLS configurations, loggers and registries

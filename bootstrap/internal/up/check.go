@@ -13,9 +13,9 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
 	"github.com/xebec-io/xebec/bootstrap/internal/preflight"
 	"github.com/xebec-io/xebec/internal/abridge"
-	"github.com/xebec-io/xebec/internal/bundle"
 	"github.com/xebec-io/xebec/internal/dualstack"
-	"github.com/xebec-io/xebec/internal/machine"
+	"github.com/xebec-io/xebec/internal/linux/machine"
+	"github.com/xebec-io/xebec/internal/oci/bundle"
 )
 
 // runtimeVariable names a directory with the container runtime, to use instead of the bundle.

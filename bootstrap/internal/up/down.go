@@ -15,9 +15,9 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
 	"github.com/xebec-io/xebec/bootstrap/node"
 	"github.com/xebec-io/xebec/internal/abridge"
-	"github.com/xebec-io/xebec/internal/cgroup"
-	"github.com/xebec-io/xebec/internal/cnicache"
-	"github.com/xebec-io/xebec/internal/machine"
+	"github.com/xebec-io/xebec/internal/linux/cgroup"
+	"github.com/xebec-io/xebec/internal/linux/machine"
+	"github.com/xebec-io/xebec/internal/oci/cnicache"
 )
 
 // stopLimit is the timeout for a machine's graceful shutdown.

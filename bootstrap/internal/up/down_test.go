@@ -13,9 +13,9 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/xebec-io/xebec/internal/filetest"
-	"github.com/xebec-io/xebec/internal/machine"
-	"github.com/xebec-io/xebec/internal/namespacetest"
+	"github.com/xebec-io/xebec/internal/linux/machine"
+	"github.com/xebec-io/xebec/internal/testing/filetest"
+	"github.com/xebec-io/xebec/internal/testing/namespacetest"
 )
 
 func must(t *testing.T, errs ...error) {

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/xebec-io/xebec/internal/containerd"
-	"github.com/xebec-io/xebec/internal/machine"
+	"github.com/xebec-io/xebec/internal/linux/machine"
+	"github.com/xebec-io/xebec/internal/oci/containerd"
 )
 
 // Registries configures how nodes reach image registries. A registry is HOST or HOST:PORT.

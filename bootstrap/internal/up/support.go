@@ -2,7 +2,7 @@ package up
 
 import (
 	"github.com/xebec-io/xebec/bootstrap/internal/support"
-	"github.com/xebec-io/xebec/internal/machine"
+	"github.com/xebec-io/xebec/internal/linux/machine"
 )
 
 // SupportHosts returns the sources of a support bundle for the cluster in dir.

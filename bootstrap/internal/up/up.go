@@ -13,7 +13,7 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
-	"github.com/xebec-io/xebec/internal/machine"
+	"github.com/xebec-io/xebec/internal/linux/machine"
 	"github.com/xebec-io/xebec/proxy"
 )
 

@@ -13,8 +13,8 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/xebec-io/xebec/controllers/reconcile"
-	"github.com/xebec-io/xebec/internal/consumers"
-	"github.com/xebec-io/xebec/internal/informer"
+	"github.com/xebec-io/xebec/internal/kube/consumers"
+	"github.com/xebec-io/xebec/internal/kube/informer"
 )
 
 // byVolume indexes PersistentVolumes and nodes by the unique names of their volumes.

@@ -21,7 +21,7 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 
 	"github.com/xebec-io/xebec/controllers/pod"
-	"github.com/xebec-io/xebec/internal/condition"
+	"github.com/xebec-io/xebec/internal/kube/condition"
 )
 
 // unmountTimeout is how long a node that is not ready may keep a volume that no pod on it needs.

@@ -13,7 +13,7 @@ import (
 	resourcehelpers "k8s.io/component-helpers/resource"
 
 	"github.com/xebec-io/xebec/controllers/pod"
-	"github.com/xebec-io/xebec/internal/condition"
+	"github.com/xebec-io/xebec/internal/kube/condition"
 )
 
 // These are kube-controller-manager's defaults.

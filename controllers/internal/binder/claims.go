@@ -14,7 +14,7 @@ import (
 
 	"github.com/xebec-io/xebec/controllers/pod"
 	"github.com/xebec-io/xebec/controllers/reconcile"
-	"github.com/xebec-io/xebec/internal/storageclass"
+	"github.com/xebec-io/xebec/internal/kube/storageclass"
 )
 
 func (c *Controller) reconcileClaim(ctx context.Context, claim *corev1.PersistentVolumeClaim) error {

@@ -15,9 +15,9 @@ import (
 	volumes "k8s.io/component-helpers/storage/volume"
 
 	"github.com/xebec-io/xebec/controllers/reconcile"
-	"github.com/xebec-io/xebec/internal/consumers"
-	"github.com/xebec-io/xebec/internal/federationapi"
-	"github.com/xebec-io/xebec/internal/informer"
+	"github.com/xebec-io/xebec/internal/apis/federationapi"
+	"github.com/xebec-io/xebec/internal/kube/consumers"
+	"github.com/xebec-io/xebec/internal/kube/informer"
 )
 
 const (

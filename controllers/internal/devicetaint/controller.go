@@ -25,7 +25,7 @@ import (
 	"github.com/xebec-io/xebec/controllers/internal/evict"
 	"github.com/xebec-io/xebec/controllers/pod"
 	"github.com/xebec-io/xebec/controllers/reconcile"
-	"github.com/xebec-io/xebec/internal/informer"
+	"github.com/xebec-io/xebec/internal/kube/informer"
 )
 
 const (

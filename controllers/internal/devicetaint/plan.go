@@ -12,7 +12,7 @@ import (
 	"k8s.io/dynamic-resource-allocation/resourceclaim"
 	"k8s.io/utils/ptr"
 
-	"github.com/xebec-io/xebec/internal/seconds"
+	"github.com/xebec-io/xebec/internal/kube/seconds"
 )
 
 // cause is a taint that evicts the pods of a claim.

@@ -19,7 +19,7 @@ import (
 	"k8s.io/component-helpers/storage/ephemeral"
 
 	"github.com/xebec-io/xebec/controllers/reconcile"
-	"github.com/xebec-io/xebec/internal/consumers"
+	"github.com/xebec-io/xebec/internal/kube/consumers"
 )
 
 const workers = 4

@@ -25,8 +25,8 @@ import (
 	networkinglisters "k8s.io/client-go/listers/networking/v1"
 
 	"github.com/xebec-io/xebec/controllers/reconcile"
-	"github.com/xebec-io/xebec/internal/addresspool"
-	"github.com/xebec-io/xebec/internal/informer"
+	"github.com/xebec-io/xebec/internal/apis/addresspool"
+	"github.com/xebec-io/xebec/internal/kube/informer"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/xebec-io/xebec/internal/addresspool"
+	"github.com/xebec-io/xebec/internal/apis/addresspool"
 	"github.com/xebec-io/xebec/internal/dualstack"
 )
 

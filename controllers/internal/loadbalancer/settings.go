@@ -11,8 +11,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/xebec-io/xebec/internal/addresspool"
-	"github.com/xebec-io/xebec/internal/hostport"
+	"github.com/xebec-io/xebec/internal/apis/addresspool"
+	"github.com/xebec-io/xebec/internal/wellknown/hostport"
 )
 
 // Cluster holds the ports and addresses that the cluster itself uses.

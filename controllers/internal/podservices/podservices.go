@@ -6,7 +6,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/endpointslice/util"
 
-	"github.com/xebec-io/xebec/internal/informer"
+	"github.com/xebec-io/xebec/internal/kube/informer"
 )
 
 // Affected returns the Services that select the pod before or after the change, some of them twice.

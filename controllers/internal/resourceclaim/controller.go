@@ -22,7 +22,7 @@ import (
 	podclaims "k8s.io/dynamic-resource-allocation/resourceclaim"
 
 	"github.com/xebec-io/xebec/controllers/reconcile"
-	"github.com/xebec-io/xebec/internal/informer"
+	"github.com/xebec-io/xebec/internal/kube/informer"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 
 	"github.com/xebec-io/xebec/api/references"
 	"github.com/xebec-io/xebec/controllers/reconcile"
-	"github.com/xebec-io/xebec/internal/token"
+	"github.com/xebec-io/xebec/internal/kube/token"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 
 	"github.com/xebec-io/xebec/apiserver/apitest"
 	"github.com/xebec-io/xebec/controllers/reconcile"
-	"github.com/xebec-io/xebec/internal/token"
+	"github.com/xebec-io/xebec/internal/kube/token"
 )
 
 func TestLegacyCleaner(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/yaml"
 
-	"github.com/xebec-io/xebec/internal/manualtest"
+	"github.com/xebec-io/xebec/internal/testing/manualtest"
 )
 
 func TestEveryFieldHasARow(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/xebec-io/xebec/apiserver/apitest"
-	"github.com/xebec-io/xebec/internal/csitest"
+	"github.com/xebec-io/xebec/internal/testing/csitest"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 

@@ -15,7 +15,7 @@ import (
 	healthapi "k8s.io/kubelet/pkg/apis/dra-health/v1"
 	healthalpha "k8s.io/kubelet/pkg/apis/dra-health/v1alpha1"
 
-	"github.com/xebec-io/xebec/internal/seconds"
+	"github.com/xebec-io/xebec/internal/kube/seconds"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 

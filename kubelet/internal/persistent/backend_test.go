@@ -16,7 +16,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/xebec-io/xebec/internal/csitest"
+	"github.com/xebec-io/xebec/internal/testing/csitest"
 	"github.com/xebec-io/xebec/kubelet/internal/fsgroup"
 )
 

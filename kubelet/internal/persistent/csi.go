@@ -20,7 +20,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	"k8s.io/utils/ptr"
 
-	"github.com/xebec-io/xebec/internal/kubeletdir"
+	"github.com/xebec-io/xebec/internal/wellknown/kubeletdir"
 )
 
 // volumeData is the name of a file beside each mount point. Some drivers read it, and so does

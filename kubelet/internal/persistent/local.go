@@ -17,8 +17,8 @@ import (
 	"k8s.io/utils/exec"
 	"k8s.io/utils/ptr"
 
-	"github.com/xebec-io/xebec/internal/kubeletdir"
-	"github.com/xebec-io/xebec/internal/mount"
+	"github.com/xebec-io/xebec/internal/linux/mount"
+	"github.com/xebec-io/xebec/internal/wellknown/kubeletdir"
 )
 
 // localBackend mounts PersistentVolumes of type local. A directory is bind-mounted. A block device

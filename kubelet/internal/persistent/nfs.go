@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/xebec-io/xebec/internal/nfs"
+	"github.com/xebec-io/xebec/internal/linux/nfs"
 )
 
 // flushTimeout is how long an unmount may wait for the server.

@@ -13,7 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/xebec-io/xebec/internal/component"
-	"github.com/xebec-io/xebec/internal/mount"
+	"github.com/xebec-io/xebec/internal/linux/mount"
 )
 
 // TearDown unpublishes a pod's volumes in parallel, and unstages those that no other pod uses. The

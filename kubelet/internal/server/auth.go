@@ -12,7 +12,7 @@ import (
 	authenticationv1 "k8s.io/api/authentication/v1"
 	authorizationv1 "k8s.io/api/authorization/v1"
 
-	"github.com/xebec-io/xebec/internal/review"
+	"github.com/xebec-io/xebec/internal/kube/review"
 )
 
 // The cache times match upstream's. Reviews share the kubelet's API client with status updates and

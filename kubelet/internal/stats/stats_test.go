@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/xebec-io/xebec/internal/cgroup"
+	"github.com/xebec-io/xebec/internal/linux/cgroup"
 )
 
 func TestDiskUsageCountsEachFileOnceAndFollowsNoLink(t *testing.T) {

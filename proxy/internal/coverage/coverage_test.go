@@ -9,7 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 
-	"github.com/xebec-io/xebec/internal/manualtest"
+	"github.com/xebec-io/xebec/internal/testing/manualtest"
 )
 
 func TestEveryFieldHasARow(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 	"github.com/moby/ipvs"
 	"golang.org/x/sys/unix"
 
-	"github.com/xebec-io/xebec/internal/kmod"
-	"github.com/xebec-io/xebec/internal/nft"
+	"github.com/xebec-io/xebec/internal/linux/kmod"
+	"github.com/xebec-io/xebec/internal/linux/nft"
 	"github.com/xebec-io/xebec/proxy/rules"
 )
 

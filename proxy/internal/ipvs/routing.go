@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/xebec-io/xebec/internal/dualstack"
-	"github.com/xebec-io/xebec/internal/nft"
+	"github.com/xebec-io/xebec/internal/linux/nft"
 )
 
 const (

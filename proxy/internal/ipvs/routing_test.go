@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/xebec-io/xebec/internal/dualstack"
-	"github.com/xebec-io/xebec/internal/namespacetest"
+	"github.com/xebec-io/xebec/internal/testing/namespacetest"
 )
 
 // This part needs no IPVS in the kernel.

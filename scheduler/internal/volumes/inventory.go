@@ -28,8 +28,8 @@ import (
 	"k8s.io/client-go/tools/record"
 	helpers "k8s.io/component-helpers/storage/volume"
 
-	"github.com/xebec-io/xebec/internal/consumers"
-	"github.com/xebec-io/xebec/internal/informer"
+	"github.com/xebec-io/xebec/internal/kube/consumers"
+	"github.com/xebec-io/xebec/internal/kube/informer"
 	"github.com/xebec-io/xebec/scheduler/framework"
 )
 

@@ -6,7 +6,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	corev1helpers "k8s.io/component-helpers/scheduling/corev1"
 
-	"github.com/xebec-io/xebec/internal/consumers"
+	"github.com/xebec-io/xebec/internal/kube/consumers"
 	"github.com/xebec-io/xebec/scheduler/framework"
 )
 

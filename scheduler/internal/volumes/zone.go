@@ -6,7 +6,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/xebec-io/xebec/internal/consumers"
+	"github.com/xebec-io/xebec/internal/kube/consumers"
 	"github.com/xebec-io/xebec/scheduler/framework"
 )
 

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/xebec-io/xebec/internal/machine"
+	"github.com/xebec-io/xebec/internal/linux/machine"
 )
 
 // boot gives a machine its own directories, with the program installed as `make install` would. A

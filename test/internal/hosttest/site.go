@@ -10,10 +10,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/xebec-io/xebec/internal/cgroup"
-	"github.com/xebec-io/xebec/internal/machine"
-	"github.com/xebec-io/xebec/internal/namespacetest"
-	"github.com/xebec-io/xebec/internal/waittest"
+	"github.com/xebec-io/xebec/internal/linux/cgroup"
+	"github.com/xebec-io/xebec/internal/linux/machine"
+	"github.com/xebec-io/xebec/internal/testing/namespacetest"
+	"github.com/xebec-io/xebec/internal/testing/waittest"
 	"github.com/xebec-io/xebec/test/program"
 )
 

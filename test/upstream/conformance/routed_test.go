@@ -16,8 +16,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/xebec-io/xebec/internal/cgroup"
-	"github.com/xebec-io/xebec/internal/machine"
+	"github.com/xebec-io/xebec/internal/linux/cgroup"
+	"github.com/xebec-io/xebec/internal/linux/machine"
 	"github.com/xebec-io/xebec/internal/wait"
 	"github.com/xebec-io/xebec/test/internal/hosttest"
 )

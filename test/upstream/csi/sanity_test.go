@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/xebec-io/xebec/addons/volumes"
-	"github.com/xebec-io/xebec/internal/mount"
-	"github.com/xebec-io/xebec/internal/namespacetest"
+	"github.com/xebec-io/xebec/internal/linux/mount"
+	"github.com/xebec-io/xebec/internal/testing/namespacetest"
 	"github.com/xebec-io/xebec/internal/wait"
 	"github.com/xebec-io/xebec/test/internal/suitetest"
 	"github.com/xebec-io/xebec/test/program"

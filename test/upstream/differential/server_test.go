@@ -9,8 +9,8 @@ import (
 	"github.com/xebec-io/xebec/apiserver/apitest"
 	"github.com/xebec-io/xebec/apiserver/authn"
 	"github.com/xebec-io/xebec/client"
+	accounttoken "github.com/xebec-io/xebec/internal/kube/token"
 	"github.com/xebec-io/xebec/internal/pki"
-	accounttoken "github.com/xebec-io/xebec/internal/token"
 )
 
 func startOurs(t *testing.T) *Server {

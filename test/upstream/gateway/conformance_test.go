@@ -19,7 +19,7 @@ import (
 	"sigs.k8s.io/gateway-api/conformance"
 	"sigs.k8s.io/gateway-api/conformance/utils/suite"
 
-	"github.com/xebec-io/xebec/internal/ociimage"
+	"github.com/xebec-io/xebec/internal/oci/ociimage"
 	"github.com/xebec-io/xebec/internal/release"
 	"github.com/xebec-io/xebec/test/internal/uptest"
 )

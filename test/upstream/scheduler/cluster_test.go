@@ -21,7 +21,7 @@ import (
 
 	"github.com/xebec-io/xebec/apiserver/apitest"
 	"github.com/xebec-io/xebec/controllers"
-	"github.com/xebec-io/xebec/internal/election"
+	"github.com/xebec-io/xebec/internal/kube/election"
 	xebec "github.com/xebec-io/xebec/scheduler"
 )
 

@@ -19,8 +19,8 @@ import (
 
 	"github.com/xebec-io/xebec/addons/dashboard/internal/failover"
 	"github.com/xebec-io/xebec/diagnose"
-	"github.com/xebec-io/xebec/internal/logsapi"
-	"github.com/xebec-io/xebec/internal/metricsapi"
+	"github.com/xebec-io/xebec/internal/apis/logsapi"
+	"github.com/xebec-io/xebec/internal/apis/metricsapi"
 )
 
 // User is who a Client acts as.

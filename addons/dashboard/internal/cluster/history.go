@@ -6,8 +6,8 @@ import (
 
 	"github.com/prometheus/common/model"
 
-	"github.com/xebec-io/xebec/internal/logsapi"
-	"github.com/xebec-io/xebec/internal/metricsapi"
+	"github.com/xebec-io/xebec/internal/apis/logsapi"
+	"github.com/xebec-io/xebec/internal/apis/metricsapi"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
-	"github.com/xebec-io/xebec/internal/relayapi"
+	"github.com/xebec-io/xebec/internal/apis/relayapi"
 )
 
 // Members lists the clusters of the federation whose hub this is. It returns none for another cluster.

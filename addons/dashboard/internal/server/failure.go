@@ -8,9 +8,9 @@ import (
 
 	"github.com/xebec-io/xebec/addons/dashboard/internal/session"
 	"github.com/xebec-io/xebec/addons/dashboard/internal/table"
-	"github.com/xebec-io/xebec/internal/clusterapi"
-	"github.com/xebec-io/xebec/internal/logsapi"
-	"github.com/xebec-io/xebec/internal/metricsapi"
+	"github.com/xebec-io/xebec/internal/apis/clusterapi"
+	"github.com/xebec-io/xebec/internal/apis/logsapi"
+	"github.com/xebec-io/xebec/internal/apis/metricsapi"
 )
 
 // failure is an error for the browser. The reason selects the state that a page shows: see Reason in

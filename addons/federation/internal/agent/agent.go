@@ -23,8 +23,8 @@ import (
 
 	"github.com/xebec-io/xebec/addons/federation/internal/credential"
 	"github.com/xebec-io/xebec/addons/federation/internal/heartbeat"
+	api "github.com/xebec-io/xebec/internal/apis/federationapi"
 	"github.com/xebec-io/xebec/internal/component"
-	api "github.com/xebec-io/xebec/internal/federationapi"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 

@@ -20,7 +20,7 @@ import (
 	podsecurity "k8s.io/pod-security-admission/api"
 
 	"github.com/xebec-io/xebec/addons/federation/internal/seal"
-	api "github.com/xebec-io/xebec/internal/federationapi"
+	api "github.com/xebec-io/xebec/internal/apis/federationapi"
 )
 
 var applyOptions = metav1.ApplyOptions{FieldManager: api.FieldManager, Force: true}

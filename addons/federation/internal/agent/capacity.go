@@ -18,8 +18,8 @@ import (
 	"k8s.io/client-go/tools/cache"
 	resourcehelper "k8s.io/component-helpers/resource"
 
-	"github.com/xebec-io/xebec/internal/condition"
-	api "github.com/xebec-io/xebec/internal/federationapi"
+	api "github.com/xebec-io/xebec/internal/apis/federationapi"
+	"github.com/xebec-io/xebec/internal/kube/condition"
 )
 
 // capacityInterval is how often the capacity is summed, unless the number of ready or open

@@ -3,7 +3,7 @@ package agent
 import (
 	"slices"
 
-	api "github.com/xebec-io/xebec/internal/federationapi"
+	api "github.com/xebec-io/xebec/internal/apis/federationapi"
 )
 
 // action is what the agent does about a Work.

@@ -5,7 +5,7 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	api "github.com/xebec-io/xebec/internal/federationapi"
+	api "github.com/xebec-io/xebec/internal/apis/federationapi"
 )
 
 func TestDecide(t *testing.T) {

@@ -17,7 +17,7 @@ import (
 
 	"github.com/xebec-io/xebec/addons/federation/internal/credential"
 	"github.com/xebec-io/xebec/addons/federation/internal/manifest"
-	api "github.com/xebec-io/xebec/internal/federationapi"
+	api "github.com/xebec-io/xebec/internal/apis/federationapi"
 	"github.com/xebec-io/xebec/internal/release"
 	"github.com/xebec-io/xebec/internal/wait"
 )

@@ -14,7 +14,7 @@ import (
 	"github.com/xebec-io/xebec/addons/federation/internal/credential"
 	"github.com/xebec-io/xebec/addons/federation/internal/manifest"
 	"github.com/xebec-io/xebec/addons/federation/internal/mcs"
-	api "github.com/xebec-io/xebec/internal/federationapi"
+	api "github.com/xebec-io/xebec/internal/apis/federationapi"
 )
 
 // Leave removes the agent and its credential from a member, and tells the hub if it can be reached.

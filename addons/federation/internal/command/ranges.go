@@ -12,8 +12,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
 
-	"github.com/xebec-io/xebec/internal/clusterapi"
-	api "github.com/xebec-io/xebec/internal/federationapi"
+	"github.com/xebec-io/xebec/internal/apis/clusterapi"
+	api "github.com/xebec-io/xebec/internal/apis/federationapi"
 )
 
 // ranges returns the addresses of the cluster's pods and Services.

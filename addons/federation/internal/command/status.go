@@ -20,7 +20,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/duration"
 
 	"github.com/xebec-io/xebec/addons/federation/internal/credential"
-	api "github.com/xebec-io/xebec/internal/federationapi"
+	api "github.com/xebec-io/xebec/internal/apis/federationapi"
 )
 
 // staleAfter is the age at which a heartbeat is worth a warning. It allows for clocks that differ.

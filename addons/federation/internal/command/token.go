@@ -27,7 +27,7 @@ import (
 
 	"github.com/xebec-io/xebec/addons/federation/internal/credential"
 	"github.com/xebec-io/xebec/addons/federation/internal/seal"
-	api "github.com/xebec-io/xebec/internal/federationapi"
+	api "github.com/xebec-io/xebec/internal/apis/federationapi"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 

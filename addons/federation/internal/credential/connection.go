@@ -20,9 +20,9 @@ import (
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/util/connrotation"
 
-	api "github.com/xebec-io/xebec/internal/federationapi"
-	"github.com/xebec-io/xebec/internal/identity"
+	api "github.com/xebec-io/xebec/internal/apis/federationapi"
 	"github.com/xebec-io/xebec/internal/wait"
+	"github.com/xebec-io/xebec/internal/wellknown/identity"
 )
 
 const (

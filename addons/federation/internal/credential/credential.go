@@ -16,7 +16,7 @@ import (
 	applycorev1 "k8s.io/client-go/applyconfigurations/core/v1"
 	"k8s.io/client-go/kubernetes"
 
-	api "github.com/xebec-io/xebec/internal/federationapi"
+	api "github.com/xebec-io/xebec/internal/apis/federationapi"
 )
 
 // Credential says who a member is and where its hub is.

@@ -29,9 +29,9 @@ import (
 
 	"github.com/xebec-io/xebec/addons/federation/internal/heartbeat"
 	"github.com/xebec-io/xebec/controllers/reconcile"
+	api "github.com/xebec-io/xebec/internal/apis/federationapi"
 	"github.com/xebec-io/xebec/internal/component"
-	"github.com/xebec-io/xebec/internal/eventsink"
-	api "github.com/xebec-io/xebec/internal/federationapi"
+	"github.com/xebec-io/xebec/internal/kube/eventsink"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 

@@ -19,8 +19,8 @@ import (
 
 	"github.com/xebec-io/xebec/addons/federation/internal/plan"
 	"github.com/xebec-io/xebec/controllers/reconcile"
-	api "github.com/xebec-io/xebec/internal/federationapi"
-	"github.com/xebec-io/xebec/internal/informer"
+	api "github.com/xebec-io/xebec/internal/apis/federationapi"
+	"github.com/xebec-io/xebec/internal/kube/informer"
 )
 
 // discoveryInterval finds new aggregated APIs. A change of a CRD is noticed at once.

@@ -17,8 +17,8 @@ import (
 	"github.com/xebec-io/xebec/addons/federation/internal/plan"
 	"github.com/xebec-io/xebec/addons/federation/internal/seal"
 	"github.com/xebec-io/xebec/controllers/reconcile"
-	api "github.com/xebec-io/xebec/internal/federationapi"
-	"github.com/xebec-io/xebec/internal/informer"
+	api "github.com/xebec-io/xebec/internal/apis/federationapi"
+	"github.com/xebec-io/xebec/internal/kube/informer"
 )
 
 func (h *hub) reconcileObject(ctx context.Context, key api.Object) error {

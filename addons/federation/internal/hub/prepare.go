@@ -12,8 +12,8 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
 	"github.com/xebec-io/xebec/addons/federation/internal/plan"
-	api "github.com/xebec-io/xebec/internal/federationapi"
-	"github.com/xebec-io/xebec/internal/informer"
+	api "github.com/xebec-io/xebec/internal/apis/federationapi"
+	"github.com/xebec-io/xebec/internal/kube/informer"
 )
 
 // prepare finds an object's Placements, checks their authors, and renders its targets.

@@ -5,7 +5,7 @@ import (
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 
-	api "github.com/xebec-io/xebec/internal/federationapi"
+	api "github.com/xebec-io/xebec/internal/apis/federationapi"
 )
 
 // silentAfter is how many heartbeats of its own the hub sees, without one of a member, before that

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/xebec-io/xebec/internal/dualstack"
-	"github.com/xebec-io/xebec/internal/echo"
-	"github.com/xebec-io/xebec/internal/linkdevice"
+	"github.com/xebec-io/xebec/internal/linux/echo"
+	"github.com/xebec-io/xebec/internal/linux/linkdevice"
 )
 
 const (

@@ -30,7 +30,7 @@ import (
 
 	"github.com/xebec-io/xebec/addons/federation/internal/mcs/record"
 	"github.com/xebec-io/xebec/internal/component"
-	"github.com/xebec-io/xebec/internal/linkdevice"
+	"github.com/xebec-io/xebec/internal/linux/linkdevice"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 

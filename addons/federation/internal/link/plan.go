@@ -13,8 +13,8 @@ import (
 
 	"github.com/xebec-io/xebec/addons/federation/internal/mcs/record"
 	"github.com/xebec-io/xebec/internal/dualstack"
-	"github.com/xebec-io/xebec/internal/linkdevice"
-	"github.com/xebec-io/xebec/internal/wireguard"
+	"github.com/xebec-io/xebec/internal/linux/linkdevice"
+	"github.com/xebec-io/xebec/internal/linux/wireguard"
 )
 
 // MTUAnnotation on a Node sets the MTU of its tunnels.

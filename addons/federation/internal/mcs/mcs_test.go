@@ -14,9 +14,9 @@ import (
 	mcs "sigs.k8s.io/mcs-api/pkg/apis/v1beta1"
 
 	"github.com/xebec-io/xebec/addons/federation/internal/mcs/record"
+	"github.com/xebec-io/xebec/internal/apis/federationapi"
 	"github.com/xebec-io/xebec/internal/dualstack"
-	"github.com/xebec-io/xebec/internal/federationapi"
-	"github.com/xebec-io/xebec/internal/waittest"
+	"github.com/xebec-io/xebec/internal/testing/waittest"
 )
 
 const toA, toB = "http>10.1.0.5:8080", "http>10.2.0.5:8080"

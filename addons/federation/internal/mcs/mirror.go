@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/xebec-io/xebec/addons/federation/internal/mcs/record"
-	"github.com/xebec-io/xebec/internal/federationapi"
+	"github.com/xebec-io/xebec/internal/apis/federationapi"
 )
 
 // mirror brings the member's copy of another cluster's record up to date.

@@ -11,7 +11,7 @@ import (
 	mcs "sigs.k8s.io/mcs-api/pkg/apis/v1beta1"
 
 	"github.com/xebec-io/xebec/addons/federation/internal/mcs/record"
-	"github.com/xebec-io/xebec/internal/federationapi"
+	"github.com/xebec-io/xebec/internal/apis/federationapi"
 )
 
 // maxEndpoints of a Service reach the other clusters. So many fit into one ConfigMap.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	api "github.com/xebec-io/xebec/internal/federationapi"
+	api "github.com/xebec-io/xebec/internal/apis/federationapi"
 )
 
 // markLost finds the members to fail over from, and returns when to look again. If no selected member

@@ -9,9 +9,9 @@ import (
 
 	authorizationv1 "k8s.io/api/authorization/v1"
 
-	"github.com/xebec-io/xebec/internal/clusterapi"
-	"github.com/xebec-io/xebec/internal/logsapi"
-	"github.com/xebec-io/xebec/internal/metricsapi"
+	"github.com/xebec-io/xebec/internal/apis/clusterapi"
+	"github.com/xebec-io/xebec/internal/apis/logsapi"
+	"github.com/xebec-io/xebec/internal/apis/metricsapi"
 )
 
 // permission is one that a user must have on the hub.

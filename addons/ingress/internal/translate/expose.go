@@ -14,7 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"github.com/xebec-io/xebec/addons/ingress/internal/table"
-	"github.com/xebec-io/xebec/internal/addresspool"
+	"github.com/xebec-io/xebec/internal/apis/addresspool"
 )
 
 // AppLabel has the value App on the proxy's pods and on the Services that it owns.

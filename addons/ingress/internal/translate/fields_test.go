@@ -11,8 +11,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	gw "sigs.k8s.io/gateway-api/apis/v1"
 
-	"github.com/xebec-io/xebec/internal/gatewaycrd"
-	"github.com/xebec-io/xebec/internal/manualtest"
+	"github.com/xebec-io/xebec/internal/apis/gatewaycrd"
+	"github.com/xebec-io/xebec/internal/testing/manualtest"
 )
 
 // implemented lists, by type, the fields that are carried out.

@@ -12,7 +12,7 @@ import (
 	gw "sigs.k8s.io/gateway-api/apis/v1"
 
 	"github.com/xebec-io/xebec/addons/ingress/internal/table"
-	"github.com/xebec-io/xebec/internal/addresspool"
+	"github.com/xebec-io/xebec/internal/apis/addresspool"
 )
 
 // ownAddressAnnotation with the value "true", on a class, gives each Gateway a LoadBalancer of its

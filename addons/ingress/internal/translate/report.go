@@ -12,7 +12,7 @@ import (
 	"sigs.k8s.io/gateway-api/pkg/features"
 
 	"github.com/xebec-io/xebec/addons/ingress/internal/table"
-	"github.com/xebec-io/xebec/internal/addresspool"
+	"github.com/xebec-io/xebec/internal/apis/addresspool"
 )
 
 // warning is the reason and message of an event.

@@ -22,7 +22,7 @@ import (
 	gw "sigs.k8s.io/gateway-api/apis/v1"
 
 	"github.com/xebec-io/xebec/addons/ingress/internal/table"
-	"github.com/xebec-io/xebec/internal/gatewaycrd"
+	"github.com/xebec-io/xebec/internal/apis/gatewaycrd"
 )
 
 // Controller is the name by which an IngressClass or GatewayClass chooses this proxy.

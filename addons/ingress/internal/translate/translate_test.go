@@ -15,7 +15,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/xebec-io/xebec/addons/ingress/internal/table"
-	"github.com/xebec-io/xebec/internal/gatewaycrd"
+	"github.com/xebec-io/xebec/internal/apis/gatewaycrd"
 )
 
 // world is a set of objects. Each new one is younger than the others.

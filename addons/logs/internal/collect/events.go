@@ -17,8 +17,8 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/xebec-io/xebec/addons/logs/internal/store"
+	"github.com/xebec-io/xebec/internal/apis/logsapi"
 	"github.com/xebec-io/xebec/internal/loglimit"
-	"github.com/xebec-io/xebec/internal/logsapi"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 

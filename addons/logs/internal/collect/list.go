@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"github.com/xebec-io/xebec/addons/logs/internal/store"
+	"github.com/xebec-io/xebec/internal/apis/logsapi"
 	"github.com/xebec-io/xebec/internal/logdir"
-	"github.com/xebec-io/xebec/internal/logsapi"
 )
 
 // logID names the log of one run of a container, or of one of Xebec's components.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/xebec-io/xebec/internal/logsapi"
+	"github.com/xebec-io/xebec/internal/apis/logsapi"
 )
 
 var never = time.Now().AddDate(1, 0, 0)

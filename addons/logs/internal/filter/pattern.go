@@ -10,7 +10,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/xebec-io/xebec/internal/logsapi"
+	"github.com/xebec-io/xebec/internal/apis/logsapi"
 )
 
 // Matching takes up to one step per instruction and byte of text. These limits keep it to about a

@@ -13,7 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 	"sigs.k8s.io/yaml"
 
-	"github.com/xebec-io/xebec/internal/logsapi"
+	"github.com/xebec-io/xebec/internal/apis/logsapi"
 )
 
 const maxReceivers = 8

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/xebec-io/xebec/addons/logs/internal/store"
+	"github.com/xebec-io/xebec/internal/apis/logsapi"
 	"github.com/xebec-io/xebec/internal/loglimit"
-	"github.com/xebec-io/xebec/internal/logsapi"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 

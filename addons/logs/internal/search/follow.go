@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/xebec-io/xebec/internal/logsapi"
+	"github.com/xebec-io/xebec/internal/apis/logsapi"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 

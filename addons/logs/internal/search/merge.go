@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/xebec-io/xebec/internal/logsapi"
+	"github.com/xebec-io/xebec/internal/apis/logsapi"
 )
 
 // input is one node's response to a search.

@@ -14,7 +14,7 @@ import (
 	"github.com/xebec-io/xebec/addons/internal/extension"
 	"github.com/xebec-io/xebec/addons/logs/internal/filter"
 	"github.com/xebec-io/xebec/addons/logs/internal/store"
-	"github.com/xebec-io/xebec/internal/logsapi"
+	"github.com/xebec-io/xebec/internal/apis/logsapi"
 )
 
 const (

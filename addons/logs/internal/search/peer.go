@@ -18,8 +18,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/xebec-io/xebec/internal/hollow"
-	"github.com/xebec-io/xebec/internal/logsapi"
+	"github.com/xebec-io/xebec/internal/apis/logsapi"
+	"github.com/xebec-io/xebec/internal/kube/hollow"
 )
 
 // silenceTimeout is how long a node may take for its next message.

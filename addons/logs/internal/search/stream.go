@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/xebec-io/xebec/internal/logsapi"
+	"github.com/xebec-io/xebec/internal/apis/logsapi"
 )
 
 // writeTimeout is how long a client may leave a response unread, as a pager does.

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/xebec-io/xebec/internal/logsapi"
+	"github.com/xebec-io/xebec/internal/apis/logsapi"
 )
 
 const (

@@ -15,7 +15,7 @@ import (
 	"github.com/xebec-io/xebec/addons/metrics/internal/history"
 	"github.com/xebec-io/xebec/addons/metrics/internal/rules"
 	"github.com/xebec-io/xebec/addons/metrics/internal/scrape"
-	"github.com/xebec-io/xebec/internal/metricsapi"
+	"github.com/xebec-io/xebec/internal/apis/metricsapi"
 )
 
 type object = map[string]any

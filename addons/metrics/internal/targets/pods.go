@@ -15,8 +15,8 @@ import (
 
 	"github.com/xebec-io/xebec/addons/metrics/internal/history"
 	"github.com/xebec-io/xebec/addons/metrics/internal/scrape"
-	"github.com/xebec-io/xebec/internal/condition"
-	"github.com/xebec-io/xebec/internal/hollow"
+	"github.com/xebec-io/xebec/internal/kube/condition"
+	"github.com/xebec-io/xebec/internal/kube/hollow"
 )
 
 // The annotations of a pod.

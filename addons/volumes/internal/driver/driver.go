@@ -25,7 +25,7 @@ import (
 
 	"github.com/xebec-io/xebec/addons/volumes/internal/pool"
 	"github.com/xebec-io/xebec/internal/component"
-	"github.com/xebec-io/xebec/internal/mount"
+	"github.com/xebec-io/xebec/internal/linux/mount"
 	"github.com/xebec-io/xebec/internal/release"
 )
 

@@ -20,7 +20,7 @@ import (
 
 	"github.com/xebec-io/xebec/addons/volumes/internal/loop"
 	"github.com/xebec-io/xebec/addons/volumes/internal/pool"
-	"github.com/xebec-io/xebec/internal/namespacetest"
+	"github.com/xebec-io/xebec/internal/testing/namespacetest"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 	"google.golang.org/grpc/codes"
 
-	"github.com/xebec-io/xebec/internal/nfs"
+	"github.com/xebec-io/xebec/internal/linux/nfs"
 )
 
 // MountOptionsSecret is the key of the mount options in the secrets of DeleteVolume. That request

@@ -18,8 +18,8 @@ import (
 
 	"github.com/xebec-io/xebec/addons/volumes/internal/loop"
 	"github.com/xebec-io/xebec/addons/volumes/internal/pool"
-	"github.com/xebec-io/xebec/internal/mount"
-	"github.com/xebec-io/xebec/internal/nfs"
+	"github.com/xebec-io/xebec/internal/linux/mount"
+	"github.com/xebec-io/xebec/internal/linux/nfs"
 )
 
 // NodeGetInfo implements [csi.NodeServer].

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/xebec-io/xebec/addons/volumes/internal/pool"
-	"github.com/xebec-io/xebec/internal/mount"
+	"github.com/xebec-io/xebec/internal/linux/mount"
 )
 
 // kindNFS is the third value of the parameter "type", beside the kinds of a pool.

@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/xebec-io/xebec/internal/mount"
+	"github.com/xebec-io/xebec/internal/linux/mount"
 )
 
 // Remove deletes the pool in dir, which must not be open. Files that are not the pool's stay, and

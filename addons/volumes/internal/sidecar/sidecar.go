@@ -34,7 +34,7 @@ import (
 
 	"github.com/xebec-io/xebec/addons/volumes/internal/driver"
 	"github.com/xebec-io/xebec/controllers/reconcile"
-	"github.com/xebec-io/xebec/internal/eventsink"
+	"github.com/xebec-io/xebec/internal/kube/eventsink"
 )
 
 const (

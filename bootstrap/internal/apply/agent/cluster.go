@@ -17,9 +17,9 @@ import (
 
 	"github.com/xebec-io/xebec/bootstrap/internal/enroll"
 	upgradeagent "github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
-	"github.com/xebec-io/xebec/internal/access"
-	"github.com/xebec-io/xebec/internal/clusterapi"
-	"github.com/xebec-io/xebec/internal/condition"
+	"github.com/xebec-io/xebec/internal/apis/access"
+	"github.com/xebec-io/xebec/internal/apis/clusterapi"
+	"github.com/xebec-io/xebec/internal/kube/condition"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 

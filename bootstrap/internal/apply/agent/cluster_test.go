@@ -19,11 +19,11 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/addon"
 	"github.com/xebec-io/xebec/bootstrap/internal/enroll"
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
-	"github.com/xebec-io/xebec/internal/access"
-	"github.com/xebec-io/xebec/internal/calltest"
-	"github.com/xebec-io/xebec/internal/clusterapi"
+	"github.com/xebec-io/xebec/internal/apis/access"
+	"github.com/xebec-io/xebec/internal/apis/clusterapi"
 	"github.com/xebec-io/xebec/internal/dualstack"
-	"github.com/xebec-io/xebec/internal/identity"
+	"github.com/xebec-io/xebec/internal/testing/calltest"
+	"github.com/xebec-io/xebec/internal/wellknown/identity"
 )
 
 // becomeMaster gives the host a cluster, whose requests are subject to r.faults.

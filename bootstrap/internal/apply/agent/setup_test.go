@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
-	"github.com/xebec-io/xebec/internal/calltest"
 	"github.com/xebec-io/xebec/internal/configfile"
-	"github.com/xebec-io/xebec/internal/namespacetest"
+	"github.com/xebec-io/xebec/internal/testing/calltest"
+	"github.com/xebec-io/xebec/internal/testing/namespacetest"
 )
 
 // rig is a host whose commands only note the configuration that the services would run with.

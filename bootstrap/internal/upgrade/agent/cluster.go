@@ -18,8 +18,8 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/addon"
 	"github.com/xebec-io/xebec/bootstrap/internal/remote"
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/format"
-	"github.com/xebec-io/xebec/internal/clusterapi"
-	"github.com/xebec-io/xebec/internal/condition"
+	"github.com/xebec-io/xebec/internal/apis/clusterapi"
+	"github.com/xebec-io/xebec/internal/kube/condition"
 	"github.com/xebec-io/xebec/internal/release"
 )
 

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/format"
-	"github.com/xebec-io/xebec/internal/bundle"
+	"github.com/xebec-io/xebec/internal/oci/bundle"
 	"github.com/xebec-io/xebec/internal/release"
 )
 

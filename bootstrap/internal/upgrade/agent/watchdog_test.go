@@ -11,8 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/xebec-io/xebec/internal/calltest"
 	"github.com/xebec-io/xebec/internal/disk"
+	"github.com/xebec-io/xebec/internal/testing/calltest"
 )
 
 // faultyRig is a rig whose calls fail, or kill the watchdog. The test runs the watchdog itself.

@@ -7,7 +7,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/xebec-io/xebec/internal/logsapi"
+	"github.com/xebec-io/xebec/internal/apis/logsapi"
 )
 
 // format appends a line in an output format. None lets a control character through, also into a

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/xebec-io/xebec/internal/access"
-	"github.com/xebec-io/xebec/internal/logsapi"
+	"github.com/xebec-io/xebec/internal/apis/access"
+	"github.com/xebec-io/xebec/internal/apis/logsapi"
 )
 
 // Options are the command's flags and argument.

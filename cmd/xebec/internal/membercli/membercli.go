@@ -13,7 +13,7 @@ import (
 	"text/tabwriter"
 
 	"github.com/xebec-io/xebec/etcd/membership"
-	"github.com/xebec-io/xebec/internal/clusterapi"
+	"github.com/xebec-io/xebec/internal/apis/clusterapi"
 	"github.com/xebec-io/xebec/internal/hexid"
 )
 

@@ -14,8 +14,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/xebec-io/xebec/etcd"
+	"github.com/xebec-io/xebec/internal/apis/storeclient"
 	"github.com/xebec-io/xebec/internal/disk"
-	"github.com/xebec-io/xebec/internal/storeclient"
 )
 
 // Save downloads a member's snapshot. The file gets its name only once it is complete, verified and

@@ -19,7 +19,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd/api"
 
 	"github.com/xebec-io/xebec/diagnose"
-	"github.com/xebec-io/xebec/internal/access"
+	"github.com/xebec-io/xebec/internal/apis/access"
 )
 
 // Options are the command's arguments and flags.

@@ -1,0 +1,150 @@
+package containerd
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/xebec-io/xebec/internal/linux/cgroup"
+	"github.com/xebec-io/xebec/internal/linux/mount"
+	"github.com/xebec-io/xebec/internal/wait"
+)
+
+// Purge kills all containers and shims of this runtime, unmounts everything under its directory and
+// removes the directory. Run must have returned. Purge is safe to retry after a failure, and to
+// call after the runtime's processes were killed.
+func (r *Runtime) Purge(ctx context.Context) error {
+	if err := r.dropStaleState(); err != nil {
+		return fmt.Errorf("containerd: purge %s: %w", r.Dir, err)
+	}
+	sockets := r.shimSockets()
+	if err := r.deleteContainers(ctx); err != nil {
+		return fmt.Errorf("containerd: purge %s: %w", r.Dir, err)
+	}
+	if err := r.killProcesses(ctx); err != nil {
+		return fmt.Errorf("containerd: purge %s: %w", r.Dir, err)
+	}
+	for _, socket := range sockets {
+		// A shim normally removes its own socket, but a killed one leaves it behind.
+		if err := os.Remove(socket); err != nil && !errors.Is(err, os.ErrNotExist) {
+			return fmt.Errorf("containerd: purge %s: %w", r.Dir, err)
+		}
+	}
+	if r.Cgroup != "" {
+		if err := cgroup.Remove(r.Cgroup); err != nil {
+			return fmt.Errorf("containerd: purge %s: %w", r.Dir, err)
+		}
+	}
+	if err := mount.RemoveAll(r.Dir); err != nil {
+		return fmt.Errorf("containerd: purge: %w", err)
+	}
+	return nil
+}
+
+// deleteContainers kills all processes of each container, by its cgroup, and removes the cgroup.
+func (r *Runtime) deleteContainers(ctx context.Context) error {
+	containers, err := filepath.Glob(filepath.Join(r.shimState(), "*", "*"))
+	if err != nil {
+		return err
+	}
+	for _, dir := range containers {
+		if err := r.deleteContainer(ctx, dir); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// deleteContainer deletes the container whose runc state is in dir.
+func (r *Runtime) deleteContainer(ctx context.Context, dir string) error {
+	cmd := exec.CommandContext(ctx, filepath.Join(r.Programs, "runc"), "--root", filepath.Dir(dir), "delete", "--force", filepath.Base(dir))
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("delete container %s: %w: %s", filepath.Base(dir), err, strings.TrimSpace(string(out)))
+	}
+	return nil
+}
+
+// killProcesses kills the shims, and any containerd that outlived its supervisor, and waits for
+// them to exit.
+func (r *Runtime) killProcesses(ctx context.Context) error {
+	for {
+		pids, err := r.processes()
+		if err != nil || len(pids) == 0 {
+			return err
+		}
+		for pid := range pids {
+			if err := unix.Kill(pid, unix.SIGKILL); err != nil && err != unix.ESRCH {
+				return fmt.Errorf("kill process %d: %w", pid, err)
+			}
+		}
+		if !wait.For(ctx, 10*time.Millisecond) {
+			return fmt.Errorf("processes %v do not end: %w", slices.Sorted(maps.Keys(pids)), ctx.Err())
+		}
+	}
+}
+
+// processes returns the command lines of this runtime's processes by PID. They are identified by
+// the socket or configuration path in them.
+func (r *Runtime) processes() (map[int][]string, error) {
+	entries, err := os.ReadDir("/proc")
+	if err != nil {
+		return nil, err
+	}
+	found := map[int][]string{}
+	for _, e := range entries {
+		pid, err := strconv.Atoi(e.Name())
+		if err != nil {
+			continue
+		}
+		// A process may exit during the scan, and a zombie has an empty command line.
+		line, err := os.ReadFile(filepath.Join("/proc", e.Name(), "cmdline"))
+		if err != nil {
+			continue
+		}
+		args := strings.Split(string(line), "\x00")
+		switch filepath.Base(args[0]) {
+		case programShim:
+			if slices.Contains(args, r.Socket()) {
+				found[pid] = args
+			}
+		case programDaemon:
+			if slices.Contains(args, filepath.Join(r.Dir, "config.toml")) {
+				found[pid] = args
+			}
+		}
+	}
+	return found, nil
+}
+
+// shimSockets lists the sockets of this runtime's shims, which are outside its data directory.
+func (r *Runtime) shimSockets() []string {
+	var sockets []string
+	files, _ := filepath.Glob(filepath.Join(r.bundles(), "*", "*", "bootstrap.json"))
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			continue
+		}
+		var shim struct {
+			Address string `json:"address"`
+		}
+		if json.Unmarshal(text, &shim) != nil {
+			continue
+		}
+		if path, ok := strings.CutPrefix(shim.Address, "unix://"); ok {
+			sockets = append(sockets, path)
+		}
+	}
+	return sockets
+}

@@ -1,0 +1,175 @@
+package ociimage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/rest"
+
+	"github.com/xebec-io/xebec/internal/kube/condition"
+)
+
+const (
+	parallelImports = 4
+	// A node fails if it takes no data for stallLimit, or if it has all data and is still unpacking
+	// after unpackLimit. There is no limit on the whole import, since archives can have gigabytes.
+	stallLimit  = 2 * time.Minute
+	unpackLimit = 30 * time.Minute
+)
+
+// Destination is a node that images can be imported into.
+type Destination struct {
+	name string
+	load func(ctx context.Context, archive io.Reader) ([]string, error)
+}
+
+// Local returns the destination for a containerd on this host.
+func Local(name, socket string) Destination {
+	return Destination{name, func(ctx context.Context, r io.Reader) ([]string, error) { return Import(ctx, socket, r) }}
+}
+
+// Nodes returns a destination for each node of a cluster.
+func Nodes(ctx context.Context, config *rest.Config, client kubernetes.Interface) ([]Destination, error) {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	nodes, err := client.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return nil, fmt.Errorf("list the nodes: %w", err)
+	}
+	if len(nodes.Items) == 0 {
+		return nil, errors.New("the cluster has no nodes")
+	}
+	var list []Destination
+	for _, node := range nodes.Items {
+		list = append(list, Destination{node.Name, func(ctx context.Context, r io.Reader) ([]string, error) {
+			if condition.OfNode(&node, corev1.NodeReady).Status == corev1.ConditionUnknown {
+				return nil, errors.New("the node is down: repeat the import when it is back")
+			}
+			return upload(ctx, config, node.Name, r)
+		}})
+	}
+	return list, nil
+}
+
+// Distribute imports the archive at path, or stdin if path is "-", into all destinations. It prints
+// one line for each node and image. A node that fails does not stop the others, and is named in the
+// error.
+func Distribute(ctx context.Context, path string, stdin io.Reader, to []Destination, out io.Writer) error {
+	file, err := openRepeatable(path, stdin)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	info, err := file.Stat()
+	if err != nil {
+		return err
+	}
+	if info.Size() == 0 {
+		return errors.New("the archive is empty")
+	}
+
+	var (
+		group  errgroup.Group
+		mu     sync.Mutex // guards out and failed
+		failed []error
+	)
+	group.SetLimit(parallelImports)
+	for _, d := range to {
+		group.Go(func() error {
+			names, err := d.loadWithLimits(ctx, io.NewSectionReader(file, 0, info.Size()))
+			mu.Lock()
+			defer mu.Unlock()
+			if err != nil {
+				failed = append(failed, fmt.Errorf("%s: %w", d.name, err))
+			}
+			for _, name := range names {
+				fmt.Fprintf(out, "%s: %s\n", d.name, name)
+			}
+			return nil
+		})
+	}
+	_ = group.Wait() // the errors are in failed
+	if len(failed) > 0 {
+		return fmt.Errorf("the import failed on %d of %d nodes:\n%w", len(failed), len(to), errors.Join(failed...))
+	}
+	return nil
+}
+
+// openRepeatable returns the archive as a regular file, since each node reads it at its own pace. A
+// pipe is copied into a temporary file first.
+func openRepeatable(path string, stdin io.Reader) (*os.File, error) {
+	if path == "-" {
+		return spool(stdin)
+	}
+	file, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	if info, err := file.Stat(); err == nil && info.Mode().IsRegular() {
+		return file, nil
+	}
+	defer file.Close()
+	return spool(file)
+}
+
+func spool(r io.Reader) (*os.File, error) {
+	dir := os.Getenv("TMPDIR")
+	if dir == "" {
+		dir = "/var/tmp" // /tmp is often in memory
+	}
+	file, err := os.CreateTemp(dir, "xebec-image")
+	if err != nil {
+		return nil, fmt.Errorf("buffer the archive (TMPDIR chooses where): %w", err)
+	}
+	// Without a name, the file disappears however the program ends.
+	if err = os.Remove(file.Name()); err == nil {
+		_, err = io.Copy(file, r)
+	}
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("buffer the archive in %s: %w", dir, err), file.Close())
+	}
+	return file, nil
+}
+
+func (d Destination) loadWithLimits(ctx context.Context, archive *io.SectionReader) ([]string, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	timer := time.AfterFunc(stallLimit, func() { cancel(errStalled) })
+	defer timer.Stop()
+	names, err := d.load(ctx, &watchedReader{archive, archive.Size(), timer})
+	if err != nil && ctx.Err() != nil {
+		err = context.Cause(ctx)
+	}
+	return names, err
+}
+
+var errStalled = errors.New("the node stopped making progress")
+
+// watchedReader postpones a timer each time it is read.
+type watchedReader struct {
+	r     io.Reader
+	left  int64
+	timer *time.Timer
+}
+
+// trailerSize covers the padding at the end of an archive, which an importer may leave unread.
+const trailerSize = 1 << 20
+
+func (w *watchedReader) Read(p []byte) (int, error) {
+	n, err := w.r.Read(p)
+	if w.left -= int64(n); w.left > trailerSize {
+		w.timer.Reset(stallLimit)
+	} else {
+		w.timer.Reset(unpackLimit)
+	}
+	return n, err
+}
