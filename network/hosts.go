@@ -143,7 +143,7 @@ func (w *hostWatch) nodeHost(n *corev1.Node) host {
 			h.pods[slices.Index(w.podRanges.Families(), dualstack.FamilyOf(p.Addr()))] = p.Masked()
 		}
 	}
-	h.ready = condition.OfNode(n, corev1.NodeReady).Status == corev1.ConditionTrue
+	h.ready = condition.NodeReady(n)
 	return h
 }
 

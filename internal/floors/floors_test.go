@@ -1,8 +1,9 @@
-// Package floors holds the import rules, as a table and one test.
+// Package floors holds the import rules, and the mechanisms that may exist only once, as tables with
+// tests.
 //
-// A package belongs to the longest matching prefix. Within this module it may import only its own
-// prefix and those in its row. Change the design (docs/develop/architecture.md) before the table, and never
-// change the table just to make a build pass.
+// A package belongs to the floor with the longest matching prefix. Within this module it may import
+// only its own floor and those in its row. Change the design (docs/develop/architecture.md) before the
+// table, and never change the table just to make a build pass.
 package floors
 
 import (
@@ -21,35 +22,39 @@ const module = "github.com/xebec-io/xebec/"
 // those that test them. No package imports these layers.
 const everything = "*"
 
-// floors lists what each layer may import, lowest first. All higher layers may import internal/...
-// and api/....
+// floors lists what each layer may import, lowest first. "x/..." includes the floors below x.
 var floors = map[string][]string{
 	// ground
-	"api":      {},
-	"internal": {"api"},
+	"api":                {},
+	"internal":           {"api"},
+	"internal/wellknown": {},
+	"internal/linux":     {"internal"},
+	"internal/kube":      {"api", "internal", "internal/wellknown"},
+	"internal/oci":       {"internal", "internal/linux", "internal/kube"},
+	"internal/apis":      {"api", "internal", "internal/wellknown", "internal/kube", "internal/linux/sudo"},
 
 	// store tower
-	"wal":      {"api", "internal"},
-	"snapshot": {"api", "internal"},
-	"store":    {"api", "internal"},
-	"raftnode": {"api", "internal"},
-	"etcd":     {"api", "internal", "wal", "snapshot", "store", "raftnode"},
-	"backup":   {"api", "internal", "snapshot"}, // knows a member as the interface backup.Source
+	"wal":      {"api", "internal/..."},
+	"snapshot": {"api", "internal/..."},
+	"store":    {"api", "internal/..."},
+	"raftnode": {"api", "internal/..."},
+	"etcd":     {"api", "internal/...", "wal", "snapshot", "store", "raftnode"},
+	"backup":   {"api", "internal/...", "snapshot"}, // knows a member as the interface backup.Source
 
 	// cluster tower: the API server knows the store only as the interface apiserver/storage.KV
-	"apiserver":   {"api", "internal"},
-	"client":      {"api", "internal", "apiserver/authn"},
-	"controllers": {"api", "internal", "client"},
-	"scheduler":   {"api", "internal", "client"},
-	"kubelet":     {"api", "internal", "client"},
-	"proxy":       {"api", "internal", "client"},
-	"network":     {"api", "internal", "client"},
-	"addons":      {"api", "internal", "controllers/reconcile"},
+	"apiserver":   {"api", "internal/..."},
+	"client":      {"api", "internal/...", "apiserver/authn"},
+	"controllers": {"api", "internal/...", "client"},
+	"scheduler":   {"api", "internal/...", "client"},
+	"kubelet":     {"api", "internal/...", "client"},
+	"proxy":       {"api", "internal/...", "client"},
+	"network":     {"api", "internal/...", "client"},
+	"addons":      {"api", "internal/...", "controllers/reconcile"},
 	"bootstrap":   {everything},
 
 	// diagnose asks the components for their verdicts, and the dashboard shows its findings
-	"diagnose":         {"api", "internal", "scheduler", "network", "addons/ingress", "etcd/membership"},
-	"addons/dashboard": {"api", "internal", "addons/internal", "diagnose"},
+	"diagnose":         {"api", "internal/...", "scheduler", "network", "addons/ingress", "etcd/membership"},
+	"addons/dashboard": {"api", "internal/...", "addons/internal", "diagnose"},
 
 	// beside
 	"cmd":   {everything},
@@ -130,13 +135,16 @@ func check(t *testing.T, pkg string, imports []string, test bool) {
 }
 
 func allowed(from, imported string) bool {
-	if within(imported, from) {
+	if floorOf(imported) == from {
 		return true
 	}
 	if slices.Contains(leaves, floorOf(imported)) {
 		return slices.Contains(leaves, from)
 	}
-	return slices.ContainsFunc(floors[from], func(f string) bool { return f == everything || within(imported, f) })
+	return slices.ContainsFunc(floors[from], func(f string) bool {
+		prefix, below := strings.CutSuffix(f, "/...")
+		return f == everything || within(imported, prefix) && (below || floorOf(imported) == floorOf(prefix))
+	})
 }
 
 // floorOf returns the longest row that names the package, or "".
@@ -163,6 +171,11 @@ func TestTableRefuses(t *testing.T) {
 		want           bool
 	}{
 		{"wal", "store", false},
+		{"wal", "internal/disk", true},
+		{"kubelet", "internal/linux/mount", true},
+		{"internal", "internal/kube/informer", false},
+		{"internal/linux", "internal/kube/informer", false},
+		{"internal/linux", "internal/wait", true},
 		{"store", "raftnode", false},
 		{"apiserver", "etcd", false},
 		{"kubelet", "apiserver/registry", false},
