@@ -8,7 +8,7 @@ import { listPath, navigate } from "../../router";
 import { Confirm, Field } from "../../ui/controls";
 import { Await } from "../../ui/states";
 import { Age } from "../../ui/values";
-import type { Shown } from "./ObjectPage";
+import type { Shown } from "./shown";
 
 const rolloutKinds = ["deployments.apps", "statefulsets.apps", "daemonsets.apps"];
 

@@ -9,7 +9,7 @@ import { Link, setParams, useLocation } from "../../router";
 import { Checkbox, Select } from "../../ui/controls";
 import { LogView } from "../../ui/LogView";
 import { lazy, Notice, Waiting } from "../../ui/states";
-import type { Shown } from "./ObjectPage";
+import type { Shown } from "./shown";
 
 const Terminal = lazy(async () => (await import("../../widgets/Terminal")).Terminal);
 

@@ -1,8 +1,8 @@
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { AccessContext, useAccess, useAccessOf } from "../../access";
-import { type Loaded, usePoll } from "../../api/poll";
-import type { APIObject, Kind, ObjectMap, Ref } from "../../api/types";
+import { usePoll } from "../../api/poll";
+import type { APIObject, ObjectMap, Ref } from "../../api/types";
 import { plural } from "../../format";
 import { Link, listPath, objectPath } from "../../router";
 import { Charts, RangeSelect } from "../../ui/Chart";
@@ -15,15 +15,8 @@ import { Actions } from "./Actions";
 import { ContainerLogs, ContainerTerminal } from "./Containers";
 import { chartsOf } from "./charts";
 import { Summary } from "./Summary";
+import type { Shown } from "./shown";
 import { Yaml } from "./Yaml";
-
-/** What every part of an object's page gets. */
-export interface Shown {
-  target: Ref;
-  kind: Kind;
-  object: APIObject;
-  map: Loaded<ObjectMap>;
-}
 
 export function ObjectPage({ target, tab }: { target: Ref; tab: string }) {
   const kind = useAccess().kind(target.kind);

@@ -8,8 +8,8 @@ import { Card, Facts, SimpleTable } from "../../ui/layout";
 import { Await, ErrorText } from "../../ui/states";
 import { Age, Chips } from "../../ui/values";
 import { factsOf } from "./facts";
-import type { Shown } from "./ObjectPage";
 import { Relations } from "./Relations";
+import type { Shown } from "./shown";
 
 export function Summary({ target, kind, object, map }: Shown) {
   const diagnosis = usePoll<Report>("explain", target, 3);

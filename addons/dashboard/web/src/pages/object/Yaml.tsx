@@ -6,7 +6,7 @@ import type { EditorDocument } from "../../api/types";
 import { Checkbox, Confirm } from "../../ui/controls";
 import { Scroller } from "../../ui/layout";
 import { ErrorText, lazy, Waiting } from "../../ui/states";
-import type { Shown } from "./ObjectPage";
+import type { Shown } from "./shown";
 
 const YamlEditor = lazy(async () => (await import("../../widgets/YamlEditor")).YamlEditor);
 
