@@ -5,10 +5,8 @@ package compat
 import (
 	"maps"
 	"slices"
-	"strings"
 	"testing"
 
-	"golang.org/x/exp/apidiff"
 	"golang.org/x/tools/go/packages"
 
 	"github.com/xebec-io/xebec/test/internal/releasetest"
@@ -58,29 +56,4 @@ func load(t *testing.T, dir string) []*packages.Package {
 		t.Fatalf("the packages in %s do not compile", dir)
 	}
 	return all
-}
-
-// incompatibleChanges lists the changes that can break a program which imports the module.
-func incompatibleChanges(released, current []*packages.Package) []string {
-	var changes []string
-	for _, before := range released {
-		if !importable(before) {
-			continue
-		}
-		i := slices.IndexFunc(current, func(p *packages.Package) bool { return p.PkgPath == before.PkgPath && importable(p) })
-		if i < 0 {
-			changes = append(changes, before.PkgPath+": package removed")
-			continue
-		}
-		for _, change := range apidiff.Changes(before.Types, current[i].Types).Changes {
-			if !change.Compatible {
-				changes = append(changes, before.PkgPath+": "+change.Message)
-			}
-		}
-	}
-	return changes
-}
-
-func importable(p *packages.Package) bool {
-	return p.Name != "main" && len(p.GoFiles) > 0 && !slices.Contains(strings.Split(p.PkgPath, "/"), "internal")
 }
