@@ -8,6 +8,14 @@ import (
 // Lock excludes other runs of Init, Join and Reset, and an upgrade's watchdog. The lock is an
 // abstract socket, which leaves no file; the directory's own lock is taken by the master when it
 // renews admin.conf.
+//
+// Commands take their locks in this order:
+//
+//  1. remote.Host.Lock on each host, for a whole run over SSH.
+//  2. The Lease kube-system/xebec-upgrade, for a whole upgrade. An upgrade through the API lacks the
+//     first lock and `cluster apply` lacks this one, so each looks at the other's.
+//  3. The socket @xebec-step, for one step of `cluster apply`. A run waits for that of a killed one.
+//  4. This lock, which is never waited for.
 func Lock() (unlock func(), err error) {
 	l, err := net.Listen("unix", "@xebec-setup")
 	if err != nil {
