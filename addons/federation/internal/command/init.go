@@ -14,8 +14,8 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/xebec-io/xebec/addons/federation/internal/credential"
-	"github.com/xebec-io/xebec/addons/federation/internal/manifest"
 	api "github.com/xebec-io/xebec/internal/apis/federationapi"
+	"github.com/xebec-io/xebec/internal/apis/federationmanifest"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
@@ -49,7 +49,7 @@ func Init(ctx context.Context, c Cluster, o InitOptions, progress io.Writer) err
 	if err := invitation.validate(); err != nil {
 		return err
 	}
-	objects, err := manifest.Hub(o.image())
+	objects, err := federationmanifest.Hub(o.image())
 	if err != nil {
 		return err
 	}

@@ -16,8 +16,8 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/xebec-io/xebec/addons/federation/internal/credential"
-	"github.com/xebec-io/xebec/addons/federation/internal/manifest"
 	api "github.com/xebec-io/xebec/internal/apis/federationapi"
+	"github.com/xebec-io/xebec/internal/apis/federationmanifest"
 	"github.com/xebec-io/xebec/internal/release"
 	"github.com/xebec-io/xebec/internal/wait"
 )
@@ -120,7 +120,7 @@ func reach(ctx context.Context, connection *credential.Connection) (err error) {
 
 // installAgent stores the credential, starts the agent, and waits for its first heartbeat.
 func (k *clients) installAgent(ctx context.Context, own credential.Credential, o JoinOptions, progress io.Writer) error {
-	objects, err := manifest.Member(o.image())
+	objects, err := federationmanifest.Member(o.image())
 	if err != nil {
 		return err
 	}

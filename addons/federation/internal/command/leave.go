@@ -12,9 +12,9 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/xebec-io/xebec/addons/federation/internal/credential"
-	"github.com/xebec-io/xebec/addons/federation/internal/manifest"
 	"github.com/xebec-io/xebec/addons/federation/internal/mcs"
 	api "github.com/xebec-io/xebec/internal/apis/federationapi"
+	"github.com/xebec-io/xebec/internal/apis/federationmanifest"
 )
 
 // Leave removes the agent and its credential from a member, and tells the hub if it can be reached.
@@ -24,7 +24,7 @@ func Leave(ctx context.Context, c Cluster, progress io.Writer) error {
 	if err != nil {
 		return err
 	}
-	objects, err := manifest.Member("")
+	objects, err := federationmanifest.Member("")
 	if err != nil {
 		return err
 	}
@@ -87,7 +87,7 @@ func (k *clients) dissolve(ctx context.Context, agent []*unstructured.Unstructur
 			}
 		}
 	}
-	objects, err := manifest.Hub("")
+	objects, err := federationmanifest.Hub("")
 	if err == nil {
 		err = k.uninstall(ctx, append(objects, agent[1:]...)) // both begin with the namespace
 	}

@@ -1,5 +1,5 @@
-// Package manifest has the objects that make a cluster the hub or a member.
-package manifest
+// Package federationmanifest has the objects that make a cluster the hub or a member.
+package federationmanifest
 
 import (
 	"embed"
