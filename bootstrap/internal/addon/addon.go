@@ -4,18 +4,16 @@ package addon
 
 import (
 	"embed"
-	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strconv"
 	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	"k8s.io/apimachinery/pkg/util/yaml"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
+	"github.com/xebec-io/xebec/internal/kube/manifest"
 	"github.com/xebec-io/xebec/internal/release"
 )
 
@@ -80,29 +78,21 @@ func (a Addon) Objects(c phase.Cluster, nodes int) ([]*unstructured.Unstructured
 	if err != nil {
 		return nil, err
 	}
-	text := strings.NewReplacer(
+	objects, err := manifest.Parse(raw,
 		"$IMAGE", release.Image(),
 		"$DNS_ADDRESS", c.DNSAddress().String(),
 		"$UP_TO_TWO", strconv.Itoa(min(max(nodes, 1), pairReplicas)),
 		"$CLUSTER_DOMAIN", c.Domain,
-	).Replace(string(raw))
-	var list []*unstructured.Unstructured
-	decoder := yaml.NewYAMLOrJSONDecoder(strings.NewReader(text), 4096)
-	for {
-		o := &unstructured.Unstructured{}
-		err := decoder.Decode(o)
-		if errors.Is(err, io.EOF) {
-			return list, nil
-		}
-		if err != nil {
-			return nil, fmt.Errorf("add-on %s: %w", a.Name, err)
-		}
+	)
+	if err != nil {
+		return nil, fmt.Errorf("add-on %s: %w", a.Name, err)
+	}
+	for _, o := range objects {
 		if a.namespace != "" {
 			o.SetNamespace(a.namespace)
-		}
-		if a.namespace == "" {
+		} else {
 			stamp(o)
 		}
-		list = append(list, o)
 	}
+	return objects, nil
 }

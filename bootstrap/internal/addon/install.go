@@ -10,7 +10,6 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/client-go/dynamic"
@@ -18,6 +17,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
+	"github.com/xebec-io/xebec/internal/kube/manifest"
 	"github.com/xebec-io/xebec/internal/wait"
 	"github.com/xebec-io/xebec/network"
 )
@@ -81,8 +81,7 @@ func Install(ctx context.Context, config *rest.Config, c phase.Cluster, nodes in
 }
 
 func create(ctx context.Context, client dynamic.Interface, o *unstructured.Unstructured) error {
-	resource, _ := meta.UnsafeGuessKindToResource(o.GroupVersionKind()) // all have regular plurals
-	kind := client.Resource(resource).Namespace(o.GetNamespace())
+	kind := manifest.Client(client, o)
 	// Creating a Service again would fail for its address, not with AlreadyExists.
 	if old, err := kind.Get(ctx, o.GetName(), metav1.GetOptions{}); err == nil {
 		return disown(ctx, kind, old)
@@ -97,7 +96,7 @@ func create(ctx context.Context, client dynamic.Interface, o *unstructured.Unstr
 		}
 		// As the default, our IngressClass would also take another controller's classless Ingresses.
 		if o.GetKind() == "IngressClass" && len(classes.Items) == 0 {
-			if classes, err = client.Resource(resource.GroupVersion().WithResource("ingresses")).List(ctx, metav1.ListOptions{Limit: 1}); err != nil {
+			if classes, err = client.Resource(manifest.Resource(o).GroupVersion().WithResource("ingresses")).List(ctx, metav1.ListOptions{Limit: 1}); err != nil {
 				return err
 			}
 		}

@@ -7,7 +7,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/client-go/kubernetes"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
 	"github.com/xebec-io/xebec/internal/apis/addresspool"
+	"github.com/xebec-io/xebec/internal/kube/manifest"
 )
 
 // State is how much of an add-on a cluster has.
@@ -112,8 +112,7 @@ func (a Addon) find(ctx context.Context, config *rest.Config, c phase.Cluster) (
 	}
 	complete = true
 	for _, o := range objects {
-		resource, _ := meta.UnsafeGuessKindToResource(o.GroupVersionKind()) // all have regular plurals
-		api := client.Resource(resource).Namespace(o.GetNamespace())
+		api := client.Resource(manifest.Resource(o)).Namespace(o.GetNamespace())
 		found, err := api.Get(ctx, o.GetName(), metav1.GetOptions{})
 		switch kind := o.GetKind(); {
 		case apierrors.IsNotFound(err):

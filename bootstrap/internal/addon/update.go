@@ -3,13 +3,13 @@ package addon
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"reflect"
 	"slices"
 	"strings"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/types"
@@ -19,23 +19,20 @@ import (
 	"k8s.io/client-go/util/csaupgrade"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
+	"github.com/xebec-io/xebec/internal/apis/federationapi"
+	"github.com/xebec-io/xebec/internal/apis/federationmanifest"
+	"github.com/xebec-io/xebec/internal/kube/manifest"
 	"github.com/xebec-io/xebec/internal/release"
 )
 
-// Update moves the installed add-ons to this program, unless they run one of the builds. It keeps the
-// user's changes, and saves each pod template for Restore. It installs no add-on that is missing. The
-// result describes the rollouts that are not complete; call Update until it is empty.
+// Update moves the installed add-ons and the federation to this program, unless they run one of the
+// builds. It keeps the user's changes, and saves each pod template for Restore. It installs no add-on
+// that is missing. The result describes the rollouts that are not complete; call Update until it is
+// empty.
 func Update(ctx context.Context, config *rest.Config, c phase.Cluster, builds []string) (pending string, err error) {
-	var manifests [][]*unstructured.Unstructured
-	for _, a := range Standard() {
-		if a == LoadBalancer || a == GatewayAPI {
-			continue // They have no pods.
-		}
-		objects, err := a.Objects(c, 1)
-		if err != nil {
-			return "", err
-		}
-		manifests = append(manifests, objects)
+	manifests, err := manifestsWithPods(c)
+	if err != nil {
+		return "", err
 	}
 	return eachWorkload(ctx, config, func(client dynamic.Interface, w *workload) error {
 		if slices.Contains(builds, w.build()) {
@@ -47,7 +44,7 @@ func Update(ctx context.Context, config *rest.Config, c phase.Cluster, builds []
 				return w.updateFrom(ctx, client, objects[i], objects, before)
 			}
 		}
-		// Other commands install workloads with this image too, as `xebec federation` does.
+		// A workload without a manifest only gets the image.
 		for _, container := range w.ownContainers() {
 			container["image"] = release.Image()
 		}
@@ -55,6 +52,23 @@ func Update(ctx context.Context, config *rest.Config, c phase.Cluster, builds []
 		save(w.Unstructured, before)
 		return w.update(ctx)
 	})
+}
+
+func manifestsWithPods(c phase.Cluster) ([][]*unstructured.Unstructured, error) {
+	var manifests [][]*unstructured.Unstructured
+	for _, a := range Standard() {
+		if a == LoadBalancer || a == GatewayAPI {
+			continue // They have no pods.
+		}
+		objects, err := a.Objects(c, 1)
+		if err != nil {
+			return nil, err
+		}
+		manifests = append(manifests, objects)
+	}
+	hub, hubErr := federationmanifest.Hub(release.Image())
+	member, memberErr := federationmanifest.Member(release.Image())
+	return append(manifests, hub, member), errors.Join(hubErr, memberErr)
 }
 
 // Restore undoes Update for the add-ons that run none of the builds. Roles keep their added rules.
@@ -90,13 +104,17 @@ func Forget(ctx context.Context, config *rest.Config) error {
 var unusedPath = []string{"spec", "template", "spec", "nodeSelector", unusedSelector}
 
 // updateFrom applies the workload's manifest, after the objects that its new pods may need.
-func (w *workload) updateFrom(ctx context.Context, client dynamic.Interface, manifest *unstructured.Unstructured, all []*unstructured.Unstructured, before saved) error {
+func (w *workload) updateFrom(ctx context.Context, client dynamic.Interface, own *unstructured.Unstructured, all []*unstructured.Unstructured, before saved) error {
 	for _, o := range all {
 		var err error
 		switch kind := o.GetKind(); {
 		case kind == "ClusterRole" || kind == "Role":
 			err = addRules(ctx, client, o)
-		case isWorkload(o) || strings.HasSuffix(kind, "Class"): // A missing one was deleted on purpose.
+		case kind == "CustomResourceDefinition" && strings.HasSuffix(o.GetName(), "."+federationapi.Group):
+			// With the old schema, the API server would drop the fields that the new pods write.
+			_, err = manifest.Client(client, o).Apply(ctx, o.GetName(), o, metav1.ApplyOptions{FieldManager: federationapi.FieldManager, Force: true})
+		case isWorkload(o), strings.HasSuffix(kind, "Class"), o.GetName() == "xebec:federation:read-members":
+			// A missing one was deleted on purpose.
 		default:
 			err = create(ctx, client, o)
 		}
@@ -105,8 +123,15 @@ func (w *workload) updateFrom(ctx context.Context, client dynamic.Interface, man
 		}
 	}
 
-	// The workload was created by a plain request. Its fields move to the manager that applies, so
-	// that those which the manifest no longer has are removed.
+	// The fields of whoever installed the workload move to the manager that applies, so that those
+	// which the manifest no longer has are removed. The library moves only those of plain requests.
+	managers := w.GetManagedFields()
+	for i, m := range managers {
+		if m.Manager == federationapi.FieldManager {
+			managers[i].Operation = metav1.ManagedFieldsOperationUpdate
+		}
+	}
+	w.SetManagedFields(managers)
 	patch, err := csaupgrade.UpgradeManagedFieldsPatch(w.Unstructured, w.installers(), fieldManager)
 	if err == nil && patch != nil {
 		w.Unstructured, err = w.client.Patch(ctx, w.GetName(), types.JSONPatchType, patch, metav1.PatchOptions{})
@@ -114,7 +139,7 @@ func (w *workload) updateFrom(ctx context.Context, client dynamic.Interface, man
 	if err != nil {
 		return err
 	}
-	want := manifest.DeepCopy()
+	want := own.DeepCopy()
 	// These are the state of ScalePairs and StartIngress.
 	for _, path := range [][]string{unusedPath, {"metadata", "annotations", scaleAnnotation}} {
 		if !hasField(w.Object, path...) {
@@ -189,8 +214,7 @@ func removeFromItem(list []any, id, fields map[string]any) {
 
 // addRules takes no rule away, because old and new pods run side by side.
 func addRules(ctx context.Context, client dynamic.Interface, o *unstructured.Unstructured) error {
-	resource, _ := meta.UnsafeGuessKindToResource(o.GroupVersionKind())
-	roles := client.Resource(resource).Namespace(o.GetNamespace())
+	roles := manifest.Client(client, o)
 	role, err := roles.Get(ctx, o.GetName(), metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		return create(ctx, client, o)

@@ -1,6 +1,7 @@
 package addon
 
 import (
+	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
@@ -15,7 +16,10 @@ import (
 
 	"github.com/xebec-io/xebec/apiserver/apitest"
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
+	"github.com/xebec-io/xebec/internal/apis/federationapi"
+	"github.com/xebec-io/xebec/internal/apis/federationmanifest"
 	"github.com/xebec-io/xebec/internal/dualstack"
+	"github.com/xebec-io/xebec/internal/kube/manifest"
 	"github.com/xebec-io/xebec/internal/release"
 )
 
@@ -102,5 +106,55 @@ func TestUpdateAndRestore(t *testing.T) {
 	must(nil, Forget(ctx, k.Rest))
 	if saved := get("coredns").Annotations[savedAnnotation]; saved != "" {
 		t.Errorf("Forget has left %s", saved)
+	}
+}
+
+func TestUpdateOfFederation(t *testing.T) {
+	k, ctx := apitest.Start(t), t.Context()
+	client := dynamic.NewForConfigOrDie(k.Rest)
+	must := func(_ any, err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	objects, err := federationmanifest.Hub("xebec.io/xebec:v0.0.1")
+	must(objects, err)
+	// An older release has installed the hub, and the administrator has closed the relay.
+	byName := map[string]*unstructured.Unstructured{}
+	for _, o := range objects {
+		name := o.GetKind() + " " + o.GetName()
+		switch byName[name] = o; name {
+		case "ClusterRoleBinding xebec:federation:read-members":
+			continue
+		case "ClusterRole xebec:federation:member":
+			delete(o.Object, "rules")
+		case "CustomResourceDefinition works.federation.xebec.io":
+			must(nil, unstructured.SetNestedStringSlice(o.Object, []string{"gone"}, "spec", "names", "shortNames"))
+		case "Deployment hub":
+			(&workload{Unstructured: o}).ownContainers()[0]["workingDir"] = "/gone"
+		}
+		must(manifest.Client(client, o).Apply(ctx, o.GetName(), o, metav1.ApplyOptions{FieldManager: federationapi.FieldManager}))
+	}
+	has := func(name, text string, want bool) {
+		t.Helper()
+		o, err := manifest.Client(client, byName[name]).Get(ctx, byName[name].GetName(), metav1.GetOptions{})
+		got := fmt.Sprint(err)
+		if err == nil {
+			got = fmt.Sprint(o.Object["spec"], o.Object["rules"])
+		}
+		if strings.Contains(got, text) != want {
+			t.Errorf("%s has %q: want %v in %s", name, text, want, got)
+		}
+	}
+	for range 2 {
+		must(Update(ctx, k.Rest, phase.Cluster{ServiceRanges: phase.DefaultServiceRanges()}, []string{release.Running().ID}))
+		has("Deployment hub", release.Image(), true)
+		has("Deployment hub", "/gone", false)
+		has("ClusterRole xebec:federation:member", "works", true)
+		has("CustomResourceDefinition works.federation.xebec.io", "[gone]", false)
+		has("ClusterRoleBinding xebec:federation:read-members", "not found", true)
+		must(Restore(ctx, k.Rest, []string{"old"}))
+		has("Deployment hub", "/gone", true)
 	}
 }

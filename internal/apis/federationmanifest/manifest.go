@@ -3,14 +3,13 @@ package federationmanifest
 
 import (
 	"embed"
-	"errors"
 	"fmt"
-	"io"
-	"strings"
+	"strconv"
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	"k8s.io/apimachinery/pkg/util/yaml"
 	mcscrd "sigs.k8s.io/mcs-api/config/crd"
+
+	"github.com/xebec-io/xebec/internal/kube/manifest"
 )
 
 //go:embed *.yaml
@@ -38,16 +37,11 @@ func read(image string, names ...string) (objects []*unstructured.Unstructured, 
 				return nil, err
 			}
 		}
-		decoder := yaml.NewYAMLOrJSONDecoder(strings.NewReader(strings.ReplaceAll(string(text), "$IMAGE", fmt.Sprintf("%q", image))), 4096)
-		for {
-			o := &unstructured.Unstructured{}
-			if err := decoder.Decode(o); errors.Is(err, io.EOF) {
-				break
-			} else if err != nil {
-				return nil, fmt.Errorf("manifest %s: %w", name, err)
-			}
-			objects = append(objects, o)
+		more, err := manifest.Parse(text, "$IMAGE", strconv.Quote(image))
+		if err != nil {
+			return nil, fmt.Errorf("manifest %s: %w", name, err)
 		}
+		objects = append(objects, more...)
 	}
 	return objects, nil
 }

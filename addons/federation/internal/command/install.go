@@ -9,13 +9,13 @@ import (
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/kubernetes"
 
 	api "github.com/xebec-io/xebec/internal/apis/federationapi"
+	"github.com/xebec-io/xebec/internal/kube/manifest"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
@@ -25,8 +25,6 @@ const (
 	// startTimeout bounds one that waits for a pod.
 	startTimeout = 4 * time.Minute
 )
-
-var applyOptions = metav1.ApplyOptions{FieldManager: api.FieldManager, Force: true}
 
 // clients are those of a command for its own cluster.
 type clients struct {
@@ -67,11 +65,6 @@ func (c Cluster) connectToHub(ctx context.Context) (*clients, error) {
 	return k, nil
 }
 
-func (k *clients) resource(o *unstructured.Unstructured) dynamic.ResourceInterface {
-	resource, _ := meta.UnsafeGuessKindToResource(o.GroupVersionKind()) // all have regular plurals
-	return k.dynamic.Resource(resource).Namespace(o.GetNamespace())
-}
-
 // install applies objects in their order. It does not touch the CRD of a standard API that the
 // cluster has from elsewhere.
 func (k *clients) install(ctx context.Context, objects []*unstructured.Unstructured, noPods bool) error {
@@ -83,13 +76,13 @@ func (k *clients) install(ctx context.Context, objects []*unstructured.Unstructu
 		var denied error
 		err := wait.Until(ctx, stepTimeout, func(ctx context.Context) error {
 			if o.GetKind() == "CustomResourceDefinition" && !strings.HasSuffix(o.GetName(), api.Group) {
-				old, err := k.resource(o).Get(ctx, o.GetName(), metav1.GetOptions{})
+				old, err := manifest.Client(k.dynamic, o).Get(ctx, o.GetName(), metav1.GetOptions{})
 				ours := func(m metav1.ManagedFieldsEntry) bool { return m.Manager == api.FieldManager }
 				if err == nil && !slices.ContainsFunc(old.GetManagedFields(), ours) {
 					return nil
 				}
 			}
-			applied, err := k.resource(o).Apply(ctx, o.GetName(), o, applyOptions)
+			applied, err := manifest.Client(k.dynamic, o).Apply(ctx, o.GetName(), o, metav1.ApplyOptions{FieldManager: api.FieldManager, Force: true})
 			switch {
 			case apierrors.IsForbidden(err), apierrors.IsInvalid(err):
 				denied, err = err, nil
@@ -111,7 +104,7 @@ func (k *clients) uninstall(ctx context.Context, objects []*unstructured.Unstruc
 		if o.GetKind() == "CustomResourceDefinition" {
 			continue
 		}
-		if err := k.resource(o).Delete(ctx, o.GetName(), metav1.DeleteOptions{}); err != nil && !apierrors.IsNotFound(err) {
+		if err := manifest.Client(k.dynamic, o).Delete(ctx, o.GetName(), metav1.DeleteOptions{}); err != nil && !apierrors.IsNotFound(err) {
 			return fmt.Errorf("delete %s %s: %w", o.GetKind(), o.GetName(), err)
 		}
 	}
