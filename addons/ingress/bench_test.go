@@ -19,6 +19,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
+	"github.com/xebec-io/xebec/internal/testing/memorytest"
 	"github.com/xebec-io/xebec/test/program"
 )
 
@@ -113,7 +114,7 @@ func (b bench) measure(name, kind string, command []string, addRoute func(name, 
 	delays := b.propagation(addRoute)
 	b.throughput(cmd.Process.Pid, b.phase/4) // memory is read after load
 	fmt.Fprintf(b.report, "%s\t%d %s\t%.0f\t%v\t%v\t%d\t%.0f\t%.0f\t%d\t%d of %d\t%d\n", name, b.routes, kind, rate,
-		delays[len(delays)/2], delays[len(delays)*99/100], len(delays), b.megabytes(cmd.Process.Pid, "VmRSS:"), b.megabytes(cmd.Process.Pid, "RssAnon:"),
+		delays[len(delays)/2], delays[len(delays)*99/100], len(delays), memorytest.Of(b, cmd.Process.Pid).Resident, memorytest.Of(b, cmd.Process.Pid).Private,
 		b.changes, churn.failed.Load(), churn.requests.Load(), churn.dropped.Load())
 }
 
@@ -170,8 +171,4 @@ func (b bench) number(pid int, file, after string, index int) float64 {
 
 func (b bench) cpuSeconds(pid int) float64 {
 	return (b.number(pid, "stat", ")", 11) + b.number(pid, "stat", ")", 12)) / 100
-}
-
-func (b bench) megabytes(pid int, field string) float64 {
-	return b.number(pid, "status", field, 0) * 1024 / 1e6
 }

@@ -4,8 +4,6 @@ import (
 	"context"
 	"flag"
 	"fmt"
-	"os"
-	"regexp"
 	"slices"
 	"strconv"
 	"testing"
@@ -15,6 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/watch"
 
+	"github.com/xebec-io/xebec/internal/testing/memorytest"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
@@ -87,15 +86,7 @@ func BenchmarkPropagation(b *testing.B) {
 	b.ReportMetric(placing.Seconds(), "first-placement-s")
 	var most float64
 	for _, pid := range agents {
-		most = max(most, anonymousBytes(w, pid))
+		most = max(most, memorytest.Of(b, pid).Private)
 	}
-	b.ReportMetric(most/1e6, "agent-MB-private")
-}
-
-func anonymousBytes(w *world, pid int) float64 {
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-	w.must(err)
-	kB, err := strconv.ParseFloat(string(regexp.MustCompile(`RssAnon:\s*(\d+)`).FindSubmatch(status)[1]), 64)
-	w.must(err)
-	return kB * 1024
+	b.ReportMetric(most, "agent-MB-private")
 }

@@ -9,12 +9,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/xebec-io/xebec/internal/logdir"
+	"github.com/xebec-io/xebec/internal/testing/memorytest"
 )
 
 var benchLines = flag.Int("logs.lines", 10_000_000, "lines that the benchmark stores")
@@ -25,7 +24,7 @@ func BenchmarkLogs(b *testing.B) {
 	c := start(b)
 	time.Sleep(30 * time.Second) // until the start's memory has been released
 	pid := c.addon("node-1")
-	b.ReportMetric(c.megabytes(pid, "RssAnon")+c.megabytes(c.addon("node-2"), "RssAnon"), "idle-MB-of-2-nodes")
+	b.ReportMetric(memorytest.Of(b, pid).Private+memorytest.Of(b, c.addon("node-2")).Private, "idle-MB-of-2-nodes")
 
 	b.ReportMetric(float64(*benchLines)/c.fill(*benchLines).Seconds(), "stored-lines/s")
 	c.awaitLogs("GET", "--tail=1")
@@ -51,7 +50,7 @@ func BenchmarkLogs(b *testing.B) {
 	began := time.Now()
 	c.testExpensiveSearch()
 	b.ReportMetric(time.Since(began).Seconds(), "stopped-after-s")
-	b.ReportMetric(c.megabytes(pid, "VmHWM"), "peak-MB")
+	b.ReportMetric(memorytest.Of(b, pid).Peak, "peak-MB")
 	b.ReportMetric(0, "ns/op")
 }
 
@@ -88,14 +87,4 @@ func (c *cluster) fill(lines int) (took time.Duration) {
 		took += time.Since(began)
 	}
 	return took
-}
-
-// megabytes returns a field of /proc/PID/status.
-func (c *cluster) megabytes(pid int, field string) float64 {
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-	c.must(err)
-	_, rest, _ := strings.Cut(string(status), field+":")
-	kilobytes, err := strconv.ParseFloat(strings.Fields(rest)[0], 64)
-	c.must(err)
-	return kilobytes / 1024
 }

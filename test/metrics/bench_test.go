@@ -14,6 +14,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/xebec-io/xebec/internal/testing/memorytest"
 )
 
 const (
@@ -91,8 +93,7 @@ func (c *cluster) processes() (replicas []string) {
 
 func (c *cluster) megabytes() (memory []float64) {
 	for _, dir := range c.processes() {
-		_, rest, _ := strings.Cut(string(must(os.ReadFile(dir+"/smaps_rollup"))), "\nAnonymous:")
-		memory = append(memory, must(strconv.ParseFloat(strings.Fields(rest)[0], 64))*1024/1e6)
+		memory = append(memory, memorytest.Of(c.TB, must(strconv.Atoi(filepath.Base(dir)))).Private)
 	}
 	return memory
 }

@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -17,6 +15,7 @@ import (
 	watchtools "k8s.io/client-go/tools/watch"
 
 	"github.com/xebec-io/xebec/internal/release"
+	"github.com/xebec-io/xebec/internal/testing/memorytest"
 	"github.com/xebec-io/xebec/test/internal/uptest"
 )
 
@@ -92,18 +91,12 @@ func (c cluster) measureIdleDriver(b *testing.B) {
 	if b.N == 1 { // a benchmark with more iterations is called again
 		time.Sleep(idleTime)
 	}
-	largest := 0
+	largest := 0.0
 	for _, node := range nodes {
-		rollup, err := os.ReadFile(fmt.Sprintf("/proc/%d/smaps_rollup", c.process(node, driverCommand...)))
-		c.must(err)
-		_, rest, _ := strings.Cut(string(rollup), "\nAnonymous:")
-		var kibibytes int
-		_, err = fmt.Sscan(rest, &kibibytes)
-		c.must(err)
-		largest = max(largest, kibibytes)
+		largest = max(largest, memorytest.Of(b, c.process(node, driverCommand...)).Private)
 	}
 	b.ReportMetric(0, "ns/op")
-	b.ReportMetric(float64(largest)*1024/1e6, "MB-private")
+	b.ReportMetric(largest, "MB-private")
 }
 
 // createServer creates a claim and a pod that keeps running with it.
