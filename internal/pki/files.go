@@ -84,11 +84,11 @@ func ReadPool(file string) (*x509.CertPool, error) {
 	if err != nil {
 		return nil, err
 	}
-	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(text) {
-		return nil, fmt.Errorf("%s has no certificate", file)
+	trust, err := ParseTrust(text)
+	if err != nil {
+		return nil, fmt.Errorf("%s has %w", file, err)
 	}
-	return pool, nil
+	return trust.Roots, nil
 }
 
 // ChainFile returns the name of the file with a CA's [Authority.Chain]. It need not exist.
