@@ -30,9 +30,9 @@ func (r *rollout) count() appsv1.DeploymentStatus {
 		CollisionCount:     r.deployment.Status.CollisionCount,
 		Conditions:         slices.Clone(r.deployment.Status.Conditions),
 	}
-	var wish, terminating int32
+	var desired, terminating int32
 	for _, set := range r.all() {
-		wish += replicasOf(set)
+		desired += replicasOf(set)
 		s.Replicas += set.Status.Replicas
 		s.ReadyReplicas += set.Status.ReadyReplicas
 		s.AvailableReplicas += set.Status.AvailableReplicas
@@ -42,7 +42,7 @@ func (r *rollout) count() appsv1.DeploymentStatus {
 	if r.current != nil {
 		s.UpdatedReplicas = r.current.Status.Replicas
 	}
-	s.UnavailableReplicas = max(0, wish-s.AvailableReplicas)
+	s.UnavailableReplicas = max(0, desired-s.AvailableReplicas)
 	return s
 }
 
