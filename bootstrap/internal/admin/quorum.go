@@ -21,7 +21,7 @@ func QuorumOf(masters []clusterapi.Master) Quorum {
 	var q Quorum
 	for _, m := range masters {
 		if !m.Learner {
-			q.Votes = q.With(m.Report != nil && !m.Report.Withdrawn)
+			q.Votes = q.With(m.Healthy())
 		} else if m.Report != nil {
 			q.standbys = append(q.standbys, m.Name)
 		}

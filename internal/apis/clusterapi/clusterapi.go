@@ -43,6 +43,10 @@ type Master struct {
 	Error  string  `json:"error,omitempty"`
 }
 
+// Healthy reports whether the master's member can be part of a quorum: it responds, and has not
+// withdrawn for a stalled disk.
+func (m Master) Healthy() bool { return m.Report != nil && !m.Report.Withdrawn }
+
 // Report is the status that a master reports for itself.
 type Report struct {
 	ID         uint64             `json:"id,string"`

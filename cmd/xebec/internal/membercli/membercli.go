@@ -29,7 +29,7 @@ func (s *Store) votes() membership.Votes {
 	var v membership.Votes
 	for _, m := range s.members {
 		if !m.Learner {
-			v = v.With(m.Report != nil)
+			v = v.With(m.Healthy())
 		}
 	}
 	return v
@@ -97,7 +97,7 @@ func (s *Store) Promote(ctx context.Context, w io.Writer, name string, force boo
 	if !m.Learner {
 		return fmt.Errorf("%s has a vote already", describe(m))
 	}
-	_, err = s.change(ctx, w, clusterapi.Change{Action: clusterapi.Promote, ID: m.ID}, s.votes().With(m.Report != nil), force)
+	_, err = s.change(ctx, w, clusterapi.Change{Action: clusterapi.Promote, ID: m.ID}, s.votes().With(m.Healthy()), force)
 	return err
 }
 
@@ -109,7 +109,7 @@ func (s *Store) Remove(ctx context.Context, w io.Writer, name string, force bool
 	}
 	after := s.votes()
 	if !m.Learner {
-		after = after.Without(m.Report != nil)
+		after = after.Without(m.Healthy())
 	}
 	_, err = s.change(ctx, w, clusterapi.Change{Action: clusterapi.Remove, ID: m.ID}, after, force)
 	return err
