@@ -60,9 +60,11 @@ func disown(ctx context.Context, kind dynamic.ResourceInterface, o *unstructured
 // StartIngress lets the ingress proxy's pods run once an Ingress or Gateway exists, so that a cluster
 // without any spends no memory on them. It acts once.
 func StartIngress(ctx context.Context, k kubernetes.Interface) error {
-	// Errors are retried: the DaemonSet may not exist yet, or the API may be away.
+	// Only a refusal is a failure: the DaemonSet may not exist yet, or the API may be away.
 	for pause := time.Second; ; pause = min(pause+100*time.Millisecond, 5*time.Second) {
-		if done, _ := startIngress(ctx, k); done || !wait.For(ctx, pause) {
+		if done, err := startIngress(ctx, k); apierrors.IsForbidden(err) || apierrors.IsInvalid(err) || apierrors.IsBadRequest(err) {
+			return fmt.Errorf("start the ingress proxy: %w", err)
+		} else if done || !wait.For(ctx, pause) {
 			break
 		}
 	}

@@ -4,16 +4,17 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/types"
@@ -25,7 +26,8 @@ import (
 	"github.com/xebec-io/xebec/apiserver/authn"
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
 	"github.com/xebec-io/xebec/client"
-	"github.com/xebec-io/xebec/internal/wait"
+	"github.com/xebec-io/xebec/internal/testing/calltest"
+	"github.com/xebec-io/xebec/internal/testing/waittest"
 )
 
 func TestIngressAddon(t *testing.T) {
@@ -36,10 +38,6 @@ func TestIngressAddon(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-	}
-	eventually := func(ok func(context.Context) error) {
-		t.Helper()
-		must(wait.Until(ctx, 2*time.Minute, ok))
 	}
 	unused := func() bool {
 		d, err := k.AppsV1().DaemonSets("kube-system").Get(ctx, "xebec-ingress", metav1.GetOptions{})
@@ -61,7 +59,7 @@ func TestIngressAddon(t *testing.T) {
 	ended := make(chan error)
 	go func() { ended <- StartIngress(starting, k) }()
 	defer func() { cancel(); <-ended }()
-	eventually(func(ctx context.Context) error {
+	waittest.Retry(t, func(ctx context.Context) error {
 		raw, err := api.Get().AbsPath("/apis/gateway.networking.k8s.io/v1/gatewayclasses/xebec").SetHeader("Accept", "application/json").DoRaw(ctx)
 		var class gw.GatewayClass
 		if err = errors.Join(err, json.Unmarshal(raw, &class)); err == nil && class.Status.Conditions[0].Status != metav1.ConditionTrue {
@@ -75,11 +73,11 @@ func TestIngressAddon(t *testing.T) {
 	apply := func(ctx context.Context, path string, manifest []byte) error {
 		return api.Patch(types.ApplyPatchType).AbsPath(path).Param("fieldManager", "kubectl").Body(manifest).Do(ctx).Error()
 	}
-	eventually(func(ctx context.Context) error {
+	waittest.Retry(t, func(ctx context.Context) error {
 		return apply(ctx, "/apis/gateway.networking.k8s.io/v1/namespaces/default/gateways/web", []byte(`{apiVersion: gateway.networking.k8s.io/v1, kind: Gateway,
   metadata: {name: web}, spec: {gatewayClassName: xebec, listeners: [{name: http, port: 80, protocol: HTTP}]}}`))
 	})
-	eventually(func(context.Context) error {
+	waittest.Retry(t, func(context.Context) error {
 		if unused() {
 			return errors.New("the proxy is not started")
 		}
@@ -110,7 +108,7 @@ func TestIngressAddon(t *testing.T) {
 		return err
 	}
 	own := map[string]string{"xebec.io/acme": "true"}
-	eventually(func(context.Context) error {
+	waittest.Retry(t, func(context.Context) error {
 		if create(corev1.SecretTypeServiceAccountToken, own) == nil || create(corev1.SecretTypeOpaque, nil) == nil {
 			return errors.New("the proxy can create any Secret")
 		}
@@ -130,5 +128,14 @@ func TestExampleWaitsForEveryProxy(t *testing.T) {
 		if err := ready(t.Context(), fake.NewSimpleClientset(example, proxy), o); (err == nil) != want {
 			t.Errorf("with %d of 2 proxies: %v", proxies, err)
 		}
+	}
+}
+
+func TestRefusedStartOfIngressIsAFailure(t *testing.T) {
+	refusing := calltest.REST(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusForbidden) }))
+	ctx, cancel := context.WithTimeout(t.Context(), waittest.Limit)
+	defer cancel()
+	if err := StartIngress(ctx, kubernetes.NewForConfigOrDie(refusing)); !apierrors.IsForbidden(err) {
+		t.Errorf("got %v", err)
 	}
 }
