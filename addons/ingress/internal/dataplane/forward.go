@@ -57,7 +57,7 @@ func (x *exchange) forward() {
 			return
 		}
 	}
-	if rule := x.route.Rule; rule.Timeout > 0 || rule.BackendTimeout > 0 || rule.Options != nil {
+	if rule := x.route.Rule; rule.Timeout > 0 || rule.Options != nil {
 		defer x.limit(rule)()
 	}
 	if x.body != nil && !x.http2 {
@@ -77,13 +77,8 @@ func (x *exchange) forward() {
 func (x *exchange) limit(rule *table.Rule) (stop func()) {
 	ctx, cancel := context.WithCancelCause(x.request.Context())
 	expire := func() { cancel(errTimeout) }
-	// A request is sent to one backend only, so the shorter timeout is the one that counts.
-	timeout := rule.Timeout
-	if rule.BackendTimeout > 0 && (timeout == 0 || rule.BackendTimeout < timeout) {
-		timeout = rule.BackendTimeout
-	}
-	if timeout > 0 {
-		x.deadline = time.AfterFunc(timeout, expire)
+	if rule.Timeout > 0 {
+		x.deadline = time.AfterFunc(rule.Timeout, expire)
 	}
 	if o := rule.Options; o != nil {
 		if o.ReadTimeout > 0 {

@@ -10,14 +10,13 @@ type Origin struct{ Kind, Namespace, Name string }
 
 // Rule says what happens to a request or connection.
 type Rule struct {
-	Origin         Origin
-	Status         int  // if not zero, every request gets this status
-	HTTPSOnly      bool // plain HTTP is redirected
-	Filters        *Filters
-	Backends       []Backend
-	Timeout        time.Duration // for the whole request; zero is none
-	BackendTimeout time.Duration // for each attempt; zero is none
-	Options        *Options
+	Origin    Origin
+	Status    int  // if not zero, every request gets this status
+	HTTPSOnly bool // plain HTTP is redirected
+	Filters   *Filters
+	Backends  []Backend
+	Timeout   time.Duration // for the whole request; zero is none
+	Options   *Options
 }
 
 // Service names a port of a Service.

@@ -92,12 +92,15 @@ func (c *compiler) httpRule(spec gw.HTTPRouteRule) (rule *table.Rule, err error)
 		rule.Backends = append(rule.Backends, b)
 	}
 	if t := spec.Timeouts; t != nil {
-		var requestErr, backendErr error
-		rule.Timeout, requestErr = time.ParseDuration(text(t.Request, "0"))
-		rule.BackendTimeout, backendErr = time.ParseDuration(text(t.BackendRequest, "0"))
+		request, requestErr := time.ParseDuration(text(t.Request, "0"))
+		backend, backendErr := time.ParseDuration(text(t.BackendRequest, "0"))
 		err = cmp.Or(err, requestErr, backendErr)
-		if rule.Timeout > 0 && rule.BackendTimeout > rule.Timeout {
+		if request > 0 && backend > request {
 			err = cmp.Or(err, errors.New("timeouts.backendRequest is longer than timeouts.request"))
+		}
+		// A request is sent to one backend only, so the shorter timeout is the one that counts.
+		if rule.Timeout = request; backend > 0 {
+			rule.Timeout = backend
 		}
 	}
 	switch {
