@@ -136,8 +136,8 @@ func (s *Source) setVersion(k translate.Key, o metav1.Object) {
 	}
 }
 
-// ErrIncomplete means that a result was made with a missing or outdated Secret or ConfigMap.
-var ErrIncomplete = errors.New("not all referenced objects could be read")
+// errIncomplete means that a result was made with a missing or outdated Secret or ConfigMap.
+var errIncomplete = errors.New("not all referenced objects could be read")
 
 // Translate translates the current objects. With an error it should be called again after
 // RetryInterval. The result is then nil if the proxy's own ConfigMaps were never read, without which
@@ -163,10 +163,10 @@ func (s *Source) Translate(ctx context.Context) (result *translate.Result, err e
 		if _, failed := s.retryAt[k]; !failed {
 			Signal(s.Changed)
 		} else if err == nil {
-			err = ErrIncomplete
+			err = errIncomplete
 		}
 		if k.Kind == translate.ConfigMap && k.Namespace == s.namespace && s.fetched[k] == "" {
-			return nil, errors.Join(err, ErrIncomplete)
+			return nil, errors.Join(err, errIncomplete)
 		}
 	}
 	return result, err

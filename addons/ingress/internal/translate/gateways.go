@@ -43,7 +43,7 @@ type gateway struct {
 	labels, annotations map[string]string // for its own Service
 	clientCertificate   *table.Certificate
 	unresolved          problem // with that
-	warnings            []warning
+	warnings            []problem
 }
 
 func (r *run) readGateways() {

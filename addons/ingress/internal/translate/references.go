@@ -21,14 +21,14 @@ type compiler struct {
 	*run
 	from     Key
 	needs    []need
-	warnings []warning
+	warnings []problem
 
 	patternsSize int
 	unresolved   problem // the first reference that failed
 	policyKeys   []Key   // the BackendTLSPolicies that target its backends
 }
 
-// problem is the reason and message of a condition. The zero value means that all is well.
+// problem is the reason and message of a condition or event. The zero value means no problem.
 type problem struct{ reason, message string }
 
 func problemf[R ~string](reason R, format string, args ...any) problem {

@@ -15,16 +15,13 @@ import (
 	"github.com/xebec-io/xebec/internal/apis/addresspool"
 )
 
-// warning is the reason and message of an event.
-type warning = problem
-
 // Report is what the owner of an object should be told. While nothing changes for an Ingress or
 // route, translations return the same pointer.
 type Report struct {
 	Key    Key
 	Object metav1.Object // as it was translated
 
-	warnings  []warning
+	warnings  []problem
 	status    any      // of a class, Gateway, ListenerSet or policy
 	addresses []string // of an Ingress
 	foreign   bool     // the Ingress is another controller's
@@ -42,7 +39,7 @@ func (r *Report) Warnings(yield func(reason, message string) bool) {
 	}
 }
 
-func (r *Report) warn(w warning) {
+func (r *Report) warn(w problem) {
 	if w.exists() && !slices.Contains(r.warnings, w) {
 		r.warnings = append(r.warnings, w)
 	}
@@ -90,7 +87,7 @@ func conditions(list ...metav1.Condition) []metav1.Condition {
 	return slices.DeleteFunc(list, func(c metav1.Condition) bool { return c.Type == "" })
 }
 
-func (r *run) addReport(key Key, o metav1.Object, status any, warnings []warning) {
+func (r *run) addReport(key Key, o metav1.Object, status any, warnings []problem) {
 	r.result.Reports = append(r.result.Reports, &Report{Key: key, Object: o, status: status, warnings: warnings})
 }
 

@@ -68,7 +68,7 @@ type unit struct {
 	sites []site // of an Ingress
 	route *route
 
-	warnings []warning
+	warnings []problem
 	report   *Report // the last one, which is reused while it holds
 	draft    Report  // what the current translation has found
 }
