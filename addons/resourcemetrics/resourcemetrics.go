@@ -57,8 +57,7 @@ func Run(ctx context.Context, cfg Config) error {
 		APIServices: []string{"v1." + group, "v1beta1." + group}, Ready: a.ready, Logger: cfg.Logger,
 	})
 	running, ctx := errgroup.WithContext(ctx)
-	factory.Start(ctx.Done())
-	defer factory.Shutdown()
+	defer informer.Start(ctx, factory)()
 	running.Go(func() error { return a.server.Serve(ctx, cfg.Listener, a.routes()) })
 	running.Go(func() error {
 		factory.WaitForCacheSync(ctx.Done())
