@@ -20,6 +20,7 @@ import (
 
 	"github.com/xebec-io/xebec/addons/metrics/internal/rules"
 	"github.com/xebec-io/xebec/addons/metrics/internal/settings"
+	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/kube/informer"
 	"github.com/xebec-io/xebec/internal/wait"
 )
@@ -60,19 +61,16 @@ func (a *addon) watchConfiguration(ctx context.Context, all informers.SharedInfo
 }
 
 func (c *configuration) run(ctx context.Context) error {
-	for {
+	component.Loop{Name: "settings and rules", Logger: c.Logger, Changed: c.changed, Sync: func(ctx context.Context) error {
 		if c.readSettings() {
 			c.applySettings()
 		}
 		s := c.settings.Load()
 		c.rules.Update(rules.Options{Interval: s.Scrape.Interval, Disabled: s.DisabledAlerts, ExternalLabels: s.ExternalLabels}, c.files())
 		wait.For(ctx, time.Second) // bounds how often users can make it parse all rules
-		select {
-		case <-c.changed:
-		case <-ctx.Done():
-			return nil
-		}
-	}
+		return nil
+	}}.Run(ctx)
+	return nil
 }
 
 // readSettings parses the ConfigMap if it has changed, and reports whether it has.

@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/xebec-io/xebec/internal/apis/clusterapi"
+	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
@@ -25,19 +26,16 @@ const (
 // Run keeps the list of masters and the token current until ctx ends. While the API is down the
 // last ones stay in use.
 func (f *Finder) Run(ctx context.Context) error {
-	for {
-		limited, cancel := context.WithTimeout(ctx, 20*time.Second)
-		err := errors.Join(f.renewToken(limited), f.findMasters(limited))
-		cancel()
-		pause := refreshInterval
-		if err != nil && ctx.Err() == nil {
-			f.Logger.Warn("looking up the masters or the token for scrapes failed", "err", err)
-			pause = retryInterval
-		}
-		if !wait.For(ctx, pause) {
-			return nil
-		}
-	}
+	component.Loop{
+		Name: "the masters and the token for scrapes", Logger: f.Logger,
+		Resync: refreshInterval, Backoff: wait.Backoff{First: retryInterval, Max: retryInterval},
+		Sync: func(ctx context.Context) error {
+			ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
+			defer cancel()
+			return errors.Join(f.renewToken(ctx), f.findMasters(ctx))
+		},
+	}.Run(ctx)
+	return nil
 }
 
 // findMasters prefers the store's members to the Service kubernetes, which omits a master that is
