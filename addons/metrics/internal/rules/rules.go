@@ -187,8 +187,7 @@ func (e *Evaluator) replace(ctx context.Context, old *group, f File, p Group) *g
 
 // retire marks the series of rules that were removed as stale.
 func (g *group) retire(ctx context.Context, rules []RuleState) {
-	for i := range rules {
-		r := rules[i]
+	for _, r := range rules {
 		_ = g.store(ctx, &r, nil, time.Now()) // without markers the series linger for five minutes
 	}
 }
