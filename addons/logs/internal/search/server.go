@@ -6,7 +6,6 @@
 package search
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -73,8 +72,7 @@ func handle(f func(http.ResponseWriter, *http.Request) error) http.HandlerFunc {
 }
 
 func (s *server) serveUser(w http.ResponseWriter, r *http.Request) error {
-	ctx, cancel := context.WithCancel(r.Context())
-	defer cancel()
+	ctx := r.Context()
 	values := r.URL.Query()
 	follow := values.Get("follow") == "true"
 	values.Del("follow")
