@@ -4,6 +4,18 @@
 // has the [Match] and [Rule] for a request. A table is immutable once it is published, so any number
 // of requests read it without locks. It names Services, not their endpoints, which change more often
 // and are kept elsewhere.
+//
+// # Example: ambiguous paths
+//
+// A backend may decode more of a path than the proxy does, and must not reach a path that another
+// rule protects. So the data plane routes two readings, [Normalize] and [Loose], and rejects the
+// request unless they lead to the same rule. With rules for the prefixes /, /pub and /admin:
+//
+//	request            Normalize        Loose         outcome
+//	/pub/%2e%2e/admin  /admin           /admin        the rule for /admin
+//	/pub/a%2fb         /pub/a%2Fb       /pub/a/b      the rule for /pub
+//	/admin%2Fx         /admin%2Fx       /admin/x      400: the rules for / and /admin
+//	/pub/..%2Fadmin    /pub/..%2Fadmin  dot segment   400
 package table
 
 import (

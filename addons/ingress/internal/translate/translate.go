@@ -8,6 +8,20 @@
 //
 // A faulty object affects only itself. What it would have served fails, rather than falling through
 // to a wider rule that may have weaker access control.
+//
+// # Example: who gets a host name
+//
+// The Ingress blog/a was created in January and serves blog.example.com. shop/b was created in
+// March and serves shop.example.com. Both names are in the record of [Owners].
+//
+//  1. blog/a is edited to name shop.example.com too. It is older, but claims that the record
+//     confirms are admitted first. It gets a HostnameConflict, and keeps blog.example.com.
+//  2. It names *.example.com instead. That is refused too, because it covers the host of shop.
+//     The annotation xebec.io/share-hosts-with: blog on shop/b would permit either claim.
+//  3. shop/b is deleted. Each translation rebuilds the record from the admitted claims, so the
+//     entry of shop goes, and blog gets the wildcard.
+//
+// Age decides only among claims that are not in the record.
 package translate
 
 import (
