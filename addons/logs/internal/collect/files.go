@@ -3,6 +3,19 @@
 // [Files] stores each line once, whatever the moment at which its process dies: the store commits
 // lines together with the offsets after them. The files that the kubelet has removed are deleted
 // only after that. Package logdir has the layout of the files.
+//
+// # Example: a rotation
+//
+// A cursor identifies a file by its head, the first bytes, because its name changes. Here 0.log has
+// the head A, and the stored cursor is (A, 900).
+//
+//  1. The kubelet renames 0.log, and the runtime opens a new 0.log, which gets the head B. The
+//     collector finds A under its new name and reads on to (A, 1000). It does not go on to B while
+//     the runtime has A open for writing.
+//  2. The runtime adds a last line to A and closes it. The collector reads that line and 200 bytes
+//     of B, and commits the lines with (B, 200). A crash before the commit leaves (A, 1000) and
+//     none of these lines, so the next process repeats the step.
+//  3. The kubelet moves A to logdir.Unread. The cursor is past A, so the collector deletes it.
 package collect
 
 import (

@@ -15,6 +15,21 @@
 //	p POSITION   the time of its first line, and the hash of its stream
 //
 // Each prefix grows at its end and is trimmed at its start, so compactions rewrite little.
+//
+// # Example: a search
+//
+// A search is a k-way merge that reads a chunk only when it may have the next line. Chunk A has
+// lines at the seconds 1, 4 and 9, B at 2 and 3, and C at 12. Oldest first:
+//
+//	next line in memory   next in the index   step
+//	none                  A, from 1           read A
+//	1                     B, from 2           return 1
+//	4                     B, from 2           read B
+//	2                     C, from 12          return 2 and 3, free B, return 4 and 9, free A
+//	none                  C, from 12          read C, return 12
+//
+// Newest first, the order of the index does not tell how late the remaining chunks end. A chunk
+// spans at most ten seconds, so 12 is returned once the index is at A, which ends by 11.
 package store
 
 import (
