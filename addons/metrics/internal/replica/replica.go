@@ -9,6 +9,17 @@
 //
 // The replicas ask one another and hold no Lease, because alerts must go out when the store has lost
 // its quorum. Replicas that cannot reach one another therefore both lead.
+//
+// # Example: filling a gap
+//
+// Replica b has no heartbeats from 11:50 to 12:10 UTC, and a has. At 12:11, b reaches a again.
+//
+//  1. b subtracts its coverage from that of a, and widens the gap by 15 seconds on each side for
+//     the scrapes that were under way: 11:49:45 to 12:10:15.
+//  2. It cuts the gap at 12:00, where the range of a TSDB block ends, and imports the newer piece
+//     first. Samples that it has already do no harm, since both replicas use the same timestamps.
+//  3. The heartbeats of a piece are stored last. If b crashes during the older piece, its coverage
+//     still lacks 11:50 to 12:00, and it copies that again after the restart.
 package replica
 
 import (
