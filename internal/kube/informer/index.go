@@ -21,6 +21,16 @@ func AddIndex[T any](i cache.SharedIndexInformer, name string, keys func(T) []st
 	return nil
 }
 
+// Get returns an object from an informer's cache, or nil.
+func Get[T any](i cache.SharedInformer, namespace, name string) *T {
+	obj, _, _ := i.GetStore().GetByKey(cache.NewObjectName(namespace, name).String())
+	found, _ := obj.(*T)
+	return found
+}
+
+// List returns all objects in an informer's cache, in no order.
+func List[T any](i cache.SharedInformer) []*T { return typed[*T](i.GetStore().List(), nil) }
+
 // ByIndex returns the objects with a key in an index, in no order. It panics if there is no such index.
 func ByIndex[T any](from cache.Indexer, name, key string) []*T {
 	return typed[*T](from.ByIndex(name, key))

@@ -20,6 +20,7 @@ import (
 
 	api "github.com/xebec-io/xebec/internal/apis/federationapi"
 	"github.com/xebec-io/xebec/internal/kube/condition"
+	"github.com/xebec-io/xebec/internal/kube/informer"
 )
 
 // capacityInterval is how often the capacity is summed, unless the number of ready or open
@@ -90,11 +91,11 @@ func (c *capacity) run(ctx context.Context) error {
 }
 
 func (c *capacity) count() (nodes, ready, open int) {
-	for _, item := range c.nodes.GetStore().List() {
-		if nodes++; item.(*load).ready {
+	for _, node := range informer.List[load](c.nodes) {
+		if nodes++; node.ready {
 			ready++
 		}
-		if item.(*load).open {
+		if node.open {
 			open++
 		}
 	}
@@ -104,8 +105,8 @@ func (c *capacity) count() (nodes, ready, open int) {
 // sum counts the nodes that are ready and open. Pods that wait for a node count as if they had one.
 func (c *capacity) sum() (allocatable, free amounts) {
 	counted := map[string]bool{"": true}
-	for _, item := range c.nodes.GetStore().List() {
-		if node := item.(*load); node.ready && node.open {
+	for _, node := range informer.List[load](c.nodes) {
+		if node.ready && node.open {
 			counted[node.Name] = true
 			for i, n := range node.amounts {
 				allocatable[i] += n
@@ -113,8 +114,8 @@ func (c *capacity) sum() (allocatable, free amounts) {
 		}
 	}
 	free = allocatable
-	for _, item := range c.pods.GetStore().List() {
-		if pod := item.(*load); counted[pod.node] {
+	for _, pod := range informer.List[load](c.pods) {
+		if counted[pod.node] {
 			for i, n := range pod.amounts {
 				free[i] = max(free[i]-n, 0)
 			}

@@ -97,9 +97,7 @@ func (c *objects) cached(work *api.WorkSpec) *object {
 	if i == nil {
 		return nil
 	}
-	item, _, _ := i.GetStore().GetByKey(cache.NewObjectName(work.Object.Namespace, work.Name).String())
-	o, _ := item.(*object)
-	return o
+	return informer.Get[object](i, work.Object.Namespace, work.Name)
 }
 
 // watch starts the informer of a kind that the member is known to serve.

@@ -57,19 +57,6 @@ func either[T any](old, new *T) *T {
 	return old
 }
 
-func list[T any](i cache.SharedIndexInformer) (items []*T) {
-	for _, item := range i.GetStore().List() {
-		items = append(items, item.(*T))
-	}
-	return items
-}
-
-func get[T any](i cache.SharedIndexInformer, namespace, name string) *T {
-	item, _, _ := i.GetStore().GetByKey(cache.NewObjectName(namespace, name).String())
-	typed, _ := item.(*T)
-	return typed
-}
-
 func (h *hub) workChanged(old, new *api.Work) {
 	h.objectLoop.Add(either(old, new).Spec.Object)
 	if old != nil && new != nil && old.Generation == new.Generation {
@@ -114,7 +101,7 @@ func (h *hub) profileChanged(old, new *api.ClusterProfile) {
 
 func (h *hub) sourceChanged(old, new *unstructured.Unstructured) {
 	o := either(old, new)
-	if (old != nil && plan.Placeable(old) || plan.Placeable(o)) && (o.GetNamespace() == "" || federated(get[corev1.Namespace](h.namespaces, "", o.GetNamespace()))) {
+	if (old != nil && plan.Placeable(old) || plan.Placeable(o)) && (o.GetNamespace() == "" || federated(informer.Get[corev1.Namespace](h.namespaces, "", o.GetNamespace()))) {
 		h.objectLoop.Add(identify(o))
 	}
 }
@@ -126,10 +113,10 @@ func (h *hub) enqueueMemberOf(namespace string) {
 }
 
 func (h *hub) enqueueAll() {
-	for _, p := range list[api.Placement](h.placements) {
+	for _, p := range informer.List[api.Placement](h.placements) {
 		h.enqueuePlacement(p)
 	}
-	for _, w := range list[api.Work](h.works) {
+	for _, w := range informer.List[api.Work](h.works) {
 		h.objectLoop.Add(w.Spec.Object)
 	}
 }

@@ -143,7 +143,7 @@ func (k *kinds) discover() (served map[schema.GroupKind]plan.Kind, failed map[st
 					continue
 				}
 				kind.HasStatus = slices.ContainsFunc(resources, func(sub metav1.APIResource) bool { return sub.Name == r.Name+"/status" })
-				if d := get[definition](k.definitions, "", r.Name+"."+group.Name); d != nil {
+				if d := informer.Get[definition](k.definitions, "", r.Name+"."+group.Name); d != nil {
 					kind.Custom, kind.ScalePath = true, d.scalePaths[version.Version]
 				}
 				served[kind.GroupKind()] = kind
@@ -154,14 +154,14 @@ func (k *kinds) discover() (served map[schema.GroupKind]plan.Kind, failed map[st
 }
 
 func (k *kinds) needed() func(plan.Kind) bool {
-	anyFederated := slices.ContainsFunc(list[corev1.Namespace](k.hub.namespaces), federated)
+	anyFederated := slices.ContainsFunc(informer.List[corev1.Namespace](k.hub.namespaces), federated)
 	named := map[string]bool{}
-	for _, p := range list[api.Placement](k.hub.placements) {
+	for _, p := range informer.List[api.Placement](k.hub.placements) {
 		for _, s := range p.Spec.ClusterObjects {
 			named[s.Kind] = true
 		}
 	}
-	for _, w := range list[api.Work](k.hub.works) {
+	for _, w := range informer.List[api.Work](k.hub.works) {
 		named[w.Spec.Object.Kind] = true
 	}
 	return func(kind plan.Kind) bool { return kind.Namespaced && anyFederated || named[kind.Kind] }

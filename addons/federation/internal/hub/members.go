@@ -15,13 +15,14 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	api "github.com/xebec-io/xebec/internal/apis/federationapi"
+	"github.com/xebec-io/xebec/internal/kube/informer"
 )
 
 var reportedResources = []corev1.ResourceName{corev1.ResourceCPU, corev1.ResourceMemory, corev1.ResourcePods}
 
 func (h *hub) reconcileMember(ctx context.Context, name string) error {
-	profile := get[api.ClusterProfile](h.profiles, api.Namespace, name)
-	report := get[api.Report](h.reports, api.MemberNamespace(name), api.AgentName)
+	profile := informer.Get[api.ClusterProfile](h.profiles, api.Namespace, name)
+	report := informer.Get[api.Report](h.reports, api.MemberNamespace(name), api.AgentName)
 	switch {
 	case profile == nil:
 		return h.removeNamespace(ctx, name)
@@ -142,7 +143,7 @@ func properties(id string, ranges api.Ranges, r api.ReportSpec) (list []api.Prop
 // removeNamespace deletes the namespace of a member whose ClusterProfile is gone, and with it the
 // member's credentials and Works. No tombstone is issued, so the member keeps its objects.
 func (h *hub) removeNamespace(ctx context.Context, member string) error {
-	namespace := get[corev1.Namespace](h.namespaces, "", api.MemberNamespace(member))
+	namespace := informer.Get[corev1.Namespace](h.namespaces, "", api.MemberNamespace(member))
 	if namespace == nil || namespace.Labels[api.MemberLabel] != member || namespace.DeletionTimestamp != nil {
 		return nil
 	}

@@ -19,6 +19,7 @@ import (
 
 	"github.com/xebec-io/xebec/addons/federation/internal/plan"
 	api "github.com/xebec-io/xebec/internal/apis/federationapi"
+	"github.com/xebec-io/xebec/internal/kube/informer"
 )
 
 const (
@@ -118,7 +119,7 @@ func (h *hub) announce(key api.Object, source *unstructured.Unstructured, r resu
 }
 
 func (h *hub) reconcilePlacement(ctx context.Context, key cache.ObjectName) error {
-	p := get[api.Placement](h.placements, key.Namespace, key.Name)
+	p := informer.Get[api.Placement](h.placements, key.Namespace, key.Name)
 	if p == nil {
 		return nil
 	}
@@ -143,13 +144,13 @@ func (h *hub) ownProblems(p *api.Placement, results map[api.Object]result) (prob
 		problems = append(problems, api.Problem{Reason: reason, Message: fmt.Sprintf(format, args...)})
 		return problems
 	}
-	if !federated(get[corev1.Namespace](h.namespaces, "", p.Namespace)) {
+	if !federated(informer.Get[corev1.Namespace](h.namespaces, "", p.Namespace)) {
 		return add("NotFederated", "the namespace is not federated: kubectl label namespace %s %s=true", p.Namespace, api.FederatedLabel)
 	}
 	if err := plan.Validate(p); err != nil {
 		return add("Invalid", "%v; what the Placement has placed stays where it is", err)
 	}
-	members := h.members(list[api.ClusterProfile](h.profiles))
+	members := h.members(informer.List[api.ClusterProfile](h.profiles))
 	for _, name := range plan.Unknown(slices.Concat(p.Spec.Clusters.Names, slices.Sorted(maps.Keys(p.Spec.Weights))), members) {
 		add("UnknownCluster", "no member is called %q: see `xebec federation status`", name)
 	}

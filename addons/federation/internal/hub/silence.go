@@ -6,6 +6,7 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 
 	api "github.com/xebec-io/xebec/internal/apis/federationapi"
+	"github.com/xebec-io/xebec/internal/kube/informer"
 )
 
 // silentAfter is how many heartbeats of its own the hub sees, without one of a member, before that
@@ -52,7 +53,7 @@ func (h *hub) leaseChanged(old, new *coordinationv1.Lease) {
 		h.memberLoop.Add(member)
 		return
 	}
-	for _, p := range list[api.ClusterProfile](h.profiles) {
+	for _, p := range informer.List[api.ClusterProfile](h.profiles) {
 		h.memberLoop.Add(p.Name)
 	}
 }

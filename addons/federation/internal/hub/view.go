@@ -31,14 +31,14 @@ type view struct {
 }
 
 func (h *hub) cachedView(key api.Object, kind *watchedKind, works map[string]*api.Work) view {
-	v := view{source: get[unstructured.Unstructured](kind.informer, key.Namespace, key.Name), profiles: list[api.ClusterProfile](h.profiles)}
+	v := view{source: informer.Get[unstructured.Unstructured](kind.informer, key.Namespace, key.Name), profiles: informer.List[api.ClusterProfile](h.profiles)}
 	if key.Namespace == "" {
-		v.placements = list[api.Placement](h.placements)
+		v.placements = informer.List[api.Placement](h.placements)
 	} else {
 		v.placements = informer.ByIndex[api.Placement](h.placements.GetIndexer(), cache.NamespaceIndex, key.Namespace)
 	}
 	for _, name := range v.namespaceNames(key, works) {
-		v.namespaces[name] = get[corev1.Namespace](h.namespaces, "", name)
+		v.namespaces[name] = informer.Get[corev1.Namespace](h.namespaces, "", name)
 	}
 	return v
 }
@@ -127,7 +127,7 @@ func pointers[T any](items []T) []*T {
 // members returns those that have joined, by name.
 func (h *hub) members(profiles []*api.ClusterProfile) (members []plan.Member) {
 	for _, p := range profiles {
-		key := get[corev1.Secret](h.keys, api.MemberNamespace(p.Name), api.KeyName)
+		key := informer.Get[corev1.Secret](h.keys, api.MemberNamespace(p.Name), api.KeyName)
 		if key == nil || !p.Is(api.Joined) || p.DeletionTimestamp != nil {
 			continue
 		}

@@ -30,6 +30,7 @@ import (
 
 	"github.com/xebec-io/xebec/addons/federation/internal/mcs/record"
 	"github.com/xebec-io/xebec/internal/component"
+	"github.com/xebec-io/xebec/internal/kube/informer"
 	"github.com/xebec-io/xebec/internal/linux/linkdevice"
 	"github.com/xebec-io/xebec/internal/wait"
 )
@@ -106,15 +107,14 @@ func (l *links) maintain(ctx context.Context) (err error) {
 
 // round syncs the kernel and probes each peer once.
 func (l *links) round(device *linkdevice.Device, h *health) record.Report {
-	object, exists, _ := l.nodes.GetStore().GetByKey(l.Node)
-	if !exists {
+	node := informer.Get[corev1.Node](l.nodes, "", l.Node)
+	if node == nil {
 		return record.Report{Problems: []string{"the Node does not exist"}}
 	}
 	networks, err := linkdevice.Networks()
 	if err != nil {
 		return record.Report{Key: device.PublicKey(), Reachable: h.reachable(), Problems: []string{err.Error()}}
 	}
-	node := object.(*corev1.Node)
 	state, problems := plan(node, uplinkMTU(node), networks, l.records())
 	if len(state.Pods.All()) == 0 {
 		return record.Report{Problems: problems}
@@ -137,8 +137,7 @@ func (l *links) round(device *linkdevice.Device, h *health) record.Report {
 
 func (l *links) records() map[string]*record.Cluster {
 	clusters := map[string]*record.Cluster{}
-	for _, object := range l.clusters.GetStore().List() {
-		c := object.(*corev1.ConfigMap)
+	for _, c := range informer.List[corev1.ConfigMap](l.clusters) {
 		if r, err := record.Decode(c); err == nil && r.Cluster != nil { // The agent replaces others.
 			id, _ := record.ParseID(c.Name)
 			clusters[id.Cluster] = r.Cluster
@@ -181,13 +180,13 @@ func (l *links) publish(ctx context.Context) {
 func (l *links) store(ctx context.Context, report string) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	object, exists, _ := l.nodes.GetStore().GetByKey(l.Node)
-	if !exists {
+	node := informer.Get[corev1.Node](l.nodes, "", l.Node)
+	if node == nil {
 		return nil
 	}
 	want := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{
 		Name: l.Node, Annotations: map[string]string{record.ReportAnnotation: report},
-		OwnerReferences: []metav1.OwnerReference{{APIVersion: "v1", Kind: "Node", Name: l.Node, UID: object.(*corev1.Node).UID}},
+		OwnerReferences: []metav1.OwnerReference{{APIVersion: "v1", Kind: "Node", Name: l.Node, UID: node.UID}},
 	}}
 	leases := l.Client.CoordinationV1().Leases(record.Namespace)
 	switch have, err := leases.Get(ctx, l.Node, metav1.GetOptions{}); {

@@ -168,7 +168,7 @@ func trim(object any) (any, error) {
 // watchServices queues what depends on the member's own Services and on the objects of its imports.
 func (a *agent) watchServices() error {
 	source := func(namespace, name string) {
-		if get[mcs.ServiceExport](a.exports, namespace, name) != nil {
+		if informer.Get[mcs.ServiceExport](a.exports, namespace, name) != nil {
 			a.exportChanged(namespace, name)
 		}
 	}
@@ -267,11 +267,4 @@ func (a *agent) watchRecords() error {
 			}
 		}),
 	)
-}
-
-// get returns an object from an informer's cache, or nil.
-func get[T any](i cache.SharedIndexInformer, namespace, name string) *T {
-	object, _, _ := i.GetStore().GetByKey(cache.NewObjectName(namespace, name).String())
-	typed, _ := object.(*T)
-	return typed
 }

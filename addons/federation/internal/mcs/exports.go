@@ -31,7 +31,7 @@ func (a *agent) export(namespace, name string) (*record.Service, metav1.Conditio
 	valid := func(reason mcs.ServiceExportConditionReason, message string) metav1.Condition {
 		return newCondition(mcs.ServiceExportConditionValid, reason == mcs.ServiceExportReasonValid, reason, message)
 	}
-	e, s := get[mcs.ServiceExport](a.exports, namespace, name), get[corev1.Service](a.services, namespace, name)
+	e, s := informer.Get[mcs.ServiceExport](a.exports, namespace, name), informer.Get[corev1.Service](a.services, namespace, name)
 	switch {
 	case e == nil || e.DeletionTimestamp != nil:
 		return nil, valid(reasonInvalid, "the export is being deleted")
@@ -77,7 +77,7 @@ func exportOf(e *mcs.ServiceExport, s *corev1.Service, list []*discoveryv1.Endpo
 
 // reportExport updates the status of the member's ServiceExport, if it has one. own may be nil.
 func (a *agent) reportExport(ctx context.Context, id record.ID, own *record.Service, valid metav1.Condition, conflicts []conflict) error {
-	e := get[mcs.ServiceExport](a.exports, id.Namespace, id.Name)
+	e := informer.Get[mcs.ServiceExport](a.exports, id.Namespace, id.Name)
 	if e == nil {
 		return nil
 	}

@@ -76,7 +76,7 @@ func (h *hub) distribute(ctx context.Context, id record.ID) error {
 	if id.Cluster == "" {
 		return nil
 	}
-	ranges := podRanges(get[federationapi.ClusterProfile](h.profiles, federationapi.Namespace, id.Cluster))
+	ranges := podRanges(informer.Get[federationapi.ClusterProfile](h.profiles, federationapi.Namespace, id.Cluster))
 	want := h.accept(id, ranges)
 	if id.IsCluster() {
 		// The hub's own copy goes first: see withoutTakenKeys.
@@ -85,8 +85,7 @@ func (h *hub) distribute(ctx context.Context, id record.ID) error {
 		}
 	}
 	var errs []error
-	for _, object := range h.profiles.GetStore().List() {
-		p := object.(*federationapi.ClusterProfile)
+	for _, p := range informer.List[federationapi.ClusterProfile](h.profiles) {
 		if p.Name != id.Cluster && podRanges(p) != nil {
 			errs = append(errs, h.copy(ctx, federationapi.MemberNamespace(p.Name), id, want, ranges == nil))
 		}
@@ -96,7 +95,7 @@ func (h *hub) distribute(ctx context.Context, id record.ID) error {
 
 // accept returns what the others may learn of a record, or nil.
 func (h *hub) accept(id record.ID, ranges []netip.Prefix) *record.Record {
-	original := get[corev1.ConfigMap](h.records, federationapi.MemberNamespace(id.Cluster), id.String())
+	original := informer.Get[corev1.ConfigMap](h.records, federationapi.MemberNamespace(id.Cluster), id.String())
 	if original == nil || ranges == nil {
 		return nil
 	}
@@ -133,7 +132,7 @@ func (h *hub) withoutTakenKeys(id record.ID, nodes []record.Node) []record.Node 
 
 // copy writes one copy of a record. Without a record, that of a cluster stays until it has left.
 func (h *hub) copy(ctx context.Context, namespace string, id record.ID, want *record.Record, left bool) error {
-	have := get[corev1.ConfigMap](h.records, namespace, id.String())
+	have := informer.Get[corev1.ConfigMap](h.records, namespace, id.String())
 	switch {
 	case want != nil:
 	case !id.IsCluster() || left && namespace == federationapi.Namespace:

@@ -30,7 +30,7 @@ const conditionLinked = "Linked"
 func (a *agent) syncImport(ctx context.Context, name cache.ObjectName) error {
 	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
 	defer cancel()
-	if n := get[corev1.Namespace](a.namespaces, "", name.Namespace); n == nil || n.DeletionTimestamp != nil {
+	if n := informer.Get[corev1.Namespace](a.namespaces, "", name.Namespace); n == nil || n.DeletionTimestamp != nil {
 		return nil // A member imports only into the namespaces that it has.
 	}
 	var exports []export
@@ -60,7 +60,7 @@ func (a *agent) syncImport(ctx context.Context, name cache.ObjectName) error {
 
 func (a *agent) applyImport(ctx context.Context, name cache.ObjectName, m *merged) (err error) {
 	imports := a.mcs.ServiceImports(name.Namespace)
-	have := get[mcs.ServiceImport](a.imports, name.Namespace, name.Name)
+	have := informer.Get[mcs.ServiceImport](a.imports, name.Namespace, name.Name)
 	switch {
 	case len(m.exports) == 0:
 		if have != nil && isManaged(have) {
@@ -138,7 +138,7 @@ func linked(cutOff []string, reach *reach) metav1.Condition {
 // applyService makes the derived Service as wanted, and returns its addresses, also after an error.
 func (a *agent) applyService(ctx context.Context, name cache.ObjectName, want *corev1.Service) ([]string, error) {
 	services := a.member.CoreV1().Services(name.Namespace)
-	have := get[corev1.Service](a.services, name.Namespace, derivedName(name.Name))
+	have := informer.Get[corev1.Service](a.services, name.Namespace, derivedName(name.Name))
 	switch {
 	case want == nil && (have == nil || !isManaged(have)):
 		return nil, nil

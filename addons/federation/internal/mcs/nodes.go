@@ -13,6 +13,7 @@ import (
 	"github.com/xebec-io/xebec/addons/federation/internal/mcs/record"
 	"github.com/xebec-io/xebec/internal/dualstack"
 	"github.com/xebec-io/xebec/internal/kube/condition"
+	"github.com/xebec-io/xebec/internal/kube/informer"
 	"github.com/xebec-io/xebec/internal/linux/linkdevice"
 )
 
@@ -90,9 +91,8 @@ func (r *reach) has(a netip.Addr) bool {
 func (a *agent) judgeLinks(context.Context, struct{}) error {
 	var reports []record.Report
 	var problems []string
-	for _, object := range a.reports.GetStore().List() {
-		lease := object.(*coordinationv1.Lease)
-		node, report := get[corev1.Node](a.nodes, "", lease.Name), record.ReportIn(lease)
+	for _, lease := range informer.List[coordinationv1.Lease](a.reports) {
+		node, report := informer.Get[corev1.Node](a.nodes, "", lease.Name), record.ReportIn(lease)
 		if node == nil || !condition.NodeReady(node) {
 			continue
 		}

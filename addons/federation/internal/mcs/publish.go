@@ -12,6 +12,7 @@ import (
 
 	"github.com/xebec-io/xebec/addons/federation/internal/mcs/record"
 	"github.com/xebec-io/xebec/internal/apis/federationapi"
+	"github.com/xebec-io/xebec/internal/kube/informer"
 )
 
 // maxEndpoints of a Service reach the other clusters. So many fit into one ConfigMap.
@@ -64,15 +65,14 @@ func (a *agent) describe(id record.ID) *record.Record {
 
 func (a *agent) describeCluster() *record.Cluster {
 	c := &record.Cluster{}
-	for _, object := range a.exports.GetStore().List() {
-		e := object.(*mcs.ServiceExport)
+	for _, e := range informer.List[mcs.ServiceExport](a.exports) {
 		if service, _ := a.export(e.Namespace, e.Name); service != nil {
 			c.Services = append(c.Services, e.Namespace+"/"+e.Name)
 		}
 	}
 	slices.Sort(c.Services)
 	for _, name := range slices.Sorted(slices.Values(a.nodes.GetStore().ListKeys())) {
-		node, lease := get[corev1.Node](a.nodes, "", name), get[coordinationv1.Lease](a.reports, record.Namespace, name)
+		node, lease := informer.Get[corev1.Node](a.nodes, "", name), informer.Get[coordinationv1.Lease](a.reports, record.Namespace, name)
 		if node != nil && lease != nil {
 			if end := endOf(node, record.ReportIn(lease).Key); end.Key != "" {
 				c.Nodes = append(c.Nodes, end)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/xebec-io/xebec/addons/federation/internal/mcs/record"
 	"github.com/xebec-io/xebec/controllers/reconcile"
+	"github.com/xebec-io/xebec/internal/kube/informer"
 )
 
 // syncTimeout bounds the requests of one reconciliation.
@@ -34,15 +35,15 @@ func idOf(c *corev1.ConfigMap) record.ID {
 }
 
 func idsIn(i cache.SharedIndexInformer) (ids []record.ID) {
-	for _, object := range i.GetStore().List() {
-		ids = append(ids, idOf(object.(*corev1.ConfigMap)))
+	for _, c := range informer.List[corev1.ConfigMap](i) {
+		ids = append(ids, idOf(c))
 	}
 	return ids
 }
 
 // read returns a cached record with its ConfigMap. The record is nil also if it cannot be decoded.
 func read(i cache.SharedIndexInformer, namespace string, id record.ID) (*record.Record, *corev1.ConfigMap) {
-	c := get[corev1.ConfigMap](i, namespace, id.String())
+	c := informer.Get[corev1.ConfigMap](i, namespace, id.String())
 	if c == nil {
 		return nil, nil
 	}

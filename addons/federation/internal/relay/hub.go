@@ -42,6 +42,7 @@ import (
 	"github.com/xebec-io/xebec/internal/apis/federationapi"
 	"github.com/xebec-io/xebec/internal/apis/relayapi"
 	"github.com/xebec-io/xebec/internal/component"
+	"github.com/xebec-io/xebec/internal/kube/informer"
 )
 
 const (
@@ -141,9 +142,7 @@ func refuseMembers(user *extension.User) error {
 }
 
 func (r *relay) namespace(name string) *corev1.Namespace {
-	object, _, _ := r.namespaces.GetStore().GetByKey(name)
-	n, _ := object.(*corev1.Namespace)
-	return n
+	return informer.Get[corev1.Namespace](r.namespaces, "", name)
 }
 
 // accept keeps a member's tunnel until it breaks or is replaced.
@@ -204,8 +203,7 @@ func (r *relay) list(w http.ResponseWriter, _ *http.Request, user *extension.Use
 		return err
 	}
 	list := relayapi.MemberList{TypeMeta: metav1.TypeMeta{APIVersion: relayapi.Group + "/" + relayapi.Version, Kind: "MemberList"}, Items: []relayapi.Member{}}
-	for _, object := range r.profiles.GetStore().List() {
-		p := object.(*federationapi.ClusterProfile)
+	for _, p := range informer.List[federationapi.ClusterProfile](r.profiles) {
 		m := relayapi.Member{
 			ObjectMeta: metav1.ObjectMeta{Name: p.Name, Labels: p.Labels, CreationTimestamp: p.CreationTimestamp},
 			Hub:        p.Labels[federationapi.HubLabel] == "true", Healthy: p.Is(federationapi.Connected), Readable: r.tunnelTo(p.Name) != nil,

@@ -19,6 +19,7 @@ import (
 
 	"github.com/xebec-io/xebec/addons/volumes/internal/driver"
 	"github.com/xebec-io/xebec/controllers/reconcile"
+	"github.com/xebec-io/xebec/internal/kube/informer"
 )
 
 // capacityInterval is how often the free space is measured without a cause.
@@ -60,13 +61,12 @@ func (r *capacityReporter) refresh() { r.loop.Add(struct{}{}) }
 func (r *capacityReporter) sync(ctx context.Context, key struct{}) error {
 	r.loop.AddAfter(key, capacityInterval)
 	stale := map[string]*storagev1.CSIStorageCapacity{}
-	for _, object := range r.reported.GetStore().List() {
-		c := object.(*storagev1.CSIStorageCapacity)
+	for _, c := range informer.List[storagev1.CSIStorageCapacity](r.reported) {
 		stale[c.Name] = c
 	}
 	var errs []error
-	for _, object := range r.classes.GetStore().List() {
-		if class := object.(*storagev1.StorageClass); class.Provisioner == driver.Name {
+	for _, class := range informer.List[storagev1.StorageClass](r.classes) {
+		if class.Provisioner == driver.Name {
 			name := fmt.Sprintf("xebec-%.8x", sha256.Sum256([]byte(r.Node+"/"+class.Name)))
 			errs = append(errs, r.report(ctx, name, class, stale[name]))
 			delete(stale, name)
