@@ -11,7 +11,6 @@ import (
 	"github.com/xebec-io/xebec/addons/federation/internal/hub"
 	"github.com/xebec-io/xebec/addons/federation/internal/mcs"
 	"github.com/xebec-io/xebec/addons/federation/internal/relay"
-	"github.com/xebec-io/xebec/internal/apis/federationapi"
 )
 
 // part is a component of the hub's controller or of an agent. It runs until its context ends, and
@@ -21,39 +20,23 @@ type part struct {
 	run  func(context.Context) error
 }
 
-// hubSite is what the parts of the hub's controller have. They run only in the elected leader.
-type hubSite struct {
-	api *rest.Config
-	log *slog.Logger
-}
-
-// agentSite is what the parts of an agent have.
-type agentSite struct {
-	name      string               // of the member
-	namespace string               // the member's own on the hub
-	ranges    federationapi.Ranges // the member's
-	member    *rest.Config
-	hub       *rest.Config // renews its credential, and fails over between the hub's addresses
-	log       *slog.Logger
-
-	connection *credential.Connection // behind hub
-}
-
-func hubParts(s hubSite) []part {
+// hubParts run only in the elected leader.
+func hubParts(api *rest.Config, log *slog.Logger) []part {
 	return []part{
-		{"placement", func(ctx context.Context) error { return hub.Run(ctx, s.api, s.log) }},
-		{"service-exchange", func(ctx context.Context) error { return mcs.RunHub(ctx, s.api, s.log) }},
+		{"placement", func(ctx context.Context) error { return hub.Run(ctx, api, log) }},
+		{"service-exchange", func(ctx context.Context) error { return mcs.RunHub(ctx, api, log) }},
 	}
 }
 
-func agentParts(s agentSite) []part {
+func agentParts(member *rest.Config, toHub *credential.Connection, log *slog.Logger) []part {
+	own := toHub.Credential()
 	return []part{
 		{"works", func(ctx context.Context) error {
-			return agent.Run(ctx, agent.Config{Member: s.member, Hub: s.connection, Logger: s.log})
+			return agent.Run(ctx, agent.Config{Member: member, Hub: toHub, Logger: log})
 		}},
 		{"services", func(ctx context.Context) error {
-			return mcs.RunAgent(ctx, mcs.AgentConfig{Name: s.name, Pods: s.ranges.Pods, Member: s.member, Hub: s.hub, Logger: s.log})
+			return mcs.RunAgent(ctx, mcs.AgentConfig{Name: own.Member, Pods: own.Ranges.Pods, Member: member, Hub: toHub.Config(), Logger: log})
 		}},
-		{"relay", func(ctx context.Context) error { return relay.RunAgent(ctx, s.name, s.member, s.hub, s.log) }},
+		{"relay", func(ctx context.Context) error { return relay.RunAgent(ctx, own.Member, member, toHub.Config(), log) }},
 	}
 }

@@ -33,7 +33,7 @@ func RunHub(ctx context.Context, c command.Cluster, log *slog.Logger) error {
 	host, _ := os.Hostname() // only for people who read the Lease
 	seat := election.Config{Client: client, Namespace: api.Namespace, Name: "hub", Identity: host + "_" + rand.Text(), Logger: log}
 	return election.Run(ctx, seat, func(ctx context.Context) error {
-		return runParts(ctx, log, hubParts(hubSite{api: command.ClientConfig(c), log: log}))
+		return runParts(ctx, log, hubParts(command.ClientConfig(c), log))
 	})
 }
 
@@ -51,10 +51,7 @@ func RunAgent(ctx context.Context, c command.Cluster, log *slog.Logger) error {
 		}
 		connection := credential.Connect(own, c.HubTransport)
 		defer connection.Close()
-		return runParts(ctx, log, agentParts(agentSite{
-			name: own.Member, namespace: api.MemberNamespace(own.Member), ranges: own.Ranges,
-			member: command.ClientConfig(c), hub: connection.Config(), connection: connection, log: log,
-		}))
+		return runParts(ctx, log, agentParts(command.ClientConfig(c), connection, log))
 	})
 }
 
