@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"strings"
 	"time"
 
@@ -85,7 +86,7 @@ func (h *Host) Run(ctx context.Context, c Command) error {
 		return context.Cause(ctx)
 	}
 	marker := "xebec-" + rand.Text()
-	line, err := shellLine(append(append(h.sudo[:len(h.sudo):len(h.sudo)], "/bin/sh", "-c", launcher, marker), c.Args...))
+	line, err := shellLine(slices.Concat(h.sudo, []string{"/bin/sh", "-c", launcher, marker}, c.Args))
 	if err != nil {
 		return err
 	}

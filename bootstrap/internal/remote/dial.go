@@ -15,6 +15,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -85,8 +86,8 @@ func (d *Dialer) Dial(ctx context.Context, t Target) (*Host, error) {
 func (d *Dialer) Close() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for i := len(d.closers) - 1; i >= 0; i-- {
-		d.closers[i].Close()
+	for _, c := range slices.Backward(d.closers) {
+		c.Close()
 	}
 	d.closers = nil
 }

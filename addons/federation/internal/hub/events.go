@@ -1,6 +1,7 @@
 package hub
 
 import (
+	"cmp"
 	"errors"
 	"maps"
 
@@ -45,20 +46,13 @@ func (h *hub) watch() ([]cache.SharedIndexInformer, error) {
 		reconcile.Watch(h.objectLoop, h.keys, func(_, _ *corev1.Secret) { h.enqueueAll() }),
 		reconcile.Watch(h.memberLoop, h.profiles, h.profileChanged),
 		reconcile.Watch(h.memberLoop, h.leases, h.leaseChanged),
-		reconcile.Watch(h.memberLoop, h.reports, func(old, new *api.Report) { h.enqueueMemberOf(either(old, new).Namespace) }),
+		reconcile.Watch(h.memberLoop, h.reports, func(old, new *api.Report) { h.enqueueMemberOf(cmp.Or(new, old).Namespace) }),
 		h.kinds.watchDefinitions(),
 	)...)
 }
 
-func either[T any](old, new *T) *T {
-	if new != nil {
-		return new
-	}
-	return old
-}
-
 func (h *hub) workChanged(old, new *api.Work) {
-	h.objectLoop.Add(either(old, new).Spec.Object)
+	h.objectLoop.Add(cmp.Or(new, old).Spec.Object)
 	if old != nil && new != nil && old.Generation == new.Generation {
 		return
 	}
@@ -74,12 +68,12 @@ func (h *hub) workChanged(old, new *api.Work) {
 func (h *hub) placementChanged(old, new *api.Placement) {
 	if old == nil || new == nil || old.Generation != new.Generation || new.DeletionTimestamp != nil {
 		h.kinds.refresh()
-		h.enqueuePlacement(either(old, new))
+		h.enqueuePlacement(cmp.Or(new, old))
 	}
 }
 
 func (h *hub) namespaceChanged(old, new *corev1.Namespace) {
-	name := either(old, new).Name
+	name := cmp.Or(new, old).Name
 	h.enqueueMemberOf(name)
 	if !federated(old) && !federated(new) || old != nil && new != nil && maps.Equal(old.Labels, new.Labels) {
 		return
@@ -92,7 +86,7 @@ func (h *hub) namespaceChanged(old, new *corev1.Namespace) {
 }
 
 func (h *hub) profileChanged(old, new *api.ClusterProfile) {
-	h.memberLoop.Add(either(old, new).Name)
+	h.memberLoop.Add(cmp.Or(new, old).Name)
 	if old == nil || new == nil || !maps.Equal(old.Labels, new.Labels) ||
 		old.Is(api.Joined) != new.Is(api.Joined) || old.Is(api.Connected) != new.Is(api.Connected) || old.Is(api.NodesReady) != new.Is(api.NodesReady) {
 		h.enqueueAll()
@@ -100,7 +94,7 @@ func (h *hub) profileChanged(old, new *api.ClusterProfile) {
 }
 
 func (h *hub) sourceChanged(old, new *unstructured.Unstructured) {
-	o := either(old, new)
+	o := cmp.Or(new, old)
 	if (old != nil && plan.Placeable(old) || plan.Placeable(o)) && (o.GetNamespace() == "" || federated(informer.Get[corev1.Namespace](h.namespaces, "", o.GetNamespace()))) {
 		h.objectLoop.Add(identify(o))
 	}

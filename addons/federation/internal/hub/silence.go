@@ -1,6 +1,7 @@
 package hub
 
 import (
+	"cmp"
 	"sync"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -36,7 +37,7 @@ func (s *silence) connected(member string) (connected, known bool) {
 }
 
 func (h *hub) leaseChanged(old, new *coordinationv1.Lease) {
-	lease := either(old, new)
+	lease := cmp.Or(new, old)
 	member, ofMember := api.MemberOf(lease.Namespace)
 	renewed := old != nil && new != nil && !old.Spec.RenewTime.Equal(new.Spec.RenewTime)
 	h.silence.mu.Lock()

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -47,7 +48,7 @@ func (s *server) setUp(ctx context.Context) error {
 		return err
 	}
 	// The services of a failed run may still have the settings that made it fail.
-	if r, err := host.ReadRecord(dir); err == nil && !sameFiles(old, s.Setup.Files) {
+	if r, err := host.ReadRecord(dir); err == nil && !maps.EqualFunc(old, s.Setup.Files, bytes.Equal) {
 		if err := stop(ctx, r, host.Master, host.Node); err != nil {
 			return err
 		}
@@ -143,15 +144,6 @@ func readFiles(paths map[string][]byte) (map[string][]byte, error) {
 		files[path] = text
 	}
 	return files, nil
-}
-
-func sameFiles(a, b map[string][]byte) bool {
-	for path := range a {
-		if !bytes.Equal(a[path], b[path]) {
-			return false
-		}
-	}
-	return true
 }
 
 // writeFiles deletes the files whose content is nil. New files are readable only by root.
