@@ -21,6 +21,7 @@ const (
 	// firstPatience applies before anything is changed.
 	firstPatience   = 15 * time.Second
 	callTimeout     = 3 * time.Minute
+	pollInterval    = time.Second
 	inspectParallel = 30
 )
 
@@ -50,13 +51,13 @@ func (h *host) callOnce(ctx context.Context, request agent.Request) (agent.Respo
 }
 
 // retry calls try until it succeeds or reports that its error is final, or the time is over.
-func (r *run) retry(ctx context.Context, limit time.Duration, try func() (final bool, err error)) error {
+func retry(ctx context.Context, limit time.Duration, try func() (final bool, err error)) error {
 	for end := time.Now().Add(limit); ; {
 		final, err := try()
 		if err == nil || final || time.Now().After(end) {
 			return err
 		}
-		if !wait.For(ctx, r.poll) {
+		if !wait.For(ctx, pollInterval) {
 			return context.Cause(ctx)
 		}
 	}
@@ -64,7 +65,7 @@ func (r *run) retry(ctx context.Context, limit time.Duration, try func() (final 
 
 // call repeats a request until the host responds.
 func (r *run) call(ctx context.Context, h *host, request agent.Request) (response agent.Response, err error) {
-	err = r.retry(ctx, patience, func() (refused bool, err error) {
+	err = retry(ctx, patience, func() (refused bool, err error) {
 		response, err = h.callOnce(ctx, request)
 		_, refused = errors.AsType[refusal](err)
 		return refused, err
@@ -77,11 +78,11 @@ func (r *run) call(ctx context.Context, h *host, request agent.Request) (respons
 
 // callCluster repeats a request until any master has carried it out.
 func (r *run) callCluster(ctx context.Context, limit time.Duration, request agent.Request) (agent.Response, error) {
-	return r.callAny(ctx, r.masters(), limit, request)
+	return callAny(ctx, r.masters(), limit, request)
 }
 
-func (r *run) callAny(ctx context.Context, masters []*host, limit time.Duration, request agent.Request) (response agent.Response, err error) {
-	err = r.retry(ctx, limit, func() (_ bool, err error) {
+func callAny(ctx context.Context, masters []*host, limit time.Duration, request agent.Request) (response agent.Response, err error) {
+	err = retry(ctx, limit, func() (_ bool, err error) {
 		for _, h := range masters {
 			if response, err = h.callOnce(ctx, request); err == nil {
 				break
@@ -143,8 +144,8 @@ func (r *run) lock(ctx context.Context) (_ context.Context, unlock func(), err e
 	masters := r.masters()
 	var seen *agent.Rival
 	var remoteRun string
-	err = r.retry(ctx, 3*agent.LockDuration, func() (bool, error) {
-		response, err := r.callAny(ctx, masters, firstPatience, request)
+	err = retry(ctx, 3*agent.LockDuration, func() (bool, error) {
+		response, err := callAny(ctx, masters, firstPatience, request)
 		rival := response.Rival
 		remoteRun = response.RemoteRun
 		if err != nil || rival == nil {
@@ -165,7 +166,7 @@ func (r *run) lock(ctx context.Context) (_ context.Context, unlock func(), err e
 		defer close(ended)
 		for wait.For(locked, renewInterval) {
 			// An error is no reason to stop: without the API, nobody else can take the lock either.
-			if response, _ := r.callAny(locked, masters, 0, request); response.Rival != nil {
+			if response, _ := callAny(locked, masters, 0, request); response.Rival != nil {
 				cancel(fmt.Errorf("another `xebec upgrade` has taken over: %s", response.Rival.Holder))
 			}
 		}
@@ -175,7 +176,7 @@ func (r *run) lock(ctx context.Context) (_ context.Context, unlock func(), err e
 		<-ended
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), firstPatience)
 		defer cancel()
-		_, _ = r.callAny(ctx, masters, 0, agent.Request{Action: agent.Unlock, Holder: request.Holder}) // It also expires.
+		_, _ = callAny(ctx, masters, 0, agent.Request{Action: agent.Unlock, Holder: request.Holder}) // It also expires.
 	}
 	// A run over SSH locks the hosts and then reads the Lease, and this one does the reverse. So of two
 	// simultaneous runs at least one sees the other.

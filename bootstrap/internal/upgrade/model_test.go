@@ -62,7 +62,7 @@ func newModel(t *testing.T, names ...string) *model {
 func (m *model) run(ctx context.Context, c Config, builds ...release.Build) (output string, err error) {
 	var out strings.Builder
 	c.Progress, c.Timeout, c.Parallel = &out, DefaultTimeout, max(c.Parallel, 1)
-	r, all := &run{Config: c, poll: time.Second}, programs{}
+	r, all := &run{Config: c}, programs{}
 	m.mu.Lock()
 	for _, b := range builds {
 		m.builds[b.ID], all[b.Arch] = b, &program{file: agent.File{Build: b.ID}, build: b}

@@ -122,7 +122,7 @@ func (r *run) awaitOtherMasters(ctx context.Context, moves []move, p plan) error
 	if r.Force {
 		limit = firstPatience
 	}
-	err := r.retry(ctx, limit, func() (bool, error) {
+	err := retry(ctx, limit, func() (bool, error) {
 		response, err := r.callCluster(ctx, 0, agent.Request{Action: agent.Survey})
 		if err != nil {
 			return false, err
@@ -176,7 +176,7 @@ func (r *run) follow(ctx context.Context, h *host, order agent.Order) (last *age
 	limit := time.Duration(services) * (3*order.Timeout + 2*agent.UndoTimeout)
 	silence := 2*order.Timeout + agent.UndoTimeout
 	heard, printed := time.Now(), 0
-	err = r.retry(ctx, limit, func() (bool, error) {
+	err = retry(ctx, limit, func() (bool, error) {
 		response, err := h.callOnce(ctx, agent.Request{Action: agent.Switch, Order: order})
 		if err != nil {
 			_, refused := errors.AsType[refusal](err)
@@ -223,7 +223,7 @@ func (r *run) rollAddons(ctx context.Context, action agent.Action) error {
 		case time.Since(progress) > 3*r.Timeout:
 			return failure{fmt.Errorf("add-ons: %w (see: xebec kubectl -n kube-system get events)", refusal(pending))}
 		}
-		if !wait.For(ctx, 2*r.poll) {
+		if !wait.For(ctx, 2*pollInterval) {
 			return context.Cause(ctx)
 		}
 	}

@@ -58,7 +58,6 @@ type Host struct {
 type run struct {
 	Config
 	view
-	poll time.Duration
 
 	printing sync.Mutex
 }
@@ -66,7 +65,7 @@ type run struct {
 // Run upgrades the cluster of the hosts, rolls it back, or finalizes it.
 func Run(ctx context.Context, hosts []Host, c Config) error {
 	c.Timeout, c.Parallel = cmp.Or(c.Timeout, DefaultTimeout), max(c.Parallel, 1)
-	r := &run{Config: c, poll: time.Second}
+	r := &run{Config: c}
 	for _, h := range hosts {
 		r.hosts = append(r.hosts, &host{Host: h})
 	}
