@@ -4,7 +4,7 @@
 //
 //	ServiceExport, Service, EndpointSlices, Nodes
 //	    -> publish.go -> hub.go -> mirror.go -> the other member's copies
-//	    -> merge.go, slices.go, imports.go -> ServiceImport, derived Service, EndpointSlices
+//	    -> merge.go, derive.go, imports.go -> ServiceImport, derived Service, EndpointSlices
 //
 // The address of a ServiceImport is that of a derived Service without a selector, so any Service
 // proxy serves it. Each member resolves conflicts by itself, and all come to the same result.

@@ -43,8 +43,6 @@ func (d *Driver) deleteOnNFS(ctx context.Context, id ID, options string) error {
 	return d.withShare(ctx, id, []string{options}, func(share *os.Root) error { return share.RemoveAll(id.Name) })
 }
 
-// sharesDir has the mount points of withShare.
-
 // withShare calls f with the share of a volume mounted.
 func (d *Driver) withShare(ctx context.Context, id ID, options []string, f func(*os.Root) error) error {
 	if err := os.MkdirAll(d.pool.SharesDir(), 0o700); err != nil {
