@@ -8,6 +8,21 @@
 // Masters go first, one at a time and the leader last, each only while all others are ready. The
 // leader hands over its leadership when it stops. Nodes follow, and then the add-ons. A rollback takes
 // the nodes before the masters.
+//
+// # Example
+//
+// Each host stores the generation of the last upgrade that it completed. That is how a later run
+// finds the hosts of an upgrade. Here three masters, led by m1, and a node go from program A to B:
+//
+//	                            m1    m2    m3    n1
+//	before                      A 4   A 4   A 4   A 4
+//	the first run is killed     A 4   B 5   A 4   A 4
+//	the second run continues    B 5   B 5   B 5   A 4
+//	n1 fails: all is undone     A 5   A 5   A 5   A 4
+//
+// The second run uses generation 5 again, because m2 has the highest generation, runs B and still
+// keeps A. When B fails on n1, that host's watchdog restores A. Run then rolls back the hosts of
+// generation 5, which include m2. A rollback keeps the number, so the next upgrade is generation 6.
 package upgrade
 
 import (
