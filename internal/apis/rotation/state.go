@@ -4,6 +4,22 @@
 // The keys never reach the client. The master that gets a [Request] derives the next generation of
 // the files and gives it to all masters, which load it before they respond. Any step can be
 // repeated, through any master. docs/reference/format/keys.md describes the files and the routes.
+//
+// # Example
+//
+// A rotation replaces the encryption key A with B in three steps:
+//
+//	generation   stage      writes with   reads with
+//	6            Idle       A             A
+//	7            Trusting   A             A, B
+//	8            Issuing    B             A, B
+//	9            Idle       B             B
+//
+// Suppose that generation 8 reaches m1, and the request fails before it reaches m2. m1 now writes
+// with B, which m2 can read since generation 7. The next request first gives the highest generation
+// to all masters, and takes no step if that fails. So no two masters are more than one row apart,
+// and each can read what the others write. The step to 9 also waits until all stored values have
+// been rewritten with B. CAs and the service account key sign and verify by the same table.
 package rotation
 
 import (
