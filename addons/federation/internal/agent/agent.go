@@ -6,6 +6,19 @@
 //
 // The agent keeps no state of its own. Each object that it has applied carries the revision of its
 // Work, and decide.go has the rules by which it may be changed or deleted.
+//
+// # Example
+//
+// An object follows its Work only from a revision that the Work descends from:
+//
+//	on the hub                revision        ancestors   object   the agent
+//	created                   r1                          none     applies r1
+//	edited twice              r3              r1 r2       r1       applies r3
+//	restored from a backup    r1                          r3       reports Diverged
+//	deleted                   r4, tombstone   r1          r3       reports Diverged
+//	xebec federation resume   r4, tombstone   r3 r1       r3       deletes the object
+//
+// Real revisions are random, so the restored hub cannot issue r3 a second time.
 package agent
 
 import (
