@@ -10,6 +10,18 @@
 //
 // Watches only say which objects to look at. Every decision is made on the server's current object,
 // and every write is conditional on that version.
+//
+// # Example
+//
+// Provisioning changes both the disk and the API, so it records an intent first. For a claim with
+// the UID u, a node (1) writes the intent u, (2) creates the local volume pvc-u, (3) creates the
+// PersistentVolume pvc-u, and (4) removes the intent. If the process dies, the next one finds:
+//
+//	intent   claim     PersistentVolume   and then
+//	yes      pending   none               repeats the steps, with the volume if that exists
+//	yes      deleted   none               deletes the volume, then the intent
+//	yes      any       for this volume    removes the intent
+//	no       deleted   none               keeps the volume, which may have been retained
 package sidecar
 
 import (
