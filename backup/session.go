@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"time"
-
-	"github.com/xebec-io/xebec/internal/wait"
 )
 
 // session is an Archiver's state during one period of leadership.
@@ -162,7 +160,7 @@ func (s *session) runJob(work func(context.Context) (complete func())) {
 type schedule struct {
 	next    time.Time
 	err     error // of the last attempt
-	backoff wait.Backoff
+	backoff time.Duration
 }
 
 const (
@@ -175,8 +173,8 @@ func (s *schedule) due() bool { return !time.Now().Before(s.next) }
 func (s *schedule) succeeded(next time.Time) { *s = schedule{next: next} }
 
 func (s *schedule) failed(err error) {
-	s.backoff.First, s.backoff.Max = minBackoff, maxBackoff
-	s.err, s.next = err, time.Now().Add(s.backoff.Next())
+	s.err, s.backoff = err, min(max(2*s.backoff, minBackoff), maxBackoff)
+	s.next = time.Now().Add(s.backoff)
 }
 
 // hurry makes the job due now, unless it is backing off after a failure.
