@@ -101,6 +101,9 @@ func Forget(ctx context.Context, config *rest.Config) error {
 	return err
 }
 
+// wideBindings grant so much that an administrator may have replaced them with narrower ones.
+var wideBindings = []string{"xebec:federation:read-members", "xebec:federation:agent", "xebec:federation:hub"}
+
 var unusedPath = []string{"spec", "template", "spec", "nodeSelector", unusedSelector}
 
 // updateFrom applies the workload's manifest, after the objects that its new pods may need.
@@ -113,7 +116,7 @@ func (w *workload) updateFrom(ctx context.Context, client dynamic.Interface, own
 		case kind == "CustomResourceDefinition" && strings.HasSuffix(o.GetName(), "."+federationapi.Group):
 			// With the old schema, the API server would drop the fields that the new pods write.
 			_, err = manifest.Client(client, o).Apply(ctx, o.GetName(), o, metav1.ApplyOptions{FieldManager: federationapi.FieldManager, Force: true})
-		case isWorkload(o), strings.HasSuffix(kind, "Class"), o.GetName() == "xebec:federation:read-members":
+		case isWorkload(o), strings.HasSuffix(kind, "Class"), slices.Contains(wideBindings, o.GetName()):
 			// A missing one was deleted on purpose.
 		default:
 			err = create(ctx, client, o)
