@@ -53,7 +53,11 @@ func Replace(name, temporary string, mode fs.FileMode, write func(*os.File) erro
 	if err != nil {
 		return errors.Join(err, os.Remove(temporary))
 	}
-	return SyncDir(vfs.Default, filepath.Dir(name))
+	// Some file systems, such as a virtual machine's shared folders, cannot sync a directory.
+	if err := SyncDir(vfs.Default, filepath.Dir(name)); !errors.Is(err, syscall.EINVAL) && !errors.Is(err, errors.ErrUnsupported) {
+		return err
+	}
+	return nil
 }
 
 // inherit gives f the owner and permissions of the file that it is going to replace, if any.

@@ -12,12 +12,12 @@ import (
 )
 
 // EditKubeconfig changes a user's kubeconfig file. It creates a missing file, and deletes one that
-// the change leaves empty. It holds the lock under which a master renews the file's certificate.
+// the change leaves empty. It holds the lock under which a master renews the file's certificate,
+// which does not exclude kubectl.
 func EditKubeconfig(path string, edit func(*api.Config)) error {
+	// No master renews a file whose directory is missing or cannot be locked.
 	if _, unlock, err := disk.LockFile(path); err == nil {
 		defer unlock()
-	} else if !os.IsNotExist(err) {
-		return fmt.Errorf("kubeconfig %s: %w", path, err)
 	}
 	k, err := clientcmd.LoadFromFile(path)
 	if os.IsNotExist(err) {
