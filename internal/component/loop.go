@@ -1,6 +1,7 @@
 package component
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"time"
@@ -21,10 +22,12 @@ type Loop struct {
 	Changed <-chan struct{} // asks for a sync; may be nil
 	Resync  time.Duration   // the longest time between two syncs; 0: none without a change
 	// Backoff delays the sync after a failure. A change shortens that to Backoff.First, so one bad
-	// object does not hold up the others.
+	// object does not hold up the others. Zero: as for the restart of a component.
 	Backoff wait.Backoff
 	// Advisory makes Run report as a part of its own, which leaves the component and the host healthy.
 	Advisory bool
+
+	warnings *loglimit.Logger // for all of Run
 }
 
 // Run syncs at once, and then as needed until ctx ends.
@@ -34,6 +37,7 @@ func (l Loop) Run(ctx context.Context) {
 		defer parent.set.remove(part)
 		ctx = context.WithValue(ctx, attemptKey{}, attempt{part, parent.fail})
 	}
+	l.warnings = loglimit.New(l.Logger)
 	for l.Retry(ctx) {
 		var resync <-chan time.Time
 		if l.Resync > 0 {
@@ -45,7 +49,8 @@ func (l Loop) Run(ctx context.Context) {
 
 // Retry syncs until that succeeds. It returns false if ctx ends first.
 func (l Loop) Retry(ctx context.Context) bool {
-	for start, log := time.Now(), loglimit.New(l.Logger); ctx.Err() == nil; {
+	l.Backoff.First, l.Backoff.Max = cmp.Or(l.Backoff.First, firstBackoff), cmp.Or(l.Backoff.Max, maxBackoff)
+	for start := time.Now(); ctx.Err() == nil; {
 		err := l.Sync(ctx)
 		if ctx.Err() != nil {
 			break
@@ -56,7 +61,8 @@ func (l Loop) Retry(ctx context.Context) bool {
 		if err == nil {
 			return true
 		}
-		log.Warn("", "sync failed, will retry", "of", l.Name, "err", err)
+		l.warnings = cmp.Or(l.warnings, loglimit.New(l.Logger))
+		l.warnings.Warn("", "sync failed, will retry", "of", l.Name, "err", err)
 		delay := l.Backoff.Next()
 		retry := time.After(delay)
 		wait.For(ctx, min(delay, l.Backoff.First))
