@@ -19,16 +19,20 @@ func Retry(t testing.TB, check func(context.Context) error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), Limit)
 	defer cancel()
+	var last error
 	for start := time.Now(); ; {
 		called := time.Now()
 		err := check(ctx)
 		if err == nil {
 			return
 		}
+		if last == nil || ctx.Err() == nil { // A call that the limit cut off says nothing new.
+			last = err
+		}
 		// A short wait ends promptly, and a long one or an expensive check takes little CPU.
 		pause := min(max(time.Millisecond, time.Since(start)/20, 4*time.Since(called)), 100*time.Millisecond)
 		if !wait.For(ctx, pause) {
-			t.Fatalf("timed out after %v: %v", Limit, err)
+			t.Fatalf("timed out after %v: %v", Limit, last)
 		}
 	}
 }
