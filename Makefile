@@ -68,7 +68,7 @@ check: $(WEB)/node_modules
 	$(GO) tool staticcheck -tags $(TAGS) ./...
 	$(GO) test ./internal/floors ./test/manual
 	$(GO) test -tags compat -count=1 -timeout 1h -run TestSource ./test/compat
-	$(GO) test -run 'TestReleasedCommands|TestCommandsOfManual' ./cmd/xebec
+	$(GO) test -run 'TestReleasedCommands|TestCommandReference|TestCommandsOfManual' ./cmd/xebec
 	@before=$$(git diff | sha256sum); $(GO) generate ./... && test "$$before" = "$$(git diff | sha256sum)" || { echo "make generate changed files: commit them"; exit 1; }
 
 COVER = -covermode=atomic -coverpkg=./...

@@ -100,7 +100,7 @@ func TestDocs(t *testing.T) {
 			for _, c := range row.columns {
 				a, b := figure(ours, row.title, c), figure(peers, row.title, c)
 				table += fmt.Sprintf("| %s | %s | %s | %s | %s | %s |\n", first, c.name, orDash(a, c.format), orDash(b, c.format),
-					orDash(ratio(a, b), func(r float64) string { return fmt.Sprintf("%.2f", r) }), last)
+					orDash(ratio(a, b), significant), last)
 				first, last = "", "|"
 			}
 		}
