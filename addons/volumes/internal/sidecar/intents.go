@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -16,6 +17,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/xebec-io/xebec/addons/volumes/internal/driver"
+	"github.com/xebec-io/xebec/internal/disk"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
@@ -34,14 +36,20 @@ func (i intents) add(claim *corev1.PersistentVolumeClaim) error {
 		return err
 	}
 	err := os.Symlink(cache.MetaObjectToName(claim).String(), filepath.Join(string(i), string(claim.UID)))
-	if errors.Is(err, fs.ErrExist) {
-		return nil
+	if err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
 	}
-	return err
+	return disk.SyncDir(vfs.Default, string(i))
 }
 
+// remove is durable: an intent that came back after a power cut could delete a retained volume.
 func (i intents) remove(claim types.UID) error {
-	return os.RemoveAll(filepath.Join(string(i), string(claim)))
+	if err := os.Remove(filepath.Join(string(i), string(claim))); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	return disk.SyncDir(vfs.Default, string(i))
 }
 
 func (i intents) list() (map[types.UID]cache.ObjectName, error) {
