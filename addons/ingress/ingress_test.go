@@ -150,6 +150,7 @@ func testAnnotations(c *cluster) {
 		{annotations: "nginx/rewrite-target: /$2", path: "/app(/|$)(.*)", send: "/App/x/y", want: "200 192.0.2.10 /x/y "},
 		{annotations: "nginx/rewrite-target: /public/$1", path: "/app(.*)", send: "/app../private", want: "400"},
 		{annotations: "nginx/use-regex: 'true'", path: strings.Repeat("[a-z]{1000}", 3), want: "503", event: "InvalidPath"},
+		{annotations: "nginx/use-regex: 'true'", path: "/admins?(?!x)", send: "/ADMIN.php", want: "503", event: "InvalidPath"},
 		{annotations: "ingress.kubernetes.io/ssl-redirect: 'true'", want: "200"},
 		{annotations: "nginx/enable-cors: 'true', nginx/cors-allow-origin: $origin", want: "503"},
 		{annotations: "nginx/permanent-redirect: 'https://new.test$request_uri'", send: "/a?b", want: "301 https://new.test/a?b"},

@@ -3,6 +3,7 @@ package translate
 import (
 	"cmp"
 	"net/http"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -131,7 +132,8 @@ func (c *compiler) ingressMatch(a *annotations, p networkingv1.HTTPIngressPath) 
 	if err != nil {
 		c.warn("InvalidPath", "path %.100q is not a usable RE2 pattern, so it and the later paths answer 503: %v", path, err)
 		a.closed = true
-		return pathMatch(path[:strings.IndexAny(path+"(", `\.+*?()|[]{}^$`)], false)
+		path = literalPrefix(path)
+		pattern = regexp.MustCompile("(?i)^" + regexp.QuoteMeta(path))
 	}
 	return &table.Match{Path: path, Rank: len(strings.TrimSuffix(path, "/")), Pattern: pattern}
 }

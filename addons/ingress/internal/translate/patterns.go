@@ -4,6 +4,7 @@ import (
 	"errors"
 	"regexp"
 	"regexp/syntax"
+	"strings"
 )
 
 // A pattern as short as [a-z]{1000} compiles to a thousand instructions, so the size of an object
@@ -44,4 +45,15 @@ func patternSize(tree *syntax.Regexp) int {
 		size *= max(tree.Min, tree.Max, 1)
 	}
 	return size
+}
+
+// literalPrefix returns up to 100 bytes with which the matches of a pattern's first alternative begin.
+// The pattern need not be valid.
+func literalPrefix(source string) string {
+	source += "("
+	end := strings.IndexAny(source, `\.+*?()|[]{}^$`)
+	if end > 0 && strings.ContainsRune("*?{", rune(source[end])) {
+		end-- // The last character is optional.
+	}
+	return strings.ToValidUTF8(source[:min(end, 100)], "")
 }
