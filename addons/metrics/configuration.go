@@ -77,7 +77,17 @@ func (c *configuration) run(ctx context.Context) error {
 func (c *configuration) readSettings() bool {
 	m, err := c.own.Core().V1().ConfigMaps().Lister().ConfigMaps(c.Namespace).Get(name)
 	if err != nil {
-		m = &corev1.ConfigMap{}
+		// The default retention could delete a longer history, so a missing ConfigMap changes nothing.
+		c.Logger.Warn("the metrics add-on has no settings: create its ConfigMap again", "namespace", c.Namespace, "name", name)
+		c.metrics.invalidSettings.Set(1)
+		if c.source.Load() != nil {
+			return false
+		}
+		s, _ := settings.Parse(nil, nil) // The defaults are valid.
+		s.History.Retention, s.History.RetentionBytes = 0, 0
+		c.settings.Store(&s)
+		c.source.Store(&corev1.ConfigMap{})
+		return true
 	}
 	if old := c.source.Load(); old != nil && old.ResourceVersion == m.ResourceVersion {
 		return false

@@ -14,6 +14,7 @@ import (
 
 	"github.com/klauspost/compress/snappy"
 	"github.com/prometheus/prometheus/prompb"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	. "github.com/xebec-io/xebec/addons/metrics/internal/historytest"
 	"github.com/xebec-io/xebec/internal/apis/metricsapi"
@@ -65,6 +66,19 @@ func TestOwnersAreToldOfProblems(t *testing.T) {
 	c.awaitEvent("shop", "large ScrapeFailed the target has more than 2 series", "rules RuleFailed rules.yaml: group g, rule 1 (Broken)")
 	c.awaitEvent(system, "xebec-metrics InvalidSetting setting retention")
 	i.await("admin", "alerts", "Works", "MetricsSettingInvalid")
+}
+
+func TestSettingsOutliveTheirConfigMap(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, map[string]string{"experimentalPromQL": "true"})
+	i := c.start("a")
+	experimental := instant("limitk(1, vector(7))")
+	i.await("admin", experimental, `"7"`)
+	if err := c.api.CoreV1().ConfigMaps(system).Delete(t.Context(), name, metav1.DeleteOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	i.await("admin", "alerts", "MetricsSettingInvalid")
+	i.await("admin", experimental, `"7"`)
 }
 
 func TestAutoscalerMetrics(t *testing.T) {
