@@ -88,7 +88,9 @@ func (c *controller) watch() error {
 			ref := cmp.Or(new, old).Spec.VolumeSnapshotRef
 			c.loop.Add(key{namespace: ref.Namespace, name: ref.Name})
 		}),
-		reconcile.Watch(c.loop, c.classes, func(_, _ *snapshotv1.VolumeSnapshotClass) { c.enqueueUnready(c.snapshots.GetStore().List()) }),
+		reconcile.Watch(c.loop, c.classes, func(_, _ *snapshotv1.VolumeSnapshotClass) {
+			c.enqueueUnready(informer.List[snapshotv1.VolumeSnapshot](c.snapshots))
+		}),
 		reconcile.Watch(c.loop, c.claims, func(old, new *corev1.PersistentVolumeClaim) {
 			claim := cmp.Or(old, new)
 			c.loop.Add(key{claim: true, namespace: claim.Namespace, name: claim.Name})
@@ -105,14 +107,13 @@ func (c *controller) watch() error {
 	)
 }
 
-func (c *controller) snapshotsOf(namespace, claim string) []any {
-	found, _ := c.snapshots.GetIndexer().ByIndex(byClaim, namespace+"/"+claim) // fails only for an unknown index
-	return found
+func (c *controller) snapshotsOf(namespace, claim string) []*snapshotv1.VolumeSnapshot {
+	return informer.ByIndex[snapshotv1.VolumeSnapshot](c.snapshots.GetIndexer(), byClaim, namespace+"/"+claim)
 }
 
-func (c *controller) enqueueUnready(snapshots []any) {
-	for _, obj := range snapshots {
-		if snapshot := obj.(*snapshotv1.VolumeSnapshot); !ready(snapshot) {
+func (c *controller) enqueueUnready(snapshots []*snapshotv1.VolumeSnapshot) {
+	for _, snapshot := range snapshots {
+		if !ready(snapshot) {
 			c.loop.Add(key{namespace: snapshot.Namespace, name: snapshot.Name})
 		}
 	}
@@ -189,7 +190,7 @@ func (c *controller) releaseClaim(ctx context.Context, k key) error {
 		return nil
 	}
 	c.loop.AddAfter(k, recheck)
-	if slices.ContainsFunc(c.snapshotsOf(k.namespace, k.name), func(obj any) bool { return readsClaim(obj.(*snapshotv1.VolumeSnapshot)) }) {
+	if slices.ContainsFunc(c.snapshotsOf(k.namespace, k.name), readsClaim) {
 		return nil
 	}
 	live, err := c.client.VolumeSnapshots(k.namespace).List(ctx, metav1.ListOptions{})
