@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -12,6 +13,10 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
+
+// ErrNotDurable means that a file was replaced, but that a power failure may bring the old one back.
+// A virtual machine's shared folders are such a file system.
+var ErrNotDurable = errors.New("the file system cannot sync a directory, so choose a local one")
 
 // ReplaceFile is [Replace] for content in memory. A file that already has the content is not touched.
 // An existing file keeps its owner and loses any permissions that are not in mode.
@@ -53,11 +58,11 @@ func Replace(name, temporary string, mode fs.FileMode, write func(*os.File) erro
 	if err != nil {
 		return errors.Join(err, os.Remove(temporary))
 	}
-	// Some file systems, such as a virtual machine's shared folders, cannot sync a directory.
-	if err := SyncDir(vfs.Default, filepath.Dir(name)); !errors.Is(err, syscall.EINVAL) && !errors.Is(err, errors.ErrUnsupported) {
-		return err
+	err = SyncDir(vfs.Default, filepath.Dir(name))
+	if errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported) {
+		return fmt.Errorf("%w: %w", ErrNotDurable, err)
 	}
-	return nil
+	return err
 }
 
 // inherit gives f the owner and permissions of the file that it is going to replace, if any.

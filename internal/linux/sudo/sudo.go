@@ -44,10 +44,14 @@ func WriteFile(path string, content []byte) error {
 	if err := mkdirAll(filepath.Dir(path), to); err != nil {
 		return err
 	}
-	return disk.Replace(path, filepath.Join(filepath.Dir(path), "."+filepath.Base(path)+"*"), 0o600, func(f *os.File) error {
+	err = disk.Replace(path, filepath.Join(filepath.Dir(path), "."+filepath.Base(path)+"*"), 0o600, func(f *os.File) error {
 		_, err := f.Write(content)
 		return errors.Join(err, f.Chown(to.uid, to.gid))
 	})
+	if errors.Is(err, disk.ErrNotDurable) {
+		return nil // A home directory may be on any file system.
+	}
+	return err
 }
 
 // Give hands a file that root has just created to the invoking user, as WriteFile would.
