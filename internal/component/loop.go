@@ -50,19 +50,23 @@ func (l Loop) Run(ctx context.Context) {
 // Retry syncs until that succeeds. It returns false if ctx ends first.
 func (l Loop) Retry(ctx context.Context) bool {
 	l.Backoff.First, l.Backoff.Max = cmp.Or(l.Backoff.First, firstBackoff), cmp.Or(l.Backoff.Max, maxBackoff)
+	if l.warnings == nil {
+		l.warnings = loglimit.New(l.Logger)
+	}
 	for start := time.Now(); ctx.Err() == nil; {
 		err := l.Sync(ctx)
 		if ctx.Err() != nil {
 			break
 		}
+		level := slog.LevelWarn
 		if err == nil || time.Since(start) >= reportAfter {
 			Report(ctx, err)
+			level = slog.LevelError
 		}
 		if err == nil {
 			return true
 		}
-		l.warnings = cmp.Or(l.warnings, loglimit.New(l.Logger))
-		l.warnings.Warn("", "sync failed, will retry", "of", l.Name, "err", err)
+		l.warnings.Log(level, "", "sync failed, will retry", "of", l.Name, "err", err)
 		delay := l.Backoff.Next()
 		retry := time.After(delay)
 		wait.For(ctx, min(delay, l.Backoff.First))

@@ -2,6 +2,7 @@
 package loglimit
 
 import (
+	"context"
 	"log/slog"
 	"sync"
 	"time"
@@ -34,6 +35,11 @@ func New(log *slog.Logger) *Logger {
 // Warn logs a warning, unless one with the same message and key was logged recently. The key, such
 // as a peer and an error, is not part of the line.
 func (l *Logger) Warn(key, message string, args ...any) {
+	l.Log(slog.LevelWarn, key, message, args...)
+}
+
+// Log is Warn at another level.
+func (l *Logger) Log(level slog.Level, key, message string, args ...any) {
 	dropped, ok := l.admit(kind{message, key})
 	if !ok {
 		return
@@ -41,7 +47,7 @@ func (l *Logger) Warn(key, message string, args ...any) {
 	if dropped > 0 {
 		args = append(args, "suppressed", dropped)
 	}
-	l.log.Warn(message, args...)
+	l.log.Log(context.Background(), level, message, args...)
 }
 
 func (l *Logger) admit(k kind) (dropped int, ok bool) {
