@@ -22,6 +22,7 @@ import (
 	"github.com/xebec-io/xebec/internal/apis/federationapi"
 	"github.com/xebec-io/xebec/internal/apis/federationmanifest"
 	"github.com/xebec-io/xebec/internal/kube/manifest"
+	"github.com/xebec-io/xebec/internal/kube/onmasters"
 	"github.com/xebec-io/xebec/internal/release"
 )
 
@@ -149,14 +150,18 @@ func (w *workload) updateFrom(ctx context.Context, client dynamic.Interface, own
 			unstructured.RemoveNestedField(want.Object, path...)
 		}
 	}
-	if replicas, ok := w.spec()["replicas"]; ok {
-		want.Object["spec"].(map[string]any)["replicas"] = replicas
-	}
 	for _, m := range w.GetManagedFields() {
 		var fields map[string]any
 		if m.Manager != fieldManager && m.FieldsV1 != nil && json.Unmarshal(m.FieldsV1.GetRawBytes(), &fields) == nil {
 			removeFields(want.Object, fields)
 		}
+	}
+	if replicas, ok := w.spec()["replicas"].(int64); ok {
+		if replicas > 0 || onmasters.In(w.Unstructured) { // One that the user has scaled to zero stays off.
+			onmasters.Move(want)
+		}
+		// A rollback restores only the template, so an idle pod stays until Finalize.
+		want.Object["spec"].(map[string]any)["replicas"] = replicas
 	}
 	stamp(want)
 	save(want, before)
