@@ -200,7 +200,8 @@ func attributes(r *http.Request) authz.Attributes {
 		User: user, Verb: path.Verb(r), Group: path.Group, Resource: path.Resource, Subresource: path.Subresource, Namespace: path.Namespace, Name: path.Name,
 	}
 	if a.Verb == "list" || a.Verb == "watch" || a.Verb == "deletecollection" {
-		a.FieldSelector = exactFieldMatches(r)
+		query := r.URL.Query()
+		a.FieldSelector, a.LabelSelector = exactFieldMatches(query.Get("fieldSelector")), query.Get("labelSelector")
 	}
 	if a.Name == "" && (a.Verb == "list" || a.Verb == "watch") {
 		a.Name = a.FieldSelector["metadata.name"] // lets a rule with resourceNames allow a watch
@@ -214,8 +215,8 @@ func attributes(r *http.Request) authz.Attributes {
 // exactFieldMatches returns the exact matches in a request's field selector. Use it only for
 // collection requests: elsewhere a selector has no effect and must not widen the user's
 // permissions.
-func exactFieldMatches(r *http.Request) map[string]string {
-	selector, err := fields.ParseSelector(r.URL.Query().Get("fieldSelector"))
+func exactFieldMatches(text string) map[string]string {
+	selector, err := fields.ParseSelector(text)
 	if err != nil {
 		return nil
 	}

@@ -74,6 +74,9 @@ type Config struct {
 	Backends  http.RoundTripper // connects to pods and services for proxying; nil: a default
 	// Identity is the front proxy certificate for aggregated API servers. Nil disables aggregation.
 	Identity *aggregation.Identity
+	// LocalService, if set, returns the address at which this process serves a Service in place of its
+	// pods, or "" if it does not.
+	LocalService webhook.Resolver
 
 	// Address is published as an endpoint of the service "kubernetes" while the server runs. If it
 	// is zero, the endpoints are not reconciled.
@@ -85,7 +88,7 @@ type Config struct {
 	SecondaryServiceRange netip.Prefix
 
 	// Routes serves further paths, by their http.ServeMux patterns. Requests for them are
-	// authenticated, audited, and authorized as non-resource URLs.
+	// authenticated, audited, and authorized by their paths.
 	Routes map[string]http.Handler
 
 	Version version.Info // zero: the Kubernetes version that is implemented
@@ -160,13 +163,13 @@ func New(c Config) (*Server, error) {
 	s.cache = cache.New(cache.Config{KV: c.KV, Resources: c.Resources, Logger: c.Logger})
 	s.lister = newAuthzLister(s.cache, c.Resources)
 	s.lister.webhook = c.Authorize
-	webhooks := webhook.NewCaller(s.resolveService)
+	webhooks := webhook.NewCaller(s.ResolveService)
 	writer := write.New(write.Config{
 		KV: c.KV, Cache: s.cache, Table: table, Ledger: s.fieldManager, Webhooks: webhooks, Policy: s.lister, Plugins: c.Plugins, Outdated: outdated,
 	})
 	s.writer = writer
 	s.definitions = definition.New(definition.Config{Cache: s.cache, Table: table, Writer: writer, Call: webhooks.Call, Logger: c.Logger})
-	s.aggregator = aggregation.New(aggregation.Config{Identity: c.Identity, Cache: s.cache, Table: table, Writer: writer, Resolve: s.resolveService, Logger: c.Logger, Metrics: c.Metrics})
+	s.aggregator = aggregation.New(aggregation.Config{Identity: c.Identity, Cache: s.cache, Table: table, Writer: writer, Resolve: s.ResolveService, Logger: c.Logger, Metrics: c.Metrics})
 	api := rest.New(rest.Config{
 		Table: table, Refresh: s.definitions.Refresh, Cache: s.cache, Writer: writer, Ledger: s.fieldManager,
 		Tokens: c.Tokens, Kubelet: c.Kubelet, Backends: c.Backends, Endpoint: s.podEndpoint, MayCreate: s.mayCreate, Policy: s.lister, Authenticate: c.Authenticate, Serving: serving,

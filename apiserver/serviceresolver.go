@@ -17,8 +17,13 @@ import (
 	"github.com/xebec-io/xebec/apiserver/webhook"
 )
 
-// resolveService returns the address of a ready endpoint of a webhook's or APIService's Service.
-func (s *Server) resolveService(_ context.Context, wanted webhook.Service) (string, error) {
+// ResolveService returns the address of a ready endpoint of a Service, such as that of a webhook.
+func (s *Server) ResolveService(ctx context.Context, wanted webhook.Service) (string, error) {
+	if s.config.LocalService != nil {
+		if address, err := s.config.LocalService(ctx, wanted); address != "" || err != nil {
+			return address, err
+		}
+	}
 	return s.endpoint(wanted.Namespace, wanted.Name, strconv.Itoa(int(wanted.Port)), func(*discoveryv1.Endpoint) bool { return true })
 }
 

@@ -31,6 +31,8 @@ type Attributes struct {
 	// FieldSelector holds the exact matches of a list, watch or deletecollection, by field name
 	// (such as "spec.nodeName").
 	FieldSelector map[string]string
+	// LabelSelector is that of such a request, as it was sent.
+	LabelSelector string
 }
 
 // groupsOf maps the resources in this package's rules to their API groups. Resources of the core
@@ -77,6 +79,7 @@ func (a *Attributes) builtInKind() bool {
 // every subresource of pods, but not pods. A path may end in "*".
 type rule struct {
 	verbs, resources, paths []string
+	labels                  string // if set, only requests for a collection with exactly this selector
 }
 
 var (
@@ -142,6 +145,9 @@ var userRules = map[string][]rule{
 		{verbs: read, resources: []string{"services", "endpoints", "endpointslices", "pods", "namespaces"}},
 		{verbs: read, resources: []string{"customresourcedefinitions"}}, // to notice ServiceImports
 	},
+	"system:serviceaccount:kube-system:xebec-metrics": {
+		{verbs: []string{"list", "watch"}, resources: []string{"configmaps"}, labels: "metrics.xebec.io/rules=true"},
+	},
 }
 
 // Cluster provides the cluster state that authorization depends on.
@@ -201,6 +207,9 @@ func rulesOfName(u *authn.User) []rule {
 
 func (r rule) covers(a Attributes) bool {
 	if !slices.Contains(r.verbs, "*") && !slices.Contains(r.verbs, a.Verb) {
+		return false
+	}
+	if r.labels != "" && (a.LabelSelector != r.labels || a.Name != "") {
 		return false
 	}
 	if a.Resource == "" {
