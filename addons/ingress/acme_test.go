@@ -57,7 +57,6 @@ func (c *cluster) startPebble(program, address string) (api []byte, roots *x509.
 	return secret.Data["tls.crt"], roots
 }
 
-// The first replica leads, and the CA asks the second.
 func TestACME(t *testing.T) {
 	program := os.Getenv("XEBEC_PEBBLE")
 	if program == "" {
@@ -74,7 +73,7 @@ func TestACME(t *testing.T) {
 	order := func(name string) string { return fmt.Sprintf("tls: [{hosts: [%s.test], secretName: %[1]s}]", name) }
 	const annotations = `kubernetes.io/tls-acme: "true"`
 	web := c.ingress("default", "web", "web.test", "/", "web", annotations, order("web"))
-	stopLeader := c.replica("127.0.0.1", nil)
+	c.replica("127.0.0.1", nil)
 	c.awaitEvent(web, "CertificateNotOrdered")
 	c.replica("127.0.0.2", nil)
 	c.await(status("127.0.0.2", "/readyz"), "200")
@@ -97,7 +96,8 @@ func TestACME(t *testing.T) {
 	c.awaitEvent(foreign, "CertificateFailed")
 
 	// The next leader renews, with the stored account.
-	stopLeader()
+	c.stopController()
+	c.startController(nil)
 	serials := map[string]bool{}
 	waittest.Until(c, "the certificate is renewed", func() error {
 		conn, err := tls.Dial("tcp", "127.0.0.2:20443", &tls.Config{ServerName: "web.test", RootCAs: roots})

@@ -30,6 +30,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/xebec-io/xebec/addons/ingress"
+	"github.com/xebec-io/xebec/apiserver"
 	"github.com/xebec-io/xebec/apiserver/apitest"
 	"github.com/xebec-io/xebec/internal/apis/gatewaycrd"
 	"github.com/xebec-io/xebec/internal/pki"
@@ -50,6 +51,9 @@ type cluster struct {
 	api     *apitest.Server
 	config  *rest.Config
 	dynamic dynamic.Interface
+
+	controller     *ingress.Controller
+	stopController func()
 }
 
 // newCluster returns nil in the parent process, where the test must return.
@@ -57,19 +61,29 @@ func newCluster(t *testing.T) *cluster {
 	if !namespacetest.Isolate(t) {
 		return nil
 	}
-	c := &cluster{T: t}
+	c := &cluster{T: t, controller: &ingress.Controller{}}
 	lo, err := netlink.LinkByName("lo")
 	c.must(err)
 	address, err := netlink.ParseAddr("192.0.2.1/24")
 	c.must(err)
 	c.must(netlink.LinkSetUp(lo))
 	c.must(netlink.AddrAdd(lo, address))
-	c.api = apitest.Start(t)
+	c.api = apitest.Start(t, func(cfg *apiserver.Config) {
+		cfg.Routes = map[string]http.Handler{ingress.ControllerRoute: c.controller}
+	})
 	c.config = c.api.HTTP(t)
 	c.config.WarningHandler = rest.NoWarnings{}
 	c.dynamic = dynamic.NewForConfigOrDie(c.config)
 	c.apply(`{apiVersion: networking.k8s.io/v1, kind: IngressClass, metadata: {name: xebec, annotations: {ingressclass.kubernetes.io/is-default-class: "true"}}, spec: {controller: xebec.io/ingress}}`)
+	c.startController(nil)
 	return c
+}
+
+// startController does what a master does. wrap may be nil.
+func (c *cluster) startController(wrap func(http.RoundTripper) http.RoundTripper) {
+	cfg := ingress.ControllerConfig{API: rest.CopyConfig(c.config), Namespace: "kube-system", Identity: "master", Logger: slog.New(slog.NewTextHandler(c.Output(), nil))}
+	cfg.API.Wrap(wrap)
+	c.stopController = c.background(func(ctx context.Context) error { return c.controller.Run(ctx, cfg) })
 }
 
 func (c cluster) run(name string, test func(*cluster)) {
@@ -276,15 +290,19 @@ func (l *lockedBuffer) String() string {
 // replica runs the proxy on an address until the test ends or stop is called.
 func (c *cluster) replica(ip string, change func(*ingress.Config)) (stop func()) {
 	cfg := ingress.Config{
-		API: rest.CopyConfig(c.config), Namespace: "kube-system", Identity: ip, Address: ip, StatusAddress: ip + ":10254",
+		API: rest.CopyConfig(c.config), Namespace: "kube-system", Identity: ip, Address: ip, StatusAddress: ip + ":10254", ProxyOnly: true,
 		Logger: slog.New(slog.NewTextHandler(c.Output(), nil)),
 	}
 	if change != nil {
 		change(&cfg)
 	}
+	return c.background(func(ctx context.Context) error { return ingress.Run(ctx, cfg) })
+}
+
+func (c *cluster) background(run func(context.Context) error) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
-	go func() { ended <- ingress.Run(ctx, cfg) }()
+	go func() { ended <- run(ctx) }()
 	t := c.T
 	stop = sync.OnceFunc(func() {
 		cancel()

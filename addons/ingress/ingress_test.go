@@ -311,6 +311,7 @@ func TestAPIFaults(t *testing.T) {
 	if c == nil {
 		return
 	}
+	c.stopController() // The proxy does its work too.
 	c.backend("192.0.2.10")
 	c.service("default", "web", "192.0.2.10")
 	_, roots := c.certificate("default", "tls", "web.test")
@@ -323,6 +324,7 @@ func TestAPIFaults(t *testing.T) {
 	var refused, writes atomic.Int32
 	unreadable.Store("/configmaps/xebec-ingress-owners")
 	c.replica("127.0.0.1", func(cfg *ingress.Config) {
+		cfg.ProxyOnly = false
 		cfg.API.Wrap(func(next http.RoundTripper) http.RoundTripper {
 			return roundTripper(func(r *http.Request) (*http.Response, error) {
 				switch path := r.URL.Path; {

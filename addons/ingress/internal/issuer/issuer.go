@@ -1,5 +1,5 @@
-// Package issuer obtains and renews certificates by ACME, and stores them in Secrets. One replica
-// runs it at a time. The challenges are answered by the data plane of any replica.
+// Package issuer obtains and renews certificates by ACME, and stores them in Secrets. One controller
+// runs it at a time. The challenges are answered by any proxy.
 package issuer
 
 import (
@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/http"
 	"slices"
 	"time"
@@ -42,7 +43,8 @@ const (
 type Config struct {
 	Client   kubernetes.Interface
 	Latest   func() *translate.Result
-	Updated  chan struct{} // has a value when Latest has changed
+	Updated  chan struct{}                                                        // has a value when Latest has changed
+	Dial     func(ctx context.Context, network, address string) (net.Conn, error) // may be nil
 	Recorder record.EventRecorder
 	Logger   *slog.Logger
 }
@@ -113,7 +115,7 @@ func (a *attempt) try(ctx context.Context, cfg Config, settings translate.ACME, 
 		err = createAccount(limited, cfg.Client, order.AccountSecret)
 	default:
 		if asksCA = a.issued == nil; asksCA {
-			a.issued, err = obtain(limited, settings, order)
+			a.issued, err = obtain(limited, cfg, settings, order)
 		}
 		if err == nil {
 			asksCA, err = false, store(limited, cfg.Client, settings.Server, order, a.issued)
@@ -166,8 +168,8 @@ type answered struct{}
 func (answered) Present(context.Context, acme.Challenge) error { return nil }
 func (answered) CleanUp(context.Context, acme.Challenge) error { return nil }
 
-func obtain(ctx context.Context, settings translate.ACME, order *translate.Order) (map[string][]byte, error) {
-	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{}}
+func obtain(ctx context.Context, cfg Config, settings translate.ACME, order *translate.Order) (map[string][]byte, error) {
+	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DialContext: cfg.Dial, TLSClientConfig: &tls.Config{}}
 	defer transport.CloseIdleConnections()
 	if settings.CA != "" {
 		transport.TLSClientConfig.RootCAs = x509.NewCertPool()

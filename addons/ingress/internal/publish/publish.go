@@ -1,5 +1,5 @@
 // Package publish writes the outcome of translations to the API: the proxy's Services, the record of
-// owners, statuses and events. One replica runs it at a time.
+// owners, statuses and events. One controller runs it at a time.
 //
 // It compares with the watched objects, so it also undoes what others change. Every write has a
 // precondition, and a write that fails holds up no other.
@@ -67,6 +67,7 @@ type warning struct {
 func Run(ctx context.Context, cfg Config) error {
 	p := &publisher{Config: cfg, settled: map[translate.Key]settled{}}
 	owners := time.AfterFunc(ownersInterval, func() { source.Signal(cfg.Source.StatusChanged) })
+	owners.Stop() // until a write is postponed
 	defer owners.Stop()
 	component.Loop{
 		Name: "ingress statuses", Logger: cfg.Logger, Changed: cfg.Source.StatusChanged, Backoff: wait.Backoff{First: pause, Max: maxBackoff},

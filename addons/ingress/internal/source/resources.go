@@ -87,6 +87,13 @@ func (s *Source) newResources(config *rest.Config) (map[translate.Kind]*resource
 		r := add(translate.Kind(kind.Kind()), kind.Plural, kind.Object, s.setObject, clients...)
 		r.watcher = r.optional(kind.List)
 	}
+	switch s.role {
+	case Controller:
+		delete(all, "EndpointSlice")
+	case Proxy:
+		delete(all, translate.Secret)
+		delete(all, translate.ConfigMap)
+	}
 	return all, nil
 }
 

@@ -1,13 +1,14 @@
 // Package source watches the API and keeps the translator's input current.
 //
-// Of Secrets and ConfigMaps it watches only the metadata. It fetches those that a translation has
-// looked up, and again when they change, so it never holds the data of any other.
+// Of Secrets and ConfigMaps a controller watches only the metadata. It fetches those that a translation
+// has looked up, and again when they change. A proxy gets excerpts of them from a controller.
 package source
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"sync"
 	"time"
@@ -21,6 +22,7 @@ import (
 
 	"github.com/xebec-io/xebec/addons/ingress/internal/endpoints"
 	"github.com/xebec-io/xebec/addons/ingress/internal/translate"
+	"github.com/xebec-io/xebec/internal/component"
 )
 
 const (
@@ -28,6 +30,16 @@ const (
 	fetchWorkers = 16
 	// RetryInterval is how long an object that could not be fetched is left alone.
 	RetryInterval = 2 * time.Second
+)
+
+// Role is what a source is for.
+type Role int
+
+// The roles.
+const (
+	Both       Role = iota
+	Controller      // needs no endpoints
+	Proxy           // may not read Secrets and ConfigMaps
 )
 
 // Source holds the objects.
@@ -38,6 +50,8 @@ type Source struct {
 
 	client     kubernetes.Interface
 	namespace  string
+	role       Role
+	logger     *slog.Logger
 	resources  map[translate.Kind]*resource
 	translator *translate.Translator
 	retryAt    map[translate.Key]time.Time // only Translate uses it
@@ -47,14 +61,16 @@ type Source struct {
 	wanted   map[translate.Key]bool
 	versions map[translate.Key]string // the latest resourceVersion of every Secret and ConfigMap
 	fetched  map[translate.Key]string // what versions said when the object was fetched
+	excerpts
 }
 
 // New returns a source for a proxy in the given namespace.
-func New(config *rest.Config, client kubernetes.Interface, namespace string) (*Source, error) {
+func New(config *rest.Config, client kubernetes.Interface, namespace string, role Role, logger *slog.Logger) (*Source, error) {
 	s := &Source{
 		Endpoints: endpoints.New(), Changed: make(chan struct{}, 1), StatusChanged: make(chan struct{}, 1),
 		client: client, namespace: namespace, translator: translate.New(namespace), retryAt: map[translate.Key]time.Time{},
 		objects: translate.Objects{}, versions: map[translate.Key]string{}, fetched: map[translate.Key]string{},
+		role: role, logger: logger, excerpts: excerpts{held: map[translate.Key]*translate.Excerpt{}},
 	}
 	var err error
 	s.resources, err = s.newResources(config)
@@ -65,7 +81,10 @@ func New(config *rest.Config, client kubernetes.Interface, namespace string) (*S
 func (s *Source) Run(ctx context.Context) error {
 	var watches sync.WaitGroup
 	for _, r := range s.resources {
-		watches.Go(func() { r.run(ctx) })
+		watches.Go(func() { component.Guard(ctx, func() { r.run(ctx) }) })
+	}
+	if s.role == Proxy {
+		s.followMasters(ctx)
 	}
 	watches.Wait()
 	return nil
@@ -141,15 +160,37 @@ var errIncomplete = errors.New("not all referenced objects could be read")
 
 // Translate translates the current objects. With an error it should be called again after
 // RetryInterval. The result is then nil if the proxy's own ConfigMaps were never read, without which
-// hosts could go to the wrong owner. Only one goroutine may call it.
+// hosts could go to the wrong owner. It is also nil while a proxy waits for excerpts. Only one goroutine
+// may call it.
 func (s *Source) Translate(ctx context.Context) (result *translate.Result, err error) {
+	if s.role == Proxy {
+		result, err = s.translateWithExcerpts()
+	} else {
+		result, err = s.translateAndFetch(ctx)
+	}
+	if result != nil {
+		for k := range result.Unread {
+			if k.Kind == translate.ConfigMap && k.Namespace == s.namespace {
+				return nil, errors.Join(err, errIncomplete)
+			}
+		}
+	}
+	return result, err
+}
+
+func (s *Source) translate() *translate.Result {
+	s.mu.Lock()
+	defer s.mu.Unlock() // also after a panic, so that the watches can stop
+	result := s.translator.Translate(s.objects)
+	s.wanted = result.Wanted
+	return result
+}
+
+func (s *Source) translateAndFetch(ctx context.Context) (result *translate.Result, err error) {
 	// A translation finds out what it needs, and what it then reads can lead to more.
 	for range 4 {
 		err = errors.Join(err, s.fetch(ctx, s.outdated()))
-		s.mu.Lock()
-		result = s.translator.Translate(s.objects)
-		s.wanted = result.Wanted
-		s.mu.Unlock()
+		result = s.translate()
 		if len(s.outdated()) == 0 {
 			break
 		}
@@ -165,8 +206,8 @@ func (s *Source) Translate(ctx context.Context) (result *translate.Result, err e
 		} else if err == nil {
 			err = errIncomplete
 		}
-		if k.Kind == translate.ConfigMap && k.Namespace == s.namespace && s.fetched[k] == "" {
-			return nil, errors.Join(err, errIncomplete)
+		if s.fetched[k] == "" {
+			result.Unread[k] = true
 		}
 	}
 	return result, err

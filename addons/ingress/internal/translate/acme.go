@@ -116,7 +116,12 @@ func (r *run) addOrder(f *frontend, c *claim, from Key, object metav1.Object, se
 	return problem{}
 }
 
+// parseAccount leaves only the thumbprint in data, which is enough to answer challenges.
 func parseAccount(data map[string][]byte) (account, error) {
+	const field = "thumbprint"
+	if len(data) == 1 && data[field] != nil {
+		return account{thumbprint: string(data[field])}, nil
+	}
 	block, _ := pem.Decode(data[corev1.TLSPrivateKeyKey])
 	if block == nil {
 		return account{}, errors.New("it has no PEM key")
@@ -127,5 +132,7 @@ func parseAccount(data map[string][]byte) (account, error) {
 		return account{}, errors.Join(errors.New("it has no PKCS #8 signing key"), err)
 	}
 	thumbprint, err := (&jose.JSONWebKey{Key: key.Public()}).Thumbprint(crypto.SHA256)
-	return account{key, base64.RawURLEncoding.EncodeToString(thumbprint)}, err
+	clear(data)
+	data[field] = base64.RawURLEncoding.AppendEncode(nil, thumbprint)
+	return account{key, string(data[field])}, err
 }

@@ -178,6 +178,7 @@ func (r annotationReader) readAccess() {
 		}
 		return parseSecret(r.c, Key{Secret, r.c.from.Namespace, name}, format, func(data map[string][]byte) (map[string]string, error) {
 			if format == "auth-file" {
+				keepOnly(data, "auth")
 				return htpasswd.Parse(string(data["auth"]))
 			}
 			var lines strings.Builder

@@ -7,6 +7,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
@@ -21,6 +22,7 @@ type compiler struct {
 	*run
 	from     Key
 	needs    []need
+	uses     []use
 	warnings []problem
 
 	patternsSize int
@@ -150,11 +152,13 @@ type parseKey struct {
 }
 
 type parsed struct {
-	value any
-	err   error
+	value   any
+	excerpt map[string][]byte
+	err     error
 }
 
-// parseSecret reads a Secret once for each of its versions.
+// parseSecret reads a Secret once for each of its versions. parse reduces data to what proxies get if
+// it succeeds.
 func parseSecret[T any](c *compiler, key Key, as string, parse func(data map[string][]byte) (T, error)) (value T, err error) {
 	secret, ok := c.get(key).(*corev1.Secret)
 	if !ok {
@@ -163,16 +167,25 @@ func parseSecret[T any](c *compiler, key Key, as string, parse func(data map[str
 	k := parseKey{need{key, secret}, as}
 	p, ok := c.parsed[k]
 	if !ok {
-		if p.value, p.err = parse(secret.Data); p.err != nil {
+		p.excerpt = maps.Clone(secret.Data)
+		if p.value, p.err = parse(p.excerpt); p.err != nil {
 			p.err = fmt.Errorf("%s is not a valid %s: %w", key, as, p.err)
 		}
 		c.parsed[k] = p
 	}
+	if p.err == nil {
+		c.use(key, p.excerpt)
+	}
 	return p.value.(T), p.err
+}
+
+func keepOnly(data map[string][]byte, fields ...string) {
+	maps.DeleteFunc(data, func(field string, _ []byte) bool { return !slices.Contains(fields, field) })
 }
 
 func (c *compiler) certificate(key Key) (*table.Certificate, error) {
 	return parseSecret(c, key, "TLS key pair", func(data map[string][]byte) (*table.Certificate, error) {
+		keepOnly(data, corev1.TLSCertKey, corev1.TLSPrivateKeyKey)
 		pair, err := tls.X509KeyPair(data[corev1.TLSCertKey], data[corev1.TLSPrivateKeyKey])
 		if err != nil {
 			return nil, err
@@ -212,6 +225,7 @@ func (c *compiler) authorities(refs []gw.ObjectReference, wrongKind string) (*ta
 			failure.note(problemf(gw.ListenerReasonInvalidCACertificateRef, "%s %v", key, err))
 		} else {
 			valid = append(valid, pem)
+			c.use(key, map[string][]byte{"ca.crt": pem})
 		}
 	}
 	if len(valid) == 0 {

@@ -53,6 +53,11 @@ type Result struct {
 	ACME     ACME
 	// Wanted has the Secrets and ConfigMaps that were looked up, whether or not they were found.
 	Wanted map[Key]bool
+	// Unread is for the caller to fill in: those of them that may exist, but were not in the input.
+	Unread map[Key]bool
+
+	uses     []use
+	settings map[Key]*corev1.ConfigMap // the proxy's own
 }
 
 // Translator holds the caches between translations. It is not safe for concurrent use.
@@ -78,6 +83,7 @@ type unit struct {
 	object  metav1.Object
 	created int64
 	needs   []need // what compiling has looked up
+	uses    []use
 
 	sites []site // of an Ingress
 	route *route
@@ -113,7 +119,7 @@ type run struct {
 // Translate translates the objects, which must not change during the call.
 func (t *Translator) Translate(objects Objects) *Result {
 	r := &run{
-		Translator: t, objects: objects, result: &Result{Wanted: map[Key]bool{}},
+		Translator: t, objects: objects, result: &Result{Wanted: map[Key]bool{}, Unread: map[Key]bool{}, settings: map[Key]*corev1.ConfigMap{}},
 		parents: map[Key]*parent{}, ingresses: map[string]*table.Listener{}, ancestors: map[Key][]Key{}, orders: map[Key]*Order{},
 	}
 	r.compileUnits()
@@ -149,6 +155,8 @@ func (r *run) compileUnits() {
 		outdated := r.objects.Get(u.key) != u.object || slices.ContainsFunc(u.needs, func(n need) bool { return r.get(n.key) != n.object })
 		if outdated {
 			delete(r.units, u.key)
+		} else {
+			r.result.uses = append(r.result.uses, u.uses...)
 		}
 		return outdated
 	})
@@ -181,7 +189,7 @@ func (r *run) compile(key Key, object metav1.Object) *unit {
 	default:
 		u.route = c.streamRoute(o)
 	}
-	u.needs, u.warnings = c.needs, c.warnings
+	u.needs, u.uses, u.warnings = c.needs, c.uses, c.warnings
 	return u
 }
 
@@ -196,6 +204,7 @@ func (r *run) get(k Key) metav1.Object {
 // ownConfigMap returns the data of a ConfigMap in the proxy's namespace, or nil.
 func (r *run) ownConfigMap(name string) map[string]string {
 	if m, ok := r.get(Key{ConfigMap, r.namespace, name}).(*corev1.ConfigMap); ok {
+		r.result.settings[keyOf(ConfigMap, m)] = m
 		return m.Data
 	}
 	return nil
