@@ -1,5 +1,5 @@
 // Package logs is the add-on that keeps a node's logs after their pods are gone, searches those of
-// all nodes, and forwards them. It runs in one pod per node.
+// all nodes, and forwards them. It runs in one pod per node, and the masters fan searches out.
 //
 // Its parts meet at the store: collect writes to it, and search and forward read from it.
 package logs
@@ -42,6 +42,9 @@ type Config struct {
 	API       *rest.Config
 	Namespace string // of the add-on
 	Node      string
+	// Confined says that the masters call RunSearch. Otherwise every pod does that work too, and can
+	// read the logs of all nodes.
+	Confined bool
 
 	// Address is the host:port of the API. The pods of all nodes must use the same port.
 	Address        string
@@ -61,11 +64,8 @@ func Run(ctx context.Context, c Config) (err error) {
 	if c.MaxBytes < 1<<20 || c.MaxAge < time.Minute {
 		return errors.New("the logs need a size limit of at least 1Mi and an age limit of at least 1m")
 	}
-	api := rest.CopyConfig(c.API)
-	api.QPS = -1
-	client, err1 := kubernetes.NewForConfig(api)
-	meta, err2 := metadata.NewForConfig(api)
-	if err := errors.Join(err1, err2); err != nil {
+	client, meta, err := newClients(c.API)
+	if err != nil {
 		return err
 	}
 	listener, err := net.Listen("tcp", c.Address)
@@ -81,7 +81,7 @@ func Run(ctx context.Context, c Config) (err error) {
 
 	registry := prometheus.NewRegistry()
 	size := registerMetrics(registry, lines)
-	server := extension.New(extension.Config{Client: client, Namespace: c.Namespace, Name: name, APIServices: []string{apiService}, Logger: c.Logger})
+	server := extension.New(extension.Config{Client: client, Namespace: c.Namespace, Name: name, APIServices: []string{apiService}, Confined: c.Confined, Logger: c.Logger})
 	handler := search.Handler(search.Config{Extension: server, Metadata: meta, Store: lines, Port: listener.Addr().(*net.TCPAddr).Port})
 	files := &collect.Files{Root: c.PodLogsDir, Node: c.Node, Store: lines, Logger: c.Logger}
 	events := &collect.Events{Client: client, Node: c.Node, Store: lines, Logger: c.Logger}
@@ -97,6 +97,14 @@ func Run(ctx context.Context, c Config) (err error) {
 	group.Go(func() error { return trim(ctx, lines, size) })
 	group.Go(func() error { return forward.Run(ctx, forwarding) })
 	return group.Wait()
+}
+
+func newClients(api *rest.Config) (kubernetes.Interface, metadata.Interface, error) {
+	api = rest.CopyConfig(api)
+	api.QPS = -1
+	client, err1 := kubernetes.NewForConfig(api)
+	meta, err2 := metadata.NewForConfig(api)
+	return client, meta, errors.Join(err1, err2)
 }
 
 // trim keeps the store within its limits until ctx ends.

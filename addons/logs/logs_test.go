@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -20,11 +21,15 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/xebec-io/xebec/apiserver"
+	"github.com/xebec-io/xebec/apiserver/aggregation"
 	"github.com/xebec-io/xebec/apiserver/apitest"
 	"github.com/xebec-io/xebec/apiserver/authn"
+	"github.com/xebec-io/xebec/apiserver/webhook"
+	"github.com/xebec-io/xebec/client"
 	"github.com/xebec-io/xebec/internal/apis/logsapi"
 	"github.com/xebec-io/xebec/internal/kube/hollow"
 	"github.com/xebec-io/xebec/internal/logdir"
+	"github.com/xebec-io/xebec/internal/pki"
 	"github.com/xebec-io/xebec/internal/testing/porttest"
 	"github.com/xebec-io/xebec/internal/wait"
 )
@@ -33,14 +38,15 @@ const limit = 2 * time.Minute
 
 var create = metav1.CreateOptions{}
 
-// cluster is an API server and the add-on's pods on the nodes n1 and n2, on loopback. A user's token
-// is their name.
+// cluster is a master and the add-on's pods on the nodes n1 and n2, on loopback. The pod on n2 is not
+// confined, as during an upgrade. A user's token is their name.
 type cluster struct {
 	*testing.T
-	api  *apitest.Server
-	dir  string
-	port string
-	stop map[int]func()
+	api    *apitest.Server
+	dir    string
+	port   string // of the pods
+	master string
+	stop   map[int]func()
 }
 
 func must[T any](_ T, err error) {
@@ -51,7 +57,20 @@ func must[T any](_ T, err error) {
 
 func startCluster(t *testing.T) *cluster {
 	c := &cluster{T: t, dir: t.TempDir(), port: strings.TrimPrefix(porttest.Reserve(t), "127.0.0.1:"), stop: map[int]func(){}}
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	must(0, err)
+	c.master = listener.Addr().String()
+	ca, err := pki.NewAuthority("proxy", time.Now())
+	must(0, err)
+	pair, err := ca.Issue(pki.Subject{User: aggregation.User}, time.Now())
+	must(0, err)
+	proxy, err := pair.TLS()
+	must(0, err)
+	port, err := strconv.Atoi(c.port)
+	must(0, err)
 	c.api = apitest.Start(t, func(config *apiserver.Config) {
+		config.Identity = &aggregation.Identity{Certificate: proxy, Authority: ca.Cert, Clients: ca.Cert}
+		config.LocalService = func(context.Context, webhook.Service) (string, error) { return c.master, nil }
 		config.Authenticate = authn.Union(authn.InProcess, func(r *http.Request) (*authn.User, error) {
 			user := &authn.User{Name: strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")}
 			if user.Name == "admin" {
@@ -62,7 +81,11 @@ func startCluster(t *testing.T) *cluster {
 	})
 	ctx, core := t.Context(), c.api.CoreV1()
 	must(core.Secrets("default").Create(ctx, &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: name + "-tls"}}, create))
-	must(core.ConfigMaps("kube-system").Create(ctx, &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: "extension-apiserver-authentication"}}, create))
+	must(c.api.Discovery().RESTClient().Post().AbsPath("/apis/apiregistration.k8s.io/v1/apiservices").SetHeader("Content-Type", "application/yaml").Body(fmt.Appendf(nil,
+		"metadata: {name: %s}\nspec: {group: logs.xebec.io, version: v1alpha1, groupPriorityMinimum: 1, versionPriority: 1, service: {namespace: default, name: %s}}", apiService, name)).DoRaw(ctx))
+	c.background(0, func(ctx context.Context) error {
+		return RunSearch(ctx, SearchConfig{API: c.api.Rest, Namespace: "default", Listener: listener, Logger: slog.New(slog.NewTextHandler(c.Output(), nil))})
+	})
 	// A simulated node has no logs, and is never reported as missing.
 	must(core.Nodes().Create(ctx, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "hollow", Labels: map[string]string{hollow.Label: "true"}}}, create))
 	for n := 1; n <= 2; n++ {
@@ -70,7 +93,7 @@ func startCluster(t *testing.T) *cluster {
 		must(core.Nodes().Create(ctx, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: node}}, create))
 		pod := &corev1.Pod{
 			ObjectMeta: metav1.ObjectMeta{Name: node, Labels: map[string]string{"app.kubernetes.io/name": name}},
-			Spec:       corev1.PodSpec{NodeName: node, Containers: []corev1.Container{{Name: "logs", Image: "xebec"}}},
+			Spec:       corev1.PodSpec{NodeName: node, Containers: []corev1.Container{{Name: "logs", Image: "xebec", Ports: []corev1.ContainerPort{{Name: "https", ContainerPort: int32(port)}}}}},
 		}
 		must(core.Pods("default").Create(ctx, pod, create))
 		pod.Status.PodIP = fmt.Sprint("127.0.0.", n)
@@ -87,16 +110,24 @@ func startCluster(t *testing.T) *cluster {
 
 func (c *cluster) start(n int) {
 	node := fmt.Sprint("n", n)
-	ctx, cancel := context.WithCancel(c.Context())
-	var running sync.WaitGroup
-	running.Go(func() {
-		err := Run(ctx, Config{
-			API: c.api.Rest, Namespace: "default", Node: node, Address: net.JoinHostPort(fmt.Sprint("127.0.0.", n), c.port), MetricsAddress: "127.0.0.1:0",
+	api := client.InProcess(c.api.Handler(), &authn.User{
+		Name: "system:serviceaccount:default:" + name, Groups: []string{authn.Masters}, Extra: map[string][]string{"authentication.kubernetes.io/node-name": {node}},
+	})
+	c.background(n, func(ctx context.Context) error {
+		return Run(ctx, Config{
+			API: api, Confined: n == 1, Namespace: "default", Node: node, Address: net.JoinHostPort(fmt.Sprint("127.0.0.", n), c.port), MetricsAddress: "127.0.0.1:0",
 			PodLogsDir: filepath.Join(c.dir, node), DataDir: filepath.Join(c.dir, node+"-data"), MaxBytes: 1 << 30, MaxAge: 24 * time.Hour,
 			Logger: slog.New(slog.NewTextHandler(c.Output(), nil)),
 		})
-		if err != nil {
-			c.Errorf("%s ended with: %v", node, err)
+	})
+}
+
+func (c *cluster) background(n int, run func(context.Context) error) {
+	ctx, cancel := context.WithCancel(c.Context())
+	var running sync.WaitGroup
+	running.Go(func() {
+		if err := run(ctx); err != nil {
+			c.Errorf("part %d ended with: %v", n, err)
 		}
 	})
 	c.stop[n] = func() {
@@ -117,7 +148,7 @@ func (c *cluster) write(dir string, at time.Time, text string) {
 }
 
 func (c *cluster) config(user string) *rest.Config {
-	return &rest.Config{Host: "https://127.0.0.1:" + c.port, BearerToken: user, TLSClientConfig: rest.TLSClientConfig{Insecure: true}}
+	return &rest.Config{Host: "https://" + c.master, BearerToken: user, TLSClientConfig: rest.TLSClientConfig{Insecure: true}}
 }
 
 func (c *cluster) client(user string) *logsapi.Client {
@@ -214,10 +245,12 @@ func TestSearchAndPermissions(t *testing.T) {
 
 	client, err := rest.HTTPClientFor(c.config("admin"))
 	must(0, err)
-	response, err := client.Post(c.config("").Host+"/node", "application/json", strings.NewReader(`{"source":"containers","scope":{"All":true}}`))
-	must(0, err)
-	if response.Body.Close(); response.StatusCode != http.StatusForbidden {
-		t.Errorf("the path for the add-on's own pods answered a user with %s", response.Status)
+	for pod, want := range map[string]int{"127.0.0.1": http.StatusUnauthorized, "127.0.0.2": http.StatusForbidden} {
+		response, err := client.Post("https://"+pod+":"+c.port+"/node", "application/json", strings.NewReader(`{"source":"containers","scope":{"All":true}}`))
+		must(0, err)
+		if response.Body.Close(); response.StatusCode != want {
+			t.Errorf("the path for the masters answered a user with %s", response.Status)
+		}
 	}
 
 	// The other node takes over, and stores the Event again. It is found once, also after its deletion.
@@ -304,4 +337,26 @@ func TestFollowAcrossANodesOutage(t *testing.T) {
 		follow()("e", "live")
 	}
 	follow()("too many log searches are open: end one, or try again later")
+}
+
+func TestFollowEndsWithItsNamespace(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t)
+	namespaces, shop := c.api.CoreV1().Namespaces(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop"}}
+	must(namespaces.Create(t.Context(), shop, create))
+	c.grant("dev", "shop", "get", "pods/log")
+	c.expect("dev", logsapi.Query{}, "")
+	ctx, cancel := context.WithTimeout(t.Context(), limit)
+	defer cancel()
+	err := c.client("dev").Follow(ctx, logsapi.Query{}, logsapi.Handler{CaughtUp: func() error {
+		must(0, namespaces.Delete(ctx, "shop", metav1.DeleteOptions{}))
+		deleted, err := namespaces.Get(ctx, "shop", metav1.GetOptions{})
+		must(0, err)
+		deleted.Spec.Finalizers = nil
+		_, err = namespaces.Finalize(ctx, deleted, metav1.UpdateOptions{})
+		return err
+	}})
+	if !strings.Contains(fmt.Sprint(err), "closed the connection") {
+		t.Errorf("got %v", err)
+	}
 }

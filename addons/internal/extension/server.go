@@ -6,13 +6,17 @@
 //
 // An add-on's manifest provides:
 //   - the Service NAME, and APIServices that name it and have no caBundle;
-//   - an empty Secret NAME-tls, and permission to get and update it;
-//   - permission to get and patch those APIServices;
+//   - an empty Secret NAME-tls, and permission to get, watch and update it;
+//   - permission to get and patch those APIServices, with a policy that admits only a new caBundle;
 //   - permission to create TokenReviews and SubjectAccessReviews, and to get the ConfigMap
 //     extension-apiserver-authentication.
 //
 // The Secret holds a CA of the add-on's own. Each pod issues its certificate from it, and uses that
-// certificate also as a client of the add-on's other pods.
+// certificate also as a client of the add-on's other pods. Emptying the Secret replaces the CA.
+//
+// An add-on with a pod on every node keeps that server in the masters, and its pods are confined. Such
+// a pod has only a serving certificate for its node, and answers only the masters. It needs permission
+// to get and watch the first APIService, and to create "certificates" in its group.
 package extension
 
 import (
@@ -32,6 +36,7 @@ import (
 	authorizationv1 "k8s.io/api/authorization/v1"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/kube/review"
 	"github.com/xebec-io/xebec/internal/wait"
 )
@@ -48,6 +53,7 @@ type Config struct {
 	Client          kubernetes.Interface // without a client-side rate limit
 	Namespace, Name string               // of the Service
 	APIServices     []string             // names such as v1.metrics.k8s.io
+	Confined        bool
 	// Ready answers /readyz, which like /healthz needs no credentials. Nil: always ready.
 	Ready  func() error
 	Logger *slog.Logger
@@ -78,6 +84,9 @@ func (s *Server) Serve(ctx context.Context, listener net.Listener, handler http.
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	background.Go(func() { s.keepSynced(ctx) })
+	background.Go(func() {
+		component.Loop{Name: "the add-on's CA", Logger: s.Logger, Resync: time.Second, Sync: s.watchCA}.Run(ctx)
+	})
 
 	server := &http.Server{
 		Handler: s.authenticated(handler),
@@ -100,6 +109,13 @@ func (s *Server) Serve(ctx context.Context, listener net.Listener, handler http.
 // AwaitCertificate returns when DialPeer can be used, or when ctx ends.
 func (s *Server) AwaitCertificate(ctx context.Context) {
 	for s.trust.Load() == nil && wait.For(ctx, 20*time.Millisecond) {
+	}
+}
+
+func (s *Server) requestSync() {
+	select {
+	case s.resync <- struct{}{}:
+	default:
 	}
 }
 

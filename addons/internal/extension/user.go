@@ -16,7 +16,7 @@ import (
 type User struct {
 	authenticationv1.UserInfo
 	Proxied bool // the API server passed the request on, after authorizing its path
-	Peer    bool // another pod of the add-on; UserInfo is empty
+	Peer    bool // it holds the add-on's CA; UserInfo is empty
 }
 
 type userKey struct{}
@@ -54,13 +54,13 @@ func (s *Server) authenticate(r *http.Request) (*User, error) {
 		if verifies(chain, t.proxyCAs) && (len(t.proxyNames) == 0 || slices.Contains(t.proxyNames, chain[0].Subject.CommonName)) {
 			return proxiedUser(r.Header), nil
 		}
-		if verifies(chain, t.authority.Pool()) {
+		if verifies(chain, t.roots) {
 			return &User{Peer: true}, nil
 		}
-		select { // A CA may have been replaced.
-		case s.resync <- struct{}{}:
-		default:
-		}
+		s.requestSync() // A CA may have been replaced.
+	}
+	if s.Confined {
+		return nil, apierrors.NewUnauthorized("this pod answers only the masters: go through the API server")
 	}
 	info, err := s.reviewer.Bearer(r)
 	if info == nil {

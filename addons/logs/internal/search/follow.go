@@ -116,7 +116,7 @@ func (f *follower) callFor(ctx context.Context, node, address string, updates ch
 		request.Query = q.Values().Encode()
 	}
 	return func() {
-		err := f.server.call(ctx, address, request, func(m logsapi.Message) error { return sendTo(ctx, updates, update{node: node, message: m}) })
+		err := f.server.call(ctx, node, address, request, func(m logsapi.Message) error { return sendTo(ctx, updates, update{node: node, message: m}) })
 		if err != nil {
 			_ = sendTo(ctx, updates, update{node: node, err: err}) // fails only if ctx has ended
 		}
@@ -147,7 +147,10 @@ func (f *follower) receive(out *stream, u update) error {
 	return nil
 }
 
-func messageBytes(m logsapi.Message) int { return 256 + len(m.Line.Text) + len(m.Raw) }
+func messageBytes(m logsapi.Message) int {
+	l := m.Line
+	return 256 + len(l.Node) + len(l.Namespace) + len(l.Pod) + len(l.Container) + len(l.Text) + len(m.Raw)
+}
 
 // release sends the lines that have waited for a whole tick and those before them, or all.
 func (f *follower) release(out *stream, all bool) error {

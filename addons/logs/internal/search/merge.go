@@ -36,7 +36,7 @@ func (s *server) merge(ctx context.Context, out *stream, q logsapi.Query, reques
 		inputs = append(inputs, in)
 		calls.Go(func() {
 			defer close(in.messages)
-			in.err = s.call(ctx, peers[node], request, func(m logsapi.Message) error { return sendTo(ctx, in.messages, m) })
+			in.err = s.call(ctx, node, peers[node], request, func(m logsapi.Message) error { return sendTo(ctx, in.messages, m) })
 		})
 	}
 
@@ -116,6 +116,9 @@ func sendTo[T any](ctx context.Context, c chan<- T, value T) error {
 	}
 }
 
+// maxAtOneTime bounds the Events with the same time that are remembered.
+const maxAtOneTime = 1 << 16
+
 // duplicates recognizes an Event that was stored twice, in a sequence that is sorted by time.
 type duplicates struct {
 	time  time.Time
@@ -123,7 +126,7 @@ type duplicates struct {
 }
 
 func (d *duplicates) has(l *logsapi.Line) bool {
-	if d.texts == nil || !l.Time.Equal(d.time) {
+	if d.texts == nil || len(d.texts) >= maxAtOneTime || !l.Time.Equal(d.time) {
 		d.time, d.texts = l.Time, map[[sha256.Size]byte]bool{}
 	}
 	hash := sha256.Sum256([]byte(l.Text))

@@ -27,7 +27,7 @@ const (
 	heartbeat     = 5 * time.Second
 )
 
-// nodeRequest is what one pod asks of another.
+// nodeRequest is what a master asks of a pod.
 //
 // The response to a search is the store's position, the lines up to there, and End. The response to
 // Follow is the lines after a position, each with its own, and ends only if the node gives up.
@@ -45,7 +45,7 @@ var errEnough = errors.New("the tail is complete")
 // serveNode answers from this node's store.
 func (s *server) serveNode(w http.ResponseWriter, r *http.Request) error {
 	if !extension.UserFrom(r.Context()).Peer {
-		return apierrors.NewForbidden(schema.GroupResource{}, "", errors.New("this path is for the add-on's own pods"))
+		return apierrors.NewForbidden(schema.GroupResource{}, "", errors.New("this path is for the masters"))
 	}
 	var request nodeRequest
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxNodeRequestBytes)).Decode(&request); err != nil {
@@ -70,7 +70,7 @@ func (s *server) serveNode(w http.ResponseWriter, r *http.Request) error {
 	} else {
 		err = s.searchStore(r.Context(), out, selection, q.Tail)
 	}
-	// These fail only if the other pod has gone.
+	// These fail only if the master has gone.
 	if err != nil {
 		_ = out.send(missing("", err))
 	}
@@ -128,6 +128,6 @@ func (s *server) followStore(ctx context.Context, out *stream, selection store.S
 		}
 		after = end
 	}
-	// Without End, the other pod reconnects when this one has restarted.
+	// Without End, the master reconnects when this pod has restarted.
 	panic(http.ErrAbortHandler)
 }

@@ -10,11 +10,11 @@ import (
 	"maps"
 	"net"
 	"net/http"
-	"net/url"
 	"strconv"
 	"sync"
 	"time"
 
+	"golang.org/x/sync/semaphore"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -25,9 +25,19 @@ import (
 // silenceTimeout is how long a node may take for its next message.
 const silenceTimeout = maxWork + 10*time.Second
 
+// A master must not run out of memory over what nodes send. A line has at most 2 MiB, and its escapes
+// and raw copy can take less than eight times that. A call that has met a message above shortMessage
+// holds the excess, out of a budget for all calls, until it ends.
+const (
+	shortMessage      = 32 << 10
+	maxMessage        = 16 << 20
+	longMessageBudget = 64 << 20
+)
+
 var (
-	errNoPod  = errors.New("the logs add-on has no running pod on it")
-	errSilent = fmt.Errorf("it sent nothing for %v", silenceTimeout)
+	errTooLong = errors.New("its lines are too long for the memory that searches have: narrow the search, or end others")
+	errNoPod   = errors.New("the logs add-on has no running pod on it")
+	errSilent  = fmt.Errorf("it sent nothing for %v", silenceTimeout)
 )
 
 // directory caches the address of each node's pod, or "" if it has none.
@@ -72,15 +82,24 @@ func (s *server) listPeers(ctx context.Context) (map[string]string, error) {
 		addresses[node.Name] = ""
 	}
 	for _, pod := range pods.Items {
-		if pod.Status.PodIP != "" && pod.DeletionTimestamp == nil && pod.Status.Phase != corev1.PodFailed {
-			addresses[pod.Spec.NodeName] = net.JoinHostPort(pod.Status.PodIP, strconv.Itoa(s.Port))
+		if _, known := addresses[pod.Spec.NodeName]; known && pod.Status.PodIP != "" && pod.DeletionTimestamp == nil && pod.Status.Phase != corev1.PodFailed {
+			addresses[pod.Spec.NodeName] = net.JoinHostPort(pod.Status.PodIP, strconv.Itoa(s.portOf(&pod)))
 		}
 	}
 	return addresses, nil
 }
 
+func (s *server) portOf(pod *corev1.Pod) int {
+	for _, port := range pod.Spec.Containers[0].Ports {
+		if s.Port == 0 && port.Name == "https" {
+			return int(port.ContainerPort)
+		}
+	}
+	return s.Port
+}
+
 // call sends a request to a node's pod, and passes the response's messages before End to receive.
-func (s *server) call(ctx context.Context, address string, request nodeRequest, receive func(logsapi.Message) error) error {
+func (s *server) call(ctx context.Context, node, address string, request nodeRequest, receive func(logsapi.Message) error) error {
 	if address == "" {
 		return errNoPod
 	}
@@ -96,18 +115,30 @@ func (s *server) call(ctx context.Context, address string, request nodeRequest, 
 	if err != nil {
 		return err
 	}
-	response, err := s.peers.Do(r)
-	if failure, ok := errors.AsType[*url.Error](err); ok {
-		return fmt.Errorf("it did not answer: %w", failure.Err)
+	transport := &http.Transport{
+		DialTLSContext: func(ctx context.Context, network, address string) (net.Conn, error) {
+			return s.Extension.DialNode(ctx, node, network, address)
+		},
+		// Idle connections to every node would cost memory, and hide that a node is gone.
+		DisableKeepAlives: true, DisableCompression: true, MaxResponseHeaderBytes: shortMessage,
+	}
+	response, err := transport.RoundTrip(r)
+	if err != nil {
+		return fmt.Errorf("it did not answer: %w", err)
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
 		return logsapi.ResponseError(response)
 	}
-	for decoder := json.NewDecoder(watchedReader{response.Body, watchdog}); ; {
+	in := &watchedReader{Reader: response.Body, watchdog: watchdog, budget: s.long}
+	defer func() { s.long.Release(in.reserved) }()
+	for decoder := json.NewDecoder(in); ; in.decoded = decoder.InputOffset() {
 		m, err := logsapi.Next(decoder)
 		if err != nil || m.End {
 			return err
+		}
+		if m.Line != nil && request.Source == logsapi.Containers {
+			m.Line.Node = node // A node speaks only for itself.
 		}
 		if err := receive(m); err != nil {
 			return err
@@ -115,14 +146,25 @@ func (s *server) call(ctx context.Context, address string, request nodeRequest, 
 	}
 }
 
-// watchedReader runs a watchdog only while it waits for data.
+// watchedReader runs a watchdog only while it waits for data, and bounds the bytes that are read but
+// not yet decoded.
 type watchedReader struct {
 	io.Reader
-	watchdog *time.Timer
+	watchdog                *time.Timer
+	budget                  *semaphore.Weighted
+	read, decoded, reserved int64
 }
 
-func (w watchedReader) Read(p []byte) (int, error) {
+func (w *watchedReader) Read(p []byte) (int, error) {
+	if w.read-w.decoded > w.reserved+shortMessage {
+		if w.reserved >= maxMessage || !w.budget.TryAcquire(shortMessage) {
+			return 0, errTooLong
+		}
+		w.reserved += shortMessage
+	}
 	w.watchdog.Reset(silenceTimeout)
 	defer w.watchdog.Stop()
-	return w.Reader.Read(p)
+	n, err := w.Reader.Read(p[:min(len(p), shortMessage)])
+	w.read += int64(n)
+	return n, err
 }

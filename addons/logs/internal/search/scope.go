@@ -2,6 +2,7 @@ package search
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"path"
@@ -18,11 +19,13 @@ import (
 	"github.com/xebec-io/xebec/addons/internal/extension"
 	"github.com/xebec-io/xebec/addons/logs/internal/filter"
 	"github.com/xebec-io/xebec/internal/apis/logsapi"
+	"github.com/xebec-io/xebec/internal/wait"
 )
 
 const (
 	apiTimeout      = 30 * time.Second
 	parallelReviews = 16
+	recheckInterval = 5 * time.Second
 )
 
 // permission returns what a user needs for a query, in each namespace that it covers.
@@ -83,6 +86,24 @@ func (s *server) scope(ctx context.Context, user *extension.User, q logsapi.Quer
 		Status: metav1.StatusFailure, Code: http.StatusForbidden, Reason: metav1.StatusReasonForbidden,
 		Message: fmt.Sprintf("user %q cannot %s resource %q %s", user.Username, access.Verb, path.Join(access.Resource, access.Subresource), where),
 	}}
+}
+
+// awaitLoss returns when ctx ends, or with an error when a user has lost a part of a scope.
+func (s *server) awaitLoss(ctx context.Context, user *extension.User, q logsapi.Query, had filter.Scope) error {
+	for wait.For(ctx, recheckInterval) {
+		has, err := s.scope(ctx, user, q)
+		if has.All || err != nil && !apierrors.IsForbidden(err) {
+			continue
+		}
+		lost := had.All
+		for name, since := range had.Namespaces {
+			lost = lost || !has.Namespaces[name].Equal(since)
+		}
+		if lost {
+			return errors.New("the user has lost a permission")
+		}
+	}
+	return nil
 }
 
 // namespaces returns the namespace with a name if it exists, or all if the name is empty.

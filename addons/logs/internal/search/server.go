@@ -1,8 +1,7 @@
 // Package search serves the API of package logsapi.
 //
-// The API server sends a request to any pod of the add-on. That pod works out what the user may
-// read, asks the pod of every node, itself included, and merges their responses by time. A node that
-// fails does not fail the search: the response names it.
+// A master works out what the user may read, asks the pod of every node, and merges their responses by
+// time. A node that fails does not fail the search: the response names it.
 package search
 
 import (
@@ -11,6 +10,7 @@ import (
 	"net/http"
 	"sync"
 
+	"golang.org/x/sync/semaphore"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/metadata"
@@ -19,26 +19,27 @@ import (
 	"github.com/xebec-io/xebec/addons/logs/internal/filter"
 	"github.com/xebec-io/xebec/addons/logs/internal/store"
 	"github.com/xebec-io/xebec/internal/apis/logsapi"
+	"github.com/xebec-io/xebec/internal/component"
 )
 
-// Bounds on the open requests of one pod.
+// Bounds on the open requests of one server.
 const (
 	maxPerUser      = 16
 	maxUserRequests = 64
 	maxNodeRequests = 128
 )
 
-// Config describes one pod's server.
+// Config describes the server of a master or a pod.
 type Config struct {
 	Extension *extension.Server
 	Metadata  metadata.Interface
-	Store     *store.Store
-	Port      int // of the other pods
+	Store     *store.Store // nil in a master
+	Port      int          // of the pods; 0: their port with the name https
 }
 
 type server struct {
 	Config
-	peers     *http.Client
+	long      *semaphore.Weighted // of longMessageBudget
 	directory directory
 	users     limiter
 	nodes     limiter
@@ -48,17 +49,19 @@ type server struct {
 func Handler(c Config) http.Handler {
 	s := &server{
 		Config: c,
-		// Idle connections to every node would cost memory, and hide that a node is gone.
-		peers: &http.Client{Transport: &http.Transport{DialTLSContext: c.Extension.DialPeer, DisableKeepAlives: true}},
-		users: limiter{total: maxUserRequests, each: maxPerUser},
-		nodes: limiter{total: maxNodeRequests, each: maxNodeRequests},
+		long:   semaphore.NewWeighted(longMessageBudget),
+		users:  limiter{total: maxUserRequests, each: maxPerUser},
+		nodes:  limiter{total: maxNodeRequests, each: maxNodeRequests},
 	}
 	mux := http.NewServeMux()
 	mux.Handle("GET /apis/"+logsapi.GroupVersion, extension.Discovery(logsapi.GroupVersion,
 		metav1.APIResource{Name: "sources", Kind: "Source", Verbs: []string{}},
 		metav1.APIResource{Name: "sources/log", Kind: "Source", Verbs: []string{"get"}}))
 	mux.Handle("GET /apis/"+logsapi.GroupVersion+"/sources/{source}/log", handle(s.serveUser))
-	mux.Handle("POST "+nodePath, handle(s.serveNode))
+	if c.Store != nil {
+		mux.Handle("POST "+nodePath, handle(s.serveNode))
+	}
+	mux.Handle("POST "+c.Extension.CertificatePath(), handle(c.Extension.IssueCertificate))
 	return mux
 }
 
@@ -107,7 +110,10 @@ func (s *server) serveUser(w http.ResponseWriter, r *http.Request) error {
 	request := nodeRequest{Source: q.Source, Query: q.Values().Encode(), Scope: scope}
 	f := newFollower(s, q, request)
 	if s.merge(ctx, out, q, request, peers, f.ended) == nil && follow {
-		_ = f.run(ctx, out)
+		group, ctx := component.WithContext(ctx)
+		group.Go(func() error { return s.awaitLoss(ctx, user, q, scope) })
+		group.Go(func() error { return f.run(ctx, out) })
+		_ = group.Wait()
 	}
 	return nil
 }
