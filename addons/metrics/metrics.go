@@ -30,6 +30,7 @@ import (
 	"k8s.io/client-go/tools/record"
 
 	"github.com/xebec-io/xebec/addons/internal/extension"
+	"github.com/xebec-io/xebec/addons/internal/scrapetoken"
 	"github.com/xebec-io/xebec/addons/metrics/internal/history"
 	"github.com/xebec-io/xebec/addons/metrics/internal/objects"
 	"github.com/xebec-io/xebec/addons/metrics/internal/query"
@@ -92,9 +93,10 @@ func Run(ctx context.Context, c Config) error {
 		Config: c, client: client, pods: factory.Core().V1().Pods().Lister(), namespaces: factory.Core().V1().Namespaces().Lister(),
 		events: broadcaster.NewRecorder(scheme.Scheme, corev1.EventSource{Component: name}), metrics: newOwnMetrics(),
 	}
+	token := &scrapetoken.Source{Accounts: client.CoreV1().ServiceAccounts(c.Namespace), Name: name + "-scraper"}
 	finder, err := targets.New(targets.Config{
 		API: api, Client: client, Pods: a.pods, Nodes: factory.Core().V1().Nodes().Lister(),
-		Namespace: c.Namespace, Account: name + "-scraper", Events: a.events, Logger: c.Logger,
+		Namespace: c.Namespace, Token: token, Events: a.events, Logger: c.Logger,
 	})
 	if err != nil {
 		return err
@@ -118,6 +120,7 @@ func Run(ctx context.Context, c Config) error {
 	g, ctx := errgroup.WithContext(ctx)
 	for _, run := range []func(context.Context) error{
 		configuration.run, finder.Run, a.rules.Run, a.outputs.run, a.heartbeat,
+		func(ctx context.Context) error { return token.Run(ctx, c.Logger) },
 		func(ctx context.Context) error {
 			return a.scraper.Run(ctx, func() []scrape.Target { return append(finder.Targets(), internal...) })
 		},

@@ -20,12 +20,16 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/xebec-io/xebec/addons/internal/extension"
+	"github.com/xebec-io/xebec/addons/internal/scrapetoken"
 	"github.com/xebec-io/xebec/internal/kube/informer"
 )
 
 // Config configures the add-on.
 type Config struct {
-	API *rest.Config // its CA and credentials are also used for the kubelets
+	API *rest.Config // its CA is also used for the kubelets
+	// ScrapeAccount is the service account in kube-system whose token the kubelets get. If it is empty,
+	// they get the credentials of API.
+	ScrapeAccount string
 	// Listener accepts the connections of the Service xebec-resource-metrics in kube-system.
 	Listener net.Listener
 	Logger   *slog.Logger
@@ -41,7 +45,12 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 	factory := informers.NewSharedInformerFactoryWithOptions(client, 0, informers.WithTransform(trim))
 	pods, nodes := factory.Core().V1().Pods(), factory.Core().V1().Nodes()
-	scraper, err := newScraper(config, nodes.Lister(), cfg.Logger)
+	toKubelets, token := config, &scrapetoken.Source{Accounts: client.CoreV1().ServiceAccounts(metav1.NamespaceSystem), Name: cfg.ScrapeAccount}
+	if cfg.ScrapeAccount != "" {
+		toKubelets = rest.AnonymousClientConfig(config)
+		toKubelets.Wrap(token.Wrap)
+	}
+	scraper, err := newScraper(toKubelets, nodes.Lister(), cfg.Logger)
 	if err != nil {
 		return err
 	}
@@ -64,6 +73,9 @@ func Run(ctx context.Context, cfg Config) error {
 		scraper.run(ctx)
 		return nil
 	})
+	if cfg.ScrapeAccount != "" {
+		running.Go(func() error { return token.Run(ctx, cfg.Logger) })
+	}
 	return running.Wait()
 }
 

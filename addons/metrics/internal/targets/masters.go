@@ -4,11 +4,9 @@ import (
 	"context"
 	"errors"
 	"net"
-	"net/http"
 	"strconv"
 	"time"
 
-	authenticationv1 "k8s.io/api/authentication/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/xebec-io/xebec/internal/apis/clusterapi"
@@ -19,20 +17,17 @@ import (
 const (
 	refreshInterval = time.Minute
 	retryInterval   = 5 * time.Second
-	// tokenLifetime is long, because no token can be issued while the store has no quorum.
-	tokenLifetime = 12 * time.Hour
 )
 
-// Run keeps the list of masters and the token current until ctx ends. While the API is down the
-// last ones stay in use.
+// Run keeps the list of masters current until ctx ends. While the API is down the last one stays in use.
 func (f *Finder) Run(ctx context.Context) error {
 	component.Loop{
-		Name: "the masters and the token for scrapes", Logger: f.Logger,
+		Name: "the list of masters", Logger: f.Logger,
 		Resync: refreshInterval, Backoff: wait.Backoff{First: retryInterval, Max: retryInterval},
 		Sync: func(ctx context.Context) error {
 			ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 			defer cancel()
-			return errors.Join(f.renewToken(ctx), f.findMasters(ctx))
+			return f.findMasters(ctx)
 		},
 	}.Run(ctx)
 	return nil
@@ -64,30 +59,4 @@ func (f *Finder) findMasters(ctx context.Context) error {
 	}
 	f.masters.Store(&found)
 	return nil
-}
-
-// renewToken runs long before the token expires, since a rotation of its key waits for that.
-func (f *Finder) renewToken(ctx context.Context) error {
-	request := &authenticationv1.TokenRequest{Spec: authenticationv1.TokenRequestSpec{ExpirationSeconds: new(int64(tokenLifetime.Seconds()))}}
-	response, err := f.Client.CoreV1().ServiceAccounts(f.Namespace).CreateToken(ctx, f.Account, request, metav1.CreateOptions{})
-	if err != nil {
-		return err
-	}
-	f.token.Store(&response.Status.Token)
-	return nil
-}
-
-type withToken struct {
-	finder *Finder
-	next   http.RoundTripper
-}
-
-func (t withToken) RoundTrip(r *http.Request) (*http.Response, error) {
-	token := t.finder.token.Load()
-	if token == nil {
-		return nil, errors.New("the add-on has no token yet: see its log")
-	}
-	r = r.Clone(r.Context())
-	r.Header.Set("Authorization", "Bearer "+*token)
-	return t.next.RoundTrip(r)
 }

@@ -24,6 +24,7 @@ import (
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/record"
 
+	"github.com/xebec-io/xebec/addons/internal/scrapetoken"
 	"github.com/xebec-io/xebec/addons/metrics/internal/scrape"
 	"github.com/xebec-io/xebec/internal/wellknown/identity"
 )
@@ -41,8 +42,8 @@ type Config struct {
 	Client    kubernetes.Interface
 	Pods      corelisters.PodLister
 	Nodes     corelisters.NodeLister
-	Namespace string // the add-on's own; its pods are trusted
-	Account   string // the service account whose token masters and kubelets get
+	Namespace string              // the add-on's own; its pods are trusted
+	Token     *scrapetoken.Source // for masters and kubelets
 	Events    record.EventRecorder
 	Logger    *slog.Logger
 }
@@ -53,8 +54,7 @@ type Finder struct {
 	toMasters, toKubelets, toPods http.RoundTripper
 
 	masters atomic.Pointer[map[string]string] // addresses by name
-	token   atomic.Pointer[string]
-	invalid map[string]bool // pods whose annotations were reported, by UID and error
+	invalid map[string]bool                   // pods whose annotations were reported, by UID and error
 }
 
 // New returns a finder that knows no master yet.
@@ -69,7 +69,7 @@ func New(c Config) (*Finder, error) {
 	masters := cluster.Clone()
 	masters.ServerName = identity.APIServerName
 	f := &Finder{Config: c, toPods: newTransport(&tls.Config{InsecureSkipVerify: true})} // no CA knows a pod's address
-	f.toMasters, f.toKubelets = withToken{f, newTransport(masters)}, withToken{f, newTransport(cluster)}
+	f.toMasters, f.toKubelets = c.Token.Wrap(newTransport(masters)), c.Token.Wrap(newTransport(cluster))
 	return f, nil
 }
 
