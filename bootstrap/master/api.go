@@ -65,6 +65,7 @@ func (m *master) openAPI(kv storage.KV) error {
 		Address:      netip.AddrPortFrom(c.Address, c.APIPort),
 		ServiceRange: c.ServiceRange,
 		Routes:       m.routes(),
+		LocalService: m.localService,
 		Logger:       c.Logger, Metrics: m.metrics,
 
 		SecondaryServiceRange: c.SecondaryServiceRange,

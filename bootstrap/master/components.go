@@ -52,6 +52,7 @@ func (m *master) components() []component.Component {
 	if m.RoutePods {
 		table = append(table, component.Component{Name: "pod-routes", Run: m.routePods})
 	}
+	table = append(table, m.addonPart("ingress", addon.IngressWorkload(), m.runIngress), m.addonPart("log-search", logsWorkload, m.runLogSearch))
 	if !m.WithoutControllers {
 		table = append(table, component.Component{Name: "addon-scaler", Advisory: true, Run: m.scalePairs})
 		table = append(table, component.Component{Name: "ingress-starter", Advisory: true, Run: m.startIngress})

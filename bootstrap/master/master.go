@@ -10,11 +10,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
+	"github.com/xebec-io/xebec/addons/ingress"
 	"github.com/xebec-io/xebec/apiserver/storage"
 	"github.com/xebec-io/xebec/bootstrap/internal/announce"
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
@@ -44,6 +46,9 @@ type master struct {
 
 	clientCAs, kubeletCAs, proxyCAs *pki.Bundle
 	storeCAs                        *pki.Bundle // nil with Config.Etcd
+
+	ingress   ingress.Controller
+	logSearch atomic.Pointer[string] // its address, while it runs
 
 	keys      keys
 	rotator   rotator

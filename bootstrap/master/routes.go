@@ -5,6 +5,7 @@ import (
 
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/xebec-io/xebec/addons/ingress"
 	"github.com/xebec-io/xebec/bootstrap/internal/enroll"
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
 	"github.com/xebec-io/xebec/etcd/membership"
@@ -15,6 +16,7 @@ import (
 // routes are Xebec's own paths on the API port.
 func (m *master) routes() map[string]http.Handler {
 	routes := m.enrollment().Routes()
+	routes[ingress.ControllerRoute] = &m.ingress
 	routes["GET "+clusterapi.SelfPath] = http.HandlerFunc(m.serveSelf)
 	routes["GET "+clusterapi.MastersPath] = http.HandlerFunc(m.serveMasters)
 	routes["POST "+clusterapi.MastersPath] = http.HandlerFunc(m.serveChange)

@@ -13,6 +13,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/xebec-io/xebec/addons/ingress"
+	"github.com/xebec-io/xebec/internal/kube/onmasters"
 	"github.com/xebec-io/xebec/internal/linux/deadconn"
 )
 
@@ -59,7 +60,7 @@ func ingressCommand() *cobra.Command {
 		if err := useBundledRoots(); err != nil {
 			return err
 		}
-		cfg.Logger = newLogger()
+		cfg.ProxyOnly, cfg.Logger = onmasters.InThisPod(), newLogger()
 		return ingress.Run(c.Context(), cfg)
 	}
 	return c

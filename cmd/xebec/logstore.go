@@ -10,6 +10,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/xebec-io/xebec/addons/logs"
+	"github.com/xebec-io/xebec/internal/kube/onmasters"
 	"github.com/xebec-io/xebec/internal/linux/resident"
 )
 
@@ -44,7 +45,7 @@ func logStoreCommand() *cobra.Command {
 		if err := useBundledRoots(); err != nil {
 			return err
 		}
-		cfg.MaxBytes, cfg.Logger = size.Value(), newLogger()
+		cfg.MaxBytes, cfg.Confined, cfg.Logger = size.Value(), onmasters.InThisPod(), newLogger()
 		go func() { _ = resident.ReleaseWhenQuiet(c.Context()) }() // It ends with the process.
 		return logs.Run(c.Context(), cfg)
 	}

@@ -23,7 +23,7 @@ func resourceMetricsCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return resourcemetrics.Run(c.Context(), resourcemetrics.Config{API: api, Listener: listener, Logger: newLogger()})
+			return resourcemetrics.Run(c.Context(), resourcemetrics.Config{API: api, ScrapeAccount: "xebec-resource-metrics-scraper", Listener: listener, Logger: newLogger()})
 		},
 	}
 }

@@ -20,11 +20,20 @@ import (
 	gw "sigs.k8s.io/gateway-api/apis/v1"
 
 	"github.com/xebec-io/xebec/internal/apis/gatewaycrd"
+	"github.com/xebec-io/xebec/internal/kube/onmasters"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
 // unusedSelector keeps the ingress proxy off all nodes.
 const unusedSelector = "xebec.io/ingress-unused"
+
+const ingressName = "xebec-ingress"
+
+// IngressWorkload is the proxy's DaemonSet.
+func IngressWorkload() onmasters.Workload {
+	unused := func(o *unstructured.Unstructured) bool { return hasField(o.Object, unusedPath...) }
+	return onmasters.Workload{Resource: "daemonsets", Namespace: metav1.NamespaceSystem, Name: ingressName, Unused: unused}
+}
 
 func gatewayCRDs() (list []*unstructured.Unstructured, err error) {
 	for _, r := range gatewaycrd.Resources() {
@@ -76,7 +85,7 @@ func startIngress(ctx context.Context, k kubernetes.Interface) (done bool, err e
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	daemonSets := k.AppsV1().DaemonSets(metav1.NamespaceSystem)
-	d, err := daemonSets.Get(ctx, "xebec-ingress", metav1.GetOptions{ResourceVersion: "0"})
+	d, err := daemonSets.Get(ctx, ingressName, metav1.GetOptions{ResourceVersion: "0"})
 	if err != nil || d.Spec.Template.Spec.NodeSelector[unusedSelector] == "" {
 		return err == nil, err
 	}

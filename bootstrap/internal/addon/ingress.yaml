@@ -10,43 +10,19 @@ metadata:
   name: xebec:ingress
 rules:
 - {apiGroups: [""], resources: [namespaces, services], verbs: [list, watch]}
-- {apiGroups: [""], resources: [configmaps], verbs: [get, list, watch]}
-- {apiGroups: [""], resources: [secrets], verbs: [get, list, watch, create, update]}
-- {apiGroups: [""], resources: [events], verbs: [create, patch]}
 - {apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [list, watch]}
 - {apiGroups: [networking.k8s.io], resources: [ingresses, ingressclasses], verbs: [list, watch]}
-- {apiGroups: [networking.k8s.io], resources: [ingresses/status], verbs: [patch]}
 - apiGroups: [gateway.networking.k8s.io]
   resources: [gatewayclasses, gateways, listenersets, httproutes, grpcroutes, tlsroutes, tcproutes, udproutes, referencegrants, backendtlspolicies]
   verbs: [list, watch]
-- {apiGroups: [gateway.networking.k8s.io], resources: ["*/status"], verbs: [patch]}
+# The masters answer with what the routes use of Secrets and ConfigMaps.
+- {apiGroups: [ingress.xebec.io], resources: [excerpts/proxy], verbs: [create]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
   name: xebec:ingress
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: "xebec:ingress"}
-subjects:
-- {kind: ServiceAccount, name: xebec-ingress, namespace: kube-system}
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: Role
-metadata:
-  name: xebec:ingress
-  namespace: kube-system
-rules:
-- {apiGroups: [""], resources: [services], verbs: [create, update, delete]}
-- {apiGroups: [""], resources: [configmaps], verbs: [create]}
-- {apiGroups: [""], resources: [configmaps], resourceNames: [xebec-ingress-owners], verbs: [update]}
-- {apiGroups: [coordination.k8s.io], resources: [leases], verbs: [create]}
-- {apiGroups: [coordination.k8s.io], resources: [leases], resourceNames: [xebec-ingress], verbs: [get, update]}
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: RoleBinding
-metadata:
-  name: xebec:ingress
-  namespace: kube-system
-roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: "xebec:ingress"}
 subjects:
 - {kind: ServiceAccount, name: xebec-ingress, namespace: kube-system}
 ---
@@ -79,34 +55,6 @@ rules:
 - apiGroups: [gateway.networking.k8s.io]
   resources: [gateways, listenersets, referencegrants]
   verbs: [create, update, patch, delete, deletecollection]
----
-# Whoever may create any Secret can get the token of any service account. This confines the proxy to
-# its own Secrets, Services and ConfigMap, which RBAC cannot express.
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicy
-metadata:
-  name: xebec-ingress
-spec:
-  matchConstraints:
-    resourceRules:
-    - {apiGroups: [""], apiVersions: [v1], resources: [secrets, services, configmaps], operations: [CREATE, UPDATE, DELETE]}
-  matchConditions:
-  - name: proxy
-    expression: request.userInfo.username == "system:serviceaccount:kube-system:xebec-ingress"
-  validations:
-  - expression: >-
-      [object, oldObject].all(o, o == null || (request.resource.resource == "secrets"
-      ? o.type in ["kubernetes.io/tls", "Opaque"] && "xebec.io/acme" in o.metadata.labels
-      : o.metadata.name.matches("^xebec-(ingress$|ingress-|gateway-)")))
-    message: the ingress proxy may change only its own objects
----
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: xebec-ingress
-spec:
-  policyName: xebec-ingress
-  validationActions: [Deny]
 ---
 apiVersion: networking.k8s.io/v1
 kind: IngressClass
@@ -159,6 +107,7 @@ spec:
         image: $IMAGE
         args: [ingress]
         env:
+        - {name: XEBEC_ON_MASTERS, value: "true"}
         - {name: GOMEMLIMIT, value: 900MiB}
         ports:
         - {name: metrics, containerPort: 10254}

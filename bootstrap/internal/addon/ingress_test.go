@@ -12,7 +12,6 @@ import (
 	"testing"
 
 	appsv1 "k8s.io/api/apps/v1"
-	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -23,9 +22,7 @@ import (
 	gw "sigs.k8s.io/gateway-api/apis/v1"
 
 	"github.com/xebec-io/xebec/apiserver/apitest"
-	"github.com/xebec-io/xebec/apiserver/authn"
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
-	"github.com/xebec-io/xebec/client"
 	"github.com/xebec-io/xebec/internal/testing/calltest"
 	"github.com/xebec-io/xebec/internal/testing/waittest"
 )
@@ -98,22 +95,6 @@ func TestIngressAddon(t *testing.T) {
 	if must(err); !strings.Contains(string(raw), "x-kubernetes-validations") {
 		t.Error("upstream's CRD was replaced")
 	}
-
-	// The proxy cannot use its right to write Secrets to get a token.
-	secrets := kubernetes.NewForConfigOrDie(client.InProcess(k.Handler(), &authn.User{Name: "system:serviceaccount:kube-system:xebec-ingress"})).CoreV1().Secrets("default")
-	create := func(kind corev1.SecretType, labels map[string]string) error {
-		_, err := secrets.Create(ctx, &corev1.Secret{
-			ObjectMeta: metav1.ObjectMeta{Name: "new", Labels: labels, Annotations: map[string]string{corev1.ServiceAccountNameKey: "default"}}, Type: kind,
-		}, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
-		return err
-	}
-	own := map[string]string{"xebec.io/acme": "true"}
-	waittest.Retry(t, func(context.Context) error {
-		if create(corev1.SecretTypeServiceAccountToken, own) == nil || create(corev1.SecretTypeOpaque, nil) == nil {
-			return errors.New("the proxy can create any Secret")
-		}
-		return create(corev1.SecretTypeOpaque, own)
-	})
 }
 
 func TestExampleWaitsForEveryProxy(t *testing.T) {

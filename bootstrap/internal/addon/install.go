@@ -24,7 +24,7 @@ import (
 
 const fieldManager = "xebec-addons"
 
-// Install creates the objects of add-ons that are missing. Existing ones stay as they are, since the
+// Install creates the missing objects and rules of add-ons. Existing ones stay as they are, since the
 // user may have changed them. If the cluster has nodes, it waits until the pods are available.
 func Install(ctx context.Context, config *rest.Config, c phase.Cluster, nodes int, addons ...Addon) error {
 	config = rest.CopyConfig(config)
@@ -60,7 +60,12 @@ func Install(ctx context.Context, config *rest.Config, c phase.Cluster, nodes in
 		all = slices.DeleteFunc(all, func(o *unstructured.Unstructured) bool { return o.GetKind() == "GatewayClass" })
 	}
 	for _, o := range all {
-		if err := wait.Until(ctx, phase.ReadyTimeout, func(ctx context.Context) error { return create(ctx, client, o) }); err != nil {
+		if err := wait.Until(ctx, phase.ReadyTimeout, func(ctx context.Context) error {
+			if isRole(o) { // It may be left from an earlier release.
+				return addRules(ctx, client, o)
+			}
+			return create(ctx, client, o)
+		}); err != nil {
 			return fmt.Errorf("create %s %s: %w", o.GetKind(), o.GetName(), err)
 		}
 	}
@@ -131,7 +136,7 @@ func ready(ctx context.Context, k kubernetes.Interface, o *unstructured.Unstruct
 			return err
 		}
 		// The first ready proxy gives it an address, but users are told to ask a certain node.
-		proxy, err := k.AppsV1().DaemonSets(metav1.NamespaceSystem).Get(ctx, "xebec-ingress", metav1.GetOptions{})
+		proxy, err := k.AppsV1().DaemonSets(metav1.NamespaceSystem).Get(ctx, ingressName, metav1.GetOptions{})
 		if err == nil && proxy.Status.NumberReady < proxy.Status.DesiredNumberScheduled {
 			return fmt.Errorf("%d of %d ingress proxies are ready", proxy.Status.NumberReady, proxy.Status.DesiredNumberScheduled)
 		}

@@ -4,6 +4,7 @@ metadata:
   name: xebec-logs
   namespace: kube-system
 ---
+# The masters put the add-on's CA here.
 apiVersion: v1
 kind: Secret
 metadata:
@@ -15,11 +16,9 @@ kind: ClusterRole
 metadata:
   name: xebec:logs
 rules:
-- {apiGroups: [""], resources: [namespaces, nodes], verbs: [list]}
 - {apiGroups: [""], resources: [events], verbs: [list, watch]}
-- {apiGroups: [apiregistration.k8s.io], resources: [apiservices], resourceNames: [v1alpha1.logs.xebec.io], verbs: [get, patch]}
-- {apiGroups: [authentication.k8s.io], resources: [tokenreviews], verbs: [create]}
-- {apiGroups: [authorization.k8s.io], resources: [subjectaccessreviews], verbs: [create]}
+- {apiGroups: [apiregistration.k8s.io], resources: [apiservices], resourceNames: [v1alpha1.logs.xebec.io], verbs: [get, watch]}
+- {apiGroups: [logs.xebec.io], resources: [certificates], verbs: [create]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -35,9 +34,6 @@ metadata:
   name: xebec:logs
   namespace: kube-system
 rules:
-- {apiGroups: [""], resources: [pods], verbs: [list]}
-- {apiGroups: [""], resources: [secrets], resourceNames: [xebec-logs-tls], verbs: [get, update]}
-- {apiGroups: [""], resources: [configmaps], resourceNames: [extension-apiserver-authentication], verbs: [get]}
 - {apiGroups: [coordination.k8s.io], resources: [leases], resourceNames: [xebec-logs], verbs: [get, update]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -72,6 +68,7 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: "xebec:l
 subjects:
 - {apiGroup: rbac.authorization.k8s.io, kind: Group, name: "system:authenticated"}
 ---
+# Each master answers for this Service itself.
 apiVersion: v1
 kind: Service
 metadata:
@@ -127,6 +124,7 @@ spec:
         image: $IMAGE
         args: [log-store, --node, $(NODE_NAME), --max-size, $(MAX_SIZE), --max-age, $(MAX_AGE)]
         env:
+        - {name: XEBEC_ON_MASTERS, value: "true"}
         - name: NODE_NAME
           valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
         - {name: MAX_SIZE, value: 1Gi}

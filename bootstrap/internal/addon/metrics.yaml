@@ -46,7 +46,8 @@ kind: ClusterRole
 metadata:
   name: xebec:metrics
 rules:
-- {apiGroups: [""], resources: [pods, nodes, namespaces, services, configmaps, persistentvolumes, persistentvolumeclaims], verbs: [list, watch]}
+# RBAC has no label selectors, so the API server itself permits reading the ConfigMaps with rules.
+- {apiGroups: [""], resources: [pods, nodes, namespaces, services, persistentvolumes, persistentvolumeclaims], verbs: [list, watch]}
 - {apiGroups: [apps], resources: [deployments, replicasets, statefulsets, daemonsets], verbs: [list, watch]}
 - {apiGroups: [batch], resources: [jobs, cronjobs], verbs: [list, watch]}
 - {apiGroups: [autoscaling], resources: [horizontalpodautoscalers], verbs: [list, watch]}
@@ -74,8 +75,8 @@ metadata:
   name: xebec:metrics
   namespace: kube-system
 rules:
-- {apiGroups: [""], resources: [secrets], resourceNames: [xebec-metrics-tls], verbs: [get, update]}
-- {apiGroups: [""], resources: [secrets], resourceNames: [xebec-metrics], verbs: [list, watch]}
+- {apiGroups: [""], resources: [secrets], resourceNames: [xebec-metrics-tls], verbs: [get, watch, update]}
+- {apiGroups: [""], resources: [secrets, configmaps], resourceNames: [xebec-metrics], verbs: [list, watch]}
 - {apiGroups: [""], resources: [configmaps], resourceNames: [extension-apiserver-authentication], verbs: [get]}
 - {apiGroups: [""], resources: [serviceaccounts/token], resourceNames: [xebec-metrics-scraper], verbs: [create]}
 ---
@@ -103,6 +104,35 @@ metadata:
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: "xebec:metrics-query"}
 subjects:
 - {apiGroup: rbac.authorization.k8s.io, kind: Group, name: "system:authenticated"}
+---
+# The pod may publish its CA, but not send the API's requests elsewhere.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: xebec-metrics
+spec:
+  matchConstraints:
+    resourceRules:
+    - {apiGroups: [apiregistration.k8s.io], apiVersions: ["*"], resources: [apiservices], operations: [UPDATE]}
+  matchConditions:
+  - name: pod
+    expression: request.userInfo.username == "system:serviceaccount:kube-system:xebec-metrics"
+  variables:
+  - name: rest
+    expression: >-
+      [object, oldObject].map(o, [o.spec.?service, o.spec.?insecureSkipTLSVerify, o.spec.?groupPriorityMinimum, o.spec.?versionPriority,
+      o.metadata.?labels, o.metadata.?annotations, o.metadata.?finalizers, o.metadata.?ownerReferences])
+  validations:
+  - expression: variables.rest[0] == variables.rest[1] && object.spec.service.name == "xebec-metrics"
+    message: the add-on may change only the caBundle of its own APIServices
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: xebec-metrics
+spec:
+  policyName: xebec-metrics
+  validationActions: [Deny]
 ---
 apiVersion: v1
 kind: Service

@@ -4,6 +4,28 @@ metadata:
   name: xebec-resource-metrics
   namespace: kube-system
 ---
+# Kubelets get this account's token, which can do nothing but read metrics.
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: xebec-resource-metrics-scraper
+  namespace: kube-system
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: xebec:resource-metrics-scraper
+rules:
+- {apiGroups: [""], resources: [nodes/metrics], verbs: [get]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: xebec:resource-metrics-scraper
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: "xebec:resource-metrics-scraper"}
+subjects:
+- {kind: ServiceAccount, name: xebec-resource-metrics-scraper, namespace: kube-system}
+---
 # The pod puts its CA here.
 apiVersion: v1
 kind: Secret
@@ -17,7 +39,6 @@ metadata:
   name: xebec:resource-metrics
 rules:
 - {apiGroups: [""], resources: [pods, nodes], verbs: [list, watch]}
-- {apiGroups: [""], resources: [nodes/metrics], verbs: [get]}
 - {apiGroups: [authentication.k8s.io], resources: [tokenreviews], verbs: [create]}
 - {apiGroups: [authorization.k8s.io], resources: [subjectaccessreviews], verbs: [create]}
 - {apiGroups: [apiregistration.k8s.io], resources: [apiservices], resourceNames: [v1.metrics.k8s.io, v1beta1.metrics.k8s.io], verbs: [get, patch]}
@@ -36,8 +57,9 @@ metadata:
   name: xebec:resource-metrics
   namespace: kube-system
 rules:
-- {apiGroups: [""], resources: [secrets], resourceNames: [xebec-resource-metrics-tls], verbs: [get, update]}
+- {apiGroups: [""], resources: [secrets], resourceNames: [xebec-resource-metrics-tls], verbs: [get, watch, update]}
 - {apiGroups: [""], resources: [configmaps], resourceNames: [extension-apiserver-authentication], verbs: [get]}
+- {apiGroups: [""], resources: [serviceaccounts/token], resourceNames: [xebec-resource-metrics-scraper], verbs: [create]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -56,6 +78,35 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
 - {apiGroups: [metrics.k8s.io], resources: [pods, nodes], verbs: [get, list]}
+---
+# The pod may publish its CA, but not send the API's requests elsewhere.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: xebec-resource-metrics
+spec:
+  matchConstraints:
+    resourceRules:
+    - {apiGroups: [apiregistration.k8s.io], apiVersions: ["*"], resources: [apiservices], operations: [UPDATE]}
+  matchConditions:
+  - name: pod
+    expression: request.userInfo.username == "system:serviceaccount:kube-system:xebec-resource-metrics"
+  variables:
+  - name: rest
+    expression: >-
+      [object, oldObject].map(o, [o.spec.?service, o.spec.?insecureSkipTLSVerify, o.spec.?groupPriorityMinimum, o.spec.?versionPriority,
+      o.metadata.?labels, o.metadata.?annotations, o.metadata.?finalizers, o.metadata.?ownerReferences])
+  validations:
+  - expression: variables.rest[0] == variables.rest[1] && object.spec.service.name == "xebec-resource-metrics"
+    message: the add-on may change only the caBundle of its own APIServices
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: xebec-resource-metrics
+spec:
+  policyName: xebec-resource-metrics
+  validationActions: [Deny]
 ---
 apiVersion: v1
 kind: Service

@@ -5,11 +5,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"reflect"
 	"slices"
 	"strings"
 
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/types"
@@ -72,7 +70,8 @@ func manifestsWithPods(c phase.Cluster) ([][]*unstructured.Unstructured, error) 
 	return append(manifests, hub, member), errors.Join(hubErr, memberErr)
 }
 
-// Restore undoes Update for the add-ons that run none of the builds. Roles keep their added rules.
+// Restore undoes Update for the add-ons that run none of the builds. Roles and admission policies stay,
+// so those of a release must also suit the pods of the one before.
 func Restore(ctx context.Context, config *rest.Config, builds []string) (pending string, err error) {
 	return eachWorkload(ctx, config, func(_ dynamic.Interface, w *workload) error {
 		before := w.saved()
@@ -90,18 +89,6 @@ func Restore(ctx context.Context, config *rest.Config, builds []string) (pending
 	})
 }
 
-// Forget deletes what Update has saved.
-func Forget(ctx context.Context, config *rest.Config) error {
-	_, err := eachWorkload(ctx, config, func(_ dynamic.Interface, w *workload) error {
-		if w.GetAnnotations()[savedAnnotation] == "" {
-			return nil
-		}
-		unstructured.RemoveNestedField(w.Object, "metadata", "annotations", savedAnnotation)
-		return w.update(ctx)
-	})
-	return err
-}
-
 // wideBindings grant so much that an administrator may have replaced them with narrower ones.
 var wideBindings = []string{"xebec:federation:read-members", "xebec:federation:agent", "xebec:federation:hub"}
 
@@ -112,8 +99,10 @@ func (w *workload) updateFrom(ctx context.Context, client dynamic.Interface, own
 	for _, o := range all {
 		var err error
 		switch kind := o.GetKind(); {
-		case kind == "ClusterRole" || kind == "Role":
+		case isRole(o):
 			err = addRules(ctx, client, o)
+		case strings.HasPrefix(kind, "ValidatingAdmissionPolicy"):
+			err = setPolicy(ctx, client, o)
 		case kind == "CustomResourceDefinition" && strings.HasSuffix(o.GetName(), "."+federationapi.Group):
 			// With the old schema, the API server would drop the fields that the new pods write.
 			_, err = manifest.Client(client, o).Apply(ctx, o.GetName(), o, metav1.ApplyOptions{FieldManager: federationapi.FieldManager, Force: true})
@@ -218,30 +207,6 @@ func removeFromItem(list []any, id, fields map[string]any) {
 			removeFields(item, fields)
 		}
 	}
-}
-
-// addRules takes no rule away, because old and new pods run side by side.
-func addRules(ctx context.Context, client dynamic.Interface, o *unstructured.Unstructured) error {
-	roles := manifest.Client(client, o)
-	role, err := roles.Get(ctx, o.GetName(), metav1.GetOptions{})
-	if apierrors.IsNotFound(err) {
-		return create(ctx, client, o)
-	} else if err != nil {
-		return err
-	}
-	have, _ := role.Object["rules"].([]any)
-	want, _ := o.Object["rules"].([]any)
-	rules := have
-	for _, rule := range want {
-		if !slices.ContainsFunc(have, func(old any) bool { return reflect.DeepEqual(old, rule) }) {
-			rules = append(rules, rule)
-		}
-	}
-	if len(rules) > len(have) {
-		role.Object["rules"] = rules
-		_, err = roles.Update(ctx, role, metav1.UpdateOptions{FieldManager: fieldManager})
-	}
-	return err
 }
 
 func hasField(object map[string]any, path ...string) bool {

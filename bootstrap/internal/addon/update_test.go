@@ -103,9 +103,9 @@ func TestUpdateAndRestore(t *testing.T) {
 	if diff := cmp.Diff(d.Spec, get("coredns").Spec); diff != "" {
 		t.Errorf("after another Update (-first +second):\n%s", diff)
 	}
-	must(nil, Forget(ctx, k.Rest))
+	must(Finalize(ctx, k.Rest, c))
 	if saved := get("coredns").Annotations[savedAnnotation]; saved != "" {
-		t.Errorf("Forget has left %s", saved)
+		t.Errorf("Finalize has left %s", saved)
 	}
 }
 

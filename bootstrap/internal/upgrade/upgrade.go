@@ -164,7 +164,7 @@ func (r *run) upgrade(ctx context.Context, programs programs) error {
 	}
 	r.printf("All hosts and add-ons run %s.", p.target)
 	if slices.ContainsFunc(r.hosts, func(h *host) bool { return h.status.Previous != nil }) {
-		r.printf("`xebec upgrade --rollback` returns to the old version, until you run `xebec upgrade --finalize`.")
+		r.printf("`xebec upgrade --rollback` returns to the old version, until you run `xebec upgrade --finalize`. Until then, the add-ons also keep their old permissions.")
 	}
 	return nil
 }
@@ -226,7 +226,7 @@ func (r *run) finalize(ctx context.Context) error {
 	if err := r.checkFinalize(); err != nil {
 		return err
 	}
-	r.printf("This deletes the old programs and activates the newest data format. The last upgrade can then no longer be rolled back.")
+	r.printf("This deletes the old programs, drops the add-ons' old permissions and activates the newest data format. The last upgrade can then no longer be rolled back.")
 	if r.DryRun {
 		return nil
 	}
@@ -252,6 +252,9 @@ func (r *run) finalize(ctx context.Context) error {
 	})
 	if err == nil {
 		r.printf("The upgrade is final. The cluster has format %d.", response.Cluster.Format)
+	}
+	if response.Pending != "" {
+		r.printf("warning: an add-on keeps the permissions of its earlier release, because %s. Update or delete that workload, and finalize again", response.Pending)
 	}
 	return err
 }

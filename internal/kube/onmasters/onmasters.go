@@ -12,6 +12,7 @@ import (
 	"slices"
 
 	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/client-go/dynamic"
@@ -29,6 +30,11 @@ const (
 
 // InThisPod reports whether the masters do this pod's privileged work.
 func InThisPod() bool { return os.Getenv(variable) == "true" }
+
+// InContainer is InThisPod for another pod's container.
+func InContainer(c corev1.Container) bool {
+	return slices.Contains(c.Env, corev1.EnvVar{Name: variable, Value: "true"})
+}
 
 // In reports whether the masters do a workload's privileged work.
 func In(workload *unstructured.Unstructured) bool {
@@ -54,6 +60,9 @@ func Move(o *unstructured.Unstructured) bool {
 	return true
 }
 
+// Moved reports whether a workload has the template that Move gives it.
+func Moved(o *unstructured.Unstructured) bool { return o.GetAnnotations()[movable] == "true" && In(o) }
+
 func containers(workload *unstructured.Unstructured) []any {
 	value, _, _ := unstructured.NestedFieldNoCopy(workload.Object, "spec", "template", "spec", "containers")
 	list, _ := value.([]any)
@@ -61,7 +70,11 @@ func containers(workload *unstructured.Unstructured) []any {
 }
 
 // Workload names a Deployment or DaemonSet.
-type Workload struct{ Resource, Namespace, Name string }
+type Workload struct {
+	Resource, Namespace, Name string
+	// Unused, if set, reports whether there is no work yet.
+	Unused func(*unstructured.Unstructured) bool
+}
 
 // Run calls work whenever the workload's switch is on, until ctx ends or work fails. A workload that
 // is created anew starts work anew.
@@ -70,7 +83,9 @@ func (w Workload) Run(ctx context.Context, client dynamic.Interface, work func(c
 	watched := dynamicinformer.NewFilteredDynamicInformer(client, appsv1.SchemeGroupVersion.WithResource(w.Resource), w.Namespace, 0, nil, byName).Informer()
 	group, ctx := component.WithContext(ctx)
 	terms, end := make(chan context.Context), func() {}
-	on := func(o *unstructured.Unstructured) bool { return o != nil && o.GetDeletionTimestamp() == nil && In(o) }
+	on := func(o *unstructured.Unstructured) bool {
+		return o != nil && o.GetDeletionTimestamp() == nil && In(o) && (w.Unused == nil || !w.Unused(o))
+	}
 	if _, err := informer.Watch(ctx, watched, func(old, new *unstructured.Unstructured) {
 		if !on(new) {
 			end()

@@ -25,7 +25,7 @@ import (
 
 func (a *Agent) callCluster(ctx context.Context, r Request) (response Response, err error) {
 	// Only the installed program has the manifests of its add-ons.
-	if installed, _ := release.ShortID(a.machine.Program()); r.Action == UpdateAddons && installed != release.Running().ID {
+	if installed, _ := release.ShortID(a.machine.Program()); (r.Action == UpdateAddons || r.Action == FinalizeCluster) && installed != release.Running().ID {
 		return a.delegate(ctx, r)
 	}
 	config, settings, err := a.machine.Cluster()
@@ -59,7 +59,7 @@ func (a *Agent) callCluster(ctx context.Context, r Request) (response Response, 
 	case FinalizeCluster:
 		response.Cluster = &Cluster{}
 		if response.Cluster.Format, err = clusterapi.Finalize(ctx, k); err == nil {
-			err = addon.Forget(ctx, config)
+			response.Pending, err = addon.Finalize(ctx, config, settings)
 		}
 	default:
 		err = fmt.Errorf("this host's program (%s) does not know the action %q", release.Running(), r.Action)

@@ -45,7 +45,8 @@ const (
 	// UpdateAddons and RestoreAddons change the add-ons that run none of Builds, and return Pending.
 	UpdateAddons  Action = "update-addons"
 	RestoreAddons Action = "restore-addons"
-	// FinalizeCluster activates the newest format, and returns Cluster.
+	// FinalizeCluster activates the newest format and drops old permissions. It returns Cluster, and in
+	// Pending why some were kept.
 	FinalizeCluster Action = "finalize-cluster"
 )
 

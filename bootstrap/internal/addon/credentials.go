@@ -1,0 +1,43 @@
+package addon
+
+import (
+	"context"
+	"fmt"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/kubernetes"
+
+	"github.com/xebec-io/xebec/internal/apis/federationapi"
+)
+
+// servers are the add-ons that serve an API. Each has a CA in the Secret NAME-tls, and one that scrapes
+// does so as the account NAME-scraper.
+var servers = []struct {
+	namespace, name string
+	scrapes         bool
+}{
+	{metav1.NamespaceSystem, "xebec-logs", false},
+	{metav1.NamespaceSystem, "xebec-metrics", true},
+	{metav1.NamespaceSystem, "xebec-resource-metrics", true},
+	{federationapi.Namespace, "xebec-relay", false},
+}
+
+// ReplaceCredentials revokes those credentials of the add-ons that a host may have seen and that do not
+// end with a pod. The add-ons make new ones by themselves.
+func ReplaceCredentials(ctx context.Context, k kubernetes.Interface) error {
+	for _, s := range servers {
+		_, err := k.CoreV1().Secrets(s.namespace).Patch(ctx, s.name+"-tls", types.MergePatchType, []byte(`{"data":null}`), metav1.PatchOptions{})
+		if err == nil && s.scrapes {
+			accounts, account := k.CoreV1().ServiceAccounts(s.namespace), metav1.ObjectMeta{Name: s.name + "-scraper"}
+			if err = ignoreNotFound(accounts.Delete(ctx, account.Name, metav1.DeleteOptions{})); err == nil {
+				_, err = accounts.Create(ctx, &corev1.ServiceAccount{ObjectMeta: account}, metav1.CreateOptions{FieldManager: fieldManager})
+			}
+		}
+		if ignoreNotFound(err) != nil {
+			return fmt.Errorf("replace the credentials of %s: %w", s.name, err)
+		}
+	}
+	return nil
+}
