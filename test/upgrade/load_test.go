@@ -41,7 +41,8 @@ const patient = "--timeout=3m"
 type cluster struct {
 	*testing.T
 	xebec, kubeconfig string
-	masters, nodes    []string // addresses
+	masters, nodes    []string                // addresses
+	askIngress        func(node string) error // part of the load, if set
 }
 
 func newCluster(t *testing.T) *cluster {
@@ -188,6 +189,9 @@ func (c *cluster) startLoad() (check func()) {
 		wg.Go(func() {
 			for wait.For(ctx, 25*time.Millisecond) {
 				err := request(node)
+				if err == nil && c.askIngress != nil {
+					err = c.askIngress(node)
+				}
 				mu.Lock()
 				if requests++; err != nil {
 					if failed++; failed <= 10 {

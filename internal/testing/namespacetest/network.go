@@ -33,9 +33,17 @@ func NewNetwork(t testing.TB) *Network {
 func (n *Network) Path() string { return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), n.handle) }
 
 // Do calls f inside the namespace. Sockets that f opens stay there, but its goroutines are outside.
-func (n *Network) Do(f func() error) error {
+func (n *Network) Do(f func() error) error { return In(n.Path(), f) }
+
+// In is Do for the network namespace at a path.
+func In(path string, f func() error) error {
+	handle, err := netns.GetFromPath(path)
+	if err != nil {
+		return err
+	}
+	defer handle.Close()
 	return onOwnThread(func() error {
-		if err := netns.Set(n.handle); err != nil {
+		if err := netns.Set(handle); err != nil {
 			return err
 		}
 		return f()
