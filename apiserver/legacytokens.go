@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -28,6 +29,9 @@ func (s *Server) AuthenticateLegacyToken(r *http.Request) (*authn.User, error) {
 	if err != nil {
 		return nil, nil // another authenticator may accept it; authn.ServiceAccount rejects it
 	}
+	if ownAccount(l) {
+		return nil, errors.Join(authn.ErrInvalid, errors.New("tokens in Secrets are not valid for Xebec's own accounts: use `kubectl create token`"))
+	}
 	ctx, cancel := context.WithTimeout(r.Context(), 10*time.Second)
 	defer cancel()
 	secret := s.secretWithToken(l, raw)
@@ -47,6 +51,12 @@ func (s *Server) AuthenticateLegacyToken(r *http.Request) (*authn.User, error) {
 		Name: token.Username(l.Namespace, l.Account), UID: l.AccountUID,
 		Groups: []string{authn.ServiceAccounts, authn.ServiceAccounts + ":" + l.Namespace, authn.Authenticated},
 	}, nil
+}
+
+// ownAccount reports whether the token is that of an add-on or of a user of `xebec user add`.
+// Creating a Secret must not be enough to act as one of them.
+func ownAccount(l token.Legacy) bool {
+	return strings.HasPrefix(l.Namespace, "xebec-") || l.Namespace == metav1.NamespaceSystem && strings.HasPrefix(l.Account, "xebec-")
 }
 
 // secretWithToken returns the token's Secret, or nil if the token has been revoked.

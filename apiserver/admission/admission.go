@@ -201,6 +201,7 @@ var validators = []step{
 	{"CertificateApproval", Update, "", guardApproval},
 	{"CertificateSigning", Update, "", guardSigning},
 	{"ClusterTrustBundleAttest", Create | Update, "clustertrustbundles", guardTrustBundle},
+	{"", Create | Update | Delete, "secrets", guardRecords},
 	{"CertificateSubjectRestriction", Create, "certificatesigningrequests", guardSubject},
 	{"DenyServiceExternalIPs", Create | Update, "services", denyExternalIPs},
 	{"NodeDeclaredFeatureValidator", Update, "", checkNodeFeatures},

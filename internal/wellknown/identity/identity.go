@@ -2,6 +2,8 @@
 // issuer of certificates, the API server and the controllers have to agree on them.
 package identity
 
+import "strings"
+
 // APIServerName is the DNS name that nodes and health checks verify in the API server's
 // certificate, whichever address they dial. No other certificate of the cluster's CA has it.
 const APIServerName = "kubernetes"
@@ -25,12 +27,29 @@ const (
 // HostRecordPrefix, followed by a host's name, names the Secret in kube-system that records the host.
 const HostRecordPrefix = "xebec-host-"
 
+// RevocationPrefix starts the names of the Secrets in kube-system that revoke certificates.
+const RevocationPrefix = "xebec-revoked-"
+
+// IsRecord reports whether the Secret of that name in kube-system decides which credentials are
+// valid.
+func IsRecord(secret string) bool {
+	return strings.HasPrefix(secret, HostRecordPrefix) || strings.HasPrefix(secret, RevocationPrefix)
+}
+
+const (
+	// Administrator is the user of admin.conf.
+	Administrator = "kubernetes-admin"
+	// UserNamespace has a service account for each user of `xebec user add`.
+	UserNamespace = "xebec-users"
+)
+
 // The paths of the join protocol on the API port; see docs/reference/format/join.md.
 const (
 	CAPath         = "/xebec/v1/ca"
 	InfoPath       = "/xebec/v1/join/info"
 	JoinNodePath   = "/xebec/v1/join/node"
 	JoinMasterPath = "/xebec/v1/join/master"
+	VerifierPath   = "/xebec/v1/join/verifier"
 	RenewPath      = "/xebec/v1/renew"
 )
 
