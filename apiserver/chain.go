@@ -38,6 +38,7 @@ func (s *Server) chain(api *rest.API) (http.Handler, error) {
 		s.withTimeout,
 		s.authenticate,
 		s.audit,
+		s.streams.track,
 		rest.UnwindWatches, // the filters above record the end of a watch
 		s.impersonate,
 		s.flowControl.Limit,
@@ -152,6 +153,7 @@ func (s *Server) impersonate(next http.Handler) http.Handler {
 				return
 			}
 		}
+		as.Impersonated = true
 		audit.From(r.Context()).Impersonated(as)
 		authz.StripImpersonationHeaders(r.Header)
 		next.ServeHTTP(w, r.WithContext(authn.WithUser(r.Context(), as)))
@@ -163,7 +165,7 @@ func (s *Server) authorize(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		a := attributes(r)
 		err := s.allow(r.Context(), a)
-		if err == nil && entersContainer(&a) {
+		if err == nil && entersContainer(&a, r) {
 			err = s.mayCreate(r)
 		}
 		auditDecision(r, err)
@@ -176,8 +178,12 @@ func (s *Server) authorize(next http.Handler) http.Handler {
 }
 
 // entersContainer reports whether a request is an exec, attach or port-forward that uses GET only
-// because of the WebSocket handshake. Read permission is not enough for it.
-func entersContainer(a *authz.Attributes) bool {
+// because of the WebSocket handshake. Read permission is not enough for it. A kubelet trusts the
+// API server, so every upgraded connection through nodes/proxy counts too.
+func entersContainer(a *authz.Attributes, r *http.Request) bool {
+	if a.Group == "" && a.Resource == "nodes" && a.Subresource == "proxy" {
+		return len(r.Header["Upgrade"]) > 0
+	}
 	return a.Verb == "get" && a.Group == "" && a.Resource == "pods" &&
 		(a.Subresource == "exec" || a.Subresource == "attach" || a.Subresource == "portforward")
 }

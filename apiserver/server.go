@@ -96,6 +96,7 @@ type Config struct {
 // Server is the API server of one master.
 type Server struct {
 	podModels podModels // for SharedPods
+	streams   streams
 
 	config       Config
 	table        *registry.Table
@@ -157,6 +158,7 @@ func New(c Config) (*Server, error) {
 	table := registry.NewTable(c.Resources)
 	serving, stop := context.WithCancel(context.Background())
 	s := &Server{config: c, transformer: transformer, table: table, fieldManager: ownership.New(table), stop: stop}
+	s.streams.open = map[*stream]struct{}{}
 	s.cache = cache.New(cache.Config{KV: c.KV, Resources: c.Resources, Logger: c.Logger})
 	s.lister = newAuthzLister(s.cache, c.Resources)
 	s.lister.webhook = c.Authorize
@@ -225,6 +227,7 @@ func (s *Server) Run(ctx context.Context) error {
 	g.Go(func() error { return s.definitions.Run(ctx) })
 	g.Go(func() error { return s.aggregator.Run(ctx) })
 	g.Go(func() error { return s.upkeep.Run(ctx) })
+	g.Go(func() error { s.endRevokedStreams(ctx); return nil })
 	return g.Wait()
 }
 

@@ -37,10 +37,19 @@ type User struct {
 	// Audiences are those audiences of the token that were also requested with WithAudiences. Other
 	// credentials have none.
 	Audiences []string
+	// Impersonated is set if the identity comes from the Impersonate-* headers.
+	Impersonated bool
+	// Revoked, if set, reports whether the credential has been revoked since it was checked. The
+	// API server then ends the user's long-running requests. It should read from a cache.
+	Revoked func(context.Context) bool `json:"-"`
 }
 
 // In reports whether the user belongs to a group.
 func (u *User) In(group string) bool { return slices.Contains(u.Groups, group) }
+
+// Administrator reports whether the user's own credential has the group system:masters. No role can
+// grant that, not even one that allows impersonation.
+func (u *User) Administrator() bool { return u.In(Masters) && !u.Impersonated }
 
 // Node returns the node name if the user is a kubelet, which requires both the name prefix and the
 // group.
@@ -175,6 +184,11 @@ func Certificate(r *http.Request) (*User, error) {
 // ServiceAccount authenticates service account tokens. alive reports whether the objects that a
 // token is bound to still exist.
 func ServiceAccount(issuer *token.Issuer, alive func(context.Context, token.Binding) bool) Authenticator {
+	return RevocableServiceAccount(issuer, func(ctx context.Context, t token.Verified) bool { return alive(ctx, t.Binding) })
+}
+
+// RevocableServiceAccount is ServiceAccount with a check that sees all claims of a token.
+func RevocableServiceAccount(issuer *token.Issuer, alive func(context.Context, token.Verified) bool) Authenticator {
 	const extra = "authentication.kubernetes.io/"
 	return func(r *http.Request) (*User, error) {
 		raw := Bearer(r)
@@ -185,7 +199,7 @@ func ServiceAccount(issuer *token.Issuer, alive func(context.Context, token.Bind
 		if err != nil {
 			return nil, errors.Join(ErrInvalid, err)
 		}
-		if !alive(r.Context(), b.Binding) {
+		if !alive(r.Context(), b) {
 			return nil, errors.Join(ErrInvalid, errors.New("the object that the token is bound to no longer exists"))
 		}
 		u := &User{
@@ -195,6 +209,7 @@ func ServiceAccount(issuer *token.Issuer, alive func(context.Context, token.Bind
 			Extra:  map[string][]string{extra + "credential-id": {"JTI=" + b.ID}},
 
 			Audiences: b.Audiences,
+			Revoked:   func(ctx context.Context) bool { return !alive(ctx, b) },
 		}
 		if b.Pod != nil {
 			u.Extra[extra+"pod-name"], u.Extra[extra+"pod-uid"] = []string{b.Pod.Name}, []string{b.Pod.UID}

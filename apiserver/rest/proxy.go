@@ -1,6 +1,7 @@
 package rest
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -45,8 +46,23 @@ func (c *call) proxy() error {
 	c.r.Header.Del("Authorization") // the credentials were meant for this server
 	h := proxy.NewUpgradeAwareHandler(location, roundTripper, true, false, errorResponder{})
 	h.FlushInterval = -1 // stream the response without buffering
-	h.ServeHTTP(hijacker{c.w}, c.r)
+	h.ServeHTTP(tunnel{hijacker{c.w}, c.r}, c.r)
 	return nil
+}
+
+// tunnel closes an upgraded connection when its request is canceled, which the proxy library does
+// not notice.
+type tunnel struct {
+	hijacker
+	request *http.Request
+}
+
+func (t tunnel) Hijack() (net.Conn, *bufio.ReadWriter, error) {
+	conn, buffered, err := t.hijacker.Hijack()
+	if err == nil {
+		context.AfterFunc(t.request.Context(), func() { conn.Close() })
+	}
+	return conn, buffered, err
 }
 
 // errorResponder writes the error response when the backend fails.

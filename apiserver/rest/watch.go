@@ -181,7 +181,12 @@ func (s *stream) sendEvents(end <-chan struct{}, bookmark bool) error {
 			}
 		}
 		if buffer = events; more == nil {
-			continue
+			select { // A client that never catches up must not outlast the watch. This takes no lock.
+			case <-end:
+				return nil
+			default:
+				continue
+			}
 		}
 		if bookmark {
 			if err := s.sendBookmark(seen, nil); err != nil {

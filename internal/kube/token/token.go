@@ -140,7 +140,8 @@ func (i *Issuer) sign(c jwt.Claims) (string, error) {
 type Verified struct {
 	Binding
 	ID        string
-	Audiences []string // the requested audiences that the token is valid for
+	Issued    time.Time // zero if the token does not say
+	Audiences []string  // the requested audiences that the token is valid for
 }
 
 // Verify checks that a token is valid at the given time for at least one of the audiences. The
@@ -167,7 +168,11 @@ func (i *Issuer) Verify(raw string, now time.Time, audiences ...string) (Verifie
 		i.OnRetiredKey(holder)
 	}
 	foreign := func(a string) bool { return !slices.Contains(c.Audience, a) }
-	return Verified{Binding: c.Binding, ID: c.ID, Audiences: slices.DeleteFunc(slices.Clone(audiences), foreign)}, nil
+	v := Verified{Binding: c.Binding, ID: c.ID, Audiences: slices.DeleteFunc(slices.Clone(audiences), foreign)}
+	if c.IssuedAt != nil {
+		v.Issued = c.IssuedAt.Time
+	}
+	return v, nil
 }
 
 // Leeway is the tolerated clock skew between masters. The value matches Kubernetes.
