@@ -13,6 +13,7 @@ import (
 	authorizationv1 "k8s.io/api/authorization/v1"
 
 	"github.com/xebec-io/xebec/internal/kube/review"
+	"github.com/xebec-io/xebec/internal/wellknown/identity"
 )
 
 // The cache times match upstream's. Reviews share the kubelet's API client with status updates and
@@ -28,12 +29,18 @@ type guard struct {
 func newGuard(c Config) *guard { return &guard{c, review.New(c.Client, limits)} }
 
 func (g *guard) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if len(r.TLS.VerifiedChains) > 0 && g.Trusted(r.TLS.VerifiedChains[0][0]) {
-		g.Handler.ServeHTTP(w, r)
-		return
+	if len(r.TLS.VerifiedChains) > 0 {
+		if c := r.TLS.VerifiedChains[0][0]; c.Subject.CommonName != identity.Administrator && g.Trusted(c) {
+			g.Handler.ServeHTTP(w, r)
+			return
+		}
 	}
 	verb, subresources := attributes(r)
 	user, err := g.authenticate(r)
+	if user != nil && revocable(user) {
+		http.Error(w, "this credential is valid only at the API server: use /api/v1/nodes/"+g.NodeName+"/proxy there", http.StatusUnauthorized)
+		return
+	}
 	allowed := false
 	for _, subresource := range subresources {
 		if user != nil && err == nil && !allowed {
@@ -57,6 +64,12 @@ func (g *guard) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		r.Header.Del("Authorization") // Streams are proxied to the runtime, which must not see it.
 		g.Handler.ServeHTTP(w, r)
 	}
+}
+
+// revocable reports whether `xebec user revoke` applies to a user. A kubelet cannot follow that: it
+// knows no revoked certificates, caches its reviews, and does not review open streams again.
+func revocable(user *authenticationv1.UserInfo) bool {
+	return user.Username == identity.Administrator || strings.HasPrefix(user.Username, "system:serviceaccount:"+identity.UserNamespace+":")
 }
 
 // authenticate returns the user of a request, or nil if it has no valid credentials.

@@ -93,6 +93,8 @@ func TestAccess(t *testing.T) {
 		{"POST /images", "valid get-proxy", 403},
 		{"POST /exec/a/b/c", "cert system:node:n2 system:nodes", 403},
 		{"POST /exec/a/b/c", "cert apiserver system:masters", 200},
+		{"POST /exec/a/b/c", "cert kubernetes-admin system:masters", 401},
+		{"GET /pods", "valid system:serviceaccount:xebec-users:anna", 401},
 	} {
 		newFixture().expect(t, tc.request, tc.credentials, tc.want)
 	}
