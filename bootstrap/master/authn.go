@@ -26,7 +26,9 @@ func (m *master) authenticator(a *api, issuer *token.Issuer) (authn.Authenticato
 	chain := []authn.Authenticator{
 		authn.InProcess,
 		m.whileTrusted(enroll.Authenticator(secret)),
-		authn.ServiceAccount(issuer, func(ctx context.Context, b token.Binding) bool { return a.Alive(ctx, b) }),
+		authn.RevocableServiceAccount(issuer, func(ctx context.Context, t token.Verified) bool {
+			return a.Alive(ctx, t.Binding) && !enroll.TokenRevoked(ctx, secret, t)
+		}),
 		authn.ForAudience(c.Issuer, func(r *http.Request) (*authn.User, error) { return a.AuthenticateLegacyToken(r) }),
 	}
 	if c.TokenFile != "" {
@@ -40,6 +42,7 @@ func (m *master) authenticator(a *api, issuer *token.Issuer) (authn.Authenticato
 	if err != nil {
 		return nil, err
 	}
+	chain = append(chain, authn.ForAudience(c.Issuer, enroll.TokenAuthenticator(secret, c.CertDir)))
 	chain = append(chain, authn.ForAudience(c.Issuer, authn.Bootstrap(secret)), authn.ForAudience(c.Issuer, providers))
 	if c.Access.Users != nil {
 		chain = append(chain, authn.ForAudience(c.Issuer, c.Access.Users))

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
+	"github.com/xebec-io/xebec/bootstrap/internal/enroll"
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/pki"
 )
@@ -83,6 +84,22 @@ func (c Config) renewCertificates(context.Context) error {
 		failed = errors.Join(failed, certs.RenewKubeconfig(file, c.CertDir, c.CertificateLifetime, now))
 	}
 	return failed
+}
+
+// replaceRevokedAdmin keeps root on this host from being locked out by a revocation.
+func (m *master) replaceRevokedAdmin(ctx context.Context) error {
+	var handled time.Time
+	component.Loop{Name: "administrator's certificate", Logger: m.Logger, Resync: time.Second, Sync: func(ctx context.Context) error {
+		revoked, err := enroll.AdministratorRevoked(ctx, m.api.SystemSecret)
+		if err != nil || revoked.Equal(handled) {
+			return err
+		}
+		if err = certs.ReplaceAdmin(cmp.Or(m.AdminCertDir, m.CertDir), m.CertDir, m.AdminKubeconfigs, m.CertificateLifetime, revoked); err == nil {
+			handled = revoked
+		}
+		return err
+	}}.Run(ctx)
+	return nil
 }
 
 // namedByFlags returns the certificates in CertDir that a flag points to. They are the user's.

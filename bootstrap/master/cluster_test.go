@@ -22,8 +22,10 @@ import (
 	"github.com/xebec-io/xebec/apiserver/storage"
 	"github.com/xebec-io/xebec/bootstrap/internal/announce"
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
+	"github.com/xebec-io/xebec/bootstrap/internal/enroll"
 	"github.com/xebec-io/xebec/bootstrap/internal/recovery"
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/format"
+	"github.com/xebec-io/xebec/internal/apis/access"
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/release"
 	"github.com/xebec-io/xebec/internal/testing/calltest"
@@ -66,6 +68,7 @@ func newCluster(t *testing.T) *cluster {
 
 func (c *cluster) start(config Config, cas string) *testMaster {
 	config.Bind, config.CertDir, config.DataDir = config.Address, c.TempDir(), filepath.Join(c.TempDir(), "server")
+	config.AdminKubeconfigs = []string{access.AdminConfig(config.CertDir)}
 	m := &testMaster{master: &master{Config: config, metrics: prometheus.NewRegistry()}}
 	m.set, m.announcer = component.NewSet(m.Logger, m.metrics), announce.New(announce.Config{Logger: m.Logger})
 	c.must(certs.CopyCAs(cas, m.CertDir), m.certificateSpec().Ensure(m.CertDir, time.Now()), m.openCertificates(c.Context()))
@@ -92,7 +95,10 @@ func (c *cluster) start(config Config, cas string) *testMaster {
 	ended := make(chan error)
 	go m.api.serve(server)
 	go func() {
-		ended <- m.set.Run(ctx, append(m.store.Components(), component.Component{Name: "apiserver", Critical: true, Run: m.api.Server.Run}))
+		ended <- m.set.Run(ctx, append(m.store.Components(),
+			component.Component{Name: "apiserver", Critical: true, Run: m.api.Server.Run},
+			component.Component{Name: enroll.AdminComponent, Advisory: true, Run: m.replaceRevokedAdmin},
+		))
 	}()
 	m.stop = sync.OnceFunc(func() {
 		cancel()

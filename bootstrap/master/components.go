@@ -14,6 +14,7 @@ import (
 	"k8s.io/client-go/metadata"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/addon"
+	"github.com/xebec-io/xebec/bootstrap/internal/enroll"
 	"github.com/xebec-io/xebec/controllers"
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/pki"
@@ -39,6 +40,7 @@ func (m *master) components() []component.Component {
 		component.Component{Name: "format", Critical: true, Run: m.format.Run},
 		component.Component{Name: "apiserver", Critical: true, Run: m.api.run},
 		component.Component{Name: "certificates", Advisory: true, Run: m.keeper.Run},
+		component.Component{Name: enroll.AdminComponent, Advisory: true, Run: m.replaceRevokedAdmin},
 		component.Component{Name: "recovery-kit", Advisory: true, Run: m.keepRecoveryKit},
 		component.Component{Name: "memory", Advisory: true, Run: m.api.limitMemory},
 	)

@@ -180,8 +180,9 @@ func (m *master) callPeer(ctx context.Context, peer clusterapi.Master, method st
 
 // serveCertificate gives the client no identity and no time that it does not have already.
 func (m *master) serveCertificate(r *http.Request) (any, error) {
-	if r.TLS == nil || len(r.TLS.VerifiedChains) == 0 {
-		return nil, errors.New("the request has no client certificate")
+	// A request with a revoked certificate gets here if it also has a valid token.
+	if user, err := m.whileTrusted(enroll.Authenticator(m.api.SystemSecret))(r); user == nil {
+		return nil, cmp.Or(err, errors.New("the request has no client certificate"))
 	}
 	der, err := io.ReadAll(r.Body)
 	if err != nil {

@@ -17,10 +17,10 @@ func (m *master) routes() map[string]http.Handler {
 	routes := m.enrollment().Routes()
 	routes["GET "+clusterapi.SelfPath] = http.HandlerFunc(m.serveSelf)
 	routes["GET "+clusterapi.MastersPath] = http.HandlerFunc(m.serveMasters)
-	routes["POST "+clusterapi.MastersPath] = http.HandlerFunc(m.serveChange)
+	routes["POST "+clusterapi.MastersPath] = agent.OnlyAdministrators(http.HandlerFunc(m.serveChange))
 	m.addUpgradeRoutes(routes)
-	routes["POST "+rotation.Path] = serveJSON(m.serveRotation)
-	routes["POST "+rotation.CertificatePath] = serveJSON(m.serveCertificate)
+	routes["POST "+rotation.Path] = agent.OnlyAdministrators(serveJSON(m.serveRotation))
+	routes["POST "+rotation.CertificatePath] = agent.OnlyAdministrators(serveJSON(m.serveCertificate))
 	routes["GET "+keysPath] = agent.OnlyMasters(serveJSON(m.reportKeys))
 	routes["PUT "+keysPath] = agent.OnlyMasters(serveJSON(m.receiveKeys))
 	return routes

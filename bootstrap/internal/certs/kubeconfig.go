@@ -15,6 +15,7 @@ import (
 
 	"github.com/xebec-io/xebec/internal/disk"
 	"github.com/xebec-io/xebec/internal/pki"
+	"github.com/xebec-io/xebec/internal/wellknown/identity"
 )
 
 // RenewKubeconfig renews the certificates of this cluster's administrator that are embedded in a
@@ -22,16 +23,20 @@ import (
 // everything else in the file stays byte for byte. A file that does not exist, or has no such
 // certificate, is left alone.
 func RenewKubeconfig(file, caDir string, lifetime time.Duration, now time.Time) error {
+	return renewal{caDir: caDir, lifetime: lifetime, now: now}.kubeconfig(file)
+}
+
+func (r renewal) kubeconfig(file string) error {
 	if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	if err := renewKubeconfig(file, caDir, lifetime, now); err != nil {
+	if err := r.editKubeconfig(file); err != nil {
 		return fmt.Errorf("renew the certificate in %s: %w", file, err)
 	}
 	return nil
 }
 
-func renewKubeconfig(file, caDir string, lifetime time.Duration, now time.Time) error {
+func (r renewal) editKubeconfig(file string) error {
 	file, unlock, err := disk.LockFile(file)
 	if err != nil {
 		return err
@@ -45,7 +50,7 @@ func renewKubeconfig(file, caDir string, lifetime time.Duration, now time.Time) 
 	if err != nil {
 		return err
 	}
-	bundle, err := pki.OpenBundle(filepath.Join(caDir, ClusterCA+".crt"))
+	bundle, err := pki.OpenBundle(filepath.Join(r.caDir, ClusterCA+".crt"))
 	if err != nil {
 		return err
 	}
@@ -54,14 +59,14 @@ func renewKubeconfig(file, caDir string, lifetime time.Duration, now time.Time) 
 	replace := func(old, new []byte) { next = replaceValue(next, encode(old), encode(new)) }
 	for _, user := range config.AuthInfos {
 		old := pki.Pair{Cert: user.ClientCertificateData, Key: user.ClientKeyData}
-		if c, err := pki.ParseCertificate(old.Cert); err != nil || c.Subject.CommonName != adminUser || !trust.Signed(c) {
+		if c, err := pki.ParseCertificate(old.Cert); err != nil || c.Subject.CommonName != identity.Administrator || !trust.Signed(c) {
 			continue
 		}
 		if !bytes.Contains(text, encode(old.Cert)) {
 			return errors.New("client-certificate-data is not on one line: write the file again with `xebec kubeconfig`")
 		}
 		keyIsHere := len(old.Key) > 0 && bytes.Contains(text, encode(old.Key))
-		renewed, err := leaf{ca: ClusterCA}.renewed(old.Cert, keyIsHere, caDir, lifetime, now)
+		renewed, err := r.renewed(leaf{ca: ClusterCA}, old.Cert, keyIsHere)
 		if err != nil {
 			return err
 		}
@@ -70,7 +75,7 @@ func renewKubeconfig(file, caDir string, lifetime time.Duration, now time.Time) 
 			replace(old.Key, renewed.Key)
 		}
 	}
-	chain, _ := os.ReadFile(filepath.Join(caDir, pki.ChainFile(ClusterCA))) // It exists after a rotation.
+	chain, _ := os.ReadFile(filepath.Join(r.caDir, pki.ChainFile(ClusterCA))) // It exists after a rotation.
 	for _, cluster := range config.Clusters {
 		if old := cluster.CertificateAuthorityData; len(old) > 0 {
 			replace(old, trust.Succeed(old, chain))

@@ -21,15 +21,39 @@ import (
 // adds names but removes none. One failure does not stop the others.
 func (m Master) Renew(dir string, skip []string, now time.Time) error {
 	leaves := slices.DeleteFunc(m.leaves(), func(l leaf) bool { return slices.Contains(skip, l.name) })
-	return renew(leaves, dir, dir, m.Lifetime, now)
+	return renewal{caDir: dir, lifetime: m.Lifetime, now: now}.files(leaves, dir)
 }
 
 // RenewAdmin is [Master.Renew] for the administrator's certificates in dir, with the CAs in caDir.
 func RenewAdmin(dir, caDir string, lifetime time.Duration, now time.Time) error {
-	return renew(adminLeaves(), dir, caDir, lifetime, now)
+	return renewal{caDir: caDir, lifetime: lifetime, now: now}.files(adminLeaves(), dir)
 }
 
-func renew(leaves []leaf, dir, caDir string, lifetime time.Duration, now time.Time) error {
+// ReplaceAdmin gives the administrator a new key and certificate, in dir and in the kubeconfigs,
+// where the present one was issued at or before the time of a revocation.
+func ReplaceAdmin(dir, caDir string, kubeconfigs []string, lifetime time.Duration, revoked time.Time) error {
+	r := renewal{caDir: caDir, lifetime: lifetime, now: time.Now(), revoked: revoked}
+	if next := revoked.Add(time.Second); next.Sub(r.now) > time.Minute {
+		return fmt.Errorf("the administrator's certificate was revoked at %s, which is in the future: check the masters' clocks", revoked)
+	} else if next.After(r.now) {
+		r.now = next // Certificates are backdated, so this one is valid at once.
+	}
+	failed := r.files([]leaf{{name: Admin, ca: ClusterCA}}, dir)
+	for _, file := range kubeconfigs {
+		failed = errors.Join(failed, r.kubeconfig(file))
+	}
+	return failed
+}
+
+// renewal is one pass over certificates.
+type renewal struct {
+	caDir    string
+	lifetime time.Duration
+	now      time.Time
+	revoked  time.Time // certificates that were issued until then need a new key
+}
+
+func (r renewal) files(leaves []leaf, dir string) error {
 	unlock, err := disk.LockDir(dir)
 	if err != nil {
 		return err
@@ -37,21 +61,21 @@ func renew(leaves []leaf, dir, caDir string, lifetime time.Duration, now time.Ti
 	defer unlock()
 	var failed error
 	for _, l := range leaves {
-		if err := l.renewFile(filepath.Join(dir, l.name+".crt"), caDir, lifetime, now); err != nil {
+		if err := r.file(l, filepath.Join(dir, l.name+".crt")); err != nil {
 			failed = errors.Join(failed, err)
 		}
 	}
 	return failed
 }
 
-func (l leaf) renewFile(file, caDir string, lifetime time.Duration, now time.Time) error {
+func (r renewal) file(l leaf, file string) error {
 	text, err := os.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	var next pki.Pair
 	if err == nil {
-		next, err = l.renewed(text, true, caDir, lifetime, now)
+		next, err = r.renewed(l, text, true)
 	}
 	// After a crash between the two, the certificate is still the old CA's and is replaced again.
 	if err == nil && next.Key != nil {
@@ -69,7 +93,7 @@ func (l leaf) renewFile(file, caDir string, lifetime time.Duration, now time.Tim
 // renewed returns the successor of a certificate in PEM, or the same text if it needs none. With
 // mayRekey, the first certificate of a new CA comes with a new key, since the old key may be as
 // compromised as the old CA.
-func (l leaf) renewed(text []byte, mayRekey bool, caDir string, lifetime time.Duration, now time.Time) (pki.Pair, error) {
+func (r renewal) renewed(l leaf, text []byte, mayRekey bool) (pki.Pair, error) {
 	unchanged := pki.Pair{Cert: text}
 	c, err := pki.ParseCertificate(text)
 	if err != nil {
@@ -77,27 +101,28 @@ func (l leaf) renewed(text []byte, mayRekey bool, caDir string, lifetime time.Du
 	}
 	old := withNames(pki.SubjectOf(c))
 	subject := withNames(old, namesOf(l.subject))
-	subject.Lifetime = lifetime
-	isDue := due(c, lifetime, now)
+	subject.Lifetime = r.lifetime
+	isDue := due(c, r.lifetime, r.now)
 	current := !isDue && sameSubject(old, subject)
-	rotating := ReadRotation(caDir).Is(rotation.CAs, rotation.Issuing)
-	if current && !rotating {
+	rotating := ReadRotation(r.caDir).Is(rotation.CAs, rotation.Issuing)
+	revoked := !pki.IssuedAt(c).After(r.revoked)
+	if current && !rotating && !revoked {
 		return unchanged, nil
 	}
-	ca, err := issuerOf(c, caDir, l.ca)
+	ca, err := issuerOf(c, r.caDir, l.ca)
 	retired := err == nil && rotating && c.CheckSignatureFrom(ca.Certificate()) != nil
 	switch {
-	case retired && mayRekey:
-		return ca.Issue(subject, now)
+	case (retired || revoked && err == nil) && mayRekey:
+		return ca.Issue(subject, r.now)
 	case retired:
 	case current, err != nil && !isDue: // The second is managed by the user, and still good.
 		return unchanged, nil
 	case err != nil:
 		return unchanged, fmt.Errorf("it expires at %s: %w", c.NotAfter.UTC().Format(time.RFC3339), err)
-	case !now.Before(pki.RenewAt(c)) && !c.NotAfter.Before(ca.Certificate().NotAfter):
+	case !r.now.Before(pki.RenewAt(c)) && !c.NotAfter.Before(ca.Certificate().NotAfter):
 		return unchanged, fmt.Errorf("its CA expires at %s: run `xebec rotate ca`", c.NotAfter.UTC().Format(time.RFC3339))
 	}
-	text, err = ca.Certify(c.PublicKey, subject, now)
+	text, err = ca.Certify(c.PublicKey, subject, r.now)
 	return pki.Pair{Cert: text}, err
 }
 

@@ -3,7 +3,9 @@ package certs
 import (
 	"crypto"
 	"crypto/rand"
+	"crypto/sha256"
 	"crypto/x509"
+	"crypto/x509/pkix"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -18,16 +20,21 @@ import (
 // node, Sign on a master, and Install on the node. The maps are by certificate name.
 
 // Requests returns a signing request, in DER, for each of the node's keys, and creates those that
-// are missing. A request only proves possession of the key: Sign takes the subject from the table.
-func (n Node) Requests(dir string) (map[string][]byte, error) {
+// are missing. Its subject holds the time and the node's digest, so that its signature is of no use
+// for another name, address or key. Sign takes the certificate's subject from the table.
+func (n Node) Requests(dir string, now time.Time) (map[string][]byte, error) {
 	requests := map[string][]byte{}
-	return requests, locked(dir, func() error {
+	return requests, locked(dir, func() (err error) {
+		private, public := map[string]crypto.Signer{}, map[string]crypto.PublicKey{}
 		for _, l := range n.leaves() {
-			key, err := pki.OpenKey(dir, l.name)
-			if err != nil {
+			if private[l.name], err = pki.OpenKey(dir, l.name); err != nil {
 				return err
 			}
-			if requests[l.name], err = x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, key); err != nil {
+			public[l.name] = private[l.name].Public()
+		}
+		template := &x509.CertificateRequest{Subject: pkix.Name{CommonName: n.digest(public), SerialNumber: now.UTC().Format(time.RFC3339)}}
+		for name, key := range private {
+			if requests[name], err = x509.CreateCertificateRequest(rand.Reader, template, key); err != nil {
 				return err
 			}
 		}
@@ -35,20 +42,39 @@ func (n Node) Requests(dir string) (map[string][]byte, error) {
 	})
 }
 
-// ParseRequests verifies the result of Requests and returns the public keys.
-func (n Node) ParseRequests(requests map[string][]byte) (map[string]crypto.PublicKey, error) {
-	keys := map[string]crypto.PublicKey{}
+// ParseRequests verifies the result of Requests. It returns the public keys and when the kubelet's
+// request was signed. That is zero for a node of an older release, whose subjects are empty.
+func (n Node) ParseRequests(requests map[string][]byte) (keys map[string]crypto.PublicKey, signed time.Time, err error) {
+	keys, subjects := map[string]crypto.PublicKey{}, map[string]pkix.Name{}
 	for _, l := range n.leaves() {
 		request, err := x509.ParseCertificateRequest(requests[l.name])
 		if err == nil {
 			err = request.CheckSignature()
 		}
 		if err != nil {
-			return nil, fmt.Errorf("signing request for %s: %w", l.name, err)
+			return nil, signed, fmt.Errorf("signing request for %s: %w", l.name, err)
 		}
-		keys[l.name] = request.PublicKey
+		keys[l.name], subjects[l.name] = request.PublicKey, request.Subject
 	}
-	return keys, nil
+	for name, subject := range subjects {
+		if len(subject.Names) > 0 && subject.CommonName != n.digest(keys) {
+			return nil, signed, fmt.Errorf("the signing request for %s was made for another name, address or key", name)
+		}
+	}
+	if subject := subjects[Kubelet]; len(subject.Names) > 0 {
+		signed, err = time.Parse(time.RFC3339, subject.SerialNumber)
+	}
+	return keys, signed, err
+}
+
+// digest is the SHA-256 of the node's name, address and keys.
+func (n Node) digest(keys map[string]crypto.PublicKey) string {
+	text := fmt.Appendf(nil, "%s\n%s\n", n.Name, n.Address)
+	for _, l := range n.leaves() {
+		der, _ := x509.MarshalPKIXPublicKey(keys[l.name]) // fails only for key types that cannot sign
+		text = append(text, der...)
+	}
+	return fmt.Sprintf("%x", sha256.Sum256(text))
 }
 
 // Sign returns the node's certificates, in PEM, for the given keys.

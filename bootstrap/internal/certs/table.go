@@ -50,8 +50,6 @@ const (
 // MinLifetime is the shortest lifetime that leaves time for a renewal and its retries.
 const MinLifetime = 10 * time.Second
 
-const adminUser = "kubernetes-admin"
-
 // leaf is one row of the table.
 type leaf struct {
 	name    string
@@ -116,7 +114,7 @@ func (n Node) leaves() []leaf {
 
 func adminLeaves() []leaf {
 	return []leaf{
-		{Admin, ClusterCA, pki.Subject{User: adminUser, Groups: []string{authn.Masters}}},
+		{Admin, ClusterCA, pki.Subject{User: identity.Administrator, Groups: []string{authn.Masters}}},
 		{StoreClient, StoreCA, pki.Subject{User: "root"}},
 	}
 }

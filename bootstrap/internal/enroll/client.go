@@ -126,7 +126,7 @@ func Renew(ctx context.Context, masters []string, n certs.Node, dir string) erro
 }
 
 func (c *Client) certify(ctx context.Context, path string, n certs.Node, dir string, current []byte) error {
-	requests, err := n.Requests(dir)
+	requests, err := n.Requests(dir, time.Now())
 	if err != nil {
 		return err
 	}

@@ -60,7 +60,7 @@ func newCluster(t *testing.T) *cluster {
 			if authn.Bearer(r) != "" {
 				c.tokens.Add(1)
 			}
-			return authn.Union(Authenticator(c.SystemSecret), authn.Bootstrap(c.SystemSecret))(r)
+			return authn.Union(Authenticator(c.SystemSecret), TokenAuthenticator(c.SystemSecret, c.dir), authn.Bootstrap(c.SystemSecret))(r)
 		})
 	})
 	c.must(wait.Until(t.Context(), 2*time.Minute, func(ctx context.Context) error { // The server registers itself after its start.

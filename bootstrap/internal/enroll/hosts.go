@@ -155,10 +155,15 @@ func (s *Server) checkFree(ctx context.Context, k kubernetes.Interface, r hostRe
 	if known || len(r.Requests) == 0 {
 		return nil // a master may have the API server's names
 	}
+	return s.checkReserved(r.Address)
+}
+
+// checkReserved rejects an address by which clients verify the API server.
+func (s *Server) checkReserved(address netip.Addr) error {
 	// The certificate may have more addresses than the flags, such as that of a load balancer.
 	api, err := pki.ReadCertificate(s.CertDir, certs.APIServer)
-	if slices.Contains(info.SANs, r.Address.String()) || err == nil && api.VerifyHostname(r.Address.String()) == nil {
-		return rejectf(http.StatusConflict, "the address %s belongs to the API server's certificate: choose another with --address", r.Address)
+	if slices.Contains(s.Master.SANs, address.String()) || err == nil && api.VerifyHostname(address.String()) == nil {
+		return rejectf(http.StatusConflict, "the address %s belongs to the API server's certificate: choose another with --address", address)
 	}
 	return nil
 }

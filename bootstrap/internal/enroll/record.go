@@ -1,6 +1,7 @@
 package enroll
 
 import (
+	"bytes"
 	"context"
 	"crypto"
 	"crypto/x509"
@@ -29,7 +30,7 @@ const (
 	recordType       corev1.SecretType = "xebec.io/host"
 	recordField                        = "host"
 	revokedKeyType   corev1.SecretType = "xebec.io/revoked-key"
-	revokedKeyPrefix                   = "xebec-revoked-key-"
+	revokedKeyPrefix                   = identity.RevocationPrefix + "key-"
 )
 
 var errRevoked = errors.New("the host was removed from the cluster or has a new key: join it again with `xebec join`")
@@ -40,14 +41,14 @@ type record struct {
 	Master  bool       `json:"master,omitempty"`
 	// Keys pins the node's keys: their hashes, by certificate name.
 	Keys map[string]string `json:"keys,omitempty"`
-	// Removed is when a host of this name was last removed. Certificates that were issued until
-	// then are rejected, which also covers keys that were never pinned.
+	// Removed is when a host of this name was last removed. Certificates and pods' tokens that were
+	// issued until then are rejected, which also covers keys that were never pinned.
 	Removed time.Time `json:"removed,omitzero"`
 }
 
-// decodeRecord returns the zero record for a nil Secret.
+// decodeRecord returns the zero record for a nil Secret, and for one of another type.
 func decodeRecord(s *corev1.Secret) (r record, err error) {
-	if s != nil {
+	if s != nil && s.Type == recordType {
 		if err = json.Unmarshal(s.Data[recordField], &r); err != nil {
 			err = fmt.Errorf("read host record kube-system/%s: %w", s.Name, err)
 		}
@@ -89,23 +90,37 @@ func updateRecord(ctx context.Context, k kubernetes.Interface, name string, chan
 		if err != nil {
 			return err
 		}
-		data := map[string][]byte{recordField: text}
-		if secret == nil {
-			secret = &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: identity.HostRecordPrefix + name}, Type: recordType, Data: data}
-			_, err = secrets(k).Create(ctx, secret, metav1.CreateOptions{})
-		} else if string(secret.Data[recordField]) != string(text) {
-			secret.Data = data
-			_, err = secrets(k).Update(ctx, secret, metav1.UpdateOptions{})
-		}
-		return err
+		return replaceSecret(ctx, k, secret, &corev1.Secret{
+			ObjectMeta: metav1.ObjectMeta{Name: identity.HostRecordPrefix + name}, Type: recordType, Data: map[string][]byte{recordField: text},
+		})
 	})
 }
 
-// RemoveHost revokes the kubelet and proxy certificates of a host and releases its record. Call it
+// replaceSecret stores the type and the data of next. old is the live Secret of that name, or nil.
+func replaceSecret(ctx context.Context, k kubernetes.Interface, old, next *corev1.Secret) (err error) {
+	if old != nil && old.Type != next.Type { // A type cannot be updated.
+		if err := secrets(k).Delete(ctx, old.Name, *metav1.NewPreconditionDeleteOptions(string(old.UID))); err != nil {
+			return err
+		}
+		old = nil
+	}
+	if old == nil {
+		_, err = secrets(k).Create(ctx, next, metav1.CreateOptions{})
+	} else if !maps.EqualFunc(old.Data, next.Data, bytes.Equal) {
+		old.Data = next.Data
+		_, err = secrets(k).Update(ctx, old, metav1.UpdateOptions{})
+	}
+	return err
+}
+
+// RemoveHost revokes a host's certificates and its pods' tokens, and releases its record. Call it
 // before deleting the Node object, or the kubelet registers again. The name is free for a new join
 // once the Node object and the store member are gone too.
 func RemoveHost(ctx context.Context, k kubernetes.Interface, name string) error {
-	err := updateRecord(ctx, k, name, func(record) (record, error) { return record{Removed: time.Now().UTC()}, nil })
+	err := updateRecord(ctx, k, name, func(record) (record, error) {
+		now, err := revocationTime(ctx, k)
+		return record{Removed: now}, err
+	})
 	if err != nil {
 		return fmt.Errorf("revoke the certificates of %s: %w", name, err)
 	}
@@ -115,7 +130,7 @@ func RemoveHost(ctx context.Context, k kubernetes.Interface, name string) error 
 // HasRecord reports whether a host has begun to join under the name, and has not been removed.
 func HasRecord(ctx context.Context, k kubernetes.Interface, name string) (bool, error) {
 	secret, err := liveSecrets(k)(ctx, identity.HostRecordPrefix+name)
-	if err != nil || secret == nil {
+	if err != nil || secret == nil || secret.Type != recordType {
 		return false, err
 	}
 	r, err := decodeRecord(secret)
@@ -135,7 +150,7 @@ func liveSecrets(k kubernetes.Interface) SecretGetter {
 	}
 }
 
-// Authenticator is [authn.Certificate], except that it rejects the certificates of removed hosts.
+// Authenticator is [authn.Certificate], except that it rejects revoked certificates.
 // It calls get for every request of a node, so get should read from a cache.
 func Authenticator(get SecretGetter) authn.Authenticator {
 	return func(r *http.Request) (*authn.User, error) {
@@ -143,16 +158,21 @@ func Authenticator(get SecretGetter) authn.Authenticator {
 		if user == nil {
 			return nil, err
 		}
-		if err := checkCertificate(r.Context(), get, r.TLS.VerifiedChains[0][0]); err != nil {
+		c := r.TLS.VerifiedChains[0][0]
+		if err := checkCertificate(r.Context(), get, c); err != nil {
 			return nil, errors.Join(authn.ErrInvalid, fmt.Errorf("%s: %w", user.Name, err))
 		}
+		user.Revoked = func(ctx context.Context) bool { return checkCertificate(ctx, get, c) != nil }
 		return user, nil
 	}
 }
 
-// checkCertificate returns errRevoked for a revoked certificate of a kubelet or a proxy.
+// checkCertificate rejects a revoked certificate of a kubelet, a proxy or the administrator.
 func checkCertificate(ctx context.Context, get SecretGetter, c *x509.Certificate) error {
 	user := c.Subject.CommonName
+	if user == identity.Administrator {
+		return checkAdministrator(ctx, get, c)
+	}
 	name, named := strings.CutPrefix(user, identity.KubeletPrefix)
 	if !named {
 		name, named = strings.CutPrefix(user, identity.ProxyPrefix)
@@ -177,6 +197,7 @@ func checkCertificate(ctx context.Context, get SecretGetter, c *x509.Certificate
 	return checkKey(ctx, get, key)
 }
 
+// checkKey ignores the type of the Secret, or one of another type would prevent the revocation.
 func checkKey(ctx context.Context, get SecretGetter, key string) error {
 	revoked, err := get(ctx, revokedKeyPrefix+key)
 	if err == nil && revoked != nil {

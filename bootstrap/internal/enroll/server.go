@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -28,6 +29,8 @@ import (
 const (
 	maxRequestBytes = 16 << 10
 	requestTimeout  = 20 * time.Second
+	// maxRequestAge is how far from this master's clock a request that changes a record may be signed.
+	maxRequestAge = 10 * time.Minute
 )
 
 // Server is a master's side of the protocol. It keeps no state of its own.
@@ -54,6 +57,7 @@ func (s *Server) Routes() map[string]http.Handler {
 	return map[string]http.Handler{
 		"GET " + identity.CAPath:          anonymous.wrap(http.HandlerFunc(s.serveCA)),
 		"POST " + identity.RenewPath:      anonymous.wrap(s.handle(s.renew)),
+		"POST " + identity.VerifierPath:   http.HandlerFunc(s.serveVerifier),
 		"GET " + identity.InfoPath:        s.handle(s.info, NodeRole, MasterRole),
 		"POST " + identity.JoinNodePath:   s.handle(s.joinNode, NodeRole, MasterRole),
 		"POST " + identity.JoinMasterPath: s.handle(s.joinMaster, MasterRole),
@@ -103,6 +107,11 @@ func (s *Server) handle(operation func(context.Context, call) (any, error), role
 		}
 		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 		defer cancel()
+		if c.role == MasterRole {
+			if err := s.checkMasterToken(r.WithContext(ctx), liveSecrets(c.api)); err != nil {
+				return nil, err
+			}
+		}
 		return operation(ctx, c)
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -194,7 +203,8 @@ func (s *Server) renew(ctx context.Context, c call) (any, error) {
 		if err := checkCertificate(ctx, liveSecrets(c.api), cert); err != nil || cert.VerifyHostname(c.Address.String()) == nil {
 			return err
 		}
-		return s.checkFree(ctx, c.api, c.hostRequest, c.sameName)
+		// A client certificate from a CertificateSigningRequest must not yield a master's address.
+		return s.checkFree(ctx, c.api, c.hostRequest, func(h Host) bool { return c.sameName(h) && !h.Master })
 	})
 }
 
@@ -204,7 +214,7 @@ func (c call) sameName(h Host) bool { return h.Name == c.Name }
 // whose kubelet key, given by its hash, is not the pinned one.
 func (s *Server) issue(ctx context.Context, c call, admit func(key string, ca *pki.Authority) error) (any, error) {
 	node := certs.Node{Name: c.Name, Address: c.Address, Lifetime: s.Master.Lifetime}
-	keys, err := node.ParseRequests(c.Requests)
+	keys, signed, err := node.ParseRequests(c.Requests)
 	if err != nil {
 		return nil, rejectf(http.StatusBadRequest, "%v", err)
 	}
@@ -224,8 +234,17 @@ func (s *Server) issue(ctx context.Context, c call, admit func(key string, ca *p
 		}
 		if r.Keys[certs.Kubelet] != pins[certs.Kubelet] {
 			err = admit(pins[certs.Kubelet], ca)
+		} else if signed.IsZero() && r.Keys[certs.Proxy] != pins[certs.Proxy] {
+			err = rejectf(http.StatusForbidden, "a node of an older release cannot replace its proxy's key: upgrade it, or remove it and join it again")
 		} else if r.Address != c.Address {
 			err = s.checkFree(ctx, c.api, c.hostRequest, c.sameName)
+		}
+		if err == nil && s.checkReserved(c.Address) != nil { // Only a master's host may have it.
+			err = s.checkFree(ctx, c.api, c.hostRequest, func(h Host) bool { return c.sameName(h) || h.Address == c.Address })
+		}
+		// A replay that changes nothing is harmless, so a node with a wrong clock still renews.
+		if err == nil && !signed.IsZero() && time.Since(signed).Abs() > maxRequestAge && (r.Address != c.Address || !maps.Equal(r.Keys, pins)) {
+			err = rejectf(http.StatusForbidden, "the request was signed at %s: check this host's clock against the master's", signed.Format(time.RFC3339))
 		}
 		r.Address, r.Keys = c.Address, pins
 		return r, err

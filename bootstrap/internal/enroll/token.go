@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
@@ -37,6 +38,8 @@ type Token struct {
 	Expires time.Time // zero: never, which only a Secret made by hand can say
 	// Text is the form for `xebec join`: ID.SECRET.CAHASH. Only CreateToken sets it.
 	Text string
+
+	plain bool // its Secret holds the token itself
 }
 
 // DefaultTTL returns how long a token is valid unless the user chooses. A master token yields the
@@ -78,12 +81,20 @@ func CreateToken(ctx context.Context, k kubernetes.Interface, role Role, ttl tim
 	random := strings.ToLower(rand.Text())
 	id, secret := random[:6], random[6:22]
 	t := Token{ID: id, Role: role, Expires: time.Now().Add(ttl).Truncate(time.Second), Text: id + "." + secret + "." + hash(ca)}
+	claims := tokenClaims{Token: id + "." + secret, Groups: role.group(), Expiration: t.Expires.UTC().Format(time.RFC3339)}
+	body, _ := json.Marshal(claims) // Its types cannot fail.
+	verifier, err := k.Discovery().RESTClient().Post().AbsPath(identity.VerifierPath).Body(body).DoRaw(ctx)
+	if apierrors.IsNotFound(err) {
+		return Token{}, errors.New("the master runs an older release: finish `xebec upgrade`, or run `xebec token create` on that master")
+	} else if err != nil {
+		return Token{}, fmt.Errorf("get the token's verifier: %w", err)
+	}
 	_, err = secrets(k).Create(ctx, &corev1.Secret{
 		ObjectMeta: metav1.ObjectMeta{Name: tokenSecretPrefix + id},
 		Type:       corev1.SecretTypeBootstrapToken,
 		StringData: map[string]string{
-			"token-id": id, "token-secret": secret, "expiration": t.Expires.UTC().Format(time.RFC3339),
-			"usage-bootstrap-authentication": "true", "auth-extra-groups": role.group(),
+			"token-id": id, verifierField: string(verifier), "expiration": claims.Expiration,
+			"usage-bootstrap-authentication": "true", "auth-extra-groups": claims.Groups,
 		},
 	}, metav1.CreateOptions{})
 	if err != nil {
@@ -103,7 +114,7 @@ func ListTokens(ctx context.Context, k kubernetes.Interface) ([]Token, error) {
 		groups := strings.Fields(strings.ReplaceAll(string(s.Data["auth-extra-groups"]), ",", " "))
 		if role := roleOf(groups); role != "" {
 			expires, _ := time.Parse(time.RFC3339, string(s.Data["expiration"])) // the field is optional
-			tokens = append(tokens, Token{ID: strings.TrimPrefix(s.Name, tokenSecretPrefix), Role: role, Expires: expires})
+			tokens = append(tokens, Token{ID: strings.TrimPrefix(s.Name, tokenSecretPrefix), Role: role, Expires: expires, plain: len(s.Data[plainField]) > 0})
 		}
 	}
 	return tokens, nil
@@ -127,8 +138,17 @@ func RevokeToken(ctx context.Context, k kubernetes.Interface, token string) erro
 
 // RevokeAllTokens deletes the tokens that ListTokens returns.
 func RevokeAllTokens(ctx context.Context, k kubernetes.Interface) error {
+	return revokeTokensExcept(ctx, k, func(Token) bool { return false })
+}
+
+// RevokePlainTokens deletes the join tokens that older releases stored without a verifier.
+func RevokePlainTokens(ctx context.Context, k kubernetes.Interface) error {
+	return revokeTokensExcept(ctx, k, func(t Token) bool { return !t.plain })
+}
+
+func revokeTokensExcept(ctx context.Context, k kubernetes.Interface, keep func(Token) bool) error {
 	tokens, err := ListTokens(ctx, k)
-	for _, t := range tokens {
+	for _, t := range slices.DeleteFunc(tokens, keep) {
 		if err := secrets(k).Delete(ctx, tokenSecretPrefix+t.ID, metav1.DeleteOptions{}); err != nil && !apierrors.IsNotFound(err) {
 			return fmt.Errorf("revoke token %s: %w", t.ID, err)
 		}

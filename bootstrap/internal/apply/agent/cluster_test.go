@@ -31,6 +31,7 @@ func (r *rig) becomeMaster(masters ...clusterapi.Master) *apitest.Server {
 	k, mux := apitest.Start(r), http.NewServeMux()
 	mux.Handle("/", k.Handler())
 	mux.HandleFunc(identity.CAPath, func(http.ResponseWriter, *http.Request) {})
+	mux.HandleFunc(identity.VerifierPath, func(http.ResponseWriter, *http.Request) {})
 	mux.HandleFunc(clusterapi.MastersPath, func(w http.ResponseWriter, _ *http.Request) { r.must(json.NewEncoder(w).Encode(masters)) })
 	record := host.Record{ServiceRanges: dualstack.Ranges{netip.MustParsePrefix("10.96.0.0/16")}, ClusterDomain: "cluster.local"}
 	r.must(clientcmd.WriteToFile(*calltest.Kubeconfig(r, r.faults.Handler(mux)), access.AdminConfig(dir)), record.Write(dir))

@@ -49,12 +49,12 @@ func Handler(name, dataDir string) http.Handler {
 	})
 }
 
-// OnlyAdministrators guards the route on the API port. No role can grant it, because a wildcard for
+// OnlyAdministrators guards a route on the API port. No role can grant it, because a wildcard for
 // non-resource URLs is not meant to give root on every host.
 func OnlyAdministrators(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if user := authn.UserFrom(r.Context()); user == nil || !user.In(authn.Masters) {
-			http.Error(w, "only members of "+authn.Masters+" may upgrade hosts", http.StatusForbidden)
+		if user := authn.UserFrom(r.Context()); user == nil || !user.Administrator() {
+			http.Error(w, "only members of "+authn.Masters+" may do this, and not by impersonation: use the kubeconfig that `xebec kubeconfig` prints", http.StatusForbidden)
 			return
 		}
 		next.ServeHTTP(w, r)
