@@ -42,6 +42,25 @@ func RevokeToken(ctx context.Context, target access.Target, token string) error 
 	return admin.RevokeToken(ctx, target, token)
 }
 
+// User describes a person's access to the cluster.
+type User = admin.User
+
+// AddUser creates a user, and returns a kubeconfig with the servers of the given one. That must
+// describe only one cluster, as the result of WorkstationKubeconfig does.
+func AddUser(ctx context.Context, target access.Target, servers *api.Config, u User) (*api.Config, error) {
+	return admin.AddUser(ctx, target, servers, u)
+}
+
+// ListUsers writes a table of the users of AddUser.
+func ListUsers(ctx context.Context, target access.Target, w io.Writer) error {
+	return admin.ListUsers(ctx, target, w)
+}
+
+// RevokeUser revokes the kubeconfig of a user of AddUser or, after confirm, the administrator's.
+func RevokeUser(ctx context.Context, target access.Target, name string, confirm func() error, w io.Writer) error {
+	return admin.RevokeUser(ctx, target, name, confirm, w)
+}
+
 // DefaultUpgradeTimeout is the default of UpgradeConfig.Timeout.
 const DefaultUpgradeTimeout = admin.DefaultUpgradeTimeout
 

@@ -16,35 +16,44 @@ func kubeconfigCommand() *cobra.Command {
 		target access.Target
 		server string
 	)
-	load := func(ctx context.Context) (*api.Config, error) {
-		if c, isUp := upCluster(target); isUp && server == "" {
-			return bootstrap.Kubeconfig(c)
-		}
-		from, err := target.Load()
-		if err != nil {
-			return nil, err
-		}
-		return bootstrap.WorkstationKubeconfig(ctx, from, server)
-	}
 	c := &cobra.Command{
 		Use:     "kubeconfig",
 		Short:   "Print the administrator's kubeconfig, with a context for each master",
 		Example: "  xebec kubeconfig > cluster.conf && kubectl --kubeconfig cluster.conf get nodes",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			k, err := load(c.Context())
+			k, err := workstationKubeconfig(c.Context(), target, server)
 			if err != nil {
 				return err
 			}
-			text, err := clientcmd.Write(*k)
-			if err != nil {
-				return err
-			}
-			_, err = c.OutOrStdout().Write(text)
-			return err
+			return printKubeconfig(c, k)
 		},
 	}
 	target.AddFlags(c.Flags())
-	c.Flags().StringVar(&server, "server", "", "address of the API in the current context, such as a name given to --tls-san (default: the --api-address of the cluster, or a ready master)")
+	addServerFlag(c, &server)
 	return c
+}
+
+func addServerFlag(c *cobra.Command, server *string) {
+	c.Flags().StringVar(server, "server", "", "address of the API in the current context, such as a name given to --tls-san (default: the --api-address of the cluster, or a ready master)")
+}
+
+func workstationKubeconfig(ctx context.Context, target access.Target, server string) (*api.Config, error) {
+	if c, isUp := upCluster(target); isUp && server == "" {
+		return bootstrap.Kubeconfig(c)
+	}
+	from, err := target.Load()
+	if err != nil {
+		return nil, err
+	}
+	return bootstrap.WorkstationKubeconfig(ctx, from, server)
+}
+
+func printKubeconfig(c *cobra.Command, k *api.Config) error {
+	text, err := clientcmd.Write(*k)
+	if err != nil {
+		return err
+	}
+	_, err = c.OutOrStdout().Write(text)
+	return err
 }
