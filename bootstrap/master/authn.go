@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net/http"
 	"slices"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -25,7 +26,7 @@ func (m *master) authenticator(a *api, issuer *token.Issuer) (authn.Authenticato
 	secret := func(ctx context.Context, name string) (*corev1.Secret, error) { return a.SystemSecret(ctx, name) }
 	chain := []authn.Authenticator{
 		authn.InProcess,
-		m.whileTrusted(enroll.Authenticator(secret)),
+		m.whileTrusted(byCertificate(secret)),
 		authn.RevocableServiceAccount(issuer, func(ctx context.Context, t token.Verified) bool {
 			return a.Alive(ctx, t.Binding) && !enroll.TokenRevoked(ctx, secret, t)
 		}),
@@ -50,10 +51,27 @@ func (m *master) authenticator(a *api, issuer *token.Issuer) (authn.Authenticato
 	return authn.Union(chain...), nil
 }
 
-// whileTrusted rejects a client certificate whose CA has been dropped since the TLS handshake.
-func (m *master) whileTrusted(byCertificate authn.Authenticator) authn.Authenticator {
+// byCertificate rejects revoked certificates. A master that has started without a quorum cannot read
+// the revocations. It shows its health anyway, which is needed most then.
+func byCertificate(secret enroll.SecretGetter) authn.Authenticator {
+	strict, ifKnown := enroll.Authenticator(secret), enroll.Authenticator(func(ctx context.Context, name string) (*corev1.Secret, error) {
+		ctx, cancel := context.WithCancel(ctx)
+		cancel()                  // so that it does not wait for the store
+		s, _ := secret(ctx, name) // nil if it is not known
+		return s, nil
+	})
 	return func(r *http.Request) (*authn.User, error) {
-		user, err := byCertificate(r)
+		if path := r.URL.Path; r.Method == http.MethodGet && (servedWhileWithdrawn(path) || strings.HasPrefix(path, "/readyz") || path == "/healthz" || path == "/version") {
+			return ifKnown(r)
+		}
+		return strict(r)
+	}
+}
+
+// whileTrusted rejects a client certificate whose CA has been dropped since the TLS handshake.
+func (m *master) whileTrusted(next authn.Authenticator) authn.Authenticator {
+	return func(r *http.Request) (*authn.User, error) {
+		user, err := next(r)
 		if user == nil {
 			return nil, err
 		}
