@@ -10,7 +10,9 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	rbacv1 "k8s.io/api/rbac/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/apiserver/authn"
@@ -33,6 +35,7 @@ type streams struct {
 type stream struct {
 	revoked func(context.Context) bool
 	cancel  context.CancelFunc
+	ofAddon bool
 }
 
 // track is the filter that registers streams. Its frame stays on the stack of an idle watch, so the
@@ -48,16 +51,16 @@ func (s *streams) track(next http.Handler) http.Handler {
 }
 
 func (s *streams) add(r *http.Request) (*http.Request, *stream) {
-	revoked, path := authn.UserFrom(r.Context()).Revoked, rest.PathOf(r)
-	if revoked == nil || path == nil || !path.Streams(r) {
+	user, path := authn.UserFrom(r.Context()), rest.PathOf(r)
+	if user.Revoked == nil || path == nil || !path.Streams(r) {
 		return r, nil
 	}
 	ctx, cancel := context.WithCancel(r.Context())
-	added := &stream{revoked, cancel}
+	added := &stream{user.Revoked, cancel, strings.HasPrefix(user.Name, "system:serviceaccount:kube-system:xebec-")}
 	s.mu.Lock()
 	s.open[added] = struct{}{}
 	s.mu.Unlock()
-	if revoked(ctx) { // A sweep since the authentication has missed this request.
+	if user.Revoked(ctx) { // A sweep since the authentication has missed this request.
 		cancel()
 	}
 	return r.WithContext(ctx), added
@@ -70,40 +73,45 @@ func (s *streams) remove(ended *stream) {
 	delete(s.open, ended)
 }
 
-// sweep ends the streams whose credentials are revoked.
-func (s *streams) sweep(ctx context.Context) {
+// sweep ends the streams whose credentials are revoked, and optionally all of the add-ons.
+func (s *streams) sweep(ctx context.Context, addons bool) {
 	s.mu.Lock()
 	open := slices.Collect(maps.Keys(s.open))
 	s.mu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, revocationInterval) // After that the cache alone decides.
 	defer cancel()
 	for _, stream := range open {
-		if stream.revoked(ctx) {
+		if addons && stream.ofAddon || stream.revoked(ctx) {
 			stream.cancel()
 		}
 	}
 }
 
 // endRevokedStreams sweeps after a service account was deleted, or a host record or a revocation
-// was written.
+// was written. When an add-on's role changes, its streams must be authorized again, or a node could
+// keep a watch that an upgrade has forbidden.
 func (s *Server) endRevokedStreams(ctx context.Context) {
 	deletion := func(_ *cache.Kind, e cache.Event) bool { return e.Type == cache.Deleted }
 	record := func(kind *cache.Kind, e cache.Event) bool {
 		return identity.IsRecord(strings.TrimPrefix(e.Object.Key, kind.Prefix+metav1.NamespaceSystem+"/"))
 	}
+	role := func(kind *cache.Kind, e cache.Event) bool {
+		return e.Type == cache.Modified && strings.HasPrefix(e.Object.Key, kind.Prefix+"xebec:")
+	}
 	for seen := kv.Revision(0); wait.For(ctx, revocationInterval); {
 		reached := s.cache.Revision()
-		if s.happened("serviceaccounts", seen, deletion) || s.happened("secrets", seen, record) {
-			s.streams.sweep(ctx)
+		addons := s.happened(rbacv1.Resource("clusterroles"), seen, role)
+		if addons || s.happened(corev1.Resource("serviceaccounts"), seen, deletion) || s.happened(corev1.Resource("secrets"), seen, record) {
+			s.streams.sweep(ctx, addons)
 		}
 		seen = reached
 	}
 }
 
-// happened reports whether a core resource has had a matching event after a revision. It is also
+// happened reports whether a resource has had a matching event after a revision. It is also
 // true if the cache no longer has all events.
-func (s *Server) happened(resource string, after kv.Revision, matches func(*cache.Kind, cache.Event) bool) bool {
-	kind := s.cache.Kind(s.table.View().Named(corev1.Resource(resource)))
+func (s *Server) happened(resource schema.GroupResource, after kv.Revision, matches func(*cache.Kind, cache.Event) bool) bool {
+	kind := s.cache.Kind(s.table.View().Named(resource))
 	if kind == nil {
 		return false
 	}

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
 	"errors"
 	"io"
 	"net/http"
@@ -169,6 +171,23 @@ func TestRevocation(t *testing.T) {
 		await()
 	}
 
+	t.Log("an add-on whose role loses a rule")
+	role := &rbacv1.ClusterRole{ObjectMeta: metav1.ObjectMeta{Name: "xebec:test"}, Rules: []rbacv1.PolicyRule{coreRule("watch", "secrets")}}
+	const account = "system:serviceaccount:kube-system:xebec-test"
+	c.created(c.m1.client.RbacV1().ClusterRoles().Create(ctx, role, metav1.CreateOptions{}))
+	c.created(c.m1.client.RbacV1().ClusterRoleBindings().Create(ctx, &rbacv1.ClusterRoleBinding{
+		ObjectMeta: role.ObjectMeta, RoleRef: rbacv1.RoleRef{Kind: "ClusterRole", Name: role.Name}, Subjects: []rbacv1.Subject{{Kind: "User", Name: account}},
+	}, metav1.CreateOptions{}))
+	secrets, err := c.connect(c.kubeconfig(pki.Subject{User: account})).Client.CoreV1().Secrets("default").Watch(ctx, metav1.ListOptions{})
+	c.must(err)
+	role.Rules = nil
+	c.created(c.m1.client.RbacV1().ClusterRoles().Update(ctx, role, metav1.UpdateOptions{}))
+	select {
+	case <-secrets.ResultChan():
+	case <-time.After(waittest.Limit):
+		t.Fatal("its watch goes on")
+	}
+
 	t.Log("a node and its pod")
 	podToken := func() *access.Cluster {
 		spec := authenticationv1.TokenRequestSpec{BoundObjectRef: &authenticationv1.BoundObjectReference{APIVersion: "v1", Kind: "Pod", Name: "web"}}
@@ -237,6 +256,19 @@ func TestRolesDoNotLeadToTheKeys(t *testing.T) {
 		c.created(secrets.Create(ctx, &corev1.Secret{ObjectMeta: meta, StringData: map[string]string{"token": text}}, metav1.CreateOptions{}))
 		if _, err := c.withToken(text).Client.Discovery().ServerVersion(); (err == nil) != valid {
 			t.Errorf("the legacy token of %s: %v", name, err)
+		}
+	}
+}
+
+func TestHealthNeedsNoRevocations(t *testing.T) {
+	authenticate := byCertificate(func(context.Context, string) (*corev1.Secret, error) { return nil, errors.New("no quorum") })
+	certificate := &x509.Certificate{Subject: pkix.Name{CommonName: identity.Administrator}, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour)}
+	for request, want := range map[string]bool{"GET /readyz": true, "GET " + clusterapi.MastersPath: true, "POST " + clusterapi.MastersPath: false, "GET /api/v1/secrets": false} {
+		method, path, _ := strings.Cut(request, " ")
+		r := httptest.NewRequest(method, path, nil)
+		r.TLS = &tls.ConnectionState{PeerCertificates: []*x509.Certificate{certificate}, VerifiedChains: [][]*x509.Certificate{{certificate}}}
+		if user, err := authenticate(r); (user != nil) != want {
+			t.Errorf("%s: got %v, %v", request, user, err)
 		}
 	}
 }

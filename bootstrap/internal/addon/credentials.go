@@ -3,6 +3,7 @@ package addon
 import (
 	"context"
 	"fmt"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -10,7 +11,12 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/xebec-io/xebec/internal/apis/federationapi"
+	"github.com/xebec-io/xebec/internal/wait"
 )
+
+// revocationTime is how long the masters may take to end the watches of whoever has just lost access.
+// Those would show the new credentials.
+const revocationTime = 3 * time.Second
 
 // servers are the add-ons that serve an API. Each has a CA in the Secret NAME-tls, and one that scrapes
 // does so as the account NAME-scraper.
@@ -25,8 +31,11 @@ var servers = []struct {
 }
 
 // ReplaceCredentials revokes those credentials of the add-ons that a host may have seen and that do not
-// end with a pod. The add-ons make new ones by themselves.
+// end with a pod. The add-ons make new ones by themselves. Take the host's access away first.
 func ReplaceCredentials(ctx context.Context, k kubernetes.Interface) error {
+	if !wait.For(ctx, revocationTime) {
+		return ctx.Err()
+	}
 	for _, s := range servers {
 		_, err := k.CoreV1().Secrets(s.namespace).Patch(ctx, s.name+"-tls", types.MergePatchType, []byte(`{"data":null}`), metav1.PatchOptions{})
 		if err == nil && s.scrapes {

@@ -19,6 +19,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd/api"
 	"k8s.io/kubectl/pkg/drain"
 
+	"github.com/xebec-io/xebec/bootstrap/internal/addon"
 	"github.com/xebec-io/xebec/bootstrap/internal/enroll"
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
 	"github.com/xebec-io/xebec/internal/apis/access"
@@ -83,6 +84,9 @@ func Remove(ctx context.Context, c RemoveConfig, progress io.Writer) error {
 		if err := enroll.RemoveHost(ctx, k, c.Name); err != nil || !isNode {
 			return err
 		}
+		if err := addon.ReplaceCredentials(ctx, k); err != nil {
+			return err
+		}
 		return deleteNode(ctx, k, node)
 	}})
 	if master >= 0 { // last, because this may be the master that serves these requests
@@ -91,7 +95,8 @@ func Remove(ctx context.Context, c RemoveConfig, progress io.Writer) error {
 	if err := phase.Run(ctx, progress, phases); err != nil {
 		return err
 	}
-	fmt.Fprintf(progress, "\n%s is removed. On that host, `xebec reset` deletes its containers, data and keys.\n", c.Name)
+	fmt.Fprintf(progress, "\n%s is removed. On that host, `xebec reset` deletes its containers, data and keys.\n"+
+		"If it was compromised, also replace the Secrets of its pods and the certificates of Ingresses: see docs/security.md.\n", c.Name)
 	return nil
 }
 

@@ -16,6 +16,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/addon"
+	"github.com/xebec-io/xebec/bootstrap/internal/enroll"
 	"github.com/xebec-io/xebec/bootstrap/internal/remote"
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/format"
 	"github.com/xebec-io/xebec/internal/apis/clusterapi"
@@ -60,6 +61,7 @@ func (a *Agent) callCluster(ctx context.Context, r Request) (response Response, 
 		response.Cluster = &Cluster{}
 		if response.Cluster.Format, err = clusterapi.Finalize(ctx, k); err == nil {
 			response.Pending, err = addon.Finalize(ctx, config, settings)
+			err = errors.Join(err, enroll.RevokePlainTokens(ctx, k))
 		}
 	default:
 		err = fmt.Errorf("this host's program (%s) does not know the action %q", release.Running(), r.Action)
