@@ -132,6 +132,8 @@ type step struct {
 }
 
 var mutators = []step{
+	// This only validates. It comes first, so that it sees what the driver has sent.
+	{"", Create | Update | Delete, "", restrictVolumeDriver},
 	// Reject new objects of a terminating CRD.
 	{"", Create, "", rejectTerminatingCRD},
 	// Reject new objects in a missing or terminating namespace.

@@ -100,7 +100,7 @@ func guardClaimStatus(a *Attributes, cluster Cluster, is, was *resourcev1.Resour
 
 // runsAt reports whether the user is a pod on the single node that an allocation selects.
 func runsAt(u *authn.User, a *resourcev1.AllocationResult) bool {
-	node := u.Extra["authentication.kubernetes.io/node-name"]
+	node := u.Extra[nodeNameExtra]
 	only := &corev1.NodeSelector{NodeSelectorTerms: []corev1.NodeSelectorTerm{{
 		MatchFields: []corev1.NodeSelectorRequirement{{Key: "metadata.name", Operator: corev1.NodeSelectorOpIn, Values: node}},
 	}}}

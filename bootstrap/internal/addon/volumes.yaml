@@ -1,3 +1,5 @@
+# Every node has a token of this account. The API server confines its writes to what that node
+# serves: see apiserver/admission/volumedriver.go.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -43,38 +45,6 @@ metadata:
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: "xebec:volumes"}
 subjects:
 - {kind: ServiceAccount, name: xebec-volumes, namespace: kube-system}
----
-# Whoever may write any PersistentVolume can mount any host's files. This confines each node's token
-# to the driver's volumes on that node and on NFS servers.
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicy
-metadata:
-  name: xebec-volumes
-spec:
-  matchConstraints:
-    resourceRules:
-    - {apiGroups: [""], apiVersions: [v1], resources: [persistentvolumes], operations: [CREATE, UPDATE, DELETE]}
-  matchConditions:
-  - name: driver
-    expression: request.userInfo.username == "system:serviceaccount:kube-system:xebec-volumes"
-  variables:
-  - name: volume
-    expression: "object != null ? object : oldObject"
-  - name: node
-    expression: request.userInfo.extra["authentication.kubernetes.io/node-name"][0]
-  validations:
-  - expression: >-
-      has(variables.volume.spec.csi) && variables.volume.spec.csi.driver == "volumes.xebec.io" &&
-      (variables.volume.spec.csi.volumeHandle.matches("^[^@]+@[^@]+:/") || variables.volume.spec.csi.volumeHandle.endsWith("@" + variables.node))
-    message: the volume driver may change only the volumes of its own node, and NFS volumes
----
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: xebec-volumes
-spec:
-  policyName: xebec-volumes
-  validationActions: [Deny]
 ---
 apiVersion: storage.k8s.io/v1
 kind: CSIDriver

@@ -37,3 +37,13 @@ func AttributesClassesOf(claim *corev1.PersistentVolumeClaim) []string {
 	}
 	return slices.DeleteFunc(names, func(name string) bool { return name == "" })
 }
+
+// Allows reports whether a node's labels are within the allowedTopologies of a class.
+func Allows(terms []corev1.TopologySelectorTerm, labels map[string]string) bool {
+	return len(terms) == 0 || slices.ContainsFunc(terms, func(term corev1.TopologySelectorTerm) bool {
+		return !slices.ContainsFunc(term.MatchLabelExpressions, func(e corev1.TopologySelectorLabelRequirement) bool {
+			value, ok := labels[e.Key]
+			return !ok || !slices.Contains(e.Values, value)
+		})
+	})
+}

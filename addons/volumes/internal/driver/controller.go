@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 
 	"github.com/xebec-io/xebec/addons/volumes/internal/pool"
+	"github.com/xebec-io/xebec/internal/wellknown/volumeid"
 )
 
 // ControllerGetCapabilities implements [csi.ControllerServer].
@@ -50,7 +51,7 @@ func (d *Driver) CreateVolume(ctx context.Context, r *csi.CreateVolumeRequest) (
 			return nil, err
 		}
 	}
-	name := nameFor(r.Name)
+	name := volumeid.NameFor(r.Name)
 	release, err := d.locks.acquire(ctx, pool.Volumes, name)
 	if err != nil {
 		return nil, err

@@ -27,13 +27,14 @@ import (
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/linux/mount"
 	"github.com/xebec-io/xebec/internal/release"
+	"github.com/xebec-io/xebec/internal/wellknown/volumeid"
 )
 
 const (
 	// Name is the name of the CSIDriver and the provisioner of its classes.
-	Name = "volumes.xebec.io"
+	Name = volumeid.Driver
 	// TopologyKey is the node label whose value is the node's name.
-	TopologyKey = Name + "/node"
+	TopologyKey = volumeid.TopologyKey
 )
 
 // Driver implements the CSI services. Calls for one volume wait for each other.

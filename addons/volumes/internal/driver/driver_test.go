@@ -22,6 +22,7 @@ import (
 	"github.com/xebec-io/xebec/addons/volumes/internal/pool"
 	"github.com/xebec-io/xebec/internal/testing/namespacetest"
 	"github.com/xebec-io/xebec/internal/wait"
+	"github.com/xebec-io/xebec/internal/wellknown/volumeid"
 )
 
 func must(t *testing.T, err error) {
@@ -114,13 +115,13 @@ func TestUnreachableNFSServer(t *testing.T) {
 }
 
 func TestParseID(t *testing.T) {
-	for _, id := range []ID{{Name: "a", Node: "n.example"}, {Name: "a", Server: "fd00::1", Share: "/x:/@y"}, {Name: "a", Server: "s", Share: "/"}} {
-		if got, ok := ParseID(id.String()); !ok || got != id {
+	for _, id := range []volumeid.ID{{Name: "a", Node: "n.example"}, {Name: "a", Server: "fd00::1", Share: "/x:/@y"}, {Name: "a", Server: "s", Share: "/"}} {
+		if got, ok := volumeid.Parse(id.String()); !ok || got != id {
 			t.Errorf("%v is parsed as %+v, %v", id, got, ok)
 		}
 	}
 	for _, bad := range []string{"", "a", "a@", "@n", "..@n", ".@s:/x", "a/b@n", "a@:/x"} {
-		if id, ok := ParseID(bad); ok {
+		if id, ok := volumeid.Parse(bad); ok {
 			t.Errorf("%q is parsed as %+v", bad, id)
 		}
 	}

@@ -2,69 +2,26 @@ package driver
 
 import (
 	"context"
-	"crypto/sha256"
 	"fmt"
-	"regexp"
-	"strings"
 
 	"google.golang.org/grpc/codes"
 
 	"github.com/xebec-io/xebec/addons/volumes/internal/pool"
+	"github.com/xebec-io/xebec/internal/wellknown/volumeid"
 )
 
-// ID is the parsed handle of a volume or a snapshot. It says where the data is: NAME@NODE for a
-// directory in that node's pool, and NAME@SERVER:/SHARE for a directory on an NFS server.
-type ID struct {
-	Name          string
-	Node          string // empty for NFS
-	Server, Share string
-}
-
-// safeName matches the names that can be used as they are for a directory.
-var safeName = regexp.MustCompile(`^[a-z0-9][a-z0-9_.-]{0,62}$`)
-
-// nameFor returns the directory name for the name in a request, which may be any text.
-func nameFor(requested string) string {
-	if safeName.MatchString(requested) {
-		return requested
-	}
-	return fmt.Sprintf("%.20x", sha256.Sum256([]byte(requested)))
-}
-
-// ParseID reports false for a handle that this driver cannot have issued.
-func ParseID(handle string) (ID, bool) {
-	name, place, _ := strings.Cut(handle, "@")
-	if !safeName.MatchString(name) || place == "" {
-		return ID{}, false
-	}
-	if server, share, ok := strings.Cut(place, ":/"); ok {
-		return ID{Name: name, Server: server, Share: "/" + share}, server != ""
-	}
-	return ID{Name: name, Node: place}, true
-}
-
-// OnNFS reports whether the data is on an NFS server.
-func (id ID) OnNFS() bool { return id.Server != "" }
-
-func (id ID) String() string {
-	if id.OnNFS() {
-		return id.Name + "@" + id.Server + ":" + id.Share
-	}
-	return id.Name + "@" + id.Node
-}
-
-func (d *Driver) localID(name string) string { return ID{Name: name, Node: d.node}.String() }
+func (d *Driver) localID(name string) string { return volumeid.ID{Name: name, Node: d.node}.String() }
 
 // target is a locked volume or snapshot.
 type target struct {
-	ID
+	volumeid.ID
 	entry   *pool.Entry // nil for NFS
 	release func()
 }
 
 // open locks a volume or snapshot and reads its record.
 func (d *Driver) open(ctx context.Context, area pool.Area, handle string) (*target, error) {
-	id, ok := ParseID(handle)
+	id, ok := volumeid.Parse(handle)
 	switch {
 	case handle == "":
 		return nil, failf(codes.InvalidArgument, "the request has no ID")

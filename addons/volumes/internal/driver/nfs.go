@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/xebec-io/xebec/internal/linux/nfs"
+	"github.com/xebec-io/xebec/internal/wellknown/volumeid"
 )
 
 // MountOptionsSecret is the key of the mount options in the secrets of DeleteVolume. That request
@@ -29,7 +30,7 @@ func (d *Driver) createOnNFS(ctx context.Context, name string, p parameters, r *
 	if err != nil {
 		return nil, err
 	}
-	id := ID{Name: name, Server: p.server, Share: p.share}
+	id := volumeid.ID{Name: name, Server: p.server, Share: p.share}
 	err = d.withShare(ctx, id, r.VolumeCapabilities[0].GetMount().GetMountFlags(), func(share *os.Root) error {
 		if err := share.Mkdir(name, 0o777); err != nil && !errors.Is(err, fs.ErrExist) {
 			return err
@@ -39,12 +40,12 @@ func (d *Driver) createOnNFS(ctx context.Context, name string, p parameters, r *
 	return &csi.Volume{VolumeId: id.String(), CapacityBytes: size}, err
 }
 
-func (d *Driver) deleteOnNFS(ctx context.Context, id ID, options string) error {
+func (d *Driver) deleteOnNFS(ctx context.Context, id volumeid.ID, options string) error {
 	return d.withShare(ctx, id, []string{options}, func(share *os.Root) error { return share.RemoveAll(id.Name) })
 }
 
 // withShare calls f with the share of a volume mounted.
-func (d *Driver) withShare(ctx context.Context, id ID, options []string, f func(*os.Root) error) error {
+func (d *Driver) withShare(ctx context.Context, id volumeid.ID, options []string, f func(*os.Root) error) error {
 	if err := os.MkdirAll(d.pool.SharesDir(), 0o700); err != nil {
 		return err
 	}

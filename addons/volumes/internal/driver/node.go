@@ -20,6 +20,7 @@ import (
 	"github.com/xebec-io/xebec/addons/volumes/internal/pool"
 	"github.com/xebec-io/xebec/internal/linux/mount"
 	"github.com/xebec-io/xebec/internal/linux/nfs"
+	"github.com/xebec-io/xebec/internal/wellknown/volumeid"
 )
 
 // NodeGetInfo implements [csi.NodeServer].
@@ -229,7 +230,7 @@ func (d *Driver) NodeUnpublishVolume(_ context.Context, r *csi.NodeUnpublishVolu
 // NFS volume is unmounted lazily.
 func unmount(handle, point string) error {
 	flags := unix.UMOUNT_NOFOLLOW
-	if id, _ := ParseID(handle); id.OnNFS() {
+	if id, _ := volumeid.Parse(handle); id.OnNFS() {
 		flags |= unix.MNT_DETACH
 	}
 	for {

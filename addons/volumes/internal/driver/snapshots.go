@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/xebec-io/xebec/addons/volumes/internal/pool"
+	"github.com/xebec-io/xebec/internal/wellknown/volumeid"
 )
 
 // CreateSnapshot implements [csi.ControllerServer]. A snapshot is a copy in the pool of its volume.
@@ -21,7 +22,7 @@ func (d *Driver) CreateSnapshot(ctx context.Context, r *csi.CreateSnapshotReques
 	if len(r.Parameters) > 0 {
 		return nil, failf(codes.InvalidArgument, "a snapshot class of %s has no parameters: remove them", Name)
 	}
-	name := nameFor(r.Name)
+	name := volumeid.NameFor(r.Name)
 	release, err := d.locks.acquire(ctx, pool.Snapshots, name)
 	if err != nil {
 		return nil, err

@@ -3,9 +3,7 @@ package sidecar
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"errors"
-	"fmt"
 	"sync"
 	"time"
 
@@ -20,6 +18,7 @@ import (
 	"github.com/xebec-io/xebec/addons/volumes/internal/driver"
 	"github.com/xebec-io/xebec/controllers/reconcile"
 	"github.com/xebec-io/xebec/internal/kube/informer"
+	"github.com/xebec-io/xebec/internal/wellknown/volumeid"
 )
 
 // capacityInterval is how often the free space is measured without a cause.
@@ -67,7 +66,7 @@ func (r *capacityReporter) sync(ctx context.Context, key struct{}) error {
 	var errs []error
 	for _, class := range informer.List[storagev1.StorageClass](r.classes) {
 		if class.Provisioner == driver.Name {
-			name := fmt.Sprintf("xebec-%.8x", sha256.Sum256([]byte(r.Node+"/"+class.Name)))
+			name := volumeid.CapacityName(r.Node, class.Name)
 			errs = append(errs, r.report(ctx, name, class, stale[name]))
 			delete(stale, name)
 		}

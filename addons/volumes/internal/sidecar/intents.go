@@ -16,9 +16,9 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/xebec-io/xebec/addons/volumes/internal/driver"
 	"github.com/xebec-io/xebec/internal/disk"
 	"github.com/xebec-io/xebec/internal/wait"
+	"github.com/xebec-io/xebec/internal/wellknown/volumeid"
 )
 
 const reviewInterval = 10 * time.Second
@@ -96,7 +96,7 @@ func (s *sidecar) settleIntents(ctx context.Context, key cache.ObjectName, curre
 		if name != key {
 			continue
 		}
-		local := driver.ID{Name: volumeName(uid), Node: s.Node}
+		local := volumeid.ID{Name: volumeName(uid), Node: s.Node}
 		pv, err := s.k.CoreV1().PersistentVolumes().Get(ctx, local.Name, metav1.GetOptions{})
 		missing := apierrors.IsNotFound(err)
 		if err != nil && !missing {

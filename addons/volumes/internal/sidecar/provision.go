@@ -19,6 +19,7 @@ import (
 
 	"github.com/xebec-io/xebec/addons/volumes/internal/driver"
 	"github.com/xebec-io/xebec/addons/volumes/internal/pool"
+	"github.com/xebec-io/xebec/internal/kube/storageclass"
 )
 
 // maxVolunteerDelay spreads the claims that have no node yet over the nodes.
@@ -69,7 +70,7 @@ func (s *sidecar) provision(ctx context.Context, claim *corev1.PersistentVolumeC
 		node, err := s.k.CoreV1().Nodes().Get(ctx, sourceNode, metav1.GetOptions{})
 		if err != nil {
 			return fmt.Errorf("the data source is on node %s: %w", sourceNode, err)
-		} else if !allows(class.AllowedTopologies, node.Labels) {
+		} else if !storageclass.Allows(class.AllowedTopologies, node.Labels) {
 			return fmt.Errorf("the data source is on node %s, which the allowedTopologies of class %s exclude: use another class", sourceNode, class.Name)
 		}
 		// The scheduler does not know where a source is, but it follows this annotation.
@@ -113,7 +114,7 @@ func (s *sidecar) volunteer(ctx context.Context, claim *corev1.PersistentVolumeC
 	if err != nil {
 		return err
 	}
-	if node.Spec.Unschedulable || !allows(class.AllowedTopologies, node.Labels) {
+	if node.Spec.Unschedulable || !storageclass.Allows(class.AllowedTopologies, node.Labels) {
 		if time.Since(claim.CreationTimestamp.Time) > time.Minute {
 			s.events.Eventf(claim, corev1.EventTypeWarning, "ProvisioningFailed",
 				"No node has taken the claim. Node %s is cordoned, or outside the allowedTopologies of class %s", s.Node, class.Name)

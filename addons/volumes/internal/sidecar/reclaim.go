@@ -11,17 +11,18 @@ import (
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
 	"github.com/xebec-io/xebec/addons/volumes/internal/driver"
+	"github.com/xebec-io/xebec/internal/wellknown/volumeid"
 )
 
 // idOf reports false for a volume of another driver, and for a handle that is not valid.
-func idOf(pv *corev1.PersistentVolume) (driver.ID, bool) {
+func idOf(pv *corev1.PersistentVolume) (volumeid.ID, bool) {
 	if pv == nil || pv.Spec.CSI == nil || pv.Spec.CSI.Driver != driver.Name {
-		return driver.ID{}, false
+		return volumeid.ID{}, false
 	}
-	return driver.ParseID(pv.Spec.CSI.VolumeHandle)
+	return volumeid.Parse(pv.Spec.CSI.VolumeHandle)
 }
 
-func (s *sidecar) reaches(id driver.ID) bool { return id.Node == s.Node || id.OnNFS() }
+func (s *sidecar) reaches(id volumeid.ID) bool { return id.Node == s.Node || id.OnNFS() }
 
 // deletesData reports whether the data is to be deleted when the volume is released.
 func deletesData(pv *corev1.PersistentVolume) bool {
@@ -66,7 +67,7 @@ func nextReclaimStep(pv *corev1.PersistentVolume) reclaimStep {
 func (s *sidecar) volumeChanged(pv *corev1.PersistentVolume) {
 	switch id, ours := idOf(pv); {
 	case !ours || !s.reaches(id) || nextReclaimStep(pv) == keep:
-	case id.OnNFS() && pv.Annotations[creatorAnnotation] != s.Node:
+	case id.OnNFS() && pv.Annotations[volumeid.CreatorAnnotation] != s.Node:
 		s.volumes.AddAfter(pv.Name, standbyDelay())
 	default:
 		s.volumes.Add(pv.Name)

@@ -53,6 +53,16 @@ func (c *cluster) must(err error) {
 	}
 }
 
+// as returns the identity of a node's driver. Its group passes RBAC, but not admission.
+func (c *cluster) as(node string) *rest.Config {
+	api := rest.CopyConfig(c.config)
+	api.Impersonate = rest.ImpersonationConfig{
+		UserName: "system:serviceaccount:kube-system:xebec-volumes", Groups: []string{"system:masters"},
+		Extra: map[string][]string{"authentication.kubernetes.io/node-name": {node}},
+	}
+	return api
+}
+
 // node is a driver with a sidecar that can be restarted.
 type node struct {
 	*cluster
@@ -77,7 +87,7 @@ func (c *cluster) addNode(name string) *node {
 	log := slog.New(slog.DiscardHandler)
 	d, err := driver.New(name, n.pool, log)
 	c.must(err)
-	api := rest.CopyConfig(c.config)
+	api := c.as(name)
 	api.Wrap(func(next http.RoundTripper) http.RoundTripper {
 		return roundTripper(func(r *http.Request) (*http.Response, error) {
 			if f := n.intercept.Load(); f != nil {

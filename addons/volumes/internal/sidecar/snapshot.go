@@ -15,6 +15,7 @@ import (
 
 	"github.com/xebec-io/xebec/addons/volumes/internal/driver"
 	"github.com/xebec-io/xebec/internal/wait"
+	"github.com/xebec-io/xebec/internal/wellknown/volumeid"
 )
 
 const (
@@ -47,7 +48,7 @@ func (s *sidecar) watchContents(ctx context.Context) error {
 // handlesContent reports whether a content is this node's. One that names no node can only fail, and
 // any node may say so.
 func (s *sidecar) handlesContent(c *snapshotv1.VolumeSnapshotContent) bool {
-	id, _ := driver.ParseID(ptr.Deref(c.Spec.Source.VolumeHandle, ptr.Deref(c.Spec.Source.SnapshotHandle, "")))
+	id, _ := volumeid.Parse(ptr.Deref(c.Spec.Source.VolumeHandle, ptr.Deref(c.Spec.Source.SnapshotHandle, "")))
 	return c.Spec.Driver == driver.Name && (id.Node == s.Node || id.Node == "")
 }
 
@@ -127,7 +128,7 @@ func (s *sidecar) deleteSnapshot(ctx context.Context, c *snapshotv1.VolumeSnapsh
 		return nil
 	}
 	// The status has no handle if the process died right after the copy, so it is derived again.
-	handle := ptr.Deref(c.Spec.Source.SnapshotHandle, driver.ID{Name: snapshotName(c), Node: s.Node}.String())
+	handle := ptr.Deref(c.Spec.Source.SnapshotHandle, volumeid.ID{Name: snapshotName(c), Node: s.Node}.String())
 	if c.Spec.DeletionPolicy == snapshotv1.VolumeSnapshotContentDelete && handle != "" {
 		if _, err := s.Driver.DeleteSnapshot(ctx, &csi.DeleteSnapshotRequest{SnapshotId: handle}); err != nil {
 			return err

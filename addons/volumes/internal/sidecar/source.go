@@ -11,6 +11,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/xebec-io/xebec/addons/volumes/internal/driver"
+	"github.com/xebec-io/xebec/internal/wellknown/volumeid"
 )
 
 // allowModeChange is the annotation by which an administrator lets a snapshot be restored in another
@@ -53,7 +54,7 @@ func (s *sidecar) resolveSource(ctx context.Context, claim *corev1.PersistentVol
 	if err != nil {
 		return nil, "", fmt.Errorf("data source %s %s: %w", ref.Kind, ref.Name, err)
 	}
-	id, _ := driver.ParseID(handle) // The driver rejects a bad handle.
+	id, _ := volumeid.Parse(handle) // The driver rejects a bad handle.
 	return source, id.Node, nil
 }
 

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"math"
-	"slices"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
@@ -17,14 +16,11 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/xebec-io/xebec/addons/volumes/internal/driver"
+	"github.com/xebec-io/xebec/internal/wellknown/volumeid"
 )
 
-const (
-	// filesystemParameter is the standard parameter of a class for the type of file system.
-	filesystemParameter = "csi.storage.k8s.io/fstype"
-	// creatorAnnotation names the node that has created a PersistentVolume.
-	creatorAnnotation = driver.Name + "/created-by-node"
-)
+// filesystemParameter is the standard parameter of a class for the type of file system.
+const filesystemParameter = "csi.storage.k8s.io/fstype"
 
 var accessModes = map[corev1.PersistentVolumeAccessMode]csi.VolumeCapability_AccessMode_Mode{
 	corev1.ReadWriteOnce:    csi.VolumeCapability_AccessMode_SINGLE_NODE_MULTI_WRITER,
@@ -83,7 +79,7 @@ func newVolume(claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClas
 	pv := &corev1.PersistentVolume{
 		ObjectMeta: metav1.ObjectMeta{
 			Name:        volumeName(claim.UID),
-			Annotations: map[string]string{storagehelpers.AnnDynamicallyProvisioned: driver.Name, creatorAnnotation: node},
+			Annotations: map[string]string{storagehelpers.AnnDynamicallyProvisioned: driver.Name, volumeid.CreatorAnnotation: node},
 		},
 		Spec: corev1.PersistentVolumeSpec{
 			Capacity:               corev1.ResourceList{corev1.ResourceStorage: *resource.NewQuantity(v.CapacityBytes, resource.BinarySI)},
@@ -111,14 +107,4 @@ func newVolume(claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClas
 		}}
 	}
 	return pv
-}
-
-// allows reports whether a node's labels are within the allowedTopologies of a class.
-func allows(terms []corev1.TopologySelectorTerm, labels map[string]string) bool {
-	return len(terms) == 0 || slices.ContainsFunc(terms, func(term corev1.TopologySelectorTerm) bool {
-		return !slices.ContainsFunc(term.MatchLabelExpressions, func(e corev1.TopologySelectorLabelRequirement) bool {
-			value, ok := labels[e.Key]
-			return !ok || !slices.Contains(e.Values, value)
-		})
-	})
 }
