@@ -223,13 +223,15 @@ func describeProbe(p *corev1.Probe) string {
 	case p == nil:
 		return "it has been removed since"
 	case p.HTTPGet != nil:
-		return fmt.Sprintf("GET %s on port %s", p.HTTPGet.Path, &p.HTTPGet.Port)
+		path, _, _ := strings.Cut(p.HTTPGet.Path, "?") // A query or an argument may hold a password.
+		return fmt.Sprintf("GET %s on port %s", path, &p.HTTPGet.Port)
 	case p.TCPSocket != nil:
 		return fmt.Sprintf("a connection to port %s", &p.TCPSocket.Port)
 	case p.GRPC != nil:
 		return fmt.Sprintf("a gRPC health check on port %d", p.GRPC.Port)
 	case p.Exec != nil && len(p.Exec.Command) > 0:
-		return "the command " + p.Exec.Command[0]
+		program, _, _ := strings.Cut(p.Exec.Command[0], " ")
+		return "the command " + program
 	}
 	return "its action is unknown"
 }

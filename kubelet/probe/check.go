@@ -60,7 +60,11 @@ func Check(ctx context.Context, h *corev1.ProbeHandler, t Target, timeout time.D
 func check(ctx context.Context, h *corev1.ProbeHandler, t Target, timeout time.Duration, warn func(string)) error {
 	if h.Exec != nil {
 		// The runtime enforces the timeout, so that a stalled runtime does not fail the probe.
-		return t.exec(ctx, t.expand(h.Exec.Command), timeout)
+		output, err := t.exec(ctx, t.expand(h.Exec.Command), timeout)
+		if err != nil && len(output) > 0 {
+			return fmt.Errorf("%w: %s", err, output)
+		}
+		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -96,7 +100,9 @@ func check(ctx context.Context, h *corev1.ProbeHandler, t Target, timeout time.D
 func Hook(ctx context.Context, h *corev1.LifecycleHandler, t Target) error {
 	switch {
 	case h.Exec != nil:
-		return t.exec(ctx, h.Exec.Command, 0)
+		// Hooks often handle Secrets, so their output stays out of events and logs.
+		_, err := t.exec(ctx, h.Exec.Command, 0)
+		return err
 	case h.HTTPGet != nil:
 		_, _, err := t.httpGet(ctx, h.HTTPGet, hookAgent)
 		if errors.Is(err, http.ErrSchemeMismatch) {
@@ -128,18 +134,22 @@ func (t Target) expand(command []string) (expanded []string) {
 	return expanded
 }
 
-func (t Target) exec(ctx context.Context, command []string, timeout time.Duration) error {
+// exec returns the start of a command's output. Its errors become events, so they do not quote the
+// arguments, which may hold a password.
+func (t Target) exec(ctx context.Context, command []string, timeout time.Duration) ([]byte, error) {
 	exit, output, err := t.Exec(ctx, command, timeout)
-	if errors.Is(err, context.DeadlineExceeded) {
-		return fmt.Errorf("command timed out: %q timed out after %s", strings.Join(command, " "), timeout)
+	switch {
+	case errors.Is(err, context.DeadlineExceeded):
+		err = fmt.Errorf("command timed out after %s", timeout)
+	case err != nil && len(command) > 0 && strings.Contains(command[0], " ") && strings.Contains(err.Error(), strconv.Quote(command[0])):
+		// The runtime quotes the program that it cannot find, which here is a whole command line.
+		err = notRunError{errors.New("the program cannot be run, and its name has spaces: make each argument an item of the command")}
+	case err != nil:
+		err = notRunError{err}
+	case exit != 0:
+		err = fmt.Errorf("command ended with exit code %d", exit)
 	}
-	if err != nil {
-		return notRunError{err}
-	}
-	if exit != 0 {
-		return fmt.Errorf("command %q ended with exit code %d: %s", strings.Join(command, " "), exit, bytes.TrimSpace(output[:min(len(output), maxOutput)]))
-	}
-	return nil
+	return bytes.TrimSpace(output[:min(len(output), maxOutput)]), err
 }
 
 // client skips certificate verification, because a probe connects by IP address and checks the
@@ -193,6 +203,9 @@ func (t Target) httpGet(ctx context.Context, get *corev1.HTTPGetAction, agent st
 	}
 	r.Host = r.Header.Get("Host")
 	response, err := client.Do(r)
+	if failure, ok := errors.AsType[*url.Error](err); ok {
+		failure.URL, _, _ = strings.Cut(failure.URL, "?") // The query may hold a token.
+	}
 	if err != nil {
 		return 0, nil, err
 	}

@@ -97,6 +97,29 @@ func TestCheck(t *testing.T) {
 	}
 }
 
+func TestErrorsQuoteNoSecret(t *testing.T) {
+	web := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
+	defer web.Close()
+	get := &corev1.HTTPGetAction{Path: "/?key=hunter2", Port: intstr.FromInt(web.Listener.Addr().(*net.TCPAddr).Port)}
+	exec := &corev1.ExecAction{Command: []string{"cli -a hunter2"}}
+	failing := func(output string, err error) Target {
+		return Target{IP: "127.0.0.1", Container: &corev1.Container{}, Exec: func(context.Context, []string, time.Duration) (int32, []byte, error) {
+			return 1, []byte(output), err
+		}}
+	}
+	for name, err := range map[string]error{
+		"exit code": Check(t.Context(), &corev1.ProbeHandler{Exec: exec}, failing("", nil), time.Minute),
+		"timeout":   Check(t.Context(), &corev1.ProbeHandler{Exec: exec}, failing("", context.DeadlineExceeded), time.Minute),
+		"not found": Check(t.Context(), &corev1.ProbeHandler{Exec: exec}, failing("", fmt.Errorf("exec: %q: not found", exec.Command[0])), time.Minute),
+		"query":     Check(t.Context(), &corev1.ProbeHandler{HTTPGet: get}, failing("", nil), time.Minute),
+		"hook":      Hook(t.Context(), &corev1.LifecycleHandler{Exec: exec}, failing("hunter2", nil)),
+	} {
+		if err == nil || strings.Contains(err.Error(), "hunter2") {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
 // In each case, the probe succeeds between the times from and to.
 func TestWatch(t *testing.T) {
 	command := func(name string) corev1.ProbeHandler {

@@ -169,11 +169,11 @@ spec:
   containers:
   - name: a
     args: [ignore, write, /out/up, "yes", wait]
-    env: [{name: CODE, value: "1"}]
+    env: [{name: CODE, value: "7"}]
     volumeMounts: [`+sharedMount+`]
     livenessProbe: {exec: {command: [/app, await, /out/up, "yes", exit, $(CODE)]}, periodSeconds: 1, timeoutSeconds: 600, failureThreshold: 1, terminationGracePeriodSeconds: 1}`)
 	m.waitForPod(t, pod.Name, phaseIs(corev1.PodFailed))
-	m.waitForEvent(t, pod.Name, `exit 1" ended with exit code 1`)
+	m.waitForEvent(t, pod.Name, "command ended with exit code 7")
 }
 
 // While the main container's hook holds up the termination, the sidecar's hook runs and readiness

@@ -39,6 +39,8 @@ var forms = []struct {
 	{[]string{"@"}, regexp.MustCompile(`(://)[^\s/"]+(@)`)},
 	{[]string{"_proxy"}, regexp.MustCompile(`(?i)(_proxy\\?"?[=:] ?\\?"?(?:\w+://)?)[^\s"]+(@)`)},
 	{[]string{"hook"}, regexp.MustCompile(`(://hooks\.[^\s/"]+/|://[^\s/"]+(?:/api)?/(?:web)?hooks?/)[^\s"\\]+`)},
+	// These events quote an application's output, and those of older nodes its command too.
+	{[]string{" probe ", "hook failed"}, regexp.MustCompile(`((?:(?:Liveness|Readiness|Startup) probe (?:failed|warning|errored[a-z ]*)|Hook failed): )(?:[^"\\]|\\.)+`)},
 	{[]string{"bearer ", "basic "}, regexp.MustCompile(`(?i)\b((?:bearer|basic) )[\w.~+/=-]{12,}`)},
 	{[]string{"--"}, regexp.MustCompile(`(?i)(--[\w-]*` + sensitiveName + ` +)[^\s"\\-][^\s"\\]*`)},
 }

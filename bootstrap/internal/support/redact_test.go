@@ -48,3 +48,12 @@ func TestRedact(t *testing.T) {
 		}
 	}
 }
+
+func TestProbeAndHookMessagesAreRemoved(t *testing.T) {
+	for _, start := range []string{"Liveness probe failed", "Startup probe errored and resulted in unknown state", "Readiness probe warning", "PreStopHook failed"} {
+		got := redactLine(`"message": "` + start + `: command \"cli -a hunter2\" ended:\nhunter2",`)
+		if want := `"message": "` + start + `: [REDACTED]",`; got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}
