@@ -42,14 +42,14 @@ type bucket struct {
 func openBucket(text string) (backup.Target, error) {
 	u, err := url.Parse(text)
 	switch {
-	case err != nil:
-		return nil, errors.Unwrap(err) // without the URL, which may contain a secret
-	case u.User != nil:
+	case err != nil && strings.Contains(text, "@"), err == nil && u.User != nil: // A key with a slash does not parse.
 		return nil, errors.New("the URL contains credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY instead")
+	case err != nil:
+		return nil, errors.Unwrap(err) // No error quotes the URL, which may contain a secret.
 	case u.Host == "" || u.Port() != "":
-		return nil, fmt.Errorf("expected s3://BUCKET/PREFIX?endpoint=HOST:PORT, got %q", text)
+		return nil, errors.New("expected s3://BUCKET/PREFIX?endpoint=HOST:PORT")
 	case u.Fragment != "" || strings.Contains(u.Host+u.Path, "endpoint="):
-		return nil, fmt.Errorf(`the options in %q must start with "?" and be separated by "&"`, text)
+		return nil, errors.New(`the options must start with "?" and be separated by "&"`)
 	}
 	endpoint, options, err := parseOptions(u.RawQuery)
 	if err != nil {
@@ -92,8 +92,8 @@ func parseOptions(query string) (endpoint string, _ *minio.Options, _ error) {
 			return "", nil, fmt.Errorf("unknown option %q: the options are endpoint, region and insecure", name)
 		case len(list) > 1 || name == "endpoint" && value == "":
 			return "", nil, fmt.Errorf("the option %q needs exactly one value", name)
-		case name == "endpoint" && strings.Contains(value, "/"):
-			return "", nil, fmt.Errorf("the endpoint %q must be HOST or HOST:PORT; for plain HTTP add insecure=true", value)
+		case name == "endpoint" && strings.ContainsAny(value, "/@"):
+			return "", nil, errors.New("the endpoint must be HOST or HOST:PORT; for plain HTTP add insecure=true")
 		case name == "endpoint":
 			endpoint = value
 		case name == "region":

@@ -130,6 +130,9 @@ func TestOpenRefuses(t *testing.T) {
 		"s3://bucket?" + local + "&insecure=yes": "true or false",
 		"s3://bucket/prefix&" + local:            `start with "?"`,
 		"s3://bucket/prefix#" + local:            `start with "?"`,
+		"s3://key:hunter2/x@bucket?" + local:     "AWS_ACCESS_KEY_ID",
+		"s3://bucket?endpoint=k:hunter2@[::1]":   "HOST:PORT",
+		"s3://bucket#secret=hunter2":             `start with "?"`,
 		"s3://key:hunter2@bucket?" + local:       "AWS_ACCESS_KEY_ID",
 	} {
 		if _, err := Open(place); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") {

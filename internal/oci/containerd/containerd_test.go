@@ -4,6 +4,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 )
 
@@ -42,6 +43,14 @@ func TestStateLastsForOneBoot(t *testing.T) {
 		}
 		if _, err := os.Stat(state); (err == nil) != sameBoot {
 			t.Errorf("same boot %v: %v", sameBoot, err)
+		}
+	}
+}
+
+func TestRegistryErrorsQuoteNoPassword(t *testing.T) {
+	for _, r := range []Registries{{Mirrors: []string{"https://me:hunter2@m.test"}}, {Insecure: []string{"me:hunter2@m.test"}}} {
+		if _, err := r.files(); err == nil || strings.Contains(err.Error(), "hunter2") {
+			t.Errorf("%v: %v", r, err)
 		}
 	}
 }

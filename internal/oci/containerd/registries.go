@@ -43,7 +43,7 @@ func (r Registries) files() (map[string]string, error) {
 	}
 	for _, registry := range r.Insecure {
 		if !registryName.MatchString(registry) || files[registry] != "" {
-			return nil, fmt.Errorf("insecure registry %q: want HOST[:PORT], once, and not one that has a CA", registry)
+			return nil, fmt.Errorf("insecure registry %q: want HOST[:PORT], once, and not one that has a CA", withoutLogin(registry))
 		}
 		files[registry] = fmt.Sprintf("server = %q\n", "http://"+registry)
 	}
@@ -51,13 +51,21 @@ func (r Registries) files() (map[string]string, error) {
 		registry, address, _ := strings.Cut(entry, "=")
 		u, err := url.Parse(address)
 		if err != nil || !registryName.MatchString(registry) || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
-			return nil, fmt.Errorf("registry mirror %q: want HOST[:PORT]=URL, such as docker.io=https://mirror.example", entry)
+			return nil, fmt.Errorf("registry mirror %q: want HOST[:PORT]=URL, such as docker.io=https://mirror.example", withoutLogin(entry))
 		}
 		if table := fmt.Sprintf("[host.%q]\n", u); !strings.Contains(files[registry], table) {
 			files[registry] += table + "capabilities = [\"pull\", \"resolve\"]\n" + cas[u.Host]
 		}
 	}
 	return files, nil
+}
+
+// withoutLogin shortens a setting for an error, because a password may precede an @.
+func withoutLogin(setting string) string {
+	if i := strings.LastIndexByte(setting, '@'); i >= 0 {
+		return "..." + setting[i:]
+	}
+	return setting
 }
 
 // write replaces dir with the registries' configuration.
