@@ -25,8 +25,7 @@ const (
 // Host is a connection to a host on which commands run as root.
 type Host struct {
 	client *ssh.Client
-	// unverified is set if the user has neither chosen the host nor vouched for its key.
-	unverified bool
+	keys   *hostKeys
 	// sudo is the command that elevates another, if one is needed, and password is its input.
 	sudo     []string
 	password string

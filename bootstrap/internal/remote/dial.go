@@ -120,7 +120,7 @@ func (d *Dialer) connect(ctx context.Context, t Target, depth int) (*Host, error
 	defer timer.Stop()
 	responded := make(chan struct{})
 	respond := sync.OnceFunc(func() { close(responded); timer.Reset(loginTimeout) })
-	login := &login{dialer: d, options: o}
+	login := &login{dialer: d, options: o, keys: keys}
 	c, channels, requests, err := ssh.NewClientConn(conn, o.keyAddress(), &ssh.ClientConfig{
 		User: o.get("user"), Auth: login.methods(ctx), HostKeyAlgorithms: keys.algorithms(),
 		HostKeyCallback: func(_ string, _ net.Addr, key ssh.PublicKey) error {
@@ -143,7 +143,7 @@ func (d *Dialer) connect(ctx context.Context, t Target, depth int) (*Host, error
 	client := ssh.NewClient(c, channels, requests)
 	d.closeLater(client)
 	go keepAlive(client)
-	return &Host{client: client, unverified: keys.unverified}, nil
+	return &Host{client: client, keys: keys}, nil
 }
 
 // transport opens the byte stream to the server: directly, through jump hosts or through a command.

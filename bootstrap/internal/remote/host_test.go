@@ -108,8 +108,9 @@ func TestWhoGetsTheSudoPassword(t *testing.T) {
 		"not a sudoer":         {probe: "not allowed", want: "cannot use sudo: not allowed"},
 		"the saved one first":  {probe: needed, typed: "right", sent: "saved right", want: "<nil>"},
 		"three attempts":       {probe: needed, typed: "x", sent: "saved x x x", want: "sudo: sorry"},
-		"an unverified host":   {probe: needed, unverified: true, want: "the saved one is sent only to hosts"},
-		"typed for such a one": {probe: needed, unverified: true, typed: "right", sent: "right", want: "<nil>"},
+		"an unverified host":   {probe: needed, unverified: true, want: "is not verified"},
+		"typed for such a one": {probe: needed, unverified: true, typed: "right", want: "is not verified"},
+		"its key is confirmed": {probe: needed, unverified: true, typed: "yes", sent: "saved yes yes yes", want: "sudo: sorry"},
 	} {
 		received := make(chan string, 2*maxAttempts)
 		h := scriptedHost(t, func(stdin io.Reader) outcome {
@@ -123,7 +124,8 @@ func TestWhoGetsTheSudoPassword(t *testing.T) {
 			return outcome{}
 		})
 		config := Config{SudoPassword: "saved"}
-		if h.unverified = tc.unverified; tc.typed != "" {
+		h.keys = &hostKeys{accepted: newKey(t), unverified: tc.unverified}
+		if tc.typed != "" {
 			config.Ask = func(context.Context, string, bool) (string, error) { return tc.typed, nil }
 		}
 		err := NewDialer(config).becomeRoot(t.Context(), h, Target{})
@@ -133,6 +135,41 @@ func TestWhoGetsTheSudoPassword(t *testing.T) {
 		}
 		if strings.Join(sent, " ") != tc.sent || !strings.Contains(fmt.Sprint(err), tc.want) {
 			t.Errorf("%s: sent %q and got %v, want %q and %s", name, sent, err, tc.sent, tc.want)
+		}
+	}
+}
+
+func newKey(t *testing.T) ssh.PublicKey {
+	public, _, _ := ed25519.GenerateKey(nil) // crypto/rand does not fail
+	key, err := ssh.NewPublicKey(public)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return key
+}
+
+func TestKeyThatNobodyHasCheckedGetsNoPassword(t *testing.T) {
+	o := options{"hostname": {"host.test"}, "port": {"22"}, "stricthostkeychecking": {"accept-new"}, "userknownhostsfile": {t.TempDir() + "/known_hosts"}}
+	d, key := NewDialer(Config{}), newKey(t)
+	for _, run := range []struct {
+		name         string
+		key          ssh.PublicKey
+		pinned, want string
+	}{
+		{"first run", key, "", "is not verified"},
+		{"second run", key, "", "is not verified"},
+		{"another key", newKey(t), "", "has changed"},
+		{"host-key in the file", key, string(ssh.MarshalAuthorizedKey(key)), "<nil>"},
+	} {
+		keys, err := newHostKeys(o, Target{HostKey: run.pinned})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err = d.verify(t.Context(), keys, run.key); err == nil {
+			err = d.allowPassword(t.Context(), keys)
+		}
+		if !strings.Contains(fmt.Sprint(err), run.want) {
+			t.Errorf("%s: got %v, want %s", run.name, err, run.want)
 		}
 	}
 }

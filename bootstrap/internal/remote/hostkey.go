@@ -17,6 +17,10 @@ import (
 	"golang.org/x/crypto/ssh/knownhosts"
 )
 
+// unverifiedMark is the comment of a line in known_hosts that was added without asking the user. The
+// line detects a change of the key, but a later run must not take it for the user's word.
+const unverifiedMark = "xebec-unverified"
+
 // hostKeys is what the user knows about the keys of one host.
 type hostKeys struct {
 	options options
@@ -24,8 +28,8 @@ type hostKeys struct {
 	known   []knownKey
 	// accepted is the key of the first key exchange. Later ones on the connection repeat it.
 	accepted ssh.PublicKey
-	// untrusted is Target.Untrusted. unverified is set if such a host's key was accepted without the
-	// user's knowledge.
+	// untrusted is Target.Untrusted. unverified is set if the key was accepted without the user's
+	// knowledge, in this run or an earlier one.
 	untrusted, unverified bool
 }
 
@@ -66,6 +70,7 @@ func newHostKeys(o options, t Target) (*hostKeys, error) {
 	if mismatch, ok := errors.AsType[*knownhosts.KeyError](k.lookUp(nobody)); ok {
 		for _, w := range mismatch.Want {
 			k.known = append(k.known, knownKey{w.Key, sources[w.Line-1], strings.HasPrefix(lines[w.Line-1], "@cert-authority")})
+			k.unverified = k.unverified || strings.HasSuffix(lines[w.Line-1], " "+unverifiedMark)
 		}
 	}
 	return k, nil
@@ -137,14 +142,13 @@ func (d *Dialer) trust(ctx context.Context, k *hostKeys, key ssh.PublicKey) erro
 	unknown := fmt.Errorf("the host key of %s is not known: %s. Verify it, then log in once with ssh, or give it as host-key in the cluster file", name, fingerprint)
 	switch k.options.get("stricthostkeychecking") {
 	case "accept-new", "false":
+		k.unverified = true
 		if k.untrusted {
-			k.unverified = true
 			fmt.Fprintf(d.config.Notices, "Accepting the unknown host key of %s for this run: %s\n", name, fingerprint)
 			return nil
 		}
 	case "ask":
-		answer, err := d.ask(ctx, k.options, fmt.Sprintf("The host key of %s is not known: %s\nTrust it? [yes/no] ", name, fingerprint), false)
-		if err != nil || !strings.EqualFold(strings.TrimSpace(answer), "yes") {
+		if !d.agrees(ctx, k.options, fmt.Sprintf("The host key of %s is not known: %s", name, fingerprint)) {
 			return unknown
 		}
 	default:
@@ -157,6 +161,26 @@ func (d *Dialer) trust(ctx context.Context, k *hostKeys, key ssh.PublicKey) erro
 	return nil
 }
 
+// allowPassword returns nil if the user has vouched for the host's key, or does so now. The caller
+// holds d.asking.
+func (d *Dialer) allowPassword(ctx context.Context, k *hostKeys) error {
+	if !k.unverified {
+		return nil
+	}
+	problem := fmt.Sprintf("password is required, but the host key of %s is not verified: %s %s",
+		knownhosts.Normalize(k.options.keyAddress()), k.accepted.Type(), ssh.FingerprintSHA256(k.accepted))
+	if !d.agrees(ctx, k.options, "A "+problem) {
+		return fmt.Errorf("a %s. Verify it, then give it as host-key in the cluster file, or list it in known_hosts without the comment %s", problem, unverifiedMark)
+	}
+	k.unverified = false
+	return nil
+}
+
+func (d *Dialer) agrees(ctx context.Context, o options, aboutKey string) bool {
+	answer, err := d.ask(ctx, o, aboutKey+"\nTrust it? [yes/no] ", false)
+	return err == nil && strings.EqualFold(strings.TrimSpace(answer), "yes")
+}
+
 func (k *hostKeys) remember(name string, key ssh.PublicKey) error {
 	files := strings.Fields(k.options.get("userknownhostsfile"))
 	if len(files) == 0 {
@@ -166,6 +190,9 @@ func (k *hostKeys) remember(name string, key ssh.PublicKey) error {
 		name = knownhosts.HashHostname(name)
 	}
 	line, path := name+" "+string(ssh.MarshalAuthorizedKey(key)), k.options.path(files[0])
+	if k.unverified {
+		line = strings.TrimSpace(line) + " " + unverifiedMark + "\n"
+	}
 	if old, _ := os.ReadFile(path); len(old) > 0 && !bytes.HasSuffix(old, []byte("\n")) { // it may be missing
 		line = "\n" + line
 	}

@@ -22,6 +22,7 @@ import (
 type login struct {
 	dialer  *Dialer
 	options options
+	keys    *hostKeys
 	notes   []string // what was offered or could not be, for the error
 }
 
@@ -33,6 +34,10 @@ func (l *login) methods(ctx context.Context) []ssh.AuthMethod {
 	ask := func(question string, secret bool) (string, error) {
 		l.dialer.asking.Lock()
 		defer l.dialer.asking.Unlock()
+		// The password of the login is usually that of sudo too.
+		if err := l.dialer.allowPassword(ctx, l.keys); err != nil {
+			return "", err
+		}
 		return l.dialer.ask(ctx, l.options, fmt.Sprintf("(%s@%s) %s", l.options.get("user"), l.options.get("host"), Printable(question)), secret)
 	}
 	if l.options.get("kbdinteractiveauthentication") != "no" {

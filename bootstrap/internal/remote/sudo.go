@@ -34,11 +34,12 @@ func (d *Dialer) becomeRoot(ctx context.Context, h *Host, t Target) error {
 	// Hosts usually share the password, so the last one that worked is tried first.
 	d.asking.Lock()
 	defer d.asking.Unlock()
+	if err := d.allowPassword(ctx, h.keys); err != nil {
+		return fmt.Errorf("sudo: %w", err)
+	}
 	password := d.sudoPassword
 	err = errors.New("a password is required: run this in a terminal, or give --sudo-password-file")
-	if h.unverified {
-		err = errors.New("a password is required, and the saved one is sent only to hosts whose key is in known_hosts or the cluster file")
-	} else if password != "" {
+	if password != "" {
 		err = try(password)
 	}
 	for i := 0; err != nil && i < maxAttempts && d.config.Ask != nil; i++ {

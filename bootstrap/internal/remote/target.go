@@ -19,7 +19,7 @@ type Target struct {
 	// HostKey, as in a .pub file, is the only key that the host may have. It replaces known_hosts.
 	HostKey string `json:"hostKey,omitempty"`
 	// Untrusted means that the target does not come from the user, so the host may be anybody's. Unless
-	// its key is in known_hosts or the user confirms it, it gets no saved sudo password, and neither
+	// its key is in known_hosts or the user confirms it, it gets no password, and neither
 	// its key nor a jump host's is added to known_hosts.
 	Untrusted bool `json:"-"`
 }
