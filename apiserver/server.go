@@ -49,7 +49,7 @@ type Config struct {
 	// EncryptionFile is the path of an EncryptionConfiguration. It is reloaded when it changes or
 	// appears. If empty, nothing is encrypted.
 	EncryptionFile string
-	// Audit configures audit logging, which is off without a PolicyFile.
+	// Audit configures audit logging, which is off without a policy.
 	Audit audit.Config
 	// Seats is the concurrency limit that API Priority and Fairness divides. Zero means 600.
 	Seats int
@@ -182,7 +182,7 @@ func New(c Config) (*Server, error) {
 	}
 	s.upkeep = upkeep.New(work)
 	c.Metrics.MustRegister(objectCounts{s}, buildInfo(c.Version))
-	if c.Audit.PolicyFile != "" {
+	if c.Audit.HasPolicy() {
 		c.Audit.Logger, c.Audit.Metrics = c.Logger, c.Metrics
 		var err error
 		if s.auditor, err = audit.New(c.Audit, auditAttributes); err != nil {

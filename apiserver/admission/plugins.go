@@ -23,7 +23,10 @@ var unimplemented = []string{
 
 // Plugins is the set of enabled admission plugins. The zero value has the defaults of Kubernetes
 // and NodeRestriction.
-type Plugins struct{ enabled, disabled []string }
+type Plugins struct {
+	enabled, disabled []string
+	podSecurity       *podSecurityConfig // nil: unrestricted
+}
 
 // NewPlugins returns the default set with the given plugins enabled and disabled.
 func NewPlugins(enable, disable []string) (Plugins, error) {
@@ -37,7 +40,7 @@ func NewPlugins(enable, disable []string) (Plugins, error) {
 			return Plugins{}, fmt.Errorf("unknown admission plugin %s; known plugins: %s", name, strings.Join(known, ", "))
 		}
 	}
-	return Plugins{enable, disable}, nil
+	return Plugins{enabled: enable, disabled: disable}, nil
 }
 
 // On reports whether a plugin is enabled.

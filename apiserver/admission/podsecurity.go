@@ -20,12 +20,6 @@ import (
 // maxPodsChecked limits how many existing pods are checked when a namespace's level changes.
 const maxPodsChecked = 3000
 
-// defaultLevels applies to a namespace without Pod Security labels.
-var defaultLevels = func() podsecurity.Policy {
-	level := podsecurity.LevelVersion{Level: podsecurity.LevelPrivileged, Version: podsecurity.LatestVersion()}
-	return podsecurity.Policy{Enforce: level, Audit: level, Warn: level}
-}()
-
 // standards are the Pod Security Standards.
 var standards = func() policy.Evaluator {
 	all, err := policy.NewEvaluator(policy.DefaultChecks(), nil)
@@ -51,6 +45,11 @@ func checkPodSecurity(ctx context.Context, a *Attributes, cluster Cluster) error
 	if spec == nil || a.Subresource != "" && a.Subresource != "ephemeralcontainers" {
 		return nil
 	}
+	config := podSecurityOf(cluster)
+	if reason := config.exemption(a, spec); reason != "" {
+		a.annotate("pod-security.kubernetes.io/exempt", reason)
+		return nil
+	}
 	found, err := cluster.Get(ctx, schema.GroupResource{Resource: "namespaces"}, "", a.Namespace)
 	if err != nil {
 		return err
@@ -60,7 +59,7 @@ func checkPodSecurity(ctx context.Context, a *Attributes, cluster Cluster) error
 		return nil
 	}
 	// An invalid label means the strictest level.
-	levels, _ := podsecurity.PolicyToEvaluate(ns.Labels, defaultLevels)
+	levels, _ := podsecurity.PolicyToEvaluate(ns.Labels, config.defaults)
 	pod, isPod := a.Object.(*corev1.Pod)
 	if old, ok := a.Old.(*corev1.Pod); ok && sameSecurityFields(pod, old) {
 		return nil
@@ -121,12 +120,12 @@ func sameSecurityFields(pod, old *corev1.Pod) bool {
 // checkLevels rejects invalid Pod Security labels on a namespace. When the enforced level is
 // raised, it warns about the existing pods that violate it.
 func checkLevels(_ context.Context, a *Attributes, cluster Cluster) error {
-	ns := a.Object.(*corev1.Namespace)
-	levels, errs := podsecurity.PolicyToEvaluate(ns.Labels, defaultLevels)
+	ns, config := a.Object.(*corev1.Namespace), podSecurityOf(cluster)
+	levels, errs := podsecurity.PolicyToEvaluate(ns.Labels, config.defaults)
 	old, updated := a.Old.(*corev1.Namespace)
 	before := podsecurity.Policy{}
 	if updated {
-		was, oldErrs := podsecurity.PolicyToEvaluate(old.Labels, defaultLevels)
+		was, oldErrs := podsecurity.PolicyToEvaluate(old.Labels, config.defaults)
 		if before = was; reflect.DeepEqual(errs, oldErrs) {
 			errs = nil // the labels were already invalid
 		}
@@ -136,6 +135,10 @@ func checkLevels(_ context.Context, a *Attributes, cluster Cluster) error {
 	}
 	now := levels.Enforce
 	if !updated || now == before.Enforce || now.Version == before.Enforce.Version && podsecurity.CompareLevels(now.Level, before.Enforce.Level) < 1 {
+		return nil
+	}
+	if slices.Contains(config.exempt.Namespaces, ns.Name) {
+		a.warn(fmt.Sprintf("namespace %q is exempt from Pod Security, so the level %q has no effect", ns.Name, now.String()))
 		return nil
 	}
 	pods, err := cluster.List(schema.GroupResource{Resource: "pods"}, ns.Name)

@@ -32,12 +32,17 @@ import (
 // Config holds the settings of kube-apiserver's --audit-* flags.
 type Config struct {
 	PolicyFile string
-	Log        Log
-	Webhook    Webhook
+	// DefaultPolicy is the text of the policy that applies without a PolicyFile.
+	DefaultPolicy string
+	Log           Log
+	Webhook       Webhook
 
 	Logger  *slog.Logger
 	Metrics prometheus.Registerer
 }
+
+// HasPolicy reports whether requests are audited.
+func (c Config) HasPolicy() bool { return c.PolicyFile != "" || c.DefaultPolicy != "" }
 
 // Request holds the attributes that the policy matches.
 type Request struct {
@@ -58,7 +63,7 @@ type Auditor struct {
 
 // New reads the policy and opens the backends. Backends in batch mode deliver only while Run runs.
 func New(c Config, describe func(*http.Request) Request) (*Auditor, error) {
-	p, err := readPolicy(c.PolicyFile, c.Logger)
+	p, err := readPolicy(c)
 	if err != nil {
 		return nil, fmt.Errorf("--audit-policy-file: %w", err)
 	}

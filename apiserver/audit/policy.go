@@ -2,7 +2,6 @@ package audit
 
 import (
 	"fmt"
-	"log/slog"
 	"slices"
 	"strings"
 
@@ -25,10 +24,13 @@ type decision struct {
 }
 
 // readPolicy reads a policy file. As in Kubernetes, unknown keys only cause a warning.
-func readPolicy(name string, logger *slog.Logger) (*policy, error) {
-	text, err := configfile.Read(name)
-	if err != nil {
-		return nil, err
+func readPolicy(c Config) (_ *policy, err error) {
+	name, text := "the default policy", []byte(c.DefaultPolicy)
+	if c.PolicyFile != "" {
+		name = c.PolicyFile
+		if text, err = configfile.Read(name); err != nil {
+			return nil, err
+		}
 	}
 	scheme := runtime.NewScheme()
 	install.Install(scheme)
@@ -37,7 +39,7 @@ func readPolicy(name string, logger *slog.Logger) (*policy, error) {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
 	for _, err := range ignored {
-		logger.Warn("audit policy is partly ignored, so a rule may match more requests than intended", "file", name, "err", err)
+		c.Logger.Warn("audit policy is partly ignored, so a rule may match more requests than intended", "file", name, "err", err)
 	}
 	if len(p.Rules) == 0 {
 		return nil, fmt.Errorf("%s: the policy has no rules", name)

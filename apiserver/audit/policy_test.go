@@ -20,7 +20,7 @@ func policyFrom(t *testing.T, text string) (*policy, error) {
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	return readPolicy(file, slog.New(slog.DiscardHandler))
+	return readPolicy(Config{PolicyFile: file, Logger: slog.New(slog.DiscardHandler)})
 }
 
 const header = "apiVersion: audit.k8s.io/v1\nkind: Policy\n"
@@ -92,7 +92,7 @@ func TestMisspeltKeyIsLogged(t *testing.T) {
 		t.Fatal(err)
 	}
 	var log strings.Builder
-	_, err := readPolicy(file, slog.New(slog.NewTextHandler(&log, nil)))
+	_, err := readPolicy(Config{PolicyFile: file, Logger: slog.New(slog.NewTextHandler(&log, nil))})
 	if want := `line 5: unknown key \"user\": did you mean \"users\"?`; err != nil || !strings.Contains(log.String(), want) {
 		t.Errorf("got %v and the log %q, want %s", err, &log, want)
 	}

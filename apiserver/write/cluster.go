@@ -102,6 +102,9 @@ func (c cluster) Versions(r *registry.Resource) (others []*registry.Resource) {
 // On implements admission.Cluster.
 func (c cluster) On(plugin string) bool { return c.plugins.On(plugin) }
 
+// Plugins gives the admission plugins their configuration.
+func (c cluster) Plugins() admission.Plugins { return c.plugins }
+
 // Ask implements admission.Cluster.
 func (c cluster) Ask(ctx context.Context, server *webhook.Server, request, response any) error {
 	defer latency.Exclude(ctx)()
