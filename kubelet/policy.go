@@ -22,6 +22,8 @@ type ResourcePolicy struct {
 	// AllowedUnsafeSysctls are the sysctls that pods may set besides the safe ones. A name may end
 	// in *.
 	AllowedUnsafeSysctls []string
+	// SeccompDefault gives RuntimeDefault to the containers that name no seccomp profile.
+	SeccompDefault bool
 }
 
 // Validate checks the policy.

@@ -109,6 +109,9 @@ func isTrue(b *bool) bool { return b != nil && *b }
 
 // seccomp converts a profile. A Localhost profile is a file below the directory RootDir/seccomp.
 func (k *Kubelet) seccomp(p *corev1.SeccompProfile) *cri.SecurityProfile {
+	if p == nil && k.Policy.SeccompDefault {
+		p = &corev1.SeccompProfile{Type: corev1.SeccompProfileTypeRuntimeDefault}
+	}
 	if p == nil || p.Type == corev1.SeccompProfileTypeUnconfined {
 		return &cri.SecurityProfile{ProfileType: cri.SecurityProfile_Unconfined}
 	}

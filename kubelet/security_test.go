@@ -93,3 +93,14 @@ func TestSandboxWithoutUserNamespaceIsReplaced(t *testing.T) {
 		}
 	}
 }
+
+func TestSeccompDefault(t *testing.T) {
+	k := testKubelet(t)
+	for on, want := range map[bool]cri.SecurityProfile_ProfileType{false: cri.SecurityProfile_Unconfined, true: cri.SecurityProfile_RuntimeDefault} {
+		k.Policy.SeccompDefault = on
+		unset, unconfined := k.seccomp(nil), k.seccomp(&corev1.SeccompProfile{Type: corev1.SeccompProfileTypeUnconfined})
+		if unset.ProfileType != want || unconfined.ProfileType != cri.SecurityProfile_Unconfined {
+			t.Errorf("with SeccompDefault %v, no profile gives %v and Unconfined gives %v", on, unset, unconfined)
+		}
+	}
+}
