@@ -152,6 +152,17 @@ func TestDeployCreatesAllOrNothing(t *testing.T) {
 		`{"kind":"services","namespace":"default","name":"web","column":-1}`, `"column":-2`, `"edges":[[1,0],[2,1]]`)
 }
 
+func TestDeployFitsARestrictedNamespace(t *testing.T) {
+	f := newFixture(t)
+	label := []byte(`{"metadata": {"labels": {"pod-security.kubernetes.io/enforce": "restricted"}}}`)
+	if _, err := f.api.CoreV1().Namespaces().Patch(t.Context(), "default", types.MergePatchType, label, metav1.PatchOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	p := f.as("admin")
+	p.want(200, "/api/deploy", application())
+	p.want(200, "/api/document?namespace=default&kind=deployments.apps&name=web", nil, "runAsNonRoot: true")
+}
+
 func TestWorkloadActions(t *testing.T) {
 	f := newFixture(t)
 	p := f.as("admin")

@@ -25,7 +25,9 @@ const (
 func furniture(controllers bool) []request {
 	named := func(name string) metav1.ObjectMeta { return metav1.ObjectMeta{Name: name} }
 	all := []request{
-		post("/api/v1/namespaces", &corev1.Namespace{ObjectMeta: named(namespace)}),
+		post("/api/v1/namespaces", &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{
+			Name: namespace, Labels: map[string]string{"pod-security.kubernetes.io/enforce": "privileged"}, // whatever the cluster's default is
+		}}),
 		post(rbacPath+"/roles", &rbacv1.Role{ObjectMeta: named(user), Rules: []rbacv1.PolicyRule{{
 			Verbs: []string{"*"}, APIGroups: []string{"", "coordination.k8s.io", "apps"}, Resources: []string{"pods", "pods/status", "configmaps", "leases", "deployments"},
 		}}}),

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -40,6 +41,9 @@ func (c *Client) Deploy(ctx context.Context, app Application) error {
 	}
 	var objects []*unstructured.Unstructured
 	for _, typed := range app.objects() {
+		if d, ok := typed.(*appsv1.Deployment); ok {
+			c.fitPodSecurity(ctx, d)
+		}
 		content, err := runtime.DefaultUnstructuredConverter.ToUnstructured(typed)
 		if err != nil {
 			return err
@@ -58,6 +62,20 @@ func (c *Client) Deploy(ctx context.Context, app Application) error {
 		objects[i] = created
 	}
 	return nil
+}
+
+// fitPodSecurity drops the container's privileges if the namespace would reject it otherwise. Only
+// a dry run tells, because the level may be the masters' default.
+func (c *Client) fitPodSecurity(ctx context.Context, d *appsv1.Deployment) {
+	pod := &corev1.Pod{ObjectMeta: d.ObjectMeta, Spec: d.Spec.Template.Spec}
+	_, err := c.typed.CoreV1().Pods(d.Namespace).Create(ctx, pod, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
+	if err != nil && strings.Contains(err.Error(), "violates PodSecurity") {
+		d.Spec.Template.Spec.Containers[0].SecurityContext = &corev1.SecurityContext{
+			RunAsNonRoot: new(true), RunAsUser: new(int64(65532)), AllowPrivilegeEscalation: new(false),
+			Capabilities:   &corev1.Capabilities{Drop: []corev1.Capability{"ALL"}},
+			SeccompProfile: &corev1.SeccompProfile{Type: corev1.SeccompProfileTypeRuntimeDefault},
+		}
+	}
 }
 
 func (c *Client) deleteAll(ctx context.Context, objects []*unstructured.Unstructured) (errs error) {
