@@ -102,6 +102,10 @@ type Config struct {
 	// ProxyMode and IPVSScheduler are taken over likewise.
 	ProxyMode     proxy.Mode
 	IPVSScheduler string
+	// Hardened and AdmissionFile tell joining hosts which flags Plugins and Audit come from. Hosts
+	// take --profile hardened over, and a master must bring its --admission-control-config-file.
+	Hardened      bool
+	AdmissionFile string
 	// NetworkMTU is that between the hosts, for the tunnels of RoutePods. 0: that of the interface.
 	NetworkMTU int
 	// ManageFirewall keeps this master's ports open in the host's firewall.

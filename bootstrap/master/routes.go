@@ -30,7 +30,7 @@ func (m *master) enrollment() *enroll.Server {
 	s := &enroll.Server{
 		Master: m.certificateSpec(), CertDir: m.CertDir, APIPort: m.APIPort, Logger: m.Logger,
 		PodRanges: m.podRanges(), ServiceRanges: m.serviceRanges(), NodeCIDRBits: m.nodeCIDRBits(), Network: string(m.Network),
-		ProxyMode: string(m.ProxyMode), IPVSScheduler: m.IPVSScheduler, Issuer: m.Issuer,
+		ProxyMode: string(m.ProxyMode), IPVSScheduler: m.IPVSScheduler, Issuer: m.Issuer, Hardened: m.Hardened,
 		Format:  m.activeFormat,
 		Members: func() membership.List { return membership.List{} },
 		Client:  func() (kubernetes.Interface, error) { return m.api.own() },
@@ -38,6 +38,9 @@ func (m *master) enrollment() *enroll.Server {
 	// Masters that differ in these cannot read one another's Secrets or tokens.
 	if m.EncryptionFile != "" {
 		s.SharedFlags = append(s.SharedFlags, "encryption-provider-config")
+	}
+	if m.AdmissionFile != "" {
+		s.SharedFlags = append(s.SharedFlags, "admission-control-config-file")
 	}
 	if m.Files.AccountKey != "" {
 		s.SharedFlags = append(s.SharedFlags, "service-account-signing-key-file")

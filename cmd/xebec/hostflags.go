@@ -30,7 +30,7 @@ var managedFlags = []string{
 var commonFlags = []string{
 	"api-address", "tls-san", "certificate-lifetime", "backup", "backup-keep", "node-labels", "node-taints", "system-reserved", "max-pods", "eviction-hard",
 	"registry-mirror", "registry-ca", "insecure-registry", "resolv-conf", "network", "network-mtu", "container-runtime-endpoint",
-	"proxy-mode", "ipvs-scheduler",
+	"proxy-mode", "ipvs-scheduler", "profile",
 	"node-cidr-mask-size-ipv4", "node-cidr-mask-size-ipv6",
 }
 
@@ -143,6 +143,7 @@ func (h *hostFlags) complete(f *pflag.FlagSet) (bootstrap.HostConfig, error) {
 	c.NodeCIDRBitsIPv6, _ = h.server.GetInt("node-cidr-mask-size-ipv6")
 	c.MaxPods, _ = h.node.GetInt("max-pods")
 	c.ProxyMode = proxy.Mode(h.node.Lookup("proxy-mode").Value.String())
+	c.Hardened = bool(*h.server.Lookup("profile").Value.(*profileValue))
 	c.Given = slices.Collect(maps.Keys(h.given))
 	return *c, err
 }

@@ -30,6 +30,7 @@ func nodeCommand() *cobra.Command {
 	var (
 		cfg                          node.Config
 		address, pods, services, dns string
+		hardened                     bool
 	)
 	var logCopy logCopyFlag
 	c := &cobra.Command{
@@ -58,6 +59,9 @@ func nodeCommand() *cobra.Command {
 			}
 			if cfg.HealthCheck, err = bootstrap.HealthCheck(filepath.Join(cfg.CertDir, "ca.crt")); err != nil {
 				return err
+			}
+			if !cmd.Flags().Changed("seccomp-default") {
+				cfg.Policy.SeccompDefault = hardened
 			}
 			cfg.Logger = logCopy.newLogger(cfg.Name, "node")
 			return logCopy.end(node.Run(cmd.Context(), cfg))
@@ -102,6 +106,8 @@ func nodeCommand() *cobra.Command {
 	f.IntVar(&cfg.Policy.ImageGCLowPercent, "image-gc-low-threshold", 80, "disk usage in percent at which the removal of unused images stops")
 	f.Int64Var(&cfg.Policy.PodMaxPIDs, "pod-max-pids", 0, "maximum number of processes and threads in each pod (default: no limit)")
 	f.StringSliceVar(&cfg.Policy.AllowedUnsafeSysctls, "allowed-unsafe-sysctls", nil, "sysctls that pods may set besides the safe ones, such as net.core.somaxconn or kernel.msg*")
+	f.BoolVar(&cfg.Policy.SeccompDefault, "seccomp-default", false, "run containers that name no seccomp profile with RuntimeDefault (default: only with --profile hardened)")
+	addProfileFlag(f, &hardened)
 	f.BoolVar(&cfg.Sandboxed, "sandboxed", false, "mount the data directory at the standard paths, in a sandbox of xebec up")
 	f.Lookup("sandboxed").Hidden = true
 	logCopy.add(f)

@@ -64,6 +64,8 @@ func (f *apiFlags) add(set *pflag.FlagSet, cfg *master.Config) {
 	on, off := admission.Plugins{}.Names()
 	set.StringSliceVar(&f.plugins, "enable-admission-plugins", nil, "admission plugins to enable, of those that are off by default: "+strings.Join(off, ", "))
 	set.StringSliceVar(&f.withoutThese, "disable-admission-plugins", nil, "admission plugins to disable, of those that are on by default: "+strings.Join(on, ", "))
+	set.StringVar(&cfg.AdmissionFile, "admission-control-config-file", "", "AdmissionConfiguration file with the default levels and the exemptions of PodSecurity")
+	addProfileFlag(set, &cfg.Hardened)
 	set.StringVar(&cfg.EncryptionFile, "encryption-provider-config", "", "EncryptionConfiguration file for encrypting resources at rest (default CERT-DIR/"+master.EncryptionFile+", once that file exists)")
 	set.DurationVar(&cfg.RequestTimeout, "request-timeout", time.Minute, "time limit for a client to send a request and read the response")
 	set.StringSliceVar(&f.etcd.endpoints, "etcd-servers", nil, "URLs of an external etcd or xebec store cluster to use instead of the embedded store")
@@ -83,7 +85,7 @@ func addOtherAPIFlags(set *pflag.FlagSet) {
 
 func (f *apiFlags) addAudit(set *pflag.FlagSet) {
 	log, webhook := &f.audit.Log, &f.audit.Webhook
-	set.StringVar(&f.audit.PolicyFile, "audit-policy-file", "", "audit policy file (audit.k8s.io/v1 Policy); without one, no requests are audited")
+	set.StringVar(&f.audit.PolicyFile, "audit-policy-file", "", "audit policy file (audit.k8s.io/v1 Policy); without one or --profile hardened, no requests are audited")
 	set.StringVar(&log.Path, "audit-log-path", "", "audit log file, or - for standard output")
 	set.IntVar(&log.MaxSize, "audit-log-maxsize", 100, "size in megabytes at which the audit log is rotated (0: never)")
 	set.IntVar(&log.MaxAge, "audit-log-maxage", 366, "days to keep rotated audit logs (0: forever)")
@@ -151,7 +153,7 @@ func (f *apiFlags) apply(set *pflag.FlagSet, cfg *master.Config) (notes []string
 	if modes := strings.Join(f.modes, ","); modes != "Node,RBAC" {
 		return nil, fmt.Errorf("--authorization-mode %s is not supported: it is always Node,RBAC, and with --authorization-webhook-config-file then Webhook", modes)
 	}
-	if cfg.Plugins, err = admission.NewPlugins(f.plugins, f.withoutThese); err != nil {
+	if err := f.applyAdmission(cfg); err != nil {
 		return nil, err
 	}
 	for _, pair := range []struct{ cert, key, flags string }{
@@ -170,13 +172,18 @@ func (f *apiFlags) apply(set *pflag.FlagSet, cfg *master.Config) (notes []string
 	if err := f.applyEtcd(cfg); err != nil {
 		return nil, fmt.Errorf("--etcd-servers: %w", err)
 	}
+	if cfg.Hardened {
+		if err := f.hardenAudit(set, cfg.DataDir); err != nil {
+			return nil, err
+		}
+	}
 	f.applyAudit()
 	cfg.Audit = f.audit
 	notes, err = checkOtherFlags(set, otherAPIFlags)
 	switch outputs := f.audit.Log.Path != "" || f.audit.Webhook.ConfigFile != ""; {
-	case outputs && f.audit.PolicyFile == "":
+	case outputs && !f.audit.HasPolicy():
 		notes = append(notes, "no audit events are written: there is no --audit-policy-file")
-	case !outputs && f.audit.PolicyFile != "":
+	case !outputs && f.audit.HasPolicy():
 		notes = append(notes, "no audit events are written: there is neither --audit-log-path nor --audit-webhook-config-file")
 	}
 	return notes, err
@@ -294,7 +301,6 @@ var otherAPIFlags = []otherFlag{
 	{"watch-cache", true, "true", "reads always come from the cache"},
 	{"watch-cache-sizes", false, "*", "watch caches are sized automatically"},
 
-	{"admission-control-config-file", false, "", notYet},
 	{"anonymous-auth", true, "true", "anonymous requests may only ask for the master's health and version"},
 	{"api-audiences", false, "", "the audience of tokens is their issuer"},
 	{"authorization-config", false, "", notYet},

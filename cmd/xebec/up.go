@@ -63,6 +63,7 @@ If --dir holds a cluster already, for example after a reboot, it is started with
 	f.BoolVar(&cfg.Example, "example", cfg.Example, "start the example application")
 	f.StringVar((*string)(&cfg.Network), "network", "", networkUsage+" (default auto)")
 	addProxyFlags(f, &cfg.ProxyMode, &cfg.IPVSScheduler)
+	addProfileFlag(f, &cfg.Hardened)
 	f.Var(addressValue{&cfg.APIAddress}, "api-address", apiAddressUsage)
 	f.StringVar(&cfg.LoadBalancerAddresses, "load-balancer-addresses", "", poolUsage)
 	f.StringVar(&cfg.IPFamilies, "ip-families", "", familiesUsage+" (default ipv4)")
@@ -101,6 +102,7 @@ func withStoredSettings(cfg bootstrap.Config, given func(flag string) bool) boot
 		"ip-families":              func() { cfg.IPFamilies = stored.IPFamilies },
 		"cluster-cidr":             func() { cfg.PodRanges = stored.PodRanges },
 		"service-cluster-ip-range": func() { cfg.ServiceRanges = stored.ServiceRanges },
+		"profile":                  func() { cfg.Hardened = stored.Hardened },
 		"proxy-mode":               func() { cfg.ProxyMode = stored.ProxyMode },
 		"ipvs-scheduler":           func() { cfg.IPVSScheduler = stored.IPVSScheduler },
 		"kubeconfig":               func() { cfg.Kubeconfig = stored.Kubeconfig },

@@ -1,6 +1,7 @@
 package up
 
 import (
+	"flag"
 	"os/exec"
 	"testing"
 
@@ -8,11 +9,13 @@ import (
 	"github.com/xebec-io/xebec/test/internal/uptest"
 )
 
+var profileFlag = flag.String("up.profile", "default", "--profile of TestTutorial")
+
 func TestTutorial(t *testing.T) {
 	if _, err := exec.LookPath("curl"); err != nil {
 		t.Skip("needs curl")
 	}
-	c := &cluster{uptest.Start(t, "--example")}
+	c := &cluster{uptest.Start(t, "--example", "--profile", *profileFlag)}
 	shell := manualtest.Shell{
 		Env: []string{"XEBEC=" + c.Xebec, "KUBECONFIG=" + c.Kubeconfig},
 		// Without the flag, a real cluster of this machine would come first.

@@ -37,6 +37,8 @@ var (
 	ResourceMetrics = Addon{Name: "resource-metrics"}
 	Metrics         = Addon{Name: "metrics"}
 	Logs            = Addon{Name: "logs"}
+	// NetworkPolicies comes with the hardened profile.
+	NetworkPolicies = Addon{Name: "network-policies"}
 	// GatewayAPI has no manifest: see gatewayCRDs.
 	GatewayAPI = Addon{Name: "gateway-api"}
 	// LoadBalancer has no manifest: see configureLoadBalancer.
@@ -48,6 +50,14 @@ var (
 // Standard returns the add-ons of every cluster, in the order of their installation.
 func Standard() []Addon {
 	return []Addon{LoadBalancer, DNS, Snapshots, Volumes, GatewayAPI, Ingress, ResourceMetrics, Metrics, Logs, Dashboard}
+}
+
+// For returns the add-ons of a cluster's profile, followed by the standard ones.
+func For(c phase.Cluster) []Addon {
+	if c.Hardened {
+		return append([]Addon{NetworkPolicies}, Standard()...)
+	}
+	return Standard()
 }
 
 // Names returns the names of the standard add-ons.

@@ -39,6 +39,12 @@ spec:
           periodSeconds: 2
         resources:
           requests: {cpu: 10m, memory: 20Mi}
+        securityContext: # what the Pod Security level restricted asks for
+          runAsNonRoot: true
+          runAsUser: 65532
+          allowPrivilegeEscalation: false
+          capabilities: {drop: [ALL]}
+          seccompProfile: {type: RuntimeDefault}
 ---
 apiVersion: v1
 kind: Service

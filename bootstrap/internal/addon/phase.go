@@ -12,7 +12,7 @@ import (
 // Phases install the add-ons that are not disabled, for a cluster with some usable nodes. All
 // are created before any is awaited, so that their pods start together.
 func Phases(disabled []string, connect func() (*rest.Config, error), c phase.Cluster, nodes int) []phase.Phase {
-	enabled := slices.DeleteFunc(Standard(), func(a Addon) bool { return slices.Contains(disabled, a.Name) })
+	enabled := slices.DeleteFunc(For(c), func(a Addon) bool { return slices.Contains(disabled, a.Name) })
 	if len(enabled) == 0 {
 		return nil
 	}

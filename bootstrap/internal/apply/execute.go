@@ -251,6 +251,7 @@ func (r *run) joinRole(ctx context.Context, hosts []*target, master bool) (err e
 func (r *run) addonRequest(action agent.Action) agent.Request {
 	return agent.Request{
 		Action: action, Disabled: r.File.Disabled, Pool: fileSetting(r.File, poolKey), WithoutProxy: fileSetting(r.File, "proxy-mode") == "none",
+		Hardened: fileSetting(r.File, "profile") == "hardened",
 	}
 }
 

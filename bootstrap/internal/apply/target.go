@@ -36,7 +36,7 @@ const (
 
 var (
 	// clusterKeys cannot differ between hosts.
-	clusterKeys = []string{"cluster-cidr", "service-cluster-ip-range", "cluster-domain", "ip-families", "api-address", poolKey}
+	clusterKeys = []string{"cluster-cidr", "service-cluster-ip-range", "cluster-domain", "ip-families", "api-address", "profile", poolKey}
 	// reservedKeys are flags for which the file has other means.
 	reservedKeys = map[string]string{
 		"name": "give it next to a host's role", "address": "give it next to a host's role", "master": "use a host's role",

@@ -23,7 +23,7 @@ import (
 func (s *Server) describe(ctx context.Context, k kubernetes.Interface) (Info, error) {
 	info := Info{
 		PodRanges: s.PodRanges, ServiceRanges: s.ServiceRanges, NodeCIDRBits: s.NodeCIDRBits,
-		ClusterDomain: s.Master.Domain(), Network: s.Network,
+		ClusterDomain: s.Master.Domain(), Network: s.Network, Hardened: s.Hardened,
 		SANs: s.Master.SANs, APIAddress: s.Master.APIAddress, Lifetime: s.Master.Lifetime, SharedFlags: s.SharedFlags,
 		ProxyMode: s.ProxyMode, IPVSScheduler: s.IPVSScheduler, Issuer: s.Issuer, Version: release.Version,
 	}

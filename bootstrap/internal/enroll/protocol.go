@@ -33,6 +33,8 @@ type Info struct {
 	ClusterDomain string           `json:"clusterDomain"`
 	// NodeCIDRBits are the prefix lengths of a node's pod CIDRs, where they are not the default.
 	NodeCIDRBits map[dualstack.Family]int `json:"nodeCIDRBits,omitempty"`
+	// Hardened is true if the master has --profile hardened, which a new host takes over.
+	Hardened bool `json:"hardened,omitempty"`
 	// Network is the mode that a new host uses unless it is given another.
 	Network     string        `json:"network,omitempty"`
 	APIAddress  netip.Addr    `json:"apiAddress,omitzero"` // the value of --api-address

@@ -39,6 +39,7 @@ type Server struct {
 	APIPort                  uint16
 	Network                  string // the mode of the pod network
 	ProxyMode, IPVSScheduler string
+	Hardened                 bool
 	Issuer                   string // of service account tokens
 	PodRanges, ServiceRanges dualstack.Ranges
 	NodeCIDRBits             map[dualstack.Family]int             // see Info

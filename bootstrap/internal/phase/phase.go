@@ -50,6 +50,7 @@ type Cluster struct {
 	CertificateLifetime      time.Duration
 	LoadBalancerAddresses    string // the address pool; empty: the stored one stays
 	WithoutProxy             bool   // Services do not work until the user has installed a proxy
+	Hardened                 bool   // --profile hardened
 }
 
 // DNSAddress returns the address of the DNS Service: the tenth of the primary range, as with kubeadm.

@@ -100,6 +100,9 @@ func (s *setup) findCluster(ctx context.Context, c JoinConfig) (*enroll.Client, 
 		if info.Network != "" && info.Network != string(network.Auto) {
 			flags.SetDefault("network", info.Network)
 		}
+		if info.Hardened {
+			flags.SetDefault("profile", "hardened")
+		}
 		if info.ProxyMode != "" {
 			flags.SetDefault("proxy-mode", info.ProxyMode)
 		}

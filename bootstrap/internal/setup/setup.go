@@ -67,6 +67,7 @@ type HostConfig struct {
 	CertificateLifetime                         time.Duration
 	RuntimeEndpoint                             string
 	ProxyMode                                   proxy.Mode
+	Hardened                                    bool
 	NodeCIDRBitsIPv4, NodeCIDRBitsIPv6, MaxPods int
 	// Given names the flags of the services that are set, on the command line or in the file.
 	Given []string
@@ -226,6 +227,7 @@ func (s *setup) cluster() phase.Cluster {
 		PodRanges: r.PodRanges, ServiceRanges: r.ServiceRanges, Domain: r.ClusterDomain, Masters: r.Masters,
 		SANs: s.TLSSANs, APIAddress: r.APIAddress, CertificateLifetime: s.CertificateLifetime,
 		LoadBalancerAddresses: s.LoadBalancerAddresses,
+		Hardened:              s.Hardened || slices.Contains(r.Flags[host.Master]["profile"], "hardened"),
 		WithoutProxy:          s.ProxyMode == proxy.None || slices.Contains(r.Flags[host.Node]["proxy-mode"], string(proxy.None)),
 	}
 }

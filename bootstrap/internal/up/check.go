@@ -67,6 +67,7 @@ func checkDir(c Config) error {
 	if !slices.Equal(old.families(), c.families()) {
 		pods, services = oldPods, oldServices // The families are the cause.
 	}
+	profiles := map[bool]string{false: "default", true: "hardened"}
 	for _, setting := range []struct {
 		flag       string
 		old, given any
@@ -79,6 +80,7 @@ func checkDir(c Config) error {
 		{"cluster-cidr", oldPods, pods},
 		{"service-cluster-ip-range", oldServices, services},
 		{"api-address", old.APIAddress, c.APIAddress},
+		{"profile", profiles[old.Hardened], profiles[c.Hardened]},
 		{"isolated", !old.Egress, !c.Egress},
 	} {
 		if setting.old != setting.given {

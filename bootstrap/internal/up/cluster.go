@@ -48,6 +48,9 @@ type Config struct {
 	ProxyMode     proxy.Mode `json:",omitempty"`
 	IPVSScheduler string     `json:",omitempty"`
 
+	// Hardened gives all masters and nodes --profile hardened.
+	Hardened bool `json:",omitempty"`
+
 	// IPFamilies is ipv4, ipv6, or both separated by a comma, the primary one first. Empty: ipv4.
 	IPFamilies string `json:",omitempty"`
 

@@ -41,6 +41,9 @@ func startMasters(ctx context.Context, c Config) error {
 		if c.APIAddress.IsValid() {
 			flags = append(flags, "--api-address", c.APIAddress.String())
 		}
+		if c.Hardened {
+			flags = append(flags, "--profile", "hardened")
+		}
 		if nodes := c.nodes(); len(nodes) > 0 { // A sandbox with a master runs no pods.
 			flags = append(flags, "--log-copy-dir", node.SandboxLogs(c.host(nodes[0]).DataDir(host.Node)))
 		}
@@ -181,6 +184,9 @@ func startNodes(ctx context.Context, c Config) error {
 	flags := append(c.Registries.nodeFlags(), "--runtime-dir", runtime, "--sandboxed", "--log-copy-dir", "/var/log/pods", "--cgroup-parent", c.cgroup())
 	if c.Network != "" {
 		flags = append(flags, "--network", string(c.Network))
+	}
+	if c.Hardened {
+		flags = append(flags, "--profile", "hardened")
 	}
 	if c.ProxyMode != "" {
 		flags = append(flags, "--proxy-mode", string(c.ProxyMode))

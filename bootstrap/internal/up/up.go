@@ -79,6 +79,7 @@ func (c Config) cluster() phase.Cluster {
 		PodRanges: pods, ServiceRanges: services, Domain: phase.DefaultDomain, Masters: c.apiAddresses(),
 		SANs: []string{c.gateway().address.String()}, CertificateLifetime: c.CertificateLifetime,
 		APIAddress: c.APIAddress, LoadBalancerAddresses: c.LoadBalancerAddresses, WithoutProxy: c.ProxyMode == proxy.None,
+		Hardened: c.Hardened,
 	}
 }
 

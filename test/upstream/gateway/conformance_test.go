@@ -24,7 +24,10 @@ import (
 	"github.com/xebec-io/xebec/test/internal/uptest"
 )
 
-var peers = flag.String("peers", "", "directory with the programs echo-basic and dns")
+var (
+	peers   = flag.String("peers", "", "directory with the programs echo-basic and dns")
+	profile = flag.String("profile", "default", "--profile of the cluster")
+)
 
 const imagePrefix = "xebec.test/gateway/"
 
@@ -32,7 +35,7 @@ func TestConformance(t *testing.T) {
 	if *peers == "" {
 		t.Skip("run `make upstream-gateway`")
 	}
-	c := uptest.Start(t, "--masters=1", "--nodes=1", "--disable=volumes,snapshots,resource-metrics,metrics,logs")
+	c := uptest.Start(t, "--masters=1", "--nodes=1", "--profile="+*profile, "--disable=volumes,snapshots,resource-metrics,metrics,logs")
 	importImages(c)
 	// The suite needs an address for each Gateway.
 	at := func(last byte) string {
@@ -47,6 +50,9 @@ func TestConformance(t *testing.T) {
 	awaitFeatures(c, options.Client)
 	options.GatewayClassName = "xebec"
 	options.ManifestFS = []fs.FS{localManifests(t)}
+	if *profile == "hardened" { // The suite's backends have no security context.
+		options.NamespaceLabels = map[string]string{"pod-security.kubernetes.io/enforce": "baseline", "pod-security.kubernetes.io/warn": "baseline"}
+	}
 	options.CleanupBaseResources = false // the cluster is deleted
 	options.ConformanceProfiles = []suite.ConformanceProfileName{
 		suite.GatewayHTTPConformanceProfileName, suite.GatewayGRPCConformanceProfileName, suite.GatewayTLSConformanceProfileName,

@@ -24,7 +24,7 @@ func (s *server) clusterSettings() (phase.Cluster, error) {
 	}
 	c := phase.Cluster{
 		PodRanges: r.PodRanges, ServiceRanges: r.ServiceRanges, Domain: r.ClusterDomain,
-		LoadBalancerAddresses: s.Pool, WithoutProxy: s.WithoutProxy,
+		LoadBalancerAddresses: s.Pool, WithoutProxy: s.WithoutProxy, Hardened: s.Hardened,
 	}
 	return c, nil
 }
@@ -35,7 +35,7 @@ func (s *server) describeAddons(ctx context.Context, cluster *access.Cluster, c 
 		return err
 	}
 	c.Missing, c.Unwanted = nil, nil
-	for _, a := range addon.Standard() {
+	for _, a := range addon.For(settings) {
 		state, err := addon.Inspect(ctx, cluster.REST, settings, a)
 		switch disabled := slices.Contains(s.Disabled, a.Name); {
 		case err != nil:
@@ -83,7 +83,7 @@ func (s *server) addons(ctx context.Context) error {
 	}
 	var phases []phase.Phase
 	var enabled []addon.Addon
-	for _, a := range addon.Standard() {
+	for _, a := range addon.For(settings) {
 		if slices.Contains(state.Unwanted, a.Name) {
 			phases = append(phases, phase.Phase{Name: "remove " + a.Name, Run: func(ctx context.Context) error {
 				return withCluster(ctx, func(ctx context.Context, c *access.Cluster) error { return addon.Remove(ctx, c.REST, settings, a) })

@@ -57,6 +57,7 @@ type Request struct {
 	Pool       string   // of load balancer addresses
 	// WithoutProxy means that the add-ons' pods cannot start before the user installs a proxy.
 	WithoutProxy bool
+	Hardened     bool `json:",omitempty"` // the file has `profile: hardened`
 
 	Logins map[string]string
 }
