@@ -70,7 +70,7 @@ func headerChange(spec *gw.HTTPHeaderFilter) (*table.HeaderChange, error) {
 		for _, h := range headers {
 			name := http.CanonicalHeaderKey(string(h.Name))
 			if !httpguts.ValidHeaderFieldName(name) || !httpguts.ValidHeaderFieldValue(h.Value) || slices.Contains(framingHeaders, name) {
-				err = fmt.Errorf("header %q cannot be set to %q", h.Name, h.Value)
+				err = fmt.Errorf("header %q cannot be set, or not to that value", h.Name) // It may be a credential.
 			}
 			list = append(list, table.Value{Name: name, Value: h.Value})
 		}
