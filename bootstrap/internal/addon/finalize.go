@@ -49,7 +49,8 @@ func Finalize(ctx context.Context, config *rest.Config, c phase.Cluster) (kept s
 			}
 		}
 	}
-	if err := ReplaceCredentials(ctx, k); err != nil {
+	// The API server itself confines the volume driver, for which v0.1.0 had a policy.
+	if err := errors.Join(deletePolicy(ctx, k, "xebec-volumes"), ReplaceCredentials(ctx, k)); err != nil {
 		return "", err
 	}
 	_, err = eachWorkload(ctx, config, func(_ dynamic.Interface, w *workload) error {
@@ -113,13 +114,17 @@ func retireIngressWrites(ctx context.Context, k kubernetes.Interface) error {
 	if err := errors.Join(err, ignoreNotFound(rbac.RoleBindings(metav1.NamespaceSystem).Delete(ctx, role, options))); err != nil {
 		return err
 	}
-	if err := errors.Join(
-		ignoreNotFound(k.AdmissionregistrationV1().ValidatingAdmissionPolicyBindings().Delete(ctx, ingressName, options)),
-		ignoreNotFound(k.AdmissionregistrationV1().ValidatingAdmissionPolicies().Delete(ctx, ingressName, options)),
-	); err != nil {
+	if err := deletePolicy(ctx, k, ingressName); err != nil {
 		return err
 	}
 	return rbac.Roles(metav1.NamespaceSystem).Delete(ctx, role, options)
+}
+
+func deletePolicy(ctx context.Context, k kubernetes.Interface, name string) error {
+	return errors.Join(
+		ignoreNotFound(k.AdmissionregistrationV1().ValidatingAdmissionPolicyBindings().Delete(ctx, name, metav1.DeleteOptions{})),
+		ignoreNotFound(k.AdmissionregistrationV1().ValidatingAdmissionPolicies().Delete(ctx, name, metav1.DeleteOptions{})),
+	)
 }
 
 func ignoreNotFound(err error) error {
