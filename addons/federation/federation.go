@@ -12,8 +12,11 @@ package federation
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"log/slog"
 	"os"
+	"slices"
+	"time"
 
 	"k8s.io/client-go/kubernetes"
 
@@ -22,6 +25,7 @@ import (
 	api "github.com/xebec-io/xebec/internal/apis/federationapi"
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/kube/election"
+	"github.com/xebec-io/xebec/internal/wait"
 )
 
 // RunHub runs the hub's controller whenever this process leads, until ctx ends.
@@ -51,7 +55,17 @@ func RunAgent(ctx context.Context, c command.Cluster, log *slog.Logger) error {
 		}
 		connection := credential.Connect(own, c.HubTransport)
 		defer connection.Close()
-		return runParts(ctx, log, agentParts(command.ClientConfig(c), connection, log))
+		group, ctx := component.WithContext(ctx)
+		group.Go(func() error { return runParts(ctx, log, agentParts(command.ClientConfig(c), connection, log)) })
+		group.Go(func() error {
+			for wait.For(ctx, time.Second) {
+				if !slices.Equal(connection.Credential().Ranges.Pods, own.Ranges.Pods) {
+					return errors.New("the cluster has joined again with other pod ranges")
+				}
+			}
+			return nil
+		})
+		return group.Wait()
 	})
 }
 

@@ -101,6 +101,7 @@ func federationInitCommand(target *federationTarget) *cobra.Command {
 	})
 	c.Flags().StringVar(&o.Name, "name", "", `name of the hub as a member (default "hub")`)
 	c.Flags().StringToStringVar(&o.Labels, "label", nil, "label by which Placements can select the hub, as KEY=VALUE")
+	c.Flags().Func("allowed-ranges", "`ranges` within which new members may have their pods and Services (default: unchanged; at first, all private ranges)", appendRanges(&o.AllowedRanges))
 	addFederationJoinFlags(c.Flags(), &o.JoinOptions)
 	return c
 }
@@ -123,6 +124,7 @@ func federationTokenCommand(target *federationTarget) *cobra.Command {
 	})
 	c.Flags().StringToStringVar(&o.Labels, "label", nil, "label by which Placements can select the member, as KEY=VALUE")
 	c.Flags().StringSliceVar(&o.Addresses, "address", nil, "address of the hub's API as the member reaches it, as HOST:PORT (default: the kubeconfig's and the masters')")
+	c.Flags().Func("ranges", "approve exactly these pod and Service `ranges` for the member (default: those that it has; for a new one, any that the hub allows)", appendRanges(&o.Ranges))
 	c.Flags().DurationVar(&o.TTL, "ttl", 24*time.Hour, "how long the token is valid")
 	return c
 }
@@ -142,21 +144,22 @@ func federationJoinCommand(target *federationTarget) *cobra.Command {
 	return c
 }
 
-func addFederationJoinFlags(f *pflag.FlagSet, o *federation.JoinOptions) {
-	ranges := func(list *[]netip.Prefix) func(string) error {
-		return func(value string) error {
-			for text := range strings.SplitSeq(value, ",") {
-				p, err := netip.ParsePrefix(text)
-				if err != nil {
-					return err
-				}
-				*list = append(*list, p)
+func appendRanges(list *[]netip.Prefix) func(string) error {
+	return func(value string) error {
+		for text := range strings.SplitSeq(value, ",") {
+			p, err := netip.ParsePrefix(text)
+			if err != nil {
+				return err
 			}
-			return nil
+			*list = append(*list, p)
 		}
+		return nil
 	}
-	f.Func("cluster-cidr", "`ranges` of the cluster's pods (default: what Xebec or kubeadm has recorded)", ranges(&o.PodRanges))
-	f.Func("service-cluster-ip-range", "`ranges` of the cluster's Services (default: its ServiceCIDRs)", ranges(&o.ServiceRanges))
+}
+
+func addFederationJoinFlags(f *pflag.FlagSet, o *federation.JoinOptions) {
+	f.Func("cluster-cidr", "`ranges` of the cluster's pods (default: what Xebec or kubeadm has recorded)", appendRanges(&o.PodRanges))
+	f.Func("service-cluster-ip-range", "`ranges` of the cluster's Services (default: its ServiceCIDRs)", appendRanges(&o.ServiceRanges))
 	f.BoolVar(&o.PlacementOnly, "placement-only", false, "take no part in Services across clusters, so that address ranges may overlap")
 	f.StringVar(&o.Image, "image", "", "image with xebec as its entry point, for nodes that are not Xebec's")
 	f.BoolVar(&o.NoPods, "no-pods", false, "start no pods; run \"xebec federation agent\", and on the hub \"xebec federation hub\", yourself")

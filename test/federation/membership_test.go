@@ -13,7 +13,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
-	"k8s.io/client-go/rest"
 
 	"github.com/xebec-io/xebec/addons/federation"
 )
@@ -86,7 +85,7 @@ func TestCredentialReachesOnlyItsOwnNamespaceAndIsRenewed(t *testing.T) {
 		w.token("b")
 		time.Sleep(5 * time.Second)
 		first := a.agentToken()
-		client := kubernetes.NewForConfigOrDie(&rest.Config{Host: "http://hub", BearerToken: first, Transport: a.access().HubTransport}).Discovery().RESTClient()
+		client := kubernetes.NewForConfigOrDie(a.onHub()).Discovery().RESTClient()
 		const own = "/apis/federation.xebec.io/v1alpha1/namespaces/xebec-member-a"
 		w.must(client.Get().AbsPath(own + "/works").Do(w.Context()).Error())
 		for _, request := range []string{

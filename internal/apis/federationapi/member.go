@@ -2,6 +2,7 @@ package federationapi
 
 import (
 	"net/netip"
+	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -44,6 +45,9 @@ type Ranges struct {
 	Pods     []netip.Prefix `json:"pods,omitempty"`
 	Services []netip.Prefix `json:"services,omitempty"`
 }
+
+// All returns the ranges of pods and of Services.
+func (r Ranges) All() []netip.Prefix { return slices.Concat(r.Pods, r.Services) }
 
 // ClusterProfile is a member in the Cluster Inventory API. The types are repeated here because that
 // API's own package imports controller-runtime. Only the hub writes it.
@@ -126,13 +130,29 @@ func (p *ClusterProfile) Property(name string) string {
 
 // Ranges returns the ranges that the hub has accepted. Those of joined members do not overlap.
 func (p *ClusterProfile) Ranges() Ranges {
-	parse := func(name string) (list []netip.Prefix) {
-		for text := range strings.SplitSeq(p.Property(name), ",") {
-			if prefix, err := netip.ParsePrefix(text); err == nil {
-				list = append(list, prefix)
-			}
+	return Ranges{Pods: ParseRanges(p.Property(PodRangesProperty)), Services: ParseRanges(p.Property(ServiceRangesProperty))}
+}
+
+// ParseRanges returns the valid ranges of a list with commas.
+func ParseRanges(text string) (list []netip.Prefix) {
+	for item := range strings.SplitSeq(text, ",") {
+		if p, err := netip.ParsePrefix(strings.TrimSpace(item)); err == nil {
+			list = append(list, p)
 		}
-		return list
 	}
-	return Ranges{Pods: parse(PodRangesProperty), Services: parse(ServiceRangesProperty)}
+	return list
+}
+
+// FormatRanges is the inverse of ParseRanges. It clears the host bits.
+func FormatRanges(list []netip.Prefix) string {
+	var texts []string
+	for _, p := range list {
+		texts = append(texts, p.Masked().String())
+	}
+	return strings.Join(texts, ",")
+}
+
+// Covers reports whether p lies within one of the ranges.
+func Covers(ranges []netip.Prefix, p netip.Prefix) bool {
+	return slices.ContainsFunc(ranges, func(r netip.Prefix) bool { return r.Contains(p.Addr()) && r.Bits() <= p.Bits() })
 }

@@ -70,6 +70,12 @@ const (
 	RevisionAnnotation = Group + "/revision"
 	// DigestAnnotation is a hash of the manifest of that revision.
 	DigestAnnotation = Group + "/digest"
+	// AllowedRangesAnnotation, on the hub's own ClusterProfile, has the ranges within which a new
+	// member may choose its own.
+	AllowedRangesAnnotation = Group + "/allowed-ranges"
+	// ApprovedRangesAnnotation, on a ClusterProfile, has the ranges that the member's last token
+	// approved, if any.
+	ApprovedRangesAnnotation = Group + "/approved-ranges"
 )
 
 // IsTemplate reports whether an object only describes what members are to run. The controllers of

@@ -7,11 +7,13 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/netip"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/xebec-io/xebec/addons/federation/internal/credential"
 	api "github.com/xebec-io/xebec/internal/apis/federationapi"
@@ -23,6 +25,9 @@ import (
 type InitOptions struct {
 	Name   string // default "hub"
 	Labels map[string]string
+	// AllowedRanges are those within which new members may choose theirs. Without any they stay as
+	// they are, at first the private ranges.
+	AllowedRanges []netip.Prefix
 	JoinOptions
 }
 
@@ -49,6 +54,11 @@ func Init(ctx context.Context, c Cluster, o InitOptions, progress io.Writer) err
 	if err := invitation.validate(); err != nil {
 		return err
 	}
+	ranges, err := k.ranges(ctx, o.JoinOptions)
+	if err != nil {
+		return err
+	}
+	invitation.Ranges = ranges.All()
 	objects, err := federationmanifest.Hub(o.image())
 	if err != nil {
 		return err
@@ -72,6 +82,12 @@ func Init(ctx context.Context, c Cluster, o InitOptions, progress io.Writer) err
 	token, err := k.invite(ctx, invitation)
 	if err != nil {
 		return err
+	}
+	if len(o.AllowedRanges) > 0 {
+		patch := fmt.Appendf(nil, `{"metadata":{"annotations":{%q:%q}}}`, api.AllowedRangesAnnotation, api.FormatRanges(o.AllowedRanges))
+		if _, err := k.federation.Profiles().Patch(ctx, invitation.Name, types.MergePatchType, patch, metav1.PatchOptions{}); err != nil {
+			return fmt.Errorf("record the allowed ranges: %w", err)
+		}
 	}
 	return k.join(ctx, token, o.JoinOptions, progress)
 }

@@ -36,7 +36,7 @@ func (k *clients) ranges(ctx context.Context, o JoinOptions) (api.Ranges, error)
 			return r, fmt.Errorf("find the addresses of Services (or give --service-cluster-ip-range): %w", err)
 		}
 		for _, item := range list.Items {
-			r.Services = append(r.Services, parsePrefixes(item.Spec.CIDRs)...)
+			r.Services = append(r.Services, api.ParseRanges(strings.Join(item.Spec.CIDRs, ","))...)
 		}
 	}
 	for _, list := range [][]netip.Prefix{r.Pods, r.Services} {
@@ -62,14 +62,5 @@ func (k *clients) podRanges(ctx context.Context) []netip.Prefix {
 	if err != nil || yaml.Unmarshal([]byte(record.Data["ClusterConfiguration"]), &kubeadm) != nil {
 		return nil
 	}
-	return parsePrefixes(strings.Split(kubeadm.Networking.PodSubnet, ","))
-}
-
-func parsePrefixes(texts []string) (list []netip.Prefix) {
-	for _, text := range texts {
-		if p, err := netip.ParsePrefix(strings.TrimSpace(text)); err == nil {
-			list = append(list, p)
-		}
-	}
-	return list
+	return api.ParseRanges(kubeadm.Networking.PodSubnet)
 }

@@ -37,6 +37,9 @@ type TokenOptions struct {
 	Labels    map[string]string
 	Addresses []string // of the hub's API as the member reaches it; default: the kubeconfig's and the masters'
 	TTL       time.Duration
+	// Ranges are the pod and Service ranges that the member may take. Without any, a new member
+	// chooses within those that the hub allows, and one that has joined keeps its own.
+	Ranges []netip.Prefix
 }
 
 const (
@@ -167,13 +170,14 @@ func (k *clients) awaitRemoval(ctx context.Context, member string) error {
 }
 
 func (k *clients) createProfile(ctx context.Context, o TokenOptions) error {
+	approval := labels.Set{api.ApprovedRangesAnnotation: api.FormatRanges(o.Ranges)}
 	profile, err := k.federation.Profiles().Get(ctx, o.Name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
-		profile = &api.ClusterProfile{ObjectMeta: metav1.ObjectMeta{Name: o.Name, Labels: labels.Merge(o.Labels, labels.Set{api.ManagerLabel: api.Manager})}}
+		profile = &api.ClusterProfile{ObjectMeta: metav1.ObjectMeta{Name: o.Name, Annotations: approval, Labels: labels.Merge(o.Labels, labels.Set{api.ManagerLabel: api.Manager})}}
 		profile.Spec.DisplayName, profile.Spec.ClusterManager.Name = o.Name, api.Manager
 		_, err = k.federation.Profiles().Create(ctx, profile, metav1.CreateOptions{})
-	} else if err == nil && len(o.Labels) > 0 {
-		profile.Labels = labels.Merge(profile.Labels, o.Labels)
+	} else if err == nil {
+		profile.Labels, profile.Annotations = labels.Merge(profile.Labels, o.Labels), labels.Merge(profile.Annotations, approval)
 		_, err = k.federation.Profiles().Update(ctx, profile, metav1.UpdateOptions{})
 	}
 	return err

@@ -1,12 +1,12 @@
 package hub
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/netip"
 	"slices"
 	"strconv"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
@@ -100,9 +100,8 @@ func admit(profile *api.ClusterProfile, claimed api.ReportSpec, all []api.Cluste
 		if other.Property(api.ClusterIDProperty) == string(claimed.ClusterID) {
 			return fmt.Sprintf("this cluster is already the member %s: run `xebec federation remove %[1]s` on the hub first", other.Name)
 		}
-		taken := other.Ranges()
-		for _, own := range slices.Concat(claimed.Ranges.Pods, claimed.Ranges.Services) {
-			for _, theirs := range slices.Concat(taken.Pods, taken.Services) {
+		for _, own := range claimed.Ranges.All() {
+			for _, theirs := range other.Ranges().All() {
 				if own.Overlaps(theirs) {
 					return fmt.Sprintf("this cluster's range %s overlaps %s of the member %s: create the cluster with other ranges "+
 						"(--cluster-cidr and --service-cluster-ip-range of `xebec up` or `xebec init`), "+
@@ -110,6 +109,42 @@ func admit(profile *api.ClusterProfile, claimed api.ReportSpec, all []api.Cluste
 				}
 			}
 		}
+	}
+	return admitRanges(profile, claimed.Ranges, all)
+}
+
+// privateRanges are allowed unless the hub's administrator has named others.
+const privateRanges = "10.0.0.0/8,172.16.0.0/12,192.168.0.0/16,100.64.0.0/10,fc00::/7"
+
+// admitRanges returns why a member may not have the ranges that it claims, or "". The nodes of all
+// other members route its pod ranges to it, and accept packets from them.
+func admitRanges(profile *api.ClusterProfile, claimed api.Ranges, all []api.ClusterProfile) string {
+	allowed, approved := privateRanges, ""
+	for _, p := range all {
+		if p.Labels[api.HubLabel] != "" {
+			allowed = cmp.Or(p.Annotations[api.AllowedRangesAnnotation], allowed)
+		}
+		if p.Name == profile.Name { // The cached profile may not show the last token yet.
+			approved = p.Annotations[api.ApprovedRangesAnnotation]
+		}
+	}
+	check := func(claimed, pinned []netip.Prefix) string {
+		for _, r := range claimed {
+			switch {
+			case slices.Contains(pinned, r), slices.Contains(api.ParseRanges(approved), r):
+			case approved != "":
+				return fmt.Sprintf("%s is not one of those approved for it (%s)", r, approved)
+			case profile.Is(api.Joined):
+				return fmt.Sprintf("%s is not one that it joined with", r)
+			case !api.Covers(api.ParseRanges(allowed), r):
+				return fmt.Sprintf("%s is outside those that the hub allows (%s)", r, allowed)
+			}
+		}
+		return ""
+	}
+	if cause := cmp.Or(check(claimed.Pods, profile.Ranges().Pods), check(claimed.Services, profile.Ranges().Services)); cause != "" {
+		return fmt.Sprintf("this cluster's range %s: to approve it, run `xebec federation token %s --ranges %s` on the hub, and join with that token",
+			cause, profile.Name, api.FormatRanges(claimed.All()))
 	}
 	return ""
 }
@@ -120,16 +155,9 @@ func properties(id string, ranges api.Ranges, r api.ReportSpec) (list []api.Prop
 			list = append(list, api.Property{Name: name, Value: value})
 		}
 	}
-	join := func(prefixes []netip.Prefix) string {
-		var texts []string
-		for _, p := range prefixes {
-			texts = append(texts, p.String())
-		}
-		return strings.Join(texts, ",")
-	}
 	add(api.ClusterIDProperty, id)
-	add(api.PodRangesProperty, join(ranges.Pods))
-	add(api.ServiceRangesProperty, join(ranges.Services))
+	add(api.PodRangesProperty, api.FormatRanges(ranges.Pods))
+	add(api.ServiceRangesProperty, api.FormatRanges(ranges.Services))
 	add(api.NodesProperty, strconv.Itoa(r.Nodes))
 	add(api.ReadyNodesProperty, strconv.Itoa(r.ReadyNodes))
 	for _, name := range reportedResources {

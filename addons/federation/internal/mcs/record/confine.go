@@ -15,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 	mcs "sigs.k8s.io/mcs-api/pkg/apis/v1beta1"
 
+	"github.com/xebec-io/xebec/internal/apis/federationapi"
 	"github.com/xebec-io/xebec/internal/dualstack"
 )
 
@@ -27,7 +28,7 @@ func (r *Record) Confine(ranges []netip.Prefix) *Record {
 		confined.Cluster = &Cluster{Ranges: ranges, Services: r.Cluster.Services}
 		for _, n := range r.Cluster.Nodes {
 			pods := n.Pods.All()
-			foreign := slices.ContainsFunc(pods, func(p netip.Prefix) bool { return p != p.Masked() || !covers(ranges, p) })
+			foreign := slices.ContainsFunc(pods, func(p netip.Prefix) bool { return p != p.Masked() || !federationapi.Covers(ranges, p) })
 			if key, err := wgtypes.ParseKey(n.Key); err == nil && len(pods) > 0 && !foreign && plain(n.Endpoint.Addr()) && n.Endpoint.Port() != 0 {
 				n.Key = key.String() // One key must have one text.
 				confined.Cluster.Nodes = append(confined.Cluster.Nodes, n)
@@ -41,7 +42,7 @@ func (r *Record) Confine(ranges []netip.Prefix) *Record {
 		all := s.Endpoints
 		s.Endpoints = nil
 		for _, e := range all {
-			if a := AddressOf(e); plain(a) && string(dualstack.FamilyOf(a)) == string(s.Family) && covers(ranges, netip.PrefixFrom(a, a.BitLen())) {
+			if a := AddressOf(e); plain(a) && string(dualstack.FamilyOf(a)) == string(s.Family) && federationapi.Covers(ranges, netip.PrefixFrom(a, a.BitLen())) {
 				s.Endpoints = append(s.Endpoints, discoveryv1.Endpoint{Addresses: []string{a.String()}, Conditions: e.Conditions, Hostname: e.Hostname, Zone: e.Zone})
 			}
 		}
@@ -54,10 +55,6 @@ func (r *Record) Confine(ranges []netip.Prefix) *Record {
 
 // plain reports whether an address means the same on every host. A zone can also be any text.
 func plain(a netip.Addr) bool { return a.IsGlobalUnicast() && a.Zone() == "" && !a.Is4In6() }
-
-func covers(ranges []netip.Prefix, p netip.Prefix) bool {
-	return slices.ContainsFunc(ranges, func(r netip.Prefix) bool { return r.Contains(p.Addr()) && r.Bits() <= p.Bits() })
-}
 
 // AddressOf returns the address of an endpoint, or the zero Addr.
 func AddressOf(e discoveryv1.Endpoint) (a netip.Addr) {
