@@ -52,8 +52,8 @@ func Status(ctx context.Context, c Cluster, w io.Writer) error { return command.
 // TokenOptions describe a member that is to join.
 type TokenOptions = command.TokenOptions
 
-// Token prepares the hub for a member, and returns the token with which that joins, once. For a
-// member that has joined before, the token replaces its credential.
+// Token prepares the hub for a member, and returns the token with which that joins, once. It revokes
+// the member's credential and earlier tokens, and replaces the key that seals its Secrets.
 func Token(ctx context.Context, c Cluster, o TokenOptions) (string, error) {
 	return command.Token(ctx, c, o)
 }

@@ -111,7 +111,7 @@ func federationTokenCommand(target *federationTarget) *cobra.Command {
 	c := target.command(&cobra.Command{
 		Use:     "token [NAME]",
 		Short:   "On the hub, print the command that joins another cluster",
-		Long:    "The token joins one cluster under one name, once. \"remove NAME\" revokes it.",
+		Long:    "The token joins one cluster under one name, once. \"remove NAME\" revokes it.\nFor an existing member, this command revokes its credential at once: it is disconnected until it joins again.",
 		Example: "  xebec federation token edge --label region=eu\n  xebec federation token shop-17 --address hub.example.com:6443",
 		Args:    cobra.MaximumNArgs(1),
 	}, func(c *cobra.Command, cluster federation.Cluster, args []string) error {

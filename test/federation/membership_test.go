@@ -48,6 +48,7 @@ func TestJoiningAndLeaving(t *testing.T) {
 		w.fails(join(b, token, federation.JoinOptions{NoPods: true}), "give --cluster-cidr")
 		w.fails(join(b, token, a.joinOptions()), "overlaps "+a.joinOptions().PodRanges[0].String()+" of the member a: create the cluster with other ranges")
 		w.fails(join(b, w.token("a"), b.joinOptions()), "the name a belongs to another cluster")
+		w.must(join(a, w.token("a"), a.joinOptions()))
 		b.expect("Namespace/xebec-federation", uid, absent)
 		w.awaitStatus(`(?m)^b +Invited`)
 

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	authenticationv1 "k8s.io/api/authentication/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/rest"
@@ -49,5 +50,44 @@ func TestTheHubDecidesRanges(t *testing.T) {
 		w.must(join("172.20.0.0/16", "172.20.0.0/16"))
 		w.must(join("172.20.0.0/16", "")) // What a member has needs no approval.
 		hub.expect("ClusterProfile/a", pinned, "172.20.0.0/16")
+	})
+}
+
+func TestANewTokenReplacesCredentialAndKey(t *testing.T) {
+	simulate(t, "a", func(w *world) {
+		ctx, hub, a := w.Context(), w.hub, w.members[0]
+		hub.apply(`{kind: Secret, metadata: {name: s}, data: {key: b25l}}`, deployment("web", 1), placement("all", ""))
+		hub.await("Placement/all", ready+" {.status.clusters[0].objects}", allReady+" 2")
+		const connected = `{.status.conditions[?(@.type=="ControlPlaneHealthy")].lastTransitionTime}`
+		since, generation := hub.read("ClusterProfile/a", connected), a.read("Deployment/web", "{.metadata.generation}")
+		key := func() string {
+			secret, err := hub.core.CoreV1().Secrets("xebec-member-a").Get(ctx, "key", metav1.GetOptions{})
+			w.must(err)
+			return string(secret.Data["key"])
+		}
+		old, oldKey := w.newUser(a.onHub()), key()
+		renew := func(days int64) error {
+			request := &authenticationv1.TokenRequest{Spec: authenticationv1.TokenRequestSpec{ExpirationSeconds: new(days * 24 * 3600)}}
+			_, err := old.core.CoreV1().ServiceAccounts("xebec-member-a").CreateToken(ctx, "agent", request, metav1.CreateOptions{})
+			return err
+		}
+		w.must(renew(90))
+		w.fails(renew(91), "at most 90 days")
+
+		first, second := w.token("a"), w.token("a")
+		w.fails(renew(90), "Unauthorized")
+		w.fails(federation.Join(ctx, a.access(), first, a.joinOptions(), io.Discard), "was revoked")
+		w.must(federation.Join(ctx, a.access(), second, a.joinOptions(), io.Discard))
+		if key() == oldKey {
+			w.Error("the key was not replaced")
+		}
+		a.delete("Secret/s")
+		a.await("Secret/s", "{.data.key}", "b25l")
+		w.awaitStatus(`(?m)^a +Ready.* 2/2`)
+		hub.expect("ClusterProfile/a", connected, since)
+		a.expect("Deployment/web", "{.metadata.generation}", generation)
+
+		hub.patch("ClusterProfile/a", "metadata: {annotations: null}") // as an earlier release left it
+		w.awaitStatus("The credential of a is from a release")
 	})
 }

@@ -12,6 +12,7 @@ import (
 	"path"
 	"strings"
 
+	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 )
@@ -47,6 +48,18 @@ const (
 	JoinName  = "join"  // of the service account behind a join token
 	KeyName   = "key"   // of the Secret, and of its entry, that seals placed Secrets
 )
+
+// DigestKeyName is the entry of the Secret KeyName that has the member's first key, once that has
+// been replaced. The hub goes on hashing manifests with it, because rollouts compare the digests.
+const DigestKeyName = "digest"
+
+// DigestKey returns the key for digests in the Secret KeyName.
+func DigestKey(s *corev1.Secret) []byte {
+	if key, ok := s.Data[DigestKeyName]; ok {
+		return key
+	}
+	return s.Data[KeyName]
+}
 
 // Labels.
 const (

@@ -140,3 +140,26 @@ metadata:
 spec:
   policyName: namespaces.federation.xebec.io
   validationActions: [Deny]
+---
+# A member requests its own tokens, and could ask for any lifetime.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: tokens.federation.xebec.io
+spec:
+  matchConstraints:
+    namespaceSelector:
+      matchExpressions: [{key: federation.xebec.io/member, operator: Exists}]
+    resourceRules:
+    - {apiGroups: [""], apiVersions: [v1], resources: [serviceaccounts/token], operations: [CREATE]}
+  validations:
+  - expression: object.spec.?expirationSeconds.orValue(0) <= 90 * 24 * 3600
+    message: "a member's token lasts at most 90 days: ask for a shorter one"
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: tokens.federation.xebec.io
+spec:
+  policyName: tokens.federation.xebec.io
+  validationActions: [Deny]

@@ -102,9 +102,11 @@ func Run(ctx context.Context, cfg Config) error {
 func (a *agent) session(ctx context.Context, capacity *capacity) error {
 	starting, cancel := context.WithTimeout(ctx, 2*heartbeat.Timeout)
 	defer cancel()
-	if err := a.reload(starting); err != nil {
+	stored, err := credential.Load(starting, a.member) // A repeated join replaces it.
+	if err != nil {
 		return err
 	}
+	a.connection.Use(stored)
 	if err := a.connection.Reconnect(starting); err != nil {
 		return err
 	}
@@ -138,6 +140,9 @@ func (a *agent) every(ctx context.Context, interval time.Duration, what string, 
 		limited, cancel := context.WithTimeout(ctx, requestTimeout)
 		err := step(limited)
 		cancel()
+		if errors.Is(err, errReplaced) {
+			return err
+		}
 		pause := interval
 		if err != nil && ctx.Err() == nil {
 			a.log.Warn(what+" failed, will retry", "err", err)
@@ -149,18 +154,14 @@ func (a *agent) every(ctx context.Context, interval time.Duration, what string, 
 	}
 }
 
-// reload picks up the credential of a repeated join.
-func (a *agent) reload(ctx context.Context) error {
-	stored, err := credential.Load(ctx, a.member)
-	if err == nil && !reflect.DeepEqual(stored, a.connection.Credential()) {
-		a.connection.Use(stored)
-	}
-	return err
-}
+// errReplaced ends a session, because the credential of a repeated join comes with a new key.
+var errReplaced = errors.New("the credential has been replaced")
 
 func (a *agent) renew(ctx context.Context) error {
-	if err := a.reload(ctx); err != nil {
+	if stored, err := credential.Load(ctx, a.member); err != nil {
 		return err
+	} else if !reflect.DeepEqual(stored, a.connection.Credential()) {
+		return errReplaced
 	}
 	renewed, err := a.connection.Renew(ctx)
 	if err == nil {

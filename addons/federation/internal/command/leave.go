@@ -117,10 +117,8 @@ func Remove(ctx context.Context, c Cluster, name string) error {
 		return fmt.Errorf("%s is the hub: `xebec federation leave` ends the federation", name)
 	}
 	// The controller deletes the rest, but revocation must not depend on it.
-	for _, account := range []string{api.JoinName, api.AgentName} {
-		if err := k.core.CoreV1().ServiceAccounts(api.MemberNamespace(name)).Delete(ctx, account, metav1.DeleteOptions{}); err != nil && !apierrors.IsNotFound(err) {
-			return err
-		}
+	if err := k.revoke(ctx, name); err != nil {
+		return err
 	}
 	return k.federation.Profiles().Delete(ctx, name, metav1.DeleteOptions{})
 }

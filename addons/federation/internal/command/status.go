@@ -114,6 +114,16 @@ func (k *clients) hubStatus(ctx context.Context, w io.Writer) error {
 	if diverged > 0 {
 		fmt.Fprintf(table, "\n%d objects in members are from revisions that this hub does not know, and are left as they are: see `xebec federation resume --help`.\n", diverged)
 	}
+	for _, p := range profiles.Items {
+		// Every token that revokes its predecessors sets the annotation.
+		if _, ok := p.Annotations[api.ApprovedRangesAnnotation]; !ok {
+			remedy := "`xebec federation token " + p.Name + "`, and join again"
+			if p.Labels[api.HubLabel] != "" {
+				remedy = "`xebec federation init` again"
+			}
+			fmt.Fprintf(table, "\nThe credential of %s is from a release in which nodes could read it. When the upgrades are finalized, run %s.\n", p.Name, remedy)
+		}
+	}
 	if pulse.Spec.RenewTime == nil || time.Since(pulse.Spec.RenewTime.Time) > staleAfter {
 		fmt.Fprintf(table, "\nThe hub's controller is not running, so the above may be out of date (see: xebec why deploy/hub -n %s).\n", api.Namespace)
 	}

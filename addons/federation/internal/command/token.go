@@ -51,8 +51,8 @@ func (o TokenOptions) validate() error {
 	if len(validation.IsDNS1123Label(o.Name)) > 0 || len(o.Name) > maxNameLength {
 		return fmt.Errorf("%q cannot be a member's name: use up to %d lower-case letters, digits and dashes", o.Name, maxNameLength)
 	}
-	if o.TTL < minTTL {
-		return fmt.Errorf("--ttl %s: use at least %s", o.TTL, minTTL)
+	if o.TTL < minTTL || o.TTL > credential.Lifetime {
+		return fmt.Errorf("--ttl %s: use at least %s and at most %s", o.TTL, minTTL, credential.Lifetime)
 	}
 	for _, address := range o.Addresses {
 		host, port, err := net.SplitHostPort(address)
@@ -63,8 +63,8 @@ func (o TokenOptions) validate() error {
 	return metavalidation.ValidateLabels(o.Labels, field.NewPath("--label")).ToAggregate()
 }
 
-// Token prepares the hub for a member, and returns the token with which that joins, once. For a
-// member that has joined before, the token replaces its credential.
+// Token prepares the hub for a member, and returns the token with which that joins, once. It revokes
+// the member's credential and earlier tokens, and replaces the key that seals its Secrets.
 func Token(ctx context.Context, c Cluster, o TokenOptions) (string, error) {
 	k, err := c.connectToHub(ctx)
 	if err != nil {
@@ -127,7 +127,8 @@ func (k *clients) addresses(ctx context.Context) (list []string, err error) {
 	return list, nil
 }
 
-// invite creates all that a member has on the hub, unless it exists, and returns a join token.
+// invite creates all that a member has on the hub, with new accounts and a new key, and returns
+// a join token.
 func (k *clients) invite(ctx context.Context, o TokenOptions) (credential.Credential, error) {
 	token := credential.Credential{Member: o.Name, Addresses: o.Addresses}
 	namespace := api.MemberNamespace(o.Name)
@@ -136,10 +137,16 @@ func (k *clients) invite(ctx context.Context, o TokenOptions) (credential.Creden
 		if err := k.awaitRemoval(ctx, o.Name); err != nil {
 			return err
 		}
+		if err := k.revoke(ctx, o.Name); err != nil {
+			return err
+		}
 		return k.createProfile(ctx, o)
 	})
 	if err == nil {
 		err = wait.Until(ctx, stepTimeout, func(ctx context.Context) error { return k.provision(ctx, o.Name) })
+	}
+	if err == nil {
+		err = k.replaceKey(ctx, o.Name)
 	}
 	if err != nil {
 		return token, fmt.Errorf("prepare the hub for the member %s: %w", o.Name, err)
@@ -167,6 +174,36 @@ func (k *clients) awaitRemoval(ctx context.Context, member string) error {
 		return nil
 	}
 	return err
+}
+
+// revoke invalidates all tokens of a member, which are bound to the UIDs of its service accounts.
+func (k *clients) revoke(ctx context.Context, member string) error {
+	for _, account := range []string{api.JoinName, api.AgentName} {
+		if err := k.core.CoreV1().ServiceAccounts(api.MemberNamespace(member)).Delete(ctx, account, metav1.DeleteOptions{}); err != nil && !apierrors.IsNotFound(err) {
+			return err
+		}
+	}
+	return nil
+}
+
+// replaceKey gives a member a new key, with which the hub's controller seals its Secrets again.
+func (k *clients) replaceKey(ctx context.Context, member string) error {
+	secrets := k.core.CoreV1().Secrets(api.MemberNamespace(member))
+	key := &corev1.Secret{
+		ObjectMeta: metav1.ObjectMeta{Name: api.KeyName, Labels: map[string]string{api.MemberLabel: member}},
+		Immutable:  new(true), Data: map[string][]byte{api.KeyName: seal.NewKey()},
+	}
+	return wait.Until(ctx, stepTimeout, func(ctx context.Context) error {
+		old, err := secrets.Get(ctx, api.KeyName, metav1.GetOptions{})
+		if err == nil {
+			key.Data[api.DigestKeyName] = api.DigestKey(old)
+			err = secrets.Delete(ctx, api.KeyName, metav1.DeleteOptions{})
+		}
+		if err == nil || apierrors.IsNotFound(err) {
+			_, err = secrets.Create(ctx, key, metav1.CreateOptions{})
+		}
+		return err
+	})
 }
 
 func (k *clients) createProfile(ctx context.Context, o TokenOptions) error {
@@ -197,7 +234,6 @@ func (k *clients) provision(ctx context.Context, member string) error {
 	}
 	core := k.core.CoreV1()
 	ensure(core.Namespaces().Create(ctx, &corev1.Namespace{ObjectMeta: named(namespace)}, create))
-	ensure(core.Secrets(namespace).Create(ctx, &corev1.Secret{ObjectMeta: named(api.KeyName), Immutable: new(true), Data: map[string][]byte{api.KeyName: seal.NewKey()}}, create))
 	ensure(k.core.CoordinationV1().Leases(namespace).Create(ctx, &coordinationv1.Lease{ObjectMeta: named(api.AgentName)}, create))
 	ensure(k.federation.Reports(namespace).Create(ctx, &api.Report{ObjectMeta: named(api.AgentName)}, create))
 	for account, role := range map[string]string{api.AgentName: "xebec:federation:member", api.JoinName: "xebec:federation:join"} {

@@ -26,8 +26,9 @@ import (
 )
 
 const (
-	// lifetime is that of an agent's token, and so the longest that a member may be cut off.
-	lifetime = 90 * 24 * time.Hour
+	// Lifetime is that of an agent's token, and so the longest that a member may be cut off. An
+	// admission policy on the hub refuses a longer one.
+	Lifetime = 90 * 24 * time.Hour
 
 	probeTimeout = 5 * time.Second
 )
@@ -154,7 +155,7 @@ func (c *Connection) Renew(ctx context.Context) (Credential, error) {
 		return renewed, err
 	}
 	namespace := api.MemberNamespace(renewed.Member)
-	request := &authenticationv1.TokenRequest{Spec: authenticationv1.TokenRequestSpec{ExpirationSeconds: new(int64(lifetime.Seconds()))}}
+	request := &authenticationv1.TokenRequest{Spec: authenticationv1.TokenRequestSpec{ExpirationSeconds: new(int64(Lifetime.Seconds()))}}
 	if request, err = hub.CoreV1().ServiceAccounts(namespace).CreateToken(ctx, api.AgentName, request, metav1.CreateOptions{}); err != nil {
 		return renewed, fmt.Errorf("request a token: %w", err)
 	}

@@ -59,6 +59,7 @@ type hub struct {
 
 	namespaces, keys, leases, profiles, reports, placements, works cache.SharedIndexInformer
 
+	lastKeys   sync.Map // Secrets by member
 	kinds      *kinds
 	silence    *silence
 	results    *results

@@ -25,6 +25,7 @@ func (h *hub) reconcileMember(ctx context.Context, name string) error {
 	report := informer.Get[api.Report](h.reports, api.MemberNamespace(name), api.AgentName)
 	switch {
 	case profile == nil:
+		h.lastKeys.Delete(name)
 		return h.removeNamespace(ctx, name)
 	case report == nil || profile.Spec.ClusterManager.Name != api.Manager:
 		return nil

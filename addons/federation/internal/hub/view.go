@@ -124,15 +124,27 @@ func pointers[T any](items []T) []*T {
 	return list
 }
 
+// keyOf returns a member's key, or nil. The Secret is immutable, so it is absent for a moment when it
+// is replaced. The member's replicas must not go to the others meanwhile.
+func (h *hub) keyOf(member string) *corev1.Secret {
+	key := informer.Get[corev1.Secret](h.keys, api.MemberNamespace(member), api.KeyName)
+	if key != nil {
+		h.lastKeys.Store(member, key)
+	} else if last, ok := h.lastKeys.Load(member); ok {
+		key = last.(*corev1.Secret)
+	}
+	return key
+}
+
 // members returns those that have joined, by name.
 func (h *hub) members(profiles []*api.ClusterProfile) (members []plan.Member) {
 	for _, p := range profiles {
-		key := informer.Get[corev1.Secret](h.keys, api.MemberNamespace(p.Name), api.KeyName)
+		key := h.keyOf(p.Name)
 		if key == nil || !p.Is(api.Joined) || p.DeletionTimestamp != nil {
 			continue
 		}
 		m := plan.Member{
-			Name: p.Name, Labels: p.Labels, Key: key.Data[api.KeyName], Free: corev1.ResourceList{},
+			Name: p.Name, Labels: p.Labels, Key: key.Data[api.KeyName], DigestKey: api.DigestKey(key), Free: corev1.ResourceList{},
 			Connected: p.Is(api.Connected), Available: p.Is(api.Connected) && p.Is(api.NodesReady),
 		}
 		// It has been available since the later of its conditions turned true, or unavailable since

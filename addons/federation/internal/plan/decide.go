@@ -145,7 +145,7 @@ func (in Input) render(s *slot, divided bool) *api.WorkSpec {
 		remove(manifest.Object, path)
 	}
 	spec.Manifest, _ = json.Marshal(manifest.Object) // it was decoded from JSON
-	spec.Digest = seal.Digest(s.member.Key, spec.Manifest)
+	spec.Digest = seal.Digest(s.member.DigestKey, spec.Manifest)
 	return spec
 }
 
@@ -180,7 +180,7 @@ func (in Input) next(s *slot) (spec *api.WorkSpec, write bool) {
 	if wanted.Digest != old.Digest || !s.report.ready {
 		wanted.Requires = sortedSet(slices.Concat(wanted.Requires, old.Requires))
 	}
-	if !sameDecision(old, wanted) {
+	if !sameDecision(old, wanted) || !s.waiting && s.sealedWithOldKey() {
 		return in.revise(s.work, &wanted), true
 	}
 	changed := !slices.Equal(old.Requires, wanted.Requires)
@@ -249,6 +249,14 @@ func sameDecision(a, b api.WorkSpec) bool {
 		s.Revision, s.Ancestors, s.Manifest, s.Sealed, s.Requires = "", nil, nil, nil, nil
 	}
 	return reflect.DeepEqual(a, b)
+}
+
+func (s *slot) sealedWithOldKey() bool {
+	if len(s.work.Spec.Sealed) == 0 {
+		return false
+	}
+	_, err := seal.Open(s.member.Key, s.work.Spec.Sealed)
+	return err != nil
 }
 
 func (s *slot) previous() api.Replicas {

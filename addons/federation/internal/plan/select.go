@@ -17,10 +17,11 @@ import (
 
 // Member is a cluster that has joined.
 type Member struct {
-	Name   string
-	Labels map[string]string
-	Free   corev1.ResourceList
-	Key    []byte // for package seal
+	Name      string
+	Labels    map[string]string
+	Free      corev1.ResourceList
+	Key       []byte // seals its Secrets
+	DigestKey []byte // hashes its manifests
 
 	Connected bool
 	Available bool          // it is connected and has a ready node
