@@ -1,11 +1,13 @@
 package federation
 
 import (
+	"fmt"
 	"io"
 	"testing"
 	"time"
 
 	authenticationv1 "k8s.io/api/authentication/v1"
+	coordinationv1 "k8s.io/api/coordination/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/rest"
@@ -89,5 +91,21 @@ func TestANewTokenReplacesCredentialAndKey(t *testing.T) {
 
 		hub.patch("ClusterProfile/a", "metadata: {annotations: null}") // as an earlier release left it
 		w.awaitStatus("The credential of a is from a release")
+	})
+}
+
+func TestALinkWritesOnlyTheLeaseOfItsNode(t *testing.T) {
+	simulate(t, "", func(w *world) {
+		create := func(name string, node ...string) error {
+			config := rest.CopyConfig(w.hub.config)
+			config.Impersonate = rest.ImpersonationConfig{UserName: "system:serviceaccount:xebec-mcs:xebec-link", Extra: map[string][]string{"authentication.kubernetes.io/node-name": node}}
+			lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: name}}
+			_, err := w.newUser(config).core.CoordinationV1().Leases("xebec-mcs").Create(w.Context(), lease, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
+			return err
+		}
+		const refused = "only the Lease of its own node"
+		w.eventually("the policy", func() error { return matches(fmt.Sprint(create("node-2", "node-1")), refused) })
+		w.fails(create("node-1"), refused)
+		w.must(create("node-1", "node-1"))
 	})
 }

@@ -73,6 +73,32 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: xebec-link}
 subjects:
 - {kind: ServiceAccount, name: xebec-link, namespace: xebec-mcs}
 ---
+# The token is on every node, and a Lease names the key to which its node's traffic is encrypted.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: links.federation.xebec.io
+spec:
+  matchConstraints:
+    namespaceSelector:
+      matchLabels: {kubernetes.io/metadata.name: xebec-mcs}
+    resourceRules:
+    - {apiGroups: [coordination.k8s.io], apiVersions: ["*"], resources: [leases], operations: [CREATE, UPDATE]}
+  matchConditions:
+  - name: link
+    expression: request.userInfo.username == "system:serviceaccount:xebec-mcs:xebec-link"
+  validations:
+  - expression: object.metadata.name in request.userInfo.?extra["authentication.kubernetes.io/node-name"].orValue([])
+    message: a link pod may write only the Lease of its own node
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: links.federation.xebec.io
+spec:
+  policyName: links.federation.xebec.io
+  validationActions: [Deny]
+---
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:

@@ -9,6 +9,7 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
 
 	"github.com/xebec-io/xebec/addons/federation/internal/mcs/record"
 	"github.com/xebec-io/xebec/internal/dualstack"
@@ -69,7 +70,7 @@ type reach struct {
 func reachOf(reports []record.Report) *reach {
 	votes := map[netip.Prefix]int{}
 	for _, report := range reports {
-		for _, p := range report.Reachable {
+		for p := range sets.New(report.Reachable...) { // A node has one vote.
 			votes[p]++
 		}
 	}
