@@ -109,3 +109,33 @@ func TestALinkWritesOnlyTheLeaseOfItsNode(t *testing.T) {
 		w.must(create("node-1", "node-1"))
 	})
 }
+
+func TestReferencesGiveAnAuthorNothingMore(t *testing.T) {
+	simulate(t, "a", func(w *world) {
+		hub, a := w.hub, w.members[0]
+		const problems = "{.status.problems[*].message}"
+		const rules = `{apiGroups: ["", apps, rbac.authorization.k8s.io], resources: [serviceaccounts, deployments, roles, rolebindings], verbs: [get, create, patch]}`
+		alice := w.tenant(rules)
+
+		hub.apply(`{kind: Secret, metadata: {name: payroll}}`)
+		alice.apply(`{kind: ServiceAccount, metadata: {name: web}, imagePullSecrets: [{name: payroll}]}`, placement("pull", "objects: [{name: web}]"))
+		hub.await("Placement/pull", problems, `.*author "alice" could not read and create this.*`)
+		a.expect("Secret/payroll", uid, absent)
+		alice.apply(workload("Deployment", "web", "", "serviceAccountName: web,"))
+		a.await("Secret/payroll", "{.metadata.name}", "payroll")
+
+		a.apply(`{kind: Role, metadata: {name: wider}, rules: [{apiGroups: [""], resources: [secrets], verbs: [get]}]}`)
+		for _, name := range []string{"same", "wider"} {
+			alice.apply(`{kind: Role, metadata: {name: ` + name + `}, rules: [` + rules + `]}`)
+			w.eventually("bind the role", func() error {
+				return alice.try(fmt.Sprintf(`{kind: RoleBinding, metadata: {name: %s}, subjects: [{kind: User, name: alice}],
+  roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: %[1]s}}`, name))
+			})
+		}
+		alice.apply(placement("roles", "objects: [{name: same}, {kind: RoleBinding, name: wider}]"))
+		hub.await("Placement/roles", problems, ".*Role wider permits more than the hub's.*")
+		a.await("RoleBinding", names, "same")
+		w.tenant(rules + `, {apiGroups: [rbac.authorization.k8s.io], resources: [roles], verbs: [bind]}`)
+		a.await("RoleBinding", names, "same wider")
+	})
+}

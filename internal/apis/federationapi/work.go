@@ -3,6 +3,7 @@ package federationapi
 import (
 	"encoding/json"
 
+	rbacv1 "k8s.io/api/rbac/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 )
@@ -42,6 +43,8 @@ type WorkSpec struct {
 	// NamespaceLabels are for the object's namespace, if the agent has to create it.
 	NamespaceLabels map[string]string `json:"namespaceLabels,omitempty"`
 	TakeOver        bool              `json:"takeOver,omitempty"`
+	// Grant, if set, limits the member's role that a RoleBinding or ClusterRoleBinding refers to.
+	Grant *Grant `json:"grant,omitempty"`
 
 	// The rest is the hub's own record.
 
@@ -53,6 +56,11 @@ type WorkSpec struct {
 	Custom    bool      `json:"custom,omitempty"` // the kind has a CRD
 	Keep      bool      `json:"keep,omitempty"`
 	Requires  []Object  `json:"requires,omitempty"` // what travels with the object
+}
+
+// Grant has the rules of the hub's role, against which the author of a binding was checked.
+type Grant struct {
+	Rules []rbacv1.PolicyRule `json:"rules,omitempty"`
 }
 
 // Replicas is a member's number of replicas.

@@ -19,6 +19,7 @@ import (
 	applycorev1 "k8s.io/client-go/applyconfigurations/core/v1"
 	podsecurity "k8s.io/pod-security-admission/api"
 
+	"github.com/xebec-io/xebec/addons/federation/internal/grant"
 	"github.com/xebec-io/xebec/addons/federation/internal/seal"
 	api "github.com/xebec-io/xebec/internal/apis/federationapi"
 )
@@ -62,6 +63,11 @@ func (m *manifest) setReplicas(path string, n int64) error {
 func (w *works) apply(ctx context.Context, spec *api.WorkSpec, m *manifest, old *object) (*object, error) {
 	if err := w.prepareNamespace(ctx, spec); err != nil {
 		return nil, err
+	}
+	if spec.Grant != nil {
+		if err := grant.Check(ctx, w.member, spec.Grant, &m.Unstructured); err != nil {
+			return nil, err
+		}
 	}
 	m.SetLabels(labels.Merge(m.GetLabels(), labels.Set{api.PlacedLabel: "true"}))
 	m.SetAnnotations(labels.Merge(m.GetAnnotations(), labels.Set{api.RevisionAnnotation: spec.Revision, api.DigestAnnotation: m.digest}))

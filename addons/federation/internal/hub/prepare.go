@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
+	"github.com/xebec-io/xebec/addons/federation/internal/grant"
 	"github.com/xebec-io/xebec/addons/federation/internal/plan"
 	api "github.com/xebec-io/xebec/internal/apis/federationapi"
 	"github.com/xebec-io/xebec/internal/kube/informer"
@@ -82,8 +83,6 @@ func (h *hub) prepare(ctx context.Context, key api.Object, kind plan.Kind, v vie
 		}
 	}
 
-	// An author who may create a built-in workload can read what its pods refer to. A custom resource
-	// with a pod template proves no such thing.
 	requiring, implied := map[string]*api.Placement{}, map[string]bool{}
 	for _, w := range informer.ByIndex[api.Work](h.works.GetIndexer(), byRequirement, key.WorkName()) {
 		member, p := w.Member(), valid[w.Spec.Placement]
@@ -91,7 +90,7 @@ func (h *hub) prepare(ctx context.Context, key api.Object, kind plan.Kind, v vie
 		if p == nil || w.Spec.Delete {
 			continue
 		}
-		implied[member] = implied[member] || !w.Spec.Custom
+		implied[member] = implied[member] || h.runsPods(w)
 		if other := requiring[member]; other == nil || p.Name < other.Name {
 			requiring[member] = p
 		}
@@ -107,7 +106,34 @@ func (h *hub) prepare(ctx context.Context, key api.Object, kind plan.Kind, v vie
 			t.Problem = cmp.Or(refusal, t.Problem)
 		}
 	}
-	return in, r, nil
+	return in, r, h.limitGrants(ctx, in)
+}
+
+// runsPods reports whether a Work is for a built-in workload, or for the service account of one. Its
+// author can then read what it refers to. A custom resource with a pod template proves no such
+// thing, and neither does a service account alone.
+func (h *hub) runsPods(w *api.Work) bool {
+	builtIn := func(w *api.Work) bool { return !w.Spec.Custom && w.Spec.Object.Kind != "ServiceAccount" }
+	return builtIn(w) || slices.ContainsFunc(informer.ByIndex[api.Work](h.works.GetIndexer(), byRequirement, w.Name), func(user *api.Work) bool {
+		return builtIn(user) && !user.Spec.Delete && user.Namespace == w.Namespace && user.Spec.Placement == w.Spec.Placement
+	})
+}
+
+// limitGrants sets the Grant of each target of a binding.
+func (h *hub) limitGrants(ctx context.Context, in plan.Input) (err error) {
+	for i := range in.Targets {
+		t := &in.Targets[i]
+		if t.Problem != nil {
+			continue
+		}
+		if t.Grant, err = grant.Limit(ctx, h.core, t.Placement.Spec.Author, t.Manifest); err != nil {
+			return err
+		}
+		if w := in.Works[t.Member.Name]; t.Grant != nil && w != nil && w.State() == api.Failed {
+			h.objectLoop.AddAfter(in.Object, refusalTTL) // The role or the author's permissions may change.
+		}
+	}
+	return nil
 }
 
 // judge returns why a Placement that selects an object cannot place it, or nil if it can.

@@ -128,7 +128,7 @@ func (in Input) render(s *slot, divided bool) *api.WorkSpec {
 		Object: in.Object, Version: in.Kind.Version, Resource: in.Kind.Resource, Name: manifest.GetName(),
 		Custom: in.Kind.Custom, TakeOver: p.Spec.TakeOver, Hub: in.Hub, Source: in.Source.GetUID(), Placement: Name(p),
 		Basis:    fmt.Sprintf("%d/%s/%d", in.Source.GetGeneration(), p.UID, p.Generation),
-		Requires: requirements(manifest),
+		Requires: requirements(manifest), Grant: s.target.Grant,
 		// Deleting a CRD would also delete the member's own objects of that kind. What was required
 		// by a workload that is kept must outlive that workload's Work.
 		Keep: p.Spec.Keep || in.Kind.GroupKind() == definition || s.target.Required && s.work != nil && s.work.Spec.Keep,
@@ -175,6 +175,7 @@ func (in Input) next(s *slot) (spec *api.WorkSpec, write bool) {
 	wanted := *s.wanted
 	if s.waiting {
 		wanted.Version, wanted.Digest, wanted.Manifest, wanted.Sealed, wanted.Requires = old.Version, old.Digest, old.Manifest, old.Sealed, old.Requires
+		wanted.Grant = old.Grant
 	}
 	// Pods of the previous manifest need what that referred to until they have been replaced.
 	if wanted.Digest != old.Digest || !s.report.ready {

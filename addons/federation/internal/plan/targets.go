@@ -25,6 +25,7 @@ type Target struct {
 	Overridden bool
 	// Required says that the object goes there only because a workload refers to it.
 	Required bool
+	Grant    *api.Grant // for the Work of a binding
 	// Problem, if set, keeps the member's Work as it is.
 	Problem *api.Problem
 }
