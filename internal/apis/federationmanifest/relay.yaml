@@ -96,6 +96,13 @@ spec:
         app.kubernetes.io/name: xebec-relay
     spec:
       serviceAccountName: xebec-relay
+      # Its node can read the members.
+      affinity:
+        nodeAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+          - weight: 100
+            preference:
+              matchExpressions: [{key: node-role.kubernetes.io/control-plane, operator: Exists}]
       tolerations:
       - {key: node-role.kubernetes.io/control-plane, operator: Exists}
       - {key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 10}

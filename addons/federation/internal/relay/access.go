@@ -63,7 +63,7 @@ func required(u *url.URL, federated func(namespace string) bool) ([]permission, 
 	}
 	if p.Namespace == "" || !federated(p.Namespace) {
 		if p.Group == "" && p.Resource == "secrets" {
-			return nil, errors.New("the hub relays Secrets only in a federated namespace")
+			return nil, errors.New("the hub relays Secrets only in a federated namespace with objects placed in this member")
 		}
 		p.Namespace = ""
 	}

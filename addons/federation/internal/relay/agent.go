@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,9 +10,11 @@ import (
 	"net/http"
 	"net/http/httputil"
 	"net/url"
+	"slices"
 	"time"
 
 	"github.com/coder/websocket"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 
 	"github.com/xebec-io/xebec/addons/internal/extension"
@@ -30,7 +33,16 @@ var discard = slog.NewLogLogger(slog.DiscardHandler, 0) // for clients that disc
 
 // RunAgent serves the relay's requests to a member until ctx ends.
 func RunAgent(ctx context.Context, name string, member, hub *rest.Config, log *slog.Logger) error {
-	handler, err := readOnly(member)
+	client, err := federationapi.NewClient(hub)
+	if err != nil {
+		return err
+	}
+	handler, err := readOnly(member, func(ctx context.Context, namespace string) bool {
+		ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+		defer cancel()
+		works, err := client.Works(federationapi.MemberNamespace(name)).List(ctx, metav1.ListOptions{})
+		return err == nil && slices.ContainsFunc(works.Items, func(w federationapi.Work) bool { return w.Spec.Object.Namespace == namespace })
+	})
 	if err != nil {
 		return err
 	}
@@ -75,8 +87,9 @@ func serveTunnel(ctx context.Context, client *http.Client, target string, handle
 	return nil
 }
 
-// readOnly returns a proxy to the member's API server for the requests that the relay may send.
-func readOnly(member *rest.Config) (http.Handler, error) {
+// readOnly returns a proxy to the member's API server for the requests that the relay may send. The
+// relay may run on a worker, so it gets Secrets only from namespaces where the hub has placed objects.
+func readOnly(member *rest.Config, placed func(ctx context.Context, namespace string) bool) (http.Handler, error) {
 	transport, err := rest.TransportFor(member)
 	if err != nil {
 		return nil, err
@@ -95,8 +108,12 @@ func readOnly(member *rest.Config) (http.Handler, error) {
 		},
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if _, err := required(r.URL, func(string) bool { return true }); err != nil || r.Method != http.MethodGet {
-			extension.WriteError(w, forbidden(errNotRelayed))
+		_, err := required(r.URL, func(string) bool { return false })
+		if err != nil { // Only now is it worth a request to the hub.
+			_, err = required(r.URL, func(namespace string) bool { return placed(r.Context(), namespace) })
+		}
+		if err != nil || r.Method != http.MethodGet {
+			extension.WriteError(w, forbidden(cmp.Or(err, errNotRelayed)))
 			return
 		}
 		proxy.ServeHTTP(w, r)

@@ -196,10 +196,13 @@ func TestReadAMember(t *testing.T) {
 }
 
 func TestTheAgentOnlyReads(t *testing.T) {
-	handler := must(readOnly(apitest.Start(t).Rest))
+	handler := must(readOnly(apitest.Start(t).Rest, func(_ context.Context, namespace string) bool { return namespace == "shop" }))
 	for request, want := range map[string]int{
 		"GET /api/v1/namespaces/default": http.StatusOK, "DELETE /api/v1/namespaces/default": http.StatusForbidden,
 		"GET /api/v1/namespaces/default/pods/web/exec": http.StatusForbidden,
+
+		"GET /api/v1/namespaces/shop/secrets":                 http.StatusOK,
+		"GET /api/v1/namespaces/xebec-federation/secrets/hub": http.StatusForbidden,
 	} {
 		method, path, _ := strings.Cut(request, " ")
 		w := httptest.NewRecorder()
