@@ -22,28 +22,24 @@ import (
 
 	"github.com/xebec-io/xebec/addons/federation/internal/command"
 	"github.com/xebec-io/xebec/addons/federation/internal/credential"
-	api "github.com/xebec-io/xebec/internal/apis/federationapi"
 	"github.com/xebec-io/xebec/internal/component"
-	"github.com/xebec-io/xebec/internal/kube/election"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
 // RunHub runs the hub's controller whenever this process leads, until ctx ends.
 func RunHub(ctx context.Context, c command.Cluster, log *slog.Logger) error {
-	client, err := kubernetes.NewForConfig(command.ClientConfig(c))
-	if err != nil {
-		return err
-	}
 	host, _ := os.Hostname() // only for people who read the Lease
-	seat := election.Config{Client: client, Namespace: api.Namespace, Name: "hub", Identity: host + "_" + rand.Text(), Logger: log}
-	return election.Run(ctx, seat, func(ctx context.Context) error {
-		return runParts(ctx, log, hubParts(command.ClientConfig(c), log))
-	})
+	return Master{Cluster: c, Name: host + "_" + rand.Text(), Logger: log}.RunHub(ctx)
 }
 
 // RunAgent runs the agent of a cluster that has joined, until ctx ends. It starts whether or not the
 // hub can be reached.
 func RunAgent(ctx context.Context, c command.Cluster, log *slog.Logger) error {
+	return runAgent(ctx, c, "", log)
+}
+
+// runAgent takes localHub as a further address of the hub, unless it is empty.
+func runAgent(ctx context.Context, c command.Cluster, localHub string, log *slog.Logger) error {
 	client, err := kubernetes.NewForConfig(command.ClientConfig(c))
 	if err != nil {
 		return err
@@ -54,6 +50,7 @@ func RunAgent(ctx context.Context, c command.Cluster, log *slog.Logger) error {
 			return err
 		}
 		connection := credential.Connect(own, c.HubTransport)
+		connection.Local = localHub
 		defer connection.Close()
 		group, ctx := component.WithContext(ctx)
 		group.Go(func() error { return runParts(ctx, log, agentParts(command.ClientConfig(c), connection, log)) })

@@ -61,7 +61,7 @@ func (m *master) components() []component.Component {
 	if !m.WithoutScheduler {
 		table = append(table, component.Component{Name: "scheduler", Run: whileInService(m.runScheduler, 0), StopTimeout: leaseReleaseTimeout})
 	}
-	return table
+	return append(table, m.federationParts()...)
 }
 
 // minNodeGrace lets a kubelet miss one renewal of its Lease, which is due every 10 seconds.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/xebec-io/xebec/addons/federation"
 	"github.com/xebec-io/xebec/internal/apis/access"
+	"github.com/xebec-io/xebec/internal/kube/onmasters"
 	"github.com/xebec-io/xebec/internal/linux/resident"
 )
 
@@ -72,6 +73,10 @@ func (t *federationTarget) service(name, short string, run func(context.Context,
 	return trimmed(&cobra.Command{
 		Use: name, Short: short, Example: "  xebec federation " + name + " --kubeconfig admin.conf", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
+			if onmasters.InThisPod() {
+				<-c.Context().Done()
+				return nil
+			}
 			config, err := rest.InClusterConfig()
 			if err != nil || c.Flags().Changed("kubeconfig") || c.Flags().Changed("dir") {
 				cluster, err := t.Connect(c.Context())
@@ -162,7 +167,7 @@ func addFederationJoinFlags(f *pflag.FlagSet, o *federation.JoinOptions) {
 	f.Func("service-cluster-ip-range", "`ranges` of the cluster's Services (default: its ServiceCIDRs)", appendRanges(&o.ServiceRanges))
 	f.BoolVar(&o.PlacementOnly, "placement-only", false, "take no part in Services across clusters, so that address ranges may overlap")
 	f.StringVar(&o.Image, "image", "", "image with xebec as its entry point, for nodes that are not Xebec's")
-	f.BoolVar(&o.NoPods, "no-pods", false, "start no pods; run \"xebec federation agent\", and on the hub \"xebec federation hub\", yourself")
+	f.BoolVar(&o.NoPods, "no-pods", false, "start no pods, and nothing in the masters; run \"xebec federation agent\", and on the hub \"xebec federation hub\", yourself")
 }
 
 func federationResumeCommand(target *federationTarget) *cobra.Command {

@@ -67,8 +67,8 @@ kubectl() { timeout 240 %[1]q kubectl --kubeconfig $KUBECONFIG "$@"; }
 		return out
 	}
 	run(steps[0])
-	// An isolated cluster has no default route, so its node gets one to the hub's address alone.
-	if err := addRoute(dir+"/edge/node-1", net.IPv4(10, 218, byte(id), 1), net.IPv4(10, 219, byte(id), 1)); err != nil {
+	// An isolated cluster has no default route, so its master gets one to the hub's address alone.
+	if err := addRoute(dir+"/edge/master-1", net.IPv4(10, 218, byte(id), 1), net.IPv4(10, 219, byte(id), 1)); err != nil {
 		t.Fatal(err)
 	}
 	out := run(steps[1:]...)

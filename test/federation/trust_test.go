@@ -3,6 +3,8 @@ package federation
 import (
 	"fmt"
 	"io"
+	"net/http"
+	"strings"
 	"testing"
 	"time"
 
@@ -13,6 +15,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/xebec-io/xebec/addons/federation"
+	"github.com/xebec-io/xebec/internal/apis/clusterapi"
 	api "github.com/xebec-io/xebec/internal/apis/federationapi"
 )
 
@@ -137,5 +140,42 @@ func TestReferencesGiveAnAuthorNothingMore(t *testing.T) {
 		a.await("RoleBinding", names, "same")
 		w.tenant(rules + `, {apiGroups: [rbac.authorization.k8s.io], resources: [roles], verbs: [bind]}`)
 		a.await("RoleBinding", names, "same wider")
+	})
+}
+
+func TestTheAgentStaysOffWorkers(t *testing.T) {
+	simulate(t, "a", func(w *world) {
+		a := w.members[0]
+		install := func(c federation.Cluster, want string) {
+			w.must(federation.Join(w.Context(), c, "", federation.JoinOptions{}, io.Discard))
+			d, err := a.core.AppsV1().Deployments(api.Namespace).Get(w.Context(), "agent", metav1.GetOptions{})
+			w.must(err)
+			w.must(matches(fmt.Sprintln(*d.Spec.Replicas, d.Spec.Template.Spec.ServiceAccountName, d.Spec.Template.Spec.NodeSelector), want))
+		}
+		install(a.access(), `1 agent map\[\]`)
+		a.patch("Node/node-1", `metadata: {labels: {node-role.kubernetes.io/control-plane: "true"}}`)
+		install(a.access(), "1 agent .*control-plane:true")
+
+		// One master runs the agent, and another takes over.
+		a.stopAgent()
+		start := func(name string) (stop func()) {
+			m := federation.Master{Cluster: a.access(), Name: name, Logger: w.log}
+			m.Cluster.API = a.as("system:serviceaccount:xebec-federation:agent")
+			return w.run(m.RunAgent)
+		}
+		stop := start("first")
+		withMasters := a.access()
+		withMasters.API = rest.CopyConfig(a.config)
+		withMasters.API.Transport = roundTripper(func(r *http.Request) (*http.Response, error) {
+			if r.URL.Path != clusterapi.MastersPath {
+				return a.config.Transport.RoundTrip(r)
+			}
+			return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(strings.NewReader(`[{"report": {"components": [{"name": "federation-agent"}]}}]`))}, nil
+		})
+		install(withMasters, "0 default")
+		start("second")
+		stop()
+		w.hub.apply(configMap("settings", "1"), placement("all", ""))
+		a.await("ConfigMap/settings", "{.data.key}", "1")
 	})
 }

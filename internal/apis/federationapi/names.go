@@ -32,6 +32,10 @@ const Namespace = "xebec-federation"
 // FieldManager is the name under which the federation applies objects.
 const FieldManager = "xebec-federation"
 
+// ComponentPrefix, with the name of the Deployment hub or agent, names the component of a master
+// that does its work.
+const ComponentPrefix = "federation-"
+
 const memberPrefix = "xebec-member-"
 
 // MemberNamespace returns a member's own namespace on the hub.

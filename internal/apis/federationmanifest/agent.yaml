@@ -20,6 +20,8 @@ metadata:
   namespace: xebec-federation
   labels:
     app.kubernetes.io/name: xebec-federation-agent
+  annotations:
+    xebec.io/masters-can-run: "true"
 spec:
   strategy: {type: Recreate}
   selector:

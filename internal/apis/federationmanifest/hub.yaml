@@ -46,6 +46,8 @@ metadata:
   namespace: xebec-federation
   labels:
     app.kubernetes.io/name: xebec-federation-hub
+  annotations:
+    xebec.io/masters-can-run: "true"
 spec:
   strategy: {type: Recreate}
   selector:

@@ -14,8 +14,11 @@ import (
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/xebec-io/xebec/internal/apis/clusterapi"
 	api "github.com/xebec-io/xebec/internal/apis/federationapi"
+	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/kube/manifest"
+	"github.com/xebec-io/xebec/internal/kube/onmasters"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
@@ -43,7 +46,17 @@ func (c Cluster) connect() (*clients, error) {
 	return k, errors.Join(errs[:]...)
 }
 
-// isHub reports whether Init has been run on the cluster.
+// IsHub reports whether Init has been run on the cluster.
+func IsHub(ctx context.Context, c Cluster) (bool, error) {
+	k, err := c.connect()
+	if err != nil {
+		return false, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	return k.isHub(ctx)
+}
+
 func (k *clients) isHub(ctx context.Context) (bool, error) {
 	_, err := k.core.CoreV1().ServiceAccounts(api.Namespace).Get(ctx, "hub", metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
@@ -82,6 +95,10 @@ func (k *clients) install(ctx context.Context, objects []*unstructured.Unstructu
 					return nil
 				}
 			}
+			o, err := k.offWorkers(ctx, o)
+			if err != nil {
+				return err
+			}
 			applied, err := manifest.Client(k.dynamic, o).Apply(ctx, o.GetName(), o, metav1.ApplyOptions{FieldManager: api.FieldManager, Force: true})
 			switch {
 			case apierrors.IsForbidden(err), apierrors.IsInvalid(err):
@@ -96,6 +113,44 @@ func (k *clients) install(ctx context.Context, objects []*unstructured.Unstructu
 		}
 	}
 	return nil
+}
+
+// offWorkers returns an object of a manifest as this cluster is to have it. The hub's controller and
+// the agent are cluster-admin, so they run in the masters, or else on control-plane nodes, if the
+// cluster has any.
+func (k *clients) offWorkers(ctx context.Context, o *unstructured.Unstructured) (*unstructured.Unstructured, error) {
+	moved := o.DeepCopy()
+	if !onmasters.Move(moved) {
+		return o, nil
+	}
+	old, err := manifest.Client(k.dynamic, o).Get(ctx, o.GetName(), metav1.GetOptions{})
+	if err == nil && onmasters.In(old) { // Until an upgrade is finalized, a rollback needs the idle pod.
+		replicas, _, _ := unstructured.NestedInt64(old.Object, "spec", "replicas")
+		return moved, unstructured.SetNestedField(moved.Object, replicas, "spec", "replicas")
+	} else if err != nil && !apierrors.IsNotFound(err) {
+		return nil, err
+	}
+	masters, err := clusterapi.Masters(ctx, k.core)
+	if err != nil && !errors.Is(err, clusterapi.ErrUnsupported) {
+		return nil, err
+	}
+	for _, m := range masters {
+		if m.Report != nil && slices.ContainsFunc(m.Report.Components, func(s component.Status) bool { return s.Name == api.ComponentPrefix+o.GetName() }) {
+			return moved, nil
+		}
+	}
+	const label = "node-role.kubernetes.io/control-plane"
+	nodes, err := k.core.CoreV1().Nodes().List(ctx, metav1.ListOptions{LabelSelector: label})
+	if err != nil || len(nodes.Items) == 0 {
+		return o, err
+	}
+	// The value differs between distributions.
+	return o, unstructured.SetNestedField(o.Object, nodes.Items[0].Labels[label], "spec", "template", "spec", "nodeSelector", label)
+}
+
+// whereToLook tells how to find out why the hub's controller or the agent does not work.
+func whereToLook(deployment string) string {
+	return fmt.Sprintf("%s%s in the masters' logs or, if it has a pod, `xebec why deploy/%[2]s -n %s`", api.ComponentPrefix, deployment, api.Namespace)
 }
 
 // uninstall deletes objects in reverse order. CRDs stay, because users' objects would go with them.

@@ -148,7 +148,7 @@ func (k *clients) installAgent(ctx context.Context, own credential.Credential, o
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("%w (see: xebec why deploy/agent -n %s)", err, api.Namespace)
+		return fmt.Errorf("%w (see: %s)", err, whereToLook("agent"))
 	}
 	return nil
 }
@@ -195,7 +195,7 @@ func updateReport(ctx context.Context, connection *credential.Connection, change
 	err = wait.Until(ctx, startTimeout, func(ctx context.Context) error {
 		report, err := reports.Get(ctx, api.AgentName, metav1.GetOptions{})
 		if err == nil && report.Status.ObservedGeneration < sent.Generation {
-			err = fmt.Errorf("the hub's controller does not answer (see on the hub: xebec why deploy/hub -n %s)", api.Namespace)
+			err = fmt.Errorf("the hub's controller does not answer (see on the hub: %s)", whereToLook("hub"))
 		} else if err == nil {
 			refusal = report.Status.Refusal
 		}

@@ -52,7 +52,7 @@ func Status(ctx context.Context, c Cluster, w io.Writer) error {
 	case err != nil:
 		return fmt.Errorf("the hub cannot be reached from here; what was placed keeps running: %w", err)
 	case time.Since(last.Time) > staleAfter:
-		return fmt.Errorf("the hub can be reached, but the agent sends no heartbeat (see: xebec why deploy/agent -n %s)", api.Namespace)
+		return fmt.Errorf("the hub can be reached, but the agent sends no heartbeat (see: %s)", whereToLook("agent"))
 	}
 	fmt.Fprintln(w, "The agent is connected.")
 	return nil
@@ -125,7 +125,7 @@ func (k *clients) hubStatus(ctx context.Context, w io.Writer) error {
 		}
 	}
 	if pulse.Spec.RenewTime == nil || time.Since(pulse.Spec.RenewTime.Time) > staleAfter {
-		fmt.Fprintf(table, "\nThe hub's controller is not running, so the above may be out of date (see: xebec why deploy/hub -n %s).\n", api.Namespace)
+		fmt.Fprintf(table, "\nThe hub's controller is not running, so the above may be out of date (see: %s).\n", whereToLook("hub"))
 	}
 	return table.Flush()
 }

@@ -35,6 +35,9 @@ const (
 
 // Connection is an http.RoundTripper to the hub. It is safe for concurrent use.
 type Connection struct {
+	// Local, if set before the first use, is one more address for Reconnect to try.
+	Local string
+
 	dialer *connrotation.Dialer
 	fixed  http.RoundTripper
 
@@ -65,7 +68,7 @@ func (c *Connection) Use(credential Credential) {
 			TLSClientConfig: &tls.Config{RootCAs: roots, ServerName: identity.APIServerName, MinVersion: tls.VersionTLS12},
 		})
 	}
-	if !slices.Contains(credential.Addresses, c.address) {
+	if c.address == "" || c.address != c.Local && !slices.Contains(credential.Addresses, c.address) {
 		c.address = credential.Addresses[0]
 	}
 	c.credential = credential
@@ -112,7 +115,11 @@ func (c *Connection) Reconnect(ctx context.Context) error {
 	c.Close()
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	address, err := wait.First(ctx, 0, c.Credential().Addresses, func(ctx context.Context, address string) (string, error) {
+	addresses := c.Credential().Addresses
+	if c.Local != "" {
+		addresses = append([]string{c.Local}, addresses...)
+	}
+	address, err := wait.First(ctx, 0, addresses, func(ctx context.Context, address string) (string, error) {
 		if err := c.probe(ctx, address, "/readyz"); err != nil {
 			return "", err
 		}

@@ -63,7 +63,7 @@ func (h *hub) reconcileMember(ctx context.Context, name string) error {
 		if connected, known := h.silence.connected(name); connected {
 			set(api.Connected, true, "Heartbeat", "")
 		} else if known || meta.FindStatusCondition(status.Conditions, api.Connected) == nil {
-			set(api.Connected, false, "NoHeartbeat", "the agent does not renew its Lease: see its log in the member's namespace "+api.Namespace)
+			set(api.Connected, false, "NoHeartbeat", "the agent does not renew its Lease: run `xebec federation status` on the member")
 		}
 	case refusal != "":
 		set(api.Joined, false, "Refused", refusal)
