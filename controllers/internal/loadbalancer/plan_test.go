@@ -181,6 +181,10 @@ func TestPlan(t *testing.T) {
 			{func(w *world) { w.get("c").Spec.Ports[0].Protocol = corev1.ProtocolUDP }, "a" + nodes + " c" + nodes},
 		},
 		"the older of two new Services wins": {{add("b", "a"), "a" + nodes + " b[]PortInUse"}},
+		"the port of a federation's links": {
+			{port("a", 51821), "a" + nodes},
+			{func(w *world) { w.get("a").Spec.Ports[0].Protocol = corev1.ProtocolUDP }, "a[]PortReserved"},
+		},
 		"reserved ports": {
 			{port("a", 6443), "a[]PortReserved"}, {port("a", 7443), "a[]PortReserved"}, {port("a", 30000), "a[]PortReserved"},
 			{port("a", 22), "a[]PortReserved"},

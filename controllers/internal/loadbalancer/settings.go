@@ -103,6 +103,7 @@ var hostPorts = map[port]string{
 	{10256, corev1.ProtocolTCP}:                "the proxy's health check",
 	{8472, corev1.ProtocolUDP}:                 "the VXLAN tunnel",
 	{51820, corev1.ProtocolUDP}:                "the WireGuard tunnel",
+	{51821, corev1.ProtocolUDP}:                "the links to other clusters",
 }
 
 // userOf returns what a port of the hosts is reserved for, or "" if a Service may have it.
