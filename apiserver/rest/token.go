@@ -15,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/xebec-io/xebec/apiserver/admission"
+	"github.com/xebec-io/xebec/apiserver/authn"
 	"github.com/xebec-io/xebec/internal/kube/token"
 )
 
@@ -43,6 +44,11 @@ func (c *call) token() error {
 	sa, err := c.stored("serviceaccounts", c.Namespace, c.Name)
 	if err != nil {
 		return err
+	}
+	// An account is replaced to revoke its tokens. A request that was authenticated before, and whose
+	// body came late, must not get a token of the new one.
+	if u := authn.UserFrom(c.context()); u != nil && u.Name == "system:serviceaccount:"+c.Namespace+":"+c.Name && u.UID != "" && u.UID != string(sa.GetUID()) {
+		return apierrors.NewUnauthorized("the service account has been replaced")
 	}
 	if err := c.admit(admission.Create, tokenRequestKind, req, o.DryRun); err != nil {
 		return err

@@ -79,8 +79,15 @@ func TestANewTokenReplacesCredentialAndKey(t *testing.T) {
 		w.must(renew(90))
 		w.fails(renew(91), "at most 90 days")
 
+		account, err := hub.core.CoreV1().ServiceAccounts("xebec-member-a").Get(ctx, "agent", metav1.GetOptions{})
+		w.must(err)
+		underWay := rest.CopyConfig(hub.config) // a request that has passed authentication
+		underWay.Impersonate = rest.ImpersonationConfig{UserName: "system:serviceaccount:xebec-member-a:agent", UID: string(account.UID)}
+
 		first, second := w.token("a"), w.token("a")
 		w.fails(renew(90), "Unauthorized")
+		old = w.newUser(underWay)
+		w.fails(renew(90), "has been replaced")
 		w.fails(federation.Join(ctx, a.access(), first, a.joinOptions(), io.Discard), "was revoked")
 		w.must(federation.Join(ctx, a.access(), second, a.joinOptions(), io.Discard))
 		if key() == oldKey {
