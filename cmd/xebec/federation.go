@@ -14,6 +14,7 @@ import (
 
 	"github.com/xebec-io/xebec/addons/federation"
 	"github.com/xebec-io/xebec/internal/apis/access"
+	"github.com/xebec-io/xebec/internal/kube/onmasters"
 	"github.com/xebec-io/xebec/internal/linux/resident"
 )
 
@@ -72,6 +73,10 @@ func (t *federationTarget) service(name, short string, run func(context.Context,
 	return trimmed(&cobra.Command{
 		Use: name, Short: short, Example: "  xebec federation " + name + " --kubeconfig admin.conf", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
+			if onmasters.InThisPod() {
+				<-c.Context().Done()
+				return nil
+			}
 			config, err := rest.InClusterConfig()
 			if err != nil || c.Flags().Changed("kubeconfig") || c.Flags().Changed("dir") {
 				cluster, err := t.Connect(c.Context())
@@ -101,6 +106,7 @@ func federationInitCommand(target *federationTarget) *cobra.Command {
 	})
 	c.Flags().StringVar(&o.Name, "name", "", `name of the hub as a member (default "hub")`)
 	c.Flags().StringToStringVar(&o.Labels, "label", nil, "label by which Placements can select the hub, as KEY=VALUE")
+	c.Flags().Func("allowed-ranges", "`ranges` within which new members may have their pods and Services (default: unchanged; at first, all private ranges)", appendRanges(&o.AllowedRanges))
 	addFederationJoinFlags(c.Flags(), &o.JoinOptions)
 	return c
 }
@@ -110,7 +116,7 @@ func federationTokenCommand(target *federationTarget) *cobra.Command {
 	c := target.command(&cobra.Command{
 		Use:     "token [NAME]",
 		Short:   "On the hub, print the command that joins another cluster",
-		Long:    "The token joins one cluster under one name, once. \"remove NAME\" revokes it.",
+		Long:    "The token joins one cluster under one name, once. \"remove NAME\" revokes it.\nFor an existing member, this command revokes its credential at once: it is disconnected until it joins again.",
 		Example: "  xebec federation token edge --label region=eu\n  xebec federation token shop-17 --address hub.example.com:6443",
 		Args:    cobra.MaximumNArgs(1),
 	}, func(c *cobra.Command, cluster federation.Cluster, args []string) error {
@@ -123,6 +129,7 @@ func federationTokenCommand(target *federationTarget) *cobra.Command {
 	})
 	c.Flags().StringToStringVar(&o.Labels, "label", nil, "label by which Placements can select the member, as KEY=VALUE")
 	c.Flags().StringSliceVar(&o.Addresses, "address", nil, "address of the hub's API as the member reaches it, as HOST:PORT (default: the kubeconfig's and the masters')")
+	c.Flags().Func("ranges", "approve exactly these pod and Service `ranges` for the member (default: those that it has; for a new one, any that the hub allows)", appendRanges(&o.Ranges))
 	c.Flags().DurationVar(&o.TTL, "ttl", 24*time.Hour, "how long the token is valid")
 	return c
 }
@@ -142,24 +149,25 @@ func federationJoinCommand(target *federationTarget) *cobra.Command {
 	return c
 }
 
-func addFederationJoinFlags(f *pflag.FlagSet, o *federation.JoinOptions) {
-	ranges := func(list *[]netip.Prefix) func(string) error {
-		return func(value string) error {
-			for text := range strings.SplitSeq(value, ",") {
-				p, err := netip.ParsePrefix(text)
-				if err != nil {
-					return err
-				}
-				*list = append(*list, p)
+func appendRanges(list *[]netip.Prefix) func(string) error {
+	return func(value string) error {
+		for text := range strings.SplitSeq(value, ",") {
+			p, err := netip.ParsePrefix(text)
+			if err != nil {
+				return err
 			}
-			return nil
+			*list = append(*list, p)
 		}
+		return nil
 	}
-	f.Func("cluster-cidr", "`ranges` of the cluster's pods (default: what Xebec or kubeadm has recorded)", ranges(&o.PodRanges))
-	f.Func("service-cluster-ip-range", "`ranges` of the cluster's Services (default: its ServiceCIDRs)", ranges(&o.ServiceRanges))
+}
+
+func addFederationJoinFlags(f *pflag.FlagSet, o *federation.JoinOptions) {
+	f.Func("cluster-cidr", "`ranges` of the cluster's pods (default: what Xebec or kubeadm has recorded)", appendRanges(&o.PodRanges))
+	f.Func("service-cluster-ip-range", "`ranges` of the cluster's Services (default: its ServiceCIDRs)", appendRanges(&o.ServiceRanges))
 	f.BoolVar(&o.PlacementOnly, "placement-only", false, "take no part in Services across clusters, so that address ranges may overlap")
 	f.StringVar(&o.Image, "image", "", "image with xebec as its entry point, for nodes that are not Xebec's")
-	f.BoolVar(&o.NoPods, "no-pods", false, "start no pods; run \"xebec federation agent\", and on the hub \"xebec federation hub\", yourself")
+	f.BoolVar(&o.NoPods, "no-pods", false, "start no pods, and nothing in the masters; run \"xebec federation agent\", and on the hub \"xebec federation hub\", yourself")
 }
 
 func federationResumeCommand(target *federationTarget) *cobra.Command {

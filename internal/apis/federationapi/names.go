@@ -12,6 +12,7 @@ import (
 	"path"
 	"strings"
 
+	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 )
@@ -31,6 +32,10 @@ const Namespace = "xebec-federation"
 // FieldManager is the name under which the federation applies objects.
 const FieldManager = "xebec-federation"
 
+// ComponentPrefix, with the name of the Deployment hub or agent, names the component of a master
+// that does its work.
+const ComponentPrefix = "federation-"
+
 const memberPrefix = "xebec-member-"
 
 // MemberNamespace returns a member's own namespace on the hub.
@@ -47,6 +52,18 @@ const (
 	JoinName  = "join"  // of the service account behind a join token
 	KeyName   = "key"   // of the Secret, and of its entry, that seals placed Secrets
 )
+
+// DigestKeyName is the entry of the Secret KeyName that has the member's first key, once that has
+// been replaced. The hub goes on hashing manifests with it, because rollouts compare the digests.
+const DigestKeyName = "digest"
+
+// DigestKey returns the key for digests in the Secret KeyName.
+func DigestKey(s *corev1.Secret) []byte {
+	if key, ok := s.Data[DigestKeyName]; ok {
+		return key
+	}
+	return s.Data[KeyName]
+}
 
 // Labels.
 const (
@@ -70,6 +87,12 @@ const (
 	RevisionAnnotation = Group + "/revision"
 	// DigestAnnotation is a hash of the manifest of that revision.
 	DigestAnnotation = Group + "/digest"
+	// AllowedRangesAnnotation, on the hub's own ClusterProfile, has the ranges within which a new
+	// member may choose its own.
+	AllowedRangesAnnotation = Group + "/allowed-ranges"
+	// ApprovedRangesAnnotation, on a ClusterProfile, has the ranges that the member's last token
+	// approved, if any.
+	ApprovedRangesAnnotation = Group + "/approved-ranges"
 )
 
 // IsTemplate reports whether an object only describes what members are to run. The controllers of

@@ -26,14 +26,18 @@ import (
 )
 
 const (
-	// lifetime is that of an agent's token, and so the longest that a member may be cut off.
-	lifetime = 90 * 24 * time.Hour
+	// Lifetime is that of an agent's token, and so the longest that a member may be cut off. An
+	// admission policy on the hub refuses a longer one.
+	Lifetime = 90 * 24 * time.Hour
 
 	probeTimeout = 5 * time.Second
 )
 
 // Connection is an http.RoundTripper to the hub. It is safe for concurrent use.
 type Connection struct {
+	// Local, if set before the first use, is one more address for Reconnect to try.
+	Local string
+
 	dialer *connrotation.Dialer
 	fixed  http.RoundTripper
 
@@ -64,7 +68,7 @@ func (c *Connection) Use(credential Credential) {
 			TLSClientConfig: &tls.Config{RootCAs: roots, ServerName: identity.APIServerName, MinVersion: tls.VersionTLS12},
 		})
 	}
-	if !slices.Contains(credential.Addresses, c.address) {
+	if c.address == "" || c.address != c.Local && !slices.Contains(credential.Addresses, c.address) {
 		c.address = credential.Addresses[0]
 	}
 	c.credential = credential
@@ -111,7 +115,11 @@ func (c *Connection) Reconnect(ctx context.Context) error {
 	c.Close()
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	address, err := wait.First(ctx, 0, c.Credential().Addresses, func(ctx context.Context, address string) (string, error) {
+	addresses := c.Credential().Addresses
+	if c.Local != "" {
+		addresses = append([]string{c.Local}, addresses...)
+	}
+	address, err := wait.First(ctx, 0, addresses, func(ctx context.Context, address string) (string, error) {
 		if err := c.probe(ctx, address, "/readyz"); err != nil {
 			return "", err
 		}
@@ -154,7 +162,7 @@ func (c *Connection) Renew(ctx context.Context) (Credential, error) {
 		return renewed, err
 	}
 	namespace := api.MemberNamespace(renewed.Member)
-	request := &authenticationv1.TokenRequest{Spec: authenticationv1.TokenRequestSpec{ExpirationSeconds: new(int64(lifetime.Seconds()))}}
+	request := &authenticationv1.TokenRequest{Spec: authenticationv1.TokenRequestSpec{ExpirationSeconds: new(int64(Lifetime.Seconds()))}}
 	if request, err = hub.CoreV1().ServiceAccounts(namespace).CreateToken(ctx, api.AgentName, request, metav1.CreateOptions{}); err != nil {
 		return renewed, fmt.Errorf("request a token: %w", err)
 	}

@@ -128,7 +128,7 @@ func (in Input) render(s *slot, divided bool) *api.WorkSpec {
 		Object: in.Object, Version: in.Kind.Version, Resource: in.Kind.Resource, Name: manifest.GetName(),
 		Custom: in.Kind.Custom, TakeOver: p.Spec.TakeOver, Hub: in.Hub, Source: in.Source.GetUID(), Placement: Name(p),
 		Basis:    fmt.Sprintf("%d/%s/%d", in.Source.GetGeneration(), p.UID, p.Generation),
-		Requires: requirements(manifest),
+		Requires: requirements(manifest), Grant: s.target.Grant,
 		// Deleting a CRD would also delete the member's own objects of that kind. What was required
 		// by a workload that is kept must outlive that workload's Work.
 		Keep: p.Spec.Keep || in.Kind.GroupKind() == definition || s.target.Required && s.work != nil && s.work.Spec.Keep,
@@ -145,7 +145,7 @@ func (in Input) render(s *slot, divided bool) *api.WorkSpec {
 		remove(manifest.Object, path)
 	}
 	spec.Manifest, _ = json.Marshal(manifest.Object) // it was decoded from JSON
-	spec.Digest = seal.Digest(s.member.Key, spec.Manifest)
+	spec.Digest = seal.Digest(s.member.DigestKey, spec.Manifest)
 	return spec
 }
 
@@ -175,12 +175,13 @@ func (in Input) next(s *slot) (spec *api.WorkSpec, write bool) {
 	wanted := *s.wanted
 	if s.waiting {
 		wanted.Version, wanted.Digest, wanted.Manifest, wanted.Sealed, wanted.Requires = old.Version, old.Digest, old.Manifest, old.Sealed, old.Requires
+		wanted.Grant = old.Grant
 	}
 	// Pods of the previous manifest need what that referred to until they have been replaced.
 	if wanted.Digest != old.Digest || !s.report.ready {
 		wanted.Requires = sortedSet(slices.Concat(wanted.Requires, old.Requires))
 	}
-	if !sameDecision(old, wanted) {
+	if !sameDecision(old, wanted) || !s.waiting && s.sealedWithOldKey() {
 		return in.revise(s.work, &wanted), true
 	}
 	changed := !slices.Equal(old.Requires, wanted.Requires)
@@ -249,6 +250,14 @@ func sameDecision(a, b api.WorkSpec) bool {
 		s.Revision, s.Ancestors, s.Manifest, s.Sealed, s.Requires = "", nil, nil, nil, nil
 	}
 	return reflect.DeepEqual(a, b)
+}
+
+func (s *slot) sealedWithOldKey() bool {
+	if len(s.work.Spec.Sealed) == 0 {
+		return false
+	}
+	_, err := seal.Open(s.member.Key, s.work.Spec.Sealed)
+	return err != nil
 }
 
 func (s *slot) previous() api.Replicas {
