@@ -41,9 +41,10 @@ test-keys: ## all rotations under load, restores from a directory and from S3, a
 test-keys: bin/etcd bin/kube-apiserver
 	$(SUITE) ./test/keys -keys.long -keys.peers=$(BIN)
 
-test-hardened: ## the tutorial and the Gateway API's conformance suite under --profile hardened (root, curl)
+test-hardened: ## the tutorial, join, restore and the Gateway API's conformance suite under --profile hardened (root, curl)
 test-hardened: bin/gateway/
 	$(SUITE) ./test/up -run TestTutorial -up.profile=hardened
+	$(SUITE) ./test/security -run TestProfile -security.long
 	cd test/upstream/gateway && $(SUITE) -run TestConformance . -peers $(BIN)/gateway -profile=hardened
 
 test-upgrade: ## upgrades and rollbacks under load, from each release and to broken programs (root, openssh-server)

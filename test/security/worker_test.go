@@ -2,6 +2,11 @@
 package security
 
 import (
+	"bytes"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"testing"
 
 	"github.com/xebec-io/xebec/test/internal/uptest"
@@ -10,5 +15,25 @@ import (
 
 func TestWorker(t *testing.T) {
 	c := uptest.Start(t, "--masters=1")
+	t.Run("user", func(t *testing.T) { testUser(c.In(t)) })
 	workertest.Use(c, c.Xebec).Check()
+}
+
+func testUser(c *uptest.Cluster) {
+	file := filepath.Join(c.TempDir(), "anna.conf")
+	if err := os.WriteFile(file, []byte(c.Run("user", "add", "anna", "--role=view", "--ttl=2d", "--kubeconfig", c.Kubeconfig)), 0o600); err != nil {
+		c.Fatal(err)
+	}
+	gets := func(resource, want string) {
+		c.Eventually("anna gets "+resource, func() error {
+			if out, _ := exec.Command(c.Xebec, "kubectl", "--kubeconfig", file, "get", "--raw", "/api/v1/"+resource).CombinedOutput(); !bytes.Contains(out, []byte(want)) {
+				return fmt.Errorf("%.200s", out)
+			}
+			return nil
+		})
+	}
+	gets("pods", "coredns")
+	gets("secrets", "Forbidden")
+	c.Run("user", "revoke", "anna", "--kubeconfig", c.Kubeconfig)
+	gets("pods", "Unauthorized")
 }
