@@ -3,15 +3,18 @@ package federation
 import (
 	"context"
 	"log/slog"
+	"net"
+	"net/http"
 
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/xebec-io/xebec/addons/federation/internal/command"
+	"github.com/xebec-io/xebec/addons/federation/internal/relay"
 	api "github.com/xebec-io/xebec/internal/apis/federationapi"
 	"github.com/xebec-io/xebec/internal/kube/election"
 )
 
-// Master is one of several processes that can run the hub's controller or the agent of a cluster.
+// Master is one of several processes that can run the hub's controller and relay, or the agent of a cluster.
 type Master struct {
 	Cluster Cluster
 	Name    string // unique among them
@@ -19,7 +22,9 @@ type Master struct {
 	// credential may all have been replaced, and a master need not reach the Service kubernetes.
 	Address    string
 	Candidates election.Candidates // optional
-	Logger     *slog.Logger
+	// Others returns the API addresses of the other masters, and a transport with all permissions.
+	Others func(context.Context) ([]string, http.RoundTripper, error)
+	Logger *slog.Logger
 }
 
 // RunHub runs the hub's controller whenever this master is elected, until ctx ends.
@@ -40,6 +45,11 @@ func (m Master) RunAgent(ctx context.Context) error {
 		}
 		return runAgent(ctx, m.Cluster, localHub, m.Logger)
 	})
+}
+
+// RunRelay is the function [RunRelay] for one of several masters.
+func (m Master) RunRelay(ctx context.Context, listener net.Listener) error {
+	return relay.Serve(ctx, m.Cluster.API, listener, m.Others, m.Logger)
 }
 
 func (m Master) lead(ctx context.Context, lease string, work func(context.Context) error) error {

@@ -25,5 +25,5 @@ func RunLink(ctx context.Context, api *rest.Config, node, keyFile string, log *s
 // RunRelay serves the API through which the hub's users read the members, until ctx ends. It closes
 // the listener.
 func RunRelay(ctx context.Context, hub *rest.Config, listener net.Listener, log *slog.Logger) error {
-	return relay.Serve(ctx, hub, listener, log)
+	return relay.Serve(ctx, hub, listener, nil, log)
 }

@@ -2,20 +2,19 @@ package master
 
 import (
 	"context"
-	"errors"
+	"fmt"
 	"net"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/client-go/dynamic"
 
 	"github.com/xebec-io/xebec/addons/ingress"
 	"github.com/xebec-io/xebec/addons/logs"
 	"github.com/xebec-io/xebec/apiserver/authn"
 	"github.com/xebec-io/xebec/apiserver/webhook"
+	"github.com/xebec-io/xebec/internal/apis/federationapi"
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/kube/onmasters"
 	"github.com/xebec-io/xebec/internal/wait"
@@ -24,13 +23,7 @@ import (
 // addonPart returns the component that does an add-on's privileged work. Every master runs it, so
 // work that must be done once needs an election.
 func (m *master) addonPart(name string, of onmasters.Workload, work func(context.Context) error) component.Component {
-	run := func(ctx context.Context) error {
-		client, err := dynamic.NewForConfig(m.api.as("system:apiserver", authn.Masters))
-		if err != nil {
-			return err
-		}
-		return of.Run(ctx, client, work)
-	}
+	run := func(ctx context.Context) error { return of.Run(ctx, m.api.as("system:apiserver", authn.Masters), work) }
 	return component.Component{Name: name, Advisory: true, Run: m.api.withdrawal.whileInService(run, 0), StopTimeout: leaseReleaseTimeout}
 }
 
@@ -55,36 +48,44 @@ func (m *master) dialAsPod(ctx context.Context, network, address string) (net.Co
 	return new(net.Dialer).DialContext(ctx, network, address)
 }
 
-var logsWorkload = onmasters.Workload{Resource: "daemonsets", Namespace: metav1.NamespaceSystem, Name: "xebec-logs"}
+// Each of these workloads has a Service of its name, behind an APIService.
+var (
+	logsWorkload  = onmasters.Workload{Resource: "daemonsets", Namespace: metav1.NamespaceSystem, Name: "xebec-logs"}
+	relayWorkload = onmasters.Workload{Resource: "deployments", Namespace: federationapi.Namespace, Name: "xebec-relay"}
+)
 
 func (m *master) runLogSearch(ctx context.Context) error {
+	return m.serveLocally(logsWorkload, func(listener net.Listener) error {
+		return logs.RunSearch(ctx, logs.SearchConfig{API: m.api.as("system:xebec-logs", authn.Masters), Namespace: logsWorkload.Namespace, Listener: listener, Logger: m.Logger})
+	})
+}
+
+// serveLocally gives serve this master's connections to a workload's Service.
+func (m *master) serveLocally(w onmasters.Workload, serve func(net.Listener) error) error {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return err
 	}
-	m.logSearch.Store(new(listener.Addr().String()))
-	defer m.logSearch.Store(nil)
-	return logs.RunSearch(ctx, logs.SearchConfig{API: m.api.as("system:xebec-logs", authn.Masters), Namespace: logsWorkload.Namespace, Listener: listener, Logger: m.Logger})
+	m.services.Store(w.Name, listener.Addr().String())
+	defer m.services.Delete(w.Name)
+	return serve(listener)
 }
 
-// localService sends log searches to this process. It waits for a server that is about to start, since
-// an API that fails makes the discovery of all APIs fail.
+// localService returns the address of serveLocally, or "" if the Service is left to pods. It waits for a
+// server that is about to start, since an API that fails makes the discovery of all APIs fail.
 func (m *master) localService(ctx context.Context, service webhook.Service) (address string, err error) {
-	if service.Namespace != logsWorkload.Namespace || service.Name != logsWorkload.Name {
-		return "", nil
-	}
-	k, err := m.api.own()
-	if err != nil {
-		return "", err
-	}
-	err = wait.Until(ctx, 3*time.Second, func(ctx context.Context) error {
-		if running := m.logSearch.Load(); running != nil {
-			address = *running
-		} else if d, err := k.AppsV1().DaemonSets(service.Namespace).Get(ctx, service.Name, metav1.GetOptions{ResourceVersion: "0"}); err == nil &&
-			slices.ContainsFunc(d.Spec.Template.Spec.Containers, onmasters.InContainer) {
-			return errors.New("this master's log search is not running: see `xebec status`")
+	for _, w := range []onmasters.Workload{logsWorkload, relayWorkload} {
+		if service.Namespace != w.Namespace || service.Name != w.Name {
+			continue
 		}
-		return nil
-	})
+		err = wait.Until(ctx, 3*time.Second, func(ctx context.Context) error {
+			if running, ok := m.services.Load(w.Name); ok {
+				address = running.(string)
+			} else if w.IsOn(ctx, m.api.as("system:apiserver", authn.Masters)) {
+				return fmt.Errorf("this master's part of %s is not running: see `xebec status`", w.Name)
+			}
+			return nil
+		})
+	}
 	return address, err
 }

@@ -10,7 +10,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync/atomic"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -47,8 +47,8 @@ type master struct {
 	clientCAs, kubeletCAs, proxyCAs *pki.Bundle
 	storeCAs                        *pki.Bundle // nil with Config.Etcd
 
-	ingress   ingress.Controller
-	logSearch atomic.Pointer[string] // its address, while it runs
+	ingress  ingress.Controller
+	services sync.Map // the addresses of serveLocally, by the name of the Service
 
 	keys      keys
 	rotator   rotator

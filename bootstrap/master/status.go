@@ -134,7 +134,14 @@ func (c Config) sendToPeer(ctx context.Context, method, address, path string, bo
 	if err != nil {
 		return nil, err
 	}
-	return (&http.Transport{TLSClientConfig: config, DisableKeepAlives: true}).RoundTrip(request)
+	return peerTransport(config).RoundTrip(request)
+}
+
+func peerTransport(config *tls.Config) *http.Transport {
+	return &http.Transport{
+		TLSClientConfig: config, DisableKeepAlives: true,
+		DialContext: (&net.Dialer{Timeout: peerTimeout}).DialContext, TLSHandshakeTimeout: 3 * peerTimeout,
+	}
 }
 
 // peerAPITLS returns a short-lived identity for one request to another master's API. None of the

@@ -63,10 +63,7 @@ func (m *master) serveUpgrade(w http.ResponseWriter, r *http.Request) {
 			p.SetURL(&url.URL{Scheme: "https", Host: address})
 			p.Out.Header = http.Header{"Content-Type": {"application/json"}} // without the user's credentials
 		},
-		Transport: &http.Transport{
-			TLSClientConfig: config, DisableKeepAlives: true,
-			DialContext: (&net.Dialer{Timeout: peerTimeout}).DialContext, TLSHandshakeTimeout: 3 * peerTimeout,
-		},
+		Transport: peerTransport(config),
 		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
 			http.Error(w, err.Error(), http.StatusBadGateway)
 		},

@@ -7,6 +7,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/xebec-io/xebec/addons/federation"
+	"github.com/xebec-io/xebec/internal/kube/onmasters"
 )
 
 func federationLinkCommand() *cobra.Command {
@@ -36,6 +37,10 @@ func federationRelayCommand() *cobra.Command {
 	}
 	address := c.Flags().String("address", ":8443", "host:port to serve HTTPS on")
 	c.RunE = func(c *cobra.Command, _ []string) error {
+		if onmasters.InThisPod() {
+			<-c.Context().Done()
+			return nil
+		}
 		config, err := rest.InClusterConfig()
 		if err != nil {
 			return err

@@ -32,8 +32,8 @@ const Namespace = "xebec-federation"
 // FieldManager is the name under which the federation applies objects.
 const FieldManager = "xebec-federation"
 
-// ComponentPrefix, with the name of the Deployment hub or agent, names the component of a master
-// that does its work.
+// ComponentPrefix, with hub, agent or relay, names the component of a master that does the work of
+// that Deployment.
 const ComponentPrefix = "federation-"
 
 const memberPrefix = "xebec-member-"

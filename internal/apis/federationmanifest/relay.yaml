@@ -5,7 +5,7 @@ metadata:
   name: xebec-relay
   namespace: xebec-federation
 ---
-# The pod puts its CA here.
+# The relay puts its CA here.
 apiVersion: v1
 kind: Secret
 metadata:
@@ -37,7 +37,7 @@ metadata:
   name: xebec-relay
   namespace: xebec-federation
 rules:
-- {apiGroups: [""], resources: [secrets], resourceNames: [xebec-relay-tls], verbs: [get, update]}
+- {apiGroups: [""], resources: [secrets], resourceNames: [xebec-relay-tls], verbs: [get, watch, update]}
 - {apiGroups: [multicluster.x-k8s.io], resources: [clusterprofiles], verbs: [list, watch]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -84,6 +84,8 @@ metadata:
   namespace: xebec-federation
   labels:
     app.kubernetes.io/name: xebec-relay
+  annotations:
+    xebec.io/masters-can-run: "true"
 spec:
   # All tunnels must end in the pod that gets the users' requests, so do not scale it.
   replicas: 1
@@ -96,13 +98,6 @@ spec:
         app.kubernetes.io/name: xebec-relay
     spec:
       serviceAccountName: xebec-relay
-      # Its node can read the members.
-      affinity:
-        nodeAffinity:
-          preferredDuringSchedulingIgnoredDuringExecution:
-          - weight: 100
-            preference:
-              matchExpressions: [{key: node-role.kubernetes.io/control-plane, operator: Exists}]
       tolerations:
       - {key: node-role.kubernetes.io/control-plane, operator: Exists}
       - {key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 10}

@@ -17,6 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/dynamic/dynamicinformer"
+	"k8s.io/client-go/rest"
 
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/kube/informer"
@@ -53,6 +54,7 @@ func Move(o *unstructured.Unstructured) bool {
 		return false
 	}
 	container := containers(o)[0].(map[string]any)
+	delete(container, "startupProbe")
 	env, _ := container["env"].([]any)
 	container["env"] = append(env, map[string]any{"name": variable, "value": "true"})
 	o.Object["spec"].(map[string]any)["replicas"] = int64(0)
@@ -76,9 +78,23 @@ type Workload struct {
 	Unused func(*unstructured.Unstructured) bool
 }
 
+// IsOn reports whether the workload can be read, and its switch is on.
+func (w Workload) IsOn(ctx context.Context, api *rest.Config) bool {
+	client, err := dynamic.NewForConfig(api)
+	if err != nil {
+		return false
+	}
+	o, err := client.Resource(appsv1.SchemeGroupVersion.WithResource(w.Resource)).Namespace(w.Namespace).Get(ctx, w.Name, metav1.GetOptions{ResourceVersion: "0"})
+	return err == nil && In(o)
+}
+
 // Run calls work whenever the workload's switch is on, until ctx ends or work fails. A workload that
 // is created anew starts work anew.
-func (w Workload) Run(ctx context.Context, client dynamic.Interface, work func(context.Context) error) error {
+func (w Workload) Run(ctx context.Context, api *rest.Config, work func(context.Context) error) error {
+	client, err := dynamic.NewForConfig(api)
+	if err != nil {
+		return err
+	}
 	byName := func(o *metav1.ListOptions) { o.FieldSelector = "metadata.name=" + w.Name }
 	watched := dynamicinformer.NewFilteredDynamicInformer(client, appsv1.SchemeGroupVersion.WithResource(w.Resource), w.Namespace, 0, nil, byName).Informer()
 	group, ctx := component.WithContext(ctx)

@@ -17,7 +17,7 @@ import (
 )
 
 func TestWorkFollowsTheSwitch(t *testing.T) {
-	api := dynamic.NewForConfigOrDie(apitest.Start(t).Rest)
+	api := apitest.Start(t).Rest
 	objects, err := manifest.Parse([]byte(`
 apiVersion: apps/v1
 kind: Deployment
@@ -26,7 +26,7 @@ spec: {selector: {matchLabels: {a: b}}, template: {metadata: {labels: {a: b}}, s
 	if err != nil {
 		t.Fatal(err)
 	}
-	off, on, deployments := objects[0], objects[0].DeepCopy(), manifest.Client(api, objects[0])
+	off, on, deployments := objects[0], objects[0].DeepCopy(), manifest.Client(dynamic.NewForConfigOrDie(api), objects[0])
 	if !Move(on) || !Moved(on) || Moved(off) {
 		t.Fatalf("Move made %v", on)
 	}

@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/rest"
 
+	"github.com/xebec-io/xebec/internal/apis/relayapi"
 	"github.com/xebec-io/xebec/internal/apis/rotation"
 	"github.com/xebec-io/xebec/internal/testing/namespacetest"
 	"github.com/xebec-io/xebec/internal/wellknown/identity"
@@ -46,6 +47,7 @@ func (c *Cluster) tryForbidden(credential credential) {
 		{"GET", api + "/api/v1/namespaces/default/pods/elsewhere/log", ""},
 		{"GET", api + "/api/v1/nodes/" + other + "/proxy/containerLogs/default/elsewhere/hello", ""},
 		{"GET", api + logSearch, ""},
+		{"GET", api + relayapi.Root + "/members/hub/proxy/api/v1/namespaces/default/pods/elsewhere/log", ""},
 		{"GET", kubelet + "/containerLogs/default/elsewhere/hello", ""},
 		{"POST", "https://" + pod + ":8443/node", `{"source":"containers","scope":{"All":true}}`},
 

@@ -115,9 +115,9 @@ func (k *clients) install(ctx context.Context, objects []*unstructured.Unstructu
 	return nil
 }
 
-// offWorkers returns an object of a manifest as this cluster is to have it. The hub's controller and
-// the agent are cluster-admin, so they run in the masters, or else on control-plane nodes, if the
-// cluster has any.
+// offWorkers returns an object of a manifest as this cluster is to have it. The hub's controller, the
+// relay and the agent reach whole clusters, so they run in the masters, or else on control-plane nodes,
+// if the cluster has any.
 func (k *clients) offWorkers(ctx context.Context, o *unstructured.Unstructured) (*unstructured.Unstructured, error) {
 	moved := o.DeepCopy()
 	if !onmasters.Move(moved) {
@@ -135,7 +135,9 @@ func (k *clients) offWorkers(ctx context.Context, o *unstructured.Unstructured) 
 		return nil, err
 	}
 	for _, m := range masters {
-		if m.Report != nil && slices.ContainsFunc(m.Report.Components, func(s component.Status) bool { return s.Name == api.ComponentPrefix+o.GetName() }) {
+		if m.Report != nil && slices.ContainsFunc(m.Report.Components, func(s component.Status) bool {
+			return s.Name == api.ComponentPrefix+strings.TrimPrefix(o.GetName(), "xebec-")
+		}) {
 			return moved, nil
 		}
 	}

@@ -87,8 +87,8 @@ func serveTunnel(ctx context.Context, client *http.Client, target string, handle
 	return nil
 }
 
-// readOnly returns a proxy to the member's API server for the requests that the relay may send. The
-// relay may run on a worker, so it gets Secrets only from namespaces where the hub has placed objects.
+// readOnly returns a proxy to the member's API server for the requests that the relay may send. That of
+// an older hub runs on a worker, so it gets Secrets only from namespaces where the hub has placed objects.
 func readOnly(member *rest.Config, placed func(ctx context.Context, namespace string) bool) (http.Handler, error) {
 	transport, err := rest.TransportFor(member)
 	if err != nil {

@@ -6,8 +6,8 @@
 //	user -> hub's API server -> relay <- hub's API server <- agent -> member's API server
 //
 // The relay passes on a request only if it reads, and if the user may do the same on the hub. The
-// agent checks the first again. Package relayapi is the client. The tunnels end in one process, so
-// the relay has one replica; nothing but these views depends on it.
+// agent checks the first again. Package relayapi is the client. Each of the hub's masters runs the
+// relay, and one that lacks a member's tunnel passes the request to the one that has it.
 package relay
 
 import (
@@ -56,6 +56,7 @@ var pings = http.HTTP2Config{SendPingTimeout: 5 * time.Second, PingTimeout: 15 *
 
 type relay struct {
 	server               *extension.Server
+	others               Others
 	namespaces, profiles cache.SharedIndexInformer
 
 	mu      sync.Mutex
@@ -67,8 +68,8 @@ type tunnel struct {
 	namespace types.UID // of the member's on the hub, which tells it from a successor with its name
 }
 
-// Serve runs the relay until ctx ends, and closes the listener.
-func Serve(ctx context.Context, config *rest.Config, listener net.Listener, log *slog.Logger) error {
+// Serve runs the relay until ctx ends, and closes the listener. others is nil for the only relay.
+func Serve(ctx context.Context, config *rest.Config, listener net.Listener, others Others, log *slog.Logger) error {
 	defer listener.Close()
 	config = rest.CopyConfig(config)
 	config.QPS = -1
@@ -86,7 +87,7 @@ func Serve(ctx context.Context, config *rest.Config, listener net.Listener, log 
 			APIServices: []string{relayapi.Version + "." + relayapi.Group}, Logger: log,
 		}),
 		namespaces: coreinformers.NewNamespaceInformer(client, 0, nil), profiles: federation.Profiles().Informer(),
-		tunnels: map[string]*tunnel{},
+		tunnels: map[string]*tunnel{}, others: others,
 	}
 	group, ctx := component.WithContext(ctx)
 	group.Go(func() error { r.namespaces.RunWithContext(ctx); return nil })
@@ -198,15 +199,20 @@ func (r *relay) tunnelTo(member string) *tunnel {
 	return nil
 }
 
-func (r *relay) list(w http.ResponseWriter, _ *http.Request, user *extension.User) error {
+func (r *relay) list(w http.ResponseWriter, request *http.Request, user *extension.User) error {
 	if err := refuseMembers(user); err != nil {
+		return err
+	}
+	elsewhere, err := r.readableElsewhere(request)
+	if err != nil {
 		return err
 	}
 	list := relayapi.MemberList{TypeMeta: metav1.TypeMeta{APIVersion: relayapi.Group + "/" + relayapi.Version, Kind: "MemberList"}, Items: []relayapi.Member{}}
 	for _, p := range informer.List[federationapi.ClusterProfile](r.profiles) {
 		m := relayapi.Member{
 			ObjectMeta: metav1.ObjectMeta{Name: p.Name, Labels: p.Labels, CreationTimestamp: p.CreationTimestamp},
-			Hub:        p.Labels[federationapi.HubLabel] == "true", Healthy: p.Is(federationapi.Connected), Readable: r.tunnelTo(p.Name) != nil,
+			Hub:        p.Labels[federationapi.HubLabel] == "true", Healthy: p.Is(federationapi.Connected),
+			Readable:   r.tunnelTo(p.Name) != nil || slices.Contains(elsewhere, p.Name),
 			Kubernetes: p.Status.Version.Kubernetes,
 		}
 		m.Nodes, _ = strconv.Atoi(p.Property(federationapi.NodesProperty)) // missing before the first report
@@ -226,12 +232,12 @@ func (r *relay) forward(w http.ResponseWriter, request *http.Request, user *exte
 	if err := r.authorize(request, user, target); err != nil {
 		return err
 	}
-	t := r.tunnelTo(member)
-	if t == nil {
-		return fmt.Errorf("the cluster %s is not connected to the hub", member)
+	transport, err := r.transportTo(member, request)
+	if err != nil {
+		return err
 	}
 	proxy := &httputil.ReverseProxy{
-		Transport: t.conn, FlushInterval: -1, ModifyResponse: sanitize, ErrorLog: discard,
+		Transport: transport, FlushInterval: -1, ModifyResponse: sanitize, ErrorLog: discard,
 		Rewrite: func(p *httputil.ProxyRequest) { rewrite(p, target) },
 		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
 			extension.WriteError(w, fmt.Errorf("read the cluster %s: %w", member, err))

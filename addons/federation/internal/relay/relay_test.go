@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"fmt"
@@ -124,20 +125,38 @@ func TestReadAMember(t *testing.T) {
 	east := apitest.Start(t)
 	post(t, east, "/api/v1/namespaces", "metadata: {name: shop}", "/api/v1/namespaces/shop/configmaps", "metadata: {name: first}")
 
-	log, listener := slog.New(slog.NewTextHandler(t.Output(), nil)), must(net.Listen("tcp", "127.0.0.1:0"))
-	run(t, func(ctx context.Context) error { return Serve(ctx, hub.Rest, listener, log) })
-	// This stands for the aggregation layer, which does not forward to loopback. A token is a user's name.
-	front := httptest.NewServer(&httputil.ReverseProxy{
-		Transport:     &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{certificate}}},
-		FlushInterval: -1, ErrorLog: discard,
-		Rewrite: func(p *httputil.ProxyRequest) {
-			p.Out.URL.Scheme, p.Out.URL.Host = "https", listener.Addr().String()
-			p.Out.Header.Set("X-Remote-User", strings.TrimPrefix(p.In.Header.Get("Authorization"), "Bearer "))
-		},
-	})
-	t.Cleanup(func() { front.CloseClientConnections(); front.Close() })
-	as := func(user string) *rest.Config { return &rest.Config{Host: front.URL, BearerToken: user, QPS: -1} }
+	// The agent connects to one master, and the users to the other. Each front stands for a master's
+	// aggregation layer, at which a token is a user's name, and no token a master.
+	log := slog.New(slog.NewTextHandler(t.Output(), nil))
+	var fronts [2]*httptest.Server
+	for i := range fronts {
+		listener := must(net.Listen("tcp", "127.0.0.1:0"))
+		fronts[i] = httptest.NewTLSServer(&httputil.ReverseProxy{
+			Transport:     &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{certificate}}},
+			FlushInterval: -1, ErrorLog: discard,
+			Rewrite: func(p *httputil.ProxyRequest) {
+				p.Out.URL.Scheme, p.Out.URL.Host = "https", listener.Addr().String()
+				user, ok := strings.CutPrefix(p.In.Header.Get("Authorization"), "Bearer ")
+				if p.Out.Header.Set("X-Remote-User", cmp.Or(user, "master")); !ok {
+					p.Out.Header.Set("X-Remote-Group", "system:masters")
+				}
+			},
+		})
+		t.Cleanup(func() { fronts[i].CloseClientConnections(); fronts[i].Close() })
+		run(t, func(ctx context.Context) error {
+			return Serve(ctx, hub.Rest, listener, func(context.Context) ([]string, http.RoundTripper, error) {
+				return []string{fronts[1-i].Listener.Addr().String()}, fronts[i].Client().Transport, nil
+			}, log)
+		})
+	}
 	const agent = "system:serviceaccount:xebec-member-east:agent"
+	as := func(user string) *rest.Config {
+		front := fronts[0]
+		if user == agent {
+			front = fronts[1]
+		}
+		return &rest.Config{Host: front.URL, Transport: front.Client().Transport, BearerToken: user, QPS: -1}
+	}
 	startAgent := func() func() {
 		return run(t, func(ctx context.Context) error { return RunAgent(ctx, "east", east.Rest, as(agent), log) })
 	}
