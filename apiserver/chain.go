@@ -170,6 +170,7 @@ func (s *Server) authorize(next http.Handler) http.Handler {
 		}
 		auditDecision(r, err)
 		if err != nil {
+			s.limitTime(w) // A watch has a seat, but no deadline yet.
 			rest.WriteError(w, r, err)
 			return
 		}

@@ -13,11 +13,15 @@ import (
 func (s *Server) withTimeout(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if path := rest.PathOf(r); path == nil || !path.Streams(r) {
-			// These fail only for in-process requests, which have no connection.
-			connection, at := http.NewResponseController(w), time.Now().Add(s.config.RequestTimeout)
-			_ = connection.SetReadDeadline(at)
-			_ = connection.SetWriteDeadline(at)
+			s.limitTime(w)
 		}
 		next.ServeHTTP(w, r)
 	})
+}
+
+func (s *Server) limitTime(w http.ResponseWriter) {
+	// These fail only for in-process requests, which have no connection.
+	connection, at := http.NewResponseController(w), time.Now().Add(s.config.RequestTimeout)
+	_ = connection.SetReadDeadline(at)
+	_ = connection.SetWriteDeadline(at)
 }

@@ -2,6 +2,8 @@ package apiserver_test
 
 import (
 	"context"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -42,4 +44,23 @@ func TestClientCanOnlyShortenTheTimeout(t *testing.T) {
 			t.Errorf("timeout=soon: %v", err)
 		}
 	})
+}
+
+type deadlineRecorder struct {
+	*httptest.ResponseRecorder
+	deadline time.Time
+}
+
+func (d *deadlineRecorder) SetWriteDeadline(at time.Time) error {
+	d.deadline = at
+	return nil
+}
+
+// A client that does not read the refusal would otherwise keep its seat for ever.
+func TestRefusedWatchHasADeadline(t *testing.T) {
+	w := &deadlineRecorder{ResponseRecorder: httptest.NewRecorder()}
+	apitest.Start(t).Handler().ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/api/v1/pods?watch=true", nil))
+	if w.Code != http.StatusForbidden || w.deadline.IsZero() {
+		t.Errorf("got status %d with the deadline %v", w.Code, w.deadline)
+	}
 }
