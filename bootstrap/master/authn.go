@@ -61,6 +61,9 @@ func byCertificate(secret enroll.SecretGetter) authn.Authenticator {
 		return s, nil
 	})
 	return func(r *http.Request) (*authn.User, error) {
+		if r.TLS == nil { // as in the request of a TokenReview, which has no URL either
+			return nil, nil
+		}
 		if path := r.URL.Path; r.Method == http.MethodGet && (servedWhileWithdrawn(path) || strings.HasPrefix(path, "/readyz") || path == "/healthz" || path == "/version") {
 			return ifKnown(r)
 		}

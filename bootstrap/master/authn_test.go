@@ -262,6 +262,9 @@ func TestRolesDoNotLeadToTheKeys(t *testing.T) {
 
 func TestHealthNeedsNoRevocations(t *testing.T) {
 	authenticate := byCertificate(func(context.Context, string) (*corev1.Secret, error) { return nil, errors.New("no quorum") })
+	if user, err := authenticate(&http.Request{}); user != nil || err != nil {
+		t.Errorf("the request of a TokenReview: got %v, %v", user, err)
+	}
 	certificate := &x509.Certificate{Subject: pkix.Name{CommonName: identity.Administrator}, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour)}
 	for request, want := range map[string]bool{"GET /readyz": true, "GET " + clusterapi.MastersPath: true, "POST " + clusterapi.MastersPath: false, "GET /api/v1/secrets": false} {
 		method, path, _ := strings.Cut(request, " ")

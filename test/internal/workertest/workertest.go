@@ -102,8 +102,8 @@ func (c *Cluster) Check() {
 	c.gatherPods()
 	c.AwaitAddons()
 	credentials := c.collect()
-	manualtest.Generated(c, page, "worker", c.table(credentials))
-	manualtest.Generated(c, page, "master", c.masterTable())
+	manualtest.Generated(c.TB, page, "worker", c.table(credentials))
+	manualtest.Generated(c.TB, page, "master", c.masterTable())
 	for _, credential := range credentials {
 		c.tryForbidden(credential)
 	}
