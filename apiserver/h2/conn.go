@@ -34,6 +34,7 @@ type conn struct {
 	lastID     uint32             // highest stream ID received
 	servedID   uint32             // highest stream ID given to a handler
 	handlers   int                // number of running handlers
+	headerSize int                // decoded size of their request headers
 	recvWindow recvWindow         // the connection's receive window
 	goingAway  bool               // GOAWAY was sent: no new streams are served
 	idleSince  time.Time          // when the last stream closed
@@ -224,7 +225,7 @@ func (c *conn) handleHeaders(f *http2.MetaHeadersFrame) error {
 	case c.goingAway: // after GOAWAY the client retries on another connection
 		c.lastID = id
 		return nil
-	case len(c.streams) >= maxStreams || c.handlers >= maxHandlers:
+	case len(c.streams) >= maxStreams || c.handlers >= maxHandlers || c.headerSize >= maxHeldHeaderBytes:
 		return http2.StreamError{StreamID: id, Code: http2.ErrCodeRefusedStream}
 	}
 	c.lastID = id

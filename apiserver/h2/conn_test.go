@@ -150,6 +150,7 @@ func TestMistakes(t *testing.T) {
 		"a user in the host":     {func(p *peer) { p.ask(3, true, ":authority", "a@b") }, malformed},
 		"a field of HTTP/1":      {func(p *peer) { p.ask(3, true, "transfer-encoding", "chunked") }, malformed},
 		"a line end in a field":  {func(p *peer) { p.ask(3, true, "a", "1\r\nb: 2") }, malformed},
+		"an empty field name":    {func(p *peer) { p.ask(3, true, "", "") }, malformed},
 		"two lengths":            {func(p *peer) { p.ask(3, false, "content-length", "1", "content-length", "2") }, malformed},
 		"a length and no body":   {func(p *peer) { p.ask(3, true, "content-length", "1") }, malformed},
 		"a body too short":       {func(p *peer) { p.ask(3, false, "content-length", "2"); p.WriteData(3, true, noise(1)) }, malformed},
@@ -314,6 +315,63 @@ func TestHandlersAreBounded(t *testing.T) {
 	})
 }
 
+// Resets that the client provokes from the server free no handler either (CVE-2025-8671).
+func TestProvokedResets(t *testing.T) {
+	for name, provoke := range map[string]func(p *peer, id uint32){
+		"an empty window update": func(p *peer, id uint32) { p.WriteWindowUpdate(id, 0) },
+		"a window overflow":      func(p *peer, id uint32) { p.WriteWindowUpdate(id, maxWindow) },
+		"data after the end":     func(p *peer, id uint32) { p.WriteData(id, true, nil) },
+		"a priority loop":        func(p *peer, id uint32) { p.WritePriority(id, http2.PriorityParam{StreamDep: id}) },
+	} {
+		inBubble(t, name, func(t *testing.T) {
+			var running atomic.Int64
+			p := greeted(t, func(http.ResponseWriter, *http.Request) {
+				running.Add(1)
+				<-t.Context().Done()
+			})
+			for i := range uint32(maxHandlers + 10) {
+				p.ask(2*i+1, true)
+				provoke(p, 2*i+1)
+			}
+			if p.frames(); running.Load() != maxHandlers {
+				t.Errorf("%d handlers run", running.Load())
+			}
+		})
+	}
+}
+
+// An HPACK bomb: each byte repeats a cookie of 4 KB, and a zero window keeps the handlers running.
+func TestHeadersInUseAreBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var held atomic.Int64
+		p := greeted(t, func(w http.ResponseWriter, r *http.Request) {
+			held.Add(int64(len(r.Header.Get("Cookie"))))
+			w.Write(noise(1))
+		}, http2.Setting{ID: http2.SettingInitialWindowSize})
+		synctest.Wait()
+		p.conn.in.MaxHeaderListSize = http.DefaultMaxHeaderBytes
+		var cookies bytes.Buffer
+		encoder, cookie := hpack.NewEncoder(&cookies), hpack.HeaderField{Name: "cookie", Value: strings.Repeat("a", 4000)}
+		ask := func(id uint32) {
+			cookies.Reset()
+			for range 250 {
+				encoder.WriteField(cookie)
+			}
+			p.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: append(block(usual...), cookies.Bytes()...), EndStream: true, EndHeaders: true})
+		}
+		for id := uint32(1); id < 50; id += 2 {
+			ask(id)
+		}
+		if p.frames(); held.Load() > maxHeldHeaderBytes+http.DefaultMaxHeaderBytes {
+			t.Errorf("handlers hold %d bytes", held.Load())
+		}
+		p.WriteRSTStream(1, http2.ErrCodeCancel)
+		synctest.Wait()
+		ask(51)
+		p.expect("HEADERS 51 200")
+	})
+}
+
 func TestClientThatDoesNotRead(t *testing.T) {
 	for name, send := range map[string]func(p *peer, id uint32) error{
 		"pings":    func(p *peer, _ uint32) error { return p.WritePing(false, [8]byte{}) },
@@ -371,6 +429,16 @@ func TestEnds(t *testing.T) {
 		time.Sleep(time.Second)
 		p.expect("GOAWAY 1 NO_ERROR")
 		p.expectEndAfter(0)
+	})
+	inBubble(t, "in a header of empty frames", func(t *testing.T) {
+		p := greeted(t, waits)
+		go io.Copy(io.Discard, p.net)
+		p.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, BlockFragment: block(usual...)})
+		for range 59 {
+			time.Sleep(idleTime / 60)
+			p.WriteContinuation(1, false, nil)
+		}
+		p.expectEndAfter(idleTime / 60)
 	})
 	inBubble(t, "with the server", func(t *testing.T) {
 		p := greeted(t, func(w http.ResponseWriter, r *http.Request) { io.Copy(w, r.Body) })

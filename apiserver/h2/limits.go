@@ -8,6 +8,9 @@ const (
 	// maxHandlers limits the running handlers, including those whose streams the client has reset
 	// (the rapid reset attack, CVE-2023-44487).
 	maxHandlers = 2 * maxStreams
+	// maxHeldHeaderBytes is the decoded size of the running handlers' request headers at which new
+	// streams are refused. With HPACK, a few hundred bytes can stand for a megabyte.
+	maxHeldHeaderBytes = maxStreams * 64 << 10
 	// streamWindow and connectionWindow are the receive windows. They limit the request body bytes
 	// that handlers have not read yet.
 	streamWindow, connectionWindow = 256 << 10, 4 << 20

@@ -55,7 +55,12 @@ func (c *conn) begin(f *http2.MetaHeadersFrame) error {
 	s.cancel = cancel
 	c.streams[s.id], c.servedID = s, s.id
 	c.handlers++
-	go s.serve(handler, r.WithContext(ctx))
+	headerSize := 0
+	for _, field := range f.Fields {
+		headerSize += int(field.Size())
+	}
+	c.headerSize += headerSize
+	go s.serve(handler, r.WithContext(ctx), headerSize)
 	return nil
 }
 
@@ -65,7 +70,7 @@ func rejectLargeHeader(w http.ResponseWriter, _ *http.Request) {
 
 // serve runs the handler. If the handler exits other than by returning, the stream is reset, so
 // that the client never takes a partial response for a complete one.
-func (s *stream) serve(handler http.Handler, r *http.Request) {
+func (s *stream) serve(handler http.Handler, r *http.Request, headerSize int) {
 	c := s.conn
 	defer func() {
 		if p := recover(); p != nil && p != http.ErrAbortHandler {
@@ -76,6 +81,7 @@ func (s *stream) serve(handler http.Handler, r *http.Request) {
 		if s.err == nil {
 			c.reset(s.id, http2.ErrCodeInternal)
 		}
+		c.headerSize -= headerSize
 		if c.handlers--; c.ending {
 			c.progress.Broadcast()
 		}
