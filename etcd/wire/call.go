@@ -2,6 +2,7 @@ package wire
 
 import (
 	"encoding/binary"
+	"slices"
 	"strconv"
 	"time"
 
@@ -251,6 +252,9 @@ func (c *Call) abandon() {
 	}
 	c.conn.unreadBytes -= int64(len(c.pending))
 	c.pending = nil
+	if c.inReady { // fill would not drop it while the connection's window is closed
+		c.inReady, c.conn.ready = false, slices.DeleteFunc(c.conn.ready, func(other *Call) bool { return other == c })
+	}
 	notify(c.room)
 	if !c.answered {
 		c.code = codes.Canceled
@@ -310,6 +314,10 @@ func (c *Call) keep(m message) (message, error) {
 func (c *Call) hold(n int64) error {
 	c.conn.mu.Lock()
 	defer c.conn.mu.Unlock()
+	return c.holdLocked(n)
+}
+
+func (c *Call) holdLocked(n int64) error {
 	if c.closed {
 		return nil
 	}

@@ -92,6 +92,7 @@ func (c *conn) run() error {
 	c.net.SetWriteDeadline(time.Now().Add(goAwayTimeout))
 	c.mu.Lock()
 	c.timer.Stop()
+	c.ready = nil // so that abandon need not search it
 	for _, call := range c.calls {
 		call.abandon()
 	}
@@ -264,6 +265,9 @@ func (c *conn) begin(id uint32, h *header, ended bool) (*Call, error) {
 	case c.unread > maxUnread && c.unreadBytes > maxUnreadBytes:
 		call.fail(errUnread)
 		return nil, nil
+	case h.size > freeHeaderBytes && call.holdLocked(int64(h.size)) != nil:
+		call.fail(errHeld)
+		return nil, nil
 	case call.method.unary == nil && call.method.direct == nil:
 		call.start((*stream).serve)
 	}
@@ -303,6 +307,9 @@ func (c *conn) handleData(f *http2.DataFrame) error {
 		c.credit = connectionWindow
 	}
 	call, known := c.calls[f.StreamID], f.StreamID <= c.lastID
+	if call != nil && call.answered { // only its response is left, so buffer no more of its request
+		call = nil
+	}
 	if call != nil {
 		if call.credit -= size; call.credit < 0 {
 			c.mu.Unlock()
@@ -350,6 +357,9 @@ func (c *conn) handleWindow(f *http2.WindowUpdateFrame) error {
 func (c *conn) handleSettings(f *http2.SettingsFrame) error {
 	if f.IsAck() {
 		return c.idle()
+	}
+	if f.NumSettings() > maxSettings {
+		return http2.ConnectionError(http2.ErrCodeEnhanceYourCalm)
 	}
 	if err := c.idle(); err != nil {
 		return err

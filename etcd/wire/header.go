@@ -26,6 +26,7 @@ import (
 type header struct {
 	method   *method
 	fields   []hpack.HeaderField // the client's metadata
+	size     int                 // of all fields, decoded
 	deadline bool
 	timeout  time.Duration // if deadline is set
 	encoding string        // grpc-encoding: the compression of messages
@@ -181,7 +182,7 @@ func (r *headerReader) read(block []byte) (*header, error) {
 
 // parse validates the fields as grpc-go does, and rejects requests with the same responses.
 func (s *Server) parse(fields []hpack.HeaderField, size int) *header {
-	h := &header{fields: make([]hpack.HeaderField, 0, len(fields))}
+	h := &header{fields: make([]hpack.HeaderField, 0, len(fields)), size: size}
 	if size > maxHeaderBytes {
 		h.refusal = &refusal{reset: http2.ErrCodeFrameSize}
 		return h

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/net/http2"
@@ -108,6 +109,12 @@ func TestHostileClients(t *testing.T) {
 				s.WriteSettings()
 			}
 		}, http2.ErrCodeEnhanceYourCalm},
+		{"many settings in a frame", func(s *script) { s.WriteSettings(make([]http2.Setting, maxSettings+1)...) }, http2.ErrCodeEnhanceYourCalm},
+		{"priorities", func(s *script) {
+			for range 2 * maxIdleFrames {
+				s.WritePriority(1, http2.PriorityParam{StreamDep: 3})
+			}
+		}, http2.ErrCodeEnhanceYourCalm},
 		{"empty messages", func(s *script) {
 			s.call(1, alwaysPath)
 			for range 2 * maxIdleFrames {
@@ -168,17 +175,102 @@ func farewellOf(t testing.TB, output []byte) (http2.ErrCode, string) {
 	return last.ErrCode, string(last.DebugData())
 }
 
-// A client that starts calls only to reset them (rapid reset) cannot occupy more handlers than the
-// limit.
+// stall serves a client that sends a script and stays connected. It calls check, with conn.mu held,
+// when the server has nothing left to do. It must run in a synctest bubble.
+func stall(t *testing.T, server *Server, s *script, check func(*conn)) {
+	silence, client := io.Pipe()
+	t.Cleanup(func() { client.Close() })
+	c := newConn(t.Context(), server, &recording{in: io.MultiReader(&s.Buffer, silence)}, nil, nil)
+	go c.run()
+	synctest.Wait()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	check(c)
+}
+
+// A client that starts calls only to reset them (CVE-2023-44487), or to make the server reset them
+// (CVE-2025-8671), cannot occupy more handlers than the limit.
 func TestRapidReset(t *testing.T) {
-	s := newScript()
-	for i := range uint32(50_000) {
-		s.call(2*i+1, alwaysPath)
-		s.WriteRSTStream(2*i+1, http2.ErrCodeCancel)
+	for name, reset := range map[string]func(s *script, id uint32){
+		"by the client":          func(s *script, id uint32) { s.WriteRSTStream(id, http2.ErrCodeCancel) },
+		"an empty window update": func(s *script, id uint32) { s.WriteWindowUpdate(id, 0) },
+		"a window overflow":      func(s *script, id uint32) { s.WriteWindowUpdate(id, maxWindow) },
+		"data after the end":     func(s *script, id uint32) { s.WriteData(id, true, make([]byte, prefixSize)) },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			server, s := newEcho(Config{}), newScript()
+			server.Direct(oncePath, func(c *Call, _ []byte) bool {
+				c.Go(func() { <-t.Context().Done() })
+				return true
+			}, nil)
+			for i := range uint32(2 * maxAbandoned) {
+				s.call(2*i+1, oncePath)
+				s.WriteData(2*i+1, true, make([]byte, prefixSize))
+				reset(s, 2*i+1)
+			}
+			stall(t, server, s, func(c *conn) {
+				if c.running != maxAbandoned+1 {
+					t.Errorf("%s: %d handlers run", name, c.running)
+				}
+			})
+		})
 	}
-	if _, err := play(t, newEcho(Config{}), &s.Buffer); !errors.Is(err, io.EOF) {
-		t.Errorf("the connection ended with %v", err)
+}
+
+// Calls that are reset while they wait for the connection's window do not pile up.
+func TestResetWithoutWindow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newScript()
+		for i := range uint32(1000) {
+			s.call(2*i+1, promptPath)
+			s.WriteData(2*i+1, true, frameMessage(make([]byte, 255))) // a divisor of the window
+			s.WriteRSTStream(2*i+1, http2.ErrCodeCancel)
+		}
+		stall(t, newEcho(Config{}), s, func(c *conn) {
+			if len(c.ready) > 0 {
+				t.Errorf("%d calls are kept", len(c.ready))
+			}
+		})
+	})
+}
+
+// When the server's budget is used up, a connection gets no more than its fair share.
+func TestHeldBytes(t *testing.T) {
+	exhausted := func() *Server {
+		server := newEcho(Config{})
+		server.held.Store(maxHeldBytes)
+		return server
 	}
+	synctest.Test(t, func(t *testing.T) {
+		const field, repeats = 3000, 20 // HPACK needs one byte for each
+		s := newScript()
+		for i := range uint32(100) {
+			s.call(2*i+1, alwaysPath, slices.Repeat([]string{"a-bin", strings.Repeat("a", field)}, repeats)...)
+		}
+		stall(t, exhausted(), s, func(c *conn) {
+			if len(c.calls) != fairHeldBytes/(field*repeats) {
+				t.Errorf("%d calls with large headers are open", len(c.calls))
+			}
+		})
+	})
+	synctest.Test(t, func(t *testing.T) {
+		server, s := exhausted(), newScript()
+		server.Direct(alwaysPath, func(c *Call, _ []byte) bool {
+			c.Send(0, func(dst []byte) []byte { return dst })
+			return true
+		}, nil)
+		s.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize})
+		s.call(1, alwaysPath)
+		s.WriteData(1, false, make([]byte, prefixSize))
+		for part := range slices.Chunk(frameMessage(make([]byte, 2*fairHeldBytes)), maxFrameSize) {
+			s.WriteData(1, false, part)
+		}
+		stall(t, server, s, func(c *conn) {
+			if c.held > fairHeldBytes+maxFrameSize {
+				t.Errorf("a failed call with an unread response holds %d bytes", c.held)
+			}
+		})
+	})
 }
 
 // When a client's flow control window is full, no more responses are generated inline. The service

@@ -7,6 +7,11 @@ const (
 	maxHeaderBytes = 64 << 10
 	// maxFragments bounds the CONTINUATION frames of one header block.
 	maxFragments = 32
+	// maxSettings bounds the settings in one frame, because each may affect every call.
+	maxSettings = 32
+	// freeHeaderBytes is the decoded size above which a call's headers count toward maxHeldBytes.
+	// With HPACK, twenty bytes can stand for maxHeaderBytes.
+	freeHeaderBytes = 4 << 10
 	// maxHeldBytes bounds the buffered request bytes across all connections: messages that are
 	// incomplete or that their services have not read yet.
 	maxHeldBytes = 256 << 20
