@@ -21,10 +21,14 @@ const (
 	minFetchInterval = 10 * time.Second
 	fetchTimeout     = 30 * time.Second
 	maxDocument      = 1 << 20
+	// refreshInterval is how long a key stays valid after its provider has withdrawn or replaced it.
+	refreshInterval = 5 * time.Minute
+	// refreshTimeout is short, because the request that waits could be served with the known keys.
+	refreshTimeout = 5 * time.Second
 )
 
 // keys caches the public keys (JWKS) of a provider. Providers rotate their keys, so they are
-// fetched again when a token has an unknown key ID.
+// fetched again when a token has an unknown key ID, and after refreshInterval.
 type keys struct {
 	issuer, discovery string
 	client            *http.Client
@@ -48,6 +52,9 @@ func newKeys(issuer, discovery string, client *http.Client, now func() time.Time
 
 // get returns the key with an ID. A provider with a single key may omit the ID.
 func (k *keys) get(ctx context.Context, id string) (any, error) {
+	if k.find(id) != nil {
+		k.refresh(ctx)
+	}
 	if key := k.find(id); key != nil {
 		return key, nil
 	}
@@ -61,11 +68,7 @@ func (k *keys) get(ctx context.Context, id string) (any, error) {
 		return key, nil
 	}
 	if k.now().Sub(k.last) >= minFetchInterval {
-		found, err := k.fetch(ctx)
-		k.last, k.err = k.now(), err
-		if err == nil {
-			k.known.Store(&found)
-		}
+		k.update(ctx, fetchTimeout)
 	}
 	if k.err != nil {
 		return nil, fmt.Errorf("fetch the keys of %s: %w", k.issuer, k.err)
@@ -73,7 +76,31 @@ func (k *keys) get(ctx context.Context, id string) (any, error) {
 	if key := k.find(id); key != nil {
 		return key, nil
 	}
-	return nil, fmt.Errorf("%s has no key %q", k.issuer, id)
+	return nil, fmt.Errorf("%s has no key %.100q", k.issuer, id)
+}
+
+// refresh updates keys that are older than refreshInterval. Only one request waits for that.
+func (k *keys) refresh(ctx context.Context) {
+	select {
+	case k.fetching <- struct{}{}:
+		defer func() { <-k.fetching }()
+		if k.now().Sub(k.last) >= refreshInterval {
+			k.update(ctx, refreshTimeout)
+		}
+	default:
+	}
+}
+
+// update replaces the known keys, or keeps them if the provider fails. The caller holds fetching.
+func (k *keys) update(ctx context.Context, timeout time.Duration) {
+	// Other requests wait for this fetch too.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
+	defer cancel()
+	found, err := k.fetch(ctx)
+	k.last, k.err = k.now(), err
+	if err == nil {
+		k.known.Store(&found)
+	}
 }
 
 func (k *keys) find(id string) any {
@@ -87,9 +114,6 @@ func (k *keys) find(id string) any {
 }
 
 func (k *keys) fetch(ctx context.Context) (map[string]any, error) {
-	// Other requests wait for this fetch too.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), fetchTimeout)
-	defer cancel()
 	var about struct {
 		Issuer string `json:"issuer"`
 		Keys   string `json:"jwks_uri"`

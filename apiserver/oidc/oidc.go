@@ -14,6 +14,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -72,7 +73,7 @@ func New(c Config, own []string, now func() time.Time) (authn.Authenticator, err
 			trust.RootCAs = x509.NewCertPool()
 			trust.RootCAs.AppendCertsFromPEM([]byte(bundle)) // validation has already parsed it
 		}
-		client := &http.Client{Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: trust, TLSHandshakeTimeout: fetchTimeout, IdleConnTimeout: time.Minute, ForceAttemptHTTP2: true}}
+		client := &http.Client{Transport: &http.Transport{Proxy: proxyOnlyHTTPS, TLSClientConfig: trust, TLSHandshakeTimeout: fetchTimeout, IdleConnTimeout: time.Minute, ForceAttemptHTTP2: true}}
 		providers[p.Issuer.URL] = &provider{p, rules, newKeys(p.Issuer.URL, p.Issuer.DiscoveryURL, client, now), accepted, now}
 	}
 	return func(r *http.Request) (*authn.User, error) {
@@ -97,11 +98,23 @@ func New(c Config, own []string, now func() time.Time) (authn.Authenticator, err
 	}, nil
 }
 
+// proxyOnlyHTTPS rejects a jwks_uri or a redirect without TLS, which would let anyone on the path
+// supply keys. The transport calls it for every request.
+func proxyOnlyHTTPS(r *http.Request) (*url.URL, error) {
+	if r.URL.Scheme != "https" {
+		return nil, errors.New("keys are only fetched over TLS: configure the provider to use https URLs")
+	}
+	return http.ProxyFromEnvironment(r)
+}
+
 // user verifies a token and maps its claims to a user.
 func (p *provider) user(ctx context.Context, raw string) (*authn.User, error) {
 	claims := jwt.MapClaims{}
 	parser := jwt.NewParser(jwt.WithValidMethods(p.algorithms), jwt.WithoutClaimsValidation())
 	_, err := parser.ParseWithClaims(raw, claims, func(t *jwt.Token) (any, error) {
+		if _, ok := t.Header["crit"]; ok { // RFC 7515, 4.1.11
+			return nil, errors.New("critical header extensions are not supported")
+		}
 		id, _ := t.Header["kid"].(string)
 		return p.keys.get(ctx, id)
 	})
@@ -173,6 +186,9 @@ func (p *provider) name(ctx context.Context, claims jwt.MapClaims, seen traits.M
 	name, err := text(claims, m.Claim)
 	if err != nil {
 		return "", fmt.Errorf("parse username claims %q: %w", m.Claim, err)
+	}
+	if name == "" { // all such users would share one identity
+		return "", fmt.Errorf("the username claim %q is empty", m.Claim)
 	}
 	if verified, ok := claims["email_verified"]; ok && m.Claim == "email" && verified != true {
 		return "", errors.New("email not verified")

@@ -36,6 +36,7 @@ type issuer struct {
 	ec             *ecdsa.PrivateKey
 	keyID          atomic.Value // of the RSA key
 	asked          atomic.Int32
+	movedTo        atomic.Value // a URL to which requests for the keys are redirected
 }
 
 func startIssuer(t *testing.T) *issuer {
@@ -55,8 +56,12 @@ func startIssuer(t *testing.T) *issuer {
 	mux.HandleFunc("/.well-known/openid-configuration", func(w http.ResponseWriter, _ *http.Request) {
 		json.NewEncoder(w).Encode(map[string]string{"issuer": i.url, "jwks_uri": i.url + "/keys"})
 	})
-	mux.HandleFunc("/keys", func(w http.ResponseWriter, _ *http.Request) {
+	mux.HandleFunc("/keys", func(w http.ResponseWriter, r *http.Request) {
 		i.asked.Add(1)
+		if url, ok := i.movedTo.Load().(string); ok {
+			http.Redirect(w, r, url, http.StatusFound)
+			return
+		}
 		json.NewEncoder(w).Encode(map[string]any{"keys": []map[string]string{
 			{"kty": "RSA", "use": "sig", "kid": i.keyID.Load().(string), "n": encode(i.rsa.N, i.rsa.Size()), "e": "AQAB"},
 			{"kty": "EC", "crv": "P-256", "kid": "ec", "x": encode(i.ec.X, 32), "y": encode(i.ec.Y, 32)},
@@ -121,6 +126,10 @@ func TestFlags(t *testing.T) {
 	with := func(name string, value any) jwt.MapClaims {
 		return jwt.MapClaims{"hd": "example.com", name: value}
 	}
+	withHeader := func(header string) string {
+		_, rest, _ := strings.Cut(i.token(jwt.SigningMethodRS256, "a", of), ".")
+		return base64.RawURLEncoding.EncodeToString([]byte(header)) + "." + rest
+	}
 	for _, tc := range []struct {
 		name, token string
 		want        string // what the refusal says; empty: it is accepted
@@ -135,6 +144,10 @@ func TestFlags(t *testing.T) {
 		{"signed in a way that is not accepted", i.token(jwt.SigningMethodRS512, "a", of), "signing method RS512 is invalid"},
 		{"signed with a secret that is public", i.token(jwt.SigningMethodHS256, "secret", of), "signing method HS256 is invalid"},
 		{"signed by a key of another kind", i.token(jwt.SigningMethodES256, "a", of), "key is of invalid type"},
+		{"with an empty name", i.token(jwt.SigningMethodRS256, "a", with("sub", "")), "is empty"},
+		{"unsigned", withHeader(`{"alg":"none"}`), "signing method none is invalid"},
+		{"with another header", withHeader(`{"kid":"a","alg":"RS256"}`), "signature is invalid"},
+		{"with a critical extension", withHeader(`{"alg":"RS256","kid":"a","crit":["x"],"x":1}`), "critical"},
 		{"changed", strings.Replace(i.token(jwt.SigningMethodRS256, "a", of), ".", ".e30", 1), ""},
 	} {
 		u, err := authenticate(request(tc.token))
@@ -168,6 +181,23 @@ func TestFlags(t *testing.T) {
 	now = now.Add(minFetchInterval)
 	if _, err := authenticate(request(fresh)); err != nil || i.asked.Load() != 2 {
 		t.Errorf("a new key after a pause: %v", err)
+	}
+
+	i.keyID.Store("c")
+	now = now.Add(refreshInterval)
+	if _, err := authenticate(request(fresh)); err == nil {
+		t.Error("a key that the provider has withdrawn is still accepted")
+	}
+
+	// Keys are not fetched without TLS, and the known ones outlast a failed fetch.
+	plain := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("keys were fetched without TLS") }))
+	defer plain.Close()
+	i.movedTo.Store(plain.URL)
+	now = now.Add(refreshInterval)
+	for range 2 {
+		if _, err := authenticate(request(i.token(jwt.SigningMethodRS256, "c", of))); err != nil || i.asked.Load() != 4 {
+			t.Errorf("while the provider fails: %v after %d fetches", err, i.asked.Load())
+		}
 	}
 
 	// Other tokens are left to other authenticators.
