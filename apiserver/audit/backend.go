@@ -2,6 +2,7 @@ package audit
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -203,6 +204,7 @@ func (o *backend) collect(ctx context.Context) (batch [][]byte) {
 }
 
 func (a *Auditor) openLog(c Log) (*backend, error) {
+	begin := codec.JSONHead(auditv1.SchemeGroupVersion.String(), "Event")
 	var to io.Writer = os.Stdout
 	end := func() error { return nil }
 	if c.Path != "-" {
@@ -221,9 +223,10 @@ func (a *Auditor) openLog(c Log) (*backend, error) {
 			}
 			rotated := &lumberjack.Logger{Filename: c.Path, MaxSize: c.MaxSize, MaxAge: c.MaxAge, MaxBackups: c.MaxBackups, Compress: c.Compress}
 			to, end = rotated, rotated.Close
+			// lumberjack rejects a line that is longer than a file.
+			c.MaxEventSize = min(cmp.Or(c.MaxEventSize, maxEvent), c.MaxSize<<20-len(begin))
 		}
 	}
-	begin := codec.JSONHead(auditv1.SchemeGroupVersion.String(), "Event")
 	return a.newBackend("log", c.Delivery, func(_ context.Context, events [][]byte) error {
 		for _, e := range events {
 			line := append(append(append(make([]byte, 0, len(begin)+len(e)), begin...), e[1:]...), '\n')

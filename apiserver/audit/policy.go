@@ -64,11 +64,11 @@ func (p *policy) decide(r *Request) decision {
 }
 
 // matches reports whether a request meets all conditions of a rule. An omitted condition always
-// holds.
+// holds. A request that failed authentication has no user.
 func matches(rule *audit.PolicyRule, r *Request) bool {
 	switch {
-	case len(rule.Users) > 0 && !slices.Contains(rule.Users, r.User.Name),
-		len(rule.UserGroups) > 0 && !slices.ContainsFunc(rule.UserGroups, r.User.In),
+	case len(rule.Users) > 0 && (r.User == nil || !slices.Contains(rule.Users, r.User.Name)),
+		len(rule.UserGroups) > 0 && (r.User == nil || !slices.ContainsFunc(rule.UserGroups, r.User.In)),
 		len(rule.Verbs) > 0 && !slices.Contains(rule.Verbs, r.Verb):
 		return false
 	case len(rule.Namespaces) > 0 || len(rule.Resources) > 0:

@@ -36,7 +36,14 @@ type Record struct {
 	event auditv1.Event
 }
 
-const maxUserAgent = 1024
+const (
+	maxUserAgent = 1024
+	// maxAnonymousEvent is the size above which an event without an authenticated user is truncated.
+	// Otherwise a hundred requests with long headers could rotate the whole log away.
+	maxAnonymousEvent = 16 << 10
+	// maxText and maxSourceIPs apply to an event that is too large even without its objects.
+	maxText, maxSourceIPs = 256, 16
+)
 
 func newRecord(a *Auditor, r *http.Request, what *Request, rule decision) *Record {
 	e := auditv1.Event{
@@ -46,9 +53,7 @@ func newRecord(a *Auditor, r *http.Request, what *Request, rule decision) *Recor
 	if e.AuditID == "" {
 		e.AuditID = types.UID(uuid.NewString())
 	}
-	if len(e.UserAgent) > maxUserAgent {
-		e.UserAgent = e.UserAgent[:maxUserAgent] + "...TRUNCATED"
-	}
+	clip(maxUserAgent, &e.UserAgent)
 	if what.User != nil {
 		e.User = what.User.Info()
 	}
@@ -122,6 +127,7 @@ func (r *Record) SentPatch(patch []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if json.Valid(patch) {
+		patch = bytes.ToValidUTF8(patch, []byte("\uFFFD")) // strict parsers would reject the event
 		r.event.RequestObject = &runtime.Unknown{Raw: patch, ContentType: runtime.ContentTypeJSON}
 	} else if text, err := bounds.YAML(patch); err == nil { // a server-side apply
 		r.event.RequestObject = &runtime.Unknown{Raw: text, ContentType: runtime.ContentTypeJSON}
@@ -177,15 +183,17 @@ func (r *Record) emit(stage audit.Stage) bool {
 	r.auditor.metrics.events.Inc()
 	text, err := json.Marshal(&r.event)
 	if err != nil {
-		r.auditor.logger.Error("audit failed to encode an event", "auditID", r.event.AuditID, "err", err)
+		r.auditor.logger.Error("audit failed to encode the objects of an event", "auditID", r.event.AuditID, "err", err)
 		r.auditor.metrics.errors.WithLabelValues("encode").Inc()
-		return true
 	}
 	kept := true
 	for _, o := range r.auditor.backends {
-		own := text
-		if len(text) > o.maxEvent {
-			own = r.withoutObjectsLocked()
+		own, limit := text, o.maxEvent
+		if name := r.event.User.Username; name == "" || name == authn.Anonymous.Name {
+			limit = min(limit, maxAnonymousEvent)
+		}
+		if err != nil || len(text) > limit {
+			own = r.truncatedLocked(limit)
 		}
 		if err := o.process(own); err != nil {
 			o.lost(1, err)
@@ -195,17 +203,39 @@ func (r *Record) emit(stage audit.Stage) bool {
 	return kept
 }
 
-// withoutObjectsLocked encodes the truncated event, for a backend whose size limit the full event
-// exceeds.
-func (r *Record) withoutObjectsLocked() []byte {
+// truncatedLocked encodes the event without its objects. If that still exceeds limit, it also
+// shortens the fields that the client chose, so that padding cannot make a backend reject it.
+func (r *Record) truncatedLocked(limit int) []byte {
 	short := r.event
 	short.RequestObject, short.ResponseObject = nil, nil
 	short.Annotations = map[string]string{"audit.k8s.io/truncated": "true"}
 	for k, v := range r.event.Annotations {
 		short.Annotations[k] = v
 	}
-	text, _ := json.Marshal(&short) // the full event was encoded without error
+	text, _ := json.Marshal(&short) // only the objects can cause an error
+	if len(text) <= limit {
+		return text
+	}
+	e := short.DeepCopy()
+	clip(maxText, (*string)(&e.AuditID), &e.Verb, &e.RequestURI)
+	e.SourceIPs = e.SourceIPs[max(0, len(e.SourceIPs)-maxSourceIPs):] // the last is the connection's
+	if o := e.ObjectRef; o != nil {
+		clip(maxText, &o.APIGroup, &o.APIVersion, &o.Resource, &o.Subresource, &o.Namespace, &o.Name, (*string)(&o.UID), &o.ResourceVersion)
+	}
+	if s := e.ResponseStatus; s != nil {
+		clip(maxText, &s.Message)
+		s.Details = nil
+	}
+	text, _ = json.Marshal(e)
 	return text
+}
+
+func clip(limit int, texts ...*string) {
+	for _, text := range texts {
+		if len(*text) > limit {
+			*text = (*text)[:limit] + "...TRUNCATED"
+		}
+	}
 }
 
 // unknown wraps encoded JSON for inclusion in an event. It returns nil for empty input.
