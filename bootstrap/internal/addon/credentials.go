@@ -2,13 +2,16 @@ package addon
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
+	typedcorev1 "k8s.io/client-go/kubernetes/typed/core/v1"
 
 	"github.com/xebec-io/xebec/internal/apis/federationapi"
 	"github.com/xebec-io/xebec/internal/wait"
@@ -37,10 +40,10 @@ func ReplaceCredentials(ctx context.Context, k kubernetes.Interface) error {
 		return ctx.Err()
 	}
 	for _, s := range servers {
-		_, err := k.CoreV1().Secrets(s.namespace).Patch(ctx, s.name+"-tls", types.MergePatchType, []byte(`{"data":null}`), metav1.PatchOptions{})
+		installed, err := emptySecret(ctx, k.CoreV1().Secrets(s.namespace), s.name+"-tls")
 		if err == nil && s.scrapes {
 			accounts, account := k.CoreV1().ServiceAccounts(s.namespace), metav1.ObjectMeta{Name: s.name + "-scraper"}
-			if err = ignoreNotFound(accounts.Delete(ctx, account.Name, metav1.DeleteOptions{})); err == nil {
+			if err = accounts.Delete(ctx, account.Name, metav1.DeleteOptions{}); err == nil || installed && apierrors.IsNotFound(err) {
 				_, err = accounts.Create(ctx, &corev1.ServiceAccount{ObjectMeta: account}, metav1.CreateOptions{FieldManager: fieldManager})
 			}
 		}
@@ -49,4 +52,19 @@ func ReplaceCredentials(ctx context.Context, k kubernetes.Interface) error {
 		}
 	}
 	return nil
+}
+
+// emptySecret also replaces one that a node has made immutable, to keep its key in use.
+func emptySecret(ctx context.Context, secrets typedcorev1.SecretInterface, name string) (found bool, err error) {
+	patch := func(text string) error {
+		_, err := secrets.Patch(ctx, name, types.MergePatchType, []byte(text), metav1.PatchOptions{})
+		return err
+	}
+	if err = patch(`{"data":null}`); !apierrors.IsInvalid(err) {
+		return err == nil, ignoreNotFound(err)
+	}
+	if err = errors.Join(patch(`{"metadata":{"finalizers":null}}`), ignoreNotFound(secrets.Delete(ctx, name, metav1.DeleteOptions{}))); err == nil {
+		_, err = secrets.Create(ctx, &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: name}}, metav1.CreateOptions{FieldManager: fieldManager})
+	}
+	return true, err
 }

@@ -37,7 +37,7 @@ rules: [{apiGroups: [""], resources: [secrets], verbs: [list]}]
 ---
 {apiVersion: v1, kind: Secret, metadata: {name: xebec-acme-shop, namespace: kube-system, labels: {xebec.io/acme: "true"}}}
 ---
-{apiVersion: v1, kind: Secret, metadata: {name: xebec-metrics-tls, namespace: kube-system}, stringData: {tls.key: old}}
+{apiVersion: v1, kind: Secret, metadata: {name: xebec-metrics-tls, namespace: kube-system, finalizers: [a/b]}, immutable: true, stringData: {tls.key: old}}
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
