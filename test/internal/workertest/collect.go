@@ -92,7 +92,7 @@ var ofMasters = map[string]string{
 	"encryption.yaml":        "decrypting the Secrets in the store and in backups",
 	"front-proxy-ca.key":     "becoming any user of an aggregated API",
 	"front-proxy-client.key": "the same",
-	"kubelet-client.key":     "everything on every kubelet; exchanging keys and programs with other masters",
+	"kubelet-client.key":     "everything on every kubelet",
 	"service-account.key":    "becoming any service account",
 	"store-ca.key":           "reading and writing the store, and becoming a member",
 	"store.key":              "the same",
