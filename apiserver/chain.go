@@ -153,7 +153,7 @@ func (s *Server) impersonate(next http.Handler) http.Handler {
 				return
 			}
 		}
-		as.Impersonated = true
+		as.Impersonated, as.Revoked = true, user.Revoked
 		audit.From(r.Context()).Impersonated(as)
 		authz.StripImpersonationHeaders(r.Header)
 		next.ServeHTTP(w, r.WithContext(authn.WithUser(r.Context(), as)))

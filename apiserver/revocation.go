@@ -11,6 +11,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
@@ -85,6 +86,13 @@ func (s *streams) sweep(ctx context.Context, addons bool) {
 			stream.cancel()
 		}
 	}
+}
+
+func (s *Server) reauthorize(r *http.Request) error {
+	if revoked := authn.UserFrom(r.Context()).Revoked; revoked != nil && revoked(r.Context()) {
+		return apierrors.NewUnauthorized("the credential has been revoked")
+	}
+	return s.allow(r.Context(), attributes(r))
 }
 
 // endRevokedStreams sweeps after a service account was deleted, or a host record or a revocation

@@ -174,7 +174,7 @@ func New(c Config) (*Server, error) {
 	s.aggregator = aggregation.New(aggregation.Config{Identity: c.Identity, Cache: s.cache, Table: table, Writer: writer, Resolve: s.ResolveService, Logger: c.Logger, Metrics: c.Metrics})
 	api := rest.New(rest.Config{
 		Table: table, Refresh: s.definitions.Refresh, Cache: s.cache, Writer: writer, Ledger: s.fieldManager,
-		Tokens: c.Tokens, Kubelet: c.Kubelet, Backends: c.Backends, Endpoint: s.podEndpoint, MayCreate: s.mayCreate, Policy: s.lister, Authenticate: c.Authenticate, Serving: serving,
+		Tokens: c.Tokens, Kubelet: c.Kubelet, Backends: c.Backends, Endpoint: s.podEndpoint, MayCreate: s.mayCreate, Reauthorize: s.reauthorize, Policy: s.lister, Authenticate: c.Authenticate, Serving: serving,
 		ExtendTokens: c.ExtendTokens, RequestTimeout: c.RequestTimeout,
 	})
 	work := upkeep.Config{

@@ -48,7 +48,9 @@ type Config struct {
 	Backends  http.RoundTripper
 	Endpoint  func(ctx context.Context, namespace, service, port string) (string, error)
 	MayCreate func(*http.Request) error // authorizes an update that creates the object
-	Policy    authz.Cluster             // for access reviews and the RBAC escalation check
+	// Reauthorize, if set, returns an error if a request is no longer permitted.
+	Reauthorize func(*http.Request) error
+	Policy      authz.Cluster // for access reviews and the RBAC escalation check
 	// Authenticate authenticates the token of a TokenReview.
 	Authenticate authn.Authenticator
 	// Refresh updates the table from the store. It is called before a possible custom resource is
@@ -344,6 +346,7 @@ func (c *call) body() ([]byte, error) {
 	// A client cannot make the server allocate much by only announcing a large body.
 	const maxAnnounced = 64 << 10
 	b := bytes.NewBuffer(make([]byte, 0, min(max(c.r.ContentLength, 0), maxAnnounced)+bytes.MinRead))
+	start := time.Now()
 	_, err := b.ReadFrom(http.MaxBytesReader(c.w, c.r.Body, maxBody))
 	var tooLarge *http.MaxBytesError
 	if errors.As(err, &tooLarge) {
@@ -352,7 +355,11 @@ func (c *call) body() ([]byte, error) {
 	if err != nil {
 		return nil, apierrors.NewBadRequest("read the body: " + err.Error())
 	}
-	return b.Bytes(), nil
+	// A client could otherwise open a request, and complete it after it has lost its access.
+	if time.Since(start) > time.Second && c.api.Reauthorize != nil {
+		err = c.api.Reauthorize(c.r)
+	}
+	return b.Bytes(), err
 }
 
 // decode reads the request's object in any format into obj and fills in defaults.

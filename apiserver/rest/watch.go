@@ -156,7 +156,7 @@ func (s *stream) sendState(kind *cache.Kind, state cache.State) (err error) {
 func (s *stream) run(ctx context.Context) error {
 	for bookmark := false; ctx.Err() == nil; bookmark = s.bookmarks {
 		period, cancel := context.WithTimeout(ctx, s.untilBookmark(ctx))
-		err := s.sendEvents(period.Done(), bookmark)
+		err := s.sendEvents(ctx, period.Done(), bookmark)
 		cancel()
 		if err != nil {
 			return err
@@ -168,11 +168,12 @@ func (s *stream) run(ctx context.Context) error {
 // sendEvents sends events until end is closed, and flushes whenever it has caught up. If bookmark
 // is set, it sends one before the first flush. It selects on only two channels, because each costs
 // every watcher a lock per flush.
-func (s *stream) sendEvents(end <-chan struct{}, bookmark bool) error {
+func (s *stream) sendEvents(ctx context.Context, end <-chan struct{}, bookmark bool) error {
 	var buffer []cache.Event
 	for {
 		events, seen, more, err := s.watcher.Poll(buffer[:0])
-		if err != nil {
+		// A client that was slow to read must get nothing from after its revocation.
+		if err != nil || ctx.Err() != nil {
 			return err
 		}
 		for i := range events {
@@ -181,12 +182,7 @@ func (s *stream) sendEvents(end <-chan struct{}, bookmark bool) error {
 			}
 		}
 		if buffer = events; more == nil {
-			select { // A client that never catches up must not outlast the watch. This takes no lock.
-			case <-end:
-				return nil
-			default:
-				continue
-			}
+			continue
 		}
 		if bookmark {
 			if err := s.sendBookmark(seen, nil); err != nil {

@@ -84,7 +84,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			o = s.current.Load()
 		}
 	}
-	if o == nil {
+	if o == nil || r.Context().Err() != nil { // The token may have been revoked meanwhile.
 		http.Error(w, "this master has not loaded the routes", http.StatusServiceUnavailable)
 		return
 	}
