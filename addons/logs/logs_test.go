@@ -229,7 +229,9 @@ func TestSearchAndPermissions(t *testing.T) {
 	c.expect("admin", q{Grep: "\xff"}, "b\xff")
 	c.expect("admin", q{Fields: []string{"level=error"}}, `{"level":"error"}`)
 	c.expect("admin", q{Node: "n3"}, "missing:n3")
-	c.expect("admin", q{Grep: strings.Repeat(".{1000}", 3), Regexp: true}, "the regular expression is too complex (3002 instructions, limit 2000): use fewer or smaller repetitions")
+	c.expect("admin", q{Grep: strings.Repeat(".{1000}", 3), Regexp: true}, "the regular expression is too complex (about 6001 instructions, limit 2000): use fewer or smaller repetitions")
+
+	c.expect("admin", q{Container: strings.Repeat("c", 20_000)}, "the search has more than 16 KiB of parameters: use fewer or shorter ones")
 
 	c.expect("dev", q{}, shop)
 	c.expect("dev", q{Namespace: "shop"}, shop)

@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"regexp/syntax"
 	"strings"
+
+	"github.com/xebec-io/xebec/internal/regexpsize"
 )
 
 // A pattern as short as [a-z]{1000} compiles to a thousand instructions, so the size of an object
@@ -25,26 +27,11 @@ func (c *compiler) pattern(prefix, source, suffix string) (*regexp.Regexp, error
 	if err != nil {
 		return nil, err
 	}
-	size := patternSize(tree)
+	size := regexpsize.Of(tree)
 	if c.patternsSize += size; size > maxPatternSize || c.patternsSize > maxPatternsSize {
 		return nil, errors.New("the object's patterns are too large: use fewer or smaller repetitions")
 	}
 	return regexp.Compile(prefix + "(?:" + source + ")" + suffix)
-}
-
-// patternSize estimates the instructions. The parser limits nested repetitions to 1,000 in all.
-func patternSize(tree *syntax.Regexp) int {
-	size := 1 + len(tree.Rune)/8
-	if tree.Op == syntax.OpLiteral {
-		size = len(tree.Rune)
-	}
-	for _, sub := range tree.Sub {
-		size += patternSize(sub)
-	}
-	if tree.Op == syntax.OpRepeat {
-		size *= max(tree.Min, tree.Max, 1)
-	}
-	return size
 }
 
 // literalPrefix returns up to 100 bytes with which the matches of a pattern's first alternative begin.

@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/xebec-io/xebec/internal/apis/logsapi"
+	"github.com/xebec-io/xebec/internal/regexpsize"
 )
 
 // Matching takes up to one step per instruction and byte of text. These limits keep it to about a
@@ -46,10 +47,8 @@ func compilePattern(q logsapi.Query) (*pattern, error) {
 	if err != nil {
 		return nil, err
 	}
-	if program, err := syntax.Compile(tree.Simplify()); err != nil {
-		return nil, err
-	} else if len(program.Inst) > maxInstructions {
-		return nil, fmt.Errorf("the regular expression is too complex (%d instructions, limit %d): use fewer or smaller repetitions", len(program.Inst), maxInstructions)
+	if size := regexpsize.Of(tree); size > maxInstructions {
+		return nil, fmt.Errorf("the regular expression is too complex (about %d instructions, limit %d): use fewer or smaller repetitions", size, maxInstructions)
 	}
 	p := &pattern{}
 	p.require(tree)

@@ -25,6 +25,10 @@ import (
 // silenceTimeout is how long a node may take for its next message.
 const silenceTimeout = maxWork + 10*time.Second
 
+// maxWait is how long a search for stored lines waits for one node in all. The merge cannot go on
+// without it, so one that sends a byte now and then would hold up the others.
+const maxWait = 2 * silenceTimeout
+
 // A master must not run out of memory over what nodes send. A line has at most 2 MiB, and its escapes
 // and raw copy can take less than eight times that. A call that has met a message above shortMessage
 // holds the excess, out of a budget for all calls, until it ends.
@@ -36,6 +40,7 @@ const (
 
 var (
 	errTooLong = errors.New("its lines are too long for the memory that searches have: narrow the search, or end others")
+	errSlow    = fmt.Errorf("it took more than %v", maxWait)
 	errNoPod   = errors.New("the logs add-on has no running pod on it")
 	errSilent  = fmt.Errorf("it sent nothing for %v", silenceTimeout)
 )
@@ -130,7 +135,7 @@ func (s *server) call(ctx context.Context, node, address string, request nodeReq
 	if response.StatusCode != http.StatusOK {
 		return logsapi.ResponseError(response)
 	}
-	in := &watchedReader{Reader: response.Body, watchdog: watchdog, budget: s.long}
+	in := &watchedReader{Reader: response.Body, watchdog: watchdog, budget: s.long, endless: request.Follow}
 	defer func() { s.long.Release(in.reserved) }()
 	for decoder := json.NewDecoder(in); ; in.decoded = decoder.InputOffset() {
 		m, err := logsapi.Next(decoder)
@@ -153,6 +158,8 @@ type watchedReader struct {
 	watchdog                *time.Timer
 	budget                  *semaphore.Weighted
 	read, decoded, reserved int64
+	endless                 bool
+	waited                  time.Duration
 }
 
 func (w *watchedReader) Read(p []byte) (int, error) {
@@ -162,6 +169,10 @@ func (w *watchedReader) Read(p []byte) (int, error) {
 		}
 		w.reserved += shortMessage
 	}
+	if w.waited > maxWait && !w.endless {
+		return 0, errSlow
+	}
+	defer func(start time.Time) { w.waited += time.Since(start) }(time.Now())
 	w.watchdog.Reset(silenceTimeout)
 	defer w.watchdog.Stop()
 	n, err := w.Reader.Read(p[:min(len(p), shortMessage)])

@@ -6,6 +6,7 @@ import (
 	"io"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/sync/semaphore"
@@ -32,4 +33,19 @@ func TestMemoryForANodesMessagesIsBounded(t *testing.T) {
 			t.Errorf("%s: got %v", name, err)
 		}
 	}
+}
+
+type trickle struct{}
+
+func (trickle) Read(p []byte) (int, error) {
+	time.Sleep(silenceTimeout / 2)
+	return copy(p, " "), nil
+}
+
+func TestANodeThatTricklesIsGivenUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		if _, err := io.ReadAll(io.LimitReader(&watchedReader{Reader: trickle{}, watchdog: time.NewTimer(time.Hour)}, 100)); !errors.Is(err, errSlow) {
+			t.Errorf("got %v", err)
+		}
+	})
 }

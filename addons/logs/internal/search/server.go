@@ -27,6 +27,7 @@ const (
 	maxPerUser      = 16
 	maxUserRequests = 64
 	maxNodeRequests = 128
+	maxQueryBytes   = 16 << 10 // Each call of a node has a copy.
 )
 
 // Config describes the server of a master or a pod.
@@ -76,6 +77,15 @@ func handle(f func(http.ResponseWriter, *http.Request) error) http.HandlerFunc {
 
 func (s *server) serveUser(w http.ResponseWriter, r *http.Request) error {
 	ctx := r.Context()
+	user := extension.UserFrom(ctx)
+	release, err := s.users.acquire(user.Username)
+	if err != nil {
+		return err
+	}
+	defer release()
+	if len(r.URL.RawQuery) > maxQueryBytes {
+		return apierrors.NewBadRequest(fmt.Sprintf("the search has more than %d KiB of parameters: use fewer or shorter ones", maxQueryBytes>>10))
+	}
 	values := r.URL.Query()
 	follow := values.Get("follow") == "true"
 	values.Del("follow")
@@ -89,12 +99,6 @@ func (s *server) serveUser(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return apierrors.NewBadRequest(err.Error())
 	}
-	user := extension.UserFrom(ctx)
-	release, err := s.users.acquire(user.Username)
-	if err != nil {
-		return err
-	}
-	defer release()
 	scope, err := s.scope(ctx, user, q)
 	if err != nil {
 		return err
