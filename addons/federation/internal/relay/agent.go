@@ -81,7 +81,7 @@ func serveTunnel(ctx context.Context, client *http.Client, target string, handle
 	}
 	defer socket.CloseNow()
 	conn := notifyingConn{websocket.NetConn(ctx, socket, websocket.MessageBinary), cancel}
-	server := &http.Server{Handler: handler, Protocols: plainHTTP2(), HTTP2: &pings, ErrorLog: discard}
+	server := &http.Server{Handler: handler, Protocols: plainHTTP2(), HTTP2: &tunnelConfig, ErrorLog: discard}
 	defer server.Close()
 	_ = server.Serve(&singleListener{ctx: ctx, conn: conn}) // It ends with the connection.
 	return nil

@@ -51,8 +51,9 @@ const (
 	tunnelLifetime = 30 * time.Minute
 )
 
-// pings find a tunnel that is broken without having been closed, and keep NAT mappings.
-var pings = http.HTTP2Config{SendPingTimeout: 5 * time.Second, PingTimeout: 15 * time.Second}
+// tunnelConfig has pings, which find a tunnel that is broken without having been closed, and keep NAT
+// mappings. Its window bounds what a master buffers for a user who does not read.
+var tunnelConfig = http.HTTP2Config{MaxReceiveBufferPerStream: 256 << 10, SendPingTimeout: 5 * time.Second, PingTimeout: 15 * time.Second}
 
 type relay struct {
 	server               *extension.Server
@@ -161,7 +162,7 @@ func (r *relay) accept(w http.ResponseWriter, request *http.Request, _ *extensio
 	ctx, cancel := context.WithTimeout(request.Context(), tunnelLifetime)
 	defer cancel()
 	transport := &http.Transport{
-		Protocols: plainHTTP2(), HTTP2: &pings, DisableCompression: true,
+		Protocols: plainHTTP2(), HTTP2: &tunnelConfig, DisableCompression: true,
 		DialContext: func(context.Context, string, string) (net.Conn, error) {
 			return notifyingConn{websocket.NetConn(ctx, socket, websocket.MessageBinary), cancel}, nil
 		},
