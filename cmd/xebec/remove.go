@@ -32,6 +32,7 @@ on the quorum is stated first. The host need not be running.`,
 	target.AddFlags(c.Flags())
 	config.Confirm = addConfirmation(c)
 	c.Flags().BoolVar(&config.Force, "force", false, "also delete pods that have no controller, and ignore disruption budgets")
+	c.Flags().BoolVar(&config.Compromised, "compromised", false, "revoke the host at once, without a drain")
 	c.Flags().DurationVar(&config.DrainTimeout, "drain-timeout", 5*time.Minute, "how long to wait for the host's pods to stop")
 	return c
 }

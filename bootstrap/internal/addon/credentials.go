@@ -2,7 +2,6 @@ package addon
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -40,31 +39,39 @@ func ReplaceCredentials(ctx context.Context, k kubernetes.Interface) error {
 		return ctx.Err()
 	}
 	for _, s := range servers {
-		installed, err := emptySecret(ctx, k.CoreV1().Secrets(s.namespace), s.name+"-tls")
+		_, err := k.CoreV1().Services(s.namespace).Get(ctx, s.name, metav1.GetOptions{})
+		if apierrors.IsNotFound(err) {
+			continue // It is not installed.
+		} else if err == nil {
+			err = emptySecret(ctx, k.CoreV1().Secrets(s.namespace), s.name+"-tls")
+		}
 		if err == nil && s.scrapes {
 			accounts, account := k.CoreV1().ServiceAccounts(s.namespace), metav1.ObjectMeta{Name: s.name + "-scraper"}
-			if err = accounts.Delete(ctx, account.Name, metav1.DeleteOptions{}); err == nil || installed && apierrors.IsNotFound(err) {
+			if err = ignoreNotFound(accounts.Delete(ctx, account.Name, metav1.DeleteOptions{})); err == nil {
 				_, err = accounts.Create(ctx, &corev1.ServiceAccount{ObjectMeta: account}, metav1.CreateOptions{FieldManager: fieldManager})
 			}
 		}
-		if ignoreNotFound(err) != nil {
+		if err != nil {
 			return fmt.Errorf("replace the credentials of %s: %w", s.name, err)
 		}
 	}
 	return nil
 }
 
-// emptySecret also replaces one that a node has made immutable, to keep its key in use.
-func emptySecret(ctx context.Context, secrets typedcorev1.SecretInterface, name string) (found bool, err error) {
-	patch := func(text string) error {
-		_, err := secrets.Patch(ctx, name, types.MergePatchType, []byte(text), metav1.PatchOptions{})
-		return err
-	}
-	if err = patch(`{"data":null}`); !apierrors.IsInvalid(err) {
-		return err == nil, ignoreNotFound(err)
-	}
-	if err = errors.Join(patch(`{"metadata":{"finalizers":null}}`), ignoreNotFound(secrets.Delete(ctx, name, metav1.DeleteOptions{}))); err == nil {
+// emptySecret makes a new one, because a node may have made the old one immutable, or given it an owner.
+func emptySecret(ctx context.Context, secrets typedcorev1.SecretInterface, name string) error {
+	err := deleteSecret(ctx, secrets, name)
+	if err == nil {
 		_, err = secrets.Create(ctx, &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: name}}, metav1.CreateOptions{FieldManager: fieldManager})
 	}
-	return true, err
+	return err
+}
+
+// deleteSecret is for one that a node could write, and so could have given a finalizer.
+func deleteSecret(ctx context.Context, secrets typedcorev1.SecretInterface, name string) error {
+	_, err := secrets.Patch(ctx, name, types.MergePatchType, []byte(`{"metadata":{"finalizers":null}}`), metav1.PatchOptions{})
+	if err == nil {
+		err = secrets.Delete(ctx, name, metav1.DeleteOptions{})
+	}
+	return ignoreNotFound(err)
 }

@@ -102,13 +102,13 @@ func retireIngressWrites(ctx context.Context, k kubernetes.Interface) error {
 	if wide, err := rbac.ClusterRoles().Get(ctx, role, metav1.GetOptions{}); ignoreNotFound(err) != nil || isPinned(wide) {
 		return err // A role that keeps its rules needs the policy.
 	}
-	list, err := secrets.List(ctx, metav1.ListOptions{LabelSelector: "xebec.io/acme", FieldSelector: "type=" + string(corev1.SecretTypeOpaque)})
+	list, err := secrets.List(ctx, metav1.ListOptions{LabelSelector: "xebec.io/acme"})
 	if err != nil {
 		return err
 	}
 	for _, s := range list.Items {
 		if strings.HasPrefix(s.Name, "xebec-acme-") {
-			err = errors.Join(err, ignoreNotFound(secrets.Delete(ctx, s.Name, options)))
+			err = errors.Join(err, deleteSecret(ctx, secrets, s.Name))
 		}
 	}
 	if err := errors.Join(err, ignoreNotFound(rbac.RoleBindings(metav1.NamespaceSystem).Delete(ctx, role, options))); err != nil {

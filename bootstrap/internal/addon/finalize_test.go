@@ -35,7 +35,7 @@ kind: ClusterRole
 metadata: {name: "xebec:logs", annotations: {rbac.authorization.kubernetes.io/autoupdate: "false"}}
 rules: [{apiGroups: [""], resources: [secrets], verbs: [list]}]
 ---
-{apiVersion: v1, kind: Secret, metadata: {name: xebec-acme-shop, namespace: kube-system, labels: {xebec.io/acme: "true"}}}
+{apiVersion: v1, kind: Secret, metadata: {name: xebec-acme-shop, namespace: kube-system, finalizers: [a/b], labels: {xebec.io/acme: "true"}}}
 ---
 {apiVersion: v1, kind: Secret, metadata: {name: xebec-metrics-tls, namespace: kube-system, finalizers: [a/b]}, immutable: true, stringData: {tls.key: old}}
 ---

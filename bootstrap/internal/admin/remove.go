@@ -32,7 +32,9 @@ type RemoveConfig struct {
 	Kubeconfig *api.Config
 	Name       string
 	// Force also deletes pods that have no controller, and ignores disruption budgets.
-	Force        bool
+	Force bool
+	// Compromised skips the drain, which a hostile node could keep from ending.
+	Compromised  bool
 	DrainTimeout time.Duration // 0: five minutes
 	// Confirm is called after the effect has been written to progress. Its error cancels the removal.
 	Confirm func() error
@@ -59,6 +61,8 @@ func Remove(ctx context.Context, c RemoveConfig, progress io.Writer) error {
 	node, err := k.CoreV1().Nodes().Get(ctx, c.Name, metav1.GetOptions{})
 	isNode := err == nil
 	switch {
+	case isNode && c.Compromised:
+		fmt.Fprintf(progress, "%s will be revoked without a drain. Its pods start elsewhere, but also keep running there until you switch it off.\n", c.Name)
 	case isNode:
 		fmt.Fprintf(progress, "The pods on %s will be evicted, and the data in their emptyDir volumes deleted.\n", c.Name)
 	case !apierrors.IsNotFound(err):
@@ -77,17 +81,17 @@ func Remove(ctx context.Context, c RemoveConfig, progress io.Writer) error {
 	}
 
 	var phases []phase.Phase
-	if isNode {
+	if isNode && !c.Compromised {
 		phases = append(phases, phase.Phase{Name: "drain the node", Run: func(ctx context.Context) error { return c.drain(ctx, k, node) }})
 	}
 	phases = append(phases, phase.Phase{Name: "revoke the host", Run: func(ctx context.Context) error {
-		if err := enroll.RemoveHost(ctx, k, c.Name); err != nil || !isNode {
+		if err := enroll.RemoveHost(ctx, k, c.Name); err != nil {
 			return err
 		}
-		if err := addon.ReplaceCredentials(ctx, k); err != nil {
+		if err := addon.ReplaceCredentials(ctx, k); err != nil || !isNode {
 			return err
 		}
-		return deleteNode(ctx, k, node)
+		return deleteNode(ctx, k, node, c.Compromised)
 	}})
 	if master >= 0 { // last, because this may be the master that serves these requests
 		phases = append(phases, phase.Phase{Name: "remove the store member", Run: func(ctx context.Context) error { return c.removeMember(ctx, masters[master].ID) }})
@@ -95,15 +99,23 @@ func Remove(ctx context.Context, c RemoveConfig, progress io.Writer) error {
 	if err := phase.Run(ctx, progress, phases); err != nil {
 		return err
 	}
-	fmt.Fprintf(progress, "\n%s is removed. On that host, `xebec reset` deletes its containers, data and keys.\n"+
-		"If it was compromised, also replace the Secrets of its pods and the certificates of Ingresses: see docs/security.md.\n", c.Name)
+	fmt.Fprintf(progress, "\n%s is removed. On that host, `xebec reset` deletes its containers, data and keys.\n", c.Name)
+	if c.Compromised {
+		fmt.Fprintln(progress, "It still knows the Secrets of its pods and the certificates of routes: replace them, and see docs/security.md.")
+	}
 	return nil
 }
 
-// deleteNode also removes the finalizers of k3s's controllers, which do not run after an import.
-func deleteNode(ctx context.Context, k kubernetes.Interface, node *corev1.Node) error {
+// deleteNode also removes the finalizers of k3s's controllers, which do not run after an import, and
+// all those of a compromised node, which can set its own.
+func deleteNode(ctx context.Context, k kubernetes.Interface, node *corev1.Node, compromised bool) error {
+	if compromised {
+		if _, err := k.CoreV1().Nodes().Patch(ctx, node.Name, types.MergePatchType, []byte(`{"metadata":{"finalizers":null}}`), metav1.PatchOptions{}); err != nil {
+			return err
+		}
+	}
 	ofK3s := slices.DeleteFunc(slices.Clone(node.Finalizers), func(f string) bool { return !strings.HasPrefix(f, "wrangler.cattle.io/") })
-	if len(ofK3s) > 0 && node.Annotations["k3s.io/node-args"] != "" {
+	if len(ofK3s) > 0 && !compromised && node.Annotations["k3s.io/node-args"] != "" {
 		patch, _ := json.Marshal(map[string]any{"metadata": map[string]any{"$deleteFromPrimitiveList/finalizers": ofK3s}}) // Its types cannot fail.
 		if _, err := k.CoreV1().Nodes().Patch(ctx, node.Name, types.StrategicMergePatchType, patch, metav1.PatchOptions{}); err != nil {
 			return err

@@ -110,7 +110,7 @@ func (c *Cluster) Check() {
 
 	before := c.authorities()
 	c.Kubectl("uncordon", other)
-	c.Run("remove", worker, "--kubeconfig", c.Kubeconfig, "--yes", "--force")
+	c.Run("remove", worker, "--kubeconfig", c.Kubeconfig, "--yes", "--compromised")
 	for _, credential := range credentials {
 		c.Eventually(credential.user+" is revoked", func() error {
 			if _, err := userOf(c.Context(), credential.api); !apierrors.IsUnauthorized(err) {
@@ -124,6 +124,8 @@ func (c *Cluster) Check() {
 			c.Errorf("the removed node still knows the key in %s", name)
 		}
 	}
+	// The garbage collector would do this a minute later.
+	c.Kubectl("delete", "pods", "--all-namespaces", "--field-selector=spec.nodeName="+worker, "--force", "--wait=false")
 	c.AwaitAddons()
 }
 
