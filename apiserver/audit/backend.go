@@ -222,7 +222,7 @@ func (a *Auditor) openLog(c Log) (*backend, error) {
 				return nil, err
 			}
 			rotated := &lumberjack.Logger{Filename: c.Path, MaxSize: c.MaxSize, MaxAge: c.MaxAge, MaxBackups: c.MaxBackups, Compress: c.Compress}
-			to, end = rotated, rotated.Close
+			to, end = reopening{rotated}, rotated.Close
 			// lumberjack rejects a line that is longer than a file.
 			c.MaxEventSize = min(cmp.Or(c.MaxEventSize, maxEvent), c.MaxSize<<20-len(begin))
 		}
@@ -237,6 +237,16 @@ func (a *Auditor) openLog(c Log) (*backend, error) {
 		}
 		return nil
 	}, end)
+}
+
+// reopening is a log file that starts anew when someone has deleted it or moved it away.
+type reopening struct{ *lumberjack.Logger }
+
+func (r reopening) Write(line []byte) (int, error) {
+	if info, err := os.Stat(r.Filename); err != nil || info.Size() == 0 {
+		_ = r.Close() // The write opens the file, and reports what is wrong with it.
+	}
+	return r.Logger.Write(line)
 }
 
 func (a *Auditor) openWebhook(c Webhook) (*backend, error) {

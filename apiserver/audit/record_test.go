@@ -72,3 +72,19 @@ rules: [{level: None, users: [probe]}, {level: None, userGroups: [probes]}, {lev
 		})
 	}
 }
+
+func TestDeletedLogStartsAnew(t *testing.T) {
+	log := Log{Path: filepath.Join(t.TempDir(), "log"), MaxSize: 1, Delivery: Delivery{Mode: Blocking}}
+	a, err := New(Config{DefaultPolicy: header + "rules: [{level: Metadata}]", Log: log, Logger: slog.New(slog.DiscardHandler), Metrics: prometheus.NewRegistry()},
+		func(*http.Request) Request { return Request{} })
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer a.backends[0].close()
+	for range 2 {
+		a.Observe(http.NotFoundHandler()).ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("GET", "/", nil))
+		if err := os.Remove(log.Path); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
