@@ -18,6 +18,7 @@ import (
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/kube/onmasters"
 	"github.com/xebec-io/xebec/internal/wait"
+	"github.com/xebec-io/xebec/internal/wellknown/identity"
 )
 
 // addonPart returns the component that does an add-on's privileged work. Every master runs it, so
@@ -29,7 +30,7 @@ func (m *master) addonPart(name string, of onmasters.Workload, work func(context
 
 func (m *master) runIngress(ctx context.Context) error {
 	return m.ingress.Run(ctx, ingress.ControllerConfig{
-		API: m.api.as("system:xebec-ingress", authn.Masters), Namespace: metav1.NamespaceSystem, Identity: m.Name, DialACME: m.dialAsPod, Logger: m.Logger,
+		API: m.api.as("system:xebec-ingress", authn.Masters, identity.InProcess), Namespace: metav1.NamespaceSystem, Identity: m.Name, DialACME: m.dialAsPod, Logger: m.Logger,
 	})
 }
 
@@ -56,7 +57,7 @@ var (
 
 func (m *master) runLogSearch(ctx context.Context) error {
 	return m.serveLocally(logsWorkload, func(listener net.Listener) error {
-		return logs.RunSearch(ctx, logs.SearchConfig{API: m.api.as("system:xebec-logs", authn.Masters), Namespace: logsWorkload.Namespace, Listener: listener, Logger: m.Logger})
+		return logs.RunSearch(ctx, logs.SearchConfig{API: m.api.as("system:xebec-logs", authn.Masters, identity.InProcess), Namespace: logsWorkload.Namespace, Listener: listener, Logger: m.Logger})
 	})
 }
 

@@ -30,7 +30,7 @@ rules:
   userGroups: ["` + identity.InProcess + `"]
   verbs: [get, list, watch]
 - level: None
-  userGroups: ["` + identity.InProcess + `", "system:nodes", "system:serviceaccounts:kube-system"]
+  userGroups: ["` + identity.InProcess + `", "system:nodes", "system:serviceaccounts:kube-system", "system:serviceaccounts:xebec-federation"]
   verbs: [get, update]
   resources: [{group: coordination.k8s.io, resources: [leases]}]
 - level: Request

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"time"
 
 	"github.com/prometheus/common/model"
@@ -16,6 +17,8 @@ func userCommand() *cobra.Command {
 		Use:     "user",
 		Short:   "Create, list and revoke kubeconfigs for people",
 		Example: "  xebec user add anna --role view > anna.conf",
+		Args:    cobra.NoArgs,
+		RunE:    func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
 	target.AddFlags(c.PersistentFlags())
 	c.AddCommand(userAddCommand(&target), userRevokeCommand(&target), &cobra.Command{
@@ -42,6 +45,9 @@ func userAddCommand(target *access.Target) *cobra.Command {
 		Example: "  xebec user add anna --role edit --namespace shop --ttl 90d > anna.conf",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
+			if c.Flags().Changed("namespace") && user.Namespace == "" {
+				return errors.New("--namespace is empty: name one, or leave the flag out for all namespaces")
+			}
 			user.Name, user.TTL = args[0], time.Duration(ttl)
 			k, err := workstationKubeconfig(c.Context(), *target, server)
 			if err != nil {

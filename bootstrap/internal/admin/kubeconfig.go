@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"net"
+	"strconv"
 	"strings"
 
 	"k8s.io/client-go/tools/clientcmd/api"
@@ -31,7 +33,11 @@ func WorkstationKubeconfig(ctx context.Context, from *api.Config, server string)
 	}
 	server = strings.TrimSuffix(strings.TrimPrefix(server, "https://"), "/")
 	if server != "" {
-		server = phase.WithAPIPort(server)
+		host, port, _ := net.SplitHostPort(phase.WithAPIPort(server)) // Both are empty after an error.
+		if _, err := strconv.ParseUint(port, 10, 16); err != nil || strings.ContainsAny(host, "/ ") {
+			return nil, fmt.Errorf("--server %q: use HOST or HOST:PORT", server)
+		}
+		server = net.JoinHostPort(host, port)
 	}
 	server = cmp.Or(server, floatingAPI(masters))
 	for _, m := range masters {

@@ -187,7 +187,7 @@ func RevokeUser(ctx context.Context, target access.Target, name string, confirm 
 	}
 	if name == identity.Administrator {
 		fmt.Fprintln(w, "Every copy of the administrator's kubeconfig, and all join tokens, will stop working.\n"+
-			"The masters replace their own, and `xebec kubeconfig` there prints a new one.")
+			"The masters replace their own within seconds, and `xebec kubeconfig` there prints a new one.")
 		if err := confirm(); err != nil {
 			return err
 		}
@@ -195,9 +195,16 @@ func RevokeUser(ctx context.Context, target access.Target, name string, confirm 
 	ctx, cancel := context.WithTimeout(ctx, userTimeout)
 	defer cancel()
 	if name == identity.Administrator {
-		return revokeAdministrator(ctx, cluster.Client)
+		err = revokeAdministrator(ctx, cluster.Client)
+	} else {
+		err = deleteUser(ctx, cluster.Client, name)
 	}
-	return deleteUser(ctx, cluster.Client, name)
+	if err == nil {
+		fmt.Fprintf(w, "%s is revoked.\n", name)
+	} else if ctx.Err() != nil {
+		return fmt.Errorf("%w\n%s may still have access: check the quorum with `xebec status`, and run this again", err, name)
+	}
+	return err
 }
 
 // revokeAdministrator also revokes the join tokens, since a master token yields the CA keys.

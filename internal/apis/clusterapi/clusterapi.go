@@ -116,14 +116,15 @@ func Finalize(ctx context.Context, k kubernetes.Interface) (format int, err erro
 func call(ctx context.Context, k kubernetes.Interface, method, path string, body []byte, response any) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	text, err := k.Discovery().RESTClient().Verb(method).AbsPath(path).SetHeader("Accept", "application/json").Body(body).DoRaw(ctx)
+	result := k.Discovery().RESTClient().Verb(method).AbsPath(path).SetHeader("Accept", "application/json").Body(body).Do(ctx)
+	text, err := result.Raw()
 	switch {
 	case apierrors.IsNotFound(err):
 		return ErrUnsupported
 	case err != nil && len(text) > 0 && !json.Valid(text):
 		return fmt.Errorf("%.500s", strings.TrimSpace(string(text)))
 	case err != nil:
-		return err
+		return result.Error() // with the message of the Status
 	}
 	return json.Unmarshal(text, response)
 }
