@@ -27,6 +27,10 @@ func (s *Server) ResolveService(ctx context.Context, wanted webhook.Service) (st
 	return s.endpoint(wanted.Namespace, wanted.Name, strconv.Itoa(int(wanted.Port)), func(*discoveryv1.Endpoint) bool { return true })
 }
 
+// LocalServicesChanged must be called when Config.LocalService has a new address. An open connection
+// to one of the Service's pods would otherwise stay in use.
+func (s *Server) LocalServicesChanged() { s.aggregator.Reconnect() }
+
 // podEndpoint resolves a Service only to pods in the Service's namespace. Otherwise a user who can
 // write endpoints could make the API server connect to any address.
 func (s *Server) podEndpoint(_ context.Context, namespace, service, port string) (string, error) {

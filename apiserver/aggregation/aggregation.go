@@ -121,6 +121,13 @@ func (a *Aggregator) currentCaller() *webhook.Caller {
 	return a.caller
 }
 
+// Reconnect makes further requests use new connections.
+func (a *Aggregator) Reconnect() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.certificate = nil
+}
+
 // Before wraps a handler: it proxies the requests for aggregated APIs and passes the rest to next.
 func (a *Aggregator) Before(next http.Handler) http.Handler {
 	if a.resource == nil {

@@ -69,6 +69,7 @@ func (m *master) serveLocally(w onmasters.Workload, serve func(net.Listener) err
 	}
 	m.services.Store(w.Name, listener.Addr().String())
 	defer m.services.Delete(w.Name)
+	m.api.LocalServicesChanged()
 	return serve(listener)
 }
 
