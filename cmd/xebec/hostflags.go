@@ -101,7 +101,7 @@ func (v recordedValue) Set(text string) error {
 }
 
 // pathFlag matches the names of the flags whose value is a file or directory.
-var pathFlag = regexp.MustCompile(`(file|-dir|-path|-conf|-config|-certificate|-authority|-client-key|^backup)$`)
+var pathFlag = regexp.MustCompile(`(-(ca|cert|key)?file|-dir|-path|-conf|-config|-certificate|-authority|-client-key|^backup)$`)
 
 func pathsIn(flag, value string) []string {
 	if pathFlag.MatchString(flag) {

@@ -85,3 +85,8 @@ func TestAdmissionConfigFile(t *testing.T) {
 		wantResult(t, err, want)
 	}
 }
+
+func TestProfileIsNoPath(t *testing.T) {
+	wantResult(t, initCommand().ParseFlags([]string{"--profile=hardened"}), "<nil>")
+	wantResult(t, initCommand().ParseFlags([]string{"--admission-control-config-file=a"}), "absolute path")
+}
