@@ -22,13 +22,13 @@ func TestProfileFollowsJoinAndRestore(t *testing.T) {
 		h.Shows("grep -c namespaces/default/pods /var/lib/xebec/server/audit/audit.log && echo audited", "audited")
 		h.Shows("xebec kubectl get --raw /api/v1/nodes/"+h.Name+"/proxy/configz", `"seccompDefault":true`)
 		h.Run("xebec kubectl -n kube-system get networkpolicy xebec-logs")
-		h.Shows("xebec logs --system --node "+h.Name+" -c node --tail 1", "/node ")
 	}
 	out := first.Run("xebec init --profile hardened --backup " + s.Dir + "/backups")
 	asMaster, _ := s.JoinLines(out)
 	second.Run(asMaster)
 	hardened(first)
 	hardened(second)
+	first.Shows("xebec logs --system --node "+second.Name+" -c node --tail 1", "/node ")
 	first.Shows("xebec kubectl top node "+second.Name, "Mi")
 
 	first.Shows("xebec status", "can be restored")
