@@ -19,6 +19,7 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/google/nftables"
 	"github.com/vishvananda/netlink"
@@ -55,6 +56,8 @@ type Kernel struct {
 	// What Tidy has to do.
 	staleFlows   map[rules.Frontend]bool
 	staleClients bool
+	ended        endedRoutes
+	nextScan     time.Time                     // for ended
 	orphanFlows  bool                          // there may be flows of Services that this Kernel has never known
 	hostPorts    map[rules.Frontend]netip.Addr // the pods that the loopback address leads to
 	deleteFlows  func(netlink.ConntrackTableType, netlink.InetFamily, ...netlink.CustomConntrackFilter) (uint, error)
@@ -74,7 +77,7 @@ func (c Config) Open() (*Kernel, error) {
 	}
 	k := &Kernel{
 		conn: conn, wanted: rules.Table{}, staleFlows: map[rules.Frontend]bool{}, hostPorts: map[rules.Frontend]netip.Addr{},
-		deleteFlows: netlink.ConntrackDeleteFilters,
+		ended: endedRoutes{}, deleteFlows: netlink.ConntrackDeleteFilters,
 	}
 	ranges := slices.Concat(c.ServiceRanges, c.PodRanges)
 	for _, f := range families {
@@ -210,7 +213,7 @@ func (k *Kernel) noteWritten() {
 	}
 }
 
-// Tidy does the slower work that follows an Update: it deletes the session affinities and UDP flows
+// Tidy does the slower work that follows an Update: it deletes the session affinities and flows
 // that lead to former endpoints, and opens the way from the loopback address to host ports. What
 // fails is tried again by the next call.
 func (k *Kernel) Tidy() error {
@@ -228,6 +231,9 @@ func (k *Kernel) Tidy() error {
 			errs = append(errs, fmt.Errorf("delete UDP flows to former endpoints: %w", err))
 		}
 	}
+	if err := k.forgetEnded(); err != nil {
+		errs = append(errs, fmt.Errorf("delete TCP flows to terminated pods: %w", err))
+	}
 	for _, pod := range slices.Compact(slices.SortedFunc(maps.Values(k.hostPorts), netip.Addr.Compare)) {
 		errs = append(errs, routeLoopback(pod))
 	}
@@ -238,6 +244,7 @@ func (k *Kernel) noteForTidy(f rules.Frontend, old, next *rules.Target) {
 	if mayHaveStaleFlows(f, old, next) {
 		k.staleFlows[f] = true
 	}
+	k.ended.note(f, old, next)
 	k.staleClients = k.staleClients || old != nil && old.Affinity > 0
 	if delete(k.hostPorts, f); next != nil && needsLoopback(f, *next) {
 		k.hostPorts[f] = next.Endpoints[0].Addr()

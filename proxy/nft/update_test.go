@@ -152,3 +152,32 @@ func TestFailedFlowCleanupIsRetried(t *testing.T) {
 		t.Errorf("deleted the flows to %v", deleted)
 	}
 }
+
+func TestConnectionsOfTerminatedPodsAreForgotten(t *testing.T) {
+	enterNamespace(t)
+	k, err := Open(serviceRange)
+	must(t, err)
+	defer k.Close()
+	var pods []netip.AddrPort // ready, no longer selected, draining, terminated
+	for i := range byte(4) {
+		pod, client := netip.AddrFrom4([4]byte{10, 244, 0, 2 + i}), []byte{192, 0, 2, 1 + i}
+		pods = append(pods, netip.AddrPortFrom(pod, 80))
+		must(t, netlink.ConntrackCreate(netlink.ConntrackTable, netlink.FAMILY_V4, &netlink.ConntrackFlow{
+			FamilyType: netlink.FAMILY_V4, TimeOut: 300,
+			Forward: netlink.IPTuple{Protocol: 6, SrcIP: client, SrcPort: 40000, DstIP: []byte{10, 1, 0, 1}, DstPort: 30080},
+			Reverse: netlink.IPTuple{Protocol: 6, SrcIP: pod.AsSlice(), SrcPort: 80, DstIP: client, DstPort: 40000},
+		}))
+	}
+	nodePort := rules.Frontend{Address: netip.IPv4Unspecified(), Port: 30080, Protocol: corev1.ProtocolTCP}
+	must(t, k.Apply(rules.Table{nodePort: {Endpoints: pods[:2], Terminating: pods[2:]}}))
+	must(t, k.Apply(rules.Table{nodePort: {Endpoints: pods[:1], Terminating: pods[2:3]}}))
+	flows, err := netlink.ConntrackTableList(netlink.ConntrackTable, netlink.FAMILY_V4)
+	must(t, err)
+	var left []netip.AddrPort
+	for _, f := range flows {
+		left = append(left, netip.AddrPortFrom(addressOf(f.Reverse.SrcIP), f.Reverse.SrcPort))
+	}
+	if slices.SortFunc(left, netip.AddrPort.Compare); !slices.Equal(left, pods[:3]) {
+		t.Errorf("connections to %v are left, want %v", left, pods[:3])
+	}
+}

@@ -33,7 +33,7 @@ func (n Node) AddHostPorts(t Table, pods []*corev1.Pod) (refused []error) {
 			continue
 		}
 		for _, p := range hostPorts(pod) {
-			if err := t.addHostPort(p, addresses); err != nil {
+			if err := t.addHostPort(p, addresses, pod.DeletionTimestamp != nil); err != nil {
 				refused = append(refused, fmt.Errorf("host port %d on %q does not work: %w", p.HostPort, p.HostIP, err))
 			}
 		}
@@ -41,7 +41,7 @@ func (n Node) AddHostPorts(t Table, pods []*corev1.Pod) (refused []error) {
 	return refused
 }
 
-func (t Table) addHostPort(p corev1.ContainerPort, pod []netip.Addr) error {
+func (t Table) addHostPort(p corev1.ContainerPort, pod []netip.Addr, terminating bool) error {
 	on, err := netip.ParseAddr(p.HostIP)
 	switch on = on.Unmap().WithZone(""); {
 	case p.HostIP == "":
@@ -58,7 +58,11 @@ func (t Table) addHostPort(p corev1.ContainerPort, pod []netip.Addr) error {
 			f.Address = on
 		}
 		if f.Address.Is4() == a.Is4() {
-			t.put(f, Target{Kind: HostPort, Endpoints: []netip.AddrPort{netip.AddrPortFrom(a, uint16(p.ContainerPort))}})
+			target := Target{Kind: HostPort, Endpoints: []netip.AddrPort{netip.AddrPortFrom(a, uint16(p.ContainerPort))}}
+			if terminating && f.Protocol == corev1.ProtocolTCP {
+				target.Terminating = target.Endpoints
+			}
+			t.put(f, target)
 		}
 	}
 	return nil

@@ -72,6 +72,8 @@ func (n Node) addPort(t Table, s *corev1.Service, port *corev1.ServicePort, clus
 		target := Target{Kind: kind, Endpoints: cluster, Affinity: affinity(s)}
 		if protocol == corev1.ProtocolUDP {
 			target.Serving = all.where(func(e endpoint) bool { return e.serving || e.ready })
+		} else if protocol == corev1.ProtocolTCP {
+			target.Terminating = all.where(func(e endpoint) bool { return e.terminating })
 		}
 		if localOnly {
 			target.Endpoints, target.Drop = local, len(local) == 0 && len(cluster) > 0

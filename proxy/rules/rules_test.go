@@ -76,6 +76,9 @@ func details(t Target) (text string) {
 	if t.Restricted {
 		text += fmt.Sprint(" sources=", t.Sources)
 	}
+	if t.Terminating != nil {
+		text += fmt.Sprint(" terminating=", t.Terminating)
+	}
 	if t.Serving != nil {
 		text += fmt.Sprint(" serving=", t.Serving)
 	}

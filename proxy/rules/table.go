@@ -69,12 +69,15 @@ type Target struct {
 	// Serving are the endpoints that established UDP flows may keep, besides Endpoints and Internal.
 	// As with TCP, a change of policy or topology affects only new flows.
 	Serving []netip.AddrPort
+	// Terminating are the TCP endpoints whose pods are being deleted. One that leaves the list is gone.
+	Terminating []netip.AddrPort
 }
 
 // Equal reports whether two targets are the same.
 func (t Target) Equal(o Target) bool {
 	return t.Affinity == o.Affinity && t.Masquerade == o.Masquerade && t.Kind == o.Kind && t.Drop == o.Drop && t.Restricted == o.Restricted &&
-		slices.Equal(t.Endpoints, o.Endpoints) && slices.Equal(t.Internal, o.Internal) && slices.Equal(t.Sources, o.Sources) && slices.Equal(t.Serving, o.Serving)
+		slices.Equal(t.Endpoints, o.Endpoints) && slices.Equal(t.Internal, o.Internal) && slices.Equal(t.Sources, o.Sources) && slices.Equal(t.Serving, o.Serving) &&
+		slices.Equal(t.Terminating, o.Terminating)
 }
 
 // Diff returns the change that turns t into next.

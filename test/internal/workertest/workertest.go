@@ -8,8 +8,7 @@ import (
 	_ "embed"
 	"errors"
 	"fmt"
-	"io"
-	"net"
+	"net/http"
 	"net/url"
 	"os"
 	"os/exec"
@@ -80,23 +79,20 @@ func (c *Cluster) must(err error) {
 
 // AskIngress sends a request to the application through a node's proxy, and verifies its certificate.
 func (c *Cluster) AskIngress(node string) error {
-	dialer := &net.Dialer{Deadline: time.Now().Add(10 * time.Second)}
-	conn, err := tls.DialWithDialer(dialer, "tcp", node+":443", &tls.Config{ServerName: "shop.test", RootCAs: c.shop})
+	request, err := http.NewRequest(http.MethodGet, "https://"+node, nil)
 	if err != nil {
 		return err
 	}
-	defer conn.Close()
-	if err := conn.SetDeadline(dialer.Deadline); err != nil {
+	request.Host = "shop.test"
+	transport := &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{ServerName: request.Host, RootCAs: c.shop}}
+	response, err := (&http.Client{Timeout: 10 * time.Second, Transport: transport}).Do(request)
+	if err != nil {
 		return err
 	}
-	// It reads to the end, because a reset can pin its port to this proxy: see docs/limits.md.
-	_, writeErr := io.WriteString(conn, "GET / HTTP/1.0\r\nHost: shop.test\r\n\r\n")
-	response, err := io.ReadAll(conn)
-	status, _, _ := strings.Cut(strings.TrimPrefix(string(response), "HTTP/1.0 "), "\r\n")
-	if err = errors.Join(writeErr, err); err == nil && status != "200 OK" {
-		return errors.New(status)
+	if response.Body.Close(); response.StatusCode != http.StatusOK {
+		return errors.New(response.Status)
 	}
-	return err
+	return nil
 }
 
 // Check moves a pod of every workload to the worker, and compares and tries its credentials. It then
