@@ -15,6 +15,8 @@ import (
 type Archive struct {
 	Name      string     // starts with the creation time, so that names sort by age
 	Snapshots []Snapshot // ascending
+	// Epoch is the revision at which an operator has restored or recovered the cluster, or 0.
+	Epoch uint64
 
 	log         []segment         // ascending by first index
 	checkpoints []checkpoint      // ascending by time
@@ -52,6 +54,7 @@ const (
 	// An empty object with this name marks a delayed batch: one whose entries may have been applied
 	// long before its timestamp, because the target or the leader was down.
 	delayedName = "%s/delayed/%016x" // first index
+	epochName   = "%s/epoch/%016x"   // an empty object; see Archive.Epoch
 )
 
 // Archives returns all archives on a target, the newest last.
@@ -103,6 +106,8 @@ func sortArchives(t *timeoutTarget, objects []Object) []*Archive {
 			a.checkpoints = append(a.checkpoints, checkpoint{o, time.Unix(0, int64(n[0])), n[1]})
 		case kind == "delayed" && len(n) == 1:
 			a.delayed[n[0]] = o
+		case kind == "epoch" && len(n) == 1:
+			a.Epoch = n[0]
 		default:
 			continue
 		}

@@ -3,6 +3,7 @@ package backup
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"time"
 )
@@ -20,7 +21,11 @@ func Prune(ctx context.Context, t Target, since time.Time) (count int, size int6
 		var n int
 		var bytes int64
 		if i < len(archives)-1 && a.endedBefore(ctx, since) {
-			n, bytes, err = a.remove(ctx, append(a.before(math.MaxUint64), objectsOf(a.checkpoints)...))
+			all := append(a.before(math.MaxUint64), objectsOf(a.checkpoints)...)
+			if a.Epoch != 0 {
+				all = append(all, Object{Name: fmt.Sprintf(epochName, a.Name, a.Epoch)})
+			}
+			n, bytes, err = a.remove(ctx, all)
 		} else {
 			n, bytes, err = a.Prune(ctx, since)
 		}

@@ -4,7 +4,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"strings"
 	"time"
+
+	"github.com/xebec-io/xebec/api/kv"
 )
 
 // session is an Archiver's state during one period of leadership.
@@ -113,6 +117,11 @@ func (s *session) resume(ctx context.Context, name string) error {
 	}
 	if err := s.leaveIfForked(ctx, a); err != nil {
 		return err
+	}
+	if source, ok := s.cfg.Source.(interface{ Epoch() kv.Revision }); ok && uint64(source.Epoch()) != a.Epoch {
+		if err := s.target.put(ctx, fmt.Sprintf(epochName, name, source.Epoch()), strings.NewReader(""), 0); err != nil {
+			return err
+		}
 	}
 	s.archive = name
 	if len(a.Snapshots) > 0 {

@@ -48,6 +48,12 @@ func (m *Member) ArchiveName(ctx context.Context) (string, error) {
 	}
 }
 
+// CurrentArchive is like ArchiveName, but generates none and needs no quorum.
+func (m *Member) CurrentArchive() string {
+	name, _ := m.store.Record(recordArchive)
+	return string(name)
+}
+
 // StartArchive generates and replicates a new ArchiveName.
 func (m *Member) StartArchive(ctx context.Context) error {
 	unique := make([]byte, 4)

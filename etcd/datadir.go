@@ -105,6 +105,9 @@ func (s seed) write(d datadir.Dir) (err error) {
 	if err != nil {
 		return err
 	}
+	if s.fill != nil {
+		records[recordEpoch] = fmt.Appendf(nil, "%d", state.Revision())
+	}
 	// Imported state contains the records of the old cluster's members. Delete those, but keep the
 	// users and roles.
 	for name := range state.Records("") {

@@ -75,7 +75,7 @@ func (m *Member) joinAsReplacement(ctx context.Context, known knownPeers) (datad
 	}
 	heir, err := findCluster(ctx, &cfg)
 	if err == nil && m.id.Cluster != 0 && heir.Cluster != m.id.Cluster {
-		err = fmt.Errorf("the members at %v belong to another cluster", known.urls)
+		err = fmt.Errorf("the members at %v belong to %w", known.urls, ErrOtherCluster)
 	}
 	heir.Heir = known.voted
 	return heir, err

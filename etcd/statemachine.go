@@ -24,6 +24,7 @@ const (
 	recordAttributes = "attributes/" // + ID -> JSON of membership.Attributes, published at startup
 	recordRemoved    = "removed/"    // + ID: a tombstone; the ID must never be reused
 	recordArchive    = "archive"     // the name under which package backup stores the cluster
+	recordEpoch      = "epoch"       // see Member.Epoch; decimal
 	// recordAlarm is in alarm.go.
 )
 

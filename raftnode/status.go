@@ -18,6 +18,8 @@ type Status struct {
 	// leader.
 	Peers map[uint64]PeerStatus
 	Disk  DiskStatus
+	// LastIndex and LastTerm identify the last entry of the log.
+	LastIndex, LastTerm uint64
 }
 
 // PeerStatus is what the leader knows of a member.
@@ -57,6 +59,8 @@ func (c *Core) Status() Status {
 		ID: c.cfg.ID, Leader: basic.Lead, Term: basic.GetTerm(), Commit: basic.GetCommit(), Applied: c.applied.Index,
 		Voters: c.applied.ConfState.GetVoters(), Learners: c.applied.ConfState.GetLearners(), Disk: c.disk.status,
 	}
+	s.LastIndex = c.log.last()
+	s.LastTerm, _ = c.log.Term(s.LastIndex) // The log has it.
 	if basic.RaftState == raft.StateLeader {
 		s.Peers = make(map[uint64]PeerStatus)
 		c.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {

@@ -108,6 +108,7 @@ func explain(a *backup.Archive, err error) error {
 
 // newest returns the last archive, unless another was still being written after the last one had
 // started. Several clusters then share the target, and only the operator knows which one is meant.
+// The same holds if the revision went back without a restore.
 func newest(ctx context.Context, archives []*backup.Archive) (*backup.Archive, error) {
 	last := archives[len(archives)-1]
 	if len(archives) == 1 {
@@ -120,6 +121,9 @@ func newest(ctx context.Context, archives []*backup.Archive) (*backup.Archive, e
 	for _, other := range archives[:len(archives)-1] {
 		if e, err := other.Extent(ctx); err == nil && e.LastTime.After(own.FirstTime) {
 			return nil, fmt.Errorf("the archives %s and %s were written at the same time by different clusters: choose one with --archive", other.Name, last.Name)
+		} else if err == nil && e.Last > own.First && last.Epoch <= other.Epoch {
+			return nil, fmt.Errorf("the newest archive, %s, does not continue %s: its cluster began empty or lost writes. "+
+				"Compare them with `xebec snapshot list`, and choose one with --archive", last.Name, other.Name)
 		}
 	}
 	return last, nil
