@@ -22,6 +22,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/h2"
 	"github.com/xebec-io/xebec/apiserver/registry"
 	"github.com/xebec-io/xebec/apiserver/storage"
+	"github.com/xebec-io/xebec/bootstrap/internal/epoch"
 	"github.com/xebec-io/xebec/client"
 	"github.com/xebec-io/xebec/internal/kube/token"
 )
@@ -37,12 +38,13 @@ type api struct {
 	own      func() (*kubernetes.Clientset, error) // an in-process client with all permissions
 
 	withdrawal *withdrawal
+	position   func() epoch.Position
 }
 
 // openAPI builds the API server on a store and opens its port.
 func (m *master) openAPI(kv storage.KV) error {
 	c := m.Config
-	a := &api{log: c.Logger, netHTTP: c.NetHTTP, withdrawal: newWithdrawal(m.stalledAlone, c.Logger)}
+	a := &api{log: c.Logger, netHTTP: c.NetHTTP, withdrawal: newWithdrawal(m.stalledAlone, c.Logger), position: m.position}
 	m.api = a
 	a.own = sync.OnceValues(func() (*kubernetes.Clientset, error) {
 		return kubernetes.NewForConfig(a.as("system:apiserver", authn.Masters))
@@ -114,7 +116,7 @@ func (a *api) as(user string, groups ...string) *rest.Config {
 // resume at another master without an error.
 func (a *api) run(ctx context.Context) error {
 	server := &http.Server{
-		Handler: a.Handler(), TLSConfig: a.tls,
+		Handler: epoch.Serve(a.Handler(), a.position), TLSConfig: a.tls,
 		ReadHeaderTimeout: 30 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 1 << 20,
 		ErrorLog: slog.NewLogLogger(a.log.Handler(), slog.LevelDebug),
 	}

@@ -36,6 +36,9 @@ func (m *master) components() []component.Component {
 		table = append(table, m.store.Components()...)
 		table = append(table, component.Component{Name: "peers-file", Advisory: true, Run: m.keepPeers})
 	}
+	if m.probe != nil {
+		table = append(table, component.Component{Name: "successor", Critical: true, Run: m.watchForSuccessor})
+	}
 	table = append(table,
 		component.Component{Name: "format", Critical: true, Run: m.format.Run},
 		component.Component{Name: "apiserver", Critical: true, Run: m.api.run},

@@ -20,6 +20,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/storage"
 	"github.com/xebec-io/xebec/bootstrap/internal/announce"
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
+	"github.com/xebec-io/xebec/bootstrap/internal/epoch"
 	"github.com/xebec-io/xebec/bootstrap/internal/member"
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/format"
 	etcdclient "github.com/xebec-io/xebec/etcd/client"
@@ -38,6 +39,7 @@ type master struct {
 	store   *member.Store // nil with Config.Etcd
 	api     *api
 	format  format.Gate
+	probe   epoch.Prober // of the other masters; nil unless onRealHost
 
 	announcer *announce.Announcer // of Config.APIAddress
 
@@ -71,6 +73,13 @@ func Run(ctx context.Context, c Config) (err error) {
 	m.keys.changed = make(chan struct{}, 1)
 	m.set = component.NewSet(c.Logger, m.metrics)
 	m.announcer = announce.New(announce.Config{Name: c.Name, Assign: true, PreemptAfter: preemptAfter, Logger: c.Logger})
+	if cas, unusable := pki.OpenBundle(c.file("", certs.ClusterCA+".crt")); unusable == nil && c.onRealHost() {
+		m.probe = epoch.NewProber(cas)
+		defer func() { err = c.yieldToSuccessor(err) }()
+		if err := m.prepareRejoin(ctx); err != nil {
+			return fmt.Errorf("store: %w", err)
+		}
+	}
 	if err := m.openCertificates(ctx); err != nil {
 		return fmt.Errorf("certificates: %w", err)
 	}
@@ -95,6 +104,11 @@ func Run(ctx context.Context, c Config) (err error) {
 		}
 		defer func() { err = errors.Join(err, m.store.Close()) }()
 		kv = m.store.Member
+	}
+	if m.probe != nil { // The masters that a recovery gave up must not form a quorum again.
+		if err := m.checkForSuccessor(ctx); err != nil {
+			return err
+		}
 	}
 	m.format = format.Gate{Store: kv, Build: release.Running()}
 	m.kitWriter.kv = kv

@@ -35,7 +35,7 @@ func (c Config) joinURLs() ([]string, error) {
 		return urls, nil // the member repairs or reports a damaged identity itself
 	}
 	if len(urls) > 0 {
-		if hadCluster {
+		if hadCluster && !c.onRealHost() {
 			c.Logger.Warn("store: the data is missing; rejoining needs a quorum of the other masters, "+
 				"or else `xebec store recover` on one of them, or a restore", "dir", c.storeDir(), "peers", urls)
 		}
@@ -48,7 +48,7 @@ func (c Config) joinURLs() ([]string, error) {
 	}
 	if hadCluster {
 		return nil, fmt.Errorf("the cluster's data is missing from %s, and no other master is known. If its disk is not mounted, mount it. "+
-			"If another master runs, write https://ADDRESS:2380 of it to %s. Otherwise restore a backup (`xebec reset`, then `xebec init --restore`)",
+			"If another master runs, write https://ADDRESS:2380 of it to %s. Otherwise restore a backup with `xebec init --restore`",
 			c.storeDir(), c.peersFile())
 	}
 	return nil, nil
@@ -75,5 +75,14 @@ func (c Config) savePeers(list membership.List, self uint64) error {
 			text = fmt.Appendln(text, strings.Join(other.PeerURLs, " "))
 		}
 	}
-	return disk.ReplaceFile(c.peersFile(), text, 0o600)
+	if err := disk.ReplaceFile(c.peersFile(), text, 0o600); err != nil {
+		return err
+	}
+	former, err := host.ReadPeers(c.DataDir, host.FormerPeersFile)
+	if len(former) == 0 {
+		return err
+	}
+	return host.WriteFormerPeers(c.DataDir, slices.DeleteFunc(former, func(url string) bool {
+		return slices.ContainsFunc(list.Members, func(m membership.Member) bool { return slices.Contains(m.PeerURLs, url) })
+	}))
 }

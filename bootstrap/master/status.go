@@ -42,6 +42,7 @@ func (m *master) report(ctx context.Context) *clusterapi.Report {
 	if m.store != nil {
 		s := m.store.Leadership() // Status can wait for the disk.
 		report.ID, report.Leader, report.Revision = s.ID, s.Leader, int64(m.store.Revision())
+		report.Epoch, report.LastIndex, report.LastTerm, report.Archive = int64(m.store.Epoch()), s.LastIndex, s.LastTerm, m.store.CurrentArchive()
 		if err := m.store.CheckDisk(); err != nil {
 			report.DiskStalled = err.Error()
 		}
@@ -60,7 +61,7 @@ func (m *master) members() []clusterapi.Master {
 	list := make([]clusterapi.Master, len(members))
 	for i, member := range members {
 		list[i] = clusterapi.Master{ID: member.ID, Name: member.Name, Learner: member.Learner, PeerURLs: member.PeerURLs, ClientURLs: member.ClientURLs}
-		list[i].Address = m.apiAddressOf(member)
+		list[i].Address = m.apiAddressOf(member.PeerURLs...)
 	}
 	return list
 }
@@ -94,8 +95,8 @@ func (m *master) masters(ctx context.Context) []clusterapi.Master {
 	return list
 }
 
-func (m *master) apiAddressOf(member membership.Member) string {
-	for _, text := range member.PeerURLs {
+func (m *master) apiAddressOf(peerURLs ...string) string {
+	for _, text := range peerURLs {
 		if u, err := url.Parse(text); err == nil {
 			return net.JoinHostPort(u.Hostname(), strconv.Itoa(int(m.APIPort)))
 		}

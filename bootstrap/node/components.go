@@ -30,6 +30,8 @@ func (n *node) components() []component.Component {
 		{Name: "balancer", Critical: true, Run: n.masters.Run},
 		{Name: "certificates", Advisory: true, Run: n.keeper.Run},
 		{Name: "master-discovery", Advisory: true, Run: n.followMasters},
+		{Name: "epoch-file", Advisory: true, Run: n.saveEpoch},
+		{Name: "refusals", Advisory: true, Run: n.reportRefusals},
 		{Name: "network", Run: n.runNetwork},
 		{Name: "network-policy", Run: n.policies.Run},
 		{Name: "proxy", Run: n.runProxy},

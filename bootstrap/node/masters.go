@@ -50,7 +50,7 @@ func (n *node) serveMasters(w http.ResponseWriter, r *http.Request) {
 	}
 	masters := n.knownMasters()
 	for _, address := range added {
-		if err := n.HealthCheck(r.Context(), address.String()); err != nil {
+		if err := n.checkMaster(r.Context(), address.String()); err != nil {
 			http.Error(w, "this node cannot use the master: "+err.Error(), http.StatusBadGateway)
 			return
 		}

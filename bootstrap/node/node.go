@@ -15,12 +15,14 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
+	"github.com/xebec-io/xebec/bootstrap/internal/epoch"
 	"github.com/xebec-io/xebec/client/balancer"
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/dualstack"
@@ -45,7 +47,7 @@ type Config struct {
 	Masters []string // host:port of some masters; the others are learned from them
 	// BalancerAddress is where the API load balancer listens. Empty: 127.0.0.1:6443.
 	BalancerAddress string
-	// HealthCheck reports whether a master is ready.
+	// HealthCheck, if set, is a further check of a master that is ready.
 	HealthCheck func(ctx context.Context, master string) error
 
 	PodRange, ServiceRange netip.Prefix
@@ -124,6 +126,9 @@ type node struct {
 	asNode, asProxy *kubernetes.Clientset
 	policies        *network.Policies
 
+	guard   *epoch.Guard
+	refusal atomic.Pointer[epoch.Refusal] // the last one that is not reported yet
+
 	cas          *pki.Bundle
 	renewal      renewal
 	certificates map[string]*pki.Reloader // by name
@@ -148,10 +153,10 @@ func Run(ctx context.Context, c Config) error {
 	if err := n.openCertificates(); err != nil {
 		return fmt.Errorf("certificates: %w", err)
 	}
-	if n.asProxy, err = n.client(certs.Proxy); err != nil {
+	if n.asProxy, err = n.client(c.BalancerAddress, certs.Proxy); err != nil {
 		return err
 	}
-	if n.asNode, err = n.client(certs.Kubelet); err != nil {
+	if n.asNode, err = n.client(c.BalancerAddress, certs.Kubelet); err != nil {
 		return err
 	}
 	n.policies = network.NewPolicies(n.networkConfig())
@@ -159,7 +164,8 @@ func Run(ctx context.Context, c Config) error {
 	if err != nil {
 		return fmt.Errorf("API load balancer: %w (on a master's host, choose another port with --balancer-address)", err)
 	}
-	n.masters = balancer.New(balancer.Config{Listener: listener, Backends: c.knownMasters(), Check: c.HealthCheck, Logger: c.Logger})
+	n.guard = epoch.OpenGuard(c.DataDir, epoch.NewProber(n.cas))
+	n.masters = balancer.New(balancer.Config{Listener: listener, Backends: c.knownMasters(), Check: n.checkMaster, Admit: n.guard.Admit, Logger: c.Logger})
 	return n.set.Run(ctx, append(n.components(), component.Notifier(n.alive)))
 }
 

@@ -19,10 +19,10 @@ func (n *node) kubeletTLS() *tls.Config {
 	return n.cas.VerifyClients(&tls.Config{GetCertificate: n.certificates[certs.Kubelet].GetCertificate, MinVersion: tls.VersionTLS12})
 }
 
-// client reaches the API through the balancer, as the holder of a certificate.
-func (n *node) client(name string) (*kubernetes.Clientset, error) {
+// client reaches the API at host:port, as the holder of a certificate.
+func (n *node) client(address, name string) (*kubernetes.Clientset, error) {
 	return kubernetes.NewForConfig(&rest.Config{
-		Host: "https://" + n.BalancerAddress,
+		Host: "https://" + address,
 		Transport: n.cas.Transport(n.certificates[name], func(config *tls.Config) *http.Transport {
 			config.ServerName, config.VerifyConnection = identity.APIServerName, n.noteIssuer
 			// The defaults add HTTP/2 with health checks, and an idle timeout.

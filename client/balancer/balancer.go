@@ -40,7 +40,10 @@ type Config struct {
 	Listener net.Listener // closed by Run
 	Backends []string     // initial masters, as host:port
 	// Check is the health check. It is called once a second for each backend, with a timeout.
-	Check  func(ctx context.Context, backend string) error
+	Check func(ctx context.Context, backend string) error
+	// Admit, if set, is called for each new connection. An error keeps that from the backend, even
+	// if there is no other.
+	Admit  func(ctx context.Context, backend string) error
 	Logger *slog.Logger
 }
 
@@ -175,7 +178,8 @@ func (b *Balancer) forward(ctx context.Context, client net.Conn) {
 		}
 		p := &pair{client: client, server: server}
 		defer p.close()
-		if !b.register(addr, p) {
+		if !b.admits(ctx, addr) || !b.register(addr, p) {
+			server.Close()
 			continue
 		}
 		defer b.unregister(addr, p)
@@ -192,6 +196,13 @@ func (b *Balancer) forward(ctx context.Context, client net.Conn) {
 		return
 	}
 	b.cfg.Logger.Warn("load balancer has no healthy master")
+}
+
+// admits comes after the dial, so that a master cannot be replaced between the two unnoticed.
+func (b *Balancer) admits(ctx context.Context, addr string) bool {
+	ctx, cancel := context.WithTimeout(ctx, 2*checkTimeout)
+	defer cancel()
+	return b.cfg.Admit == nil || b.cfg.Admit(ctx, addr) == nil
 }
 
 // forwardHalf copies one direction and propagates EOF as a half-close, so that the other direction

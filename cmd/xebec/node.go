@@ -9,7 +9,6 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/xebec-io/xebec/bootstrap"
 	"github.com/xebec-io/xebec/bootstrap/node"
 	"github.com/xebec-io/xebec/network"
 	"github.com/xebec-io/xebec/proxy"
@@ -56,9 +55,6 @@ func nodeCommand() *cobra.Command {
 			}
 			if cfg.CertDir == "" {
 				cfg.CertDir = filepath.Join(cfg.DataDir, "pki")
-			}
-			if cfg.HealthCheck, err = bootstrap.HealthCheck(filepath.Join(cfg.CertDir, "ca.crt")); err != nil {
-				return err
 			}
 			if !cmd.Flags().Changed("seccomp-default") {
 				cfg.Policy.SeccompDefault = hardened

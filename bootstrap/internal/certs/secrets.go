@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/xebec-io/xebec/apiserver/encryption"
 	"github.com/xebec-io/xebec/internal/disk"
@@ -95,6 +96,25 @@ func (s Secrets) Write(dir string) error {
 		}
 		return completeWrite(dir)
 	})
+}
+
+// Replace is like Write, but for the secrets of another store, whose generation may be lower. The
+// previous ones stay in a directory below dir, because data that was set aside needs them. After an
+// interruption it must be repeated.
+func (s Secrets) Replace(dir string) error {
+	if old, err := ReadSecrets(dir); err == nil && !old.Equal(s) {
+		if err := errors.Join(s.check(""), old.Write(filepath.Join(dir, time.Now().UTC().Format("old-20060102T150405.000Z")))); err != nil {
+			return err
+		}
+		for file := range old {
+			if isOptional(file) {
+				if err := os.Remove(filepath.Join(dir, file)); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return s.Write(dir)
 }
 
 // CompleteWrite finishes a Write that a crash has interrupted.

@@ -1,4 +1,4 @@
-package setup
+package epoch
 
 import (
 	"testing"
@@ -11,7 +11,7 @@ func TestARestoreOvertakesAllEarlierRevisions(t *testing.T) {
 	start := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	const backup = 50_000_000
 	// The nodes have followed a first restore through a minute of heavy load.
-	seen := backup + revisionJump(backup, start) + 60*20_000
+	seen := Next(backup, start) + 60*20_000
 	for name, tc := range map[string]struct {
 		restored kv.Revision
 		now      time.Time
@@ -21,7 +21,7 @@ func TestARestoreOvertakesAllEarlierRevisions(t *testing.T) {
 		"a backup of the restored cluster": {seen - 1000, start.Add(time.Minute)},
 		"that, and the clock is not set":   {seen - 1000, time.Unix(60, 0)},
 	} {
-		if got := tc.restored + revisionJump(tc.restored, tc.now); got <= seen {
+		if got := Next(tc.restored, tc.now); got <= seen {
 			t.Errorf("%s: the revision is %d, and clients have seen %d", name, got, seen)
 		}
 	}

@@ -17,10 +17,6 @@ import (
 // RecordFile is the name of the record in a real host's state directory.
 const RecordFile = "host.json"
 
-// PeersFile, in a master's data directory, lists the peer URLs of the other masters. It exists once
-// the master has been in a cluster, and outlasts the loss of the store.
-const PeersFile = "peers"
-
 const recordVersion = 1
 
 // Record is what `xebec init` or `xebec join` chose for this host. It is written before anything else

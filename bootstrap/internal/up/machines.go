@@ -2,11 +2,8 @@ package up
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -15,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/xebec-io/xebec/bootstrap/internal/epoch"
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
 	"github.com/xebec-io/xebec/bootstrap/node"
@@ -23,7 +21,6 @@ import (
 	"github.com/xebec-io/xebec/internal/linux/machine"
 	"github.com/xebec-io/xebec/internal/pki"
 	"github.com/xebec-io/xebec/internal/wait"
-	"github.com/xebec-io/xebec/internal/wellknown/identity"
 )
 
 // startMasters starts every master and waits until each of them serves the API.
@@ -108,24 +105,9 @@ func HealthCheck(caFile string) (func(ctx context.Context, master string) error,
 	if err != nil {
 		return nil, err
 	}
-	client := &http.Client{Timeout: 5 * time.Second, Transport: cas.Transport(nil, func(config *tls.Config) *http.Transport {
-		config.ServerName = identity.APIServerName
-		return &http.Transport{TLSClientConfig: config, IdleConnTimeout: time.Minute}
-	})}
+	probe := epoch.NewProber(cas)
 	return func(ctx context.Context, master string) error {
-		req, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+master+"/readyz", nil)
-		if err != nil {
-			return err
-		}
-		resp, err := client.Do(req)
-		if err != nil {
-			return err
-		}
-		defer resp.Body.Close()
-		answer, err := io.ReadAll(io.LimitReader(resp.Body, 1024))
-		if err == nil && resp.StatusCode != http.StatusOK {
-			err = fmt.Errorf("%s: %s", resp.Status, strings.TrimSpace(string(answer)))
-		}
+		_, err := probe(ctx, master, epoch.Ready)
 		return err
 	}, nil
 }

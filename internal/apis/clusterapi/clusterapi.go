@@ -62,6 +62,12 @@ type Report struct {
 	// because of its disk.
 	Withdrawn bool `json:"withdrawn,omitempty"`
 
+	// These let `xebec recover` compare the masters' data and the backup. Older releases omit them.
+	Epoch     int64  `json:"epoch,omitempty"`
+	LastIndex uint64 `json:"lastIndex,omitempty"`
+	LastTerm  uint64 `json:"lastTerm,omitempty"`
+	Archive   string `json:"archive,omitempty"`
+
 	// Build and Format are zero for masters that predate `xebec upgrade`.
 	Build  release.Build `json:"build,omitzero"`
 	Format int           `json:"format,omitempty"` // the active one

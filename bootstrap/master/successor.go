@@ -1,0 +1,104 @@
+package master
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/xebec-io/xebec/bootstrap/internal/epoch"
+	"github.com/xebec-io/xebec/bootstrap/internal/host"
+	"github.com/xebec-io/xebec/etcd"
+	"github.com/xebec-io/xebec/internal/wait"
+)
+
+// A recovery or a restore on one master founds a new store. The other masters notice its higher
+// epoch, set their own data aside and exit. Their next start rejoins (rejoin.go).
+
+const (
+	successorInterval = time.Second
+	successorTimeout  = 2 * time.Second
+)
+
+// errReplaced ends a master whose store has a successor.
+var errReplaced = errors.New("the cluster was recovered or restored on another master")
+
+// onRealHost reports whether `xebec init` or `xebec join` has set this master up. Only then do all
+// masters have the same ports, the CAs' keys, and a service manager.
+func (c Config) onRealHost() bool { return c.Etcd == nil && host.Exists(filepath.Dir(c.DataDir)) }
+
+func (m *master) position() epoch.Position {
+	if m.store == nil {
+		return epoch.Position{}
+	}
+	return epoch.Position{Cluster: m.store.ClusterID(), Member: m.store.ID(), Epoch: m.store.Epoch(), Revision: m.store.Revision()}
+}
+
+func (m *master) watchForSuccessor(ctx context.Context) error {
+	for wait.For(ctx, successorInterval) {
+		if err := m.checkForSuccessor(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkForSuccessor asks the masters that take no part in this store, so a healthy cluster asks none.
+func (m *master) checkForSuccessor(ctx context.Context) error {
+	absent, _ := host.ReadPeers(m.DataDir, host.FormerPeersFile) // keepPeers reports the error.
+	raft, members := m.store.Leadership(), m.store.Members().Members
+	if len(members) == 0 { // It has joined, but has received nothing yet.
+		absent, _ = m.knownPeers()
+	}
+	for _, other := range members {
+		if other.ID != m.store.ID() && (raft.Leader == 0 || raft.Leader == raft.ID && !raft.Peers[other.ID].Active) {
+			absent = append(absent, other.PeerURLs...)
+		}
+	}
+	if peer, newest := m.newestOf(ctx, absent); newest.Replaces(m.position()) {
+		return fmt.Errorf("%w, %s", errReplaced, peer)
+	}
+	return nil
+}
+
+// newestOf returns the peer with the highest epoch, and in it the highest revision, or "" if none responds.
+func (m *master) newestOf(ctx context.Context, peers []string) (peer string, newest epoch.Position) {
+	ctx, cancel := context.WithTimeout(ctx, successorTimeout)
+	defer cancel()
+	type result struct {
+		epoch.Position
+		peer string
+		err  error
+	}
+	peers = slices.Compact(slices.Sorted(slices.Values(peers)))
+	results := make(chan result)
+	for _, peer := range peers {
+		go func() {
+			p, err := m.probe(ctx, m.apiAddressOf(peer), epoch.Live)
+			results <- result{p, peer, err}
+		}()
+	}
+	for range peers {
+		if r := <-results; r.err == nil && (r.Epoch > newest.Epoch || r.Epoch == newest.Epoch && r.Revision >= newest.Revision) {
+			peer, newest = r.peer, r.Position
+		}
+	}
+	return peer, newest
+}
+
+// yieldToSuccessor sets the closed store aside, if cause calls for that.
+func (c Config) yieldToSuccessor(cause error) error {
+	if !errors.Is(cause, errReplaced) && !errors.Is(cause, etcd.ErrOtherCluster) {
+		return cause
+	}
+	if err := host.RetirePeers(c.DataDir); err != nil {
+		return errors.Join(cause, err)
+	}
+	kept, err := etcd.SetAside(c.storeDir())
+	if err != nil {
+		return errors.Join(cause, err)
+	}
+	return fmt.Errorf("%w. This master restarts and rejoins. Its previous data stays in %s until you delete it", cause, kept)
+}
