@@ -9,7 +9,7 @@ import (
 )
 
 // OpenBackup reads the keys and settings from a backup of a Xebec cluster. Of c it uses the state
-// directory and the name, which selects whose settings are taken if the masters' differ.
+// directory, Replace, and the name, which selects whose settings are taken if the masters' differ.
 func OpenBackup(ctx context.Context, c HostConfig, snapshot Snapshot, recoveryKey string) (*Origin, error) {
 	return setup.OpenBackup(ctx, c, snapshot, recoveryKey)
 }
@@ -90,4 +90,13 @@ type ResetConfig = setup.ResetConfig
 // are not told: that is Remove.
 func Reset(ctx context.Context, c ResetConfig, progress io.Writer) error {
 	return setup.Reset(ctx, c, progress)
+}
+
+// RecoverConfig describes the recovery of a quorum.
+type RecoverConfig = setup.RecoverConfig
+
+// Recover continues the cluster with this master's data, after most masters are lost. It changes
+// nothing while the cluster has a quorum, so it can be interrupted and run again.
+func Recover(ctx context.Context, c RecoverConfig, progress io.Writer) error {
+	return setup.Recover(ctx, c, progress)
 }

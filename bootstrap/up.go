@@ -71,3 +71,6 @@ type Local = up.Local
 
 // NewLocal creates the certificates and keys of a cluster in dir.
 func NewLocal(ctx context.Context, dir string) (*Local, error) { return up.NewLocal(ctx, dir) }
+
+// DownConfig has further settings of [Down].
+type DownConfig = up.DownConfig

@@ -56,7 +56,7 @@ func masterFindings(masters []clusterapi.Master) (findings []Finding) {
 			Cause: "The store has no quorum, so nothing in the cluster can change. Running pods go on.",
 		}
 		if f.Certain {
-			f.Evidence = append(f.Evidence, "bring the masters back; if they are lost for good, see xebec store recover --help")
+			f.Evidence = append(f.Evidence, "bring the masters back; if they are lost for good, run xebec recover on one that is left")
 		} else {
 			f.Cause = "The store has no leader, although enough masters respond. They may not reach one another."
 		}

@@ -38,6 +38,6 @@ reconnect. With --import, it takes over a cluster of kubeadm or k3s.` + passedOn
 		},
 	}
 	flags.add(c.Flags())
-	origin.add(c)
+	origin.add(c, &flags.config)
 	return c
 }

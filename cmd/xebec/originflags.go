@@ -30,9 +30,10 @@ type originFlags struct {
 	from            bootstrap.Import
 }
 
-func (o *originFlags) add(c *cobra.Command) {
+func (o *originFlags) add(c *cobra.Command, host *bootstrap.HostConfig) {
 	f := c.Flags()
 	f.StringVar(&o.backup, "restore", "", "bring a cluster back from this backup: "+target.Usage+", or a snapshot file")
+	f.BoolVar(&host.Replace, "replace", false, "restore on a master that has data, and set that aside; its volumes, images and settings stay")
 	f.StringVar(&o.keyFile, "recovery-key-file", "", "file with the recovery key for --restore, or - for standard input (default: ask)")
 	f.StringVar(&o.restore.Time, "time", "", `time to restore, such as "2006-01-02T15:04:05Z", or "10m" for ten minutes ago (default: the newest)`)
 	f.Int64Var(&o.restore.Revision, "revision", 0, "revision to restore, instead of --time")
@@ -50,13 +51,13 @@ func (o *originFlags) add(c *cobra.Command) {
 func (o *originFlags) open(c *cobra.Command, host bootstrap.HostConfig) (origin *bootstrap.Origin, err error) {
 	f := c.Flags()
 	for flag, needs := range map[string]string{
-		"recovery-key-file": "restore", "time": "restore", "revision": "restore", "archive": "restore", "import-encryption-config": "import",
+		"recovery-key-file": "restore", "replace": "restore", "time": "restore", "revision": "restore", "archive": "restore", "import-encryption-config": "import",
 	} {
 		if f.Changed(flag) && !f.Changed(needs) {
 			return nil, fmt.Errorf("--%s needs --%s", flag, needs)
 		}
 	}
-	if f.Changed("restore") || f.Changed("import") {
+	if f.Changed("restore") && !host.Replace || f.Changed("import") {
 		if origin := bootstrap.ResumeOrigin(host.Dir, f.Changed("import")); origin != nil {
 			return origin, nil
 		}

@@ -27,7 +27,7 @@ var mechanisms = []struct {
 		"internal/disk/replace.go",
 		// These rename directories, links or logs.
 		"addons/volumes/internal/pool/pool.go", "bootstrap/internal/upgrade/agent/stage.go", "internal/oci/bundle/archive.go",
-		"internal/oci/containerd/log.go", "internal/logdir/copy.go", "kubelet/podlog/rotate.go",
+		"bootstrap/internal/loss/disk.go", "internal/oci/containerd/log.go", "internal/logdir/copy.go", "kubelet/podlog/rotate.go",
 		// These must not wait for the disk.
 		"internal/coverdump/dump.go", "internal/logdir/logdir.go",
 	}},

@@ -79,5 +79,5 @@ func TestWrongSettingIsReported(t *testing.T) {
 	h.Run("xebec stop")
 
 	h.Run("mv /var/lib/xebec/server /opt/disk && ln -s /opt/disk /var/lib/xebec/server")
-	h.Run(`xebec reset --yes && test -z "$(ls /opt/disk)"`, "Secrets in backups cannot be read")
+	h.Run(`xebec reset --yes && test -z "$(ls /opt/disk)"`, "recovery key")
 }

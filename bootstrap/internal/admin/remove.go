@@ -21,6 +21,7 @@ import (
 
 	"github.com/xebec-io/xebec/bootstrap/internal/addon"
 	"github.com/xebec-io/xebec/bootstrap/internal/enroll"
+	"github.com/xebec-io/xebec/bootstrap/internal/loss"
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
 	"github.com/xebec-io/xebec/internal/apis/access"
 	"github.com/xebec-io/xebec/internal/apis/clusterapi"
@@ -75,6 +76,14 @@ func Remove(ctx context.Context, c RemoveConfig, progress io.Writer) error {
 		} else if !known {
 			return fmt.Errorf("the cluster has no host %q: see `xebec status`", c.Name)
 		}
+	}
+	stranded, err := loss.ByNode(ctx, k)
+	if err != nil { // The removal may be the cure, as for a conversion webhook on a dead host.
+		fmt.Fprintf(progress, "warning: persistent volumes on %s may become unavailable: %v\n", c.Name, err)
+	}
+	stranded[c.Name].Print(progress, "These persistent volumes stay on its disk, and become unavailable:")
+	if master >= 0 && slices.ContainsFunc(masters, func(m clusterapi.Master) bool { return m.Report != nil && m.Report.BacksUp }) {
+		fmt.Fprintln(progress, "If its backup directory is on its own disk, the backups that it wrote leave with it.")
 	}
 	if err := c.Confirm(); err != nil {
 		return err
@@ -135,7 +144,7 @@ func checkQuorumWithout(masters []clusterapi.Master, i int, progress io.Writer) 
 	case masters[i].ID == 0:
 		return errors.New("this master uses an external store, and leaves the cluster when it is stopped")
 	case !before.Enough():
-		return errors.New("the store has no quorum, so its members cannot be changed: bring masters back, or see `xebec store recover --help`")
+		return errors.New("the store has no quorum, so its members cannot be changed: bring masters back, or run `xebec recover` on one that is left")
 	case after.Voters == 0:
 		return errors.New("it is the only voting master: join masters until others have votes, or promote a standby with `xebec member promote`")
 	case !after.Enough():

@@ -15,13 +15,14 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/addon"
 	"github.com/xebec-io/xebec/bootstrap/internal/apply/agent"
 	"github.com/xebec-io/xebec/bootstrap/internal/clusterfile"
+	"github.com/xebec-io/xebec/bootstrap/internal/loss"
 	"github.com/xebec-io/xebec/internal/configfile"
 )
 
 // maxClockSkew is the limit of the preflight check, which a host meets only when it joins.
 const maxClockSkew = 30 * time.Second
 
-var errNoQuorum = errors.New("the cluster cannot be read. If it has no quorum, bring masters back, or see `xebec store recover --help`")
+var errNoQuorum = errors.New("the cluster cannot be read. If it has no quorum, bring masters back, or run `xebec recover` on one that is left")
 
 // plan is what a round does, in the order of the fields. Making it touches nothing.
 type plan struct {
@@ -39,6 +40,7 @@ type plan struct {
 	pool            string // if it changes
 	remove          []removal
 	notes           []string
+	volumes         map[string]loss.Account // see agent.Cluster
 }
 
 // removal is a host that the file no longer lists.
@@ -95,7 +97,7 @@ func newPlan(f *clusterfile.File, hosts []*target, cluster *agent.Cluster, leave
 	if err := p.addHosts(up, cluster); err != nil {
 		return nil, err
 	}
-	p.install, p.uninstall = cluster.Missing, cluster.Unwanted
+	p.install, p.uninstall, p.volumes = cluster.Missing, cluster.Unwanted, cluster.Volumes
 	if pool := fileSetting(f, poolKey); pool != cluster.Pool {
 		p.pool = pool
 	}
@@ -221,13 +223,13 @@ func (p *plan) addHosts(hosts []*target, c *agent.Cluster) error {
 			p.join = append(p.join, t)
 		case member == nil && t.state.Volumes > 0:
 			errs = append(errs, t.errorf("it was removed from the cluster, and must be reset to join again, but has persistent volumes: "+
-				"save them, and run `xebec reset --volumes` on it"))
+				"run `xebec reset --keep-volumes` on it, or `xebec reset --volumes` to delete them"))
 		case member == nil:
 			p.rejoin, p.join = append(p.rejoin, t), append(p.join, t)
 		case t.state.record.Master && !member.Master:
 			// Starting it could give the old store a quorum beside the new one.
-			errs = append(errs, t.errorf("its master is not a member of the cluster's store, as after a restore or `xebec store recover`, "+
-				"and may hold newer data. If you do not need that, run `xebec reset` on it, and it joins again"))
+			errs = append(errs, t.errorf("its master is not a member of the cluster's store, as after a restore or a recovery, "+
+				"and may hold newer data. If you do not need that, run `xebec start` on it, and it rejoins. One that was removed needs `xebec reset`"))
 		case t.state.Stopped && (!t.state.MasterRuns || len(t.stale()) == 0):
 			// Hosts are started all at once, so a running master that must restart is not among them.
 			p.start = append(p.start, t)

@@ -97,7 +97,7 @@ func TestPlan(t *testing.T) {
 			want: []string{"none is created"}},
 		{name: "only a node remembers the cluster", change: func(w *world) { w.blank(0, 1, 2); w.cluster = nil },
 			want: []string{"n1 (line 5)", "--restore"}},
-		{name: "no quorum", change: func(w *world) { w.blank(0, 1); w.cluster = nil }, want: []string{"store recover"}},
+		{name: "no quorum", change: func(w *world) { w.blank(0, 1); w.cluster = nil }, want: []string{"xebec recover"}},
 		{name: "stopped masters come first", change: func(w *world) { w.blank(0); w.hosts[1].state.Stopped, w.cluster = true, nil },
 			want: []string{"m2 start"}},
 		{name: "masters whose nodes are stopped restart one at a time", settings: "{backup: /b}", change: func(w *world) {

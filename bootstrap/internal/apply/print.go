@@ -12,6 +12,7 @@ import (
 
 	"github.com/xebec-io/xebec/bootstrap/internal/apply/agent"
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
+	"github.com/xebec-io/xebec/bootstrap/internal/loss"
 	"github.com/xebec-io/xebec/bootstrap/internal/remote"
 	"github.com/xebec-io/xebec/internal/release"
 )
@@ -103,10 +104,29 @@ func (p *plan) write(w io.Writer) {
 		}
 		text.WriteString("\n")
 	}
+	p.printLosses(&text)
 	for _, note := range p.notes {
 		fmt.Fprintln(&text, "warning:", note)
 	}
 	fmt.Fprint(w, remote.Printable(text.String()))
+}
+
+func (p *plan) printLosses(w io.Writer) {
+	reset := slices.Clone(p.rejoin)
+	for _, t := range p.replace {
+		p.volumes[t.name].Print(w, fmt.Sprintf("%s is blank. These volumes work only if their data is still on its disk:", t.name))
+	}
+	for _, r := range p.remove {
+		p.volumes[r.name].Print(w, fmt.Sprintf("These volumes become unavailable without %s:", r.name))
+		if r.reset != nil {
+			reset = append(reset, r.reset)
+		}
+	}
+	for _, t := range reset {
+		kept, deleted := t.state.OnDisk.Split(loss.Backup)
+		deleted.Print(w, fmt.Sprintf("The reset of %s deletes:", t))
+		kept.Print(w, fmt.Sprintf("The reset of %s moves these to the directory %s:", t, loss.KeptDir))
+	}
 }
 
 // printer writes the lines of all hosts, without mixing them.

@@ -13,6 +13,7 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/admin"
 	"github.com/xebec-io/xebec/bootstrap/internal/apply/agent"
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
+	"github.com/xebec-io/xebec/bootstrap/internal/loss"
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
 	"github.com/xebec-io/xebec/internal/apis/access"
 )
@@ -50,6 +51,8 @@ func (c stepCommands) Join(ctx context.Context, args []string, master bool, t ag
 func (stepCommands) Start(ctx context.Context, progress io.Writer) error {
 	return Start(ctx, access.DefaultDir, progress)
 }
+
+func (stepCommands) Account(h *host.Local) (loss.Account, error) { return accountOf(h) }
 
 func (stepCommands) Reset(ctx context.Context, progress io.Writer) error {
 	if err := Reset(ctx, ResetConfig{Dir: access.DefaultDir, Confirm: confirmed}, progress); !errors.Is(err, ErrNoHost) {

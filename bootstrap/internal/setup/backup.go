@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -14,6 +15,7 @@ import (
 	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
 	"github.com/xebec-io/xebec/bootstrap/internal/recovery"
+	"github.com/xebec-io/xebec/internal/apis/access"
 	"github.com/xebec-io/xebec/internal/configfile"
 	"github.com/xebec-io/xebec/internal/wait"
 	"github.com/xebec-io/xebec/internal/wellknown/identity"
@@ -21,9 +23,13 @@ import (
 )
 
 // OpenBackup reads the keys and settings from a backup of a Xebec cluster. Of c it uses the state
-// directory and the name, which selects whose settings are taken if the masters' differ.
+// directory, Replace, and the name, which selects whose settings are taken if the masters' differ.
 func OpenBackup(ctx context.Context, c HostConfig, snapshot Snapshot, recoveryKey string) (*Origin, error) {
 	key, err := recovery.ParseKey(recoveryKey)
+	if err != nil {
+		return nil, err
+	}
+	inPlace, err := checkRestoreOn(c)
 	if err != nil {
 		return nil, err
 	}
@@ -41,7 +47,9 @@ func OpenBackup(ctx context.Context, c HostConfig, snapshot Snapshot, recoveryKe
 		return nil, err
 	}
 	o := &Origin{snapshot: snapshot, revision: revision, secrets: kit.Secrets, files: kit.Files, masters: kit.Masters, Flags: map[string][]string{}}
-	if kit.Host != nil {
+	if inPlace {
+		o.files = nil
+	} else if kit.Host != nil {
 		if err := o.takeSettings(kit.Host, c.NoNode); err != nil {
 			return nil, fmt.Errorf("the settings of %s in the backup: %w", kit.Name, err)
 		}
@@ -57,6 +65,23 @@ func OpenBackup(ctx context.Context, c HostConfig, snapshot Snapshot, recoveryKe
 	}
 	return o, nil
 }
+
+// checkRestoreOn reports whether the host is a master already. It then keeps its own settings.
+func checkRestoreOn(c HostConfig) (inPlace bool, _ error) {
+	dir := cmp.Or(c.Dir, access.DefaultDir)
+	r, err := host.ReadRecord(dir)
+	switch {
+	case err != nil: // Init reports a record that is damaged.
+		return false, nil
+	case !r.Master:
+		return false, fmt.Errorf("this host is already %s of a cluster: restore on a master or a new host, or run `xebec reset --keep-volumes` first", describeHost(r))
+	case !c.Replace && !r.Restored && hasStore(host.NewLocal(dir, r)):
+		return false, fmt.Errorf("this host is already %s of a cluster, and has its data. %s", describeHost(r), replaceAdvice)
+	}
+	return r.Completed, nil
+}
+
+const replaceAdvice = "To set that aside, run `xebec stop` on all masters, and add --replace. Volumes and images stay"
 
 // takeSettings takes over a master's flags and configuration file, but for its name and address.
 func (o *Origin) takeSettings(r *host.Record, noNode bool) error {

@@ -1,14 +1,13 @@
 package setup
 
 import (
-	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
+	"github.com/xebec-io/xebec/bootstrap/internal/loss"
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
+	"github.com/xebec-io/xebec/bootstrap/node"
 	"github.com/xebec-io/xebec/internal/apis/access"
 )
 
@@ -44,17 +43,22 @@ func hostFiles(dir string) (own, other []string, err error) {
 	return own, other, err
 }
 
-// findArchive returns the path of a backup archive (docs/reference/format/backup.md) at or below path, or "".
-// It looks only three levels down, which keeps it out of images and the volumes of pods.
-func findArchive(path string) string {
-	for depth := range 4 {
-		found, _ := fs.Glob(os.DirFS(path), strings.Repeat("*/", depth)+"snapshot") // the pattern is well-formed
-		for _, name := range found {
-			archive := filepath.Dir(filepath.Join(path, name))
-			if ok, _ := filepath.Match("????????T??????Z-????????", filepath.Base(archive)); ok {
-				return archive
-			}
-		}
+// accountOf returns what is in Xebec's own files on a host.
+func accountOf(h *host.Local) (loss.Account, error) {
+	var d loss.Disk
+	own, _, err := hostFiles(h.Dir)
+	if err != nil {
+		return nil, err
 	}
-	return ""
+	for _, name := range own {
+		if name == string(host.Node) {
+			name += "/" // Its content is deleted even if it is a link.
+		}
+		d.Dirs = append(d.Dirs, h.Dir+"/"+name)
+	}
+	if h.Record.Master {
+		d.StoreDir, d.CertDir = storeDir(h), h.CertDir(host.Master)
+	}
+	d.Volumes, err = node.Volumes(h.DataDir(host.Node))
+	return loss.OnDisk(d), err
 }

@@ -10,9 +10,11 @@ import (
 
 	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/bootstrap/internal/addon"
+	"github.com/xebec-io/xebec/bootstrap/internal/host"
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
 	"github.com/xebec-io/xebec/bootstrap/internal/takeover"
 	"github.com/xebec-io/xebec/internal/abridge"
+	"github.com/xebec-io/xebec/internal/apis/access"
 	"github.com/xebec-io/xebec/store"
 )
 
@@ -29,6 +31,9 @@ type Import struct {
 // OpenImport reads the keys and settings of a cluster that Xebec takes over. Of c it uses the state
 // directory and the cluster domain.
 func OpenImport(ctx context.Context, c HostConfig, from Import) (*Origin, error) {
+	if r, err := host.ReadRecord(cmp.Or(c.Dir, access.DefaultDir)); err == nil && !r.Restored {
+		return nil, fmt.Errorf("this host is already %s of a cluster. %s", describeHost(r), resetAdvice)
+	}
 	keys, err := takeover.ReadKeys(from.PKIDir, from.EncryptionFile, time.Now())
 	if err != nil {
 		return nil, err

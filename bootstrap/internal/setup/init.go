@@ -67,7 +67,7 @@ func Init(ctx context.Context, c HostConfig, progress io.Writer) error {
 
 func (s *setup) chooseCluster() error {
 	r := s.record
-	if r.CAHash != "" {
+	if r.CAHash != "" && s.Origin == nil {
 		return fmt.Errorf("this host has joined a cluster as %s. %s", describeHost(r), resetAdvice)
 	}
 	if err := s.useCluster(r.PodRanges, r.ServiceRanges, cmp.Or(r.ClusterDomain, s.ClusterDomain, phase.DefaultDomain)); err != nil {
@@ -82,9 +82,11 @@ func (s *setup) chooseCluster() error {
 	if err := addon.CheckPool(s.LoadBalancerAddresses, r.Disabled, append(r.PodRanges.All(), r.ServiceRanges.All()...)...); err != nil {
 		return err
 	}
-	// A random token keeps the members of an earlier cluster at the same addresses out of this one.
-	r.StoreToken = cmp.Or(r.StoreToken, rand.Text())
-	r.Masters = []string{phase.APIAddress(r.Address)}
+	if r.CAHash == "" {
+		// A random token keeps the members of an earlier cluster at the same addresses out of this one.
+		r.StoreToken = cmp.Or(r.StoreToken, rand.Text())
+		r.Masters = []string{phase.APIAddress(r.Address)}
+	}
 	return certs.Master{Name: r.Name, Address: r.Address, SANs: s.TLSSANs, ClusterDomain: r.ClusterDomain, Lifetime: s.CertificateLifetime}.Validate()
 }
 

@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,22 +9,27 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 
-	"github.com/xebec-io/xebec/bootstrap/internal/certs"
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
+	"github.com/xebec-io/xebec/bootstrap/internal/loss"
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
 	"github.com/xebec-io/xebec/bootstrap/node"
 	"github.com/xebec-io/xebec/internal/linux/firewall"
 	"github.com/xebec-io/xebec/internal/linux/mount"
+	"github.com/xebec-io/xebec/internal/wellknown/kubeletdir"
 	"github.com/xebec-io/xebec/network"
 )
 
 // ResetConfig says what Reset may delete.
 type ResetConfig struct {
 	Dir string
-	// Volumes allows the deletion of persistent volumes. Without it, a host that has any is not reset.
-	Volumes bool
+	// Volumes allows the deletion of persistent volumes, and KeepVolumes leaves them on the disk.
+	// Without either, a host that has any is not reset.
+	Volumes, KeepVolumes bool
+	// Backups allows the deletion of backups among Xebec's own files. Without it they are moved aside.
+	Backups bool
 	// Confirm is called after the losses are listed. An error stops Reset before it changes anything.
 	Confirm func() error
 }
@@ -45,31 +51,22 @@ func Reset(ctx context.Context, c ResetConfig, progress io.Writer) error {
 		return err
 	}
 	defer unlock()
-	fmt.Fprintf(progress, "This resets %s. It deletes:\n", describeHost(r))
-	if r.Node {
-		fmt.Fprintln(progress, "  all containers and images of this host, with their logs and emptyDir volumes")
-	}
 	h := host.NewLocal(dir, r)
-	if err := c.checkVolumes(h, progress); err != nil {
-		return err
-	}
-	if r.Master {
-		fmt.Fprintln(progress, "  its copy of the cluster's data and keys; on the last master, that is the whole cluster")
-		fmt.Fprintf(progress, "  %s: without a copy of it, the Secrets in backups cannot be read\n", filepath.Join(dir, string(host.Master), "pki", certs.EncryptionFile))
-	}
-	if err := checkBackups(dir, progress); err != nil {
+	if err := c.announce(h, progress); err != nil {
 		return err
 	}
 	fmt.Fprintf(progress, "If the cluster is to go on without this host, first run `xebec remove %s` on a master.\n", r.Name)
 	if err := c.Confirm(); err != nil {
 		return err
 	}
+	var kept strings.Builder
+	defer func() { fmt.Fprint(progress, &kept) }()
 	return phase.Run(ctx, progress, []phase.Phase{
 		{Name: "stop the services", Run: func(ctx context.Context) error {
 			return errors.Join(h.Services.Remove(ctx, agent.WatchdogService), h.Services.Remove(ctx, host.Node.Service()), h.Services.Remove(ctx, host.Master.Service()))
 		}},
 		{Name: "remove containers and network", Run: func(ctx context.Context) error {
-			if err := c.checkVolumes(h, io.Discard); err != nil { // One may have been created since.
+			if err := c.spare(h, &kept); err != nil {
 				return err
 			}
 			return purgeHost(ctx, h, c.Volumes)
@@ -78,30 +75,50 @@ func Reset(ctx context.Context, c ResetConfig, progress io.Writer) error {
 	})
 }
 
-func (c ResetConfig) checkVolumes(h *host.Local, progress io.Writer) error {
-	lines, err := node.Volumes(h.DataDir(host.Node))
-	for _, line := range lines {
-		fmt.Fprintln(progress, " ", line)
+func (c ResetConfig) announce(h *host.Local, w io.Writer) error {
+	account, err := accountOf(h)
+	if err != nil {
+		return err
 	}
-	if len(lines) > 0 && !c.Volumes {
-		return errors.New("this host has the only copy of persistent volumes or snapshots: save what you need, then add --volumes to delete them")
+	var spared []loss.Kind
+	if c.KeepVolumes {
+		spared = append(spared, loss.Volume)
 	}
-	return err
+	if !c.Backups {
+		spared = append(spared, loss.Backup)
+	}
+	kept, deleted := account.Split(spared...)
+	if h.Record.Node {
+		deleted = append(deleted, loss.Item{Text: "all containers and images of this host, with their logs and emptyDir volumes"})
+	}
+	deleted.Print(w, fmt.Sprintf("This resets %s. It deletes:", describeHost(h.Record)))
+	kept.Print(w, "It keeps:")
+	_, other, err := hostFiles(h.Dir)
+	for _, name := range other {
+		fmt.Fprintf(w, "It keeps %s.\n", filepath.Join(h.Dir, name))
+	}
+	return cmp.Or(err, c.checkVolumes(h, account))
 }
 
-// checkBackups lists what Reset keeps, and returns an error if it would delete a backup archive.
-func checkBackups(dir string, progress io.Writer) error {
-	own, other, err := hostFiles(dir)
-	for _, name := range own {
-		path := filepath.Join(dir, name)
-		if archive := findArchive(path); archive != "" {
-			return fmt.Errorf("the backups in %s would be deleted: run `xebec stop`, and move them out of %s first", filepath.Dir(archive), path)
-		}
+func (c ResetConfig) checkVolumes(h *host.Local, account loss.Account) error {
+	pool, _ := filepath.Glob(filepath.Join(h.DataDir(host.Node), "*", kubeletdir.BuiltInVolumes)) // with --root-dir
+	switch {
+	case !account.Has(loss.Volume):
+	case c.Volumes == c.KeepVolumes:
+		return errors.New("this host has the only copy of persistent volumes or snapshots: add --keep-volumes to leave them on its disk, or --volumes to delete them")
+	case c.KeepVolumes && len(pool) > 0:
+		return fmt.Errorf("the volumes are in %s, which is deleted: run `xebec stop`, and move them away first", h.DataDir(host.Node))
 	}
-	for _, name := range other {
-		fmt.Fprintf(progress, "It keeps %s.\n", filepath.Join(dir, name))
+	return nil
+}
+
+// spare takes the account again, because the services ran until now.
+func (c ResetConfig) spare(h *host.Local, w io.Writer) error {
+	account, err := accountOf(h)
+	if err = cmp.Or(err, c.checkVolumes(h, account)); err != nil || c.Backups {
+		return err
 	}
-	return err
+	return account.KeepBackups(h.Dir, false, w)
 }
 
 func purgeHost(ctx context.Context, h *host.Local, deleteVolumes bool) error {

@@ -3,6 +3,7 @@ package setup
 import (
 	"errors"
 	"io"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -25,7 +26,7 @@ func TestResetKeepsBackupsAndInitAcceptsThem(t *testing.T) {
 			t.Errorf("%s: a restore accepts another master's files", backup)
 		}
 		var out strings.Builder
-		if err := errors.Join(checkBackups(dir, &out), removeHostFiles(host.NewLocal(dir, &host.Record{Program: filepath.Join(dir, "bin", "xebec")}))); err != nil {
+		if err := resetFiles(ResetConfig{Dir: dir}, &out); err != nil {
 			t.Fatal(err)
 		}
 		if left := filetest.FilesIn(t, dir); left != backup || !strings.Contains(out.String(), "It keeps "+dir) {
@@ -41,12 +42,28 @@ func TestResetKeepsBackupsAndInitAcceptsThem(t *testing.T) {
 	}
 }
 
-func TestResetRefusesBackupsThatItCannotKeep(t *testing.T) {
-	for _, target := range []string{"server/store/", "server/store/backups/", "node/backups/store/"} {
-		dir := t.TempDir()
-		filetest.Touch(t, dir, target+archivedSnapshot)
-		if err := checkBackups(dir, io.Discard); err == nil || !strings.Contains(err.Error(), filepath.Join(dir, target)) {
-			t.Errorf("%s: %v", target, err)
+func resetFiles(c ResetConfig, out io.Writer) error {
+	h := host.NewLocal(c.Dir, &host.Record{Program: filepath.Join(c.Dir, "bin", "xebec")})
+	return errors.Join(c.announce(h, out), c.spare(h, out), removeHostFiles(h))
+}
+
+func TestResetDeletesBackupsAmongItsFilesOnlyWithTheFlag(t *testing.T) {
+	for _, target := range []string{"server/store/", "server/store/backups/", "node/backups/store/a/b/"} {
+		for flag, want := range map[bool]string{
+			false: "kept-backups/" + archivedSnapshot + " kept-backups/saved.db kept-backups-2/saved.db", true: "",
+		} {
+			dir := t.TempDir()
+			filetest.Touch(t, dir, target+archivedSnapshot, target+"saved.db", "server/pki/saved.db", "node/containerd/meta.db", host.RecordFile)
+			var out strings.Builder
+			if err := resetFiles(ResetConfig{Dir: dir, Backups: flag}, &out); err != nil || !strings.Contains(out.String(), filepath.Join(dir, target)) {
+				t.Fatalf("%s: %v\n%s", target, err, &out)
+			}
+			if _, err := newRecord(HostConfig{Dir: dir}, true); err != nil {
+				t.Errorf("%s: init or join: %v", target, err)
+			}
+			if err := os.MkdirAll(dir, 0o755); err != nil || filetest.FilesIn(t, dir) != want {
+				t.Errorf("%s: left %q, want %q", target, filetest.FilesIn(t, dir), want)
+			}
 		}
 	}
 }

@@ -3,7 +3,7 @@ package setup
 import (
 	"cmp"
 	"context"
-	"encoding/json"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -13,7 +13,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"time"
+	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -23,10 +23,7 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
 	"github.com/xebec-io/xebec/etcd"
 	"github.com/xebec-io/xebec/internal/apis/access"
-	"github.com/xebec-io/xebec/internal/apis/clusterapi"
-	"github.com/xebec-io/xebec/internal/apis/rotation"
 	"github.com/xebec-io/xebec/internal/disk"
-	"github.com/xebec-io/xebec/internal/wellknown/identity"
 	"github.com/xebec-io/xebec/store"
 )
 
@@ -52,18 +49,6 @@ type Origin struct {
 // scratchDir, in the state directory, holds a snapshot while it is inspected.
 const scratchDir = "restore.tmp"
 
-// revisionJump returns how far to advance a restored revision, so that clients which have seen later
-// ones list again. The new revision follows the clock, at a rate that no cluster's writes reach. With
-// a fixed jump, a second restore from the same backup would end below the revisions of the first,
-// and the nodes' watches would miss events.
-func revisionJump(restored kv.Revision, now time.Time) kv.Revision {
-	const perSecond, withoutClock = 100_000, 1_000_000_000
-	if jump := kv.Revision(now.Unix())*perSecond - restored; jump > perSecond {
-		return jump
-	}
-	return withoutClock
-}
-
 // ResumeOrigin returns the Origin for a host whose store an earlier run has restored or imported,
 // and otherwise nil. That run has saved the settings, so the backup is not read again.
 func ResumeOrigin(dir string, imported bool) *Origin {
@@ -80,9 +65,6 @@ func (snapshot Snapshot) inspect(ctx context.Context, dir string, read func(*sto
 		return errNeedsRoot
 	}
 	dir = cmp.Or(dir, access.DefaultDir)
-	if r, err := host.ReadRecord(dir); err == nil && !r.Restored {
-		return fmt.Errorf("this host is already %s of a cluster. %s", describeHost(r), resetAdvice)
-	}
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		defer os.Remove(dir)
 	}
@@ -125,7 +107,7 @@ func (s *setup) checkOrigin(ctx context.Context) error {
 		// The keys may be missing too, and Init would create new ones.
 		if s.record.Completed && !hasStore(s.host) {
 			return fmt.Errorf("the cluster's data is missing from %s. If its disk is not mounted, mount it. If other masters run, `xebec start` rejoins them. "+
-				"Otherwise restore a backup (`xebec reset`, then `xebec init --restore`)", storeDir(s.host))
+				"Otherwise restore a backup with `xebec init --restore`", storeDir(s.host))
 		}
 		// An empty cluster with the restored keys would make the nodes delete their pods.
 		if s.record.Restored && !hasStore(s.host) {
@@ -134,47 +116,77 @@ func (s *setup) checkOrigin(ctx context.Context) error {
 		return nil
 	}
 	s.record.Restored = true
-	if hasStore(s.host) {
-		fmt.Fprintln(s.progress, "This host keeps the data that an earlier run has restored. To restore again, run `xebec reset` first.")
+	if hasStore(s.host) && !s.Replace {
+		fmt.Fprintln(s.progress, "This host keeps the data that an earlier run has restored. "+replaceAdvice+".")
 		return nil
 	}
 	if err := o.check(s); err != nil {
 		return err
 	}
-	if master := firstServing(ctx, o.masters, o.secrets[certs.ClusterCA+".crt"]); master != "" {
+	// On a master, the cluster may have other masters and CAs by now than the backup knows.
+	peers, _ := host.ReadPeers(s.host.DataDir(host.Master), host.PeersFile)
+	cas, _ := os.ReadFile(filepath.Join(s.host.CertDir(host.Master), certs.ClusterCA+".crt"))
+	for _, peer := range append(peers, phase.PeerURL(s.record.Address)) {
+		o.masters = append(o.masters, phase.WithAPIPort(hostOf(strings.TrimPrefix(peer, "https://"))))
+	}
+	if master := firstServing(ctx, o.masters, append(cas, o.secrets[certs.ClusterCA+".crt"]...)); master != "" {
 		return fmt.Errorf("a master of this cluster still runs at %s. Stop it with `xebec stop`, or else two clusters would manage the same nodes. "+
-			"If it has its data, `xebec store recover` loses less than a restore", master)
+			"If it has its data, `xebec recover` loses less than a restore", master)
 	}
 	return nil
 }
 
 func storeDir(h host.Host) string { return filepath.Join(h.DataDir(host.Master), "store") }
 
-// hasStore relies on the member's directory appearing atomically.
+// hasStore is also true for a store that is damaged.
 func hasStore(h host.Host) bool {
-	_, err := os.Stat(filepath.Join(storeDir(h), "member"))
-	return err == nil
+	cluster, err := etcd.ClusterOf(storeDir(h))
+	return cluster != 0 || err != nil
 }
 
 // restoreStore creates the keys and the store.
 func (s *setup) restoreStore(ctx context.Context) error {
 	r := s.record
-	if hasStore(s.host) {
+	if hasStore(s.host) && !s.Replace {
 		return nil
 	}
-	if err := s.Origin.secrets.Write(s.host.CertDir(host.Master)); err != nil {
+	if s.again {
+		if err := s.vacate(ctx); err != nil {
+			return err
+		}
+	}
+	var peers []string
+	for _, master := range s.Origin.masters {
+		if address, err := netip.ParseAddrPort(master); err == nil && !s.Origin.foreign {
+			peers = append(peers, phase.PeerURL(address.Addr()))
+		}
+	}
+	if err := errors.Join(s.Origin.secrets.Replace(s.host.CertDir(host.Master)), host.RetirePeers(s.host.DataDir(host.Master), peers...)); err != nil {
 		return err
 	}
 	url := phase.PeerURL(r.Address)
 	return s.Origin.snapshot(ctx, etcd.Restore{
-		Name: r.Name, DataDir: storeDir(s.host), InitialCluster: r.Name + "=" + url, PeerURLs: []string{url}, ClusterToken: r.StoreToken,
-		Skip: revisionJump(s.Origin.revision, time.Now()),
+		Name: r.Name, DataDir: storeDir(s.host), InitialCluster: r.Name + "=" + url, PeerURLs: []string{url}, ClusterToken: rand.Text(),
+		Skip: s.nextEpoch(s.Origin.revision) - s.Origin.revision,
 	})
+}
+
+// vacate makes room on a master for the restored store and keys. Its containers keep running.
+func (s *setup) vacate(ctx context.Context) error {
+	if err := Stop(ctx, s.Dir, io.Discard); err != nil {
+		return err
+	}
+	if kept, err := etcd.SetAside(storeDir(s.host)); err == nil {
+		s.Origin.report += fmt.Sprintf("\nWrites after the restored time are lost. This master's previous data stays in %s until you delete it.\n", kept)
+	} else if !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return os.RemoveAll(access.AdminConfig(s.Dir)) // It is made again with the restored CA.
 }
 
 // readSecrets shows that the encryption keys fit the data.
 func (s *setup) readSecrets(ctx context.Context) error {
-	k, _, err := phase.Client(phase.APIAddress(s.record.Address), s.host.CertDir(host.Master), certs.Admin)
+	k, err := s.client()
 	if err != nil {
 		return err
 	}
@@ -187,36 +199,4 @@ func (s *setup) readSecrets(ctx context.Context) error {
 			return nil
 		}
 	}
-}
-
-// recallNodes tells the nodes where their master is now, and the operator which ones are left over.
-func (s *setup) recallNodes(ctx context.Context) error {
-	r := s.record
-	k, _, err := phase.Client(phase.APIAddress(r.Address), s.host.CertDir(host.Master), certs.Admin)
-	if err != nil {
-		return err
-	}
-	body, err := json.Marshal([]netip.AddrPort{netip.MustParseAddrPort(phase.APIAddress(r.Address))})
-	if err != nil {
-		return err
-	}
-	total, failed, err := clusterapi.PostToNodes(ctx, k, identity.NodeMastersPath, body, []string{r.Name})
-	if err != nil {
-		return err
-	}
-	// The pods' tokens may be signed by a key from after the restored time.
-	_, stale, err := clusterapi.PostToNodes(ctx, k, rotation.NodeTokensPath, nil, append(slices.Collect(maps.Keys(failed)), r.Name))
-	if err != nil {
-		return err
-	}
-	maps.Copy(failed, stale)
-	s.Origin.report = "\nThe cluster has the keys of the restored time: its next backups need the recovery key of this restore,\n" +
-		"and any rotation since that time has to be repeated.\n"
-	s.Origin.report += fmt.Sprintf("\n%d of %d other nodes have reconnected.\n", total-len(failed), total)
-	if len(failed) > 0 {
-		s.Origin.report += fmt.Sprintf("These have not:\n%s\n"+
-			"Run `xebec remove NAME` for each host that is lost, so that its pods move and it can join again.\n"+
-			"For one that returns later, run this command again: it keeps the restored data.\n", failed)
-	}
-	return nil
 }

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
+	"github.com/xebec-io/xebec/bootstrap/internal/loss"
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
 	"github.com/xebec-io/xebec/bootstrap/internal/preflight"
 	"github.com/xebec-io/xebec/bootstrap/internal/up"
@@ -54,6 +55,8 @@ type HostConfig struct {
 
 	// Origin, if set, is the cluster that Init continues in place of a new one.
 	Origin *Origin
+	// Replace lets a restore set aside the store that this master has.
+	Replace bool
 
 	// ConfigFile is read by the services whenever they start. Default: /etc/xebec/config.yaml.
 	ConfigFile string
@@ -168,7 +171,7 @@ func newRecord(c HostConfig, master bool) (*host.Record, error) {
 			return name == scratchDir || strings.Contains(name, host.RecordFile)
 		}
 		// Backups that Reset has kept are not in the way, and a restore may be reading any file.
-		return c.Origin != nil || strings.HasPrefix(name, masterDir) || findArchive(filepath.Join(c.Dir, name)) != ""
+		return c.Origin != nil || strings.HasPrefix(name, masterDir) || loss.HoldsBackups(filepath.Join(c.Dir, name))
 	})
 	if slices.Contains(other, up.ConfigFile) {
 		return nil, fmt.Errorf("%s holds a cluster made by `xebec up`: use another host, or `xebec down`, which deletes that cluster with all its data", c.Dir)

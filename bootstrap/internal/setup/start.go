@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/netip"
+	"time"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
@@ -32,7 +33,7 @@ func Start(ctx context.Context, dir string, progress io.Writer) error {
 			if err := s.startMaster(ctx); err != nil {
 				return err
 			}
-			return phase.AwaitListener(ctx, s.host, host.Master, api...)
+			return s.awaitMasterListener(ctx, api)
 		}})
 	}
 	if r.Node {
@@ -43,7 +44,32 @@ func Start(ctx context.Context, dir string, progress io.Writer) error {
 			return phase.AwaitListener(ctx, s.host, host.Node, host.BalancerAddress)
 		}})
 	}
-	return phase.Run(ctx, progress, phases)
+	if err = phase.Run(ctx, progress, phases); err == nil && s.rejoins() {
+		fmt.Fprintf(progress, "This master has no data, and rejoins when the others have a quorum. If they cannot get one, %s.\n", recoverElsewhere)
+	}
+	return err
+}
+
+// rejoins reports whether the master needs the others before it can listen.
+func (s *setup) rejoins() bool {
+	peers, _ := host.ReadPeers(s.host.DataDir(host.Master), host.PeersFile, host.FormerPeersFile)
+	return s.record.Master && s.record.Completed && !hasStore(s.host) && len(peers)+len(s.record.PeerURLs) > 0
+}
+
+// awaitMasterListener gives a master that rejoins only a short time, so that the node starts too.
+func (s *setup) awaitMasterListener(ctx context.Context, addresses []string) error {
+	const rejoinTime = 10 * time.Second
+	waiting, giveUp := context.WithCancel(ctx)
+	defer giveUp()
+	defer time.AfterFunc(rejoinTime, func() {
+		if s.rejoins() {
+			giveUp()
+		}
+	}).Stop()
+	if err := phase.AwaitListener(waiting, s.host, host.Master, addresses...); waiting.Err() == nil {
+		return err
+	}
+	return ctx.Err()
 }
 
 // Stop stops the services of a host that Init or Join has set up. Containers keep running.

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
+	"github.com/xebec-io/xebec/bootstrap/internal/loss"
 	"github.com/xebec-io/xebec/bootstrap/internal/preflight"
 	"github.com/xebec-io/xebec/internal/abridge"
 	"github.com/xebec-io/xebec/internal/dualstack"
@@ -104,7 +105,9 @@ func checkEmpty(dir string) error {
 		return err
 	}
 	// The second is what an Up leaves that is interrupted while it writes its first file.
-	names = slices.DeleteFunc(names, func(name string) bool { return name == "lost+found" || name == ConfigFile+".new" })
+	names = slices.DeleteFunc(names, func(name string) bool {
+		return name == "lost+found" || name == ConfigFile+".new" || strings.HasPrefix(name, loss.KeptDir)
+	})
 	if len(names) > 0 {
 		return fmt.Errorf("%s holds files that `xebec up` did not create (%s): choose a new or empty directory with --dir", dir, abridge.Names(names))
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/xebec-io/xebec/addons/volumes"
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
+	"github.com/xebec-io/xebec/bootstrap/internal/loss"
 	"github.com/xebec-io/xebec/bootstrap/node"
 	"github.com/xebec-io/xebec/internal/abridge"
 	"github.com/xebec-io/xebec/internal/linux/cgroup"
@@ -29,6 +30,19 @@ const stopLimit = 20 * time.Second
 // another cluster's directory, that cluster is not touched. After a failure Down can be run again.
 // It returns ErrNoCluster if there was no cluster.
 func Down(ctx context.Context, dir string, progress io.Writer) error {
+	return DownConfig{Dir: dir}.Down(ctx, progress)
+}
+
+// DownConfig says what Down may delete.
+type DownConfig struct {
+	Dir string
+	// Backups allows the deletion of backups in the masters' directories. Without it they are moved aside.
+	Backups bool
+}
+
+// Down is the function [Down] with these settings.
+func (d DownConfig) Down(ctx context.Context, progress io.Writer) error {
+	dir := d.Dir
 	r, err := readRecord(dir)
 	if errors.Is(err, ErrNoCluster) && host.Exists(dir) {
 		return fmt.Errorf("%s belongs to a host made by `xebec init` or `xebec join`, and `xebec down` only removes clusters of `xebec up`", dir)
@@ -62,7 +76,7 @@ func Down(ctx context.Context, dir string, progress io.Writer) error {
 			return err
 		}
 	}
-	if err := c.releaseVolumes(progress); err != nil {
+	if err := c.settleAccount(d.Backups, progress); err != nil {
 		return err
 	}
 	left, err := c.removeFiles(r.KeepDir)
@@ -72,8 +86,12 @@ func Down(ctx context.Context, dir string, progress io.Writer) error {
 	return err
 }
 
-// releaseVolumes lists the persistent volumes that go with the files, and frees their loop devices.
-func (c Config) releaseVolumes(progress io.Writer) error {
+// settleAccount lists what goes with the files, frees the volumes' loop devices, and keeps the backups.
+func (c Config) settleAccount(deleteBackups bool, progress io.Writer) error {
+	disk := loss.Disk{CertDir: filepath.Join(c.Dir, "pki")}
+	for _, m := range c.masters() {
+		disk.Dirs = append(disk.Dirs, m.dir)
+	}
 	for _, n := range c.nodes() {
 		root := node.SandboxRoot(n.dataDir())
 		lines, err := volumes.List(root)
@@ -81,10 +99,16 @@ func (c Config) releaseVolumes(progress io.Writer) error {
 			return fmt.Errorf("%s: %w", n.name, err)
 		}
 		for _, line := range lines {
-			fmt.Fprintf(progress, "  %s: deleting %s\n", n.name, line)
+			disk.Volumes = append(disk.Volumes, line+" on "+n.name)
 		}
 	}
-	return nil
+	var kept loss.Account
+	deleted := loss.OnDisk(disk)
+	if !deleteBackups {
+		kept, deleted = deleted.Split(loss.Backup)
+	}
+	deleted.Print(progress, "deleting the store, and:")
+	return kept.KeepBackups(c.Dir, true, progress)
 }
 
 // removeCNICache deletes what the nodes have written outside the cluster's directory.

@@ -163,3 +163,13 @@ func TestWelcomeSaysWhatDownDeletes(t *testing.T) {
 		t.Errorf("got %s", got)
 	}
 }
+
+func TestDownKeepsBackups(t *testing.T) {
+	c, _ := smallCluster(t)
+	filetest.Touch(t, c.Dir, "master-1/data/saved.db")
+	must(t, Down(t.Context(), c.Dir, io.Discard))
+	if got := filetest.FilesIn(t, c.Dir); got != "kept-backups/saved.db" {
+		t.Errorf("left %q", got)
+	}
+	must(t, checkDir(c))
+}

@@ -16,6 +16,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/enroll"
+	"github.com/xebec-io/xebec/bootstrap/internal/loss"
 	upgradeagent "github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
 	"github.com/xebec-io/xebec/internal/apis/access"
 	"github.com/xebec-io/xebec/internal/apis/clusterapi"
@@ -46,6 +47,9 @@ func withCluster(ctx context.Context, f func(context.Context, *access.Cluster) e
 func (s *server) describe(ctx context.Context) (c Cluster, err error) {
 	err = withCluster(ctx, func(ctx context.Context, cluster *access.Cluster) (err error) {
 		if c.Members, err = members(ctx, cluster.Client); err != nil {
+			return err
+		}
+		if c.Volumes, err = loss.ByNode(ctx, cluster.Client); err != nil {
 			return err
 		}
 		logins, err := cluster.Client.CoreV1().ConfigMaps(metav1.NamespaceSystem).Get(ctx, loginsConfigMap, metav1.GetOptions{})

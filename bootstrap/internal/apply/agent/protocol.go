@@ -12,6 +12,7 @@ import (
 	"net/netip"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
+	"github.com/xebec-io/xebec/bootstrap/internal/loss"
 	"github.com/xebec-io/xebec/internal/dualstack"
 )
 
@@ -106,14 +107,17 @@ type Result struct {
 // Host is the state of a host.
 type Host struct {
 	Version, BuildID string
-	Stopped          bool // a service does not accept connections
-	MasterRuns       bool // its master does, so it may have a vote although its node is stopped
-	Volumes          int  // persistent volumes and snapshots on its disk
+	Stopped          bool         // a service does not accept connections
+	MasterRuns       bool         // its master does, so it may have a vote although its node is stopped
+	Volumes          int          // persistent volumes and snapshots on its disk
+	OnDisk           loss.Account `json:",omitempty"` // older releases report only Volumes
 }
 
 // Cluster is the state of a cluster that has a quorum.
 type Cluster struct {
 	Members []Member
+	// Volumes are those that only one host can serve, by its name.
+	Volumes map[string]loss.Account `json:",omitempty"`
 	// Logins are the SSH targets that earlier runs have used, as JSON, by host name. A host that has
 	// left the file is reset through them.
 	Logins map[string]string

@@ -18,8 +18,8 @@ import (
 	"time"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
+	"github.com/xebec-io/xebec/bootstrap/internal/loss"
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
-	"github.com/xebec-io/xebec/bootstrap/node"
 	"github.com/xebec-io/xebec/internal/apis/access"
 	"github.com/xebec-io/xebec/internal/release"
 	"github.com/xebec-io/xebec/internal/wait"
@@ -36,6 +36,8 @@ type Commands interface {
 	// Restart restarts s.Services with the current files, and waits until they are ready.
 	Restart(ctx context.Context, s Setup, progress io.Writer) error
 	Start(ctx context.Context, progress io.Writer) error
+	// Account returns what a reset would delete or move aside.
+	Account(*host.Local) (loss.Account, error)
 	Reset(ctx context.Context, progress io.Writer) error
 	Remove(ctx context.Context, name string, force bool, progress io.Writer) error
 }
@@ -80,7 +82,7 @@ type server struct {
 func (s *server) run(ctx context.Context) (result Result, err error) {
 	switch s.Action {
 	case Inspect:
-		result.Host, err = inspect(ctx)
+		result.Host, err = s.inspect(ctx)
 	case Check:
 		result.Address, err = s.check(ctx)
 	case Init, Join:
@@ -121,7 +123,7 @@ func lock(ctx context.Context) (unlock func(), err error) {
 	return func() { l.Close() }, nil
 }
 
-func inspect(ctx context.Context) (h Host, err error) {
+func (s *server) inspect(ctx context.Context) (h Host, err error) {
 	h.Version = release.Version
 	if h.BuildID, err = release.BuildID("/proc/self/exe"); err != nil {
 		return h, err
@@ -141,7 +143,8 @@ func inspect(ctx context.Context) (h Host, err error) {
 	}
 	h.MasterRuns = r.Master && !stopped(phase.APIAddress(r.Address))
 	h.Stopped = r.Master && !h.MasterRuns || r.Node && stopped(host.BalancerAddress)
-	volumes, _ := node.Volumes(host.NewLocal(dir, r).DataDir(host.Node)) // a reset checks again
+	h.OnDisk, _ = s.commands.Account(host.NewLocal(dir, r)) // a reset checks again
+	volumes, _ := h.OnDisk.Split(loss.Volume)
 	h.Volumes = len(volumes)
 	return h, nil
 }
