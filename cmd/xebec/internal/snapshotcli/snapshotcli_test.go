@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/xebec-io/xebec/backup"
@@ -45,12 +46,16 @@ func (f *fencedTarget) Put(ctx context.Context, name string, content io.Reader, 
 }
 
 func startStore(t *testing.T, dir string, snapshotInterval time.Duration) *store {
+	return archive(t, etcdtest.Start(t, 1, nil)[0], dir, snapshotInterval)
+}
+
+func archive(t *testing.T, member *etcdtest.Member, dir string, snapshotInterval time.Duration) *store {
 	directory, err := target.Open(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	to := &fencedTarget{Target: directory}
-	s := &store{Member: etcdtest.Start(t, 1, nil)[0]}
+	s := &store{Member: member}
 	s.client = s.Client(t)
 	s.archiver = backup.New(backup.Config{Source: s.Member.Member, Target: to, Interval: 5 * time.Millisecond, SnapshotInterval: snapshotInterval})
 	ctx, cancel := context.WithCancel(context.Background())
@@ -186,6 +191,32 @@ func TestSharedTarget(t *testing.T) {
 	expect(t, Restore{Member: newMember(t), From: from}.Run, true, fmt.Sprintf("restored revision %d of archive %s", last, from.Name))
 	from.Name = "other"
 	expect(t, from.List, false, `has no archive "other"`)
+}
+
+func TestOnlyARestoredClusterHidesAnArchive(t *testing.T) {
+	from := Archives{Target: t.TempDir()}
+	first := startStore(t, from.Target, time.Hour)
+	early := first.write(t)
+	for range 3 {
+		first.write(t)
+	}
+	end := func(s *store, name string) { // Archives of the same second have no order.
+		s.stop()
+		if err := os.Rename(filepath.Join(from.Target, s.CurrentArchive()), filepath.Join(from.Target, name)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	end(first, "20200101T000000Z-00000000")
+
+	r := Restore{Member: newMember(t), From: from, Revision: early}
+	expect(t, r.Run, true)
+	restored := archive(t, etcdtest.Start(t, 1, func(c *etcd.Config) { c.FS, c.DataDir = vfs.Default, r.Member.DataDir })[0], from.Target, time.Hour)
+	last := restored.write(t)
+	end(restored, "20200102T000000Z-00000000")
+	expect(t, Restore{Member: newMember(t), From: from}.Run, true, fmt.Sprint("restored revision ", last, " of archive 20200102"))
+
+	startStore(t, from.Target, time.Hour).write(t)
+	expect(t, Restore{Member: newMember(t), From: from}.Run, false, "began empty or lost writes")
 }
 
 func TestRestoreRejects(t *testing.T) {
