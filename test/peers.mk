@@ -16,6 +16,9 @@ bin/testrun: FORCE
 bin/etcd: FORCE
 	@$(call peer,bench/peer/etcd,go.etcd.io/etcd/server/v3)
 
+bin/etcdctl: FORCE
+	@$(call peer,test/etcdctl/peer,go.etcd.io/etcd/etcdctl/v3)
+
 bin/kube-apiserver bin/kube-controller-manager bin/kubectl bin/kubectl-convert: FORCE
 	@$(call peer,test/upstream/kube-apiserver,k8s.io/kubernetes/cmd/$(@F))
 

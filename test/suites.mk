@@ -37,6 +37,10 @@ test-hosts: ## five hosts with three masters, seven with five, and 60 runs of in
 test-operator: ## 30 random sequences of faults and operators' commands on four hosts, 15 steps each; takes SEED (root, curl, nft)
 	$(SUITE) ./test/operator -timeout 6h -run TestSeeds -operator.seeds=30 -operator.seed=$(or $(SEED),1)
 
+test-procedures: ## the commands of docs/operate on a host with all add-ons (root, curl, promtool)
+test-procedures: bin/etcdctl
+	$(SUITE) ./test/operator -run TestManual -operator.etcdctl=$(BIN)/etcdctl
+
 test-hangs: ## each master's disk frozen, then all connections dropped, under writes and rollouts; takes HANG=60s (root, nft, ss, mkfs.ext4)
 	$(SUITE) ./test/up -run TestHangs -up.hang=$(or $(HANG),60s)
 
