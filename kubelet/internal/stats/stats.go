@@ -20,9 +20,13 @@ import (
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 	summary "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 
+	"github.com/xebec-io/xebec/internal/diskspace"
 	"github.com/xebec-io/xebec/internal/linux/cgroup"
 	"github.com/xebec-io/xebec/kubelet/internal/cgroups"
 )
+
+// Disk is the space that some files take.
+type Disk = diskspace.Usage
 
 const (
 	labelPodUID = "io.kubernetes.pod.uid"
@@ -210,14 +214,14 @@ func (c *Collector) addLayers(ctx context.Context, p *Pod) error {
 }
 
 func layerUsage(u *cri.FilesystemUsage) Disk {
-	return Disk{int64(u.GetUsedBytes().GetValue()), int64(u.GetInodesUsed().GetValue())}
+	return Disk{Bytes: int64(u.GetUsedBytes().GetValue()), Inodes: int64(u.GetInodesUsed().GetValue())}
 }
 
 func (c *Collector) addDirs(ctx context.Context, p *Pod) {
 	volumes, logs := c.Dirs(p.Object)
-	p.Logs = diskUsage(ctx, logs)
+	p.Logs = diskspace.Measure(ctx, logs)
 	for i := range p.Containers {
-		p.Containers[i].Logs = diskUsage(ctx, filepath.Join(logs, p.Containers[i].Name))
+		p.Containers[i].Logs = diskspace.Measure(ctx, filepath.Join(logs, p.Containers[i].Name))
 	}
 	entries, _ := os.ReadDir(volumes) // A pod without volumes has no such directory.
 	parent, _ := ReadFileSystem(volumes)
@@ -232,9 +236,9 @@ func (c *Collector) addDirs(ctx context.Context, p *Pod) {
 		}
 		v := Volume{Name: e.Name(), FileSystem: fs, OnDisk: fs.Device == parent.Device}
 		if v.OnDisk {
-			v.Disk = diskUsage(ctx, dir)
+			v.Disk = diskspace.Measure(ctx, dir)
 		} else {
-			v.Disk = Disk{fs.Used, fs.Inodes - fs.FreeInodes}
+			v.Disk = Disk{Bytes: fs.Used, Inodes: fs.Inodes - fs.FreeInodes}
 		}
 		p.Volumes = append(p.Volumes, v)
 	}

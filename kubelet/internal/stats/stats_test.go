@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/xebec-io/xebec/internal/diskspace"
 	"github.com/xebec-io/xebec/internal/linux/cgroup"
 )
 
@@ -21,10 +22,10 @@ func TestDiskUsageCountsEachFileOnceAndFollowsNoLink(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := diskUsage(t.Context(), dir); got.Inodes != 4 || got.Bytes >= 2*size {
+	if got := diskspace.Measure(t.Context(), dir); got.Inodes != 4 || got.Bytes >= 2*size {
 		t.Errorf("%+v, want 4 inodes and one file", got)
 	}
-	if got := diskUsage(t.Context(), dir+"/missing"); got != (Disk{}) {
+	if got := diskspace.Measure(t.Context(), dir+"/missing"); got != (Disk{}) {
 		t.Errorf("a missing directory has %+v", got)
 	}
 }

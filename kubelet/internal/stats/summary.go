@@ -15,7 +15,7 @@ func (s *Snapshot) Summary(nodeName string) *summary.Summary {
 	now, boot := metav1.NewTime(s.Time), metav1.NewTime(s.Boot)
 	out := &summary.Summary{Pods: []summary.PodStats{}, Node: summary.NodeStats{
 		NodeName: nodeName, StartTime: boot, CPU: s.cpu("/", s.Node), Memory: s.memory(s.Node, s.Host.Memory),
-		Network: s.network(s.Network), Fs: s.fs(s.NodeFS, Disk{s.NodeFS.Used, s.NodeFS.Inodes - s.NodeFS.FreeInodes}),
+		Network: s.network(s.Network), Fs: s.fs(s.NodeFS, Disk{Bytes: s.NodeFS.Used, Inodes: s.NodeFS.Inodes - s.NodeFS.FreeInodes}),
 		Rlimit: &summary.RlimitStats{Time: now, MaxPID: &s.Host.PIDs, NumOfRunningProcesses: &s.Host.UsedPIDs},
 		SystemContainers: []summary.ContainerStats{
 			{Name: summary.SystemContainerPods, StartTime: boot, CPU: s.cpu(s.PodsCgroup, s.AllPods), Memory: s.memory(s.AllPods, s.PodsMemory)},
