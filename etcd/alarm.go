@@ -2,15 +2,14 @@ package etcd
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
 
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
+
 	"github.com/xebec-io/xebec/api/kv"
-	"github.com/xebec-io/xebec/etcd/auth"
 	"github.com/xebec-io/xebec/etcd/internal/quota"
 	"github.com/xebec-io/xebec/internal/hexid"
 	"github.com/xebec-io/xebec/store"
@@ -28,6 +27,9 @@ const (
 	// work.
 	AlarmCorrupt AlarmKind = 2
 )
+
+// String returns etcd's name of the alarm, such as NOSPACE.
+func (k AlarmKind) String() string { return etcdserverpb.AlarmType(k).String() }
 
 // Alarm is a problem with a member. The list of alarms is replicated, and an alarm stays active
 // until it is disarmed.
@@ -127,7 +129,7 @@ func (m *Member) RaiseAlarm(ctx context.Context, a Alarm) error { return m.raise
 
 func (m *Member) raise(ctx context.Context, a Alarm, by []byte) error {
 	_, err := m.propose(ctx, command.Command{Records: map[string][]byte{a.record(): by}})
-	m.cfg.Logger.Warn("store: raised alarm", "alarm", a.Kind, "member", hexid.ID(a.Member), "err", err)
+	m.cfg.Logger.Warn("store: raised alarm", "alarm", a.Kind.String(), "member", hexid.ID(a.Member), "err", err)
 	return err
 }
 
@@ -138,26 +140,6 @@ func (m *Member) DisarmAlarm(ctx context.Context, a Alarm) (bool, error) {
 	}
 	stood := slices.Contains(m.Alarms(), a)
 	_, err := m.propose(ctx, command.Command{Records: map[string][]byte{a.record(): nil}})
-	m.cfg.Logger.Info("store: disarmed alarm", "alarm", a.Kind, "member", hexid.ID(a.Member), "err", err)
+	m.cfg.Logger.Info("store: disarmed alarm", "alarm", a.Kind.String(), "member", hexid.ID(a.Member), "err", err)
 	return stood, err
-}
-
-// reserveSpace checks the quota for a write of the given size. If this member is out of space, it
-// raises the NOSPACE alarm and returns ErrNoSpace.
-func (m *Member) reserveSpace(ctx context.Context, bytes int64) error {
-	if m.space.Take(bytes) {
-		return nil
-	}
-	select {
-	case m.raising <- struct{}{}: // only one of the concurrent requests raises the alarm
-		defer func() { <-m.raising }()
-		full := Alarm{AlarmNoSpace, m.id.Member}
-		if !slices.Contains(m.Alarms(), full) {
-			if err := m.raise(auth.WithoutCredentials(ctx), full, []byte(alarmOwn)); err != nil {
-				return errors.Join(ErrNoSpace, fmt.Errorf("raise an alarm: %w", err))
-			}
-		}
-	default:
-	}
-	return ErrNoSpace
 }

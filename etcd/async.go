@@ -39,7 +39,7 @@ func (m *Member) Flush() { m.asyncRaft.Flush() }
 // usually on the apply loop, so it must not block. If the storage quota may be exhausted, Submit
 // returns false and does nothing.
 func (m *Member) Submit(r *kv.TxnRequest, limit time.Duration, done func(*kv.TxnResponse, error)) bool {
-	if bytes := quota.Cost(r); bytes > 0 && !m.space.Take(bytes) {
+	if bytes := quota.Cost(r); bytes > 0 && !m.takeSpace(bytes) {
 		return false
 	}
 	m.proposeAsync(&command.Command{Txn: r}, sizeHint(r), limit, func(r store.Result) { done(r.Txn, r.Err) })
@@ -87,7 +87,7 @@ func sizeHint(r *kv.TxnRequest) int {
 
 // SubmitGrant is the asynchronous form of GrantLease. It follows the same rules as Submit.
 func (m *Member) SubmitGrant(id kv.LeaseID, ttl int64, limit time.Duration, done func(lease.Lease, kv.Revision, error)) bool {
-	if !m.space.Take(quota.LeaseCost) {
+	if !m.takeSpace(quota.LeaseCost) {
 		return false
 	}
 	grant, err := m.grant(id, ttl)

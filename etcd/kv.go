@@ -71,7 +71,7 @@ func (m *Member) readRange(ctx context.Context, r *kv.RangeRequest, read func() 
 // kv.ErrTimeout it may or may not take effect.
 func (m *Member) Txn(ctx context.Context, r *kv.TxnRequest) (*kv.TxnResponse, error) {
 	if bytes := quota.Cost(r); bytes > 0 {
-		if err := m.reserveSpace(ctx, bytes); err != nil {
+		if err := m.reserveSpace(ctx, bytes, r); err != nil {
 			return nil, err
 		}
 	}

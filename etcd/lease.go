@@ -98,7 +98,7 @@ func (m *Member) GrantLease(ctx context.Context, id kv.LeaseID, ttl int64) (kv.L
 	if err != nil {
 		return 0, 0, err
 	}
-	if err := m.reserveSpace(ctx, quota.LeaseCost); err != nil {
+	if err := m.reserveSpace(ctx, quota.LeaseCost, &kv.TxnRequest{}); err != nil {
 		return 0, 0, err
 	}
 	result, err := m.propose(ctx, grant)

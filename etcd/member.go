@@ -1,6 +1,7 @@
 package etcd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -52,6 +53,7 @@ type Member struct {
 	access    *access
 	alarms    *alarms
 	space     *quota.Space
+	fullDisk  fullDisk
 	marks     *marks
 	metrics   *metrics
 
@@ -95,7 +97,7 @@ func (m *Member) assemble() (*machine, error) {
 	cfg := &m.cfg
 	m.leases = expiry.New(m.store, cfg.Clock.Now)
 	m.alarms = newAlarms(m.store)
-	m.space = quota.New(m.store, cfg.FS, cfg.DataDir, cfg.QuotaBytes, int64(cfg.MaxRequestBytes))
+	m.space = quota.New(m.store, cfg.FS, cmp.Or(m.dir.Path, cfg.DataDir), cfg.QuotaBytes, int64(cfg.MaxRequestBytes))
 	var err error
 	if m.access, err = newAccess(cfg, m.store); err != nil {
 		return nil, err
@@ -152,14 +154,15 @@ func (m *Member) openState() error {
 	if err := m.dir.CheckNotMarked(m.dir.Store(), store.ErrDamaged); err != nil {
 		return err
 	}
+	files := m.openReserve()
 	var err error
 	m.store, err = store.Open(store.Config{
-		FS: cfg.FS, Dir: m.dir.Store(), CacheBytes: cfg.CacheBytes, Logger: cfg.Logger, Registerer: cfg.Registerer,
+		FS: files, Dir: m.dir.Store(), CacheBytes: cfg.CacheBytes, Logger: cfg.Logger, Registerer: cfg.Registerer,
 	})
 	if err != nil {
 		return err
 	}
-	log, recovered, err := wal.Open(wal.Config{FS: cfg.FS, Dir: m.dir.WAL(), Logger: cfg.Logger, Registerer: cfg.Registerer})
+	log, recovered, err := wal.Open(wal.Config{FS: files, Dir: m.dir.WAL(), Logger: cfg.Logger, Registerer: cfg.Registerer})
 	if err != nil {
 		return err
 	}

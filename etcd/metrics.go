@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/version"
 
 	"github.com/xebec-io/xebec/internal/hexid"
@@ -143,6 +142,6 @@ func (alarmCollector) Describe(out chan<- *prometheus.Desc) { out <- alarmDesc }
 func (c alarmCollector) Collect(out chan<- prometheus.Metric) {
 	for _, a := range c.Load().all {
 		out <- prometheus.MustNewConstMetric(alarmDesc, prometheus.GaugeValue, 1,
-			hexid.ID(a.Member).String(), etcdserverpb.AlarmType(a.Kind).String())
+			hexid.ID(a.Member).String(), a.Kind.String())
 	}
 }

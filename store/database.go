@@ -7,8 +7,11 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"os"
 	"slices"
+	"strings"
 	"sync/atomic"
+	"syscall"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/sstable"
@@ -184,7 +187,7 @@ func (d *database) flush(failed <-chan struct{}) error {
 	case <-done:
 		return nil
 	case <-failed:
-		return errors.New("flush database: the disk has failed")
+		return errors.New("flush database: the store has failed")
 	}
 }
 
@@ -236,6 +239,11 @@ func (l pebbleLogger) Errorf(format string, args ...any) {
 // missing.
 func (l pebbleLogger) Fatalf(format string, args ...any) {
 	message := fmt.Sprintf(format, args...)
+	if strings.Contains(message, syscall.ENOSPC.Error()) || strings.Contains(message, syscall.EDQUOT.Error()) {
+		// This is no bug, so a stack trace would mislead. The message has the file's path.
+		fmt.Fprintln(os.Stderr, "xebec: the store's disk is full; free some space on it:", message)
+		os.Exit(1)
+	}
 	l.log.Error("database failed", "message", message)
 	panic("store: database failed: " + message)
 }

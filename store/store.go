@@ -228,7 +228,9 @@ func (s *Store) release() error {
 	db := s.writer.db
 	var err error
 	if s.Err() == nil {
-		err = db.flush(s.failed)
+		if err = db.flush(s.failed); err != nil && s.Err() != nil {
+			err = fmt.Errorf("%w: %w", err, s.Err())
+		}
 	}
 	if err == nil && s.unsaved.Load() >= checkpointAtClose {
 		err = s.saveIndex()

@@ -8,12 +8,11 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/xebec-io/xebec/api/kv"
+	"github.com/xebec-io/xebec/internal/diskspace"
 	"github.com/xebec-io/xebec/store"
 )
 
 const (
-	// maxReserve is the disk space that is kept free. On a small disk the reserve is 2% instead.
-	maxReserve = 512 << 20
 	// maxCredit is how much may be written between two checks. A member may exceed its quota by
 	// this much.
 	maxCredit = 16 << 20
@@ -56,19 +55,32 @@ func (s *Space) Take(bytes int64) bool {
 // Free returns the bytes that may still be written, and whether that is enough to clear the alarm.
 // The margin is hysteresis: the next request must not raise the alarm again.
 func (s *Space) Free() (free int64, ample bool) {
-	free, ample = math.MaxInt64, true
-	if s.quota > 0 {
-		_, inUse := s.store.Size()
-		free = s.quota - inUse
-		ample = free >= min(s.quota/2, max(s.quota/10, 2*s.maxRequest))
-	}
+	free, ample = s.UnderQuota()
 	// A file system that does not report its usage imposes no limit.
 	if disk, err := s.fs.GetDiskUsage(s.dir); err == nil {
-		reserve := int64(min(maxReserve, disk.TotalBytes/50))
-		left := int64(disk.AvailBytes) - reserve
-		free, ample = min(free, left), ample && left >= reserve/2
+		margin := diskspace.Margin(diskspace.Usage{Bytes: int64(disk.TotalBytes)}).Bytes
+		left := int64(disk.AvailBytes) - margin
+		free, ample = min(free, left), ample && left >= margin/2
+	}
+	if s.fs == vfs.Default {
+		if disk, err := diskspace.Of(s.dir); err == nil && disk.OutOfInodes() {
+			free, ample = 0, false
+		}
+	}
+	if free <= 0 {
+		s.credit.Store(0) // Another program has taken the space.
 	}
 	return free, ample
+}
+
+// UnderQuota is Free without regard to the disk.
+func (s *Space) UnderQuota() (free int64, ample bool) {
+	if s.quota <= 0 {
+		return math.MaxInt64, true
+	}
+	_, inUse := s.store.Size()
+	free = s.quota - inUse
+	return free, free >= min(s.quota/2, max(s.quota/10, 2*s.maxRequest))
 }
 
 // Limit returns the size up to which the data may grow: the quota, or else what the disk allows. It
