@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/xebec-io/xebec/etcd/membership"
 	"github.com/xebec-io/xebec/internal/apis/clusterapi"
@@ -12,6 +11,7 @@ import (
 
 const (
 	quorumLost            = "QuorumLost"
+	diskFull              = "DiskFull"
 	componentFailing      = "ComponentFailing"
 	certificateNotRenewed = "CertificateNotRenewed"
 )
@@ -56,7 +56,7 @@ func masterFindings(masters []clusterapi.Master) (findings []Finding) {
 			Cause: "The store has no quorum, so nothing in the cluster can change. Running pods go on.",
 		}
 		if f.Certain {
-			f.Evidence = append(f.Evidence, "bring the masters back; if they are lost for good, see xebec store recover --help")
+			f.Evidence = append(f.Evidence, "bring the masters back; if they are lost for good, run xebec recover on a surviving master")
 		} else {
 			f.Cause = "The store has no leader, although enough masters respond. They may not reach one another."
 		}
@@ -83,11 +83,16 @@ func masterFindings(masters []clusterapi.Master) (findings []Finding) {
 			if c.Name == "certificates" {
 				f.Code, f.Cause = certificateNotRenewed, fmt.Sprintf("The certificates of master %s cannot be renewed or loaded.", name)
 				f.Evidence, f.Next = append(f.Evidence, "run the next command on "+name), "sudo xebec certs"
+			} else if c.Name == clusterapi.DiskComponent {
+				f.Code, f.Cause = diskFull, fmt.Sprintf("The disk of master %s is full.", name)
 			} else if c.Advisory {
 				f.Severity = Warning
 			}
 			findings = append(findings, f)
 		}
+	}
+	if alarms := clusterapi.Alarms(masters); alarms != nil {
+		findings = append(findings, Finding{Code: "StoreAlarm", Certain: true, Cause: "The store rejects writes because of an alarm.", Evidence: alarms})
 	}
 	return append(findings, backupFindings(masters)...)
 }
@@ -101,7 +106,7 @@ func backupFindings(masters []clusterapi.Master) (findings []Finding) {
 		switch r := m.Report; {
 		case r == nil || !wanted:
 			continue
-		case strings.Contains(r.Backup, "archiving fails"):
+		case r.BackupFails():
 			f.Code, f.Cause, f.Evidence = "BackupFailing", "Backups cannot be written.", []string{m.Name + ": " + r.Backup}
 		case r.BacksUp:
 			continue

@@ -10,6 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 
+	"github.com/xebec-io/xebec/internal/apis/clusterapi"
 	"github.com/xebec-io/xebec/internal/kube/condition"
 )
 
@@ -21,7 +22,13 @@ func (q *inquiry) node(node *corev1.Node) []*cause {
 		return causes
 	}
 	causes := q.nodePressure(node)
-	if c := condition.OfNode(node, componentsHealthy); c.Status == corev1.ConditionFalse && q.lasted(c.LastTransitionTime, brief) {
+	c := condition.OfNode(node, componentsHealthy)
+	if disk := clusterapi.FullDisk(c.Message); disk != "" {
+		causes = append(causes, q.certain(Finding{
+			Code: diskFull, Object: identify(node), Cause: fmt.Sprintf("A disk of node %s is full.", node.Name),
+			Evidence: []string{about(node, disk)}, Next: "xebec status",
+		})...)
+	} else if c.Status == corev1.ConditionFalse && q.lasted(c.LastTransitionTime, brief) {
 		f := Finding{
 			Code: componentFailing, Severity: Warning, Object: identify(node), Cause: fmt.Sprintf("A component of node %s is failing.", node.Name),
 			Evidence: []string{about(node, c.Message)}, Next: "xebec status",

@@ -176,6 +176,8 @@ func TestMasters(t *testing.T) {
 		{"no leader", []*report{waiting, waiting, waiting}, "QuorumLost?"},
 		{"one is cut off", []*report{fine, fine, waiting}, "MasterNotReady"},
 		{"certificates", []*report{{Leader: 1, Components: []component.Status{{Name: "certificates", Problem: "expired"}}}}, "CertificateNotRenewed"},
+		{"a full disk", []*report{{Leader: 1, Components: []component.Status{{Name: "disk", Problem: "/ is full"}}}}, "DiskFull"},
+		{"an alarm", []*report{{Leader: 1, Alarms: []clusterapi.Alarm{{Kind: "NOSPACE", Member: 1}}}}, "StoreAlarm"},
 		{"a component has recovered", []*report{{Leader: 1, Components: []component.Status{{Name: "scheduler", Failures: 2}}}}, ""},
 		{"backups", []*report{backsUp("revision 7 can be restored"), backsUp("")}, ""},
 		{"backups fail", []*report{backsUp("nothing is known to be restorable; archiving fails: disk full")}, "BackupFailing"},

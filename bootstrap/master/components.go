@@ -14,6 +14,7 @@ import (
 	"k8s.io/client-go/metadata"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/addon"
+	"github.com/xebec-io/xebec/bootstrap/internal/diskwatch"
 	"github.com/xebec-io/xebec/bootstrap/internal/enroll"
 	"github.com/xebec-io/xebec/controllers"
 	"github.com/xebec-io/xebec/internal/component"
@@ -33,6 +34,7 @@ func (m *master) components() []component.Component {
 		table = append(table, component.Component{Name: "firewall", Advisory: true, Run: m.manageFirewall})
 	}
 	if m.store != nil {
+		table = append(table, diskwatch.Component(m.Logger, m.metrics, filepath.Join(m.storeDir(), "member")))
 		table = append(table, m.store.Components()...)
 		table = append(table, component.Component{Name: "peers-file", Advisory: true, Run: m.keepPeers})
 	}

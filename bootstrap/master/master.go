@@ -94,6 +94,7 @@ func Run(ctx context.Context, c Config) (err error) {
 			return fmt.Errorf("store: %w", err)
 		}
 		defer func() { err = errors.Join(err, m.store.Close()) }()
+		m.store.DeferSpaceAlarm(m.othersHaveSpace)
 		kv = m.store.Member
 	}
 	m.format = format.Gate{Store: kv, Build: release.Running()}

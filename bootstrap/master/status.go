@@ -36,6 +36,8 @@ func (m *master) report(ctx context.Context) *clusterapi.Report {
 	report.PodRanges = [2]netip.Prefix{m.PodRange, m.SecondaryPodRange}
 	if err := m.api.withdrawal.reason(); err != nil {
 		report.NotReady, report.Withdrawn = err.Error(), true
+	} else if m.store != nil && m.store.Leadership().Leader == 0 {
+		report.NotReady = "the store has no leader"
 	} else if err := m.api.Ready(ctx); err != nil {
 		report.NotReady = err.Error()
 	}
@@ -44,6 +46,9 @@ func (m *master) report(ctx context.Context) *clusterapi.Report {
 		report.ID, report.Leader, report.Revision = s.ID, s.Leader, int64(m.store.Revision())
 		if err := m.store.CheckDisk(); err != nil {
 			report.DiskStalled = err.Error()
+		}
+		for _, a := range m.store.Alarms() {
+			report.Alarms = append(report.Alarms, clusterapi.Alarm{Kind: a.Kind.String(), Member: a.Member})
 		}
 		report.BacksUp, report.Backup = m.Backup != nil, m.store.BackupStatus()
 	}
@@ -92,6 +97,17 @@ func (m *master) masters(ctx context.Context) []clusterapi.Master {
 	}
 	wg.Wait()
 	return list
+}
+
+// othersHaveSpace reports whether the other masters have a quorum whose disks are not full.
+func (m *master) othersHaveSpace(ctx context.Context) bool {
+	var votes membership.Votes
+	for _, other := range m.masters(ctx) {
+		if !other.Learner {
+			votes = votes.With(other.ID != m.store.ID() && other.Healthy() && !other.Report.DiskFull())
+		}
+	}
+	return votes.Enough()
 }
 
 func (m *master) apiAddressOf(member membership.Member) string {

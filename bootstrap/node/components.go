@@ -7,14 +7,18 @@ import (
 	"path"
 	"path/filepath"
 	"strconv"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"github.com/xebec-io/xebec/bootstrap/internal/diskwatch"
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
 	"github.com/xebec-io/xebec/internal/apis/rotation"
 	"github.com/xebec-io/xebec/internal/component"
+	"github.com/xebec-io/xebec/internal/diskspace"
 	"github.com/xebec-io/xebec/internal/oci/ociimage"
 	"github.com/xebec-io/xebec/internal/release"
+	"github.com/xebec-io/xebec/internal/wait"
 	"github.com/xebec-io/xebec/internal/wellknown/identity"
 	"github.com/xebec-io/xebec/kubelet"
 	"github.com/xebec-io/xebec/proxy"
@@ -28,6 +32,8 @@ func (n *node) components() []component.Component {
 	}
 	return append(table, []component.Component{
 		{Name: "balancer", Critical: true, Run: n.masters.Run},
+		diskwatch.Component(n.Logger, n.metrics, n.DataDir, n.paths.root, n.paths.logs),
+		{Name: "disk-reserve", Advisory: true, Run: n.keepReserve},
 		{Name: "certificates", Advisory: true, Run: n.keeper.Run},
 		{Name: "master-discovery", Advisory: true, Run: n.followMasters},
 		{Name: "network", Run: n.runNetwork},
@@ -37,6 +43,18 @@ func (n *node) components() []component.Component {
 		{Name: "runtime", Run: n.runRuntime, Ready: n.prepareRuntime},
 		{Name: "kubelet", Run: n.runKubelet},
 	}...)
+}
+
+// keepReserve makes room on a full disk, where the runtime could not even stop a container. It leaves
+// half of the reserve for later starts of the node.
+func (n *node) keepReserve(ctx context.Context) error {
+	reserve := diskspace.OpenReserve(n.DataDir)
+	for ok := true; ok; ok = wait.For(ctx, 5*time.Second) {
+		if reserve.Refill(); !reserve.Low() {
+			reserve.MakeRoom()
+		}
+	}
+	return nil
 }
 
 func (n *node) runProxy(ctx context.Context) error {

@@ -23,6 +23,7 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
 	"github.com/xebec-io/xebec/client/balancer"
 	"github.com/xebec-io/xebec/internal/component"
+	"github.com/xebec-io/xebec/internal/diskspace"
 	"github.com/xebec-io/xebec/internal/dualstack"
 	"github.com/xebec-io/xebec/internal/linux/cgroup"
 	"github.com/xebec-io/xebec/internal/linux/resolvconf"
@@ -137,6 +138,7 @@ func Run(ctx context.Context, c Config) error {
 	n.metrics.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	n.set = component.NewSet(c.Logger, n.metrics)
 
+	diskspace.OpenReserve(c.DataDir).MakeRoom()
 	err := n.prepare()
 	if err != nil {
 		return err

@@ -18,6 +18,7 @@ import (
 
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
+	"github.com/xebec-io/xebec/internal/diskspace"
 	"github.com/xebec-io/xebec/internal/kube/condition"
 	"github.com/xebec-io/xebec/internal/wait"
 	"github.com/xebec-io/xebec/internal/wellknown/identity"
@@ -154,15 +155,21 @@ func await(ctx context.Context, h host.Host, r host.Role, ready func(context.Con
 		logInterval = 3 * time.Second
 		maxExits    = 3
 		quotedLines = 6
+		// On a full disk the log may not show that the service exits.
+		fullDiskTimeout = 45 * time.Second
 	)
 	waiting, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
+	began := time.Now()
 	nextLook := time.Now().Add(logInterval)
 	err := wait.Until(waiting, ReadyTimeout, func(ctx context.Context) error {
 		if time.Now().After(nextLook) {
 			// The first is the program's fatal error, the second systemd's for one that cannot be run.
 			if tail, _ := h.Log(ctx, r); strings.Count("\n"+tail, "\nxebec: ")+strings.Count(tail, "203/EXEC") >= maxExits {
 				giveUp(errors.New("its service keeps exiting"))
+			}
+			if d, err := diskspace.Of(h.DataDir(r)); err == nil && d.Full() && time.Since(began) > fullDiskTimeout {
+				giveUp(fmt.Errorf("the disk %s is full (%v); the service starts by itself when there is room", diskspace.MountPoint(h.DataDir(r)), d))
 			}
 			nextLook = time.Now().Add(logInterval)
 		}

@@ -43,7 +43,11 @@ func Start(ctx context.Context, dir string, progress io.Writer) error {
 			return phase.AwaitListener(ctx, s.host, host.Node, host.BalancerAddress)
 		}})
 	}
-	return phase.Run(ctx, progress, phases)
+	// The node starts even if the master fails, which may recover by itself, as from a full disk.
+	for i := range phases {
+		err = errors.Join(err, phase.Run(ctx, progress, phases[i:i+1]))
+	}
+	return err
 }
 
 // Stop stops the services of a host that Init or Join has set up. Containers keep running.

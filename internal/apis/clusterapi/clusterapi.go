@@ -56,6 +56,7 @@ type Report struct {
 	BacksUp    bool               `json:"backsUp,omitempty"`  // it writes backups whenever it leads
 	Backup     string             `json:"backup,omitempty"`   // what can be restored; only the leader reports it
 	Components []component.Status `json:"components"`
+	Alarms     []Alarm            `json:"alarms,omitempty"` // of all members
 
 	DiskStalled string `json:"diskStalled,omitempty"` // what the member waits for
 	// Withdrawn tells that the master leaves clients, controllers and scheduling to the others,

@@ -120,7 +120,13 @@ func Record(dir string, pid int) (Machine, error) {
 		return Machine{}, err
 	}
 	m := Machine{PID: pid, Start: start}
-	return m, os.WriteFile(filepath.Join(dir, pidFile), fmt.Appendf(nil, "%d %d\n", m.PID, m.Start), 0o644)
+	// The file is overwritten in place, which needs no new block on a full disk.
+	f, err := os.OpenFile(filepath.Join(dir, pidFile), os.O_CREATE|os.O_WRONLY, 0o644)
+	if err != nil {
+		return m, err
+	}
+	n, err := fmt.Fprintf(f, "%d %d\n", m.PID, m.Start)
+	return m, errors.Join(err, f.Truncate(int64(n)), f.Close())
 }
 
 // Find returns the machine that was started with this directory, and whether it runs. A pid file

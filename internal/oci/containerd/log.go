@@ -37,17 +37,17 @@ func (l *boundedLog) open() error {
 	return nil
 }
 
+// Write drops what it cannot write, as on a full disk. An error would close containerd's output, and
+// SIGPIPE would kill it.
 func (l *boundedLog) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.size+int64(len(p)) > l.max && l.size > 0 {
-		if err := errors.Join(l.file.Close(), os.Rename(l.path, l.path+".1"), l.open()); err != nil {
-			return 0, err
-		}
+		_ = errors.Join(l.file.Close(), os.Rename(l.path, l.path+".1"), l.open()) // The next write tries again.
 	}
-	n, err := l.file.Write(p)
+	n, _ := l.file.Write(p)
 	l.size += int64(n)
-	return n, err
+	return len(p), nil
 }
 
 func (l *boundedLog) Close() error {

@@ -28,6 +28,11 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: The store has raised the alarm {{ $labels.alarm_type }}.
+  - alert: DiskFull
+    expr: max by (master, node, mountpoint) (xebec_disk_full{namespace=""}) == 1
+    labels: {severity: critical}
+    annotations:
+      summary: The disk {{ $labels.mountpoint }} of {{ $labels.master }}{{ $labels.node }} is full. xebec status shows what fills it.
   - alert: StoreNearQuota
     expr: max by (master) (etcd_mvcc_db_total_size_in_bytes{namespace=""} / (etcd_server_quota_backend_bytes{namespace=""} > 0)) > 0.8
     for: 5m

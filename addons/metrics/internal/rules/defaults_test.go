@@ -44,6 +44,7 @@ var faults = map[string][]string{
 	"StoreQuorumLost":           {`etcd_server_has_leader{master="a"} 0`},
 	"StoreLeaderChangesOften":   {`etcd_server_leader_changes_seen_total N`},
 	"StoreAlarm":                {`etcd_debugging_server_alarms{alarm_type="NOSPACE"} 1`},
+	"DiskFull":                  {`xebec_disk_full{master="a",mountpoint="/"} 1`},
 	"StoreNearQuota":            {`etcd_mvcc_db_total_size_in_bytes 9`, `etcd_server_quota_backend_bytes 10`},
 	"StoreDiskSlow":             {`etcd_disk_wal_fsync_duration_seconds_bucket{le="1"} 0`, `etcd_disk_wal_fsync_duration_seconds_bucket{le="+Inf"} N`},
 	"StoreDiskStalled":          {`xebec_store_disk_stalled{master="a"} 1`},
