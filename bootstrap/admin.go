@@ -2,13 +2,16 @@ package bootstrap
 
 import (
 	"context"
+	"errors"
 	"io"
+	"io/fs"
 	"log/slog"
 	"time"
 
 	"k8s.io/client-go/tools/clientcmd/api"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/admin"
+	"github.com/xebec-io/xebec/bootstrap/internal/host"
 	"github.com/xebec-io/xebec/internal/apis/access"
 )
 
@@ -18,7 +21,17 @@ func RotateRecoveryKey(ctx context.Context, kubeconfig *api.Config, w io.Writer)
 }
 
 // Status is ClusterStatus for the cluster that Up made in dir.
-func Status(ctx context.Context, dir string, w io.Writer) error { return admin.Status(ctx, dir, w) }
+func Status(ctx context.Context, dir string, w io.Writer) error {
+	return WriteStatus(ctx, StatusOptions{Dir: dir}, w)
+}
+
+// StatusOptions select the cluster and the output of WriteStatus.
+type StatusOptions = admin.StatusOptions
+
+// WriteStatus is Status or ClusterStatus with options.
+func WriteStatus(ctx context.Context, o StatusOptions, w io.Writer) error {
+	return admin.WriteStatus(ctx, o, w)
+}
 
 // ClusterStatus writes a row for each master, the store's fault tolerance, a row for each node, the
 // problems of their components, and the alerts that are firing.
@@ -105,4 +118,23 @@ type SupportConfig = admin.SupportConfig
 // only if it cannot write that or has found nothing at all.
 func SupportBundle(ctx context.Context, c SupportConfig, progress io.Writer) (err error) {
 	return admin.SupportBundle(ctx, c, progress)
+}
+
+// MasterSettings are what the user chose for a host's master.
+type MasterSettings struct {
+	Args        []string // flags of `xebec server`
+	ConfigFile  string
+	Environment []string // NAME=value
+}
+
+// ReadMasterSettings reads them from a state directory. It returns ErrNoHost unless that is a master's.
+func ReadMasterSettings(dir string) (MasterSettings, error) {
+	r, err := host.ReadRecord(dir)
+	if errors.Is(err, fs.ErrNotExist) || err == nil && !r.Master {
+		err = ErrNoHost
+	}
+	if err != nil {
+		return MasterSettings{}, err
+	}
+	return MasterSettings{Args: r.Flags[host.Master].Args(), ConfigFile: r.ConfigFile, Environment: r.Environment}, nil
 }

@@ -22,7 +22,9 @@ func snapshotCommand() *cobra.Command {
 writes, and "restore" accepts what "etcdctl snapshot save" writes.
 
 "list", "verify" and "prune" work on archives, the continuous backups that members write with
---backup. "restore --from" restores any revision or time from an archive.`,
+--backup. "restore --from" restores any revision or time from an archive.
+
+On a master, "save" defaults to its store, and "list" and "verify" to its backup target.`,
 		Example: "  xebec snapshot save backup.db\n  xebec snapshot list --from /mnt/backups",
 	}
 	c.AddCommand(snapshotSaveCommand(), snapshotStatusCommand(), snapshotRestoreCommand(),
@@ -38,6 +40,7 @@ func snapshotSaveCommand() *cobra.Command {
 		Example: "  xebec snapshot save backup.db --endpoints 127.0.0.1:2379",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
+			f.defaultToOwnStore(c.Flags())
 			cfg, err := f.config()
 			if err != nil {
 				return err
@@ -138,10 +141,11 @@ func addArchiveFlags(set *pflag.FlagSet, a *snapshotcli.Archives, byDefault stri
 func snapshotListCommand() *cobra.Command {
 	var a snapshotcli.Archives
 	c := &cobra.Command{
-		Use:     "list --from TARGET",
+		Use:     "list [--from TARGET]",
 		Short:   "List the archives on a backup target, with the revisions and times that they span",
 		Example: "  xebec snapshot list --from /mnt/backups",
 		Args:    cobra.NoArgs,
+		PreRunE: defaultToOwnBackup,
 		RunE:    func(c *cobra.Command, _ []string) error { return a.List(c.Context(), c.OutOrStdout()) },
 	}
 	addArchiveFlags(c.Flags(), &a, "all")
@@ -152,12 +156,13 @@ func snapshotListCommand() *cobra.Command {
 func snapshotVerifyCommand() *cobra.Command {
 	var a snapshotcli.Archives
 	c := &cobra.Command{
-		Use:   "verify --from TARGET",
+		Use:   "verify [--from TARGET]",
 		Short: "Read archives completely and show what can be restored",
 		Long: `Read archives completely and show the newest state that each can restore. The command fails if an
 object is damaged, part of the log is missing, or an archive has no intact snapshot.`,
 		Example: "  xebec snapshot verify --from /mnt/backups",
 		Args:    cobra.NoArgs,
+		PreRunE: defaultToOwnBackup,
 		RunE:    func(c *cobra.Command, _ []string) error { return a.Verify(c.Context(), c.OutOrStdout()) },
 	}
 	addArchiveFlags(c.Flags(), &a, "all")

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"fmt"
+
 	"github.com/spf13/cobra"
 	"k8s.io/client-go/tools/clientcmd/api"
 
@@ -9,27 +11,37 @@ import (
 )
 
 func statusCommand() *cobra.Command {
-	var target access.Target
+	var (
+		target access.Target
+		output string
+		check  bool
+	)
 	c := &cobra.Command{
 		Use:     "status",
 		Short:   "Show masters, fault tolerance, nodes, failing components and alerts",
-		Example: "  xebec status\n  xebec status --kubeconfig cluster.conf",
+		Example: "  xebec status\n  xebec status --kubeconfig cluster.conf\n  xebec status --check -o json",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
+			if output != "text" && output != "json" {
+				return fmt.Errorf("unknown --output %q: use text or json", output)
+			}
+			o := bootstrap.StatusOptions{Dir: target.Dir, JSON: output == "json", Check: check}
 			if _, isUp := upCluster(target); isUp {
-				return bootstrap.Status(c.Context(), target.Dir, c.OutOrStdout())
+				return bootstrap.WriteStatus(c.Context(), o, c.OutOrStdout())
 			}
 			if err := bootstrap.CheckHost(target.Dir); err != nil && target.Kubeconfig == "" {
 				c.PrintErrln("warning:", err)
 			}
-			kubeconfig, err := target.Load()
-			if err != nil {
+			var err error
+			if o.Kubeconfig, err = target.Load(); err != nil {
 				return err
 			}
-			return bootstrap.ClusterStatus(c.Context(), kubeconfig, c.OutOrStdout())
+			return bootstrap.WriteStatus(c.Context(), o, c.OutOrStdout())
 		},
 	}
 	target.AddFlags(c.Flags())
+	c.Flags().StringVarP(&output, "output", "o", "text", "output format: text or json")
+	c.Flags().BoolVar(&check, "check", false, "exit with 1 if the cluster is not healthy")
 	return c
 }
 

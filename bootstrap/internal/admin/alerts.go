@@ -12,7 +12,9 @@ import (
 	"time"
 	"unicode"
 
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/duration"
+	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
 	"github.com/xebec-io/xebec/internal/apis/metricsapi"
@@ -23,8 +25,16 @@ const (
 	maxAlertRows  = 20
 )
 
+// hasMetrics looks the metrics add-on up in the master's cache.
+func hasMetrics(ctx context.Context, k kubernetes.Interface) bool {
+	ctx, cancel := context.WithTimeout(ctx, noQuorumTimeout)
+	defer cancel()
+	list, err := k.AppsV1().Deployments(metav1.NamespaceSystem).List(ctx, metav1.ListOptions{ResourceVersion: "0", FieldSelector: "metadata.name=xebec-metrics"})
+	return err == nil && len(list.Items) > 0
+}
+
 // writeAlerts writes the firing alerts. It writes nothing if the metrics add-on is disabled.
-func writeAlerts(ctx context.Context, config *rest.Config, w io.Writer) {
+func (h *health) writeAlerts(ctx context.Context, config *rest.Config, w io.Writer) {
 	ctx, cancel := context.WithTimeout(ctx, alertsTimeout)
 	defer cancel()
 	var alerts []metricsapi.Alert
@@ -40,13 +50,16 @@ func writeAlerts(ctx context.Context, config *rest.Config, w io.Writer) {
 	case err != nil:
 		fmt.Fprintf(w, "\nAlerts cannot be listed: %v.\n", err)
 	default:
-		writeAlertRows(w, alerts, time.Now())
+		h.Alerts = slices.DeleteFunc(alerts, notFiring)
+		writeAlertRows(w, h.Alerts, time.Now())
 	}
 }
 
+func notFiring(a metricsapi.Alert) bool { return a.State != metricsapi.Firing }
+
 // writeAlertRows puts the cluster's alerts before those of namespaces, and the critical ones first.
 func writeAlertRows(w io.Writer, alerts []metricsapi.Alert, now time.Time) {
-	alerts = slices.DeleteFunc(alerts, func(a metricsapi.Alert) bool { return a.State != metricsapi.Firing })
+	alerts = slices.DeleteFunc(alerts, notFiring)
 	if len(alerts) == 0 {
 		fmt.Fprint(w, "\nNo alert is firing.\n")
 		return

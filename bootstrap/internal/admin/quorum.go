@@ -43,7 +43,7 @@ func (q Quorum) Advice() string {
 	const add = "\nAdd %s to tolerate %s: `xebec token create --master` prints the line."
 	switch masters := q.Voters + len(q.standbys); {
 	case !q.Enough():
-		text += "\nRunning pods go on. Bring masters back; if they are lost for good, see `xebec store recover --help`."
+		text += "\nRunning pods go on. Bring masters back; if they are lost for good, run `xebec recover` on a surviving master."
 	case q.Alive < q.Voters:
 		text += "\nBring the missing masters back, or take them out with `xebec remove` and join others."
 	case masters%2 == 0:

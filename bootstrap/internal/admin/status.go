@@ -5,12 +5,14 @@ package admin
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"slices"
 	"strconv"
+	"strings"
 	"text/tabwriter"
 	"time"
 
@@ -30,8 +32,48 @@ import (
 	"github.com/xebec-io/xebec/kubelet"
 )
 
-// Status is ClusterStatus for the cluster that Up made in dir.
-func Status(ctx context.Context, dir string, w io.Writer) error {
+// StatusOptions select the cluster and the output of WriteStatus.
+type StatusOptions struct {
+	Kubeconfig *api.Config
+	Dir        string // of a cluster that Up made; used if Kubeconfig is nil
+	JSON       bool
+	Check      bool // a cluster that is not healthy is an error
+}
+
+// ClusterStatus is WriteStatus without options.
+func ClusterStatus(ctx context.Context, kubeconfig *api.Config, w io.Writer) error {
+	return WriteStatus(ctx, StatusOptions{Kubeconfig: kubeconfig}, w)
+}
+
+// WriteStatus writes a row for each master, the store's fault tolerance, a row for each node, the
+// problems of their components, and the alerts that are firing. It writes JSON even if it fails.
+func WriteStatus(ctx context.Context, o StatusOptions, w io.Writer) (err error) {
+	h, text := &health{Problems: []string{}}, w
+	if o.JSON {
+		text = io.Discard
+	}
+	if o.Kubeconfig != nil {
+		err = h.inspect(ctx, o.Kubeconfig, text)
+	} else {
+		err = h.inspectUp(ctx, o.Dir, text)
+	}
+	if len(h.Problems) > 0 {
+		fmt.Fprintf(text, "\nProblems:\n  %s\n", strings.Join(h.Problems, "\n  "))
+	} else if err != nil {
+		h.problem("The cluster cannot be read: %v.", err)
+	}
+	if h.Healthy = len(h.Problems) == 0; o.Check && !h.Healthy && err == nil {
+		err = errors.New("the cluster is not healthy")
+	}
+	if o.JSON {
+		out := json.NewEncoder(w)
+		out.SetIndent("", "  ")
+		err = errors.Join(err, out.Encode(h))
+	}
+	return err
+}
+
+func (h *health) inspectUp(ctx context.Context, dir string, w io.Writer) error {
 	c, err := up.Load(dir)
 	if err != nil {
 		return err
@@ -40,38 +82,60 @@ func Status(ctx context.Context, dir string, w io.Writer) error {
 	if err != nil {
 		return err
 	}
-	err = ClusterStatus(ctx, k, w)
+	err = h.inspect(ctx, k, w)
 	if err != nil && up.Stopped(c) {
 		return fmt.Errorf("the cluster in %s is stopped: `xebec up --dir %[1]s` starts it with its data", dir)
 	}
 	return err
 }
 
-// ClusterStatus writes a row for each master, the store's fault tolerance, a row for each node, the
-// problems of their components, and the alerts that are firing.
-func ClusterStatus(ctx context.Context, kubeconfig *api.Config, w io.Writer) error {
-	cluster, err := access.Connect(ctx, kubeconfig)
+// noQuorumTimeout bounds a step that would only time out if there is no quorum. It exceeds the two
+// seconds that a master needs to find out that it is not ready.
+const noQuorumTimeout = 3 * time.Second
+
+// connectSoon does not wait long for a ready master if another one responds.
+func connectSoon(ctx context.Context, kubeconfig *api.Config) (*access.Cluster, error) {
+	soon, cancel := context.WithTimeout(ctx, noQuorumTimeout)
+	defer cancel()
+	cluster, err := access.Connect(soon, kubeconfig)
+	if err != nil && soon.Err() != nil {
+		cluster, err = access.Connect(ctx, kubeconfig)
+	}
+	if errors.Is(err, access.ErrNoResponse) {
+		err = fmt.Errorf("%w; run `xebec start` on the masters", err)
+	}
+	return cluster, err
+}
+
+// inspect fills h in, and writes the text as it goes.
+func (h *health) inspect(ctx context.Context, kubeconfig *api.Config, w io.Writer) error {
+	cluster, err := connectSoon(ctx, kubeconfig)
 	if err != nil {
 		return err
 	}
 	masters, err := clusterapi.Masters(ctx, cluster.Client)
 	switch {
 	case errors.Is(err, clusterapi.ErrUnsupported):
-		fmt.Fprintf(w, "Masters cannot be listed: %v.\n", err)
+		h.problem("Masters cannot be listed: %v.", err)
 	case err != nil:
 		return err
 	default:
 		writeMasters(w, masters)
+		h.Masters = masters
+		h.checkMasters()
 	}
 	fmt.Fprintln(w)
 	versions := agent.ClusterOf(masters)
-	if err := writeNodes(ctx, cluster.Client, versions, w); err != nil {
+	if err := h.writeNodes(ctx, cluster.Client, versions, w); err != nil {
 		return err
 	}
 	for _, line := range upgrade.Notes(versions) {
 		fmt.Fprintln(w, line)
 	}
-	writeAlerts(ctx, cluster.REST, w)
+	// Without a quorum the API server cannot tell a disabled add-on from one that is unavailable.
+	if h.serving() || hasMetrics(ctx, cluster.Client) {
+		h.writeAlerts(ctx, cluster.REST, w)
+	}
 	return nil
 }
 
@@ -156,8 +220,12 @@ func storeRole(m clusterapi.Master) string {
 	return "follower"
 }
 
-func writeNodes(ctx context.Context, k kubernetes.Interface, versions *agent.Cluster, w io.Writer) error {
-	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+func (h *health) writeNodes(ctx context.Context, k kubernetes.Interface, versions *agent.Cluster, w io.Writer) error {
+	timeout := 30 * time.Second
+	if !h.serving() {
+		timeout = noQuorumTimeout // A master that has started without a quorum has no cache.
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	cached := metav1.ListOptions{ResourceVersion: "0"} // works without a quorum
 	nodes, err := k.CoreV1().Nodes().List(ctx, cached)
@@ -184,12 +252,18 @@ func writeNodes(ctx context.Context, k kubernetes.Interface, versions *agent.Clu
 		n := &nodes.Items[i]
 		status, build := readiness(n), release.OfKubelet(n.Status.NodeInfo.KubeletVersion)
 		versions.Nodes = append(versions.Nodes, agent.Member{Name: n.Name, Build: build})
+		h.checkNode(n)
+		h.Nodes = append(h.Nodes, nodeRow{
+			Name: n.Name, Address: internalIP(n), Ready: condition.NodeReady(n), Unschedulable: n.Spec.Unschedulable,
+			Pods: all[n.Name], Running: running[n.Name], Version: build.String(),
+		})
 		if n.Spec.Unschedulable {
 			status += ",SchedulingDisabled"
 		}
 		fmt.Fprintf(t, "%s\t%s\t%s\t%d\t%d\t%s\n", n.Name, internalIP(n), status, all[n.Name], running[n.Name], build)
 		for _, c := range n.Status.Conditions {
-			if c.Message != "" && (c.Type == kubelet.ComponentsHealthy || c.Type == corev1.NodeReady && c.Status != corev1.ConditionTrue) {
+			pressure := c.Type == corev1.NodeDiskPressure && c.Status == corev1.ConditionTrue
+			if c.Message != "" && (pressure || c.Type == kubelet.ComponentsHealthy || c.Type == corev1.NodeReady && c.Status != corev1.ConditionTrue) {
 				notes += fmt.Sprintf("%s: %s\n", n.Name, c.Message)
 			}
 		}

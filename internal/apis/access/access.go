@@ -9,6 +9,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -36,6 +37,9 @@ func AdminConfig(dir string) string { return filepath.Join(dir, "admin.conf") }
 
 // ErrNotFound means that there is no kubeconfig to use.
 var ErrNotFound = errors.New("no cluster found")
+
+// ErrNoResponse means that no master could be reached.
+var ErrNoResponse = errors.New("no master responds")
 
 // Target selects the cluster for a command.
 type Target struct {
@@ -108,7 +112,33 @@ func Connect(ctx context.Context, config *api.Config) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	return First(ctx, configs, func(_ context.Context, c *rest.Config) (*rest.Config, error) { return c, nil })
+	cluster, err := firstOf(ctx, configs, rest.CopyConfig)
+	_, mismatch := errors.AsType[x509.UnknownAuthorityError](err)
+	if err != nil && !mismatch && respondsWithoutCertificate(ctx, configs) {
+		cluster, err = firstOf(ctx, configs, rest.CopyConfig) // The master may just have started.
+		mismatch = err != nil
+	}
+	if mismatch {
+		return nil, errors.New("the kubeconfig's certificates are not valid for this cluster, as when it is from before `xebec rotate ca`: " +
+			"get a new one with `xebec kubeconfig` on a master")
+	}
+	return cluster, err
+}
+
+func firstOf(ctx context.Context, configs []*rest.Config, derive func(*rest.Config) *rest.Config) (*Cluster, error) {
+	return First(ctx, configs, func(_ context.Context, c *rest.Config) (*rest.Config, error) { return derive(c), nil })
+}
+
+// respondsWithoutCertificate detects a rejected client certificate, of which a TLS 1.3 client may
+// see only a closed connection.
+func respondsWithoutCertificate(ctx context.Context, configs []*rest.Config) bool {
+	if len(configs) == 0 || len(configs[0].CertData) == 0 && configs[0].CertFile == "" {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	_, err := firstOf(ctx, configs, rest.AnonymousClientConfig)
+	return err == nil
 }
 
 // Configs returns a client configuration for each of Servers.
@@ -173,5 +203,5 @@ func First[M any](ctx context.Context, masters []M, configure func(context.Conte
 	if c := cmp.Or(ready, responding.Load()); c != nil {
 		return c, nil
 	}
-	return nil, fmt.Errorf("no master responds: %w", err)
+	return nil, fmt.Errorf("%w: %w", ErrNoResponse, err)
 }
