@@ -34,6 +34,9 @@ test-hosts: ## five hosts with three masters, seven with five, and 60 runs of in
 	$(SUITE) ./test/hosts -hosts.nodes=2 -hosts.outage=50s -hosts.rounds=20
 	$(SUITE) ./test/hosts -hosts.nodes=2 -hosts.outage=50s -hosts.masters=5 -run TestCluster
 
+test-disks: ## masters and a node restart on disks that are out of blocks or inodes (root, mkfs.ext4)
+	$(SUITE) ./test/hosts -run TestFullDisk -hosts.disks
+
 test-hangs: ## each master's disk frozen, then all connections dropped, under writes and rollouts; takes HANG=60s (root, nft, ss, mkfs.ext4)
 	$(SUITE) ./test/up -run TestHangs -up.hang=$(or $(HANG),60s)
 
