@@ -41,6 +41,9 @@ test-procedures: ## the commands of docs/operate on a host with all add-ons (roo
 test-procedures: bin/etcdctl
 	$(SUITE) ./test/operator -run TestManual -operator.etcdctl=$(BIN)/etcdctl
 
+test-disks: ## masters and a node restart on disks that are out of blocks or inodes (root, mkfs.ext4)
+	$(SUITE) ./test/hosts -run TestFullDisk -hosts.disks
+
 test-hangs: ## each master's disk frozen, then all connections dropped, under writes and rollouts; takes HANG=60s (root, nft, ss, mkfs.ext4)
 	$(SUITE) ./test/up -run TestHangs -up.hang=$(or $(HANG),60s)
 

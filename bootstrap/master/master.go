@@ -103,6 +103,7 @@ func Run(ctx context.Context, c Config) (err error) {
 			return fmt.Errorf("store: %w", err)
 		}
 		defer func() { err = errors.Join(err, m.store.Close()) }()
+		m.store.DeferSpaceAlarm(m.othersHaveSpace)
 		kv = m.store.Member
 	}
 	if m.probe != nil { // The masters that a recovery gave up must not form a quorum again.
