@@ -6,6 +6,7 @@ import (
 	"net/netip"
 
 	"github.com/xebec-io/xebec/internal/dualstack"
+	"github.com/xebec-io/xebec/internal/input"
 )
 
 const (
@@ -29,8 +30,8 @@ func parseRanges(flag, text string, primary, secondary *netip.Prefix) error {
 }
 
 func parseAddresses(flag, text string, primary, secondary *netip.Addr) error {
-	addresses, err := dualstack.ParseAddresses(text)
-	if text == "" {
+	addresses, err := dualstack.ParseAddresses(input.Each(input.Host)(text))
+	if err == nil && !addresses[0].IsValid() {
 		err = errNoValue
 	}
 	if err != nil {

@@ -86,6 +86,7 @@ func addSudoPassword(c *cobra.Command) func() (string, error) {
 func newHostFlags() (*hostFlags, *pflag.FlagSet) {
 	h, f := &hostFlags{}, pflag.NewFlagSet("init", pflag.ContinueOnError)
 	h.add(f)
+	f.VisitAll(acceptForms)
 	return h, f
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/xebec-io/xebec/bootstrap"
 	"github.com/xebec-io/xebec/internal/apis/access"
 	"github.com/xebec-io/xebec/internal/configfile"
+	"github.com/xebec-io/xebec/internal/input"
 	"github.com/xebec-io/xebec/proxy"
 )
 
@@ -68,20 +69,12 @@ func (h *hostFlags) add(f *pflag.FlagSet) {
 		service.VisitAll(func(flag *pflag.Flag) {
 			if f.Lookup(flag.Name) == nil && !slices.Contains(managedFlags, flag.Name) {
 				f.AddFlag(&pflag.Flag{
-					Name: flag.Name, Usage: flag.Usage, DefValue: shownDefault(flag), NoOptDefVal: flag.NoOptDefVal,
+					Name: flag.Name, Usage: flag.Usage, DefValue: input.ShownDefault(flag), NoOptDefVal: flag.NoOptDefVal,
 					Value: recordedValue{flag, h.given}, Hidden: !slices.Contains(commonFlags, flag.Name),
 				})
 			}
 		})
 	}
-}
-
-// shownDefault hides empty defaults, which pflag recognizes only for its own types.
-func shownDefault(flag *pflag.Flag) string {
-	if slices.Contains([]string{"[]", "0s"}, flag.DefValue) {
-		return ""
-	}
-	return flag.DefValue
 }
 
 // recordedValue checks a value with the flag of a service, and keeps it as it was typed.
@@ -124,7 +117,7 @@ func (v recordedValue) Type() string   { return v.flag.Value.Type() }
 func (h *hostFlags) complete(f *pflag.FlagSet) (bootstrap.HostConfig, error) {
 	c := &h.config
 	c.ServerFlags, c.NodeFlags = h.givenFor(h.server), h.givenFor(h.node)
-	if err := configfile.Apply(c.ConfigFile, f, hostKeys()); err != nil {
+	if _, err := configfile.Apply(c.ConfigFile, f, hostKeys()); err != nil {
 		return *c, err
 	}
 	var err error
@@ -190,7 +183,7 @@ func withConfigFile(c *cobra.Command) *cobra.Command {
 	defaults := c.Flags().StringArray("default", nil, "NAME=VALUE for a flag that neither the command line nor --config sets; can be repeated")
 	c.PreRunE = func(c *cobra.Command, _ []string) error {
 		if *path != "" {
-			if err := configfile.Apply(*path, c.Flags(), flagNames(serverCommand(), nodeCommand(), joinCommand())); err != nil {
+			if _, err := configfile.Apply(*path, c.Flags(), flagNames(serverCommand(), nodeCommand(), joinCommand())); err != nil {
 				return err
 			}
 		}

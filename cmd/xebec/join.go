@@ -24,10 +24,11 @@ func joinCommand() *cobra.Command {
 			if config.HostConfig, err = flags.complete(c.Flags()); err != nil {
 				return err
 			}
-			if len(args) != 1 || config.Token == "" {
+			// The shell splits a list that has spaces after its commas.
+			config.Masters = strings.Fields(strings.ReplaceAll(strings.Join(args, " "), ",", " "))
+			if len(config.Masters) == 0 || len(args) > 1+strings.Count(strings.Join(args, ""), ",") || config.Token == "" {
 				return errors.New("join needs the masters' addresses and --token: `xebec token create` on a master prints the whole line")
 			}
-			config.Masters = strings.Split(args[0], ",")
 			return bootstrap.Join(c.Context(), config, c.OutOrStdout())
 		},
 	}

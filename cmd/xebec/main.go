@@ -94,7 +94,7 @@ func rootCommand() *cobra.Command {
 	}
 	root.SetHelpCommandGroupID("tools")
 	root.SetCompletionCommandGroupID("tools")
-	return root
+	return withForms(root)
 }
 
 // newLogger returns the logger of long-running commands, and sends klog's output to it.

@@ -20,6 +20,7 @@ import (
 	"github.com/xebec-io/xebec/cmd/xebec/internal/snapshotcli"
 	"github.com/xebec-io/xebec/etcd"
 	"github.com/xebec-io/xebec/internal/configfile"
+	"github.com/xebec-io/xebec/internal/input"
 )
 
 // originFlags make `init` continue an earlier cluster.
@@ -86,7 +87,7 @@ func (o *originFlags) openBackup(c *cobra.Command, host bootstrap.HostConfig) (*
 	} else {
 		o.restore.From.Target = o.backup
 	}
-	if ago, err := time.ParseDuration(o.restore.Time); err == nil { // Both readings must be of one moment.
+	if ago, err := input.ParseDuration(o.restore.Time); err == nil { // Both readings must be of one moment.
 		o.restore.Time = time.Now().Add(-ago).Format(time.RFC3339Nano)
 	}
 	key, err := o.recoveryKey(c)

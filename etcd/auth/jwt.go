@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/golang-jwt/jwt/v5"
+
+	"github.com/xebec-io/xebec/internal/input"
 )
 
 // Signer issues and verifies JSON Web Tokens. Members with the same keys accept each other's tokens
@@ -67,7 +69,7 @@ func newSigner(options map[string]string) (*Signer, error) {
 		switch name {
 		case "sign-method":
 		case "ttl":
-			s.ttl, err = time.ParseDuration(value)
+			s.ttl, err = input.ParseDuration(value)
 		case "priv-key":
 			private, err = os.ReadFile(value)
 		case "pub-key":

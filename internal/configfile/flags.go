@@ -16,38 +16,45 @@ const Default = "/etc/xebec/config.yaml"
 
 const maxBytes = 1 << 20
 
+// Setting is a key of the file.
+type Setting struct {
+	Line   int
+	Key    string
+	Values []string
+}
+
 // Apply sets flags from a YAML file whose keys are the flags' names. A scalar is the flag's value as
 // written, a list repeats the flag, and a mapping repeats it with key=value. A flag that was given
-// on the command line wins over the file.
+// on the command line wins over the file, whose setting is then returned as hidden.
 //
 // Several commands share one file, so keys that are in known but not in flags are skipped; any
 // other key is an error. Only the Default file may be missing.
-func Apply(path string, flags *pflag.FlagSet, known []string) error {
+func Apply(path string, flags *pflag.FlagSet, known []string) (hidden []Setting, err error) {
 	text, err := Read(path)
 	if errors.Is(err, fs.ErrNotExist) && path == Default {
-		return nil
+		return nil, nil
 	}
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if len(text) > maxBytes {
-		return fmt.Errorf("%s: the file is larger than 1 MiB", path)
+		return nil, fmt.Errorf("%s: the file is larger than 1 MiB", path)
 	}
-	if err := apply(text, flags, known); err != nil {
-		return fmt.Errorf("%s: %w", path, err)
-	}
-	return nil
-}
-
-func apply(text []byte, flags *pflag.FlagSet, known []string) error {
 	roots, err := Parse(text)
 	if err != nil {
-		return err
+		return nil, fmt.Errorf("%s: %w", path, err)
 	}
+	if hidden, err = apply(roots, flags, known); err != nil {
+		return nil, fmt.Errorf("%s: %w", path, Explain(text, err))
+	}
+	return hidden, nil
+}
+
+func apply(roots []*yaml.Node, flags *pflag.FlagSet, known []string) (hidden []Setting, err error) {
 	var settings []*yaml.Node // keys and values, in turns
 	for _, root := range roots {
 		if root.Kind != yaml.MappingNode {
-			return fmt.Errorf("line %d: expected lines of the form `flag-name: value`", root.Line)
+			return nil, fmt.Errorf("line %d: expected lines of the form `flag-name: value`", root.Line)
 		}
 		settings = append(settings, root.Content...)
 	}
@@ -55,19 +62,21 @@ func apply(text []byte, flags *pflag.FlagSet, known []string) error {
 	for i := 0; i < len(settings); i += 2 {
 		key, value := settings[i], settings[i+1]
 		if line, again := seen[key.Value]; again {
-			return fmt.Errorf("line %d: %s is already set in line %d: use a list for several values", key.Line, key.Value, line)
+			return nil, fmt.Errorf("line %d: %s is already set in line %d: use a list for several values", key.Line, key.Value, line)
 		}
 		seen[key.Value] = key.Line
 		if !slices.Contains(known, key.Value) {
-			return UnknownKey(key, known, "the keys are the flags of `xebec init --help`, without the dashes in front")
+			return nil, UnknownKey(key, known, "the keys are the flags of `xebec init --help`, without the dashes in front")
 		}
 		if flag := flags.Lookup(key.Value); flag != nil && !flag.Changed {
 			if err := set(flags, flag, value); err != nil {
-				return fmt.Errorf("line %d: %s: %w", key.Line, key.Value, err)
+				return nil, fmt.Errorf("line %d: %s: %w", key.Line, key.Value, err)
 			}
+		} else if values, _ := Values(value); flag != nil && len(values) > 0 { // What is unused may be invalid.
+			hidden = append(hidden, Setting{key.Line, key.Value, values})
 		}
 	}
-	return nil
+	return hidden, nil
 }
 
 func set(flags *pflag.FlagSet, flag *pflag.Flag, value *yaml.Node) error {
@@ -101,10 +110,15 @@ var booleans = map[string]string{"yes": "true", "on": "true", "no": "false", "of
 
 // Values returns the values that a setting gives to its flag: see Apply.
 func Values(n *yaml.Node) ([]string, error) {
+	for _, item := range append([]*yaml.Node{n}, n.Content...) {
+		if item.Style == 0 && strings.ContainsAny(item.Value, nonBreakingSpaces) { // In quotes it is meant.
+			return nil, fmt.Errorf("the value in line %d %w", item.Line, errNonBreakingSpace)
+		}
+	}
 	var values []string
 	for _, item := range n.Content {
 		if item.Kind != yaml.ScalarNode {
-			return nil, errors.New("nested values and aliases are not supported")
+			return nil, errors.New("values cannot be nested or be aliases")
 		}
 		values = append(values, item.Value)
 	}

@@ -28,6 +28,16 @@ func TestApply(t *testing.T) {
 		"no-node: perhaps":                     "line 1: no-node: invalid argument",
 		"--name=a":                             "line 1: expected lines of the form",
 		"tls-san:\n\t- a":                      "line 2",
+		"tls-san:\u00a0a":                      "line 1 has a non-breaking space",
+		"name: a\n\u00a0no-node: true":         "line 2 has a non-breaking space",
+		"tls-san:\n- a\u00a0":                  "line 2 has a non-breaking space",
+		"name: 'a\u00a0' # b\u00a0":            "a\u00a0 [] map[] false",
+		"tls-san:\n\t - a":                     "line 2 is indented with a tab",
+		"  ```yaml\n  name: a":                 "line 1 is a Markdown fence",
+		"~~~\nname: a\n~~~":                    "line 1 is a Markdown fence",
+		"node-name: a":                         `did you mean "name"?`,
+		"node-ip: a":                           `did you mean "address"?`,
+		"kubelet-arg: [a=b]":                   "a key of its own",
 		strings.Repeat("#", maxBytes+1):        "larger than 1 MiB",
 	} {
 		f := pflag.NewFlagSet("", pflag.ContinueOnError)
@@ -40,7 +50,7 @@ func TestApply(t *testing.T) {
 		if err := f.Parse([]string{"--address=given"}); err != nil {
 			t.Fatal(err)
 		}
-		err := Apply(path, f, []string{"name", "tls-san", "node-labels", "no-node", "address", "backup"})
+		_, err := Apply(path, f, []string{"name", "tls-san", "node-labels", "no-node", "address", "backup", "max-pods"})
 		got := fmt.Sprintf("%s %v %v %v", *name, *sans, *labels, *noNode)
 		if err == nil && got != want || err != nil && !strings.Contains(err.Error(), want) || *address != "given" {
 			t.Errorf("%.50q: got %q, %v; want %q", text, got, err, want)

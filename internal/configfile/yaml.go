@@ -27,7 +27,7 @@ func Parse(text []byte) ([]*yaml.Node, error) {
 		if err := decoder.Decode(&document); errors.Is(err, io.EOF) {
 			return roots, nil
 		} else if err != nil {
-			return nil, explainSyntax(text, err)
+			return nil, Explain(text, err)
 		}
 		if root := document.Content[0]; root.Tag != "!!null" {
 			roots = append(roots, root)
@@ -41,13 +41,22 @@ var pasteDamage = []struct {
 	pattern *regexp.Regexp
 	advice  string
 }{
-	{regexp.MustCompile(`^ *\t+[^\t #]`), "is indented with a tab: use spaces"},
-	{regexp.MustCompile(`^[ -]*\x{a0}|:\x{a0}`), "has a non-breaking space: replace it with an ordinary one"},
-	{regexp.MustCompile("^```"), "is a Markdown fence: delete it"},
+	{regexp.MustCompile(`^[ -]*\t\s*[^\s#]`), "is indented with a tab: use spaces"},
+	{regexp.MustCompile(`^[^#]*[` + nonBreakingSpaces + `]`), errNonBreakingSpace.Error()},
+	{regexp.MustCompile(`^ *\t\s*(#|$)`), "starts with a tab: delete it"},
+	{regexp.MustCompile("^ *(```|~~~)"), "is a Markdown fence: delete it"},
 }
 
-// explainSyntax adds the likely cause to a syntax error.
-func explainSyntax(text []byte, err error) error {
+const nonBreakingSpaces = "\u00a0\u2007\u202f"
+
+var errNonBreakingSpace = errors.New("has a non-breaking space: replace it with an ordinary one")
+
+// Explain adds the likely cause to an error about text. Damaged text may still be valid YAML, with
+// another meaning.
+func Explain(text []byte, err error) error {
+	if errors.Is(err, errNonBreakingSpace) {
+		return err
+	}
 	for i, line := range bytes.Split(text, []byte("\n")) {
 		for _, damage := range pasteDamage {
 			if damage.pattern.Match(line) {

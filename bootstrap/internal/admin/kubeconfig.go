@@ -31,7 +31,6 @@ func WorkstationKubeconfig(ctx context.Context, from *api.Config, server string)
 	if err := api.MinifyConfig(k); err != nil {
 		return nil, err
 	}
-	server = strings.TrimSuffix(strings.TrimPrefix(server, "https://"), "/")
 	if server != "" {
 		host, port, _ := net.SplitHostPort(phase.WithAPIPort(server)) // Both are empty after an error.
 		if _, err := strconv.ParseUint(port, 10, 16); err != nil || strings.ContainsAny(host, "/ ") {

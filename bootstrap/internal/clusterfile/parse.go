@@ -15,6 +15,7 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/addon"
 	"github.com/xebec-io/xebec/bootstrap/internal/remote"
 	"github.com/xebec-io/xebec/internal/configfile"
+	"github.com/xebec-io/xebec/internal/input"
 )
 
 func parse(text []byte, dir string) (*File, []error) {
@@ -49,6 +50,9 @@ func parse(text []byte, dir string) (*File, []error) {
 	}
 	if len(r.errs) == 0 { // a misspelt role would otherwise show as a wrong number
 		r.checkMasters(cmp.Or(top["hosts"], roots[0]), f.Hosts)
+	}
+	if len(r.errs) > 0 {
+		r.errs[0] = configfile.Explain(text, r.errs[0])
 	}
 	return f, r.errs
 }
@@ -106,6 +110,13 @@ func (r *reader) target(n *yaml.Node, defaults remote.Target) remote.Target {
 	return t
 }
 
+// roleNames has the roles by their own names, and by those of kubeadm, k3s and k0s.
+var roleNames = map[string]Role{
+	string(Master): Master, "server": Master, "control-plane": Master,
+	string(DedicatedMaster): DedicatedMaster, "controller": DedicatedMaster,
+	string(Node): Node, "worker": Node, "agent": Node,
+}
+
 func (r *reader) host(n *yaml.Node, defaults remote.Target, earlier []Host) Host {
 	before := len(r.errs)
 	fields := r.fields(n, "a host", "ssh", "role", "name", "address", "settings")
@@ -121,8 +132,13 @@ func (r *reader) host(n *yaml.Node, defaults remote.Target, earlier []Host) Host
 		return h
 	}
 	h.SSH = r.target(fields["ssh"], defaults)
-	if !slices.Contains([]Role{Master, DedicatedMaster, Node}, h.Role) {
+	switch meant := roleNames[strings.ToLower(string(h.Role))]; {
+	case h.Role == "":
 		r.fail(cmp.Or(fields["role"], n), "a host needs a role: %s, %s or %s", Master, DedicatedMaster, Node)
+	case meant == "":
+		r.fail(fields["role"], "unknown role %.100q: use %s, %s or %s", h.Role, Master, DedicatedMaster, Node)
+	case meant != h.Role:
+		r.fail(fields["role"], "unknown role %q: did you mean %q?", h.Role, meant)
 	}
 	if h.Name != "" && len(validation.IsDNS1123Subdomain(h.Name)) > 0 {
 		r.fail(fields["name"], "a name may have only lower-case letters, digits, dots and dashes")
@@ -145,7 +161,7 @@ func (r *reader) address(n *yaml.Node) string {
 	var addresses []string
 	for _, value := range r.values(n, "address") {
 		for text := range strings.SplitSeq(value, ",") {
-			a, err := netip.ParseAddr(strings.TrimSpace(text))
+			a, err := netip.ParseAddr(input.Host(text))
 			if err != nil || len(addresses) == 2 {
 				r.fail(n, "address must be an IP address, or one of each family")
 			}
@@ -174,7 +190,7 @@ func (r *reader) values(n *yaml.Node, name string) []string {
 	}
 	values, err := configfile.Values(&flat)
 	if err != nil {
-		r.fail(n, "%.100s: values cannot be nested", name)
+		r.fail(n, "%.100s: %w", name, err)
 	}
 	return values
 }

@@ -45,7 +45,7 @@ func Dial(ctx context.Context, masters []string, token string) (*Client, error) 
 	}
 	failed := errors.New("no master of the token's cluster can be reached")
 	for i, master := range masters {
-		if _, _, err := net.SplitHostPort(master); err != nil {
+		if _, _, err := net.SplitHostPort(master); err != nil || strings.Contains(master, "/") {
 			return nil, fmt.Errorf("master %q: use the form host:port", master)
 		}
 		// The response is authenticated by its hash, and nothing secret is sent.

@@ -7,13 +7,11 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net"
 	"net/netip"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/xebec-io/xebec/internal/dualstack"
+	"github.com/xebec-io/xebec/internal/input"
 	"github.com/xebec-io/xebec/internal/wellknown/hostport"
 )
 
@@ -70,10 +68,5 @@ func PeerURL(a netip.Addr) string {
 	return "https://" + netip.AddrPortFrom(a, hostport.StorePeer).String()
 }
 
-// WithAPIPort returns host:port for a name or an IP address, which may have brackets or a port.
-func WithAPIPort(address string) string {
-	if _, _, err := net.SplitHostPort(address); err == nil {
-		return address
-	}
-	return net.JoinHostPort(strings.Trim(address, "[]"), strconv.Itoa(hostport.API))
-}
+// WithAPIPort returns host:port for a name, an IP address or a URL, which may have a port.
+func WithAPIPort(address string) string { return input.HostPort(address, hostport.API) }

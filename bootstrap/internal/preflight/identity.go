@@ -29,7 +29,8 @@ func checkName(_ context.Context, in *inspection) {
 	}
 	for _, h := range in.otherHosts() {
 		if h.Name == in.Name {
-			in.fail("the cluster already has a host %q, at %s: choose another name with --name", h.Name, h.Address)
+			in.fail("the cluster already has a host %q, at %s: if this host replaces it, run `xebec remove %[1]s` on a master; "+
+				"otherwise choose another name with --name", h.Name, h.Address)
 		}
 	}
 }

@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+
+	"github.com/xebec-io/xebec/internal/input"
 )
 
 // Target names a host to log in to. The user's SSH configuration supplies the fields that are zero.
@@ -33,7 +35,7 @@ var (
 
 // ParseTarget parses [user@]host[:port], optionally with ssh:// in front.
 func ParseTarget(text string) (Target, error) {
-	t := Target{Host: strings.TrimPrefix(text, "ssh://")}
+	t := Target{Host: strings.TrimPrefix(input.URL(text), "ssh://")}
 	if i := strings.LastIndexByte(t.Host, '@'); i >= 0 {
 		t.User, t.Host = t.Host[:i], t.Host[i+1:]
 	}

@@ -62,7 +62,7 @@ func Join(ctx context.Context, c JoinConfig, progress io.Writer) error {
 func (s *setup) findCluster(ctx context.Context, c JoinConfig) (*enroll.Client, *preflight.Cluster, error) {
 	masters := slices.Clone(c.Masters)
 	for i, m := range masters {
-		masters[i] = phase.WithAPIPort(strings.TrimPrefix(m, "https://"))
+		masters[i] = phase.WithAPIPort(m)
 	}
 	token := strings.TrimSpace(c.Token)
 	client, err := enroll.Dial(ctx, masters, token)

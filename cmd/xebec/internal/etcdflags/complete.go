@@ -23,6 +23,7 @@ import (
 
 	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/etcd/tlsfiles"
+	"github.com/xebec-io/xebec/internal/input"
 )
 
 // complete validates the settings, and fills in the fields of StoreConfig that no flag sets
@@ -128,7 +129,7 @@ func (s *settings) completeCompaction() error {
 		return fmt.Errorf("--auto-compaction-mode is %q, not periodic or revision", s.compactionMode)
 	}
 	text := cmp.Or(s.retention, "0")
-	retention, err := time.ParseDuration(text)
+	retention, err := input.ParseDuration(text)
 	if n, notNumber := strconv.Atoi(text); notNumber == nil && n >= 0 {
 		retention, err = scaled(uint(n), unit), nil
 	}

@@ -22,6 +22,7 @@ import (
 
 	"github.com/xebec-io/xebec/bootstrap"
 	"github.com/xebec-io/xebec/cmd/xebec/internal/flaggroup"
+	"github.com/xebec-io/xebec/internal/input"
 )
 
 // Errors of Parse that callers can test for.
@@ -67,6 +68,11 @@ func newSettings(extra []flaggroup.Group) *settings {
 	for _, group := range s.groups(extra) {
 		group.Define(s.set)
 	}
+	s.set.VisitAll(func(f *pflag.Flag) {
+		if f.Value.Type() == "duration" {
+			input.Convert(f, input.Days)
+		}
+	})
 	return s
 }
 

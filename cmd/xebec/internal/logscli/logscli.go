@@ -8,12 +8,11 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/xebec-io/xebec/internal/apis/access"
 	"github.com/xebec-io/xebec/internal/apis/logsapi"
+	"github.com/xebec-io/xebec/internal/input"
 )
 
 // Options are the command's flags and argument.
@@ -83,13 +82,8 @@ func ParseTime(text string, now time.Time) (time.Time, error) {
 	if text == "" {
 		return time.Time{}, nil
 	}
-	if d, err := time.ParseDuration(text); err == nil && d >= 0 {
+	if d, err := input.ParseDuration(text); err == nil && d >= 0 {
 		return now.Add(-d), nil
-	}
-	if number, ok := strings.CutSuffix(text, "d"); ok {
-		if days, err := strconv.ParseUint(number, 10, 16); err == nil {
-			return now.Add(-time.Duration(days) * 24 * time.Hour), nil
-		}
 	}
 	t, err := time.Parse(time.RFC3339, text)
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/xebec-io/xebec/backup"
 	"github.com/xebec-io/xebec/etcd"
 	"github.com/xebec-io/xebec/etcd/dbfile"
+	"github.com/xebec-io/xebec/internal/input"
 )
 
 // Restore creates a member's data directory from a snapshot file or from an archive.
@@ -131,7 +132,7 @@ func parsePastTime(text string, now time.Time) (time.Time, error) {
 	if err != nil {
 		t, err = time.ParseInLocation(time.DateTime, text, time.Local)
 	}
-	if ago, notDuration := time.ParseDuration(text); notDuration == nil {
+	if ago, notDuration := input.ParseDuration(text); notDuration == nil {
 		t, err = now.Add(-ago), nil
 	}
 	switch {
