@@ -28,7 +28,7 @@ func (m *master) authenticator(a *api, issuer *token.Issuer) (authn.Authenticato
 		authn.InProcess,
 		m.whileTrusted(byCertificate(secret)),
 		authn.RevocableServiceAccount(issuer, func(ctx context.Context, t token.Verified) bool {
-			return a.Alive(ctx, t.Binding) && !enroll.TokenRevoked(ctx, secret, t)
+			return a.Alive(ctx, t.Binding) && !enroll.TokenRevoked(ctx, secret, a.Alive, t)
 		}),
 		authn.ForAudience(c.Issuer, func(r *http.Request) (*authn.User, error) { return a.AuthenticateLegacyToken(r) }),
 	}

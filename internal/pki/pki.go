@@ -71,11 +71,20 @@ func SelfSign(name string, key crypto.Signer, now time.Time) ([]byte, error) {
 	return (&Authority{cert: template, key: key}).sign(template, key.Public())
 }
 
+// earliestPresent is a time that has passed. A clock that shows an earlier one was never set.
+var earliestPresent = time.Date(2026, time.December, 1, 0, 0, 0, 0, time.UTC)
+
+// newAuthorityTemplate chooses dates that hold even if the clock is wrong, because a CA, unlike a
+// leaf certificate, is not issued again when the clock is corrected.
 func newAuthorityTemplate(name string, now time.Time) (*x509.Certificate, error) {
+	if now.Before(earliestPresent) {
+		now = earliestPresent
+	}
 	template, err := newTemplate(name, nil, now, authorityLifetime)
 	if err != nil {
 		return nil, err
 	}
+	template.NotBefore = time.Unix(0, 0)
 	template.IsCA = true
 	template.BasicConstraintsValid = true
 	template.KeyUsage = x509.KeyUsageCertSign | x509.KeyUsageCRLSign | x509.KeyUsageDigitalSignature
@@ -115,11 +124,12 @@ type Subject struct {
 	DNSNames []string
 	IPs      []net.IP
 	Lifetime time.Duration // 0: DefaultLifetime
+	Serial   string        // the name's serialNumber attribute, which is not part of the user
 }
 
 // SubjectOf returns the subject and names of a certificate, without a lifetime.
 func SubjectOf(c *x509.Certificate) Subject {
-	return Subject{User: c.Subject.CommonName, Groups: c.Subject.Organization, DNSNames: c.DNSNames, IPs: c.IPAddresses}
+	return Subject{User: c.Subject.CommonName, Groups: c.Subject.Organization, DNSNames: c.DNSNames, IPs: c.IPAddresses, Serial: c.Subject.SerialNumber}
 }
 
 // Issue creates a key and a certificate for it.
@@ -141,6 +151,7 @@ func (a *Authority) Certify(key crypto.PublicKey, s Subject, now time.Time) ([]b
 	if err != nil {
 		return nil, err
 	}
+	template.Subject.SerialNumber = s.Serial
 	template.KeyUsage = x509.KeyUsageDigitalSignature
 	template.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
 	template.DNSNames, template.IPAddresses = s.DNSNames, s.IPs
@@ -215,4 +226,9 @@ func IssuedAt(c *x509.Certificate) time.Time {
 func RenewAt(c *x509.Certificate) time.Time {
 	issued := IssuedAt(c)
 	return issued.Add(c.NotAfter.Sub(issued) / 2)
+}
+
+// ValidAt reports whether a time is within a certificate's dates.
+func ValidAt(c *x509.Certificate, t time.Time) bool {
+	return !t.Before(c.NotBefore) && !t.After(c.NotAfter)
 }

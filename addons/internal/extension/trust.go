@@ -39,7 +39,7 @@ type trust struct {
 
 // isCurrent reports whether the certificate is from a CA and not due for renewal. t may be nil.
 func (t *trust) isCurrent(ca []byte) bool {
-	return t != nil && bytes.Equal(t.ca, ca) && time.Now().Before(pki.RenewAt(t.certificate.Leaf))
+	return t != nil && bytes.Equal(t.ca, ca) && pki.ValidAt(t.certificate.Leaf, time.Now()) && time.Now().Before(pki.RenewAt(t.certificate.Leaf))
 }
 
 func (s *Server) hostname() string { return s.Name + "." + s.Namespace + ".svc" }

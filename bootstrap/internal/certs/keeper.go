@@ -56,7 +56,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 		next := time.Now().Add(k.check(ctx))
 		for wait.For(ctx, min(time.Until(next), pollInterval)) {
 			// A certificate that another process has replaced may be due long before the next check.
-			if !time.Now().Before(next) || k.replaced() || k.Urgent != nil && k.Urgent() {
+			if !time.Now().Before(next) || k.outdated() || k.Urgent != nil && k.Urgent() {
 				break
 			}
 		}
@@ -64,9 +64,10 @@ func (k *Keeper) Run(ctx context.Context) error {
 	return nil
 }
 
-func (k *Keeper) replaced() bool {
+// outdated reports whether a certificate was replaced, or is invalid, as after a step of the clock.
+func (k *Keeper) outdated() bool {
 	for name, r := range k.InUse {
-		if !r.Current().Leaf.NotAfter.Equal(k.expires[name]) {
+		if c := r.Current().Leaf; !c.NotAfter.Equal(k.expires[name]) || !pki.ValidAt(c, time.Now()) {
 			return true
 		}
 	}
@@ -91,6 +92,8 @@ func (k *Keeper) check(ctx context.Context) time.Duration {
 		// This also catches files that are named by flags, which their owner has to replace.
 		if err == nil && left < lifetime/10 {
 			err = fmt.Errorf("certificate %s expires at %s and has not been replaced", name, expires.UTC().Format(time.RFC3339))
+		} else if begins := pair.Leaf.NotBefore; err == nil && time.Now().Before(begins) {
+			err = fmt.Errorf("certificate %s is not valid until %s: check the hosts' clocks", name, begins.UTC().Format(time.RFC3339))
 		}
 		failed = errors.Join(failed, err)
 		if last, ok := k.expires[name]; ok && !last.Equal(expires) {

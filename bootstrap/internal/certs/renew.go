@@ -30,12 +30,11 @@ func RenewAdmin(dir, caDir string, lifetime time.Duration, now time.Time) error 
 }
 
 // ReplaceAdmin gives the administrator a new key and certificate, in dir and in the kubeconfigs,
-// where the present one was issued at or before the time of a revocation.
+// where the present one is [Revoked].
 func ReplaceAdmin(dir, caDir string, kubeconfigs []string, lifetime time.Duration, revoked time.Time) error {
 	r := renewal{caDir: caDir, lifetime: lifetime, now: time.Now(), revoked: revoked}
-	if next := revoked.Add(time.Second); next.Sub(r.now) > time.Minute {
-		return fmt.Errorf("the administrator's certificate was revoked at %s, which is in the future: check the masters' clocks", revoked)
-	} else if next.After(r.now) {
+	// Masters of older releases go by the date alone.
+	if next := revoked.Add(time.Second); next.After(r.now) && next.Sub(r.now) <= time.Minute {
 		r.now = next // Certificates are backdated, so this one is valid at once.
 	}
 	failed := r.files([]leaf{{name: Admin, ca: ClusterCA}}, dir)
@@ -44,6 +43,14 @@ func ReplaceAdmin(dir, caDir string, kubeconfigs []string, lifetime time.Duratio
 	}
 	return failed
 }
+
+// Revoked reports whether a revocation covers a certificate of the administrator. The certificates
+// of ReplaceAdmin name the revocation, and so outlast it even if a wrong clock dates them before it.
+func Revoked(c *x509.Certificate, revocation time.Time) bool {
+	return !pki.IssuedAt(c).After(revocation) && c.Subject.SerialNumber != revocationMark(revocation)
+}
+
+func revocationMark(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
 // renewal is one pass over certificates.
 type renewal struct {
@@ -105,7 +112,10 @@ func (r renewal) renewed(l leaf, text []byte, mayRekey bool) (pki.Pair, error) {
 	isDue := due(c, r.lifetime, r.now)
 	current := !isDue && sameSubject(old, subject)
 	rotating := ReadRotation(r.caDir).Is(rotation.CAs, rotation.Issuing)
-	revoked := !pki.IssuedAt(c).After(r.revoked)
+	revoked := Revoked(c, r.revoked)
+	if revoked && mayRekey {
+		subject.Serial = revocationMark(r.revoked)
+	}
 	if current && !rotating && !revoked {
 		return unchanged, nil
 	}

@@ -10,8 +10,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/xebec-io/xebec/bootstrap/internal/certs"
 	"github.com/xebec-io/xebec/internal/kube/token"
-	"github.com/xebec-io/xebec/internal/pki"
 	"github.com/xebec-io/xebec/internal/wellknown/identity"
 )
 
@@ -36,14 +36,20 @@ func revocationTime(ctx context.Context, k kubernetes.Interface) (time.Time, err
 }
 
 // TokenRevoked reports whether a service account token is bound to a host, or to a pod on a host,
-// that has been removed since.
-func TokenRevoked(ctx context.Context, get SecretGetter, t token.Verified) bool {
+// that has been removed since. alive reports whether the objects of a binding exist.
+func TokenRevoked(ctx context.Context, get SecretGetter, alive func(context.Context, token.Binding) bool, t token.Verified) bool {
 	if t.Node == nil {
 		return false
 	}
 	secret, err := get(ctx, identity.HostRecordPrefix+t.Node.Name)
 	r, _ := decodeRecord(secret) // A damaged record must not cut off running applications.
-	return err != nil || !r.Removed.IsZero() && !t.Issued.After(r.Removed)
+	if err != nil || r.Removed.IsZero() || t.Issued.After(r.Removed) {
+		return err != nil
+	}
+	// One of the two times may be from a wrong clock. A host that has joined again has a new Node
+	// object, so a token with that UID is later than the removal.
+	node := token.Binding{Namespace: t.Namespace, ServiceAccount: t.ServiceAccount, Node: t.Node}
+	return len(r.Keys) == 0 || t.Node.UID == "" || !alive(ctx, node)
 }
 
 // RevokeAdministrator revokes all certificates that the administrator has now.
@@ -57,7 +63,8 @@ func RevokeAdministrator(ctx context.Context, k kubernetes.Interface) error {
 		return err
 	}
 	// The certificates that replaced those of the last revocation are dated a second after it.
-	if last := decodeRevocation(old); !now.After(last) && last.Sub(now) < time.Minute {
+	// And a clock that is behind must not undo that revocation.
+	if last := decodeRevocation(old); !now.After(last) {
 		now = last.Add(time.Second)
 	}
 	return replaceSecret(ctx, k, old, &corev1.Secret{
@@ -87,7 +94,7 @@ func decodeRevocation(s *corev1.Secret) time.Time {
 
 func checkAdministrator(ctx context.Context, get SecretGetter, c *x509.Certificate) error {
 	revoked, err := AdministratorRevoked(ctx, get)
-	if err == nil && !pki.IssuedAt(c).After(revoked) {
+	if err == nil && certs.Revoked(c, revoked) {
 		return errors.New("the certificate was revoked: get a new one with `xebec kubeconfig` on a master")
 	}
 	return err

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -67,7 +68,8 @@ func TokenAuthenticator(get SecretGetter, certDir string) authn.Authenticator {
 	return func(r *http.Request) (*authn.User, error) {
 		return authn.Bootstrap(func(ctx context.Context, name string) (*corev1.Secret, error) {
 			s, err := get(ctx, name)
-			if err != nil || s == nil {
+			// A token from a clock that was ahead would be valid for that much longer.
+			if err != nil || s == nil || time.Until(s.CreationTimestamp.Time) > maxRequestAge {
 				return nil, err
 			}
 			claims := tokenClaims{Token: authn.Bearer(r), Groups: string(s.Data["auth-extra-groups"]), Expiration: string(s.Data["expiration"])}

@@ -18,6 +18,9 @@ import (
 // not keep using a long-lived token that may have leaked.
 const maxAge = 24 * time.Hour
 
+// maxSkew is how far in the future a token may be dated before the API server rejects it.
+const maxSkew = time.Minute
+
 // Issuer issues tokens in the pod's namespace. It is part of client-go's ServiceAccountInterface.
 type Issuer interface {
 	CreateToken(ctx context.Context, account string, r *authv1.TokenRequest, o metav1.CreateOptions) (*authv1.TokenRequest, error)
@@ -35,8 +38,8 @@ type key struct {
 }
 
 type token struct {
-	value   authv1.TokenRequestStatus
-	refresh time.Time
+	value           authv1.TokenRequestStatus
+	issued, refresh time.Time
 }
 
 // Token is Issue for a caller that needs no expiration time.
@@ -52,8 +55,8 @@ func (c *Cache) Issue(ctx context.Context, issuer Issuer, pod *corev1.Pod, p *co
 	c.mu.Lock()
 	cached, ok := c.tokens[k]
 	c.mu.Unlock()
-	now := time.Now()
-	if now.Before(cached.refresh) {
+	now := time.Now().Round(0) // Tokens are verified by the wall clock, which may be stepped.
+	if now.Before(cached.refresh) && cached.issued.Sub(now) < maxSkew {
 		return cached.value, nil
 	}
 	r := &authv1.TokenRequest{Spec: authv1.TokenRequestSpec{
@@ -78,7 +81,11 @@ func (c *Cache) Issue(ctx context.Context, issuer Issuer, pod *corev1.Pod, p *co
 	if c.tokens == nil {
 		c.tokens = map[key]token{}
 	}
-	c.tokens[k] = token{issued.Status, now.Add(min(expires.Sub(now)/5*4, maxAge))}
+	begins := now
+	if s := p.ExpirationSeconds; s != nil { // The master's clock may be the one that is ahead.
+		begins = expires.Add(-time.Duration(*s) * time.Second)
+	}
+	c.tokens[k] = token{issued.Status, begins, now.Add(min(expires.Sub(now)/5*4, maxAge))}
 	return issued.Status, nil
 }
 
