@@ -11,6 +11,8 @@ import (
 
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
 	"github.com/xebec-io/xebec/bootstrap/internal/enroll"
+	"github.com/xebec-io/xebec/bootstrap/internal/host"
+	"github.com/xebec-io/xebec/bootstrap/internal/phase"
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/pki"
 )
@@ -45,6 +47,9 @@ func (m *master) openCertificates(ctx context.Context) error {
 	if missing := certs.MissingCAKeys(m.CertDir); len(missing) > 0 {
 		m.Logger.Warn("this master cannot renew all its certificates: run `xebec up` again, or copy the CA keys here", "dir", m.CertDir, "missing", missing)
 	}
+	if err := m.repairCertificates(); err != nil {
+		return err
+	}
 	_ = m.renewCertificates(ctx) // the keeper tries again at once, and reports a failure
 
 	files := m.overrides()
@@ -69,6 +74,37 @@ func (m *master) openCertificates(ctx context.Context) error {
 		Renew: m.renewCertificates, InUse: m.certificates, Report: component.Report, Logger: m.Logger, Registerer: m.metrics,
 	})
 	return nil
+}
+
+// repairCertificates creates what a real host has lost and can derive from its CAs. It fails only if
+// the master must not start.
+func (c Config) repairCertificates() error {
+	h := host.OwnerOf(c.CertDir, host.Master)
+	if h == nil {
+		return nil
+	}
+	// The API server would start without this file, and store Secrets unencrypted.
+	if _, err := os.Stat(c.file(c.EncryptionFile, EncryptionFile)); err != nil {
+		return err
+	}
+	own, ownErr := c.certificateSpec().Repair(c.CertDir, c.namedByFlags(), time.Now())
+	admin, adminErr := phase.RepairAdmin(h)
+	if names := append(own, admin...); len(names) > 0 {
+		c.Logger.Warn("certificates repaired", "names", names)
+	}
+	if err := errors.Join(ownErr, adminErr); err != nil {
+		c.Logger.Warn("certificate repair failed", "err", err)
+	}
+	return nil
+}
+
+// withLostSecrets adds a CA or key that a real host has lost, and the remedy, to an error of Run.
+func (c Config) withLostSecrets(err error) error {
+	if err == nil || host.OwnerOf(c.CertDir, host.Master) == nil {
+		return err
+	}
+	_, lost := certs.ReadSecrets(c.CertDir)
+	return errors.Join(err, lost)
 }
 
 func (c Config) renewCertificates(context.Context) error {

@@ -66,6 +66,7 @@ func Run(ctx context.Context, c Config) (err error) {
 			err = fmt.Errorf("%w; a host of `xebec init` or `xebec join` can join again after `xebec reset`, which deletes its data", err)
 		}
 	}()
+	defer func() { err = c.withLostSecrets(err) }()
 	m := &master{Config: c, metrics: prometheus.NewRegistry()}
 	m.metrics.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	m.keys.changed = make(chan struct{}, 1)

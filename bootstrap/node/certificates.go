@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"net/http"
 	"path/filepath"
 	"sync/atomic"
@@ -11,9 +12,43 @@ import (
 
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
 	"github.com/xebec-io/xebec/bootstrap/internal/enroll"
+	"github.com/xebec-io/xebec/bootstrap/internal/host"
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/pki"
 )
+
+// RepairCertificates replaces the files in CertDir that are missing or damaged, from the CA on a
+// master's host and otherwise from the masters. Call it before anything reads them.
+func (c Config) RepairCertificates(ctx context.Context) error {
+	spec := c.certificateSpec()
+	_, noCA := pki.ReadCertificate(c.CertDir, certs.ClusterCA)
+	if noCA == nil && !spec.Damaged(c.CertDir) {
+		return nil
+	}
+	c.Logger.Warn("certificates are missing or damaged, repairing them", "dir", c.CertDir)
+	if c.certifyLocally() {
+		return nil
+	}
+	if err := spec.CheckKey(c.CertDir); err != nil {
+		return err
+	}
+	if h := host.OwnerOf(c.CertDir, host.Node); noCA != nil && h != nil {
+		noCA = enroll.FetchCA(ctx, c.knownMasters(), h.Record.CAHash, c.CertDir)
+	}
+	if noCA != nil {
+		return fmt.Errorf("%w\nCopy a master's ca.crt to %s", noCA, c.CertDir)
+	}
+	if err := enroll.Renew(ctx, c.knownMasters(), spec, c.CertDir); err != nil {
+		return fmt.Errorf("replace the damaged certificates in %s, which needs a running master: %w", c.CertDir, err)
+	}
+	return nil
+}
+
+// certifyLocally reports whether it could issue the certificates with the CA of a master on this host.
+func (c Config) certifyLocally() bool {
+	h := host.OwnerOf(c.CertDir, host.Node)
+	return h != nil && h.Record.Master && c.certificateSpec().Ensure(c.CertDir, h.CertDir(host.Master), time.Now()) == nil
+}
 
 // openCertificates loads the node's certificates, whether or not they have expired.
 func (n *node) openCertificates() (err error) {
@@ -52,6 +87,10 @@ func (n *node) renewIfNeeded(ctx context.Context) error {
 	if r.contacted && !due {
 		return nil
 	}
+	// The first contact needs a valid certificate, and the clock may have been stepped since init.
+	if !r.contacted && !pki.ValidAt(n.certificates[certs.Kubelet].Current().Leaf, time.Now()) {
+		n.certifyLocally()
+	}
 	err := n.renew(ctx)
 	r.contacted = r.contacted || err == nil
 	if err == nil || due {
@@ -64,7 +103,7 @@ func (n *node) renewIfNeeded(ctx context.Context) error {
 	return nil
 }
 
-func (n *node) certificateSpec() certs.Node { return certs.Node{Name: n.Name, Address: n.Address} }
+func (c Config) certificateSpec() certs.Node { return certs.Node{Name: c.Name, Address: c.Address} }
 
 // renew fetches the certificates and the CAs, and puts them into use.
 func (n *node) renew(ctx context.Context) error {

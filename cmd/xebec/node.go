@@ -57,13 +57,16 @@ func nodeCommand() *cobra.Command {
 			if cfg.CertDir == "" {
 				cfg.CertDir = filepath.Join(cfg.DataDir, "pki")
 			}
-			if cfg.HealthCheck, err = bootstrap.HealthCheck(filepath.Join(cfg.CertDir, "ca.crt")); err != nil {
-				return err
-			}
 			if !cmd.Flags().Changed("seccomp-default") {
 				cfg.Policy.SeccompDefault = hardened
 			}
 			cfg.Logger = logCopy.newLogger(cfg.Name, "node")
+			if err := cfg.RepairCertificates(cmd.Context()); err != nil {
+				return logCopy.end(err)
+			}
+			if cfg.HealthCheck, err = bootstrap.HealthCheck(filepath.Join(cfg.CertDir, "ca.crt")); err != nil {
+				return err
+			}
 			return logCopy.end(node.Run(cmd.Context(), cfg))
 		},
 	}

@@ -31,24 +31,31 @@ func NewKey() (crypto.Signer, []byte, error) {
 	return key, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), nil
 }
 
-// OpenKey reads name.key in dir, or creates it if it does not exist.
+var errNoKey = errors.New("holds no private key in PEM")
+
+// OpenKey is like ReadKey, but creates a key if the file is missing or holds none.
 func OpenKey(dir, name string) (crypto.Signer, error) {
+	if key, err := ReadKey(dir, name); !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, errNoKey) {
+		return key, err
+	}
+	key, text, err := NewKey()
+	if err != nil {
+		return nil, err
+	}
+	return key, disk.ReplaceFile(filepath.Join(dir, name+".key"), text, 0o600)
+}
+
+// ReadKey reads name.key in dir.
+func ReadKey(dir, name string) (crypto.Signer, error) {
 	file := filepath.Join(dir, name+".key")
 	text, err := configfile.Read(file)
-	if errors.Is(err, fs.ErrNotExist) {
-		key, text, err := NewKey()
-		if err != nil {
-			return nil, err
-		}
-		return key, disk.ReplaceFile(file, text, 0o600)
-	}
 	if err != nil {
 		return nil, err
 	}
 	parsed, _ := keyutil.ParsePrivateKeyPEM(text) // The error below is just as informative.
 	key, ok := parsed.(crypto.Signer)
 	if !ok {
-		return nil, fmt.Errorf("%s holds no private key in PEM: restore the file, or remove it to get a new key", file)
+		return nil, fmt.Errorf("%s %w", file, errNoKey)
 	}
 	return key, nil
 }

@@ -46,7 +46,13 @@ func CopyCAs(from, to string) error {
 }
 
 // ReadSecrets reads and checks the files of CreateCAs and of later rotations.
-func ReadSecrets(dir string) (Secrets, error) {
+func ReadSecrets(dir string) (_ Secrets, err error) {
+	defer func() {
+		if err != nil {
+			err = fmt.Errorf("%w; the cluster's CAs and keys cannot be made again: copy them from the same directory "+
+				"of another master, or else restore a backup with `xebec init --restore`", err)
+		}
+	}()
 	unlock, err := disk.LockDir(dir)
 	if err != nil {
 		return nil, err

@@ -43,6 +43,19 @@ func Dial(ctx context.Context, masters []string, token string) (*Client, error) 
 	if parts == nil {
 		return nil, errors.New("the token is malformed or cut off: copy the whole line that `xebec token create` prints on a master")
 	}
+	return dial(ctx, masters, parts[1], parts[2])
+}
+
+// FetchCA stores the cluster's CA in dir, if it has the hash that the host's join token pinned.
+func FetchCA(ctx context.Context, masters []string, caHash, dir string) error {
+	c, err := dial(ctx, masters, "", caHash)
+	if err != nil {
+		return err
+	}
+	return pki.WriteCertificate(dir, certs.ClusterCA, c.ca)
+}
+
+func dial(ctx context.Context, masters []string, token, caHash string) (*Client, error) {
 	failed := errors.New("no master of the token's cluster can be reached")
 	for i, master := range masters {
 		if _, _, err := net.SplitHostPort(master); err != nil || strings.Contains(master, "/") {
@@ -51,7 +64,7 @@ func Dial(ctx context.Context, masters []string, token string) (*Client, error) 
 		// The response is authenticated by its hash, and nothing secret is sent.
 		unverified := &Client{tls: &tls.Config{InsecureSkipVerify: true, ServerName: identity.APIServerName}}
 		ca, err := unverified.send(ctx, master, identity.CAPath, nil)
-		if err == nil && hash(ca) != parts[2] {
+		if err == nil && hash(ca) != caHash {
 			err = errors.New("its CA is not the one that the token pins: the token is for another cluster, or the connection is intercepted")
 		}
 		if err != nil {
@@ -60,7 +73,7 @@ func Dial(ctx context.Context, masters []string, token string) (*Client, error) 
 		}
 		pool := x509.NewCertPool()
 		pool.AppendCertsFromPEM(ca)
-		return &Client{masters: slices.Concat(masters[i:], masters[:i]), token: parts[1], ca: ca, tls: verifying(pool)}, nil
+		return &Client{masters: slices.Concat(masters[i:], masters[:i]), token: token, ca: ca, tls: verifying(pool)}, nil
 	}
 	return nil, failed
 }
@@ -113,6 +126,9 @@ func (c *Client) JoinMaster(ctx context.Context, name string, address netip.Addr
 // Renew asks the masters for new certificates for the keys in dir, also after the old ones have
 // expired, and installs those that are needed. The first call registers the keys with the cluster.
 func Renew(ctx context.Context, masters []string, n certs.Node, dir string) error {
+	if err := n.CheckKey(dir); err != nil {
+		return err
+	}
 	pool, err := pki.ReadPool(filepath.Join(dir, certs.ClusterCA+".crt"))
 	if err != nil {
 		return err

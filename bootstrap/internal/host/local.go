@@ -26,6 +26,17 @@ func NewLocal(dir string, r *Record) *Local {
 	return &Local{Record: r, Dir: dir, Services: service.Detect(filepath.Join(dir, "services"))}
 }
 
+// OwnerOf returns the real host whose service has that directory of certificates, or nil.
+func OwnerOf(certDir string, role Role) *Local {
+	dir := filepath.Dir(filepath.Dir(certDir))
+	if r, err := ReadRecord(dir); err == nil {
+		if l := NewLocal(dir, r); l.CertDir(role) == certDir {
+			return l
+		}
+	}
+	return nil
+}
+
 // Service returns the name of the role's service.
 func (r Role) Service() string {
 	if r == Master {

@@ -90,10 +90,13 @@ func (s *setup) chooseCluster() error {
 
 func (s *setup) createCertificates(context.Context) error {
 	dir := s.host.CertDir(host.Master)
-	if err := certs.CreateCAs(dir, time.Now()); err != nil {
+	if s.record.Completed || s.Origin == nil && hasStore(s.host) { // Data and hosts depend on the keys.
+		if _, err := certs.ReadSecrets(dir); err != nil {
+			return err
+		}
+	} else if err := certs.CreateCAs(dir, time.Now()); err != nil {
 		return err
-	}
-	if err := s.createRecoveryKey(); err != nil {
+	} else if err := s.createRecoveryKey(); err != nil {
 		return err
 	}
 	if err := s.certifyMaster(); err != nil || !s.record.Node {
@@ -104,16 +107,17 @@ func (s *setup) createCertificates(context.Context) error {
 
 // certifyMaster issues the certificates of the master and the administrator, and writes admin.conf.
 func (s *setup) certifyMaster() error {
-	if _, err := os.Stat(access.AdminConfig(s.Dir)); err == nil {
-		return nil // done by an earlier run; the master keeps them in line with its settings
+	// After an earlier run, the master keeps them in line with its settings.
+	if _, err := os.Stat(access.AdminConfig(s.Dir)); err != nil && !s.record.Completed {
+		if err := s.cluster().CertifyMaster(s.host); err != nil {
+			return err
+		}
+		if err := certs.EnsureAdmin(s.host.CertDir(host.Master), s.CertificateLifetime, time.Now()); err != nil {
+			return err
+		}
 	}
-	if err := s.cluster().CertifyMaster(s.host); err != nil {
-		return err
-	}
-	if err := certs.EnsureAdmin(s.host.CertDir(host.Master), s.CertificateLifetime, time.Now()); err != nil {
-		return err
-	}
-	return s.writeAdminConfig()
+	_, err := phase.RepairAdmin(s.host)
+	return err
 }
 
 func (s *setup) connect() (*rest.Config, error) {

@@ -3,13 +3,17 @@ package setup
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
+	"github.com/xebec-io/xebec/bootstrap/internal/phase"
 	"github.com/xebec-io/xebec/internal/oci/bundle"
+	"github.com/xebec-io/xebec/internal/release"
 )
 
 // claimDir locks the state directory against a second run and writes the record.
@@ -70,11 +74,8 @@ func (s *setup) installProgram(context.Context) error {
 	if err := host.InstallSelf(s.record.Program); err != nil {
 		return err
 	}
-	if !s.record.Node {
-		return nil
-	}
-	from, err := bundle.Find("", s.host.DataDir(host.Node))
-	if err != nil || strings.HasPrefix(from, s.Dir+"/") { // unpacked there, or copied before
+	from, err := s.runtimeToCopy()
+	if from == "" {
 		return err
 	}
 	for _, name := range bundle.Programs {
@@ -83,4 +84,60 @@ func (s *setup) installProgram(context.Context) error {
 		}
 	}
 	return nil
+}
+
+// runtimeToCopy returns the directory of this program's runtime, or "" if the host needs no copy.
+func (s *setup) runtimeToCopy() (string, error) {
+	if !s.record.Node {
+		return "", nil
+	}
+	from, err := bundle.Find("", s.host.DataDir(host.Node))
+	if err != nil || strings.HasPrefix(from, s.Dir+"/") { // unpacked there, or copied before
+		return "", err
+	}
+	return from, nil
+}
+
+// repair restores admin.conf, and the copies of installProgram if this program is their source.
+func (s *setup) repair(ctx context.Context) {
+	var repaired []string
+	var failed error
+	if s.record.Master {
+		repaired, failed = phase.RepairAdmin(s.host)
+	}
+	if s.copyDamaged() {
+		if err := s.installProgram(ctx); err != nil {
+			failed = errors.Join(failed, err)
+		} else {
+			repaired = append(repaired, filepath.Dir(s.record.Program))
+		}
+	}
+	if len(repaired) > 0 {
+		fmt.Fprintln(s.progress, "repaired:", strings.Join(repaired, ", "))
+	}
+	if failed != nil { // The services may run nevertheless, as on a full disk.
+		fmt.Fprintln(s.progress, "warning: repair failed:", failed)
+	}
+}
+
+// copyDamaged reports whether a file of installProgram is missing or cut off. The files of another
+// build are not compared, because only an upgrade may replace them.
+func (s *setup) copyDamaged() bool {
+	bin := filepath.Join(s.Dir, "bin")
+	self, err := os.Executable()
+	if err != nil || filepath.Dir(s.record.Program) != bin {
+		return false
+	}
+	if id, err := release.ShortID(s.record.Program); id != release.Running().ID {
+		return err != nil
+	}
+	size := func(path ...string) int64 {
+		if info, err := os.Stat(filepath.Join(path...)); err == nil {
+			return info.Size()
+		}
+		return 0
+	}
+	from, _ := s.runtimeToCopy() // The node reports a runtime that is nowhere.
+	return size(s.record.Program) < size(self) ||
+		from != "" && slices.ContainsFunc(bundle.Programs, func(name string) bool { return size(bin, "runtime", name) < size(from, name) })
 }

@@ -25,7 +25,8 @@ func Start(ctx context.Context, dir string, progress io.Writer) error {
 	} else {
 		api = append(api, phase.APIAddress(r.Address))
 	}
-	s := &setup{HostConfig: HostConfig{Dir: dir}, record: r, host: host.NewLocal(dir, r)}
+	s := &setup{HostConfig: HostConfig{Dir: dir}, record: r, host: host.NewLocal(dir, r), progress: progress}
+	s.repair(ctx)
 	var phases []phase.Phase
 	if r.Master {
 		phases = append(phases, phase.Phase{Name: "start the master", Run: func(ctx context.Context) error {

@@ -15,6 +15,16 @@ import (
 // makeCertificates gives every host the certificates that it needs and no others.
 func makeCertificates(_ context.Context, c Config) error {
 	now := time.Now()
+	for _, m := range c.masters() { // What is lost here must not be created anew.
+		if _, err := certs.ReadSecrets(c.pkiDir()); err == nil {
+			break
+		}
+		if secrets, err := certs.ReadSecrets(m.certDir()); err == nil {
+			if err := secrets.Write(c.pkiDir()); err != nil {
+				return err
+			}
+		}
+	}
 	if c.hasRun() {
 		if err := certs.CreateDecryptionKey(c.pkiDir(), now); err != nil {
 			return err
