@@ -262,3 +262,11 @@ func (k *Kubelet) hostIPs() []string {
 	}
 	return ips
 }
+
+// CheckCredentialProviders returns the error that New would find in Config.CredentialProviderConfig.
+func CheckCredentialProviders(config, binDir string) (err error) {
+	if config != "" {
+		_, err = credentialprovider.Load(config, binDir)
+	}
+	return err
+}

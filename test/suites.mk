@@ -31,7 +31,7 @@ test-disaster: ## 20 losses of all members under load; a backup may lack at most
 	$(SUITE) ./test/disaster -trials=20
 
 test-hosts: ## five hosts with three masters, seven with five, and 60 runs of init and join that are killed at random (root)
-	$(SUITE) ./test/hosts -hosts.nodes=2 -hosts.outage=50s -hosts.rounds=20
+	$(SUITE) ./test/hosts -hosts.nodes=2 -hosts.outage=50s -hosts.rounds=20 -hosts.repair
 	$(SUITE) ./test/hosts -hosts.nodes=2 -hosts.outage=50s -hosts.masters=5 -run TestCluster
 
 test-hangs: ## each master's disk frozen, then all connections dropped, under writes and rollouts; takes HANG=60s (root, nft, ss, mkfs.ext4)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/xebec-io/xebec/bootstrap/internal/addon"
 	"github.com/xebec-io/xebec/bootstrap/internal/enroll"
+	"github.com/xebec-io/xebec/bootstrap/internal/host"
 	"github.com/xebec-io/xebec/controllers"
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/pki"
@@ -28,7 +29,7 @@ const leaseReleaseTimeout = 2 * time.Second
 
 // components is the table of a master, in the order of their start.
 func (m *master) components() []component.Component {
-	var table []component.Component
+	table := host.SettingsComponent(m.Warnings, m.Logger)
 	if m.ManageFirewall {
 		table = append(table, component.Component{Name: "firewall", Advisory: true, Run: m.manageFirewall})
 	}

@@ -125,6 +125,9 @@ type Config struct {
 	Access         Access
 	ExtendTokens   bool // see apiserver.Config
 
+	// Warnings about the settings are logged, and shown as a problem of the component "settings".
+	Warnings []string
+
 	Logger *slog.Logger
 }
 

@@ -26,7 +26,6 @@ import (
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/pki"
 	"github.com/xebec-io/xebec/internal/release"
-	"github.com/xebec-io/xebec/proxy"
 	"github.com/xebec-io/xebec/raftnode"
 )
 
@@ -57,8 +56,7 @@ type master struct {
 
 // Run runs a master until ctx ends.
 func Run(ctx context.Context, c Config) (err error) {
-	proxyErr := proxy.Config{Mode: c.ProxyMode, Scheduler: c.IPVSScheduler}.Validate()
-	if err := errors.Join(c.checkControllers(), c.checkAPIAddress(), c.checkNetwork(), proxyErr); err != nil {
+	if err := c.checkValues(); err != nil {
 		return err
 	}
 	defer func() {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"github.com/xebec-io/xebec/bootstrap/internal/host"
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
 	"github.com/xebec-io/xebec/internal/apis/rotation"
 	"github.com/xebec-io/xebec/internal/component"
@@ -22,7 +23,7 @@ import (
 
 // components lists the node's components in start order.
 func (n *node) components() []component.Component {
-	var table []component.Component
+	table := host.SettingsComponent(n.Warnings, n.Logger)
 	if n.ManageFirewall {
 		table = append(table, component.Component{Name: "firewall", Advisory: true, Run: n.manageFirewall})
 	}

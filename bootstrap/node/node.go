@@ -100,6 +100,9 @@ type Config struct {
 	// DeleteVolumes makes Purge delete the persistent volumes on the node's disk too.
 	DeleteVolumes bool
 
+	// Warnings about the settings are logged, and shown as a problem of the component "settings".
+	Warnings []string
+
 	Logger *slog.Logger
 }
 
@@ -163,8 +166,25 @@ func Run(ctx context.Context, c Config) error {
 	return n.set.Run(ctx, append(n.components(), component.Notifier(n.alive)))
 }
 
-// prepare checks the settings, and then creates the node's directories.
-func (n *node) prepare() (err error) {
+// Check returns the error that Run would find in the settings and in the files that they name. It
+// changes nothing, except that it may load a kernel module.
+func (c Config) Check() error {
+	if err := (&node{Config: c}).readSettings(); err != nil {
+		return err
+	}
+	if c.RuntimeEndpoint == "" {
+		if _, err := containerd.New(containerd.Config{Dir: filepath.Join(c.DataDir, "containerd"), Registries: c.registries()}); err != nil {
+			return err
+		}
+	}
+	return kubelet.CheckCredentialProviders(c.CredentialProviderConfig, c.CredentialProviderBinDir)
+}
+
+func (c Config) registries() containerd.Registries {
+	return containerd.Registries{Mirrors: c.RegistryMirrors, CAs: c.RegistryCAs, Insecure: c.InsecureRegistries}
+}
+
+func (n *node) readSettings() (err error) {
 	if n.object, err = n.registration(); err != nil {
 		return err
 	}
@@ -179,7 +199,6 @@ func (n *node) prepare() (err error) {
 		n.Policy.ImageGCHighPercent = 100
 	}
 	n.paths = n.layout()
-	registries := containerd.Registries{Mirrors: n.RegistryMirrors, CAs: n.RegistryCAs, Insecure: n.InsecureRegistries}
 	switch {
 	case n.MaxPods < 0:
 		return errors.New("--max-pods must not be negative")
@@ -193,11 +212,19 @@ func (n *node) prepare() (err error) {
 		return errors.New("--root-dir and --pod-logs-dir must be absolute paths")
 	case n.paths.socket != "" && !filepath.IsAbs(n.paths.socket):
 		return errors.New("--container-runtime-endpoint must be a socket, such as unix:///run/containerd/containerd.sock")
-	case n.paths.socket != "" && !registries.Empty():
+	case n.paths.socket != "" && !n.registries().Empty():
 		return errors.New("the registry settings apply to the built-in runtime only; with --container-runtime-endpoint, configure that runtime")
 	}
 	if _, err := os.Stat(n.ResolvConf); n.ResolvConf != "" && err != nil {
 		return fmt.Errorf("--resolv-conf: %w", err)
+	}
+	return nil
+}
+
+// prepare checks the settings, and then creates the node's directories.
+func (n *node) prepare() (err error) {
+	if err := n.readSettings(); err != nil {
+		return err
 	}
 	file := cmp.Or(n.ResolvConf, resolvconf.Find())
 	if servers, _ := resolvconf.Servers(file); len(servers) == 0 {
@@ -213,7 +240,7 @@ func (n *node) prepare() (err error) {
 		n.runtime, err = containerd.New(containerd.Config{
 			SystemdCgroup: n.slice != "",
 			Programs:      n.programs, Dir: filepath.Join(n.DataDir, "containerd"), SandboxImage: release.PauseImage(),
-			CNIConfDir: n.paths.cniConf, CNIBinDir: n.paths.cniBin, Registries: registries, Logger: n.Logger,
+			CNIConfDir: n.paths.cniConf, CNIBinDir: n.paths.cniBin, Registries: n.registries(), Logger: n.Logger,
 		})
 		if err != nil {
 			return err

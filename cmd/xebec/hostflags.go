@@ -2,7 +2,6 @@ package main
 
 import (
 	"errors"
-	"fmt"
 	"maps"
 	"path/filepath"
 	"regexp"
@@ -16,6 +15,7 @@ import (
 	"github.com/xebec-io/xebec/internal/apis/access"
 	"github.com/xebec-io/xebec/internal/configfile"
 	"github.com/xebec-io/xebec/internal/input"
+	"github.com/xebec-io/xebec/network"
 	"github.com/xebec-io/xebec/proxy"
 )
 
@@ -135,7 +135,11 @@ func (h *hostFlags) complete(f *pflag.FlagSet) (bootstrap.HostConfig, error) {
 	c.NodeCIDRBitsIPv4, _ = h.server.GetInt("node-cidr-mask-size-ipv4")
 	c.NodeCIDRBitsIPv6, _ = h.server.GetInt("node-cidr-mask-size-ipv6")
 	c.MaxPods, _ = h.node.GetInt("max-pods")
-	c.ProxyMode = proxy.Mode(h.node.Lookup("proxy-mode").Value.String())
+	c.ProxyMode = proxy.Mode(h.server.Lookup("proxy-mode").Value.String()) // The server's has what both take.
+	if f.Changed("network") {
+		c.Network = network.Mode(h.server.Lookup("network").Value.String())
+	}
+	c.NetworkMTU, _ = h.server.GetInt("network-mtu")
 	c.Hardened = bool(*h.server.Lookup("profile").Value.(*profileValue))
 	c.Given = slices.Collect(maps.Keys(h.given))
 	return *c, err
@@ -175,26 +179,4 @@ func flagNames(commands ...*cobra.Command) []string {
 		})
 	}
 	return names
-}
-
-// withConfigFile gives `server` or `node` the flags --config and --default.
-func withConfigFile(c *cobra.Command) *cobra.Command {
-	path := c.Flags().String("config", "", "YAML file with settings; its keys are the names of flags, and the command line takes precedence")
-	defaults := c.Flags().StringArray("default", nil, "NAME=VALUE for a flag that neither the command line nor --config sets; can be repeated")
-	c.PreRunE = func(c *cobra.Command, _ []string) error {
-		if *path != "" {
-			if _, err := configfile.Apply(*path, c.Flags(), flagNames(serverCommand(), nodeCommand(), joinCommand())); err != nil {
-				return err
-			}
-		}
-		for _, setting := range *defaults {
-			if name, value, _ := strings.Cut(setting, "="); !c.Flags().Changed(name) {
-				if err := c.Flags().Set(name, value); err != nil {
-					return fmt.Errorf("--default: %w", err)
-				}
-			}
-		}
-		return nil
-	}
-	return c
 }

@@ -57,7 +57,7 @@ func commands() map[string][]*cobra.Command {
 		"laptop":  {upCommand(), downCommand()},
 		"hosts":   {clusterCommand(), initCommand(), joinCommand(), tokenCommand(), upgradeCommand(), removeCommand(), resetCommand(), startCommand(), stopCommand()},
 		"cluster": {statusCommand(), whyCommand(), dashboardCommand(), logsCommand(), kubectlCommand(), kubeconfigCommand(), userCommand(), certsCommand(), rotateCommand(), federationCommand(), supportBundleCommand()},
-		"parts":   {withConfigFile(serverCommand()), trimmed(withConfigFile(nodeCommand())), storeCommand()},
+		"parts":   {withConfigFile(serverCommand), trimmed(withConfigFile(nodeCommand)), storeCommand()},
 		"tools":   {memberCommand(), snapshotCommand(), imageCommand(), trimmed(balancerCommand()), benchCommand(), hollowCommand()},
 		"": {
 			trimmed(machineCommand()), trimmed(gatewayCommand()), trimmed(superviseCommand()), upgradeStepCommand(),

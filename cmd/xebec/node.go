@@ -60,6 +60,10 @@ func nodeCommand() *cobra.Command {
 			if !cmd.Flags().Changed("seccomp-default") {
 				cfg.Policy.SeccompDefault = hardened
 			}
+			var checkOnly bool
+			if cfg.Warnings, checkOnly = settingsOf(cmd); checkOnly {
+				return cfg.Check()
+			}
 			cfg.Logger = logCopy.newLogger(cfg.Name, "node")
 			if err := cfg.RepairCertificates(cmd.Context()); err != nil {
 				return logCopy.end(err)

@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"path/filepath"
 	"strings"
 	"time"
@@ -61,13 +62,21 @@ func serverCommand() *cobra.Command {
 					return fmt.Errorf("--scheduler-config: %w", err)
 				}
 			}
-			cfg.Logger = logCopy.newLogger(cfg.Name, "master")
+			var checkOnly bool
+			if cfg.Warnings, checkOnly = settingsOf(cmd); checkOnly {
+				cfg.Logger = slog.New(slog.DiscardHandler)
+			} else {
+				cfg.Logger = logCopy.newLogger(cfg.Name, "master")
+			}
 			if cfg.Access, err = access.open(cfg.Logger); err != nil {
 				return err
 			}
 			notes, err := api.apply(cmd.Flags(), &cfg)
 			if err != nil {
 				return err
+			}
+			if checkOnly {
+				return cfg.Check()
 			}
 			for _, note := range notes {
 				cfg.Logger.Warn(note)

@@ -138,10 +138,10 @@ func TestFiveHosts(t *testing.T) {
 		return bundle.has(paths...)
 	})
 
-	t.Log("a setting that masters reject stops at the first, which gets its old ones back")
+	t.Log("a setting that masters reject stops at the first, which keeps running")
 	s.write(five, noAddons, "settings: {request-timeout: 0s}\n")
-	if out := s.refuses("--yes", "--request-timeout 0s", "runs with its previous settings again"); strings.Count(out, "stop the master") != 1 {
-		t.Error("more than one master was stopped")
+	if out := s.refuses("--yes", "--request-timeout 0s", "No service was stopped"); strings.Contains(out, "stop the master") {
+		t.Error("a master was stopped")
 	}
 	s.healthy(h[0], 3, 5)
 	s.write(five, noAddons, "settings: {tls-san: [api.example.com]}\n")

@@ -67,13 +67,19 @@ func (l *Local) Start(ctx context.Context, r Role, flags []string) error {
 		Name: r.Service(), Description: "Xebec master", BuildID: build,
 		Environment: l.Record.Environment, DataDir: l.DataDir(r),
 	}
-	own := []string{"--config=" + l.Record.ConfigFile, "--default=manage-firewall=true", "--default=log-copy-dir=/var/log/pods"}
 	if r == Node {
 		spec.Description, spec.RunsContainers, spec.After = "Xebec node", true, Master.Service()
+	}
+	spec.Command = append([]string{l.Record.Program}, l.args(r, flags)...)
+	return l.Services.Start(ctx, spec)
+}
+
+func (l *Local) args(r Role, flags []string) []string {
+	own := []string{"--config=" + l.Record.ConfigFile, "--default=manage-firewall=true", "--default=log-copy-dir=/var/log/pods"}
+	if r == Node {
 		own = append(own, "--standard-paths", "--balancer-address="+BalancerAddress)
 	}
-	spec.Command = slices.Concat([]string{l.Record.Program, string(r)}, flags, own, l.Record.Flags[r].Args())
-	return l.Services.Start(ctx, spec)
+	return slices.Concat([]string{string(r)}, flags, own, l.Record.Flags[r].Args())
 }
 
 // Log implements Host.

@@ -34,7 +34,7 @@ func checkKubelet(_ context.Context, in *inspection) {
 const cniDir, ownCNI = "/etc/cni/net.d", "10-xebec.conflist"
 
 func checkCNI(_ context.Context, in *inspection) {
-	if !in.Node || in.Sandbox != nil {
+	if !in.Node || in.Sandbox != nil || in.OtherCNI {
 		return
 	}
 	files, _ := os.ReadDir(in.path(cniDir))

@@ -79,6 +79,10 @@ func checkMTU(ctx context.Context, in *inspection) {
 		mtu          int
 		small, large bool // whether such a ping was answered
 	}
+	limit := maxPacket
+	if in.MTU > smallPacket {
+		limit = min(limit, in.MTU)
+	}
 	var paths []path
 	for _, h := range in.peers() {
 		routes, err := netlink.RouteGet(h.Address.AsSlice())
@@ -86,7 +90,7 @@ func checkMTU(ctx context.Context, in *inspection) {
 			continue // checkLink reports it
 		}
 		if link, err := netlink.LinkByIndex(routes[0].LinkIndex); err == nil && len(paths) < maxProbes {
-			paths = append(paths, path{Host: h, link: link.Attrs().Name, mtu: min(link.Attrs().MTU, maxPacket)})
+			paths = append(paths, path{Host: h, link: link.Attrs().Name, mtu: min(link.Attrs().MTU, limit)})
 		}
 	}
 	probeAll(len(paths), func(i int) {
@@ -100,8 +104,8 @@ func checkMTU(ctx context.Context, in *inspection) {
 		case !p.small:
 			in.warn("the host %s (%s) does not answer pings, so the path MTU is unknown: check that it is up and accepts ICMP", p.Name, p.Address)
 		case !p.large:
-			in.fail("packets of %d bytes, the MTU of %s, do not reach the host %s (%s): give all hosts and switches the same MTU "+
-				"(`ip link set %[2]s mtu N`)", p.mtu, p.link, p.Name, p.Address)
+			in.fail("packets of %d bytes on %s do not reach the host %s (%s): give all hosts and switches the same MTU "+
+				"(`ip link set %[2]s mtu N`), or set --network-mtu to what the path carries", p.mtu, p.link, p.Name, p.Address)
 		}
 	}
 }

@@ -42,6 +42,9 @@ type Config struct {
 	APIAddressKnown bool
 	Pool            string // the addresses for LoadBalancer Services
 
+	MTU      int  // between the hosts; 0: that of the interface
+	OtherCNI bool // the user brings the pod network
+
 	ExternalRuntime bool   // the node uses a container runtime that is already there
 	RuntimeDir      string // holds the runtime's programs instead of the bundle
 

@@ -293,6 +293,8 @@ func TestHealthyHosts(t *testing.T) {
 		{"kubelet in a container", "", func(h *testHost) { h.process("self", "xebec", "net:[1]"); h.process("77", "kubelet", "net:[2]") }},
 		{"module already loaded", "", func(h *testHost) { h.writeModules("veth"); h.write("sys/module/veth/refcnt", "0") }},
 		{"module built in", "", func(h *testHost) { h.writeModules("veth"); h.write("boot/config-6.1.0-13-amd64", "#\nCONFIG_VETH=y\n") }},
+		{"--network-mtu", "", func(h *testHost) { h.MTU = 1400; h.ip("link set eth0 mtu 9000") }},
+		{"--network none", "", func(h *testHost) { h.OtherCNI = true; h.write("etc/cni/net.d/05-cilium.conflist", "{}") }},
 		{"external runtime", "", func(h *testHost) { h.ExternalRuntime = true; h.remove("runtime") }},
 		{"dedicated master on tmpfs", "filesystem", func(h *testHost) { h.Master, h.Node = true, false; h.remove("") }},
 		{"pool elsewhere", "pool", func(h *testHost) { h.Pool = "198.51.100.0/28" }},

@@ -114,6 +114,9 @@ func (c stepCommands) Restart(ctx context.Context, want agent.Setup, progress io
 			return slices.Contains(want.Dropped, name)
 		})
 	}
+	if err := cmp.Or(s.checkSettings(ctx)); err != nil {
+		return err
+	}
 	unlock, err := s.claimDir()
 	if err != nil {
 		return err

@@ -14,6 +14,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -26,6 +27,7 @@ import (
 	"github.com/xebec-io/xebec/internal/configfile"
 	"github.com/xebec-io/xebec/internal/linux/uplink"
 	"github.com/xebec-io/xebec/internal/wellknown/hostport"
+	"github.com/xebec-io/xebec/network"
 	"github.com/xebec-io/xebec/proxy"
 )
 
@@ -67,6 +69,8 @@ type HostConfig struct {
 	CertificateLifetime                         time.Duration
 	RuntimeEndpoint                             string
 	ProxyMode                                   proxy.Mode
+	Network                                     network.Mode
+	NetworkMTU                                  int
 	Hardened                                    bool
 	NodeCIDRBitsIPv4, NodeCIDRBitsIPv6, MaxPods int
 	// Given names the flags of the services that are set, on the command line or in the file.
@@ -84,6 +88,7 @@ type setup struct {
 	host     *host.Local
 	again    bool // an earlier run has left a record
 	progress io.Writer
+	ready    []host.Role // the services that have become ready in this run
 
 	knownAPIAddress netip.Addr // the floating address that the cluster had before this run
 }
@@ -241,7 +246,9 @@ func (s *setup) preflight(ctx context.Context, joining *preflight.Cluster) error
 		ExternalRuntime: r.RuntimeEndpoint != "", Cluster: joining, Ignore: s.IgnorePreflight,
 		APIAddress: r.APIAddress, APIAddressKnown: r.APIAddress == s.knownAPIAddress, Pool: s.LoadBalancerAddresses,
 	}
-	if r.Master && !s.again { // on a later run, the ports may be held by this host's own services
+	check.OtherCNI = s.setting("network", string(s.Network)) == string(network.None)
+	check.MTU, _ = strconv.Atoi(s.setting("network-mtu", strconv.Itoa(s.NetworkMTU))) // The flag has checked it.
+	if r.Master && !s.again {                                                         // on a later run, the ports may be held by this host's own services
 		check.Ports = append(check.Ports, hostport.API, hostport.StoreClient, hostport.StorePeer)
 	}
 	if r.Node && !s.again {
@@ -260,12 +267,19 @@ func (s *setup) run(ctx context.Context, joining *preflight.Cluster, phases []ph
 	if err := s.preflight(ctx, joining); err != nil {
 		return err
 	}
+	if err := cmp.Or(s.checkSettings(ctx)); err != nil {
+		return err
+	}
+	before, _ := host.ReadRecord(s.Dir) // A first run has none.
 	unlock, err := s.claimDir()
 	if err != nil {
 		return err
 	}
 	defer unlock()
 	if err := phase.Run(ctx, s.progress, append([]phase.Phase{{Name: "install the program", Run: s.installProgram}}, phases...)); err != nil {
+		if failed := s.undo(ctx, before); failed != nil {
+			err = fmt.Errorf("%w\nThe return to the previous settings failed too: %w", err, failed)
+		}
 		return fmt.Errorf("%w\nFix the cause and run the same command again: it continues where it stopped", err)
 	}
 	r.Completed = true
@@ -287,11 +301,15 @@ func (s *setup) masterPhase() phase.Phase {
 		if err := s.startMaster(ctx); err != nil {
 			return err
 		}
-		return phase.AwaitMaster(ctx, s.host)
+		return s.noteReady(host.Master, phase.AwaitMaster(ctx, s.host))
 	}}
 }
 
 func (s *setup) startMaster(ctx context.Context) error {
+	return s.cluster().StartMaster(ctx, s.host, s.masterFlags()...)
+}
+
+func (s *setup) masterFlags() []string {
 	r := s.record
 	flags := []string{"--admin-kubeconfig", access.AdminConfig(s.Dir)}
 	if r.StoreToken != "" {
@@ -302,7 +320,7 @@ func (s *setup) startMaster(ctx context.Context) error {
 	if !r.Node { // a node keeps these routes itself
 		flags = append(flags, "--route-pods")
 	}
-	return s.cluster().StartMaster(ctx, s.host, flags...)
+	return flags
 }
 
 func (s *setup) nodePhase() phase.Phase {
@@ -311,8 +329,15 @@ func (s *setup) nodePhase() phase.Phase {
 		if err := s.cluster().StartNode(ctx, s.host); err != nil {
 			return err
 		}
-		return phase.AwaitNode(ctx, s.host, host.BalancerAddress, since)
+		return s.noteReady(host.Node, phase.AwaitNode(ctx, s.host, host.BalancerAddress, since))
 	}}
+}
+
+func (s *setup) noteReady(role host.Role, err error) error {
+	if err == nil {
+		s.ready = append(s.ready, role)
+	}
+	return err
 }
 
 // ErrNoHost means that neither Init nor Join has run in a directory.

@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
+	"github.com/xebec-io/xebec/internal/release"
 )
 
 // Start starts the services of a host that Init or Join has set up, as systemd does at boot. It waits
@@ -27,6 +29,14 @@ func Start(ctx context.Context, dir string, progress io.Writer) error {
 	}
 	s := &setup{HostConfig: HostConfig{Dir: dir}, record: r, host: host.NewLocal(dir, r), progress: progress}
 	s.repair(ctx)
+	var masterErr, nodeErr error
+	if id, _ := release.ShortID(r.Program); id == release.Running().ID { // Another build has other settings.
+		masterErr, nodeErr = s.checkSettings(ctx)
+	}
+	// A wrong setting of the node does not keep a stopped master from the quorum.
+	if masterErr != nil || nodeErr != nil && s.host.Services.PID(ctx, host.Master.Service()) != 0 {
+		return cmp.Or(masterErr, nodeErr)
+	}
 	var phases []phase.Phase
 	if r.Master {
 		phases = append(phases, phase.Phase{Name: "start the master", Run: func(ctx context.Context) error {
@@ -36,7 +46,7 @@ func Start(ctx context.Context, dir string, progress io.Writer) error {
 			return phase.AwaitListener(ctx, s.host, host.Master, api...)
 		}})
 	}
-	if r.Node {
+	if r.Node && nodeErr == nil {
 		phases = append(phases, phase.Phase{Name: "start the node", Run: func(ctx context.Context) error {
 			if err := s.cluster().StartNode(ctx, s.host); err != nil {
 				return err
@@ -44,7 +54,7 @@ func Start(ctx context.Context, dir string, progress io.Writer) error {
 			return phase.AwaitListener(ctx, s.host, host.Node, host.BalancerAddress)
 		}})
 	}
-	return phase.Run(ctx, progress, phases)
+	return errors.Join(phase.Run(ctx, progress, phases), nodeErr)
 }
 
 // Stop stops the services of a host that Init or Join has set up. Containers keep running.

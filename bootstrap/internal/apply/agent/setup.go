@@ -62,7 +62,9 @@ func (s *server) setUp(ctx context.Context) error {
 	} else {
 		err = s.commands.Join(ctx, s.Setup.Args, s.Setup.Master, s.Token, s.progress)
 	}
-	if err != nil {
+	if errors.Is(err, host.ErrRejected) {
+		return errors.Join(err, writeFiles(old))
+	} else if err != nil {
 		return err
 	}
 	return s.recordApplied()
@@ -82,6 +84,9 @@ func (s *server) restart(ctx context.Context) error {
 	}
 	if err == nil {
 		return s.recordApplied()
+	}
+	if errors.Is(err, host.ErrRejected) {
+		return errors.Join(fmt.Errorf("%w\nNo service was stopped", err), writeFiles(old))
 	}
 	undo := errors.Join(writeFiles(old), before.Write(dir), stop(ctx, before, s.Setup.Services...))
 	if undo = errors.Join(undo, s.commands.Start(ctx, io.Discard)); undo != nil {
