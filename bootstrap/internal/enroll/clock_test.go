@@ -37,7 +37,7 @@ func TestRemovalInTheFutureSparesTheNextHost(t *testing.T) {
 			return &corev1.Secret{Type: recordType, Data: map[string][]byte{recordField: []byte(tc.record)}}, nil
 		}
 		alive := func(context.Context, token.Binding) bool { return tc.presentNode }
-		if TokenRevoked(t.Context(), get, alive, token.Verified{Binding: token.Binding{Node: &token.Ref{Name: "n", UID: "1"}}, Issued: time.Now()}) != tc.want {
+		if TokenRevoked(t.Context(), get, alive, token.Verified{Binding: token.Binding{Node: &token.Reference{Name: "n", UID: "1"}}, Issued: time.Now()}) != tc.want {
 			t.Errorf("wrong for %+v", tc)
 		}
 	}
