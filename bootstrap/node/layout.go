@@ -1,6 +1,7 @@
 package node
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -118,13 +119,19 @@ func (l layout) shareRoot(dataDir string) error {
 	})
 }
 
+// copyMissing also completes a copy that is cut off. Any other file is a third party's, and stays.
 func copyMissing(from, to string) error {
-	if _, err := os.Lstat(to); err == nil {
-		return nil
-	}
 	program, err := os.ReadFile(from)
 	if err != nil {
 		return err
+	}
+	if info, err := os.Lstat(to); err == nil {
+		if !info.Mode().IsRegular() || info.Size() >= int64(len(program)) {
+			return nil
+		}
+		if old, err := os.ReadFile(to); err != nil || !bytes.HasPrefix(program, old) {
+			return err
+		}
 	}
 	return disk.ReplaceFile(to, program, 0o755)
 }

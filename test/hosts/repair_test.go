@@ -40,7 +40,8 @@ func TestSettingsAndRepair(t *testing.T) {
 	if strings.Contains(out, "backup-keep") {
 		t.Errorf("an equal value is reported as hidden:\n%s", out)
 	}
-	worker.Run(in + "xebec stop; rm node/pki/ca.crt; truncate -s 50 node/pki/kubelet.crt node/pki/proxy.key bin/runtime/containerd; /root/bin/xebec start")
+	worker.Run(in + `xebec stop; rm node/pki/ca.crt; truncate -s 50 node/pki/kubelet.crt node/pki/proxy.key bin/runtime/containerd /opt/cni/bin/bridge
+		/root/bin/xebec start; cmp bin/runtime/bridge /opt/cni/bin/bridge`)
 	master.Shows("xebec status", hidden)
 	master.Run(in+"cat services/xebec-master/log", hidden)
 	for _, h := range s.Hosts {
