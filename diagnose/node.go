@@ -52,7 +52,10 @@ func (q *inquiry) node(node *corev1.Node) []*cause {
 func (q *inquiry) nodeDown(node *corev1.Node) []*cause {
 	c := condition.OfNode(node, corev1.NodeReady)
 	f := Finding{Object: identify(node), Evidence: []string{about(node, c.Reason, c.Message)}, Next: kubectl("describe", identify(node))}
-	switch {
+	switch components := condition.OfNode(node, componentsHealthy); {
+	case components.Reason == clusterapi.StoreRefused:
+		f.Code, f.Cause = "NodeNotReady", fmt.Sprintf("Node %s reports that the store lacks writes which it has seen.", node.Name)
+		f.Evidence, f.Next = []string{about(node, components.Message)}, "xebec status"
 	case c.Status == corev1.ConditionTrue:
 		return nil
 	case c.Status == corev1.ConditionUnknown:

@@ -27,7 +27,6 @@ import (
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/pki"
 	"github.com/xebec-io/xebec/internal/release"
-	"github.com/xebec-io/xebec/proxy"
 	"github.com/xebec-io/xebec/raftnode"
 )
 
@@ -59,8 +58,7 @@ type master struct {
 
 // Run runs a master until ctx ends.
 func Run(ctx context.Context, c Config) (err error) {
-	proxyErr := proxy.Config{Mode: c.ProxyMode, Scheduler: c.IPVSScheduler}.Validate()
-	if err := errors.Join(c.checkControllers(), c.checkAPIAddress(), c.checkNetwork(), proxyErr); err != nil {
+	if err := c.checkValues(); err != nil {
 		return err
 	}
 	defer func() {
@@ -68,6 +66,7 @@ func Run(ctx context.Context, c Config) (err error) {
 			err = fmt.Errorf("%w; a host of `xebec init` or `xebec join` can join again after `xebec reset`, which deletes its data", err)
 		}
 	}()
+	defer func() { err = c.withLostSecrets(err) }()
 	m := &master{Config: c, metrics: prometheus.NewRegistry()}
 	m.metrics.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	m.keys.changed = make(chan struct{}, 1)

@@ -47,7 +47,7 @@ func (m *master) prepareRejoin(ctx context.Context) error {
 		if err = m.chooseCluster(ctx, peers); err == nil || errors.Is(err, raftnode.ErrRemoved) {
 			return err
 		}
-		log.Warn("", "store: the data is missing, and rejoining needs a quorum of the other masters. Start them, "+
+		log.Warn("", "store: cannot join yet; the data is missing, and rejoining needs a quorum of the other masters. Start them, "+
 			"or run `xebec recover` on one that has its data, or `xebec init --restore` here", "peers", peers, "err", err)
 		if !wait.For(ctx, time.Second) {
 			return context.Cause(ctx)

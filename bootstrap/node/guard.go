@@ -13,6 +13,7 @@ import (
 
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
 	"github.com/xebec-io/xebec/bootstrap/internal/epoch"
+	"github.com/xebec-io/xebec/internal/apis/clusterapi"
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/loglimit"
 	"github.com/xebec-io/xebec/internal/wait"
@@ -60,7 +61,7 @@ func (n *node) postRefusal(ctx context.Context, refusal *epoch.Refusal) error {
 	}
 	defer utilnet.CloseIdleConnectionsFor(k.RESTClient().(*rest.RESTClient).Client.Transport)
 	patch, _ := json.Marshal(map[string]any{"status": map[string]any{"conditions": []corev1.NodeCondition{{ // Its types cannot fail.
-		Type: kubelet.ComponentsHealthy, Status: corev1.ConditionFalse, Reason: "StoreRefused", Message: refusal.Error(), LastHeartbeatTime: metav1.Now(),
+		Type: kubelet.ComponentsHealthy, Status: corev1.ConditionFalse, Reason: clusterapi.StoreRefused, Message: refusal.Error(), LastHeartbeatTime: metav1.Now(),
 	}}}})
 	_, err = k.CoreV1().Nodes().PatchStatus(ctx, n.Name, patch)
 	return err

@@ -2,7 +2,6 @@ package main
 
 import (
 	"errors"
-	"fmt"
 	"maps"
 	"path/filepath"
 	"regexp"
@@ -15,6 +14,8 @@ import (
 	"github.com/xebec-io/xebec/bootstrap"
 	"github.com/xebec-io/xebec/internal/apis/access"
 	"github.com/xebec-io/xebec/internal/configfile"
+	"github.com/xebec-io/xebec/internal/input"
+	"github.com/xebec-io/xebec/network"
 	"github.com/xebec-io/xebec/proxy"
 )
 
@@ -68,20 +69,12 @@ func (h *hostFlags) add(f *pflag.FlagSet) {
 		service.VisitAll(func(flag *pflag.Flag) {
 			if f.Lookup(flag.Name) == nil && !slices.Contains(managedFlags, flag.Name) {
 				f.AddFlag(&pflag.Flag{
-					Name: flag.Name, Usage: flag.Usage, DefValue: shownDefault(flag), NoOptDefVal: flag.NoOptDefVal,
+					Name: flag.Name, Usage: flag.Usage, DefValue: input.ShownDefault(flag), NoOptDefVal: flag.NoOptDefVal,
 					Value: recordedValue{flag, h.given}, Hidden: !slices.Contains(commonFlags, flag.Name),
 				})
 			}
 		})
 	}
-}
-
-// shownDefault hides empty defaults, which pflag recognizes only for its own types.
-func shownDefault(flag *pflag.Flag) string {
-	if slices.Contains([]string{"[]", "0s"}, flag.DefValue) {
-		return ""
-	}
-	return flag.DefValue
 }
 
 // recordedValue checks a value with the flag of a service, and keeps it as it was typed.
@@ -124,7 +117,7 @@ func (v recordedValue) Type() string   { return v.flag.Value.Type() }
 func (h *hostFlags) complete(f *pflag.FlagSet) (bootstrap.HostConfig, error) {
 	c := &h.config
 	c.ServerFlags, c.NodeFlags = h.givenFor(h.server), h.givenFor(h.node)
-	if err := configfile.Apply(c.ConfigFile, f, hostKeys()); err != nil {
+	if _, err := configfile.Apply(c.ConfigFile, f, hostKeys()); err != nil {
 		return *c, err
 	}
 	var err error
@@ -142,7 +135,11 @@ func (h *hostFlags) complete(f *pflag.FlagSet) (bootstrap.HostConfig, error) {
 	c.NodeCIDRBitsIPv4, _ = h.server.GetInt("node-cidr-mask-size-ipv4")
 	c.NodeCIDRBitsIPv6, _ = h.server.GetInt("node-cidr-mask-size-ipv6")
 	c.MaxPods, _ = h.node.GetInt("max-pods")
-	c.ProxyMode = proxy.Mode(h.node.Lookup("proxy-mode").Value.String())
+	c.ProxyMode = proxy.Mode(h.server.Lookup("proxy-mode").Value.String()) // The server's has what both take.
+	if f.Changed("network") {
+		c.Network = network.Mode(h.server.Lookup("network").Value.String())
+	}
+	c.NetworkMTU, _ = h.server.GetInt("network-mtu")
 	c.Hardened = bool(*h.server.Lookup("profile").Value.(*profileValue))
 	c.Given = slices.Collect(maps.Keys(h.given))
 	return *c, err
@@ -182,26 +179,4 @@ func flagNames(commands ...*cobra.Command) []string {
 		})
 	}
 	return names
-}
-
-// withConfigFile gives `server` or `node` the flags --config and --default.
-func withConfigFile(c *cobra.Command) *cobra.Command {
-	path := c.Flags().String("config", "", "YAML file with settings; its keys are the names of flags, and the command line takes precedence")
-	defaults := c.Flags().StringArray("default", nil, "NAME=VALUE for a flag that neither the command line nor --config sets; can be repeated")
-	c.PreRunE = func(c *cobra.Command, _ []string) error {
-		if *path != "" {
-			if err := configfile.Apply(*path, c.Flags(), flagNames(serverCommand(), nodeCommand(), joinCommand())); err != nil {
-				return err
-			}
-		}
-		for _, setting := range *defaults {
-			if name, value, _ := strings.Cut(setting, "="); !c.Flags().Changed(name) {
-				if err := c.Flags().Set(name, value); err != nil {
-					return fmt.Errorf("--default: %w", err)
-				}
-			}
-		}
-		return nil
-	}
-	return c
 }

@@ -59,6 +59,10 @@ func nodeCommand() *cobra.Command {
 			if !cmd.Flags().Changed("seccomp-default") {
 				cfg.Policy.SeccompDefault = hardened
 			}
+			var checkOnly bool
+			if cfg.Warnings, checkOnly = settingsOf(cmd); checkOnly {
+				return cfg.Check()
+			}
 			cfg.Logger = logCopy.newLogger(cfg.Name, "node")
 			return logCopy.end(node.Run(cmd.Context(), cfg))
 		},

@@ -26,17 +26,18 @@ type ownMaster struct {
 	environment []string
 }
 
-func readOwnMaster() (ownMaster, error) {
-	settings, err := bootstrap.ReadMasterSettings(access.DefaultDir)
+func readOwnMaster(dir string) (ownMaster, error) {
+	settings, err := bootstrap.ReadMasterSettings(dir)
 	if err != nil {
 		return ownMaster{}, err
 	}
-	m := ownMaster{serverCommand().Flags(), settings.Environment}
+	m := ownMaster{withForms(serverCommand()).Flags(), settings.Environment}
 	m.flags.ParseErrorsAllowlist.UnknownFlags = true // such as --default
 	if err := m.flags.Parse(settings.Args); err != nil {
 		return m, err
 	}
-	return m, configfile.Apply(settings.ConfigFile, m.flags, flagNames(serverCommand(), nodeCommand(), joinCommand()))
+	_, err = configfile.Apply(settings.ConfigFile, m.flags, flagNames(serverCommand(), nodeCommand(), joinCommand()))
+	return m, err
 }
 
 func (m ownMaster) setting(name string) string { return m.flags.Lookup(name).Value.String() }
@@ -46,7 +47,7 @@ func (f *storeClientFlags) defaultToOwnStore(set *pflag.FlagSet) {
 	if slices.ContainsFunc([]string{"endpoints", "user", "cacert", "cert", "key"}, set.Changed) {
 		return
 	}
-	m, err := readOwnMaster()
+	m, err := readOwnMaster(access.DefaultDir)
 	if err != nil || m.flags.Changed("etcd-servers") {
 		return
 	}
@@ -69,7 +70,7 @@ func defaultToOwnBackup(c *cobra.Command, _ []string) error {
 	if c.Flags().Changed("from") {
 		return nil
 	}
-	m, err := readOwnMaster()
+	m, err := readOwnMaster(access.DefaultDir)
 	switch {
 	case errors.Is(err, bootstrap.ErrNoHost):
 		return nil // The flag is then required.

@@ -104,6 +104,8 @@ func (h *health) checkNode(n *corev1.Node) {
 	}
 	ready, components := condition.OfNode(n, corev1.NodeReady), condition.OfNode(n, kubelet.ComponentsHealthy)
 	switch disk := clusterapi.FullDisk(components.Message); {
+	case components.Reason == clusterapi.StoreRefused:
+		h.problem("Node %s reports: %s.", n.Name, components.Message)
 	case ready.Status == corev1.ConditionUnknown:
 		if !slices.Contains(h.Problems, fmt.Sprintf(startOrRemove, "Master", n.Name)) {
 			h.problem(startOrRemove, "Node", n.Name)

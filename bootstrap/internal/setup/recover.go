@@ -42,8 +42,14 @@ func Recover(ctx context.Context, c RecoverConfig, progress io.Writer) error {
 	if err != nil {
 		return err
 	}
-	if err := Start(ctx, c.Dir, progress); err != nil { // This master may be all that the quorum lacks.
-		return fmt.Errorf("%w\nIf its data is damaged, %s", err, recoverElsewhere)
+	// This master may be all that the quorum lacks.
+	switch master, node := s.start(ctx); {
+	case master != nil:
+		return fmt.Errorf("%w\nIf its data is damaged, %s", master, recoverElsewhere)
+	case s.rejoining:
+		return errors.New("this master's data is damaged or was given up, and it waits to rejoin. If the others have no quorum, " + recoverElsewhere)
+	case node != nil:
+		fmt.Fprintln(progress, "warning:", node)
 	}
 	unlock, err := host.Lock()
 	if err != nil {

@@ -6,10 +6,14 @@ import (
 	"fmt"
 	"io"
 	"net/netip"
+	"strings"
+	"sync"
 	"time"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
+	"github.com/xebec-io/xebec/internal/release"
+	"github.com/xebec-io/xebec/internal/wait"
 )
 
 // Start starts the services of a host that Init or Join has set up, as systemd does at boot. It waits
@@ -19,57 +23,65 @@ func Start(ctx context.Context, dir string, progress io.Writer) error {
 	if err != nil {
 		return err
 	}
+	s := &setup{HostConfig: HostConfig{Dir: dir}, record: r, host: host.NewLocal(dir, r), progress: progress}
+	master, node := s.start(ctx)
+	if s.rejoining {
+		fmt.Fprintf(progress, "This master has no usable data, and rejoins when the others have a quorum. If they cannot get one, %s.\n", recoverElsewhere)
+	}
+	return errors.Join(master, node)
+}
+
+// start starts each service even if the other one fails, which may recover by itself.
+func (s *setup) start(ctx context.Context) (master, node error) {
+	r := s.record
 	// The master listens on all addresses, unless its configuration file sets bind-address.
 	api := []string{phase.APIAddress(netip.AddrFrom4([4]byte{127, 0, 0, 1}))}
 	if err := checkAddressKept(r); err != nil {
-		fmt.Fprintln(progress, "warning:", err) // DHCP may still be at work
+		fmt.Fprintln(s.progress, "warning:", err) // DHCP may still be at work
 	} else {
 		api = append(api, phase.APIAddress(r.Address))
 	}
-	s := &setup{HostConfig: HostConfig{Dir: dir}, record: r, host: host.NewLocal(dir, r)}
-	var phases []phase.Phase
-	if r.Master {
-		phases = append(phases, phase.Phase{Name: "start the master", Run: func(ctx context.Context) error {
+	s.repair(ctx)
+	if id, _ := release.ShortID(r.Program); id == release.Running().ID { // Another build has other settings.
+		master, node = s.checkSettings(ctx)
+	}
+	if r.Master && master == nil {
+		master = phase.Run(ctx, s.progress, []phase.Phase{{Name: "start the master", Run: func(ctx context.Context) error {
 			if err := s.startMaster(ctx); err != nil {
 				return err
 			}
 			return s.awaitMasterListener(ctx, api)
-		}})
+		}}})
 	}
-	if r.Node {
-		phases = append(phases, phase.Phase{Name: "start the node", Run: func(ctx context.Context) error {
+	if r.Node && node == nil {
+		node = phase.Run(ctx, s.progress, []phase.Phase{{Name: "start the node", Run: func(ctx context.Context) error {
 			if err := s.cluster().StartNode(ctx, s.host); err != nil {
 				return err
 			}
 			return phase.AwaitListener(ctx, s.host, host.Node, host.BalancerAddress)
-		}})
+		}}})
 	}
-	if err = phase.Run(ctx, progress, phases); err == nil && s.rejoins() {
-		fmt.Fprintf(progress, "This master has no data, and rejoins when the others have a quorum. If they cannot get one, %s.\n", recoverElsewhere)
+	return master, node
+}
+
+// awaitMasterListener soon ends for a master that cannot listen until others have admitted it.
+func (s *setup) awaitMasterListener(ctx context.Context, addresses []string) error {
+	const rejoinTime = 6 * time.Second
+	waiting, end := context.WithCancel(ctx)
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		defer end()
+		for !s.rejoining && wait.For(waiting, rejoinTime) {
+			tail, _ := s.host.Log(waiting, host.Master)
+			s.rejoining = strings.Contains(tail, "store: cannot join yet")
+		}
+	})
+	err := phase.AwaitListener(waiting, s.host, host.Master, addresses...)
+	end()
+	if watcher.Wait(); s.rejoining {
+		return ctx.Err()
 	}
 	return err
-}
-
-// rejoins reports whether the master needs the others before it can listen.
-func (s *setup) rejoins() bool {
-	peers, _ := host.ReadPeers(s.host.DataDir(host.Master), host.PeersFile, host.FormerPeersFile)
-	return s.record.Master && s.record.Completed && !hasStore(s.host) && len(peers)+len(s.record.PeerURLs) > 0
-}
-
-// awaitMasterListener gives a master that rejoins only a short time, so that the node starts too.
-func (s *setup) awaitMasterListener(ctx context.Context, addresses []string) error {
-	const rejoinTime = 10 * time.Second
-	waiting, giveUp := context.WithCancel(ctx)
-	defer giveUp()
-	defer time.AfterFunc(rejoinTime, func() {
-		if s.rejoins() {
-			giveUp()
-		}
-	}).Stop()
-	if err := phase.AwaitListener(waiting, s.host, host.Master, addresses...); waiting.Err() == nil {
-		return err
-	}
-	return ctx.Err()
 }
 
 // Stop stops the services of a host that Init or Join has set up. Containers keep running.

@@ -116,11 +116,11 @@ func Connect(ctx context.Context, config *api.Config) (*Cluster, error) {
 	_, mismatch := errors.AsType[x509.UnknownAuthorityError](err)
 	if err != nil && !mismatch && respondsWithoutCertificate(ctx, configs) {
 		cluster, err = firstOf(ctx, configs, rest.CopyConfig) // The master may just have started.
-		mismatch = err != nil
+		mismatch = err != nil && ctx.Err() == nil
 	}
 	if mismatch {
-		return nil, errors.New("the kubeconfig's certificates are not valid for this cluster, as when it is from before `xebec rotate ca`: " +
-			"get a new one with `xebec kubeconfig` on a master")
+		return nil, fmt.Errorf("the kubeconfig's certificates are not valid for this cluster, as when it is from before `xebec rotate ca`: "+
+			"get a new one with `xebec kubeconfig` on a master (%v)", err)
 	}
 	return cluster, err
 }

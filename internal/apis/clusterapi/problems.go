@@ -12,6 +12,9 @@ import (
 // DiskComponent is the component of masters and nodes whose problem is a full disk.
 const DiskComponent = "disk"
 
+// StoreRefused is the reason of a node's condition on its components while it follows no master.
+const StoreRefused = "StoreRefused"
+
 // DiskFull reports whether the master's disk is full.
 func (r *Report) DiskFull() bool {
 	return slices.ContainsFunc(r.Components, func(c component.Status) bool { return c.Name == DiskComponent && c.Problem != "" })
