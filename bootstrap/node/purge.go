@@ -13,6 +13,7 @@ import (
 	"syscall"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/epoch"
+	"github.com/xebec-io/xebec/internal/diskspace"
 	"github.com/xebec-io/xebec/internal/linux/cgroup"
 	"github.com/xebec-io/xebec/internal/linux/linkdevice"
 	"github.com/xebec-io/xebec/internal/linux/mount"
@@ -139,7 +140,7 @@ func (c Config) purgeDataDir() error {
 	if err := removeExcept(root, filepath.Join(root, kubeletdir.BuiltInVolumes)); err != nil {
 		return err
 	}
-	for _, name := range []string{"addresses", network.KeyFile, "runtime", "masters", epoch.File, announcedFile, "footprint.json"} {
+	for _, name := range []string{"addresses", network.KeyFile, "runtime", "masters", epoch.File, diskspace.ReserveDir, announcedFile, "footprint.json"} {
 		if err := mount.RemoveAll(filepath.Join(c.DataDir, name)); err != nil {
 			return err
 		}

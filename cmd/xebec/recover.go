@@ -23,6 +23,9 @@ of them has newer data. It states what is lost before it asks. If it is interrup
 	c.Flags().StringVar(&config.Dir, "dir", access.DefaultDir, "state directory of this host")
 	c.Flags().Int64Var((*int64)(&config.Above), "above", 0, "make the nodes accept a store that has lost writes; their message names this revision")
 	c.RunE = func(c *cobra.Command, _ []string) error {
+		if m, err := readOwnMaster(config.Dir); err == nil { // Otherwise Recover has the better message.
+			config.Backup = m.setting("backup")
+		}
 		return bootstrap.Recover(c.Context(), config, c.OutOrStdout())
 	}
 	return c

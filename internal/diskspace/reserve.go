@@ -11,6 +11,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
+// ReserveDir is the name of a reserve in its data directory.
+const ReserveDir = "reserve"
+
 // A reserve has 64 MiB, or 5% of a small disk.
 const (
 	pieces        = 256
@@ -31,7 +34,7 @@ type Reserve struct {
 // OpenReserve returns the reserve in a data directory, with what an earlier process left of it.
 func OpenReserve(dataDir string) *Reserve {
 	d, _ := Of(dataDir) // Without a size no piece is allocated.
-	r := &Reserve{dir: filepath.Join(dataDir, "reserve"), pieceBytes: min(maxPieceBytes, d.Total.Bytes/20/pieces)}
+	r := &Reserve{dir: filepath.Join(dataDir, ReserveDir), pieceBytes: min(maxPieceBytes, d.Total.Bytes/20/pieces)}
 	for r.held < pieces && r.allocated(r.held) {
 		r.held++
 	}

@@ -53,13 +53,14 @@ func Init(ctx context.Context, c HostConfig, progress io.Writer) error {
 	if s.Origin == nil { // Otherwise the store has those that the cluster had.
 		phases = append(phases, addon.Phases(s.record.Disabled, s.connect, s.cluster(), nodes)...)
 	}
+	inPlace := s.Origin != nil && s.Origin.snapshot != nil && s.record.Completed // The other hosts are there.
 	if err := s.run(ctx, nil, phases); err != nil || c.Unattended {
 		return err
 	}
 	if s.Origin != nil {
 		fmt.Fprint(progress, s.Origin.report)
 	}
-	if err := s.showRecoveryKey(); err != nil {
+	if err := s.showRecoveryKey(); err != nil || inPlace {
 		return err
 	}
 	return s.printJoinLines(ctx)

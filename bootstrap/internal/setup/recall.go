@@ -26,10 +26,10 @@ func (s *setup) client() (kubernetes.Interface, error) {
 	return k, err
 }
 
-// announceToNodes tells the other nodes of this master.
-func (s *setup) announceToNodes(ctx context.Context, k kubernetes.Interface) (total int, failed clusterapi.NodeFailures, _ error) {
+// announceToNodes tells the other nodes of this master, except those in skip.
+func (s *setup) announceToNodes(ctx context.Context, k kubernetes.Interface, skip ...string) (total int, failed clusterapi.NodeFailures, _ error) {
 	body, _ := json.Marshal([]netip.AddrPort{netip.MustParseAddrPort(phase.APIAddress(s.record.Address))}) // Its types cannot fail.
-	return clusterapi.PostToNodes(ctx, k, identity.NodeMastersPath, body, []string{s.record.Name})
+	return clusterapi.PostToNodes(ctx, k, identity.NodeMastersPath, body, append(skip, s.record.Name))
 }
 
 // recallNodes tells the nodes where their master is now, and the operator which ones are left over.

@@ -87,7 +87,7 @@ func Recover(ctx context.Context, c RecoverConfig, progress io.Writer) error {
 		if err != nil {
 			return err
 		}
-		_, failed, err := s.announceToNodes(ctx, k)
+		_, failed, err := s.announceToNodes(ctx, k, silentOf(masters)...)
 		if len(failed) > 0 {
 			report += fmt.Sprintf("\n\nThese nodes do not respond. If one stays NotReady after it has returned, run this command again.\n%s", failed)
 		}
@@ -143,6 +143,15 @@ func (c RecoverConfig) survey(ctx context.Context, s *setup) (own *clusterapi.Re
 
 func isReady(m clusterapi.Master) bool { return m.Report != nil && m.Report.NotReady == "" }
 
+func silentOf(masters []clusterapi.Master) (names []string) {
+	for _, m := range masters {
+		if m.Report == nil {
+			names = append(names, cmp.Or(m.Name, m.Address))
+		}
+	}
+	return names
+}
+
 // judgeRecovery returns the report of the master at address, or nil if there is nothing to recover.
 func judgeRecovery(masters []clusterapi.Master, address string, above kv.Revision) (*clusterapi.Report, error) {
 	i := slices.IndexFunc(masters, func(m clusterapi.Master) bool { return m.Address == address && m.Report != nil })
@@ -172,13 +181,7 @@ func judgeRecovery(masters []clusterapi.Master, address string, above kv.Revisio
 
 func (c RecoverConfig) announce(ctx context.Context, own *clusterapi.Report, masters []clusterapi.Master, w io.Writer) {
 	fmt.Fprintf(w, "\nThe cluster continues with the data of this master, which has revision %d.\n", own.Revision)
-	var silent []string
-	for _, m := range masters {
-		if m.Report == nil {
-			silent = append(silent, cmp.Or(m.Name, m.Address))
-		}
-	}
-	if len(silent) > 0 {
+	if silent := silentOf(masters); len(silent) > 0 {
 		fmt.Fprintf(w, "These masters do not respond: %s. Writes that only they have are lost.\n"+
 			"If they can return, start them instead. If they still run behind a broken network, all that they accept is lost too.\n", abridge.Names(silent))
 	}
