@@ -174,12 +174,15 @@ func (r *Runtime) shimState() string { return filepath.Join(r.Dir, "runc") }
 
 // config returns containerd's config.toml. It never sets oom_score_adj below containerd's own,
 // because that needs a capability that some hosts do not grant.
+//
+// By default containerd syncs the record of a pulled layer but not its files, so a power cut leaves
+// an image of empty files. Only its local pull can sync them; the transfer service cannot.
 func (r *Runtime) config() string {
-	plugins, hosts := "'"+r.Programs+"'", ""
+	plugins, hosts := "'"+r.Programs+"'", "/etc/containerd/certs.d"
 	if r.CNIBinDir != "" {
 		plugins += ", '" + r.CNIBinDir + "'"
 	}
-	if !r.Registries.Empty() { // otherwise containerd reads /etc/containerd/certs.d
+	if !r.Registries.Empty() {
 		hosts = r.hostsDir()
 	}
 	return strings.NewReplacer(
@@ -201,6 +204,8 @@ path = '{dir}/opt'
 
 [plugins.'io.containerd.cri.v1.images']
 snapshotter = 'overlayfs'
+image_pull_with_sync_fs = true
+use_local_image_pull = true
 
 [plugins.'io.containerd.cri.v1.images'.registry]
 config_path = '{hosts}'

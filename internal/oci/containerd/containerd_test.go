@@ -10,9 +10,9 @@ import (
 
 func TestRegistryFiles(t *testing.T) {
 	const pull = "capabilities = [\"pull\", \"resolve\"]\n"
-	got, err := Registries{Mirrors: []string{"r.test=https://b.test", "r.test=http://a.test:81"}, Insecure: []string{"plain.test:5000"}}.files()
+	got, err := Registries{Mirrors: []string{"r.test=https://b.test", "r.test=http://a.test:81/v2/hub"}, Insecure: []string{"plain.test:5000"}}.files()
 	want := map[string]string{
-		"r.test":          `[host."https://b.test"]` + "\n" + pull + `[host."http://a.test:81"]` + "\n" + pull,
+		"r.test":          `[host."https://b.test"]` + "\n" + pull + `[host."http://a.test:81/v2/hub"]` + "\n" + pull + "override_path = true\n",
 		"plain.test:5000": `server = "http://plain.test:5000"` + "\n",
 	}
 	if err != nil || !maps.Equal(got, want) {
@@ -51,6 +51,14 @@ func TestRegistryErrorsQuoteNoPassword(t *testing.T) {
 	for _, r := range []Registries{{Mirrors: []string{"https://me:hunter2@m.test"}}, {Insecure: []string{"me:hunter2@m.test"}}} {
 		if _, err := r.files(); err == nil || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("%v: %v", r, err)
+		}
+	}
+}
+
+func TestPullSettings(t *testing.T) {
+	for _, want := range []string{"image_pull_with_sync_fs = true", "config_path = '/etc/containerd/certs.d'"} {
+		if !strings.Contains(new(Runtime).config(), want) {
+			t.Errorf("the configuration lacks %s", want)
 		}
 	}
 }

@@ -55,6 +55,9 @@ func (r Registries) files() (map[string]string, error) {
 		}
 		if table := fmt.Sprintf("[host.%q]\n", u); !strings.Contains(files[registry], table) {
 			files[registry] += table + "capabilities = [\"pull\", \"resolve\"]\n" + cas[u.Host]
+			if strings.Contains(u.Path, "/v2/") { // as in Harbor; containerd would append another /v2
+				files[registry] += "override_path = true\n"
+			}
 		}
 	}
 	return files, nil
