@@ -124,7 +124,12 @@ func systemctl(ctx context.Context, args ...string) error {
 // unit returns the text of the unit file.
 func unit(spec Spec, environmentFile string) string {
 	// Stopping pods at shutdown needs D-Bus, through which runc and the kubelet manage their cgroups.
-	after := "network.target network-online.target dbus.service firewalld.service containerd.service crio.service"
+	after := "network.target network-online.target dbus.service firewalld.service containerd.service crio.service time-set.target"
+	if spec.RunsContainers {
+		// Units stop in reverse order, so pods stop while they still have their storage. A master has
+		// none of these, because they may wait for a NAS or an NTP server.
+		after += " time-sync.target remote-fs.target iscsid.service iscsi.service open-iscsi.service"
+	}
 	if spec.After != "" {
 		after += " " + spec.After + ".service"
 	}

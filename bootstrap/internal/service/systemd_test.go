@@ -39,3 +39,13 @@ func TestTaskUnitRunsToItsEndAndAtBoot(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyNodesWaitForOtherServers(t *testing.T) {
+	for _, node := range []bool{false, true} {
+		for _, target := range []string{"remote-fs.target", "time-sync.target"} {
+			if got := strings.Contains(unit(Spec{RunsContainers: node}, ""), target); got != node {
+				t.Errorf("node: %v, ordered after %s: %v", node, target, got)
+			}
+		}
+	}
+}
