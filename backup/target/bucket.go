@@ -17,6 +17,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/s3utils"
 
 	"github.com/xebec-io/xebec/backup"
 )
@@ -127,7 +128,10 @@ func newTransport(secure bool) (*http.Transport, error) {
 
 // Put implements backup.Target.
 func (b *bucket) Put(ctx context.Context, name string, content io.Reader, size int64) error {
-	_, err := b.client.PutObject(ctx, b.name, b.prefix+name, content, size, minio.PutObjectOptions{PartSize: partBytes, SendContentMd5: true})
+	// Google gets an object in one request, so the checksum of a stream cannot precede it. The
+	// archiver reads back what it wrote.
+	md5 := size >= 0 || !s3utils.IsGoogleEndpoint(*b.client.EndpointURL())
+	_, err := b.client.PutObject(ctx, b.name, b.prefix+name, content, size, minio.PutObjectOptions{PartSize: partBytes, SendContentMd5: md5})
 	return err
 }
 
