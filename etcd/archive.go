@@ -48,6 +48,13 @@ func (m *Member) ArchiveName(ctx context.Context) (string, error) {
 	}
 }
 
+// HasArchive reports whether any member has ever called ArchiveName.
+func (m *Member) HasArchive(ctx context.Context) (bool, error) {
+	err := m.Sync(ctx)
+	_, ok := m.store.Record(recordArchive)
+	return ok, err
+}
+
 // StartArchive generates and replicates a new ArchiveName.
 func (m *Member) StartArchive(ctx context.Context) error {
 	unique := make([]byte, 4)

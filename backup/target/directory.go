@@ -40,7 +40,11 @@ func openDirectory(root string) (backup.Target, error) {
 	if err := disk.MkdirAll(vfs.Default, root); err != nil {
 		return nil, err
 	}
-	return &directory{root: root, swept: map[string]time.Time{}}, nil
+	return newDirectory(root), nil
+}
+
+func newDirectory(root string) *directory {
+	return &directory{root: root, swept: map[string]time.Time{}}
 }
 
 func (d *directory) file(name string) string { return filepath.Join(d.root, filepath.FromSlash(name)) }

@@ -5,6 +5,7 @@ package target
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"regexp"
 
 	"github.com/xebec-io/xebec/backup"
@@ -43,4 +44,17 @@ func OpenExisting(text string) (backup.Target, error) {
 		}
 	}
 	return Open(text)
+}
+
+// OpenForArchiver is like Open, but does not touch a directory, whose mount may hang. The archiver
+// creates it before a cluster's first backup. Later, a directory without backups is an error.
+func OpenForArchiver(text string) (backup.Target, error) {
+	if text == "" || scheme.MatchString(text) {
+		return Open(text)
+	}
+	root, err := filepath.Abs(text)
+	if err != nil {
+		return nil, fmt.Errorf("open backup target: %w", err)
+	}
+	return &mounted{directory: newDirectory(root), fstab: "/etc/fstab"}, nil
 }

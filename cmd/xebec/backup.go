@@ -32,6 +32,6 @@ func (f *backupFlags) open() (*backup.Config, error) {
 		return nil, errors.New("--backup-interval, --backup-snapshot-interval and --backup-keep must not be negative")
 	}
 	var err error
-	f.config.Target, err = target.Open(f.target)
+	f.config.Target, err = target.OpenForArchiver(f.target)
 	return &f.config, err
 }

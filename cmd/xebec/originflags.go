@@ -138,8 +138,8 @@ func setUnchanged(f *pflag.FlagSet, values map[string][]string) error {
 // namedFiles returns the absolute paths that a service's flags name as input.
 func namedFiles(f *pflag.FlagSet) (paths []string) {
 	f.Visit(func(flag *pflag.Flag) {
-		if flag.Name != "config" && !pathFlag.MatchString(flag.Name) || flag.Name == "audit-log-path" {
-			return
+		if flag.Name != "config" && !pathFlag.MatchString(flag.Name) || flag.Name == "audit-log-path" || flag.Name == "backup" {
+			return // An output may be on a mount that hangs.
 		}
 		values := []string{flag.Value.String()}
 		if list, ok := flag.Value.(pflag.SliceValue); ok {
