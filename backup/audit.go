@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 )
 
@@ -44,7 +45,8 @@ func (s *session) startAudit() {
 				return
 			}
 			s.base, s.saved = end, base.Index
-			if s.snapshots.err == nil {
+			// A snapshot from a clock that was ahead must not put off the next one.
+			if s.snapshots.err == nil && time.Until(base.Time) < s.cfg.SnapshotInterval {
 				s.snapshots.next = base.Time.Add(s.cfg.SnapshotInterval)
 			}
 			if base.Index < a.Snapshots[len(a.Snapshots)-1].Index {
@@ -83,12 +85,14 @@ func (s *session) cleanUp(a *Archive) {
 	s.pruneDue = false
 	s.spawn(s.background, func() {
 		defer func() { <-s.cleaning }()
+		// The highest index is the newest, whatever the clock said.
+		slices.SortStableFunc(a.checkpoints, func(x, y checkpoint) int { return cmp.Compare(x.index, y.index) })
 		superseded := a.checkpoints[:max(len(a.checkpoints)-1, 0)]
 		_, _, err := a.remove(s.background, objectsOf(superseded))
 		if err == nil && prune {
 			var count int
 			var size int64
-			if count, size, err = a.Prune(s.background, time.Now().Add(-s.cfg.Keep)); count > 0 {
+			if count, size, err = a.expire(s.background, s.cfg.Keep, s.cfg.SnapshotInterval); count > 0 {
 				s.cfg.Logger.Info("backup: deleted expired objects", "objects", count, "bytes", size)
 			}
 		}

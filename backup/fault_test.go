@@ -1,6 +1,7 @@
 package backup_test
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"strings"
@@ -121,6 +122,54 @@ func TestSharedTarget(t *testing.T) {
 		if own := to.names("b/snapshot/"); len(own) > 5 {
 			t.Errorf("the cluster's own old snapshots were kept: %v", own)
 		}
+	})
+}
+
+func TestRetentionWithWrongClock(t *testing.T) {
+	const year = 365 * 24 * time.Hour
+	for name, skews := range map[string][]time.Duration{
+		"behind for a while": {0, -year, 0}, "ahead for a while": {0, year, 0}, "a jump forward": {-year, -year, 0},
+	} {
+		bubble(t, name, func(t *testing.T) {
+			c, to := newCluster("a"), newMemory()
+			c.archive(t, 0, backup.Config{Target: to, SnapshotInterval: 5 * time.Second, Keep: time.Minute})
+			for _, skew := range skews {
+				c.mu.Lock()
+				c.skew = skew
+				c.mu.Unlock()
+				c.writeFor(19 * time.Second)
+			}
+			if skews[0] == 0 {
+				if _, _, err := backup.Prune(t.Context(), to, time.Now().Add(-time.Minute)); err != nil {
+					t.Fatal(err)
+				}
+			}
+			c.mustRestore(t, to, backup.Moment{Revision: 3}, 3)
+			c.writeFor(90 * time.Second)
+			c.mustNotRestore(t, to, backup.Moment{Revision: 50})
+		})
+	}
+}
+
+// hungTarget does not return from Create before the test ends.
+type hungTarget struct {
+	backup.Target
+	t *testing.T
+}
+
+func (h hungTarget) Create(context.Context) error {
+	<-h.t.Context().Done()
+	return errRefused
+}
+
+func TestTargetHangsFromTheStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := newCluster("a").archive(t, 0, backup.Config{Target: hungTarget{newMemory(), t}})
+		time.Sleep(time.Minute)
+		if s := a.Status(); s.Verified || !errors.Is(s.Err, context.DeadlineExceeded) {
+			t.Errorf("the status is: %v", s)
+		}
+		a.stop()
 	})
 }
 

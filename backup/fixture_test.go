@@ -36,7 +36,8 @@ type cluster struct {
 	times     []time.Time // when each entry was acknowledged
 	compacted uint64      // entries up to this index are only in snapshots
 	leader    int
-	renamed   string // the archive's name after StartArchive
+	skew      time.Duration // of the clock that dates the snapshots
+	renamed   string        // the archive's name after StartArchive
 }
 
 const entryBytes = 32
@@ -148,7 +149,7 @@ func (m member) View(context.Context) (snapshot.Meta, backup.View, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	revision := int64(len(m.times))
-	meta := snapshot.Meta{Index: uint64(revision), Term: 1, Revision: revision, ClusterID: m.cluster.id, Time: time.Now()}
+	meta := snapshot.Meta{Index: uint64(revision), Term: 1, Revision: revision, ClusterID: m.cluster.id, Time: time.Now().Add(m.skew)}
 	return meta, io.NopCloser(bytes.NewReader(m.state(revision))).(backup.View), nil
 }
 

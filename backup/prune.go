@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"slices"
 	"time"
 )
 
@@ -35,18 +36,67 @@ func Prune(ctx context.Context, t Target, since time.Time) (count int, size int6
 // belong to a cluster that is uploading its first.
 func (a *Archive) endedBefore(ctx context.Context, t time.Time) bool {
 	e, err := a.Extent(ctx)
-	return err == nil && len(a.Snapshots) > 0 && e.LastTime.Before(t) && a.lastCheckpoint().time.Before(t)
+	if err != nil || !e.LastTime.Before(t) || !a.lastCheckpoint().time.Before(t) {
+		return false
+	}
+	points, err := a.snapshotPoints(ctx) // The clock may have been behind at the end.
+	return err == nil && len(points) > 0 && !slices.ContainsFunc(points, func(p RestorePoint) bool { return p.Time.After(t) })
 }
 
 // Prune deletes what is not needed to restore any moment since the given time: everything before
 // the last intact snapshot that is older. It returns the number and size of the deleted objects.
+// A snapshot that is dated in the future, or before an earlier one, does not count as older.
 func (a *Archive) Prune(ctx context.Context, since time.Time) (count int, size int64, err error) {
-	if len(a.Snapshots) < 2 {
+	points, err := a.snapshotPoints(ctx)
+	if err != nil {
+		return 0, 0, err
+	}
+	var base RestorePoint
+	for _, p := range points {
+		if p.Time.After(since) && !p.Time.After(time.Now()) {
+			break
+		} else if !p.Time.After(since) && !p.Time.Before(base.Time) {
+			base = p
+		}
+	}
+	return a.pruneBefore(ctx, base.Index)
+}
+
+// expire is Prune for the archiver, whose clock nobody has looked at. It takes the age of a
+// snapshot from the steps between the later ones, and counts each as at most the snapshot interval.
+// So a clock that jumps by years ages the archive by one interval, which is kept in addition.
+func (a *Archive) expire(ctx context.Context, keep, interval time.Duration) (count int, size int64, err error) {
+	points, err := a.snapshotPoints(ctx)
+	var age time.Duration
+	for i := len(points) - 2; i >= 0; i-- {
+		if age += min(max(points[i+1].Time.Sub(points[i].Time), 0), interval); age-interval >= keep {
+			return a.pruneBefore(ctx, points[i].Index)
+		}
+	}
+	return 0, 0, err
+}
+
+// snapshotPoints describes the snapshots whose metadata can be read.
+func (a *Archive) snapshotPoints(ctx context.Context) (points []RestorePoint, _ error) {
+	for _, s := range a.Snapshots {
+		if meta, err := a.Describe(ctx, s); interrupted(ctx, err) {
+			return nil, err
+		} else if err == nil && meta.Index == s.Index {
+			points = append(points, pointOf(meta))
+		}
+	}
+	return points, nil
+}
+
+// pruneBefore deletes everything before the last intact snapshot that is not after index.
+func (a *Archive) pruneBefore(ctx context.Context, index uint64) (count int, size int64, err error) {
+	last := slices.IndexFunc(a.Snapshots, func(s Snapshot) bool { return s.Index == index })
+	if last < 1 {
 		return 0, 0, nil
 	}
 	// Nothing precedes the first snapshot, so it is not worth reading.
-	later := &Archive{Name: a.Name, Snapshots: a.Snapshots[1:], target: a.target}
-	base, _, err := later.findSnapshot(ctx, Moment{Time: since})
+	later := &Archive{Name: a.Name, Snapshots: a.Snapshots[1 : last+1], target: a.target}
+	base, _, err := later.findSnapshot(ctx, Moment{})
 	if errors.Is(err, ErrNotInArchive) {
 		return 0, 0, nil
 	}

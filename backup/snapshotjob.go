@@ -20,7 +20,7 @@ func (s *session) startSnapshot(ctx context.Context) {
 		s.snapshotFailed(err)
 		return
 	}
-	next := meta.Time.Add(s.cfg.SnapshotInterval)
+	next := time.Now().Add(s.cfg.SnapshotInterval)
 	if meta.Index == s.saved && s.verified() { // the state is unchanged
 		s.snapshots.succeeded(next)
 		if err := view.Close(); err != nil {
