@@ -2,6 +2,7 @@ package definition
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -58,7 +59,7 @@ func (c *Controller) finalize(ctx context.Context, crd *apiextensionsv1.CustomRe
 	if resource == nil {
 		done.Reason, done.Message = "NeverEstablished", "resource was never established"
 	} else {
-		left, err := c.deleteObjects(ctx, resource)
+		left, err := c.deleteObjects(ctx, crd, resource)
 		if err != nil || left > 0 {
 			return err
 		}
@@ -73,7 +74,7 @@ func (c *Controller) finalize(ctx context.Context, crd *apiextensionsv1.CustomRe
 }
 
 // deleteObjects deletes every object of a resource, and returns how many it found.
-func (c *Controller) deleteObjects(ctx context.Context, resource *registry.Resource) (left int, err error) {
+func (c *Controller) deleteObjects(ctx context.Context, crd *apiextensionsv1.CustomResourceDefinition, resource *registry.Resource) (left int, err error) {
 	// Include objects created just before the CRD began terminating.
 	if err := c.Cache.Sync(ctx); err != nil {
 		return 0, err
@@ -82,9 +83,14 @@ func (c *Controller) deleteObjects(ctx context.Context, resource *registry.Resou
 	if kind == nil {
 		return 0, fmt.Errorf("%s is not in the cache", resource.Name)
 	}
+	// The CRD may have been force-finalized, and these may be the objects of its successor.
+	objects := kind.State()
+	if !slices.ContainsFunc(c.deleted(), func(d *apiextensionsv1.CustomResourceDefinition) bool { return d.UID == crd.UID }) {
+		return 0, errors.New("the CRD is no longer terminating")
+	}
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(8)
-	kind.State().Range(kind.Prefix, "", func(o *cache.Object) bool {
+	objects.Range(kind.Prefix, "", func(o *cache.Object) bool {
 		left++
 		g.Go(func() error { return c.delete(ctx, resource, o) })
 		return ctx.Err() == nil
@@ -101,8 +107,8 @@ func (c *Controller) delete(ctx context.Context, resource *registry.Resource, o 
 		return nil
 	}
 	t := write.Target{Resource: resource, Namespace: obj.GetNamespace(), Name: obj.GetName(), Warn: func(string) {}}
-	_, _, err = c.Writer.Delete(ctx, t, &metav1.DeleteOptions{})
-	if apierrors.IsNotFound(err) {
+	_, _, err = c.Writer.Delete(ctx, t, metav1.NewPreconditionDeleteOptions(string(obj.GetUID())))
+	if apierrors.IsNotFound(err) || apierrors.IsConflict(err) {
 		return nil
 	}
 	return err

@@ -193,8 +193,12 @@ func (c *call) deleteListed(listed *cache.Object, o *metav1.DeleteOptions) (*cac
 	}
 	t := c.target(o.DryRun, "")
 	t.Namespace, t.Name = obj.GetNamespace(), obj.GetName()
-	last, _, err := c.api.Writer.Delete(c.context(), t, o.DeepCopy())
-	if apierrors.IsNotFound(err) {
+	options := o.DeepCopy()
+	if o.Preconditions == nil { // A newer object of that name was never selected.
+		options.Preconditions = metav1.NewUIDPreconditions(string(obj.GetUID()))
+	}
+	last, _, err := c.api.Writer.Delete(c.context(), t, options)
+	if apierrors.IsNotFound(err) || o.Preconditions == nil && apierrors.IsConflict(err) {
 		return nil, nil
 	}
 	return last, err

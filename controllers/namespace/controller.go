@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/sync/errgroup"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -18,7 +19,8 @@ import (
 )
 
 const (
-	workers = 4
+	workers           = 4
+	parallelDeletions = 16 // for each worker
 	// admissionDelay precedes the first pass. Another master may admit an object until it learns that
 	// the namespace is terminating, and that object must not outlive the namespace.
 	admissionDelay = 5 * time.Second
@@ -125,20 +127,23 @@ func (c *Controller) deleteResource(ctx context.Context, k key, r resource.Resou
 		found.err = err
 		return found
 	}
-	options := metav1.DeleteOptions{PropagationPolicy: new(metav1.DeletePropagationBackground)}
-	var err error
-	if r.Can("deletecollection") {
-		err = api.DeleteCollection(ctx, options, metav1.ListOptions{})
-	} else {
-		for name, uid := range uids {
-			options.Preconditions = &metav1.Preconditions{UID: &uid}
-			if failed := api.Delete(ctx, name, options); failed != nil && !apierrors.IsNotFound(failed) {
-				err = failed
+	// DeleteCollection would also take the objects of a namespace that was made since that check.
+	var deletions errgroup.Group
+	deletions.SetLimit(parallelDeletions)
+	for name, uid := range uids {
+		deletions.Go(func() error {
+			err := api.Delete(ctx, name, metav1.DeleteOptions{
+				PropagationPolicy: new(metav1.DeletePropagationBackground), Preconditions: &metav1.Preconditions{UID: &uid},
+			})
+			if apierrors.IsNotFound(err) || apierrors.IsConflict(err) {
+				return nil
 			}
-		}
+			return err
+		})
 	}
+	err := deletions.Wait()
 	found, _ = list(ctx, api, r)
-	if err != nil && !apierrors.IsNotFound(err) {
+	if err != nil {
 		found.err = fmt.Errorf("delete %s: %w", r.GroupResource(), err)
 	}
 	return found

@@ -84,7 +84,7 @@ func deleteIngressServices(ctx context.Context, k kubernetes.Interface) error {
 		return err
 	}
 	for _, s := range list.Items {
-		if err := services.Delete(ctx, s.Name, metav1.DeleteOptions{}); err != nil && !apierrors.IsNotFound(err) {
+		if err := services.Delete(ctx, s.Name, *metav1.NewPreconditionDeleteOptions(string(s.UID))); err != nil && !apierrors.IsNotFound(err) {
 			return err
 		}
 	}

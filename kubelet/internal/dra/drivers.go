@@ -143,17 +143,15 @@ func (m *Manager) wipe(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	wiped := map[string]bool{}
 	for _, slice := range list.Items {
 		name := slice.Spec.Driver
-		if _, absent := m.client(name); absent == nil || wiped[name] || m.leftRecently(name) {
+		if _, absent := m.client(name); absent == nil || m.leftRecently(name) {
 			continue
 		}
-		wiped[name], selector[resourcev1.ResourceSliceSelectorDriver] = true, name
-		if err := client.DeleteCollection(ctx, metav1.DeleteOptions{}, metav1.ListOptions{FieldSelector: selector.String()}); err != nil {
+		if err := client.Delete(ctx, slice.Name, *metav1.NewPreconditionDeleteOptions(string(slice.UID))); err != nil {
 			return err
 		}
-		m.cfg.Logger.Info("kubelet: deleted the ResourceSlices of an absent driver", "driver", name)
+		m.cfg.Logger.Info("kubelet: deleted a ResourceSlice of an absent driver", "driver", name, "slice", slice.Name)
 	}
 	return nil
 }

@@ -82,7 +82,7 @@ func (k *clients) dissolve(ctx context.Context, agent []*unstructured.Unstructur
 	}
 	for _, n := range namespaces.Items {
 		if _, ok := api.MemberOf(n.Name); ok && n.DeletionTimestamp == nil {
-			if err := k.core.CoreV1().Namespaces().Delete(ctx, n.Name, metav1.DeleteOptions{}); err != nil {
+			if err := k.core.CoreV1().Namespaces().Delete(ctx, n.Name, *metav1.NewPreconditionDeleteOptions(string(n.UID))); err != nil {
 				return err
 			}
 		}
@@ -120,5 +120,5 @@ func Remove(ctx context.Context, c Cluster, name string) error {
 	if err := k.revoke(ctx, name); err != nil {
 		return err
 	}
-	return k.federation.Profiles().Delete(ctx, name, metav1.DeleteOptions{})
+	return k.federation.Profiles().Delete(ctx, name, *metav1.NewPreconditionDeleteOptions(string(profile.UID)))
 }

@@ -24,7 +24,7 @@ func RemoveImports(ctx context.Context, member *rest.Config) error {
 		return fmt.Errorf("list ServiceImports: %w", err)
 	}
 	for _, i := range list.Items {
-		if err := client.ServiceImports(i.Namespace).Delete(ctx, i.Name, metav1.DeleteOptions{}); err != nil && !apierrors.IsNotFound(err) {
+		if err := client.ServiceImports(i.Namespace).Delete(ctx, i.Name, *metav1.NewPreconditionDeleteOptions(string(i.UID))); err != nil && !apierrors.IsNotFound(err) {
 			return fmt.Errorf("delete ServiceImport %s/%s: %w", i.Namespace, i.Name, err)
 		}
 	}

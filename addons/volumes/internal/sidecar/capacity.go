@@ -71,8 +71,8 @@ func (r *capacityReporter) sync(ctx context.Context, key struct{}) error {
 			delete(stale, name)
 		}
 	}
-	for name := range stale {
-		errs = append(errs, ignoreNotFound(r.k.StorageV1().CSIStorageCapacities(r.Namespace).Delete(ctx, name, metav1.DeleteOptions{})))
+	for name, c := range stale {
+		errs = append(errs, ignoreNotFound(r.k.StorageV1().CSIStorageCapacities(r.Namespace).Delete(ctx, name, *metav1.NewPreconditionDeleteOptions(string(c.UID)))))
 	}
 	return errors.Join(errs...)
 }
