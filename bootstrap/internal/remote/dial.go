@@ -167,12 +167,18 @@ func (d *Dialer) transport(ctx context.Context, o options, depth int, untrusted 
 	return conn, nil
 }
 
-// jumpHost returns the connection to the last host of a ProxyJump value.
+// jumpHost returns the connection to the last host of a ProxyJump value. It dials again after the
+// network has failed, but does not repeat a rejected login.
 func (d *Dialer) jumpHost(ctx context.Context, chain string, depth int, untrusted bool) (*ssh.Client, error) {
 	if depth >= maxJumps {
 		return nil, fmt.Errorf("more than %d jump hosts: check ProxyJump for a loop", maxJumps)
 	}
 	key := fmt.Sprint(depth, untrusted, " ", chain) // with the depth, a loop cannot wait for itself
+	forget := func() {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		delete(d.jumps, key)
+	}
 	d.mu.Lock()
 	if d.jumps[key] == nil {
 		d.jumps[key] = sync.OnceValues(func() (*ssh.Client, error) {
@@ -184,8 +190,12 @@ func (d *Dialer) jumpHost(ctx context.Context, chain string, depth int, untruste
 			t.ProxyJump, t.Untrusted = chain[:max(i, 0)], untrusted
 			h, err := d.connect(ctx, t, depth+1)
 			if err != nil {
+				if errors.Is(err, ErrUnreachable) || ctx.Err() != nil {
+					forget()
+				}
 				return nil, fmt.Errorf("jump host %s: %w", t, err)
 			}
+			go func() { _ = h.client.Wait(); forget() }()
 			return h.client, nil
 		})
 	}
