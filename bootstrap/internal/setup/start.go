@@ -32,6 +32,11 @@ func Start(ctx context.Context, dir string, progress io.Writer) error {
 			if err := s.startMaster(ctx); err != nil {
 				return err
 			}
+			if r.Node { // A master that never listens must not keep the node from starting.
+				if err := s.cluster().StartNode(ctx, s.host); err != nil {
+					return err
+				}
+			}
 			return phase.AwaitListener(ctx, s.host, host.Master, api...)
 		}})
 	}

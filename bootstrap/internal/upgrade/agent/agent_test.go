@@ -32,10 +32,11 @@ type rig struct {
 	watchdog  sync.WaitGroup
 	launchErr error
 
-	mu       sync.Mutex
-	restarts []string
-	health   func(name string) error // of the new build
-	kill     context.CancelFunc      // ends the watchdog
+	mu         sync.Mutex
+	restartErr error // returned by a Restart that has taken effect
+	restarts   []string
+	health     func(name string) error // of the new build
+	kill       context.CancelFunc      // ends the watchdog
 }
 
 type build struct {
@@ -151,7 +152,7 @@ func (p *process) Restart(context.Context, time.Duration) error {
 	p.rig.restarts = append(p.rig.restarts, p.name)
 	p.cmd = exec.Command(p.rig.Program(), "serve")
 	_, err := p.cmd.StdinPipe()
-	return errors.Join(err, p.cmd.Start())
+	return errors.Join(err, p.cmd.Start(), p.rig.restartErr)
 }
 
 func (p *process) Healthy(ctx context.Context, _ time.Time) error {

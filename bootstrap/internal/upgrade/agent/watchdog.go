@@ -96,7 +96,7 @@ func (a *Agent) try(ctx context.Context, s State) error {
 		}
 		var err error
 		if _, build := running(ctx, service); build != t.Build {
-			err = service.Restart(ctx, t.Timeout)
+			err = t.restart(ctx, service, t.Build, t.Timeout)
 			since = time.Now()
 		}
 		if err == nil {
@@ -113,6 +113,18 @@ func (a *Agent) try(ctx context.Context, s State) error {
 		}
 	}
 	return nil
+}
+
+// restart moves a service to the installed build. Restart may wait for all services of the host, so
+// its error says nothing if one was unhealthy before. The health checks decide then.
+func (a *Attempt) restart(ctx context.Context, s Service, build string, timeout time.Duration) error {
+	err := s.Restart(ctx, timeout)
+	if err != nil && len(a.Unhealthy) > 0 {
+		if _, have := running(ctx, s); have == "" || have == build {
+			return ctx.Err()
+		}
+	}
+	return err
 }
 
 // verify waits until one process of the new program has been healthy for a while.
@@ -192,7 +204,7 @@ func (a *Agent) undo(ctx context.Context, t *Attempt, resumed bool) error {
 		before := s.PID(ctx)
 		var err error
 		if !slices.Contains(unchecked, s) {
-			err = s.Restart(ctx, UndoTimeout)
+			err = t.restart(ctx, s, t.From.ID, UndoTimeout)
 		}
 		if since.IsZero() || s.PID(ctx) != before {
 			since = time.Now()

@@ -141,6 +141,23 @@ func TestUndoContinuesAfterAnyInterruption(t *testing.T) {
 	})
 }
 
+func TestServiceThatNeverListens(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newFaultyRig(t)
+		r.agent.machine, r.restartErr = r.rig, errors.New("it has not started")
+		force := func(health map[string]error) {
+			r.health = func(name string) error { return health[name] }
+			o := r.order()
+			o.Unhealthy = []string{"the master m1"}
+			r.begin(o)
+		}
+		force(map[string]error{"m1": ErrExited, "m2": ErrExited})
+		r.ends(Undone, r.old, "the master m2 failed")
+		force(map[string]error{"m1": ErrExited})
+		r.ends(Done, r.new, "")
+	})
+}
+
 func TestWatchdogGivesUp(t *testing.T) {
 	r := newFaultyRig(t)
 	r.health = func(string) error { r.kill(); return nil } // The new program reboots the host.
