@@ -95,7 +95,7 @@ type RemoveConfig = admin.RemoveConfig
 // Remove drains a host and takes it out of the cluster and the store. It can be interrupted and run
 // again. The host's own files stay until Reset runs there.
 func Remove(ctx context.Context, c RemoveConfig, progress io.Writer) error {
-	return admin.Remove(ctx, c, progress)
+	return admin.LockAndRemove(ctx, c, progress)
 }
 
 // SupportConfig says where a support bundle comes from and goes to.

@@ -78,12 +78,15 @@ settings:
 	s.write(nodeEntry, masterEntry, rest("nvme"))
 	s.apply("--dry-run", "restart the node, with changes to node-labels")
 
-	// An upgrade through the API and a run over SSH exclude each other.
+	// The commands that change the cluster exclude each other.
 	master.Run(`xebec kubectl -n kube-system create -f - <<END
 {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": {"name": "xebec-upgrade"},
  "spec": {"holderIdentity": "process 7", "renewTime": "$(date -u -d '1 hour' +%FT%T.000000Z)"}}
 END`)
 	s.refuses("--yes", "`xebec upgrade` is running: process 7")
+	for _, command := range []string{"remove --yes " + node.Name, "rotate ca", "rotate recovery-key", "upgrade --finalize --yes"} {
+		master.Fails("xebec "+command, "`xebec upgrade` is running: process 7")
+	}
 	master.Run("xebec kubectl -n kube-system delete lease xebec-upgrade")
 	master.Run("! flock /run/xebec-remote.lock xebec upgrade --finalize --yes 2>&1", "another run is changing this host")
 	master.Run("! xebec kubectl -n kube-system get lease xebec-upgrade")

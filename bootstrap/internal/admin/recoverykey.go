@@ -19,6 +19,10 @@ func RotateRecoveryKey(ctx context.Context, kubeconfig *api.Config, w io.Writer)
 	if err != nil {
 		return err
 	}
+	return lockOf(kubeconfig).Hold(ctx, "xebec rotate recovery-key", w, func(ctx context.Context) error { return rotateRecoveryKey(ctx, cluster, w) })
+}
+
+func rotateRecoveryKey(ctx context.Context, cluster *access.Cluster, w io.Writer) error {
 	before, err := rotation.Send(ctx, cluster.Client, rotation.Request{Action: rotation.Sync, Subject: rotation.RecoveryKey})
 	if err != nil {
 		return err

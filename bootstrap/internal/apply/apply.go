@@ -28,6 +28,7 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/remote"
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade"
 	"github.com/xebec-io/xebec/internal/apis/access"
+	"github.com/xebec-io/xebec/internal/apis/clusterlock"
 	"github.com/xebec-io/xebec/internal/linux/sudo"
 )
 
@@ -63,6 +64,7 @@ type run struct {
 	// describeErr says why cluster is nil although there are masters.
 	describeErr error
 	changed     bool
+	holdsLock   bool // that of the cluster
 }
 
 // Run applies the file, and writes the plan and each host's progress to w.
@@ -117,12 +119,17 @@ func (r *run) round(ctx context.Context) (*plan, error) {
 	if err := r.programs.check(p.newcomers()); err != nil {
 		return nil, err
 	}
+	// r.cluster is nil before an upgrade, which takes the lock itself.
+	if r.cluster != nil && !r.holdsLock && !r.DryRun && !p.empty() {
+		err := r.locked(ctx, func(ctx context.Context) (err error) {
+			p, err = r.round(ctx) // The last holder may have changed the cluster since the survey.
+			return err
+		})
+		return p, err
+	}
 	p.write(r.out)
 	if r.DryRun {
 		return p, nil
-	}
-	if r.cluster != nil && r.cluster.Upgrade != "" && !p.empty() {
-		return nil, fmt.Errorf("`xebec upgrade` is running: %s. Wait until it has ended; its lock lasts up to 30 s longer if it was killed", remote.Printable(r.cluster.Upgrade))
 	}
 	r.changed = r.changed || !p.empty()
 	if p.upgrade != nil {
@@ -138,6 +145,26 @@ func (r *run) round(ctx context.Context) (*plan, error) {
 		return nil, fmt.Errorf("%w\nFix the cause and run the same command again: it continues where it stopped", err)
 	}
 	return p, nil
+}
+
+// locked calls work under the cluster's lock, which the run may hold already.
+func (r *run) locked(ctx context.Context, work func(context.Context) error) error {
+	if r.holdsLock {
+		return work(ctx)
+	}
+	r.holdsLock = true
+	defer func() { r.holdsLock = false }()
+	via := *r.via // A survey changes the original during renewals.
+	return clusterlock.Lock{
+		Take: func(ctx context.Context, holder string) (*clusterlock.Rival, error) {
+			result, err := r.call(ctx, &via, agent.Request{Action: agent.Lock, Name: holder})
+			return result.Rival, err
+		},
+		Release: func(ctx context.Context, holder string) error {
+			_, err := r.call(ctx, &via, agent.Request{Action: agent.Unlock, Name: holder})
+			return err
+		},
+	}.Hold(ctx, "xebec cluster apply", r.out, work)
 }
 
 // finish reports what is still amiss. Hosts that did not respond fail the run.

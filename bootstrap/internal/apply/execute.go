@@ -34,14 +34,23 @@ func (r *run) execute(ctx context.Context, p *plan) error {
 		}
 		return ctx.Err()
 	}
-	for _, stage := range []func(context.Context, *plan) error{
-		r.check, r.create, r.start, r.rememberLogins, r.clearNames, r.restart, r.join, r.addons, r.remove,
-	} {
-		if err := stage(ctx, p); err != nil {
-			return err
+	stages := func(ctx context.Context, list ...func(context.Context, *plan) error) error {
+		for _, stage := range list {
+			if err := stage(ctx, p); err != nil {
+				return err
+			}
 		}
+		return nil
 	}
-	return nil
+	if p.empty() {
+		return r.rememberLogins(ctx, p)
+	}
+	if err := stages(ctx, r.check, r.create); err != nil {
+		return err
+	}
+	return r.locked(ctx, func(ctx context.Context) error { // A new cluster has had no lock to take.
+		return stages(ctx, r.start, r.rememberLogins, r.clearNames, r.restart, r.join, r.addons, r.remove)
+	})
 }
 
 // check uploads the program, and runs the preflight checks on all hosts that will change.

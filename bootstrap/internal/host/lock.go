@@ -12,8 +12,7 @@ import (
 // Commands take their locks in this order:
 //
 //  1. remote.Host.Lock on each host, for a whole run over SSH.
-//  2. The Lease kube-system/xebec-upgrade, for a whole upgrade. An upgrade through the API lacks the
-//     first lock and `cluster apply` lacks this one, so each looks at the other's.
+//  2. The cluster's lock (package clusterlock), for `cluster apply`, `upgrade`, `rotate` and `remove`.
 //  3. The socket @xebec-step, for one step of `cluster apply`. A run waits for that of a killed one.
 //  4. This lock, which is never waited for.
 func Lock() (unlock func(), err error) {

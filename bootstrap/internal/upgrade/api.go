@@ -12,6 +12,7 @@ import (
 
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
 	"github.com/xebec-io/xebec/internal/apis/access"
+	"github.com/xebec-io/xebec/internal/wait"
 )
 
 // OverAPI is Run for the cluster of an administrator's kubeconfig. Any master forwards the requests.
@@ -60,15 +61,19 @@ type apiServers struct {
 	preferred atomic.Int32 // the last one that worked
 }
 
-// post tries the servers in turn, because the upgrade restarts each of them.
-func (a *apiServers) post(ctx context.Context, host string, r agent.Request) (response agent.Response, err error) {
-	first := int(a.preferred.Load())
-	for n := range a.servers {
-		i := (first + n) % len(a.servers)
-		if response, err = agent.Post(ctx, a.client, a.servers[i], host, r); err == nil {
-			a.preferred.Store(int32(i))
-			break
-		}
+// post tries the servers in turn, because the upgrade restarts each of them. Requests for the lock
+// do not wait for a silent one, and so also lead the other requests away from it.
+func (a *apiServers) post(ctx context.Context, host string, r agent.Request) (agent.Response, error) {
+	headStart := callTimeout
+	if r.Action == agent.Lock || r.Action == agent.Unlock {
+		headStart = lockHeadStart
 	}
-	return response, err
+	first := a.preferred.Load()
+	return wait.First(ctx, headStart, slices.Concat(a.servers[first:], a.servers[:first]), func(ctx context.Context, server *url.URL) (agent.Response, error) {
+		response, err := agent.Post(ctx, a.client, server, host, r)
+		if err == nil {
+			a.preferred.Store(int32(slices.Index(a.servers, server)))
+		}
+		return response, err
+	})
 }

@@ -2,16 +2,16 @@ package upgrade
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
-	"os"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/remote"
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
+	"github.com/xebec-io/xebec/internal/apis/clusterlock"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
@@ -23,6 +23,8 @@ const (
 	callTimeout     = 3 * time.Minute
 	pollInterval    = time.Second
 	inspectParallel = 30
+	// lockHeadStart is how long a silent master delays a request for the lock.
+	lockHeadStart = clusterlock.Duration / 20
 )
 
 // refusal is an error that a host has responded with.
@@ -31,11 +33,7 @@ type refusal string
 func (r refusal) Error() string { return remote.Printable(string(r)) }
 
 func (h *host) callOnce(ctx context.Context, request agent.Request) (agent.Response, error) {
-	timeout := callTimeout
-	if request.Action == agent.Lock {
-		timeout = agent.LockDuration / 3 // A master that hangs must not let the lock expire.
-	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	response, err := h.Call(ctx, request)
 	switch {
@@ -77,13 +75,9 @@ func (r *run) call(ctx context.Context, h *host, request agent.Request) (respons
 }
 
 // callCluster repeats a request until any master has carried it out.
-func (r *run) callCluster(ctx context.Context, limit time.Duration, request agent.Request) (agent.Response, error) {
-	return callAny(ctx, r.masters(), limit, request)
-}
-
-func callAny(ctx context.Context, masters []*host, limit time.Duration, request agent.Request) (response agent.Response, err error) {
+func (r *run) callCluster(ctx context.Context, limit time.Duration, request agent.Request) (response agent.Response, err error) {
 	err = retry(ctx, limit, func() (_ bool, err error) {
-		for _, h := range masters {
+		for _, h := range r.masters() {
 			if response, err = h.callOnce(ctx, request); err == nil {
 				break
 			}
@@ -135,54 +129,31 @@ func (r *run) survey(ctx context.Context) error {
 	return err
 }
 
-// lock takes the cluster's lock, and returns a context that ends if another run takes it over. It
-// waits for a lock whose holder has died, and fails once it has seen the holder renew it.
-func (r *run) lock(ctx context.Context) (_ context.Context, unlock func(), err error) {
-	const renewInterval = agent.LockDuration / 6
-	workstation, _ := os.Hostname() // only for the message
-	request := agent.Request{Action: agent.Lock, Holder: fmt.Sprintf("process %d on %s (%.6s)", os.Getpid(), workstation, rand.Text())}
+// locked calls work under the cluster's lock.
+func (r *run) locked(ctx context.Context, work func(context.Context) error) error {
 	masters := r.masters()
-	var seen *agent.Rival
-	var remoteRun string
-	err = retry(ctx, 3*agent.LockDuration, func() (bool, error) {
-		response, err := callAny(ctx, masters, firstPatience, request)
-		rival := response.Rival
-		remoteRun = response.RemoteRun
-		if err != nil || rival == nil {
-			return true, err
+	call := func(ctx context.Context, action agent.Action, holder string) (agent.Response, error) {
+		return wait.First(ctx, lockHeadStart, masters, func(ctx context.Context, h *host) (agent.Response, error) {
+			return h.callOnce(ctx, agent.Request{Action: action, Holder: holder})
+		})
+	}
+	var remoteRun atomic.Pointer[string]
+	lock := clusterlock.Lock{
+		Take: func(ctx context.Context, holder string) (*clusterlock.Rival, error) {
+			response, err := call(ctx, agent.Lock, holder)
+			remoteRun.Store(&response.RemoteRun)
+			return response.Rival, err
+		},
+		Release: func(ctx context.Context, holder string) error {
+			_, err := call(ctx, agent.Unlock, holder)
+			return err
+		},
+	}
+	return lock.Hold(ctx, "xebec upgrade", r.Progress, func(ctx context.Context) error {
+		// The `cluster apply` of earlier releases locks only the hosts, and then reads the Lease.
+		if other := *remoteRun.Load(); other != "" && masters[0].ThroughService {
+			return fmt.Errorf("%w: %s. Wait until it has ended", remote.ErrLocked, remote.Printable(other))
 		}
-		if seen == nil {
-			r.printf("Waiting for the lock of %s, which is free %s after that run has ended.", rival.Holder, agent.LockDuration)
-			seen = rival
-		}
-		return !rival.Renewed.Equal(seen.Renewed), fmt.Errorf("another `xebec upgrade` is running: %s", rival.Holder)
+		return work(ctx)
 	})
-	if err != nil {
-		return nil, nil, err
-	}
-	locked, cancel := context.WithCancelCause(ctx)
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
-		for wait.For(locked, renewInterval) {
-			// An error is no reason to stop: without the API, nobody else can take the lock either.
-			if response, _ := callAny(locked, masters, 0, request); response.Rival != nil {
-				cancel(fmt.Errorf("another `xebec upgrade` has taken over: %s", response.Rival.Holder))
-			}
-		}
-	}()
-	unlock = func() {
-		cancel(nil)
-		<-ended
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), firstPatience)
-		defer cancel()
-		_, _ = callAny(ctx, masters, 0, agent.Request{Action: agent.Unlock, Holder: request.Holder}) // It also expires.
-	}
-	// A run over SSH locks the hosts and then reads the Lease, and this one does the reverse. So of two
-	// simultaneous runs at least one sees the other.
-	if remoteRun != "" && masters[0].ThroughService {
-		unlock()
-		return nil, nil, fmt.Errorf("%w: %s. Wait until it has ended", remote.ErrLocked, remote.Printable(remoteRun))
-	}
-	return locked, unlock, nil
 }

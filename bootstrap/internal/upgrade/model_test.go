@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
+	"github.com/xebec-io/xebec/internal/apis/clusterlock"
 	"github.com/xebec-io/xebec/internal/release"
 )
 
@@ -32,7 +33,7 @@ type model struct {
 	hosts  map[string]*modelHost
 	leader string
 	format int
-	holder agent.Rival
+	holder clusterlock.Rival
 	addons string   // the build that they run
 	events []string // the switches
 	builds map[string]release.Build
@@ -142,12 +143,12 @@ func (m *model) call(name string, r agent.Request) (response agent.Response) {
 	case agent.Finalize:
 		h.Previous, h.Finalized = nil, true
 	case agent.Lock:
-		if m.holder.Holder != r.Holder && time.Since(m.holder.Renewed) < agent.LockDuration {
+		if m.holder.Holder != r.Holder && time.Since(m.holder.Renewed) < clusterlock.Duration {
 			return agent.Response{Rival: new(m.holder)}
 		}
-		m.holder = agent.Rival{Holder: r.Holder, Renewed: time.Now()}
+		m.holder = clusterlock.Rival{Holder: r.Holder, Renewed: time.Now()}
 	case agent.Unlock:
-		m.holder = agent.Rival{}
+		m.holder = clusterlock.Rival{}
 	case agent.UpdateAddons, agent.RestoreAddons:
 		if !slices.Contains(r.Builds, m.addons) {
 			m.addons, m.events = r.Builds[0], append(m.events, "addons:"+r.Builds[0])

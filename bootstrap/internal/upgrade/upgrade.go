@@ -112,12 +112,12 @@ func (r *run) start(ctx context.Context, programs programs) error {
 	case err != nil:
 		return err
 	case !r.DryRun:
-		var unlock func()
-		if ctx, unlock, err = r.lock(ctx); err != nil {
-			return err
-		}
-		defer unlock()
+		return r.locked(ctx, func(ctx context.Context) error { return r.carryOut(ctx, programs) })
 	}
+	return r.carryOut(ctx, programs)
+}
+
+func (r *run) carryOut(ctx context.Context, programs programs) error {
 	if !r.DryRun {
 		if err := r.awaitEarlierRun(ctx); err != nil {
 			return err

@@ -161,7 +161,7 @@ func TestRun(t *testing.T) {
 			first <- err
 		}()
 		time.Sleep(3 * time.Second)
-		if _, err := m.run(m.Context(), rollback); !strings.Contains(fmt.Sprint(err), "another `xebec upgrade` is running") {
+		if _, err := m.run(m.Context(), rollback); !strings.Contains(fmt.Sprint(err), "`xebec upgrade` is running") {
 			m.Errorf("the second run got %v", err)
 		}
 		if err := <-first; err != nil || strings.Join(m.events, " ") != forward {

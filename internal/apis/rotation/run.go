@@ -13,6 +13,7 @@ import (
 
 	"github.com/xebec-io/xebec/internal/abridge"
 	"github.com/xebec-io/xebec/internal/apis/access"
+	"github.com/xebec-io/xebec/internal/apis/clusterlock"
 	"github.com/xebec-io/xebec/internal/pki"
 	"github.com/xebec-io/xebec/internal/wait"
 )
@@ -47,14 +48,24 @@ func Run(ctx context.Context, c Config, progress io.Writer) error {
 	if err := r.connect(ctx); err != nil {
 		return err
 	}
+	return clusterlock.OverAPI(c.Kubeconfig).Hold(ctx, "xebec rotate "+string(c.Subject), progress, r.rotate)
+}
+
+func (r *run) rotate(ctx context.Context) error {
 	if err := r.send(ctx, Sync); err != nil {
 		return err
 	}
-	if err := r.status.admits(c.Subject); err != nil {
+	if err := r.status.admits(r.Subject); err != nil {
 		return err
 	}
+	if taken, err := r.lastStepTaken(ctx); err != nil {
+		return err
+	} else if taken {
+		fmt.Fprintln(r.progress, "Finishing the rotation that was started earlier. This makes no new key: for that, run the command once more.")
+		return r.finish(ctx)
+	}
 	if r.status.Stage != Idle {
-		fmt.Fprintln(progress, "Continuing the rotation that was started earlier.")
+		fmt.Fprintln(r.progress, "Continuing the rotation that was started earlier.")
 	}
 	if err := r.stages(ctx); err != nil {
 		if r.status.Stage != Idle {
@@ -85,10 +96,13 @@ func (r *run) stages(ctx context.Context) error {
 	if err := r.awaitQuiet(ctx); err != nil {
 		return err
 	}
+	if err := r.recordLastStep(ctx); err != nil {
+		return err
+	}
 	if err := r.advance(ctx, "All masters have dropped the old "+noun); err != nil {
 		return err
 	}
-	return r.cleanUp(ctx)
+	return r.finish(ctx)
 }
 
 func (r *run) connect(ctx context.Context) error {

@@ -82,7 +82,7 @@ func TestRunConvergesAfterAnyFailedCall(t *testing.T) {
 				if err != nil {
 					run()
 				}
-				if err != nil || c.Stage != Idle || c.Generation == 0 || strings.Contains(c.log.String(), "LOCKED OUT") {
+				if err != nil || c.Stage != Idle || c.Generation != 3 || strings.Contains(c.log.String(), "LOCKED OUT") {
 					t.Errorf("the rotation did harm or did not finish: %+v", c.State)
 				}
 				if behind := c.behind(CAs); tc.subject == CAs && behind != nil && !strings.Contains(c.log.String(), "They drop it when") {

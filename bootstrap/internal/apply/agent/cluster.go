@@ -16,7 +16,6 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/enroll"
-	upgradeagent "github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
 	"github.com/xebec-io/xebec/internal/apis/access"
 	"github.com/xebec-io/xebec/internal/apis/clusterapi"
 	"github.com/xebec-io/xebec/internal/kube/condition"
@@ -53,11 +52,6 @@ func (s *server) describe(ctx context.Context) (c Cluster, err error) {
 			c.Logins = logins.Data
 		} else if !apierrors.IsNotFound(err) {
 			return err
-		}
-		if running, err := upgradeagent.LockHolder(ctx, cluster.Client); err != nil {
-			return err
-		} else if running != nil {
-			c.Upgrade = running.Holder
 		}
 		if s.WithAddons {
 			return s.describeAddons(ctx, cluster, &c)

@@ -12,6 +12,7 @@ import (
 	"net/netip"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
+	"github.com/xebec-io/xebec/internal/apis/clusterlock"
 	"github.com/xebec-io/xebec/internal/dualstack"
 )
 
@@ -40,6 +41,8 @@ const (
 	Addons   Action = "addons"   // installs and removes add-ons
 	Remove   Action = "remove"   // `xebec remove` of Name
 	Remember Action = "remember" // stores Logins
+	Lock     Action = "lock"     // takes the cluster's lock for Name, or returns Result.Rival
+	Unlock   Action = "unlock"   // releases the lock of Name
 )
 
 // Request describes a step. Each action reads only its own fields.
@@ -97,10 +100,11 @@ type Message struct {
 
 // Result is what a step returns.
 type Result struct {
-	Host    Host       `json:",omitzero"`
-	Cluster Cluster    `json:",omitzero"`
-	Address netip.Addr `json:",omitzero"`
-	Token   Token      `json:",omitzero"`
+	Host    Host               `json:",omitzero"`
+	Cluster Cluster            `json:",omitzero"`
+	Address netip.Addr         `json:",omitzero"`
+	Token   Token              `json:",omitzero"`
+	Rival   *clusterlock.Rival `json:",omitzero"`
 }
 
 // Host is the state of a host.
@@ -122,8 +126,6 @@ type Cluster struct {
 	// Obstacle says why an unwanted add-on cannot be removed.
 	Obstacle string
 	Pool     string
-	// Upgrade is the `xebec upgrade` that is running, if any.
-	Upgrade string
 }
 
 // Member is a host that the cluster knows in any way, even from an unfinished join.

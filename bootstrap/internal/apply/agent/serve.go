@@ -21,6 +21,7 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
 	"github.com/xebec-io/xebec/bootstrap/node"
 	"github.com/xebec-io/xebec/internal/apis/access"
+	"github.com/xebec-io/xebec/internal/apis/clusterlock"
 	"github.com/xebec-io/xebec/internal/release"
 	"github.com/xebec-io/xebec/internal/wait"
 )
@@ -102,6 +103,10 @@ func (s *server) run(ctx context.Context) (result Result, err error) {
 		err = s.commands.Remove(ctx, s.Name, s.Force, s.progress)
 	case Remember:
 		err = s.remember(ctx)
+	case Lock:
+		result.Rival, err = clusterlock.OverAPI(access.Target{Dir: dir}.Load).Take(ctx, s.Name)
+	case Unlock:
+		err = clusterlock.OverAPI(access.Target{Dir: dir}.Load).Release(ctx, s.Name)
 	default:
 		err = fmt.Errorf("this program has no step %q", s.Action)
 	}

@@ -5,21 +5,18 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"time"
 
-	coordinationv1 "k8s.io/api/coordination/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	utilnet "k8s.io/apimachinery/pkg/util/net"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
-	"k8s.io/utils/ptr"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/addon"
 	"github.com/xebec-io/xebec/bootstrap/internal/enroll"
 	"github.com/xebec-io/xebec/bootstrap/internal/remote"
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/format"
 	"github.com/xebec-io/xebec/internal/apis/clusterapi"
+	"github.com/xebec-io/xebec/internal/apis/clusterlock"
 	"github.com/xebec-io/xebec/internal/kube/condition"
 	"github.com/xebec-io/xebec/internal/release"
 )
@@ -48,11 +45,11 @@ func (a *Agent) callCluster(ctx context.Context, r Request) (response Response, 
 	case Survey:
 		response.Cluster, err = SurveyCluster(ctx, k)
 	case Lock:
-		if response.Rival, err = lock(ctx, k, r.Holder, time.Now()); err == nil {
+		if response.Rival, err = clusterlock.Take(ctx, k, r.Holder); err == nil {
 			response.RemoteRun, err = remote.LockHolder()
 		}
 	case Unlock:
-		err = unlock(ctx, k, r.Holder)
+		err = clusterlock.Release(ctx, k, r.Holder)
 	case UpdateAddons:
 		response.Pending, err = addon.Update(ctx, config, settings, r.Builds)
 	case RestoreAddons:
@@ -111,61 +108,4 @@ func ClusterOf(masters []clusterapi.Master) *Cluster {
 		c.Masters = append(c.Masters, member)
 	}
 	return c
-}
-
-// The lock is a Lease in kube-system.
-const (
-	leaseName = "xebec-upgrade"
-	// LockDuration is how long the lock outlives a holder that has stopped renewing it.
-	LockDuration = 30 * time.Second
-)
-
-func lock(ctx context.Context, k kubernetes.Interface, holder string, now time.Time) (*Rival, error) {
-	leases := k.CoordinationV1().Leases(metav1.NamespaceSystem)
-	spec := coordinationv1.LeaseSpec{HolderIdentity: &holder, RenewTime: &metav1.MicroTime{Time: now}, LeaseDurationSeconds: ptr.To(int32(LockDuration.Seconds()))}
-	lease, err := leases.Get(ctx, leaseName, metav1.GetOptions{})
-	if apierrors.IsNotFound(err) {
-		_, err = leases.Create(ctx, &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: leaseName}, Spec: spec}, metav1.CreateOptions{})
-		return nil, err
-	} else if err != nil {
-		return nil, err
-	}
-	if rival := holderOf(lease, now); rival != nil && rival.Holder != holder {
-		return rival, nil
-	}
-	lease.Spec = spec
-	_, err = leases.Update(ctx, lease, metav1.UpdateOptions{})
-	return nil, err
-}
-
-// holderOf returns nil if the lease has expired.
-func holderOf(lease *coordinationv1.Lease, now time.Time) *Rival {
-	renewed := ptr.Deref(lease.Spec.RenewTime, metav1.MicroTime{}).Time
-	if now.Sub(renewed) >= LockDuration {
-		return nil
-	}
-	return &Rival{Holder: ptr.Deref(lease.Spec.HolderIdentity, ""), Renewed: renewed}
-}
-
-// LockHolder returns the upgrade that has the lock, or nil.
-func LockHolder(ctx context.Context, k kubernetes.Interface) (*Rival, error) {
-	lease, err := k.CoordinationV1().Leases(metav1.NamespaceSystem).Get(ctx, leaseName, metav1.GetOptions{})
-	if apierrors.IsNotFound(err) {
-		return nil, nil
-	} else if err != nil {
-		return nil, err
-	}
-	return holderOf(lease, time.Now()), nil
-}
-
-func unlock(ctx context.Context, k kubernetes.Interface, holder string) error {
-	leases := k.CoordinationV1().Leases(metav1.NamespaceSystem)
-	lease, err := leases.Get(ctx, leaseName, metav1.GetOptions{})
-	if err == nil && ptr.Deref(lease.Spec.HolderIdentity, "") == holder {
-		err = leases.Delete(ctx, leaseName, metav1.DeleteOptions{Preconditions: &metav1.Preconditions{ResourceVersion: &lease.ResourceVersion}})
-	}
-	if apierrors.IsNotFound(err) {
-		return nil
-	}
-	return err
 }

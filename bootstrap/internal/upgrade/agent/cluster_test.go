@@ -10,9 +10,9 @@ import (
 	"reflect"
 	"strings"
 	"testing"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
@@ -20,6 +20,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/apitest"
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
 	"github.com/xebec-io/xebec/internal/apis/clusterapi"
+	"github.com/xebec-io/xebec/internal/apis/clusterlock"
 	"github.com/xebec-io/xebec/internal/release"
 	"github.com/xebec-io/xebec/internal/testing/calltest"
 )
@@ -59,13 +60,13 @@ func TestClusterActionsReportAnyFailedCallAndCanBeRepeated(t *testing.T) {
 
 	for range faults.Each(t) {
 		take := func() {
-			_, err = lock(t.Context(), kubernetes.NewForConfigOrDie(config), "a", time.Now().Add(time.Hour))
+			_, err = clusterlock.Take(t.Context(), kubernetes.NewForConfigOrDie(config), "a")
 		}
 		if failed := faults.During(take); (failed == "") != (err == nil) {
 			t.Errorf("lock: got %v after the failure of %q", err, failed)
 		}
 		take()
-		if holder, _ := LockHolder(t.Context(), k); err != nil || holder == nil || holder.Holder != "a" {
+		if holder, _ := clusterlock.Take(t.Context(), k, "b"); err != nil || holder == nil || holder.Holder != "a" {
 			t.Errorf("the lock is held by %+v: %v", holder, err)
 		}
 		for action, want := range map[Action]*Cluster{
@@ -81,7 +82,7 @@ func TestClusterActionsReportAnyFailedCallAndCanBeRepeated(t *testing.T) {
 				t.Errorf("%s: got %+v with %+v, want %+v", action, got, got.Cluster, want)
 			}
 		}
-		if holder, err := LockHolder(t.Context(), k); err != nil || holder != nil {
+		if holder, err := k.CoordinationV1().Leases(metav1.NamespaceSystem).Get(t.Context(), "xebec-upgrade", metav1.GetOptions{}); !apierrors.IsNotFound(err) {
 			t.Errorf("the lock is still held by %+v: %v", holder, err)
 		}
 	}

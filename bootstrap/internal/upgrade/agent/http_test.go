@@ -8,9 +8,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/xebec-io/xebec/apiserver/apitest"
 	"github.com/xebec-io/xebec/apiserver/authn"
 )
 
@@ -44,31 +42,4 @@ func TestGuards(t *testing.T) {
 			t.Errorf("%+v: got %d and %d", c, api, kubelet)
 		}
 	}
-}
-
-func TestLock(t *testing.T) {
-	k, start := apitest.Start(t), time.Now()
-	take := func(holder string, after time.Duration, want string) {
-		t.Helper()
-		rival, err := lock(t.Context(), k, holder, start.Add(after))
-		if err != nil || (rival == nil) != (want == "") || rival != nil && rival.Holder != want {
-			t.Errorf("%s after %s: got %+v and %v, want the rival %q", holder, after, rival, err, want)
-		}
-	}
-	release := func(holder string) {
-		t.Helper()
-		if err := unlock(t.Context(), k, holder); err != nil {
-			t.Error(err)
-		}
-	}
-	take("a", 0, "")
-	take("b", time.Second, "a")
-	take("a", LockDuration/2, "")
-	take("b", LockDuration, "a")
-	take("b", 2*LockDuration, "")
-	release("a")
-	take("a", 2*LockDuration, "b")
-	release("b")
-	release("b")
-	take("a", 2*LockDuration, "")
 }

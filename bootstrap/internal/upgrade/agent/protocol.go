@@ -13,6 +13,7 @@ package agent
 import (
 	"time"
 
+	"github.com/xebec-io/xebec/internal/apis/clusterlock"
 	"github.com/xebec-io/xebec/internal/release"
 )
 
@@ -39,7 +40,7 @@ const (
 const (
 	// Survey returns Cluster.
 	Survey Action = "survey"
-	// Lock takes or renews the cluster's upgrade lock for Holder. It returns Rival if another has it.
+	// Lock takes or renews the cluster's lock for Holder. It returns Rival if another has it.
 	Lock   Action = "lock"
 	Unlock Action = "unlock"
 	// UpdateAddons and RestoreAddons change the add-ons that run none of Builds, and return Pending.
@@ -66,12 +67,12 @@ const ChunkSize = 8 << 20
 
 // Response is the result of a Request.
 type Response struct {
-	Error   string         `json:"error,omitempty"`
-	Status  *Status        `json:"status,omitempty"`
-	Staged  *release.Build `json:"staged,omitempty"`
-	Attempt *Attempt       `json:"attempt,omitempty"`
-	Cluster *Cluster       `json:"cluster,omitempty"`
-	Rival   *Rival         `json:"rival,omitempty"`
+	Error   string             `json:"error,omitempty"`
+	Status  *Status            `json:"status,omitempty"`
+	Staged  *release.Build     `json:"staged,omitempty"`
+	Attempt *Attempt           `json:"attempt,omitempty"`
+	Cluster *Cluster           `json:"cluster,omitempty"`
+	Rival   *clusterlock.Rival `json:"rival,omitempty"`
 	// RemoteRun, in the response to Lock, is the run over SSH that has locked this host.
 	RemoteRun string `json:"remoteRun,omitempty"`
 	Pending   string `json:"pending,omitempty"` // the add-ons that are still rolling out
@@ -171,10 +172,4 @@ type Member struct {
 	Build  release.Build `json:"build"` // zero if it does not report one
 	Ready  bool          `json:"ready,omitempty"`
 	Leader bool          `json:"leader,omitempty"`
-}
-
-// Rival is another holder of the lock.
-type Rival struct {
-	Holder  string    `json:"holder"`
-	Renewed time.Time `json:"renewed"`
 }
