@@ -50,6 +50,9 @@ func (s *setup) start(ctx context.Context) (master, node error) {
 			if err := s.startMaster(ctx); err != nil {
 				return err
 			}
+			if r.Node && node == nil { // A master that never listens must not keep the node from starting.
+				node = s.cluster().StartNode(ctx, s.host)
+			}
 			return s.awaitMasterListener(ctx, api)
 		}}})
 	}
