@@ -33,12 +33,6 @@ type Source interface {
 	View(ctx context.Context) (snapshot.Meta, View, error)
 }
 
-// archiveOwner is an optional method of a Source. Without it, every new leader creates the target.
-type archiveOwner interface {
-	// HasArchive reports whether any member has ever called ArchiveName.
-	HasArchive(ctx context.Context) (bool, error)
-}
-
 // View is a point-in-time view of the state. It must be closed.
 type View = interface {
 	io.WriterTo
@@ -146,22 +140,6 @@ func (a *Archiver) step(ctx, background context.Context, timeout time.Duration) 
 	}
 	a.publish()
 	a.log(a.Status())
-}
-
-// createTarget creates the target unless the cluster has had a backup. That fact is replicated, so
-// no member ever mistakes an empty mount point for a new target.
-func (a *Archiver) createTarget(ctx context.Context) error {
-	target, ok := a.cfg.Target.(creator)
-	if !ok || a.session.archive != "" {
-		return nil
-	}
-	if source, ok := a.cfg.Source.(archiveOwner); ok {
-		if has, err := source.HasArchive(ctx); has || err != nil {
-			return err
-		}
-	}
-	c := newCall(ctx, stallTimeout)
-	return a.target.run(c, func() error { return target.Create(c.ctx) })
 }
 
 // publish makes the session's state visible.

@@ -26,12 +26,6 @@ type dirLister interface {
 	ListDir(ctx context.Context, dir string) ([]Object, error)
 }
 
-// creator is an optional method of a Target that cannot be used before it is created.
-type creator interface {
-	// Create is called only before a cluster's first backup, and may be repeated.
-	Create(ctx context.Context) error
-}
-
 // Object describes an object on a Target.
 type Object struct {
 	Name  string

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"strings"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -54,11 +55,19 @@ func (m *Member) CurrentArchive() string {
 	return string(name)
 }
 
-// HasArchive reports whether any member has ever called ArchiveName.
-func (m *Member) HasArchive(ctx context.Context) (bool, error) {
-	err := m.Sync(ctx)
-	_, ok := m.store.Record(recordArchive)
-	return ok, err
+// BackupMounts returns what SetBackupMount has recorded, by directory. It outlasts a recovery.
+func (m *Member) BackupMounts() map[string]string {
+	mounts := map[string]string{}
+	for name, mount := range m.store.Records(recordBackupMount) {
+		mounts[strings.TrimPrefix(name, recordBackupMount)] = string(mount)
+	}
+	return mounts
+}
+
+// SetBackupMount replicates the mount point that a backup directory is on.
+func (m *Member) SetBackupMount(ctx context.Context, dir, mount string) error {
+	_, err := m.propose(ctx, command.Command{Records: map[string][]byte{recordBackupMount + dir: []byte(mount)}})
+	return err
 }
 
 // StartArchive generates and replicates a new ArchiveName.

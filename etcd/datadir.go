@@ -109,9 +109,9 @@ func (s seed) write(d datadir.Dir) (err error) {
 		records[recordEpoch] = fmt.Appendf(nil, "%d", state.Revision())
 	}
 	// Imported state contains the records of the old cluster's members. Delete those, but keep the
-	// users and roles.
+	// users, the roles and the mounts of backups.
 	for name := range state.Records("") {
-		if _, kept := records[name]; !kept && !strings.HasPrefix(name, auth.Records) {
+		if _, kept := records[name]; !kept && !strings.HasPrefix(name, auth.Records) && !strings.HasPrefix(name, recordBackupMount) {
 			records[name] = nil
 		}
 	}

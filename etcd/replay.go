@@ -133,17 +133,19 @@ func (r *replica) found(s *store.Store, skip kv.Revision) error {
 		return err
 	}
 	state := store.Import{Changes: view.History(), Leases: leases, CompactRevision: view.CompactRevision(), Skip: skip}
-	return begin(s, &state, maps.Collect(r.Records(auth.Records)))
+	records := maps.Collect(r.Records(auth.Records))
+	maps.Insert(records, r.Records(recordBackupMount))
+	return begin(s, &state, records)
 }
 
 // begin fills the store of a new cluster, which then has one entry applied.
-func begin(s *store.Store, state *store.Import, users map[string][]byte) error {
+func begin(s *store.Store, state *store.Import, records map[string][]byte) error {
 	in := pipe(state)
 	err := s.Restore(in)
 	if err := errors.Join(err, in.Close()); err != nil {
 		return err
 	}
-	return s.SetRecords(s.Applied()+1, users)
+	return s.SetRecords(s.Applied()+1, records)
 }
 
 // pipe returns a reader for the output of from. Close stops the writer and waits for it.

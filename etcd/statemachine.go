@@ -25,6 +25,8 @@ const (
 	recordRemoved    = "removed/"    // + ID: a tombstone; the ID must never be reused
 	recordArchive    = "archive"     // the name under which package backup stores the cluster
 	recordEpoch      = "epoch"       // see Member.Epoch; decimal
+
+	recordBackupMount = "backup-mount" // + a directory -> its mount point
 	// recordAlarm is in alarm.go.
 )
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/xebec-io/xebec/backup"
 	"github.com/xebec-io/xebec/internal/disk"
+	"github.com/xebec-io/xebec/internal/diskspace"
 )
 
 // markerFile says that a directory is meant for backups although it has no archive.
@@ -24,6 +25,11 @@ const markerFile = ".xebec-backups"
 type mounted struct {
 	*directory
 	fstab string
+}
+
+// Locate returns the directory, its mount point, and whether it has backups or the marker.
+func (m *mounted) Locate() (dir, mount string, created bool) {
+	return m.root, diskspace.MountPoint(m.root), m.check() == nil
 }
 
 // Create makes the directory and marks it.

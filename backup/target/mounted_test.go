@@ -33,10 +33,14 @@ func TestEmptyMountPointIsNoBackup(t *testing.T) {
 	must(t, os.Remove(filepath.Join(root, markerFile))) // Earlier releases wrote none.
 	reports(good)
 	must(t, os.RemoveAll(root))
+	reports(good) // as on a master that has a directory of its own
+	must(t, os.RemoveAll(root), member.SetBackupMount(t.Context(), root, root))
 	reports(absent)
 	must(t, os.Mkdir(root, 0o700))
 	reports(absent)
 	must(t, os.WriteFile(filepath.Join(root, markerFile), nil, 0o600))
+	reports(good)
+	root += "-new"
 	reports(good)
 }
 

@@ -47,7 +47,7 @@ func OpenExisting(text string) (backup.Target, error) {
 }
 
 // OpenForArchiver is like Open, but does not touch a directory, whose mount may hang. The archiver
-// creates it before a cluster's first backup. Later, a directory without backups is an error.
+// creates it, unless the earlier backups were on a file system that is not mounted now.
 func OpenForArchiver(text string) (backup.Target, error) {
 	if text == "" || scheme.MatchString(text) {
 		return Open(text)
