@@ -16,7 +16,7 @@ import (
 func makeCertificates(_ context.Context, c Config) error {
 	now := time.Now()
 	for _, m := range c.masters() { // What is lost here must not be created anew.
-		if _, err := certs.ReadSecrets(c.pkiDir()); err == nil {
+		if _, err := certs.ReadSecrets(c.pkiDir()); !errors.Is(err, fs.ErrNotExist) {
 			break
 		}
 		if secrets, err := certs.ReadSecrets(m.certDir()); err == nil {

@@ -240,6 +240,12 @@ func TestBrokenKeysStay(t *testing.T) {
 			t.Errorf("a master was given %q, %v", now, err)
 		}
 	}
+	if err := errors.Join(os.Remove(shared), makeCertificates(t.Context(), c)); err != nil {
+		t.Fatal(err)
+	}
+	if now, err := os.ReadFile(given); string(now) != string(good) {
+		t.Errorf("a lost key was made again: %v", err)
+	}
 }
 
 // Running `up` again must not replace keys that are in use.
