@@ -34,7 +34,7 @@ func TestErrors(t *testing.T) {
 		{args: "--election-timeout 400", want: "at least 5 times"},
 		{args: "--heartbeat-interval 0", want: "must not be 0"},
 		{args: "--auto-compaction-mode daily", want: "not periodic or revision"},
-		{args: "--auto-compaction-retention 1d", want: "not a number or a duration"},
+		{args: "--auto-compaction-retention 1w", want: "not a number or a duration"},
 		{args: "--max-learners many", want: "--max-learners"},
 		{args: "--log-level loud", want: "--log-level"},
 		{args: "--log-format xml", want: "not json or console"},
