@@ -75,6 +75,8 @@ settings:
 	masterBefore, nodeBefore := process(master, "master"), process(node, "node")
 	s.write(nodeEntry, masterEntry, rest("ssd"))
 	s.lacks("the second run", s.apply("", "Nothing to do"), "RECOVERY")
+	s.write(nodeEntry, masterEntry, rest("not valid"))
+	s.refuses("--yes", "rejects its settings", "No service was stopped")
 	s.write(nodeEntry, masterEntry, rest("nvme"))
 	s.apply("--dry-run", "restart the node, with changes to node-labels")
 

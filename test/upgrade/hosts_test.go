@@ -162,6 +162,11 @@ func TestOverAPI(t *testing.T) {
 		}
 	}
 
+	const services = "pgrep -f '^[^ ]*xebec (server|node)'"
+	before := s.Hosts[0].Run("mkdir -p /etc/xebec; echo 'max-pods: -1' > /etc/xebec/config.yaml; " + services)
+	c.fails("rejects its settings", append(upgrade, "--binary", next)...)
+	s.Hosts[0].Run("rm /etc/xebec/config.yaml; "+services, before)
+
 	down := s.Hosts[2]
 	c.kubectl("cordon", down.Name)
 	c.nodes = c.nodes[:2]
