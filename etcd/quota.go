@@ -87,12 +87,19 @@ func (m *Member) watchSpace(ctx context.Context) error {
 			_ = m.raise(ctx, full, []byte(alarmOwn))
 		}
 		for _, a := range alarms.all {
-			members := m.Members() // A removed member cannot clear its alarm.
-			if a.Kind == AlarmNoSpace && alarms.own[a] && (a == full && ample || members.Find(a.Member) == nil) {
+			if a.Kind == AlarmNoSpace && alarms.own[a] && (a == full && ample || m.outlived(a, ample)) {
 				_, _ = m.DisarmAlarm(ctx, a)
 			}
 		}
 	}
+}
+
+// outlived reports whether the member of an alarm cannot clear it, and need not: it was removed,
+// or with DeferSpaceAlarm it is down and this leader has space.
+func (m *Member) outlived(a Alarm, ample bool) bool {
+	members, status := m.Members(), m.node.Status()
+	return members.Find(a.Member) == nil ||
+		ample && m.fullDisk.othersSuffice != nil && status.Leader == m.id.Member && m.silence(status, a.Member) > 2*m.cfg.electionTimeout()
 }
 
 // takeSpace is the part of reserveSpace that never waits.
