@@ -72,6 +72,8 @@ func Run(ctx context.Context, c Config) (err error) {
 	m.keys.changed = make(chan struct{}, 1)
 	m.set = component.NewSet(c.Logger, m.metrics)
 	m.announcer = announce.New(announce.Config{Name: c.Name, Assign: true, PreemptAfter: preemptAfter, Logger: c.Logger})
+	started := component.NotifyAfter(20 * time.Second)
+	defer started()
 	if cas, unusable := pki.OpenBundle(c.file("", certs.ClusterCA+".crt")); unusable == nil && c.onRealHost() {
 		m.probe = epoch.NewProber(cas)
 		defer func() { err = c.yieldToSuccessor(err) }()
@@ -115,6 +117,7 @@ func Run(ctx context.Context, c Config) (err error) {
 	if err := m.openAPI(kv); err != nil {
 		return fmt.Errorf("API server: %w", err)
 	}
+	started()
 	return m.set.Run(ctx, append(m.components(), component.Notifier(m.alive)))
 }
 

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/xebec-io/xebec/bootstrap/internal/epoch"
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
 	"github.com/xebec-io/xebec/etcd"
 	"github.com/xebec-io/xebec/etcd/membership"
@@ -54,10 +55,10 @@ func (c Config) joinURLs() ([]string, error) {
 	return nil, nil
 }
 
-// keepPeers keeps the peers file in line with the membership.
+// keepPeers keeps the peers file in line with the membership, and notes the epoch.
 func (m *master) keepPeers(ctx context.Context) error {
 	for {
-		if err := m.savePeers(m.store.Members(), m.store.ID()); err != nil || !wait.For(ctx, time.Second) {
+		if err := errors.Join(m.savePeers(m.store.Members(), m.store.ID()), epoch.Note(m.DataDir, m.position())); err != nil || !wait.For(ctx, time.Second) {
 			return err
 		}
 	}

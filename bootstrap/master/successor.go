@@ -1,6 +1,7 @@
 package master
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,8 +9,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/xebec-io/xebec/bootstrap/internal/enroll"
 	"github.com/xebec-io/xebec/bootstrap/internal/epoch"
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
+	"github.com/xebec-io/xebec/bootstrap/internal/phase"
 	"github.com/xebec-io/xebec/etcd"
 	"github.com/xebec-io/xebec/internal/wait"
 )
@@ -33,21 +36,43 @@ func (m *master) position() epoch.Position {
 	if m.store == nil {
 		return epoch.Position{}
 	}
-	return epoch.Position{Cluster: m.store.ClusterID(), Member: m.store.ID(), Epoch: m.store.Epoch(), Revision: m.store.Revision()}
+	return epoch.Position{Cluster: m.store.ClusterID(), Member: m.store.ID(), Epoch: m.store.Epoch(), Revision: m.store.Revision(), Name: m.Name}
 }
 
 func (m *master) watchForSuccessor(ctx context.Context) error {
 	for wait.For(ctx, successorInterval) {
-		if err := m.checkForSuccessor(ctx); err != nil {
+		if err := cmp.Or(m.checkForSuccessor(ctx), m.checkFormerPeers(ctx)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// checkForSuccessor asks the masters that take no part in this store, so a healthy cluster asks none.
+// checkFormerPeers ignores and forgets a host that was removed: what its owner does with it must not
+// end this cluster.
+func (m *master) checkFormerPeers(ctx context.Context) error {
+	former, _ := host.ReadPeers(m.DataDir, host.FormerPeersFile) // keepPeers reports the error.
+	peer, newest := m.newestOf(ctx, former)
+	k, err := m.api.own()
+	if err != nil || !newest.Replaces(m.position()) {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, keysTimeout)
+	defer cancel()
+	switch records, err := enroll.Records(ctx, k); {
+	case err != nil: // It takes no writes either, so this can wait.
+	case slices.ContainsFunc(records, func(h enroll.Host) bool { return h.Name == newest.Name && phase.PeerURL(h.Address) != peer }):
+		err := host.WriteFormerPeers(m.DataDir, slices.DeleteFunc(former, func(url string) bool { return url == peer }))
+		m.Logger.Warn("store: ignoring the recovery of a master that was removed; reset that host", "peer", peer, "err", err)
+	default:
+		return fmt.Errorf("%w, %s", errReplaced, peer)
+	}
+	return nil
+}
+
+// checkForSuccessor asks the members that are not heard from, so a healthy cluster asks none.
 func (m *master) checkForSuccessor(ctx context.Context) error {
-	absent, _ := host.ReadPeers(m.DataDir, host.FormerPeersFile) // keepPeers reports the error.
+	var absent []string
 	raft, members := m.store.Leadership(), m.store.Members().Members
 	if len(members) == 0 { // It has joined, but has received nothing yet.
 		absent, _ = m.knownPeers()
@@ -81,7 +106,7 @@ func (m *master) newestOf(ctx context.Context, peers []string) (peer string, new
 		}()
 	}
 	for range peers {
-		if r := <-results; r.err == nil && (r.Epoch > newest.Epoch || r.Epoch == newest.Epoch && r.Revision >= newest.Revision) {
+		if r := <-results; r.err == nil && (peer == "" || r.Replaces(newest) || !newest.Replaces(r.Position) && r.Revision > newest.Revision) {
 			peer, newest = r.peer, r.Position
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"sync"
 	"time"
 
 	"github.com/coreos/go-systemd/v22/daemon"
@@ -35,6 +36,27 @@ func Notifier(alive func(context.Context) error) Component {
 		}
 		return notify(ctx, socket, interval, alive)
 	}}
+}
+
+// errHandedOver ends the notifications of NotifyAfter, which says nothing about the process.
+var errHandedOver = errors.New("the start is over")
+
+// NotifyAfter reports the process ready if its start takes longer than a delay, as when it waits for
+// other hosts. systemd would hold back the units after it meanwhile. Call stop before [Notifier].
+func NotifyAfter(delay time.Duration) (stop func()) {
+	socket := os.Getenv(notifySocketVariable)
+	interval, _ := daemon.SdWatchdogEnabled(false) // Notifier reports the errors.
+	ctx, cancel := context.WithCancelCause(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() {
+		if socket != "" && wait.For(ctx, delay) {
+			_ = notify(ctx, socket, interval, func(context.Context) error { return nil })
+		}
+	})
+	return func() {
+		cancel(errHandedOver)
+		running.Wait()
+	}
 }
 
 func notify(ctx context.Context, socket string, watchdog time.Duration, alive func(context.Context) error) error {
@@ -67,5 +89,8 @@ func notify(ctx context.Context, socket string, watchdog time.Duration, alive fu
 		}
 	}
 	<-ctx.Done()
+	if context.Cause(ctx) == errHandedOver {
+		return nil
+	}
 	return send(daemon.SdNotifyStopping)
 }

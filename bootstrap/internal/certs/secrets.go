@@ -108,8 +108,20 @@ func (s Secrets) Write(dir string) error {
 // previous ones stay in a directory below dir, because data that was set aside needs them. After an
 // interruption it must be repeated.
 func (s Secrets) Replace(dir string) error {
-	if old, err := ReadSecrets(dir); err == nil && !old.Equal(s) {
-		if err := errors.Join(s.check(""), old.Write(filepath.Join(dir, time.Now().UTC().Format("old-20060102T150405.000Z")))); err != nil {
+	if err := errors.Join(s.check(""), CompleteWrite(dir)); err != nil {
+		return err
+	}
+	old := Secrets{} // whatever is there, even if it is damaged or incomplete
+	for _, file := range secretFiles() {
+		if text, err := os.ReadFile(filepath.Join(dir, file)); err == nil {
+			old[file] = text
+		} else if !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	if len(old) > 0 && !old.Equal(s) {
+		kept := filepath.Join(dir, time.Now().UTC().Format("old-20060102T150405.000Z"))
+		if err := locked(kept, func() error { return old.store(kept) }); err != nil {
 			return err
 		}
 		for file := range old {

@@ -31,10 +31,14 @@ type Position struct {
 	Member   uint64      `json:"member,string"`
 	Epoch    kv.Revision `json:"epoch"`
 	Revision kv.Revision `json:"revision"`
+	Name     string      `json:"name"` // of the master
 }
 
-// Replaces reports whether an operator has founded p's store in place of old's.
-func (p Position) Replaces(old Position) bool { return p.Epoch > old.Epoch && p.Cluster != old.Cluster }
+// Replaces reports whether an operator has founded p's store in place of old's. Between two
+// recoveries of the same second, the cluster ID decides.
+func (p Position) Replaces(old Position) bool {
+	return p.Epoch > old.Epoch && p.Cluster != old.Cluster || p.Epoch == old.Epoch && p.Epoch != 0 && p.Cluster > old.Cluster
+}
 
 // Next returns the revision at which a store is founded whose clients may have seen the given one,
 // and lost writes after it. It follows the clock, at a rate that no cluster's writes reach. With a

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/internal/disk"
@@ -15,6 +16,9 @@ import (
 
 // File, in a node's data directory, holds what its Guard has seen.
 const File = "epoch.json"
+
+// sameRound spans two rounds of health checks.
+const sameRound = 5 * time.Second
 
 // seen is the newest state of the store that a node follows.
 type seen struct {
@@ -24,11 +28,14 @@ type seen struct {
 	// RolledBack are the members whose revision went back. They stay refused, because other writes
 	// soon take them past Revision.
 	RolledBack []uint64 `json:"rolledBack,omitempty"`
+	// Lost refuses the other members too, which may start or join only after that. It ends if one is
+	// ahead while a member of RolledBack is behind: the two are not in the same store then.
+	Lost bool `json:"lost,omitempty"`
 }
 
 // continuedBy reports whether the member has all that was seen.
 func (s seen) continuedBy(p Position) bool {
-	return p.Cluster == s.Cluster && p.Epoch == s.Epoch && p.Revision >= s.Revision && !slices.Contains(s.RolledBack, p.Member)
+	return !s.Lost && p.Cluster == s.Cluster && p.Epoch == s.Epoch && p.Revision >= s.Revision && !slices.Contains(s.RolledBack, p.Member)
 }
 
 // Refusal is the error for a master that a node does not follow.
@@ -50,8 +57,9 @@ type Guard struct {
 	// Changed has a value when Save is urgent.
 	Changed chan struct{}
 
-	mu   sync.Mutex // guards seen
-	seen seen
+	mu     sync.Mutex // guards the fields below
+	seen   seen
+	behind time.Time // when a member was last found behind
 }
 
 // OpenGuard continues from the last Save in dir. Without one, the guard accepts the first store
@@ -100,7 +108,7 @@ func (g *Guard) Check(ctx context.Context, master string) error {
 	defer g.mu.Unlock()
 	s := &g.seen
 	switch {
-	case s.Cluster == 0 || p.Epoch > s.Epoch:
+	case s.Cluster == 0 || p.Epoch > s.Epoch || p.Replaces(Position{Cluster: s.Cluster, Epoch: s.Epoch}):
 		*s = seen{Cluster: p.Cluster, Epoch: p.Epoch, Revision: p.Revision}
 		g.hurry()
 		return nil
@@ -108,12 +116,17 @@ func (g *Guard) Check(ctx context.Context, master string) error {
 		return &Refusal{master, "has a store from before the last recovery or restore", s.Revision}
 	case p.Cluster != s.Cluster:
 		return &Refusal{master, "has the store of another cluster", s.Revision}
-	case slices.Contains(s.RolledBack, p.Member):
-	case p.Epoch == before.Epoch && p.Revision < before.Revision:
-		s.RolledBack = append(s.RolledBack, p.Member)
-		g.hurry()
+	case p.Cluster == before.Cluster && p.Epoch == before.Epoch && p.Revision < before.Revision:
+		if g.behind = time.Now(); !slices.Contains(s.RolledBack, p.Member) {
+			s.RolledBack, s.Lost = append(s.RolledBack, p.Member), true
+			g.hurry()
+		}
+	case slices.Contains(s.RolledBack, p.Member), s.Lost && time.Since(g.behind) > sameRound:
 	default:
-		s.Revision = max(s.Revision, p.Revision)
+		if s.Lost {
+			g.hurry()
+		}
+		s.Revision, s.Lost = max(s.Revision, p.Revision), false
 		return nil
 	}
 	return &Refusal{master, "has lost writes, as when its disk is rolled back", s.Revision}
@@ -124,4 +137,14 @@ func (g *Guard) hurry() {
 	case g.Changed <- struct{}{}:
 	default:
 	}
+}
+
+// Note saves the epoch of a master's store in its data directory, where it outlasts the store.
+func Note(dir string, p Position) error {
+	g := OpenGuard(dir, nil)
+	if p.Epoch <= g.seen.Epoch {
+		return nil
+	}
+	g.seen = seen{Cluster: p.Cluster, Epoch: p.Epoch, Revision: p.Epoch}
+	return g.Save()
 }

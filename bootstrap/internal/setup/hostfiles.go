@@ -4,6 +4,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/xebec-io/xebec/bootstrap/internal/epoch"
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
 	"github.com/xebec-io/xebec/bootstrap/internal/loss"
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
@@ -16,7 +17,7 @@ const masterDir = string(host.Master) + "/"
 // ownPaths has patterns for what Init, Join and the services create in a host's state directory,
 // except the record. A directory that matches is ours with its whole content.
 var ownPaths = []string{
-	masterDir + "store", masterDir + "pki", masterDir + host.PeersFile + "*", string(host.Node),
+	masterDir + "store", masterDir + "pki", masterDir + host.PeersFile + "*", masterDir + epoch.File + "*", string(host.Node),
 	"services", "bin", agent.StateDir, scratchDir, access.AdminConfig(".") + "*", host.RecordFile + ".*",
 }
 

@@ -102,9 +102,8 @@ func Recover(ctx context.Context, c RecoverConfig, progress io.Writer) error {
 const recoverElsewhere = "run `xebec recover` on a master that has its data. If none has, run `xebec init --restore`"
 
 func (c RecoverConfig) survivor(progress io.Writer) (*setup, error) {
-	const maxAbove = 1 << 53 // Clients that read revisions as floating-point numbers are exact up to here.
-	if c.Above < 0 || c.Above > maxAbove {
-		return nil, fmt.Errorf("--above %d is no revision that a cluster reaches: copy it from `xebec status`", c.Above)
+	if c.Above < 0 || c.Above > epoch.Next(0, time.Now().AddDate(100, 0, 0)) { // A node can claim any.
+		return nil, fmt.Errorf("--above %d is no revision that a cluster reaches: check this host's clock, and the node that names it", c.Above)
 	}
 	r, err := readHost(c.Dir)
 	if errors.Is(err, ErrNoHost) {
@@ -231,7 +230,10 @@ func (s *setup) recoverStore(ctx context.Context, revision, above kv.Revision, m
 	return r.Run()
 }
 
-// nextEpoch is also above all that this host's node has seen, in case the clock is behind.
+// nextEpoch is also above all that this host has seen, in case the clock is behind.
 func (s *setup) nextEpoch(seen kv.Revision) kv.Revision {
-	return epoch.Next(max(seen, epoch.OpenGuard(s.host.DataDir(host.Node), nil).Revision()), time.Now())
+	for _, role := range []host.Role{host.Master, host.Node} {
+		seen = max(seen, epoch.OpenGuard(s.host.DataDir(role), nil).Revision())
+	}
+	return epoch.Next(seen, time.Now())
 }

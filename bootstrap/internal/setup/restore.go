@@ -43,6 +43,7 @@ type Origin struct {
 	masters  []string          // API addresses of the earlier masters
 	check    func(*setup) error
 	report   string // what Init tells the operator at the end
+	restored bool   // this run has created the store
 	foreign  bool   // its nodes do not run Xebec
 }
 
@@ -165,10 +166,12 @@ func (s *setup) restoreStore(ctx context.Context) error {
 		return err
 	}
 	url := phase.PeerURL(r.Address)
-	return s.Origin.snapshot(ctx, etcd.Restore{
+	err := s.Origin.snapshot(ctx, etcd.Restore{
 		Name: r.Name, DataDir: storeDir(s.host), InitialCluster: r.Name + "=" + url, PeerURLs: []string{url}, ClusterToken: rand.Text(),
 		Skip: s.nextEpoch(s.Origin.revision) - s.Origin.revision,
 	})
+	s.Origin.restored = err == nil
+	return err
 }
 
 // vacate makes room on a master for the restored store and keys. Its containers keep running.

@@ -282,6 +282,9 @@ func (s *setup) run(ctx context.Context, joining *preflight.Cluster, phases []ph
 	}
 	defer unlock()
 	if err := phase.Run(ctx, s.progress, append([]phase.Phase{{Name: "install the program", Run: s.installProgram}}, phases...)); err != nil {
+		if s.Origin != nil && s.Origin.restored && r.Completed {
+			return fmt.Errorf("%w\nThe store is restored. Fix the cause and run the command again, without --replace", err)
+		}
 		if failed := s.undo(ctx, before); failed != nil {
 			err = fmt.Errorf("%w\nThe return to the previous settings failed too: %w", err, failed)
 		}
