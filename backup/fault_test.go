@@ -157,6 +157,8 @@ type hungTarget struct {
 	t *testing.T
 }
 
+func (hungTarget) Locate() (dir, mount string, created bool) { return "/mnt", "/", false }
+
 func (h hungTarget) Create(context.Context) error {
 	<-h.t.Context().Done()
 	return errRefused

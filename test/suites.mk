@@ -35,7 +35,7 @@ test-hosts: ## five hosts with three masters, seven with five, and 60 runs of in
 	$(SUITE) ./test/hosts -hosts.nodes=2 -hosts.outage=50s -hosts.masters=5 -run TestCluster
 
 test-operator: ## 30 random sequences of faults and operators' commands on four hosts, 15 steps each; takes SEED (root, curl, nft)
-	$(SUITE) ./test/operator -timeout 6h -run TestSeeds -operator.seeds=30 -operator.seed=$(or $(SEED),1)
+	$(SUITE) ./test/operator -timeout 6h -run 'TestSeeds|TestRival' -operator.seeds=30 -operator.seed=$(or $(SEED),1)
 
 test-procedures: ## the commands of docs/operate on a host with all add-ons (root, curl, promtool)
 test-procedures: bin/etcdctl

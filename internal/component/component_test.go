@@ -188,3 +188,20 @@ func TestNotifierFeedsTheWatchdogOnlyWhileAlive(t *testing.T) {
 		}
 	}
 }
+
+func TestLongStartIsReportedAsReady(t *testing.T) {
+	socket := filepath.Join(t.TempDir(), "s")
+	conn, err := net.ListenPacket("unixgram", socket)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	t.Setenv("NOTIFY_SOCKET", socket)
+	for range 2 { // The first stop must send nothing.
+		stop, buf := NotifyAfter(time.Millisecond), make([]byte, 64)
+		if n, _, err := conn.ReadFrom(buf); err != nil || string(buf[:n]) != "READY=1" {
+			t.Errorf("got %q, %v", buf[:n], err)
+		}
+		stop()
+	}
+}

@@ -14,6 +14,7 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/apply/agent"
 	"github.com/xebec-io/xebec/bootstrap/internal/clusterfile"
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
+	"github.com/xebec-io/xebec/bootstrap/internal/loss"
 	"github.com/xebec-io/xebec/internal/configfile"
 )
 
@@ -199,6 +200,22 @@ func TestValuesReachTheHostAsWritten(t *testing.T) {
 	for _, values := range [][]string{{"null"}, {"010"}, {"a: b # c", "two\nlines", `"'\`}, {"\r\ufeff"}, {strings.Repeat("long ", 100)}} {
 		if got := parseConfig(configText(map[string][]string{"key": values}))["key"]; !slices.Equal(got, values) {
 			t.Errorf("got %q, want %q", got, values)
+		}
+	}
+}
+
+func TestPlanListsLosses(t *testing.T) {
+	master := &target{}
+	master.state.OnDisk = loss.Account{{Kind: loss.Keys, Text: "the keys"}, {Kind: loss.Backup, Text: "a backup"}}
+	p := plan{
+		remove:  []removal{{name: "dead"}, {name: "m3", reset: master}},
+		volumes: map[string]loss.Account{"dead": {{Text: "a database"}}, "stays": {{Text: "another volume"}}},
+	}
+	var out strings.Builder
+	p.write(&out)
+	for text, want := range map[string]bool{"without dead:\n  a database": true, "deletes:\n  the keys\nThe": true, "kept-backups:\n  a backup": true, "another": false} {
+		if strings.Contains(out.String(), text) != want {
+			t.Errorf("%q in the plan should be %v:\n%s", text, want, &out)
 		}
 	}
 }
