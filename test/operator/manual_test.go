@@ -24,7 +24,7 @@ sudo() { "$@"; }
 kubectl() { command xebec kubectl "$@"; }
 xebec() { case "$*" in
 	init*--restore*) command xebec "$@" --recovery-key-file key;;
-	recover) echo y | command xebec recover;;
+	recover|"user revoke"*) echo y | command xebec "$@";;
 	"rotate recovery-key") command xebec "$@" | grep ^XEBEC-RECOVERY >key;;
 	"rotate ca"|"rotate service-account-key") command xebec "$@" --quiet-period 2s;;
 	dashboard|logs*-f) timeout 5 xebec "$@" || [ $? = 124 ];;
@@ -61,7 +61,7 @@ func situations() map[string]situation {
 		"xebec logs":                        {before: "await 'xebec logs --system --tail 1'"},
 		"--from-file receivers.yaml":        {before: "echo '[]' >receivers.yaml"},
 		"query=up":                          {before: "await 'kubectl get --raw /apis/metrics.xebec.io/v1alpha1/prometheus/api/v1/labels'", want: "success"},
-		"promtool":                          {want: "kube-system"},
+		"promtool":                          {before: `await "kubectl get --raw '/apis/metrics.xebec.io/v1alpha1/prometheus/api/v1/query?query=rate(container_cpu_usage_seconds_total[1m])' | grep kube-system"`, want: "kube-system"},
 		"xebec kubeconfig >":                {before: "await 'kubectl get nodes'", after: "kubectl --kubeconfig cluster.conf get nodes"},
 		"xebec why":                         {before: "await 'xebec why'"},
 	}

@@ -44,11 +44,14 @@ func (p Position) Replaces(old Position) bool {
 // and lost writes after it. It follows the clock, at a rate that no cluster's writes reach. With a
 // fixed jump, a second restore from the same backup would end below the revisions of the first.
 func Next(seen kv.Revision, now time.Time) kv.Revision {
-	const perSecond, withoutClock = 100_000, 1_000_000_000
-	if next := kv.Revision(now.Unix()) * perSecond; next > seen+perSecond {
-		return next
+	const perSecond, step = 100_000, 1_000_000_000
+	next := kv.Revision(now.Unix()) * perSecond
+	if next <= seen+perSecond {
+		// The clock is behind, or --bump-revision has passed it. With whole steps the result still
+		// grows with the time, except once in three hours.
+		next += ((seen-next)/step + 2) * step
 	}
-	return seen + withoutClock
+	return next
 }
 
 // The responses at these paths have a Position in the header. That of Live is the member's own and

@@ -26,3 +26,11 @@ func TestARestoreOvertakesAllEarlierRevisions(t *testing.T) {
 		}
 	}
 }
+
+func TestRestoresOfABackupThatIsAheadOfTheClockHaveAnOrder(t *testing.T) {
+	start := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+	bumped := Next(0, start) + 1_000_000_000
+	if first, second := Next(bumped+50, start.Add(time.Minute)), Next(bumped, start.Add(2*time.Minute)); first < bumped+1_000_000_000 || second <= first {
+		t.Errorf("revision %d is restored as %d, and then as %d", bumped, first, second)
+	}
+}
