@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"crypto/rand"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -95,6 +96,7 @@ func (w *world) damage(h *host, _ time.Duration) {
 func (w *world) reinstall(h *host, _ time.Duration) {
 	h.powerOff()
 	w.Must(os.RemoveAll(h.path("var/lib/xebec")))
+	maps.DeleteFunc(w.files, func(file string, _ bool) bool { return strings.HasPrefix(file, h.Dir+"/") })
 	w.forgetCopy(h)
 	h.outside, h.listed = true, true
 }
