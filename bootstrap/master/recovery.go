@@ -40,9 +40,23 @@ func (m *master) keepRecoveryKit(ctx context.Context) error {
 		m.Logger.Warn("the backups do not hold the cluster's keys: make a recovery key with `xebec rotate recovery-key`")
 	}
 	component.Loop{
-		Name: "recovery kit", Logger: m.Logger, Sync: m.saveRecoveryKit, Resync: kitInterval,
+		Name: "recovery kit", Logger: m.Logger, Sync: m.syncRecoveryKit, Resync: kitInterval,
 		Backoff: wait.Backoff{First: time.Second, Max: kitInterval},
 	}.Run(ctx)
+	return nil
+}
+
+// syncRecoveryKit also reports a lost public key. The kit in the store would go stale, and after a
+// rotation the backups could not be read.
+func (m *master) syncRecoveryKit(ctx context.Context) error {
+	if m.hasRecoveryKey() {
+		return m.saveRecoveryKit(ctx)
+	}
+	ctx, cancel := context.WithTimeout(ctx, kitTimeout)
+	defer cancel()
+	if r, err := m.kitWriter.kv.Range(ctx, &kv.RangeRequest{Span: kv.Span{Key: []byte(recovery.Prefix + m.Name)}, Serializable: true}); err == nil && len(r.KVs) > 0 {
+		return fmt.Errorf("%s is missing, so backups do not get new keys: copy it from another master, or run `xebec rotate recovery-key`", m.file("", certs.RecoveryFile))
+	}
 	return nil
 }
 

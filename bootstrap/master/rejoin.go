@@ -19,6 +19,7 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
 	"github.com/xebec-io/xebec/etcd"
 	"github.com/xebec-io/xebec/internal/apis/clusterapi"
+	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/loglimit"
 	"github.com/xebec-io/xebec/internal/wait"
 	"github.com/xebec-io/xebec/raftnode"
@@ -99,4 +100,18 @@ func (m *master) checkNotRemoved(ctx context.Context, address string) error {
 		return fmt.Errorf("rejoin as %s: %w", m.Name, raftnode.ErrRemoved)
 	}
 	return err
+}
+
+// recordHost lets `xebec remove` find a master without a node after a recovery has dropped its member.
+func (m *master) recordHost(ctx context.Context) error {
+	k, err := m.api.own()
+	if err != nil {
+		return err
+	}
+	component.Loop{Name: "host record", Logger: m.Logger, Sync: func(ctx context.Context) error {
+		for m.api.Ready(ctx) != nil && wait.For(ctx, time.Second) {
+		}
+		return enroll.RecordMaster(ctx, k, m.Name, m.Address)
+	}}.Run(ctx)
+	return nil
 }

@@ -30,7 +30,7 @@ func actions() []action {
 	const masters, all = "012", "0123"
 	rotate := func(subject string) func(*world, *host, time.Duration) {
 		return func(w *world, h *host, limit time.Duration) {
-			w.begin(command{h, "xebec rotate " + subject}, limit)
+			w.begin(command{h, "xebec rotate --quiet-period 1s " + subject}, limit)
 		}
 	}
 	return []action{
@@ -46,7 +46,7 @@ func actions() []action {
 		{"recover", 6, masters, true, 12 * time.Second, (*world).recover},
 		{"restore", 4, masters, true, 4 * time.Second, (*world).restore},
 		{"rollback", 1, masters, true, 0, (*world).rollBack},
-		{"rotate-ca", 1, masters, false, 3 * time.Second, rotate("ca --quiet-period 1s")},
+		{"rotate-ca", 1, masters, false, 3 * time.Second, rotate("ca")},
 		{"rotate-key", 3, masters, false, time.Second, rotate("encryption-key")},
 		{"upgrade", 1, masters, false, 20 * time.Second, (*world).upgrade},
 	}

@@ -21,6 +21,16 @@ func TestRivalRecoveries(t *testing.T) {
 	a.Shows("xebec status", "3 voters")
 	a.Run("xebec recover --yes", "has a quorum")
 
+	t.Log("a restore to before a rotation of the CAs takes the other masters along")
+	a.Run(prelude + "xebec rotate recovery-key; xebec snapshot save " + storeDir + "/nightly; xebec rotate ca; xebec stop")
+	b.Run("xebec stop")
+	c.Run("xebec stop")
+	a.Run(prelude + "xebec init --replace --restore " + storeDir + "/nightly")
+	b.Run("xebec start")
+	c.Run("xebec start")
+	a.Shows("xebec status --check", "3 voters")
+	a.Fails("xebec reset </dev/null", "It keeps:\n  the backup "+storeDir+"/nightly")
+
 	t.Log("the survivor is older than the backup")
 	c.Run("xebec stop")
 	a.Run(prelude + "mark; xebec stop")
@@ -31,6 +41,7 @@ func TestRivalRecoveries(t *testing.T) {
 	t.Log("of two recoveries the later wins, with its keys")
 	a.Run("xebec recover --yes && xebec kubectl create configmap first && xebec stop")
 	b.Run("xebec recover --yes && xebec rotate encryption-key && xebec kubectl create configmap second")
+	b.Fails("xebec remove "+a.Name+" </dev/null", "not confirmed")
 	a.Run("xebec start")
 	a.Shows("xebec kubectl get configmap second && ls -d /var/lib/xebec/server/pki/old-*", "second")
 	a.Shows("xebec status --check", "Standby: "+a.Name)
@@ -43,4 +54,7 @@ func TestRivalRecoveries(t *testing.T) {
 		h.Run("xebec kubectl get configmap second")
 	}
 	c.Fails("xebec stop; rm -r "+storeDir+"; xebec start", "removed", "`xebec reset`")
+
+	b.Run("xebec stop; rm /var/lib/xebec/server/pki/recovery.pub; xebec start")
+	b.Shows("xebec status", "recovery.pub is missing")
 }

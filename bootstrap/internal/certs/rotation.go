@@ -2,10 +2,12 @@ package certs
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/xebec-io/xebec/apiserver/encryption"
@@ -57,6 +59,31 @@ func (s Secrets) WithRecoveryKey(public []byte) Secrets {
 	state.Generation++
 	next := s.withState(state)
 	next[RecoveryFile] = public
+	return next
+}
+
+// WithLaterCAs returns restored secrets with the CAs in dir, if a rotation has made those from them.
+// The other hosts trust only the later CAs, and nothing in the store needs the earlier ones.
+func (s Secrets) WithLaterCAs(dir string) Secrets {
+	later, err := ReadSecrets(dir)
+	trust, noCA := pki.ParseTrust(s[ClusterCA+".crt"])
+	crossed, noChain := pki.ParseTrust(later[pki.ChainFile(ClusterCA)])
+	if errors.Join(err, noCA, noChain) != nil || later.Rotation().Generation <= s.Rotation().Generation || !slices.ContainsFunc(crossed.CAs, trust.Signed) {
+		return s
+	}
+	state := s.Rotation()
+	if later.Rotation().Subject == rotation.CAs {
+		state = later.Rotation()
+	} else if state.Subject == rotation.CAs {
+		state = rotation.State{}
+	}
+	state.Generation = later.Rotation().Generation
+	next := s.withState(state)
+	for _, name := range []string{ClusterCA, StoreCA, FrontProxyCA} {
+		for _, file := range []string{name + ".crt", name + ".key", pki.ChainFile(name)} {
+			next[file] = later[file]
+		}
+	}
 	return next
 }
 

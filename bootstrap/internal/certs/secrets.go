@@ -50,8 +50,8 @@ func CopyCAs(from, to string) error {
 func ReadSecrets(dir string) (_ Secrets, err error) {
 	defer func() {
 		if err != nil {
-			err = fmt.Errorf("%w; the cluster's CAs and keys cannot be made again: copy them from the same directory "+
-				"of another master, or else restore a backup with `xebec init --restore`", err)
+			err = fmt.Errorf("%w; the cluster's CAs and keys cannot be made again: copy what is missing from the same directory "+
+				"of another master, or else restore a backup with `xebec init --restore` and --replace", err)
 		}
 	}()
 	unlock, err := disk.LockDir(dir)

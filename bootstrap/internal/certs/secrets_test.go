@@ -26,3 +26,23 @@ func TestReplaceKeepsLaterKeysEvenIfOneIsLost(t *testing.T) {
 		t.Errorf("the later encryption key is not in %v: %v", kept, err)
 	}
 }
+
+func TestRestoreKeepsOnlyTheCAsThatSucceedItsOwn(t *testing.T) {
+	dir, other := t.TempDir(), t.TempDir()
+	must(t, CreateCAs(dir, time.Now()), CreateCAs(other, time.Now()))
+	restored, err := ReadSecrets(dir)
+	later := restored
+	for _, subject := range []rotation.Subject{rotation.CAs, rotation.EncryptionKey} {
+		for range 3 {
+			must(t, err)
+			later, err = later.Advance(subject, time.Now())
+		}
+	}
+	must(t, err, later.Write(dir))
+	if got := restored.WithLaterCAs(dir).Differences(later); len(got) != 1 || got[0] != EncryptionFile {
+		t.Errorf("the restore changes %v", got)
+	}
+	if foreign, err := ReadSecrets(other); err != nil || !foreign.WithLaterCAs(dir).Equal(foreign) {
+		t.Errorf("another cluster's backup gets this host's CAs: %v", err)
+	}
+}

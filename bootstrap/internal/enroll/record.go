@@ -127,6 +127,16 @@ func RemoveHost(ctx context.Context, k kubernetes.Interface, name string) error 
 	return nil
 }
 
+// RecordMaster gives a master a record if its name has none, as is the case after `xebec init --no-node`.
+func RecordMaster(ctx context.Context, k kubernetes.Interface, name string, address netip.Addr) error {
+	return updateRecord(ctx, k, name, func(r record) (record, error) {
+		if !r.Address.IsValid() && r.Removed.IsZero() {
+			r.Address, r.Master = address, true
+		}
+		return r, nil
+	})
+}
+
 // HasRecord reports whether a host has begun to join under the name, and has not been removed.
 func HasRecord(ctx context.Context, k kubernetes.Interface, name string) (bool, error) {
 	secret, err := liveSecrets(k)(ctx, identity.HostRecordPrefix+name)

@@ -60,23 +60,23 @@ func describeKeys(dir string) string {
 	return fmt.Sprintf("the cluster's keys: without a copy of %s, the Secrets in backups cannot be read", filepath.Join(dir, certs.EncryptionFile))
 }
 
-// HoldsBackups reports whether path has an archive or is from KeepBackups. Any other file named *.db
+// HoldsBackups reports whether path has an archive or is from KeepBackups. Any other database file
 // is worth keeping, but may be another program's.
 func HoldsBackups(path string) bool {
 	return strings.HasPrefix(filepath.Base(path), KeptDir) ||
-		slices.ContainsFunc(findBackups(path+"/"), func(found string) bool { return !strings.HasSuffix(found, ".db") })
+		slices.ContainsFunc(findBackups(path+"/"), func(found string) bool { return isArchive(found) })
 }
 
-// findBackups returns the archives (docs/reference/format/backup.md) and the snapshot files (*.db) at or
+// findBackups returns the archives (docs/reference/format/backup.md) and the snapshot files at or
 // below root. It follows no links, and stays out of images and the files of pods.
 func findBackups(root string) (found []string) {
 	_ = filepath.WalkDir(root, func(path string, e fs.DirEntry, err error) error { // What is unreadable cannot be deleted either.
 		switch {
 		case err != nil:
-		case e.Type().IsRegular() && strings.HasSuffix(path, ".db"):
+		case e.Type().IsRegular() && (strings.HasSuffix(path, ".db") || isSnapshot(path)):
 			found = append(found, path)
 		case !e.IsDir():
-		case host.MatchesAny([]string{"????????T??????Z-????????"}, e.Name()):
+		case isArchive(path):
 			found = append(found, path)
 			return fs.SkipDir
 		case slices.Contains([]string{"containerd", "kubelet"}, e.Name()), strings.Count(path[len(root):], "/") >= maxDepth:
@@ -88,6 +88,22 @@ func findBackups(root string) (found []string) {
 }
 
 const maxDepth = 6
+
+func isArchive(path string) bool {
+	return host.MatchesAny([]string{"????????T??????Z-????????"}, filepath.Base(path))
+}
+
+// isSnapshot recognizes a bbolt database by the magic number in its first page.
+func isSnapshot(path string) bool {
+	f, err := os.Open(path)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	magic := make([]byte, 4)
+	_, err = f.ReadAt(magic, 16)
+	return err == nil && string(magic) == "\xed\xda\x0c\xed"
+}
 
 // KeptDir, in a state directory, takes the backups out of the directories that are deleted.
 const KeptDir = "kept-backups"

@@ -51,8 +51,8 @@ func (s *setup) recallNodes(ctx context.Context) error {
 	var w strings.Builder
 	fmt.Fprint(&w, "\nThe cluster has the keys of the restored time: its next backups need the recovery key of this restore,\n"+
 		"and any rotation since that time has to be repeated.\n")
-	if s.record.Completed {
-		fmt.Fprintln(&w, "Masters that know this host rejoin by themselves after `xebec start`.")
+	if s.record.Completed && !s.Origin.otherCAs {
+		fmt.Fprintln(&w, "Masters that know this host rejoin by themselves after `xebec start`. The CAs stay as they were.")
 	} else {
 		fmt.Fprintln(&w, "If earlier masters have survived, run `xebec reset --keep-volumes` on them, or they continue the earlier cluster.")
 	}

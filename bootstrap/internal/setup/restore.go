@@ -43,6 +43,7 @@ type Origin struct {
 	masters  []string          // API addresses of the earlier masters
 	check    func(*setup) error
 	report   string // what Init tells the operator at the end
+	otherCAs bool   // it has replaced the CAs of this host
 	restored bool   // this run has created the store
 	foreign  bool   // its nodes do not run Xebec
 }
@@ -162,7 +163,11 @@ func (s *setup) restoreStore(ctx context.Context) error {
 			peers = append(peers, phase.PeerURL(address.Addr()))
 		}
 	}
-	if err := errors.Join(s.Origin.secrets.Replace(s.host.CertDir(host.Master)), host.RetirePeers(s.host.DataDir(host.Master), peers...)); err != nil {
+	dir := s.host.CertDir(host.Master)
+	secrets := s.Origin.secrets.WithLaterCAs(dir)
+	own, _ := os.ReadFile(filepath.Join(dir, certs.ClusterCA+".crt"))
+	s.Origin.otherCAs = string(own) != string(secrets[certs.ClusterCA+".crt"])
+	if err := errors.Join(secrets.Replace(dir), host.RetirePeers(s.host.DataDir(host.Master), peers...)); err != nil {
 		return err
 	}
 	url := phase.PeerURL(r.Address)
