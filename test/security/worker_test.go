@@ -34,7 +34,7 @@ func testUser(c *uptest.Cluster) {
 	}
 	gets("pods", "coredns")
 	gets("secrets", "Forbidden")
-	for flag, want := range map[string]string{"--namespace=": "is empty", "--server=http://api": "HOST:PORT", "--kubeconfig=" + file: "cannot get path"} {
+	for flag, want := range map[string]string{"--namespace=": "is empty", "--server=https://api/v1": "HOST:PORT", "--kubeconfig=" + file: "cannot get path"} {
 		if out, err := exec.Command(c.Xebec, "user", "add", "ben", "--role=view", "--kubeconfig", c.Kubeconfig, flag).CombinedOutput(); err == nil || !bytes.Contains(out, []byte(want)) {
 			c.Errorf("%s: got %.200s", flag, out)
 		}
