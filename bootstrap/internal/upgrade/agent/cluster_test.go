@@ -3,13 +3,13 @@ package agent
 import (
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
 	"os"
 	"reflect"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -41,14 +41,16 @@ func reply(code int, body string) http.HandlerFunc {
 }
 
 func TestClusterActionsReportAnyFailedCallAndCanBeRepeated(t *testing.T) {
+	synctest.Test(t, testClusterActions) // Each FinalizeCluster waits for some seconds.
+}
+
+func testClusterActions(t *testing.T) {
 	var faults calltest.Injector
 	k, mux := apitest.Start(t), http.NewServeMux()
 	mux.Handle("/", &httputil.ReverseProxy{Rewrite: func(*httputil.ProxyRequest) {}, Transport: k.Rest.Transport})
 	mux.Handle(clusterapi.FormatPath, reply(http.StatusOK, "3"))
 	mux.Handle(clusterapi.MastersPath, reply(http.StatusOK, `[{"id": "1", "name": "m1", "report": {"leader": "1", "format": 2}}, {"id": "2", "name": "silent"}]`))
-	server := httptest.NewServer(faults.Handler(mux))
-	defer server.Close()
-	config := &rest.Config{Host: server.URL}
+	config := calltest.REST(faults.Handler(mux))
 	r := &rig{T: t, agent: NewAgent(t.TempDir(), masterMachine{config: config})}
 	node := Member{Name: "n1", Ready: true, Build: release.Build{Version: "v0.1.0", ID: "0123456789ab"}}
 	_, err := k.CoreV1().Nodes().Create(t.Context(), &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: node.Name}, Status: corev1.NodeStatus{
