@@ -129,7 +129,7 @@ func (s *setup) connect() (*rest.Config, error) {
 }
 
 func (s *setup) printJoinLines(ctx context.Context) error {
-	k, _, err := phase.Client(phase.APIAddress(s.record.Address), s.host.CertDir(host.Master), certs.Admin)
+	k, err := s.client()
 	if err != nil {
 		return err
 	}

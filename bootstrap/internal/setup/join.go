@@ -21,6 +21,7 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/preflight"
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade"
 	"github.com/xebec-io/xebec/internal/apis/clusterapi"
+	"github.com/xebec-io/xebec/internal/input"
 	"github.com/xebec-io/xebec/internal/release"
 	"github.com/xebec-io/xebec/internal/wait"
 	"github.com/xebec-io/xebec/network"
@@ -135,11 +136,11 @@ func (s *setup) findCluster(ctx context.Context, c JoinConfig) (*enroll.Client, 
 	// Only the peer ports of live masters are checked: a host may be joining to replace a dead one.
 	for _, peer := range info.PeerURLs {
 		u, err := url.Parse(peer)
-		if err == nil && r.Master && slices.ContainsFunc(info.LiveMasters, func(m string) bool { return hostOf(m) == u.Hostname() }) {
+		if err == nil && r.Master && slices.ContainsFunc(info.LiveMasters, func(m string) bool { return input.Host(m) == u.Hostname() }) {
 			joining.Endpoints = append(joining.Endpoints, u.Host)
 		}
 	}
-	joining.Endpoints = slices.DeleteFunc(joining.Endpoints, func(e string) bool { return hostOf(e) == r.Address.String() })
+	joining.Endpoints = slices.DeleteFunc(joining.Endpoints, func(e string) bool { return input.Host(e) == r.Address.String() })
 	if !s.again { // the services learn of later changes themselves, and new flags would restart them
 		r.CAHash, r.Masters = hash, info.Masters
 		r.PeerURLs = slices.DeleteFunc(info.PeerURLs, func(u string) bool { return u == phase.PeerURL(r.Address) })
@@ -150,9 +151,6 @@ func (s *setup) findCluster(ctx context.Context, c JoinConfig) (*enroll.Client, 
 	}
 	return client, joining, nil
 }
-
-// hostOf returns the host of host:port, without brackets.
-func hostOf(address string) string { return (&url.URL{Host: address}).Hostname() }
 
 // inheritCertificateSettings gives a new master those of the cluster, as defaults that its own flags
 // and configuration file override.
@@ -185,7 +183,7 @@ func (s *setup) enroll(ctx context.Context, client *enroll.Client) error {
 // pending promotion, so that the third master reports three voters.
 func (s *setup) printTolerance(ctx context.Context) error {
 	const promotionTimeout = 30 * time.Second
-	k, _, err := phase.Client(phase.APIAddress(s.record.Address), s.host.CertDir(host.Master), certs.Admin)
+	k, err := s.client()
 	if err != nil {
 		return err
 	}

@@ -13,7 +13,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -24,6 +23,7 @@ import (
 	"github.com/xebec-io/xebec/etcd"
 	"github.com/xebec-io/xebec/internal/apis/access"
 	"github.com/xebec-io/xebec/internal/disk"
+	"github.com/xebec-io/xebec/internal/input"
 	"github.com/xebec-io/xebec/store"
 )
 
@@ -129,7 +129,7 @@ func (s *setup) checkOrigin(ctx context.Context) error {
 	peers, _ := host.ReadPeers(s.host.DataDir(host.Master), host.PeersFile)
 	cas, _ := os.ReadFile(filepath.Join(s.host.CertDir(host.Master), certs.ClusterCA+".crt"))
 	for _, peer := range append(peers, phase.PeerURL(s.record.Address)) {
-		o.masters = append(o.masters, phase.WithAPIPort(hostOf(strings.TrimPrefix(peer, "https://"))))
+		o.masters = append(o.masters, phase.WithAPIPort(input.Host(peer)))
 	}
 	if master := firstServing(ctx, o.masters, append(cas, o.secrets[certs.ClusterCA+".crt"]...)); master != "" {
 		return fmt.Errorf("a master of this cluster still runs at %s. Stop it with `xebec stop`, or else two clusters would manage the same nodes. "+
