@@ -32,6 +32,9 @@ type writer struct {
 	db   *database
 	tree index.Tree
 
+	incomplete bool // RecordIncomplete exists
+	skipped    bool // the entry has revisions that must not reach the watchers as events
+
 	batch   *pebble.Batch
 	changes []change
 	records map[string][]byte // the new table of system records, if it changed
@@ -190,12 +193,17 @@ func reuse[T any](s []T) []T {
 // publish makes the writer's state visible to readers.
 func (s *Store) publish() {
 	w := &s.writer
-	s.view.Store(&view{state: w.state, db: w.db, keys: w.tree.View()})
+	s.view.Store(&view{state: w.state, db: w.db, keys: w.tree.View(), incomplete: w.incomplete})
 }
 
 // notify passes the entry's changes to the watchers, one revision at a time.
 func (s *Store) notify() error {
 	w := &s.writer
+	if w.skipped {
+		w.skipped = false
+		s.events.Reset(w.revision)
+		return nil
+	}
 	if s.events.Skip(w.revision) {
 		return nil
 	}

@@ -22,6 +22,8 @@ func (s *Store) apply(c *command.Command) (Result, error) {
 		return s.revoke(*c.LeaseRevoke)
 	case c.LeaseCheckpoint != nil:
 		return Result{}, s.checkpoint(c.LeaseCheckpoint)
+	case c.Copy != nil:
+		return s.copy(c.Copy)
 	default:
 		return Result{}, s.setRecords(c.Records)
 	}
@@ -100,6 +102,9 @@ func (s *Store) setRecords(records map[string][]byte) error {
 	}
 	for _, name := range slices.Sorted(maps.Keys(records)) {
 		key, value := append([]byte{prefixRecord}, name...), records[name]
+		if name == RecordIncomplete {
+			w.incomplete = value != nil
+		}
 		if value == nil {
 			delete(w.records, name)
 			if err := w.batch.Delete(key, nil); err != nil {

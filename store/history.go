@@ -1,6 +1,7 @@
 package store
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"iter"
@@ -34,6 +35,9 @@ func (s *Store) Export() (*Export, error) {
 	snapshot, err := s.Snapshot()
 	if err != nil {
 		return nil, err
+	}
+	if snapshot.incomplete {
+		return nil, errors.Join(ErrIncomplete, snapshot.Close())
 	}
 	changes := snapshot.readableChanges()
 	slices.SortFunc(changes, func(a, b placed) int { return a.Compare(b.Revision) })

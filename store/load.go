@@ -23,6 +23,7 @@ type loaded struct {
 // install makes a loaded state the store's current state.
 func (s *Store) install(l *loaded) {
 	s.writer = l.writer
+	_, s.writer.incomplete = l.records[RecordIncomplete]
 	s.leases.Store(l.leases)
 	s.records.Store(&l.records)
 	s.unsaved.Store(int64(l.changes))

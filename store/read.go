@@ -62,16 +62,18 @@ func (s *Store) read(request *kv.RangeRequest, f func(reader) error) error {
 			}
 			continue // the request is for the current revision, so retry with the newer state
 		}
-		if err != nil && !errors.Is(err, kv.ErrCompacted) && !errors.Is(err, kv.ErrFutureRevision) {
+		if err != nil && !errors.Is(err, kv.ErrCompacted) && !errors.Is(err, kv.ErrFutureRevision) && !errors.Is(err, ErrIncomplete) {
 			s.fail(err) // the disk can no longer be trusted
 		}
 		return err
 	}
 }
 
-// readable returns an error if rev is compacted or in the future.
+// readable returns an error if rev is compacted or in the future, or the store is incomplete.
 func (v *view) readable(rev kv.Revision) error {
 	switch {
+	case v.incomplete:
+		return ErrIncomplete
 	case rev == 0:
 		return nil
 	case rev > v.revision:

@@ -86,6 +86,8 @@ type view struct {
 	state
 	db   *database
 	keys index.View
+
+	incomplete bool // RecordIncomplete exists
 }
 
 // Open opens the store in Config.Dir, or creates an empty one.

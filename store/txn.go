@@ -21,6 +21,9 @@ type plan struct {
 // txn runs a transaction in three phases: evaluate the compares, validate the operations, and
 // execute them. It is never rejected after its first change.
 func (s *Store) txn(request *kv.TxnRequest) (Result, error) {
+	if s.writer.incomplete {
+		return Result{Err: ErrIncomplete}, nil
+	}
 	r := s.reader()
 	p, err := r.judge(request)
 	if err != nil {

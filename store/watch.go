@@ -113,6 +113,9 @@ func (s *Store) history(i *watch.Interest, from, to kv.Revision) ([]kv.Event, kv
 		return nil, 0, err
 	}
 	defer v.db.release()
+	if v.incomplete {
+		return nil, 0, ErrIncomplete
+	}
 	iterator, err := v.db.NewIter(&pebble.IterOptions{LowerBound: historyKey(from), UpperBound: historyKey(to + 1)})
 	if err != nil {
 		return nil, 0, s.broken(err)

@@ -23,6 +23,7 @@ type Command struct {
 	LeaseRevoke     *kv.LeaseID       // ends the lease and deletes its keys
 	LeaseCheckpoint []LeaseCheckpoint // never empty if set
 	Records         map[string][]byte // system records by name; a nil value deletes, an empty one does not
+	Copy            *Copy
 }
 
 // LeaseGrant creates a lease. The proposer chooses the ID, so that it is the same on every member.
@@ -48,4 +49,5 @@ const (
 	kindLeaseRevoke
 	kindLeaseCheckpoint
 	kindRecords
+	kindCopy
 )

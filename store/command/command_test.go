@@ -33,6 +33,8 @@ func samples() []command.Command {
 		{LeaseRevoke: new(kv.LeaseID(1 << 62))},
 		{LeaseCheckpoint: []command.LeaseCheckpoint{{ID: 1, Remaining: 2}, {ID: 3}}},
 		{Records: map[string][]byte{"b": nil, "a": {}, "c": []byte("value")}},
+		{Copy: &command.Copy{After: 3, Revision: 9, Parts: []string{"p"}, Leases: []command.LeaseGrant{{ID: 7, TTL: 5}}, Compact: 2,
+			Changes: []command.Change{{Key: []byte("a")}, {Sub: 2, Key: []byte("k"), Value: []byte("v"), Create: 4, Version: 2, Lease: 7}}}},
 	}
 }
 

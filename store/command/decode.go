@@ -59,6 +59,8 @@ func (d *decoder) command() (c Command) {
 		}
 	case kindRecords:
 		c.Records = d.records()
+	case kindCopy:
+		c.Copy = d.copy()
 	default:
 		d.fail("unknown kind")
 	}

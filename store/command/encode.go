@@ -53,6 +53,8 @@ func (c *Command) Append(dst []byte) []byte {
 		return dst
 	case c.Records != nil:
 		return appendRecords(append(dst, byte(kindRecords)), c.Records)
+	case c.Copy != nil:
+		return appendCopy(append(dst, byte(kindCopy)), c.Copy)
 	}
 	panic("command: no field is set")
 }
