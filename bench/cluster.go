@@ -134,7 +134,11 @@ func (c *Cluster) command(m *member, state string) []string {
 	for _, m := range c.members {
 		initial = append(initial, m.name+"="+m.peer)
 	}
-	return append(slices.Concat(c.system.Command, c.peerFlags),
+	var tracer []string
+	if c.links.Sync > 0 { // With -D the member stays this process's child, and the filter spares its other calls.
+		tracer = append([]string{"strace", "-D", "--seccomp-bpf"}, delaySyncs(c.links.Sync)...)
+	}
+	return append(slices.Concat(tracer, c.system.Command, c.peerFlags),
 		"--name", m.name, "--data-dir", filepath.Join(c.folder, m.name),
 		"--listen-client-urls", "http://"+m.client, "--advertise-client-urls", "http://"+m.client,
 		"--listen-peer-urls", m.listen, "--initial-advertise-peer-urls", m.peer,

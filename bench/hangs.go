@@ -42,15 +42,19 @@ func slowLeader(delay time.Duration) fault {
 		if err != nil {
 			return err
 		}
-		const calls = "fsync,fdatasync"
-		strace := exec.CommandContext(ctx, "strace", "-qq", "-f", "-o", os.DevNull, "-p", strconv.Itoa(c.members[leader].process.Process.Pid),
-			"-e", "trace="+calls, "-e", fmt.Sprintf("inject=%s:delay_enter=%d", calls, delay.Microseconds()))
+		strace := exec.CommandContext(ctx, "strace", append(delaySyncs(delay), "-p", strconv.Itoa(c.members[leader].process.Process.Pid))...)
 		strace.Cancel, strace.WaitDelay = func() error { return strace.Process.Signal(syscall.SIGTERM) }, time.Second
 		if out, err := strace.CombinedOutput(); ctx.Err() == nil {
 			return fmt.Errorf("delay the leader's syncs; this row needs strace and root: %v: %s", err, bytes.TrimSpace(out))
 		}
 		return nil
 	}
+}
+
+// delaySyncs returns arguments for strace.
+func delaySyncs(delay time.Duration) []string {
+	const calls = "fsync,fdatasync"
+	return []string{"-qq", "-f", "-o", os.DevNull, "-e", "trace=" + calls, "-e", fmt.Sprintf("inject=%s:delay_enter=%d", calls, delay.Microseconds())}
 }
 
 // deadConnections makes the open connections between members swallow their data. It needs

@@ -15,6 +15,7 @@ import (
 type Links struct {
 	TLS   bool          // mutual, as between masters
 	Delay time.Duration // added in each direction
+	Sync  time.Duration // added to every sync of their disks; needs strace
 }
 
 func (l Links) scheme() string {

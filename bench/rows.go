@@ -78,6 +78,7 @@ var Rows = []Row{
 		{Name: "TLS, 1 ms links: put 256 B, 1 in flight", Load: put(256, 1), Own: true},
 		{Name: "TLS, 1 ms links: write to event on another member", Load: acrossMembers, Own: true},
 	}},
+	{Name: "TLS, 10 ms syncs: put 256 B, 64 in flight", Members: three, Links: Links{TLS: true, Sync: 10 * time.Millisecond}, Load: put(256, 64), Own: true},
 	{Name: "put 256 B, 1 in flight", Members: both, Load: put(256, 1), Then: []Row{
 		{Name: "put 256 B, 64 in flight", Load: put(256, 64)},
 		{Name: "put 256 B, 256 in flight", Load: put(256, 256)},
