@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/xebec-io/xebec/api/kv"
+	"github.com/xebec-io/xebec/etcd/internal/follow"
 	"github.com/xebec-io/xebec/etcd/internal/quota"
 	"github.com/xebec-io/xebec/internal/hexid"
 	"github.com/xebec-io/xebec/store"
@@ -65,6 +66,7 @@ type alarmList struct {
 	all              []Alarm
 	own              map[Alarm]bool // raised by the member itself
 	noSpace, corrupt bool           // an alarm of this kind is active
+	readOnly         bool           // the store follows another one, which blocks writes as an alarm does
 }
 
 func newAlarms(s *store.Store) *alarms {
@@ -74,7 +76,7 @@ func newAlarms(s *store.Store) *alarms {
 }
 
 func (a *alarms) load(s *store.Store) {
-	list := &alarmList{own: map[Alarm]bool{}}
+	list := &alarmList{own: map[Alarm]bool{}, readOnly: follow.ReadOnly(s)}
 	for name, value := range s.Records(recordAlarm) {
 		alarm, ok := parseAlarm(name)
 		if !ok {
@@ -98,17 +100,21 @@ func (a *alarms) applied(s *store.Store, commands [][]byte) {
 // refusal returns the error with which an active alarm rejects a command, or nil. It depends only
 // on the replicated state before the entry, so all members decide alike.
 func (l *alarmList) refusal(encoded []byte) error {
-	if !l.noSpace && !l.corrupt {
+	if !l.noSpace && !l.corrupt && !l.readOnly {
 		return nil
 	}
 	c, err := command.Decode(encoded)
 	if err != nil {
 		return nil // the store reports a better error
 	}
+	write := c.Txn != nil && writes(c.Txn) || c.Compact != nil || c.LeaseGrant != nil || c.LeaseRevoke != nil
+	copies := c.Copy != nil && len(c.Copy.Changes) > 0
 	switch {
-	case l.corrupt && (c.Txn != nil && writes(c.Txn) || c.Compact != nil || c.LeaseGrant != nil || c.LeaseRevoke != nil):
+	case l.readOnly && write:
+		return ErrReadOnly
+	case l.corrupt && (write || copies):
 		return ErrCorrupt
-	case l.noSpace && (c.Txn != nil && quota.Cost(c.Txn) > 0 || c.LeaseGrant != nil):
+	case l.noSpace && (c.Txn != nil && quota.Cost(c.Txn) > 0 || c.LeaseGrant != nil || copies):
 		return ErrNoSpace
 	}
 	return nil

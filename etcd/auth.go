@@ -62,6 +62,9 @@ func (a *access) judge(s *store.Store, alarms *alarmList, proposals [][]byte) (*
 		commands: make([][]byte, 0, len(proposals)),
 		answers:  make([]any, len(proposals)),
 	}
+	if alarms.readOnly {
+		w.ReadOnly = ErrReadOnly
+	}
 	for i, proposal := range proposals {
 		c, refusal, err := w.Judge(proposal)
 		if c != nil {

@@ -66,7 +66,7 @@ func (m *Member) autoCompact(ctx context.Context) error {
 			return nil
 		case now := <-tick.C:
 			to := c.next(now, m.Revision())
-			if to == 0 || m.node.Status().Leader != m.id.Member {
+			if to == 0 || m.node.Status().Leader != m.id.Member || m.alarms.Load().readOnly {
 				continue
 			}
 			// The next compaction makes up for a failed one.

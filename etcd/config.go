@@ -14,6 +14,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/prometheus/client_golang/prometheus"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/etcd/membership"
@@ -55,6 +56,9 @@ type Config struct {
 	// JoinURLs are peer URLs of members of an existing cluster, which this member asks to add it.
 	// If set, they take precedence over InitialCluster and Join.
 	JoinURLs []string
+	// Follow, if set, is how to reach another store. A cluster that is founded with it copies that
+	// store, and is read-only until it is promoted. It needs the operating system's files.
+	Follow *clientv3.Config
 
 	// Autopilot lets this member, while it is the leader, promote members that joined through
 	// JoinURLs and use them to replace dead voters.
@@ -213,7 +217,11 @@ func (c *Config) maxCommandBytes() int { return min(max(c.MaxRequestBytes, 8<<20
 
 // first returns the founding members of a new cluster, and this member's ID.
 func (c *Config) first(ctx context.Context) ([]membership.Member, uint64, error) {
-	members, err := membership.ParseInitialCluster(c.InitialCluster, c.ClusterToken)
+	token := c.ClusterToken
+	if c.Follow != nil {
+		token += "/follow" // Founders that disagree about it have different data, and must reject each other.
+	}
+	members, err := membership.ParseInitialCluster(c.InitialCluster, token)
 	if err != nil {
 		return nil, 0, err
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"strings"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 
 	"github.com/xebec-io/xebec/etcd/auth"
 	"github.com/xebec-io/xebec/etcd/internal/datadir"
+	"github.com/xebec-io/xebec/etcd/internal/follow"
 	"github.com/xebec-io/xebec/etcd/membership"
 	"github.com/xebec-io/xebec/snapshot"
 	"github.com/xebec-io/xebec/store"
@@ -50,7 +52,7 @@ func openDataDir(ctx context.Context, cfg *Config) (datadir.Dir, datadir.Identit
 	if cfg.Join || len(cfg.JoinURLs) > 0 {
 		id, err = findCluster(ctx, cfg)
 	} else {
-		var s seed
+		s := seed{follows: cfg.Follow != nil}
 		s.members, id.Member, err = cfg.first(ctx)
 		id, fill = s.identity(id.Member), s.write
 	}
@@ -70,6 +72,7 @@ func ClusterOf(path string) (uint64, error) { return datadir.Find(vfs.Default, p
 // seed is the initial state of a new cluster.
 type seed struct {
 	members []membership.Member // the founding members
+	follows bool                // see Config.Follow
 	// fill, if not nil, loads data into the new cluster's store. The store has applied no entry
 	// when fill is called, and one when it returns.
 	fill func(*store.Store) error
@@ -107,6 +110,9 @@ func (s seed) write(d datadir.Dir) (err error) {
 	}
 	if s.fill != nil {
 		records[recordEpoch] = fmt.Appendf(nil, "%d", state.Revision())
+	}
+	if s.follows {
+		maps.Copy(records, follow.FirstRecords())
 	}
 	// Imported state contains the records of the old cluster's members. Delete those, but keep the
 	// users, the roles and the mounts of backups.

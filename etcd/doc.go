@@ -15,7 +15,8 @@
 // the cause.
 //
 // The packages below internal hold the parts that need no Member: datadir (the directory's layout
-// and its crash-safe changes), expiry (the lease clock) and quota (free space).
+// and its crash-safe changes), expiry (the lease clock), quota (free space), and follow and source
+// (copying another store).
 //
 // Files:
 //
@@ -45,6 +46,7 @@
 //	recover.go       forcing a new cluster from a survivor after quorum loss
 //	database.go      export to etcd's database file format
 //	restore.go       creating a data directory from a database file or a backup
+//	follow.go        following another store, and taking over from it
 //	archive.go       the member as a source for continuous backup
 //	replay.go        replaying a snapshot and log entries without a cluster
 //	metrics.go       Prometheus metrics

@@ -40,6 +40,9 @@ func findCluster(ctx context.Context, cfg *Config) (datadir.Identity, error) {
 			if id, err = joinThrough(ctx, cfg, peer, proposedID); err == nil {
 				return id, nil
 			}
+			if errors.Is(err, errEtcdPeer) {
+				return id, err
+			}
 			if errors.Is(err, membership.ErrNotFound) {
 				proposedID = membership.NewID(cfg.PeerURLs, "", time.Now())
 			}
@@ -80,6 +83,9 @@ func joinThrough(ctx context.Context, cfg *Config, peer string, proposedID uint6
 	if err != nil {
 		return datadir.Identity{}, err
 	}
+	if err := checkNotEtcd(ctx, cfg, peer); err != nil {
+		return datadir.Identity{}, err
+	}
 	own, err := findByURLs(ctx, id.Members, cfg.PeerURLs)
 	if len(cfg.JoinURLs) > 0 {
 		newcomer := membership.Member{ID: proposedID, PeerURLs: cfg.PeerURLs}
@@ -98,10 +104,22 @@ func joinThrough(ctx context.Context, cfg *Config, peer string, proposedID uint6
 	return id, nil
 }
 
+func checkNotEtcd(ctx context.Context, cfg *Config, peer string) error {
+	resp, err := sendPeerRequest(ctx, cfg, peer, etcdProbePath, nil)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode == http.StatusOK {
+		return fmt.Errorf("%s is an etcd, and %w", peer, errEtcdPeer)
+	}
+	return nil
+}
+
 // requestMembers returns a peer's cluster ID and member list. If newcomer is not nil, the peer adds
 // it first.
 func requestMembers(ctx context.Context, cfg *Config, peer string, newcomer *membership.Member) (datadir.Identity, error) {
-	resp, err := sendMembersRequest(ctx, cfg, peer, newcomer)
+	resp, err := sendPeerRequest(ctx, cfg, peer, membersPath, newcomer)
 	if err != nil {
 		return datadir.Identity{}, err
 	}
@@ -123,7 +141,7 @@ func requestMembers(ctx context.Context, cfg *Config, peer string, newcomer *mem
 	return id, nil
 }
 
-func sendMembersRequest(ctx context.Context, cfg *Config, peer string, newcomer *membership.Member) (*http.Response, error) {
+func sendPeerRequest(ctx context.Context, cfg *Config, peer, path string, newcomer *membership.Member) (*http.Response, error) {
 	method, body := http.MethodGet, new(bytes.Buffer)
 	if newcomer != nil {
 		method = http.MethodPost
@@ -132,7 +150,7 @@ func sendMembersRequest(ctx context.Context, cfg *Config, peer string, newcomer 
 		}
 	}
 	// The scheme of the peer's URL matters only to Dial, which also does TLS.
-	target := url.URL{Scheme: "http", Host: "localhost", Path: membersPath}
+	target := url.URL{Scheme: "http", Host: "localhost", Path: path}
 	if u, err := url.Parse(peer); err == nil && u.Host != "" {
 		target.Host = u.Host
 	}

@@ -41,7 +41,9 @@ func (m *Member) callLeader(ctx context.Context, method string, payload []byte) 
 
 // repeatable reports whether a method is one for the leader that may be sent again although it may
 // have been served. A membership change is not: only the leader that took it knows its outcome.
-func repeatable(method string) bool { return method == callRenew || method == callLease }
+func repeatable(method string) bool {
+	return method == callRenew || method == callLease || method == callFollow
+}
 
 // attempt sends or serves one RPC within the request timeout. A repeatable one ends with
 // ErrNotLeader as soon as the leader changes. The former leader may hang, and a lease would expire

@@ -44,7 +44,7 @@ func (m *Member) expireLeases(ctx context.Context) error {
 // becomes due again soon.
 func (m *Member) checkLeases(ctx context.Context) {
 	status := m.node.Status()
-	if status.Leader != m.id.Member {
+	if status.Leader != m.id.Member || m.alarms.Load().readOnly {
 		m.leases.Demote()
 		return
 	}
@@ -160,18 +160,21 @@ func (m *Member) answerLease(ctx context.Context, payload []byte) ([]byte, error
 	if err := m.Sync(ctx); err != nil {
 		return nil, err
 	}
-	left, term, err := m.leases.Remaining(id)
-	if status := m.node.Status(); status.Leader != m.id.Member || status.Term != term {
-		return nil, ErrNotLeader
-	}
-	if err != nil {
-		return nil, err
-	}
 	known, ok := m.store.Lease(id)
+	l := Lease{ID: id, TTL: known.TTL, Remaining: known.TTL}
+	if !m.alarms.Load().readOnly { // Otherwise no time passes here.
+		left, term, err := m.leases.Remaining(id)
+		if status := m.node.Status(); status.Leader != m.id.Member || status.Term != term {
+			return nil, ErrNotLeader
+		}
+		if err != nil {
+			return nil, err
+		}
+		l.Remaining = max(int64(left/time.Second), 0)
+	}
 	if !ok {
 		return nil, kv.ErrLeaseNotFound
 	}
-	l := Lease{ID: id, TTL: known.TTL, Remaining: max(int64(left/time.Second), 0)}
 	for _, key := range known.Keys {
 		l.Keys = append(l.Keys, []byte(key))
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/etcd/internal/datadir"
 	"github.com/xebec-io/xebec/etcd/internal/expiry"
+	"github.com/xebec-io/xebec/etcd/internal/follow"
 	"github.com/xebec-io/xebec/etcd/internal/quota"
 	"github.com/xebec-io/xebec/etcd/switchboard"
 	"github.com/xebec-io/xebec/internal/hexid"
@@ -56,6 +57,7 @@ type Member struct {
 	fullDisk  fullDisk
 	marks     *marks
 	metrics   *metrics
+	follower  *follow.Follower
 
 	leaderCalls leaderCalls
 	batcher     atomic.Pointer[func(func())] // see SetResponseBatcher
@@ -97,6 +99,7 @@ func (m *Member) assemble() (*machine, error) {
 	cfg := &m.cfg
 	m.leases = expiry.New(m.store, cfg.Clock.Now)
 	m.alarms = newAlarms(m.store)
+	m.follower = m.newFollower()
 	m.space = quota.New(m.store, cfg.FS, cmp.Or(m.dir.Path, cfg.DataDir), cfg.QuotaBytes, int64(cfg.MaxRequestBytes))
 	var err error
 	if m.access, err = newAccess(cfg, m.store); err != nil {
@@ -140,6 +143,9 @@ func (m *Member) open(ctx context.Context) error {
 	}
 	if err := m.dir.RemoveDamaged(); err != nil {
 		return fmt.Errorf("remove damaged data after a repair: %w", err)
+	}
+	if err := m.setSource(); err != nil {
+		return err
 	}
 	m.introduce()
 	cfg.Logger.Info("store: opened member", "name", cfg.Name, "member", hexid.ID(m.id.Member), "cluster", hexid.ID(m.id.Cluster),
@@ -277,6 +283,7 @@ func (m *Member) Run(ctx context.Context) error {
 	group.Go(func() error { return m.regainVote(ctx) })
 	group.Go(func() error { return m.checkSnapshots(ctx) })
 	group.Go(func() error { return m.reportLeaderless(ctx) })
+	group.Go(func() error { m.follower.Run(ctx); return nil })
 	err := group.Wait()
 	return errors.Join(err, m.markCorrupt(err))
 }

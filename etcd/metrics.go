@@ -66,6 +66,7 @@ func newMetrics(m *Member, registerer prometheus.Registerer) (*metrics, error) {
 		}
 		return 0
 	})
+	gauge("xebec_store_follow_lag_seconds", "Time since this store was last known to have all of its source's data, or +Inf while it cannot follow. Members that have another one as their leader, and stores that follow none, report 0.", nil, m.followLag)
 	gauge("etcd_server_id", "Always 1. The label is the ID of this member.", prometheus.Labels{"server_id": hexid.ID(m.id.Member).String()}, one)
 	gauge("etcd_server_version", "Always 1. The label is the etcd version whose API this member implements.", prometheus.Labels{"server_version": version.Version}, one)
 	gauge("etcd_cluster_version", "Always 1. The label is the major and minor etcd version whose API this member implements.", prometheus.Labels{"cluster_version": version.Cluster(version.Version)}, one)

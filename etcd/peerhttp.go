@@ -21,10 +21,14 @@ import (
 // the same as in etcd. POST /members adds the member in the request, and then responds like GET.
 const (
 	membersPath      = "/members"
+	etcdProbePath    = "/raft/probing" // only etcd serves it
 	clusterHeader    = "X-Etcd-Cluster-ID"
 	maxMembersBytes  = 1 << 20 // in a response
 	maxNewcomerBytes = 64 << 10
 )
+
+var errEtcdPeer = errors.New("the members of a cluster must all be Xebec or all be etcd: remove this member with " +
+	"`etcdctl member remove` if it was added, and move with `xebec store follow CLIENT-URLS` and `xebec store promote`")
 
 // peerPorts returns the multiplexer of the peer listeners.
 func (c *Config) peerPorts() *switchboard.Board {
@@ -47,9 +51,10 @@ func (m *Member) serveHTTP(ctx context.Context) error {
 		m.writeJSON(w, version.Versions{Server: version.Version, Cluster: dbfile.StorageVersion, Storage: dbfile.StorageVersion})
 	})
 	mux.HandleFunc("/raft/", func(w http.ResponseWriter, r *http.Request) {
-		const reason = "etcd's peer protocol is not supported: the members of a cluster must all be Xebec or all be etcd"
-		m.limitedLog.Warn("", "store: rejected request on the peer port", "remote", r.RemoteAddr, "path", r.URL.Path, "reason", reason)
-		http.Error(w, reason, http.StatusNotImplemented)
+		if r.URL.Path != etcdProbePath { // which a joining Xebec member asks for too
+			m.limitedLog.Warn("", "store: rejected request on the peer port", "remote", r.RemoteAddr, "path", r.URL.Path, "reason", errEtcdPeer.Error())
+		}
+		http.Error(w, errEtcdPeer.Error(), http.StatusNotImplemented)
 	})
 	server := &http.Server{
 		Handler: mux, ReadHeaderTimeout: 10 * time.Second, ReadTimeout: 20 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 64 << 10,

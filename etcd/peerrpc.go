@@ -15,6 +15,7 @@ const (
 	callLease  = "lease/describe" // to the leader: a lease ID -> a Lease
 	callChange = "members/change" // to the leader: a membershipChange -> the resulting members
 	callMark   = "hash/compare"   // to any member: the newest hash checkpoint -> the peer's own
+	callFollow = "follow/poll"    // to the leader: a followapi.Request -> a followapi.Status
 )
 
 // refusals lists the errors that keep their identity across an RPC. The first byte of a response is
@@ -23,6 +24,7 @@ var refusals = []error{
 	kv.ErrLeaseNotFound, kv.ErrTooManyRequests, kv.ErrTimeout, kv.ErrNoLeader, kv.ErrStopped, ErrNotLeader,
 	membership.ErrExists, membership.ErrNotFound, membership.ErrPeerURLExists, membership.ErrNotLearner,
 	membership.ErrLearnerBehind, membership.ErrTooManyLearners, membership.ErrNotEnoughStarted, membership.ErrUnhealthy,
+	ErrReadOnly,
 }
 
 var errMalformedCall = errors.New("malformed call")
@@ -53,6 +55,8 @@ func (m *Member) serveLocally(ctx context.Context, from uint64, method string, p
 		return m.answerChange(ctx, payload)
 	case callMark:
 		return m.answerMark(from, payload)
+	case callFollow:
+		return m.answerFollow(ctx, payload)
 	default:
 		return nil, fmt.Errorf("unknown method %q", method)
 	}

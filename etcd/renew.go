@@ -67,6 +67,9 @@ func (m *Member) answerRenew(ctx context.Context, question []byte) ([]byte, erro
 	if len(question) == 0 || len(question)%8 != 0 {
 		return nil, errMalformedCall
 	}
+	if m.alarms.Load().readOnly {
+		return nil, ErrReadOnly
+	}
 	renewed := make([]expiry.Renewal, len(question)/8)
 	id := func(i int) kv.LeaseID { return kv.LeaseID(binary.BigEndian.Uint64(question[8*i:])) }
 	missing := false

@@ -9,6 +9,7 @@ import (
 
 	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/etcd/internal/datadir"
+	"github.com/xebec-io/xebec/etcd/internal/follow"
 	"github.com/xebec-io/xebec/etcd/membership"
 	"github.com/xebec-io/xebec/raftnode"
 	"github.com/xebec-io/xebec/store"
@@ -30,6 +31,7 @@ type Surroundings struct {
 	Clock              Clock
 	Peers              peers
 	CheckpointInterval time.Duration // the interval of lease checkpoints
+	Source             follow.Source // for a member that was founded with Config.Follow
 }
 
 // Simulate creates a member, which is usable after Connect. The simulator closes the store.
@@ -44,6 +46,7 @@ func Simulate(cfg Config, s Surroundings) (*Simulation, error) {
 	if err != nil {
 		return nil, err
 	}
+	m.follower.Source = s.Source
 	m.leases.SetCheckpointInterval(s.CheckpointInterval)
 	return &Simulation{Member: m, StateMachine: machine}, nil
 }
@@ -85,6 +88,9 @@ const LeaseCheck = leaseCheck
 
 // Steer runs the autopilot until ctx is cancelled.
 func (s *Simulation) Steer(ctx context.Context) { _ = s.runAutopilot(ctx) } // it never fails
+
+// Follow copies the source whenever this member leads, until the store is promoted or ctx is cancelled.
+func (s *Simulation) Follow(ctx context.Context) { s.follower.Run(ctx) }
 
 // Introduce publishes the member's attributes: its name and client URLs.
 func (s *Simulation) Introduce(ctx context.Context) error { return s.publish(ctx) }

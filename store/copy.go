@@ -6,6 +6,7 @@ import (
 
 	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/store/command"
+	"github.com/xebec-io/xebec/store/index"
 	"github.com/xebec-io/xebec/store/lease"
 )
 
@@ -91,15 +92,9 @@ func (s *Store) copyChange(revision kv.Revision, c *command.Change) error {
 	return t.write(&n, s.writer.tree.Peek().Get(c.Key, revision))
 }
 
-// Keys iterates over the current keys of a span and the sizes of their values, in order. It does no
-// disk I/O, and works on an incomplete store. The keys must not be modified.
-func (s *Store) Keys(span kv.Span) iter.Seq2[[]byte, int] {
-	return func(yield func([]byte, int) bool) {
-		v := s.view.Load()
-		for version := range v.keys.All(span, v.revision) {
-			if !yield(version.Key(), version.Size()) {
-				return
-			}
-		}
-	}
+// Keys iterates over the current keys of a span in order, without their values. It does no disk I/O,
+// and works on an incomplete store.
+func (s *Store) Keys(span kv.Span) iter.Seq[*index.Version] {
+	v := s.view.Load()
+	return v.keys.All(span, v.revision)
 }

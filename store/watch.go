@@ -29,6 +29,9 @@ func (s *Store) Watch(request kv.WatchRequest, ready func()) (*Watcher, error) {
 	if s.events.Closed() {
 		return nil, kv.ErrStopped
 	}
+	if s.view.Load().incomplete { // The permissions may not have arrived either.
+		return nil, ErrIncomplete
+	}
 	w := &Watcher{
 		s:        s,
 		interest: watch.Interest{Span: request.Span, PrevKV: request.PrevKV, NoPut: request.NoPut, NoDelete: request.NoDelete},

@@ -11,12 +11,11 @@ import (
 	"github.com/xebec-io/xebec/bootstrap"
 	"github.com/xebec-io/xebec/cmd/xebec/internal/etcdflags"
 	"github.com/xebec-io/xebec/cmd/xebec/internal/flaggroup"
+	"github.com/xebec-io/xebec/etcd"
 	"github.com/xebec-io/xebec/internal/release"
 )
 
 func storeCommand() *cobra.Command {
-	var backup backupFlags
-	backupGroup := flaggroup.Group{Title: "Backup", Define: backup.add}
 	c := &cobra.Command{
 		Use:   "store",
 		Short: "Run one member of the store, in place of an etcd",
@@ -39,24 +38,37 @@ and start the member with --initial-cluster-state existing.`,
 		Args:               cobra.ArbitraryArgs,
 		DisableFlagParsing: true, // etcd's command line has other rules than cobra's
 		RunE: func(cmd *cobra.Command, args []string) error {
-			cfg, err := etcdflags.Parse(args, os.Environ(), backupGroup)
-			switch {
-			case errors.Is(err, etcdflags.ErrHelp):
-				return cmd.Help()
-			case errors.Is(err, etcdflags.ErrVersion):
-				// Programs that start an etcd look for its version in this form.
-				_, err := fmt.Fprintf(cmd.OutOrStdout(), "etcd Version: %s\nXebec Version: %s\n", cmd.Version, release.Version)
-				return err
-			case err != nil:
-				return err
-			}
-			if cfg.Backup, err = backup.open(); err != nil {
-				return err
-			}
-			return bootstrap.RunStore(cmd.Context(), cfg)
+			return runStore(cmd, args, nil)
 		},
 	}
-	c.AddCommand(storeImportCommand(), storeRecoverCommand())
-	flaggroup.Add(c, etcdflags.Groups(backupGroup)...)
+	c.AddCommand(storeFollowCommand(), storeLagCommand(), storePromoteCommand(), storeImportCommand(), storeRecoverCommand())
+	flaggroup.Add(c, etcdflags.Groups(backupGroup(new(backupFlags)))...)
 	return c
+}
+
+func backupGroup(f *backupFlags) flaggroup.Group {
+	return flaggroup.Group{Title: "Backup", Define: f.add}
+}
+
+// runStore runs a member. adjust, if not nil, applies the flags in extra.
+func runStore(cmd *cobra.Command, args []string, adjust func(*etcd.Config) error, extra ...flaggroup.Group) error {
+	var backup backupFlags
+	cfg, err := etcdflags.Parse(args, os.Environ(), append(extra, backupGroup(&backup))...)
+	if err == nil && adjust != nil {
+		err = adjust(&cfg.Member)
+	}
+	switch {
+	case errors.Is(err, etcdflags.ErrHelp):
+		return cmd.Help()
+	case errors.Is(err, etcdflags.ErrVersion):
+		// Programs that start an etcd look for its version in this form.
+		_, err := fmt.Fprintf(cmd.OutOrStdout(), "etcd Version: %s\nXebec Version: %s\n", version.Version, release.Version)
+		return err
+	case err != nil:
+		return err
+	}
+	if cfg.Backup, err = backup.open(); err != nil {
+		return err
+	}
+	return bootstrap.RunStore(cmd.Context(), cfg)
 }

@@ -1,6 +1,9 @@
 package auth
 
 import (
+	"maps"
+	"strings"
+
 	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/store/command"
 )
@@ -10,6 +13,8 @@ import (
 type Entry struct {
 	State  *State        // after the proposals so far
 	Logins []Recognition // successful logins, whose tokens are valid from now on
+	// ReadOnly, if set, is the rejection of every Change. Only a Replacement changes the State then.
+	ReadOnly error
 
 	keys     LeaseKeys
 	attached map[kv.LeaseID][]string
@@ -26,6 +31,10 @@ func (e *Entry) Judge(proposal []byte) (store []byte, refusal, err error) {
 	switch {
 	case err != nil:
 		return nil, nil, err
+	case e.ReadOnly != nil && p.Change != nil:
+		return nil, e.ReadOnly, nil
+	case e.ReadOnly != nil && p.Caller == Internal && command.SetsRecords(p.Command):
+		return p.Command, nil, e.replace(p.Command)
 	case p.Change != nil:
 		return e.change(&p)
 	case p.Login != nil:
@@ -69,6 +78,17 @@ func (e *Entry) change(p *Proposal) (store []byte, refusal, err error) {
 		return nil, refusal, nil
 	}
 	return (&command.Command{Records: records}).Append(nil), nil, nil
+}
+
+// replace takes the State from a command that holds a Replacement.
+func (e *Entry) replace(encoded []byte) error {
+	c, err := command.Decode(encoded)
+	if err != nil || c.Records[recordSettings] == nil {
+		return err
+	}
+	maps.DeleteFunc(c.Records, func(name string, value []byte) bool { return value == nil || !strings.HasPrefix(name, Records) })
+	e.State, err = Load(maps.All(c.Records))
+	return err
 }
 
 // login succeeds if the password, which was checked before the proposal, has not changed since.

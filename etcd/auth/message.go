@@ -2,6 +2,7 @@ package auth
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"go.etcd.io/etcd/api/v3/authpb"
@@ -94,4 +95,15 @@ func RecordsOf(m Messages) (map[string][]byte, error) {
 		records[recordRole+name] = marshal(role)
 	}
 	return records, nil
+}
+
+// Replacement is like RecordsOf, for users that replace those of a running store. It is not known
+// whose password has changed, so all earlier tokens become invalid.
+func Replacement(m Messages) (map[string][]byte, error) {
+	users, err := RecordsOf(m)
+	records := map[string][]byte{}
+	maps.Copy(records, users)
+	revision := max(m.Revision, 1)
+	records[recordSettings] = marshal(&settings{Enabled: m.Enabled, Revision: revision, Since: revision})
+	return records, err
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/xebec-io/xebec/etcd"
 	"github.com/xebec-io/xebec/etcd/auth"
 	"github.com/xebec-io/xebec/etcd/membership"
+	"github.com/xebec-io/xebec/store"
 )
 
 // statuses maps errors to gRPC codes and etcd's error texts. The first match wins.
@@ -33,6 +34,8 @@ var statuses = []struct{ err, status error }{
 	{etcd.ErrBadTransferee, rpctypes.ErrGRPCBadLeaderTransferee},
 	{etcd.ErrCorrupt, rpctypes.ErrGRPCCorrupt},
 	{etcd.ErrDiverged, rpctypes.ErrGRPCCorrupt},
+	{etcd.ErrReadOnly, status.Error(codes.FailedPrecondition, etcd.ErrReadOnly.Error())},
+	{store.ErrIncomplete, status.Error(codes.Unavailable, store.ErrIncomplete.Error())},
 
 	{membership.ErrExists, rpctypes.ErrGRPCMemberExist},
 	{membership.ErrNotFound, rpctypes.ErrGRPCMemberNotFound},

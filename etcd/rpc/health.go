@@ -13,6 +13,7 @@ import (
 
 	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/etcd"
+	"github.com/xebec-io/xebec/store"
 )
 
 // healthTime is the timeout of a health check.
@@ -49,6 +50,9 @@ func read(ctx context.Context, m *etcd.Member, serializable bool) error {
 		return errDiskStalled
 	}
 	_, err := m.Range(ctx, &kv.RangeRequest{Span: kv.Span{Key: []byte("health")}, CountOnly: true, Serializable: serializable})
+	if serializable && errors.Is(err, store.ErrIncomplete) {
+		return nil // A liveness probe must not interrupt the copy.
+	}
 	return err
 }
 

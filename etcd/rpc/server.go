@@ -211,6 +211,7 @@ func (s *Server) register(server grpc.ServiceRegistrar) {
 	for _, service := range s.services() {
 		server.RegisterService(service.desc, service.handler)
 	}
+	server.RegisterService(s.followService(), nil)
 	grpc_health_v1.RegisterHealthServer(server, health.NewServer())
 }
 

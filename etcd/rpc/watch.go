@@ -228,6 +228,9 @@ func (s *watchStream) create(r *pb.WatchCreateRequest) error {
 		}
 		return s.sendCompacted(id)
 	}
+	if errors.Is(err, store.ErrIncomplete) {
+		return statusOf(err) // Clients retry a stream that fails.
+	}
 	if err != nil {
 		return refuse(statusOf(err).Error())
 	}
