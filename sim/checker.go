@@ -86,11 +86,18 @@ func (c *checker) applied(m *member, index uint64, proposals [][]byte, results [
 		return
 	case index == next:
 		p := logEntry{}
-		for _, proposal := range proposals {
+		for i, proposal := range proposals {
 			p.proposals = append(p.proposals, bytes.Clone(proposal))
-			p.results = append(p.results, c.applyToModel(proposal))
+			if c.w.source.following { // The model is the source's, and ahead.
+				p.results = append(p.results, model.Result(*results[i].(*store.Result)))
+			} else {
+				p.results = append(p.results, c.applyToModel(proposal))
+			}
 		}
 		c.entries = append(c.entries, p)
+		if c.w.source.following {
+			c.w.checkCopy(m.run.machine.data)
+		}
 	}
 	p := &c.entries[index]
 	if len(proposals) != len(p.proposals) {

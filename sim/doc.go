@@ -14,6 +14,8 @@
 // Disks also hang or crawl, and connections swallow data (hangs.go). A healthy quorum must make
 // progress while the faults last (progress.go).
 //
+// In some worlds the cluster follows another store and is promoted (follow.go).
+//
 // checker.go lists the invariants, and package model is the reference that responses must equal.
 //
 // # Determinism

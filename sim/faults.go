@@ -178,7 +178,7 @@ func (w *World) probe(m *member) {
 		m.probing = false
 		return
 	}
-	if m.run == nil {
+	if m.run == nil || w.source.following {
 		again()
 		return
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/xebec-io/xebec/etcd"
 	"github.com/xebec-io/xebec/etcd/membership"
@@ -384,7 +385,11 @@ func (w *World) found() error {
 	for _, m := range w.members {
 		fresh := vfs.NewCrashableMem()
 		var err error
-		m.id, m.cluster, err = etcd.Found(fresh, etcd.Config{Name: m.name, DataDir: dataDir, InitialCluster: initial, PeerURLs: []string{m.url()}})
+		cfg := etcd.Config{Name: m.name, DataDir: dataDir, InitialCluster: initial, PeerURLs: []string{m.url()}}
+		if w.cfg.Follow {
+			cfg.Follow = &clientv3.Config{}
+		}
+		m.id, m.cluster, err = etcd.Found(fresh, cfg)
 		if err != nil {
 			return fmt.Errorf("found %v: %w", m, err)
 		}

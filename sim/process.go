@@ -55,7 +55,7 @@ func (p *process) open() error {
 		Name: p.name, DataDir: dataDir, ClientURLs: []string{p.url()}, Autopilot: p.w.profile.autopilot, ReplaceAfter: replaceAfter,
 	}, etcd.Surroundings{
 		ID: p.id, Cluster: p.cluster, Members: p.known,
-		Store: p.machine.data, Clock: p.clock, Peers: p, CheckpointInterval: time.Second,
+		Store: p.machine.data, Clock: p.clock, Peers: p, CheckpointInterval: time.Second, Source: &sourceLink{p: p},
 	})
 	if err != nil {
 		return err
@@ -106,6 +106,9 @@ func (p *process) startLoops() {
 			}
 		}
 	})
+	if p.w.cfg.Follow {
+		p.spawn(func() { p.sim.Follow(p.context()) })
+	}
 	p.pilot = p.spawn(func() { p.sim.Steer(p.context()) })
 	p.spawn(func() {
 		for p.clock.Sleep(p.context(), 5*time.Second) == nil {

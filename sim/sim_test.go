@@ -10,13 +10,14 @@ import (
 )
 
 var (
-	seeds     = flag.Int("sim.seeds", 20, "how many seeds to try; 0: no limit")
-	first     = flag.Uint64("sim.seed", 1, "the first of them")
-	limit     = flag.Duration("sim.time", 0, "start no seed after that time; 0: no limit")
-	members   = flag.Bool("sim.members", false, "change the members all the time")
-	changes   = flag.Int("sim.sequences", 0, "start no seed after that many sequences of such changes; 0: no limit")
-	hangSeeds = flag.Int("sim.hangs", len(hangs), "how many seeds TestHangs tries")
-	trace     = flag.Bool("sim.trace", false, "print everything that happens")
+	seeds       = flag.Int("sim.seeds", 20, "how many seeds to try; 0: no limit")
+	first       = flag.Uint64("sim.seed", 1, "the first of them")
+	limit       = flag.Duration("sim.time", 0, "start no seed after that time; 0: no limit")
+	members     = flag.Bool("sim.members", false, "change the members all the time")
+	changes     = flag.Int("sim.sequences", 0, "start no seed after that many sequences of such changes; 0: no limit")
+	hangSeeds   = flag.Int("sim.hangs", len(hangs), "how many seeds TestHangs tries")
+	followSeeds = flag.Int("sim.follows", 8, "how many seeds TestFollow tries")
+	trace       = flag.Bool("sim.trace", false, "print everything that happens")
 )
 
 // TestSeeds simulates a range of seeds. A failure prints the command that replays it.
@@ -45,6 +46,9 @@ func run(t *testing.T, cfg Config) Report {
 	test, again := "TestSeeds -sim.seeds=1", ""
 	if cfg.Hangs {
 		test = "TestHangs -sim.hangs=1"
+	}
+	if cfg.Follow {
+		test = "TestFollow -sim.follows=1"
 	}
 	if cfg.Members {
 		again = " -sim.members"
@@ -88,6 +92,17 @@ func TestHangs(t *testing.T) {
 				t.Errorf("too little happened: %+v", r)
 			}
 		})
+	}
+}
+
+func TestFollow(t *testing.T) {
+	var total Report
+	for seed := *first; seed < *first+uint64(*followSeeds); seed++ {
+		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) { total.add(run(t, Config{Seed: seed, Follow: true})) })
+	}
+	t.Logf("%+v", total)
+	if n := *followSeeds; !t.Failed() && n >= 8 && (total.Fences <= n || total.SourceSnapshots <= n) {
+		t.Error("no promotion failed, or no copy fell behind a compaction")
 	}
 }
 

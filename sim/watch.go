@@ -6,10 +6,12 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/grpc/status"
 
 	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/etcd/rpc"
 	"github.com/xebec-io/xebec/sim/model"
+	"github.com/xebec-io/xebec/store"
 )
 
 // watchClient watches several spans on one stream of etcd's Watch service. Like etcd's client, it
@@ -58,7 +60,10 @@ func (a *watchClient) poll() {
 		}
 		a.p = nil
 	}
-	if err := a.listen(); err != nil {
+	if err := a.listen(); a.w.cfg.Follow && status.Convert(err).Message() == store.ErrIncomplete.Error() {
+		a.stream.Close()
+		a.p = nil
+	} else if err != nil {
 		a.w.fail("watch at %v: %w", a.p, err)
 	}
 }

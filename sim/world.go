@@ -29,6 +29,7 @@ type World struct {
 	healed       map[link]time.Duration // when each link was last restored
 	dead         map[link]time.Duration // until when its connections swallow data
 	checker      *checker
+	source       source
 	watchClients []*watchClient
 	hashes       map[uint64]uint64 // the store's hash at each index, from the first member to reach it
 
@@ -96,6 +97,8 @@ type Report struct {
 
 	Hangs          int // disks that hung or crawled, and connections that swallowed data
 	ProgressChecks int // moments during the faults at which a healthy quorum had to have served
+
+	SourceSnapshots, Fences int // with Config.Follow
 }
 
 // add adds another report to r.
@@ -112,6 +115,8 @@ func (r *Report) add(other Report) {
 	r.Replaced += other.Replaced
 	r.Hangs += other.Hangs
 	r.ProgressChecks += other.ProgressChecks
+	r.SourceSnapshots += other.SourceSnapshots
+	r.Fences += other.Fences
 	r.Events += other.Events
 	r.Recovery = max(r.Recovery, other.Recovery)
 }
@@ -128,6 +133,7 @@ type Config struct {
 	TrueDates bool      // the wall clocks do not jump; see clock.Date
 	Trace     io.Writer // receives the trace; may be nil
 	Hangs     bool      // the only faults are hangs, and the cluster has seconds to cope with each
+	Follow    bool      // the cluster begins as the copy of another store
 }
 
 func newWorld(cfg Config) *World {
@@ -148,6 +154,10 @@ func newWorld(cfg Config) *World {
 		p := &w.profile
 		p.calm()
 		p.clients, p.latency, p.disk = 1, min(p.latency, 10*time.Millisecond), min(p.disk, 2*time.Millisecond)
+	}
+	if cfg.Follow {
+		w.profile.users = false
+		w.source = source{following: true, leases: map[kv.LeaseID]int64{}, fences: map[uint64]bool{}}
 	}
 	w.profile.autopilot = w.profile.autopilot && w.profile.operate
 	w.profile.bitRot = w.profile.bitRot && !w.profile.operate // removals plus a lost disk could cost the quorum
@@ -176,8 +186,12 @@ func (w *World) run() (report Report, err error) {
 		m.start()
 	}
 	w.startUsers()
-	w.startClients()
-	w.startLeases()
+	if w.cfg.Follow {
+		w.startSource()
+	} else {
+		w.startClients()
+		w.startLeases()
+	}
 	w.startWatchers()
 	w.startProgressCheck()
 	w.startFaults()

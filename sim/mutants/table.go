@@ -35,7 +35,7 @@ func seeds(n int) check { return check{pkg: "sim", run: "^TestSeeds$", seeds: n}
 
 // mutants lists the faults. Each replacement must compile, and must by itself cause the fault that
 // its name describes.
-var mutants = slices.Concat(safetyMutants, hangMutants, binderMutants, collectorMutants, hubMutants, agentMutants, rotationMutants)
+var mutants = slices.Concat(safetyMutants, hangMutants, followMutants, binderMutants, collectorMutants, hubMutants, agentMutants, rotationMutants)
 
 var safetyMutants = []mutant{
 	// wal
