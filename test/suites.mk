@@ -15,8 +15,8 @@ test-dashboard: ## Chromium drives the dashboard of a real cluster; takes RUN=re
 test-dashboard: $(WEB)/node_modules
 	XEBEC_SCREENSHOTS='$(abspath $(SCREENSHOTS))' $(SUITE) ./test/dashboard -timeout 30m -run TestBrowser -dashboard.browser -dashboard.run '$(RUN)'
 
-test-sim: ## 200 seeds of the simulated store, and 200 with only hangs
-	$(SUITE) ./sim -run 'TestSeeds|TestHangs' -sim.seeds=200 -sim.hangs=200
+test-sim: ## 200 seeds of the simulated store, 200 with only hangs, and 200 in which it follows another
+	$(SUITE) ./sim -run 'TestSeeds|TestHangs|TestFollow' -sim.seeds=200 -sim.hangs=200 -sim.follows=200
 
 test-sim-membership: ## 1,000 random changes of its members, by people and by the autopilot, under faults
 	$(SUITE) ./sim -run TestSeeds -timeout 2h -sim.members -sim.seeds=0 -sim.sequences=1000
@@ -29,6 +29,10 @@ test-certificates: ## 15 minutes of load on three masters whose certificates las
 
 test-disaster: ## 20 losses of all members under load; a backup may lack at most the last second
 	$(SUITE) ./test/disaster -trials=20
+
+test-follow: ## 50 moves from etcd with kills on both sides, and one under Patroni; takes SEED, and ETCD=path for another version (root, patroni, postgresql)
+test-follow: $(if $(ETCD),,bin/etcd)
+	$(SUITE) ./test/follow -follow.etcd='$(abspath $(or $(ETCD),bin/etcd))' -follow.moves=50 -follow.seed=$(or $(SEED),1) -follow.patroni=patroni
 
 test-hosts: ## five hosts with three masters, seven with five, and 60 runs of init and join that are killed at random (root)
 	$(SUITE) ./test/hosts -hosts.nodes=2 -hosts.outage=50s -hosts.rounds=20 -hosts.repair

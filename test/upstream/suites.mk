@@ -11,9 +11,9 @@ upstream-etcd-flags: bin/etcd
 	$(SUITE) -parallel 8 ./cmd/xebec/internal/etcdflags -run TestLikeEtcd -start-all
 	XEBEC_ETCD=$(BIN)/etcd $(SUITE) ./etcd/conformance
 
-upstream-kube-apiserver: ## a stock kube-apiserver on the store
-upstream-kube-apiserver: bin/kube-apiserver
-	cd test/upstream/kube-apiserver && $(SUITE) . -kube-apiserver $(BIN)/kube-apiserver
+upstream-kube-apiserver: ## a stock kube-apiserver on the store, and its move there from etcd
+upstream-kube-apiserver: bin/kube-apiserver bin/etcd
+	cd test/upstream/kube-apiserver && $(SUITE) . -kube-apiserver $(BIN)/kube-apiserver -etcd $(BIN)/etcd
 
 upstream-differential: ## the same requests to a stock kube-apiserver and to ours; bin/differences.txt tells where the answers differ
 upstream-differential: bin/kube-apiserver bin/kube-controller-manager

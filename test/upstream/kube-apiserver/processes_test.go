@@ -67,28 +67,33 @@ func freeAddresses(t *testing.T, n int) []string {
 	return nil
 }
 
-// store is a running cluster of `xebec store`.
+// store is a running cluster of `xebec store` or etcd.
 type store struct {
 	clients []string // addresses
 	members []*exec.Cmd
 }
 
-func startStore(t *testing.T) *store {
+func startStore(t *testing.T, args ...string) *store {
 	t.Helper()
 	program := os.Getenv("XEBEC_PROGRAM")
 	if program == "" {
 		t.Fatal("XEBEC_PROGRAM must name the xebec to test")
 	}
+	return startCluster(t, program, append([]string{"store"}, args...)...)
+}
+
+func startCluster(t *testing.T, program string, args ...string) *store {
+	t.Helper()
 	peers, s := freeAddresses(t, 3), &store{clients: freeAddresses(t, 3)}
 	var cluster []string
 	for i, p := range peers {
 		cluster = append(cluster, fmt.Sprintf("m%d=http://%s", i, p))
 	}
 	for i := range peers {
-		s.members = append(s.members, start(t, program, "store",
+		s.members = append(s.members, start(t, program, append(args,
 			"--name", fmt.Sprintf("m%d", i), "--data-dir", filepath.Join(t.TempDir(), "data"), "--initial-cluster", strings.Join(cluster, ","),
 			"--listen-peer-urls", "http://"+peers[i], "--initial-advertise-peer-urls", "http://"+peers[i],
-			"--listen-client-urls", "http://"+s.clients[i], "--advertise-client-urls", "http://"+s.clients[i]))
+			"--listen-client-urls", "http://"+s.clients[i], "--advertise-client-urls", "http://"+s.clients[i])...))
 	}
 	return s
 }
