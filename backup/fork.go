@@ -26,6 +26,12 @@ type forker interface {
 	StartArchive(ctx context.Context) error
 }
 
+// redactor is an optional part of a Source whose EntriesAfter removes secrets.
+type redactor interface {
+	// Redact does the same to entries from an archive, which an older release may have written.
+	Redact([]*raftpb.Entry) []*raftpb.Entry
+}
+
 var errForked = errors.New("the archive holds another history, so the data directory was rolled back or copied")
 
 // leaveIfForked starts a new archive, and returns errRenamed, if a holds entries that this cluster
@@ -81,6 +87,9 @@ func (s *session) findFork(ctx context.Context, a *Archive) error {
 		own, _, err := s.cfg.Source.EntriesAfter(ctx, b.first()-1)
 		if err != nil && !errors.Is(err, raft.ErrCompacted) {
 			return err
+		}
+		if r, ok := s.cfg.Source.(redactor); ok {
+			b.Entries = r.Redact(b.Entries)
 		}
 		if n := min(len(own), len(b.Entries)); !slices.EqualFunc(own[:n], b.Entries[:n], sameEntry) {
 			return fmt.Errorf("%w: %s differs from the cluster's log", errForked, newest.Name)

@@ -8,13 +8,16 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/xebec-io/xebec/api/kv"
+	"github.com/xebec-io/xebec/etcd/auth"
 	"github.com/xebec-io/xebec/raftnode"
 	"github.com/xebec-io/xebec/snapshot"
 	"github.com/xebec-io/xebec/store"
@@ -94,7 +97,22 @@ func (m *Member) EntriesAfter(ctx context.Context, index uint64) ([]*raftpb.Entr
 	if entries[len(entries)-1].GetIndex() < applied {
 		revision = 0
 	}
-	return entries, revision, nil
+	return m.Redact(entries), revision, nil
+}
+
+// Redact returns entries without the tokens of logins. No restore needs them, and they would give a
+// reader of the backup access to the running cluster.
+func (*Member) Redact(entries []*raftpb.Entry) []*raftpb.Entry {
+	entries = slices.Clone(entries)
+	for i, e := range entries {
+		if e.GetType() == raftpb.EntryNormal && slices.ContainsFunc(raftnode.Commands(e.GetData()), auth.IsLogin) {
+			entries[i] = proto.CloneOf(e)
+			for _, c := range raftnode.Commands(entries[i].GetData()) {
+				auth.Redact(c)
+			}
+		}
+	}
+	return entries
 }
 
 // View returns a point-in-time view of the state. The caller must close it.

@@ -16,10 +16,11 @@ import (
 // access is a member's authentication and authorization state: the users, roles and permissions as
 // of the last applied entry, and the tokens that clients hold.
 type access struct {
-	time    Clock
-	tokens  *auth.Tokens
-	signer  *auth.Signer  // signs JWTs; nil when simple tokens are used
-	hashing chan struct{} // semaphore for password hashing, which takes about 50 ms of CPU
+	time     Clock
+	tokens   *auth.Tokens
+	signer   *auth.Signer  // signs JWTs; nil when simple tokens are used
+	hashing  chan struct{} // semaphore for password hashing, which takes about 50 ms of CPU
+	fetching chan struct{} // semaphore for fetchToken
 
 	// mu guards state. The apply loop also holds it while applying an entry that changes the state,
 	// so that no reader combines the data of one entry with the permissions of another. Only the
@@ -39,7 +40,8 @@ func newAccess(cfg *Config, s *store.Store) (*access, error) {
 	}
 	return &access{
 		time: cfg.Clock, tokens: auth.NewTokens(cfg.AuthTokenTTL), signer: signer, state: state,
-		hashing: make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1)), // leave CPU for raft
+		hashing:  make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1)), // leave CPU for raft
+		fetching: make(chan struct{}, maxTokenFetches),
 	}, nil
 }
 
@@ -186,6 +188,10 @@ func (m *Member) caller(ctx context.Context) (auth.Caller, *auth.State, error) {
 		caller, known = signer.Caller(state, c.Token, m.cfg.Clock.Date())
 	default:
 		caller, known = m.access.tokens.Caller(state, token, m.cfg.Clock.Now())
+		if !known && index > 0 && m.fetchToken(ctx, token) {
+			state = m.access.now()
+			caller, known = m.access.tokens.Caller(state, token, m.cfg.Clock.Now())
+		}
 	}
 	if !known {
 		return auth.Caller{}, nil, auth.ErrInvalidToken

@@ -15,6 +15,7 @@ const (
 	callLease  = "lease/describe" // to the leader: a lease ID -> a Lease
 	callChange = "members/change" // to the leader: a membershipChange -> the resulting members
 	callMark   = "hash/compare"   // to any member: the newest hash checkpoint -> the peer's own
+	callToken  = "auth/token"     // to any member: a simple token -> its login
 )
 
 // refusals lists the errors that keep their identity across an RPC. The first byte of a response is
@@ -53,6 +54,8 @@ func (m *Member) serveLocally(ctx context.Context, from uint64, method string, p
 		return m.answerChange(ctx, payload)
 	case callMark:
 		return m.answerMark(from, payload)
+	case callToken:
+		return m.answerToken(payload)
 	default:
 		return nil, fmt.Errorf("unknown method %q", method)
 	}

@@ -77,6 +77,13 @@ func decodeEnvelope(b []byte) (envelope, error) {
 	return e, nil
 }
 
+// Commands returns the commands in the data of a normal entry, sharing its memory. It returns none
+// for an empty or malformed entry.
+func Commands(data []byte) [][]byte {
+	e, _ := decodeEnvelope(data)
+	return e.Commands
+}
+
 // encodeConfChange encodes a membership change as a raftpb.ConfChange. Its context is an envelope
 // whose only command is the caller's context, so that the result is routed to the caller like that
 // of any other proposal.

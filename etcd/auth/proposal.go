@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"bytes"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -95,4 +96,20 @@ func Decode(b []byte) (Proposal, error) {
 		return p, fmt.Errorf("%w: %w", ErrMalformed, err)
 	}
 	return p, nil
+}
+
+// IsLogin reports whether an encoded proposal is a login.
+func IsLogin(b []byte) bool { return len(b) > 0 && b[0] == kindLogin }
+
+// Redact overwrites the token in an encoded login, which stays a proposal of the same length. It
+// leaves other proposals unchanged.
+func Redact(b []byte) {
+	if !IsLogin(b) {
+		return
+	}
+	if p, err := Decode(b); err == nil {
+		if at := bytes.LastIndex(b, []byte(p.Login.Token)); at >= 0 {
+			copy(b[at:], bytes.Repeat([]byte{'-'}, len(p.Login.Token)))
+		}
+	}
 }

@@ -12,8 +12,8 @@ import (
 const DefaultTokenTTL = 5 * time.Minute
 
 // Tokens maps simple tokens to users. Logins go through raft, so every member learns every token,
-// but each expires those that it has not seen for the TTL. Tokens are not persisted: after a
-// restart clients log in again, which etcd's client does automatically.
+// but each expires those that it has not seen for the TTL. Tokens are not persisted, so a
+// member that has restarted or restored a snapshot has to ask the others.
 type Tokens struct {
 	ttl time.Duration
 
@@ -68,6 +68,17 @@ func (t *Tokens) Caller(s *State, token string, now time.Time) (Caller, bool) {
 	}
 	r.until = now.Add(t.ttl)
 	return Caller{User: r.user, Revision: s.Revision}, true
+}
+
+// Find returns the login of a token that has not expired. It does not restart the TTL.
+func (t *Tokens) Find(token string, now time.Time) (Recognition, bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	r := t.known[token]
+	if r == nil || now.After(r.until) {
+		return Recognition{}, false
+	}
+	return Recognition{User: r.user, Revision: r.revision, Token: token}, true
 }
 
 // Issue returns the token for the client. It includes the index of an entry after which every

@@ -39,6 +39,11 @@ func TestTokens(t *testing.T) {
 	expect("with a new password", after(t, s, Change{Do: SetPassword, User: "alice"}), 100*time.Second, false)
 	expect("of a user who was made anew", after(t, s, Change{Do: DeleteUser, User: "alice"}, Change{Do: AddUser, User: "alice"}), 100*time.Second, false)
 	expect("after off and on", after(t, s, Change{Do: Disable}, Change{Do: Enable}), 100*time.Second, false)
+	for at, want := range map[time.Duration]bool{159 * time.Second: true, 161 * time.Second: false} {
+		if _, ok := tokens.Find("t", start.Add(at)); ok != want {
+			t.Errorf("Find after %v: %t", at, ok)
+		}
+	}
 	expect("too late", s, 161*time.Second, false)
 
 	for i := range 10 * minSweep {
