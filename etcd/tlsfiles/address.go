@@ -18,12 +18,16 @@ const lookupTimeout = 5 * time.Second
 // withAddressCheck returns a GetConfigForClient that adds verifyAddress to base. No other hook of
 // crypto/tls knows the client's address.
 func withAddressCheck(base *tls.Config) func(*tls.ClientHelloInfo) (*tls.Config, error) {
-	return func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+	return func(hello *tls.ClientHelloInfo) (config *tls.Config, err error) {
+		if base.GetConfigForClient == nil {
+			config = base.Clone()
+		} else if config, err = base.GetConfigForClient(hello); err != nil {
+			return nil, err
+		}
 		remote, ok := hello.Conn.RemoteAddr().(*net.TCPAddr)
 		if !ok { // a Unix socket
-			return nil, nil
+			return config, nil
 		}
-		config := base.Clone()
 		config.VerifyConnection = func(state tls.ConnectionState) error {
 			if err := base.VerifyConnection(state); err != nil || len(state.PeerCertificates) == 0 {
 				return err

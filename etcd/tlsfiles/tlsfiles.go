@@ -3,8 +3,8 @@
 //
 // Files describes one kind of connection, client or peer. Server and Client build the
 // configurations of its two ends. Certificates and revocation lists are read for every connection,
-// so a renewed file takes effect at once. CA bundles are read once. SelfSigned generates the files
-// for --auto-tls.
+// so a renewed file takes effect at once. For CA bundles, see Files.ReloadAuthority. SelfSigned
+// generates the files for --auto-tls.
 package tlsfiles
 
 import (
@@ -40,6 +40,8 @@ type Files struct {
 	// Self means that both sides use self-signed certificates, which encrypt but do not
 	// authenticate.
 	Self bool
+	// ReloadAuthority makes a server follow changes to Authority, through GetConfigForClient.
+	ReloadAuthority bool
 
 	Options
 }
@@ -116,6 +118,13 @@ func (f *Files) Server() (*tls.Config, error) {
 		}
 	}
 	config.VerifyConnection = f.verifyClient
+	if f.ReloadAuthority && f.Authority != "" {
+		bundle, err := pki.OpenBundle(f.Authority)
+		if err != nil {
+			return nil, err
+		}
+		config = bundle.VerifyClients(config)
+	}
 	if f.VerifyAddress {
 		config.GetConfigForClient = withAddressCheck(config.Clone())
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/xebec-io/xebec/etcd/tlsfiles"
 	"github.com/xebec-io/xebec/internal/pki"
 	"github.com/xebec-io/xebec/internal/testing/porttest"
+	"github.com/xebec-io/xebec/internal/testing/waittest"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
@@ -197,5 +198,30 @@ func TestLogRotation(t *testing.T) {
 	noError(t, err)
 	if names, _ := os.ReadDir(dir); len(names) != 2 || !strings.HasPrefix(string(text), `{"ts":"`) || !strings.Contains(string(text), `"level":"warn"`) {
 		t.Errorf("files %v; the log begins with %.80s", names, text)
+	}
+}
+
+func TestReplacedCertificatesAndCA(t *testing.T) {
+	a, b := newConfig(t, "https"), newConfig(t, "https")
+	old, next := newIssuer(t)("member", "127.0.0.1"), newIssuer(t)("member", "127.0.0.1")
+	a.TLS, b.TLS = TLS{Client: old, Peer: old}, TLS{Client: next, Peer: next}
+	a.TLS.Peer.VerifyAddress = true
+	start(t, a)
+	pair, err := tls.LoadX509KeyPair(old.Cert, old.Key)
+	noError(t, err)
+	for from, to := range map[string]string{next.Cert: old.Cert, next.Key: old.Key, next.Authority: old.Authority} {
+		noError(t, os.Remove(to))
+		noError(t, os.Link(from, to))
+	}
+	// A member that knows only the new CA joins, which takes connections in both directions.
+	b.Member.Name, b.Member.InitialCluster, b.Member.JoinURLs = "b", "", a.Member.PeerURLs
+	start(t, b)
+	client, err := next.Client()
+	noError(t, err)
+	for _, url := range []string{a.Member.ClientURLs[0], a.Member.PeerURLs[0]} {
+		waittest.Until(t, url, func() error { _, err := get(url+"/version", client); return err })
+		if _, err := get(url+"/version", &tls.Config{RootCAs: client.RootCAs, Certificates: []tls.Certificate{pair}}); err == nil {
+			t.Errorf("%s still trusts the old CA", url)
+		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/etcd/client/pkg/v3/types"
 
 	"github.com/xebec-io/xebec/etcd/tlsfiles"
+	"github.com/xebec-io/xebec/internal/pki"
 )
 
 // TLS names the files for the https and unixs URLs.
@@ -33,6 +34,7 @@ func (c *Config) completeTLS(log *slog.Logger) error {
 		{"client", &c.TLS.Client, c.TLS.AutoClient, slices.Concat(c.Listen.Client, c.Listen.ClientHTTP)},
 		{"peer", &c.TLS.Peer, c.TLS.AutoPeer, c.Listen.Peer},
 	} {
+		side.files.ReloadAuthority = true
 		var hosts []string
 		for _, u := range side.urls {
 			hosts = append(hosts, u.Hostname())
@@ -54,7 +56,7 @@ func (c *Config) completeTLS(log *slog.Logger) error {
 	// A member without a TLS listener needs this too while its cluster changes to TLS.
 	var err error
 	if c.Member.PeerClientTLS, err = c.TLS.Peer.Client(); err == nil {
-		return nil
+		return c.reloadPeerCAs()
 	}
 	if slices.ContainsFunc(c.Listen.Peer, encrypted) {
 		return fmt.Errorf("peer TLS: %w", err)
@@ -62,4 +64,16 @@ func (c *Config) completeTLS(log *slog.Logger) error {
 	log.Warn("store: the peer TLS files are unusable, so peers with https URLs are unreachable", "err", err)
 	c.Member.PeerClientTLS = &tls.Config{VerifyConnection: func(tls.ConnectionState) error { return err }}
 	return nil
+}
+
+// reloadPeerCAs makes connections to peers follow changes to the CA file.
+func (c *Config) reloadPeerCAs() error {
+	if c.TLS.Peer.Authority == "" {
+		return nil
+	}
+	bundle, err := pki.OpenBundle(c.TLS.Peer.Authority)
+	if err == nil {
+		c.Member.PeerRootCAs = bundle.Roots
+	}
+	return err
 }
