@@ -2,7 +2,9 @@ package etcd
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/xebec-io/xebec/api/kv"
@@ -27,6 +29,18 @@ func (m *Member) Sync(ctx context.Context) error {
 	err := m.node.ReadIndex(ctx)
 	m.metrics.synced(time.Since(began), err)
 	return err
+}
+
+// syncIfLed is the barrier of the reads that etcd serves from its local state: they are
+// linearizable while there is a leader, and still work without one.
+func (m *Member) syncIfLed(ctx context.Context) error {
+	if m.node.Status().Leader == 0 {
+		return nil
+	}
+	if err := m.Sync(ctx); !errors.Is(err, kv.ErrNoLeader) {
+		return err
+	}
+	return nil
 }
 
 // Range returns the keys of a span. Unless the request is serializable it sees every write
@@ -80,6 +94,25 @@ func (m *Member) Txn(ctx context.Context, r *kv.TxnRequest) (*kv.TxnResponse, er
 		return nil, err
 	}
 	return result.Txn, nil
+}
+
+// ReadTxn is Txn for a transaction of only ranges, and writes nothing to the log. It needs no
+// quorum if it has ranges and all of them are serializable.
+func (m *Member) ReadTxn(ctx context.Context, r *kv.TxnRequest) (resp *kv.TxnResponse, err error) {
+	ops := slices.Concat(r.Then, r.Else)
+	if len(ops) == 0 || slices.ContainsFunc(ops, func(o kv.Op) bool { return o.Range != nil && !o.Range.Serializable }) {
+		if err := m.Sync(ctx); err != nil {
+			return nil, err
+		}
+	}
+	err = m.read(ctx, &auth.Operation{Call: auth.Txn, Txn: r}, func() (err error) {
+		resp, err = m.store.ReadTxn(r)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return resp, nil
 }
 
 // Compact discards the history before a revision.
@@ -136,7 +169,7 @@ type KVHash struct {
 // HashKV hashes the history up to a revision, 0 for the newest.
 func (m *Member) HashKV(ctx context.Context, revision kv.Revision) (KVHash, error) {
 	if revision == 0 {
-		if err := m.Sync(ctx); err != nil {
+		if err := m.syncIfLed(ctx); err != nil {
 			return KVHash{}, err
 		}
 	}

@@ -180,7 +180,7 @@ func (m *Member) answerLease(ctx context.Context, payload []byte) ([]byte, error
 
 // Leases lists the IDs of all leases.
 func (m *Member) Leases(ctx context.Context) ([]kv.LeaseID, error) {
-	if err := m.Sync(ctx); err != nil {
+	if err := m.syncIfLed(ctx); err != nil {
 		return nil, err
 	}
 	var ids []kv.LeaseID

@@ -39,6 +39,44 @@ func (s *Store) Range(request *kv.RangeRequest) (response *kv.RangeResponse, err
 	return response, nil
 }
 
+// ReadTxn runs a transaction whose operations are all ranges on this member's local state.
+func (s *Store) ReadTxn(request *kv.TxnRequest) (response *kv.TxnResponse, err error) {
+	if !OnlyRanges(request) {
+		return nil, errors.New("a transaction with other operations than ranges must be applied")
+	}
+	s.metrics.txns.Inc()
+	err = s.read(&kv.RangeRequest{}, func(r reader) error {
+		p, err := r.judge(request)
+		if err == nil {
+			err = s.check(&r, &p)
+		}
+		if err != nil {
+			return err
+		}
+		response = &kv.TxnResponse{Revision: r.revision, Succeeded: p.succeeded, Responses: make([]kv.OpResponse, len(p.ops))}
+		for i, op := range p.ops {
+			response.Responses[i].Range, err = r.Range(op.Range)
+			if at := op.Range.Revision; at > 0 && at < s.CompactRevision() { // compacted during the read
+				return kv.ErrCompacted
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return response, nil
+}
+
+// OnlyRanges reports whether all operations of a transaction are ranges.
+func OnlyRanges(r *kv.TxnRequest) bool {
+	other := func(o kv.Op) bool { return o.Range == nil }
+	return !slices.ContainsFunc(r.Then, other) && !slices.ContainsFunc(r.Else, other)
+}
+
 // read calls f with the newest state. If a concurrent compaction invalidates a read of the current
 // revision, it retries.
 func (s *Store) read(request *kv.RangeRequest, f func(reader) error) error {

@@ -125,6 +125,10 @@ func TestPermissions(t *testing.T) {
 			_, err := c.TimeToLive(ctx, foreign.ID, clientv3.WithAttachedKeys())
 			return err
 		}},
+		{"read-only transaction", nobody, denied, nil, func(c *clientv3.Client) error {
+			_, err := c.Txn(ctx).Else(clientv3.OpGet("secret")).Commit()
+			return err
+		}},
 		{"leases", nobody, denied, nil, func(c *clientv3.Client) error { _, err := c.Leases(ctx); return err }},
 		{"revoke another's", nobody, denied, nil, func(c *clientv3.Client) error { _, err := c.Revoke(ctx, foreign.ID); return err }},
 		{"watch", nobody, nil, nil, func(c *clientv3.Client) error { return watchOnce(ctx, c, "a/") }},

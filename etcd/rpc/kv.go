@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"math"
+	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
@@ -124,13 +125,22 @@ func (s *kvService) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse,
 	if err := checkTxn(r, s.maxOps); err != nil {
 		return nil, err
 	}
-	resp, err := s.member.Txn(ctx, txnRequest(r))
+	run := s.member.Txn
+	if onlyRanges(r) {
+		run = s.member.ReadTxn
+	}
+	resp, err := run(ctx, txnRequest(r))
 	if err != nil {
 		return nil, statusOf(err)
 	}
 	out := txnResponse(resp)
 	out.Header = header(s.member, resp.Revision)
 	return out, nil
+}
+
+func onlyRanges(r *pb.TxnRequest) bool {
+	other := func(o *pb.RequestOp) bool { return o.GetRequestRange() == nil }
+	return !slices.ContainsFunc(r.Success, other) && !slices.ContainsFunc(r.Failure, other)
 }
 
 // Compact makes the old revisions unreadable immediately. With Physical, it responds only after
