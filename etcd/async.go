@@ -143,6 +143,7 @@ func (m *Member) TryRange(r *kv.RangeRequest) (*kv.RangeResponse, bool) {
 func (m *Member) RangeAsync(r *kv.RangeRequest, limit time.Duration, done func(*kv.RangeResponse, error)) {
 	m.asyncRaft.ReadIndexAsync(min(limit, m.cfg.requestTimeout()), func(err error) {
 		if err != nil {
+			m.metrics.failedReads.Inc()
 			done(nil, err)
 			return
 		}

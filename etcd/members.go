@@ -253,6 +253,7 @@ func (m *Member) introduce() {
 
 // membersChanged updates the transport's peers. The apply loop calls it.
 func (m *Member) membersChanged(list membership.List) {
+	m.metrics.membersChanged(list)
 	for i := range list.Members {
 		if p := &list.Members[i]; p.ID != m.id.Member {
 			m.peers.SetPeer(p.ID, m.cfg.dialURLs(p.PeerURLs))

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.etcd.io/etcd/api/v3/version"
 
+	"github.com/xebec-io/xebec/etcd/membership"
 	"github.com/xebec-io/xebec/internal/hexid"
 )
 
@@ -26,6 +27,7 @@ type metrics struct {
 	slowApplies, slowReads, failedReads prometheus.Counter
 	granted, revoked, renewed, expired  prometheus.Counter
 	roundTrip                           *prometheus.HistogramVec
+	knownPeers                          *prometheus.GaugeVec
 }
 
 func newMetrics(m *Member, registerer prometheus.Registerer) (*metrics, error) {
@@ -49,7 +51,11 @@ func newMetrics(m *Member, registerer prometheus.Registerer) (*metrics, error) {
 		Name: "etcd_network_peer_round_trip_time_seconds", Help: "Round-trip time in seconds of corruption check requests, by peer.",
 		Buckets: prometheus.ExponentialBuckets(0.0001, 2, 16),
 	}, []string{"To"})
-	all = append(all, out.applySeconds, out.roundTrip, alarmCollector{m.alarms})
+	out.knownPeers = prometheus.NewGaugeVec(prometheus.GaugeOpts{
+		Name: "etcd_network_known_peers", Help: "Set to 1 for each member of the cluster, and to 0 for each removed one.",
+		ConstLabels: prometheus.Labels{"Local": hexid.ID(m.id.Member).String()},
+	}, []string{"Remote"})
+	all = append(all, out.knownPeers, out.applySeconds, out.roundTrip, alarmCollector{m.alarms})
 
 	out.slowApplies = counter("etcd_server_slow_apply_total", "Number of batches that took more than 100 ms to apply.")
 	out.slowReads = counter("etcd_server_slow_read_indexes_total", "Number of linearizable reads that waited more than 500 ms for a read index.")
@@ -129,6 +135,15 @@ func (m *metrics) synced(took time.Duration, err error) {
 	}
 	if err != nil && !errors.Is(err, context.Canceled) {
 		m.failedReads.Inc()
+	}
+}
+
+func (m *metrics) membersChanged(list membership.List) {
+	for _, member := range list.Members {
+		m.knownPeers.WithLabelValues(hexid.ID(member.ID).String()).Set(1)
+	}
+	for id := range list.Removed {
+		m.knownPeers.WithLabelValues(hexid.ID(id).String()).Set(0)
 	}
 }
 

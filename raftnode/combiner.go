@@ -107,6 +107,7 @@ func (n *Node) dispatch(ready Ready) {
 		})
 	}
 	for _, sequence := range ready.Lost {
+		n.metrics.failed.Inc()
 		n.writes.finish(sequence, Result{Err: kv.ErrTimeout})
 	}
 	for _, sequence := range ready.Void {

@@ -56,6 +56,7 @@ func (n *Node) newTimers() timers { return timers{save: n.now().Add(n.cfg.Snapsh
 func (n *Node) tick(now time.Time, due *timers) {
 	n.steps.put(func(c *Core) error {
 		c.Tick()
+		n.metrics.ticked(c, n.now())
 		n.publishStatus()
 		return nil
 	})

@@ -38,7 +38,9 @@ func (n *Node) save(entries uint64) error {
 	}
 	n.saving, n.logged = true, 0
 	n.spawn(func() error {
+		began := n.now()
 		size, err := n.cfg.Snapshots.Save(n.running, meta, view)
+		n.metrics.saveSeconds.Observe(n.now().Sub(began).Seconds())
 		err = errors.Join(err, view.Close())
 		n.applies.put(func() error {
 			n.saving, n.saved = false, max(n.saved, meta.Index)

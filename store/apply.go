@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"sort"
-	"time"
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/cockroachdb/pebble/v2"
@@ -141,11 +140,9 @@ func (s *Store) commit() error {
 		return err
 	}
 	w.db.written.Add(int64(w.batch.Len()))
-	began := time.Now()
 	if err := w.batch.Commit(pebble.NoSync); err != nil {
 		return fmt.Errorf("write to the database: %w", err)
 	}
-	s.metrics.commitSeconds.Observe(time.Since(began).Seconds())
 	err := errors.Join(w.batch.Close(), w.db.early.check(w.db.DB, w.db.written.Load()))
 	w.batch = nil
 	if err != nil {

@@ -27,7 +27,7 @@ func (b *bulkLoader) add(key, value []byte) error {
 	b.last = append(b.last[:0], key...)
 	if b.table == nil {
 		path := b.db.fs.PathJoin(b.db.path, fmt.Sprintf("ingest-%d.sst", len(b.paths)))
-		file, err := tableFS{b.db.fs}.Create(path, vfs.WriteCategoryUnspecified)
+		file, err := b.db.fs.Create(path, vfs.WriteCategoryUnspecified)
 		if err != nil {
 			return err
 		}

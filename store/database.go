@@ -15,7 +15,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/sstable"
-	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/store/shelf"
@@ -26,7 +25,7 @@ import (
 type database struct {
 	*pebble.DB
 	shelf *shelf.Shelf
-	fs    vfs.FS
+	fs    tableFS
 	path  string
 	log   *slog.Logger
 	refs  atomic.Int64
@@ -72,13 +71,13 @@ const (
 	blockCacheBytes = 2*memTableBytes + 4<<20
 )
 
-func openDatabase(fs vfs.FS, path string, log *slog.Logger, failed func(error)) (*database, error) {
+func openDatabase(fs tableFS, path string, log *slog.Logger, failed func(error)) (*database, error) {
 	d := &database{fs: fs, path: path, log: log, closed: make(chan struct{})}
 	blocks := pebble.NewCache(blockCacheBytes)
 	defer blocks.Unref()
 	var flushing int64 // Pebble runs one flush at a time
 	options := &pebble.Options{
-		FS:                 tableFS{fs},
+		FS:                 fs,
 		Cache:              blocks,
 		DisableWAL:         true, // the raft log serves as the WAL
 		FormatMajorVersion: pebble.FormatTableFormatV6,

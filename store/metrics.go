@@ -11,8 +11,16 @@ type metrics struct {
 	registerer prometheus.Registerer
 	collectors []prometheus.Collector
 
-	ranges, puts, deletes, txns prometheus.Counter
-	commitSeconds               prometheus.Histogram
+	ranges, puts, deletes, txns, compacted prometheus.Counter
+}
+
+// newSyncSeconds returns the one metric that is needed before the database is open. A commit of
+// etcd's backend is the sync of its file, whereas a commit here only changes memory.
+func newSyncSeconds() prometheus.Histogram {
+	return prometheus.NewHistogram(prometheus.HistogramOpts{
+		Name: "etcd_disk_backend_commit_duration_seconds", Help: "Time in seconds to sync a file of the database.",
+		Buckets: prometheus.ExponentialBuckets(0.001, 2, 14),
+	})
 }
 
 func newMetrics(s *Store, registerer prometheus.Registerer) (*metrics, error) {
@@ -30,11 +38,10 @@ func newMetrics(s *Store, registerer prometheus.Registerer) (*metrics, error) {
 	m.puts = counter("put_total", "Number of put requests seen by this member.")
 	m.deletes = counter("delete_total", "Number of delete requests seen by this member.")
 	m.txns = counter("txn_total", "Number of transactions seen by this member.")
-	m.commitSeconds = prometheus.NewHistogram(prometheus.HistogramOpts{
-		Namespace: "etcd", Subsystem: "disk", Name: "backend_commit_duration_seconds",
-		Help: "Time in seconds to commit applied changes to the database.", Buckets: prometheus.ExponentialBuckets(0.001, 2, 14),
+	m.compacted = prometheus.NewCounter(prometheus.CounterOpts{
+		Name: "etcd_debugging_mvcc_db_compaction_keys_total", Help: "Number of versions of keys that compaction has removed.",
 	})
-	m.collectors = append(m.collectors, m.commitSeconds)
+	m.collectors = append(m.collectors, m.compacted, s.syncSeconds)
 	gauge("mvcc", "db_total_size_in_bytes", "Size of the database on disk in bytes.", func() float64 {
 		total, _ := s.Size()
 		return float64(total)
@@ -50,6 +57,7 @@ func newMetrics(s *Store, registerer prometheus.Registerer) (*metrics, error) {
 	gauge("debugging_mvcc", "current_revision", "Current revision of the store.", func() float64 { return float64(s.Revision()) })
 	gauge("debugging_mvcc", "compact_revision", "Revision of the last compaction of the store.", func() float64 { return float64(s.CompactRevision()) })
 	gauge("debugging_mvcc", "watcher_total", "Number of active watchers.", func() float64 { return float64(s.events.Watchers()) })
+	gauge("debugging_mvcc", "slow_watcher_total", "Number of watchers that have fallen behind.", func() float64 { return float64(s.events.Slow()) })
 	gauge("debugging_store", "cache_bytes", "Size in bytes of the in-memory value cache.", func() float64 { return float64(s.cache.Bytes()) })
 	if registerer == nil {
 		return m, nil

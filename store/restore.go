@@ -44,7 +44,7 @@ func (s *Store) restore(r io.Reader) error {
 	if err := s.fs.RemoveAll(path); err != nil { // left by a failed attempt
 		return err
 	}
-	db, err := openDatabase(s.fs, path, s.log, s.fail)
+	db, err := openDatabase(tableFS{s.fs, s.syncSeconds}, path, s.log, s.fail)
 	if err != nil {
 		return err
 	}

@@ -79,6 +79,8 @@ type Store struct {
 
 	sweeper *sweeper
 	metrics *metrics
+
+	syncSeconds prometheus.Histogram
 }
 
 // view is the immutable state after one entry.
@@ -96,6 +98,8 @@ func Open(c Config) (*Store, error) {
 		log:    c.Logger,
 		cache:  cache.New(bytesOr(c.CacheBytes, DefaultCacheBytes)),
 		failed: make(chan struct{}),
+
+		syncSeconds: newSyncSeconds(),
 	}
 	if s.fs == nil {
 		s.fs = vfs.Default
@@ -187,7 +191,7 @@ func (s *Store) openNamed(name string) (*database, error) {
 			}
 		}
 	}
-	db, err := openDatabase(s.fs, s.fs.PathJoin(s.dir, name), s.log, s.fail)
+	db, err := openDatabase(tableFS{s.fs, s.syncSeconds}, s.fs.PathJoin(s.dir, name), s.log, s.fail)
 	if err != nil {
 		return nil, err
 	}
@@ -348,6 +352,9 @@ func (s *Store) Size() (total, inUse int64) {
 	inUse = max(tables-int64(m.Table.Garbage.PointDeletionsBytesEstimate+m.Table.Garbage.RangeDeletionsBytesEstimate), 0) + pending
 	return max(int64(m.DiskSpaceUsage()), tables) + pending, inUse
 }
+
+// Unflushed returns the bytes that the store has yet to write to its disk.
+func (s *Store) Unflushed() int64 { return s.view.Load().db.unflushed() }
 
 // SnapshotBytes estimates the size of a snapshot, which unlike the sstables is not compressed.
 func (s *Store) SnapshotBytes() int64 {

@@ -249,11 +249,15 @@ func (w *sweeper) step(v *view, at index.Revision, forget func(key []byte), garb
 		}
 		forget(r.key)
 		garbage.changes = append(garbage.changes, r.Revision)
+		before := len(garbage.dead)
 		if r.replaced.Main > 0 && r.replaced.Main < v.floor {
 			garbage.dead = append(garbage.dead, r.replaced)
 		}
 		if r.deleted() && r.Main < v.floor {
 			garbage.dead = append(garbage.dead, r.Revision)
+		}
+		if r.Main < v.floor { // the next sweep scans the floor again
+			w.s.metrics.compacted.Add(float64(len(garbage.dead) - before))
 		}
 	}
 	if err := iterator.Error(); err != nil {

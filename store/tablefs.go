@@ -6,12 +6,16 @@ import (
 	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/prometheus/client_golang/prometheus"
 )
 
 // tableFS buffers the writes to Pebble's sstables. Pebble otherwise makes a system call for every 4
 // KiB, which took a sixth of the CPU time in the benchmark "put 4 KiB". Buffering is safe because
 // an sstable is written sequentially and synced before it is read.
-type tableFS struct{ vfs.FS }
+type tableFS struct {
+	vfs.FS
+	syncSeconds prometheus.Observer
+}
 
 const tablePiece = 256 << 10
 
@@ -20,7 +24,7 @@ func (fs tableFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File,
 	if err != nil || !strings.HasSuffix(name, ".sst") {
 		return file, err
 	}
-	return &tableFile{File: file, buffer: bufio.NewWriterSize(file, tablePiece)}, nil
+	return &tableFile{File: file, buffer: bufio.NewWriterSize(file, tablePiece), syncSeconds: fs.syncSeconds}, nil
 }
 
 // Link hides the cause of a failure. Pebble copies an ingested sstable that it cannot link, but not
@@ -36,14 +40,20 @@ func (fs tableFS) Unwrap() vfs.FS { return fs.FS }
 
 type tableFile struct {
 	vfs.File
-	buffer *bufio.Writer
+	buffer      *bufio.Writer
+	syncSeconds prometheus.Observer
 }
 
 func (f *tableFile) Write(p []byte) (int, error) { return f.buffer.Write(p) }
 
-func (f *tableFile) Sync() error { return errors.Join(f.buffer.Flush(), f.File.Sync()) }
+func (f *tableFile) Sync() error { return f.sync(f.File.Sync) }
 
-func (f *tableFile) SyncData() error { return errors.Join(f.buffer.Flush(), f.File.SyncData()) }
+func (f *tableFile) SyncData() error { return f.sync(f.File.SyncData) }
+
+func (f *tableFile) sync(sync func() error) error {
+	defer prometheus.NewTimer(f.syncSeconds).ObserveDuration()
+	return errors.Join(f.buffer.Flush(), sync())
+}
 
 func (f *tableFile) SyncTo(length int64) (fullSync bool, err error) {
 	if err := f.buffer.Flush(); err != nil {

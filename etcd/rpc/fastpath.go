@@ -16,6 +16,7 @@ import (
 	"github.com/xebec-io/xebec/etcd/auth"
 	"github.com/xebec-io/xebec/etcd/message"
 	"github.com/xebec-io/xebec/etcd/wire"
+	"github.com/xebec-io/xebec/store"
 	"github.com/xebec-io/xebec/store/lease"
 )
 
@@ -37,9 +38,9 @@ func (s *Server) registerFastPath(server *wire.Server) {
 		pb.Lease_LeaseGrant_FullMethodName:  s.fastGrant,
 		pb.Lease_LeaseRevoke_FullMethodName: s.fastRevoke,
 	} {
-		count := s.metrics.direct(path, "unary", "unary")
+		metrics := s.metrics.methods[path]
 		server.Direct(path, answer, func(c *wire.Call, code codes.Code, took time.Duration) {
-			count(c, code, took)
+			metrics.direct(c, code, took)
 			if took > s.cfg.SlowCall {
 				select {
 				case s.slow <- slowCall{path, took, c.Peer().Addr.String(), code}:
@@ -49,7 +50,9 @@ func (s *Server) registerFastPath(server *wire.Server) {
 		})
 	}
 	keepAlive := pb.Lease_LeaseKeepAlive_FullMethodName
-	server.Direct(keepAlive, s.fastKeepAlive, s.metrics.direct(keepAlive, "stream", "bidi_stream"))
+	metrics := s.metrics.methods[keepAlive]
+	server.OnOpen(keepAlive, metrics.started.Inc)
+	server.Direct(keepAlive, func(c *wire.Call, b []byte) bool { return s.fastKeepAlive(c, b, metrics) }, metrics.direct)
 }
 
 // slowCall is a slow call to be logged. Another goroutine logs it, because the apply loop must
@@ -162,7 +165,7 @@ const maxPromptOps = 8
 
 func (s *Server) fastTxn(c *wire.Call, b []byte) bool {
 	txn, ok := message.ReadTxn(b, min(maxPromptOps, s.cfg.MaxTxnOps))
-	if !ok || !plainOps(txn.Then) || !plainOps(txn.Else) || !s.plain(c) {
+	if !ok || store.OnlyRanges(&txn) || !plainOps(txn.Then) || !plainOps(txn.Else) || !s.plain(c) {
 		return false
 	}
 	for i := range txn.If {
@@ -243,17 +246,19 @@ func (s *Server) fastRevoke(c *wire.Call, b []byte) bool {
 	return true
 }
 
-func (s *Server) fastKeepAlive(c *wire.Call, b []byte) bool {
+func (s *Server) fastKeepAlive(c *wire.Call, b []byte, metrics *methodMetrics) bool {
 	id, ok := message.ReadLeaseID(b)
 	if !ok || !s.plain(c) {
 		return false
 	}
 	h := fastHeader(s.cfg.Member, s.cfg.Member.Revision()) // read first: the client may infer that the lease was alive at this revision
 	answer := func(ttl int64, err error) {
+		metrics.in.Inc()
 		if err != nil && !errors.Is(err, kv.ErrLeaseNotFound) {
 			c.Fail(statusOf(err))
 			return
 		}
+		metrics.out.Inc()
 		c.Send(message.SizeLease(h, id, ttl), func(dst []byte) []byte { return message.AppendLease(dst, h, id, ttl) })
 	}
 	if ttl, ok := s.cfg.Member.TryRenew(id); ok {

@@ -27,7 +27,7 @@ func (s *Server) newWire() grpcServer {
 	keepalive := s.cfg.Keepalive
 	server := wire.New(wire.Config{
 		Credentials: connected{},
-		Unary:       s.interceptUnary, Stream: s.interceptStream,
+		Unary:       s.interceptUnary, Stream: s.interceptWireStream,
 		MaxMessageBytes: s.cfg.Member.MaxRequestBytes() + overhead, MaxCalls: s.cfg.MaxStreams,
 		MinPingInterval: keepalive.MinTime, IdleTime: keepalive.Interval, PingTimeout: keepalive.Timeout,
 		Handled:   s.cfg.Member.Flush,

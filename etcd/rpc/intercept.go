@@ -22,7 +22,7 @@ const snapshotMethod = "/etcdserverpb.Maintenance/Snapshot"
 // gateway. Calls on the fast path bypass them; see Server.plain.
 func (s *Server) interceptUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	began := time.Now()
-	resp, err := s.metrics.unary(ctx, req, info, func(ctx context.Context, req any) (any, error) { return s.unary(ctx, req, info, handler) })
+	resp, err := s.metrics.methods[info.FullMethod].unary(ctx, req, func(ctx context.Context, req any) (any, error) { return s.unary(ctx, req, info, handler) })
 	if took := time.Since(began); took > s.cfg.SlowCall && !waits[info.FullMethod] {
 		s.cfg.Logger.Warn("store: slow request", "method", info.FullMethod, "took", took, "client", clientAddress(ctx), "err", err)
 	}
@@ -41,7 +41,20 @@ func clientAddress(ctx context.Context) string {
 }
 
 func (s *Server) interceptStream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-	return s.metrics.stream(srv, ss, info, func(srv any, ss grpc.ServerStream) error { return s.stream(srv, ss, info, handler) })
+	s.metrics.methods[info.FullMethod].started.Inc()
+	return s.serveStream(srv, ss, info, handler)
+}
+
+// interceptWireStream does not count the start of a keep-alive stream, because the fast path has.
+func (s *Server) interceptWireStream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+	if info.FullMethod == pb.Lease_LeaseKeepAlive_FullMethodName {
+		return s.serveStream(srv, ss, info, handler)
+	}
+	return s.interceptStream(srv, ss, info, handler)
+}
+
+func (s *Server) serveStream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+	return s.metrics.methods[info.FullMethod].stream(srv, ss, func(srv any, ss grpc.ServerStream) error { return s.stream(srv, ss, info, handler) })
 }
 
 // unary makes the checks that apply to every call. A learner serves only status requests and

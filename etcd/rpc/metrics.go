@@ -1,31 +1,28 @@
 package rpc
 
 import (
-	"context"
 	"errors"
 	"net"
-	"strings"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/status"
 
 	"github.com/xebec-io/xebec/etcd/wire"
 )
 
 // metrics uses etcd's metric names, so that existing dashboards work.
 type metrics struct {
-	started, handled   *prometheus.CounterVec
-	seconds            *prometheus.HistogramVec // nil unless Config.Histograms
-	clients            *prometheus.CounterVec
-	received, sent     prometheus.Counter
-	healthy, unhealthy prometheus.Counter
-	checks             *prometheus.GaugeVec
-	checksTotal        *prometheus.CounterVec
+	methods map[string]*methodMetrics // by path; complete before the server runs
+
+	messagesIn, messagesOut *prometheus.CounterVec
+	requestSeconds          *prometheus.HistogramVec
+	watchStreams            prometheus.Gauge
+	started, handled        *prometheus.CounterVec
+	seconds                 *prometheus.HistogramVec // nil unless Config.Histograms
+	clients                 *prometheus.CounterVec
+	received, sent          prometheus.Counter
+	healthy, unhealthy      prometheus.Counter
+	checks                  *prometheus.GaugeVec
+	checksTotal             *prometheus.CounterVec
 }
 
 func newMetrics(r prometheus.Registerer, histograms bool) (*metrics, error) {
@@ -37,6 +34,15 @@ func newMetrics(r prometheus.Registerer, histograms bool) (*metrics, error) {
 		return prometheus.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, labels)
 	}
 	m := &metrics{
+		methods:     map[string]*methodMetrics{},
+		messagesIn:  counters("grpc_server_msg_received_total", "Number of RPC messages received by the server.", labels...),
+		messagesOut: counters("grpc_server_msg_sent_total", "Number of RPC messages sent by the server.", labels...),
+		requestSeconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{
+			Name: "etcd_server_request_duration_seconds", Help: "Time in seconds to serve a request, by type.",
+			Buckets: prometheus.ExponentialBuckets(0.001, 2, 14),
+		}, []string{"type", "success"}),
+		watchStreams: prometheus.NewGauge(prometheus.GaugeOpts{Name: "etcd_debugging_mvcc_watch_stream_total", Help: "Number of open watch streams."}),
+
 		started:   counters("grpc_server_started_total", "Number of RPCs started on the server.", labels...),
 		handled:   counters("grpc_server_handled_total", "Number of RPCs completed on the server, by gRPC status code.", append(labels, "grpc_code")...),
 		clients:   counters("etcd_server_client_requests_total", "Number of client requests, by type and client API version.", "type", "client_api_version"),
@@ -51,6 +57,7 @@ func newMetrics(r prometheus.Registerer, histograms bool) (*metrics, error) {
 	}
 	all := []prometheus.Collector{
 		m.started, m.handled, m.clients, m.received, m.sent, m.healthy, m.unhealthy, m.checks, m.checksTotal,
+		m.messagesIn, m.messagesOut, m.requestSeconds, m.watchStreams,
 	}
 	if histograms {
 		m.seconds = prometheus.NewHistogramVec(prometheus.HistogramOpts{
@@ -66,77 +73,6 @@ func newMetrics(r prometheus.Registerer, histograms bool) (*metrics, error) {
 		errs = append(errs, r.Register(c))
 	}
 	return m, errors.Join(errs...)
-}
-
-func (m *metrics) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-	done := m.begin(ctx, info.FullMethod, "unary", "unary")
-	resp, err := handler(ctx, req)
-	done(err)
-	return resp, err
-}
-
-func (m *metrics) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-	kind := "bidi_stream"
-	if !info.IsClientStream {
-		kind = "server_stream"
-	}
-	done := m.begin(ss.Context(), info.FullMethod, kind, "stream")
-	err := handler(srv, ss)
-	done(err)
-	return err
-}
-
-func (m *metrics) begin(ctx context.Context, fullMethod, kind, class string) func(error) {
-	service, method, _ := strings.Cut(strings.TrimPrefix(fullMethod, "/"), "/")
-	m.started.WithLabelValues(kind, service, method).Inc()
-	m.clients.WithLabelValues(class, clientVersion(ctx)).Inc()
-	began := time.Now()
-	return func(err error) {
-		m.handled.WithLabelValues(kind, service, method, status.Code(err).String()).Inc()
-		if m.seconds != nil {
-			m.seconds.WithLabelValues(kind, service, method).Observe(time.Since(began).Seconds())
-		}
-	}
-}
-
-// clientVersion returns the label for the API version that an etcd client reports. The value is
-// untrusted, so only strings that look like a version get their own time series.
-func clientVersion(ctx context.Context) string {
-	if v := metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataClientAPIVersionKey); len(v) > 0 {
-		return versionLabel(v[0])
-	}
-	return versionLabel("")
-}
-
-func versionLabel(v string) string {
-	if v == "" || len(v) > 8 || strings.Trim(v, "0123456789.") != "" {
-		return "unknown"
-	}
-	return v
-}
-
-// direct returns the function that records a finished fast-path call of one method, which bypasses
-// the interceptors. The counters that almost every call uses are looked up only once.
-func (m *metrics) direct(fullMethod, class, kind string) func(c *wire.Call, code codes.Code, took time.Duration) {
-	service, method, _ := strings.Cut(strings.TrimPrefix(fullMethod, "/"), "/")
-	started, succeeded := m.started.WithLabelValues(kind, service, method), m.handled.WithLabelValues(kind, service, method, codes.OK.String())
-	unknown := m.clients.WithLabelValues(class, versionLabel(""))
-	return func(c *wire.Call, code codes.Code, took time.Duration) {
-		started.Inc()
-		if code == codes.OK {
-			succeeded.Inc()
-		} else {
-			m.handled.WithLabelValues(kind, service, method, code.String()).Inc()
-		}
-		if version := c.Metadata(rpctypes.MetadataClientAPIVersionKey); version == "" {
-			unknown.Inc()
-		} else {
-			m.clients.WithLabelValues(class, versionLabel(version)).Inc()
-		}
-		if m.seconds != nil {
-			m.seconds.WithLabelValues(kind, service, method).Observe(took.Seconds())
-		}
-	}
 }
 
 func (m *metrics) health(ok bool) {

@@ -123,7 +123,12 @@ func New(cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Server{cfg: cfg, metrics: metrics, slow: make(chan slowCall, 64), rejections: loglimit.New(cfg.Logger)}, nil
+	s := &Server{cfg: cfg, metrics: metrics, slow: make(chan slowCall, 64), rejections: loglimit.New(cfg.Logger)}
+	for _, service := range s.services() {
+		metrics.addService(service.desc)
+	}
+	metrics.addService(&grpc_health_v1.Health_ServiceDesc)
+	return s, nil
 }
 
 func (k *Keepalive) setDefaults() {
@@ -227,6 +232,7 @@ func (s *Server) services() []service {
 		{&pb.KV_ServiceDesc, &kvService{member: m, maxOps: s.cfg.MaxTxnOps}},
 		{&pb.Watch_ServiceDesc, &watchService{
 			member: m, progressInterval: s.cfg.ProgressInterval, maxResponse: m.MaxRequestBytes() + overhead,
+			open: s.metrics.watchStreams,
 		}},
 		{&pb.Lease_ServiceDesc, &leaseService{member: m}},
 		{&pb.Cluster_ServiceDesc, &clusterService{member: m}},

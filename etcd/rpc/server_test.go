@@ -259,6 +259,34 @@ func TestRequireLeader(t *testing.T) {
 	}
 }
 
+func TestLocalReadsWithoutQuorum(t *testing.T) {
+	members, ctx := etcdtest.Start(t, 2, nil), within(t)
+	c := members[0].Client(t)
+	waittest.Until(t, "a put", func() error { _, err := c.Put(ctx, "a", "1"); return err })
+	if err := members[1].Stop(); err != nil {
+		t.Fatal(err)
+	}
+	waittest.UntilTrue(t, "no leader", func() bool { return members[0].Leadership().Leader == 0 })
+	get := clientv3.OpGet("a", clientv3.WithSerializable())
+	r, err := c.Txn(ctx).If(clientv3.Compare(clientv3.Value("a"), "=", "2")).Else(get).Commit()
+	if err != nil || r.Succeeded || string(r.Responses[0].GetResponseRange().Kvs[0].Value) != "1" {
+		t.Fatalf("serializable transaction: %v, %v", r, err)
+	}
+	if _, err := c.Leases(ctx); err != nil {
+		t.Error(err)
+	}
+	if _, err := c.HashKV(ctx, members[0].Address, 0); err != nil {
+		t.Error(err)
+	}
+	for _, ops := range [][]clientv3.Op{nil, {get, clientv3.OpGet("a")}} {
+		brief, cancel := context.WithTimeout(ctx, 200*time.Millisecond)
+		if _, err := c.Txn(brief).Then(ops...).Commit(); err == nil {
+			t.Errorf("a linearizable transaction of %d ranges succeeded", len(ops))
+		}
+		cancel()
+	}
+}
+
 func TestAuthIsOff(t *testing.T) {
 	_, c := start(t, nil)
 	if r, err := c.AuthStatus(within(t)); err != nil || r.Enabled {

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -32,6 +33,7 @@ const (
 
 type watchService struct {
 	pb.UnimplementedWatchServer
+	open             prometheus.Gauge // streams
 	member           *etcd.Member
 	progressInterval time.Duration
 	maxResponse      int // bytes, for watchers that asked for fragments
@@ -83,6 +85,8 @@ func (r *eventsResponse) Encode(dst []byte) []byte {
 // Watch serves all watchers of one stream in one loop. A watcher is a cursor whose events are read
 // only when they can be sent, so a client that does not read costs only the response in flight.
 func (s *watchService) Watch(stream pb.Watch_WatchServer) error {
+	s.open.Inc()
+	defer s.open.Dec()
 	w := newWatchStream(s, stream)
 	defer w.close()
 	return w.run(stream.Recv)

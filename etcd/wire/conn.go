@@ -261,6 +261,9 @@ func (c *conn) begin(id uint32, h *header, ended bool) (*Call, error) {
 		return nil, call.refuse(h.refusal, ended)
 	}
 	c.calls[id] = call
+	if call.method.opened != nil {
+		call.method.opened()
+	}
 	switch {
 	case c.unread > maxUnread && c.unreadBytes > maxUnreadBytes:
 		call.fail(errUnread)

@@ -98,6 +98,7 @@ type method struct {
 	stream *grpc.StreamDesc
 	direct Direct
 	over   func(*Call, codes.Code, time.Duration) // may be nil
+	opened func()                                 // may be nil
 }
 
 // Direct is an inline handler: it handles a request message without a goroutine of its own. It runs
@@ -149,6 +150,10 @@ func (s *Server) Direct(path string, d Direct, over func(c *Call, code codes.Cod
 	}
 	m.direct, m.over = d, over
 }
+
+// OnOpen installs a function that is called at the start of each call of a registered method,
+// whoever handles it. It must not block.
+func (s *Server) OnOpen(path string, opened func()) { s.methods[path].opened = opened }
 
 // Run serves connections from listener until ctx is cancelled. It then sends GOAWAY to all clients,
 // and active calls have Config.GraceTime to finish. When Run returns, all of the server's

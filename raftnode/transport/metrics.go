@@ -6,22 +6,27 @@ import (
 	"github.com/xebec-io/xebec/internal/hexid"
 )
 
-// metrics uses etcd's metric names. It counts only raft messages, not the infrequent snapshots and
-// RPCs.
+// metrics uses etcd's metric names. It counts raft messages and snapshots, but no RPCs.
 type metrics struct {
-	sent, received *prometheus.CounterVec
+	sent, received, failures, disconnects *prometheus.CounterVec
+	active                                *prometheus.GaugeVec
 }
 
 func newMetrics(r prometheus.Registerer) metrics {
-	counter := func(name, help, label string) *prometheus.CounterVec {
-		return prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: "etcd", Subsystem: "network", Name: name, Help: help}, []string{label})
+	counter := func(name, help string, labels ...string) *prometheus.CounterVec {
+		return prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: "etcd", Subsystem: "network", Name: name, Help: help}, labels)
 	}
 	m := metrics{
-		sent:     counter("peer_sent_bytes_total", "Number of bytes of Raft messages sent to each peer, excluding snapshots.", "To"),
-		received: counter("peer_received_bytes_total", "Number of bytes of Raft messages received from each peer, excluding snapshots.", "From"),
+		sent:        counter("peer_sent_bytes_total", "Number of bytes of Raft messages and snapshots sent to each peer.", "To"),
+		received:    counter("peer_received_bytes_total", "Number of bytes of Raft messages and snapshots received from each peer.", "From"),
+		failures:    counter("peer_sent_failures_total", "Number of Raft messages and snapshots that could not be sent to each peer.", "To"),
+		disconnects: counter("disconnected_peers_total", "Number of times that the connection to each peer ended.", "Local", "Remote"),
+		active: prometheus.NewGaugeVec(prometheus.GaugeOpts{
+			Name: "etcd_network_active_peers", Help: "Whether this member is connected to each peer: 1 if it is, 0 otherwise.",
+		}, []string{"Local", "Remote"}),
 	}
 	if r != nil {
-		r.MustRegister(m.sent, m.received)
+		r.MustRegister(m.sent, m.received, m.failures, m.disconnects, m.active)
 	}
 	return m
 }

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/xebec-io/xebec/internal/hexid"
@@ -28,6 +29,8 @@ type peer struct {
 	id      uint64
 	removed chan struct{} // closed when the member was removed
 
+	failures prometheus.Counter
+
 	mu         sync.Mutex // guards the rest
 	addresses  []string   // from the cluster's member list
 	advertised []string   // as advertised in the member's own handshake
@@ -45,7 +48,10 @@ type peer struct {
 }
 
 func newPeer(t *Transport, id uint64) *peer {
-	return &peer{t: t, id: id, removed: make(chan struct{}), wake: make(chan struct{}, 1), back: make(chan struct{}, 1)}
+	return &peer{
+		t: t, id: id, failures: of(t.metrics.failures, id),
+		removed: make(chan struct{}), wake: make(chan struct{}, 1), back: make(chan struct{}, 1),
+	}
 }
 
 func (p *peer) setAddresses(addresses []string) {
@@ -74,6 +80,7 @@ func (p *peer) put(m *raftpb.Message) {
 	p.mu.Lock()
 	if len(p.urgent)+len(p.entries) >= maxQueued || size > 0 && p.bytes > 0 && p.bytes+size > maxQueuedBytes {
 		p.mu.Unlock()
+		p.failures.Inc()
 		return
 	}
 	if len(m.GetEntries()) == 0 && m.GetType() != raftpb.MsgApp {
@@ -93,8 +100,8 @@ func signal(c chan struct{}) {
 	}
 }
 
-// batch appends queued messages to a frame, until it holds maxBatch bytes of entries.
-func (p *peer) batch(frame []byte) ([]byte, error) {
+// take removes messages from the queue, until they hold maxBatch bytes of entries.
+func (p *peer) take() []*raftpb.Message {
 	p.mu.Lock()
 	messages := p.urgent
 	p.urgent = nil
@@ -114,7 +121,12 @@ func (p *peer) batch(frame []byte) ([]byte, error) {
 		p.entries = nil
 	}
 	p.mu.Unlock()
-	for _, m := range messages {
+	return messages
+}
+
+// batch appends the next queued messages to a frame.
+func (p *peer) batch(frame []byte) ([]byte, error) {
+	for _, m := range p.take() {
 		var err error
 		if frame, err = appendMessage(frame, m); err != nil {
 			return nil, err
@@ -130,6 +142,8 @@ func (p *peer) batch(frame []byte) ([]byte, error) {
 // therefore needs no handshake, and its winner knows how long the others have been connected.
 func (p *peer) run(ctx context.Context) {
 	backoff := wait.Backoff{First: minRetry, Max: maxRetry}
+	pair := []string{hexid.ID(p.t.cfg.ID).String(), hexid.ID(p.id).String()}
+	active, disconnects := p.t.metrics.active.WithLabelValues(pair...), p.t.metrics.disconnects.WithLabelValues(pair...)
 	for {
 		select {
 		case <-ctx.Done():
@@ -144,7 +158,7 @@ func (p *peer) run(ctx context.Context) {
 			if ctx.Err() == nil {
 				p.t.log.Warn(hexid.ID(p.id).String(), "transport: connecting to a peer failed", "peer", hexid.ID(p.id), "err", err)
 			}
-			_, _ = p.batch(nil) // drop them
+			p.failures.Add(float64(len(p.take())))
 			select {
 			case <-ctx.Done():
 			case <-p.back:
@@ -155,7 +169,10 @@ func (p *peer) run(ctx context.Context) {
 		backoff.Reset()
 		signal(p.wake) // send what was queued while connecting
 		p.setConnected(time.Now())
+		active.Set(1)
 		p.send(ctx, l)
+		active.Set(0)
+		disconnects.Inc()
 		p.setConnected(time.Time{})
 		if ctx.Err() == nil {
 			p.t.handler.Disconnected(p.id)
@@ -191,6 +208,7 @@ func (p *peer) send(ctx context.Context, l *link) {
 			continue
 		}
 		if _, err := l.Write(endFrame(frame)); err != nil {
+			p.failures.Inc()
 			return
 		}
 		sent.Add(float64(len(frame)))

@@ -9,7 +9,7 @@ import (
 
 // An empty MsgApp that overtook the entry before it would be rejected by the follower.
 func TestOnlyAppendsKeepTheirOrder(t *testing.T) {
-	p := newPeer(nil, 2)
+	p := newPeer(&Transport{metrics: newMetrics(nil)}, 2)
 	p.put(&raftpb.Message{Type: raftpb.MsgApp.Enum(), Index: new(uint64(6)), Entries: []*raftpb.Entry{{Data: []byte("x")}}})
 	p.put(&raftpb.Message{Type: raftpb.MsgApp.Enum(), Index: new(uint64(7))})
 	p.put(heartbeat(1, 2, 6))

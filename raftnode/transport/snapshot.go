@@ -8,6 +8,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"go.etcd.io/raft/v3/raftpb"
 )
 
@@ -20,11 +21,16 @@ const (
 
 // SendSnapshot offers a snapshot to a member and streams it. It returns nil once the member has
 // stored it.
-func (t *Transport) SendSnapshot(ctx context.Context, offer *raftpb.Message, write func(io.Writer) error) error {
+func (t *Transport) SendSnapshot(ctx context.Context, offer *raftpb.Message, write func(io.Writer) error) (err error) {
 	p, err := t.peer(offer.GetTo())
 	if err != nil {
 		return err
 	}
+	defer func() {
+		if err != nil {
+			p.failures.Inc()
+		}
+	}()
 	l, err := p.dial(ctx, kindSnapshot)
 	if err != nil {
 		return err
@@ -42,14 +48,14 @@ func (t *Transport) SendSnapshot(ctx context.Context, offer *raftpb.Message, wri
 	}) {
 		return errStopped
 	}
-	if err := writeSnapshot(l, offer, write); err != nil {
+	if err := writeSnapshot(l, of(t.metrics.sent, p.id), offer, write); err != nil {
 		return err
 	}
 	l.conn.SetReadDeadline(time.Now().Add(snapshotSync))
 	return <-result
 }
 
-func writeSnapshot(l *link, offer *raftpb.Message, write func(io.Writer) error) error {
+func writeSnapshot(l *link, sent prometheus.Counter, offer *raftpb.Message, write func(io.Writer) error) error {
 	first, err := appendMessage(nil, offer)
 	if err != nil {
 		return err
@@ -57,7 +63,7 @@ func writeSnapshot(l *link, offer *raftpb.Message, write func(io.Writer) error) 
 	if err := writeFrame(l, first); err != nil {
 		return err
 	}
-	w := bufio.NewWriterSize(&chunks{link: l}, maxChunk)
+	w := bufio.NewWriterSize(&chunks{link: l, sent: sent}, maxChunk)
 	if err := write(w); err != nil {
 		return err
 	}
@@ -71,6 +77,7 @@ func writeSnapshot(l *link, offer *raftpb.Message, write func(io.Writer) error) 
 // end the stream.
 type chunks struct {
 	link  *link
+	sent  prometheus.Counter
 	frame []byte // reused, because garbage makes the collector mark the store's whole index
 }
 
@@ -81,6 +88,7 @@ func (c *chunks) Write(b []byte) (int, error) {
 		if _, err := c.link.Write(endFrame(c.frame)); err != nil {
 			return 0, err
 		}
+		c.sent.Add(float64(n))
 		rest = rest[n:]
 	}
 	return len(b), nil
@@ -99,7 +107,7 @@ func (t *Transport) receiveSnapshot(ctx context.Context, l *link, r *bufio.Reade
 	if len(offers) != 1 || offers[0].GetFrom() != from {
 		return errFrame
 	}
-	err = t.handler.ReceiveSnapshot(ctx, offers[0], &chunkReader{frames: r, conn: l.conn})
+	err = t.handler.ReceiveSnapshot(ctx, offers[0], &chunkReader{frames: r, conn: l.conn, received: of(t.metrics.received, from)})
 	v, reason := accepted, ""
 	if err != nil {
 		v, reason = refused, err.Error()
@@ -111,6 +119,7 @@ func (t *Transport) receiveSnapshot(ctx context.Context, l *link, r *bufio.Reade
 type chunkReader struct {
 	frames    *bufio.Reader
 	conn      net.Conn
+	received  prometheus.Counter
 	buf, rest []byte
 	ended     bool
 }
@@ -125,6 +134,7 @@ func (c *chunkReader) Read(b []byte) (int, error) {
 		if c.buf, err = readFrame(c.frames, c.buf); err != nil {
 			return 0, unexpected(err)
 		}
+		c.received.Add(float64(len(c.buf)))
 		c.rest, c.ended = c.buf, len(c.buf) == 0
 	}
 	n := copy(b, c.rest)

@@ -296,6 +296,26 @@ func (l *Log) Watchers() int {
 	return l.watchers
 }
 
+// slowBatches is the backlog beyond which a cursor is slow. It is the size of etcd's buffer.
+const slowBatches = 128
+
+// Slow returns how many cursors read from the history or have a long backlog.
+func (l *Log) Slow() (n int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, g := range l.groups {
+		if len(g.idle) == len(g.members) {
+			continue
+		}
+		for c := range g.members {
+			if c.next < g.from || g.window.Len()-g.after(c.next) > slowBatches {
+				n++
+			}
+		}
+	}
+	return n
+}
+
 // WantsPrevious reports whether any open cursor has asked for previous values.
 func (l *Log) WantsPrevious() bool {
 	l.mu.Lock()
