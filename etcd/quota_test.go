@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/vishvananda/netlink"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/etcd"
@@ -65,6 +66,31 @@ func TestRestartsOnAFullDisk(t *testing.T) {
 		disk.Free(t)
 		waittest.Until(t, "a put", func() error { return putRandom(t, m, 0) })
 	}
+}
+
+func TestOwnDataFillsTheDisk(t *testing.T) {
+	if !isolated(t) {
+		return
+	}
+	disk := disktest.Mount(t)
+	m := etcdtest.Start(t, 1, func(c *etcd.Config) { c.FS, c.DataDir = nil, string(disk)+"/data" })[0]
+	keys := 0
+	waittest.UntilTrue(t, "the disk is full", func() bool {
+		err := putRandom(t, m, keys)
+		for ; err == nil; err = putRandom(t, m, keys) {
+			keys++
+		}
+		return errors.Is(err, etcd.ErrNoSpace)
+	})
+	noError(t, m.Stop())
+	m = m.Restart(t)
+	waittest.Retry(t, m.Sync)
+	r, err := m.Client(t).Delete(t.Context(), "", clientv3.WithPrefix())
+	if err != nil || r.Deleted < int64(keys) || keys == 0 {
+		t.Fatalf("delete %d keys: %v, %v", keys, r, err)
+	}
+	noError(t, m.Compact(t.Context(), m.Revision()))
+	waittest.Until(t, "a put", func() error { return putRandom(t, m, 0) })
 }
 
 func TestAlarmSparesTheLogAndEndsWithItsMember(t *testing.T) {

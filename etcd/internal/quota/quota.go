@@ -16,6 +16,8 @@ const (
 	// maxCredit is how much may be written between two checks. A member may exceed its quota by
 	// this much.
 	maxCredit = 16 << 20
+	// segmentBytes is what the log allocates at once. It exceeds the usual margin of a small disk.
+	segmentBytes = 16 << 20
 	// keyOverhead is what etcd charges per key.
 	keyOverhead = 256
 	// LeaseCost is what etcd charges per lease.
@@ -59,7 +61,8 @@ func (s *Space) Free() (free int64, ample bool) {
 	// A file system that does not report its usage imposes no limit.
 	if disk, err := s.fs.GetDiskUsage(s.dir); err == nil {
 		margin := diskspace.Margin(diskspace.Usage{Bytes: int64(disk.TotalBytes)}).Bytes
-		left := int64(disk.AvailBytes) - margin
+		margin = max(margin, min(segmentBytes, int64(disk.TotalBytes)/5))
+		left := int64(disk.AvailBytes) - margin - s.store.Unflushed()
 		free, ample = min(free, left), ample && left >= margin/2
 	}
 	if s.fs == vfs.Default {
