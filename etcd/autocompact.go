@@ -74,7 +74,7 @@ func (m *Member) autoCompact(ctx context.Context) error {
 				m.cfg.Logger.Warn("store: automatic compaction failed", "revision", to, "err", err)
 				continue
 			}
-			m.cfg.Logger.Debug("store: compacted automatically", "revision", to)
+			m.cfg.Logger.Info("store: compacted automatically", "revision", to)
 		}
 	}
 }

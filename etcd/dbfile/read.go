@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"go.etcd.io/bbolt"
+	bolterrors "go.etcd.io/bbolt/errors"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
@@ -38,10 +39,18 @@ func Open(path string) (*File, error) {
 
 // OpenIgnoringHash is like Open, but checks only the structure of the database.
 func OpenIgnoringHash(path string) (*File, error) {
-	if info, err := os.Stat(path); err == nil && info.Size() == 0 { // bbolt would try to initialize it
+	info, err := os.Stat(path)
+	if err == nil && info.IsDir() {
+		return nil, fmt.Errorf("open database file: %s is a directory: name a file from `etcdctl snapshot save`, or member/snap/db "+
+			"in the data directory of an etcd that was stopped cleanly", path)
+	}
+	if err == nil && info.Size() == 0 { // bbolt would try to initialize it
 		return nil, fmt.Errorf("open database file: %s is empty: copy it again", path)
 	}
 	db, err := bbolt.Open(path, 0o400, &bbolt.Options{ReadOnly: true, Timeout: time.Second})
+	if errors.Is(err, bolterrors.ErrTimeout) {
+		return nil, fmt.Errorf("open database file: %s is in use: stop its etcd, or run `etcdctl snapshot save`: %w", path, err)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("open database file: %w", err)
 	}
@@ -73,7 +82,7 @@ func checkHash(path string) error {
 	if err != nil {
 		return err
 	}
-	if info.Size()%sector == 0 {
+	if info.IsDir() || info.Size()%sector == 0 {
 		return nil
 	}
 	if !HasHash(info.Size()) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 
@@ -66,7 +67,7 @@ func (c etcdAPI) report(ctx context.Context, id uint64, urls []string) *clustera
 	defer cancel()
 	for _, url := range urls {
 		if s, err := c.Status(ctx, url); err == nil && s.Header.MemberId == id {
-			return &clusterapi.Report{ID: id, Leader: s.Leader, Revision: s.Header.Revision}
+			return &clusterapi.Report{ID: id, Leader: s.Leader, Revision: s.Header.Revision, NotReady: strings.Join(s.Errors, "; ")}
 		}
 	}
 	return nil

@@ -5,6 +5,7 @@ package membercli
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -48,6 +49,27 @@ func (s *Store) List(w io.Writer) error {
 	}
 	fmt.Fprintf(t, "\n%s\n", s.votes())
 	return t.Flush()
+}
+
+// Status writes the members and their problems, and reports whether there are none.
+func (s *Store) Status(w io.Writer, asJSON bool) (healthy bool, err error) {
+	problems := []string{}
+	for _, m := range s.members {
+		if m.Report == nil {
+			problems = append(problems, describe(&m)+" does not answer")
+		} else if m.Report.NotReady != "" {
+			problems = append(problems, describe(&m)+": "+m.Report.NotReady)
+		}
+	}
+	healthy = len(problems) == 0
+	if asJSON {
+		return healthy, json.NewEncoder(w).Encode(map[string]any{"healthy": healthy, "members": s.members, "problems": problems})
+	}
+	err = s.List(w)
+	for _, problem := range problems {
+		fmt.Fprintln(w, problem)
+	}
+	return healthy, err
 }
 
 func role(m clusterapi.Master) string {
