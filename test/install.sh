@@ -19,7 +19,7 @@ qualify)
 	needs+=(
 		"mmdebstrap mmdebstrap" "systemctl systemd" "qemu-system-x86_64 qemu-system-x86" "qemu-img qemu-utils"
 		"${PROMETHEUS:-prometheus} prometheus" "prometheus-alertmanager prometheus-alertmanager"
-		"socat socat" "nc netcat-openbsd" "nslookup bind9-dnsutils" "jq jq" "openssl openssl"
+		"socat socat" "nc netcat-openbsd" "nslookup bind9-dnsutils" "jq jq" "jsonnet jsonnet" "openssl openssl"
 	)
 	;;
 *) echo "usage: $0 ci|qualify" >&2 && exit 2 ;;

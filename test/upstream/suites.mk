@@ -11,6 +11,10 @@ upstream-etcd-flags: bin/etcd
 	$(SUITE) -parallel 8 ./cmd/xebec/internal/etcdflags -run TestLikeEtcd -start-all
 	XEBEC_ETCD=$(BIN)/etcd $(SUITE) ./etcd/conformance
 
+upstream-etcd-operations: ## etcd's alerts through their faults, and each call without a quorum beside etcd; takes RUN=regexp (root, prometheus, jsonnet, strace)
+upstream-etcd-operations: bin/etcd
+	$(SUITE) -tags differential ./test/upstream/operations -run '$(RUN)' -reference $(BIN)/etcd
+
 upstream-kube-apiserver: ## a stock kube-apiserver on the store
 upstream-kube-apiserver: bin/kube-apiserver
 	cd test/upstream/kube-apiserver && $(SUITE) . -kube-apiserver $(BIN)/kube-apiserver
