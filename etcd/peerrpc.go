@@ -16,6 +16,7 @@ const (
 	callChange = "members/change" // to the leader: a membershipChange -> the resulting members
 	callMark   = "hash/compare"   // to any member: the newest hash checkpoint -> the peer's own
 	callFollow = "follow/poll"    // to the leader: a followapi.Request -> a followapi.Status
+	callToken  = "auth/token"     // to any member: a simple token -> its login
 )
 
 // refusals lists the errors that keep their identity across an RPC. The first byte of a response is
@@ -57,6 +58,8 @@ func (m *Member) serveLocally(ctx context.Context, from uint64, method string, p
 		return m.answerMark(from, payload)
 	case callFollow:
 		return m.answerFollow(ctx, payload)
+	case callToken:
+		return m.answerToken(payload)
 	default:
 		return nil, fmt.Errorf("unknown method %q", method)
 	}
