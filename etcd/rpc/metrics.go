@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/xebec-io/xebec/etcd/wire"
+	"github.com/xebec-io/xebec/internal/linux/socket"
 )
 
 // metrics uses etcd's metric names, so that existing dashboards work.
@@ -103,7 +104,7 @@ func (l counted) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &countedConn{conn, l.bytes}, nil
+	return &countedConn{socket.Wrap(conn), l.bytes}, nil
 }
 
 type countedConn struct {

@@ -25,6 +25,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/xebec-io/xebec/internal/linux/socket"
 	"github.com/xebec-io/xebec/internal/loglimit"
 	"github.com/xebec-io/xebec/internal/wait"
 )
@@ -141,7 +142,7 @@ func (b *Board) accept(ctx context.Context, port Port, routing *sync.WaitGroup) 
 			ctx, release := b.admit(ctx)
 			routing.Go(func() {
 				defer release()
-				b.dispatch(ctx, port, conn)
+				b.dispatch(ctx, port, socket.Wrap(conn))
 			})
 		case ctx.Err() != nil:
 			return nil

@@ -4,10 +4,11 @@ import (
 	"encoding/binary"
 	"net"
 	"sync"
-	"syscall"
 	"time"
 
 	"golang.org/x/net/http2"
+
+	"github.com/xebec-io/xebec/internal/linux/socket"
 )
 
 const (
@@ -314,29 +315,8 @@ func (c *conn) close() {
 // NonBlocking method. A wrapper that passes bytes to a socket unchanged may provide that method.
 // One that encrypts must not.
 func NonBlocking(conn net.Conn) func([]byte) int {
-	if c, ok := conn.(interface{ NonBlocking() func([]byte) int }); ok {
+	if c, ok := socket.Wrap(conn).(interface{ NonBlocking() func([]byte) int }); ok {
 		return c.NonBlocking()
 	}
-	socket, ok := conn.(*net.TCPConn)
-	if !ok {
-		return nil
-	}
-	raw, err := socket.SyscallConn()
-	if err != nil {
-		return nil
-	}
-	var p []byte
-	var n int
-	write := func(fd uintptr) bool {
-		n, _ = syscall.Write(int(fd), p) // writeLoop retries, and gets the error if it persists
-		return true
-	}
-	return func(b []byte) int {
-		p, n = b, 0
-		if raw.Write(write) != nil {
-			n = 0
-		}
-		p = nil
-		return max(n, 0)
-	}
+	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/xebec-io/xebec/internal/linux/deadconn"
+	"github.com/xebec-io/xebec/internal/linux/socket"
 )
 
 // endpoint is a parsed address.
@@ -49,7 +50,7 @@ func Dial(ctx context.Context, peerURL string, config *tls.Config) (net.Conn, er
 		network = "unix"
 	}
 	conn, err := deadconn.Dialer{Timeout: dialTimeout}.DialContext(ctx, network, e.target)
-	if err != nil || e.scheme != "https" && e.scheme != "unixs" {
+	if conn = socket.Wrap(conn); err != nil || e.scheme != "https" && e.scheme != "unixs" {
 		return conn, err
 	}
 	config = cmp.Or(config.Clone(), new(tls.Config))
