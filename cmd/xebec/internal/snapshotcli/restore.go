@@ -107,6 +107,9 @@ func explain(a *backup.Archive, err error) error {
 	return fmt.Errorf("archive %s: %w", a.Name, err)
 }
 
+// handoverTime is how long the other masters may go on archiving after one of them was recovered.
+const handoverTime = time.Minute
+
 // newest returns the last archive, unless another was still being written after the last one had
 // started. Several clusters then share the target, and only the operator knows which one is meant.
 // The same holds if the revision went back without a restore.
@@ -120,7 +123,12 @@ func newest(ctx context.Context, archives []*backup.Archive) (*backup.Archive, e
 		return last, nil // Find reports why it cannot be restored
 	}
 	for _, other := range archives[:len(archives)-1] {
-		if e, err := other.Extent(ctx); err == nil && e.LastTime.After(own.FirstTime) {
+		e, err := other.Extent(ctx)
+		handedOver := own.FirstTime
+		if last.Epoch > other.Epoch && own.First > e.Last {
+			handedOver = handedOver.Add(handoverTime)
+		}
+		if err == nil && e.LastTime.After(handedOver) {
 			return nil, fmt.Errorf("the archives %s and %s were written at the same time by different clusters: choose one with --archive", other.Name, last.Name)
 		} else if err == nil && e.Last > own.First && last.Epoch <= other.Epoch {
 			return nil, fmt.Errorf("the newest archive, %s, does not continue %s: its cluster began empty or lost writes. "+

@@ -219,6 +219,22 @@ func TestOnlyARestoredClusterHidesAnArchive(t *testing.T) {
 	expect(t, Restore{Member: newMember(t), From: from}.Run, false, "began empty or lost writes")
 }
 
+func TestSuccessorMayOverlapBriefly(t *testing.T) {
+	from := Archives{Target: t.TempDir()}
+	first := startStore(t, from.Target, time.Hour)
+	first.write(t)
+	r := Restore{Member: newMember(t), From: from}
+	r.Member.Skip = 1000
+	expect(t, r.Run, true)
+	last := archive(t, etcdtest.Start(t, 1, func(c *etcd.Config) { c.FS, c.DataDir = vfs.Default, r.Member.DataDir })[0], from.Target, time.Hour).write(t)
+	first.write(t)
+	first.stop()
+	if err := os.Rename(filepath.Join(from.Target, first.CurrentArchive()), filepath.Join(from.Target, "20200101T000000Z-00000000")); err != nil {
+		t.Fatal(err)
+	}
+	expect(t, Restore{Member: newMember(t), From: from}.Run, true, fmt.Sprint("restored revision ", last))
+}
+
 func TestRestoreRejects(t *testing.T) {
 	from, file := Archives{Target: t.TempDir()}, etcd.Restore{Path: "saved.db"}
 	for want, r := range map[string]Restore{
