@@ -25,6 +25,9 @@ func (m *Member) newFollower() *follow.Follower {
 // setSource applies Config.Follow to an open member.
 func (m *Member) setSource() error {
 	if m.cfg.Follow == nil {
+		if m.alarms.Load().readOnly {
+			m.cfg.Logger.Warn("store: copying stops whenever this member leads; start it with `xebec store follow ENDPOINTS`")
+		}
 		return nil
 	}
 	if m.store.Applied() > 0 && follow.PhaseOf(m.store) == "" {
@@ -46,7 +49,8 @@ func (m *Member) leadingTerm() uint64 {
 
 func (m *Member) blockingAlarm() error {
 	if alarms := m.Alarms(); len(alarms) > 0 {
-		return fmt.Errorf("this store has a %v alarm for its member %x: remove the cause, and run `etcdctl alarm disarm`", alarms[0].Kind, alarms[0].Member)
+		return fmt.Errorf("this store has a %v alarm for its member %x: unless another store has taken over from it, "+
+			"remove the cause and run `etcdctl alarm disarm`", alarms[0].Kind, alarms[0].Member)
 	}
 	return nil
 }

@@ -15,7 +15,6 @@ import (
 	"github.com/xebec-io/xebec/cmd/xebec/internal/followcli"
 	"github.com/xebec-io/xebec/etcd"
 	"github.com/xebec-io/xebec/internal/apis/followapi"
-	"github.com/xebec-io/xebec/internal/input"
 )
 
 func storeFollowCommand() *cobra.Command {
@@ -42,11 +41,11 @@ them. Start every member this way, with an empty data directory.`,
 			if slices.Contains(args, "--help") || slices.Contains(args, "-h") {
 				return cmd.Help()
 			}
-			if len(args) == 0 || strings.HasPrefix(args[0], "-") || strings.Trim(args[0], ", ") == "" {
-				return errors.New("name the source's client URLs before the flags: xebec store follow URL,URL,...")
+			var err error
+			if source.endpoints, args, err = followcli.Endpoints(args); err != nil {
+				return err
 			}
-			source.endpoints = strings.FieldsFunc(input.Each(input.URL)(args[0]), func(r rune) bool { return r == ',' })
-			return runStore(cmd, args[1:], func(member *etcd.Config) error {
+			return runStore(cmd, args, func(member *etcd.Config) error {
 				if source.user != "" && !strings.Contains(source.user, ":") {
 					return errors.New("--source-user needs a password too, as name:password")
 				}

@@ -148,6 +148,11 @@ func TestTwoFollowersAndTheWayBack(t *testing.T) {
 	})
 	must(source.AlarmDisarm(t.Context(), &clientv3.AlarmMember{}))
 	second.awaitRevision(source.put("a", ""))
+
+	third := first.startFollower(1)
+	third.awaitRevision(first.put("b", ""))
+	third.promote()
+	first.fails("CORRUPT", "promote")
 }
 
 // A standby keeps its data whatever appears at the source's address.

@@ -20,6 +20,7 @@ const (
 	verifyInterval = 10 * time.Minute
 	// requestLifetime is how long a promotion is wanted after its last repetition.
 	requestLifetime = 3 * time.Second
+	staleLag        = 5 * time.Second // a longer lag is reported as a problem
 	maxSamples      = 3600
 )
 
@@ -93,12 +94,18 @@ func (f *Follower) Poll(request followapi.Request) followapi.Status {
 	s := followapi.Status{Phase: PhaseOf(f.Store), Revision: int64(f.Store.Revision())}
 	if s.Phase == "" || s.Phase == followapi.Promoted {
 		s.Outcome = readState(f.Store).Outcome
+		if err := f.Alarm(); err != nil {
+			s.Problem = err.Error()
+		}
 		return s
 	}
 	now := f.Clock.Now()
 	f.update(func(r *report) {
 		s.SourceRevision, s.Lag = int64(r.samples[len(r.samples)-1].revision), now.Sub(r.samples[0].at)
 		s.Verified, s.Problem, s.Fenced = r.verified, r.problem, r.fenced
+		if s.Problem == "" && s.Phase == followapi.Following && s.Lag > staleLag {
+			s.Problem = "the copy is not current: the source does not respond, or changes faster than this store can copy"
+		}
 		switch p := request.Promotion; {
 		case p.ID == "":
 		case p.ID == r.promotion.ID:

@@ -67,7 +67,7 @@ func (r *Remote) Connect(ctx context.Context) (uint64, error) {
 		return m, err
 	})
 	if err != nil {
-		return 0, err
+		return 0, fmt.Errorf("no member of the source serves reads (ENDPOINTS must be client URLs of another store, and mutual TLS needs --source-cert): %w", err)
 	}
 	r.member = m
 	return m.cluster.Load(), nil

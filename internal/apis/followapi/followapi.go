@@ -44,7 +44,7 @@ type Status struct {
 	// counts from its election.
 	Lag      time.Duration `json:"lag"`
 	Verified time.Time     `json:"verified,omitzero"` // when this leader last found all keys equal
-	Problem  string        `json:"problem,omitempty"` // why it does not follow now
+	Problem  string        `json:"problem,omitempty"` // why it does not follow now or, once promoted, takes no writes
 
 	Refusal string  `json:"refusal,omitempty"` // why the request's promotion has failed
 	Fenced  bool    `json:"fenced,omitempty"`  // the fence of a failed promotion may still stand

@@ -48,7 +48,7 @@ func poll(ctx context.Context, client *clientv3.Client, request followapi.Reques
 	return s, err
 }
 
-// Lag prints the status, and fails unless the store follows without a problem or is promoted.
+// Lag prints the status, and fails unless the store follows or is promoted, without a problem.
 func Lag(ctx context.Context, w io.Writer, cfg clientv3.Config, asJSON bool) error {
 	client, err := storeclient.Connect(ctx, cfg)
 	if err != nil {
@@ -64,10 +64,11 @@ func Lag(ctx context.Context, w io.Writer, cfg clientv3.Config, asJSON bool) err
 		describe(w, s)
 	}
 	switch {
-	case err != nil || s.Phase == followapi.Promoted:
+	case err != nil:
 		return err
 	case s.Problem != "":
 		return errors.New(s.Problem)
+	case s.Phase == followapi.Promoted:
 	case s.Phase != followapi.Following || s.SourceRevision == 0:
 		return errors.New("the store does not follow its source yet")
 	}
@@ -106,6 +107,9 @@ func Promote(ctx context.Context, w io.Writer, cfg clientv3.Config, p followapi.
 	}
 	if s.Phase == followapi.Promoted {
 		fmt.Fprintf(w, "This store was promoted before, at revision %d.\n", s.Outcome.Revision)
+		if s.Problem != "" {
+			return errors.New(s.Problem)
+		}
 		return nil
 	}
 	if s.Problem == "" {
