@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/xebec-io/xebec/internal/hexid"
-	"github.com/xebec-io/xebec/internal/linux/socket"
 )
 
 // DefaultKeepaliveTimeout is the default of Config.KeepaliveTimeout.
@@ -76,18 +75,6 @@ func (l *link) Write(frame []byte) (int, error) {
 		l.close() // no frame can follow a partial one
 	}
 	return n, err
-}
-
-// tryWrite sends a frame if that needs no waiting. If it returns false, it has not called frame or
-// has sent only a part, and a Write must follow.
-func (l *link) tryWrite(frame func() []byte) bool {
-	s, ok := plain(l.conn).(*socket.Conn)
-	if !ok || !l.writing.TryLock() {
-		return false
-	}
-	defer l.writing.Unlock()
-	var err error
-	return s.WithoutWaiting(func() { _, err = l.conn.Write(frame()) }) && err == nil
 }
 
 // repeat sends a frame at intervals, until the link is closed or broken.

@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -26,7 +26,6 @@ const (
 // peer is the outgoing queue and connections for one other member.
 type peer struct {
 	t       *Transport
-	sender  atomic.Pointer[sender] // nil without a message connection
 	id      uint64
 	removed chan struct{} // closed when the member was removed
 
@@ -91,6 +90,7 @@ func (p *peer) put(m *raftpb.Message) {
 		p.bytes += size
 	}
 	p.mu.Unlock()
+	signal(p.wake)
 }
 
 func signal(c chan struct{}) {
@@ -176,6 +176,44 @@ func (p *peer) run(ctx context.Context) {
 		p.setConnected(time.Time{})
 		if ctx.Err() == nil {
 			p.t.handler.Disconnected(p.id)
+		}
+	}
+}
+
+// send writes what is queued until the connection breaks.
+func (p *peer) send(ctx context.Context, l *link) {
+	defer l.close()
+	// The peer writes only keepalives. Reading them detects a closed or silent connection even when
+	// there is nothing to send.
+	broken := make(chan struct{})
+	p.t.start(func() { defer close(broken); io.Copy(io.Discard, l) })
+	sent := of(p.t.metrics.sent, p.id)
+	var frame []byte
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-p.removed:
+			return
+		case <-broken:
+			return
+		case <-p.wake:
+		}
+		var err error
+		if frame, err = p.batch(beginFrame(frame)); err != nil {
+			p.t.cfg.Logger.Error("transport: encoding a message failed", "peer", hexid.ID(p.id), "err", err)
+			return
+		}
+		if len(frame) == frameHeader {
+			continue
+		}
+		if _, err := l.Write(endFrame(frame)); err != nil {
+			p.failures.Inc()
+			return
+		}
+		sent.Add(float64(len(frame)))
+		if cap(frame) > 2*maxBatch {
+			frame = nil
 		}
 	}
 }

@@ -209,7 +209,7 @@ func (t *Transport) Run(ctx context.Context, h Handler) error {
 	return group.Wait()
 }
 
-// Send writes or queues messages and never blocks. It drops messages for unknown members and those that
+// Send queues messages and never blocks. It drops messages for unknown members and those that
 // exceed a queue's bound.
 func (t *Transport) Send(messages []*raftpb.Message) {
 	if len(messages) == 0 {
@@ -220,11 +220,6 @@ func (t *Transport) Send(messages []*raftpb.Message) {
 	for _, m := range messages {
 		if p := t.peers[m.GetTo()]; p != nil {
 			p.put(m)
-		}
-	}
-	for _, m := range messages {
-		if p := t.peers[m.GetTo()]; p != nil {
-			p.flush()
 		}
 	}
 }

@@ -2,8 +2,7 @@
 //
 // Go announces every read and write to its scheduler, in case the call blocks. In a process that is
 // often idle, that wakes the monitor thread, which may hand the processor to yet another one. Calls on
-// a non-blocking socket need none of it. A Conn can also be written without waiting, even below TLS,
-// so that a message needs no hand-off to a goroutine that may wait.
+// a non-blocking socket need none of it.
 package socket
 
 import (
@@ -21,10 +20,6 @@ type Conn struct {
 	net.Conn
 	raw     syscall.RawConn
 	in, out call
-
-	// out.mu guards these.
-	holding bool
-	held    []byte
 }
 
 // call holds the arguments and results of a system call, so that its closure is allocated once.
@@ -77,21 +72,10 @@ func (c *Conn) Read(p []byte) (int, error) {
 	return c.in.n, nil
 }
 
-// Write first sends the bytes that WithoutWaiting has held back.
 func (c *Conn) Write(p []byte) (int, error) {
 	c.out.mu.Lock()
 	defer c.out.mu.Unlock()
 	n := c.tryWrite(p)
-	if c.holding {
-		c.held = append(c.held, p[n:]...)
-		return len(p), nil
-	}
-	if len(c.held) > 0 {
-		sent, err := c.Conn.Write(c.held)
-		if c.held = c.held[sent:]; err != nil {
-			return 0, err
-		}
-	}
 	if n == len(p) {
 		return n, nil
 	}
@@ -101,9 +85,6 @@ func (c *Conn) Write(p []byte) (int, error) {
 
 // tryWrite leaves errors to the ordinary write that follows a short one.
 func (c *Conn) tryWrite(p []byte) int {
-	if len(c.held) > 0 || len(p) == 0 {
-		return 0
-	}
 	c.out.p, c.out.n = p[:min(len(p), maxBytes)], 0
 	_ = c.raw.Write(c.out.run)
 	c.out.p = nil
@@ -119,23 +100,4 @@ func (c *Conn) NonBlocking() func([]byte) int {
 		defer c.out.mu.Unlock()
 		return c.tryWrite(p)
 	}
-}
-
-// WithoutWaiting calls f, during which Write holds back what the socket does not take at once. If
-// it returns false, another Write must follow, which may be empty. It does not call f while bytes are
-// held back or a Write is in progress.
-func (c *Conn) WithoutWaiting(f func()) (sent bool) {
-	if !c.out.mu.TryLock() {
-		return false
-	}
-	defer c.out.mu.Unlock()
-	if len(c.held) > 0 || c.holding {
-		return false
-	}
-	c.holding = true
-	c.out.mu.Unlock()
-	f()
-	c.out.mu.Lock()
-	c.holding = false
-	return len(c.held) == 0
 }

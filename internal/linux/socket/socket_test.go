@@ -27,20 +27,17 @@ func pair(t *testing.T) (a, b *Conn) {
 	return wrap(net.Dial("tcp", l.Addr().String())), wrap(l.Accept())
 }
 
-func TestHeldBytesKeepTheirPlace(t *testing.T) {
+func TestFullSocket(t *testing.T) {
 	a, b := pair(t)
-	var want bytes.Buffer
-	out := io.MultiWriter(a, &want)
-	for a.WithoutWaiting(func() { io.CopyN(out, rand.Reader, 100_001) }) { // until the socket is full
+	want := make([]byte, 32<<20)
+	rand.Read(want)
+	rest, write := want, a.NonBlocking()
+	for n := write(rest); n > 0; n = write(rest) {
+		rest = rest[n:]
 	}
-	if a.WithoutWaiting(func() { t.Error("more is held back") }) || a.NonBlocking()([]byte("x")) != 0 {
-		t.Error("a write has overtaken the held bytes")
-	}
-	last := bytes.Repeat([]byte("end"), maxBytes)
-	want.Write(last)
-	go func() { a.Write(last); a.Close() }()
-	if got, err := io.ReadAll(b); err != nil || !bytes.Equal(got, want.Bytes()) {
-		t.Errorf("read %d bytes of %d: %v", len(got), want.Len(), err)
+	go func() { a.Write(rest); a.Close() }()
+	if got, err := io.ReadAll(b); err != nil || !bytes.Equal(got, want) {
+		t.Errorf("read %d bytes of %d: %v", len(got), len(want), err)
 	}
 }
 
