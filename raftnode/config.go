@@ -78,7 +78,7 @@ type Config struct {
 	HeartbeatTicks int           // default 5: a heartbeat every 100ms
 	ElectionTicks  int           // default 50: an election after 1 to 2 s without a leader
 
-	SnapshotEntries  uint64        // entries between full snapshots; default 100 000
+	SnapshotEntries  uint64        // entries between full snapshots of a small state; default 100 000
 	SnapshotBytes    int64         // or log bytes, at least the last snapshot's size; default 512 MiB
 	SnapshotInterval time.Duration // or time, if anything was applied; default 30 minutes
 

@@ -158,5 +158,8 @@ func (n *Node) apply(m *raftpb.Message) error {
 	if !isMember(n.storage.applied.ConfState, n.cfg.ID) {
 		return ErrRemoved
 	}
+	if n.savedBytes > n.cfg.SnapshotBytes/16 && n.logged < n.savedBytes {
+		return nil // Many small entries are no reason to write a large state again.
+	}
 	return n.save(n.cfg.SnapshotEntries)
 }

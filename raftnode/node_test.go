@@ -184,6 +184,27 @@ func TestLargeEntriesAreSavedSooner(t *testing.T) {
 	c.eventually("a snapshot", func() bool { return saved() > 0 })
 }
 
+func TestSmallEntriesDoNotSaveALargeState(t *testing.T) {
+	c := newCluster(t, 1, func(cfg *Config) { cfg.SnapshotBytes, cfg.SnapshotEntries = 10_000, 10 })
+	m := c.leader()
+	saved := func() uint64 {
+		index := make(chan uint64, 1)
+		m.applies.put(func() error { index <- m.saved; return nil })
+		return <-index
+	}
+	c.propose(m, strings.Repeat("x", 100_000))
+	c.eventually("a snapshot", func() bool { return saved() > 0 })
+	first := saved()
+	for range 50 {
+		c.propose(m, "x")
+	}
+	if saved() != first {
+		t.Error("the state was written again")
+	}
+	c.propose(m, strings.Repeat("x", 200_000))
+	c.eventually("a second snapshot", func() bool { return saved() > first })
+}
+
 // A log below its size limit is still replaced by a snapshot once the state has become much
 // smaller.
 func TestShrunkStateIsSavedSooner(t *testing.T) {

@@ -91,7 +91,7 @@ func (s *settings) defineStorage(set *pflag.FlagSet) {
 	m := &s.Member
 	set.Int64Var(&m.QuotaBytes, "quota-backend-bytes", 0, "data size in bytes at which the NOSPACE alarm is raised (0: limited only by the disk)")
 	set.Int64Var(&m.CacheBytes, "cache-bytes", 0, "size of the value cache in bytes; other values are read from disk (default 64 MiB)")
-	set.Uint64Var(&m.SnapshotEntries, "snapshot-count", 100_000, "number of log entries that triggers a snapshot")
+	set.Uint64Var(&m.SnapshotEntries, "snapshot-count", 100_000, "number of log entries that triggers a snapshot; beyond 32 MiB of data, the log must also be as large as the last snapshot")
 	set.StringVar(&s.catchUpEntries, "snapshot-catchup-entries", "5000", "number of writes kept in memory for a member that is behind after an election; at most 16 MiB are kept, and always that much if this is 0 or backups are on; a leader keeps 64 MiB while a member is down")
 	set.DurationVar(&m.SnapshotInterval, "snapshot-interval", 30*time.Minute, "time after which a snapshot is written if the data has changed")
 	set.UintVar(&s.maxSnapshots, "max-snapshots", 2, "number of snapshots to keep")
