@@ -72,6 +72,7 @@ var goals = slices.Concat(
 		{"TLS: put 10k keys, 3 members", unshared, ofPeer(1)},
 		{"TLS: put 20k more keys, 3 members", unshared, ofPeer(1)},
 		{"TLS: put 70k more keys, 3 members", unshared, ofPeer(1)},
+		{"TLS, 10 ms syncs: put 256 B, 64 in flight, 3 members", throughput, ofPeer(1.5)},
 		{"TLS, 1 ms links: put 256 B, 64 in flight, 3 members", throughput, ofPeer(1)},
 		{"TLS, 1 ms links: write to event on another member, 3 members", p50, ofPeer(1)},
 		{"a member without data catches up with 1M keys, 3 members", p50, ofPeer(0.5)},
