@@ -52,7 +52,8 @@ func startPatroni(t *testing.T, name string, store *cluster) (*process, func(*cl
 	})
 	return p, func(c *cluster) {
 		configure(c)
-		must(0, p.cmd.Process.Signal(syscall.SIGHUP))
+		p.kill() // A reload ignores the hosts, and a clean stop gives up the lock.
+		p.start()
 	}
 }
 
@@ -76,7 +77,10 @@ func TestPatroni(t *testing.T) {
 	lock := func(c *cluster) string {
 		var r *clientv3.GetResponse
 		waittest.Retry(t, func(ctx context.Context) (err error) { r, err = c.Get(ctx, "/service/db/leader"); return err })
-		return fmt.Sprint(r.Kvs)
+		if len(r.Kvs) == 0 {
+			t.Fatal("nobody has the lock")
+		}
+		return fmt.Sprintf("%s since revision %d", r.Kvs[0].Value, r.Kvs[0].CreateRevision)
 	}
 	before := lock(source)
 
