@@ -15,7 +15,8 @@ import (
 var published = strings.Fields(`
 	2026-12-25T092813Z 2026-12-25T124639Z 2026-12-25T190013Z 2026-12-25T200654Z 2026-12-27T001200Z 2026-12-27T004106Z
 	2026-12-27T005151Z 2026-12-27T061948Z 2026-12-27T061950Z 2026-12-27T063931Z 2026-12-27T064609Z 2026-12-27T095805Z
-	2026-12-27T101039Z 2026-12-27T133150Z 2026-12-27T135314Z 2026-12-27T135947Z 2026-12-28T012206Z 2026-12-29T035938Z`)
+	2026-12-27T101039Z 2026-12-27T133150Z 2026-12-27T135314Z 2026-12-27T135947Z 2026-12-28T012206Z 2026-12-29T035938Z
+	2026-12-30T103922Z`)
 
 var took = column{"duration", func(s Sample) float64 { return float64(s.Took) }, duration}
 
@@ -32,6 +33,7 @@ var shown = map[string][]shownRow{
 		show("TLS: put 256 B, 64 in flight, 3 members", cpu, throughput, p99),
 		show("TLS: put 256 B, 64 in flight, 5 members", cpu, throughput, p99),
 		show("TLS, 1 ms links: put 256 B, 64 in flight, 3 members", throughput),
+		show("TLS, 10 ms syncs: put 256 B, 64 in flight, 3 members", throughput),
 		show("TLS: get, linearizable, 64 in flight, 3 members", cpu),
 		show("TLS: watch, 100 on one prefix, 3 members", cpu),
 		show("TLS: write to event on another member, 3 members", p50),
