@@ -192,8 +192,9 @@ func TestSmallEntriesDoNotSaveALargeState(t *testing.T) {
 		m.applies.put(func() error { index <- m.saved; return nil })
 		return <-index
 	}
+initial := saved()
 	c.propose(m, strings.Repeat("x", 100_000))
-	c.eventually("a snapshot", func() bool { return saved() > 0 })
+	c.eventually("a snapshot", func() bool { return saved() > initial })
 	first := saved()
 	for range 50 {
 		c.propose(m, "x")
