@@ -121,7 +121,7 @@ func (n *Node) dispatch(ready Ready) {
 // urgent reports whether anything waits for an append. An append that only advances the commit
 // index is written with the next entries.
 func urgent(m *raftpb.Message) bool {
-	return len(m.GetEntries()) > 0 || len(m.GetResponses()) > 0 || m.GetSnapshot() != nil
+	return len(m.GetEntries()) > 0 || len(m.GetResponses()) > 0 || m.GetSnapshot() != nil || mustSync(m)
 }
 
 func (n *Node) changeLeader(l Leadership) {

@@ -74,6 +74,7 @@ type Core struct {
 	proposals       proposals
 	reads           reads
 	acks            acks
+	durableCommit   durableCommit
 	failureDetector failureDetector
 	disk            diskMonitor
 	ready           Ready // accumulates work between calls to Ready
@@ -257,6 +258,9 @@ func (c *Core) Step(m *raftpb.Message) error {
 	if c.alwaysAlone && c.applied.Index >= c.last && fromMember(m) {
 		return fmt.Errorf("%w: %w: %x treats this member as its peer, but this data directory never had other members", ErrDisk, ErrLost, m.GetFrom())
 	}
+	if m.GetType() == raftpb.MsgSnap && c.durableCommit.awaited != nil {
+		return nil // Its restore would overtake the held applies. The leader sends another.
+	}
 	if m.GetType() == raftpb.MsgProp {
 		return c.proposals.take(c, m)
 	}
@@ -370,6 +374,7 @@ func (c *Core) Appended(m *raftpb.Message) {
 		c.appending--
 		c.disk.wrote = true
 	}
+	c.durableCommit.appended(c, m)
 	c.respond(m)
 }
 
@@ -494,8 +499,10 @@ func (c *Core) Ready() Ready {
 }
 
 func (c *Core) collect(rd raft.Ready) {
+	c.durableCommit.begin(c, &rd)
 	for _, m := range rd.Messages {
 		switch {
+		case c.durableCommit.hold(m):
 		case m.GetTo() == raft.LocalAppendThread:
 			if index := m.GetSnapshot().GetMetadata().GetIndex(); index != 0 {
 				c.snapshot, c.last = max(c.snapshot, index), index

@@ -85,6 +85,24 @@ func TestTransferLeadership(t *testing.T) {
 	}
 }
 
+// No other member could tell it after a power cut.
+func TestLastVoterHasSyncedTheRemoval(t *testing.T) {
+	c := newCluster(t, 2, nil)
+	last, removed := c.leader(), c.follower()
+	if err := last.ChangeMembers(testContext(t), ConfChange{Kind: RemoveMember, Member: removed.cfg.ID}); err != nil {
+		t.Fatal(err)
+	}
+	last.disk.mu.Lock()
+	log := last.disk.log
+	last.disk.mu.Unlock()
+	if removal := log.Entries[len(log.Entries)-1].GetIndex(); log.HardState.GetCommit() != removal {
+		t.Errorf("the commit index on disk is %d, and the removal is entry %d", log.HardState.GetCommit(), removal)
+	}
+	if err := c.stop(removed.cfg.ID); err != nil && !errors.Is(err, ErrRemoved) {
+		t.Error(err)
+	}
+}
+
 func TestMembership(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	c.propose(c.leader(), "old")
@@ -192,7 +210,7 @@ func TestSmallEntriesDoNotSaveALargeState(t *testing.T) {
 		m.applies.put(func() error { index <- m.saved; return nil })
 		return <-index
 	}
-initial := saved()
+	initial := saved()
 	c.propose(m, strings.Repeat("x", 100_000))
 	c.eventually("a snapshot", func() bool { return saved() > initial })
 	first := saved()

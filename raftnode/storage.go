@@ -127,7 +127,7 @@ func (s *Storage) Append(appends []*raftpb.Message) error {
 			sync = sync || m.GetTerm() != s.synced.term || m.GetVote() != s.synced.vote
 			s.synced.term, s.synced.vote = m.GetTerm(), m.GetVote()
 		}
-		sync = sync || len(m.GetEntries()) > 0
+		sync = sync || len(m.GetEntries()) > 0 || mustSync(m)
 		if hs == nil && len(m.GetEntries()) == 0 {
 			continue
 		}

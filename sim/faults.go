@@ -147,7 +147,7 @@ func (w *World) stopFaults() {
 	}
 	w.after(w.leaseBound(), func() {
 		if n := w.checker.model.Leases(); n > 0 {
-			w.fail("%d leases have not ended %v after the last renewal", n, w.leaseBound())
+			w.fail("%d leases have not ended %v after the last renewal: %s", n, w.leaseBound(), w.describe())
 		}
 	})
 }
