@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,18 +46,23 @@ func (s *setup) start(ctx context.Context) (master, node error) {
 	if id, _ := release.ShortID(r.Program); id == release.Running().ID { // Another build has other settings.
 		master, node = s.checkSettings(ctx)
 	}
-	if r.Master && master == nil {
+	// A rejected setting restarts nothing that runs, because an upgrade would have to undo that.
+	starts := func(role host.Role, rejection error) bool {
+		return rejection == nil && (cmp.Or(master, node) == nil || s.host.Services.PID(ctx, role.Service()) == 0)
+	}
+	startMaster, startNode := r.Master && starts(host.Master, master), r.Node && starts(host.Node, node)
+	if startMaster {
 		master = phase.Run(ctx, s.progress, []phase.Phase{{Name: "start the master", Run: func(ctx context.Context) error {
 			if err := s.startMaster(ctx); err != nil {
 				return err
 			}
-			if r.Node && node == nil { // A master that never listens must not keep the node from starting.
+			if startNode { // A master that never listens must not keep the node from starting.
 				node = s.cluster().StartNode(ctx, s.host)
 			}
 			return s.awaitMasterListener(ctx, api)
 		}}})
 	}
-	if r.Node && node == nil {
+	if startNode && node == nil {
 		node = phase.Run(ctx, s.progress, []phase.Phase{{Name: "start the node", Run: func(ctx context.Context) error {
 			if err := s.cluster().StartNode(ctx, s.host); err != nil {
 				return err
