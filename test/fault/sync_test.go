@@ -31,7 +31,7 @@ func TestSyncedBeforeAcknowledged(t *testing.T) {
 	n, trace := newNetwork(t, 1), filepath.Join(t.TempDir(), "trace")
 	m := newMembers(t, strace, n)[0]
 	m.args = append([]string{
-		"-D", "-f", "-y", "-s", "65536", "-o", trace, "-e", "trace=write,pwrite64,fsync,fdatasync", program.Xebec(t),
+		"-D", "-f", "-y", "-s", "65536", "-o", trace, "-e", "trace=write,sendto,pwrite64,fsync,fdatasync", program.Xebec(t),
 	}, m.args...)
 	m.start()
 	c := (&load{t: t, network: n}).client(m)
