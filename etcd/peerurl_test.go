@@ -85,7 +85,7 @@ func TestPeerListenersWithAndWithoutTLS(t *testing.T) {
 	web := &http.Client{Transport: &http.Transport{TLSClientConfig: client, ForceAttemptHTTP2: true}}
 	defer web.CloseIdleConnections()
 	for _, url := range []string{"http://" + plain.Addr().String(), strings.Replace(m.Config.PeerURLs[0], "http:", "https:", 1)} {
-		for path, want := range map[string]string{"/members": "peerURLs", "/version": "etcdcluster", "/raft/probing": "not supported"} {
+		for path, want := range map[string]string{"/members": "peerURLs", "/version": "etcdcluster", "/raft/probing": "xebec store follow"} {
 			resp, err := web.Get(url + path)
 			noError(t, err)
 			body, err := io.ReadAll(resp.Body)
