@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/xebec-io/xebec/cmd/xebec/internal/etcdflags"
 	"github.com/xebec-io/xebec/cmd/xebec/internal/flaggroup"
 	"github.com/xebec-io/xebec/cmd/xebec/internal/followcli"
 	"github.com/xebec-io/xebec/etcd"
@@ -55,7 +56,7 @@ them. Start every member this way, with an empty data directory.`,
 			}, group)
 		},
 	}
-	flaggroup.Add(c, group)
+	flaggroup.Add(c, etcdflags.Groups(group, backupGroup(new(backupFlags)))...)
 	return c
 }
 
