@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/xebec-io/xebec/api/kv"
@@ -71,6 +72,14 @@ func (m *Member) PromoteMember(ctx context.Context, id uint64) ([]membership.Mem
 // UpdateMember changes a member's peer URLs.
 func (m *Member) UpdateMember(ctx context.Context, id uint64, peerURLs []string) ([]membership.Member, error) {
 	return m.change(ctx, membershipChange{Kind: changeUpdate, Member: membership.Member{ID: id, PeerURLs: peerURLs}})
+}
+
+// SuggestPeerURLs gives this member further URLs at which to try another one, until the member list
+// next changes. Members that have all moved need that to form the quorum for UpdateMember.
+func (m *Member) SuggestPeerURLs(id uint64, peerURLs []string) {
+	if list := m.Members(); list.Find(id) != nil {
+		m.peers.SetPeer(id, m.cfg.dialURLs(slices.Concat(peerURLs, list.Find(id).PeerURLs)))
+	}
 }
 
 func (m *Member) change(ctx context.Context, c membershipChange) ([]membership.Member, error) {
