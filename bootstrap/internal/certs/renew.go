@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -18,10 +19,10 @@ import (
 
 // Renew is Ensure for a running master, whose directory may have been filled by an older release or
 // by hand. It touches only certificates that exist and are not in skip, keeps their subjects, and
-// adds names but removes none. One failure does not stop the others.
+// adds names but removes only former addresses. One failure does not stop the others.
 func (m Master) Renew(dir string, skip []string, now time.Time) error {
 	leaves := slices.DeleteFunc(m.leaves(), func(l leaf) bool { return slices.Contains(skip, l.name) })
-	return renewal{caDir: dir, lifetime: m.Lifetime, now: now}.files(leaves, dir)
+	return renewal{caDir: dir, lifetime: m.Lifetime, now: now, former: m.FormerAddresses}.files(leaves, dir)
 }
 
 // RenewAdmin is [Master.Renew] for the administrator's certificates in dir, with the CAs in caDir.
@@ -58,6 +59,7 @@ type renewal struct {
 	lifetime time.Duration
 	now      time.Time
 	revoked  time.Time // certificates that were issued until then need a new key
+	former   []netip.Addr
 }
 
 func (r renewal) files(leaves []leaf, dir string) error {
@@ -107,7 +109,7 @@ func (r renewal) renewed(l leaf, text []byte, mayRekey bool) (pki.Pair, error) {
 		return unchanged, err
 	}
 	old := withNames(pki.SubjectOf(c))
-	subject := withNames(old, namesOf(l.subject))
+	subject := withNames(withoutAddresses(old, r.former), namesOf(l.subject))
 	subject.Lifetime = r.lifetime
 	isDue := due(c, r.lifetime, r.now)
 	current := !isDue && sameSubject(old, subject)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
@@ -29,6 +30,17 @@ func TestRenewKeepsNamesAndSkips(t *testing.T) {
 	}
 	c := read(t, dir, APIServer)
 	must(t, c.VerifyHostname("new.example.com"), c.VerifyHostname("192.0.2.1"))
+}
+
+func TestRenewRemovesFormerAddresses(t *testing.T) {
+	dir, m := newMasterDir(t), testMaster
+	m.Address, m.FormerAddresses = netip.MustParseAddr("192.0.2.77"), []netip.Addr{m.Address}
+	must(t, m.Renew(dir, nil, start))
+	for _, name := range []string{APIServer, Store} {
+		if c := read(t, dir, name); c.VerifyHostname("192.0.2.77") != nil || c.VerifyHostname(testMaster.Address.String()) == nil {
+			t.Errorf("%s has the addresses %s", name, c.IPAddresses)
+		}
+	}
 }
 
 // A master of the first release has only the key of the cluster's CA.

@@ -29,6 +29,13 @@ func withNames(s pki.Subject, lists ...[]string) pki.Subject {
 	return s
 }
 
+func withoutAddresses(s pki.Subject, addresses []netip.Addr) pki.Subject {
+	s.IPs = slices.DeleteFunc(slices.Clone(s.IPs), func(ip net.IP) bool {
+		return slices.ContainsFunc(addresses, func(a netip.Addr) bool { return ip.Equal(a.AsSlice()) })
+	})
+	return s
+}
+
 // namesOf returns the DNS names and IP addresses of a subject.
 func namesOf(s pki.Subject) []string {
 	names := slices.Clone(s.DNSNames)

@@ -61,9 +61,10 @@ type leaf struct {
 type Master struct {
 	Name             string
 	Address          netip.Addr
-	SecondaryAddress netip.Addr // optional
-	SANs             []string   // further DNS names and IP addresses of the API server
-	APIAddress       netip.Addr // the API's floating address, if it has one
+	SecondaryAddress netip.Addr   // optional
+	FormerAddresses  []netip.Addr // which Renew removes, because another host may get them
+	SANs             []string     // further DNS names and IP addresses of the API server
+	APIAddress       netip.Addr   // the API's floating address, if it has one
 	ServiceRange     netip.Prefix
 	ClusterDomain    string        // empty: cluster.local
 	Lifetime         time.Duration // 0: pki.DefaultLifetime

@@ -1,4 +1,4 @@
-// Package hostport names the default ports of a master, which the installer opens and which no
+// Package hostport names the default ports of a host, which the installer opens and which no
 // Service may take.
 package hostport
 
@@ -8,3 +8,6 @@ const (
 	StoreClient = 2379
 	StorePeer   = 2380
 )
+
+// Kubelet is the TCP port of a node.
+const Kubelet = 10250
