@@ -11,7 +11,9 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"net/netip"
+	"net/url"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -30,6 +32,9 @@ const (
 // Client is a joining host's side of the protocol. Each call tries the masters in turn. It keeps no
 // connections open, and ignores the environment's HTTP proxy.
 type Client struct {
+	// Source is this host's address on the connection that Dial has made.
+	Source netip.Addr
+
 	masters []string
 	token   string
 	ca      []byte
@@ -63,7 +68,9 @@ func dial(ctx context.Context, masters []string, token, caHash string) (*Client,
 		}
 		// The response is authenticated by its hash, and nothing secret is sent.
 		unverified := &Client{tls: &tls.Config{InsecureSkipVerify: true, ServerName: identity.APIServerName}}
-		ca, err := unverified.send(ctx, master, identity.CAPath, nil)
+		var source netip.Addr
+		trace := &httptrace.ClientTrace{GotConn: func(c httptrace.GotConnInfo) { source = c.Conn.LocalAddr().(*net.TCPAddr).AddrPort().Addr().Unmap() }}
+		ca, err := unverified.send(httptrace.WithClientTrace(ctx, trace), master, identity.CAPath, nil)
 		if err == nil && hash(ca) != caHash {
 			err = errors.New("its CA is not the one that the token pins: the token is for another cluster, or the connection is intercepted")
 		}
@@ -73,7 +80,7 @@ func dial(ctx context.Context, masters []string, token, caHash string) (*Client,
 		}
 		pool := x509.NewCertPool()
 		pool.AppendCertsFromPEM(ca)
-		return &Client{masters: slices.Concat(masters[i:], masters[:i]), token: token, ca: ca, tls: verifying(pool)}, nil
+		return &Client{Source: source, masters: slices.Concat(masters[i:], masters[:i]), token: token, ca: ca, tls: verifying(pool)}, nil
 	}
 	return nil, failed
 }
@@ -93,6 +100,19 @@ func (c *Client) SharesCA(file string) bool {
 func (c *Client) Describe(ctx context.Context) (info Info, err error) {
 	err = c.call(ctx, identity.InfoPath, nil, &info)
 	return info, err
+}
+
+// CallBack returns an error if a master cannot connect to the running node of that name. A master of
+// an older release does not try.
+func (c *Client) CallBack(ctx context.Context, name string) error {
+	var info Info
+	if err := c.call(ctx, identity.InfoPath+"?"+url.Values{callBackParam: {name}}.Encode(), nil, &info); err != nil {
+		return fmt.Errorf("the way from the masters to this host is not checked: %w", err)
+	}
+	if info.Unreachable != "" {
+		return errors.New(info.Unreachable)
+	}
+	return nil
 }
 
 // JoinNode creates the node's keys in dir and stores its certificates and the CA's there. The

@@ -16,6 +16,8 @@ import (
 	"testing"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/xebec-io/xebec/apiserver"
@@ -226,6 +228,31 @@ func TestLifeOfALocallyIssuedNode(t *testing.T) {
 	c.must(c.dial(NodeRole).JoinNode(ctx, n, dir))
 	c.must(c.listServices(c.pair(dir, certs.Kubelet)), c.listServices(c.pair(dir, certs.Proxy)))
 	c.revoked(kubelet, proxy, sharedProxy)
+}
+
+// A node gets another node's address only once that one reports a new one, and never a master's.
+func TestNodesSwapAddresses(t *testing.T) {
+	c := newCluster(t)
+	ctx, client, dirs := t.Context(), c.dial(NodeRole), map[string]string{"a": t.TempDir(), "b": t.TempDir()}
+	report := func(name, address string) {
+		_ = c.CoreV1().Nodes().Delete(ctx, name, metav1.DeleteOptions{})
+		_, err := c.CoreV1().Nodes().Create(ctx, &corev1.Node{
+			ObjectMeta: metav1.ObjectMeta{Name: name}, Status: corev1.NodeStatus{Addresses: []corev1.NodeAddress{{Type: corev1.NodeInternalIP, Address: address}}},
+		}, metav1.CreateOptions{})
+		c.must(err)
+	}
+	move := func(name, address string) error {
+		report(name, address)
+		return Renew(ctx, c.masters, node(name, address), dirs[name])
+	}
+	c.must(client.JoinNode(ctx, node("a", "192.0.2.11"), dirs["a"]), client.JoinNode(ctx, node("b", "192.0.2.12"), dirs["b"]))
+	c.fails(move("a", "192.0.2.12"), `taken by host "b"`)
+	report("b", "192.0.2.12")
+	c.fails(move("a", "192.0.2.12"), `taken by host "b"`)
+	c.fails(move("a", "192.0.2.1"), `taken by host "m1"`)
+	c.fails(move("a", "192.0.2.2"), `taken by host "down"`)
+	report("b", "192.0.2.11")
+	c.must(move("a", "192.0.2.12"), move("b", "192.0.2.11"), c.pair(dirs["a"], certs.Kubelet).Leaf.VerifyHostname("192.0.2.12"))
 }
 
 func TestRemoveBeforeFirstContact(t *testing.T) {

@@ -60,6 +60,11 @@ func (s *Server) describe(ctx context.Context, k kubernetes.Interface) (Info, er
 		return Info{}, err
 	}
 	for _, h := range records {
+		// A record lags behind a host that has moved, and must not keep the old address taken: two
+		// hosts may have swapped theirs.
+		if i := slices.IndexFunc(info.Hosts, func(live Host) bool { return live.Name == h.Name && live.Address.IsValid() }); i >= 0 && h.Address.IsValid() {
+			h.Address = info.Hosts[i].Address
+		}
 		if h.Address.IsValid() {
 			info.add(h)
 		}

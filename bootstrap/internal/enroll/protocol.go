@@ -54,7 +54,12 @@ type Info struct {
 	ProxyMode     string `json:"proxyMode,omitempty"`
 	IPVSScheduler string `json:"ipvsScheduler,omitempty"`
 	Issuer        string `json:"issuer,omitempty"` // of service account tokens
+
+	// Unreachable is why the master could not connect to the node that the query names in callBackParam.
+	Unreachable string `json:"unreachable,omitempty"`
 }
+
+const callBackParam = "callBack"
 
 // Host is a name and an address that are taken.
 type Host struct {

@@ -127,10 +127,11 @@ func RemoveHost(ctx context.Context, k kubernetes.Interface, name string) error 
 	return nil
 }
 
-// RecordMaster gives a master a record if its name has none, as is the case after `xebec init --no-node`.
+// RecordMaster gives a master a record if its name has none, as is the case after `xebec init
+// --no-node`, and keeps the address in it current.
 func RecordMaster(ctx context.Context, k kubernetes.Interface, name string, address netip.Addr) error {
 	return updateRecord(ctx, k, name, func(r record) (record, error) {
-		if !r.Address.IsValid() && r.Removed.IsZero() {
+		if r.Master || !r.Address.IsValid() && r.Removed.IsZero() {
 			r.Address, r.Master = address, true
 		}
 		return r, nil

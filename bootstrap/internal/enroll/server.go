@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"maps"
 	"net/http"
+	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -80,15 +81,16 @@ func rejectf(code int, format string, args ...any) error {
 // call is a decoded request.
 type call struct {
 	hostRequest
-	role Role
-	api  kubernetes.Interface
+	role  Role
+	query url.Values
+	api   kubernetes.Interface
 }
 
 // handle wraps an operation. If roles are given, it takes a token with one of them, whatever else
 // RBAC allows the user.
 func (s *Server) handle(operation func(context.Context, call) (any, error), roles ...Role) http.Handler {
 	serve := func(w http.ResponseWriter, r *http.Request) (response any, err error) {
-		var c call
+		c := call{query: r.URL.Query()}
 		if user := authn.UserFrom(r.Context()); user != nil {
 			c.role = roleOf(user.Groups)
 		}
@@ -151,6 +153,12 @@ func (s *Server) serveCA(w http.ResponseWriter, r *http.Request) {
 func (s *Server) info(ctx context.Context, c call) (any, error) {
 	info, err := s.describe(ctx, c.api)
 	info.Role, info.Now = c.role, time.Now()
+	if i := slices.IndexFunc(info.Hosts, func(h Host) bool { return h.Node && h.Name == c.query.Get(callBackParam) }); i >= 0 {
+		h := info.Hosts[i]
+		if failed := (certs.Node{Name: h.Name, Address: h.Address}).Serves(ctx, s.CertDir); failed != nil {
+			info.Unreachable = fmt.Sprintf("master %s does not reach this host at %s: %v", s.Master.Name, h.Address, failed)
+		}
+	}
 	return info, err
 }
 
