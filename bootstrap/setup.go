@@ -25,8 +25,16 @@ func Stop(ctx context.Context, dir string, progress io.Writer) error {
 	return setup.Stop(ctx, dir, progress)
 }
 
-// CheckHost returns an error if dir belongs to a host that has lost the address it was set up with.
-// Its services still look healthy from the host itself, but no other host reaches them.
+// MoveConfig describes new addresses that a host cannot find out itself.
+type MoveConfig = setup.MoveConfig
+
+// Move records the addresses and restarts the host's services with them. It can be run again.
+func Move(ctx context.Context, c MoveConfig, progress io.Writer) error {
+	return setup.Move(ctx, c, progress)
+}
+
+// CheckHost returns an error if dir belongs to a host that has lost its address. Its services still
+// look healthy from the host itself, but no other host reaches them.
 func CheckHost(dir string) error { return setup.CheckHost(dir) }
 
 // Snapshot creates the data directory of a store member from saved data. It is called twice, and

@@ -111,9 +111,10 @@ func (c Config) renewCertificates(context.Context) error {
 	if _, err := os.Stat(c.file("", certs.ClusterCA+".crt")); err != nil {
 		return nil // all files are named by flags
 	}
-	now := time.Now()
+	spec, now := c.certificateSpec(), time.Now()
+	spec.FormerAddresses = c.formerAddresses()
 	failed := errors.Join(
-		c.certificateSpec().Renew(c.CertDir, c.namedByFlags(), now),
+		spec.Renew(c.CertDir, c.namedByFlags(), now),
 		certs.RenewAdmin(cmp.Or(c.AdminCertDir, c.CertDir), c.CertDir, c.CertificateLifetime, now),
 	)
 	for _, file := range c.AdminKubeconfigs {

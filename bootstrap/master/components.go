@@ -57,9 +57,15 @@ func (m *master) components() []component.Component {
 	if m.APIAddress.IsValid() {
 		table = append(table, component.Component{Name: "api-address", Advisory: true, Run: whileInService(m.floatAPIAddress, handOverAfter)})
 	}
-	if h := host.OwnerOf(m.CertDir, host.Master); h != nil && h.Record.Node {
+	if m.host != nil {
+		table = append(table, m.host.AddressComponent())
+	}
+	if m.host != nil && m.host.Record.Moved() {
+		table = append(table, component.Component{Name: "move", Advisory: true, Run: m.rejoinAfterMove})
+	}
+	if m.host != nil && m.host.Record.Node {
 		table = append(table, component.Component{Name: "role-label", Advisory: true, Run: m.labelNode})
-	} else if h != nil && m.store != nil {
+	} else if m.host != nil && m.store != nil {
 		table = append(table, component.Component{Name: "host-record", Advisory: true, Run: m.recordHost})
 	}
 	if m.RoutePods {

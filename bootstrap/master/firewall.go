@@ -3,6 +3,7 @@ package master
 import (
 	"context"
 
+	"github.com/xebec-io/xebec/bootstrap/internal/beacon"
 	"github.com/xebec-io/xebec/internal/linux/firewall"
 	"github.com/xebec-io/xebec/network"
 )
@@ -11,6 +12,7 @@ func (c Config) firewallRules() firewall.Config {
 	ports := firewall.TCP(c.APIPort)
 	if c.Etcd == nil {
 		ports = firewall.TCP(c.APIPort, c.ClientPort, c.PeerPort)
+		ports = append(ports, firewall.UDP(beacon.Port)...)
 	}
 	if c.RoutePods {
 		ports = append(ports, firewall.UDP(network.VXLANPort, network.WireGuardPort)...)

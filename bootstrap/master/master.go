@@ -21,6 +21,7 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/announce"
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
 	"github.com/xebec-io/xebec/bootstrap/internal/epoch"
+	"github.com/xebec-io/xebec/bootstrap/internal/host"
 	"github.com/xebec-io/xebec/bootstrap/internal/member"
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/format"
 	etcdclient "github.com/xebec-io/xebec/etcd/client"
@@ -37,6 +38,8 @@ type master struct {
 	set     *component.Set
 	store   *member.Store // nil with Config.Etcd
 	api     *api
+	host    *host.Local // nil unless `xebec init` or `xebec join` has set this master up
+	found   foundPeers
 	format  format.Gate
 	probe   epoch.Prober // of the other masters; nil unless onRealHost
 
@@ -67,7 +70,13 @@ func Run(ctx context.Context, c Config) (err error) {
 		}
 	}()
 	defer func() { err = c.withLostSecrets(err) }()
-	m := &master{Config: c, metrics: prometheus.NewRegistry()}
+	h := host.OwnerOf(c.CertDir, host.Master)
+	if h != nil {
+		if err := h.Settle(ctx, &c.Address, &c.SecondaryAddress, c.Logger); err != nil {
+			return err
+		}
+	}
+	m := &master{Config: c, host: h, metrics: prometheus.NewRegistry()}
 	m.metrics.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	m.keys.changed = make(chan struct{}, 1)
 	m.set = component.NewSet(c.Logger, m.metrics)

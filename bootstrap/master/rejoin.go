@@ -96,7 +96,8 @@ func (m *master) checkNotRemoved(ctx context.Context, address string) error {
 		return fmt.Errorf("%s rejects this master's keys, as after a rotation of the CAs in its absence: "+
 			"run `xebec remove %s` there, `xebec reset` here, and join again (%w)", address, m.Name, err)
 	}
-	if slices.ContainsFunc(records, func(h enroll.Host) bool { return h.Name == m.Name && h.Address != m.Address }) {
+	own := append(m.formerAddresses(), m.Address)
+	if slices.ContainsFunc(records, func(h enroll.Host) bool { return h.Name == m.Name && !slices.Contains(own, h.Address) }) {
 		return fmt.Errorf("rejoin as %s: %w", m.Name, raftnode.ErrRemoved)
 	}
 	return err

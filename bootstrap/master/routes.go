@@ -23,6 +23,7 @@ func (m *master) routes() map[string]http.Handler {
 	m.addUpgradeRoutes(routes)
 	routes["POST "+rotation.Path] = agent.OnlyAdministrators(serveJSON(m.serveRotation))
 	routes["POST "+rotation.CertificatePath] = agent.OnlyAdministrators(serveJSON(m.serveCertificate))
+	routes["POST "+peersPath] = agent.OnlyMasters(serveJSON(m.servePeers))
 	routes["GET "+keysPath] = agent.OnlyMasters(serveJSON(m.reportKeys))
 	routes["PUT "+keysPath] = agent.OnlyMasters(serveJSON(m.receiveKeys))
 	return routes

@@ -72,7 +72,14 @@ func (m *master) checkFormerPeers(ctx context.Context) error {
 
 // checkForSuccessor asks the members that are not heard from, so a healthy cluster asks none.
 func (m *master) checkForSuccessor(ctx context.Context) error {
-	var absent []string
+	if peer, newest := m.newestOf(ctx, m.absentPeers()); newest.Replaces(m.position()) {
+		return fmt.Errorf("%w, %s", errReplaced, peer)
+	}
+	return nil
+}
+
+// absentPeers returns the URLs of the members that this one should hear from and does not.
+func (m *master) absentPeers() (absent []string) {
 	raft, members := m.store.Leadership(), m.store.Members().Members
 	if len(members) == 0 { // It has joined, but has received nothing yet.
 		absent, _ = m.knownPeers()
@@ -82,10 +89,7 @@ func (m *master) checkForSuccessor(ctx context.Context) error {
 			absent = append(absent, other.PeerURLs...)
 		}
 	}
-	if peer, newest := m.newestOf(ctx, absent); newest.Replaces(m.position()) {
-		return fmt.Errorf("%w, %s", errReplaced, peer)
-	}
-	return nil
+	return absent
 }
 
 // newestOf returns the peer with the highest epoch, and in it the highest revision, or "" if none responds.

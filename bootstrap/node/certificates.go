@@ -15,6 +15,7 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/pki"
+	"github.com/xebec-io/xebec/internal/wait"
 )
 
 // repairCertificates replaces the files in CertDir that are missing or damaged, from the CA on a
@@ -65,18 +66,31 @@ func (n *node) openCertificates(ctx context.Context) (err error) {
 			return err
 		}
 	}
+	n.renewal.backoff = wait.Backoff{First: time.Second, Max: 30 * time.Second}
 	n.keeper = certs.NewKeeper(certs.KeeperConfig{
-		Renew: n.renewIfNeeded, Urgent: n.renewal.urgent.Load, InUse: n.certificates, Report: component.Report, Logger: n.Logger, Registerer: n.metrics,
+		Renew: n.renewIfNeeded, Urgent: n.renewalUrgent, InUse: n.certificates, Report: component.Report, Logger: n.Logger, Registerer: n.metrics,
 	})
 	return nil
 }
 
 // renewal is the state of the node's contact with the masters.
 type renewal struct {
-	contacted, warned bool // only the keeper uses these
+	contacted, warned bool         // only the keeper uses these
+	backoff           wait.Backoff // of the renewal for a new address
+	retryAt           time.Time
 
 	issuer atomic.Value // the key ID, as a string, of the CA of the last API server seen
 	urgent atomic.Bool  // that CA is not the one of the node's certificate
+}
+
+// misaddressed reports whether the kubelet's certificate is for an address that the node has left.
+func (n *node) misaddressed() bool {
+	c := n.certificates[certs.Kubelet].Current().Leaf
+	return len(c.IPAddresses) > 0 && c.VerifyHostname(n.Address.String()) != nil
+}
+
+func (n *node) renewalUrgent() bool {
+	return n.renewal.urgent.Load() || n.misaddressed() && time.Now().After(n.renewal.retryAt)
 }
 
 // renewIfNeeded is the keeper's function. It contacts the masters whenever a certificate is due,
@@ -86,7 +100,7 @@ func (n *node) renewIfNeeded(ctx context.Context) error {
 	if r.urgent.Swap(false) {
 		r.contacted = false
 	}
-	due := n.certificateSpec().Due(n.CertDir, time.Now())
+	due := n.certificateSpec().Due(n.CertDir, time.Now()) || n.misaddressed()
 	if r.contacted && !due {
 		return nil
 	}
@@ -95,7 +109,7 @@ func (n *node) renewIfNeeded(ctx context.Context) error {
 		n.certifyLocally()
 	}
 	err := n.renew(ctx)
-	r.contacted = r.contacted || err == nil
+	r.contacted, r.retryAt = r.contacted || err == nil, time.Now().Add(r.backoff.Next())
 	if err == nil || due {
 		return err
 	}

@@ -31,6 +31,9 @@ func (n *node) components() []component.Component {
 	if n.ManageFirewall {
 		table = append(table, component.Component{Name: "firewall", Advisory: true, Run: n.manageFirewall})
 	}
+	if n.host != nil {
+		table = append(table, n.host.AddressComponent(), component.Component{Name: "master-search", Advisory: true, Run: n.searchMasters})
+	}
 	return append(table, []component.Component{
 		{Name: "balancer", Critical: true, Run: n.masters.Run},
 		diskwatch.Component(n.Logger, n.metrics, n.DataDir, n.paths.root, n.paths.logs),

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 
+	"github.com/xebec-io/xebec/bootstrap/internal/beacon"
 	"github.com/xebec-io/xebec/internal/linux/firewall"
 	"github.com/xebec-io/xebec/internal/linux/linkdevice"
 	"github.com/xebec-io/xebec/network"
@@ -15,7 +16,7 @@ const firstNodePort, lastNodePort = 30000, 32767
 
 func (n *node) manageFirewall(ctx context.Context) error {
 	pods := n.podRanges().All()
-	ports := append(firewall.TCP(kubeletPort, proxy.HealthPort), firewall.UDP(network.VXLANPort, network.WireGuardPort, linkdevice.Port)...)
+	ports := append(firewall.TCP(kubeletPort, proxy.HealthPort), firewall.UDP(network.VXLANPort, network.WireGuardPort, linkdevice.Port, beacon.Port)...)
 	for _, protocol := range []string{"tcp", "udp"} {
 		ports = append(ports, firewall.Ports{Protocol: protocol, First: firstNodePort, Last: lastNodePort, Redirected: true})
 	}

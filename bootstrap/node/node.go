@@ -23,6 +23,7 @@ import (
 
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
 	"github.com/xebec-io/xebec/bootstrap/internal/epoch"
+	"github.com/xebec-io/xebec/bootstrap/internal/host"
 	"github.com/xebec-io/xebec/bootstrap/internal/linkguard"
 	"github.com/xebec-io/xebec/client/balancer"
 	"github.com/xebec-io/xebec/internal/component"
@@ -34,6 +35,7 @@ import (
 	"github.com/xebec-io/xebec/internal/oci/containerd"
 	"github.com/xebec-io/xebec/internal/pki"
 	"github.com/xebec-io/xebec/internal/release"
+	"github.com/xebec-io/xebec/internal/wellknown/hostport"
 	"github.com/xebec-io/xebec/kubelet"
 	"github.com/xebec-io/xebec/network"
 	"github.com/xebec-io/xebec/proxy"
@@ -116,7 +118,7 @@ type Config struct {
 }
 
 const (
-	kubeletPort = 10250
+	kubeletPort = hostport.Kubelet
 
 	defaultCgroupParent = "/xebec"
 	podSlice            = "/xebec.slice"
@@ -137,6 +139,8 @@ type node struct {
 	policies        *network.Policies
 	linkGuard       *linkguard.Guard
 
+	host *host.Local // nil unless `xebec init` or `xebec join` has set this node up
+
 	guard   *epoch.Guard
 	refusal atomic.Pointer[epoch.Refusal] // the last one that is not reported yet
 
@@ -149,7 +153,16 @@ type node struct {
 // Run runs a node until ctx ends. Its containers keep running, and the next Run takes them over.
 func Run(ctx context.Context, c Config) error {
 	c.BalancerAddress = cmp.Or(c.BalancerAddress, "127.0.0.1:6443")
-	n := &node{Config: c, metrics: prometheus.NewRegistry()}
+	h := host.OwnerOf(c.CertDir, host.Node)
+	if h != nil {
+		if err := h.Settle(ctx, &c.Address, &c.SecondaryAddress, c.Logger); err != nil {
+			return err
+		}
+		if h.Record.Moved() {
+			c.Masters = h.Record.Masters
+		}
+	}
+	n := &node{Config: c, host: h, metrics: prometheus.NewRegistry()}
 	n.metrics.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	n.set = component.NewSet(c.Logger, n.metrics)
 

@@ -50,7 +50,7 @@ func (h *hostFlags) add(f *pflag.FlagSet) {
 	c := &h.config
 	f.SortFlags = false
 	f.StringVar(&c.Name, "name", "", "name of this host in the cluster (default: the host name)")
-	f.StringVar(&h.address, "address", "", "IP address at which the other hosts reach this one"+pairUsage+" (default: that of the default route)")
+	f.StringVar(&h.address, "address", "", "IP address at which the other hosts reach this one"+pairUsage+" (default: that of the route to the master, and for init of the default route)")
 	f.BoolVar(&c.NoNode, "no-node", false, "make a dedicated master that runs no pods")
 	pods, services := bootstrap.DefaultRanges()
 	f.StringVar(&c.IPFamilies, "ip-families", "", familiesUsage+" (default: those of the ranges or addresses, else ipv4 if this host has it)")

@@ -55,7 +55,7 @@ var groups = []*cobra.Group{
 func commands() map[string][]*cobra.Command {
 	return map[string][]*cobra.Command{
 		"laptop":  {upCommand(), downCommand()},
-		"hosts":   {clusterCommand(), initCommand(), joinCommand(), tokenCommand(), upgradeCommand(), removeCommand(), resetCommand(), recoverCommand(), startCommand(), stopCommand()},
+		"hosts":   {clusterCommand(), initCommand(), joinCommand(), tokenCommand(), upgradeCommand(), removeCommand(), resetCommand(), recoverCommand(), moveCommand(), startCommand(), stopCommand()},
 		"cluster": {statusCommand(), whyCommand(), dashboardCommand(), logsCommand(), kubectlCommand(), kubeconfigCommand(), userCommand(), certsCommand(), rotateCommand(), federationCommand(), supportBundleCommand()},
 		"parts":   {withConfigFile(serverCommand), trimmed(withConfigFile(nodeCommand)), storeCommand()},
 		"tools":   {memberCommand(), snapshotCommand(), imageCommand(), trimmed(balancerCommand()), benchCommand(), hollowCommand()},

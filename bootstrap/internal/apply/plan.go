@@ -138,7 +138,7 @@ func checkHosts(hosts []*target) error {
 		case r.Master != t.Role.IsMaster() || r.Node != t.Role.IsNode():
 			fail("it is set up with another role than %s. %s", t.Role, recreate)
 		case address != "" && address != r.Address.String():
-			fail("it is set up with the address %s. %s", r.Address, recreate)
+			fail("it uses the address %s: write that in the file, or run `xebec move --address %s` on the host", r.Address, address)
 		case r.ConfigFile != configfile.Default:
 			fail("its services read %s: move that file to %s, and run init or join there with that --config", r.ConfigFile, configfile.Default)
 		}

@@ -28,8 +28,10 @@ type Record struct {
 	Address netip.Addr `json:"address"`
 	// SecondaryAddress is the optional address in the other IP family of a dual-stack cluster.
 	SecondaryAddress netip.Addr `json:"secondaryAddress,omitzero"`
-	Master           bool       `json:"master"`
-	Node             bool       `json:"node"`
+	// FormerAddresses are those that the host has left, the latest last.
+	FormerAddresses []netip.Addr `json:"formerAddresses,omitempty"`
+	Master          bool         `json:"master"`
+	Node            bool         `json:"node"`
 
 	// StoreToken is set on the host that created the cluster, and CAHash on those that joined it.
 	StoreToken string `json:"storeToken,omitempty"`
@@ -38,7 +40,7 @@ type Record struct {
 	PodRanges     dualstack.Ranges `json:"podRange"`
 	ServiceRanges dualstack.Ranges `json:"serviceRange"`
 	ClusterDomain string           `json:"clusterDomain"`
-	Masters       []string         `json:"masters"` // API addresses when the host was set up
+	Masters       []string         `json:"masters"` // API addresses when the host was set up or moved
 	PeerURLs      []string         `json:"peerURLs,omitempty"`
 
 	// APIAddress is the floating address of the API that `xebec init` or `xebec join` has last seen.

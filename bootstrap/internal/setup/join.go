@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/url"
 	"path/filepath"
 	"slices"
@@ -22,8 +23,10 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade"
 	"github.com/xebec-io/xebec/internal/apis/clusterapi"
 	"github.com/xebec-io/xebec/internal/input"
+	"github.com/xebec-io/xebec/internal/linux/uplink"
 	"github.com/xebec-io/xebec/internal/release"
 	"github.com/xebec-io/xebec/internal/wait"
+	"github.com/xebec-io/xebec/internal/wellknown/hostport"
 	"github.com/xebec-io/xebec/network"
 )
 
@@ -53,10 +56,17 @@ func Join(ctx context.Context, c JoinConfig, progress io.Writer) error {
 	if r.Node {
 		phases = append(phases, s.nodePhase())
 	}
-	if err := s.run(ctx, joining, phases); err != nil || !r.Master {
+	if err := s.run(ctx, joining, phases); err != nil {
 		return err
 	}
-	return s.printTolerance(ctx)
+	if r.Master { // It has received the store, so the others reach it.
+		return s.printTolerance(ctx)
+	}
+	if err := client.CallBack(ctx, r.Name); err != nil {
+		fmt.Fprintf(progress, "\nwarning: %v\nThe node runs pods, but logs, exec and the pods of other nodes may not reach it. Open port %d for the masters, "+
+			"or run `xebec move --address ADDRESS` with an address that they reach.\n", err, hostport.Kubelet)
+	}
+	return nil
 }
 
 // findCluster takes the cluster's settings into the record, and returns what preflight needs to know.
@@ -70,6 +80,7 @@ func (s *setup) findCluster(ctx context.Context, c JoinConfig) (*enroll.Client, 
 	if err != nil {
 		return nil, nil, err
 	}
+	s.towardMaster = uplink.Stable(client.Source)
 	r, hash := s.record, token[strings.LastIndexByte(token, '.')+1:]
 	// A rotation changes the hash.
 	knowsCA := func(role host.Role) bool {
@@ -131,7 +142,9 @@ func (s *setup) findCluster(ctx context.Context, c JoinConfig) (*enroll.Client, 
 		if !s.again && r.Node && h.Name == r.Name && h.Address == r.Address {
 			return nil, nil, fmt.Errorf("the cluster still lists this host from an earlier join: run `xebec remove %s` on a master, and then this command again", r.Name)
 		}
-		joining.Hosts = append(joining.Hosts, preflight.Host{Name: h.Name, Address: h.Address})
+		if h.Name != r.Name || !slices.Contains(r.FormerAddresses, h.Address) {
+			joining.Hosts = append(joining.Hosts, preflight.Host{Name: h.Name, Address: h.Address})
+		}
 	}
 	// Only the peer ports of live masters are checked: a host may be joining to replace a dead one.
 	for _, peer := range info.PeerURLs {
@@ -147,6 +160,8 @@ func (s *setup) findCluster(ctx context.Context, c JoinConfig) (*enroll.Client, 
 		if r.Master {
 			r.Masters = append(r.Masters, phase.APIAddress(r.Address))
 			s.inheritCertificateSettings(info)
+		} else { // A DNS name may still lead to the masters when they have moved.
+			r.Masters = append(r.Masters, slices.DeleteFunc(slices.Clone(masters), func(m string) bool { return net.ParseIP(input.Host(m)) != nil })...)
 		}
 	}
 	return client, joining, nil

@@ -138,6 +138,9 @@ func (s *setup) checkSizes(pods, services []netip.Prefix) error {
 // the family is new to this host, so that a later run does not change the host's addresses unasked.
 func (s *setup) chooseAddresses(familyAdded bool) (err error) {
 	r, families := s.record, s.record.PodRanges.Families()
+	if s.towardMaster.IsValid() && dualstack.FamilyOf(s.towardMaster) == families[0] {
+		r.Address = cmp.Or(r.Address, s.towardMaster)
+	}
 	if !r.Address.IsValid() {
 		if r.Address, err = preflight.DefaultAddress(families[0]); err != nil {
 			return err

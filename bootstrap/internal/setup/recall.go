@@ -2,7 +2,6 @@ package setup
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"maps"
@@ -18,7 +17,7 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
 	"github.com/xebec-io/xebec/internal/apis/clusterapi"
 	"github.com/xebec-io/xebec/internal/apis/rotation"
-	"github.com/xebec-io/xebec/internal/wellknown/identity"
+	"github.com/xebec-io/xebec/internal/wellknown/hostport"
 )
 
 func (s *setup) client() (kubernetes.Interface, error) {
@@ -28,8 +27,7 @@ func (s *setup) client() (kubernetes.Interface, error) {
 
 // announceToNodes tells the other nodes of this master, except those in skip.
 func (s *setup) announceToNodes(ctx context.Context, k kubernetes.Interface, skip ...string) (total int, failed clusterapi.NodeFailures, _ error) {
-	body, _ := json.Marshal([]netip.AddrPort{netip.MustParseAddrPort(phase.APIAddress(s.record.Address))}) // Its types cannot fail.
-	return clusterapi.PostToNodes(ctx, k, identity.NodeMastersPath, body, append(skip, s.record.Name))
+	return clusterapi.AnnounceMaster(ctx, k, netip.AddrPortFrom(s.record.Address, hostport.API), append(skip, s.record.Name))
 }
 
 // recallNodes tells the nodes where their master is now, and the operator which ones are left over.

@@ -1,5 +1,6 @@
-// Package setup changes the real host that it runs on: [Init], [Join], [Start], [Stop] and [Reset].
-// A restore or an import is an Init with an [Origin]. Package bootstrap exports its types.
+// Package setup changes the real host that it runs on: [Init], [Join], [Start], [Stop], [Move]
+// and [Reset]. A restore or an import is an Init with an [Origin]. Package bootstrap exports its
+// types.
 package setup
 
 import (
@@ -26,7 +27,7 @@ import (
 	"github.com/xebec-io/xebec/internal/abridge"
 	"github.com/xebec-io/xebec/internal/apis/access"
 	"github.com/xebec-io/xebec/internal/configfile"
-	"github.com/xebec-io/xebec/internal/linux/uplink"
+	"github.com/xebec-io/xebec/internal/dualstack"
 	"github.com/xebec-io/xebec/internal/wellknown/hostport"
 	"github.com/xebec-io/xebec/network"
 	"github.com/xebec-io/xebec/proxy"
@@ -37,7 +38,7 @@ import (
 type HostConfig struct {
 	Dir     string     // for all state; default /var/lib/xebec
 	Name    string     // default: the host name
-	Address netip.Addr // default: the source address of the default route
+	Address netip.Addr // default: the source address of the route to the master, or the default route
 	// SecondaryAddress is that of the other IP family in a dual-stack cluster. It has the same
 	// default, but a host may be without one.
 	SecondaryAddress netip.Addr
@@ -94,6 +95,7 @@ type setup struct {
 	rejoining bool        // start has left the master waiting for the others
 	ready     []host.Role // the services that have become ready in this run
 
+	towardMaster    netip.Addr // the address from which Join has reached the master
 	knownAPIAddress netip.Addr // the floating address that the cluster had before this run
 }
 
@@ -126,7 +128,7 @@ func newSetup(c HostConfig, master bool, progress io.Writer) (*setup, error) {
 	switch {
 	case err == nil:
 		s.again = true
-		err = s.checkSameHost(master)
+		err = s.continueHost(master)
 	case errors.Is(err, fs.ErrNotExist):
 		s.record, err = newRecord(c, master)
 	}
@@ -195,24 +197,19 @@ func newRecord(c HostConfig, master bool) (*host.Record, error) {
 
 const resetAdvice = "To start over, run `xebec reset`, which deletes this host's containers and all its cluster data"
 
-func (s *setup) checkSameHost(master bool) error {
+// continueHost accepts the choices of a later run. Init may move the host, which a restore on it needs.
+func (s *setup) continueHost(master bool) error {
 	r := s.record
-	if err := checkAddressKept(r); err != nil {
-		return err
-	}
-	if r.Master != master || s.NoNode && r.Node || cmp.Or(s.Name, r.Name) != r.Name || cmp.Or(s.Address, r.Address) != r.Address {
+	if r.Master != master || s.NoNode && r.Node || cmp.Or(s.Name, r.Name) != r.Name {
 		return fmt.Errorf("this host is already set up as %s, and that cannot be changed. %s", describeHost(r), resetAdvice)
 	}
-	return nil
-}
-
-// checkAddressKept returns an error if the host no longer has the address that it was set up with.
-func checkAddressKept(r *host.Record) error {
-	if _, err := uplink.Find(r.Address); !errors.Is(err, uplink.ErrNotFound) {
-		return err
+	if s.Address.IsValid() && s.Address != r.Address {
+		if r.CAHash != "" && s.Origin == nil {
+			return fmt.Errorf("this host is already set up as %s: change its address with `xebec move --address %s`", describeHost(r), s.Address)
+		}
+		return moveRecord(r, dualstack.Addresses{s.Address})
 	}
-	return fmt.Errorf("this host was set up with the address %s and no longer has it. Give it that address again, if need be as a second one. "+
-		"Or, if the cluster has other masters, run `xebec remove %s` on one, `xebec reset` here, which deletes this host's data, and join again", r.Address, r.Name)
+	return checkAddressKept(r)
 }
 
 func describeHost(r *host.Record) string {
@@ -257,7 +254,7 @@ func (s *setup) preflight(ctx context.Context, joining *preflight.Cluster) error
 		check.Ports = append(check.Ports, hostport.API, hostport.StoreClient, hostport.StorePeer)
 	}
 	if r.Node && !s.again {
-		check.Ports = append(check.Ports, kubeletPort, int(netip.MustParseAddrPort(host.BalancerAddress).Port()))
+		check.Ports = append(check.Ports, hostport.Kubelet, int(netip.MustParseAddrPort(host.BalancerAddress).Port()))
 	}
 	warnings, err := preflight.Run(ctx, check)
 	for _, w := range warnings {
@@ -301,8 +298,6 @@ func (s *setup) run(ctx context.Context, joining *preflight.Cluster, phases []ph
 	}
 	return nil
 }
-
-const kubeletPort = 10250
 
 func (s *setup) masterPhase() phase.Phase {
 	return phase.Phase{Name: "start the master", Run: func(ctx context.Context) error {

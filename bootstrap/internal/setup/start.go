@@ -25,6 +25,9 @@ func Start(ctx context.Context, dir string, progress io.Writer) error {
 		return err
 	}
 	s := &setup{HostConfig: HostConfig{Dir: dir}, record: r, host: host.NewLocal(dir, r), progress: progress}
+	if err := s.host.FollowAddresses(ctx); err != nil {
+		return err
+	}
 	master, node := s.start(ctx)
 	if s.rejoining {
 		fmt.Fprintf(progress, "This master has no usable data, and rejoins when the others have a quorum. If they cannot get one, %s.\n", recoverElsewhere)
@@ -103,14 +106,4 @@ func Stop(ctx context.Context, dir string, progress io.Writer) error {
 	return phase.Run(ctx, progress, []phase.Phase{{Name: "stop the services", Run: func(ctx context.Context) error {
 		return errors.Join(services.Stop(ctx, host.Node.Service()), services.Stop(ctx, host.Master.Service()))
 	}}})
-}
-
-// CheckHost returns an error if dir belongs to a host that has lost the address it was set up with.
-// Its services still look healthy from the host itself, but no other host reaches them.
-func CheckHost(dir string) error {
-	r, err := readHost(dir)
-	if err != nil {
-		return nil // no such host, or a user who may not read its record
-	}
-	return checkAddressKept(r)
 }

@@ -2,9 +2,11 @@ package clusterapi
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -16,6 +18,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/xebec-io/xebec/internal/wait"
+	"github.com/xebec-io/xebec/internal/wellknown/identity"
 )
 
 const (
@@ -69,6 +72,12 @@ func PostToNodes(ctx context.Context, k kubernetes.Interface, path string, body 
 		})
 	}
 	return total, failed, group.Wait()
+}
+
+// AnnounceMaster tells all nodes but those in skip the API address of a master.
+func AnnounceMaster(ctx context.Context, k kubernetes.Interface, master netip.AddrPort, skip []string) (total int, failed NodeFailures, err error) {
+	body, _ := json.Marshal([]netip.AddrPort{master}) // Its types cannot fail.
+	return PostToNodes(ctx, k, identity.NodeMastersPath, body, skip)
 }
 
 func postToNode(ctx context.Context, k kubernetes.Interface, name, path string, body []byte) error {

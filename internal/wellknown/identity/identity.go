@@ -54,7 +54,7 @@ const (
 )
 
 // NodeMastersPath, on a kubelet's port, takes a JSON list of API addresses that the node adds to
-// those it knows. A master that was restored at a new address finds its nodes by it.
+// those it knows. A master with a new address finds its nodes by it.
 const NodeMastersPath = "/xebec/v1/masters"
 
 // The users of the controllers and the scheduler. Their built-in permissions take the group

@@ -165,6 +165,13 @@ func (h *Host) PowerOff() {
 	h.Must(h.Machine.Stop(Limit))
 }
 
+// Renumber gives a running host another address in place of its own, as a DHCP client does.
+func (h *Host) Renumber(to netip.Addr) {
+	h.Helper()
+	h.Run(fmt.Sprintf("ip address del %s/24 dev eth0 && ip address add %s/24 dev eth0 && ip route replace default via %s", h.Address, to, h.Bridge.Address.Addr()))
+	h.Address = to
+}
+
 // Reinstall boots the host with an empty disk.
 func (h *Host) Reinstall() {
 	h.Helper()

@@ -54,6 +54,7 @@ func (c *Cluster) tryForbidden(credential credential) {
 		{"POST", api + identity.JoinMasterPath, "{}"},
 		{"POST", api + rotation.Path, "{}"},
 		{"GET", api + "/xebec/v1/keys", ""},
+		{"POST", api + "/xebec/v1/peers", "{}"},
 	} {
 		request, err := http.NewRequestWithContext(c.Context(), r.method, r.url, strings.NewReader(r.body))
 		c.must(err)
