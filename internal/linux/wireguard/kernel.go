@@ -49,12 +49,14 @@ func (k kernel) update(set map[wgtypes.Key]Peer, remove []wgtypes.Key) error {
 	}
 	for key, p := range set {
 		var allowed []net.IPNet
-		for _, a := range p.Allowed.All() {
+		for _, a := range p.allowed() {
 			allowed = append(allowed, net.IPNet{IP: a.Addr().AsSlice(), Mask: net.CIDRMask(a.Bits(), a.Addr().BitLen())})
 		}
-		config.Peers = append(config.Peers, wgtypes.PeerConfig{
-			PublicKey: key, Endpoint: net.UDPAddrFromAddrPort(p.Endpoint), ReplaceAllowedIPs: true, AllowedIPs: allowed,
-		})
+		peer := wgtypes.PeerConfig{PublicKey: key, PersistentKeepaliveInterval: &p.Keepalive, ReplaceAllowedIPs: true, AllowedIPs: allowed}
+		if p.Endpoint.IsValid() {
+			peer.Endpoint = net.UDPAddrFromAddrPort(p.Endpoint)
+		}
+		config.Peers = append(config.Peers, peer)
 	}
 	return k.client.ConfigureDevice(k.name, config)
 }

@@ -38,8 +38,11 @@ func (u userspace) update(set map[wgtypes.Key]Peer, remove []wgtypes.Key) error 
 		fmt.Fprintf(&text, "public_key=%x\nremove=true\n", key[:])
 	}
 	for key, p := range set {
-		fmt.Fprintf(&text, "public_key=%x\nendpoint=%s\nreplace_allowed_ips=true\n", key[:], p.Endpoint)
-		for _, allowed := range p.Allowed.All() {
+		fmt.Fprintf(&text, "public_key=%x\npersistent_keepalive_interval=%.0f\nreplace_allowed_ips=true\n", key[:], p.Keepalive.Seconds())
+		if p.Endpoint.IsValid() {
+			fmt.Fprintf(&text, "endpoint=%s\n", p.Endpoint)
+		}
+		for _, allowed := range p.allowed() {
 			fmt.Fprintf(&text, "allowed_ip=%s\n", allowed)
 		}
 	}

@@ -9,7 +9,9 @@ import (
 	"log/slog"
 	"net/netip"
 	"os"
+	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
@@ -20,8 +22,17 @@ import (
 
 // Peer is the other end of a tunnel.
 type Peer struct {
-	Endpoint netip.AddrPort
-	Allowed  dualstack.Ranges // the addresses behind it
+	// Endpoint is zero for a peer that only dials. Its packets then tell where it is.
+	Endpoint  netip.AddrPort
+	Allowed   dualstack.Ranges // its own addresses
+	Relayed   []netip.Prefix   // those that are reached through it
+	Keepalive time.Duration    // 0: none
+}
+
+func (p Peer) allowed() []netip.Prefix { return append(p.Allowed.All(), p.Relayed...) }
+
+func (p Peer) equal(q Peer) bool {
+	return p.Endpoint == q.Endpoint && p.Keepalive == q.Keepalive && slices.Equal(p.allowed(), q.allowed())
 }
 
 // backend is one of the two implementations.
@@ -92,7 +103,7 @@ func (d *Device) SetPeers(peers map[string]Peer) error {
 			errs = append(errs, fmt.Errorf("WireGuard key of %s: %w", peer.Endpoint.Addr(), err))
 			continue
 		}
-		if wanted[key] = peer; d.peers[key] != peer {
+		if wanted[key] = peer; !d.peers[key].equal(peer) {
 			changed[key] = peer
 		}
 	}
