@@ -48,6 +48,13 @@ func (r *router) announceNode(ctx context.Context, hosts *hostWatch, self host) 
 	if self.key != "" {
 		annotations[keyAnnotation] = self.key
 	}
+	return r.annotate(ctx, annotations)
+}
+
+// annotate sets annotations of the Node, and removes those whose value is nil.
+func (r *router) annotate(ctx context.Context, annotations map[string]any) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
 	patch, err := json.Marshal(map[string]any{"metadata": map[string]any{"annotations": annotations}})
 	if err == nil {
 		_, err = r.Self.CoreV1().Nodes().Patch(ctx, r.NodeName, types.MergePatchType, patch, metav1.PatchOptions{})

@@ -21,6 +21,7 @@ import (
 	"github.com/xebec-io/xebec/internal/kube/condition"
 	"github.com/xebec-io/xebec/internal/kube/informer"
 	"github.com/xebec-io/xebec/internal/kube/nodeaddress"
+	"github.com/xebec-io/xebec/internal/wellknown/nodelabel"
 )
 
 // A host announces itself by these annotations: a node on its Node, and a master that is no node on a
@@ -29,7 +30,9 @@ const (
 	modeAnnotation    = "network.xebec.io/mode"
 	keyAnnotation     = "network.xebec.io/wireguard-key"
 	addressAnnotation = "network.xebec.io/address"
-	routerLabel       = "network.xebec.io/router"
+	// fallbackAnnotation is "vxlan" on a node in the mode Auto whose direct routes have failed.
+	fallbackAnnotation = "network.xebec.io/fallback"
+	routerLabel        = "network.xebec.io/router"
 
 	// routerLifetime is how long a Lease counts after its last renewal.
 	routerLifetime = 30 * time.Minute
@@ -91,12 +94,18 @@ func trimNode(object any) (any, error) {
 	if !ok {
 		return object, nil
 	}
+	roles := map[string]string{}
+	for _, key := range []string{nodelabel.ControlPlane, nodelabel.Relay} {
+		if metav1.HasLabel(n.ObjectMeta, key) {
+			roles[key] = ""
+		}
+	}
 	return &corev1.Node{
 		ObjectMeta: metav1.ObjectMeta{
-			Name: n.Name, UID: n.UID, ResourceVersion: n.ResourceVersion,
+			Name: n.Name, UID: n.UID, ResourceVersion: n.ResourceVersion, Labels: roles,
 			Annotations: map[string]string{
 				modeAnnotation: n.Annotations[modeAnnotation], keyAnnotation: n.Annotations[keyAnnotation],
-				nodeaddress.Annotation: n.Annotations[nodeaddress.Annotation],
+				nodeaddress.Annotation: n.Annotations[nodeaddress.Annotation], fallbackAnnotation: n.Annotations[fallbackAnnotation],
 			},
 		},
 		Spec: corev1.NodeSpec{PodCIDRs: n.Spec.PodCIDRs},
@@ -141,7 +150,13 @@ func (w *hostWatch) nodeHost(n *corev1.Node) host {
 			h.pods[slices.Index(w.podRanges.Families(), dualstack.FamilyOf(p.Addr()))] = p.Masked()
 		}
 	}
-	h.ready = condition.NodeReady(n)
+	for _, a := range n.Status.Addresses {
+		if ip, _ := netip.ParseAddr(a.Address); a.Type == corev1.NodeExternalIP && ip.BitLen() == h.address().BitLen() && !w.podRanges.Contains(ip) {
+			h.external = cmp.Or(h.external, ip)
+		}
+	}
+	h.ready, h.behindNAT, h.fellBack = condition.NodeReady(n), nodeaddress.BehindNAT(n), n.Annotations[fallbackAnnotation] != ""
+	h.isMaster, h.isRelay = metav1.HasLabel(n.ObjectMeta, nodelabel.ControlPlane), metav1.HasLabel(n.ObjectMeta, nodelabel.Relay)
 	return h
 }
 

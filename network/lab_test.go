@@ -44,7 +44,7 @@ type agent struct {
 	Addresses            dualstack.Addresses
 	Pods, Services       dualstack.Ranges
 	Mode                 Mode
-	IsNode               bool
+	IsNode, BehindNAT    bool
 }
 
 func TestMain(m *testing.M) {
@@ -60,7 +60,7 @@ func (a *agent) run() error {
 	dial := func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", a.APISocket) }
 	client := kubernetes.NewForConfigOrDie(&rest.Config{Host: "http://api", Dial: dial, Proxy: http.ProxyURL(nil), QPS: -1})
 	c := Config{
-		Client: client, Self: client, NodeName: a.Name, Mode: a.Mode, StateDir: a.Dir, Logger: slog.Default().With("host", a.Name),
+		Client: client, Self: client, NodeName: a.Name, Mode: a.Mode, BehindNAT: a.BehindNAT, StateDir: a.Dir, Logger: slog.Default().With("host", a.Name),
 		Address: a.Addresses[0], PodRange: a.Pods[0], ServiceRange: a.Services[0],
 		SecondaryAddress: a.Addresses[1], SecondaryPodRange: a.Pods[1], SecondaryServiceRange: a.Services[1],
 	}
@@ -298,10 +298,20 @@ type machine struct {
 // addMachine adds a node, or with number 0 a master that is no node.
 func (l *lab) addMachine(name string, subnet, number int, mode Mode) *machine {
 	network := fmt.Sprintf("10.%d.0.", subnet)
-	m := &machine{space: l.router.attach(fmt.Sprint("net", subnet), fmt.Sprint(network, 100+number), network+"254"), prefix: fmt.Sprint("10.244.", number)}
+	return l.addMachineIn(l.router.attach(fmt.Sprint("net", subnet), fmt.Sprint(network, 100+number), network+"254"), name, number, mode, false)
+}
+
+func (l *lab) addMachineIn(s *space, name string, number int, mode Mode, behindNAT bool) *machine {
+	m := &machine{space: s, prefix: fmt.Sprint("10.244.", number)}
 	m.agent = agent{
-		Name: name, APISocket: l.socket, Dir: l.shortDir(), Mode: mode, IsNode: number > 0,
+		Name: name, APISocket: l.socket, Dir: l.shortDir(), Mode: mode, IsNode: number > 0, BehindNAT: behindNAT,
 		Addresses: m.addresses, Pods: twins("10.244.0.0/16", l.pods), Services: twins("10.96.0.0/16", l.pods),
+	}
+	if behindNAT {
+		for i, gateway := range twins(m.prefix+".1/24", l.pods).All() {
+			m.addresses[i] = gateway.Addr()
+		}
+		m.address = m.addresses[0]
 	}
 	if number > 0 {
 		n := node(name, m.addresses.String(), twins(m.prefix+".0/24", l.pods).Strings()...)

@@ -13,7 +13,8 @@ type Mode string
 
 // The modes. The empty string means Auto.
 const (
-	// Auto uses a direct route to a host on the same link, and VXLAN to all others.
+	// Auto uses a direct route to a host on the same link, and VXLAN to all others. A node whose
+	// direct routes all fail changes to VXLAN.
 	Auto Mode = "auto"
 	// VXLAN uses a tunnel also on the same link, for networks that drop foreign source addresses.
 	VXLAN Mode = "vxlan"

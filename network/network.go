@@ -44,6 +44,10 @@ type Config struct {
 	SecondaryAddress                         netip.Addr
 	SecondaryPodRange, SecondaryServiceRange netip.Prefix
 
+	// BehindNAT says that no host can open a connection to this node. Its Node object must then have
+	// the first address of each pod CIDR as its internal address.
+	BehindNAT bool
+
 	Mode     Mode
 	MTU      int    // of the network between the hosts; 0: that of the interface with Address
 	StateDir string // for KeyFile

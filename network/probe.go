@@ -19,6 +19,7 @@ import (
 	"github.com/xebec-io/xebec/internal/kube/condition"
 	"github.com/xebec-io/xebec/internal/linux/echo"
 	"github.com/xebec-io/xebec/internal/wait"
+	"github.com/xebec-io/xebec/internal/wellknown/nodelabel"
 )
 
 const (
@@ -38,19 +39,27 @@ const (
 type failure struct {
 	rounds int
 	reason string
+	silent bool // not even a small packet was answered
 }
 
 // probe sends full-size packets along the paths to other nodes' pods, and keeps the node's condition
 // up to date, until ctx ends.
 func (r *router) probe(ctx context.Context, hosts *hostWatch) error {
 	failures := map[string]failure{}
+	var choice fallback
 	for wait.For(ctx, probeInterval) {
 		s, node := r.state.Load(), hosts.node(r.NodeName)
 		if s == nil || node == nil || s.self.pods == (dualstack.Ranges{}) {
 			continue
 		}
+		probed := choosePaths(s, failures)
 		var err error
-		if failures, err = probeRound(s, failures); err != nil {
+		if failures, err = probeRound(s, probed, failures); err == nil && cmp.Or(r.Mode, Auto) == Auto {
+			if affected := choice.observe(s.self, probed, failures); affected != nil {
+				err = r.changeFallback(ctx, &choice, s.self, affected)
+			}
+		}
+		if err != nil && ctx.Err() == nil {
 			r.Logger.Warn("probing other nodes failed", "err", err)
 		}
 		if err := r.report(ctx, node, describe(failures, s.err)); err != nil && ctx.Err() == nil {
@@ -60,11 +69,14 @@ func (r *router) probe(ctx context.Context, hosts *hostWatch) error {
 	return nil
 }
 
-func probeRound(s *state, before map[string]failure) (map[string]failure, error) {
+func choosePaths(s *state, before map[string]failure) []path {
 	var failing, others []path
 	for _, p := range s.paths {
 		switch {
-		case !p.isNode || !p.ready || p.mode == "": // An older node has its gateway address only with pods.
+		// Behind a NAT, only data makes WireGuard notice soon that a master has lost their session.
+		case !p.isNode && s.self.behindNAT:
+			others = append(others, p)
+		case !p.isNode || p.toHost || !p.ready || p.mode == "": // An older node has its gateway address only with pods.
 		case !s.self.gateway(p.family).IsValid():
 		case before[p.label()].rounds > 0 && len(failing) < maxProbed/2:
 			failing = append(failing, p)
@@ -73,7 +85,10 @@ func probeRound(s *state, before map[string]failure) (map[string]failure, error)
 		}
 	}
 	rand.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
-	chosen := append(failing, others[:min(len(others), maxProbed-len(failing))]...)
+	return append(failing, others[:min(len(others), maxProbed-len(failing))]...)
+}
+
+func probeRound(s *state, chosen []path, before map[string]failure) (map[string]failure, error) {
 	after := map[string]failure{}
 	for _, f := range s.self.pods.Families() {
 		ofFamily := slices.DeleteFunc(slices.Clone(chosen), func(p path) bool { return p.family != f })
@@ -82,15 +97,15 @@ func probeRound(s *state, before map[string]failure) (map[string]failure, error)
 		}
 		sizes := map[netip.Addr]int{}
 		for _, p := range ofFamily {
-			sizes[p.gateway(f)] = s.mtu - p.transport.overhead(s.self.address())
+			sizes[p.source(f)] = p.size(s)
 		}
 		largest, err := echo.Ping(s.self.gateway(f), sizes, probeTimeout)
 		if err != nil {
 			return before, err
 		}
 		for _, p := range ofFamily {
-			if size, got := sizes[p.gateway(f)], largest[p.gateway(f)]; got != size {
-				after[p.label()] = failure{before[p.label()].rounds + 1, p.explain(size, got)}
+			if size, got := sizes[p.gateway(f)], largest[p.gateway(f)]; got != size && p.isNode {
+				after[p.label()] = failure{before[p.label()].rounds + 1, p.explain(size, got), got == 0}
 			}
 		}
 	}
@@ -107,7 +122,12 @@ func (p path) label() string {
 
 // explain describes a path whose largest reply had got bytes instead of size.
 func (p path) explain(size, got int) string {
-	if got == 0 {
+	switch {
+	case p.relay != nil && p.relay.name == "":
+		return fmt.Sprintf("the way to %s crosses a NAT and needs a relay: give a node that all hosts reach the label %s", p.label(), nodelabel.Relay)
+	case got == 0 && p.relay != nil:
+		return fmt.Sprintf("%s does not answer through the relay %s", p.label(), p.relay.name)
+	case got == 0:
 		return fmt.Sprintf("%s does not answer over %s: %s", p.label(), p.transport, remedies[p.transport])
 	}
 	return fmt.Sprintf("packets of %d bytes do not reach %s over %s, but small ones do: set --network-mtu to the MTU between the hosts",

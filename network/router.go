@@ -82,15 +82,28 @@ func (r *router) prepare() error {
 	return errors.Join(errs...)
 }
 
+// self returns this host as the others see it, except for the addresses, which are the local ones.
+func (r *router) self(hosts []host) (self host) {
+	if i := slices.IndexFunc(hosts, func(h host) bool { return r.isNode && h.isNode && h.name == r.NodeName }); i >= 0 {
+		self = hosts[i]
+	}
+	self.name, self.addresses, self.isNode, self.behindNAT, self.key = r.NodeName, r.addresses(), r.isNode, r.BehindNAT, ""
+	self.mode = cmp.Or(r.Mode, Auto)
+	self.fellBack = self.fellBack && self.mode == Auto
+	switch {
+	case r.Self == nil:
+		self.mode = ""
+	case r.BehindNAT:
+		self.mode = WireGuard
+	case self.fellBack:
+		self.mode = VXLAN
+	}
+	return self
+}
+
 // sync makes links, routes and rules match the hosts. A failure of one part does not stop the others.
 func (r *router) sync(hosts []host) error {
-	s := &state{self: host{name: r.NodeName, addresses: r.addresses(), isNode: r.isNode}}
-	if r.Self != nil {
-		s.self.mode = cmp.Or(r.Mode, Auto)
-	}
-	if i := slices.IndexFunc(hosts, func(h host) bool { return r.isNode && h.isNode && h.name == r.NodeName }); i >= 0 {
-		s.self.pods = hosts[i].pods
-	}
+	s := &state{self: r.self(hosts)}
 	defer notify(r.synced)
 	defer r.state.Store(s)
 	if r.Mode == None {
@@ -119,8 +132,8 @@ func (r *router) writeRules(s *state) error {
 			c.pods = r.podRanges().Of(rules.family)
 		}
 		for _, p := range using(s.paths, overVXLAN) {
-			if rules.header.Has(p.address()) {
-				c.vxlanPeers = append(c.vxlanPeers, p.address())
+			if end := p.next().address(); rules.header.Has(end) {
+				c.vxlanPeers = append(c.vxlanPeers, end)
 			}
 		}
 		slices.SortFunc(c.vxlanPeers, netip.Addr.Compare)
@@ -157,14 +170,28 @@ func (r *router) syncWireGuard(s *state) (err error) {
 		}
 	}
 	s.self.key = r.wireGuard.PublicKey()
+	return errors.Join(configureTunnel(link, s, overWireGuard), r.wireGuard.SetPeers(r.wireGuardPeers(s.self, paths)))
+}
+
+func (r *router) wireGuardPeers(self host, paths []path) map[string]wireguard.Peer {
 	peers := map[string]wireguard.Peer{}
 	for _, p := range paths {
-		if p.key != "" {
-			peer := peers[p.key]
-			peer.Endpoint = netip.AddrPortFrom(p.address(), WireGuardPort)
-			peer.Allowed[slices.Index(r.podRanges().Families(), p.family)] = p.destination()
-			peers[p.key] = peer
+		next := p.next()
+		if next.key == "" {
+			continue
 		}
+		peer := peers[next.key]
+		if self.behindNAT {
+			peer.Endpoint, peer.Keepalive = netip.AddrPortFrom(next.endpoint(), WireGuardPort), keepalive
+		} else if !next.behindNAT {
+			peer.Endpoint = netip.AddrPortFrom(next.address(), WireGuardPort)
+		}
+		if p.relay != nil || p.toHost {
+			peer.Relayed = append(peer.Relayed, p.destination())
+		} else {
+			peer.Allowed[slices.Index(r.podRanges().Families(), p.family)] = p.destination()
+		}
+		peers[next.key] = peer
 	}
-	return errors.Join(configureTunnel(link, s, overWireGuard), r.wireGuard.SetPeers(peers))
+	return peers
 }

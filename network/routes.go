@@ -18,8 +18,14 @@ type host struct {
 	isNode    bool
 	ready     bool
 	// mode is empty for a host that has announced none. It is starting, or too old for tunnels.
-	mode Mode
-	key  string // the public WireGuard key, if it has announced one
+	mode     Mode
+	key      string // the public WireGuard key, if it has announced one
+	fellBack bool   // see fallback
+
+	// These matter only in a cluster with nodes behind NAT.
+	behindNAT         bool
+	isMaster, isRelay bool       // by the labels of a node
+	external          netip.Addr // of the primary family; optional
 }
 
 // address is where the host's tunnels end.
@@ -59,6 +65,25 @@ type path struct {
 	host
 	family    dualstack.Family
 	transport transport
+	onLink    bool  // the two hosts share a subnet
+	relay     *host // where the transport ends, unless that is the host itself; zero if there is none
+	toHost    bool  // it leads to the node's own address, not to its pods
+}
+
+// next returns the host at the other end of the transport.
+func (p path) next() host {
+	if p.relay != nil {
+		return *p.relay
+	}
+	return p.host
+}
+
+// size returns the largest packet that the path carries.
+func (p path) size(s *state) int {
+	if p.behindNAT { // Beyond a relay, it continues with WireGuard.
+		return s.mtu - overWireGuard.overhead(s.self.address())
+	}
+	return s.mtu - p.transport.overhead(s.self.address())
 }
 
 // paths decides how self reaches the other hosts in one family. Both ends come to the same result,
@@ -76,30 +101,31 @@ func paths(self host, others []host, f dualstack.Family, links []netip.Prefix) [
 	var list []path
 	for _, h := range others {
 		switch {
-		case h.address() == self.address(), !h.source(f).IsValid(), h.isNode && self.isNode && h.name == self.name, h.mode == None:
+		case h.address() == self.address() && !self.behindNAT, !h.source(f).IsValid(), h.isNode && self.isNode && h.name == self.name, h.mode == None:
 			continue
 		case !h.isNode && (!self.isNode || nodeAddresses[h.address()]):
 			continue // Masters exchange no pod traffic, and the address of a former master may be reused.
 		}
-		p, next := path{h, f, direct}, h.addresses.Of(f)
-		switch onLink := self.addresses.Of(f).IsValid() && slices.ContainsFunc(links, func(l netip.Prefix) bool { return l.Contains(next) }); {
-		case self.mode == WireGuard || h.mode == WireGuard:
+		p, next := path{host: h, family: f, transport: direct}, h.addresses.Of(f)
+		p.onLink = self.addresses.Of(f).IsValid() && slices.ContainsFunc(links, func(l netip.Prefix) bool { return l.Contains(next) })
+		switch {
+		case self.mode == WireGuard || h.mode == WireGuard || h.behindNAT:
 			p.transport = overWireGuard
 		case self.mode == "" || h.mode == "":
-			if !onLink && next != h.address() {
+			if !p.onLink && next != h.address() {
 				continue // The secondary family has to wait for a tunnel.
 			}
-		case self.mode == VXLAN || h.mode == VXLAN || !onLink:
+		case self.mode == VXLAN || h.mode == VXLAN || !p.onLink:
 			p.transport = overVXLAN
 		}
 		list = append(list, p)
 	}
-	return list
+	return acrossNAT(self, list, chooseRelay(others))
 }
 
 // destination is what a path carries: a node's pods, or the replies of pods to a master.
 func (p path) destination() netip.Prefix {
-	if p.isNode {
+	if p.isNode && !p.toHost {
 		return p.pods.Of(p.family)
 	}
 	a := p.addresses.Of(p.family)
@@ -138,7 +164,7 @@ func routes(paths []path) []route {
 		}
 		switch p.transport {
 		case direct:
-			if r.via = p.addresses.Of(p.family); p.isNode {
+			if r.via = p.next().addresses.Of(p.family); p.isNode {
 				list = append(list, r)
 			}
 		case overVXLAN:
@@ -146,8 +172,11 @@ func routes(paths []path) []route {
 			list = append(list, r)
 		case overWireGuard:
 			// While the tunnel is missing, packets must not follow the default route in plain text.
-			list = append(list, route{to: r.to, table: r.table, metric: blackHoleMetric})
-			if r.device = wireGuardLink; p.key != "" {
+			// Those to a master's own address may be needed to get the tunnel back.
+			if !p.toHost {
+				list = append(list, route{to: r.to, table: r.table, metric: blackHoleMetric})
+			}
+			if r.device = wireGuardLink; p.next().key != "" {
 				list = append(list, r)
 			}
 		}

@@ -34,7 +34,8 @@ func syncVXLAN(s *state) error {
 	}
 	hops, ends := map[netip.Addr]net.HardwareAddr{}, map[netip.Addr]net.HardwareAddr{}
 	for _, p := range paths {
-		hops[p.vxlanHop()], ends[p.address()] = hardwareAddress(p.address()), hardwareAddress(p.address())
+		end := p.next().address()
+		hops[p.vxlanHop()], ends[end] = hardwareAddress(end), hardwareAddress(end)
 	}
 	return errors.Join(configureTunnel(link, s, overVXLAN),
 		syncNeighbours(link, netlink.FAMILY_ALL, 0, hops), syncNeighbours(link, unix.AF_BRIDGE, netlink.NTF_SELF, ends))
@@ -44,10 +45,10 @@ func syncVXLAN(s *state) error {
 // of IPv6 is link-local, because the kernel rejects a gateway that it reaches by another device.
 func (p path) vxlanHop() netip.Addr {
 	if p.family == dualstack.IPv4 {
-		return cmp.Or(p.addresses.Of(p.family), p.gateway(p.family))
+		return cmp.Or(p.next().addresses.Of(p.family), p.next().gateway(p.family))
 	}
 	linkLocal := [16]byte{0xfe, 0x80}
-	copy(linkLocal[10:], hardwareAddress(p.address()))
+	copy(linkLocal[10:], hardwareAddress(p.next().address()))
 	return netip.AddrFrom16(linkLocal)
 }
 

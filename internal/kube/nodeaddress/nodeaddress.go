@@ -41,3 +41,19 @@ func First(n *corev1.Node) string {
 	}
 	return ""
 }
+
+// Gateways returns a node's own addresses among its pods: the first of each pod CIDR.
+func Gateways(n *corev1.Node) (list []netip.Addr) {
+	for _, text := range n.Spec.PodCIDRs {
+		if p, err := netip.ParsePrefix(text); err == nil {
+			list = append(list, p.Masked().Addr().Next())
+		}
+	}
+	return list
+}
+
+// BehindNAT reports whether a node has its gateways as its addresses. Only the cluster reaches them.
+func BehindNAT(n *corev1.Node) bool {
+	gateways := Gateways(n)
+	return len(gateways) > 0 && gateways[0].String() == First(n)
+}

@@ -11,6 +11,9 @@ import (
 // ControlPlane is on the nodes of the masters' hosts.
 const ControlPlane = "node-role.kubernetes.io/control-plane"
 
+// Relay is on the nodes that an administrator has chosen to relay the traffic of nodes behind NAT.
+const Relay = "node-role.kubernetes.io/relay"
+
 // kubeletLabels are the well-known labels whose values a node knows best.
 var kubeletLabels = []string{
 	corev1.LabelHostname, corev1.LabelOSStable, corev1.LabelArchStable, corev1.LabelTopologyZone, corev1.LabelTopologyRegion,
