@@ -87,7 +87,7 @@ func (w *worker) tryStart(ctx context.Context, pod *corev1.Pod, sandbox *plan.Sa
 	}
 	// The downward API exposes the pod's IPs, which may not be in the stored status yet.
 	pod = pod.DeepCopy()
-	plan.SetAddresses(&pod.Status, pod, &plan.Observed{Sandbox: sandbox, HostIPs: k.hostIPs()})
+	plan.SetAddresses(&pod.Status, pod, &plan.Observed{Sandbox: sandbox, HostIPs: k.node.HostIPs()})
 	config, err := w.containerConfig(ctx, pod, sandbox, s, images)
 	if err != nil {
 		return &failure{reasonConfig, err}

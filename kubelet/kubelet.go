@@ -70,6 +70,8 @@ type Config struct {
 	// CloudController leaves the addresses in the status to an external cloud controller, and taints a
 	// new Node object until that has initialized it.
 	CloudController bool
+	// BehindNAT gives the node the first address of each of its pod CIDRs in place of Addresses.
+	BehindNAT bool
 
 	Labels map[string]string
 	Taints []corev1.Taint // applied only when the Node object is created
@@ -261,14 +263,6 @@ func (k *Kubelet) Run(ctx context.Context) error {
 		k.stopPods(context.WithoutCancel(ctx))
 	}
 	return nil
-}
-
-func (k *Kubelet) hostIPs() []string {
-	var ips []string
-	for _, a := range k.Addresses {
-		ips = append(ips, a.String())
-	}
-	return ips
 }
 
 // CheckCredentialProviders returns the error that New would find in Config.CredentialProviderConfig.

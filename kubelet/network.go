@@ -168,6 +168,7 @@ func (n *node) keepNetwork(ctx context.Context) error {
 			close(n.network)
 		}
 		configured = ranges
+		n.Refresh() // Behind a NAT, the node's addresses come from the ranges.
 		k.pods.wakeAll()
 	}
 }

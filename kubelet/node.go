@@ -52,7 +52,7 @@ func newNode(k *Kubelet) *node {
 	n.Node = nodestatus.New(nodestatus.Config{
 		Client: k.Client, Name: k.NodeName, Labels: k.Labels, Taints: k.Taints, PodCIDR: k.PodCIDR,
 		Addresses: k.Addresses, ExternalAddresses: k.ExternalAddresses, ProviderID: k.ProviderID, CloudController: k.CloudController,
-		Status: n.status, Logger: k.Logger,
+		BehindNAT: k.BehindNAT, Status: n.status, Logger: k.Logger,
 		Changed: func(old, object *corev1.Node) {
 			signal(n.changed)
 			k.nodeChanged(old, object)

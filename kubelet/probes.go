@@ -54,7 +54,7 @@ func (w *worker) watchHealth(ctx context.Context, pod *corev1.Pod, o *plan.Obser
 		}
 		target := w.target(pod, spec, c.ID)
 		if pod.Spec.HostNetwork {
-			target.IP = w.kubelet.hostIPs()[0]
+			target.IP = w.kubelet.node.HostIPs()[0]
 		} else if o.Sandbox != nil && len(o.Sandbox.IPs) > 0 {
 			target.IP = o.Sandbox.IPs[0]
 		}

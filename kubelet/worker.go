@@ -307,7 +307,7 @@ func (w *worker) observe(ctx context.Context) (*plan.Observed, error) {
 	if err != nil {
 		return nil, err
 	}
-	o.HostIPs = w.kubelet.hostIPs()
+	o.HostIPs = w.kubelet.node.HostIPs()
 	if o.Sandbox != nil {
 		o.Sandbox.IPs = primaryFirst(o.Sandbox.IPs, w.kubelet.Addresses)
 	}

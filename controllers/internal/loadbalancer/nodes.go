@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/xebec-io/xebec/internal/kube/condition"
+	"github.com/xebec-io/xebec/internal/kube/nodeaddress"
 )
 
 // maxNodes bounds the nodes that a status lists per family, and those that may announce an address
@@ -27,7 +28,11 @@ func summarize(n *corev1.Node) node {
 		return node{}
 	}
 	var addresses []netip.Addr
-	for _, kind := range []corev1.NodeAddressType{corev1.NodeExternalIP, corev1.NodeInternalIP} {
+	kinds := []corev1.NodeAddressType{corev1.NodeExternalIP, corev1.NodeInternalIP}
+	if nodeaddress.BehindNAT(n) {
+		kinds = kinds[:1]
+	}
+	for _, kind := range kinds {
 		for _, entry := range n.Status.Addresses {
 			if a, err := netip.ParseAddr(entry.Address); err == nil && entry.Type == kind && a.IsGlobalUnicast() {
 				addresses = append(addresses, a)

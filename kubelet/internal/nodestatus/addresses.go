@@ -19,13 +19,31 @@ const (
 	taintUninitialized = "node.cloudprovider.kubernetes.io/uninitialized"
 )
 
+// internal returns the addresses at which the cluster reaches the node. Behind a NAT there are none
+// until the node has pod CIDRs.
+func (c Config) internal(object *corev1.Node) []netip.Addr {
+	if c.BehindNAT {
+		return nodeaddress.Gateways(object)
+	}
+	return c.Addresses
+}
+
+// HostIPs returns the node's addresses for its pods. Static pods may need them before there is a
+// Node object.
+func (n *Node) HostIPs() []string {
+	if addresses := n.internal(n.Object()); len(addresses) > 0 {
+		return texts(addresses)
+	}
+	return texts(n.Addresses)
+}
+
 // addresses returns the addresses for the status, given those that it has.
-func (c Config) addresses(have []corev1.NodeAddress) (list []corev1.NodeAddress) {
+func (c Config) addresses(object *corev1.Node, have []corev1.NodeAddress) (list []corev1.NodeAddress) {
 	isPrimary := func(a corev1.NodeAddress) bool { ip, _ := netip.ParseAddr(a.Address); return ip == c.Addresses[0] }
 	if c.CloudController && slices.ContainsFunc(have, isPrimary) {
 		return have
 	}
-	for _, a := range c.Addresses {
+	for _, a := range c.internal(object) {
 		list = append(list, corev1.NodeAddress{Type: corev1.NodeInternalIP, Address: a.String()})
 	}
 	for _, a := range c.ExternalAddresses {
@@ -52,13 +70,13 @@ func (c Config) annotateAddresses(object *corev1.Node) {
 	}
 }
 
-// dropFormerAddresses removes from the status what an earlier configuration has put there: the
-// node's own external addresses, or all of a cloud controller's. It must precede annotateAddresses,
-// after which they would pass for somebody else's.
+// dropFormerAddresses removes from the status the external addresses that the node no longer has in
+// its settings, and those of a cloud controller that it no longer uses. Only the old annotations tell
+// them from the addresses that others have added, so it must run before annotateAddresses.
 func (c Config) dropFormerAddresses(ctx context.Context, object *corev1.Node) (*corev1.Node, error) {
 	switch former := object.Annotations[annotationExternal]; {
 	case !c.CloudController && object.Annotations[nodeaddress.Annotation] != "":
-		object.Status.Addresses = c.addresses(nil)
+		object.Status.Addresses = c.addresses(object, nil)
 	case former != "" && former != join(c.ExternalAddresses):
 		object.Status.Addresses = slices.DeleteFunc(object.Status.Addresses, func(a corev1.NodeAddress) bool {
 			return a.Type == corev1.NodeExternalIP && slices.Contains(strings.Split(former, ","), a.Address)
@@ -69,10 +87,11 @@ func (c Config) dropFormerAddresses(ctx context.Context, object *corev1.Node) (*
 	return c.Client.CoreV1().Nodes().UpdateStatus(ctx, object, metav1.UpdateOptions{})
 }
 
-func join(addresses []netip.Addr) string {
-	var texts []string
+func texts(addresses []netip.Addr) (list []string) {
 	for _, a := range addresses {
-		texts = append(texts, a.String())
+		list = append(list, a.String())
 	}
-	return strings.Join(texts, ",")
+	return list
 }
+
+func join(addresses []netip.Addr) string { return strings.Join(texts(addresses), ",") }

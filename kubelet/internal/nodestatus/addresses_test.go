@@ -104,3 +104,16 @@ func TestCloudControllerOwnsTheAddresses(t *testing.T) {
 		t.Errorf("without a controller: %v", object.Annotations)
 	}
 }
+
+func TestBehindNAT(t *testing.T) {
+	h, c := history{t, fake.NewClientset()}, Config{Addresses: ips("192.168.1.10"), BehindNAT: true}
+	h.start(c, "{Hostname n1}")
+	h.change(func(n *corev1.Node) { n.Spec.PodCIDRs = []string{"10.244.3.0/24", "fd00:10:244:3::/64"} })
+	if !nodeaddress.BehindNAT(h.start(c, "{InternalIP 10.244.3.1} {InternalIP fd00:10:244:3::1} {Hostname n1}")) {
+		t.Error("the others do not see that the node is behind a NAT")
+	}
+	c.BehindNAT = false
+	if nodeaddress.BehindNAT(h.start(c, "{InternalIP 192.168.1.10} {Hostname n1}")) {
+		t.Error("the node still counts as behind a NAT")
+	}
+}

@@ -58,6 +58,8 @@ type Config struct {
 	ProviderID        string       // optional; applied only if the Node object has none
 	// CloudController leaves the addresses to one, and taints a new Node object for it.
 	CloudController bool
+	// BehindNAT puts the gateways of the pod CIDRs in the place of Addresses.
+	BehindNAT bool
 
 	// Status updates the stored status in place. It leaves alone what other components have set.
 	Status func(context.Context, *corev1.NodeStatus) error
@@ -148,7 +150,7 @@ func (n *Node) register(ctx context.Context) error {
 	if apierrors.IsNotFound(err) {
 		object := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: n.Name}, Spec: corev1.NodeSpec{Taints: n.Taints}}
 		n.configure(object)
-		if err := n.updateStatus(ctx, &object.Status); err != nil {
+		if err := n.updateStatus(ctx, object); err != nil {
 			return err
 		}
 		_, err = nodes.Create(ctx, object, metav1.CreateOptions{})
@@ -185,9 +187,9 @@ func (n *Node) configure(object *corev1.Node) {
 	}
 }
 
-func (n *Node) updateStatus(ctx context.Context, s *corev1.NodeStatus) error {
-	s.Addresses = n.addresses(s.Addresses)
-	return n.Status(ctx, s)
+func (n *Node) updateStatus(ctx context.Context, object *corev1.Node) error {
+	object.Status.Addresses = n.addresses(object, object.Status.Addresses)
+	return n.Status(ctx, &object.Status)
 }
 
 // keepStatus periodically computes the status, and writes it if it changed or a heartbeat is due.
@@ -232,7 +234,7 @@ func (n *Node) writeStatus(ctx context.Context, heartbeat bool) (wrote, ready bo
 			return false, false, err
 		}
 		old := object.Status.DeepCopy()
-		if err := n.updateStatus(ctx, &object.Status); err != nil {
+		if err := n.updateStatus(ctx, object); err != nil {
 			return false, false, err
 		}
 		ready := condition.NodeReady(object)
