@@ -41,6 +41,9 @@ test-hosts: ## five hosts with three masters, seven with five, and 60 runs of in
 test-moves: ## workers, masters and all hosts at once change their addresses (root, nft)
 	$(SUITE) ./test/hosts -run 'Move|TestCopyOfAHost' -hosts.moves
 
+test-nat: ## nodes behind NAT, and a master behind a cloud's (root, nft)
+	$(SUITE) ./test/hosts -run NAT -hosts.nat
+
 test-operator: ## 30 random sequences of faults and operators' commands on four hosts, 15 steps each; takes SEED (root, curl, nft)
 	$(SUITE) ./test/operator -timeout 6h -run 'TestSeeds|TestRival' -operator.seeds=30 -operator.seed=$(or $(SEED),1)
 

@@ -86,7 +86,7 @@ type renewal struct {
 // misaddressed reports whether the kubelet's certificate is for an address that the node has left.
 func (n *node) misaddressed() bool {
 	c := n.certificates[certs.Kubelet].Current().Leaf
-	return len(c.IPAddresses) > 0 && c.VerifyHostname(n.Address.String()) != nil
+	return len(c.IPAddresses) > 0 && c.VerifyHostname(n.certificateSpec().Address.String()) != nil
 }
 
 func (n *node) renewalUrgent() bool {

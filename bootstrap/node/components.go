@@ -131,7 +131,7 @@ func (n *node) runKubelet(ctx context.Context) error {
 		Labels: n.object.labels, Taints: n.object.taints, Reserved: n.object.reserved, MaxPods: n.MaxPods,
 		HostStopping: hostStopping,
 		Addresses:    n.addresses().All(), ExternalAddresses: n.ExternalAddresses,
-		ProviderID: n.ProviderID, CloudController: n.CloudProvider == externalCloud,
+		ProviderID: n.ProviderID, CloudController: n.CloudProvider == externalCloud, BehindNAT: n.BehindNAT,
 		ConfigureNetwork: n.configureNetwork, AdmitToNetwork: n.policies.Admit,
 		ClusterDNS: n.ClusterDNS, ClusterDomain: n.ClusterDomain,
 		CgroupParent: path.Join(n.CgroupParent, n.Name), CgroupSlice: n.slice, Policy: n.Policy,

@@ -12,7 +12,7 @@ func (n *node) networkConfig() network.Config {
 	return network.Config{
 		Client: n.asProxy, Self: n.asNode, NodeName: n.Name, Address: n.Address, PodRange: n.PodRange, ServiceRange: n.ServiceRange,
 		SecondaryAddress: n.SecondaryAddress, SecondaryPodRange: n.SecondaryPodRange, SecondaryServiceRange: n.SecondaryServiceRange,
-		Mode: n.Network, MTU: n.NetworkMTU, StateDir: n.DataDir, Logger: n.Logger,
+		Mode: n.Network, BehindNAT: n.BehindNAT, MTU: n.NetworkMTU, StateDir: n.DataDir, Logger: n.Logger,
 	}
 }
 
@@ -20,6 +20,7 @@ func (n *node) runNetwork(ctx context.Context) error { return network.Run(ctx, n
 
 // configureNetwork must return before the kubelet starts any pod but a static one.
 func (n *node) configureNetwork(ctx context.Context, pods []netip.Prefix) error {
+	n.gateway.Store(new(pods[0].Masked().Addr().Next()))
 	if !n.linkGuard.Wait(ctx) {
 		return ctx.Err()
 	}

@@ -71,6 +71,9 @@ type Config struct {
 	ProviderID        string // names the machine in its cloud; may be empty
 	CloudProvider     string // "external" if a cloud controller initializes the node, else empty
 
+	// BehindNAT makes the node reachable through tunnels that it opens itself.
+	BehindNAT bool
+
 	ProxyMode     proxy.Mode
 	IPVSScheduler string // empty: rr
 
@@ -140,6 +143,8 @@ type node struct {
 	linkGuard       *linkguard.Guard
 
 	host *host.Local // nil unless `xebec init` or `xebec join` has set this node up
+
+	gateway atomic.Pointer[netip.Addr] // of its pods, in the primary family; nil until it is known
 
 	guard   *epoch.Guard
 	refusal atomic.Pointer[epoch.Refusal] // the last one that is not reported yet
@@ -217,7 +222,7 @@ func (n *node) readSettings() (err error) {
 	if n.object, err = n.registration(); err != nil {
 		return err
 	}
-	if err := errors.Join(n.checkCloud(), n.Policy.Validate(), n.networkConfig().Validate()); err != nil {
+	if err := errors.Join(n.checkCloud(), n.checkNAT(), n.Policy.Validate(), n.networkConfig().Validate()); err != nil {
 		return err
 	}
 	if err := (proxy.Config{Mode: n.ProxyMode, Scheduler: n.IPVSScheduler}).Check(); err != nil {

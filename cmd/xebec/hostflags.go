@@ -31,7 +31,7 @@ var managedFlags = []string{
 var commonFlags = []string{
 	"api-address", "tls-san", "certificate-lifetime", "backup", "backup-keep", "node-labels", "node-taints", "system-reserved", "max-pods", "eviction-hard",
 	"registry-mirror", "registry-ca", "insecure-registry", "resolv-conf", "network", "network-mtu", "container-runtime-endpoint",
-	"proxy-mode", "ipvs-scheduler", "profile", "external-address", "cloud-provider", "provider-id",
+	"proxy-mode", "ipvs-scheduler", "profile", "behind-nat", "external-address", "cloud-provider", "provider-id",
 	"node-cidr-mask-size-ipv4", "node-cidr-mask-size-ipv6",
 }
 
@@ -134,6 +134,7 @@ func (h *hostFlags) complete(f *pflag.FlagSet) (bootstrap.HostConfig, error) {
 	c.RuntimeEndpoint, _ = h.node.GetString("container-runtime-endpoint")
 	c.NodeCIDRBitsIPv4, _ = h.server.GetInt("node-cidr-mask-size-ipv4")
 	c.NodeCIDRBitsIPv6, _ = h.server.GetInt("node-cidr-mask-size-ipv6")
+	c.BehindNAT, _ = h.node.GetBool("behind-nat")
 	c.MaxPods, _ = h.node.GetInt("max-pods")
 	c.ProxyMode = proxy.Mode(h.server.Lookup("proxy-mode").Value.String()) // The server's has what both take.
 	if f.Changed("network") {

@@ -83,6 +83,7 @@ func nodeCommand() *cobra.Command {
 	f.StringVar(&cfg.CertDir, "cert-dir", "", "directory with the certificates and keys (default DATA-DIR/pki)")
 	f.StringVar(&address, "node-ip", "", "IP address at which other hosts reach this node"+pairUsage)
 	f.StringVar(&external, "external-address", "", "public IP address that leads to this node, which LoadBalancer Services and Ingresses then show"+pairUsage)
+	f.BoolVar(&cfg.BehindNAT, "behind-nat", false, "other hosts cannot connect to this node, so it opens tunnels to them; join detects a NAT")
 	f.StringVar(&cfg.CloudProvider, "cloud-provider", "", "set to external if a cloud controller manager initializes this node")
 	f.StringVar(&cfg.ProviderID, "provider-id", "", "name of this machine in its cloud, in the form that the cloud's controllers expect")
 	f.StringSliceVar(&cfg.Masters, "masters", nil, "API addresses of one or more masters, as HOST:PORT; the node discovers the others")

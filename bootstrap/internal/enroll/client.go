@@ -32,8 +32,9 @@ const (
 // Client is a joining host's side of the protocol. Each call tries the masters in turn. It keeps no
 // connections open, and ignores the environment's HTTP proxy.
 type Client struct {
-	// Source is this host's address on the connection that Dial has made.
+	// Source and Server are the two ends of the connection that Dial has made.
 	Source netip.Addr
+	Server netip.AddrPort
 
 	masters []string
 	token   string
@@ -68,8 +69,11 @@ func dial(ctx context.Context, masters []string, token, caHash string) (*Client,
 		}
 		// The response is authenticated by its hash, and nothing secret is sent.
 		unverified := &Client{tls: &tls.Config{InsecureSkipVerify: true, ServerName: identity.APIServerName}}
-		var source netip.Addr
-		trace := &httptrace.ClientTrace{GotConn: func(c httptrace.GotConnInfo) { source = c.Conn.LocalAddr().(*net.TCPAddr).AddrPort().Addr().Unmap() }}
+		var source, server netip.AddrPort
+		trace := &httptrace.ClientTrace{GotConn: func(c httptrace.GotConnInfo) {
+			source, _ = netip.ParseAddrPort(c.Conn.LocalAddr().String()) // Those of TCP always parse.
+			server, _ = netip.ParseAddrPort(c.Conn.RemoteAddr().String())
+		}}
 		ca, err := unverified.send(httptrace.WithClientTrace(ctx, trace), master, identity.CAPath, nil)
 		if err == nil && hash(ca) != caHash {
 			err = errors.New("its CA is not the one that the token pins: the token is for another cluster, or the connection is intercepted")
@@ -80,7 +84,7 @@ func dial(ctx context.Context, masters []string, token, caHash string) (*Client,
 		}
 		pool := x509.NewCertPool()
 		pool.AppendCertsFromPEM(ca)
-		return &Client{Source: source, masters: slices.Concat(masters[i:], masters[:i]), token: token, ca: ca, tls: verifying(pool)}, nil
+		return &Client{Source: source.Addr(), Server: server, masters: slices.Concat(masters[i:], masters[:i]), token: token, ca: ca, tls: verifying(pool)}, nil
 	}
 	return nil, failed
 }

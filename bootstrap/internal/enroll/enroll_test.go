@@ -255,6 +255,19 @@ func TestNodesSwapAddresses(t *testing.T) {
 	c.must(move("a", "192.0.2.12"), move("b", "192.0.2.11"), c.pair(dirs["a"], certs.Kubelet).Leaf.VerifyHostname("192.0.2.12"))
 }
 
+func TestNodeBehindNATGetsOnlyItsGateway(t *testing.T) {
+	c := newCluster(t)
+	ctx, dir := t.Context(), t.TempDir()
+	c.must(c.dial(NodeRole).JoinNode(ctx, node("a", "192.168.1.10"), dir))
+	_, err := c.CoreV1().Nodes().Create(ctx, &corev1.Node{
+		ObjectMeta: metav1.ObjectMeta{Name: "a"}, Spec: corev1.NodeSpec{PodCIDR: "10.244.3.0/24", PodCIDRs: []string{"10.244.3.0/24"}},
+	}, metav1.CreateOptions{})
+	c.must(err)
+	c.fails(Renew(ctx, c.masters, node("a", "10.244.4.1"), dir), "in the range of pods")
+	c.fails(Renew(ctx, c.masters, node("a", "10.244.3.2"), dir), "in the range of pods")
+	c.must(Renew(ctx, c.masters, node("a", "10.244.3.1"), dir), c.dial(NodeRole).JoinNode(ctx, node("b", "192.168.1.10"), t.TempDir()))
+}
+
 func TestRemoveBeforeFirstContact(t *testing.T) {
 	c, dir, n := newCluster(t), t.TempDir(), node("n1", "192.0.2.11")
 	c.must(n.Ensure(dir, c.dir, time.Now()), RemoveHost(t.Context(), c, n.Name))

@@ -151,7 +151,7 @@ func (s *Server) checkFree(ctx context.Context, k kubernetes.Interface, r hostRe
 				"or, if that host is gone for good, remove it with `xebec remove` on a master", r.Address, h.Name)
 		}
 	}
-	if info.PodRanges.Contains(r.Address) || info.ServiceRanges.Contains(r.Address) {
+	if info.PodRanges.Contains(r.Address) && !isGateway(ctx, k, r) || info.ServiceRanges.Contains(r.Address) {
 		return rejectf(http.StatusConflict, "the address %s is in the range of pods (%s) or services (%s): choose another with --address",
 			r.Address, info.PodRanges, info.ServiceRanges)
 	}
@@ -159,6 +159,12 @@ func (s *Server) checkFree(ctx context.Context, k kubernetes.Interface, r hostRe
 		return nil // a master may have the API server's names
 	}
 	return s.checkReserved(r.Address)
+}
+
+// isGateway reports whether a node asks for its own address among its pods, as it does behind a NAT.
+func isGateway(ctx context.Context, k kubernetes.Interface, r hostRequest) bool {
+	node, err := k.CoreV1().Nodes().Get(ctx, r.Name, metav1.GetOptions{})
+	return err == nil && slices.Contains(nodeaddress.Gateways(node), r.Address)
 }
 
 // checkReserved rejects an address by which clients verify the API server.

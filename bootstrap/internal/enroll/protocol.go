@@ -55,6 +55,8 @@ type Info struct {
 	IPVSScheduler string `json:"ipvsScheduler,omitempty"`
 	Issuer        string `json:"issuer,omitempty"` // of service account tokens
 
+	// Source is the address from which the request has come. Older masters leave it out.
+	Source netip.Addr `json:"source,omitzero"`
 	// Unreachable is why the master could not connect to the node that the query names in callBackParam.
 	Unreachable string `json:"unreachable,omitempty"`
 }

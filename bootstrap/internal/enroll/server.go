@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"maps"
 	"net/http"
+	"net/netip"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -81,16 +82,18 @@ func rejectf(code int, format string, args ...any) error {
 // call is a decoded request.
 type call struct {
 	hostRequest
-	role  Role
-	query url.Values
-	api   kubernetes.Interface
+	role   Role
+	query  url.Values
+	source netip.Addr
+	api    kubernetes.Interface
 }
 
 // handle wraps an operation. If roles are given, it takes a token with one of them, whatever else
 // RBAC allows the user.
 func (s *Server) handle(operation func(context.Context, call) (any, error), roles ...Role) http.Handler {
 	serve := func(w http.ResponseWriter, r *http.Request) (response any, err error) {
-		c := call{query: r.URL.Query()}
+		source, _ := netip.ParseAddrPort(r.RemoteAddr) // zero within the process
+		c := call{query: r.URL.Query(), source: source.Addr().Unmap()}
 		if user := authn.UserFrom(r.Context()); user != nil {
 			c.role = roleOf(user.Groups)
 		}
@@ -152,8 +155,8 @@ func (s *Server) serveCA(w http.ResponseWriter, r *http.Request) {
 
 func (s *Server) info(ctx context.Context, c call) (any, error) {
 	info, err := s.describe(ctx, c.api)
-	info.Role, info.Now = c.role, time.Now()
-	if i := slices.IndexFunc(info.Hosts, func(h Host) bool { return h.Node && h.Name == c.query.Get(callBackParam) }); i >= 0 {
+	info.Role, info.Now, info.Source = c.role, time.Now(), c.source
+	if i := slices.IndexFunc(info.Hosts, func(h Host) bool { return h.Node && h.Address.IsValid() && h.Name == c.query.Get(callBackParam) }); i >= 0 {
 		h := info.Hosts[i]
 		if failed := (certs.Node{Name: h.Name, Address: h.Address}).Serves(ctx, s.CertDir); failed != nil {
 			info.Unreachable = fmt.Sprintf("master %s does not reach this host at %s: %v", s.Master.Name, h.Address, failed)

@@ -64,9 +64,11 @@ func checkLink(_ context.Context, in *inspection) {
 	}
 }
 
-// peers are the other hosts whose address is known.
+// peers are the other hosts whose address is known, without those that only a tunnel leads to.
 func (c Config) peers() []Host {
-	return slices.DeleteFunc(c.otherHosts(), func(h Host) bool { return !h.Address.IsValid() || h.Address == c.Address })
+	return slices.DeleteFunc(c.otherHosts(), func(h Host) bool {
+		return !h.Address.IsValid() || h.Address == c.Address || c.Cluster.BehindNAT || c.PodRanges.Contains(h.Address)
+	})
 }
 
 // checkMTU finds paths that lose packets of the interface's full size. Such a path passes every

@@ -56,6 +56,7 @@ type Config struct {
 
 // Cluster is what a joining host has learned about the cluster.
 type Cluster struct {
+	BehindNAT   bool          // this host is, as seen from the cluster
 	ClockOffset time.Duration // between this host's clock and a master's, in either direction
 	Hosts       []Host        // may include this host, if it has joined before
 	Endpoints   []string      // host:port that must be reachable

@@ -26,7 +26,6 @@ import (
 	"github.com/xebec-io/xebec/internal/linux/uplink"
 	"github.com/xebec-io/xebec/internal/release"
 	"github.com/xebec-io/xebec/internal/wait"
-	"github.com/xebec-io/xebec/internal/wellknown/hostport"
 	"github.com/xebec-io/xebec/network"
 )
 
@@ -62,10 +61,7 @@ func Join(ctx context.Context, c JoinConfig, progress io.Writer) error {
 	if r.Master { // It has received the store, so the others reach it.
 		return s.printTolerance(ctx)
 	}
-	if err := client.CallBack(ctx, r.Name); err != nil {
-		fmt.Fprintf(progress, "\nwarning: %v\nThe node runs pods, but logs, exec and the pods of other nodes may not reach it. Open port %d for the masters, "+
-			"or run `xebec move --address ADDRESS` with an address that they reach.\n", err, hostport.Kubelet)
-	}
+	s.checkWayBack(ctx, client)
 	return nil
 }
 
@@ -138,11 +134,18 @@ func (s *setup) findCluster(ctx context.Context, c JoinConfig) (*enroll.Client, 
 	if err := s.useCluster(info.PodRanges, info.ServiceRanges, info.ClusterDomain); err != nil {
 		return nil, nil, err
 	}
+	if err := s.detectNAT(client, info); err != nil {
+		return nil, nil, err
+	}
+	s.certified = r.Address
 	for _, h := range info.Hosts {
+		if s.again && s.behindNAT() && h.Name == r.Name && info.PodRanges.Contains(h.Address) {
+			s.certified = h.Address
+		}
 		if !s.again && r.Node && h.Name == r.Name && h.Address == r.Address {
 			return nil, nil, fmt.Errorf("the cluster still lists this host from an earlier join: run `xebec remove %s` on a master, and then this command again", r.Name)
 		}
-		if h.Name != r.Name || !slices.Contains(r.FormerAddresses, h.Address) {
+		if own := slices.Contains(r.FormerAddresses, h.Address) || s.again && info.PodRanges.Contains(h.Address); h.Name != r.Name || !own {
 			joining.Hosts = append(joining.Hosts, preflight.Host{Name: h.Name, Address: h.Address})
 		}
 	}
@@ -154,6 +157,9 @@ func (s *setup) findCluster(ctx context.Context, c JoinConfig) (*enroll.Client, 
 		}
 	}
 	joining.Endpoints = slices.DeleteFunc(joining.Endpoints, func(e string) bool { return input.Host(e) == r.Address.String() })
+	if s.behindNAT() { // The masters may be behind a NAT too, and then it reaches only the addresses that it was given.
+		joining.Endpoints, joining.BehindNAT = nil, true
+	}
 	if !s.again { // the services learn of later changes themselves, and new flags would restart them
 		r.CAHash, r.Masters = hash, info.Masters
 		r.PeerURLs = slices.DeleteFunc(info.PeerURLs, func(u string) bool { return u == phase.PeerURL(r.Address) })
@@ -161,7 +167,9 @@ func (s *setup) findCluster(ctx context.Context, c JoinConfig) (*enroll.Client, 
 			r.Masters = append(r.Masters, phase.APIAddress(r.Address))
 			s.inheritCertificateSettings(info)
 		} else { // A DNS name may still lead to the masters when they have moved.
-			r.Masters = append(r.Masters, slices.DeleteFunc(slices.Clone(masters), func(m string) bool { return net.ParseIP(input.Host(m)) != nil })...)
+			r.Masters = append(r.Masters, slices.DeleteFunc(masters, func(m string) bool {
+				return slices.Contains(info.Masters, m) || net.ParseIP(input.Host(m)) != nil && !s.behindNAT()
+			})...)
 		}
 	}
 	return client, joining, nil
@@ -191,7 +199,7 @@ func (s *setup) enroll(ctx context.Context, client *enroll.Client) error {
 			return err
 		}
 	}
-	return client.JoinNode(ctx, certs.Node{Name: r.Name, Address: r.Address}, s.host.CertDir(host.Node))
+	return client.JoinNode(ctx, certs.Node{Name: r.Name, Address: s.certified}, s.host.CertDir(host.Node))
 }
 
 // printTolerance prints how the new master has changed the fault tolerance. It waits briefly for a

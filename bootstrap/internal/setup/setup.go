@@ -75,7 +75,7 @@ type HostConfig struct {
 	ProxyMode                                   proxy.Mode
 	Network                                     network.Mode
 	NetworkMTU                                  int
-	Hardened                                    bool
+	Hardened, BehindNAT                         bool
 	NodeCIDRBitsIPv4, NodeCIDRBitsIPv6, MaxPods int
 	// Given names the flags of the services that are set, on the command line or in the file.
 	Given []string
@@ -95,6 +95,7 @@ type setup struct {
 	rejoining bool        // start has left the master waiting for the others
 	ready     []host.Role // the services that have become ready in this run
 
+	certified       netip.Addr // the address for the certificate of a node that joins
 	towardMaster    netip.Addr // the address from which Join has reached the master
 	knownAPIAddress netip.Addr // the floating address that the cluster had before this run
 }
@@ -145,6 +146,9 @@ func newSetup(c HostConfig, master bool, progress io.Writer) (*setup, error) {
 	r.RuntimeEndpoint = cmp.Or(c.RuntimeEndpoint, r.RuntimeEndpoint)
 	maps.Copy(r.Flags[host.Master], c.ServerFlags)
 	maps.Copy(r.Flags[host.Node], c.NodeFlags)
+	if master && s.behindNAT() {
+		return nil, errors.New("--behind-nat is for workers: all hosts must be able to connect to a master")
+	}
 	s.host = host.NewLocal(c.Dir, r)
 	return s, nil
 }

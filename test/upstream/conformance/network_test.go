@@ -33,6 +33,7 @@ func TestNetwork(t *testing.T) {
 		flags       string
 	}{
 		{"services", services, []int{1, 1, 2}, "--load-balancer-addresses 10.218.1.128/26"},
+		{"nat", services, []int{1, behindNAT, behindNAT}, "--load-balancer-addresses 10.218.1.128/26"},
 		{"zones", "Traffic Distribution", []int{1, 1, 1, 2, 2, 2}, ""},
 		{"policies", "Netpol", []int{1, 1, 2}, ""},
 		// Only nodes in a pool's subnet announce its addresses, so all nodes are there.

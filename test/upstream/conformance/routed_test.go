@@ -28,9 +28,12 @@ type routedHost struct {
 	machine         machine.Machine
 }
 
+// behindNAT is a subnet number for a host that has a NAT router of its own in subnet 2.
+const behindNAT = -2
+
 // startRouted returns a cluster of `xebec init` and `xebec join`, with one host in each of the given
-// subnets, which are 1 and 2. The first host is the master and gets the flags, and the nodes take
-// turns in three zones. The test's namespace is the router, and has no routes to pods.
+// subnets, which are 1, 2 and behindNAT. The first host is the master and gets the flags, and the
+// nodes take turns in three zones. The test's namespace is the router, and has no routes to pods.
 func startRouted(t *testing.T, subnets []int, flags string) (*cluster, []routedHost) {
 	c := newCluster(t)
 	for _, sysctl := range []string{"ipv4/ip_forward", "ipv6/conf/all/forwarding"} {
@@ -49,7 +52,12 @@ func startRouted(t *testing.T, subnets []int, flags string) (*cluster, []routedH
 	}
 	var hosts []routedHost
 	for i, subnet := range subnets {
-		hosts = append(hosts, c.bootHost(subnet, 11+i))
+		h := c.bootHost(max(subnet, -subnet), 11+i)
+		if subnet == behindNAT {
+			c.must(hosttest.NAT(c.bootHost(2, 51+i).machine, h.machine))
+			h.addresses = "192.168.1.10"
+		}
+		hosts = append(hosts, h)
 	}
 
 	mirror := " --registry-mirror " + registryName + "=http://10.218.1.1:" + c.serveRegistry()
@@ -66,6 +74,14 @@ func startRouted(t *testing.T, subnets []int, flags string) (*cluster, []routedH
 		t.Fatalf("init printed no join line:\n%s", out)
 	}
 	var joins errgroup.Group
+	if slices.Contains(subnets, behindNAT) {
+		joins.SetLimit(1) // They have the same address until they have joined.
+		// Tests connect to the nodes' addresses, which only the cluster reaches.
+		const toNodes = "ip route add 10.244.0.0/14 via 10.218.1.11; ip route add fd00:10:244::/48 via fd00:218:1::11"
+		if out, err := exec.Command("sh", "-ec", toNodes).CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+	}
 	for _, h := range hosts[1:] {
 		joins.Go(func() error { _, err := h.run(lines[len(lines)-1] + common(h)); return err })
 	}
