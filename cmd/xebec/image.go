@@ -5,6 +5,7 @@ import (
 	"os"
 
 	"github.com/spf13/cobra"
+	"k8s.io/client-go/kubernetes"
 
 	"github.com/xebec-io/xebec/bootstrap"
 	"github.com/xebec-io/xebec/internal/apis/access"
@@ -12,8 +13,8 @@ import (
 )
 
 func imageCommand() *cobra.Command {
-	c := &cobra.Command{Use: "image", Short: "Copy container images to the nodes, without a registry", Example: "  docker save my/app:1 | xebec image import -"}
-	c.AddCommand(imageImportCommand())
+	c := &cobra.Command{Use: "image", Short: "Import, list and remove the container images of the nodes", Example: "  docker save my/app:1 | xebec image import -"}
+	c.AddCommand(imageImportCommand(), imageListCommand(), imageRemoveCommand())
 	return c
 }
 
@@ -56,9 +57,67 @@ func importDestinations(ctx context.Context, target access.Target, socket string
 		}
 		return nodes, nil
 	}
+	_, nodes, err := imageNodes(ctx, target)
+	var list []ociimage.Destination
+	for _, n := range nodes {
+		list = append(list, n.Destination())
+	}
+	return list, err
+}
+
+func imageListCommand() *cobra.Command {
+	var target access.Target
+	c := &cobra.Command{
+		Use:   "list",
+		Short: "List the images of all nodes",
+		Long: `List the images of all nodes. A name has several rows if nodes have different content under it.
+
+If some nodes fail, the command lists the images of the others, names the failed ones and exits with 1.`,
+		Example: "  xebec image list",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			_, nodes, err := imageNodes(cmd.Context(), target)
+			if err != nil {
+				return err
+			}
+			return ociimage.List(cmd.Context(), nodes, cmd.OutOrStdout())
+		},
+	}
+	target.AddFlags(c.Flags())
+	return c
+}
+
+func imageRemoveCommand() *cobra.Command {
+	var target access.Target
+	var force bool
+	c := &cobra.Command{
+		Use:   "remove IMAGE...",
+		Short: "Remove images from every node",
+		Long: `Remove images from every node. IMAGE is written as in a pod. Other tags of the same image stay.
+Nothing is removed if a pod that has not finished names one of the images, or if one is Xebec's own.
+
+If some nodes fail, the others still remove the images, and the command names the failed ones and
+exits with 1.`,
+		Example: "  xebec image remove my/app:1",
+		Args:    cobra.MinimumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			client, nodes, err := imageNodes(cmd.Context(), target)
+			if err != nil {
+				return err
+			}
+			return ociimage.Remove(cmd.Context(), client, nodes, args, force, cmd.OutOrStdout())
+		},
+	}
+	target.AddFlags(c.Flags())
+	c.Flags().BoolVar(&force, "force", false, "also remove images that pods use, and those of an earlier release of Xebec")
+	return c
+}
+
+func imageNodes(ctx context.Context, target access.Target) (kubernetes.Interface, []ociimage.Node, error) {
 	cluster, err := target.Connect(ctx)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	return ociimage.Nodes(ctx, cluster.REST, cluster.Client)
+	nodes, err := ociimage.Nodes(ctx, cluster.REST, cluster.Client)
+	return cluster.Client, nodes, err
 }

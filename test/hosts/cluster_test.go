@@ -102,6 +102,8 @@ func TestCluster(t *testing.T) {
 		})
 	}
 
+	importImages(first, last)
+
 	workstation := access.Target{Kubeconfig: filepath.Join(s.Dir, "cluster.conf")}
 	s.Must(os.WriteFile(workstation.Kubeconfig, []byte(first.Run("xebec kubeconfig", "https://"+apiAddress(s).String())), 0o600))
 	killMasters(s, workstation, healthy)

@@ -27,6 +27,7 @@ import (
 const (
 	criNamespace = "k8s.io"
 	snapshotter  = "overlayfs"
+	pinnedLabel  = "io.cri-containerd.pinned"
 )
 
 // daemon is a connection to containerd, which serves its own API and CRI on one socket.
@@ -35,9 +36,8 @@ type daemon struct {
 	conn *grpc.ClientConn
 }
 
-// withDaemon calls f with a context in CRI's namespace and under a lease. The lease protects what f
-// stores from garbage collection; whatever no image refers to afterwards is collected.
-func withDaemon(ctx context.Context, socket string, f func(context.Context, *daemon) error) error {
+// connect calls f with a context in CRI's namespace.
+func connect(ctx context.Context, socket string, f func(context.Context, *daemon) error) error {
 	conn, err := grpc.NewClient("unix://"+socket, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		return fmt.Errorf("connect to containerd at %s: %w", socket, err)
@@ -47,16 +47,24 @@ func withDaemon(ctx context.Context, socket string, f func(context.Context, *dae
 		return errors.Join(fmt.Errorf("connect to containerd at %s: %w", socket, err), conn.Close())
 	}
 	defer c.Close()
-	ctx, release, err := c.WithLease(namespaces.WithNamespace(ctx, criNamespace))
-	if err != nil {
-		return fmt.Errorf("connect to containerd at %s: %w", socket, err)
-	}
-	defer func() {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
-		defer cancel()
-		_ = release(ctx) // a lease that stays expires after a day
-	}()
-	return f(ctx, &daemon{c, conn})
+	return f(namespaces.WithNamespace(ctx, criNamespace), &daemon{c, conn})
+}
+
+// withDaemon is connect under a lease. The lease protects what f stores from garbage collection;
+// whatever no image refers to afterwards is collected.
+func withDaemon(ctx context.Context, socket string, f func(context.Context, *daemon) error) error {
+	return connect(ctx, socket, func(ctx context.Context, d *daemon) error {
+		ctx, release, err := d.WithLease(ctx)
+		if err != nil {
+			return fmt.Errorf("connect to containerd at %s: %w", socket, err)
+		}
+		defer func() {
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
+			defer cancel()
+			_ = release(ctx) // a lease that stays expires after a day
+		}()
+		return f(ctx, d)
+	})
 }
 
 // store returns the content store to write blobs to.
@@ -116,7 +124,7 @@ func (d *daemon) publish(ctx context.Context, list []images.Image) error {
 	}
 	var names []string
 	for _, image := range list {
-		labels := map[string]string{"io.cri-containerd.image": "managed", "io.cri-containerd.pinned": "pinned"}
+		labels := map[string]string{"io.cri-containerd.image": "managed", pinnedLabel: "pinned"}
 		maps.Copy(labels, image.Labels)
 		image.Labels = labels
 		_, err := d.ImageService().Create(ctx, image)

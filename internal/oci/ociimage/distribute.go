@@ -6,16 +6,11 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
-	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/client-go/kubernetes"
-	"k8s.io/client-go/rest"
-
-	"github.com/xebec-io/xebec/internal/kube/condition"
 )
 
 const (
@@ -37,28 +32,8 @@ func Local(name, socket string) Destination {
 	return Destination{name, func(ctx context.Context, r io.Reader) ([]string, error) { return Import(ctx, socket, r) }}
 }
 
-// Nodes returns a destination for each node of a cluster.
-func Nodes(ctx context.Context, config *rest.Config, client kubernetes.Interface) ([]Destination, error) {
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
-	nodes, err := client.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
-	if err != nil {
-		return nil, fmt.Errorf("list the nodes: %w", err)
-	}
-	if len(nodes.Items) == 0 {
-		return nil, errors.New("the cluster has no nodes")
-	}
-	var list []Destination
-	for _, node := range nodes.Items {
-		list = append(list, Destination{node.Name, func(ctx context.Context, r io.Reader) ([]string, error) {
-			if condition.OfNode(&node, corev1.NodeReady).Status == corev1.ConditionUnknown {
-				return nil, errors.New("the node is down: repeat the import when it is back")
-			}
-			return upload(ctx, config, node.Name, r)
-		}})
-	}
-	return list, nil
-}
+// Destination returns the node as a destination.
+func (n Node) Destination() Destination { return Destination{n.Name, n.upload} }
 
 // Distribute imports the archive at path, or stdin if path is "-", into all destinations. It prints
 // one line for each node and image. A node that fails does not stop the others, and is named in the
@@ -77,29 +52,35 @@ func Distribute(ctx context.Context, path string, stdin io.Reader, to []Destinat
 		return errors.New("the archive is empty")
 	}
 
-	var (
-		group  errgroup.Group
-		mu     sync.Mutex // guards out and failed
-		failed []error
-	)
-	group.SetLimit(parallelImports)
-	for _, d := range to {
+	var mu sync.Mutex // guards out
+	return onAll("import", to, parallelImports, func(d Destination) error {
+		names, err := d.loadWithLimits(ctx, io.NewSectionReader(file, 0, info.Size()))
+		if err != nil {
+			return fmt.Errorf("%s: %w", d.name, err)
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		for _, name := range names {
+			fmt.Fprintf(out, "%s: %s\n", d.name, name)
+		}
+		return nil
+	})
+}
+
+// onAll calls f for each node, even if it fails for some.
+func onAll[N any](action string, nodes []N, atOnce int, f func(N) error) error {
+	var group errgroup.Group
+	group.SetLimit(atOnce)
+	failed := make([]error, len(nodes))
+	for i, n := range nodes {
 		group.Go(func() error {
-			names, err := d.loadWithLimits(ctx, io.NewSectionReader(file, 0, info.Size()))
-			mu.Lock()
-			defer mu.Unlock()
-			if err != nil {
-				failed = append(failed, fmt.Errorf("%s: %w", d.name, err))
-			}
-			for _, name := range names {
-				fmt.Fprintf(out, "%s: %s\n", d.name, name)
-			}
+			failed[i] = f(n)
 			return nil
 		})
 	}
 	_ = group.Wait() // the errors are in failed
-	if len(failed) > 0 {
-		return fmt.Errorf("the import failed on %d of %d nodes:\n%w", len(failed), len(to), errors.Join(failed...))
+	if failed = slices.DeleteFunc(failed, func(err error) bool { return err == nil }); len(failed) > 0 {
+		return fmt.Errorf("the %s failed on %d of %d nodes:\n%w", action, len(failed), len(nodes), errors.Join(failed...))
 	}
 	return nil
 }

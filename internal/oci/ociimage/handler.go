@@ -1,77 +1,45 @@
 package ociimage
 
 import (
-	"context"
 	"encoding/json"
-	"fmt"
 	"io"
 	"net/http"
-	"strings"
-
-	"k8s.io/client-go/rest"
 )
 
-// Route is the method and path of Handler on the kubelet's server.
-const Route = http.MethodPost + " " + routePath
+// Route is the path of Handler on the kubelet's server.
+const Route = "/xebec/v1/images"
 
-const routePath = "/xebec/v1/images"
-
-// response is the body of a successful import. An error is plain text.
+// response is the body of a successful import or removal. An error is plain text.
 type response struct {
 	Images []string `json:"images"`
 }
 
-// Handler imports the archive in a request's body into the containerd at socket. It does not
+// Handler lists, imports and removes the images of the containerd at socket. It does not
 // authenticate or authorize: the server that it is added to must.
 func Handler(socket string) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	mux := http.NewServeMux()
+	mux.Handle("GET /", jsonHandler(func(r *http.Request) (any, error) { return listStored(r.Context(), socket) }))
+	mux.Handle("POST /", jsonHandler(func(r *http.Request) (any, error) {
 		names, err := Import(r.Context(), socket, r.Body)
 		// A proxy that is still sending would report a broken pipe instead of the response.
 		_, _ = io.Copy(io.Discard, r.Body)
-		if err != nil {
-			http.Error(w, err.Error(), http.StatusUnprocessableEntity)
-			return
-		}
-		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(response{names}) // fails only if the caller has gone
-	})
+		return response{names}, err
+	}))
+	mux.Handle("DELETE /", jsonHandler(func(r *http.Request) (any, error) {
+		names, err := removeStored(r.Context(), socket, r.URL.Query()["name"])
+		return response{names}, err
+	}))
+	return mux
 }
 
-// upload sends an archive to a node's Handler, through the API server's proxy.
-func upload(ctx context.Context, config *rest.Config, node string, archive io.Reader) ([]string, error) {
-	// client-go's request builder is not used, because it reads a response of any size.
-	client, err := rest.HTTPClientFor(config)
+type jsonHandler func(*http.Request) (any, error)
+
+func (h jsonHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	result, err := h(r)
 	if err != nil {
-		return nil, err
+		http.Error(w, err.Error(), http.StatusUnprocessableEntity)
+		return
 	}
-	server, _, err := rest.DefaultServerUrlFor(config)
-	if err != nil {
-		return nil, err
-	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, server.JoinPath("api/v1/nodes", node, "proxy", routePath).String(), archive)
-	if err != nil {
-		return nil, err
-	}
-	req.Header.Set("Content-Type", "application/octet-stream")
-	resp, err := client.Do(req)
-	if err != nil {
-		return nil, err
-	}
-	defer resp.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(resp.Body, 1<<20))
-	if err != nil {
-		return nil, err
-	}
-	switch resp.StatusCode {
-	case http.StatusOK:
-		var r response
-		err := json.Unmarshal(body, &r)
-		return r.Images, err
-	case http.StatusNotFound:
-		return nil, fmt.Errorf("the node does not accept images (%s): upgrade it, or run the import there with --socket", resp.Status)
-	}
-	// The API server reports its own errors as a Status object.
-	status := struct{ Message string }{strings.TrimSpace(string(body))}
-	_ = json.Unmarshal(body, &status)
-	return nil, fmt.Errorf("%s (%s)", status.Message, resp.Status)
+	w.Header().Set("Content-Type", "application/json")
+	_ = json.NewEncoder(w).Encode(result) // fails only if the caller has gone
 }
