@@ -102,6 +102,7 @@ func TestCluster(t *testing.T) {
 		})
 	}
 
+	pullsByCertsDir(first, last, registry)
 	importImages(first, last)
 
 	workstation := access.Target{Kubeconfig: filepath.Join(s.Dir, "cluster.conf")}
@@ -125,9 +126,9 @@ func TestCluster(t *testing.T) {
 	first.Run(s.Hosts[1].Run("xebec token create --master | grep 'xebec join'"), healthy)
 }
 
-// serveRegistry serves the program as the image web:v1 of a registry that needs a password.
+// serveRegistry serves the program as the image web:v1, and small:1, in a registry that needs a password.
 func serveRegistry(s *hosttest.Site) (address string) {
-	registry := registrytest.New(s.TB, ociimage.Image{Names: []string{"example.com/web:v1"}, Program: s.Xebec, Path: "/web"})
+	registry := registrytest.New(s.TB, ociimage.Image{Names: []string{"example.com/web:v1"}, Program: s.Xebec, Path: "/web"}, smallImage(s, "/pulled", "example.com/small:1"))
 	registry.User, registry.Password = "user", "secret"
 	l, err := net.Listen("tcp", s.Bridge.Address.Addr().String()+":0")
 	s.Must(err)

@@ -22,6 +22,18 @@ func runPod(master, node *hosttest.Host, name, image, policy string) {
 	master.Shows("xebec kubectl get pod "+name, "Running")
 }
 
+// pullsByCertsDir needs a node that has a registry flag, which must not hide the directory.
+func pullsByCertsDir(master, node *hosttest.Host, registry string) {
+	const dir = "/etc/containerd/certs.d/files.invalid"
+	node.Run(fmt.Sprintf(`mkdir -p %s; echo 'server = "http://%s"' > %[1]s/hosts.toml`, dir, registry))
+	master.Run(`xebec kubectl create secret docker-registry files --docker-server files.invalid --docker-username user --docker-password secret
+		xebec kubectl patch serviceaccount default -p '{"imagePullSecrets":[{"name":"files"}]}'`)
+	runPod(master, node, "small", "files.invalid/small:1", "Always")
+	master.Run("xebec image list | grep 'files.invalid/small:1 .* pulled  *" + node.Name + "$'")
+	master.Run("xebec kubectl delete pod small && xebec image remove files.invalid/small:1 && ! xebec image list | grep files.invalid")
+	node.Run("rm -r /etc/containerd")
+}
+
 // importImages leaves the image kept:1 on all nodes.
 func importImages(master, node *hosttest.Host) {
 	var archive bytes.Buffer

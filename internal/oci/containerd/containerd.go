@@ -183,7 +183,7 @@ func (r *Runtime) config() string {
 		plugins += ", '" + r.CNIBinDir + "'"
 	}
 	if !r.Registries.Empty() {
-		hosts = r.hostsDir()
+		hosts = r.hostsDir() + ":" + hosts // The first that has a registry's directory counts.
 	}
 	return strings.NewReplacer(
 		"{plugins}", plugins, "{hosts}", hosts, "{systemd}", strconv.FormatBool(r.SystemdCgroup),
