@@ -228,7 +228,7 @@ func (k *Kubelet) Run(ctx context.Context) error {
 	k.runtime = rt
 	k.images = images.New(images.Config{
 		Runtime: rt.images, Dir: filepath.Join(k.RootDir, kubeletdir.ImagePulls), MaxParallel: cmp.Or(k.MaxParallelImagePulls, 5),
-		DockerConfig: filepath.Join(k.RootDir, "config.json"), Providers: k.providers,
+		DockerConfig: filepath.Join(k.RootDir, "config.json"), Providers: k.providers, API: k.Client.CoreV1(),
 	})
 	k.stats = &stats.Collector{Config: stats.Config{
 		Cgroups: k.cgroups, Runtime: rt, Images: rt.images, RootDir: k.RootDir, Dirs: k.podDirs, Persistent: k.persistent.Usage,

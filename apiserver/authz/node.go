@@ -7,11 +7,13 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	resourcev1 "k8s.io/api/resource/v1"
 	storagev1 "k8s.io/api/storage/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/utils/ptr"
 
 	"github.com/xebec-io/xebec/api/references"
+	"github.com/xebec-io/xebec/internal/wellknown/identity"
 )
 
 // Objects gives the node authorizer access to the cluster's objects, which must not be modified.
@@ -51,7 +53,7 @@ var nodeRules = map[string][]nodeRule{
 	"resourceslices":         {{create, "", nil}, {listWatch, "", selectsNode}, {[]string{"deletecollection"}, "", selectsNode}, {manage, "", assigned}},
 	"volumeattachments":      {{get, "", assigned}},
 
-	"secrets":                {{read, "", used}, {read, "", usedByVolume}},
+	"secrets":                {{read, "", used}, {read, "", usedByVolume}, {get, "", registrySecret}},
 	"configmaps":             {{read, "", used}},
 	"serviceaccounts":        {{get, "", used}, {create, "token", used}},
 	"resourceclaims":         {{get, "", used}},
@@ -95,6 +97,11 @@ func named(r nodeRequest) bool           { return r.Name == r.node }
 func selectsNode(r nodeRequest) bool     { return r.FieldSelector["spec.nodeName"] == r.node }
 func amongNodeLeases(r nodeRequest) bool { return r.Namespace == corev1.NamespaceNodeLease }
 func ownLease(r nodeRequest) bool        { return amongNodeLeases(r) && named(r) }
+
+// registrySecret is Xebec's addition to the rules.
+func registrySecret(r nodeRequest) bool {
+	return r.Namespace == metav1.NamespaceSystem && r.Name == identity.RegistrySecret
+}
 
 // assigned reports whether the object is assigned to the node.
 func assigned(r nodeRequest) bool {

@@ -22,12 +22,12 @@ func runPod(master, node *hosttest.Host, name, image, policy string) {
 	master.Shows("xebec kubectl get pod "+name, "Running")
 }
 
-// pullsByCertsDir needs a node that has a registry flag, which must not hide the directory.
+// pullsByCertsDir pulls with the cluster's credentials. The node has a registry flag, which must not
+// hide the directory.
 func pullsByCertsDir(master, node *hosttest.Host, registry string) {
 	const dir = "/etc/containerd/certs.d/files.invalid"
 	node.Run(fmt.Sprintf(`mkdir -p %s; echo 'server = "http://%s"' > %[1]s/hosts.toml`, dir, registry))
-	master.Run(`xebec kubectl create secret docker-registry files --docker-server files.invalid --docker-username user --docker-password secret
-		xebec kubectl patch serviceaccount default -p '{"imagePullSecrets":[{"name":"files"}]}'`)
+	master.Run("xebec kubectl -n kube-system create secret docker-registry xebec-registries --docker-server files.invalid --docker-username user --docker-password secret")
 	runPod(master, node, "small", "files.invalid/small:1", "Always")
 	master.Run("xebec image list | grep 'files.invalid/small:1 .* pulled  *" + node.Name + "$'")
 	master.Run("xebec kubectl delete pod small && xebec image remove files.invalid/small:1 && ! xebec image list | grep files.invalid")

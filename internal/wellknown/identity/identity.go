@@ -57,6 +57,10 @@ const (
 // those it knows. A master with a new address finds its nodes by it.
 const NodeMastersPath = "/xebec/v1/masters"
 
+// RegistrySecret, in kube-system, holds the registry credentials that all nodes pull with. Every
+// node may get it.
+const RegistrySecret = "xebec-registries"
+
 // The users of the controllers and the scheduler. Their built-in permissions take the group
 // InProcess as well; over the network they have only what RBAC gives them.
 const (

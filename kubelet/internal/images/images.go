@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	corev1 "k8s.io/api/core/v1"
+	typedcorev1 "k8s.io/client-go/kubernetes/typed/core/v1"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"github.com/xebec-io/xebec/kubelet/internal/credentialprovider"
@@ -31,6 +32,7 @@ type Config struct {
 	MaxParallel  int
 	DockerConfig string // path of the node's own credentials; the file need not exist
 	Providers    []*credentialprovider.Plugin
+	API          typedcorev1.SecretsGetter // has the credentials of the cluster
 }
 
 // Puller pulls images. It is safe for concurrent use.
@@ -38,11 +40,15 @@ type Puller struct {
 	config  Config
 	slots   chan struct{} // holds one element for each running pull
 	records records
+	cluster clusterCredentials
 }
 
 // New returns a Puller.
 func New(c Config) *Puller {
-	return &Puller{config: c, slots: make(chan struct{}, c.MaxParallel), records: records{dir: c.Dir, pulling: map[string]int{}}}
+	return &Puller{
+		config: c, slots: make(chan struct{}, c.MaxParallel),
+		records: records{dir: c.Dir, pulling: map[string]int{}}, cluster: clusterCredentials{api: c.API},
+	}
 }
 
 // Request asks for an image on behalf of a pod.
@@ -123,6 +129,9 @@ func (p *Puller) nodeCredentials(ctx context.Context, r Request) []pullsecret.Cr
 		if err := plugin.Provide(ctx, r.Image, &keyring); err != nil {
 			r.Event(corev1.EventTypeWarning, "FailedToRetrieveImageCredentials", err.Error())
 		}
+	}
+	if err := p.cluster.addTo(ctx, &keyring); err != nil {
+		r.Event(corev1.EventTypeWarning, "FailedToRetrieveImageCredentials", err.Error())
 	}
 	return keyring.Lookup(r.Image)
 }

@@ -16,8 +16,10 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+	typedcorev1 "k8s.io/client-go/kubernetes/typed/core/v1"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"github.com/xebec-io/xebec/kubelet/internal/pullsecret"
@@ -64,9 +66,25 @@ func (r *runtime) PullImage(_ context.Context, req *cri.PullImageRequest, _ ...g
 	return &cri.PullImageResponse{ImageRef: req.Image.Image}, r.afterPull()
 }
 
+// secrets is an API that responds with an error, or with a config.json if it has one.
+type secrets struct {
+	typedcorev1.SecretInterface
+	config []byte
+	err    error
+}
+
+func (s *secrets) Secrets(string) typedcorev1.SecretInterface { return s }
+
+func (s *secrets) Get(_ context.Context, name string, _ metav1.GetOptions) (*corev1.Secret, error) {
+	if s.config == nil && s.err == nil {
+		return nil, apierrors.NewNotFound(corev1.Resource("secrets"), name)
+	}
+	return &corev1.Secret{ObjectMeta: metav1.ObjectMeta{UID: "cluster"}, Data: map[string][]byte{corev1.DockerConfigJsonKey: s.config}}, s.err
+}
+
 func setUp(t *testing.T) (*runtime, Config) {
 	r := &runtime{images: map[string]bool{"preloaded": true}, afterPull: func() error { return nil }}
-	return r, Config{Runtime: r, Dir: t.TempDir(), MaxParallel: 2, DockerConfig: filepath.Join(t.TempDir(), "config.json")}
+	return r, Config{Runtime: r, API: &secrets{}, Dir: t.TempDir(), MaxParallel: 2, DockerConfig: filepath.Join(t.TempDir(), "config.json")}
 }
 
 func dockerConfig(password string) []byte {
@@ -144,6 +162,43 @@ func TestNodeCredentialsServeAllPods(t *testing.T) {
 	}
 	if got := ensure(t, New(config), "r.test/private", "IfNotPresent", "a:wrong") + ensure(t, New(config), "r.test/private", "Never", ""); got != "" {
 		t.Error(got)
+	}
+}
+
+func TestClusterCredentials(t *testing.T) {
+	_, config := setUp(t)
+	p, api := New(config), config.API.(*secrets)
+	down := errors.New("connection refused")
+	for _, step := range []struct {
+		name    string
+		api     secrets
+		pulls   bool
+		warning string
+	}{
+		{"an earlier master", secrets{err: apierrors.NewForbidden(corev1.Resource("secrets"), "", down)}, false, ""},
+		{"never read", secrets{err: down}, false, "connection refused"},
+		{"set", secrets{config: dockerConfig("right")}, true, ""},
+		{"remembered", secrets{err: down}, true, ""},
+		{"deleted", secrets{}, false, ""},
+		{"forgotten", secrets{err: down}, false, "connection refused"},
+		{"an auth without a user", secrets{config: []byte(`{"auths": {"r.test": {"auth": "cmlnaHQ="}}}`)}, false, "no valid .dockerconfigjson"},
+	} {
+		*api = step.api
+		var warning string
+		_, err := p.Ensure(t.Context(), Request{
+			Image: "r.test/private", Policy: "Always", Secrets: func() *pullsecret.Keyring { return new(pullsecret.Keyring) },
+			Event: func(kind, _, message string) {
+				if kind == corev1.EventTypeWarning {
+					warning = message
+				}
+			},
+		})
+		if (err == nil) != step.pulls || (warning == "") != (step.warning == "") || !strings.Contains(warning, step.warning) {
+			t.Errorf("%s: error %v and warning %q", step.name, err, warning)
+		}
+	}
+	if got := ensure(t, p, "r.test/private", "Never", ""); got != "" {
+		t.Errorf("the pulled image is not open to all pods: %s", got)
 	}
 }
 

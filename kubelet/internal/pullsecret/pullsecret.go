@@ -3,6 +3,7 @@
 package pullsecret
 
 import (
+	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"net/url"
@@ -53,13 +54,20 @@ func (k *Keyring) Add(secret *corev1.Secret) error {
 	return err
 }
 
-// AddConfig adds the credentials of a Docker config.json file of the node.
-func (k *Keyring) AddConfig(text []byte) error {
+// AddConfig adds the credentials of a Docker config.json file of the node or the cluster. It skips
+// and reports a malformed auth, which containerd would quote in an error that the pod's owner sees.
+func (k *Keyring) AddConfig(text []byte) (err error) {
 	var config dockerConfig
-	err := json.Unmarshal(text, &config)
-	if err == nil {
-		k.add(config, "")
+	if err := json.Unmarshal(text, &config); err != nil {
+		return err
 	}
+	for pattern, c := range config.Auths {
+		if login, _ := base64.StdEncoding.DecodeString(c.Auth); c.Auth != "" && !slices.Contains(login, ':') {
+			delete(config.Auths, pattern)
+			err = fmt.Errorf("the auth for %s is not USER:PASSWORD in base64", pattern)
+		}
+	}
+	k.add(config, "")
 	return err
 }
 

@@ -96,7 +96,7 @@ func (c *Cluster) probe(credential credential, all sets.Set[permission]) {
 		}
 	}
 	secrets := c.secrets()
-	for _, optional := range []string{"xebec-dashboard", "xebec-logs-receivers"} {
+	for _, optional := range []string{"xebec-dashboard", "xebec-logs-receivers", "xebec-registries"} {
 		secrets = append(secrets, corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: metav1.NamespaceSystem, Name: optional}})
 	}
 	for _, s := range secrets {
