@@ -38,7 +38,7 @@ import (
 type Config struct {
 	Client   kubernetes.Interface
 	Metadata metadata.Interface // reaches every kind, for those that delete
-	REST     *rest.Config       // reaches custom resources; nil: the snapshot controller does not run
+	REST     *rest.Config       // reaches custom resources and nodes; nil: snapshot and imported-image do not run
 	// SharedPods, if set, is read instead of watching pods through Client.
 	SharedPods cache.ListerWatcher
 	Identity   string // of this master in the election
@@ -115,7 +115,8 @@ func lead(ctx context.Context, cfg Config, metrics *reconcile.Metrics) error {
 	defer stop() // before Shutdown, which waits for the informers
 	var running errgroup.Group
 	for _, entry := range table(cfg) {
-		if !selected(cfg.Selection, entry.name) || entry.name == tokenController && cfg.Tokens == nil || entry.name == snapshotController && cfg.REST == nil {
+		if !selected(cfg.Selection, entry.name) || entry.name == tokenController && cfg.Tokens == nil ||
+			(entry.name == snapshotController || entry.name == imageController) && cfg.REST == nil {
 			continue
 		}
 		// A controller that fails is rebuilt and sees every cached object as new. The others keep

@@ -21,6 +21,7 @@ import (
 	"github.com/xebec-io/xebec/controllers/internal/devicetaint"
 	"github.com/xebec-io/xebec/controllers/internal/ephemeral"
 	"github.com/xebec-io/xebec/controllers/internal/expand"
+	"github.com/xebec-io/xebec/controllers/internal/importedimage"
 	"github.com/xebec-io/xebec/controllers/internal/loadbalancer"
 	"github.com/xebec-io/xebec/controllers/internal/migration"
 	"github.com/xebec-io/xebec/controllers/internal/resourceclaim"
@@ -94,6 +95,7 @@ func table(cfg Config) []entry {
 		{"servicecidr", func(c reconcile.Config) (runner, error) {
 			return servicecidr.NewRanges(c, dualstack.Ranges{cfg.ServiceCIDR, cfg.SecondaryServiceCIDR})
 		}},
+		{imageController, func(c reconcile.Config) (runner, error) { return importedimage.New(c, cfg.REST) }},
 		{"storageversionmigrator", func(c reconcile.Config) (runner, error) { return migration.New(c, cfg.Metadata) }},
 	}
 }
@@ -102,6 +104,7 @@ func table(cfg Config) []entry {
 const (
 	tokenController    = "serviceaccount-token"
 	snapshotController = "snapshot"
+	imageController    = "imported-image"
 )
 
 // Names returns the names of all controllers, sorted.

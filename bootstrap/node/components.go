@@ -140,6 +140,7 @@ func (n *node) runKubelet(ctx context.Context) error {
 		Listener: listener, TLS: n.kubeletTLS(),
 		Routes: map[string]http.Handler{
 			ociimage.Route:                          ociimage.Handler(n.runtimeSocket()),
+			ociimage.CopyRoute:                      ociimage.CopyHandler(n.runtimeSocket()),
 			"POST " + rotation.NodeCertificatesPath: http.HandlerFunc(n.serveRenewal),
 			"POST " + identity.NodeMastersPath:      http.HandlerFunc(n.serveMasters),
 			"GET /metrics":                          promhttp.HandlerFor(n.metrics, promhttp.HandlerOpts{}),

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"os"
 
 	"github.com/spf13/cobra"
@@ -28,7 +29,7 @@ func imageImportCommand() *cobra.Command {
 be compressed with gzip or zstd. If FILE is -, it is read from standard input.
 
 If some nodes fail, the others still get the images, and the command names the failed ones and exits
-with 1. A node that joins later does not have the images: repeat the import.`,
+with 1. A node that lacks the images, such as one that joins later, gets them from another node.`,
 		Example: "  docker save my/app:1 | xebec image import -\n  xebec image import --kubeconfig prod.conf app.tar.gz",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -36,12 +37,28 @@ with 1. A node that joins later does not have the images: repeat the import.`,
 			if err != nil {
 				return err
 			}
-			return ociimage.Distribute(cmd.Context(), args[0], cmd.InOrStdin(), nodes, cmd.OutOrStdout())
+			var imported func([]ociimage.Record)
+			if socket == "" {
+				imported = func(records []ociimage.Record) { recordImport(cmd, target, records) }
+			}
+			return ociimage.Distribute(cmd.Context(), args[0], cmd.InOrStdin(), nodes, cmd.OutOrStdout(), imported)
 		},
 	}
 	target.AddFlags(c.Flags())
 	c.Flags().StringVar(&socket, "socket", "", "import only into the containerd that listens on this socket")
 	return c
+}
+
+// recordImport only warns of a failure, because an import works without masters under `xebec up`,
+// and for a user who may not write in kube-system.
+func recordImport(cmd *cobra.Command, target access.Target, records []ociimage.Record) {
+	cluster, err := target.Connect(cmd.Context())
+	if err == nil {
+		err = ociimage.AddRecords(cmd.Context(), cluster.Client, records)
+	}
+	if err != nil {
+		fmt.Fprintf(cmd.ErrOrStderr(), "Warning: nodes that join later do not get these images until you repeat the import: %v\n", err)
+	}
 }
 
 // importDestinations chooses the nodes that the flags mean. The nodes of `xebec up` are reached by
@@ -76,11 +93,15 @@ If some nodes fail, the command lists the images of the others, names the failed
 		Example: "  xebec image list",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			_, nodes, err := imageNodes(cmd.Context(), target)
+			client, nodes, err := imageNodes(cmd.Context(), target)
 			if err != nil {
 				return err
 			}
-			return ociimage.List(cmd.Context(), nodes, cmd.OutOrStdout())
+			records, err := ociimage.ReadRecords(cmd.Context(), client)
+			if err != nil {
+				return err
+			}
+			return ociimage.List(cmd.Context(), nodes, records, cmd.OutOrStdout())
 		},
 	}
 	target.AddFlags(c.Flags())
@@ -93,9 +114,10 @@ func imageRemoveCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "remove IMAGE...",
 		Short: "Remove images from every node",
-		Long: `Remove images from every node. IMAGE is written as in a pod. Other tags of the same image stay.
-Nothing is removed if a pod that has not finished names one of the images, or if one is Xebec's own.
+		Long: `Remove images from every node, and stop passing them on to new nodes. IMAGE is written as in a
+pod. Other tags of the same image stay.
 
+Nothing is removed if a pod that has not finished names one of the images, or if one is Xebec's own.
 If some nodes fail, the others still remove the images, and the command names the failed ones and
 exits with 1.`,
 		Example: "  xebec image remove my/app:1",

@@ -61,6 +61,7 @@ type Loop[K comparable] struct {
 	synced    []cache.InformerSynced
 
 	prefersChanges bool
+	stuckAfter     time.Duration
 }
 
 // NewLoop returns a loop that runs at most workers reconciliations at a time.
@@ -109,6 +110,10 @@ func (l *Loop[K]) Await(synced cache.InformerSynced) { l.synced = append(l.synce
 // new leader then reacts to changes while it is still checking all other objects. Call it before
 // Run, and only if no key depends on the initial ones having been reconciled.
 func (l *Loop[K]) PreferChanges() { l.prefersChanges = true }
+
+// StuckAfter sets how long a reconciliation may take before the controller counts as stuck. The
+// default is 10 minutes. Call it before Run.
+func (l *Loop[K]) StuckAfter(d time.Duration) { l.stuckAfter = d }
 
 // Add queues key.
 func (l *Loop[K]) Add(key K) { l.queue.Add(key) }
@@ -165,7 +170,7 @@ func (l *Loop[K]) next(ctx context.Context) bool {
 
 // guard confines a panic to the key that caused it, which is retried like any other failure.
 func (l *Loop[K]) guard(ctx context.Context, key K) error {
-	defer component.Busy(ctx, stuckAfter)()
+	defer component.Busy(ctx, cmp.Or(l.stuckAfter, stuckAfter))()
 	err := component.Catch(func() error { return l.reconcile(ctx, key) })
 	if p, ok := errors.AsType[*component.PanicError](err); ok {
 		l.logger.Error("reconciliation panicked", "key", key, "panic", p.Value, "stack", string(p.Stack))

@@ -124,6 +124,7 @@ func TestCluster(t *testing.T) {
 		}
 	}
 	first.Run(s.Hosts[1].Run("xebec token create --master | grep 'xebec join'"), healthy)
+	getsImportedImages(s.Hosts[1], first)
 }
 
 // serveRegistry serves the program as the image web:v1, and small:1, in a registry that needs a password.

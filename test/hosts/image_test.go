@@ -51,3 +51,10 @@ func importImages(master, node *hosttest.Host) {
 	master.Fails("xebec image remove --force gone:1", "no node has")
 	master.Run("xebec image list | grep 'kept:1 .* all' && xebec kubectl delete pod gone")
 }
+
+// getsImportedImages checks a node that joined after importImages.
+func getsImportedImages(master, node *hosttest.Host) {
+	master.Shows("xebec image list | grep 'kept:1 .* imported '", "all")
+	runPod(master, node, "kept", "kept:1", "Never")
+	master.Run("! xebec image list | grep gone:1 && ! xebec kubectl -n kube-system get configmap xebec-images -o yaml | grep gone:1")
+}

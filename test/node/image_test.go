@@ -11,7 +11,6 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
-	"slices"
 	"strings"
 	"testing"
 
@@ -25,9 +24,12 @@ func importsDockerArchive(t *testing.T, m *machine) {
 	if names, err := ociimage.Import(t.Context(), m.runtime.Socket(), bytes.NewReader(other[:len(other)/4])); err == nil {
 		t.Errorf("a truncated archive gave %v", names)
 	}
-	names, err := ociimage.Import(t.Context(), m.runtime.Socket(), bytes.NewReader(dockerArchive(t, filepath.Join(m.dir, "app"), "mine:latest")))
-	if err != nil || !slices.Equal(names, []string{"docker.io/library/mine:latest"}) {
-		t.Fatalf("imported %v, %v", names, err)
+	const name = "docker.io/library/mine:latest"
+	var records []ociimage.Record
+	err := ociimage.Distribute(t.Context(), "-", bytes.NewReader(dockerArchive(t, filepath.Join(m.dir, "app"), "mine:latest")),
+		[]ociimage.Destination{m.imageNode(t).Destination()}, t.Output(), func(r []ociimage.Record) { records = r })
+	if got := m.digestOf(t, name); err != nil || len(records) != 1 || records[0].Name != name || records[0].Targets[0].Digest != got {
+		t.Fatalf("the node has %q, and the records are %v: %v", got, records, err)
 	}
 	pod := m.create(t, `
 metadata: {name: imported}

@@ -51,6 +51,7 @@ func TestNode(t *testing.T) {
 			"graceful termination":         endsGracefully,
 			"a command in a container":     runsCommands,
 			"sidecar":                      sidecar,
+			"an image from another node":   takesOnlyTheRecordedContent,
 			"an image from docker save":    importsDockerArchive,
 		})
 	})

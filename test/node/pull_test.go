@@ -45,6 +45,7 @@ spec:
   containers: [{name: a, image: "`+image+`"}]`)
 	m.waitForPod(t, pod.Name, func(p *corev1.Pod) bool { return p.Status.Phase == corev1.PodSucceeded })
 	m.remove(t, pod.Name, 0)
+	m.doesNotOffer(t, image)
 
 	pod = m.create(t, `
 metadata: {name: without-secret}

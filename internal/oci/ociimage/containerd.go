@@ -79,6 +79,10 @@ func (s freshWrites) Writer(ctx context.Context, opts ...content.WriterOpt) (con
 	return s.Store.Writer(ctx, append(opts, content.WithRef(rand.Text()))...)
 }
 
+// Walk finds nothing. containerd uses it to put a compressed layer that it happens to have into the
+// manifest of a Docker archive, whose digest would then differ from node to node.
+func (freshWrites) Walk(context.Context, content.WalkFunc, ...string) error { return nil }
+
 // maxDocumentBytes bounds an index, a manifest or an image's configuration.
 const maxDocumentBytes = 4 << 20
 
@@ -109,10 +113,20 @@ func (b largeBlob) ReadAt(p []byte, offset int64) (int, error) {
 	return b.ReaderAt.ReadAt(p, offset)
 }
 
+// children returns what a blob refers to, and of an index the manifest that this platform runs.
+func (d *daemon) children() images.HandlerFunc {
+	return images.LimitManifests(images.FilterPlatforms(images.ChildrenHandler(d.ContentStore()), platforms.Default()), platforms.Default(), 1)
+}
+
+// onConflict says what publish does with a name that an imported image has.
+type onConflict bool
+
+const replaceImported, keepImported onConflict = false, true
+
 // publish unpacks images whose blobs are stored, then names them and waits until pods can use them.
-func (d *daemon) publish(ctx context.Context, list []images.Image) error {
+func (d *daemon) publish(ctx context.Context, list []images.Image, conflict onConflict) error {
 	// The labels that this handler sets keep an image's blobs from being collected.
-	keep := images.SetChildrenLabels(d.ContentStore(), images.FilterPlatforms(images.ChildrenHandler(d.ContentStore()), platforms.Default()))
+	keep := images.SetChildrenLabels(d.ContentStore(), d.children())
 	for _, image := range list {
 		err := client.NewImage(d.Client, image).Unpack(ctx, snapshotter, client.WithUnpackApplyOpts(diff.WithSyncFs(true)))
 		if err == nil {
@@ -129,7 +143,10 @@ func (d *daemon) publish(ctx context.Context, list []images.Image) error {
 		image.Labels = labels
 		_, err := d.ImageService().Create(ctx, image)
 		if errdefs.IsAlreadyExists(err) {
-			_, err = d.ImageService().Update(ctx, image, "target", "labels")
+			var old images.Image
+			if old, err = d.ImageService().Get(ctx, image.Name); err == nil && (conflict == replaceImported || !pinned(old)) {
+				_, err = d.ImageService().Update(ctx, image, "target", "labels")
+			}
 		}
 		if err != nil {
 			return fmt.Errorf("name image %s: %w", image.Name, err)

@@ -37,8 +37,8 @@ func (n Node) Destination() Destination { return Destination{n.Name, n.upload} }
 
 // Distribute imports the archive at path, or stdin if path is "-", into all destinations. It prints
 // one line for each node and image. A node that fails does not stop the others, and is named in the
-// error.
-func Distribute(ctx context.Context, path string, stdin io.Reader, to []Destination, out io.Writer) error {
+// error. If any node took the archive, it then calls imported, if set, with the archive's records.
+func Distribute(ctx context.Context, path string, stdin io.Reader, to []Destination, out io.Writer, imported func([]Record)) error {
 	file, err := openRepeatable(path, stdin)
 	if err != nil {
 		return err
@@ -52,19 +52,30 @@ func Distribute(ctx context.Context, path string, stdin io.Reader, to []Destinat
 		return errors.New("the archive is empty")
 	}
 
-	var mu sync.Mutex // guards out
-	return onAll("import", to, parallelImports, func(d Destination) error {
-		names, err := d.loadWithLimits(ctx, io.NewSectionReader(file, 0, info.Size()))
+	var mu sync.Mutex // guards out and taken
+	taken := false
+	failed := onAll("import", to, parallelImports, func(d Destination) error {
+		names, err := d.loadWithLimits(ctx, io.NewSectionReader(file, 0, info.Size()), info.Size())
 		if err != nil {
 			return fmt.Errorf("%s: %w", d.name, err)
 		}
 		mu.Lock()
 		defer mu.Unlock()
+		taken = true
 		for _, name := range names {
 			fmt.Fprintf(out, "%s: %s\n", d.name, name)
 		}
 		return nil
 	})
+	if !taken || imported == nil {
+		return failed
+	}
+	records, err := scan(ctx, io.NewSectionReader(file, 0, info.Size()))
+	if err != nil {
+		return errors.Join(failed, fmt.Errorf("read the archive for its digests: %w", err))
+	}
+	imported(records)
+	return failed
 }
 
 // onAll calls f for each node, even if it fails for some.
@@ -121,12 +132,12 @@ func spool(r io.Reader) (*os.File, error) {
 	return file, nil
 }
 
-func (d Destination) loadWithLimits(ctx context.Context, archive *io.SectionReader) ([]string, error) {
+func (d Destination) loadWithLimits(ctx context.Context, archive io.Reader, size int64) ([]string, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	timer := time.AfterFunc(stallLimit, func() { cancel(errStalled) })
 	defer timer.Stop()
-	names, err := d.load(ctx, &watchedReader{archive, archive.Size(), timer})
+	names, err := d.load(ctx, &watchedReader{archive, size, timer})
 	if err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
@@ -147,7 +158,7 @@ const trailerSize = 1 << 20
 
 func (w *watchedReader) Read(p []byte) (int, error) {
 	n, err := w.r.Read(p)
-	if w.left -= int64(n); w.left > trailerSize {
+	if w.left -= int64(n); w.left > trailerSize && err == nil {
 		w.timer.Reset(stallLimit)
 	} else {
 		w.timer.Reset(unpackLimit)

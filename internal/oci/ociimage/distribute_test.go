@@ -41,7 +41,7 @@ func TestDistributeServesTheNodesThatWork(t *testing.T) {
 			{"hung", reading(0, unpackLimit+time.Second)},
 			{"fast", reading(0, 0)},
 			{"slow", reading(stallLimit-time.Second, unpackLimit-time.Second)},
-		}, &out)
+		}, &out, nil)
 		if want := "fast: app:1\nslow: app:1\n"; out.String() != want {
 			t.Errorf("printed %q, want %q", &out, want)
 		}
@@ -56,7 +56,7 @@ func TestDistributeServesTheNodesThatWork(t *testing.T) {
 func TestDistributeRejectsWhatIsNoArchive(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	for path, want := range map[string]string{"-": "empty", t.TempDir(): "is a directory", "missing.tar": "no such file"} {
-		if err := Distribute(t.Context(), path, strings.NewReader(""), nil, io.Discard); err == nil || !strings.Contains(err.Error(), want) {
+		if err := Distribute(t.Context(), path, strings.NewReader(""), nil, io.Discard, nil); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: error %v, want %q in it", path, err, want)
 		}
 	}

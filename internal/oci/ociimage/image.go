@@ -4,7 +4,7 @@
 // [Install] makes the xebec binary the image that the cluster's add-ons run from. [Import] reads a
 // user's archive into one containerd, and [Distribute] sends it to every node, where [Handler]
 // receives it. [List] and [Remove] work on every node too. [Write] writes images as an archive in
-// the OCI image layout.
+// the OCI image layout. An import leaves a [Record], by which [Node.Copy] serves later nodes.
 //
 // An imported image is pinned, so it is never garbage-collected. It gets its name only after its
 // files are unpacked and on disk: a failed import or a power cut leaves the previous image in place.

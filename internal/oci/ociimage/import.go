@@ -35,7 +35,7 @@ func Import(ctx context.Context, socket string, r io.Reader) (names []string, er
 		for _, image := range list {
 			names = append(names, image.Name)
 		}
-		return d.publish(ctx, list)
+		return d.publish(ctx, list, replaceImported)
 	})
 	if err != nil {
 		return nil, err
@@ -62,11 +62,30 @@ func readArchive(ctx context.Context, store content.Store, r io.Reader) (index o
 	return index, err
 }
 
-// namedImages returns the images of an index that are for this platform, under the names that a
-// pod's image field resolves to: app:1 becomes docker.io/library/app:1.
+// namedImages returns the first image of each name that is for this platform.
 func namedImages(index oci.Index) ([]images.Image, error) {
+	all, err := allImages(index)
+	if err != nil {
+		return nil, err
+	}
 	var list []images.Image
 	problem := errors.New("the archive has no named image: save it with a name and a tag, such as app:1")
+	for _, image := range all {
+		if p := image.Target.Platform; p != nil && !platforms.Default().Match(*p) {
+			problem = fmt.Errorf("image %s is for %s, but this node is %s", image.Name, platforms.Format(*p), platforms.DefaultString())
+		} else if !slices.ContainsFunc(list, func(i images.Image) bool { return i.Name == image.Name }) {
+			list = append(list, image)
+		}
+	}
+	if len(list) == 0 {
+		return nil, problem
+	}
+	return list, nil
+}
+
+// allImages returns the images of an index under the names that a pod's image field resolves to:
+// app:1 becomes docker.io/library/app:1.
+func allImages(index oci.Index) (list []images.Image, _ error) {
 	for _, m := range index.Manifests {
 		full, ref := m.Annotations[images.AnnotationImageName], m.Annotations[oci.AnnotationRefName]
 		switch {
@@ -79,16 +98,7 @@ func namedImages(index oci.Index) ([]images.Image, error) {
 		if err != nil {
 			return nil, fmt.Errorf("image name %q: %w", cmp.Or(full, ref), err)
 		}
-		if m.Platform != nil && !platforms.Default().Match(*m.Platform) {
-			problem = fmt.Errorf("image %s is for %s, but this node is %s", name, platforms.Format(*m.Platform), platforms.DefaultString())
-			continue
-		}
-		if !slices.ContainsFunc(list, func(i images.Image) bool { return i.Name == name.String() }) {
-			list = append(list, images.Image{Name: name.String(), Target: m})
-		}
-	}
-	if len(list) == 0 {
-		return nil, problem
+		list = append(list, images.Image{Name: name.String(), Target: m})
 	}
 	return list, nil
 }

@@ -80,7 +80,7 @@ func (d *daemon) install(ctx context.Context, log *slog.Logger, image Image) err
 	for i, name := range image.Names {
 		list = append(list, images.Image{Name: name, Target: l.manifests[i], Labels: map[string]string{sourceLabel: source}})
 	}
-	if err := d.publish(ctx, list); err != nil {
+	if err := d.publish(ctx, list, replaceImported); err != nil {
 		return err
 	}
 	log.Info("image install: finished", "duration", time.Since(start).Round(time.Millisecond))

@@ -13,6 +13,7 @@ import (
 	"text/tabwriter"
 
 	"github.com/distribution/reference"
+	oci "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
 const parallelRequests = 32
@@ -23,7 +24,7 @@ func isOwn(name string) bool {
 }
 
 // List prints a table of the nodes' images. A node that fails is left out, and named in the error.
-func List(ctx context.Context, nodes []Node, out io.Writer) error {
+func List(ctx context.Context, nodes []Node, records map[string]Record, out io.Writer) error {
 	var mu sync.Mutex // guards holders
 	holders := map[Stored][]string{}
 	failed := onAll("listing", nodes, parallelRequests, func(n Node) error {
@@ -44,6 +45,7 @@ func List(ctx context.Context, nodes []Node, out io.Writer) error {
 
 	table := tabwriter.NewWriter(out, 0, 0, 3, ' ', 0)
 	fmt.Fprintln(table, "IMAGE\tDIGEST\tSIZE\tORIGIN\tNODES")
+	listed := map[string]bool{}
 	for _, image := range slices.SortedFunc(maps.Keys(holders), func(a, b Stored) int {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Digest, b.Digest))
 	}) {
@@ -52,17 +54,25 @@ func List(ctx context.Context, nodes []Node, out io.Writer) error {
 		if len(names) == len(nodes) {
 			where = "all"
 		}
-		fmt.Fprintf(table, "%s\t%.12s\t%.1f MiB\t%s\t%s\n", image.Name, image.Digest.Encoded(), float64(image.Size)/(1<<20), origin(image), where)
+		fmt.Fprintf(table, "%s\t%.12s\t%.1f MiB\t%s\t%s\n", image.Name, image.Digest.Encoded(), float64(image.Size)/(1<<20), origin(image, records[image.Name]), where)
+		listed[image.Name] = true
+	}
+	for _, name := range slices.Sorted(maps.Keys(records)) {
+		if !listed[name] {
+			fmt.Fprintf(table, "%s\t-\t-\timported\tnone\n", name)
+		}
 	}
 	return errors.Join(table.Flush(), failed)
 }
 
-func origin(image Stored) string {
+func origin(image Stored, record Record) string {
 	switch {
 	case !image.Pinned:
 		return "pulled"
 	case isOwn(image.Name):
 		return "xebec"
+	case slices.ContainsFunc(record.Targets, func(t oci.Descriptor) bool { return t.Digest == image.Digest }):
+		return "imported"
 	}
-	return "imported"
+	return "local"
 }

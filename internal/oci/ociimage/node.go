@@ -105,6 +105,9 @@ func (n Node) open(ctx context.Context, method, path string, query url.Values, b
 	if err != nil {
 		return nil, err
 	}
+	if body != nil {
+		req.ContentLength = -1 // An API server in this process would take 0 for an empty body.
+	}
 	req.Header.Set("Content-Type", "application/octet-stream")
 	resp, err := transport.RoundTrip(req)
 	if err != nil {

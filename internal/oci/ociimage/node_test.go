@@ -43,10 +43,11 @@ func TestListShowsTheNodesThatWork(t *testing.T) {
 			node("moved", func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/api", http.StatusFound) }),
 			node("garbled", has("a b", "x")),
 			node("b", has("app:1", "x")), node("a", has("app:1", "x")), node("c", has("app:1", "y")),
-		}, &out)
-		const want = `IMAGE   DIGEST         SIZE      ORIGIN   NODES
-app:1   2d711642b726   1.0 MiB   pulled   a,b
-app:1   a1fce4363854   1.0 MiB   pulled   c
+		}, map[string]Record{"app:2": {}}, &out)
+		const want = `IMAGE   DIGEST         SIZE      ORIGIN     NODES
+app:1   2d711642b726   1.0 MiB   pulled     a,b
+app:1   a1fce4363854   1.0 MiB   pulled     c
+app:2   -              -         imported   none
 `
 		if out.String() != want {
 			t.Errorf("printed\n%swant\n%s", &out, want)

@@ -17,9 +17,9 @@ import (
 	"k8s.io/client-go/tools/pager"
 )
 
-// Remove removes images from all nodes, and prints a line for each node and image. Without force, it
-// removes nothing if one of them is in use or is Xebec's own. A node that fails does not stop the
-// others, and is named in the error.
+// Remove removes images from all nodes and from the records, and prints a line for each node and
+// image. Without force, it removes nothing if one of them is in use or is Xebec's own. A node that
+// fails does not stop the others, and is named in the error.
 func Remove(ctx context.Context, client kubernetes.Interface, nodes []Node, given []string, force bool, out io.Writer) error {
 	var names []string
 	for _, text := range given {
@@ -35,9 +35,13 @@ func Remove(ctx context.Context, client kubernetes.Interface, nodes []Node, give
 		}
 	}
 
-	var mu sync.Mutex // guards out and unknown
-	unknown := slices.Clone(names)
-	err := onAll("removal", nodes, parallelRequests, func(n Node) error {
+	// The records go first, or the controller would copy the images back.
+	known, err := removeRecords(ctx, client, names)
+	if err != nil {
+		return fmt.Errorf("no node was changed: %w", err)
+	}
+	var mu sync.Mutex // guards out and known
+	err = onAll("removal", nodes, parallelRequests, func(n Node) error {
 		removed, err := n.remove(ctx, names)
 		if err != nil {
 			return fmt.Errorf("%s: %w", n.Name, err)
@@ -47,9 +51,10 @@ func Remove(ctx context.Context, client kubernetes.Interface, nodes []Node, give
 		for _, name := range removed {
 			fmt.Fprintf(out, "%s: removed %s\n", n.Name, name)
 		}
-		unknown = slices.DeleteFunc(unknown, func(name string) bool { return slices.Contains(removed, name) })
+		known = append(known, removed...)
 		return nil
 	})
+	unknown := slices.DeleteFunc(names, func(name string) bool { return slices.Contains(known, name) })
 	if err == nil && len(unknown) > 0 {
 		return fmt.Errorf("no node has %s: `xebec image list` shows the names", strings.Join(unknown, ", "))
 	}
