@@ -50,6 +50,6 @@ func WorkstationKubeconfig(ctx context.Context, from *api.Config, server string)
 	if server == "" {
 		return nil, fmt.Errorf("none of the %d masters is ready: see `xebec status`, or choose an address with --server", len(masters))
 	}
-	k.Clusters[k.Contexts[k.CurrentContext].Cluster].Server = "https://" + server
+	access.SetServer(k.Clusters[k.Contexts[k.CurrentContext].Cluster], server)
 	return k, nil
 }

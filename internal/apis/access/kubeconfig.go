@@ -1,9 +1,12 @@
 package access
 
 import (
+	"net/netip"
+
 	"k8s.io/client-go/tools/clientcmd/api"
 
 	"github.com/xebec-io/xebec/internal/pki"
+	"github.com/xebec-io/xebec/internal/wellknown/identity"
 )
 
 // NewKubeconfig has one cluster, one user and one context, all of the same name.
@@ -23,6 +26,18 @@ const ContextName = "xebec"
 func AddContext(k *api.Config, suffix, address string) {
 	name, entry := k.CurrentContext+"-"+suffix, k.Contexts[k.CurrentContext].DeepCopy()
 	cluster := k.Clusters[entry.Cluster].DeepCopy()
-	cluster.Server, entry.Cluster = "https://"+address, name
+	SetServer(cluster, address)
+	entry.Cluster = name
 	k.Clusters[name], k.Contexts[name] = cluster, entry
+}
+
+// SetServer points a cluster at host:port. A master at an IP address is verified by name, because a
+// worker that gets the address later also gets a certificate for it from the same CA.
+func SetServer(c *api.Cluster, address string) {
+	c.Server = "https://" + address
+	if a, err := netip.ParseAddrPort(address); err == nil && !a.Addr().IsLoopback() && len(c.CertificateAuthorityData) > 0 {
+		c.TLSServerName = identity.APIServerName
+	} else if c.TLSServerName == identity.APIServerName {
+		c.TLSServerName = ""
+	}
 }
