@@ -4,12 +4,17 @@ import (
 	"context"
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/xebec-io/xebec/internal/linux/echo"
 )
 
-// rebootRounds outlasts the time for which a node that restarts still counts as Ready.
-const rebootRounds = 12
+const (
+	// rebootRounds outlasts the time for which a node that is starting still counts as Ready.
+	rebootRounds = 12
+	// A node that has just joined does not wait for that.
+	newFor = 5 * time.Minute
+)
 
 // fallback decides when a node in the mode Auto changes between direct routes and VXLAN on its own
 // link. Hosts may share a subnet that drops packets with pod addresses, as in a VPN or a cloud.
@@ -17,8 +22,8 @@ const rebootRounds = 12
 // It changes only while none of those paths works, so no working path is ever given up. If VXLAN
 // fails too, it changes back.
 type fallback struct {
-	worked bool // a path has answered since the last change
-	silent int  // rounds in a row in which none has
+	worked bool // a path has answered in this process
+	silent int  // rounds in a row without an answer
 }
 
 // observe takes the paths of one round of probes. It returns those that a change would affect if it
@@ -34,7 +39,8 @@ func (f *fallback) observe(self host, probed []path, failures map[string]failure
 		*f = fallback{worked: true}
 		return nil
 	}
-	if f.silent++; f.silent < failureThreshold || f.worked && f.silent < rebootRounds {
+	isNew := !f.worked && time.Since(time.Unix(self.created, 0)) < newFor
+	if f.silent++; f.silent < failureThreshold || !isNew && f.silent < rebootRounds {
 		return nil
 	}
 	return affected
@@ -50,7 +56,7 @@ func (r *router) changeFallback(ctx context.Context, f *fallback, self host, aff
 	if replies, err := echo.Ping(self.address(), sizes, probeTimeout); err != nil || len(replies) == 0 {
 		return err
 	}
-	*f = fallback{}
+	f.silent = 0
 	if self.fellBack {
 		r.Logger.Warn("VXLAN does not reach the pods of the hosts on this link either; trying direct routes again")
 		return r.annotate(ctx, map[string]any{fallbackAnnotation: nil})

@@ -3,6 +3,7 @@ package network
 import (
 	"fmt"
 	"testing"
+	"time"
 )
 
 func TestFallbackDecision(t *testing.T) {
@@ -28,12 +29,24 @@ func TestFallbackDecision(t *testing.T) {
 			failures[p.label()] = failure{silent: p.name != "up"}
 		}
 		for round := 1; round <= 2*rebootRounds && got == 0; round++ {
-			if f.observe(host{fellBack: c.fellBack}, c.paths, failures) != nil {
+			if f.observe(host{fellBack: c.fellBack, created: time.Now().Unix()}, c.paths, failures) != nil {
 				got = round
 			}
 		}
 		if got != c.want {
 			t.Errorf("%s: a change in round %d, want %d", c.name, got, c.want)
+		}
+	}
+}
+
+// After a power cut, the other nodes count as Ready before they have their bridges.
+func TestFallbackWaitsAfterARestart(t *testing.T) {
+	var f fallback
+	peer := []path{{host: host{name: "a"}, transport: direct, onLink: true}}
+	self := host{created: time.Now().Add(-time.Hour).Unix()}
+	for round := 1; round <= rebootRounds; round++ {
+		if due := f.observe(self, peer, map[string]failure{peer[0].label(): {silent: true}}) != nil; due != (round == rebootRounds) {
+			t.Errorf("round %d: due is %t", round, due)
 		}
 	}
 }

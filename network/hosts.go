@@ -102,7 +102,7 @@ func trimNode(object any) (any, error) {
 	}
 	return &corev1.Node{
 		ObjectMeta: metav1.ObjectMeta{
-			Name: n.Name, UID: n.UID, ResourceVersion: n.ResourceVersion, Labels: roles,
+			Name: n.Name, UID: n.UID, ResourceVersion: n.ResourceVersion, CreationTimestamp: n.CreationTimestamp, Labels: roles,
 			Annotations: map[string]string{
 				modeAnnotation: n.Annotations[modeAnnotation], keyAnnotation: n.Annotations[keyAnnotation],
 				nodeaddress.Annotation: n.Annotations[nodeaddress.Annotation], fallbackAnnotation: n.Annotations[fallbackAnnotation],
@@ -143,7 +143,7 @@ func (w *hostWatch) node(name string) *corev1.Node {
 // nodeHost ignores a pod CIDR outside the cluster's range, because a node can register with any CIDR
 // and could otherwise hijack that traffic.
 func (w *hostWatch) nodeHost(n *corev1.Node) host {
-	h := host{name: n.Name, isNode: true, mode: ModeOf(n), key: n.Annotations[keyAnnotation]}
+	h := host{name: n.Name, isNode: true, created: n.CreationTimestamp.Unix(), mode: ModeOf(n), key: n.Annotations[keyAnnotation]}
 	h.addresses = w.byFamily(nodeaddress.All(n))
 	for _, text := range n.Spec.PodCIDRs {
 		if p, err := netip.ParsePrefix(text); err == nil && w.podRanges.Covers(p) {

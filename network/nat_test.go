@@ -51,6 +51,16 @@ func TestNodesBehindNAT(t *testing.T) {
 	}
 	check()
 
+	// The master is no router into a home for what comes through the tunnel.
+	neighbour := router.attach("lan", "192.168.1.20", "192.168.1.254")
+	pod.awaitReach(neighbour, 80)
+	neighbour.sh(`nft 'add table ip t; add chain ip t c { type filter hook input priority 0; }; add rule ip t c tcp dport 81 counter'`)
+	a.sh(`nft 'add table ip t; add chain ip t c { type filter hook prerouting priority -500; }; add rule ip t c tcp dport 81 ip daddr set 192.168.1.20'`)
+	_, _ = others[0].fetch(pod, 81) // As if its node had sent a packet for the neighbour into the tunnel.
+	if rules := neighbour.sh("nft list ruleset"); !strings.Contains(rules, "packets 0 ") {
+		t.Errorf("packets from the tunnel have reached the home network:\n%s", rules)
+	}
+
 	router.sh("ip address flush dev eth0; ip address add 10.2.0.77/24 dev eth0; ip route add default via 10.2.0.254")
 	l.must(router.do(func() error { return netlink.ConntrackTableFlush(netlink.ConntrackTable) }))
 	check()
@@ -97,6 +107,7 @@ func TestPathsAcrossNAT(t *testing.T) {
 			"a cloud, where only a master's own address is routed", parse(home, "m 10.0.0.2 master external", "w 10.0.0.3 external"),
 			"map[m:{192.0.2.2:51820 10.244.2.0/24 [10.0.0.2/32] 10s} w:{192.0.2.3:51820 10.244.3.0/24 [] 10s}]",
 		},
+		{"a worker with the master's key", parse(home, "m 10.0.0.2 master", "m 203.0.113.3"), "map[m:{10.0.0.2:51820 10.244.2.0/24 [10.244.3.0/24] 10s}]"},
 		{"a master only listens", parse("m 10.0.0.1 master", other), "map[other:{invalid AddrPort 10.244.2.0/24 [] 0s}]"},
 	} {
 		r := &router{Config: Config{PodRange: netip.MustParsePrefix("10.244.0.0/16")}}

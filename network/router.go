@@ -173,25 +173,29 @@ func (r *router) syncWireGuard(s *state) (err error) {
 	return errors.Join(configureTunnel(link, s, overWireGuard), r.wireGuard.SetPeers(r.wireGuardPeers(s.self, paths)))
 }
 
+// wireGuardPeers merges the paths by key. A node can announce another host's key, which must take
+// neither that host's ranges nor a master's endpoint away.
 func (r *router) wireGuardPeers(self host, paths []path) map[string]wireguard.Peer {
-	peers := map[string]wireguard.Peer{}
+	peers, trusted := map[string]wireguard.Peer{}, map[string]bool{}
 	for _, p := range paths {
 		next := p.next()
 		if next.key == "" {
 			continue
 		}
 		peer := peers[next.key]
-		if self.behindNAT {
+		switch {
+		case trusted[next.key], next.behindNAT:
+		case self.behindNAT:
 			peer.Endpoint, peer.Keepalive = netip.AddrPortFrom(next.endpoint(), WireGuardPort), keepalive
-		} else if !next.behindNAT {
+		default:
 			peer.Endpoint = netip.AddrPortFrom(next.address(), WireGuardPort)
 		}
-		if p.relay != nil || p.toHost {
+		if own := &peer.Allowed[slices.Index(r.podRanges().Families(), p.family)]; p.relay != nil || p.toHost || own.IsValid() {
 			peer.Relayed = append(peer.Relayed, p.destination())
 		} else {
-			peer.Allowed[slices.Index(r.podRanges().Families(), p.family)] = p.destination()
+			*own = p.destination()
 		}
-		peers[next.key] = peer
+		peers[next.key], trusted[next.key] = peer, trusted[next.key] || !next.isNode || next.isMaster || next.isRelay
 	}
 	return peers
 }

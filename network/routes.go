@@ -21,6 +21,7 @@ type host struct {
 	mode     Mode
 	key      string // the public WireGuard key, if it has announced one
 	fellBack bool   // see fallback
+	created  int64  // when its Node was, in Unix seconds
 
 	// These matter only in a cluster with nodes behind NAT.
 	behindNAT         bool

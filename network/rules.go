@@ -90,6 +90,11 @@ func addPodRules(t *nft.Transaction, f nft.Family, c ruleConfig) {
 		t.Rule(forward, nft.To(tunnel), nft.ClampMSS())
 		t.Rule(forward, nft.From(tunnel), nft.ClampMSS())
 	}
+	// The other end may be in another network, and must not use this host as its router into this one.
+	outward := slices.Concat(nft.From(wireGuardLink), destination.Outside(c.pods))
+	t.Rule(forward, outward, nft.Established(), nft.Verdict(expr.VerdictAccept))
+	t.Rule(forward, outward, nft.Not(nft.NoDNAT()), nft.Verdict(expr.VerdictAccept))
+	t.Rule(forward, outward, nft.Verdict(expr.VerdictDrop))
 }
 
 // addVXLANFilter admits tunnel packets only from the cluster's hosts. VXLAN has no authentication, so
