@@ -14,6 +14,7 @@ import (
 
 	"github.com/xebec-io/xebec/bootstrap/internal/beacon"
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
+	"github.com/xebec-io/xebec/bootstrap/internal/phase"
 	"github.com/xebec-io/xebec/etcd/membership"
 	"github.com/xebec-io/xebec/internal/apis/clusterapi"
 	"github.com/xebec-io/xebec/internal/component"
@@ -26,6 +27,19 @@ func (c Config) formerAddresses() []netip.Addr {
 		return h.Record.FormerAddresses
 	}
 	return nil
+}
+
+// recordedPeers returns the peer URLs of the other masters in the host's record, which `xebec move`
+// keeps current.
+func (c Config) recordedPeers() (urls []string) {
+	if h := host.OwnerOf(c.CertDir, host.Master); h != nil {
+		for _, master := range h.Record.Masters {
+			if a, err := netip.ParseAddrPort(master); err == nil && a.Addr() != c.Address {
+				urls = append(urls, phase.PeerURL(a.Addr()))
+			}
+		}
+	}
+	return urls
 }
 
 // rejoinAfterMove runs on a master that has ever changed its address. It corrects the member list,

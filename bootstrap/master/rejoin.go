@@ -28,7 +28,7 @@ import (
 // knownPeers returns the peer URLs of all masters that this one has heard of.
 func (c Config) knownPeers() ([]string, error) {
 	urls, err := host.ReadPeers(c.DataDir, host.PeersFile, host.FormerPeersFile)
-	return slices.DeleteFunc(append(urls, c.Join...), func(url string) bool { return url == c.url(c.PeerPort) }), err
+	return slices.DeleteFunc(slices.Concat(urls, c.Join, c.recordedPeers()), func(url string) bool { return url == c.url(c.PeerPort) }), err
 }
 
 // prepareRejoin waits, on a master that has lost its store or set it aside, until the newest store

@@ -67,6 +67,9 @@ func (m *master) members() []clusterapi.Master {
 	for i, member := range members {
 		list[i] = clusterapi.Master{ID: member.ID, Name: member.Name, Learner: member.Learner, PeerURLs: member.PeerURLs, ClientURLs: member.ClientURLs}
 		list[i].Address = m.apiAddressOf(member.PeerURLs...)
+		if m.host != nil && m.host.Record.Moved() && m.store != nil && member.ID == m.store.ID() {
+			list[i].Address = m.apiAddressOf(m.url(m.PeerPort)) // Without a quorum, the list keeps the old one.
+		}
 	}
 	return list
 }

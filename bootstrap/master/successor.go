@@ -72,7 +72,19 @@ func (m *master) checkFormerPeers(ctx context.Context) error {
 
 // checkForSuccessor asks the members that are not heard from, so a healthy cluster asks none.
 func (m *master) checkForSuccessor(ctx context.Context) error {
-	if peer, newest := m.newestOf(ctx, m.absentPeers()); newest.Replaces(m.position()) {
+	absent := m.absentPeers()
+	if len(absent) == 0 {
+		return nil
+	}
+	peer, newest := m.newestOf(ctx, absent)
+	if !newest.Replaces(m.position()) {
+		// A member may have moved. A host that is no member was removed, and does not count.
+		peer, newest = m.newestOf(ctx, slices.DeleteFunc(m.recordedPeers(), func(url string) bool { return slices.Contains(absent, url) }))
+		if newest.Name == "" || m.masterAddress(newest.Name) == "" {
+			return nil
+		}
+	}
+	if newest.Replaces(m.position()) {
 		return fmt.Errorf("%w, %s", errReplaced, peer)
 	}
 	return nil

@@ -39,6 +39,8 @@ func (c Config) rememberMasters(masters []string) error {
 
 func (n *node) followMasters(ctx context.Context) error {
 	return client.FollowMasters(ctx, n.asProxy, func(masters []string) {
+		n.mastersMu.Lock()
+		defer n.mastersMu.Unlock()
 		n.masters.Set(masters)
 		if err := n.rememberMasters(masters); err != nil {
 			n.Logger.Warn("saving the list of masters failed", "err", err)
@@ -66,6 +68,8 @@ func (n *node) addMaster(ctx context.Context, address string) error {
 	if err := n.checkMaster(ctx, address); err != nil {
 		return err
 	}
+	n.mastersMu.Lock()
+	defer n.mastersMu.Unlock()
 	masters := slices.Compact(slices.Sorted(slices.Values(append(n.learnedMasters(), address))))
 	n.masters.Set(masters)
 	return n.rememberMasters(masters)

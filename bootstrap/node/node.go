@@ -15,6 +15,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"sync"
 	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -133,6 +134,7 @@ type node struct {
 	metrics         *prometheus.Registry
 	set             *component.Set
 	masters         *balancer.Balancer
+	mastersMu       sync.Mutex          // orders the changes of its list and of mastersFile
 	runtime         *containerd.Runtime // nil with an external runtime
 	programs        string
 	paths           layout

@@ -89,6 +89,7 @@ func TestOnlyMasterAndWorkerMove(t *testing.T) {
 	worker.Renumber(first)
 	awaitMove("a swap while they run", master, worker, service)
 	master.Run("xebec kubectl get pod web -o jsonpath='{.status.containerStatuses[0].restartCount} restarts'", "0 restarts")
+	master.Run("xebec kubeconfig", "tls-server-name: kubernetes") // The worker has a certificate for the old address.
 	if !*moves {
 		return
 	}
@@ -153,6 +154,26 @@ func TestMastersMove(t *testing.T) {
 	a.Run(fmt.Sprintf("xebec move --masters %s,%s", b.Address, c.Address))
 	worker.Run(fmt.Sprintf("xebec move --masters %s", c.Address))
 	await("all, with routers between them")
+}
+
+func TestRecoveryAfterAMove(t *testing.T) {
+	if !*moves {
+		t.Skip("run `make test-moves`")
+	}
+	s := hosttest.NewSite(t)
+	a, b, c := s.AddHost(), s.AddHost(), s.AddHost()
+	asMaster, _ := s.JoinLines(a.Run("xebec init --no-node" + noAddons))
+	b.Run(asMaster + " --no-node")
+	c.Run(asMaster + " --no-node")
+	a.Shows("xebec status", "3 voters, quorum 2, 3 healthy")
+	b.Run("xebec stop")
+	c.Run("xebec stop")
+	a.Renumber(spare(s, 1))
+	a.Shows("cat /var/lib/xebec/host.json", a.Address.String())
+	a.Run("xebec recover --yes; xebec kubectl create configmap later", "The cluster is recovered")
+	c.Run("xebec move --masters " + a.Address.String())
+	c.Shows("xebec kubectl --context xebec --request-timeout 3s get configmap later", "later")
+	a.Shows("xebec member list | grep "+c.Name, c.Address.String())
 }
 
 // A copy of a master's disk must not take over while the original runs.

@@ -28,8 +28,8 @@ const (
 	Interval = 2 * time.Second
 
 	message = "xebec master\n"
-	// maxReads bounds the work and the result of one call of Heard.
-	maxReads = 16
+	// These bound the work and the result of one call of Heard.
+	maxReads, maxSenders = 10_000, 16
 )
 
 // Send broadcasts one beacon from an address of this host.
@@ -82,7 +82,7 @@ func (l *Listener) Heard(ctx context.Context) (masters []string) {
 			break
 		}
 		master := netip.AddrPortFrom(from.Addr().Unmap(), hostport.API).String()
-		if string(packet[:n]) == message && !slices.Contains(masters, master) {
+		if string(packet[:n]) == message && len(masters) < maxSenders && !slices.Contains(masters, master) {
 			masters = append(masters, master)
 		}
 	}

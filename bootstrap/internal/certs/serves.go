@@ -3,6 +3,7 @@ package certs
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"fmt"
 	"net/netip"
 	"path/filepath"
@@ -13,32 +14,43 @@ import (
 	"github.com/xebec-io/xebec/internal/wellknown/identity"
 )
 
-// Serves returns nil if this very node responds at its address. The cluster's CA is in dir.
+// Serves returns nil if this very node responds at its address, as a client would verify it. The
+// cluster's CA is in dir.
 func (n Node) Serves(ctx context.Context, dir string) error {
-	return serves(ctx, filepath.Join(dir, ClusterCA+".crt"), netip.AddrPortFrom(n.Address, hostport.Kubelet), identity.KubeletPrefix+n.Name)
+	return n.serves(ctx, dir, n.Address.String())
 }
 
-// Serves is [Node.Serves] for a master's store member.
-func (m Master) Serves(ctx context.Context, dir string) error {
-	return serves(ctx, filepath.Join(dir, StoreCA+".crt"), netip.AddrPortFrom(m.Address, hostport.StorePeer), m.Name)
+// Runs is Serves with a certificate for any address. That of a node behind a NAT has another.
+func (n Node) Runs(ctx context.Context, dir string) error { return n.serves(ctx, dir, "") }
+
+func (n Node) serves(ctx context.Context, dir, name string) error {
+	return serves(ctx, filepath.Join(dir, ClusterCA+".crt"), netip.AddrPortFrom(n.Address, hostport.Kubelet), name, identity.KubeletPrefix+n.Name)
 }
 
-// serves needs no client certificate, because in TLS 1.3 the server's comes first.
-func serves(ctx context.Context, caFile string, server netip.AddrPort, user string) error {
+// Runs is [Node.Runs] for a master's store member.
+func (m Master) Runs(ctx context.Context, dir string) error {
+	return serves(ctx, filepath.Join(dir, StoreCA+".crt"), netip.AddrPortFrom(m.Address, hostport.StorePeer), "", m.Name)
+}
+
+// serves verifies a server's user, and its name unless that is empty. It needs no client certificate,
+// because in TLS 1.3 the server's comes first.
+func serves(ctx context.Context, caFile string, server netip.AddrPort, name, user string) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
 	pool, err := pki.ReadPool(caFile)
 	if err != nil {
 		return err
 	}
-	dialer := tls.Dialer{Config: &tls.Config{RootCAs: pool, MinVersion: tls.VersionTLS13}}
+	dialer := tls.Dialer{Config: &tls.Config{InsecureSkipVerify: true, MinVersion: tls.VersionTLS13, VerifyConnection: func(s tls.ConnectionState) error {
+		c := s.PeerCertificates[0]
+		if _, err := c.Verify(x509.VerifyOptions{Roots: pool, DNSName: name}); err != nil || c.Subject.CommonName == user {
+			return err
+		}
+		return fmt.Errorf("%s responds there", c.Subject.CommonName)
+	}}}
 	conn, err := dialer.DialContext(ctx, "tcp", server.String())
 	if err != nil {
 		return err
 	}
-	defer conn.Close()
-	if other := conn.(*tls.Conn).ConnectionState().PeerCertificates[0].Subject.CommonName; other != user {
-		return fmt.Errorf("%s responds there", other)
-	}
-	return nil
+	return conn.Close()
 }

@@ -20,7 +20,9 @@ import (
 // because the services write it without the host's lock.
 const interfacesFile = RecordFile + ".interfaces"
 
-// placement is where one of the host's addresses was when it was first used.
+const maxOthers = 256
+
+// placement is where one of the host's addresses was while the host had it.
 type placement struct {
 	Address   netip.Prefix   `json:"address"`
 	Interface string         `json:"interface"`
@@ -28,14 +30,14 @@ type placement struct {
 }
 
 // replacement returns the address that has taken the place of p's among those that its interface
-// has now, or the zero Addr. One that was there before has another purpose. So has one without a
-// subnet, such as keepalived's, unless p's had none either.
-func (p placement) replacement(now []netip.Prefix) netip.Addr {
+// has now, or the zero Addr. One that was there beside it has another purpose. So has one without a
+// subnet, unless p's had none either.
+func (p placement) replacement(now []uplink.Address) netip.Addr {
 	old := p.Address.Addr()
 	var otherScope netip.Addr
 	for _, a := range now {
 		switch {
-		case a.Addr().Is4() != old.Is4(), slices.Contains(p.Others, a), a.IsSingleIP() && !p.Address.IsSingleIP():
+		case a.Addr().Is4() != old.Is4(), slices.Contains(p.Others, a.Prefix), a.IsSingleIP() && !p.Address.IsSingleIP():
 		case a.Addr().IsPrivate() == old.IsPrivate():
 			return a.Addr()
 		default:
@@ -58,28 +60,49 @@ func (l *Local) placements() map[netip.Addr]placement {
 	return byAddress
 }
 
-// notePlacements adds the addresses that have none yet, and drops the former ones.
+// notePlacements records where the host's addresses are now. A lost one keeps its placement.
 func (l *Local) notePlacements() error {
+	unlock, err := disk.LockDir(l.Dir) // The other service does the same.
+	if err != nil {
+		return err
+	}
+	defer unlock()
 	known := l.placements()
 	var list []placement
 	for _, address := range l.Addresses().All() {
-		p, ok := known[address]
-		if link, err := uplink.Find(address); err == nil && (!ok || p.Interface != link.Attrs().Name) {
-			all, err := uplink.Addresses(link)
+		p := known[address]
+		if link, err := uplink.Find(address); err == nil {
+			now, err := uplink.Addresses(link)
 			if err != nil {
 				return err
 			}
-			if i := slices.IndexFunc(all, func(a netip.Prefix) bool { return a.Addr() == address }); i >= 0 {
-				p, ok = placement{Address: all[i], Interface: link.Attrs().Name}, true
-				p.Others = slices.Delete(all, i, i+1)
-			}
+			p = p.updated(address, link.Attrs().Name, now)
 		}
-		if ok {
+		if p.Address.IsValid() {
 			list = append(list, p)
 		}
 	}
 	text, _ := json.Marshal(list) // Its types cannot fail.
 	return disk.ReplaceFile(filepath.Join(l.Dir, interfacesFile), text, 0o600)
+}
+
+// updated returns p with what the interface of its address has now. Of later addresses it notes only
+// static ones, such as keepalived's: a lease or an IPv6 prefix may arrive before the old one ends.
+func (p placement) updated(address netip.Addr, name string, now []uplink.Address) placement {
+	i := slices.IndexFunc(now, func(a uplink.Address) bool { return a.Addr() == address })
+	if i < 0 {
+		return p
+	}
+	first := p.Interface != name
+	if first {
+		p = placement{Address: now[i].Prefix, Interface: name}
+	}
+	for _, a := range now {
+		if a != now[i] && (first || a.Static) && !slices.Contains(p.Others, a.Prefix) && len(p.Others) < maxOthers {
+			p.Others = append(p.Others, a.Prefix)
+		}
+	}
+	return p
 }
 
 // currentAddresses returns the host's addresses, with a replacement for each that is lost and has

@@ -19,6 +19,8 @@ type Local struct {
 	Record   *Record
 	Dir      string
 	Services service.Manager
+
+	unrecorded error // why a move that Record has is not on disk
 }
 
 // NewLocal returns this machine with its state in dir.

@@ -20,6 +20,7 @@ import (
 const (
 	maxFormerAddresses = 16
 	addressInterval    = 2 * time.Second
+	noteInterval       = 30 * time.Second
 	// moveTimeout bounds the wait for the host's lock, which the other service or a command may hold.
 	moveTimeout = 30 * time.Second
 )
@@ -74,15 +75,16 @@ func (l *Local) FollowAddresses(ctx context.Context) error {
 	if err := l.Record.Move(l.currentAddresses()); err != nil {
 		return err
 	}
-	return l.Record.Write(l.Dir)
+	l.unrecorded = l.Record.Write(l.Dir) // A full disk must not keep the services from starting.
+	return nil
 }
 
 func (l *Local) servesElsewhere(ctx context.Context) bool {
 	r := l.Record
 	if r.Master {
-		return certs.Master{Name: r.Name, Address: r.Address}.Serves(ctx, l.CertDir(Master)) == nil
+		return certs.Master{Name: r.Name, Address: r.Address}.Runs(ctx, l.CertDir(Master)) == nil
 	}
-	return certs.Node{Name: r.Name, Address: r.Address}.Serves(ctx, l.CertDir(Node)) == nil
+	return certs.Node{Name: r.Name, Address: r.Address}.Runs(ctx, l.CertDir(Node)) == nil
 }
 
 // Settle is the first step of a service. It follows the host's addresses, and corrects those of the
@@ -97,8 +99,12 @@ func (l *Local) Settle(ctx context.Context, primary, secondary *netip.Addr, log 
 			*given = now
 		}
 	}
-	if err := l.notePlacements(); err != nil { // A full disk must not keep the service from starting.
-		log.Warn("noting the host's interfaces failed, so a new address may need `xebec move`", "err", err)
+	err := l.unrecorded
+	if err == nil { // Otherwise the next start needs the old ones again.
+		err = l.notePlacements()
+	}
+	if err != nil {
+		log.Warn("recording the host's addresses failed", "err", err)
 	}
 	return nil
 }
@@ -107,12 +113,15 @@ func (l *Local) Settle(ctx context.Context, primary, secondary *netip.Addr, log 
 // depends on the address, so the service manager's restart is the way to change it.
 func (l *Local) AddressComponent() component.Component {
 	return component.Component{Name: "address", Critical: true, Run: func(ctx context.Context) error {
-		for wait.For(ctx, addressInterval) {
+		for noted := time.Now(); wait.For(ctx, addressInterval); {
 			// The other service may have been first, and its note of the interfaces replaces the old one.
 			r, err := ReadRecord(l.Dir)
-			moved := err == nil && slices.ContainsFunc(l.Addresses().All(), func(a netip.Addr) bool { return slices.Contains(r.FormerAddresses, a) })
+			moved := err == nil && l.unrecorded == nil && slices.ContainsFunc(l.Addresses().All(), func(a netip.Addr) bool { return slices.Contains(r.FormerAddresses, a) })
 			if moved || l.currentAddresses() != l.Addresses() {
 				return fmt.Errorf("the host no longer uses %s; this service restarts with the new address", l.Addresses())
+			}
+			if err == nil && r.Addresses() == l.Addresses() && time.Since(noted) > noteInterval {
+				noted, _ = time.Now(), l.notePlacements() // Settle warns of a file that cannot be written.
 			}
 		}
 		return nil

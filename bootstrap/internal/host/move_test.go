@@ -1,14 +1,18 @@
 package host
 
 import (
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/netip"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/xebec-io/xebec/internal/dualstack"
+	"github.com/xebec-io/xebec/internal/linux/uplink"
 	"github.com/xebec-io/xebec/internal/testing/namespacetest"
 )
 
@@ -29,7 +33,11 @@ func TestReplacement(t *testing.T) {
 		{"from private to public", "192.168.1.5/24", "", "192.0.2.5/24", "192.0.2.5"},
 	} {
 		p := placement{Address: netip.MustParsePrefix(c.old), Others: prefixes(c.others)}
-		if got := p.replacement(prefixes(c.now)); got.String() != c.want {
+		var now []uplink.Address
+		for _, a := range prefixes(c.now) {
+			now = append(now, uplink.Address{Prefix: a})
+		}
+		if got := p.replacement(now); got.String() != c.want {
 			t.Errorf("%s: got %s, want %s", c.name, got, c.want)
 		}
 	}
@@ -68,10 +76,11 @@ func TestSettleKeepsToTheInterface(t *testing.T) {
 	for _, step := range []struct{ script, want string }{
 		{`ip link add lan type veth peer name wan; ip link set lan up; ip link set wan up
 			ip address add 192.0.2.5/24 dev lan; ip address add 2001:db8:1::5/64 dev lan nodad`, "192.0.2.5,2001:db8:1::5"},
+		{"ip address add 10.7.0.100/24 dev lan; ip address add 2001:db8:2::5/64 dev lan nodad valid_lft 900 preferred_lft 900", "192.0.2.5,2001:db8:1::5"},
 		{"ip address del 192.0.2.5/24 dev lan; ip address add 203.0.113.5/24 dev wan; ip route add default via 203.0.113.1", "192.0.2.5,2001:db8:1::5"},
 		{"ip address add 192.0.2.200/24 dev lan preferred_lft 0", "192.0.2.5,2001:db8:1::5"},
 		{"ip address add 198.51.100.9/24 dev lan", "198.51.100.9,2001:db8:1::5"},
-		{"ip address del 2001:db8:1::5/64 dev lan; ip address add 2001:db8:2::5/64 dev lan nodad", "198.51.100.9,2001:db8:2::5"},
+		{"ip address del 2001:db8:1::5/64 dev lan", "198.51.100.9,2001:db8:2::5"},
 	} {
 		if out, err := exec.Command("sh", "-ec", step.script).CombinedOutput(); err != nil {
 			t.Fatalf("%s: %v: %s", step.script, err, out)
@@ -82,6 +91,24 @@ func TestSettleKeepsToTheInterface(t *testing.T) {
 		}
 		if stored, err := ReadRecord(l.Dir); err != nil || used.String() != step.want || stored.Addresses() != used {
 			t.Fatalf("after %s: the service uses %s, want %s; the record is %+v (%v)", step.script, used, step.want, stored, err)
+		}
+	}
+}
+
+func TestMoveThatCannotBeRecorded(t *testing.T) {
+	namespacetest.Enter(t)
+	old, log := netip.MustParseAddr("192.0.2.5"), slog.New(slog.DiscardHandler)
+	l := &Local{Dir: t.TempDir(), Record: &Record{Name: "n", Node: true, Address: old}}
+	used := dualstack.Addresses{old}
+	err := errors.Join(
+		exec.Command("sh", "-ec", "ip link add lan up type veth; ip address add 192.0.2.5/24 dev lan").Run(),
+		l.Record.Write(l.Dir), l.Settle(t.Context(), &used[0], &used[1], log),
+		os.MkdirAll(filepath.Join(l.Dir, RecordFile+".new", "in the way"), 0o700),
+		exec.Command("sh", "-ec", "ip address flush dev lan; ip address add 192.0.2.6/24 dev lan").Run())
+	for range 2 { // Each start follows anew.
+		l.Record.Address, used[0] = old, old
+		if err := errors.Join(err, l.Settle(t.Context(), &used[0], &used[1], log)); err != nil || used.String() != "192.0.2.6" || l.unrecorded == nil {
+			t.Fatalf("the service uses %s after %v; the record failed with %v", used, err, l.unrecorded)
 		}
 	}
 }

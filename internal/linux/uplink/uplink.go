@@ -38,11 +38,17 @@ func Find(address netip.Addr) (netlink.Link, error) {
 	return nil, cmp.Or(err, fmt.Errorf("%w %s", ErrNotFound, address))
 }
 
+// Address is an address of an interface.
+type Address struct {
+	netip.Prefix
+	Static bool // it has no lifetime, unlike a lease
+}
+
 // Addresses returns those of an interface's addresses that can be a host's. That leaves out IPv6
 // privacy addresses, and deprecated ones, such as the floating addresses that Xebec assigns.
-func Addresses(link netlink.Link) ([]netip.Prefix, error) {
+func Addresses(link netlink.Link) ([]Address, error) {
 	all, err := netlink.AddrList(link, netlink.FAMILY_ALL)
-	var list []netip.Prefix
+	var list []Address
 	for _, a := range all {
 		unfit := unix.IFA_F_DEPRECATED | unix.IFA_F_TENTATIVE
 		if a.IP.To4() == nil {
@@ -50,7 +56,7 @@ func Addresses(link netlink.Link) ([]netip.Prefix, error) {
 		}
 		if ip, _ := netip.AddrFromSlice(a.IP); a.Flags&unfit == 0 && ip.IsGlobalUnicast() {
 			bits, _ := a.Mask.Size()
-			list = append(list, netip.PrefixFrom(ip.Unmap(), bits))
+			list = append(list, Address{netip.PrefixFrom(ip.Unmap(), bits), a.Flags&unix.IFA_F_PERMANENT != 0})
 		}
 	}
 	return list, err
