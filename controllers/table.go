@@ -25,6 +25,7 @@ import (
 	"github.com/xebec-io/xebec/controllers/internal/loadbalancer"
 	"github.com/xebec-io/xebec/controllers/internal/migration"
 	"github.com/xebec-io/xebec/controllers/internal/resourceclaim"
+	"github.com/xebec-io/xebec/controllers/internal/runtimeclass"
 	"github.com/xebec-io/xebec/controllers/internal/servicecidr"
 	"github.com/xebec-io/xebec/controllers/internal/snapshot"
 	"github.com/xebec-io/xebec/controllers/internal/tokens"
@@ -74,6 +75,7 @@ func table(cfg Config) []entry {
 		{"nodeipam", func(c reconcile.Config) (runner, error) {
 			return nodeipam.NewDualStack(c, nodeipam.Pool{Range: cfg.PodCIDR, Bits: cfg.NodeCIDRBits}, nodeipam.Pool{Range: cfg.SecondaryPodCIDR, Bits: cfg.SecondaryNodeCIDRBits})
 		}},
+		{"runtimeclass", plain(runtimeclass.New)},
 		{"podgc", plain(podgc.New)},
 		{"storageprotection", plain(storageprotection.New)},
 		{"persistentvolume-binder", plain(binder.New)},

@@ -277,6 +277,7 @@ func (n *node) prepare() (err error) {
 			SystemdCgroup: n.slice != "",
 			Programs:      n.programs, Dir: filepath.Join(n.DataDir, "containerd"), SandboxImage: release.PauseImage(),
 			CNIConfDir: n.paths.cniConf, CNIBinDir: n.paths.cniBin, Registries: n.registries(), Logger: n.Logger,
+			Handlers: containerd.FindHandlers(containerd.HandlerDirs(), n.Logger),
 		})
 		if err != nil {
 			return err

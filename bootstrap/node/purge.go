@@ -66,7 +66,7 @@ func (c Config) purgeContainerd(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	runtime, err := containerd.New(containerd.Config{Programs: programs, Dir: dir})
+	runtime, err := containerd.New(containerd.Config{Programs: programs, Dir: dir, Logger: c.Logger})
 	if err != nil {
 		return err
 	}

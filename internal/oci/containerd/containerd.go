@@ -41,6 +41,7 @@ type Config struct {
 	CNIBinDir     string // optional directory with additional CNI plugins
 	SystemdCgroup bool   // use the systemd cgroup driver for new sandboxes; the others keep theirs
 	Registries    Registries
+	Handlers      []Handler // runtimes besides runc
 	Logger        *slog.Logger
 }
 
@@ -49,12 +50,13 @@ const (
 	// Dir/containerd.sock.ttrpc.
 	maxSocketPath = 107
 
-	startTimeout  = 2 * time.Minute
-	stopTimeout   = 15 * time.Second
-	restartDelay  = time.Second
-	maxLogBytes   = 16 << 20
-	programDaemon = "containerd"
-	programShim   = "containerd-shim-runc-v2"
+	startTimeout   = 2 * time.Minute
+	stopTimeout    = 15 * time.Second
+	commandTimeout = 30 * time.Second // for a program that does one thing and exits
+	restartDelay   = time.Second
+	maxLogBytes    = 16 << 20
+	programDaemon  = "containerd"
+	programShim    = "containerd-shim-runc-v2"
 )
 
 // Runtime is one node's containerd.
@@ -64,7 +66,7 @@ type Runtime struct {
 
 // New checks the configuration. It starts nothing.
 func New(c Config) (*Runtime, error) {
-	if !filepath.IsAbs(c.Dir) || strings.ContainsAny(c.Dir+c.Programs+c.CNIConfDir+c.CNIBinDir+c.SandboxImage, "'\n") {
+	if !filepath.IsAbs(c.Dir) || !quotable(c.Dir+c.Programs+c.CNIConfDir+c.CNIBinDir+c.SandboxImage) {
 		return nil, fmt.Errorf("containerd: data directory %q must be absolute, and paths must have no quotes", c.Dir)
 	}
 	if c.CNIConfDir == "" {
@@ -97,7 +99,7 @@ func (r *Runtime) Run(ctx context.Context) error {
 		}
 	}
 	config := filepath.Join(r.Dir, "config.toml")
-	if err := os.WriteFile(config, []byte(r.config()), 0o600); err != nil {
+	if err := errors.Join(os.WriteFile(config, []byte(r.config()), 0o600), r.writeRunscConfig()); err != nil {
 		return fmt.Errorf("containerd: %w", err)
 	}
 	output, err := openLog(filepath.Join(r.Dir, "containerd.log"), maxLogBytes)
@@ -135,13 +137,17 @@ func (r *Runtime) serve(ctx context.Context, config string, output *boundedLog) 
 	sweeper.Go(func() { r.sweep(sweeping, last) })
 
 	cmd := exec.CommandContext(ctx, filepath.Join(r.Programs, programDaemon), "--config", config)
-	// containerd and its shims find each other and runc through PATH.
-	cmd.Env = append(os.Environ(), "PATH="+r.Programs+":"+os.Getenv("PATH"))
+	cmd.Env = r.environment()
 	cmd.Stdout, cmd.Stderr = output, output
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGTERM}
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	cmd.WaitDelay = stopTimeout
 	return cmd.Run()
+}
+
+// environment lets containerd and its shims find each other and runc through PATH.
+func (r *Runtime) environment() []string {
+	return append(os.Environ(), "PATH="+r.Programs+":"+os.Getenv("PATH"))
 }
 
 // Wait blocks until containerd responds to CRI requests. After startTimeout, it returns an error
@@ -184,6 +190,10 @@ func (r *Runtime) config() string {
 	}
 	if !r.Registries.Empty() {
 		hosts = r.hostsDir() + ":" + hosts // The first that has a registry's directory counts.
+	}
+	var handlers string
+	for _, h := range r.Handlers {
+		handlers += r.handlerConfig(h)
 	}
 	return strings.NewReplacer(
 		"{plugins}", plugins, "{hosts}", hosts, "{systemd}", strconv.FormatBool(r.SystemdCgroup),
@@ -235,5 +245,5 @@ runtime_path = '{programs}/containerd-shim-runc-v2'
 BinaryName = '{programs}/runc'
 Root = '{runc}'
 SystemdCgroup = {systemd}
-`)
+`) + handlers
 }

@@ -29,6 +29,7 @@ func (r *Runtime) Purge(ctx context.Context) error {
 		return fmt.Errorf("containerd: purge %s: %w", r.Dir, err)
 	}
 	sockets := r.shimSockets()
+	r.deleteOtherTasks(ctx)
 	if err := r.deleteContainers(ctx); err != nil {
 		return fmt.Errorf("containerd: purge %s: %w", r.Dir, err)
 	}
@@ -50,6 +51,32 @@ func (r *Runtime) Purge(ctx context.Context) error {
 		return fmt.Errorf("containerd: purge: %w", err)
 	}
 	return nil
+}
+
+// deleteOtherTasks ends the containers of runtimes other than runc, as containerd does after a shim
+// has died: with the shim's command "delete". A runtime that is broken or has been uninstalled must
+// not block Purge, so a failure is only logged. What still runs then keeps its cgroup from being
+// removed.
+func (r *Runtime) deleteOtherTasks(ctx context.Context) {
+	files, _ := filepath.Glob(filepath.Join(r.bundles(), "*", "*", "shim-binary-path"))
+	for _, file := range files {
+		bundle := filepath.Dir(file)
+		namespace, id := filepath.Base(filepath.Dir(bundle)), filepath.Base(bundle)
+		if _, err := os.Stat(filepath.Join(r.shimState(), namespace, id)); err == nil {
+			continue
+		}
+		shim, err := os.ReadFile(file)
+		if err == nil {
+			ctx, cancel := context.WithTimeout(ctx, commandTimeout)
+			cmd := exec.CommandContext(ctx, string(shim), "-namespace", namespace, "-address", r.Socket(), "-id", id, "-bundle", bundle, "delete")
+			cmd.Dir, cmd.Env = bundle, r.environment()
+			err = cmd.Run()
+			cancel()
+		}
+		if err != nil {
+			r.Logger.Warn("deleting a container failed", "id", id, "shim", string(shim), "err", err)
+		}
+	}
 }
 
 // deleteContainers kills all processes of each container, by its cgroup, and removes the cgroup.
@@ -113,12 +140,12 @@ func (r *Runtime) processes() (map[int][]string, error) {
 			continue
 		}
 		args := strings.Split(string(line), "\x00")
-		switch filepath.Base(args[0]) {
-		case programShim:
+		switch program := filepath.Base(args[0]); {
+		case strings.HasPrefix(program, "containerd-shim-"):
 			if slices.Contains(args, r.Socket()) {
 				found[pid] = args
 			}
-		case programDaemon:
+		case program == programDaemon:
 			if slices.Contains(args, filepath.Join(r.Dir, "config.toml")) {
 				found[pid] = args
 			}

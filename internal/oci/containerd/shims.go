@@ -24,8 +24,8 @@ func (r *Runtime) killOrphanedShims() error {
 	errs := []error{err}
 	for pid, args := range processes {
 		namespace, id := flagValue(args, "-namespace"), flagValue(args, "-id")
-		if namespace == "" || id == "" {
-			continue // It is containerd itself.
+		if filepath.Base(args[0]) != programShim || namespace == "" || id == "" {
+			continue // It is containerd itself, or a shim that may keep its bundles elsewhere.
 		}
 		if _, err := os.Stat(filepath.Join(r.bundles(), namespace, id)); !errors.Is(err, os.ErrNotExist) {
 			continue
