@@ -13,6 +13,7 @@ import (
 	"github.com/xebec-io/xebec/internal/disk"
 	"github.com/xebec-io/xebec/internal/linux/mount"
 	"github.com/xebec-io/xebec/internal/oci/cnicache"
+	"github.com/xebec-io/xebec/internal/oci/containerd"
 	"github.com/xebec-io/xebec/internal/wellknown/kubeletdir"
 )
 
@@ -28,6 +29,7 @@ const (
 type layout struct {
 	root, logs, cniConf string
 	logLinks, cniBin    string            // optional
+	netns               string            // of the built-in containerd; empty: in its own directory
 	socket              string            // of an external runtime; empty: the built-in containerd
 	aliases             map[string]string // symbolic links from standard paths to those in use
 }
@@ -51,6 +53,9 @@ func (c Config) layout() layout {
 	if c.StandardPaths || l.socket != "" {
 		l.cniConf, l.cniBin = standardCNIConf, standardCNIBin
 	}
+	if c.StandardPaths && l.socket == "" {
+		l.netns = containerd.StandardNetNSDir
+	}
 	return l
 }
 
@@ -71,7 +76,7 @@ func (l layout) install(dataDir, programs string) error {
 	}
 	f.PodDirs, f.LogDirs, f.RuntimeEndpoint = appendNew(f.PodDirs, pods), appendNew(f.LogDirs, l.logs), cmp.Or(l.socket, f.RuntimeEndpoint)
 	f.willCreate(dirs...)
-	f.willCreate(filepath.Join(l.cniConf, "10-xebec.conflist"), cnicache.Dir, "/run/containerd/s")
+	f.willCreate(filepath.Join(l.cniConf, "10-xebec.conflist"), cnicache.Dir, "/run/containerd/s", l.netns)
 	for _, name := range kubeletdir.State() {
 		if _, err := os.Lstat(filepath.Join(l.root, name)); errors.Is(err, fs.ErrNotExist) {
 			f.State = appendNew(f.State, filepath.Join(l.root, name))

@@ -89,6 +89,8 @@ type Config struct {
 
 	// RuntimeEndpoint is the CRI socket of an existing runtime. Empty: the node runs its own containerd.
 	RuntimeEndpoint string
+	// ContainerdConfigDir has drop-in files for the node's own containerd. It may be empty or missing.
+	ContainerdConfigDir string
 	// RegistryMirrors (REGISTRY=URL), RegistryCAs (REGISTRY=FILE) and InsecureRegistries (plain HTTP)
 	// configure the node's own containerd.
 	RegistryMirrors, RegistryCAs, InsecureRegistries []string
@@ -99,7 +101,7 @@ type Config struct {
 	// CredentialProviderConfig configures the image credential plugins in CredentialProviderBinDir.
 	CredentialProviderConfig, CredentialProviderBinDir string
 
-	// StandardPaths puts pods, logs and CNI files where third-party software expects them.
+	// StandardPaths puts pods, logs, CNI files and network namespaces where third-party software expects them.
 	StandardPaths bool
 	// Sandboxed marks a node of `xebec up`, which mounts its data at the standard paths.
 	Sandboxed           bool
@@ -209,7 +211,7 @@ func (c Config) Check() error {
 		return err
 	}
 	if c.RuntimeEndpoint == "" {
-		if _, err := containerd.New(containerd.Config{Dir: filepath.Join(c.DataDir, "containerd"), Registries: c.registries()}); err != nil {
+		if _, err := containerd.New(containerd.Config{Dir: filepath.Join(c.DataDir, "containerd"), Registries: c.registries(), DropInDir: c.ContainerdConfigDir}); err != nil {
 			return err
 		}
 	}
@@ -277,7 +279,7 @@ func (n *node) prepare() (err error) {
 			SystemdCgroup: n.slice != "",
 			Programs:      n.programs, Dir: filepath.Join(n.DataDir, "containerd"), SandboxImage: release.PauseImage(),
 			CNIConfDir: n.paths.cniConf, CNIBinDir: n.paths.cniBin, Registries: n.registries(), Logger: n.Logger,
-			Handlers: containerd.FindHandlers(containerd.HandlerDirs(), n.Logger),
+			Handlers: containerd.FindHandlers(containerd.HandlerDirs(), n.Logger), DropInDir: n.ContainerdConfigDir, StandardNetNS: n.paths.netns != "",
 		})
 		if err != nil {
 			return err

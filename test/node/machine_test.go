@@ -84,6 +84,7 @@ func newMachine(t testing.TB, cniConfDir string) *machine {
 	const pause = "xebec.test/pause:1"
 	m.runtime, err = containerd.New(containerd.Config{
 		Programs: runtimeDir(), Dir: filepath.Join(dir, "c"), SandboxImage: pause, Logger: m.log, Cgroup: os.Getenv(insideVariable),
+		DropInDir:  filepath.Join(dir, "containerd.d"),
 		CNIConfDir: cniConfDir, Registries: containerd.Registries{Mirrors: []string{"private.invalid=http://" + mirrorAddress}},
 	})
 	if err != nil {

@@ -71,6 +71,8 @@ func TestNode(t *testing.T) {
 	t.Run("a DRA driver", func(t *testing.T) { draDriver(t, m, restartKubelet) })
 	t.Run("persistent volumes", func(t *testing.T) { persistentVolumes(t, m, restartKubelet) })
 
+	t.Run("containerd is reconfigured", func(t *testing.T) { reconfiguresContainerd(t, m) })
+
 	t.Run("a new kubelet adopts pods", func(t *testing.T) {
 		kept := m.create(t, `
 metadata: {name: kept}
@@ -170,12 +172,7 @@ spec:
 	})
 
 	t.Run("purging the runtime kills its containers", func(t *testing.T) {
-		pod := m.create(t, `
-metadata: {name: abandoned}
-spec: {containers: [{name: a, args: [wait]}]}`)
-		m.waitForPod(t, pod.Name, running)
-		stop()
-		m.end(t)
+		purgeKillsContainers(t, m, stop)
 		// A process that was killed takes a moment to end.
 		waitFor(t, "nothing runs any more", func() (bool, error) {
 			left := containerProcesses(t)

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
+	"golang.org/x/sys/unix"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	corev1 "k8s.io/api/core/v1"
@@ -62,11 +63,12 @@ func persistentVolumes(t *testing.T, m *machine, restartKubelet func(meanwhile f
 		Spec:       storagev1.CSIDriverSpec{AttachRequired: new(false), FSGroupPolicy: new(storagev1.FileFSGroupPolicy)},
 	}, metav1.CreateOptions{})
 	local := filepath.Join(m.dir, "local")
-	if err := errors.Join(err, os.Mkdir(local, 0o755)); err != nil {
+	raw := filepath.Join(m.dir, "raw") // like /dev/null, but only its owner can open it
+	if err := errors.Join(err, os.Mkdir(local, 0o755), unix.Mknod(raw, unix.S_IFCHR|0o600, int(unix.Mkdev(1, 3)))); err != nil {
 		t.Fatal(err)
 	}
 	m.bind(t, "data", `csi: {driver: `+csitest.Name+`, volumeHandle: data}`)
-	m.bind(t, "raw", `csi: {driver: `+csitest.Name+`, volumeHandle: /dev/null}, volumeMode: Block`)
+	m.bind(t, "raw", `csi: {driver: `+csitest.Name+`, volumeHandle: `+raw+`}, volumeMode: Block`)
 	m.bind(t, "local", `local: {path: `+local+`}, nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [
 		{key: `+csitest.Name+`/zone, operator: In, values: [a]}]}]}}`)
 	create := func(name string) *corev1.Pod {

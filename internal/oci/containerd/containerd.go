@@ -42,6 +42,8 @@ type Config struct {
 	SystemdCgroup bool   // use the systemd cgroup driver for new sandboxes; the others keep theirs
 	Registries    Registries
 	Handlers      []Handler // runtimes besides runc
+	DropInDir     string    // optional absolute directory with *.toml files that override the configuration
+	StandardNetNS bool      // create network namespaces in StandardNetNSDir, not in Dir; existing ones stay
 	Logger        *slog.Logger
 }
 
@@ -68,6 +70,9 @@ type Runtime struct {
 func New(c Config) (*Runtime, error) {
 	if !filepath.IsAbs(c.Dir) || !quotable(c.Dir+c.Programs+c.CNIConfDir+c.CNIBinDir+c.SandboxImage) {
 		return nil, fmt.Errorf("containerd: data directory %q must be absolute, and paths must have no quotes", c.Dir)
+	}
+	if c.DropInDir != "" && !filepath.IsAbs(c.DropInDir) {
+		return nil, fmt.Errorf("containerd: the directory of drop-in files %q must be absolute", c.DropInDir)
 	}
 	if c.CNIConfDir == "" {
 		c.CNIConfDir = filepath.Join(c.Dir, "cni")
@@ -98,10 +103,6 @@ func (r *Runtime) Run(ctx context.Context) error {
 			return fmt.Errorf("containerd: %w", err)
 		}
 	}
-	config := filepath.Join(r.Dir, "config.toml")
-	if err := errors.Join(os.WriteFile(config, []byte(r.config()), 0o600), r.writeRunscConfig()); err != nil {
-		return fmt.Errorf("containerd: %w", err)
-	}
 	output, err := openLog(filepath.Join(r.Dir, "containerd.log"), maxLogBytes)
 	if err != nil {
 		return fmt.Errorf("containerd: %w", err)
@@ -109,7 +110,11 @@ func (r *Runtime) Run(ctx context.Context) error {
 	defer output.Close()
 
 	for {
-		err := r.serve(ctx, config, output)
+		// containerd reads the drop-in files at each start, so they are checked each time.
+		if err := r.writeConfig(ctx); err != nil && ctx.Err() == nil {
+			return fmt.Errorf("containerd: %w", err)
+		}
+		err := r.serve(ctx, output)
 		if ctx.Err() != nil {
 			return nil
 		}
@@ -125,7 +130,7 @@ func (r *Runtime) Run(ctx context.Context) error {
 
 // serve runs one containerd process. Pdeathsig terminates it when this process dies. The kernel
 // sends that signal when the parent thread exits, so the goroutine is locked to its thread.
-func (r *Runtime) serve(ctx context.Context, config string, output *boundedLog) error {
+func (r *Runtime) serve(ctx context.Context, output *boundedLog) error {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 
@@ -136,7 +141,7 @@ func (r *Runtime) serve(ctx context.Context, config string, output *boundedLog) 
 	last := r.lastProcess()
 	sweeper.Go(func() { r.sweep(sweeping, last) })
 
-	cmd := exec.CommandContext(ctx, filepath.Join(r.Programs, programDaemon), "--config", config)
+	cmd := exec.CommandContext(ctx, filepath.Join(r.Programs, programDaemon), "--config", r.configFile())
 	cmd.Env = r.environment()
 	cmd.Stdout, cmd.Stderr = output, output
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGTERM}
@@ -169,10 +174,16 @@ func (r *Runtime) Wait(ctx context.Context) error {
 		conn.ResetConnectBackoff()
 		if !wait.For(ctx, 50*time.Millisecond) {
 			log := filepath.Join(r.Dir, "containerd.log")
-			return fmt.Errorf("containerd does not respond: %w; %s ends with: %s", err, log, lastLines(log))
+			err = fmt.Errorf("containerd does not respond: %w; %s ends with: %s", err, log, lastLines(log))
+			if files, _ := r.dropIns(); len(files) > 0 {
+				err = fmt.Errorf("%w; check the drop-in files %s", err, strings.Join(files, ", "))
+			}
+			return err
 		}
 	}
 }
+
+func (r *Runtime) configFile() string { return filepath.Join(r.Dir, "config.toml") }
 
 func (r *Runtime) hostsDir() string { return filepath.Join(r.Dir, "certs.d") }
 
@@ -183,7 +194,7 @@ func (r *Runtime) shimState() string { return filepath.Join(r.Dir, "runc") }
 //
 // By default containerd syncs the record of a pulled layer but not its files, so a power cut leaves
 // an image of empty files. Only its local pull can sync them; the transfer service cannot.
-func (r *Runtime) config() string {
+func (r *Runtime) config(dropIns ...string) string {
 	plugins, hosts := "'"+r.Programs+"'", "/etc/containerd/certs.d"
 	if r.CNIBinDir != "" {
 		plugins += ", '" + r.CNIBinDir + "'"
@@ -197,9 +208,10 @@ func (r *Runtime) config() string {
 	}
 	return strings.NewReplacer(
 		"{plugins}", plugins, "{hosts}", hosts, "{systemd}", strconv.FormatBool(r.SystemdCgroup),
+		"{imports}", imports(dropIns), "{ownNetNS}", strconv.FormatBool(!r.StandardNetNS),
 		"{dir}", r.Dir, "{programs}", r.Programs, "{sandbox}", r.SandboxImage, "{cni}", r.CNIConfDir, "{runc}", r.shimState(),
 	).Replace(`version = 4
-root = '{dir}/root'
+{imports}root = '{dir}/root'
 state = '{dir}/state'
 disabled_plugins = ['io.containerd.nri.v1.nri', 'io.containerd.internal.v1.restart', 'io.containerd.snapshotter.v1.blockfile', 'io.containerd.snapshotter.v1.erofs', 'io.containerd.differ.v1.erofs']
 
@@ -225,7 +237,8 @@ sandbox = '{sandbox}'
 
 [plugins.'io.containerd.cri.v1.runtime']
 restrict_oom_score_adj = true
-netns_mounts_under_state_dir = true
+netns_mounts_under_state_dir = {ownNetNS}
+device_ownership_from_security_context = true
 enable_unprivileged_ports = true
 enable_unprivileged_icmp = true
 

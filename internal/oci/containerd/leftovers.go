@@ -30,7 +30,8 @@ type predecessor struct {
 	namespaces []string // paths of network namespaces
 }
 
-// lastProcess must be called while no containerd runs.
+// lastProcess must be called while no containerd runs. It leaves out StandardNetNSDir, where a
+// namespace without a record may be somebody else's.
 func (r *Runtime) lastProcess() predecessor {
 	namespaces, _ := filepath.Glob(filepath.Join(r.Dir, "state", "io.containerd.grpc.v1.cri", "netns", "*"))
 	return predecessor{time.Now(), namespaces}

@@ -1,6 +1,7 @@
 package containerd
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -21,9 +22,9 @@ import (
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
-// Purge kills all containers and shims of this runtime, unmounts everything under its directory and
-// removes the directory. Run must have returned. Purge is safe to retry after a failure, and to
-// call after the runtime's processes were killed.
+// Purge kills all containers and shims of this runtime, removes its network namespaces, unmounts
+// everything under its directory and removes the directory. Run must have returned. Purge is safe to
+// retry after a failure, and to call after the runtime's processes were killed.
 func (r *Runtime) Purge(ctx context.Context) error {
 	if err := r.dropStaleState(); err != nil {
 		return fmt.Errorf("containerd: purge %s: %w", r.Dir, err)
@@ -42,6 +43,9 @@ func (r *Runtime) Purge(ctx context.Context) error {
 			return fmt.Errorf("containerd: purge %s: %w", r.Dir, err)
 		}
 	}
+	if err := r.removeStandardNamespaces(); err != nil {
+		return fmt.Errorf("containerd: purge %s: %w", r.Dir, err)
+	}
 	if r.Cgroup != "" {
 		if err := cgroup.Remove(r.Cgroup); err != nil {
 			return fmt.Errorf("containerd: purge %s: %w", r.Dir, err)
@@ -58,25 +62,32 @@ func (r *Runtime) Purge(ctx context.Context) error {
 // not block Purge, so a failure is only logged. What still runs then keeps its cgroup from being
 // removed.
 func (r *Runtime) deleteOtherTasks(ctx context.Context) {
-	files, _ := filepath.Glob(filepath.Join(r.bundles(), "*", "*", "shim-binary-path"))
-	for _, file := range files {
-		bundle := filepath.Dir(file)
-		namespace, id := filepath.Base(filepath.Dir(bundle)), filepath.Base(bundle)
-		if _, err := os.Stat(filepath.Join(r.shimState(), namespace, id)); err == nil {
-			continue
-		}
-		shim, err := os.ReadFile(file)
-		if err == nil {
-			ctx, cancel := context.WithTimeout(ctx, commandTimeout)
-			cmd := exec.CommandContext(ctx, string(shim), "-namespace", namespace, "-address", r.Socket(), "-id", id, "-bundle", bundle, "delete")
-			cmd.Dir, cmd.Env = bundle, r.environment()
-			err = cmd.Run()
-			cancel()
-		}
-		if err != nil {
-			r.Logger.Warn("deleting a container failed", "id", id, "shim", string(shim), "err", err)
+	// A container's bundle names its sandbox, whose bundle names the shim. Sandboxes go last.
+	for _, marker := range []string{"sandbox", "shim-binary-path"} {
+		files, _ := filepath.Glob(filepath.Join(r.bundles(), "*", "*", marker))
+		for _, file := range files {
+			if err := r.deleteTask(ctx, filepath.Dir(file)); err != nil {
+				r.Logger.Warn("deleting a container failed", "bundle", filepath.Dir(file), "err", err)
+			}
 		}
 	}
+}
+
+func (r *Runtime) deleteTask(ctx context.Context, bundle string) error {
+	namespace, id := filepath.Base(filepath.Dir(bundle)), filepath.Base(bundle)
+	if _, err := os.Stat(filepath.Join(r.shimState(), namespace, id)); err == nil {
+		return nil // It is runc's.
+	}
+	sandbox, _ := os.ReadFile(filepath.Join(bundle, "sandbox"))
+	shim, err := os.ReadFile(filepath.Join(r.bundles(), namespace, cmp.Or(string(sandbox), id), "shim-binary-path"))
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, string(shim), "-namespace", namespace, "-address", r.Socket(), "-id", id, "-bundle", bundle, "delete")
+	cmd.Dir, cmd.Env = bundle, r.environment()
+	return cmd.Run()
 }
 
 // deleteContainers kills all processes of each container, by its cgroup, and removes the cgroup.
@@ -146,7 +157,7 @@ func (r *Runtime) processes() (map[int][]string, error) {
 				found[pid] = args
 			}
 		case program == programDaemon:
-			if slices.Contains(args, filepath.Join(r.Dir, "config.toml")) {
+			if slices.Contains(args, r.configFile()) {
 				found[pid] = args
 			}
 		}
