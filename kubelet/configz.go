@@ -27,6 +27,7 @@ func (k *Kubelet) serveConfig(w http.ResponseWriter, r *http.Request) {
 
 		"cgroupDriver": driver, "cgroupRoot": k.cgroups.Root(), "cgroupsPerQOS": true, "enforceNodeAllocatable": []string{"pods"},
 		"maxPods": k.MaxPods, "podPidsLimit": cmp.Or(k.Policy.PodMaxPIDs, -1), "systemReserved": k.Reserved,
+		"cpuManagerPolicy": cmp.Or(k.Policy.CPUManagerPolicy, "none"), "reservedSystemCPUs": k.Policy.ReservedCPUs,
 		"evictionHard": k.thresholds.Amounts(node), "allowedUnsafeSysctls": k.Policy.AllowedUnsafeSysctls, "seccompDefault": k.Policy.SeccompDefault,
 		"imageGCHighThresholdPercent": cmp.Or(k.Policy.ImageGCHighPercent, 100), "imageGCLowThresholdPercent": k.Policy.ImageGCLowPercent,
 

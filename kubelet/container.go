@@ -104,6 +104,7 @@ func (w *worker) tryStart(ctx context.Context, pod *corev1.Pod, sandbox *plan.Sa
 	if _, err := k.runtime.StartContainer(ctx, &cri.StartContainerRequest{ContainerId: created.ContainerId}); err != nil {
 		return &failure{"RunContainerError", err}
 	}
+	signal(k.cpusChanged) // The shared CPUs may have changed since the container was configured.
 	if err := k.linkLog(pod, s.Spec.Name, created.ContainerId, config.Annotations[annotationLog]); err != nil {
 		w.log.Warn("linking the container's log failed", "err", err)
 	}
@@ -201,6 +202,11 @@ func (w *worker) containerConfig(ctx context.Context, pod *corev1.Pod, sandbox *
 	for name, value := range env.All {
 		c.Envs = append(c.Envs, &cri.KeyValue{Key: name, Value: []byte(value)})
 	}
+	if err := k.cpus.Assign(pod); err != nil {
+		return nil, err
+	}
+	cpus, _ := k.cpus.Of(pod.UID, spec.Name)
+	c.Linux.Resources.CpusetCpus = cpus.String()
 	if err := k.addVolumeDevices(pod, spec, c); err != nil {
 		return nil, err
 	}

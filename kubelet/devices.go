@@ -141,5 +141,5 @@ func (w *worker) releaseDevices(ctx context.Context, pod *corev1.Pod) error {
 	if err != nil && ctx.Err() == nil {
 		w.event(pod, nil, corev1.EventTypeWarning, "FailedUnprepareDynamicResources", err.Error())
 	}
-	return errors.Join(err, w.kubelet.devices.Release(w.uid))
+	return errors.Join(err, w.kubelet.devices.Release(w.uid), w.kubelet.cpus.Release(w.uid))
 }

@@ -41,6 +41,7 @@ import (
 	"github.com/xebec-io/xebec/internal/wellknown/kubeletdir"
 	"github.com/xebec-io/xebec/kubelet/internal/admission"
 	"github.com/xebec-io/xebec/kubelet/internal/cgroups"
+	"github.com/xebec-io/xebec/kubelet/internal/cpus"
 	"github.com/xebec-io/xebec/kubelet/internal/credentialprovider"
 	"github.com/xebec-io/xebec/kubelet/internal/csi"
 	"github.com/xebec-io/xebec/kubelet/internal/deviceplugin"
@@ -161,6 +162,9 @@ type Kubelet struct {
 	pressure   eviction.Pressure
 	stats      *stats.Collector
 
+	cpus        *cpus.Manager // nil without the static policy
+	cpusChanged chan struct{} // capacity 1; asks for syncCPUSets
+
 	devices *deviceplugin.Manager
 	claims  *dra.Manager
 
@@ -208,7 +212,7 @@ func New(c Config) (*Kubelet, error) {
 	}
 	k.pods = newPods(k)
 	k.node = newNode(k)
-	if err := errors.Join(k.loadDevices(), k.loadVolumes()); err != nil {
+	if err := errors.Join(k.loadCPUs(), k.loadDevices(), k.loadVolumes()); err != nil {
 		return nil, fmt.Errorf("kubelet: %w", err)
 	}
 	return k, nil
@@ -250,6 +254,7 @@ func (k *Kubelet) Run(ctx context.Context) error {
 	g.Go(func() error { return k.node.Run(ctx) })
 	g.Go(func() error { return k.node.keepNetwork(ctx) })
 	g.Go(func() error { return k.protect(ctx) })
+	g.Go(func() error { return k.keepCPUSets(ctx) })
 	g.Go(func() error { return k.serve(ctx) })
 	g.Go(func() error { return k.servePlugins(ctx) })
 	g.Go(func() error { return k.drivers.Run(ctx) })

@@ -7,12 +7,13 @@ import (
 	"google.golang.org/grpc/status"
 	corev1 "k8s.io/api/core/v1"
 	api "k8s.io/kubelet/pkg/apis/podresources/v1"
+	"k8s.io/utils/cpuset"
 
 	"github.com/xebec-io/xebec/kubelet/plan"
 )
 
 // podResources serves the pod resources API, by which monitoring agents and network plugins learn
-// which container has which device. It lists no CPUs or memory, because none are exclusive.
+// which container has which devices and exclusive CPUs. It lists no memory, because none is exclusive.
 type podResources struct {
 	api.UnimplementedPodResourcesListerServer
 	kubelet *Kubelet
@@ -36,7 +37,7 @@ func (s podResources) Get(_ context.Context, r *api.GetPodResourcesRequest) (*ap
 }
 
 func (s podResources) GetAllocatableResources(context.Context, *api.AllocatableResourcesRequest) (*api.AllocatableResourcesResponse, error) {
-	response := &api.AllocatableResourcesResponse{}
+	response := &api.AllocatableResourcesResponse{CpuIds: cpuIDs(s.kubelet.cpus.Allocatable())}
 	for name, ids := range s.kubelet.devices.Healthy() {
 		response.Devices = append(response.Devices, s.devices(name, ids)...)
 	}
@@ -59,6 +60,9 @@ func (s podResources) ofPod(pod *corev1.Pod) *api.PodResources {
 
 func (s podResources) ofContainer(pod *corev1.Pod, c *corev1.Container) *api.ContainerResources {
 	r := &api.ContainerResources{Name: c.Name}
+	if cpus, exclusive := s.kubelet.cpus.Of(pod.UID, c.Name); exclusive {
+		r.CpuIds = cpuIDs(cpus)
+	}
 	for _, a := range s.kubelet.devices.Assignments(pod.UID) {
 		if a.Container == c.Name {
 			r.Devices = append(r.Devices, s.devices(a.Resource, a.IDs)...)
@@ -76,6 +80,13 @@ func (s podResources) ofContainer(pod *corev1.Pod, c *corev1.Container) *api.Con
 		r.DynamicResources = append(r.DynamicResources, dynamic)
 	}
 	return r
+}
+
+func cpuIDs(cpus cpuset.CPUSet) (ids []int64) {
+	for _, id := range cpus.List() {
+		ids = append(ids, int64(id))
+	}
+	return ids
 }
 
 // devices returns one entry per device, because each has its own topology.

@@ -3,8 +3,13 @@ package kubelet
 import (
 	"errors"
 	"fmt"
+	"regexp"
+	"slices"
+
+	"k8s.io/utils/cpuset"
 
 	"github.com/xebec-io/xebec/kubelet/internal/admission"
+	"github.com/xebec-io/xebec/kubelet/internal/cpus"
 	"github.com/xebec-io/xebec/kubelet/internal/eviction"
 )
 
@@ -24,9 +29,15 @@ type ResourcePolicy struct {
 	AllowedUnsafeSysctls []string
 	// SeccompDefault gives RuntimeDefault to the containers that name no seccomp profile.
 	SeccompDefault bool
+	// CPUManagerPolicy is "none", the default, or "static", which gives exclusive CPUs to the containers
+	// of Guaranteed pods that request whole ones.
+	CPUManagerPolicy string
+	// ReservedCPUs, such as "0-1,4", are never exclusive. Their number replaces the cpu of
+	// Config.Reserved.
+	ReservedCPUs string
 }
 
-// Validate checks the policy.
+// Validate checks the policy, and that this host can carry it out.
 func (p ResourcePolicy) Validate() error {
 	if _, err := eviction.ParseThresholds(p.EvictionHard); err != nil {
 		return fmt.Errorf("--eviction-hard: %w", err)
@@ -40,5 +51,31 @@ func (p ResourcePolicy) Validate() error {
 	if p.PodMaxPIDs < 0 {
 		return errors.New("--pod-max-pids must not be negative; use 0 for no limit")
 	}
-	return nil
+	if !slices.Contains([]string{"", "none", "static"}, p.CPUManagerPolicy) {
+		return fmt.Errorf("--cpu-manager-policy %q: use none or static", p.CPUManagerPolicy)
+	}
+	_, _, err := p.cpus()
+	return err
+}
+
+func (p ResourcePolicy) staticCPUs() bool { return p.CPUManagerPolicy == "static" }
+
+// longNumber is beyond any CPU's. cpuset.Parse would fill the memory with a range up to it.
+var longNumber = regexp.MustCompile(`\d{5}`)
+
+// cpus returns the host's CPUs and the reserved ones.
+func (p ResourcePolicy) cpus() (all, reserved cpuset.CPUSet, err error) {
+	if all, err = cpus.OfHost(); err != nil {
+		return all, reserved, err
+	}
+	if !longNumber.MatchString(p.ReservedCPUs) {
+		reserved, err = cpuset.Parse(p.ReservedCPUs)
+	}
+	switch {
+	case err != nil || reserved.IsEmpty() && p.ReservedCPUs != "" || !reserved.IsSubsetOf(all) || reserved.Equals(all):
+		err = fmt.Errorf("--reserved-cpus %q: list some of the node's CPUs %s, such as 0 or 0-1,4, and leave at least one for pods", p.ReservedCPUs, all)
+	case p.staticCPUs() && reserved.IsEmpty():
+		err = errors.New("--cpu-manager-policy static needs --reserved-cpus, such as 0, so that the pods without exclusive CPUs always have one")
+	}
+	return all, reserved, err
 }

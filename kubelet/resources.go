@@ -38,6 +38,12 @@ func (k *Kubelet) initResources(tree *cgroup.Tree) error {
 		return err
 	}
 	k.thresholds, _ = eviction.ParseThresholds(k.Policy.EvictionHard) // Validate has parsed them.
+	if _, cpus, _ := k.Policy.cpus(); !cpus.IsEmpty() {
+		reserved := corev1.ResourceList{} // The caller's is not modified.
+		maps.Copy(reserved, k.Reserved)
+		reserved[corev1.ResourceCPU], k.Reserved = *resource.NewQuantity(int64(cpus.Size()), resource.DecimalSI), reserved
+	}
+	k.ledger.StaticCPUs = k.Policy.staticCPUs()
 	host, err := stats.ReadHost()
 	if err != nil {
 		return err
@@ -60,6 +66,7 @@ func (k *Kubelet) initResources(tree *cgroup.Tree) error {
 	}
 	k.cgroups = cgroups.New(cgroups.Config{
 		Tree: tree, Parent: k.CgroupParent, Slice: k.CgroupSlice, Node: limits, Memory: host.Memory, PodPIDs: k.Policy.PodMaxPIDs, Logger: k.Logger,
+		StaticCPUs: k.Policy.staticCPUs(),
 	})
 	return nil
 }
@@ -90,6 +97,11 @@ func (w *worker) allocate(ctx context.Context, pod *corev1.Pod, o *plan.Observed
 		}
 	}
 	pod, pending := k.ledger.Allocate(pod, k.node.allocatable())
+	if o.Sandbox != nil { // Its containers may have started under another policy.
+		if err := k.cpus.Assign(pod); err != nil {
+			w.event(pod, nil, corev1.EventTypeWarning, "FailedCPUAssignment", err.Error())
+		}
+	}
 	changed, blocked := w.size.Allocate(pod, pending, o.Containers)
 	if changed {
 		w.event(pod, nil, corev1.EventTypeNormal, "ResizeStarted", "Pod resize started")

@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/xebec-io/xebec/internal/linux/mount"
+	"github.com/xebec-io/xebec/kubelet"
 )
 
 func TestNode(t *testing.T) {
@@ -150,6 +151,13 @@ spec:
 		m.startRuntime(t)
 		stop = m.startKubelet(whole)
 		m.waitForPod(t, pod.Name, func(p *corev1.Pod) bool { return running(p) && p.Status.ContainerStatuses[0].RestartCount > 0 })
+	})
+
+	t.Run("exclusive CPUs", func(t *testing.T) {
+		exclusiveCPUs(t, m, func(option func(*kubelet.Config)) {
+			stop()
+			stop = m.startKubelet(whole, option)
+		})
 	})
 
 	t.Run("nothing is left", func(t *testing.T) {

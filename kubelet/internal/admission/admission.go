@@ -19,6 +19,9 @@ import (
 // Ledger holds the admitted pods that have not terminated. The zero value is empty. It is safe for
 // concurrent use.
 type Ledger struct {
+	// StaticCPUs refuses the resizes that would change a container's number of exclusive CPUs.
+	StaticCPUs bool
+
 	mu      sync.Mutex
 	entries []*entry // in the order of admission
 	resizes int      // counts the resize requests, to order them
@@ -111,6 +114,12 @@ func (l *Ledger) Allocate(pod *corev1.Pod, allocatable corev1.ResourceList) (*co
 	if SameResources(pod, e.pod) {
 		e.pod, e.wanted = pod, nil
 		return pod, nil
+	}
+	if l.StaticCPUs && !slices.EqualFunc(Containers(pod), Containers(e.pod), func(a, b *corev1.Container) bool {
+		return qos.ExclusiveCPUs(pod, a) == qos.ExclusiveCPUs(e.pod, b)
+	}) {
+		e.pod, e.wanted = withResources(pod, e.pod), nil
+		return e.pod, &Pending{corev1.PodReasonInfeasible, "The static CPU policy cannot change a container's exclusive CPUs in place; replace the pod"}
 	}
 	if e.wanted == nil {
 		l.resizes++

@@ -43,6 +43,8 @@ type Config struct {
 	Memory  int64         // the node's capacity, in bytes
 	PodPIDs int64         // limit for each pod; 0 means none
 
+	StaticCPUs bool // the static CPU policy is on
+
 	Logger *slog.Logger
 }
 

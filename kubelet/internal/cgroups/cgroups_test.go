@@ -161,3 +161,15 @@ func TestLimitsAreRaisedFirstAndNeverBelowUsage(t *testing.T) {
 	f.must(f.Update(t.Context(), resized))
 	f.expect(map[string]string{"n/burstable/podp/memory.max": "100"})
 }
+
+func TestExclusiveCPUsHaveNoQuota(t *testing.T) {
+	f := newFixture(t)
+	f.StaticCPUs = true
+	for cpu, want := range map[string]int64{"2": 0, "1500m": 150000} {
+		size := "{cpu: " + cpu + ", memory: 1Gi}"
+		pod := podtest.Sized(t, "p", "requests: "+size+", limits: "+size)
+		if c, p := f.Container(pod, &pod.Spec.Containers[0]).CpuQuota, f.PodLimits(pod).CPUQuota; c != want || p != want {
+			t.Errorf("%s CPUs: the container's quota is %d and the pod's %d, want %d", cpu, c, p, want)
+		}
+	}
+}

@@ -67,10 +67,19 @@ func (m *Manager) PodLimits(pod *corev1.Pod) cgroup.Limits {
 	if qos.Class(pod) == corev1.PodQOSBestEffort {
 		l.CPUShares = cgroup.MinShares // even with overhead
 	}
+	if slices.ContainsFunc(slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers), func(c corev1.Container) bool { return m.pinned(pod, &c) }) {
+		l.CPUQuota = 0
+	}
 	for size := range m.Node.HugePages {
 		l.HugePages[size] = requests.Name(HugePageResource(size), resource.BinarySI).Value()
 	}
 	return l
+}
+
+// pinned reports whether a container has exclusive CPUs. They are its limit, and a quota would only
+// throttle it by accident, so as upstream neither it nor its pod has one.
+func (m *Manager) pinned(pod *corev1.Pod, c *corev1.Container) bool {
+	return m.StaticCPUs && qos.ExclusiveCPUs(pod, c) > 0
 }
 
 // ContainerLimit returns a container's own limit, or else that of its pod.
@@ -94,6 +103,9 @@ func (m *Manager) Container(pod *corev1.Pod, c *corev1.Container) *cri.LinuxCont
 		MemoryLimitInBytes: ContainerLimit(pod, c, corev1.ResourceMemory).Value(),
 		OomScoreAdj:        qos.OOMScore(pod, c, m.Memory),
 	}
+	if m.pinned(pod, c) {
+		r.CpuQuota = 0
+	}
 	for _, size := range slices.Sorted(maps.Keys(m.Node.HugePages)) {
 		limit := ContainerLimit(pod, c, HugePageResource(size)).Value()
 		r.HugepageLimits = append(r.HugepageLimits, &cri.HugepageLimit{PageSize: cgroup.PageSizeName(size), Limit: uint64(limit)})
@@ -112,6 +124,8 @@ func (m *Manager) Sandbox(c *cri.LinuxPodSandboxConfig, pod *corev1.Pod) {
 	bare := *pod
 	bare.Spec.Overhead = nil
 	l := m.PodLimits(&bare)
+	limits := EnforcedLimits(&bare, resourcehelper.PodResourcesOptions{})
+	l.CPUQuota = quota(limits.Cpu()) // also with exclusive CPUs
 	c.Resources = &cri.LinuxContainerResources{CpuShares: l.CPUShares, CpuPeriod: cgroup.CPUPeriod, CpuQuota: l.CPUQuota, MemoryLimitInBytes: l.Memory}
 	if o := pod.Spec.Overhead; o != nil {
 		c.Overhead = &cri.LinuxContainerResources{CpuShares: Shares(o.Cpu()), CpuPeriod: cgroup.CPUPeriod, CpuQuota: quota(o.Cpu()), MemoryLimitInBytes: o.Memory().Value()}

@@ -1,5 +1,5 @@
 // Package qos answers how important a pod is to its node: its QoS class, whether it is critical,
-// and the OOM scores of its containers.
+// and what follows for its containers: their OOM scores and exclusive CPUs.
 package qos
 
 import (
@@ -48,6 +48,16 @@ func Critical(pod *corev1.Pod) bool { return Static(pod) || Priority(pod) >= cri
 // Requests returns the pod's total requests, including pod-level resources and overhead.
 func Requests(pod *corev1.Pod) corev1.ResourceList {
 	return resourcehelper.PodRequests(pod, resourcehelper.PodResourcesOptions{})
+}
+
+// ExclusiveCPUs returns how many CPUs the static policy gives to a container alone: its request, if
+// that is a whole number and the pod is Guaranteed. As upstream, pod-level resources rule them out.
+func ExclusiveCPUs(pod *corev1.Pod, c *corev1.Container) int {
+	request := c.Resources.Requests.Cpu()
+	if Class(pod) != corev1.PodQOSGuaranteed || resourcehelper.IsPodLevelResourcesSet(pod) || request.CmpInt64(request.Value()) != 0 {
+		return 0
+	}
+	return int(request.Value())
 }
 
 // OOMScore returns a container's oom_score_adj on a node with the given memory. The OOM killer picks
