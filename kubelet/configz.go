@@ -16,6 +16,10 @@ func (k *Kubelet) serveConfig(w http.ResponseWriter, r *http.Request) {
 		driver = "systemd"
 	}
 	type object = map[string]any
+	swap := object{}
+	if k.Policy.LimitedSwap {
+		swap["swapBehavior"] = "LimitedSwap"
+	}
 	server.WriteJSON(w, object{"kubeletconfig": object{
 		"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration",
 
@@ -27,7 +31,7 @@ func (k *Kubelet) serveConfig(w http.ResponseWriter, r *http.Request) {
 
 		"cgroupDriver": driver, "cgroupRoot": k.cgroups.Root(), "cgroupsPerQOS": true, "enforceNodeAllocatable": []string{"pods"},
 		"maxPods": k.MaxPods, "podPidsLimit": cmp.Or(k.Policy.PodMaxPIDs, -1), "systemReserved": k.Reserved,
-		"cpuManagerPolicy": cmp.Or(k.Policy.CPUManagerPolicy, "none"), "reservedSystemCPUs": k.Policy.ReservedCPUs,
+		"cpuManagerPolicy": cmp.Or(k.Policy.CPUManagerPolicy, "none"), "reservedSystemCPUs": k.Policy.ReservedCPUs, "memorySwap": swap,
 		"evictionHard": k.thresholds.Amounts(node), "allowedUnsafeSysctls": k.Policy.AllowedUnsafeSysctls, "seccompDefault": k.Policy.SeccompDefault,
 		"imageGCHighThresholdPercent": cmp.Or(k.Policy.ImageGCHighPercent, 100), "imageGCLowThresholdPercent": k.Policy.ImageGCLowPercent,
 

@@ -77,6 +77,9 @@ func (n *node) status(ctx context.Context, s *corev1.NodeStatus) (err error) {
 		return err
 	}
 	s.NodeInfo.KubeletVersion = k.Version
+	if swap := k.cgroups.Swap; swap > 0 {
+		s.NodeInfo.Swap = &corev1.NodeSwapStatus{Capacity: &swap}
+	}
 	s.DeclaredFeatures = declaredFeatures
 	s.VolumesInUse = k.persistent.InUse()
 

@@ -9,6 +9,7 @@ import (
 	"k8s.io/utils/cpuset"
 
 	"github.com/xebec-io/xebec/kubelet/internal/admission"
+	"github.com/xebec-io/xebec/kubelet/internal/cgroups"
 	"github.com/xebec-io/xebec/kubelet/internal/cpus"
 	"github.com/xebec-io/xebec/kubelet/internal/eviction"
 )
@@ -35,6 +36,9 @@ type ResourcePolicy struct {
 	// ReservedCPUs, such as "0-1,4", are never exclusive. Their number replaces the cpu of
 	// Config.Reserved.
 	ReservedCPUs string
+	// LimitedSwap lets only Burstable pods swap, in proportion to their memory requests. Without it,
+	// the containers that have no memory limit can swap.
+	LimitedSwap bool
 }
 
 // Validate checks the policy, and that this host can carry it out.
@@ -50,6 +54,11 @@ func (p ResourcePolicy) Validate() error {
 	}
 	if p.PodMaxPIDs < 0 {
 		return errors.New("--pod-max-pids must not be negative; use 0 for no limit")
+	}
+	if p.LimitedSwap {
+		if err := cgroups.CheckSwap("/sys/fs/cgroup"); err != nil {
+			return fmt.Errorf("--limited-swap: %w, or leave the flag out", err)
+		}
 	}
 	if !slices.Contains([]string{"", "none", "static"}, p.CPUManagerPolicy) {
 		return fmt.Errorf("--cpu-manager-policy %q: use none or static", p.CPUManagerPolicy)

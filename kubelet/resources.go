@@ -66,7 +66,7 @@ func (k *Kubelet) initResources(tree *cgroup.Tree) error {
 	}
 	k.cgroups = cgroups.New(cgroups.Config{
 		Tree: tree, Parent: k.CgroupParent, Slice: k.CgroupSlice, Node: limits, Memory: host.Memory, PodPIDs: k.Policy.PodMaxPIDs, Logger: k.Logger,
-		StaticCPUs: k.Policy.staticCPUs(),
+		StaticCPUs: k.Policy.staticCPUs(), LimitedSwap: k.Policy.LimitedSwap, Swap: host.Swap,
 	})
 	return nil
 }

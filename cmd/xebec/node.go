@@ -121,6 +121,7 @@ func nodeCommand() *cobra.Command {
 	f.Int64Var(&cfg.Policy.PodMaxPIDs, "pod-max-pids", 0, "maximum number of processes and threads in each pod (default: no limit)")
 	f.StringVar(&cfg.Policy.CPUManagerPolicy, "cpu-manager-policy", "none", "set to static to give exclusive CPUs to the containers of Guaranteed pods that request whole CPUs; needs --reserved-cpus")
 	f.StringVar(&cfg.Policy.ReservedCPUs, "reserved-cpus", "", "CPUs that are never exclusive, such as 0-1,4; their number replaces the cpu of --system-reserved")
+	f.BoolVar(&cfg.Policy.LimitedSwap, "limited-swap", false, "let only Burstable pods swap, in proportion to their memory requests; needs cgroup v2")
 	f.StringSliceVar(&cfg.Policy.AllowedUnsafeSysctls, "allowed-unsafe-sysctls", nil, "sysctls that pods may set besides the safe ones, such as net.core.somaxconn or kernel.msg*")
 	f.BoolVar(&cfg.Policy.SeccompDefault, "seccomp-default", false, "run containers that name no seccomp profile with RuntimeDefault (default: only with --profile hardened)")
 	addProfileFlag(f, &hardened)

@@ -43,7 +43,9 @@ type Config struct {
 	Memory  int64         // the node's capacity, in bytes
 	PodPIDs int64         // limit for each pod; 0 means none
 
-	StaticCPUs bool // the static CPU policy is on
+	StaticCPUs  bool  // the static CPU policy is on
+	LimitedSwap bool  // containers get a share of Swap; needs cgroup v2
+	Swap        int64 // the node's swap space, in bytes
 
 	Logger *slog.Logger
 }

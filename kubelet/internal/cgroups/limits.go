@@ -3,6 +3,7 @@ package cgroups
 import (
 	"maps"
 	"slices"
+	"strconv"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
@@ -113,6 +114,9 @@ func (m *Manager) Container(pod *corev1.Pod, c *corev1.Container) *cri.LinuxCont
 	if m.Tree.V2() {
 		// Kill the whole container, so that it does not go on without some of its processes.
 		r.Unified = map[string]string{"memory.oom.group": "1"}
+		if m.LimitedSwap {
+			r.Unified["memory.swap.max"] = strconv.FormatInt(m.swapLimit(pod, c), 10)
+		}
 	}
 	return r
 }

@@ -16,6 +16,7 @@ type Host struct {
 	// In bytes. AvailableMemory is the kernel's estimate of what new programs can get without
 	// swapping.
 	Memory, AvailableMemory, FreeMemory, AnonymousMemory int64
+	Swap                                                 int64 // bytes of swap space
 	// PIDs is how many threads can exist at once, and UsedPIDs how many do.
 	PIDs, UsedPIDs int64
 }
@@ -27,7 +28,7 @@ func ReadHost() (Host, error) {
 		return Host{}, fmt.Errorf("read the node's memory: %w", err)
 	}
 	h := Host{PIDs: min(readNumber("/proc/sys/kernel/pid_max"), readNumber("/proc/sys/kernel/threads-max"))}
-	wanted := map[string]*int64{"MemTotal": &h.Memory, "MemAvailable": &h.AvailableMemory, "MemFree": &h.FreeMemory, "AnonPages": &h.AnonymousMemory}
+	wanted := map[string]*int64{"MemTotal": &h.Memory, "MemAvailable": &h.AvailableMemory, "MemFree": &h.FreeMemory, "AnonPages": &h.AnonymousMemory, "SwapTotal": &h.Swap}
 	for line := range strings.Lines(string(text)) {
 		if name, value, _ := strings.Cut(line, ":"); wanted[name] != nil {
 			*wanted[name] = number(strings.TrimSuffix(value, "kB\n")) << 10
