@@ -62,9 +62,10 @@ func acrossNAT(self host, list []path, via host) []path {
 			list[i].relay = &host{}
 		case !self.reachable() && !p.reachable():
 			list[i].relay, list[i].transport = &via, list[toRelay].transport
-		// Behind a cloud's one-to-one NAT, a master's own address is an endpoint of the Service kubernetes.
-		// A worker's is left out, because it could claim any address and get the traffic for it.
-		case self.behindNAT && p.isMaster && p.endpoint() != p.address() && p.addresses.Of(p.family) == p.address():
+		// Services may lead to a master's own addresses, which the node may not reach: one is private
+		// behind a cloud's NAT, or of a family that the node lacks. A worker's are left out, because it
+		// could claim any address and get the traffic for it.
+		case self.behindNAT && p.isMaster && p.addresses.Of(p.family).IsValid() && p.addresses.Of(p.family) != p.endpoint():
 			p.toHost = true
 			list = append(list, p)
 		}
