@@ -7,6 +7,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -23,10 +24,13 @@ const networkFailuresFile = "testdata/network/failures.txt"
 // or CoreDNS's ConfigMap, and those that measure speed.
 const networkSkips = `\[Disruptive\]|\[Provider:|Internet connection|\[Feature:(SCTPConnectivity|Networking-Performance|PerformanceDNS)\]|DNS configMap nameserver`
 
+// natSkips is a test that cannot pass behind a NAT: a master's node port must see a node's own address.
+const natSkips = `should support externalTrafficPolicy=Local for type=NodePort`
+
 // TestNetwork runs Kubernetes' network tests on dual-stack hosts in two subnets. It fails if a result
 // differs from networkFailuresFile.
 func TestNetwork(t *testing.T) {
-	const services = `Services|DNS|Networking|Conntrack|Connectivity|HostPort|NoSNAT|Topology Hints|Service CIDRs|\[Feature:IPv6DualStack\]`
+	const services = `Services|DNS|Networking|Conntrack|Connectivity|HostPort|NoSNAT|Service CIDRs|\[Feature:IPv6DualStack\]`
 	for _, suite := range []struct {
 		name, tests string
 		subnets     []int
@@ -34,6 +38,8 @@ func TestNetwork(t *testing.T) {
 	}{
 		{"services", services, []int{1, 1, 2}, "--load-balancer-addresses 10.218.1.128/26"},
 		{"nat", services, []int{1, behindNAT, behindNAT}, "--load-balancer-addresses 10.218.1.128/26"},
+		// Hints do not count the CPUs of a master, and the test expects all nodes to count.
+		{"hints", "Topology Hints", []int{1, 1, 2, 2}, "--no-node"},
 		{"zones", "Traffic Distribution", []int{1, 1, 1, 2, 2, 2}, ""},
 		{"policies", "Netpol", []int{1, 1, 2}, ""},
 		// Only nodes in a pool's subnet announce its addresses, so all nodes are there.
@@ -41,7 +47,11 @@ func TestNetwork(t *testing.T) {
 	} {
 		t.Run(suite.name, func(t *testing.T) {
 			c, _ := startRouted(t, suite.subnets, suite.flags)
-			c.runSuite(`^\[sig-network\] (`+suite.tests+`) `, networkSkips, networkFailuresFile, "--num-nodes=2")
+			skips := networkSkips
+			if slices.Contains(suite.subnets, behindNAT) {
+				skips += "|" + natSkips
+			}
+			c.runSuite(`^\[sig-network\] (`+suite.tests+`) `, skips, networkFailuresFile, "--num-nodes=2")
 		})
 	}
 }
