@@ -4,19 +4,13 @@ package guest
 
 import (
 	"errors"
-	"os/exec"
-	"path/filepath"
 	"testing"
 )
 
 // The proxy's own tests of all Service fields, in both families, with IPVS choosing the endpoints.
 func TestIPVSServices(t *testing.T) {
 	g := boot(t)
-	tests := filepath.Join(t.TempDir(), "proxy.test")
-	if out, err := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-o", tests, "../../proxy").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	g.run("modprobe -a br_netfilter ip_vs; cp " + g.share(tests) + " /root/")
+	g.run("modprobe -a br_netfilter ip_vs; cp " + g.shareTests("proxy") + " /root/")
 	for _, name := range []string{
 		"ClusterPolicy", "LocalPolicies", "SourceRanges", "Topology", "UDPFlows", "HostPorts", "RulesReturn", "MarkIsCleared",
 		"ModeNoneKeepsOnlyHostPorts", "ChangeOfMode",

@@ -129,6 +129,16 @@ func (g *guest) share(path string) string {
 	return "/mnt/share/" + filepath.Base(path)
 }
 
+// shareTests shares the compiled tests of a top-level package, as NAME.test.
+func (g *guest) shareTests(name string) string {
+	g.Helper()
+	tests := filepath.Join(g.TempDir(), name+".test")
+	if out, err := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-o", tests, "../../"+name).CombinedOutput(); err != nil {
+		g.Fatalf("%v\n%s", err, out)
+	}
+	return g.share(tests)
+}
+
 // reportFailure saves the guest's logs, and keeps the guest running if -hold asks for it.
 func (g *guest) reportFailure() {
 	g.Logf("console: %s", g.logFile("console"))
