@@ -106,6 +106,10 @@ test-guest: bundled-amd64
 	$(SUITE) -tags guest -timeout 4h -run '$(RUN)' ./test/guest \
 		-deb $(CURDIR)/dist/xebec_$(VERSION:v%=%)_linux_amd64.deb -logs $(BIN)/guest $(GUEST_FLAGS)
 
+test-runtimes: ## crun, gVisor, limited swap and exclusive CPUs on that host (root, QEMU, mmdebstrap)
+	test/guest/runtimes.sh $(BIN)/runtimes
+	$(MAKE) test-guest RUN=TestRuntimes GUEST_FLAGS='-runtimes $(BIN)/runtimes $(GUEST_FLAGS)'
+
 test-backup: ## 2,000 new seeds of backups to a faulty target
 	$(SUITE) ./backup -timeout 6h -run TestFaultyTarget -backup.seeds=2000 -backup.seed=$(NEW_SEED)
 
