@@ -8,7 +8,7 @@ set -euo pipefail
 [ ! -e "$1/containerd-shim-runsc-v1" ] || exit 0
 root=$(mktemp -d)
 trap 'rm -r "$root"' EXIT
-mmdebstrap --quiet --variant=extract --include=crun,runsc trixie "$root" http://deb.debian.org/debian
+mmdebstrap --quiet --variant=extract --include=crun,runsc trixie "$root"
 mkdir -p "$1/lib"
 cp -P "$root"/usr/lib/x86_64-linux-gnu/*.so* "$root/usr/bin/crun" "$1/lib"
 cp "$root/usr/bin/runsc" "$1"
