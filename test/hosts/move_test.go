@@ -105,6 +105,8 @@ func TestOnlyMasterAndWorkerMove(t *testing.T) {
 	worker.Address = spare(s, 5)
 	move := "xebec move --address " + worker.Address.String()
 	worker.Fails(move, "an interface of this host has")
+	worker.Fails("mkdir -p /etc/xebec; echo 'max-pods: -1' >/etc/xebec/config.yaml; xebec move --masters "+master.Address.String(), "--max-pods")
+	worker.Run("rm /etc/xebec/config.yaml; pgrep -f '^[^ ]*xebec node'")
 	worker.Fails("xebec move --address fd00::1", "IP families of the cluster")
 	worker.Fails(join+" --address "+worker.Address.String(), move)
 	worker.Run(fmt.Sprintf("ip address add %s/24 dev eth0; %s", worker.Address, move))

@@ -27,7 +27,7 @@ type MoveConfig struct {
 
 // Move records the addresses and restarts the host's services with them. It can be run again.
 func Move(ctx context.Context, c MoveConfig, progress io.Writer) error {
-	if err := c.record(); err != nil {
+	if err := c.record(ctx, progress); err != nil {
 		return err
 	}
 	// A master's command line does not change with its list of masters.
@@ -41,7 +41,7 @@ func Move(ctx context.Context, c MoveConfig, progress io.Writer) error {
 	return err
 }
 
-func (c MoveConfig) record() error {
+func (c MoveConfig) record(ctx context.Context, progress io.Writer) error {
 	unlock, err := host.Lock()
 	if err != nil {
 		return err
@@ -68,6 +68,10 @@ func (c MoveConfig) record() error {
 		return err
 	}
 	r.Masters = slices.Compact(slices.Sorted(slices.Values(r.Masters)))
+	s := &setup{HostConfig: HostConfig{Dir: c.Dir}, record: r, host: host.NewLocal(c.Dir, r), progress: progress}
+	if err := cmp.Or(s.checkOwnSettings(ctx)); err != nil { // The services would stop and not start again.
+		return err
+	}
 	return r.Write(c.Dir)
 }
 

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
+	"github.com/xebec-io/xebec/internal/release"
 )
 
 // checkSettings has the host's services check the settings that they would be started with.
@@ -23,6 +24,14 @@ func (s *setup) checkSettings(ctx context.Context) (master, node error) {
 		node = s.cluster().StartNode(ctx, h)
 	}
 	return s.withRemembered(host.Master, master), s.withRemembered(host.Node, node)
+}
+
+// checkOwnSettings checks nothing if the services run another build, which has other settings.
+func (s *setup) checkOwnSettings(ctx context.Context) (master, node error) {
+	if id, _ := release.ShortID(s.record.Program); id != release.Running().ID {
+		return nil, nil
+	}
+	return s.checkSettings(ctx)
 }
 
 // withRemembered names the flags of earlier runs, since the user cannot see that they take part.

@@ -13,7 +13,6 @@ import (
 
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
-	"github.com/xebec-io/xebec/internal/release"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
@@ -46,9 +45,7 @@ func (s *setup) start(ctx context.Context) (master, node error) {
 		api = append(api, phase.APIAddress(r.Address))
 	}
 	s.repair(ctx)
-	if id, _ := release.ShortID(r.Program); id == release.Running().ID { // Another build has other settings.
-		master, node = s.checkSettings(ctx)
-	}
+	master, node = s.checkOwnSettings(ctx)
 	// A rejected setting restarts nothing that runs, because an upgrade would have to undo that.
 	starts := func(role host.Role, rejection error) bool {
 		return rejection == nil && (cmp.Or(master, node) == nil || s.host.Services.PID(ctx, role.Service()) == 0)
