@@ -70,7 +70,8 @@ const oldestCrun = "1.14.3"
 func crunIsRecent(path string) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), commandTimeout)
 	defer cancel()
-	out, err := exec.CommandContext(ctx, path, "--version").Output()
+	// Even this creates crun's state directory, which a reset would leave behind.
+	out, err := exec.CommandContext(ctx, path, "--root", "/", "--version").Output()
 	if err != nil {
 		return false
 	}
