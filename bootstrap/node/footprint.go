@@ -21,13 +21,14 @@ type footprint struct {
 	State            []string          // files and directories of the kubelet that did not exist; deleted with their content
 	Shared           []string          // directories that are bound onto themselves
 	Sysctls          map[string]string // earlier values, by path
+	SysctlsSet       map[string]string // the values that replaced those; older releases lack them
 	RuntimeEndpoint  string            // of an external runtime
 
 	path string
 }
 
 func readFootprint(dataDir string) (*footprint, error) {
-	f := &footprint{Sysctls: map[string]string{}, path: filepath.Join(dataDir, "footprint.json")}
+	f := &footprint{Sysctls: map[string]string{}, SysctlsSet: map[string]string{}, path: filepath.Join(dataDir, "footprint.json")}
 	text, err := os.ReadFile(f.path)
 	if err == nil {
 		err = json.Unmarshal(text, f)
@@ -64,7 +65,7 @@ func recordSysctls(dataDir string, wanted []network.Sysctl) error {
 	}
 	for _, s := range wanted {
 		if value, err := os.ReadFile(s.Path); err == nil && string(value) != s.Value+"\n" {
-			f.Sysctls[s.Path] = string(value)
+			f.Sysctls[s.Path], f.SysctlsSet[s.Path] = string(value), s.Value+"\n"
 		}
 	}
 	return f.save()

@@ -51,3 +51,16 @@ func TestSysctlsAreOnlyRaisedAndAreRestored(t *testing.T) {
 		})
 	}
 }
+
+func TestSysctlThatWasChangedLaterStays(t *testing.T) {
+	dir, dataDir := t.TempDir()+"/", t.TempDir()
+	must(t, os.WriteFile(dir+"limit", []byte("128\n"), 0o600))
+	must(t, minimum{name: "limit", value: 8192}.raise(dir, dataDir))
+	must(t, os.WriteFile(dir+"limit", []byte("20000\n"), 0o600))
+	f, err := readFootprint(dataDir)
+	must(t, err)
+	must(t, f.undo())
+	if got, _ := os.ReadFile(dir + "limit"); string(got) != "20000\n" {
+		t.Errorf("the administrator's value became %s", got)
+	}
+}

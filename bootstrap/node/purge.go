@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path"
 	"path/filepath"
@@ -127,7 +128,14 @@ func (f *footprint) undo() error {
 			errs = append(errs, err)
 		}
 	}
-	for path, value := range f.Sysctls {
+	// A value that someone has changed since stays. All are read first, because some affect others.
+	restore := maps.Clone(f.Sysctls)
+	for path, set := range f.SysctlsSet {
+		if now, err := os.ReadFile(path); err == nil && string(now) != set {
+			delete(restore, path)
+		}
+	}
+	for path, value := range restore {
 		if err := os.WriteFile(path, []byte(value), 0); !errors.Is(err, fs.ErrNotExist) {
 			errs = append(errs, err)
 		}
