@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/google/nftables"
+
 	"github.com/xebec-io/xebec/internal/disk"
 	"github.com/xebec-io/xebec/internal/testing/namespacetest"
 )
@@ -130,7 +132,7 @@ func TestHandWrittenTable(t *testing.T) {
 
 // The guest tests run a real firewalld. Here it is stopped, so removal must not try a reload.
 func TestFirewalldPolicyFiles(t *testing.T) {
-	f := firewalld{policies: t.TempDir()}
+	f := firewalld{policies: t.TempDir(), zones: t.TempDir()}
 	for name, text := range policies(node) {
 		var parsed struct {
 			Rules []struct{} `xml:"rule"`
@@ -148,6 +150,38 @@ func TestFirewalldPolicyFiles(t *testing.T) {
 	}
 	if left, err := os.ReadDir(f.policies); err != nil || len(left) > 0 {
 		t.Errorf("left: %v, %v", left, err)
+	}
+}
+
+func TestFirewalldZone(t *testing.T) {
+	f := firewalld{policies: t.TempDir(), zones: t.TempDir()}
+	loaded := []*nftables.Chain{{Name: "filter_FWD_" + Node, Table: &nftables.Table{Name: "firewalld"}}}
+	step := func(what string, chains []*nftables.Chain, wantReload, wantSource bool) {
+		t.Helper()
+		reload, err := f.ensureZone(node, chains)
+		text, _ := os.ReadFile(f.zoneFile(Node))
+		if err != nil || reload != wantReload || strings.Contains(string(text), pods.String()) != wantSource {
+			t.Errorf("%s: reload is %v (%v), and the zone:\n%s", what, reload, err, text)
+		}
+	}
+	trusted := func(content string) {
+		if err := os.WriteFile(f.zoneFile("trusted"), []byte("<zone>"+content+"</zone>"), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	source := "<source address='" + pods.String() + "'/>"
+	step("at first", nil, true, true)
+	step("before the reload", nil, true, true)
+	trusted("<rule>" + source + "<accept/></rule>")
+	step("beside a rule for the pods", loaded, false, true)
+	trusted(source)
+	step("when another zone has the pods", loaded, true, false)
+	step("without sources", nil, false, false)
+	if err := f.remove(t.Context(), []string{Node}, nil); err != nil {
+		t.Fatal(err)
+	}
+	if left, err := os.ReadDir(f.zones); err != nil || len(left) != 1 {
+		t.Errorf("want only the administrator's zone, got %v, %v", left, err)
 	}
 }
 

@@ -21,10 +21,10 @@ import (
 // files hold through reloads and reboots and touch none of the administrator's zones. Adding or
 // removing them takes one reload, which discards settings made without --permanent.
 type firewalld struct {
-	policies string // directory
+	policies, zones string // directories
 }
 
-var hostFirewalld = firewalld{policies: "/etc/firewalld/policies"}
+var hostFirewalld = firewalld{policies: "/etc/firewalld/policies", zones: "/etc/firewalld/zones"}
 
 // firewalldRuns only sees the nftables back end. With the other one, the iptables rules apply.
 func firewalldRuns(chains []*nftables.Chain) bool {
@@ -33,7 +33,7 @@ func firewalldRuns(chains []*nftables.Chain) bool {
 
 func ownedByFirewalld(c *nftables.Chain) bool { return c.Table.Name == "firewalld" }
 
-// policyLoaded reports whether the running firewalld has made the chains of a policy.
+// policyLoaded reports whether the running firewalld has made the chains of a policy or zone.
 func policyLoaded(policy string, chains []*nftables.Chain) bool {
 	return slices.ContainsFunc(chains, func(c *nftables.Chain) bool {
 		return ownedByFirewalld(c) && strings.HasSuffix(c.Name, "_"+policy)
@@ -66,6 +66,13 @@ func (f firewalld) ensure(ctx context.Context, c Config, chains []*nftables.Chai
 		}
 		changed = true
 	}
+	if needsZone(chains) {
+		written, err := f.ensureZone(c, chains)
+		if err != nil {
+			return false, err
+		}
+		changed = changed || written
+	}
 	if changed {
 		_, err = run(ctx, "", "firewall-cmd", "--reload")
 	}
@@ -77,11 +84,11 @@ func (f firewalld) remove(ctx context.Context, names []string, chains []*nftable
 	loaded := false
 	for _, name := range names {
 		input, forward := policyNames(name)
-		for _, policy := range []string{input, forward} {
-			if err := os.Remove(f.file(policy)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		for object, file := range map[string]string{input: f.file(input), forward: f.file(forward), name: f.zoneFile(name)} {
+			if err := os.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return err
 			}
-			loaded = loaded || policyLoaded(policy, chains)
+			loaded = loaded || policyLoaded(object, chains)
 		}
 	}
 	if !loaded {
