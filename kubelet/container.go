@@ -15,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/xebec-io/xebec/internal/linux/selinux"
 	"github.com/xebec-io/xebec/internal/logdir"
 	"github.com/xebec-io/xebec/kubelet/plan"
 	"github.com/xebec-io/xebec/kubelet/podenv"
@@ -143,8 +144,9 @@ func (w *worker) containerConfig(ctx context.Context, pod *corev1.Pod, sandbox *
 		return nil, err
 	}
 	security, err := k.containerSecurity(pod, spec, images.root)
-	if err == nil && hostHasSELinux() {
+	if err == nil && selinux.Enabled() {
 		err = k.runtime.checkSELinux(ctx, security.SelinuxOptions)
+		security.SelinuxOptions = withPodLevel(security.SelinuxOptions, pod)
 	}
 	if err != nil {
 		return nil, err

@@ -2,10 +2,8 @@ package kubelet
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 
@@ -89,26 +87,4 @@ func (r *runtime) recursiveReadOnly(ctx context.Context, handler string, m *core
 		err = fmt.Errorf("volume %q requested recursive read-only mode, but it is not supported by the runtime", m.Name)
 	}
 	return features.GetRecursiveReadOnlyMounts(), err
-}
-
-func hostHasSELinux() bool {
-	_, err := os.Stat("/sys/fs/selinux/enforce")
-	return err == nil
-}
-
-// checkSELinux returns an error if the runtime says that it would ignore a container's SELinux
-// label, as containerd does unless it is configured otherwise. The type spc_t is unconfined anyway.
-func (r *runtime) checkSELinux(ctx context.Context, label *cri.SELinuxOption) error {
-	if label == nil || label.Type == "spc_t" {
-		return nil
-	}
-	status, err := r.Status(ctx, &cri.StatusRequest{Verbose: true})
-	if err != nil {
-		return fmt.Errorf("read the runtime's configuration: %w", err)
-	}
-	var config struct{ EnableSelinux *bool }
-	if json.Unmarshal([]byte(status.Info["config"]), &config) == nil && config.EnableSelinux != nil && !*config.EnableSelinux {
-		return errors.New("seLinuxOptions would be ignored, because SELinux is off in the container runtime: remove them, or use a runtime with enable_selinux")
-	}
-	return nil
 }

@@ -19,6 +19,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/xebec-io/xebec/internal/linux/mount"
+	"github.com/xebec-io/xebec/internal/linux/selinux"
 	"github.com/xebec-io/xebec/kubelet/internal/persistent"
 	"github.com/xebec-io/xebec/kubelet/plan"
 	"github.com/xebec-io/xebec/kubelet/podenv"
@@ -28,7 +29,7 @@ import (
 func (w *worker) mounts(ctx context.Context, pod *corev1.Pod, sandbox *plan.Sandbox, s *plan.Start, env *podenv.Vars, images containerImages) ([]*cri.Mount, string, error) {
 	k := w.kubelet
 	spec := s.Spec
-	relabel := hostHasSELinux()
+	relabel := selinux.Enabled()
 	var list, projections []*cri.Mount
 	has := func(path string) bool {
 		return slices.ContainsFunc(list, func(m *cri.Mount) bool { return m.ContainerPath == path })

@@ -11,6 +11,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/xebec-io/xebec/internal/linux/selinux"
 )
 
 // These paths in /proc and /sys expose or modify host-wide state. They are masked or read-only
@@ -149,13 +151,6 @@ func annotatedAppArmor(pod *corev1.Pod, container string) *corev1.AppArmorProfil
 	return &corev1.AppArmorProfile{Type: corev1.AppArmorProfileTypeRuntimeDefault}
 }
 
-func seLinux(o *corev1.SELinuxOptions) *cri.SELinuxOption {
-	if o == nil || *o == (corev1.SELinuxOptions{}) {
-		return nil
-	}
-	return &cri.SELinuxOption{User: o.User, Role: o.Role, Type: o.Type, Level: o.Level}
-}
-
 // namespaces returns which Linux namespaces the pod shares with the node and among its containers.
 func (k *Kubelet) namespaces(pod *corev1.Pod) (_ *cri.NamespaceOption, err error) {
 	n := &cri.NamespaceOption{Network: cri.NamespaceMode_POD, Ipc: cri.NamespaceMode_POD, Pid: cri.NamespaceMode_CONTAINER}
@@ -195,6 +190,9 @@ func (k *Kubelet) sandboxSecurity(pod *corev1.Pod) (*cri.LinuxSandboxSecurityCon
 		if p.RunAsUser != nil && p.RunAsGroup != nil {
 			s.RunAsGroup = &cri.Int64Value{Value: *p.RunAsGroup}
 		}
+	}
+	if selinux.Enabled() {
+		s.SelinuxOptions = withPodLevel(s.SelinuxOptions, pod)
 	}
 	// The runtime creates a privileged container only if this configuration is privileged too.
 	for _, c := range slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers) {

@@ -104,3 +104,18 @@ func TestSeccompDefault(t *testing.T) {
 		}
 	}
 }
+
+func TestContainersOfAPodShareTheirSELinuxLevel(t *testing.T) {
+	pod, other := &corev1.Pod{}, &corev1.Pod{}
+	pod.UID, other.UID = "one", "two"
+	plain, sidecar := withPodLevel(nil, pod), withPodLevel(&cri.SELinuxOption{Type: "spc_t"}, pod)
+	if plain.Level == "" || sidecar.Level != plain.Level || sidecar.Type != "spc_t" || withPodLevel(nil, other).Level == plain.Level {
+		t.Errorf("the pod has %v and %v, and another has %v", plain, sidecar, withPodLevel(nil, other))
+	}
+	pod.Spec.SecurityContext = &corev1.PodSecurityContext{SELinuxOptions: &corev1.SELinuxOptions{Level: "s0:c1"}}
+	for own, want := range map[string]string{"": "s0:c1", "s0:c2": "s0:c2"} {
+		if got := withPodLevel(&cri.SELinuxOption{Type: "spc_t", Level: own}, pod).Level; got != want {
+			t.Errorf("a container with the level %q gets %s, want %s", own, got, want)
+		}
+	}
+}
