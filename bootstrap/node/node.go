@@ -32,6 +32,7 @@ import (
 	"github.com/xebec-io/xebec/internal/dualstack"
 	"github.com/xebec-io/xebec/internal/linux/cgroup"
 	"github.com/xebec-io/xebec/internal/linux/resolvconf"
+	"github.com/xebec-io/xebec/internal/linux/selinux"
 	"github.com/xebec-io/xebec/internal/oci/bundle"
 	"github.com/xebec-io/xebec/internal/oci/containerd"
 	"github.com/xebec-io/xebec/internal/pki"
@@ -259,6 +260,18 @@ func (n *node) readSettings() (err error) {
 	return nil
 }
 
+// confinesWithSELinux is false in a sandbox, which runs in the domain of a user's shell.
+func (n *node) confinesWithSELinux() bool {
+	if n.Sandboxed || !selinux.Enabled() {
+		return false
+	}
+	err := selinux.CheckContainers()
+	if err != nil {
+		n.Logger.Warn("SELinux does not confine containers", "err", err)
+	}
+	return err == nil
+}
+
 // prepare checks the settings, and then creates the node's directories.
 func (n *node) prepare() (err error) {
 	if err := n.readSettings(); err != nil {
@@ -276,8 +289,8 @@ func (n *node) prepare() (err error) {
 			n.slice = podSlice
 		}
 		n.runtime, err = containerd.New(containerd.Config{
-			SystemdCgroup: n.slice != "",
-			Programs:      n.programs, Dir: filepath.Join(n.DataDir, "containerd"), SandboxImage: release.PauseImage(),
+			SystemdCgroup: n.slice != "", SELinux: n.confinesWithSELinux(),
+			Programs: n.programs, Dir: filepath.Join(n.DataDir, "containerd"), SandboxImage: release.PauseImage(),
 			CNIConfDir: n.paths.cniConf, CNIBinDir: n.paths.cniBin, Registries: n.registries(), Logger: n.Logger,
 			Handlers: containerd.FindHandlers(containerd.HandlerDirs(), n.Logger), DropInDir: n.ContainerdConfigDir, StandardNetNS: n.paths.netns != "",
 		})

@@ -148,6 +148,7 @@ spec:
           limits: {memory: 512Mi}
         securityContext:
           runAsUser: 0 # the owner of the log files
+          seLinuxOptions: {type: spc_t} # container_t cannot use a hostPath
           allowPrivilegeEscalation: false
           readOnlyRootFilesystem: true
           capabilities: {drop: [ALL]}

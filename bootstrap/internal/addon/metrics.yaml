@@ -238,6 +238,7 @@ spec:
           timeoutSeconds: 10
           failureThreshold: 6
         securityContext:
+          seLinuxOptions: {type: spc_t} # container_t cannot use a hostPath
           # The user is root, without capabilities, because the kubelet creates the directory for root.
           allowPrivilegeEscalation: false
           readOnlyRootFilesystem: true

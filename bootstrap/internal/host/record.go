@@ -58,6 +58,8 @@ type Record struct {
 	Restored bool `json:"restored,omitempty"`
 	// Applied has, by service, a digest of the settings that `xebec cluster apply` started it with.
 	Applied map[Role]string `json:"applied,omitempty"`
+	// SELinuxModule is true if Xebec's module may have been added to the host's policy.
+	SELinuxModule bool `json:"selinuxModule,omitempty"`
 	// KeepDir is true if the state directory existed before.
 	KeepDir bool `json:"keepDir,omitempty"`
 	// Completed is true if a run of `xebec init` or `xebec join` has succeeded.

@@ -71,7 +71,12 @@ func Reset(ctx context.Context, c ResetConfig, progress io.Writer) error {
 			}
 			return purgeHost(ctx, h, c.Volumes)
 		}},
-		{Name: "remove files", Run: func(context.Context) error { return removeHostFiles(h) }},
+		{Name: "remove files", Run: func(ctx context.Context) error {
+			if r.SELinuxModule {
+				removeSELinuxModule(ctx, &kept)
+			}
+			return removeHostFiles(h)
+		}},
 	})
 }
 

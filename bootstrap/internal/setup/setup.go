@@ -282,7 +282,8 @@ func (s *setup) run(ctx context.Context, joining *preflight.Cluster, phases []ph
 		return err
 	}
 	defer unlock()
-	if err := phase.Run(ctx, s.progress, append([]phase.Phase{{Name: "install the program", Run: s.installProgram}}, phases...)); err != nil {
+	phases = slices.Concat([]phase.Phase{{Name: "install the program", Run: s.installProgram}}, s.selinuxPhases(), phases)
+	if err := phase.Run(ctx, s.progress, phases); err != nil {
 		if s.Origin != nil && s.Origin.restored && r.Completed {
 			return fmt.Errorf("%w\nThe store is restored. Fix the cause and run the command again, without --replace", err)
 		}

@@ -44,6 +44,7 @@ type Config struct {
 	Handlers      []Handler // runtimes besides runc
 	DropInDir     string    // optional absolute directory with *.toml files that override the configuration
 	StandardNetNS bool      // create network namespaces in StandardNetNSDir, not in Dir; existing ones stay
+	SELinux       bool      // confine new containers with SELinux
 	Logger        *slog.Logger
 }
 
@@ -208,7 +209,7 @@ func (r *Runtime) config(dropIns ...string) string {
 	}
 	return strings.NewReplacer(
 		"{plugins}", plugins, "{hosts}", hosts, "{systemd}", strconv.FormatBool(r.SystemdCgroup),
-		"{imports}", imports(dropIns), "{ownNetNS}", strconv.FormatBool(!r.StandardNetNS),
+		"{imports}", imports(dropIns), "{ownNetNS}", strconv.FormatBool(!r.StandardNetNS), "{selinux}", strconv.FormatBool(r.SELinux),
 		"{dir}", r.Dir, "{programs}", r.Programs, "{sandbox}", r.SandboxImage, "{cni}", r.CNIConfDir, "{runc}", r.shimState(),
 	).Replace(`version = 4
 {imports}root = '{dir}/root'
@@ -237,6 +238,7 @@ sandbox = '{sandbox}'
 
 [plugins.'io.containerd.cri.v1.runtime']
 restrict_oom_score_adj = true
+enable_selinux = {selinux}
 netns_mounts_under_state_dir = {ownNetNS}
 device_ownership_from_security_context = true
 enable_unprivileged_ports = true
