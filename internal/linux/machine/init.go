@@ -48,23 +48,30 @@ func setUp(name string) error {
 	if err := unix.Sethostname([]byte(name)); err != nil {
 		return fmt.Errorf("host name: %w", err)
 	}
-	// This must come first, so that no later mount propagates to the host.
-	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
-		return fmt.Errorf("make mounts private: %w", err)
+	if err := unshareMounts(); err != nil {
+		return err
 	}
-	// Mount a new /proc, which reflects the namespaces of the process that mounts it, and a new
-	// /run, which holds sockets and named network namespaces. Keep /sys, because a new one would
-	// hide the cgroup mounts.
-	for _, m := range []struct{ kind, at, data string }{{"proc", "/proc", ""}, {"tmpfs", "/run", "mode=755"}} {
-		if err := unix.Mount(m.kind, m.at, m.kind, unix.MS_NOSUID|unix.MS_NODEV, m.data); err != nil {
-			return fmt.Errorf("mount %s: %w", m.at, err)
-		}
+	// A new /proc reflects the namespaces of the process that mounts it. /sys stays, because a new
+	// one would hide the cgroup mounts.
+	if err := unix.Mount("proc", "/proc", "proc", unix.MS_NOSUID|unix.MS_NODEV, ""); err != nil {
+		return fmt.Errorf("mount /proc: %w", err)
 	}
-	// A volume's mountPropagation needs shared mounts. The new peer groups exclude the host.
-	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_SHARED, ""); err != nil {
-		return fmt.Errorf("make mounts shared: %w", err)
-	}
-	return nil
+	return errors.Join(mountRun(), shareMounts())
+}
+
+// unshareMounts must come first, so that no later mount propagates to the host.
+func unshareMounts() error {
+	return os.NewSyscallError("make mounts private", unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""))
+}
+
+// mountRun mounts an empty /run, which holds sockets and named network namespaces.
+func mountRun() error {
+	return os.NewSyscallError("mount /run", unix.Mount("tmpfs", "/run", "tmpfs", unix.MS_NOSUID|unix.MS_NODEV, "mode=755"))
+}
+
+// shareMounts is for a volume's mountPropagation. After unshareMounts, the peer groups exclude the host.
+func shareMounts() error {
+	return os.NewSyscallError("make mounts shared", unix.Mount("", "/", "", unix.MS_REC|unix.MS_SHARED, ""))
 }
 
 // supervise runs the service and restarts it with back-off. As PID 1, it must also reap orphaned

@@ -51,7 +51,7 @@ func Attach(path string, autoDetach bool) (*Device, error) {
 		if err != nil {
 			return nil, fmt.Errorf("find a free loop device: %w", err)
 		}
-		device, err := os.OpenFile(fmt.Sprint("/dev/loop", number), os.O_RDWR, 0)
+		device, err := open(fmt.Sprint("loop", number), os.O_RDWR)
 		if errors.Is(err, unix.ENXIO) {
 			continue
 		} else if err != nil {
@@ -66,6 +66,25 @@ func Attach(path string, autoDetach bool) (*Device, error) {
 		}
 	}
 	return nil, errors.New("other processes took every free loop device first")
+}
+
+// open creates the device's node if that is missing. The /dev of a container has only the devices that
+// existed when it started.
+func open(name string, flag int) (*os.File, error) {
+	path := "/dev/" + name
+	f, err := os.OpenFile(path, flag, 0)
+	if !errors.Is(err, fs.ErrNotExist) {
+		return f, err
+	}
+	var major, minor uint32
+	numbers, _ := os.ReadFile("/sys/block/" + name + "/dev")
+	if _, unknown := fmt.Sscanf(string(numbers), "%d:%d", &major, &minor); unknown != nil {
+		return nil, err
+	}
+	if err := unix.Mknod(path, unix.S_IFBLK|0o600, int(unix.Mkdev(major, minor))); err != nil && err != unix.EEXIST {
+		return nil, &fs.PathError{Op: "mknod", Path: path, Err: err}
+	}
+	return os.OpenFile(path, flag, 0)
 }
 
 // keep cancels a Detach that is waiting for another process to close the device. Otherwise the device
@@ -99,7 +118,7 @@ func Find(path string) (*Device, error) {
 		if name, _ := os.ReadFile(filepath.Join(dir, "backing_file")); !strings.HasSuffix(string(name), suffix) {
 			continue
 		}
-		device, err := os.Open("/dev/" + filepath.Base(filepath.Dir(dir)))
+		device, err := open(filepath.Base(filepath.Dir(dir)), os.O_RDONLY)
 		if errors.Is(err, unix.ENXIO) {
 			continue // It is being detached.
 		} else if err != nil {
