@@ -2,16 +2,12 @@ package bootstrap
 
 import (
 	"context"
-	"errors"
 	"io"
-	"io/fs"
-	"log/slog"
 	"time"
 
 	"k8s.io/client-go/tools/clientcmd/api"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/admin"
-	"github.com/xebec-io/xebec/bootstrap/internal/host"
 	"github.com/xebec-io/xebec/internal/apis/access"
 )
 
@@ -86,11 +82,6 @@ func Upgrade(ctx context.Context, c UpgradeConfig, progress io.Writer) error {
 	return admin.Upgrade(ctx, c, progress)
 }
 
-// UpgradeStep is the command that Upgrade runs on the hosts.
-func UpgradeStep(ctx context.Context, verb, dir string, in io.Reader, out io.Writer, log *slog.Logger) error {
-	return admin.UpgradeStep(ctx, verb, dir, in, out, log)
-}
-
 // WorkstationKubeconfig turns a kubeconfig of a cluster into one for use on any machine, with a
 // context for each master. The current context leads to server (a host or host:port) or, if that is
 // empty, to the API's floating address or else to a master that is ready.
@@ -109,32 +100,4 @@ type RemoveConfig = admin.RemoveConfig
 // again. The host's own files stay until Reset runs there.
 func Remove(ctx context.Context, c RemoveConfig, progress io.Writer) error {
 	return admin.LockAndRemove(ctx, c, progress)
-}
-
-// SupportConfig says where a support bundle comes from and goes to.
-type SupportConfig = admin.SupportConfig
-
-// SupportBundle writes an archive of logs, versions, status and findings, without secrets. It fails
-// only if it cannot write that or has found nothing at all.
-func SupportBundle(ctx context.Context, c SupportConfig, progress io.Writer) (err error) {
-	return admin.SupportBundle(ctx, c, progress)
-}
-
-// MasterSettings are what the user chose for a host's master.
-type MasterSettings struct {
-	Args        []string // flags of `xebec server`
-	ConfigFile  string
-	Environment []string // NAME=value
-}
-
-// ReadMasterSettings reads them from a state directory. It returns ErrNoHost unless that is a master's.
-func ReadMasterSettings(dir string) (MasterSettings, error) {
-	r, err := host.ReadRecord(dir)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && !r.Master {
-		err = ErrNoHost
-	}
-	if err != nil {
-		return MasterSettings{}, err
-	}
-	return MasterSettings{Args: r.Flags[host.Master].Args(), ConfigFile: r.ConfigFile, Environment: r.Environment}, nil
 }

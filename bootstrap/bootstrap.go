@@ -11,17 +11,7 @@ package bootstrap
 
 import (
 	"github.com/xebec-io/xebec/bootstrap/internal/addon"
-	"github.com/xebec-io/xebec/bootstrap/internal/phase"
 )
-
-// The default IPv4 ranges of pods and Services of [Up]. They are used only between machines.
-var (
-	PodRange     = *phase.UpPodRange
-	ServiceRange = *phase.IPv4ServiceRange
-)
-
-// Go has no aliases for variables. This keeps the effect of assigning to them.
-func init() { phase.UpPodRange, phase.IPv4ServiceRange = &PodRange, &ServiceRange }
 
 // AddonNames returns the names of the add-ons that a new cluster gets unless they are disabled.
 func AddonNames() []string { return addon.Names() }

@@ -1,3 +1,5 @@
+//go:build linux && !client
+
 package bootstrap
 
 import (
@@ -81,6 +83,12 @@ var ErrNoHost = setup.ErrNoHost
 
 // IsHost reports whether dir is the state directory of a host that Init or Join has set up.
 func IsHost(dir string) bool { return host.Exists(dir) }
+
+// IsSetUp is IsHost for a host on which Init or Join has also come to its end.
+func IsSetUp(dir string) bool {
+	r, err := host.ReadRecord(dir)
+	return err == nil && r.Completed
+}
 
 // JoinConfig specifies which cluster a host joins, and in which role.
 type JoinConfig = setup.JoinConfig

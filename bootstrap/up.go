@@ -1,3 +1,5 @@
+//go:build linux && !client
+
 package bootstrap
 
 import (
@@ -6,6 +8,7 @@ import (
 
 	"k8s.io/client-go/tools/clientcmd/api"
 
+	"github.com/xebec-io/xebec/bootstrap/internal/phase"
 	"github.com/xebec-io/xebec/bootstrap/internal/up"
 )
 
@@ -74,3 +77,12 @@ func NewLocal(ctx context.Context, dir string) (*Local, error) { return up.NewLo
 
 // DownConfig has further settings of [Down].
 type DownConfig = up.DownConfig
+
+// The default IPv4 ranges of pods and Services of [Up]. They are used only between machines.
+var (
+	PodRange     = *phase.UpPodRange
+	ServiceRange = *phase.IPv4ServiceRange
+)
+
+// Go has no aliases for variables. This keeps the effect of assigning to them.
+func init() { phase.UpPodRange, phase.IPv4ServiceRange = &PodRange, &ServiceRange }

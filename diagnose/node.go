@@ -14,15 +14,12 @@ import (
 	"github.com/xebec-io/xebec/internal/kube/condition"
 )
 
-// componentsHealthy is kubelet.ComponentsHealthy.
-const componentsHealthy corev1.NodeConditionType = "XebecComponentsHealthy"
-
 func (q *inquiry) node(node *corev1.Node) []*cause {
 	if causes := q.nodeDown(node); causes != nil {
 		return causes
 	}
 	causes := q.nodePressure(node)
-	c := condition.OfNode(node, componentsHealthy)
+	c := condition.OfNode(node, clusterapi.ComponentsHealthy)
 	if disk := clusterapi.FullDisk(c.Message); disk != "" {
 		causes = append(causes, q.certain(Finding{
 			Code: diskFull, Object: identify(node), Cause: fmt.Sprintf("A disk of node %s is full.", node.Name),
@@ -52,7 +49,7 @@ func (q *inquiry) node(node *corev1.Node) []*cause {
 func (q *inquiry) nodeDown(node *corev1.Node) []*cause {
 	c := condition.OfNode(node, corev1.NodeReady)
 	f := Finding{Object: identify(node), Evidence: []string{about(node, c.Reason, c.Message)}, Next: kubectl("describe", identify(node))}
-	switch components := condition.OfNode(node, componentsHealthy); {
+	switch components := condition.OfNode(node, clusterapi.ComponentsHealthy); {
 	case components.Reason == clusterapi.StoreRefused:
 		f.Code, f.Cause = "NodeNotReady", fmt.Sprintf("Node %s reports that the store lacks writes which it has seen.", node.Name)
 		f.Evidence, f.Next = []string{about(node, components.Message)}, "xebec status"

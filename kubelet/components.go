@@ -3,12 +3,13 @@ package kubelet
 import (
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/xebec-io/xebec/internal/apis/clusterapi"
 	"github.com/xebec-io/xebec/kubelet/internal/nodestatus"
 )
 
 // ComponentsHealthy is the node condition that describes the node's other components, such as the
 // proxy.
-const ComponentsHealthy corev1.NodeConditionType = "XebecComponentsHealthy"
+const ComponentsHealthy corev1.NodeConditionType = clusterapi.ComponentsHealthy
 
 // Health is the state of the node's other components.
 type Health struct {

@@ -1,3 +1,5 @@
+//go:build linux && !client
+
 package network
 
 import (
@@ -24,10 +26,9 @@ import (
 	"github.com/xebec-io/xebec/internal/wellknown/nodelabel"
 )
 
-// A host announces itself by these annotations: a node on its Node, and a master that is no node on a
-// Lease in kube-system that has routerLabel.
+// A host announces itself by modeAnnotation and these: a node on its Node, and a master that is no
+// node on a Lease in kube-system that has routerLabel.
 const (
-	modeAnnotation    = "network.xebec.io/mode"
 	keyAnnotation     = "network.xebec.io/wireguard-key"
 	addressAnnotation = "network.xebec.io/address"
 	// fallbackAnnotation is "vxlan" on a node in the mode Auto whose direct routes have failed.
@@ -37,9 +38,6 @@ const (
 	// routerLifetime is how long a Lease counts after its last renewal.
 	routerLifetime = 30 * time.Minute
 )
-
-// ModeOf returns the mode that a node has announced, or "".
-func ModeOf(n *corev1.Node) Mode { return Mode(n.Annotations[modeAnnotation]) }
 
 // hostWatch follows the hosts of the cluster.
 type hostWatch struct {

@@ -1,10 +1,7 @@
 package network
 
 import (
-	"fmt"
-	"slices"
-
-	"github.com/xebec-io/xebec/internal/dualstack"
+	corev1 "k8s.io/api/core/v1"
 )
 
 // Mode says how a node's pod traffic travels to other hosts. Two hosts with different modes use the
@@ -30,32 +27,7 @@ const (
 	WireGuardPort = 51820
 )
 
-// leastMTU is what a link must carry for each family.
-var leastMTU = map[dualstack.Family]int{dualstack.IPv4: 576, dualstack.IPv6: 1280}
+const modeAnnotation = "network.xebec.io/mode"
 
-// Validate returns an error if the mode or the MTU is not valid, or if the IP families of the
-// settings that are given do not match.
-func (c Config) Validate() error {
-	if !slices.Contains([]Mode{"", Auto, VXLAN, WireGuard, None}, c.Mode) {
-		return fmt.Errorf("--network %q: use auto, vxlan, wireguard or none", c.Mode)
-	}
-	least := leastMTU[dualstack.IPv4]
-	if c.podRanges().Of(dualstack.IPv6).IsValid() {
-		least = leastMTU[dualstack.IPv6]
-	}
-	if least += overWireGuard.overhead(c.Address); c.MTU != 0 && (c.MTU < least || c.MTU > 65535) {
-		return fmt.Errorf("--network-mtu %d: use %d to 65535, or 0 for the MTU of the node's interface", c.MTU, least)
-	}
-	pods, services := c.podRanges(), c.serviceRanges()
-	switch {
-	case !c.PodRange.IsValid():
-	case c.ServiceRange.IsValid() && !slices.Equal(pods.Families(), services.Families()):
-		return fmt.Errorf("--cluster-cidr %s and --service-cluster-ip-range %s must have the same IP families in the same order", pods, services)
-	case c.Address.IsValid() && c.Address.Is4() != c.PodRange.Addr().Is4():
-		return fmt.Errorf("the host's address %s is not of the cluster's primary IP family, that of %s: put an %s address first",
-			c.Address, c.PodRange, pods.Families()[0])
-	case c.SecondaryAddress.IsValid() && !c.SecondaryPodRange.IsValid():
-		return fmt.Errorf("the host has the two addresses %s, but the cluster has only the pod range %s: leave the second out", c.addresses(), pods)
-	}
-	return nil
-}
+// ModeOf returns the mode that a node has announced, or "".
+func ModeOf(n *corev1.Node) Mode { return Mode(n.Annotations[modeAnnotation]) }

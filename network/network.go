@@ -1,13 +1,5 @@
-// Package network connects the pods of a node to the pods of other nodes.
-//
-// Each node has a pod CIDR, and its pods are attached to a local bridge (see [Config.WriteCNI]). [Run]
-// makes the node a router with a route to each other node's pod CIDR: directly, through VXLAN or
-// through WireGuard, as [Mode] describes. It also masquerades pod traffic to destinations other than
-// pods, which have no route back to pod IPs. [Policies] enforces NetworkPolicy.
-//
-// Each IP family has its own paths. Tunnels run between the hosts' primary addresses and carry both.
-//
-// Everything is set up in the caller's network namespace. Setup is idempotent across restarts.
+//go:build linux && !client
+
 package network
 
 import (
@@ -16,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
+	"slices"
 	"time"
 
 	"k8s.io/client-go/kubernetes"
@@ -142,4 +135,34 @@ func (r *router) reconcile(ctx context.Context, hosts *hostWatch) error {
 func watched(ctx context.Context, f func() error) error {
 	defer component.Busy(ctx, 5*time.Minute)()
 	return f()
+}
+
+// leastMTU is what a link must carry for each family.
+var leastMTU = map[dualstack.Family]int{dualstack.IPv4: 576, dualstack.IPv6: 1280}
+
+// Validate returns an error if the mode or the MTU is not valid, or if the IP families of the
+// settings that are given do not match.
+func (c Config) Validate() error {
+	if !slices.Contains([]Mode{"", Auto, VXLAN, WireGuard, None}, c.Mode) {
+		return fmt.Errorf("--network %q: use auto, vxlan, wireguard or none", c.Mode)
+	}
+	least := leastMTU[dualstack.IPv4]
+	if c.podRanges().Of(dualstack.IPv6).IsValid() {
+		least = leastMTU[dualstack.IPv6]
+	}
+	if least += overWireGuard.overhead(c.Address); c.MTU != 0 && (c.MTU < least || c.MTU > 65535) {
+		return fmt.Errorf("--network-mtu %d: use %d to 65535, or 0 for the MTU of the node's interface", c.MTU, least)
+	}
+	pods, services := c.podRanges(), c.serviceRanges()
+	switch {
+	case !c.PodRange.IsValid():
+	case c.ServiceRange.IsValid() && !slices.Equal(pods.Families(), services.Families()):
+		return fmt.Errorf("--cluster-cidr %s and --service-cluster-ip-range %s must have the same IP families in the same order", pods, services)
+	case c.Address.IsValid() && c.Address.Is4() != c.PodRange.Addr().Is4():
+		return fmt.Errorf("the host's address %s is not of the cluster's primary IP family, that of %s: put an %s address first",
+			c.Address, c.PodRange, pods.Families()[0])
+	case c.SecondaryAddress.IsValid() && !c.SecondaryPodRange.IsValid():
+		return fmt.Errorf("the host has the two addresses %s, but the cluster has only the pod range %s: leave the second out", c.addresses(), pods)
+	}
+	return nil
 }

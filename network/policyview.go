@@ -1,3 +1,5 @@
+//go:build linux && !client
+
 package network
 
 import (
@@ -97,35 +99,6 @@ func (v *policyView) hasPods() bool {
 	return v.pods != nil && v.pods.HasSynced() && v.namespaces.HasSynced()
 }
 
-func identityOf(o metav1.Object) metav1.ObjectMeta {
-	return metav1.ObjectMeta{
-		Namespace: o.GetNamespace(), Name: o.GetName(), UID: o.GetUID(), ResourceVersion: o.GetResourceVersion(),
-		CreationTimestamp: o.GetCreationTimestamp(), Labels: o.GetLabels(),
-	}
-}
-
-// trimPod keeps the addresses only of a pod that has its own and has not given them back.
-func trimPod(p *corev1.Pod) *corev1.Pod {
-	var named []corev1.ContainerPort
-	for _, c := range slices.Concat(p.Spec.InitContainers, p.Spec.Containers) {
-		for _, port := range c.Ports {
-			if port.Name != "" {
-				named = append(named, port)
-			}
-		}
-	}
-	trimmed := &corev1.Pod{ObjectMeta: identityOf(p), Spec: corev1.PodSpec{NodeName: p.Spec.NodeName}}
-	if named != nil {
-		trimmed.Spec.Containers = []corev1.Container{{Ports: named}}
-	}
-	if ended := p.Status.Phase == corev1.PodSucceeded || p.Status.Phase == corev1.PodFailed; ended {
-		trimmed.Status.Phase = p.Status.Phase
-	} else if !p.Spec.HostNetwork {
-		trimmed.Status.PodIPs = p.Status.PodIPs
-	}
-	return trimmed
-}
-
 func (v *policyView) has(live *networkingv1.NetworkPolicy) bool {
 	cached, ok, _ := v.policies.GetStore().Get(live)
 	return ok && cached.(*networkingv1.NetworkPolicy).ResourceVersion == live.ResourceVersion
@@ -186,15 +159,6 @@ func (v *policyView) cluster(node string, admitted map[netip.Addr]admission) (po
 	}
 	c.Pods = slices.Collect(maps.Values(pods))
 	return c, true
-}
-
-// policyPod converts a trimmed pod, and leaves its addresses to the caller.
-func policyPod(trimmed *corev1.Pod) *policy.Pod {
-	p := &policy.Pod{Namespace: trimmed.Namespace, Labels: trimmed.Labels}
-	for _, container := range trimmed.Spec.Containers {
-		p.Ports = container.Ports
-	}
-	return p
 }
 
 func newer(a, b *corev1.Pod) bool {

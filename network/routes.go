@@ -1,3 +1,5 @@
+//go:build linux && !client
+
 package network
 
 import (
@@ -21,7 +23,7 @@ type host struct {
 	mode     Mode
 	key      string // the public WireGuard key, if it has announced one
 	fellBack bool   // see fallback
-	created  int64  // when its Node was, in Unix seconds
+	created  int64  // the creation time of its Node, in Unix seconds
 
 	// These matter only in a cluster with nodes behind NAT.
 	behindNAT         bool
@@ -33,7 +35,7 @@ type host struct {
 func (h host) address() netip.Addr { return h.addresses[0] }
 
 // gateway is the node's own address among its pods of a family, or the zero Addr.
-func (h host) gateway(f dualstack.Family) netip.Addr { return h.pods.Of(f).Masked().Addr().Next() }
+func (h host) gateway(f dualstack.Family) netip.Addr { return dualstack.Gateway(h.pods.Of(f)) }
 
 // source is the address from which the host itself sends into a tunnel, or the zero Addr.
 func (h host) source(f dualstack.Family) netip.Addr {

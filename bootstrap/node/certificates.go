@@ -86,7 +86,7 @@ type renewal struct {
 // misaddressed reports whether the kubelet's certificate is for an address that the node has left.
 func (n *node) misaddressed() bool {
 	c := n.certificates[certs.Kubelet].Current().Leaf
-	return len(c.IPAddresses) > 0 && c.VerifyHostname(n.certificateSpec().Address.String()) != nil
+	return len(c.IPAddresses) > 0 && c.VerifyHostname(n.reachableSpec().Address.String()) != nil
 }
 
 func (n *node) renewalUrgent() bool {
@@ -100,7 +100,7 @@ func (n *node) renewIfNeeded(ctx context.Context) error {
 	if r.urgent.Swap(false) {
 		r.contacted = false
 	}
-	due := n.certificateSpec().Due(n.CertDir, time.Now()) || n.misaddressed()
+	due := n.reachableSpec().Due(n.CertDir, time.Now()) || n.misaddressed()
 	if r.contacted && !due {
 		return nil
 	}
@@ -124,7 +124,7 @@ func (c Config) certificateSpec() certs.Node { return certs.Node{Name: c.Name, A
 
 // renew fetches the certificates and the CAs, and puts them into use.
 func (n *node) renew(ctx context.Context) error {
-	if err := enroll.Renew(ctx, append([]string{n.BalancerAddress}, n.Masters...), n.certificateSpec(), n.CertDir); err != nil {
+	if err := enroll.Renew(ctx, append([]string{n.BalancerAddress}, n.Masters...), n.reachableSpec(), n.CertDir); err != nil {
 		return err
 	}
 	return errors.Join(n.cas.Reload(), n.certificates[certs.Kubelet].Reload(), n.certificates[certs.Proxy].Reload())

@@ -39,10 +39,7 @@ func (c Config) rememberMasters(masters []string) error {
 
 func (n *node) followMasters(ctx context.Context) error {
 	return client.FollowMasters(ctx, n.asProxy, func(masters []string) {
-		n.mastersMu.Lock()
-		defer n.mastersMu.Unlock()
-		n.masters.Set(masters)
-		if err := n.rememberMasters(masters); err != nil {
+		if err := n.setMasters(func() []string { return masters }); err != nil {
 			n.Logger.Warn("saving the list of masters failed", "err", err)
 		}
 	})
@@ -68,9 +65,16 @@ func (n *node) addMaster(ctx context.Context, address string) error {
 	if err := n.checkMaster(ctx, address); err != nil {
 		return err
 	}
+	return n.setMasters(func() []string {
+		return slices.Compact(slices.Sorted(slices.Values(append(n.learnedMasters(), address))))
+	})
+}
+
+// setMasters gives a list to the load balancer and saves it. list runs under the lock.
+func (n *node) setMasters(list func() []string) error {
 	n.mastersMu.Lock()
 	defer n.mastersMu.Unlock()
-	masters := slices.Compact(slices.Sorted(slices.Values(append(n.learnedMasters(), address))))
+	masters := list()
 	n.masters.Set(masters)
 	return n.rememberMasters(masters)
 }

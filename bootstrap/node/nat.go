@@ -22,10 +22,10 @@ func (c Config) checkNAT() error {
 	return nil
 }
 
-// certificateSpec has the address at which the masters reach the node. Behind a NAT that is the
+// reachableSpec has the address at which the masters reach the node. Behind a NAT that is the
 // gateway of its pods, and until that is known, the address that the certificate has.
-func (n *node) certificateSpec() certs.Node {
-	spec := n.Config.certificateSpec()
+func (n *node) reachableSpec() certs.Node {
+	spec := n.certificateSpec()
 	if !n.BehindNAT {
 		return spec
 	}

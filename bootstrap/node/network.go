@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"path/filepath"
 
+	"github.com/xebec-io/xebec/internal/dualstack"
 	"github.com/xebec-io/xebec/network"
 )
 
@@ -20,7 +21,7 @@ func (n *node) runNetwork(ctx context.Context) error { return network.Run(ctx, n
 
 // configureNetwork must return before the kubelet starts any pod but a static one.
 func (n *node) configureNetwork(ctx context.Context, pods []netip.Prefix) error {
-	n.gateway.Store(new(pods[0].Masked().Addr().Next()))
+	n.gateway.Store(new(dualstack.Gateway(pods[0])))
 	if !n.linkGuard.Wait(ctx) {
 		return ctx.Err()
 	}

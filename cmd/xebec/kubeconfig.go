@@ -39,8 +39,8 @@ func addServerFlag(c *cobra.Command, server *string) {
 }
 
 func workstationKubeconfig(ctx context.Context, target access.Target, server string) (*api.Config, error) {
-	if c, isUp := upCluster(target); isUp && server == "" {
-		return bootstrap.Kubeconfig(c)
+	if k := upKubeconfig(target); k != nil && server == "" {
+		return k, nil
 	}
 	from, err := target.Load()
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -29,7 +30,6 @@ import (
 	"k8s.io/kubectl/pkg/cmd/plugin"
 	"k8s.io/kubectl/pkg/cmd/util"
 
-	"github.com/xebec-io/xebec/bootstrap"
 	"github.com/xebec-io/xebec/internal/apis/access"
 	"github.com/xebec-io/xebec/internal/release"
 )
@@ -51,7 +51,7 @@ picks a master that is ready. Invoking xebec through a link named kubectl runs t
 // failover between masters. kubectl prints its errors and exits by itself.
 func runKubectl(ctx context.Context, args []string) error {
 	given := slices.ContainsFunc(args, func(a string) bool { return a == "--kubeconfig" || strings.HasPrefix(a, "--kubeconfig=") })
-	if file := bootstrap.AdminConfig(bootstrap.Defaults().Dir); !given && readable(file) {
+	if file := access.AdminConfig(access.DefaultDir); !given && readable(file) {
 		if err := os.Setenv(clientcmd.RecommendedConfigPathEnvVar, file); err != nil {
 			return err
 		}
@@ -113,6 +113,9 @@ func linkKubectl() (string, error) {
 		return "", err
 	}
 	link := filepath.Join(dir, "kubectl")
+	if runtime.GOOS == "windows" {
+		link += ".exe"
+	}
 	if err := os.Symlink(program, link); err != nil && !errors.Is(err, fs.ErrExist) {
 		return "", err
 	}

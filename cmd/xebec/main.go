@@ -11,14 +11,13 @@ import (
 	"os/signal"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
 	"k8s.io/klog/v2"
 
 	_ "github.com/xebec-io/xebec/cmd/xebec/internal/quickstart" // see its comment
-	"github.com/xebec-io/xebec/internal/linux/machine"
-	"github.com/xebec-io/xebec/internal/linux/resident"
 	"github.com/xebec-io/xebec/internal/logwriter"
 	"github.com/xebec-io/xebec/internal/release"
 )
@@ -27,10 +26,10 @@ func main() {
 	// The first signal starts a graceful shutdown. A second one ends the program at once.
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop)
-	if filepath.Base(os.Args[0]) == "kubectl" {
+	if strings.TrimSuffix(filepath.Base(os.Args[0]), ".exe") == "kubectl" {
 		os.Args = slices.Insert(os.Args, 1, "kubectl")
 	}
-	extra, err := machine.ExtraFlags(func() string { return release.Running().ID })
+	extra, err := extraFlags()
 	if err == nil {
 		os.Args = append(os.Args, extra...)
 		err = rootCommand().ExecuteContext(ctx)
@@ -50,33 +49,6 @@ var groups = []*cobra.Group{
 	{ID: "tools", Title: "Tools:"},
 }
 
-// commands returns all subcommands by heading. Those under the empty heading are hidden, because
-// only Xebec starts them.
-func commands() map[string][]*cobra.Command {
-	return map[string][]*cobra.Command{
-		"laptop":  {upCommand(), downCommand()},
-		"hosts":   {clusterCommand(), initCommand(), joinCommand(), tokenCommand(), upgradeCommand(), removeCommand(), resetCommand(), recoverCommand(), moveCommand(), startCommand(), stopCommand()},
-		"cluster": {statusCommand(), whyCommand(), dashboardCommand(), logsCommand(), kubectlCommand(), kubeconfigCommand(), userCommand(), certsCommand(), rotateCommand(), federationCommand(), supportBundleCommand()},
-		"parts":   {withConfigFile(serverCommand), trimmed(withConfigFile(nodeCommand)), storeCommand()},
-		"tools":   {memberCommand(), snapshotCommand(), imageCommand(), trimmed(balancerCommand()), benchCommand(), hollowCommand()},
-		"": {
-			trimmed(machineCommand()), trimmed(gatewayCommand()), trimmed(superviseCommand()), upgradeStepCommand(),
-			trimmed(publishedDashboardCommand()), trimmed(federationLinkCommand()), trimmed(federationRelayCommand()),
-			trimmed(dnsCommand()), trimmed(volumesCommand()), trimmed(ingressCommand()), trimmed(helloCommand()),
-			trimmed(resourceMetricsCommand()),
-			trimmed(logStoreCommand()),
-			trimmed(metricsCommand()),
-		},
-	}
-}
-
-// trimmed makes a long-running command release its startup memory. Masters and store members do
-// that themselves, when they are ready.
-func trimmed(c *cobra.Command) *cobra.Command {
-	c.PersistentPreRun = func(*cobra.Command, []string) { resident.TrimAfterStart(newLogger()) }
-	return c
-}
-
 func rootCommand() *cobra.Command {
 	root := &cobra.Command{
 		Use:           "xebec",
@@ -85,8 +57,16 @@ func rootCommand() *cobra.Command {
 		SilenceUsage:  true,
 		SilenceErrors: true,
 	}
-	root.AddGroup(groups...)
-	for group, list := range commands() {
+	if release.Client {
+		root.Long = root.Short + ".\n\nThis is the client, for a cluster that runs elsewhere. The other commands need Linux."
+	}
+	all := commands()
+	for _, g := range groups {
+		if all[g.ID] != nil || g.ID == "tools" {
+			root.AddGroup(g)
+		}
+	}
+	for group, list := range all {
 		for _, c := range list {
 			c.GroupID, c.Hidden = group, group == ""
 			root.AddCommand(c)

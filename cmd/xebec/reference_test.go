@@ -40,6 +40,28 @@ func TestCommandReference(t *testing.T) {
 	manualtest.Generated(t, "docs/reference/commands.md", "commands", "| command | purpose |\n| --- | --- |\n"+index.String()+sections.String())
 }
 
+// The clients know the commands and settings of the program for Linux from full.txt.
+func TestDescriptionForClients(t *testing.T) {
+	var text strings.Builder
+	for _, c := range rootCommand().Commands() {
+		if !c.Hidden {
+			fmt.Fprintln(&text, "command", c.Name())
+		}
+	}
+	flags, _ := newHostFlags()
+	for _, key := range hostKeys() {
+		text.WriteString("setting " + key)
+		if flags.server.Lookup(key) != nil {
+			text.WriteString(" master")
+		}
+		if flags.node.Lookup(key) != nil {
+			text.WriteString(" node")
+		}
+		text.WriteString("\n")
+	}
+	manualtest.Generated(t, "cmd/xebec/full.txt", "full", text.String())
+}
+
 // The commands that the manual shows exist, and have the flags that it gives them.
 func TestCommandsOfManual(t *testing.T) {
 	root, subcommand, flag := rootCommand(), regexp.MustCompile(`^[a-z][a-z-]*$`), regexp.MustCompile(`^--([a-z0-9-]+)`)

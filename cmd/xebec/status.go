@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/spf13/cobra"
-	"k8s.io/client-go/tools/clientcmd/api"
 
 	"github.com/xebec-io/xebec/bootstrap"
 	"github.com/xebec-io/xebec/cmd/xebec/internal/membercli"
@@ -33,10 +32,10 @@ func statusCommand() *cobra.Command {
 				return storeStatus(c, &etcd, output == "json", check)
 			}
 			o := bootstrap.StatusOptions{Dir: target.Dir, JSON: output == "json", Check: check}
-			if _, isUp := upCluster(target); isUp {
+			if upKubeconfig(target) != nil {
 				return bootstrap.WriteStatus(c.Context(), o, c.OutOrStdout())
 			}
-			if err := bootstrap.CheckHost(target.Dir); err != nil && target.Kubeconfig == "" {
+			if err := checkHost(target.Dir); err != nil && target.Kubeconfig == "" {
 				c.PrintErrln("warning:", err)
 			}
 			var err error
@@ -70,22 +69,4 @@ func storeStatus(c *cobra.Command, etcd *storeClientFlags, asJSON, check bool) e
 		err = errors.New("the store is not healthy")
 	}
 	return errors.Join(err, s.Close())
-}
-
-// upCluster returns the cluster of `xebec up` that the target means, if the user can read its keys.
-func upCluster(target access.Target) (bootstrap.Config, bool) {
-	c, err := bootstrap.Load(target.Dir)
-	if err == nil {
-		_, err = bootstrap.Kubeconfig(c)
-	}
-	return c, err == nil && target.Kubeconfig == ""
-}
-
-// kubeconfigWithMasters loads the target's kubeconfig. For a cluster of `xebec up` it also names the
-// masters, which can then be reached without a quorum.
-func kubeconfigWithMasters(target access.Target) (*api.Config, error) {
-	if up, isUp := upCluster(target); isUp {
-		return bootstrap.KubeconfigWithMasters(up)
-	}
-	return target.Load()
 }

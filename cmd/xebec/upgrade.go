@@ -37,7 +37,7 @@ Until --finalize, the hosts keep their old program and the old data format, and 
 	f := c.Flags()
 	f.SortFlags = false
 	f.StringVarP(&cfg.File, "file", "f", "", "cluster file whose hosts are upgraded over SSH")
-	f.StringArrayVar(&cfg.Programs, "binary", nil, "the new program; repeat it for hosts of another architecture (default: this program)")
+	f.StringArrayVar(&cfg.Programs, "binary", nil, "the new program; repeat it for hosts of another architecture (default: this program, unless it is a client)")
 	f.BoolVar(&cfg.Rollback, "rollback", false, "return to the program from before the last upgrade")
 	f.BoolVar(&cfg.Finalize, "finalize", false, "delete the old programs and activate the newest data format; this cannot be undone")
 	f.BoolVar(&cfg.DryRun, "dry-run", false, "only print the plan")
@@ -48,16 +48,4 @@ Until --finalize, the hosts keep their old program and the old data format, and 
 	target.AddFlags(f)
 	cfg.Confirm = addConfirmation(c)
 	return c
-}
-
-func upgradeStepCommand() *cobra.Command {
-	return &cobra.Command{
-		Use:   "upgrade-step VERB [DIR]",
-		Short: "Do a host's part of `xebec upgrade`",
-		Args:  cobra.RangeArgs(1, 2),
-		RunE: func(c *cobra.Command, args []string) error {
-			args = append(args, access.DefaultDir)
-			return bootstrap.UpgradeStep(c.Context(), args[0], args[1], c.InOrStdin(), c.OutOrStdout(), newLogger())
-		},
-	}
 }

@@ -71,8 +71,8 @@ func inherit(f *os.File, name string, mode fs.FileMode) error {
 	if err != nil {
 		return nil
 	}
-	if owner, ok := old.Sys().(*syscall.Stat_t); ok && os.Geteuid() == 0 {
-		if err := f.Chown(int(owner.Uid), int(owner.Gid)); err != nil {
+	if os.Geteuid() == 0 {
+		if err := f.Chown(Owner(old)); err != nil {
 			return err
 		}
 	}
@@ -87,21 +87,4 @@ func LockFile(name string) (target string, unlock func(), err error) {
 	}
 	unlock, err = LockDir(filepath.Dir(target))
 	return target, unlock, err
-}
-
-// LockDir waits for an advisory lock on a directory, which excludes other processes and other
-// goroutines. It creates no file, and the kernel releases it when the process dies.
-func LockDir(dir string) (unlock func(), err error) {
-	d, err := os.Open(dir)
-	if err != nil {
-		return nil, err
-	}
-	for err = syscall.EINTR; err == syscall.EINTR; {
-		err = syscall.Flock(int(d.Fd()), syscall.LOCK_EX)
-	}
-	if err != nil {
-		d.Close()
-		return nil, &fs.PathError{Op: "lock", Path: dir, Err: err}
-	}
-	return func() { d.Close() }, nil
 }

@@ -182,3 +182,6 @@ func FormatFamilies(families []Family) string {
 	}
 	return strings.Join(list, ",")
 }
+
+// Gateway returns a node's own address in one of its pod CIDRs: the first.
+func Gateway(pods netip.Prefix) netip.Addr { return pods.Masked().Addr().Next() }

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -28,11 +29,14 @@ type site struct {
 	file string
 	// env is all of the environment of xebec. It names no agent, unless a test adds its own.
 	env []string
+	// client is the command that runs xebec on the workstation.
+	client []string
 }
 
 func newSite(t *testing.T, hosts int) *site {
 	s := &site{Site: hosttest.NewSite(t)}
 	s.file, s.env = filepath.Join(s.Dir, "cluster.yaml"), []string{"PATH=" + os.Getenv("PATH"), "HOME=" + s.Dir}
+	s.client = []string{s.Xebec}
 	for range hosts {
 		s.AddBareHost().StartSSHD()
 	}
@@ -59,7 +63,7 @@ func (s *site) write(parts ...string) {
 func (s *site) xebec(args ...string) *exec.Cmd {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*hosttest.Limit)
 	s.Cleanup(cancel)
-	cmd := exec.CommandContext(ctx, s.Xebec, args...)
+	cmd := exec.CommandContext(ctx, s.client[0], slices.Concat(s.client[1:], args)...)
 	cmd.Env, cmd.Dir = s.env, s.Dir
 	return cmd
 }

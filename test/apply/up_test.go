@@ -15,7 +15,7 @@ import (
 func TestBundleOfUp(t *testing.T) {
 	needLong(t)
 	c := uptest.Start(t, "--masters=1", "--nodes=1", "--disable=snapshots,volumes,gateway-api,ingress,resource-metrics,metrics,logs,dashboard")
-	s := &site{Site: &hosttest.Site{TB: t, Xebec: c.Xebec, Dir: t.TempDir()}, env: []string{"PATH=" + os.Getenv("PATH")}}
+	s := &site{Site: &hosttest.Site{TB: t, Xebec: c.Xebec, Dir: t.TempDir()}, client: []string{c.Xebec}, env: []string{"PATH=" + os.Getenv("PATH")}}
 	c.Run("kubectl", "--kubeconfig", c.Kubeconfig, "run", "crash", "--image", release.Image(), "--", "planted-in-the-output")
 	s.Eventually("why quotes the output", func() error {
 		if out := c.Run("why", "--dir", c.Dir); !strings.Contains(out, "planted-in-the-output") {

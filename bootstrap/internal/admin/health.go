@@ -11,7 +11,6 @@ import (
 	"github.com/xebec-io/xebec/internal/apis/clusterapi"
 	"github.com/xebec-io/xebec/internal/apis/metricsapi"
 	"github.com/xebec-io/xebec/internal/kube/condition"
-	"github.com/xebec-io/xebec/kubelet"
 )
 
 // health is the output of `xebec status -o json`.
@@ -102,7 +101,7 @@ func (h *health) checkNode(n *corev1.Node) {
 	if !h.serving() {
 		return // Nodes cannot report, so their conditions are stale.
 	}
-	ready, components := condition.OfNode(n, corev1.NodeReady), condition.OfNode(n, kubelet.ComponentsHealthy)
+	ready, components := condition.OfNode(n, corev1.NodeReady), condition.OfNode(n, clusterapi.ComponentsHealthy)
 	switch disk := clusterapi.FullDisk(components.Message); {
 	case components.Reason == clusterapi.StoreRefused:
 		h.problem("Node %s reports: %s.", n.Name, components.Message)

@@ -21,7 +21,6 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/clientcmd/api"
 
-	"github.com/xebec-io/xebec/bootstrap/internal/up"
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade"
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
 	"github.com/xebec-io/xebec/internal/abridge"
@@ -30,7 +29,6 @@ import (
 	"github.com/xebec-io/xebec/internal/kube/condition"
 	"github.com/xebec-io/xebec/internal/kube/nodeaddress"
 	"github.com/xebec-io/xebec/internal/release"
-	"github.com/xebec-io/xebec/kubelet"
 )
 
 // StatusOptions select the cluster and the output of WriteStatus.
@@ -70,22 +68,6 @@ func WriteStatus(ctx context.Context, o StatusOptions, w io.Writer) (err error) 
 		out := json.NewEncoder(w)
 		out.SetIndent("", "  ")
 		err = errors.Join(err, out.Encode(h))
-	}
-	return err
-}
-
-func (h *health) inspectUp(ctx context.Context, dir string, w io.Writer) error {
-	c, err := up.Load(dir)
-	if err != nil {
-		return err
-	}
-	k, err := up.KubeconfigWithMasters(c)
-	if err != nil {
-		return err
-	}
-	err = h.inspect(ctx, k, w)
-	if err != nil && up.Stopped(c) {
-		return fmt.Errorf("the cluster in %s is stopped: `xebec up --dir %[1]s` starts it with its data", dir)
 	}
 	return err
 }
@@ -264,7 +246,7 @@ func (h *health) writeNodes(ctx context.Context, k kubernetes.Interface, version
 		fmt.Fprintf(t, "%s\t%s\t%s\t%d\t%d\t%s\n", n.Name, addressOf(n), status, all[n.Name], running[n.Name], build)
 		for _, c := range n.Status.Conditions {
 			pressure := c.Type == corev1.NodeDiskPressure && c.Status == corev1.ConditionTrue
-			if c.Message != "" && (pressure || c.Type == kubelet.ComponentsHealthy || c.Type == corev1.NodeReady && c.Status != corev1.ConditionTrue) {
+			if c.Message != "" && (pressure || c.Type == clusterapi.ComponentsHealthy || c.Type == corev1.NodeReady && c.Status != corev1.ConditionTrue) {
 				notes += fmt.Sprintf("%s: %s\n", n.Name, c.Message)
 			}
 		}

@@ -2,19 +2,13 @@ package admin
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
-	"log/slog"
 	"time"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/clusterfile"
-	"github.com/xebec-io/xebec/bootstrap/internal/host"
 	"github.com/xebec-io/xebec/bootstrap/internal/remote"
-	"github.com/xebec-io/xebec/bootstrap/internal/up"
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade"
-	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
 	"github.com/xebec-io/xebec/internal/apis/access"
 )
 
@@ -67,46 +61,12 @@ func Upgrade(ctx context.Context, c UpgradeConfig, progress io.Writer) error {
 		defer dialer.Close()
 		return upgrade.OverSSH(ctx, upgrade.SSH{File: file, Dialer: dialer}, run)
 	}
-	if local, err := up.Load(c.Dir); err == nil && c.Kubeconfig == "" {
-		return up.Upgrade(ctx, local, run)
+	if inPlace := upgradeOfUp(c.Dir); inPlace != nil && c.Kubeconfig == "" {
+		return inPlace(ctx, run)
 	}
 	kubeconfig, err := access.Target{Dir: c.Dir, Kubeconfig: c.Kubeconfig}.Load()
 	if err != nil {
 		return err
 	}
 	return upgrade.OverAPI(ctx, kubeconfig, run)
-}
-
-// UpgradeStep is the command that Upgrade runs on the hosts.
-func UpgradeStep(ctx context.Context, verb, dir string, in io.Reader, out io.Writer, log *slog.Logger) error {
-	if verb == agent.VerbDescribe {
-		return json.NewEncoder(out).Encode(agent.DescribeSelf())
-	}
-	var a *agent.Agent
-	local, err := up.Load(dir)
-	isUp := err == nil
-	if isUp {
-		a = up.UpgradeAgent(local)
-	} else if a, err = agent.OpenHost(dir); err != nil {
-		return err
-	}
-	switch {
-	case verb == agent.VerbCall:
-		var request agent.Request
-		if err := json.NewDecoder(io.LimitReader(in, agent.MaxMessage)).Decode(&request); err != nil {
-			return fmt.Errorf("read the request: %w", err)
-		}
-		return json.NewEncoder(out).Encode(a.Call(ctx, request))
-	case verb == agent.VerbPrepare && isUp:
-		return up.AdaptToProgram(ctx, local)
-	case verb != agent.VerbWatch:
-		return fmt.Errorf("unknown step %q", verb)
-	case !isUp:
-		unlock, err := host.Lock()
-		if err != nil {
-			return err
-		}
-		defer unlock()
-	}
-	return a.Watch(ctx, log)
 }

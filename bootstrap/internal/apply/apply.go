@@ -17,7 +17,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"path/filepath"
+	"path"
 	"strings"
 	"time"
 
@@ -213,15 +213,15 @@ func (r *run) finish(ctx context.Context, took time.Duration) error {
 // showRecoveryKey prints the key that init has left on the first master, and only then deletes it
 // there. So the first run that gets to its end shows it, however many were killed before.
 func (r *run) showRecoveryKey(ctx context.Context) error {
-	path := filepath.Join(access.DefaultDir, string(host.Master), "pki", recovery.UnshownFile)
+	file := path.Join(access.DefaultDir, string(host.Master), "pki", recovery.UnshownFile)
 	for _, t := range r.reachable() {
 		if r.DryRun || !t.Role.IsMaster() {
 			continue
 		}
-		key, err := t.conn.Output(ctx, "sh", "-c", `[ ! -e "$1" ] || cat "$1"`, "sh", path)
+		key, err := t.conn.Output(ctx, "sh", "-c", `[ ! -e "$1" ] || cat "$1"`, "sh", file)
 		if err == nil && len(key) > 0 {
 			if err = recovery.Print(r.out, remote.Printable(string(key))); err == nil {
-				_, err = t.conn.Output(ctx, "rm", "-f", path)
+				_, err = t.conn.Output(ctx, "rm", "-f", file)
 			}
 		}
 		if err != nil {

@@ -51,7 +51,9 @@ func newPrograms(paths map[string]string) *programs {
 
 // openBuild uses the running program if there is no path.
 func openBuild(file, arch string) (b *build, err error) {
-	if file == "" && arch != runtime.GOARCH {
+	if file == "" && release.Client {
+		return nil, fmt.Errorf("this program is only a client: add `programs: {%s: PATH}` to the file, with the same release for Linux", arch)
+	} else if file == "" && arch != runtime.GOARCH {
 		return nil, fmt.Errorf("it is %s and this program is %s: add `programs: {%[1]s: PATH}` to the file, with the same release for %[1]s", arch, runtime.GOARCH)
 	} else if file == "" {
 		if file, err = os.Executable(); err != nil {

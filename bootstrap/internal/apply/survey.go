@@ -10,7 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"path/filepath"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -166,9 +166,9 @@ done`
 // read needs no program on the host, so that a dry run leaves nothing there.
 func (r *run) read(ctx context.Context, t *target) error {
 	caFile := func(role host.Role) string {
-		return filepath.Join(access.DefaultDir, string(role), "pki", certs.ClusterCA+".crt")
+		return path.Join(access.DefaultDir, string(role), "pki", certs.ClusterCA+".crt")
 	}
-	whole := []string{filepath.Join(access.DefaultDir, host.RecordFile), configfile.Default, caFile(host.Master), caFile(host.Node)}
+	whole := []string{path.Join(access.DefaultDir, host.RecordFile), configfile.Default, caFile(host.Master), caFile(host.Node)}
 	summed := slices.Sorted(maps.Keys(t.want.Files))
 	out, err := t.conn.Output(ctx, slices.Concat([]string{"sh", "-c", readFiles, "sh"}, whole, []string{"--"}, summed)...)
 	lines := strings.Split(string(out), "\n")

@@ -14,21 +14,21 @@ import (
 	"github.com/xebec-io/xebec/internal/wellknown/identity"
 )
 
-// Serves returns nil if this very node responds at its address, as a client would verify it. The
-// cluster's CA is in dir.
-func (n Node) Serves(ctx context.Context, dir string) error {
+// ProbeAddress returns nil if this very node responds at its address, as a client would verify it.
+// The cluster's CA is in dir.
+func (n Node) ProbeAddress(ctx context.Context, dir string) error {
 	return n.serves(ctx, dir, n.Address.String())
 }
 
-// Runs is Serves with a certificate for any address. That of a node behind a NAT has another.
-func (n Node) Runs(ctx context.Context, dir string) error { return n.serves(ctx, dir, "") }
+// ProbeIdentity is ProbeAddress with a certificate for any address, as a node behind a NAT has.
+func (n Node) ProbeIdentity(ctx context.Context, dir string) error { return n.serves(ctx, dir, "") }
 
 func (n Node) serves(ctx context.Context, dir, name string) error {
 	return serves(ctx, filepath.Join(dir, ClusterCA+".crt"), netip.AddrPortFrom(n.Address, hostport.Kubelet), name, identity.KubeletPrefix+n.Name)
 }
 
-// Runs is [Node.Runs] for a master's store member.
-func (m Master) Runs(ctx context.Context, dir string) error {
+// ProbeIdentity is [Node.ProbeIdentity] for a master's store member.
+func (m Master) ProbeIdentity(ctx context.Context, dir string) error {
 	return serves(ctx, filepath.Join(dir, StoreCA+".crt"), netip.AddrPortFrom(m.Address, hostport.StorePeer), "", m.Name)
 }
 

@@ -158,7 +158,7 @@ func (s *Server) info(ctx context.Context, c call) (any, error) {
 	info.Role, info.Now, info.Source = c.role, time.Now(), c.source
 	if i := slices.IndexFunc(info.Hosts, func(h Host) bool { return h.Node && h.Address.IsValid() && h.Name == c.query.Get(callBackParam) }); i >= 0 {
 		h := info.Hosts[i]
-		if failed := (certs.Node{Name: h.Name, Address: h.Address}).Serves(ctx, s.CertDir); failed != nil {
+		if failed := (certs.Node{Name: h.Name, Address: h.Address}).ProbeAddress(ctx, s.CertDir); failed != nil {
 			info.Unreachable = fmt.Sprintf("master %s does not reach this host at %s: %v", s.Master.Name, h.Address, failed)
 		}
 	}

@@ -1,3 +1,5 @@
+//go:build linux && !client
+
 package host
 
 import (
@@ -82,9 +84,9 @@ func (l *Local) FollowAddresses(ctx context.Context) error {
 func (l *Local) servesElsewhere(ctx context.Context) bool {
 	r := l.Record
 	if r.Master {
-		return certs.Master{Name: r.Name, Address: r.Address}.Runs(ctx, l.CertDir(Master)) == nil
+		return certs.Master{Name: r.Name, Address: r.Address}.ProbeIdentity(ctx, l.CertDir(Master)) == nil
 	}
-	return certs.Node{Name: r.Name, Address: r.Address}.Runs(ctx, l.CertDir(Node)) == nil
+	return certs.Node{Name: r.Name, Address: r.Address}.ProbeIdentity(ctx, l.CertDir(Node)) == nil
 }
 
 // Settle is the first step of a service. It follows the host's addresses, and corrects those of the

@@ -1,3 +1,5 @@
+//go:build linux && !client
+
 package loss
 
 import (
@@ -104,9 +106,6 @@ func isSnapshot(path string) bool {
 	_, err = f.ReadAt(magic, 16)
 	return err == nil && string(magic) == "\xed\xda\x0c\xed"
 }
-
-// KeptDir, in a state directory, takes the backups out of the directories that are deleted.
-const KeptDir = "kept-backups"
 
 // KeepBackups moves the account's backups, which are below dir, to a place there that no command
 // deletes. If mountsStay, the caller leaves other file systems alone, and so does KeepBackups.

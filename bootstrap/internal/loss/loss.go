@@ -56,3 +56,6 @@ func (a Account) Print(w io.Writer, heading string) {
 		fmt.Fprintln(w, " ", item.Text)
 	}
 }
+
+// KeptDir, in a state directory, takes the backups out of the directories that are deleted.
+const KeptDir = "kept-backups"

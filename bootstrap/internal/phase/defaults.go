@@ -1,3 +1,5 @@
+//go:build linux && !client
+
 package phase
 
 import (
@@ -10,9 +12,6 @@ import (
 // UpPodRange and IPv4ServiceRange are default ranges. They are pointers because programs may assign to
 // the variables that package bootstrap exports for them.
 var UpPodRange, IPv4ServiceRange = new(netip.MustParsePrefix("10.244.0.0/16")), new(netip.MustParsePrefix("10.96.0.0/16"))
-
-// MaxMasters is the largest number of voters.
-const MaxMasters = 7
 
 // DefaultDomain is the cluster's DNS domain unless the user chooses another.
 const DefaultDomain = "cluster.local"

@@ -70,3 +70,6 @@ func PeerURL(a netip.Addr) string {
 
 // WithAPIPort returns host:port for a name, an IP address or a URL, which may have a port.
 func WithAPIPort(address string) string { return input.HostPort(address, hostport.API) }
+
+// MaxMasters is the largest number of voters.
+const MaxMasters = 7

@@ -44,7 +44,7 @@ func AskTerminal() func(context.Context, string, bool) (string, error) {
 		go func() {
 			if !secret {
 				line, err := bufio.NewReader(os.Stdin).ReadString('\n')
-				answer = strings.TrimSuffix(line, "\n")
+				answer = strings.TrimRight(line, "\r\n")
 				done <- err
 				return
 			}

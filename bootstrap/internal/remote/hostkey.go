@@ -46,7 +46,7 @@ func newHostKeys(o options, t Target) (*hostKeys, error) {
 	if pinned != "" {
 		lines, sources = []string{knownhosts.Normalize(o.keyAddress()) + " " + pinned}, []string{"host-key in the cluster file"}
 	}
-	for _, name := range strings.Fields(o.get("userknownhostsfile") + " " + o.get("globalknownhostsfile")) {
+	for _, name := range append(o.files("userknownhostsfile"), o.files("globalknownhostsfile")...) {
 		if pinned != "" {
 			break
 		}
@@ -182,7 +182,7 @@ func (d *Dialer) agrees(ctx context.Context, o options, aboutKey string) bool {
 }
 
 func (k *hostKeys) remember(name string, key ssh.PublicKey) error {
-	files := strings.Fields(k.options.get("userknownhostsfile"))
+	files := k.options.files("userknownhostsfile")
 	if len(files) == 0 {
 		return nil
 	}

@@ -1,16 +1,13 @@
 package remote
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/xebec-io/xebec/internal/wait"
@@ -73,22 +70,6 @@ func (h *Host) Lock(ctx context.Context, purpose string, lost func(error)) error
 		}
 		return errors.Join(errors.New("cannot lock "+lockFile), err)
 	}
-}
-
-// LockHolder describes the run that holds the lock of this host, or returns "" if none does.
-func LockHolder() (string, error) {
-	f, err := os.Open(lockFile)
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) { // only root's hosts are locked
-		return "", nil
-	} else if err != nil {
-		return "", err
-	}
-	defer f.Close()
-	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_SH|syscall.LOCK_NB); !errors.Is(err, syscall.EWOULDBLOCK) {
-		return "", err
-	}
-	holder, err := io.ReadAll(f)
-	return cmp.Or(strings.TrimSpace(string(holder)), "a run over SSH"), err
 }
 
 // onWrite is a writer that only calls a function.

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"net"
 	"os"
 	"slices"
 	"strings"
@@ -101,12 +100,12 @@ func (l *login) signers(ctx context.Context) []ssh.Signer {
 func (l *login) agentSigners() []ssh.Signer {
 	socket := cmp.Or(l.options.get("identityagent"), "SSH_AUTH_SOCK")
 	if socket == "SSH_AUTH_SOCK" || strings.HasPrefix(socket, "$") && !strings.HasPrefix(socket, "${") {
-		socket = os.Getenv(strings.TrimPrefix(socket, "$"))
+		socket = cmp.Or(os.Getenv(strings.TrimPrefix(socket, "$")), defaultAgent)
 	}
 	if socket == "" || socket == "none" {
 		return nil
 	}
-	conn, err := net.Dial("unix", l.options.path(socket))
+	conn, err := dialAgent(l.options.path(socket))
 	var signers []ssh.Signer
 	if err == nil {
 		l.dialer.closeLater(conn)

@@ -87,12 +87,25 @@ func (o options) expand(text string) string {
 		"%h", o.get("hostname"), "%n", o.get("host"), "%p", o.get("port"), "%r", o.get("user")).Replace(text)
 }
 
+// files splits a list of file names. `ssh -G` expands the tilde in them and quotes nothing, although
+// a home directory may have a space in its name, as is common on Windows.
+func (o options) files(name string) []string {
+	list := o.get(name)
+	if home := localUser().HomeDir; strings.Contains(home, " ") {
+		list = strings.NewReplacer(home+"/", "~/", home+`\`, "~/").Replace(list)
+	}
+	return strings.Fields(list)
+}
+
 // path expands the tokens, ${variables} and leading tilde of a file name.
 func (o options) path(name string) string {
 	if strings.Contains(name, "${") {
 		name = os.ExpandEnv(name)
 	}
-	name = o.expand(name)
+	if name == "/dev/null" {
+		return os.DevNull
+	}
+	name = strings.Replace(o.expand(name), "__PROGRAMDATA__", os.Getenv("ProgramData"), 1) // of OpenSSH for Windows
 	if rest, ok := strings.CutPrefix(name, "~/"); ok {
 		return filepath.Join(localUser().HomeDir, rest)
 	}

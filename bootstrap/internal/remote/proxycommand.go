@@ -2,11 +2,9 @@ package remote
 
 import (
 	"fmt"
+	"io"
 	"net"
 	"os"
-	"os/exec"
-
-	"golang.org/x/sys/unix"
 )
 
 // commandConn is a connection to the standard input and output of a ProxyCommand.
@@ -16,28 +14,35 @@ type commandConn struct {
 }
 
 func startProxyCommand(command string) (net.Conn, error) {
-	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
-	if err != nil {
-		return nil, err
+	cmd := shellCommand(command)
+	cmd.Stderr = os.Stderr
+	in, err := cmd.StdinPipe()
+	var out io.Reader
+	if err == nil {
+		out, err = cmd.StdoutPipe()
 	}
-	ours, theirs := os.NewFile(uintptr(pair[0]), "proxy"), os.NewFile(uintptr(pair[1]), "proxy")
-	defer ours.Close()
-	defer theirs.Close()
-	conn, err := net.FileConn(ours)
-	if err != nil {
-		return nil, err
+	if err == nil {
+		err = cmd.Start()
 	}
-	cmd := exec.Command("/bin/sh", "-c", "exec "+command)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = theirs, theirs, os.Stderr
-	if err := cmd.Start(); err != nil {
-		conn.Close()
+	if err != nil {
 		return nil, fmt.Errorf("ProxyCommand: %w", err)
 	}
-	go func() { _ = cmd.Wait() }() // a failure shows as the end of the connection
-	return commandConn{conn, cmd.Process}, nil
+	// Every failure shows as the end of the connection.
+	ours, theirs := net.Pipe()
+	go func() {
+		_, _ = io.Copy(in, theirs)
+		in.Close()
+		_, _ = io.Copy(io.Discard, theirs) // A write must not block while the last output is read.
+	}()
+	go func() {
+		_, _ = io.Copy(theirs, out)
+		theirs.Close()
+		_ = cmd.Wait()
+	}()
+	return commandConn{ours, cmd.Process}, nil
 }
 
 func (c commandConn) Close() error {
-	_ = c.process.Signal(unix.SIGHUP) // it may have ended
+	_ = c.process.Signal(hangUp) // it may have ended
 	return c.Conn.Close()
 }

@@ -3,6 +3,7 @@ package upgrade
 import (
 	"context"
 	"debug/elf"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -37,7 +38,8 @@ func architecture(path string) (string, error) {
 	return architectures[f.Machine], nil
 }
 
-// pathsByArchitecture adds the running program, unless there is another for its architecture.
+// pathsByArchitecture adds the running program, unless that is a client or there is another for its
+// architecture.
 func pathsByArchitecture(paths []string) (map[string]string, error) {
 	all := map[string]string{}
 	for _, path := range paths {
@@ -52,7 +54,7 @@ func pathsByArchitecture(paths []string) (map[string]string, error) {
 			return nil, err
 		}
 	}
-	if all[runtime.GOARCH] == "" {
+	if all[runtime.GOARCH] == "" && !release.Client {
 		all[runtime.GOARCH] = self()
 	}
 	return all, nil
@@ -66,6 +68,9 @@ func openPrograms(ctx context.Context, paths []string) (programs, error) {
 	if err != nil {
 		return nil, err
 	}
+	if len(byArch) == 0 {
+		return nil, errors.New("this program is only a client: name the new program for Linux with --binary, or with `programs` in the cluster file")
+	}
 	all := programs{}
 	for arch, path := range byArch {
 		p := &program{path: path}
@@ -75,7 +80,7 @@ func openPrograms(ctx context.Context, paths []string) (programs, error) {
 		p.build = release.Build{ID: p.file.Build, Arch: arch}
 		if path == self() {
 			p.build = release.Running()
-		} else if info, err := os.Stat(path); err == nil && info.Mode()&0o111 != 0 && arch == runtime.GOARCH {
+		} else if info, err := os.Stat(path); err == nil && info.Mode()&0o111 != 0 && arch == runtime.GOARCH && !release.Client {
 			d, err := agent.Describe(ctx, path)
 			if err != nil {
 				return nil, fmt.Errorf("%s: %w\nNo host was changed", path, err)

@@ -17,6 +17,7 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/remote"
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
 	"github.com/xebec-io/xebec/internal/apis/access"
+	"github.com/xebec-io/xebec/internal/release"
 )
 
 // SSH names the hosts of a cluster file.
@@ -29,17 +30,20 @@ type SSH struct {
 
 // OverSSH is Run for the hosts of a file. Those that have not been set up yet are left out.
 //
-// The hosts may be older than package agent, so each gets a copy of the running program, which carries
-// out the requests.
+// The hosts may be older than package agent, so each gets a copy of the running program, or else
+// of the new one, which carries out the requests.
 func OverSSH(ctx context.Context, s SSH, c Config) error {
-	if len(c.Programs) == 0 {
+	// For a rollback, the file's programs may be older than the runner that the upgrade has left.
+	if len(c.Programs) == 0 && !(release.Client && (c.Rollback || c.Finalize)) {
 		c.Programs = slices.Sorted(maps.Values(s.File.Programs))
 	}
 	runners, err := pathsByArchitecture(c.Programs)
 	if err != nil {
 		return err
 	}
-	runners[runtime.GOARCH] = self()
+	if !release.Client {
+		runners[runtime.GOARCH] = self()
+	}
 	files := map[string]remote.File{}
 	for arch, path := range runners {
 		if files[arch], err = remote.HashFile(path); err != nil {
@@ -132,7 +136,7 @@ func (h *sshHost) prepare(ctx context.Context, runners map[string]remote.File) e
 	case hasRunner && (!ok || freeKiB < minFreeKiB):
 		return nil // The one from the last upgrade is good enough to roll it back.
 	case !ok:
-		return fmt.Errorf("it is an %s host: give a program for it with --binary", remote.Printable(arch))
+		return fmt.Errorf("it is an %s host: give a program for it with --binary, or with `programs` in the cluster file", remote.Printable(arch))
 	case freeKiB < minFreeKiB:
 		return fmt.Errorf("%s has only %d MiB free: free some space", access.DefaultDir, freeKiB>>10)
 	}

@@ -26,6 +26,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 	"k8s.io/client-go/tools/clientcmd/api"
 
+	"github.com/xebec-io/xebec/internal/release"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
@@ -93,6 +94,9 @@ func (t Target) Load() (*api.Config, error) {
 func notFound(dir string, cause error) error {
 	if !errors.Is(cause, fs.ErrNotExist) {
 		return fmt.Errorf("%w: use sudo, or name a kubeconfig with --kubeconfig", cause)
+	}
+	if release.Client {
+		return fmt.Errorf("%w: name a kubeconfig with --kubeconfig or KUBECONFIG; `xebec kubeconfig` prints one on a master", ErrNotFound)
 	}
 	return fmt.Errorf("%w in %s: run this on a master, name a kubeconfig with --kubeconfig, or make a cluster with `xebec up` or `xebec init`", ErrNotFound, dir)
 }

@@ -6,11 +6,16 @@ import (
 	"slices"
 	"strings"
 
+	corev1 "k8s.io/api/core/v1"
+
 	"github.com/xebec-io/xebec/internal/component"
 )
 
 // DiskComponent is the component of masters and nodes whose problem is a full disk.
 const DiskComponent = "disk"
+
+// ComponentsHealthy is the node condition that describes the node's components besides the kubelet.
+const ComponentsHealthy corev1.NodeConditionType = "XebecComponentsHealthy"
 
 // StoreRefused is the reason of a node's condition on its components while it follows no master.
 const StoreRefused = "StoreRefused"

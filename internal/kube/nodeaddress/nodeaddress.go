@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/xebec-io/xebec/internal/dualstack"
 )
 
 // Annotation lists the addresses that a node uses, if a cloud controller writes its status. A cache
@@ -46,7 +48,7 @@ func First(n *corev1.Node) string {
 func Gateways(n *corev1.Node) (list []netip.Addr) {
 	for _, text := range n.Spec.PodCIDRs {
 		if p, err := netip.ParsePrefix(text); err == nil {
-			list = append(list, p.Masked().Addr().Next())
+			list = append(list, dualstack.Gateway(p))
 		}
 	}
 	return list

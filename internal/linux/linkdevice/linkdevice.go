@@ -49,9 +49,6 @@ type State struct {
 	Peers  map[string]wireguard.Peer // by public key
 }
 
-// AddressIn returns a node's own address in one of its pod CIDRs.
-func AddressIn(pods netip.Prefix) netip.Addr { return pods.Masked().Addr().Next() }
-
 // Device is a node's end of the links. It is not safe for concurrent use.
 type Device struct {
 	keyFile string
@@ -122,7 +119,7 @@ func configure(link netlink.Link, s State) error {
 	}
 	var missing []netip.Prefix
 	for _, p := range s.Pods.All() {
-		missing = append(missing, netip.PrefixFrom(AddressIn(p), p.Addr().BitLen()))
+		missing = append(missing, netip.PrefixFrom(dualstack.Gateway(p), p.Addr().BitLen()))
 	}
 	have, err := netlink.AddrList(link, netlink.FAMILY_ALL)
 	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {

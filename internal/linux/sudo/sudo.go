@@ -8,7 +8,6 @@ import (
 	"os/user"
 	"path/filepath"
 	"strconv"
-	"syscall"
 
 	"k8s.io/client-go/tools/clientcmd"
 
@@ -46,7 +45,7 @@ func WriteFile(path string, content []byte) error {
 	}
 	err = disk.Replace(path, filepath.Join(filepath.Dir(path), "."+filepath.Base(path)+"*"), 0o600, func(f *os.File) error {
 		_, err := f.Write(content)
-		return errors.Join(err, f.Chown(to.uid, to.gid))
+		return errors.Join(err, to.take(f))
 	})
 	if errors.Is(err, disk.ErrNotDurable) {
 		return nil // A home directory may be on any file system.
@@ -61,14 +60,20 @@ func Give(f *os.File) error {
 		return err
 	}
 	// The rule for new files applies, so it is asked about a name that does not exist.
-	to := ownerFor(path + ".new")
-	return f.Chown(to.uid, to.gid)
+	return ownerFor(path + ".new").take(f)
 }
 
 type owner struct{ uid, gid int }
 
-// unchanged makes chown do nothing.
+// unchanged leaves a file to its creator. Windows rejects even a chown that does nothing.
 var unchanged = owner{-1, -1}
+
+func (o owner) take(f *os.File) error {
+	if o == unchanged {
+		return nil
+	}
+	return f.Chown(o.uid, o.gid)
+}
 
 // invoker returns the user who ran sudo, unless that is root.
 func invoker() (owner, bool) {
@@ -83,17 +88,17 @@ func ownerFor(path string) owner {
 	}
 	caller, underSudo := invoker()
 	nearest := true // p is the first element, going up, that exists
-	for p := path; p != "/"; p = filepath.Dir(p) {
+	for p := path; p != filepath.Dir(p); p = filepath.Dir(p) {
 		info, err := os.Stat(p)
 		if err != nil {
 			continue
 		}
-		stat := info.Sys().(*syscall.Stat_t)
+		uid, gid := disk.Owner(info)
 		public := nearest && info.IsDir() && info.Mode()&0o002 != 0
 		switch {
-		case p == path && stat.Uid != 0:
-			return owner{int(stat.Uid), int(stat.Gid)}
-		case underSudo && (int(stat.Uid) == caller.uid || public):
+		case p == path && uid != 0:
+			return owner{uid, gid}
+		case underSudo && (uid == caller.uid || public):
 			return caller
 		}
 		nearest = false
@@ -108,7 +113,7 @@ func mkdirAll(dir string, to owner) error {
 	if err := mkdirAll(filepath.Dir(dir), to); err != nil {
 		return err
 	}
-	if err := os.Mkdir(dir, 0o755); err != nil {
+	if err := os.Mkdir(dir, 0o755); err != nil || to == unchanged {
 		return err
 	}
 	return os.Lchown(dir, to.uid, to.gid)

@@ -1,3 +1,5 @@
+//go:build linux && !client
+
 package bundle
 
 import (
@@ -224,4 +226,20 @@ func lock(path string) (unlock func(), err error) {
 		return nil, fmt.Errorf("lock %s: %w", path, err)
 	}
 	return func() { f.Close() }, nil
+}
+
+// Find returns the directory with the runtime's programs. A non-empty override is used as it is.
+// Otherwise the embedded runtime is unpacked below dataDir on first use.
+func Find(override, dataDir string) (string, error) {
+	if override != "" {
+		return override, complete(override)
+	}
+	if archive != "" {
+		return unpack(strings.NewReader(archive), dataDir)
+	}
+	exe, err := os.Executable()
+	if err != nil {
+		return "", fmt.Errorf("find the container runtime: %w", err)
+	}
+	return Near(exe)
 }

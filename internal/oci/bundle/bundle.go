@@ -14,7 +14,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
+	"runtime"
 )
 
 // Programs are the files of a runtime directory.
@@ -26,22 +26,6 @@ var Programs = []string{
 // ErrNotFound means that there is neither a packed runtime nor a directory with one.
 var ErrNotFound = errors.New("a node needs the container runtime, which this xebec binary lacks (`go install` cannot build it): " +
 	"replace the binary with one from a package, or run `make install` in a clone of the repository")
-
-// Find returns the directory with the runtime's programs. A non-empty override is used as it is.
-// Otherwise the embedded runtime is unpacked below dataDir on first use.
-func Find(override, dataDir string) (string, error) {
-	if override != "" {
-		return override, complete(override)
-	}
-	if archive != "" {
-		return unpack(strings.NewReader(archive), dataDir)
-	}
-	exe, err := os.Executable()
-	if err != nil {
-		return "", fmt.Errorf("find the container runtime: %w", err)
-	}
-	return Near(exe)
-}
 
 // Near returns the runtime's directory for a xebec binary that has none embedded.
 func Near(exe string) (string, error) {
@@ -62,7 +46,7 @@ func complete(dir string) error {
 		if err != nil {
 			return fmt.Errorf("container runtime in %s is not complete (`make runtime` builds it): %w", dir, err)
 		}
-		if !info.Mode().IsRegular() || info.Mode()&0o111 == 0 {
+		if !info.Mode().IsRegular() || info.Mode()&0o111 == 0 && runtime.GOOS != "windows" { // Windows has no such bits.
 			return fmt.Errorf("container runtime in %s: %s is not a program", dir, name)
 		}
 	}

@@ -1,3 +1,5 @@
+//go:build linux && !client
+
 package bundle
 
 // Check reports whether [Find] has a runtime to return, without unpacking anything.

@@ -35,10 +35,19 @@ func Steps(t testing.TB, path string, replacements ...string) (steps []Step) {
 	return steps
 }
 
+// TutorialOnHost returns the steps of the tutorial for a cluster of one host, which `xebec init` has made.
+func TutorialOnHost(t testing.TB, address string) []Step {
+	t.Helper()
+	return Steps(t, "docs/tutorial.md", "make up\n", "", "make down\n", "", "10.213.0.101", address,
+		"3 voters, quorum 2, 3 healthy: tolerates 1 failure.", "1 voter", "get deployment hello", "get deployment -n kube-system coredns")
+}
+
 // Shell runs steps.
 type Shell struct {
 	Env     []string // added to that of the test
 	Prelude string   // commands that run first
+	// Remote, if set, runs the script elsewhere, with `sh -e`, and returns all its output.
+	Remote func(script string) (string, error)
 }
 
 const (
@@ -53,6 +62,23 @@ func (s Shell) Run(ctx context.Context, steps ...Step) (string, error) {
 	for _, step := range steps {
 		script += step.Commands + "\necho " + endOfStep + "\n"
 	}
+	out, err := s.execute(ctx, script)
+	outputs := strings.Split(out, endOfStep)
+	for i, step := range steps {
+		if i == len(outputs)-1 {
+			return out, fmt.Errorf("these commands did not finish (%v):\n%s\noutput:\n%s", err, step.Commands, outputs[i])
+		}
+		if !matches(step.Output, outputs[i]) {
+			return out, fmt.Errorf("these commands have another output:\n%s\ngot:\n%s\nwant:\n%s", step.Commands, outputs[i], step.Output)
+		}
+	}
+	return out, err
+}
+
+func (s Shell) execute(ctx context.Context, script string) (string, error) {
+	if s.Remote != nil {
+		return s.Remote(script)
+	}
 	ctx, cancel := context.WithTimeout(ctx, shellTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "sh", "-ec", script)
@@ -60,15 +86,6 @@ func (s Shell) Run(ctx context.Context, steps ...Step) (string, error) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	out, err := cmd.CombinedOutput()
-	outputs := strings.Split(string(out), endOfStep)
-	for i, step := range steps {
-		if i == len(outputs)-1 {
-			return string(out), fmt.Errorf("these commands did not finish (%v):\n%s\noutput:\n%s", err, step.Commands, outputs[i])
-		}
-		if !matches(step.Output, outputs[i]) {
-			return string(out), fmt.Errorf("these commands have another output:\n%s\ngot:\n%s\nwant:\n%s", step.Commands, outputs[i], step.Output)
-		}
-	}
 	return string(out), err
 }
 

@@ -27,16 +27,16 @@ func probe(s linkdevice.State) (map[netip.Prefix]int, error) {
 		var cidrs []netip.Prefix
 		for peer := range maps.Values(s.Peers) {
 			if p := peer.Allowed.Of(dualstack.FamilyOf(own.Addr())); p.IsValid() {
-				targets[linkdevice.AddressIn(p)], cidrs = s.MTU, append(cidrs, p)
+				targets[dualstack.Gateway(p)], cidrs = s.MTU, append(cidrs, p)
 			}
 		}
 		if len(cidrs) == 0 {
 			continue
 		}
-		replies, err := echo.Ping(linkdevice.AddressIn(own), targets, probeTimeout)
+		replies, err := echo.Ping(dualstack.Gateway(own), targets, probeTimeout)
 		errs = append(errs, err)
 		for _, p := range cidrs {
-			sizes[p] = replies[linkdevice.AddressIn(p)]
+			sizes[p] = replies[dualstack.Gateway(p)]
 		}
 	}
 	return sizes, errors.Join(errs...)

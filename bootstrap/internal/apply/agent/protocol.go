@@ -14,6 +14,7 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
 	"github.com/xebec-io/xebec/bootstrap/internal/loss"
 	"github.com/xebec-io/xebec/internal/apis/clusterlock"
+	"github.com/xebec-io/xebec/internal/configfile"
 	"github.com/xebec-io/xebec/internal/dualstack"
 )
 
@@ -141,3 +142,9 @@ type Member struct {
 	// MasterProblem and NodeProblem are empty if the service is ready, or not on this host.
 	MasterProblem, NodeProblem string
 }
+
+// Header starts a configuration file that `xebec cluster apply` owns.
+const Header = "# Written by `xebec cluster apply`, which undoes edits here. Edit the cluster file instead.\n"
+
+// SavedConfig is where a configuration file that was written by hand is kept.
+const SavedConfig = configfile.Default + ".before-apply"

@@ -1,3 +1,5 @@
+//go:build linux && !client
+
 package agent
 
 import (
@@ -19,12 +21,6 @@ import (
 	"github.com/xebec-io/xebec/internal/configfile"
 	"github.com/xebec-io/xebec/internal/disk"
 )
-
-// Header starts a configuration file that `xebec cluster apply` owns.
-const Header = "# Written by `xebec cluster apply`, which undoes edits here. Edit the cluster file instead.\n"
-
-// SavedConfig is where a configuration file that was written by hand is kept.
-const SavedConfig = configfile.Default + ".before-apply"
 
 func (s *server) check(ctx context.Context) (netip.Addr, error) {
 	config, err := os.CreateTemp("/run", "xebec-check-*.yaml")

@@ -1,3 +1,5 @@
+//go:build linux && !client
+
 package agent
 
 import (
@@ -12,12 +14,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/format"
 	"github.com/xebec-io/xebec/internal/disk"
 	"github.com/xebec-io/xebec/internal/release"
 )
-
-// StateDir is the agent's directory in a host's state directory.
-const StateDir = "upgrade"
 
 // Agent carries out requests on one Machine.
 //
@@ -92,9 +92,6 @@ func (a *Agent) change(ctx context.Context, r Request) (response Response, err e
 	return response, err
 }
 
-// RunnerPath is where a caller over SSH puts its own program, to run Command on a host of any age.
-func RunnerPath(dir string) string { return filepath.Join(dir, StateDir, "xebec") }
-
 func (a *Agent) inspect(ctx context.Context) (*Status, error) {
 	const (
 		checkTimeout = 10 * time.Second
@@ -161,4 +158,25 @@ func (a *Agent) writeState(s State) error {
 		return err
 	}
 	return disk.ReplaceFile(a.path(stateFile), append(text, '\n'), 0o600)
+}
+
+// describeInstalled is Describe for a program that may be older than Command. Those have only the
+// first format.
+func describeInstalled(ctx context.Context, program string) (b release.Build, hasCommand bool, err error) {
+	id, err := release.ShortID(program)
+	if err != nil {
+		return b, false, err
+	}
+	if id == release.Running().ID {
+		return release.Running(), true, nil
+	}
+	if d, err := Describe(ctx, program); err == nil {
+		return d.Build, true, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	b = release.Build{ID: id, Arch: runtime.GOARCH, MinFormat: format.First, MaxFormat: format.First}
+	out, _ := Run(ctx, nil, program, "--version") // A broken program has no version, and can still be replaced.
+	_, _ = fmt.Sscanf(string(out), "xebec version %s", &b.Version)
+	return b, false, nil
 }

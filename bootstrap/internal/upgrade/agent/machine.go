@@ -1,3 +1,5 @@
+//go:build linux && !client
+
 package agent
 
 import (
@@ -9,6 +11,8 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
+	"github.com/xebec-io/xebec/internal/oci/bundle"
+	"github.com/xebec-io/xebec/internal/release"
 )
 
 // Machine is one installed program with the services that run it: a real host ([OpenHost]), or a
@@ -48,3 +52,6 @@ func nameOf(s Service) string { return ServiceStatus{Host: s.Host(), Master: s.M
 
 // exe returns a path to a process's program that works even if the file has been replaced.
 func exe(pid int) string { return fmt.Sprintf("/proc/%d/exe", pid) }
+
+// DescribeSelf describes the running program.
+func DescribeSelf() Description { return Description{release.Running(), bundle.Check("") == nil} }

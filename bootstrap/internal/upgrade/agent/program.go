@@ -10,12 +10,9 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"runtime"
 	"strings"
 	"time"
 
-	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/format"
-	"github.com/xebec-io/xebec/internal/oci/bundle"
 	"github.com/xebec-io/xebec/internal/release"
 )
 
@@ -36,9 +33,6 @@ type Description struct {
 	Runtime bool `json:"runtime"` // it has a container runtime, inside or next to it
 }
 
-// DescribeSelf describes the running program.
-func DescribeSelf() Description { return Description{release.Running(), bundle.Check("") == nil} }
-
 // Describe runs a program to learn its version and formats. That also shows that it can run here.
 func Describe(ctx context.Context, program string) (d Description, err error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
@@ -52,27 +46,6 @@ func Describe(ctx context.Context, program string) (d Description, err error) {
 	}
 	d.ID, err = release.ShortID(program)
 	return d, err
-}
-
-// describeInstalled is Describe for a program that may be older than Command. Those have only the
-// first format.
-func describeInstalled(ctx context.Context, program string) (b release.Build, hasCommand bool, err error) {
-	id, err := release.ShortID(program)
-	if err != nil {
-		return b, false, err
-	}
-	if id == release.Running().ID {
-		return release.Running(), true, nil
-	}
-	if d, err := Describe(ctx, program); err == nil {
-		return d.Build, true, nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
-	b = release.Build{ID: id, Arch: runtime.GOARCH, MinFormat: format.First, MaxFormat: format.First}
-	out, _ := Run(ctx, nil, program, "--version") // A broken program has no version, and can still be replaced.
-	_, _ = fmt.Sscanf(string(out), "xebec version %s", &b.Version)
-	return b, false, nil
 }
 
 // Identify reads a program's file.

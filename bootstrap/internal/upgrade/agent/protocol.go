@@ -11,6 +11,7 @@
 package agent
 
 import (
+	"path"
 	"time"
 
 	"github.com/xebec-io/xebec/internal/apis/clusterlock"
@@ -173,3 +174,13 @@ type Member struct {
 	Ready  bool          `json:"ready,omitempty"`
 	Leader bool          `json:"leader,omitempty"`
 }
+
+// StateDir is the agent's directory in a host's state directory.
+const StateDir = "upgrade"
+
+// RunnerPath is where a caller over SSH puts its own program, to run Command on a host of any age.
+func RunnerPath(dir string) string { return path.Join(dir, StateDir, "xebec") }
+
+// UndoTimeout is how long each service gets to become healthy on the old program. It is generous,
+// because there is nothing else to try.
+const UndoTimeout = 5 * time.Minute

@@ -1,3 +1,5 @@
+//go:build linux && !client
+
 package agent
 
 import (
@@ -16,13 +18,8 @@ import (
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
-const (
-	// UndoTimeout is how long each service gets to become healthy on the old program. It is generous,
-	// because there is nothing else to try.
-	UndoTimeout = 5 * time.Minute
-	// maxStarts ends an attempt whose program takes the watchdog down with it, as by rebooting the host.
-	maxStarts = 3
-)
+// maxStarts ends an attempt whose program takes the watchdog down with it, as by rebooting the host.
+const maxStarts = 3
 
 // Watch is the watchdog: it carries out the running attempt, if there is one. It needs neither the new
 // program nor the caller of Switch. If it is interrupted, the next call continues.

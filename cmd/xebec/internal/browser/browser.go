@@ -7,6 +7,7 @@ import (
 	"html"
 	"os"
 	"os/exec"
+	"runtime"
 	"time"
 )
 
@@ -16,7 +17,18 @@ const fileLifetime = time.Minute
 // Available reports whether a browser can be started: there is a display, and the process does not
 // run as root, which browsers refuse.
 func Available() bool {
-	return os.Geteuid() != 0 && os.Getenv("DISPLAY")+os.Getenv("WAYLAND_DISPLAY") != ""
+	display := runtime.GOOS != "linux" || os.Getenv("DISPLAY")+os.Getenv("WAYLAND_DISPLAY") != ""
+	return os.Geteuid() != 0 && display
+}
+
+func openCommand(file string) *exec.Cmd {
+	switch runtime.GOOS {
+	case "darwin":
+		return exec.Command("open", file)
+	case "windows":
+		return exec.Command("rundll32", "url.dll,FileProtocolHandler", file)
+	}
+	return exec.Command("xdg-open", file)
 }
 
 // Open starts the browser. Every local user can read a command line, so the browser is given a
@@ -33,7 +45,7 @@ func Open(url string) (cleanUp func(), err error) {
 	}
 	cleanUp = func() { _ = os.Remove(file.Name()) }
 	_, err = fmt.Fprintf(file, `<!doctype html><meta http-equiv="refresh" content="0;url=%s">`, html.EscapeString(url))
-	opener := exec.Command("xdg-open", file.Name())
+	opener := openCommand(file.Name())
 	if err = errors.Join(err, file.Close()); err == nil {
 		err = opener.Start()
 	}

@@ -9,12 +9,13 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"k8s.io/kubectl/pkg/util/i18n"
 )
 
 func init() {
-	if len(os.Args) > 0 && filepath.Base(os.Args[0]) != "kubectl" && !slices.Contains(os.Args, "kubectl") {
+	if len(os.Args) > 0 && strings.TrimSuffix(filepath.Base(os.Args[0]), ".exe") != "kubectl" && !slices.Contains(os.Args, "kubectl") {
 		_ = i18n.SetLoadTranslationsFunc(func() error { return nil }) // if it is too late, the start is only slower
 	}
 }

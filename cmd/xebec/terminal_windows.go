@@ -1,0 +1,3 @@
+package main
+
+func failBackgroundReads() {} // Windows has no job control.
