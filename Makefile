@@ -8,6 +8,8 @@ LDFLAGS  = -s -w -X github.com/xebec-io/xebec/internal/release.Version=$(VERSION
 PREFIX  ?= /usr/local
 # `make dist` builds these architectures. All but the host's need a C cross compiler, for runc.
 ARCHS   ?= amd64 arm64
+# It also builds these clients, which need no C compiler.
+CLIENTS ?= darwin-amd64 darwin-arm64 windows-amd64
 HOST    := $(shell $(GO) env GOHOSTARCH)
 
 # Only starting and stopping a cluster needs root. The user's kubeconfig and proxy settings pass through sudo.
@@ -69,9 +71,10 @@ check: $(WEB)/node_modules
 	@unformatted=$$(gofmt -l $$(find . -name '*.go')); test -z "$$unformatted" || { echo "gofmt wants to change:"; echo "$$unformatted"; exit 1; }
 	$(GO) vet -tags $(TAGS) ./...
 	$(GO) tool staticcheck -tags $(TAGS) ./...
+	$(GO) build -tags client -o /dev/null ./cmd/xebec
 	$(GO) test ./internal/floors ./test/manual
 	$(GO) test -tags compat -count=1 -timeout 1h -run TestSource ./test/compat
-	$(GO) test -run 'TestReleasedCommands|TestCommandReference|TestCommandsOfManual' ./cmd/xebec
+	$(GO) test -run 'TestReleasedCommands|TestCommandReference|TestCommandsOfManual|TestDescriptionForClients' ./cmd/xebec
 	@before=$$(git diff | sha256sum); $(GO) generate ./... && test "$$before" = "$$(git diff | sha256sum)" || { echo "make generate changed files: commit them"; exit 1; }
 
 COVER = -covermode=atomic -coverpkg=./...
@@ -98,7 +101,7 @@ suites: ## list the other targets: test-NAME, upstream-NAME and bench-NAME
 generate: ## files that are made from others: the dashboard's bundle, the references in docs (Node.js)
 generate: dashboard
 	$(GO) generate ./...
-	$(GO) test ./cmd/xebec -run TestCommandReference -rewrite-docs
+	$(GO) test ./cmd/xebec -run 'TestCommandReference|TestDescriptionForClients' -rewrite-docs
 	$(GO) test ./test/compat -tags compat -timeout 1h -run TestSource/reference -rewrite-docs
 
 # The dashboard's bundle is committed, so building needs no Node.js.
@@ -114,11 +117,12 @@ install: bundled-$(HOST)
 	@dir='$(DESTDIR)$(PREFIX)/bin'; mkdir -p "$$dir" 2>/dev/null; if [ -w "$$dir" ]; then sudo=; else sudo='$(SUDO)'; fi; \
 		$$sudo install -v -D -m 755 dist/$(HOST)/xebec "$$dir/xebec"
 
-dist: ## a .deb, an .rpm and a tar archive for each of ARCHS, with SHA256SUMS, in dist/
-dist: $(ARCHS:%=bundled-%)
+dist: ## a .deb, an .rpm, a tar archive and an image for each of ARCHS, and an archive for each of CLIENTS, in dist/ (mmdebstrap, zip)
+dist: $(ARCHS:%=bundled-%) $(CLIENTS:%=client-%)
 	rm -f dist/xebec dist/xebec_*
 	$(if $(filter $(HOST),$(ARCHS)),cp dist/$(HOST)/xebec dist/xebec)
-	for arch in $(ARCHS); do deploy/package/build.sh $(VERSION) $$arch || exit 1; done
+	for arch in $(ARCHS); do deploy/package/build.sh $(VERSION) $$arch && deploy/package/image.sh $(VERSION) $$arch || exit 1; done
+	for client in $(CLIENTS); do deploy/package/client.sh $(VERSION) $$client || exit 1; done
 	cd dist && sha256sum xebec_* >SHA256SUMS && du -h xebec_*
 
 # bundled-ARCH builds dist/ARCH/xebec, which carries the container runtime.
@@ -128,6 +132,11 @@ bundled-%:
 	GOARCH=$* deploy/runtime/build.sh $(RUNTIME)
 	test $(ARCHIVE) -nt $(RUNTIME)/.inputs || $(GO) run ./internal/oci/bundle/pack $(RUNTIME) $(ARCHIVE)
 	GOARCH=$* deploy/go-build.sh xebec -tags bundle -ldflags '$(LDFLAGS)' -o dist/$*/xebec ./cmd/xebec
+
+# client-OS-ARCH builds the program for workstations into dist/OS-ARCH/. The tag matters only for Linux.
+client-%:
+	GOOS=$(word 1,$(subst -, ,$*)) GOARCH=$(word 2,$(subst -, ,$*)) \
+		deploy/go-build.sh 'xebec for $*' -tags client -ldflags '$(LDFLAGS)' -o dist/$*/ ./cmd/xebec
 
 include test/peers.mk test/suites.mk test/upstream/suites.mk bench/bench.mk
 

@@ -19,7 +19,7 @@ func commands() map[string][]*cobra.Command {
 		"parts":   {withConfigFile(serverCommand), trimmed(withConfigFile(nodeCommand)), storeCommand()},
 		"tools":   {memberCommand(), snapshotCommand(), imageCommand(), trimmed(balancerCommand()), benchCommand(), hollowCommand()},
 		"": {
-			trimmed(machineCommand()), trimmed(gatewayCommand()), trimmed(superviseCommand()), upgradeStepCommand(),
+			trimmed(machineCommand()), trimmed(gatewayCommand()), trimmed(superviseCommand()), upgradeStepCommand(), trimmed(containerCommand()),
 			trimmed(publishedDashboardCommand()), trimmed(federationLinkCommand()), trimmed(federationRelayCommand()),
 			trimmed(dnsCommand()), trimmed(volumesCommand()), trimmed(ingressCommand()), trimmed(helloCommand()),
 			trimmed(resourceMetricsCommand()),
