@@ -21,6 +21,9 @@ qualify)
 		"${PROMETHEUS:-prometheus} prometheus" "prometheus-alertmanager prometheus-alertmanager"
 		"socat socat" "nc netcat-openbsd" "nslookup bind9-dnsutils" "jq jq" "jsonnet jsonnet" "openssl openssl"
 		"patroni patroni python3-etcd"
+		"qemu-system-aarch64 qemu-system-arm" "qemu-aarch64-static qemu-user-static" "arch-test arch-test"
+		"aarch64-linux-gnu-gcc gcc-aarch64-linux-gnu libc6-dev-arm64-cross"
+		"wine wine wine64" "x86_64-w64-mingw32-ld binutils-mingw-w64-x86-64"
 	)
 	;;
 *) echo "usage: $0 ci|qualify" >&2 && exit 2 ;;

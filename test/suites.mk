@@ -110,6 +110,25 @@ test-runtimes: ## crun, gVisor, limited swap and exclusive CPUs on that host (ro
 	test/guest/runtimes.sh $(BIN)/runtimes
 	$(MAKE) test-guest RUN=TestRuntimes GUEST_FLAGS='-runtimes $(BIN)/runtimes $(GUEST_FLAGS)'
 
+test-systems: ## init, the tutorial, a reboot and reset with SELinux, with AppArmor, and on arm64; the image with cgroup v2; takes RUN=regexp (root, QEMU, mmdebstrap, qemu-user-static, a cross compiler)
+test-systems: bundled-amd64 bundled-arm64
+	deploy/package/image.sh $(VERSION) amd64
+	deploy/package/build.sh $(VERSION) arm64 deb
+	$(MAKE) test-guest RUN='$(or $(RUN),TestSELinux|TestAppArmor|TestARM64|TestContainer)' \
+		GUEST_FLAGS='-deb-arm64 $(CURDIR)/dist/xebec_$(VERSION:v%=%)_linux_arm64.deb -image $(CURDIR)/dist/xebec_$(VERSION:v%=%)_image_amd64.tar.gz $(GUEST_FLAGS)'
+
+test-image: ## the container image runs the tutorial under containerd, and restarts (root, mmdebstrap)
+test-image: bundled-$(HOST)
+	deploy/package/image.sh $(VERSION) $(HOST)
+	$(SUITE) ./test/up -run TestContainerImage -up.image $(CURDIR)/dist/xebec_$(VERSION:v%=%)_image_$(HOST).tar.gz
+
+test-clients: ## the clients compile; those for Linux and Windows set a host up, use it and upgrade it (root, openssh-server, wine, binutils-mingw-w64-x86-64)
+test-clients: client-linux-$(HOST) $(CLIENTS:%=client-%)
+	test/apply/wine.sh $(BIN)/wine
+	$(GO) build -ldflags '$(subst =$(VERSION),=$(VERSION)-next,$(LDFLAGS))' -o bin/xebec-next ./cmd/xebec
+	$(SUITE) ./test/apply -run TestClient -apply.next $(BIN)/xebec-next -apply.client $(CURDIR)/dist/linux-$(HOST)/xebec \
+		-apply.windows $(CURDIR)/dist/windows-amd64/xebec.exe -apply.wine $(BIN)/wine
+
 test-backup: ## 2,000 new seeds of backups to a faulty target
 	$(SUITE) ./backup -timeout 6h -run TestFaultyTarget -backup.seeds=2000 -backup.seed=$(NEW_SEED)
 

@@ -69,12 +69,12 @@ const nextVersion = "v0.3.0"
 func (g *guest) writeClusterFile() string {
 	host, port, err := net.SplitHostPort(g.sshAddress)
 	g.check(err)
-	hostKey, err := os.ReadFile(filepath.Join(imageDir, "host.pub"))
+	hostKey, err := os.ReadFile(filepath.Join(g.imageDir, "host.pub"))
 	g.check(err)
 	for name, text := range map[string]string{
 		"known_hosts": fmt.Sprintf("[%s]:%s %s", host, port, hostKey),
 		"ssh_config": fmt.Sprintf("Host guest\nHostName %s\nPort %s\nUser root\nIdentityFile %s/key\nIdentitiesOnly yes\nIdentityAgent none\nUserKnownHostsFile %s/known_hosts\n",
-			host, port, imageDir, g.dir),
+			host, port, g.imageDir, g.dir),
 		"cluster.yaml": fmt.Sprintf("ssh: {config: ssh_config}\nhosts: [{ssh: guest, role: master}]\naddons: {%s: false}\n", strings.Join(bootstrap.AddonNames(), ": false, ")),
 	} {
 		g.check(os.WriteFile(filepath.Join(g.dir, name), []byte(text), 0o600))

@@ -10,10 +10,8 @@
 package guest
 
 import (
-	"bytes"
 	"errors"
 	"flag"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -25,41 +23,47 @@ import (
 
 var (
 	debFile = flag.String("deb", "", "`file` with the package to test; make test-guest builds it")
+	armFile = flag.String("deb-arm64", "", "`file` with the package for arm64; make test-systems builds it")
 	logsDir = flag.String("logs", os.TempDir(), "`directory` for the console output and the journal of failed tests")
 	hold    = flag.Duration("hold", 0, "keep the guest of a failed test running for this long, and print how to log in")
 )
 
-// imageDir holds the kernel, the disk and the SSH keys that build.sh made.
-var imageDir string
-
-func TestMain(m *testing.M) {
-	flag.Parse()
-	if err := buildImage(); err != nil {
-		fmt.Fprintln(os.Stderr, "guest:", err)
-		os.Exit(1)
-	}
-	m.Run()
+// machine is a kind of guest.
+type machine struct {
+	image      string // the argument of build.sh
+	arm64      bool
+	kernelArgs string
 }
 
-func buildImage() error {
-	for program, debianPackage := range map[string]string{"qemu-system-x86_64": "qemu-system-x86", "qemu-img": "qemu-utils"} {
+// emulator returns QEMU's command for the architecture, the serial console, and QEMU's package.
+func (m machine) emulator() (command []string, console, debianPackage string) {
+	if m.arm64 {
+		return []string{"qemu-system-aarch64", "-machine", "virt", "-cpu", "cortex-a72"}, "ttyAMA0", "qemu-system-arm"
+	}
+	return []string{"qemu-system-x86_64", "-cpu", "qemu64"}, "ttyS0", "qemu-system-x86"
+}
+
+// buildImage returns the directory with the kernel, the disk and the SSH keys that build.sh made.
+func (m machine) buildImage(t *testing.T) string {
+	t.Helper()
+	command, _, debianPackage := m.emulator()
+	for program, debianPackage := range map[string]string{command[0]: debianPackage, "qemu-img": "qemu-utils"} {
 		if _, err := exec.LookPath(program); err != nil {
-			return fmt.Errorf("%s is missing: apt-get install %s", program, debianPackage)
+			t.Fatalf("%s is missing: apt-get install %s", program, debianPackage)
 		}
 	}
-	var out bytes.Buffer
-	build := exec.Command("./build.sh")
-	build.Stdout, build.Stderr = &out, os.Stderr
-	if err := build.Run(); err != nil {
-		return fmt.Errorf("build the image: %w", err)
+	build := exec.Command("./build.sh", m.image)
+	build.Stderr = os.Stderr
+	out, err := build.Output()
+	if err != nil {
+		t.Fatalf("build the image: %v", err)
 	}
-	imageDir = strings.TrimSpace(out.String())
-	return nil
+	return strings.TrimSpace(string(out))
 }
 
 // lockMachine waits until no other guest runs on this machine, and holds the lock until the test
 // ends. Two emulators on a small machine would make each other's tests time out.
-func lockMachine(t *testing.T) {
+func lockMachine(t *testing.T, imageDir string) {
 	t.Helper()
 	f, err := os.OpenFile(filepath.Join(filepath.Dir(imageDir), "run.lock"), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {

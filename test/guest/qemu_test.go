@@ -23,6 +23,8 @@ const guestAddress = "10.0.2.15"
 // guest is a running virtual machine. Its methods end the test when they fail.
 type guest struct {
 	*testing.T
+	machine
+	imageDir   string
 	dir        string // holds the overlay disk and the shared directory
 	sshAddress string // on the host's loopback interface
 	booted     time.Time
@@ -32,12 +34,19 @@ type guest struct {
 	ssh    *ssh.Client   // nil while the guest is down
 }
 
-// boot starts a guest with a fresh disk and returns when it accepts commands. The guest is
-// destroyed when the test ends.
+// boot starts the guest that most tests use.
 func boot(t *testing.T) *guest {
 	t.Helper()
-	lockMachine(t)
-	g := &guest{T: t, dir: t.TempDir(), sshAddress: porttest.Reserve(t), booted: time.Now()}
+	return machine{image: "plain"}.boot(t)
+}
+
+// boot starts a guest with a fresh disk and returns when it accepts commands. The guest is
+// destroyed when the test ends.
+func (m machine) boot(t *testing.T) *guest {
+	t.Helper()
+	imageDir := m.buildImage(t)
+	lockMachine(t, imageDir)
+	g := &guest{T: t, machine: m, imageDir: imageDir, dir: t.TempDir(), sshAddress: porttest.Reserve(t), booted: time.Now()}
 	g.check(os.Mkdir(filepath.Join(g.dir, "share"), 0o755))
 	g.check(os.MkdirAll(*logsDir, 0o755))
 	g.check(os.RemoveAll(g.logFile("console")))
@@ -59,10 +68,14 @@ func boot(t *testing.T) *guest {
 // install installs the package under test, which provides /usr/bin/xebec.
 func (g *guest) install() {
 	g.Helper()
-	if *debFile == "" {
+	file := *debFile
+	if g.arm64 {
+		file = *armFile
+	}
+	if file == "" {
 		g.Fatal("-deb names no package: use make test-guest")
 	}
-	g.run("dpkg --install " + g.share(*debFile))
+	g.run("dpkg --install " + g.share(file))
 }
 
 // reboot shuts the guest down cleanly and returns when it accepts commands again.
@@ -89,16 +102,18 @@ func (g *guest) powerCut() {
 
 func (g *guest) powerOn() {
 	g.Helper()
-	qemu := exec.Command("qemu-system-x86_64",
-		"-accel", "tcg", "-cpu", "qemu64", "-smp", "2", "-m", "3G", "-nodefaults", "-display", "none",
-		"-kernel", filepath.Join(imageDir, "vmlinuz"), "-initrd", filepath.Join(imageDir, "initrd"),
-		"-append", "root=/dev/vda rw console=ttyS0 net.ifnames=0 mitigations=off loglevel=4",
+	command, console, _ := g.emulator()
+	qemu := exec.Command(command[0], append(command[1:],
+		"-accel", "tcg", "-smp", "2", "-m", "3G", "-nodefaults", "-display", "none",
+		"-kernel", filepath.Join(g.imageDir, "vmlinuz"), "-initrd", filepath.Join(g.imageDir, "initrd"),
+		"-append", "root=/dev/vda rw net.ifnames=0 mitigations=off loglevel=4 console="+console+" "+g.kernelArgs,
 		"-chardev", "file,id=console,append=on,path="+qemuValue(g.logFile("console")), "-serial", "chardev:console",
 		"-device", "virtio-rng-pci",
 		"-drive", "if=virtio,cache=unsafe,file="+qemuValue(g.disk()),
 		"-virtfs", "local,mount_tag=share,security_model=none,readonly=on,path="+qemuValue(filepath.Join(g.dir, "share")),
 		// With restrict=on the guest reaches neither the host nor anything behind it.
-		"-nic", fmt.Sprintf("user,model=virtio-net-pci,restrict=on,ipv6=off,hostfwd=tcp:%s-%s:22", g.sshAddress, guestAddress))
+		"-netdev", fmt.Sprintf("user,id=eth0,restrict=on,ipv6=off,hostfwd=tcp:%s-%s:22", g.sshAddress, guestAddress),
+		"-device", "virtio-net-pci,netdev=eth0,romfile=")...)
 	qemu.Stderr = os.Stderr
 	// The guest must not outlive a test binary that was interrupted or timed out.
 	qemu.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
@@ -154,7 +169,7 @@ func (g *guest) reportFailure() {
 		return
 	}
 	g.Logf("holding the guest for %s, or until it is powered off:\nssh -i %s -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null ssh://root@%s",
-		*hold, filepath.Join(imageDir, "key"), g.sshAddress)
+		*hold, filepath.Join(g.imageDir, "key"), g.sshAddress)
 	select {
 	case <-g.exited:
 	case <-time.After(*hold):

@@ -102,11 +102,11 @@ func noProxy(*http.Request) (*url.URL, error) { return nil, nil }
 // connect waits for the guest's SSH server.
 func (g *guest) connect() {
 	g.Helper()
-	private, err := os.ReadFile(filepath.Join(imageDir, "key"))
+	private, err := os.ReadFile(filepath.Join(g.imageDir, "key"))
 	g.check(err)
 	signer, err := ssh.ParsePrivateKey(private)
 	g.check(err)
-	public, err := os.ReadFile(filepath.Join(imageDir, "host.pub"))
+	public, err := os.ReadFile(filepath.Join(g.imageDir, "host.pub"))
 	g.check(err)
 	hostKey, _, _, _, err := ssh.ParseAuthorizedKey(public)
 	g.check(err)

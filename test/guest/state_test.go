@@ -10,7 +10,7 @@ import (
 // stateScripts print the parts of a host that Xebec changes, one item per line.
 var stateScripts = map[string]string{
 	"file": `find /etc /opt /root /home /usr/local /usr/bin /usr/lib/systemd/system /var/lib /var/log /run -xdev \
-		\( -path /var/log/journal -o -path /var/lib/systemd -o -path /run/systemd -o -path /run/udev -o -path /run/credentials \) -prune -o -print`,
+		\( -path /var/log/journal -o -path /var/lib/selinux -o -name NetworkManager -o -path /var/lib/systemd -o -path /run/systemd -o -path /run/udev -o -path /run/credentials \) -prune -o -print`,
 	"unit":    "systemctl list-units --all --no-legend --plain 'xebec*'",
 	"mount":   "findmnt --raw --noheadings --output TARGET,FSTYPE",
 	"link":    "ls /sys/class/net; ip -brief -4 address",

@@ -9,6 +9,6 @@ cp /bin/busybox root/bin
 for name in sh httpd wget timeout; do ln -s busybox "root/bin/$name"; done
 tar -C root -cf layer.tar .
 sum=$(sha256sum layer.tar | cut -d' ' -f1)
-echo '{"architecture":"amd64","os":"linux","config":{"Env":["PATH=/bin"]},"rootfs":{"type":"layers","diff_ids":["sha256:'"$sum"'"]}}' >config.json
+echo '{"architecture":"'"$(dpkg --print-architecture)"'","os":"linux","config":{"Env":["PATH=/bin"]},"rootfs":{"type":"layers","diff_ids":["sha256:'"$sum"'"]}}' >config.json
 echo '[{"Config":"config.json","RepoTags":["busybox:test"],"Layers":["layer.tar"]}]' >manifest.json
 tar -cf - manifest.json config.json layer.tar
