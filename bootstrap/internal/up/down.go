@@ -72,7 +72,7 @@ func (d DownConfig) Down(ctx context.Context, progress io.Writer) error {
 	case err != nil:
 		return err
 	default:
-		if err := errors.Join(c.hostGateway().Remove(ctx), cgroup.Remove(c.cgroup()), c.removeCNICache(), removeKubeconfig(c)); err != nil {
+		if err := errors.Join(c.hostGateway().Remove(ctx), c.removeCgroups(), c.removeCNICache(), removeKubeconfig(c)); err != nil {
 			return err
 		}
 	}
@@ -109,6 +109,15 @@ func (c Config) settleAccount(deleteBackups bool, progress io.Writer) error {
 	}
 	deleted.Print(progress, "deleting the store, and:")
 	return kept.KeepBackups(c.Dir, true, progress)
+}
+
+// removeCgroups leaves those of other nodes: /xebec is also the default parent of `xebec node`.
+func (c Config) removeCgroups() error {
+	var errs []error
+	for _, h := range c.nodes() {
+		errs = append(errs, cgroup.Remove(c.cgroup()+"/"+h.name))
+	}
+	return errors.Join(append(errs, cgroup.RemoveEmpty(c.cgroup()))...)
 }
 
 // removeCNICache deletes what the nodes have written outside the cluster's directory.

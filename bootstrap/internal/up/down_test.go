@@ -13,6 +13,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/xebec-io/xebec/internal/linux/cgroup"
 	"github.com/xebec-io/xebec/internal/linux/machine"
 	"github.com/xebec-io/xebec/internal/testing/filetest"
 	"github.com/xebec-io/xebec/internal/testing/namespacetest"
@@ -121,6 +122,19 @@ func TestDownSparesForeignProcessAndInterface(t *testing.T) {
 	must(t, c.bridge().Remove(), machine.NewBridge(other), Down(t.Context(), c.Dir, io.Discard))
 	if !m.Alive() || !hasBridge(c) || exists(c.Dir) {
 		t.Errorf("process runs: %v, interface: %v, directory: %v", m.Alive(), hasBridge(c), exists(c.Dir))
+	}
+}
+
+// The default name is also the parent cgroup of a node that `xebec init` has set up.
+func TestDownSparesTheCgroupsOfOtherNodes(t *testing.T) {
+	c, _ := smallCluster(t)
+	own, other := c.cgroup()+"/node-1/burstable", c.cgroup()+"/server-1"
+	t.Cleanup(func() { must(t, cgroup.Remove(c.cgroup())) })
+	tree := cgroup.Host()
+	must(t, tree.Apply(t.Context(), own, cgroup.Limits{}), tree.Apply(t.Context(), other, cgroup.Limits{}))
+	must(t, Down(t.Context(), c.Dir, io.Discard))
+	if tree.Exists(own) || !tree.Exists(other) {
+		t.Errorf("%s exists: %v, %s exists: %v", own, tree.Exists(own), other, tree.Exists(other))
 	}
 }
 
