@@ -5,7 +5,6 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	_ "github.com/xebec-io/xebec/cmd/xebec/internal/quickstart" // see its comment
 	"github.com/xebec-io/xebec/internal/linux/resident"
 )
 

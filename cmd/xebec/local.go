@@ -18,31 +18,32 @@ func extraFlags() ([]string, error) {
 	return machine.ExtraFlags(func() string { return release.Running().ID })
 }
 
-// upKubeconfig returns the kubeconfig of the cluster of `xebec up` that the target means. It is nil if
-// there is none, or if the user cannot read its keys.
-func upKubeconfig(target access.Target) *api.Config {
+// upCluster returns the cluster of `xebec up` that the target means, and its kubeconfig. That is nil if
+// there is no such cluster, or if the user cannot read its keys.
+func upCluster(target access.Target) (bootstrap.Config, *api.Config) {
 	c, err := bootstrap.Load(target.Dir)
 	if err != nil || target.Kubeconfig != "" {
-		return nil
+		return c, nil
 	}
 	k, err := bootstrap.Kubeconfig(c)
 	if err != nil {
-		return nil
+		return c, nil
 	}
+	return c, k
+}
+
+func upKubeconfig(target access.Target) *api.Config {
+	_, k := upCluster(target)
 	return k
 }
 
 // kubeconfigWithMasters loads the target's kubeconfig. For a cluster of `xebec up` it also names the
 // masters, which can then be reached without a quorum.
 func kubeconfigWithMasters(target access.Target) (*api.Config, error) {
-	if upKubeconfig(target) == nil {
-		return target.Load()
+	if c, k := upCluster(target); k != nil {
+		return bootstrap.KubeconfigWithMasters(c)
 	}
-	c, err := bootstrap.Load(target.Dir)
-	if err != nil {
-		return nil, err
-	}
-	return bootstrap.KubeconfigWithMasters(c)
+	return target.Load()
 }
 
 func checkHost(dir string) error { return bootstrap.CheckHost(dir) }
