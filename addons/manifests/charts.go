@@ -154,7 +154,11 @@ func (l *leader) setState(ctx context.Context, c *chart, reason, message string)
 	}
 	l.loop.Add(allSets)
 	l.events.Event(c.Unstructured, map[bool]string{true: corev1.EventTypeWarning, false: corev1.EventTypeNormal}[failed], reason, message)
-	change := map[string]any{"status": map[string]any{"conditions": conditions}}
+	fields := map[string]any{"conditions": conditions}
+	if reason == "Deployed" {
+		fields["jobName"] = nil // The hand-over from k3s is complete.
+	}
+	change := map[string]any{"status": fields}
 	err := l.patch(ctx, c, change, "status")
 	if apierrors.IsNotFound(err) { // The CRD of an old k3s has no subresource.
 		err = l.patch(ctx, c, change)

@@ -11,9 +11,12 @@ import (
 	authorizationv1 "k8s.io/api/authorization/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/dynamic"
+	"k8s.io/client-go/rest"
 
 	"github.com/xebec-io/xebec/internal/apis/helmapi"
 	"github.com/xebec-io/xebec/internal/apis/manifestapi"
+	"github.com/xebec-io/xebec/internal/kube/manifest"
 	"github.com/xebec-io/xebec/internal/testing/charttest"
 	"github.com/xebec-io/xebec/internal/testing/waittest"
 )
@@ -111,6 +114,8 @@ func TestChartOfK3sWaitsToBeHandedOver(t *testing.T) {
 	archive := charttest.Chart{Name: "app", Version: "1.0.0", Files: map[string]string{"templates/a.yaml": configMap("settings", "{{ .Values.a }}")}}.Archive()
 	spec := "valuesSecrets: [{name: values, keys: [v]}], chartContent: " + base64.StdEncoding.EncodeToString(archive)
 	s.put(s.parse(helmChart(finalizers, spec)))
+	_, err := s.Dynamic.Resource(helmapi.Charts).Namespace("default").Patch(t.Context(), "app", types.MergePatchType, []byte(`{"status": {"jobName": "helm-install-app"}}`), metav1.PatchOptions{}, "status")
+	s.must(err)
 	before := s.get(helmChart("", "")).GetResourceVersion()
 	s.start("a", "")
 	if s.awaitEvent("it is left to k3s"); s.get(helmChart("", "")).GetResourceVersion() != before {
@@ -125,6 +130,9 @@ func TestChartOfK3sWaitsToBeHandedOver(t *testing.T) {
 	if got := s.get(helmChart("", "")).GetFinalizers(); len(got) != 1 || got[0] != finalizer || s.value("settings") != "secret" {
 		t.Errorf("the finalizers are %v, and the value is %q", got, s.value("settings"))
 	}
+	waittest.UntilTrue(t, "the hand-over ends, so no later revision passes for k3s's", func() bool {
+		return !strings.Contains(fmt.Sprint(s.get(helmChart("", "")).Object["status"]), "helm-install-app")
+	})
 
 	// A second HelmChart for the release neither changes nor uninstalls it.
 	twin := strings.Replace(helmChart("", "chart: 'http://127.0.0.1:1/a.tgz', targetNamespace: default"), "namespace: default", "namespace: kube-system", 1)
@@ -157,4 +165,39 @@ func TestDefaultRolesGrantNothing(t *testing.T) {
 	if mayCreate(helmapi.Group, helmapi.Charts.Resource) || mayCreate(helmapi.Group, helmapi.Configs.Resource) || mayCreate(manifestapi.Group, manifestapi.Sets.Resource) {
 		t.Error("a default role makes its user an administrator")
 	}
+}
+
+func TestWildcardRoleGrantsNothing(t *testing.T) {
+	s := newChartSite(t)
+	const rbac = "{apiVersion: rbac.authorization.k8s.io/v1, metadata: {name: all, namespace: default}, "
+	s.put(s.parse(rbac + "kind: Role, rules: [{apiGroups: ['*'], resources: ['*'], verbs: ['*']}]}"))
+	s.put(s.parse(rbac + "kind: RoleBinding, roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: all}, subjects: [{kind: User, name: tenant}]}"))
+	config := rest.CopyConfig(s.server.Rest)
+	config.Impersonate.UserName = "tenant"
+	tenant := &site{T: t, Clients: manifestapi.Clients{Dynamic: dynamic.NewForConfigOrDie(config)}}
+	tenant.put(s.parse(configMap("ordinary", "")))
+
+	const record = ", apiVersion: v1, metadata: {name: record, namespace: default, labels: {" + helmapi.OwnerLabel + ": default}}}"
+	chart := helmChart("", "chart: 'http://127.0.0.1:1/a.tgz'")
+	for _, text := range []string{"{kind: Secret" + record, "{kind: ConfigMap" + record, chart, strings.Replace(helmChart("", ""), "HelmChart", "HelmChartConfig", 1)} {
+		o := s.parse(text)
+		s.put(o)
+		client, results := manifest.Client(tenant.Dynamic, o), map[string]error{}
+		_, results["patch"] = client.Patch(t.Context(), o.GetName(), types.MergePatchType, []byte(`{"metadata": {"labels": null, "annotations": {"a": "b"}}}`), metav1.PatchOptions{})
+		if o.GetName() == "record" {
+			results["delete"] = client.Delete(t.Context(), o.GetName(), metav1.DeleteOptions{})
+			results["deletecollection"] = client.DeleteCollection(t.Context(), metav1.DeleteOptions{}, metav1.ListOptions{})
+		}
+		o.SetName("new")
+		_, results["create"] = client.Create(t.Context(), o, metav1.CreateOptions{})
+		for verb, err := range results {
+			if !strings.Contains(fmt.Sprint(err), "permission to write HelmCharts in kube-system") {
+				t.Errorf("%s %s: %v", verb, o.GetKind(), err)
+			}
+		}
+	}
+
+	// With the add-on off, the kind belongs to another controller.
+	s.must(s.Typed.CoreV1().ConfigMaps("kube-system").Delete(t.Context(), helmapi.Switch, metav1.DeleteOptions{}))
+	tenant.put(s.parse(helmChart("", "chart: other")))
 }

@@ -113,7 +113,7 @@ func (m *master) observeRemoval(ctx context.Context, c *chart) (err error) {
 		Name: c.GetName(), Namespace: namespace, Owner: c.GetNamespace(), Uninstall: true, Spec: helmapi.Spec{Driver: driver, Timeout: spec.Timeout},
 	}
 	if claimed && slices.Contains(c.GetFinalizers(), finalizer) {
-		if c.last, err = m.lastRevision(ctx, c.location(), c.GetName()); c.last[release.OwnerLabel] == c.GetNamespace() {
+		if c.last, err = m.lastRevision(ctx, c.location(), c.GetName()); c.last[helmapi.OwnerLabel] == c.GetNamespace() {
 			c.state = outdated
 		}
 	}
@@ -127,14 +127,14 @@ func (m *master) observeDeployment(ctx context.Context, c *chart) (err error) {
 	if old := c.GetAnnotations()[releaseAnnotation]; old != "" && old != c.location() {
 		if last, err := m.lastRevision(ctx, old, c.GetName()); err != nil {
 			return err
-		} else if last[release.OwnerLabel] == c.GetNamespace() {
+		} else if last[helmapi.OwnerLabel] == c.GetNamespace() {
 			return refuse("its release is in %s, and cannot move to %s: change targetNamespace or driver back, or delete the HelmChart first", old, c.location())
 		}
 	}
 	if c.last, err = m.lastRevision(ctx, c.location(), c.GetName()); err != nil {
 		return err
 	}
-	owner := c.last[release.OwnerLabel]
+	owner := c.last[helmapi.OwnerLabel]
 	if owner != "" && owner != c.GetNamespace() {
 		if other, err := m.metadata.Resource(helmapi.Charts).Namespace(owner).Get(ctx, c.GetName(), metav1.GetOptions{}); err != nil && !apierrors.IsNotFound(err) {
 			return err

@@ -37,6 +37,9 @@ const (
 	Xebec     = "xebec"
 	// Unmanaged is the annotation that keeps all controllers away from a HelmChart.
 	Unmanaged = "helmcharts.helm.cattle.io/unmanaged"
+	// OwnerLabel is on the revisions of a HelmChart's release, and has the HelmChart's namespace. Only
+	// users who may write HelmCharts can write an object that has it.
+	OwnerLabel = "xebec.io/helmchart-namespace"
 )
 
 // The values of Spec.FailurePolicy.

@@ -29,7 +29,9 @@ const (
 	abandonedAfter = 30 * time.Minute
 )
 
-func isOurs(r *revision) bool { return r.Labels[revisionLabel] == strconv.Itoa(r.Version) }
+func isOurs(r *revision) bool {
+	return isTrusted(r) && r.Labels[revisionLabel] == strconv.Itoa(r.Version)
+}
 
 // recover ends a pending revision, which would make Helm refuse all further operations.
 func (o *operation) recover() error {
@@ -85,17 +87,19 @@ func (o *operation) uninstall(hooks bool) error {
 	last := o.last()
 	if last == nil {
 		return nil
+	} else if !isTrusted(last) {
+		return fmt.Errorf("revision %d is %s, and is not from this HelmChart: check it with `helm get all`, and run `helm uninstall`", last.Version, last.Info.Status)
 	}
 	if err := o.prepareUninstall(last, hooks); err != nil {
 		return err
 	}
 	// Helm purges the history even if objects are left or a hook has failed, and then cannot retry.
-	records := o.helm.Releases.Driver
-	o.helm.Releases.Driver = undeletable{records}
+	storage := o.helm.Releases.Driver
+	o.helm.Releases.Driver = undeletable{storage}
 	u := action.NewUninstall(o.helm)
 	u.Timeout, u.WaitStrategy, u.DeletionPropagation = o.timeout, kube.HookOnlyStrategy, "background"
 	response, err := u.Run(o.Name)
-	o.helm.Releases.Driver = records
+	o.helm.Releases.Driver = storage
 	if err == nil && strings.Contains(response.Info, "ownership could not be verified") {
 		err = errors.New(response.Info)
 	}

@@ -68,6 +68,10 @@ func Run(ctx context.Context, api *rest.Config, r Request, log *slog.Logger) err
 		return err
 	}
 	o.helm.Releases.MaxHistory = maxHistory
+	o.helm.Releases.Driver = &records{
+		Driver: o.helm.Releases.Driver, client: o.helm.KubeClient, name: r.Name, namespace: r.Namespace,
+		stored: map[*revision]revision{}, owned: map[string]bool{},
+	}
 	if err := o.readHistory(); err != nil {
 		return err
 	} else if err := o.recover(); err != nil {
@@ -84,11 +88,7 @@ func (o *operation) readHistory() error {
 		return fmt.Errorf("read the release: %w", err)
 	}
 	for _, s := range stored {
-		r, ok := s.(*revision)
-		if !ok || r.Info == nil {
-			return errors.New("the release is stored in an unknown format: see `helm history`")
-		}
-		o.history = append(o.history, r)
+		o.history = append(o.history, s.(*revision))
 	}
 	slices.SortFunc(o.history, func(a, b *revision) int { return a.Version - b.Version })
 	return nil
@@ -105,7 +105,7 @@ func (o *operation) last(statuses ...common.Status) *revision {
 }
 
 func (o *operation) labels(version int) map[string]string {
-	return map[string]string{DigestLabel: o.Digest(), OwnerLabel: o.Owner, revisionLabel: strconv.Itoa(version)}
+	return map[string]string{DigestLabel: o.Digest(), helmapi.OwnerLabel: o.Owner, revisionLabel: strconv.Itoa(version)}
 }
 
 func (o *operation) nextLabels() map[string]string {
@@ -157,10 +157,11 @@ func (o *operation) deploy(ctx context.Context) error {
 }
 
 // isDeployedByK3s reports whether the release is what k3s has made of this very HelmChart. It is then
-// taken over as it is, without hooks and without a newer version.
+// taken over as it is, without hooks and without a newer version. By handing it over, the administrator
+// trusts the revision as k3s did.
 func (o *operation) isDeployedByK3s(values map[string]any) bool {
 	last := o.last()
-	if !o.FromK3s || last == nil || last.Info.Status != common.StatusDeployed || last.Labels[OwnerLabel] != "" || last.Chart == nil || last.Chart.Metadata == nil {
+	if !o.FromK3s || last == nil || last.Info.Status != common.StatusDeployed || isTrusted(last) || last.Chart == nil || last.Chart.Metadata == nil {
 		return false
 	}
 	want, _ := json.Marshal(values) // Both were decoded from YAML or JSON.

@@ -24,12 +24,11 @@ import (
 	"github.com/xebec-io/xebec/internal/apis/helmapi"
 )
 
-// The labels of a revision. The helm command copies them to the revisions that it makes.
+// The labels of a revision, beside helmapi.OwnerLabel. The helm command copies them to the revisions
+// that it makes.
 const (
 	// DigestLabel has Request.Digest.
 	DigestLabel = "xebec.io/digest"
-	// OwnerLabel has Request.Owner.
-	OwnerLabel = "xebec.io/helmchart-namespace"
 	// revisionLabel has the revision's own number, and so tells our revisions from such copies.
 	revisionLabel = "xebec.io/revision"
 )
@@ -49,7 +48,7 @@ type Request struct {
 	DockerConfig []byte
 
 	Uninstall bool
-	// FromK3s means that k3s has installed this HelmChart before.
+	// FromK3s means that k3s has installed this HelmChart, and that Xebec has not yet deployed it.
 	FromK3s bool
 }
 
