@@ -1,13 +1,14 @@
 package pool
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"hash/maphash"
-	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -16,12 +17,8 @@ import (
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
-const (
-	// clockTick is longer than the granularity of the kernel's file timestamps.
-	clockTick = 20 * time.Millisecond
-	// copyChunk is how much is copied between two checks for cancellation.
-	copyChunk = 32 << 20
-)
+// clockTick is longer than the granularity of the kernel's file timestamps.
+const clockTick = 20 * time.Millisecond
 
 // ErrChanged means that the source of a copy was written to while it was copied.
 var ErrChanged = errors.New("the source was written to while it was copied, so the copy would not be consistent: " +
@@ -32,30 +29,49 @@ var ErrChanged = errors.New("the source was written to while it was copied, so t
 type holdOff struct {
 	until time.Time
 	cause error
+	names []string // of the entries that have failed, at most maxHeldOff
 }
 
-const holdOffFactor = 10
+const (
+	holdOffFactor = 10
+	maxHeldOff    = 16
+)
 
-// copy durably copies the data of source to the new path target, as it was at one point in time.
-func (p *Pool) copy(ctx context.Context, source *Entry, target string) error {
-	if h, ok := p.holdOffs.Load(source.dir); ok && time.Now().Before(h.(holdOff).until) {
-		return h.(holdOff).cause
+// holds reports whether a copy for the entry of that name has to wait. After ErrChanged, a new entry
+// gets one attempt, since its user may have stopped the writers for it.
+func (h holdOff) holds(name string) bool {
+	return time.Now().Before(h.until) && !(errors.Is(h.cause, ErrChanged) && h.isNew(name))
+}
+
+func (h holdOff) isNew(name string) bool {
+	return len(h.names) < maxHeldOff && !slices.Contains(h.names, name)
+}
+
+// copy durably copies the data of source to the new entry e, as it was at one point in time.
+func (p *Pool) copy(ctx context.Context, source, e *Entry) error {
+	last, _ := p.holdOffs.Load(source.dir)
+	h, _ := last.(holdOff)
+	if h.holds(e.Name) {
+		return h.cause
 	}
-	p.holdOffs.Delete(source.dir)
-	start := time.Now()
-	usage, err := source.Usage(ctx)
+	start, target := time.Now(), e.Data()
+	err := source.whileQuiet(func() error {
+		needed, err := source.copySize(ctx)
+		if err = cmp.Or(err, p.checkFree(needed, "delete snapshots")); err != nil {
+			return err
+		}
+		return copyUnchanged(ctx, source.Data(), target)
+	})
 	if err != nil {
-		return err
-	}
-	if err := p.CheckFree(usage.Bytes); err != nil {
-		return err
-	}
-	if err := source.whileQuiet(func() error { return copyUnchanged(ctx, source.Data(), target) }); err != nil {
 		if !errors.Is(err, context.Canceled) {
-			p.holdOffs.Store(source.dir, holdOff{time.Now().Add(holdOffFactor * time.Since(start)), err})
+			if h.isNew(e.Name) {
+				h.names = append(h.names, e.Name)
+			}
+			p.holdOffs.Store(source.dir, holdOff{time.Now().Add(holdOffFactor * time.Since(start)), err, h.names})
 		}
 		return err
 	}
+	p.holdOffs.Delete(source.dir)
 	copied, err := os.Open(target)
 	if err != nil {
 		return err
@@ -146,34 +162,6 @@ func copyFile(ctx context.Context, f *file, target string) error {
 		err = copySparse(ctx, from, to, f.stat.Size)
 	}
 	return errors.Join(err, to.Close())
-}
-
-func copySparse(ctx context.Context, from, to *os.File, size int64) error {
-	for offset := int64(0); offset < size; {
-		if err := ctx.Err(); err != nil {
-			return err
-		}
-		start, err := from.Seek(offset, unix.SEEK_DATA)
-		if errors.Is(err, unix.ENXIO) {
-			break // The rest is a hole.
-		} else if err != nil {
-			return err
-		}
-		end, err := from.Seek(start, unix.SEEK_HOLE)
-		if err != nil {
-			return err
-		}
-		offset = min(end, start+copyChunk)
-		for _, f := range []*os.File{from, to} {
-			if _, err := f.Seek(start, io.SeekStart); err != nil {
-				return err
-			}
-		}
-		if _, err := io.CopyN(to, from, offset-start); err != nil {
-			return err
-		}
-	}
-	return to.Truncate(size)
 }
 
 func copyMetadata(f *file, target string) error {

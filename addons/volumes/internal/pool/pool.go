@@ -216,7 +216,7 @@ func (p *Pool) Create(ctx context.Context, area Area, name string, r Record, sou
 	switch {
 	case source != nil:
 		e.FilesystemBytes = source.FilesystemBytes
-		if err = p.copy(ctx, source, e.Data()); err == nil && area == Volumes && e.Kind == Image {
+		if err = p.copy(ctx, source, e); err == nil && area == Volumes && e.Kind == Image {
 			err = p.allocate(e.Data(), e.Bytes)
 		}
 	case e.Kind == Image:

@@ -99,6 +99,13 @@ func TestCopyOfChangingDirectoryIsRefused(t *testing.T) {
 			t.Errorf("got %v, want ErrChanged", err)
 		}
 		checkOnly(t, p, "volumes/source")
+
+		if _, err := p.Create(t.Context(), Snapshots, "snapshot", source.Record, source); !errors.Is(err, ErrChanged) {
+			t.Errorf("a retry is not held off: %v", err)
+		}
+		if _, err := p.Create(t.Context(), Snapshots, "quiet", source.Record, source); err != nil {
+			t.Errorf("a new snapshot after the writer has stopped: %v", err)
+		}
 	})
 }
 
@@ -192,5 +199,35 @@ func TestImagesKeepHeadroomOnTheDisk(t *testing.T) {
 	must(t, err)
 	if info, err := os.Stat(e.Data()); err != nil || info.Size() != 80<<20 || e.Bytes != 80<<20 {
 		t.Errorf("after the expansion: %+v, %v, %v", e, info, err)
+	}
+
+	// A snapshot needs room only for the data. tmpfs counts an image as data once it has been expanded.
+	must(t, p.Delete(e))
+	e = create(t, p, "new", e.Record)
+	image, err := os.OpenFile(e.Data(), os.O_WRONLY, 0)
+	must(t, err)
+	defer image.Close()
+	_, err = image.WriteAt(make([]byte, 6<<20), 40<<20)
+	must(t, err)
+	_, err = p.Create(t.Context(), Snapshots, "first", e.Record, e)
+	must(t, err)
+	if _, err := p.Create(t.Context(), Snapshots, "second", e.Record, e); !errors.Is(err, ErrNoSpace) || !strings.Contains(err.Error(), "6Mi more") {
+		t.Errorf("a snapshot into the headroom: %v", err)
+	}
+}
+
+func TestSnapshotLeavesOutReservedBlocks(t *testing.T) {
+	p := open(t, t.TempDir())
+	e := create(t, p, "v", Record{Kind: Image, Bytes: 128 << 20})
+	image, err := os.OpenFile(e.Data(), os.O_WRONLY|os.O_SYNC, 0)
+	must(t, err)
+	_, err = image.Write(make([]byte, 4<<20))
+	must(t, errors.Join(err, unix.Fadvise(int(image.Fd()), 0, 0, unix.FADV_DONTNEED), image.Close()))
+	for _, name := range []string{"first", "second"} {
+		snapshot, err := p.Create(t.Context(), Snapshots, name, e.Record, e)
+		must(t, err)
+		if usage, err := snapshot.Usage(t.Context()); err != nil || usage.Bytes > 32<<20 {
+			t.Errorf("the %s snapshot of 4Mi takes %s: %v", name, FormatBytes(usage.Bytes), err)
+		}
 	}
 }

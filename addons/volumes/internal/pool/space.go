@@ -29,13 +29,15 @@ func (p *Pool) Free() (int64, error) {
 }
 
 // CheckFree returns an error that wraps [ErrNoSpace] unless the pool has room for bytes more.
-func (p *Pool) CheckFree(bytes int64) error {
+func (p *Pool) CheckFree(bytes int64) error { return p.checkFree(bytes, "ask for less") }
+
+func (p *Pool) checkFree(bytes int64, remedy string) error {
 	free, err := p.Free()
 	if err != nil || bytes <= free {
 		return err
 	}
-	return fmt.Errorf("%w: %s more are needed and %s are free for volumes; ask for less, or free space in %s",
-		ErrNoSpace, FormatBytes(bytes), FormatBytes(free), p.dir)
+	return fmt.Errorf("%w: %s more are needed and %s are free for volumes; %s, or free space in %s",
+		ErrNoSpace, FormatBytes(bytes), FormatBytes(free), remedy, p.dir)
 }
 
 // FormatBytes writes a size as Kubernetes does, rounded down to MiB if it is larger than that.
