@@ -29,7 +29,7 @@ func (k *Kubelet) protect(ctx context.Context) error {
 	}}
 	c := eviction.Config{
 		Thresholds: k.thresholds, Pressure: &k.pressure, Changed: k.node.Refresh, Logger: k.Logger,
-		Observe: k.observeNode, Pods: k.ledger.Pods, Measure: k.stats.Pods, Evict: k.evict,
+		Observe: k.observeNode, Pods: k.ledger.Pods, Measure: k.stats.Pods, Claims: k.persistent.ClaimsOnDisk, Evict: k.evict,
 		FreeDisk: func(ctx context.Context) error {
 			terminated := slices.DeleteFunc(k.pods.list().Items, func(p corev1.Pod) bool { return !ended(p.Status.Phase) })
 			return errors.Join(k.removeExited(ctx, terminated...), images.RemoveUnused(ctx))

@@ -23,6 +23,10 @@ const ComponentsHealthy corev1.NodeConditionType = "XebecComponentsHealthy"
 // StoreRefused is the reason of a node's condition on its components while it follows no master.
 const StoreRefused = "StoreRefused"
 
+// FilledByClaim precedes "NAMESPACE/NAME," in the message of a node's condition DiskPressure, if a
+// volume that has outgrown that claim is the cause.
+const FilledByClaim = "because of claim "
+
 // DiskFull reports whether the master's disk is full.
 func (r *Report) DiskFull() bool {
 	return slices.ContainsFunc(r.Components, func(c component.Status) bool { return c.Name == DiskComponent && c.Problem != "" })

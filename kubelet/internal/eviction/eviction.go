@@ -14,6 +14,8 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+	summary "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 
 	"github.com/xebec-io/xebec/internal/wait"
 	"github.com/xebec-io/xebec/kubelet/internal/qos"
@@ -50,6 +52,8 @@ type Config struct {
 	Pods func() []*corev1.Pod
 	// Measure has the contract of [stats.Collector.Pods].
 	Measure func(ctx context.Context, pods []*corev1.Pod, disk bool) ([]stats.Pod, error)
+	// Claims measures the mounted claims on the kubelet's file system, by pod.
+	Claims func(context.Context) map[types.UID][]summary.VolumeStats
 	// FreeDisk removes exited containers and unused images.
 	FreeDisk func(context.Context) error
 	// Evict stops a pod. It returns when the pod's resources are free, or after a timeout.
@@ -79,7 +83,7 @@ func WatchNode(ctx context.Context, c Config) error {
 	}
 }
 
-// relieve checks the node once, and evicts at most one pod.
+// relieve checks the node once, and evicts at most one pod, or the pods of one claim.
 func (c Config) relieve(ctx context.Context) error {
 	node, err := c.Observe(ctx)
 	crossed := c.Thresholds.crossed(node.Observations)
@@ -94,6 +98,9 @@ func (c Config) relieve(ctx context.Context) error {
 		node, err = c.Observe(ctx)
 		crossed = c.Thresholds.crossed(node.Observations)
 	}
+	if cause, floor := c.Pressure.diskCause(); cause != "" {
+		crossed = slices.DeleteFunc(crossed, func(o Observation) bool { return node.holdsClaims(o.Signal) && o.Available > floor })
+	}
 	if len(crossed) == 0 {
 		return err
 	}
@@ -106,10 +113,17 @@ func (c Config) relieve(ctx context.Context) error {
 	if len(pods) == 0 {
 		return fmt.Errorf("%s is below its threshold, and no pod is left to evict", o.Signal)
 	}
+	var claims map[types.UID][]summary.VolumeStats
+	if node.holdsClaims(o.Signal) {
+		claims = c.Claims(ctx)
+	}
 	// Measuring takes time, in which the pod that was at fault may have ended.
 	now, err := c.Observe(ctx)
 	if !slices.ContainsFunc(c.Thresholds.crossed(now.Observations), func(n Observation) bool { return n.Signal == o.Signal }) {
 		return err
+	}
+	if c.stopOverrun(ctx, o, claims, pods, node.SharedDisk) {
+		return nil
 	}
 	used, requested := usage(o.Signal, &pods[0], node.SharedDisk)
 	c.Evict(ctx, Eviction{Pod: pods[0].Object, Signal: o.Signal, Message: fmt.Sprintf(

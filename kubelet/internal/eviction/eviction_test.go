@@ -12,6 +12,8 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+	summary "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 
 	"github.com/xebec-io/xebec/internal/linux/cgroup"
 	"github.com/xebec-io/xebec/kubelet/internal/podtest"
@@ -133,6 +135,7 @@ func TestDiskPressure(t *testing.T) {
 				locked(func() { measured = slices.Clone(pods) })
 				return measured, nil
 			},
+			Claims:   func(context.Context) map[types.UID][]summary.VolumeStats { return nil },
 			FreeDisk: func(context.Context) error { locked(func() { images = 0 }); return nil },
 			Evict: func(_ context.Context, e Eviction) {
 				locked(func() {

@@ -2,6 +2,7 @@ package eviction
 
 import (
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -19,6 +20,22 @@ const transitionPeriod = 5 * time.Minute
 type Pressure struct {
 	mu       sync.Mutex
 	lastSeen map[corev1.NodeConditionType]time.Time // has only the conditions that are true
+	// cause names the claim behind the disk pressure, if any. Then no pod is evicted while more than
+	// floor bytes are free. Both last as long as the condition.
+	cause string
+	floor int64
+}
+
+func (p *Pressure) explainDisk(cause string, floor int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.cause, p.floor = cause, floor
+}
+
+func (p *Pressure) diskCause() (cause string, floor int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.cause, p.floor
 }
 
 // update records the signals that are below their thresholds now, and reports whether a condition
@@ -40,6 +57,9 @@ func (p *Pressure) update(crossed []Observation, now time.Time) (changed bool) {
 			changed = true
 		}
 	}
+	if p.lastSeen[corev1.NodeDiskPressure].IsZero() {
+		p.cause = ""
+	}
 	return changed
 }
 
@@ -58,12 +78,13 @@ func (p *Pressure) Conditions() []corev1.NodeConditionType {
 // SetConditions writes the three pressure conditions into a node status, with upstream's texts.
 func (p *Pressure) SetConditions(s *corev1.NodeStatus) {
 	current := p.Conditions()
+	cause, _ := p.diskCause()
 	for _, c := range []struct {
 		kind                                         corev1.NodeConditionType
 		reason, message, healthyReason, healthyState string
 	}{
 		{corev1.NodeMemoryPressure, "InsufficientMemory", "insufficient memory available", "SufficientMemory", "sufficient memory available"},
-		{corev1.NodeDiskPressure, "DiskPressure", "disk pressure", "NoDiskPressure", "no disk pressure"},
+		{corev1.NodeDiskPressure, "DiskPressure", strings.TrimSpace("disk pressure " + cause), "NoDiskPressure", "no disk pressure"},
 		{corev1.NodePIDPressure, "InsufficientPID", "insufficient PID available", "SufficientPID", "sufficient PID available"},
 	} {
 		if slices.Contains(current, c.kind) {

@@ -18,9 +18,14 @@ const (
 	usageMaxAge = 30 * time.Second
 	// usageWait is how long after its start a measurement is waited for.
 	usageWait = 500 * time.Millisecond
+	// evictionWait is that time for ClaimsOnDisk. The disk may be filling up meanwhile.
+	evictionWait = 3 * time.Second
 )
 
-type usage struct{ bytes, inodes amount }
+type usage struct {
+	bytes, inodes amount
+	onDisk        bool // the volume is a directory in the file system of the pods' directories
+}
 
 type amount struct{ total, available, used int64 }
 
@@ -40,6 +45,15 @@ type measurement struct {
 // Usage returns the statistics of the mounted volumes by pod. It measures them on demand, at most
 // one call at a time for each. For a volume that is slow or hangs, it returns the last result.
 func (m *Manager) Usage(ctx context.Context) map[types.UID][]summary.VolumeStats {
+	return m.collectUsage(ctx, usageMaxAge, usageWait, func(*volume, *usage) bool { return true })
+}
+
+// ClaimsOnDisk is Usage with new measurements, for the claims that share the kubelet's file system.
+func (m *Manager) ClaimsOnDisk(ctx context.Context) map[types.UID][]summary.VolumeStats {
+	return m.collectUsage(ctx, 0, evictionWait, func(v *volume, u *usage) bool { return v.Claim != "" && u.onDisk })
+}
+
+func (m *Manager) collectUsage(ctx context.Context, maxAge, wait time.Duration, include func(*volume, *usage) bool) map[types.UID][]summary.VolumeStats {
 	volumes := m.find(func(v *volume) bool { return v.Ready && v.Spec.HostPath == nil })
 	c := &m.usage
 	c.mu.Lock()
@@ -51,7 +65,7 @@ func (m *Manager) Usage(ctx context.Context) map[types.UID][]summary.VolumeStats
 		if e == nil {
 			e = &measurement{}
 		}
-		if current[v.Target] = e; e.running == nil && time.Since(e.started) >= usageMaxAge {
+		if current[v.Target] = e; e.running == nil && time.Since(e.started) >= maxAge {
 			e.started, e.running = time.Now(), make(chan struct{})
 			go m.measure(context.WithoutCancel(ctx), v, e)
 		}
@@ -65,7 +79,7 @@ func (m *Manager) Usage(ctx context.Context) map[types.UID][]summary.VolumeStats
 		select {
 		case <-e.running:
 		case <-ctx.Done():
-		case <-time.After(time.Until(e.started.Add(usageWait))):
+		case <-time.After(time.Until(e.started.Add(wait))):
 		}
 	}
 
@@ -74,7 +88,7 @@ func (m *Manager) Usage(ctx context.Context) map[types.UID][]summary.VolumeStats
 	all := map[types.UID][]summary.VolumeStats{}
 	for _, v := range volumes {
 		e := current[v.Target]
-		if e.last == nil {
+		if e.last == nil || !include(&v, e.last) {
 			continue
 		}
 		for _, name := range v.Names {
@@ -99,6 +113,10 @@ func (m *Manager) measure(ctx context.Context, v *volume, e *measurement) {
 		}
 		return err
 	})
+	if u != nil {
+		var target, pods unix.Stat_t
+		u.onDisk = unix.Stat(v.Target, &target) == nil && unix.Stat(m.cfg.PodsDir, &pods) == nil && target.Dev == pods.Dev
+	}
 	m.usage.mu.Lock()
 	defer m.usage.mu.Unlock()
 	if err == nil { // Otherwise the last result stays, and its time shows how old it is.
