@@ -43,6 +43,9 @@ func (q *inquiry) deletion(o object) []*cause {
 				Cause: fmt.Sprintf("PersistentVolume %s is not deleted while it is bound to claim %s/%s.", o.Name, ref.Namespace, ref.Name),
 			})
 		}
+		if causes := q.volumeNode(o); causes != nil {
+			return causes
+		}
 	}
 	if slices.Contains(finalizers, metav1.FinalizerDeleteDependents) {
 		if dependents := q.dependents(o); len(dependents) > 0 {

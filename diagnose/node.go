@@ -69,14 +69,27 @@ func (q *inquiry) nodeDown(node *corev1.Node) []*cause {
 func (q *inquiry) nodePressure(node *corev1.Node) (causes []*cause) {
 	for _, c := range node.Status.Conditions {
 		short := map[corev1.NodeConditionType]string{corev1.NodeMemoryPressure: "memory", corev1.NodeDiskPressure: "disk space", corev1.NodePIDPressure: "process IDs"}[c.Type]
-		if short != "" && c.Status == corev1.ConditionTrue {
-			causes = append(causes, q.certain(Finding{
-				Code: "NodePressure", Object: identify(node), Cause: fmt.Sprintf("Node %s is short of %s, so it evicts pods and refuses new ones.", node.Name, short),
-				Evidence: []string{about(node, string(c.Type)+": "+c.Message)}, Next: kubectl("describe", identify(node)),
-			})...)
+		if short == "" || c.Status != corev1.ConditionTrue {
+			continue
 		}
+		f := Finding{
+			Code: "NodePressure", Object: identify(node), Cause: fmt.Sprintf("Node %s is short of %s, so it evicts pods and refuses new ones.", node.Name, short),
+			Evidence: []string{about(node, string(c.Type)+": "+c.Message)}, Next: kubectl("describe", identify(node)),
+		}
+		if claim := fillingClaim(c); claim != "" {
+			f.Code, f.Cause = "ClaimOutgrown", fmt.Sprintf("Claim %s has outgrown its size and filled the disk of node %s, which refuses new pods.", claim, node.Name)
+			f.Evidence = append(f.Evidence, "enlarge the disk, delete files of the volume on the node, or delete the claim and its pods; the condition ends 5 minutes later")
+		}
+		causes = append(causes, q.certain(f)...)
 	}
 	return causes
+}
+
+// fillingClaim returns the NAMESPACE/NAME of the claim that a node's condition blames, or "".
+func fillingClaim(c corev1.NodeCondition) string {
+	_, rest, _ := strings.Cut(c.Message, clusterapi.FilledByClaim)
+	claim, _, _ := strings.Cut(rest, ",")
+	return claim
 }
 
 func (q *inquiry) cordoned(node *corev1.Node, severity Severity) []*cause {

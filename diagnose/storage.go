@@ -7,6 +7,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	volumehelper "k8s.io/component-helpers/storage/volume"
+
+	"github.com/xebec-io/xebec/internal/kube/condition"
+	"github.com/xebec-io/xebec/internal/wellknown/volumeid"
 )
 
 // claimName returns the name of a volume's claim, or "" if it has none.
@@ -52,7 +55,7 @@ func (q *inquiry) claimsOf(pod *corev1.Pod) (causes []*cause) {
 // claim relies on the binder's events, which say why no volume matches.
 func (q *inquiry) claim(claim *corev1.PersistentVolumeClaim) []*cause {
 	if claim.Status.Phase == corev1.ClaimBound {
-		return nil
+		return q.boundClaim(claim)
 	}
 	if !q.lasted(claim.CreationTimestamp, brief) {
 		return q.underWay("%s is waiting for a volume.", identify(claim))
@@ -111,10 +114,58 @@ func (q *inquiry) awaitedVolume(claim *corev1.PersistentVolumeClaim, class *stor
 
 func (q *inquiry) volume(v *corev1.PersistentVolume) []*cause {
 	if v.Status.Phase != corev1.VolumeFailed {
-		return nil
+		return q.volumeNode(v)
 	}
 	return q.certain(Finding{
 		Code: "ReclaimFailed", Severity: Warning, Object: identify(v), Cause: fmt.Sprintf("PersistentVolume %s was released and cannot be reclaimed.", v.Name),
 		Evidence: []string{about(v, v.Status.Message)}, Next: kubectl("describe", identify(v)),
 	})
+}
+
+// boundClaim explains a claim by the node that has its data.
+func (q *inquiry) boundClaim(claim *corev1.PersistentVolumeClaim) []*cause {
+	v, _ := get[*corev1.PersistentVolume](q, "", claim.Spec.VolumeName)
+	if v == nil || homeOf(v) == "" {
+		return nil
+	}
+	node, _ := get[*corev1.Node](q, "", homeOf(v))
+	if node != nil && fillingClaim(condition.OfNode(node, corev1.NodeDiskPressure)) == claim.Namespace+"/"+claim.Name {
+		return q.nodePressure(node)
+	}
+	return q.volumeNode(v)
+}
+
+// homeOf returns the node that has the data of a built-in local volume, or "".
+func homeOf(v *corev1.PersistentVolume) string {
+	if v.Spec.CSI == nil || v.Spec.CSI.Driver != volumeid.Driver {
+		return ""
+	}
+	id, _ := volumeid.Parse(v.Spec.CSI.VolumeHandle)
+	return id.Node
+}
+
+// volumeNode explains a volume whose node is down or gone. Its next step deletes nothing, because
+// only the user knows whether the host will return.
+func (q *inquiry) volumeNode(v *corev1.PersistentVolume) []*cause {
+	name := homeOf(v)
+	if name == "" {
+		return nil
+	}
+	if node, found := get[*corev1.Node](q, "", name); found == present {
+		return q.nodeDown(node)
+	} else if found != missing {
+		return nil
+	}
+	f := Finding{
+		Code: "VolumeNodeGone", Severity: Warning, Object: identify(v), Next: kubectl("describe", identify(v)),
+		Cause: fmt.Sprintf("The data of PersistentVolume %s is on node %s, which is not in the cluster.", v.Name, name),
+	}
+	giveUp := kubectl("patch", identify(v), "-p", `{"metadata":{"finalizers":null}}`)
+	if ref := v.Spec.ClaimRef; ref != nil && v.Status.Phase == corev1.VolumeBound {
+		f.Severity, giveUp = Error, kubectlIn(ref.Namespace, "delete", "--wait=false", "persistentvolumeclaim/"+ref.Name)+", and delete its pods"
+	} else if v.DeletionTimestamp == nil {
+		giveUp = kubectl("delete", identify(v), "--wait=false") + " && " + giveUp
+	}
+	f.Evidence = []string{"to get the data back, join that host again under the same name", "to give it up, run " + giveUp}
+	return q.certain(f)
 }
