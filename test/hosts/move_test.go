@@ -107,6 +107,8 @@ func TestOnlyMasterAndWorkerMove(t *testing.T) {
 	worker.Fails(move, "an interface of this host has")
 	worker.Fails("mkdir -p /etc/xebec; echo 'max-pods: -1' >/etc/xebec/config.yaml; xebec move --masters "+master.Address.String(), "--max-pods")
 	worker.Run("rm /etc/xebec/config.yaml; pgrep -f '^[^ ]*xebec node'")
+	worker.Fails("xebec move --masters 127.0.0.1:1", "none responds")
+	worker.Run("! grep -w 127.0.0.1:1 /var/lib/xebec/host.json")
 	worker.Fails("xebec move --address fd00::1", "IP families of the cluster")
 	worker.Fails(join+" --address "+worker.Address.String(), move)
 	worker.Run(fmt.Sprintf("ip address add %s/24 dev eth0; %s", worker.Address, move))

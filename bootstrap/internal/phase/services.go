@@ -94,17 +94,19 @@ func closeConnections(k *kubernetes.Clientset) {
 // AwaitListener waits until a service accepts connections at one of the addresses (host:port),
 // which it does once it has accepted its settings.
 func AwaitListener(ctx context.Context, h host.Host, r host.Role, addresses ...string) error {
-	return await(ctx, h, r, func(ctx context.Context) error {
-		var errs []error
-		for _, address := range addresses {
-			conn, err := (&net.Dialer{Timeout: 5 * time.Second}).DialContext(ctx, "tcp", address)
-			if err == nil {
-				return conn.Close()
-			}
-			errs = append(errs, err)
+	return await(ctx, h, r, func(ctx context.Context) error { return AnyListens(ctx, addresses) })
+}
+
+// AnyListens returns nil if one of the addresses accepts a connection.
+func AnyListens(ctx context.Context, addresses []string) error {
+	_, err := wait.First(ctx, time.Second, addresses, func(ctx context.Context, address string) (any, error) {
+		conn, err := (&net.Dialer{Timeout: 5 * time.Second}).DialContext(ctx, "tcp", address)
+		if err != nil {
+			return nil, err
 		}
-		return errors.Join(errs...)
+		return nil, conn.Close()
 	})
+	return err
 }
 
 // AwaitNode waits until the node is Ready, as seen through the API at host:port. The condition may

@@ -9,11 +9,13 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
 	"github.com/xebec-io/xebec/internal/dualstack"
 	"github.com/xebec-io/xebec/internal/linux/uplink"
+	"github.com/xebec-io/xebec/internal/wait"
 )
 
 // MoveConfig describes new addresses that a host cannot find out itself.
@@ -57,13 +59,15 @@ func (c MoveConfig) record(ctx context.Context, progress io.Writer) error {
 			r.Masters = []string{phase.APIAddress(r.Address)}
 		}
 	}
+	var named []string
 	for _, m := range c.Masters {
 		m = phase.WithAPIPort(m)
 		if name, _, err := net.SplitHostPort(m); err != nil || name == "" {
 			return fmt.Errorf("--masters %q: use the form HOST or HOST:PORT", m)
 		}
-		r.Masters = append(r.Masters, m)
+		named = append(named, m)
 	}
+	r.Masters = append(r.Masters, named...)
 	if err := moveRecord(r, dualstack.Addresses{c.Address, c.SecondaryAddress}); err != nil {
 		return err
 	}
@@ -71,6 +75,12 @@ func (c MoveConfig) record(ctx context.Context, progress io.Writer) error {
 	s := &setup{HostConfig: HostConfig{Dir: c.Dir}, record: r, host: host.NewLocal(c.Dir, r), progress: progress}
 	if err := cmp.Or(s.checkOwnSettings(ctx)); err != nil { // The services would stop and not start again.
 		return err
+	}
+	if len(named) > 0 { // A typing error would replace the addresses that work.
+		const restartTime = 15 * time.Second // of a master that is following its new address
+		if err := wait.Until(ctx, restartTime, func(ctx context.Context) error { return phase.AnyListens(ctx, named) }); err != nil {
+			return fmt.Errorf("--masters: none responds, so nothing was changed. Check the addresses, and run `xebec start` there: %w", err)
+		}
 	}
 	return r.Write(c.Dir)
 }
