@@ -27,6 +27,9 @@ func (n *node) checkComponents(s *corev1.NodeStatus) string {
 		return ""
 	}
 	h := n.kubelet.Health()
+	if err := n.CheckProviderID(); err != nil {
+		h.Healthy, h.Message = false, "kubelet: "+err.Error()+"; "+h.Message
+	}
 	reason := "ComponentsRunning"
 	if !h.Healthy {
 		reason = "ComponentFailing"

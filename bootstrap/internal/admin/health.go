@@ -11,6 +11,7 @@ import (
 	"github.com/xebec-io/xebec/internal/apis/clusterapi"
 	"github.com/xebec-io/xebec/internal/apis/metricsapi"
 	"github.com/xebec-io/xebec/internal/kube/condition"
+	"github.com/xebec-io/xebec/internal/kube/nodeaddress"
 )
 
 // health is the output of `xebec status -o json`.
@@ -115,5 +116,7 @@ func (h *health) checkNode(n *corev1.Node) {
 		h.problem("Node %s is not ready (%s): %s", n.Name, cmp.Or(ready.Message, "it has not reported yet"), seeWhy)
 	case components.Status == corev1.ConditionFalse:
 		h.problem("A component of node %s is failing (%s): %s", n.Name, components.Message, seeWhy)
+	case slices.ContainsFunc(n.Spec.Taints, func(t corev1.Taint) bool { return t.Key == nodeaddress.Uninitialized }):
+		h.problem("Node %s takes no ordinary pods until a cloud controller manager removes its taint %s: install one, or read its log.", n.Name, nodeaddress.Uninitialized)
 	}
 }

@@ -54,3 +54,14 @@ func TestProblems(t *testing.T) {
 		}
 	}
 }
+
+func TestNodeWaitsForItsCloud(t *testing.T) {
+	var h health
+	h.checkNode(&corev1.Node{
+		Spec:   corev1.NodeSpec{Taints: []corev1.Taint{{Key: "node.cloudprovider.kubernetes.io/uninitialized"}}},
+		Status: corev1.NodeStatus{Conditions: []corev1.NodeCondition{{Type: corev1.NodeReady, Status: "True"}}},
+	})
+	if len(h.Problems) != 1 || !strings.Contains(h.Problems[0], "cloud controller manager") {
+		t.Errorf("got %q", h.Problems)
+	}
+}

@@ -190,6 +190,8 @@ func TestWrongSettingsNameTheLine(t *testing.T) {
 		"- {ssh: n2, role: node, settings: {backup: /b}}":      "line 6: backup has no effect",
 		"- {ssh: n2, role: node, settings: {cluster-cidr: a}}": "line 6: cluster-cidr concerns the whole cluster",
 		"files: [{from: missing, to: /a, hosts: all}]":         "line 6: open",
+
+		"- {ssh: n2, role: node, settings: {provider-id: a}}\n- {ssh: n3, role: node, settings: {provider-id: a}}": "line 7: another host has",
 	} {
 		if _, _, err := load(t, fourHosts+text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", text, err, want)

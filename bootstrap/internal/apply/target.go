@@ -31,6 +31,7 @@ type Flags struct {
 const (
 	poolKey      = "load-balancer-addresses"
 	preflightKey = "ignore-preflight"
+	providerKey  = "provider-id"
 	maxFileBytes = 1 << 20
 )
 
@@ -87,10 +88,17 @@ func (t *target) services() []host.Role {
 func newTargets(f *clusterfile.File, flags Flags) ([]*target, error) {
 	scopes := map[string]scope{}
 	var errs []error
+	providerIDs := map[string]bool{}
 	check := func(settings []clusterfile.Setting, t *target) {
 		for _, s := range settings {
 			sc, err := checkSetting(f, s, flags, t)
 			scopes[s.Key], errs = sc, append(errs, err)
+			if id := strings.Join(s.Values, ""); s.Key == providerKey && id != "" {
+				if providerIDs[id] {
+					errs = append(errs, f.Errorf(s.Line, "another host has the provider-id %q: give each machine its own", id))
+				}
+				providerIDs[id] = true
+			}
 		}
 	}
 	check(f.Settings, nil)
@@ -135,7 +143,7 @@ func checkSetting(f *clusterfile.File, s clusterfile.Setting, flags Flags, t *ta
 		return sc, f.Errorf(s.Line, "%s: %w", s.Key, err)
 	case t != nil && slices.Contains(clusterKeys, s.Key):
 		return sc, f.Errorf(s.Line, "%s concerns the whole cluster: move it to the settings at the top level", s.Key)
-	case t == nil && s.Key == "provider-id":
+	case t == nil && s.Key == providerKey:
 		return sc, f.Errorf(s.Line, "provider-id names one machine: move it to the settings of that host")
 	case t != nil && !slices.ContainsFunc(t.services(), sc.covers):
 		return sc, f.Errorf(s.Line, "%s has no effect on a host with the role %s", s.Key, t.Role)

@@ -14,6 +14,9 @@ import (
 // that trims Nodes must keep it.
 const Annotation = "alpha.kubernetes.io/provided-node-ip"
 
+// Uninitialized is the taint that keeps pods away until a cloud controller has seen the node.
+const Uninitialized = "node.cloudprovider.kubernetes.io/uninitialized"
+
 // All returns a node's IP addresses, the preferred ones first: those of the annotation, or else the
 // internal ones and then the external ones. A cloud may call the address that a node uses external,
 // and list an internal one that the node's certificate and tunnels do not have.

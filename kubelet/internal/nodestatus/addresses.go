@@ -12,12 +12,8 @@ import (
 	"github.com/xebec-io/xebec/internal/kube/nodeaddress"
 )
 
-const (
-	// annotationExternal lists the external addresses that the node has written itself.
-	annotationExternal = "xebec.io/external-addresses"
-	// taintUninitialized keeps pods away until a cloud controller has seen the node.
-	taintUninitialized = "node.cloudprovider.kubernetes.io/uninitialized"
-)
+// annotationExternal lists the external addresses that the node has written itself.
+const annotationExternal = "xebec.io/external-addresses"
 
 // internal returns the addresses at which the cluster reaches the node. Behind a NAT there are none
 // until the node has pod CIDRs.

@@ -82,7 +82,7 @@ func TestOwnExternalAddressesFollowTheSettingsAndOthersStay(t *testing.T) {
 func TestCloudControllerOwnsTheAddresses(t *testing.T) {
 	h, c := history{t, fake.NewSimpleClientset()}, Config{Addresses: ips("192.0.2.1"), CloudController: true, ProviderID: "cloud://1"}
 	object := h.start(c, "{InternalIP 192.0.2.1} {Hostname n1}")
-	if s := object.Spec; len(s.Taints) != 1 || s.Taints[0].Key != taintUninitialized || s.ProviderID != "cloud://1" || object.Annotations[nodeaddress.Annotation] != "192.0.2.1" {
+	if s := object.Spec; len(s.Taints) != 1 || s.Taints[0].Key != nodeaddress.Uninitialized || s.ProviderID != "cloud://1" || object.Annotations[nodeaddress.Annotation] != "192.0.2.1" {
 		t.Errorf("the new object: %v", object)
 	}
 
@@ -115,5 +115,18 @@ func TestBehindNAT(t *testing.T) {
 	c.BehindNAT = false
 	if nodeaddress.BehindNAT(h.start(c, "{InternalIP 192.168.1.10} {Hostname n1}")) {
 		t.Error("the node still counts as behind a NAT")
+	}
+}
+
+func TestChangedProviderIDIsReported(t *testing.T) {
+	for _, c := range []struct {
+		flag, object string
+		reported     bool
+	}{{"a", "b", true}, {"a", "a", false}, {"", "b", false}, {"a", "", false}} {
+		n := New(Config{ProviderID: c.flag})
+		n.object.Store(&corev1.Node{Spec: corev1.NodeSpec{ProviderID: c.object}})
+		if err := n.CheckProviderID(); (err != nil) != c.reported {
+			t.Errorf("%+v: got %v", c, err)
+		}
 	}
 }

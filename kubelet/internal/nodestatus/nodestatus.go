@@ -28,6 +28,7 @@ import (
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/kube/condition"
 	"github.com/xebec-io/xebec/internal/kube/informer"
+	"github.com/xebec-io/xebec/internal/kube/nodeaddress"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
@@ -81,7 +82,7 @@ func New(c Config) *Node {
 	labels := map[string]string{corev1.LabelHostname: c.Name, corev1.LabelOSStable: "linux", corev1.LabelArchStable: runtime.GOARCH}
 	maps.Copy(labels, c.Labels)
 	c.Labels = labels
-	taint := corev1.Taint{Key: taintUninitialized, Value: "true", Effect: corev1.TaintEffectNoSchedule}
+	taint := corev1.Taint{Key: nodeaddress.Uninitialized, Value: "true", Effect: corev1.TaintEffectNoSchedule}
 	if c.CloudController && !slices.ContainsFunc(c.Taints, func(t corev1.Taint) bool { return t.MatchTaint(&taint) }) {
 		c.Taints = append(slices.Clone(c.Taints), taint)
 	}
@@ -128,6 +129,14 @@ func (n *Node) Run(ctx context.Context) error {
 // name and the configured labels, and no UID. The caller must not modify it.
 func (n *Node) Object() *corev1.Node { return n.object.Load() }
 
+// CheckProviderID returns an error if the Node object has another provider ID than Config.
+func (n *Node) CheckProviderID() error {
+	if has := n.Object().Spec.ProviderID; has != "" && n.ProviderID != "" && has != n.ProviderID {
+		return fmt.Errorf("the provider ID cannot change from %s to %s: drain the node and delete its Node object", has, n.ProviderID)
+	}
+	return nil
+}
+
 // Refresh makes Run update the status without waiting for the next interval.
 func (n *Node) Refresh() {
 	select {
@@ -164,9 +173,6 @@ func (n *Node) register(ctx context.Context) error {
 	}
 	object := old.DeepCopy()
 	n.configure(object)
-	if n.ProviderID != "" && n.ProviderID != object.Spec.ProviderID {
-		n.Logger.Warn("the provider ID cannot change; drain the node and delete its Node object", "has", object.Spec.ProviderID, "want", n.ProviderID)
-	}
 	if equality.Semantic.DeepEqual(old, object) {
 		return nil
 	}
