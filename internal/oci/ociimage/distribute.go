@@ -106,10 +106,14 @@ func openRepeatable(path string, stdin io.Reader) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if info, err := file.Stat(); err == nil && info.Mode().IsRegular() {
+	info, err := file.Stat()
+	if err == nil && info.Mode().IsRegular() {
 		return file, nil
 	}
 	defer file.Close()
+	if err == nil && info.IsDir() {
+		return nil, fmt.Errorf("%s is a directory: name an archive, or import an OCI layout with `tar -c -C DIR . | xebec image import -`", path)
+	}
 	return spool(file)
 }
 

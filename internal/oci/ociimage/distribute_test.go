@@ -55,7 +55,7 @@ func TestDistributeServesTheNodesThatWork(t *testing.T) {
 
 func TestDistributeRejectsWhatIsNoArchive(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
-	for path, want := range map[string]string{"-": "empty", t.TempDir(): "is a directory", "missing.tar": "no such file"} {
+	for path, want := range map[string]string{"-": "empty", t.TempDir(): "is a directory: name an archive", "missing.tar": "no such file"} {
 		if err := Distribute(t.Context(), path, strings.NewReader(""), nil, io.Discard, nil); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: error %v, want %q in it", path, err, want)
 		}

@@ -110,7 +110,9 @@ func (n Node) open(ctx context.Context, method, path string, query url.Values, b
 	}
 	req.Header.Set("Content-Type", "application/octet-stream")
 	resp, err := transport.RoundTrip(req)
-	if err != nil {
+	if errors.Is(err, context.DeadlineExceeded) {
+		return nil, fmt.Errorf("the node or its container runtime does not respond: see `xebec why node/%s`: %w", n.Name, err)
+	} else if err != nil {
 		return nil, err
 	}
 	if resp.StatusCode == http.StatusOK {
