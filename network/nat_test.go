@@ -68,6 +68,28 @@ func TestNodesBehindNAT(t *testing.T) {
 	near.awaitCondition("probes reach the pods of other nodes")
 }
 
+func TestRelayFailsOver(t *testing.T) {
+	l := newLab(t)
+	first := l.addMachine("first", 1, 1, Auto)
+	l.addMachine("second", 1, 2, Auto)
+	l.label("first", nodelabel.Relay)
+	l.label("second", nodelabel.ControlPlane)
+	a, _ := l.addHome("a", 3)
+	b, _ := l.addHome("b", 4)
+	from, to := a.addPod(2), b.addPod(2)
+	from.awaitReach(to, 80)
+
+	first.stop()
+	first.sh("ip link set eth0 down")
+	if _, err := from.fetch(to, 80); err == nil {
+		t.Fatal("the traffic does not pass the chosen relay")
+	}
+	_, err := l.api.CoreV1().Nodes().PatchStatus(t.Context(), "first", []byte(`{"status": {"conditions": [{"type": "Ready", "status": "Unknown"}]}}`))
+	l.must(err)
+	from.awaitReach(to, 80)
+	to.awaitReach(from, 80)
+}
+
 func TestPathsAcrossNAT(t *testing.T) {
 	// The hosts are "NAME ADDRESS WORDS", and the first has the pod CIDR 10.244.1.0/24.
 	parse := func(lines ...string) (hosts []host) {
