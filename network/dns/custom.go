@@ -54,7 +54,8 @@ func (c *custom) keys() map[string]string {
 // show only when a server loads them.
 func CheckCustom(m *corev1.ConfigMap) error {
 	c := custom{Data: m.Data, BinaryData: m.BinaryData}
-	_, err := corefile.Merge(corefile.Input{BuiltIn: Config{Domain: "cluster.local", Port: 53}.Corefile(), Keys: c.keys(), Append: checkPlugin})
+	usual := Config{Domain: "cluster.local", Port: 53}
+	_, err := corefile.Merge(corefile.Input{BuiltIn: usual.Corefile(), Domain: usual.Domain, Keys: c.keys(), Append: checkPlugin})
 	return err
 }
 

@@ -75,8 +75,8 @@ func (c Config) corefile(clusterSet bool) string {
     }
     prometheus :9153%s
     cache 30 {
-        disable success %[2]s
-        disable denial %[2]s
+        disable success %[2]s in-addr.arpa ip6.arpa
+        disable denial %[2]s in-addr.arpa ip6.arpa
     }
     loadbalance
 }

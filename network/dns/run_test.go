@@ -90,6 +90,9 @@ func newPod(t *testing.T) *pod {
 		go dns.ActivateAndServe(nil, conn, dns.HandlerFunc(func(w dns.ResponseWriter, r *dns.Msg) {
 			m := new(dns.Msg).SetReply(r)
 			m.Answer = []dns.RR{&dns.A{Hdr: dns.RR_Header{Name: r.Question[0].Name, Rrtype: dns.TypeA, Class: dns.ClassINET, Ttl: 60}, A: net.ParseIP("198.51.100." + n)}}
+			if q := r.Question[0]; q.Qtype == dns.TypePTR {
+				m.Answer = []dns.RR{&dns.PTR{Hdr: dns.RR_Header{Name: q.Name, Rrtype: q.Qtype, Class: q.Qclass, Ttl: 60}, Ptr: "upstream."}}
+			}
 			w.WriteMsg(m)
 		}))
 	}
@@ -121,9 +124,14 @@ func ready() bool {
 	return err == nil && response.Body.Close() == nil && response.StatusCode == http.StatusOK
 }
 
-// lookUp returns the last address of a name, or else the response code or the error.
+// lookUp returns the last address of a name or the name of an address, or else the response code or
+// the error.
 func lookUp(name string) string {
-	m, _, err := (&dns.Client{Timeout: 20 * time.Second}).Exchange(new(dns.Msg).SetQuestion(name+".", dns.TypeA), "127.0.0.1:5353")
+	question := new(dns.Msg).SetQuestion(name+".", dns.TypeA)
+	if reverse, err := dns.ReverseAddr(name); err == nil {
+		question.SetQuestion(reverse, dns.TypePTR)
+	}
+	m, _, err := (&dns.Client{Timeout: 20 * time.Second}).Exchange(question, "127.0.0.1:5353")
 	if err != nil {
 		return err.Error()
 	}
@@ -182,6 +190,7 @@ func TestChangesOfServicesAreNotCached(t *testing.T) {
 	p.resolves(name, "NXDOMAIN")
 	services := p.api.CoreV1().Services("default")
 	for _, address := range []string{"10.96.0.21", "10.96.0.22"} {
+		p.resolves(address, "upstream.")
 		_, err := services.Create(t.Context(), &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "db"},
 			Spec: corev1.ServiceSpec{ClusterIP: address, Ports: []corev1.ServicePort{{Port: 80}}}}, metav1.CreateOptions{})
 		p.must(err)
@@ -190,6 +199,7 @@ func TestChangesOfServicesAreNotCached(t *testing.T) {
 		if took := time.Since(start); took > 15*time.Second { // half the TTL, to allow for a busy machine
 			t.Errorf("the old answer was given for %v", took)
 		}
+		p.resolves(address, name+".")
 		p.must(services.Delete(t.Context(), "db", metav1.DeleteOptions{}))
 	}
 }

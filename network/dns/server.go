@@ -41,7 +41,7 @@ func (s *server) change(edit func(*settings)) error {
 	defer s.mu.Unlock()
 	next, previous := s.settings, s.running.Load()
 	edit(&next)
-	in := corefile.Input{BuiltIn: s.corefile(next.clusterSet), Dir: filesDir, Append: checkPlugin, SyncTimeout: s.syncTimeout}
+	in := corefile.Input{BuiltIn: s.corefile(next.clusterSet), Domain: s.Domain, Dir: filesDir, Append: checkPlugin, SyncTimeout: s.syncTimeout}
 	if next.custom != nil {
 		in.Keys, in.Omit = next.custom.keys(), next.custom.Omit
 	}

@@ -14,6 +14,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/miekg/dns"
 )
 
 // Name is the file name under which CoreDNS must be given the text, for [Corefile.Locate].
@@ -22,6 +24,7 @@ const Name = "Corefile"
 // Input is what a Corefile is made from.
 type Input struct {
 	BuiltIn string            // one server block, ".:PORT"
+	Domain  string            // the cluster's
 	Keys    map[string]string // of the ConfigMap
 	Omit    []string          // keys that count only as files
 	Dir     string            // where the caller will put Corefile.Files
@@ -80,6 +83,9 @@ func Merge(in Input) (*Corefile, error) {
 		}
 		server.block = append(server.block, find(main.block, "prometheus"))
 	}
+	if d := m.serverFor(servers, "svc."+in.Domain); d != main && find(d.block, "kubernetes") == nil {
+		return nil, d.errorf("names under %s would no longer resolve; put this block's plugins into a key *.override, as in \"forward ZONE ADDRESS\"", in.Domain)
+	}
 	for _, server := range servers {
 		server.block = append(slices.DeleteFunc(server.block, isRedundant), line(in.Append))
 		if d := find(server.block, "kubernetes"); d != nil {
@@ -120,13 +126,49 @@ func (m *merger) override(main *directive, overrides []*directive) error {
 	if err != nil {
 		return err
 	}
-	if cache := find(overrides, "cache"); cache != nil { // The cluster's names stay uncached.
-		cache.block = slices.Concat(find(main.block, "cache").block, cache.block)
+	if cache := find(overrides, "cache"); cache != nil {
+		keepUncached(cache, find(main.block, "cache").block)
 	}
+	// CoreDNS takes the first forward that matches, whichever key it comes from.
+	slices.SortStableFunc(overrides, func(a, b *directive) int { return forwardedLabels(b) - forwardedLabels(a) })
 	main.block = append(overrides, slices.DeleteFunc(main.block, func(d *directive) bool {
 		return d.name() != "forward" && find(overrides, d.name()) != nil
 	})...)
 	return nil
+}
+
+// forwardedLabels returns the number of labels in the zone of a forward plugin, and 0 for others.
+func forwardedLabels(d *directive) int {
+	if d.name() != "forward" || len(d.words) < 2 {
+		return 0
+	}
+	return dns.CountLabel(d.words[1])
+}
+
+// serverFor returns the block with the longest zone that contains a name. The first block has the root.
+func (m *merger) serverFor(servers []*directive, name string) *directive {
+	best, labels := servers[0], 0
+	for _, d := range servers[1:] {
+		for _, word := range d.words {
+			if zone := dns.Fqdn(strings.TrimSuffix(word, ":"+m.port)); dns.IsSubDomain(zone, dns.Fqdn(name)) && dns.CountLabel(zone) > labels {
+				best, labels = d, dns.CountLabel(zone)
+			}
+		}
+	}
+	return best
+}
+
+// keepUncached adds the built-in options "disable KIND ZONES" to a cache. CoreDNS uses only the last
+// option of a kind, and one without zones means all of them.
+func keepUncached(cache *directive, builtIn []*directive) {
+	for _, ours := range builtIn {
+		for _, option := range cache.block {
+			if len(option.words) > 2 && slices.Equal(option.words[:2], ours.words[:2]) {
+				option.words = slices.Concat(option.words, ours.words[2:])
+			}
+		}
+	}
+	cache.block = slices.Concat(builtIn, cache.block)
 }
 
 func (m *merger) server(d *directive) (err error) {

@@ -14,7 +14,7 @@ func merge(pairs ...string) (*Corefile, error) {
 		keys[pairs[i]] = pairs[i+1]
 	}
 	const builtIn = ".:5353 {\nhealth\nerrors\nprometheus :9153\nforward . 192.0.2.1\ncache 30 {\ndisable denial cluster.local\n}\n}"
-	return Merge(Input{BuiltIn: builtIn, Keys: keys, Dir: "/files", Append: "check"})
+	return Merge(Input{BuiltIn: builtIn, Domain: "cluster.local", Keys: keys, Dir: "/files", Append: "check"})
 }
 
 func TestMerge(t *testing.T) {
@@ -25,6 +25,10 @@ func TestMerge(t *testing.T) {
 	}{
 		{"empty keys", []string{"a.override", "", "a.server", "# nothing\n"}, ".:5353 { errors prometheus"},
 		{"upstreams come first", []string{"a.override", "forward . /etc/resolv.conf"}, "forward . /etc/resolv.conf { max_concurrent 1000 } errors prometheus :9153 forward . 192.0.2.1"},
+		{"the longest zone comes first", []string{"a.override", "forward . 192.0.2.2", "b.override", "forward corp.test 192.0.2.3"}, ".:5353 { forward corp.test"},
+		{"a zone above the cluster's own block", []string{"a.server", "local {\nlog\n}\ncluster.local {\nkubernetes\n}"}, "} local:5353 { log"},
+		{"a cache adds exceptions", []string{"a.override", "cache {\ndisable denial a.test\n}"},
+			"cache { disable denial cluster.local disable denial a.test cluster.local } errors prometheus :9153 forward . 192.0.2.1 check }"},
 		{"a cache keeps the exceptions", []string{"a.override", "cache 5"}, "cache 5 { disable denial cluster.local } errors prometheus :9153 forward . 192.0.2.1 check }"},
 		{"Windows and tabs", []string{"a.server", "\uFEFFa.test:53\t{\r\n\tlog # all\r\n\treload\r\n\tloop\r\n\tprometheus :9153\r\n}\r\n"}, "a.test:5353 { log prometheus :9153 check }"},
 		{"several zones", []string{"a.server", "dns://a.test,\nb.test 10.0.0.0/8:53 fd00::/64\n{\nlog\n}"}, "a.test:5353 b.test:5353 10.0.0.0/8:5353 fd00::/64:5353 { log"},
@@ -54,6 +58,8 @@ func TestMistakes(t *testing.T) {
 		{"a.override", "import a.override", "", "include itself"},
 		{"a.override", "import f", strings.Repeat("import f\n", 50), "include itself"},
 		{"a.override", strings.Repeat("a { ", 50), "", "nested"},
+		{"a.server", "local:53 {\nforward . 192.0.2.2\n}", "", "a.server:1: names under cluster.local would no longer resolve"},
+		{"a.server", "a.test Cluster.Local. {\nlog\n}", "", "would no longer resolve"},
 		{"a.server", "log", "", "key *.override"},
 		{"a.server", "a.test {\nlog", "", "a.server:1: this block is not closed"},
 		{"a.server", ".:53 {\n}", "", "main block"},
