@@ -48,6 +48,41 @@ func summarize(n *corev1.Node) node {
 
 func (n node) address(family corev1.IPFamily) netip.Addr { return ofFamily(n.all, family) }
 
+// disputes maps an address that a Service has from the pool to a node that reports it too.
+type disputes map[netip.Addr]string
+
+// withoutGranted returns the nodes without the addresses that Services have from the pool. A node can
+// report any address, and must not take one from a Service that way.
+func (s state) withoutGranted() ([]node, disputes) {
+	granted := map[netip.Addr]bool{}
+	for _, object := range s.addresses {
+		if a, err := netip.ParseAddr(object.Name); err == nil && managed(object) {
+			granted[a] = true
+		}
+	}
+	nodes, disputed := slices.Clone(s.nodes), disputes{}
+	for i, n := range s.nodes {
+		nodes[i].all = nil
+		for _, a := range n.all {
+			if granted[a] {
+				disputed[a] = n.name
+			} else {
+				nodes[i].all = append(nodes[i].all, a)
+			}
+		}
+	}
+	return nodes, disputed
+}
+
+func (d disputes) problem(addresses []netip.Addr) *problem {
+	for _, a := range addresses {
+		if d[a] != "" {
+			return problemf("AddressConflict", "Node %s also reports the address %s: give the node another, or take it out of the pool in %s", d[a], a, settingsName)
+		}
+	}
+	return nil
+}
+
 func isLocal(service *corev1.Service) bool {
 	return service.Spec.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal
 }

@@ -75,6 +75,8 @@ func plan(s state) (c changes) {
 		return cmp.Or(a.CreationTimestamp.Compare(b.CreationTimestamp.Time), cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Name, b.Name))
 	})
 	var served []*corev1.Service
+	var disputed disputes
+	s.nodes, disputed = s.withoutGranted()
 	unusable := s.unusable()
 	for _, service := range services {
 		if s.serves(service, unusable) {
@@ -90,7 +92,7 @@ func plan(s state) (c changes) {
 		o := s.decide(service, pool, ports)
 		if o.source == fromPool {
 			o = pool.grant(service, o)
-			o.problem = cmp.Or(o.problem, s.onlyBehindNAT(service, o.addresses))
+			o.problem = cmp.Or(o.problem, disputed.problem(o.addresses), s.onlyBehindNAT(service, o.addresses))
 		}
 		updates[i].service = service
 		updates[i].status, updates[i].event = s.status(service, o)

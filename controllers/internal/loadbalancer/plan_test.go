@@ -312,6 +312,15 @@ func TestPlan(t *testing.T) {
 			{set("pool.shop", "10.0.0.20/31"), "a[10.0.0.20] /10.0.0.20"},
 			{both(ask("b", "10.0.0.21"), mark("c", named, "shop"), add("d")), "a[10.0.0.20] b[]AddressNotInPool c[]NoPool d[10.0.0.10] /10.0.0.10 /10.0.0.20"},
 		},
+		"a refused request reserves nothing": {
+			{both(set("pool.shop", "10.0.0.20"), set("namespaces.shop", "shop"), ask("a", "10.0.0.20"), in("b", "shop")), "a[]AddressNotInPool b[10.0.0.20] /10.0.0.20"},
+		},
+		"a node cannot take an address": {
+			pool,
+			{both(add("a"), mark("b", sourceAnnotation, "nodes")), "a[10.0.0.10] b" + nodes + " /10.0.0.10"},
+			{func(w *world) { w.nodes[1] = newNode("n2", "10.0.0.10", "10.0.0.2") }, "a[10.0.0.10]AddressConflict b" + nodes + " /10.0.0.10"},
+			{set("addresses", "10.0.0.11"), "a[10.0.0.11] b[10.0.0.1 10.0.0.10] /10.0.0.11"},
+		},
 		"a shared address outlives its owner": {
 			pool,
 			{both(sharing("a", 80), sharing("b", 81)), shared},

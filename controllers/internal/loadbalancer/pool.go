@@ -103,7 +103,9 @@ func newAllocator(s state, services, served []*corev1.Service, unusable map[neti
 	for _, service := range served {
 		want, _ := parseRequest(service, readForeign(service))
 		for _, a := range want.addresses {
-			p.requested[a] = true
+			if s.settings.pools.Available(tenantOf(service)).Contains(a) {
+				p.requested[a] = true
+			}
 		}
 	}
 	return p
