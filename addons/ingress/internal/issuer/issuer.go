@@ -13,6 +13,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
 	"slices"
 	"time"
@@ -71,7 +72,7 @@ type job struct {
 
 // Run keeps the certificates current until ctx ends.
 func Run(ctx context.Context, cfg Config) error {
-	s := &issuer{Config: cfg}
+	s := &issuer{Config: cfg, served: map[string]time.Time{}}
 	backoff := wait.Backoff{First: time.Second, Max: time.Minute}
 	for {
 		next, err := s.step(ctx)
@@ -136,11 +137,11 @@ func (s *issuer) step(ctx context.Context) (next time.Time, err error) {
 
 // follow brings the jobs up to date, and returns those whose Secret could be read.
 func (s *issuer) follow(latest *translate.Result) (list []*job) {
-	jobs, served := map[string]*job{}, map[string]time.Time{}
+	jobs := map[string]*job{}
 	for _, order := range latest.ACME.Orders {
 		id := digest(s.settings, order.Secret, order.Object.GetUID(), slices.Sorted(slices.Values(order.Hosts)))
 		j := cmp.Or(s.jobs[id], &job{id: id, backoff: wait.Backoff{First: time.Second, Max: time.Hour}})
-		jobs[id], served[order.Secret.Namespace] = j, s.served[order.Secret.Namespace]
+		jobs[id] = j
 		if latest.Unread[order.Secret] {
 			continue
 		}
@@ -151,7 +152,9 @@ func (s *issuer) follow(latest *translate.Result) (list []*job) {
 		}
 		j.Order, list = order, append(list, j)
 	}
-	s.jobs, s.served = jobs, served
+	s.jobs = jobs
+	// A turn outlasts its order, or a namespace would get ahead by creating its Ingress again.
+	maps.DeleteFunc(s.served, func(_ string, turn time.Time) bool { return time.Since(turn) > 24*time.Hour })
 	return list
 }
 

@@ -380,3 +380,10 @@ func TestRenewal(t *testing.T) {
 		}
 	})
 }
+
+func TestTurnOutlastsItsOrder(t *testing.T) {
+	s := &issuer{served: map[string]time.Time{"recent": time.Now(), "old": time.Now().Add(-2 * day)}}
+	if s.follow(&translate.Result{}); len(s.served) != 1 || s.served["recent"].IsZero() {
+		t.Errorf("got %v", s.served)
+	}
+}
