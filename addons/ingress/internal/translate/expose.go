@@ -169,12 +169,26 @@ func (r *run) newService(f *frontend, name string) *corev1.Service {
 		}
 	} else if name != App {
 		s.Annotations["xebec.io/load-balancer-source"] = "nodes"
-	} else if old := r.objects.Get(Key{Service, r.namespace, name}); old == nil || old.GetAnnotations()[addresspool.OnLoopback] == "true" {
-		// It hides the hosts' own servers on those ports, so an upgrade does not add it.
-		s.Annotations[addresspool.OnLoopback] = "true"
+	} else {
+		r.configureShared(s)
 	}
 	s.Labels[AppLabel], s.Labels["app.kubernetes.io/managed-by"] = App, App
 	return s
+}
+
+// configureShared applies the settings of the shared address. They are in the ConfigMap, because the
+// Service is deleted with the last route.
+func (r *run) configureShared(s *corev1.Service) {
+	settings := r.ownConfigMap(App)
+	if fixed := addresspool.Fields(settings["address"]); len(fixed) > 0 {
+		s.Annotations["xebec.io/load-balancer-ips"] = strings.Join(fixed, ",")
+	}
+	// The loopback address hides the hosts' own servers on those ports, so an upgrade does not add it.
+	old := r.objects.Get(keyOf(Service, s))
+	byDefault := when(old == nil || old.GetAnnotations()[addresspool.OnLoopback] == "true", "true")
+	if cmp.Or(strings.TrimSpace(settings["loopback"]), byDefault) == "true" {
+		s.Annotations[addresspool.OnLoopback] = "true"
+	}
 }
 
 // addresses returns where a port is reachable, or why it is not.

@@ -253,6 +253,16 @@ func TestOnlyANewServiceIsOnLoopback(t *testing.T) {
 	}
 }
 
+func TestSettingsOfTheSharedAddress(t *testing.T) {
+	w, translator := newWorld(t), New("kube-system")
+	w.add("Ingress a/x h.test/")
+	w.settle(translator)
+	w.put(ConfigMap, "kube-system/"+App, `data: {address: "192.0.2.7, 2001:db8::7", loopback: "false"}`)
+	if got := w.settle(translator).Services[0].Annotations; len(got) != 1 || got["xebec.io/load-balancer-ips"] != "192.0.2.7,2001:db8::7" {
+		t.Errorf("got %v", got)
+	}
+}
+
 func TestGatewayCannotTakeTheNodesPorts(t *testing.T) {
 	w := newWorld(t)
 	w.put(Gateway, "a/g", `metadata: {annotations: {xebec.io/own-address: "true"}}, spec: {gatewayClassName: xebec, listeners: [{port: 443, protocol: TCP}],
