@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -17,7 +18,9 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/xebec-io/xebec/addons/manifests/internal/release"
 	"github.com/xebec-io/xebec/internal/apis/helmapi"
+	"github.com/xebec-io/xebec/internal/wait"
 )
 
 const (
@@ -37,8 +40,9 @@ func (l *leader) syncChart(ctx context.Context, k key) error {
 	}
 	subject := fmt.Sprintf("-n %s helmchart %s", k.Namespace, k.Name)
 	failed := l.failureOf(k, c.input)
-	if c.state != outdated && c.state != refused {
-		l.setFailure(k, failure{}, "")
+	if c.state != refused && (c.state != outdated || errors.As(failed.err, new(refusal))) {
+		failed = failure{}
+		l.setFailure(k, failed, "")
 	}
 	switch c.state {
 	case absent:
@@ -81,23 +85,24 @@ func (l *leader) operate(ctx context.Context, k key, c *chart, failed failure, s
 		l.loop.AddAfter(k, time.Until(failed.retry))
 		return l.setState(ctx, c, "Failed", failed.err.Error())
 	}
+	select {
+	case l.slots[c.request.Spec.Bootstrap] <- struct{}{}:
+		defer func() { <-l.slots[c.request.Spec.Bootstrap] }()
+	default:
+		if l.loop.AddAfter(k, time.Second); failed.err != nil {
+			return nil
+		}
+		return l.setState(ctx, c, "Queued", "it waits for the HelmCharts that are in progress")
+	}
 	if failed.err == nil {
 		if err := l.setState(ctx, c, "Progressing", c.activity()); err != nil {
 			return err
 		}
 	}
-	if !c.request.Spec.Bootstrap {
-		select {
-		case l.slots <- struct{}{}:
-			defer func() { <-l.slots }()
-		default:
-			l.loop.AddAfter(k, time.Second)
-			return nil
-		}
-	}
 	l.Logger.Info("manifests: running Helm", "helmchart", k.String(), "action", c.activity())
-	_, err := l.inChild(ctx, request{Release: &c.request}, operationLimit(c.request.Spec.Timeout.Duration))
-	if ctx.Err() != nil {
+	err := l.runHelm(ctx, k, c.request)
+	if ctx.Err() != nil || errors.Is(err, errSuperseded) {
+		l.loop.Add(k)
 		return nil
 	}
 	if err == nil { // Helm does not fail if it cannot record its success.
@@ -113,6 +118,26 @@ func (l *leader) operate(ctx context.Context, k key, c *chart, failed failure, s
 	}
 	l.loop.Add(k)
 	return nil
+}
+
+var errSuperseded = errors.New("the HelmChart has changed")
+
+// runHelm carries a request out in a child. It interrupts that when the chart or its values change, or
+// when the HelmChart is deleted, since a user who corrects a hanging hook should not wait for it.
+func (l *leader) runHelm(ctx context.Context, k key, r release.Request) error {
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	ctx, interrupt := context.WithCancelCause(ctx)
+	defer interrupt(nil)
+	watcher.Go(func() {
+		for wait.For(ctx, l.ScanEvery) {
+			if now, err := l.observe(ctx, k); err == nil && now.state == outdated && now.request.Digest() != r.Digest() {
+				interrupt(errSuperseded)
+			}
+		}
+	})
+	_, err := l.inChild(ctx, request{Release: &r}, operationLimit(r.Spec.Timeout.Duration))
+	return err
 }
 
 func (l *leader) chartDone() {

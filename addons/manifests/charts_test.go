@@ -55,11 +55,12 @@ func (s *site) revisions() (statuses []string) {
 	return statuses
 }
 
-// The hook is a Job, which nothing runs here. So the test decides when the install can end.
+// job is a hook. Nothing runs it here, so a test decides when an install can end.
+const job = "{apiVersion: batch/v1, kind: Job, metadata: {name: hook, namespace: default, annotations: {helm.sh/hook: pre-install}}, " +
+	"spec: {template: {spec: {restartPolicy: Never, containers: [{name: a, image: a}]}}}}"
+
 func TestChartSurvivesTheLossOfItsMaster(t *testing.T) {
 	s := newChartSite(t)
-	const job = "{apiVersion: batch/v1, kind: Job, metadata: {name: hook, namespace: default, annotations: {helm.sh/hook: pre-install}}, " +
-		"spec: {template: {spec: {restartPolicy: Never, containers: [{name: a, image: a}]}}}}"
 	const widget, gadget = "{apiVersion: example.com/v1, kind: Widget, metadata: {name: w, namespace: default}}", "{apiVersion: example.com/v1, kind: Gadget, metadata: {name: g, namespace: default}}"
 	settings := strings.Replace(configMap("settings", "VALUE"), "VALUE", "{{ .Chart.Version }} {{ .Values.a }} {{ .Values.b }} {{ .Values.c }}", 1)
 	repository := httptest.NewServer(charttest.Repository(
@@ -111,8 +112,7 @@ func TestChartSurvivesTheLossOfItsMaster(t *testing.T) {
 func TestChartOfK3sWaitsToBeHandedOver(t *testing.T) {
 	s := newChartSite(t)
 	const finalizers, ours = "finalizers: [wrangler.cattle.io/on-helm-chart-remove]", ", annotations: {" + helmapi.ManagedBy + ": xebec}"
-	archive := charttest.Chart{Name: "app", Version: "1.0.0", Files: map[string]string{"templates/a.yaml": configMap("settings", "{{ .Values.a }}")}}.Archive()
-	spec := "valuesSecrets: [{name: values, keys: [v]}], chartContent: " + base64.StdEncoding.EncodeToString(archive)
+	spec := "valuesSecrets: [{name: values, keys: [v]}], " + chartOf(configMap("settings", "{{ .Values.a }}"))
 	s.put(s.parse(helmChart(finalizers, spec)))
 	_, err := s.Dynamic.Resource(helmapi.Charts).Namespace("default").Patch(t.Context(), "app", types.MergePatchType, []byte(`{"status": {"jobName": "helm-install-app"}}`), metav1.PatchOptions{}, "status")
 	s.must(err)
@@ -141,6 +141,52 @@ func TestChartOfK3sWaitsToBeHandedOver(t *testing.T) {
 	s.store()
 	s.await(manifestapi.ClusterFile, "")
 	s.has(true, configMap("settings", ""))
+}
+
+func chartOf(template string) string {
+	archive := charttest.Chart{Name: "app", Version: "1.0.0", Files: map[string]string{"templates/a.yaml": template}}.Archive()
+	return "chartContent: " + base64.StdEncoding.EncodeToString(archive)
+}
+
+func TestChartReplacesManifests(t *testing.T) {
+	s := newChartSite(t)
+	moved, replaced := configMap("moved", "1"), configMap("replaced", "1")
+	const config = "{apiVersion: helm.cattle.io/v1, kind: HelmChartConfig, metadata: {name: app, namespace: default}, spec: {valuesContent: '- wrong'}}"
+	s.start("a", "")
+	s.store(moved, replaced)
+	s.await(manifestapi.ClusterFile, "")
+	uid := s.get(moved).GetUID()
+
+	chart := helmChart("", "takeOwnership: true, "+chartOf(moved))
+	s.store(chart, config)
+	s.await(manifestapi.ClusterFile, "not a YAML mapping")
+	s.has(true, moved, replaced)
+	s.awaitHeld("ConfigMap default/replaced is not pruned until the charts are deployed")
+
+	s.store(chart)
+	s.await(manifestapi.ClusterFile, "")
+	s.has(false, config, replaced)
+	if s.has(true, moved); s.get(moved).GetUID() != uid {
+		t.Error("an object that moved into the chart was created again")
+	}
+}
+
+func TestHangingHookYieldsToAChange(t *testing.T) {
+	s := newChartSite(t)
+	s.start("a", "")
+	hang := func(hook string) {
+		s.store(helmChart("", "timeout: 1h, "+chartOf(hook)))
+		waittest.UntilTrue(t, "the hook is created", func() bool { return s.get(hook) != nil })
+	}
+	hang(job)
+	s.store(helmChart("", chartOf(configMap("corrected", ""))))
+	s.await(manifestapi.ClusterFile, "")
+	s.has(true, configMap("corrected", ""))
+
+	hang(strings.NewReplacer("name: hook", "name: second", "pre-install", "pre-upgrade").Replace(job))
+	s.store()
+	s.await(manifestapi.ClusterFile, "")
+	s.has(false, helmChart("", ""), configMap("corrected", ""))
 }
 
 func TestDefaultRolesGrantNothing(t *testing.T) {

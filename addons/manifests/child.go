@@ -40,6 +40,8 @@ const (
 type request struct {
 	Server, Token string
 	Release       *release.Request
+	// Deployed is for apply.Run.
+	Deployed map[types.UID]int64
 }
 
 type response struct {
@@ -71,7 +73,7 @@ func Step(ctx context.Context, in io.Reader, out io.Writer, log *slog.Logger) er
 		if r.Release != nil {
 			err = release.Run(ctx, api, *r.Release, log)
 		} else {
-			result.Sets, err = apply.Run(ctx, api)
+			result.Sets, err = apply.Run(ctx, api, r.Deployed)
 		}
 		if err != nil {
 			result.Error = err.Error()

@@ -8,35 +8,49 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/xebec-io/xebec/internal/apis/manifestapi"
 )
 
-const folderPart = "files"
+const (
+	folderPart = "files"
+	// slowCopy is how long a file may be open for writing before that is reported.
+	slowCopy = 30 * time.Second
+)
 
 // folder keeps a master's set equal to its folder. It does not parse the files: the child does.
 type folder struct {
 	*master
 	// seen is the digest of the previous scan.
 	seen string
+	// closed is the time of the last scan at which no file was open for writing, or of the first scan.
+	closed time.Time
 }
 
 func (f *folder) sync(ctx context.Context) error {
-	previous, writing := f.seen, false
+	previous, writing := f.seen, ""
 	f.seen = ""
 	files, err := manifestapi.ReadFolder(f.Dir, "", func(location, name string) manifestapi.File {
-		writing = writing || isOpenForWriting(location)
+		if isOpenForWriting(location) {
+			writing = location
+		}
 		return manifestapi.ReadFile(location, name)
 	})
+	if writing == "" || f.closed.IsZero() {
+		f.closed = time.Now()
+	} else if time.Since(f.closed) > slowCopy {
+		return fmt.Errorf("the folder of manifests is not read while %s is open for writing: end the process that has it open", writing)
+	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {
 		return fmt.Errorf("read the folder of manifests: %w", err)
 	}
 	// A folder without manifests may be a mount point without its disk.
-	if writing || !slices.ContainsFunc(files, func(f manifestapi.File) bool { return !f.Held || f.Problem != "" }) {
+	if writing != "" || !slices.ContainsFunc(files, func(f manifestapi.File) bool { return !f.Held || f.Problem != "" }) {
 		return nil
 	}
 	// A copy or an editor may be at work until two scans agree.

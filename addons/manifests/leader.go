@@ -26,9 +26,10 @@ import (
 const (
 	// resync is how soon a change is noticed in a release, or in a Secret that a HelmChart refers to.
 	resync = 30 * time.Second
-	// parallelCharts bounds the children for charts without `bootstrap`, and workers all children.
+	// parallelCharts bounds the children for charts with `bootstrap`, and those for the others. Two
+	// more workers serve the sets and the charts that need no child.
 	parallelCharts = 2
-	workers        = 6
+	workers        = 2*parallelCharts + 2
 	// lastingFailures is the number of failures in a row after which `xebec status` shows one.
 	lastingFailures = 4
 )
@@ -48,7 +49,7 @@ type leader struct {
 	term   context.Context
 	loop   *reconcile.Loop[key]
 	events record.EventRecorder
-	slots  chan struct{}
+	slots  map[bool]chan struct{} // by Spec.Bootstrap
 	// pass belongs to the worker that has the key allSets.
 	pass pass
 
@@ -82,7 +83,8 @@ func (m *master) lead(ctx context.Context) error {
 	group, ctx := component.WithContext(ctx)
 	defer component.Report(ctx, nil)
 	l := &leader{
-		master: m, term: ctx, slots: make(chan struct{}, parallelCharts), failures: map[key]failure{}, lasting: map[key]string{},
+		master: m, term: ctx, failures: map[key]failure{}, lasting: map[key]string{},
+		slots:  map[bool]chan struct{}{false: make(chan struct{}, parallelCharts), true: make(chan struct{}, parallelCharts)},
 		events: eventsink.Start(ctx, m.Typed).NewRecorder(scheme.Scheme, corev1.EventSource{Component: "xebec-manifests"}),
 	}
 	l.loop = reconcile.NewLoop(reconcile.Config{Logger: m.Logger, Lifetime: ctx}, "manifests", workers, l.sync)

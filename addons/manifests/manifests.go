@@ -47,7 +47,8 @@ type Config struct {
 
 	// Dir is the master's folder of manifests, or empty.
 	Dir string
-	// ScanEvery is the time between two reads of Dir. The default is 3 seconds.
+	// ScanEvery is the time between two reads of Dir, and of a HelmChart during its operation.
+	// The default is 3 seconds.
 	ScanEvery time.Duration
 	// PruneDelay is how long an object must have been absent from Dir. The default is a minute.
 	PruneDelay time.Duration

@@ -139,10 +139,11 @@ func (m *master) observeDeployment(ctx context.Context, c *chart) (err error) {
 		if other, err := m.metadata.Resource(helmapi.Charts).Namespace(owner).Get(ctx, c.GetName(), metav1.GetOptions{}); err != nil && !apierrors.IsNotFound(err) {
 			return err
 		} else if err == nil && other.Annotations[releaseAnnotation] == c.location() {
-			return refuse("the release belongs to the HelmChart of the same name in %s: delete or rename one of them", owner)
+			return refuse("the release belongs to the HelmChart of the same name in %s: rename this one or, to move the release here, "+
+				"annotate that one with %s and then delete it", owner, helmapi.Unmanaged)
 		}
 	}
-	if c.state = outdated; c.last["status"] == "deployed" && c.last[release.DigestLabel] == c.request.Digest() && owner == c.GetNamespace() {
+	if c.state = outdated; c.request.IsDeployedAs(c.last) {
 		c.state = deployed
 	}
 	return nil
@@ -227,9 +228,6 @@ func (m *master) addValues(ctx context.Context, r *release.Request, o *unstructu
 		}
 	}
 	for _, s := range spec.ValuesSecrets {
-		if len(s.Keys) == 0 {
-			return spec, refuse("spec.valuesSecrets: the entry for %q has no keys: list those that hold values", s.Name)
-		}
 		data, err := m.secret(ctx, r.Owner, s.Name, s.Keys...)
 		if err != nil && !(s.IgnoreUpdates && errors.As(err, new(refusal))) {
 			return spec, err
@@ -243,9 +241,6 @@ func (m *master) addValues(ctx context.Context, r *release.Request, o *unstructu
 
 // secret returns the data of a Secret, with a refusal if it lacks one of the keys.
 func (m *master) secret(ctx context.Context, namespace, name string, keys ...string) (map[string][]byte, error) {
-	if name == "" {
-		return nil, refuse("spec.valuesSecrets: an entry has no name")
-	}
 	s, err := m.Typed.CoreV1().Secrets(namespace).Get(ctx, name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		return nil, refuse("the Secret %s/%s does not exist: create it", namespace, name)

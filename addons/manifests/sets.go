@@ -74,7 +74,7 @@ func (l *leader) runPass(ctx context.Context, sets []*manifestapi.Set, input str
 	if input != l.pass.input {
 		l.pass.removals = wait.Backoff{First: time.Second, Max: resync}
 	}
-	response, err := l.inChild(ctx, request{}, passLimit)
+	response, err := l.inChild(ctx, request{Deployed: l.withChartsDeployed(ctx)}, passLimit)
 	l.pass.input, l.pass.results, l.pass.next = input, response.Sets, time.Now().Add(repairEvery)
 	if err != nil {
 		l.pass.results = map[types.UID]apply.Result{}
@@ -106,6 +106,21 @@ func (l *leader) runPass(ctx context.Context, sets []*manifestapi.Set, input str
 	l.setFailure(allSets, failed, manifestapi.Sets.Resource)
 }
 
+// withChartsDeployed returns the generations of those sets that the last pass has applied, and whose
+// charts need no more work.
+func (l *leader) withChartsDeployed(ctx context.Context) map[types.UID]int64 {
+	generations := map[types.UID]int64{}
+	for uid, result := range l.pass.results {
+		if result.Problems == nil && !slices.ContainsFunc(result.Charts, func(k key) bool {
+			c, err := l.observe(ctx, k)
+			return err != nil || c.state != deployed && c.state != unmanaged
+		}) {
+			generations[uid] = result.Generation
+		}
+	}
+	return generations
+}
+
 func reference(s *manifestapi.Set) *corev1.ObjectReference {
 	return &corev1.ObjectReference{APIVersion: manifestapi.APIVersion, Kind: manifestapi.Kind, Name: s.Name, UID: s.UID}
 }
@@ -134,6 +149,7 @@ func (l *leader) reportSet(ctx context.Context, s *manifestapi.Set, result apply
 			p.Waiting = append(p.Waiting, fmt.Sprintf("HelmChart %s: %s", k, c.activity()))
 		}
 	}
+	p.Held = shortList(slices.Clone(result.Held))
 	p.Ready = len(p.Problems)+len(p.Waiting) == 0 && !result.Again
 	p.Problems, p.Waiting = shortList(p.Problems), shortList(p.Waiting)
 	if equality.Semantic.DeepEqual(p, s.Status.Progress) {

@@ -3,6 +3,7 @@ package manifests
 import (
 	"crypto/rand"
 	"encoding/base64"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -38,11 +39,25 @@ func TestOrderAndPruning(t *testing.T) {
 	s.store(strings.Replace(configMap("misspelt", ""), " data", " dta", 1))
 	s.await(manifestapi.ClusterFile, "dta")
 	s.has(true, widget, secret)
+	s.awaitHeld("Secret app/s is not pruned until the problems are solved")
 
 	s.store()
 	s.await(manifestapi.ClusterFile, "")
 	s.has(false, widget, secret)
 	s.has(true, namespace, claim, kept, charttest.CRD("Widget"), configMap("existing", ""))
+}
+
+func TestChangedPodSaysWhatToDo(t *testing.T) {
+	s := newSite(t)
+	const pod = "{apiVersion: v1, kind: Pod, metadata: {name: p}, spec: {containers: [{name: a, image: a, args: [%s]}]}}"
+	s.put(s.parse("{apiVersion: v1, kind: ServiceAccount, metadata: {name: default, namespace: default}}"))
+	s.start("a", "")
+	s.store(fmt.Sprintf(pod, "one"))
+	s.await(manifestapi.ClusterFile, "")
+	s.store(fmt.Sprintf(pod, "two"))
+	s.await(manifestapi.ClusterFile, "delete it, so that")
+	s.must(s.Typed.CoreV1().Pods("default").Delete(t.Context(), "p", metav1.DeleteOptions{}))
+	s.await(manifestapi.ClusterFile, "")
 }
 
 func TestTextIsSplitOverSecretsAndVerified(t *testing.T) {
@@ -135,6 +150,9 @@ func TestAbsenceIsNotAnOrder(t *testing.T) {
 	_, err = half.WriteString("# the first line\n")
 	s.must(err)
 	unchanged("a file that is being written")
+	if f.closed = f.closed.Add(-time.Hour); !strings.Contains(fmt.Sprint(f.sync(t.Context())), "a.yaml is open for writing") {
+		t.Error("a file that stays open is not reported")
+	}
 	s.must(os.RemoveAll(dir))
 	unchanged("a missing folder")
 	s.must(os.MkdirAll(filepath.Join(dir, "sub"), 0o700))
@@ -146,7 +164,7 @@ func TestAbsenceIsNotAnOrder(t *testing.T) {
 	waittest.UntilTrue(t, "the change is applied", func() bool { return scan() > stored && s.value("b") == "2" })
 	waittest.UntilTrue(t, "the removal waits", func() bool {
 		set, err := manifestapi.Get(t.Context(), s.Dynamic, "folder-a")
-		return err == nil && len(set.Status.Waiting) == 1
+		return err == nil && len(set.Status.Held) == 1
 	})
 	s.has(true, configMap("a", ""))
 }

@@ -144,6 +144,14 @@ func (s *site) await(name, problem string) {
 	})
 }
 
+func (s *site) awaitHeld(text string) {
+	s.Helper()
+	waittest.UntilTrue(s, text, func() bool {
+		set, err := manifestapi.Get(s.Context(), s.Dynamic, manifestapi.ClusterFile)
+		return err == nil && strings.Contains(fmt.Sprint(set.Status.Held), text)
+	})
+}
+
 func configMap(name, value string) string {
 	return fmt.Sprintf("{apiVersion: v1, kind: ConfigMap, metadata: {name: %s, namespace: default}, data: {value: %q}}", name, value)
 }

@@ -58,6 +58,9 @@ func Decode(o *unstructured.Unstructured) (s Spec, refusals []Refusal) {
 	if len(s.Values) > 0 && json.Unmarshal(s.Values, new(object)) != nil {
 		refuse("spec.values", "it must be a mapping; text belongs in valuesContent")
 	}
+	if slices.ContainsFunc(s.ValuesSecrets, func(v ValuesSecret) bool { return v.Name == "" || len(v.Keys) == 0 }) {
+		refuse("spec.valuesSecrets", "each entry needs the name of a Secret, and the keys that hold values")
+	}
 	if !isChart {
 		return s, refusals
 	}
@@ -69,6 +72,9 @@ func Decode(o *unstructured.Unstructured) (s Spec, refusals []Refusal) {
 	}
 	if s.HelmVersion != "" && s.HelmVersion != "v3" {
 		refuse("spec.helmVersion", "only releases in the format of v3 are supported: remove the field")
+	}
+	if s.BackOffLimit != nil && *s.BackOffLimit < 0 {
+		refuse("spec.backOffLimit", "it must not be negative")
 	}
 	if s.Timeout.Duration < 0 || s.Timeout.Duration > MaxTimeout {
 		refuse("spec.timeout", fmt.Sprintf("it must be between 0 and %s", MaxTimeout))

@@ -72,18 +72,18 @@ func CRDs() []*unstructured.Unstructured {
 	}
 	column := func(name, path string) object { return object{"name": name, "type": "string", "jsonPath": path} }
 	return []*unstructured.Unstructured{
-		crd(ChartKind, Charts.Resource, chart, object{
+		crd(ChartKind, Charts.Resource, "hc", chart, object{
 			"subresources": object{"status": object{}},
 			"additionalPrinterColumns": []any{
 				column("Chart", ".spec.chart"), column("Version", ".spec.version"), column("Target", ".spec.targetNamespace"),
 				column("State", `.status.conditions[?(@.type=="Ready")].reason`),
 			},
 		}),
-		crd(ConfigKind, Configs.Resource, config, object{}),
+		crd(ConfigKind, Configs.Resource, "hcc", config, object{}),
 	}
 }
 
-func crd(kind, plural string, spec, version object) *unstructured.Unstructured {
+func crd(kind, plural, short string, spec, version object) *unstructured.Unstructured {
 	version["name"], version["served"], version["storage"] = "v1", true, true
 	version["schema"] = object{"openAPIV3Schema": object{"type": "object", "properties": object{
 		"spec":   object{"type": "object", "properties": spec},
@@ -91,6 +91,6 @@ func crd(kind, plural string, spec, version object) *unstructured.Unstructured {
 	}}}
 	return &unstructured.Unstructured{Object: object{
 		"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": object{"name": plural + "." + Group},
-		"spec": object{"group": Group, "scope": "Namespaced", "names": object{"kind": kind, "plural": plural}, "versions": []any{version}},
+		"spec": object{"group": Group, "scope": "Namespaced", "names": object{"kind": kind, "plural": plural, "shortNames": []any{short}}, "versions": []any{version}},
 	}}
 }

@@ -40,6 +40,9 @@ const (
 	// OwnerLabel is on the revisions of a HelmChart's release, and has the HelmChart's namespace. Only
 	// users who may write HelmCharts can write an object that has it.
 	OwnerLabel = "xebec.io/helmchart-namespace"
+	// ReleaseName and ReleaseNamespace are Helm's annotations on the objects of a release.
+	ReleaseName      = "meta.helm.sh/release-name"
+	ReleaseNamespace = "meta.helm.sh/release-namespace"
 )
 
 // The values of Spec.FailurePolicy.

@@ -37,6 +37,8 @@ func TestCheck(t *testing.T) {
 		url + ", driver: sql":                                           "spec.driver",
 		url + ", failurePolicy: [a]":                                    "spec.failurePolicy",
 		url + ", timeout: soon":                                         "spec.timeout",
+		url + ", backOffLimit: -1":                                      "spec.backOffLimit",
+		url + ", valuesSecrets: [{name: a}]":                            "spec.valuesSecrets",
 		url + ", timeout: 7h":                                           "spec.timeout",
 		url + ", targetNamespace: A":                                    "spec.targetNamespace",
 		url + ", valuesContent: '- a', values: text":                    "spec.valuesContent spec.values",

@@ -15,6 +15,7 @@ spec:
     - {name: Ready, type: boolean, jsonPath: .status.ready}
     - {name: Waiting, type: string, jsonPath: ".status.waiting[0]"}
     - {name: Problem, type: string, jsonPath: ".status.problems[0]"}
+    - {name: Held, type: string, jsonPath: ".status.held[0]"}
     schema:
       openAPIV3Schema:
         description: The manifests of the cluster file, or of one master's folder. Xebec writes it.

@@ -44,7 +44,7 @@ func (f File) parse() (objects []*unstructured.Unstructured, _ error) {
 	if f.Problem != "" {
 		return nil, errors.New(f.Problem)
 	}
-	if err := checkYAML([]byte(f.Text)); err != nil {
+	if err := CheckYAML([]byte(f.Text)); err != nil {
 		return nil, err
 	}
 	decoder := kubeyaml.NewYAMLOrJSONDecoder(strings.NewReader(f.Text), 4096)
@@ -68,9 +68,9 @@ func (f File) parse() (objects []*unstructured.Unstructured, _ error) {
 	}
 }
 
-// checkYAML finds syntax errors, with their lines in the file, and a forgotten `---`. That would
+// CheckYAML finds syntax errors, with their lines in the file, and a forgotten `---`. That would
 // merge two objects, and the first would be pruned.
-func checkYAML(text []byte) error {
+func CheckYAML(text []byte) error {
 	if json.Valid(text) {
 		return nil
 	}

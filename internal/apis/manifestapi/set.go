@@ -72,6 +72,8 @@ type Progress struct {
 	// Problems are failures, which are retried. Waiting is work in progress.
 	Problems []string `json:"problems"`
 	Waiting  []string `json:"waiting"`
+	// Held are the removals that wait for those, or for Spec.PruneAfter.
+	Held []string `json:"held"`
 }
 
 // Entry is an object of the inventory.

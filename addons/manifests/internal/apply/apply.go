@@ -5,7 +5,7 @@
 //  1. an object is in its set's inventory before it is applied;
 //  2. an object that two files describe differently is left as it is, so sets never fight;
 //  3. it prunes only objects that it has created, that no set claims, and that hold no data;
-//  4. it prunes nothing from a set that has a problem.
+//  4. it prunes nothing from a set that has a problem, or whose charts are not yet deployed.
 package apply
 
 import (
@@ -51,10 +51,14 @@ const (
 type Result struct {
 	Generation        int64
 	Problems, Waiting []string
+	// Held describes the removals that have not begun.
+	Held []string
 	// Again asks for another pass soon, because removals are unfinished.
 	Again bool
 	// Pruned objects were deleted in this pass. Kept ones have left the set, and stay in the cluster.
 	Pruned, Kept []string
+	// Charts are the HelmCharts in the set's text.
+	Charts []types.NamespacedName
 }
 
 type pass struct {
@@ -63,8 +67,9 @@ type pass struct {
 	sources []*source
 }
 
-// Run makes one pass, and returns the results by the sets' UIDs.
-func Run(ctx context.Context, api *rest.Config) (map[types.UID]Result, error) {
+// Run makes one pass, and returns the results by the sets' UIDs. deployed has the generation of each
+// set whose Result.Charts the caller has since seen deployed.
+func Run(ctx context.Context, api *rest.Config, deployed map[types.UID]int64) (map[types.UID]Result, error) {
 	api = rest.CopyConfig(api)
 	api.Timeout = callTimeout
 	typed, typedErr := kubernetes.NewForConfig(api)
@@ -78,6 +83,9 @@ func Run(ctx context.Context, api *rest.Config) (map[types.UID]Result, error) {
 	}
 	if err := p.load(ctx); err != nil {
 		return nil, err
+	}
+	for _, s := range p.sources {
+		s.awaitsCharts = len(s.Charts) > 0 && deployed[s.UID] != s.Result.Generation
 	}
 	for stage := range stages {
 		if err := p.applyStage(ctx, stage); err != nil {
@@ -196,7 +204,9 @@ func (t *target) apply(ctx context.Context) error {
 		ran = fmt.Sprintf("%.8x", sha256.Sum256(text))
 	}
 	if ran == "" || !slices.ContainsFunc(t.copies, func(o *object) bool { return o.source.entry(t.id).Ran == ran }) {
-		if err := t.write(ctx, first.DeepCopy()); err != nil {
+		if err := t.write(ctx, first.DeepCopy()); apierrors.IsInvalid(err) && first.source.entry(t.id).Ran != "" {
+			return fmt.Errorf("delete it, so that it is created from the changed manifest: %w", err)
+		} else if err != nil {
 			return err
 		}
 	}
@@ -247,7 +257,7 @@ func (t *target) write(ctx context.Context, o *unstructured.Unstructured) error 
 
 func isKept(id manifestapi.ID, live *unstructured.Unstructured) bool {
 	a := live.GetAnnotations()
-	return id.HoldsData() || a[createdAnnotation] == "" || a[keepAnnotation] != ""
+	return id.HoldsData() || a[createdAnnotation] == "" || a[keepAnnotation] != "" || a[helmapi.ReleaseName] != ""
 }
 
 // encodeStringData moves a Secret's stringData into its data. The server would do that too, but then
@@ -286,7 +296,7 @@ func (p *pass) saveInventories(ctx context.Context) error {
 func (p *pass) prune(ctx context.Context, s *source, ids []manifestapi.ID) error {
 	for i, id := range ids {
 		if i == 0 || stageOf(id) != stageOf(ids[i-1]) {
-			if s.Again || len(s.Problems) > 0 {
+			if i > 0 && (s.Again || len(s.Problems) > 0) {
 				break
 			} else if err := p.checkCurrent(ctx); err != nil {
 				return err

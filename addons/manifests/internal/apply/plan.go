@@ -6,7 +6,9 @@ import (
 	"time"
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/xebec-io/xebec/internal/apis/helmapi"
 	"github.com/xebec-io/xebec/internal/apis/manifestapi"
 )
 
@@ -19,6 +21,8 @@ type source struct {
 	names   manifestapi.Names
 	// unsaved is true if the inventory has changed since it was written.
 	unsaved bool
+	// awaitsCharts is true until the charts of this generation are deployed.
+	awaitsCharts bool
 }
 
 type object struct {
@@ -45,6 +49,9 @@ func (s *source) parse(part string, files []manifestapi.File) {
 		}
 		for _, o := range objects {
 			s.names.Add(o)
+			if id := manifestapi.IDOf(o); id.Group == helmapi.Group && id.Kind == helmapi.ChartKind {
+				s.Charts = append(s.Charts, types.NamespacedName{Namespace: id.Namespace, Name: id.Name})
+			}
 			s.objects = append(s.objects, &object{o, s, part, f.Name})
 		}
 	}
@@ -76,16 +83,26 @@ func (s *source) dropped(e manifestapi.Entry) bool {
 	return known && !s.names[e.ID] && !manifestapi.Holds(files, e)
 }
 
-// mayPrune is false after any problem: an object may have moved into the file that cannot be parsed,
-// or be replaced by the one that cannot be applied.
-func (s *source) mayPrune(now time.Time) bool {
-	return len(s.Problems) == 0 && !now.Before(s.Spec.PruneAfter.Time)
+// hold returns until when a dropped object has to stay, or "". It may have moved into a file that
+// cannot be parsed, or be replaced by an object or a chart that is not there yet.
+func (s *source) hold(id manifestapi.ID, now time.Time) string {
+	// A chart may be failing because of the HelmChartConfig that was dropped.
+	configuresChart := id.Group == helmapi.Group && slices.Contains(s.Charts, types.NamespacedName{Namespace: id.Namespace, Name: id.Name})
+	switch {
+	case len(s.Problems) > 0:
+		return "the problems are solved"
+	case now.Before(s.Spec.PruneAfter.Time):
+		return s.Spec.PruneAfter.UTC().Format(time.RFC3339)
+	case s.awaitsCharts && !configuresChart:
+		return "the charts are deployed"
+	}
+	return ""
 }
 
 // claims reports whether the set still needs an object.
 func (s *source) claims(id manifestapi.ID, now time.Time) bool {
 	e := s.entry(id)
-	return s.names[id] || e != nil && !(s.dropped(*e) && s.mayPrune(now))
+	return s.names[id] || e != nil && !(s.dropped(*e) && s.hold(id, now) == "")
 }
 
 // surplus returns the objects that the set is to prune, in the order of that. Those that another set
@@ -95,10 +112,10 @@ func (s *source) surplus(all []*source, now time.Time) (ids []manifestapi.ID) {
 		if !s.dropped(e) {
 			continue
 		}
+		until := s.hold(e.ID, now)
 		switch i := slices.IndexFunc(all, func(other *source) bool { return other != s && other.claims(e.ID, now) }); {
-		case len(s.Problems) > 0:
-		case !s.mayPrune(now):
-			s.Waiting, s.Again = []string{"removals start at " + s.Spec.PruneAfter.UTC().Format(time.RFC3339)}, true
+		case until != "":
+			s.Held, s.Again = append(s.Held, fmt.Sprintf("%s is not pruned until %s", e.ID, until)), len(s.Problems) == 0
 		case i < 0:
 			ids = append(ids, e.ID)
 		case all[i].entry(e.ID) != nil:

@@ -107,7 +107,7 @@ func (s *records) owns(document string) (bool, error) {
 			return false, err
 		}
 		live, err := meta.NewAccessor().Annotations(object.Object)
-		if err != nil || live["meta.helm.sh/release-name"] != s.name || live["meta.helm.sh/release-namespace"] != s.namespace {
+		if err != nil || live[helmapi.ReleaseName] != s.name || live[helmapi.ReleaseNamespace] != s.namespace {
 			return false, err
 		}
 	}

@@ -53,7 +53,7 @@ func (o *operation) recover() error {
 		return err
 	}
 	last.SetStatus(common.StatusFailed, "Interrupted while "+last.Info.Status.String())
-	last.Labels[DigestLabel] = interrupted
+	last.Labels[digestLabel] = interrupted
 	return o.helm.Releases.Update(last)
 }
 
@@ -71,7 +71,7 @@ func (o *operation) deleteTemporaryHooks(r *revision) error {
 		if _, errs := o.helm.KubeClient.Delete(objects, metav1.DeletePropagationBackground); len(errs) > 0 {
 			return fmt.Errorf("delete the hook %s: %w", h.Name, errors.Join(errs...))
 		}
-		waiter, err := o.helm.KubeClient.GetWaiter(kube.HookOnlyStrategy)
+		waiter, err := o.helm.KubeClient.GetWaiter(kube.StatusWatcherStrategy)
 		if err == nil {
 			err = waiter.WaitForDelete(objects, o.timeout)
 		}
@@ -98,6 +98,9 @@ func (o *operation) uninstall(hooks bool) error {
 	o.helm.Releases.Driver = undeletable{storage}
 	u := action.NewUninstall(o.helm)
 	u.Timeout, u.WaitStrategy, u.DeletionPropagation = o.timeout, kube.HookOnlyStrategy, "background"
+	if !o.Uninstall { // The install that follows would take over objects that are about to vanish.
+		u.WaitStrategy = kube.StatusWatcherStrategy
+	}
 	response, err := u.Run(o.Name)
 	o.helm.Releases.Driver = storage
 	if err == nil && strings.Contains(response.Info, "ownership could not be verified") {

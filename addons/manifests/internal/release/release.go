@@ -105,7 +105,7 @@ func (o *operation) last(statuses ...common.Status) *revision {
 }
 
 func (o *operation) labels(version int) map[string]string {
-	return map[string]string{DigestLabel: o.Digest(), helmapi.OwnerLabel: o.Owner, revisionLabel: strconv.Itoa(version)}
+	return map[string]string{digestLabel: o.Digest(), helmapi.OwnerLabel: o.Owner, revisionLabel: strconv.Itoa(version)}
 }
 
 func (o *operation) nextLabels() map[string]string {
@@ -121,8 +121,8 @@ func (o *operation) deploy(ctx context.Context) error {
 		return err
 	}
 	last := o.last()
-	failed := last != nil && last.Info.Status == common.StatusFailed && last.Labels[DigestLabel] != interrupted
-	if failed && o.Spec.FailurePolicy == helmapi.Abort && last.Labels[DigestLabel] == o.Digest() {
+	failed := last != nil && last.Info.Status == common.StatusFailed && last.Labels[digestLabel] != interrupted
+	if failed && o.Spec.FailurePolicy == helmapi.Abort && last.Labels[digestLabel] == o.Digest() {
 		return fmt.Errorf("%s; failurePolicy is abort, so change the chart or its values, or run `helm rollback`", last.Info.Description)
 	}
 	if o.isDeployedByK3s(values) {

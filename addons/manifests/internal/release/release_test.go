@@ -14,9 +14,11 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/opencontainers/go-digest"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/intstr"
 	"k8s.io/client-go/rest"
 
@@ -157,6 +159,22 @@ func TestFailures(t *testing.T) {
 	broken("0.1.0", helmapi.Reinstall, "not valid")
 	broken("0.1.0", helmapi.Abort, "failurePolicy is abort")
 	s.expect("only-0.1.0", "failed")
+
+	// Nothing is installed while an object of the failed attempt is still being deleted.
+	finalizers := func(list string) {
+		patch := []byte(`{"metadata": {"finalizers": [` + list + `]}}`)
+		if _, err := s.CoreV1().ConfigMaps("app").Patch(t.Context(), "only-0.1.0", types.MergePatchType, patch, metav1.PatchOptions{}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	finalizers(`"example.com/held"`)
+	impatient := s.request("0.1.0")
+	impatient.Spec.Timeout.Duration = time.Second
+	if _, err := s.run(impatient, -1); err == nil {
+		t.Error("the chart was installed over an object that is being deleted")
+	}
+	s.expect("only-0.1.0", "uninstalling")
+	finalizers("")
 	s.must(s.request("1.0.0"))
 	s.expect("only-1.0.0 settings", "deployed")
 
@@ -180,6 +198,16 @@ func TestReleaseOfK3sIsTakenOverAsItIs(t *testing.T) {
 	r.Owner, r.FromK3s, r.Spec.ChartContent, r.Spec.Chart = "default", true, "", "http://127.0.0.1:1/never-fetched.tgz"
 	s.must(r)
 	s.expect("only-1.0.0 settings", "deployed")
+}
+
+func TestRevisionOfTheHelmCommandIsOutdated(t *testing.T) {
+	o := operation{Request: Request{Owner: "default"}}
+	for version, want := range map[string]bool{"1": true, "2": false} { // It copies our labels.
+		labels := o.labels(1)
+		if labels["status"], labels["version"] = "deployed", version; o.IsDeployedAs(labels) != want {
+			t.Errorf("revision %s counts as deployed: %v", version, !want)
+		}
+	}
 }
 
 func TestValues(t *testing.T) {

@@ -27,8 +27,8 @@ import (
 // The labels of a revision, beside helmapi.OwnerLabel. The helm command copies them to the revisions
 // that it makes.
 const (
-	// DigestLabel has Request.Digest.
-	DigestLabel = "xebec.io/digest"
+	// digestLabel has Request.Digest.
+	digestLabel = "xebec.io/digest"
 	// revisionLabel has the revision's own number, and so tells our revisions from such copies.
 	revisionLabel = "xebec.io/revision"
 )
@@ -70,6 +70,11 @@ func (r Request) Digest() string {
 	}
 	text, _ := json.Marshal(parts) // strings and numbers
 	return fmt.Sprintf("%.20x", sha256.Sum256(text))
+}
+
+// IsDeployedAs reports whether a revision with these labels is the successful result of the request.
+func (r Request) IsDeployedAs(labels map[string]string) bool {
+	return labels["status"] == "deployed" && labels[digestLabel] == r.Digest() && labels[helmapi.OwnerLabel] == r.Owner && labels[revisionLabel] == labels["version"]
 }
 
 // escapedOrComma matches a comma, which would end a value of `--set`, and the escapes to leave alone.

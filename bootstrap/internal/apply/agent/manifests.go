@@ -75,7 +75,7 @@ func (s *server) manifests(ctx context.Context) (unfinished []string, _ error) {
 			progressed = time.Now()
 		}
 		if time.Since(progressed) > problemTimeout || time.Since(start) > manifestTimeout {
-			return append(slices.Concat(p.Problems, p.Waiting), "see `xebec kubectl describe manifestset "+set.Name+"`"), nil
+			return append(slices.Concat(p.Problems, p.Waiting, p.Held), "see `xebec kubectl describe manifestset "+set.Name+"`"), nil
 		}
 	}
 	return nil, ctx.Err()
