@@ -21,12 +21,17 @@ func Read(path string) ([]byte, error) {
 		return nil, err
 	}
 	defer f.Close()
+	return ReadAll(f)
+}
+
+// ReadAll is Read for an open file, such as standard input.
+func ReadAll(f *os.File) ([]byte, error) {
 	raw, err := io.ReadAll(io.LimitReader(f, maxFileBytes+1))
 	if err != nil {
 		return nil, err
 	}
 	if len(raw) > maxFileBytes {
-		return nil, fmt.Errorf("%s: the file is larger than %d MiB", path, maxFileBytes>>20)
+		return nil, fmt.Errorf("%s: the file is larger than %d MiB", f.Name(), maxFileBytes>>20)
 	}
 	return normalize(raw), nil
 }

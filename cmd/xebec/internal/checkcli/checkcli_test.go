@@ -52,6 +52,14 @@ func TestFilesAsPeopleSaveThem(t *testing.T) {
 			t.Errorf("%q: got %s", content, got)
 		}
 	}
+	good := write(t, filepath.Join(t.TempDir(), "good.yaml"), text)
+	for content, want := range map[string]string{
+		strings.ReplaceAll(text+text, "\n", ""): "3 work", strings.ReplaceAll(text+text, "---", ""): "1 refused", "a: b: c": "1 refused",
+	} {
+		if got := check(t, Options{Files: []string{good, write(t, filepath.Join(t.TempDir(), "a.yml"), content)}}); !strings.Contains(got, want) {
+			t.Errorf("%q beside a good file: got %s", content, got)
+		}
+	}
 	if got := check(t, Options{Files: []string{"missing"}}); !strings.Contains(got, "does not exist") {
 		t.Errorf("a missing file: %s", got)
 	}

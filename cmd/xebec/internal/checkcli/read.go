@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -21,30 +23,72 @@ import (
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
 	"k8s.io/client-go/tools/pager"
+
+	"github.com/xebec-io/xebec/internal/apis/manifestapi"
+	"github.com/xebec-io/xebec/internal/configfile"
 )
 
-// readFiles reads as `kubectl apply --recursive` does.
+// readFiles reads files and folders as a master reads its manifests. It decodes the objects as kubectl
+// does, so that one without a name or kind does not hide the others in its file.
 func readFiles(paths []string) (*input, error) {
 	in := &input{fetch: func(string, string, string) (*unstructured.Unstructured, bool) { return nil, false }}
-	infos, err := resource.NewLocalBuilder().Unstructured().ContinueOnError().
-		FilenameParam(false, &resource.FilenameOptions{Filenames: paths, Recursive: true}).Flatten().Do().Infos()
-	const advice = "render charts and kustomizations first, as in `helm template NAME CHART | xebec check -f -`"
-	if len(infos) == 0 {
-		return nil, errors.Join(err, errors.New("no object was read from "+strings.Join(paths, ", ")+": "+advice))
+	for _, path := range paths {
+		files, err := filesAt(path)
+		if err != nil {
+			return nil, err
+		}
+		for _, f := range files {
+			in.addFile(f)
+		}
 	}
+	if len(in.objects) > 0 {
+		return in, nil
+	}
+	var causes strings.Builder
+	for _, f := range in.unread {
+		fmt.Fprintln(&causes, printable(f.Object+": "+f.Message))
+	}
+	return nil, fmt.Errorf("%sno object was read from %s: render charts and kustomizations first, as in `helm template NAME CHART | xebec check -f -`",
+		&causes, strings.Join(paths, ", "))
+}
+
+func filesAt(path string) ([]manifestapi.File, error) {
+	if path == "-" {
+		text, err := configfile.ReadAll(os.Stdin)
+		return []manifestapi.File{{Name: "standard input", Text: string(text)}}, err
+	}
+	if info, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("%s does not exist: name a file, a directory, or - for standard input", path)
+	} else if err == nil && info.IsDir() {
+		return manifestapi.ReadFolder(path, path, manifestapi.ReadFile)
+	}
+	return []manifestapi.File{manifestapi.ReadFile(path, path)}, nil
+}
+
+func (in *input) addFile(f manifestapi.File) {
+	note := func(v verdict, message string) {
+		in.unread = append(in.unread, finding{Verdict: v, Object: f.Name, Message: message})
+	}
+	if f.Problem != "" {
+		note(unchecked, f.Problem)
+		return
+	} else if err := manifestapi.CheckYAML([]byte(f.Text)); err != nil {
+		note(refused, err.Error())
+		return
+	}
+	infos, err := resource.NewLocalBuilder().Unstructured().ContinueOnError().Stream(strings.NewReader(f.Text), f.Name).Flatten().Do().Infos()
 	if err != nil {
 		for _, e := range utilerrors.Flatten(utilerrors.NewAggregate([]error{err})).Errors() {
 			// The error for a document without a kind quotes all of it, and it may have passwords.
 			text, _, _ := strings.Cut(e.Error(), " in '")
-			in.unread = append(in.unread, finding{Verdict: unchecked, Object: "a file", Message: text})
+			note(unchecked, text)
 		}
 	}
 	for _, info := range infos {
 		if o, ok := info.Object.(*unstructured.Unstructured); ok {
-			in.objects = append(in.objects, &object{Unstructured: o, file: info.Source})
+			in.objects = append(in.objects, &object{Unstructured: o, file: f.Name})
 		}
 	}
-	return in, nil
 }
 
 // skipped are the resources of a cluster that controllers write, or that are read only on demand.

@@ -61,6 +61,9 @@ func newChecker(in *input) *checker {
 
 func (c *checker) run() {
 	for _, o := range c.objects {
+		if o.GetName()+o.GetGenerateName() == "" && c.builtIn[o.GroupVersionKind().GroupKind()] != nil {
+			o.note(refused, "it has no metadata.name")
+		}
 		if c.builtIn.hasGroup(o.GroupVersionKind().Group) {
 			c.builtInObject(o)
 		} else {
@@ -242,13 +245,7 @@ func (c *checker) customObject(o *object) {
 	case gvk.Group == "metallb.io":
 		o.note(differs, "the built-in load balancer does not read it: `xebec init --import` converts pools, or else list them in the ConfigMap kube-system/xebec-load-balancer")
 	case gvk.Group == helmapi.Group && (gvk.Kind == helmapi.ChartKind || gvk.Kind == helmapi.ConfigKind):
-		o.SetNamespace(cmp.Or(o.GetNamespace(), metav1.NamespaceDefault))
-		for _, refusal := range helmapi.Check(o.Unstructured) {
-			o.note(refused, "%v", refusal)
-		}
-		if manager := helmapi.Manager(o); manager != "" && manager != helmapi.Xebec {
-			o.note(differs, "it is left alone, and its release keeps running, until you annotate it with %s=%s", helmapi.ManagedBy, helmapi.Xebec)
-		}
+		helmObject(o)
 	default:
 		o.note(unchecked, "it is a custom resource: bring its definition and its controller")
 	}
