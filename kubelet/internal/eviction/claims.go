@@ -25,11 +25,15 @@ type overrun struct {
 func (o overrun) excess() int64 { return o.used - o.size }
 
 // blame returns the claim that explains a shortage of disk space: it exceeds its size by at least the
-// shortage, and by more than any pod exceeds its request.
-func blame(volumes map[types.UID][]summary.VolumeStats, pods []stats.Pod, shortage int64, sharedDisk bool) (worst overrun, ok bool) {
+// shortage, and by more than any pod exceeds its request. The claim may have been that large for
+// long, so there is none while the eviction of one pod would end the shortage with room to spare.
+func blame(volumes map[types.UID][]summary.VolumeStats, pods []stats.Pod, shortage, spare int64, sharedDisk bool) (worst overrun, ok bool) {
 	least := shortage
 	for i := range pods {
 		used, requested := usage(NodeFS, &pods[i], sharedDisk)
+		if used-requested >= shortage+spare {
+			return overrun{}, false
+		}
 		least = max(least, used-requested)
 		for _, v := range volumes[pods[i].Object.UID] {
 			if o := (overrun{*v.PVCRef, int64(*v.UsedBytes), int64(*v.CapacityBytes)}); o.excess() > worst.excess() {
@@ -44,7 +48,8 @@ func blame(volumes map[types.UID][]summary.VolumeStats, pods []stats.Pod, shorta
 // one. That stops the growth but frees nothing, so the other pods would be evicted next, in vain.
 // They are spared until half of the remaining space is gone too.
 func (c Config) stopOverrun(ctx context.Context, o Observation, volumes map[types.UID][]summary.VolumeStats, pods []stats.Pod, sharedDisk bool) bool {
-	worst, ok := blame(volumes, pods, c.Thresholds.of(o.Signal, o.Capacity)-o.Available, sharedDisk)
+	threshold := c.Thresholds.of(o.Signal, o.Capacity)
+	worst, ok := blame(volumes, pods, threshold-o.Available, threshold/10, sharedDisk)
 	if !ok {
 		return false
 	}

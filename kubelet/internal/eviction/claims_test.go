@@ -28,6 +28,7 @@ func TestClaimThatFillsTheDisk(t *testing.T) {
 		{"the neighbour stays", 9000, 5, []int64{400, 400, 201}, "[db backup]"},
 		{"something else fills the rest", 9000, 5, []int64{400, 200}, "[db backup web]"},
 		{"a pod has taken more", 2000, 5000, []int64{400}, "[web]"},
+		{"an eviction ends the shortage", 5000, 3000, []int64{400}, "[web]"},
 		{"the excess is less than the shortage", 150, 5, []int64{400}, "[web]"},
 	} {
 		var pods []stats.Pod
