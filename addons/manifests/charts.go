@@ -131,7 +131,8 @@ func (l *leader) runHelm(ctx context.Context, k key, r release.Request) error {
 	defer interrupt(nil)
 	watcher.Go(func() {
 		for wait.For(ctx, l.ScanEvery) {
-			if now, err := l.observe(ctx, k); err == nil && now.state == outdated && now.request.Digest() != r.Digest() {
+			now, err := l.observe(ctx, k)
+			if err == nil && (now.state == outdated || now.state == removed) && now.request.Digest() != r.Digest() {
 				interrupt(errSuperseded)
 			}
 		}

@@ -171,6 +171,19 @@ func TestChartReplacesManifests(t *testing.T) {
 	}
 }
 
+func TestForeignRevisionDoesNotCancelTheUninstall(t *testing.T) {
+	s := newChartSite(t)
+	stop := s.start("a", "")
+	s.put(s.parse(helmChart("", chartOf(configMap("settings", "")))))
+	s.awaitEvent("is deployed")
+	stop()
+	s.put(s.parse("{apiVersion: v1, kind: Secret, metadata: {name: forged, namespace: default, labels: {owner: helm, name: app, version: '9'}}}"))
+	s.must(s.Dynamic.Resource(helmapi.Charts).Namespace("default").Delete(t.Context(), "app", metav1.DeleteOptions{}))
+	s.start("b", "")
+	waittest.UntilTrue(t, "the HelmChart is gone", func() bool { return s.get(helmChart("", "")) == nil })
+	s.has(false, configMap("settings", ""))
+}
+
 func TestHangingHookYieldsToAChange(t *testing.T) {
 	s := newChartSite(t)
 	s.start("a", "")

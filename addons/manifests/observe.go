@@ -65,6 +65,11 @@ func (c *chart) activity() string {
 	return "upgrading"
 }
 
+// isSettled reports whether the chart is deployed, or is not Xebec's to deploy.
+func (c *chart) isSettled() bool {
+	return c.state == deployed || c.state == unmanaged || c.state == foreign && cmp.Or(helmapi.Manager(c), helmapi.Xebec) != helmapi.Xebec
+}
+
 func (c *chart) location() string { return c.request.Spec.Driver + "/" + c.request.Namespace }
 
 // observe reads a HelmChart and its release. It changes nothing.
@@ -113,7 +118,7 @@ func (m *master) observeRemoval(ctx context.Context, c *chart) (err error) {
 		Name: c.GetName(), Namespace: namespace, Owner: c.GetNamespace(), Uninstall: true, Spec: helmapi.Spec{Driver: driver, Timeout: spec.Timeout},
 	}
 	if claimed && slices.Contains(c.GetFinalizers(), finalizer) {
-		if c.last, err = m.lastRevision(ctx, c.location(), c.GetName()); c.last[helmapi.OwnerLabel] == c.GetNamespace() {
+		if c.last, err = m.lastRevision(ctx, c.location(), c.GetName(), helmapi.OwnerLabel); c.last[helmapi.OwnerLabel] == c.GetNamespace() {
 			c.state = outdated
 		}
 	}
@@ -150,13 +155,14 @@ func (m *master) observeDeployment(ctx context.Context, c *chart) (err error) {
 }
 
 // lastRevision returns the labels of the object in which Helm stores a release's last revision, or nil.
-func (m *master) lastRevision(ctx context.Context, location, name string) (last map[string]string, _ error) {
+// Only revisions that have the required labels count.
+func (m *master) lastRevision(ctx context.Context, location, name string, required ...string) (last map[string]string, _ error) {
 	driver, namespace, _ := strings.Cut(location, "/")
 	if driver != "secret" && driver != "configmap" || namespace == "" {
 		return nil, nil
 	}
 	resource := corev1.SchemeGroupVersion.WithResource(driver + "s")
-	list, err := m.metadata.Resource(resource).Namespace(namespace).List(ctx, metav1.ListOptions{LabelSelector: "owner=helm,name=" + name})
+	list, err := m.metadata.Resource(resource).Namespace(namespace).List(ctx, metav1.ListOptions{LabelSelector: strings.Join(append(required, "owner=helm", "name="+name), ",")})
 	if err != nil {
 		return nil, err
 	}

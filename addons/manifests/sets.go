@@ -111,9 +111,9 @@ func (l *leader) runPass(ctx context.Context, sets []*manifestapi.Set, input str
 func (l *leader) withChartsDeployed(ctx context.Context) map[types.UID]int64 {
 	generations := map[types.UID]int64{}
 	for uid, result := range l.pass.results {
-		if result.Problems == nil && !slices.ContainsFunc(result.Charts, func(k key) bool {
+		if result.Applied && !slices.ContainsFunc(result.Charts, func(k key) bool {
 			c, err := l.observe(ctx, k)
-			return err != nil || c.state != deployed && c.state != unmanaged
+			return err != nil || !c.isSettled()
 		}) {
 			generations[uid] = result.Generation
 		}

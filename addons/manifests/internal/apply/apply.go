@@ -57,6 +57,8 @@ type Result struct {
 	Again bool
 	// Pruned objects were deleted in this pass. Kept ones have left the set, and stay in the cluster.
 	Pruned, Kept []string
+	// Applied means that there was no problem before pruning.
+	Applied bool
 	// Charts are the HelmCharts in the set's text.
 	Charts []types.NamespacedName
 }
@@ -95,7 +97,7 @@ func Run(ctx context.Context, api *rest.Config, deployed map[types.UID]int64) (m
 	now, results := time.Now(), map[types.UID]Result{}
 	surplus := map[*source][]manifestapi.ID{}
 	for _, s := range p.sources {
-		surplus[s] = s.surplus(p.sources, now)
+		s.Applied, surplus[s] = len(s.Problems) == 0, s.surplus(p.sources, now)
 	}
 	for _, s := range p.sources {
 		if err := p.prune(ctx, s, surplus[s]); err != nil {

@@ -94,7 +94,7 @@ func (s *source) hold(id manifestapi.ID, now time.Time) string {
 	case now.Before(s.Spec.PruneAfter.Time):
 		return s.Spec.PruneAfter.UTC().Format(time.RFC3339)
 	case s.awaitsCharts && !configuresChart:
-		return "the charts are deployed"
+		return "the charts are deployed; delete it if it is in their way"
 	}
 	return ""
 }

@@ -47,8 +47,7 @@ func (s *records) Query(labels map[string]string) ([]anyrelease.Releaser, error)
 	for _, item := range list {
 		r, ok := item.(*revision)
 		if !ok || r.Info == nil || r.Name != s.name || r.Namespace != s.namespace {
-			return nil, fmt.Errorf("a record is damaged or describes another release: delete it from those that "+
-				"`kubectl -n %s get %s -l owner=helm,name=%s` lists", s.namespace, strings.ToLower(s.Name()), s.name)
+			return nil, s.damaged()
 		}
 		if isTrusted(r) {
 			continue
@@ -69,10 +68,21 @@ func (s *records) Update(key string, item anyrelease.Releaser) error {
 	whole, untrusted := s.stored[r]
 	s.mu.Unlock()
 	if untrusted {
+		// The key comes from the record's text, which may claim the number of another revision.
+		if other, err := s.Get(key); err != nil {
+			return err
+		} else if isTrusted(other.(*revision)) {
+			return s.damaged()
+		}
 		whole.Info, whole.Labels = r.Info, r.Labels
 		r = &whole
 	}
 	return s.Driver.Update(key, r)
+}
+
+func (s *records) damaged() error {
+	return fmt.Errorf("a record is damaged or describes another release: delete it from those that "+
+		"`kubectl -n %s get %s -l owner=helm,name=%s` lists", s.namespace, strings.ToLower(s.Name()), s.name)
 }
 
 func (s *records) ownedPart(manifest string) (_ string, err error) {

@@ -82,6 +82,30 @@ func (o *operation) deleteTemporaryHooks(r *revision) error {
 	return nil
 }
 
+// deleteLeftovers follows a successful operation, and deletes the objects that only the failed or
+// interrupted revisions before it had. Helm compares a new revision only with the last deployed one.
+func (o *operation) deleteLeftovers() error {
+	last := o.last()
+	if last == nil || last.Info.Status != common.StatusFailed || !isOurs(last) {
+		return nil
+	}
+	current, err := o.helm.Releases.Get(o.Name, last.Version+1)
+	if err != nil {
+		return err
+	}
+	earlier, err := o.remainingObjects()
+	if err == nil {
+		earlier, err = o.records.ownedPart(earlier)
+	}
+	before, beforeErr := o.helm.KubeClient.Build(strings.NewReader(earlier), false)
+	after, afterErr := o.helm.KubeClient.Build(strings.NewReader(current.(*revision).Manifest), false)
+	if err := errors.Join(err, beforeErr, afterErr); err != nil {
+		return fmt.Errorf("find the objects of failed revisions: %w", err)
+	}
+	_, err = o.helm.KubeClient.Update(before.Difference(after), nil) // Unlike Delete, it obeys helm.sh/resource-policy.
+	return err
+}
+
 // uninstall deletes the release's objects, and only then its history.
 func (o *operation) uninstall(hooks bool) error {
 	last := o.last()

@@ -43,6 +43,7 @@ type operation struct {
 	Request
 	helm    *action.Configuration
 	cluster *cluster
+	records *records
 	timeout time.Duration
 	// history is in ascending order.
 	history []*revision
@@ -68,10 +69,11 @@ func Run(ctx context.Context, api *rest.Config, r Request, log *slog.Logger) err
 		return err
 	}
 	o.helm.Releases.MaxHistory = maxHistory
-	o.helm.Releases.Driver = &records{
+	o.records = &records{
 		Driver: o.helm.Releases.Driver, client: o.helm.KubeClient, name: r.Name, namespace: r.Namespace,
 		stored: map[*revision]revision{}, owned: map[string]bool{},
 	}
+	o.helm.Releases.Driver = o.records
 	if err := o.readHistory(); err != nil {
 		return err
 	} else if err := o.recover(); err != nil {
@@ -151,9 +153,14 @@ func (o *operation) deploy(ctx context.Context) error {
 		return err
 	}
 	if last := o.last(); last == nil || last.Info.Status == common.StatusUninstalled || o.last(common.StatusDeployed, common.StatusSuperseded) == nil && isOurs(last) {
-		return o.install(ctx, c, values)
+		err = o.install(ctx, c, values)
+	} else {
+		err = o.upgrade(ctx, c, values)
 	}
-	return o.upgrade(ctx, c, values)
+	if err != nil {
+		return err
+	}
+	return o.deleteLeftovers()
 }
 
 // isDeployedByK3s reports whether the release is what k3s has made of this very HelmChart. It is then
@@ -161,7 +168,7 @@ func (o *operation) deploy(ctx context.Context) error {
 // trusts the revision as k3s did.
 func (o *operation) isDeployedByK3s(values map[string]any) bool {
 	last := o.last()
-	if !o.FromK3s || last == nil || last.Info.Status != common.StatusDeployed || isTrusted(last) || last.Chart == nil || last.Chart.Metadata == nil {
+	if !o.FromK3s || last == nil || last.Info.Status != common.StatusDeployed || slices.ContainsFunc(o.history, isTrusted) || last.Chart == nil || last.Chart.Metadata == nil {
 		return false
 	}
 	want, _ := json.Marshal(values) // Both were decoded from YAML or JSON.

@@ -182,6 +182,9 @@ func TestFailures(t *testing.T) {
 	broken("2.0.0", helmapi.Reinstall, "not valid")
 	broken("2.0.0", helmapi.Reinstall, "not valid")
 	s.expect("only-1.0.0 only-2.0.0 settings", "deployed failed failed")
+	s.must(s.request("1.0.0"))
+	s.expect("only-1.0.0 settings", "superseded failed failed deployed")
+	broken("2.0.0", helmapi.Reinstall, "not valid")
 	r := s.request("")
 	r.Uninstall = true
 	s.must(r)
