@@ -52,7 +52,7 @@ app:2   -              -         imported   none
 		if out.String() != want {
 			t.Errorf("printed\n%swant\n%s", &out, want)
 		}
-		for _, want := range []string{"4 of 7 nodes", "hung: context deadline", "old: " + ErrOldNode.Error(), "(302 Found)", `garbled: the node reports the invalid image "a b"`} {
+		for _, want := range []string{"4 of 7 nodes", "hung: the node or its container runtime does not respond", "old: " + ErrOldNode.Error(), "(302 Found)", `garbled: the node reports the invalid image "a b"`} {
 			if err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("error %v, want %q in it", err, want)
 			}
