@@ -7,7 +7,9 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -15,6 +17,8 @@ import (
 	"k8s.io/client-go/tools/portforward"
 	"k8s.io/client-go/tools/remotecommand"
 	"k8s.io/client-go/transport/spdy"
+
+	"github.com/xebec-io/xebec/internal/wait"
 )
 
 // Streams go from a client through the API server and the kubelet into a container and back, by each protocol that kubectl has.
@@ -40,7 +44,7 @@ spec:
 			if out := s.forward(); out != "hello from exec\n" {
 				t.Errorf("port-forward: %q", out)
 			}
-			if out, err := s.talk("attach?container="+protocol, "ahoy\n"); out != "ahoy\n" || err != nil {
+			if out, err := s.attach(protocol, "ahoy\n"); out != "ahoy\n" || err != nil {
 				t.Errorf("attach: %q, %v", out, err)
 			}
 		})
@@ -81,15 +85,46 @@ func (s streams) url(action string) *url.URL {
 
 // talk sends a process its input and returns its output.
 func (s streams) talk(action, input string) (string, error) {
+	var out bytes.Buffer
+	err := s.stream(action, strings.NewReader(input), &out)
+	return out.String(), err
+}
+
+// attach is talk for a container that echoes. containerd passes the input on before it has attached
+// the output, so attach first sends dots until one comes back.
+func (s streams) attach(container, input string) (string, error) {
+	stdin, send := io.Pipe()
+	defer stdin.Close()
+	var out echo
+	go func() {
+		defer send.Close()
+		for !out.begun.Load() && wait.For(s.Context(), 10*time.Millisecond) {
+			io.WriteString(send, ".")
+		}
+		io.WriteString(send, input)
+	}()
+	err := s.stream("attach?container="+container, stdin, &out)
+	return strings.TrimLeft(out.text.String(), "."), err
+}
+
+type echo struct {
+	text  bytes.Buffer
+	begun atomic.Bool
+}
+
+func (e *echo) Write(p []byte) (int, error) {
+	e.begun.Store(true)
+	return e.text.Write(p)
+}
+
+func (s streams) stream(action string, stdin io.Reader, stdout io.Writer) error {
 	u := s.url(action + "&stdin=true&stdout=true")
 	executor, err := remotecommand.NewSPDYExecutor(s.m.api.http, http.MethodPost, u)
 	if s.websocket {
 		executor, err = remotecommand.NewWebSocketExecutor(s.m.api.http, http.MethodGet, u.String())
 	}
 	s.must(err)
-	var out bytes.Buffer
-	err = executor.StreamWithContext(s.Context(), remotecommand.StreamOptions{Stdin: strings.NewReader(input), Stdout: &out})
-	return out.String(), err
+	return executor.StreamWithContext(s.Context(), remotecommand.StreamOptions{Stdin: stdin, Stdout: stdout})
 }
 
 // forward returns what the pod answers at its port 80.
