@@ -13,7 +13,8 @@ type Target interface {
 	Put(ctx context.Context, name string, content io.Reader, size int64) error
 	// Open reads an object. The error is fs.ErrNotExist if there is none.
 	Open(ctx context.Context, name string) (io.ReadCloser, error)
-	// List returns all objects, sorted by name. It fails rather than return a partial list.
+	// List returns all objects, sorted by name, but may leave out [VolumesDir]. It fails rather than
+	// return a partial list.
 	List(ctx context.Context) ([]Object, error)
 	// Remove deletes an object. It is not an error if the object does not exist.
 	Remove(ctx context.Context, name string) error

@@ -146,18 +146,23 @@ func (b *bucket) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 }
 
 // List implements backup.Target.
-func (b *bucket) List(ctx context.Context) ([]backup.Object, error) { return b.list(ctx, b.prefix) }
+func (b *bucket) List(ctx context.Context) ([]backup.Object, error) {
+	return b.list(ctx, nil, b.prefix, "")
+}
 
 // ListDir lists the objects under dir.
 func (b *bucket) ListDir(ctx context.Context, dir string) ([]backup.Object, error) {
-	return b.list(ctx, b.prefix+dir+"/")
+	return b.list(ctx, nil, b.prefix+dir+"/", "")
 }
 
-func (b *bucket) list(ctx context.Context, prefix string) ([]backup.Object, error) {
-	var list []backup.Object
-	for o := range b.client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: prefix, Recursive: true}) {
+// list appends the objects that have a prefix and sort after a key.
+func (b *bucket) list(ctx context.Context, list []backup.Object, prefix, after string) ([]backup.Object, error) {
+	for o := range b.client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: prefix, StartAfter: after, Recursive: true}) {
 		if o.Err != nil {
 			return nil, o.Err
+		}
+		if volumes := b.prefix + backup.VolumesDir + "/"; prefix == b.prefix && after == "" && strings.HasPrefix(o.Key, volumes) {
+			return b.list(ctx, list, prefix, volumes+"~")
 		}
 		list = append(list, backup.Object{Name: strings.TrimPrefix(o.Key, b.prefix), Bytes: o.Size})
 	}

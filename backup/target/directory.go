@@ -115,7 +115,7 @@ func (d *directory) list(ctx context.Context, objects []backup.Object, dir strin
 		return objects, ignoreMissing(err)
 	}
 	for _, entry := range entries {
-		if strings.HasPrefix(entry.Name(), ".") {
+		if strings.HasPrefix(entry.Name(), ".") || dir == "" && entry.Name() == backup.VolumesDir {
 			continue
 		}
 		name := path.Join(dir, entry.Name())
@@ -141,7 +141,8 @@ var archivePath = regexp.MustCompile(`^\d{8}T\d{6}Z-[0-9a-f]{8}(/[a-z]+(/[0-9a-f
 // such as lost+found. An inaccessible archive is an error, because hiding it would make an older
 // one look like the newest.
 func unrelated(name string, err error) bool {
-	return (errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.ELOOP)) && !archivePath.MatchString(name)
+	return (errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.ELOOP)) && !archivePath.MatchString(name) &&
+		!strings.HasPrefix(name, backup.VolumesDir+"/")
 }
 
 // Remove implements backup.Target. It also removes subdirectories that become empty.

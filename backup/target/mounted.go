@@ -1,6 +1,7 @@
 package target
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -52,6 +53,15 @@ func (m *mounted) Put(ctx context.Context, name string, content io.Reader, size 
 		return err
 	}
 	return m.directory.Put(ctx, name, content, size)
+}
+
+// Open implements backup.Target. An object does not count as missing while its disk is.
+func (m *mounted) Open(ctx context.Context, name string) (io.ReadCloser, error) {
+	object, err := m.directory.Open(ctx, name)
+	if err != nil {
+		return nil, cmp.Or(m.check(), err)
+	}
+	return object, nil
 }
 
 // List implements backup.Target.
