@@ -20,6 +20,7 @@ import (
 
 	"github.com/xebec-io/xebec/internal/apis/rotation"
 	"github.com/xebec-io/xebec/internal/kube/seconds"
+	"github.com/xebec-io/xebec/internal/wellknown/volumeid"
 	"github.com/xebec-io/xebec/kubelet/internal/server"
 	"github.com/xebec-io/xebec/kubelet/internal/stats"
 	"github.com/xebec-io/xebec/kubelet/podlog"
@@ -47,6 +48,7 @@ func (k *Kubelet) handler() http.Handler {
 	mux.HandleFunc("POST "+rotation.NodeTokensPath, func(http.ResponseWriter, *http.Request) { k.pods.replaceTokens() })
 	server.HandleStats(mux, k.NodeName, &stats.Cache{Collector: k.stats, Pods: k.ledger.Pods})
 	mux.HandleFunc("GET /containerLogs/{namespace}/{pod}/{container}", k.serveLogs)
+	mux.HandleFunc("POST "+volumeid.RunPath+"{namespace}/{pod}/{container}", k.serveRun)
 	for _, method := range []string{"GET ", "POST "} {
 		mux.HandleFunc(method+"/exec/{namespace}/{pod}/{container}", k.serveExec)
 		mux.HandleFunc(method+"/attach/{namespace}/{pod}/{container}", k.serveAttach)

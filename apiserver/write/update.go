@@ -127,7 +127,9 @@ func (w *Writer) prepareUpdate(ctx context.Context, t *Target, obj, old registry
 	errs := apivalidation.ValidateObjectMetaAccessor(obj, r.Namespaced, apivalidation.ValidateNameFunc(anyName), path)
 	errs = append(errs, apivalidation.ValidateObjectMetaAccessorUpdate(obj, old, path)...)
 	errs = append(errs, newFinalizers(r, obj, old.GetFinalizers())...)
-	if validate != nil {
+	if movesVolume(t) {
+		errs = append(errs, validate(obj, nil)...)
+	} else if validate != nil {
 		errs = append(errs, validate(obj, old)...)
 	}
 	if len(errs) > 0 {

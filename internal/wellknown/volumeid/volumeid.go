@@ -16,6 +16,10 @@ const (
 	TopologyKey = Driver + "/node"
 	// CreatorAnnotation names the node that has created a PersistentVolume.
 	CreatorAnnotation = Driver + "/created-by-node"
+	// ControllerUser is the user of the masters' controller that backs up and moves volumes.
+	ControllerUser = "system:xebec-volumes"
+	// RunPath, on a kubelet's port and followed by NAMESPACE/POD/CONTAINER, runs a backup's commands.
+	RunPath = "/xebec/v1/run/"
 )
 
 // ID is the parsed handle of a volume or a snapshot. It says where the data is: NAME@NODE for a
