@@ -15,8 +15,14 @@ import (
 // A pool whose disk is not mounted gets one line too, since nobody can tell what it holds.
 func List(kubeletDir string) ([]string, error) {
 	var lines []string
-	if err := pool.CheckDisk(poolDir(kubeletDir)); err != nil {
-		lines = append(lines, fmt.Sprintf("volumes that cannot be listed (%v)", err))
+	dirs, err := pool.Dirs(poolDir(kubeletDir))
+	if err != nil {
+		return nil, err
+	}
+	for _, dir := range dirs {
+		if err := pool.CheckDisk(dir); err != nil {
+			lines = append(lines, fmt.Sprintf("volumes that cannot be listed (%v)", err))
+		}
 	}
 	for _, area := range []struct {
 		pool.Area
@@ -52,5 +58,5 @@ func Purge(kubeletDir string) error {
 	if err := Detach(kubeletDir); err != nil {
 		return err
 	}
-	return errors.Join(os.RemoveAll(socketPath(kubeletDir)), pool.Remove(poolDir(kubeletDir)))
+	return errors.Join(os.RemoveAll(socketPath(kubeletDir)), os.RemoveAll(transferSocketPath(kubeletDir)), pool.Remove(poolDir(kubeletDir)))
 }

@@ -1,8 +1,9 @@
 // Package volumes is the add-on that gives claims their volumes: a CSI driver for directories and
 // fixed-size images on the node's disk, and for directories on an NFS server.
 //
-// One process runs on each node, without sidecars. Local volumes are not replicated. All their data is
-// below the kubelet's directory, where [List] finds it and [Purge] deletes it.
+// One process runs on each node, without sidecars. All data of local volumes is below the kubelet's
+// directory, where [List] finds it and [Purge] deletes it. Backups, moves and standby copies are the
+// masters' work: see [RunController].
 package volumes
 
 import (
@@ -37,6 +38,8 @@ func socketPath(kubeletDir string) string {
 	return filepath.Join(kubeletDir, kubeletdir.PluginRegistry, driver.Name+".sock")
 }
 
+func transferSocketPath(kubeletDir string) string { return poolDir(kubeletDir) + ".sock" }
+
 // Run serves the node's volumes until ctx ends. The process must be in the kubelet's mount namespace.
 // Volumes stay mounted when Run returns.
 func Run(ctx context.Context, cfg Config) error {
@@ -61,6 +64,7 @@ func Run(ctx context.Context, cfg Config) error {
 		return nil
 	})
 	if cfg.API != nil {
+		group.Go(func() error { return d.ServeTransfers(ctx, transferSocketPath(cfg.KubeletDir)) })
 		group.Go(func() error {
 			return sidecar.Run(ctx, sidecar.Config{
 				API: cfg.API, Driver: d, Node: cfg.Node, Namespace: cfg.Namespace, Dir: p.ProvisioningDir(), Logger: cfg.Logger,

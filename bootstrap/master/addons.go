@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"net/http"
 	"strconv"
 	"strings"
 	"time"
@@ -13,13 +14,16 @@ import (
 	"github.com/xebec-io/xebec/addons/ingress"
 	"github.com/xebec-io/xebec/addons/logs"
 	"github.com/xebec-io/xebec/addons/manifests"
+	"github.com/xebec-io/xebec/addons/volumes"
 	"github.com/xebec-io/xebec/apiserver/authn"
 	"github.com/xebec-io/xebec/apiserver/webhook"
+	"github.com/xebec-io/xebec/backup"
 	"github.com/xebec-io/xebec/internal/apis/federationapi"
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/kube/onmasters"
 	"github.com/xebec-io/xebec/internal/wait"
 	"github.com/xebec-io/xebec/internal/wellknown/identity"
+	"github.com/xebec-io/xebec/internal/wellknown/volumeid"
 )
 
 // addonPart returns the component that does an add-on's privileged work. Every master runs it, so
@@ -32,6 +36,32 @@ func (m *master) addonPart(name string, of onmasters.Workload, work func(context
 func (m *master) runIngress(ctx context.Context) error {
 	return m.ingress.Run(ctx, ingress.ControllerConfig{
 		API: m.api.as("system:xebec-ingress", authn.Masters, identity.InProcess), Namespace: metav1.NamespaceSystem, Identity: m.Name, DialACME: m.dialAsPod, Logger: m.Logger,
+	})
+}
+
+var volumesWorkload = onmasters.Workload{Resource: "daemonsets", Namespace: metav1.NamespaceSystem, Name: "xebec-volumes"}
+
+func (m *master) runVolumes(ctx context.Context) error {
+	return volumes.RunController(ctx, volumes.ControllerConfig{
+		API: m.api.as(volumeid.ControllerUser, authn.Masters, identity.InProcess), Target: m.volumeTarget(), Name: m.Name, Candidates: m, Logger: m.Logger,
+	})
+}
+
+func (m *master) volumeTarget() *backup.BoundedTarget {
+	if m.Backup == nil {
+		return nil
+	}
+	return backup.Bound(m.Backup.Target)
+}
+
+func (m *master) volumeCatalog() http.Handler {
+	target := m.volumeTarget()
+	return serveJSON(func(r *http.Request) (any, error) {
+		k, err := m.api.own()
+		if err != nil {
+			return nil, err
+		}
+		return volumes.Catalog(r.Context(), k, target)
 	})
 }
 

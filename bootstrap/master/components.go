@@ -76,6 +76,7 @@ func (m *master) components() []component.Component {
 		table = append(table, component.Component{Name: "addon-scaler", Advisory: true, Run: m.scalePairs})
 		table = append(table, component.Component{Name: "ingress-starter", Advisory: true, Run: m.startIngress})
 		table = append(table, component.Component{Name: "manifests", Advisory: true, Run: whileInService(m.runManifests, 0), StopTimeout: leaseReleaseTimeout})
+		table = append(table, m.addonPart("volumes", volumesWorkload, m.runVolumes))
 		table = append(table, component.Component{Name: "pod-cache", Advisory: true, Run: m.api.PredecodePods})
 		table = append(table, component.Component{Name: "controllers", Run: whileInService(m.runControllers, 0), StopTimeout: leaseReleaseTimeout})
 	}

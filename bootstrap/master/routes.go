@@ -11,6 +11,7 @@ import (
 	"github.com/xebec-io/xebec/etcd/membership"
 	"github.com/xebec-io/xebec/internal/apis/clusterapi"
 	"github.com/xebec-io/xebec/internal/apis/rotation"
+	"github.com/xebec-io/xebec/internal/apis/volumeapi"
 )
 
 // routes are Xebec's own paths on the API port.
@@ -20,6 +21,7 @@ func (m *master) routes() map[string]http.Handler {
 	routes["GET "+clusterapi.SelfPath] = http.HandlerFunc(m.serveSelf)
 	routes["GET "+clusterapi.MastersPath] = http.HandlerFunc(m.serveMasters)
 	routes["POST "+clusterapi.MastersPath] = agent.OnlyAdministrators(http.HandlerFunc(m.serveChange))
+	routes["GET "+volumeapi.CatalogPath] = m.volumeCatalog()
 	m.addUpgradeRoutes(routes)
 	routes["POST "+rotation.Path] = agent.OnlyAdministrators(serveJSON(m.serveRotation))
 	routes["POST "+rotation.CertificatePath] = agent.OnlyAdministrators(serveJSON(m.serveCertificate))

@@ -11,6 +11,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"github.com/xebec-io/xebec/addons/volumes"
 	"github.com/xebec-io/xebec/bootstrap/internal/diskwatch"
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
@@ -140,6 +141,7 @@ func (n *node) runKubelet(ctx context.Context) error {
 		CredentialProviderConfig: n.CredentialProviderConfig, CredentialProviderBinDir: n.CredentialProviderBinDir,
 		Listener: listener, TLS: n.kubeletTLS(),
 		Routes: map[string]http.Handler{
+			volumes.NodeRoute:                       volumes.NodeHandler(n.paths.root),
 			ociimage.Route:                          ociimage.Handler(n.runtimeSocket()),
 			ociimage.CopyRoute:                      ociimage.CopyHandler(n.runtimeSocket()),
 			"POST " + rotation.NodeCertificatesPath: http.HandlerFunc(n.serveRenewal),

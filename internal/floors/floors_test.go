@@ -52,6 +52,9 @@ var floors = map[string][]string{
 	"addons":      {"api", "internal/...", "controllers/reconcile"},
 	"bootstrap":   {everything},
 
+	// volumes are backed up to the targets of the store's backups
+	"addons/volumes": {"api", "internal/...", "controllers/reconcile", "backup"},
+
 	// diagnose asks the components for their verdicts, and the dashboard shows its findings
 	"diagnose":         {"api", "internal/...", "scheduler", "network", "addons/ingress", "etcd/membership"},
 	"addons/dashboard": {"api", "internal/...", "addons/internal", "diagnose"},

@@ -14,6 +14,7 @@ import (
 
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
 	"github.com/xebec-io/xebec/internal/apis/helmapi"
+	"github.com/xebec-io/xebec/internal/apis/volumeapi"
 	"github.com/xebec-io/xebec/internal/kube/manifest"
 	"github.com/xebec-io/xebec/internal/release"
 )
@@ -90,6 +91,9 @@ func (a Addon) Objects(c phase.Cluster, nodes int) ([]*unstructured.Unstructured
 	raw, err := manifests.ReadFile(a.Name + ".yaml")
 	if err != nil {
 		return nil, err
+	}
+	if a == Volumes {
+		raw = append([]byte(volumeapi.Manifest+"---\n"), raw...)
 	}
 	objects, err := manifest.Parse(raw,
 		"$IMAGE", release.Image(),

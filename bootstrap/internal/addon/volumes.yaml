@@ -111,6 +111,7 @@ spec:
         image: $IMAGE
         args: [volumes, --node, $(NODE_NAME)]
         env:
+        - {name: XEBEC_ON_MASTERS, value: "true"} # they back up and move the volumes
         - name: NODE_NAME
           valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
         resources:

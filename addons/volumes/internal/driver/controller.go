@@ -75,9 +75,13 @@ func (d *Driver) createLocal(ctx context.Context, name string, p parameters, r *
 	if want.Source = r.VolumeContentSource.GetSnapshot().GetSnapshotId(); want.Source == "" {
 		sourceArea, want.Source = pool.Volumes, r.VolumeContentSource.GetVolume().GetVolumeId()
 	}
-	e, err := d.pool.Get(pool.Volumes, name)
+	home, err := d.pool.Named(p.pool)
+	if err != nil {
+		return nil, err
+	}
+	e, err := home.Get(pool.Volumes, name)
 	if errors.Is(err, pool.ErrNotFound) {
-		e, err = d.createEntry(ctx, name, want, sourceArea, r)
+		e, err = d.createEntry(ctx, home, name, want, sourceArea, r)
 	}
 	if err != nil {
 		return nil, err
@@ -92,7 +96,7 @@ func (d *Driver) createLocal(ctx context.Context, name string, p parameters, r *
 	}, nil
 }
 
-func (d *Driver) createEntry(ctx context.Context, name string, want pool.Record, sourceArea pool.Area, r *csi.CreateVolumeRequest) (*pool.Entry, error) {
+func (d *Driver) createEntry(ctx context.Context, home *pool.Pool, name string, want pool.Record, sourceArea pool.Area, r *csi.CreateVolumeRequest) (*pool.Entry, error) {
 	if m := r.VolumeCapabilities[0].GetMount(); m != nil && want.Kind == pool.Image {
 		want.Filesystem = cmp.Or(m.FsType, defaultFilesystem)
 	}
@@ -122,10 +126,10 @@ func (d *Driver) createEntry(ctx context.Context, name string, want pool.Record,
 			return nil, failf(codes.OutOfRange, "the source has %s: ask for at least as much", resource.NewQuantity(source.Bytes, resource.BinarySI))
 		}
 	}
-	if err := d.pool.CheckFree(want.Bytes); err != nil {
+	if err := home.CheckFree(want.Bytes); err != nil {
 		return nil, err
 	}
-	return d.pool.Create(ctx, pool.Volumes, name, want, source)
+	return home.Create(ctx, pool.Volumes, name, want, source)
 }
 
 func (d *Driver) topology() *csi.Topology {
@@ -144,7 +148,7 @@ func (d *Driver) DeleteVolume(ctx context.Context, r *csi.DeleteVolumeRequest) (
 	if t.OnNFS() {
 		return &csi.DeleteVolumeResponse{}, d.deleteOnNFS(ctx, t.ID, r.Secrets[MountOptionsSecret])
 	}
-	return &csi.DeleteVolumeResponse{}, d.pool.Delete(t.entry)
+	return &csi.DeleteVolumeResponse{}, t.entry.Pool().Delete(t.entry)
 }
 
 func ignoreNotFound(err error) error {
@@ -180,10 +184,12 @@ func (d *Driver) GetCapacity(_ context.Context, r *csi.GetCapacityRequest) (*csi
 	if kindOf(r.Parameters) == kindNFS {
 		return &csi.GetCapacityResponse{AvailableCapacity: math.MaxInt64}, nil
 	}
-	if r.AccessibleTopology != nil && !d.isHere(r.AccessibleTopology) {
+	p, _ := parseParameters(r.Parameters)
+	home, missing := d.pool.Named(p.pool)
+	if missing != nil || r.AccessibleTopology != nil && !d.isHere(r.AccessibleTopology) {
 		return &csi.GetCapacityResponse{}, nil
 	}
-	free, err := d.pool.Free()
+	free, err := home.Free()
 	return &csi.GetCapacityResponse{AvailableCapacity: free}, err
 }
 
@@ -204,10 +210,10 @@ func (d *Driver) ControllerExpandVolume(ctx context.Context, r *csi.ControllerEx
 	}
 	size, err := sizeFor(r.CapacityRange, t.entry.Kind, t.entry.Bytes)
 	if err == nil {
-		err = d.pool.CheckFree(size - t.entry.Bytes)
+		err = t.entry.Pool().CheckFree(size - t.entry.Bytes)
 	}
 	if err == nil {
-		err = d.pool.Expand(t.entry, size)
+		err = t.entry.Pool().Expand(t.entry, size)
 	}
 	return &csi.ControllerExpandVolumeResponse{CapacityBytes: size, NodeExpansionRequired: t.entry.Kind == pool.Image}, err
 }

@@ -53,6 +53,8 @@ type Driver struct {
 	writers sync.Map
 	// growFailures maps the ID of a staged volume to the error of growing it while it was staged.
 	growFailures sync.Map
+	// freezing is held for reading while a transfer has a volume frozen.
+	freezing sync.RWMutex
 }
 
 // New returns the driver of a node, and undoes what an earlier process was killed in the middle of.
@@ -67,17 +69,11 @@ func New(node string, p *pool.Pool, log *slog.Logger) (*Driver, error) {
 // Serve listens on a socket until ctx ends. A kubelet registers the driver if the socket is in its
 // plugins_registry directory.
 func (d *Driver) Serve(ctx context.Context, socket string) error {
-	if err := os.Remove(socket); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	listener, err := net.Listen("unix", socket)
+	listener, err := listen(socket)
 	if err != nil {
 		return err
 	}
 	defer listener.Close()
-	if err := os.Chmod(socket, 0o600); err != nil {
-		return err
-	}
 	server := grpc.NewServer(grpc.UnaryInterceptor(d.intercept), grpc.WaitForHandlers(true))
 	csi.RegisterIdentityServer(server, d)
 	csi.RegisterControllerServer(server, d)
@@ -88,6 +84,21 @@ func (d *Driver) Serve(ctx context.Context, socket string) error {
 		return err
 	}
 	return nil
+}
+
+// listen opens a socket that only root can use.
+func listen(socket string) (net.Listener, error) {
+	if err := os.Remove(socket); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	listener, err := net.Listen("unix", socket)
+	if err != nil {
+		return nil, err
+	}
+	if err := os.Chmod(socket, 0o600); err != nil {
+		return nil, errors.Join(err, listener.Close())
+	}
+	return listener, nil
 }
 
 func (d *Driver) intercept(ctx context.Context, request any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (response any, err error) {

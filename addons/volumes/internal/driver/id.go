@@ -36,7 +36,7 @@ func (d *Driver) open(ctx context.Context, area pool.Area, handle string) (*targ
 	}
 	t := &target{ID: id, release: release}
 	if !id.OnNFS() {
-		if t.entry, err = d.pool.Get(area, id.Name); err != nil {
+		if t.entry, err = d.pool.Find(area, id.Name); err != nil {
 			release()
 			return nil, err
 		}

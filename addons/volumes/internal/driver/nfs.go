@@ -46,17 +46,11 @@ func (d *Driver) deleteOnNFS(ctx context.Context, id volumeid.ID, options string
 
 // withShare calls f with the share of a volume mounted.
 func (d *Driver) withShare(ctx context.Context, id volumeid.ID, options []string, f func(*os.Root) error) error {
-	if err := os.MkdirAll(d.pool.SharesDir(), 0o700); err != nil {
-		return err
-	}
-	point, err := os.MkdirTemp(d.pool.SharesDir(), "")
+	point, unmount, err := d.newMountPoint()
 	if err != nil {
 		return err
 	}
-	defer func() {
-		_ = unix.Unmount(point, unix.MNT_DETACH) // The next start removes what is left.
-		_ = unix.Rmdir(point)
-	}()
+	defer unmount()
 	ctx, cancel := context.WithTimeout(ctx, shareMountTimeout)
 	defer cancel()
 	// A soft mount makes the calls of f fail if the server goes away. The last option of a name wins.

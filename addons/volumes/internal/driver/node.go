@@ -259,7 +259,7 @@ func (d *Driver) NodeExpandVolume(ctx context.Context, r *csi.NodeExpandVolumeRe
 	}
 	size, err := sizeFor(r.CapacityRange, t.entry.Kind, t.entry.Bytes)
 	if err == nil {
-		err = d.pool.Expand(t.entry, size)
+		err = t.entry.Pool().Expand(t.entry, size)
 	}
 	if err == nil {
 		err = t.entry.Grow(ctx, r.VolumeCapability.GetBlock() != nil)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	"google.golang.org/grpc/codes"
+	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/xebec-io/xebec/addons/volumes/internal/pool"
 	"github.com/xebec-io/xebec/internal/linux/mount"
@@ -33,7 +34,7 @@ const (
 type parameters struct {
 	kind          pool.Kind
 	server, share string
-	claim         string
+	claim, pool   string
 }
 
 func kindOf(given map[string]string) pool.Kind {
@@ -48,6 +49,11 @@ func parseParameters(given map[string]string) (parameters, error) {
 	known := []string{"type", ClaimNameParameter, ClaimNamespaceParameter, "csi.storage.k8s.io/pv/name"}
 	switch p.kind {
 	case pool.Directory, pool.Image:
+		known = append(known, "pool")
+		if name := given["pool"]; name != "" && len(validation.IsDNS1123Label(name)) > 0 {
+			return p, failf(codes.InvalidArgument, "the pool %q is not a name: use lower-case letters, digits and dashes, and mount its disk at pools/NAME among the node's volumes", name)
+		}
+		p.pool = given["pool"]
 	case kindNFS:
 		known = append(known, "server", "share")
 		if p.server == "" || strings.ContainsAny(p.server, "/, \t\n") || !path.IsAbs(p.share) {

@@ -28,8 +28,8 @@ func (d *Driver) CreateSnapshot(ctx context.Context, r *csi.CreateSnapshotReques
 		return nil, err
 	}
 	defer release()
-	e, err := d.pool.Get(pool.Snapshots, name)
-	if errors.Is(err, pool.ErrNotFound) {
+	e, err := d.pool.Find(pool.Snapshots, name)
+	if errors.Is(err, pool.ErrNotFound) || errors.Is(err, pool.ErrNoDisk) { // It belongs on the disk of its volume.
 		e, err = d.takeSnapshot(ctx, name, r.SourceVolumeId)
 	}
 	if err != nil {
@@ -51,7 +51,7 @@ func (d *Driver) takeSnapshot(ctx context.Context, name, volume string) (*pool.E
 		return nil, failf(codes.InvalidArgument, "an NFS volume has no snapshots: use those of the server %s", t.Server)
 	}
 	r := pool.Record{Kind: t.entry.Kind, Bytes: t.entry.Bytes, Filesystem: t.entry.Filesystem, Source: volume, Claim: t.entry.Claim}
-	return d.pool.Create(ctx, pool.Snapshots, name, r, t.entry)
+	return t.entry.Pool().Create(ctx, pool.Snapshots, name, r, t.entry)
 }
 
 func (d *Driver) describeSnapshot(e *pool.Entry) *csi.Snapshot {
@@ -67,7 +67,7 @@ func (d *Driver) DeleteSnapshot(ctx context.Context, r *csi.DeleteSnapshotReques
 		return &csi.DeleteSnapshotResponse{}, ignoreNotFound(err)
 	}
 	defer t.release()
-	return &csi.DeleteSnapshotResponse{}, d.pool.Delete(t.entry)
+	return &csi.DeleteSnapshotResponse{}, t.entry.Pool().Delete(t.entry)
 }
 
 // ListSnapshots implements [csi.ControllerServer]. The token is a position in the sorted list.

@@ -15,6 +15,9 @@ import (
 // idFiles returns the two files that have the ID of the pool in dir, from its first volume on.
 func idFiles(dir string) (inside, outside string) { return filepath.Join(dir, "id"), dir + ".id" }
 
+// ErrNoDisk is the error of [CheckDisk].
+var ErrNoDisk = errors.New("not the disk that has this node's volumes")
+
 // CheckDisk returns an error if the pool in dir is a disk of its own and that is not mounted.
 // Without this check, every volume would count as deleted, and new ones would be hidden by the mount.
 func CheckDisk(dir string) error {
@@ -26,7 +29,7 @@ func CheckDisk(dir string) error {
 		return err
 	}
 	if have, _ := os.ReadFile(inside); !bytes.Equal(have, want) {
-		return fmt.Errorf("%s is not the disk that has this node's volumes: mount that disk there, or delete %s if it is lost", dir, outside)
+		return fmt.Errorf("%s is %w: mount that disk there, or delete %s if it is lost", dir, ErrNoDisk, outside)
 	}
 	return nil
 }

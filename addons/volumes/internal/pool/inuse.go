@@ -34,6 +34,28 @@ func (e *Entry) checkUnused() error {
 	return err
 }
 
+// OwnMountPrefix starts the names of the mount points in [Pool.SharesDir].
+const OwnMountPrefix = "driver-"
+
+// CheckUnpublished returns an error that wraps [ErrInUse] if anybody but the driver uses the volume.
+func (e *Entry) CheckUnpublished(block bool) error {
+	if e.Kind != Image || block {
+		return e.checkUnused()
+	}
+	device, err := loop.Find(e.Data())
+	if device == nil {
+		return err
+	}
+	defer device.Close()
+	point, err := mountPointOf(device, func(m *mountinfo.Info) bool {
+		return !strings.HasPrefix(filepath.Base(m.Mountpoint), OwnMountPrefix)
+	})
+	if point != "" {
+		return fmt.Errorf("%w: it is mounted at %s", ErrInUse, point)
+	}
+	return err
+}
+
 func ignoreMissing(err error) error {
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
@@ -53,14 +75,14 @@ func findMount(match func(*mountinfo.Info) bool) (string, error) {
 	return mounts[0].Mountpoint, nil
 }
 
-// mountPointOf returns a place where the whole file system on a device is mounted, or "".
-func mountPointOf(device *loop.Device) (string, error) {
+// mountPointOf returns a matching mount point of the file system on a device, or "".
+func mountPointOf(device *loop.Device, match func(*mountinfo.Info) bool) (string, error) {
 	var s unix.Stat_t
 	if err := unix.Fstat(int(device.Fd()), &s); err != nil {
 		return "", err
 	}
 	return findMount(func(m *mountinfo.Info) bool {
-		return unix.Mkdev(uint32(m.Major), uint32(m.Minor)) == s.Rdev && m.Root == "/"
+		return unix.Mkdev(uint32(m.Major), uint32(m.Minor)) == s.Rdev && match(m)
 	})
 }
 
@@ -70,9 +92,9 @@ const (
 	thawRequest   = 0xC0045878
 )
 
-// whileQuiet runs f with all acknowledged writes in the entry's data. A mounted image is frozen
+// WhileQuiet runs f with all acknowledged writes in the entry's data. A mounted image is frozen
 // meanwhile, so its writers wait. If the process dies, the image stays frozen until [Pool.Thaw].
-func (e *Entry) whileQuiet(f func() error) error {
+func (e *Entry) WhileQuiet(f func() error) error {
 	return e.withDevice(func(device *loop.Device, root *os.File) error {
 		if root == nil {
 			if device != nil {
@@ -127,7 +149,7 @@ func (e *Entry) withDevice(f func(device *loop.Device, root *os.File) error) err
 		return f(nil, nil)
 	}
 	defer device.Close()
-	point, err := mountPointOf(device)
+	point, err := mountPointOf(device, func(m *mountinfo.Info) bool { return m.Root == "/" })
 	if err != nil {
 		return err
 	} else if point == "" {

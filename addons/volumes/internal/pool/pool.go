@@ -5,7 +5,8 @@
 //	snapshots/NAME/...           the same
 //	id                           a random text; see [CheckDisk]
 //	tmp/                         entries that are being created or deleted
-//	shares/                      mount points of NFS exports
+//	shares/                      short-lived mount points of NFS exports and images
+//	pools/NAME/...               a further pool, usually another disk
 //	provisioning/                claims whose volume may have no PersistentVolume yet
 //
 // An entry appears and disappears by one rename, so a crash leaves only files in tmp, which
@@ -53,6 +54,7 @@ const (
 	recordVersion = 1
 
 	temporaryDir    = "tmp"
+	namedDir        = "pools"
 	sharesDir       = "shares"
 	provisioningDir = "provisioning"
 )
@@ -71,6 +73,9 @@ type Record struct {
 	Source string `json:"source,omitempty"`
 	// Claim is NAMESPACE/NAME of the claim that a volume was made for. It is only shown to people.
 	Claim string `json:"claim,omitempty"`
+	// Copy and Journaled are for the copy of another volume. See [Entry.SetCopyState].
+	Copy      CopyState `json:"copy,omitzero"`
+	Journaled bool      `json:"journaled,omitempty"`
 }
 
 // Entry is a volume or a snapshot.
@@ -78,7 +83,11 @@ type Entry struct {
 	Record
 	Name string
 	dir  string
+	pool *Pool
 }
+
+// Pool returns the pool that has the entry. It is nil for the entries of [List].
+func (e *Entry) Pool() *Pool { return e.pool }
 
 // Data returns the path of the entry's directory or image.
 func (e *Entry) Data() string { return filepath.Join(e.dir, "data") }
@@ -99,6 +108,7 @@ type Pool struct {
 	allocation sync.Mutex // held from a check of the free space until that space is taken
 	identity   sync.Mutex // held while the ID files are written
 	holdOffs   sync.Map   // by the directory of a source, a holdOff
+	others     sync.Map   // the named pools
 }
 
 // Open creates the pool in dir if necessary, and locks it against other processes.
@@ -111,13 +121,20 @@ func Open(dir string) (*Pool, error) {
 		return nil, err
 	}
 	p := &Pool{dir: dir, unlock: unlock}
-	names, err := os.ReadDir(filepath.Join(dir, temporaryDir))
+	dirs, err := Dirs(dir)
 	if err != nil {
 		unlock()
 		return nil, err
 	}
-	for _, name := range names {
-		p.leftovers = append(p.leftovers, filepath.Join(dir, temporaryDir, name.Name()))
+	for _, dir := range dirs {
+		// A directory that is not a pool yet may have a tmp of somebody else.
+		if _, err := os.Stat(filepath.Join(dir, string(Volumes))); err != nil {
+			continue
+		}
+		names, _ := os.ReadDir(filepath.Join(dir, temporaryDir)) // One broken disk must not stop the others.
+		for _, name := range names {
+			p.leftovers = append(p.leftovers, filepath.Join(dir, temporaryDir, name.Name()))
+		}
 	}
 	return p, nil
 }
@@ -137,7 +154,7 @@ func (p *Pool) Close() { p.unlock() }
 // Dir returns the pool's directory.
 func (p *Pool) Dir() string { return p.dir }
 
-// SharesDir returns the directory for the mount points of NFS exports.
+// SharesDir returns the directory for short-lived mount points.
 func (p *Pool) SharesDir() string { return filepath.Join(p.dir, sharesDir) }
 
 // ProvisioningDir returns the directory that records the claims that are being provisioned.
@@ -158,6 +175,7 @@ func (p *Pool) Get(area Area, name string) (*Entry, error) {
 	if errors.Is(err, ErrNotFound) {
 		return nil, cmp.Or(CheckDisk(p.dir), err)
 	}
+	e.pool = p
 	return e, err
 }
 
@@ -183,20 +201,20 @@ func read(dir string, area Area, name string) (*Entry, error) {
 	return e, nil
 }
 
-// List returns the entries of the pool in dir, sorted by name. The pool need not be open or exist.
-// An entry whose record cannot be read is listed with only its name.
-func List(dir string, area Area) ([]*Entry, error) {
-	names, err := os.ReadDir(filepath.Join(dir, string(area)))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, err
-	}
-	var entries []*Entry
-	for _, name := range names {
-		if e, _ := read(dir, area, name.Name()); e != nil {
-			entries = append(entries, e)
+// List returns the entries of the pool in dir and of its named pools, in a fixed order. The pool need
+// not be open or exist. An entry whose record cannot be read is listed with only its name.
+func List(dir string, area Area) (entries []*Entry, _ error) {
+	dirs, failure := Dirs(dir)
+	for _, dir := range dirs {
+		names, err := os.ReadDir(filepath.Join(dir, string(area)))
+		failure = errors.Join(failure, ignoreMissing(err))
+		for _, name := range names {
+			if e, _ := read(dir, area, name.Name()); e != nil {
+				entries = append(entries, e)
+			}
 		}
 	}
-	return entries, nil
+	return entries, failure
 }
 
 // Create durably makes an entry. It is empty if source is nil, and otherwise a copy of source at one
@@ -206,7 +224,7 @@ func (p *Pool) Create(ctx context.Context, area Area, name string, r Record, sou
 		return nil, err
 	}
 	r.Version, r.Created, r.FilesystemBytes = recordVersion, time.Now().UTC(), r.Bytes
-	e := &Entry{Record: r, Name: name, dir: p.temporaryName()}
+	e := &Entry{Record: r, Name: name, dir: p.temporaryName(), pool: p}
 	if err := os.Mkdir(e.dir, 0o700); err != nil {
 		return nil, err
 	}
@@ -232,12 +250,15 @@ func (p *Pool) Create(ctx context.Context, area Area, name string, r Record, sou
 	if err := e.save(); err != nil {
 		return nil, err
 	}
-	final := filepath.Join(p.dir, string(area), name)
-	if err := os.Rename(e.dir, final); err != nil {
-		return nil, err
+	return e, e.moveTo(filepath.Join(p.dir, string(area), name))
+}
+
+func (e *Entry) moveTo(dir string) error {
+	if err := os.Rename(e.dir, dir); err != nil {
+		return err
 	}
-	e.dir = final
-	return e, disk.SyncDir(vfs.Default, filepath.Dir(final))
+	e.dir = dir
+	return disk.SyncDir(vfs.Default, filepath.Dir(dir))
 }
 
 // Expand raises the size of a volume. The file system in an image grows later, by [Entry.Grow].

@@ -9,6 +9,8 @@ import (
 
 	"golang.org/x/sys/unix"
 	"k8s.io/apimachinery/pkg/api/resource"
+
+	"github.com/xebec-io/xebec/addons/volumes/internal/tree"
 )
 
 // maxHeadroom is twice the kubelet's default eviction threshold for large disks.
@@ -83,23 +85,5 @@ func (p *Pool) reserve(f *os.File, bytes int64) error {
 	return nil
 }
 
-// Usage is what the files of an entry take on disk.
-type Usage struct{ Bytes, Inodes int64 }
-
-// Usage adds up the entry's files. A file with several names counts once.
-func (e *Entry) Usage(ctx context.Context) (Usage, error) {
-	var u Usage
-	linked := map[uint64]bool{}
-	err := walk(ctx, e.Data(), func(f *file) error {
-		if f.hasOtherNames() {
-			if linked[f.stat.Ino] {
-				return nil
-			}
-			linked[f.stat.Ino] = true
-		}
-		u.Bytes += f.stat.Blocks * 512
-		u.Inodes++
-		return nil
-	}, nil)
-	return u, err
-}
+// Usage adds up the entry's files.
+func (e *Entry) Usage(ctx context.Context) (tree.Usage, error) { return tree.Measure(ctx, e.Data()) }

@@ -96,7 +96,7 @@ func (s *sidecar) settleIntents(ctx context.Context, key cache.ObjectName, curre
 		if name != key {
 			continue
 		}
-		local := volumeid.ID{Name: volumeName(uid), Node: s.Node}
+		local := volumeid.ID{Name: VolumeName(uid), Node: s.Node}
 		pv, err := s.k.CoreV1().PersistentVolumes().Get(ctx, local.Name, metav1.GetOptions{})
 		missing := apierrors.IsNotFound(err)
 		if err != nil && !missing {

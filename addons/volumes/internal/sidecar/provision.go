@@ -55,10 +55,10 @@ func (s *sidecar) provision(ctx context.Context, claim *corev1.PersistentVolumeC
 	if selected == "" {
 		return s.volunteer(ctx, claim, class)
 	}
-	if _, err := s.k.CoreV1().PersistentVolumes().Get(ctx, volumeName(claim.UID), metav1.GetOptions{}); !apierrors.IsNotFound(err) {
+	if _, err := s.k.CoreV1().PersistentVolumes().Get(ctx, VolumeName(claim.UID), metav1.GetOptions{}); !apierrors.IsNotFound(err) {
 		return err // Only the binding is left, which is the binder's job.
 	}
-	request, err := createRequest(claim, class)
+	request, err := CreateRequest(claim, class)
 	if err != nil {
 		return err
 	}
@@ -85,7 +85,7 @@ func (s *sidecar) provision(ctx context.Context, claim *corev1.PersistentVolumeC
 	} else if err != nil {
 		return err
 	}
-	pv := newVolume(claim, class, volume, s.Node)
+	pv := NewVolume(claim, class, volume, s.Node)
 	if _, err := s.k.CoreV1().PersistentVolumes().Create(ctx, pv, metav1.CreateOptions{}); err != nil {
 		return fmt.Errorf("create PersistentVolume %s: %w", pv.Name, err)
 	}

@@ -69,8 +69,8 @@ func TestDriverIsConfinedToItsVolumes(t *testing.T) {
 	}
 	provision := func(class *storagev1.StorageClass, place string, topology ...*csi.Topology) string {
 		claim := c.claim(class.Name, class.Name, "a", "1Mi")
-		name := volumeName(claim.UID)
-		pv := newVolume(claim, class, &csi.Volume{VolumeId: name + place, CapacityBytes: 1 << 20, AccessibleTopology: topology}, "a")
+		name := VolumeName(claim.UID)
+		pv := NewVolume(claim, class, &csi.Volume{VolumeId: name + place, CapacityBytes: 1 << 20, AccessibleTopology: topology}, "a")
 		for _, change := range []string{
 			"spec: {csi: {nodePublishSecretRef: {namespace: default, name: other}}}",
 			"spec: {csi: {volumeHandle: 'other" + place + "'}}",

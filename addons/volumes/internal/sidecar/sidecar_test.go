@@ -190,7 +190,7 @@ func (c *cluster) deleteClaim(name string) {
 func (c *cluster) awaitVolume(claim *corev1.PersistentVolumeClaim) (pv *corev1.PersistentVolume) {
 	c.Helper()
 	waittest.Retry(c, func(ctx context.Context) (err error) {
-		pv, err = c.api.CoreV1().PersistentVolumes().Get(ctx, volumeName(claim.UID), metav1.GetOptions{})
+		pv, err = c.api.CoreV1().PersistentVolumes().Get(ctx, VolumeName(claim.UID), metav1.GetOptions{})
 		return err
 	})
 	return pv

@@ -29,7 +29,8 @@ var accessModes = map[corev1.PersistentVolumeAccessMode]csi.VolumeCapability_Acc
 	corev1.ReadWriteMany:    csi.VolumeCapability_AccessMode_MULTI_NODE_MULTI_WRITER,
 }
 
-func volumeName(claim types.UID) string { return "pvc-" + string(claim) }
+// VolumeName returns the name of the volume that is made for a claim.
+func VolumeName(claim types.UID) string { return "pvc-" + string(claim) }
 
 func modeOf(claim *corev1.PersistentVolumeClaim) corev1.PersistentVolumeMode {
 	return ptr.Deref(claim.Spec.VolumeMode, corev1.PersistentVolumeFilesystem)
@@ -43,8 +44,8 @@ func bytesOf(q *resource.Quantity) int64 {
 	return q.Value()
 }
 
-// createRequest translates a claim, apart from its data source.
-func createRequest(claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) (*csi.CreateVolumeRequest, error) {
+// CreateRequest translates a claim, apart from its data source.
+func CreateRequest(claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) (*csi.CreateVolumeRequest, error) {
 	if claim.Spec.Selector != nil {
 		return nil, errors.New("a claim with a selector binds only to an existing PersistentVolume: create one that matches, or remove the selector")
 	}
@@ -52,7 +53,7 @@ func createRequest(claim *corev1.PersistentVolumeClaim, class *storagev1.Storage
 		return nil, fmt.Errorf("%s has no volume attributes: remove volumeAttributesClassName %q", driver.Name, name)
 	}
 	r := &csi.CreateVolumeRequest{
-		Name: volumeName(claim.UID),
+		Name: VolumeName(claim.UID),
 		CapacityRange: &csi.CapacityRange{
 			RequiredBytes: bytesOf(claim.Spec.Resources.Requests.Storage()), LimitBytes: bytesOf(claim.Spec.Resources.Limits.Storage()),
 		},
@@ -74,11 +75,11 @@ func createRequest(claim *corev1.PersistentVolumeClaim, class *storagev1.Storage
 	return r, nil
 }
 
-// newVolume returns the PersistentVolume for a volume that node has created.
-func newVolume(claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass, v *csi.Volume, node string) *corev1.PersistentVolume {
+// NewVolume returns the PersistentVolume for a volume that node has created.
+func NewVolume(claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass, v *csi.Volume, node string) *corev1.PersistentVolume {
 	pv := &corev1.PersistentVolume{
 		ObjectMeta: metav1.ObjectMeta{
-			Name:        volumeName(claim.UID),
+			Name:        VolumeName(claim.UID),
 			Annotations: map[string]string{storagehelpers.AnnDynamicallyProvisioned: driver.Name, volumeid.CreatorAnnotation: node},
 		},
 		Spec: corev1.PersistentVolumeSpec{
@@ -101,10 +102,15 @@ func newVolume(claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClas
 		pv.Finalizers = []string{storagehelpers.PVDeletionProtectionFinalizer}
 	}
 	if len(v.AccessibleTopology) > 0 {
-		here := corev1.NodeSelectorRequirement{Key: driver.TopologyKey, Operator: corev1.NodeSelectorOpIn, Values: []string{node}}
-		pv.Spec.NodeAffinity = &corev1.VolumeNodeAffinity{Required: &corev1.NodeSelector{
-			NodeSelectorTerms: []corev1.NodeSelectorTerm{{MatchExpressions: []corev1.NodeSelectorRequirement{here}}},
-		}}
+		pv.Spec.NodeAffinity = NodeAffinity(node)
 	}
 	return pv
+}
+
+// NodeAffinity returns that of a local volume.
+func NodeAffinity(node string) *corev1.VolumeNodeAffinity {
+	here := corev1.NodeSelectorRequirement{Key: driver.TopologyKey, Operator: corev1.NodeSelectorOpIn, Values: []string{node}}
+	return &corev1.VolumeNodeAffinity{Required: &corev1.NodeSelector{
+		NodeSelectorTerms: []corev1.NodeSelectorTerm{{MatchExpressions: []corev1.NodeSelectorRequirement{here}}},
+	}}
 }

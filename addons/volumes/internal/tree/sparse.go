@@ -1,4 +1,4 @@
-package pool
+package tree
 
 import (
 	"cmp"
@@ -20,27 +20,8 @@ const (
 // extent is a part of a file that is no hole.
 type extent struct{ start, length int64 }
 
-// copySize returns the space that a copy takes. Of an image, that is only what has been written.
-func (e *Entry) copySize(ctx context.Context) (size int64, _ error) {
-	if e.Kind != Image {
-		usage, err := e.Usage(ctx)
-		return usage.Bytes, err
-	}
-	f, err := os.Open(e.Data())
-	if err != nil {
-		return 0, err
-	}
-	defer f.Close()
-	_ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) // Cached blocks would count as data.
-	err = eachExtent(ctx, f, e.Bytes, func(x extent) error {
-		size += x.length
-		return nil
-	})
-	return size, err
-}
-
 func copySparse(ctx context.Context, from, to *os.File, size int64) error {
-	err := eachExtent(ctx, from, size, func(x extent) error {
+	return eachExtent(ctx, from, size, func(x extent) error {
 		for _, f := range []*os.File{from, to} {
 			if _, err := f.Seek(x.start, io.SeekStart); err != nil {
 				return err
@@ -49,7 +30,6 @@ func copySparse(ctx context.Context, from, to *os.File, size int64) error {
 		_, err := io.CopyN(to, from, x.length)
 		return err
 	})
-	return cmp.Or(err, to.Truncate(size))
 }
 
 // eachExtent calls do for the data of a file. It finds many extents before the first call, because
@@ -67,7 +47,10 @@ func eachExtent(ctx context.Context, f *os.File, size int64, do func(extent) err
 				return err
 			}
 			end, err := f.Seek(start, unix.SEEK_HOLE)
-			if err != nil {
+			if errors.Is(err, unix.ENXIO) {
+				offset = size // It has been truncated.
+				break
+			} else if err != nil {
 				return err
 			}
 			offset = min(end, start+maxExtentBytes)

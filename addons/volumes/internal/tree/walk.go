@@ -1,12 +1,12 @@
-package pool
+package tree
 
 import (
 	"context"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"golang.org/x/sys/unix"
 )
@@ -21,6 +21,10 @@ type file struct {
 
 func (f *file) kind() uint32        { return f.stat.Mode & unix.S_IFMT }
 func (f *file) hasOtherNames() bool { return f.kind() != unix.S_IFDIR && f.stat.Nlink > 1 }
+
+func (f *file) lstat() error {
+	return unix.Fstatat(f.parent, f.name, &f.stat, unix.AT_SYMLINK_NOFOLLOW)
+}
 
 // reference returns a path that resolves no directory by name. It is safe for the calls that do not
 // follow a link in the last element.
@@ -41,7 +45,11 @@ func (f *file) open() (*os.File, error) {
 	if now.Ino != f.stat.Ino || now.Mode&unix.S_IFMT != f.kind() {
 		return nil, errVanished
 	}
-	fd, err := unix.Open(fmt.Sprint("/proc/self/fd/", handle), unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	name := fmt.Sprint("/proc/self/fd/", handle)
+	fd, err := unix.Open(name, unix.O_RDONLY|unix.O_CLOEXEC|unix.O_NOATIME, 0)
+	if err == unix.EPERM { // Only root and the owner may leave the access time alone.
+		fd, err = unix.Open(name, unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -51,10 +59,9 @@ func (f *file) open() (*os.File, error) {
 // errVanished means that a file was removed or replaced during a walk. The walk skips it.
 const errVanished = unix.ENOENT
 
-// walk calls enter for root and everything below it, and leave, if it is not nil, after the content
-// of each file or directory. Containers may change the tree meanwhile, so walk works on descriptors
-// and follows no symbolic link.
-func walk(ctx context.Context, root string, enter, leave func(*file) error) error {
+// walk calls enter for root and everything below it, depth first and sorted by name. Containers may
+// change the tree meanwhile, so walk works on descriptors and follows no symbolic link.
+func walk(ctx context.Context, root string, enter func(*file) error) error {
 	parent, err := os.Open(filepath.Dir(root))
 	if err != nil {
 		return err
@@ -63,25 +70,22 @@ func walk(ctx context.Context, root string, enter, leave func(*file) error) erro
 	if _, err := os.Lstat(root); err != nil {
 		return err
 	}
-	return visit(ctx, &file{parent: int(parent.Fd()), name: filepath.Base(root), path: "."}, enter, leave)
+	return visit(ctx, &file{parent: int(parent.Fd()), name: filepath.Base(root), path: "."}, enter)
 }
 
-func visit(ctx context.Context, f *file, enter, leave func(*file) error) error {
+func visit(ctx context.Context, f *file, enter func(*file) error) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
 	if len(f.path) > unix.PathMax { // This also bounds the recursion and its open directories.
 		return &fs.PathError{Op: "read", Path: f.path[:100] + "...", Err: unix.ENAMETOOLONG}
 	}
-	err := unix.Fstatat(f.parent, f.name, &f.stat, unix.AT_SYMLINK_NOFOLLOW)
+	err := f.lstat()
 	if err == nil {
 		err = enter(f)
 	}
 	if err == nil && f.kind() == unix.S_IFDIR {
-		err = visitChildren(ctx, f, enter, leave)
-	}
-	if err == nil && leave != nil {
-		err = leave(f)
+		err = visitChildren(ctx, f, enter)
 	}
 	if err == errVanished {
 		return nil
@@ -92,23 +96,21 @@ func visit(ctx context.Context, f *file, enter, leave func(*file) error) error {
 	return err
 }
 
-func visitChildren(ctx context.Context, f *file, enter, leave func(*file) error) error {
+func visitChildren(ctx context.Context, f *file, enter func(*file) error) error {
 	dir, err := f.open()
 	if err != nil {
 		return err
 	}
 	defer dir.Close()
-	for {
-		names, err := dir.Readdirnames(1024)
-		if err == io.EOF || os.IsNotExist(err) {
-			return nil
-		} else if err != nil {
+	names, err := dir.Readdirnames(0)
+	if err != nil && !os.IsNotExist(err) {
+		return err
+	}
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) { // A name that is created anew may be read twice.
+		if err := visit(ctx, &file{parent: int(dir.Fd()), name: name, path: filepath.Join(f.path, name)}, enter); err != nil {
 			return err
 		}
-		for _, name := range names {
-			if err := visit(ctx, &file{parent: int(dir.Fd()), name: name, path: filepath.Join(f.path, name)}, enter, leave); err != nil {
-				return err
-			}
-		}
 	}
+	return nil
 }

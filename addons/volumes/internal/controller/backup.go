@@ -1,0 +1,183 @@
+package controller
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/xebec-io/xebec/addons/volumes/internal/repository"
+	"github.com/xebec-io/xebec/addons/volumes/internal/transfer"
+	"github.com/xebec-io/xebec/addons/volumes/internal/tree"
+	"github.com/xebec-io/xebec/internal/apis/volumeapi"
+)
+
+// A directory may outgrow its claim. These bound by how much, so that one backup cannot fill the target.
+const (
+	overgrowthFactor = 10
+	overgrowthBytes  = 1 << 30
+)
+
+func repositorySlot(claim types.UID) slot {
+	return slot{"other work on the backups of claim " + string(claim), 1}
+}
+
+func (c *controller) syncBackup(ctx context.Context, k key) error {
+	b, err := c.Backups.Get(ctx, k.Namespace, k.Name)
+	if err != nil {
+		return ignoreNotFound(err)
+	}
+	job, done := c.jobs.start(ctx, b.UID)
+	defer done()
+	switch {
+	case b.Status.Phase.Final():
+		return c.serveRequests(job, b)
+	case b.Spec.ID != "":
+		err = c.adopt(job, b)
+	default:
+		err = c.backUp(job, b)
+	}
+	if err != nil && !b.Status.Phase.Final() {
+		c.backups.AddAfter(k, recordFailure(&b.Status.Progress, err))
+	} else if len(b.Annotations) > 0 { // It may have been asked for something meanwhile.
+		c.backups.Add(k)
+	}
+	if b.Status.Phase == volumeapi.Failed {
+		c.Logger.Warn("volume backup failed", "backup", k, "err", err)
+	}
+	return ignoreNotFound(c.Backups.SetStatus(ctx, b))
+}
+
+// adopt makes b stand for a backup that is on the target already.
+func (c *controller) adopt(ctx context.Context, b *volumeapi.Backup) error {
+	repo, err := c.repositoryOf(ctx, b.Spec.ID)
+	if err != nil {
+		return err
+	}
+	m, err := repo.Get(ctx, b.Spec.ID)
+	if errors.Is(err, repository.ErrDamaged) {
+		return transfer.Reject(err)
+	} else if err == nil {
+		b.Status.Progress, b.Status.Backup = volumeapi.Progress{Phase: volumeapi.Completed}, m.Stored
+	}
+	return err
+}
+
+// backupJob is one attempt at a backup.
+type backupJob struct {
+	*controller
+	volume
+	object *volumeapi.Backup
+	repo   *repository.Repository
+	policy volumeapi.Policy
+}
+
+func (c *controller) backUp(ctx context.Context, b *volumeapi.Backup) (err error) {
+	j := &backupJob{controller: c, object: b}
+	if j.volume, err = c.load(ctx, b.Namespace, b.Spec.Claim); err != nil {
+		return err
+	}
+	j.policy, err = j.volume.policy()
+	if err := cmp.Or(j.checkBound(), err); err != nil {
+		return transfer.Reject(err)
+	}
+	if b.Status.InHooks { // The application may be waiting since the last leader has died.
+		if err := j.leaveHooks(ctx); err != nil {
+			return err
+		}
+	}
+	if c.Target == nil {
+		return errNoTarget
+	}
+	return c.jobs.with(func() error { return j.run(ctx) }, repositorySlot(j.claim.UID), slot{"another backup on node " + j.node(), 1}, targetSlot("backups"))
+}
+
+func (j *backupJob) run(ctx context.Context) error {
+	key, err := j.currentKey(ctx)
+	if err != nil {
+		return err
+	}
+	b := j.object
+	j.repo = repository.Open(j.Target, key, string(j.claim.UID))
+	m, err := j.repo.Get(ctx, j.repo.ID(string(b.UID)))
+	if errors.Is(err, repository.ErrDamaged) { // Otherwise an earlier attempt got that far.
+		m, err = j.store(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	b.Status.Progress, b.Status.Backup = volumeapi.Progress{Phase: volumeapi.Completed}, m.Stored
+	if err := j.Backups.SetStatus(ctx, b); err != nil {
+		return err
+	}
+	j.Logger.Info("volume backed up", "namespace", b.Namespace, "backup", b.Name, "added", m.AddedBytes, "consistency", m.Consistency)
+	if err := j.prune(ctx); err != nil { // The next backup tries again.
+		b.Status.Message = "old backups were not pruned: " + err.Error()
+	}
+	return nil
+}
+
+// store sends most data while the volume is in use, and then the rest from a snapshot.
+func (j *backupJob) store(ctx context.Context) (*repository.Manifest, error) {
+	b := j.object
+	if b.Status.Phase = volumeapi.Copying; b.Status.Failures == 0 {
+		b.Status.Message = ""
+	}
+	if err := j.Backups.SetStatus(ctx, b); err != nil {
+		return nil, err
+	}
+	m, err := j.repo.Begin(ctx, volumeapi.Stored{
+		ID: j.repo.ID(string(b.UID)), Name: b.Name, Scheduled: b.Spec.Scheduled, Namespace: b.Namespace, Claim: j.claim.Name, ClaimUID: j.claim.UID,
+		Class: j.pv.Spec.StorageClassName, Size: *j.size(), Block: j.block(), AccessModes: j.claim.Spec.AccessModes,
+	})
+	if err != nil {
+		return nil, err
+	}
+	r := transfer.Request{Volume: j.source("backup"), Keep: m.Generation, Mode: transfer.Live, MaxPause: j.policy.MaxPause}
+	if err = j.pass(ctx, m, r); errors.Is(err, transfer.ErrOtherBase) {
+		m.Restart()
+		err = j.pass(ctx, m, r)
+	}
+	if r.Mode = transfer.Snapshot; err == nil {
+		err = j.pass(ctx, m, r)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return m, j.repo.Commit(ctx, m)
+}
+
+func (j *backupJob) pass(ctx context.Context, m *repository.Manifest, r transfer.Request) (err error) {
+	ctx, cancel := context.WithCancel(ctx) // This also closes the stream.
+	defer cancel()
+	r.Base, r.Next = m.Generation, rand.Text()
+	var stream *transfer.Stream
+	open := func() (err error) {
+		stream, err = j.drivers.Open(ctx, transfer.Send, r, nil)
+		if now, _ := j.load(ctx, j.claim.Namespace, j.claim.Name); volumeapi.HandleOf(now.pv) != r.Handle {
+			return fmt.Errorf("the claim may no longer have the volume %s", r.Handle)
+		}
+		return err
+	}
+	if r.Mode == transfer.Snapshot {
+		err = j.withHooks(ctx, open)
+	} else {
+		err = open()
+	}
+	if err != nil {
+		return err
+	}
+	patch, size := tree.NewDecoder(stream), j.claim.Spec.Resources.Requests[corev1.ResourceStorage]
+	patch.Check = func(s tree.Stats) error {
+		if size.CmpInt64((s.Bytes-overgrowthBytes)/overgrowthFactor) < 0 {
+			return rejectf("the volume has over %d times the %s of its claim: expand the claim", overgrowthFactor, &size)
+		}
+		return nil
+	}
+	m.Moment = stream.Moment
+	return j.repo.Append(ctx, m, patch, r.Next)
+}

@@ -1,0 +1,71 @@
+package pool
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// Dirs returns dir, followed by the directories of the named pools below it.
+func Dirs(dir string) ([]string, error) {
+	names, err := namesOfPools(dir)
+	dirs := []string{dir}
+	for _, name := range names {
+		dirs = append(dirs, filepath.Join(dir, namedDir, name))
+	}
+	return dirs, err
+}
+
+// namesOfPools includes the pools of which only the ID file is left.
+func namesOfPools(dir string) (names []string, _ error) {
+	entries, err := os.ReadDir(filepath.Join(dir, namedDir))
+	for _, e := range entries {
+		if name, isID := strings.CutSuffix(e.Name(), ".id"); isID || !e.Type().IsRegular() {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names), ignoreMissing(err)
+}
+
+// Named returns the pool that an administrator has made under a name, or p for the empty name. If the
+// node has none, the error wraps [ErrNoSpace], since another node may.
+func (p *Pool) Named(name string) (*Pool, error) {
+	if name == "" {
+		return p, nil
+	}
+	named := p.named(name)
+	if _, err := os.Stat(named.dir); errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("%w: the node has no pool %s; mount a disk at %s", ErrNoSpace, name, named.dir)
+	} else if err := cmp.Or(err, CheckDisk(named.dir)); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrNoSpace, err)
+	}
+	return named, nil
+}
+
+func (p *Pool) named(name string) *Pool {
+	named, _ := p.others.LoadOrStore(name, &Pool{dir: filepath.Join(p.dir, namedDir, name)})
+	return named.(*Pool)
+}
+
+// Find is [Pool.Get] for p and all named pools. An entry counts as missing only if all are mounted.
+func (p *Pool) Find(area Area, name string) (*Entry, error) {
+	e, missing := p.Get(area, name)
+	if !errors.Is(missing, ErrNotFound) {
+		return e, missing
+	}
+	names, failure := namesOfPools(p.dir)
+	for _, other := range names {
+		if e, err := p.named(other).Get(area, name); err == nil {
+			return e, nil
+		} else if !errors.Is(err, ErrNotFound) {
+			failure = err
+		}
+	}
+	return nil, cmp.Or(failure, missing)
+}

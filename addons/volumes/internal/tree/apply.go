@@ -1,0 +1,111 @@
+package tree
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+
+	"golang.org/x/sys/unix"
+)
+
+// Apply durably changes a copy, which must exist and which nobody else may use. If it is interrupted,
+// applying the same patch again gives the right result.
+func Apply(ctx context.Context, root string, patch *Decoder) error {
+	if err := write(root, func(w *writer) error {
+		return patch.each(func(r record) error { return cmp.Or(ctx.Err(), w.apply(r)) })
+	}); err != nil {
+		return err
+	}
+	return Sync(root)
+}
+
+// MakeRoom frees the space that a patch frees, for an [Apply] that has filled the disk. A patch is
+// sorted by name, so it may add a renamed file before it removes the old one.
+func MakeRoom(ctx context.Context, root string, patch *Decoder) error {
+	return write(root, func(w *writer) error {
+		return patch.each(func(r record) error {
+			if r.typ == dataRecord {
+				r.typ = zeroRecord
+			}
+			return cmp.Or(ctx.Err(), w.apply(r))
+		})
+	})
+}
+
+// Verify reads the data of a patch back from the disk, after [Apply] has accepted the patch.
+func Verify(ctx context.Context, root string, patch *Decoder) error {
+	var f *os.File
+	defer func() { f.Close() }()
+	buffer := make([]byte, segmentBytes)
+	return patch.each(func(r record) (err error) {
+		switch {
+		case r.typ == entryRecord && r.hasContent():
+			f.Close()
+			err = lookUp(root, r.path, func(found *file) (err error) {
+				if found.kind() != unix.S_IFREG {
+					return ErrMalformed
+				}
+				if f, err = found.open(); err == nil {
+					forget(f)
+				}
+				return err
+			})
+		case r.typ == dataRecord:
+			if _, err = f.ReadAt(buffer[:r.length], r.offset); err == nil && !bytes.Equal(buffer[:r.length], r.bytes) {
+				err = fmt.Errorf("%q does not have the data that was written at offset %d: check the node's disk", f.Name(), r.offset)
+			}
+		}
+		return cmp.Or(err, ctx.Err())
+	})
+}
+
+// Sync writes a tree to its disk.
+func Sync(root string) error {
+	f, err := os.Open(root)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	if info, err := f.Stat(); err != nil || !info.IsDir() {
+		return cmp.Or(err, f.Sync())
+	}
+	return unix.Syncfs(int(f.Fd()))
+}
+
+// Copy makes target, which must not exist, a copy of a tree on the same node. It does not sync it.
+func Copy(ctx context.Context, source, target string) error {
+	if info, err := os.Lstat(source); err != nil {
+		return err
+	} else if info.IsDir() {
+		_ = os.Mkdir(target, 0o700) // The writer fails without its root.
+	} else {
+		_ = os.WriteFile(target, nil, 0o600)
+	}
+	d := new(describer)
+	return write(target, func(w *writer) error {
+		return walk(ctx, source, func(f *file) error {
+			e, err := d.describe(f)
+			attributes, attributesErr := d.attributes(f)
+			if err := cmp.Or(err, attributesErr); err != nil {
+				return err
+			}
+			d.remember(f)
+			e.fresh, e.attributes = true, attributes
+			if err := w.apply(record{typ: entryRecord, entry: e}); err != nil || !e.hasContent() {
+				return err
+			}
+			from, err := f.open()
+			if err != nil {
+				return err
+			}
+			// XFS and Btrfs share the blocks, which takes no time.
+			if to := w.top().handle; unix.IoctlFileClone(int(to.Fd()), int(from.Fd())) != nil {
+				err = copySparse(ctx, from, to, e.size)
+			}
+			return errors.Join(err, from.Close())
+		})
+	})
+}
