@@ -82,7 +82,9 @@ func (q *inquiry) explain(o object) []*cause {
 	}
 	q.explained[id] = nil
 	if o.GetDeletionTimestamp() != nil {
-		causes = q.deletion(o)
+		if causes, _ = q.volumeCopy(o); causes == nil { // Its finalizer waits for the same thing.
+			causes = q.deletion(o)
+		}
 	} else if inMembers, placed := q.federated(o); placed {
 		causes = inMembers
 	} else {
@@ -143,6 +145,9 @@ func (q *inquiry) rule(o object) []*cause {
 	case *aggregatorv1.APIService:
 		return q.apiService(o)
 	case *unstructured.Unstructured:
+		if causes, ok := q.volumeCopy(o); ok {
+			return causes
+		}
 		return q.otherKind(o)
 	}
 	return nil

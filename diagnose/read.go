@@ -257,8 +257,11 @@ func (r *reader) fetchList(res *resource, namespace, fieldSelector string) (item
 	for next := ""; ; {
 		page := reflect.New(res.list).Interface().(runtime.Object)
 		request := r.request(res, namespace).Param("limit", strconv.Itoa(pageSize)).Param("continue", next).Param("fieldSelector", fieldSelector)
-		if err := r.send(request, page); apierrors.IsNotFound(err) && res.Group == gw.GroupName {
-			return nil, nil // the Gateway API is optional
+		if res.optional {
+			request.SetHeader("Accept", runtime.ContentTypeJSON)
+		}
+		if err := r.send(request, page); apierrors.IsNotFound(err) && (res.optional || res.Group == gw.GroupName) {
+			return nil, nil
 		} else if err != nil {
 			return nil, err
 		}

@@ -36,6 +36,7 @@ type resource struct {
 	item, list reflect.Type // of the structs
 	namespaced bool
 	surveyed   bool // each of its objects is explained when all problems are listed
+	optional   bool // a cluster need not serve it
 }
 
 type trait int
@@ -81,6 +82,7 @@ var resources = append([]*resource{
 	newResource(admissionv1.SchemeGroupVersion, "validatingwebhookconfigurations", &admissionv1.ValidatingWebhookConfigurationList{}, clusterScoped),
 	newResource(admissionv1.SchemeGroupVersion, "mutatingwebhookconfigurations", &admissionv1.MutatingWebhookConfigurationList{}, clusterScoped),
 	newResource(aggregatorv1.SchemeGroupVersion, "apiservices", &aggregatorv1.APIServiceList{}, clusterScoped|surveyed),
+	snapshots, contents, volumeBackups, volumeMoves, volumeStandbys,
 }, gatewayResources()...)
 
 func gatewayResources() (list []*resource) {

@@ -8,8 +8,8 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	volumehelper "k8s.io/component-helpers/storage/volume"
 
+	"github.com/xebec-io/xebec/internal/apis/volumeapi"
 	"github.com/xebec-io/xebec/internal/kube/condition"
-	"github.com/xebec-io/xebec/internal/wellknown/volumeid"
 )
 
 // claimName returns the name of a volume's claim, or "" if it has none.
@@ -59,6 +59,13 @@ func (q *inquiry) claim(claim *corev1.PersistentVolumeClaim) []*cause {
 	}
 	if !q.lasted(claim.CreationTimestamp, brief) {
 		return q.underWay("%s is waiting for a volume.", identify(claim))
+	}
+	if source := claim.Spec.DataSourceRef; source != nil && source.Kind == volumeapi.BackupKind {
+		for _, m := range q.copiesOf(volumeMoves, claim.Namespace, claim.Name) {
+			if !as[volumeapi.Move](m).Status.Phase.Final() {
+				return q.explain(m)
+			}
+		}
 	}
 	f := Finding{Object: identify(claim), Next: kubectl("describe", identify(claim))}
 	e := q.lastEvent(claim, withReason("ClaimLost", "ClaimMisbound", "FailedBinding", "VolumeMismatch", "ProvisioningFailed"))
@@ -125,36 +132,49 @@ func (q *inquiry) volume(v *corev1.PersistentVolume) []*cause {
 // boundClaim explains a claim by the node that has its data.
 func (q *inquiry) boundClaim(claim *corev1.PersistentVolumeClaim) []*cause {
 	v, _ := get[*corev1.PersistentVolume](q, "", claim.Spec.VolumeName)
-	if v == nil || homeOf(v) == "" {
+	if v == nil || volumeapi.NodeOf(v) == "" {
 		return nil
 	}
-	node, _ := get[*corev1.Node](q, "", homeOf(v))
+	node, _ := get[*corev1.Node](q, "", volumeapi.NodeOf(v))
 	if node != nil && fillingClaim(condition.OfNode(node, corev1.NodeDiskPressure)) == claim.Namespace+"/"+claim.Name {
 		return q.nodePressure(node)
 	}
-	return q.volumeNode(v)
-}
-
-// homeOf returns the node that has the data of a built-in local volume, or "".
-func homeOf(v *corev1.PersistentVolume) string {
-	if v.Spec.CSI == nil || v.Spec.CSI.Driver != volumeid.Driver {
-		return ""
+	causes := q.volumeNode(v)
+	if name := v.Annotations[volumeapi.StoppedFor]; name != "" {
+		move := volumeMoves.object(claim.Namespace, name)
+		causes = append(causes, q.certain(Finding{
+			Code: "VolumeMoving", Severity: Warning, Object: move, Next: kubectl("describe", move),
+			Cause: fmt.Sprintf("The pods of claim %s wait until it has its new volume.", claim.Name), Evidence: []string{"to cancel that, run " + kubectl("delete", move)},
+		})...)
 	}
-	id, _ := volumeid.Parse(v.Spec.CSI.VolumeHandle)
-	return id.Node
+	if q.asked(claim) {
+		causes = append(causes, q.protection(claim)...)
+	}
+	return causes
 }
 
 // volumeNode explains a volume whose node is down or gone. Its next step deletes nothing, because
 // only the user knows whether the host will return.
 func (q *inquiry) volumeNode(v *corev1.PersistentVolume) []*cause {
-	name := homeOf(v)
+	name := volumeapi.NodeOf(v)
 	if name == "" {
 		return nil
 	}
-	if node, found := get[*corev1.Node](q, "", name); found == present {
-		return q.nodeDown(node)
-	} else if found != missing {
+	node, found := get[*corev1.Node](q, "", name)
+	if found == unknown || found == present && q.nodeDown(node) == nil {
 		return nil
+	}
+	var ways []string
+	if ref := v.Spec.ClaimRef; ref != nil && v.Status.Phase == corev1.VolumeBound {
+		ways = q.waysBack(ref.Namespace, ref.Name)
+	}
+	if found == present && ways == nil {
+		return q.nodeDown(node)
+	} else if found == present {
+		return append(q.nodeDown(node), q.certain(Finding{
+			Code: "VolumeNodeDown", Object: identify(v), Evidence: ways, Next: volumeCommand(v.Spec.ClaimRef.Namespace, "list", v.Spec.ClaimRef.Name),
+			Cause: fmt.Sprintf("The data of claim %s is on node %s. If that is lost, an older copy can replace it.", v.Spec.ClaimRef.Name, name),
+		})...)
 	}
 	f := Finding{
 		Code: "VolumeNodeGone", Severity: Warning, Object: identify(v), Next: kubectl("describe", identify(v)),
@@ -166,6 +186,6 @@ func (q *inquiry) volumeNode(v *corev1.PersistentVolume) []*cause {
 	} else if v.DeletionTimestamp == nil {
 		giveUp = kubectl("delete", identify(v), "--wait=false") + " && " + giveUp
 	}
-	f.Evidence = []string{"to get the data back, join that host again under the same name", "to give it up, run " + giveUp}
+	f.Evidence = append(ways, "to get the data back, join that host again under the same name", "to give it up, run "+giveUp)
 	return q.certain(f)
 }
