@@ -33,6 +33,8 @@ on the quorum is stated first. The host need not be running.`,
 	config.Confirm = addConfirmation(c)
 	c.Flags().BoolVar(&config.Force, "force", false, "also delete pods that have no controller, and ignore disruption budgets")
 	c.Flags().BoolVar(&config.Compromised, "compromised", false, "revoke the host at once, without a drain")
+	c.Flags().BoolVar(&config.MoveVolumes, "move-volumes", false, "first move the built-in volumes that claims use to other nodes")
+	c.MarkFlagsMutuallyExclusive("compromised", "move-volumes")
 	c.Flags().DurationVar(&config.DrainTimeout, "drain-timeout", 5*time.Minute, "how long to wait for the host's pods to stop")
 	return c
 }

@@ -39,6 +39,8 @@ type RemoveConfig struct {
 	DrainTimeout time.Duration // 0: five minutes
 	// Confirm is called after the effect has been written to progress. Its error cancels the removal.
 	Confirm func() error
+	// MoveVolumes first moves the built-in volumes that claims use to other nodes.
+	MoveVolumes bool
 }
 
 // Remove drains a host and takes it out of the cluster and the store. It can be interrupted and run
@@ -81,7 +83,12 @@ func Remove(ctx context.Context, c RemoveConfig, progress io.Writer) error {
 	if err != nil { // The removal may be the cure, as for a conversion webhook on a dead host.
 		fmt.Fprintf(progress, "warning: persistent volumes on %s may become unavailable: %v\n", c.Name, err)
 	}
-	stranded[c.Name].Print(progress, "These persistent volumes stay on its disk, and become unavailable:")
+	if c.MoveVolumes {
+		stranded[c.Name].Print(progress, "Of these, the built-in volumes that claims use are moved first. The others become unavailable:")
+	} else if len(stranded[c.Name]) > 0 {
+		stranded[c.Name].Print(progress, "These persistent volumes stay on its disk, and become unavailable:")
+		fmt.Fprintln(progress, "If the host runs, --move-volumes first moves the built-in ones to other nodes. If it is lost, see `xebec volume list`.")
+	}
 	if master >= 0 && slices.ContainsFunc(masters, func(m clusterapi.Master) bool { return m.Report != nil && m.Report.BacksUp }) {
 		fmt.Fprintln(progress, "If its backup directory is on its own disk, the backups that it wrote leave with it.")
 	}
@@ -90,6 +97,9 @@ func Remove(ctx context.Context, c RemoveConfig, progress io.Writer) error {
 	}
 
 	var phases []phase.Phase
+	if c.MoveVolumes {
+		phases = append(phases, phase.Phase{Name: "move the volumes", Run: func(ctx context.Context) error { return c.moveVolumes(ctx, k) }})
+	}
 	if isNode && !c.Compromised {
 		phases = append(phases, phase.Phase{Name: "drain the node", Run: func(ctx context.Context) error { return c.drain(ctx, k, node) }})
 	}

@@ -9,6 +9,9 @@ import (
 	"slices"
 	"strings"
 
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
@@ -17,6 +20,7 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
 	"github.com/xebec-io/xebec/internal/apis/clusterapi"
 	"github.com/xebec-io/xebec/internal/apis/rotation"
+	"github.com/xebec-io/xebec/internal/apis/volumeapi"
 	"github.com/xebec-io/xebec/internal/wellknown/hostport"
 )
 
@@ -60,8 +64,23 @@ func (s *setup) recallNodes(ctx context.Context) error {
 			"Run `xebec remove NAME` for each host that is lost, so that its pods move and it can join again.\n"+
 			"For one that returns later and stays NotReady, run `xebec recover` here: it keeps the restored data.\n", failed)
 	}
+	if err := markVolumes(ctx, k); err != nil { // A webhook may reject it, and its pod may need the restored cluster.
+		fmt.Fprintf(&w, "warning: lost volumes need `xebec volume restore`: %v\n", err)
+	}
 	err = s.reportVolumes(ctx, k, failed, &w)
 	s.Origin.report += w.String()
+	return err
+}
+
+// markVolumes asks the masters to restore each built-in volume that turns out to be lost.
+func markVolumes(ctx context.Context, k kubernetes.Interface) error {
+	list, err := k.CoreV1().PersistentVolumes().List(ctx, metav1.ListOptions{})
+	patch := fmt.Appendf(nil, `{"metadata":{"annotations":{%q:"true"}}}`, volumeapi.RestoreIfLost)
+	for i := 0; err == nil && i < len(list.Items); i++ {
+		if pv := &list.Items[i]; volumeapi.NodeOf(pv) != "" && pv.Status.Phase == corev1.VolumeBound {
+			_, err = k.CoreV1().PersistentVolumes().Patch(ctx, pv.Name, types.MergePatchType, patch, metav1.PatchOptions{})
+		}
+	}
 	return err
 }
 
@@ -72,13 +91,13 @@ func (s *setup) reportVolumes(ctx context.Context, k kubernetes.Interface, absen
 		return err
 	}
 	for _, name := range slices.Sorted(maps.Keys(absent)) {
-		known[name].Print(w, fmt.Sprintf("Backups hold no volumes, so these are unavailable without %s:", name))
+		known[name].Print(w, fmt.Sprintf("These volumes are on %s. If you remove it, or it joins without them, the built-in ones get their last volume backups:", name))
 	}
 	onDisk, err := accountOf(s.host)
 	if here, _ := onDisk.Split(loss.Volume); len(here) > 0 {
 		here.Print(w, "This host keeps its volumes as they are now, also those that the backup does not know:")
 	} else {
-		known[s.record.Name].Print(w, "Backups hold no volumes, so these work only if their data is still on this host:")
+		known[s.record.Name].Print(w, "Unless their data is still on this host, the built-in ones of these get their last volume backups:")
 	}
 	return err
 }
