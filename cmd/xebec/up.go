@@ -79,6 +79,7 @@ If --dir holds a cluster already, for example after a reboot, it is started with
 	f.StringSliceVar(&registries.Mirrors, "registry-mirror", nil, "mirror to try before a registry, as REGISTRY=URL, such as docker.io=https://mirror.example")
 	f.StringSliceVar(&registries.CAs, "registry-ca", nil, "CA certificate to trust for a registry or mirror, as HOST[:PORT]=FILE with an absolute path")
 	f.StringSliceVar(&registries.Insecure, "insecure-registry", nil, "registry to reach over plain HTTP, as HOST[:PORT]")
+	f.StringVar(&cfg.Backup, "backup", "", "absolute path of a `directory` for backups of the store and the volumes")
 	f.StringVar(&cfg.IgnorePreflight, "ignore-preflight", "", "comma-separated `names` of preflight checks whose failures are only warnings, or \"all\"")
 	f.DurationVar(&cfg.CertificateLifetime, "certificate-lifetime", 0, "lifetime of the cluster's certificates; they are renewed halfway (default one year)")
 	addDirFlag(c, &cfg.Dir)
@@ -93,6 +94,7 @@ func withStoredSettings(cfg bootstrap.Config, given func(flag string) bool) boot
 	}
 	for flag, restore := range map[string]func(){
 		"name":                     func() { cfg.Name = stored.Name },
+		"backup":                   func() { cfg.Backup = stored.Backup },
 		"masters":                  func() { cfg.Masters = stored.Masters },
 		"nodes":                    func() { cfg.Nodes = stored.Nodes },
 		"subnet":                   func() { cfg.Subnet = stored.Subnet },

@@ -27,7 +27,7 @@ func checkHost(ctx context.Context, c Config) (warnings []string, err error) {
 	if err := checkDir(c); err != nil {
 		return nil, err
 	}
-	if err := checkRegistries(c); err != nil {
+	if err := errors.Join(checkRegistries(c), checkBackup(c)); err != nil {
 		return nil, err
 	}
 	pods, services := c.ranges()

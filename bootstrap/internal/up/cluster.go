@@ -43,6 +43,8 @@ type Config struct {
 
 	Registries *Registries `json:",omitempty"` // nil: HTTPS with the host's CAs, and no mirrors
 
+	Backup string `json:",omitempty"` // the directory for the backups of the store and the volumes; empty: none
+
 	Network network.Mode `json:",omitempty"`
 
 	ProxyMode     proxy.Mode `json:",omitempty"`

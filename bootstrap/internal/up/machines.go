@@ -41,6 +41,9 @@ func startMasters(ctx context.Context, c Config) error {
 		if c.Hardened {
 			flags = append(flags, "--profile", "hardened")
 		}
+		if c.Backup != "" {
+			flags = append(flags, "--backup", c.Backup)
+		}
 		if nodes := c.nodes(); len(nodes) > 0 { // A sandbox with a master runs no pods.
 			flags = append(flags, "--log-copy-dir", node.SandboxLogs(c.host(nodes[0]).DataDir(host.Node)))
 		}
