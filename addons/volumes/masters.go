@@ -2,10 +2,7 @@ package volumes
 
 import (
 	"context"
-	"net"
 	"net/http"
-	"net/http/httputil"
-	"net/url"
 
 	"k8s.io/client-go/kubernetes"
 
@@ -31,13 +28,5 @@ const NodeRoute = "POST " + transfer.Path
 
 // NodeHandler passes the controller's requests on to the driver of this node.
 func NodeHandler(kubeletDir string) http.Handler {
-	return &httputil.ReverseProxy{
-		Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(&url.URL{Scheme: "http", Host: "driver"}) },
-		Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "unix", transferSocketPath(kubeletDir))
-		}},
-		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
-			http.Error(w, err.Error()+": see the pod xebec-volumes of the node", http.StatusBadGateway)
-		},
-	}
+	return transfer.Proxy(transferSocketPath(kubeletDir))
 }

@@ -30,6 +30,8 @@ func guardVolumeCopies(_ context.Context, a *Attributes, cluster Cluster) error 
 		what = "write this status"
 	case a.Operation == Create && b.Spec.ID != "":
 		what = "refer to a backup by its ID"
+	case a.Operation == Create && b.Spec.Scheduled:
+		what = "make a backup that lets others expire"
 	case a.Object.GetAnnotations()[volumeapi.DeleteData] != "" && (a.Old == nil || a.Old.GetAnnotations()[volumeapi.DeleteData] == ""):
 		what = "delete a backup from the target"
 	case a.Old != nil && slices.Contains(a.Old.GetFinalizers(), volumeapi.Finalizer) && !slices.Contains(a.Object.GetFinalizers(), volumeapi.Finalizer):

@@ -3,6 +3,7 @@ package target
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"os"
@@ -18,6 +19,7 @@ import (
 
 	"github.com/xebec-io/xebec/backup"
 	"github.com/xebec-io/xebec/internal/disk"
+	"github.com/xebec-io/xebec/internal/diskspace"
 )
 
 // directory stores each object as a file. A file has a temporary name until it is complete and
@@ -30,7 +32,8 @@ type directory struct {
 }
 
 const (
-	partialPrefix = ".partial-"
+	maxReserveBytes = 4 << 30
+	partialPrefix   = ".partial-"
 	// stalePartialAge is the age at which a partial file must be left over from a crash. Another
 	// member may still be writing a younger one.
 	stalePartialAge = 24 * time.Hour
@@ -50,7 +53,7 @@ func newDirectory(root string) *directory {
 func (d *directory) file(name string) string { return filepath.Join(d.root, filepath.FromSlash(name)) }
 
 // Put implements backup.Target.
-func (d *directory) Put(_ context.Context, name string, content io.Reader, _ int64) error {
+func (d *directory) Put(_ context.Context, name string, content io.Reader, size int64) error {
 	final := d.file(name)
 	dir := filepath.Dir(final)
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
@@ -59,6 +62,13 @@ func (d *directory) Put(_ context.Context, name string, content io.Reader, _ int
 		}
 	}
 	d.sweep(dir)
+	if strings.HasPrefix(name, backup.VolumesDir+"/") && size > 0 {
+		// Tenants decide how large these are, and the store's backups must go on.
+		space, err := diskspace.Of(dir)
+		if err == nil && space.Total.Bytes > 0 && space.Available.Bytes-size < min(space.Total.Bytes/10, maxReserveBytes) {
+			return fmt.Errorf("%w: %s has %v, which is kept for the store; enlarge it, or delete volume backups", syscall.ENOSPC, d.root, space)
+		}
+	}
 	return disk.Replace(final, filepath.Join(dir, partialPrefix+"*"), 0o600, func(f *os.File) error {
 		_, err := io.Copy(f, content)
 		return err

@@ -97,7 +97,7 @@ type BackupSpec struct {
 	Claim string `json:"claim,omitempty"`
 	// ID makes any backup on the target available in this namespace. It takes a cluster administrator.
 	ID string `json:"id,omitempty"`
-	// Scheduled puts the backup under the claim's retention.
+	// Scheduled puts the backup under the claim's retention. It takes a cluster administrator too.
 	Scheduled bool `json:"scheduled,omitempty"`
 }
 
@@ -159,8 +159,8 @@ type MoveSpec struct {
 	// present data is kept as a released PersistentVolume.
 	Backup  string `json:"backup,omitempty"`
 	Standby bool   `json:"standby,omitempty"`
-	// Force also stops pods without a controller, ignores disruption budgets, and promotes a standby
-	// copy although the volume is reachable.
+	// Force also stops pods without a controller, ignores disruption budgets, and skips the checks
+	// that no newer data is available.
 	Force bool `json:"force,omitempty"`
 	// Replace, if set, is the handle that the claim's volume must have. It is empty for no volume.
 	Replace *string `json:"replace,omitempty"`
@@ -181,7 +181,8 @@ type MoveStatus struct {
 	// Stops counts how often the pods were stopped.
 	Stops int `json:"stops,omitempty"`
 	// Kept names the PersistentVolume that has the replaced data.
-	Kept string `json:"kept,omitempty"`
+	Kept  string      `json:"kept,omitempty"`
+	Ended metav1.Time `json:"ended,omitzero"`
 }
 
 // StandbyStatus is the status of a [Standby]. Its Moment is zero until there is a whole copy.

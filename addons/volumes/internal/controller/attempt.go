@@ -10,10 +10,12 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/xebec-io/xebec/addons/volumes/internal/pool"
 	"github.com/xebec-io/xebec/addons/volumes/internal/sidecar"
 	"github.com/xebec-io/xebec/addons/volumes/internal/transfer"
 	"github.com/xebec-io/xebec/internal/apis/volumeapi"
 	"github.com/xebec-io/xebec/internal/kube/consumers"
+	"github.com/xebec-io/xebec/internal/wait"
 	"github.com/xebec-io/xebec/internal/wellknown/volumeid"
 )
 
@@ -31,7 +33,7 @@ type moveJob struct {
 	reachable, silent bool
 }
 
-func (c *controller) attempt(ctx context.Context, m *volumeapi.Move) (err error) {
+func (c *controller) attempt(ctx context.Context, m *volumeapi.Move) error {
 	j := &moveJob{controller: c, Move: m}
 	if err := j.check(ctx); err != nil {
 		return err
@@ -44,13 +46,21 @@ func (c *controller) attempt(ctx context.Context, m *volumeapi.Move) (err error)
 	if err := j.checkPods(ctx, volumeapi.Copying); err != nil {
 		return err
 	}
-	if j.link, err = c.prepare(ctx, j.volume, m.Status.To, "move"); err != nil {
+	if err := j.openLink(ctx); err != nil {
 		return err
 	}
 	if err := j.fill(ctx); err != nil {
 		return err
 	}
 	return j.switchOver(ctx)
+}
+
+func (j *moveJob) openLink(ctx context.Context) (err error) {
+	if j.link, err = j.prepare(ctx, j.volume, j.Status.To, "move"); j.Spec.Standby && errors.Is(err, pool.ErrNoSpace) {
+		// The copy has missed an expansion, but it is all there is.
+		j.link.Copy, err = j.drivers.Do(ctx, transfer.Inspect, transfer.Request{Volume: j.link.To}, nil)
+	}
+	return err
 }
 
 // check reads the objects, and returns an error if they do not allow the move.
@@ -77,23 +87,40 @@ func (j *moveJob) check(ctx context.Context) (err error) {
 	case volumeapi.IsEphemeral(j.claim):
 		return rejectf("the claim is deleted with its pod, which a move has to stop: back it up, and restore it into a new claim")
 	}
-	err = j.drivers.Probe(ctx, volumeapi.HandleOf(j.pv), probeTimeout)
-	switch j.reachable, j.silent = err == nil, errors.Is(err, transfer.ErrUnreachable); {
-	case j.Spec.Standby && j.reachable && !j.Spec.Force:
-		return rejectf("node %s still has the volume, with newer data than the copy: use `xebec volume move`, or --force", j.node())
-	case j.Spec.Replaces() || j.reachable:
+	return j.checkSource(ctx)
+}
+
+// checkSource finds out whether the old volume is lost. A node that restarts is not.
+func (j *moveJob) checkSource(ctx context.Context) (err error) {
+	_ = wait.Until(ctx, probeTimeout, func(context.Context) error {
+		if err = j.drivers.Probe(ctx, volumeapi.HandleOf(j.pv), probeTimeout); errors.Is(err, transfer.ErrUnreachable) && !j.silent {
+			return err
+		}
 		return nil
-	case j.Status.To == "" && j.Status.Failures >= 3:
+	})
+	switch j.reachable, j.silent = err == nil, errors.Is(err, transfer.ErrUnreachable); {
+	case !j.Spec.Replaces() && err != nil && j.Status.To == "" && j.Status.Failures >= 2:
 		return rejectf("%v; if that node is lost, use `xebec volume promote` or `xebec volume restore`", err)
+	case !j.Spec.Replaces():
+		return err
+	case j.Spec.Force:
+	case errors.Is(err, transfer.ErrOnlyDriverDown):
+		return fmt.Errorf("%w; the node itself runs, so use --force only if its disk is lost", err)
+	case j.Spec.Standby && j.reachable:
+		return rejectf("node %s still has the volume, with newer data than the copy: use `xebec volume move`, or --force", j.node())
+	case j.Spec.Backup != "" && !j.reachable:
+		return j.checkNoStandby(ctx, j.claim)
 	}
-	return err
+	return nil
 }
 
 func (j *moveJob) plan(ctx context.Context) error {
 	if other, err := j.activeMove(ctx, j.Namespace, j.Spec.Claim, j.UID); err != nil {
 		return err
+	} else if other != nil && !other.Spec.Replaces() && !j.reachable { // It has lost its source.
+		return cmp.Or(j.Moves.Delete(ctx, other), fmt.Errorf("%w for VolumeMove %s to end: %s", errWaiting, other.Name, other.Status.Message))
 	} else if other != nil && other.Status.To != "" {
-		return rejectf("the claim is being moved already: wait, or run `kubectl -n %s delete volumemove %s`", j.Namespace, other.Name)
+		return rejectf("the claim is being moved already: see `xebec why -n %s volumemove/%s`", j.Namespace, other.Name)
 	}
 	to, err := j.destination(ctx)
 	if err != nil {

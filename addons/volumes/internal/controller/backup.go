@@ -6,20 +6,18 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"io/fs"
+	mathrand "math/rand/v2"
+	"path"
+	"syscall"
+	"time"
 
-	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/xebec-io/xebec/addons/volumes/internal/repository"
 	"github.com/xebec-io/xebec/addons/volumes/internal/transfer"
 	"github.com/xebec-io/xebec/addons/volumes/internal/tree"
 	"github.com/xebec-io/xebec/internal/apis/volumeapi"
-)
-
-// A directory may outgrow its claim. These bound by how much, so that one backup cannot fill the target.
-const (
-	overgrowthFactor = 10
-	overgrowthBytes  = 1 << 30
 )
 
 func repositorySlot(claim types.UID) slot {
@@ -33,15 +31,23 @@ func (c *controller) syncBackup(ctx context.Context, k key) error {
 	}
 	job, done := c.jobs.start(ctx, b.UID)
 	defer done()
+	before := b.Status.Progress
 	switch {
-	case b.Status.Phase.Final():
+	case b.Status.Phase.Final() && !b.Status.InHooks:
 		return c.serveRequests(job, b)
 	case b.Spec.ID != "":
 		err = c.adopt(job, b)
 	default:
 		err = c.backUp(job, b)
 	}
-	if err != nil && !b.Status.Phase.Final() {
+	if errors.Is(err, errWaiting) { // All claims may be due at once, so old backups look less often.
+		age := time.Since(b.CreationTimestamp.Time).Abs()
+		if c.backups.AddAfter(k, recordFailure(&b.Status.Progress, err)+mathrand.N(min(age/4, time.Minute)+1)); b.Status.Progress == before {
+			return nil
+		}
+	} else if err != nil && b.Status.Phase.Final() && b.Status.InHooks {
+		return err
+	} else if err != nil && !b.Status.Phase.Final() {
 		c.backups.AddAfter(k, recordFailure(&b.Status.Progress, err))
 	} else if len(b.Annotations) > 0 { // It may have been asked for something meanwhile.
 		c.backups.Add(k)
@@ -59,8 +65,12 @@ func (c *controller) adopt(ctx context.Context, b *volumeapi.Backup) error {
 		return err
 	}
 	m, err := repo.Get(ctx, b.Spec.ID)
-	if errors.Is(err, repository.ErrDamaged) {
-		return transfer.Reject(err)
+	if errors.Is(err, fs.ErrNotExist) {
+		return rejectf("the target has no backup %s: see `xebec volume list --target`", b.Spec.ID)
+	} else if errors.Is(err, repository.ErrDamaged) { // It can still be deleted.
+		b.Status.Progress = volumeapi.Progress{Phase: volumeapi.Damaged, Message: err.Error()}
+		b.Status.Backup = volumeapi.Stored{ID: b.Spec.ID, ClaimUID: types.UID(path.Base(path.Dir(b.Spec.ID)))}
+		return nil
 	} else if err == nil {
 		b.Status.Progress, b.Status.Backup = volumeapi.Progress{Phase: volumeapi.Completed}, m.Stored
 	}
@@ -79,6 +89,7 @@ type backupJob struct {
 func (c *controller) backUp(ctx context.Context, b *volumeapi.Backup) (err error) {
 	j := &backupJob{controller: c, object: b}
 	if j.volume, err = c.load(ctx, b.Namespace, b.Spec.Claim); err != nil {
+		b.Status.InHooks = b.Status.InHooks && !errors.Is(err, transfer.ErrRejected)
 		return err
 	}
 	j.policy, err = j.volume.policy()
@@ -86,7 +97,7 @@ func (c *controller) backUp(ctx context.Context, b *volumeapi.Backup) (err error
 		return transfer.Reject(err)
 	}
 	if b.Status.InHooks { // The application may be waiting since the last leader has died.
-		if err := j.leaveHooks(ctx); err != nil {
+		if err := j.leaveHooks(ctx); err != nil || b.Status.Phase.Final() {
 			return err
 		}
 	}
@@ -107,7 +118,9 @@ func (j *backupJob) run(ctx context.Context) error {
 	if errors.Is(err, repository.ErrDamaged) { // Otherwise an earlier attempt got that far.
 		m, err = j.store(ctx)
 	}
-	if err != nil {
+	if errors.Is(err, transfer.ErrRejected) || errors.Is(err, syscall.ENOSPC) { // No retry will use its chunks.
+		return errors.Join(transfer.Reject(err), j.collect(ctx, j.repo))
+	} else if err != nil {
 		return err
 	}
 	b.Status.Progress, b.Status.Backup = volumeapi.Progress{Phase: volumeapi.Completed}, m.Stored
@@ -132,7 +145,7 @@ func (j *backupJob) store(ctx context.Context) (*repository.Manifest, error) {
 	}
 	m, err := j.repo.Begin(ctx, volumeapi.Stored{
 		ID: j.repo.ID(string(b.UID)), Name: b.Name, Scheduled: b.Spec.Scheduled, Namespace: b.Namespace, Claim: j.claim.Name, ClaimUID: j.claim.UID,
-		Class: j.pv.Spec.StorageClassName, Size: *j.size(), Block: j.block(), AccessModes: j.claim.Spec.AccessModes,
+		Class: j.pv.Spec.StorageClassName, Block: j.block(), AccessModes: j.claim.Spec.AccessModes,
 	})
 	if err != nil {
 		return nil, err
@@ -158,9 +171,11 @@ func (j *backupJob) pass(ctx context.Context, m *repository.Manifest, r transfer
 	var stream *transfer.Stream
 	open := func() (err error) {
 		stream, err = j.drivers.Open(ctx, transfer.Send, r, nil)
-		if now, _ := j.load(ctx, j.claim.Namespace, j.claim.Name); volumeapi.HandleOf(now.pv) != r.Handle {
+		now, _ := j.load(ctx, j.claim.Namespace, j.claim.Name)
+		if volumeapi.HandleOf(now.pv) != r.Handle {
 			return fmt.Errorf("the claim may no longer have the volume %s", r.Handle)
 		}
+		m.Size = *now.size() // It may have been expanded.
 		return err
 	}
 	if r.Mode == transfer.Snapshot {
@@ -171,13 +186,8 @@ func (j *backupJob) pass(ctx context.Context, m *repository.Manifest, r transfer
 	if err != nil {
 		return err
 	}
-	patch, size := tree.NewDecoder(stream), j.claim.Spec.Resources.Requests[corev1.ResourceStorage]
-	patch.Check = func(s tree.Stats) error {
-		if size.CmpInt64((s.Bytes-overgrowthBytes)/overgrowthFactor) < 0 {
-			return rejectf("the volume has over %d times the %s of its claim: expand the claim", overgrowthFactor, &size)
-		}
-		return nil
-	}
+	patch := tree.NewDecoder(stream)
+	patch.Check = func(s tree.Stats) error { return j.checkSize(s.Bytes) }
 	m.Moment = stream.Moment
 	return j.repo.Append(ctx, m, patch, r.Next)
 }

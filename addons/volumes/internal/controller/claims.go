@@ -28,7 +28,9 @@ const (
 	pollInterval = 5 * time.Second
 	probeTimeout = 5 * time.Second
 	// retryMoveAfter is the least time between two moves that the controller starts for one purpose.
-	retryMoveAfter = time.Minute
+	retryMoveAfter = 30 * time.Second
+	// staleSlack covers the time until a dead node counts as not ready.
+	staleSlack = 5 * time.Minute
 )
 
 // syncClaim starts what a claim's data source and policy ask for.
@@ -130,10 +132,14 @@ func (c *controller) keepStandby(ctx context.Context, v volume, p volumeapi.Poli
 	}
 	c.claims.AddAfter(cache.MetaObjectToName(v.claim), pollInterval)
 	node, err := c.k.CoreV1().Nodes().Get(ctx, v.node(), metav1.GetOptions{})
-	lost := apierrors.IsNotFound(err) ||
-		err == nil && !condition.NodeReady(node) && time.Since(condition.OfNode(node, corev1.NodeReady).LastTransitionTime.Time) >= p.PromoteAfter
-	if !lost || s.Status.Time.IsZero() {
+	if err != nil || condition.NodeReady(node) { // Whoever removes a node also decides about its volumes.
 		return ignoreNotFound(err)
+	}
+	since := condition.OfNode(node, corev1.NodeReady).LastTransitionTime
+	if since.IsZero() || time.Since(since.Time) < p.PromoteAfter {
+		return nil
+	} else if since.Sub(s.Status.Time.Time) > 2*refreshInterval(s, p)+staleSlack {
+		return rejectf("node %s is lost, but the standby copy was not up to date: decide with `xebec volume promote -n %s %s`", node.Name, s.Namespace, s.Name)
 	}
 	return c.startMove(ctx, v, "promote", volumeapi.MoveSpec{Standby: true})
 }
@@ -172,13 +178,8 @@ func (c *controller) restoreIfLost(ctx context.Context, v volume) error {
 	} else if !apierrors.IsNotFound(err) && !errors.Is(err, pool.ErrNotFound) {
 		return nil
 	}
-	// A restore would overwrite the standby copy, which is probably newer.
-	if s, err := c.Standbys.Get(ctx, v.claim.Namespace, v.claim.Name); ignoreNotFound(err) != nil {
+	if err := c.checkNoStandby(ctx, v.claim); err != nil {
 		return err
-	} else if !s.Status.Time.IsZero() && !errors.Is(c.drivers.Probe(ctx, copyOf(handleFor(s.UID, s.Status.Node)), probeTimeout), pool.ErrNotFound) {
-		if _, err := c.k.CoreV1().Nodes().Get(ctx, s.Status.Node, metav1.GetOptions{}); !apierrors.IsNotFound(err) {
-			return rejectf("the volume is lost, but node %s may have its standby copy: run `xebec volume promote -n %s %s`, or remove that node too", s.Status.Node, s.Namespace, s.Name)
-		}
 	}
 	backups, err := c.Backups.List(ctx, v.claim.Namespace)
 	if err != nil {
@@ -197,15 +198,19 @@ func (c *controller) startMove(ctx context.Context, v volume, purpose string, sp
 	m, err := c.Moves.Get(ctx, name.Namespace, name.Name)
 	switch {
 	case apierrors.IsNotFound(err):
-		if other, err := c.activeMove(ctx, v.claim.Namespace, v.claim.Name, ""); other != nil || err != nil {
+		if other, err := c.activeMove(ctx, v.claim.Namespace, v.claim.Name, ""); other != nil && other.Spec.Replaces() || err != nil {
 			return err
 		}
 		spec.Claim, spec.Replace = v.claim.Name, new(volumeapi.HandleOf(v.pv))
 		return ignoreExists(c.Moves.Create(ctx, &volumeapi.Move{ObjectMeta: name, Spec: spec}))
 	case err != nil || m.Status.Phase != volumeapi.Failed:
 		return err
-	case time.Since(m.CreationTimestamp.Time) > retryMoveAfter:
-		err = c.Moves.Delete(ctx, m)
+	case time.Since(m.Status.Ended.Time) > retryMoveAfter+pauseFactor*m.Status.Ended.Sub(m.CreationTimestamp.Time):
+		if err = c.Moves.Delete(ctx, m); err == nil && v.pv == nil { // The scheduler may find a better node.
+			claim := v.claim.DeepCopy()
+			delete(claim.Annotations, storagehelpers.AnnSelectedNode)
+			_, err = c.k.CoreV1().PersistentVolumeClaims(claim.Namespace).Update(ctx, claim, metav1.UpdateOptions{})
+		}
 	}
 	return errors.Join(rejectf("%s", m.Status.Message), err)
 }

@@ -32,7 +32,7 @@ func (j *moveJob) fill(ctx context.Context) error {
 	case j.Spec.Standby:
 		return nil
 	case j.Spec.Backup != "":
-		return j.jobs.with(func() error { return j.restore(ctx) }, targetSlot("restores"))
+		return j.jobs.with(func() error { return j.restore(ctx) }, slot{"another restore on node " + nodeOf(j.Status.To), 1}, targetSlot("restores"))
 	case j.Status.Phase != volumeapi.Switching:
 		// The limit leaves workers for promotions.
 		if err := j.jobs.with(func() error { return j.copyAndVerify(ctx) }, copying, slot{"other moves", workers / 2}); err != nil {
@@ -87,7 +87,7 @@ func (j *moveJob) restore(ctx context.Context) error {
 		return err
 	}
 	if err = j.applyChain(ctx, repo, b.Status.Backup.ID); errors.Is(err, repository.ErrDamaged) {
-		return errors.Join(rejectf("%v; restore another backup", err), j.Backups.Annotate(ctx, b, volumeapi.Verify))
+		return errors.Join(rejectf("%v; check that all masters share the target, or restore another backup", err), j.Backups.Annotate(ctx, b, volumeapi.Verify))
 	}
 	return err
 }

@@ -76,6 +76,9 @@ func (c *controller) syncMove(ctx context.Context, k key) error {
 		}
 		retry = recordFailure(&m.Status.Progress, cmp.Or(failure, rejectf("the PersistentVolume was deleted")))
 	}
+	if m.Status.Phase.Final() {
+		m.Status.Ended = metav1.Now()
+	}
 	c.moves.AddAfter(k, retry)
 	return ignoreNotFound(c.Moves.SetStatus(ctx, m))
 }

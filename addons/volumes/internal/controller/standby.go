@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/xebec-io/xebec/addons/volumes/internal/pool"
 	"github.com/xebec-io/xebec/addons/volumes/internal/transfer"
 	"github.com/xebec-io/xebec/internal/apis/volumeapi"
 )
@@ -68,9 +70,7 @@ func (c *controller) keepCopy(ctx context.Context, s *volumeapi.Standby) (time.D
 	if c.isObsolete(ctx, s, v, p) {
 		return waitInterval, c.Standbys.Delete(ctx, s)
 	}
-	due := func() time.Duration {
-		return max(p.StandbyEvery, pauseFactor*s.Status.Paused.Duration) - time.Since(s.Status.Time.Time).Abs()
-	}
+	due := func() time.Duration { return refreshInterval(s, p) - time.Since(s.Status.Time.Time).Abs() }
 	if due() > 0 {
 		return due(), nil
 	}
@@ -85,20 +85,24 @@ func (c *controller) keepCopy(ctx context.Context, s *volumeapi.Standby) (time.D
 		}
 	}
 	start := time.Now()
-	if err := c.jobs.with(func() error { return c.refresh(ctx, s, v, p) }, slot{"other refreshes of node " + v.node(), 4}); err != nil {
+	if err := c.jobs.with(func() error { return c.refresh(ctx, s, v, p) }, slot{"refreshes from " + v.node(), 4}, slot{"refreshes to " + s.Status.Node, 4}); err != nil {
 		return pauseFactor * min(time.Since(start), p.MaxPause), err
 	}
 	s.Status.Message = ""
 	return due(), nil
 }
 
+func refreshInterval(s *volumeapi.Standby, p volumeapi.Policy) time.Duration {
+	return max(p.StandbyEvery, pauseFactor*min(s.Status.Paused.Duration, p.MaxPause))
+}
+
 // isObsolete reports whether a copy is no longer wanted, or has to be made anew.
 func (c *controller) isObsolete(ctx context.Context, s *volumeapi.Standby, v volume, p volumeapi.Policy) bool {
-	if p.StandbyEvery == 0 || s.Status.Node == "" {
+	if s.Status.Node == "" {
 		return p.StandbyEvery == 0
 	}
 	_, err := c.k.CoreV1().Nodes().Get(ctx, s.Status.Node, metav1.GetOptions{})
-	misplaced := apierrors.IsNotFound(err) || s.Status.Node == v.node() || s.Status.Class != v.class.Name || p.StandbyNode != "" && p.StandbyNode != s.Status.Node
+	misplaced := p.StandbyEvery == 0 || apierrors.IsNotFound(err) || s.Status.Node == v.node() || s.Status.Class != v.class.Name || p.StandbyNode != "" && p.StandbyNode != s.Status.Node
 	// Without the volume, this copy may be all that is left.
 	return s.Status.ClaimUID != v.claim.UID || misplaced && c.drivers.Probe(ctx, volumeapi.HandleOf(v.pv), probeTimeout) == nil
 }
@@ -112,7 +116,6 @@ func (c *controller) refresh(ctx context.Context, s *volumeapi.Standby, v volume
 	if err != nil {
 		return err
 	}
-	defer func() { s.Status.Moment = link.Copy.Moment }()
 	pass := func(r transfer.Request) error {
 		if link.Copy.Generation != "" {
 			if err := link.Pass(ctx, r); !errors.Is(err, transfer.ErrOtherBase) {
@@ -125,9 +128,27 @@ func (c *controller) refresh(ctx context.Context, s *volumeapi.Standby, v volume
 		return link.Pass(ctx, r)
 	}
 	if link.Copy.Time.IsZero() {
+		s.Status.Moment = volumeapi.Moment{}
 		if err := pass(transfer.Request{Mode: transfer.Live}); err != nil {
 			return err
 		}
 	}
-	return pass(transfer.Request{Mode: transfer.Snapshot, MaxPause: p.MaxPause, Atomic: true})
+	if err = pass(transfer.Request{Mode: transfer.Snapshot, MaxPause: p.MaxPause, Atomic: true}); err == nil {
+		s.Status.Moment = link.Copy.Moment
+	}
+	return err
+}
+
+// checkNoStandby guards the restore of a lost volume. The next refresh would overwrite its standby copy,
+// which is probably the newest data that is left.
+func (c *controller) checkNoStandby(ctx context.Context, claim *corev1.PersistentVolumeClaim) error {
+	s, err := c.Standbys.Get(ctx, claim.Namespace, claim.Name)
+	if err == nil && !s.Status.Time.IsZero() {
+		_, err = c.k.CoreV1().Nodes().Get(ctx, s.Status.Node, metav1.GetOptions{})
+		if err == nil && !errors.Is(c.drivers.Probe(ctx, copyOf(handleFor(s.UID, s.Status.Node)), probeTimeout), pool.ErrNotFound) {
+			return rejectf("the volume is lost, but node %s may have its standby copy, which a restore would overwrite: "+
+				"run `xebec volume promote -n %s %s`, or remove that node if it is lost too", s.Status.Node, s.Namespace, s.Name)
+		}
+	}
+	return ignoreNotFound(err)
 }

@@ -40,7 +40,7 @@ func (j *moveJob) switchOver(ctx context.Context) error {
 	// Hours may have passed, in which the claim was expanded or a lost node has returned.
 	err := j.check(ctx)
 	if err == nil {
-		j.link, err = j.prepare(ctx, j.volume, j.Status.To, "move")
+		err = j.openLink(ctx)
 	}
 	if err != nil {
 		return err

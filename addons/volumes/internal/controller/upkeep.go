@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path"
 	"slices"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -39,7 +40,22 @@ func (j *backupJob) prune(ctx context.Context) error {
 			}
 		}
 	}
-	return j.repo.Collect(ctx)
+	return j.collect(ctx, j.repo)
+}
+
+// collect deletes unused chunks, if the target shows all backups that the cluster knows.
+func (c *controller) collect(ctx context.Context, repo *repository.Repository) error {
+	backups, err := c.Backups.List(ctx, "")
+	if err != nil {
+		return err
+	}
+	var known []string
+	for _, b := range backups {
+		if id := b.Status.Backup.ID; id == repo.ID(path.Base(id)) && b.Annotations[volumeapi.DeleteData] == "" {
+			known = append(known, id)
+		}
+	}
+	return repo.Collect(ctx, known...)
 }
 
 // deleteBackup deletes a manifest, and before it those of the objects that stand for it. No object is
@@ -120,7 +136,7 @@ func (c *controller) erase(ctx context.Context, repo *repository.Repository, id 
 		err = c.deleteBackup(ctx, repo, id, backups)
 	}
 	if err == nil {
-		if err = repo.Collect(ctx); errors.Is(err, repository.ErrDamaged) {
+		if err = c.collect(ctx, repo); errors.Is(err, repository.ErrDamaged) {
 			return nil // The chunks go when that backup is deleted too.
 		}
 	}

@@ -93,6 +93,16 @@ func (v volume) size() *resource.Quantity {
 	return v.pv.Spec.Capacity.Storage()
 }
 
+// checkSize bounds what a node can put on the target, or reserve on another node. A directory may
+// outgrow its claim, so the bound is wide.
+func (v volume) checkSize(bytes int64) error {
+	const factor, slack = 10, 1 << 30
+	if request := v.claim.Spec.Resources.Requests.Storage(); request.CmpInt64((bytes-slack)/factor) < 0 {
+		return rejectf("the volume has over %d times the %s of its claim: expand the claim", factor, request)
+	}
+	return nil
+}
+
 func (v volume) policy() (volumeapi.Policy, error) {
 	return volumeapi.PolicyOf(cmp.Or(v.class, &storagev1.StorageClass{}).Annotations, v.claim.Annotations)
 }
@@ -109,7 +119,7 @@ func (c *controller) prepare(ctx context.Context, v volume, handle, peer string)
 		link.From, claim.Spec.Selector, claim.Spec.Resources.Requests = v.source(peer), nil, v.pv.Spec.Capacity
 	}
 	request, err := sidecar.CreateRequest(claim, v.class)
-	if err != nil {
+	if err = cmp.Or(err, v.checkSize(request.GetCapacityRange().GetRequiredBytes())); err != nil {
 		return nil, transfer.Reject(err)
 	}
 	body, err := proto.Marshal(request)

@@ -81,10 +81,17 @@ func (d *Driver) prepare(ctx context.Context, c *transfer.Call) error {
 	} else if err != nil {
 		return err
 	}
-	return d.withCopy(func(_ context.Context, c *transfer.Call, v *view) error {
-		c.Respond(transfer.Response{CopyState: v.entry.Copy, Bytes: v.entry.Bytes})
-		return nil
-	})(ctx, c)
+	return d.withCopy(inspect)(ctx, c)
+}
+
+func inspect(_ context.Context, c *transfer.Call, v *view) error {
+	if info, err := os.Stat(v.root); err != nil {
+		return err
+	} else if c.Block && info.Size() > v.entry.Bytes { // A commit would cut it off.
+		return syscall.ENOSPC
+	}
+	c.Respond(transfer.Response{CopyState: v.entry.Copy, Bytes: v.entry.Bytes})
+	return nil
 }
 
 func list(ctx context.Context, c *transfer.Call, v *view) error {
@@ -116,7 +123,7 @@ func receive(ctx context.Context, c *transfer.Call, v *view) (err error) {
 		err = v.replayJournal(ctx)
 	}
 	if err == nil {
-		c.Respond(transfer.Response{CopyState: next, Bytes: patch.Stats.Cost()})
+		c.Respond(transfer.Response{Bytes: patch.Stats.Cost()})
 	}
 	return err
 }
@@ -156,7 +163,7 @@ func (v *view) replayJournal(ctx context.Context) error {
 		err = with(tree.Verify)
 	}
 	if err != nil {
-		return err
+		return fmt.Errorf("the copy is unusable until its last changes can be applied: %w", err)
 	}
 	return v.entry.SetCopyState(v.entry.Copy, false)
 }

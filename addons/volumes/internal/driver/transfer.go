@@ -22,6 +22,7 @@ func (d *Driver) Transfers() http.Handler {
 		transfer.Rebase:  d.withSource(rebase),
 		transfer.Hold:    d.withSource(hold),
 		transfer.Prepare: d.prepare,
+		transfer.Inspect: d.withCopy(inspect),
 		transfer.Receive: d.withCopy(receive),
 		transfer.List:    d.withCopy(list),
 		transfer.Commit:  d.commit,

@@ -131,14 +131,20 @@ func (r *Repository) Delete(ctx context.Context, id string) error {
 	return r.target.Remove(ctx, r.manifestName(id))
 }
 
-// Collect deletes the chunks that no backup needs.
-func (r *Repository) Collect(ctx context.Context) error {
+// Collect deletes the chunks that no backup needs. It deletes nothing if one of the known IDs is missing,
+// since the listing may then be incomplete.
+func (r *Repository) Collect(ctx context.Context, known ...string) error {
 	if err := r.listChunks(ctx); err != nil {
 		return err
 	}
 	list, err := r.List(ctx)
 	if err != nil {
 		return err
+	}
+	for _, id := range known {
+		if !slices.ContainsFunc(list, func(m *Manifest) bool { return m.ID == id }) {
+			return fmt.Errorf("%w: %s is not on the target", ErrDamaged, id)
+		}
 	}
 	needed, err := r.chunksOf(ctx, list...)
 	if err != nil {

@@ -17,6 +17,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 
+	"github.com/xebec-io/xebec/addons/volumes/internal/pool"
 	"github.com/xebec-io/xebec/internal/apis/volumeapi"
 	"github.com/xebec-io/xebec/internal/wait"
 	"github.com/xebec-io/xebec/internal/wellknown/volumeid"
@@ -186,7 +187,7 @@ func (l *Link) Pass(ctx context.Context, r Request) error {
 	r.Volume, r.Moment = l.To, patch.Moment
 	received, err := l.Do(ctx, Receive, r, patch)
 	if err == nil {
-		l.Copy = received
+		l.Copy = Response{CopyState: pool.CopyState{Generation: r.Next, Moment: r.Moment}, Bytes: received.Bytes}
 	}
 	return err
 }

@@ -5,7 +5,10 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"net"
 	"net/http"
+	"net/http/httputil"
+	"net/url"
 	"regexp"
 	"strings"
 	"sync"
@@ -48,7 +51,7 @@ type turn struct {
 var fileName = regexp.MustCompile(`^[A-Za-z0-9]{0,256}$`)
 
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	w.Header().Set(responseHeader, "{}") // It tells the driver's errors from those of the proxies.
+	w.Header().Set(responseHeader, "{}") // It tells the driver's errors from those of the API server.
 	c, op := &Call{Body: r.Body, w: w}, Operation(strings.TrimPrefix(r.URL.Path, Path))
 	serve := h.Operations[op]
 	if serve == nil || json.Unmarshal([]byte(r.Header.Get(requestHeader)), &c.Request) != nil || !fileName.MatchString(c.Peer+c.Base+c.Next+c.Keep) {
@@ -82,4 +85,18 @@ func statusOf(err error) int {
 		}
 	}
 	return http.StatusInternalServerError
+}
+
+// Proxy passes requests on to the [Handler] at a socket.
+func Proxy(socket string) http.Handler {
+	return &httputil.ReverseProxy{
+		Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(&url.URL{Scheme: "http", Host: "driver"}) },
+		Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "unix", socket)
+		}},
+		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
+			w.Header().Set(responseHeader, "{}")
+			http.Error(w, "its pod xebec-volumes does not respond: "+err.Error(), statusOf(ErrOnlyDriverDown))
+		},
+	}
 }

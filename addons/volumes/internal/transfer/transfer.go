@@ -12,6 +12,7 @@ package transfer
 
 import (
 	"errors"
+	"fmt"
 	"net/http"
 	"time"
 
@@ -51,6 +52,8 @@ const (
 const (
 	// Prepare creates or expands the copy as the body, a CSI CreateVolumeRequest, says.
 	Prepare Operation = "prepare"
+	// Inspect responds as Prepare does, but changes no size.
+	Inspect Operation = "inspect"
 	// Receive applies the body, which is the patch from Base to Next.
 	Receive Operation = "receive"
 	// List responds with the listing of what is on the disk, and calls that generation Next.
@@ -112,12 +115,14 @@ var (
 	ErrRejected = errors.New("rejected")
 	// ErrUnreachable means that no response came from the driver.
 	ErrUnreachable = errors.New("its volume driver does not respond")
+	// ErrOnlyDriverDown is [ErrUnreachable] on a node whose own process responds.
+	ErrOnlyDriverDown = fmt.Errorf("%w", ErrUnreachable)
 )
 
 // statuses has the errors that a client can tell apart.
 var statuses = map[int]error{
 	http.StatusGone: pool.ErrNotFound, http.StatusLocked: pool.ErrInUse, http.StatusInsufficientStorage: pool.ErrNoSpace,
-	http.StatusPreconditionFailed: ErrOtherBase, http.StatusUnprocessableEntity: ErrRejected,
+	http.StatusPreconditionFailed: ErrOtherBase, http.StatusUnprocessableEntity: ErrRejected, http.StatusBadGateway: ErrOnlyDriverDown,
 }
 
 // classified has the text of one error, and matches another.

@@ -14,12 +14,11 @@ import (
 // Apply durably changes a copy, which must exist and which nobody else may use. If it is interrupted,
 // applying the same patch again gives the right result.
 func Apply(ctx context.Context, root string, patch *Decoder) error {
-	if err := write(root, func(w *writer) error {
-		return patch.each(func(r record) error { return cmp.Or(ctx.Err(), w.apply(r)) })
-	}); err != nil {
-		return err
-	}
-	return Sync(root)
+	return syncAfter(root, func() error {
+		return write(root, func(w *writer) error {
+			return patch.each(func(r record) error { return cmp.Or(ctx.Err(), w.apply(r)) })
+		})
+	})
 }
 
 // MakeRoom frees the space that a patch frees, for an [Apply] that has filled the disk. A patch is
@@ -63,12 +62,18 @@ func Verify(ctx context.Context, root string, patch *Decoder) error {
 }
 
 // Sync writes a tree to its disk.
-func Sync(root string) error {
+func Sync(root string) error { return syncAfter(root, func() error { return nil }) }
+
+// syncAfter opens the tree first, because a descriptor is sure to report only the later write errors.
+func syncAfter(root string, change func() error) error {
 	f, err := os.Open(root)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
+	if err := change(); err != nil {
+		return err
+	}
 	if info, err := f.Stat(); err != nil || !info.IsDir() {
 		return cmp.Or(err, f.Sync())
 	}
@@ -89,10 +94,9 @@ func Copy(ctx context.Context, source, target string) error {
 		return walk(ctx, source, func(f *file) error {
 			e, err := d.describe(f)
 			attributes, attributesErr := d.attributes(f)
-			if err := cmp.Or(err, attributesErr); err != nil {
+			if err := cmp.Or(err, attributesErr, d.remember(f)); err != nil {
 				return err
 			}
-			d.remember(f)
 			e.fresh, e.attributes = true, attributes
 			if err := w.apply(record{typ: entryRecord, entry: e}); err != nil || !e.hasContent() {
 				return err

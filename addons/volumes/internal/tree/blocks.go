@@ -25,7 +25,7 @@ func isZero(b []byte) bool { return bytes.Equal(b, zeros[:len(b)]) }
 // compare sends the blocks of a file that differ from the base. It visits the segments that have
 // data now, or had some then.
 func (d *differ) compare(ctx context.Context, f *os.File, size int64) error {
-	if d.Patch == nil {
+	if d.Patch == nil || f.Name() == "." { // A loop device writes past the cache of its image.
 		forget(f)
 	}
 	var next int64 // the first segment that is not done

@@ -66,7 +66,7 @@ func (d *differ) run(ctx context.Context, root string) error {
 			return err
 		}
 	}
-	if err := walk(ctx, root, func(f *file) error { return d.visit(ctx, f) }); err != nil {
+	if err := walkSorted(ctx, root, func(f *file) error { return d.visit(ctx, f) }); err != nil {
 		return err
 	}
 	if err := d.removeBefore(""); err != nil {
@@ -113,7 +113,9 @@ func (d *differ) visit(ctx context.Context, f *file) error {
 		}
 		defer content.Close()
 	}
-	d.remember(f)
+	if err := d.remember(f); err != nil {
+		return err
+	}
 	if known && e.fresh {
 		err = d.skip(e.path)
 	} else if known {

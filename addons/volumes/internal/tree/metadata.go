@@ -17,6 +17,7 @@ const (
 // describer turns the files of one walk into entries.
 type describer struct {
 	firstNames map[uint64]string // by inode
+	memory     budget
 	buffer     [maxAttributeBytes]byte
 }
 
@@ -43,19 +44,25 @@ func (d *describer) describe(f *file) (entry, error) {
 }
 
 // remember lets later names link to a file. Call it once the file is certain to be copied.
-func (d *describer) remember(f *file) {
+func (d *describer) remember(f *file) error {
 	if f.hasOtherNames() && d.firstNames[f.stat.Ino] == "" {
 		if d.firstNames == nil {
 			d.firstNames = map[uint64]string{}
 		}
 		d.firstNames[f.stat.Ino] = f.path
+		return d.memory.take(len(f.path) + 64)
 	}
+	return nil
 }
 
 func (d *describer) attributes(f *file) (list []attribute, _ error) {
 	names, err := attributeNames(f)
+	size := 0
 	for _, name := range names {
 		if n, err := unix.Lgetxattr(f.reference(), name, d.buffer[:]); err == nil {
+			if size += n; size > maxRecordBytes {
+				return nil, errTooManyAttributes(f.path)
+			}
 			list = append(list, attribute{name, string(d.buffer[:n])})
 		} else if err != unix.ENODATA {
 			return nil, err

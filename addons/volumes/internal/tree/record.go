@@ -3,7 +3,7 @@ package tree
 import (
 	"encoding/binary"
 	"errors"
-	"math"
+	"fmt"
 
 	"golang.org/x/sys/unix"
 )
@@ -12,9 +12,11 @@ const (
 	// blockBytes is the unit in which changes are found. It is PostgreSQL's page size.
 	blockBytes = 8 << 10
 	// segmentBytes is the most that one record says about a file's content.
-	segmentBytes   = 1 << 20
-	hashBytes      = 16
-	maxRecordBytes = 4 << 20
+	segmentBytes = 1 << 20
+	hashBytes    = 16
+	// maxRecordBytes also bounds the memory for the attributes of 2,048 nested directories.
+	maxRecordBytes = 128 << 10
+	maxAttributes  = 1024
 )
 
 // The types of records. Those about content refer to the last entry.
@@ -30,6 +32,10 @@ const (
 
 // ErrMalformed means that a patch or listing is damaged or incomplete.
 var ErrMalformed = errors.New("the stream of changes is malformed")
+
+func errTooManyAttributes(path string) error {
+	return fmt.Errorf("%q has over %d extended attributes, or %d KiB of them: remove some", path, maxAttributes, maxRecordBytes>>10)
+}
 
 type record struct {
 	typ byte
@@ -72,7 +78,7 @@ func (r *record) fields(c *codec) {
 		c.numbers(&r.mode, &r.uid, &r.gid, &r.size, &r.device, &r.accessed.Sec, &r.accessed.Nsec,
 			&r.modified.Sec, &r.modified.Nsec, &r.stamp.inode, &r.stamp.changed, &fresh, &count)
 		r.fresh = fresh == 1
-		c.require(r.size >= 0 && len(r.path) <= unix.PathMax && count <= math.MaxInt16)
+		c.require(r.size >= 0 && len(r.path) <= unix.PathMax && count <= maxAttributes)
 		for i := int64(0); i < count && !c.failed; i++ {
 			if c.decoding {
 				r.attributes = append(r.attributes, attribute{})

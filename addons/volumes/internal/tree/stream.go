@@ -56,7 +56,7 @@ func (e *Encoder) Fail(cause error) error {
 func (e *Encoder) write(r record) error {
 	c := codec{body: e.body[:0]}
 	if r.fields(&c); c.failed || len(c.body) > maxRecordBytes {
-		return fmt.Errorf("%q has over %d MiB of extended attributes: remove some", r.path, maxRecordBytes>>20)
+		return errTooManyAttributes(r.path)
 	}
 	e.body = c.body
 	e.head = append(binary.AppendUvarint(append(e.head[:0], r.typ), uint64(len(e.body))), e.body...)

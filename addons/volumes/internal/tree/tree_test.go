@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/xebec-io/xebec/addons/volumes/internal/treetest"
 	"github.com/xebec-io/xebec/internal/testing/namespacetest"
+	"github.com/xebec-io/xebec/internal/testing/treetest"
 )
 
 // pair is a tree and its copy.

@@ -2,7 +2,9 @@ package tree
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -59,9 +61,34 @@ func (f *file) open() (*os.File, error) {
 // errVanished means that a file was removed or replaced during a walk. The walk skips it.
 const errVanished = unix.ENOENT
 
-// walk calls enter for root and everything below it, depth first and sorted by name. Containers may
+// walk calls enter for root and everything below it, depth first. Containers may
 // change the tree meanwhile, so walk works on descriptors and follows no symbolic link.
 func walk(ctx context.Context, root string, enter func(*file) error) error {
+	return (&walker{enter: enter}).run(ctx, root)
+}
+
+// walkSorted is walk in the order of the names, for which it holds all those of a directory.
+func walkSorted(ctx context.Context, root string, enter func(*file) error) error {
+	return (&walker{enter: enter, sorted: true}).run(ctx, root)
+}
+
+type walker struct {
+	enter  func(*file) error
+	sorted bool
+	memory budget
+}
+
+// budget bounds the bytes of names in memory, so that no volume can get the node's driver killed.
+type budget int
+
+func (b *budget) take(bytes int) error {
+	if *b += budget(bytes); *b > 192<<20 {
+		return errors.New("the volume has millions of hard links, or of files in one directory: spread them over more volumes or directories")
+	}
+	return nil
+}
+
+func (w *walker) run(ctx context.Context, root string) error {
 	parent, err := os.Open(filepath.Dir(root))
 	if err != nil {
 		return err
@@ -70,10 +97,10 @@ func walk(ctx context.Context, root string, enter func(*file) error) error {
 	if _, err := os.Lstat(root); err != nil {
 		return err
 	}
-	return visit(ctx, &file{parent: int(parent.Fd()), name: filepath.Base(root), path: "."}, enter)
+	return w.visit(ctx, &file{parent: int(parent.Fd()), name: filepath.Base(root), path: "."})
 }
 
-func visit(ctx context.Context, f *file, enter func(*file) error) error {
+func (w *walker) visit(ctx context.Context, f *file) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -82,10 +109,10 @@ func visit(ctx context.Context, f *file, enter func(*file) error) error {
 	}
 	err := f.lstat()
 	if err == nil {
-		err = enter(f)
+		err = w.enter(f)
 	}
 	if err == nil && f.kind() == unix.S_IFDIR {
-		err = visitChildren(ctx, f, enter)
+		err = w.visitChildren(ctx, f)
 	}
 	if err == errVanished {
 		return nil
@@ -96,21 +123,33 @@ func visit(ctx context.Context, f *file, enter func(*file) error) error {
 	return err
 }
 
-func visitChildren(ctx context.Context, f *file, enter func(*file) error) error {
+func (w *walker) visitChildren(ctx context.Context, f *file) error {
 	dir, err := f.open()
 	if err != nil {
 		return err
 	}
 	defer dir.Close()
-	names, err := dir.Readdirnames(0)
-	if err != nil && !os.IsNotExist(err) {
-		return err
-	}
-	slices.Sort(names)
-	for _, name := range slices.Compact(names) { // A name that is created anew may be read twice.
-		if err := visit(ctx, &file{parent: int(dir.Fd()), name: name, path: filepath.Join(f.path, name)}, enter); err != nil {
+	var names []string
+	for before, more := w.memory, true; more; {
+		batch, err := dir.Readdirnames(1024)
+		if more = err == nil; !more && err != io.EOF && !os.IsNotExist(err) {
 			return err
 		}
+		for _, name := range batch {
+			if err := w.memory.take(len(name) + 16); err != nil {
+				return err
+			}
+		}
+		if names = append(names, batch...); more && w.sorted {
+			continue
+		}
+		slices.Sort(names)
+		for _, name := range slices.Compact(names) { // A name that is created anew may be read twice.
+			if err := w.visit(ctx, &file{parent: int(dir.Fd()), name: name, path: filepath.Join(f.path, name)}); err != nil {
+				return err
+			}
+		}
+		names, w.memory = names[:0], before
 	}
 	return nil
 }

@@ -45,6 +45,9 @@ func (s Session) Claims(ctx context.Context) error {
 		last, standby := volumeapi.Newest(backups, func(b volumeapi.Stored) bool { return b.ClaimUID == c.UID }), "none"
 		if i := slices.IndexFunc(standbys, func(s *volumeapi.Standby) bool { return s.Status.ClaimUID == c.UID && !s.Status.Time.IsZero() }); i >= 0 {
 			standby = summary(standbys[i].Status.Moment) + ", on " + standbys[i].Status.Node
+			if standbys[i].Status.Message != "" {
+				standby += ", failing: see `xebec why`"
+			}
 		}
 		s.printf("%s\t%s\t%s\t%s\t%s\t%s\t%s", c.Namespace, c.Name, storagehelpers.GetPersistentVolumeClaimClass(&c), c.Spec.Resources.Requests.Storage(),
 			cmp.Or(c.Annotations[storagehelpers.AnnSelectedNode], "-"), summary(cmp.Or(last, &volumeapi.Backup{}).Status.Backup.Moment), standby)

@@ -83,8 +83,10 @@ func (s Session) createBackup(ctx context.Context, prefix string, spec volumeapi
 	if err == nil {
 		err = s.await(ctx, b, func() bool { return b.Status.Phase.Final() })
 	}
-	if err == nil && b.Status.Phase != volumeapi.Completed { // The user has seen it, so `xebec why` need not.
-		err = errors.Join(fmt.Errorf("backup %s has failed: %s", b.Name, b.Status.Message), s.clients().Backups.Delete(ctx, b))
+	if err == nil && b.Status.Phase == volumeapi.Failed {
+		if err = fmt.Errorf("backup %s has failed: %s", b.Name, b.Status.Message); !b.Status.InHooks { // The user has seen it, so `xebec why` need not.
+			err = errors.Join(err, s.clients().Backups.Delete(ctx, b))
+		}
 	}
 	return b, err
 }
