@@ -22,6 +22,10 @@ bench-autoscaling: ## time until a new pod has metrics, and from a step in load 
 bench-volumes: ## time from a claim to a running pod, time to bind 100 claims, memory of the volume driver (root)
 	$(GO) test ./test/volumes -run '^$$' -bench Volumes -benchtime 100x -timeout 1h
 
+bench-volume-backup: ## volume backups and restores beside restic; TIMES=10 multiplies the data (root, micromamba)
+	PATH="$$PATH:$$(test/conda.sh $(BIN)/conda restic)" $(GO) test ./test/volumes -run '^$$' -bench Backup -benchtime 1x -timeout 2h \
+		-volumes.times=$(or $(TIMES),1) -volumes.command-limit=1h
+
 bench-logs: ## idle memory of the logs add-on, searches among 10 million lines, and the most expensive one; three minutes (root)
 	$(GO) test ./test/logs -run '^$$' -bench Logs -benchtime 1x -timeout 1h
 

@@ -91,7 +91,10 @@ test-network: ## 1,000 pod starts under a default-deny policy, 10 rolling update
 	$(SUITE) ./test/up -run TestCluster -skip /load_balancer -up.families=ipv6,ipv4
 
 test-volumes: ## PostgreSQL five times through each fault, and 200 kills during provisioning and deletion; takes SEED (root, postgresql)
-	$(SUITE) ./test/volumes -timeout 3h -volumes.rounds=5 -volumes.kills=200 -volumes.seed=$(or $(SEED),1)
+	$(SUITE) ./test/volumes -run TestVolumes -timeout 3h -volumes.rounds=5 -volumes.kills=200 -volumes.seed=$(or $(SEED),1)
+
+test-volume-copies: ## PostgreSQL with 2 GB is moved, promoted and restored, and 200 kills during backups and moves; takes SEED (root, postgresql)
+	$(SUITE) ./test/volumes -run 'TestCopies|TestDatabaseSurvives' -timeout 3h -volumes.scale=135 -volumes.copy-kills=200 -volumes.seed=$(or $(SEED),1)
 
 test-why: ## seed over 100 faults on a real cluster and score the answers of xebec why; some six minutes (root)
 	$(SUITE) ./test/why -why.faults

@@ -3,18 +3,12 @@ package keys
 import (
 	"bytes"
 	"fmt"
-	"net"
-	"net/http"
-	"net/http/httputil"
-	"net/url"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/xebec-io/xebec/backup/target/targettest"
 	"github.com/xebec-io/xebec/internal/release"
 	"github.com/xebec-io/xebec/test/internal/hosttest"
 )
@@ -41,10 +35,10 @@ func TestRestoreFromBucket(t *testing.T) {
 		t.Skip("run `make test-keys`")
 	}
 	s := hosttest.NewSite(t)
-	target := bucketForHosts(t, s)
-	const credentials = `mkdir /root/.aws; printf '[default]\naws_access_key_id = id\naws_secret_access_key = secret\n' > /root/.aws/credentials`
+	target := s.Bucket(t)
+	const credentials = hosttest.BucketCredentials
 	c := start(s, credentials+"; mkdir /etc/xebec; echo 'backup: \""+target+"\"' > /etc/xebec/config.yaml")
-	c.awaitBackup()
+	c.masters[0].AwaitBackup()
 	moment := time.Now()
 	time.Sleep(3 * time.Second) // A time selects a state only to within about two seconds.
 	c.masters[0].Run("xebec kubectl delete secret password")
@@ -53,41 +47,13 @@ func TestRestoreFromBucket(t *testing.T) {
 	c.loseAndRestore(fresh, target, "--time "+moment.Format(time.RFC3339Nano))
 }
 
-// bucketForHosts relays an S3 server from loopback to the hosts' network.
-func bucketForHosts(t *testing.T, s *hosttest.Site) string {
-	target, local, _ := strings.Cut(targettest.Bucket(t), "endpoint=")
-	l, err := net.Listen("tcp", s.Bridge.Address.Addr().String()+":0")
-	s.Must(err)
-	server := &http.Server{Handler: httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: local})}
-	go server.Serve(l)
-	s.Cleanup(func() { server.Close() })
-	return target + "endpoint=" + l.Addr().String()
-}
-
-// awaitBackup waits until the backup has all that was written before the call.
-func (c *cluster) awaitBackup() {
-	var needed, restorable int64
-	_, err := fmt.Sscan(c.masters[0].Run("xebec kubectl create namespace mark-$(date +%s%N) -o jsonpath='{.metadata.resourceVersion}'"), &needed)
-	c.Must(err)
-	c.Eventually("back up", func() error {
-		out, _ := c.masters[0].Try("xebec status")
-		if match := regexp.MustCompile(`(?i)backup.*revision (\d+)`).FindStringSubmatch(out); match != nil {
-			fmt.Sscan(match[1], &restorable)
-		}
-		if restorable < needed {
-			return fmt.Errorf("need revision %d:\n%s", needed, out)
-		}
-		return nil
-	})
-}
-
 // loseAndRestore wipes all masters, and restores on a host with another name and address.
 func (c *cluster) loseAndRestore(fresh *hosttest.Host, target, flags string) {
 	running, workstation := container(c.masters[0]), c.saveKubeconfig("survivor")
 	token := c.podFile("token")
 	oldToken, err := token()
 	c.Must(err)
-	c.awaitBackup()
+	c.masters[0].AwaitBackup()
 	for _, m := range c.masters {
 		m.PowerOff()
 	}

@@ -38,18 +38,10 @@ type acknowledged struct{ run, client, count int }
 // PostgreSQL runs under pgbench through one fault after the other. After each, it has every
 // transaction that it acknowledged, and no partial one.
 func (c cluster) testPostgres() {
-	servers, _ := filepath.Glob("/usr/lib/postgresql/*/bin/postgres")
-	if len(servers) == 0 {
-		c.Skip("PostgreSQL is not installed: the image is made from the files of Debian's package postgresql")
-	}
-	bin := filepath.Dir(servers[len(servers)-1])
-	lib, share := filepath.Join(bin, "../lib"), filepath.Join("/usr/share/postgresql", filepath.Base(filepath.Dir(bin)))
-	c.ImportImage(postgresImage, []string{"/bin/sh", bin + "/postgres", bin + "/initdb"}, []string{lib + "/plpgsql.so", lib + "/dict_snowball.so", share})
-
+	bin := c.importPostgres()
 	db := &database{cluster: c, name: "db", bin: bin, port: 5432, mebibytes: 256}
 	db.create("null")
-	db.mustQuery(`CREATE TABLE accounts AS SELECT generate_series(1, 10000) AS id, 0::bigint AS balance; ALTER TABLE accounts ADD PRIMARY KEY (id);
-		CREATE TABLE ledger (run int, client int, n int, amount int, PRIMARY KEY (run, client, n))`)
+	db.createLedger()
 	var history []acknowledged
 	run := 0
 	underLoad := func(name string, fault func()) {
@@ -90,6 +82,23 @@ func (c cluster) testPostgres() {
 
 	c.Kubectl("delete", "--timeout", uptest.Limit.String(), "statefulset/db", "statefulset/restored", "volumesnapshot/db", "pvc/data-db-0", "pvc/data-restored-0")
 	c.Eventually("nothing is left of the volumes", func() error { return c.onlyVolumesOf(nil) })
+}
+
+// importPostgres gives the nodes postgresImage, and returns the directory of the programs.
+func (c cluster) importPostgres() string {
+	servers, _ := filepath.Glob("/usr/lib/postgresql/*/bin/postgres")
+	if len(servers) == 0 {
+		c.Skip("PostgreSQL is not installed: the image is made from the files of Debian's package postgresql")
+	}
+	bin := filepath.Dir(servers[len(servers)-1])
+	lib, share := filepath.Join(bin, "../lib"), filepath.Join("/usr/share/postgresql", filepath.Base(filepath.Dir(bin)))
+	c.ImportImage(postgresImage, []string{"/bin/sh", bin + "/postgres", bin + "/initdb"}, []string{lib + "/plpgsql.so", lib + "/dict_snowball.so", lib + "/amcheck.so", share})
+	return bin
+}
+
+func (d *database) createLedger() {
+	d.mustQuery(`CREATE TABLE accounts AS SELECT generate_series(1, 10000) AS id, 0::bigint AS balance; ALTER TABLE accounts ADD PRIMARY KEY (id);
+		CREATE TABLE ledger (run int, client int, n int, amount int, PRIMARY KEY (run, client, n))`)
 }
 
 func (d *database) create(dataSource string) {

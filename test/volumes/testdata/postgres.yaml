@@ -19,7 +19,7 @@ spec:
             $BIN/initdb --auth=trust --data-checksums --no-locale --wal-segsize=4 /data/db
             echo host all all all trust >>/data/db/pg_hba.conf
           fi
-          exec $BIN/postgres -D /data/db -h '*' -k '' -c max_wal_size=32MB -c min_wal_size=8MB
+          exec $BIN/postgres -D /data/db -h '*' -k '' -c jit=off -c max_wal_size=32MB -c min_wal_size=8MB
         ports: [{containerPort: 5432, hostPort: $PORT}]
         volumeMounts: [{name: data, mountPath: /data}]
   volumeClaimTemplates:
