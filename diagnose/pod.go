@@ -65,7 +65,9 @@ func (q *inquiry) nodeOf(pod *corev1.Pod) []*cause {
 			Evidence: []string{about(pod, "spec.nodeName is "+pod.Spec.NodeName)}, Next: kubectlIn("", "get", "nodes"),
 		})
 	case present:
-		return q.nodeDown(node)
+		if causes := q.nodeDown(node); causes != nil {
+			return append(causes, filter(q.claimsOf(pod), func(c *cause) bool { return c.Code == "VolumeNodeDown" })...)
+		}
 	}
 	return nil
 }

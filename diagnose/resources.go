@@ -79,6 +79,7 @@ var resources = append([]*resource{
 	newResource(networkingv1.SchemeGroupVersion, "ingresses", &networkingv1.IngressList{}, surveyed),
 	newResource(networkingv1.SchemeGroupVersion, "ingressclasses", &networkingv1.IngressClassList{}, clusterScoped),
 	newResource(storagev1.SchemeGroupVersion, "storageclasses", &storagev1.StorageClassList{}, clusterScoped),
+	newResource(storagev1.SchemeGroupVersion, "csistoragecapacities", &storagev1.CSIStorageCapacityList{}, 0),
 	newResource(admissionv1.SchemeGroupVersion, "validatingwebhookconfigurations", &admissionv1.ValidatingWebhookConfigurationList{}, clusterScoped),
 	newResource(admissionv1.SchemeGroupVersion, "mutatingwebhookconfigurations", &admissionv1.MutatingWebhookConfigurationList{}, clusterScoped),
 	newResource(aggregatorv1.SchemeGroupVersion, "apiservices", &aggregatorv1.APIServiceList{}, clusterScoped|surveyed),

@@ -2,14 +2,18 @@ package diagnose
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	volumehelper "k8s.io/component-helpers/storage/volume"
 
 	"github.com/xebec-io/xebec/internal/apis/volumeapi"
 	"github.com/xebec-io/xebec/internal/kube/condition"
+	"github.com/xebec-io/xebec/internal/wellknown/kubeletdir"
+	"github.com/xebec-io/xebec/internal/wellknown/volumeid"
 )
 
 // claimName returns the name of a volume's claim, or "" if it has none.
@@ -54,18 +58,16 @@ func (q *inquiry) claimsOf(pod *corev1.Pod) (causes []*cause) {
 
 // claim relies on the binder's events, which say why no volume matches.
 func (q *inquiry) claim(claim *corev1.PersistentVolumeClaim) []*cause {
-	if claim.Status.Phase == corev1.ClaimBound {
+	if claim.Status.Phase == corev1.ClaimBound && q.asked(claim) {
+		return append(q.boundClaim(claim), q.protection(claim)...)
+	} else if claim.Status.Phase == corev1.ClaimBound {
 		return q.boundClaim(claim)
 	}
 	if !q.lasted(claim.CreationTimestamp, brief) {
 		return q.underWay("%s is waiting for a volume.", identify(claim))
 	}
-	if source := claim.Spec.DataSourceRef; source != nil && source.Kind == volumeapi.BackupKind {
-		for _, m := range q.copiesOf(volumeMoves, claim.Namespace, claim.Name) {
-			if !as[volumeapi.Move](m).Status.Phase.Final() {
-				return q.explain(m)
-			}
-		}
+	if causes, ok := q.awaitedRestore(claim); ok {
+		return causes
 	}
 	f := Finding{Object: identify(claim), Next: kubectl("describe", identify(claim))}
 	e := q.lastEvent(claim, withReason("ClaimLost", "ClaimMisbound", "FailedBinding", "VolumeMismatch", "ProvisioningFailed"))
@@ -106,6 +108,12 @@ func (q *inquiry) awaitedVolume(claim *corev1.PersistentVolumeClaim, class *stor
 	asked := q.lastEvent(claim, withReason("ExternalProvisioning"))
 	waits := class == nil || class.VolumeBindingMode != nil && *class.VolumeBindingMode == storagev1.VolumeBindingWaitForFirstConsumer
 	switch {
+	case class != nil && class.Provisioner == volumeid.Driver && class.Parameters["pool"] != "" && q.noNodeHasRoom(class):
+		return q.certain(Finding{
+			Code: "PoolMissing", Object: identify(class), Next: kubectl("describe", identify(class)),
+			Cause:    fmt.Sprintf("Pool %s of class %s is missing, not mounted or full on every node.", class.Parameters["pool"], class.Name),
+			Evidence: []string{"a node needs a disk at " + kubeletdir.BuiltInVolumes + "/pools/" + class.Parameters["pool"] + " in the kubelet's directory"},
+		})
 	case asked != nil && q.lasted(asked.FirstTimestamp, slow) && q.lastEvent(claim, withReason("Provisioning")) == nil:
 		return q.likely(Finding{
 			Code: "ProvisionerSilent", Object: identify(claim), Evidence: []string{q.describeEvent(claim, asked)}, Next: kubectlIn("", "get", "csidrivers"),
@@ -117,6 +125,13 @@ func (q *inquiry) awaitedVolume(claim *corev1.PersistentVolumeClaim, class *stor
 		return q.unknownCause(claim, "The claim gets no volume")
 	}
 	return q.underWay("%s is waiting for a volume.", identify(claim))
+}
+
+func (q *inquiry) noNodeHasRoom(class *storagev1.StorageClass) bool {
+	reports, ok := list[*storagev1.CSIStorageCapacity](q, metav1.NamespaceSystem)
+	return ok && !slices.ContainsFunc(reports, func(c *storagev1.CSIStorageCapacity) bool {
+		return c.StorageClassName == class.Name && c.Capacity != nil && !c.Capacity.IsZero()
+	})
 }
 
 func (q *inquiry) volume(v *corev1.PersistentVolume) []*cause {
@@ -146,9 +161,6 @@ func (q *inquiry) boundClaim(claim *corev1.PersistentVolumeClaim) []*cause {
 			Code: "VolumeMoving", Severity: Warning, Object: move, Next: kubectl("describe", move),
 			Cause: fmt.Sprintf("The pods of claim %s wait until it has its new volume.", claim.Name), Evidence: []string{"to cancel that, run " + kubectl("delete", move)},
 		})...)
-	}
-	if q.asked(claim) {
-		causes = append(causes, q.protection(claim)...)
 	}
 	return causes
 }

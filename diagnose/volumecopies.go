@@ -106,6 +106,27 @@ func (q *inquiry) protection(claim *corev1.PersistentVolumeClaim) (causes []*cau
 	return causes
 }
 
+// awaitedRestore explains a pending claim by the backup that is its data source, if it can.
+func (q *inquiry) awaitedRestore(claim *corev1.PersistentVolumeClaim) (_ []*cause, ok bool) {
+	source := claim.Spec.DataSourceRef
+	if source == nil || source.Kind != volumeapi.BackupKind || claim.Spec.VolumeName != "" {
+		return nil, false
+	}
+	f := Finding{Code: "ProvisioningFailed", Object: identify(claim), Next: kubectlIn(claim.Namespace, "get", "volumebackups")}
+	if _, found := q.get(volumeBackups, claim.Namespace, source.Name); found == missing {
+		f.Cause = fmt.Sprintf("VolumeBackup %s, the data source of claim %s, does not exist.", source.Name, claim.Name)
+		return q.certain(f), true
+	}
+	m, found := q.get(volumeMoves, claim.Namespace, volumeapi.MoveName(claim, "restore", ""))
+	if found != present {
+		return nil, false
+	} else if s := as[volumeapi.Move](m).Status; s.Phase == volumeapi.Failed {
+		f.Cause, f.Evidence = fmt.Sprintf("Claim %s cannot be restored. To change it, delete it and create it again.", claim.Name), []string{about(m, s.Message)}
+		return q.certain(f), true
+	}
+	return q.explain(m), true
+}
+
 // unfinished explains a backup or move that has not ended.
 func (q *inquiry) unfinished(o object, p volumeapi.Progress, code string) []*cause {
 	f := Finding{Code: code, Severity: Warning, Object: identify(o), Next: kubectl("describe", identify(o))}
@@ -139,7 +160,7 @@ func (q *inquiry) backup(o object) []*cause {
 	case superseded && !q.asked(o):
 		return nil
 	case b.Status.Phase == volumeapi.Failed:
-		f.Code, f.Cause = "VolumeBackupFailed", fmt.Sprintf("Backup %s has failed.", b.Name)
+		f.Code, f.Cause = "VolumeBackupFailed", fmt.Sprintf("Backup %s has failed. Remove the cause below, and back up again.", b.Name)
 	case b.Status.Message != "":
 		f.Code, f.Cause, f.Next = "VolumeBackupStuck", fmt.Sprintf("Backup %s is complete, but work on the target is left.", b.Name), kubectl("describe", identify(o))
 	default:
@@ -179,6 +200,12 @@ func (q *inquiry) snapshot(o object) (causes []*cause) {
 	status := ptr.Deref(s.Status, snapshotv1.VolumeSnapshotStatus{})
 	if name := status.BoundVolumeSnapshotContentName; name != nil {
 		if content, found := q.get(contents, "", *name); found == present {
+			if !ptr.Deref(status.ReadyToUse, false) && q.hasOtherVolume(s, as[snapshotv1.VolumeSnapshotContent](content)) {
+				return q.certain(Finding{
+					Code: "SnapshotFailed", Object: identify(o), Next: kubectl("delete", identify(o)),
+					Cause: fmt.Sprintf("The volume was moved or replaced before snapshot %s was taken. Create a new snapshot.", s.Name),
+				})
+			}
 			causes = q.explain(content)
 		}
 	}
@@ -194,6 +221,15 @@ func (q *inquiry) snapshot(o object) (causes []*cause) {
 		return q.unknownCause(o, "The snapshot is not ready")
 	}
 	return q.underWay("%s is being taken.", identify(o))
+}
+
+func (q *inquiry) hasOtherVolume(s *snapshotv1.VolumeSnapshot, c *snapshotv1.VolumeSnapshotContent) bool {
+	claim, _ := get[*corev1.PersistentVolumeClaim](q, s.Namespace, ptr.Deref(s.Spec.Source.PersistentVolumeClaimName, ""))
+	if claim == nil {
+		return false
+	}
+	v, _ := get[*corev1.PersistentVolume](q, "", claim.Spec.VolumeName)
+	return volumeapi.HandleOf(v) != "" && volumeapi.HandleOf(v) != ptr.Deref(c.Spec.Source.VolumeHandle, "")
 }
 
 // content explains a built-in snapshot by its node.

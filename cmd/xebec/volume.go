@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/resource"
 
 	"github.com/xebec-io/xebec/cmd/xebec/internal/volumecli"
@@ -25,18 +26,7 @@ func volumeCommand() *cobra.Command {
 	c := &cobra.Command{Use: "volume", Short: "Back up, restore and move the built-in volumes"}
 	f.target.AddFlags(c.PersistentFlags())
 	c.PersistentFlags().StringVarP(&f.namespace, "namespace", "n", "", "namespace of the claims and backups (default: that of the kubeconfig's context; all for list)")
-	c.AddCommand(f.listCommand(), f.restoreCommand(), f.moveCommand(), f.promoteCommand(),
-		f.command(&cobra.Command{Use: "backup CLAIM...", Short: "Back claims up now; these backups stay until they are deleted", Args: cobra.MinimumNArgs(1)}, false,
-			func(ctx context.Context, s volumecli.Session, args []string) error { return s.BackUp(ctx, args) }),
-		f.command(&cobra.Command{Use: "verify BACKUP", Short: "Read all of a backup, given by name or ID", Args: cobra.ExactArgs(1)}, false,
-			func(ctx context.Context, s volumecli.Session, args []string) error { return s.Verify(ctx, args[0]) }),
-		f.command(&cobra.Command{Use: "delete-backup BACKUP", Short: "Delete a backup, given by name or ID, from the target", Args: cobra.ExactArgs(1)}, true,
-			func(ctx context.Context, s volumecli.Session, args []string) error {
-				return s.DeleteBackup(ctx, args[0])
-			}),
-		f.command(&cobra.Command{Use: "key", Short: "Print the keys of the backups, as Secrets for another cluster", Args: cobra.NoArgs}, false,
-			func(ctx context.Context, s volumecli.Session, _ []string) error { return s.Keys(ctx) }),
-	)
+	c.AddCommand(f.listCommand(), f.backupCommand(), f.restoreCommand(), f.moveCommand(), f.promoteCommand(), f.verifyCommand(), f.deleteCommand(), f.keyCommand())
 	return c
 }
 
@@ -62,15 +52,25 @@ func (f *volumeFlags) command(c *cobra.Command, confirms bool, run func(context.
 }
 
 func (f *volumeFlags) listCommand() *cobra.Command {
-	c := &cobra.Command{Use: "list [CLAIM]", Short: "Show how the claims are protected, or the backups of one", Args: cobra.MaximumNArgs(1)}
+	c := &cobra.Command{
+		Use: "list [CLAIM]", Short: "Show how the claims are protected, or the backups of one", Args: cobra.MaximumNArgs(1),
+		Example: "  xebec volume list\n  xebec volume list -n shop data-db-0\n  xebec volume list --target",
+	}
 	onTarget := c.Flags().Bool("target", false, "list what is on the backup target, also of deleted namespaces and of other clusters")
 	return f.command(c, false, func(ctx context.Context, s volumecli.Session, args []string) error {
-		if s.Namespace = f.namespace; *onTarget {
-			return s.Target(ctx, strings.Join(args, ""))
-		} else if len(args) > 0 {
-			return s.Backups(ctx, args[0])
+		list := func(namespace string) error {
+			if s.Namespace = namespace; *onTarget {
+				return s.Target(ctx, strings.Join(args, ""))
+			} else if len(args) > 0 {
+				return s.Backups(ctx, args[0])
+			}
+			return s.Claims(ctx)
 		}
-		return s.Claims(ctx)
+		own := s.Namespace
+		if err := list(f.namespace); !apierrors.IsForbidden(err) {
+			return err
+		}
+		return list(own)
 	})
 }
 
@@ -114,9 +114,46 @@ Name all local claims of a pod in one command.`,
 }
 
 func (f *volumeFlags) promoteCommand() *cobra.Command {
-	c := &cobra.Command{Use: "promote CLAIM...", Short: "Continue from the standby copies after the loss of a node", Args: cobra.MinimumNArgs(1)}
+	c := &cobra.Command{
+		Use: "promote CLAIM...", Short: "Continue from the standby copies after the loss of a node", Args: cobra.MinimumNArgs(1),
+		Example: "  xebec volume promote data-db-0",
+	}
 	force := c.Flags().Bool("force", false, "also if the volume's node responds")
 	return f.command(c, true, func(ctx context.Context, s volumecli.Session, args []string) error {
 		return s.Promote(ctx, args, *force)
 	})
+}
+
+func (f *volumeFlags) backupCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use: "backup CLAIM...", Short: "Back claims up now; these backups stay until they are deleted", Args: cobra.MinimumNArgs(1),
+		Example: "  xebec volume backup -n shop data-db-0",
+	}
+	return f.command(c, false, func(ctx context.Context, s volumecli.Session, args []string) error { return s.BackUp(ctx, args) })
+}
+
+func (f *volumeFlags) verifyCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use: "verify BACKUP", Short: "Read all of a backup, given by name or ID", Args: cobra.ExactArgs(1),
+		Example: "  xebec volume verify data-db-0-x7k2p",
+	}
+	return f.command(c, false, func(ctx context.Context, s volumecli.Session, args []string) error { return s.Verify(ctx, args[0]) })
+}
+
+func (f *volumeFlags) deleteCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use: "delete-backup BACKUP", Short: "Delete a backup, given by name or ID, from the target", Args: cobra.ExactArgs(1),
+		Example: "  xebec volume delete-backup data-db-0-x7k2p",
+	}
+	return f.command(c, true, func(ctx context.Context, s volumecli.Session, args []string) error {
+		return s.DeleteBackup(ctx, args[0])
+	})
+}
+
+func (f *volumeFlags) keyCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use: "key", Short: "Print the keys of the backups, as Secrets for another cluster", Args: cobra.NoArgs,
+		Example: "  xebec volume key > keys.yaml",
+	}
+	return f.command(c, false, func(ctx context.Context, s volumecli.Session, _ []string) error { return s.Keys(ctx) })
 }

@@ -59,7 +59,7 @@ func describeKeys(dir string) string {
 	case slices.Contains(names, certs.RecoveryFile):
 		return "its copy of the cluster's keys; backups have them too, and a restore needs the recovery key"
 	}
-	return fmt.Sprintf("the cluster's keys: without a copy of %s, the Secrets in backups cannot be read", filepath.Join(dir, certs.EncryptionFile))
+	return fmt.Sprintf("the cluster's keys: without a copy of %s, the Secrets in backups cannot be read, among them the key of the volume backups", filepath.Join(dir, certs.EncryptionFile))
 }
 
 // HoldsBackups reports whether path has an archive or is from KeepBackups. Any other database file

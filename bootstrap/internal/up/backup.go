@@ -1,7 +1,6 @@
 package up
 
 import (
-	"errors"
 	"fmt"
 	"path/filepath"
 	"strings"
@@ -16,8 +15,8 @@ func checkBackup(c Config) error {
 	}
 	if old, err := Load(c.Dir); err == nil && old.Backup != c.Backup {
 		for _, m := range old.masters() {
-			if _, alive, _ := machine.Find(m.dir); alive {
-				return errors.New("--backup cannot change while the cluster runs: give it to a new cluster, or after a reboot")
+			if init, alive, _ := machine.Find(m.dir); alive {
+				return fmt.Errorf("%s is running with another --backup: stop it with `kill %d`, and repeat this command", m.name, init.PID)
 			}
 		}
 	}

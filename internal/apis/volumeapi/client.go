@@ -112,7 +112,7 @@ func (c Client[Spec, Status]) Delete(ctx context.Context, o *Object[Spec, Status
 func (c Client[Spec, Status]) Await(ctx context.Context, o *Object[Spec, Status], done func() bool) error {
 	for answered := time.Now(); !done(); {
 		if !wait.For(ctx, 200*time.Millisecond) {
-			return fmt.Errorf("%w, but the work goes on: see `kubectl -n %s get %s %s`", ctx.Err(), o.Namespace, strings.ToLower(c.kind), o.Name)
+			return fmt.Errorf("interrupted, but the work goes on: see `kubectl -n %s get %s %s`", o.Namespace, strings.ToLower(c.kind), o.Name)
 		}
 		if now, err := c.Get(ctx, o.Namespace, o.Name); err == nil {
 			*o, answered = *now, time.Now()

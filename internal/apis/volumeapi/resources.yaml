@@ -118,3 +118,4 @@ metadata:
   labels: {rbac.authorization.k8s.io/aggregate-to-edit: "true"}
 rules:
 - {apiGroups: [volumes.xebec.io], resources: [volumebackups], verbs: [create, update, patch, delete]}
+- {apiGroups: [volumes.xebec.io], resources: [volumestandbys], verbs: [delete]}

@@ -9,6 +9,7 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	storagehelpers "k8s.io/component-helpers/storage/volume"
 
 	"github.com/xebec-io/xebec/addons/volumes/internal/pool"
 	"github.com/xebec-io/xebec/addons/volumes/internal/sidecar"
@@ -78,8 +79,10 @@ func (j *moveJob) check(ctx context.Context) (err error) {
 		return rejectf("the claim is being deleted")
 	case j.Status.To != "" && (j.Status.ClaimUID != j.claim.UID || j.Status.From != volumeapi.HandleOf(j.pv)), j.Spec.Replace != nil && *j.Spec.Replace != volumeapi.HandleOf(j.pv):
 		return rejectf("the claim has got another volume meanwhile")
-	case j.class == nil || j.class.Provisioner != volumeid.Driver || j.class.Parameters["type"] == "nfs":
-		return rejectf("the new volume needs a local class of %s: name one, such as local or local-fixed", volumeid.Driver)
+	case j.class == nil:
+		return rejectf("the claim's StorageClass %q does not exist: create it, or give --class", storagehelpers.GetPersistentVolumeClaimClass(j.claim))
+	case j.class.Provisioner != volumeid.Driver || j.class.Parameters["type"] == "nfs":
+		return rejectf("the new volume needs a local class of %s: give --class local or local-fixed", volumeid.Driver)
 	case j.pv == nil && (j.Spec.Backup == "" || source == nil || source.Kind != volumeapi.BackupKind):
 		return j.checkBound()
 	case j.pv == nil:

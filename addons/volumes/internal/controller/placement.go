@@ -93,7 +93,9 @@ func (c *controller) lacksRoom(ctx context.Context, node string, v volume) (reas
 	if err != nil {
 		return "", ignoreNotFound(err)
 	}
-	if free := cmp.Or(report.Capacity, &resource.Quantity{}); free.Cmp(*v.size()) < 0 {
+	if free := cmp.Or(report.Capacity, &resource.Quantity{}); free.IsZero() && v.class.Parameters["pool"] != "" {
+		return "has no mounted pool " + v.class.Parameters["pool"] + " with free space", nil
+	} else if free.Cmp(*v.size()) < 0 {
 		return fmt.Sprintf("has %s of the needed %s free for class %s", free, v.size(), v.class.Name), nil
 	}
 	return "", nil

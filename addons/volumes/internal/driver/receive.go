@@ -53,7 +53,7 @@ func (d *Driver) withCopy(do func(context.Context, *transfer.Call, *view) error)
 			err = do(ctx, c, v)
 		}
 		if errors.Is(err, syscall.ENOSPC) {
-			return transfer.Reject(fmt.Errorf("the files do not fit into a volume of %s: use a larger claim (%w)", pool.FormatBytes(v.entry.Bytes), err))
+			return transfer.Reject(fmt.Errorf("the files do not fit into a volume of %s: expand the claim, or restore into a new one with a larger --size (%w)", pool.FormatBytes(v.entry.Bytes), err))
 		}
 		return err
 	}

@@ -29,6 +29,9 @@ func CheckDisk(dir string) error {
 		return err
 	}
 	if have, _ := os.ReadFile(inside); !bytes.Equal(have, want) {
+		if filepath.Base(filepath.Dir(dir)) == namedDir { // The bare mount point would become the pool.
+			outside = "that directory and " + outside
+		}
 		return fmt.Errorf("%s is %w: mount that disk there, or delete %s if it is lost", dir, ErrNoDisk, outside)
 	}
 	return nil

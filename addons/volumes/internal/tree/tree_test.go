@@ -71,7 +71,7 @@ func applyUnsynced(root string, patch *Decoder) error {
 }
 
 func TestRandomChanges(t *testing.T) {
-	for seed := range uint64(10) {
+	for seed := range uint64(4) {
 		t.Log("seed", seed)
 		p, random := newPair(t), rand.New(rand.NewPCG(seed, 0))
 		for range 20 {

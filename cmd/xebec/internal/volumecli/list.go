@@ -40,6 +40,12 @@ func (s Session) Claims(ctx context.Context) error {
 	if err := cmp.Or(err, backupsErr, standbysErr); err != nil {
 		return err
 	}
+	nodes := map[string]string{}
+	if volumes, err := s.API.CoreV1().PersistentVolumes().List(ctx, metav1.ListOptions{}); err == nil { // Tenants may not read them.
+		for _, pv := range volumes.Items {
+			nodes[pv.Name] = volumeapi.NodeOf(&pv)
+		}
+	}
 	flush := s.table("NAMESPACE\tCLAIM\tCLASS\tSIZE\tNODE\tLAST BACKUP\tSTANDBY COPY")
 	for _, c := range claims.Items {
 		last, standby := volumeapi.Newest(backups, func(b volumeapi.Stored) bool { return b.ClaimUID == c.UID }), "none"
@@ -50,7 +56,7 @@ func (s Session) Claims(ctx context.Context) error {
 			}
 		}
 		s.printf("%s\t%s\t%s\t%s\t%s\t%s\t%s", c.Namespace, c.Name, storagehelpers.GetPersistentVolumeClaimClass(&c), c.Spec.Resources.Requests.Storage(),
-			cmp.Or(c.Annotations[storagehelpers.AnnSelectedNode], "-"), summary(cmp.Or(last, &volumeapi.Backup{}).Status.Backup.Moment), standby)
+			cmp.Or(nodes[c.Spec.VolumeName], "-"), summary(cmp.Or(last, &volumeapi.Backup{}).Status.Backup.Moment), standby)
 	}
 	return flush()
 }
@@ -78,10 +84,12 @@ func (s Session) Target(ctx context.Context, claim string) error {
 	text, err := s.API.Discovery().RESTClient().Get().AbsPath(volumeapi.CatalogPath).DoRaw(ctx)
 	if apierrors.IsConflict(err) {
 		return errors.New(string(bytes.TrimSpace(text)))
+	} else if apierrors.IsForbidden(err) {
+		return errors.New("listing the target takes the role cluster-admin")
 	}
 	var list []volumeapi.Stored
 	if err := cmp.Or(err, json.Unmarshal(text, &list)); err != nil {
-		return fmt.Errorf("list the target, which takes the role cluster-admin: %w", err)
+		return fmt.Errorf("list the target: %w", err)
 	} else if len(list) == 0 {
 		s.printf("The target has no volume backup that this cluster has a key for. `xebec volume key` in another cluster prints its keys.")
 		return nil

@@ -46,6 +46,8 @@ func (s Session) showMove(m *volumeapi.Move) {
 		if status.Kept != "" {
 			s.printf("Its previous data stays in PersistentVolume %s.", status.Kept)
 		}
+	case status.Phase == volumeapi.Completed && m.Spec.Class != "":
+		s.printf("Claim %s is on %s, in class %s. Name that class in its manifest too.", claim, to.Node, m.Spec.Class)
 	case status.Phase == volumeapi.Completed:
 		s.printf("Claim %s is on %s.", claim, to.Node)
 	}
@@ -140,7 +142,7 @@ func (s Session) restoreAsNew(ctx context.Context, from volumeapi.Stored, spec v
 	m.Spec.Replace = new("")
 	err = s.clients().Move(ctx, []*volumeapi.Move{m}, s.showMove) // The masters may have started this one already.
 	if apierrors.IsForbidden(err) {
-		s.printf("Claim %s is created. It gets its data when a pod uses it.", claim.Name)
+		s.printf("Claim %s is created. It gets its data in the background, at the latest when a pod uses it.", claim.Name)
 		return nil
 	} else if m.Status.Phase == volumeapi.Failed {
 		return errors.Join(err, claims.Delete(ctx, claim.Name, *metav1.NewPreconditionDeleteOptions(string(claim.UID))))

@@ -60,7 +60,7 @@ func age(t metav1.Time) string { return duration.HumanDuration(max(time.Since(t.
 func describe(m volumeapi.Moment) string {
 	text := fmt.Sprintf("%s (%s old)", m.Time.UTC().Format(time.RFC3339), age(m.Time))
 	if m.Consistency == volumeapi.Inconsistent {
-		text += ", whose files were written to while they were read and may not fit together"
+		text += ". Its files were in use, and may not fit together"
 	}
 	return text
 }
@@ -80,7 +80,9 @@ func (s Session) await(ctx context.Context, b *volumeapi.Backup, done func() boo
 func (s Session) createBackup(ctx context.Context, prefix string, spec volumeapi.BackupSpec) (*volumeapi.Backup, error) {
 	b := &volumeapi.Backup{ObjectMeta: metav1.ObjectMeta{Namespace: s.Namespace, GenerateName: prefix + "-"}, Spec: spec}
 	err := s.clients().Backups.Create(ctx, b)
-	if err == nil {
+	if notfound.Object(err) {
+		err = fmt.Errorf("%w: run `kubectl create namespace %s`", err, s.Namespace)
+	} else if err == nil {
 		err = s.await(ctx, b, func() bool { return b.Status.Phase.Final() })
 	}
 	if err == nil && b.Status.Phase == volumeapi.Failed {
@@ -116,6 +118,9 @@ func (s Session) BackUp(ctx context.Context, claims []string) (failure error) {
 		if failure = errors.Join(failure, err); err == nil {
 			stored := b.Status.Backup
 			s.printf("Backup %s has the state of %s. It holds %s, and has added %s to the target.", b.Name, describe(stored.Moment), size(stored.Bytes), size(stored.AddedBytes))
+			if stored.Sequence == 0 {
+				s.printf("Without this cluster, a restore needs its recovery key or the output of `xebec volume key`.")
+			}
 		}
 	}
 	return failure

@@ -1,0 +1,27 @@
+package transfer
+
+import (
+	"errors"
+	"net/http"
+	"net/url"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+type hung struct{}
+
+func (hung) RoundTrip(r *http.Request) (*http.Response, error) {
+	<-r.Context().Done()
+	return nil, r.Context().Err()
+}
+
+func TestCallToAHungDriverEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		start := time.Now()
+		_, err := (&Client{hung{}, &url.URL{}}).Do(t.Context(), Send, Request{Volume: Volume{Handle: "v@node"}}, nil)
+		if !errors.Is(err, ErrUnreachable) || time.Since(start) != probeInterval+probeTimeout {
+			t.Errorf("after %s: %v", time.Since(start), err)
+		}
+	})
+}
