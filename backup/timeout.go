@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync"
 	"time"
 
 	"github.com/xebec-io/xebec/internal/component"
@@ -128,6 +129,11 @@ func (u upload) Read(p []byte) (int, error) {
 	return u.content.Read(p)
 }
 
+// Each read of a download wakes another goroutine, so reads are large.
+const downloadBufferBytes = 512 << 10
+
+var downloadBuffers = sync.Pool{New: func() any { return new([downloadBufferBytes]byte) }}
+
 func (t *timeoutTarget) open(ctx context.Context, name string) (io.ReadCloser, error) {
 	c := newCall(ctx, transferTimeout)
 	in, out := io.Pipe()
@@ -140,7 +146,9 @@ func (t *timeoutTarget) open(ctx context.Context, name string) (io.ReadCloser, e
 		}
 		defer object.Close()
 		opened <- nil
-		_, err = io.Copy(out, object)
+		buffer := downloadBuffers.Get().(*[downloadBufferBytes]byte)
+		defer downloadBuffers.Put(buffer)
+		_, err = io.CopyBuffer(out, struct{ io.Reader }{object}, buffer[:]) // A file's WriteTo would ignore the buffer.
 		return err
 	}, func(err error) {
 		opened <- err

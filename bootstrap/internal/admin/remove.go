@@ -87,7 +87,7 @@ func Remove(ctx context.Context, c RemoveConfig, progress io.Writer) error {
 		stranded[c.Name].Print(progress, "Of these, the built-in volumes that claims use are moved first. The others become unavailable:")
 	} else if len(stranded[c.Name]) > 0 {
 		stranded[c.Name].Print(progress, "These persistent volumes stay on its disk, and become unavailable:")
-		fmt.Fprintln(progress, "If the host runs, --move-volumes first moves the built-in ones to other nodes. If it is lost, see `xebec volume list`.")
+		fmt.Fprintln(progress, "If the host runs, `xebec remove --move-volumes` first moves the built-in ones to other nodes. If it is lost, see `xebec volume list`.")
 	}
 	if master >= 0 && slices.ContainsFunc(masters, func(m clusterapi.Master) bool { return m.Report != nil && m.Report.BacksUp }) {
 		fmt.Fprintln(progress, "If its backup directory is on its own disk, the backups that it wrote leave with it.")

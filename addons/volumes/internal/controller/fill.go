@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"errors"
@@ -114,7 +115,8 @@ func (j *moveJob) applyChain(ctx context.Context, repo *repository.Repository, i
 			defer to.Close()
 			return repo.Read(ctx, m.Patches[i], tree.NewEncoder(to))
 		})
-		j.link.Copy, err = j.drivers.Do(ctx, transfer.Receive, r, from)
+		// The buffer takes a whole block, so that the next one is compressed while this one is sent.
+		j.link.Copy, err = j.drivers.Do(ctx, transfer.Receive, r, struct{ io.Reader }{bufio.NewReaderSize(from, 512<<10)})
 		from.Close()
 		if cause := reader.Wait(); cause != nil && !errors.Is(cause, io.ErrClosedPipe) {
 			return cause

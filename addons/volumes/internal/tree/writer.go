@@ -12,6 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+const dropBehindBytes = 8 << 20
+
 // writer applies records. It reaches each file through the descriptor of a directory that an
 // earlier record has named, and follows no symbolic link.
 type writer struct {
@@ -189,6 +191,10 @@ func (o *openEntry) write(r record) error {
 	if o.end = r.offset + r.length; r.length == segmentBytes {
 		// Writing early keeps the final sync short, for the other users of the disk too.
 		_ = unix.SyncFileRange(fd, r.offset, r.length, unix.SYNC_FILE_RANGE_WRITE)
+		// A large copy reuses its own pages, and leaves the cache to the node's pods.
+		if r.offset >= 2*dropBehindBytes && r.offset%dropBehindBytes == 0 {
+			_ = unix.Fadvise(fd, 0, r.offset-dropBehindBytes, unix.FADV_DONTNEED)
+		}
 	}
 	return err
 }
