@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -69,8 +70,20 @@ func (s *site) testKillsDuringCopies() {
 		start := time.Now()
 		s.must(errors.Join(s.Backups.Create(s.Context(), backup), s.Moves.Create(s.Context(), restore), s.Moves.Create(s.Context(), move)))
 		var killed []victim
+		// Pruning and switching are short, so some rounds aim at them.
+		after, window := []string{"", "backup", "restore", "move Copying"}[random.IntN(4)], span/time.Duration(len(victims))
+		if after != "" {
+			window /= 4
+			s.Eventually("the end of "+after, func() error {
+				states, err := unfinished()
+				if slices.ContainsFunc(states, func(state string) bool { return strings.HasPrefix(state, after) || strings.HasSuffix(state, " ") }) {
+					return fmt.Errorf("%v", states)
+				}
+				return err
+			})
+		}
 		for i := 0; i < len(victims) && round > 0; i++ { // The first round measures how long one takes.
-			time.Sleep(time.Duration(random.Int64N(int64(span))) / time.Duration(len(victims)))
+			time.Sleep(time.Duration(random.Int64N(int64(window))))
 			states, err := unfinished()
 			if s.must(err); len(states) > 0 {
 				s.must(syscall.Kill(pids[i], syscall.SIGKILL))
