@@ -13,7 +13,6 @@ import (
 
 	"github.com/xebec-io/xebec/addons/volumes/internal/repository"
 	"github.com/xebec-io/xebec/addons/volumes/internal/transfer"
-	"github.com/xebec-io/xebec/addons/volumes/internal/tree"
 	"github.com/xebec-io/xebec/internal/apis/volumeapi"
 	"github.com/xebec-io/xebec/internal/component"
 )
@@ -113,9 +112,9 @@ func (j *moveJob) applyChain(ctx context.Context, repo *repository.Repository, i
 		var reader component.Group
 		reader.Go(func() error {
 			defer to.Close()
-			return repo.Read(ctx, m.Patches[i], tree.NewEncoder(to))
+			return repo.Read(ctx, m.Patches[i], to)
 		})
-		// The buffer takes a whole block, so that the next one is compressed while this one is sent.
+		// The buffer takes a whole block, so that the next one is prepared while this one is sent.
 		j.link.Copy, err = j.drivers.Do(ctx, transfer.Receive, r, struct{ io.Reader }{bufio.NewReaderSize(from, 512<<10)})
 		from.Close()
 		if cause := reader.Wait(); cause != nil && !errors.Is(cause, io.ErrClosedPipe) {

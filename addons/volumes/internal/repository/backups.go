@@ -174,9 +174,9 @@ func (r *Repository) Commit(ctx context.Context, m *Manifest) error {
 	return r.target.Remove(ctx, r.damageMark())
 }
 
-// Read passes a patch to e.
-func (r *Repository) Read(ctx context.Context, p Patch, e *tree.Encoder) error {
+// Read writes a patch to w, for [tree.NewDecoder].
+func (r *Repository) Read(ctx context.Context, p Patch, w io.Writer) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	return tree.NewSplitDecoder(r.openStream(ctx, p.Records), r.openStream(ctx, p.Data)).CopyTo(e)
+	return tree.Relay(r.openStream(ctx, p.Records, r.get), r.openStream(ctx, p.Data, r.getFrame).nextChunk, w)
 }

@@ -82,7 +82,7 @@ func (r *Repository) putChunk(ctx context.Context, content []byte) (id chunkID, 
 func (r *Repository) checkChunk(ctx context.Context, id chunkID) error {
 	b := r.buffer(0)
 	defer r.buffers.Put(b)
-	return r.unseal(ctx, r.chunkName(id), b, nil)
+	return r.unseal(ctx, r.chunkName(id), b)
 }
 
 // polynomial is secret, so that the sizes of chunks do not reveal known files.
@@ -137,39 +137,54 @@ func (r *Repository) readIndex(ctx context.Context, index chunkID) (ids []chunkI
 type streamReader struct {
 	*Repository
 	ctx     context.Context
+	fetch   fetchFunc
 	rest    []chunkID
 	ahead   []chan fetched
 	current fetched
 }
+
+type fetchFunc func(ctx context.Context, name string) (*bytes.Buffer, error)
 
 type fetched struct {
 	content *bytes.Buffer
 	err     error
 }
 
-func (r *Repository) openStream(ctx context.Context, index chunkID) io.Reader {
+func (r *Repository) openStream(ctx context.Context, index chunkID, fetch fetchFunc) *streamReader {
 	ids, err := r.readIndex(ctx, index)
-	return &streamReader{Repository: r, ctx: ctx, rest: ids, current: fetched{new(bytes.Buffer), err}}
+	return &streamReader{Repository: r, ctx: ctx, fetch: fetch, rest: ids, current: fetched{new(bytes.Buffer), err}}
 }
 
 func (s *streamReader) Read(p []byte) (int, error) {
+	if err := s.fill(); err != nil {
+		return 0, err
+	}
+	return s.current.content.Read(p)
+}
+
+// nextChunk returns a whole chunk, which is valid until the next call.
+func (s *streamReader) nextChunk() ([]byte, error) {
+	if err := s.fill(); err != nil {
+		return nil, err
+	}
+	return s.current.content.Next(maxObjectBytes), nil
+}
+
+func (s *streamReader) fill() error {
 	for s.current.err == nil && s.current.content.Len() == 0 {
 		for ; len(s.ahead) < inFlight && len(s.rest) > 0; s.rest = s.rest[1:] {
 			name, result := s.chunkName(s.rest[0]), make(chan fetched, 1)
 			s.ahead = append(s.ahead, result)
 			go func() {
-				content, err := s.get(s.ctx, name)
+				content, err := s.fetch(s.ctx, name)
 				result <- fetched{content, err}
 			}()
 		}
 		if len(s.ahead) == 0 {
-			return 0, io.EOF
+			return io.EOF
 		}
 		s.buffers.Put(s.current.content)
 		s.current, s.ahead = <-s.ahead[0], s.ahead[1:]
 	}
-	if s.current.err != nil {
-		return 0, s.current.err
-	}
-	return s.current.content.Read(p)
+	return s.current.err
 }

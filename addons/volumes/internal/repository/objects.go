@@ -104,24 +104,28 @@ func (r *Repository) put(ctx context.Context, name string, content []byte) error
 	r.mu.Lock()
 	r.added += int64(len(sealed))
 	r.mu.Unlock()
-	return r.unseal(ctx, name, b, nil)
+	return r.unseal(ctx, name, b)
 }
 
 // get returns the content of an object, in a buffer of r.buffers.
-func (r *Repository) get(ctx context.Context, name string) (content *bytes.Buffer, _ error) {
-	b := r.buffer(0)
-	defer r.buffers.Put(b)
-	err := r.unseal(ctx, name, b, func(packed []byte) error {
-		plain, err := r.decoder.DecodeAll(packed, r.buffer(0).AvailableBuffer())
-		content = bytes.NewBuffer(plain)
-		return err
-	})
-	return content, err
+func (r *Repository) get(ctx context.Context, name string) (*bytes.Buffer, error) {
+	frame, err := r.getFrame(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	defer r.buffers.Put(frame)
+	plain, err := r.decoder.DecodeAll(frame.Bytes(), r.buffer(0).AvailableBuffer())
+	return bytes.NewBuffer(plain), err
 }
 
-// unseal reads an object into the empty buffer b, authenticates it with its name, and passes it to
-// use, if that is not nil.
-func (r *Repository) unseal(ctx context.Context, name string, b *bytes.Buffer, use func([]byte) error) error {
+// getFrame is get without the decompression.
+func (r *Repository) getFrame(ctx context.Context, name string) (*bytes.Buffer, error) {
+	b := r.buffer(0)
+	return b, r.unseal(ctx, name, b)
+}
+
+// unseal reads an object into the empty buffer b, authenticates it with its name, and decrypts it.
+func (r *Repository) unseal(ctx context.Context, name string, b *bytes.Buffer) error {
 	object, err := r.target.Open(ctx, name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%w: %s: %w", ErrDamaged, name, fs.ErrNotExist)
@@ -136,8 +140,7 @@ func (r *Repository) unseal(ctx context.Context, name string, b *bytes.Buffer, u
 	packed, err := r.cipher.Open(b.Bytes()[:0], nil, b.Bytes(), []byte(name))
 	if err != nil || version != formatVersion {
 		return fmt.Errorf("%w: %s fails its authentication, or is from a later release", ErrDamaged, name)
-	} else if use == nil {
-		return nil
 	}
-	return use(packed)
+	b.Truncate(len(packed))
+	return nil
 }

@@ -114,7 +114,7 @@ func (f *fixture) check(m *Manifest) {
 	root := f.TempDir()
 	for _, p := range m.Patches {
 		var patch bytes.Buffer
-		f.must(f.open().Read(f.Context(), p, tree.NewEncoder(&patch)))
+		f.must(f.open().Read(f.Context(), p, &patch))
 		f.must(tree.Apply(f.Context(), root, tree.NewDecoder(&patch)))
 	}
 	treetest.Check(f, root, f.states[m.Name])
@@ -253,8 +253,9 @@ func TestVersion1(t *testing.T) {
 	f.must(os.CopyFS(f.dir, os.DirFS("testdata/version-1")))
 	m, err := f.open().Get(t.Context(), "first")
 	f.must(err)
-	var data bytes.Buffer
-	if f.must(f.open().Read(t.Context(), m.Patches[0], tree.NewSplitEncoder(io.Discard, &data))); data.String() != "stored by version 1" {
+	var patch, data bytes.Buffer
+	f.must(f.open().Read(t.Context(), m.Patches[0], &patch))
+	if f.must(tree.NewDecoder(&patch).CopyTo(tree.NewSplitEncoder(io.Discard, &data))); data.String() != "stored by version 1" {
 		t.Errorf("got %q", &data)
 	}
 }

@@ -25,6 +25,8 @@ const (
 	removeRecord  = 'R' // has only a path
 	dataRecord    = 'D' // followed by length bytes
 	zeroRecord    = 'Z'
+	frameRecord   = 'C' // followed by a Zstandard frame of length bytes
+	framedRecord  = 'P' // a dataRecord whose bytes are the next ones of the frames
 	hashesRecord  = 'H' // in a listing: those of the blocks of the segment at offset
 	failureRecord = 'F' // the sender has given up
 	endRecord     = '.' // length is the size of all data in the tree
@@ -87,7 +89,10 @@ func (r *record) fields(c *codec) {
 		}
 	case removeRecord:
 		c.texts(&r.path)
-	case dataRecord, zeroRecord:
+	case frameRecord:
+		c.numbers(&r.length)
+		c.require(r.length > 0 && r.length <= maxFrameBytes)
+	case dataRecord, framedRecord, zeroRecord:
 		c.numbers(&r.offset, &r.length)
 		c.require(r.offset >= 0 && r.length > 0 && r.length <= segmentBytes)
 	case hashesRecord:

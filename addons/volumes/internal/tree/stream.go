@@ -32,8 +32,10 @@ type Encoder struct {
 }
 
 // NewEncoder writes one stream with light compression and checksums, for the network and for files.
-func NewEncoder(w io.Writer) *Encoder {
-	framed := s2.NewWriter(w, s2.WriterConcurrency(1), s2.WriterBlockSize(256<<10))
+func NewEncoder(w io.Writer) *Encoder { return newFramedEncoder(w) }
+
+func newFramedEncoder(w io.Writer, options ...s2.WriterOption) *Encoder {
+	framed := s2.NewWriter(w, append(options, s2.WriterConcurrency(1), s2.WriterBlockSize(256<<10))...)
 	return &Encoder{records: framed, data: framed, flush: framed.Flush}
 }
 
@@ -63,7 +65,7 @@ func (e *Encoder) write(r record) error {
 	_, err := e.records.Write(e.head)
 	switch {
 	case err != nil:
-	case r.typ == dataRecord:
+	case r.typ == dataRecord, r.typ == frameRecord:
 		_, err = e.data.Write(r.bytes)
 	case r.typ == endRecord, r.typ == failureRecord:
 		err = e.flush()
@@ -79,19 +81,15 @@ type Decoder struct {
 	Check func(Stats) error
 
 	records *bufio.Reader
-	data    io.Reader
+	data    io.Reader // nil leaves the data out
+	frames  frames
 	buffer  []byte
 }
 
-// NewDecoder reads what [NewEncoder] has written.
+// NewDecoder reads what [NewEncoder] or [Relay] has written.
 func NewDecoder(r io.Reader) *Decoder {
 	framed := bufio.NewReader(s2.NewReader(r))
 	return &Decoder{records: framed, data: framed}
-}
-
-// NewSplitDecoder reads what [NewSplitEncoder] has written.
-func NewSplitDecoder(records, data io.Reader) *Decoder {
-	return &Decoder{records: bufio.NewReader(records), data: data}
 }
 
 // CopyTo passes all records on.
@@ -101,7 +99,7 @@ func (d *Decoder) CopyTo(e *Encoder) error { return d.each(e.write) }
 func (d *Decoder) each(do func(record) error) error {
 	for {
 		r, err := d.next()
-		if err == nil {
+		if err == nil && r.typ != frameRecord {
 			err = do(r)
 		}
 		if err != nil || r.typ == endRecord {
@@ -148,8 +146,17 @@ func (d *Decoder) read() (r record, err error) {
 	if r.fields(&c); c.failed || len(c.body) > 0 {
 		return r, ErrMalformed
 	}
-	if r.typ == dataRecord {
+	switch {
+	case d.data == nil:
+	case r.typ == dataRecord:
 		r.bytes, err = d.take(d.data, int(r.length))
+	case r.typ == frameRecord:
+		if r.bytes, err = d.take(d.data, int(r.length)); err == nil {
+			err = d.frames.add(r.bytes)
+		}
+	case r.typ == framedRecord:
+		r.typ, d.Stats.Bytes = dataRecord, d.Stats.Bytes+r.length
+		r.bytes, err = d.frames.take(r.length)
 	}
 	return r, err
 }

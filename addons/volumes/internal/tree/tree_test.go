@@ -1,6 +1,7 @@
 package tree
 
 import (
+	"bufio"
 	"bytes"
 	"errors"
 	"io"
@@ -186,7 +187,9 @@ func FuzzApply(f *testing.F) {
 		root, other := p.copy+"/root", p.copy+"/other"
 		p.must(os.Mkdir(root, 0o700), os.Mkdir(other, 0o700), os.WriteFile(other+"/file", []byte("secret"), 0o600))
 		before := treetest.Describe(t, other)
-		open := func() *Decoder { return NewSplitDecoder(bytes.NewReader(stream), bytes.NewReader(stream)) }
+		open := func() *Decoder {
+			return &Decoder{records: bufio.NewReader(bytes.NewReader(stream)), data: bytes.NewReader(stream)}
+		}
 		_ = applyUnsynced(root, open())
 		_ = Diff(t.Context(), other, Pass{Base: open(), Listing: NewEncoder(io.Discard), Patch: NewEncoder(io.Discard), Quiet: true})
 		treetest.Check(t, other, before)
