@@ -59,6 +59,9 @@ func sunshine(t *testing.T, identity *pki.Authority, serving tls.Certificate) ne
 			w.(http.Flusher).Flush()
 			<-r.Context().Done()
 			return
+		case "/apis/weather.example.com/v1/namespaces/default/forecasts/never":
+			<-r.Context().Done()
+			return
 		case "/apis/weather.example.com/v1/namespaces/default/forecasts/elsewhere":
 			http.Redirect(w, r, "today", http.StatusTemporaryRedirect)
 			return
@@ -96,7 +99,7 @@ func TestOtherServersAnswerForTheirGroups(t *testing.T) {
 	address := sunshine(t, ca, certificate(pki.Subject{User: "sun", DNSNames: []string{"sun.default.svc"}}))
 	metrics := prometheus.NewRegistry()
 	s := apitest.Start(t, func(c *apiserver.Config) {
-		c.Metrics = metrics
+		c.Metrics, c.RequestTimeout = metrics, 10*time.Second
 		c.Identity = &aggregation.Identity{Certificate: certificate(pki.Subject{User: aggregation.User}), Authority: ca.Cert, Clients: ca.Cert}
 	})
 
@@ -146,6 +149,11 @@ func TestOtherServersAnswerForTheirGroups(t *testing.T) {
 	_, err = dynamic.NewForConfigOrDie(s.Rest).Resource(forecasts).Namespace("default").Get(ctx, "elsewhere", metav1.GetOptions{})
 	if err == nil || !strings.Contains(err.Error(), "not forwarded") {
 		t.Errorf("a redirection: %v", err)
+	}
+	hung := httptest.NewRecorder()
+	s.Handler().ServeHTTP(hung, asAdmin(httptest.NewRequestWithContext(ctx, http.MethodGet, "/apis/weather.example.com/v1/namespaces/default/forecasts/never", nil)))
+	if hung.Code != http.StatusGatewayTimeout || ctx.Err() != nil {
+		t.Fatalf("a server that hangs: %d %s, %v", hung.Code, hung.Body, ctx.Err())
 	}
 	changes.Stop()
 	quiet, err := dynamic.NewForConfigOrDie(s.Rest).Resource(forecasts).Watch(ctx, metav1.ListOptions{})

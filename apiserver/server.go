@@ -12,7 +12,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"net/http"
 	"net/netip"
 	"runtime"
@@ -41,6 +40,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/webhook"
 	"github.com/xebec-io/xebec/apiserver/write"
 	"github.com/xebec-io/xebec/internal/kube/token"
+	"github.com/xebec-io/xebec/internal/linux/deadconn"
 	"github.com/xebec-io/xebec/internal/release"
 )
 
@@ -177,7 +177,10 @@ func New(c Config) (*Server, error) {
 	})
 	s.writer = writer
 	s.definitions = definition.New(definition.Config{Cache: s.cache, Table: table, Writer: writer, Call: webhooks.Call, Logger: c.Logger})
-	s.aggregator = aggregation.New(aggregation.Config{Identity: c.Identity, Cache: s.cache, Table: table, Writer: writer, Resolve: s.ResolveService, Logger: c.Logger, Metrics: c.Metrics})
+	s.aggregator = aggregation.New(aggregation.Config{
+		Identity: c.Identity, Cache: s.cache, Table: table, Writer: writer, Resolve: s.ResolveService, Logger: c.Logger, Metrics: c.Metrics,
+		Timeout: c.RequestTimeout / 20 * 19, // The rest is for telling the client.
+	})
 	api := rest.New(rest.Config{
 		Table: table, Refresh: s.definitions.Refresh, Cache: s.cache, Writer: writer, Ledger: s.fieldManager,
 		Tokens: c.Tokens, Kubelet: c.Kubelet, Backends: c.Backends, Endpoint: s.podEndpoint, MayCreate: s.mayCreate, Reauthorize: s.reauthorize, Policy: s.lister, Authenticate: c.Authenticate, Serving: serving,
@@ -216,7 +219,7 @@ func (s *Server) Encryption() *encryption.Transformer { return s.transformer }
 func defaultBackendTransport() http.RoundTripper {
 	return &http.Transport{
 		TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, TLSHandshakeTimeout: 10 * time.Second,
-		DialContext: (&net.Dialer{Timeout: 10 * time.Second}).DialContext, MaxIdleConnsPerHost: 4, IdleConnTimeout: 30 * time.Second,
+		DialContext: deadconn.Dialer{Timeout: 10 * time.Second}.DialContext, MaxIdleConnsPerHost: 4, IdleConnTimeout: 30 * time.Second,
 	}
 }
 

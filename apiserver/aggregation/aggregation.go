@@ -19,6 +19,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -83,6 +84,7 @@ type Config struct {
 	Resolve  webhook.Resolver
 	Logger   *slog.Logger
 	Metrics  prometheus.Registerer // may be nil
+	Timeout  time.Duration         // of a proxied request that is not long-running; 0: none
 }
 
 // Aggregator proxies requests to aggregated API servers, and keeps their resources in the table.
@@ -208,10 +210,18 @@ func (a *Aggregator) forward(w http.ResponseWriter, r *http.Request, service *ap
 		},
 		ModifyResponse: rest.RefuseRedirect,
 		ErrorHandler: func(w http.ResponseWriter, r *http.Request, err error) {
-			if r.Context().Err() == nil {
+			switch r.Context().Err() {
+			case context.DeadlineExceeded:
+				rest.WriteError(w, r, apierrors.NewTimeoutError(fmt.Sprintf("service %s/%s did not respond: check its pods", service.Spec.Service.Namespace, service.Spec.Service.Name), 0))
+			case nil:
 				rest.WriteError(w, r, apierrors.NewServiceUnavailable(fmt.Sprintf("error trying to reach service: %v", err)))
 			}
 		},
+	}
+	if path := rest.PathOf(r); a.Timeout > 0 && (path == nil || !path.Streams(r)) && r.Header.Get("Upgrade") == "" {
+		ctx, cancel := context.WithTimeout(r.Context(), a.Timeout)
+		defer cancel()
+		r = r.WithContext(ctx)
 	}
 	fairness.WatchInitialized(r.Context()) // a proxied watch needs no seat here
 	proxy.ServeHTTP(w, r)

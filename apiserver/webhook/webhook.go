@@ -21,6 +21,8 @@ import (
 	"strconv"
 	"sync"
 	"time"
+
+	"github.com/xebec-io/xebec/internal/linux/deadconn"
 )
 
 // Server identifies a webhook by URL or by Service.
@@ -163,9 +165,8 @@ func (c *Caller) transport(s *Server, service Service) (*http.Transport, error) 
 			return nil, errors.New("unable to load root certificates: unable to parse bytes as PEM block")
 		}
 	}
-	// TCP keep-alives detect an idle connection whose peer's machine has died, before the next call
-	// uses it.
-	dialer := &net.Dialer{Timeout: 5 * time.Second, KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 5 * time.Second, Interval: 2 * time.Second, Count: 3}}
+	// Another endpoint may be ready, so a connection to a dead host is given up early.
+	dialer := deadconn.Dialer{Timeout: 5 * time.Second, MaxOutage: 10 * time.Second}
 	// The transport uses HTTP/1.1. With HTTP/2 all calls would share one connection, and so one
 	// endpoint, and none could be upgraded to a stream.
 	return &http.Transport{

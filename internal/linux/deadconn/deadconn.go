@@ -6,11 +6,13 @@
 // one still gets no acknowledgement. On a LAN that takes 3 to 5 seconds.
 //
 // A TCP_USER_TIMEOUT or an HTTP/2 ping of that length would also end connections over a slow link,
-// during an outage, or to a peer that is too busy to read. This package leaves those open. When a
-// long outage ends, it may close a connection whose next retransmission is still far off.
+// during an outage, or to a peer that is too busy to read. This package leaves those open, except
+// that an outage may last only [Dialer.MaxOutage]. When a long outage ends, it may close a connection
+// whose next retransmission is still far off.
 package deadconn
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"time"
@@ -30,6 +32,9 @@ const (
 // Dialer dials monitored connections. On systems other than Linux they only have keep-alives.
 type Dialer struct {
 	Timeout time.Duration // of each dial
+	// MaxOutage closes a suspect connection even if no new one succeeds. The default and maximum is two
+	// minutes. The kernel sends no keep-alives while data is unacknowledged, and would take 15 minutes.
+	MaxOutage time.Duration
 }
 
 // DialContext is like that of net.Dialer. It starts a goroutine that ends soon after the connection
@@ -38,12 +43,12 @@ func (d Dialer) DialContext(ctx context.Context, network, address string) (net.C
 	dialer := &net.Dialer{Timeout: d.Timeout, KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: interval, Interval: interval, Count: maxProbes}}
 	conn, err := dialer.DialContext(ctx, network, address)
 	if tcp, ok := conn.(*net.TCPConn); ok {
-		go monitor(tcp, dialer)
+		go monitor(tcp, dialer, cmp.Or(d.MaxOutage, maxProbes*interval))
 	}
 	return conn, err
 }
 
-func monitor(conn *net.TCPConn, dialer *net.Dialer) {
+func monitor(conn *net.TCPConn, dialer *net.Dialer, maxOutage time.Duration) {
 	for {
 		// All monitors of a process share one wake-up.
 		time.Sleep(time.Until(time.Now().Truncate(interval).Add(interval)))
@@ -51,7 +56,7 @@ func monitor(conn *net.TCPConn, dialer *net.Dialer) {
 		if err != nil {
 			return
 		}
-		if s.unanswered >= suspectAfter && dead(conn, dialer) {
+		if s.unanswered >= suspectAfter && (s.length >= maxOutage || dead(conn, dialer)) {
 			_ = conn.SetLinger(0) // The caller will retry, so queued data must not arrive later.
 			conn.Close()
 			return

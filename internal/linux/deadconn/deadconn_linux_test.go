@@ -23,13 +23,13 @@ type link struct {
 	client, server net.Conn
 }
 
-func newLink(t *testing.T) (l link) {
+func newLink(t *testing.T, maxOutage time.Duration) (l link) {
 	var config net.ListenConfig
 	config.SetMultipathTCP(false) // It has no socket filters.
 	var err error
 	l.listener, err = config.Listen(t.Context(), "tcp", "127.0.0.1:0")
 	check(t, err)
-	l.client, err = Dialer{Timeout: 2 * time.Second}.DialContext(t.Context(), "tcp", l.listener.Addr().String())
+	l.client, err = Dialer{Timeout: 2 * time.Second, MaxOutage: maxOutage}.DialContext(t.Context(), "tcp", l.listener.Addr().String())
 	check(t, err)
 	l.server, err = l.listener.Accept()
 	check(t, err)
@@ -52,13 +52,14 @@ func dropPackets(t *testing.T, socket any) {
 }
 
 func TestOnlyDroppedConnectionsAreClosed(t *testing.T) {
-	idle, unread, outage := newLink(t), newLink(t), newLink(t)
+	t.Parallel()
+	idle, unread, outage := newLink(t, 0), newLink(t, 0), newLink(t, 0)
 	go unread.client.Write(make([]byte, 32<<20)) // fills the peer's window
 	dropPackets(t, outage.server)
 	dropPackets(t, outage.listener)
 
 	for _, sent := range []string{"", "a request"} {
-		dropped := newLink(t)
+		dropped := newLink(t, 0)
 		dropPackets(t, dropped.server)
 		_, err := dropped.client.Write([]byte(sent))
 		check(t, errors.Join(err, dropped.client.SetReadDeadline(time.Now().Add(time.Minute))))
@@ -70,5 +71,21 @@ func TestOnlyDroppedConnectionsAreClosed(t *testing.T) {
 		if err := l.client.SetDeadline(time.Time{}); err != nil { // fails only if it is closed
 			t.Errorf("the peer %s: %v", name, err)
 		}
+	}
+}
+
+func TestRequestToADeadHostEnds(t *testing.T) {
+	t.Parallel()
+	unread, outage := newLink(t, time.Second), newLink(t, 3*time.Second)
+	go unread.client.Write(make([]byte, 32<<20))
+	dropPackets(t, outage.server)
+	dropPackets(t, outage.listener)
+	_, err := outage.client.Write([]byte("a request"))
+	check(t, errors.Join(err, outage.client.SetReadDeadline(time.Now().Add(time.Minute))))
+	if _, err := outage.client.Read(make([]byte, 1)); !errors.Is(err, net.ErrClosed) {
+		t.Errorf("the host is dead: %v", err)
+	}
+	if err := unread.client.SetDeadline(time.Time{}); err != nil {
+		t.Errorf("the peer does not read: %v", err)
 	}
 }
