@@ -64,7 +64,7 @@ func (p *publisher) yieldClasses(ctx context.Context, result *translate.Result) 
 		return nil
 	}
 	return write(ctx, "write the IngressClass "+class.Name, func(ctx context.Context) error {
-		patch := fmt.Appendf(nil, `{"metadata":{"annotations":{%q:%q}}}`, translate.AlsoServes, class.Annotations[translate.AlsoServes])
+		patch := fmt.Appendf(nil, `{"metadata":{"resourceVersion":%q,"annotations":{%q:%q}}}`, class.ResourceVersion, translate.AlsoServes, class.Annotations[translate.AlsoServes])
 		_, err := p.Client.NetworkingV1().IngressClasses().Patch(ctx, class.Name, types.MergePatchType, patch, metav1.PatchOptions{})
 		return err
 	})

@@ -139,7 +139,8 @@ func (s *Source) setObject(k translate.Key, o metav1.Object) {
 	defer s.mu.Unlock()
 	old := s.objects.Get(k)
 	s.objects.Set(k, o)
-	if old != nil && o != nil && k.Kind != translate.Service && k.Kind != translate.Namespace && o.GetGeneration() > 0 &&
+	// An IngressClass has no status, and writing one takes a result with its current version.
+	if old != nil && o != nil && k.Kind != translate.Service && k.Kind != translate.Namespace && k.Kind != translate.IngressClass && o.GetGeneration() > 0 &&
 		old.GetUID() == o.GetUID() && old.GetGeneration() == o.GetGeneration() && maps.Equal(old.GetAnnotations(), o.GetAnnotations()) {
 		Signal(s.StatusChanged)
 	} else {
