@@ -111,7 +111,7 @@ func (q *inquiry) awaitedVolume(claim *corev1.PersistentVolumeClaim, class *stor
 	case class != nil && class.Provisioner == volumeid.Driver && class.Parameters["pool"] != "" && q.noNodeHasRoom(class):
 		return q.certain(Finding{
 			Code: "PoolMissing", Object: identify(class), Next: kubectl("describe", identify(class)),
-			Cause:    fmt.Sprintf("Pool %s of class %s is missing, not mounted or full on every node.", class.Parameters["pool"], class.Name),
+			Cause:    fmt.Sprintf("Pool %s of class %s is missing, not mounted, full or a disk with other files on every node.", class.Parameters["pool"], class.Name),
 			Evidence: []string{"a node needs a disk at " + kubeletdir.BuiltInVolumes + "/pools/" + class.Parameters["pool"] + " in the kubelet's directory"},
 		})
 	case asked != nil && q.lasted(asked.FirstTimestamp, slow) && q.lastEvent(claim, withReason("Provisioning")) == nil:

@@ -1,6 +1,7 @@
 package pool
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -42,10 +43,30 @@ func (p *Pool) Named(name string) (*Pool, error) {
 	named := p.named(name)
 	if _, err := os.Stat(named.dir); errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("%w: the node has no pool %s; mount a disk at %s", ErrNoSpace, name, named.dir)
-	} else if err := cmp.Or(err, CheckDisk(named.dir)); err != nil {
+	} else if err := cmp.Or(err, CheckDisk(named.dir), named.checkEmptyOrPool()); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrNoSpace, err)
 	}
 	return named, nil
+}
+
+// checkEmptyOrPool refuses a disk that has other data. A pool closes its directory to other users, and
+// [Remove] deletes directories with common names.
+func (p *Pool) checkEmptyOrPool() error {
+	p.identity.Lock()
+	defer p.identity.Unlock()
+	id, _ := idFiles(p.dir)
+	if text, _ := os.ReadFile(id); randomText.Match(bytes.TrimSpace(text)) {
+		return nil
+	}
+	entries, err := os.ReadDir(p.dir)
+	for _, e := range entries {
+		// An interrupted bindToDisk leaves empty directories and a temporary ID file.
+		path := filepath.Join(p.dir, e.Name())
+		if inside, err := os.ReadDir(path); (err != nil || len(inside) > 0) && e.Name() != "lost+found" && !strings.HasPrefix(path, id+".") {
+			return fmt.Errorf("a pool needs an empty disk: move %s away, or bind-mount an empty directory at %s", path, p.dir)
+		}
+	}
+	return err
 }
 
 func (p *Pool) named(name string) *Pool {

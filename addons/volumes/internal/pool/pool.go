@@ -23,6 +23,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"sync"
 	"time"
 
@@ -127,13 +128,11 @@ func Open(dir string) (*Pool, error) {
 		return nil, err
 	}
 	for _, dir := range dirs {
-		// A directory that is not a pool yet may have a tmp of somebody else.
-		if _, err := os.Stat(filepath.Join(dir, string(Volumes))); err != nil {
-			continue
-		}
 		names, _ := os.ReadDir(filepath.Join(dir, temporaryDir)) // One broken disk must not stop the others.
 		for _, name := range names {
-			p.leftovers = append(p.leftovers, filepath.Join(dir, temporaryDir, name.Name()))
+			if randomText.MatchString(name.Name()) {
+				p.leftovers = append(p.leftovers, filepath.Join(dir, temporaryDir, name.Name()))
+			}
 		}
 	}
 	return p, nil
@@ -291,5 +290,8 @@ func (p *Pool) Delete(e *Entry) error {
 	}
 	return os.RemoveAll(doomed)
 }
+
+// randomText matches [rand.Text], and so tells a pool's own files from others on a used disk.
+var randomText = regexp.MustCompile(`^[A-Z2-7]{26,}$`)
 
 func (p *Pool) temporaryName() string { return filepath.Join(p.dir, temporaryDir, rand.Text()) }

@@ -153,11 +153,49 @@ func TestMissingDiskIsNotAnEmptyPool(t *testing.T) {
 
 func TestSweepRemovesOnlyLeftovers(t *testing.T) {
 	dir := t.TempDir()
-	must(t, os.MkdirAll(dir+"/tmp/old/data", 0o700))
+	old := (&Pool{dir: dir}).temporaryName()
+	must(t, errors.Join(os.MkdirAll(old+"/data", 0o700), os.Mkdir(dir+"/tmp/photos", 0o700)))
 	p := open(t, dir)
-	must(t, os.MkdirAll(dir+"/tmp/new/data", 0o700))
-	must(t, p.Sweep())
-	checkOnly(t, p, "tmp/new")
+	current := p.temporaryName()
+	must(t, errors.Join(os.Mkdir(current, 0o700), p.Sweep(), os.Remove(current)))
+	checkOnly(t, p, "tmp/photos")
+}
+
+func TestUsedDiskBecomesNoPool(t *testing.T) {
+	p := open(t, t.TempDir())
+	for _, dir := range []string{"used/snapshots/monday", "empty/lost+found/1", "empty/volumes"} {
+		must(t, os.MkdirAll(p.dir+"/pools/"+dir, 0o700))
+	}
+	if _, err := p.Named("used"); !errors.Is(err, ErrNoSpace) || !strings.Contains(err.Error(), "used/snapshots") {
+		t.Errorf("got %v", err)
+	}
+	for _, name := range []string{"first", "second"} {
+		named, err := p.Named("empty")
+		must(t, err)
+		create(t, named, name, Record{Kind: Directory})
+	}
+}
+
+// Snapshots do not have the limits of the stream that backups use.
+func TestCopyKeepsLargeAttributes(t *testing.T) {
+	if !namespacetest.Isolate(t) {
+		return
+	}
+	dir := t.TempDir()
+	must(t, unix.Mount("tmpfs", dir, "tmpfs", 0, "size=64m"))
+	defer unix.Unmount(dir, unix.MNT_DETACH)
+	p := open(t, dir)
+	source, names := create(t, p, "source", Record{Kind: Directory}), []string{"trusted.a", "trusted.b", "trusted.c"}
+	for _, name := range names {
+		must(t, unix.Setxattr(source.Data(), name, make([]byte, 60000), 0))
+	}
+	snapshot, err := p.Create(t.Context(), Snapshots, "snapshot", source.Record, source)
+	must(t, err)
+	for _, name := range names {
+		if n, err := unix.Getxattr(snapshot.Data(), name, nil); n != 60000 {
+			t.Errorf("%s has %d bytes: %v", name, n, err)
+		}
+	}
 }
 
 // A volume that counted as missing would be reported as deleted, or created again.

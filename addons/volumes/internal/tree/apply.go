@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"os"
 
@@ -78,38 +77,4 @@ func syncAfter(root string, change func() error) error {
 		return cmp.Or(err, f.Sync())
 	}
 	return unix.Syncfs(int(f.Fd()))
-}
-
-// Copy makes target, which must not exist, a copy of a tree on the same node. It does not sync it.
-func Copy(ctx context.Context, source, target string) error {
-	if info, err := os.Lstat(source); err != nil {
-		return err
-	} else if info.IsDir() {
-		_ = os.Mkdir(target, 0o700) // The writer fails without its root.
-	} else {
-		_ = os.WriteFile(target, nil, 0o600)
-	}
-	d := new(describer)
-	return write(target, func(w *writer) error {
-		return walk(ctx, source, func(f *file) error {
-			e, err := d.describe(f)
-			attributes, attributesErr := d.attributes(f)
-			if err := cmp.Or(err, attributesErr, d.remember(f)); err != nil {
-				return err
-			}
-			e.fresh, e.attributes = true, attributes
-			if err := w.apply(record{typ: entryRecord, entry: e}); err != nil || !e.hasContent() {
-				return err
-			}
-			from, err := f.open()
-			if err != nil {
-				return err
-			}
-			// XFS and Btrfs share the blocks, which takes no time.
-			if to := w.top().handle; unix.IoctlFileClone(int(to.Fd()), int(from.Fd())) != nil {
-				err = copySparse(ctx, from, to, e.size)
-			}
-			return errors.Join(err, from.Close())
-		})
-	})
 }

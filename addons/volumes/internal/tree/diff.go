@@ -50,6 +50,7 @@ func List(ctx context.Context, root string, listing *Encoder) error {
 type differ struct {
 	Pass
 	describer
+	linkMemory    budget
 	trustedBefore int64
 	old           record // the next one of the base
 	// unsent are the unchanged directories above the current file. They are sent with the first change
@@ -113,7 +114,7 @@ func (d *differ) visit(ctx context.Context, f *file) error {
 		}
 		defer content.Close()
 	}
-	if err := d.remember(f); err != nil {
+	if err := d.linkMemory.take(d.remember(f)); err != nil {
 		return err
 	}
 	if known && e.fresh {

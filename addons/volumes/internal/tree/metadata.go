@@ -17,7 +17,6 @@ const (
 // describer turns the files of one walk into entries.
 type describer struct {
 	firstNames map[uint64]string // by inode
-	memory     budget
 	buffer     [maxAttributeBytes]byte
 }
 
@@ -43,32 +42,53 @@ func (d *describer) describe(f *file) (entry, error) {
 	return e, nil
 }
 
-// remember lets later names link to a file. Call it once the file is certain to be copied.
-func (d *describer) remember(f *file) error {
+// remember lets later names link to a file. Call it once the file is certain to be copied. It
+// returns the memory that this takes.
+func (d *describer) remember(f *file) (bytes int) {
 	if f.hasOtherNames() && d.firstNames[f.stat.Ino] == "" {
 		if d.firstNames == nil {
 			d.firstNames = map[uint64]string{}
 		}
 		d.firstNames[f.stat.Ino] = f.path
-		return d.memory.take(len(f.path) + 64)
+		return len(f.path) + 64
 	}
-	return nil
+	return 0
 }
 
-func (d *describer) attributes(f *file) (list []attribute, _ error) {
-	names, err := attributeNames(f)
+func (d *describer) attributes(f *file) (list []attribute, err error) {
 	size := 0
+	err = d.eachAttribute(f, func(a attribute) error {
+		if size += len(a.value); size > maxRecordBytes {
+			return errTooManyAttributes(f.path)
+		}
+		list = append(list, a)
+		return nil
+	})
+	return list, err
+}
+
+func (d *describer) eachAttribute(f *file, do func(attribute) error) error {
+	names, err := attributeNames(f)
 	for _, name := range names {
-		if n, err := unix.Lgetxattr(f.reference(), name, d.buffer[:]); err == nil {
-			if size += n; size > maxRecordBytes {
-				return nil, errTooManyAttributes(f.path)
-			}
-			list = append(list, attribute{name, string(d.buffer[:n])})
-		} else if err != unix.ENODATA {
-			return nil, err
+		n, err := unix.Lgetxattr(f.reference(), name, d.buffer[:])
+		if err == nil {
+			err = do(attribute{name: name, value: string(d.buffer[:n])})
+		}
+		if err != nil && err != unix.ENODATA {
+			return err
 		}
 	}
-	return list, err
+	return err
+}
+
+func (a attribute) setOn(f *file) error {
+	if a.isSet {
+		return nil
+	}
+	if err := unix.Lsetxattr(f.reference(), a.name, []byte(a.value), 0); err != nil && a.name != labelAttribute {
+		return fmt.Errorf("set attribute %q: %w", a.name, err)
+	}
+	return nil
 }
 
 func attributeNames(f *file) ([]string, error) {
@@ -99,8 +119,8 @@ func setMetadata(f *file, e *entry) error {
 		}
 	}
 	for _, a := range e.attributes {
-		if err := unix.Lsetxattr(f.reference(), a.name, []byte(a.value), 0); err != nil && a.name != labelAttribute {
-			return fmt.Errorf("set attribute %q: %w", a.name, err)
+		if err := a.setOn(f); err != nil {
+			return err
 		}
 	}
 	if e.kind() != unix.S_IFLNK {

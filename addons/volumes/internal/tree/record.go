@@ -59,7 +59,10 @@ type entry struct {
 	stamp stamp // only in listings
 }
 
-type attribute struct{ name, value string }
+type attribute struct {
+	name, value string
+	isSet       bool // on the copy, so that value is not needed
+}
 
 // stamp changes whenever its file does. The zero value matches no file.
 type stamp struct{ inode, changed int64 }

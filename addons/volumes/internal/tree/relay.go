@@ -19,8 +19,8 @@ var frameDecoder = sync.OnceValue(func() *zstd.Decoder {
 })
 
 // Relay joins the two streams of [NewSplitEncoder] into one for [NewDecoder]. The data comes as
-// Zstandard frames, and is passed on as it is: compressing it anew made a restore slower than restic's
-// in BenchmarkBackup.
+// Zstandard frames, and is passed on as it is, which saves the master from compressing it again. See
+// BenchmarkBackup.
 func Relay(records io.Reader, nextFrame func() ([]byte, error), w io.Writer) error {
 	e := newFramedEncoder(w, s2.WriterUncompressed())
 	var sent int64 // the data that no record has used yet
