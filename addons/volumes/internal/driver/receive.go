@@ -162,7 +162,10 @@ func (v *view) replayJournal(ctx context.Context) error {
 	if err == nil {
 		err = with(tree.Verify)
 	}
-	if err != nil {
+	if errors.Is(err, tree.ErrMalformed) || errors.Is(err, os.ErrNotExist) {
+		// No retry can succeed. The copy counts as incomplete, so the next refresh compares all of it.
+		return errors.Join(fmt.Errorf("the copy is damaged: %w", err), v.entry.SetCopyState(pool.CopyState{}, false))
+	} else if err != nil {
 		return fmt.Errorf("the copy is unusable until its last changes can be applied: %w", err)
 	}
 	return v.entry.SetCopyState(v.entry.Copy, false)

@@ -101,6 +101,20 @@ func TestJournalIsReplayedAfterACrash(t *testing.T) {
 	treetest.Check(t, l.entry("c").Data(), treetest.Describe(t, l.entry("v").Data()))
 }
 
+func TestCopyWithADamagedJournalIsRebuilt(t *testing.T) {
+	l := newLink(t, "directory")
+	_, patch := l.refreshedOnce()
+	e := l.entry("c.copy")
+	must(t, errors.Join(os.WriteFile(e.Journal(), patch[:2<<20], 0o600), e.SetCopyState(e.Copy, true)))
+	for range 2 {
+		if err := l.onCopy(transfer.Commit, nil); err == nil {
+			t.Fatal("half a patch was committed")
+		}
+	}
+	must(t, errors.Join(l.Compare(t.Context()), l.Pass(t.Context(), snapshotPass), l.onCopy(transfer.Commit, nil)))
+	treetest.Check(t, l.entry("c").Data(), treetest.Describe(t, l.entry("v").Data()))
+}
+
 func TestCopyFromALivePassIsNoVolume(t *testing.T) {
 	l := newLink(t, "directory")
 	must(t, l.Pass(t.Context(), transfer.Request{Mode: transfer.Live}))
