@@ -19,6 +19,7 @@ import (
 
 	"github.com/xebec-io/xebec/api/semantic"
 	"github.com/xebec-io/xebec/apiserver/registry"
+	"github.com/xebec-io/xebec/internal/apis/volumeapi"
 	"github.com/xebec-io/xebec/internal/kube/storageclass"
 	"github.com/xebec-io/xebec/internal/wellknown/volumeid"
 )
@@ -237,10 +238,7 @@ func asContent(o registry.Object) (c snapshotv1.VolumeSnapshotContent, err error
 
 // reaches reports whether a volume is the driver's, and on this node or on an NFS server.
 func (w driverWrite) reaches(pv *corev1.PersistentVolume) (volumeid.ID, bool) {
-	if pv == nil || pv.Spec.CSI == nil || pv.Spec.CSI.Driver != volumeid.Driver {
-		return volumeid.ID{}, false
-	}
-	id, ok := volumeid.Parse(pv.Spec.CSI.VolumeHandle)
+	id, ok := volumeid.Parse(volumeapi.HandleOf(pv))
 	return id, ok && (id.Node == w.node || id.OnNFS())
 }
 

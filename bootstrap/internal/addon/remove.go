@@ -15,6 +15,7 @@ import (
 
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
 	"github.com/xebec-io/xebec/internal/apis/addresspool"
+	"github.com/xebec-io/xebec/internal/apis/volumeapi"
 	"github.com/xebec-io/xebec/internal/kube/manifest"
 )
 
@@ -69,9 +70,7 @@ func CheckRemovable(ctx context.Context, k kubernetes.Interface, a Addon) error 
 	if err != nil {
 		return err
 	}
-	if i := slices.IndexFunc(list.Items, func(v corev1.PersistentVolume) bool {
-		return v.Spec.CSI != nil && v.Spec.CSI.Driver == "volumes.xebec.io"
-	}); i >= 0 {
+	if i := slices.IndexFunc(list.Items, func(v corev1.PersistentVolume) bool { return volumeapi.HandleOf(&v) != "" }); i >= 0 {
 		return fmt.Errorf("the add-on volumes serves PersistentVolumes such as %s: delete them first, or leave it on", list.Items[i].Name)
 	}
 	return nil

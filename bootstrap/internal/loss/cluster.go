@@ -12,6 +12,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
 
+	"github.com/xebec-io/xebec/internal/apis/volumeapi"
 	"github.com/xebec-io/xebec/internal/wellknown/volumeid"
 )
 
@@ -61,9 +62,8 @@ func byNode(nodes []corev1.Node, volumes []corev1.PersistentVolume, snapshots []
 
 // onlyNode returns "" if no node or several can serve the volume.
 func onlyNode(v *corev1.PersistentVolume, nodes []corev1.Node) (name string) {
-	if csi := v.Spec.CSI; csi != nil && csi.Driver == volumeid.Driver {
-		id, _ := volumeid.Parse(csi.VolumeHandle)
-		return id.Node
+	if volumeapi.HandleOf(v) != "" {
+		return volumeapi.NodeOf(v)
 	}
 	if v.Spec.NodeAffinity == nil || v.Spec.NodeAffinity.Required == nil {
 		return ""

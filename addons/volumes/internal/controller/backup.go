@@ -40,16 +40,19 @@ func (c *controller) syncBackup(ctx context.Context, k key) error {
 	default:
 		err = c.backUp(job, b)
 	}
-	if errors.Is(err, errWaiting) { // All claims may be due at once, so old backups look less often.
-		age := time.Since(b.CreationTimestamp.Time).Abs()
-		if c.backups.AddAfter(k, recordFailure(&b.Status.Progress, err)+mathrand.N(min(age/4, time.Minute)+1)); b.Status.Progress == before {
+	switch {
+	case errors.Is(err, errWaiting):
+		// All claims may be due at once, so a backup that has waited long retries less often.
+		jitter := mathrand.N(min(time.Since(b.CreationTimestamp.Time).Abs()/4, time.Minute) + 1)
+		c.backups.AddAfter(k, recordFailure(&b.Status.Progress, err)+jitter)
+		if b.Status.Progress == before {
 			return nil
 		}
-	} else if err != nil && b.Status.Phase.Final() && b.Status.InHooks {
-		return err
-	} else if err != nil && !b.Status.Phase.Final() {
+	case err != nil && !b.Status.Phase.Final():
 		c.backups.AddAfter(k, recordFailure(&b.Status.Progress, err))
-	} else if len(b.Annotations) > 0 { // It may have been asked for something meanwhile.
+	case err != nil && b.Status.InHooks: // The backup has ended, but the commands for afterwards must run.
+		return err
+	case len(b.Annotations) > 0: // A request may have arrived during the backup.
 		c.backups.Add(k)
 	}
 	if b.Status.Phase == volumeapi.Failed {

@@ -11,15 +11,13 @@ import (
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
 	"github.com/xebec-io/xebec/addons/volumes/internal/driver"
+	"github.com/xebec-io/xebec/internal/apis/volumeapi"
 	"github.com/xebec-io/xebec/internal/wellknown/volumeid"
 )
 
 // idOf reports false for a volume of another driver, and for a handle that is not valid.
 func idOf(pv *corev1.PersistentVolume) (volumeid.ID, bool) {
-	if pv == nil || pv.Spec.CSI == nil || pv.Spec.CSI.Driver != driver.Name {
-		return volumeid.ID{}, false
-	}
-	return volumeid.Parse(pv.Spec.CSI.VolumeHandle)
+	return volumeid.Parse(volumeapi.HandleOf(pv))
 }
 
 func (s *sidecar) reaches(id volumeid.ID) bool { return id.Node == s.Node || id.OnNFS() }
