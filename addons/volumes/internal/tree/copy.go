@@ -10,7 +10,6 @@ import (
 )
 
 // Copy makes target, which must not exist, a copy of a tree on the same node. It does not sync it.
-// The limits of a [Diff] on hard links and attributes do not apply.
 func Copy(ctx context.Context, source, target string) error {
 	if info, err := os.Lstat(source); err != nil {
 		return err
@@ -27,10 +26,12 @@ func Copy(ctx context.Context, source, target string) error {
 
 func copyFile(ctx context.Context, d *describer, w *writer, f *file) error {
 	e, err := d.describe(f)
+	if err == nil {
+		err = d.remember(f, maxCopyNameBytes)
+	}
 	if err != nil {
 		return err
 	}
-	d.remember(f)
 	e.fresh = true
 	if err := w.apply(record{typ: entryRecord, entry: e}); err != nil || e.firstName != "" {
 		return err

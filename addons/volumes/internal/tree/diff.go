@@ -50,7 +50,6 @@ func List(ctx context.Context, root string, listing *Encoder) error {
 type differ struct {
 	Pass
 	describer
-	linkMemory    budget
 	trustedBefore int64
 	old           record // the next one of the base
 	// unsent are the unchanged directories above the current file. They are sent with the first change
@@ -114,7 +113,7 @@ func (d *differ) visit(ctx context.Context, f *file) error {
 		}
 		defer content.Close()
 	}
-	if err := d.linkMemory.take(d.remember(f)); err != nil {
+	if err := d.remember(f, maxNameBytes); err != nil {
 		return err
 	}
 	if known && e.fresh {

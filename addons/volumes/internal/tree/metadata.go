@@ -17,6 +17,7 @@ const (
 // describer turns the files of one walk into entries.
 type describer struct {
 	firstNames map[uint64]string // by inode
+	memory     budget
 	buffer     [maxAttributeBytes]byte
 }
 
@@ -42,17 +43,16 @@ func (d *describer) describe(f *file) (entry, error) {
 	return e, nil
 }
 
-// remember lets later names link to a file. Call it once the file is certain to be copied. It
-// returns the memory that this takes.
-func (d *describer) remember(f *file) (bytes int) {
+// remember lets later names link to a file. Call it once the file is certain to be copied.
+func (d *describer) remember(f *file, limit budget) error {
 	if f.hasOtherNames() && d.firstNames[f.stat.Ino] == "" {
 		if d.firstNames == nil {
 			d.firstNames = map[uint64]string{}
 		}
 		d.firstNames[f.stat.Ino] = f.path
-		return len(f.path) + 64
+		return d.memory.take(len(f.path)+64, limit)
 	}
-	return 0
+	return nil
 }
 
 func (d *describer) attributes(f *file) (list []attribute, err error) {

@@ -81,8 +81,15 @@ type walker struct {
 // budget bounds the bytes of names in memory, so that no volume can get the node's driver killed.
 type budget int
 
-func (b *budget) take(bytes int) error {
-	if *b += budget(bytes); *b > 192<<20 {
+// Limits of a budget. That of [Copy] is what fits the driver's memory limit with the garbage collector's
+// overhead, so it refuses only what could not succeed.
+const (
+	maxNameBytes     = 192 << 20
+	maxCopyNameBytes = 448 << 20
+)
+
+func (b *budget) take(bytes int, limit budget) error {
+	if *b += budget(bytes); *b > limit {
 		return errors.New("the volume has millions of hard links, or of files in one directory: spread them over more volumes or directories")
 	}
 	return nil
@@ -136,7 +143,7 @@ func (w *walker) visitChildren(ctx context.Context, f *file) error {
 			return err
 		}
 		for _, name := range batch {
-			if err := w.memory.take(len(name) + 16); err != nil {
+			if err := w.memory.take(len(name)+16, maxNameBytes); err != nil {
 				return err
 			}
 		}
