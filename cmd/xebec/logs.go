@@ -22,9 +22,10 @@ func logsCommand() *cobra.Command {
 		Use:   "logs [POD | KIND/NAME]",
 		Short: "Search the logs of all nodes, including those of deleted pods",
 		Long: `Search the logs of all nodes, including those of deleted pods, and print the lines in time order.
-KIND/NAME is a pod, or a workload or Service with a selector; with --events, any object.
+KIND/NAME is a pod, a workload, a Service or a custom resource that owns pods; with --events, any object.
 If a node's lines are missing, the command names the node and exits with status 1.`,
 		Example: `  xebec logs deployment/web --since 1h --grep timeout
+  xebec logs cronjob/report --grep Exception --exclude Timeout -C 20
   xebec logs -A --field level=error -f
   xebec logs --events pod/web-1
   xebec logs --system --node master-1 --tail 100`,
@@ -41,17 +42,24 @@ If a node's lines are missing, the command names the node and exits with status 
 	system := f.Bool("system", false, "search the logs of Xebec's masters and nodes instead")
 	since := f.String("since", "", "only lines from this time on: a duration such as 90m or 2d, or an RFC 3339 time")
 	until := f.String("until", "", "only lines before this time, written like --since")
-	f.StringVar(&q.Grep, "grep", "", "only lines that contain this text")
-	f.BoolVarP(&q.Regexp, "regexp", "E", false, "--grep is a regular expression in RE2 syntax")
-	f.BoolVarP(&q.IgnoreCase, "ignore-case", "i", false, "--grep ignores case")
-	f.StringArrayVar(&q.Fields, "field", nil, "only JSON lines with PATH=VALUE or PATH!=VALUE; can be repeated")
+	f.Var(grepFlag{q}, "grep", "only lines that contain this text; if repeated, all of them")
+	f.StringArrayVar(&q.Exclude, "exclude", nil, "only lines without this text; can be repeated")
+	f.BoolVarP(&q.Regexp, "regexp", "E", false, "--grep and --exclude are regular expressions in RE2 syntax")
+	f.BoolVarP(&q.IgnoreCase, "ignore-case", "i", false, "--grep and --exclude ignore case")
+	f.StringArrayVar(&q.Fields, "field", nil, "only JSON or key=value lines with PATH=VALUE or PATH!=VALUE; can be repeated")
+	around := f.IntP("around", "C", 0, "also show this many lines of the container before and after each match")
+	f.IntVarP(&q.Before, "before-context", "B", 0, "also show this many lines before each match")
+	f.IntVar(&q.After, "after-context", 0, "also show this many lines after each match")
 	f.IntVar(&q.Tail, "tail", 0, "only the newest lines, this many (default: all; with -f and without --since, 10)")
 	f.BoolVarP(&o.Follow, "follow", "f", false, "go on with new lines as they are written")
 	f.StringVarP(&o.Output, "output", "o", "text", "text, raw (each line's text alone) or json")
 	target.AddFlags(f)
 	c.MarkFlagsMutuallyExclusive("namespace", "all-namespaces", "system")
+	c.MarkFlagsMutuallyExclusive("around", "before-context")
+	c.MarkFlagsMutuallyExclusive("around", "after-context")
 	c.MarkFlagsMutuallyExclusive("events", "system")
 	c.RunE = func(c *cobra.Command, args []string) (err error) {
+		q.Before, q.After = cmp.Or(*around, q.Before), cmp.Or(*around, q.After)
 		now := time.Now()
 		if q.Since, err = logscli.ParseTime(*since, now); err != nil {
 			return fmt.Errorf("--since: %w", err)
@@ -65,7 +73,7 @@ If a node's lines are missing, the command names the node and exits with status 
 			}
 			q.Since = now
 		} else if o.Follow && q.Since.IsZero() {
-			q.Tail = cmp.Or(q.Tail, 10)
+			q.Tail = cmp.Or(q.Tail, 10+q.Before+q.After)
 		}
 		if q.Source = logsapi.Containers; *events {
 			q.Source = logsapi.Events
@@ -89,4 +97,19 @@ If a node's lines are missing, the command names the node and exits with status 
 		return logscli.Run(c.Context(), cluster, o, c.OutOrStdout(), c.ErrOrStderr())
 	}
 	return c
+}
+
+// grepFlag is a string flag that can be repeated.
+type grepFlag struct{ query *logsapi.Query }
+
+func (f grepFlag) Type() string   { return "string" }
+func (f grepFlag) String() string { return f.query.Grep }
+
+func (f grepFlag) Set(text string) error {
+	if f.query.Grep == "" {
+		f.query.Grep = text
+	} else {
+		f.query.Also = append(f.query.Also, text)
+	}
+	return nil
 }

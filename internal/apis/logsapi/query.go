@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -32,24 +33,34 @@ const (
 // MaxTail is the largest Query.Tail.
 const MaxTail = 100_000
 
+// MaxContext is the largest Query.Before and Query.After.
+const MaxContext = 200
+
 // Query selects lines. A line must meet every condition that is set.
 type Query struct {
 	Source    Source // empty: Containers
 	Namespace string // empty: all that the user may read
 	Selector  string // label selector for pods
 	Pod       string
-	Container string // for System: "master" or "node"
-	Node      string // for System: the name of the master or node
+	AnyPod    []string // the names of several pods
+	CronJob   string   // the pods of its scheduled Jobs
+	Container string   // for System: "master" or "node"
+	Node      string   // for System: the name of the master or node
 
 	Since time.Time // inclusive
 	Until time.Time // exclusive
 
-	Grep       string // text that the line contains
-	Regexp     bool   // Grep is a regular expression in RE2 syntax
+	Grep       string   // text that the line contains
+	Also       []string // further ones
+	Exclude    []string // texts that it does not contain
+	Regexp     bool     // those texts are regular expressions in RE2 syntax
 	IgnoreCase bool
-	// Fields are conditions PATH=VALUE or PATH!=VALUE on lines that are JSON objects. Dots in the
-	// path lead into nested objects.
+	// Fields are conditions PATH=VALUE or PATH!=VALUE on lines that are JSON objects or have
+	// key=value pairs. Dots in the path lead into nested objects.
 	Fields []string
+
+	// Before and After add so many lines of the same container around each line that matches.
+	Before, After int
 
 	Tail int // only the newest lines, this many; 0: all
 }
@@ -62,7 +73,7 @@ func (q Query) Path() string {
 
 func (q *Query) texts() map[string]*string {
 	return map[string]*string{
-		"namespace": &q.Namespace, "selector": &q.Selector, "pod": &q.Pod, "container": &q.Container, "node": &q.Node, "grep": &q.Grep,
+		"namespace": &q.Namespace, "selector": &q.Selector, "pod": &q.Pod, "container": &q.Container, "node": &q.Node, "grep": &q.Grep, "cronJob": &q.CronJob,
 	}
 }
 
@@ -74,9 +85,20 @@ func (q *Query) switches() map[string]*bool {
 	return map[string]*bool{"regexp": &q.Regexp, "ignoreCase": &q.IgnoreCase}
 }
 
+func (q *Query) lists() map[string]*[]string {
+	return map[string]*[]string{"field": &q.Fields, "also": &q.Also, "exclude": &q.Exclude, "anyPod": &q.AnyPod}
+}
+
+func (q *Query) numbers() map[string]*int {
+	return map[string]*int{"tail": &q.Tail, "before": &q.Before, "after": &q.After}
+}
+
 // Values returns the query as URL parameters, without its source.
 func (q Query) Values() url.Values {
-	v := url.Values{"field": q.Fields}
+	v := url.Values{}
+	for name, list := range q.lists() {
+		v[name] = *list
+	}
 	for name, text := range q.texts() {
 		if *text != "" {
 			v.Set(name, *text)
@@ -92,8 +114,10 @@ func (q Query) Values() url.Values {
 			v.Set(name, "true")
 		}
 	}
-	if q.Tail != 0 {
-		v.Set("tail", strconv.Itoa(q.Tail))
+	for name, n := range q.numbers() {
+		if *n != 0 {
+			v.Set(name, strconv.Itoa(*n))
+		}
 	}
 	return v
 }
@@ -110,10 +134,10 @@ func ParseQuery(source Source, v url.Values) (Query, error) {
 			*t, err = time.Parse(time.RFC3339Nano, v.Get(name))
 		} else if on := q.switches()[name]; on != nil {
 			*on, err = strconv.ParseBool(v.Get(name))
-		} else if name == "tail" {
-			q.Tail, err = strconv.Atoi(v.Get(name))
-		} else if name == "field" {
-			q.Fields = v[name]
+		} else if n := q.numbers()[name]; n != nil {
+			*n, err = strconv.Atoi(v.Get(name))
+		} else if list := q.lists()[name]; list != nil {
+			*list = v[name]
 		} else {
 			err = errors.New("there is no such parameter")
 		}
@@ -130,6 +154,12 @@ func (q Query) check() error {
 		return fmt.Errorf("there is no source %q: choose from containers, events, system", q.Source)
 	case q.Tail < 0 || q.Tail > MaxTail:
 		return fmt.Errorf("tail must be between 0 and %d", MaxTail)
+	case min(q.Before, q.After) < 0 || max(q.Before, q.After) > MaxContext:
+		return fmt.Errorf("the lines around a match must be between 0 and %d", MaxContext)
+	case q.Source == Events && q.Before+q.After > 0:
+		return errors.New("events have no lines around them: select a time range instead")
+	case slices.Contains(q.Exclude, ""):
+		return errors.New("excluding the empty text would exclude every line")
 	case !q.Until.IsZero() && q.Since.After(q.Until):
 		return errors.New("since is later than until, so no line can match")
 	case q.Source == Events && q.Selector+q.Pod+q.Container+q.Node != "":

@@ -18,6 +18,7 @@ type Line struct {
 	Container string    `json:"container,omitempty"`
 	Restart   int       `json:"restart,omitempty"` // the container's restart count
 	Stderr    bool      `json:"stderr,omitempty"`
+	Context   bool      `json:"context,omitempty"` // it does not match, but is near a line that does
 	// Text holds the bytes as they were written, with any control characters and invalid UTF-8.
 	// For Events it is an [Event] in JSON.
 	Text string `json:"text"`

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"strconv"
 	"strings"
 )
 
@@ -39,14 +40,18 @@ func parseFields(fields []string) (list conditions, _ error) {
 	return list, nil
 }
 
-// match reports whether all conditions hold. If there are any, the line must be a JSON object.
+// match reports whether all conditions hold. A line that is no JSON object must have each key in a pair.
 func (list conditions) match(line []byte) bool {
 	if len(list) == 0 {
 		return true
 	}
 	object := decodeObject(line)
 	for _, c := range list {
-		if value, found := lookUp(object, c.path); object == nil || (found && value == c.value) == c.negated {
+		value, found := lookUp(object, c.path)
+		if object == nil {
+			value, found = lookUpPair(string(line), c.path)
+		}
+		if object == nil && !found || (found && value == c.value) == c.negated {
 			return false
 		}
 	}
@@ -75,4 +80,27 @@ func lookUp(object map[string]json.RawMessage, path string) (value string, found
 		}
 	}
 	return value, found
+}
+
+// lookUpPair finds key=value or key="value" among other words. A logfmt parser would reject the
+// prefixes and quoted messages that most loggers put before their pairs.
+func lookUpPair(line, key string) (value string, found bool) {
+	for rest := line; rest != ""; rest = strings.TrimLeft(rest, " \t\r") {
+		end, quoted := 0, false
+		for ; end < len(rest) && (quoted || !strings.ContainsRune(" \t\r", rune(rest[end]))); end++ {
+			if quoted && rest[end] == '\\' && end+1 < len(rest) {
+				end++
+			} else if rest[end] == '"' {
+				quoted = !quoted
+			}
+		}
+		if name, value, ok := strings.Cut(rest[:end], "="); ok && name == key {
+			if unquoted, err := strconv.Unquote(value); err == nil && value[0] == '"' {
+				value = unquoted
+			}
+			return value, true
+		}
+		rest = rest[end:]
+	}
+	return "", false
 }

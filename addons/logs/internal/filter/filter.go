@@ -4,8 +4,11 @@ package filter
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
+	batchv1 "k8s.io/api/batch/v1"
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/xebec-io/xebec/addons/logs/internal/store"
@@ -23,7 +26,7 @@ type Scope struct {
 
 // Compile returns the selection of the lines in scope that match a query. Its errors are the user's.
 func Compile(q logsapi.Query, scope Scope) (store.Selection, error) {
-	s := store.Selection{Since: q.Since, Until: q.Until}
+	s := store.Selection{Since: q.Since, Until: q.Until, Context: q.Before+q.After > 0}
 	if len(q.Selector) > maxSelectorBytes {
 		return s, fmt.Errorf("the selector has more than %d bytes", maxSelectorBytes)
 	}
@@ -31,7 +34,7 @@ func Compile(q logsapi.Query, scope Scope) (store.Selection, error) {
 	if err != nil {
 		return s, fmt.Errorf("selector: %w", err)
 	}
-	pattern, err := compilePattern(q)
+	patterns, err := compilePatterns(q)
 	if err != nil {
 		return s, err
 	}
@@ -43,11 +46,29 @@ func Compile(q logsapi.Query, scope Scope) (store.Selection, error) {
 	s.Stream = func(stream *store.Stream) (time.Time, bool) {
 		since, allowed := scope.Namespaces[stream.Namespace]
 		return since, (allowed || scope.All) && stream.Source == q.Source && is(q.Namespace, stream.Namespace) && is(q.Pod, stream.Pod) &&
-			is(q.Container, stream.Container) && is(q.Node, stream.Node) && selector.Matches(labels.Set(stream.Labels))
+			is(q.Container, stream.Container) && is(q.Node, stream.Node) && selector.Matches(labels.Set(stream.Labels)) &&
+			(len(q.AnyPod) == 0 || slices.Contains(q.AnyPod, stream.Pod)) && (q.CronJob == "" || isRunOf(q.CronJob, stream))
 	}
-	s.Contains = append(pattern.exact, pattern.folded...)
+	for _, p := range patterns {
+		if !p.excluded && !s.Context {
+			s.Contains = slices.Concat(s.Contains, p.exact, p.folded)
+		}
+	}
 	s.Text = func(text []byte, deadline time.Time) bool {
-		return pattern.matches(text, deadline) && conditions.match(text)
+		plain, coloured := store.Plain(text)
+		for _, p := range patterns {
+			if found := p.matches(plain, deadline) || coloured && p.matches(text, deadline); found == p.excluded {
+				return false
+			}
+		}
+		return conditions.match(plain)
 	}
 	return s, nil
+}
+
+// isRunOf goes by the name of the pod's Job, which may be deleted by now. It is that of the CronJob with
+// the scheduled time, in minutes since 1970.
+func isRunOf(cronJob string, s *store.Stream) bool {
+	minutes, ok := strings.CutPrefix(s.Labels[batchv1.JobNameLabel], cronJob+"-")
+	return ok && len(minutes) == 8 && strings.Trim(minutes, "0123456789") == ""
 }

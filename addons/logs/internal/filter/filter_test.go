@@ -2,11 +2,13 @@ package filter
 
 import (
 	"bytes"
+	"fmt"
 	"regexp"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/xebec-io/xebec/addons/logs/internal/store"
 	"github.com/xebec-io/xebec/internal/apis/logsapi"
 )
 
@@ -35,6 +37,15 @@ func TestLines(t *testing.T) {
 		{fields("absent="), object, false},
 		{fields("level!=error"), object, false},
 		{fields("level!=error"), "not JSON", false},
+		{fields("level=error", `msg=a "b" c`, "empty="), `I0101 a.go:1] "it failed" msg="a \"b\" c" empty= level=error` + "\r", true},
+		{fields("level=error"), `level=info sublevel=error`, false},
+		{fields("level=error"), `msg="x level=error y" \`, false},
+		{fields("level!=error"), "\x1b[36mlevel\x1b[0m=info", true},
+		{logsapi.Query{Grep: "^INFO request$", Regexp: true}, "\x1b[1;32mINFO\x1b[m request\x1b[", true},
+		{logsapi.Query{Grep: "[32m"}, "\x1b[32mINFO", true},
+		{logsapi.Query{Grep: "a", Also: []string{"b"}, Exclude: []string{"c"}}, "ba", true},
+		{logsapi.Query{Grep: "a", Also: []string{"b"}}, "a", false},
+		{logsapi.Query{Exclude: []string{"x", "get /H"}, IgnoreCase: true}, "\x1b[1mGET\x1b[0m /health", false},
 	} {
 		s, err := Compile(c.query, Scope{})
 		if err != nil || s.Text([]byte(c.line), never) != c.want {
@@ -51,6 +62,8 @@ func TestRefusals(t *testing.T) {
 		"write PATH=VALUE":     {Fields: []string{"level"}},
 		"more than 8 parts":    {Fields: []string{"a.a.a.a.a.a.a.a.a=1"}},
 		"more than 8 fields":   {Fields: make([]string, 9)},
+		"16 search texts":      {Also: make([]string, 16)},
+		"limit 2000":           {Grep: "a{900}", Exclude: []string{"b{900}", "c{900}"}, Regexp: true},
 		"selector:":            {Selector: "a b"},
 	} {
 		if _, err := Compile(q, Scope{}); err == nil || !strings.Contains(err.Error(), want) {
@@ -84,7 +97,7 @@ func FuzzLiterals(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, expression string, line []byte) {
 		s, err := Compile(logsapi.Query{Grep: expression, Regexp: true}, Scope{})
-		if err != nil {
+		if _, coloured := store.Plain(line); err != nil || coloured {
 			return
 		}
 		want := regexp.MustCompile(expression).Match(line)
@@ -97,4 +110,41 @@ func FuzzLiterals(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestRunsOfACronJob(t *testing.T) {
+	s, _ := Compile(logsapi.Query{CronJob: "backup"}, Scope{All: true})
+	for job, want := range map[string]bool{"backup-29345678": true, "backup-db-29345678": false, "backup-2": false, "backup-database": false, "": false} {
+		if _, got := s.Stream(&store.Stream{Labels: map[string]string{"batch.kubernetes.io/job-name": job}}); got != want {
+			t.Errorf("%q: got %v", job, got)
+		}
+	}
+}
+
+func TestAround(t *testing.T) {
+	var got []string
+	var last, position uint64
+	visit := Around(2, 1, func(l store.Line) error {
+		if l.Position < last {
+			t.Errorf("the position goes back at %s", l.Text)
+		}
+		got, last = append(got, string(l.Text)), l.Position
+		return nil
+	})
+	// Each line is POD.NUMBER, and those with ! match.
+	feed := func(lines string) {
+		for line := range strings.FieldsSeq(lines) {
+			pod, _, _ := strings.Cut(line, ".")
+			position++
+			_ = visit(store.Line{Stream: &store.Stream{Pod: pod}, Entry: store.Entry{Text: []byte(line)}, Position: position, Context: !strings.HasSuffix(line, "!")})
+		}
+	}
+	feed("a.1 a.2 b.1 a.3 a.4! b.2 a.5 a.6 a.7! a.8! b.3! a.9 a.10 silent.1")
+	for pod := range maxWindowBytes / windowOverhead {
+		feed(fmt.Sprint(pod, ".1 busy.1"))
+	}
+	feed("silent.2! busy.2!")
+	if got, want := strings.Join(got, " "), "a.2 a.3 a.4! a.5 a.6 a.7! a.8! b.1 b.2 b.3! a.9 silent.2! busy.1 busy.1 busy.2!"; got != want {
+		t.Errorf("got  %s\nwant %s", got, want)
+	}
 }

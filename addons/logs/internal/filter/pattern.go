@@ -6,6 +6,7 @@ import (
 	"io"
 	"regexp"
 	"regexp/syntax"
+	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -17,26 +18,46 @@ import (
 // Matching takes up to one step per instruction and byte of text. These limits keep it to about a
 // second between two looks at the deadline.
 const (
+	maxPatterns     = 16
 	maxPatternBytes = 1024
 	maxInstructions = 2000
 	longLineBytes   = 16 << 10
 )
 
-// pattern is a compiled Query.Grep.
+// pattern is a compiled search text.
 type pattern struct {
-	exact  [][]byte       // texts that every match contains
-	folded [][]byte       // the same, but for the case of ASCII letters
-	regexp *regexp.Regexp // nil: exact is all that is asked
+	excluded bool
+	size     int            // of regexp
+	exact    [][]byte       // texts that every match contains
+	folded   [][]byte       // the same, but for the case of ASCII letters
+	regexp   *regexp.Regexp // nil: exact is all that is asked
 }
 
-func compilePattern(q logsapi.Query) (*pattern, error) {
-	if len(q.Grep) > maxPatternBytes {
+func compilePatterns(q logsapi.Query) (patterns []*pattern, _ error) {
+	texts, used := slices.Concat(q.Exclude, q.Also, []string{q.Grep}), 0
+	if len(texts) > maxPatterns {
+		return nil, fmt.Errorf("there are more than %d search texts", maxPatterns)
+	}
+	for i, text := range slices.Backward(texts) { // The required texts reject most lines.
+		p, err := compilePattern(q, text, used)
+		if err != nil {
+			return nil, err
+		}
+		p.excluded = i < len(q.Exclude)
+		patterns, used = append(patterns, p), used+p.size
+	}
+	return patterns, nil
+}
+
+// compilePattern is given the instructions that the query's other patterns have used.
+func compilePattern(q logsapi.Query, text string, used int) (*pattern, error) {
+	if len(text) > maxPatternBytes {
 		return nil, fmt.Errorf("the search text has more than %d bytes", maxPatternBytes)
 	}
 	if !q.Regexp && !q.IgnoreCase {
-		return &pattern{exact: [][]byte{[]byte(q.Grep)}}, nil
+		return &pattern{exact: [][]byte{[]byte(text)}}, nil
 	}
-	expression := q.Grep
+	expression := text
 	if !q.Regexp {
 		expression = regexp.QuoteMeta(expression)
 	}
@@ -47,10 +68,10 @@ func compilePattern(q logsapi.Query) (*pattern, error) {
 	if err != nil {
 		return nil, err
 	}
-	if size := regexpsize.Of(tree); size > maxInstructions {
+	p := &pattern{size: regexpsize.Of(tree)}
+	if size := used + p.size; size > maxInstructions {
 		return nil, fmt.Errorf("the regular expression is too complex (about %d instructions, limit %d): use fewer or smaller repetitions", size, maxInstructions)
 	}
-	p := &pattern{}
 	p.require(tree)
 	p.regexp, err = regexp.Compile(expression)
 	return p, err

@@ -66,9 +66,9 @@ func (s *server) serveNode(w http.ResponseWriter, r *http.Request) error {
 
 	out := newStream(w)
 	if request.Follow {
-		err = s.followStore(r.Context(), out, selection, request.After)
+		err = s.followStore(r.Context(), out, selection, q, request.After)
 	} else {
-		err = s.searchStore(r.Context(), out, selection, q.Tail)
+		err = s.searchStore(r.Context(), out, selection, q)
 	}
 	// These fail only if the master has gone.
 	if err != nil {
@@ -78,7 +78,7 @@ func (s *server) serveNode(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-func (s *server) searchStore(ctx context.Context, out *stream, selection store.Selection, tail int) error {
+func (s *server) searchStore(ctx context.Context, out *stream, selection store.Selection, q logsapi.Query) error {
 	ctx, cancel := context.WithTimeout(ctx, maxSearchTime)
 	defer cancel()
 	end := s.Store.End()
@@ -88,23 +88,31 @@ func (s *server) searchStore(ctx context.Context, out *stream, selection store.S
 	if err := out.sendNow(logsapi.Message{Position: end}); err != nil {
 		return err
 	}
+	if q.Tail > 0 { // The newest line comes first.
+		q.Before, q.After = q.After, q.Before
+	}
 	sent := 0
-	err := s.Store.Search(ctx, selection, end, tail > 0, func(l store.Line) error {
+	err := s.Store.Search(ctx, selection, end, q.Tail > 0, filter.Around(q.Before, q.After, func(l store.Line) error {
 		if err := out.send(logsapi.LineMessage(l.API())); err != nil {
 			return err
 		}
-		if sent++; sent == tail {
+		if sent++; sent == q.Tail {
 			return errEnough
 		}
 		return nil
-	})
+	}))
 	if errors.Is(err, errEnough) {
 		return nil
 	}
 	return err
 }
 
-func (s *server) followStore(ctx context.Context, out *stream, selection store.Selection, after uint64) error {
+func (s *server) followStore(ctx context.Context, out *stream, selection store.Selection, q logsapi.Query, after uint64) error {
+	send := filter.Around(q.Before, q.After, func(l store.Line) error {
+		m := logsapi.LineMessage(l.API())
+		m.Position = l.Position
+		return out.send(m)
+	})
 	for wasFull := false; ctx.Err() == nil; {
 		err := s.Store.CheckDisk()
 		if err != nil && !wasFull {
@@ -118,12 +126,7 @@ func (s *server) followStore(ctx context.Context, out *stream, selection store.S
 		s.Store.Await(idle, after)
 		cancel()
 		end := s.Store.End()
-		err = s.Store.Scan(ctx, selection, after, end, func(l store.Line) error {
-			m := logsapi.LineMessage(l.API())
-			m.Position = l.Position
-			return out.send(m)
-		})
-		if err != nil && ctx.Err() == nil {
+		if err := s.Store.Scan(ctx, selection, after, end, send); err != nil && ctx.Err() == nil {
 			return err
 		}
 		after = end

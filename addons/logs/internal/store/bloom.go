@@ -23,10 +23,16 @@ func gramHash(text []byte) uint32 {
 func newBloom(entries []Entry, size int) bloom {
 	b := make(bloom, 1<<min(max(bits.Len(uint(4*size)), 6), maxBloomLog)/8)
 	mask := uint32(8*len(b) - 1)
-	for _, e := range entries {
-		for text := e.Text; len(text) >= gramBytes; text = text[1:] {
+	add := func(text []byte) {
+		for ; len(text) >= gramBytes; text = text[1:] {
 			bit := gramHash(text) & mask
 			b[bit/8] |= 1 << (bit % 8)
+		}
+	}
+	for _, e := range entries {
+		add(e.Text)
+		if plain, changed := Plain(e.Text); changed {
+			add(plain)
 		}
 	}
 	// Logs repeat themselves, so few bits are set. Fold the filter while it stays half empty.

@@ -52,13 +52,14 @@ type Line struct {
 	*Stream
 	Entry
 	Position uint64
+	Context  bool // see Selection.Context
 }
 
 // API returns the line as clients see it.
 func (l Line) API() *logsapi.Line {
 	return &logsapi.Line{
 		Time: time.Unix(0, l.Time).UTC(), Node: l.Node, Namespace: l.Namespace, Pod: l.Pod, Container: l.Container,
-		Restart: l.Restart, Stderr: l.Stderr, Text: string(l.Text),
+		Restart: l.Restart, Stderr: l.Stderr, Context: l.Context, Text: string(l.Text),
 	}
 }
 

@@ -22,8 +22,10 @@ type Selection struct {
 	// Text reports whether a line is selected. After the deadline it may return anything.
 	Text func(text []byte, deadline time.Time) bool
 	// Contains lists texts that every line which Text selects contains, but for the case of ASCII
-	// letters. Chunks without them are not read.
+	// letters, as it is or in its [Plain] form. Chunks without them are not read.
 	Contains [][]byte
+	// Context also returns the lines that Text rejects, and marks them.
+	Context bool
 	// MaxWork bounds the time that a call spends reading and matching; 0: no bound.
 	MaxWork time.Duration
 }
@@ -99,9 +101,12 @@ func (r *reader) load(id chunkID, hash streamHash) ([]Line, error) {
 	}
 	var lines []Line
 	for i, e := range r.entries {
-		if e.Time >= v.since && e.Time < r.until && (r.Text == nil || r.Text(e.Text, r.deadline)) {
+		if e.Time < v.since || e.Time >= r.until {
+			continue
+		}
+		if matches := r.Text == nil || r.Text(e.Text, r.deadline); matches || r.Context {
 			e.Text = bytes.Clone(e.Text)
-			lines = append(lines, Line{v.stream, e, id.position - uint64(len(r.entries)-1-i)})
+			lines = append(lines, Line{v.stream, e, id.position - uint64(len(r.entries)-1-i), !matches})
 		}
 	}
 	return lines, nil

@@ -53,7 +53,7 @@ func TestSearchEqualsModel(t *testing.T) {
 			text := fmt.Sprintf("word%d \xff%s", random.IntN(500), strings.Repeat("x", random.IntN(1<<random.IntN(14))))
 			e := Entry{Nanos(at), random.IntN(2) == 0, []byte(text[:random.IntN(len(text))])}
 			run.Entries = append(run.Entries, e)
-			model = append(model, Line{run.Stream, e, s.End() + uint64(len(run.Entries))})
+			model = append(model, Line{run.Stream, e, s.End() + uint64(len(run.Entries)), false})
 		}
 		must(t, s.Append([]Run{run}, nil))
 	}
@@ -99,7 +99,7 @@ func TestRareTextReadsFewChunks(t *testing.T) {
 	for i := range 30_000 {
 		run.Entries = append(run.Entries, Entry{Time: Nanos(time.Now()), Text: fmt.Appendf(nil, "GET /items/%d request=%016x", i, random.Uint64())})
 	}
-	run.Entries[20_000].Text = []byte("a DEADLOCK was detected")
+	run.Entries[20_000].Text = []byte("a \x1b[1;31mDEADLOCK\x1b[m was detected")
 	must(t, s.Append([]Run{run}, nil))
 	read := 0
 	var found []Line

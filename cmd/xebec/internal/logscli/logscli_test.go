@@ -1,6 +1,7 @@
 package logscli
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -51,14 +52,24 @@ func TestObjects(t *testing.T) {
 	_, err1 := api.CoreV1().Services("default").Create(t.Context(), &corev1.Service{ObjectMeta: web, Spec: corev1.ServiceSpec{
 		Selector: map[string]string{"app": "web"}, ClusterIP: "None",
 	}}, metav1.CreateOptions{})
-	_, err2 := api.BatchV1().Jobs("default").Create(t.Context(), &batchv1.Job{ObjectMeta: web, Spec: batchv1.JobSpec{Template: corev1.PodTemplateSpec{
+	custom, err0 := api.CoreV1().ConfigMaps("default").Create(t.Context(), &corev1.ConfigMap{ObjectMeta: web}, metav1.CreateOptions{})
+	ownedBy := func(o metav1.Object) metav1.ObjectMeta {
+		return metav1.ObjectMeta{Name: "web", OwnerReferences: []metav1.OwnerReference{{APIVersion: "v1", Kind: "Owner", Name: "web", UID: o.GetUID()}}}
+	}
+	job, err2 := api.BatchV1().Jobs("default").Create(t.Context(), &batchv1.Job{ObjectMeta: ownedBy(custom), Spec: batchv1.JobSpec{Template: corev1.PodTemplateSpec{
 		Spec: corev1.PodSpec{RestartPolicy: "Never", Containers: []corev1.Container{{Name: "c", Image: "i"}}},
 	}}}, metav1.CreateOptions{})
-	if err1 != nil || err2 != nil {
-		t.Fatal(err1, err2)
+	pod := job.Spec.Template.Spec
+	_, err3 := api.CoreV1().Pods("default").Create(t.Context(), &corev1.Pod{ObjectMeta: ownedBy(job), Spec: pod}, metav1.CreateOptions{})
+	cron := &batchv1.CronJob{ObjectMeta: web, Spec: batchv1.CronJobSpec{Schedule: "@daily"}}
+	cron.Spec.JobTemplate.Spec.Template.Spec = pod
+	_, err4 := api.BatchV1().CronJobs("default").Create(t.Context(), cron, metav1.CreateOptions{})
+	if err := errors.Join(err0, err1, err2, err3, err4); err != nil {
+		t.Fatal(err)
 	}
 	for object, want := range map[string]string{
 		"gone": "Pod:gone", "po/gone": "Pod:gone", "svc/web": "Selector:app=web,a=b ", "job/web": "Selector:batch.kubernetes.io/controller-uid=",
+		"cj/web": "CronJob:web ", "cm/web": "AnyPod:[web]",
 		"deploy/gone": "select its pods with -l", "sa/default": "has no selector", "nothing/x": `kind "nothing"`,
 	} {
 		q, err := narrow(t.Context(), cluster, logsapi.Query{Namespace: "default", Selector: "a=b"}, object)

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -15,8 +17,10 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/discovery/cached/memory"
 	"k8s.io/client-go/dynamic"
+	"k8s.io/client-go/metadata"
 	"k8s.io/client-go/restmapper"
 
 	"github.com/xebec-io/xebec/internal/apis/access"
@@ -26,7 +30,7 @@ import (
 const lookupTimeout = 30 * time.Second
 
 // narrow restricts a query to an object: to a pod by name, so that it need not exist any more, and
-// to a workload by its selector.
+// to a workload by its selector, if it has one.
 func narrow(ctx context.Context, cluster *access.Cluster, q logsapi.Query, object string) (logsapi.Query, error) {
 	if object == "" {
 		return q, nil
@@ -66,12 +70,39 @@ func narrow(ctx context.Context, cluster *access.Cluster, q logsapi.Query, objec
 	} else if err != nil {
 		return q, err
 	}
-	selector := podSelector(workload)
-	if selector == "" {
-		return q, fmt.Errorf("%s has no selector for pods: select them with -l", object)
+	if mapping.Resource.GroupResource() == batchv1.Resource("cronjobs") {
+		q.CronJob = name
+	} else if selector := podSelector(workload); selector != "" {
+		q.Selector = strings.TrimSuffix(selector+","+q.Selector, ",")
+	} else if q.AnyPod, err = ownedPods(ctx, cluster, workload); err == nil && len(q.AnyPod) == 0 {
+		err = fmt.Errorf("%s has no selector and owns no pods: select them with -l", object)
 	}
-	q.Selector = strings.TrimSuffix(selector+","+q.Selector, ",")
-	return q, nil
+	return q, err
+}
+
+// ownedPods returns the names of the pods that an object owns, directly or through built-in workloads.
+func ownedPods(ctx context.Context, cluster *access.Cluster, owner metav1.Object) (names []string, _ error) {
+	client, err := metadata.NewForConfig(cluster.REST)
+	if err != nil {
+		return nil, err
+	}
+	apps, batch := appsv1.SchemeGroupVersion.WithResource, batchv1.SchemeGroupVersion.WithResource
+	owners := map[types.UID]bool{owner.GetUID(): true}
+	for _, resource := range []schema.GroupVersionResource{ // owners first
+		apps("deployments"), apps("replicasets"), apps("statefulsets"), apps("daemonsets"), batch("cronjobs"), batch("jobs"), {Version: "v1", Resource: "pods"},
+	} {
+		list, err := client.Resource(resource).Namespace(owner.GetNamespace()).List(ctx, metav1.ListOptions{})
+		if err != nil {
+			return nil, err
+		}
+		names = nil
+		for _, o := range list.Items {
+			if slices.ContainsFunc(o.OwnerReferences, func(ref metav1.OwnerReference) bool { return owners[ref.UID] }) {
+				owners[o.UID], names = true, append(names, o.Name)
+			}
+		}
+	}
+	return names, nil
 }
 
 // mappingFor understands the names of kinds that kubectl does.
