@@ -95,7 +95,7 @@ func Run(ctx context.Context, c Config) error {
 	}
 	token := &scrapetoken.Source{Accounts: client.CoreV1().ServiceAccounts(c.Namespace), Name: name + "-scraper"}
 	finder, err := targets.New(targets.Config{
-		API: api, Client: client, Pods: a.pods, Nodes: factory.Core().V1().Nodes().Lister(),
+		API: api, Client: client, Pods: a.pods, Services: factory.Core().V1().Services().Lister(), Nodes: factory.Core().V1().Nodes().Lister(),
 		Namespace: c.Namespace, Token: token, Events: a.events, Logger: c.Logger,
 	})
 	if err != nil {

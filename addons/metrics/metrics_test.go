@@ -14,7 +14,9 @@ import (
 
 	"github.com/klauspost/compress/snappy"
 	"github.com/prometheus/prometheus/prompb"
+	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/intstr"
 
 	. "github.com/xebec-io/xebec/addons/metrics/internal/historytest"
 	"github.com/xebec-io/xebec/internal/apis/metricsapi"
@@ -66,6 +68,29 @@ func TestOwnersAreToldOfProblems(t *testing.T) {
 	c.awaitEvent("shop", "large ScrapeFailed the target has more than 2 series", "rules RuleFailed rules.yaml: group g, rule 1 (Broken)")
 	c.awaitEvent(system, "xebec-metrics InvalidSetting setting retention")
 	i.await("admin", "alerts", "Works", "MetricsSettingInvalid")
+}
+
+func TestAnnotatedServices(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, map[string]string{})
+	c.namespace("shop")
+	c.target("shop", "web", func(w io.Writer, r *http.Request) { fmt.Fprintf(w, "orders{path=%q} 1\n", r.URL.Path) })
+	for name, path := range map[string]string{"same": "/metrics", "first": "/more", "second": "/more", "manual": ""} {
+		service := &corev1.Service{
+			ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: map[string]string{"prometheus.io/scrape": "true", "prometheus.io/path": path}},
+			Spec:       corev1.ServiceSpec{ClusterIP: "None", Ports: []corev1.ServicePort{{Name: "http", Port: 80}, {Name: "metrics", Port: 81, TargetPort: intstr.FromString("https")}}},
+		}
+		if path != "" {
+			service.Spec.Selector = map[string]string{"app": "web"}
+		}
+		must(c.api.CoreV1().Services("shop").Create(t.Context(), service, metav1.CreateOptions{}))
+	}
+	i := c.start("a")
+	i.await("shop", instant(`orders{path="/more"} * on (pod) group_left kube_pod_labels{label_app="web"}`), `"service":"first"`)
+	if got := i.get("shop", "targets"); strings.Count(got, `"scrapeUrl"`) != 2 {
+		t.Errorf("want one target for each path: %s", got)
+	}
+	c.awaitEvent("shop", "manual InvalidScrapeAnnotation a Service without a selector")
 }
 
 func TestSettingsOutliveTheirConfigMap(t *testing.T) {

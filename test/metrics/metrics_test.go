@@ -100,9 +100,12 @@ func TestAddon(t *testing.T) {
 	early := time.Now()
 	// By then every rule has seen the samples above.
 	c.await(fmt.Sprintf("vector(time()) > %d", early.Unix()+20))
-	if alerts := must(c.client.Alerts(t.Context(), "")); len(alerts) > 0 {
-		t.Errorf("a new cluster has alerts: %v", alerts)
-	}
+	c.Eventually("a new cluster has no alerts", func() error { // One is pending while an add-on starts.
+		if alerts := must(c.client.Alerts(t.Context(), "")); len(alerts) > 0 {
+			return fmt.Errorf("it has %v", alerts)
+		}
+		return nil
+	})
 	t.Log(must(c.client.Query(t.Context(), "", `count by (job) ({job!=""})`, time.Time{})), "MB:", c.megabytes())
 	c.awaitText(c.Status, "No alert is firing.")
 

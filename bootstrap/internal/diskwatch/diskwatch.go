@@ -1,4 +1,4 @@
-// Package diskwatch is the component by which a master or a node reports a full disk.
+// Package diskwatch is the component by which a master or a node reports the space on its disks.
 package diskwatch
 
 import (
@@ -26,11 +26,8 @@ const (
 )
 
 // Component watches the disks that hold dirs. Its problem names the full ones and what fills them.
-func Component(log *slog.Logger, metrics prometheus.Registerer, dirs ...string) component.Component {
-	w := &watcher{log: log, full: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-		Name: "xebec_disk_full", Help: "Whether a disk of this master or node is out of space or inodes: 1 if it is, 0 otherwise.",
-	}, []string{"mountpoint"})}
-	metrics.MustRegister(w.full)
+func Component(log *slog.Logger, registry prometheus.Registerer, dirs ...string) component.Component {
+	w := &watcher{log: log, metrics: newMetrics(registry)}
 	for _, dir := range dirs {
 		if d := (disk{mountPoint: diskspace.MountPoint(dir)}); !slices.Contains(w.disks, d) {
 			w.disks = append(w.disks, d)
@@ -40,9 +37,9 @@ func Component(log *slog.Logger, metrics prometheus.Registerer, dirs ...string) 
 }
 
 type watcher struct {
-	log   *slog.Logger
-	full  *prometheus.GaugeVec
-	disks []disk
+	log     *slog.Logger
+	metrics metrics
+	disks   []disk
 }
 
 type disk struct {
@@ -63,12 +60,11 @@ func (w *watcher) run(ctx context.Context) error {
 
 func (w *watcher) check(ctx context.Context, d *disk) {
 	state, err := diskspace.Of(d.mountPoint)
+	w.metrics.record(d.mountPoint, state, err)
 	if err != nil || !state.Full() {
-		w.full.WithLabelValues(d.mountPoint).Set(0)
 		*d = disk{mountPoint: d.mountPoint}
 		return
 	}
-	w.full.WithLabelValues(d.mountPoint).Set(1)
 	if time.Since(d.searched) < searchInterval {
 		return
 	}

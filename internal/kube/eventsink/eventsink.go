@@ -14,6 +14,10 @@ import (
 // timeout bounds one request. Events are sent one at a time, so a request that hangs blocks all others.
 const timeout = 30 * time.Second
 
+// RepeatInterval is how often to record a lasting problem again, so that its Event neither expires nor
+// looks outdated. A broadcaster drops more frequent ones in the long run.
+const RepeatInterval = 5 * time.Minute
+
 // Start returns a broadcaster that sends Events until ctx ends.
 func Start(ctx context.Context, client kubernetes.Interface) record.EventBroadcaster {
 	b := record.NewBroadcaster(record.WithContext(ctx))

@@ -13,6 +13,7 @@ func pod(s series, p *corev1.Pod) {
 	s.info("info", "host_ip", p.Status.HostIP, "pod_ip", p.Status.PodIP, "node", p.Spec.NodeName, "created_by_kind", creator.Kind,
 		"created_by_name", creator.Name, "priority_class", p.Spec.PriorityClassName, "host_network", strconv.FormatBool(p.Spec.HostNetwork))
 	s.owners(p)
+	s.objectLabels(p)
 	s.time("start_time", p.Status.StartTime)
 	s.oneOf("status_phase", "phase", string(p.Status.Phase), "Pending", "Running", "Succeeded", "Failed", "Unknown")
 	for _, c := range p.Status.Conditions {

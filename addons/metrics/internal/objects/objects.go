@@ -5,6 +5,8 @@ package objects
 import (
 	"bufio"
 	"io"
+	"maps"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -132,6 +134,23 @@ func (s series) owners(o metav1.Object) {
 	for _, owner := range o.GetOwnerReferences() {
 		s.info("owner", "owner_kind", owner.Kind, "owner_name", owner.Name, "owner_is_controller", strconv.FormatBool(owner.Controller != nil && *owner.Controller))
 	}
+}
+
+// maxLabelBytes keeps such a series about as small as those of a tenant's targets.
+const maxLabelBytes = 550
+
+// objectLabels writes as many of an object's labels as fit, first those that name the application.
+func (s series) objectLabels(o metav1.Object) {
+	keys := slices.Sorted(maps.Keys(o.GetLabels()))
+	first, _ := slices.BinarySearch(keys, "app")
+	limit := len(s.labels) + maxLabelBytes
+	for _, key := range slices.Concat(keys[first:], keys[:first]) {
+		name := model.EscapeName("label_"+key, model.UnderscoreEscaping) // Two keys may get the same.
+		if more := s.with(name, o.GetLabels()[key]); len(more.labels) <= limit && !strings.Contains(s.labels, ","+name+"=") {
+			s = more
+		}
+	}
+	s.info("labels")
 }
 
 func (s series) resources(name string, list corev1.ResourceList) {

@@ -110,6 +110,51 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: Container {{ $labels.container }} of pod {{ $labels.namespace }}/{{ $labels.pod }} keeps crashing.
+  - alert: WorkloadDown
+    expr: |
+      topk(500, topk by (namespace) (50, max by (namespace, deployment, statefulset, daemonset) (
+        kube_deployment_spec_replicas{job="kube-state-metrics"} > 0 and kube_deployment_status_replicas_available{job="kube-state-metrics"} == 0
+        or kube_statefulset_replicas{job="kube-state-metrics"} > 0 and kube_statefulset_status_replicas_available{job="kube-state-metrics"} == 0
+        or kube_daemonset_status_desired_number_scheduled{job="kube-state-metrics"} > 0 and kube_daemonset_status_number_available{job="kube-state-metrics"} == 0
+      )))
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: Workload {{ $labels.namespace }}/{{ $labels.deployment }}{{ $labels.statefulset }}{{ $labels.daemonset }} has no available pod. xebec why shows the cause.
+  - alert: WorkloadDegraded
+    expr: |
+      topk(500, topk by (namespace) (50, max by (namespace, deployment, statefulset, daemonset) (
+        kube_deployment_spec_replicas{job="kube-state-metrics"} > (kube_deployment_status_replicas_available{job="kube-state-metrics"} > 0)
+        and changes(kube_deployment_status_replicas_updated{job="kube-state-metrics"}[5m]) == 0
+        or kube_statefulset_replicas{job="kube-state-metrics"} > (kube_statefulset_status_replicas_available{job="kube-state-metrics"} > 0)
+        and changes(kube_statefulset_status_replicas_updated{job="kube-state-metrics"}[5m]) == 0
+        or kube_daemonset_status_desired_number_scheduled{job="kube-state-metrics"} > (kube_daemonset_status_number_available{job="kube-state-metrics"} > 0)
+        and changes(kube_daemonset_status_updated_number_scheduled{job="kube-state-metrics"}[5m]) == 0
+      )))
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: Workload {{ $labels.namespace }}/{{ $labels.deployment }}{{ $labels.statefulset }}{{ $labels.daemonset }} lacks some of its {{ $value }} pods.
+  - alert: RolloutStuck
+    expr: topk(500, topk by (namespace) (50, max by (namespace, deployment) (kube_deployment_status_condition{job="kube-state-metrics", condition="Progressing", status="false"}) == 1))
+    for: 1m
+    labels: {severity: warning}
+    annotations:
+      summary: The rollout of Deployment {{ $labels.namespace }}/{{ $labels.deployment }} does not progress.
+  # A CronJob keeps its last failed Job, so a later success ends the alert.
+  - alert: JobFailed
+    expr: |
+      topk(500, topk by (namespace) (50, max by (namespace, job_name) (kube_job_failed{job="kube-state-metrics", condition="true"}) == 1
+      unless on (namespace, job_name) (
+        kube_job_owner{job="kube-state-metrics", owner_kind="CronJob"}
+        * on (namespace, job_name) group_left () max by (namespace, job_name) (kube_job_status_start_time{job="kube-state-metrics"})
+        < on (namespace, owner_name) group_left ()
+        max by (namespace, owner_name) (label_join(kube_cronjob_status_last_successful_time{job="kube-state-metrics"}, "owner_name", "", "cronjob"))
+      )))
+    for: 1m
+    labels: {severity: warning}
+    annotations:
+      summary: Job {{ $labels.namespace }}/{{ $labels.job_name }} has failed. Deleting it ends this alert.
   - alert: VolumeNearlyFull
     expr: |
       bottomk(500, min by (namespace, persistentvolumeclaim)

@@ -3,6 +3,7 @@ package rules
 import (
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -58,10 +59,22 @@ var faults = map[string][]string{
 	"PodCrashLooping": {
 		`kube_pod_container_status_waiting_reason{job="kube-state-metrics",reason="CrashLoopBackOff"} 1`, `kube_pod_container_status_ready{job="kube-state-metrics"} 0`,
 	},
+	"WorkloadDown":           state(`deployment="a"`, "deployment_spec_replicas 2", "deployment_status_replicas_available 0", "deployment_status_replicas_updated 2"),
+	"WorkloadDegraded":       state(`statefulset="a"`, "statefulset_replicas 2", "statefulset_status_replicas_available 1", "statefulset_status_replicas_updated 2"),
+	"RolloutStuck":           state(`condition="Progressing",status="false"`, "deployment_status_condition 1"),
+	"JobFailed":              state(`job_name="a",condition="true"`, "job_failed 1"),
 	"VolumeNearlyFull":       {`kubelet_volume_stats_available_bytes{job="kubelet"} 1`, `kubelet_volume_stats_capacity_bytes{job="kubelet"} 100`},
 	"KubeletNotScraped":      {`up{job="kubelet",node="a"} 0`, `kube_node_status_condition{node="a",condition="Ready",status="true"} 1`},
 	"MetricsSettingInvalid":  {`xebec_metrics_invalid_settings{job="xebec-metrics",namespace="kube-system"} 1`},
 	"MetricsDeliveryFailing": {`xebec_metrics_endpoint_failing{job="xebec-metrics",namespace="kube-system"} 1`},
+}
+
+// state returns samples of kube-state-metrics with the same labels.
+func state(labels string, samples ...string) []string {
+	for i, s := range samples {
+		samples[i] = "kube_" + strings.Replace(s, " ", `{job="kube-state-metrics",`+labels+"} ", 1)
+	}
+	return samples
 }
 
 // alertsAfter returns the default alerts after 20 minutes of some samples.
@@ -117,5 +130,20 @@ func TestCrashLoopsOfInitContainersAndFinishedPods(t *testing.T) {
 	// A Job's container is not ready after its last attempt has succeeded.
 	if got := alertsAfter(t, append(crashed("container"), `kube_pod_status_phase{`+pod+`,phase="Succeeded"} 1`)); got != "" {
 		t.Errorf("a pod has succeeded after some crashes: got %s", got)
+	}
+}
+
+func TestWorkloadsThatNeedNoAlert(t *testing.T) {
+	run := func(name, start string) []string {
+		job := `job_name="` + name + `"`
+		return slices.Concat(state(job+`,condition="true"`, "job_failed 1"), state(job, "job_status_start_time "+start), state(job+`,owner_kind="CronJob",owner_name="c"`, "job_owner 1"))
+	}
+	got := alertsAfter(t, slices.Concat(
+		state(`deployment="off"`, "deployment_spec_replicas 0", "deployment_status_replicas_available 0"),
+		state(`daemonset="rolling"`, "daemonset_status_desired_number_scheduled 50", "daemonset_status_number_available 49", "daemonset_status_updated_number_scheduled N"),
+		run("earlier", "100"), state(`cronjob="c"`, "cronjob_status_last_successful_time 200"), run("later", "300"),
+	))
+	if !strings.Contains(got, `"later"`) || strings.Contains(got, "\n") {
+		t.Errorf("want only the Job after the last success, got %s", got)
 	}
 }

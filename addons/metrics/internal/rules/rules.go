@@ -23,6 +23,7 @@ import (
 
 	"github.com/xebec-io/xebec/addons/metrics/internal/history"
 	"github.com/xebec-io/xebec/addons/metrics/internal/query"
+	"github.com/xebec-io/xebec/internal/kube/eventsink"
 )
 
 // maxTenantRules bounds the rules of a namespace.
@@ -98,9 +99,18 @@ func (e *Evaluator) options() *Options { return e.current.Load() }
 
 // Run evaluates the rules until ctx ends.
 func (e *Evaluator) Run(ctx context.Context) error {
-	warned := map[string]bool{}
-	for {
+	var warned map[string]func()
+	for repeat := time.Tick(eventsink.RepeatInterval); ; {
 		select {
+		case <-repeat:
+			for _, warn := range warned {
+				warn()
+			}
+			for _, g := range e.groups {
+				for _, r := range *g.state.Load() {
+					g.warn(r)
+				}
+			}
 		case files := <-e.updates:
 			warned = e.load(ctx, files, warned)
 		case <-ctx.Done():
@@ -112,14 +122,15 @@ func (e *Evaluator) Run(ctx context.Context) error {
 	}
 }
 
-// load starts and stops groups. It returns the errors of the files, and reports the new ones.
-func (e *Evaluator) load(ctx context.Context, files []File, warned map[string]bool) map[string]bool {
+// load starts and stops groups. It returns a function that reports each error of the files, and calls
+// the new ones.
+func (e *Evaluator) load(ctx context.Context, files []File, warned map[string]func()) map[string]func() {
 	old := map[[2]string]*group{}
 	for _, g := range e.groups {
 		old[[2]string{g.file.Name, g.Name}] = g
 	}
 	var groups []*group
-	invalid, used := map[string]bool{}, map[string]int{}
+	invalid, used := map[string]func(){}, map[string]int{}
 	for _, f := range files {
 		parsed, errs := Parse(f, e.clusterPool.Parser())
 		for _, p := range parsed {
@@ -139,7 +150,7 @@ func (e *Evaluator) load(ctx context.Context, files []File, warned map[string]bo
 		}
 		for _, err := range errs[:min(len(errs), 10)] {
 			key := f.Name + err.Error()
-			if invalid[key] = true; !warned[key] {
+			if invalid[key] = func() { f.Warn(err) }; warned[key] == nil {
 				f.Warn(err)
 			}
 		}
@@ -217,11 +228,17 @@ func (g *group) evaluate(ctx context.Context, now time.Time) {
 		if ctx.Err() != nil {
 			break
 		}
-		if states[i] = next; next.Err != nil && r.Err == nil {
-			g.file.Warn(fmt.Errorf("group %s, rule %s: %w", g.Name, nameOf(r.Rule), next.Err))
+		if states[i] = next; r.Err == nil {
+			g.warn(next)
 		}
 	}
 	g.state.Store(&states)
+}
+
+func (g *group) warn(r RuleState) {
+	if r.Err != nil {
+		g.file.Warn(fmt.Errorf("group %s, rule %s: %w", g.Name, nameOf(r.Rule), r.Err))
+	}
 }
 
 // Groups returns the state of all groups, in the order of their files.

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/xebec-io/xebec/addons/metrics/internal/history"
+	"github.com/xebec-io/xebec/internal/kube/eventsink"
 )
 
 // errRemoved is the cause with which a loop ends when its target is gone.
@@ -27,6 +28,7 @@ type loop struct {
 	remove  context.CancelCauseFunc
 	state   atomic.Pointer[State]
 
+	warned   time.Time // when Failed was last called
 	scrapes  uint64
 	series   map[string]*series // by their text in the response
 	drop     *regexp.Regexp     // the option under which series was filled
@@ -94,7 +96,8 @@ func (l *loop) scrape(ctx context.Context, at time.Time) {
 		err = cmp.Or(err, l.report[i].append(app, now, v))
 	}
 	err = cmp.Or(l.commit(app), err)
-	if last := l.state.Load().Err; err != nil && l.Failed != nil && (last == nil || last.Error() != err.Error()) {
+	if last := l.state.Load().Err; err != nil && l.Failed != nil && (last == nil || last.Error() != err.Error() || at.Sub(l.warned) >= eventsink.RepeatInterval) {
+		l.warned = at
 		l.Failed(err)
 	}
 	l.state.Store(&State{Target: l.Target, Time: at, Duration: duration, Interval: o.Interval, Err: err, Metadata: l.metadata})

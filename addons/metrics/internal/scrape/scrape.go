@@ -42,7 +42,7 @@ type Target struct {
 	KeepNamespace bool
 	// Keep, if set, selects metrics by name.
 	Keep func(name string) bool
-	// Failed, if set, is called when a scrape fails, unless the previous one failed in the same way.
+	// Failed, if set, is called when a scrape fails in a new way, and at intervals while that lasts.
 	Failed func(error)
 }
 

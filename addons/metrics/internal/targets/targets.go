@@ -1,4 +1,5 @@
-// Package targets finds what to scrape: masters, kubelets and annotated pods.
+// Package targets finds what to scrape: masters, kubelets and the pods that are annotated themselves
+// or by a Service.
 //
 // Masters and kubelets get a token, over TLS that is verified with the cluster's CA. The token is
 // that of a service account which may only read metrics, so a node that abuses it gains little. Pods
@@ -41,6 +42,7 @@ type Config struct {
 	API       *rest.Config
 	Client    kubernetes.Interface
 	Pods      corelisters.PodLister
+	Services  corelisters.ServiceLister
 	Nodes     corelisters.NodeLister
 	Namespace string              // the add-on's own; its pods are trusted
 	Token     *scrapetoken.Source // for masters and kubelets
@@ -53,8 +55,8 @@ type Finder struct {
 	Config
 	toMasters, toKubelets, toPods http.RoundTripper
 
-	masters atomic.Pointer[map[string]string] // addresses by name
-	invalid map[string]bool                   // pods whose annotations were reported, by UID and error
+	masters  atomic.Pointer[map[string]string] // addresses by name
+	reported map[string]time.Time              // when invalid annotations were last reported, by UID and error
 }
 
 // New returns a finder that knows no master yet.
