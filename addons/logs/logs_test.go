@@ -365,3 +365,32 @@ func TestFollowEndsWithItsNamespace(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestFollowerHasEarlierLinesAroundAMatch(t *testing.T) {
+	c := startCluster(t)
+	write := func(texts ...string) {
+		for _, text := range texts {
+			c.write("n1/shop_web_u1/web", time.Now(), text)
+		}
+	}
+	write("1", "2", "3")
+	c.expect("admin", logsapi.Query{}, "1 2 3")
+	ctx, cancel := context.WithTimeout(t.Context(), limit)
+	defer cancel()
+	var got string
+	err := c.client("admin").Follow(ctx, logsapi.Query{Grep: "!", Before: 2, After: 1}, logsapi.Handler{
+		CaughtUp: func() error {
+			write("!", "4")
+			return nil
+		},
+		Line: func(l logsapi.Line) error {
+			if got += l.Text; l.Text == "4" {
+				cancel()
+			}
+			return nil
+		},
+	})
+	if got != "23!4" {
+		t.Errorf("got %q, %v", got, err)
+	}
+}

@@ -55,11 +55,13 @@ If a node's lines are missing, the command names the node and exits with status 
 	f.StringVarP(&o.Output, "output", "o", "text", "text, raw (each line's text alone) or json")
 	target.AddFlags(f)
 	c.MarkFlagsMutuallyExclusive("namespace", "all-namespaces", "system")
-	c.MarkFlagsMutuallyExclusive("around", "before-context")
-	c.MarkFlagsMutuallyExclusive("around", "after-context")
 	c.MarkFlagsMutuallyExclusive("events", "system")
 	c.RunE = func(c *cobra.Command, args []string) (err error) {
-		q.Before, q.After = cmp.Or(*around, q.Before), cmp.Or(*around, q.After)
+		for name, lines := range map[string]*int{"before-context": &q.Before, "after-context": &q.After} {
+			if !f.Changed(name) {
+				*lines = *around
+			}
+		}
 		now := time.Now()
 		if q.Since, err = logscli.ParseTime(*since, now); err != nil {
 			return fmt.Errorf("--since: %w", err)

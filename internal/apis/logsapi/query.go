@@ -43,7 +43,7 @@ type Query struct {
 	Selector  string // label selector for pods
 	Pod       string
 	AnyPod    []string // the names of several pods
-	CronJob   string   // the pods of its scheduled Jobs
+	CronJob   string   // adds the pods of its scheduled Jobs to AnyPod
 	Container string   // for System: "master" or "node"
 	Node      string   // for System: the name of the master or node
 

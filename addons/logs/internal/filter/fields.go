@@ -51,7 +51,7 @@ func (list conditions) match(line []byte) bool {
 		if object == nil {
 			value, found = lookUpPair(string(line), c.path)
 		}
-		if object == nil && !found || (found && value == c.value) == c.negated {
+		if object == nil && !found || (found && (value == c.value || `"`+value+`"` == c.value)) == c.negated {
 			return false
 		}
 	}
@@ -90,11 +90,11 @@ func lookUpPair(line, key string) (value string, found bool) {
 		for ; end < len(rest) && (quoted || !strings.ContainsRune(" \t\r", rune(rest[end]))); end++ {
 			if quoted && rest[end] == '\\' && end+1 < len(rest) {
 				end++
-			} else if rest[end] == '"' {
+			} else if rest[end] == '"' && (quoted || end == 0 || rest[end-1] == '=') {
 				quoted = !quoted
 			}
 		}
-		if name, value, ok := strings.Cut(rest[:end], "="); ok && name == key {
+		if name, value, ok := strings.Cut(strings.TrimSuffix(rest[:end], ","), "="); ok && name == key {
 			if unquoted, err := strconv.Unquote(value); err == nil && value[0] == '"' {
 				value = unquoted
 			}

@@ -47,7 +47,7 @@ func Compile(q logsapi.Query, scope Scope) (store.Selection, error) {
 		since, allowed := scope.Namespaces[stream.Namespace]
 		return since, (allowed || scope.All) && stream.Source == q.Source && is(q.Namespace, stream.Namespace) && is(q.Pod, stream.Pod) &&
 			is(q.Container, stream.Container) && is(q.Node, stream.Node) && selector.Matches(labels.Set(stream.Labels)) &&
-			(len(q.AnyPod) == 0 || slices.Contains(q.AnyPod, stream.Pod)) && (q.CronJob == "" || isRunOf(q.CronJob, stream))
+			(len(q.AnyPod) == 0 && q.CronJob == "" || slices.Contains(q.AnyPod, stream.Pod) || isRunOf(q.CronJob, stream))
 	}
 	for _, p := range patterns {
 		if !p.excluded && !s.Context {

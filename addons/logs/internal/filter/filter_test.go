@@ -38,6 +38,7 @@ func TestLines(t *testing.T) {
 		{fields("level!=error"), object, false},
 		{fields("level!=error"), "not JSON", false},
 		{fields("level=error", `msg=a "b" c`, "empty="), `I0101 a.go:1] "it failed" msg="a \"b\" c" empty= level=error` + "\r", true},
+		{fields("level=error", `msg="db down"`), `5" disk level=error, msg="db down"`, true},
 		{fields("level=error"), `level=info sublevel=error`, false},
 		{fields("level=error"), `msg="x level=error y" \`, false},
 		{fields("level!=error"), "\x1b[36mlevel\x1b[0m=info", true},

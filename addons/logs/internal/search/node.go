@@ -25,6 +25,8 @@ const (
 	// maxSearchTime includes those waits. An open search keeps deleted lines on disk.
 	maxSearchTime = time.Hour
 	heartbeat     = 5 * time.Second
+	// A follower reads so many of the node's earlier lines, to know those around its first matches.
+	replayedLines = 100_000
 )
 
 // nodeRequest is what a master asks of a pod.
@@ -108,11 +110,21 @@ func (s *server) searchStore(ctx context.Context, out *stream, selection store.S
 }
 
 func (s *server) followStore(ctx context.Context, out *stream, selection store.Selection, q logsapi.Query, after uint64) error {
+	replaying := true
 	send := filter.Around(q.Before, q.After, func(l store.Line) error {
+		if replaying {
+			return nil
+		}
 		m := logsapi.LineMessage(l.API())
 		m.Position = l.Position
 		return out.send(m)
 	})
+	if selection.Context && after > replayedLines {
+		if err := s.Store.Scan(ctx, selection, after-replayedLines, after, send); err != nil && ctx.Err() == nil {
+			return err
+		}
+	}
+	replaying = false
 	for wasFull := false; ctx.Err() == nil; {
 		err := s.Store.CheckDisk()
 		if err != nil && !wasFull {

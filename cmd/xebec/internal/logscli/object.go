@@ -72,6 +72,7 @@ func narrow(ctx context.Context, cluster *access.Cluster, q logsapi.Query, objec
 	}
 	if mapping.Resource.GroupResource() == batchv1.Resource("cronjobs") {
 		q.CronJob = name
+		q.AnyPod, err = ownedPods(ctx, cluster, workload) // A run that was started by hand has any name.
 	} else if selector := podSelector(workload); selector != "" {
 		q.Selector = strings.TrimSuffix(selector+","+q.Selector, ",")
 	} else if q.AnyPod, err = ownedPods(ctx, cluster, workload); err == nil && len(q.AnyPod) == 0 {
