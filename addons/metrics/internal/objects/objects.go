@@ -6,6 +6,7 @@ import (
 	"bufio"
 	"io"
 	"maps"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -139,13 +140,15 @@ func (s series) owners(o metav1.Object) {
 // maxLabelBytes keeps such a series about as small as those of a tenant's targets.
 const maxLabelBytes = 550
 
+var camelCase = regexp.MustCompile(`([a-z0-9])([A-Z])`)
+
 // objectLabels writes as many of an object's labels as fit, first those that name the application.
 func (s series) objectLabels(o metav1.Object) {
 	keys := slices.Sorted(maps.Keys(o.GetLabels()))
 	first, _ := slices.BinarySearch(keys, "app")
 	limit := len(s.labels) + maxLabelBytes
 	for _, key := range slices.Concat(keys[first:], keys[:first]) {
-		name := model.EscapeName("label_"+key, model.UnderscoreEscaping) // Two keys may get the same.
+		name := model.EscapeName("label_"+strings.ToLower(camelCase.ReplaceAllString(key, "${1}_$2")), model.UnderscoreEscaping) // Two keys may get the same.
 		if more := s.with(name, o.GetLabels()[key]); len(more.labels) <= limit && !strings.Contains(s.labels, ","+name+"=") {
 			s = more
 		}

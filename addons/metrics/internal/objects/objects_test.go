@@ -25,7 +25,7 @@ func TestSeries(t *testing.T) {
 	f := informers.NewSharedInformerFactory(nil, 0)
 	write := Watch(f)
 	Check(t, f.Core().V1().Pods().Informer().GetStore().Add(&corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web", UID: "1", Labels: map[string]string{"app": "shop", "x.y": "1", "x/y": "2", strings.Repeat("a", 540): "long"}, OwnerReferences: []metav1.OwnerReference{{Kind: "K", Name: "a\"} 1\nb\\\xff"}}},
+		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web", UID: "1", Labels: map[string]string{"app": "shop", "x.y": "1", "xY": "2", strings.Repeat("a", 540): "long"}, OwnerReferences: []metav1.OwnerReference{{Kind: "K", Name: "a\"} 1\nb\\\xff"}}},
 		Spec: corev1.PodSpec{NodeName: "n", Containers: []corev1.Container{{
 			Name: "c", Resources: corev1.ResourceRequirements{Requests: corev1.ResourceList{"cpu": resource.MustParse("250m"), "example.com/gpu": resource.MustParse("1")}},
 		}}},
