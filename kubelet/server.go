@@ -18,6 +18,7 @@ import (
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 	"k8s.io/streaming/pkg/httpstream/wsstream"
 
+	"github.com/xebec-io/xebec/internal/apis/listeners"
 	"github.com/xebec-io/xebec/internal/apis/rotation"
 	"github.com/xebec-io/xebec/internal/kube/seconds"
 	"github.com/xebec-io/xebec/internal/wellknown/volumeid"
@@ -90,6 +91,10 @@ func (k *Kubelet) serveLogs(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
+	if isSet(r.URL.Query(), listeners.Parameter) {
+		k.serveListeners(w, pod, id)
+		return
+	}
 	c, err := k.runtime.ContainerStatus(r.Context(), &cri.ContainerStatusRequest{ContainerId: id})
 	if err != nil {
 		http.Error(w, fmt.Sprintf("unable to retrieve container logs for %s: %v", id, err), http.StatusInternalServerError)
@@ -104,6 +109,15 @@ func (k *Kubelet) serveLogs(w http.ResponseWriter, r *http.Request) {
 		}
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 	}
+}
+
+func (k *Kubelet) serveListeners(w http.ResponseWriter, pod *corev1.Pod, containerID string) {
+	sockets, err := k.stats.Listeners(pod, containerID)
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	server.WriteJSON(w, sockets)
 }
 
 // instance returns the newest instance of the named container.
