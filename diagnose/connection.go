@@ -68,12 +68,17 @@ func (q *inquiry) connect(source, destination object, c Connection) (*Report, er
 		summary = name + " is blocked."
 	case failing:
 		summary = name + " fails."
-	case blocked > 0 || len(endpoints) == 0 || len(q.notChecked) > 0:
+	case blocked == 0 && slices.ContainsFunc(causes, func(c *cause) bool { return strings.Contains(c.Code, "Listens") }):
+		summary = name + " probably fails."
+	case blocked > 0 || len(endpoints) == 0 || slices.ContainsFunc(q.notChecked, func(line string) bool { return !strings.HasPrefix(line, "sockets ") }):
 		summary = name + " could not be checked completely."
 	case len(allowedBy) > 0:
 		summary = fmt.Sprintf("%s is allowed by NetworkPolicy %s.", name, some(slices.Compact(allowedBy)))
 	default:
 		summary = name + " is allowed: no NetworkPolicy restricts it."
+	}
+	if len(causes) == 0 {
+		summary += " " + q.progress
 	}
 	return q.report(summary, causes), nil
 }
@@ -103,7 +108,11 @@ func (q *inquiry) podEndpoint(pod *corev1.Pod, port string, protocol corev1.Prot
 	if causes := q.withoutAddress(pod); causes != nil {
 		return nil, causes, nil
 	}
-	return []endpoint{e}, q.explain(pod), nil
+	causes := q.explain(pod)
+	if f, _ := q.listener(e); f != nil {
+		causes = append(causes, q.likely(*f)...)
+	}
+	return []endpoint{e}, causes, nil
 }
 
 func (q *inquiry) serviceEndpoints(s *corev1.Service, name string, protocol corev1.Protocol) (endpoints []endpoint, causes []*cause, err error) {
@@ -148,7 +157,8 @@ func (q *inquiry) serviceEndpoints(s *corev1.Service, name string, protocol core
 			endpoints = append(endpoints, endpoint{pod, port.Protocol, number})
 		}
 	}
-	if len(endpoints) == 0 || declaresServingPort(pods[0]) && !slices.ContainsFunc(pods, func(p *corev1.Pod) bool { return declares(p, port) }) {
+	causes, settled := q.serviceListeners(s, []corev1.ServicePort{port}, pods)
+	if len(endpoints) == 0 || !settled && declaresServingPort(pods[0]) && !slices.ContainsFunc(pods, func(p *corev1.Pod) bool { return declares(p, port) }) {
 		causes = q.wrongTargetPort(s, port, pods[0])
 	}
 	return endpoints, causes, nil

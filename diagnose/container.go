@@ -20,13 +20,20 @@ type container struct {
 	init   bool // it has to complete: a sidecar is no init container here
 }
 
-func (q *inquiry) containers(pod *corev1.Pod) (causes []*cause) {
+func containersOf(pod *corev1.Pod) (list []container) {
 	specs, statuses := containerSpecs(&pod.Spec), containerStatuses(pod)
 	for i := range statuses {
 		if j := slices.IndexFunc(specs, func(c corev1.Container) bool { return c.Name == statuses[i].Name }); j >= 0 {
 			init := j < len(pod.Spec.InitContainers) && ptr.Deref(specs[j].RestartPolicy, "") != corev1.ContainerRestartPolicyAlways
-			causes = append(causes, q.container(container{&specs[j], pod, &statuses[i], init})...)
+			list = append(list, container{&specs[j], pod, &statuses[i], init})
 		}
+	}
+	return list
+}
+
+func (q *inquiry) containers(pod *corev1.Pod) (causes []*cause) {
+	for _, c := range containersOf(pod) {
+		causes = append(causes, q.container(c)...)
 	}
 	return causes
 }
@@ -52,13 +59,11 @@ func (q *inquiry) container(c container) []*cause {
 		!q.lasted(state.Running.StartedAt, min(2*last.FinishedAt.Sub(last.StartedAt.Time)+brief, 2*patience)) {
 		return q.termination(c, last, true)
 	}
-	if c.init && q.lasted(state.Running.StartedAt, slow) {
-		if causes := q.withoutDNS(c); causes != nil && (!q.surveying() || q.lasted(state.Running.StartedAt, patience)) {
+	if c.init && q.lasted(state.Running.StartedAt, q.grace()) {
+		if causes := q.withoutDNS(c); causes != nil {
 			return causes
 		}
-	}
-	if c.init && q.lasted(state.Running.StartedAt, patience) {
-		log := logRequest{c.pod, c.Name, false}
+		log := logRequest{pod: c.pod, container: c.Name}
 		return withLog(q.likely(Finding{
 			Code: "InitContainerRunning", Severity: Warning, Object: q.workloadOf(c.pod), Next: log.command(),
 			Cause:    fmt.Sprintf("Init container %s has not finished, and may be waiting for something.", c.Name),
@@ -100,7 +105,7 @@ func (q *inquiry) termination(c container, t *corev1.ContainerStateTerminated, p
 	if t.Reason == "StartError" {
 		return q.startFailure(c, t.Reason, t.Message)
 	}
-	log := logRequest{c.pod, c.Name, previous}
+	log := logRequest{pod: c.pod, container: c.Name, previous: previous}
 	f := Finding{Object: q.workloadOf(c.pod), Next: log.command(), Evidence: []string{
 		about(c.pod, fmt.Sprintf("%s with exit code %d after %v; %s", t.Reason, t.ExitCode, t.FinishedAt.Sub(t.StartedAt.Time), count(int(c.status.RestartCount), "restart"))),
 	}}
@@ -202,7 +207,7 @@ func (q *inquiry) readiness(c container) []*cause {
 		}
 		return nil
 	}
-	log := logRequest{c.pod, c.Name, false}
+	log := logRequest{pod: c.pod, container: c.Name}
 	f := Finding{
 		Code: "ReadinessProbeFails", Object: q.workloadOf(c.pod), Next: log.command(),
 		Cause:    fmt.Sprintf("Container %s runs, but its readiness probe fails: %s.", c.Name, describeProbe(probe)),

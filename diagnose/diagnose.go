@@ -5,7 +5,8 @@
 // in the cluster, and whether a connection is allowed. Each kind of object has a rule, which
 // returns a cause or follows a reference to the rule of another object: an Ingress to its Service,
 // that to its pods, a pod to its claim. Where a component's decision matters, the rule calls that
-// component's DryRun function and does not repeat its logic.
+// component's DryRun function and does not repeat its logic. Hints follow the rules: restarts,
+// Warning events and other signs of trouble in objects that seem to work.
 //
 // On the hub of a federation, a placed object is explained by the same rules in each member that
 // has it, which the hub's relay lets the caller read.
@@ -75,6 +76,7 @@ func (c *Client) Explain(ctx context.Context, o Object) (*Report, error) {
 	} else if subject.GetNamespace() != "" {
 		causes = append(causes, q.placementFindings(subject.GetNamespace())...)
 	}
+	causes = append(causes, q.hints(causes)...)
 	summary := fmt.Sprintf("%s has %s.", q.subject, count(len(unique(causes)), "problem"))
 	if len(causes) == 0 {
 		summary = q.allClear(fmt.Sprintf("No problem was found with %s.", q.subject))
@@ -102,7 +104,7 @@ func (c *Client) Problems(ctx context.Context, namespace string) (*Report, error
 	if q.succeeded == 0 && q.failure != nil {
 		return q.withoutAPI(q.failure)
 	}
-	q.progress = ""
+	causes, q.progress = unique(append(causes, q.hints(causes)...)), ""
 	switch {
 	case len(causes) == 0:
 		return q.report(q.allClear("No problem was found."), nil), nil
@@ -173,6 +175,9 @@ func (q *inquiry) survey(namespace string) (causes []*cause) {
 func (q *inquiry) allClear(text string) string {
 	if q.progress != "" {
 		text += " " + q.progress
+	}
+	if q.surveying() {
+		text += " Custom resources were checked only for Warning events."
 	}
 	if len(q.notChecked) > 0 {
 		text += " Not everything could be checked."

@@ -1,6 +1,7 @@
 package diagnose
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -71,6 +72,10 @@ func (q *inquiry) failingSince(o object, last *corev1.Event) metav1.Time {
 
 func withReason(reasons ...string) func(*corev1.Event) bool {
 	return func(e *corev1.Event) bool { return slices.Contains(reasons, e.Reason) }
+}
+
+func firstSeen(e *corev1.Event) time.Time {
+	return cmp.Or(e.FirstTimestamp.Time, e.EventTime.Time, lastSeen(e))
 }
 
 func lastSeen(e *corev1.Event) time.Time {

@@ -3,6 +3,7 @@ package diagnose
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -44,20 +45,24 @@ func (q *inquiry) otherKind(o *unstructured.Unstructured) []*cause {
 			return causes
 		}
 	}
-	conditions, _, _ := unstructured.NestedSlice(o.Object, "status", "conditions")
-	for _, entry := range conditions {
-		c, _ := entry.(map[string]any)
-		kind, _ := c["type"].(string)
-		reason, _ := c["reason"].(string)
-		message, _ := c["message"].(string)
-		if f, ok := multiClusterFindings[identify(o).Group+"/"+o.GetKind()+" "+kind+"="+fmt.Sprint(c["status"])]; ok {
-			f.Object, f.Evidence, f.Next = identify(o), []string{about(o, reason, message)}, kubectl("describe", identify(o))
+	status := statusOf(o)
+	for _, c := range status.Conditions {
+		if f, ok := multiClusterFindings[identify(o).Group+"/"+o.GetKind()+" "+c.Type+"="+c.Status]; ok {
+			f.Object, f.Evidence, f.Next = identify(o), []string{about(o, c.Reason, c.Message)}, kubectl("describe", identify(o))
 			return q.certain(f)
 		}
-		if (kind == "Ready" || kind == "Available") && c["status"] == "False" {
-			return q.unknownCause(o, fmt.Sprintf("The condition %s of %s is false", kind, identify(o)), about(o, reason, message))
+		undecided := c.Type == "Ready" && c.Status == string(corev1.ConditionUnknown)
+		if undecided && !q.lasted(c.since(), slow) {
+			return q.underWay("%s is not ready yet.", identify(o))
+		} else if undecided || c.failing() {
+			return q.unknownCause(o, fmt.Sprintf("The condition %s of %s is %s", c.Type, identify(o), strings.ToLower(c.Status)), about(o, c.Reason, c.Message))
 		}
 	}
-	q.progress = fmt.Sprintf("There is no rule for the kind %s: only its conditions, its deletion and the workloads that it owns were checked.", o.GetKind())
+	for _, state := range []string{status.Phase, status.Health.Status} {
+		if badIfTrue.MatchString(state) {
+			return q.unknownCause(o, fmt.Sprintf("The state of %s is %s", identify(o), state), about(o, status.Message))
+		}
+	}
+	q.progress = fmt.Sprintf("There is no rule for the kind %s: only its conditions, its events, its deletion and the workloads that it owns were checked.", o.GetKind())
 	return nil
 }

@@ -180,6 +180,9 @@ func (q *inquiry) explainIn(name string, id Object) (causes []*cause, found pres
 		m.subject = id
 	}
 	original := m.explain(placed)
+	if m.subject == id {
+		original = append(original, m.hints(original)...)
+	}
 	m.addLogs(original)
 	for _, c := range original {
 		c.log = nil

@@ -45,6 +45,11 @@ type inquiry struct {
 	explained map[Object][]*cause
 	progress  string // the first thing that was found to be under way
 
+	visited []object        // those that were explained, in order
+	hinted  int             // how many of them were searched for hints
+	sampled map[Object]bool // workloads whose surroundings were checked
+
+	sockets    socketLog
 	index      index
 	events     eventLog
 	scheduling scheduling
@@ -67,7 +72,7 @@ type causeKey struct {
 
 func (c *Client) newInquiry(ctx context.Context, scope string) *inquiry {
 	return &inquiry{
-		reader: reader{ctx: ctx, api: c.api, scope: scope, lists: map[listKey]*listing{}, singly: map[Object]result{}, gets: map[*resource]int{}},
+		reader: reader{ctx: ctx, api: c.api, config: c.config, scope: scope, lists: map[listKey]*listing{}, singly: map[Object]result{}, gets: map[*resource]int{}},
 		now:    c.now(), federation: federation{hub: c}, causes: map[causeKey]*cause{}, explained: map[Object][]*cause{},
 	}
 }
@@ -88,14 +93,13 @@ func (q *inquiry) explain(o object) []*cause {
 	} else if inMembers, placed := q.federated(o); placed {
 		causes = inMembers
 	} else {
+		q.visited = append(q.visited, o)
 		causes = q.rule(o)
 	}
 	causes = slices.Clip(unique(causes))
 	q.explained[id] = causes
 	if _, ok := o.(*appsv1.ReplicaSet); !ok || id == q.workloadOf(o) { // a Deployment stands for its ReplicaSets
-		for _, c := range causes {
-			c.affected[id] = true
-		}
+		affecting(id, causes)
 	}
 	return causes
 }
@@ -128,8 +132,10 @@ func (q *inquiry) rule(o object) []*cause {
 		return q.service(o)
 	case *corev1.ConfigMap:
 		return q.dnsConfig(o)
+	case *corev1.Secret:
+		return q.certificate(o)
 	case *networkingv1.Ingress:
-		return q.ingress(o)
+		return append(q.ingress(o), q.ingressCertificates(o)...)
 	case *gw.Gateway:
 		return q.gateway(o)
 	case *gw.GatewayClass:
@@ -189,6 +195,15 @@ func (q *inquiry) underWay(format string, args ...any) []*cause {
 }
 
 func (q *inquiry) lasted(since metav1.Time, d time.Duration) bool { return q.now.Sub(since.Time) >= d }
+
+// grace is how long a state may last that can also be work in progress. Whoever asks about one object
+// is already waiting for it.
+func (q *inquiry) grace() time.Duration {
+	if q.surveying() {
+		return patience
+	}
+	return slow
+}
 
 // asked reports whether the question names this object. Deliberate states, such as a suspended Job,
 // are findings only then.

@@ -19,10 +19,10 @@ func (q *inquiry) job(job *batchv1.Job) []*cause {
 		failure = jobCondition(job, batchv1.JobFailureTarget)
 	}
 	if failure != nil && failure.Reason == batchv1.JobReasonDeadlineExceeded {
-		return q.certain(Finding{
+		return withLog(q.certain(Finding{
 			Code: "DeadlineExceeded", Object: q.workloadOf(job), Evidence: []string{about(job, failure.Message)}, Next: kubectl("describe", identify(job)),
 			Cause: fmt.Sprintf("The Job was stopped, because it did not complete within its activeDeadlineSeconds of %d.", ptr.Deref(job.Spec.ActiveDeadlineSeconds, 0)),
-		})
+		}), keptLog(job))
 	}
 	if failure == nil && ptr.Deref(job.Spec.Suspend, false) {
 		return q.suspended(job)
@@ -38,10 +38,10 @@ func (q *inquiry) job(job *batchv1.Job) []*cause {
 	case len(causes) > 0:
 		return causes
 	case failure != nil:
-		return q.likely(Finding{
-			Code: "JobFailed", Object: q.workloadOf(job), Cause: "The Job has failed, and no pod is left that could show why.",
+		return withLog(q.likely(Finding{
+			Code: "JobFailed", Object: q.workloadOf(job), Cause: "The Job has failed, and its pods are gone.",
 			Evidence: []string{about(job, failure.Reason, failure.Message)}, Next: kubectl("describe", identify(job)),
-		})
+		}), keptLog(job))
 	case job.Status.Active < ptr.Deref(job.Spec.Parallelism, 1):
 		return q.failedCreate(job)
 	}
@@ -49,12 +49,7 @@ func (q *inquiry) job(job *batchv1.Job) []*cause {
 }
 
 // lingeringSidecar explains a Job's pod in which some containers have completed and others go on.
-// They may all have work to do, so a list of problems gives them more time.
 func (q *inquiry) lingeringSidecar(pod *corev1.Pod) []*cause {
-	allowed := slow
-	if q.surveying() {
-		allowed = patience
-	}
 	var completed, running []string
 	for _, s := range pod.Status.ContainerStatuses {
 		switch t := s.State.Terminated; {
@@ -62,7 +57,7 @@ func (q *inquiry) lingeringSidecar(pod *corev1.Pod) []*cause {
 			running = append(running, s.Name)
 		case t == nil || t.ExitCode != 0:
 			return nil
-		case !q.lasted(t.FinishedAt, allowed):
+		case !q.lasted(t.FinishedAt, q.grace()):
 			return q.underWay("Container %s of %s has completed.", s.Name, identify(pod))
 		default:
 			completed = append(completed, s.Name)

@@ -83,7 +83,7 @@ func TestCommonMistakes(t *testing.T) {
 		{"a sidecar has time to exit", job("20s"), "Job/web", "", ""},
 		{"an init container without DNS", append(initializing("2m"), policy("policyTypes: [Egress]")...), "Pod/web", "DNSDenied?", "NetworkPolicy p"},
 		{"a new init container without DNS", append(initializing("20s"), policy("policyTypes: [Egress]")...), "Pod/web", "", ""},
-		{"an init container with DNS", append(initializing("2m"), policy("egress: [{ports: [{port: 53, protocol: UDP}]}]")...), "Pod/web", "", ""},
+		{"an init container with DNS", append(initializing("2m"), policy("egress: [{ports: [{port: 53, protocol: UDP}]}]")...), "Pod/web", "InitContainerRunning?", ""},
 		{"a crash without DNS", append(pod("", app, "containerStatuses: [{name: app, "+crashed("exitCode: 1")+"}]"), policy("policyTypes: [Egress]")...), "Pod/web", "ContainerCrashes DNSDenied?", ""},
 		{"a policy shuts out the ingress proxy", slices.Concat(ingress, policy("ingress: [{from: [{podSelector: {}}]}]")), "Ingress/web", "IngressDenied", "NetworkPolicy p"},
 		{"a policy admits the ingress proxy", slices.Concat(ingress, policy(fromSystem+", ports: [{port: 8080}]}]")), "Ingress/web", "", ""},

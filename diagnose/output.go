@@ -4,21 +4,28 @@ import (
 	"cmp"
 	"context"
 	"encoding/base64"
+	"errors"
+	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/xebec-io/xebec/api/references"
+	"github.com/xebec-io/xebec/internal/apis/logsapi"
 )
 
 const (
 	maxLogs    = 20 // findings with log lines in one report
-	logLines   = 3
-	logBytes   = 16 << 10
+	logLines   = 50 // that are read
+	lastLines  = 3  // that are shown
+	logBytes   = 256 << 10
 	logTimeout = time.Second // the answer does not wait for a slow node
 
 	// A shorter value of a Secret, such as "1" or "no", is found in any text.
@@ -31,9 +38,17 @@ type logRequest struct {
 	pod       *corev1.Pod
 	container string
 	previous  bool
+	job       *batchv1.Job // if set, pod is only its template, and the lines are those of the logs add-on
+}
+
+func keptLog(job *batchv1.Job) logRequest {
+	return logRequest{job: job, pod: &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: job.Namespace}, Spec: job.Spec.Template.Spec}}
 }
 
 func (l logRequest) command() string {
+	if l.job != nil {
+		return command("xebec", "logs", "-n", l.job.Namespace, identify(l.job).String())
+	}
 	flags := []string{"-c", l.container}
 	if l.previous {
 		flags = append(flags, "--previous")
@@ -57,16 +72,13 @@ func (q *inquiry) addLogs(causes []*cause) {
 	texts, errs := make([][]byte, len(causes)), make([]error, len(causes))
 	var requests sync.WaitGroup
 	for i, c := range causes {
-		requests.Go(func() {
-			options := &corev1.PodLogOptions{Container: c.log.container, Previous: c.log.previous, TailLines: new(int64(logLines)), LimitBytes: new(int64(logBytes))}
-			texts[i], errs[i] = q.api.CoreV1().Pods(c.log.pod.Namespace).GetLogs(c.log.pod.Name, options).MaxRetries(0).DoRaw(ctx)
-		})
+		requests.Go(func() { texts[i], errs[i] = q.readLog(ctx, c.log) })
 	}
 	requests.Wait()
 	for i, c := range causes {
 		text := string(texts[i])
 		switch err := errs[i]; {
-		case apierrors.IsBadRequest(err) || apierrors.IsNotFound(err): // that instance is gone
+		case apierrors.IsBadRequest(err) || apierrors.IsNotFound(err) || errors.Is(err, logsapi.ErrDisabled): // that instance is gone
 			continue
 		case err != nil:
 			q.failed("logs", c.log.pod.Namespace, err)
@@ -74,12 +86,72 @@ func (q *inquiry) addLogs(causes []*cause) {
 		case len(text) >= logBytes: // the cut may have split a Secret's value
 			text = text[:strings.LastIndexByte(text, '\n')+1]
 		}
-		for line := range strings.Lines(q.redact(c.log.pod, text)) {
-			if strings.TrimSpace(line) != "" {
-				c.Evidence = append(c.Evidence, "log: "+line)
-			}
+		if c.log.job != nil && text != "" && q.lacksSecretsOf(c.log) {
+			text = withheld
+		}
+		for _, line := range excerpt(q.redact(c.log.pod, text)) {
+			c.Evidence = append(c.Evidence, "log: "+line)
+		}
+		if c.log.job != nil && text != "" && q.federation.hub != nil { // The command cannot name a member.
+			c.Next = c.log.command()
 		}
 	}
+}
+
+// lacksSecretsOf reports whether a Secret that a Job has run with may be gone or changed, so that its
+// values could not be removed from the log.
+func (q *inquiry) lacksSecretsOf(l *logRequest) bool {
+	return slices.ContainsFunc(references.OfPod(l.pod), func(ref references.Reference) bool {
+		if ref.Resource != "secrets" {
+			return false
+		}
+		secret, found := get[*corev1.Secret](q, l.pod.Namespace, ref.Name)
+		return found != present || lastChange(secret, dataFields...).After(l.job.CreationTimestamp.Time)
+	})
+}
+
+// readLog may run concurrently.
+func (r *reader) readLog(ctx context.Context, l *logRequest) (text []byte, _ error) {
+	if l.job == nil {
+		options := &corev1.PodLogOptions{Container: l.container, Previous: l.previous, TailLines: new(int64(logLines)), LimitBytes: new(int64(logBytes))}
+		return r.api.CoreV1().Pods(l.pod.Namespace).GetLogs(l.pod.Name, options).MaxRetries(0).DoRaw(ctx)
+	}
+	client, err := logsapi.New(r.config)
+	if err != nil {
+		return nil, err
+	}
+	query := logsapi.Query{Namespace: l.job.Namespace, Selector: metav1.FormatLabelSelector(l.job.Spec.Selector), Since: l.job.CreationTimestamp.Add(-slow), Tail: logLines}
+	if failed := jobCondition(l.job, batchv1.JobFailed); failed != nil && failed.LastTransitionTime.After(query.Since) {
+		query.Until = failed.LastTransitionTime.Add(slow) // The margins are for the nodes' clocks.
+	}
+	missing, err := client.Search(ctx, query, func(line logsapi.Line) error {
+		if len(line.Text) < logBytes/logLines {
+			text = append(text, line.Text+"\n"...)
+		}
+		return nil
+	})
+	if err == nil && len(text) == 0 && len(missing) > 0 {
+		err = fmt.Errorf("node %s: %s", missing[0].Node, missing[0].Reason)
+	}
+	return text, err
+}
+
+var failureLine = regexp.MustCompile(`(?i)\b(panic|fatal|emerg|error)\b[^(.]|(error|exception):`)
+
+// excerpt returns the last lines of a log. A stack trace or shutdown messages often follow the line
+// that tells the cause, so the last one that looks like a failure is put before them.
+func excerpt(log string) []string {
+	lines := filter(strings.Split(log, "\n"), func(line string) bool { return strings.TrimSpace(line) != "" })
+	first := max(0, len(lines)-lastLines)
+	for i, line := range slices.Backward(lines[:first]) {
+		if !failureLine.MatchString(line) {
+			continue
+		} else if i == first-1 {
+			return lines[i:]
+		}
+		return append([]string{line, "..."}, lines[first:]...)
+	}
+	return lines[first:]
 }
 
 // redact removes the values of a pod's Secrets from text that one of its containers may have

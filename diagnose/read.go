@@ -36,13 +36,16 @@ const (
 // reader reads the objects for one question, each at most once. All reads are consistent, because a
 // stale cache would make an object look missing. It is not safe for concurrent use.
 type reader struct {
-	ctx   context.Context
-	api   kubernetes.Interface
-	scope string // the namespace that the question is about; empty for all
+	ctx    context.Context
+	api    kubernetes.Interface
+	config *rest.Config
+	scope  string // the namespace that the question is about; empty for all
 
 	lists  map[listKey]*listing
 	singly map[Object]result
 	gets   map[*resource]int
+	wholes map[Object]object
+	kinds  map[schema.GroupKind]*resource // from discovery
 
 	notChecked []string
 	succeeded  int   // requests
@@ -159,17 +162,32 @@ func (r *reader) fetch(res *resource, id Object) (object, error) {
 
 // readSubject reads the object that a question names, which may be of any kind.
 func (r *reader) readSubject(id Object) (object, error) {
-	res := resourceNamed(id.Group, id.Kind)
+	kind := schema.GroupKind{Group: id.Group, Kind: id.Kind}
+	res := cmp.Or(resourceNamed(id.Group, id.Kind), r.kinds[kind])
 	if res == nil {
 		var err error
 		if res, err = r.discover(id); err != nil {
 			return nil, err
 		}
+		set(&r.kinds, kind, res)
 	}
 	if res.namespaced && id.Namespace == "" {
 		return nil, apierrors.NewBadRequest(id.String() + " needs a namespace")
 	}
 	return r.fetch(res, res.object(id.Namespace, id.Name))
+}
+
+// whole returns an object of any kind with the fields that trim drops, or nil.
+func (r *reader) whole(id Object) object {
+	o, known := r.wholes[id]
+	if !known {
+		var err error
+		if o, err = r.readSubject(id); err != nil && !apierrors.IsNotFound(err) && !apierrors.IsBadRequest(err) {
+			r.failed("objects of the kind "+id.Kind, id.Namespace, err)
+		}
+		set(&r.wholes, id, o)
+	}
+	return o
 }
 
 // discover looks for a kind in the versions of its group, the preferred one first.

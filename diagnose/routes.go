@@ -249,6 +249,9 @@ func (q *inquiry) gateway(g *gw.Gateway) []*cause {
 	if found == present {
 		causes = append(q.explain(class), causes...)
 	}
+	for _, l := range g.Spec.Listeners {
+		causes = append(causes, q.listenerCertificates(g.Namespace, l.Hostname, l.TLS)...)
+	}
 	return causes
 }
 
@@ -257,7 +260,11 @@ func (q *inquiry) listenerSet(s *gw.ListenerSet) []*cause {
 	for _, l := range s.Status.Listeners {
 		published = append(published, listenerConditions(l.Name, l.Conditions)...)
 	}
-	return q.objections(s, append(published, s.Status.Conditions...))
+	causes := q.objections(s, append(published, s.Status.Conditions...))
+	for _, l := range s.Spec.Listeners {
+		causes = append(causes, q.listenerCertificates(s.Namespace, l.Hostname, l.TLS)...)
+	}
+	return causes
 }
 
 // listenerConditions names a listener in the messages of its conditions. It leaves out Programmed,

@@ -57,12 +57,17 @@ func (q *inquiry) backends(s *corev1.Service) []*cause {
 	case len(staying) == 0:
 		return q.withoutPods(s, len(pods) > 0)
 	}
-	causes := q.targetPorts(s, staying)
+	var causes []*cause
+	settled := s.Spec.ClusterIP == corev1.ClusterIPNone // Its ports are only published in DNS.
+	if !settled {
+		causes, settled = q.serviceListeners(s, s.Spec.Ports, filter(staying, isReady))
+	}
+	causes = append(causes, q.targetPorts(s, staying, settled)...)
 	if ready := len(filter(staying, isReady)); ready == 0 {
 		causes = append(causes, explainAll(q, staying)...)
 	} else if ready < len(staying) {
 		q.underWay("%d of the %d pods of %s are ready.", ready, len(staying), identify(s))
-	} else if len(s.Spec.Ports) > 0 && len(portsOf(staying[0])) == 0 && !declares(staying[0], s.Spec.Ports[0]) {
+	} else if !settled && len(s.Spec.Ports) > 0 && len(portsOf(staying[0])) == 0 && !declares(staying[0], s.Spec.Ports[0]) {
 		q.underWay("The pods of %s declare no ports, so check that they listen on %s.", identify(s), &s.Spec.Ports[0].TargetPort)
 	}
 	return causes
@@ -123,8 +128,9 @@ func (q *inquiry) withoutPods(s *corev1.Service, terminating bool) []*cause {
 }
 
 // targetPorts compares a Service's ports with those that its pods declare. A name must be declared.
-// A number need not be, so a mismatch is only a hint, and is not given if another port matches.
-func (q *inquiry) targetPorts(s *corev1.Service, pods []*corev1.Pod) (causes []*cause) {
+// A number need not be, so a mismatch is only a hint, and is not given if another port matches
+// or the question is settled already.
+func (q *inquiry) targetPorts(s *corev1.Service, pods []*corev1.Pod, settled bool) (causes []*cause) {
 	var undeclared []corev1.ServicePort
 	for _, port := range s.Spec.Ports {
 		switch {
@@ -135,8 +141,7 @@ func (q *inquiry) targetPorts(s *corev1.Service, pods []*corev1.Pod) (causes []*
 			undeclared = append(undeclared, port)
 		}
 	}
-	// The ports of a headless Service are only published in DNS.
-	if len(undeclared) > 0 && len(undeclared) == len(s.Spec.Ports) && declaresServingPort(pods[0]) && s.Spec.ClusterIP != corev1.ClusterIPNone {
+	if len(undeclared) > 0 && len(undeclared) == len(s.Spec.Ports) && declaresServingPort(pods[0]) && !settled {
 		causes = append(causes, q.wrongTargetPort(s, undeclared[0], pods[0])...)
 	}
 	return causes

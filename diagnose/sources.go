@@ -102,6 +102,38 @@ func (q *inquiry) missingSources(pod *corev1.Pod, sources []source) (causes []*c
 	return causes
 }
 
+// changedSources reports what was changed or deleted after a running container read it into its
+// environment.
+func (q *inquiry) changedSources(c container) (causes []*cause) {
+	workload, started := q.workloadOf(c.pod), c.status.State.Running.StartedAt
+	for _, s := range environmentSources(c.Container) {
+		r := resourceOf[*corev1.ConfigMap]()
+		if s.secret {
+			r = resourceOf[*corev1.Secret]()
+		}
+		f := Finding{Code: "EnvironmentOutdated", Severity: Warning, Object: workload, Next: edit(workload), Evidence: []string{
+			about(c.pod, fmt.Sprintf("%s was read at %s", s.use, timestamp(started.Time))),
+		}}
+		fields := dataFields
+		if len(s.keys) > 0 { // Another writer may have changed only other keys.
+			fields = []string{`"f:` + s.keys[0] + `"`}
+		}
+		switch o, found := q.get(r, c.pod.Namespace, s.name); {
+		case found == missing:
+			f.Certain, f.Cause = true, fmt.Sprintf("%s %s was deleted, so container %s cannot start again.", r.kind, s.name, c.Name)
+		case found == present && lastChange(o, fields...).After(started.Time):
+			f.Cause = fmt.Sprintf("%s %s was written after container %s started. If a variable has changed, that takes a restart.", r.kind, s.name, c.Name)
+			if slices.Contains([]string{"Deployment", "StatefulSet", "DaemonSet"}, workload.Kind) {
+				f.Next = kubectl("rollout restart", workload)
+			}
+		default:
+			continue
+		}
+		causes = append(causes, q.likely(f)...)
+	}
+	return causes
+}
+
 func literals(keys []string) (flags []string) {
 	if len(keys) == 0 {
 		keys = []string{"KEY"}

@@ -168,7 +168,7 @@ func serviceFaults() []Fault {
 	return append([]Fault{
 		fault("selector", "Service/web", "SelectorMatchesNothing", "frontend", pod("frontend", serving, ""), service("http")),
 		fault("port-name", "Service/web", "TargetPortMismatch", "https", deployment(serving, ""), service("https")),
-		fault("port-number", "Service/web", "TargetPortMismatch", "8080", deployment(serving, ""), service("80")),
+		fault("port-number", "Service/web", "TargetPortMismatch NothingListens", "8080", deployment(serving, ""), service("80")),
 		fault("scaled-down", "Service/web", "ScaledToZero", "", workload("Deployment", "replicas: 0", serving, ""), service("http")),
 		fault("no-selector", "Service/web", "NoEndpoints", "no selector", Create("Service", "web", "spec: {ports: [{port: 80}]}")),
 		fault("service-chain", "Service/web", "ServiceAccountMissing", "robot", deployment(serving, "serviceAccountName: robot"), service("http")),
@@ -176,6 +176,8 @@ func serviceFaults() []Fault {
 	}, real(
 		fault("load-balancer", "Service/web", "LoadBalancerPending", "6443", deployment(serving, ""), rolledOut(1, 1),
 			Create("Service", "web", "spec: {type: LoadBalancer, selector: {app: web}, ports: [{port: 6443, targetPort: http}]}")),
+		fault("loopback", "Service/web", "ListensOnOtherAddress", "127.0.0.1", deployment(running(`serve, "127.0.0.1:8080", catch`), ""), service("8080")),
+		fault("other-port", "Service/web", "NothingListens", "9090", deployment(running(`serve, ":9090", catch`), ""), service("8080")),
 		fault("deny-ingress", connection, "IngressDenied", "deny-all", pair(policy("deny-all", "podSelector: {}"))...),
 		fault("deny-egress", connection, "EgressDenied", "no-exit", pair(policy("no-exit", "podSelector: {matchLabels: {app: client}}, policyTypes: [Egress]"))...),
 		fault("policy-port", connection, "IngressDenied", "8080", pair(policy("port-80", "podSelector: {matchLabels: {app: web}}, ingress: [{ports: [{port: 80}]}]"))...),

@@ -88,11 +88,11 @@ func settle(ctx context.Context, _ *Cluster, _ string) error {
 }
 
 // FirstAnswer asks about a fault until there is a finding. So it also judges what is said while the
-// fault develops.
+// fault develops. A first restart is only the true beginning of a crash loop.
 func (c *Cluster) FirstAnswer(ctx context.Context, f Fault) (*diagnose.Report, error) {
 	for {
 		report, err := c.Ask(ctx, f)
-		if err == nil && len(report.Findings) > 0 || !pause(ctx) {
+		if err == nil && len(report.Findings) > 0 && report.Findings[0].Code != "Restarted" || !pause(ctx) {
 			return report, err
 		}
 	}

@@ -44,7 +44,7 @@ Next:      kubectl -n default get pods --show-labels
 		{Options{Args: []string{"svc/web"}}, answer},
 		{Options{Args: []string{"services", "web"}}, answer},
 		{Options{Args: []string{"default/Service/web"}, Namespace: "other"}, answer},
-		{Options{Namespace: "kube-public"}, "No problem was found.\n"},
+		{Options{Namespace: "kube-public"}, "No problem was found. Custom resources were checked only for Warning events.\n"},
 		{Options{Args: []string{"deploy.apps/web"}}, `error: deployments.apps "web" not found`},
 		{Options{Args: []string{"web"}}, `error: "web" is not KIND/NAME`},
 		{Options{Args: []string{"spoon/web"}}, `error: the cluster has no kind "spoon"`},
