@@ -34,6 +34,10 @@ func TestLog(t *testing.T) {
 			http.Redirect(w, r, "/version", http.StatusFound)
 			return
 		}
+		if r.URL.Query().Has("timestamps") {
+			http.Error(w, "it is waiting to start", http.StatusBadRequest)
+			return
+		}
 		fmt.Fprintln(w, r.URL)
 		http.NewResponseController(w).Flush()
 		fmt.Fprintln(w, <-more)
@@ -65,6 +69,9 @@ func TestLog(t *testing.T) {
 	}
 	close(more)
 
+	if _, err := s.CoreV1().Pods("default").GetLogs("p", &corev1.PodLogOptions{Timestamps: true}).Stream(ctx); fmt.Sprint(err) != "it is waiting to start" {
+		t.Errorf("a kubelet's refusal leads to %v", err)
+	}
 	if text, _ := s.CoreV1().Pods("default").GetLogs("p", &corev1.PodLogOptions{Previous: true}).DoRaw(ctx); !strings.Contains(string(text), "not forwarded") {
 		t.Errorf("a kubelet's redirection leads to %q", text)
 	}

@@ -1,8 +1,10 @@
 package rest
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"net"
 	"net/http"
@@ -16,6 +18,7 @@ import (
 	"github.com/gorilla/websocket"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/util/portforward"
 	"k8s.io/apimachinery/pkg/util/remotecommand"
 
@@ -191,9 +194,16 @@ func (c *call) toKubelet(node, target string, query url.Values) error {
 			r.Out.Host = host
 			r.Out.Header.Del("Authorization")
 		},
-		ModifyResponse: RefuseRedirect,
+		ModifyResponse: func(r *http.Response) error {
+			if c.Subresource == "log" && r.StatusCode >= http.StatusBadRequest {
+				return statusFrom(r)
+			}
+			return RefuseRedirect(r)
+		},
 		ErrorHandler: func(w http.ResponseWriter, r *http.Request, err error) {
-			if r.Context().Err() == nil {
+			if refusal, ok := errors.AsType[*apierrors.StatusError](err); ok {
+				WriteError(w, r, refusal)
+			} else if r.Context().Err() == nil {
 				WriteError(w, r, apierrors.NewInternalError(fmt.Errorf("proxy %s to the kubelet: %w", target, err)))
 			}
 		},
@@ -201,6 +211,14 @@ func (c *call) toKubelet(node, target string, query url.Values) error {
 	c.r.Header.Del("Accept-Encoding")
 	proxy.ServeHTTP(c.w, c.r)
 	return nil
+}
+
+// statusFrom turns a kubelet's plain text into a Status. kubectl shows the reason only from that.
+func statusFrom(r *http.Response) error {
+	text, _ := io.ReadAll(io.LimitReader(r.Body, 16<<10)) // The status code is enough for an error.
+	err := apierrors.NewGenericServerResponse(r.StatusCode, "", schema.GroupResource{}, "", "", 0, false)
+	err.ErrStatus.Message = cmp.Or(strings.TrimSpace(string(text)), r.Status)
+	return err
 }
 
 // RefuseRedirect is a ModifyResponse function that rejects redirects. A client would follow them
