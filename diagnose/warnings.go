@@ -60,7 +60,11 @@ func (q *inquiry) warningEvents() (causes []*cause) {
 			q.skip("older Warning events")
 			break
 		}
-		if o := q.whole(id); o != nil && !q.isOver(e, o) {
+		switch o := q.whole(id); {
+		case o == nil || q.isOver(e, o):
+		case q.now.Sub(firstSeen(e)) < slow/2: // A retry may succeed, or a rule name the cause.
+			q.underWay("There is a new warning: %s", sentence(q.describeEvent(o, e)))
+		default:
 			causes = append(causes, affecting(id, q.likely(Finding{
 				Code: "WarningEvent", Severity: Warning, Object: q.workloadOf(o), Next: kubectl("describe", id),
 				Cause:    fmt.Sprintf("The problem %s was reported for %s.", e.Reason, q.workloadOf(o)),

@@ -195,7 +195,7 @@ func routeFaults() []Fault {
 	return real(
 		fault("ingress-service", in, "BackendNotFound", "does not exist", ingress("$NS.test", 80, "")),
 		fault("ingress-port", in, "BackendNotFound", "8080", backend(ingress("$NS.test", 8080, ""))...),
-		fault("ingress-class", in, "IngressClassMissing", "nginx", backend(ingress("$NS.test", 80, "ingressClassName: nginx"))...),
+		fault("ingress-class", in, "IngressClassMissing", "haproxy", backend(ingress("$NS.test", 80, "ingressClassName: haproxy"))...),
 		fault("ingress-tls", in, "InvalidCertificate", "cert", backend(ingress("$NS.test", 80, "tls: [{secretName: cert}]"))...),
 		fault("ingress-taken", in, "HostnameConflict", "namespace healthy", backend(ingress("healthy.test", 80, ""))...),
 		fault("ingress-chain", in, "ConfigMapMissing", "settings", deployment(serving+", envFrom: [{configMapRef: {name: settings}}]", ""), service("http"), ingress("$NS.test", 80, "")),
