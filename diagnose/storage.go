@@ -1,6 +1,7 @@
 package diagnose
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	volumehelper "k8s.io/component-helpers/storage/volume"
 
 	"github.com/xebec-io/xebec/internal/apis/volumeapi"
+	"github.com/xebec-io/xebec/internal/input"
 	"github.com/xebec-io/xebec/internal/kube/condition"
 	"github.com/xebec-io/xebec/internal/wellknown/kubeletdir"
 	"github.com/xebec-io/xebec/internal/wellknown/volumeid"
@@ -135,6 +137,9 @@ func (q *inquiry) noNodeHasRoom(class *storagev1.StorageClass) bool {
 }
 
 func (q *inquiry) volume(v *corev1.PersistentVolume) []*cause {
+	if q.isKept(v) {
+		return nil
+	}
 	if v.Status.Phase != corev1.VolumeFailed {
 		return q.volumeNode(v)
 	}
@@ -142,6 +147,22 @@ func (q *inquiry) volume(v *corev1.PersistentVolume) []*cause {
 		Code: "ReclaimFailed", Severity: Warning, Object: identify(v), Cause: fmt.Sprintf("PersistentVolume %s was released and cannot be reclaimed.", v.Name),
 		Evidence: []string{about(v, v.Status.Message)}, Next: kubectl("describe", identify(v)),
 	})
+}
+
+// isKept reports whether a built-in volume is within the time for which its class keeps it after its
+// claim's deletion. Nothing needs its node until then.
+func (q *inquiry) isKept(v *corev1.PersistentVolume) bool {
+	if volumeapi.HandleOf(v) == "" || v.Status.Phase != corev1.VolumeReleased || v.DeletionTimestamp != nil ||
+		v.Spec.PersistentVolumeReclaimPolicy != corev1.PersistentVolumeReclaimDelete || v.Spec.StorageClassName == "" {
+		return false
+	}
+	period := volumeid.KeepIfUnknown
+	if class, found := get[*storagev1.StorageClass](q, "", v.Spec.StorageClassName); found == present {
+		if given, err := input.ParseDuration(cmp.Or(class.Annotations[volumeid.KeepDeleted], "0")); err == nil && given >= 0 {
+			period = given
+		}
+	}
+	return !q.lasted(*cmp.Or(v.Status.LastPhaseTransitionTime, &v.CreationTimestamp), period)
 }
 
 // boundClaim explains a claim by the node that has its data.

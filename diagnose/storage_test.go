@@ -7,6 +7,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/xebec-io/xebec/apiserver/apitest"
+	"github.com/xebec-io/xebec/internal/wellknown/volumeid"
 )
 
 func TestNodeOfAVolume(t *testing.T) {
@@ -25,6 +26,16 @@ func TestNodeOfAVolume(t *testing.T) {
 	volume("released", "node-7", "Released")
 	volume("deleted", "node-7", "Released")
 	f.must(f.CoreV1().PersistentVolumes().Delete(t.Context(), "deleted", metav1.DeleteOptions{}))
+	for name, period := range map[string]string{"kept": "7d", "overdue": "0s"} {
+		f.add("StorageClass/"+name, "provisioner: volumes.xebec.io")
+		class, err := f.StorageV1().StorageClasses().Get(t.Context(), name, metav1.GetOptions{})
+		f.must(err)
+		class.Annotations = map[string]string{volumeid.KeepDeleted: period}
+		_, err = f.StorageV1().StorageClasses().Update(t.Context(), class, metav1.UpdateOptions{})
+		f.must(err)
+		f.add("PersistentVolume/"+name, `spec: {accessModes: [ReadWriteOnce], capacity: {storage: 1Gi}, storageClassName: `+name+`,
+			persistentVolumeReclaimPolicy: Delete, csi: {driver: volumes.xebec.io, volumeHandle: "v@silent"}}, status: {phase: Released}`)
+	}
 	f.add("Pod/db", "spec: {containers: [{name: a, image: a}], volumes: [{name: v, persistentVolumeClaim: {claimName: lost}}]}")
 
 	for _, tc := range []struct{ object, code, text string }{
@@ -33,6 +44,8 @@ func TestNodeOfAVolume(t *testing.T) {
 		{"PersistentVolume/released", "VolumeNodeGone", "run kubectl delete persistentvolume/released"},
 		{"PersistentVolume/deleted", "VolumeNodeGone", `run kubectl patch persistentvolume/deleted -p '{\"metadata\":{\"finalizers\":null}}'`},
 		{"PersistentVolumeClaim/away", "NodeUnreachable", "silent"},
+		{"PersistentVolume/kept", "", ""},
+		{"PersistentVolume/overdue", "NodeUnreachable", "silent"},
 		{"Node/full", "ClaimOutgrown", "Claim shop/greedy has outgrown"},
 		{"PersistentVolumeClaim/greedy", "ClaimOutgrown", "node full"},
 		{"PersistentVolumeClaim/modest", "", ""},

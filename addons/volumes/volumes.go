@@ -67,7 +67,7 @@ func Run(ctx context.Context, cfg Config) error {
 		group.Go(func() error { return d.ServeTransfers(ctx, transferSocketPath(cfg.KubeletDir)) })
 		group.Go(func() error {
 			return sidecar.Run(ctx, sidecar.Config{
-				API: cfg.API, Driver: d, Node: cfg.Node, Namespace: cfg.Namespace, Dir: p.ProvisioningDir(), Logger: cfg.Logger,
+				API: cfg.API, Driver: d, Pool: p, Node: cfg.Node, Namespace: cfg.Namespace, Dir: p.ProvisioningDir(), Logger: cfg.Logger,
 			})
 		})
 	}

@@ -51,6 +51,7 @@ func startSite(hosts *hosttest.Site, target string) *site {
 	s.joinWorkers(s.workers...)
 	s.apply(`{apiVersion: storage.k8s.io/v1, kind: StorageClass, metadata: {name: now}, provisioner: volumes.xebec.io}`)
 	s.Kubectl("annotate", "storageclasses", "--all", "volumes.xebec.io/backup-schedule=never") // A test may run at midnight.
+	s.keepNoVolumes()
 	return s
 }
 

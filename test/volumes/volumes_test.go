@@ -43,7 +43,13 @@ func start(t testing.TB) cluster {
 	c := cluster{claimUIDs: &sync.Map{}, foreignImages: attachedImages()}
 	c.Cluster = uptest.Start(t)
 	c.ImportImage(shellImage, []string{"/bin/sh", "/bin/sync"}, nil)
+	c.keepNoVolumes()
 	return c
+}
+
+// keepNoVolumes makes volumes go with their claims, so that whatever is left has leaked.
+func (c cluster) keepNoVolumes() {
+	c.Kubectl("annotate", "storageclasses", "--all", "--overwrite", "xebec.io/keep-deleted-volumes=0")
 }
 
 func (c cluster) in(t testing.TB) cluster {

@@ -61,6 +61,7 @@ metadata:
   name: local
   annotations:
     storageclass.kubernetes.io/is-default-class: "true"
+    xebec.io/keep-deleted-volumes: 24h
 provisioner: volumes.xebec.io
 parameters: {type: directory}
 volumeBindingMode: WaitForFirstConsumer
@@ -70,6 +71,8 @@ apiVersion: storage.k8s.io/v1
 kind: StorageClass
 metadata:
   name: local-fixed
+  annotations:
+    xebec.io/keep-deleted-volumes: 24h
 provisioner: volumes.xebec.io
 parameters: {type: fixed}
 volumeBindingMode: WaitForFirstConsumer

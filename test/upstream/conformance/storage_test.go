@@ -3,6 +3,7 @@
 package conformance
 
 import (
+	"os/exec"
 	"path/filepath"
 	"testing"
 )
@@ -30,7 +31,13 @@ func TestStorage(t *testing.T) {
 				}
 				flags = append(flags, "--storage.testdriver="+path)
 			}
-			startReal(t, "--masters=1").runSuite(suite.tests, storageSkips, storageFailuresFile, flags...)
+			c := startReal(t, "--masters=1")
+			// The tests wait for a volume to go with its claim, also in their copies of the classes.
+			if out, err := exec.Command(c.program, "kubectl", "--kubeconfig", c.admin,
+				"annotate", "storageclasses", "--all", "--overwrite", "xebec.io/keep-deleted-volumes=0").CombinedOutput(); err != nil {
+				t.Fatalf("annotate the classes: %v\n%s", err, out)
+			}
+			c.runSuite(suite.tests, storageSkips, storageFailuresFile, flags...)
 		})
 	}
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/xebec-io/xebec/addons/volumes/internal/pool"
 	"github.com/xebec-io/xebec/addons/volumes/internal/transfer"
+	"github.com/xebec-io/xebec/internal/apis/historyapi"
 	"github.com/xebec-io/xebec/internal/apis/volumeapi"
 	"github.com/xebec-io/xebec/internal/kube/condition"
 	"github.com/xebec-io/xebec/internal/kube/informer"
@@ -185,7 +186,8 @@ func (c *controller) restoreIfLost(ctx context.Context, v volume) error {
 	if err != nil {
 		return err
 	}
-	newest := volumeapi.Newest(backups, func(b volumeapi.Stored) bool { return b.ClaimUID == v.claim.UID })
+	earlier := v.claim.Annotations[historyapi.RestoresClaim]
+	newest := volumeapi.Newest(backups, func(b volumeapi.Stored) bool { return b.ClaimUID == v.claim.UID || string(b.ClaimUID) == earlier })
 	if newest == nil {
 		return rejectf("the volume is lost, and has no completed VolumeBackup: look for one with `xebec volume list --target`")
 	}

@@ -189,7 +189,7 @@ func (d *Driver) GetCapacity(_ context.Context, r *csi.GetCapacityRequest) (*csi
 	if missing != nil || r.AccessibleTopology != nil && !d.isHere(r.AccessibleTopology) {
 		return &csi.GetCapacityResponse{}, nil
 	}
-	free, err := home.Free()
+	free, err := home.Capacity()
 	return &csi.GetCapacityResponse{AvailableCapacity: free}, err
 }
 

@@ -70,7 +70,7 @@ func (p *Pool) checkEmptyOrPool() error {
 }
 
 func (p *Pool) named(name string) *Pool {
-	named, _ := p.others.LoadOrStore(name, &Pool{dir: filepath.Join(p.dir, namedDir, name)})
+	named, _ := p.others.LoadOrStore(name, &Pool{dir: filepath.Join(p.dir, namedDir, name), kept: p.kept})
 	return named.(*Pool)
 }
 

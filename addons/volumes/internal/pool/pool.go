@@ -110,6 +110,8 @@ type Pool struct {
 	identity   sync.Mutex // held while the ID files are written
 	holdOffs   sync.Map   // by the directory of a source, a holdOff
 	others     sync.Map   // the named pools
+	kept       *sync.Map  // by its key, a *Kept; shared with the named pools
+	eviction   sync.Mutex // held while kept volumes are deleted; taken after allocation
 }
 
 // Open creates the pool in dir if necessary, and locks it against other processes.
@@ -121,7 +123,7 @@ func Open(dir string) (*Pool, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &Pool{dir: dir, unlock: unlock}
+	p := &Pool{dir: dir, unlock: unlock, kept: new(sync.Map)}
 	dirs, err := Dirs(dir)
 	if err != nil {
 		unlock()

@@ -22,19 +22,32 @@ var ErrNoSpace = errors.New("not enough free space")
 // Free returns how many bytes new volumes and snapshots may take. It leaves out a tenth of the
 // disk, but at most 4 GiB, so that a new volume does not make the kubelet evict pods.
 func (p *Pool) Free() (int64, error) {
+	room, err := p.room()
+	return max(room, 0), err
+}
+
+// room is like Free, but negative if a part of the headroom is used.
+func (p *Pool) room() (int64, error) {
 	var s unix.Statfs_t
 	if err := unix.Statfs(p.dir, &s); err != nil {
 		return 0, &fs.PathError{Op: "statfs", Path: p.dir, Err: err}
 	}
 	headroom := min(int64(s.Blocks)*s.Frsize/10, maxHeadroom)
-	return max(int64(s.Bavail)*s.Frsize-headroom, 0), nil
+	return int64(s.Bavail)*s.Frsize - headroom, nil
 }
 
 // CheckFree returns an error that wraps [ErrNoSpace] unless the pool has room for bytes more.
+// It first deletes kept volumes, if that makes enough room.
 func (p *Pool) CheckFree(bytes int64) error { return p.checkFree(bytes, "ask for less") }
 
 func (p *Pool) checkFree(bytes int64, remedy string) error {
 	free, err := p.Free()
+	if err == nil && bytes > free {
+		if free, err = p.Capacity(); err == nil && bytes <= free {
+			p.makeRoom(context.Background(), bytes) // It has a timeout.
+			free, err = p.Free()
+		}
+	}
 	if err != nil || bytes <= free {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
 	"github.com/xebec-io/xebec/addons/volumes/internal/driver"
+	"github.com/xebec-io/xebec/controllers/reconcile"
 	"github.com/xebec-io/xebec/internal/apis/volumeapi"
 	"github.com/xebec-io/xebec/internal/wellknown/volumeid"
 )
@@ -64,7 +65,8 @@ func nextReclaimStep(pv *corev1.PersistentVolume) reclaimStep {
 
 func (s *sidecar) volumeChanged(pv *corev1.PersistentVolume) {
 	switch id, ours := idOf(pv); {
-	case !ours || !s.reaches(id) || nextReclaimStep(pv) == keep:
+	case !ours || !s.reaches(id):
+	case id.OnNFS() && nextReclaimStep(pv) == keep: // A local one may have to be forgotten by its pool.
 	case id.OnNFS() && pv.Annotations[volumeid.CreatorAnnotation] != s.Node:
 		s.volumes.AddAfter(pv.Name, standbyDelay())
 	default:
@@ -75,26 +77,29 @@ func (s *sidecar) volumeChanged(pv *corev1.PersistentVolume) {
 func (s *sidecar) syncVolume(ctx context.Context, name string) error {
 	volumes := s.k.CoreV1().PersistentVolumes()
 	pv, err := volumes.Get(ctx, name, metav1.GetOptions{})
-	if id, ours := idOf(pv); err != nil || !ours || !s.reaches(id) {
-		return ignoreNotFound(err)
+	if ignoreNotFound(err) != nil {
+		return err
 	}
-	switch nextReclaimStep(pv) {
+	step := keep
+	if id, ours := idOf(pv); ours && s.reaches(id) {
+		step = nextReclaimStep(pv)
+	}
+	if step != deleteObject {
+		defer s.Pool.Forget(name)
+	}
+	switch step {
 	case keep:
 		return nil
 	case addFinalizer:
 		pv.Finalizers = append(pv.Finalizers, storagehelpers.PVDeletionProtectionFinalizer)
 	case deleteObject:
-		return ignoreNotFound(volumes.Delete(ctx, name, metav1.DeleteOptions{
-			Preconditions: &metav1.Preconditions{UID: &pv.UID, ResourceVersion: &pv.ResourceVersion},
-		}))
+		return s.keepOrDelete(ctx, pv)
 	case deleteData:
-		_, err := s.Driver.DeleteVolume(ctx, &csi.DeleteVolumeRequest{
-			VolumeId: pv.Spec.CSI.VolumeHandle, Secrets: map[string]string{driver.MountOptionsSecret: strings.Join(pv.Spec.MountOptions, ",")},
-		})
-		if err != nil {
-			return s.warn(pv, "VolumeFailedDelete", err)
+		if err := s.deleteVolume(ctx, pv); err != nil {
+			return err
 		}
 		s.Logger.Info("volume deleted", "volume", name, "claim", pv.Spec.ClaimRef.Namespace+"/"+pv.Spec.ClaimRef.Name)
+		s.Pool.Forget(name) // before its space is counted twice
 		s.capacity.refresh()
 		fallthrough
 	case removeFinalizer:
@@ -102,4 +107,27 @@ func (s *sidecar) syncVolume(ctx context.Context, name string) error {
 	}
 	_, err = volumes.Update(ctx, pv, metav1.UpdateOptions{})
 	return ignoreNotFound(err)
+}
+
+// deleteReleased marks a released volume as deleted, unless it has a claim again. The binder writes
+// the reference to a restored claim before it changes the phase.
+func (s *sidecar) deleteReleased(ctx context.Context, pv *corev1.PersistentVolume) error {
+	if ref := pv.Spec.ClaimRef; ref.Namespace != "" && ref.Name != "" {
+		claim, err := s.k.CoreV1().PersistentVolumeClaims(ref.Namespace).Get(ctx, ref.Name, metav1.GetOptions{})
+		if ignoreNotFound(err) != nil {
+			return err
+		} else if err == nil && claim.UID == ref.UID && claim.Spec.VolumeName == pv.Name {
+			return reconcile.ErrStale
+		}
+	}
+	return s.k.CoreV1().PersistentVolumes().Delete(ctx, pv.Name, metav1.DeleteOptions{
+		Preconditions: &metav1.Preconditions{UID: &pv.UID, ResourceVersion: &pv.ResourceVersion},
+	})
+}
+
+func (s *sidecar) deleteVolume(ctx context.Context, pv *corev1.PersistentVolume) error {
+	_, err := s.Driver.DeleteVolume(ctx, &csi.DeleteVolumeRequest{
+		VolumeId: pv.Spec.CSI.VolumeHandle, Secrets: map[string]string{driver.MountOptionsSecret: strings.Join(pv.Spec.MountOptions, ",")},
+	})
+	return s.warn(pv, "VolumeFailedDelete", err)
 }

@@ -45,6 +45,7 @@ import (
 	"k8s.io/client-go/tools/record"
 
 	"github.com/xebec-io/xebec/addons/volumes/internal/driver"
+	"github.com/xebec-io/xebec/addons/volumes/internal/pool"
 	"github.com/xebec-io/xebec/controllers/reconcile"
 	"github.com/xebec-io/xebec/internal/kube/eventsink"
 )
@@ -60,6 +61,7 @@ const (
 type Config struct {
 	API       *rest.Config
 	Driver    csi.ControllerServer
+	Pool      *pool.Pool // the driver's
 	Node      string
 	Namespace string // of the CSIStorageCapacity objects
 	Dir       string // for the claims that are being provisioned
@@ -118,7 +120,7 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 	core := s.watches.k.CoreV1().RESTClient()
 	for _, run := range []func(context.Context) error{
-		s.claims.Run, s.volumes.Run, s.contents.Run, s.capacity.run, s.watchContents, s.reviewIntents,
+		s.claims.Run, s.volumes.Run, s.contents.Run, s.capacity.run, s.watchContents, s.reviewIntents, s.Pool.GuardHeadroom,
 		func(ctx context.Context) error { return follow(ctx, core, "persistentvolumeclaims", s.claimChanged) },
 		func(ctx context.Context) error { return follow(ctx, core, "persistentvolumes", s.volumeChanged) },
 	} {
@@ -149,7 +151,7 @@ func (s *sidecar) syncClaim(ctx context.Context, key cache.ObjectName) error {
 
 // warn reports err as an event, unless it only means that another writer was faster, and returns it.
 func (s *sidecar) warn(object runtime.Object, reason string, err error) error {
-	if err != nil && !apierrors.IsConflict(err) && !errors.Is(err, context.Canceled) {
+	if err != nil && !apierrors.IsConflict(err) && !errors.Is(err, reconcile.ErrStale) && !errors.Is(err, context.Canceled) {
 		s.events.Event(object, corev1.EventTypeWarning, reason, err.Error())
 	}
 	return err

@@ -96,7 +96,7 @@ func (c *cluster) addNode(name string) *node {
 			return next.RoundTrip(r)
 		})
 	})
-	n.config = Config{API: api, Driver: d, Node: name, Namespace: "kube-system", Dir: c.TempDir(), Logger: log}
+	n.config = Config{API: api, Driver: d, Pool: n.pool, Node: name, Namespace: "kube-system", Dir: c.TempDir(), Logger: log}
 	n.start()
 	return n
 }
