@@ -18,7 +18,11 @@ import (
 )
 
 func (c *Controller) reconcileClaim(ctx context.Context, claim *corev1.PersistentVolumeClaim) error {
-	state, plan := c.plan(claim)
+	namespace, err := c.namespaceOf(ctx, claim)
+	if err != nil {
+		return err
+	}
+	state, plan := c.plan(claim, namespace)
 	switch {
 	case plan.volume != nil && plan.volume.Spec.ClaimRef == nil:
 		return c.take(ctx, state, plan.volume)
@@ -40,10 +44,10 @@ func (c *Controller) reconcileClaim(ctx context.Context, claim *corev1.Persisten
 }
 
 // plan reads the caches and plans the next step. If that binds a free volume, it marks it as taken.
-func (c *Controller) plan(claim *corev1.PersistentVolumeClaim) (claimState, claimPlan) {
+func (c *Controller) plan(claim *corev1.PersistentVolumeClaim, namespace *corev1.Namespace) (claimState, claimPlan) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	s := claimState{claim: claim}
+	s := claimState{claim: claim, namespace: namespace}
 	if claim.Spec.VolumeName != "" {
 		s.named = get[corev1.PersistentVolume](c.volumes, key{Name: claim.Spec.VolumeName})
 	} else {

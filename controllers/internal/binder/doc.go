@@ -10,7 +10,8 @@
 //
 // A user, a provisioner or the scheduler may take the first step instead. The binder creates and
 // deletes no storage: an annotation on the claim asks an external provisioner for a volume, and the
-// phase Released lets it delete one.
+// phase Released lets it delete one. Unlike in Kubernetes, a claim that restores a deleted one can
+// take over its Released volume: see planRestore.
 //
 // The binder reads from caches that may be stale. It guarantees nevertheless:
 //

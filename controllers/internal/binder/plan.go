@@ -36,6 +36,8 @@ type claimState struct {
 	claim *corev1.PersistentVolumeClaim
 	named *corev1.PersistentVolume // by spec.volumeName; nil if it does not exist
 
+	namespace *corev1.Namespace // only for a claim that restores another
+
 	// These are needed only for a claim without spec.volumeName.
 	reserved     []*corev1.PersistentVolume // their claimRef has the claim's name
 	free         []*corev1.PersistentVolume // of the claim's class, without a claimRef
@@ -65,6 +67,8 @@ func planClaim(s claimState) claimPlan {
 	switch {
 	case metav1.HasAnnotation(s.claim.ObjectMeta, volumes.AnnBindCompleted):
 		return planBound(s.claim, s.named)
+	case restores(s.claim) && s.named != nil && s.named.Spec.ClaimRef != nil && !volumes.IsVolumeBoundToClaim(s.named, s.claim):
+		return planRestore(s)
 	case s.claim.Spec.VolumeName != "":
 		return planPreBound(s.claim, s.named)
 	}
