@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/tools/pager"
 	resourcehelper "k8s.io/component-helpers/resource"
 
@@ -41,7 +42,7 @@ func (a *Amount) add(list corev1.ResourceList) {
 // Capacity sums up a namespace, or the cluster if namespace is empty.
 func (c *Client) Capacity(ctx context.Context, namespace string) (*Capacity, error) {
 	return c.capacity.get(ctx, namespace, 2*time.Second, func() (*Capacity, error) {
-		sum := &Capacity{Used: c.usage(ctx, namespace)}
+		sum := &Capacity{Used: c.totalUsage(ctx, namespace)}
 		pods := pager.New(func(ctx context.Context, options metav1.ListOptions) (runtime.Object, error) {
 			return c.typed.CoreV1().Pods(namespace).List(ctx, options)
 		})
@@ -82,16 +83,32 @@ func (sum *Capacity) addNode(node *corev1.Node) {
 	sum.Total.add(node.Status.Allocatable)
 }
 
-// usage reads v1beta1, which a stock metrics-server also serves.
-func (c *Client) usage(ctx context.Context, namespace string) *Amount {
-	request := c.REST().Get().AbsPath("/apis/metrics.k8s.io/v1beta1").Resource("nodes")
+func (c *Client) totalUsage(ctx context.Context, namespace string) *Amount {
+	resource := "nodes"
 	if namespace != "" {
-		request = c.REST().Get().AbsPath("/apis/metrics.k8s.io/v1beta1").Namespace(namespace).Resource("pods")
+		resource = "pods"
 	}
+	usage := c.Usage(ctx, resource, namespace, "")
+	if usage == nil {
+		return nil
+	}
+	total := &Amount{}
+	for _, used := range usage {
+		total.CPU += used.CPU
+		total.Memory += used.Memory
+	}
+	return total
+}
+
+// Usage returns what the "pods" or "nodes" that match a label selector use, or nil if the resource
+// metrics API is off, down or forbidden. It reads v1beta1, which a stock metrics-server also serves.
+func (c *Client) Usage(ctx context.Context, resource, namespace, selector string) map[types.NamespacedName]Amount {
+	request := c.REST().Get().AbsPath("/apis/metrics.k8s.io/v1beta1").NamespaceIfScoped(namespace, resource == "pods").Resource(resource).Param("labelSelector", selector)
 	type measured struct{ Usage corev1.ResourceList }
 	var list struct {
 		Items []struct {
 			measured
+			Metadata   types.NamespacedName
 			Containers []measured
 		}
 	}
@@ -99,14 +116,16 @@ func (c *Client) usage(ctx context.Context, namespace string) *Amount {
 	if err != nil || json.Unmarshal(body, &list) != nil {
 		return nil
 	}
-	used := &Amount{}
+	usage := map[types.NamespacedName]Amount{}
 	for _, item := range list.Items {
+		var used Amount
 		used.add(item.Usage)
 		for _, container := range item.Containers {
 			used.add(container.Usage)
 		}
+		usage[item.Metadata] = used
 	}
-	return used
+	return usage
 }
 
 // Masters returns the masters with their own reports.

@@ -36,6 +36,7 @@ type Column struct {
 type Row struct {
 	Namespace string   `json:"namespace,omitempty"`
 	Name      string   `json:"name"`
+	UID       string   `json:"uid"`
 	Cells     []string `json:"cells"`
 	// text is what a filter searches: namespace, cells and labels, in lower case.
 	text string
@@ -56,6 +57,7 @@ type apiRow struct {
 		Metadata struct {
 			Namespace string            `json:"namespace"`
 			Name      string            `json:"name"`
+			UID       string            `json:"uid"`
 			Created   string            `json:"creationTimestamp"`
 			Labels    map[string]string `json:"labels"`
 		} `json:"metadata"`
@@ -77,7 +79,7 @@ func columnsOf(definitions []metav1.TableColumnDefinition) []Column {
 // which would go stale in a mirror, so they become times.
 func newRow(from apiRow, columns []Column, now time.Time) *Row {
 	meta := from.Object.Metadata
-	row := &Row{Namespace: meta.Namespace, Name: meta.Name, Cells: make([]string, len(columns))}
+	row := &Row{Namespace: meta.Namespace, Name: meta.Name, UID: meta.UID, Cells: make([]string, len(columns))}
 	words := []string{meta.Namespace, meta.Name}
 	for i := range min(len(columns), len(from.Cells)) {
 		cell, column := cellText(from.Cells[i]), &columns[i]

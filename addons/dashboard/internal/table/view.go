@@ -21,6 +21,14 @@ type View struct {
 	Sort   string `json:"sort"`
 	Offset int    `json:"offset"`
 	Limit  int    `json:"limit"`
+	// Extra is set by the server, or nil.
+	Extra *Extra `json:"-"`
+}
+
+// Extra is columns from another source than the list. They can be sorted by, but not filtered.
+type Extra struct {
+	Columns []Column
+	Cells   func(*Row) []string // one for each column
 }
 
 // Window is the part of a list that a View selects.
@@ -39,7 +47,14 @@ func (v View) window(columns []Column, rows []*Row) Window {
 	w := Window{Columns: columns, Total: len(rows)}
 	words := strings.Fields(strings.ToLower(v.Filter))
 	rows = slices.DeleteFunc(rows, func(r *Row) bool { return !matches(r.text, words) })
-	slices.SortFunc(rows, v.order(columns))
+	if v.Extra != nil {
+		w.Columns = slices.Concat(columns, v.Extra.Columns)
+		for i, row := range rows {
+			rows[i] = new(*row)
+			rows[i].Cells = slices.Concat(row.Cells, v.Extra.Cells(row))
+		}
+	}
+	slices.SortFunc(rows, v.order(w.Columns))
 	limit := min(max(v.Limit, 1), maxWindow)
 	w.Matches, w.Offset = len(rows), max(0, min(v.Offset, len(rows)-limit))
 	w.Rows = append([]*Row{}, rows[w.Offset:min(len(rows), w.Offset+limit)]...)
