@@ -11,6 +11,7 @@ import (
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -19,6 +20,8 @@ import (
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 	"k8s.io/kubectl/pkg/drain"
 	"k8s.io/kubectl/pkg/polymorphichelpers"
+
+	"github.com/xebec-io/xebec/internal/apis/volumeapi"
 )
 
 // DrainTimeout is how long a drain waits for pods to go.
@@ -28,7 +31,7 @@ const DrainTimeout = 2 * time.Minute
 type Action struct {
 	Ref
 	UID      string `json:"uid"`  // of the object that the user saw
-	Verb     string `json:"verb"` // scale, restart, rollback, cordon, uncordon, drain or delete
+	Verb     string `json:"verb"` // one of the cases in Act
 	Replicas int32  `json:"replicas"`
 	Revision int64  `json:"revision"` // to roll back to
 	// Force lets a drain evict pods that have no controller or that have data in emptyDir volumes.
@@ -43,7 +46,7 @@ func (c *Client) Act(ctx context.Context, a Action) error {
 	if err != nil {
 		return err
 	}
-	rollsOut, isNode := slices.Contains(rolloutKinds, a.Kind), a.Kind == "nodes"
+	rollsOut, isNode, isCronJob := slices.Contains(rolloutKinds, a.Kind), a.Kind == "nodes", a.Kind == "cronjobs.batch"
 	switch {
 	case a.Verb == "delete":
 		return o.resource.Delete(ctx, a.Name, metav1.DeleteOptions{
@@ -63,6 +66,15 @@ func (c *Client) Act(ctx context.Context, a Action) error {
 			_, err = rollbacker.Rollback(o.Unstructured, nil, a.Revision, cmdutil.DryRunNone)
 		}
 		return refused(err)
+	case (a.Verb == "suspend" || a.Verb == "resume") && isCronJob:
+		return o.patchSpec(ctx, map[string]any{"suspend": a.Verb == "suspend"})
+	case a.Verb == "run" && isCronJob:
+		_, err := c.typed.BatchV1().Jobs(a.Namespace).Create(ctx, jobOf(o), metav1.CreateOptions{FieldManager: fieldManager})
+		return err
+	case a.Verb == "backup" && a.Kind == "persistentvolumeclaims":
+		return volumeapi.NewClients(c.typed).Backups.Create(ctx, &volumeapi.Backup{
+			ObjectMeta: metav1.ObjectMeta{Namespace: a.Namespace, GenerateName: a.Name + "-"}, Spec: volumeapi.BackupSpec{Claim: a.Name},
+		})
 	case (a.Verb == "cordon" || a.Verb == "uncordon") && isNode:
 		return o.patchSpec(ctx, map[string]any{"unschedulable": a.Verb == "cordon"})
 	case a.Verb == "drain" && isNode:
@@ -79,6 +91,19 @@ func (c *Client) Act(ctx context.Context, a Action) error {
 		return nil
 	}
 	return badRequest("%q cannot be done to a %s", a.Verb, o.kind.Kind)
+}
+
+// jobOf returns the Job that `kubectl create job --from` makes of a CronJob.
+func jobOf(cronJob object) *batchv1.Job {
+	var template batchv1.JobTemplateSpec
+	decode(cronJob.Object, &template, "spec", "jobTemplate")
+	owner := metav1.NewControllerRef(cronJob, cronJob.GroupVersionKind())
+	owner.BlockOwnerDeletion = nil // It may need a permission for the CronJob's finalizers.
+	job := &batchv1.Job{Spec: template.Spec, ObjectMeta: metav1.ObjectMeta{
+		GenerateName: cronJob.GetName() + "-manual-", Labels: template.Labels, Annotations: template.Annotations, OwnerReferences: []metav1.OwnerReference{*owner},
+	}}
+	metav1.SetMetaDataAnnotation(&job.ObjectMeta, "cronjob.kubernetes.io/instantiate", "manual")
+	return job
 }
 
 // refused gives a status to the plain errors by which kubectl's libraries reject a request.
