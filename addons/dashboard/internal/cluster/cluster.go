@@ -21,6 +21,7 @@ import (
 	"github.com/xebec-io/xebec/diagnose"
 	"github.com/xebec-io/xebec/internal/apis/logsapi"
 	"github.com/xebec-io/xebec/internal/apis/metricsapi"
+	"github.com/xebec-io/xebec/internal/apis/undo"
 )
 
 // User is who a Client acts as.
@@ -46,6 +47,7 @@ type Client struct {
 	diagnose *diagnose.Client
 	metrics  *metricsapi.Client
 	logs     *logsapi.Client
+	undo     *undo.Client
 
 	kinds    memo[[]Kind]
 	names    memo[[]Entry]
@@ -89,6 +91,9 @@ func (c *Client) use(config *rest.Config) (err error) {
 		return err
 	}
 	if c.metrics, err = metricsapi.New(c.config); err != nil {
+		return err
+	}
+	if c.undo, err = undo.New(c.config); err != nil {
 		return err
 	}
 	if c.logs, err = logsapi.New(c.config); err != nil {

@@ -1,10 +1,14 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
+	"slices"
 	"time"
 
 	"github.com/prometheus/common/model"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/xebec-io/xebec/internal/apis/logsapi"
 	"github.com/xebec-io/xebec/internal/apis/metricsapi"
@@ -47,6 +51,38 @@ func (c *Client) Chart(ctx context.Context, namespace, query string, span time.D
 func (c *Client) Alerts(ctx context.Context, namespace string) ([]metricsapi.Alert, error) {
 	alerts, err := c.metrics.Alerts(ctx, namespace)
 	return append([]metricsapi.Alert{}, alerts...), err
+}
+
+// Target is an endpoint that the metrics add-on scrapes.
+type Target struct {
+	Labels    map[string]string `json:"labels"`
+	ScrapeURL string            `json:"scrapeUrl"`
+	Health    string            `json:"health"` // down, unknown or up
+	LastError string            `json:"lastError"`
+}
+
+// Targets returns the scrape targets, those that are down first.
+func (c *Client) Targets(ctx context.Context, namespace string) (*Listing[Target], error) {
+	body, err := c.REST().Get().AbsPath(metricsapi.BasePath(namespace), "api/v1/targets").MaxRetries(0).DoRaw(ctx)
+	switch {
+	case apierrors.IsNotFound(err):
+		return nil, metricsapi.ErrDisabled
+	case apierrors.IsServiceUnavailable(err), apierrors.IsInternalError(err):
+		return nil, metricsapi.ErrUnavailable
+	case err != nil:
+		return nil, err
+	}
+	var response struct {
+		Data struct{ ActiveTargets []Target }
+	}
+	if err := json.Unmarshal(body, &response); err != nil {
+		return nil, err
+	}
+	targets := response.Data.ActiveTargets
+	slices.SortFunc(targets, func(a, b Target) int {
+		return cmp.Or(cmp.Compare(a.Health, b.Health), cmp.Compare(a.Labels["job"], b.Labels["job"]), cmp.Compare(a.ScrapeURL, b.ScrapeURL))
+	})
+	return &Listing[Target]{targets[:min(len(targets), maxListed)], len(targets) > maxListed}, nil
 }
 
 // SearchLogs passes on the newest lines that match, and then follows the logs unless the query has

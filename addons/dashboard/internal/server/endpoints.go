@@ -32,12 +32,15 @@ func (s *Server) endpoints() map[string]endpoint {
 		"GET /api/capacity": ofNamespace((*cluster.Client).Capacity),
 		"GET /api/changes":  ofNamespace((*cluster.Client).Changes),
 		"GET /api/alerts":   ofNamespace((*cluster.Client).Alerts),
+		"GET /api/targets":  ofNamespace((*cluster.Client).Targets),
+		"GET /api/releases": ofNamespace((*cluster.Client).Releases),
 
 		"GET /api/object":    ofObject((*cluster.Client).Object),
 		"GET /api/explain":   ofObject((*cluster.Client).Explain),
 		"GET /api/map":       ofObject((*cluster.Client).Map),
 		"GET /api/document":  ofObject((*cluster.Client).Document),
 		"GET /api/revisions": ofObject((*cluster.Client).Revisions),
+		"GET /api/timeline":  ofObject((*cluster.Client).Timeline),
 
 		"GET /api/search": func(ctx context.Context, u *user, r request) (any, error) {
 			return u.Search(ctx, r.namespace(), r.param("query"))
@@ -53,6 +56,10 @@ func (s *Server) endpoints() map[string]endpoint {
 		"POST /api/apply":  withBody(func(ctx context.Context, u *user, e cluster.Edit) (any, error) { return u.Apply(ctx, e) }),
 		"POST /api/act":    withBody(func(ctx context.Context, u *user, a cluster.Action) (any, error) { return nil, u.Act(ctx, a) }),
 		"POST /api/deploy": withBody(func(ctx context.Context, u *user, a cluster.Application) (any, error) { return nil, u.Deploy(ctx, a) }),
+		"POST /api/create": withBody(func(ctx context.Context, u *user, m cluster.Manifest) (any, error) { return u.Create(ctx, m) }),
+
+		"POST /api/undo-plan": withBody(func(ctx context.Context, u *user, undo cluster.Undo) (any, error) { return u.PlanUndo(ctx, undo) }),
+		"POST /api/undo":      withBody(func(ctx context.Context, u *user, undo cluster.Undo) (any, error) { return u.Undo(ctx, undo) }),
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/xebec-io/xebec/addons/dashboard/internal/session"
 	"github.com/xebec-io/xebec/addons/dashboard/internal/table"
 	"github.com/xebec-io/xebec/internal/apis/clusterapi"
+	"github.com/xebec-io/xebec/internal/apis/historyapi"
 	"github.com/xebec-io/xebec/internal/apis/logsapi"
 	"github.com/xebec-io/xebec/internal/apis/metricsapi"
 )
@@ -26,7 +27,7 @@ func failureOf(err error) *failure {
 	var status apierrors.APIStatus
 	var query *metricsapi.Error
 	switch {
-	case errors.Is(err, metricsapi.ErrDisabled), errors.Is(err, logsapi.ErrDisabled), errors.Is(err, clusterapi.ErrUnsupported):
+	case errors.Is(err, metricsapi.ErrDisabled), errors.Is(err, logsapi.ErrDisabled), errors.Is(err, clusterapi.ErrUnsupported), errors.Is(err, historyapi.ErrOff):
 		f.Reason, f.code = "Disabled", http.StatusNotImplemented
 		return f
 	case errors.Is(err, metricsapi.ErrUnavailable), errors.Is(err, logsapi.ErrUnavailable):
