@@ -34,12 +34,12 @@ const tick = (seconds: number, step: number) =>
 export function Plot({ data, unit, large }: { data: ChartData; unit: Unit; large?: boolean }) {
   const box = useRef<HTMLDivElement>(null);
   const plot = useRef<uPlot | undefined>(undefined);
-  const names = JSON.stringify(data.series.map((one) => nameOf(one.metric, large)));
+  const names = JSON.stringify(data.series.map((one) => [nameOf(one.metric, large), "threshold" in one.metric]));
   useLayoutEffect(() => {
     const element = box.current;
     if (!element) return;
     const format = units[unit];
-    const labels: string[] = JSON.parse(names);
+    const labels: [label: string, dashed: boolean][] = JSON.parse(names);
     const size = () => ({ width: element.clientWidth, height: large ? 360 : 170 });
     // Without the pointer over the chart, the legend shows each series' latest value.
     const latest = (self: uPlot, series: number) => Array.from(self.data[series] ?? []).findLast((value) => value != null);
@@ -54,13 +54,14 @@ export function Plot({ data, unit, large }: { data: ChartData; unit: Unit; large
         ],
         series: [
           { label: "Time", value: (_, time) => (time == null ? "latest" : new Date(time * 1000).toLocaleString("sv")) },
-          ...labels.map((label, i): uPlot.Series => {
+          ...labels.map(([label, dashed], i): uPlot.Series => {
             const color = palette[i % palette.length];
             return {
               label,
               stroke: color,
               width: 1.5,
-              fill: labels.length < 4 ? `${color}14` : undefined,
+              dash: dashed ? [6, 4] : undefined,
+              fill: labels.length < 4 && !dashed ? `${color}14` : undefined,
               value(self, value, series, index) {
                 const shown = index == null ? latest(self, series) : value;
                 return shown == null ? "–" : format(shown);

@@ -7,7 +7,7 @@ import { Findings } from "../../ui/Findings";
 import { Card, Facts, SimpleTable } from "../../ui/layout";
 import { Await, ErrorText } from "../../ui/states";
 import { Age, Chips } from "../../ui/values";
-import { factsOf } from "./facts";
+import { factsOf, pairLines } from "./facts";
 import { Relations } from "./Relations";
 import type { Shown } from "./shown";
 
@@ -98,13 +98,21 @@ function Containers({ object }: { object: unknown }) {
     <Card title="Containers">
       <SimpleTable
         label="Table of containers"
-        head={["Name", "Image", "Requests", ...(statuses.length > 0 ? ["State", "Restarts"] : [])]}
+        head={["Name", "Image", "Requests", "Limits", ...(statuses.length > 0 ? ["State", "Restarts"] : [])]}
         rows={containers.map((container) => {
           const name = text(container, "name");
           const status = statuses.find((other) => text(other, "name") === name);
           const state = text(status, "state.waiting.reason") || text(status, "state.terminated.reason") || (status ? "Running" : "");
-          const requests = entries(container, "resources.requests").map((pair) => pair.join(" "));
-          return [name, name, text(container, "image"), requests.join(", ") || "None", state, text(status, "restartCount")];
+          const amounts = (path: string) => <pre>{pairLines(path)(container) || "None"}</pre>;
+          return [
+            name,
+            name,
+            text(container, "image"),
+            amounts("resources.requests"),
+            amounts("resources.limits"),
+            state,
+            text(status, "restartCount"),
+          ];
         })}
       />
     </Card>

@@ -6,7 +6,7 @@ type Source = string | ((object: unknown) => string);
 
 const each = (path: string, describe: (item: unknown) => string) => (object: unknown) => items(object, path).map(describe).join("\n");
 
-const pairs = (path: string) => (object: unknown) =>
+export const pairLines = (path: string) => (object: unknown) =>
   entries(object, path)
     .map((pair) => pair.join(" "))
     .join("\n");
@@ -30,7 +30,7 @@ const sources: Record<string, Record<string, Source>> = {
   "daemonsets.apps": {
     Nodes: "status.desiredNumberScheduled",
     Ready: "status.numberReady",
-    "Node selector": pairs("spec.template.spec.nodeSelector"),
+    "Node selector": pairLines("spec.template.spec.nodeSelector"),
   },
   "jobs.batch": { Completions: "spec.completions", Active: "status.active", Succeeded: "status.succeeded", Failed: "status.failed" },
   "cronjobs.batch": {
@@ -58,7 +58,7 @@ const sources: Record<string, Record<string, Source>> = {
   nodes: {
     Addresses: each("status.addresses", (entry) => text(entry, "address")),
     "Pod ranges": each("spec.podCIDRs", String),
-    Allocatable: pairs("status.allocatable"),
+    Allocatable: pairLines("status.allocatable"),
     Taints: each("spec.taints", (taint) => `${text(taint, "key")}:${text(taint, "effect")}`),
     System: "status.nodeInfo.osImage",
     Kernel: "status.nodeInfo.kernelVersion",
