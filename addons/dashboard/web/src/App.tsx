@@ -3,7 +3,9 @@ import { AccessContext, useAccessOf } from "./access";
 import { hasSession, member, onSessionChange } from "./api/client";
 import { usePoll } from "./api/poll";
 import type { User } from "./api/types";
+import { AlertsPage } from "./pages/Alerts";
 import { Clusters } from "./pages/Clusters";
+import { Create } from "./pages/Create";
 import { Deploy } from "./pages/Deploy";
 import { Kinds } from "./pages/Kinds";
 import { List } from "./pages/List";
@@ -11,7 +13,9 @@ import { LogSearch } from "./pages/LogSearch";
 import { Overview } from "./pages/Overview";
 import { ObjectPage } from "./pages/object/ObjectPage";
 import { Query } from "./pages/Query";
+import { Releases } from "./pages/Releases";
 import { Store } from "./pages/Store";
+import { TimelinePage } from "./pages/Timeline";
 import { inCluster, setParams, useLocation } from "./router";
 import { Shell } from "./shell/Shell";
 import { hasCredentialsInURL, SignIn } from "./shell/SignIn";
@@ -75,6 +79,14 @@ function route([first = "", kind, namespace, name, tab = ""]: string[]) {
       return <Query />;
     case "deploy":
       return <Deploy />;
+    case "create":
+      return <Create />;
+    case "timeline":
+      return <TimelinePage />;
+    case "alerts":
+      return <AlertsPage />;
+    case "releases":
+      return <Releases />;
   }
   return (
     <Page title="Not found">

@@ -41,6 +41,7 @@ export interface Column {
 export interface Row {
   namespace?: string;
   name: string;
+  uid: string;
   cells: string[];
 }
 
@@ -78,6 +79,7 @@ export interface Finding {
   cause: string;
   evidence?: string[];
   next?: string;
+  change?: { summary: string; fields?: string[]; undo: string };
   object?: Subject;
   affected?: Subject[];
   affectedCount: number;
@@ -118,6 +120,65 @@ export interface Alert {
   annotations: Record<string, string> | null;
   state: "pending" | "firing";
   activeAt: string;
+}
+
+export interface Listing<T> {
+  items: T[];
+  more?: boolean;
+}
+
+export interface Target {
+  labels: Record<string, string>;
+  scrapeUrl: string;
+  health: string;
+  lastError: string;
+}
+
+export interface Release {
+  namespace: string;
+  name: string;
+  revision: number;
+  status: string;
+  updated: string;
+}
+
+export type Creation = Ref & { error?: string };
+
+export type ChangedObject = Subject & { resource: string }; // historyapi.Object
+
+export type ChangedField = { path: string; old?: string; new?: string }; // historyapi.Field
+
+export interface Change {
+  object: ChangedObject;
+  revision: number;
+  time: string;
+  verb: "created" | "updated" | "deleted";
+  user: string;
+  manager?: string;
+  automatic?: boolean;
+  fields?: ChangedField[];
+  moreFields?: number;
+  consequences?: Change[];
+}
+
+export interface Changes {
+  items: Change[] | null;
+  begins: string;
+  missing?: string[];
+  restricted?: boolean;
+  more?: boolean;
+  moreAutomatic?: boolean;
+}
+
+export interface UndoPlan {
+  steps: { action: string; object: ChangedObject; fields?: ChangedField[]; notes?: string[] }[];
+  notes?: string[];
+  digest: string;
+}
+
+export interface UndoResult {
+  remarks?: { object: ChangedObject; text: string }[];
+  error?: string;
 }
 
 export type Entry = Ref & { changed: string; by?: string; created?: boolean };

@@ -1,14 +1,14 @@
 import { useAccess } from "../access";
 import { usePoll } from "../api/poll";
-import type { Alert, Amount, Capacity, Entry, Master, Report } from "../api/types";
+import type { Amount, Capacity, Entry, Master, Report } from "../api/types";
 import { integer, units } from "../format";
 import { useLocation } from "../router";
-import { metricsOff } from "../ui/Chart";
 import { Findings } from "../ui/Findings";
 import { Card, Page, Tile } from "../ui/layout";
 import { MastersTable, Tolerance } from "../ui/Masters";
 import { Await, Notice } from "../ui/states";
-import { Age, ObjectLink, Status } from "../ui/values";
+import { Age, ObjectLink } from "../ui/values";
+import { Alerts } from "./Alerts";
 
 export function Overview() {
   const { namespace } = useLocation();
@@ -109,28 +109,6 @@ function Masters() {
   return (
     <Card title="Masters" aside={<Tolerance masters={masters.data} />}>
       <Await value={masters}>{(list) => <MastersTable masters={list} />}</Await>
-    </Card>
-  );
-}
-
-function Alerts({ namespace }: { namespace: string }) {
-  const alerts = usePoll<Alert[]>("alerts", { namespace }, 10);
-  const item = ({ labels, annotations, state, activeAt }: Alert) => (
-    <li key={JSON.stringify(labels)} class="entry">
-      <div>
-        <Status tone={state === "pending" ? undefined : labels.severity === "critical" ? "bad" : "pending"}>{labels.alertname}</Status>
-        <p class="muted">{annotations?.summary}</p>
-      </div>
-      <span class="muted">
-        {state} for <Age time={activeAt} />
-      </span>
-    </li>
-  );
-  return (
-    <Card title="Alerts">
-      <Await value={alerts} off={metricsOff}>
-        {(list) => (list.length === 0 ? <Notice icon="bell" title="No alert is firing" /> : <ul class="rows">{list.map(item)}</ul>)}
-      </Await>
     </Card>
   );
 }

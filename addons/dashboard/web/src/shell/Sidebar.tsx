@@ -9,18 +9,23 @@ import { toggleTheme } from "./theme";
 const sections = {
   Workloads: ["pods", "deployments.apps", "statefulsets.apps", "daemonsets.apps", "jobs.batch", "cronjobs.batch"],
   Network: ["services", "ingresses.networking.k8s.io", "networkpolicies.networking.k8s.io"],
-  "Config and storage": ["configmaps", "secrets", "persistentvolumeclaims"],
+  "Config and storage": ["configmaps", "secrets", "persistentvolumeclaims", "volumebackups.volumes.xebec.io"],
   Cluster: ["nodes", "namespaces", "events"],
 };
 
 export function pages(access: Access) {
+  const seesMetrics = access.can("list", "pods") || access.can("list", "nodes");
   const all: { path: string; title: string; icon: IconName; allowed: boolean }[] = [
     { path: "/", title: "Overview", icon: "home", allowed: true },
     { path: "/clusters", title: "Clusters", icon: "globe", allowed: Boolean(member || access.kind("placements.federation.xebec.io")) },
+    { path: "/timeline", title: "Timeline", icon: "clock", allowed: !member }, // The relay does not pass on the history.
     { path: "/logs", title: "Logs", icon: "lines", allowed: access.can("get", "pods/log") },
-    { path: "/query", title: "Metrics", icon: "chart", allowed: access.can("list", "pods") || access.can("list", "nodes") },
+    { path: "/query", title: "Metrics", icon: "chart", allowed: seesMetrics },
+    { path: "/alerts", title: "Alerts", icon: "bell", allowed: seesMetrics },
+    { path: "/releases", title: "Helm releases", icon: "box", allowed: access.can("list", "secrets") },
     { path: "/store", title: "Store", icon: "store", allowed: access.canSeeMasters },
     { path: "/kinds", title: "All kinds", icon: "grid", allowed: true },
+    { path: "/create", title: "Create from YAML", icon: "plus", allowed: access.kinds.some(({ id }) => access.can("create", id)) },
   ];
   return all.filter((page) => page.allowed);
 }

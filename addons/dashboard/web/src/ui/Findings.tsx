@@ -38,7 +38,7 @@ export function Findings({ report, notReady }: { report: Report; notReady?: bool
 function FindingItem({ finding }: { finding: Finding }) {
   const affected = (finding.affected ?? []).slice(0, maxAffected);
   const more = finding.affectedCount - affected.length;
-  const { object } = finding;
+  const { object, change } = finding;
   const subjects =
     object && !affected.some((other) => other.kind === object.kind && other.name === object.name) ? [object, ...affected] : affected;
   return (
@@ -60,6 +60,13 @@ function FindingItem({ finding }: { finding: Finding }) {
           {more > 0 && <span class="muted">and {integer(more)} more</span>}
         </div>
         {finding.next && <Command text={finding.next} />}
+        {change && (
+          <>
+            <p>{change.summary}</p>
+            {change.fields && <pre class="muted">{change.fields.join("\n")}</pre>}
+            {change.undo && <Command text={change.undo} />}
+          </>
+        )}
       </div>
     </li>
   );

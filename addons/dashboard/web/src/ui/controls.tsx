@@ -70,29 +70,32 @@ export function Modal(props: { label: string; class?: string; onClose(): void; c
       if (opener instanceof HTMLElement) opener.focus();
     };
   }, []);
+  // Unmounting also fires the event, which must not close a dialog that has replaced this one.
   return (
-    <dialog ref={dialog} class={props.class} aria-label={props.label} onClose={props.onClose}>
+    <dialog ref={dialog} class={props.class} aria-label={props.label} onClose={() => dialog.current && props.onClose()}>
       {props.children}
     </dialog>
   );
 }
 
-interface ConfirmProps {
+interface ConfirmProps<T> {
   title: string;
   verb: string;
   danger?: boolean;
   disabled?: boolean;
-  onConfirm(value: (name: string) => string): Promise<unknown>;
+  onConfirm(value: (name: string) => string): Promise<T>;
+  /** Is called after a success, instead of onClose. */
+  onDone?(result: T): void;
   onClose(): void;
   children: ComponentChildren;
 }
 
 /** Asks before a change. It closes when the change has succeeded, and shows why if it has not. */
-export function Confirm({ title, verb, danger, disabled, onConfirm, onClose, children }: ConfirmProps) {
+export function Confirm<T>({ title, verb, danger, disabled, onConfirm, onClose, onDone = onClose, children }: ConfirmProps<T>) {
   const task = useTask();
   return (
     <Modal label={title} onClose={onClose}>
-      <form class="stack" onSubmit={submitted((value) => task.run(() => onConfirm(value).then(onClose)))}>
+      <form class="stack" onSubmit={submitted((value) => task.run(() => onConfirm(value).then(onDone)))}>
         <h2>{title}</h2>
         {children}
         <ErrorText error={task.error} />

@@ -1,5 +1,8 @@
 import type { ComponentChildren } from "preact";
 import { useEffect } from "preact/hooks";
+import type { Loaded } from "../api/poll";
+import type { Listing } from "../api/types";
+import { Notice, Waiting } from "./states";
 
 interface PageProps {
   title: string;
@@ -72,6 +75,22 @@ export function SimpleTable({ label, head, rows }: { label: string; head: string
         </tbody>
       </table>
     </Scroller>
+  );
+}
+
+export function ListingTable<T>(props: { value: Loaded<Listing<T>>; noun: string; head: string[]; cells(item: T): ComponentChildren[] }) {
+  const { data, error } = props.value;
+  if (!data) return <Waiting error={error} />;
+  if (data.items.length === 0 && !data.more) return <Notice icon="box" title={`No ${props.noun}`} />;
+  return (
+    <>
+      <SimpleTable
+        label={`Table of ${props.noun}`}
+        head={props.head}
+        rows={data.items.map((item, i) => [String(i), ...props.cells(item)])}
+      />
+      {data.more && <div class="card-foot">There are more {props.noun} than are shown.</div>}
+    </>
   );
 }
 

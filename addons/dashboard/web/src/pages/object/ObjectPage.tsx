@@ -1,6 +1,7 @@
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { AccessContext, useAccess, useAccessOf } from "../../access";
+import { member } from "../../api/client";
 import { usePoll } from "../../api/poll";
 import type { APIObject, ObjectMap, Ref } from "../../api/types";
 import { plural } from "../../format";
@@ -11,6 +12,7 @@ import { Page } from "../../ui/layout";
 import { Notice, Waiting } from "../../ui/states";
 import { Status } from "../../ui/values";
 import { UnknownKind } from "../List";
+import { Timeline } from "../Timeline";
 import { Actions } from "./Actions";
 import { ContainerLogs, ContainerTerminal } from "./Containers";
 import { chartsOf } from "./charts";
@@ -62,6 +64,7 @@ function Tabs({ shown, tab, crumbs }: { shown: Shown; tab: string; crumbs: Compo
     { id: "", title: "Summary", view: <Summary {...shown} /> },
     { id: "pods", title: "Pods", view: pods && access.can("list", "pods") && <Related id="pods" namespace={namespace} {...pods} /> },
     { id: "events", title: "Events", view: access.can("list", "events") && <Related id="events" namespace={namespace} fields={events} /> },
+    { id: "timeline", title: "Timeline", view: !member && <Timeline scope={target} /> },
     {
       id: "charts",
       title: "Charts",
@@ -78,7 +81,7 @@ function Tabs({ shown, tab, crumbs }: { shown: Shown; tab: string; crumbs: Compo
       above={crumbs}
       beside={health?.status && <Status tone={health.tone}>{health.status}</Status>}
       actions={<Actions {...shown} />}
-      fill={tab !== "" && tab !== "charts"}
+      fill={!["", "charts", "timeline"].includes(tab)}
     >
       <nav class="tabs" aria-label="Views of the object">
         {tabs.map(({ id, title }) => (

@@ -8,7 +8,7 @@ import { Scroller } from "../../ui/layout";
 import { ErrorText, lazy, Waiting } from "../../ui/states";
 import type { Shown } from "./shown";
 
-const YamlEditor = lazy(async () => (await import("../../widgets/YamlEditor")).YamlEditor);
+export const YamlEditor = lazy(async () => (await import("../../widgets/YamlEditor")).YamlEditor);
 
 interface Draft {
   original: EditorDocument;
