@@ -12,6 +12,7 @@ import { Age, Status } from "./values";
 
 const rowHeight = 34; // as in table.css
 const overscan = 15; // rows beyond each edge, and the step by which the window moves
+const maxSelected = 200;
 
 interface Props {
   kind: Kind;
@@ -24,6 +25,9 @@ interface Props {
   wide?: boolean;
   hide?: string[];
   empty?: string;
+  selected?: Row[];
+  /** Gives the rows checkboxes. */
+  onSelect?(rows: Row[]): void;
 }
 
 function useRows(path: string, view: string) {
@@ -47,7 +51,20 @@ function useRows(path: string, view: string) {
   return current;
 }
 
-export function LiveTable({ kind, namespace, labels, fields, filter = "", sort, onSort, wide, hide = [], empty }: Props) {
+export function LiveTable({
+  kind,
+  namespace,
+  labels,
+  fields,
+  filter = "",
+  sort,
+  onSort,
+  wide,
+  hide = [],
+  empty,
+  selected = [],
+  onSelect,
+}: Props) {
   const box = useRef<HTMLElement>(null);
   const [offset, setOffset] = useState(0);
   const path = pathWith("rows", { kind: kind.id, namespace, labels, fields });
@@ -67,17 +84,23 @@ export function LiveTable({ kind, namespace, labels, fields, filter = "", sort, 
   // The namespace is not a cell of the API's tables, so it has no index.
   const columns = list.columns
     .map((column, index) => ({ ...column, index }))
-    .filter(
-      (column) => !hide.includes(column.name) && (wide || !column.wide || (kind.id === "pods" && ["IP", "Node"].includes(column.name))),
-    );
+    .filter((column) => !hide.includes(column.name) && (wide || !column.wide || (kind.id === "pods" && column.name === "Node")));
   if (kind.namespaced && !namespace) columns.splice(1, 0, { name: "Namespace", width: 14, index: -1 });
   // On a narrow screen the status comes right after the name, and long cells are cut sooner.
   const narrow = innerWidth < 800;
   const status = columns.findIndex((column) => column.name === "Status");
   if (narrow && status > 1) columns.splice(1, 0, ...columns.splice(status, 1));
+  const padding = ({ name }: Column) => (name === "Name" || name === "Status" ? 40 : 24); // with a checkbox or a dot
   const widthOf = (column: Column) =>
-    Math.max(column.name.length + 2, column.time ? 0 : Math.min(column.width + 2, narrow ? 28 : 56)) * 7 + 24;
+    Math.max(column.name.length + 2, column.time ? 0 : Math.min(column.width + 2, narrow ? 28 : 56)) * 7 + padding(column);
   const onScroll = () => setOffset(Math.max(0, (Math.floor((box.current?.scrollTop ?? 0) / rowHeight / overscan) - 1) * overscan));
+  const checkbox = (label: string, rows: Row[]) => {
+    const others = selected.filter(({ uid }) => !rows.some((row) => row.uid === uid));
+    const checked = selected.length - others.length === rows.length;
+    const disabled = others.length + rows.length > maxSelected;
+    const toggle = () => onSelect?.(checked ? others : [...others, ...rows]);
+    return onSelect && <input type="checkbox" aria-label={label} checked={checked} disabled={disabled} onChange={toggle} />;
+  };
   const below = list.matches - list.offset - list.rows.length;
   const tableStyle = {
     minWidth: `${columns.reduce((sum, column) => sum + widthOf(column), 0)}px`,
@@ -97,6 +120,7 @@ export function LiveTable({ kind, namespace, labels, fields, filter = "", sort, 
                   style={{ width: `${widthOf({ name, ...column })}px` }}
                   aria-sort={sort === name ? "ascending" : sort === `-${name}` ? "descending" : undefined}
                 >
+                  {name === "Name" && list.rows.length === list.matches && checkbox("Select all", list.rows)}
                   <button type="button" onClick={() => onSort(sort === name ? `-${name}` : name)}>
                     {name}
                   </button>
@@ -111,6 +135,7 @@ export function LiveTable({ kind, namespace, labels, fields, filter = "", sort, 
                   const value = row.cells[column.index] ?? row.namespace ?? "";
                   return (
                     <td key={column.index} title={value.length > 30 ? value : undefined}>
+                      {column.name === "Name" && checkbox(`Select ${row.name}`, [row])}
                       <Cell kind={kind} row={row} column={column} value={value} />
                     </td>
                   );
@@ -144,7 +169,9 @@ function Cell({ kind, row, column, value }: { kind: Kind; row: Row; column: Colu
   }
   const isStatus =
     column.name === "Status" || (column.name === "Type" && kind.id === "events") || (column.name === "Ready" && kind.id !== "pods");
-  return isStatus ? <Status tone={toneOf(value)}>{value}</Status> : value;
+  // A running pod has the tone of its second column, Ready.
+  const tone = toneOf(kind.id === "pods" && value === "Running" ? (row.cells[1] ?? "") : value);
+  return isStatus ? <Status tone={tone}>{value}</Status> : value;
 }
 
 function toneOf(status: string): Tone | undefined {
