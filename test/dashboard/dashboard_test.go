@@ -31,6 +31,7 @@ func TestBrowser(t *testing.T) {
 	}
 	c := uptest.Start(t, "--nodes", "1", "--disable", "volumes,snapshots,gateway-api")
 	c.ImportImage("dashboard.test/shell:1", []string{"/bin/sh", "/bin/sleep", "/bin/stty"}, nil)
+	c.Kubectl("apply", "-f", "../../internal/apis/volumeapi/resources.yaml") // without their controller
 	c.Kubectl("apply", "-f", "testdata/widgets.yaml")
 	c.Kubectl("wait", "--for", "condition=Established", "--timeout", uptest.Limit.String(), "-f", "testdata/widgets.yaml")
 	c.Kubectl("apply", "-f", "testdata/objects.yaml")

@@ -54,3 +54,46 @@ items:
           image: dashboard.test/shell:1
           command: [/bin/sh, -c, 'echo "$LINE"; printf "\033[31mred\033[0m and plain\n"; exec /bin/sleep 3600']
           env: [{name: LINE, value: "<img src=x onerror=alert('log')>"}]
+          resources: {requests: {memory: 16Mi}, limits: {memory: 64Mi}}
+# Its pods are named like those of the Deployment. They are never ready, and cannot be scraped.
+- apiVersion: apps/v1
+  kind: DaemonSet
+  metadata: {name: talker-agent, namespace: markup}
+  spec:
+    selector: {matchLabels: {app: agent}}
+    template:
+      metadata:
+        labels: {app: agent}
+        annotations: {prometheus.io/scrape: "true", prometheus.io/port: "9000"}
+      spec:
+        terminationGracePeriodSeconds: 1
+        containers:
+        - {name: agent, image: "dashboard.test/shell:1", command: [/bin/sleep, "3600"], readinessProbe: {tcpSocket: {port: 9000}}}
+- apiVersion: v1
+  kind: ConfigMap
+  metadata: {name: rules, namespace: markup, labels: {metrics.xebec.io/rules: "true"}}
+  data:
+    rules.yaml: |
+      groups:
+      - name: test
+        rules: [{alert: Always, expr: vector(1), annotations: {summary: "<img src=x onerror=alert('summary')>"}}]
+- apiVersion: autoscaling/v2
+  kind: HorizontalPodAutoscaler
+  metadata: {name: single, namespace: markup}
+  spec: {maxReplicas: 1, scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: talker}}
+- apiVersion: batch/v1
+  kind: CronJob
+  metadata: {name: report, namespace: markup}
+  spec:
+    schedule: 0 0 29 2 *
+    jobTemplate:
+      spec:
+        template:
+          spec: {restartPolicy: Never, containers: [{name: report, image: "dashboard.test/shell:1", command: [/bin/sleep, "0"]}]}
+- apiVersion: v1
+  kind: PersistentVolumeClaim
+  metadata: {name: data, namespace: markup}
+  spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}
+- apiVersion: v1
+  kind: Secret
+  metadata: {name: sh.helm.release.v1.blog.v3, namespace: markup, labels: {owner: helm, name: blog, version: "3", status: deployed}}

@@ -126,8 +126,12 @@ test("charts and PromQL", async ({ page, visit }) => {
   await visit("/store?range=15m");
   await expect(card(page, "Keys").locator(".u-legend")).toContainText(env("XEBEC_MASTER"));
   await audit(page, "store");
+  await visit("/k/daemonsets.apps/markup/talker-agent/charts?range=15m");
+  await expect(card(page, "Memory").locator(".u-legend")).toContainText("talker-agent-");
   await visit("/k/deployments.apps/markup/talker/charts?range=15m");
   await expect(card(page, "Memory").locator(".u-legend")).toContainText(/talker-.*[KM]iB/);
+  await expect(card(page, "Memory").locator(".u-legend")).toContainText(/talker limit.*64 MiB/);
+  await expect(card(page, "Memory")).not.toContainText("talker-agent");
   await audit(page, "charts");
 
   await page.getByRole("link", { name: "Metrics" }).click();

@@ -1,7 +1,5 @@
 import { expect } from "@playwright/test";
-import { audit, button, card, confirm, heading, kubectl, tab, test } from "./harness";
-
-const markup = (where: string) => `<img src=x onerror=alert('${where}')>`;
+import { audit, button, card, confirm, heading, kubectl, markup, tab, test } from "./harness";
 
 test("lists are live, sorted, filtered and in the URL", async ({ page, visit }) => {
   await visit("/kinds?ns=markup");
@@ -33,7 +31,7 @@ test("lists are live, sorted, filtered and in the URL", async ({ page, visit }) 
 
 test("the keyboard, the dark theme and a narrow screen", async ({ page, visit }) => {
   await visit("/k/pods");
-  await expect(page.getByRole("link", { name: /^talker/ })).toBeVisible();
+  await expect(page.getByRole("link", { name: /^talker/ }).first()).toBeVisible();
   await audit(page, "pods");
   await page.keyboard.press("/");
   await page.getByRole("combobox", { name: "Search" }).fill("deployment talker");

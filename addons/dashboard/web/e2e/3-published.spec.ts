@@ -24,7 +24,11 @@ test("through an Ingress, a user who may view one namespace sees nothing else", 
   await expect(card(page, "Recent changes")).toContainText("settings");
   await audit(page, "limited");
   await expect(page.locator("body")).not.toContainText(/markup|talker|kube-system|master-1/);
-  await expect(page.getByRole("link", { name: /^(Deploy|Nodes|Namespaces|Secrets|Store)$/ })).toHaveCount(0);
+  await expect(page.getByRole("link", { name: /^(Deploy|Nodes|Namespaces|Secrets|Store|Helm releases|Create from YAML)$/ })).toHaveCount(0);
+
+  await page.getByRole("link", { name: "Timeline" }).click();
+  await expect(card(page, "Changes")).toContainText("ConfigMap settings created");
+  await expect(card(page, "Changes")).not.toContainText(/markup|RoleBinding|Undo/);
 
   await page.getByRole("link", { name: "ConfigMaps" }).click();
   await page.getByRole("link", { name: "settings" }).click();
@@ -37,7 +41,7 @@ test("through an Ingress, a user who may view one namespace sees nothing else", 
   await page.getByRole("combobox", { name: "Search" }).fill("talker");
   await expect(page.getByText("Nothing found.")).toBeVisible();
 
-  for (const path of ["/k/pods?ns=markup", "/k/secrets/markup/database", "/k/nodes", "/store", "/logs?ns=markup"]) {
+  for (const path of ["/k/pods?ns=markup", "/k/secrets/markup/database", "/k/nodes", "/store", "/releases?ns=shop", "/logs?ns=markup"]) {
     await page.goto(origin + path);
     await expect(page.getByText("You do not have permission to see this")).toBeVisible();
   }

@@ -85,6 +85,8 @@ export const test = base.extend<{ visit: (path: string) => Promise<unknown> }, {
   },
 });
 
+export const markup = (where: string) => `<img src=x onerror=alert('${where}')>`;
+
 export const heading = (page: Page) => page.getByRole("heading", { level: 1 });
 export const card = (page: Page, name: string) => page.getByRole("region", { name, exact: true });
 export const button = (page: Page, name: string) => page.getByRole("button", { name, exact: true });
