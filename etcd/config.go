@@ -30,7 +30,7 @@ var (
 	// ErrLeaseTTLTooLarge means that the requested TTL exceeds etcd's maximum.
 	ErrLeaseTTLTooLarge = errors.New("lease TTL is too large")
 	// ErrNoSpace means that a member is out of space. Deletes and compaction still work.
-	ErrNoSpace = errors.New("the store has no space left")
+	ErrNoSpace = kv.ErrNoSpace
 	// ErrCorrupt means that a CORRUPT alarm is active. Reads still work.
 	ErrCorrupt = errors.New("the cluster has corrupt data")
 	// ErrNotLeader means that the operation requires this member to be the leader.

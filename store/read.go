@@ -30,6 +30,9 @@ type reader struct {
 // Range reads from this member's local state. It never waits for Apply.
 func (s *Store) Range(request *kv.RangeRequest) (response *kv.RangeResponse, err error) {
 	err = s.read(request, func(r reader) error {
+		if request.Uncached {
+			r.passing = []byte{}
+		}
 		response, err = r.Range(request)
 		return err
 	})

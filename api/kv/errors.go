@@ -22,6 +22,8 @@ var (
 	ErrTimeout = errors.New("request timed out")
 	// ErrNoLeader means that the cluster currently has no leader. The request had no effect.
 	ErrNoLeader = errors.New("no leader")
+	// ErrNoSpace means that a member is out of space. Deletes and compaction still work.
+	ErrNoSpace = errors.New("the store has no space left")
 	// ErrStopped means that the member is shutting down.
 	ErrStopped = errors.New("server stopped")
 )

@@ -32,6 +32,7 @@ type RangeRequest struct {
 	KeysOnly     bool // omit the values
 	CountOnly    bool
 	Serializable bool // read this member's state without consulting the leader
+	Uncached     bool // a hint that the values will not be read again soon; it is not replicated
 
 	// Filters on the revisions of the returned keys; 0 means no bound. They do not affect Count.
 	MinModRevision, MaxModRevision       Revision

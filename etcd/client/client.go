@@ -63,6 +63,7 @@ var refusals = map[error]error{
 	rpctypes.ErrTimeout:                    kv.ErrTimeout,
 	rpctypes.ErrTimeoutDueToLeaderFail:     kv.ErrTimeout,
 	rpctypes.ErrTimeoutDueToConnectionLost: kv.ErrTimeout,
+	rpctypes.ErrNoSpace:                    kv.ErrNoSpace,
 	rpctypes.ErrStopped:                    kv.ErrStopped,
 }
 
