@@ -7,6 +7,7 @@ import (
 
 	"github.com/xebec-io/xebec/apiserver/audit"
 	"github.com/xebec-io/xebec/apiserver/authn"
+	"github.com/xebec-io/xebec/apiserver/internal/history"
 	"github.com/xebec-io/xebec/apiserver/rest"
 )
 
@@ -40,6 +41,7 @@ func auditAttributes(r *http.Request) audit.Request {
 	if path := rest.PathOf(r); path != nil {
 		d.Version, d.LongRunning = path.Version, path.Streams(r)
 	}
+	history.AuditAs(&d.Attributes, r)
 	return d
 }
 

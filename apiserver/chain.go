@@ -15,6 +15,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/authn"
 	"github.com/xebec-io/xebec/apiserver/authz"
 	"github.com/xebec-io/xebec/apiserver/discovery"
+	"github.com/xebec-io/xebec/apiserver/internal/history"
 	"github.com/xebec-io/xebec/apiserver/internal/latency"
 	"github.com/xebec-io/xebec/apiserver/openapi"
 	"github.com/xebec-io/xebec/apiserver/rest"
@@ -74,6 +75,9 @@ func (s *Server) routes(api *rest.API) (http.Handler, error) {
 		documents.ServeHTTP(w, r)
 	})))
 	s.addHealth(mux)
+	if !s.changes.Off() {
+		history.AddRoutes(mux, history.Config{Log: s.changes, Resources: s.config.Resources, Table: s.table, Authorize: s.allow})
+	}
 	for pattern, handler := range s.config.Routes {
 		mux.Handle(pattern, handler)
 	}

@@ -7,6 +7,7 @@
 package apiserver
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -32,6 +33,8 @@ import (
 	"github.com/xebec-io/xebec/apiserver/definition"
 	"github.com/xebec-io/xebec/apiserver/encryption"
 	"github.com/xebec-io/xebec/apiserver/fairness"
+	"github.com/xebec-io/xebec/apiserver/internal/changelog"
+	"github.com/xebec-io/xebec/apiserver/internal/history"
 	"github.com/xebec-io/xebec/apiserver/ownership"
 	"github.com/xebec-io/xebec/apiserver/registry"
 	"github.com/xebec-io/xebec/apiserver/rest"
@@ -42,6 +45,12 @@ import (
 	"github.com/xebec-io/xebec/internal/kube/token"
 	"github.com/xebec-io/xebec/internal/linux/deadconn"
 	"github.com/xebec-io/xebec/internal/release"
+)
+
+// The defaults of the change history.
+const (
+	DefaultHistoryRetention = 7 * 24 * time.Hour
+	DefaultHistoryBytes     = 256 << 20
 )
 
 // Config is what a Server needs.
@@ -57,6 +66,11 @@ type Config struct {
 	Seats int
 	// CompactEvery is the interval between compactions of the store. Zero means five minutes.
 	CompactEvery time.Duration
+	// HistoryRetention is how long changes are kept for `xebec history` and `xebec undo`. Zero means
+	// DefaultHistoryRetention. If it is negative, none are recorded, and those that exist are deleted.
+	HistoryRetention time.Duration
+	// HistoryBytes limits their size. Zero means DefaultHistoryBytes.
+	HistoryBytes int64
 	// Profiling serves /debug/pprof/.
 	Profiling bool
 	// Plugins are the enabled admission plugins. The zero value is the default set.
@@ -110,6 +124,7 @@ type Server struct {
 	table        *registry.Table
 	cache        *cache.Cache
 	writer       *write.Writer
+	changes      *changelog.Log
 	definitions  *definition.Controller
 	aggregator   *aggregation.Aggregator
 	lister       *authzLister
@@ -171,9 +186,16 @@ func New(c Config) (*Server, error) {
 	s.lister = newAuthzLister(s.cache, c.Resources)
 	s.lister.webhook = c.Authorize
 	webhooks := webhook.NewCaller(s.ResolveService)
+	s.changes = changelog.New(changelog.Config{
+		KV: c.KV, Retention: cmp.Or(c.HistoryRetention, DefaultHistoryRetention), MaxBytes: cmp.Or(c.HistoryBytes, DefaultHistoryBytes), Logger: c.Logger, Metrics: c.Metrics,
+	})
+	record := history.Record
+	if s.changes.Off() {
+		record = nil
+	}
 	writer := write.New(write.Config{
 		KV: c.KV, Cache: s.cache, Table: table, Ledger: s.fieldManager, Webhooks: webhooks, Policy: s.lister, Plugins: c.Plugins, Outdated: outdated,
-		Warnings: c.Warnings,
+		Warnings: c.Warnings, Record: record,
 	})
 	s.writer = writer
 	s.definitions = definition.New(definition.Config{Cache: s.cache, Table: table, Writer: writer, Call: webhooks.Call, Logger: c.Logger})
@@ -189,7 +211,7 @@ func New(c Config) (*Server, error) {
 	work := upkeep.Config{
 		KV: c.KV, Cache: s.cache, Writer: writer, Resources: c.Resources, Table: table,
 		Address: c.Address, ServiceRange: c.ServiceRange, SecondaryServiceRange: c.SecondaryServiceRange,
-		CompactEvery: c.CompactEvery, Logger: c.Logger,
+		CompactEvery: c.CompactEvery, BeforeCompact: s.ArchiveHistory, Logger: c.Logger,
 	}
 	if c.Identity != nil {
 		work.CurrentAuthentication = c.Identity.Authentication
@@ -213,6 +235,10 @@ func New(c Config) (*Server, error) {
 
 // Encryption returns what encrypts values at rest, or nil without Config.EncryptionFile.
 func (s *Server) Encryption() *encryption.Transformer { return s.transformer }
+
+// ArchiveHistory makes the change history independent of the store's earlier revisions. Run does that
+// every few seconds. Call it before such revisions become unreadable, as when a key is dropped.
+func (s *Server) ArchiveHistory(ctx context.Context) error { return s.changes.Archive(ctx) }
 
 // defaultBackendTransport is the default transport to pods and services. There is no CA to verify
 // them with.
@@ -239,6 +265,7 @@ func (s *Server) Run(ctx context.Context) error {
 	g.Go(func() error { return s.definitions.Run(ctx) })
 	g.Go(func() error { return s.aggregator.Run(ctx) })
 	g.Go(func() error { return s.upkeep.Run(ctx) })
+	g.Go(func() error { s.changes.Run(ctx); return nil })
 	g.Go(func() error { s.endRevokedStreams(ctx); return nil })
 	return g.Wait()
 }

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/xebec-io/xebec/apiserver/authn"
+	"github.com/xebec-io/xebec/internal/apis/historyapi"
 	"github.com/xebec-io/xebec/internal/wellknown/identity"
 )
 
@@ -116,7 +117,7 @@ var groupRules = map[string][]rule{
 	authn.Authenticated: {{verbs: []string{"get", "head"}, paths: []string{
 		"/healthz", "/healthz/*", "/livez", "/livez/*", "/readyz", "/readyz/*", "/version",
 		"/api", "/api/*", "/apis", "/apis/*", "/openapi", "/openapi/*", identity.CAPath,
-	}}},
+	}}, {verbs: []string{"get", "delete"}, paths: []string{historyapi.ChangesPath, historyapi.StatesPath}}}, // Their handlers authorize.
 }
 
 var userRules = map[string][]rule{

@@ -9,7 +9,7 @@
 //
 // The configuration file is reloaded when it changes. A value encrypted with an old key stays
 // readable while that key is in the file, and is re-encrypted by the next update, even a no-op one
-// (Outdated).
+// (Outdated). The change history is re-encrypted in the background.
 package encryption
 
 import (
@@ -112,6 +112,9 @@ const reloadInterval = 10 * time.Second
 // Run reloads the configuration file and polls the KMS plugins until ctx ends.
 func (t *Transformer) Run(ctx context.Context) error {
 	defer t.kms.close()
+	var rewriter sync.WaitGroup
+	defer rewriter.Wait()
+	rewriter.Go(func() { t.keepHistoryCurrent(ctx) })
 	for wait.For(ctx, reloadInterval) {
 		if err := t.Reload(); err != nil {
 			t.Logger.Error("encryption configuration failed to reload, keeping the previous one", "err", err)
@@ -402,6 +405,9 @@ func (t *Transformer) sealOps(rules *rules, ops []kv.Op) (_ []kv.Op, own bool, e
 // find returns the providers for the resource that a key belongs to, or nil if it is unencrypted.
 func (r *rules) find(key []byte) chain {
 	rest, ok := bytes.CutPrefix(key, registryPrefix)
+	if !ok && bytes.HasPrefix(key, historyPrefix) { // earlier states, by namespace and resource
+		_, rest, ok = bytes.Cut(key[len(historyPrefix):], []byte("/"))
+	}
 	if !ok {
 		return nil
 	}

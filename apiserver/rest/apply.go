@@ -19,7 +19,7 @@ import (
 // is created if it does not exist. managedFields records which manager owns which field.
 func (c *call) apply(p *patch, dryRun []string) error {
 	t := c.target(dryRun, "")
-	t.Upsert = true
+	t.Upsert, t.Applier = true, p.manager
 	part := ownership.Part{GroupVersionKind: c.kind(), Subresource: c.Subresource}
 	return c.change(t, func(old registry.Object) (registry.Object, error) {
 		if old == nil && c.Subresource == "" {

@@ -66,11 +66,23 @@ func (c *Controller) compactAndExpire(ctx context.Context) error {
 		return nil
 	}
 	if target := c.history.revisionAt(c.history.lastRound.Add(-interval)); target > 0 {
+		c.announceCompaction(ctx)
 		if err := c.KV.Compact(ctx, target); err != nil && !errors.Is(err, kv.ErrCompacted) {
 			return fmt.Errorf("compact the store to revision %d: %w", target, err)
 		}
 	}
 	return c.removeExpired(ctx, time.Now())
+}
+
+func (c *Controller) announceCompaction(ctx context.Context) {
+	if c.BeforeCompact == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, MinCompactEvery)
+	defer cancel()
+	if err := c.BeforeCompact(ctx); err != nil {
+		c.Logger.Warn("compactor goes ahead although the change history is not archived", "err", err)
+	}
 }
 
 // joinRound competes for a round and adds a mark.

@@ -35,6 +35,8 @@ type Config struct {
 	Address      netip.AddrPort  // of this master; zero: endpoints are not reconciled
 	ServiceRange netip.Prefix
 	CompactEvery time.Duration // 0: five minutes
+	// BeforeCompact, if set, may still read what a compaction discards. It cannot prevent that.
+	BeforeCompact func(context.Context) error
 	// SecondaryServiceRange is that of the other IP family in a dual-stack cluster.
 	SecondaryServiceRange netip.Prefix
 	// Authentication is the data of the ConfigMap extension-apiserver-authentication. If it is

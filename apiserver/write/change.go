@@ -3,6 +3,7 @@ package write
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -25,6 +26,7 @@ type mutation struct {
 	object registry.Object // nil for a delete
 	value  []byte          // object's storage encoding
 	quota  *quotaDelta     // nil if quotas do not concern the change
+	record *kv.PutRequest  // for the change history, or nil
 }
 
 // maxConflicts bounds the attempts of a change that keeps conflicting with other writers on an
@@ -123,6 +125,14 @@ func (w *Writer) prepare(ctx context.Context, t *Target, key string, old *cache.
 		if stale, err := w.outdated(ctx, key); err != nil || !stale {
 			return nil, err
 		}
+	} else if w.record != nil {
+		var before registry.Object
+		if old != nil {
+			if before, err = old.Decoded(); err != nil {
+				return nil, err
+			}
+		}
+		m.record = w.record(t, before, m.object)
 	}
 	if m.quota, err = w.charge(ctx, t, key, old, m.object); err != nil {
 		return nil, err
@@ -153,7 +163,14 @@ func (w *Writer) commit(ctx context.Context, r *registry.Resource, m *mutation) 
 		}
 	}
 	m.quota.add(txn)
+	if m.record != nil {
+		txn.Then = append(txn.Then, kv.Op{Put: m.record})
+	}
 	resp, err := w.store.Txn(ctx, txn)
+	if m.record != nil && m.object == nil && errors.Is(err, kv.ErrNoSpace) { // Deleting is how space is freed.
+		txn.Then = txn.Then[:len(txn.Then)-1]
+		resp, err = w.store.Txn(ctx, txn)
+	}
 	if err != nil {
 		return 0, nil, fmt.Errorf("write %s: %w", m.key, err)
 	}

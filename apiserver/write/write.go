@@ -8,8 +8,8 @@
 // rejection or a no-op is returned only after the object has been read from the store.
 //
 // The transaction that writes an object also writes its allocations (cluster IPs and node ports,
-// see allocations.go) and the ResourceQuota usage of its namespace (see quota.go). Either all are
-// committed or none is.
+// see allocations.go), the ResourceQuota usage of its namespace (see quota.go) and its record in the
+// change history. Either all are committed or none is.
 package write
 
 import (
@@ -53,6 +53,9 @@ type Config struct {
 	// Outdated reports whether a key's stored value is stale, that is, encrypted with an old key. A
 	// stale value is rewritten even by a no-op update. Nil means that no value is stale.
 	Outdated func(ctx context.Context, key string) (bool, error)
+	// Record returns a put to commit with a change, or nil. old is nil for a create, and obj for a
+	// removal. Record itself may be nil.
+	Record func(t *Target, old, obj registry.Object) *kv.PutRequest
 }
 
 // Writer creates, updates and deletes objects. It is safe for concurrent use.
@@ -69,6 +72,7 @@ type Writer struct {
 	plugins  admission.Plugins
 	outdated func(context.Context, string) (bool, error)
 	warnings func(metav1.Object) []string
+	record   func(*Target, registry.Object, registry.Object) *kv.PutRequest
 }
 
 // New returns a Writer.
@@ -81,7 +85,7 @@ func New(c Config) *Writer {
 	}
 	return &Writer{
 		store: c.KV, cache: c.Cache, table: c.Table, fieldManager: c.Ledger, now: c.Now,
-		hooks: c.Webhooks, policy: c.Policy, plugins: c.Plugins, outdated: c.Outdated, warnings: c.Warnings,
+		hooks: c.Webhooks, policy: c.Policy, plugins: c.Plugins, outdated: c.Outdated, warnings: c.Warnings, record: c.Record,
 	}
 }
 
@@ -93,6 +97,7 @@ type Target struct {
 	Name        string      // empty for a create
 	User        *authn.User // the requester; nil for the server itself
 	Manager     string      // field manager; if empty, managedFields is left as it is
+	Applier     string      // field manager of a server-side apply, which has updated managedFields
 	Upsert      bool        // create a missing object even without CreateOnUpdate
 	DryRun      bool        // run all checks but write nothing
 	Admitted    bool        // the subresource request has already passed AdmitSent

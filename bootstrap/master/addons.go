@@ -74,7 +74,7 @@ func (m *master) runManifests(ctx context.Context) error {
 		dir = "/etc/xebec/manifests.d"
 	}
 	return manifests.Run(ctx, manifests.Config{
-		API: m.api.as("system:xebec-manifests", authn.Masters, identity.InProcess), Name: m.Name, Candidates: m, Dir: dir, Logger: m.Logger,
+		API: m.api.as(identity.Manifests, authn.Masters, identity.InProcess), Name: m.Name, Candidates: m, Dir: dir, Logger: m.Logger,
 		// This stays the running build, also when an upgrade has replaced the file.
 		Command: []string{"/proc/self/exe", ManifestCommand},
 	})

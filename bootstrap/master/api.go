@@ -62,6 +62,9 @@ func (m *master) openAPI(kv storage.KV) error {
 		RequestTimeout: c.RequestTimeout,
 		ExtendTokens:   c.ExtendTokens,
 
+		HistoryRetention: c.HistoryRetention,
+		HistoryBytes:     c.HistoryBytes,
+
 		Authorize:    c.Access.Rights,
 		KeysURL:      c.KeysURL,
 		Address:      netip.AddrPortFrom(c.Address, c.APIPort),

@@ -88,7 +88,10 @@ type Config struct {
 	// CompactEvery is the compaction interval, and thus the minimum history that the store retains.
 	// The default is five minutes.
 	CompactEvery time.Duration
-	Profiling    bool // serve /debug/pprof/ on the API port
+	// HistoryRetention and HistoryBytes limit the change history, as in apiserver.Config.
+	HistoryRetention time.Duration
+	HistoryBytes     int64
+	Profiling        bool // serve /debug/pprof/ on the API port
 	// NetHTTP serves HTTP/2 on the API port with net/http instead of package h2.
 	NetHTTP bool
 	// RequestTimeout is how long a client has to send a request and read the response. The default

@@ -112,8 +112,10 @@ func (m *master) rewrite(ctx context.Context, generation int, status *rotation.S
 	for end := time.Now().Add(rewriteSlice); time.Now().Before(end); {
 		written, next, err := m.api.Encryption().Rewrite(ctx, r.rewriteFrom)
 		status.Rewritten, r.rewriteFrom = status.Rewritten+written, next
-		if err != nil || next == nil {
+		if err != nil {
 			return err
+		} else if next == nil { // The latest changes still refer to revisions under the old key.
+			return m.api.ArchiveHistory(ctx)
 		}
 	}
 	status.More = true

@@ -11,9 +11,11 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
+	"k8s.io/apimachinery/pkg/api/resource"
 	"k8s.io/apimachinery/pkg/util/net"
 	cliflag "k8s.io/component-base/cli/flag"
 
+	"github.com/xebec-io/xebec/apiserver"
 	"github.com/xebec-io/xebec/apiserver/admission"
 	"github.com/xebec-io/xebec/apiserver/audit"
 	"github.com/xebec-io/xebec/apiserver/registry"
@@ -24,6 +26,7 @@ import (
 // apiFlags holds the flags that have the same name and meaning as in kube-apiserver.
 type apiFlags struct {
 	bind, nodePorts, tlsMin      string
+	historySize                  string
 	tlsCiphers                   []string
 	reading, changing            int
 	modes, plugins, withoutThese []string
@@ -56,6 +59,8 @@ func (f *apiFlags) add(set *pflag.FlagSet, cfg *master.Config) {
 	set.StringVar(&cfg.Files.ProxyKey, "proxy-client-key-file", "", "private key for --proxy-client-cert-file")
 	set.StringVar(&cfg.Files.ProxyCA, "requestheader-client-ca-file", "", "CA bundle that aggregated API servers use to verify --proxy-client-cert-file (default CERT-DIR/front-proxy-ca.crt)")
 	set.DurationVar(&cfg.CompactEvery, "etcd-compaction-interval", 5*time.Minute, "interval between compactions of the store; at least this much history is kept")
+	set.DurationVar(&cfg.HistoryRetention, "history-retention", apiserver.DefaultHistoryRetention, "how long changes are kept for xebec history and xebec undo (0: keep none, and delete those that exist)")
+	set.StringVar(&f.historySize, "history-size", resource.NewQuantity(apiserver.DefaultHistoryBytes, resource.BinarySI).String(), "size of those changes above which some are dropped early")
 	set.BoolVar(&cfg.ExtendTokens, "service-account-extend-token-expiration", true, "make the service account token injected into pods valid for a year, or until the pod ends, instead of an hour")
 	set.BoolVar(&cfg.Profiling, "profiling", true, "serve Go profiles under /debug/pprof/ to users authorized for that path")
 	set.BoolVar(&cfg.NetHTTP, "net-http", false, "serve the API's HTTP/2 with Go's net/http instead of the faster built-in HTTP/2 server")
@@ -123,6 +128,19 @@ func (f *apiFlags) addAudit(set *pflag.FlagSet) {
 	}
 }
 
+func (f *apiFlags) applyHistory(cfg *master.Config) error {
+	size, err := resource.ParseQuantity(f.historySize)
+	if cfg.HistoryBytes = size.Value(); err != nil || cfg.HistoryBytes < 8<<20 || size.CmpInt64(4<<30) > 0 {
+		return fmt.Errorf("--history-size %q: give a size from 8Mi to 4Gi", f.historySize)
+	}
+	if cfg.HistoryRetention == 0 {
+		cfg.HistoryRetention = -1
+	} else if cfg.HistoryRetention < time.Hour {
+		return fmt.Errorf("--history-retention %v: give at least 1h, or 0 to keep no history", cfg.HistoryRetention)
+	}
+	return nil
+}
+
 // apply copies the flags into the configuration and checks those that have no effect. It returns
 // notes for the log.
 func (f *apiFlags) apply(set *pflag.FlagSet, cfg *master.Config) (notes []string, err error) {
@@ -137,6 +155,9 @@ func (f *apiFlags) apply(set *pflag.FlagSet, cfg *master.Config) (notes []string
 	}
 	if cfg.CompactEvery < upkeep.MinCompactEvery {
 		return nil, fmt.Errorf("--etcd-compaction-interval %v: the least is %v", cfg.CompactEvery, upkeep.MinCompactEvery)
+	}
+	if err := f.applyHistory(cfg); err != nil {
+		return nil, err
 	}
 	ports, err := net.ParsePortRange(f.nodePorts)
 	if err != nil || ports.Size == 0 {

@@ -39,6 +39,8 @@ func IsRecord(secret string) bool {
 const (
 	// Administrator is the user of admin.conf.
 	Administrator = "kubernetes-admin"
+	// Manifests is the user that applies the masters' manifests and charts.
+	Manifests = "system:xebec-manifests"
 	// UserNamespace has a service account for each user of `xebec user add`.
 	UserNamespace = "xebec-users"
 )

@@ -54,6 +54,8 @@ func (c *Cluster) tryForbidden(credential credential) {
 		{"POST", api + identity.JoinMasterPath, "{}"},
 		{"POST", api + rotation.Path, "{}"},
 		{"GET", api + "/xebec/v1/keys", ""},
+		{"GET", api + "/xebec/v1/history/changes?resource=pods", ""},
+		{"DELETE", api + "/xebec/v1/history/states?resource=persistentvolumes&name=any", ""},
 		{"POST", api + "/xebec/v1/peers", "{}"},
 	} {
 		request, err := http.NewRequestWithContext(c.Context(), r.method, r.url, strings.NewReader(r.body))
