@@ -1,7 +1,6 @@
 package diagnose
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,8 +11,8 @@ import (
 	volumehelper "k8s.io/component-helpers/storage/volume"
 
 	"github.com/xebec-io/xebec/internal/apis/volumeapi"
-	"github.com/xebec-io/xebec/internal/input"
 	"github.com/xebec-io/xebec/internal/kube/condition"
+	"github.com/xebec-io/xebec/internal/kube/storageclass"
 	"github.com/xebec-io/xebec/internal/wellknown/kubeletdir"
 	"github.com/xebec-io/xebec/internal/wellknown/volumeid"
 )
@@ -156,13 +155,9 @@ func (q *inquiry) isKept(v *corev1.PersistentVolume) bool {
 		v.Spec.PersistentVolumeReclaimPolicy != corev1.PersistentVolumeReclaimDelete || v.Spec.StorageClassName == "" {
 		return false
 	}
-	period := volumeid.KeepIfUnknown
-	if class, found := get[*storagev1.StorageClass](q, "", v.Spec.StorageClassName); found == present {
-		if given, err := input.ParseDuration(cmp.Or(class.Annotations[volumeid.KeepDeleted], "0")); err == nil && given >= 0 {
-			period = given
-		}
-	}
-	return !q.lasted(*cmp.Or(v.Status.LastPhaseTransitionTime, &v.CreationTimestamp), period)
+	class, _ := get[*storagev1.StorageClass](q, "", v.Spec.StorageClassName)
+	period, _ := storageclass.KeepPeriod(class) // The driver reports an invalid one.
+	return q.now.Sub(storageclass.ReleaseTime(v)) < period
 }
 
 // boundClaim explains a claim by the node that has its data.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -19,6 +20,7 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
 	"github.com/xebec-io/xebec/internal/kube/manifest"
 	"github.com/xebec-io/xebec/internal/wait"
+	"github.com/xebec-io/xebec/internal/wellknown/volumeid"
 	"github.com/xebec-io/xebec/network"
 )
 
@@ -106,7 +108,9 @@ func create(ctx context.Context, client dynamic.Interface, o *unstructured.Unstr
 			}
 		}
 		if slices.ContainsFunc(classes.Items, isDefaultClass) || o.GetKind() == "IngressClass" && len(classes.Items) > 0 {
-			o.SetAnnotations(nil)
+			annotations := o.GetAnnotations()
+			maps.DeleteFunc(annotations, func(key, _ string) bool { return key != volumeid.KeepDeleted })
+			o.SetAnnotations(annotations)
 		}
 	}
 	created, err := kind.Create(ctx, o, metav1.CreateOptions{FieldManager: fieldManager})

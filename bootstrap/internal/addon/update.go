@@ -23,6 +23,7 @@ import (
 	"github.com/xebec-io/xebec/internal/kube/manifest"
 	"github.com/xebec-io/xebec/internal/kube/onmasters"
 	"github.com/xebec-io/xebec/internal/release"
+	"github.com/xebec-io/xebec/internal/wellknown/volumeid"
 )
 
 // Update moves the installed add-ons and the federation to this program, unless they run one of the
@@ -109,6 +110,8 @@ func (w *workload) updateFrom(ctx context.Context, client dynamic.Interface, own
 		case kind == "CustomResourceDefinition" && strings.HasSuffix(o.GetName(), "."+federationapi.Group):
 			// With the old schema, the API server would drop the fields that the new pods write.
 			_, err = manifest.Client(client, o).Apply(ctx, o.GetName(), o, metav1.ApplyOptions{FieldManager: federationapi.FieldManager, Force: true})
+		case kind == "StorageClass":
+			err = addKeepPeriod(ctx, client, o)
 		case isWorkload(o), strings.HasSuffix(kind, "Class"), slices.Contains(wideBindings, o.GetName()):
 			// A missing one was deleted on purpose.
 		default:
@@ -160,6 +163,16 @@ func (w *workload) updateFrom(ctx context.Context, client dynamic.Interface, own
 	want.SetResourceVersion(w.GetResourceVersion())
 	w.Unstructured, err = w.client.Apply(ctx, w.GetName(), want, metav1.ApplyOptions{FieldManager: fieldManager, Force: true})
 	return err
+}
+
+// addKeepPeriod gives a built-in class the manifest's time to keep deleted volumes, if it has none.
+func addKeepPeriod(ctx context.Context, client dynamic.Interface, o *unstructured.Unstructured) error {
+	return ignoreNotFound(edit(ctx, client, o, func(class *unstructured.Unstructured) {
+		path := []string{"metadata", "annotations", volumeid.KeepDeleted}
+		if class.Object["provisioner"] == volumeid.Driver && !hasField(class.Object, path...) {
+			_ = unstructured.SetNestedField(class.Object, o.GetAnnotations()[volumeid.KeepDeleted], path...) // Annotations are a map.
+		}
+	}))
 }
 
 // installers returns the field managers that stand for this package. Older releases used the name of

@@ -160,3 +160,27 @@ func TestUpdateOfFederation(t *testing.T) {
 		has("Deployment hub", "/gone", true)
 	}
 }
+
+func TestUpdateAddsTheKeepPeriod(t *testing.T) {
+	k, ctx := apitest.Start(t), t.Context()
+	c := phase.Cluster{ServiceRanges: dualstack.Ranges{netip.MustParsePrefix("10.96.0.0/16")}, Domain: "cluster.local"}
+	must := func(_ any, err error) {
+		if t.Helper(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	must(nil, Install(ctx, k.Rest, c, 0, Volumes))
+	const old = `{"spec":{"template":{"metadata":{"annotations":{"` + buildAnnotation + `":"old"}}}}}`
+	must(k.AppsV1().DaemonSets(metav1.NamespaceSystem).Patch(ctx, "xebec-volumes", types.MergePatchType, []byte(old), metav1.PatchOptions{FieldManager: fieldManager}))
+	classes := k.StorageV1().StorageClasses()
+	for name, value := range map[string]string{"local": "null", "local-fixed": `"0"`} {
+		must(classes.Patch(ctx, name, types.MergePatchType, []byte(`{"metadata":{"annotations":{"xebec.io/keep-deleted-volumes":`+value+`}}}`), metav1.PatchOptions{}))
+	}
+	must(Update(ctx, k.Rest, c, []string{release.Running().ID}))
+	for name, want := range map[string]string{"local": "24h", "local-fixed": "0"} {
+		class, err := classes.Get(ctx, name, metav1.GetOptions{})
+		if must(class, err); class.Annotations["xebec.io/keep-deleted-volumes"] != want {
+			t.Errorf("%s has %v, want %s", name, class.Annotations, want)
+		}
+	}
+}

@@ -46,7 +46,8 @@ func planRestore(s claimState) claimPlan {
 	case volume.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete && volumeapi.HandleOf(volume) == "":
 		why = "its provisioner is deleting it" // Other provisioners delete the data before the object.
 	case !s.namespace.CreationTimestamp.Before(volume.Status.LastPhaseTransitionTime):
-		why = "it was released before this namespace was created, so an administrator has to remove its spec.claimRef.uid"
+		// No warning: an administrator's undo passes through this state.
+		return pending(normal("FailedBinding", "volume %q was released before this namespace was created, so an administrator has to remove its spec.claimRef.uid", volume.Name))
 	case exceedsRequest(volume, claim):
 		why = fmt.Sprintf("it has %s, so the claim has to request as much", volume.Spec.Capacity.Storage())
 	default:

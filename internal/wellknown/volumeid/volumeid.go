@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
-	"time"
 )
 
 const (
@@ -20,8 +19,6 @@ const (
 	// KeepDeleted, on a StorageClass, is how long its volumes are kept after their claim's deletion.
 	// It lacks the driver's prefix, under which an older release rejects what it does not know.
 	KeepDeleted = "xebec.io/keep-deleted-volumes"
-	// KeepIfUnknown replaces KeepDeleted if that is invalid or the class is gone.
-	KeepIfUnknown = 24 * time.Hour
 	// ControllerUser is the user of the masters' controller that backs up and moves volumes.
 	ControllerUser = "system:xebec-volumes"
 	// RunPath, on a kubelet's port and followed by NAMESPACE/POD/CONTAINER, runs a backup's commands.

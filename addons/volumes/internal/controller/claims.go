@@ -187,7 +187,9 @@ func (c *controller) restoreIfLost(ctx context.Context, v volume) error {
 		return err
 	}
 	earlier := v.claim.Annotations[historyapi.RestoresClaim]
-	newest := volumeapi.Newest(backups, func(b volumeapi.Stored) bool { return b.ClaimUID == v.claim.UID || string(b.ClaimUID) == earlier })
+	newest := volumeapi.Newest(backups, func(b volumeapi.Stored) bool {
+		return b.ClaimUID == v.claim.UID || earlier != "" && string(b.ClaimUID) == earlier
+	})
 	if newest == nil {
 		return rejectf("the volume is lost, and has no completed VolumeBackup: look for one with `xebec volume list --target`")
 	}

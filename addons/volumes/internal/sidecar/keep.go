@@ -1,7 +1,6 @@
 package sidecar
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -11,16 +10,11 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/xebec-io/xebec/addons/volumes/internal/pool"
-	"github.com/xebec-io/xebec/internal/input"
-	"github.com/xebec-io/xebec/internal/wellknown/volumeid"
+	"github.com/xebec-io/xebec/internal/kube/storageclass"
 )
 
 // keptInterval is how often a kept volume's class is read again, and its event repeated.
 const keptInterval = 10 * time.Minute
-
-func releaseTime(pv *corev1.PersistentVolume) time.Time {
-	return cmp.Or(pv.Status.LastPhaseTransitionTime, &pv.CreationTimestamp).Time
-}
 
 // keepOrDelete deletes a released volume once the time that its class keeps it for has passed. Until
 // then, its pool may evict it.
@@ -29,7 +23,7 @@ func (s *sidecar) keepOrDelete(ctx context.Context, pv *corev1.PersistentVolume)
 	if err != nil {
 		return err
 	}
-	since := releaseTime(pv)
+	since := storageclass.ReleaseTime(pv)
 	until := since.Add(period)
 	if period == 0 || time.Now().After(until) {
 		return ignoreNotFound(s.deleteReleased(ctx, pv))
@@ -58,16 +52,13 @@ func (s *sidecar) keepPeriod(ctx context.Context, pv *corev1.PersistentVolume) (
 	}
 	class, err := s.k.StorageV1().StorageClasses().Get(ctx, pv.Spec.StorageClassName, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
-		return volumeid.KeepIfUnknown, nil
+		class = nil
 	} else if err != nil {
 		return 0, err
 	}
-	text := cmp.Or(class.Annotations[volumeid.KeepDeleted], "0")
-	period, err := input.ParseDuration(text)
-	if err != nil || period < 0 {
-		s.events.Eventf(pv, corev1.EventTypeWarning, "InvalidKeepPeriod", "StorageClass %s has %s=%.100q, so the data is kept for a day: give 0, or a duration such as 12h or 7d",
-			class.Name, volumeid.KeepDeleted, text)
-		return volumeid.KeepIfUnknown, nil
+	period, invalid := storageclass.KeepPeriod(class)
+	if invalid != nil {
+		s.events.Event(pv, corev1.EventTypeWarning, "InvalidKeepPeriod", invalid.Error())
 	}
 	return period, nil
 }
