@@ -96,7 +96,10 @@ test-volumes: ## PostgreSQL five times through each fault, and 200 kills during 
 test-volume-copies: ## PostgreSQL with 2 GB is moved, promoted and restored, and 200 kills during backups and moves; takes SEED (root, postgresql)
 	$(SUITE) ./test/volumes -run 'TestCopies|TestDatabaseSurvives' -timeout 3h -volumes.scale=135 -volumes.copy-kills=200 -volumes.seed=$(or $(SEED),1)
 
-test-why: ## seed over 100 faults on a real cluster and score the answers of xebec why; some six minutes (root)
+test-history: ## random changes are undone while masters are killed and the undo is interrupted; takes SEED (root)
+	$(SUITE) ./test/history -history.rounds=10 -history.seed=$(or $(SEED),1)
+
+test-why: ## seed over 150 faults on a real cluster and score the causes and changes that xebec why names; some 12 minutes (root)
 	$(SUITE) ./test/why -why.faults
 
 test-logs: ## log search against grep: 90 s at 20,000 lines a second, with rotation, kills and the pod's deletion (root)

@@ -2,6 +2,7 @@ package volumes
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -26,6 +27,7 @@ const postgresImage = "volumes.test/postgres:1"
 // database is a StatefulSet with one PostgreSQL, which the test reaches at a host port.
 type database struct {
 	cluster
+	namespace     string // empty: default
 	name, bin     string
 	port          int
 	node, address string // where its volume is
@@ -103,26 +105,30 @@ func (d *database) createLedger() {
 
 func (d *database) create(dataSource string) {
 	d.Helper()
+	d.apply(d.manifest(dataSource))
+	d.awaitReady()
+}
+
+func (d *database) manifest(dataSource string) string {
 	manifest, err := os.ReadFile("testdata/postgres.yaml")
 	d.must(err)
 	values := map[string]string{
 		"NAME": d.name, "IMAGE": postgresImage, "BIN": d.bin, "PORT": strconv.Itoa(d.port), "SIZE": fmt.Sprint(d.mebibytes, "Mi"), "SOURCE": dataSource,
 	}
-	d.apply(os.Expand(string(manifest), func(name string) string { return values[name] }))
-	d.awaitReady()
+	return os.Expand(string(manifest), func(name string) string { return values[name] })
 }
 
 // awaitReady waits until the database answers queries.
 func (d *database) awaitReady() {
 	d.Helper()
-	ready := false
+	ready, namespace := false, cmp.Or(d.namespace, "default")
 	defer func() {
 		if !ready {
-			fmt.Fprintln(d.Output(), d.Kubectl("describe", "pods,pvc"), d.Kubectl("logs", d.name+"-0"))
+			fmt.Fprintln(d.Output(), d.Kubectl("describe", "pods,pvc", "-n", namespace), d.Kubectl("logs", d.name+"-0", "-n", namespace))
 		}
 	}()
 	d.Eventually(d.name+" answers", func() error {
-		pod, err := d.API.CoreV1().Pods("default").Get(d.Context(), d.name+"-0", metav1.GetOptions{})
+		pod, err := d.API.CoreV1().Pods(namespace).Get(d.Context(), d.name+"-0", metav1.GetOptions{})
 		if err != nil {
 			return err
 		}

@@ -64,6 +64,7 @@ func TestVolumes(t *testing.T) {
 	t.Run("static", func(t *testing.T) { c.in(t).testStaticVolume() })
 	t.Run("postgres", func(t *testing.T) { c.in(t).testPostgres() })
 	t.Run("kills", func(t *testing.T) { c.in(t).testKills() })
+	t.Run("undo", func(t *testing.T) { c.in(t).testUndo() })
 }
 
 // A claim binds to a matching volume that an administrator made, and a pod writes to it.

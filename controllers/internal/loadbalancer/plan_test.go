@@ -275,6 +275,13 @@ func TestPlan(t *testing.T) {
 			{annotate(addressesAnnotation, "10.0.0.11, fd00::1ff"), "a[fd00::1ff 10.0.0.11] /10.0.0.11 /fd00::1ff"},
 			{annotate(addressesAnnotation, "10.0.0.10,10.0.0.11"), "a[fd00::1ff 10.0.0.11]InvalidRequest /10.0.0.11 /fd00::1ff"},
 		},
+		"a preferred address": {
+			{func(w *world) {
+				pool.change(w)
+				annotate("xebec.io/load-balancer-preferred-ips", "192.0.2.1,10.0.0.11")(w)
+				set("default", "pool")(w)
+			}, "a[10.0.0.11] /10.0.0.11"},
+		},
 		"choice of the source": {
 			{add("a"), "a" + nodes},
 			{annotate(sourceAnnotation, "pool"), "a" + nodes + "NoPool"},

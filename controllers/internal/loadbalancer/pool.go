@@ -228,8 +228,16 @@ func (p *allocator) pick(service *corev1.Service, key string, pool addresspool.P
 			}
 		}
 	}
+	free := func(a netip.Addr) bool {
+		return p.unusable[a] == "" && p.claims[a] == nil && p.objects[a] == nil && !p.requested[a]
+	}
+	for _, text := range addresspool.Fields(service.Annotations[addresspool.PreferredAnnotation]) {
+		if a, err := netip.ParseAddr(text); err == nil && familyOf(a) == family && pool.Contains(a) && free(a) {
+			return a
+		}
+	}
 	for a := range pool.All(family) {
-		if p.unusable[a] == "" && p.claims[a] == nil && p.objects[a] == nil && !p.requested[a] {
+		if free(a) {
 			return a
 		}
 	}

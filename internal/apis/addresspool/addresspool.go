@@ -36,6 +36,8 @@ const (
 	AnnouncersAnnotation = "xebec.io/announcers"
 	// ShareAnnotation on a Service lists the namespaces that may share its address, or is "*".
 	ShareAnnotation = "xebec.io/share-address-with"
+	// PreferredAnnotation on a Service lists addresses that it gets if they are free.
+	PreferredAnnotation = "xebec.io/load-balancer-preferred-ips"
 )
 
 // OnLoopback, with the value "true" on a Service in kube-system, makes a node that has the Service's
