@@ -88,7 +88,9 @@ func (q *inquiry) rejection(owner object, message string, since metav1.Time) []*
 		}
 		break
 	}
-	return q.certain(f)
+	causes := q.certain(f)
+	causes[0].since = since.Time
+	return causes
 }
 
 func (q *inquiry) hasTerminatingPods(namespace string) bool {

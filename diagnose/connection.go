@@ -9,6 +9,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"github.com/xebec-io/xebec/network"
@@ -207,7 +209,22 @@ func (q *inquiry) policies(from *corev1.Pod, to endpoint) (causes []*cause, allo
 			Evidence: []string{about(side.peer, fmt.Sprintf("it is in namespace %s, and its labels are: %s", side.peer.Namespace, metav1.FormatLabelSelector(&metav1.LabelSelector{MatchLabels: side.peer.Labels})))},
 		})...)
 	}
+	for _, c := range causes {
+		c.passesWith = func(id Object, earlier *unstructured.Unstructured) bool {
+			egress, ingress := network.DryRun(replacePolicy(policies, id, earlier), namespaces, from, to.pod, to.protocol, uint16(to.port))
+			return egress.Allowed && ingress.Allowed
+		}
+	}
 	return causes, allowedBy
+}
+
+// replacePolicy returns the policies with one of them in another state, or without it.
+func replacePolicy(all []*networkingv1.NetworkPolicy, id Object, state *unstructured.Unstructured) []*networkingv1.NetworkPolicy {
+	all = filter(all, func(p *networkingv1.NetworkPolicy) bool { return identify(p) != id })
+	if p := new(networkingv1.NetworkPolicy); state != nil && runtime.DefaultUnstructuredConverter.FromUnstructured(state.Object, p) == nil {
+		all = append(all, p)
+	}
+	return all
 }
 
 func selectsNamespaces(p *networkingv1.NetworkPolicy) bool {
@@ -249,7 +266,7 @@ func (q *inquiry) nameResolution(from *corev1.Pod, effect string) []*cause {
 			f := stops[0].Finding
 			f.Code, f.Severity, f.Evidence = "DNSDenied", Warning, []string{f.Cause}
 			f.Cause = effect + ", because a NetworkPolicy blocks DNS."
-			return q.likely(f)
+			return passingWith(q.likely(f), stops[0].passesWith)
 		}
 	}
 	return nil

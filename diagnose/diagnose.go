@@ -6,7 +6,8 @@
 // returns a cause or follows a reference to the rule of another object: an Ingress to its Service,
 // that to its pods, a pod to its claim. Where a component's decision matters, the rule calls that
 // component's DryRun function and does not repeat its logic. Hints follow the rules: restarts,
-// Warning events and other signs of trouble in objects that seem to work.
+// Warning events and other signs of trouble in objects that seem to work. Last, the history is
+// searched for the change behind each cause.
 //
 // On the hub of a federation, a placed object is explained by the same rules in each member that
 // has it, which the hub's relay lets the caller read.

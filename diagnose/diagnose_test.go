@@ -24,6 +24,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/authn"
 	"github.com/xebec-io/xebec/client"
 	"github.com/xebec-io/xebec/internal/apis/gatewaycrd"
+	"github.com/xebec-io/xebec/internal/plaintext"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
@@ -151,7 +152,7 @@ func TestSecretsAndControlCharactersStayOut(t *testing.T) {
 
 func TestCommandsAreQuoted(t *testing.T) {
 	for _, word := range []string{"web", "", "a b", "it's", `"$(echo x)"`, "`echo x`", "a;b", "*", "~", "=a", "{a,b}", "#", "!", `a\`} {
-		out, err := exec.Command("sh", "-c", command("printf", "%s|", word, "end")).Output()
+		out, err := exec.Command("sh", "-c", plaintext.Command("printf", "%s|", word, "end")).Output()
 		if err != nil || string(out) != word+"|end|" {
 			t.Errorf("the shell reads %q as %q: %v", word, out, err)
 		}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/xebec-io/xebec/internal/apis/federationapi"
 	"github.com/xebec-io/xebec/internal/apis/relayapi"
+	"github.com/xebec-io/xebec/internal/plaintext"
 )
 
 // federation is what one question has read about the federation whose hub it asks.
@@ -210,7 +211,7 @@ func commandIn(member string, f Finding) string {
 	if !ok || !reads && f.Object.Namespace != "" && f.Object.Kind != "Pod" {
 		return f.Next
 	}
-	return command("kubectl", "--context", member) + " " + rest
+	return plaintext.Command("kubectl", "--context", member) + " " + rest
 }
 
 func (q *inquiry) member(name string) *member {

@@ -111,7 +111,10 @@ func (q *inquiry) restarts(pod *corev1.Pod) (causes []*cause) {
 // surroundings checks what a running pod depends on. One pod stands for its workload.
 func (q *inquiry) surroundings(pod *corev1.Pod) (causes []*cause) {
 	workload := q.workloadOf(pod)
-	if q.sampled[workload] || len(q.sampled) >= getsBeforeList {
+	if q.sampled[workload] {
+		return nil
+	} else if len(q.sampled) >= getsBeforeList {
+		q.skip(fmt.Sprintf("the ConfigMaps, Secrets and DNS of all but %d workloads", getsBeforeList))
 		return nil
 	}
 	set(&q.sampled, workload, true)

@@ -49,6 +49,7 @@ type inquiry struct {
 	hinted  int             // how many of them were searched for hints
 	sampled map[Object]bool // workloads whose surroundings were checked
 
+	history    changeLog
 	sockets    socketLog
 	index      index
 	events     eventLog
@@ -63,6 +64,9 @@ type cause struct {
 	Finding
 	affected map[Object]bool
 	log      *logRequest // lines to add to the evidence
+	since    time.Time   // when it began, if no pod shows that
+	// passesWith, if set, repeats the check with an object as it was; nil means that it did not exist.
+	passesWith func(Object, *unstructured.Unstructured) bool
 }
 
 type causeKey struct {
@@ -196,8 +200,8 @@ func (q *inquiry) underWay(format string, args ...any) []*cause {
 
 func (q *inquiry) lasted(since metav1.Time, d time.Duration) bool { return q.now.Sub(since.Time) >= d }
 
-// grace is how long a state may last that can also be work in progress. Whoever asks about one object
-// is already waiting for it.
+// grace is how long a state that may be normal progress must last to be a finding. It is shorter for
+// a question about one object, because the user already suspects a problem.
 func (q *inquiry) grace() time.Duration {
 	if q.surveying() {
 		return patience
@@ -231,6 +235,7 @@ func (q *inquiry) report(summary string, causes []*cause) *Report {
 		}
 		return cmp.Compare(a.rank(), b.rank())
 	})
+	q.addChanges(causes)
 	q.addLogs(causes)
 	report := &Report{Summary: clean(summary), Findings: []Finding{}, NotChecked: cleanAll(q.notChecked)}
 	if len(report.NotChecked) > maxNotChecked {

@@ -19,6 +19,7 @@ import (
 
 	"github.com/xebec-io/xebec/api/references"
 	"github.com/xebec-io/xebec/internal/apis/logsapi"
+	"github.com/xebec-io/xebec/internal/plaintext"
 )
 
 const (
@@ -30,7 +31,7 @@ const (
 
 	// A shorter value of a Secret, such as "1" or "no", is found in any text.
 	minSecretLength = 4
-	withheld        = "(not shown: it may quote a Secret that could not be read)"
+	withheld        = "(not shown: it may quote a Secret that has changed or could not be read)"
 )
 
 // logRequest names the container instance whose last lines belong to a finding.
@@ -42,12 +43,12 @@ type logRequest struct {
 }
 
 func keptLog(job *batchv1.Job) logRequest {
-	return logRequest{job: job, pod: &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: job.Namespace}, Spec: job.Spec.Template.Spec}}
+	return logRequest{job: job, pod: &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: job.Namespace, CreationTimestamp: job.CreationTimestamp}, Spec: job.Spec.Template.Spec}}
 }
 
 func (l logRequest) command() string {
 	if l.job != nil {
-		return command("xebec", "logs", "-n", l.job.Namespace, identify(l.job).String())
+		return plaintext.Command("xebec", "logs", "-n", l.job.Namespace, identify(l.job).String())
 	}
 	flags := []string{"-c", l.container}
 	if l.previous {
@@ -86,9 +87,6 @@ func (q *inquiry) addLogs(causes []*cause) {
 		case len(text) >= logBytes: // the cut may have split a Secret's value
 			text = text[:strings.LastIndexByte(text, '\n')+1]
 		}
-		if c.log.job != nil && text != "" && q.lacksSecretsOf(c.log) {
-			text = withheld
-		}
 		for _, line := range excerpt(q.redact(c.log.pod, text)) {
 			c.Evidence = append(c.Evidence, "log: "+line)
 		}
@@ -96,18 +94,6 @@ func (q *inquiry) addLogs(causes []*cause) {
 			c.Next = c.log.command()
 		}
 	}
-}
-
-// lacksSecretsOf reports whether a Secret that a Job has run with may be gone or changed, so that its
-// values could not be removed from the log.
-func (q *inquiry) lacksSecretsOf(l *logRequest) bool {
-	return slices.ContainsFunc(references.OfPod(l.pod), func(ref references.Reference) bool {
-		if ref.Resource != "secrets" {
-			return false
-		}
-		secret, found := get[*corev1.Secret](q, l.pod.Namespace, ref.Name)
-		return found != present || lastChange(secret, dataFields...).After(l.job.CreationTimestamp.Time)
-	})
 }
 
 // readLog may run concurrently.
@@ -156,7 +142,7 @@ func excerpt(log string) []string {
 
 // redact removes the values of a pod's Secrets from text that one of its containers may have
 // produced. It finds each value, its lines and its base64 form, but no other encoding. If one of
-// the Secrets cannot be read, the text is withheld.
+// the Secrets cannot be read, or may have had other values while the pod ran, the text is withheld.
 func (q *inquiry) redact(pod *corev1.Pod, text string) string {
 	if text == "" {
 		return ""
@@ -169,10 +155,10 @@ func (q *inquiry) redact(pod *corev1.Pod, text string) string {
 			continue
 		}
 		secret, found := get[*corev1.Secret](q, pod.Namespace, ref.Name)
-		if found == unknown {
-			return withheld
-		} else if found == missing {
+		if found == missing && !needsSecret(pod, ref.Name) {
 			continue
+		} else if found != present || lastChange(secret, dataFields...).After(pod.CreationTimestamp.Time) {
+			return withheld
 		}
 		for _, value := range secret.Data {
 			if len(value) >= minSecretLength {
@@ -191,4 +177,9 @@ func (q *inquiry) redact(pod *corev1.Pod, text string) string {
 		text = strings.ReplaceAll(text, value, "***")
 	}
 	return text
+}
+
+// needsSecret reports whether a pod has started, and could not have without the Secret.
+func needsSecret(pod *corev1.Pod, name string) bool {
+	return pod.Status.Phase != corev1.PodPending && slices.ContainsFunc(sourcesOf(pod), func(s source) bool { return s.secret && s.name == name })
 }

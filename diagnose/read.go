@@ -302,7 +302,7 @@ func trim(o object) object {
 	o.SetManagedFields(nil)
 	delete(o.GetAnnotations(), corev1.LastAppliedConfigAnnotation)
 	pod, ok := o.(*corev1.Pod)
-	if !ok || !isReady(pod) || slices.ContainsFunc(containerStatuses(pod), func(s corev1.ContainerStatus) bool { return s.RestartCount > 0 }) {
+	if !ok || !isReady(pod) || restartsOf(pod) > 0 {
 		return o
 	}
 	pod.Spec.Tolerations = nil

@@ -37,6 +37,9 @@ type Finding struct {
 	Evidence []string `json:"evidence,omitempty"`
 	Next     string   `json:"next,omitempty"` // a shell command that shows more or opens the fix
 
+	// Change is the one after which the problem began, if the history shows which.
+	Change *Change `json:"change,omitempty"`
+
 	// Cluster is the member of a federation that Object and Affected are in. It is empty for the
 	// cluster that was asked.
 	Cluster string `json:"cluster,omitempty"`
@@ -45,6 +48,15 @@ type Finding struct {
 	// Affected lists the first 20 of the AffectedCount objects that the cause keeps from working.
 	Affected      []Object `json:"affected,omitempty"`
 	AffectedCount int      `json:"affectedCount"`
+}
+
+// Change is a write to an object that a finding depends on.
+type Change struct {
+	Object   Object   `json:"object"`
+	Revision int64    `json:"revision"`
+	Summary  string   `json:"summary"`          // who did what and when, in one sentence
+	Fields   []string `json:"fields,omitempty"` // the differences that matter
+	Undo     string   `json:"undo"`             // a shell command
 }
 
 // Severity says how urgent a finding is.

@@ -9,6 +9,7 @@ import (
 	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/intstr"
 	"k8s.io/utils/ptr"
@@ -124,7 +125,11 @@ func (q *inquiry) withoutPods(s *corev1.Service, terminating bool) []*cause {
 		slices.Sort(values)
 		f.Evidence = append(f.Evidence, fmt.Sprintf("values of the label %s on pods in the namespace: %s", key, some(values)))
 	}
-	return q.likely(f)
+	return passingWith(q.likely(f), func(_ Object, earlier *unstructured.Unstructured) bool { return selects(s, earlierPod(earlier)) })
+}
+
+func selects(s *corev1.Service, pod *corev1.Pod) bool {
+	return labels.SelectorFromSet(s.Spec.Selector).Matches(labels.Set(pod.Labels))
 }
 
 // targetPorts compares a Service's ports with those that its pods declare. A name must be declared.
@@ -148,10 +153,12 @@ func (q *inquiry) targetPorts(s *corev1.Service, pods []*corev1.Pod, settled boo
 }
 
 func (q *inquiry) wrongTargetPort(s *corev1.Service, port corev1.ServicePort, pod *corev1.Pod) []*cause {
-	return q.likely(Finding{
+	return passingWith(q.likely(Finding{
 		Code: "TargetPortMismatch", Object: identify(s), Certain: port.TargetPort.Type == intstr.String, Next: kubectl("edit", identify(s)),
 		Cause:    fmt.Sprintf("Service %s sends port %d to the target port %s/%s, which its pods do not declare.", s.Name, port.Port, &port.TargetPort, port.Protocol),
 		Evidence: []string{about(pod, "its ports: "+some(describePorts(portsOf(pod))))},
+	}), func(_ Object, earlier *unstructured.Unstructured) bool {
+		return selects(s, earlierPod(earlier)) && declares(earlierPod(earlier), port)
 	})
 }
 

@@ -18,6 +18,21 @@ type source struct {
 	use    string // where the pod refers to it
 }
 
+func (s source) resource() *resource {
+	if s.secret {
+		return resourceOf[*corev1.Secret]()
+	}
+	return resourceOf[*corev1.ConfigMap]()
+}
+
+func sourcesOf(pod *corev1.Pod) []source {
+	sources := volumeSources(pod)
+	for _, c := range containerSpecs(&pod.Spec) {
+		sources = append(sources, environmentSources(&c)...)
+	}
+	return sources
+}
+
 func environmentSources(c *corev1.Container) (list []source) {
 	add := func(s source, optional *bool) {
 		if !ptr.Deref(optional, false) {
@@ -73,9 +88,9 @@ func volumeSources(pod *corev1.Pod) (list []source) {
 // missingSources returns a cause for each source or key that is known not to exist.
 func (q *inquiry) missingSources(pod *corev1.Pod, sources []source) (causes []*cause) {
 	for _, s := range sources {
-		r, create := resourceOf[*corev1.ConfigMap](), []string{"create", "configmap", s.name}
+		r, create := s.resource(), []string{"create", "configmap", s.name}
 		if s.secret {
-			r, create = resourceOf[*corev1.Secret](), []string{"create", "secret", "generic", s.name}
+			create = []string{"create", "secret", "generic", s.name}
 		}
 		f := Finding{Object: r.object(pod.Namespace, s.name), Evidence: []string{about(pod, s.use+" refers to it")}}
 		switch o, found := q.get(r, pod.Namespace, s.name); found {
@@ -107,10 +122,7 @@ func (q *inquiry) missingSources(pod *corev1.Pod, sources []source) (causes []*c
 func (q *inquiry) changedSources(c container) (causes []*cause) {
 	workload, started := q.workloadOf(c.pod), c.status.State.Running.StartedAt
 	for _, s := range environmentSources(c.Container) {
-		r := resourceOf[*corev1.ConfigMap]()
-		if s.secret {
-			r = resourceOf[*corev1.Secret]()
-		}
+		r := s.resource()
 		f := Finding{Code: "EnvironmentOutdated", Severity: Warning, Object: workload, Next: edit(workload), Evidence: []string{
 			about(c.pod, fmt.Sprintf("%s was read at %s", s.use, timestamp(started.Time))),
 		}}

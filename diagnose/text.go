@@ -2,10 +2,9 @@ package diagnose
 
 import (
 	"fmt"
-	"regexp"
-	"strconv"
 	"strings"
-	"unicode"
+
+	"github.com/xebec-io/xebec/internal/plaintext"
 )
 
 // maxText bounds a sentence or a line of evidence, in bytes.
@@ -17,20 +16,7 @@ func clean(text string) string {
 	if len(text) > maxText {
 		text = strings.ToValidUTF8(text[:maxText], "") + "..."
 	}
-	return escape(strings.NewReplacer("\n", " ", "\t", " ").Replace(text))
-}
-
-// escape writes control and format characters, which include those that reorder text, as in Go.
-func escape(text string) string {
-	var b strings.Builder
-	for _, r := range text { // an invalid byte becomes U+FFFD
-		if unicode.IsPrint(r) {
-			b.WriteRune(r)
-		} else {
-			b.WriteString(strings.Trim(strconv.QuoteRuneToASCII(r), "'"))
-		}
-	}
-	return b.String()
+	return plaintext.Escape(strings.NewReplacer("\n", " ", "\t", " ").Replace(text))
 }
 
 // cleanAll also drops empty lines.
@@ -52,19 +38,6 @@ type cleanError struct{ error }
 
 func (e cleanError) Error() string { return clean(e.error.Error()) }
 func (e cleanError) Unwrap() error { return e.error }
-
-var plainWord = regexp.MustCompile(`^[A-Za-z0-9_@+:,./-][A-Za-z0-9_@+=:,./-]*$`)
-
-// command joins words into a command line for a POSIX shell.
-func command(words ...string) string {
-	quoted := make([]string, len(words))
-	for i, word := range words {
-		if quoted[i] = escape(word); !plainWord.MatchString(word) {
-			quoted[i] = "'" + strings.ReplaceAll(quoted[i], "'", `'\''`) + "'"
-		}
-	}
-	return strings.Join(quoted, " ")
-}
 
 // kubectl returns a command about an object. Its name follows its kind, so it is never taken for a
 // flag.
@@ -88,7 +61,7 @@ func kubectlIn(namespace string, words ...string) string {
 	if namespace != "" {
 		words = append([]string{"-n", namespace}, words...)
 	}
-	return command(append([]string{"kubectl"}, words...)...)
+	return plaintext.Command(append([]string{"kubectl"}, words...)...)
 }
 
 func count(n int, noun string) string {

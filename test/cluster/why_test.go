@@ -84,3 +84,21 @@ func TestWhyFindsNothingInRollouts(t *testing.T) {
 		}
 	})
 }
+
+func TestWhyNamesTheChange(t *testing.T) {
+	simulate(t, func(t *testing.T, c *cluster) {
+		w := c.forWhy()
+		ctx, cancel := context.WithTimeout(c.ctx, 5*time.Minute)
+		defer cancel()
+		var all sync.WaitGroup
+		for _, r := range slices.DeleteFunc(whytest.Regressions(), func(r whytest.Regression) bool { return r.Real }) {
+			all.Go(func() {
+				if verdict, report, err := w.TryRegression(ctx, r); verdict != whytest.Right {
+					text, _ := json.Marshal(report)
+					t.Errorf("%s: %s: %v, %s", r.Name, verdict, err, text)
+				}
+			})
+		}
+		all.Wait()
+	})
+}

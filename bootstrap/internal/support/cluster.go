@@ -113,6 +113,7 @@ func (c *cluster) addFindings(ctx context.Context) {
 	}
 	for i := range report.Findings {
 		f := &report.Findings[i]
+		f.Change = nil                                                      // It has a user's name, and values of ConfigMaps and variables.
 		f.Evidence = slices.DeleteFunc(f.Evidence, func(line string) bool { // an application's output
 			return strings.HasPrefix(line, "log: ") || strings.HasPrefix(line, "termination message: ")
 		})

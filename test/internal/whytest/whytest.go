@@ -44,7 +44,10 @@ type Cluster struct {
 	*diagnose.Client
 	dynamic dynamic.Interface
 	mapper  meta.RESTMapper
+	culprit *Cluster // writes as that user
 }
+
+const culprit = "culprit"
 
 // New connects to a cluster.
 func New(config *rest.Config) (*Cluster, error) {
@@ -53,7 +56,9 @@ func New(config *rest.Config) (*Cluster, error) {
 		return nil, err
 	}
 	client, err := diagnose.New(config)
-	return &Cluster{client, dynamic.NewForConfigOrDie(config), restmapper.NewDiscoveryRESTMapper(groups)}, err
+	mapper, other := restmapper.NewDiscoveryRESTMapper(groups), rest.CopyConfig(config)
+	other.Impersonate = rest.ImpersonationConfig{UserName: culprit, Groups: []string{"system:masters"}}
+	return &Cluster{client, dynamic.NewForConfigOrDie(config), mapper, &Cluster{dynamic: dynamic.NewForConfigOrDie(other), mapper: mapper}}, err
 }
 
 // Run takes steps in a namespace, which it creates.
@@ -174,11 +179,13 @@ func Create(kind, name, fields string) Step {
 }
 
 // Patch merges fields into an object.
-func Patch(kind, name, fields string) Step {
+func Patch(kind, name, fields string) Step { return patch(types.MergePatchType, kind, name, fields) }
+
+func patch(format types.PatchType, kind, name, fields string) Step {
 	return func(ctx context.Context, c *Cluster, namespace string) error {
 		patch, err := yaml.YAMLToJSON([]byte("{" + fields + "}"))
 		if err == nil {
-			_, err = c.resource(kind, namespace).Patch(ctx, name, types.MergePatchType, patch, metav1.PatchOptions{})
+			_, err = c.resource(kind, namespace).Patch(ctx, name, format, patch, metav1.PatchOptions{})
 		}
 		return err
 	}
