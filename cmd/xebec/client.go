@@ -32,7 +32,7 @@ func rowsOfFull(kind string) (rows [][]string) {
 // commands returns the subcommands by heading. Those that need Linux are hidden, and say so.
 func commands() map[string][]*cobra.Command {
 	hosts := []*cobra.Command{clusterCommand(), tokenCommand(), upgradeCommand(), removeCommand()}
-	cluster := []*cobra.Command{statusCommand(), whyCommand(), dashboardCommand(), logsCommand(), volumeCommand(), kubectlCommand(), kubeconfigCommand(), userCommand(), rotateCommand()}
+	cluster := []*cobra.Command{statusCommand(), whyCommand(), historyCommand(), undoCommand(), dashboardCommand(), logsCommand(), volumeCommand(), kubectlCommand(), kubeconfigCommand(), userCommand(), rotateCommand()}
 	var others []*cobra.Command
 	for _, row := range rowsOfFull("command") {
 		if !slices.ContainsFunc(slices.Concat(hosts, cluster), func(c *cobra.Command) bool { return c.Name() == row[0] }) {

@@ -14,7 +14,7 @@ func commands() map[string][]*cobra.Command {
 	return map[string][]*cobra.Command{
 		"laptop":  {upCommand(), downCommand()},
 		"hosts":   {clusterCommand(clusterStepCommand()), initCommand(), joinCommand(), tokenCommand(), upgradeCommand(), removeCommand(), resetCommand(), recoverCommand(), moveCommand(), startCommand(), stopCommand()},
-		"cluster": {statusCommand(), whyCommand(), dashboardCommand(), logsCommand(), volumeCommand(), kubectlCommand(), kubeconfigCommand(), userCommand(), certsCommand(), rotateCommand(), federationCommand(), supportBundleCommand()},
+		"cluster": {statusCommand(), whyCommand(), historyCommand(), undoCommand(), dashboardCommand(), logsCommand(), volumeCommand(), kubectlCommand(), kubeconfigCommand(), userCommand(), certsCommand(), rotateCommand(), federationCommand(), supportBundleCommand()},
 		"parts":   {withConfigFile(serverCommand), trimmed(withConfigFile(nodeCommand)), storeCommand()},
 		"tools":   {checkCommand(), memberCommand(), snapshotCommand(), imageCommand(), trimmed(balancerCommand()), benchCommand(), hollowCommand()},
 		"": {

@@ -11,6 +11,7 @@ import (
 	"github.com/xebec-io/xebec/cmd/xebec/internal/logscli"
 	"github.com/xebec-io/xebec/internal/apis/access"
 	"github.com/xebec-io/xebec/internal/apis/logsapi"
+	"github.com/xebec-io/xebec/internal/input"
 )
 
 func logsCommand() *cobra.Command {
@@ -63,10 +64,10 @@ If a node's lines are missing, the command names the node and exits with status 
 			}
 		}
 		now := time.Now()
-		if q.Since, err = logscli.ParseTime(*since, now); err != nil {
+		if q.Since, err = input.ParseTime(*since, now); err != nil {
 			return fmt.Errorf("--since: %w", err)
 		}
-		if q.Until, err = logscli.ParseTime(*until, now); err != nil {
+		if q.Until, err = input.ParseTime(*until, now); err != nil {
 			return fmt.Errorf("--until: %w", err)
 		}
 		if f.Changed("tail") && q.Tail == 0 {

@@ -8,11 +8,9 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"time"
 
 	"github.com/xebec-io/xebec/internal/apis/access"
 	"github.com/xebec-io/xebec/internal/apis/logsapi"
-	"github.com/xebec-io/xebec/internal/input"
 )
 
 // Options are the command's flags and argument.
@@ -74,20 +72,4 @@ func Run(ctx context.Context, cluster *access.Cluster, o Options, stdout, stderr
 		return errors.New("the result is incomplete")
 	}
 	return err
-}
-
-// ParseTime reads an RFC 3339 time, or a duration before now, which may be in days. An empty text is
-// the zero time.
-func ParseTime(text string, now time.Time) (time.Time, error) {
-	if text == "" {
-		return time.Time{}, nil
-	}
-	if d, err := input.ParseDuration(text); err == nil && d >= 0 {
-		return now.Add(-d), nil
-	}
-	t, err := time.Parse(time.RFC3339, text)
-	if err != nil {
-		return t, fmt.Errorf("%q is neither a duration such as 90m or 2d nor a time such as 2026-01-31T08:00:00Z", text)
-	}
-	return t, nil
 }

@@ -34,18 +34,6 @@ func TestControlCharactersStayText(t *testing.T) {
 	}
 }
 
-func TestParseTime(t *testing.T) {
-	now := time.Date(2026, 1, 31, 0, 0, 0, 0, time.UTC)
-	for text, want := range map[string]time.Duration{"90m": 90 * time.Minute, "2d": 48 * time.Hour, "2026-01-30T23:00:00Z": time.Hour} {
-		if got, err := ParseTime(text, now); err != nil || now.Sub(got) != want {
-			t.Errorf("%s: got %v, %v", text, got, err)
-		}
-	}
-	if _, err := ParseTime("-1h", now); err == nil {
-		t.Error("a negative duration was accepted")
-	}
-}
-
 func TestObjects(t *testing.T) {
 	api := apitest.Start(t)
 	cluster, web := &access.Cluster{REST: api.Rest, Client: api.Interface}, metav1.ObjectMeta{Name: "web"}

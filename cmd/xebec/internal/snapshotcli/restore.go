@@ -140,18 +140,9 @@ func newest(ctx context.Context, archives []*backup.Archive) (*backup.Archive, e
 
 // parsePastTime parses a time, or a duration before now.
 func parsePastTime(text string, now time.Time) (time.Time, error) {
-	t, err := time.Parse(time.RFC3339Nano, text)
-	if err != nil {
-		t, err = time.ParseInLocation(time.DateTime, text, time.Local)
-	}
-	if ago, notDuration := input.ParseDuration(text); notDuration == nil {
-		t, err = now.Add(-ago), nil
-	}
-	switch {
-	case err != nil || t.IsZero():
-		return t, fmt.Errorf("%q is neither a time like 2006-01-02T15:04:05Z nor a duration like 10m", text)
-	case t.After(now):
+	t, err := input.ParseTime(text, now)
+	if t.After(now) {
 		return t, fmt.Errorf("%q is in the future: omit it to restore the newest state", text)
 	}
-	return t, nil
+	return t, err
 }

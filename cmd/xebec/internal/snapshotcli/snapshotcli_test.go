@@ -244,8 +244,8 @@ func TestRestoreRejects(t *testing.T) {
 		"only to a snapshot file":          {Member: etcd.Restore{SkipHashCheck: true}, From: from},
 		"name a --revision":                {Member: etcd.Restore{InitialCluster: "a=x,b=y"}, From: from},
 		"must not be negative":             {From: from, Revision: -1},
-		"in the future":                    {From: from, Time: "-10m"},
-		"neither a time":                   {From: from, Time: "yesterday"},
+		"in the future":                    {From: from, Time: "2999-01-01T00:00:00Z"},
+		"neither a duration":               {From: from, Time: "yesterday"},
 		"no such file or directory":        {From: Archives{Target: filepath.Join(from.Target, "typo")}},
 		"has no archives":                  {From: from, Time: "10m"},
 	} {

@@ -49,6 +49,10 @@ func format(r *diagnose.Report, allNamespaces bool) string {
 			affected = append(affected, fmt.Sprintf("and %d more", more))
 		}
 		field("Affects:", strings.Join(affected, ", "))
+		if c := f.Change; c != nil {
+			field("Change:", append([]string{c.Summary}, c.Fields...)...)
+			field("Undo:", c.Undo)
+		}
 		field("Next:", f.Next)
 	}
 	if len(r.NotChecked) > 0 {

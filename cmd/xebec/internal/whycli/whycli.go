@@ -3,7 +3,6 @@
 package whycli
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -12,12 +11,9 @@ import (
 	"strings"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/apimachinery/pkg/api/meta"
-	"k8s.io/apimachinery/pkg/runtime/schema"
-	"k8s.io/client-go/discovery/cached/memory"
-	"k8s.io/client-go/restmapper"
 	"k8s.io/client-go/tools/clientcmd/api"
 
+	"github.com/xebec-io/xebec/cmd/xebec/internal/objectarg"
 	"github.com/xebec-io/xebec/diagnose"
 	"github.com/xebec-io/xebec/internal/apis/access"
 )
@@ -55,11 +51,7 @@ func Run(ctx context.Context, o Options, w io.Writer) error {
 	if err != nil {
 		return err
 	}
-	discovery := memory.NewMemCacheClient(cluster.Client.Discovery())
-	p := parser{
-		mapper:    restmapper.NewShortcutExpander(restmapper.NewDeferredDiscoveryRESTMapper(discovery), discovery, nil),
-		namespace: cmp.Or(o.Namespace, kubeconfig.Contexts[kubeconfig.CurrentContext].Namespace, "default"),
-	}
+	p := parser{objectarg.New(cluster.Client.Discovery(), o.Namespace, kubeconfig)}
 	report, err := ask(ctx, client, p, o)
 	if err != nil {
 		return err
@@ -90,33 +82,19 @@ func ask(ctx context.Context, client *diagnose.Client, p parser, o Options) (*di
 	}
 	report, err := client.Problems(ctx, o.Namespace)
 	if o.Namespace == "" && apierrors.IsForbidden(err) {
-		if report, err = client.Problems(ctx, p.namespace); err == nil {
-			report.NotChecked = append(report.NotChecked, fmt.Sprintf("everything outside namespace %q: you may not list it", p.namespace))
+		if report, err = client.Problems(ctx, p.Namespace); err == nil {
+			report.NotChecked = append(report.NotChecked, fmt.Sprintf("everything outside namespace %q: you may not list it", p.Namespace))
 		}
 	}
 	return report, err
 }
 
 // parser reads the names of objects.
-type parser struct {
-	mapper    meta.RESTMapper
-	namespace string
-}
+type parser struct{ objectarg.Parser }
 
-// object parses [NAMESPACE/]KIND/NAME. The kind is written as for kubectl.
 func (p parser) object(text string) (diagnose.Object, error) {
-	parts := strings.Split(text, "/")
-	if len(parts) == 2 {
-		parts = append([]string{p.namespace}, parts...)
-	}
-	if len(parts) != 3 || parts[0] == "" || parts[1] == "" || parts[2] == "" {
-		return diagnose.Object{}, fmt.Errorf("%q is not KIND/NAME or NAMESPACE/KIND/NAME, such as deployment/web", text)
-	}
-	kind, err := p.mapper.KindFor(schema.ParseGroupResource(strings.ToLower(parts[1])).WithVersion(""))
-	if meta.IsNoMatchError(err) {
-		return diagnose.Object{}, fmt.Errorf("the cluster has no kind %q: `kubectl api-resources` lists the kinds", parts[1])
-	}
-	return diagnose.Object{Group: kind.Group, Kind: kind.Kind, Namespace: parts[0], Name: parts[2]}, err
+	o, err := p.Object(text)
+	return diagnose.Object{Group: o.Group, Kind: o.Kind, Namespace: o.Namespace, Name: o.Name}, err
 }
 
 // connection parses two objects, the second with an optional :PORT[/PROTOCOL].
