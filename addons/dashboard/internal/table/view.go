@@ -47,18 +47,30 @@ func (v View) window(columns []Column, rows []*Row) Window {
 	w := Window{Columns: columns, Total: len(rows)}
 	words := strings.Fields(strings.ToLower(v.Filter))
 	rows = slices.DeleteFunc(rows, func(r *Row) bool { return !matches(r.text, words) })
+	sortsByExtra := false // Only then do all rows need those cells.
 	if v.Extra != nil {
 		w.Columns = slices.Concat(columns, v.Extra.Columns)
-		for i, row := range rows {
-			rows[i] = new(*row)
-			rows[i].Cells = slices.Concat(row.Cells, v.Extra.Cells(row))
-		}
+		sortsByExtra = slices.ContainsFunc(v.Extra.Columns, func(c Column) bool { return c.Name == strings.TrimPrefix(v.Sort, "-") })
+	}
+	if sortsByExtra {
+		v.Extra.addTo(rows)
 	}
 	slices.SortFunc(rows, v.order(w.Columns))
 	limit := min(max(v.Limit, 1), maxWindow)
 	w.Matches, w.Offset = len(rows), max(0, min(v.Offset, len(rows)-limit))
 	w.Rows = append([]*Row{}, rows[w.Offset:min(len(rows), w.Offset+limit)]...)
+	if v.Extra != nil && !sortsByExtra {
+		v.Extra.addTo(w.Rows)
+	}
 	return w
+}
+
+// addTo replaces rows, which other views share, with extended copies.
+func (e *Extra) addTo(rows []*Row) {
+	for i, row := range rows {
+		rows[i] = new(*row)
+		rows[i].Cells = slices.Concat(row.Cells, e.Cells(row))
+	}
 }
 
 func matches(text string, words []string) bool {
