@@ -166,6 +166,8 @@ func (q Query) check() error {
 		return errors.New("events have no selector, pod, container or node: use the fields kind and name")
 	case q.Source == System && q.Selector+q.Pod+q.Namespace != "":
 		return errors.New("system logs have no selector, pod or namespace")
+	case q.Source != Containers && (len(q.AnyPod) > 0 || q.CronJob != ""):
+		return errors.New("only the logs of containers can be selected by a workload")
 	case strings.ContainsAny(q.Namespace+q.Pod, "/%"):
 		return errors.New("the names of namespaces and pods contain no / and no %")
 	}
