@@ -26,6 +26,9 @@ bench-volume-backup: ## volume backups and restores beside restic; TIMES=10 mult
 	PATH="$$PATH:$$(test/conda.sh $(BIN)/conda restic)" $(GO) test ./test/volumes -run '^$$' -bench Backup -benchtime 1x -timeout 2h \
 		-volumes.times=$(or $(TIMES),1) -volumes.command-limit=1h
 
+bench-history: ## reads among a million kept changes, and their memory; two minutes
+	$(GO) test ./apiserver/internal/history -run '^$$' -bench Million -timeout 1h
+
 bench-logs: ## idle memory of the logs add-on, searches among 10 million lines, and the most expensive one; three minutes (root)
 	$(GO) test ./test/logs -run '^$$' -bench Logs -benchtime 1x -timeout 1h
 

@@ -20,6 +20,7 @@ import (
 
 // cluster is the running masters of one system.
 type cluster struct {
+	flags    []string // of the stage
 	servers  *bench.Servers
 	system   System
 	duration time.Duration // of a load

@@ -39,9 +39,16 @@ const rowTimeout = 60 * time.Minute
 func (s *Suite) Runs() int {
 	rows := 0
 	for _, stage := range s.Stages {
-		rows += len(stage.Rows) * s.pairs(stage)
+		rows += len(stage.Rows) * s.pairs(stage) * len(s.systems(stage))
 	}
-	return rows * len(s.Systems)
+	return rows
+}
+
+func (s *Suite) systems(stage Stage) []System {
+	if stage.alone {
+		return s.Systems[:min(1, len(s.Systems))]
+	}
+	return s.Systems
 }
 
 // pairs returns how often a stage meets each system.
@@ -61,7 +68,7 @@ func (s *Suite) Run(ctx context.Context) error {
 			if pair >= s.pairs(stage) {
 				continue
 			}
-			for _, system := range s.Systems {
+			for _, system := range s.systems(stage) {
 				if err := s.runStage(ctx, pair+1, stage, system); err != nil {
 					return fmt.Errorf("%s: %w", system.name, err)
 				}
@@ -76,7 +83,7 @@ func (s *Suite) runStage(ctx context.Context, pair int, stage Stage, system Syst
 	if err != nil {
 		return err
 	}
-	c := &cluster{servers: servers, system: system, duration: s.Duration, crds: stage.crds, settle: stage.settle, parts: stage.parts, shrink: s.Shrink}
+	c := &cluster{servers: servers, system: system, duration: s.Duration, crds: stage.crds, settle: stage.settle, parts: stage.parts, flags: stage.flags, shrink: s.Shrink}
 	c.nodes = c.scaled(c.nodes)
 	defer func() { err = errors.Join(err, c.close()) }()
 	if err := c.open(ctx, stage.Masters); err != nil {

@@ -32,13 +32,13 @@ type place struct {
 // Xebec is the masters of a xebec program.
 func Xebec(program string) System {
 	return System{name: "xebec", api: func(c *cluster, p place) []string {
-		return []string{
+		return append([]string{
 			program, "server", "--name", p.name, "--data-dir", c.dataDir(p), "--cert-dir", c.local.CertDir,
 			"--advertise-address", p.api.Addr().String(), "--bind-address", p.api.Addr().String(),
 			"--secure-port", port(p.api), "--client-port", port(p.store), "--peer-port", port(p.peer),
 			"--initial-cluster", c.initialCluster("https"), "--cluster-cidr", podRange,
 			fmt.Sprint("--disable-controllers=", !c.controllers), fmt.Sprint("--disable-scheduler=", !c.scheduler),
-		}
+		}, c.flags...)
 	}}
 }
 
