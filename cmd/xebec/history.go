@@ -1,6 +1,8 @@
 package main
 
 import (
+	"errors"
+
 	"github.com/spf13/cobra"
 	"k8s.io/client-go/tools/clientcmd/api"
 
@@ -52,6 +54,9 @@ It shows its plan and asks. The writes are ordinary ones with your permissions, 
 		Example: "  xebec undo deploy/web -n shop\n  xebec undo namespace/shop --to 10m\n  xebec undo configmap/settings -n shop --before 4711",
 		Args:    cobra.RangeArgs(1, 2),
 		RunE: func(c *cobra.Command, args []string) error {
+			if c.Flags().Changed("to") && u.To == "" || c.Flags().Changed("before") && u.Request.Before < 1 {
+				return errors.New("--to needs a time, and --before the number of a change: leave both out to undo the last change")
+			}
 			u.Args, u.Out = args, c.OutOrStdout()
 			return u.Run(c.Context())
 		},

@@ -104,11 +104,13 @@ func TestUndoOfKinds(t *testing.T) {
 		c.delete("/api/v1/persistentvolumes/v")
 		c.undo(c.Rest, "persistentvolumeclaims/data", last, "skip persistentvolumeclaim/data [its volume v was deleted")
 
-		t.Log("a claim outlives the StatefulSet that has adopted it")
+		t.Log("a claim outlives the StatefulSet that has adopted it, and comes back after a scale-down")
 		create(claimsPath, "{metadata: {name: data-db-0}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}")
-		create(statefulSetsPath, workload("db", "persistentVolumeClaimRetentionPolicy: {whenDeleted: Delete}, "+
+		create(statefulSetsPath, workload("db", "persistentVolumeClaimRetentionPolicy: {whenDeleted: Delete, whenScaled: Delete}, "+
 			"volumeClaimTemplates: [{metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}],", ""))
 		c.undo(tenant, "statefulsets.apps/db", last, "skip statefulset/db [the older persistentvolumeclaim/data-db-0")
+		c.patch(statefulSetsPath+"/db", `{"spec": {"replicas": 0}}`)
+		c.undo(tenant, "statefulsets.apps/db", last, "create persistentvolumeclaim/data-db-0", "update statefulset/db")
 
 		t.Log("an address is taken, and a field is immutable")
 		const service = "spec: {type: NodePort, clusterIP: 10.96.0.99, ports: [{port: 80, nodePort: 30099}]}}"

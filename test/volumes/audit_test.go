@@ -1,6 +1,7 @@
 package volumes
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -19,7 +20,8 @@ import (
 
 // watchBindings fails the test if a volume ever refers to a second claim, or a claim to a second
 // volume, as seen from either side.
-func (c cluster) watchBindings() {
+func (c cluster) watchBindings() (stop func()) {
+	ctx, stop := context.WithCancel(c.Context())
 	var (
 		mu       sync.Mutex
 		claimOf  = map[string]types.UID{}
@@ -37,13 +39,13 @@ func (c cluster) watchBindings() {
 		claimOf[volume], volumeOf[claim] = claim, volume
 	}
 	factory := informers.NewSharedInformerFactory(c.API, 0)
-	_, err := informer.Watch(c.Context(), factory.Core().V1().PersistentVolumes().Informer(), func(_, v *corev1.PersistentVolume) {
+	_, err := informer.Watch(ctx, factory.Core().V1().PersistentVolumes().Informer(), func(_, v *corev1.PersistentVolume) {
 		if v != nil && v.Spec.ClaimRef != nil {
 			bound(v.Name, v.Spec.ClaimRef.UID)
 		}
 	})
 	c.must(err)
-	_, err = informer.Watch(c.Context(), factory.Core().V1().PersistentVolumeClaims().Informer(), func(_, claim *corev1.PersistentVolumeClaim) {
+	_, err = informer.Watch(ctx, factory.Core().V1().PersistentVolumeClaims().Informer(), func(_, claim *corev1.PersistentVolumeClaim) {
 		if claim == nil {
 			return
 		}
@@ -56,7 +58,8 @@ func (c cluster) watchBindings() {
 		}
 	})
 	c.must(err)
-	c.Cleanup(informer.Start(c.Context(), factory))
+	c.Cleanup(informer.Start(ctx, factory))
+	return stop
 }
 
 // onlyVolumesOf returns an error unless exactly these claims exist, each with one PersistentVolume

@@ -60,10 +60,11 @@ func (c cluster) in(t testing.TB) cluster {
 // The subtests share a cluster, because its start takes longer than some of them.
 func TestVolumes(t *testing.T) {
 	c := start(t)
-	c.watchBindings()
+	stop := c.watchBindings()
 	t.Run("static", func(t *testing.T) { c.in(t).testStaticVolume() })
 	t.Run("postgres", func(t *testing.T) { c.in(t).testPostgres() })
 	t.Run("kills", func(t *testing.T) { c.in(t).testKills() })
+	stop() // An undo binds a volume to a second claim.
 	t.Run("undo", func(t *testing.T) { c.in(t).testUndo() })
 }
 

@@ -11,6 +11,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/xebec-io/xebec/api/kv"
@@ -51,6 +52,8 @@ func Record(t *write.Target, old, obj registry.Object) *kv.PutRequest {
 	case t.Subresource == "status" && maps.Equal(old.GetLabels(), obj.GetLabels()): // For some kinds, it can change them.
 		return nil
 	case t.Subresource == "eviction" || t.Resource.Status == nil && onlyStatusDiffers(old, obj):
+		return nil
+	case t.Manager == historyapi.UndoManager && onlyManagersDiffer(old, obj): // It does that to every object.
 		return nil
 	default:
 		e.Verb = changelog.Update
@@ -111,6 +114,13 @@ func onlyStatusDiffers(old, obj registry.Object) bool {
 		return []any{content, o.Labels, o.Annotations, o.OwnerReferences, o.Finalizers}
 	}
 	return reflect.DeepEqual(intent(a), intent(obj.(*custom.Object)))
+}
+
+func onlyManagersDiffer(old, obj registry.Object) bool {
+	obj = obj.DeepCopyObject().(registry.Object)
+	obj.SetManagedFields(old.GetManagedFields())
+	obj.GetObjectKind().SetGroupVersionKind(old.GetObjectKind().GroupVersionKind())
+	return equality.Semantic.DeepEqual(old, obj)
 }
 
 // automatic reports whether a user acts as a controller. A pipeline or a GitOps tool has a service

@@ -18,6 +18,9 @@ const (
 	StatesPath  = "/xebec/v1/history/states"
 )
 
+// UndoManager is the field manager by which the history shows an undo.
+const UndoManager = "xebec-undo"
+
 // RestoresClaim is the annotation with the UID of the deleted claim that a claim replaces.
 const RestoresClaim = "xebec.io/restores-claim"
 

@@ -69,7 +69,7 @@ func (c *Client) Plan(ctx context.Context, r Request) (p *Plan, err error) {
 	if in.target = p.Target; restored > 0 {
 		p.Notes = append(p.Notes, "An undo has already restored it. This completes that, and leaves later changes alone.")
 		in.states = slices.DeleteFunc(in.states, func(s historyapi.State) bool {
-			unfinished := s.Last == nil || s.Last.Revision < restored || s.Last.Manager == Manager && live(s) != nil && ownsFields(s.Now)
+			unfinished := s.Last == nil || s.Last.Revision < restored || s.Last.Manager == historyapi.UndoManager && live(s) != nil && ownsFields(s.Now)
 			return s.Then == nil || !unfinished
 		})
 	}
@@ -97,7 +97,7 @@ func (c *Client) lastChange(ctx context.Context, r Request) (_ *historyapi.Chang
 	}
 	changes := slices.DeleteFunc(list.Flat(), func(c historyapi.Change) bool { return c.Automatic && c.Verb != historyapi.Deleted })
 	switch {
-	case !r.Only && isContainer(r.Target) && len(changes) > 1 && changes[0].Verb == historyapi.Created && changes[0].Manager == Manager:
+	case !r.Only && isContainer(r.Target) && len(changes) > 1 && changes[0].Verb == historyapi.Created && changes[0].Manager == historyapi.UndoManager:
 		return &changes[1], changes[0].Revision, nil
 	case !r.Only && r.Target.IsNamespace() && (len(changes) == 0 || changes[0].Verb != historyapi.Deleted):
 		return nil, 0, apierrors.NewBadRequest(fmt.Sprintf("the history has no deletion of namespace %s to take back: say how far to go, as in --to 10m", r.Target.Name))
@@ -156,13 +156,13 @@ func affectsOthers(s historyapi.State) bool {
 	if s.Then == nil {
 		return !s.Unknown && live(s) != nil && !isContainer(s.Object)
 	}
-	return s.Object.IsNamespace() || wasDeleted(s)
+	return s.Object.IsNamespace() || resourceOf(s.Object) == statefulSets || wasDeleted(s)
 }
 
 // checkNamespace rejects an undo in a namespace that is gone, and into one that only has the same name.
 func (c *Client) checkNamespace(ctx context.Context, p *Plan, s historyapi.State) error {
 	if s.Object.IsNamespace() && wasDeleted(s) && live(s) != nil {
-		if !p.Merge && (s.Last == nil || s.Last.Manager != Manager) {
+		if !p.Merge && (s.Last == nil || s.Last.Manager != historyapi.UndoManager) {
 			return apierrors.NewBadRequest(fmt.Sprintf("%s was deleted and created again, perhaps for other users: give --merge to restore the earlier content into it", s.Object))
 		}
 		p.Notes = append(p.Notes, "The namespace was created again since. Its present users get the earlier content.")

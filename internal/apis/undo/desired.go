@@ -38,6 +38,7 @@ func recreated(s historyapi.State) *unstructured.Unstructured {
 	switch resourceOf(s.Object) {
 	case claims: // It may have been bound or expanded after the point.
 		adopt(o, final(s), []string{"spec"})
+		o.SetOwnerReferences(slices.DeleteFunc(o.GetOwnerReferences(), func(r metav1.OwnerReference) bool { return r.Kind == "Pod" }))
 		last := final(s)
 		if s.Final != nil && text(s.Final, "spec", "volumeName") == text(o, "spec", "volumeName") {
 			last = s.Final
@@ -115,7 +116,7 @@ func taints(node *unstructured.Unstructured, ofState bool) (found []any) {
 
 // sameJob reports whether the present Job runs what the earlier one did.
 func sameJob(s historyapi.State) bool {
-	return !slices.ContainsFunc(historyapi.Diff(s.Now, reverted(s), false), func(f historyapi.Field) bool { return strings.HasPrefix(f.Path, "spec.template") })
+	return !slices.ContainsFunc(historyapi.Diff(s.Now, reverted(s), false), inTemplate)
 }
 
 // adoptAssigned takes from another object what the cluster assigns to each new one.
@@ -159,4 +160,4 @@ func ownsFields(o *unstructured.Unstructured) bool {
 	return slices.ContainsFunc(o.GetManagedFields(), isOurs)
 }
 
-func isOurs(e metav1.ManagedFieldsEntry) bool { return e.Manager == Manager }
+func isOurs(e metav1.ManagedFieldsEntry) bool { return e.Manager == historyapi.UndoManager }

@@ -76,6 +76,8 @@ func derived(o *unstructured.Unstructured) bool {
 	switch o.GroupVersionKind().GroupKind().String() {
 	case "Pod", "ReplicaSet.apps", "ControllerRevision.apps", "EndpointSlice.discovery.k8s.io", "Job.batch":
 		return owner != nil
+	case "PersistentVolumeClaim": // A pod also owns the claim of a StatefulSet that is scaled down.
+		return owner != nil && owner.Kind == "Pod" && strings.HasPrefix(o.GetName(), owner.Name+"-")
 	case "ConfigMap":
 		return o.GetName() == "kube-root-ca.crt"
 	case "VolumeStandby.volumes.xebec.io":
@@ -133,7 +135,7 @@ func (in situation) claimObstacle(s historyapi.State) string {
 	volume, read := in.volumes[name]
 	switch now := live(s); {
 	case now != nil && name != "" && name != text(now, "spec", "volumeName"):
-		return "a new claim with another volume has its name: stop its pods, delete it, and repeat this undo with the same point"
+		return "a new claim with another volume has its name: stop its pods, delete it, and repeat this undo"
 	case now != nil && s.Last != nil && text(now, "spec", "resources", "requests", "storage") != text(final(s), "spec", "resources", "requests", "storage"):
 		return "its volume was expanded, and cannot shrink"
 	case now != nil || !read:
@@ -151,6 +153,25 @@ func (in situation) claimObstacle(s historyapi.State) string {
 func reclaimedElsewhere(volume *corev1.PersistentVolume) bool {
 	return volume.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete && volumeapi.HandleOf(volume) == "" && volume.Status.Phase != corev1.VolumeFailed
 }
+
+// claimOf reports whether an object is a claim from one of a StatefulSet's templates.
+func claimOf(set historyapi.State, o historyapi.Object) bool {
+	return resourceOf(set.Object) == statefulSets && resourceOf(o) == claims &&
+		slices.ContainsFunc(items(set.Then, "spec", "volumeClaimTemplates"), func(template map[string]any) bool {
+			ordinal, ok := strings.CutPrefix(o.Name, text(&unstructured.Unstructured{Object: template}, "metadata", "name")+"-"+set.Object.Name+"-")
+			return ok && strings.Trim(ordinal, "0123456789") == ""
+		})
+}
+
+// stuckRollout warns of a StatefulSet that waits for a broken pod even after its template is mended.
+func stuckRollout(s Step) []string {
+	if resourceOf(s.Object) == statefulSets && slices.ContainsFunc(s.Fields, inTemplate) {
+		return []string{"it does not replace a pod that is not ready: delete that pod afterwards"}
+	}
+	return nil
+}
+
+func inTemplate(f historyapi.Field) bool { return strings.HasPrefix(f.Path, "spec.template") }
 
 // midRelease warns of a point within an operation of Helm.
 func midRelease(o *unstructured.Unstructured) []string {
@@ -211,7 +232,7 @@ func (in situation) reverters(s Step) []string {
 		}
 	}
 	// The undo of a namespace includes Helm's own records.
-	if release := o.GetAnnotations()["meta.helm.sh/release-name"]; release != "" && !in.target.IsNamespace() {
+	if release := o.GetAnnotations()["meta.helm.sh/release-name"]; release != "" && s.Action != Create && !in.target.IsNamespace() {
 		return []string{"the next `helm upgrade` of release " + release + " will revert this, unless the chart says the same"}
 	}
 	if owner := metav1.GetControllerOf(o); owner != nil && s.Object == in.target {

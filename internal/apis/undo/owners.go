@@ -62,7 +62,7 @@ func (o owners) rewrite(object *unstructured.Unstructured, keepAbsent bool) *uns
 func withDependents(root historyapi.State, deleted []historyapi.State) []historyapi.State {
 	dependents := map[types.UID][]historyapi.State{}
 	for _, s := range deleted {
-		if root.Object.Contains(s.Object) {
+		if root.Object.Contains(s.Object) || claimOf(root, s.Object) {
 			dependents[root.Then.GetUID()] = append(dependents[root.Then.GetUID()], s)
 		} else if s.Then != nil {
 			for _, ref := range s.Then.GetOwnerReferences() {

@@ -24,9 +24,6 @@ import (
 	"github.com/xebec-io/xebec/internal/plaintext"
 )
 
-// Manager is the field manager by which the history shows an undo.
-const Manager = "xebec-undo"
-
 // Request says what to undo. Without To and Before, that is the target's last change.
 type Request struct {
 	Target historyapi.Object `json:"target"`
@@ -194,7 +191,7 @@ func (in situation) step(s historyapi.State, known owners) (_ Step, due bool) {
 	if step.Action == Update && len(step.Fields) == 0 && known.complete(step.desired) && !ownsFields(step.now) {
 		return step, false
 	}
-	step.Notes, step.deleted = slices.Concat(step.Notes, in.reverters(step), midRelease(step.desired)), deletedUIDs(s)
+	step.Notes, step.deleted = slices.Concat(step.Notes, in.reverters(step), midRelease(step.desired), stuckRollout(step)), deletedUIDs(s)
 	return step, true
 }
 

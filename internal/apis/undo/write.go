@@ -91,14 +91,14 @@ func (r *run) update(ctx context.Context, s Step, desired, present *unstructured
 	if !expected {
 		return errChanged
 	}
-	_, err := r.resource(s).Update(ctx, over(desired, present), metav1.UpdateOptions{FieldManager: Manager})
+	_, err := r.resource(s).Update(ctx, over(desired, present), metav1.UpdateOptions{FieldManager: historyapi.UndoManager})
 	return err
 }
 
 func (r *run) create(ctx context.Context, s Step, o *unstructured.Unstructured) (*unstructured.Unstructured, error) {
 	o.SetManagedFields(nil)
 	for {
-		created, err := r.resource(s).Create(ctx, o, metav1.CreateOptions{FieldManager: Manager})
+		created, err := r.resource(s).Create(ctx, o, metav1.CreateOptions{FieldManager: historyapi.UndoManager})
 		if apierrors.IsAlreadyExists(err) {
 			return nil, apierrors.NewConflict(s.Object.GroupResource(), s.Object.Name, err)
 		}
@@ -140,7 +140,7 @@ func (r *run) rebind(ctx context.Context, s Step, claim *unstructured.Unstructur
 	volume, err := r.typed.CoreV1().PersistentVolumes().Get(ctx, name, metav1.GetOptions{})
 	if err == nil && volume.DeletionTimestamp == nil && volume.Spec.ClaimRef != nil && slices.Contains(s.deleted, volume.Spec.ClaimRef.UID) {
 		volume.Spec.ClaimRef.UID = claim.GetUID()
-		_, err = r.typed.CoreV1().PersistentVolumes().Update(ctx, volume, metav1.UpdateOptions{FieldManager: Manager})
+		_, err = r.typed.CoreV1().PersistentVolumes().Update(ctx, volume, metav1.UpdateOptions{FieldManager: historyapi.UndoManager})
 	}
 	if apierrors.IsForbidden(err) {
 		return nil
@@ -165,13 +165,13 @@ func (r *run) finish(ctx context.Context, s Step) error {
 	}
 	if len(refs) > len(o.GetOwnerReferences()) {
 		o.SetOwnerReferences(refs)
-		if o, err = r.resource(s).Update(ctx, o, metav1.UpdateOptions{FieldManager: Manager}); err != nil {
+		if o, err = r.resource(s).Update(ctx, o, metav1.UpdateOptions{FieldManager: historyapi.UndoManager}); err != nil {
 			return err
 		}
 	}
 	if ownsFields(o) {
 		o.SetManagedFields(earlierManagers(s.desired, o))
-		if _, err := r.resource(s).Update(ctx, o, metav1.UpdateOptions{FieldManager: Manager}); err != nil {
+		if _, err := r.resource(s).Update(ctx, o, metav1.UpdateOptions{FieldManager: historyapi.UndoManager}); err != nil {
 			return err
 		}
 	}

@@ -92,8 +92,8 @@ func (l *changeList) format(list *historyapi.Changes) *lines {
 		l.addChange("", c)
 		l.addAutomatic("    ", "then controllers", c.Consequences)
 	}
-	if first == 0 {
-		l.add("No change by a person is recorded for %s.", scopeOf(l.query))
+	if first == 0 && !list.More {
+		l.add("No change by a person was found. The search covered %s.", scopeOf(l.query))
 	}
 	if first < len(list.Items) {
 		l.add("")
@@ -108,7 +108,7 @@ func (l *changeList) format(list *historyapi.Changes) *lines {
 	case list.MoreAutomatic:
 		l.add("Older changes by controllers are left out: raise --limit.")
 	case list.Begins.After(l.query.Since):
-		l.add("The history begins at %s.", local(list.Begins))
+		l.add("The history begins at %s.", local(list.Begins.Add(time.Second)))
 	}
 	if list.Restricted {
 		l.add("This shows only the kinds that you may list, of %s.", scopeOf(l.query))

@@ -68,13 +68,13 @@ func TestCommands(t *testing.T) {
 			{Undo{Options: declined}, `declined$`},
 			{Undo{Options: db}, `Done: 1 step.\nTo take it back: xebec undo secret/db -n default --before \d+\n$`},
 			{Undo{Options: db, To: "150s"}, `^Nothing to do`},
-			{History{Options: db, Query: shown}, `\(xebec-undo\)\n.* -> first`},
+			{History{Options: db, Query: historyapi.Query{Secrets: true, Limit: 1}}, `\(xebec-undo\)\n.* -> first`},
 			{History{Options: on(), Purge: true}, `needs an object or a kind`},
 			{History{Options: on("secrets"), Purge: true}, `all secrets in the cluster.*\nPurged \d earlier states`},
-			{Undo{Options: db}, `no longer kept\nnothing was restored`},
+			{Undo{Options: db}, `no longer kept\nTo repeat this undo: .* --before \d+\nnothing was restored`},
 		} {
 			if h, ok := tc.command.(History); ok {
-				h.Query.Limit, h.Output = 10, cmp.Or(h.Output, "text")
+				h.Query.Limit, h.Output = cmp.Or(h.Query.Limit, 10), cmp.Or(h.Output, "text")
 				tc.command = h
 			}
 			out.Reset()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -52,9 +53,9 @@ func (u Undo) Run(ctx context.Context) (err error) {
 	switch err := formatPlan(plan).flush(u.Out); {
 	case err != nil || len(plan.Steps) == 0 || u.DryRun:
 		return err
-	case plan.Writes() == 0 && plan.Steps[0].Object == plan.Target:
+	case plan.Writes() == 0 && slices.ContainsFunc(plan.Steps, func(s undo.Step) bool { return s.Object == plan.Target || s.Object.Kind != "Job" }):
 		return errors.New("nothing was restored")
-	case plan.Writes() == 0:
+	case plan.Writes() == 0: // Only finished Jobs differ.
 		return nil
 	}
 	if err := u.Confirm(); err != nil {
@@ -116,6 +117,9 @@ func formatPlan(p *undo.Plan) *lines {
 		for _, note := range s.Notes {
 			out.add("%s! %s", indent, note)
 		}
+	}
+	if p.Writes() < len(p.Steps) {
+		out.add("To repeat this undo: %s", p.Command())
 	}
 	for _, note := range p.Notes {
 		out.add("%s", note)
