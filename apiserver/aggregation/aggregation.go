@@ -8,6 +8,7 @@
 package aggregation
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -208,7 +209,7 @@ func (a *Aggregator) forward(w http.ResponseWriter, r *http.Request, service *ap
 			transport.SetAuthProxyHeaders(p.Out, user.Name, user.UID, user.Groups, user.Extra)
 			p.SetXForwarded()
 		},
-		ModifyResponse: rest.RefuseRedirect,
+		ModifyResponse: acceptResponse,
 		ErrorHandler: func(w http.ResponseWriter, r *http.Request, err error) {
 			switch r.Context().Err() {
 			case context.DeadlineExceeded:
@@ -226,6 +227,12 @@ func (a *Aggregator) forward(w http.ResponseWriter, r *http.Request, service *ap
 	fairness.WatchInitialized(r.Context()) // a proxied watch needs no seat here
 	proxy.ServeHTTP(w, r)
 	return nil
+}
+
+// acceptResponse rejects a response that comes after the timeout. Closing a TLS connection tells the
+// server first, whose handler may then end with an empty 200 before the socket is closed.
+func acceptResponse(r *http.Response) error {
+	return cmp.Or(r.Request.Context().Err(), rest.RefuseRedirect(r))
 }
 
 // Run checks the availability and discovery of the aggregated API servers periodically, until ctx
