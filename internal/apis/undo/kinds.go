@@ -120,14 +120,25 @@ func (in situation) obstacle(s historyapi.State, action Action) string {
 		return in.claimObstacle(s)
 	case resource == jobs && action == Update && wasDeleted(s) && !sameJob(s):
 		return "another Job has its name now"
+	case resource == volumes && action == Update && deletesData(s.Then) && !deletesData(s.Now) && unclaimed(s.Now):
+		return "it has no claim, so its earlier reclaim policy would delete its data: undo the claim's deletion first"
 	case action != Create:
 		return ""
-	case resource == volumes && text(final(s), "spec", "persistentVolumeReclaimPolicy") == string(corev1.PersistentVolumeReclaimDelete):
+	case resource == volumes && deletesData(final(s)):
 		return "its data was deleted with it"
 	case finished(s.Then) || s.Final != nil && finished(s.Final):
 		return "it had finished, and would run again"
 	}
 	return notRecreated[resourceOf(s.Object)]
+}
+
+func deletesData(volume *unstructured.Unstructured) bool {
+	return text(volume, "spec", "persistentVolumeReclaimPolicy") == string(corev1.PersistentVolumeReclaimDelete)
+}
+
+func unclaimed(volume *unstructured.Unstructured) bool {
+	phase := corev1.PersistentVolumePhase(text(volume, "status", "phase"))
+	return phase == corev1.VolumeReleased || phase == corev1.VolumeFailed
 }
 
 func (in situation) claimObstacle(s historyapi.State) string {
