@@ -20,7 +20,7 @@ import (
 
 // cluster is the running masters of one system.
 type cluster struct {
-	flags    []string // of the stage
+	flags    []string // further ones for Xebec
 	servers  *bench.Servers
 	system   System
 	duration time.Duration // of a load
@@ -35,6 +35,9 @@ type cluster struct {
 	clients []*client    // of the user, spread evenly over the masters
 	started bench.Sample // of the first start
 	pods    int          // that have been made
+
+	control       *cluster     // see Stage.control
+	controlSample bench.Sample // of the last row
 
 	deployments int
 	stopNodes   func() error // nil without hollow nodes
@@ -221,6 +224,9 @@ func (c *cluster) client(n int) *client { return c.clients[n%len(c.clients)] }
 func (c *cluster) close() (err error) {
 	if c.stopNodes != nil {
 		err = c.stopNodes()
+	}
+	if c.control != nil {
+		err = errors.Join(err, c.control.close())
 	}
 	for _, client := range slices.Concat(c.admins, c.clients) {
 		client.transport.CloseIdleConnections()

@@ -52,10 +52,10 @@ type operation func(context.Context, *worker) error
 func closed(inFlight int, do operation) load {
 	return func(ctx context.Context, c *cluster) (bench.Sample, error) {
 		workers := c.workers(inFlight)
-		if _, err := work(ctx, workers, c.duration/10, do); err != nil { // what is only done at the first request is not measured
+		if _, err := work(ctx, workers, c.duration/10, 1, do); err != nil { // what is only done at the first request is not measured
 			return bench.Sample{}, err
 		}
-		return c.servers.Measure(func() (bench.Outcome, error) { return work(ctx, workers, c.duration, do) })
+		return c.servers.Measure(func() (bench.Outcome, error) { return work(ctx, workers, c.duration, 1, do) })
 	}
 }
 
@@ -67,14 +67,14 @@ func (c *cluster) workers(n int) []*worker {
 	return workers
 }
 
-// work keeps the workers busy for some time, and for one operation at least.
-func work(ctx context.Context, workers []*worker, length time.Duration, do operation) (bench.Outcome, error) {
+// work keeps the workers busy for some time, and for at least so many operations each.
+func work(ctx context.Context, workers []*worker, length time.Duration, least int, do operation) (bench.Outcome, error) {
 	latencies := make([][]time.Duration, len(workers))
 	group, ctx := errgroup.WithContext(ctx)
 	end := time.Now().Add(length)
 	for i, w := range workers {
 		group.Go(func() error {
-			for begin := time.Now(); latencies[i] == nil || begin.Before(end); begin = time.Now() {
+			for begin := time.Now(); len(latencies[i]) < least || begin.Before(end); begin = time.Now() {
 				if err := do(ctx, w); err != nil {
 					return err
 				}

@@ -15,12 +15,11 @@ type Stage struct {
 	Masters int
 	Rows    []Row
 
-	parts  parts
-	alone  bool          // it is not for the peer
-	flags  []string      // further ones for Xebec
-	once   bool          // it takes too long to repeat
-	crds   int           // for installCRDs and deleteCRDs
-	settle time.Duration // between deleteCRDs and its measurement
+	parts   parts
+	control []string      // flags of a second Xebec, which takes the peer's place and runs at the same time
+	once    bool          // it takes too long to repeat
+	crds    int           // for installCRDs and deleteCRDs
+	settle  time.Duration // between deleteCRDs and its measurement
 }
 
 // Row is one kind of load, a line of the table.
@@ -57,8 +56,8 @@ var stages = []Stage{
 		{"API create configmap, 16 in flight", 0, closed(16, createConfigMap)},
 		{"API create pod, 16 in flight", 0, closed(16, createPod)},
 	}},
-	historyStage("with history"),
-	historyStage("without history", "--history-retention=0"),
+	historyStage(Row{"API steady patch of pods", 500, besideControl(patchPod)}),
+	historyStage(Row{"API steady create and delete of pods", 0, besideControl(createAndDeletePod)}),
 	{Masters: 3, Rows: []Row{
 		getRow, cachedRow, watchRow,
 		// Each master gets the same load as the single master.
@@ -78,27 +77,6 @@ var stages = []Stage{
 		{"API install 100 CRDs", 0, installCRDs},
 		{"API idle, 5 minutes after deleting 100 CRDs", 0, deleteCRDs},
 	}},
-}
-
-// historyStage measures what the change history adds to writes. A part of that is done every five
-// seconds, so each load first runs for one such period and is then measured for two, given the
-// default duration of 1.5 s.
-func historyStage(name string, flags ...string) Stage {
-	steady := func(l load) load {
-		return func(ctx context.Context, c *cluster) (bench.Sample, error) {
-			defer func(usual time.Duration) { c.duration = usual }(c.duration)
-			c.duration = c.duration * 10 / 3
-			if sample, err := l(ctx, c); err != nil {
-				return sample, err
-			}
-			c.duration *= 2
-			return l(ctx, c)
-		}
-	}
-	return Stage{Masters: 1, alone: true, flags: flags, Rows: []Row{
-		{"API steady patch of pods, " + name, 500, steady(closed(16, patchPod))},
-		{"API steady create and delete of pods, " + name, 0, steady(closed(16, createAndDeletePod))},
-	}}
 }
 
 // Stages returns the rows whose names match, in their stages.

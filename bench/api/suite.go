@@ -15,6 +15,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/xebec-io/xebec/bench"
@@ -40,12 +41,15 @@ func (s *Suite) Runs() int {
 	rows := 0
 	for _, stage := range s.Stages {
 		rows += len(stage.Rows) * s.pairs(stage) * len(s.systems(stage))
+		if stage.control != nil {
+			rows += len(stage.Rows) * s.pairs(stage)
+		}
 	}
 	return rows
 }
 
 func (s *Suite) systems(stage Stage) []System {
-	if stage.alone {
+	if stage.control != nil {
 		return s.Systems[:min(1, len(s.Systems))]
 	}
 	return s.Systems
@@ -83,23 +87,36 @@ func (s *Suite) runStage(ctx context.Context, pair int, stage Stage, system Syst
 	if err != nil {
 		return err
 	}
-	c := &cluster{servers: servers, system: system, duration: s.Duration, crds: stage.crds, settle: stage.settle, parts: stage.parts, flags: stage.flags, shrink: s.Shrink}
+	c := &cluster{servers: servers, system: system, duration: s.Duration, crds: stage.crds, settle: stage.settle, parts: stage.parts, shrink: s.Shrink}
 	c.nodes = c.scaled(c.nodes)
 	defer func() { err = errors.Join(err, c.close()) }()
 	if err := c.open(ctx, stage.Masters); err != nil {
 		return err
+	}
+	if stage.control != nil {
+		if err := c.openControl(ctx, s.Folder, stage); err != nil {
+			return err
+		}
 	}
 	for _, row := range stage.Rows {
 		sample, err := row.run(ctx, c)
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		if err != nil {
-			sample.Error = err.Error()
+		sample.System = system.name
+		samples := []bench.Sample{sample}
+		if c.control != nil {
+			samples = append(samples, c.controlSample)
+			samples[1].System = strings.Join(stage.control, " ")
 		}
-		sample.Commit, sample.Pair, sample.Row, sample.Members, sample.System = s.Commit, pair, row.Name, stage.Masters, system.name
-		if err := s.Done(sample); err != nil {
-			return err
+		for _, sample := range samples {
+			if err != nil {
+				sample.Error = err.Error()
+			}
+			sample.Commit, sample.Pair, sample.Row, sample.Members = s.Commit, pair, row.Name, stage.Masters
+			if err := s.Done(sample); err != nil {
+				return err
+			}
 		}
 	}
 	return nil

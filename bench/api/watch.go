@@ -50,7 +50,7 @@ func fanOut(watchers int) load {
 			})
 		}
 		return c.servers.Measure(func() (bench.Outcome, error) {
-			_, err := work(ctx, c.workers(writers), c.duration, a.change)
+			_, err := work(ctx, c.workers(writers), c.duration, 1, a.change)
 			all := slices.Concat(a.latencies[:]...)
 			return bench.Outcome{Operations: len(all), Latencies: all}, err
 		})
