@@ -64,7 +64,18 @@ func (m *Member) attempt(ctx context.Context, method string, call func(context.C
 	return answer, err
 }
 
-// leaderCalls is the set of RPCs that a change of the leader interrupts.
+// UntilLeaderChanges returns a context that ends when Leadership names another leader or term than it
+// does after this call.
+func (m *Member) UntilLeaderChanges(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	m.leaderCalls.add(ctx, func(error) { cancel() })
+	return ctx, func() {
+		cancel()
+		m.leaderCalls.remove(ctx)
+	}
+}
+
+// leaderCalls is the set of calls that a change of the leader interrupts.
 type leaderCalls struct {
 	mu   sync.Mutex
 	open map[context.Context]context.CancelCauseFunc

@@ -133,9 +133,9 @@ func (n *Node) changeLeader(l Leadership) {
 		if l.Leader != 0 {
 			n.metrics.leaderChanges.Inc()
 		}
-		if n.cfg.OnLeaderChange != nil {
-			n.cfg.OnLeaderChange()
-		}
+	}
+	if n.cfg.OnLeaderChange != nil && (l.Leader != before.Leader || l.Leader != 0 && l.Term != before.Term) {
+		n.cfg.OnLeaderChange()
 	}
 	if n.cfg.OnLeader != nil && (l.Leading != before.Leading || l.Leading && l.Term != before.Term) {
 		n.cfg.OnLeader(l.Leading, l.Term)

@@ -63,8 +63,8 @@ type Config struct {
 	Confirm func(context.Context) error
 	// OnLeader is called when this member gains or loses leadership. It must not block.
 	OnLeader func(leading bool, term uint64)
-	// OnLeaderChange is called when Status has begun to name another leader, or none. It must not
-	// block.
+	// OnLeaderChange is called when Status has begun to name another leader, none, or the same one in
+	// a later term. It must not block.
 	OnLeaderChange func()
 
 	// Together is an optional wrapper around each batch of completion callbacks. Its argument

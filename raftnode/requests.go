@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/xebec-io/xebec/api/kv"
+	"github.com/xebec-io/xebec/internal/fence"
 )
 
 // This file has the two kinds of client request, proposals and linearizable reads. Each has a
@@ -21,13 +22,15 @@ import (
 // and no command is applied twice.
 //
 // After kv.ErrTooManyRequests or kv.ErrNoLeader the command has no effect. After kv.ErrTimeout,
-// kv.ErrStopped or cancellation of ctx it may still take effect.
+// kv.ErrStopped or cancellation of ctx it may still take effect. A context of fence.WithTerm
+// restricts the command as ProposeInTerm does.
 func (n *Node) Propose(ctx context.Context, command []byte) (any, error) {
 	if len(command) > n.cfg.MaxCommandBytes {
 		return nil, fmt.Errorf("%w: command of %d bytes, at most %d are allowed", ErrTooLarge, len(command), n.cfg.MaxCommandBytes)
 	}
+	term := fence.Term(ctx)
 	return n.propose(ctx, len(command), func(c *Core, sequence uint64) error {
-		c.Propose(sequence, command)
+		c.ProposeInTerm(sequence, term, command)
 		return nil
 	})
 }
