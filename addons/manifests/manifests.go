@@ -42,6 +42,7 @@ type Config struct {
 	// Name is the master's, and Candidates knows about the others. It may be nil.
 	Name       string
 	Candidates election.Candidates
+	Alone      func() bool // see election.Config
 	// Command starts a process that calls Step.
 	Command []string
 
@@ -97,7 +98,7 @@ func Run(ctx context.Context, c Config) error {
 		if err != nil {
 			return err
 		}
-		return election.Run(ctx, election.Config{Client: k, Name: "xebec-manifests", Identity: c.Name, Candidates: c.Candidates, Logger: c.Logger}, m.lead)
+		return election.Run(ctx, election.Config{Client: k, Name: "xebec-manifests", Identity: c.Name, Candidates: c.Candidates, Alone: c.Alone, Logger: c.Logger}, m.lead)
 	})
 	return group.Wait()
 }

@@ -5,8 +5,11 @@
 // [Run] calls lead only after it has acquired the Lease. It cancels lead before the Lease can expire
 // for the others, and releases the Lease only after lead has returned.
 //
-// The package does not guarantee mutual exclusion, because there is no fencing: the API server does
-// not check that a write comes from the current leader. Two leaders can overlap if a process is
+// With [Config.Raft], the Raft leader leads, and its writes are fenced by its term. The next Raft leader
+// therefore takes the Lease from it without waiting. Another candidate leads only if the Raft leader
+// does not take a free Lease, or if it knows nothing of Raft, like kube-controller-manager.
+//
+// All other leaders are not fenced, nor are effects outside the store. Two can overlap if a process is
 // paused for longer than the lease duration, if clocks run at very different rates (their offsets do
 // not matter), if lead is slow to return, or if a request that it has sent is applied late. Writes
 // that must not be repeated need their own preconditions.
@@ -21,13 +24,14 @@ import (
 	"time"
 
 	"github.com/go-logr/logr"
+	coordinationv1 "k8s.io/api/coordination/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/leaderelection"
-	"k8s.io/client-go/tools/leaderelection/resourcelock"
 	"k8s.io/klog/v2"
 
 	"github.com/xebec-io/xebec/internal/component"
+	"github.com/xebec-io/xebec/internal/fence"
 )
 
 // Config names the Lease and the candidate.
@@ -39,8 +43,13 @@ type Config struct {
 
 	// Candidates, if set, lets this process take over at once from a leader that has exited.
 	Candidates Candidates
-	Timing     Timing
-	Logger     *slog.Logger
+	// Raft may be set if Client and lead write through the API server in this process.
+	Raft Raft
+	// Alone, if set, reports that no other candidate exists. The Lease is then rarely renewed. It must
+	// be cheap, and be false before another candidate starts. Do not combine it with Raft.
+	Alone  func() bool
+	Timing Timing
+	Logger *slog.Logger
 }
 
 // Timing sets how fast an unresponsive leader is replaced. The defaults are 15 s and 10 s as in
@@ -76,27 +85,27 @@ func Run(ctx context.Context, cfg Config, lead func(context.Context) error) erro
 	if cfg.Identity == "" {
 		return fmt.Errorf("campaign for %s: the candidate has no identity", cfg.Name)
 	}
+	cfg.Timing = cfg.Timing.orDefault()
+	if cfg.Raft != nil {
+		return followRaft(ctx, cfg, lead)
+	}
 	for ctx.Err() == nil {
-		if err := term(ctx, cfg, lead); err != nil {
+		if err := campaign(ctx, cfg, Term{}, lead); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// term campaigns once and, if it wins, runs lead.
-func term(ctx context.Context, cfg Config, lead func(context.Context) error) error {
-	logger, timing := cfg.Logger.With("lease", cfg.Name), cfg.Timing.orDefault()
+// campaign waits for the Lease, and runs lead once.
+func campaign(ctx context.Context, cfg Config, term Term, lead func(context.Context) error) error {
+	logger, timing := cfg.Logger.With("lease", cfg.Name), cfg.Timing
 	work, stopWork := context.WithCancel(ctx)
 	defer stopWork()
 	lock := &expiringLock{
-		Interface: &exitAwareLock{candidates: cfg.Candidates, patience: timing.Retry, Interface: &resourcelock.LeaseLock{
-			LeaseMeta:  metav1.ObjectMeta{Namespace: cfg.Namespace, Name: cfg.Name},
-			Client:     cfg.Client.CoordinationV1(),
-			LockConfig: resourcelock.ResourceLockConfig{Identity: cfg.Identity},
-		}},
-		validity: (timing.Lease + timing.Renew) / 2,
-		expired:  stopWork,
+		Interface: &exitAwareLock{candidates: cfg.Candidates, patience: timing.Retry, Interface: &leaseLock{cfg: cfg, term: term, lease: &coordinationv1.Lease{}}},
+		validity:  (timing.Lease + timing.Renew) / 2,
+		expired:   stopWork,
 	}
 	won := make(chan context.Context, 1) // the context ends when the Lease is lost
 	// ReleaseOnCancel is not used. It releases before it cancels the leader's context, also after a
@@ -124,7 +133,10 @@ func term(ctx context.Context, cfg Config, lead func(context.Context) error) err
 	defer func() {
 		stopElecting()
 		running.Wait()
-		if err := lock.release(detached); err != nil {
+		if term.deposed(detached, cfg.Raft) && cfg.Raft.Uniform() {
+			return // The successor needs no release, and its own write could conflict with one.
+		}
+		if err := lock.release(fence.WithTerm(detached, 0)); err != nil {
 			logger.Warn("leader election failed to release the lease, which will expire", "err", err)
 		}
 	}()
@@ -133,7 +145,7 @@ func term(ctx context.Context, cfg Config, lead func(context.Context) error) err
 	case <-work.Done():
 		return nil
 	case held := <-won:
-		logger.Info("leader election won", "identity", cfg.Identity)
+		logger.Info("leader election won", "identity", cfg.Identity, "fenced", term.Leading)
 		defer logger.Info("leadership ended", "identity", cfg.Identity)
 		defer context.AfterFunc(held, stopWork)()
 		if err := component.Catch(func() error { return lead(work) }); !errors.Is(err, context.Canceled) {

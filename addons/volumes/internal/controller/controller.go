@@ -52,6 +52,7 @@ type Config struct {
 	Target     *backup.BoundedTarget
 	Name       string
 	Candidates election.Candidates // may be nil
+	Alone      func() bool         // see election.Config
 	Logger     *slog.Logger
 }
 
@@ -84,7 +85,7 @@ func Run(ctx context.Context, cfg Config) error {
 	if err := awaitFirstUse(ctx, objects); err != nil || ctx.Err() != nil {
 		return err
 	}
-	return election.Run(ctx, election.Config{Client: k, Name: "xebec-volumes", Identity: cfg.Name, Candidates: cfg.Candidates, Logger: cfg.Logger},
+	return election.Run(ctx, election.Config{Client: k, Name: "xebec-volumes", Identity: cfg.Name, Candidates: cfg.Candidates, Alone: cfg.Alone, Logger: cfg.Logger},
 		func(ctx context.Context) error { return lead(ctx, cfg, k, objects) })
 }
 
