@@ -7,6 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 
+	"github.com/xebec-io/xebec/internal/kube/nodeview"
 	"github.com/xebec-io/xebec/network/internal/policy"
 )
 
@@ -39,7 +40,7 @@ func DryRun(policies []*networkingv1.NetworkPolicy, namespaces []*corev1.Namespa
 	}
 	for address, pod := range map[netip.Addr]*corev1.Pod{source: from, destination: to} {
 		if !pod.Spec.HostNetwork {
-			p := policyPod(trimPod(pod))
+			p := policyPod(nodeview.Pod(pod))
 			p.Addresses, p.Local = []netip.Addr{address}, true
 			cluster.Pods = append(cluster.Pods, p)
 		}

@@ -18,12 +18,12 @@ import (
 	coreinformers "k8s.io/client-go/informers/core/v1"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/xebec-io/xebec/internal/apis/clusterapi"
 	"github.com/xebec-io/xebec/internal/component"
 	"github.com/xebec-io/xebec/internal/dualstack"
 	"github.com/xebec-io/xebec/internal/kube/condition"
 	"github.com/xebec-io/xebec/internal/kube/informer"
 	"github.com/xebec-io/xebec/internal/kube/nodeaddress"
+	"github.com/xebec-io/xebec/internal/kube/nodeview"
 	"github.com/xebec-io/xebec/internal/wellknown/nodelabel"
 )
 
@@ -56,7 +56,7 @@ func watchHosts(ctx context.Context, c Config, group *component.Group) (*hostWat
 			o.LabelSelector = routerLabel
 		}),
 	}
-	transformErr := w.nodes.SetTransform(trimNode)
+	transformErr := w.nodes.SetTransform(nodeview.Transform)
 	_, nodesErr := informer.Watch(ctx, w.nodes, func(old, now *corev1.Node) {
 		if old == nil || now == nil || w.nodeHost(old) != w.nodeHost(now) {
 			notify(w.changed)
@@ -85,36 +85,6 @@ const routersWait = 5 * time.Second
 
 func (w *hostWatch) synced() bool {
 	return w.nodes.HasSynced() && (w.routers.HasSynced() || time.Since(w.started) > routersWait)
-}
-
-// trimNode keeps only what this package reads, because every node holds all nodes.
-func trimNode(object any) (any, error) {
-	n, ok := object.(*corev1.Node)
-	if !ok {
-		return object, nil
-	}
-	roles := map[string]string{}
-	for _, key := range []string{nodelabel.ControlPlane, nodelabel.Relay} {
-		if metav1.HasLabel(n.ObjectMeta, key) {
-			roles[key] = ""
-		}
-	}
-	return &corev1.Node{
-		ObjectMeta: metav1.ObjectMeta{
-			Name: n.Name, UID: n.UID, ResourceVersion: n.ResourceVersion, CreationTimestamp: n.CreationTimestamp, Labels: roles,
-			Annotations: map[string]string{
-				modeAnnotation: n.Annotations[modeAnnotation], keyAnnotation: n.Annotations[keyAnnotation],
-				nodeaddress.Annotation: n.Annotations[nodeaddress.Annotation], fallbackAnnotation: n.Annotations[fallbackAnnotation],
-			},
-		},
-		Spec: corev1.NodeSpec{PodCIDRs: n.Spec.PodCIDRs},
-		Status: corev1.NodeStatus{
-			Addresses: n.Status.Addresses,
-			Conditions: slices.DeleteFunc(slices.Clone(n.Status.Conditions), func(c corev1.NodeCondition) bool {
-				return c.Type != corev1.NodeReady && c.Type != clusterapi.NetworkDegraded
-			}),
-		},
-	}, nil
 }
 
 // list returns the hosts that have an address of the primary family, ordered by name.

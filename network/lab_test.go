@@ -29,9 +29,9 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/xebec-io/xebec/apiserver/apitest"
-	"github.com/xebec-io/xebec/internal/apis/clusterapi"
 	"github.com/xebec-io/xebec/internal/dualstack"
 	"github.com/xebec-io/xebec/internal/kube/condition"
+	"github.com/xebec-io/xebec/internal/kube/nodeview"
 	"github.com/xebec-io/xebec/internal/testing/namespacetest"
 	"github.com/xebec-io/xebec/internal/testing/waittest"
 )
@@ -354,7 +354,7 @@ func (m *machine) awaitCondition(text string) {
 	m.Helper()
 	waittest.Retry(m, func(ctx context.Context) error {
 		n, err := m.api.CoreV1().Nodes().Get(ctx, m.agent.Name, metav1.GetOptions{})
-		if c := condition.OfNode(n, clusterapi.NetworkDegraded); err == nil && !strings.Contains(c.Message, text) {
+		if c := condition.OfNode(n, nodeview.NetworkDegraded); err == nil && !strings.Contains(c.Message, text) {
 			return fmt.Errorf("the condition is %+v, want %q", c, text)
 		}
 		return err

@@ -17,6 +17,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/xebec-io/xebec/internal/kube/nodeview"
 	"github.com/xebec-io/xebec/internal/wait"
 	"github.com/xebec-io/xebec/network/internal/policy"
 )
@@ -162,7 +163,7 @@ func (p *Policies) Admit(ctx context.Context, pod *corev1.Pod, addresses []netip
 	}
 	p.mu.Lock()
 	for _, a := range addresses {
-		p.admitted[a] = admission{trimPod(pod), time.Now()}
+		p.admitted[a] = admission{nodeview.Pod(pod), time.Now()}
 	}
 	next, view := p.next, p.view
 	p.mu.Unlock()

@@ -14,12 +14,14 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/resourceversion"
 	coreinformers "k8s.io/client-go/informers/core/v1"
 	networkinginformers "k8s.io/client-go/informers/networking/v1"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/xebec-io/xebec/internal/kube/informer"
+	"github.com/xebec-io/xebec/internal/kube/nodeview"
 	"github.com/xebec-io/xebec/network/internal/policy"
 )
 
@@ -38,7 +40,7 @@ func startPolicyView(ctx context.Context, client kubernetes.Interface) (*policyV
 	v := &policyView{client: client, changed: make(chan struct{}, 1), policies: networkinginformers.NewNetworkPolicyInformer(client, "", 0, nil)}
 	v.ctx, v.cancel = context.WithCancel(ctx)
 	return v, start(v, v.policies, func(p *networkingv1.NetworkPolicy) *networkingv1.NetworkPolicy {
-		return &networkingv1.NetworkPolicy{ObjectMeta: identityOf(p), Spec: p.Spec}
+		return &networkingv1.NetworkPolicy{ObjectMeta: nodeview.Identity(p), Spec: p.Spec}
 	})
 }
 
@@ -87,8 +89,10 @@ func (v *policyView) ready() (bool, error) {
 	}
 	if v.pods == nil {
 		v.pods, v.namespaces = coreinformers.NewPodInformer(v.client, "", 0, nil), coreinformers.NewNamespaceInformer(v.client, 0, nil)
-		trimNamespace := func(n *corev1.Namespace) *corev1.Namespace { return &corev1.Namespace{ObjectMeta: identityOf(n)} }
-		if err := errors.Join(start(v, v.pods, trimPod), start(v, v.namespaces, trimNamespace)); err != nil {
+		trimNamespace := func(n *corev1.Namespace) *corev1.Namespace {
+			return &corev1.Namespace{ObjectMeta: nodeview.Identity(n)}
+		}
+		if err := errors.Join(start(v, v.pods, nodeview.Pod), start(v, v.namespaces, trimNamespace)); err != nil {
 			return false, err
 		}
 	}
@@ -146,7 +150,7 @@ func (v *policyView) cluster(node string, admitted map[netip.Addr]admission) (po
 		}
 	}
 	for a, admission := range admitted {
-		if owners[a] = v.current(admission.pod); owners[a] == nil {
+		if owners[a] = v.current(admission.pod); owners[a] == nil || outdated(owners[a], admission.pod) {
 			owners[a] = admission.pod
 		}
 	}
@@ -159,6 +163,12 @@ func (v *policyView) cluster(node string, admitted map[netip.Addr]admission) (po
 	}
 	c.Pods = slices.Collect(maps.Values(pods))
 	return c, true
+}
+
+// outdated reports whether the kubelet's watch is ahead of this one. A static pod has no version.
+func outdated(cached, admitted *corev1.Pod) bool {
+	order, err := resourceversion.CompareResourceVersion(cached.ResourceVersion, admitted.ResourceVersion)
+	return err == nil && order < 0
 }
 
 func newer(a, b *corev1.Pod) bool {

@@ -17,9 +17,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/xebec-io/xebec/internal/apis/clusterapi"
 	"github.com/xebec-io/xebec/internal/dualstack"
 	"github.com/xebec-io/xebec/internal/kube/condition"
+	"github.com/xebec-io/xebec/internal/kube/nodeview"
 	"github.com/xebec-io/xebec/internal/linux/echo"
 	"github.com/xebec-io/xebec/internal/wait"
 	"github.com/xebec-io/xebec/internal/wellknown/nodelabel"
@@ -159,9 +159,9 @@ func describe(failures map[string]failure, syncErr error) string {
 }
 
 func (r *router) report(ctx context.Context, node *corev1.Node, problem string) error {
-	now, old := metav1.Now(), condition.OfNode(node, clusterapi.NetworkDegraded)
+	now, old := metav1.Now(), condition.OfNode(node, nodeview.NetworkDegraded)
 	c := corev1.NodeCondition{
-		Type: clusterapi.NetworkDegraded, Status: corev1.ConditionFalse, Reason: "PathsWork", Message: cmp.Or(problem, "probes reach the pods of other nodes"),
+		Type: nodeview.NetworkDegraded, Status: corev1.ConditionFalse, Reason: "PathsWork", Message: cmp.Or(problem, "probes reach the pods of other nodes"),
 		LastHeartbeatTime: now, LastTransitionTime: now,
 	}
 	if problem != "" {

@@ -19,6 +19,7 @@ import (
 
 	"github.com/xebec-io/xebec/internal/dualstack"
 	"github.com/xebec-io/xebec/internal/kube/informer"
+	"github.com/xebec-io/xebec/internal/kube/nodeview"
 	"github.com/xebec-io/xebec/proxy/internal/claims"
 	"github.com/xebec-io/xebec/proxy/internal/health"
 	"github.com/xebec-io/xebec/proxy/rules"
@@ -61,7 +62,7 @@ func (s *state) watch(ctx context.Context) (stop func(), err error) {
 		return informers.WithTweakListOptions(func(o *metav1.ListOptions) { o.FieldSelector = fields.OneTermEqualSelector(field, s.NodeName).String() })
 	}
 	trim := informers.WithTransform(informer.Trim)
-	all := informers.NewSharedInformerFactoryWithOptions(s.Client, 0, trim)
+	all := informers.NewSharedInformerFactoryWithOptions(s.Client, 0, informers.WithTransform(nodeview.Transform))
 	self := informers.NewSharedInformerFactoryWithOptions(s.AsNode, 0, trim, where("metadata.name"))
 	onNode := informers.NewSharedInformerFactoryWithOptions(s.AsNode, 0, trim, where("spec.nodeName"))
 

@@ -200,3 +200,20 @@ func TestWatcherResumes(t *testing.T) {
 		}
 	}
 }
+
+func TestResumedWatchOfANodeSkipsOtherNodes(t *testing.T) {
+	k := podKind()
+	put(t, k, 2, "a", "n1")
+	put(t, k, 3, "b", "n2")
+	put(t, k, 4, "a", "n2")
+	put(t, k, 5, "b", "n1")
+	put(t, k, 6, "a", "")
+	put(t, k, 7, "b", "")
+	w, err := k.Watch(Scope{Index: "n1"}, 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, want := fmt.Sprint(poll(t, w)), "[0 a@2 1 a@4 1 b@5 2 b@7 seen 7]"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}

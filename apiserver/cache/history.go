@@ -21,6 +21,10 @@ type Event struct {
 	Type   EventType
 	Object *Object // the new state; for a deletion, the last state with the deletion's revision
 	Old    *Object // the previous state; nil for Added
+
+	// indexed has the hashes of the field Resource.Index, before and after. A node that reconnects
+	// looks at all recent events, and with these need not parse the pods of other nodes.
+	indexed [2]uint32
 }
 
 // shrink releases the large forms of the revisions that the event has superseded.

@@ -1,6 +1,7 @@
 package cache
 
 import (
+	"hash/crc32"
 	"maps"
 
 	"github.com/xebec-io/xebec/api/kv"
@@ -38,26 +39,31 @@ func (k *Kind) selectLocked(scope Scope, reached kv.Revision) State {
 	return State{Revision: max(reached, k.last), Since: k.last, items: items}
 }
 
-func (k *Kind) reindexLocked(e Event) {
+func indexHash(value string) uint32 { return crc32.ChecksumIEEE([]byte(value)) }
+
+// reindexLocked returns the value for Event.indexed.
+func (k *Kind) reindexLocked(e Event) (hashes [2]uint32) {
 	if k.Resource.Index == "" {
-		return
+		return hashes
 	}
 	if e.Old != nil {
 		value := k.indexValue(e.Old)
+		hashes[0] = indexHash(value)
 		delete(k.index[value], e.Old)
 		if len(k.index[value]) == 0 {
 			delete(k.index, value)
 		}
 	}
 	if e.Type == Deleted {
-		return
+		return hashes
 	}
 	if value := k.indexValue(e.Object); value != "" {
 		if k.index[value] == nil {
 			k.index[value] = map[*Object]struct{}{}
 		}
-		k.index[value][e.Object] = struct{}{}
+		k.index[value][e.Object], hashes[1] = struct{}{}, indexHash(value)
 	}
+	return hashes
 }
 
 func (k *Kind) indexValue(o *Object) string {

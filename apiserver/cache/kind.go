@@ -154,8 +154,8 @@ func (k *Kind) apply(events []kv.Event) {
 			}
 		}
 		k.last = e.KV.ModRevision
+		change.indexed = k.reindexLocked(change)
 		k.history.add(change, k.items.Len() > manyObjects)
-		k.reindexLocked(change)
 		for _, w := range k.matchingWatchersLocked(change) {
 			w.add(&k.history)
 			woken[w] = struct{}{}

@@ -11,6 +11,7 @@ import (
 	"weak"
 
 	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -41,6 +42,7 @@ type forms struct {
 	decoded        lazy[registry.Object]
 	json, metadata lazy[[]byte]
 	proto          lazy[codec.Spliced]
+	view           lazy[*NodeView]
 	fields         lazy[fields.Set]
 }
 
@@ -190,14 +192,24 @@ func (o *Object) JSON() ([]byte, error) {
 	})
 }
 
+// Metadata returns the object's metadata, without keeping the rest decoded. Its maps and lists are
+// shared and must not be modified.
+func (o *Object) Metadata() (*metav1.PartialObjectMetadata, error) {
+	obj, err := o.decodeOnce()
+	if err != nil {
+		return nil, err
+	}
+	return meta.AsPartialObjectMetadata(obj), nil
+}
+
 // MetadataJSON returns the encoded metadata, which accompanies each row of a Table.
 func (o *Object) MetadataJSON() ([]byte, error) {
 	return o.forms().metadata.get(true, func() ([]byte, error) {
-		obj, err := o.decodeOnce()
+		partial, err := o.Metadata()
 		if err != nil {
 			return nil, err
 		}
-		return json.Marshal(&meta.AsPartialObjectMetadata(obj).ObjectMeta)
+		return json.Marshal(&partial.ObjectMeta)
 	})
 }
 

@@ -39,6 +39,9 @@ func TestShortCutsEqualTheDecodedObject(t *testing.T) {
 		if !bytes.Equal(must(o.JSON()), must(json.Marshal(pod))) || !bytes.Equal(must(o.MetadataJSON()), must(json.Marshal(pod.ObjectMeta))) {
 			t.Errorf("stored %s: the JSON differs", how)
 		}
+		if partial, err := o.Metadata(); err != nil || partial.ResourceVersion != "7" {
+			t.Errorf("stored %s: the metadata is %v, %v", how, partial, err)
+		}
 		if node := newKind(pods, nil, nil).indexValue(o); node != "n1" {
 			t.Errorf("stored %s: indexed under %q", how, node)
 		}

@@ -92,7 +92,7 @@ func (k *Kind) watchLocked(scope Scope, next uint64, from kv.Revision) *Watcher 
 	return &Watcher{kind: k, scope: scope, next: next, from: from}
 }
 
-// Poll appends up to maxPoll new events to buf. If there are none, it returns the revision that the
+// Poll appends up to maxPoll new events to buf. Once it has caught up, it returns the revision that the
 // watcher has reached and a channel that is closed when more events arrive.
 func (w *Watcher) Poll(buf []Event) (events []Event, seen kv.Revision, more <-chan struct{}, err error) {
 	k := w.kind
@@ -110,7 +110,13 @@ func (w *Watcher) Poll(buf []Event) (events []Event, seen kv.Revision, more <-ch
 	case early:
 		rest := h.events[w.next-h.first:][:min(group.since-w.next, maxPoll)]
 		w.next += uint64(len(rest))
-		return append(buf, rest...), 0, nil, nil
+		hash := indexHash(w.scope.Index)
+		for _, e := range rest {
+			if w.scope.Index == "" || e.indexed[0] == hash || e.indexed[1] == hash {
+				buf = append(buf, e)
+			}
+		}
+		return buf, 0, nil, nil
 	case len(unseen) == 0:
 		w.next = h.end()
 		if group.change == nil {
@@ -122,6 +128,13 @@ func (w *Watcher) Poll(buf []Event) (events []Event, seen kv.Revision, more <-ch
 		buf, w.next = append(buf, h.events[number-h.first]), number+1
 	}
 	return buf, 0, nil, nil
+}
+
+// Peers returns the number of other watchers with the same scope.
+func (w *Watcher) Peers() int {
+	w.kind.mu.Lock()
+	defer w.kind.mu.Unlock()
+	return w.kind.scopes[w.scope].count - 1
 }
 
 // Close releases the Watcher.

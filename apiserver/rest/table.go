@@ -8,7 +8,6 @@ import (
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	metav1validation "k8s.io/apimachinery/pkg/apis/meta/v1/validation"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -26,11 +25,11 @@ func (c *call) transformed(code int, o *cache.Object) error {
 		p.ResourceVersion = fmt.Sprint(int64(o.Revision))
 		return c.table(code, p)
 	case "PartialObjectMetadata":
-		obj, err := o.Decoded()
+		item, err := o.Metadata()
 		if err != nil {
 			return err
 		}
-		return c.value(code, meta.AsPartialObjectMetadata(obj), c.metaKind("PartialObjectMetadata"))
+		return c.value(code, item, c.metaKind("PartialObjectMetadata"))
 	}
 	return statusError(http.StatusNotAcceptable, metav1.StatusReasonNotAcceptable,
 		fmt.Sprintf("you requested PartialObjectMetadataList, but the requested object is not a list (%s)", c.resource.Kind))
@@ -43,11 +42,10 @@ func (c *call) transformedPage(p *page) error {
 	case "PartialObjectMetadataList":
 		list := &metav1.PartialObjectMetadataList{ListMeta: p.ListMeta, Items: []metav1.PartialObjectMetadata{}}
 		for _, o := range p.objects {
-			obj, err := o.Decoded()
+			item, err := o.Metadata()
 			if err != nil {
 				return err
 			}
-			item := meta.AsPartialObjectMetadata(obj)
 			item.SetGroupVersionKind(c.metaKind("PartialObjectMetadata"))
 			list.Items = append(list.Items, *item)
 		}

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
-	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/watch"
@@ -22,6 +21,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/codec"
 	"github.com/xebec-io/xebec/apiserver/fairness"
 	"github.com/xebec-io/xebec/internal/kube/seconds"
+	"github.com/xebec-io/xebec/internal/wait"
 )
 
 const (
@@ -43,6 +43,7 @@ type stream struct {
 	selection *selection
 	watcher   *cache.Watcher
 	bookmarks bool
+	nodeView  bool
 	out       *bufio.Writer // unflushed output; nil if there is none
 	table     *metav1.TableOptions
 	meta      runtime.TypeMeta // the kind and apiVersion of the objects
@@ -59,7 +60,7 @@ func (c *call) watch() error {
 	if err := c.waitForVersion(o.ResourceVersion); err != nil {
 		return err
 	}
-	st := &stream{call: c, selection: s, bookmarks: o.AllowWatchBookmarks}
+	st := &stream{call: c, selection: s, bookmarks: o.AllowWatchBookmarks, nodeView: c.wantsNodeView()}
 	st.meta.APIVersion, st.meta.Kind = c.kind().ToAPIVersionAndKind()
 	if c.media.as == "Table" {
 		if st.table, err = c.tableOptions(); err != nil {
@@ -170,18 +171,21 @@ func (s *stream) run(ctx context.Context) error {
 // every watcher a lock per flush.
 func (s *stream) sendEvents(ctx context.Context, end <-chan struct{}, bookmark bool) error {
 	var buffer []cache.Event
-	for {
+	for batched := false; ; {
 		events, seen, more, err := s.watcher.Poll(buffer[:0])
 		// A client that was slow to read must get nothing from after its revocation.
 		if err != nil || ctx.Err() != nil {
 			return err
+		}
+		if buffer = events; s.nodeView && len(events) > 0 {
+			events, batched = forNodes(events), true
 		}
 		for i := range events {
 			if err := s.event(&events[i]); err != nil {
 				return err
 			}
 		}
-		if buffer = events; more == nil {
+		if more == nil {
 			continue
 		}
 		if bookmark {
@@ -192,6 +196,10 @@ func (s *stream) sendEvents(ctx context.Context, end <-chan struct{}, bookmark b
 		}
 		if err := s.flush(); err != nil {
 			return err
+		}
+		if batched {
+			wait.For(ctx, s.pause())
+			batched = false
 		}
 		select {
 		case <-more:
@@ -249,6 +257,14 @@ func (s *stream) send(t watch.EventType, o *cache.Object) error {
 		}
 		s.frame(t, b)
 		return nil
+	case s.nodeView && t != watch.Bookmark:
+		view, err := o.NodeView()
+		if err != nil {
+			return err
+		}
+		s.head = codec.AppendHead(s.head[:0], s.meta, len(view.Proto))
+		s.frame(t, s.head, view.Proto, envelopeTail)
+		return nil
 	case s.media.format == codec.Protobuf:
 		message, err := o.Proto()
 		if err != nil {
@@ -271,11 +287,11 @@ func (s *stream) send(t watch.EventType, o *cache.Object) error {
 
 func (s *stream) transformedEvent(o *cache.Object) ([]byte, error) {
 	if s.media.as != "Table" {
-		obj, err := o.Decoded()
+		item, err := o.Metadata()
 		if err != nil {
 			return nil, err
 		}
-		return codec.Encode(meta.AsPartialObjectMetadata(obj), s.metaKind("PartialObjectMetadata"), s.media.format)
+		return codec.Encode(item, s.metaKind("PartialObjectMetadata"), s.media.format)
 	}
 	p := &page{objects: []*cache.Object{o}}
 	p.ResourceVersion = strconv.FormatInt(int64(o.Revision), 10)

@@ -11,6 +11,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
+	"github.com/xebec-io/xebec/internal/kube/nodeview"
 	"github.com/xebec-io/xebec/internal/wellknown/identity"
 )
 
@@ -19,9 +20,10 @@ func (n *node) kubeletTLS() *tls.Config {
 	return n.cas.VerifyClients(&tls.Config{GetCertificate: n.certificates[certs.Kubelet].GetCertificate, MinVersion: tls.VersionTLS12})
 }
 
-// client reaches the API at host:port, as the holder of a certificate.
+// client reaches the API at host:port, as the holder of a certificate. The proxy's watches of all
+// Nodes, pods and EndpointSlices get only the fields of package nodeview.
 func (n *node) client(address, name string) (*kubernetes.Clientset, error) {
-	return kubernetes.NewForConfig(&rest.Config{
+	config := &rest.Config{
 		Host: "https://" + address,
 		Transport: n.cas.Transport(n.certificates[name], func(config *tls.Config) *http.Transport {
 			config.ServerName, config.VerifyConnection = identity.APIServerName, n.noteIssuer
@@ -35,5 +37,9 @@ func (n *node) client(address, name string) (*kubernetes.Clientset, error) {
 		ContentConfig: rest.ContentConfig{
 			AcceptContentTypes: "application/vnd.kubernetes.protobuf,application/json", ContentType: "application/vnd.kubernetes.protobuf",
 		},
-	})
+	}
+	if name == certs.Proxy {
+		config.Wrap(nodeview.Transport)
+	}
+	return kubernetes.NewForConfig(config)
 }

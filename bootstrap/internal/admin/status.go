@@ -28,6 +28,7 @@ import (
 	"github.com/xebec-io/xebec/internal/apis/clusterapi"
 	"github.com/xebec-io/xebec/internal/kube/condition"
 	"github.com/xebec-io/xebec/internal/kube/nodeaddress"
+	"github.com/xebec-io/xebec/internal/kube/nodeview"
 	"github.com/xebec-io/xebec/internal/release"
 )
 
@@ -245,7 +246,7 @@ func (h *health) writeNodes(ctx context.Context, k kubernetes.Interface, version
 		}
 		fmt.Fprintf(t, "%s\t%s\t%s\t%d\t%d\t%s\n", n.Name, addressOf(n), status, all[n.Name], running[n.Name], build)
 		for _, c := range n.Status.Conditions {
-			trouble := (c.Type == corev1.NodeDiskPressure || c.Type == clusterapi.NetworkDegraded) && c.Status == corev1.ConditionTrue
+			trouble := (c.Type == corev1.NodeDiskPressure || c.Type == nodeview.NetworkDegraded) && c.Status == corev1.ConditionTrue
 			if c.Message != "" && (trouble || c.Type == clusterapi.ComponentsHealthy || c.Type == corev1.NodeReady && c.Status != corev1.ConditionTrue) {
 				notes += fmt.Sprintf("%s: %s\n", n.Name, c.Message)
 			}

@@ -14,9 +14,6 @@ import (
 // DiskComponent is the component of masters and nodes whose problem is a full disk.
 const DiskComponent = "disk"
 
-// NetworkDegraded is true on a node whose pods do not reach those of some other Ready node.
-const NetworkDegraded corev1.NodeConditionType = "PodNetworkDegraded"
-
 // ComponentsHealthy is the node condition that describes the node's components besides the kubelet.
 const ComponentsHealthy corev1.NodeConditionType = "XebecComponentsHealthy"
 
