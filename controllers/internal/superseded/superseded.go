@@ -1,4 +1,5 @@
-// Package superseded remembers which cached objects a controller has already updated.
+// Package superseded remembers which cached objects a controller has already updated, or has found
+// to be outdated by a conflict.
 //
 // An informer shows an update only after a delay, which grows under load. Until then every further
 // update would conflict, and each conflict costs the server as much as a write. A controller skips
@@ -8,8 +9,10 @@ package superseded
 
 import (
 	"context"
+	"strings"
 	"sync"
 
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/tools/cache"
 )
@@ -22,11 +25,16 @@ type Versions struct{ replaced sync.Map }
 func Track[T metav1.Object](v *Versions, update func(context.Context, T, metav1.UpdateOptions) (T, error)) func(context.Context, T, metav1.UpdateOptions) (T, error) {
 	return func(ctx context.Context, obj T, options metav1.UpdateOptions) (T, error) {
 		updated, err := update(ctx, obj, options)
-		if err == nil && updated.GetResourceVersion() != obj.GetResourceVersion() {
+		if outdated(err) || err == nil && updated.GetResourceVersion() != obj.GetResourceVersion() {
 			v.replaced.Store(cache.MetaObjectToName(obj), obj.GetResourceVersion())
 		}
 		return updated, err
 	}
+}
+
+// outdated does not match the conflict of a webhook, after which no event would come.
+func outdated(err error) bool {
+	return apierrors.IsConflict(err) && strings.Contains(err.Error(), "the object has been modified")
 }
 
 // Has reports whether an update has replaced this version of an object. If not, it forgets the object.

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -18,9 +19,11 @@ func TestOnlyAWriteSupersedes(t *testing.T) {
 		err      error
 		want     bool
 	}{
-		"written": {response: at("2"), want: true},
-		"no-op":   {response: at("1")}, // no event will follow
-		"failed":  {err: errors.New("timeout")},
+		"written":  {response: at("2"), want: true},
+		"no-op":    {response: at("1")}, // no event will follow
+		"conflict": {err: apierrors.NewConflict(corev1.Resource("pods"), "a", errors.New("the object has been modified")), want: true},
+		"denied":   {err: apierrors.NewConflict(corev1.Resource("pods"), "a", errors.New("a webhook says no"))},
+		"failed":   {err: errors.New("timeout")},
 	} {
 		var v Versions
 		update := Track(&v, func(context.Context, *corev1.Pod, metav1.UpdateOptions) (*corev1.Pod, error) {
