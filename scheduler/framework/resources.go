@@ -90,9 +90,19 @@ func requests(pod *corev1.Pod) (exact, defaulted Resources) {
 // cost of adding them up.
 func reportsResources(pod *corev1.Pod) bool {
 	status := &pod.Status
-	reports := func(c corev1.ContainerStatus) bool { return c.Resources != nil || c.AllocatedResources != nil }
 	return status.Resources != nil || resourcehelper.IsPodResizeInfeasible(pod) ||
-		slices.ContainsFunc(status.ContainerStatuses, reports) || slices.ContainsFunc(status.InitContainerStatuses, reports)
+		resizing(pod.Spec.Containers, status.ContainerStatuses) || resizing(pod.Spec.InitContainers, status.InitContainerStatuses)
+}
+
+// resizing reports whether a status has other requests than the spec of its container.
+func resizing(containers []corev1.Container, statuses []corev1.ContainerStatus) bool {
+	return slices.ContainsFunc(statuses, func(s corev1.ContainerStatus) bool {
+		i := slices.IndexFunc(containers, func(c corev1.Container) bool { return c.Name == s.Name })
+		differs := func(list corev1.ResourceList) bool {
+			return list != nil && (i < 0 || !maps.EqualFunc(list, containers[i].Resources.Requests, resource.Quantity.Equal))
+		}
+		return differs(s.AllocatedResources) || s.Resources != nil && differs(s.Resources.Requests)
+	})
 }
 
 func lacksRequests(containers []corev1.Container) bool {

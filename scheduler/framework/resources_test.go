@@ -32,6 +32,9 @@ func TestRequestsEqualTheLibrarysWithoutShortcuts(t *testing.T) {
 			if actual := list(8); actual != nil {
 				status.Resources = &corev1.ResourceRequirements{Requests: actual}
 			}
+			if random.IntN(3) == 0 {
+				status.AllocatedResources = (*containers)[0].Resources.Requests
+			}
 			*statuses = append(*statuses, status)
 		}
 		add("main", &pod.Spec.Containers, &pod.Status.ContainerStatuses)
