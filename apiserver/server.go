@@ -117,7 +117,7 @@ type Config struct {
 
 // Server is the API server of one master.
 type Server struct {
-	podModels podModels // for SharedPods
+	podModels podModels // for Shared
 	streams   streams
 
 	config       Config

@@ -11,9 +11,9 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/internalversion"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/watch"
+	"k8s.io/client-go/kubernetes/scheme"
 	clientcache "k8s.io/client-go/tools/cache"
 
 	"github.com/xebec-io/xebec/api/kv"
@@ -21,26 +21,56 @@ import (
 	"github.com/xebec-io/xebec/apiserver/internal/intern"
 	"github.com/xebec-io/xebec/apiserver/registry"
 	"github.com/xebec-io/xebec/apiserver/rest"
+	"github.com/xebec-io/xebec/internal/kube/informer"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
 const sharedListTimeout = time.Minute
 
-// SharedPods returns a source for informers in this process that lists and watches all pods. It
-// hands out the watch cache's own decoded objects, so that a master holds each pod once and not once
-// per component. Nothing may modify them, not even an informer's transform. There is no
-// authorization, and selectors are not supported.
-func (s *Server) SharedPods() clientcache.ListerWatcher { return sharedPods{s} }
+// Shared returns a source for informers in this process. It hands out the watch cache's own decoded
+// objects, so that a master holds each once and not once per component. Nothing may modify them, not
+// even an informer's transform. There is no authorization, and selectors are not supported.
+func (s *Server) Shared() informer.Source { return sharedCache{s} }
+
+type sharedCache struct{ *Server }
+
+func (s sharedCache) Sync(ctx context.Context) error { return s.cache.Sync(ctx) }
+
+func (s sharedCache) Objects(example runtime.Object) clientcache.ListerWatcher {
+	if kind := s.kindOf(example); kind != nil {
+		return sharedKind{s.Server, kind}
+	}
+	return nil
+}
+
+func (s sharedCache) LastChange(example runtime.Object) int64 {
+	if kind := s.kindOf(example); kind != nil {
+		return int64(kind.Since())
+	}
+	return 0
+}
+
+// kindOf returns nil unless example is of a built-in kind that is stored.
+func (s sharedCache) kindOf(example runtime.Object) *cache.Kind {
+	kinds, _, err := scheme.Scheme.ObjectKinds(example)
+	if err != nil {
+		return nil
+	}
+	return s.cache.Kind(s.table.View().Kind(kinds[0]))
+}
+
+// SharedPods returns the pods of [Server.Shared].
+func (s *Server) SharedPods() clientcache.ListerWatcher { return s.Shared().Objects(&corev1.Pod{}) }
 
 // predecodeEvery is long enough for most pods to have reached their final state.
 const predecodeEvery = 10 * time.Second
 
-// PredecodePods keeps the objects of [Server.SharedPods] ready until ctx ends. Decoding them would be
-// half of the time that a new leader needs to start its controllers in a large cluster.
+// PredecodePods keeps the objects of [Server.SharedPods] decoded until ctx ends, for informers that
+// start later.
 func (s *Server) PredecodePods(ctx context.Context) error {
-	pods := sharedPods{s}
+	pods := s.SharedPods().(sharedKind)
 	for done := kv.Revision(0); wait.For(ctx, predecodeEvery); {
-		if kind := pods.kind(); kind.Since() != done {
+		if kind := pods.kind; kind.Since() != done {
 			state := kind.State()
 			state.Range(kind.Prefix, "", func(o *cache.Object) bool {
 				_, _ = o.Shared(pods.compact) // readers of the pod get the error
@@ -52,7 +82,10 @@ func (s *Server) PredecodePods(ctx context.Context) error {
 	return nil
 }
 
-type sharedPods struct{ *Server }
+type sharedKind struct {
+	*Server
+	kind *cache.Kind
+}
 
 type podModels = intern.Models[podFamily, corev1.Pod]
 
@@ -64,8 +97,11 @@ type podFamily struct {
 }
 
 // compact makes a pod share memory with another of its family.
-func (s sharedPods) compact(obj registry.Object) registry.Object {
-	pod := obj.(*corev1.Pod)
+func (s sharedKind) compact(obj registry.Object) registry.Object {
+	pod, ok := obj.(*corev1.Pod)
+	if !ok {
+		return obj
+	}
 	family := podFamily{namespace: pod.Namespace, phase: pod.Status.Phase}
 	if owner := metav1.GetControllerOfNoCopy(pod); owner != nil {
 		family.owner = owner.UID
@@ -73,29 +109,25 @@ func (s sharedPods) compact(obj registry.Object) registry.Object {
 	return s.podModels.Share(family, pod)
 }
 
-func (s sharedPods) kind() *cache.Kind {
-	return s.cache.Kind(s.table.View().Named(schema.GroupResource{Resource: "pods"}))
-}
-
 // IsWatchListSemanticsUnSupported makes a reflector call List first.
-func (sharedPods) IsWatchListSemanticsUnSupported() bool { return true }
+func (sharedKind) IsWatchListSemanticsUnSupported() bool { return true }
 
-func (s sharedPods) List(o metav1.ListOptions) (runtime.Object, error) {
+func (s sharedKind) List(o metav1.ListOptions) (runtime.Object, error) {
 	return s.ListWithContext(context.Background(), o)
 }
 
-func (s sharedPods) Watch(o metav1.ListOptions) (watch.Interface, error) {
+func (s sharedKind) Watch(o metav1.ListOptions) (watch.Interface, error) {
 	return s.WatchWithContext(context.Background(), o)
 }
 
 // ListWithContext is always consistent, so that a new leader sees all writes of the previous one.
-func (s sharedPods) ListWithContext(ctx context.Context, _ metav1.ListOptions) (_ runtime.Object, err error) {
+func (s sharedKind) ListWithContext(ctx context.Context, _ metav1.ListOptions) (_ runtime.Object, err error) {
 	ctx, cancel := context.WithTimeout(ctx, sharedListTimeout)
 	defer cancel()
 	if err := s.cache.Sync(ctx); err != nil {
-		return nil, fmt.Errorf("list pods: %w", err)
+		return nil, fmt.Errorf("list %s: %w", s.kind.Resource.Name, err)
 	}
-	kind := s.kind()
+	kind := s.kind
 	state, list := kind.State(), &internalversion.List{}
 	list.ResourceVersion = strconv.FormatInt(int64(state.Revision), 10)
 	state.Range(kind.Prefix, "", func(o *cache.Object) bool {
@@ -107,12 +139,12 @@ func (s sharedPods) ListWithContext(ctx context.Context, _ metav1.ListOptions) (
 	return list, err
 }
 
-func (s sharedPods) WatchWithContext(ctx context.Context, o metav1.ListOptions) (watch.Interface, error) {
+func (s sharedKind) WatchWithContext(ctx context.Context, o metav1.ListOptions) (watch.Interface, error) {
 	after, err := strconv.ParseInt(o.ResourceVersion, 10, 64)
 	if err != nil {
-		return nil, apierrors.NewBadRequest("watch pods: the resourceVersion is not that of a list")
+		return nil, apierrors.NewBadRequest("the resourceVersion is not that of a list")
 	}
-	watcher, err := s.kind().Watch(cache.Scope{}, kv.Revision(after))
+	watcher, err := s.kind.Watch(cache.Scope{}, kv.Revision(after))
 	if err != nil {
 		return nil, &apierrors.StatusError{ErrStatus: rest.StatusOf(err)}
 	}
@@ -139,7 +171,7 @@ func (s sharedPods) WatchWithContext(ctx context.Context, o metav1.ListOptions) 
 
 var eventTypes = [...]watch.EventType{cache.Added: watch.Added, cache.Modified: watch.Modified, cache.Deleted: watch.Deleted}
 
-func (s sharedPods) forwardEvents(ctx context.Context, watcher *cache.Watcher, out chan<- watch.Event) error {
+func (s sharedKind) forwardEvents(ctx context.Context, watcher *cache.Watcher, out chan<- watch.Event) error {
 	var buffer []cache.Event
 	for ctx.Err() == nil {
 		events, _, more, err := watcher.Poll(buffer[:0])

@@ -34,11 +34,11 @@ func TestInformersShareDecodedPods(t *testing.T) {
 	var seen [2]chan *corev1.Pod
 	for i := range seen {
 		seen[i] = make(chan *corev1.Pod, 10)
-		factory := informers.NewSharedInformerFactoryWithOptions(s, 0, informers.WithTransform(informer.Trim))
-		must(nil, informer.SharePods(factory, s.SharedPods()))
-		must(informer.Watch(ctx, factory.Core().V1().Pods().Informer(), func(_, now *corev1.Pod) { seen[i] <- now }))
-		factory.Start(ctx.Done())
-		t.Cleanup(factory.Shutdown)
+		standby := informer.Standby{Client: s, Transform: informer.Trim, Source: s.Shared(), Request: func(factory informers.SharedInformerFactory) error {
+			return second(informer.Watch(ctx, factory.Core().V1().Pods().Informer(), func(_, now *corev1.Pod) { seen[i] <- now }))
+		}}
+		t.Cleanup(standby.Close)
+		must(nil, standby.Open(ctx))
 	}
 	next := func() *corev1.Pod {
 		var got [2]*corev1.Pod

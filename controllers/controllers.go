@@ -12,6 +12,7 @@ import (
 	"context"
 	"log/slog"
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -39,7 +40,9 @@ type Config struct {
 	Client   kubernetes.Interface
 	Metadata metadata.Interface // reaches every kind, for those that delete
 	REST     *rest.Config       // reaches custom resources and nodes; nil: snapshot and imported-image do not run
-	// SharedPods, if set, is read instead of watching pods through Client.
+	// Shared, if set, is read instead of watching through Client, also while this master does not lead.
+	Shared informer.Source
+	// SharedPods, if set without Shared, is read instead of watching pods through Client.
 	SharedPods cache.ListerWatcher
 	Identity   string // of this master in the election
 
@@ -62,6 +65,7 @@ type Config struct {
 
 	Election   election.Timing
 	Candidates election.Candidates // the other masters; may be nil
+	Raft       election.Raft       // the store member behind Client, if it is in this process
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
 }
@@ -93,32 +97,49 @@ func Run(ctx context.Context, cfg Config) error {
 		cfg.NodeGrace = 40 * time.Second
 	}
 	metrics := reconcile.NewMetrics(cfg.Registerer)
-	seat := election.Config{Client: cfg.Client, Name: "kube-controller-manager", Identity: cfg.Identity, Timing: cfg.Election, Candidates: cfg.Candidates, Logger: cfg.Logger}
-	return election.Run(ctx, seat, func(ctx context.Context) error { return lead(ctx, cfg, metrics) })
-}
-
-// lead runs all controllers on their own informer caches, which it drops when it returns. A master
-// that is not the leader therefore holds no such copy of the cluster.
-func lead(ctx context.Context, cfg Config, metrics *reconcile.Metrics) error {
-	events := eventsink.Start(ctx, cfg.Client)
-	defer events.Shutdown()
-
-	factory := informers.NewSharedInformerFactoryWithOptions(cfg.Client, 0, informers.WithTransform(informer.Trim))
-	if err := informer.SharePods(factory, cfg.SharedPods); err != nil {
+	seat := election.Config{Client: cfg.Client, Name: "kube-controller-manager", Identity: cfg.Identity, Timing: cfg.Election, Candidates: cfg.Candidates, Raft: cfg.Raft, Logger: cfg.Logger}
+	standby := informer.Standby{Client: cfg.Client, Transform: informer.Trim, Source: cfg.Shared, Pods: cfg.SharedPods, Request: cfg.request, Logger: cfg.Logger}
+	defer standby.Close()
+	if err := standby.Open(ctx); err != nil {
 		return err
 	}
+	return election.Run(ctx, seat, func(ctx context.Context) error {
+		return standby.Lead(ctx, func(factory informers.SharedInformerFactory) error { return lead(ctx, cfg, factory, metrics) })
+	})
+}
+
+// enabled returns the controllers to run.
+func (cfg Config) enabled() []entry {
+	return slices.DeleteFunc(table(cfg), func(e entry) bool {
+		return !selected(cfg.Selection, e.name) || e.name == tokenController && cfg.Tokens == nil ||
+			(e.name == snapshotController || e.name == imageController) && cfg.REST == nil
+	})
+}
+
+// request asks for the controllers' informers and indexes, by building each with a lifetime that is
+// already over.
+func (cfg Config) request(factory informers.SharedInformerFactory) error {
 	if err := pod.AddIndexes(factory.Core().V1().Pods().Informer()); err != nil {
 		return err
 	}
-	ctx, stop := context.WithCancel(ctx)
-	defer factory.Shutdown()
-	defer stop() // before Shutdown, which waits for the informers
+	over, end := context.WithCancel(context.Background())
+	end()
+	for _, entry := range cfg.enabled() {
+		// The leader gets the same error, and reports it for that controller alone.
+		_ = component.Catch(func() error {
+			_, err := entry.build(reconcile.Config{Client: cfg.Client, Informers: factory, Logger: cfg.Logger, Lifetime: over})
+			return err
+		})
+	}
+	return nil
+}
+
+// lead runs all controllers.
+func lead(ctx context.Context, cfg Config, factory informers.SharedInformerFactory, metrics *reconcile.Metrics) error {
+	events := eventsink.Start(ctx, cfg.Client)
+	defer events.Shutdown()
 	var running errgroup.Group
-	for _, entry := range table(cfg) {
-		if !selected(cfg.Selection, entry.name) || entry.name == tokenController && cfg.Tokens == nil ||
-			(entry.name == snapshotController || entry.name == imageController) && cfg.REST == nil {
-			continue
-		}
+	for _, entry := range cfg.enabled() {
 		// A controller that fails is rebuilt and sees every cached object as new. The others keep
 		// running.
 		attempt := func(lifetime context.Context) error {

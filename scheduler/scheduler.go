@@ -33,6 +33,7 @@ import (
 	"k8s.io/client-go/tools/record"
 
 	"github.com/xebec-io/xebec/internal/component"
+	"github.com/xebec-io/xebec/internal/kube/consumers"
 	"github.com/xebec-io/xebec/internal/kube/election"
 	"github.com/xebec-io/xebec/internal/kube/eventsink"
 	"github.com/xebec-io/xebec/internal/kube/informer"
@@ -45,7 +46,9 @@ import (
 // Config is what the scheduler needs of the cluster.
 type Config struct {
 	Client kubernetes.Interface
-	// SharedPods, if set, is read instead of watching pods through Client.
+	// Shared, if set, is read instead of watching through Client, also while this master does not lead.
+	Shared informer.Source
+	// SharedPods, if set without Shared, is read instead of watching pods through Client.
 	SharedPods cache.ListerWatcher
 	Identity   string // of this master in the election
 	Name       string // pods with this schedulerName are ours; default "default-scheduler"
@@ -55,6 +58,7 @@ type Config struct {
 
 	Election   election.Timing
 	Candidates election.Candidates // the other masters; may be nil
+	Raft       election.Raft       // the store member behind Client, if it is in this process
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
 }
@@ -87,8 +91,23 @@ func Run(ctx context.Context, cfg Config) error {
 		settings = cfg.Settings.config
 	}
 	metrics := newMetrics(cfg.Registerer)
-	lease := election.Config{Client: cfg.Client, Name: "kube-scheduler", Identity: cfg.Identity, Timing: cfg.Election, Candidates: cfg.Candidates, Logger: cfg.Logger}
-	return election.Run(ctx, lease, func(ctx context.Context) error { return lead(ctx, cfg, settings, metrics) })
+	lease := election.Config{Client: cfg.Client, Name: "kube-scheduler", Identity: cfg.Identity, Timing: cfg.Election, Candidates: cfg.Candidates, Raft: cfg.Raft, Logger: cfg.Logger}
+	standby := informer.Standby{Client: cfg.Client, Transform: trim, Source: cfg.Shared, Pods: cfg.SharedPods, Request: request, Logger: cfg.Logger}
+	defer standby.Close()
+	if err := standby.Open(ctx); err != nil {
+		return err
+	}
+	return election.Run(ctx, lease, func(ctx context.Context) error {
+		return standby.Lead(ctx, func(factory informers.SharedInformerFactory) error { return lead(ctx, cfg, factory, settings, metrics) })
+	})
+}
+
+// request asks for the informers and indexes that take long to fill in a large cluster.
+func request(factory informers.SharedInformerFactory) error {
+	factory.Core().V1().Nodes().Informer()
+	workloadSelector(factory)
+	_, err := consumers.NewIndex(factory.Core().V1().Pods().Informer())
+	return err
 }
 
 // scheduler is the state of one term as leader.
@@ -106,20 +125,18 @@ type scheduler struct {
 	cancelPreBind      sync.Map // a context.CancelFunc by pod UID
 }
 
-func lead(ctx context.Context, cfg Config, settings profile.Config, m *metrics) error {
+func lead(ctx context.Context, cfg Config, factory informers.SharedInformerFactory, settings profile.Config, m *metrics) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	events := eventsink.Start(ctx, cfg.Client)
 	defer events.Shutdown()
 
-	factory := informers.NewSharedInformerFactoryWithOptions(cfg.Client, 0, informers.WithTransform(trim))
-	if err := informer.SharePods(factory, cfg.SharedPods); err != nil {
-		return err
-	}
 	core := factory.Core().V1()
 	q := newQueue(settings.InitialBackoff, settings.MaxBackoff)
 	wake := func(event framework.Event) { q.wake(event, time.Now()) }
-	inventory, err := devices.Open(ctx, cfg.Client, factory, wake)
+	// The library that tracks devices cannot use an informer twice.
+	ofDevices := informers.NewSharedInformerFactoryWithOptions(cfg.Client, 0, informers.WithTransform(informer.Trim))
+	inventory, err := devices.Open(ctx, cfg.Client, ofDevices, wake)
 	if err != nil {
 		return err
 	}
@@ -163,10 +180,10 @@ func lead(ctx context.Context, cfg Config, settings profile.Config, m *metrics) 
 		return err
 	}
 	factory.Start(ctx.Done())
-	defer factory.Shutdown()
-	defer stop() // before Shutdown, which waits for the informers
+	defer informer.Start(ctx, ofDevices)()
 	// Scheduling against a partial cache would overcommit nodes. Only the end of ctx breaks the wait.
 	factory.WaitForCacheSync(ctx.Done())
+	ofDevices.WaitForCacheSync(ctx.Done())
 	if cache.WaitForCacheSync(ctx.Done(), nodes, pods, inventory.HasSynced) {
 		component.Guard(ctx, func() { s.run(ctx) })
 	}

@@ -43,7 +43,7 @@ var volumesWorkload = onmasters.Workload{Resource: "daemonsets", Namespace: meta
 
 func (m *master) runVolumes(ctx context.Context) error {
 	return volumes.RunController(ctx, volumes.ControllerConfig{
-		API: m.api.as(volumeid.ControllerUser, authn.Masters, identity.InProcess), Target: m.volumeTarget(), Name: m.Name, Candidates: m, Logger: m.Logger,
+		API: m.api.as(volumeid.ControllerUser, authn.Masters, identity.InProcess), Target: m.volumeTarget(), Name: m.Name, Candidates: m, Alone: m.aloneIfKnown(), Logger: m.Logger,
 	})
 }
 
@@ -74,7 +74,7 @@ func (m *master) runManifests(ctx context.Context) error {
 		dir = "/etc/xebec/manifests.d"
 	}
 	return manifests.Run(ctx, manifests.Config{
-		API: m.api.as(identity.Manifests, authn.Masters, identity.InProcess), Name: m.Name, Candidates: m, Dir: dir, Logger: m.Logger,
+		API: m.api.as(identity.Manifests, authn.Masters, identity.InProcess), Name: m.Name, Candidates: m, Alone: m.aloneIfKnown(), Dir: dir, Logger: m.Logger,
 		// This stays the running build, also when an upgrade has replaced the file.
 		Command: []string{"/proc/self/exe", ManifestCommand},
 	})

@@ -52,6 +52,7 @@ func (m *master) components() []component.Component {
 	)
 	if m.store != nil {
 		table = append(table, component.Component{Name: "withdrawal", Advisory: true, Run: m.api.withdrawal.run})
+		table = append(table, component.Component{Name: "peer-versions", Advisory: true, Run: m.compareVersions})
 	}
 	whileInService := m.api.withdrawal.whileInService
 	if m.APIAddress.IsValid() {
@@ -77,7 +78,6 @@ func (m *master) components() []component.Component {
 		table = append(table, component.Component{Name: "ingress-starter", Advisory: true, Run: m.startIngress})
 		table = append(table, component.Component{Name: "manifests", Advisory: true, Run: whileInService(m.runManifests, 0), StopTimeout: leaseReleaseTimeout})
 		table = append(table, m.addonPart("volumes", volumesWorkload, m.runVolumes))
-		table = append(table, component.Component{Name: "pod-cache", Advisory: true, Run: m.api.PredecodePods})
 		table = append(table, component.Component{Name: "controllers", Run: whileInService(m.runControllers, 0), StopTimeout: leaseReleaseTimeout})
 	}
 	if !m.WithoutScheduler {
@@ -152,7 +152,7 @@ func (m *master) runControllersWith(ctx context.Context, ca []byte) error {
 	metrics := component.NewRegisterer(m.metrics)
 	defer metrics.Release()
 	return controllers.Run(ctx, controllers.Config{
-		Client: k, Metadata: objects, REST: config, SharedPods: m.api.SharedPods(), Identity: m.Name, Candidates: m, Selection: m.Controllers,
+		Client: k, Metadata: objects, REST: config, Shared: m.api.Shared(), Identity: m.Name, Candidates: m, Raft: m.raft(), Selection: m.Controllers,
 		PodCIDR: m.PodRange, ServiceCIDR: m.ServiceRange, NodeGrace: m.NodeGrace,
 		Reserved: controllers.Reserved{
 			MasterPorts: []uint16{m.APIPort, m.ClientPort, m.PeerPort}, FirstNodePort: m.NodePorts.First, LastNodePort: m.NodePorts.Last,
@@ -172,7 +172,7 @@ func (m *master) runScheduler(ctx context.Context) error {
 	}
 	metrics := component.NewRegisterer(m.metrics)
 	defer metrics.Release()
-	return scheduler.Run(ctx, scheduler.Config{Client: k, SharedPods: m.api.SharedPods(), Identity: m.Name, Candidates: m, Settings: m.Scheduler, Logger: m.Logger, Registerer: metrics})
+	return scheduler.Run(ctx, scheduler.Config{Client: k, Shared: m.api.Shared(), Identity: m.Name, Candidates: m, Raft: m.raft(), Settings: m.Scheduler, Logger: m.Logger, Registerer: metrics})
 }
 
 func (m *master) routePods(ctx context.Context) error {

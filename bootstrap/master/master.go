@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -41,6 +42,7 @@ type master struct {
 	host    *host.Local // nil unless `xebec init` or `xebec join` has set this master up
 	found   foundPeers
 	format  format.Gate
+	uniform atomic.Bool  // see compareVersions
 	probe   epoch.Prober // of the other masters; nil unless onRealHost
 
 	announcer *announce.Announcer // of Config.APIAddress

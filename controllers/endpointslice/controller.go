@@ -147,7 +147,9 @@ func (c *Controller) reconcile(ctx context.Context, key cache.ObjectName) error 
 	var existing []*discoveryv1.EndpointSlice
 	for _, slice := range all {
 		if slice.DeletionTimestamp == nil {
-			existing = append(existing, slice)
+			own := *slice
+			own.Ports = slices.Clone(slice.Ports) // The library sorts them.
+			existing = append(existing, &own)
 		}
 	}
 	if c.seen.StaleSlices(svc, existing) {

@@ -57,7 +57,7 @@ type ownerLookup struct {
 	uid             types.UID
 }
 
-// New builds the controller. It accesses all resources through objects, except that it watches pods
+// New builds the controller. It accesses all resources through objects, except that it watches some
 // through cfg.Informers if that is set.
 func New(cfg reconcile.Config, objects metadata.Interface) (*Controller, error) {
 	c := &Controller{Config: cfg, objects: objects, graph: newGraph(), absent: lru.New(absentCacheSize)}
@@ -84,7 +84,7 @@ func New(cfg reconcile.Config, objects metadata.Interface) (*Controller, error) 
 		},
 	}
 	if cfg.Informers != nil {
-		c.monitors.pods = cfg.Informers.Core().V1().Pods().Informer()
+		c.monitors.shared = sharedWatches(cfg.Informers)
 	}
 	return c, nil
 }

@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/client-go/discovery"
@@ -22,7 +21,7 @@ import (
 type monitors struct {
 	server  discovery.DiscoveryInterface
 	objects metadata.Interface
-	pods    cache.SharedInformer // of the other controllers, which saves a copy of each pod; may be nil
+	shared  map[schema.GroupVersionResource]sharedWatch
 	changed func(resource schema.GroupVersionResource, old, new *metav1.PartialObjectMetadata)
 	dropped func(resource schema.GroupVersionResource) // the resource is no longer served
 
@@ -102,25 +101,19 @@ func (m *monitors) start(ctx context.Context, r schema.GroupVersionResource) err
 }
 
 func (m *monitors) watch(ctx context.Context, r schema.GroupVersionResource) (cache.InformerSynced, error) {
-	if m.pods != nil && r == corev1.SchemeGroupVersion.WithResource("pods") {
-		return informer.Watch(ctx, m.pods, func(old, new *corev1.Pod) { m.changed(r, metadataOf(old), metadataOf(new)) })
+	changed := func(old, new *metav1.PartialObjectMetadata) { m.changed(r, old, new) }
+	if watch := m.shared[r]; watch != nil {
+		return watch(ctx, changed)
 	}
 	source := metadatainformer.NewFilteredMetadataInformer(m.objects, r, metav1.NamespaceAll, 0, cache.Indexers{}, nil).Informer()
 	if err := source.SetTransform(trim); err != nil {
 		return nil, err
 	}
-	synced, err := informer.Watch(ctx, source, func(old, new *metav1.PartialObjectMetadata) { m.changed(r, old, new) })
+	synced, err := informer.Watch(ctx, source, changed)
 	if err == nil {
 		m.all.Go(func() { source.RunWithContext(ctx) })
 	}
 	return synced, err
-}
-
-func metadataOf(pod *corev1.Pod) *metav1.PartialObjectMetadata {
-	if pod == nil {
-		return nil
-	}
-	return &metav1.PartialObjectMetadata{ObjectMeta: pod.ObjectMeta}
 }
 
 // trim drops the metadata that the graph does not need.

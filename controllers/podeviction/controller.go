@@ -1,6 +1,7 @@
 package podeviction
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +17,7 @@ import (
 	"github.com/xebec-io/xebec/controllers/internal/evict"
 	"github.com/xebec-io/xebec/controllers/pod"
 	"github.com/xebec-io/xebec/controllers/reconcile"
+	"github.com/xebec-io/xebec/internal/kube/election"
 )
 
 const workers = 4
@@ -27,7 +29,7 @@ type Controller struct {
 	nodes      corelisters.NodeLister
 	podsByNode cache.Indexer
 	pods       corelisters.PodLister
-	// started is when this master began to lead. No toleration counts from an earlier time: while
+	// started is the end of the last outage. No toleration counts from an earlier time: while
 	// the masters were away, a healthy node had no way to get rid of its taint.
 	started time.Time
 }
@@ -35,7 +37,8 @@ type Controller struct {
 // New registers the controller with the informers.
 func New(cfg reconcile.Config) (*Controller, error) {
 	nodes, pods := cfg.Informers.Core().V1().Nodes(), cfg.Informers.Core().V1().Pods()
-	c := &Controller{Config: cfg, nodes: nodes.Lister(), pods: pods.Lister(), podsByNode: pods.Informer().GetIndexer(), started: time.Now()}
+	c := &Controller{Config: cfg, nodes: nodes.Lister(), pods: pods.Lister(), podsByNode: pods.Informer().GetIndexer()}
+	c.started = election.Since(cmp.Or(cfg.Lifetime, context.Background()))
 	c.loop = reconcile.NewLoop(cfg, "podeviction", workers, c.reconcile)
 	return c, errors.Join(
 		reconcile.Watch(c.loop, pods.Informer(), func(old, new *corev1.Pod) {

@@ -136,7 +136,7 @@ func (c *cluster) newMaster(name string, timing election.Timing, log io.Writer, 
 	for _, f := range configure {
 		f(&cfg)
 	}
-	scheduling := scheduler.Config{Client: kubernetes.NewForConfigOrDie(as("kube-scheduler")), Identity: name, Election: timing, Logger: logger}
+	scheduling := scheduler.Config{Client: kubernetes.NewForConfigOrDie(as("kube-scheduler")), Identity: name, Election: timing, Raft: cfg.Raft, Shared: cfg.Shared, Logger: logger}
 	m.start = func() {
 		m.stop = c.run(func(ctx context.Context) error {
 			var both errgroup.Group

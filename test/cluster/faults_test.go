@@ -20,6 +20,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/xebec-io/xebec/internal/kube/election"
+	"github.com/xebec-io/xebec/internal/kube/informer"
 )
 
 var (
@@ -57,6 +58,7 @@ type scenario struct {
 	*cluster
 	rand    *rand.Rand
 	masters []*master
+	raft    *raft             // nil with an odd seed: the masters have only the Lease, and no standby
 	kept    map[string]string // UIDs, by path, of the objects that nobody may delete
 	leaders sync.Map          // lease name -> the *master that wrote it last
 }
@@ -75,11 +77,16 @@ func newScenario(t *testing.T, seed uint64) *scenario {
 	// requires all goroutines to end.
 	t.Cleanup(func() { time.Sleep(time.Minute) })
 	s.provisioner()
-	for _, name := range []string{"a", "b"} {
-		m := s.newMaster(name, election.Timing{}, t.Output())
+	if seed%2 == 0 {
+		s.raft = newRaft()
+		s.masters = []*master{s.newRaftMaster(s.raft, "a", throughLink{s.Shared()}), s.newRaftMaster(s.raft, "b", pick[informer.Source](s, s.Shared(), throughLink{s.Shared()}))}
+		s.raft.elect("a")()
+	} else {
+		s.masters = []*master{s.newMaster("a", election.Timing{}, t.Output()), s.newMaster("b", election.Timing{}, t.Output())}
+	}
+	for _, m := range s.masters {
 		m.observe = func(r *http.Request, status int) { s.checkLeader(m, r, status) }
 		m.start()
-		s.masters = append(s.masters, m)
 		time.Sleep(time.Second)
 	}
 	return s
@@ -227,6 +234,9 @@ func (s *scenario) newFaults(resources ...string) *faults {
 			f.episodes = append(f.episodes, episode)
 		}
 	}
+	if s.raft != nil {
+		f.episodes = append(f.episodes, f.newTerm)
+	}
 	f.failOneIn(rarely)
 	return f
 }
@@ -335,4 +345,11 @@ func (f *faults) restartedLeader() (end func()) {
 	m := f.leader()
 	m.stop()
 	return m.start
+}
+
+// newTerm elects a Raft leader. The other master, which may be leading, learns of it only at the end.
+func (f *faults) newTerm() (end func()) {
+	leader := pick(f.scenario, "a", "b")
+	f.logf("%s becomes the Raft leader", leader)
+	return f.raft.elect(leader)
 }

@@ -32,6 +32,8 @@ type link struct {
 	next http.RoundTripper
 	// observe, if set before the first request, sees each request that reached the server.
 	observe func(r *http.Request, status int)
+	// fence, if set before the first request, is raft.admit.
+	fence func(*http.Request) (done func(), ok bool)
 
 	mu      sync.Mutex
 	decide  func(*http.Request) fault
@@ -111,6 +113,21 @@ func (l *link) faultFor(r *http.Request) fault {
 	return l.decide(r)
 }
 
+func (l *link) deliver(r *http.Request) (*http.Response, error) {
+	if l.fence != nil {
+		done, ok := l.fence(r)
+		defer done()
+		if !ok {
+			return failure(r, http.StatusInternalServerError)
+		}
+	}
+	response, err := l.next.RoundTrip(r)
+	if err == nil && l.observe != nil {
+		l.observe(r, response.StatusCode)
+	}
+	return response, err
+}
+
 func (l *link) RoundTrip(r *http.Request) (*http.Response, error) {
 	f := l.faultFor(r)
 	if !pause(r.Context(), f.delay) {
@@ -119,12 +136,9 @@ func (l *link) RoundTrip(r *http.Request) (*http.Response, error) {
 	if f.reject != 0 {
 		return failure(r, f.reject)
 	}
-	response, err := l.next.RoundTrip(r)
+	response, err := l.deliver(r)
 	if err != nil {
 		return nil, err
-	}
-	if l.observe != nil {
-		l.observe(r, response.StatusCode)
 	}
 	if !pause(r.Context(), f.delayReply) {
 		return nil, errors.Join(r.Context().Err(), response.Body.Close())

@@ -29,6 +29,9 @@ func WatchChanges[T any](ctx context.Context, i cache.SharedInformer, handler fu
 }
 
 func watch[T any](ctx context.Context, i cache.SharedInformer, wantsInitial bool, handler func(old, new *T)) (cache.InformerSynced, error) {
+	if ctx.Err() != nil {
+		return func() bool { return false }, nil
+	}
 	changed := func(old, new *T) { component.Guard(ctx, func() { handler(old, new) }) }
 	registration, err := i.AddEventHandler(cache.ResourceEventHandlerDetailedFuncs{
 		AddFunc: func(obj any, initial bool) {

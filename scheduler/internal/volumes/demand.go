@@ -110,5 +110,5 @@ func allows(terms []corev1.TopologySelectorTerm, node *corev1.Node) bool {
 // holds reports whether a pool can provision a volume of the size of a claim.
 func holds(c *storagev1.CSIStorageCapacity, claim *corev1.PersistentVolumeClaim) bool {
 	limit := cmp.Or(c.MaximumVolumeSize, c.Capacity)
-	return limit != nil && limit.Cmp(*claim.Spec.Resources.Requests.Storage()) >= 0
+	return limit != nil && claim.Spec.Resources.Requests.Storage().Cmp(*limit) <= 0 // Cmp may modify its receiver.
 }
