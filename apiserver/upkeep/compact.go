@@ -11,12 +11,9 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/apiserver/cache"
-	"github.com/xebec-io/xebec/apiserver/registry"
 )
 
 // compactEvery is the default interval between two rounds of compaction, and so the minimum age of
@@ -153,31 +150,34 @@ func (c *Controller) removeExpired(ctx context.Context, now time.Time) error {
 			continue
 		}
 		kind := c.Cache.Kind(resource)
-		g, ctx := errgroup.WithContext(ctx)
-		g.SetLimit(8)
-		for _, o := range objectsBelow(kind, kind.Prefix) {
-			if o.Revision <= old {
-				g.Go(func() error { return c.remove(ctx, resource, o) })
-			}
-		}
-		if err := g.Wait(); err != nil {
+		expired := slices.DeleteFunc(objectsBelow(kind, kind.Prefix), func(o *cache.Object) bool { return o.Revision > old })
+		if err := c.remove(ctx, expired); err != nil {
 			return fmt.Errorf("remove expired %s: %w", resource.Name, err)
 		}
 	}
 	return nil
 }
 
-func (c *Controller) remove(ctx context.Context, resource *registry.Resource, o *cache.Object) error {
-	obj, err := o.Decoded()
-	if err != nil {
-		return err
+// expiryBatch is the number of concurrent deletions, which the store commits with one sync. One
+// transaction would give them one revision, within which no watch can resume.
+const expiryBatch = 128
+
+// remove deletes those objects that are unchanged. As with the store's leases in Kubernetes, neither
+// admission nor a finalizer holds that up.
+func (c *Controller) remove(ctx context.Context, objects []*cache.Object) error {
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(expiryBatch)
+	for _, o := range objects {
+		g.Go(func() error {
+			span := kv.Span{Key: []byte(o.Key)}
+			_, err := c.KV.Txn(ctx, &kv.TxnRequest{
+				If:   []kv.Compare{{Span: span, Target: kv.CompareMod, Number: int64(o.Revision)}},
+				Then: []kv.Op{{Delete: &kv.DeleteRequest{Span: span}}},
+			})
+			return err
+		})
 	}
-	version := obj.GetResourceVersion()
-	_, _, err = c.Writer.Delete(ctx, c.target(resource, obj.GetNamespace(), obj.GetName()), &metav1.DeleteOptions{Preconditions: &metav1.Preconditions{ResourceVersion: &version}})
-	if apierrors.IsNotFound(err) || apierrors.IsConflict(err) {
-		return nil // it is gone, or was updated and has not expired
-	}
-	return err
+	return g.Wait()
 }
 
 // revisionAt returns the newest revision that the store is known to have reached by t, or 0.

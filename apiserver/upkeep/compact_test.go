@@ -130,3 +130,23 @@ func TestEventsExpireAcrossRestarts(t *testing.T) {
 		expectEvents(t, store)
 	})
 }
+
+func TestBatchOfExpiredEventsSparesOneThatChanged(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := storagetest.New(t)
+		u := newUpkeep(t, store)
+		for i := range 8 {
+			u.addEvent(t, fmt.Sprint("e", i))
+		}
+		synctest.Wait()
+		batch := objectsBelow(u.Cache.Kind(u.resource("", "events")), "")
+		changed, err := store.Txn(t.Context(), &kv.TxnRequest{Then: []kv.Op{{Put: &kv.PutRequest{Key: []byte(batch[5].Key), Value: batch[5].Value}}}})
+		if err := errors.Join(err, u.remove(t.Context(), batch)); err != nil {
+			t.Fatal(err)
+		}
+		expectEvents(t, store, "e5")
+		if synctest.Wait(); u.Cache.Revision()-changed.Revision != 7 {
+			t.Errorf("seven deletions took %d revisions", u.Cache.Revision()-changed.Revision)
+		}
+	})
+}

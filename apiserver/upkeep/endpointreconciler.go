@@ -19,6 +19,8 @@ const (
 	renewEvery    = 5 * time.Second
 	leaseDuration = 3 * renewEvery // a master that does not renew for this long is considered gone
 	leaseName     = "apiserver-"   // followed by the address
+
+	renewAloneEvery = time.Minute // Only other masters read the lease, and each renewal is a sync.
 )
 
 // seenLease records when a master's lease last changed, by this master's clock, so that clock skew
@@ -34,10 +36,21 @@ func (c *Controller) reconcileEndpoints(ctx context.Context) error {
 	if !c.Address.IsValid() {
 		return nil
 	}
-	if err := c.renew(ctx); err != nil {
-		return fmt.Errorf("renew the master's lease: %w", err)
+	if !c.alone() || time.Since(c.renewed) >= renewAloneEvery {
+		if err := c.renew(ctx); err != nil {
+			return fmt.Errorf("renew the master's lease: %w", err)
+		}
+		c.renewed = time.Now()
 	}
 	return c.publish(ctx, append(c.others(time.Now()), c.Address))
+}
+
+// alone reports whether this master's lease is the only one. A master that joins counts it as fresh
+// when it first sees it, and this one has resumed its renewals before that runs out.
+func (c *Controller) alone() bool {
+	kind := c.Cache.Kind(c.resource("coordination.k8s.io", "leases"))
+	all := objectsBelow(kind, kind.Key(metav1.NamespaceSystem, leaseName))
+	return len(all) == 1 && all[0].Key == kind.Key(metav1.NamespaceSystem, leaseOf(c.Address))
 }
 
 func (c *Controller) renew(ctx context.Context) error {

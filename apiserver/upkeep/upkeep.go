@@ -51,6 +51,7 @@ type Config struct {
 type Controller struct {
 	Config
 	masters map[string]seenLease
+	renewed time.Time // this master's lease
 	history history
 
 	published map[string]string // by publishChangedCAs, which alone uses it
