@@ -195,6 +195,8 @@ func (r *Runtime) shimState() string { return filepath.Join(r.Dir, "runc") }
 //
 // By default containerd syncs the record of a pulled layer but not its files, so a power cut leaves
 // an image of empty files. Only its local pull can sync them; the transfer service cannot.
+//
+// By default it also asks every shim for its CPU usage each second. The kubelet reads the cgroups.
 func (r *Runtime) config(dropIns ...string) string {
 	plugins, hosts := "'"+r.Programs+"'", "/etc/containerd/certs.d"
 	if r.CNIBinDir != "" {
@@ -243,6 +245,7 @@ netns_mounts_under_state_dir = {ownNetNS}
 device_ownership_from_security_context = true
 enable_unprivileged_ports = true
 enable_unprivileged_icmp = true
+stats_collect_period = '1m'
 
 [plugins.'io.containerd.cri.v1.runtime'.cni]
 bin_dirs = [{plugins}]
