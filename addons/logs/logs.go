@@ -86,8 +86,8 @@ func Run(ctx context.Context, c Config) (err error) {
 	files := &collect.Files{Root: c.PodLogsDir, Node: c.Node, Store: lines, Logger: c.Logger}
 	events := &collect.Events{Client: client, Node: c.Node, Store: lines, Logger: c.Logger}
 	forwarding := forward.Config{File: c.ReceiversFile, Store: lines, Opened: lines.End(), Registry: registry, Logger: c.Logger}
-	// Events stay in the API for an hour, so a slow takeover loses none.
-	lease := election.Config{Client: client, Namespace: c.Namespace, Name: name, Identity: c.Node, Timing: election.Timing{Lease: time.Minute}, Logger: c.Logger}
+	// Events stay in the API for an hour, so a slow takeover loses none. Every node polls this Lease.
+	lease := election.Config{Client: client, Namespace: c.Namespace, Name: name, Identity: c.Node, Timing: election.Timing{Lease: time.Minute, Retry: 15 * time.Second}, Logger: c.Logger}
 
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return files.Run(ctx) })
