@@ -45,7 +45,7 @@ bench-federation: ## time until a change reaches 10 members that have 1,000 obje
 bench-takeover: ## time from the death of a floating address's holder until a client uses the next one (root)
 	$(GO) test ./bootstrap/internal/announce -run '^$$' -bench Takeover -benchtime 20x
 
-bench-idle: ## memory and CPU of an idle host after xebec init; two minutes (root)
+bench-idle: ## memory, CPU and syncs of an idle host after xebec init; three minutes (root)
 	$(GO) test ./test/hosts -run '^$$' -bench IdleHost -benchtime 1x
 
 TRAEFIK ?= traefik

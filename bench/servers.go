@@ -78,6 +78,18 @@ func (s *Servers) KillPrefix(prefix string) {
 	})
 }
 
+// Signal sends a signal to the processes whose names begin with prefix.
+func (s *Servers) Signal(prefix string, signal syscall.Signal) error {
+	for _, m := range s.cluster.members {
+		if strings.HasPrefix(m.name, prefix) {
+			if err := m.process.Process.Signal(signal); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
 // Output returns what the processes whose names begin with prefix have printed.
 func (s *Servers) Output(prefix string) string {
 	var all strings.Builder

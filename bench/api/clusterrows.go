@@ -8,11 +8,17 @@ type parts struct {
 	// nodes is the number of Node objects. With controllers they have hollow kubelets, which run in
 	// the benchmark's process. Without, pods are only bound.
 	nodes int
+	// wholeNodes adds all other traffic of Xebec's nodes, with a NetworkPolicy.
+	wholeNodes bool
 }
 
 func schedulerOnly(nodes int) parts { return parts{scheduler: true, nodes: nodes} }
 
 func everything(nodes int) parts { return parts{scheduler: true, controllers: true, nodes: nodes} }
+
+func withWholeNodes(nodes int) parts {
+	return parts{scheduler: true, controllers: true, nodes: nodes, wholeNodes: true}
+}
 
 var clusterStages = []Stage{
 	{Masters: 1, parts: schedulerOnly(1000), Rows: []Row{
@@ -42,17 +48,18 @@ var clusterStages = []Stage{
 
 // envelopeStages go up to the largest cluster that Kubernetes supports.
 var envelopeStages = []Stage{
-	{Masters: 1, parts: everything(500), once: true, Rows: []Row{
+	{Masters: 1, parts: withWholeNodes(500), once: true, Rows: []Row{
 		{"envelope start 15k pods, 500 nodes", 0, deploy(300)},
 		{"envelope replace 100 pods a second, 500 nodes", 0, replacePods},
 	}},
-	{Masters: 1, parts: everything(5000), once: true, Rows: []Row{
+	{Masters: 1, parts: withWholeNodes(5000), once: true, Rows: []Row{
 		{"envelope start 50k pods, 5000 nodes", 0, deploy(1000)},
 		{"envelope grow to 150k pods, 5000 nodes", 0, deploy(3000)},
 		{"envelope replace 100 pods a second, 5000 nodes", 0, replacePods},
 	}},
-	{Masters: 3, parts: everything(2000), once: true, Rows: []Row{
+	{Masters: 3, parts: withWholeNodes(2000), once: true, Rows: []Row{
 		{"envelope start 50k pods, 2000 nodes", 0, deploy(1000)},
+		{"envelope failover from a silent master, 2000 nodes", 0, silentFailover},
 		{"envelope controller failover, 2000 nodes", 0, failover},
 	}},
 }

@@ -2,14 +2,13 @@ package api
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"path/filepath"
-	"strings"
 
 	"golang.org/x/sync/errgroup"
 	corev1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/tools/clientcmd"
@@ -50,7 +49,13 @@ func (c *cluster) startNodes(ctx context.Context) error {
 	if !c.controllers {
 		return c.each(ctx, c.nodes, func(n int) request { return post("/api/v1/nodes", newNode(n)) })
 	}
-	cfg := hollow.Config{Nodes: c.nodes, Prefix: "node-", MaxPods: 110, Keep: true, Logger: slog.New(slog.DiscardHandler)}
+	if c.wholeNodes {
+		deny := &networkingv1.NetworkPolicy{ObjectMeta: metav1.ObjectMeta{Name: "deny"}}
+		if err := c.admins[0].do(ctx, post("/apis/networking.k8s.io/v1/namespaces/"+namespace+"/networkpolicies", deny)); err != nil {
+			return err
+		}
+	}
+	cfg := hollow.Config{Nodes: c.nodes, Prefix: "node-", MaxPods: 110, Keep: true, KubeletOnly: !c.wholeNodes, Logger: slog.New(slog.DiscardHandler)}
 	for _, p := range c.places {
 		kubeconfig, err := c.local.Kubeconfig("https://"+p.api.String(), administrator)
 		if err != nil {
@@ -97,17 +102,4 @@ func newNode(n int) *corev1.Node {
 		ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{corev1.LabelHostname: name, corev1.LabelTopologyZone: fmt.Sprint("zone-", n%3)}},
 		Status:     corev1.NodeStatus{Capacity: capacity, Allocatable: capacity, Conditions: []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}}},
 	}
-}
-
-// leadingMaster returns the index of the master whose controllers hold the Lease.
-func (c *cluster) leadingMaster() (int, error) {
-	// kube-controller-manager's identity does not tell its master, but its log does.
-	for i, p := range c.places {
-		for line := range strings.Lines(strings.ToLower(c.servers.Output(p.name))) {
-			if strings.Contains(line, "kube-controller-manager") && (strings.Contains(line, "leader election won") || strings.Contains(line, "successfully acquired lease")) {
-				return i, nil
-			}
-		}
-	}
-	return 0, errors.New("no master's log says that it runs the controllers")
 }

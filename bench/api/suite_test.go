@@ -55,7 +55,7 @@ func TestServerThatEndsIsReported(t *testing.T) {
 func TestEveryClusterRowLeavesASample(t *testing.T) {
 	all := regexp.MustCompile("")
 	suite := Suite{
-		Systems: []System{Xebec(program.Xebec(t))}, Stages: append(ClusterStages(all, false), ClusterStages(all, true)[0]),
+		Systems: []System{Xebec(program.Xebec(t))}, Stages: append(ClusterStages(all, false), ClusterStages(all, true)[0], ClusterStages(all, true)[2]),
 		Pairs: 1, Duration: time.Millisecond, Shrink: 200, Folder: "/var/tmp",
 	}
 	var samples []bench.Sample

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"slices"
 	"sync"
 	"time"
 
@@ -176,34 +175,4 @@ func replacePods(ctx context.Context, c *cluster) (bench.Sample, error) {
 		}
 		return bench.Outcome{Operations: len(latencies), Latencies: latencies}, err
 	})
-}
-
-// failover kills the master that runs the controllers, and measures the time until a new Deployment
-// has its pod running. It fails if a node is then tainted.
-func failover(ctx context.Context, c *cluster) (bench.Sample, error) {
-	leader, err := c.leadingMaster()
-	if err != nil {
-		return bench.Sample{}, err
-	}
-	c.servers.KillPrefix(c.places[leader].name)
-	c.admins[leader].transport.CloseIdleConnections()
-	c.admins = slices.Delete(c.admins, leader, leader+1)
-	sample, err := c.timed(1, func() error {
-		// Until the store has a leader again, the outcome of a write is unknown.
-		if err := c.awaitAll(ctx, c.admins, request{path: corePath + "/serviceaccounts/default"}); err != nil {
-			return err
-		}
-		if err := c.admins[0].do(ctx, createDeployment("after-failover", 1)); err != nil {
-			return err
-		}
-		return c.awaitRollout(ctx, "after-failover")
-	})
-	if err != nil {
-		return sample, err
-	}
-	usable, err := c.usableNodes(ctx)
-	if err == nil && usable < c.nodes {
-		err = fmt.Errorf("%d nodes are tainted after the failover", c.nodes-usable)
-	}
-	return sample, err
 }

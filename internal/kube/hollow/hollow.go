@@ -1,9 +1,9 @@
-// Package hollow simulates many kubelets in one process, to measure a control plane.
+// Package hollow simulates many nodes in one process, to measure a control plane.
 //
-// Each has a connection and an identity of its own, and sends what a real kubelet sends: the same
-// watches, a Lease every 10 s, the node's status every 5 minutes, and for each pod its tokens, events
-// and status changes. Pods become ready at once and run until they are deleted. No container runs,
-// and the traffic of a node's proxy and network is not simulated.
+// Each has connections and identities of its own, and sends what a real node sends: the same watches,
+// a readiness check of every master each second, a Lease every 10 s, the node's status every 5
+// minutes, and for each pod its tokens, events and status changes. Pods become ready at once and run
+// until they are deleted. No container runs, so the traffic of add-ons is missing.
 package hollow
 
 import (
@@ -11,19 +11,14 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/kubernetes"
-	typedcorev1 "k8s.io/client-go/kubernetes/typed/core/v1"
 	"k8s.io/client-go/rest"
-
-	"github.com/xebec-io/xebec/internal/wellknown/identity"
 )
 
 // Label marks hollow nodes. It is also the key of their taint.
@@ -47,7 +42,9 @@ type Config struct {
 	MaxPods int
 	Taint   bool // keep off the pods that do not tolerate Label
 	Keep    bool // leave the Node objects at the end
-	Logger  *slog.Logger
+	// KubeletOnly leaves out the proxy, the network and the readiness checks, which differ in Kubernetes.
+	KubeletOnly bool
+	Logger      *slog.Logger
 }
 
 // Run registers the nodes and runs them until ctx ends.
@@ -60,11 +57,11 @@ func Run(ctx context.Context, cfg Config) error {
 	var running errgroup.Group
 	starting, startup := errgroup.WithContext(ctx)
 	starting.SetLimit(concurrentStarts)
-	log := &throttledLog{logger: cfg.Logger}
+	log, ready := &throttledLog{logger: cfg.Logger}, make(readiness, len(cfg.Masters))
 	registered := make([]*node, cfg.Nodes)
 	for i := 0; i < cfg.Nodes && startup.Err() == nil; i++ {
 		starting.Go(func() error {
-			n, err := newNode(&cfg, i, log)
+			n, err := newNode(&cfg, i, log, ready)
 			if err == nil {
 				err = n.register(ctx)
 			}
@@ -88,24 +85,6 @@ func Run(ctx context.Context, cfg Config) error {
 		err = errors.Join(err, deleteNodes(context.WithoutCancel(ctx), cfg.Masters, registered))
 	}
 	return err
-}
-
-// clientsOf returns a node's client for each master. They connect when they are first used.
-func clientsOf(masters []*rest.Config, name string) (clients []rest.Interface, err error) {
-	for _, master := range masters {
-		config := rest.CopyConfig(master)
-		config.QPS, config.UserAgent, config.ContentType = -1, "kubelet", runtime.ContentTypeProtobuf
-		config.Impersonate = rest.ImpersonationConfig{UserName: identity.KubeletPrefix + name, Groups: []string{"system:nodes"}}
-		if config.Transport == nil {
-			config.Dial = (&net.Dialer{Timeout: callTimeout}).DialContext // prevents a shared connection
-		}
-		core, err := typedcorev1.NewForConfig(config)
-		if err != nil {
-			return nil, err
-		}
-		clients = append(clients, core.RESTClient())
-	}
-	return clients, nil
 }
 
 func deleteNodes(ctx context.Context, masters []*rest.Config, nodes []*node) error {

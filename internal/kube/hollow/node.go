@@ -33,39 +33,36 @@ const (
 )
 
 type node struct {
-	cfg     *Config
-	index   int
-	name    string
-	uid     types.UID
-	clients []rest.Interface
-	master  atomic.Int64 // modulo len(clients)
-	log     *throttledLog
-	watches sync.WaitGroup
+	cfg       *Config
+	index     int
+	name      string
+	uid       types.UID
+	masters   []*master
+	master    atomic.Int64 // modulo len(masters)
+	log       *throttledLog
+	watches   sync.WaitGroup
+	opening   chan struct{} // held while a watch is opened; concurrent ones would each dial
+	readiness readiness
 
 	lease   *coordinationv1.Lease // nil: to be read
 	unready atomic.Bool           // the node controller has changed the Ready condition
 }
 
-func newNode(cfg *Config, index int, log *throttledLog) (n *node, err error) {
-	n = &node{cfg: cfg, index: index, name: fmt.Sprint(cfg.Prefix, index), log: log}
+func newNode(cfg *Config, index int, log *throttledLog, ready readiness) (n *node, err error) {
+	n = &node{cfg: cfg, index: index, name: fmt.Sprint(cfg.Prefix, index), log: log, readiness: ready, opening: make(chan struct{}, 1)}
 	n.master.Store(int64(index))
-	n.clients, err = clientsOf(cfg.Masters, n.name)
-	return n, err
-}
-
-// use calls send with the client of the current master. A master that gives no response is left.
-func (n *node) use(send func(rest.Interface) error) error {
-	master := n.master.Load()
-	err := send(n.clients[master%int64(len(n.clients))])
-	if _, responded := errors.AsType[*apierrors.StatusError](err); err != nil && !responded && !errors.Is(err, context.Canceled) {
-		n.master.CompareAndSwap(master, master+1)
+	n.masters = make([]*master, len(cfg.Masters))
+	for i, config := range cfg.Masters {
+		if n.masters[i], err = newMaster(config, n.name); err != nil {
+			return nil, err
+		}
 	}
-	return err
+	return n, nil
 }
 
 // send makes one request. body and into may be nil.
 func (n *node) send(ctx context.Context, method, path string, body, into runtime.Object) error {
-	return n.use(func(c rest.Interface) error {
+	return n.use(kubelet, func(c rest.Interface) error {
 		r := c.Verb(method).AbsPath(path).Timeout(callTimeout)
 		if body != nil {
 			encoded, err := encode(body)
@@ -89,7 +86,7 @@ func (n *node) patchStatus(ctx context.Context, path string, uid types.UID, stat
 	if err != nil {
 		return err
 	}
-	return n.use(func(c rest.Interface) error {
+	return n.use(kubelet, func(c rest.Interface) error {
 		return c.Patch(types.StrategicMergePatchType).AbsPath(path, "status").Timeout(callTimeout).Body(patch).Do(ctx).Error()
 	})
 }
@@ -140,10 +137,10 @@ func healthy() []corev1.NodeCondition {
 func (n *node) run(ctx context.Context) {
 	defer n.watches.Wait()
 	pods := newPods(n)
-	n.follow(ctx, "/api/v1/pods", "spec.nodeName="+n.name, func(event watch.EventType, obj runtime.Object) error {
+	n.follow(ctx, target{path: "/api/v1/pods", fields: "spec.nodeName=" + n.name}, func(event watch.EventType, obj runtime.Object) error {
 		return pods.changed(ctx, event, obj)
 	})
-	n.follow(ctx, "/api/v1/nodes", "metadata.name="+n.name, func(_ watch.EventType, obj runtime.Object) error {
+	n.follow(ctx, target{path: "/api/v1/nodes", fields: "metadata.name=" + n.name}, func(_ watch.EventType, obj runtime.Object) error {
 		if object, ok := obj.(*corev1.Node); ok {
 			if c := condition.OfNode(object, corev1.NodeReady); c.Type != "" {
 				n.unready.Store(c.Status != corev1.ConditionTrue)
@@ -151,7 +148,14 @@ func (n *node) run(ctx context.Context) {
 		}
 		return nil
 	})
-	n.follow(ctx, "/api/v1/services", "spec.clusterIP!=None", nil)
+	n.follow(ctx, target{path: "/api/v1/services"}, nil)
+	n.follow(ctx, target{path: "/apis/storage.k8s.io/v1/csidrivers"}, nil)
+	if !n.cfg.KubeletOnly {
+		n.followNetwork(ctx)
+		for i := range n.masters {
+			n.watches.Go(func() { n.checkHealth(ctx, i) })
+		}
+	}
 
 	// Real nodes do not all start in the same second.
 	statusDue := time.Now().Add(rand.N(statusInterval))

@@ -129,7 +129,7 @@ func (p *pods) admit(ctx context.Context, object *corev1.Pod) *pod {
 		if p.sources[s] == nil {
 			ctx, stop := context.WithCancel(ctx)
 			p.sources[s] = &sourceWatch{stop: stop}
-			p.follow(ctx, "/api/v1/namespaces/"+s.namespace+"/"+s.resource, "metadata.name="+s.name, nil)
+			p.follow(ctx, target{path: "/api/v1/namespaces/" + s.namespace + "/" + s.resource, fields: "metadata.name=" + s.name}, nil)
 		}
 		p.sources[s].users++
 	}

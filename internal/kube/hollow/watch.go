@@ -40,14 +40,20 @@ func encode(obj runtime.Object) ([]byte, error) {
 // handler takes one event. After an error, the watch starts again with all objects.
 type handler func(watch.EventType, runtime.Object) error
 
+// target is what a watch asks for.
+type target struct {
+	as                   role
+	path, fields, labels string
+}
+
 // follow keeps up a watch in the background, as an informer does. Informers would cache every
 // Service once per node; this keeps nothing, and without a handler it does not even decode.
-func (n *node) follow(ctx context.Context, path, fields string, handle handler) {
+func (n *node) follow(ctx context.Context, t target, handle handler) {
 	n.watches.Go(func() {
 		var last []byte // the object of the last event after the initial ones
 		backoff := wait.Backoff{First: time.Second, Max: 30 * time.Second}
 		for ; ctx.Err() == nil; backoff.Wait(ctx) {
-			body, err := n.open(ctx, path, fields, last)
+			body, err := n.open(ctx, t, last)
 			if err == nil {
 				last, err = read(body, last, handle)
 				body.Close()
@@ -57,16 +63,18 @@ func (n *node) follow(ctx context.Context, path, fields string, handle handler) 
 			if err == nil || ctx.Err() != nil {
 				backoff.Reset()
 			} else {
-				n.log.warn(n.name, fmt.Errorf("watch %s: %w", path, err))
+				n.log.warn(n.name, fmt.Errorf("watch %s: %w", t.path, err))
 			}
 		}
 	})
 }
 
-func (n *node) open(ctx context.Context, path, fields string, last []byte) (body io.ReadCloser, err error) {
-	err = n.use(func(c rest.Interface) error {
-		r := c.Get().AbsPath(path).Param("watch", "true").Param("allowWatchBookmarks", "true").Param("fieldSelector", fields).
-			Param("timeoutSeconds", fmt.Sprint(300+rand.N(300)))
+func (n *node) open(ctx context.Context, t target, last []byte) (body io.ReadCloser, err error) {
+	n.opening <- struct{}{}
+	defer func() { <-n.opening }()
+	err = n.use(t.as, func(c rest.Interface) error {
+		r := c.Get().AbsPath(t.path).Param("watch", "true").Param("allowWatchBookmarks", "true").Param("fieldSelector", t.fields).
+			Param("labelSelector", t.labels).Param("timeoutSeconds", fmt.Sprint(300+rand.N(300)))
 		if last == nil {
 			r.Param("sendInitialEvents", "true").Param("resourceVersionMatch", string(metav1.ResourceVersionMatchNotOlderThan))
 		} else if obj, err := runtime.Decode(codec, last); err == nil {
