@@ -16,7 +16,7 @@ var published = strings.Fields(`
 	2026-12-25T092813Z 2026-12-25T124639Z 2026-12-25T190013Z 2026-12-25T200654Z 2026-12-27T001200Z 2026-12-27T004106Z
 	2026-12-27T005151Z 2026-12-27T061948Z 2026-12-27T061950Z 2026-12-27T063931Z 2026-12-27T064609Z 2026-12-27T095805Z
 	2026-12-27T101039Z 2026-12-27T133150Z 2026-12-27T135314Z 2026-12-27T135947Z 2026-12-28T012206Z 2026-12-29T035938Z
-	2026-12-30T103922Z`)
+	2026-12-30T103922Z 2027-01-01T035733Z 2027-01-01T040304Z`)
 
 var took = column{"duration", func(s Sample) float64 { return float64(s.Took) }, duration}
 
@@ -81,10 +81,12 @@ var shown = map[string][]shownRow{
 	},
 	"envelope": {
 		show("envelope start 15k pods, 500 nodes", took, cpu, memory),
+		show("envelope replace 100 pods a second, 500 nodes", p99, cpu),
 		show("envelope start 50k pods, 5000 nodes", took, cpu, memory),
 		show("envelope grow to 150k pods, 5000 nodes", took, cpu, memory),
 		show("envelope replace 100 pods a second, 5000 nodes", p99, cpu),
-		show("envelope controller failover, 2000 nodes, 3 members", p50),
+		show("envelope controller failover, 2000 nodes (1/5), 3 members", p50),
+		show("envelope failover from a silent master, 2000 nodes (1/5), 3 members", p50),
 	},
 }
 
