@@ -5,6 +5,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"runtime"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -20,7 +21,12 @@ func TestLateHandlersSeeEachChangeOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		source := framework.NewFakeControllerSource()
 		i := newFanOut(cache.NewSharedIndexInformer(source, &corev1.Pod{}, 0, nil))
-		go i.RunWithContext(t.Context())
+		var running sync.WaitGroup
+		running.Go(func() { i.RunWithContext(t.Context()) })
+		t.Cleanup(func() {
+			running.Wait() // first, because client-go follows a failed watch with a sleep that outlasts the test
+			source.Broadcaster.Shutdown()
+		})
 		synctest.Wait()
 		pod := func(n int) *corev1.Pod { return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint(n)}} }
 		var seen []map[string]string
@@ -55,7 +61,6 @@ func TestLateHandlersSeeEachChangeOnce(t *testing.T) {
 		synctest.Wait()
 		source.DeleteDropWatch(pod(0))
 		source.ResetWatch()
-		defer source.Broadcaster.Shutdown()
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		want := map[string]string{}
