@@ -46,10 +46,19 @@ func (t *Tree) Usage(path string) (Usage, error) {
 	return u, nil
 }
 
-// Process returns the ID of one process in a cgroup, or 0 if the cgroup has none.
+// Process returns the ID of one process in a cgroup or its descendants, or 0. With systemd, crun puts
+// the processes into a child of the container's cgroup.
 func (t *Tree) Process(path string) int {
 	first, _, _ := strings.Cut(read(t.dir("cpu", path), "cgroup.procs"), "\n")
-	return int(number(first))
+	if pid := int(number(first)); pid != 0 {
+		return pid
+	}
+	for _, child := range t.Children(path) {
+		if pid := t.Process(child); pid != 0 {
+			return pid
+		}
+	}
+	return 0
 }
 
 // keyed parses a file with one name and one number on each line.
