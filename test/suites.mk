@@ -118,6 +118,10 @@ test-guest: bundled-amd64
 	$(SUITE) -tags guest -timeout 4h -run '$(RUN)' ./test/guest \
 		-deb $(CURDIR)/dist/xebec_$(VERSION:v%=%)_linux_amd64.deb -logs $(BIN)/guest $(GUEST_FLAGS)
 
+test-crun: ## the tests of a node with Debian 13's crun as its default runtime (root, mmdebstrap)
+	test/guest/runtimes.sh $(BIN)/runtimes crun
+	$(SUITE) ./test/node -node.crun=$(BIN)/runtimes
+
 test-runtimes: ## crun, gVisor, limited swap and exclusive CPUs on that host (root, QEMU, mmdebstrap)
 	test/guest/runtimes.sh $(BIN)/runtimes
 	$(MAKE) test-guest RUN=TestRuntimes GUEST_FLAGS='-runtimes $(BIN)/runtimes $(GUEST_FLAGS)'

@@ -301,6 +301,7 @@ func (n *node) prepare() (err error) {
 		if err != nil {
 			return err
 		}
+		n.runtime.PreferCrun()
 	}
 	if n.Sandboxed {
 		if err := mountStandardPaths(n.DataDir); err != nil {

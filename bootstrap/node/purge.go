@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"maps"
 	"os"
 	"path"
@@ -67,7 +68,8 @@ func (c Config) purgeContainerd(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	runtime, err := containerd.New(containerd.Config{Programs: programs, Dir: dir, Logger: c.Logger})
+	handlers := containerd.FindHandlers(containerd.HandlerDirs(), slog.New(slog.DiscardHandler))
+	runtime, err := containerd.New(containerd.Config{Programs: programs, Dir: dir, Logger: c.Logger, Handlers: handlers})
 	if err != nil {
 		return err
 	}

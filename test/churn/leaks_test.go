@@ -121,13 +121,16 @@ func (n *node) leftLinks() error {
 func (n *node) leftFiles() error {
 	var errs []error
 	cgroups := filepath.Join(n.Cluster.Name, nodeName)
+	runtime := fmt.Sprintf("/proc/%d/root%s", n.machine.PID, n.data("containerd")) // with the node's mounts
+	if _, err := os.Stat(runtime + "/state/io.containerd.runtime.v2.task"); err != nil {
+		return err
+	}
 	for what, patterns := range map[string][]string{
 		"pod directories": {n.data("kubelet/pods/*")},
 		"log directories": {n.data("kubelet/logs/*")},
 		"pod addresses":   {n.data("addresses/xebec/[0-9]*")},
 		"files of containerd": {
-			n.data("containerd/runc/*/*"), n.data("containerd/*/io.containerd.runtime.v2.task/*/*"),
-			n.data("containerd/*/io.containerd.grpc.v1.cri/*/*"),
+			runtime + "/runc/*/*", runtime + "/*/io.containerd.runtime.v2.task/*/*", runtime + "/*/io.containerd.grpc.v1.cri/*/*",
 		},
 		"cgroups": { // of v1 and v2
 			"/sys/fs/cgroup/*/" + cgroups + "/pod*", "/sys/fs/cgroup/*/" + cgroups + "/*/pod*",

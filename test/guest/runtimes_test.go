@@ -46,8 +46,9 @@ spec:
 			`got=$(cat "/sys/fs/cgroup$(cut -d: -f3 /proc/$(pgrep -f '^busybox sleep %d')/cgroup)/%s"); echo $got; [[ %s ]]`, id, file, test)))
 	}
 
-	create("burstable", "", "exec busybox sleep 7001", "requests: {memory: 300Mi}, limits: {memory: 400Mi}")
-	create("crun", "crun", "exec busybox sleep 7002", "")
+	g.run(`echo '{"apiVersion": "node.k8s.io/v1", "kind": "RuntimeClass", "metadata": {"name": "runc"}, "handler": "runc"}' | xebec kubectl create -f -`)
+	create("burstable", "runc", "exec busybox sleep 7001", "requests: {memory: 300Mi}, limits: {memory: 400Mi}")
+	create("crun", "", "exec busybox sleep 7002", "")                            // It is the default.
 	cgroupHas(7001, "memory.swap.max", "$got -gt 50000000 && $got -lt 60000000") // a tenth of the memory
 	cgroupHas(7002, "memory.swap.max", "$got = 0")
 	g.run(`ls /var/lib/xebec/node/containerd/state/handlers/crun/k8s.io/*; test "$(ls /var/run/netns | wc -l)" = 3`)

@@ -3,7 +3,9 @@ package node
 import (
 	"context"
 	"errors"
+	"flag"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,6 +18,51 @@ import (
 
 	"github.com/xebec-io/xebec/internal/oci/containerd"
 )
+
+var crunDir = flag.String("node.crun", "", "`directory` with a crun, which then is the default runtime")
+
+// useCrun takes effect when containerd starts.
+func (m *machine) useCrun(t testing.TB) {
+	// crun rejects a host with both versions of cgroups. This hides one in the test's mount namespace.
+	const hide = `[ -d /sys/fs/cgroup/unified ] || exit 0
+		umount /sys/fs/cgroup/unified; mkdir /run/cgroup; mount -t tmpfs tmpfs /run/cgroup
+		for name in $(ls /sys/fs/cgroup | grep -vx unified); do mkdir /run/cgroup/$name; mount --bind /sys/fs/cgroup/$name /run/cgroup/$name; done
+		umount --lazy /sys/fs/cgroup; mount --move /run/cgroup /sys/fs/cgroup`
+	if out, err := exec.CommandContext(t.Context(), "sh", "-ec", hide).CombinedOutput(); err != nil {
+		t.Fatalf("hide cgroup v2: %v\n%s", err, out)
+	}
+	m.runtime.Handlers = []containerd.Handler{{Name: "crun", Runtime: filepath.Join(*crunDir, "crun")}}
+	if m.runtime.PreferCrun(); m.runtime.Default != "crun" {
+		t.Fatalf("%s has no crun that can be the default on this host", *crunDir)
+	}
+}
+
+// podsKeepTheirRuntime installs crun while a pod runs, whose container then restarts.
+func podsKeepTheirRuntime(t *testing.T, m *machine) {
+	if *crunDir == "" {
+		t.Skip("run `make test-crun`")
+	}
+	for _, handler := range []string{"runc", "crun"} {
+		m.stopRuntime(t)
+		m.runtime.Default = handler
+		m.startRuntime(t)
+		m.waitForPod(t, m.create(t, "{metadata: {name: on-"+handler+"}, spec: {containers: [{name: a, args: [wait]}]}}").Name, running)
+	}
+	for name, state := range map[string]string{"on-runc": "runc", "on-crun": "state/handlers/crun"} {
+		program := map[string]string{"on-runc": runtimeDir() + "/runc", "on-crun": *crunDir + "/crun"}[name]
+		for restarts, command := range [][]string{{"kill", "KILL"}, {"state"}} {
+			pod := m.waitForPod(t, name, func(p *corev1.Pod) bool {
+				return running(p) && int(p.Status.ContainerStatuses[0].RestartCount) == restarts
+			})
+			id := strings.TrimPrefix(pod.Status.ContainerStatuses[0].ContainerID, "containerd://")
+			args := append([]string{"--root", filepath.Join(m.runtime.Dir, state, "k8s.io"), command[0], id}, command[1:]...)
+			if out, err := exec.CommandContext(t.Context(), program, args...).CombinedOutput(); err != nil {
+				t.Fatalf("%s %q: %v\n%s", program, args, err, out)
+			}
+		}
+		m.remove(t, name, 1)
+	}
+}
 
 // reconfiguresContainerd restarts containerd with a drop-in file and with StandardNetNS, which stay
 // for the tests that follow.

@@ -90,6 +90,9 @@ func newMachine(t testing.TB, cniConfDir string) *machine {
 	if err != nil {
 		t.Fatal(err)
 	}
+	if *crunDir != "" {
+		m.useCrun(t)
+	}
 	m.startRuntime(t)
 	var once sync.Once
 	m.end = func(t testing.TB) {

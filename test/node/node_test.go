@@ -72,6 +72,7 @@ func TestNode(t *testing.T) {
 	t.Run("a DRA driver", func(t *testing.T) { draDriver(t, m, restartKubelet) })
 	t.Run("persistent volumes", func(t *testing.T) { persistentVolumes(t, m, restartKubelet) })
 
+	t.Run("pods keep their runtime", func(t *testing.T) { podsKeepTheirRuntime(t, m) })
 	t.Run("containerd is reconfigured", func(t *testing.T) { reconfiguresContainerd(t, m) })
 
 	t.Run("a new kubelet adopts pods", func(t *testing.T) {

@@ -36,11 +36,13 @@ type site struct {
 	kubernetes.Interface
 	xebec, dir, socket string
 	local              *bootstrap.Local
+	machine            *machine
 }
 
 // system is the processes of a node, by name.
 type system struct {
 	name     string
+	runtime  string // containerd's default handler
 	commands map[string][]string
 }
 
@@ -48,7 +50,7 @@ func newSite(b *testing.B) *site {
 	s := &site{B: b, xebec: program.Xebec(b)}
 	s.coverHost()
 	m := newMachine(b, "/etc/cni/net.d")
-	s.dir, s.socket = m.dir, m.runtime.Socket()
+	s.machine, s.dir, s.socket = m, m.dir, m.runtime.Socket()
 
 	master := s.openServers()
 	b.Cleanup(func() {
@@ -100,13 +102,13 @@ func (s *site) systems(peers string) []system {
   mode: nftables, nftables: {minSyncPeriod: 1ms}, clusterCIDR: %s, conntrack: {maxPerCore: 0}, oomScoreAdj: 0, hostnameOverride: %s,
   clientConnection: {kubeconfig: %s, qps: 10000, burst: 10000}}`, podRange, nodeName, filepath.Join(s.dir, "admin.conf")))
 	return []system{
-		{"xebec", map[string][]string{"node": {
+		{"xebec", s.machine.runtime.Default, map[string][]string{"node": {
 			s.xebec, "node", "--name", nodeName, "--node-ip", address, "--masters", address + ":6443", "--balancer-address", "127.0.0.1:6444",
 			"--data-dir", filepath.Join(s.dir, "xebec"), "--cert-dir", s.dir, "--runtime-dir", runtimeDir(), "--container-runtime-endpoint", s.socket,
 			"--cluster-cidr", podRange, "--service-cluster-ip-range", bootstrap.ServiceRange.String(), "--cgroup-parent", cgroup,
 			"--eviction-hard", "nodefs.available<1Mi", "--image-gc-high-threshold", "100",
 		}}},
-		{"kubernetes", map[string][]string{
+		{"kubernetes", "runc", map[string][]string{
 			"kubelet": {
 				filepath.Join(peers, "kubelet"), "--config", kubelet, "--kubeconfig", asNode, "--hostname-override", nodeName, "--node-ip", address,
 				"--root-dir", filepath.Join(s.dir, "kubernetes"),
@@ -134,6 +136,9 @@ func (s *site) coverHost() {
 // run starts a system's node, calls measure, and removes the node's processes and packet rules.
 // The context ends if one of these processes does.
 func (s *site) run(of system, measure func(context.Context, *bench.Servers)) {
+	s.machine.stopRuntime(s)
+	s.machine.runtime.Default = of.runtime
+	s.machine.startRuntime(s)
 	node := s.openServers()
 	defer func() {
 		if s.Failed() {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -109,7 +110,8 @@ func runtimeClasses(t *testing.T, m *machine) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if h := node.Status.RuntimeHandlers; len(h) != 2 || h[1].Name != "runc" || !*h[1].Features.UserNamespaces || !*node.Status.Features.SupplementalGroupsPolicy {
+	isCrun := func(h corev1.NodeRuntimeHandler) bool { return h.Name == "crun" }
+	if h := slices.DeleteFunc(node.Status.RuntimeHandlers, isCrun); len(h) != 2 || h[1].Name != "runc" || !*h[1].Features.UserNamespaces || !*node.Status.Features.SupplementalGroupsPolicy {
 		t.Errorf("runtime handlers %v, features %v", h, node.Status.Features)
 	}
 	m.waitForPod(t, "runc", phaseIs(corev1.PodSucceeded))

@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/xebec-io/xebec/internal/linux/kmod"
 	"github.com/xebec-io/xebec/internal/linux/mount"
 )
@@ -38,4 +40,20 @@ func (r *Runtime) dropStaleState() error {
 		return err
 	}
 	return os.WriteFile(marker, boot, 0o600)
+}
+
+// keepInMemory mounts a tmpfs on a directory for state that lasts one boot. containerd syncs several
+// files there for each container. A directory that is in use, as after an upgrade from v0.1.0, stays
+// on disk until the next boot.
+func keepInMemory(dir string) error {
+	if err := os.MkdirAll(dir, 0o711); err != nil {
+		return err
+	}
+	if entries, err := os.ReadDir(dir); err != nil || len(entries) > 0 {
+		return err
+	}
+	if points, err := mount.Points(dir); err != nil || len(points) > 0 {
+		return err
+	}
+	return os.NewSyscallError("mount tmpfs at "+dir, unix.Mount("tmpfs", dir, "tmpfs", unix.MS_NOSUID|unix.MS_NODEV, "mode=711,size=20%"))
 }

@@ -10,6 +10,7 @@
 package containerd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -42,6 +43,7 @@ type Config struct {
 	SystemdCgroup bool   // use the systemd cgroup driver for new sandboxes; the others keep theirs
 	Registries    Registries
 	Handlers      []Handler // runtimes besides runc
+	Default       string    // the handler of new pods that name none; empty: runc
 	DropInDir     string    // optional absolute directory with *.toml files that override the configuration
 	StandardNetNS bool      // create network namespaces in StandardNetNSDir, not in Dir; existing ones stay
 	SELinux       bool      // confine new containers with SELinux
@@ -99,10 +101,11 @@ func (r *Runtime) Run(ctx context.Context) error {
 	if err := errors.Join(loadOverlay(), r.dropStaleState(), r.Registries.write(r.hostsDir())); err != nil {
 		return fmt.Errorf("containerd: %w", err)
 	}
-	for _, dir := range []string{r.Dir, r.CNIConfDir, r.shimState()} {
-		if err := os.MkdirAll(dir, 0o711); err != nil {
-			return fmt.Errorf("containerd: %w", err)
-		}
+	if err := os.MkdirAll(r.CNIConfDir, 0o711); err != nil {
+		return fmt.Errorf("containerd: %w", err)
+	}
+	if err := errors.Join(keepInMemory(filepath.Join(r.Dir, "state")), keepInMemory(r.shimState())); err != nil {
+		r.Logger.Warn("containerd keeps its transient state on disk, so pods start more slowly", "err", err)
 	}
 	output, err := openLog(filepath.Join(r.Dir, "containerd.log"), maxLogBytes)
 	if err != nil {
@@ -210,7 +213,7 @@ func (r *Runtime) config(dropIns ...string) string {
 		handlers += r.handlerConfig(h)
 	}
 	return strings.NewReplacer(
-		"{plugins}", plugins, "{hosts}", hosts, "{systemd}", strconv.FormatBool(r.SystemdCgroup),
+		"{default}", cmp.Or(r.Default, "runc"), "{plugins}", plugins, "{hosts}", hosts, "{systemd}", strconv.FormatBool(r.SystemdCgroup),
 		"{imports}", imports(dropIns), "{ownNetNS}", strconv.FormatBool(!r.StandardNetNS), "{selinux}", strconv.FormatBool(r.SELinux),
 		"{dir}", r.Dir, "{programs}", r.Programs, "{sandbox}", r.SandboxImage, "{cni}", r.CNIConfDir, "{runc}", r.shimState(),
 	).Replace(`version = 4
@@ -253,7 +256,7 @@ conf_dir = '{cni}'
 use_internal_loopback = true
 
 [plugins.'io.containerd.cri.v1.runtime'.containerd]
-default_runtime_name = 'runc'
+default_runtime_name = '{default}'
 
 [plugins.'io.containerd.cri.v1.runtime'.containerd.runtimes.runc]
 runtime_type = 'io.containerd.runc.v2'

@@ -1,11 +1,15 @@
 package containerd
 
 import (
+	"errors"
 	"maps"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/xebec-io/xebec/internal/linux/mount"
+	"github.com/xebec-io/xebec/internal/testing/namespacetest"
 )
 
 func TestRegistryFiles(t *testing.T) {
@@ -60,5 +64,20 @@ func TestPullSettings(t *testing.T) {
 		if !strings.Contains(new(Runtime).config(), want) {
 			t.Errorf("the configuration lacks %s", want)
 		}
+	}
+}
+
+func TestStateMovesToMemoryUnlessInUse(t *testing.T) {
+	if !namespacetest.Isolate(t) {
+		return
+	}
+	dir := t.TempDir()
+	t.Cleanup(func() { mount.Detach(dir) })
+	used, fresh := filepath.Join(dir, "used"), filepath.Join(dir, "fresh")
+	if err := errors.Join(os.MkdirAll(used+"/container", 0o700), keepInMemory(used), keepInMemory(fresh), keepInMemory(fresh)); err != nil {
+		t.Fatal(err)
+	}
+	if points, err := mount.Points(dir); err != nil || len(points) != 1 || filepath.Base(points[0]) != "fresh" {
+		t.Errorf("the mounts are %q, %v", points, err)
 	}
 }

@@ -1,16 +1,12 @@
 package containerd
 
 import (
-	"context"
 	"fmt"
 	"log/slog"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
-
-	"k8s.io/apimachinery/pkg/util/version"
 
 	"github.com/xebec-io/xebec/internal/kube/runtimehandler"
 )
@@ -63,21 +59,13 @@ func FindHandlers(dirs []string, logger *slog.Logger) (found []Handler) {
 	return found
 }
 
-// oldestCrun is the first release that accepts the version of containerd's OCI specs. Older ones fail
-// each container with "unknown version specified".
-const oldestCrun = "1.14.3"
-
-func crunIsRecent(path string) bool {
-	ctx, cancel := context.WithTimeout(context.Background(), commandTimeout)
-	defer cancel()
-	// Even this creates crun's state directory, which a reset would leave behind.
-	out, err := exec.CommandContext(ctx, path, "--root", "/", "--version").Output()
-	if err != nil {
-		return false
+func handlerNamed(handlers []Handler, name string) (Handler, bool) {
+	for _, h := range handlers {
+		if h.Name == name {
+			return h, true
+		}
 	}
-	line, _, _ := strings.Cut(string(out), "\n")
-	v, err := version.ParseGeneric(strings.TrimPrefix(line, "crun version "))
-	return err == nil && v.AtLeast(version.MustParseGeneric(oldestCrun))
+	return Handler{}, false
 }
 
 // handlerConfig returns the section of config.toml for a handler.
@@ -111,11 +99,10 @@ func (r *Runtime) runscConfig() string { return filepath.Join(r.Dir, "runsc.toml
 
 // writeRunscConfig writes the options of gVisor's shim, which takes them from a file only.
 func (r *Runtime) writeRunscConfig() error {
-	i := slices.IndexFunc(r.Handlers, func(h Handler) bool { return h.Name == runtimehandler.Runsc })
-	if i < 0 {
+	h, found := handlerNamed(r.Handlers, runtimehandler.Runsc)
+	if !found {
 		return nil
 	}
-	h := r.Handlers[i]
 	return os.WriteFile(r.runscConfig(), fmt.Appendf(nil, "binary_name = '%s'\nroot = '%s'\n\n[runsc_config]\nsystemd-cgroup = '%t'\n",
 		h.Runtime, r.handlerState(h), r.SystemdCgroup), 0o600)
 }

@@ -66,20 +66,33 @@ func (r *Runtime) removeDeletedBundles() error {
 	return err
 }
 
-// deleteAbandonedContainers deletes the runc containers that were never started and have lost their
+// deleteAbandonedContainers deletes the containers that were never started and have lost their
 // bundle. A shim does not know a container whose creation was cut off, but runc completes it. Its
 // init process then waits forever, and keeps the pod's cgroup from being removed.
-func (r *Runtime) deleteAbandonedContainers(ctx context.Context) error {
+func (r *Runtime) deleteAbandonedContainers(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, sweepInterval)
 	defer cancel()
-	waiting, err := filepath.Glob(filepath.Join(r.shimState(), "*", "*", "exec.fifo"))
-	for _, fifo := range waiting {
-		dir := filepath.Dir(fifo)
-		if _, e := os.Stat(filepath.Join(r.bundles(), strings.TrimPrefix(dir, r.shimState()))); errors.Is(e, os.ErrNotExist) {
-			err = errors.Join(err, r.deleteContainer(ctx, dir))
+	for program, state := range r.ociRuntimes() {
+		waiting, _ := filepath.Glob(filepath.Join(state, "*", "*", "exec.fifo"))
+		for _, fifo := range waiting {
+			dir := filepath.Dir(fifo)
+			if _, e := os.Stat(filepath.Join(r.bundles(), strings.TrimPrefix(dir, state))); errors.Is(e, os.ErrNotExist) {
+				err = errors.Join(err, r.deleteContainer(ctx, program, dir))
+			}
 		}
 	}
 	return err
+}
+
+// ociRuntimes returns the state directories of the programs that runc's shim drives, by their paths.
+func (r *Runtime) ociRuntimes() map[string]string {
+	states := map[string]string{filepath.Join(r.Programs, "runc"): r.shimState()}
+	for _, h := range r.Handlers {
+		if h.Shim == "" {
+			states[h.Runtime] = r.handlerState(h)
+		}
+	}
+	return states
 }
 
 // criID matches the IDs of sandboxes and containers, which also name their snapshots and leases.

@@ -31,6 +31,9 @@ func (r *Runtime) Purge(ctx context.Context) error {
 	}
 	sockets := r.shimSockets()
 	r.deleteOtherTasks(ctx)
+	if err := r.deleteAbandonedContainers(ctx); err != nil {
+		r.Logger.Warn("deleting a container that never started failed", "err", err)
+	}
 	if err := r.deleteContainers(ctx); err != nil {
 		return fmt.Errorf("containerd: purge %s: %w", r.Dir, err)
 	}
@@ -97,16 +100,17 @@ func (r *Runtime) deleteContainers(ctx context.Context) error {
 		return err
 	}
 	for _, dir := range containers {
-		if err := r.deleteContainer(ctx, dir); err != nil {
+		if err := r.deleteContainer(ctx, filepath.Join(r.Programs, "runc"), dir); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// deleteContainer deletes the container whose runc state is in dir.
-func (r *Runtime) deleteContainer(ctx context.Context, dir string) error {
-	cmd := exec.CommandContext(ctx, filepath.Join(r.Programs, "runc"), "--root", filepath.Dir(dir), "delete", "--force", filepath.Base(dir))
+// deleteContainer deletes the container whose state an OCI runtime keeps in dir.
+func (r *Runtime) deleteContainer(ctx context.Context, program, dir string) error {
+	cmd := exec.CommandContext(ctx, program, "--root", filepath.Dir(dir), "delete", "--force", filepath.Base(dir))
+	cmd.Env = r.environment()
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("delete container %s: %w: %s", filepath.Base(dir), err, strings.TrimSpace(string(out)))
 	}
