@@ -112,7 +112,9 @@ func (k *Kind) Wrote(o *Object) *Object {
 		return o
 	}
 	if k.last < o.Revision {
-		k.written[o.Key] = o
+		if k.written[o.Key] = o; o.large() {
+			o.shrink()
+		}
 	} else if known, ok := k.items.Get(o); ok && known.Revision == o.Revision {
 		return known
 	}

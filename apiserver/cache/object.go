@@ -44,6 +44,7 @@ type forms struct {
 	proto          lazy[codec.Spliced]
 	view           lazy[*NodeView]
 	fields         lazy[fields.Set]
+	labels         lazy[map[string]string] // of a large object
 }
 
 func (o *Object) forms() *forms {
@@ -114,7 +115,7 @@ func version(r kv.Revision) string {
 // Decoded returns the decoded object, with its resourceVersion but without kind and apiVersion. It
 // is shared and must not be modified.
 func (o *Object) Decoded() (registry.Object, error) {
-	return o.forms().decoded.get(!o.resource.Large, o.load)
+	return o.forms().decoded.get(!o.large(), o.load)
 }
 
 // Shared is Decoded for a caller that keeps the result for as long as this revision is current. The
@@ -148,6 +149,14 @@ func (o *Object) load() (registry.Object, error) {
 // cheap reports whether the object may be decoded more than once. A custom resource may need a
 // conversion webhook call each time.
 func (o *Object) cheap() bool { return o.resource.Unmarshal == nil }
+
+// largeBytes is the stored size from which an opaque object is kept in no other form. The usual case
+// is a Helm release, which would otherwise be in memory three times.
+const largeBytes = 32 << 10
+
+func (o *Object) large() bool {
+	return o.resource.Large || o.resource.Opaque && len(o.Value) >= largeBytes
+}
 
 // decodeOnce is Decoded for callers that only encode the result. It does not keep the decoded form,
 // which is several times as large and full of pointers. A reader that follows at once still finds it.
@@ -183,7 +192,7 @@ func (o *Object) Made(make func(registry.Object) any) (any, error) {
 // JSON returns the object encoded as a list item: without kind and apiVersion, beginning with
 // {"metadata".
 func (o *Object) JSON() ([]byte, error) {
-	return o.forms().json.get(!o.resource.Large, func() ([]byte, error) {
+	return o.forms().json.get(!o.large(), func() ([]byte, error) {
 		obj, err := o.decodeOnce()
 		if err != nil {
 			return nil, err
@@ -192,9 +201,16 @@ func (o *Object) JSON() ([]byte, error) {
 	})
 }
 
-// Metadata returns the object's metadata, without keeping the rest decoded. Its maps and lists are
-// shared and must not be modified.
+// Metadata returns the object's metadata. It decodes the rest only if it must, and does not keep
+// that. The maps and lists are shared and must not be modified.
 func (o *Object) Metadata() (*metav1.PartialObjectMetadata, error) {
+	asStored := !o.resource.DefaultsMetadata && o.resource.FromStore == nil
+	if f := o.derived.Load(); asStored && (f == nil || f.decoded.Load() == nil) {
+		if partial := codec.Metadata(o.Value); partial != nil {
+			partial.ResourceVersion = version(o.Revision)
+			return partial, nil
+		}
+	}
 	obj, err := o.decodeOnce()
 	if err != nil {
 		return nil, err

@@ -3,11 +3,16 @@ package cache
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/apimachinery/pkg/runtime"
+	"sigs.k8s.io/randfill"
 
 	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/apiserver/codec"
@@ -64,5 +69,47 @@ func TestOldStatesDoNotStayDecoded(t *testing.T) {
 	}
 	if obj, err := old.Decoded(); err != nil || obj.(*corev1.Pod).Spec.NodeName != "n1" {
 		t.Errorf("a late watcher gets %v, %v", obj, err)
+	}
+}
+
+func TestStoredMetadataEqualsDecoded(t *testing.T) {
+	fill := randfill.NewWithSeed(1).NilChance(0).NumElements(1, 1).MaxDepth(7)
+	for _, r := range registry.All(registry.Options{}) {
+		obj := r.New()
+		if _, isProtobuf := obj.(codec.Message); !isProtobuf || r.Prefix == "" {
+			continue
+		}
+		fill.Funcs(func(*runtime.RawExtension, randfill.Continue) {}).Fill(obj)
+		obj.SetLabels(nil)
+		value, err := codec.Store(r, obj)
+		if err != nil {
+			t.Fatalf("%s: %v", r.Name, err)
+		}
+		o := NewObject(r, "", 7, value, nil)
+		got, err := o.Metadata()
+		if decoded := o.derived.Load() != nil; err != nil || decoded != (r.DefaultsMetadata || r.FromStore != nil) {
+			t.Errorf("%s: all was decoded: %v, %v", r.Name, decoded, err)
+		}
+		if want, err := o.Decoded(); err != nil || !reflect.DeepEqual(got, meta.AsPartialObjectMetadata(want)) {
+			t.Errorf("%s: got %v from %v, %v", r.Name, got, want, err)
+		}
+	}
+}
+
+func TestLargeObjectsAreKeptOnce(t *testing.T) {
+	all := registry.All(registry.Options{})
+	k := newKind(all[slices.IndexFunc(all, func(r *registry.Resource) bool { return r.Name == "secrets" })], nil, nil)
+	secret := &corev1.Secret{Type: "helm", Data: map[string][]byte{"release": make([]byte, largeBytes)}}
+	secret.Labels = map[string]string{"a": "b"}
+	value, err := codec.Store(k.Resource, secret)
+	o := k.Wrote(NewObject(k.Resource, k.Key("default", "a"), 7, value, secret))
+	labels, labelsErr := o.Labels()
+	kind, fieldErr := o.Field("type")
+	text, jsonErr := o.JSON()
+	if err := errors.Join(err, labelsErr, fieldErr, jsonErr); err != nil || labels["a"] != "b" || kind != "helm" || len(text) < largeBytes {
+		t.Fatal(labels, kind, len(text), err)
+	}
+	if f := o.forms(); f.decoded.Load() != nil || f.json.Load() != nil {
+		t.Error("the object is kept in a second form")
 	}
 }

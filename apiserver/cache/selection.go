@@ -3,6 +3,7 @@ package cache
 import (
 	"strings"
 
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
 
 	"github.com/xebec-io/xebec/apiserver/codec"
@@ -33,7 +34,7 @@ func (o *Object) Field(name string) (string, error) {
 			return value, nil
 		}
 	}
-	set, err := o.forms().fields.get(false, func() (fields.Set, error) {
+	set, err := o.forms().fields.get(o.large(), func() (fields.Set, error) {
 		obj, err := o.Decoded()
 		if err != nil {
 			return nil, err
@@ -41,4 +42,19 @@ func (o *Object) Field(name string) (string, error) {
 		return FieldsOf(o.resource, obj), nil
 	})
 	return set[name], err
+}
+
+// Labels returns the object's labels, which are shared and must not be modified.
+func (o *Object) Labels() (map[string]string, error) {
+	if o.large() {
+		return o.forms().labels.get(true, func() (map[string]string, error) { return labelsOf(o.Metadata()) })
+	}
+	return labelsOf(o.Decoded())
+}
+
+func labelsOf(obj metav1.Object, err error) (map[string]string, error) {
+	if err != nil {
+		return nil, err
+	}
+	return obj.GetLabels(), nil
 }

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"google.golang.org/protobuf/encoding/protowire"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 )
 
@@ -47,6 +48,20 @@ func Text(value []byte, path []protowire.Number) (text string, ok bool) {
 		value = content(value, number)
 	}
 	return string(value), value != nil
+}
+
+// Metadata decodes only the metadata of a stored object, which is field 1 in every kind. It returns
+// nil if the value is not protobuf or is damaged.
+func Metadata(value []byte) *metav1.PartialObjectMetadata {
+	value, ok := bytes.CutPrefix(value, magic)
+	if !ok {
+		return nil
+	}
+	var partial metav1.PartialObjectMetadata
+	if field := content(content(value, objectField), 1); field == nil || partial.ObjectMeta.Unmarshal(field) != nil {
+		return nil
+	}
+	return &partial
 }
 
 // content returns the bytes of a field of a message, or nil.

@@ -15,6 +15,7 @@ func configMaps() *Resource {
 	return &Resource{
 		Version: "v1", Kind: "ConfigMap", Name: "configmaps", Singular: "configmap", ShortNames: []string{"cm"}, Namespaced: true,
 		Prefix:  "configmaps",
+		Opaque:  true,
 		New:     func() Object { return &corev1.ConfigMap{} },
 		NewList: func() runtime.Object { return &corev1.ConfigMapList{} },
 

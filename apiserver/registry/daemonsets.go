@@ -25,7 +25,8 @@ func daemonSets() *Resource {
 		New:     func() Object { return &appsv1.DaemonSet{} },
 		NewList: func() runtime.Object { return &appsv1.DaemonSetList{} },
 
-		Default: mutator(defaults.DaemonSet),
+		DefaultsMetadata: true,
+		Default:          mutator(defaults.DaemonSet),
 		PrepareCreate: mutator(func(d *appsv1.DaemonSet) {
 			d.Status = appsv1.DaemonSetStatus{}
 			d.Generation = 1

@@ -28,7 +28,7 @@ func jobs() *Resource {
 		New:              func() Object { return &batchv1.Job{} },
 		NewList:          func() runtime.Object { return &batchv1.JobList{} },
 
-		Default: mutator(defaults.Job),
+		Default: mutator(defaults.Job), DefaultsMetadata: true,
 		PrepareCreate: mutator(func(j *batchv1.Job) {
 			generateSelector(j)
 			defaults.Job(j) // A Job without labels gets those of its template, as every read shows.

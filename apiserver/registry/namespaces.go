@@ -24,7 +24,7 @@ func namespaces() *Resource {
 		NewList: func() runtime.Object { return &corev1.NamespaceList{} },
 		Verbs:   metav1.Verbs{"create", "delete", "get", "list", "patch", "update", "watch"},
 
-		Default: mutator(defaults.Namespace),
+		Default: mutator(defaults.Namespace), DefaultsMetadata: true,
 		PrepareCreate: mutator(func(ns *corev1.Namespace) {
 			ns.Status = corev1.NamespaceStatus{Phase: corev1.NamespaceActive}
 			if !slices.Contains(ns.Spec.Finalizers, corev1.FinalizerKubernetes) {

@@ -27,7 +27,7 @@ func replicationControllers() *Resource {
 		New:              func() Object { return &corev1.ReplicationController{} },
 		NewList:          func() runtime.Object { return &corev1.ReplicationControllerList{} },
 
-		Default: mutator(defaults.ReplicationController),
+		Default: mutator(defaults.ReplicationController), DefaultsMetadata: true,
 		PrepareCreate: mutator(func(r *corev1.ReplicationController) {
 			r.Status = corev1.ReplicationControllerStatus{}
 			r.Generation = 1

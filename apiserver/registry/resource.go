@@ -160,6 +160,10 @@ type Resource struct {
 	// Large marks a kind whose objects take megabytes when decoded and are seldom read. The watch
 	// cache keeps only their stored bytes, and decodes them on demand.
 	Large bool
+	// Opaque marks a kind that is mostly users' data. Its largest objects are treated as with Large.
+	Opaque bool
+	// DefaultsMetadata says that Default may add labels or annotations to those that are stored.
+	DefaultsMetadata bool
 	// Expire is the TTL of objects after their last update (an hour for events). 0 means none.
 	Expire time.Duration
 	// Index is a field by which the watch cache indexes objects and watchers, because many watchers

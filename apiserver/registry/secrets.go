@@ -17,6 +17,7 @@ func secrets() *Resource {
 	return &Resource{
 		Version: "v1", Kind: "Secret", Name: "secrets", Singular: "secret", Namespaced: true,
 		Prefix:  "secrets",
+		Opaque:  true,
 		New:     func() Object { return &corev1.Secret{} },
 		NewList: func() runtime.Object { return &corev1.SecretList{} },
 

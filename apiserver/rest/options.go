@@ -152,9 +152,6 @@ func (s *selection) has(o *cache.Object) (bool, error) {
 	if s.labels.Empty() {
 		return true, nil
 	}
-	obj, err := o.Decoded()
-	if err != nil {
-		return false, err
-	}
-	return s.labels.Matches(labels.Set(obj.GetLabels())), nil
+	set, err := o.Labels()
+	return err == nil && s.labels.Matches(labels.Set(set)), err
 }
