@@ -60,6 +60,8 @@ func (s sharedCache) kindOf(example runtime.Object) *cache.Kind {
 }
 
 // SharedPods returns the pods of [Server.Shared].
+//
+// Deprecated: Use [Server.Shared].
 func (s *Server) SharedPods() clientcache.ListerWatcher { return s.Shared().Objects(&corev1.Pod{}) }
 
 // predecodeEvery is long enough for most pods to have reached their final state.
@@ -67,6 +69,8 @@ const predecodeEvery = 10 * time.Second
 
 // PredecodePods keeps the objects of [Server.SharedPods] decoded until ctx ends, for informers that
 // start later.
+//
+// Deprecated: Informers on [Server.Shared] run in every master, and keep their objects decoded.
 func (s *Server) PredecodePods(ctx context.Context) error {
 	pods := s.SharedPods().(sharedKind)
 	for done := kv.Revision(0); wait.For(ctx, predecodeEvery); {

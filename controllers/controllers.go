@@ -42,7 +42,8 @@ type Config struct {
 	REST     *rest.Config       // reaches custom resources and nodes; nil: snapshot and imported-image do not run
 	// Shared, if set, is read instead of watching through Client, also while this master does not lead.
 	Shared informer.Source
-	// SharedPods, if set without Shared, is read instead of watching pods through Client.
+	// SharedPods, if set without Shared, is read instead of watching pods through Client. Its
+	// resourceVersions must increase, as an API server's do.
 	SharedPods cache.ListerWatcher
 	Identity   string // of this master in the election
 

@@ -48,7 +48,8 @@ type Config struct {
 	Client kubernetes.Interface
 	// Shared, if set, is read instead of watching through Client, also while this master does not lead.
 	Shared informer.Source
-	// SharedPods, if set without Shared, is read instead of watching pods through Client.
+	// SharedPods, if set without Shared, is read instead of watching pods through Client. Its
+	// resourceVersions must increase, as an API server's do.
 	SharedPods cache.ListerWatcher
 	Identity   string // of this master in the election
 	Name       string // pods with this schedulerName are ours; default "default-scheduler"

@@ -51,7 +51,7 @@ func forNodes(events []cache.Event) []cache.Event {
 	return events[first:]
 }
 
-// sameView leaves errors to whoever sends the object.
+// sameView is false after an error, which the watch then reports when it sends the object.
 func sameView(a, b *cache.Object) bool {
 	x, xErr := a.NodeView()
 	y, yErr := b.NodeView()

@@ -158,7 +158,7 @@ func (c *Controller) removeExpired(ctx context.Context, now time.Time) error {
 	return nil
 }
 
-// expiryBatch is the number of concurrent deletions, which the store commits with one sync. One
+// expiryBatch is the number of concurrent deletions, which the store commits in groups. One
 // transaction would give them one revision, within which no watch can resume.
 const expiryBatch = 128
 

@@ -22,7 +22,7 @@ func (c *cluster) openControl(ctx context.Context, folder string, stage Stage) e
 	return c.control.open(ctx, stage.Masters)
 }
 
-// A turn is so many operations of each of so many workers.
+// In one turn, each of turnWorkers workers does turnOperations operations.
 const turnWorkers, turnOperations = 16, 10
 
 // besideControl gives a cluster and its control the same operations, in turns of a fraction of a

@@ -19,8 +19,8 @@ func hollowCommand() *cobra.Command {
 		Short: "Simulate many nodes without containers, to measure a control plane",
 		Long: `Simulate many nodes without containers, to measure a control plane.
 
-Each node sends the API requests of a real kubelet, over a connection of its own. Its pods are
-reported as ready, but do not run. The nodes are deleted when the command is interrupted.`,
+Each node sends the API requests of a real one's kubelet, proxy, network and load balancer. Its pods
+are reported as ready, but do not run. The nodes are deleted when the command is interrupted.`,
 		Example: "  xebec hollow --nodes 500 --taint=false",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {

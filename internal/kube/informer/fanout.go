@@ -11,8 +11,8 @@ import (
 )
 
 // fanOut is an informer that serves the handlers which are added after its first list through one
-// handler of its own. client-go passes each object to each handler over two channels, which was two
-// thirds of the cost of showing a new leader's controllers all pods (the failover rows of `make
+// handler of its own. client-go passes each object to each handler over two channels, which was 60 %
+// of the cost of showing a new leader's controllers all pods (the failover rows of `make
 // bench-cluster`). As there, each handler has a goroutine, and a queue that grows while it is busy.
 //
 // A handler starts with a snapshot of the cache, and skips the events that this includes. That needs
