@@ -6,11 +6,13 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -26,6 +28,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/audit"
 	"github.com/xebec-io/xebec/apiserver/authn"
 	"github.com/xebec-io/xebec/client"
+	"github.com/xebec-io/xebec/internal/park"
 )
 
 const auditPolicy = `
@@ -236,4 +239,37 @@ func TestAuditOfPodSecurity(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+func TestParkedWatchIsRevokedAndAudited(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	s, events := audited(t, nil)
+	var revoked atomic.Bool
+	boss := &authn.User{Name: "boss", Groups: []string{authn.Masters}, Revoked: func(context.Context) bool { return revoked.Load() }}
+	handler, returned := context.WithCancel(ctx)
+	url, c := serveTLS(t, true, func(w http.ResponseWriter, r *http.Request) {
+		defer returned()
+		park.Allow(s.Handler(), slog.Default()).ServeHTTP(w, r.WithContext(authn.WithUser(r.Context(), boss)))
+	})
+	c.Timeout = patience
+	response, err := c.Get(url + "/api/v1/namespaces/default/secrets?watch=true")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	<-handler.Done()
+	if _, err := s.CoreV1().Secrets("default").Create(ctx, &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: "a"}}, metav1.CreateOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	complete := func() bool { return strings.Contains(fmt.Sprint(events()), "ResponseComplete: boss watch") }
+	if _, err := response.Body.Read(make([]byte, 1)); err != nil || complete() {
+		t.Fatalf("the watch ended with its handler: %v, %q", err, events())
+	}
+	revoked.Store(true)
+	accounts := s.CoreV1().ServiceAccounts("default") // A deletion makes the server look for revocations.
+	eventually(t, ctx, func() error { return accounts.Delete(ctx, "default", metav1.DeleteOptions{}) })
+	if _, err := io.ReadAll(response.Body); err != nil || !complete() {
+		t.Errorf("after the revocation: %v, %q", err, events())
+	}
 }

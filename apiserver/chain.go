@@ -40,7 +40,7 @@ func (s *Server) chain(api *rest.API) (http.Handler, error) {
 		s.authenticate,
 		s.audit,
 		s.streams.track,
-		rest.UnwindWatches, // the filters above record the end of a watch
+		rest.UnwindWatches, // the filters above record the end of a watch, with park.AtEnd
 		s.impersonate,
 		s.flowControl.Limit,
 		s.authorize,

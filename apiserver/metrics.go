@@ -13,6 +13,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/internal/latency"
 	"github.com/xebec-io/xebec/apiserver/registry"
 	"github.com/xebec-io/xebec/apiserver/rest"
+	"github.com/xebec-io/xebec/internal/park"
 )
 
 // metrics use the names and labels of kube-apiserver, so that existing dashboards work.
@@ -128,25 +129,29 @@ func (m *metrics) observe(next http.Handler) http.Handler {
 		if path.Streams(r) {
 			open := m.longRunning.WithLabelValues(labels...)
 			open.Inc()
-			defer open.Dec()
-		} else {
-			now := m.inFlight.WithLabelValues(requestKind(r))
-			now.Inc()
-			defer now.Dec()
+			defer park.AtEnd(r, open.Dec)
+			next.ServeHTTP(response, r)
+			park.AtEnd(r, func() { m.count(labels, subresource, response.code) })
+			return
 		}
+		now := m.inFlight.WithLabelValues(requestKind(r))
+		now.Inc()
+		defer now.Dec()
 		next.ServeHTTP(response, r)
-		withCode := append(labels, strconv.Itoa(max(response.code, http.StatusOK)))
-		m.requests.WithLabelValues(withCode...).Inc()
-		// An eviction's 429 comes from a disruption budget, not from overload.
-		if response.code == http.StatusGatewayTimeout || response.code == http.StatusTooManyRequests && subresource != "eviction" {
-			m.terminations.WithLabelValues(withCode...).Inc()
-		}
-		if !path.Streams(r) {
-			elapsed := time.Since(begin)
-			m.duration.WithLabelValues(labels...).Observe(elapsed.Seconds())
-			m.sli.WithLabelValues(labels...).Observe((elapsed - latency.Excluded(r.Context())).Seconds())
-		}
+		m.count(labels, subresource, response.code)
+		elapsed := time.Since(begin)
+		m.duration.WithLabelValues(labels...).Observe(elapsed.Seconds())
+		m.sli.WithLabelValues(labels...).Observe((elapsed - latency.Excluded(r.Context())).Seconds())
 	})
+}
+
+func (m *metrics) count(labels []string, subresource string, code int) {
+	withCode := append(labels, strconv.Itoa(max(code, http.StatusOK)))
+	m.requests.WithLabelValues(withCode...).Inc()
+	// An eviction's 429 comes from a disruption budget, not from overload.
+	if code == http.StatusGatewayTimeout || code == http.StatusTooManyRequests && subresource != "eviction" {
+		m.terminations.WithLabelValues(withCode...).Inc()
+	}
 }
 
 // served reports whether a path names an existing resource. Other names must not become labels,

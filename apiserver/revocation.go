@@ -19,6 +19,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/authn"
 	"github.com/xebec-io/xebec/apiserver/cache"
 	"github.com/xebec-io/xebec/apiserver/rest"
+	"github.com/xebec-io/xebec/internal/park"
 	"github.com/xebec-io/xebec/internal/wait"
 	"github.com/xebec-io/xebec/internal/wellknown/identity"
 )
@@ -39,13 +40,12 @@ type stream struct {
 	ofAddon bool
 }
 
-// track is the filter that registers streams. Its frame stays on the stack of an idle watch, so the
-// work is in add.
+// track is the filter that registers streams.
 func (s *streams) track(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r, added := s.add(r)
 		if added != nil {
-			defer s.remove(added)
+			defer park.AtEnd(r, func() { s.remove(added) })
 		}
 		next.ServeHTTP(w, r)
 	})

@@ -27,6 +27,7 @@ import (
 	"k8s.io/apiserver/pkg/apis/audit"
 
 	"github.com/xebec-io/xebec/apiserver/authz"
+	"github.com/xebec-io/xebec/internal/park"
 )
 
 // Config holds the settings of kube-apiserver's --audit-* flags.
@@ -123,7 +124,7 @@ func (a *Auditor) Observe(next http.Handler) http.Handler {
 					record.emit(audit.StageResponseStarted)
 				}
 			}
-			record.emit(audit.StageResponseComplete)
+			park.AtEnd(r, func() { record.emit(audit.StageResponseComplete) })
 		}()
 		next.ServeHTTP(response, r.WithContext(context.WithValue(r.Context(), contextKey{}, record)))
 	})

@@ -24,4 +24,5 @@
 //	stream.go    the life cycle of a stream and its handler
 //	response.go  the http.ResponseWriter
 //	output.go    the write queue and its flow control
+//	buffers.go   the pools of its memory
 package h2

@@ -57,10 +57,7 @@ func (o *output) Write(p []byte) (int, error) {
 	if o.ending {
 		return len(p), nil
 	}
-	if o.queued == nil {
-		o.queued = getBuffer()
-	}
-	*o.queued = append(*o.queued, p...)
+	o.queued = appendBuffer(o.queued, p)
 	return len(p), nil
 }
 

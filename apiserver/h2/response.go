@@ -23,6 +23,8 @@ type response struct {
 	sniff    bool                // the handler set no Content-Type
 	trailers []string            // the names announced in the Trailer header
 	missing  int64               // bytes left according to Content-Length; negative if unknown
+
+	rest func() // of ContinueWith
 }
 
 // Header implements http.ResponseWriter.
@@ -162,6 +164,9 @@ func (w *response) set(deadline *time.Time, at time.Time) error {
 
 // EnableFullDuplex is called by http.ResponseController. HTTP/2 is always full duplex.
 func (w *response) EnableFullDuplex() error { return nil }
+
+// ContinueWith is called by package park. rest counts as a part of the handler in all limits.
+func (w *response) ContinueWith(rest func()) { w.rest = rest }
 
 // end completes the response after the handler has returned. A response that is shorter than its
 // Content-Length stays open, and serve resets it.

@@ -59,7 +59,7 @@ func (s *socket) Write(record []byte) (int, error) {
 // writeBatch writes p to the TLS connection above the socket, and sends all resulting records with
 // one system call. It must not be called concurrently.
 func (s *socket) writeBatch(above net.Conn, p []byte) error {
-	records := getBuffer()
+	records := getBuffer(len(p) + len(p)/32 + 64) // with the overhead of TLS
 	defer putBuffer(records)
 	s.mu.Lock()
 	s.held = records
@@ -73,16 +73,4 @@ func (s *socket) writeBatch(above net.Conn, p []byte) error {
 		_, err = s.Conn.Write(*records)
 	}
 	return err
-}
-
-// buffers is a pool, because most connections have nothing to send most of the time.
-var buffers = sync.Pool{New: func() any { return new([]byte) }}
-
-func getBuffer() *[]byte { return buffers.Get().(*[]byte) }
-
-func putBuffer(b *[]byte) {
-	if cap(*b) <= 2*maxQueuedBytes {
-		*b = (*b)[:0]
-		buffers.Put(b)
-	}
 }

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"log/slog"
 	"math/rand/v2"
 	"net"
 	"net/http"
@@ -22,6 +23,8 @@ import (
 	"testing"
 	"testing/iotest"
 	"time"
+
+	"github.com/xebec-io/xebec/internal/park"
 )
 
 // site is a server on the loopback, and Go's client for it.
@@ -272,6 +275,47 @@ func TestConnectionCloseMakesTheClientReconnect(t *testing.T) {
 		first := s.exchange(t, http.MethodGet, http.Header{}, nil)
 		if second := s.exchange(t, http.MethodGet, http.Header{}, nil); first == second || first == "broken" || second == "broken" {
 			t.Errorf("%s: got %s and then %s", name, first, second)
+		}
+	}
+}
+
+func TestParkedRequests(t *testing.T) {
+	for _, ending := range []string{"returns", "panics", "is cancelled"} {
+		returned, proceed, ended := make(chan struct{}), make(chan struct{}), make(chan struct{})
+		s := start(t, ServeTLS, park.Allow(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			defer close(returned)
+			defer park.AtEnd(r, func() { close(ended) })
+			park.Continue(r, func() {
+				<-returned
+				w.(http.Flusher).Flush()
+				select {
+				case <-proceed:
+				case <-r.Context().Done():
+				}
+				if io.WriteString(w, "event"); ending == "panics" {
+					panic("test")
+				}
+			})
+		}), slog.New(slog.DiscardHandler)).ServeHTTP)
+		response, err := s.client.Get(s.url + "?watch=true")
+		if err != nil {
+			t.Fatal(err)
+		}
+		select {
+		case <-ended:
+			t.Fatal("the filter saw the end too early")
+		default:
+		}
+		if ending != "is cancelled" {
+			close(proceed)
+			if body, err := io.ReadAll(response.Body); (err == nil && string(body) == "event") != (ending == "returns") {
+				t.Errorf("a handler that %s: %q, %v", ending, body, err)
+			}
+		}
+		response.Body.Close()
+		<-ended
+		if err := s.Shutdown(t.Context()); err != nil { // It waits for the count of handlers.
+			t.Error(err)
 		}
 	}
 }

@@ -60,7 +60,8 @@ func (c *conn) begin(f *http2.MetaHeadersFrame) error {
 		headerSize += int(field.Size())
 	}
 	c.headerSize += headerSize
-	go s.serve(handler, r.WithContext(ctx), headerSize)
+	w, withContext := &response{stream: s, header: http.Header{}, head: r.Method == http.MethodHead}, r.WithContext(ctx)
+	go s.serve(w, func() { handler.ServeHTTP(w, withContext) }, headerSize)
 	return nil
 }
 
@@ -70,9 +71,12 @@ func rejectLargeHeader(w http.ResponseWriter, _ *http.Request) {
 
 // serve runs the handler. If the handler exits other than by returning, the stream is reset, so
 // that the client never takes a partial response for a complete one.
-func (s *stream) serve(handler http.Handler, r *http.Request, headerSize int) {
-	c := s.conn
+func (s *stream) serve(w *response, handle func(), headerSize int) {
+	c, continued := s.conn, false
 	defer func() {
+		if continued {
+			return
+		}
 		if p := recover(); p != nil && p != http.ErrAbortHandler {
 			cmp.Or(c.server.ErrorLog, log.Default()).Printf("h2: panic serving %s: %v\n%s", c.remote, p, debug.Stack())
 		}
@@ -86,8 +90,12 @@ func (s *stream) serve(handler http.Handler, r *http.Request, headerSize int) {
 			c.progress.Broadcast()
 		}
 	}()
-	w := &response{stream: s, header: http.Header{}, head: r.Method == http.MethodHead}
-	handler.ServeHTTP(w, r)
+	handle()
+	if rest := w.rest; rest != nil {
+		w.rest, continued = nil, true
+		go s.serve(w, rest, headerSize)
+		return
+	}
 	w.end()
 }
 

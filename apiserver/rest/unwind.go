@@ -3,13 +3,15 @@ package rest
 import (
 	"context"
 	"net/http"
+
+	"github.com/xebec-io/xebec/internal/park"
 )
 
 type continuationKey struct{}
 
 // UnwindWatches is a filter that waits for a watch's events after the filters below it have
-// returned. The garbage collector halves a stack only while three quarters of it are unused, and
-// their frames would keep that of each idle watch at 16 KiB.
+// returned, so that their frames do not keep its stack large. On a master's HTTP/2 connections, the
+// filters above it return too.
 func UnwindWatches(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if path := PathOf(r); path == nil || path.Verb(r) != "watch" {
@@ -19,7 +21,7 @@ func UnwindWatches(next http.Handler) http.Handler {
 		var continuation func()
 		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), continuationKey{}, &continuation)))
 		if continuation != nil {
-			continuation()
+			park.Continue(r, continuation)
 		}
 	})
 }

@@ -185,6 +185,7 @@ func (s *stream) sendEvents(ctx context.Context, end <-chan struct{}, bookmark b
 				return err
 			}
 		}
+		clear(buffer) // An idle watch must not keep old revisions in memory.
 		if more == nil {
 			continue
 		}

@@ -25,6 +25,7 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/epoch"
 	"github.com/xebec-io/xebec/client"
 	"github.com/xebec-io/xebec/internal/kube/token"
+	"github.com/xebec-io/xebec/internal/park"
 )
 
 // api is the API server with its listener.
@@ -125,6 +126,7 @@ func (a *api) run(ctx context.Context) error {
 		ErrorLog: slog.NewLogLogger(a.log.Handler(), slog.LevelDebug),
 	}
 	a.withdrawal.guard(server)
+	server.Handler = park.Allow(server.Handler, a.log)
 	auditing, stopAuditing := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopAuditing()
 	audited := make(chan error, 1)
