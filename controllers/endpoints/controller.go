@@ -57,9 +57,7 @@ func New(cfg reconcile.Config) (*Controller, error) {
 			c.loop.Add(cache.MetaObjectToName(new))
 		}),
 		reconcile.WatchChanges(c.loop, core.Pods().Informer(), func(old, new *corev1.Pod) {
-			for _, name := range podservices.Affected(selecting, old, new) {
-				c.loop.Add(name)
-			}
+			podservices.Queue(c.loop, selecting, old, new)
 		}),
 		reconcile.Watch(c.loop, core.Endpoints().Informer(), func(old, new *corev1.Endpoints) {
 			// Additions count too: the Service may have been deleted while no master led.

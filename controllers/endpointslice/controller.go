@@ -88,9 +88,7 @@ func New(cfg reconcile.Config) (*Controller, error) {
 			c.loop.Add(cache.MetaObjectToName(new))
 		}),
 		reconcile.WatchChanges(c.loop, core.Pods().Informer(), func(old, new *corev1.Pod) {
-			for _, name := range podservices.Affected(selecting, old, new) {
-				c.loop.Add(name)
-			}
+			podservices.Queue(c.loop, selecting, old, new)
 		}),
 		reconcile.WatchChanges(c.loop, slices.Informer(), c.sliceChanged),
 		reconcile.Watch(c.loop, core.Nodes().Informer(), c.nodeChanged),

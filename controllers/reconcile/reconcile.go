@@ -58,6 +58,7 @@ type Loop[K comparable] struct {
 	queue     workqueue.TypedDelayingInterface[K]
 	order     *order[K]
 	retries   *retries[K]
+	pace      pace[K]
 	synced    []cache.InformerSynced
 
 	prefersChanges bool
