@@ -8,10 +8,11 @@ bench-cluster: ## the scheduler and controllers side by side with Kubernetes', o
 bench-cluster: bin/etcd bin/kube-apiserver bin/kube-controller-manager bin/kube-scheduler
 	bin/xebec bench cluster --json $(BENCH_FLAGS)
 
-bench-node: ## pod starts and new Services, side by side with a stock kubelet and kube-proxy; takes PAIRS (root, nft)
+bench-node: ## pod starts and new Services, side by side with a stock kubelet and kube-proxy; takes PAIRS and CRUN=1 (root, nft)
 bench-node: bin/kubelet bin/kube-proxy
+	$(if $(CRUN),test/guest/runtimes.sh $(BIN)/runtimes crun)
 	$(GO) test ./test/node -run '^$$' -bench Node -benchtime 1x -timeout 2h \
-		-node.peers=$(BIN) -node.pairs=$(or $(PAIRS),5) -node.results=$(CURDIR)/bench/results
+		-node.peers=$(BIN) -node.pairs=$(or $(PAIRS),5) -node.results=$(CURDIR)/bench/results $(if $(CRUN),-node.crun=$(BIN)/runtimes)
 
 bench-pod-start: ## time until a Deployment's 100 pods are ready on two nodes (root)
 	$(GO) test ./test/up -run '^$$' -bench PodStart -benchtime 5x -timeout 30m
@@ -47,6 +48,9 @@ bench-takeover: ## time from the death of a floating address's holder until a cl
 
 bench-idle: ## memory, CPU and syncs of an idle host after xebec init; three minutes (root)
 	$(GO) test ./test/hosts -run '^$$' -bench IdleHost -benchtime 1x
+
+bench-boot: ## time from the start of one host's services to Ready pods; empties the machine's page cache (root)
+	$(GO) test ./test/hosts -run '^$$' -bench Boot -benchtime 5x
 
 TRAEFIK ?= traefik
 bench-ingress: ## the ingress proxy side by side with Traefik, under four minutes; takes TRAEFIK=path and QUICK=1 (root)

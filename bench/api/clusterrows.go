@@ -62,6 +62,10 @@ var envelopeStages = []Stage{
 		{"envelope failover from a silent master, 2000 nodes", 0, silentFailover},
 		{"envelope controller failover, 2000 nodes", 0, failover},
 	}},
+	{Masters: 1, parts: everything(1), once: true, Rows: []Row{
+		{"envelope store 2000 Helm Secrets of 500 KB", 0, storeReleases(2000)},
+		{"envelope ready with 2000 Helm Secrets", 0, restartWithReleases},
+	}},
 }
 
 // ClusterStages returns the rows with controllers, a scheduler and nodes whose names match. envelope

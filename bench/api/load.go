@@ -20,12 +20,17 @@ import (
 func firstStart(_ context.Context, c *cluster) (bench.Sample, error) { return c.started, nil }
 
 func restart(ctx context.Context, c *cluster) (bench.Sample, error) {
+	return c.restartWith(ctx, podPath(c.pods-1))
+}
+
+// restartWith measures a start after a kill, and checks that the object at path is still there.
+func (c *cluster) restartWith(ctx context.Context, path string) (bench.Sample, error) {
 	c.servers.Kill()
 	sample, err := c.start(ctx)
 	if err != nil {
 		return sample, err
 	}
-	return sample, c.admins[0].do(ctx, request{path: podPath(c.pods - 1)}) // to start without the data would be easy
+	return sample, c.admins[0].do(ctx, request{path: path})
 }
 
 // idle sends no requests. It measures the memory at its end.

@@ -2,6 +2,7 @@ package api
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -55,7 +56,7 @@ func TestServerThatEndsIsReported(t *testing.T) {
 func TestEveryClusterRowLeavesASample(t *testing.T) {
 	all := regexp.MustCompile("")
 	suite := Suite{
-		Systems: []System{Xebec(program.Xebec(t))}, Stages: append(ClusterStages(all, false), ClusterStages(all, true)[0], ClusterStages(all, true)[2]),
+		Systems: []System{Xebec(program.Xebec(t))}, Stages: append(ClusterStages(all, false), slices.Delete(ClusterStages(all, true), 1, 2)...),
 		Pairs: 1, Duration: time.Millisecond, Shrink: 200, Folder: "/var/tmp",
 	}
 	var samples []bench.Sample
@@ -63,7 +64,7 @@ func TestEveryClusterRowLeavesASample(t *testing.T) {
 		twin := s
 		twin.System = "twin"
 		samples = append(samples, s, twin)
-		if s.Error != "" || s.Resident == 0 || s.P50 == 0 || s.Operations == 0 {
+		if s.Error != "" || s.Resident == 0 || s.P50 == 0 || s.Operations == 0 && !strings.Contains(s.Row, "ready") {
 			t.Errorf("figures are missing: %v", s)
 		}
 		return nil
