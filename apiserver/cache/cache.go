@@ -17,6 +17,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -155,7 +156,8 @@ func (c *Cache) load(ctx context.Context) error {
 // The store keeps keys in memory and values on disk, so a cheap keys-only range finds the page
 // boundaries, and several pages of values are then read concurrently.
 func pages(ctx context.Context, store storage.KV, span kv.Span, revision kv.Revision, visit func(*kv.KeyValue)) error {
-	const size, atOnce = 1000, 4
+	// A value can have a megabyte, and is in memory twice while its page is decrypted.
+	const size, valuesPerPage, atOnce = 1000, 100, 4
 	var visiting sync.Mutex
 	readers, ctx := errgroup.WithContext(ctx)
 	readers.SetLimit(atOnce)
@@ -164,20 +166,23 @@ func pages(ctx context.Context, store storage.KV, span kv.Span, revision kv.Revi
 		if err != nil || len(keys.KVs) == 0 {
 			return cmp.Or(readers.Wait(), err)
 		}
-		page := kv.Span{Key: span.Key, End: append(bytes.Clone(keys.KVs[len(keys.KVs)-1].Key), 0)}
-		span.Key, more = page.End, keys.More
-		readers.Go(func() error {
-			resp, err := store.Range(ctx, &kv.RangeRequest{Span: page, Revision: revision})
-			if err != nil {
-				return err
-			}
-			visiting.Lock()
-			defer visiting.Unlock()
-			for i := range resp.KVs {
-				visit(&resp.KVs[i])
-			}
-			return nil
-		})
+		more = keys.More
+		for chunk := range slices.Chunk(keys.KVs, valuesPerPage) {
+			page := kv.Span{Key: span.Key, End: append(bytes.Clone(chunk[len(chunk)-1].Key), 0)}
+			span.Key = page.End
+			readers.Go(func() error {
+				resp, err := store.Range(ctx, &kv.RangeRequest{Span: page, Revision: revision})
+				if err != nil {
+					return err
+				}
+				visiting.Lock()
+				defer visiting.Unlock()
+				for i := range resp.KVs {
+					visit(&resp.KVs[i])
+				}
+				return nil
+			})
+		}
 	}
 	return readers.Wait()
 }
