@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -88,9 +89,10 @@ func (n *node) leftProcesses() error {
 func (n *node) leftMounts() error {
 	table, err := os.ReadFile(fmt.Sprintf("/proc/%d/mounts", n.machine.PID))
 	var found []string
+	permanent := []string{n.data("kubelet"), n.data("containerd/state"), n.data("containerd/runc")}
 	for line := range strings.Lines(string(table)) {
 		point := strings.Fields(line)[1]
-		if strings.HasPrefix(point, n.data("")+"/") && point != n.data("kubelet") || strings.HasPrefix(point, "/var/lib/kubelet/") {
+		if strings.HasPrefix(point, n.data("")+"/") && !slices.Contains(permanent, point) || strings.HasPrefix(point, "/var/lib/kubelet/") {
 			found = append(found, point)
 		}
 	}
