@@ -16,7 +16,7 @@ var published = strings.Fields(`
 	2026-12-25T092813Z 2026-12-25T124639Z 2026-12-25T190013Z 2026-12-25T200654Z 2026-12-27T001200Z 2026-12-27T004106Z
 	2026-12-27T005151Z 2026-12-27T061948Z 2026-12-27T061950Z 2026-12-27T063931Z 2026-12-27T064609Z 2026-12-27T095805Z
 	2026-12-27T101039Z 2026-12-27T133150Z 2026-12-27T135314Z 2026-12-27T135947Z 2026-12-28T012206Z 2026-12-29T035938Z
-	2026-12-30T103922Z 2027-01-01T035733Z 2027-01-01T040304Z`)
+	2026-12-30T103922Z 2027-01-01T035733Z 2027-01-01T040304Z 2027-01-01T081843Z`)
 
 var took = column{"duration", func(s Sample) float64 { return float64(s.Took) }, duration}
 
@@ -87,6 +87,8 @@ var shown = map[string][]shownRow{
 		show("envelope replace 100 pods a second, 5000 nodes", p99, cpu),
 		show("envelope controller failover, 2000 nodes (1/5), 3 members", p50),
 		show("envelope failover from a silent master, 2000 nodes (1/5), 3 members", p50),
+		show("envelope store 2000 Helm Secrets of 500 KB", cpu, memory),
+		show("envelope ready with 2000 Helm Secrets", p50, memory),
 	},
 }
 
