@@ -66,11 +66,12 @@ test: build bin/testrun
 TAGS = compat,conformance,csi,differential,guest,kubectl,scheduler
 
 check: ## format, vet, staticcheck, import floors, the manual, compatibility with the releases, and that generated files are fresh (Node.js)
-check: $(WEB)/node_modules
+check: build $(WEB)/node_modules
 	cd $(WEB) && npm run --silent check
 	@unformatted=$$(gofmt -l $$(find . -name '*.go')); test -z "$$unformatted" || { echo "gofmt wants to change:"; echo "$$unformatted"; exit 1; }
 	$(GO) vet -tags $(TAGS) ./...
 	$(GO) tool staticcheck -tags $(TAGS) ./...
+	lint=$$($(GO) tool -n staticcheck) && cd deploy/package && $(GO) vet ./... && "$$lint" ./... && $(GO) test ./...
 	$(GO) build -tags client -o /dev/null ./cmd/xebec
 	$(GO) test ./internal/floors ./test/manual
 	$(GO) test -tags compat -count=1 -timeout 1h -run TestSource ./test/compat
@@ -117,7 +118,7 @@ install: bundled-$(HOST)
 	@dir='$(DESTDIR)$(PREFIX)/bin'; mkdir -p "$$dir" 2>/dev/null; if [ -w "$$dir" ]; then sudo=; else sudo='$(SUDO)'; fi; \
 		$$sudo install -v -D -m 755 dist/$(HOST)/xebec "$$dir/xebec"
 
-dist: ## a .deb, an .rpm, a tar archive and an image for each of ARCHS, and an archive for each of CLIENTS, in dist/ (mmdebstrap, zip)
+dist: ## a .deb, an .rpm, a tar archive, an SBOM and an image for each of ARCHS, and an archive for each of CLIENTS, in dist/ (mmdebstrap, zip)
 dist: $(ARCHS:%=bundled-%) $(CLIENTS:%=client-%)
 	rm -f dist/xebec dist/xebec_*
 	$(if $(filter $(HOST),$(ARCHS)),cp dist/$(HOST)/xebec dist/xebec)

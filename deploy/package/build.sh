@@ -1,21 +1,22 @@
 #!/bin/sh
-# Packs dist/ARCH/xebec into a .deb, an .rpm and a tar archive in dist/. `make dist` calls it.
+# Packs dist/ARCH/xebec into a .deb, an .rpm and a tar archive in dist/, and puts its SBOM beside
+# them. `make dist` calls it.
 #
 #   deploy/package/build.sh VERSION ARCH [FORMAT...]
 set -eu
+. "$(dirname "$0")/archive.sh"
 
-export VERSION="${1#v}" ARCH="$2"
+export VERSION="${1#v}" ARCH="$2" STAGE="$stage"
 shift 2
-[ $# -gt 0 ] || set -- deb rpm tar.gz
+[ $# -gt 0 ] || set -- deb rpm tar.gz cdx.json
 
-cd "$(dirname "$0")"
-top=$(cd ../.. && pwd)
-export PROGRAM="$top/dist/$ARCH/xebec"
-
+collect_bundled "$VERSION" "$ARCH"
+cd "$top/deploy/package"
 for format; do
 	file=$top/dist/xebec_${VERSION}_linux_$ARCH.$format
 	case $format in
-	tar.gz) tar -czf "$file" --owner=0 --group=0 --mode=u=rwX,go=rX -C "$top/dist/$ARCH" xebec -C "$top" LICENSE ;;
+	tar.gz) (cd "$stage" && archive -zf "$file" -- *) ;;
+	cdx.json) cp "$stage/sbom.cdx.json" "$file" ;;
 	*) "${GO:-go}" tool nfpm package --config nfpm.yaml --packager "$format" --target "$file" >/dev/null ;;
 	esac
 done

@@ -3,11 +3,13 @@
 #
 #   deploy/package/client.sh VERSION OS-ARCH
 set -eu
+. "$(dirname "$0")/archive.sh"
 
-cd "$(dirname "$0")/../.."
-name=dist/xebec_${1#v}_$(echo "$2" | tr - _)
+name=$top/dist/xebec_${1#v}_$(echo "$2" | tr - _)
+collect "$1" "$top/dist/$2/xebec$(GOOS=${2%-*} "${GO:-go}" env GOEXE)"
+cd "$stage"
 case $2 in
-windows-*) zip --quiet --junk-paths "$name.zip" "dist/$2/xebec.exe" LICENSE ;;
-linux-*) tar -czf "${name}_client.tar.gz" --owner=0 --group=0 --mode=u=rwX,go=rX LICENSE -C "dist/$2" xebec ;;
-*) tar -czf "$name.tar.gz" --owner=0 --group=0 --mode=u=rwX,go=rX LICENSE -C "dist/$2" xebec ;;
+windows-*) rm -f "$name.zip" && zip --quiet -X "$name.zip" -- * ;;
+linux-*) archive -zf "${name}_client.tar.gz" -- * ;;
+*) archive -zf "$name.tar.gz" -- * ;;
 esac

@@ -5,14 +5,13 @@
 #
 #   deploy/package/image.sh VERSION ARCH
 set -eu
+. "$(dirname "$0")/archive.sh"
 
 version=${1#v} arch=$2
-top=$(cd "$(dirname "$0")/../.." && pwd)
 command -v mmdebstrap >/dev/null || { echo "the container image needs mmdebstrap: apt-get install mmdebstrap" >&2; exit 1; }
 
-dir=$(mktemp -d)
-trap 'rm -rf "$dir"' EXIT
-cd "$dir"
+collect_bundled "$version" "$arch"
+cd "$stage"
 # Packages are only unpacked, which needs neither root nor an emulator.
 mmdebstrap --quiet --mode=chrootless --variant=extract --architectures="$arch" --include=busybox,ca-certificates,e2fsprogs,kmod bookworm root
 cat root/usr/share/ca-certificates/mozilla/*.crt >root/etc/ssl/certs/ca-certificates.crt
@@ -25,10 +24,10 @@ for name in sh cat cp date df dmesg du free grep head ip kill less ls mkdir mv p
 	ln -s busybox "root/bin/$name"
 done
 # `xebec init` copies a program outside /usr into the volume, so an upgrade outlasts the container.
-install -m 755 "$top/dist/$arch/xebec" root/bin/xebec
+mv xebec root/bin/xebec
 ln -s xebec root/bin/kubectl
-install -D -m 644 "$top/LICENSE" root/usr/share/doc/xebec/LICENSE
-tar -cf layer.tar --owner=0 --group=0 --sort=name -C root .
+install -D -m 644 -t root/usr/share/doc/xebec LICENSE THIRD_PARTY_LICENSES sbom.cdx.json
+archive -f layer.tar -C root .
 
 cat >config.json <<END
 {
@@ -41,4 +40,4 @@ cat >config.json <<END
 }
 END
 echo '[{"Config": "config.json", "RepoTags": ["xebec.io/host:v'"$version"'"], "Layers": ["layer.tar"]}]' >manifest.json
-tar -czf "$top/dist/xebec_${version}_image_$arch.tar.gz" --owner=0 --group=0 manifest.json config.json layer.tar
+archive -zf "$top/dist/xebec_${version}_image_$arch.tar.gz" manifest.json config.json layer.tar

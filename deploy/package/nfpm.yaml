@@ -17,15 +17,12 @@ description: |-
 # The storage class local-fixed formats its volumes with the host's programs.
 recommends: [e2fsprogs]
 contents:
-  - src: ${PROGRAM}
-    dst: /usr/bin/xebec
-    expand: true
-    file_info:
-      mode: 0755
-  - src: ../../LICENSE
-    dst: /usr/share/doc/xebec/copyright
-    file_info:
-      mode: 0644
+  - {src: "${STAGE}/xebec", dst: /usr/bin/xebec, expand: true}
+  - {src: "${STAGE}/LICENSE", dst: /usr/share/doc/xebec/copyright, expand: true}
+  - {src: "${STAGE}/THIRD_PARTY_LICENSES", dst: /usr/share/doc/xebec/THIRD_PARTY_LICENSES, expand: true}
+  - {src: "${STAGE}/sbom.cdx.json", dst: /usr/share/doc/xebec/sbom.cdx.json, expand: true}
+rpm:
+  buildhost: localhost # The default is the name of the machine.
 scripts:
   postinstall: postinstall.sh
   postremove: postremove.sh

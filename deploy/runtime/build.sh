@@ -104,10 +104,21 @@ CGO_ENABLED=0 ../go-build.sh "CNI plugins" $flags -o "$out/" \
 	$plugins/plugins/main/bridge $plugins/plugins/main/loopback $plugins/plugins/ipam/host-local $plugins/plugins/meta/portmap
 # shellcheck disable=SC2086
 CGO_ENABLED=0 go build $flags -o "$out/" -ldflags "-s -w" ./pause
+# A build ID would depend on the path of an unpacked libseccomp.
 # shellcheck disable=SC2086
 CGO_ENABLED=1 ../go-build.sh runc $flags -o "$out/" -tags "seccomp netgo osusergo" \
-	-ldflags "-s -w -linkmode external -extldflags -static" \
+	-ldflags "-s -w -buildid= -linkmode external -extldflags '-static -Wl,--build-id=none'" \
 	github.com/opencontainers/runc
+
+# The versions of runc's C libraries, for the SBOM.
+# shellcheck disable=SC2046,SC2086
+$CC ${CGO_CFLAGS:-} $("${PKG_CONFIG:-pkg-config}" --cflags libseccomp) -E -P - <<EOF | awk '$1 == "library" { print $2, $3 "." $4 (NF > 4 ? "." $5 : "") }' >"$out/.libraries"
+#include <seccomp.h>
+#ifdef __GLIBC__
+library glibc __GLIBC__ __GLIBC_MINOR__
+#endif
+library libseccomp SCMP_VER_MAJOR SCMP_VER_MINOR SCMP_VER_MICRO
+EOF
 
 echo "$inputs" >"$out/.inputs"
 du -ch "$out"/[a-z]* | sed 's/^/runtime: /' >&2
