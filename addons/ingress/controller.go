@@ -14,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 
+	"github.com/xebec-io/xebec/internal/kube/election"
 	"github.com/xebec-io/xebec/addons/ingress/internal/handout"
 	"github.com/xebec-io/xebec/addons/ingress/internal/source"
 	"github.com/xebec-io/xebec/addons/ingress/internal/translate"
@@ -28,6 +29,8 @@ type ControllerConfig struct {
 	API       *rest.Config
 	Namespace string // of the proxy's pods, Services and settings
 	Identity  string // of this master
+	// Raft, if set, lets the Raft leader lead, which rarely has to renew its Lease.
+	Raft election.Raft
 	// DialACME connects to the ACME server. Nil: as net.Dialer does.
 	DialACME func(ctx context.Context, network, address string) (net.Conn, error)
 	Logger   *slog.Logger

@@ -84,7 +84,7 @@ func (r *replica) campaign(ctx context.Context) error {
 	case <-ctx.Done():
 		return nil
 	case <-r.configured:
-		return election.Run(ctx, election.Config{Client: r.client, Namespace: r.Namespace, Name: translate.App, Identity: r.Identity, Logger: r.Logger}, r.lead)
+		return election.Run(ctx, election.Config{Client: r.client, Namespace: r.Namespace, Name: translate.App, Identity: r.Identity, Raft: r.Raft, Logger: r.Logger}, r.lead)
 	}
 }
 

@@ -35,7 +35,8 @@ func (m *master) addonPart(name string, of onmasters.Workload, work func(context
 
 func (m *master) runIngress(ctx context.Context) error {
 	return m.ingress.Run(ctx, ingress.ControllerConfig{
-		API: m.api.as("system:xebec-ingress", authn.Masters, identity.InProcess), Namespace: metav1.NamespaceSystem, Identity: m.Name, DialACME: m.dialAsPod, Logger: m.Logger,
+		API: m.api.as("system:xebec-ingress", authn.Masters, identity.InProcess), Namespace: metav1.NamespaceSystem, Identity: m.Name,
+		Raft: m.raft(), DialACME: m.dialAsPod, Logger: m.Logger,
 	})
 }
 

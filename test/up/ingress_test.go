@@ -49,6 +49,13 @@ func (c *cluster) testIngress(t *testing.T) {
 		}
 		return nil
 	})
+	c.Eventually("the controller's Lease is rarely renewed", func() error {
+		lease, err := c.API.CoordinationV1().Leases("kube-system").Get(t.Context(), "xebec-ingress", metav1.GetOptions{})
+		if err == nil && *lease.Spec.LeaseDurationSeconds <= 15 {
+			err = fmt.Errorf("it lasts %d s", *lease.Spec.LeaseDurationSeconds)
+		}
+		return err
+	})
 	if *rollouts > 0 {
 		c.rollOutBehindIngress(t)
 	}
