@@ -27,6 +27,12 @@ func (q *inquiry) deletion(o object) []*cause {
 			if causes := q.nodeOf(o); causes != nil {
 				return causes
 			}
+			if e := q.lastEvent(o, withReason("FailedKillPod")); e != nil {
+				return q.certain(Finding{
+					Code: "PodStopFails", Object: identify(o), Cause: fmt.Sprintf("Node %s fails to stop or remove the pod.", o.Spec.NodeName),
+					Evidence: []string{q.describeEvent(o, e)}, Next: kubectl("describe", identify(o)),
+				})
+			}
 		}
 	case *corev1.Namespace:
 		if len(o.Spec.Finalizers) > 0 {

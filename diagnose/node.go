@@ -58,7 +58,7 @@ func (q *inquiry) nodeDown(node *corev1.Node) []*cause {
 	case c.Status == corev1.ConditionUnknown:
 		f.Code, f.Cause = "NodeUnreachable", fmt.Sprintf("Node %s has stopped reporting: it is off or cut off, or its xebec process is not running.", node.Name)
 		f.Evidence = append(f.Evidence, "it has counted as unreachable since "+timestamp(c.LastTransitionTime.Time))
-	case !q.lasted(node.CreationTimestamp, slow) || !q.lasted(c.LastTransitionTime, brief):
+	case !q.lasted(node.CreationTimestamp, slow) || !q.lasted(c.LastTransitionTime, brief) && !q.asked(node):
 		return q.underWay("%s is starting.", identify(node))
 	default:
 		f.Code, f.Cause = "NodeNotReady", fmt.Sprintf("Node %s reports that it cannot run pods.", node.Name)

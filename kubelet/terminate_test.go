@@ -2,13 +2,18 @@ package kubelet
 
 import (
 	"context"
+	"errors"
+	"log/slog"
 	"math"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/tools/record"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"github.com/xebec-io/xebec/kubelet/plan"
@@ -91,4 +96,23 @@ func TestSidecarDoesNotWaitForDebugContainer(t *testing.T) {
 			t.Errorf("the sidecar got its signal after %s (%v), want when the application exited after 1s", signalled, err)
 		}
 	})
+}
+
+// downRuntime fails the first call of each sync.
+type downRuntime struct{ cri.RuntimeServiceClient }
+
+func (downRuntime) ListPodSandbox(context.Context, *cri.ListPodSandboxRequest, ...grpc.CallOption) (*cri.ListPodSandboxResponse, error) {
+	return nil, errors.New("the runtime is down")
+}
+
+func TestFailedDeletionIsReported(t *testing.T) {
+	k, events := testKubelet(t), record.NewFakeRecorder(1)
+	k.Logger, k.events, k.runtime = slog.New(slog.DiscardHandler), events, &runtime{RuntimeServiceClient: downRuntime{}}
+	pod := parsePod(t, "spec: {}")
+	pod.DeletionTimestamp = new(metav1.Now())
+	newWorker(k, pod).pass(t.Context())
+	close(events.Events)
+	if event := <-events.Events; !strings.HasPrefix(event, "Warning FailedKillPod") || !strings.HasSuffix(event, "the runtime is down") {
+		t.Errorf("event: %q", event)
+	}
 }

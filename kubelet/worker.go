@@ -214,6 +214,9 @@ func (w *worker) pass(parent context.Context) (again time.Time, done bool) {
 		return time.Now(), false
 	}
 	w.log.Warn("pod sync failed, will retry", "err", err)
+	if pod.DeletionTimestamp != nil && !removed {
+		w.event(pod, nil, corev1.EventTypeWarning, "FailedKillPod", "error killing pod: "+err.Error())
+	}
 	return time.Now().Add(retryDelay), false
 }
 
