@@ -296,7 +296,7 @@ func (n *node) prepare() (err error) {
 			SystemdCgroup: n.slice != "", SELinux: n.confinesWithSELinux(),
 			Programs: n.programs, Dir: filepath.Join(n.DataDir, "containerd"), SandboxImage: release.PauseImage(),
 			CNIConfDir: n.paths.cniConf, CNIBinDir: n.paths.cniBin, Registries: n.registries(), Logger: n.Logger,
-			Handlers: containerd.FindHandlers(containerd.HandlerDirs(), n.Logger), DropInDir: n.ContainerdConfigDir, StandardNetNS: n.paths.netns != "",
+			Handlers: containerd.FindHandlers(containerd.HandlerDirs(), "/sys", n.Logger), DropInDir: n.ContainerdConfigDir, StandardNetNS: n.paths.netns != "",
 		})
 		if err != nil {
 			return err

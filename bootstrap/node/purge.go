@@ -68,7 +68,7 @@ func (c Config) purgeContainerd(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	handlers := containerd.FindHandlers(containerd.HandlerDirs(), slog.New(slog.DiscardHandler))
+	handlers := containerd.FindHandlers(containerd.HandlerDirs(), "/sys", slog.New(slog.DiscardHandler))
 	runtime, err := containerd.New(containerd.Config{Programs: programs, Dir: dir, Logger: c.Logger, Handlers: handlers})
 	if err != nil {
 		return err

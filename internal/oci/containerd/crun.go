@@ -40,6 +40,12 @@ func crunIsRecent(path string) bool {
 	return err == nil && v.AtLeast(version.MustParseGeneric(oldestCrun))
 }
 
+// hybridCgroups reports whether the host has controllers in both versions, which crun rejects.
+func hybridCgroups(sysfs string) bool {
+	controllers, _ := os.ReadFile(filepath.Join(sysfs, "fs/cgroup/unified/cgroup.controllers"))
+	return len(bytes.TrimSpace(controllers)) > 0
+}
+
 // PreferCrun sets Default to crun, which starts a container with less CPU time, if it is among the
 // handlers, works on this host and confines containers as runc does. Call it before Run.
 func (r *Runtime) PreferCrun() {
@@ -79,9 +85,6 @@ func checkCrun(description, sysfs string) error {
 	// denies signals between the container's own processes (containers/crun#1385).
 	if profiles, _ := os.ReadFile(filepath.Join(sysfs, "kernel/security/apparmor/profiles")); strings.Contains("\n"+string(profiles), "\ncrun (") {
 		return errors.New("the host has an AppArmor profile for it, which blocks signals within containers")
-	}
-	if controllers, _ := os.ReadFile(filepath.Join(sysfs, "fs/cgroup/unified/cgroup.controllers")); len(bytes.TrimSpace(controllers)) > 0 {
-		return errors.New("the host has controllers in both cgroup v1 and v2")
 	}
 	// Distributions build it with all of these. A minimal build, such as conda-forge's, cannot even start
 	// pods with a user namespace or a recursive read-only mount.

@@ -12,14 +12,11 @@ func TestCrunIsTheDefaultOnlyWhereItWorks(t *testing.T) {
 	const (
 		minimal  = "+SELINUX +APPARMOR +CAP +SECCOMP"
 		full     = minimal + " +EBPF +SYSTEMD"
-		hybrid   = "fs/cgroup/unified/cgroup.controllers"
 		profiles = "kernel/security/apparmor/profiles"
 	)
 	for _, c := range []struct{ features, file, content, want string }{
 		{full, profiles, "man (enforce)\n", "<nil>"},
 		{full, profiles, "man (enforce)\ncrun (unconfined)\n", "AppArmor"},
-		{full, hybrid, "\n", "<nil>"},
-		{full, hybrid, "hugetlb\n", "both cgroup v1 and v2"},
 		{minimal, profiles, "", "without EBPF"},
 	} {
 		dir := t.TempDir()

@@ -34,7 +34,7 @@ func HandlerDirs() []string {
 
 // FindHandlers returns the known runtimes whose programs are all in dirs, and warns about those that
 // cannot run a pod.
-func FindHandlers(dirs []string, logger *slog.Logger) (found []Handler) {
+func FindHandlers(dirs []string, sysfs string, logger *slog.Logger) (found []Handler) {
 	find := func(program string) string {
 		for _, dir := range dirs {
 			path := filepath.Join(dir, program)
@@ -52,6 +52,8 @@ func FindHandlers(dirs []string, logger *slog.Logger) (found []Handler) {
 			logger.Warn("a container runtime is incomplete and is not used; install both programs and restart the node", "runtime", want.Runtime, "shim", want.Shim)
 		case h.Name == runtimehandler.Crun && !crunIsRecent(h.Runtime):
 			logger.Warn("crun is too old or does not run, and is not used; replace it and restart the node", "path", h.Runtime, "need", oldestCrun)
+		case h.Name == runtimehandler.Crun && hybridCgroups(sysfs):
+			logger.Warn("crun is not used, because the host has controllers in both cgroup v1 and v2", "path", h.Runtime)
 		default:
 			found = append(found, h)
 		}
