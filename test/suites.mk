@@ -112,6 +112,9 @@ test-metrics: ## history and alerts in a real cluster and beside a stock Prometh
 test-churn: ## 30 minutes of pod churn on a node whose processes are killed at random; nothing may leak (root)
 	$(SUITE) ./test/churn -churn.time=30m -churn.kills=10s -churn.rounds=15 -churn.seed=$(NEW_SEED)
 
+test-cluster-soak: ## 100 minutes of load and faults on five hosts with short lifetimes; nothing may be lost or leak; takes SOAK=8h (root, nft, postgresql)
+	$(SUITE) ./test/soak -timeout 0 -soak.time=$(or $(SOAK),100m)
+
 test-guest: ## the .deb on an emulated Debian host with systemd and cgroup v2; RUN=regexp picks tests (root, QEMU, mmdebstrap)
 test-guest: bundled-amd64
 	deploy/package/build.sh $(VERSION) amd64 deb

@@ -22,7 +22,6 @@ import (
 
 var rounds = flag.Int("volumes.rounds", 1, "how often PostgreSQL goes through each fault")
 
-const postgresImage = "volumes.test/postgres:1"
 
 // database is a StatefulSet with one PostgreSQL, which the test reaches at a host port.
 type database struct {
@@ -40,7 +39,7 @@ type acknowledged struct{ run, client, count int }
 // PostgreSQL runs under pgbench through one fault after the other. After each, it has every
 // transaction that it acknowledged, and no partial one.
 func (c cluster) testPostgres() {
-	bin := c.importPostgres()
+	bin := c.ImportPostgres()
 	db := &database{cluster: c, name: "db", bin: bin, port: 5432, mebibytes: 256}
 	db.create("null")
 	db.createLedger()
@@ -86,18 +85,6 @@ func (c cluster) testPostgres() {
 	c.Eventually("nothing is left of the volumes", func() error { return c.onlyVolumesOf(nil) })
 }
 
-// importPostgres gives the nodes postgresImage, and returns the directory of the programs.
-func (c cluster) importPostgres() string {
-	servers, _ := filepath.Glob("/usr/lib/postgresql/*/bin/postgres")
-	if len(servers) == 0 {
-		c.Skip("PostgreSQL is not installed: the image is made from the files of Debian's package postgresql")
-	}
-	bin := filepath.Dir(servers[len(servers)-1])
-	lib, share := filepath.Join(bin, "../lib"), filepath.Join("/usr/share/postgresql", filepath.Base(filepath.Dir(bin)))
-	c.ImportImage(postgresImage, []string{"/bin/sh", bin + "/postgres", bin + "/initdb"}, []string{lib + "/plpgsql.so", lib + "/dict_snowball.so", lib + "/amcheck.so", share})
-	return bin
-}
-
 func (d *database) createLedger() {
 	d.mustQuery(`CREATE TABLE accounts AS SELECT generate_series(1, 10000) AS id, 0::bigint AS balance; ALTER TABLE accounts ADD PRIMARY KEY (id);
 		CREATE TABLE ledger (run int, client int, n int, amount int, PRIMARY KEY (run, client, n))`)
@@ -113,7 +100,7 @@ func (d *database) manifest(dataSource string) string {
 	manifest, err := os.ReadFile("testdata/postgres.yaml")
 	d.must(err)
 	values := map[string]string{
-		"NAME": d.name, "IMAGE": postgresImage, "BIN": d.bin, "PORT": strconv.Itoa(d.port), "SIZE": fmt.Sprint(d.mebibytes, "Mi"), "SOURCE": dataSource,
+		"NAME": d.name, "IMAGE": uptest.PostgresImage, "BIN": d.bin, "PORT": strconv.Itoa(d.port), "SIZE": fmt.Sprint(d.mebibytes, "Mi"), "SOURCE": dataSource,
 	}
 	return os.Expand(string(manifest), func(name string) string { return values[name] })
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"os"
 	"os/exec"
 	"path"
 	"path/filepath"
@@ -17,8 +16,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/client-go/kubernetes"
-	"k8s.io/client-go/tools/clientcmd"
 
 	builtin "github.com/xebec-io/xebec/addons/volumes"
 	"github.com/xebec-io/xebec/internal/apis/volumeapi"
@@ -60,14 +57,7 @@ func (s *site) initialize(flags string) {
 	out := s.master.Run(hosttest.BucketCredentials + "; echo " + s.recoveryKey + " | xebec init --no-node " + flags)
 	s.recoveryKey = regexp.MustCompile(`(?m)^XEBEC-RECOVERY-\S+$`).FindString(out)
 	_, s.join = hosts.JoinLines(out)
-	s.Cluster = &uptest.Cluster{TB: hosts.TB, Xebec: hosts.Xebec, Dir: hosts.Dir, Kubeconfig: filepath.Join(hosts.TempDir(), "kubeconfig")}
-	s.Setenv("NO_PROXY", "*")
-	s.Setenv("KUBECACHEDIR", s.TempDir())
-	s.must(os.WriteFile(s.Kubeconfig, []byte(s.master.Run("xebec kubeconfig")), 0o600))
-	config, err := clientcmd.BuildConfigFromFlags("", s.Kubeconfig)
-	s.must(err)
-	config.QPS = -1
-	s.API = kubernetes.NewForConfigOrDie(config)
+	s.Cluster = uptest.Connect(hosts.TB, hosts.Dir, s.master.Run("xebec kubeconfig"))
 	s.Clients = volumeapi.NewClients(s.API)
 }
 

@@ -21,7 +21,7 @@ func TestDatabaseSurvives(t *testing.T) {
 	}
 	hosts := hosttest.NewSite(t)
 	s := startSite(hosts, hosts.Bucket(t))
-	db := &database{cluster: s.cluster, name: "db", bin: s.importPostgres(), port: 5432, mebibytes: 1024 + 20**scale}
+	db := &database{cluster: s.cluster, name: "db", bin: s.ImportPostgres(), port: 5432, mebibytes: 1024 + 20**scale}
 	const claim = "data-db-0"
 	client := func(program string, args ...string) *exec.Cmd {
 		return exec.CommandContext(t.Context(), db.bin+"/"+program, append(args, db.connection())...)
@@ -74,7 +74,7 @@ func TestDatabaseSurvives(t *testing.T) {
 			s.xebec("remove --yes --compromised " + h.Name) // That does not wait for a drain.
 		}
 		s.joinWorkers(lost...)
-		s.importPostgres()
+		s.ImportPostgres()
 	}
 
 	underLoad(true, func() {

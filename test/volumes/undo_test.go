@@ -26,7 +26,7 @@ const shopFront = `
 
 // A namespace with a Helm release, a custom resource, an Ingress and PostgreSQL is deleted and undone.
 func (c cluster) testUndo() {
-	db := &database{cluster: c, namespace: "shop", name: "db", bin: c.importPostgres(), port: 5432, mebibytes: 256}
+	db := &database{cluster: c, namespace: "shop", name: "db", bin: c.ImportPostgres(), port: 5432, mebibytes: 256}
 	c.Kubectl("annotate", "storageclass/local-fixed", "--overwrite", "xebec.io/keep-deleted-volumes=24h")
 	c.apply(charttest.CRD("Widget"))
 	c.Kubectl("wait", "crd/widgets.example.com", "--for=condition=Established")

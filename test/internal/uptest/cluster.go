@@ -98,6 +98,15 @@ func (c *Cluster) StartRelease(commit string, flags ...string) *Cluster {
 	return c.connect()
 }
 
+// Connect returns a cluster of `xebec init`, given its hosts' directory and the text of a kubeconfig.
+func Connect(t testing.TB, dir, kubeconfig string) *Cluster {
+	t.Helper()
+	t.Setenv("KUBECACHEDIR", t.TempDir())
+	c := &Cluster{TB: t, Xebec: program.Xebec(t), Dir: dir, Kubeconfig: filepath.Join(t.TempDir(), "kubeconfig")}
+	c.must(os.WriteFile(c.Kubeconfig, []byte(kubeconfig), 0o600))
+	return c.connect()
+}
+
 func (c *Cluster) connect() *Cluster {
 	c.Helper()
 	config, err := clientcmd.BuildConfigFromFlags("", c.Kubeconfig)

@@ -42,6 +42,21 @@ func (c *Cluster) ImportImage(name string, programs, others []string) {
 	c.Run("image", "import", "--kubeconfig", c.Kubeconfig, archive)
 }
 
+// PostgresImage has a shell, initdb and postgres.
+const PostgresImage = "volumes.test/postgres:1"
+
+// ImportPostgres gives the nodes PostgresImage, and returns the directory of the programs.
+func (c *Cluster) ImportPostgres() string {
+	servers, _ := filepath.Glob("/usr/lib/postgresql/*/bin/postgres")
+	if len(servers) == 0 {
+		c.Skip("PostgreSQL is not installed: the image is made from the files of Debian's package postgresql")
+	}
+	bin := filepath.Dir(servers[len(servers)-1])
+	lib, share := filepath.Join(bin, "../lib"), filepath.Join("/usr/share/postgresql", filepath.Base(filepath.Dir(bin)))
+	c.ImportImage(PostgresImage, []string{"/bin/sh", bin + "/postgres", bin + "/initdb"}, []string{lib + "/plpgsql.so", lib + "/dict_snowball.so", lib + "/amcheck.so", share})
+	return bin
+}
+
 func (c *Cluster) tar(files map[string][]byte) []byte {
 	var archive bytes.Buffer
 	w := tar.NewWriter(&archive)
