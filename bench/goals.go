@@ -138,11 +138,11 @@ var goals = slices.Concat(
 		spreadGoal("API watch event, 3000 watchers", "API watch event, 1000 watchers"),
 
 		{"cluster bind 5000 pods, 1000 nodes", throughput, ofPeer(8)},
-		{"cluster spread 1000 pods by host, 5000 nodes", throughput, ofPeer(5)},
+		{"cluster spread 1000 pods by host, 5000 nodes", throughput, ofPeer(10)},
 		{"cluster controller failover, 3 members", p50, within(5 * time.Second)},
 
-		{"node: start a pod", p50, ofPeer(1. / 4)},
-		{"node: start 100 pods", p50, within(10 * time.Second)},
+		{"node: start a pod, crun against runc", p50, ofPeer(0.33)},
+		{"node: start 100 pods, crun against runc", p50, ofPeer(0.6)},
 		{"node: a new Service among 10k", p50, within(25 * time.Millisecond)},
 	},
 )
