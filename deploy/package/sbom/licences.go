@@ -41,7 +41,7 @@ func findLicences(module fs.FS) ([]licence, error) {
 	return found, err
 }
 
-const preamble = `Xebec includes the following software, unmodified. Each text follows the list of the libraries that have it.
+const preamble = `Xebec includes the following software. Each text follows the list of the libraries that have it.
 
 The source of a Go module is at its path, and "go mod download PATH@VERSION" fetches it. Where glibc and
 libseccomp are listed, they are linked statically into runc; deploy/runtime/build.sh in Xebec's
