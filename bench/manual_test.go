@@ -16,7 +16,7 @@ var published = strings.Fields(`
 	2026-12-25T092813Z 2026-12-25T124639Z 2026-12-25T190013Z 2026-12-25T200654Z 2026-12-27T001200Z 2026-12-27T004106Z
 	2026-12-27T005151Z 2026-12-27T061948Z 2026-12-27T061950Z 2026-12-27T063931Z 2026-12-27T064609Z 2026-12-27T095805Z
 	2026-12-27T101039Z 2026-12-27T133150Z 2026-12-27T135314Z 2026-12-27T135947Z 2026-12-28T012206Z 2026-12-29T035938Z
-	2026-12-30T103922Z 2027-01-01T035733Z 2027-01-01T040304Z 2027-01-01T081843Z`)
+	2026-12-30T103922Z 2027-01-01T081843Z 2027-01-01T130955Z 2027-01-01T132652Z 2027-01-01T135753Z 2027-01-01T141114Z`)
 
 var took = column{"duration", func(s Sample) float64 { return float64(s.Took) }, duration}
 
@@ -71,17 +71,19 @@ var shown = map[string][]shownRow{
 	},
 	"cluster": {
 		show("cluster bind 5000 pods, 1000 nodes", throughput),
+		show("cluster spread 1000 pods by host, 5000 nodes", throughput),
 		show("cluster preempt for 500 pods, 1000 nodes", throughput),
 		show("cluster delete a namespace of 10k objects", took),
 		show("cluster update 10k pods", took, memory),
 		show("cluster controller failover, 3 members", p50),
 		show("node: start a pod", p50),
 		show("node: start 100 pods", p50),
+		show("node: start a pod, crun against runc", p50),
+		show("node: start 100 pods, crun against runc", p50),
 		show("node: a new Service among 10k", p50),
 	},
 	"envelope": {
 		show("envelope start 15k pods, 500 nodes", took, cpu, memory),
-		show("envelope replace 100 pods a second, 500 nodes", p99, cpu),
 		show("envelope start 50k pods, 5000 nodes", took, cpu, memory),
 		show("envelope grow to 150k pods, 5000 nodes", took, cpu, memory),
 		show("envelope replace 100 pods a second, 5000 nodes", p99, cpu),
