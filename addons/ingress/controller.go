@@ -14,11 +14,11 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 
-	"github.com/xebec-io/xebec/internal/kube/election"
 	"github.com/xebec-io/xebec/addons/ingress/internal/handout"
 	"github.com/xebec-io/xebec/addons/ingress/internal/source"
 	"github.com/xebec-io/xebec/addons/ingress/internal/translate"
 	"github.com/xebec-io/xebec/internal/component"
+	"github.com/xebec-io/xebec/internal/kube/election"
 )
 
 // ControllerRoute is the pattern under which the API server must serve a Controller.

@@ -22,7 +22,6 @@ import (
 
 var rounds = flag.Int("volumes.rounds", 1, "how often PostgreSQL goes through each fault")
 
-
 // database is a StatefulSet with one PostgreSQL, which the test reaches at a host port.
 type database struct {
 	cluster
